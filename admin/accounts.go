@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -113,19 +112,14 @@ const listAccounts = "accounts"
 
 // Accounts implements AccountReader.
 func (l *Local) Accounts(ctx context.Context, f AccountFilter) (page Page[Account], err error) {
-	at, err := f.open(listAccounts)
-	if err := cmp.Or(err, checkText("text", f.Text)); err != nil {
+	if err := checkText("text", f.Text); err != nil {
 		return page, err
 	}
-	var after *string
-	if at != nil {
-		after = &at.Name
-	}
-	text, p := newNeedle(f.Text), newPager[Account](ctx, f.Paging)
-	err = l.look(ctx, func(v *look) error {
-		return fill(p, after, rows[string, Account]{
-			read: func(after *string, each func(string) bool) (err error) {
-				for name := *cmp.Or(after, new("")); ; {
+	text := newNeedle(f.Text)
+	return readList(ctx, l, f.Paging, listAccounts, func(v *look) rows[string, Account] {
+		return rows[string, Account]{
+			read: func(after cursor, each func(string) bool) (err error) {
+				for name := after.Name; ; {
 					if name, err = relay.NextAccount(v.Reader, name); err != nil || name == "" || !each(name) {
 						return err
 					}
@@ -138,9 +132,8 @@ func (l *Local) Accounts(ctx context.Context, f AccountFilter) (page Page[Accoun
 				return a, ok, err
 			},
 			mark: func(name string) cursor { return cursor{List: listAccounts, Name: name} },
-		})
+		}
 	})
-	return p.page, err
 }
 
 func (v *look) account(name string) (a Account, err error) {

@@ -158,16 +158,14 @@ func (l *Local) Block(ctx context.Context, a BlockAction) (r HostResult, err err
 
 // Deny implements [Service].
 func (l *Local) Deny(ctx context.Context, a DenyAction) (r DenyResult, err error) {
-	if err := cmp.Or(a.checkWhy(), checkClientID(a.ClientID)); err != nil {
+	if err := a.checkWhy(); err != nil {
 		return r, err
 	}
 	if a.HostFP == "" && a.ClientID == "" {
 		return r, fmt.Errorf("%w: a denial requires host_fp, client_id or both", ErrBadRequest)
 	}
-	if a.HostFP != "" {
-		if a.HostFP, err = wire.ParseFingerprint(a.HostFP); err != nil {
-			return r, fmt.Errorf("%w: host_fp: %w", ErrBadRequest, err)
-		}
+	if a.HostFP, err = parseDenialSubject(a.HostFP, a.ClientID); err != nil {
+		return r, err
 	}
 	if err := l.checkEnd(a.Until, "keep the denial until you remove it"); err != nil {
 		return r, err
@@ -187,12 +185,18 @@ func (l *Local) checkEnd(until time.Time, orNone string) error {
 	return nil
 }
 
-// checkClientID looks at the name of a credential; "" is none.
-func checkClientID(id string) error {
-	if id != "" && !relay.ValidClientID(id) {
-		return fmt.Errorf("%w: client_id must be at most %d printable characters", ErrBadRequest, relay.MaxClientID)
+// parseDenialSubject validates the fingerprint and the client ID of a denial, either of
+// which may be empty. It returns the fingerprint in its canonical form.
+func parseDenialSubject(fp, clientID string) (_ string, err error) {
+	if clientID != "" && !relay.ValidClientID(clientID) {
+		return "", fmt.Errorf("%w: client_id must be at most %d printable characters", ErrBadRequest, relay.MaxClientID)
 	}
-	return nil
+	if fp != "" {
+		if fp, err = wire.ParseFingerprint(fp); err != nil {
+			return "", fmt.Errorf("%w: host_fp: %w", ErrBadRequest, err)
+		}
+	}
+	return fp, nil
 }
 
 // hostResult looks at a host to which something was done. That it was done is not

@@ -1,11 +1,11 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -56,54 +56,30 @@ type ApprovalResult struct {
 
 // JoinRequests implements ApprovalReader.
 func (l *Local) JoinRequests(ctx context.Context, f JoinFilter) (page Page[relay.JoinRequest], err error) {
-	if f.State == "" {
-		f.State = relay.StatePending
-	}
+	f.State = cmp.Or(f.State, relay.StatePending)
 	if !slices.Contains([]string{relay.StatePending, relay.StateApproved, relay.StateRejected}, f.State) {
 		return page, fmt.Errorf("%w: state must be pending, approved or rejected", ErrBadRequest)
 	}
 	if err := checkText("text", f.Text); err != nil {
 		return page, err
 	}
-	at, err := f.open(f.State)
-	if err != nil {
-		return page, err
-	}
-	var after *relay.JoinRequest
-	if at != nil {
-		after = &relay.JoinRequest{Key: at.Key, Since: time.UnixMilli(at.At)}
-	}
-	p, text := newPager[relay.JoinRequest](ctx, f.Paging), newNeedle(f.Text)
-	err = l.store.View(ctx, func(v store.Reader) error {
-		return fill(p, after, rows[relay.JoinRequest, relay.JoinRequest]{
-			read: func(after *relay.JoinRequest, each func(relay.JoinRequest) bool) error {
-				if f.State == relay.StatePending {
-					list, err := l.o.Relay.Pending(v)
-					eachAfter(list, after, relay.JoinRequest.Compare, each)
-					return err
+	text := newNeedle(f.Text)
+	return readList(ctx, l, f.Paging, f.State, func(v *look) rows[relay.JoinRequest, relay.JoinRequest] {
+		return rows[relay.JoinRequest, relay.JoinRequest]{
+			read: func(after cursor, each func(relay.JoinRequest) bool) error {
+				if f.State != relay.StatePending {
+					return v.relay.Decisions(v.Reader, after.Key, each)
 				}
-				if after == nil {
-					after = new(relay.JoinRequest)
-				}
-				return l.o.Relay.Decisions(v, after.Key, each)
+				list, err := v.relay.Pending(v.Reader)
+				eachAfter(list, resumeAfter(after, relay.JoinRequest{Key: after.Key, Since: after.time()}), relay.JoinRequest.Compare, each)
+				return err
 			},
 			show: func(j relay.JoinRequest) (relay.JoinRequest, bool, error) {
 				return j, j.State == f.State && text.in(j.Fingerprint, j.Name, j.Fingerprint, j.Address), nil
 			},
 			mark: func(j relay.JoinRequest) cursor { return cursor{List: f.State, Key: j.Key, At: j.Since.UnixMilli()} },
-		})
-	})
-	return p.page, err
-}
-
-// eachAfter calls each for the items of a sorted list that follow after, or for all if
-// after is nil, until each returns false.
-func eachAfter[T any](list []T, after *T, compare func(a, b T) int, each func(T) bool) {
-	for _, item := range list {
-		if (after == nil || compare(item, *after) > 0) && !each(item) {
-			return
 		}
-	}
+	})
 }
 
 // Approve implements ApprovalWriter.

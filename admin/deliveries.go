@@ -20,25 +20,16 @@ const listDeliveries = "deliveries"
 
 // Deliveries implements [Service].
 func (l *Local) Deliveries(ctx context.Context, f DeliveryFilter) (page Page[Delivery], err error) {
-	at, err := f.open(listDeliveries)
-	if err != nil {
-		return page, err
-	}
 	if f.State != "" && !slices.Contains(store.DeliveryStates, f.State) {
 		return page, fmt.Errorf("%w: state must be one of %s", ErrBadRequest, strings.Join(store.DeliveryStates, ", "))
 	}
 	if err := checkText("channel", f.Channel); err != nil {
 		return page, err
 	}
-	var after *store.Delivery
-	if at != nil {
-		after = &store.Delivery{ID: at.Name, CreatedAt: time.UnixMilli(at.At).UTC()}
-	}
-	p := newPager[Delivery](ctx, f.Paging)
-	err = l.look(ctx, func(v *look) error {
-		return fill(p, after, rows[store.Delivery, Delivery]{
-			read: func(after *store.Delivery, each func(store.Delivery) bool) error {
-				return v.Reader.Deliveries(f.State, after, each)
+	return readList(ctx, l, f.Paging, listDeliveries, func(v *look) rows[store.Delivery, Delivery] {
+		return rows[store.Delivery, Delivery]{
+			read: func(after cursor, each func(store.Delivery) bool) error {
+				return v.Reader.Deliveries(f.State, resumeAfter(after, store.Delivery{ID: after.Name, CreatedAt: after.time()}), each)
 			},
 			show: func(d store.Delivery) (Delivery, bool, error) {
 				return listed(d), f.Channel == "" || f.Channel == d.Channel, nil
@@ -46,9 +37,8 @@ func (l *Local) Deliveries(ctx context.Context, f DeliveryFilter) (page Page[Del
 			mark: func(d store.Delivery) cursor {
 				return cursor{List: listDeliveries, Name: d.ID, At: d.CreatedAt.UnixMilli()}
 			},
-		})
+		}
 	})
-	return p.page, err
 }
 
 // maxListed is how much a list shows of the text of each delivery.

@@ -3,52 +3,32 @@ package admin
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 const listDenials = "denials"
 
 // Denials implements [Service].
 func (l *Local) Denials(ctx context.Context, f DenialFilter) (page Page[Denial], err error) {
-	at, err := f.open(listDenials)
-	if err != nil {
+	if f.HostFP, err = parseDenialSubject(f.HostFP, f.ClientID); err != nil {
 		return page, err
 	}
-	if f.HostFP != "" {
-		if f.HostFP, err = wire.ParseFingerprint(f.HostFP); err != nil {
-			return page, fmt.Errorf("%w: host_fp: %w", ErrBadRequest, err)
-		}
-	}
-	if err := checkClientID(f.ClientID); err != nil {
-		return page, err
-	}
-	var after *store.Denial
-	if at != nil {
-		after = &store.Denial{ID: at.N}
-	}
-	p := newPager[Denial](ctx, f.Paging)
-	err = l.look(ctx, func(v *look) error {
-		return fill(p, after, rows[store.Denial, Denial]{
-			read: func(after *store.Denial, each func(store.Denial) bool) error {
-				if after == nil {
-					return v.Denials(f.HostFP, 0, each)
-				}
-				if after.ID == 0 { // nothing is before all
+	return readList(ctx, l, f.Paging, listDenials, func(v *look) rows[store.Denial, Denial] {
+		return rows[store.Denial, Denial]{
+			read: func(after cursor, each func(store.Denial) bool) error {
+				if !after.atStart() && after.N == 0 { // no ID is lower, but the store takes 0 as the start
 					return nil
 				}
-				return v.Denials(f.HostFP, after.ID, each)
+				return v.Denials(f.HostFP, after.N, each)
 			},
 			show: func(d store.Denial) (Denial, bool, error) {
 				shown := v.deny(d)
 				return shown, (f.All || shown.InForce) && (f.ClientID == "" || f.ClientID == d.ClientID), nil
 			},
 			mark: func(d store.Denial) cursor { return cursor{List: listDenials, N: d.ID} },
-		})
+		}
 	})
-	return p.page, err
 }
 
 // inForce reports whether a denial still refuses somebody.

@@ -29,21 +29,16 @@ func (l *Local) Enrolments(ctx context.Context, f EnrolmentFilter) (page Page[En
 	default:
 		return page, fmt.Errorf("%w: state must be %s, %s, %s or %s", ErrBadRequest, StateAll, StateLive, StateRevoked, StateBlocked)
 	}
-	at, err := f.open(lists...)
-	if err != nil {
-		return page, err
-	}
 	if err := cmp.Or(checkText("text", f.Text), checkText("account", f.Account)); err != nil {
 		return page, err
 	}
-	p := newPager[Enrolment](ctx, f.Paging)
-	err = l.look(ctx, func(v *look) error {
+	return readLists(ctx, l, f.Paging, lists, func(v *look, p *pager[Enrolment], at cursor) error {
 		if f.State != StateBlocked {
 			return v.enrolments(p, f, at, listEnrolments)
 		}
 		byAccount, err := relay.HasAccountStates(v.Reader)
-		if err == nil && (at == nil || at.List == listBlocked) {
-			err, at = v.blocked(p, f, at), nil
+		if err == nil && at.List != listByAccount {
+			err, at = v.blocked(p, f, at), cursor{}
 		}
 		switch {
 		case err != nil || !byAccount || p.page.Next != "":
@@ -54,19 +49,16 @@ func (l *Local) Enrolments(ctx context.Context, f EnrolmentFilter) (page Page[En
 		}
 		return v.enrolments(p, f, at, listByAccount)
 	})
-	return p.page, err
 }
 
 // enrolments lists hosts by name. In listByAccount, they are those that only the block
 // of their account refuses.
-func (v *look) enrolments(p *pager[Enrolment], f EnrolmentFilter, at *cursor, list string) error {
-	var after *store.Enrolment
-	if at != nil {
-		after = &store.Enrolment{Key: at.Key, Name: at.Name}
-	}
+func (v *look) enrolments(p *pager[Enrolment], f EnrolmentFilter, at cursor, list string) error {
 	text := newNeedle(f.Text)
-	return fill(p, after, rows[store.Enrolment, Enrolment]{
-		read: v.Reader.Enrolments,
+	return fill(p, at, rows[store.Enrolment, Enrolment]{
+		read: func(after cursor, each func(store.Enrolment) bool) error {
+			return v.Enrolments(resumeAfter(after, store.Enrolment{Key: after.Key, Name: after.Name}), each)
+		},
 		show: func(e store.Enrolment) (shown Enrolment, ok bool, err error) {
 			shown, ok, err = v.selected(f, e, text)
 			return shown, ok && (list != listByAccount || shown.AccountBlocked && shown.Denial == nil), err
@@ -103,14 +95,14 @@ type blockedHost struct {
 }
 
 // blocked lists the hosts that are named by a denial in force, last denied first.
-func (v *look) blocked(p *pager[Enrolment], f EnrolmentFilter, at *cursor) error {
+func (v *look) blocked(p *pager[Enrolment], f EnrolmentFilter, at cursor) error {
 	text := newNeedle(f.Text)
 	show := rows[blockedHost, Enrolment]{
 		show: func(b blockedHost) (Enrolment, bool, error) { return v.selected(f, b.Enrolment, text) },
 		mark: func(b blockedHost) cursor { return cursor{List: listBlocked, Key: b.Key, N: b.denial} },
 	}
 	before := int64(0)
-	if at != nil { // the denial at hand again, from the next host that it names
+	if !at.atStart() { // the denial at hand again, from the next host that it names
 		if before = at.N; before < math.MaxInt64 {
 			before++
 		}
@@ -130,21 +122,17 @@ func (v *look) blocked(p *pager[Enrolment], f EnrolmentFilter, at *cursor) error
 			if err != nil {
 				return err
 			}
-			show.read = func(after *blockedHost, each func(blockedHost) bool) error {
+			show.read = func(after cursor, each func(blockedHost) bool) error {
 				for _, h := range hosts {
-					past := after != nil && slices.Compare(h.Key[:], after.Key[:]) <= 0
+					past := !after.atStart() && after.N == d.ID && slices.Compare(h.Key[:], after.Key[:]) <= 0
 					if !past && !each(blockedHost{h, d.ID}) {
 						break
 					}
 				}
 				return nil
 			}
-			var after *blockedHost
-			if at != nil && at.N == d.ID {
-				after = &blockedHost{store.Enrolment{Key: at.Key}, d.ID}
-			}
 			show.more = more || i+1 < len(denials)
-			if err := fill(p, after, show); err != nil || p.over() {
+			if err := fill(p, at, show); err != nil || p.over() {
 				return err
 			}
 		}

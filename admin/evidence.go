@@ -36,35 +36,17 @@ const listEvidence = "evidence-poison"
 
 // Evidence implements [Service].
 func (l *Local) Evidence(ctx context.Context, f Paging) (page Page[evidence.Row], err error) {
-	at, err := f.open(listEvidence)
-	if err != nil {
-		return page, err
-	}
-	var after *store.Evidence
-	if at != nil {
-		after = &store.Evidence{ID: at.N}
-	}
-	p := newPager[evidence.Row](ctx, f)
-	err = l.look(ctx, func(v *look) error {
-		return fill(p, after, rows[store.Evidence, evidence.Row]{
-			read: func(after *store.Evidence, each func(store.Evidence) bool) error {
-				before := int64(0)
-				if after != nil {
-					before = after.ID
-				}
-				list, err := v.PoisonEvidence(before, min(f.Limit, lookAhead)+1)
-				for _, e := range list {
-					if !each(e) {
-						break
-					}
-				}
+	return readList(ctx, l, f, listEvidence, func(v *look) rows[store.Evidence, evidence.Row] {
+		return rows[store.Evidence, evidence.Row]{
+			read: func(after cursor, each func(store.Evidence) bool) error {
+				list, err := v.PoisonEvidence(after.N, min(f.Limit, lookAhead)+1)
+				eachAfter(list, nil, nil, each)
 				return err
 			},
 			show: func(e store.Evidence) (evidence.Row, bool, error) { return shownEvent(e), true, nil },
 			mark: func(e store.Evidence) cursor { return cursor{List: listEvidence, N: e.ID} },
-		})
+		}
 	})
-	return p.page, err
 }
 
 // shownEvent is an event as a person may see it: nobody vouches for what is in the

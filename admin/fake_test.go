@@ -149,7 +149,7 @@ func (f *fakeStore) look() *look {
 }
 
 // paged walks a list to its end with pages of a size and a budget.
-func paged[T any](t *testing.T, limit int, most int64, list func(p *pager[T], at *cursor) error) (all []T) {
+func paged[T any](t *testing.T, limit int, most int64, list func(p *pager[T], at cursor) error) (all []T) {
 	t.Helper()
 	after := ""
 	for range 10_000 {
@@ -210,7 +210,7 @@ func TestItemsOfASearch(t *testing.T) {
 			}
 			limit, most := rnd.IntN(5)+1, int64(rnd.IntN(9)+2)
 			var got []relay.ItemRef
-			for _, it := range paged(t, limit, most, func(p *pager[Item], at *cursor) error { return f.look().itemsAfter(p, filter, at) }) {
+			for _, it := range paged(t, limit, most, func(p *pager[Item], at cursor) error { return f.look().itemsAfter(p, filter, at) }) {
 				got = append(got, it.ItemRef)
 			}
 			if !slices.Equal(got, want) {
@@ -257,7 +257,7 @@ func TestBlockedHosts(t *testing.T) {
 		}
 		limit, most := rnd.IntN(5)+1, int64(rnd.IntN(9)+2)
 		var got []wire.PublicKey
-		for _, e := range paged(t, limit, most, func(p *pager[Enrolment], at *cursor) error { return f.look().blocked(p, EnrolmentFilter{}, at) }) {
+		for _, e := range paged(t, limit, most, func(p *pager[Enrolment], at cursor) error { return f.look().blocked(p, EnrolmentFilter{}, at) }) {
 			got = append(got, e.Key)
 		}
 		if !slices.Equal(got, want) {
@@ -270,7 +270,7 @@ func TestBlockedHosts(t *testing.T) {
 func TestFailingStore(t *testing.T) {
 	broken := errors.New("broken")
 	p := newPager[int](t.Context(), Paging{Limit: 1})
-	if err := fill(p, nil, rows[int, int]{read: func(*int, func(int) bool) error { return broken }}); err != broken {
+	if err := fill(p, cursor{}, rows[int, int]{read: func(cursor, func(int) bool) error { return broken }}); err != broken {
 		t.Errorf("got %v; want it", err)
 	}
 }

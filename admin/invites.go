@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // defaultInviteLife is how long an invite lasts unless the operator chooses otherwise.
@@ -41,30 +40,19 @@ const listInvites = "invites"
 
 // Invites implements ApprovalReader.
 func (l *Local) Invites(ctx context.Context, paging Paging) (page Page[relay.Invite], err error) {
-	at, err := paging.open(listInvites)
-	if err != nil {
-		return page, err
-	}
-	var after *relay.Invite
-	if at != nil {
-		after = &relay.Invite{ID: at.Name, CreatedAt: time.UnixMilli(at.At)}
-	}
-	var list []relay.Invite
-	if err := l.store.View(ctx, func(v store.Reader) (err error) { list, err = l.o.Relay.Invites(v); return err }); err != nil {
-		return page, err
-	}
 	newestFirst := func(a, b relay.Invite) int { return cmp.Or(b.CreatedAt.Compare(a.CreatedAt), cmp.Compare(a.ID, b.ID)) }
-	slices.SortFunc(list, newestFirst)
-	p := newPager[relay.Invite](ctx, paging)
-	err = fill(p, after, rows[relay.Invite, relay.Invite]{
-		read: func(after *relay.Invite, each func(relay.Invite) bool) error {
-			eachAfter(list, after, newestFirst, each)
-			return nil
-		},
-		show: func(i relay.Invite) (relay.Invite, bool, error) { return i, true, nil },
-		mark: func(i relay.Invite) cursor { return cursor{List: listInvites, Name: i.ID, At: i.CreatedAt.UnixMilli()} },
+	return readList(ctx, l, paging, listInvites, func(v *look) rows[relay.Invite, relay.Invite] {
+		return rows[relay.Invite, relay.Invite]{
+			read: func(after cursor, each func(relay.Invite) bool) error {
+				list, err := v.relay.Invites(v.Reader)
+				slices.SortFunc(list, newestFirst)
+				eachAfter(list, resumeAfter(after, relay.Invite{ID: after.Name, CreatedAt: after.time()}), newestFirst, each)
+				return err
+			},
+			show: func(i relay.Invite) (relay.Invite, bool, error) { return i, true, nil },
+			mark: func(i relay.Invite) cursor { return cursor{List: listInvites, Name: i.ID, At: i.CreatedAt.UnixMilli()} },
+		}
 	})
-	return p.page, err
 }
 
 // CreateInvite implements ApprovalWriter.

@@ -17,10 +17,6 @@ const listItems = "items"
 // Items implements [Service]. With a sender filter, it reads only the queues that have
 // items from that sender.
 func (l *Local) Items(ctx context.Context, f ItemFilter) (page Page[Item], err error) {
-	at, err := f.open(listItems)
-	if err != nil {
-		return page, err
-	}
 	switch f.Kind {
 	case "", store.KindEnvelope, store.KindReceipt, store.KindExpired:
 	default:
@@ -29,20 +25,18 @@ func (l *Local) Items(ctx context.Context, f ItemFilter) (page Page[Item], err e
 	if f.ID != "" && !wire.ValidItemID(f.ID) {
 		return page, fmt.Errorf("%w: id must be a complete item ID of 1 to %d characters", ErrBadRequest, wire.MaxItemID)
 	}
-	if at != nil && !f.Target.IsZero() && at.Key != f.Target {
-		return page, fmt.Errorf("%w: after is a cursor for another target's queue", ErrBadRequest)
-	}
-	p := newPager[Item](ctx, f.Paging)
-	err = l.look(ctx, func(v *look) error { return v.itemsAfter(p, f, at) })
-	return p.page, err
+	return readLists(ctx, l, f.Paging, []string{listItems}, func(v *look, p *pager[Item], at cursor) error { return v.itemsAfter(p, f, at) })
 }
 
-func (v *look) itemsAfter(p *pager[Item], f ItemFilter, at *cursor) error {
-	after := store.ItemMark{Target: f.Target}
-	if at != nil {
-		after = store.ItemMark{Target: at.Key, Seq: at.N}
+func (v *look) itemsAfter(p *pager[Item], f ItemFilter, at cursor) error {
+	after := store.ItemMark{Target: at.Key, Seq: at.N}
+	if at.atStart() {
+		after.Target = f.Target
 	}
-	if f.Sender.IsZero() {
+	switch {
+	case !f.Target.IsZero() && after.Target != f.Target:
+		return fmt.Errorf("%w: after is a cursor for another target's queue", ErrBadRequest)
+	case f.Sender.IsZero():
 		return v.items(p, f, after, false)
 	}
 	return v.itemsOf(p, f, after)
@@ -51,9 +45,9 @@ func (v *look) itemsAfter(p *pager[Item], f ItemFilter, at *cursor) error {
 // items goes on with the items after a mark, of one target where f names one; more
 // says that others may follow.
 func (v *look) items(p *pager[Item], f ItemFilter, after store.ItemMark, more bool) error {
-	return fill(p, &store.Item{Target: after.Target, Seq: after.Seq}, rows[store.Item, Item]{
-		read: func(after *store.Item, each func(store.Item) bool) error {
-			return v.Items(store.ItemMark{Target: after.Target, Seq: after.Seq}, func(it store.Item) bool {
+	return fill(p, cursor{List: listItems, Key: after.Target, N: after.Seq}, rows[store.Item, Item]{
+		read: func(after cursor, each func(store.Item) bool) error {
+			return v.Items(store.ItemMark{Target: after.Key, Seq: after.N}, func(it store.Item) bool {
 				return (f.Target.IsZero() || it.Target == f.Target) && each(it)
 			})
 		},
@@ -89,7 +83,7 @@ func (v *look) itemsOf(p *pager[Item], f ItemFilter, after store.ItemMark) error
 	}
 	for {
 		queues, more, err := take(lookAhead, func(each func(share) bool) error {
-			return shares(v.SharesOf, f.Sender)(&share{key: after.Target}, each)
+			return shares(v.SharesOf, f.Sender)(cursor{Key: after.Target}, each)
 		})
 		if err != nil {
 			return err

@@ -30,7 +30,7 @@ func (l *Local) Overview(ctx context.Context) (o Overview, err error) {
 			by   store.QueueOrder
 		}{{&o.Deepest, store.ByDepth}, {&o.Longest, store.ByOldest}} {
 			p := newPager[Queue](ctx, Paging{Limit: topQueues})
-			if err := v.queues(p, QueueFilter{Sort: top.by}, nil); err != nil {
+			if err := v.queues(p, QueueFilter{Sort: top.by}, cursor{}); err != nil {
 				return err
 			}
 			*top.list = p.page.Items

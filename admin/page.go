@@ -1,12 +1,13 @@
 package admin
 
 import (
-	"bytes"
 	"context"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -38,40 +39,56 @@ func (c cursor) String() string {
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
-// parseCursor reads what String wrote, of one of these lists; "" is nil. Any other
-// spelling is refused, so that nothing but what we gave is ever taken.
-func parseCursor(text string, lists ...string) (*cursor, error) {
+// parseCursor decodes a cursor of one of the given lists; "" is the zero cursor. It accepts
+// only the exact spelling that String produces.
+func parseCursor(text string, lists ...string) (c cursor, err error) {
 	if text == "" {
-		return nil, nil
+		return c, nil
 	}
-	bad := fmt.Errorf("%w: after must be the cursor from an earlier page of the same list, in the same sort order", ErrBadRequest)
 	if len(text) > maxCursor {
-		return nil, bad
+		return c, errBadCursor
 	}
-	b, err := base64.RawURLEncoding.Strict().DecodeString(text)
-	if err != nil {
-		return nil, bad
+	b, err := base64.RawURLEncoding.DecodeString(text)
+	if err != nil || json.Unmarshal(b, &c) != nil || c.String() != text ||
+		c.N < 0 || c.At < 0 || c.At > lastTime || !slices.Contains(lists, c.List) {
+		return cursor{}, errBadCursor
 	}
-	var c cursor
-	d := json.NewDecoder(bytes.NewReader(b))
-	d.DisallowUnknownFields()
-	if d.Decode(&c) != nil || c.N < 0 || c.At < 0 || c.At > lastTime || c.String() != text {
-		return nil, bad
-	}
-	for _, l := range lists {
-		if c.List == l {
-			return &c, nil
-		}
-	}
-	return nil, bad
+	return c, nil
 }
 
-// open looks at what a caller wants of one of these lists.
-func (p Paging) open(lists ...string) (*cursor, error) {
-	if p.Limit < 1 || p.Limit > MaxPage {
-		return nil, fmt.Errorf("%w: limit must be 1 to %d", ErrBadRequest, MaxPage)
+var errBadCursor = fmt.Errorf("%w: after must be the cursor from an earlier page of the same list, in the same sort order", ErrBadRequest)
+
+// atStart reports whether c is the zero cursor, which precedes every row.
+func (c cursor) atStart() bool { return c.List == "" }
+
+func (c cursor) time() time.Time { return time.UnixMilli(c.At).UTC() }
+
+// resumeAfter returns row, which has the sort keys from c, or nil if c is at the start.
+func resumeAfter[R any](c cursor, row R) *R {
+	if c.atStart() {
+		return nil
 	}
-	return parseCursor(p.After, lists...)
+	return &row
+}
+
+// readLists validates paging, whose cursor must belong to one of lists, and lets read fill
+// the page from one snapshot.
+func readLists[T any](ctx context.Context, l *Local, paging Paging, lists []string, read func(v *look, p *pager[T], at cursor) error) (Page[T], error) {
+	if paging.Limit < 1 || paging.Limit > MaxPage {
+		return Page[T]{}, fmt.Errorf("%w: limit must be 1 to %d", ErrBadRequest, MaxPage)
+	}
+	at, err := parseCursor(paging.After, lists...)
+	if err != nil {
+		return Page[T]{}, err
+	}
+	p := newPager[T](ctx, paging)
+	err = l.look(ctx, func(v *look) error { return read(v, p, at) })
+	return p.page, err
+}
+
+// readList is readLists for a page that comes from a single list.
+func readList[R, T any](ctx context.Context, l *Local, paging Paging, list string, source func(v *look) rows[R, T]) (Page[T], error) {
+	return readLists(ctx, l, paging, []string{list}, func(v *look, p *pager[T], at cursor) error { return fill(p, at, source(v)) })
 }
 
 // maxText is the longest text to search for, in bytes.
@@ -133,8 +150,8 @@ const lookAhead = 500
 
 // rows is a list of the store, and how its rows are shown.
 type rows[R, T any] struct {
-	// read calls each for the rows after one, nil from the start.
-	read func(after *R, each func(R) bool) error
+	// read calls each for the rows after a cursor.
+	read func(after cursor, each func(R) bool) error
 	// show makes of a row what is shown. ok is false for one that was not asked for.
 	show func(R) (v T, ok bool, err error)
 	mark func(R) cursor
@@ -144,7 +161,7 @@ type rows[R, T any] struct {
 // fill goes on with the page, from the row after one, until it is over or the list
 // ends. Rows are read first and shown then: no statement runs while another one
 // is read from.
-func fill[R, T any](p *pager[T], after *R, l rows[R, T]) error {
+func fill[R, T any](p *pager[T], after cursor, l rows[R, T]) error {
 	for {
 		if err := p.ctx.Err(); err != nil {
 			return err
@@ -177,7 +194,7 @@ func fill[R, T any](p *pager[T], after *R, l rows[R, T]) error {
 		if !more {
 			return nil
 		}
-		after = &read[len(read)-1]
+		after = l.mark(read[len(read)-1])
 	}
 }
 
@@ -192,4 +209,14 @@ func take[R any](n int, read func(each func(R) bool) error) (list []R, more bool
 		return true
 	})
 	return list, more, err
+}
+
+// eachAfter calls each for the items of a sorted list that follow after, or for all if
+// after is nil, until each returns false.
+func eachAfter[T any](list []T, after *T, compare func(a, b T) int, each func(T) bool) {
+	for _, item := range list {
+		if (after == nil || compare(item, *after) > 0) && !each(item) {
+			return
+		}
+	}
 }

@@ -21,14 +21,14 @@ func TestCursorsComeBack(t *testing.T) {
 		{List: "quarantine-held", Key: wire.PublicKey{31: 1}, N: 7, At: lastTime},
 	} {
 		got, err := parseCursor(c.String(), "other", c.List)
-		if err != nil || *got != c {
+		if err != nil || got != c {
 			t.Errorf("got %+v, %v; want %+v", got, err, c)
 		}
 		if _, err := parseCursor(c.String(), "other"); !errors.Is(err, ErrBadRequest) {
 			t.Errorf("in another list: got %v; want a bad request", err)
 		}
 	}
-	if c, err := parseCursor("", "a"); c != nil || err != nil {
+	if c, err := parseCursor("", "a"); c != (cursor{}) || err != nil {
 		t.Errorf("no cursor: got %v, %v; want none", c, err)
 	}
 }
@@ -59,7 +59,7 @@ func TestHostileCursors(t *testing.T) {
 		"too long":            raw(`{"l":"a","s":"` + strings.Repeat("x", maxCursor) + `"}`),
 		"bytes that are none": raw("{\"l\":\"a\",\"s\":\"\xff\"}"),
 	} {
-		if c, err := parseCursor(text, "a"); !errors.Is(err, ErrBadRequest) || c != nil {
+		if c, err := parseCursor(text, "a"); !errors.Is(err, ErrBadRequest) || c != (cursor{}) {
 			t.Errorf("%s: got %+v, %v; want a bad request", name, c, err)
 		} else if strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: got %q; want one line", name, err)
@@ -76,11 +76,11 @@ func FuzzParseCursor(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		c, err := parseCursor(text, "items", "enrolments")
 		switch {
-		case err != nil && (c != nil || !errors.Is(err, ErrBadRequest)):
+		case err != nil && (c != (cursor{}) || !errors.Is(err, ErrBadRequest)):
 			t.Errorf("got %+v, %v; want a bad request and no cursor", c, err)
-		case err == nil && c == nil && text != "":
+		case err == nil && c.atStart() && text != "":
 			t.Errorf("%q was taken for nothing", text)
-		case c != nil && (c.String() != text || c.N < 0 || c.At < 0 || c.At > lastTime):
+		case c != (cursor{}) && (c.String() != text || c.N < 0 || c.At < 0 || c.At > lastTime):
 			t.Errorf("%q was taken as %+v, %q", text, c, c.String())
 		}
 	})
@@ -139,22 +139,17 @@ func pageThrough(t *testing.T, n, limit int, most int64, keep, lists int) (all [
 		p.most = most
 		for i := range lists {
 			list := fmt.Sprint(i)
-			var from *int
-			if at != nil && at.List < list {
-				at = nil
+			if at.List < list {
+				at = cursor{}
 			}
-			if at != nil {
-				if at.List > list {
-					continue
-				}
-				from = new(int)
-				*from = int(at.N)
+			if at.List > list {
+				continue
 			}
-			if err := fill(p, from, rows[int, int]{
-				read: func(after *int, each func(int) bool) error {
+			if err := fill(p, at, rows[int, int]{
+				read: func(after cursor, each func(int) bool) error {
 					first := i * n
-					if after != nil {
-						first = *after + 1
+					if !after.atStart() {
+						first = int(after.N) + 1
 					}
 					for v := first; v < (i+1)*n && each(v); v++ {
 					}
@@ -190,7 +185,7 @@ func TestPageOfNobody(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
 	p := newPager[int](ctx, Paging{Limit: 1})
-	if err := fill(p, nil, rows[int, int]{}); !errors.Is(err, context.Canceled) {
+	if err := fill(p, cursor{}, rows[int, int]{}); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v; want it ended", err)
 	}
 }

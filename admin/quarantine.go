@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -31,10 +30,6 @@ func (l *Local) Quarantine(ctx context.Context, f QuarantineFilter) (page Page[Q
 	case f.Kind == QuarantineHeld, !f.Target.IsZero():
 		lists = lists[:1]
 	}
-	at, err := f.open(lists...)
-	if err != nil {
-		return page, err
-	}
 	var refused []relay.Refusal
 	if f.Kind != QuarantineHeld && f.Target.IsZero() {
 		if refused, err = l.o.Relay.Refusals(ctx); err != nil {
@@ -42,24 +37,23 @@ func (l *Local) Quarantine(ctx context.Context, f QuarantineFilter) (page Page[Q
 		}
 		refused = slices.SortedFunc(slices.Values(refused), byLast)
 	}
-	p := newPager[Quarantined](ctx, f.Paging)
-	if f.Kind != QuarantineRefused && (at == nil || at.List == listHeld) {
-		if err = l.look(ctx, func(v *look) error { return v.heldItems(p, f, at, len(refused) > 0) }); err != nil || p.over() {
-			return p.page, err
+	return readLists(ctx, l, f.Paging, lists, func(v *look, p *pager[Quarantined], at cursor) error {
+		if f.Kind != QuarantineRefused && at.List != listRefused {
+			if err := v.heldItems(p, f, at, len(refused) > 0); err != nil || p.over() {
+				return err
+			}
+			at = cursor{}
 		}
-		at = nil
-	}
-	return p.page, refusals(p, f, at, refused)
+		return refusals(p, f, at, refused)
+	})
 }
 
 // heldItems lists the items in quarantine, last held first.
-func (v *look) heldItems(p *pager[Quarantined], f QuarantineFilter, at *cursor, more bool) error {
-	var after *store.HeldItem
-	if at != nil {
-		after = &store.HeldItem{Item: store.Item{Target: at.Key, Seq: at.N}, HeldAt: time.UnixMilli(at.At).UTC()}
-	}
-	return fill(p, after, rows[store.HeldItem, Quarantined]{
-		read: v.Reader.Quarantine,
+func (v *look) heldItems(p *pager[Quarantined], f QuarantineFilter, at cursor, more bool) error {
+	return fill(p, at, rows[store.HeldItem, Quarantined]{
+		read: func(after cursor, each func(store.HeldItem) bool) error {
+			return v.Quarantine(resumeAfter(after, store.HeldItem{Item: store.Item{Target: after.Key, Seq: after.N}, HeldAt: after.time()}), each)
+		},
 		show: func(h store.HeldItem) (q Quarantined, ok bool, err error) {
 			if !f.Target.IsZero() && h.Target != f.Target || !f.Sender.IsZero() && h.Sender != f.Sender {
 				return q, false, nil
@@ -80,18 +74,10 @@ func byLast(a, b relay.Refusal) int {
 }
 
 // refusals lists refused pushes, from where a cursor stands.
-func refusals(p *pager[Quarantined], f QuarantineFilter, at *cursor, list []relay.Refusal) error {
-	var after *relay.Refusal
-	if at != nil {
-		after = &relay.Refusal{ID: at.N, At: time.UnixMilli(at.At).UTC()}
-	}
-	return fill(p, after, rows[relay.Refusal, Quarantined]{
-		read: func(after *relay.Refusal, each func(relay.Refusal) bool) error {
-			for _, r := range list {
-				if (after == nil || byLast(*after, r) < 0) && !each(r) {
-					break
-				}
-			}
+func refusals(p *pager[Quarantined], f QuarantineFilter, at cursor, list []relay.Refusal) error {
+	return fill(p, at, rows[relay.Refusal, Quarantined]{
+		read: func(after cursor, each func(relay.Refusal) bool) error {
+			eachAfter(list, resumeAfter(after, relay.Refusal{ID: after.N, At: after.time()}), byLast, each)
 			return nil
 		},
 		show: func(r relay.Refusal) (Quarantined, bool, error) {

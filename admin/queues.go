@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -24,13 +23,9 @@ type share struct {
 }
 
 // shares lists with one of Shares and SharesOf.
-func shares(list func(key, after wire.PublicKey, each func(wire.PublicKey, store.Usage) bool) error, key wire.PublicKey) func(*share, func(share) bool) error {
-	return func(after *share, each func(share) bool) error {
-		var from wire.PublicKey
-		if after != nil {
-			from = after.key
-		}
-		return list(key, from, func(k wire.PublicKey, u store.Usage) bool { return each(share{k, u}) })
+func shares(list func(key, after wire.PublicKey, each func(wire.PublicKey, store.Usage) bool) error, key wire.PublicKey) func(cursor, func(share) bool) error {
+	return func(after cursor, each func(share) bool) error {
+		return list(key, after.Key, func(k wire.PublicKey, u store.Usage) bool { return each(share{k, u}) })
 	}
 }
 
@@ -47,15 +42,10 @@ func (l *Local) Queues(ctx context.Context, f QueueFilter) (page Page[Queue], er
 	if !f.Sender.IsZero() {
 		list = listQueuesOf
 	}
-	at, err := f.open(list)
-	if err != nil {
-		return page, err
-	}
 	if err := checkText("text", f.Text); err != nil {
 		return page, err
 	}
-	p := newPager[Queue](ctx, f.Paging)
-	err = l.look(ctx, func(v *look) error {
+	return readLists(ctx, l, f.Paging, []string{list}, func(v *look, p *pager[Queue], at cursor) error {
 		switch {
 		case !f.Target.IsZero():
 			return v.oneQueue(p, f)
@@ -64,26 +54,15 @@ func (l *Local) Queues(ctx context.Context, f QueueFilter) (page Page[Queue], er
 		}
 		return v.queues(p, f, at)
 	})
-	return p.page, err
 }
 
 // queues lists all queues, in the order asked for.
-func (v *look) queues(p *pager[Queue], f QueueFilter, at *cursor) error {
-	var after *store.Queue
-	if at != nil {
-		after = &store.Queue{Target: at.Key}
-		switch f.Sort {
-		case store.ByBytes:
-			after.Bytes = at.N
-		case store.ByOldest:
-			after.Oldest = time.UnixMilli(at.At).UTC()
-		default:
-			after.Items = at.N
-		}
-	}
+func (v *look) queues(p *pager[Queue], f QueueFilter, at cursor) error {
 	text := newNeedle(f.Text)
-	return fill(p, after, rows[store.Queue, Queue]{
-		read: func(after *store.Queue, each func(store.Queue) bool) error { return v.Queues(f.Sort, after, each) },
+	return fill(p, at, rows[store.Queue, Queue]{
+		read: func(after cursor, each func(store.Queue) bool) error { // the store uses only the field that it sorts by
+			return v.Queues(f.Sort, resumeAfter(after, store.Queue{Target: after.Key, Usage: store.Usage{Items: after.N, Bytes: after.N}, Oldest: after.time()}), each)
+		},
 		show: func(q store.Queue) (Queue, bool, error) { return v.queue(q, text) },
 		mark: func(q store.Queue) cursor {
 			c := cursor{List: listQueues + string(f.Sort), Key: q.Target}
@@ -101,13 +80,9 @@ func (v *look) queues(p *pager[Queue], f QueueFilter, at *cursor) error {
 }
 
 // queuesOf lists the queues that hold items of a sender, in the order of their keys.
-func (v *look) queuesOf(p *pager[Queue], f QueueFilter, at *cursor) error {
-	var after *share
-	if at != nil {
-		after = &share{key: at.Key}
-	}
+func (v *look) queuesOf(p *pager[Queue], f QueueFilter, at cursor) error {
 	text := newNeedle(f.Text)
-	return fill(p, after, rows[share, Queue]{
+	return fill(p, at, rows[share, Queue]{
 		read: shares(v.SharesOf, f.Sender),
 		show: func(s share) (q Queue, ok bool, err error) {
 			row, err := v.Queue(s.key)
@@ -171,27 +146,17 @@ func (v *look) queue(q store.Queue, text needle) (shown Queue, ok bool, err erro
 
 // Shares implements [Service].
 func (l *Local) Shares(ctx context.Context, f ShareFilter) (page Page[Share], err error) {
-	at, err := f.open(listShares)
-	if err != nil {
-		return page, err
-	}
 	if err := checkKey("target", f.Target); err != nil {
 		return page, err
 	}
-	var after *share
-	if at != nil {
-		after = &share{key: at.Key}
-	}
-	p := newPager[Share](ctx, f.Paging)
-	err = l.look(ctx, func(v *look) error {
-		return fill(p, after, rows[share, Share]{
+	return readList(ctx, l, f.Paging, listShares, func(v *look) rows[share, Share] {
+		return rows[share, Share]{
 			read: shares(v.Shares, f.Target),
 			show: func(s share) (Share, bool, error) {
 				h, err := v.host(s.key)
 				return Share{Sender: h, Items: s.Items, Bytes: s.Bytes}, true, err
 			},
 			mark: func(s share) cursor { return cursor{List: listShares, Key: s.key} },
-		})
+		}
 	})
-	return p.page, err
 }

@@ -70,10 +70,6 @@ func (a rejectionRow) compare(b rejectionRow) int {
 
 // Rejections implements RejectionLister.
 func (l *Local) Rejections(ctx context.Context, f RejectionFilter) (page Page[Rejection], err error) {
-	at, err := f.open(listRejections)
-	if err != nil {
-		return page, err
-	}
 	if f.Kind != "" && !slices.Contains(relay.RefusedReasons, f.Kind) {
 		return page, fmt.Errorf("%w: kind must be one of %s", ErrBadRequest, strings.Join(relay.RefusedReasons, ", "))
 	}
@@ -87,22 +83,16 @@ func (l *Local) Rejections(ctx context.Context, f RejectionFilter) (page Page[Re
 		list[i] = rejectionRow{x, cursor{List: listRejections, At: max(x.LastAt.UnixMilli(), 0), Name: name}}
 	}
 	slices.SortFunc(list, rejectionRow.compare)
-	var after *rejectionRow
-	if at != nil {
-		after = &rejectionRow{cursor: *at}
-	}
-	p := newPager[Rejection](ctx, f.Paging)
-	err = l.look(ctx, func(v *look) error {
-		return fill(p, after, rows[rejectionRow, Rejection]{
-			read: func(after *rejectionRow, each func(rejectionRow) bool) error {
-				eachAfter(list, after, rejectionRow.compare, each)
+	return readList(ctx, l, f.Paging, listRejections, func(v *look) rows[rejectionRow, Rejection] {
+		return rows[rejectionRow, Rejection]{
+			read: func(after cursor, each func(rejectionRow) bool) error {
+				eachAfter(list, resumeAfter(after, rejectionRow{cursor: after}), rejectionRow.compare, each)
 				return nil
 			},
 			show: func(r rejectionRow) (Rejection, bool, error) { return v.filteredRejection(r.Rejection, f) },
 			mark: func(r rejectionRow) cursor { return r.cursor },
-		})
+		}
 	})
-	return p.page, err
 }
 
 func (v *look) filteredRejection(x relay.Rejection, f RejectionFilter) (shown Rejection, ok bool, err error) {

@@ -13,31 +13,16 @@ const listSenders = "sender-lists"
 
 // SenderLists implements [Service].
 func (l *Local) SenderLists(ctx context.Context, paging Paging) (page Page[SenderList], err error) {
-	at, err := paging.open(listSenders)
-	if err != nil {
-		return page, err
-	}
-	var after *store.SenderList
-	if at != nil {
-		after = &store.SenderList{Target: at.Key}
-	}
-	p := newPager[SenderList](ctx, paging)
-	err = l.look(ctx, func(v *look) error {
-		return fill(p, after, rows[store.SenderList, SenderList]{
-			read: func(after *store.SenderList, each func(store.SenderList) bool) error {
-				if after == nil {
-					after = &store.SenderList{}
-				}
-				return v.SenderLists(after.Target, each)
-			},
+	return readList(ctx, l, paging, listSenders, func(v *look) rows[store.SenderList, SenderList] {
+		return rows[store.SenderList, SenderList]{
+			read: func(after cursor, each func(store.SenderList) bool) error { return v.SenderLists(after.Key, each) },
 			show: func(s store.SenderList) (SenderList, bool, error) {
 				h, err := v.host(s.Target)
 				return SenderList{Target: h, Count: len(s.Senders), IAT: s.IAT}, true, err
 			},
 			mark: func(s store.SenderList) cursor { return cursor{List: listSenders, Key: s.Target} },
-		})
+		}
 	})
-	return p.page, err
 }
 
 // SenderList implements [Service].
