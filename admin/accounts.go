@@ -201,17 +201,17 @@ func (l *Local) Account(ctx context.Context, name string) (Account, error) {
 
 // BlockAccount implements AccountWriter.
 func (l *Local) BlockAccount(ctx context.Context, a AccountAction) (AccountResult, error) {
-	return l.changeAccount(ctx, a, a.checkWhy(), l.o.Relay.BlockAccount)
+	return l.changeAccount(ctx, a, reasonRequired, l.o.Relay.BlockAccount)
 }
 
 // UnblockAccount implements AccountWriter.
 func (l *Local) UnblockAccount(ctx context.Context, a AccountAction) (AccountResult, error) {
-	return l.changeAccount(ctx, a, a.check(), l.o.Relay.UnblockAccount)
+	return l.changeAccount(ctx, a, reasonOptional, l.o.Relay.UnblockAccount)
 }
 
-func (l *Local) changeAccount(ctx context.Context, a AccountAction, invalid error, change func(context.Context, string, relay.Deed) (bool, error)) (r AccountResult, err error) {
-	if invalid != nil {
-		return r, invalid
+func (l *Local) changeAccount(ctx context.Context, a AccountAction, needsReason bool, change func(context.Context, string, relay.Deed) (bool, error)) (r AccountResult, err error) {
+	if err := a.checkWith(needsReason); err != nil {
+		return r, err
 	}
 	r.DryRun = a.DryRun
 	if r.Changed, err = change(ctx, a.Account, a.forRelay(a.DryRun)); err != nil {
@@ -223,7 +223,7 @@ func (l *Local) changeAccount(ctx context.Context, a AccountAction, invalid erro
 
 // Forget implements Forgetter.
 func (l *Local) Forget(ctx context.Context, a ForgetAction) (r HostsResult, err error) {
-	if err := a.checkWhy(); err != nil {
+	if err := a.checkWith(reasonRequired); err != nil {
 		return r, err
 	}
 	outcomes, err := l.o.Relay.ForgetHosts(ctx, a.Keys, a.NotSeenSince, a.forRelay(a.DryRun))

@@ -15,31 +15,29 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func (a Action) check() error {
-	if strings.TrimSpace(a.Actor) == "" || len(a.Actor) > 200 || len(a.Reason) > 1000 || !utf8.ValidString(a.Actor+a.Reason) {
+// checkWith validates an action. One that takes something from a host needs a reason.
+func (a Action) checkWith(needsReason bool) error {
+	switch {
+	case strings.TrimSpace(a.Actor) == "" || len(a.Actor) > 200 || len(a.Reason) > 1000 || !utf8.ValidString(a.Actor+a.Reason):
 		return fmt.Errorf("%w: the actor must be 1 to 200 bytes and the reason at most 1000 bytes of UTF-8", ErrBadRequest)
-	}
-	if strings.ContainsFunc(a.Actor+a.Reason, control) {
+	case strings.ContainsFunc(a.Actor+a.Reason, control):
 		return fmt.Errorf("%w: the actor and the reason must each be one line, without control characters", ErrBadRequest)
+	case needsReason && strings.TrimSpace(a.Reason) == "":
+		return fmt.Errorf("%w: this action requires a reason", ErrBadRequest)
 	}
 	return nil
 }
+
+// Arguments of Action.checkWith.
+const (
+	reasonOptional = false
+	reasonRequired = true
+)
 
 // control finds what the log, and those it is told to, could take for more than
 // text: control characters, separators of lines, and marks of direction.
 func control(r rune) bool {
 	return unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp, unicode.Bidi_Control)
-}
-
-// checkWhy is check for what takes something from somebody: that needs a reason.
-func (a Action) checkWhy() error {
-	if err := a.check(); err != nil {
-		return err
-	}
-	if strings.TrimSpace(a.Reason) == "" {
-		return fmt.Errorf("%w: this action requires a reason", ErrBadRequest)
-	}
-	return nil
 }
 
 func (a Action) forRelay(dry bool) relay.Deed {
@@ -70,32 +68,34 @@ func actionError(err error) error {
 	return err // it cannot be done now, and nothing is protected by that
 }
 
+// translateNotFound returns notFound if err is store.ErrNotFound, and otherwise err.
+func translateNotFound(err, notFound error) error {
+	if errors.Is(err, store.ErrNotFound) {
+		return notFound
+	}
+	return err
+}
+
 // Hold implements [Service].
 func (l *Local) Hold(ctx context.Context, a ItemAction) (ItemResult, error) {
-	if err := a.checkWhy(); err != nil {
-		return ItemResult{}, err
-	}
-	return a.do(ctx, l.o.Relay.Hold)
+	return a.do(ctx, reasonRequired, l.o.Relay.Hold)
 }
 
 // Release implements [Service].
 func (l *Local) Release(ctx context.Context, a ItemAction) (ItemResult, error) {
-	if err := a.check(); err != nil {
-		return ItemResult{}, err
-	}
-	return a.do(ctx, l.o.Relay.Release)
+	return a.do(ctx, reasonOptional, l.o.Relay.Release)
 }
 
 // Discard implements [Service].
 func (l *Local) Discard(ctx context.Context, a ItemAction) (ItemResult, error) {
-	if err := a.checkWhy(); err != nil {
-		return ItemResult{}, err
-	}
-	return a.do(ctx, l.o.Relay.Discard)
+	return a.do(ctx, reasonRequired, l.o.Relay.Discard)
 }
 
 // do does something to the items, which the relay looks at, and counts.
-func (a ItemAction) do(ctx context.Context, what func(context.Context, []relay.ItemRef, relay.Deed) ([]relay.Outcome, error)) (r ItemResult, err error) {
+func (a ItemAction) do(ctx context.Context, needsReason bool, what func(context.Context, []relay.ItemRef, relay.Deed) ([]relay.Outcome, error)) (r ItemResult, err error) {
+	if err := a.checkWith(needsReason); err != nil {
+		return r, err
+	}
 	list, err := what(ctx, a.Items, a.forRelay(a.DryRun))
 	if err != nil {
 		return r, actionError(err)
@@ -116,7 +116,7 @@ func (a ItemAction) do(ctx context.Context, what func(context.Context, []relay.I
 
 // Dismiss implements [Service].
 func (l *Local) Dismiss(ctx context.Context, a DismissAction) (r DismissResult, err error) {
-	if err := a.check(); err != nil {
+	if err := a.checkWith(reasonOptional); err != nil {
 		return r, err
 	}
 	n, err := l.o.Relay.Dismiss(ctx, a.IDs, a.forRelay(a.DryRun))
@@ -128,22 +128,19 @@ func (l *Local) Dismiss(ctx context.Context, a DismissAction) (r DismissResult, 
 
 // Revoke implements [Service].
 func (l *Local) Revoke(ctx context.Context, a HostAction) (r HostResult, err error) {
-	if err := cmp.Or(a.checkWhy(), checkKey("key", a.Key)); err != nil {
+	if err := cmp.Or(a.checkWith(reasonRequired), checkKey("key", a.Key)); err != nil {
 		return r, err
 	}
 	was, err := l.o.Relay.RevokeHost(ctx, a.Key, a.forRelay(a.DryRun))
-	if errors.Is(err, store.ErrNotFound) {
-		return r, noHost(a.Key)
-	}
 	if err != nil {
-		return r, actionError(err)
+		return r, actionError(translateNotFound(err, noHost(a.Key)))
 	}
 	return l.hostResult(ctx, a, was)
 }
 
 // Block implements [Service].
 func (l *Local) Block(ctx context.Context, a BlockAction) (r HostResult, err error) {
-	if err := cmp.Or(a.checkWhy(), checkKey("key", a.Key)); err != nil {
+	if err := cmp.Or(a.checkWith(reasonRequired), checkKey("key", a.Key)); err != nil {
 		return r, err
 	}
 	if err := l.checkEnd(a.Until, "block the host until you unblock it"); err != nil {
@@ -158,7 +155,7 @@ func (l *Local) Block(ctx context.Context, a BlockAction) (r HostResult, err err
 
 // Deny implements [Service].
 func (l *Local) Deny(ctx context.Context, a DenyAction) (r DenyResult, err error) {
-	if err := a.checkWhy(); err != nil {
+	if err := a.checkWith(reasonRequired); err != nil {
 		return r, err
 	}
 	if a.HostFP == "" && a.ClientID == "" {
@@ -226,15 +223,12 @@ func (l *Local) hostResult(ctx context.Context, a HostAction, changed bool) (r H
 
 // Unblock implements [Service].
 func (l *Local) Unblock(ctx context.Context, a UnblockAction) (d Denial, err error) {
-	if err := a.check(); err != nil {
+	if err := a.checkWith(reasonOptional); err != nil {
 		return d, err
 	}
 	was, err := l.o.Relay.Unblock(ctx, relay.DenialRef{ID: a.ID, HostFP: a.HostFP, AddedAt: a.AddedAt}, a.forRelay(a.DryRun))
-	if errors.Is(err, store.ErrNotFound) {
-		return d, fmt.Errorf("%w: there is no denial %d: see agentmbx relay admin deny", ErrNotFound, a.ID)
-	}
 	if err != nil {
-		return d, actionError(err)
+		return d, actionError(translateNotFound(err, fmt.Errorf("%w: there is no denial %d: see agentmbx relay admin deny", ErrNotFound, a.ID)))
 	}
 	return denialAt(was, a.DryRun && (was.Until.IsZero() || was.Until.After(l.o.Now()))), nil
 }

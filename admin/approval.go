@@ -84,23 +84,20 @@ func (l *Local) JoinRequests(ctx context.Context, f JoinFilter) (page Page[relay
 
 // Approve implements ApprovalWriter.
 func (l *Local) Approve(ctx context.Context, a ApprovalAction) (ApprovalResult, error) {
-	if err := a.check(); err != nil {
-		return ApprovalResult{}, err
-	}
-	return l.decideAdmission(ctx, a, l.o.Relay.Approve)
+	return l.decideAdmission(ctx, a, reasonOptional, l.o.Relay.Approve)
 }
 
 // Reject implements ApprovalWriter.
 func (l *Local) Reject(ctx context.Context, a ApprovalAction) (ApprovalResult, error) {
-	if err := a.checkWhy(); err != nil {
-		return ApprovalResult{}, err
-	}
-	return l.decideAdmission(ctx, a, l.o.Relay.Reject)
+	return l.decideAdmission(ctx, a, reasonRequired, l.o.Relay.Reject)
 }
 
-func (l *Local) decideAdmission(ctx context.Context, a ApprovalAction,
+func (l *Local) decideAdmission(ctx context.Context, a ApprovalAction, needsReason bool,
 	decide func(context.Context, []wire.PublicKey, relay.Deed) ([]relay.Decision, error),
 ) (ApprovalResult, error) {
+	if err := a.checkWith(needsReason); err != nil {
+		return ApprovalResult{}, err
+	}
 	if len(a.Hosts) == 0 || len(a.Hosts) > relay.MaxItems {
 		return ApprovalResult{}, fmt.Errorf("%w: specify 1 to %d hosts, not %d", ErrBadRequest, relay.MaxItems, len(a.Hosts))
 	}

@@ -2,13 +2,13 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/delivery"
@@ -53,12 +53,11 @@ func listed(d store.Delivery) Delivery {
 
 // Delivery implements [Service].
 func (l *Local) Delivery(ctx context.Context, id string) (Delivery, error) {
-	var d store.Delivery
-	err := l.store.View(ctx, func(r store.Reader) (err error) { d, err = r.Delivery(id); return err })
-	if errors.Is(err, store.ErrNotFound) {
-		return Delivery{}, noDelivery(id)
+	d, err := storeio.Read(ctx, l.store, func(r store.Reader) (store.Delivery, error) { return r.Delivery(id) })
+	if err != nil {
+		return Delivery{}, translateNotFound(err, noDelivery(id))
 	}
-	return deliveryOf(d), err
+	return deliveryOf(d), nil
 }
 
 func noDelivery(id string) error {
@@ -79,16 +78,9 @@ func deliveryOf(d store.Delivery) Delivery {
 	return v
 }
 
-// errDry rolls back the transaction of a dry run.
-var errDry = errors.New("dry run")
-
 // deliveryLine is what the relay log says of what a person did about an alert.
 type deliveryLine struct {
-	V       int    `json:"v"`
-	Type    string `json:"type"`
-	At      string `json:"at"`
-	Actor   string `json:"actor"`
-	Reason  string `json:"reason"`
+	logHeader
 	ID      string `json:"id"`
 	Channel string `json:"channel"`
 	Kind    string `json:"kind"`
@@ -96,66 +88,48 @@ type deliveryLine struct {
 	Was     string `json:"was,omitempty"` // its state before that
 }
 
-// settle does something about a delivery, in one transaction with its line in the log.
-func (l *Local) settle(ctx context.Context, op string, a Action, dry bool, do func(tx store.Tx, now time.Time, line *deliveryLine) (store.Delivery, error)) (DeliveryResult, error) {
-	now := l.storeTime()
-	var d store.Delivery
-	err := l.store.Update(ctx, func(tx store.Tx) (err error) {
-		line := deliveryLine{V: 1, Type: "relay-" + op, At: wire.FormatTime(now), Actor: a.Actor, Reason: a.Reason}
-		if d, err = do(tx, now, &line); err != nil {
-			return err
-		}
-		line.ID, line.Channel, line.Kind = d.ID, d.Channel, d.Kind
-		b, err := json.Marshal(line)
-		if err == nil {
-			err = tx.AppendLog(now, op, b)
-		}
-		if err == nil && dry {
-			err = errDry
-		}
-		return err
-	})
-	if err != nil && !errors.Is(err, errDry) {
-		return DeliveryResult{}, err
-	}
-	return DeliveryResult{Delivery: deliveryOf(d), DryRun: dry}, nil
-}
-
 // ResolveDelivery implements [Service].
-func (l *Local) ResolveDelivery(ctx context.Context, a DeliveryAction) (DeliveryResult, error) {
-	if err := a.check(); err != nil {
-		return DeliveryResult{}, err
+func (l *Local) ResolveDelivery(ctx context.Context, a DeliveryAction) (r DeliveryResult, err error) {
+	if err := a.checkWith(reasonOptional); err != nil {
+		return r, err
 	}
-	r, err := l.settle(ctx, "resolve-delivery", a.Action, a.DryRun, func(tx store.Tx, now time.Time, line *deliveryLine) (store.Delivery, error) {
+	var d store.Delivery
+	err = l.applyLogged(ctx, "resolve-delivery", a.Action, a.DryRun, func(tx store.Tx, now time.Time, h logHeader) (any, error) {
 		was, err := tx.Delivery(a.ID)
 		if err != nil {
-			return was, err
+			return nil, err
 		}
-		line.As, line.Was = a.As, was.State
 		if a.As == string(delivery.AsResend) && l.o.Courier != nil { // without one, the next start knows the channels
 			if err := l.o.Courier.Knows(was.Channel); err != nil {
-				return was, fmt.Errorf("resend %s: %w", was.ID, err)
+				return nil, fmt.Errorf("resend %s: %w", was.ID, err)
 			}
 		}
-		return delivery.Resolve(tx, a.ID, delivery.Verdict(a.As), now)
+		d, err = delivery.Resolve(tx, a.ID, delivery.Verdict(a.As), now)
+		return deliveryLine{h, d.ID, d.Channel, d.Kind, a.As, was.State}, err
 	})
-	if errors.Is(err, store.ErrNotFound) {
-		return r, noDelivery(a.ID)
+	if err != nil {
+		return r, translateNotFound(err, noDelivery(a.ID))
 	}
-	return r, err
+	return DeliveryResult{deliveryOf(d), a.DryRun}, nil
 }
 
 // TestChannel implements [Service].
 func (l *Local) TestChannel(ctx context.Context, a ChannelAction) (DeliveryResult, error) {
-	if err := a.check(); err != nil {
+	if err := a.checkWith(reasonOptional); err != nil {
 		return DeliveryResult{}, err
 	}
 	if l.o.Courier == nil {
 		return DeliveryResult{}, fmt.Errorf("test a channel: %w", relay.ErrDetached)
 	}
-	return l.settle(ctx, "test-channel", a.Action, a.DryRun, func(tx store.Tx, _ time.Time, _ *deliveryLine) (store.Delivery, error) {
-		return l.o.Courier.AddTest(capability.BackendTx(tx), a.Channel, a.Actor)
+	var d store.Delivery
+	err := l.applyLogged(ctx, "test-channel", a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (_ any, err error) {
+		d, err = l.o.Courier.AddTest(capability.BackendTx(tx), a.Channel, a.Actor)
+		return deliveryLine{logHeader: h, ID: d.ID, Channel: d.Channel, Kind: d.Kind}, err
 	})
+	if err != nil {
+		return DeliveryResult{}, err
+	}
+	return DeliveryResult{deliveryOf(d), a.DryRun}, nil
 }
 
 // longestWaiting is the delivery that has waited longest for a person, nil when none

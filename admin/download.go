@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Downloader is implemented by a Service that can send a backup.
@@ -26,10 +25,7 @@ type DownloadAction struct {
 
 // downloadLine is the relay log entry of a download.
 type downloadLine struct {
-	V    int    `json:"v"`
-	Type string `json:"type"`
-	At   string `json:"at"`
-	Action
+	logHeader
 	File string `json:"file"`
 }
 
@@ -49,7 +45,7 @@ func FindBackup(list []backup.Entry, name string) (found backup.Entry, err error
 
 // DownloadBackup implements Downloader, and logs the download before it begins.
 func (l *Local) DownloadBackup(ctx context.Context, a DownloadAction, w io.Writer) error {
-	if err := a.check(); err != nil {
+	if err := a.checkWith(reasonOptional); err != nil {
 		return err
 	}
 	list, err := l.Backups(ctx)
@@ -60,7 +56,7 @@ func (l *Local) DownloadBackup(ctx context.Context, a DownloadAction, w io.Write
 	if err != nil {
 		return err
 	}
-	if err := l.appendLog(ctx, "backup-download", downloadLine{1, "relay-backup-download", wire.FormatTime(l.storeTime()), a.Action, e.Path}); err != nil {
+	if err := l.appendLog(ctx, "backup-download", downloadLine{newLogHeader("backup-download", l.storeTime(), a.Action), e.Path}); err != nil {
 		// A full or damaged store is a reason to download a backup.
 		l.log.Error("cannot record the download in the relay log; downloading anyway", "actor", a.Actor, "file", e.Path, "err", err)
 	}

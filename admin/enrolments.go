@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -216,12 +215,10 @@ func (l *Local) Enrolment(ctx context.Context, key wire.PublicKey) (e Enrolment,
 	}
 	err = l.look(ctx, func(v *look) error {
 		row, err := v.Reader.Enrolment(key)
-		if errors.Is(err, store.ErrNotFound) {
-			return noHost(key)
+		if err != nil {
+			return translateNotFound(err, noHost(key))
 		}
-		if err == nil {
-			e, err = v.shown(row)
-		}
+		e, err = v.shown(row)
 		return err
 	})
 	return e, err

@@ -5,13 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // JobEvidence is the job that projects evidence. It exists only in a running relay with
@@ -81,54 +81,37 @@ type EvidenceResult struct {
 
 // evidenceLine is what the relay log says of what a person did about an event.
 type evidenceLine struct {
-	V      int    `json:"v"`
-	Type   string `json:"type"`
-	At     string `json:"at"`
-	Actor  string `json:"actor"`
-	Reason string `json:"reason"`
-	ID     int64  `json:"id"`
-	Event  string `json:"event_id"`
-	Kind   string `json:"event_type"`
-	As     string `json:"as"`
+	logHeader
+	ID    int64  `json:"id"`
+	Event string `json:"event_id"`
+	Kind  string `json:"event_type"`
+	As    string `json:"as"`
 }
 
 // ResolveEvidence implements [Service].
 func (l *Local) ResolveEvidence(ctx context.Context, a EvidenceAction) (EvidenceResult, error) {
-	check := a.check
-	if a.As == EvidenceDiscard {
-		check = a.checkWhy
-	}
-	if err := check(); err != nil {
+	if err := a.checkWith(a.As == EvidenceDiscard); err != nil {
 		return EvidenceResult{}, err
 	}
 	if a.As != EvidenceRequeue && a.As != EvidenceDiscard {
 		return EvidenceResult{}, fmt.Errorf("%w: \"as\" must be %s or %s", ErrBadRequest, EvidenceRequeue, EvidenceDiscard)
 	}
-	now := l.storeTime()
 	var was store.Evidence
-	err := l.store.Update(ctx, func(tx store.Tx) (err error) {
+	err := l.applyLogged(ctx, "resolve-evidence", a.Action, a.DryRun, func(tx store.Tx, now time.Time, h logHeader) (_ any, err error) {
 		if a.As == EvidenceRequeue {
 			was, err = embedded.Requeue(tx, a.ID, now)
 		} else {
 			was, err = embedded.Discard(tx, a.ID)
 		}
 		if err != nil {
-			return err
+			return nil, err
 		}
-		line, err := json.Marshal(evidenceLine{V: 1, Type: "relay-resolve-evidence", At: wire.FormatTime(now), Actor: a.Actor, Reason: a.Reason, ID: a.ID,
-			Event: embedded.RowOf(was).Event.ID.String(), Kind: was.Type, As: a.As})
-		if err == nil {
-			err = tx.AppendLog(now, "resolve-evidence", line)
-		}
-		if err == nil && a.DryRun {
-			err = errDry
-		}
-		return err
+		return evidenceLine{h, a.ID, embedded.RowOf(was).Event.ID.String(), was.Type, a.As}, nil
 	})
 	switch {
 	case errors.Is(err, evidence.ErrNoEvent):
 		return EvidenceResult{}, fmt.Errorf("%w: there is no poison event %d: see agentmbx relay admin evidence list", ErrNotFound, a.ID)
-	case err != nil && !errors.Is(err, errDry):
+	case err != nil:
 		return EvidenceResult{}, err
 	}
 	return EvidenceResult{Event: shownEvent(was), DryRun: a.DryRun}, nil
@@ -138,18 +121,11 @@ func (l *Local) ResolveEvidence(ctx context.Context, a EvidenceAction) (Evidence
 // and gets none.
 func (l *Local) evidenceCounts(r store.Reader) (*evidence.Counts, error) {
 	n, err := r.EvidenceCounts()
-	if err != nil {
+	hasEvents := slices.ContainsFunc(store.EvidenceStates, func(state string) bool { return n.ByState[state] > 0 })
+	if err != nil || !hasEvents && !l.o.Evidence {
 		return nil, err
 	}
-	any := l.o.Evidence
-	for _, of := range n.ByState {
-		any = any || of > 0
-	}
-	if !any {
-		return nil, nil
-	}
-	c := embedded.CountsOf(n)
-	return &c, nil
+	return new(embedded.CountsOf(n)), nil
 }
 
 // evidenceProblems reports poison events, a failing sink and lost history.
@@ -164,9 +140,7 @@ func (l *Local) evidenceProblems(ctx context.Context, s Status) (list []string) 
 		list = append(list, "evidence events are waiting because the last projection failed: "+j.Last.Detail)
 	}
 	if l.o.EvidenceProblem != nil {
-		if p := l.o.EvidenceProblem(ctx); p != "" {
-			list = append(list, p)
-		}
+		list = append(list, problemList(l.o.EvidenceProblem(ctx))...)
 	}
 	return list
 }

@@ -2,13 +2,12 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 
+	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // EvidenceRebuilder is implemented by a Service that can refill its evidence sink.
@@ -32,17 +31,13 @@ type RebuildResult struct {
 
 // rebuildLine is the relay log entry of a rebuild.
 type rebuildLine struct {
-	V        int    `json:"v"`
-	Type     string `json:"type"`
-	At       string `json:"at"`
-	Actor    string `json:"actor"`
-	Reason   string `json:"reason"`
-	Replayed int64  `json:"replayed"`
+	logHeader
+	Replayed int64 `json:"replayed"`
 }
 
 // RebuildEvidence implements EvidenceRebuilder.
 func (l *Local) RebuildEvidence(ctx context.Context, a RebuildAction) (RebuildResult, error) {
-	if err := a.check(); err != nil {
+	if err := a.checkWith(reasonOptional); err != nil {
 		return RebuildResult{}, err
 	}
 	if !l.o.Evidence {
@@ -50,14 +45,12 @@ func (l *Local) RebuildEvidence(ctx context.Context, a RebuildAction) (RebuildRe
 	}
 	now := l.storeTime()
 	n, err := embedded.Rebuild(ctx, l.o.Store, now, a.DryRun, func(tx store.Tx, replayed int64) error {
-		line, err := json.Marshal(rebuildLine{1, "relay-rebuild-evidence", wire.FormatTime(now), a.Actor, a.Reason, replayed})
-		if err == nil && l.o.Projector != nil { // also without events: a pass starts to watch the file again
-			err = jobs.Want(tx, JobEvidence, "a rebuild")
+		if l.o.Projector != nil { // also without events: a pass starts to watch the file again
+			if err := jobs.Want(tx, JobEvidence, "a rebuild"); err != nil {
+				return err
+			}
 		}
-		if err != nil {
-			return err
-		}
-		return tx.AppendLog(now, "rebuild-evidence", line)
+		return storeio.AppendLog(tx, now, "rebuild-evidence", rebuildLine{newLogHeader("rebuild-evidence", now, a.Action), replayed})
 	})
 	if err != nil {
 		return RebuildResult{}, err

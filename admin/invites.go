@@ -57,7 +57,7 @@ func (l *Local) Invites(ctx context.Context, paging Paging) (page Page[relay.Inv
 
 // CreateInvite implements ApprovalWriter.
 func (l *Local) CreateInvite(ctx context.Context, a CreateInviteAction) (InviteResult, error) {
-	if err := a.check(); err != nil {
+	if err := a.checkWith(reasonOptional); err != nil {
 		return InviteResult{}, err
 	}
 	life := clampedSeconds(a.ExpiresIn)
@@ -70,7 +70,7 @@ func (l *Local) CreateInvite(ctx context.Context, a CreateInviteAction) (InviteR
 
 // RevokeInvite implements ApprovalWriter.
 func (l *Local) RevokeInvite(ctx context.Context, a RevokeInviteAction) (InviteResult, error) {
-	if err := cmp.Or(a.checkWhy(), checkText("id", a.ID)); err != nil {
+	if err := cmp.Or(a.checkWith(reasonRequired), checkText("id", a.ID)); err != nil {
 		return InviteResult{}, err
 	}
 	invite, changed, err := l.o.Relay.RevokeInvite(ctx, strings.ToLower(a.ID), a.forRelay(a.DryRun))

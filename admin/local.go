@@ -149,6 +149,11 @@ func (o *Options) setDefaults() {
 	if o.ReplicaName == "" {
 		o.ReplicaName, _ = os.Hostname() // the ID identifies a replica without a name
 	}
+	for _, describe := range []*func() string{&o.CertificateProblem, &o.EnrolmentProblem} {
+		if *describe == nil {
+			*describe = func() string { return "" }
+		}
+	}
 	o.Log = cmp.Or(o.Log, o.Backups.Log, slog.New(slog.DiscardHandler))
 	o.FolderTimeout = cmp.Or(o.FolderTimeout, time.Second)
 	o.LeaseTime = cmp.Or(o.LeaseTime, jobs.DefaultLeaseTime)
@@ -201,7 +206,7 @@ func checkLimit(n int) error {
 
 // RotateEpoch implements [Service].
 func (l *Local) RotateEpoch(ctx context.Context, a Action) (string, error) {
-	if err := a.check(); err != nil {
+	if err := a.checkWith(reasonOptional); err != nil {
 		return "", err
 	}
 	return l.o.Relay.RotateEpoch(ctx, a.Actor, a.Reason)
@@ -220,7 +225,7 @@ func (l *Local) Runs(ctx context.Context, f RunFilter) ([]jobs.Run, error) {
 
 // StartJob implements [Service].
 func (l *Local) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) {
-	if err := (Action{Actor: q.By}).check(); err != nil {
+	if err := (Action{Actor: q.By}).checkWith(reasonOptional); err != nil {
 		return jobs.Run{}, err
 	}
 	if q.By == jobs.BySchedule {
@@ -238,30 +243,3 @@ func (l *Local) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) 
 
 // Run implements [Service].
 func (l *Local) Run(ctx context.Context, id int64) (jobs.Run, error) { return l.jobs.Find(ctx, id) }
-
-// askedLine is what the relay log says of a run that a person asked for.
-type askedLine struct {
-	V       int             `json:"v"`
-	Type    string          `json:"type"`
-	At      string          `json:"at"`
-	Actor   string          `json:"actor"`
-	Job     string          `json:"job"`
-	Args    json.RawMessage `json:"args,omitempty"`
-	Run     int64           `json:"run"`
-	Confirm bool            `json:"confirm,omitempty"`
-}
-
-// logAsked writes into the relay log that somebody had a job run.
-func logAsked(tx store.Tx, r jobs.Run, q jobs.Request) error {
-	b, err := json.Marshal(askedLine{V: 1, Type: "relay-run-job", At: wire.FormatTime(r.StartedAt), Actor: q.By, Job: q.Job, Run: r.ID, Confirm: q.Confirm, Args: q.Args})
-	if err != nil {
-		return err
-	}
-	return tx.AppendLog(r.StartedAt.UTC(), "run-job", b)
-}
-
-// appendLog writes an entry to the relay log for something that has already happened.
-func (l *Local) appendLog(ctx context.Context, op string, entry any) error {
-	at := l.o.Now().UTC()
-	return storeio.Record(ctx, l.store, func(tx store.Tx) error { return storeio.AppendLog(tx, at, op, entry) })
-}

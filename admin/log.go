@@ -4,9 +4,15 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
 	"strings"
+	"time"
 
+	"github.com/agentmbx/agentmbx/admin/internal/storeio"
+	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // MaxLogBytes is the total size of receipts after which [Service.Log] stops early.
@@ -72,4 +78,63 @@ func LogPage(ctx context.Context, svc Service, f LogFilter) (list []LogEntry, mo
 	f.Before, f.Limit = list[len(list)-1].ID, 1
 	older, err := svc.Log(ctx, f)
 	return list, len(older) > 0, err
+}
+
+// logHeader begins the relay log entry of an admin action.
+type logHeader struct {
+	V    int    `json:"v"`
+	Type string `json:"type"`
+	At   string `json:"at"`
+	Action
+}
+
+func newLogHeader(op string, at time.Time, a Action) logHeader {
+	return logHeader{1, "relay-" + op, wire.FormatTime(at), a}
+}
+
+// errDryRun rolls back the transaction of a dry run.
+var errDryRun = errors.New("dry run")
+
+// applyLogged runs change in one transaction with the relay log entry that it returns. A
+// dry run is the same transaction, rolled back.
+func (l *Local) applyLogged(ctx context.Context, op string, a Action, dryRun bool, change func(store.Tx, time.Time, logHeader) (entry any, err error)) error {
+	now := l.storeTime()
+	err := l.store.Update(ctx, func(tx store.Tx) error {
+		entry, err := change(tx, now, newLogHeader(op, now, a))
+		if err == nil {
+			err = storeio.AppendLog(tx, now, op, entry)
+		}
+		if err == nil && dryRun {
+			err = errDryRun
+		}
+		return err
+	})
+	if errors.Is(err, errDryRun) {
+		return nil
+	}
+	return err
+}
+
+// appendLog writes an entry to the relay log for something that has already happened.
+func (l *Local) appendLog(ctx context.Context, op string, entry any) error {
+	at := l.o.Now().UTC()
+	return storeio.Record(ctx, l.store, func(tx store.Tx) error { return storeio.AppendLog(tx, at, op, entry) })
+}
+
+// askedLine is what the relay log says of a run that a person asked for.
+type askedLine struct {
+	V       int             `json:"v"`
+	Type    string          `json:"type"`
+	At      string          `json:"at"`
+	Actor   string          `json:"actor"`
+	Job     string          `json:"job"`
+	Args    json.RawMessage `json:"args,omitempty"`
+	Run     int64           `json:"run"`
+	Confirm bool            `json:"confirm,omitempty"`
+}
+
+// logAsked records in the relay log that the operator started a job.
+func logAsked(tx store.Tx, r jobs.Run, q jobs.Request) error {
+	return storeio.AppendLog(tx, r.StartedAt.UTC(), "run-job",
+		askedLine{V: 1, Type: "relay-run-job", At: wire.FormatTime(r.StartedAt), Actor: q.By, Job: q.Job, Run: r.ID, Confirm: q.Confirm, Args: q.Args})
 }

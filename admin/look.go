@@ -47,10 +47,7 @@ func (v *look) enrolment(key wire.PublicKey) (*store.Enrolment, error) {
 // host names a host.
 func (v *look) host(key wire.PublicKey) (Host, error) {
 	e, err := v.enrolment(key)
-	if err != nil {
-		return Host{}, err
-	}
-	return hostOf(key, e), nil
+	return hostOf(key, e), err
 }
 
 func hostOf(key wire.PublicKey, e *store.Enrolment) Host {

@@ -29,11 +29,7 @@ type MaintenanceResult struct {
 
 // SetMaintenance implements MaintenanceSetter.
 func (l *Local) SetMaintenance(ctx context.Context, a MaintenanceAction) (MaintenanceResult, error) {
-	check := a.check
-	if a.On {
-		check = a.checkWhy
-	}
-	if err := check(); err != nil {
+	if err := a.checkWith(a.On); err != nil {
 		return MaintenanceResult{}, err
 	}
 	m, changed, err := l.o.Relay.SetMaintenance(ctx, a.On, a.forRelay(a.DryRun))

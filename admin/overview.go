@@ -21,8 +21,12 @@ func (l *Local) Overview(ctx context.Context) (o Overview, err error) {
 		return o, err
 	}
 	o.Refused = len(refused)
-	if o.Rejected, err = l.rejectionSummary(ctx); err != nil {
+	rejections, err := l.o.Relay.Rejections(ctx)
+	if err != nil {
 		return o, err
+	}
+	for _, x := range rejections { // newest first
+		o.Rejected = RejectionSummary{o.Rejected.Count + x.Count, rejections[0].LastAt}
 	}
 	err = l.look(ctx, func(v *look) error {
 		for _, top := range []struct {

@@ -46,7 +46,7 @@ func (b RemainingBackup) Expiry() string {
 
 // PurgeAccount implements AccountWriter.
 func (l *Local) PurgeAccount(ctx context.Context, a AccountAction) (r AccountResult, err error) {
-	if err := a.checkWhy(); err != nil {
+	if err := a.checkWith(reasonRequired); err != nil {
 		return r, err
 	}
 	r.DryRun = a.DryRun

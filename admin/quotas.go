@@ -78,7 +78,7 @@ func (l *Local) Quotas(ctx context.Context, s relay.QuotaSubject) (Quotas, error
 
 // SetQuota implements QuotaSetter.
 func (l *Local) SetQuota(ctx context.Context, a SetQuotaAction) (QuotaResult, error) {
-	if err := a.checkWhy(); err != nil {
+	if err := a.checkWith(reasonRequired); err != nil {
 		return QuotaResult{}, err
 	}
 	u, changed, err := l.o.Relay.SetQuota(ctx, a.QuotaSubject, a.Quota, a.forRelay(a.DryRun))
@@ -90,7 +90,7 @@ func (l *Local) SetQuota(ctx context.Context, a SetQuotaAction) (QuotaResult, er
 
 // UnsetQuota implements QuotaSetter.
 func (l *Local) UnsetQuota(ctx context.Context, a QuotaAction) (QuotaResult, error) {
-	if err := a.check(); err != nil {
+	if err := a.checkWith(reasonOptional); err != nil {
 		return QuotaResult{}, err
 	}
 	u, changed, err := l.o.Relay.UnsetQuota(ctx, a.QuotaSubject, a.forRelay(a.DryRun))
@@ -164,13 +164,4 @@ func fullQueuesText(list []relay.QuotaUsage) string {
 		named = append(named, fmt.Sprintf("at least %d more", more))
 	}
 	return strings.Join(named, "; ") + "; see agentmbx relay admin quotas"
-}
-
-// quotaProblems returns one problem if any queue is nearly full.
-func (l *Local) quotaProblems(r store.Reader) ([]string, error) {
-	list, err := l.o.Relay.FullQueues(r)
-	if text := fullQueuesText(list); text != "" {
-		return []string{text}, err
-	}
-	return nil, err
 }

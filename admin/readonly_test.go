@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/relay"
 )
 
 // Every exported method of Local is a call with an access, or belongs to its life cycle.
@@ -19,7 +20,7 @@ func TestEveryCallHasAnAccess(t *testing.T) {
 	for method := range reflect.TypeFor[*Local]().Methods() {
 		want := Reads
 		for in := range method.Type.Ins() {
-			if in == reflect.TypeFor[jobs.Request]() || in.Implements(reflect.TypeFor[interface{ check() error }]()) {
+			if in == reflect.TypeFor[jobs.Request]() || in.Implements(reflect.TypeFor[interface{ forRelay(bool) relay.Deed }]()) {
 				want = Writes
 			}
 		}

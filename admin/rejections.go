@@ -45,17 +45,6 @@ type RejectionSummary struct {
 	LastAt time.Time `json:"last_at,omitzero"`
 }
 
-func (l *Local) rejectionSummary(ctx context.Context) (s RejectionSummary, err error) {
-	list, err := l.o.Relay.Rejections(ctx)
-	for _, x := range list {
-		s.Count += x.Count
-	}
-	if len(list) > 0 {
-		s.LastAt = list[0].LastAt
-	}
-	return s, err
-}
-
 const listRejections = "rejections"
 
 // rejectionRow is a rejection with its place in the list.

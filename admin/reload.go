@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Reloader is implemented by a Service that can reload the relay's configuration.
@@ -29,10 +28,7 @@ type ReloadResult struct {
 // reloadLine is the relay log entry of a reload. It omits the error of a failed one,
 // which may quote the configuration: read-only tokens can read this log.
 type reloadLine struct {
-	V    int    `json:"v"`
-	Type string `json:"type"`
-	At   string `json:"at"`
-	Action
+	logHeader
 	OK          bool     `json:"ok"`
 	Applied     []string `json:"applied,omitempty"`
 	NeedRestart []string `json:"need_restart,omitempty"`
@@ -40,7 +36,7 @@ type reloadLine struct {
 
 // Reload calls Options.Reload and logs the outcome.
 func (l *Local) Reload(ctx context.Context, a Action) (ReloadResult, error) {
-	if err := a.check(); err != nil {
+	if err := a.checkWith(reasonOptional); err != nil {
 		return ReloadResult{}, err
 	}
 	if l.o.Reload == nil {
@@ -51,7 +47,7 @@ func (l *Local) Reload(ctx context.Context, a Action) (ReloadResult, error) {
 	res := ReloadResult{Applied: append([]string{}, applied...), NeedRestart: append([]string{}, needRestart...)}
 
 	// The entry is written last, so that a full disk cannot prevent revoking a token.
-	line := reloadLine{V: 1, Type: "relay-config-reload", At: wire.FormatTime(l.storeTime()), Action: a, OK: err == nil, Applied: applied, NeedRestart: needRestart}
+	line := reloadLine{logHeader: newLogHeader("config-reload", l.storeTime(), a), OK: err == nil, Applied: applied, NeedRestart: needRestart}
 	if err := l.appendLog(ctx, "config-reload", line); err != nil {
 		log.Error("cannot record the reload in the relay log", "err", err)
 		res.Warning = fmt.Sprintf("the reload was not recorded in the relay log: %v", err)

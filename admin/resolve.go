@@ -40,41 +40,25 @@ func (l *Local) Resolve(ctx context.Context, text string) (list []Enrolment, err
 // meant finds hosts by key, fingerprint or name; live ones first. Whoever has the
 // key or the fingerprint is meant and nobody else: a host takes what name it likes.
 func (v *look) meant(text string) (found []store.Enrolment, err error) {
-	add := func(more []store.Enrolment) {
-		for _, e := range more {
-			if !slices.ContainsFunc(found, func(f store.Enrolment) bool { return f.Key == e.Key }) {
-				found = append(found, e)
-			}
-		}
-	}
 	if key, err := wire.ParsePublicKey(text); err == nil {
 		e, err := v.enrolment(key)
-		if e != nil {
-			add([]store.Enrolment{*e})
+		if e == nil {
+			return nil, err
 		}
-		return found, err
+		return []store.Enrolment{*e}, nil
 	}
 	if fp, err := wire.ParseFingerprint(text); err == nil {
-		hosts, err := v.ByFingerprint(fp, MaxResolved)
-		if err != nil {
+		if found, err = v.ByFingerprint(fp, MaxResolved); err != nil {
 			return nil, err
 		}
-		add(hosts)
 	}
 	if len(found) == 0 && wire.ValidHostName(text) {
-		live, err := v.LiveByName(text, MaxResolved)
-		if err != nil {
-			return nil, err
-		}
-		add(live)
-		past, err := v.pastByName(text)
-		if err != nil {
-			return nil, err
-		}
-		add(past)
+		live, liveErr := v.LiveByName(text, MaxResolved)
+		past, pastErr := v.pastByName(text)
+		found, err = slices.Concat(live, past), cmp.Or(liveErr, pastErr)
 	}
 	slices.SortStableFunc(found, func(a, b store.Enrolment) int { return cmp.Compare(revoked(a), revoked(b)) })
-	return found[:min(len(found), MaxResolved)], nil
+	return found[:min(len(found), MaxResolved)], err
 }
 
 func revoked(e store.Enrolment) int {

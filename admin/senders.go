@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -32,11 +31,8 @@ func (l *Local) SenderList(ctx context.Context, key wire.PublicKey) (list Sender
 	}
 	err = l.look(ctx, func(v *look) error {
 		s, err := v.SenderList(key)
-		if errors.Is(err, store.ErrNotFound) {
-			return fmt.Errorf("%w: %s has not published a sender list", ErrNotFound, key.Fingerprint())
-		}
 		if err != nil {
-			return err
+			return translateNotFound(err, fmt.Errorf("%w: %s has not published a sender list", ErrNotFound, key.Fingerprint()))
 		}
 		list = SenderList{Count: len(s.Senders), IAT: s.IAT, Senders: make([]Host, len(s.Senders))}
 		if list.Target, err = v.host(key); err != nil {

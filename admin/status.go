@@ -74,7 +74,7 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 	if s.Status, err = l.o.Relay.Status(ctx); err != nil {
 		return s, err
 	}
-	s.Problems = append(s.Problems, optionalProblem(l.o.EnrolmentProblem)...)
+	s.Problems = append(s.Problems, problemList(l.o.EnrolmentProblem())...)
 	s.Backend = BackendSQLite
 	if l.store.Shared != nil {
 		s.Backend = BackendPostgreSQL
@@ -124,7 +124,7 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 			return err
 		}
 		s.Pending = len(pending)
-		full, err := l.quotaProblems(r)
+		queues, err := l.o.Relay.FullQueues(r)
 		if err != nil {
 			return err
 		}
@@ -132,7 +132,7 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 		if err != nil {
 			return err
 		}
-		s.Problems = slices.Concat(s.Problems, leaderless, full, stuck)
+		s.Problems = slices.Concat(s.Problems, leaderless, problemList(fullQueuesText(queues)), stuck)
 		return r.Queues(store.ByOldest, nil, func(q store.Queue) bool { s.Oldest = q.Oldest; return false })
 	})
 	if err != nil {
@@ -147,7 +147,7 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 	if err := l.backups.CheckEncryption(ctx); err != nil && l.serving.Load() && l.backups.Policy().Backup.Spec != "" {
 		s.Problems = append(s.Problems, "backups are "+err.Error())
 	}
-	s.Problems = slices.Concat(s.Problems, l.evidenceProblems(ctx, s), optionalProblem(l.o.CertificateProblem), bucket, accounts, l.jobProblems(s, folder.Listed && ownBackup, warned))
+	s.Problems = slices.Concat(s.Problems, l.evidenceProblems(ctx, s), problemList(l.o.CertificateProblem()), bucket, accounts, l.jobProblems(s, folder.Listed && ownBackup, warned))
 	return s, nil
 }
 
@@ -155,7 +155,7 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 // that should contain the last backup was read, and warned whether that backup had warnings.
 func (l *Local) jobProblems(s Status, listed, warned bool) (list []string) {
 	for _, j := range s.Jobs {
-		if failed(j) && !l.restoredDuring(j) {
+		if l.reportsFailure(j) {
 			list = append(list, fmt.Sprintf("the last %s failed: %s", j.Name, j.Last.Detail))
 		}
 	}
@@ -209,7 +209,7 @@ func (l *Local) Problems(ctx context.Context) (list []string) {
 		return []string{"the state of the scheduled jobs cannot be read"}
 	}
 	for _, j := range s.Jobs {
-		if failed(j) && !l.restoredDuring(j) {
+		if l.reportsFailure(j) {
 			list = append(list, fmt.Sprintf("the last %s failed", j.Name))
 		}
 	}
@@ -234,33 +234,21 @@ func (l *Local) Problems(ctx context.Context) (list []string) {
 	s.Issuer = l.issuer.keyState()
 	_, accounts := l.issuer.listProblems(s)
 	_, _, bucket := l.backups.BucketStatus(ctx, s.Job(JobBackup))
-	return slices.Concat(list, leaderless, optionalProblem(l.o.CertificateProblem), bucket, accounts)
+	return slices.Concat(list, leaderless, problemList(l.o.CertificateProblem()), bucket, accounts)
 }
 
-// optionalProblem returns the problem that describe reports, if any. describe may be nil.
-func optionalProblem(describe func() string) []string {
-	if describe != nil {
-		if p := describe(); p != "" {
-			return []string{p}
-		}
+// problemList returns a list of one problem, or nil for "".
+func problemList(problem string) []string {
+	if problem == "" {
+		return nil
 	}
-	return nil
+	return []string{problem}
 }
 
 // restoredDuring reports whether a job's last run only looks crashed because the store was
 // restored from the backup that it was taking, and the next run is pending.
 func (l *Local) restoredDuring(j jobs.State) bool {
 	return j.Wanted != "" && j.Last != nil && j.Last.Outcome == store.OutcomeCrashed && j.Last.FinishedAt.Before(l.started.Truncate(time.Millisecond))
-}
-
-func failed(j jobs.State) bool {
-	return j.Last != nil && j.Last.Outcome != store.OutcomeOK && watched(j.Name)
-}
-
-// watched names the jobs whose failure is a problem of its own. A held sweep and
-// a full disk are told by the relay's status; a heartbeat by its age.
-func watched(job string) bool {
-	return job == JobBackup || job == JobDrill || job == JobCheckpoint
 }
 
 // statusDespiteDamage turns the error of a status that hit damage into a problem, so
@@ -274,4 +262,11 @@ func (l *Local) statusDespiteDamage(s *Status, err *error) {
 	}
 	s.Problems = append(s.Problems, "this status is incomplete: "+(*err).Error())
 	*err = nil
+}
+
+// reportsFailure reports whether a job's last run is a problem of its own. The relay's
+// status already covers a held sweep, a full disk and an old heartbeat.
+func (l *Local) reportsFailure(j jobs.State) bool {
+	monitored := j.Name == JobBackup || j.Name == JobDrill || j.Name == JobCheckpoint
+	return monitored && j.Last != nil && j.Last.Outcome != store.OutcomeOK && !l.restoredDuring(j)
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/alerting"
@@ -167,7 +166,7 @@ func (c *alertChecker) ongoingProblems(now time.Time) alerting.Check {
 		pending, pendingErr := c.pendingTrouble(r)
 		paused, pausedErr := maintenanceTrouble(r, now)
 		reminder, reminderErr := summary(r, counts, now)
-		certificate := alerting.Condition{Kind: alertCertificate, Text: strings.Join(optionalProblem(c.o.CertificateProblem), "")}
+		certificate := alerting.Condition{Kind: alertCertificate, Text: c.o.CertificateProblem()}
 		queues, queuesErr := c.checkQuotas(r, s, now)
 		return slices.Concat(backups, drills, []alerting.Condition{backlog, pending, paused, reminder, certificate}, queues),
 			cmp.Or(backupsErr, drillsErr, backlogErr, pendingErr, pausedErr, reminderErr, queuesErr)

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -135,20 +136,13 @@ func (d *Door) Listen() (net.Listener, error) {
 
 // Serve answers calls on l, which Listen made, until ctx ends. It closes l.
 func (d *Door) Serve(ctx context.Context, l net.Listener) error {
-	t := d.times
-	if t == (times{}) {
-		t = usualTimes
+	t := cmp.Or(d.times, usualTimes)
+	handlerFor := func(s admin.Service) *handler {
+		return &handler{service: s, log: d.Log, times: t, from: caller, metrics: d.Metrics}
 	}
 	g := &guard{
-		tokens: d.tokens, log: d.Log, now: d.now,
-		failures: d.failures, lines: ratelimit.New(maxLines, 1),
-	}
-	for _, h := range []struct {
-		to **handler
-		s  admin.Service
-	}{{&g.full, d.Service}, {&g.reading, admin.ReadOnly(d.Service)}} {
-		*h.to = newHandler(h.s, d.Log, t)
-		(*h.to).from, (*h.to).metrics = caller, d.Metrics
+		full: handlerFor(d.Service), reading: handlerFor(admin.ReadOnly(d.Service)),
+		tokens: d.tokens, log: d.Log, now: d.now, failures: d.failures, lines: ratelimit.New(maxLines, 1),
 	}
 	return serve(ctx, l, g, d.Log, slog.LevelDebug, t)
 }

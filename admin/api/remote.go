@@ -60,13 +60,5 @@ const (
 
 // validToken reports whether s can be sent as a bearer token.
 func validToken(s string) bool {
-	if len(s) < minToken || len(s) > maxToken {
-		return false
-	}
-	for _, c := range []byte(s) {
-		if c <= ' ' || c > '~' {
-			return false
-		}
-	}
-	return true
+	return len(s) >= minToken && len(s) <= maxToken && !strings.ContainsFunc(s, func(c rune) bool { return c <= ' ' || c > '~' })
 }

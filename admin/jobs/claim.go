@@ -50,6 +50,18 @@ func readClaim(rd store.Reader, id int64) (c claim, err error) {
 	return c, nil
 }
 
+// readUnfinished returns a job's unfinished row, or nil, and the claim on it.
+func readUnfinished(rd store.Reader, job string) (_ *store.Run, c claim, err error) {
+	row, err := rd.LastRun(job, "")
+	if errors.Is(err, store.ErrNotFound) {
+		return nil, c, nil
+	}
+	if err == nil {
+		c, err = readClaim(rd, row.ID)
+	}
+	return &row, c, err
+}
+
 // Unexpired reports whether a lease is valid at now. One that expires later than
 // MaxLeaseTime allows is not: the database's clock was set back.
 func Unexpired(expires, now time.Time) bool {

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -172,7 +173,7 @@ func (r *Runner) execute(l *live) {
 	end := r.snapshot(l)
 	end.FinishedAt, end.Outcome, end.Detail, end.Result, end.Code = wall, store.OutcomeOK, detail, result, code
 	if err != nil {
-		end.Outcome, end.Detail, end.Err = store.OutcomeFailed, failure(err), err
+		end.Outcome, end.Detail, end.Err = store.OutcomeFailed, cmp.Or(err.Error(), "unknown error"), err
 	}
 	end.Detail = bounded(end.Detail)
 	r.report(l, end, err)
@@ -233,10 +234,7 @@ func (r *Runner) do(l *live) (detail string, err error) {
 	if l.ctx.Err() != nil { // stopped while its start was recorded
 		return "", context.Cause(l.ctx)
 	}
-	timeout := l.job.Timeout
-	if timeout <= 0 {
-		timeout = noTimeout
-	}
+	timeout := cmp.Or(max(l.job.Timeout, 0), noTimeout)
 	ctx, cancel := context.WithTimeoutCause(l.ctx, timeout, fmt.Errorf("timed out after %s", timeout))
 	defer cancel()
 	type outcome struct {
@@ -274,14 +272,6 @@ func (e *endedError) Error() string {
 }
 
 func (e *endedError) Unwrap() []error { return []error{e.cause, e.err} }
-
-// failure is why a run failed, for its row.
-func failure(err error) string {
-	if text := err.Error(); text != "" {
-		return text
-	}
-	return "unknown error"
-}
 
 // report logs the end of a run. What runs all the time says only what went wrong.
 func (r *Runner) report(l *live, end Run, err error) {

@@ -89,11 +89,8 @@ func New(o Options) (*Runner, error) {
 	if o.LeaseTime = cmp.Or(o.LeaseTime, DefaultLeaseTime); o.LeaseTime < time.Millisecond || o.LeaseTime > MaxLeaseTime {
 		return nil, fmt.Errorf("the lease time is %s; it must be between 1ms and %s", o.LeaseTime, MaxLeaseTime)
 	}
-	r := &Runner{o: o, log: o.Log, clocks: newClocks(o.Now, o.Since), holder: uuid.NewString(), wake: make(chan struct{}, 1)}
+	r := &Runner{o: o, log: cmp.Or(o.Log, slog.New(slog.DiscardHandler)), clocks: newClocks(o.Now, o.Since), holder: uuid.NewString(), wake: make(chan struct{}, 1)}
 	r.shared = capability.Open(o.Store).Shared != nil
-	if r.log == nil {
-		r.log = slog.New(slog.DiscardHandler)
-	}
 	for _, spec := range o.Jobs {
 		j := &job{Job: spec}
 		switch {

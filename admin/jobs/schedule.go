@@ -51,15 +51,11 @@ func dueAt(s cron.Schedule, now time.Time, oks []time.Time, born time.Time) time
 
 // patience is how long the job waits after its nth failure in a row.
 func (j *job) patience(n int) time.Duration {
+	delay := backoff.Step(n, 0, 5*time.Minute, 15*time.Minute, time.Hour)
 	if j.Due != nil {
-		return min(retryAfter(n), neededRetry)
+		return min(delay, neededRetry)
 	}
-	return retryAfter(n)
-}
-
-// retryAfter is how long a job with a schedule does.
-func retryAfter(n int) time.Duration {
-	return backoff.Step(n, 0, 5*time.Minute, 15*time.Minute, time.Hour)
+	return delay
 }
 
 // SetSchedules replaces Job.Cron of the named jobs; "" turns a schedule off. Runs in

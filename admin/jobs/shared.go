@@ -167,17 +167,11 @@ func (r *Runner) abandoned(rd store.Reader, newest map[string]newestRun, steady 
 		if !j.EachReplica && !newest[j.Name].running {
 			continue
 		}
-		row, err := rd.LastRun(j.Name, "")
-		if errors.Is(err, store.ErrNotFound) {
-			continue
-		} else if err != nil {
-			return nil, err
-		}
-		c, err := readClaim(rd, row.ID)
+		row, c, err := readUnfinished(rd, j.Name)
 		if err != nil {
 			return nil, err
 		}
-		if !c.found || !c.live && steady {
+		if row != nil && (!c.found || !c.live && steady) {
 			list = append(list, j)
 		}
 	}
@@ -200,21 +194,15 @@ func (r *Runner) recordAbandoned(ctx context.Context, list []*job, wall time.Tim
 // takeOver records the job's unfinished run as crashed and returns it, or nil if there is
 // none. It returns store.ErrRunning if the run's claim is live.
 func (r *Runner) takeOver(tx store.Tx, j *job, wall time.Time) (*Run, error) {
-	row, err := tx.LastRun(j.Name, "")
-	if errors.Is(err, store.ErrNotFound) {
-		return nil, nil
-	} else if err != nil {
-		return nil, err
-	}
-	c, err := readClaim(tx, row.ID)
-	if err != nil {
+	row, c, err := readUnfinished(tx, j.Name)
+	if err != nil || row == nil {
 		return nil, err
 	}
 	if c.live {
 		return nil, runningError(j.Name, row.StartedAt)
 	}
-	run := crashed(row, wall)
-	return &run, r.recordCrash(tx, row, wall)
+	run := crashed(*row, wall)
+	return &run, r.recordCrash(tx, *row, wall)
 }
 
 // mayLead reports whether the leader may start j on what a check has read. The caller

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -55,14 +56,11 @@ func (r *Runner) live(id int64) *live {
 func (r *Runner) Find(ctx context.Context, id int64) (Run, error) {
 	r.mu.Lock()
 	l := r.live(id)
-	if l != nil {
-		run := l.show()
-		r.mu.Unlock()
-		return run, nil
-	}
 	r.mu.Unlock()
-	var run Run
-	err := r.o.Store.View(ctx, func(rd store.Reader) (err error) { run, err = r.findRun(rd, id); return err })
+	if l != nil {
+		return r.snapshot(l), nil
+	}
+	run, err := storeio.Read(ctx, r.o.Store, func(rd store.Reader) (Run, error) { return r.findRun(rd, id) })
 	if errors.Is(err, store.ErrNotFound) {
 		return Run{}, fmt.Errorf("%w: %d", ErrNoRun, id)
 	}

@@ -2,11 +2,11 @@ package jobs
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 
 	"github.com/google/uuid"
 
+	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -28,23 +28,16 @@ func Want(tx store.Tx, job, why string) error {
 func wantedState(job string) string { return "job-wanted:" + job }
 
 func setWanted(tx store.Tx, job string, w wanted) error {
-	value, err := json.Marshal(w)
-	if err != nil {
-		return err
-	}
-	return tx.SetState(wantedState(job), value)
+	return storeio.SetStateJSON(tx, wantedState(job), w)
 }
 
 // readWanted answers the wish for a run of a job; its id is "" when there is none.
 func readWanted(r store.Reader, job string) (w wanted, err error) {
-	value, err := r.State(wantedState(job))
-	if errors.Is(err, store.ErrNotFound) {
-		return w, nil
-	}
+	value, err := storeio.State(r, wantedState(job))
 	if err != nil {
 		return w, fmt.Errorf("read the pending request for job %s: %w", job, err)
 	}
-	if json.Unmarshal(value, &w) == nil && w.ID != "" {
+	if value == nil || json.Unmarshal(value, &w) == nil && w.ID != "" {
 		return w, nil
 	}
 	// Who writes it without this package (a restore) says only why.
