@@ -24,9 +24,11 @@ func connectError(err *pgconn.ConnectError) error {
 	}
 	var needsTLS error
 	for _, attempt := range attempts {
-		var pg *pgconn.PgError
+		pg, ok := errors.AsType[*pgconn.PgError](attempt)
+		if !ok {
+			continue
+		}
 		switch {
-		case !errors.As(attempt, &pg):
 		case pg.Code == invalidAuthorization && strings.HasSuffix(pg.Message, ", no encryption"):
 			needsTLS = &Error{"pg_hba.conf does not allow this connection without TLS: set sslmode=verify-full or sslmode=require in the database URL, or add a rule for this client", pg.Code}
 		case pg.Code == protocolViolation && pg.Message == "SSL required":

@@ -111,7 +111,8 @@ func failSyncs(t *testing.T, seed uint64, vfs string, files ...string) error {
 			if p.exec("INSERT INTO t VALUES (?, ?)", step, valueOf(step)) != nil {
 				continue
 			}
-			if committed = append(committed, step); failed {
+			committed = append(committed, step)
+			if failed {
 				return fmt.Errorf("step %d: a commit succeeded after a failed sync", step)
 			}
 		case n < 10: // a reader makes other processes' checkpoints partial

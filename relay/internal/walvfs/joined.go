@@ -61,7 +61,8 @@ func shmLock(tls *libc.TLS, db uintptr, first, n, flags int32) int32 {
 // flush writes the buffer. After an error its frames are lost; see the package comment.
 func (w *walFile) flush(tls *libc.TLS, file uintptr) int32 {
 	n := w.n
-	if w.n = 0; n == 0 {
+	w.n = 0
+	if n == 0 {
 		return sqlite3.SQLITE_OK
 	}
 	return toGo[ioFunc](w.parent.FxWrite)(tls, file, uintptr(unsafe.Pointer(&w.buf)), n, w.offset)

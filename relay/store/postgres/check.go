@@ -35,7 +35,9 @@ func (s *Store) ScanItems(ctx context.Context, damaged func(store.Item) error) e
 			if err := s.View(ctx, func(r store.Reader) error {
 				return r.(reader).Conn.Query(func(row tables.Row) error {
 					after = tables.ItemOf(row)
-					if n, after.Held = n+1, held; row.Int(10) == 0 {
+					n++
+					after.Held = held
+					if row.Int(10) == 0 {
 						list = append(list, after)
 					}
 					return nil

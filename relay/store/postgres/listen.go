@@ -24,7 +24,8 @@ func (w *watcher) listen() {
 			warned = true
 			w.store.log.Warn("cannot LISTEN; polling for other replicas' mail instead", "every", pollWithoutListen.String(), "err", err)
 		}
-		if w.ask(); errors.Is(err, errPooled) {
+		w.ask()
+		if errors.Is(err, errPooled) {
 			return
 		}
 		select {

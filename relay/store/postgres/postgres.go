@@ -94,7 +94,8 @@ func parseURL(url string) (c *pgx.ConnConfig, readers int, err error) {
 	if err != nil {
 		return nil, 0, err
 	}
-	if readers = defaultReaders; strings.Contains(url, "pool_max_conns") {
+	readers = defaultReaders
+	if strings.Contains(url, "pool_max_conns") {
 		readers = int(parsed.MaxConns)
 	}
 	parsed.ConnConfig.OnNotification = func(*pgconn.PgConn, *pgconn.Notification) {} // else the driver keeps them

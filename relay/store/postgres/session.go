@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"database/sql/driver"
 	"errors"
@@ -95,7 +96,8 @@ func (s *session) Open(st tables.Statement) func() ([]tables.Row, error) {
 		}
 		s.queue = append(s.queue, request{sql: fmt.Sprintf("FETCH %d FROM %s", count, name), once: true,
 			done: func(fetched []tables.Row, _ int64) error { rows = fetched; return nil }})
-		if err = s.flush(); len(rows) < count {
+		err = s.flush()
+		if len(rows) < count {
 			count = 0
 		} else if sizeOf(rows) < fetchBytes {
 			count *= 2
@@ -189,7 +191,8 @@ func (s *session) roundTrip(queue []request, first bool) error {
 		return refused
 	}
 	timedOut := ctx.Err() != nil && serverError(err) == nil
-	if err = plain(err); timedOut {
+	err = plain(err)
+	if timedOut {
 		err = errNoResponse
 	}
 	if s.pg != nil && s.pg.IsClosed() {
@@ -257,9 +260,7 @@ func (s *session) pipeline(ctx context.Context, queue []request) (atCommit bool,
 			return false, refused, err
 		}
 	}
-	if closing := p.Close(); err == nil {
-		err = closing
-	}
+	err = cmp.Or(err, p.Close())
 	return err != nil && queue[len(queue)-1].commits, refused, err
 }
 

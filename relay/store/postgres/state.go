@@ -50,7 +50,8 @@ func (s *Store) readState(c *session, st *state, also func() error) {
 		if err := s.check(*st); err != nil {
 			return tables.Tag(err, store.ErrUnavailable)
 		}
-		if s.saw(st.commits); !c.pooled {
+		s.saw(st.commits)
+		if !c.pooled {
 			c.server = []byte(st.server)
 		}
 		if also != nil {

@@ -47,7 +47,8 @@ func encodeArgs(args []driver.Value) (values [][]byte, formats []int16) {
 		case int64:
 			values[i] = strconv.AppendInt(nil, v, 10)
 		case bool:
-			if values[i] = []byte("0"); v {
+			values[i] = []byte("0")
+			if v {
 				values[i] = []byte("1")
 			}
 		default:

@@ -86,7 +86,8 @@ func (w *watcher) read() (st state, err error) {
 	w.through = st.commits
 	maps.DeleteFunc(w.notified, func(n int64, _ bool) bool { return n <= st.commits })
 	w.mu.Unlock()
-	if wake := w.store.member.Load().Wake; all {
+	wake := w.store.member.Load().Wake
+	if all {
 		wake(nil)
 	} else if len(hosts) > 0 {
 		wake(hosts)

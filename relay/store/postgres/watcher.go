@@ -114,7 +114,8 @@ func (w *watcher) run() {
 		}
 		w.note(err)
 		close(p.done)
-		if w.recent.Store(p); err != nil || w.listening.Load() {
+		w.recent.Store(p)
+		if err != nil || w.listening.Load() {
 			timer.Reset(pollWhileListening)
 		} else {
 			timer.Reset(pollWithoutListen)

@@ -157,22 +157,19 @@ func (w *writer) finish(calls []*call) error {
 	switch {
 	case spoiled: // the last call keeps its error
 		rest = slices.Concat(group[:ran-1], rest)
-	case err == nil:
-	case len(group) == 1 && errors.Is(group[0].err, err): // keep what the call added to it
-	case len(group) <= 1 || isOutage(err):
-		fail(group, err)
-	default: // writes are sent late, so the error may be any call's
+	case err != nil && len(group) > 1 && !isOutage(err): // writes are sent late, so the error may be any call's
 		for ; len(group) > 0 && !isOutage(err); group = group[1:] {
 			err = w.transact(group[:1])
 		}
 		rest = slices.Concat(group, rest)
+	case err != nil && (len(group) != 1 || !errors.Is(group[0].err, err)): // a lone call keeps the context that it added to err
+		fail(group, err)
 	}
-	switch {
-	case len(rest) == 0:
-	case isOutage(err):
-		fail(rest, unavailable("an earlier write failed"))
-	default:
+	if len(rest) > 0 && !isOutage(err) {
 		return cmp.Or(w.transact(rest), err)
+	}
+	if len(rest) > 0 {
+		fail(rest, unavailable("an earlier write failed"))
 	}
 	return err
 }
@@ -288,7 +285,8 @@ func (w *writer) commit() error {
 			// treat it as another process's.
 			w.store.id.Store(rand.Int64())
 		}
-		if w.synced = time.Since(began); err != nil {
+		w.synced = time.Since(began)
+		if err != nil {
 			return err
 		}
 		w.store.saw(st.commits)

@@ -53,7 +53,8 @@ func wantDenied(t *testing.T, r store.Reader, want ...string) {
 	t.Helper()
 	var got []string
 	err := r.Denials("", 0, func(d store.Denial) bool { got = append(got, d.HostFP+d.ClientID); return true })
-	if slices.Sort(got); err != nil || !slices.Equal(got, want) {
+	slices.Sort(got)
+	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("denied: got %q, %v; want %q", got, err, want)
 	}
 }

@@ -337,10 +337,8 @@ func (c *carry) whose(err error) error {
 	if c.schema == 0 || c.from.Conn.Failed != nil || errors.Is(err, errBackup) {
 		return err
 	}
-	switch failed := c.t.Conn.Failed; {
-	case failed == nil:
-	case code(failed) == sqlite3.SQLITE_CONSTRAINT, code(failed) == sqlite3.SQLITE_MISMATCH, code(failed) == sqlite3.SQLITE_TOOBIG:
-	default:
+	rejected := []int{sqlite3.SQLITE_CONSTRAINT, sqlite3.SQLITE_MISMATCH, sqlite3.SQLITE_TOOBIG}
+	if failed := c.t.Conn.Failed; failed != nil && !slices.Contains(rejected, code(failed)) {
 		return err
 	}
 	return tables.Tag(tables.Tag(err, ErrDamaged), ErrReplaced)

@@ -120,7 +120,8 @@ func (c *carry) discards(keys func(wire.PublicKey) ([]wire.PublicKey, error)) (m
 			}
 			for _, it := range g.Items {
 				name := itemName{targets[0], senders[0], it.ID}
-				if delete(list, name); l.Op == "discard" {
+				delete(list, name)
+				if l.Op == "discard" {
 					list[name] = deed
 				}
 			}

@@ -131,7 +131,8 @@ func TestCarryEvidenceOfUnknownHosts(t *testing.T) {
 			in, err := tx.Info()
 			for _, l := range labels {
 				e := event(l, late)
-				if e.ResourceID = key(l).String(); l == "relay" {
+				e.ResourceID = key(l).String()
+				if l == "relay" {
 					e.ResourceID = in.RelayKey.String()
 				}
 				err = errors.Join(err, tx.AddEvidence(e))

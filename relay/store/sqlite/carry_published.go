@@ -40,13 +40,13 @@ func (c *carry) publishedFromLiveKeys(recorded []AccessRotation) (links []Access
 			continue
 		}
 		e, err := c.t.Enrolment(r.Old)
-		switch {
-		case errors.Is(err, store.ErrNotFound):
-		case err != nil:
+		if err != nil && !errors.Is(err, store.ErrNotFound) {
 			return nil, err
-		case !e.Live():
-			continue
-		default:
+		}
+		if err == nil {
+			if !e.Live() {
+				continue
+			}
 			live = append(live, e.Key)
 		}
 		next[r.Old] = i

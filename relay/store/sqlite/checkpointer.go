@@ -31,7 +31,8 @@ func (k *checkpointer) close() error {
 	k.running.Lock()
 	defer k.running.Unlock()
 	c := k.c
-	if k.c = nil; c == nil {
+	k.c = nil
+	if c == nil {
 		return nil
 	}
 	return c.Close()

@@ -71,7 +71,8 @@ func TestWhatACopyLeavesOut(t *testing.T) {
 }
 
 func (s *Store) delivery(t *testing.T, id string) (d store.Delivery, err error) {
-	return d, s.View(t.Context(), func(r store.Reader) error { d, err = r.Delivery(id); return err })
+	err = s.View(t.Context(), func(r store.Reader) error { d, err = r.Delivery(id); return err })
+	return d, err
 }
 
 func deliveries(t *testing.T, s *Store) (counts map[string]int64) {

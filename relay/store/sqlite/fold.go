@@ -104,7 +104,7 @@ func RestoredPaths(dir string) (paths map[string]time.Time, err error) {
 	if err != nil || !exists {
 		return nil, err
 	}
-	return paths, stopped(dir, func(r reader) error {
+	err = stopped(dir, func(r reader) error {
 		in, err := r.Info()
 		if err != nil || in.Schema < 2 {
 			return err
@@ -112,12 +112,14 @@ func RestoredPaths(dir string) (paths map[string]time.Time, err error) {
 		paths, err = restoredPaths(r)
 		return err
 	})
+	return paths, err
 }
 
 // InfoAtRest is what the store in dir knows of itself, whatever its key and its
 // schema. The caller holds the store's lock, and nobody has the store open.
 func InfoAtRest(dir string) (in store.Info, err error) {
-	return in, stopped(dir, func(r reader) (err error) { in, err = r.Info(); return err })
+	err = stopped(dir, func(r reader) (err error) { in, err = r.Info(); return err })
+	return in, err
 }
 
 // LookAtRest is InfoAtRest of a store that this version is to serve: it answers

@@ -261,7 +261,8 @@ func TestCachedLookupsReadOnlyHostTables(t *testing.T) {
 		defer func() { x.Conn.Fault = nil }()
 		hostLookups(x, faultTime)
 		cold := len(queries)
-		if hostLookups(x, faultTime); cold == 0 || len(queries) != cold {
+		hostLookups(x, faultTime)
+		if cold == 0 || len(queries) != cold {
 			t.Errorf("got %d statements, then %d; want some, then none", cold, len(queries)-cold)
 		}
 		return nil

@@ -41,10 +41,9 @@ func (f *foreign) meta(ctx context.Context) (m tsMeta, err error) {
 		return r.err
 	})
 	switch {
-	case err != nil:
-	case m.key.IsZero():
+	case err == nil && m.key.IsZero():
 		err = fmt.Errorf("%s: %w: table meta has no relay_pubkey", f.path, ErrForeign)
-	case m.epoch == "":
+	case err == nil && m.epoch == "":
 		err = fmt.Errorf("%s: %w: table meta has no epoch", f.path, ErrForeign)
 	}
 	return m, err

@@ -73,10 +73,9 @@ func checkStore(c *conn, key wire.PublicKey) (in store.Info, steps []string, err
 	switch {
 	case tables == 0 && key.IsZero():
 		return in, nil, ErrNoStore
-	case tables == 0:
-	case id != applicationID:
+	case tables != 0 && id != applicationID:
 		return in, nil, fmt.Errorf("%w: it is another program's database", ErrNotAStore)
-	default:
+	case tables != 0:
 		if in, err = r.Info(); err != nil {
 			return in, nil, err
 		}

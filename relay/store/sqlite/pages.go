@@ -1,6 +1,7 @@
 package sqlite
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -62,10 +63,8 @@ func readPages(ctx context.Context, path string, fn func(*pageFile) error) (err 
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := fn(p); p.firstErr == nil {
-		return err
-	}
-	return p.firstErr
+	err = fn(p)
+	return cmp.Or(p.firstErr, err)
 }
 
 // read returns nil beyond the end of the file, and after an error.
@@ -98,7 +97,8 @@ func (p *pageFile) indexWAL() {
 		pending[pageNumber(frame)] = at + frameHeaderSize
 		if commit := pageNumber(frame[4:]) != 0; commit {
 			for n, offset := range pending {
-				if p.inWAL[n] = offset; n <= p.count+int64(len(pending))+1 {
+				p.inWAL[n] = offset
+				if n <= p.count+int64(len(pending))+1 {
 					p.count = max(p.count, n)
 				}
 			}
@@ -131,7 +131,8 @@ func (p *pageFile) walk(root int64, each func(pageRow)) (damaged []int64) {
 		}
 		seen[n] = true
 		children, ok := p.rows(n, each)
-		if todo = append(todo, children...); !ok {
+		todo = append(todo, children...)
+		if !ok {
 			damaged = append(damaged, n)
 		}
 	}
@@ -277,7 +278,8 @@ func varint(b []byte) (v int64, rest []byte) {
 		if i == 8 {
 			return v<<8 | int64(c), b[9:]
 		}
-		if v = v<<7 | int64(c&0x7f); c < 0x80 {
+		v = v<<7 | int64(c&0x7f)
+		if c < 0x80 {
 			return v, b[i+1:]
 		}
 	}

@@ -348,7 +348,8 @@ func fullDevice(t *testing.T, fillAfter int) {
 				if gone[id] {
 					continue
 				}
-				if n++; held[id] != 1 {
+				n++
+				if held[id] != 1 {
 					t.Errorf("%s: item %s was answered and is there %d times; want once", when, id, held[id])
 				}
 			}

@@ -50,7 +50,8 @@ func wantCopies(t *testing.T, s *Store, want ...string) {
 		for _, c := range copies {
 			got = append(got, fmt.Sprint(c.ItemID, " ", c.State, " ", c.Dropped))
 		}
-		if slices.Sort(got); !slices.Equal(got, want) {
+		slices.Sort(got)
+		if !slices.Equal(got, want) {
 			t.Errorf("copies: got %q; want %q", got, want)
 		}
 		return err

@@ -90,7 +90,8 @@ func (s *Store) saveCopy(ctx context.Context, base, identityPath string, identit
 	if identity != nil {
 		o.Recipients = []age.Recipient{identity.Recipient()}
 	}
-	if path = base; len(o.Recipients) > 0 {
+	path = base
+	if len(o.Recipients) > 0 {
 		path += ".age"
 	}
 	partial := filepath.Join(s.dir, UpgradeCopyPrefix+"copy.partial")
@@ -100,7 +101,8 @@ func (s *Store) saveCopy(ctx context.Context, base, identityPath string, identit
 	}
 	// Reading the file directly would drop the locks of a connection that has it open.
 	err = s.w.Close()
-	if s.w = nil; err != nil {
+	s.w = nil
+	if err != nil {
 		return "", err
 	}
 	if err := Fold(s.path); err != nil {

@@ -185,7 +185,8 @@ func TestWALStaysBoundedUnderOverlappingReaders(t *testing.T) {
 	s := openStill(t, o)
 	for i := range 40 {
 		previous := release
-		if release = pinWAL(t, s); previous != nil {
+		release = pinWAL(t, s)
+		if previous != nil {
 			previous()
 		}
 		if err := s.serveAll(bigMail("a", fmt.Sprint(i), 200_000))[0]; err != nil {

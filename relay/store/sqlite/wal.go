@@ -88,7 +88,8 @@ func (s *Store) resetWAL() (copied bool, err error) {
 		return false, err
 	}
 	c, err = s.checkpoint(mode)
-	if s.blockedAt = 0; c.busy {
+	s.blockedAt = 0
+	if c.busy {
 		s.blockedAt = c.done + 1
 	}
 	return err == nil && c.complete(), errors.Join(err, s.busyTimeout(5*time.Second))

@@ -119,9 +119,7 @@ func (s *Store) serve(first *call) {
 	began := time.Now()
 	s.synced = 0
 	group, alone, err := s.group(first, began)
-	switch {
-	case err == nil, errors.Is(err, store.ErrUnknownOutcome):
-	case isFull(err) && s.space.full():
+	if isFull(err) && !errors.Is(err, store.ErrUnknownOutcome) && s.space.full() {
 		// The disk filled up under us and SQLite dropped the transaction. With
 		// the reserve given back, acks have room; new mail is now refused.
 		s.rollback()
@@ -196,11 +194,9 @@ func (s *Store) group(first *call, began time.Time) (group []*call, alone *call,
 		if c == nil && i == len(group)-1 && 2*len(group) < s.crowd {
 			c = s.nextCall(groupWait - time.Since(began))
 		}
-		switch {
-		case c == nil:
-		case c.direct != nil:
+		if c != nil && c.direct != nil {
 			alone = c
-		default:
+		} else if c != nil {
 			group = append(group, c)
 		}
 	}
@@ -212,7 +208,8 @@ func (s *Store) group(first *call, began time.Time) (group []*call, alone *call,
 // restart rolls back a spoiled transaction. It then runs ran without its last call,
 // which spoiled it, and rest in a new one.
 func (s *Store) restart(ran, rest []*call) error {
-	if s.rollback(); s.w == nil {
+	s.rollback()
+	if s.w == nil {
 		if err := s.reopen(); err != nil {
 			return err
 		}

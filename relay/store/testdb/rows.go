@@ -20,8 +20,9 @@ func Rows(t testing.TB, path string) map[string][]string {
 	defer db.Close()
 	tables := map[string][]string{}
 	for _, row := range query(t, db, "SELECT name FROM sqlite_schema WHERE type = 'table'") {
-		name, from := row[0].(string), ""
-		switch from = "* FROM " + name; name {
+		name := row[0].(string)
+		from := "* FROM " + name
+		switch name {
 		case "published_rotations":
 			from = "rowid, " + from
 		case "sqlite_sequence": // a zero is the same as no row

@@ -75,10 +75,11 @@ func (t *Tx) deleteThrough(target wire.PublicKey, seq int64) (map[wire.PublicKey
 		}
 	}
 	removed := map[wire.PublicKey]store.Usage{}
-	return removed, t.Conn.Query(func(r Row) error {
+	err := t.Conn.Query(func(r Row) error {
 		removed[r.Key(0)] = AddUsage(removed[r.Key(0)], store.Usage{Items: 1, Bytes: r.Int(1)})
 		return nil
 	}, "DELETE"+acknowledged+" RETURNING sender_pubkey, bytes", target, seq)
+	return removed, err
 }
 
 func (t *Tx) Acked(target wire.PublicKey) (int64, error) {

@@ -196,7 +196,8 @@ func checkLists(c *Conn) (faults []error, err error) {
 			if err != nil {
 				return err
 			}
-			if entries++; !ok {
+			entries++
+			if !ok {
 				missing++
 			}
 		}

@@ -141,7 +141,8 @@ func (c *counters) refresh(target wire.PublicKey, q *counter[queueRow]) error {
 			return err
 		}
 	}
-	if now.stale = false; now != q.now {
+	now.stale = false
+	if now != q.now {
 		setCounter(c, q, now)
 	}
 	return nil

@@ -112,14 +112,17 @@ func (c *Conn) insertRows(items []store.Item) error {
 	if c.remote != nil {
 		return c.sendMaintained(insertRemoteItems[len(items)-1], args...)
 	}
-	_, err := c.Exec(insertItems[len(items)-1], args...)
-	if it := &items[0]; err == nil && len(items) == 1 {
-		_, err = c.Exec(insertDedup, it.Sender[:], it.ID, it.Target[:], it.Hash[:], it.Seq, it.AcceptedAt)
-	} else if err == nil {
-		var n int64
-		if n, err = c.Exec(insertDedups, len(items)); err == nil && n != int64(len(items)) { // the rowids have run out
-			err = c.fail(fmt.Errorf("%w: %d new items got %d dedup rows", ErrDamaged, len(items), n))
-		}
+	if _, err := c.Exec(insertItems[len(items)-1], args...); err != nil {
+		return err
+	}
+	if len(items) == 1 {
+		it := &items[0]
+		_, err := c.Exec(insertDedup, it.Sender[:], it.ID, it.Target[:], it.Hash[:], it.Seq, it.AcceptedAt)
+		return err
+	}
+	n, err := c.Exec(insertDedups, len(items))
+	if err == nil && n != int64(len(items)) { // the rowids have run out
+		return c.fail(fmt.Errorf("%w: %d new items got %d dedup rows", ErrDamaged, len(items), n))
 	}
 	return err
 }

@@ -82,7 +82,8 @@ func (c *Conn) fetch(results map[string][]Row, reads func()) error {
 	defer func(outer *batch) { c.batch = outer }(c.batch)
 	c.batch = b
 	for round := 0; ; round++ {
-		if reads(); len(b.pending) == 0 || round == prefetchRounds || c.Failed != nil {
+		reads()
+		if len(b.pending) == 0 || round == prefetchRounds || c.Failed != nil {
 			return c.Failed
 		}
 		rows, err := c.remote.Query(b.pending...)

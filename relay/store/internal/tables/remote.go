@@ -116,7 +116,8 @@ func (c *Conn) countChanged(query string, argLists [][]any) (changed int64, err 
 			s, err = c.readyRemote(query+" RETURNING 1", args)
 			all = append(all, s)
 		}
-		if changed += n; err != nil {
+		changed += n
+		if err != nil {
 			return 0, err
 		}
 	}

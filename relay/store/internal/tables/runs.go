@@ -41,12 +41,11 @@ func (r Reader) Run(id int64) (it store.Run, err error) {
 func (t *Tx) StartRun(r store.Run) (int64, error) {
 	left, err := t.LastRun(r.Job, "")
 	switch {
-	case errors.Is(err, store.ErrNotFound):
-	case err != nil:
+	case err != nil && !errors.Is(err, store.ErrNotFound):
 		return 0, err
-	case left.Holder == r.Holder:
+	case err == nil && left.Holder == r.Holder:
 		return 0, fmt.Errorf("%w: %s, since %s", store.ErrRunning, r.Job, left.StartedAt.Format(time.RFC3339))
-	default:
+	case err == nil:
 		if _, err := t.Conn.Exec("UPDATE job_runs SET finished_at = ?, outcome = ?, detail = ? WHERE id = ?",
 			r.StartedAt, store.OutcomeCrashed, "the process exited before the job finished", left.ID); err != nil {
 			return 0, err

@@ -23,7 +23,8 @@ func URL(t testing.TB) string {
 // it uses a new database.
 func Open(t testing.TB, o postgres.Options) *postgres.Store {
 	t.Helper()
-	if o.Create = true; o.URL == "" {
+	o.Create = true
+	if o.URL == "" {
 		o.URL = URL(t)
 	}
 	s, err := postgres.Open(t.Context(), o)
