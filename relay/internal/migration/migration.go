@@ -36,3 +36,12 @@ func Load(files fs.FS) (steps []string, err error) {
 	}
 	return steps, nil
 }
+
+// MustLoad is like Load, but panics on an error. It is for files embedded in the program.
+func MustLoad(files fs.FS) []string {
+	steps, err := Load(files)
+	if err != nil {
+		panic(err)
+	}
+	return steps
+}

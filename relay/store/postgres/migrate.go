@@ -23,13 +23,7 @@ import (
 //go:embed schema/*.sql
 var schemaFiles embed.FS
 
-var migrations = func() []string {
-	steps, err := migration.Load(schemaFiles)
-	if err != nil {
-		panic(err) // the files are part of the program
-	}
-	return steps
-}()
+var migrations = migration.MustLoad(schemaFiles)
 
 // migrationLock is the advisory lock that serializes changes of the schema: "MBXR".
 const migrationLock = 0x4d425852

@@ -30,7 +30,7 @@ var (
 
 func (r sharedReader) load() error {
 	if r.state.now.IsZero() {
-		_, err := r.conn.One(func(tables.Row) {}, "SELECT")
+		_, err := r.conn.Exists("SELECT")
 		return err
 	}
 	return r.conn.Failed
@@ -55,11 +55,9 @@ func (t *tx) SetLease(l store.Lease) error {
 }
 
 func (r sharedReader) entries(kind, where string, args ...any) (list []store.Entry, err error) {
-	err = r.conn.Query(func(row tables.Row) error {
-		list = append(list, store.Entry{Kind: kind, Key: row.Text(0), Value: row.Bytes(1), Expires: row.Time(2)})
-		return nil
+	return tables.Collect(r.conn, func(row tables.Row) store.Entry {
+		return store.Entry{Kind: kind, Key: row.Text(0), Value: row.Bytes(1), Expires: row.Time(2)}
 	}, "SELECT key, value, expires FROM entries WHERE kind = ? AND "+where, append([]any{kind}, args...)...)
-	return list, err
 }
 
 func (r sharedReader) Entry(kind, key string) (store.Entry, error) {

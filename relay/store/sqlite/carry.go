@@ -10,6 +10,7 @@ import (
 
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
@@ -124,7 +125,7 @@ func Renew(ctx context.Context, path, current string, r Renewal) (done Carried, 
 	}()
 	backup, _ := (reader{Conn: c}).Info() // migrate says what is wrong with it
 	c.Failed = nil
-	if err := migrate(c, false, Options{Now: func() time.Time { return r.At }}); err != nil {
+	if err := migrate(c, Options{Now: func() time.Time { return r.At }}); err != nil {
 		return done, err
 	}
 	y := newCarry(c, r, backup.Schema)
@@ -152,7 +153,7 @@ func newCarry(c *conn, r Renewal, backupSchema int) *carry {
 // names the replaced store in errors.
 func (c *carry) run(ctx context.Context, path, current string) (Carried, error) {
 	c.t.Begin()
-	if _, err := c.t.Conn.Exec("BEGIN IMMEDIATE"); err != nil {
+	if err := c.t.Conn.Run("BEGIN IMMEDIATE"); err != nil {
 		return Carried{}, err
 	}
 	if err := c.during(ctx, func() error { return c.renew(ctx) }); err != nil {
@@ -163,7 +164,7 @@ func (c *carry) run(ctx context.Context, path, current string) (Carried, error) 
 		_, e := c.t.Conn.Exec("ROLLBACK")
 		return Carried{}, errors.Join(err, e)
 	}
-	if _, err := c.t.Conn.Exec("COMMIT"); err != nil || !c.checksAfterCommit() {
+	if err := c.t.Conn.Run("COMMIT"); err != nil || !c.checksAfterCommit() {
 		return c.done, err
 	}
 	rows, err := openImmutable(path)
@@ -315,14 +316,12 @@ func (c *carry) renew(ctx context.Context) (err error) {
 	if c.r.Salvage != nil {
 		c.done.Warnings = append(c.done.Warnings, c.r.Salvage.warnings()...)
 	}
-	for _, set := range []func() error{
+	if err := inOrder(
 		func() error { return c.t.SetEpoch(c.r.Epoch) },
 		c.endRuns, c.begin, c.report, c.alert, c.restored, c.t.FlushCounters,
 		func() error { return unseal(c.t.Conn) },
-	} {
-		if err := set(); err != nil {
-			return err
-		}
+	); err != nil {
+		return err
 	}
 	if c.checksAfterCommit() {
 		return ctx.Err()
@@ -338,7 +337,7 @@ func (c *carry) whose(err error) error {
 		return err
 	}
 	rejected := []int{sqlite3.SQLITE_CONSTRAINT, sqlite3.SQLITE_MISMATCH, sqlite3.SQLITE_TOOBIG}
-	if failed := c.t.Conn.Failed; failed != nil && !slices.Contains(rejected, code(failed)) {
+	if failed := c.t.Conn.Failed; failed != nil && !slices.Contains(rejected, sqlitefile.Code(failed)) {
 		return err
 	}
 	return tables.Tag(tables.Tag(err, ErrDamaged), ErrReplaced)
@@ -395,7 +394,7 @@ func (c *carry) newerMail() error {
 	c.t.Conn.Ctx = nil
 	defer func() { c.t.Conn.Ctx = ctx }()
 	count := func(r row) error {
-		key, accepted := store.DedupKey{Sender: r.Key(0), ItemID: r.Text(1), Target: r.Key(2)}, r.Time(3)
+		key, accepted := tables.DedupKeyOf(r), r.Time(3)
 		if d, err := c.t.DedupRow(key.Sender, key.ItemID, key.Target); err == nil && d.Seq != 0 && !accepted.After(d.AcceptedAt) {
 			return nil // the usual case: the backup has this item
 		}
@@ -413,16 +412,16 @@ func (c *carry) newerMail() error {
 
 // attempt undoes what fn did when it fails.
 func (c *carry) attempt(fn func() error) error {
-	if _, err := c.t.Conn.Exec("SAVEPOINT attempt"); err != nil {
+	if err := c.t.Conn.Run("SAVEPOINT attempt"); err != nil {
 		return err
 	}
 	err := c.t.Call(fn)
 	if err != nil && c.t.Conn.Failed == nil {
-		if _, e := c.t.Conn.Exec("ROLLBACK TO attempt"); e != nil {
+		if e := c.t.Conn.Run("ROLLBACK TO attempt"); e != nil {
 			return errors.Join(err, e)
 		}
 	}
-	if _, e := c.t.Conn.Exec("RELEASE attempt"); e != nil {
+	if e := c.t.Conn.Run("RELEASE attempt"); e != nil {
 		return errors.Join(err, e)
 	}
 	return err
@@ -434,5 +433,5 @@ func (c *carry) warn(format string, args ...any) {
 
 // rotatedAway reports whether a key has a successor.
 func (c *carry) rotatedAway(key wire.PublicKey) (bool, error) {
-	return c.t.Conn.One(func(row) {}, "SELECT 1 FROM rotations WHERE old_pubkey = ?", key)
+	return c.t.Conn.Exists("SELECT 1 FROM rotations WHERE old_pubkey = ?", key)
 }

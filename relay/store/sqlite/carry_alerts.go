@@ -11,7 +11,7 @@ import (
 // as the store that an earlier restore kept, says of alerts that they are to be sent
 // which were sent since, and has evidence that was delivered.
 func (c *carry) stale() error {
-	if err := c.t.Erasing(func() error { _, err := c.t.Conn.Exec("DELETE FROM alerts"); return err }); err != nil {
+	if err := c.t.Erasing(func() error { return c.t.Conn.Run("DELETE FROM alerts") }); err != nil {
 		return err
 	}
 	if _, err := c.t.DropDeliveries("state NOT IN " + keptStates); err != nil {
@@ -34,12 +34,12 @@ func (c *carry) alerts() error {
 // settled since.
 func (c *carry) deliveries() error {
 	if c.supersedes("deliveries") {
-		var mine []string
-		if err := c.t.Conn.Query(func(r row) error { mine = append(mine, r.Text(0)); return nil }, "SELECT id FROM deliveries"); err != nil {
+		mine, err := tables.Collect(c.t.Conn, tables.TextOf, "SELECT id FROM deliveries")
+		if err != nil {
 			return err
 		}
 		for _, id := range mine {
-			there, err := c.from.Conn.One(func(row) {}, "SELECT 1 FROM deliveries WHERE id = ?", id)
+			there, err := c.from.Conn.Exists("SELECT 1 FROM deliveries WHERE id = ?", id)
 			if err == nil && !there {
 				_, err = c.t.DropDeliveries("id = ?", id)
 			}

@@ -18,10 +18,9 @@ func (d AccessDenial) who() denied { return denied{d.HostFP, d.ClientID, d.Sourc
 
 // lastDenial returns the highest id that a denial was given. Before schema 3 the
 // store did not remember the ids of removed denials.
-func lastDenial(r reader) (last int64, err error) {
-	_, err = r.Conn.One(func(row row) { last = row.Int(0) },
+func lastDenial(r reader) (int64, error) {
+	return r.Conn.Int(
 		"SELECT max(coalesce((SELECT seq FROM sqlite_sequence WHERE name = 'deny'), 0), coalesce((SELECT max(id) FROM deny), 0))")
-	return last, err
 }
 
 // denials merges the deny table. If the replaced store descends from the backup,
@@ -84,21 +83,20 @@ func missingDenials(list, more []AccessDenial) []AccessDenial {
 }
 
 func replaceDenials(t *tx, list []AccessDenial, last int64) error {
-	if _, err := t.Conn.Exec("DELETE FROM deny"); err != nil {
+	if err := t.Conn.Run("DELETE FROM deny"); err != nil {
 		return err
 	}
 	slices.SortFunc(list, func(a, b AccessDenial) int { return cmp.Compare(a.ID, b.ID) })
 	for _, d := range list {
-		if _, err := t.Conn.Exec("INSERT INTO deny ("+tables.DenialColumns+") VALUES (?, ?, ?, ?, ?, ?, ?)",
+		if err := t.Conn.Run("INSERT INTO deny ("+tables.DenialColumns+") VALUES (?, ?, ?, ?, ?, ?, ?)",
 			d.ID, tables.Optional(d.HostFP), tables.Optional(d.ClientID), d.Reason, d.Source, d.AddedAt, d.Until); err != nil {
 			return err
 		}
 	}
-	if _, err := t.Conn.Exec("DELETE FROM sqlite_sequence WHERE name = 'deny'"); err != nil {
+	if err := t.Conn.Run("DELETE FROM sqlite_sequence WHERE name = 'deny'"); err != nil {
 		return err
 	}
-	_, err := t.Conn.Exec("INSERT INTO sqlite_sequence (name, seq) VALUES ('deny', ?)", last)
-	return err
+	return t.Conn.Run("INSERT INTO sqlite_sequence (name, seq) VALUES ('deny', ?)", last)
 }
 
 // bothDenials combines the denials of two stores, neither of which descends from

@@ -4,9 +4,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -44,7 +46,7 @@ func (c *carry) discarded() error {
 	if !c.descends { // nobody can tell what came first
 		return nil
 	}
-	keys, queue := c.t.EveryKeyOnce(math.MaxInt), c.standingOnce()
+	keys, queue := c.t.EveryKeyOnce(math.MaxInt), tables.Memoize(c.standing)
 	list, err := c.discards(keys)
 	if err != nil {
 		return err
@@ -59,7 +61,7 @@ func (c *carry) discarded() error {
 			return err
 		}
 		for _, s := range stand[name.id] {
-			if c.still[store.ItemMark{Target: name.target, Seq: s.seq}] || !oneOf(senders, s.sender) {
+			if c.still[store.ItemMark{Target: name.target, Seq: s.seq}] || !slices.Contains(senders, s.sender) {
 				continue
 			}
 			if err := c.holdDiscarded(name.target, s, by); err != nil {
@@ -77,20 +79,18 @@ func (c *carry) holdDiscarded(target wire.PublicKey, s standing, by *deedReceipt
 		return c.t.Hold(target, s.seq, by.at, by.Actor, reason)
 	}
 	c.done.HeldAgain--
-	_, err := c.t.Conn.Exec("UPDATE quarantine SET held_at = ?, actor = ?, reason = ? WHERE target_pubkey = ? AND seq = ?",
-		by.at, by.Actor, reason, target, s.seq)
-	return err
+	return c.updateHold(target, s.seq, by.at, by.Actor, reason)
 }
 
 // discards are the items that the replaced store's log says were discarded since the
 // backup, each with the last deed. One that a restore brought back and an operator
 // released then is none.
 func (c *carry) discards(keys func(wire.PublicKey) ([]wire.PublicKey, error)) (map[itemName]*deedReceipt, error) {
-	mine, err := logEntries(c.t.Reader)
+	mine, err := c.t.WholeLog()
 	if err != nil {
 		return nil, err
 	}
-	lines, err := logEntries(c.from)
+	lines, err := c.from.WholeLog()
 	if err != nil {
 		return nil, err
 	}

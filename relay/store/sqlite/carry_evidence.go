@@ -14,8 +14,8 @@ import (
 // for a person here. When that store went on from the backup, what it no longer has was
 // settled since.
 func (c *carry) evidence() error {
-	var last int64
-	if _, err := c.from.Conn.One(func(r row) { last = r.Int(0) }, "SELECT value FROM totals WHERE name = ?", tables.TotalEvidenceIDs); err != nil {
+	last, err := c.from.Conn.Int("SELECT value FROM totals WHERE name = ?", tables.TotalEvidenceIDs)
+	if err != nil {
 		return err
 	}
 	if err := c.t.RaiseLastEvidenceID(last); err != nil {
@@ -46,7 +46,7 @@ func (c *carry) event(e store.Evidence) error {
 	if _, err := c.t.DropEvidenceWhere("event_id = ?", e.EventID[:]); err != nil || e.State == store.EvidenceDelivered {
 		return err
 	}
-	taken, err := c.t.Conn.One(func(row) {}, "SELECT 1 FROM evidence_outbox WHERE id = ?", e.ID)
+	taken, err := c.t.Conn.Exists("SELECT 1 FROM evidence_outbox WHERE id = ?", e.ID)
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,8 @@ package sqlite
 import (
 	"errors"
 	"math"
+	"slices"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
@@ -21,9 +23,10 @@ type standing struct {
 // has queued is taken out of its queue again, one that it does not know is
 // brought along. What the backup holds stays held, whatever became of it since.
 func (c *carry) held() error {
-	keys, queue := c.t.EveryKeyOnce(math.MaxInt), c.standingOnce()
+	keys, queue := c.t.EveryKeyOnce(math.MaxInt), tables.Memoize(c.standing)
 	c.still = map[store.ItemMark]bool{}
-	before, err := c.heldBefore()
+	before, err := tables.Collect(c.t.Conn, func(r row) store.ItemMark { return store.ItemMark{Target: r.Key(0), Seq: r.Int(1)} },
+		"SELECT target_pubkey, seq FROM quarantine")
 	if err != nil {
 		return err
 	}
@@ -44,14 +47,12 @@ func (c *carry) held() error {
 				return err
 			}
 			for _, s := range stand[h.ID] {
-				if s.hash != h.Hash || !oneOf(senders, s.sender) {
+				if s.hash != h.Hash || !slices.Contains(senders, s.sender) {
 					continue
 				}
 				c.still[store.ItemMark{Target: h.Target, Seq: s.seq}] = true
 				if s.held {
-					_, err := c.t.Conn.Exec("UPDATE quarantine SET held_at = ?, actor = ?, reason = ? WHERE target_pubkey = ? AND seq = ?",
-						h.HeldAt, h.Actor, h.Reason, h.Target, s.seq)
-					return err
+					return c.updateHold(h.Target, s.seq, h.HeldAt, h.Actor, h.Reason)
 				}
 				c.done.Held++
 				return c.t.Hold(h.Target, s.seq, h.HeldAt, h.Actor, h.Reason)
@@ -77,22 +78,9 @@ func (c *carry) held() error {
 	return nil
 }
 
-func (c *carry) heldBefore() (list []store.ItemMark, err error) {
-	err = c.t.Conn.Query(func(r row) error {
-		list = append(list, store.ItemMark{Target: r.Key(0), Seq: r.Int(1)})
-		return nil
-	},
-		"SELECT target_pubkey, seq FROM quarantine")
-	return list, err
-}
-
-func oneOf(keys []wire.PublicKey, key wire.PublicKey) bool {
-	for _, k := range keys {
-		if k == key {
-			return true
-		}
-	}
-	return false
+// updateHold replaces the time, actor and reason of an item that is already held.
+func (c *carry) updateHold(target wire.PublicKey, seq int64, at time.Time, actor, reason string) error {
+	return c.t.Conn.Run("UPDATE quarantine SET held_at = ?, actor = ?, reason = ? WHERE target_pubkey = ? AND seq = ?", at, actor, reason, target, seq)
 }
 
 // standing lists what is queued and held for a target, by id.
@@ -106,24 +94,10 @@ func (c *carry) standing(target wire.PublicKey) (map[string][]standing, error) {
 	return list, err
 }
 
-// standingOnce is standing that asks once about each target.
-func (c *carry) standingOnce() func(wire.PublicKey) (map[string][]standing, error) {
-	known := map[wire.PublicKey]map[string][]standing{}
-	return func(target wire.PublicKey) (list map[string][]standing, err error) {
-		if list, ok := known[target]; ok {
-			return list, nil
-		}
-		if list, err = c.standing(target); err == nil {
-			known[target] = list
-		}
-		return list, err
-	}
-}
-
 // insertHeld brings a held item along, under its own number unless another has
 // it here, with its dedup row and its charge. It answers the number.
 func (c *carry) insertHeld(h store.HeldItem) (seq int64, err error) {
-	taken, err := c.t.Conn.One(func(row) {}, "SELECT 1 FROM charged WHERE target_pubkey = ? AND seq = ?", h.Target, h.Seq)
+	taken, err := c.t.Conn.Exists("SELECT 1 FROM charged WHERE target_pubkey = ? AND seq = ?", h.Target, h.Seq)
 	if err != nil {
 		return 0, err
 	}
@@ -134,7 +108,7 @@ func (c *carry) insertHeld(h store.HeldItem) (seq int64, err error) {
 			return 0, err
 		}
 	}
-	if _, err := c.t.Conn.Exec("INSERT INTO quarantine ("+tables.ItemColumns+", held_at, actor, reason, wire) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+	if err := c.t.Conn.Run("INSERT INTO quarantine ("+tables.ItemColumns+", held_at, actor, reason, wire) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
 		h.Target, h.Seq, h.Kind, h.ID, h.Sender, h.SenderHost, h.Hash, h.Size, h.AcceptedAt, h.ExpiresAt, h.HeldAt, h.Actor, h.Reason, h.Wire); err != nil {
 		return 0, err
 	}
@@ -142,12 +116,12 @@ func (c *carry) insertHeld(h store.HeldItem) (seq int64, err error) {
 	if err := c.t.ForgetAcked(store.DedupKey{Sender: h.Sender, ItemID: h.ID, Target: h.Target}); err != nil {
 		return 0, err
 	}
-	if _, err := c.t.Conn.Exec("UPDATE former_keys SET sent = 1 WHERE host_pubkey = ?", h.Sender); err != nil {
+	if err := c.t.Conn.Run("UPDATE former_keys SET sent = 1 WHERE host_pubkey = ?", h.Sender); err != nil {
 		return 0, err
 	}
 	// A row that the backup has of an item long gone from its queue now names
 	// this one; one of other bytes stands.
-	if _, err := c.t.Conn.Exec(`INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at) VALUES (?, ?, ?, ?, ?, ?)
+	if err := c.t.Conn.Run(`INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at) VALUES (?, ?, ?, ?, ?, ?)
 		ON CONFLICT DO UPDATE SET seq = excluded.seq, dropped = 0, outcome = NULL, dropped_at = NULL WHERE wire_hash = excluded.wire_hash`,
 		h.Sender, h.ID, h.Target, h.Hash, h.Seq, h.AcceptedAt); err != nil {
 		return 0, err

@@ -26,11 +26,11 @@ func (c *carry) continues() (bool, error) {
 	if err != nil || !mine.CreatedAt.Equal(theirs.CreatedAt) || mine.RelayKey != theirs.RelayKey || c.schema < c.backup {
 		return false, err
 	}
-	lines, err := logEntries(c.t.Reader)
+	lines, err := c.t.WholeLog()
 	if err != nil {
 		return false, err
 	}
-	now, err := logEntries(c.from)
+	now, err := c.from.WholeLog()
 	if err != nil {
 		return false, err
 	}
@@ -50,15 +50,6 @@ func (c *carry) continues() (bool, error) {
 	return true, nil
 }
 
-// logEntries are the whole log, oldest first.
-func logEntries(r reader) (list []store.Op, err error) {
-	err = r.Conn.Query(func(row row) error {
-		list = append(list, store.Op{ID: row.Int(0), At: row.Time(1), Op: row.Text(2), Receipt: []byte(row.Text(3))})
-		return nil
-	}, "SELECT id, at, op, receipt FROM ops ORDER BY id")
-	return list, err
-}
-
 func sameLine(a, b store.Op) bool {
 	return a.At.Equal(b.At) && a.Op == b.Op && string(a.Receipt) == string(b.Receipt)
 }
@@ -67,11 +58,11 @@ func sameLine(a, b store.Op) bool {
 // does not have. Where the two are no continuation of each other they are put in
 // order of time, under new ids.
 func (c *carry) log() error {
-	mine, err := logEntries(c.t.Reader)
+	mine, err := c.t.WholeLog()
 	if err != nil {
 		return err
 	}
-	theirs, err := logEntries(c.from)
+	theirs, err := c.from.WholeLog()
 	if err != nil {
 		return err
 	}
@@ -96,22 +87,20 @@ func (c *carry) log() error {
 			all[i].ID = next + int64(i)
 		}
 	}
-	if _, err := c.t.Conn.Exec("DELETE FROM ops"); err != nil {
+	if err := c.t.Conn.Run("DELETE FROM ops"); err != nil {
 		return err
 	}
 	for _, l := range all {
-		if _, err := c.t.Conn.Exec("INSERT OR REPLACE INTO ops (id, at, op, receipt) VALUES (?, ?, ?, ?)", l.ID, l.At, l.Op, string(l.Receipt)); err != nil {
+		if err := c.t.Conn.Run("INSERT OR REPLACE INTO ops (id, at, op, receipt) VALUES (?, ?, ?, ?)", l.ID, l.At, l.Op, string(l.Receipt)); err != nil {
 			return err
 		}
 	}
-	_, err = c.t.Conn.Exec(`DELETE FROM ops WHERE id IN (SELECT id FROM
+	return c.t.Conn.Run(`DELETE FROM ops WHERE id IN (SELECT id FROM
 		(SELECT id, row_number() OVER (PARTITION BY op ORDER BY id DESC) n FROM ops) WHERE n > ?)`, store.LogKeep)
-	return err
 }
 
-func everyRun(r reader) (list []store.Run, err error) {
-	err = r.Conn.Query(func(row row) error { list = append(list, tables.RunOf(row)); return nil }, "SELECT "+tables.RunColumns+" FROM job_runs ORDER BY id")
-	return list, err
+func everyRun(r reader) ([]store.Run, error) {
+	return tables.Collect(r.Conn, tables.RunOf, "SELECT "+tables.RunColumns+" FROM job_runs ORDER BY id")
 }
 
 // runs goes on with the history of jobs: that of the replaced store, and when it
@@ -142,12 +131,12 @@ func (c *carry) runs() error {
 			all[i].ID = next + int64(i)
 		}
 	}
-	if _, err := c.t.Conn.Exec("DELETE FROM job_runs"); err != nil {
+	if err := c.t.Conn.Run("DELETE FROM job_runs"); err != nil {
 		return err
 	}
 	for _, r := range all {
 		c.crashed(&r)
-		if _, err := c.t.Conn.Exec(`INSERT INTO job_runs (id, job, asked_by, holder, started_at, finished_at, outcome, detail)
+		if err := c.t.Conn.Run(`INSERT INTO job_runs (id, job, asked_by, holder, started_at, finished_at, outcome, detail)
 			VALUES (?, ?, ?, ?, ?, ?, ?, ?)`, r.ID, r.Job, r.AskedBy, r.Holder, r.StartedAt, r.FinishedAt, r.Outcome, r.Detail); err != nil {
 			return err
 		}
@@ -166,9 +155,8 @@ func (c *carry) crashed(r *store.Run) {
 
 // endRuns ends those that the backup found running.
 func (c *carry) endRuns() error {
-	_, err := c.t.Conn.Exec("UPDATE job_runs SET finished_at = ?, outcome = ?, detail = ? WHERE finished_at IS NULL",
+	return c.t.Conn.Run("UPDATE job_runs SET finished_at = ?, outcome = ?, detail = ? WHERE finished_at IS NULL",
 		c.r.At, store.OutcomeCrashed, endedEarly)
-	return err
 }
 
 // state takes over what the program remembers between its runs: the replaced
@@ -189,7 +177,7 @@ func (c *carry) state() error {
 		}
 		mine[path] = at
 	}
-	if _, err := c.t.Conn.Exec("DELETE FROM state WHERE name IN (?, ?) OR substr(name, 1, ?) = ?", store.StateClockJump, stateKeys, len(stateWanted), stateWanted); err != nil {
+	if err := c.t.Conn.Run("DELETE FROM state WHERE name IN (?, ?) OR substr(name, 1, ?) = ?", store.StateClockJump, stateKeys, len(stateWanted), stateWanted); err != nil {
 		return err
 	}
 	if err := c.from.Conn.Query(func(r row) error {

@@ -18,7 +18,7 @@ type AccessPolicy struct {
 func (c *carry) policies() error {
 	for _, a := range c.sources() {
 		for _, p := range a.Policies {
-			if _, err := c.t.Conn.Exec(tables.InsertPolicy+"changed_at = excluded.changed_at WHERE excluded.changed_at >= changed_at",
+			if err := c.t.Conn.Run(tables.InsertPolicy+"changed_at = excluded.changed_at WHERE excluded.changed_at >= changed_at",
 				p.Kind, p.Subject, tables.Optional(p.Value), p.ChangedAt); err != nil {
 				return err
 			}

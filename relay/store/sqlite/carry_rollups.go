@@ -14,7 +14,7 @@ func (c *carry) rollups() error {
 		return err
 	}
 	// The stores have no common order of creation. Drop future periods first, then the oldest.
-	if _, err := c.t.Conn.Exec(`UPDATE rollups SET n = o.n FROM
+	if err := c.t.Conn.Run(`UPDATE rollups SET n = o.n FROM
 		(SELECT step, at, row_number() OVER (PARTITION BY step ORDER BY at <= ?, at) n FROM rollups) o
 		WHERE o.step = rollups.step AND o.at = rollups.at`, c.r.At); err != nil {
 		return err

@@ -93,7 +93,7 @@ func (s *Store) copyStore(ctx context.Context, path string, f *os.File, o CopyOp
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
 	c.OnError = s.noteError
-	if _, err := c.Exec("BEGIN"); err != nil {
+	if err := c.Run("BEGIN"); err != nil {
 		return err
 	}
 	if _, err := (reader{Conn: c}).Info(); err != nil { // the first read takes the snapshot

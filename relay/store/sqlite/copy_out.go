@@ -27,7 +27,7 @@ func leaveOut(from *conn, path string, o CopyOptions) (err error) {
 	for _, q := range []string{"BEGIN IMMEDIATE", "DELETE FROM alerts", "DELETE FROM deliveries", "UPDATE totals SET value = 0 WHERE name LIKE '% deliveries'",
 		"UPDATE totals SET value = value - (SELECT count(*) FROM evidence_outbox WHERE " + tables.EvidenceWaits + " AND state = 'pending') WHERE name = 'pending evidence'",
 		"UPDATE totals SET value = 0 WHERE name IN ('in_flight evidence', 'delivered evidence', 'failed evidence', 'poison evidence')", "DELETE FROM evidence_outbox"} {
-		if _, err := c.Exec(q); err != nil {
+		if err := c.Run(q); err != nil {
 			return err
 		}
 	}
@@ -47,8 +47,7 @@ func leaveOut(from *conn, path string, o CopyOptions) (err error) {
 	if err := vacuum(c, 0); err != nil {
 		return err
 	}
-	_, err = c.Exec("COMMIT")
-	return err
+	return c.Run("COMMIT")
 }
 
 // keepEvidence puts back what was not delivered. A store that is lost may have

@@ -52,8 +52,8 @@ func (s *Store) scanTable(ctx context.Context, held bool, damaged func(store.Ite
 func damagedItems(r reader, held bool, after, last int64) (list []store.Item, through int64, err error) {
 	size := 0
 	err = r.Conn.Query(func(row row) error {
-		it := tables.ItemOf(row)
-		it.Held, it.Wire, through = held, row.Bytes(10), max(after+1, row.Int(11))
+		it := tables.ItemWithWireOf(row)
+		it.Held, through = held, max(after+1, row.Int(11))
 		size += len(it.Wire)
 		if !it.Intact() {
 			it.Wire = nil

@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/migration"
 	"github.com/agentmbx/agentmbx/relay/store/internal/dump"
 )
 
@@ -21,7 +20,7 @@ func Tables() ([]dump.Table, error) {
 }
 
 var newestTables = sync.OnceValues(func() (list []dump.Table, err error) {
-	err = inMemory(func(c *conn) error {
+	err = inMemory(len(migrations), func(c *conn) error {
 		return c.Query(func(r row) error {
 			t := dump.Table{Name: r.Text(0), Columns: strings.Fields(r.Text(1)), Key: strings.Fields(r.Text(2))}
 			if t.Name == "published_rotations" { // its queries order by the hidden column
@@ -35,35 +34,28 @@ var newestTables = sync.OnceValues(func() (list []dump.Table, err error) {
 	return append(list, dump.Table{Name: dump.Sequences, Columns: []string{"name", "seq"}, Key: []string{"name"}, Where: "seq > 0"}), err
 })
 
-// inMemory runs fn on a new database that has the newest schema.
-func inMemory(fn func(*conn) error) (err error) {
+// inMemory runs fn on a new database that has the given schema.
+func inMemory(version int, fn func(*conn) error) (err error) {
 	c, err := openAddress("file::memory:?mode=memory", "a database in memory")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	if err := createTables(c); err != nil {
+	if err := createTables(c, version); err != nil {
 		return err
 	}
 	return fn(c)
 }
 
-// createTables creates the newest schema without any rows.
-func createTables(c *conn) error {
-	steps, err := migration.Load(schemaFiles)
-	if err != nil {
-		return err
-	}
-	_, err = c.Exec(strings.Join(append(steps, "DELETE FROM totals"), "\n"))
-	return err
+// createTables creates the tables of a schema without any rows.
+func createTables(c *conn, version int) error {
+	return c.Run(strings.Join(migrations[:version], "\n") + "\nDELETE FROM totals")
 }
 
 // Dump is the file's [dump.Source]. The file must have the newest schema; see [Upgrade].
 func (f *File) Dump(ctx context.Context, t dump.Table, each func(dump.Row) error) error {
-	if newest, err := NewestSchema(); err != nil {
-		return err
-	} else if f.info.Schema != newest {
-		return fmt.Errorf("%s has schema %d, not %d", f.path, f.info.Schema, newest)
+	if f.info.Schema != len(migrations) {
+		return fmt.Errorf("%s has schema %d, not %d", f.path, f.info.Schema, len(migrations))
 	}
 	f.c.Failed = nil
 	err := f.c.During(ctx, func() error {
@@ -91,5 +83,5 @@ func Upgrade(path string) (err error) {
 	if err != nil {
 		return err
 	}
-	return errors.Join(plain(migrate(c, false, Options{Now: time.Now}), path), c.Close())
+	return errors.Join(plain(migrate(c, Options{Now: time.Now}), path), c.Close())
 }

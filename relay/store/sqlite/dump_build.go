@@ -11,6 +11,7 @@ import (
 
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/dump"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
@@ -30,7 +31,7 @@ func BuildCopy(ctx context.Context, path string, src dump.Source, o CopyOptions)
 		where["deliveries"] = "false"
 	}
 	return build(ctx, path, src, where, func(c *conn) error {
-		if _, err := c.Exec(`UPDATE totals SET value = (SELECT count(*) FROM deliveries WHERE state || ' deliveries' = name)
+		if err := c.Run(`UPDATE totals SET value = (SELECT count(*) FROM deliveries WHERE state || ' deliveries' = name)
 			WHERE name LIKE '% deliveries' OR name = 'delivered evidence'`); err != nil {
 			return err
 		}
@@ -56,12 +57,10 @@ func build(ctx context.Context, path string, src dump.Source, where map[string]s
 			err = errors.Join(err, c.Close())
 		}()
 		setup := append(slices.Clone(newFile), "PRAGMA journal_mode = off", "PRAGMA synchronous = off", "PRAGMA cache_size = -8192", "BEGIN")
-		for _, query := range setup {
-			if err := c.Query(func(row) error { return nil }, query); err != nil {
-				return err
-			}
+		if err := c.Drain(setup...); err != nil {
+			return err
 		}
-		if err := createTables(c); err != nil {
+		if err := createTables(c, len(migrations)); err != nil {
 			return err
 		}
 		if err := fillTables(ctx, c, src, list, where); err != nil {
@@ -70,8 +69,7 @@ func build(ctx context.Context, path string, src dump.Source, where map[string]s
 		if err := errors.Join(finish(c), vacuum(c, 0)); err != nil {
 			return err
 		}
-		_, err = c.Exec("COMMIT")
-		return err
+		return c.Run("COMMIT")
 	})
 }
 
@@ -85,7 +83,7 @@ func fillTables(ctx context.Context, c *conn, src dump.Source, list []dump.Table
 		insert := "INSERT INTO " + t.Name + " (" + strings.Join(t.Columns, ", ") + ") VALUES (?" + strings.Repeat(", ?", len(t.Columns)-1) + ")"
 		err := src(ctx, t, func(r dump.Row) error {
 			if t.Name == dump.Sequences { // it has no key, and the inserts before it added rows
-				if _, err := c.Exec("DELETE FROM sqlite_sequence WHERE name = ?", r[0]); err != nil {
+				if err := c.Run("DELETE FROM sqlite_sequence WHERE name = ?", r[0]); err != nil {
 					return err
 				}
 			}
@@ -93,10 +91,9 @@ func fillTables(ctx context.Context, c *conn, src dump.Source, list []dump.Table
 			for _, v := range r {
 				args = append(args, v)
 			}
-			_, err := c.Exec(insert, args...)
-			return err
+			return c.Run(insert, args...)
 		})
-		if code(err) == sqlite3.SQLITE_CONSTRAINT {
+		if sqlitefile.Code(err) == sqlite3.SQLITE_CONSTRAINT {
 			return fmt.Errorf("table %s of the store %w: %w", t.Name, ErrDamaged, err)
 		} else if err != nil {
 			return err
@@ -136,7 +133,7 @@ func readPart(ctx context.Context, src dump.Source, where map[string]string, fn 
 		return err
 	}
 	list = slices.DeleteFunc(list, func(t dump.Table) bool { _, ok := where[t.Name]; return !ok })
-	return inMemory(func(c *conn) error {
+	return inMemory(len(migrations), func(c *conn) error {
 		if err := fillTables(ctx, c, src, list, where); err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	driverpkg "modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
@@ -24,20 +25,11 @@ var (
 	ErrBusy        = errors.New("another program has locked it for writing")
 )
 
-// code is the primary result code of a driver error, or 0.
-func code(err error) int {
-	var e *driverpkg.Error
-	if errors.As(err, &e) {
-		return e.Code() & 0xff
-	}
-	return 0
-}
-
 // isFull reports whether a write found no room: in the database or its log, or
 // in the log's index, which SQLite calls an I/O error.
 func isFull(err error) bool {
 	var e *driverpkg.Error
-	return code(err) == sqlite3.SQLITE_FULL || errors.Is(err, syscall.ENOSPC) ||
+	return sqlitefile.Code(err) == sqlite3.SQLITE_FULL || errors.Is(err, syscall.ENOSPC) ||
 		errors.As(err, &e) && e.Code() == sqlite3.SQLITE_IOERR_SHMSIZE
 }
 
@@ -51,7 +43,7 @@ func plain(err error, path string) error {
 		return fmt.Errorf("%s: %w", path, store.ErrFull)
 	}
 	what := ""
-	switch code(err) {
+	switch sqlitefile.Code(err) {
 	case sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_PERM, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_NOMEM, sqlite3.SQLITE_AUTH:
 		what = "cannot be opened for writing" + owner.Whose(path)
 	case sqlite3.SQLITE_NOTADB:

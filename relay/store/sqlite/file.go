@@ -5,13 +5,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"net/url"
 	"os"
 
-	"github.com/agentmbx/agentmbx/relay/internal/migration"
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
 
 // A File is a store at rest: one finished file that nobody writes to, such as a
@@ -49,12 +49,6 @@ func OpenFileWithScratch(path, scratch string) (_ *File, err error) {
 	if st.Size() == 0 {
 		return nil, fmt.Errorf("%s: %w: the file is empty", path, ErrNotAStore)
 	}
-	if err := refuseForeign(path); err != nil {
-		return nil, err
-	}
-	if err := refuseFormat(path); err != nil {
-		return nil, err
-	}
 	if err := refuseCut(path, st.Size()); err != nil {
 		return nil, err
 	}
@@ -68,7 +62,7 @@ func OpenFileWithScratch(path, scratch string) (_ *File, err error) {
 		}
 	}()
 	f := &File{path: path, scratch: scratch, c: c}
-	tables, err := readPragma(reader{Conn: c}, "schema_version")
+	cookie, err := readPragma(reader{Conn: c}, "schema_version")
 	if err != nil {
 		return nil, err
 	}
@@ -76,30 +70,26 @@ func OpenFileWithScratch(path, scratch string) (_ *File, err error) {
 	if err != nil {
 		return nil, err
 	}
-	meta := false // a table, so that reading it runs nobody's view
-	if _, err := c.One(func(row) { meta = true }, "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name = 'meta'"); err != nil {
+	meta, err := c.Exists("SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name = 'meta'") // a view could run any query
+	if err != nil {
 		return nil, err
 	}
-	if tables == 0 || id != applicationID || !meta {
+	if cookie == 0 || id != applicationID || !meta {
 		return nil, fmt.Errorf("%w: it is empty or another program's database", ErrNotAStore)
 	}
 	if f.info, err = (reader{Conn: c}).Info(); err != nil {
 		return nil, err
 	}
-	steps, err := migration.Load(schemaFiles)
-	if err != nil {
+	if err := refuseNewer(f.info.Schema); err != nil {
 		return nil, err
 	}
-	switch {
-	case f.info.Schema > len(steps):
-		return nil, fmt.Errorf("%w: it has schema %d, but this binary supports up to %d; run the newer binary", ErrNewerSchema, f.info.Schema, len(steps))
-	case f.info.Schema < 1:
+	if f.info.Schema < 1 {
 		return nil, fmt.Errorf("%w: it has no schema version", ErrNotAStore)
 	}
 	if err := checkTables(c, f.info.Schema); err != nil {
 		return nil, err
 	}
-	if f.info.Schema < len(steps) {
+	if f.info.Schema < len(migrations) {
 		c.Schema = f.info.Schema
 	}
 	return f, nil
@@ -126,18 +116,10 @@ func filePragmas() []string {
 	return []string{"query_only(on)", "trusted_schema(off)", "cell_size_check(on)", "temp_store(file)", "cache_size(-4096)"}
 }
 
-// refuseCut refuses a file that is shorter than its own header says: a copy that
-// was cut off.
+// refuseCut is like refuseFormat, but also refuses a file that is shorter than its header says.
 func refuseCut(path string, size int64) error {
-	f, err := os.Open(path)
+	h, err := refuseFormat(path)
 	if err != nil {
-		return err
-	}
-	defer f.Close()
-	var h [100]byte
-	if _, err := f.ReadAt(h[:], 0); err == io.EOF {
-		return fmt.Errorf("%s: %w: its header is truncated", path, ErrNotAStore)
-	} else if err != nil {
 		return err
 	}
 	page := int64(binary.BigEndian.Uint16(h[16:]))
@@ -168,7 +150,7 @@ func (f *File) Check(ctx context.Context) error {
 
 // explain adds the cause to an error that kept a check from finishing.
 func (f *File) explain(err error) error {
-	if Damaged(err) || code(err) == 0 {
+	if Damaged(err) || sqlitefile.Code(err) == 0 {
 		return err
 	}
 	return plain(err, f.path)
@@ -199,14 +181,13 @@ func (f *File) CheckWhile(ctx context.Context, fn func(context.Context)) (err er
 
 // Rows counts the rows of every table.
 func (f *File) Rows() (map[string]int64, error) {
-	var tables []string
-	if err := f.c.Query(func(r row) error { tables = append(tables, r.Text(0)); return nil },
-		"SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT LIKE 'sqlite_%'"); err != nil {
+	names, err := tables.Collect(f.c, tables.TextOf, "SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT LIKE 'sqlite_%'")
+	if err != nil {
 		return nil, plain(err, f.path)
 	}
 	rows := map[string]int64{}
-	for _, t := range tables {
-		if _, err := f.c.One(func(r row) { rows[t] = r.Int(0) }, `SELECT count(*) FROM "`+t+`"`); err != nil {
+	for _, t := range names {
+		if rows[t], err = f.c.Int(`SELECT count(*) FROM "` + t + `"`); err != nil {
 			return nil, plain(err, f.path)
 		}
 	}

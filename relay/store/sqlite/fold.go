@@ -6,12 +6,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
 	sqlite3 "modernc.org/sqlite/lib"
 
-	"github.com/agentmbx/agentmbx/relay/internal/migration"
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -23,10 +24,7 @@ import (
 // A crash leaves the same store, folded or not, and so does an error that is
 // Unwritable.
 func Fold(path string) (err error) {
-	if err := refuseForeign(path); err != nil {
-		return err
-	}
-	if err := refuseFormat(path); err != nil {
+	if _, err := refuseFormat(path); err != nil {
 		return err
 	}
 	c, err := openConn(path, "rw", []string{"synchronous(full)", "busy_timeout(5000)", "trusted_schema(off)"})
@@ -55,26 +53,21 @@ func Fold(path string) (err error) {
 
 var errNotFolded = errors.New("cannot checkpoint the write-ahead log")
 
-// refuseFormat refuses a database whose header asks for another SQLite than there
-// is, which opens as if its file could not be written.
-func refuseFormat(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
+// refuseFormat is like readHeader, but also refuses a file format that this SQLite does
+// not know. SQLite would report such a file as read-only.
+func refuseFormat(path string) (h [100]byte, err error) {
+	h, err = readHeader(path)
+	if err == nil && (h[18] > 2 || h[19] > 2 || h[47] > 4) { // write, read and schema format
+		return h, fmt.Errorf("%s: %w: its header has an unknown file format", path, ErrDamaged)
 	}
-	defer f.Close()
-	var h [48]byte
-	if _, err := f.ReadAt(h[:], 0); err == nil && (h[18] > 2 || h[19] > 2 || h[47] > 4) { // write, read and schema format
-		return fmt.Errorf("%s: %w: its header has an unknown file format", path, ErrDamaged)
-	}
-	return nil // what is too short for a header, others refuse
+	return h, err
 }
 
 // Damaged reports whether err shows that what a file holds is at fault: it is
 // damaged, or no store of ours. An error of the device, of an owner or of room
 // tells nothing of that.
 func Damaged(err error) bool {
-	switch code(err) {
+	switch sqlitefile.Code(err) {
 	case sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB:
 		return true
 	}
@@ -84,16 +77,12 @@ func Damaged(err error) bool {
 // Unwritable reports whether err is one of reaching a file, and not of what it
 // holds: a device that fails or is full, a file or a folder of somebody else.
 func Unwritable(err error) bool {
-	switch code(err) {
+	switch sqlitefile.Code(err) {
 	case sqlite3.SQLITE_READONLY, sqlite3.SQLITE_PERM, sqlite3.SQLITE_AUTH, sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_IOERR, sqlite3.SQLITE_FULL:
 		return true
 	}
-	for _, e := range []error{fs.ErrPermission, syscall.EROFS, syscall.EIO, syscall.ENOSPC, syscall.EDQUOT, store.ErrFull, errNotFolded} {
-		if errors.Is(err, e) {
-			return true
-		}
-	}
-	return false
+	causes := []error{fs.ErrPermission, syscall.EROFS, syscall.EIO, syscall.ENOSPC, syscall.EDQUOT, store.ErrFull, errNotFolded}
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
 // RestoredPaths are the paths that MBX_RELAY_RESTORE_FROM restored into the
@@ -129,11 +118,7 @@ func LookAtRest(dir string) (store.Info, error) {
 	if err != nil {
 		return in, err
 	}
-	steps, err := migration.Load(schemaFiles)
-	if err != nil {
-		return in, err
-	}
-	return in, plain(refuseNewer(in.Schema, len(steps)), filepath.Join(dir, FileName))
+	return in, plain(refuseNewer(in.Schema), filepath.Join(dir, FileName))
 }
 
 // stopped reads a store that nobody has open, with what its log holds.

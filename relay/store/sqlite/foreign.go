@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
 )
 
@@ -74,17 +76,14 @@ var tsTables = map[string]tsTable{
 // openForeign opens the store in the file at path, which nobody else writes to,
 // and looks whether it is one. name is what to call it.
 func openForeign(path, name string) (_ *foreign, err error) {
-	bad := func(format string, args ...any) error {
-		return fmt.Errorf("%s: %w: %s", name, ErrForeign, fmt.Sprintf(format, args...))
-	}
 	st, err := os.Stat(path)
 	switch {
 	case err != nil:
 		return nil, err
 	case !st.Mode().IsRegular():
-		return nil, bad("it is not a regular file")
+		return nil, notImportable(name, "it is not a regular file")
 	case st.Size() == 0:
-		return nil, bad("it is empty")
+		return nil, notImportable(name, "it is empty")
 	}
 	addr, err := address(path, "ro", readerPragmas())
 	if err != nil {
@@ -105,12 +104,17 @@ func openForeign(path, name string) (_ *foreign, err error) {
 		return nil, foreignError(name, err)
 	}
 	if id == applicationID {
-		return nil, bad("it is already in this relay's format; to restore it, run agentmbx relay restore %s", name)
+		return nil, notImportable(name, "it is already in this relay's format; to restore it, run agentmbx relay restore %s", name)
 	}
 	if err := f.look(); err != nil {
 		return nil, foreignError(name, err)
 	}
 	return f, nil
+}
+
+// notImportable returns an ErrForeign that names the file and the reason.
+func notImportable(name, format string, args ...any) error {
+	return fmt.Errorf("%s: %w: %s", name, ErrForeign, fmt.Sprintf(format, args...))
 }
 
 // foreignError says what a driver's error means for a foreign store. One that
@@ -121,9 +125,9 @@ func foreignError(name string, err error) error {
 		return err
 	case errors.Is(err, ErrNotAStore):
 		return fmt.Errorf("%s: %w: it is not an SQLite database", name, ErrForeign)
-	case code(err) == 0:
+	case sqlitefile.Code(err) == 0:
 		return err
-	case Unwritable(err), code(err) == sqlite3.SQLITE_NOMEM:
+	case Unwritable(err), sqlitefile.Code(err) == sqlite3.SQLITE_NOMEM:
 		return plain(err, name)
 	}
 	return fmt.Errorf("%s: %w: it is damaged: %w", name, ErrForeign, err)
@@ -147,18 +151,15 @@ func (f *foreign) look() error {
 		WHERE s.type = 'table' AND s.name NOT LIKE 'sqlite!_%' ESCAPE '!' ORDER BY s.name, c.pk LIMIT 10000`); err != nil {
 		return err
 	}
-	bad := func(format string, args ...any) error {
-		return fmt.Errorf("%s: %w: %s", f.path, ErrForeign, fmt.Sprintf(format, args...))
-	}
 	if !f.have["meta"]["k"] || !f.have["meta"]["v"] {
-		return bad("it has no table meta; use the relay.db of a TypeScript AgentMBX relay")
+		return notImportable(f.path, "it has no table meta; use the relay.db of a TypeScript AgentMBX relay")
 	}
 	version := ""
 	if _, err := f.c.One(func(r row) { version = r.Text(0) }, "SELECT substr(v, 1, 20) FROM meta WHERE k = 'schema_version'"); err != nil {
 		return err
 	}
 	if _, err := fmt.Sscanf(version, "%d", &f.schema); err != nil || f.schema < 1 || fmt.Sprint(f.schema) != version {
-		return bad("its schema_version is %.20q; expected 1 or 2", version)
+		return notImportable(f.path, "its schema_version is %.20q; expected 1 or 2", version)
 	}
 	if f.schema > tsSchema {
 		return fmt.Errorf("%s: %w: it has schema %d of the TypeScript relay, but this binary supports up to %d; use a newer agentmbx", f.path, ErrNewerSchema, f.schema, tsSchema)
@@ -166,17 +167,17 @@ func (f *foreign) look() error {
 	for _, t := range tsTables {
 		if f.have[t.name] == nil {
 			if t.from <= f.schema {
-				return bad("it has no table %s", t.name)
+				return notImportable(f.path, "it has no table %s", t.name)
 			}
 			continue
 		}
 		for _, c := range t.columns {
 			if c.from <= f.schema && !f.have[t.name][c.name] {
-				return bad("table %s has no column %s", t.name, c.name)
+				return notImportable(f.path, "table %s has no column %s", t.name, c.name)
 			}
 		}
 		if strings.Join(keys[t.name], ",") != t.key {
-			return bad("table %s has the primary key (%.100s); expected (%s)", t.name, strings.Join(keys[t.name], ","), t.key)
+			return notImportable(f.path, "table %s has the primary key (%.100s); expected (%s)", t.name, strings.Join(keys[t.name], ","), t.key)
 		}
 	}
 	return nil
@@ -190,14 +191,10 @@ func (f *foreign) unknown() (list []string) {
 			list = append(list, fmt.Sprintf("table %.60q", table))
 			continue
 		}
-	columns:
-		for c := range columns {
-			for _, known := range t.columns {
-				if known.name == c {
-					continue columns
-				}
+		for name := range columns {
+			if !slices.ContainsFunc(t.columns, func(c tsColumn) bool { return c.name == name }) {
+				list = append(list, fmt.Sprintf("column %.60q of table %s", name, table))
 			}
-			list = append(list, fmt.Sprintf("column %.60q of table %s", c, table))
 		}
 	}
 	return list

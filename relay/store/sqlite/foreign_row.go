@@ -2,6 +2,7 @@ package sqlite
 
 import (
 	"database/sql/driver"
+	"encoding/hex"
 	"fmt"
 	"strings"
 	"time"
@@ -124,19 +125,12 @@ func (r *tsRow) key(column string) wire.PublicKey {
 // hash is a SHA-256 in lowercase hex.
 func (r *tsRow) hash(column string) (h [32]byte) {
 	s := r.text(column)
-	if len(s) != 64 {
+	b, err := hex.DecodeString(s)
+	if err != nil || len(b) != len(h) || s != strings.ToLower(s) {
 		_ = r.bad(column, "not a hash: expected 64 hex digits")
 		return h
 	}
-	for i := range h {
-		hi, lo := strings.IndexByte("0123456789abcdef", s[2*i]), strings.IndexByte("0123456789abcdef", s[2*i+1])
-		if hi < 0 || lo < 0 {
-			_ = r.bad(column, "not a hash: expected 64 hex digits")
-			return h
-		}
-		h[i] = byte(hi<<4 | lo)
-	}
-	return h
+	return [32]byte(b)
 }
 
 // sig is a signature in base64.

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
@@ -117,9 +118,6 @@ func Import(ctx context.Context, o ImportOptions) (_ Imported, err error) {
 			err = errors.Join(err, sweepImport(o.Dir))
 		}
 	}()
-	if err := o.room(); err != nil {
-		return Imported{}, err
-	}
 	f, done, err := o.source(filepath.Join(o.Dir, importSource))
 	if err != nil {
 		return Imported{}, err
@@ -128,9 +126,6 @@ func Import(ctx context.Context, o ImportOptions) (_ Imported, err error) {
 	path := filepath.Join(o.Dir, importPartial)
 	did, err := o.build(ctx, f, path)
 	if err != nil {
-		return did, err
-	}
-	if err := o.unchanged(); err != nil {
 		return did, err
 	}
 	if o.Before != nil {
@@ -172,19 +167,12 @@ func PreviewImport(ctx context.Context, o ImportOptions) (_ Imported, err error)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
 	o.Dir = scratch
-	if err := o.room(); err != nil {
-		return Imported{}, err
-	}
 	f, done, err := o.source(filepath.Join(scratch, importSource))
 	if err != nil {
 		return Imported{}, err
 	}
 	defer func() { err = errors.Join(err, done()) }()
-	did, err := o.build(ctx, f, filepath.Join(scratch, importPartial))
-	if err != nil {
-		return did, err
-	}
-	return did, o.unchanged()
+	return o.build(ctx, f, filepath.Join(scratch, importPartial))
 }
 
 func (o *ImportOptions) defaults() {
@@ -283,7 +271,7 @@ func (o *ImportOptions) build(ctx context.Context, f *foreign, path string) (did
 			return store.AdvanceHeartbeat(tables.NewTx(c, nil, nil), o.Now().UTC().Truncate(time.Millisecond))
 		})
 	})
-	if code(err) != 0 && !errors.Is(err, ErrForeign) { // the new file's; the foreign one's says so itself
+	if sqlitefile.Code(err) != 0 && !errors.Is(err, ErrForeign) { // the new file's; the foreign one's says so itself
 		err = plain(err, path)
 	}
 	if err := errors.Join(err, c.Close()); err != nil {
@@ -292,7 +280,10 @@ func (o *ImportOptions) build(ctx context.Context, f *foreign, path string) (did
 	o.step("checked")
 	err = file.Sync()
 	o.step("synced")
-	return did, err
+	if err != nil {
+		return did, err
+	}
+	return did, o.unchanged()
 }
 
 // fill makes the schema and copies everything.
@@ -317,7 +308,7 @@ func (o *ImportOptions) fill(ctx context.Context, f *foreign, c *conn) (did Impo
 	if err := f.integrity(); err != nil {
 		return did, err
 	}
-	if err := migrate(c, true, Options{Key: o.Key, Now: func() time.Time { return now }}); err != nil {
+	if err := migrate(c, Options{Key: o.Key, Now: func() time.Time { return now }}); err != nil {
 		return did, err
 	}
 	total, err := f.count()
@@ -326,7 +317,7 @@ func (o *ImportOptions) fill(ctx context.Context, f *foreign, c *conn) (did Impo
 	}
 	did = Imported{V: 1, Type: "relay-import", At: now, Actor: o.Actor, Source: f.path, Schema: f.schema, RelayKey: m.key.String(),
 		Fingerprint: m.key.Fingerprint(), Epoch: m.epoch, LastSign: m.heartbeat, RestoredPaths: int64(len(m.paths)), Warnings: m.warnings(f, now)}
-	if _, err := c.Exec("BEGIN IMMEDIATE"); err != nil {
+	if err := c.Run("BEGIN IMMEDIATE"); err != nil {
 		return did, err
 	}
 	i := importer{ctx: ctx, f: f, t: tables.NewTx(c, func() int64 { return 1 << 62 }, nil), did: &did, now: now, step: o.step,

@@ -36,7 +36,7 @@ func (i *importer) items() error {
 		return err
 	}
 	for account, u := range i.charged {
-		if _, err := i.t.Conn.Exec("INSERT INTO accounts VALUES (?, ?, ?)", account, u.Items, u.Bytes); err != nil {
+		if err := i.t.Conn.Run("INSERT INTO accounts VALUES (?, ?, ?)", account, u.Items, u.Bytes); err != nil {
 			return err
 		}
 	}
@@ -100,12 +100,12 @@ func (q *importQueue) flush() error {
 		return nil
 	}
 	c := q.i.t.Conn
-	if _, err := c.Exec("UPDATE seqs SET items = ?, bytes = ?, mib = ?, oldest = ? WHERE target_pubkey = ?",
+	if err := c.Run("UPDATE seqs SET items = ?, bytes = ?, mib = ?, oldest = ? WHERE target_pubkey = ?",
 		q.all.Items, q.all.Bytes, q.all.MiB(), q.oldest, q.target); err != nil {
 		return err
 	}
 	for sender, u := range q.shares {
-		if _, err := c.Exec("INSERT INTO shares VALUES (?, ?, ?, ?)", q.target, sender, u.Items, u.Bytes); err != nil {
+		if err := c.Run("INSERT INTO shares VALUES (?, ?, ?, ?)", q.target, sender, u.Items, u.Bytes); err != nil {
 			return err
 		}
 	}

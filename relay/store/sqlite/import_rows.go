@@ -8,12 +8,12 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/wire"
-
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // importer copies the rows of a foreign store into a new one, in one transaction.
@@ -39,13 +39,11 @@ func (i *importer) all(m tsMeta) error {
 	i.names, i.accounts, i.revoked = map[wire.PublicKey]string{}, map[wire.PublicKey]string{}, map[wire.PublicKey]bool{}
 	i.seqs, i.acked, i.charged = map[wire.PublicKey]int64{}, map[wire.PublicKey]int64{}, map[string]store.Usage{}
 	oldest := i.now
-	for _, copy := range []func() error{
+	if err := inOrder(
 		func() error { return i.enrolments(&oldest) },
 		i.encAds, i.encAdRecords, i.senderLists, i.queues, i.acks, i.dedup, i.items, i.missingDedup, func() error { return markUnknownOutcomes(i.t) }, i.log,
-	} {
-		if err := copy(); err != nil {
-			return err
-		}
+	); err != nil {
+		return err
 	}
 	i.step("rows copied")
 	if m.expiryFrom.IsZero() { // as that relay's own step to schema 2 does
@@ -78,7 +76,7 @@ func (i *importer) each(table string, n *int64, copy func(r *tsRow) error) error
 		switch {
 		case err == errBehind:
 			return nil
-		case code(err) == sqlite3.SQLITE_CONSTRAINT:
+		case sqlitefile.Code(err) == sqlite3.SQLITE_CONSTRAINT:
 			return r.bad("the row", "duplicates another row or violates a constraint")
 		}
 		*n++
@@ -122,8 +120,7 @@ func (i *importer) enrolments(oldest *time.Time) error {
 }
 
 func (i *importer) total(name string, n int64) error {
-	_, err := i.t.Conn.Exec("UPDATE totals SET value = ? WHERE name = ?", n, name)
-	return err
+	return i.t.Conn.Run("UPDATE totals SET value = ? WHERE name = ?", n, name)
 }
 
 // encAds copies the v1 sealing keys. One that its host did not sign stays behind:
@@ -229,8 +226,7 @@ func (i *importer) queues() error {
 			return r.err
 		}
 		i.seqs[target] = next
-		_, err := i.t.Conn.Exec("INSERT INTO seqs (target_pubkey, next_seq, items, bytes) VALUES (?, ?, 0, 0)", target, next)
-		return err
+		return i.t.Conn.Run("INSERT INTO seqs (target_pubkey, next_seq, items, bytes) VALUES (?, ?, 0, 0)", target, next)
 	})
 }
 
@@ -244,8 +240,7 @@ func (i *importer) acks() error {
 			return r.err
 		}
 		i.acked[target] = through
-		_, err := i.t.Conn.Exec("INSERT INTO acked VALUES (?, ?)", target, through)
-		return err
+		return i.t.Conn.Run("INSERT INTO acked VALUES (?, ?)", target, through)
 	})
 }
 
@@ -259,9 +254,8 @@ func (i *importer) dedup() error {
 		if r.err != nil {
 			return r.err
 		}
-		_, err := i.t.Conn.Exec(`INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at)
+		return i.t.Conn.Run(`INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at)
 			VALUES (?, ?, ?, ?, ?, ?)`, sender, id, target, hash, seq, at)
-		return err
 	})
 }
 
@@ -288,8 +282,7 @@ func (i *importer) log() error {
 		if r.err != nil {
 			return r.err
 		}
-		_, err := i.t.Conn.Exec("INSERT INTO ops (at, op, receipt) VALUES (?, ?, ?)", at, op, string(receipt))
-		return err
+		return i.t.Conn.Run("INSERT INTO ops (at, op, receipt) VALUES (?, ?, ?)", at, op, string(receipt))
 	})
 }
 

@@ -45,6 +45,9 @@ func (o *ImportOptions) room() error {
 // its database: then both are copied to scratch and opened there, since to open
 // them where they lie would write to them.
 func (o *ImportOptions) source(scratch string) (f *foreign, done func() error, err error) {
+	if err := o.room(); err != nil {
+		return nil, nil, err
+	}
 	if err := o.unused(); err != nil {
 		return nil, nil, err
 	}
@@ -106,7 +109,7 @@ func copySource(file, dir string, logs []string) (path string, err error) {
 	if err != nil {
 		return "", foreignError(file, err)
 	}
-	err = c.Query(func(row) error { return nil }, "PRAGMA journal_mode = delete")
+	err = c.Drain("PRAGMA journal_mode = delete")
 	return path, errors.Join(foreignError(file, err), c.Close())
 }
 

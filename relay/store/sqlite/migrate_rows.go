@@ -1,9 +1,6 @@
 package sqlite
 
-import (
-	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
-	"github.com/agentmbx/agentmbx/relay/wire"
-)
+import "github.com/agentmbx/agentmbx/relay/store/internal/tables"
 
 // markLoggedDiscards marks the items discarded before schema 8, which only the relay
 // log records as such.
@@ -16,7 +13,7 @@ func markLoggedDiscards(t *tx) error {
 		for _, g := range action.Groups {
 			for _, it := range g.Items {
 				// Another seq is another copy, such as one released after a restore.
-				if _, err := t.Conn.Exec(`UPDATE dedup AS d SET dropped = 1, outcome = 'discarded', dropped_at = ?`+
+				if err := t.Conn.Run(`UPDATE dedup AS d SET dropped = 1, outcome = 'discarded', dropped_at = ?`+
 					tables.ByDedupKey+" AND seq = ? AND "+tables.ItemGone, r.Time(1), g.Sender, it.ID, g.Target, it.Seq); err != nil {
 					return err
 				}
@@ -31,19 +28,18 @@ func buildLineages(t *tx) error {
 	if err := t.Conn.Query(func(r row) error { return t.JoinLineages(tables.RotationOf(r)) }, "SELECT "+tables.RotationColumns+" FROM rotations"); err != nil {
 		return err
 	}
-	_, err := t.Conn.Exec(tables.ClearIdleSenders)
-	return err
+	return t.Conn.Run(tables.ClearIdleSenders)
 }
 
 // fingerprints fills in those of the keys that were enrolled before schema 3. They
 // are hashes, which SQLite does not make.
 func fingerprints(t *tx) error {
-	var keys []wire.PublicKey
-	if err := t.Conn.Query(func(r row) error { keys = append(keys, r.Key(0)); return nil }, "SELECT host_pubkey FROM enrolments"); err != nil {
+	keys, err := tables.Collect(t.Conn, tables.KeyOf, "SELECT host_pubkey FROM enrolments")
+	if err != nil {
 		return err
 	}
 	for _, k := range keys {
-		if _, err := t.Conn.Exec("UPDATE enrolments SET host_fp = ? WHERE host_pubkey = ?", k.Fingerprint(), k); err != nil {
+		if err := t.Conn.Run("UPDATE enrolments SET host_fp = ? WHERE host_pubkey = ?", k.Fingerprint(), k); err != nil {
 			return err
 		}
 	}

@@ -273,7 +273,7 @@ func TestMigrationFailsWhole(t *testing.T) {
 			f = &injector{}
 			f.arm(at, applied, "")
 			c.Fault = f.hook
-			err = migrate(c, false, testOptions(dir))
+			err = migrate(c, testOptions(dir))
 			if e := c.Close(); e != nil {
 				t.Fatal(e)
 			}

@@ -103,7 +103,7 @@ func TestFilesOfOlderSchemas(t *testing.T) {
 		if err := f.Signed(t.Context(), func(s Signed) error {
 			if s.What == SignedSenders {
 				lists++
-				if !oneOf(s.Signers, mallory) {
+				if !slices.Contains(s.Signers, mallory) {
 					t.Errorf("%s: got signers %v; want the revoked key, which the list names", dump, s.Signers)
 				}
 			}

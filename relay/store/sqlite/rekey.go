@@ -61,15 +61,13 @@ func (s *Store) RekeyThen(ctx context.Context, from wire.PublicKey, to wire.Priv
 		}
 		did = Rekeyed{V: 1, Type: "relay-rekey", At: at, Actor: actor, Reason: reason, From: from.Fingerprint(), To: to.Public().Fingerprint(),
 			ToKey: to.Public().String(), FromEpoch: in.Epoch, Epoch: uuid.NewString()}
-		for _, set := range []func() error{
+		if err := inOrder(
 			func() error { return bind(t, from, to, &did) },
 			func() error { return t.SetEpoch(did.Epoch) },
 			func() error { return store.AdvanceHeartbeat(t, at) },
 			func() error { return t.SetJSON(stateWanted+"backup", "a rekey") }, // older ones are of the old key
-		} {
-			if err := set(); err != nil {
-				return err
-			}
+		); err != nil {
+			return err
 		}
 		receipt, err := json.Marshal(did)
 		if err != nil {
@@ -102,7 +100,7 @@ func bind(t *tx, from wire.PublicKey, to wire.PrivateKey, did *Rekeyed) error {
 // keep id, number and place. What remembers them, dedup rows included of those
 // long taken, follows to the new key: no sender is told twice.
 func signAgain(t *tx, from wire.PublicKey, to wire.PrivateKey, did *Rekeyed) error {
-	if _, err := t.Conn.Exec("UPDATE OR REPLACE dedup SET sender_pubkey = ? WHERE sender_pubkey = ?", to.Public(), from); err != nil {
+	if err := t.Conn.Run("UPDATE OR REPLACE dedup SET sender_pubkey = ? WHERE sender_pubkey = ?", to.Public(), from); err != nil {
 		return err
 	}
 	for _, held := range []bool{false, true} {
@@ -126,15 +124,9 @@ const noticesAtOnce = 500 // in memory
 
 // noticesAfter are the next notices that a key signed, in the order of their
 // queues and numbers.
-func noticesAfter(t *tx, last store.Item, held bool, from wire.PublicKey) (list []store.Item, err error) {
-	err = t.Conn.Query(func(r row) error {
-		it := tables.ItemOf(r)
-		it.Wire = r.Bytes(10)
-		list = append(list, it)
-		return nil
-	}, "SELECT "+tables.ItemColumns+", wire FROM "+tables.ItemTable(held)+` WHERE kind = ? AND sender_pubkey = ? AND (target_pubkey, seq) > (?, ?)
+func noticesAfter(t *tx, last store.Item, held bool, from wire.PublicKey) ([]store.Item, error) {
+	return tables.Collect(t.Conn, tables.ItemWithWireOf, "SELECT "+tables.ItemColumns+", wire FROM "+tables.ItemTable(held)+` WHERE kind = ? AND sender_pubkey = ? AND (target_pubkey, seq) > (?, ?)
 		ORDER BY target_pubkey, seq LIMIT ?`, store.KindExpired, from, last.Target, last.Seq, noticesAtOnce)
-	return list, err
 }
 
 func signNotice(t *tx, it store.Item, held bool, from wire.PublicKey, to wire.PrivateKey, did *Rekeyed) error {
@@ -148,11 +140,11 @@ func signNotice(t *tx, it store.Item, held bool, from wire.PublicKey, to wire.Pr
 		return err
 	}
 	hash, size := wire.Hash(body), int64(len(body))
-	if _, err := t.Conn.Exec("UPDATE "+tables.ItemTable(held)+" SET sender_pubkey = ?, wire = ?, wire_hash = ?, bytes = ? WHERE target_pubkey = ? AND seq = ?",
+	if err := t.Conn.Run("UPDATE "+tables.ItemTable(held)+" SET sender_pubkey = ?, wire = ?, wire_hash = ?, bytes = ? WHERE target_pubkey = ? AND seq = ?",
 		to.Public(), body, hash, size, it.Target, it.Seq); err != nil {
 		return err
 	}
-	if _, err := t.Conn.Exec("UPDATE dedup SET wire_hash = ? WHERE sender_pubkey = ? AND item_id = ? AND target_pubkey = ?",
+	if err := t.Conn.Run("UPDATE dedup SET wire_hash = ? WHERE sender_pubkey = ? AND item_id = ? AND target_pubkey = ?",
 		hash, to.Public(), it.ID, it.Target); err != nil {
 		return err
 	}

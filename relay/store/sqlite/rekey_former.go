@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -36,8 +37,7 @@ func FormerKeys(ctx context.Context, dir string, key wire.PublicKey) ([]string, 
 
 // formerRelayKeys is FormerKeys for an open store.
 func formerRelayKeys(r reader, key wire.PublicKey) ([]string, error) {
-	var receipts []string
-	err := r.Conn.Query(func(row row) error { receipts = append(receipts, row.Text(0)); return nil }, "SELECT receipt FROM ops WHERE op = 'rekey'")
+	receipts, err := tables.Collect(r.Conn, tables.TextOf, "SELECT receipt FROM ops WHERE op = 'rekey'")
 	return formerKeysIn(receipts, key), err
 }
 

@@ -2,16 +2,11 @@ package sqlite
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"sync"
 	"time"
 
-	driverpkg "modernc.org/sqlite"
-
-	"github.com/agentmbx/agentmbx/relay/internal/migration"
-	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -119,22 +114,8 @@ func expectedTables(version int) (map[string]string, error) {
 	if tables, ok := tablesByVersion.Load(version); ok {
 		return tables.(map[string]string), nil
 	}
-	steps, err := migration.Load(schemaFiles)
-	if err != nil {
-		return nil, err
-	}
-	fresh, err := (&driverpkg.Driver{}).Open("file::memory:?mode=memory")
-	if err != nil {
-		return nil, err
-	}
-	m := tables.NewConn(fresh)
-	for _, sql := range steps[:version] {
-		if _, err := m.Exec(sql); err != nil {
-			return nil, errors.Join(err, m.Close())
-		}
-	}
-	tables, err := tablesOf(m)
-	if err := errors.Join(err, m.Close()); err != nil {
+	var tables map[string]string
+	if err := inMemory(version, func(c *conn) (err error) { tables, err = tablesOf(c); return err }); err != nil {
 		return nil, err
 	}
 	tablesByVersion.Store(version, tables)

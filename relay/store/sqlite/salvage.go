@@ -11,6 +11,7 @@ import (
 
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -82,7 +83,7 @@ func OpenSalvage(ctx context.Context, path string, now time.Time, verify func(Si
 			err = errors.Join(fmt.Errorf("salvage %s: %w", path, err), c.Close())
 		}
 	}()
-	if err := migrate(c, true, Options{Key: wire.PublicKey{1}, Now: time.Now}); err != nil {
+	if err := migrate(c, Options{Key: wire.PublicKey{1}, Now: time.Now}); err != nil {
 		return nil, err
 	}
 	s := &Salvage{c: c, path: path, losses: map[string]*tableLoss{}}
@@ -115,11 +116,8 @@ func (s *Salvage) exec(query string, args ...any) {
 	}
 }
 
-func (s *Salvage) load(p *pageFile, now time.Time) error {
-	newest, err := NewestSchema()
-	if err != nil {
-		return err
-	}
+func (s *Salvage) load(p *pageFile, now time.Time) (err error) {
+	newest := len(migrations)
 	var schemaWhole bool
 	s.roots, schemaWhole = p.roots()
 	for _, table := range salvagedTables {
@@ -183,9 +181,8 @@ func (s *Salvage) lose(table string, pages ...int64) *tableLoss {
 // inserter returns a function that copies a row into a table. The function reports
 // false for a row that breaks the table's constraints or contradicts itself.
 func (s *Salvage) inserter(table string) func(pageRow) bool {
-	var columns []string
-	s.err = errors.Join(s.err, s.c.Query(func(r row) error { columns = append(columns, r.Text(0)); return nil },
-		"SELECT name FROM pragma_table_info(?)", table))
+	columns, err := tables.Collect(s.c, tables.TextOf, "SELECT name FROM pragma_table_info(?)", table)
+	s.err = errors.Join(s.err, err)
 	return func(r pageRow) bool {
 		v := r.values // shorter than columns if a migration added some later
 		if s.err != nil || len(v) > len(columns) || !consistentRow(table, v) {
@@ -209,7 +206,7 @@ func (s *Salvage) inserter(table string) func(pageRow) bool {
 			args[i] = v[i]
 		}
 		_, err := s.c.Exec("INSERT INTO "+table+" ("+strings.Join(columns[:len(v)], ", ")+") VALUES (?"+strings.Repeat(", ?", len(v)-1)+")", args...)
-		switch code(err) {
+		switch sqlitefile.Code(err) {
 		case sqlite3.SQLITE_CONSTRAINT, sqlite3.SQLITE_MISMATCH:
 			s.c.Failed = nil
 			return false

@@ -60,7 +60,7 @@ func (s *Salvage) index(p *pageFile, name string, columns int, each func(row)) (
 
 func (s *Salvage) has(query string, args ...any) (found bool) {
 	if s.err == nil {
-		found, s.err = s.c.One(func(row) {}, query, args...)
+		found, s.err = s.c.Exists(query, args...)
 	}
 	return found
 }
@@ -90,7 +90,7 @@ func (s *Salvage) recoverRevocations(p *pageFile, now time.Time) {
 // recoverLoggedRevocations repeats the logged revocations that the table lacks. The
 // table and its indexes are neighbours in the file, so one fault can destroy them all.
 func (s *Salvage) recoverLoggedRevocations() {
-	lines, err := logEntries(reader{Conn: s.c})
+	lines, err := reader{Conn: s.c}.WholeLog()
 	s.err = cmp.Or(s.err, err)
 	for _, l := range lines {
 		var receipt struct {

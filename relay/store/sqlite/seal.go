@@ -81,6 +81,5 @@ func unseal(c *conn) error {
 	if err != nil || v == 0 {
 		return err
 	}
-	_, err = c.Exec("PRAGMA user_version = 0")
-	return err
+	return c.Run("PRAGMA user_version = 0")
 }

@@ -41,7 +41,7 @@ func reserve(size int64) int64 { return min(mostReserve, size/20) }
 // logPages is how long the log may grow before it is folded into the database:
 // half the reserve, so that the reserve is room enough to fold it.
 func (s *space) logPages() int64 {
-	_, size, err := s.free(s.dir)
+	_, size, err := s.measure(s.dir)
 	if err != nil {
 		size = 0
 	}
@@ -61,7 +61,7 @@ func newSpace(dir string, measure func(string) (int64, int64, error), log *slog.
 // more than leaves half of what is kept. It costs one system call; the writer
 // asks once a group.
 func (s *space) headroom() int64 {
-	free, size, err := s.free(s.dir)
+	free, size, err := s.measure(s.dir)
 	if err != nil {
 		return math.MaxInt64 // the write itself will tell
 	}
@@ -98,8 +98,6 @@ func (s *space) missing(size int64) int64 {
 // room reports whether there is any for new mail.
 func (s *space) room() bool { return s.headroom() > 0 }
 
-func (s *space) free(dir string) (free, size int64, err error) { return s.measure(dir) }
-
 // full is called when a write met a full disk. It reports whether things
 // changed, so that the same acks may find room now.
 func (s *space) full() (again bool) {
@@ -132,7 +130,7 @@ func (s *space) giveReserve() (gave bool) {
 // keepReserve writes the reserve file anew, unless room is scarce. It holds real blocks: a file with
 // holes would give nothing back.
 func (s *space) keepReserve() {
-	_, size, err := s.free(s.dir)
+	_, size, err := s.measure(s.dir)
 	if err != nil {
 		return
 	}

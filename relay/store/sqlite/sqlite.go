@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -158,7 +159,7 @@ func Open(ctx context.Context, o Options) (_ *Store, err error) {
 	return s, nil
 }
 
-func (s *Store) open(ctx context.Context, o Options) error {
+func (s *Store) open(ctx context.Context, o Options) (err error) {
 	s.space.beforeOpen()
 	if err := CutImport(s.dir); err != nil {
 		return err
@@ -166,8 +167,7 @@ func (s *Store) open(ctx context.Context, o Options) error {
 	if err := sweepImport(s.dir); err != nil { // the files only waste disk space
 		s.log.Warn("cannot remove the files of an interrupted import; they only use disk space", "err", err)
 	}
-	isNew, err := s.create(o)
-	if err != nil {
+	if err := s.create(o); err != nil {
 		return err
 	}
 	if err := refuseForeign(s.path); err != nil {
@@ -188,7 +188,7 @@ func (s *Store) open(ctx context.Context, o Options) error {
 	if err := s.saveBeforeUpgrade(ctx, o); err != nil {
 		return err
 	}
-	if err := migrate(s.w, isNew, o); err != nil {
+	if err := migrate(s.w, o); err != nil {
 		return plain(err, s.path)
 	}
 	if err := unseal(s.w); err != nil { // for example on a full disk
@@ -250,48 +250,37 @@ func noStore(dir string) error {
 // create makes a private file for a new store, so that SQLite never creates
 // one that others may read (-wal and -shm take over its mode), and settles what
 // can only be settled before the first page is written.
-func (s *Store) create(o Options) (isNew bool, err error) {
+func (s *Store) create(o Options) error {
 	exists, err := Exists(s.dir)
 	if err != nil {
-		return false, err
+		return err
 	}
 	if exists {
 		for _, suffix := range []string{"", "-wal", "-shm"} { // copied back by hand, perhaps
 			_ = os.Chmod(s.path+suffix, 0o600) // someone else's file will say so when it is opened
 		}
-		return false, nil
+		return nil
 	}
-	if (o.Key == wire.PublicKey{}) {
-		return false, noStore(s.dir)
+	if o.Key.IsZero() {
+		return noStore(s.dir)
 	}
 	f, err := owner.OpenFile(s.path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return false, err
+		return err
 	}
 	if err := f.Close(); err != nil {
-		return false, err
+		return err
 	}
 	c, err := openConn(s.path, "rw", nil)
 	if err != nil {
-		return false, err
+		return err
 	}
-	for _, q := range newStore {
-		if err = c.Query(func(row) error { return nil }, q); err != nil {
-			break
-		}
-	}
-	return true, plain(errors.Join(err, c.Close()), s.path)
+	return plain(errors.Join(c.Drain(newStore...), c.Close()), s.path)
 }
 
-// onlyOurs reports whether nothing stands in a folder but what a relay puts
-// there before its store.
-func onlyOurs(entries []os.DirEntry) bool {
-	for _, e := range entries {
-		if name := e.Name(); name != "relay.key" && name != "relay.lock" && name != "agentmbx.yaml" && name != "lost+found" {
-			return false
-		}
-	}
-	return true
+// isForeignEntry reports whether e is not a file that a relay creates before its store.
+func isForeignEntry(e os.DirEntry) bool {
+	return !slices.Contains([]string{"relay.key", "relay.lock", "agentmbx.yaml", "lost+found"}, e.Name())
 }
 
 // prepareDir makes the folder, or tightens one that is ours to tighten: one
@@ -315,7 +304,7 @@ func prepareDir(dir string, create bool) error {
 	if err != nil {
 		return err
 	}
-	if (ours || onlyOurs(entries)) && st.Mode().Perm()&0o077 != 0 {
+	if (ours || !slices.ContainsFunc(entries, isForeignEntry)) && st.Mode().Perm()&0o077 != 0 {
 		_ = os.Chmod(dir, 0o700) // a folder of someone else's stays as it is; the files in it are 0600
 	}
 	return nil
@@ -333,7 +322,7 @@ func (s *Store) Size(context.Context) (z store.Size, err error) {
 			*n = st.Size()
 		}
 	}
-	z.Free, z.Disk, err = s.space.free(s.dir)
+	z.Free, z.Disk, err = s.space.measure(s.dir)
 	z.Low, z.Reusable = s.space.low.Load(), s.space.reusable.Load()
 	if s.gone() {
 		err = store.ErrGone
@@ -408,15 +397,7 @@ func atLeast(have, want string) bool {
 	var h, w [3]int
 	_, errH := fmt.Sscanf(have, "%d.%d.%d", &h[0], &h[1], &h[2])
 	_, errW := fmt.Sscanf(want, "%d.%d.%d", &w[0], &w[1], &w[2])
-	if errH != nil || errW != nil {
-		return false
-	}
-	for i := range h {
-		if h[i] != w[i] {
-			return h[i] > w[i]
-		}
-	}
-	return true
+	return errH == nil && errW == nil && slices.Compare(h[:], w[:]) >= 0
 }
 
 var _ store.HostVersioner = (*Store)(nil)

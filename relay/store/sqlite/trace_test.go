@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/relay/internal/migration"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
@@ -20,14 +19,13 @@ func upgradedFrom(t *testing.T, s *Store, schema int) *Store {
 	t.Helper()
 	checkedClose(t, s)
 	o := testOptions(t.TempDir())
-	steps, err := migration.Load(schemaFiles)
-	c, err2 := openConn(filepath.Join(o.Dir, FileName), "rwc", nil)
-	if err := errors.Join(err, err2); err != nil {
+	c, err := openConn(filepath.Join(o.Dir, FileName), "rwc", nil)
+	if err != nil {
 		t.Fatal(err)
 	}
 	_, err = c.Exec(strings.Join(newStore, ";"))
-	for i, sql := range steps[:schema] {
-		err = errors.Join(err, step(c, sql, i+1, o))
+	for i := range schema {
+		err = errors.Join(err, step(c, i+1, o))
 	}
 	script := fmt.Sprintf("ATTACH '%s' AS newer;", s.path)
 	err = errors.Join(err, c.Query(func(r row) error {
@@ -35,7 +33,7 @@ func upgradedFrom(t *testing.T, s *Store, schema int) *Store {
 		return nil
 	}, `SELECT t.name, (SELECT group_concat(name) FROM pragma_table_info(t.name)) FROM sqlite_schema t
 		WHERE type = 'table' AND name NOT IN ('meta', 'sqlite_sequence')`))
-	_, err2 = c.Exec(script)
+	_, err2 := c.Exec(script)
 	if err := errors.Join(err, err2, c.Close()); err != nil {
 		t.Fatal(err)
 	}

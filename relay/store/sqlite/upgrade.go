@@ -45,8 +45,8 @@ type UpgradeOptions struct {
 // The migration is one transaction, so a store with an older schema is never half
 // migrated, and an attempt that follows a crash may replace the earlier copy.
 func (s *Store) saveBeforeUpgrade(ctx context.Context, o Options) error {
-	in, steps, err := checkStore(s.w, o.Key)
-	if err != nil || in.Schema == 0 || in.Schema == len(steps) {
+	in, err := checkStore(s.w, o.Key)
+	if err != nil || in.Schema == 0 || in.Schema == len(migrations) {
 		return plain(err, s.path)
 	}
 	// A rollback gives the store a new epoch, so the next upgrade keeps this copy too.
@@ -61,7 +61,7 @@ func (s *Store) saveBeforeUpgrade(ctx context.Context, o Options) error {
 		return fmt.Errorf("the store was not migrated from schema %d, because no copy could be saved first: %w; until then, run the previous release", in.Schema, err)
 	}
 	migration.Log(o.Upgrade.Log).Warn("saved a verified copy of the store before migrating it; to roll back, move relay.db* away and run the previous release's agentmbx relay restore on the copy (see docs/upgrade.md)",
-		"copy", path, "encrypted", path != base, "from_schema", in.Schema, "to_schema", len(steps))
+		"copy", path, "encrypted", path != base, "from_schema", in.Schema, "to_schema", len(migrations))
 	if identity != nil {
 		migration.Log(o.Upgrade.Log).Warn("this store requires encrypted backups and MBX_BACKUP_AGE_RECIPIENT is not set, so the copy has its own age identity; move that off the volume, and pass it to restore with --identity",
 			"identity", identityPath)
@@ -154,7 +154,7 @@ func (s *Store) checkUpgradeSpace(schema int, leftovers []string) error {
 			need -= info.Size()
 		}
 	}
-	if free, _, err := s.space.free(s.dir); err == nil && free < need {
+	if free, _, err := s.space.measure(s.dir); err == nil && free < need {
 		return fmt.Errorf("%w: the upgrade requires %d MiB more: free some space or enlarge the volume", store.ErrFull, (need-free)>>20+1)
 	}
 	return nil

@@ -115,5 +115,5 @@ func (s *Store) vacuumStep() (more bool, err error) {
 
 // vacuum removes up to n free pages from the database, or all of them if n is 0.
 func vacuum(c *conn, n int) error {
-	return c.Query(func(row) error { return nil }, fmt.Sprintf("PRAGMA incremental_vacuum(%d)", n))
+	return c.Drain(fmt.Sprintf("PRAGMA incremental_vacuum(%d)", n))
 }

@@ -58,12 +58,12 @@ func (s *Store) View(ctx context.Context, fn func(store.Reader) error) error {
 
 func (s *Store) snapshot(c *conn, fn func(store.Reader) error) (err error) {
 	c.Failed = nil
-	if _, err := c.Exec("BEGIN"); err != nil {
+	if err := c.Run("BEGIN"); err != nil {
 		return plain(err, s.path)
 	}
 	defer func() {
 		c.Failed = nil
-		if _, e := c.Exec("COMMIT"); e != nil && err == nil {
+		if e := c.Run("COMMIT"); e != nil && err == nil {
 			err = plain(e, s.path)
 		}
 	}()

@@ -52,7 +52,7 @@ func (s *Store) checkpointGrowth() int64 {
 
 // checkpointShortfall is positive if the disk lacks that many bytes for a checkpoint.
 func (s *Store) checkpointShortfall() int64 {
-	free, _, err := s.space.free(s.dir)
+	free, _, err := s.space.measure(s.dir)
 	if err != nil {
 		return 0
 	}
@@ -97,7 +97,7 @@ func (s *Store) resetWAL() (copied bool, err error) {
 
 func (s *Store) busyTimeout(d time.Duration) error {
 	s.w.Failed = nil
-	return s.w.Query(func(row) error { return nil }, fmt.Sprintf("PRAGMA busy_timeout = %d", d.Milliseconds()))
+	return s.w.Drain(fmt.Sprintf("PRAGMA busy_timeout = %d", d.Milliseconds()))
 }
 
 // checkpointResult is the row that PRAGMA wal_checkpoint returns.

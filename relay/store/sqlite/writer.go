@@ -10,6 +10,7 @@ import (
 
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
@@ -168,7 +169,7 @@ func (s *Store) foldWhenLow() {
 		if unfold {
 			pages = 0
 		}
-		_ = s.w.Query(func(row) error { return nil }, fmt.Sprintf("PRAGMA wal_autocheckpoint = %d", pages)) // no I/O: it cannot fail
+		_ = s.w.Drain(fmt.Sprintf("PRAGMA wal_autocheckpoint = %d", pages)) // no I/O: it cannot fail
 		s.unfold = unfold
 	}
 	s.w.Failed = nil
@@ -271,8 +272,7 @@ func (s *Store) rerun(calls []*call) error {
 func (s *Store) begin() error {
 	s.w.Failed = nil
 	s.tx.Begin()
-	_, err := s.w.Exec("BEGIN IMMEDIATE")
-	return err
+	return s.w.Run("BEGIN IMMEDIATE")
 }
 
 // run runs one call and stores its result in c.err. The transaction is spoiled if the
@@ -308,7 +308,7 @@ func (s *Store) commit() error {
 		return err
 	}
 	if err := s.tx.FlushCounters(); err != nil {
-		if code(err) == sqlite3.SQLITE_CONSTRAINT { // a counter disagrees with the rows it counts
+		if sqlitefile.Code(err) == sqlite3.SQLITE_CONSTRAINT { // a counter disagrees with the rows it counts
 			err = tables.Tag(err, ErrDamaged)
 			s.noteError(err)
 		}
@@ -335,7 +335,7 @@ func (s *Store) rollback() {
 	}
 	s.w.Failed = nil
 	s.w.DiscardInserts()
-	if _, err := s.w.Exec("ROLLBACK"); err != nil && code(err) != sqlite3.SQLITE_ERROR { // "no transaction is active"
+	if err := s.w.Run("ROLLBACK"); err != nil && sqlitefile.Code(err) != sqlite3.SQLITE_ERROR { // "no transaction is active"
 		_ = s.reopen() // its error comes back with the next call
 	}
 }

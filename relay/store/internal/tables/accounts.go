@@ -15,30 +15,26 @@ var (
 	_ store.AccountTx     = (*Tx)(nil)
 )
 
-func (r Reader) NextAccount(after string) (account string, err error) {
-	ok, err := r.Conn.One(func(row Row) { account = row.Text(0) }, "SELECT account FROM enrolments WHERE account > ? ORDER BY account LIMIT 1", after)
-	return account, found(ok, err)
+func (r Reader) NextAccount(after string) (string, error) {
+	return findOne(r.Conn, TextOf, "SELECT account FROM enrolments WHERE account > ? ORDER BY account LIMIT 1", after)
 }
 
-func (r Reader) AccountEnrolments(account string, after wire.PublicKey, limit int) (list []store.Enrolment, err error) {
-	err = r.Conn.Query(func(row Row) error { list = append(list, EnrolmentOf(row)); return nil },
+func (r Reader) AccountEnrolments(account string, after wire.PublicKey, limit int) ([]store.Enrolment, error) {
+	return Collect(r.Conn, EnrolmentOf,
 		r.Conn.EnrolmentQuery("SELECT "+EnrolmentColumns+" FROM enrolments WHERE account = ? AND host_pubkey > ? ORDER BY host_pubkey LIMIT ?"), account, after, limit)
-	return list, err
 }
 
 // purging is the condition of the index enrolments_purging.
 const purging = "authorized_by = '" + store.AuthorizedPurging + "' AND revoked_at IS NOT NULL"
 
-func (r Reader) PurgingAccount() (account string, err error) {
-	ok, err := r.Conn.One(func(row Row) { account = row.Text(0) }, "SELECT account FROM enrolments WHERE "+purging+" ORDER BY account"+r.Conn.pick("", " NULLS FIRST")+" LIMIT 1")
-	return account, found(ok, err)
+func (r Reader) PurgingAccount() (string, error) {
+	return findOne(r.Conn, TextOf, "SELECT account FROM enrolments WHERE "+purging+" ORDER BY account"+r.Conn.pick("", " NULLS FIRST")+" LIMIT 1")
 }
 
-func (r Reader) PurgingKeys(account string, after wire.PublicKey, limit int) (keys []wire.PublicKey, err error) {
+func (r Reader) PurgingKeys(account string, after wire.PublicKey, limit int) ([]wire.PublicKey, error) {
 	ofAccount, args := matches("account", account)
-	err = r.Conn.Query(func(row Row) error { keys = append(keys, row.Key(0)); return nil },
+	return Collect(r.Conn, KeyOf,
 		"SELECT host_pubkey FROM enrolments WHERE "+purging+" AND "+ofAccount+" AND host_pubkey > ? ORDER BY host_pubkey LIMIT ?", append(args, after, limit)...)
-	return keys, err
 }
 
 func (t *Tx) RemoveEnrolment(key wire.PublicKey) error {
@@ -54,7 +50,7 @@ func (t *Tx) RemoveEnrolment(key wire.PublicKey) error {
 
 // deleteEnrolment deletes the row of an enrolment and updates the counters.
 func (t *Tx) deleteEnrolment(e store.Enrolment) error {
-	if _, err := t.Conn.Exec("DELETE FROM enrolments WHERE host_pubkey = ?", e.Key); err != nil {
+	if err := t.Conn.Run("DELETE FROM enrolments WHERE host_pubkey = ?", e.Key); err != nil {
 		return err
 	}
 	if e.Live() {

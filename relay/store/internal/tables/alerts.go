@@ -16,10 +16,9 @@ func AlertOf(row Row) store.Alert {
 	return store.Alert{ID: row.Int(0), At: row.Time(1), Kind: row.Text(2), Subject: row.Text(3), Text: row.Text(4)}
 }
 
-func (r Reader) Alerts(limit int) (list []store.Alert, err error) {
-	err = r.Conn.Query(func(row Row) error { list = append(list, AlertOf(row)); return nil },
+func (r Reader) Alerts(limit int) ([]store.Alert, error) {
+	return Collect(r.Conn, AlertOf,
 		"SELECT "+AlertColumns+" FROM alerts ORDER BY id LIMIT ?", limit)
-	return list, err
 }
 
 // DeliveryColumns are the columns that DeliveryOf reads.
@@ -34,21 +33,18 @@ func DeliveryOf(row Row) store.Delivery {
 	}
 }
 
-func (r Reader) Delivery(id string) (d store.Delivery, err error) {
-	ok, err := r.Conn.One(func(row Row) { d = DeliveryOf(row) }, "SELECT "+DeliveryColumns+" FROM deliveries WHERE id = ?", id)
-	return d, found(ok, err)
+func (r Reader) Delivery(id string) (store.Delivery, error) {
+	return findOne(r.Conn, DeliveryOf, "SELECT "+DeliveryColumns+" FROM deliveries WHERE id = ?", id)
 }
 
-func (r Reader) DueDeliveries(channel string, at time.Time, limit int) (list []store.Delivery, err error) {
-	err = r.Conn.Query(func(row Row) error { list = append(list, DeliveryOf(row)); return nil },
+func (r Reader) DueDeliveries(channel string, at time.Time, limit int) ([]store.Delivery, error) {
+	return Collect(r.Conn, DeliveryOf,
 		"SELECT "+DeliveryColumns+" FROM deliveries WHERE channel = ? AND next_at <= ? ORDER BY next_at, id LIMIT ?", channel, at, limit)
-	return list, err
 }
 
-func (r Reader) AskedDeliveries(channel string, after, at time.Time, limit int) (list []store.Delivery, err error) {
-	err = r.Conn.Query(func(row Row) error { list = append(list, DeliveryOf(row)); return nil }, "SELECT "+DeliveryColumns+
+func (r Reader) AskedDeliveries(channel string, after, at time.Time, limit int) ([]store.Delivery, error) {
+	return Collect(r.Conn, DeliveryOf, "SELECT "+DeliveryColumns+
 		" FROM deliveries WHERE channel = ? AND next_at > ? AND next_at <= ? AND asked = 1 AND attempts = 0 ORDER BY next_at, id LIMIT ?", channel, after.UnixMilli(), at, limit)
-	return list, err
 }
 
 func (r Reader) NextDelivery() (at time.Time, err error) {
@@ -56,10 +52,9 @@ func (r Reader) NextDelivery() (at time.Time, err error) {
 	return at, err
 }
 
-func (r Reader) LastDelivery(channel, kind, subject string) (d store.Delivery, err error) {
-	ok, err := r.Conn.One(func(row Row) { d = DeliveryOf(row) }, "SELECT "+DeliveryColumns+
+func (r Reader) LastDelivery(channel, kind, subject string) (store.Delivery, error) {
+	return findOne(r.Conn, DeliveryOf, "SELECT "+DeliveryColumns+
 		" FROM deliveries WHERE channel = ? AND kind = ? AND subject = ? ORDER BY created_at DESC, id DESC LIMIT 1", channel, kind, subject)
-	return d, found(ok, err)
 }
 
 func (r Reader) Deliveries(state string, after *store.Delivery, each func(store.Delivery) bool) error {
@@ -78,41 +73,36 @@ func (r Reader) Deliveries(state string, after *store.Delivery, each func(store.
 		span{head + "created_at < ?" + tail, append(args, after.CreatedAt)})
 }
 
-func (r Reader) WaitingDelivery() (d store.Delivery, err error) {
-	ok, err := r.Conn.One(func(row Row) { d = DeliveryOf(row) },
+func (r Reader) WaitingDelivery() (store.Delivery, error) {
+	return findOne(r.Conn, DeliveryOf,
 		"SELECT "+DeliveryColumns+" FROM deliveries INDEXED BY deliveries_waiting WHERE state IN ('failed', 'needs-review') ORDER BY ended_at, id LIMIT 1")
-	return d, found(ok, err)
 }
 
 // totalOf is the name of the total that counts the deliveries in a state.
 func totalOf(state string) string { return state + " deliveries" }
 
 func (r Reader) DeliveryCounts() (map[string]int64, error) {
-	counts := map[string]int64{}
-	for _, state := range store.DeliveryStates {
-		if _, err := r.Conn.One(func(row Row) { counts[state] = row.Int(0) }, "SELECT value FROM totals WHERE name = ?", totalOf(state)); err != nil {
-			return nil, err
-		}
-	}
-	return counts, nil
+	return countByState(store.DeliveryStates, totalOf, r.readTotal)
 }
 
 func (t *Tx) DeliveryCounts() (map[string]int64, error) {
-	counts := map[string]int64{}
-	for _, state := range store.DeliveryStates {
-		n, err := t.counters.total(totalOf(state))
-		if err != nil {
+	return countByState(store.DeliveryStates, totalOf, t.readTotal)
+}
+
+// countByState reads the total of each state, whose name totalName returns.
+func countByState(states []string, totalName func(state string) string, read func(name string) (int64, error)) (counts map[string]int64, err error) {
+	counts = map[string]int64{}
+	for _, state := range states {
+		if counts[state], err = read(totalName(state)); err != nil {
 			return nil, err
 		}
-		counts[state] = n.now
 	}
 	return counts, nil
 }
 
 func (t *Tx) AddAlert(a store.Alert) error {
 	return t.Erasing(func() error {
-		_, err := t.Conn.Exec("INSERT INTO alerts (at, kind, subject, text) VALUES (?, ?, ?, ?)", a.At, a.Kind, a.Subject, a.Text)
-		return err
+		return t.Conn.Run("INSERT INTO alerts (at, kind, subject, text) VALUES (?, ?, ?, ?)", a.At, a.Kind, a.Subject, a.Text)
 	})
 }
 
@@ -127,20 +117,17 @@ func (t *Tx) DropAlerts(ids []int64) error {
 	})
 }
 
+var upsertDelivery = upsert("deliveries", "id", DeliveryColumns)
+
 func (t *Tx) PutDelivery(d store.Delivery) error {
 	was := ""
 	if _, err := t.Conn.One(func(row Row) { was = row.Text(0) }, "SELECT state FROM deliveries WHERE id = ?", d.ID); err != nil {
 		return err
 	}
 	if err := t.Erasing(func() error {
-		_, err := t.Conn.Exec("INSERT INTO deliveries ("+DeliveryColumns+`) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
-			ON CONFLICT (id) DO UPDATE SET channel = excluded.channel, recipient = excluded.recipient, kind = excluded.kind, subject = excluded.subject,
-			alerts = excluded.alerts, state = excluded.state, created_at = excluded.created_at, next_at = excluded.next_at,
-			started_at = excluded.started_at, ended_at = excluded.ended_at, attempts = excluded.attempts, parts = excluded.parts,
-			confirmed = excluded.confirmed, error = excluded.error, mark = excluded.mark, asked = excluded.asked, text = excluded.text`,
+		return t.Conn.Run(upsertDelivery,
 			d.ID, d.Channel, d.To, d.Kind, d.Subject, d.Alerts, d.State, d.CreatedAt, d.NextAt, d.StartedAt, d.EndedAt,
 			d.Attempts, d.Parts, int64(d.Confirmed), d.Error, d.Mark, d.Asked, d.Text)
-		return err
 	}); err != nil || was == d.State {
 		return err
 	}
@@ -159,16 +146,24 @@ func (t *Tx) PruneDeliveries(ended time.Time, limit int) (int64, error) {
 
 // DropDeliveries deletes the alert deliveries that match a condition.
 func (t *Tx) DropDeliveries(where string, args ...any) (dropped int64, err error) {
-	gone := map[string]int64{} // by state
-	if err := t.Erasing(func() error {
-		return t.Conn.Query(func(r Row) error { dropped++; gone[r.Text(0)]++; return nil }, "DELETE FROM deliveries WHERE "+where+" RETURNING state", args...)
-	}); err != nil {
+	err = t.Erasing(func() (err error) {
+		dropped, err = t.deleteCounted("deliveries", totalOf, where, args)
+		return err
+	})
+	return dropped, err
+}
+
+// deleteCounted deletes the rows of a table that match a condition, and subtracts them
+// from the totals of their states.
+func (t *Tx) deleteCounted(table string, totalName func(state string) string, where string, args []any) (deleted int64, err error) {
+	byState := map[string]int64{}
+	if err := t.Conn.Query(func(r Row) error { deleted++; byState[r.Text(0)]++; return nil }, "DELETE FROM "+table+" WHERE "+where+" RETURNING state", args...); err != nil {
 		return 0, err
 	}
-	for state, n := range gone {
-		if err := t.counters.addTotal(totalOf(state), -n); err != nil {
+	for state, n := range byState {
+		if err := t.counters.addTotal(totalName(state), -n); err != nil {
 			return 0, err
 		}
 	}
-	return dropped, nil
+	return deleted, nil
 }

@@ -135,7 +135,7 @@ func itemsAgree(c *Conn, with string) (bool, error) {
 	for _, cmp := range counterComparisons {
 		query += " OR EXISTS (" + cmp.query + ")"
 	}
-	found, err := c.One(func(Row) {}, query)
+	found, err := c.Exists(query)
 	return !found, err
 }
 
@@ -192,7 +192,7 @@ func checkLists(c *Conn) (faults []error, err error) {
 	if err := c.scan(func(r Row) error {
 		target := r.Key(0)
 		for _, k := range UnpackKeys(r.Bytes(1)) {
-			ok, err := c.One(func(Row) {}, "SELECT 1 FROM listed_senders WHERE sender_pubkey = ? AND target_pubkey = ?", k, target)
+			ok, err := c.Exists("SELECT 1 FROM listed_senders WHERE sender_pubkey = ? AND target_pubkey = ?", k, target)
 			if err != nil {
 				return err
 			}

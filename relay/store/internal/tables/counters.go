@@ -157,10 +157,15 @@ func (c *counters) account(name string) (*counter[store.Usage], error) {
 }
 
 func (c *counters) total(name string) (*counter[int64], error) {
-	return load(c.totals, name, func() (v int64, err error) {
-		_, err = c.r.Conn.One(func(r Row) { v = r.Int(0) }, "SELECT value FROM totals WHERE name = ?", name)
-		return v, err
-	})
+	return load(c.totals, name, func() (int64, error) { return c.r.readTotal(name) })
+}
+
+// currentValue returns the value of a counter that was just loaded.
+func currentValue[T comparable](c *counter[T], err error) (value T, _ error) {
+	if err != nil {
+		return value, err
+	}
+	return c.now, nil
 }
 
 func (c *counters) addTotal(name string, n int64) error {

@@ -13,21 +13,20 @@ var _ store.DamageTx = (*Tx)(nil)
 func (t *Tx) QuarantineDamaged(it store.Item, at time.Time) (damaged bool, err error) {
 	// The writer's cache may still hold the pages as they were before the damage.
 	if t.Conn.remote == nil {
-		if _, err := t.Conn.Exec("PRAGMA shrink_memory"); err != nil {
+		if err := t.Conn.Run("PRAGMA shrink_memory"); err != nil {
 			return false, err
 		}
 	}
 	held := it.Held
-	ok, err := t.Conn.One(func(r Row) { it = ItemOf(r); it.Wire = r.Bytes(10) },
-		"SELECT "+ItemColumns+", wire FROM "+ItemTable(held)+byItemKey, it.Target, it.Seq)
-	if err := found(ok, err); err != nil || it.Intact() {
+	it, err = findOne(t.Conn, ItemWithWireOf, "SELECT "+ItemColumns+", wire FROM "+ItemTable(held)+byItemKey, it.Target, it.Seq)
+	if err != nil || it.Intact() {
 		return false, err
 	}
 	reason := fmt.Sprintf("damaged on disk: it does not match the SHA-256 %x that it was accepted with", it.Hash)
 	it.Size = int64(len(it.Wire)) // the size in the counters, even if the bytes column is damaged
 	if !held {
 		// No check for free space: the queue must stay deliverable, because its acks free space.
-		if _, err := t.Conn.Exec("UPDATE items SET bytes = ?"+byItemKey, it.Size, it.Target, it.Seq); err != nil {
+		if err := t.Conn.Run("UPDATE items SET bytes = ?"+byItemKey, it.Size, it.Target, it.Seq); err != nil {
 			return false, err
 		}
 		if err := t.quarantine(it, at, store.ActorIntegrity, reason); err != nil {
@@ -45,7 +44,7 @@ func (t *Tx) ForgetItem(it store.Item) error {
 		return err
 	}
 	for _, sender := range append(senders, it.Sender) {
-		if _, err := t.Conn.Exec("DELETE FROM dedup"+ByDedupKey+" AND seq = ?", sender, it.ID, it.Target, it.Seq); err != nil {
+		if err := t.Conn.Run("DELETE FROM dedup"+ByDedupKey+" AND seq = ?", sender, it.ID, it.Target, it.Seq); err != nil {
 			return err
 		}
 	}

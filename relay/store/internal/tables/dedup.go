@@ -19,6 +19,11 @@ type dedupEntry struct {
 	store.Dedup
 }
 
+// DedupKeyOf converts a row that starts with the sender, the item ID and the target.
+func DedupKeyOf(row Row) store.DedupKey {
+	return store.DedupKey{Sender: row.Key(0), ItemID: row.Text(1), Target: row.Key(2)}
+}
+
 // keyLister is the RecentKeys method of a Reader or a Tx.
 type keyLister func(wire.PublicKey) ([]wire.PublicKey, error)
 
@@ -92,7 +97,7 @@ func (r Reader) DedupByLineage(k store.DedupKey) (d dedupEntry, complete bool, e
 	if err != nil || d.Seq != 0 {
 		return d, true, err
 	}
-	more, err := r.Conn.One(func(Row) {}, "SELECT 1 FROM dedup WHERE item_id = ? LIMIT 1 OFFSET ?", k.ItemID, MaxSameID)
+	more, err := r.Conn.Exists("SELECT 1 FROM dedup WHERE item_id = ? LIMIT 1 OFFSET ?", k.ItemID, MaxSameID)
 	return d, !more, found(false, err)
 }
 
@@ -170,12 +175,8 @@ const ItemGone = "NOT EXISTS (SELECT 1 FROM items i" + sameItem + ") AND NOT EXI
 // the lookup into a join, which may read the whole queue.
 const sameItem = " WHERE i.target_pubkey = d.target_pubkey AND i.seq = d.seq AND i.item_id = d.item_id LIMIT 1 OFFSET 0"
 
-func (r Reader) Prunable(before time.Time, limit int) (list []store.DedupKey, err error) {
-	err = r.Conn.Query(func(row Row) error {
-		list = append(list, store.DedupKey{Sender: row.Key(0), ItemID: row.Text(1), Target: row.Key(2)})
-		return nil
-	}, "SELECT sender_pubkey, item_id, target_pubkey FROM dedup d WHERE "+prunable+" ORDER BY accepted_at LIMIT ?", before, limit)
-	return list, err
+func (r Reader) Prunable(before time.Time, limit int) ([]store.DedupKey, error) {
+	return Collect(r.Conn, DedupKeyOf, "SELECT sender_pubkey, item_id, target_pubkey FROM dedup d WHERE "+prunable+" ORDER BY accepted_at LIMIT ?", before, limit)
 }
 
 func (t *Tx) Forget(rows []store.DedupKey, before time.Time) (pruned int64, err error) {

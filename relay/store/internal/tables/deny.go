@@ -25,13 +25,12 @@ const (
 	deniedClient = "SELECT " + DenialColumns + " FROM deny INDEXED BY deny_client_ends WHERE host_fp IS NULL AND client_id = ?3 AND " + DenialEnd + " > ?2"
 )
 
-func (r Reader) Denied(hostFP, clientID string, at time.Time) (d store.Denial, err error) {
+func (r Reader) Denied(hostFP, clientID string, at time.Time) (store.Denial, error) {
 	query, args := deniedHost+" LIMIT 1", []any{hostFP, at}
 	if clientID != "" {
 		query, args = deniedHost+" UNION ALL "+deniedBoth+" UNION ALL "+deniedClient+" LIMIT 1", append(args, clientID)
 	}
-	ok, err := r.Conn.One(func(row Row) { d = DenialOf(row) }, query, args...)
-	return d, found(ok, err)
+	return findOne(r.Conn, DenialOf, query, args...)
 }
 
 func (r Reader) Denials(hostFP string, before int64, each func(store.Denial) bool) error {
@@ -42,9 +41,8 @@ func (r Reader) Denials(hostFP string, before int64, each func(store.Denial) boo
 	return r.list(func(row Row) bool { return each(DenialOf(row)) }, p)
 }
 
-func (r Reader) DenialCount() (n int64, err error) {
-	_, err = r.Conn.One(func(row Row) { n = row.Int(0) }, "SELECT count(*) FROM deny")
-	return n, err
+func (r Reader) DenialCount() (int64, error) {
+	return r.Conn.Int("SELECT count(*) FROM deny")
 }
 
 func (r Reader) DenialsNaming(hostFP, clientID string, each func(store.Denial) bool) error {
@@ -57,9 +55,8 @@ func (r Reader) DenialsNaming(hostFP, clientID string, each func(store.Denial) b
 }
 
 func (t *Tx) AddDenial(d store.Denial) error {
-	_, err := t.Conn.Exec("INSERT INTO deny (host_fp, client_id, reason, source, added_at, until) VALUES (?, ?, ?, ?, ?, ?)",
+	return t.Conn.Run("INSERT INTO deny (host_fp, client_id, reason, source, added_at, until) VALUES (?, ?, ?, ?, ?, ?)",
 		Optional(d.HostFP), Optional(d.ClientID), d.Reason, d.Source, d.AddedAt, d.Until)
-	return err
 }
 
 func (t *Tx) PruneDenials(ended, added time.Time, limit int) (int64, error) {
@@ -75,20 +72,17 @@ func DenyListOf(row Row) store.DenyList {
 	return store.DenyList{ID: row.Text(0), Source: row.Text(1), IAT: row.Time(2), Expires: row.Time(3)}
 }
 
-func (r Reader) DenyList(id string) (l store.DenyList, err error) {
-	ok, err := r.Conn.One(func(row Row) { l = DenyListOf(row) }, "SELECT "+DenyListColumns+" FROM deny_lists WHERE jti = ?", id)
-	return l, found(ok, err)
+func (r Reader) DenyList(id string) (store.DenyList, error) {
+	return findOne(r.Conn, DenyListOf, "SELECT "+DenyListColumns+" FROM deny_lists WHERE jti = ?", id)
 }
 
-func (r Reader) NewestDenyList(source string) (l store.DenyList, err error) {
-	ok, err := r.Conn.One(func(row Row) { l = DenyListOf(row) },
+func (r Reader) NewestDenyList(source string) (store.DenyList, error) {
+	return findOne(r.Conn, DenyListOf,
 		"SELECT "+DenyListColumns+" FROM deny_lists WHERE source = ? ORDER BY iat DESC, jti DESC LIMIT 1", source)
-	return l, found(ok, err)
 }
 
 func (t *Tx) PutDenyList(l store.DenyList) error {
-	_, err := t.Conn.Exec(upsert("deny_lists", "jti", DenyListColumns), l.ID, l.Source, l.IAT, l.Expires)
-	return err
+	return t.Conn.Run(upsert("deny_lists", "jti", DenyListColumns), l.ID, l.Source, l.IAT, l.Expires)
 }
 
 func (t *Tx) ForgetDenyLists(before time.Time) (int64, error) {

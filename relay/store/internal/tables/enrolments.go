@@ -29,29 +29,25 @@ func EnrolmentOf(row Row) store.Enrolment {
 	}
 }
 
-func (r Reader) Enrolment(key wire.PublicKey) (e store.Enrolment, err error) {
-	ok, err := r.Conn.One(func(row Row) { e = EnrolmentOf(row) },
+func (r Reader) Enrolment(key wire.PublicKey) (store.Enrolment, error) {
+	return findOne(r.Conn, EnrolmentOf,
 		r.Conn.EnrolmentQuery("SELECT "+EnrolmentColumns+" FROM enrolments WHERE host_pubkey = ?"), key)
-	return e, found(ok, err)
 }
 
-func (r Reader) LiveByName(name string, limit int) (list []store.Enrolment, err error) {
-	err = r.Conn.Query(func(row Row) error { list = append(list, EnrolmentOf(row)); return nil },
+func (r Reader) LiveByName(name string, limit int) ([]store.Enrolment, error) {
+	return Collect(r.Conn, EnrolmentOf,
 		r.Conn.EnrolmentQuery("SELECT "+EnrolmentColumns+" FROM enrolments INDEXED BY enrolments_name WHERE lower(host_name) = lower(?) AND revoked_at IS NULL LIMIT ?"),
 		name, limit) // the partial index skips revoked hosts with that name
-	return list, err
 }
 
-func (r Reader) LiveInAccount(account, name string) (e store.Enrolment, err error) {
-	ok, err := r.Conn.One(func(row Row) { e = EnrolmentOf(row) }, r.Conn.EnrolmentQuery("SELECT "+EnrolmentColumns+` FROM enrolments
+func (r Reader) LiveInAccount(account, name string) (store.Enrolment, error) {
+	return findOne(r.Conn, EnrolmentOf, r.Conn.EnrolmentQuery("SELECT "+EnrolmentColumns+` FROM enrolments
 		WHERE account = ? AND lower(host_name) = lower(?) AND revoked_at IS NULL`), account, name)
-	return e, found(ok, err)
 }
 
-func (r Reader) ByClientID(clientID string, limit int) (list []store.Enrolment, err error) {
-	err = r.Conn.Query(func(row Row) error { list = append(list, EnrolmentOf(row)); return nil },
+func (r Reader) ByClientID(clientID string, limit int) ([]store.Enrolment, error) {
+	return Collect(r.Conn, EnrolmentOf,
 		"SELECT "+EnrolmentColumns+" FROM enrolments INDEXED BY enrolments_client WHERE client_id = ? ORDER BY host_pubkey LIMIT ?", clientID, limit)
-	return list, err
 }
 
 func (r Reader) Enrolments(after *store.Enrolment, each func(store.Enrolment) bool) error {
@@ -65,10 +61,9 @@ func (r Reader) Enrolments(after *store.Enrolment, each func(store.Enrolment) bo
 		span{head + " WHERE lower(host_name) > lower(?)" + tail, []any{after.Name}})
 }
 
-func (r Reader) ByFingerprint(fp string, limit int) (list []store.Enrolment, err error) {
-	err = r.Conn.Query(func(row Row) error { list = append(list, EnrolmentOf(row)); return nil },
+func (r Reader) ByFingerprint(fp string, limit int) ([]store.Enrolment, error) {
+	return Collect(r.Conn, EnrolmentOf,
 		r.Conn.EnrolmentQuery("SELECT "+EnrolmentColumns+" FROM enrolments WHERE host_fp = ? ORDER BY host_pubkey LIMIT ?"), fp, limit)
-	return list, err
 }
 
 func (r Reader) Seen(host wire.PublicKey) (at time.Time, err error) {
@@ -117,10 +112,9 @@ func (t *Tx) PutEnrolment(e store.Enrolment) error {
 
 // WriteEnrolment writes an enrolment's row and fingerprint. It changes no counter.
 func (t *Tx) WriteEnrolment(e store.Enrolment, onConflict string) error {
-	_, err := t.Conn.Exec("INSERT INTO enrolments ("+EnrolmentColumns+", host_fp) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"+onConflict,
+	return t.Conn.Run("INSERT INTO enrolments ("+EnrolmentColumns+", host_fp) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"+onConflict,
 		e.Key, e.Name, e.OwnerFP, Optional(e.Account), Optional(e.Org), e.AuthorizedBy, e.EnrolledAt, e.RevokedAt,
 		Optional(e.ClientID), e.SessionEnds, e.Key.Fingerprint())
-	return err
 }
 
 // PutRevoked inserts a revoked enrolment. PutEnrolment would make it live.

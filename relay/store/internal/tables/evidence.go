@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"errors"
-	"math"
 	"math/rand/v2"
 	"strings"
 	"time"
@@ -54,14 +53,12 @@ func (r Reader) noteEvidence(query string, row Row) store.Evidence {
 	return e
 }
 
-func (r Reader) oneEvidence(query string, args ...any) (e store.Evidence, err error) {
-	ok, err := r.Conn.One(func(row Row) { e = r.noteEvidence(query, row) }, query, args...)
-	return e, found(ok, err)
+func (r Reader) oneEvidence(query string, args ...any) (store.Evidence, error) {
+	return findOne(r.Conn, func(row Row) store.Evidence { return r.noteEvidence(query, row) }, query, args...)
 }
 
-func (r Reader) listEvidence(query string, args ...any) (list []store.Evidence, err error) {
-	err = r.Conn.Query(func(row Row) error { list = append(list, r.noteEvidence(query, row)); return nil }, query, args...)
-	return list, err
+func (r Reader) listEvidence(query string, args ...any) ([]store.Evidence, error) {
+	return Collect(r.Conn, func(row Row) store.Evidence { return r.noteEvidence(query, row) }, query, args...)
 }
 
 func (r Reader) Evidence(id int64) (store.Evidence, error) {
@@ -118,20 +115,17 @@ func (r Reader) AheadEvidence(at time.Time, limit int) ([]store.Evidence, error)
 }
 
 func (r Reader) PoisonEvidence(before int64, limit int) ([]store.Evidence, error) {
-	if before == 0 {
-		before = math.MaxInt64
-	}
-	return r.listEvidence(SelectEvidence+"state = 'poison' AND id < ? ORDER BY id DESC LIMIT ?", before, limit)
+	return r.listEvidence(SelectEvidence+"state = 'poison' AND id < ? ORDER BY id DESC LIMIT ?", upperID(before), limit)
 }
 
 var _ store.EvidenceHistory = Reader{}
 
 func (r Reader) DeliveredEvidence(before int64, limit int) ([]store.Evidence, error) {
 	// Without this check the scan would read a whole backlog of undelivered events.
-	if some, err := r.Conn.One(func(Row) {}, "SELECT 1 FROM evidence_outbox WHERE state = 'delivered' LIMIT 1"); !some {
+	if some, err := r.Conn.Exists("SELECT 1 FROM evidence_outbox WHERE state = 'delivered' LIMIT 1"); !some {
 		return nil, err
 	}
-	return r.listEvidence(SelectEvidence+r.Conn.pick("+state", "state || ''")+" = 'delivered' AND id < ? ORDER BY id DESC LIMIT ?", cmp.Or(before, math.MaxInt64), limit)
+	return r.listEvidence(SelectEvidence+r.Conn.pick("+state", "state || ''")+" = 'delivered' AND id < ? ORDER BY id DESC LIMIT ?", upperID(before), limit)
 }
 
 func (r Reader) RecordsEvidence() (on bool, err error) {
@@ -145,8 +139,8 @@ func (r Reader) RecordsEvidence() (on bool, err error) {
 	if json.Unmarshal(p.Value, &setting) == nil && setting.On != nil {
 		return *setting.On, nil
 	}
-	_, err = r.Conn.One(func(row Row) { on = row.Int(0) > 0 }, "SELECT value FROM totals WHERE name = ?", TotalEvidenceIDs)
-	return on, err
+	lastID, err := r.readTotal(TotalEvidenceIDs)
+	return lastID > 0, err
 }
 
 // TotalEvidenceIDs names the total that holds the last event ID.
@@ -155,29 +149,13 @@ const TotalEvidenceIDs = "evidence numbers"
 // totalIn is the name of the total that counts the events in a state.
 func totalIn(state string) string { return state + " evidence" }
 
-func (r Reader) EvidenceCounts() (store.EvidenceCounts, error) {
-	return r.evidenceCounts(func(name string) (n int64, err error) {
-		_, err = r.Conn.One(func(row Row) { n = row.Int(0) }, "SELECT value FROM totals WHERE name = ?", name)
-		return n, err
-	})
-}
+func (r Reader) EvidenceCounts() (store.EvidenceCounts, error) { return r.evidenceCounts(r.readTotal) }
 
-func (t *Tx) EvidenceCounts() (store.EvidenceCounts, error) {
-	return t.evidenceCounts(func(name string) (int64, error) {
-		n, err := t.counters.total(name)
-		if err != nil {
-			return 0, err
-		}
-		return n.now, nil
-	})
-}
+func (t *Tx) EvidenceCounts() (store.EvidenceCounts, error) { return t.evidenceCounts(t.readTotal) }
 
 func (r Reader) evidenceCounts(total func(name string) (int64, error)) (c store.EvidenceCounts, err error) {
-	c.ByState = map[string]int64{}
-	for _, state := range store.EvidenceStates {
-		if c.ByState[state], err = total(totalIn(state)); err != nil {
-			return c, err
-		}
+	if c.ByState, err = countByState(store.EvidenceStates, totalIn, total); err != nil {
+		return c, err
 	}
 	var since [3]time.Time
 	for _, first := range []struct {
@@ -259,7 +237,7 @@ func (t *Tx) insertNew(e store.Evidence) error {
 
 // InsertEvidence adds an event to the outbox with the given ID and state.
 func (t *Tx) InsertEvidence(e store.Evidence) error {
-	if _, err := t.Conn.Exec("INSERT INTO evidence_outbox ("+EvidenceColumns+") VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+	if err := t.Conn.Run("INSERT INTO evidence_outbox ("+EvidenceColumns+") VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
 		e.ID, e.EventID[:], e.Org[:], e.Aggregate, e.AggregateSeq, e.Type, e.Class, e.Resource, e.ResourceID, e.ResourceVersion, e.At, e.Digest,
 		e.State, e.Attempts, e.AvailableAt, e.ClaimedAt, e.DeliveredAt, e.Reason, e.Payload); err != nil {
 		return err
@@ -278,7 +256,7 @@ func (t *Tx) placeOf(id int64) (p placedEvidence, err error) {
 	if ok || err != nil {
 		return p, err
 	}
-	ok, err = t.Conn.One(func(Row) {}, "SELECT 1 FROM evidence_new WHERE id = ?", id)
+	ok, err = t.Conn.Exists("SELECT 1 FROM evidence_new WHERE id = ?", id)
 	return placedEvidence{store.Evidence{State: store.EvidencePending}, true}, found(ok, err)
 }
 
@@ -325,14 +303,5 @@ func (t *Tx) PruneEvidence(delivered time.Time, limit int) (int64, error) {
 
 // DropEvidenceWhere deletes the events in the outbox that match a condition.
 func (t *Tx) DropEvidenceWhere(where string, args ...any) (dropped int64, err error) {
-	gone := map[string]int64{} // by state
-	if err := t.Conn.Query(func(r Row) error { dropped++; gone[r.Text(0)]++; return nil }, "DELETE FROM evidence_outbox WHERE "+where+" RETURNING state", args...); err != nil {
-		return 0, err
-	}
-	for state, n := range gone {
-		if err := t.counters.addTotal(totalIn(state), -n); err != nil {
-			return 0, err
-		}
-	}
-	return dropped, nil
+	return t.deleteCounted("evidence_outbox", totalIn, where, args)
 }

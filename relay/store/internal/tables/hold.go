@@ -23,11 +23,11 @@ func (t *Tx) Hold(target wire.PublicKey, seq int64, at time.Time, actor, reason 
 
 // quarantine moves a queued item to the quarantine.
 func (t *Tx) quarantine(it store.Item, at time.Time, actor, reason string) error {
-	if _, err := t.Conn.Exec("INSERT INTO quarantine ("+ItemColumns+", held_at, actor, reason, wire) SELECT "+ItemColumns+
+	if err := t.Conn.Run("INSERT INTO quarantine ("+ItemColumns+", held_at, actor, reason, wire) SELECT "+ItemColumns+
 		", ?, ?, ?, wire FROM items WHERE target_pubkey = ? AND seq = ?", at, actor, reason, it.Target, it.Seq); err != nil {
 		return err
 	}
-	if _, err := t.Conn.Exec("DELETE FROM items WHERE target_pubkey = ? AND seq = ?", it.Target, it.Seq); err != nil {
+	if err := t.Conn.Run("DELETE FROM items WHERE target_pubkey = ? AND seq = ?", it.Target, it.Seq); err != nil {
 		return err
 	}
 	return t.counters.hold(it.Target, it.Size)
@@ -45,12 +45,12 @@ func (t *Tx) Release(target wire.PublicKey, seq int64) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	if _, err := t.Conn.Exec(`INSERT INTO items (target_pubkey, seq, kind, item_id, sender_pubkey, sender_host, wire_hash, bytes, accepted_at, expires_at, wire)
+	if err := t.Conn.Run(`INSERT INTO items (target_pubkey, seq, kind, item_id, sender_pubkey, sender_host, wire_hash, bytes, accepted_at, expires_at, wire)
 		SELECT target_pubkey, ?, kind, item_id, sender_pubkey, sender_host, wire_hash, bytes, accepted_at, expires_at, wire
 		FROM quarantine WHERE target_pubkey = ? AND seq = ?`, newSeq, target, seq); err != nil {
 		return 0, err
 	}
-	if _, err := t.Conn.Exec("DELETE FROM quarantine WHERE target_pubkey = ? AND seq = ?", target, seq); err != nil {
+	if err := t.Conn.Run("DELETE FROM quarantine WHERE target_pubkey = ? AND seq = ?", target, seq); err != nil {
 		return 0, err
 	}
 	if _, err := t.updateDedup(it.Item, newSeq, "", time.Time{}); err != nil {
@@ -67,24 +67,16 @@ func heldItem(row Row) store.HeldItem {
 	return h
 }
 
-func (r Reader) HeldItem(target wire.PublicKey, seq int64) (h store.HeldItem, err error) {
-	ok, err := r.Conn.One(func(row Row) { h = heldItem(row) }, "SELECT "+heldColumns+" FROM quarantine WHERE target_pubkey = ? AND seq = ?", target, seq)
-	return h, found(ok, err)
+func (r Reader) HeldItem(target wire.PublicKey, seq int64) (store.HeldItem, error) {
+	return findOne(r.Conn, heldItem, "SELECT "+heldColumns+" FROM quarantine WHERE target_pubkey = ? AND seq = ?", target, seq)
 }
 
 func (r Reader) Held(each func(store.HeldItem) bool) error {
-	err := r.Conn.scan(func(row Row) error {
-		h := store.HeldItem{Item: ItemOf(row), HeldAt: row.Time(10), Actor: row.Text(11), Reason: row.Text(12)}
-		h.Item.Held, h.Wire = true, row.Bytes(13)
-		if !each(h) {
-			return ErrStop
-		}
-		return nil
-	}, "SELECT "+ItemColumns+", held_at, actor, reason, wire FROM quarantine ORDER BY target_pubkey, seq")
-	if err == ErrStop {
-		return nil
-	}
-	return err
+	return r.list(func(row Row) bool {
+		h := heldItem(row)
+		h.Wire = row.Bytes(13)
+		return each(h)
+	}, span{"SELECT " + heldColumns + ", wire FROM quarantine ORDER BY target_pubkey, seq", nil})
 }
 
 func (r Reader) Quarantine(after *store.HeldItem, each func(store.HeldItem) bool) error {

@@ -112,13 +112,12 @@ func (c *Conn) insertRows(items []store.Item) error {
 	if c.remote != nil {
 		return c.sendMaintained(insertRemoteItems[len(items)-1], args...)
 	}
-	if _, err := c.Exec(insertItems[len(items)-1], args...); err != nil {
+	if err := c.Run(insertItems[len(items)-1], args...); err != nil {
 		return err
 	}
 	if len(items) == 1 {
 		it := &items[0]
-		_, err := c.Exec(insertDedup, it.Sender[:], it.ID, it.Target[:], it.Hash[:], it.Seq, it.AcceptedAt)
-		return err
+		return c.Run(insertDedup, it.Sender[:], it.ID, it.Target[:], it.Hash[:], it.Seq, it.AcceptedAt)
 	}
 	n, err := c.Exec(insertDedups, len(items))
 	if err == nil && n != int64(len(items)) { // the rowids have run out

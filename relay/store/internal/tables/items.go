@@ -18,6 +18,20 @@ func ItemOf(row Row) store.Item {
 	}
 }
 
+// ItemWithWireOf converts a row of ItemColumns followed by the column wire.
+func ItemWithWireOf(row Row) store.Item {
+	it := ItemOf(row)
+	it.Wire = row.Bytes(10)
+	return it
+}
+
+// queuedOrHeldItemOf converts a row of Conn.queuedAndHeld.
+func queuedOrHeldItemOf(row Row) store.Item {
+	it := ItemOf(row)
+	it.Held = row.Int(10) == 1
+	return it
+}
+
 // ItemTable returns the table of held or of queued items.
 func ItemTable(held bool) string {
 	if held {
@@ -28,9 +42,8 @@ func ItemTable(held bool) string {
 
 const byItemKey = " WHERE target_pubkey = ? AND seq = ?"
 
-func (r Reader) Item(target wire.PublicKey, seq int64) (it store.Item, err error) {
-	ok, err := r.Conn.One(func(row Row) { it = ItemOf(row) }, "SELECT "+ItemColumns+" FROM items WHERE target_pubkey = ? AND seq = ?", target, seq)
-	return it, found(ok, err)
+func (r Reader) Item(target wire.PublicKey, seq int64) (store.Item, error) {
+	return findOne(r.Conn, ItemOf, "SELECT "+ItemColumns+" FROM items WHERE target_pubkey = ? AND seq = ?", target, seq)
 }
 
 func (r Reader) Items(after store.ItemMark, each func(store.Item) bool) error {
@@ -39,32 +52,19 @@ func (r Reader) Items(after store.ItemMark, each func(store.Item) bool) error {
 		span{"SELECT " + ItemColumns + " FROM items WHERE target_pubkey > ? ORDER BY target_pubkey, seq", []any{after.Target}})
 }
 
-func (r Reader) QueueItems(target wire.PublicKey, after int64, limit int) (list []store.Item, err error) {
-	err = r.Conn.Query(func(row Row) error {
-		it := ItemOf(row)
-		it.Held = row.Int(10) == 1
-		list = append(list, it)
-		return nil
-	}, r.Conn.queuedAndHeld(" WHERE target_pubkey = ?1 AND seq > ?2", "seq"), target, after, limit)
-	return list, err
+func (r Reader) QueueItems(target wire.PublicKey, after int64, limit int) ([]store.Item, error) {
+	return Collect(r.Conn, queuedOrHeldItemOf, r.Conn.queuedAndHeld(" WHERE target_pubkey = ?1 AND seq > ?2", "seq"), target, after, limit)
 }
 
 const expired = " WHERE expires_at <= ?1 AND accepted_at >= ?2"
 
-func (r Reader) Expired(from, now time.Time, limit int) (list []store.Item, err error) {
-	err = r.Conn.Query(func(row Row) error {
-		it := ItemOf(row)
-		it.Held = row.Int(10) == 1
-		list = append(list, it)
-		return nil
-	}, r.Conn.queuedAndHeld(expired, "expires_at"), now, from, limit)
-	return list, err
+func (r Reader) Expired(from, now time.Time, limit int) ([]store.Item, error) {
+	return Collect(r.Conn, queuedOrHeldItemOf, r.Conn.queuedAndHeld(expired, "expires_at"), now, from, limit)
 }
 
-func (r Reader) CountExpired(from, now time.Time) (n int64, err error) {
-	_, err = r.Conn.One(func(row Row) { n = row.Int(0) },
+func (r Reader) CountExpired(from, now time.Time) (int64, error) {
+	return r.Conn.Int(
 		"SELECT (SELECT count(*) FROM items"+expired+") + (SELECT count(*) FROM quarantine"+expired+")", now, from)
-	return n, err
 }
 
 func (t *Tx) Insert(it store.Item) (int64, error) {

@@ -53,12 +53,11 @@ func (t *Tx) AddLifted(more ...Tombstone) error {
 
 // RemoveDenial deletes a denial and stores its tombstone.
 func (t *Tx) RemoveDenial(id int64) error {
-	var d store.Denial
-	ok, err := t.Conn.One(func(r Row) { d = DenialOf(r) }, "SELECT "+DenialColumns+" FROM deny WHERE id = ?", id)
-	if err := found(ok, err); err != nil {
+	d, err := findOne(t.Conn, DenialOf, "SELECT "+DenialColumns+" FROM deny WHERE id = ?", id)
+	if err != nil {
 		return err
 	}
-	if _, err := t.Conn.Exec("DELETE FROM deny WHERE id = ?", id); err != nil {
+	if err := t.Conn.Run("DELETE FROM deny WHERE id = ?", id); err != nil {
 		return err
 	}
 	return t.AddLifted(Tombstone{id, DenialDigest(d)})

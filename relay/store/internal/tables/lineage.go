@@ -82,10 +82,10 @@ func (t *Tx) JoinLineages(r store.Rotation) error {
 		if size += merged.size; merged.size > kept.size {
 			kept, merged = merged, kept
 		}
-		if _, err := t.Conn.Exec("UPDATE former_keys SET lineage = ? WHERE lineage = ?", kept.id, merged.id); err != nil {
+		if err := t.Conn.Run("UPDATE former_keys SET lineage = ? WHERE lineage = ?", kept.id, merged.id); err != nil {
 			return err
 		}
-		if _, err := t.Conn.Exec("DELETE FROM lineages WHERE id = ?", merged.id); err != nil {
+		if err := t.Conn.Run("DELETE FROM lineages WHERE id = ?", merged.id); err != nil {
 			return err
 		}
 	}

@@ -41,8 +41,7 @@ func (t *Tx) SetMeta(k string, v any) error {
 	if t.Conn.remote != nil {
 		v = MetaBytes(value(v))
 	}
-	_, err := t.Conn.Exec(upsert("meta", "k", "k, v"), k, v)
-	return err
+	return t.Conn.Run(upsert("meta", "k", "k, v"), k, v)
 }
 
 // MetaBytes converts a value of SQLite's meta table to the bytes that PostgreSQL stores.

@@ -19,8 +19,7 @@ const (
 func (r Reader) Page(target wire.PublicKey, after int64, limit int, each func(store.Item) bool) (err error) {
 	var size int64
 	yield := func(row Row) error {
-		it := ItemOf(row)
-		it.Wire = row.Bytes(10)
+		it := ItemWithWireOf(row)
 		after, limit, size = it.Seq, limit-1, size+it.Size
 		if !each(it) {
 			return ErrStop

@@ -20,9 +20,8 @@ func (r Reader) Policy(kind, subject string) (p store.Policy, err error) {
 	if !r.hasPolicies() {
 		return p, store.ErrNotFound
 	}
-	ok, err := r.Conn.One(func(row Row) { p = policyOf(row) },
+	return findOne(r.Conn, policyOf,
 		"SELECT "+PolicyColumns+" FROM policies WHERE subject = ? AND kind = ? AND value IS NOT NULL", subject, kind)
-	return p, found(ok, err)
 }
 
 func (r Reader) Policies(kind, after string, each func(store.Policy) bool) error {
@@ -35,20 +34,18 @@ func (r Reader) Policies(kind, after string, each func(store.Policy) bool) error
 	})
 }
 
-func (r Reader) PoliciesOf(subject string) (list []store.Policy, err error) {
+func (r Reader) PoliciesOf(subject string) ([]store.Policy, error) {
 	if !r.hasPolicies() {
 		return nil, nil
 	}
-	err = r.Conn.Query(func(row Row) error { list = append(list, policyOf(row)); return nil },
+	return Collect(r.Conn, policyOf,
 		"SELECT "+PolicyColumns+" FROM policies WHERE subject = ? AND value IS NOT NULL ORDER BY kind", subject)
-	return list, err
 }
 
 // InsertPolicy starts an upsert of a policy. The caller appends the assignment of changed_at.
 const InsertPolicy = "INSERT INTO policies (" + PolicyColumns + ") VALUES (?, ?, ?, ?) ON CONFLICT (subject, kind) DO UPDATE SET value = excluded.value, "
 
 func (t *Tx) SetPolicy(p store.Policy) error {
-	_, err := t.Conn.Exec(InsertPolicy+"changed_at = "+larger("excluded.changed_at", "policies.changed_at + 1"),
+	return t.Conn.Run(InsertPolicy+"changed_at = "+larger("excluded.changed_at", "policies.changed_at + 1"),
 		p.Kind, p.Subject, Optional(string(p.Value)), p.ChangedAt)
-	return err
 }

@@ -26,8 +26,7 @@ func (t *Tx) ForgetAcked(k store.DedupKey) error {
 	if err != nil || !acked {
 		return err
 	}
-	_, err = t.Conn.Exec("DELETE FROM dedup"+ByDedupKey, d.Sender, d.ItemID, d.Target)
-	return err
+	return t.Conn.Run("DELETE FROM dedup"+ByDedupKey, d.Sender, d.ItemID, d.Target)
 }
 
 // FindAcked returns an item's dedup row and whether an ack removed the item.
@@ -39,7 +38,7 @@ func (r Reader) FindAcked(k store.DedupKey, recent keyLister) (d dedupEntry, ack
 	} else if err != nil {
 		return d, false, err
 	}
-	acked, err = r.Conn.One(func(Row) {}, "SELECT 1 FROM dedup d JOIN acked USING (target_pubkey)"+ByDedupKey+
+	acked, err = r.Conn.Exists("SELECT 1 FROM dedup d JOIN acked USING (target_pubkey)"+ByDedupKey+
 		" AND seq <= acked_through AND dropped = 0 AND "+ItemGone, d.Sender, d.ItemID, d.Target)
 	return d, acked, err
 }

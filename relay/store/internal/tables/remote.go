@@ -39,8 +39,7 @@ func (c *Conn) readyRemote(query string, args []any) (Statement, error) {
 // later statement or the commit reports its error.
 func (c *Conn) Send(query string, args ...any) error {
 	if c.remote == nil {
-		_, err := c.Exec(query, args...)
-		return err
+		return c.Run(query, args...)
 	}
 	s, err := c.readyRemote(query, args)
 	if err == nil {

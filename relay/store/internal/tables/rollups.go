@@ -18,20 +18,18 @@ func RollupOf(r Row) store.Rollup {
 	}}
 }
 
-func (r Reader) Rollups(step time.Duration, from, to time.Time) (list []store.Rollup, err error) {
+func (r Reader) Rollups(step time.Duration, from, to time.Time) ([]store.Rollup, error) {
 	if r.Conn.Schema != 0 && r.Conn.Schema < 8 {
 		return nil, nil
 	}
-	err = r.Conn.Query(func(row Row) error { list = append(list, RollupOf(row)); return nil },
+	return Collect(r.Conn, RollupOf,
 		"SELECT "+RollupColumns+" FROM rollups WHERE step = ? AND at >= ? AND at < ? ORDER BY at", step.Milliseconds(), from.UnixMilli(), to.UnixMilli())
-	return list, err
 }
 
 // TrimRollups deletes the oldest rollups of a step that exceed store.RollupsKept.
 func (t *Tx) TrimRollups(step time.Duration) error {
-	_, err := t.Conn.Exec("DELETE FROM rollups WHERE step = ?1 AND n <= (SELECT max(n) FROM rollups WHERE step = ?1) - ?2",
+	return t.Conn.Run("DELETE FROM rollups WHERE step = ?1 AND n <= (SELECT max(n) FROM rollups WHERE step = ?1) - ?2",
 		step.Milliseconds(), store.RollupsKept(step))
-	return err
 }
 
 func (t *Tx) AddRollup(r store.Rollup) error {
@@ -54,10 +52,9 @@ func (t *Tx) PutRollup(r store.Rollup, overlaps bool) error {
 		}
 		return list
 	}
-	_, err := t.Conn.Exec("INSERT INTO rollups ("+RollupColumns+`, n)
+	return t.Conn.Run("INSERT INTO rollups ("+RollupColumns+`, n)
 		VALUES (?1, ?, ?, ?, ?, ?, ?, ?, ?, ?, coalesce((SELECT max(n) FROM rollups WHERE step = ?1), 0) + 1)
 		ON CONFLICT (step, at) DO UPDATE SET minutes = rollups.minutes | excluded.minutes`+
 		assign(count, "accepted", "acked", "rejected", "expired")+assign(larger, "depth", "disk_used")+assign(smaller, "disk_free"),
 		r.Step.Milliseconds(), r.At, int64(r.Minutes), r.Accepted, r.Acked, r.Rejected, r.Expired, r.Depth, r.DiskUsed, r.DiskFree)
-	return err
 }

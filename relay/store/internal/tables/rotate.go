@@ -156,9 +156,8 @@ func (t *Tx) MoveLists(from, to wire.PublicKey) error {
 	} else if !errors.Is(err, store.ErrNotFound) {
 		return err
 	}
-	var targets []wire.PublicKey
-	if err := t.Conn.Query(func(r Row) error { targets = append(targets, r.Key(0)); return nil },
-		"SELECT target_pubkey FROM listed_senders WHERE sender_pubkey = ?", from); err != nil {
+	targets, err := Collect(t.Conn, KeyOf, "SELECT target_pubkey FROM listed_senders WHERE sender_pubkey = ?", from)
+	if err != nil {
 		return err
 	}
 	for _, target := range targets {

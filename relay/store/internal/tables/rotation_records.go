@@ -30,20 +30,19 @@ func (r Reader) PublishedRotation(old wire.PublicKey) (store.Rotation, error) {
 	return r.rotationIn("published_rotations", old)
 }
 
-func (r Reader) rotationIn(table string, old wire.PublicKey) (rot store.Rotation, err error) {
-	ok, err := r.Conn.One(func(row Row) { rot = RotationOf(row) }, "SELECT "+RotationColumns+" FROM "+table+" WHERE old_pubkey = ?", old)
-	return rot, found(ok, err)
+func (r Reader) rotationIn(table string, old wire.PublicKey) (store.Rotation, error) {
+	return findOne(r.Conn, RotationOf, "SELECT "+RotationColumns+" FROM "+table+" WHERE old_pubkey = ?", old)
 }
 
 // RecordRotation stores the record, withdraws the old key's encryption keys and
 // extends the host's lineage.
 func (t *Tx) RecordRotation(r store.Rotation) error {
 	for _, q := range []string{"DELETE FROM enc_ads WHERE host_pubkey = ?", "DELETE FROM enc_ad_records WHERE host_pubkey = ?"} {
-		if _, err := t.Conn.Exec(q, r.Old); err != nil {
+		if err := t.Conn.Run(q, r.Old); err != nil {
 			return err
 		}
 	}
-	if _, err := t.Conn.Exec(upsert("rotations", "old_pubkey", RotationColumns),
+	if err := t.Conn.Run(upsert("rotations", "old_pubkey", RotationColumns),
 		r.Old, r.New, r.Name, r.Record, r.At); err != nil {
 		return err
 	}
@@ -54,7 +53,7 @@ func (t *Tx) RecordRotation(r store.Rotation) error {
 	if err != nil {
 		return err
 	}
-	if _, err := t.Conn.Exec(ClearIdleSenders+" AND lineage = ?", l.id); err != nil {
+	if err := t.Conn.Run(ClearIdleSenders+" AND lineage = ?", l.id); err != nil {
 		return err
 	}
 	return t.movePublished(r.Old, l.current)
@@ -67,9 +66,8 @@ func (t *Tx) movePublished(from, to wire.PublicKey) error {
 	if err != nil || n == 0 {
 		return err
 	}
-	_, err = t.Conn.Exec("DELETE FROM published_rotations WHERE "+t.Conn.in("rowid",
+	return t.Conn.Run("DELETE FROM published_rotations WHERE "+t.Conn.in("rowid",
 		`SELECT rowid FROM published_rotations WHERE publisher = ? ORDER BY at, rowid LIMIT ? OFFSET ?`), to, math.MaxInt32, store.MaxPublishedRotations)
-	return err
 }
 
 func (t *Tx) PublishRotations(host wire.PublicKey, links []store.Rotation) error {
@@ -77,8 +75,8 @@ func (t *Tx) PublishRotations(host wire.PublicKey, links []store.Rotation) error
 	if err != nil {
 		return err
 	}
-	var stored int64
-	if _, err := t.Conn.One(func(r Row) { stored = r.Int(0) }, "SELECT count(*) FROM published_rotations WHERE publisher = ?", host); err != nil {
+	stored, err := t.Conn.Int("SELECT count(*) FROM published_rotations WHERE publisher = ?", host)
+	if err != nil {
 		return err
 	}
 	for _, r := range slices.Backward(links) {
@@ -93,7 +91,7 @@ func (t *Tx) PublishRotations(host wire.PublicKey, links []store.Rotation) error
 		if !t.reserve(int64(len(r.Record))) {
 			return store.ErrFull
 		}
-		if _, err := t.Conn.Exec("INSERT INTO published_rotations ("+RotationColumns+", publisher) VALUES (?, ?, ?, ?, ?, ?)",
+		if err := t.Conn.Run("INSERT INTO published_rotations ("+RotationColumns+", publisher) VALUES (?, ?, ?, ?, ?, ?)",
 			r.Old, r.New, r.Name, r.Record, r.At, host); err != nil {
 			return err
 		}
@@ -153,14 +151,20 @@ func (r Reader) everyKey(key wire.PublicKey, limit int) ([]wire.PublicKey, error
 // EveryKeyOnce returns a function that lists the current and former keys of a key's host.
 // It caches its results.
 func (t *Tx) EveryKeyOnce(limit int) func(wire.PublicKey) ([]wire.PublicKey, error) {
-	known := map[wire.PublicKey][]wire.PublicKey{}
-	return func(k wire.PublicKey) (keys []wire.PublicKey, err error) {
-		if keys, ok := known[k]; ok {
-			return keys, nil
+	return Memoize(func(key wire.PublicKey) ([]wire.PublicKey, error) { return t.everyKey(key, limit) })
+}
+
+// Memoize returns a function that calls read for a key only until it succeeds.
+func Memoize[V any](read func(wire.PublicKey) (V, error)) func(wire.PublicKey) (V, error) {
+	known := map[wire.PublicKey]V{}
+	return func(key wire.PublicKey) (V, error) {
+		if v, ok := known[key]; ok {
+			return v, nil
 		}
-		if keys, err = t.everyKey(k, limit); err == nil {
-			known[k] = keys
+		v, err := read(key)
+		if err == nil {
+			known[key] = v
 		}
-		return keys, err
+		return v, err
 	}
 }

@@ -17,25 +17,22 @@ func RunOf(row Row) store.Run {
 		StartedAt: row.Time(4), FinishedAt: row.Time(5), Outcome: row.Text(6), Detail: row.Text(7)}
 }
 
-func (r Reader) Runs(job string, before int64, limit int) (list []store.Run, err error) {
+func (r Reader) Runs(job string, before int64, limit int) ([]store.Run, error) {
 	query, args := "SELECT "+RunColumns+" FROM job_runs WHERE id < ? ORDER BY id DESC LIMIT ?", []any{upperID(before), limit}
 	if job != "" {
 		query, args = "SELECT "+RunColumns+" FROM job_runs WHERE job = ? AND id < ? ORDER BY id DESC LIMIT ?", []any{job, upperID(before), limit}
 	}
-	err = r.Conn.Query(func(row Row) error { list = append(list, RunOf(row)); return nil }, query, args...)
-	return list, err
+	return Collect(r.Conn, RunOf, query, args...)
 }
 
-func (r Reader) LastRun(job, outcome string) (last store.Run, err error) {
+func (r Reader) LastRun(job, outcome string) (store.Run, error) {
 	withOutcome, args := matches("outcome", outcome, job)
-	ok, err := r.Conn.One(func(row Row) { last = RunOf(row) },
+	return findOne(r.Conn, RunOf,
 		"SELECT "+RunColumns+" FROM job_runs WHERE job = ? AND "+withOutcome+" ORDER BY id DESC LIMIT 1", args...)
-	return last, found(ok, err)
 }
 
-func (r Reader) Run(id int64) (it store.Run, err error) {
-	ok, err := r.Conn.One(func(row Row) { it = RunOf(row) }, "SELECT "+RunColumns+" FROM job_runs WHERE id = ?", id)
-	return it, found(ok, err)
+func (r Reader) Run(id int64) (store.Run, error) {
+	return findOne(r.Conn, RunOf, "SELECT "+RunColumns+" FROM job_runs WHERE id = ?", id)
 }
 
 func (t *Tx) StartRun(r store.Run) (int64, error) {
@@ -46,7 +43,7 @@ func (t *Tx) StartRun(r store.Run) (int64, error) {
 	case err == nil && left.Holder == r.Holder:
 		return 0, fmt.Errorf("%w: %s, since %s", store.ErrRunning, r.Job, left.StartedAt.Format(time.RFC3339))
 	case err == nil:
-		if _, err := t.Conn.Exec("UPDATE job_runs SET finished_at = ?, outcome = ?, detail = ? WHERE id = ?",
+		if err := t.Conn.Run("UPDATE job_runs SET finished_at = ?, outcome = ?, detail = ? WHERE id = ?",
 			r.StartedAt, store.OutcomeCrashed, "the process exited before the job finished", left.ID); err != nil {
 			return 0, err
 		}
@@ -66,8 +63,7 @@ func (t *Tx) FinishRun(r store.Run, keep int) error {
 	if err := found(ended, err); err != nil {
 		return err
 	}
-	_, err = t.Conn.Exec(`DELETE FROM job_runs WHERE job = ?1 AND finished_at IS NOT NULL
+	return t.Conn.Run(`DELETE FROM job_runs WHERE job = ?1 AND finished_at IS NOT NULL
 		AND id <= (SELECT id FROM job_runs WHERE job = ?1 ORDER BY id DESC LIMIT 1 OFFSET ?2)
 		AND id IS DISTINCT FROM (SELECT max(id) FROM job_runs WHERE job = ?1 AND outcome = 'ok')`, job, keep)
-	return err
 }

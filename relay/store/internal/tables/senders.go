@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"slices"
+	"sort"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -38,7 +39,7 @@ func (t *Tx) PutSenderList(l store.SenderList) error {
 	if err := t.dropSenderList(l.Target); err != nil {
 		return err
 	}
-	if _, err := t.Conn.Exec("INSERT INTO sender_lists (target_pubkey, senders, iat, record, sig) VALUES (?, ?, ?, ?, ?)",
+	if err := t.Conn.Run("INSERT INTO sender_lists (target_pubkey, senders, iat, record, sig) VALUES (?, ?, ?, ?, ?)",
 		l.Target, packKeys(l.Senders), l.IAT, l.Record, l.Sig); err != nil {
 		return err
 	}
@@ -63,8 +64,7 @@ func (t *Tx) dropSenderList(target wire.PublicKey) error {
 			return err
 		}
 	}
-	_, err = t.Conn.Exec("DELETE FROM sender_lists WHERE target_pubkey = ?", target)
-	return err
+	return t.Conn.Run("DELETE FROM sender_lists WHERE target_pubkey = ?", target)
 }
 
 // packKeys concatenates keys, sorted and without duplicates, so that containsKey can search
@@ -89,17 +89,6 @@ func UnpackKeys(b []byte) []wire.PublicKey {
 }
 
 func containsKey(packed []byte, key wire.PublicKey) bool {
-	lo, hi := 0, len(packed)/32
-	for lo < hi {
-		mid := (lo + hi) / 2
-		switch bytes.Compare(packed[32*mid:32*mid+32], key[:]) {
-		case 0:
-			return true
-		case -1:
-			lo = mid + 1
-		default:
-			hi = mid
-		}
-	}
-	return false
+	_, found := sort.Find(len(packed)/32, func(i int) int { return bytes.Compare(key[:], packed[32*i:32*i+32]) })
+	return found
 }

@@ -8,16 +8,12 @@ func (r Reader) Head(target wire.PublicKey) (head int64, err error) {
 }
 
 func (t *Tx) Head(target wire.PublicKey) (int64, error) {
-	q, err := t.counters.queue(target)
-	if err != nil {
-		return 0, err
-	}
-	return max(q.now.nextSeq-1, 0), nil
+	q, err := currentValue(t.counters.queue(target))
+	return max(q.nextSeq-1, 0), err
 }
 
-func (r Reader) Acked(target wire.PublicKey) (through int64, err error) {
-	_, err = r.Conn.One(func(row Row) { through = row.Int(0) }, "SELECT acked_through FROM acked WHERE target_pubkey = ?", target)
-	return through, err
+func (r Reader) Acked(target wire.PublicKey) (int64, error) {
+	return r.Conn.Int("SELECT acked_through FROM acked WHERE target_pubkey = ?", target)
 }
 
 // TakeSeq allocates a queue's next seq. Seqs never fall behind the clock, so that a store

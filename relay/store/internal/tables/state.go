@@ -27,14 +27,12 @@ func (r Reader) anyPolicy() ([]byte, error) {
 
 func (t *Tx) SetState(name string, value []byte) (err error) {
 	if value == nil {
-		_, err = t.Conn.Exec("DELETE FROM state WHERE name = ?", name)
-		return err
+		return t.Conn.Run("DELETE FROM state WHERE name = ?", name)
 	}
 	if bytes.IndexByte(value, 0) >= 0 { // SQLite's json_valid stops at a zero byte
 		return t.Conn.fail(fmt.Errorf("state %s is not valid JSON: it has a zero byte", name))
 	}
-	_, err = t.Conn.Exec(upsert("state", "name", "name, value"), name, string(value))
-	return err
+	return t.Conn.Run(upsert("state", "name", "name, value"), name, string(value))
 }
 
 // SetJSON stores v as JSON in the state table.

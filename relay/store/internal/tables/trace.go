@@ -27,12 +27,11 @@ func (r Reader) CopiesWithPrefix(prefix string, limit int) ([]store.Copy, error)
 // copiesBetween reads held items from the quarantine, and all others from their dedup
 // rows. Acks do not write those rows; see FindAcked.
 func (r Reader) copiesBetween(first, last string, limit int) (list []store.Copy, err error) {
-	err = r.Conn.Query(func(row Row) error {
-		list = append(list, store.Copy{
-			DedupKey: store.DedupKey{Sender: row.Key(0), ItemID: row.Text(1), Target: row.Key(2)},
+	return Collect(r.Conn, func(row Row) store.Copy {
+		return store.Copy{
+			DedupKey: DedupKeyOf(row),
 			Seq:      row.Int(3), AcceptedAt: row.Time(4), State: row.Text(5), Dropped: row.Int(6) == 1, DroppedAt: row.Time(7),
-		})
-		return nil
+		}
 	}, `SELECT sender_pubkey, item_id, target_pubkey, seq, accepted_at, 'held', 0, NULL
 		FROM quarantine WHERE item_id BETWEEN ?1 AND ?2
 		UNION ALL SELECT sender_pubkey, item_id, target_pubkey, seq, accepted_at, CASE
@@ -44,7 +43,6 @@ func (r Reader) copiesBetween(first, last string, limit int) (list []store.Copy,
 		UNION ALL SELECT sender_pubkey, substr(item_id, length(?3) + 1), target_pubkey, seq, accepted_at, outcome, dropped, dropped_at
 		FROM dedup WHERE item_id BETWEEN ?3 || ?1 AND ?3 || ?2
 		LIMIT ?4`, first, last, orphanPrefix, limit)
-	return list, err
 }
 
 func (r Reader) QueuedBefore(target wire.PublicKey, seq int64, limit int) (n int, err error) {
@@ -61,9 +59,8 @@ func (t *Tx) DropAs(it store.Item, state string, at time.Time) error {
 	if done, err := t.updateDedup(it, it.Seq, state, at); done || err != nil {
 		return err
 	}
-	_, err = t.Conn.Exec(upsert("dedup", "item_id, sender_pubkey, target_pubkey", dedupColumns+", dropped, outcome, dropped_at"),
+	return t.Conn.Run(upsert("dedup", "item_id, sender_pubkey, target_pubkey", dedupColumns+", dropped, outcome, dropped_at"),
 		it.Sender, orphanPrefix+it.ID, it.Target, it.Hash, it.Seq, it.AcceptedAt, 1, state, at)
-	return err
 }
 
 func (t *Tx) PurgeDedup(hosts map[wire.PublicKey]bool, after store.DedupKey, limit int) (deleted int64, next store.DedupKey, err error) {
@@ -71,7 +68,7 @@ func (t *Tx) PurgeDedup(hosts map[wire.PublicKey]bool, after store.DedupKey, lim
 	examined := 0
 	if err := t.Conn.Query(func(r Row) error {
 		examined++
-		next = store.DedupKey{Sender: r.Key(0), ItemID: r.Text(1), Target: r.Key(2)}
+		next = DedupKeyOf(r)
 		if hosts[next.Sender] || hosts[next.Target] {
 			matches = append(matches, next)
 		}

@@ -68,9 +68,7 @@ func (t *Tx) FlushCounters() error { return t.counters.flush() }
 // spare is the free space, one page, that Room requires.
 const spare = 8192
 
-func (t *Tx) Room() bool {
-	return t.reserve(0)
-}
+func (t *Tx) Room() bool { return t.reserve(0) }
 
 // reserve claims disk space for n bytes of mail.
 func (t *Tx) reserve(n int64) bool {

@@ -18,6 +18,12 @@ func AddUsage(a, b store.Usage) store.Usage {
 
 func minus(u store.Usage) store.Usage { return store.Usage{Items: -u.Items, Bytes: -u.Bytes} }
 
+func (r Reader) readTotal(name string) (int64, error) {
+	return r.Conn.Int("SELECT value FROM totals WHERE name = ?", name)
+}
+
+func (t *Tx) readTotal(name string) (int64, error) { return currentValue(t.counters.total(name)) }
+
 func (r Reader) Totals() (t store.Totals, err error) {
 	err = r.Conn.Query(func(row Row) error {
 		switch row.Text(0) {
@@ -39,11 +45,9 @@ func (t *Tx) Totals() (totals store.Totals, err error) {
 	for name, n := range map[string]*int64{
 		TotalEnrolments: &totals.Enrolments, TotalItems: &totals.Items, TotalBytes: &totals.Bytes, totalHeld: &totals.Held,
 	} {
-		c, err := t.counters.total(name)
-		if err != nil {
+		if *n, err = t.readTotal(name); err != nil {
 			return totals, err
 		}
-		*n = c.now
 	}
 	return totals, nil
 }
@@ -54,11 +58,8 @@ func (r Reader) QueueUsage(target wire.PublicKey) (u store.Usage, err error) {
 }
 
 func (t *Tx) QueueUsage(target wire.PublicKey) (store.Usage, error) {
-	q, err := t.counters.queue(target)
-	if err != nil {
-		return store.Usage{}, err
-	}
-	return q.now.Usage, nil
+	q, err := currentValue(t.counters.queue(target))
+	return q.Usage, err
 }
 
 func (r Reader) ShareUsage(target, sender wire.PublicKey) (u store.Usage, err error) {
@@ -67,11 +68,7 @@ func (r Reader) ShareUsage(target, sender wire.PublicKey) (u store.Usage, err er
 }
 
 func (t *Tx) ShareUsage(target, sender wire.PublicKey) (store.Usage, error) {
-	s, err := t.counters.share(target, sender)
-	if err != nil {
-		return store.Usage{}, err
-	}
-	return s.now, nil
+	return currentValue(t.counters.share(target, sender))
 }
 
 func (r Reader) AccountUsage(account string) (u store.Usage, err error) {
@@ -80,11 +77,7 @@ func (r Reader) AccountUsage(account string) (u store.Usage, err error) {
 }
 
 func (t *Tx) AccountUsage(account string) (store.Usage, error) {
-	a, err := t.counters.account(account)
-	if err != nil {
-		return store.Usage{}, err
-	}
-	return a.now, nil
+	return currentValue(t.counters.account(account))
 }
 
 // AccountOf returns the account that a target's queue counts against, or "" if there is none.
