@@ -101,7 +101,7 @@ func Renew(ctx context.Context, path, current string, r Renewal) (done Carried, 
 	}
 	var from *File
 	if r.Salvage != nil {
-		from = &File{path: r.Salvage.path, c: r.Salvage.c, info: r.Salvage.info}
+		from = &File{path: r.Salvage.Path, c: r.Salvage.Conn, info: r.Salvage.info}
 	} else if current != "" {
 		if from, err = OpenFile(current); err != nil {
 			return done, tables.Tag(err, ErrReplaced)
@@ -279,7 +279,7 @@ func (c *carry) readCurrent() (err error) {
 	if err != nil {
 		return err
 	}
-	if c.r.Salvage.lost("deny") {
+	if c.r.Salvage.Lost("deny") {
 		// A lost row may have replaced a lifted one, or come from a list that must be taken again.
 		a.Lifted, a.DenyLists = nil, nil
 	}
@@ -290,7 +290,7 @@ func (c *carry) readCurrent() (err error) {
 
 // supersedes reports whether a row that these tables of the replaced store lack was
 // deleted after the backup.
-func (c *carry) supersedes(tables ...string) bool { return c.descends && !c.r.Salvage.lost(tables...) }
+func (c *carry) supersedes(tables ...string) bool { return c.descends && !c.r.Salvage.Lost(tables...) }
 
 func (c *carry) renew(ctx context.Context) (err error) {
 	if err := c.rekey(); err != nil {
@@ -314,7 +314,7 @@ func (c *carry) renew(ctx context.Context) (err error) {
 		}
 	}
 	if c.r.Salvage != nil {
-		c.done.Warnings = append(c.done.Warnings, c.r.Salvage.warnings()...)
+		c.done.Warnings = append(c.done.Warnings, c.r.Salvage.Warnings()...)
 	}
 	if err := inOrder(
 		func() error { return c.t.SetEpoch(c.r.Epoch) },
@@ -405,7 +405,7 @@ func (c *carry) newerMail() error {
 		return err
 	}
 	if c.r.Salvage != nil {
-		return c.r.Salvage.queued(ctx, count)
+		return c.r.Salvage.EachQueued(ctx, count)
 	}
 	return c.from.Conn.Query(count, "SELECT sender_pubkey, item_id, target_pubkey, accepted_at FROM items WHERE kind <> ?", store.KindExpired)
 }

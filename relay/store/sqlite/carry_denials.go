@@ -37,7 +37,7 @@ func (c *carry) denials() error {
 		lifted, last = append(lifted, a.Lifted...), max(last, a.LastDenial)
 	}
 	list, assigned := withoutLifted(backup.Denials, lifted), backup.LastDenial
-	if c.r.Salvage.lost("deny") { // an incomplete table can only add denials
+	if c.r.Salvage.Lost("deny") { // an incomplete table can only add denials
 		records = c.sources()
 	} else if c.current != nil {
 		theirs := withoutLifted(c.current.Denials, lifted)

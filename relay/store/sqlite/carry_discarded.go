@@ -31,7 +31,7 @@ type deedReceipt struct {
 			Seq int64  `json:"seq"`
 		} `json:"items"`
 	} `json:"groups"`
-	at time.Time
+	At time.Time
 }
 
 // itemName is an item wherever it stands, by the newest keys of both hosts.
@@ -76,10 +76,10 @@ func (c *carry) holdDiscarded(target wire.PublicKey, s standing, by *deedReceipt
 	reason := discardedBefore + by.Reason
 	c.done.Discarded++
 	if !s.held {
-		return c.t.Hold(target, s.seq, by.at, by.Actor, reason)
+		return c.t.Hold(target, s.seq, by.At, by.Actor, reason)
 	}
 	c.done.HeldAgain--
-	return c.updateHold(target, s.seq, by.at, by.Actor, reason)
+	return c.updateHold(target, s.seq, by.At, by.Actor, reason)
 }
 
 // discards are the items that the replaced store's log says were discarded since the
@@ -108,7 +108,7 @@ func (c *carry) discards(keys func(wire.PublicKey) ([]wire.PublicKey, error)) (m
 			bad++
 			continue
 		}
-		deed.at = l.At
+		deed.At = l.At
 		for _, g := range deed.Groups {
 			targets, err := keys(g.Target)
 			if err != nil {

@@ -25,10 +25,10 @@ type pageFile struct {
 
 // pageRow is a row of a table or an entry of an index.
 type pageRow struct {
-	values row
-	rowid  int64
-	keyed  bool // from an index or a table without rowids
-	page   int64
+	Values row
+	RowID  int64
+	Keyed  bool // from an index or a table without rowids
+	Page   int64
 }
 
 // B-tree page types.
@@ -119,9 +119,9 @@ func (p *pageFile) page(n int64) []byte {
 	return p.read(p.db, (n-1)*p.size, p.size)
 }
 
-// walk calls each for every readable row of the b-tree at root. It returns the
+// Walk calls each for every readable row of the b-tree at root. It returns the
 // pages that it could not read in full.
-func (p *pageFile) walk(root int64, each func(pageRow)) (damaged []int64) {
+func (p *pageFile) Walk(root int64, each func(pageRow)) (damaged []int64) {
 	seen := map[int64]bool{}
 	for todo := []int64{root}; len(todo) > 0; todo = todo[1:] {
 		n := todo[0]
@@ -139,10 +139,10 @@ func (p *pageFile) walk(root int64, each func(pageRow)) (damaged []int64) {
 	return damaged
 }
 
-// scan calls each for every row in the file, including rows that no b-tree leads
+// Scan calls each for every row in the file, including rows that no b-tree leads
 // to and old rows on free pages. Mail cannot pose as a b-tree page: an overflow
 // page starts with a page number, whose first byte is 0 below 128 GiB.
-func (p *pageFile) scan(each func(pageRow)) {
+func (p *pageFile) Scan(each func(pageRow)) {
 	for n := int64(1); n <= p.count && p.firstErr == nil; n++ {
 		p.rows(n, each)
 	}
@@ -179,12 +179,12 @@ func (p *pageFile) rows(n int64, each func(pageRow)) (children []int64, ok bool)
 		if kind == tableInterior {
 			continue
 		}
-		r := pageRow{keyed: kind != tableLeaf, page: n}
+		r := pageRow{Keyed: kind != tableLeaf, Page: n}
 		size, cell := varint(cell)
-		if !r.keyed {
-			r.rowid, cell = varint(cell)
+		if !r.Keyed {
+			r.RowID, cell = varint(cell)
 		}
-		if r.values = decodeRecord(p.payload(cell, size, r.keyed)); r.values == nil {
+		if r.Values = decodeRecord(p.payload(cell, size, r.Keyed)); r.Values == nil {
 			ok = false
 			continue
 		}

@@ -19,13 +19,13 @@ import (
 func FormerKeys(ctx context.Context, dir string, key wire.PublicKey) ([]string, error) {
 	var receipts []string
 	add := func(r pageRow) {
-		if v := r.values; len(v) == 4 && v.Text(2) == "rekey" {
+		if v := r.Values; len(v) == 4 && v.Text(2) == "rekey" {
 			receipts = append(receipts, v.Text(3))
 		}
 	}
 	err := readPages(ctx, filepath.Join(dir, FileName), func(p *pageFile) error {
-		if roots, whole := p.roots(); !whole || len(p.walk(roots["ops"], add)) > 0 {
-			p.scan(add)
+		if roots, whole := p.Roots(); !whole || len(p.Walk(roots["ops"], add)) > 0 {
+			p.Scan(add)
 		}
 		return nil
 	})

@@ -20,8 +20,8 @@ import (
 // Salvage holds the readable rows of a damaged store in a temporary database, so
 // that Renew can merge them as it would those of a sound store. Mail is not copied.
 type Salvage struct {
-	c      *conn
-	path   string // of the damaged store
+	Conn   *conn
+	Path   string // of the damaged store
 	info   store.Info
 	roots  map[string]int64      // of tables and indexes, by name
 	losses map[string]*tableLoss // by table
@@ -86,7 +86,7 @@ func OpenSalvage(ctx context.Context, path string, now time.Time, verify func(Si
 	if err := migrate(c, Options{Key: wire.PublicKey{1}, Now: time.Now}); err != nil {
 		return nil, err
 	}
-	s := &Salvage{c: c, path: path, losses: map[string]*tableLoss{}}
+	s := &Salvage{Conn: c, Path: path, losses: map[string]*tableLoss{}}
 	s.exec("BEGIN; DELETE FROM meta; DELETE FROM totals; DELETE FROM sqlite_sequence")
 	if err := readPages(ctx, path, func(p *pageFile) error { return s.load(p, now) }); err != nil {
 		return nil, err
@@ -108,18 +108,18 @@ func OpenSalvage(ctx context.Context, path string, now time.Time, verify func(Si
 func (s *Salvage) Info() store.Info { return s.info }
 
 // Close deletes the temporary database.
-func (s *Salvage) Close() error { return s.c.Close() }
+func (s *Salvage) Close() error { return s.Conn.Close() }
 
 func (s *Salvage) exec(query string, args ...any) {
 	if s.err == nil {
-		_, s.err = s.c.Exec(query, args...)
+		_, s.err = s.Conn.Exec(query, args...)
 	}
 }
 
 func (s *Salvage) load(p *pageFile, now time.Time) (err error) {
 	newest := len(migrations)
 	var schemaWhole bool
-	s.roots, schemaWhole = p.roots()
+	s.roots, schemaWhole = p.Roots()
 	for _, table := range salvagedTables {
 		if table.name == "items" || table.name != "meta" && s.info.Schema < table.since {
 			continue
@@ -127,13 +127,13 @@ func (s *Salvage) load(p *pageFile, now time.Time) (err error) {
 		insert := s.inserter(table.name)
 		s.walk(p, table.name, func(r pageRow) {
 			if !insert(r) {
-				s.lose(table.name, r.page)
+				s.lose(table.name, r.Page)
 			}
 		})
 		if table.name != "meta" {
 			continue
 		}
-		if s.info, err = (reader{Conn: s.c}).Info(); err != nil {
+		if s.info, err = (reader{Conn: s.Conn}).Info(); err != nil {
 			return err
 		}
 		if s.info.Schema < 1 || s.info.Schema > newest {
@@ -145,17 +145,17 @@ func (s *Salvage) load(p *pageFile, now time.Time) (err error) {
 	return s.err
 }
 
-// roots returns the root page of each table and index. If the schema is damaged,
+// Roots returns the root page of each table and index. If the schema is damaged,
 // some are missing or come from free pages and may be out of date.
-func (p *pageFile) roots() (roots map[string]int64, whole bool) {
+func (p *pageFile) Roots() (roots map[string]int64, whole bool) {
 	roots = map[string]int64{}
 	add := func(r pageRow) {
-		if v := r.values; len(v) == 5 && (v.Text(0) == "table" || v.Text(0) == "index") && roots[v.Text(1)] == 0 {
+		if v := r.Values; len(v) == 5 && (v.Text(0) == "table" || v.Text(0) == "index") && roots[v.Text(1)] == 0 {
 			roots[v.Text(1)] = v.Int(3)
 		}
 	}
-	if whole = len(p.walk(1, add)) == 0 && len(roots) > 0; !whole {
-		p.scan(add)
+	if whole = len(p.Walk(1, add)) == 0 && len(roots) > 0; !whole {
+		p.Scan(add)
 	}
 	return roots, whole
 }
@@ -164,7 +164,7 @@ func (p *pageFile) roots() (roots map[string]int64, whole bool) {
 func (s *Salvage) walk(p *pageFile, table string, each func(pageRow)) {
 	if s.roots[table] == 0 {
 		s.lose(table)
-	} else if pages := p.walk(s.roots[table], each); len(pages) > 0 {
+	} else if pages := p.Walk(s.roots[table], each); len(pages) > 0 {
 		s.lose(table, pages...)
 	}
 }
@@ -181,10 +181,10 @@ func (s *Salvage) lose(table string, pages ...int64) *tableLoss {
 // inserter returns a function that copies a row into a table. The function reports
 // false for a row that breaks the table's constraints or contradicts itself.
 func (s *Salvage) inserter(table string) func(pageRow) bool {
-	columns, err := tables.Collect(s.c, tables.TextOf, "SELECT name FROM pragma_table_info(?)", table)
+	columns, err := tables.Collect(s.Conn, tables.TextOf, "SELECT name FROM pragma_table_info(?)", table)
 	s.err = errors.Join(s.err, err)
 	return func(r pageRow) bool {
-		v := r.values // shorter than columns if a migration added some later
+		v := r.Values // shorter than columns if a migration added some later
 		if s.err != nil || len(v) > len(columns) || !consistentRow(table, v) {
 			return false
 		}
@@ -198,17 +198,17 @@ func (s *Salvage) inserter(table string) func(pageRow) bool {
 			v = row{v[0], v[1], 0, 0}
 		case table == "sqlite_sequence": // inserting denials has created its row
 			s.exec("DELETE FROM sqlite_sequence WHERE name = ?", v[0])
-		case v[0] == nil && !r.keyed: // an INTEGER PRIMARY KEY
-			v[0] = r.rowid
+		case v[0] == nil && !r.Keyed: // an INTEGER PRIMARY KEY
+			v[0] = r.RowID
 		}
 		args := make([]any, len(v))
 		for i := range v {
 			args[i] = v[i]
 		}
-		_, err := s.c.Exec("INSERT INTO "+table+" ("+strings.Join(columns[:len(v)], ", ")+") VALUES (?"+strings.Repeat(", ?", len(v)-1)+")", args...)
+		_, err := s.Conn.Exec("INSERT INTO "+table+" ("+strings.Join(columns[:len(v)], ", ")+") VALUES (?"+strings.Repeat(", ?", len(v)-1)+")", args...)
 		switch sqlitefile.Code(err) {
 		case sqlite3.SQLITE_CONSTRAINT, sqlite3.SQLITE_MISMATCH:
-			s.c.Failed = nil
+			s.Conn.Failed = nil
 			return false
 		}
 		s.err = err
@@ -245,7 +245,7 @@ func consistentRow(table string, v row) bool {
 // dropUnverified deletes damaged signed records, which would fail every later backup.
 func (s *Salvage) dropUnverified(ctx context.Context, verify func(Signed) error) error {
 	var bad []Signed
-	f := File{path: s.path, c: s.c, info: s.info}
+	f := File{path: s.Path, c: s.Conn, info: s.info}
 	if err := f.Signed(ctx, func(r Signed) error {
 		if verify(r) != nil {
 			bad = append(bad, r)
@@ -265,7 +265,7 @@ func (s *Salvage) dropUnverified(ctx context.Context, verify func(Signed) error)
 			if t.what != r.What {
 				continue
 			}
-			n, err := s.c.Exec("DELETE FROM "+t.table+" WHERE "+t.where, r.Host, r.Record)
+			n, err := s.Conn.Exec("DELETE FROM "+t.table+" WHERE "+t.where, r.Host, r.Record)
 			if err != nil {
 				return err
 			}
@@ -277,12 +277,12 @@ func (s *Salvage) dropUnverified(ctx context.Context, verify func(Signed) error)
 	return nil
 }
 
-// queued calls each with the sender, id, target and time of the readable items,
+// EachQueued calls each with the sender, id, target and time of the readable items,
 // except the relay's own notices.
-func (s *Salvage) queued(ctx context.Context, each func(row) error) error {
-	return readPages(ctx, s.path, func(p *pageFile) (err error) {
+func (s *Salvage) EachQueued(ctx context.Context, each func(row) error) error {
+	return readPages(ctx, s.Path, func(p *pageFile) (err error) {
 		s.walk(p, "items", func(r pageRow) {
-			if v := r.values; err == nil && len(v) == 11 && v.Text(2) != store.KindExpired {
+			if v := r.Values; err == nil && len(v) == 11 && v.Text(2) != store.KindExpired {
 				err = each(row{v[4], v[3], v[0], v[8]})
 			}
 		})
@@ -290,13 +290,13 @@ func (s *Salvage) queued(ctx context.Context, each func(row) error) error {
 	})
 }
 
-// lost reports whether rows of any of the tables are missing. A nil Salvage has lost nothing.
-func (s *Salvage) lost(tables ...string) bool {
+// Lost reports whether rows of any of the tables are missing. A nil Salvage has lost nothing.
+func (s *Salvage) Lost(tables ...string) bool {
 	return s != nil && slices.ContainsFunc(tables, func(table string) bool { return s.losses[table] != nil })
 }
 
-// warnings describe each table that could not be read in full.
-func (s *Salvage) warnings() (list []string) {
+// Warnings describe each table that could not be read in full.
+func (s *Salvage) Warnings() (list []string) {
 	for _, table := range salvagedTables {
 		loss := s.losses[table.name]
 		if loss == nil {
@@ -315,7 +315,7 @@ func (s *Salvage) warnings() (list []string) {
 		}
 	}
 	// Only its row in enrolments says that a revoked key was purged.
-	if s.lost("enrolments") && s.has("SELECT 1 FROM ops WHERE op = 'purge-account'") {
+	if s.Lost("enrolments") && s.has("SELECT 1 FROM ops WHERE op = 'purge-account'") {
 		list = append(list, "accounts purged since the backup may have their data again: repeat agentmbx relay admin accounts purge before you start the relay")
 	}
 	return list

@@ -19,7 +19,7 @@ func (s *Salvage) recoverAccess(p *pageFile, schemaWhole bool, now time.Time) {
 		s.lose("enrolments")
 		s.lose("deny")
 	}
-	if s.lost("enrolments", "deny", "rotations") {
+	if s.Lost("enrolments", "deny", "rotations") {
 		s.recoverOrphans(p)
 	}
 	s.recoverLoggedRevocations()
@@ -33,13 +33,13 @@ func (s *Salvage) recoverAccess(p *pageFile, schemaWhole bool, now time.Time) {
 // no harm: revocations and rotations are permanent, and a denial errs on the safe side.
 func (s *Salvage) recoverOrphans(p *pageFile) {
 	enrolment, denial, rotation := s.inserter("enrolments"), s.inserter("deny"), s.inserter("rotations")
-	p.scan(func(r pageRow) {
-		switch v := r.values; {
-		case r.keyed && len(v) > 8 && v[7] != nil && s.lost("enrolments"):
+	p.Scan(func(r pageRow) {
+		switch v := r.Values; {
+		case r.Keyed && len(v) > 8 && v[7] != nil && s.Lost("enrolments"):
 			enrolment(r)
-		case !r.keyed && len(v) == 7 && v[0] == nil && s.lost("deny"):
+		case !r.Keyed && len(v) == 7 && v[0] == nil && s.Lost("deny"):
 			denial(r)
-		case r.keyed && len(v) == 5 && s.lost("rotations"):
+		case r.Keyed && len(v) == 5 && s.Lost("rotations"):
 			rotation(r)
 		}
 	})
@@ -48,9 +48,9 @@ func (s *Salvage) recoverOrphans(p *pageFile) {
 // index calls each for the entries of an index and reports whether it read them all.
 func (s *Salvage) index(p *pageFile, name string, columns int, each func(row)) (whole bool) {
 	whole = true
-	damaged := p.walk(s.roots[name], func(r pageRow) {
-		if r.keyed && len(r.values) == columns {
-			each(r.values)
+	damaged := p.Walk(s.roots[name], func(r pageRow) {
+		if r.Keyed && len(r.Values) == columns {
+			each(r.Values)
 		} else {
 			whole = false
 		}
@@ -60,7 +60,7 @@ func (s *Salvage) index(p *pageFile, name string, columns int, each func(row)) (
 
 func (s *Salvage) has(query string, args ...any) (found bool) {
 	if s.err == nil {
-		found, s.err = s.c.Exists(query, args...)
+		found, s.err = s.Conn.Exists(query, args...)
 	}
 	return found
 }
@@ -74,7 +74,7 @@ func (s *Salvage) recoverRevocations(p *pageFile, now time.Time) {
 			missing[key] = true
 		}
 	})
-	if len(missing) == 0 && !s.lost("enrolments") {
+	if len(missing) == 0 && !s.Lost("enrolments") {
 		return
 	}
 	loss := s.lose("enrolments")
@@ -90,7 +90,7 @@ func (s *Salvage) recoverRevocations(p *pageFile, now time.Time) {
 // recoverLoggedRevocations repeats the logged revocations that the table lacks. The
 // table and its indexes are neighbours in the file, so one fault can destroy them all.
 func (s *Salvage) recoverLoggedRevocations() {
-	lines, err := reader{Conn: s.c}.WholeLog()
+	lines, err := reader{Conn: s.Conn}.WholeLog()
 	s.err = cmp.Or(s.err, err)
 	for _, l := range lines {
 		var receipt struct {
@@ -139,7 +139,7 @@ func (s *Salvage) recoverDenials(p *pageFile, now time.Time) {
 	}
 	hosts := s.index(p, "deny_host_ends", 4, func(v row) { add(v.Text(0), v.Text(1), v.Int(2), v.Int(3)) })
 	clients := s.index(p, "deny_client_ends", 3, func(v row) { add("", v.Text(0), v.Int(1), v.Int(2)) })
-	if s.lost("deny") {
+	if s.Lost("deny") {
 		s.losses["deny"].complete = hosts && clients
 	}
 }

@@ -26,7 +26,7 @@ func zeroRoots(t *testing.T, path string, names ...string) {
 	t.Helper()
 	b := readFile(t, path)
 	if err := readPages(t.Context(), path, func(p *pageFile) error {
-		roots, _ := p.roots()
+		roots, _ := p.Roots()
 		for _, name := range names {
 			clear(b[(roots[name]-1)*p.size:][:p.size])
 		}
@@ -88,7 +88,7 @@ func TestSalvageFallsBackToAccess(t *testing.T) {
 	t.Parallel()
 	copied, current := replaced(t, hosts, all(revoke("gamma", late), listed("alpha", late, "beta")))
 	damaged := salvaged(t, current)
-	damaged.c.Fault = func(query string, _ bool) error {
+	damaged.Conn.Fault = func(query string, _ bool) error {
 		if strings.Contains(query, "FROM sender_lists") {
 			return ErrDamaged
 		}
@@ -121,7 +121,7 @@ func TestSalvageReadsTheWAL(t *testing.T) {
 		clear(db[:100])
 		writeFile(t, path, db)
 		writeFile(t, path+"-wal", wal)
-		if a, err := access(reader{Conn: salvaged(t, path).c}); err != nil || len(a.Revoked) != want {
+		if a, err := access(reader{Conn: salvaged(t, path).Conn}); err != nil || len(a.Revoked) != want {
 			t.Errorf("got %d revocations, %v; want %d", len(a.Revoked), err, want)
 		}
 	}
@@ -137,8 +137,8 @@ func FuzzPages(f *testing.F) {
 		copy(b[pageSize:], page)
 		writeFile(t, path, b)
 		if err := readPages(t.Context(), path, func(p *pageFile) error {
-			p.walk(2, func(pageRow) {})
-			p.roots()
+			p.Walk(2, func(pageRow) {})
+			p.Roots()
 			return nil
 		}); err != nil {
 			t.Error(err)
