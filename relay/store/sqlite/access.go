@@ -10,6 +10,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/merge"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -84,6 +86,19 @@ type AccessDenyList struct {
 	Expires time.Time `json:"expires"`
 }
 
+// AccessPolicy is a store.Policy in an Access record.
+type AccessPolicy struct {
+	Kind      string    `json:"kind"`
+	Subject   string    `json:"subject"`
+	Value     string    `json:"value,omitempty"` // JSON; empty if the policy was removed
+	ChangedAt time.Time `json:"changed_at"`
+}
+
+// LiftedDenial is the tombstone of a denial that was removed. A missing id does
+// not prove a removal: two stores restored from one backup assign the same ids to
+// different denials.
+type LiftedDenial = tables.Tombstone
+
 // Access returns the store's access record, read from one snapshot.
 func (s *Store) Access(ctx context.Context) (a Access, err error) {
 	err = s.View(ctx, func(r store.Reader) (err error) {
@@ -95,50 +110,50 @@ func (s *Store) Access(ctx context.Context) (a Access, err error) {
 
 // access reads the record of a store of any schema.
 func access(r reader) (Access, error) {
-	in, err := r.Info()
+	a, err := merge.ReadAccess(r)
 	if err != nil {
 		return Access{}, err
 	}
-	a := Access{V: AccessVersion, StoreCreated: in.CreatedAt}
-	for _, table := range []struct {
-		since int
-		query string
-		add   func(row)
-	}{
-		{1, r.Conn.EnrolmentQuery("SELECT " + tables.EnrolmentColumns + " FROM enrolments WHERE revoked_at IS NOT NULL ORDER BY host_pubkey"),
-			func(row row) { a.Revoked = append(a.Revoked, RevokedEnrolment(tables.EnrolmentOf(row))) }},
-		{1, "SELECT " + tables.RotationColumns + " FROM rotations ORDER BY at, old_pubkey",
-			func(row row) { a.Rotations = append(a.Rotations, AccessRotation(tables.RotationOf(row))) }},
-		{7, "SELECT " + tables.RotationColumns + ", publisher, old_pubkey IN (SELECT host_pubkey FROM enrolments) FROM published_rotations ORDER BY at, rowid",
-			func(row row) {
-				a.Published = append(a.Published, PublishedLink{AccessRotation(tables.RotationOf(row)), row.Key(5), row.Int(6) == 1})
-			}},
-		{1, "SELECT " + tables.DenialColumns + " FROM deny ORDER BY id",
-			func(row row) { a.Denials = append(a.Denials, AccessDenial(tables.DenialOf(row))) }},
-		{4, "SELECT " + tables.DenyListColumns + " FROM deny_lists ORDER BY jti",
-			func(row row) { a.DenyLists = append(a.DenyLists, AccessDenyList(tables.DenyListOf(row))) }},
-		{8, "SELECT " + tables.PolicyColumns + " FROM policies ORDER BY subject, kind",
-			func(row row) {
-				a.Policies = append(a.Policies, AccessPolicy{row.Text(0), row.Text(1), row.Text(2), row.Time(3)})
-			}},
-	} {
-		if in.Schema < table.since {
-			continue
-		}
-		if err := r.Conn.Query(func(row row) error { table.add(row); return nil }, table.query); err != nil {
-			return Access{}, err
-		}
+	return Access{
+		V: AccessVersion, StoreCreated: a.StoreCreated, FormerKeys: a.FormerKeys, LastDenial: a.LastDenial, Lifted: a.Lifted,
+		Revoked:   convertAll(a.Revoked, func(e store.Enrolment) RevokedEnrolment { return RevokedEnrolment(e) }),
+		Rotations: convertAll(a.Rotations, func(r store.Rotation) AccessRotation { return AccessRotation(r) }),
+		Denials:   convertAll(a.Denials, func(d store.Denial) AccessDenial { return AccessDenial(d) }),
+		DenyLists: convertAll(a.DenyLists, func(l store.DenyList) AccessDenyList { return AccessDenyList(l) }),
+		Policies:  convertAll(a.Policies, func(p merge.Policy) AccessPolicy { return AccessPolicy(p) }),
+		Published: convertAll(a.Published, func(p merge.PublishedLink) PublishedLink {
+			return PublishedLink{AccessRotation(p.Rotation), p.Publisher, p.OldEnrolled}
+		}),
+	}, nil
+}
+
+// forMerge converts the record to the types that package merge uses.
+func (a Access) forMerge() merge.Access {
+	return merge.Access{
+		StoreCreated: a.StoreCreated, FormerKeys: a.FormerKeys, LastDenial: a.LastDenial, Lifted: a.Lifted,
+		Revoked:   convertAll(a.Revoked, func(e RevokedEnrolment) store.Enrolment { return store.Enrolment(e) }),
+		Rotations: convertAll(a.Rotations, func(r AccessRotation) store.Rotation { return store.Rotation(r) }),
+		Denials:   convertAll(a.Denials, func(d AccessDenial) store.Denial { return store.Denial(d) }),
+		DenyLists: convertAll(a.DenyLists, func(l AccessDenyList) store.DenyList { return store.DenyList(l) }),
+		Policies:  convertAll(a.Policies, func(p AccessPolicy) merge.Policy { return merge.Policy(p) }),
+		Published: convertAll(a.Published, func(p PublishedLink) merge.PublishedLink {
+			return merge.PublishedLink{Rotation: store.Rotation(p.AccessRotation), Publisher: p.Publisher, OldEnrolled: p.OldEnrolled}
+		}),
 	}
-	if in.Schema >= 2 {
-		if a.Lifted, err = r.LiftedDenials(); err != nil {
-			return Access{}, err
-		}
+}
+
+func convertAll[From, To any](list []From, convert func(From) To) (converted []To) {
+	for _, v := range list {
+		converted = append(converted, convert(v))
 	}
-	if a.FormerKeys, err = formerRelayKeys(r, in.RelayKey); err != nil {
-		return Access{}, err
-	}
-	a.LastDenial, err = lastDenial(r)
-	return a, err
+	return converted
+}
+
+// Lacks counts the hosts and credentials that old refuses at a time and a does not,
+// apart from denials that a lifted, and the policy changes that only old has. It is 0
+// if a continues old or has merged it.
+func (a Access) Lacks(old Access, at time.Time) (n int) {
+	return a.forMerge().Lacks(old.forMerge(), at)
 }
 
 // Validate returns an error if no store could have produced the record.
@@ -173,7 +188,7 @@ func (a Access) Validate() error {
 		}
 		last = d.ID
 	}
-	if a.LastDenial < last || a.LastDenial > maxDenialID {
+	if a.LastDenial < last || a.LastDenial > dbfile.MaxDenialID {
 		return fmt.Errorf("its last denial id, %d, is out of range", a.LastDenial)
 	}
 	for i, l := range a.DenyLists {
@@ -188,9 +203,6 @@ func (a Access) Validate() error {
 	}
 	return nil
 }
-
-// maxDenialID leaves ids for new denials: SQLite refuses inserts after the largest one.
-const maxDenialID = 1 << 53
 
 func (r AccessRotation) valid() bool {
 	return !r.Old.IsZero() && !r.New.IsZero() && r.Old != r.New && len(r.Record) > 0 && validTimes(r.At)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -117,7 +118,7 @@ func TestCheckFindsFaults(t *testing.T) {
 				t.Fatalf("got %v; want a fault with %q", err, tt.want)
 			}
 			got := st.readAll(t.Context(), func(pages *conn) error {
-				return st.readAll(t.Context(), func(rows *conn) error { return checkParallel(t.Context(), pages, rows, 0) })
+				return st.readAll(t.Context(), func(rows *conn) error { return dbfile.CheckParallel(t.Context(), pages, rows, 0) })
 			})
 			if !errors.Is(got, ErrDamaged) || got.Error() != err.Error() {
 				t.Errorf("on two connections: got %v; want %v", got, err)
@@ -137,7 +138,7 @@ func TestCheckWhile(t *testing.T) {
 		f := openFile(t, changed(t, dump))
 		var during error
 		err = f.CheckWhile(t.Context(), func(ctx context.Context) {
-			removed := os.Remove(f.path)
+			removed := os.Remove(f.db.Path)
 			_, err := f.Contents(ctx, Look{Wires: true})
 			during = errors.Join(removed, err)
 		})
@@ -145,19 +146,6 @@ func TestCheckWhile(t *testing.T) {
 			t.Errorf("%s: got %v and %v; want both to succeed", dump, err, during)
 		}
 	}
-}
-
-func TestBackgroundPanicReachesTheCaller(t *testing.T) {
-	t.Parallel()
-	started := make(chan struct{})
-	wait := background(func() error { close(started); panic("boom") })
-	<-started
-	defer func() {
-		if got := recover(); got != "boom" {
-			t.Errorf("got %v; want the panic", got)
-		}
-	}()
-	_ = wait()
 }
 
 // Renew checks its result whether or not it merges a store.

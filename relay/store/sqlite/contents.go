@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store/internal/dump"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -101,9 +102,8 @@ var parts = []struct {
 
 // Contents reads the file in full.
 func (f *File) Contents(ctx context.Context, l Look) (c Contents, err error) {
-	f.c.Failed = nil
-	err = f.c.During(ctx, func() error { c, err = contents(ctx, f.c, f.info.Schema, l); return err })
-	return c, plain(err, f.path)
+	err = f.db.Read(ctx, func() error { c, err = contents(ctx, f.db.Conn, f.db.Info.Schema, l); return err })
+	return c, err
 }
 
 // Contents reads the store in full, over one snapshot.
@@ -177,11 +177,8 @@ func (c *Contents) lookAtWire(r row) {
 	}
 }
 
-// lastTime is the last millisecond of the year 9999: no record can name a later one.
-const lastTime = 253402300799999
-
-// TimeInRange reports whether so many milliseconds are a time of ours.
-func TimeInRange(ms int64) bool { return 0 <= ms && ms <= lastTime }
+// TimeInRange reports whether a time in Unix milliseconds is between 1970 and 9999.
+func TimeInRange(ms int64) bool { return dbfile.TimeInRange(ms) }
 
 func (c *Contents) lookAtTimes(part string, r row, columns []int) {
 	for _, i := range columns {
@@ -197,8 +194,7 @@ func (c *Contents) lookAtTimes(part string, r row, columns []int) {
 // BadTimes counts the times out of range in what Contents leaves out: the log,
 // the runs, the alerts and when hosts were seen. table is one that has some.
 func (f *File) BadTimes(ctx context.Context) (n int64, table string, err error) {
-	f.c.Failed = nil
-	err = f.c.During(ctx, func() error {
+	err = f.db.Read(ctx, func() error {
 		for _, look := range []struct {
 			table, bad string
 			since      int
@@ -208,20 +204,20 @@ func (f *File) BadTimes(ctx context.Context) (n int64, table string, err error) 
 			{"last_seen", "at NOT BETWEEN 0 AND ?1", 3},
 			{"alerts", "at NOT BETWEEN 0 AND ?1", 5},
 		} {
-			if f.info.Schema < look.since {
+			if f.db.Info.Schema < look.since {
 				continue
 			}
-			if _, err := f.c.One(func(r row) {
+			if _, err := f.db.Conn.One(func(r row) {
 				if r.Int(0) > 0 {
 					n, table = n+r.Int(0), look.table
 				}
-			}, "SELECT count(*) FROM "+look.table+" WHERE "+look.bad, int64(lastTime)); err != nil {
+			}, "SELECT count(*) FROM "+look.table+" WHERE "+look.bad, int64(dbfile.MaxTime)); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
-	return n, table, plain(err, f.path)
+	return n, table, err
 }
 
 // note takes from a row what is told besides its part.

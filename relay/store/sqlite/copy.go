@@ -11,6 +11,7 @@ import (
 	driverpkg "modernc.org/sqlite"
 
 	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 // A copy goes in steps of copyStep pages, 2 MiB. Each is made durable before the
@@ -45,12 +46,12 @@ type CopyOptions struct {
 // take no space while the copy is written either.
 func (s *Store) Copy(ctx context.Context, path string, o CopyOptions) error {
 	return writeSealed(ctx, path, func(f *os.File) error {
-		if s.space.reusable.Load() > copyStep*pageSize {
+		if s.space.reusable.Load() > copyStep*dbfile.PageSize {
 			if err := s.Maintain(ctx); err != nil && ctx.Err() == nil { // the copy only needs more space then
 				s.log.Warn("cannot vacuum the store before copying it", "err", err)
 			}
 		}
-		return plain(s.copyStore(ctx, path, f, o), path)
+		return dbfile.TranslateError(s.copyStore(ctx, path, f, o), path)
 	})
 }
 
@@ -72,7 +73,7 @@ func writeSealed(ctx context.Context, path string, write func(*os.File) error) (
 	if err := write(f); err != nil {
 		return err
 	}
-	if _, err := f.WriteAt(binary.BigEndian.AppendUint32(nil, applicationID), idAt); err != nil {
+	if _, err := f.WriteAt(binary.BigEndian.AppendUint32(nil, dbfile.ApplicationID), idAt); err != nil {
 		return err
 	}
 	if err := seal(ctx, f); err != nil {
@@ -87,7 +88,7 @@ func writeSealed(ctx context.Context, path string, write func(*os.File) error) (
 // without it every commit in between would begin the copy anew. What leaveOut puts
 // back comes from the same moment.
 func (s *Store) copyStore(ctx context.Context, path string, f *os.File, o CopyOptions) (err error) {
-	c, err := openConn(s.path, "ro", readerPragmas())
+	c, err := dbfile.Open(s.path, "ro", dbfile.ReaderPragmas())
 	if err != nil {
 		return err
 	}
@@ -117,7 +118,7 @@ func (s *Store) copyStore(ctx context.Context, path string, f *os.File, o CopyOp
 // copyPages copies every page of what c sees. Only the last step's word that
 // nothing remains makes it a copy; Finish is content with less.
 func (s *Store) copyPages(ctx context.Context, c *conn, path string, f *os.File, progress func(done, total int64)) (err error) {
-	to, err := address(path, "rw", []string{"journal_mode(off)", "synchronous(off)"}) // f.Sync makes it durable
+	to, err := dbfile.URI(path, "rw", []string{"journal_mode(off)", "synchronous(off)"}) // f.Sync makes it durable
 	if err != nil {
 		return err
 	}

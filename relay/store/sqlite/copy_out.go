@@ -4,14 +4,11 @@ import (
 	"errors"
 
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 // idAt is where a file's header says whose database it is.
 const idAt = 68
-
-// keptStates are those of the deliveries that a copy keeps: nobody knows what
-// became of them, or a person has a say in it.
-const keptStates = "('sending', 'failed', 'needs-review')"
 
 // leaveOut takes out of the copy at path what is not to be in it. Tables are
 // emptied whole, which writes over all of their pages: after the deletion of single
@@ -19,7 +16,7 @@ const keptStates = "('sending', 'failed', 'needs-review')"
 // read again from the store that was copied. Evidence that nobody has claimed has a
 // table of its own, which stays as it is.
 func leaveOut(from *conn, path string, o CopyOptions) (err error) {
-	c, err := openConn(path, "rw", []string{"journal_mode(off)", "synchronous(off)", "trusted_schema(off)", "secure_delete(on)"})
+	c, err := dbfile.Open(path, "rw", []string{"journal_mode(off)", "synchronous(off)", "trusted_schema(off)", "secure_delete(on)"})
 	if err != nil {
 		return err
 	}
@@ -34,7 +31,7 @@ func leaveOut(from *conn, path string, o CopyOptions) (err error) {
 	t := tables.NewTx(c, nil, nil)
 	if !o.Redact {
 		if err := from.Query(func(r row) error { return t.PutDelivery(tables.DeliveryOf(r)) },
-			"SELECT "+tables.DeliveryColumns+" FROM deliveries WHERE state IN "+keptStates); err != nil {
+			"SELECT "+tables.DeliveryColumns+" FROM deliveries WHERE state IN "+dbfile.KeptDeliveryStates); err != nil {
 			return err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 // damageMarker is an empty file that records damage across restarts. It is not a row
@@ -61,7 +62,7 @@ func (s *Store) recheckDamage(ctx context.Context) error {
 			return ctx.Err()
 		}
 		if !Damaged(err) { // keep the earlier finding until a check refutes it
-			err = fmt.Errorf("damage was found earlier, and the database could not be checked again; fix this and restart before you restore: %w", plain(err, s.path))
+			err = fmt.Errorf("damage was found earlier, and the database could not be checked again; fix this and restart before you restore: %w", dbfile.TranslateError(err, s.path))
 		}
 		s.noteError(tables.Tag(err, ErrDamaged))
 		return nil
@@ -78,7 +79,7 @@ func (s *Store) isolate(group []*call) {
 	for _, c := range group {
 		s.rollback()
 		if err := s.rerun([]*call{c}); err != nil {
-			c.err = plain(err, s.path)
+			c.err = dbfile.TranslateError(err, s.path)
 		}
 	}
 	s.rollback()

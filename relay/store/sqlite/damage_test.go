@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
@@ -22,8 +23,8 @@ func damagedStore(t *testing.T) (o Options, good []byte) {
 	checkedClose(t, s)
 	good = readFile(t, s.path)
 	bad := slices.Clone(good)
-	page := bytes.LastIndex(bad, storetest.Mail(key("a"), key("s"), "victim", 7000).Wire) / pageSize * pageSize
-	copy(bad[page:], bytes.Repeat([]byte{0xff}, pageSize))
+	page := bytes.LastIndex(bad, storetest.Mail(key("a"), key("s"), "victim", 7000).Wire) / dbfile.PageSize * dbfile.PageSize
+	copy(bad[page:], bytes.Repeat([]byte{0xff}, dbfile.PageSize))
 	writeFile(t, s.path, bad)
 	return o, good
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store/internal/dump"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 // Tables returns the tables of the newest schema, with [dump.Sequences] last. It and the
@@ -20,7 +21,7 @@ func Tables() ([]dump.Table, error) {
 }
 
 var newestTables = sync.OnceValues(func() (list []dump.Table, err error) {
-	err = inMemory(len(migrations), func(c *conn) error {
+	err = dbfile.InMemory(len(dbfile.Migrations), func(c *conn) error {
 		return c.Query(func(r row) error {
 			t := dump.Table{Name: r.Text(0), Columns: strings.Fields(r.Text(1)), Key: strings.Fields(r.Text(2))}
 			if t.Name == "published_rotations" { // its queries order by the hidden column
@@ -34,32 +35,14 @@ var newestTables = sync.OnceValues(func() (list []dump.Table, err error) {
 	return append(list, dump.Table{Name: dump.Sequences, Columns: []string{"name", "seq"}, Key: []string{"name"}, Where: "seq > 0"}), err
 })
 
-// inMemory runs fn on a new database that has the given schema.
-func inMemory(version int, fn func(*conn) error) (err error) {
-	c, err := openAddress("file::memory:?mode=memory", "a database in memory")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	if err := createTables(c, version); err != nil {
-		return err
-	}
-	return fn(c)
-}
-
-// createTables creates the tables of a schema without any rows.
-func createTables(c *conn, version int) error {
-	return c.Run(strings.Join(migrations[:version], "\n") + "\nDELETE FROM totals")
-}
-
 // Dump is the file's [dump.Source]. The file must have the newest schema; see [Upgrade].
 func (f *File) Dump(ctx context.Context, t dump.Table, each func(dump.Row) error) error {
-	if f.info.Schema != len(migrations) {
-		return fmt.Errorf("%s has schema %d, not %d", f.path, f.info.Schema, len(migrations))
+	if f.db.Info.Schema != len(dbfile.Migrations) {
+		return fmt.Errorf("%s has schema %d, not %d", f.db.Path, f.db.Info.Schema, len(dbfile.Migrations))
 	}
-	f.c.Failed = nil
-	err := f.c.During(ctx, func() error {
-		return f.c.Query(func(r row) error {
+	f.db.Conn.Failed = nil
+	err := f.db.Conn.During(ctx, func() error {
+		return f.db.Conn.Query(func(r row) error {
 			for i, v := range r {
 				if b, ok := v.([]byte); ok && b == nil { // the driver's empty blob
 					r[i] = []byte{}
@@ -68,8 +51,8 @@ func (f *File) Dump(ctx context.Context, t dump.Table, each func(dump.Row) error
 			return each(r)
 		}, t.Query())
 	})
-	if f.c.Failed != nil {
-		return plain(err, f.path)
+	if f.db.Conn.Failed != nil {
+		return dbfile.TranslateError(err, f.db.Path)
 	}
 	return err
 }
@@ -79,9 +62,9 @@ func Upgrade(path string) (err error) {
 	if err := Fold(path); err != nil {
 		return err
 	}
-	c, err := openConn(path, "rw", renewPragmas)
+	c, err := dbfile.Open(path, "rw", dbfile.PrivatePragmas)
 	if err != nil {
 		return err
 	}
-	return errors.Join(plain(migrate(c, Options{Now: time.Now}), path), c.Close())
+	return errors.Join(dbfile.TranslateError(dbfile.Migrate(c, dbfile.MigrateOptions{Now: time.Now}), path), c.Close())
 }

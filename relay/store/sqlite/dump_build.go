@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/dump"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 // Build writes every row of src to a new store file at path, and syncs it. After an error
@@ -26,7 +27,7 @@ func Build(ctx context.Context, path string, src dump.Source) error {
 // BuildCopy is like [Build], but writes the backup that [Store.Copy] would. It ignores
 // o.Progress.
 func BuildCopy(ctx context.Context, path string, src dump.Source, o CopyOptions) error {
-	where := map[string]string{"alerts": "false", "deliveries": "state IN " + keptStates, "evidence_outbox": "state <> 'delivered'"}
+	where := map[string]string{"alerts": "false", "deliveries": "state IN " + dbfile.KeptDeliveryStates, "evidence_outbox": "state <> 'delivered'"}
 	if o.Redact {
 		where["deliveries"] = "false"
 	}
@@ -46,21 +47,21 @@ func build(ctx context.Context, path string, src dump.Source, where map[string]s
 		return err
 	}
 	return writeSealed(ctx, path, func(*os.File) (err error) {
-		c, err := openConn(path, "rw", nil)
+		c, err := dbfile.Open(path, "rw", nil)
 		if err != nil {
 			return err
 		}
 		defer func() {
 			if c.Failed != nil { // otherwise the error is that of src
-				err = plain(err, path)
+				err = dbfile.TranslateError(err, path)
 			}
 			err = errors.Join(err, c.Close())
 		}()
-		setup := append(slices.Clone(newFile), "PRAGMA journal_mode = off", "PRAGMA synchronous = off", "PRAGMA cache_size = -8192", "BEGIN")
+		setup := append(slices.Clone(dbfile.NewFilePragmas), "PRAGMA journal_mode = off", "PRAGMA synchronous = off", "PRAGMA cache_size = -8192", "BEGIN")
 		if err := c.Drain(setup...); err != nil {
 			return err
 		}
-		if err := createTables(c, len(migrations)); err != nil {
+		if err := dbfile.CreateTables(c, len(dbfile.Migrations)); err != nil {
 			return err
 		}
 		if err := fillTables(ctx, c, src, list, where); err != nil {
@@ -121,8 +122,8 @@ func InfoOf(ctx context.Context, src dump.Source) (in store.Info, err error) {
 
 // RestoredPathsOf is [RestoredPaths] for src.
 func RestoredPathsOf(ctx context.Context, src dump.Source) (paths map[string]time.Time, err error) {
-	err = readPart(ctx, src, map[string]string{"state": "name = '" + stateRestored + "'"},
-		func(r reader) (err error) { paths, err = restoredPaths(r); return err })
+	err = readPart(ctx, src, map[string]string{"state": "name = '" + dbfile.StateRestoredPaths + "'"},
+		func(r reader) (err error) { paths, err = dbfile.RestoredPaths(r); return err })
 	return paths, err
 }
 
@@ -133,7 +134,7 @@ func readPart(ctx context.Context, src dump.Source, where map[string]string, fn 
 		return err
 	}
 	list = slices.DeleteFunc(list, func(t dump.Table) bool { _, ok := where[t.Name]; return !ok })
-	return inMemory(len(migrations), func(c *conn) error {
+	return dbfile.InMemory(len(dbfile.Migrations), func(c *conn) error {
 		if err := fillTables(ctx, c, src, list, where); err != nil {
 			return err
 		}

@@ -2,26 +2,20 @@ package sqlite
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
-	"fmt"
-	"net/url"
-	"os"
 
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
-	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 // A File is a store at rest: one finished file that nobody writes to, such as a
 // backup. It is opened for reading only and leaves nothing beside it. Not safe
 // for concurrent use.
 type File struct {
-	path    string
+	db      *dbfile.File
 	scratch string
-	c       *conn
-	info    store.Info
 }
 
 // OpenFile opens the store file at path. It refuses, and names, what is none:
@@ -32,120 +26,28 @@ func OpenFile(path string) (*File, error) { return OpenFileWithScratch(path, "")
 
 // OpenFileWithScratch is like [OpenFile], but prefers the folder scratch to the file's
 // own for large sorts.
-func OpenFileWithScratch(path, scratch string) (_ *File, err error) {
-	st, err := os.Lstat(path)
+func OpenFileWithScratch(path, scratch string) (*File, error) {
+	db, err := dbfile.OpenFile(path, scratch)
 	if err != nil {
 		return nil, err
 	}
-	if !st.Mode().IsRegular() {
-		return nil, fmt.Errorf("%s is not a regular file", path)
-	}
-	for _, suffix := range []string{"-wal", "-journal"} {
-		if log, err := os.Lstat(path + suffix); err == nil && log.Size() > 0 {
-			return nil, fmt.Errorf("%s: %w: it belongs to a live store whose newest changes are in %s; back up that store with agentmbx relay backup instead",
-				path, ErrNotAtRest, path+suffix)
-		}
-	}
-	if st.Size() == 0 {
-		return nil, fmt.Errorf("%s: %w: the file is empty", path, ErrNotAStore)
-	}
-	if err := refuseCut(path, st.Size()); err != nil {
-		return nil, err
-	}
-	c, err := openImmutable(path, scratch)
-	if err != nil {
-		return nil, err
-	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(plain(err, path), c.Close())
-		}
-	}()
-	f := &File{path: path, scratch: scratch, c: c}
-	cookie, err := readPragma(reader{Conn: c}, "schema_version")
-	if err != nil {
-		return nil, err
-	}
-	id, err := readPragma(reader{Conn: c}, "application_id")
-	if err != nil {
-		return nil, err
-	}
-	meta, err := c.Exists("SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name = 'meta'") // a view could run any query
-	if err != nil {
-		return nil, err
-	}
-	if cookie == 0 || id != applicationID || !meta {
-		return nil, fmt.Errorf("%w: it is empty or another program's database", ErrNotAStore)
-	}
-	if f.info, err = (reader{Conn: c}).Info(); err != nil {
-		return nil, err
-	}
-	if err := refuseNewer(f.info.Schema); err != nil {
-		return nil, err
-	}
-	if f.info.Schema < 1 {
-		return nil, fmt.Errorf("%w: it has no schema version", ErrNotAStore)
-	}
-	if err := checkTables(c, f.info.Schema); err != nil {
-		return nil, err
-	}
-	if f.info.Schema < len(migrations) {
-		c.Schema = f.info.Schema
-	}
-	return f, nil
-}
-
-// openImmutable opens a file that nothing writes to. It takes no lock and creates no files.
-func openImmutable(path string, scratch ...string) (*conn, error) {
-	addr, err := address(path, "ro", filePragmas())
-	if err != nil {
-		return nil, err
-	}
-	return openAddress(addr+"&immutable=1"+scratchOption(scratch...), path)
-}
-
-// scratchOption is the part of an address that prefers dirs for temporary files.
-func scratchOption(dirs ...string) string {
-	return "&" + url.Values{sqliteos.ScratchParameter: dirs}.Encode()
-}
-
-// filePragmas are for a file that may be damaged or made to harm: pages are looked
-// over before they are used, and what has to be sorted goes to disk. Each sort of a query
-// takes as much memory as the cache.
-func filePragmas() []string {
-	return []string{"query_only(on)", "trusted_schema(off)", "cell_size_check(on)", "temp_store(file)", "cache_size(-4096)"}
-}
-
-// refuseCut is like refuseFormat, but also refuses a file that is shorter than its header says.
-func refuseCut(path string, size int64) error {
-	h, err := refuseFormat(path)
-	if err != nil {
-		return err
-	}
-	page := int64(binary.BigEndian.Uint16(h[16:]))
-	if page == 1 {
-		page = 1 << 16
-	}
-	if want := page * int64(binary.BigEndian.Uint32(h[28:])); size < want {
-		return fmt.Errorf("%s: %w: it is truncated to %d of %d bytes", path, ErrNotAStore, size, want)
-	}
-	return nil
+	return &File{db, scratch}, nil
 }
 
 // Info is what the file knows of itself.
-func (f *File) Info() store.Info { return f.info }
+func (f *File) Info() store.Info { return f.db.Info }
 
 // View runs fn over the file's content. A file of an older schema has no tables
 // for what came later: fn must ask only for what Info().Schema has.
 func (f *File) View(fn func(store.Reader) error) error {
-	f.c.Failed = nil
-	return plain(fn(reader{Conn: f.c}), f.path)
+	f.db.Conn.Failed = nil
+	return dbfile.TranslateError(fn(reader{Conn: f.db.Conn}), f.db.Path)
 }
 
 // Check is Store.Check for a file at rest.
 func (f *File) Check(ctx context.Context) error {
-	f.c.Failed = nil
-	return f.explain(f.c.During(ctx, func() error { return check(f.c, f.info.Schema) }))
+	f.db.Conn.Failed = nil
+	return f.explain(f.db.Conn.During(ctx, func() error { return dbfile.Check(f.db.Conn, f.db.Info.Schema) }))
 }
 
 // explain adds the cause to an error that kept a check from finishing.
@@ -153,7 +55,7 @@ func (f *File) explain(err error) error {
 	if Damaged(err) || sqlitefile.Code(err) == 0 {
 		return err
 	}
-	return plain(err, f.path)
+	return dbfile.TranslateError(err, f.db.Path)
 }
 
 // CheckWhile is like [File.Check], but uses two cores and calls fn meanwhile. fn may use
@@ -161,14 +63,14 @@ func (f *File) explain(err error) error {
 func (f *File) CheckWhile(ctx context.Context, fn func(context.Context)) (err error) {
 	var conns [2]*conn
 	for i := range conns {
-		if conns[i], err = openImmutable(f.path, f.scratch); err != nil {
+		if conns[i], err = dbfile.OpenImmutable(f.db.Path, f.scratch); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, conns[i].Close()) }()
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	wait := background(func() error {
-		err := checkParallel(ctx, conns[0], conns[1], f.info.Schema)
+	wait := dbfile.Background(func() error {
+		err := dbfile.CheckParallel(ctx, conns[0], conns[1], f.db.Info.Schema)
 		if err != nil {
 			cancel()
 		}
@@ -181,18 +83,34 @@ func (f *File) CheckWhile(ctx context.Context, fn func(context.Context)) (err er
 
 // Rows counts the rows of every table.
 func (f *File) Rows() (map[string]int64, error) {
-	names, err := tables.Collect(f.c, tables.TextOf, "SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT LIKE 'sqlite_%'")
+	names, err := tables.Collect(f.db.Conn, tables.TextOf, "SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT LIKE 'sqlite_%'")
 	if err != nil {
-		return nil, plain(err, f.path)
+		return nil, dbfile.TranslateError(err, f.db.Path)
 	}
 	rows := map[string]int64{}
 	for _, t := range names {
-		if rows[t], err = f.c.Int(`SELECT count(*) FROM "` + t + `"`); err != nil {
-			return nil, plain(err, f.path)
+		if rows[t], err = f.db.Conn.Int(`SELECT count(*) FROM "` + t + `"`); err != nil {
+			return nil, dbfile.TranslateError(err, f.db.Path)
 		}
 	}
 	return rows, nil
 }
 
+// Signed is a signed record in a store at rest. [dbfile.Signed] describes its fields.
+type Signed dbfile.Signed
+
+// Kinds of signed record.
+const (
+	SignedSenders  = dbfile.SignedSenders
+	SignedEncKey   = dbfile.SignedEncKey
+	SignedEncAd    = dbfile.SignedEncAd
+	SignedRotation = dbfile.SignedRotation
+)
+
+// Signed calls each for every signed record, and stops at its first error.
+func (f *File) Signed(ctx context.Context, each func(Signed) error) error {
+	return f.db.EachSigned(ctx, func(s dbfile.Signed) error { return each(Signed(s)) })
+}
+
 // Close lets the file go.
-func (f *File) Close() error { return f.c.Close() }
+func (f *File) Close() error { return f.db.Conn.Close() }

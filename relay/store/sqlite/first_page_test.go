@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 // emptyFileJournal returns the rollback journal of an empty database's first transaction.
@@ -13,7 +15,7 @@ func emptyFileJournal() []byte {
 	journal := make([]byte, 512)
 	copy(journal, "\xd9\xd5\x05\xf9\x20\xa1\x63\xd7")
 	binary.BigEndian.PutUint32(journal[20:], 512) // the sector size
-	binary.BigEndian.PutUint32(journal[24:], pageSize)
+	binary.BigEndian.PutUint32(journal[24:], dbfile.PageSize)
 	return journal
 }
 
@@ -25,9 +27,9 @@ func TestOpenAfterATornFirstPage(t *testing.T) {
 		journal []byte
 		want    error
 	}{
-		{"one page and its journal", pageSize, emptyFileJournal(), nil},
-		{"no journal", pageSize, nil, ErrNotAStore},
-		{"more than one page", 2 * pageSize, emptyFileJournal(), ErrNotAStore},
+		{"one page and its journal", dbfile.PageSize, emptyFileJournal(), nil},
+		{"no journal", dbfile.PageSize, nil, ErrNotAStore},
+		{"more than one page", 2 * dbfile.PageSize, emptyFileJournal(), ErrNotAStore},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			o := testOptions(t.TempDir())
@@ -37,8 +39,8 @@ func TestOpenAfterATornFirstPage(t *testing.T) {
 			}
 			s, err := Open(t.Context(), o)
 			if err == nil {
-				if s.space.pageSize != pageSize {
-					t.Errorf("got page size %d; want %d", s.space.pageSize, pageSize)
+				if s.space.pageSize != dbfile.PageSize {
+					t.Errorf("got page size %d; want %d", s.space.pageSize, dbfile.PageSize)
 				}
 				err = errors.Join(s.Check(t.Context()), s.Close())
 			}

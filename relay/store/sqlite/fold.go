@@ -3,20 +3,15 @@ package sqlite
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
-	"syscall"
 	"time"
 
-	sqlite3 "modernc.org/sqlite/lib"
-
-	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 // Fold makes the database at path, which no process has open, one finished file:
@@ -24,14 +19,14 @@ import (
 // A crash leaves the same store, folded or not, and so does an error that is
 // Unwritable.
 func Fold(path string) (err error) {
-	if _, err := refuseFormat(path); err != nil {
+	if _, err := dbfile.CheckFormat(path); err != nil {
 		return err
 	}
-	c, err := openConn(path, "rw", []string{"synchronous(full)", "busy_timeout(5000)", "trusted_schema(off)"})
+	c, err := dbfile.Open(path, "rw", []string{"synchronous(full)", "busy_timeout(5000)", "trusted_schema(off)"})
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(plain(err, path), c.Close()) }()
+	defer func() { err = errors.Join(dbfile.TranslateError(err, path), c.Close()) }()
 	if err := c.Query(func(r row) error {
 		if r.Int(0) != 0 {
 			return ErrBusy
@@ -46,43 +41,9 @@ func Fold(path string) (err error) {
 		return err
 	}
 	if mode != "delete" {
-		return fmt.Errorf("%w: its journal mode is %q", errNotFolded, mode)
+		return fmt.Errorf("%w: its journal mode is %q", dbfile.ErrNotCheckpointed, mode)
 	}
 	return nil
-}
-
-var errNotFolded = errors.New("cannot checkpoint the write-ahead log")
-
-// refuseFormat is like readHeader, but also refuses a file format that this SQLite does
-// not know. SQLite would report such a file as read-only.
-func refuseFormat(path string) (h [100]byte, err error) {
-	h, err = readHeader(path)
-	if err == nil && (h[18] > 2 || h[19] > 2 || h[47] > 4) { // write, read and schema format
-		return h, fmt.Errorf("%s: %w: its header has an unknown file format", path, ErrDamaged)
-	}
-	return h, err
-}
-
-// Damaged reports whether err shows that what a file holds is at fault: it is
-// damaged, or no store of ours. An error of the device, of an owner or of room
-// tells nothing of that.
-func Damaged(err error) bool {
-	switch sqlitefile.Code(err) {
-	case sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB:
-		return true
-	}
-	return errors.Is(err, ErrDamaged) || errors.Is(err, ErrNotAStore)
-}
-
-// Unwritable reports whether err is one of reaching a file, and not of what it
-// holds: a device that fails or is full, a file or a folder of somebody else.
-func Unwritable(err error) bool {
-	switch sqlitefile.Code(err) {
-	case sqlite3.SQLITE_READONLY, sqlite3.SQLITE_PERM, sqlite3.SQLITE_AUTH, sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_IOERR, sqlite3.SQLITE_FULL:
-		return true
-	}
-	causes := []error{fs.ErrPermission, syscall.EROFS, syscall.EIO, syscall.ENOSPC, syscall.EDQUOT, store.ErrFull, errNotFolded}
-	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
 // RestoredPaths are the paths that MBX_RELAY_RESTORE_FROM restored into the
@@ -98,7 +59,7 @@ func RestoredPaths(dir string) (paths map[string]time.Time, err error) {
 		if err != nil || in.Schema < 2 {
 			return err
 		}
-		paths, err = restoredPaths(r)
+		paths, err = dbfile.RestoredPaths(r)
 		return err
 	})
 	return paths, err
@@ -118,25 +79,25 @@ func LookAtRest(dir string) (store.Info, error) {
 	if err != nil {
 		return in, err
 	}
-	return in, plain(refuseNewer(in.Schema), filepath.Join(dir, FileName))
+	return in, dbfile.TranslateError(dbfile.CheckSchema(in.Schema), filepath.Join(dir, FileName))
 }
 
 // stopped reads a store that nobody has open, with what its log holds.
 func stopped(dir string, fn func(reader) error) (err error) {
 	path := filepath.Join(dir, FileName)
-	if err := refuseForeign(path); err != nil {
+	if err := dbfile.CheckHeader(path); err != nil {
 		return err
 	}
 	guard, err := walvfs.Watch(path)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, guard.Release()) }()                                              // closing checkpoints the WAL
-	c, err := openConn(path, "rw", []string{"query_only(on)", "busy_timeout(5000)", "trusted_schema(off)"}) // rw: a log is read only with an index beside it
+	defer func() { err = errors.Join(err, guard.Release()) }()                                                 // closing checkpoints the WAL
+	c, err := dbfile.Open(path, "rw", []string{"query_only(on)", "busy_timeout(5000)", "trusted_schema(off)"}) // rw: a log is read only with an index beside it
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(plain(err, path), c.Close()) }()
+	defer func() { err = errors.Join(dbfile.TranslateError(err, path), c.Close()) }()
 	return fn(reader{Conn: c})
 }
 

@@ -4,21 +4,25 @@ import (
 	"database/sql"
 	"errors"
 	"path/filepath"
-	"slices"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 // FuzzImportRow puts anything into a column of a row of a foreign store: it is
 // refused with a name, or what comes out agrees with itself. It never panics, and
 // a refusal leaves nothing.
 func FuzzImportRow(f *testing.F) {
-	var places [][2]string
-	for name, t := range tsTables {
-		for _, c := range t.columns {
-			places = append(places, [2]string{name, c.name})
-		}
+	c, err := dbfile.OpenImmutable(filepath.Join(fixtureDir, "relay.db"))
+	if err != nil {
+		f.Fatal(err)
 	}
-	slices.SortFunc(places, func(a, b [2]string) int { return slices.Compare(a[:], b[:]) })
+	places, err := tables.Collect(c, func(r row) [2]string { return [2]string{r.Text(0), r.Text(1)} },
+		"SELECT s.name, c.name FROM sqlite_schema s, pragma_table_info(s.name) c WHERE s.type = 'table' AND s.name NOT LIKE 'sqlite_%' ORDER BY 1, 2")
+	if err := errors.Join(err, c.Close()); err != nil || len(places) == 0 {
+		f.Fatalf("got %d columns, %v; want those of the fixture", len(places), err)
+	}
 	texts := []string{"", "\x00\xff", "GRSk+RixrMyVG2FtIphVfZFE9hSj/TODWe1qALH5PK8=", "[[[[", "2026-02-30T00:00:00.000Z"}
 	for n := range places {
 		f.Add(uint8(n), uint8(n/2), texts[n%len(texts)], int64(n-20))
@@ -28,9 +32,6 @@ func FuzzImportRow(f *testing.F) {
 			return
 		}
 		at := places[int(place)%len(places)]
-		if at[1] == "org" { // no column of the fixture
-			return
-		}
 		var value any
 		switch kind % 5 {
 		case 0:

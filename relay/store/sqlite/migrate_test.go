@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/migration"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
@@ -19,9 +19,9 @@ import (
 func releasedSchemas(t *testing.T) []string {
 	t.Helper()
 	dumps, err := filepath.Glob("testdata/schema_*.sql")
-	steps, err2 := migration.Load(schemaFiles)
-	if err != nil || err2 != nil || len(dumps) != len(steps)-1 {
-		t.Fatalf("got dumps %v of %d schemas, %v; want one of each but the newest", dumps, len(steps), errors.Join(err, err2))
+	newest, err2 := NewestSchema()
+	if err != nil || err2 != nil || len(dumps) != newest-1 {
+		t.Fatalf("got dumps %v of %d schemas, %v; want one of each but the newest", dumps, newest, errors.Join(err, err2))
 	}
 	return dumps
 }
@@ -30,11 +30,11 @@ func releasedSchemas(t *testing.T) []string {
 func restoreDump(t *testing.T, dump string) (dir string) {
 	t.Helper()
 	dir = memDir(t)
-	c, err := openConn(filepath.Join(dir, FileName), "rwc", nil)
+	c, err := dbfile.Open(filepath.Join(dir, FileName), "rwc", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, q := range newStore {
+	for _, q := range dbfile.NewStorePragmas {
 		if err := c.Query(func(row) error { return nil }, q); err != nil {
 			t.Fatal(err)
 		}
@@ -80,7 +80,7 @@ func content(t *testing.T, c *conn, before map[string]rowsOf) map[string]rowsOf 
 
 func contentAt(t *testing.T, dir string, before map[string]rowsOf) map[string]rowsOf {
 	t.Helper()
-	c, err := openConn(filepath.Join(dir, FileName), "rw", nil)
+	c, err := dbfile.Open(filepath.Join(dir, FileName), "rw", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +107,7 @@ func sameRows(t *testing.T, when string, before, after map[string]rowsOf) {
 // goes on as one that was made with it.
 func TestReleasedSchemasAreMigrated(t *testing.T) {
 	t.Parallel()
-	steps, err := migration.Load(schemaFiles)
+	newest, err := NewestSchema()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,8 +124,8 @@ func TestReleasedSchemasAreMigrated(t *testing.T) {
 			}
 			if err := s.View(t.Context(), func(r store.Reader) error {
 				in, err := r.Info()
-				if in.Schema != len(steps) || in.Epoch != "epoch-1" || in.RelayKey != relayKey {
-					t.Errorf("got %+v; want schema %d and the rest as it was in %d", in, len(steps), i+1)
+				if in.Schema != newest || in.Epoch != "epoch-1" || in.RelayKey != relayKey {
+					t.Errorf("got %+v; want schema %d and the rest as it was in %d", in, newest, i+1)
 				}
 				sameRows(t, "migrated", before, content(t, r.(reader).Conn, before))
 				return err
@@ -266,14 +266,14 @@ func TestMigrationFailsWhole(t *testing.T) {
 		try := func(at int, applied bool) (f *injector, dir string, err error) {
 			t.Helper()
 			dir = restoreDump(t, dump)
-			c, err := openConn(filepath.Join(dir, FileName), "rw", nil)
+			c, err := dbfile.Open(filepath.Join(dir, FileName), "rw", nil)
 			if err != nil {
 				t.Fatal(err)
 			}
 			f = &injector{}
 			f.arm(at, applied, "")
 			c.Fault = f.hook
-			err = migrate(c, testOptions(dir))
+			err = dbfile.Migrate(c, dbfile.MigrateOptions{Key: relayKey})
 			if e := c.Close(); e != nil {
 				t.Fatal(e)
 			}
@@ -301,7 +301,7 @@ func TestMigrationFailsWhole(t *testing.T) {
 				if !f.fired || !errors.Is(err, errInjected) {
 					t.Errorf("%s: got %v, fired %v; want the fault answered", what, err, f.fired)
 				}
-				c, err := openConn(filepath.Join(dir, FileName), "rw", nil)
+				c, err := dbfile.Open(filepath.Join(dir, FileName), "rw", nil)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -313,7 +313,7 @@ func TestMigrationFailsWhole(t *testing.T) {
 				if err != nil || in.Schema != want {
 					t.Errorf("%s: got schema %d, %v; want %d", what, in.Schema, err, want)
 				}
-				if err := check(c, want); err != nil {
+				if err := dbfile.Check(c, want); err != nil {
 					t.Errorf("%s: check as of schema %d: %v", what, want, err)
 				}
 				if err := c.Close(); err != nil {

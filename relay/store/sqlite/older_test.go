@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
@@ -17,7 +18,7 @@ import (
 func changed(t *testing.T, dump string, queries ...string) string {
 	t.Helper()
 	path := foldedAt(t, restoreDump(t, dump))
-	c, err := openConn(path, "rw", nil)
+	c, err := dbfile.Open(path, "rw", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

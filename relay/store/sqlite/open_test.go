@@ -15,6 +15,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/migration"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -163,7 +164,7 @@ func TestPragmas(t *testing.T) {
 	}
 	if err := s.send(t.Context(), &call{direct: func(c *conn) error {
 		compare("writer", c, map[string]any{
-			"auto_vacuum": int64(2), "page_size": int64(8192), "journal_mode": "wal", "synchronous": int64(2), "application_id": int64(applicationID),
+			"auto_vacuum": int64(2), "page_size": int64(8192), "journal_mode": "wal", "synchronous": int64(2), "application_id": int64(dbfile.ApplicationID),
 			"foreign_keys": int64(1), "trusted_schema": int64(0),
 		})
 		return nil
@@ -227,7 +228,7 @@ func TestRefusals(t *testing.T) {
 	// change makes a store's file over by SQL, in the rollback form that other
 	// programs use.
 	made := func(path string, sql ...string) []byte {
-		c, err := openConn(path, "rwc", nil)
+		c, err := dbfile.Open(path, "rwc", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -353,11 +354,11 @@ func TestWithoutKeyNothingIsMade(t *testing.T) {
 func TestHalfMadeStoreIsCompleted(t *testing.T) {
 	t.Parallel()
 	header := filepath.Join(t.TempDir(), "h")
-	c, err := openConn(header, "rwc", nil)
+	c, err := dbfile.Open(header, "rwc", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, q := range newStore {
+	for _, q := range dbfile.NewStorePragmas {
 		if err := c.Query(func(row) error { return nil }, q); err != nil {
 			t.Fatal(err)
 		}
@@ -379,8 +380,8 @@ func TestHalfMadeStoreIsCompleted(t *testing.T) {
 				if in.RelayKey != relayKey || in.Epoch == "" {
 					t.Errorf("got %+v; want a store of the key", in)
 				}
-				vacuum, err2 := readPragma(r.(reader), "auto_vacuum")
-				page, err3 := readPragma(r.(reader), "page_size")
+				vacuum, err2 := dbfile.ReadPragma(r.(reader), "auto_vacuum")
+				page, err3 := dbfile.ReadPragma(r.(reader), "page_size")
 				if vacuum != 2 || page != 8192 {
 					t.Errorf("got auto_vacuum %d, page_size %d; want 2 and 8192", vacuum, page)
 				}
@@ -410,6 +411,7 @@ func TestStoreInItsLogAloneIsOurs(t *testing.T) {
 
 func TestSchemaFilesAreInOrder(t *testing.T) {
 	t.Parallel()
+	schemaFiles := os.DirFS("internal/dbfile")
 	steps, err := migration.Load(schemaFiles)
 	if err != nil || len(steps) < 1 {
 		t.Fatalf("got %d steps, %v; want the schema", len(steps), err)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/rekey"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -141,7 +142,7 @@ func TestRekeyOfManyNotices(t *testing.T) {
 	defer checkedClose(t, s)
 	targets := []wire.PublicKey{storetest.Key("one"), storetest.Key("two")}
 	if err := s.Update(t.Context(), func(tx store.Tx) error {
-		for n := range noticesAtOnce {
+		for n := range rekey.BatchSize {
 			for _, target := range targets {
 				id, body := wire.MakeExpiryNotice(old, fmt.Sprint("m", n), storetest.Key("three"), early, late)
 				if _, err := tx.Insert(store.Item{Target: target, Kind: store.KindExpired, ID: id, Sender: old.Public(), Hash: wire.Hash(body),
@@ -155,12 +156,12 @@ func TestRekeyOfManyNotices(t *testing.T) {
 		t.Fatal(err)
 	}
 	did, err := s.Rekey(t.Context(), old.Public(), next, late, "test", "")
-	if want := int64(2 * noticesAtOnce); err != nil || did.Notices != want || did.NoticesLeft != 0 {
+	if want := int64(2 * rekey.BatchSize); err != nil || did.Notices != want || did.NoticesLeft != 0 {
 		t.Errorf("got %+v, %v; want %d signed again", did, err, want)
 	}
 	looks(t, s, func(r store.Reader) error {
 		for _, target := range targets {
-			if u, err := r.ShareUsage(target, next.Public()); err != nil || u.Items != noticesAtOnce {
+			if u, err := r.ShareUsage(target, next.Public()); err != nil || u.Items != rekey.BatchSize {
 				t.Errorf("got %+v, %v; want all of them by the new key", u, err)
 			}
 		}

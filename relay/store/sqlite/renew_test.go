@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 // An error of the store that is replaced is known from one of what is made of the
@@ -65,16 +66,16 @@ func TestDamagedAndUnwritable(t *testing.T) {
 		damaged, unreached bool
 	}{
 		{"read-only", func(t *testing.T) error {
-			c, err := openConn(fresh(t), "ro", nil)
+			c, err := dbfile.Open(fresh(t), "ro", nil)
 			if err != nil {
 				return err
 			}
 			defer c.Close()
 			_, err = c.Exec("DELETE FROM state")
-			return plain(err, "x")
+			return dbfile.TranslateError(err, "x")
 		}, false, true},
 		{"cannot be opened", func(t *testing.T) error {
-			_, err := openConn(filepath.Join(t.TempDir(), "none", "x.db"), "rw", []string{"synchronous(full)"})
+			_, err := dbfile.Open(filepath.Join(t.TempDir(), "none", "x.db"), "rw", []string{"synchronous(full)"})
 			return err
 		}, false, true},
 		{"no permission", func(*testing.T) error { return &os.PathError{Op: "open", Path: "x", Err: syscall.EACCES} }, false, true},
@@ -82,7 +83,7 @@ func TestDamagedAndUnwritable(t *testing.T) {
 		{"a page of nothing", func(t *testing.T) error {
 			path := fresh(t)
 			b := readFile(t, path)
-			for i := pageSize; i < len(b); i++ {
+			for i := dbfile.PageSize; i < len(b); i++ {
 				b[i] = 0x5a
 			}
 			if err := os.WriteFile(path, b, 0o600); err != nil {
@@ -269,7 +270,7 @@ func TestRenewEndsWithItsContext(t *testing.T) {
 // does a long write.
 func TestStatementsEndWithTheContext(t *testing.T) {
 	t.Parallel()
-	c, err := openConn(another(t, early, hosts), "rw", renewPragmas)
+	c, err := dbfile.Open(another(t, early, hosts), "rw", dbfile.PrivatePragmas)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,11 +3,12 @@ package sqlite
 import (
 	"path/filepath"
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/pagefile"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
@@ -25,10 +26,10 @@ func salvaged(t *testing.T, path string) *Salvage {
 func zeroRoots(t *testing.T, path string, names ...string) {
 	t.Helper()
 	b := readFile(t, path)
-	if err := readPages(t.Context(), path, func(p *pageFile) error {
+	if err := pagefile.Read(t.Context(), path, func(p *pagefile.File) error {
 		roots, _ := p.Roots()
 		for _, name := range names {
-			clear(b[(roots[name]-1)*p.size:][:p.size])
+			clear(b[(roots[name]-1)*dbfile.PageSize:][:dbfile.PageSize])
 		}
 		return nil
 	}); err != nil {
@@ -88,7 +89,7 @@ func TestSalvageFallsBackToAccess(t *testing.T) {
 	t.Parallel()
 	copied, current := replaced(t, hosts, all(revoke("gamma", late), listed("alpha", late, "beta")))
 	damaged := salvaged(t, current)
-	damaged.Conn.Fault = func(query string, _ bool) error {
+	damaged.db.Conn.Fault = func(query string, _ bool) error {
 		if strings.Contains(query, "FROM sender_lists") {
 			return ErrDamaged
 		}
@@ -121,27 +122,8 @@ func TestSalvageReadsTheWAL(t *testing.T) {
 		clear(db[:100])
 		writeFile(t, path, db)
 		writeFile(t, path+"-wal", wal)
-		if a, err := access(reader{Conn: salvaged(t, path).Conn}); err != nil || len(a.Revoked) != want {
+		if a, err := access(reader{Conn: salvaged(t, path).db.Conn}); err != nil || len(a.Revoked) != want {
 			t.Errorf("got %d revocations, %v; want %d", len(a.Revoked), err, want)
 		}
 	}
-}
-
-func FuzzPages(f *testing.F) {
-	f.Add([]byte("\x0d\x00\x00\x00\x01\x00\x00\x00\x00\x0a\x03\x01\x02\x01\x07"))
-	f.Add([]byte("\x02\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x02\x00\x0e\x00\x00\x00\x02\xff\x7f"))
-	f.Add(slices.Repeat([]byte{5, 0xff}, 100))
-	f.Fuzz(func(t *testing.T, page []byte) {
-		path, b := filepath.Join(t.TempDir(), FileName), make([]byte, 3*pageSize)
-		copy(b[100:], page)
-		copy(b[pageSize:], page)
-		writeFile(t, path, b)
-		if err := readPages(t.Context(), path, func(p *pageFile) error {
-			p.Walk(2, func(pageRow) {})
-			p.Roots()
-			return nil
-		}); err != nil {
-			t.Error(err)
-		}
-	})
 }

@@ -74,12 +74,3 @@ func seal(ctx context.Context, f *os.File) error {
 	_, err := f.WriteAt(binary.BigEndian.AppendUint32(nil, s.want()), sealAt)
 	return err
 }
-
-// unseal takes the checksum out of a store that is about to change.
-func unseal(c *conn) error {
-	v, err := readPragma(reader{Conn: c}, "user_version")
-	if err != nil || v == 0 {
-		return err
-	}
-	return c.Run("PRAGMA user_version = 0")
-}

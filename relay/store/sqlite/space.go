@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 // space watches the room on the device. New mail is refused before the disk is
@@ -48,7 +49,7 @@ func (s *space) logPages() int64 {
 	return logPagesFor(size)
 }
 
-func logPagesFor(size int64) int64 { return max(reserve(size)/2/pageSize, 64) }
+func logPagesFor(size int64) int64 { return max(reserve(size)/2/dbfile.PageSize, 64) }
 
 func newSpace(dir string, measure func(string) (int64, int64, error), log *slog.Logger) *space {
 	if measure == nil {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
@@ -112,7 +113,7 @@ func TestNewMailIsRefusedBeforeTheDiskIsFull(t *testing.T) {
 func setPages(t *testing.T, s *Store, more int64) {
 	t.Helper()
 	direct := &call{done: make(chan struct{}), direct: func(c *conn) error {
-		n, err := readPragma(reader{Conn: c}, "page_count")
+		n, err := dbfile.ReadPragma(reader{Conn: c}, "page_count")
 		if err != nil {
 			return err
 		}

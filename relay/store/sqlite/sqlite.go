@@ -18,6 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -170,7 +171,7 @@ func (s *Store) open(ctx context.Context, o Options) (err error) {
 	if err := s.create(o); err != nil {
 		return err
 	}
-	if err := refuseForeign(s.path); err != nil {
+	if err := dbfile.CheckHeader(s.path); err != nil {
 		return err
 	}
 	if s.guard, err = walvfs.Watch(s.path); err != nil {
@@ -188,22 +189,22 @@ func (s *Store) open(ctx context.Context, o Options) (err error) {
 	if err := s.saveBeforeUpgrade(ctx, o); err != nil {
 		return err
 	}
-	if err := migrate(s.w, o); err != nil {
-		return plain(err, s.path)
+	if err := dbfile.Migrate(s.w, dbfile.MigrateOptions{Key: o.Key, Now: o.Now, Migrating: o.Migrating}); err != nil {
+		return dbfile.TranslateError(err, s.path)
 	}
-	if err := unseal(s.w); err != nil { // for example on a full disk
+	if err := dbfile.ClearChecksum(s.w); err != nil { // for example on a full disk
 		s.w.Failed = nil
 		s.log.Warn("cannot clear the backup checksum from the restored store; later backups are not affected", "err", err)
 	}
-	if s.space.pageSize, err = readPragma((reader{Conn: s.w}), "page_size"); err != nil {
-		return plain(err, s.path)
+	if s.space.pageSize, err = dbfile.ReadPragma((reader{Conn: s.w}), "page_size"); err != nil {
+		return dbfile.TranslateError(err, s.path)
 	}
 	s.setWriter(s.w)
-	if s.checkpointer.c, err = openConn(s.path, "rw", []string{"synchronous(full)", "busy_timeout(5000)", "trusted_schema(off)", "cache_size(16)"}); err != nil {
+	if s.checkpointer.c, err = dbfile.Open(s.path, "rw", []string{"synchronous(full)", "busy_timeout(5000)", "trusted_schema(off)", "cache_size(16)"}); err != nil {
 		return err
 	}
 	for range readerConns {
-		r, err := openConn(s.path, "ro", readerPragmas())
+		r, err := dbfile.Open(s.path, "ro", dbfile.ReaderPragmas())
 		if err != nil {
 			return err
 		}
@@ -237,7 +238,7 @@ func Exists(dir string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	if st.Size() <= pageSize && fileSize(path+"-journal") > 0 && fileSize(path+"-wal") == 0 {
+	if st.Size() <= dbfile.PageSize && fileSize(path+"-journal") > 0 && fileSize(path+"-wal") == 0 {
 		return false, nil
 	}
 	return st.Size() > 0, nil
@@ -271,11 +272,11 @@ func (s *Store) create(o Options) error {
 	if err := f.Close(); err != nil {
 		return err
 	}
-	c, err := openConn(s.path, "rw", nil)
+	c, err := dbfile.Open(s.path, "rw", nil)
 	if err != nil {
 		return err
 	}
-	return plain(errors.Join(c.Drain(newStore...), c.Close()), s.path)
+	return dbfile.TranslateError(errors.Join(c.Drain(dbfile.NewStorePragmas...), c.Close()), s.path)
 }
 
 // isForeignEntry reports whether e is not a file that a relay creates before its store.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
@@ -19,13 +20,13 @@ func upgradedFrom(t *testing.T, s *Store, schema int) *Store {
 	t.Helper()
 	checkedClose(t, s)
 	o := testOptions(t.TempDir())
-	c, err := openConn(filepath.Join(o.Dir, FileName), "rwc", nil)
+	c, err := dbfile.Open(filepath.Join(o.Dir, FileName), "rwc", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = c.Exec(strings.Join(newStore, ";"))
+	_, err = c.Exec(strings.Join(dbfile.NewStorePragmas, ";"))
 	for i := range schema {
-		err = errors.Join(err, step(c, i+1, o))
+		err = errors.Join(err, dbfile.ApplyMigration(c, i+1, dbfile.MigrateOptions{Key: o.Key, Now: o.Now}))
 	}
 	script := fmt.Sprintf("ATTACH '%s' AS newer;", s.path)
 	err = errors.Join(err, c.Query(func(r row) error {

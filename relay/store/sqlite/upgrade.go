@@ -21,6 +21,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 // UpgradeCopyPrefix begins the path, within a store's folder, of each copy that [Open]
@@ -45,23 +46,23 @@ type UpgradeOptions struct {
 // The migration is one transaction, so a store with an older schema is never half
 // migrated, and an attempt that follows a crash may replace the earlier copy.
 func (s *Store) saveBeforeUpgrade(ctx context.Context, o Options) error {
-	in, err := checkStore(s.w, o.Key)
-	if err != nil || in.Schema == 0 || in.Schema == len(migrations) {
-		return plain(err, s.path)
+	in, err := dbfile.CheckStore(s.w, o.Key)
+	if err != nil || in.Schema == 0 || in.Schema == len(dbfile.Migrations) {
+		return dbfile.TranslateError(err, s.path)
 	}
 	// A rollback gives the store a new epoch, so the next upgrade keeps this copy too.
 	name := fmt.Sprintf("schema%d-%08x", in.Schema, crc32.ChecksumIEEE([]byte(in.Epoch)))
 	base, identityPath := filepath.Join(s.dir, UpgradeCopyPrefix+name+".db"), filepath.Join(s.dir, upgradeIdentityPrefix+name+".txt")
 	identity, err := s.identityForCopy(in.Schema, o.Upgrade)
 	if err != nil {
-		return plain(err, s.path)
+		return dbfile.TranslateError(err, s.path)
 	}
 	path, err := s.saveCopy(ctx, base, identityPath, identity, in.Schema, o.Upgrade)
 	if err != nil {
 		return fmt.Errorf("the store was not migrated from schema %d, because no copy could be saved first: %w; until then, run the previous release", in.Schema, err)
 	}
 	migration.Log(o.Upgrade.Log).Warn("saved a verified copy of the store before migrating it; to roll back, move relay.db* away and run the previous release's agentmbx relay restore on the copy (see docs/upgrade.md)",
-		"copy", path, "encrypted", path != base, "from_schema", in.Schema, "to_schema", len(migrations))
+		"copy", path, "encrypted", path != base, "from_schema", in.Schema, "to_schema", len(dbfile.Migrations))
 	if identity != nil {
 		migration.Log(o.Upgrade.Log).Warn("this store requires encrypted backups and MBX_BACKUP_AGE_RECIPIENT is not set, so the copy has its own age identity; move that off the volume, and pass it to restore with --identity",
 			"identity", identityPath)
@@ -96,8 +97,8 @@ func (s *Store) saveCopy(ctx context.Context, base, identityPath string, identit
 	}
 	partial := filepath.Join(s.dir, UpgradeCopyPrefix+"copy.partial")
 	leftovers := []string{partial, base, base + ".age", identityPath}
-	if err := cmp.Or(s.checkUpgradeSpace(schema, leftovers), unseal(s.w)); err != nil {
-		return "", plain(err, s.path)
+	if err := cmp.Or(s.checkUpgradeSpace(schema, leftovers), dbfile.ClearChecksum(s.w)); err != nil {
+		return "", dbfile.TranslateError(err, s.path)
 	}
 	// Reading the file directly would drop the locks of a connection that has it open.
 	err = s.w.Close()
@@ -204,4 +205,20 @@ func copySealed(from, to string, recipients []age.Recipient) (err error) {
 		return fmt.Errorf("%s was not written correctly: check the disk", to)
 	}
 	return nil
+}
+
+// NewestSchema is the schema that a store has once this version opened it.
+func NewestSchema() (int, error) { return len(dbfile.Migrations), nil }
+
+// dedupRewriteBytes is the disk space that schema 8 requires for each dedup row: the
+// new row and its index entry, in the WAL and then in the database.
+const dedupRewriteBytes = 550
+
+// RenewSpace estimates the disk space that [Renew] requires to upgrade a file with this
+// schema and these [File.Rows].
+func RenewSpace(schema int, rows map[string]int64) int64 {
+	if schema >= 8 {
+		return 0
+	}
+	return rows["dedup"] * dedupRewriteBytes / 2 // Renew writes no WAL
 }

@@ -14,6 +14,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -23,7 +24,7 @@ const schema6 = "testdata/schema_006.sql"
 func storeWithWAL(t *testing.T, dump, query string) (dir string) {
 	t.Helper()
 	from := filepath.Join(restoreDump(t, dump), FileName)
-	c, err := openConn(from, "rw", nil)
+	c, err := dbfile.Open(from, "rw", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -172,7 +173,7 @@ func TestRepeatedUpgradeKeepsOneCopy(t *testing.T) {
 	t.Parallel()
 	o := testOptions(restoreDump(t, schema6))
 	exec := func(query string) {
-		c, err := openConn(filepath.Join(o.Dir, FileName), "rw", nil)
+		c, err := dbfile.Open(filepath.Join(o.Dir, FileName), "rw", nil)
 		if err == nil {
 			_, err = c.Exec(query)
 			err = errors.Join(err, c.Close())

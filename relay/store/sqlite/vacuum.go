@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 const (
@@ -24,7 +26,7 @@ func (s *Store) Maintain(ctx context.Context) error {
 			began := time.Now()
 			more, err = s.vacuumStep()
 			took = time.Since(began)
-			return plain(err, s.path)
+			return dbfile.TranslateError(err, s.path)
 		}})
 		if err != nil || !more {
 			return err
@@ -81,7 +83,7 @@ func (s *Store) vacuumStep() (more bool, err error) {
 	defer func() {
 		s.measure()
 		s.space.room()
-		if isFull(err) { // the disk alerts report this
+		if dbfile.IsFull(err) { // the disk alerts report this
 			err = nil
 		}
 	}()
@@ -102,7 +104,7 @@ func (s *Store) vacuumStep() (more bool, err error) {
 	}
 	if err := vacuum(s.w, vacuumPages); err != nil {
 		s.rollback()
-		return isFull(err) && s.w != nil && s.space.full(), err
+		return dbfile.IsFull(err) && s.w != nil && s.space.full(), err
 	}
 	s.measure()
 	left := s.space.reusable.Load()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 func sizeOf(t *testing.T, s *Store) store.Size {
@@ -38,7 +39,7 @@ func fillWithMail(t *testing.T, s *Store) (head int64) {
 // pinWAL holds a snapshot open, as a backup does, until the returned function is called.
 func pinWAL(t *testing.T, s *Store) (release func()) {
 	t.Helper()
-	c, err := openConn(s.path, "ro", readerPragmas())
+	c, err := dbfile.Open(s.path, "ro", dbfile.ReaderPragmas())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,7 +125,7 @@ func TestFullDiskRecoversAfterAcks(t *testing.T) {
 // execFile runs statements on a closed store.
 func execFile(t *testing.T, dir string, statements ...string) {
 	t.Helper()
-	c, err := openConn(filepath.Join(dir, FileName), "rw", nil)
+	c, err := dbfile.Open(filepath.Join(dir, FileName), "rw", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,7 +158,7 @@ func TestCopyHasNoFreePages(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := openFile(t, path)
-	if n, err := readPragma((reader{Conn: f.c}), "freelist_count"); n != 0 || err != nil {
+	if n, err := dbfile.ReadPragma((reader{Conn: f.db.Conn}), "freelist_count"); n != 0 || err != nil {
 		t.Errorf("got %d free pages, %v; want none", n, err)
 	}
 	if st, err := os.Stat(path); err != nil || st.Size() > 2_000_000 {

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 // viewer is a read-only connection with a goroutine of its own. SQLite needs
@@ -59,17 +60,17 @@ func (s *Store) View(ctx context.Context, fn func(store.Reader) error) error {
 func (s *Store) snapshot(c *conn, fn func(store.Reader) error) (err error) {
 	c.Failed = nil
 	if err := c.Run("BEGIN"); err != nil {
-		return plain(err, s.path)
+		return dbfile.TranslateError(err, s.path)
 	}
 	defer func() {
 		c.Failed = nil
 		if e := c.Run("COMMIT"); e != nil && err == nil {
-			err = plain(e, s.path)
+			err = dbfile.TranslateError(e, s.path)
 		}
 	}()
 	if err := fn(reader{Conn: c}); err != nil {
 		if c.Failed != nil {
-			return plain(err, s.path)
+			return dbfile.TranslateError(err, s.path)
 		}
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 func TestViewsReuseTheLastReader(t *testing.T) {
@@ -12,7 +13,7 @@ func TestViewsReuseTheLastReader(t *testing.T) {
 	for range readerConns {
 		err := s.View(t.Context(), func(r store.Reader) error {
 			used[r.(reader).Conn] = true
-			size, err := readPragma(r.(reader), "cache_size")
+			size, err := dbfile.ReadPragma(r.(reader), "cache_size")
 			if size != -4096 {
 				t.Errorf("cache_size = %d, want -4096", size)
 			}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 // readerWait is how long a checkpoint makes writes wait for readers to finish.
@@ -30,7 +32,7 @@ func (s *Store) measure() {
 func (s *Store) header(pragma string) (n int64, ok bool) {
 	fault := s.w.Fault
 	s.w.Failed, s.w.Fault = nil, nil
-	n, err := readPragma(reader{Conn: s.w}, pragma)
+	n, err := dbfile.ReadPragma(reader{Conn: s.w}, pragma)
 	s.w.Failed, s.w.Fault = nil, fault
 	return n, err == nil
 }

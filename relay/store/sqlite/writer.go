@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 // call is one caller's wait for the writer.
@@ -120,7 +121,7 @@ func (s *Store) serve(first *call) {
 	began := time.Now()
 	s.synced = 0
 	group, alone, err := s.group(first, began)
-	if isFull(err) && !errors.Is(err, store.ErrUnknownOutcome) && s.space.full() {
+	if dbfile.IsFull(err) && !errors.Is(err, store.ErrUnknownOutcome) && s.space.full() {
 		// The disk filled up under us and SQLite dropped the transaction. With
 		// the reserve given back, acks have room; new mail is now refused.
 		s.rollback()
@@ -131,7 +132,7 @@ func (s *Store) serve(first *call) {
 	} else if err != nil {
 		s.rollback()
 		for _, c := range group {
-			c.err = plain(err, s.path)
+			c.err = dbfile.TranslateError(err, s.path)
 		}
 	}
 	if s.committed != nil {
@@ -281,8 +282,8 @@ func (s *Store) run(c *call) (spoiled bool, err error) {
 	writes := s.w.Writes
 	c.err = s.tx.Call(func() error { return c.fn(s.tx) })
 	if broken := s.w.Failed; broken != nil {
-		c.err = plain(cmp.Or(c.err, broken), s.path) // the closure may have ignored the error
-		if isFull(broken) || culpritUnknown(broken) {
+		c.err = dbfile.TranslateError(cmp.Or(c.err, broken), s.path) // the closure may have ignored the error
+		if dbfile.IsFull(broken) || culpritUnknown(broken) {
 			return true, broken
 		}
 		return true, nil
@@ -292,7 +293,7 @@ func (s *Store) run(c *call) (spoiled bool, err error) {
 
 // culpritUnknown reports whether any one call of a group may have caused err.
 func culpritUnknown(err error) bool {
-	return Damaged(err) || errors.Is(err, tables.ErrBufferedInsert) && !isFull(err)
+	return Damaged(err) || errors.Is(err, tables.ErrBufferedInsert) && !dbfile.IsFull(err)
 }
 
 // commit ends the group's transaction. A file that was deleted or replaced takes
@@ -318,7 +319,7 @@ func (s *Store) commit() error {
 	_, err := s.w.Exec("COMMIT")
 	s.synced = time.Since(began)
 	if err != nil {
-		if isFull(err) {
+		if dbfile.IsFull(err) {
 			return err // its last frame found no room, so SQLite has dropped it: that much is known
 		}
 		return errors.Join(store.ErrUnknownOutcome, err, s.reopen())

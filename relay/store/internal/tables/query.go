@@ -47,3 +47,13 @@ func KeyOf(r Row) wire.PublicKey { return r.Key(0) }
 
 // TextOf returns the first column of a row as text.
 func TextOf(r Row) string { return r.Text(0) }
+
+// InOrder calls each step until one fails.
+func InOrder(steps ...func() error) error {
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,87 @@
+package dbfile
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"syscall"
+
+	driverpkg "modernc.org/sqlite"
+	sqlite3 "modernc.org/sqlite/lib"
+
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/owner"
+)
+
+// Errors that package sqlite exports under the same names.
+var (
+	ErrOtherKey    = errors.New("the store belongs to another relay key")
+	ErrNewerSchema = errors.New("the store was written by a newer agentmbx")
+	ErrNotAStore   = errors.New("not an agentmbx relay store")
+	ErrNoStore     = errors.New("there is no store")
+	ErrNotAtRest   = errors.New("not a self-contained database file")
+	ErrBusy        = errors.New("another program has locked it for writing")
+)
+
+// IsFull reports whether a write found no room: in the database or its log, or
+// in the log's index, which SQLite calls an I/O error.
+func IsFull(err error) bool {
+	var e *driverpkg.Error
+	return sqlitefile.Code(err) == sqlite3.SQLITE_FULL || errors.Is(err, syscall.ENOSPC) ||
+		errors.As(err, &e) && e.Code() == sqlite3.SQLITE_IOERR_SHMSIZE
+}
+
+// TranslateError turns a driver error into words that name the file, its owner and what
+// to look at. SQLite's own text for a missing folder is "out of memory".
+func TranslateError(err error, path string) error {
+	if err == nil {
+		return nil
+	}
+	if IsFull(err) {
+		return fmt.Errorf("%s: %w", path, store.ErrFull)
+	}
+	what := ""
+	switch sqlitefile.Code(err) {
+	case sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_PERM, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_NOMEM, sqlite3.SQLITE_AUTH:
+		what = "cannot be opened for writing" + owner.Whose(path)
+	case sqlite3.SQLITE_NOTADB:
+		return fmt.Errorf("%s: %w: not an SQLite database", path, ErrNotAStore)
+	case sqlite3.SQLITE_CORRUPT:
+		return fmt.Errorf("%s: %w: %w", path, tables.ErrDamaged, err)
+	case sqlite3.SQLITE_IOERR:
+		what = "I/O error, check whether the disk is failing or full"
+		if e, _ := errors.AsType[*driverpkg.Error](err); e.Code() == sqlite3.SQLITE_IOERR_GETTEMPPATH {
+			what = "no folder for temporary files is writable; set TMPDIR to one that is"
+		}
+	case sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED:
+		return fmt.Errorf("%s: %w: %w", path, ErrBusy, err)
+	default:
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return fmt.Errorf("%s: %s: %w", path, what, err)
+}
+
+// ErrNotCheckpointed means that the WAL could not be copied into the database and removed.
+var ErrNotCheckpointed = errors.New("cannot checkpoint the write-ahead log")
+
+// Damaged reports whether err shows that a file is damaged or is not a store.
+func Damaged(err error) bool {
+	switch sqlitefile.Code(err) {
+	case sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB:
+		return true
+	}
+	return errors.Is(err, tables.ErrDamaged) || errors.Is(err, ErrNotAStore)
+}
+
+// Unwritable reports whether err comes from the disk or from a file's permissions.
+func Unwritable(err error) bool {
+	switch sqlitefile.Code(err) {
+	case sqlite3.SQLITE_READONLY, sqlite3.SQLITE_PERM, sqlite3.SQLITE_AUTH, sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_IOERR, sqlite3.SQLITE_FULL:
+		return true
+	}
+	causes := []error{fs.ErrPermission, syscall.EROFS, syscall.EIO, syscall.ENOSPC, syscall.EDQUOT, store.ErrFull, ErrNotCheckpointed}
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
+}

@@ -1,0 +1,135 @@
+package dbfile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"sync"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+)
+
+// File is an open store that nothing writes to.
+type File struct {
+	Path string
+	Conn *tables.Conn
+	Info store.Info
+}
+
+// Read runs fn, whose queries ctx cancels, and translates its error.
+func (f *File) Read(ctx context.Context, fn func() error) error {
+	f.Conn.Failed = nil
+	return TranslateError(f.Conn.During(ctx, fn), f.Path)
+}
+
+// OpenFile opens a self-contained store file, such as a backup, as immutable. It refuses
+// any other file. If scratch is not empty, large sorts prefer that folder.
+func OpenFile(path, scratch string) (_ *File, err error) {
+	st, err := os.Lstat(path)
+	if err != nil {
+		return nil, err
+	}
+	if !st.Mode().IsRegular() {
+		return nil, fmt.Errorf("%s is not a regular file", path)
+	}
+	for _, suffix := range []string{"-wal", "-journal"} {
+		if log, err := os.Lstat(path + suffix); err == nil && log.Size() > 0 {
+			return nil, fmt.Errorf("%s: %w: it belongs to a live store whose newest changes are in %s; back up that store with agentmbx relay backup instead",
+				path, ErrNotAtRest, path+suffix)
+		}
+	}
+	if st.Size() == 0 {
+		return nil, fmt.Errorf("%s: %w: the file is empty", path, ErrNotAStore)
+	}
+	if err := refuseCut(path, st.Size()); err != nil {
+		return nil, err
+	}
+	c, err := OpenImmutable(path, scratch)
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(TranslateError(err, path), c.Close())
+		}
+	}()
+	f := &File{Path: path, Conn: c}
+	cookie, err := ReadPragma(tables.Reader{Conn: c}, "schema_version")
+	if err != nil {
+		return nil, err
+	}
+	id, err := ReadPragma(tables.Reader{Conn: c}, "application_id")
+	if err != nil {
+		return nil, err
+	}
+	meta, err := c.Exists("SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name = 'meta'") // a view could run any query
+	if err != nil {
+		return nil, err
+	}
+	if cookie == 0 || id != ApplicationID || !meta {
+		return nil, fmt.Errorf("%w: it is empty or another program's database", ErrNotAStore)
+	}
+	if f.Info, err = (tables.Reader{Conn: c}).Info(); err != nil {
+		return nil, err
+	}
+	if err := CheckSchema(f.Info.Schema); err != nil {
+		return nil, err
+	}
+	if f.Info.Schema < 1 {
+		return nil, fmt.Errorf("%w: it has no schema version", ErrNotAStore)
+	}
+	if err := checkTables(c, f.Info.Schema); err != nil {
+		return nil, err
+	}
+	if f.Info.Schema < len(Migrations) {
+		c.Schema = f.Info.Schema
+	}
+	return f, nil
+}
+
+// checkTables compares the tables, indexes and views of a file with those that
+// the migrations make. A view or a trigger of somebody else's making would run
+// whenever the file is read.
+func checkTables(c *tables.Conn, version int) error {
+	want, err := expectedTables(version)
+	if err != nil {
+		return err
+	}
+	have, err := tablesOf(c)
+	if err != nil {
+		return err
+	}
+	if !maps.Equal(have, want) {
+		return fmt.Errorf("%w: its tables do not match schema %d: the file was damaged or modified", ErrNotAStore, version)
+	}
+	return nil
+}
+
+// tablesByVersion caches expectedTables: running the migrations costs far more than
+// opening a file.
+var tablesByVersion sync.Map
+
+// expectedTables returns tablesOf a new database. Callers must not change the map.
+func expectedTables(version int) (map[string]string, error) {
+	if schema, ok := tablesByVersion.Load(version); ok {
+		return schema.(map[string]string), nil
+	}
+	var schema map[string]string
+	if err := InMemory(version, func(c *tables.Conn) (err error) { schema, err = tablesOf(c); return err }); err != nil {
+		return nil, err
+	}
+	tablesByVersion.Store(version, schema)
+	return schema, nil
+}
+
+func tablesOf(c *tables.Conn) (map[string]string, error) {
+	schema := map[string]string{}
+	err := c.Query(func(r tables.Row) error {
+		schema[r.Text(0)+" "+r.Text(1)] = r.Text(2)
+		return nil
+	}, "SELECT type, name, coalesce(sql, '') FROM sqlite_schema")
+	return schema, err
+}

@@ -1,0 +1,306 @@
+// Package pagefile reads rows from a database file without SQLite, which stops at the first
+// damaged page of a table and opens nothing if the header or the schema is damaged.
+// It never writes. The format is described at https://www.sqlite.org/fileformat2.html.
+package pagefile
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"io"
+	"io/fs"
+	"math"
+	"os"
+
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+)
+
+// File is a database file with its WAL. It is not safe for concurrent use.
+type File struct {
+	db, wal  *os.File
+	size     int64           // of a page
+	count    int64           // of pages
+	inWAL    map[int64]int64 // offsets of the pages that the WAL has replaced
+	ctx      context.Context // ends every read
+	firstErr error           // of ctx or the device; it is not damage
+}
+
+// Row is a row of a table or an entry of an index.
+type Row struct {
+	Values tables.Row
+	RowID  int64
+	Keyed  bool // from an index or a table without rowids
+	Page   int64
+}
+
+// B-tree page types.
+const (
+	indexInterior = 2
+	tableInterior = 5
+	indexLeaf     = 10
+	tableLeaf     = 13
+)
+
+// Read calls fn with the database at path and the commits in its WAL. Nothing
+// else in this process may have the database open: closing the file drops its locks.
+func Read(ctx context.Context, path string, fn func(*File) error) (err error) {
+	p := &File{size: dbfile.PageSize, inWAL: map[int64]int64{}, ctx: ctx}
+	if p.db, err = os.Open(path); err != nil {
+		return err
+	}
+	defer p.db.Close()
+	st, err := p.db.Stat()
+	if err != nil {
+		return err
+	}
+	if h := p.read(p.db, 0, 18); h != nil && string(h[:16]) == "SQLite format 3\x00" {
+		if size := int64(binary.BigEndian.Uint16(h[16:])); size >= 512 && size&(size-1) == 0 {
+			p.size = size
+		}
+	}
+	p.count = st.Size() / p.size
+	if p.wal, err = os.Open(path + "-wal"); err == nil {
+		defer p.wal.Close()
+		p.indexWAL()
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	err = fn(p)
+	return cmp.Or(p.firstErr, err)
+}
+
+// read returns nil beyond the end of the file, and after an error.
+func (p *File) read(f *os.File, offset, n int64) []byte {
+	if p.firstErr == nil {
+		p.firstErr = p.ctx.Err()
+	}
+	if p.firstErr != nil {
+		return nil
+	}
+	b := make([]byte, n)
+	if _, err := f.ReadAt(b, offset); err != nil {
+		if err != io.EOF {
+			p.firstErr = err
+		}
+		return nil
+	}
+	return b
+}
+
+// indexWAL finds the newest committed frame of each page.
+func (p *File) indexWAL() {
+	const headerSize, frameHeaderSize = 32, 24
+	header, pending := p.read(p.wal, 0, headerSize), map[int64]int64{}
+	for at := int64(headerSize); header != nil; at += frameHeaderSize + p.size {
+		frame := p.read(p.wal, at, frameHeaderSize+p.size)
+		if frame == nil || string(frame[8:16]) != string(header[16:24]) { // another salt: from before a checkpoint
+			return
+		}
+		pending[pageNumber(frame)] = at + frameHeaderSize
+		if commit := pageNumber(frame[4:]) != 0; commit {
+			for n, offset := range pending {
+				p.inWAL[n] = offset
+				if n <= p.count+int64(len(pending))+1 {
+					p.count = max(p.count, n)
+				}
+			}
+			clear(pending)
+		}
+	}
+}
+
+func pageNumber(b []byte) int64 { return int64(binary.BigEndian.Uint32(b)) }
+
+func (p *File) page(n int64) []byte {
+	if offset, ok := p.inWAL[n]; ok {
+		return p.read(p.wal, offset, p.size)
+	}
+	if n < 1 || n > p.count {
+		return nil
+	}
+	return p.read(p.db, (n-1)*p.size, p.size)
+}
+
+// Walk calls each for every readable row of the b-tree at root. It returns the
+// pages that it could not read in full.
+func (p *File) Walk(root int64, each func(Row)) (damaged []int64) {
+	seen := map[int64]bool{}
+	for todo := []int64{root}; len(todo) > 0; todo = todo[1:] {
+		n := todo[0]
+		if seen[n] {
+			damaged = append(damaged, n)
+			continue
+		}
+		seen[n] = true
+		children, ok := p.rows(n, each)
+		todo = append(todo, children...)
+		if !ok {
+			damaged = append(damaged, n)
+		}
+	}
+	return damaged
+}
+
+// Scan calls each for every row in the file, including rows that no b-tree leads
+// to and old rows on free pages. Mail cannot pose as a b-tree page: an overflow
+// page starts with a page number, whose first byte is 0 below 128 GiB.
+func (p *File) Scan(each func(Row)) {
+	for n := int64(1); n <= p.count && p.firstErr == nil; n++ {
+		p.rows(n, each)
+	}
+}
+
+// rows calls each for the readable rows of one page and returns its child pages.
+func (p *File) rows(n int64, each func(Row)) (children []int64, ok bool) {
+	page := p.page(n)
+	if page == nil {
+		return nil, false
+	}
+	header := page
+	if n == 1 {
+		header = page[100:]
+	}
+	kind, cells, pointers := header[0], int(binary.BigEndian.Uint16(header[3:])), header[8:]
+	interior := kind == indexInterior || kind == tableInterior
+	if interior {
+		children, pointers = append(children, pageNumber(pointers)), pointers[4:]
+	} else if kind != indexLeaf && kind != tableLeaf {
+		return nil, false
+	}
+	ok = cells <= len(pointers)/2
+	for i := range min(cells, len(pointers)/2) {
+		at := int(binary.BigEndian.Uint16(pointers[2*i:]))
+		if at < len(page)-len(pointers) || at > len(page)-4 {
+			ok = false
+			continue
+		}
+		cell := page[at:]
+		if interior {
+			children, cell = append(children, pageNumber(cell)), cell[4:]
+		}
+		if kind == tableInterior {
+			continue
+		}
+		r := Row{Keyed: kind != tableLeaf, Page: n}
+		size, cell := varint(cell)
+		if !r.Keyed {
+			r.RowID, cell = varint(cell)
+		}
+		if r.Values = decodeRecord(p.payload(cell, size, r.Keyed)); r.Values == nil {
+			ok = false
+			continue
+		}
+		each(r)
+	}
+	return children, ok
+}
+
+// payload returns the size bytes of a record that starts in cell and may continue
+// on overflow pages, or nil.
+func (p *File) payload(cell []byte, size int64, keyed bool) []byte {
+	maxLocal, minLocal := p.size-35, (p.size-12)*32/255-23
+	if keyed {
+		maxLocal = (p.size-12)*64/255 - 23
+	}
+	if size <= maxLocal {
+		if size < 0 || size > int64(len(cell)) {
+			return nil
+		}
+		return cell[:size]
+	}
+	local := minLocal + (size-minLocal)%(p.size-4)
+	if local > maxLocal {
+		local = minLocal
+	}
+	if local+4 > int64(len(cell)) || size > p.count*p.size {
+		return nil
+	}
+	record, next := cell[:local:local], pageNumber(cell[local:])
+	for int64(len(record)) < size {
+		page := p.page(next)
+		if page == nil {
+			return nil
+		}
+		record, next = append(record, page[4:min(p.size, 4+size-int64(len(record)))]...), pageNumber(page)
+	}
+	return record
+}
+
+// decodeRecord returns nil unless the values fill the record exactly.
+func decodeRecord(record []byte) (values tables.Row) {
+	headerSize, rest := varint(record)
+	start := int64(len(record) - len(rest))
+	if headerSize <= start || headerSize > int64(len(record)) {
+		return nil
+	}
+	body := record[headerSize:]
+	for types := record[start:headerSize]; len(types) > 0; {
+		var kind int64
+		if kind, types = varint(types); kind < 0 || kind == 10 || kind == 11 {
+			return nil
+		}
+		size := (kind - 12) / 2
+		if kind < 12 {
+			size = [...]int64{0, 1, 2, 3, 4, 6, 8, 8, 0, 0}[kind]
+		}
+		if size > int64(len(body)) {
+			return nil
+		}
+		values, body = append(values, decodeValue(kind, body[:size])), body[size:]
+	}
+	if len(body) > 0 {
+		return nil
+	}
+	return values
+}
+
+func decodeValue(kind int64, b []byte) any {
+	switch {
+	case kind == 0:
+		return nil
+	case kind <= 6:
+		v := int64(int8(b[0]))
+		for _, c := range b[1:] {
+			v = v<<8 | int64(c)
+		}
+		return v
+	case kind == 7:
+		return math.Float64frombits(binary.BigEndian.Uint64(b))
+	case kind <= 9:
+		return kind - 8
+	case kind%2 == 0:
+		return b
+	}
+	return string(b)
+}
+
+// varint decodes SQLite's variable-length integer. It returns -1 if b is too short.
+func varint(b []byte) (v int64, rest []byte) {
+	for i, c := range b {
+		if i == 8 {
+			return v<<8 | int64(c), b[9:]
+		}
+		v = v<<7 | int64(c&0x7f)
+		if c < 0x80 {
+			return v, b[i+1:]
+		}
+	}
+	return -1, nil
+}
+
+// Roots returns the root page of each table and index. If the schema is damaged,
+// some are missing or come from free pages and may be out of date.
+func (p *File) Roots() (roots map[string]int64, whole bool) {
+	roots = map[string]int64{}
+	add := func(r Row) {
+		if v := r.Values; len(v) == 5 && (v.Text(0) == "table" || v.Text(0) == "index") && roots[v.Text(1)] == 0 {
+			roots[v.Text(1)] = v.Int(3)
+		}
+	}
+	if whole = len(p.Walk(1, add)) == 0 && len(roots) > 0; !whole {
+		p.Scan(add)
+	}
+	return roots, whole
+}

@@ -1,0 +1,99 @@
+// Package rekey binds a store to a new relay key, and finds the keys that it had before.
+package rekey
+
+import (
+	"errors"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Receipt describes a rekey. It is stored in the relay log under "rekey".
+type Receipt struct {
+	V         int       `json:"v"`    // 1
+	Type      string    `json:"type"` // "relay-rekey"
+	At        time.Time `json:"at"`
+	Actor     string    `json:"actor"`
+	Reason    string    `json:"reason,omitempty"`
+	From      string    `json:"from"` // fingerprints
+	To        string    `json:"to"`
+	ToKey     string    `json:"relay_pubkey"`
+	FromEpoch string    `json:"from_epoch"`
+	Epoch     string    `json:"epoch"`
+	// Notices of expiry that waited in queues, signed again with the new key;
+	// NoticesLeft could not be read and stay as they are: their hosts put them
+	// into quarantine.
+	Notices     int64 `json:"notices_signed_again"`
+	NoticesLeft int64 `json:"notices_left,omitempty"`
+}
+
+// Bind makes to the store's key in place of from, and counts the notices in did.
+func Bind(t *tables.Tx, from wire.PublicKey, to wire.PrivateKey, did *Receipt) error {
+	if err := signAgain(t, from, to, did); err != nil {
+		return err
+	}
+	return t.SetMeta("relay_pubkey", to.Public())
+}
+
+// signAgain signs the notices in queues and in quarantine with the new key. They
+// keep id, number and place. What remembers them, dedup rows included of those
+// long taken, follows to the new key: no sender is told twice.
+func signAgain(t *tables.Tx, from wire.PublicKey, to wire.PrivateKey, did *Receipt) error {
+	if err := t.Conn.Run("UPDATE OR REPLACE dedup SET sender_pubkey = ? WHERE sender_pubkey = ?", to.Public(), from); err != nil {
+		return err
+	}
+	for _, held := range []bool{false, true} {
+		for last, n := (store.Item{}), BatchSize; n == BatchSize; {
+			notices, err := noticesAfter(t, last, held, from)
+			if err != nil {
+				return err
+			}
+			for _, last = range notices {
+				if err := signNotice(t, last, held, from, to, did); err != nil {
+					return err
+				}
+			}
+			n = len(notices)
+		}
+	}
+	return nil
+}
+
+// BatchSize is the number of notices that Bind holds in memory.
+const BatchSize = 500
+
+// noticesAfter are the next notices that a key signed, in the order of their
+// queues and numbers.
+func noticesAfter(t *tables.Tx, last store.Item, held bool, from wire.PublicKey) ([]store.Item, error) {
+	return tables.Collect(t.Conn, tables.ItemWithWireOf, "SELECT "+tables.ItemColumns+", wire FROM "+tables.ItemTable(held)+` WHERE kind = ? AND sender_pubkey = ? AND (target_pubkey, seq) > (?, ?)
+		ORDER BY target_pubkey, seq LIMIT ?`, store.KindExpired, from, last.Target, last.Seq, BatchSize)
+}
+
+func signNotice(t *tables.Tx, it store.Item, held bool, from wire.PublicKey, to wire.PrivateKey, did *Receipt) error {
+	body := it.Wire
+	if n, err := wire.ParseExpiryNotice(it.Wire, from); err == nil {
+		_, body = wire.MakeExpiryNotice(to, n.ItemID, n.Target, n.AcceptedAt, n.ExpiredAt)
+		did.Notices++
+	} else if errors.Is(err, wire.ErrMalformed) || errors.Is(err, wire.ErrBadSignature) {
+		did.NoticesLeft++
+	} else {
+		return err
+	}
+	hash, size := wire.Hash(body), int64(len(body))
+	if err := t.Conn.Run("UPDATE "+tables.ItemTable(held)+" SET sender_pubkey = ?, wire = ?, wire_hash = ?, bytes = ? WHERE target_pubkey = ? AND seq = ?",
+		to.Public(), body, hash, size, it.Target, it.Seq); err != nil {
+		return err
+	}
+	if err := t.Conn.Run("UPDATE dedup SET wire_hash = ? WHERE sender_pubkey = ? AND item_id = ? AND target_pubkey = ?",
+		hash, to.Public(), it.ID, it.Target); err != nil {
+		return err
+	}
+	it.Sender, it.Held = from, held
+	if err := t.Uncharge(it); err != nil {
+		return err
+	}
+	it.Sender, it.Size = to.Public(), size
+	return t.Charge(it) // it keeps its seq, and Uncharge has marked the queue's oldest time as stale
+}

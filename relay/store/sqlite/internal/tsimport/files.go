@@ -1,0 +1,171 @@
+package tsimport
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+)
+
+// room looks whether there is room for the new store, and for a copy of the
+// source where one is needed, before anything is begun.
+func (o *Job) room() error {
+	st, err := os.Stat(o.File)
+	if err != nil {
+		return err
+	}
+	need := st.Size() + st.Size()/4
+	logs, err := o.logs()
+	if err != nil {
+		return err
+	}
+	for _, suffix := range logs {
+		if st, err := os.Stat(o.real + suffix); err == nil {
+			need += need + st.Size()
+		}
+	}
+	free, size, err := o.Free(o.Dir)
+	if err != nil {
+		return nil // the writes will tell
+	}
+	if need += store.LeastFree(size); free < need {
+		return fmt.Errorf("%s: %w: %d bytes are free, the import needs about %d", o.Dir, store.ErrFull, free, need)
+	}
+	return nil
+}
+
+// Open checks the free space in Dir and opens the source. If the source has a WAL or a
+// journal, Open copies both to the new folder scratch, because opening them writes to them.
+func (o *Job) Open(scratch string) (err error) {
+	o.real = o.File
+	if path, err := filepath.EvalSymlinks(o.File); err == nil { // the next steps report a bad path
+		o.real = path
+	}
+	if err := tables.InOrder(o.room, o.unused); err != nil {
+		return err
+	}
+	if o.was, err = os.Stat(o.real); err != nil {
+		return err
+	}
+	logs, err := o.logs()
+	if err != nil {
+		return err
+	}
+	path := o.real
+	if len(logs) > 0 {
+		o.Progress("copying", 0, 1)
+		o.scratch = scratch
+		if path, err = copySource(o.real, scratch, logs); err != nil {
+			return errors.Join(err, os.RemoveAll(o.scratch))
+		}
+		o.Step("source copied")
+	}
+	if o.source, err = openForeign(path, o.File); err != nil {
+		return errors.Join(err, os.RemoveAll(o.scratch))
+	}
+	return nil
+}
+
+// Close closes the source and removes its copy, if there is one.
+func (o *Job) Close() error { return errors.Join(o.source.c.Close(), os.RemoveAll(o.scratch)) }
+
+// logs lists the endings of the logs with content beside the source.
+func (o *Job) logs() (list []string, err error) {
+	for _, suffix := range []string{"-wal", "-journal"} {
+		st, err := os.Lstat(o.real + suffix)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		if !st.Mode().IsRegular() {
+			return nil, fmt.Errorf("%s: %w: it is not a regular file", o.real+suffix, ErrForeign)
+		}
+		if st.Size() > 0 {
+			list = append(list, suffix)
+		}
+	}
+	return list, nil
+}
+
+// copySource copies a database and its logs to a folder of its own and has
+// SQLite bring them together there.
+func copySource(file, dir string, logs []string) (path string, err error) {
+	if err := owner.Mkdir(dir, 0o700); err != nil {
+		return "", err
+	}
+	path = filepath.Join(dir, "relay.db")
+	for _, suffix := range append([]string{""}, logs...) {
+		if err := copyFile(file+suffix, path+suffix); err != nil {
+			return "", err
+		}
+	}
+	c, err := dbfile.Open(path, "rw", []string{"trusted_schema(off)", "synchronous(off)", "locking_mode(exclusive)"})
+	if err != nil {
+		return "", foreignError(file, err)
+	}
+	err = c.Drain("PRAGMA journal_mode = delete")
+	return path, errors.Join(foreignError(file, err), c.Close())
+}
+
+func copyFile(from, to string) (err error) {
+	r, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	w, err := owner.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(w, r)
+	return errors.Join(err, w.Close())
+}
+
+// unused refuses a source that another process has open. In WAL mode SQLite
+// holds a shared lock on the database for as long as it is open.
+func (o *Job) unused() error {
+	st, err := os.Stat(o.File)
+	if err != nil {
+		return err
+	}
+	if !st.Mode().IsRegular() {
+		return fmt.Errorf("%s: %w: it is not a regular file", o.File, ErrForeign)
+	}
+	f, err := os.Open(o.File)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	const sharedFirst, sharedSize = 0x40000002, 510 // of SQLite's file format
+	lock := unix.Flock_t{Type: unix.F_WRLCK, Whence: io.SeekStart, Start: sharedFirst, Len: sharedSize}
+	if err := unix.FcntlFlock(f.Fd(), unix.F_GETLK, &lock); err != nil || lock.Type == unix.F_UNLCK {
+		return nil // a file system without locks: the heartbeat has to do
+	}
+	return fmt.Errorf("%s: %w: process %d has it open; stop that relay first", o.File, ErrInUse, lock.Pid)
+}
+
+// unchanged refuses a source that a relay was started on in the meantime.
+func (o *Job) unchanged() error {
+	if err := o.unused(); err != nil {
+		return fmt.Errorf("recheck the source: %w", err)
+	}
+	now, err := os.Stat(o.real)
+	if err != nil {
+		return err
+	}
+	if !os.SameFile(now, o.was) || now.Size() != o.was.Size() || !now.ModTime().Equal(o.was.ModTime()) {
+		return fmt.Errorf("%s: %w: it changed during the import; stop that relay first", o.File, ErrInUse)
+	}
+	return nil
+}

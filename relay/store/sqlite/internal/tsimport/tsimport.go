@@ -1,0 +1,174 @@
+// Package tsimport builds a store from the database of a TypeScript relay. It validates
+// every value and never writes to the source.
+package tsimport
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
+	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Errors that package sqlite exports under the same names.
+var (
+	ErrForeign = errors.New("not a relay store that can be imported")
+	ErrInUse   = errors.New("the store is in use")
+)
+
+// Job is one import. sqlite.ImportOptions documents the fields of the same names, and all
+// functions but Fault must be set. Call Open, Build and Close in that order.
+type Job struct {
+	File, Dir string
+	Key       wire.PublicKey
+	Force     bool
+	Actor     string
+	Now       func() time.Time
+	Free      func(string) (free, size int64, _ error)
+	Progress  func(stage string, done, total int64)
+	Step      func(name string)                   // for tests: reports each finished step
+	Fault     func(query string, done bool) error // for tests: fails a statement
+
+	source  *foreign
+	scratch string      // the folder with a copy of the source, if one was made
+	was     os.FileInfo // of real, when it was opened
+	real    string      // File without symbolic links, because SQLite looks for the WAL there
+}
+
+// Result describes an import. It is stored in the relay log under "import".
+type Result struct {
+	V           int       `json:"v"`    // 1
+	Type        string    `json:"type"` // "relay-import"
+	At          time.Time `json:"at"`
+	Actor       string    `json:"actor"`
+	Source      string    `json:"source"`
+	Schema      int       `json:"source_schema"`
+	RelayKey    string    `json:"relay_pubkey"`
+	Fingerprint string    `json:"relay_fingerprint"`
+	Epoch       string    `json:"epoch"`
+	// LastSign is the newest heartbeat of the source; zero when it had none.
+	LastSign      time.Time `json:"last_sign,omitzero"`
+	Enrolments    int64     `json:"enrolments"`
+	Revoked       int64     `json:"revoked"` // of them
+	SenderLists   int64     `json:"sender_lists"`
+	EncAds        int64     `json:"enc_ads"`            // v1
+	EncAdRecords  int64     `json:"enc_ad_records"`     // v2
+	Unsigned      int64     `json:"unsigned,omitempty"` // of both, left behind: their hosts did not sign them
+	Items         int64     `json:"items"`
+	ItemBytes     int64     `json:"item_bytes"`
+	Dedup         int64     `json:"dedup"`
+	DedupAdded    int64     `json:"dedup_added"` // for queued items that had none
+	Queues        int64     `json:"queues"`
+	Acked         int64     `json:"acked"`
+	LogLines      int64     `json:"log_lines"`
+	RestoredPaths int64     `json:"restored_paths"`
+	Warnings      []string  `json:"warnings,omitempty"`
+}
+
+// freshBeat is how old the last heartbeat is of a relay that has surely ended:
+// three times as old as its relay would let it become.
+const freshBeat = 90 * time.Second
+
+// Build writes the new store to path in one transaction, checks it and syncs it. It fails
+// if the source has changed since Open.
+func (o *Job) Build(ctx context.Context, path string) (did Result, err error) {
+	file, err := owner.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return did, err
+	}
+	defer func() { err = errors.Join(err, file.Close()) }()
+	o.Step("begun")
+	// Without a journal: what does not come to its end is thrown away whole.
+	c, err := dbfile.Open(path, "rw", []string{"page_size(" + fmt.Sprint(dbfile.PageSize) + ")", "auto_vacuum(incremental)", "journal_mode(off)",
+		"synchronous(off)", "trusted_schema(off)", "temp_store(file)", "cache_size(-32768)", "locking_mode(exclusive)"})
+	if err != nil {
+		return did, err
+	}
+	c.Fault = o.Fault
+	err = c.During(ctx, func() error {
+		return o.source.c.During(ctx, func() (err error) {
+			did, err = o.fill(ctx, o.source, c)
+			if err != nil {
+				return err
+			}
+			o.Step("committed")
+			o.Progress("checking", 0, 1)
+			if err := dbfile.Check(c, 0); err != nil {
+				return fmt.Errorf("the imported store failed its integrity check: %w", err)
+			}
+			// Last, so that a start soon after finds it fresh and keeps the epoch.
+			return store.AdvanceHeartbeat(tables.NewTx(c, nil, nil), o.Now().UTC().Truncate(time.Millisecond))
+		})
+	})
+	if sqlitefile.Code(err) != 0 && !errors.Is(err, ErrForeign) { // the new file's; the foreign one's says so itself
+		err = dbfile.TranslateError(err, path)
+	}
+	if err := errors.Join(err, c.Close()); err != nil {
+		return did, err
+	}
+	o.Step("checked")
+	err = file.Sync()
+	o.Step("synced")
+	if err != nil {
+		return did, err
+	}
+	return did, o.unchanged()
+}
+
+// fill makes the schema and copies everything.
+func (o *Job) fill(ctx context.Context, f *foreign, c *tables.Conn) (did Result, err error) {
+	m, err := f.meta(ctx)
+	if err != nil {
+		return did, err
+	}
+	now := o.Now().UTC().Truncate(time.Millisecond)
+	if m.key != o.Key {
+		return did, fmt.Errorf("%s: %w: it belongs to %s, but the given key is %s", f.path, dbfile.ErrOtherKey, m.key.Fingerprint(), o.Key.Fingerprint())
+	}
+	if age := now.Sub(m.heartbeat); !m.heartbeat.IsZero() && age < freshBeat && !o.Force {
+		if age < 0 { // no wait makes it older
+			return did, fmt.Errorf("%s: %w: its last heartbeat is %s in the future; stop that relay and check both clocks, then use --force",
+				f.path, ErrInUse, (-age).Round(time.Second))
+		}
+		return did, fmt.Errorf("%s: %w: its last heartbeat was %s ago; stop that relay first and wait %s, or use --force if it has already stopped",
+			f.path, ErrInUse, age.Round(time.Second), freshBeat)
+	}
+	o.Progress("checking the source", 0, 1)
+	if err := f.integrity(); err != nil {
+		return did, err
+	}
+	if err := dbfile.Migrate(c, dbfile.MigrateOptions{Key: o.Key, Now: func() time.Time { return now }}); err != nil {
+		return did, err
+	}
+	total, err := f.count()
+	if err != nil {
+		return did, err
+	}
+	did = Result{V: 1, Type: "relay-import", At: now, Actor: o.Actor, Source: f.path, Schema: f.schema, RelayKey: m.key.String(),
+		Fingerprint: m.key.Fingerprint(), Epoch: m.epoch, LastSign: m.heartbeat, RestoredPaths: int64(len(m.paths)), Warnings: m.warnings(f, now)}
+	if err := c.Run("BEGIN IMMEDIATE"); err != nil {
+		return did, err
+	}
+	i := importer{ctx: ctx, f: f, t: tables.NewTx(c, func() int64 { return 1 << 62 }, nil), did: &did, now: now, step: o.Step,
+		tick: func(done int64) { o.Progress("importing", done, total) }}
+	if err := i.all(m); err != nil {
+		return did, err
+	}
+	receipt, err := json.Marshal(did)
+	if err != nil {
+		return did, err
+	}
+	if err := i.t.AppendLog(now, "import", receipt); err != nil {
+		return did, err
+	}
+	_, err = c.Exec("COMMIT")
+	return did, err
+}

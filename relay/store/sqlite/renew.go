@@ -1,0 +1,133 @@
+package sqlite
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/merge"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/salvage"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Renewal says how a backup's file becomes the next store.
+type Renewal struct {
+	Epoch string    // the new one
+	At    time.Time // of the restore
+	// Now tells the time of the heartbeat, read when all is done: a start soon
+	// after finds it fresh however long the restore took. Nil stands for At.
+	Now     func() time.Time
+	Consume string // a path restored through MBX_RELAY_RESTORE_FROM, or ""
+	// Access are records to merge as well as the current store, oldest first. Each
+	// may be older or newer than the backup and the current store.
+	Access []Access
+	// Salvage takes the place of a current store that is damaged. The caller closes it.
+	Salvage *Salvage
+	// Key, if set, becomes the key of a backup that has another. The caller has
+	// established that the backup's key is an earlier key of the same relay.
+	Key wire.PrivateKey
+	// Finish is asked, inside the transaction, for the receipt to log under
+	// "restore"; nil logs none.
+	Finish func(Carried) ([]byte, error)
+	// Alert is asked after it for what the operator is told; nil tells nothing.
+	Alert func(Carried) store.Alert
+	// Evidence is asked for the event of the restore of a relay's store; nil writes none.
+	Evidence func(wire.PublicKey, Carried) (store.Evidence, error)
+	// EvidenceIfOn writes that event only if the merged store records evidence.
+	EvidenceIfOn bool
+	// Disposable allows Renew to commit first and then check the result on two cores.
+	// The caller must discard the file after any error.
+	Disposable bool
+}
+
+// Carried counts what a restore merged from the replaced store. [merge.Result] describes
+// its fields.
+type Carried merge.Result
+
+// ErrReplaced marks an error of [Renew] that comes from the replaced store and not from
+// the new one. If the error is also [Damaged], a Renew without that store can succeed.
+var ErrReplaced = merge.ErrReplaced
+
+// Renew turns the file at path, a private copy of a backup, into the successor of the
+// closed store in the file current ("" for none). It sets a new epoch and heartbeat,
+// requests a backup, merges the changes that a restore must preserve, and checks the
+// result in full. On success the file is synced and has no journal.
+//
+// Unless r.Disposable is set, a merge that fails is rolled back. After a crash, discard
+// the file.
+func Renew(ctx context.Context, path, current string, r Renewal) (Carried, error) {
+	o := merge.Options{Epoch: r.Epoch, At: r.At, Now: r.Now, Consume: r.Consume, Key: r.Key, Disposable: r.Disposable, Report: r.report}
+	for i, a := range r.Access {
+		if err := a.Validate(); err != nil {
+			return Carried{}, fmt.Errorf("revocation record %d of %d is malformed: %w; remove it or restore without it", i+1, len(r.Access), err)
+		}
+		o.Access = append(o.Access, a.forMerge())
+	}
+	if r.Salvage != nil {
+		o.Salvage = r.Salvage.db
+	}
+	result, err := merge.Run(ctx, path, current, o)
+	return Carried(result), err
+}
+
+// report writes the log entry, the alert and the evidence of a restore.
+func (r Renewal) report(t *tx, result merge.Result) error {
+	if r.Finish != nil {
+		receipt, err := r.Finish(Carried(result))
+		if err != nil {
+			return err
+		}
+		if err := t.AppendLog(r.At, "restore", receipt); err != nil {
+			return err
+		}
+	}
+	if r.Alert != nil {
+		if err := t.AddAlert(r.Alert(Carried(result))); err != nil {
+			return err
+		}
+	}
+	if r.Evidence == nil {
+		return nil
+	}
+	if r.EvidenceIfOn {
+		if err := t.FlushCounters(); err != nil { // RecordsEvidence reads a total
+			return err
+		}
+		if on, err := t.RecordsEvidence(); err != nil || !on {
+			return err
+		}
+	}
+	in, err := t.Info()
+	if err != nil {
+		return err
+	}
+	e, err := r.Evidence(in.RelayKey, Carried(result))
+	if err != nil {
+		return err
+	}
+	return t.AddEvidence(e)
+}
+
+// Salvage holds the readable rows of a damaged store in a temporary database, so
+// that Renew can merge them as it would those of a sound store. Mail is not copied.
+type Salvage struct{ db *salvage.DB }
+
+// OpenSalvage reads what it can of the damaged store at path and of its WAL, and
+// changes neither. Signed records that verify rejects are dropped. now dates rows
+// that are rebuilt from indexes. It returns ErrNotAStore if no row can be read.
+func OpenSalvage(ctx context.Context, path string, now time.Time, verify func(Signed) error) (*Salvage, error) {
+	db, err := salvage.Open(ctx, path, now, func(s dbfile.Signed) error { return verify(Signed(s)) })
+	if err != nil {
+		return nil, err
+	}
+	return &Salvage{db}, nil
+}
+
+// Info describes the damaged store. Fields that could not be read are zero, except
+// Schema, which is then the newest.
+func (s *Salvage) Info() store.Info { return s.db.Info }
+
+// Close deletes the temporary database.
+func (s *Salvage) Close() error { return s.db.Conn.Close() }
