@@ -72,15 +72,3 @@ func (s *Store) recheckDamage(ctx context.Context) error {
 	}
 	return nil
 }
-
-// isolate runs each call of a group in its own transaction. After a corruption error
-// SQLite refuses further writes in that transaction, whichever pages they touch.
-func (s *Store) isolate(group []*call) {
-	for _, c := range group {
-		s.rollback()
-		if err := s.rerun([]*call{c}); err != nil {
-			c.err = dbfile.TranslateError(err, s.path)
-		}
-	}
-	s.rollback()
-}

@@ -37,11 +37,11 @@ func openStill(t *testing.T, o Options) *Store {
 	close(s.closing)
 	<-s.written
 	still := &Store{
-		dir: s.dir, path: s.path, guard: s.guard, lock: s.lock, log: s.log, space: s.space, seqNow: s.seqNow, fault: s.fault,
+		dir: s.dir, path: s.path, guard: s.guard, lock: s.lock, log: s.log, space: s.space,
 		calls: make(chan *call, 64), closing: make(chan struct{}), written: make(chan struct{}),
-		checkpointer: checkpointer{c: s.checkpointer.c},
-		w:            s.w, tx: s.tx, readers: s.readers, opened: s.opened, file: s.file, groupTime: time.Hour,
+		writer: s.writer, readers: s.readers, opened: s.opened, file: s.file,
 	}
+	still.writer.store, still.writer.groupTime, still.writer.committed = still, time.Hour, nil
 	close(still.written)
 	t.Cleanup(func() { checkedClose(t, still) })
 	return still
@@ -56,7 +56,7 @@ func (s *Store) serveAll(fns ...func(store.Tx) error) (errs []error) {
 		s.calls <- c
 	}
 	for len(s.calls) > 0 {
-		s.serve(<-s.calls)
+		s.writer.serve(<-s.calls)
 	}
 	for _, c := range calls {
 		<-c.done
@@ -139,7 +139,7 @@ func (x *faultTable) prepare() (c faultCase, callers []func(store.Tx) error) {
 	if err := x.s.serveAll(c.seed)[0]; err != nil {
 		x.t.Fatalf("seed: %v", err)
 	}
-	x.s.tx.Committed = false // read every counter, whatever the last case left in memory
+	x.s.writer.tx.Committed = false // read every counter, whatever the last case left in memory
 	for i, fn := range []func(store.Tx) error{c.mate("mate-1"), func(tx store.Tx) error { return x.op(c, tx) }, c.mate("mate-2")} {
 		callers = append(callers, func(tx store.Tx) error { x.f.caller = i; return fn(tx) })
 	}
@@ -245,7 +245,7 @@ func (x *faultTable) one(at int, query string, applied bool, inside int, also st
 	var w *conn
 	for try := 0; ; try++ {
 		c, callers = x.prepare()
-		w = x.s.w
+		w = x.s.writer.conn
 		x.f.arm(at, applied, also)
 		errs = x.s.serveAll(callers...)
 		x.f.armed = false
@@ -260,7 +260,7 @@ func (x *faultTable) one(at int, query string, applied bool, inside int, also st
 		}
 	}
 	after := c.facts(t, x.s)
-	if query == "COMMIT" && x.s.w == w {
+	if query == "COMMIT" && x.s.writer.conn == w {
 		t.Errorf("%s: the connection is the same; want it opened anew, whatever it still holds", what)
 	}
 	x.judge(what, query, applied, inside, errs, after)

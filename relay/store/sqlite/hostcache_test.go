@@ -106,7 +106,7 @@ func randomWrite(rnd *rand.Rand, id string) func(*tx) error {
 func openStillVersioned(t *testing.T, o Options) *Store {
 	t.Helper()
 	s := openStill(t, o)
-	s.w.MakeWriter(&s.hostVersion)
+	s.writer.conn.MakeWriter(&s.hostVersion)
 	return s
 }
 
@@ -208,7 +208,7 @@ func TestHostVersionIsStableAfterAFailedVacuum(t *testing.T) {
 	s := openStillVersioned(t, o)
 	s.serveAll(func(x store.Tx) error { return push(x, storetest.Mail(cacheKeys[0], cacheKeys[1], "1", 100_000)) })
 	s.serveAll(func(x store.Tx) error { _, err := x.AckThrough(cacheKeys[0], 1); return err })
-	s.reclaim()
+	s.writer.reclaim()
 	if _, stable := s.HostVersion(); !failed || !stable {
 		t.Errorf("got vacuum failed %v, stable %v; want both", failed, stable)
 	}

@@ -116,9 +116,9 @@ func TestLargeCommitIsCheckpointedInTheBackground(t *testing.T) {
 		err = s.Update(t.Context(), insertMail("a", 2*largeCommit))
 		// The writer has started the checkpoint when it takes the next call.
 		err = errors.Join(err, s.Update(t.Context(), func(tx store.Tx) error { return tx.SetHeartbeat(time.Unix(1, 0)) }))
-		s.checkpointer.running.Lock()
+		s.writer.checkpointer.running.Lock()
 		size := fileSize(s.path)
-		s.checkpointer.running.Unlock()
+		s.writer.checkpointer.running.Unlock()
 		if err != nil || size > 2*largeCommit != want {
 			t.Errorf("%d bytes free: the database has %d bytes, %v; want a checkpoint: %v", free, size, err, want)
 		}
@@ -129,7 +129,7 @@ func TestLargeCommitIsCheckpointedInTheBackground(t *testing.T) {
 func TestRolledBackMailKeepsTheHostVersion(t *testing.T) {
 	t.Parallel()
 	s := openStill(t, testOptions(memDir(t)))
-	s.w.MakeWriter(&s.hostVersion)
+	s.writer.conn.MakeWriter(&s.hostVersion)
 	before, _ := s.HostVersion()
 	err := s.serveAll(func(tx store.Tx) error { return errors.Join(insertMail("a", 100)(tx), errOwn) })[0]
 	if after, stable := s.HostVersion(); !errors.Is(err, errOwn) || after != before || !stable {

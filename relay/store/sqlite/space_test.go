@@ -120,7 +120,7 @@ func setPages(t *testing.T, s *Store, more int64) {
 		_, err = c.Exec(fmt.Sprintf("PRAGMA max_page_count = %d", n+more))
 		return err
 	}}
-	s.serve(direct)
+	s.writer.serve(direct)
 	if direct.err != nil {
 		t.Fatal(direct.err)
 	}
@@ -197,14 +197,14 @@ func TestFullDiskDropsNoMoreThanNewMail(t *testing.T) {
 	})
 	t.Run("with room it goes on, without being opened again", func(t *testing.T) {
 		setPages(t, s, 1000)
-		w := s.w
+		w := s.writer.conn
 		for i, err := range s.serveAll(bigMail("a", "too much", 100_000), acking("a", 4)) {
 			if err != nil {
 				t.Errorf("call %d: got %v; want nil", i, err)
 			}
 		}
-		if got := queued(t, s, "a"); !slices.Equal(got, []string{"too much"}) || s.w != w {
-			t.Errorf("got %v, connection kept %v; want the new item on the same one", got, s.w == w)
+		if got := queued(t, s, "a"); !slices.Equal(got, []string{"too much"}) || s.writer.conn != w {
+			t.Errorf("got %v, connection kept %v; want the new item on the same one", got, s.writer.conn == w)
 		}
 		if _, err := os.Stat(filepath.Join(s.dir, reserveName)); err != nil {
 			t.Errorf("reserve: got %v; want it kept again", err)

@@ -70,32 +70,16 @@ type Store struct {
 	lock      *Lock
 	log       *slog.Logger
 	space     *space
-	seqNow    func() int64
-	fault     func(query string, done bool) error
-	committed func(Commit)
+	writer    *writer
 	damage    atomic.Pointer[error]
 
-	hostVersion  tables.HostVersion
-	checkpointer checkpointer
+	hostVersion tables.HostVersion
 
 	calls   chan *call
 	closing chan struct{}
 	closed  atomic.Bool
 	callers atomic.Int64  // how many are in send
 	written chan struct{} // closed when the writer has ended
-
-	// The writer's own.
-	w     *conn
-	tx    *tx
-	crowd int // how many callers to expect in a group
-
-	groupTime time.Duration // a field so that tests can keep a group whole
-	pause     *time.Timer   // of nextCall
-	synced    time.Duration // of the last COMMIT
-	folded    bool          // the log was folded since room became scarce
-	unfold    bool          // it is not to be folded by a commit
-	oversized bool          // the WAL is longer than its limit
-	blockedAt int64         // 1 + the WAL frame at which a reader blocked the last reset, or 0
 
 	readers *sqlitefile.Pool[*viewer]
 	opened  int // how many readers there are, in use or not
@@ -136,11 +120,12 @@ func Open(ctx context.Context, o Options) (_ *Store, err error) {
 	}
 	s := &Store{
 		dir: o.Dir, path: filepath.Join(o.Dir, FileName), lock: l, log: o.Log,
-		space:  newSpace(o.Dir, o.Free, o.Log),
-		seqNow: o.SeqNow, fault: o.fault, committed: o.Committed,
-		pause: time.NewTimer(time.Hour), calls: make(chan *call), closing: make(chan struct{}), written: make(chan struct{}),
-		readers: sqlitefile.NewPool[*viewer](readerConns), groupTime: groupTime,
+		space: newSpace(o.Dir, o.Free, o.Log),
+		calls: make(chan *call), closing: make(chan struct{}), written: make(chan struct{}),
+		readers: sqlitefile.NewPool[*viewer](readerConns),
 	}
+	s.writer = &writer{store: s, path: s.path, space: s.space, seqNow: o.SeqNow, fault: o.fault, committed: o.Committed,
+		groupTime: groupTime, pause: time.NewTimer(time.Hour)}
 	l = nil // it is s's
 	defer func() {
 		if err != nil {
@@ -156,7 +141,7 @@ func Open(ctx context.Context, o Options) (_ *Store, err error) {
 	if err := s.guard.Err(); err != nil { // from a step whose error is only logged
 		return nil, err
 	}
-	go s.write()
+	go s.writer.write()
 	return s, nil
 }
 
@@ -177,30 +162,30 @@ func (s *Store) open(ctx context.Context, o Options) (err error) {
 	if s.guard, err = walvfs.Watch(s.path); err != nil {
 		return err
 	}
-	if s.w, err = openWriter(s.path, s.space.logPages()); err != nil {
+	if s.writer.conn, err = openWriter(s.path, s.space.logPages()); err != nil {
 		return err
 	}
 	if s.file, err = os.Stat(s.path); err != nil {
 		return err
 	}
-	if err := checkVersion(s.w); err != nil {
+	if err := checkVersion(s.writer.conn); err != nil {
 		return err
 	}
 	if err := s.saveBeforeUpgrade(ctx, o); err != nil {
 		return err
 	}
-	if err := dbfile.Migrate(s.w, dbfile.MigrateOptions{Key: o.Key, Now: o.Now, Migrating: o.Migrating}); err != nil {
+	if err := dbfile.Migrate(s.writer.conn, dbfile.MigrateOptions{Key: o.Key, Now: o.Now, Migrating: o.Migrating}); err != nil {
 		return dbfile.TranslateError(err, s.path)
 	}
-	if err := dbfile.ClearChecksum(s.w); err != nil { // for example on a full disk
-		s.w.Failed = nil
+	if err := dbfile.ClearChecksum(s.writer.conn); err != nil { // for example on a full disk
+		s.writer.conn.Failed = nil
 		s.log.Warn("cannot clear the backup checksum from the restored store; later backups are not affected", "err", err)
 	}
-	if s.space.pageSize, err = dbfile.ReadPragma((reader{Conn: s.w}), "page_size"); err != nil {
+	if s.space.pageSize, err = dbfile.ReadPragma((reader{Conn: s.writer.conn}), "page_size"); err != nil {
 		return dbfile.TranslateError(err, s.path)
 	}
-	s.setWriter(s.w)
-	if s.checkpointer.c, err = dbfile.Open(s.path, "rw", []string{"synchronous(full)", "busy_timeout(5000)", "trusted_schema(off)", "cache_size(16)"}); err != nil {
+	s.writer.setWriter(s.writer.conn)
+	if s.writer.checkpointer.c, err = dbfile.Open(s.path, "rw", []string{"synchronous(full)", "busy_timeout(5000)", "trusted_schema(off)", "cache_size(16)"}); err != nil {
 		return err
 	}
 	for range readerConns {
@@ -212,11 +197,11 @@ func (s *Store) open(ctx context.Context, o Options) (err error) {
 		s.readers.Put(newViewer(r))
 		s.opened++
 	}
-	s.measure()
+	s.writer.measure()
 	s.space.afterOpen()
 	// Whoever opens a log does not know that it was folded, and would write behind
 	// what is in it: command after command would take what acks need.
-	s.foldWhenLow()
+	s.writer.foldWhenLow()
 	return nil
 }
 
@@ -360,18 +345,18 @@ func (s *Store) Close() error {
 // use up the room that the next start needs: then the readers, which may not
 // fold, are the last, and the log stays.
 func (s *Store) release() error {
-	errs := []error{s.checkpointer.close()}
-	if s.w != nil && !s.space.room() {
-		errs = append(errs, s.w.Close())
-		s.w = nil
+	errs := []error{s.writer.checkpointer.close()}
+	if s.writer.conn != nil && !s.space.room() {
+		errs = append(errs, s.writer.conn.Close())
+		s.writer.conn = nil
 	}
 	for ; s.opened > 0; s.opened-- {
 		<-s.readers.Ready() // waits for a View that is still running
 		errs = append(errs, s.readers.Take().close())
 	}
-	if s.w != nil {
-		errs = append(errs, s.w.Close())
-		s.w = nil
+	if s.writer.conn != nil {
+		errs = append(errs, s.writer.conn.Close())
+		s.writer.conn = nil
 	}
 	if s.guard != nil {
 		errs = append(errs, s.guard.Release())

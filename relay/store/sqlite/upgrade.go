@@ -46,7 +46,7 @@ type UpgradeOptions struct {
 // The migration is one transaction, so a store with an older schema is never half
 // migrated, and an attempt that follows a crash may replace the earlier copy.
 func (s *Store) saveBeforeUpgrade(ctx context.Context, o Options) error {
-	in, err := dbfile.CheckStore(s.w, o.Key)
+	in, err := dbfile.CheckStore(s.writer.conn, o.Key)
 	if err != nil || in.Schema == 0 || in.Schema == len(dbfile.Migrations) {
 		return dbfile.TranslateError(err, s.path)
 	}
@@ -67,7 +67,7 @@ func (s *Store) saveBeforeUpgrade(ctx context.Context, o Options) error {
 		migration.Log(o.Upgrade.Log).Warn("this store requires encrypted backups and MBX_BACKUP_AGE_RECIPIENT is not set, so the copy has its own age identity; move that off the volume, and pass it to restore with --identity",
 			"identity", identityPath)
 	}
-	s.w, err = openWriter(s.path, s.space.logPages())
+	s.writer.conn, err = openWriter(s.path, s.space.logPages())
 	return err
 }
 
@@ -77,7 +77,7 @@ func (s *Store) identityForCopy(schema int, o UpgradeOptions) (*age.X25519Identi
 	if len(o.Recipients) > 0 || o.AllowUnencrypted || schema < 2 {
 		return nil, nil
 	}
-	if _, err := (reader{Conn: s.w}).State(store.StateBackupsEncrypted); errors.Is(err, store.ErrNotFound) {
+	if _, err := (reader{Conn: s.writer.conn}).State(store.StateBackupsEncrypted); errors.Is(err, store.ErrNotFound) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
@@ -97,12 +97,12 @@ func (s *Store) saveCopy(ctx context.Context, base, identityPath string, identit
 	}
 	partial := filepath.Join(s.dir, UpgradeCopyPrefix+"copy.partial")
 	leftovers := []string{partial, base, base + ".age", identityPath}
-	if err := cmp.Or(s.checkUpgradeSpace(schema, leftovers), dbfile.ClearChecksum(s.w)); err != nil {
+	if err := cmp.Or(s.checkUpgradeSpace(schema, leftovers), dbfile.ClearChecksum(s.writer.conn)); err != nil {
 		return "", dbfile.TranslateError(err, s.path)
 	}
 	// Reading the file directly would drop the locks of a connection that has it open.
-	err = s.w.Close()
-	s.w = nil
+	err = s.writer.conn.Close()
+	s.writer.conn = nil
 	if err != nil {
 		return "", err
 	}
@@ -146,7 +146,7 @@ func (s *Store) saveCopy(ctx context.Context, base, identityPath string, identit
 // once the leftovers are removed.
 func (s *Store) checkUpgradeSpace(schema int, leftovers []string) error {
 	var need int64
-	if _, err := s.w.One(func(r row) { need = r.Int(0) + 2*RenewSpace(schema, map[string]int64{"dedup": r.Int(1)}) },
+	if _, err := s.writer.conn.One(func(r row) { need = r.Int(0) + 2*RenewSpace(schema, map[string]int64{"dedup": r.Int(1)}) },
 		"SELECT page_count * page_size, (SELECT count(*) FROM dedup) FROM pragma_page_count, pragma_page_size"); err != nil {
 		return err
 	}

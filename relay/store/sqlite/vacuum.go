@@ -24,7 +24,7 @@ func (s *Store) Maintain(ctx context.Context) error {
 		var more bool
 		err := s.send(ctx, &call{direct: func(*conn) (err error) {
 			began := time.Now()
-			more, err = s.vacuumStep()
+			more, err = s.writer.vacuumStep()
 			took = time.Since(began)
 			return dbfile.TranslateError(err, s.path)
 		}})
@@ -50,27 +50,27 @@ func yield(ctx context.Context, took time.Duration) error {
 
 // vacuumDue reports whether free pages are a large part of the space that is left.
 // On a larger disk they stay for new mail to reuse until Maintain runs.
-func (s *Store) vacuumDue() bool {
-	return s.space.reusable.Load() > max(s.space.lastFree.Load()/8, minVacuum)
+func (w *writer) vacuumDue() bool {
+	return w.space.reusable.Load() > max(w.space.lastFree.Load()/8, minVacuum)
 }
 
 // reclaim is the writer's background work. It returns when to call it again, or 0
 // if there is nothing to do. While the disk is low it keeps measuring, so that Size
 // shows freed space without waiting for a write.
-func (s *Store) reclaim() (next time.Duration) {
-	if s.w == nil {
+func (w *writer) reclaim() (next time.Duration) {
+	if w.conn == nil {
 		return 0
 	}
 	began := time.Now()
-	more, err := s.vacuumStep()
+	more, err := w.vacuumStep()
 	if err != nil {
-		s.log.Debug("vacuum step failed", "err", err) // Maintain reports an error that persists
+		w.store.log.Debug("vacuum step failed", "err", err) // Maintain reports an error that persists
 	}
-	s.foldWhenLow()
+	w.foldWhenLow()
 	switch {
 	case more:
 		return max(time.Since(began), time.Millisecond)
-	case s.space.low.Load() || s.vacuumDue():
+	case w.space.low.Load() || w.vacuumDue():
 		return vacuumRetry
 	}
 	return 0
@@ -79,38 +79,38 @@ func (s *Store) reclaim() (next time.Duration) {
 // vacuumStep removes up to vacuumPages free pages from the database and reports
 // whether another step would remove more. Only a checkpoint shrinks the file: the last
 // step makes one, and so does every step while space is short.
-func (s *Store) vacuumStep() (more bool, err error) {
+func (w *writer) vacuumStep() (more bool, err error) {
 	defer func() {
-		s.measure()
-		s.space.room()
+		w.measure()
+		w.space.room()
 		if dbfile.IsFull(err) { // the disk alerts report this
 			err = nil
 		}
 	}()
-	s.measure()
-	before := s.space.reusable.Load()
-	missing := s.checkpointShortfall()
-	tight := !s.space.room() || s.oversized
+	w.measure()
+	before := w.space.reusable.Load()
+	missing := w.checkpointShortfall()
+	tight := !w.space.room() || w.oversized
 	if missing <= 0 && (tight || before == 0) {
 		// Behind a long reader, a vacuum would only make the WAL longer.
-		if done, err := s.resetWAL(); err != nil || !done {
+		if done, err := w.resetWAL(); err != nil || !done {
 			return false, err
 		}
 	}
 	// If no checkpoint fits, the space that is left is for acks, unless a vacuum
 	// shrinks the database enough. Moving pages in a damaged file can damage more.
-	if before == 0 || before < missing || s.Damage() != nil {
+	if before == 0 || before < missing || w.store.Damage() != nil {
 		return false, nil
 	}
-	if err := vacuum(s.w, vacuumPages); err != nil {
-		s.rollback()
-		return dbfile.IsFull(err) && s.w != nil && s.space.full(), err
+	if err := vacuum(w.conn, vacuumPages); err != nil {
+		w.rollback()
+		return dbfile.IsFull(err) && w.conn != nil && w.space.full(), err
 	}
-	s.measure()
-	left := s.space.reusable.Load()
+	w.measure()
+	left := w.space.reusable.Load()
 	more = 0 < left && left < before
-	if (tight || !more) && s.checkpointShortfall() <= 0 {
-		_, err = s.resetWAL()
+	if (tight || !more) && w.checkpointShortfall() <= 0 {
+		_, err = w.resetWAL()
 	}
 	return more && err == nil, err
 }

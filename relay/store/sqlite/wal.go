@@ -14,26 +14,26 @@ const readerWait = 100 * time.Millisecond
 
 // measure updates the counts of free pages and of pages that are only in an
 // oversized WAL. After an error the previous counts remain.
-func (s *Store) measure() {
-	if s.w == nil {
+func (w *writer) measure() {
+	if w.conn == nil {
 		return
 	}
-	if pages, ok := s.header("freelist_count"); ok {
-		s.space.reusable.Store(pages * s.space.pageSize)
+	if pages, ok := w.header("freelist_count"); ok {
+		w.space.reusable.Store(pages * w.space.pageSize)
 	}
 	pending := int64(0)
-	if s.oversized = fileSize(s.path+"-wal") > s.space.walLimit.Load(); s.oversized {
-		pending = s.checkpointGrowth()
+	if w.oversized = fileSize(w.path+"-wal") > w.space.walLimit.Load(); w.oversized {
+		pending = w.checkpointGrowth()
 	}
-	s.space.pending.Store(pending)
+	w.space.pending.Store(pending)
 }
 
 // header reads a number from the database header, outside a transaction.
-func (s *Store) header(pragma string) (n int64, ok bool) {
-	fault := s.w.Fault
-	s.w.Failed, s.w.Fault = nil, nil
-	n, err := dbfile.ReadPragma(reader{Conn: s.w}, pragma)
-	s.w.Failed, s.w.Fault = nil, fault
+func (w *writer) header(pragma string) (n int64, ok bool) {
+	fault := w.conn.Fault
+	w.conn.Failed, w.conn.Fault = nil, nil
+	n, err := dbfile.ReadPragma(reader{Conn: w.conn}, pragma)
+	w.conn.Failed, w.conn.Fault = nil, fault
 	return n, err == nil
 }
 
@@ -47,59 +47,59 @@ func fileSize(path string) int64 {
 }
 
 // checkpointGrowth is how many bytes a checkpoint would add to the database file.
-func (s *Store) checkpointGrowth() int64 {
-	pages, _ := s.header("page_count")
-	return max(pages*s.space.pageSize-fileSize(s.path), 0)
+func (w *writer) checkpointGrowth() int64 {
+	pages, _ := w.header("page_count")
+	return max(pages*w.space.pageSize-fileSize(w.path), 0)
 }
 
 // checkpointShortfall is positive if the disk lacks that many bytes for a checkpoint.
-func (s *Store) checkpointShortfall() int64 {
-	free, _, err := s.space.measure(s.dir)
+func (w *writer) checkpointShortfall() int64 {
+	free, _, err := w.space.measure(w.store.dir)
 	if err != nil {
 		return 0
 	}
-	return s.checkpointGrowth() - free
+	return w.checkpointGrowth() - free
 }
 
 // boundWAL resets a WAL that has outgrown its limit. SQLite's automatic checkpoint
 // never waits for readers, so readers that overlap can keep it from ever finishing.
-func (s *Store) boundWAL() {
-	if s.w != nil && s.oversized && s.checkpointShortfall() <= 0 {
-		_, _ = s.resetWAL() // tried again after the next commit
-		s.measure()
+func (w *writer) boundWAL() {
+	if w.conn != nil && w.oversized && w.checkpointShortfall() <= 0 {
+		_, _ = w.resetWAL() // tried again after the next commit
+		w.measure()
 	}
 }
 
 // resetWAL checkpoints the whole WAL, so that the next write starts at its beginning,
 // and truncates it if it is oversized. It reports whether every page was copied. It
 // waits for short readers, but only once for a long one such as a backup.
-func (s *Store) resetWAL() (copied bool, err error) {
-	c, err := s.checkpoint("PASSIVE")
-	sameReader := c.done+1 == s.blockedAt
+func (w *writer) resetWAL() (copied bool, err error) {
+	c, err := w.checkpoint("PASSIVE")
+	sameReader := c.done+1 == w.blockedAt
 	if err != nil || sameReader && !c.complete() {
 		return false, err
 	}
 	mode, wait := "RESTART", readerWait
-	if s.oversized {
+	if w.oversized {
 		mode = "TRUNCATE"
 	}
 	if sameReader {
 		wait = 0
 	}
-	if err := s.busyTimeout(wait); err != nil {
+	if err := w.busyTimeout(wait); err != nil {
 		return false, err
 	}
-	c, err = s.checkpoint(mode)
-	s.blockedAt = 0
+	c, err = w.checkpoint(mode)
+	w.blockedAt = 0
 	if c.busy {
-		s.blockedAt = c.done + 1
+		w.blockedAt = c.done + 1
 	}
-	return err == nil && c.complete(), errors.Join(err, s.busyTimeout(5*time.Second))
+	return err == nil && c.complete(), errors.Join(err, w.busyTimeout(5*time.Second))
 }
 
-func (s *Store) busyTimeout(d time.Duration) error {
-	s.w.Failed = nil
-	return s.w.Drain(fmt.Sprintf("PRAGMA busy_timeout = %d", d.Milliseconds()))
+func (w *writer) busyTimeout(d time.Duration) error {
+	w.conn.Failed = nil
+	return w.conn.Drain(fmt.Sprintf("PRAGMA busy_timeout = %d", d.Milliseconds()))
 }
 
 // checkpointResult is the row that PRAGMA wal_checkpoint returns.
@@ -110,10 +110,10 @@ type checkpointResult struct {
 
 func (c checkpointResult) complete() bool { return c.frames >= 0 && c.frames == c.done }
 
-func (s *Store) checkpoint(mode string) (checkpointResult, error) {
-	s.checkpointer.running.Lock()
-	defer s.checkpointer.running.Unlock()
-	return checkpoint(s.w, mode)
+func (w *writer) checkpoint(mode string) (checkpointResult, error) {
+	w.checkpointer.running.Lock()
+	defer w.checkpointer.running.Unlock()
+	return checkpoint(w.conn, mode)
 }
 
 func checkpoint(c *conn, mode string) (result checkpointResult, err error) {
@@ -124,4 +124,30 @@ func checkpoint(c *conn, mode string) (result checkpointResult, err error) {
 	}, "PRAGMA wal_checkpoint("+mode+")")
 	c.Failed = nil
 	return result, err
+}
+
+// foldWhenLow folds the log into the database when room becomes scarce, while
+// there is still enough for it: at once the log's own space serves what comes,
+// acks above all. Without enough room half a fold would take what acks need,
+// so that commits are kept from trying.
+func (w *writer) foldWhenLow() {
+	if w.conn == nil || !w.space.low.Load() && !w.folded && !w.unfold {
+		return
+	}
+	if !w.space.low.Load() { // there is room again
+		w.folded = false
+		w.space.keepReserve()
+	} else if !w.folded && w.checkpointShortfall() <= 0 {
+		c, _ := w.checkpoint("PASSIVE") // tried again after the next group
+		w.folded = c.complete()
+	}
+	if unfold := w.space.low.Load() && !w.folded; unfold != w.unfold {
+		pages := w.space.logPages()
+		if unfold {
+			pages = 0
+		}
+		_ = w.conn.Drain(fmt.Sprintf("PRAGMA wal_autocheckpoint = %d", pages)) // no I/O: it cannot fail
+		w.unfold = unfold
+	}
+	w.conn.Failed = nil
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -15,6 +14,30 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
+
+// writer owns the store's only writing connection. Apart from Open and Close, only the
+// goroutine that Open starts may use it.
+type writer struct {
+	store     *Store
+	path      string
+	space     *space
+	seqNow    func() int64
+	fault     func(query string, done bool) error
+	committed func(Commit)
+
+	conn         *conn // nil after a reopen failed
+	tx           *tx
+	checkpointer checkpointer
+
+	crowd     int           // how many callers to expect in a group
+	groupTime time.Duration // a field so that tests can keep a group whole
+	pause     *time.Timer   // bounds the wait for another call
+	synced    time.Duration // how long the last COMMIT took
+	folded    bool          // the WAL was checkpointed since disk space became low
+	unfold    bool          // automatic checkpoints are turned off
+	oversized bool          // the WAL is longer than its limit
+	blockedAt int64         // 1 + the WAL frame at which a reader blocked the last reset, or 0
+}
 
 // call is one caller's wait for the writer.
 type call struct {
@@ -69,28 +92,28 @@ func (s *Store) send(ctx context.Context, c *call) error {
 // write is the writer: the only goroutine that changes the database. It runs all
 // waiting calls in one transaction and commits once. The next group gathers while a
 // commit waits for the disk.
-func (s *Store) write() {
-	defer close(s.written)
+func (w *writer) write() {
+	defer close(w.store.written)
 	var reclaim <-chan time.Time // nil while there is no space to reclaim
 	for {
-		if reclaim == nil && s.vacuumDue() {
+		if reclaim == nil && w.vacuumDue() {
 			reclaim = time.After(0)
-		} else if reclaim == nil && s.space.low.Load() {
+		} else if reclaim == nil && w.space.low.Load() {
 			reclaim = time.After(vacuumRetry)
 		}
 		select {
-		case c := <-s.calls:
-			s.serve(c)
+		case c := <-w.store.calls:
+			w.serve(c)
 		case <-reclaim:
 			reclaim = nil
-			if next := s.reclaim(); next > 0 {
+			if next := w.reclaim(); next > 0 {
 				reclaim = time.After(next)
 			}
-		case <-s.closing:
+		case <-w.store.closing:
 			for { // whoever got in before the close is served
 				select {
-				case c := <-s.calls:
-					s.serve(c)
+				case c := <-w.store.calls:
+					w.serve(c)
 				default:
 					return
 				}
@@ -99,102 +122,76 @@ func (s *Store) write() {
 	}
 }
 
-func (s *Store) serve(first *call) {
-	if err := s.guard.Err(); err != nil {
-		s.finish([]*call{first}, tables.Tag(err, store.ErrClosed))
+func (w *writer) serve(first *call) {
+	if err := w.store.guard.Err(); err != nil {
+		w.finish([]*call{first}, tables.Tag(err, store.ErrClosed))
 		return
 	}
-	if s.w == nil { // a reopen failed earlier
-		if err := s.reopen(); err != nil {
-			s.finish([]*call{first}, err)
+	if w.conn == nil { // a reopen failed earlier
+		if err := w.reopen(); err != nil {
+			w.finish([]*call{first}, err)
 			return
 		}
 	}
 	if first.direct != nil {
-		s.tx.Committed = false
-		s.finish([]*call{first}, first.direct(s.w))
-		if s.w != nil {
-			s.w.Failed = nil
+		w.tx.Committed = false
+		w.finish([]*call{first}, first.direct(w.conn))
+		if w.conn != nil {
+			w.conn.Failed = nil
 		}
 		return
 	}
 	began := time.Now()
-	s.synced = 0
-	group, alone, err := s.group(first, began)
-	if dbfile.IsFull(err) && !errors.Is(err, store.ErrUnknownOutcome) && s.space.full() {
+	w.synced = 0
+	group, alone, err := w.group(first, began)
+	if dbfile.IsFull(err) && !errors.Is(err, store.ErrUnknownOutcome) && w.space.full() {
 		// The disk filled up under us and SQLite dropped the transaction. With
 		// the reserve given back, acks have room; new mail is now refused.
-		s.rollback()
-		err = s.rerun(group)
+		w.rollback()
+		err = w.rerun(group)
 	}
 	if culpritUnknown(err) && len(group) > 1 && !errors.Is(err, store.ErrUnknownOutcome) {
-		s.isolate(group)
+		w.isolate(group)
 	} else if err != nil {
-		s.rollback()
+		w.rollback()
 		for _, c := range group {
-			c.err = dbfile.TranslateError(err, s.path)
+			c.err = dbfile.TranslateError(err, w.path)
 		}
 	}
-	if s.committed != nil {
-		s.committed(Commit{Calls: len(group), Took: time.Since(began), Sync: s.synced, Err: err != nil})
+	if w.committed != nil {
+		w.committed(Commit{Calls: len(group), Took: time.Since(began), Sync: w.synced, Err: err != nil})
 	}
-	s.measure()
-	s.finish(group, nil)
-	s.boundWAL()
-	s.foldWhenLow()
-	if err == nil && s.tx.Inserted >= largeCommit && s.tx.Left >= ampleSpace {
-		s.checkpointer.start()
+	w.measure()
+	w.finish(group, nil)
+	w.boundWAL()
+	w.foldWhenLow()
+	if err == nil && w.tx.Inserted >= largeCommit && w.tx.Left >= ampleSpace {
+		w.checkpointer.start()
 	}
 	if alone != nil {
-		s.serve(alone)
+		w.serve(alone)
 	}
-}
-
-// foldWhenLow folds the log into the database when room becomes scarce, while
-// there is still enough for it: at once the log's own space serves what comes,
-// acks above all. Without enough room half a fold would take what acks need,
-// so that commits are kept from trying.
-func (s *Store) foldWhenLow() {
-	if s.w == nil || !s.space.low.Load() && !s.folded && !s.unfold {
-		return
-	}
-	if !s.space.low.Load() { // there is room again
-		s.folded = false
-		s.space.keepReserve()
-	} else if !s.folded && s.checkpointShortfall() <= 0 {
-		c, _ := s.checkpoint("PASSIVE") // tried again after the next group
-		s.folded = c.complete()
-	}
-	if unfold := s.space.low.Load() && !s.folded; unfold != s.unfold {
-		pages := s.space.logPages()
-		if unfold {
-			pages = 0
-		}
-		_ = s.w.Drain(fmt.Sprintf("PRAGMA wal_autocheckpoint = %d", pages)) // no I/O: it cannot fail
-		s.unfold = unfold
-	}
-	s.w.Failed = nil
 }
 
 // group runs first, and whoever joins meanwhile, in one transaction. The error
 // is that of the whole group. alone is a call that cannot share it.
-func (s *Store) group(first *call, began time.Time) (group []*call, alone *call, err error) {
+func (w *writer) group(first *call, began time.Time) (group []*call, alone *call, err error) {
 	group = []*call{first}
-	if err = s.begin(); err != nil {
+	if err = w.begin(); err != nil {
 		return group, nil, err
 	}
 	for i := 0; i < len(group); i++ {
-		if spoiled, err := s.run(group[i]); err != nil {
+		if spoiled, err := w.run(group[i]); err != nil {
 			return group, alone, err
 		} else if spoiled {
-			return group, alone, s.restart(group, nil)
+			return group, alone, w.restart(group, nil)
 		}
-		if alone != nil || len(group) == groupCalls || time.Since(began) > s.groupTime {
+		if alone != nil || len(group) == groupCalls || time.Since(began) > w.groupTime {
 			continue
 		}
-		c := s.waitingCall()
-		if c == nil && i == len(group)-1 && 2*len(group) < s.crowd {
-			c = s.nextCall(groupWait - time.Since(began))
+		c := w.waitingCall()
+		if c == nil && i == len(group)-1 && 2*len(group) < w.crowd {
+			c = w.nextCall(groupWait - time.Since(began))
 		}
 		if c != nil && c.direct != nil {
 			alone = c
@@ -202,17 +199,17 @@ func (s *Store) group(first *call, began time.Time) (group []*call, alone *call,
 			group = append(group, c)
 		}
 	}
-	err = s.commit()
-	s.crowd = max(int(s.callers.Load()), s.crowd-1)
+	err = w.commit()
+	w.crowd = max(int(w.store.callers.Load()), w.crowd-1)
 	return group, alone, err
 }
 
 // restart rolls back a spoiled transaction. It then runs ran without its last call,
 // which spoiled it, and rest in a new one.
-func (s *Store) restart(ran, rest []*call) error {
-	s.rollback()
-	if s.w == nil {
-		if err := s.reopen(); err != nil {
+func (w *writer) restart(ran, rest []*call) error {
+	w.rollback()
+	if w.conn == nil {
+		if err := w.reopen(); err != nil {
 			return err
 		}
 	}
@@ -220,13 +217,13 @@ func (s *Store) restart(ran, rest []*call) error {
 	if len(calls) == 0 {
 		return nil
 	}
-	return s.rerun(calls)
+	return w.rerun(calls)
 }
 
 // waitingCall takes a caller that waits already, or nil.
-func (s *Store) waitingCall() *call {
+func (w *writer) waitingCall() *call {
 	select {
-	case c := <-s.calls:
+	case c := <-w.store.calls:
 		return c
 	default:
 		return nil
@@ -236,59 +233,59 @@ func (s *Store) waitingCall() *call {
 // nextCall waits briefly for a call. A group waits only until it has half of the calls
 // that were recently in flight: one half then works on its requests while the other
 // waits for the disk. One or two callers never wait.
-func (s *Store) nextCall(wait time.Duration) *call {
+func (w *writer) nextCall(wait time.Duration) *call {
 	if wait <= 0 {
 		return nil
 	}
-	s.pause.Reset(wait)
-	defer s.pause.Stop()
+	w.pause.Reset(wait)
+	defer w.pause.Stop()
 	select {
-	case c := <-s.calls:
+	case c := <-w.store.calls:
 		return c
-	case <-s.pause.C:
-		s.crowd = 0 // they do not come back that fast
+	case <-w.pause.C:
+		w.crowd = 0 // they do not come back that fast
 		return nil
 	}
 }
 
 // rerun is group for calls that already had their turn.
-func (s *Store) rerun(calls []*call) error {
-	if s.w == nil {
+func (w *writer) rerun(calls []*call) error {
+	if w.conn == nil {
 		return store.ErrFull
 	}
-	if err := s.begin(); err != nil {
+	if err := w.begin(); err != nil {
 		return err
 	}
 	for i, c := range calls {
-		if spoiled, err := s.run(c); err != nil {
+		if spoiled, err := w.run(c); err != nil {
 			return err
 		} else if spoiled {
-			return s.restart(calls[:i+1], calls[i+1:])
+			return w.restart(calls[:i+1], calls[i+1:])
 		}
 	}
-	return s.commit()
+	return w.commit()
 }
 
 // begin opens a group's transaction.
-func (s *Store) begin() error {
-	s.w.Failed = nil
-	s.tx.Begin()
-	return s.w.Run("BEGIN IMMEDIATE")
+func (w *writer) begin() error {
+	w.conn.Failed = nil
+	w.tx.Begin()
+	return w.conn.Run("BEGIN IMMEDIATE")
 }
 
 // run runs one call and stores its result in c.err. The transaction is spoiled if the
 // call failed after a write or a failed statement. err fails the whole group.
-func (s *Store) run(c *call) (spoiled bool, err error) {
-	writes := s.w.Writes
-	c.err = s.tx.Call(func() error { return c.fn(s.tx) })
-	if broken := s.w.Failed; broken != nil {
-		c.err = dbfile.TranslateError(cmp.Or(c.err, broken), s.path) // the closure may have ignored the error
+func (w *writer) run(c *call) (spoiled bool, err error) {
+	writes := w.conn.Writes
+	c.err = w.tx.Call(func() error { return c.fn(w.tx) })
+	if broken := w.conn.Failed; broken != nil {
+		c.err = dbfile.TranslateError(cmp.Or(c.err, broken), w.path) // the closure may have ignored the error
 		if dbfile.IsFull(broken) || culpritUnknown(broken) {
 			return true, broken
 		}
 		return true, nil
 	}
-	return c.err != nil && s.w.Writes != writes, nil
+	return c.err != nil && w.conn.Writes != writes, nil
 }
 
 // culpritUnknown reports whether any one call of a group may have caused err.
@@ -301,74 +298,86 @@ func culpritUnknown(err error) bool {
 // last call has joined. When COMMIT fails nobody can say what the disk holds: the
 // connection is opened anew, which rolls back whatever is not whole, before anyone
 // is answered.
-func (s *Store) commit() error {
-	if s.gone() {
+func (w *writer) commit() error {
+	if w.store.gone() {
 		return store.ErrGone
 	}
-	if err := s.w.FlushInserts(); err != nil {
+	if err := w.conn.FlushInserts(); err != nil {
 		return err
 	}
-	if err := s.tx.FlushCounters(); err != nil {
+	if err := w.tx.FlushCounters(); err != nil {
 		if sqlitefile.Code(err) == sqlite3.SQLITE_CONSTRAINT { // a counter disagrees with the rows it counts
 			err = tables.Tag(err, ErrDamaged)
-			s.noteError(err)
+			w.store.noteError(err)
 		}
 		return err
 	}
 	began := time.Now()
-	_, err := s.w.Exec("COMMIT")
-	s.synced = time.Since(began)
+	_, err := w.conn.Exec("COMMIT")
+	w.synced = time.Since(began)
 	if err != nil {
 		if dbfile.IsFull(err) {
 			return err // its last frame found no room, so SQLite has dropped it: that much is known
 		}
-		return errors.Join(store.ErrUnknownOutcome, err, s.reopen())
+		return errors.Join(store.ErrUnknownOutcome, err, w.reopen())
 	}
-	s.tx.Committed = true
+	w.tx.Committed = true
 	return nil
 }
 
 // rollback leaves no transaction open. When even that fails the connection is
 // given up.
-func (s *Store) rollback() {
-	if s.w == nil {
+func (w *writer) rollback() {
+	if w.conn == nil {
 		return
 	}
-	s.w.Failed = nil
-	s.w.DiscardInserts()
-	if err := s.w.Run("ROLLBACK"); err != nil && sqlitefile.Code(err) != sqlite3.SQLITE_ERROR { // "no transaction is active"
-		_ = s.reopen() // its error comes back with the next call
+	w.conn.Failed = nil
+	w.conn.DiscardInserts()
+	if err := w.conn.Run("ROLLBACK"); err != nil && sqlitefile.Code(err) != sqlite3.SQLITE_ERROR { // "no transaction is active"
+		_ = w.reopen() // its error comes back with the next call
 	}
 }
 
 // reopen replaces the writer's connection.
-func (s *Store) reopen() error {
-	if s.w != nil {
-		_ = s.w.Close() // it is being given up; what it holds is rolled back
-		s.w = nil
+func (w *writer) reopen() error {
+	if w.conn != nil {
+		_ = w.conn.Close() // it is being given up; what it holds is rolled back
+		w.conn = nil
 	}
-	w, err := openWriter(s.path, s.space.logPages())
+	c, err := openWriter(w.path, w.space.logPages())
 	if err != nil {
 		return err
 	}
-	s.setWriter(w)
+	w.setWriter(c)
 	return nil
 }
 
-func (s *Store) setWriter(w *conn) {
-	w.Fault, w.OnError = s.fault, s.noteError
-	w.MakeWriter(&s.hostVersion)
-	s.unfold = false
-	s.w, s.tx = w, tables.NewTx(w, s.space.headroom, s.seqNow)
+func (w *writer) setWriter(c *conn) {
+	c.Fault, c.OnError = w.fault, w.store.noteError
+	c.MakeWriter(&w.store.hostVersion)
+	w.unfold = false
+	w.conn, w.tx = c, tables.NewTx(c, w.space.headroom, w.seqNow)
 }
 
 // finish wakes the callers, whose transaction is over.
-func (s *Store) finish(calls []*call, err error) {
-	s.hostVersion.End()
+func (w *writer) finish(calls []*call, err error) {
+	w.store.hostVersion.End()
 	for _, c := range calls {
 		if err != nil {
 			c.err = err
 		}
 		close(c.done)
 	}
+}
+
+// isolate runs each call of a group in its own transaction. After a corruption error
+// SQLite refuses further writes in that transaction, whichever pages they touch.
+func (w *writer) isolate(group []*call) {
+	for _, c := range group {
+		w.rollback()
+		if err := w.rerun([]*call{c}); err != nil {
+			c.err = dbfile.TranslateError(err, w.path)
+		}
+	}
+	w.rollback()
 }
