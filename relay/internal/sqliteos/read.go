@@ -6,6 +6,8 @@ import (
 
 	"modernc.org/libc"
 	sqlite3 "modernc.org/sqlite/lib"
+
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitec"
 )
 
 var failedReads atomic.Int64
@@ -26,14 +28,14 @@ func init() {
 		panic("initialise SQLite: out of memory")
 	}
 	defer libc.Xfree(tls, name)
-	toGo[func(*libc.TLS, uintptr, uintptr, uintptr) int32](at[sqlite3.Tsqlite3_vfs](unix).FxSetSystemCall)(tls, unix, name, toC(pread))
+	sqlitec.ToGo[func(*libc.TLS, uintptr, uintptr, uintptr) int32](sqlitec.At[sqlite3.Tsqlite3_vfs](unix).FxSetSystemCall)(tls, unix, name, sqlitec.ToC(pread))
 }
 
 // pread keeps a failed read an I/O error. SQLite would report EIO, ENXIO and ERANGE as a
 // malformed database, although it has seen no byte.
 func pread(tls *libc.TLS, fd int32, data uintptr, n sqlite3.Tsize_t, offset sqlite3.Toff_t) sqlite3.Tssize_t {
 	got := libc.Xpread(tls, fd, data, n, offset)
-	if errno := at[int32](errnoLocation(tls)); got < 0 && *errno != int32(syscall.EINTR) {
+	if errno := sqlitec.At[int32](errnoLocation(tls)); got < 0 && *errno != int32(syscall.EINTR) {
 		failedReads.Add(1)
 		*errno = int32(syscall.ECANCELED)
 	}

@@ -18,6 +18,7 @@ import (
 	"modernc.org/libc"
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitec"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -78,13 +79,13 @@ func register(parent string, dirs []string) (string, error) {
 		defer libc.Xfree(tls, parentName)
 	}
 	if methods == 0 {
-		methods = alloc(tls, tempMethods())
+		methods = sqlitec.Alloc(tls, tempMethods())
 	}
 	base := sqlite3.Xsqlite3_vfs_find(tls, parentName)
 	if err == nil && methods != 0 && base != 0 {
-		v := *at[sqlite3.Tsqlite3_vfs](base)
-		v.FzName, v.FxOpen = ownName, toC(open)
-		if p := alloc(tls, v); p != 0 && sqlite3.Xsqlite3_vfs_register(tls, p, 0) == sqlite3.SQLITE_OK {
+		v := *sqlitec.At[sqlite3.Tsqlite3_vfs](base)
+		v.FzName, v.FxOpen = ownName, sqlitec.ToC(open)
+		if p := sqlitec.Alloc(tls, v); p != 0 && sqlite3.Xsqlite3_vfs_register(tls, p, 0) == sqlite3.SQLITE_OK {
 			objects.Store(p, &vfs{base, dirs})
 			names[key] = name
 			return name, nil
@@ -92,22 +93,6 @@ func register(parent string, dirs []string) (string, error) {
 	}
 	return "", errors.Join(errors.New("register the SQLite VFS for temporary files"), err)
 }
-
-// alloc copies v into SQLite's memory. It returns 0 if there is none left.
-func alloc[T any](tls *libc.TLS, v T) uintptr {
-	p := sqlite3.Xsqlite3_malloc(tls, int32(unsafe.Sizeof(v)))
-	if p != 0 {
-		*at[T](p) = v
-	}
-	return p
-}
-
-// at converts a pointer into SQLite's memory.
-func at[T any](p uintptr) *T { return *(**T)(unsafe.Pointer(&p)) }
-
-// toC and toGo convert function pointers of the translated C code. f must not be a closure.
-func toC[F any](f F) uintptr  { return *(*uintptr)(unsafe.Pointer(&f)) }
-func toGo[F any](p uintptr) F { return *(*F)(unsafe.Pointer(&p)) }
 
 func object[T any](p uintptr) *T {
 	v, _ := objects.Load(p)
@@ -117,18 +102,18 @@ func object[T any](p uintptr) *T {
 func open(tls *libc.TLS, self, name, file uintptr, flags int32, outFlags uintptr) int32 {
 	v := object[vfs](self)
 	if name != 0 {
-		parentOpen := toGo[func(*libc.TLS, uintptr, uintptr, uintptr, int32, uintptr) int32](at[sqlite3.Tsqlite3_vfs](v.parent).FxOpen)
+		parentOpen := sqlitec.ToGo[func(*libc.TLS, uintptr, uintptr, uintptr, int32, uintptr) int32](sqlitec.At[sqlite3.Tsqlite3_vfs](v.parent).FxOpen)
 		return parentOpen(tls, v.parent, name, file, flags, outFlags)
 	}
-	at[sqlite3.Tsqlite3_file](file).FpMethods = 0
+	sqlitec.At[sqlite3.Tsqlite3_file](file).FpMethods = 0
 	t := &tempFile{dirs: v.dirs}
 	if rc := t.move(0); rc != sqlite3.SQLITE_OK {
 		return rc
 	}
 	objects.Store(file, t)
-	at[sqlite3.Tsqlite3_file](file).FpMethods = methods
+	sqlitec.At[sqlite3.Tsqlite3_file](file).FpMethods = methods
 	if outFlags != 0 {
-		*at[int32](outFlags) = flags
+		*sqlitec.At[int32](outFlags) = flags
 	}
 	return sqlite3.SQLITE_OK
 }
@@ -220,20 +205,20 @@ func (t *tempFile) write(b []byte, offset int64) int32 {
 
 // tempMethods has no syncs or locks: no other connection or process sees the file.
 func tempMethods() sqlite3.Tsqlite3_io_methods {
-	skip := toC(func(*libc.TLS, uintptr, int32) int32 { return sqlite3.SQLITE_OK })
-	zero := toC(func(*libc.TLS, uintptr) int32 { return 0 })
+	skip := sqlitec.ToC(func(*libc.TLS, uintptr, int32) int32 { return sqlite3.SQLITE_OK })
+	zero := sqlitec.ToC(func(*libc.TLS, uintptr) int32 { return 0 })
 	return sqlite3.Tsqlite3_io_methods{
 		FiVersion: 1, FxSync: skip, FxLock: skip, FxUnlock: skip, FxSectorSize: zero, FxDeviceCharacteristics: zero,
-		FxFileControl: toC(func(*libc.TLS, uintptr, int32, uintptr) int32 { return sqlite3.SQLITE_NOTFOUND }),
-		FxCheckReservedLock: toC(func(_ *libc.TLS, _, out uintptr) int32 {
-			*at[int32](out) = 0
+		FxFileControl: sqlitec.ToC(func(*libc.TLS, uintptr, int32, uintptr) int32 { return sqlite3.SQLITE_NOTFOUND }),
+		FxCheckReservedLock: sqlitec.ToC(func(_ *libc.TLS, _, out uintptr) int32 {
+			*sqlitec.At[int32](out) = 0
 			return sqlite3.SQLITE_OK
 		}),
-		FxWrite: toC(func(_ *libc.TLS, file, data uintptr, n int32, offset int64) int32 {
-			return object[tempFile](file).write(unsafe.Slice(at[byte](data), n), offset)
+		FxWrite: sqlitec.ToC(func(_ *libc.TLS, file, data uintptr, n int32, offset int64) int32 {
+			return object[tempFile](file).write(unsafe.Slice(sqlitec.At[byte](data), n), offset)
 		}),
-		FxRead: toC(func(_ *libc.TLS, file, data uintptr, n int32, offset int64) int32 {
-			b := unsafe.Slice(at[byte](data), n)
+		FxRead: sqlitec.ToC(func(_ *libc.TLS, file, data uintptr, n int32, offset int64) int32 {
+			b := unsafe.Slice(sqlitec.At[byte](data), n)
 			got, err := object[tempFile](file).file.ReadAt(b, offset)
 			if err == io.EOF {
 				clear(b[got:])
@@ -241,16 +226,16 @@ func tempMethods() sqlite3.Tsqlite3_io_methods {
 			}
 			return result(err, sqlite3.SQLITE_IOERR_READ)
 		}),
-		FxTruncate: toC(func(_ *libc.TLS, file uintptr, size int64) int32 {
+		FxTruncate: sqlitec.ToC(func(_ *libc.TLS, file uintptr, size int64) int32 {
 			t := object[tempFile](file)
 			t.size, t.allowed = size, size
 			return result(t.file.Truncate(size), sqlite3.SQLITE_IOERR_TRUNCATE)
 		}),
-		FxFileSize: toC(func(_ *libc.TLS, file, out uintptr) int32 {
-			*at[int64](out) = object[tempFile](file).size
+		FxFileSize: sqlitec.ToC(func(_ *libc.TLS, file, out uintptr) int32 {
+			*sqlitec.At[int64](out) = object[tempFile](file).size
 			return sqlite3.SQLITE_OK
 		}),
-		FxClose: toC(func(_ *libc.TLS, file uintptr) int32 {
+		FxClose: sqlitec.ToC(func(_ *libc.TLS, file uintptr) int32 {
 			defer objects.Delete(file)
 			return result(object[tempFile](file).file.Close(), sqlite3.SQLITE_IOERR_CLOSE)
 		}),

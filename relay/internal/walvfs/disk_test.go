@@ -9,6 +9,8 @@ import (
 
 	"modernc.org/libc"
 	sqlite3 "modernc.org/sqlite/lib"
+
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitec"
 )
 
 // lossyDisk models Linux below the files of one folder. The real files are its page cache.
@@ -41,12 +43,12 @@ var (
 // TestMain makes the lossy disk the default VFS, which the package then builds on.
 func TestMain(m *testing.M) {
 	tls := libc.NewTLS()
-	unixVFS = *at[sqlite3.Tsqlite3_vfs](sqlite3.Xsqlite3_vfs_find(tls, 0))
+	unixVFS = *sqlitec.At[sqlite3.Tsqlite3_vfs](sqlite3.Xsqlite3_vfs_find(tls, 0))
 	p := sqlite3.Xsqlite3_malloc(tls, int32(unsafe.Sizeof(unixVFS)))
-	vfs := at[sqlite3.Tsqlite3_vfs](p)
+	vfs := sqlitec.At[sqlite3.Tsqlite3_vfs](p)
 	*vfs = unixVFS
 	vfs.FzName, _ = libc.CString("lossy")
-	vfs.FxOpen, vfs.FxDelete = toC[openFunc](lossyOpen), toC[deleteFunc](lossyDelete)
+	vfs.FxOpen, vfs.FxDelete = sqlitec.ToC[openFunc](lossyOpen), sqlitec.ToC[deleteFunc](lossyDelete)
 	sqlite3.Xsqlite3_vfs_register(tls, p, 1)
 	os.Exit(m.Run())
 }
@@ -91,16 +93,16 @@ func (d *lossyDisk) afterPowerCut(t *testing.T) (dir string) {
 var lossyMethods = map[uintptr]*sqlite3.Tsqlite3_io_methods{}
 
 func lossyOpen(tls *libc.TLS, vfs, path, file uintptr, flags int32, outFlags uintptr) int32 {
-	rc := toGo[openFunc](unixVFS.FxOpen)(tls, vfs, path, file, flags, outFlags)
+	rc := sqlitec.ToGo[openFunc](unixVFS.FxOpen)(tls, vfs, path, file, flags, outFlags)
 	name := disk.nameOf(path)
 	if rc != sqlite3.SQLITE_OK || name == "" {
 		return rc
 	}
 	unix := *methodsOf(file)
-	lossyFiles.Store(file, &lossyFile{name, *at[sqlite3.Tsqlite3_io_methods](unix)})
+	lossyFiles.Store(file, &lossyFile{name, *sqlitec.At[sqlite3.Tsqlite3_io_methods](unix)})
 	if lossyMethods[unix] == nil {
-		m := *at[sqlite3.Tsqlite3_io_methods](unix)
-		m.FxWrite, m.FxSync = toC[ioFunc](lossyWrite), toC[syncFunc](lossySync)
+		m := *sqlitec.At[sqlite3.Tsqlite3_io_methods](unix)
+		m.FxWrite, m.FxSync = sqlitec.ToC[ioFunc](lossyWrite), sqlitec.ToC[syncFunc](lossySync)
 		lossyMethods[unix] = &m
 	}
 	*methodsOf(file) = uintptr(unsafe.Pointer(lossyMethods[unix]))
@@ -117,7 +119,7 @@ func lossyWrite(tls *libc.TLS, file, data uintptr, n int32, offset int64) int32 
 	for block := offset / diskBlock; block*diskBlock < offset+int64(n); block++ {
 		disk.file(f.name).dirty[block] = true
 	}
-	return toGo[ioFunc](f.parent.FxWrite)(tls, file, data, n, offset)
+	return sqlitec.ToGo[ioFunc](f.parent.FxWrite)(tls, file, data, n, offset)
 }
 
 func lossySync(tls *libc.TLS, file uintptr, _ int32) int32 {
@@ -130,13 +132,13 @@ func lossySync(tls *libc.TLS, file uintptr, _ int32) int32 {
 	}
 	buf := tls.Alloc(diskBlock)
 	defer tls.Free(diskBlock)
-	rc := toGo[sizeFunc](f.parent.FxFileSize)(tls, file, buf)
-	size := *at[int64](buf)
+	rc := sqlitec.ToGo[sizeFunc](f.parent.FxFileSize)(tls, file, buf)
+	size := *sqlitec.At[int64](buf)
 	stored.data = append(stored.data, make([]byte, max(size-int64(len(stored.data)), 0))...)[:size]
 	for block := range stored.dirty {
 		if offset := block * diskBlock; offset < size && rc == sqlite3.SQLITE_OK {
-			rc = toGo[ioFunc](f.parent.FxRead)(tls, file, buf, int32(min(diskBlock, size-offset)), offset)
-			copy(stored.data[offset:], unsafe.Slice(at[byte](buf), diskBlock))
+			rc = sqlitec.ToGo[ioFunc](f.parent.FxRead)(tls, file, buf, int32(min(diskBlock, size-offset)), offset)
+			copy(stored.data[offset:], unsafe.Slice(sqlitec.At[byte](buf), diskBlock))
 		}
 	}
 	return rc
@@ -146,5 +148,5 @@ func lossyDelete(tls *libc.TLS, vfs, path uintptr, syncFolder int32) int32 {
 	if name := disk.nameOf(path); name != "" {
 		delete(disk.files, name)
 	}
-	return toGo[deleteFunc](unixVFS.FxDelete)(tls, vfs, path, syncFolder)
+	return sqlitec.ToGo[deleteFunc](unixVFS.FxDelete)(tls, vfs, path, syncFolder)
 }

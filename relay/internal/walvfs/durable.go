@@ -15,6 +15,7 @@ import (
 	"modernc.org/libc"
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitec"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -43,26 +44,26 @@ func durableOf(file uintptr) *durableFile {
 
 func openDurable(tls *libc.TLS, vfs, name, file uintptr, flags int32, outFlags uintptr) int32 {
 	const kinds = sqlite3.SQLITE_OPEN_MAIN_DB | sqlite3.SQLITE_OPEN_MAIN_JOURNAL | sqlite3.SQLITE_OPEN_WAL
-	rc := toGo[openFunc](parent.FxOpen)(tls, vfs, name, file, flags, outFlags)
+	rc := sqlitec.ToGo[openFunc](parent.FxOpen)(tls, vfs, name, file, flags, outFlags)
 	if rc != sqlite3.SQLITE_OK || flags&kinds == 0 || name == 0 { // temporary files are never synced
 		return rc
 	}
-	f := &durableFile{handle: file, path: libc.GoString(name), parent: *at[sqlite3.Tsqlite3_io_methods](*methodsOf(file))}
-	f.readOnly = outFlags != 0 && *at[int32](outFlags)&sqlite3.SQLITE_OPEN_READONLY != 0
+	f := &durableFile{handle: file, path: libc.GoString(name), parent: *sqlitec.At[sqlite3.Tsqlite3_io_methods](*methodsOf(file))}
+	f.readOnly = outFlags != 0 && *sqlitec.At[int32](outFlags)&sqlite3.SQLITE_OPEN_READONLY != 0
 	if flags&sqlite3.SQLITE_OPEN_MAIN_DB == 0 {
 		f.db = durableOf(sqlite3.Xsqlite3_database_file_object(tls, name))
 		f.guard = f.db.guard
 	} else if f.guard, _ = Watch(f.path); f.guard == nil { // it was removed just now
-		toGo[closeFunc](f.parent.FxClose)(tls, file)
+		sqlitec.ToGo[closeFunc](f.parent.FxClose)(tls, file)
 		return sqlite3.SQLITE_CANTOPEN
 	}
 	if flags&sqlite3.SQLITE_OPEN_WAL != 0 {
 		f.db.wal = f
 	}
 	f.methods = f.parent
-	f.methods.FxWrite, f.methods.FxTruncate = toC[ioFunc](durableWrite), toC[truncateFunc](durableTruncate)
-	f.methods.FxSync, f.methods.FxClose = toC[syncFunc](durableSync), toC[closeFunc](durableClose)
-	f.methods.FxShmLock = toC[lockFunc](durableShmLock)
+	f.methods.FxWrite, f.methods.FxTruncate = sqlitec.ToC[ioFunc](durableWrite), sqlitec.ToC[truncateFunc](durableTruncate)
+	f.methods.FxSync, f.methods.FxClose = sqlitec.ToC[syncFunc](durableSync), sqlitec.ToC[closeFunc](durableClose)
+	f.methods.FxShmLock = sqlitec.ToC[lockFunc](durableShmLock)
 	durableFiles.Store(file, f)
 	*methodsOf(file) = uintptr(unsafe.Pointer(&f.methods))
 	return rc
@@ -70,7 +71,7 @@ func openDurable(tls *libc.TLS, vfs, name, file uintptr, flags int32, outFlags u
 
 func durableClose(tls *libc.TLS, file uintptr) int32 {
 	f := durableOf(file)
-	rc := toGo[closeFunc](f.parent.FxClose)(tls, file)
+	rc := sqlitec.ToGo[closeFunc](f.parent.FxClose)(tls, file)
 	*methodsOf(file) = 0
 	durableFiles.Delete(file)
 	if f.db == nil {
@@ -87,7 +88,7 @@ func durableWrite(tls *libc.TLS, file, data uintptr, n int32, offset int64) int3
 		return sqlite3.SQLITE_IOERR_FSYNC
 	}
 	f.unsynced = true
-	return toGo[ioFunc](f.parent.FxWrite)(tls, file, data, n, offset)
+	return sqlitec.ToGo[ioFunc](f.parent.FxWrite)(tls, file, data, n, offset)
 }
 
 func durableTruncate(tls *libc.TLS, file uintptr, size int64) int32 {
@@ -95,7 +96,7 @@ func durableTruncate(tls *libc.TLS, file uintptr, size int64) int32 {
 	if f.guard.Err() != nil {
 		return sqlite3.SQLITE_IOERR_FSYNC
 	}
-	return toGo[truncateFunc](f.parent.FxTruncate)(tls, file, size)
+	return sqlitec.ToGo[truncateFunc](f.parent.FxTruncate)(tls, file, size)
 }
 
 func durableSync(tls *libc.TLS, file uintptr, flags int32) int32 {
@@ -110,7 +111,7 @@ func durableSync(tls *libc.TLS, file uintptr, flags int32) int32 {
 	// process is killed before it learns the result.
 	checkpointed := f.checkpointedFrames(tls)
 	frames := atomic.SwapUint32(checkpointed, 0)
-	if f.guard.Err() == nil && toGo[syncFunc](f.parent.FxSync)(tls, file, flags) != sqlite3.SQLITE_OK {
+	if f.guard.Err() == nil && sqlitec.ToGo[syncFunc](f.parent.FxSync)(tls, file, flags) != sqlite3.SQLITE_OK {
 		f.guard.Fail(f.path, f.lastError(tls))
 	}
 	f.unsynced = false
@@ -127,20 +128,20 @@ func (f *durableFile) checkpointedFrames(tls *libc.TLS) *uint32 {
 	const regionSize, offset = 32 << 10, 96
 	out := tls.Alloc(8)
 	defer tls.Free(8)
-	if !f.usesShm || toGo[mapFunc](f.parent.FxShmMap)(tls, f.handle, 0, regionSize, 0, out) != sqlite3.SQLITE_OK || *at[uintptr](out) == 0 {
+	if !f.usesShm || sqlitec.ToGo[mapFunc](f.parent.FxShmMap)(tls, f.handle, 0, regionSize, 0, out) != sqlite3.SQLITE_OK || *sqlitec.At[uintptr](out) == 0 {
 		return new(uint32)
 	}
-	return at[uint32](*at[uintptr](out) + offset)
+	return sqlitec.At[uint32](*sqlitec.At[uintptr](out) + offset)
 }
 
 // lastError returns the operating system's error for the call on f that just failed.
 func (f *durableFile) lastError(tls *libc.TLS) error {
 	out := tls.Alloc(4)
 	defer tls.Free(4)
-	if toGo[controlFunc](f.parent.FxFileControl)(tls, f.handle, sqlite3.SQLITE_FCNTL_LAST_ERRNO, out) != sqlite3.SQLITE_OK || *at[int32](out) == 0 {
+	if sqlitec.ToGo[controlFunc](f.parent.FxFileControl)(tls, f.handle, sqlite3.SQLITE_FCNTL_LAST_ERRNO, out) != sqlite3.SQLITE_OK || *sqlitec.At[int32](out) == 0 {
 		return syscall.EIO
 	}
-	return syscall.Errno(*at[int32](out))
+	return syscall.Errno(*sqlitec.At[int32](out))
 }
 
 // durableShmLock learns from SQLite's locks when a checkpoint has copied its frames and
@@ -149,7 +150,7 @@ func durableShmLock(tls *libc.TLS, db uintptr, first, n, flags int32) int32 {
 	const lock, unlock = sqlite3.SQLITE_SHM_EXCLUSIVE | sqlite3.SQLITE_SHM_LOCK, sqlite3.SQLITE_SHM_EXCLUSIVE | sqlite3.SQLITE_SHM_UNLOCK
 	f := durableOf(db)
 	f.usesShm = true
-	parentLock := toGo[lockFunc](f.parent.FxShmLock)
+	parentLock := sqlitec.ToGo[lockFunc](f.parent.FxShmLock)
 	if flags == unlock && first == copyLock && f.unsynced {
 		// SQLite does not sync a partial checkpoint, but reads its pages from the database
 		// from now on. If their writeback failed later, it could read the old ones.
@@ -171,8 +172,8 @@ func (f *durableFile) rewrite(tls *libc.TLS) int32 {
 	const block = 64 << 10
 	buf := tls.Alloc(block)
 	defer tls.Free(block)
-	rc := toGo[sizeFunc](f.parent.FxFileSize)(tls, f.handle, buf)
-	size := *at[int64](buf)
+	rc := sqlitec.ToGo[sizeFunc](f.parent.FxFileSize)(tls, f.handle, buf)
+	size := *sqlitec.At[int64](buf)
 	if rc != sqlite3.SQLITE_OK || size == 0 || f.readOnly {
 		return rc
 	}
@@ -181,7 +182,7 @@ func (f *durableFile) rewrite(tls *libc.TLS) int32 {
 	}
 	for offset := int64(0); offset < size; offset += block {
 		n := int32(min(block, size-offset))
-		if rc := toGo[ioFunc](f.parent.FxRead)(tls, f.handle, buf, n, offset); rc != sqlite3.SQLITE_OK {
+		if rc := sqlitec.ToGo[ioFunc](f.parent.FxRead)(tls, f.handle, buf, n, offset); rc != sqlite3.SQLITE_OK {
 			return rc
 		}
 		if rc := durableWrite(tls, f.handle, buf, n, offset); rc != sqlite3.SQLITE_OK {
@@ -203,13 +204,13 @@ func deleteDurably(tls *libc.TLS, vfs, name uintptr, _ int32) int32 {
 	}
 	g, err := Watch(db)
 	if err != nil { // without its database, the file protects nothing
-		return toGo[deleteFunc](parent.FxDelete)(tls, vfs, name, 0)
+		return sqlitec.ToGo[deleteFunc](parent.FxDelete)(tls, vfs, name, 0)
 	}
 	defer g.Release()
 	if g.Err() != nil {
 		return sqlite3.SQLITE_IOERR_FSYNC
 	}
-	if rc := toGo[deleteFunc](parent.FxDelete)(tls, vfs, name, 0); rc != sqlite3.SQLITE_OK || isWAL {
+	if rc := sqlitec.ToGo[deleteFunc](parent.FxDelete)(tls, vfs, name, 0); rc != sqlite3.SQLITE_OK || isWAL {
 		return rc
 	}
 	return syncFolder(g, path)

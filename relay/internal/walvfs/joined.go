@@ -6,6 +6,8 @@ import (
 
 	"modernc.org/libc"
 	sqlite3 "modernc.org/sqlite/lib"
+
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitec"
 )
 
 const frameHeaderSize = 24
@@ -23,7 +25,7 @@ type walFile struct {
 	buf        [127 << 10]byte // the unix VFS writes less than 128 KiB at a time
 }
 
-func walOf(file uintptr) *walFile { return at[walFile](*methodsOf(file)) }
+func walOf(file uintptr) *walFile { return sqlitec.At[walFile](*methodsOf(file)) }
 
 func openJoined(tls *libc.TLS, vfs, name, file uintptr, flags int32, outFlags uintptr) int32 {
 	rc := openDurable(tls, vfs, name, file, flags, outFlags)
@@ -34,28 +36,28 @@ func openJoined(tls *libc.TLS, vfs, name, file uintptr, flags int32, outFlags ui
 	if p == 0 {
 		return rc // the file works without a buffer
 	}
-	w, m := at[walFile](p), *at[sqlite3.Tsqlite3_io_methods](*methodsOf(file))
+	w, m := sqlitec.At[walFile](p), *sqlitec.At[sqlite3.Tsqlite3_io_methods](*methodsOf(file))
 	*w = walFile{parent: m}
-	m.FxWrite, m.FxRead, m.FxSync = toC[ioFunc](write), toC[ioFunc](read), toC[syncFunc](syncFile)
-	m.FxTruncate, m.FxFileSize, m.FxClose = toC[truncateFunc](truncate), toC[sizeFunc](fileSize), toC[closeFunc](closeFile)
+	m.FxWrite, m.FxRead, m.FxSync = sqlitec.ToC[ioFunc](write), sqlitec.ToC[ioFunc](read), sqlitec.ToC[syncFunc](syncFile)
+	m.FxTruncate, m.FxFileSize, m.FxClose = sqlitec.ToC[truncateFunc](truncate), sqlitec.ToC[sizeFunc](fileSize), sqlitec.ToC[closeFunc](closeFile)
 	w.methods, *methodsOf(file) = m, p
 
 	w.db = sqlite3.Xsqlite3_database_file_object(tls, name)
 	w.dbOriginal = *methodsOf(w.db)
-	w.dbParent = *at[sqlite3.Tsqlite3_io_methods](w.dbOriginal)
+	w.dbParent = *sqlitec.At[sqlite3.Tsqlite3_io_methods](w.dbOriginal)
 	w.dbMethods = w.dbParent
-	w.dbMethods.FxShmLock = toC[lockFunc](shmLock)
+	w.dbMethods.FxShmLock = sqlitec.ToC[lockFunc](shmLock)
 	*methodsOf(w.db) = p + unsafe.Offsetof(w.dbMethods)
 	return rc
 }
 
 // shmLock is a method of the database file.
 func shmLock(tls *libc.TLS, db uintptr, first, n, flags int32) int32 {
-	w := at[walFile](*methodsOf(db) - unsafe.Offsetof(walFile{}.dbMethods))
+	w := sqlitec.At[walFile](*methodsOf(db) - unsafe.Offsetof(walFile{}.dbMethods))
 	if first == writeLock && flags&sqlite3.SQLITE_SHM_UNLOCK != 0 {
 		w.n = 0
 	}
-	return toGo[lockFunc](w.dbParent.FxShmLock)(tls, db, first, n, flags)
+	return sqlitec.ToGo[lockFunc](w.dbParent.FxShmLock)(tls, db, first, n, flags)
 }
 
 // flush writes the buffer. After an error its frames are lost; see the package comment.
@@ -65,12 +67,12 @@ func (w *walFile) flush(tls *libc.TLS, file uintptr) int32 {
 	if n == 0 {
 		return sqlite3.SQLITE_OK
 	}
-	return toGo[ioFunc](w.parent.FxWrite)(tls, file, uintptr(unsafe.Pointer(&w.buf)), n, w.offset)
+	return sqlitec.ToGo[ioFunc](w.parent.FxWrite)(tls, file, uintptr(unsafe.Pointer(&w.buf)), n, w.offset)
 }
 
 // write receives a header or a page, which is at most 64 KiB.
 func write(tls *libc.TLS, file, data uintptr, n int32, offset int64) int32 {
-	w, b := walOf(file), unsafe.Slice(at[byte](data), n)
+	w, b := walOf(file), unsafe.Slice(sqlitec.At[byte](data), n)
 	if offset != w.offset+int64(w.n) || len(b) > len(w.buf[w.n:]) {
 		if rc := w.flush(tls, file); rc != sqlite3.SQLITE_OK {
 			return rc
@@ -94,7 +96,7 @@ func read(tls *libc.TLS, file, data uintptr, n int32, offset int64) int32 {
 	if rc := w.flush(tls, file); rc != sqlite3.SQLITE_OK {
 		return rc
 	}
-	return toGo[ioFunc](w.parent.FxRead)(tls, file, data, n, offset)
+	return sqlitec.ToGo[ioFunc](w.parent.FxRead)(tls, file, data, n, offset)
 }
 
 func syncFile(tls *libc.TLS, file uintptr, flags int32) int32 {
@@ -102,7 +104,7 @@ func syncFile(tls *libc.TLS, file uintptr, flags int32) int32 {
 	if rc := w.flush(tls, file); rc != sqlite3.SQLITE_OK {
 		return rc
 	}
-	return toGo[syncFunc](w.parent.FxSync)(tls, file, flags)
+	return sqlitec.ToGo[syncFunc](w.parent.FxSync)(tls, file, flags)
 }
 
 func truncate(tls *libc.TLS, file uintptr, size int64) int32 {
@@ -110,7 +112,7 @@ func truncate(tls *libc.TLS, file uintptr, size int64) int32 {
 	if rc := w.flush(tls, file); rc != sqlite3.SQLITE_OK {
 		return rc
 	}
-	return toGo[truncateFunc](w.parent.FxTruncate)(tls, file, size)
+	return sqlitec.ToGo[truncateFunc](w.parent.FxTruncate)(tls, file, size)
 }
 
 func fileSize(tls *libc.TLS, file, outSize uintptr) int32 {
@@ -118,13 +120,13 @@ func fileSize(tls *libc.TLS, file, outSize uintptr) int32 {
 	if rc := w.flush(tls, file); rc != sqlite3.SQLITE_OK {
 		return rc
 	}
-	return toGo[sizeFunc](w.parent.FxFileSize)(tls, file, outSize)
+	return sqlitec.ToGo[sizeFunc](w.parent.FxFileSize)(tls, file, outSize)
 }
 
 // closeFile closes the WAL, which SQLite does before it closes the database.
 func closeFile(tls *libc.TLS, file uintptr) int32 {
 	p, w := *methodsOf(file), walOf(file)
-	rc := toGo[closeFunc](w.parent.FxClose)(tls, file)
+	rc := sqlitec.ToGo[closeFunc](w.parent.FxClose)(tls, file)
 	*methodsOf(file), *methodsOf(w.db) = 0, w.dbOriginal
 	sqlite3.Xsqlite3_free(tls, p)
 	return rc

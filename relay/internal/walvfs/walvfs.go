@@ -36,10 +36,11 @@ package walvfs
 import (
 	"errors"
 	"sync"
-	"unsafe"
 
 	"modernc.org/libc"
 	sqlite3 "modernc.org/sqlite/lib"
+
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitec"
 )
 
 // Values of the vfs parameter in a database URI.
@@ -64,7 +65,7 @@ func Register() error { return registered() }
 var registered = sync.OnceValue(func() error {
 	tls := libc.NewTLS()
 	defer tls.Close()
-	if parent = at[sqlite3.Tsqlite3_vfs](sqlite3.Xsqlite3_vfs_find(tls, 0)); parent == nil {
+	if parent = sqlitec.At[sqlite3.Tsqlite3_vfs](sqlite3.Xsqlite3_vfs_find(tls, 0)); parent == nil {
 		return errors.New("register the SQLite VFS: SQLite could not be initialised")
 	}
 	return errors.Join(register(tls, Durable, openDurable), register(tls, Joined, openJoined))
@@ -72,13 +73,12 @@ var registered = sync.OnceValue(func() error {
 
 func register(tls *libc.TLS, name string, open openFunc) error {
 	cName, err := libc.CString(name)
-	p := sqlite3.Xsqlite3_malloc(tls, int32(unsafe.Sizeof(*parent)))
+	vfs := *parent
+	vfs.FzName, vfs.FxOpen, vfs.FxDelete = cName, sqlitec.ToC(open), sqlitec.ToC[deleteFunc](deleteDurably)
+	p := sqlitec.Alloc(tls, vfs)
 	if err != nil || p == 0 {
 		return errors.New("register the SQLite VFS: out of memory")
 	}
-	vfs := at[sqlite3.Tsqlite3_vfs](p)
-	*vfs = *parent
-	vfs.FzName, vfs.FxOpen, vfs.FxDelete = cName, toC(open), toC[deleteFunc](deleteDurably)
 	if sqlite3.Xsqlite3_vfs_register(tls, p, 0) != sqlite3.SQLITE_OK {
 		return errors.New("register the SQLite VFS: SQLite refused it")
 	}
@@ -99,12 +99,4 @@ type (
 	closeFunc    = func(tls *libc.TLS, file uintptr) int32
 )
 
-// at converts a pointer into SQLite's memory.
-func at[T any](p uintptr) *T { return *(**T)(unsafe.Pointer(&p)) }
-
-// toC and toGo convert function pointers, which the translated C code stores as Go
-// function values. f must not be a closure.
-func toC[F any](f F) uintptr  { return *(*uintptr)(unsafe.Pointer(&f)) }
-func toGo[F any](p uintptr) F { return *(*F)(unsafe.Pointer(&p)) }
-
-func methodsOf(file uintptr) *uintptr { return &at[sqlite3.Tsqlite3_file](file).FpMethods }
+func methodsOf(file uintptr) *uintptr { return &sqlitec.At[sqlite3.Tsqlite3_file](file).FpMethods }

@@ -2,7 +2,6 @@ package sqlite
 
 import (
 	"encoding/json"
-	"errors"
 
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
@@ -24,11 +23,8 @@ func TakeConfig(path string, schema int) (file []byte, err error) {
 	if schema < 2 { // no state table
 		return nil, nil
 	}
-	c, err := dbfile.Open(path, "rw", []string{"journal_mode(delete)", "trusted_schema(off)", "secure_delete(on)"})
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(dbfile.TranslateError(err, path), c.Close()) }()
-	err = c.Query(func(r row) error { return json.Unmarshal([]byte(r.Text(0)), &file) }, "DELETE FROM state WHERE name = ? RETURNING value", stateConfig)
+	err = dbfile.With(path, []string{"journal_mode(delete)", "trusted_schema(off)", "secure_delete(on)"}, func(c *conn) error {
+		return c.Query(func(r row) error { return json.Unmarshal([]byte(r.Text(0)), &file) }, "DELETE FROM state WHERE name = ? RETURNING value", stateConfig)
+	})
 	return file, err
 }

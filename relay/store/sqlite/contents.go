@@ -207,12 +207,12 @@ func (f *File) BadTimes(ctx context.Context) (n int64, table string, err error) 
 			if f.db.Info.Schema < look.since {
 				continue
 			}
-			if _, err := f.db.Conn.One(func(r row) {
-				if r.Int(0) > 0 {
-					n, table = n+r.Int(0), look.table
-				}
-			}, "SELECT count(*) FROM "+look.table+" WHERE "+look.bad, int64(dbfile.MaxTime)); err != nil {
+			found, err := f.db.Conn.Int("SELECT count(*) FROM "+look.table+" WHERE "+look.bad, int64(dbfile.MaxTime))
+			if err != nil {
 				return err
+			}
+			if found > 0 {
+				n, table = n+found, look.table
 			}
 		}
 		return nil

@@ -26,8 +26,8 @@ func (s *Store) ScanItems(ctx context.Context, damaged func(store.Item) error) e
 
 func (s *Store) scanTable(ctx context.Context, held bool, damaged func(store.Item) error) error {
 	var after, last int64 // rowids; mail that arrives during the scan is left out
-	err := s.View(ctx, func(r store.Reader) error {
-		_, err := r.(reader).Conn.One(func(r row) { last = r.Int(0) }, "SELECT max(rowid) FROM "+tables.ItemTable(held))
+	err := s.View(ctx, func(r store.Reader) (err error) {
+		last, err = r.(reader).Conn.Int("SELECT max(rowid) FROM " + tables.ItemTable(held))
 		return err
 	})
 	for err == nil && after < last {

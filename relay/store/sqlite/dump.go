@@ -2,7 +2,6 @@ package sqlite
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -62,9 +61,5 @@ func Upgrade(path string) (err error) {
 	if err := Fold(path); err != nil {
 		return err
 	}
-	c, err := dbfile.Open(path, "rw", dbfile.PrivatePragmas)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dbfile.TranslateError(dbfile.Migrate(c, dbfile.MigrateOptions{Now: time.Now}), path), c.Close())
+	return dbfile.With(path, dbfile.PrivatePragmas, func(c *conn) error { return dbfile.Migrate(c, dbfile.MigrateOptions{Now: time.Now}) })
 }

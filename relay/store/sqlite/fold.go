@@ -22,11 +22,11 @@ func Fold(path string) (err error) {
 	if _, err := dbfile.CheckFormat(path); err != nil {
 		return err
 	}
-	c, err := dbfile.Open(path, "rw", []string{"synchronous(full)", "busy_timeout(5000)", "trusted_schema(off)"})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(dbfile.TranslateError(err, path), c.Close()) }()
+	return dbfile.With(path, []string{"synchronous(full)", "busy_timeout(5000)", "trusted_schema(off)"}, removeWAL)
+}
+
+// removeWAL checkpoints the whole WAL and switches the database to a rollback journal.
+func removeWAL(c *conn) error {
 	if err := c.Query(func(r row) error {
 		if r.Int(0) != 0 {
 			return ErrBusy
@@ -92,13 +92,9 @@ func stopped(dir string, fn func(reader) error) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, guard.Release()) }()                                                 // closing checkpoints the WAL
-	c, err := dbfile.Open(path, "rw", []string{"query_only(on)", "busy_timeout(5000)", "trusted_schema(off)"}) // rw: a log is read only with an index beside it
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(dbfile.TranslateError(err, path), c.Close()) }()
-	return fn(reader{Conn: c})
+	defer func() { err = errors.Join(err, guard.Release()) }() // closing checkpoints the WAL
+	// SQLite reads a WAL only if it can write the WAL's index.
+	return dbfile.With(path, []string{"query_only(on)", "busy_timeout(5000)", "trusted_schema(off)"}, func(c *conn) error { return fn(reader{Conn: c}) })
 }
 
 // MakeFolder creates a store's folder and its missing parents, and makes them durable. A

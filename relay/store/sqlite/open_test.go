@@ -486,3 +486,6 @@ func TestOpenWritesNothing(t *testing.T) {
 		t.Error("the file was changed by an open; want its bytes as they were")
 	}
 }
+
+// own returns the implementation of a transaction.
+func own(t store.Tx) *tx { return t.(*tx) }

@@ -39,7 +39,7 @@ func (s *Store) RekeyThen(ctx context.Context, from wire.PublicKey, to wire.Priv
 	}
 	defer func() { _ = s.tempStore(context.WithoutCancel(ctx), "memory") }() // else it is only slower
 	err = s.Update(ctx, func(tx store.Tx) error {
-		t := own(tx)
+		t := tx.(*tables.Tx)
 		in, err := t.Info()
 		if err != nil {
 			return err
@@ -79,13 +79,9 @@ func (did Rekeyed) alert() store.Alert {
 // tempStore says where the writer puts what it sets aside.
 func (s *Store) tempStore(ctx context.Context, where string) error {
 	return s.send(ctx, &call{direct: func(c *conn) error {
-		_, err := c.Exec("PRAGMA temp_store = " + where)
-		return dbfile.TranslateError(err, s.path)
+		return dbfile.TranslateError(c.Run("PRAGMA temp_store = "+where), s.path)
 	}})
 }
-
-// own is the transaction as this package knows it.
-func own(t store.Tx) *tx { return t.(*tx) }
 
 // FormerKeys returns the fingerprints of the relay keys that the store in dir had
 // before key, according to its log. The store may be damaged or missing, and is not

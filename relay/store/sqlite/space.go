@@ -132,10 +132,7 @@ func (s *space) giveReserve() (gave bool) {
 // holes would give nothing back.
 func (s *space) keepReserve() {
 	_, size, err := s.measure(s.dir)
-	if err != nil {
-		return
-	}
-	if s.low.Load() || s.missing(size) == 0 {
+	if err != nil || s.low.Load() || s.missing(size) == 0 {
 		return
 	}
 	if err := writeReserve(s.reserve, reserve(size)); err != nil {

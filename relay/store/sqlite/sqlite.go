@@ -257,11 +257,7 @@ func (s *Store) create(o Options) error {
 	if err := f.Close(); err != nil {
 		return err
 	}
-	c, err := dbfile.Open(s.path, "rw", nil)
-	if err != nil {
-		return err
-	}
-	return dbfile.TranslateError(errors.Join(c.Drain(dbfile.NewStorePragmas...), c.Close()), s.path)
+	return dbfile.With(s.path, nil, func(c *conn) error { return c.Drain(dbfile.NewStorePragmas...) })
 }
 
 // isForeignEntry reports whether e is not a file that a relay creates before its store.

@@ -58,11 +58,7 @@ func (t *Tx) deleteEnrolment(e store.Enrolment) error {
 			return err
 		}
 	}
-	u, err := t.QueueUsage(e.Key)
-	if err != nil {
-		return err
-	}
-	return t.moveAccount(e.Account, "", u)
+	return t.moveAccount(e.Key, e.Account, "")
 }
 
 // deletePublished deletes what a host has published, and its last-seen time.

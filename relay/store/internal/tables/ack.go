@@ -87,8 +87,7 @@ func (t *Tx) Acked(target wire.PublicKey) (int64, error) {
 	if p == nil {
 		return t.Reader.Acked(target)
 	}
-	through, ok := p.acked[target]
-	if ok {
+	if through, ok := p.acked[target]; ok {
 		return through, nil
 	}
 	through, err := t.Reader.Acked(target)

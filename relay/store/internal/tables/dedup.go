@@ -57,7 +57,7 @@ func (r Reader) findDedup(k store.DedupKey, recent keyLister) (dedupEntry, error
 	if err != nil || len(senders)+len(targets) == 0 {
 		return d, cmp.Or(err, store.ErrNotFound)
 	}
-	if hasLineages := r.Conn.Schema == 0 || r.Conn.Schema >= 7; hasLineages && max(len(senders), len(targets)) == formerKeys {
+	if r.hasSchema(7) && max(len(senders), len(targets)) == formerKeys {
 		if d, complete, err := r.DedupByLineage(k); complete || !errors.Is(err, store.ErrNotFound) {
 			return d, err
 		}

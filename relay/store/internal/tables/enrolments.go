@@ -97,11 +97,7 @@ func (t *Tx) PutEnrolment(e store.Enrolment) error {
 		}
 	}
 	if was.Account != e.Account { // a queue may predate its host's enrolment
-		q, err := t.counters.queue(e.Key)
-		if err != nil {
-			return err
-		}
-		if err := t.moveAccount(was.Account, e.Account, q.now.Usage); err != nil {
+		if err := t.moveAccount(e.Key, was.Account, e.Account); err != nil {
 			return err
 		}
 	}
@@ -122,11 +118,7 @@ func (t *Tx) PutRevoked(e store.Enrolment) error {
 	if err := t.WriteEnrolment(e, ""); err != nil {
 		return err
 	}
-	u, err := t.QueueUsage(e.Key)
-	if err != nil {
-		return err
-	}
-	return t.moveAccount("", e.Account, u)
+	return t.moveAccount(e.Key, "", e.Account)
 }
 
 func (t *Tx) Revoke(key wire.PublicKey, at time.Time) (bool, error) {

@@ -13,11 +13,8 @@ func policyOf(r Row) store.Policy {
 	return store.Policy{Kind: r.Text(0), Subject: r.Text(1), Value: []byte(r.Text(2)), ChangedAt: r.Time(3)}
 }
 
-// hasPolicies is false for a file of an older schema.
-func (r Reader) hasPolicies() bool { return r.Conn.Schema == 0 || r.Conn.Schema >= 8 }
-
 func (r Reader) Policy(kind, subject string) (p store.Policy, err error) {
-	if !r.hasPolicies() {
+	if !r.hasSchema(8) {
 		return p, store.ErrNotFound
 	}
 	return findOne(r.Conn, policyOf,
@@ -25,7 +22,7 @@ func (r Reader) Policy(kind, subject string) (p store.Policy, err error) {
 }
 
 func (r Reader) Policies(kind, after string, each func(store.Policy) bool) error {
-	if !r.hasPolicies() {
+	if !r.hasSchema(8) {
 		return nil
 	}
 	return r.list(func(row Row) bool { return each(policyOf(row)) }, span{
@@ -35,7 +32,7 @@ func (r Reader) Policies(kind, after string, each func(store.Policy) bool) error
 }
 
 func (r Reader) PoliciesOf(subject string) ([]store.Policy, error) {
-	if !r.hasPolicies() {
+	if !r.hasSchema(8) {
 		return nil, nil
 	}
 	return Collect(r.Conn, policyOf,

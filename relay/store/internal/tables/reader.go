@@ -9,6 +9,9 @@ import (
 // Reader implements [store.Reader] on one connection.
 type Reader struct{ Conn *Conn }
 
+// hasSchema reports whether the database has the tables of a schema version.
+func (r Reader) hasSchema(version int) bool { return r.Conn.Schema == 0 || r.Conn.Schema >= version }
+
 // found turns "no row" into store.ErrNotFound.
 func found(ok bool, err error) error {
 	if err == nil && !ok {

@@ -19,7 +19,7 @@ func RollupOf(r Row) store.Rollup {
 }
 
 func (r Reader) Rollups(step time.Duration, from, to time.Time) ([]store.Rollup, error) {
-	if r.Conn.Schema != 0 && r.Conn.Schema < 8 {
+	if !r.hasSchema(8) {
 		return nil, nil
 	}
 	return Collect(r.Conn, RollupOf,

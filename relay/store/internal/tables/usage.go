@@ -107,7 +107,12 @@ func (t *Tx) Uncharge(it store.Item) error {
 	return t.counters.leave(it.Target, it.Sender, account, store.Usage{Items: 1, Bytes: it.Size}, it.Held)
 }
 
-func (t *Tx) moveAccount(from, to string, u store.Usage) error {
+// moveAccount moves the usage of a queue from one account to another. "" means no account.
+func (t *Tx) moveAccount(target wire.PublicKey, from, to string) error {
+	u, err := t.QueueUsage(target)
+	if err != nil {
+		return err
+	}
 	if err := t.counters.chargeAccount(from, minus(u)); err != nil {
 		return err
 	}

@@ -72,8 +72,7 @@ func Migrate(c *tables.Conn, o MigrateOptions) (err error) {
 	defer func() {
 		if err != nil {
 			c.Failed = nil
-			_, e := c.Exec("ROLLBACK")
-			err = fmt.Errorf("migrate to schema %d: %w", len(Migrations), errors.Join(err, e))
+			err = fmt.Errorf("migrate to schema %d: %w", len(Migrations), errors.Join(err, c.Run("ROLLBACK")))
 		}
 	}()
 	if err := c.Run("BEGIN IMMEDIATE"); err != nil {

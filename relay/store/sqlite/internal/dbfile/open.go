@@ -48,6 +48,17 @@ func Open(path, mode string, pragmas []string) (*tables.Conn, error) {
 	return OpenVFS(walvfs.Durable, path, mode, pragmas)
 }
 
+// With runs fn on a new read-write connection to path, translates its error, and closes
+// the connection.
+func With(path string, pragmas []string, fn func(*tables.Conn) error) (err error) {
+	c, err := Open(path, "rw", pragmas)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	return TranslateError(fn(c), path)
+}
+
 // OpenVFS is like Open, but uses the given VFS of package walvfs.
 func OpenVFS(vfs, path, mode string, pragmas []string) (*tables.Conn, error) {
 	addr, err := URI(path, mode, pragmas)

@@ -129,8 +129,7 @@ func (c *carry) run(ctx context.Context, path, current string) (Result, error) {
 			err = tables.Tag(dbfile.TranslateError(err, current), ErrReplaced)
 		}
 		c.t.Conn.Failed = nil
-		_, e := c.t.Conn.Exec("ROLLBACK")
-		return Result{}, errors.Join(err, e)
+		return Result{}, errors.Join(err, c.t.Conn.Run("ROLLBACK"))
 	}
 	if err := c.t.Conn.Run("COMMIT"); err != nil || !c.checksAfterCommit() {
 		return c.done, err

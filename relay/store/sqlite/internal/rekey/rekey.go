@@ -29,18 +29,10 @@ type Receipt struct {
 	NoticesLeft int64 `json:"notices_left,omitempty"`
 }
 
-// Bind makes to the store's key in place of from, and counts the notices in did.
+// Bind replaces the store's key from with to. It signs the queued and held expiry notices
+// again, keeping their IDs and seqs, and counts them in did. All dedup rows of notices
+// move to the new key, so that no sender gets a notice twice.
 func Bind(t *tables.Tx, from wire.PublicKey, to wire.PrivateKey, did *Receipt) error {
-	if err := signAgain(t, from, to, did); err != nil {
-		return err
-	}
-	return t.SetMeta("relay_pubkey", to.Public())
-}
-
-// signAgain signs the notices in queues and in quarantine with the new key. They
-// keep id, number and place. What remembers them, dedup rows included of those
-// long taken, follows to the new key: no sender is told twice.
-func signAgain(t *tables.Tx, from wire.PublicKey, to wire.PrivateKey, did *Receipt) error {
 	if err := t.Conn.Run("UPDATE OR REPLACE dedup SET sender_pubkey = ? WHERE sender_pubkey = ?", to.Public(), from); err != nil {
 		return err
 	}
@@ -58,7 +50,7 @@ func signAgain(t *tables.Tx, from wire.PublicKey, to wire.PrivateKey, did *Recei
 			n = len(notices)
 		}
 	}
-	return nil
+	return t.SetMeta("relay_pubkey", to.Public())
 }
 
 // BatchSize is the number of notices that Bind holds in memory.

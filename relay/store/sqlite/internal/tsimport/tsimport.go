@@ -169,6 +169,5 @@ func (o *Job) fill(ctx context.Context, f *foreign, c *tables.Conn) (did Result,
 	if err := i.t.AppendLog(now, "import", receipt); err != nil {
 		return did, err
 	}
-	_, err = c.Exec("COMMIT")
-	return did, err
+	return did, c.Run("COMMIT")
 }
