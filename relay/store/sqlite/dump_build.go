@@ -141,3 +141,10 @@ func readPart(ctx context.Context, src dump.Source, where map[string]string, fn 
 		return fn(reader{Conn: c})
 	})
 }
+
+// StateOf is StateAtRest for a store in another backend.
+func StateOf(ctx context.Context, src dump.Source, name string) (value []byte, err error) {
+	err = readPart(ctx, src, map[string]string{"state": "name = '" + strings.ReplaceAll(name, "'", "''") + "'"},
+		func(r reader) (err error) { value, err = r.State(name); return err })
+	return value, err
+}

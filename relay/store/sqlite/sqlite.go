@@ -28,6 +28,14 @@ const (
 	reserveName = "reserve"
 )
 
+// Short names for the types that most of this package uses.
+type (
+	conn   = tables.Conn
+	row    = tables.Row
+	reader = tables.Reader
+	tx     = tables.Tx
+)
+
 // Options say how a store is opened. The zero value of each field is usable.
 type Options struct {
 	Dir string

@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	sqlite3 "modernc.org/sqlite/lib"
 
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
+	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
@@ -380,4 +382,19 @@ func (w *writer) isolate(group []*call) {
 		}
 	}
 	w.rollback()
+}
+
+// Connection pragmas go into the address: one sent later would reach only the
+// connection it was sent on.
+func writerPragmas(logPages int64) []string {
+	return []string{
+		"journal_mode(wal)", "synchronous(full)", "busy_timeout(5000)",
+		"foreign_keys(on)", "trusted_schema(off)", "temp_store(memory)", "cache_size(-16384)",
+		fmt.Sprintf("journal_size_limit(%d)", walLimit(logPages)), fmt.Sprintf("wal_autocheckpoint(%d)", logPages),
+	}
+}
+
+// openWriter opens a store's writing connection.
+func openWriter(path string, logPages int64) (*conn, error) {
+	return dbfile.OpenVFS(walvfs.Joined, path, "rw", writerPragmas(logPages))
 }

@@ -1,7 +1,10 @@
 package tables
 
 import (
+	"bytes"
 	"database/sql/driver"
+	"encoding/json"
+	"fmt"
 	"strconv"
 	"time"
 
@@ -65,4 +68,31 @@ func MetaValue(k string, v driver.Value) driver.Value {
 		return n
 	}
 	return string(b)
+}
+
+func (r Reader) State(name string) (value []byte, err error) {
+	if name == store.StateHasPolicies {
+		return r.anyPolicy()
+	}
+	ok, err := r.Conn.One(func(row Row) { value = []byte(row.Text(0)) }, "SELECT value FROM state WHERE name = ?", name)
+	return value, found(ok, err)
+}
+
+func (t *Tx) SetState(name string, value []byte) (err error) {
+	if value == nil {
+		return t.Conn.Run("DELETE FROM state WHERE name = ?", name)
+	}
+	if bytes.IndexByte(value, 0) >= 0 { // SQLite's json_valid stops at a zero byte
+		return t.Conn.fail(fmt.Errorf("state %s is not valid JSON: it has a zero byte", name))
+	}
+	return t.Conn.Run(upsert("state", "name", "name, value"), name, string(value))
+}
+
+// SetJSON stores v as JSON in the state table.
+func (t *Tx) SetJSON(name string, v any) error {
+	value, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return t.SetState(name, value)
 }

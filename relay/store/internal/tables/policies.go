@@ -46,3 +46,11 @@ func (t *Tx) SetPolicy(p store.Policy) error {
 	return t.Conn.Run(InsertPolicy+"changed_at = "+larger("excluded.changed_at", "policies.changed_at + 1"),
 		p.Kind, p.Subject, Optional(string(p.Value)), p.ChangedAt)
 }
+
+// anyPolicy computes the value of [store.StateHasPolicies].
+func (r Reader) anyPolicy() ([]byte, error) {
+	if !r.hasSchema(8) {
+		return nil, store.ErrNotFound
+	}
+	return findOne(r.Conn, func(Row) []byte { return []byte("true") }, "SELECT kind FROM policies WHERE value IS NOT NULL LIMIT 1")
+}

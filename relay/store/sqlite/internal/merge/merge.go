@@ -388,8 +388,3 @@ func (c *carry) attempt(fn func() error) error {
 func (c *carry) warn(format string, args ...any) {
 	c.done.Warnings = append(c.done.Warnings, fmt.Sprintf(format, args...))
 }
-
-// rotatedAway reports whether a key has a successor.
-func (c *carry) rotatedAway(key wire.PublicKey) (bool, error) {
-	return c.t.Conn.Exists("SELECT 1 FROM rotations WHERE old_pubkey = ?", key)
-}

@@ -181,3 +181,8 @@ func (t *Transfer) SetAsideSchema(ctx context.Context) (name string, err error) 
 	err = t.c.QueryRow(ctx, "SELECT coalesce(max(nspname::text), '') FROM pg_namespace WHERE starts_with(nspname, $1)", setAsidePrefix).Scan(&name)
 	return name, err
 }
+
+// State returns a row of the store's state, or store.ErrNotFound.
+func (t *Transfer) State(ctx context.Context, name string) ([]byte, error) {
+	return sqlite.StateOf(ctx, source(t.c), name)
+}

@@ -118,3 +118,20 @@ func Sidecars(path string) (list []string, err error) {
 	}
 	return list, nil
 }
+
+// StateAtRest returns a row of the state of the store in dir, or store.ErrNotFound. The
+// caller must hold the store's lock, and the store must be closed.
+func StateAtRest(dir, name string) (value []byte, err error) {
+	err = stopped(dir, func(r reader) error {
+		in, err := r.Info()
+		if err != nil {
+			return err
+		}
+		if in.Schema < 2 {
+			return store.ErrNotFound
+		}
+		value, err = r.State(name)
+		return err
+	})
+	return value, err
+}
