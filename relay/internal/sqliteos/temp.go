@@ -42,14 +42,14 @@ func WithScratch(uri string) (string, error) {
 	if u.Path != "" {
 		dirs = append(dirs, filepath.Dir(u.Path))
 	}
-	name, err := register(q.Get("vfs"), append(dirs, safefile.TempDirs()...))
+	name, err := registerVFS(q.Get("vfs"), append(dirs, safefile.TempDirs()...))
 	q.Set("vfs", name)
 	file, _, _ := strings.Cut(uri, "?")
 	return file + "?" + q.Encode(), err
 }
 
-// vfs is what a registered VFS adds to its parent.
-type vfs struct {
+// scratchVFS is what a registered VFS adds to its parent.
+type scratchVFS struct {
 	parent uintptr
 	dirs   []string
 }
@@ -61,8 +61,8 @@ var (
 	objects sync.Map // *vfs and *tempFile, by their address in SQLite's memory
 )
 
-// register returns the name of a VFS for dirs. parent is "" for the default VFS.
-func register(parent string, dirs []string) (string, error) {
+// registerVFS returns the name of a VFS for dirs. parent is "" for the default VFS.
+func registerVFS(parent string, dirs []string) (string, error) {
 	mu.Lock()
 	defer mu.Unlock()
 	key := parent + "\x00" + strings.Join(dirs, "\x00")
@@ -84,9 +84,9 @@ func register(parent string, dirs []string) (string, error) {
 	base := sqlite3.Xsqlite3_vfs_find(tls, parentName)
 	if err == nil && methods != 0 && base != 0 {
 		v := *sqlitec.At[sqlite3.Tsqlite3_vfs](base)
-		v.FzName, v.FxOpen = ownName, sqlitec.ToC(open)
+		v.FzName, v.FxOpen = ownName, sqlitec.ToC(openFile)
 		if p := sqlitec.Alloc(tls, v); p != 0 && sqlite3.Xsqlite3_vfs_register(tls, p, 0) == sqlite3.SQLITE_OK {
-			objects.Store(p, &vfs{base, dirs})
+			objects.Store(p, &scratchVFS{base, dirs})
 			names[key] = name
 			return name, nil
 		}
@@ -94,20 +94,20 @@ func register(parent string, dirs []string) (string, error) {
 	return "", errors.Join(errors.New("register the SQLite VFS for temporary files"), err)
 }
 
-func object[T any](p uintptr) *T {
+func lookUp[T any](p uintptr) *T {
 	v, _ := objects.Load(p)
 	return v.(*T)
 }
 
-func open(tls *libc.TLS, self, name, file uintptr, flags int32, outFlags uintptr) int32 {
-	v := object[vfs](self)
+func openFile(tls *libc.TLS, self, name, file uintptr, flags int32, outFlags uintptr) int32 {
+	v := lookUp[scratchVFS](self)
 	if name != 0 {
 		parentOpen := sqlitec.ToGo[func(*libc.TLS, uintptr, uintptr, uintptr, int32, uintptr) int32](sqlitec.At[sqlite3.Tsqlite3_vfs](v.parent).FxOpen)
 		return parentOpen(tls, v.parent, name, file, flags, outFlags)
 	}
 	sqlitec.At[sqlite3.Tsqlite3_file](file).FpMethods = 0
 	t := &tempFile{dirs: v.dirs}
-	if rc := t.move(0); rc != sqlite3.SQLITE_OK {
+	if rc := t.moveToNextDir(0); rc != sqlite3.SQLITE_OK {
 		return rc
 	}
 	objects.Store(file, t)
@@ -126,23 +126,23 @@ type tempFile struct {
 	size, allowed int64    // it may grow to allowed before the free space is checked again
 }
 
-// growth is how much a file grows between two checks of the free space.
-const growth = 256 << 10
+// spaceCheckBytes is how much a file grows between two checks of the free space.
+const spaceCheckBytes = 256 << 10
 
-// space is replaced in tests.
-var space = safefile.Space
+// diskSpace is replaced in tests.
+var diskSpace = safefile.Space
 
 // leastFree equals store.LeastFree. Hosts do not import that package.
 func leastFree(disk int64) int64 { return min(32<<20, disk/10) }
 
-// fits reports whether dir has n bytes to spare, or does not report its space.
-func fits(dir string, n int64) bool {
-	free, disk, err := space(dir)
+// hasFreeSpace reports whether dir has n bytes to spare, or does not report its space.
+func hasFreeSpace(dir string, n int64) bool {
+	free, disk, err := diskSpace(dir)
 	return err != nil || disk == 0 || free-n >= leastFree(disk)
 }
 
-// move copies the file to the next folder in which it can grow to size.
-func (t *tempFile) move(size int64) int32 {
+// moveToNextDir copies the file to the next folder in which it can grow to size.
+func (t *tempFile) moveToNextDir(size int64) int32 {
 	rc := int32(sqlite3.SQLITE_IOERR_GETTEMPPATH)
 	if t.file != nil {
 		rc = sqlite3.SQLITE_FULL
@@ -151,14 +151,14 @@ func (t *tempFile) move(size int64) int32 {
 		dir := t.dirs[0]
 		t.dirs = t.dirs[1:]
 		f, err := createUnnamed(dir)
-		if err == nil && !fits(dir, size+growth) {
+		if err == nil && !hasFreeSpace(dir, size+spaceCheckBytes) {
 			err = syscall.ENOSPC
 		}
 		if err == nil && t.file != nil {
 			_, err = io.Copy(f, io.NewSectionReader(t.file, 0, t.size))
 		}
 		if err == nil {
-			f, t.file, t.dir, t.allowed = t.file, f, dir, size+growth
+			f, t.file, t.dir, t.allowed = t.file, f, dir, size+spaceCheckBytes
 		}
 		_ = f.Close() // the old or the unusable file, if any; its content is not needed
 		if err == nil {
@@ -183,10 +183,10 @@ func createUnnamed(dir string) (*os.File, error) {
 	return f, os.Remove(f.Name())
 }
 
-func (t *tempFile) write(b []byte, offset int64) int32 {
+func (t *tempFile) writeAt(b []byte, offset int64) int32 {
 	end := max(offset+int64(len(b)), t.size)
-	if end > t.allowed && fits(t.dir, end-t.size+growth) {
-		t.allowed = end + growth
+	if end > t.allowed && hasFreeSpace(t.dir, end-t.size+spaceCheckBytes) {
+		t.allowed = end + spaceCheckBytes
 	}
 	for {
 		if end <= t.allowed {
@@ -197,7 +197,7 @@ func (t *tempFile) write(b []byte, offset int64) int32 {
 				return sqlite3.SQLITE_IOERR_WRITE
 			}
 		}
-		if rc := t.move(end); rc != sqlite3.SQLITE_OK {
+		if rc := t.moveToNextDir(end); rc != sqlite3.SQLITE_OK {
 			return rc
 		}
 	}
@@ -215,34 +215,34 @@ func tempMethods() sqlite3.Tsqlite3_io_methods {
 			return sqlite3.SQLITE_OK
 		}),
 		FxWrite: sqlitec.ToC(func(_ *libc.TLS, file, data uintptr, n int32, offset int64) int32 {
-			return object[tempFile](file).write(unsafe.Slice(sqlitec.At[byte](data), n), offset)
+			return lookUp[tempFile](file).writeAt(unsafe.Slice(sqlitec.At[byte](data), n), offset)
 		}),
 		FxRead: sqlitec.ToC(func(_ *libc.TLS, file, data uintptr, n int32, offset int64) int32 {
 			b := unsafe.Slice(sqlitec.At[byte](data), n)
-			got, err := object[tempFile](file).file.ReadAt(b, offset)
+			got, err := lookUp[tempFile](file).file.ReadAt(b, offset)
 			if err == io.EOF {
 				clear(b[got:])
 				return sqlite3.SQLITE_IOERR_SHORT_READ
 			}
-			return result(err, sqlite3.SQLITE_IOERR_READ)
+			return resultCode(err, sqlite3.SQLITE_IOERR_READ)
 		}),
 		FxTruncate: sqlitec.ToC(func(_ *libc.TLS, file uintptr, size int64) int32 {
-			t := object[tempFile](file)
+			t := lookUp[tempFile](file)
 			t.size, t.allowed = size, size
-			return result(t.file.Truncate(size), sqlite3.SQLITE_IOERR_TRUNCATE)
+			return resultCode(t.file.Truncate(size), sqlite3.SQLITE_IOERR_TRUNCATE)
 		}),
 		FxFileSize: sqlitec.ToC(func(_ *libc.TLS, file, out uintptr) int32 {
-			*sqlitec.At[int64](out) = object[tempFile](file).size
+			*sqlitec.At[int64](out) = lookUp[tempFile](file).size
 			return sqlite3.SQLITE_OK
 		}),
 		FxClose: sqlitec.ToC(func(_ *libc.TLS, file uintptr) int32 {
 			defer objects.Delete(file)
-			return result(object[tempFile](file).file.Close(), sqlite3.SQLITE_IOERR_CLOSE)
+			return resultCode(lookUp[tempFile](file).file.Close(), sqlite3.SQLITE_IOERR_CLOSE)
 		}),
 	}
 }
 
-func result(err error, failure int32) int32 {
+func resultCode(err error, failure int32) int32 {
 	if err != nil {
 		return failure
 	}

@@ -26,7 +26,7 @@ var spilling = map[string]string{
 
 // query runs q with dirs as the only folders for temporary files.
 func query(t *testing.T, q string, dirs ...string) (n int, err error) {
-	name, err := register("", dirs)
+	name, err := registerVFS("", dirs)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,15 +42,15 @@ func query(t *testing.T, q string, dirs ...string) (n int, err error) {
 // test if temporary files take more, and returns the folders that were used.
 func disks(t *testing.T, spare map[string]int64) (used map[string]bool) {
 	used = map[string]bool{}
-	t.Cleanup(func() { space = safefile.Space })
-	space = func(dir string) (free, size int64, err error) {
+	t.Cleanup(func() { diskSpace = safefile.Space })
+	diskSpace = func(dir string) (free, size int64, err error) {
 		free = spare[dir]
 		for _, v := range objects.Range {
 			if f, ok := v.(*tempFile); ok && f.dir == dir {
 				free, used[dir] = free-f.size, true
 			}
 		}
-		if entries, _ := os.ReadDir(dir); free < -growth || len(entries) > 0 {
+		if entries, _ := os.ReadDir(dir); free < -spaceCheckBytes || len(entries) > 0 {
 			t.Errorf("got %d bytes to spare and the files %v; want the reserve intact and no names", free, entries)
 		}
 		return free + 32<<20, 1 << 30, nil
@@ -78,7 +78,7 @@ func TestTemporaryFilesMoveOnWhenSpaceIsShort(t *testing.T) {
 	}
 }
 
-func TestNoPlaceForTemporaryFiles(t *testing.T) {
+func TestNoFolderForTemporaryFiles(t *testing.T) {
 	small := t.TempDir()
 	disks(t, map[string]int64{small: 1 << 20})
 	for name, q := range spilling {
@@ -97,8 +97,8 @@ func TestOrderOfFolders(t *testing.T) {
 		t.Fatal(err)
 	}
 	var asked []string
-	t.Cleanup(func() { space = safefile.Space })
-	space = func(dir string) (int64, int64, error) { asked = append(asked, dir); return 0, 1 << 30, nil }
+	t.Cleanup(func() { diskSpace = safefile.Space })
+	diskSpace = func(dir string) (int64, int64, error) { asked = append(asked, dir); return 0, 1 << 30, nil }
 	uri, err := WithScratch("file:" + own + "/a.db?_pragma=cache_size(16)&scratch=" + filepath.Dir(preferred) + "/a+b%26c")
 	if err != nil {
 		t.Fatal(err)

@@ -158,17 +158,17 @@ func durableShmLock(tls *libc.TLS, db uintptr, first, n, flags int32) int32 {
 	}
 	rc := parentLock(tls, db, first, n, flags)
 	if rc == sqlite3.SQLITE_OK && flags == lock && first <= recoverLock && recoverLock < first+n {
-		if rc = f.wal.rewrite(tls); rc != sqlite3.SQLITE_OK {
+		if rc = f.wal.rewriteWAL(tls); rc != sqlite3.SQLITE_OK {
 			parentLock(tls, db, first, n, unlock)
 		}
 	}
 	return rc
 }
 
-// rewrite writes a WAL's bytes over themselves and syncs them. A sync alone would skip
+// rewriteWAL writes a WAL's bytes over themselves and syncs them. A sync alone would skip
 // pages whose writeback failed. A checkpoint is no substitute: it needs free space, and a
 // power cut during it would leave half of a transaction that the WAL on disk lacks.
-func (f *durableFile) rewrite(tls *libc.TLS) int32 {
+func (f *durableFile) rewriteWAL(tls *libc.TLS) int32 {
 	const block = 64 << 10
 	buf := tls.Alloc(block)
 	defer tls.Free(block)

@@ -38,21 +38,21 @@ func openJoined(tls *libc.TLS, vfs, name, file uintptr, flags int32, outFlags ui
 	}
 	w, m := sqlitec.At[walFile](p), *sqlitec.At[sqlite3.Tsqlite3_io_methods](*methodsOf(file))
 	*w = walFile{parent: m}
-	m.FxWrite, m.FxRead, m.FxSync = sqlitec.ToC[ioFunc](write), sqlitec.ToC[ioFunc](read), sqlitec.ToC[syncFunc](syncFile)
-	m.FxTruncate, m.FxFileSize, m.FxClose = sqlitec.ToC[truncateFunc](truncate), sqlitec.ToC[sizeFunc](fileSize), sqlitec.ToC[closeFunc](closeFile)
+	m.FxWrite, m.FxRead, m.FxSync = sqlitec.ToC[ioFunc](joinedWrite), sqlitec.ToC[ioFunc](joinedRead), sqlitec.ToC[syncFunc](joinedSync)
+	m.FxTruncate, m.FxFileSize, m.FxClose = sqlitec.ToC[truncateFunc](joinedTruncate), sqlitec.ToC[sizeFunc](joinedFileSize), sqlitec.ToC[closeFunc](joinedClose)
 	w.methods, *methodsOf(file) = m, p
 
 	w.db = sqlite3.Xsqlite3_database_file_object(tls, name)
 	w.dbOriginal = *methodsOf(w.db)
 	w.dbParent = *sqlitec.At[sqlite3.Tsqlite3_io_methods](w.dbOriginal)
 	w.dbMethods = w.dbParent
-	w.dbMethods.FxShmLock = sqlitec.ToC[lockFunc](shmLock)
+	w.dbMethods.FxShmLock = sqlitec.ToC[lockFunc](joinedShmLock)
 	*methodsOf(w.db) = p + unsafe.Offsetof(w.dbMethods)
 	return rc
 }
 
-// shmLock is a method of the database file.
-func shmLock(tls *libc.TLS, db uintptr, first, n, flags int32) int32 {
+// joinedShmLock is a method of the database file.
+func joinedShmLock(tls *libc.TLS, db uintptr, first, n, flags int32) int32 {
 	w := sqlitec.At[walFile](*methodsOf(db) - unsafe.Offsetof(walFile{}.dbMethods))
 	if first == writeLock && flags&sqlite3.SQLITE_SHM_UNLOCK != 0 {
 		w.n = 0
@@ -60,8 +60,8 @@ func shmLock(tls *libc.TLS, db uintptr, first, n, flags int32) int32 {
 	return sqlitec.ToGo[lockFunc](w.dbParent.FxShmLock)(tls, db, first, n, flags)
 }
 
-// flush writes the buffer. After an error its frames are lost; see the package comment.
-func (w *walFile) flush(tls *libc.TLS, file uintptr) int32 {
+// flushBuffer writes the buffer. After an error its frames are lost; see the package comment.
+func (w *walFile) flushBuffer(tls *libc.TLS, file uintptr) int32 {
 	n := w.n
 	w.n = 0
 	if n == 0 {
@@ -70,11 +70,11 @@ func (w *walFile) flush(tls *libc.TLS, file uintptr) int32 {
 	return sqlitec.ToGo[ioFunc](w.parent.FxWrite)(tls, file, uintptr(unsafe.Pointer(&w.buf)), n, w.offset)
 }
 
-// write receives a header or a page, which is at most 64 KiB.
-func write(tls *libc.TLS, file, data uintptr, n int32, offset int64) int32 {
+// joinedWrite receives a header or a page, which is at most 64 KiB.
+func joinedWrite(tls *libc.TLS, file, data uintptr, n int32, offset int64) int32 {
 	w, b := walOf(file), unsafe.Slice(sqlitec.At[byte](data), n)
 	if offset != w.offset+int64(w.n) || len(b) > len(w.buf[w.n:]) {
-		if rc := w.flush(tls, file); rc != sqlite3.SQLITE_OK {
+		if rc := w.flushBuffer(tls, file); rc != sqlite3.SQLITE_OK {
 			return rc
 		}
 	}
@@ -86,45 +86,45 @@ func write(tls *libc.TLS, file, data uintptr, n int32, offset int64) int32 {
 		w.committing = binary.BigEndian.Uint32(b[4:]) != 0 // the database size after a commit
 	}
 	if w.committing {
-		return w.flush(tls, file)
+		return w.flushBuffer(tls, file)
 	}
 	return sqlite3.SQLITE_OK
 }
 
-func read(tls *libc.TLS, file, data uintptr, n int32, offset int64) int32 {
+func joinedRead(tls *libc.TLS, file, data uintptr, n int32, offset int64) int32 {
 	w := walOf(file)
-	if rc := w.flush(tls, file); rc != sqlite3.SQLITE_OK {
+	if rc := w.flushBuffer(tls, file); rc != sqlite3.SQLITE_OK {
 		return rc
 	}
 	return sqlitec.ToGo[ioFunc](w.parent.FxRead)(tls, file, data, n, offset)
 }
 
-func syncFile(tls *libc.TLS, file uintptr, flags int32) int32 {
+func joinedSync(tls *libc.TLS, file uintptr, flags int32) int32 {
 	w := walOf(file)
-	if rc := w.flush(tls, file); rc != sqlite3.SQLITE_OK {
+	if rc := w.flushBuffer(tls, file); rc != sqlite3.SQLITE_OK {
 		return rc
 	}
 	return sqlitec.ToGo[syncFunc](w.parent.FxSync)(tls, file, flags)
 }
 
-func truncate(tls *libc.TLS, file uintptr, size int64) int32 {
+func joinedTruncate(tls *libc.TLS, file uintptr, size int64) int32 {
 	w := walOf(file)
-	if rc := w.flush(tls, file); rc != sqlite3.SQLITE_OK {
+	if rc := w.flushBuffer(tls, file); rc != sqlite3.SQLITE_OK {
 		return rc
 	}
 	return sqlitec.ToGo[truncateFunc](w.parent.FxTruncate)(tls, file, size)
 }
 
-func fileSize(tls *libc.TLS, file, outSize uintptr) int32 {
+func joinedFileSize(tls *libc.TLS, file, outSize uintptr) int32 {
 	w := walOf(file)
-	if rc := w.flush(tls, file); rc != sqlite3.SQLITE_OK {
+	if rc := w.flushBuffer(tls, file); rc != sqlite3.SQLITE_OK {
 		return rc
 	}
 	return sqlitec.ToGo[sizeFunc](w.parent.FxFileSize)(tls, file, outSize)
 }
 
-// closeFile closes the WAL, which SQLite does before it closes the database.
-func closeFile(tls *libc.TLS, file uintptr) int32 {
+// joinedClose closes the WAL, which SQLite does before it closes the database.
+func joinedClose(tls *libc.TLS, file uintptr) int32 {
 	p, w := *methodsOf(file), walOf(file)
 	rc := sqlitec.ToGo[closeFunc](w.parent.FxClose)(tls, file)
 	*methodsOf(file), *methodsOf(w.db) = 0, w.dbOriginal

@@ -60,18 +60,18 @@ const (
 var parent *sqlite3.Tsqlite3_vfs
 
 // Register makes both VFSs available. It may be called more than once.
-func Register() error { return registered() }
+func Register() error { return registerOnce() }
 
-var registered = sync.OnceValue(func() error {
+var registerOnce = sync.OnceValue(func() error {
 	tls := libc.NewTLS()
 	defer tls.Close()
 	if parent = sqlitec.At[sqlite3.Tsqlite3_vfs](sqlite3.Xsqlite3_vfs_find(tls, 0)); parent == nil {
 		return errors.New("register the SQLite VFS: SQLite could not be initialised")
 	}
-	return errors.Join(register(tls, Durable, openDurable), register(tls, Joined, openJoined))
+	return errors.Join(registerVFS(tls, Durable, openDurable), registerVFS(tls, Joined, openJoined))
 })
 
-func register(tls *libc.TLS, name string, open openFunc) error {
+func registerVFS(tls *libc.TLS, name string, open openFunc) error {
 	cName, err := libc.CString(name)
 	vfs := *parent
 	vfs.FzName, vfs.FxOpen, vfs.FxDelete = cName, sqlitec.ToC(open), sqlitec.ToC[deleteFunc](deleteDurably)

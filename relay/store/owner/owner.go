@@ -14,14 +14,14 @@ import (
 	"syscall"
 )
 
-// give gives a file or a folder that this process has made, and has open, to the
+// chownToFolderOwner gives a file or a folder that this process has made, and has open, to the
 // owner of the folder it stands in. Only root can. Where even root may not, it stays
 // root's: whoever cannot open it is told so.
 //
 // The owner of that folder may be hostile, and may have put something else in the
 // place of what was made. So nothing is given away but what root has, under one name,
 // and that name in the very folder whose owner gets it.
-func give(f *os.File) {
+func chownToFolderOwner(f *os.File) {
 	if os.Geteuid() != 0 {
 		return
 	}
@@ -34,22 +34,22 @@ func give(f *os.File) {
 	if err != nil {
 		return
 	}
-	there, err := dir.Lstat(filepath.Base(f.Name()))
+	current, err := dir.Lstat(filepath.Base(f.Name()))
 	if err != nil {
 		return
 	}
-	made, err := f.Stat()
-	if err != nil || !os.SameFile(made, there) {
+	created, err := f.Stat()
+	if err != nil || !os.SameFile(created, current) {
 		return
 	}
-	to, is := sys(folder), sys(made)
-	if to == nil || is == nil || to.Uid == 0 || is.Uid != 0 || !made.IsDir() && is.Nlink != 1 {
+	to, is := sysStat(folder), sysStat(created)
+	if to == nil || is == nil || to.Uid == 0 || is.Uid != 0 || !created.IsDir() && is.Nlink != 1 {
 		return
 	}
 	_ = f.Chown(int(to.Uid), int(to.Gid))
 }
 
-func sys(st fs.FileInfo) *syscall.Stat_t {
+func sysStat(st fs.FileInfo) *syscall.Stat_t {
 	s, _ := st.Sys().(*syscall.Stat_t)
 	return s
 }
@@ -58,7 +58,7 @@ func sys(st fs.FileInfo) *syscall.Stat_t {
 func OpenFile(path string, flag int, perm fs.FileMode) (*os.File, error) {
 	f, err := os.OpenFile(path, flag, perm)
 	if err == nil {
-		give(f)
+		chownToFolderOwner(f)
 	}
 	return f, err
 }
@@ -67,7 +67,7 @@ func OpenFile(path string, flag int, perm fs.FileMode) (*os.File, error) {
 func CreateTemp(dir, pattern string) (*os.File, error) {
 	f, err := os.CreateTemp(dir, pattern)
 	if err == nil {
-		give(f)
+		chownToFolderOwner(f)
 	}
 	return f, err
 }
@@ -77,7 +77,7 @@ func Mkdir(path string, perm fs.FileMode) error {
 	if err := os.Mkdir(path, perm); err != nil {
 		return err
 	}
-	giveFolder(path)
+	chownFolder(path)
 	return nil
 }
 
@@ -86,8 +86,8 @@ func MkdirAll(path string, perm fs.FileMode) error {
 	if st, err := os.Stat(path); err == nil && st.IsDir() {
 		return nil
 	}
-	if above := filepath.Dir(path); above != path {
-		if err := MkdirAll(above, perm); err != nil {
+	if parent := filepath.Dir(path); parent != path {
+		if err := MkdirAll(parent, perm); err != nil {
 			return err
 		}
 	}
@@ -102,12 +102,12 @@ func MkdirAll(path string, perm fs.FileMode) error {
 func MkdirTemp(dir, pattern string) (string, error) {
 	path, err := os.MkdirTemp(dir, pattern)
 	if err == nil {
-		giveFolder(path)
+		chownFolder(path)
 	}
 	return path, err
 }
 
-func giveFolder(path string) {
+func chownFolder(path string) {
 	if os.Geteuid() != 0 {
 		return
 	}
@@ -115,14 +115,14 @@ func giveFolder(path string) {
 	if err != nil {
 		return
 	}
-	give(f)
+	chownToFolderOwner(f)
 	_ = f.Close() // nothing was written
 }
 
 // Ours reports whether the file at path, of which st is known, is one that this
 // process could have made there: its own or, for root, the folder's owner's.
 func Ours(path string, st fs.FileInfo) bool {
-	s := sys(st)
+	s := sysStat(st)
 	if s == nil {
 		return false
 	}
@@ -130,15 +130,17 @@ func Ours(path string, st fs.FileInfo) bool {
 		return true
 	}
 	folder, err := os.Stat(filepath.Dir(path))
-	return err == nil && os.Geteuid() == 0 && sys(folder) != nil && sys(folder).Uid == s.Uid
+	return err == nil && os.Geteuid() == 0 && sysStat(folder) != nil && sysStat(folder).Uid == s.Uid
 }
 
 // Same reports whether two files have the same owner.
-func Same(a, b fs.FileInfo) bool { return sys(a) != nil && sys(b) != nil && sys(a).Uid == sys(b).Uid }
+func Same(a, b fs.FileInfo) bool {
+	return sysStat(a) != nil && sysStat(b) != nil && sysStat(a).Uid == sysStat(b).Uid
+}
 
 // Links returns the number of hard links to a file.
 func Links(st fs.FileInfo) int {
-	if s := sys(st); s != nil {
+	if s := sysStat(st); s != nil {
 		return int(s.Nlink)
 	}
 	return 1
@@ -147,16 +149,16 @@ func Links(st fs.FileInfo) int {
 // Whose tells the mode and the owner of a file, or of the nearest folder above it that
 // can be looked at, and who asks: words to put behind an error.
 func Whose(path string) string {
-	p, st := nearest(path)
+	p, st := nearestExisting(path)
 	if st == nil {
 		return fmt.Sprintf(" (%s does not exist)", filepath.Dir(path))
 	}
-	return fmt.Sprintf(" (%s: mode %s, owner uid %d, running as uid %d)", p, st.Mode(), sys(st).Uid, os.Geteuid())
+	return fmt.Sprintf(" (%s: mode %s, owner uid %d, running as uid %d)", p, st.Mode(), sysStat(st).Uid, os.Geteuid())
 }
 
-func nearest(path string) (string, fs.FileInfo) {
+func nearestExisting(path string) (string, fs.FileInfo) {
 	for _, p := range []string{path, filepath.Dir(path)} {
-		if st, err := os.Stat(p); err == nil && sys(st) != nil {
+		if st, err := os.Stat(p); err == nil && sysStat(st) != nil {
 			return p, st
 		}
 	}
@@ -170,6 +172,6 @@ func Explain(err error) error {
 	if !errors.Is(err, fs.ErrPermission) || !errors.As(err, &at) {
 		return err
 	}
-	p, _ := nearest(at.Path)
+	p, _ := nearestExisting(at.Path)
 	return fmt.Errorf("%w%s: run the command as its owner, or run chown %d %s", err, Whose(at.Path), os.Geteuid(), p)
 }

@@ -14,16 +14,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 )
 
-const somebody = 10001
+const otherUID = 10001
 
-// theirs is a folder of somebody else, for a test that runs as root.
-func theirs(t *testing.T) string {
+// otherUsersFolder is a folder of somebody else, for a test that runs as root.
+func otherUsersFolder(t *testing.T) string {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("only root can give files away")
 	}
 	dir := filepath.Join(t.TempDir(), "store")
-	if err := errors.Join(os.Mkdir(dir, 0o700), os.Chown(dir, somebody, somebody)); err != nil {
+	if err := errors.Join(os.Mkdir(dir, 0o700), os.Chown(dir, otherUID, otherUID)); err != nil {
 		t.Fatal(err)
 	}
 	return dir
@@ -39,8 +39,8 @@ func uid(t *testing.T, path string) uint32 {
 }
 
 // Whatever root makes in somebody's folder is theirs; in its own it stays root's.
-func TestRootMakesForTheOwner(t *testing.T) {
-	dir := theirs(t)
+func TestRootCreatesFilesForTheFolderOwner(t *testing.T) {
+	dir := otherUsersFolder(t)
 	makes := map[string]func(dir string) (string, error){
 		"file": func(dir string) (string, error) {
 			f, err := owner.OpenFile(filepath.Join(dir, "file"), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
@@ -66,7 +66,7 @@ func TestRootMakesForTheOwner(t *testing.T) {
 		},
 	}
 	for name, do := range makes {
-		for at, want := range map[string]uint32{dir: somebody, t.TempDir(): 0} {
+		for at, want := range map[string]uint32{dir: otherUID, t.TempDir(): 0} {
 			path, err := do(at)
 			if err != nil {
 				t.Errorf("%s: %v", name, err)
@@ -86,7 +86,7 @@ func TestRootMakesForTheOwner(t *testing.T) {
 
 // The folder's owner gets nothing by putting a link in the place of what root makes.
 func TestNothingElseIsGivenAway(t *testing.T) {
-	dir, root := theirs(t), t.TempDir()
+	dir, root := otherUsersFolder(t), t.TempDir()
 	secret := filepath.Join(root, "secret")
 	if err := os.WriteFile(secret, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -108,8 +108,8 @@ func TestNothingElseIsGivenAway(t *testing.T) {
 }
 
 func TestOurs(t *testing.T) {
-	dir := theirs(t)
-	for want, who := range map[bool]int{true: somebody, false: 4711} {
+	dir := otherUsersFolder(t)
+	for want, who := range map[bool]int{true: otherUID, false: 4711} {
 		path := filepath.Join(dir, fmt.Sprint(who))
 		if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Chown(path, who, who)); err != nil {
 			t.Fatal(err)

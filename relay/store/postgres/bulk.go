@@ -22,7 +22,7 @@ func withConn(ctx context.Context, url string, fn func(c *pgx.Conn) error) error
 	}
 	c, err := pgx.ConnectConfig(ctx, config)
 	if err == nil {
-		defer hangUp(c.PgConn())
+		defer closeConn(c.PgConn())
 		err = fn(c)
 		if lost := c.IsClosed() || errors.As(err, new(*net.OpError)); !lost && !errors.As(err, new(*pgconn.PgError)) || isOutage(err) {
 			return err
@@ -31,7 +31,7 @@ func withConn(ctx context.Context, url string, fn func(c *pgx.Conn) error) error
 	if err != nil && ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return plain(err)
+	return translateError(err)
 }
 
 // inTransaction runs fn in a transaction without time limits, and commits it.
@@ -48,15 +48,15 @@ func inTransaction(ctx context.Context, c *pgx.Conn, begin string, fn func() err
 		return err
 	}
 	if _, err = c.Exec(ctx, "COMMIT"); err != nil && begin == beginWrite {
-		return fmt.Errorf("%w: %v", store.ErrUnknownOutcome, plain(err))
+		return fmt.Errorf("%w: %v", store.ErrUnknownOutcome, translateError(err))
 	}
 	return err
 }
 
 const beginWrite = "BEGIN ISOLATION LEVEL READ COMMITTED"
 
-// snapshot runs fn on one snapshot of the store, with its own connection.
-func (s *Store) snapshot(ctx context.Context, fn func(c *pgx.Conn) error) error {
+// withSnapshot runs fn on one snapshot of the store, with its own connection.
+func (s *Store) withSnapshot(ctx context.Context, fn func(c *pgx.Conn) error) error {
 	return s.limitedSnapshot(ctx, idleCopy, fn)
 }
 

@@ -13,7 +13,7 @@ var _ store.ItemScanner = (*Store)(nil)
 
 // Check implements [store.Store].
 func (s *Store) Check(ctx context.Context) error {
-	return s.read(ctx, func(r tables.Reader) error {
+	return s.viewUnlimited(ctx, func(r tables.Reader) error {
 		faults, err := tables.CheckRows(r.Conn, 0)
 		if err != nil {
 			return err

@@ -56,7 +56,7 @@ func emptyURL(t *testing.T, o Options) string {
 		if err := withConn(t.Context(), d.direct, func(c *pgx.Conn) error {
 			return inTransaction(t.Context(), c, beginWrite, func() error {
 				_, err := c.Exec(t.Context(), emptyStore)
-				return errors.Join(err, initialize(t.Context(), c, o))
+				return errors.Join(err, initMeta(t.Context(), c, o))
 			})
 		}); err != nil {
 			t.Fatal(err)

@@ -16,19 +16,19 @@ func (s *Store) Copy(ctx context.Context, path string, o sqlite.CopyOptions) err
 	if err != nil {
 		return err
 	}
-	return s.snapshot(ctx, func(c *pgx.Conn) error {
-		return sqlite.BuildCopy(ctx, path, source(c).WithProgress(size.Data, o.Progress), o)
+	return s.withSnapshot(ctx, func(c *pgx.Conn) error {
+		return sqlite.BuildCopy(ctx, path, tableSource(c).WithProgress(size.Data, o.Progress), o)
 	})
 }
 
 // Access returns the store's access record, read from one snapshot.
 func (s *Store) Access(ctx context.Context) (a sqlite.Access, err error) {
-	err = s.snapshot(ctx, func(c *pgx.Conn) (err error) { a, err = sqlite.AccessOf(ctx, source(c)); return err })
+	err = s.withSnapshot(ctx, func(c *pgx.Conn) (err error) { a, err = sqlite.AccessOf(ctx, tableSource(c)); return err })
 	return a, err
 }
 
 // RestoredPaths returns the values of MBX_RELAY_RESTORE_FROM that were restored, and when.
 func (s *Store) RestoredPaths(ctx context.Context) (paths map[string]time.Time, err error) {
-	err = s.snapshot(ctx, func(c *pgx.Conn) (err error) { paths, err = sqlite.RestoredPathsOf(ctx, source(c)); return err })
+	err = s.withSnapshot(ctx, func(c *pgx.Conn) (err error) { paths, err = sqlite.RestoredPathsOf(ctx, tableSource(c)); return err })
 	return paths, err
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
 
-// source reads the tables in c's transaction, one row at a time.
-func source(c *pgx.Conn) dump.Source {
+// tableSource reads the tables in c's transaction, one row at a time.
+func tableSource(c *pgx.Conn) dump.Source {
 	return func(ctx context.Context, t dump.Table, each func(dump.Row) error) error {
 		if t.Name == dump.Sequences {
 			return exportSequences(ctx, c, each)
@@ -45,19 +45,19 @@ func source(c *pgx.Conn) dump.Source {
 	}
 }
 
-// identity is a column whose values come from a sequence.
-type identity struct{ Table, Column, Sequence string }
+// identityColumn is a column whose values come from a sequence.
+type identityColumn struct{ Table, Column, Sequence string }
 
-func identities(ctx context.Context, c *pgx.Conn) ([]identity, error) {
+func identityColumns(ctx context.Context, c *pgx.Conn) ([]identityColumn, error) {
 	rows, _ := c.Query(ctx, `SELECT relname::text, attname::text, pg_get_serial_sequence(attrelid::regclass::text, attname)
 		FROM pg_attribute JOIN pg_class t ON t.oid = attrelid WHERE attidentity <> '' AND relnamespace = current_schema()::regnamespace`)
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[identity])
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[identityColumn])
 }
 
 // exportSequences reads the rows of [dump.Sequences]. Sequences ignore snapshots, so a
 // value may be higher than it was at the start of the transaction. That only skips ids.
 func exportSequences(ctx context.Context, c *pgx.Conn, each func(dump.Row) error) error {
-	list, err := identities(ctx, c)
+	list, err := identityColumns(ctx, c)
 	if err != nil {
 		return err
 	}

@@ -117,7 +117,7 @@ func TestWriterFrozenInARoundTripIsEnded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer hangUp(pg)
+	defer closeConn(pg)
 	if err := pg.Exec(t.Context(), "BEGIN; "+strings.ReplaceAll(writerSettings, "$1", "true")+"; "+lockWriter).Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -256,7 +256,7 @@ func TestLateCommitWakesLongPolls(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer hangUp(pg)
+	defer closeConn(pg)
 	exec := func(sql string) (rows int) {
 		results, err := pg.Exec(t.Context(), sql).ReadAll()
 		if err != nil {

@@ -10,11 +10,11 @@ import (
 
 var errPooled = errors.New("the connection goes through a pooler: set MBX_RELAY_DATABASE_DIRECT_URL to the server's own address")
 
-// listen receives the channel's notifications, and reconnects after an error.
-func (w *watcher) listen() {
+// listenLoop receives the channel's notifications, and reconnects after an error.
+func (w *watcher) listenLoop() {
 	warned := false
 	for ctx := w.store.closing; ; {
-		err := w.receive(ctx)
+		err := w.receiveNotifications(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -24,7 +24,7 @@ func (w *watcher) listen() {
 			warned = true
 			w.store.log.Warn("cannot LISTEN; polling for other replicas' mail instead", "every", pollWithoutListen.String(), "err", err)
 		}
-		w.ask()
+		w.requestPoll()
 		if errors.Is(err, errPooled) {
 			return
 		}
@@ -36,15 +36,15 @@ func (w *watcher) listen() {
 	}
 }
 
-// receive listens until the connection fails.
-func (w *watcher) receive(ctx context.Context) error {
+// receiveNotifications listens until the connection fails.
+func (w *watcher) receiveNotifications(ctx context.Context) error {
 	config := w.store.direct.Copy()
 	config.OnNotification = func(_ *pgconn.PgConn, n *pgconn.Notification) { w.onNotification(n.Payload) }
 	pg, err := pgconn.ConnectConfig(ctx, config)
 	if err != nil {
-		return plain(err)
+		return translateError(err)
 	}
-	defer hangUp(pg)
+	defer closeConn(pg)
 	within := func(d time.Duration, do func(context.Context) error) error {
 		ctx, cancel := context.WithTimeout(ctx, d)
 		defer cancel()
@@ -52,16 +52,16 @@ func (w *watcher) receive(ctx context.Context) error {
 	}
 	var pooled bool
 	if err := within(pollTimeout, func(ctx context.Context) (err error) { pooled, err = isPooled(ctx, pg); return err }); err != nil {
-		return plain(err)
+		return translateError(err)
 	} else if pooled {
 		return errPooled
 	}
 	for { // LISTEN is repeated to detect a dead connection
-		if err := within(pollTimeout, func(ctx context.Context) error { return pg.Exec(ctx, "LISTEN "+channel).Close() }); err != nil {
-			return plain(err)
+		if err := within(pollTimeout, func(ctx context.Context) error { return pg.Exec(ctx, "LISTEN "+notifyChannel).Close() }); err != nil {
+			return translateError(err)
 		}
 		w.listening.Store(true)
-		w.ask()
+		w.requestPoll()
 		err := within(listenPing, func(ctx context.Context) (err error) {
 			for err == nil {
 				err = pg.WaitForNotification(ctx)
@@ -69,7 +69,7 @@ func (w *watcher) receive(ctx context.Context) error {
 			return err
 		})
 		if ctx.Err() != nil || !pgconn.Timeout(err) {
-			return plain(err)
+			return translateError(err)
 		}
 	}
 }

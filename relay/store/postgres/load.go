@@ -14,8 +14,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// load replaces the rows of every table with those of src, in c's transaction.
-func load(ctx context.Context, c *pgx.Conn, src dump.Source) error {
+// loadTables replaces the rows of every table with those of src, in c's transaction.
+func loadTables(ctx context.Context, c *pgx.Conn, src dump.Source) error {
 	list, err := sqlite.Tables()
 	if err != nil {
 		return err
@@ -87,7 +87,7 @@ func loadSequences(ctx context.Context, c *pgx.Conn, src dump.Source, t dump.Tab
 	}); err != nil {
 		return err
 	}
-	list, err := identities(ctx, c)
+	list, err := identityColumns(ctx, c)
 	if err != nil {
 		return err
 	}

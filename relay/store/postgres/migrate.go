@@ -28,16 +28,16 @@ var migrations = migration.MustLoad(schemaFiles)
 // migrationLock is the advisory lock that serializes changes of the schema: "MBXR".
 const migrationLock = 0x4d425852
 
-const oldestServer = 15
+const minServerVersion = 15
 
 // Exists reports whether a database has a store.
 func Exists(ctx context.Context, url string) (found bool, err error) {
-	err = withConn(ctx, url, func(c *pgx.Conn) (err error) { found, err = exists(ctx, c); return err })
+	err = withConn(ctx, url, func(c *pgx.Conn) (err error) { found, err = storeExists(ctx, c); return err })
 	return found, err
 }
 
-// exists reads the catalog's tables, because its cache may predate a wait for a lock.
-func exists(ctx context.Context, c *pgx.Conn) (found bool, err error) {
+// storeExists reads the catalog's tables, because its cache may predate a wait for a lock.
+func storeExists(ctx context.Context, c *pgx.Conn) (found bool, err error) {
 	err = c.QueryRow(ctx, `SELECT EXISTS (SELECT FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
 		WHERE nspname = $1 AND relname = 'writer')`, schema).Scan(&found)
 	return found, err
@@ -49,10 +49,10 @@ func lockMigration(ctx context.Context, c *pgx.Conn) error {
 	return err
 }
 
-// prepare checks the server and the store, and creates or upgrades the store.
-func prepare(ctx context.Context, c *pgx.Conn, o Options) error {
+// prepareStore checks the server and the store, and creates or upgrades the store.
+func prepareStore(ctx context.Context, c *pgx.Conn, o Options) error {
 	var version int
-	checking, cancel := context.WithTimeout(ctx, roundTripTime)
+	checking, cancel := context.WithTimeout(ctx, roundTripTimeout)
 	defer cancel()
 	err := inTransaction(checking, c, beginSnapshot, func() (err error) {
 		if err = checkServer(checking, c, o); err == nil {
@@ -81,10 +81,10 @@ func prepare(ctx context.Context, c *pgx.Conn, o Options) error {
 			}
 			return upgradeStore(ctx, c, version, o.UpgradeLog)
 		}
-		if err := create(ctx, c); err != nil {
+		if err := createSchema(ctx, c); err != nil {
 			return err
 		}
-		return initialize(ctx, c, o)
+		return initMeta(ctx, c, o)
 	})
 }
 
@@ -106,7 +106,7 @@ func upgradeStore(ctx context.Context, c *pgx.Conn, version int, log *slog.Logge
 				"backup", backup.File, "taken_at", backup.At)
 		}
 	}
-	return upgrade(ctx, c, version)
+	return applyMigrations(ctx, c, version)
 }
 
 func checkServer(ctx context.Context, c *pgx.Conn, o Options) error {
@@ -118,8 +118,8 @@ func checkServer(ctx context.Context, c *pgx.Conn, o Options) error {
 	switch {
 	case err != nil:
 		return err
-	case major < oldestServer:
-		return fmt.Errorf("%w: it is PostgreSQL %d: upgrade it to %d or later", ErrRejected, major, oldestServer)
+	case major < minServerVersion:
+		return fmt.Errorf("%w: it is PostgreSQL %d: upgrade it to %d or later", ErrRejected, major, minServerVersion)
 	case encoding != "UTF8" && encoding != "SQL_ASCII":
 		return fmt.Errorf("%w: its encoding is %s: create a database with ENCODING 'UTF8'", ErrRejected, encoding)
 	case standby:
@@ -132,7 +132,7 @@ func checkServer(ctx context.Context, c *pgx.Conn, o Options) error {
 
 // checkStore returns the version of the schema, or 0 if the store is to be created.
 func checkStore(ctx context.Context, c *pgx.Conn, o Options) (version int, err error) {
-	if found, err := exists(ctx, c); err != nil || !found && o.Create && !o.Key.IsZero() {
+	if found, err := storeExists(ctx, c); err != nil || !found && o.Create && !o.Key.IsZero() {
 		return 0, err
 	} else if !found {
 		return 0, fmt.Errorf("%w in the database", sqlite.ErrNoStore)
@@ -141,7 +141,7 @@ func checkStore(ctx context.Context, c *pgx.Conn, o Options) (version int, err e
 		return 0, err
 	}
 	if version > len(migrations) {
-		return 0, newerSchema(version)
+		return 0, newerSchemaError(version)
 	}
 	var key []byte
 	if err := c.QueryRow(ctx, "SELECT v FROM "+schema+".meta WHERE k = 'relay_pubkey'").Scan(&key); err != nil {
@@ -158,12 +158,12 @@ func checkKey(stored, given wire.PublicKey) error {
 	return fmt.Errorf("%w: it belongs to %s, but the configured key is %s", sqlite.ErrOtherKey, stored.Fingerprint(), given.Fingerprint())
 }
 
-func newerSchema(version int) error {
+func newerSchemaError(version int) error {
 	return fmt.Errorf("%w: it has PostgreSQL schema %d, but this binary supports up to %d: run the newer binary", sqlite.ErrNewerSchema, version, len(migrations))
 }
 
-// create makes the schema in the current transaction. The table meta is left empty.
-func create(ctx context.Context, c *pgx.Conn) error {
+// createSchema makes the schema in the current transaction. The table meta is left empty.
+func createSchema(ctx context.Context, c *pgx.Conn) error {
 	if err := lockMigration(ctx, c); err != nil {
 		return err
 	}
@@ -182,11 +182,11 @@ func create(ctx context.Context, c *pgx.Conn) error {
 	if err != nil {
 		return err
 	}
-	return upgrade(ctx, c, 1)
+	return applyMigrations(ctx, c, 1)
 }
 
-// upgrade runs the steps after a version. Its first statement takes the write lock.
-func upgrade(ctx context.Context, c *pgx.Conn, version int) error {
+// applyMigrations runs the steps after a version. Its first statement takes the write lock.
+func applyMigrations(ctx context.Context, c *pgx.Conn, version int) error {
 	_, err := c.Exec(ctx, "UPDATE writer SET version = $1", len(migrations))
 	for ; err == nil && version < len(migrations); version++ {
 		err = c.PgConn().Exec(ctx, migrations[version]).Close()
@@ -194,8 +194,8 @@ func upgrade(ctx context.Context, c *pgx.Conn, version int) error {
 	return err
 }
 
-// initialize binds a new store to its key. schema_version is that of its backups.
-func initialize(ctx context.Context, c *pgx.Conn, o Options) error {
+// initMeta binds a new store to its key. schema_version is that of its backups.
+func initMeta(ctx context.Context, c *pgx.Conn, o Options) error {
 	format, err := sqlite.NewestSchema()
 	if err != nil {
 		return err

@@ -66,7 +66,7 @@ type Store struct {
 	watcher     *watcher
 
 	member       atomic.Pointer[store.Member]
-	seen         atomic.Int64 // the highest writer.commits that was read or written
+	seenCommits  atomic.Int64 // the highest writer.commits that was read or written
 	writeProblem atomic.Pointer[error]
 	fullAt       atomic.Pointer[time.Time] // when the server's disk was last full
 
@@ -123,7 +123,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	if o.SeqNow == nil {
 		o.SeqNow = func() int64 { return o.Now().UnixMilli() }
 	}
-	if err := withConn(ctx, o.URL, func(c *pgx.Conn) error { return prepare(ctx, c, o) }); err != nil {
+	if err := withConn(ctx, o.URL, func(c *pgx.Conn) error { return prepareStore(ctx, c, o) }); err != nil {
 		return nil, err
 	}
 	s := &Store{
@@ -141,7 +141,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 }
 
 func (s *Store) newSession(settings string) *session {
-	return &session{config: s.config, settings: settings, timeout: roundTripTime, base: context.Background(), texts: map[string]string{}}
+	return &session{config: s.config, settings: settings, timeout: roundTripTimeout, base: context.Background(), rewritten: map[string]string{}}
 }
 
 // Join implements [store.Shared].
@@ -159,8 +159,8 @@ func (s *Store) Problem() error {
 	return nil
 }
 
-// admit fails a call at once if the store is closed, or if it would only time out.
-func (s *Store) admit(ctx context.Context) error {
+// checkAvailable fails a call at once if the store is closed, or if it would only time out.
+func (s *Store) checkAvailable(ctx context.Context) error {
 	if s.closed.Load() {
 		return store.ErrClosed
 	}

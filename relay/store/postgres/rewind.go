@@ -15,25 +15,25 @@ const rewindGap = 1 << 32
 const skipIDs = `SELECT setval(oid, coalesce(pg_sequence_last_value(oid), 0) + 10000) FROM pg_class
 	WHERE relkind = 'S' AND relnamespace = CAST('` + schema + `' AS regnamespace)`
 
-// recover commits Member.Rewound, and begins another transaction.
-func (w *writer) recover(m *store.Member) error {
-	reason := w.state.rewound()
+// commitRewind commits Member.Rewound, and begins another transaction.
+func (w *writer) commitRewind(m *store.Member) error {
+	reason := w.state.rewindReason()
 	w.state.commits, w.state.lastServer = max(w.state.commits, w.state.seen)+rewindGap, w.state.server
 	w.conn.Writes++
-	w.session.add(skipIDs, nil, nil)
+	w.session.enqueue(skipIDs, nil, nil)
 	err := w.tx.Call(func() error { return m.Rewound(w.tx, reason) })
 	if err = cmp.Or(err, w.conn.Failed); err == nil {
 		err = w.commit()
 	}
 	if err != nil {
-		w.abort()
+		w.abortTx()
 		return fmt.Errorf("%w: %v", errRewound, err)
 	}
 	return w.begin()
 }
 
-// rewound returns why commits may have been lost, or "".
-func (st state) rewound() string {
+// rewindReason returns why commits may have been lost, or "".
+func (st writerRow) rewindReason() string {
 	switch {
 	case st.server != st.lastServer:
 		return fmt.Sprintf("the database's system identifier or timeline changed from %s to %s, as in a failover or a restore", st.lastServer, st.server)
@@ -44,8 +44,8 @@ func (st state) rewound() string {
 }
 
 // refuseRewound keeps a replica from reading until the epoch has changed.
-func (s *Store) refuseRewound(st state) error {
-	if st.rewound() == "" || s.member.Load() == nil {
+func (s *Store) refuseRewound(st writerRow) error {
+	if st.rewindReason() == "" || s.member.Load() == nil {
 		return nil
 	}
 	s.retryWrite()

@@ -23,12 +23,12 @@ type session struct {
 	timeout  time.Duration // of a round trip
 	base     context.Context
 
-	pg       *pgconn.PgConn // nil while closed
-	pooled   bool           // the server's session may change between transactions
-	server   []byte         // state.server once it is known, unless pooled: it is fixed for a connection
-	prepared map[string]string
-	texts    map[string]string // the results of rewrite
-	names    int               // of statements and cursors
+	pg        *pgconn.PgConn // nil while closed
+	pooled    bool           // the server's session may change between transactions
+	server    []byte         // state.server once it is known, unless pooled: it is fixed for a connection
+	prepared  map[string]string
+	rewritten map[string]string // the results of rewrite
+	nameCount int               // of statements and cursors
 
 	queue   []request
 	started bool // the current transaction has made a round trip
@@ -48,11 +48,11 @@ type request struct {
 	done func(rows []tables.Row, affected int64) error
 }
 
-func (s *session) add(query string, args []driver.Value, done func([]tables.Row, int64) error) *request {
-	sql, ok := s.texts[query]
+func (s *session) enqueue(query string, args []driver.Value, done func([]tables.Row, int64) error) *request {
+	sql, ok := s.rewritten[query]
 	if !ok {
-		sql = rewrite(query)
-		s.texts[query] = sql
+		sql = rewriteQuery(query)
+		s.rewritten[query] = sql
 	}
 	values, formats := encodeArgs(args)
 	s.queue = append(s.queue, request{sql: sql, values: values, formats: formats, done: done})
@@ -60,12 +60,12 @@ func (s *session) add(query string, args []driver.Value, done func([]tables.Row,
 }
 
 // Send implements [tables.Remote].
-func (s *session) Send(st tables.Statement) { s.add(st.Query, st.Args, nil) }
+func (s *session) Send(st tables.Statement) { s.enqueue(st.Query, st.Args, nil) }
 
 // Exec implements [tables.Remote].
 func (s *session) Exec(st tables.Statement) (affected int64, err error) {
-	s.add(st.Query, st.Args, func(_ []tables.Row, n int64) error { affected = n; return nil })
-	err = s.flush()
+	s.enqueue(st.Query, st.Args, func(_ []tables.Row, n int64) error { affected = n; return nil })
+	err = s.flushQueue()
 	return affected, err
 }
 
@@ -73,9 +73,9 @@ func (s *session) Exec(st tables.Statement) (affected int64, err error) {
 func (s *session) Query(list ...tables.Statement) ([][]tables.Row, error) {
 	results := make([][]tables.Row, len(list))
 	for i, st := range list {
-		s.add(st.Query, st.Args, func(rows []tables.Row, _ int64) error { results[i] = rows; return nil })
+		s.enqueue(st.Query, st.Args, func(rows []tables.Row, _ int64) error { results[i] = rows; return nil })
 	}
-	return results, s.flush()
+	return results, s.flushQueue()
 }
 
 // A cursor's first fetch has firstFetch rows. Later ones double, until they exceed fetchBytes.
@@ -87,7 +87,7 @@ const (
 // Open implements [tables.Remote] with a cursor, which ends with the transaction.
 func (s *session) Open(st tables.Statement) func() ([]tables.Row, error) {
 	name := s.newName()
-	declare := s.add(st.Query, st.Args, nil)
+	declare := s.enqueue(st.Query, st.Args, nil)
 	declare.sql, declare.once = "DECLARE "+name+" NO SCROLL CURSOR FOR "+declare.sql, true
 	count := firstFetch
 	return func() (rows []tables.Row, err error) {
@@ -96,7 +96,7 @@ func (s *session) Open(st tables.Statement) func() ([]tables.Row, error) {
 		}
 		s.queue = append(s.queue, request{sql: fmt.Sprintf("FETCH %d FROM %s", count, name), once: true,
 			done: func(fetched []tables.Row, _ int64) error { rows = fetched; return nil }})
-		err = s.flush()
+		err = s.flushQueue()
 		if len(rows) < count {
 			count = 0
 		} else if sizeOf(rows) < fetchBytes {
@@ -117,8 +117,8 @@ func sizeOf(rows []tables.Row) (n int) {
 }
 
 func (s *session) newName() string {
-	s.names++
-	return "s" + strconv.Itoa(s.names)
+	s.nameCount++
+	return "s" + strconv.Itoa(s.nameCount)
 }
 
 // begin queues the start of a transaction. Without a statement, the transaction is the
@@ -126,14 +126,14 @@ func (s *session) newName() string {
 func (s *session) begin(statement string) {
 	s.queue, s.started = s.queue[:0], false
 	if statement != "" {
-		s.add(statement, nil, nil)
+		s.enqueue(statement, nil, nil)
 	}
 }
 
 // commit sends the queue and a COMMIT.
 func (s *session) commit() error {
-	s.add("COMMIT", nil, nil).commits = true
-	return s.flush()
+	s.enqueue("COMMIT", nil, nil).commits = true
+	return s.flushQueue()
 }
 
 // rollback ends the transaction, or else the connection.
@@ -142,20 +142,20 @@ func (s *session) rollback() {
 	if s.pg == nil || s.pg.TxStatus() == 'I' {
 		return
 	}
-	s.add("ROLLBACK", nil, nil)
-	if s.flush() != nil {
+	s.enqueue("ROLLBACK", nil, nil)
+	if s.flushQueue() != nil {
 		s.close()
 	}
 }
 
-// flush runs the queued statements in one round trip. If the first round trip of a
+// flushQueue runs the queued statements in one round trip. If the first round trip of a
 // transaction finds its connection closed, as after a server restart, it reconnects.
-func (s *session) flush() error {
+func (s *session) flushQueue() error {
 	queue, first := s.queue, !s.started
 	s.queue, s.started = nil, true
 	reused := s.pg != nil
 	if !reused && !first {
-		return unavailable("the connection was lost")
+		return unavailableError("the connection was lost")
 	}
 	err := s.roundTrip(queue, first)
 	if reused && first && s.pg == nil && !errors.Is(err, errNoResponse) && !errors.Is(err, store.ErrUnknownOutcome) {
@@ -164,7 +164,7 @@ func (s *session) flush() error {
 	return err
 }
 
-var errNoResponse = unavailable("it does not respond: check the server and the network")
+var errNoResponse = unavailableError("it does not respond: check the server and the network")
 
 func (s *session) roundTrip(queue []request, first bool) error {
 	ctx, cancel := context.WithTimeout(s.base, s.timeout)
@@ -182,7 +182,7 @@ func (s *session) roundTrip(queue []request, first bool) error {
 				queue[0], queue[1] = queue[1], queue[0]
 			}
 		}
-		atCommit, refused, err = s.pipeline(ctx, queue)
+		atCommit, refused, err = s.runPipeline(ctx, queue)
 	}
 	if err == nil {
 		if errors.Is(refused, errStandby) || errors.Is(refused, errRewound) {
@@ -191,7 +191,7 @@ func (s *session) roundTrip(queue []request, first bool) error {
 		return refused
 	}
 	timedOut := ctx.Err() != nil && serverError(err) == nil
-	err = plain(err)
+	err = translateError(err)
 	if timedOut {
 		err = errNoResponse
 	}
@@ -204,9 +204,9 @@ func (s *session) roundTrip(queue []request, first bool) error {
 	return err
 }
 
-// pipeline sends statements and reads their results. err is the driver's, and refused is
+// runPipeline sends statements and reads their results. err is the driver's, and refused is
 // the first error of a done function. atCommit reports that a COMMIT may have run.
-func (s *session) pipeline(ctx context.Context, queue []request) (atCommit bool, refused, err error) {
+func (s *session) runPipeline(ctx context.Context, queue []request) (atCommit bool, refused, err error) {
 	p := s.pg.StartPipeline(ctx)
 	preparing := map[string]string{}
 	for _, r := range queue {
@@ -304,12 +304,12 @@ func isPooled(ctx context.Context, pg *pgconn.PgConn) (bool, error) {
 
 func (s *session) close() {
 	if s.pg != nil {
-		hangUp(s.pg)
+		closeConn(s.pg)
 		s.pg = nil
 	}
 }
 
-func hangUp(pg *pgconn.PgConn) {
+func closeConn(pg *pgconn.PgConn) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	_ = pg.Close(ctx) // the server rolls back what is open

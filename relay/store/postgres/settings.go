@@ -18,18 +18,18 @@ const (
 	// idleReader is how long a frozen process can hold a snapshot, which delays vacuuming.
 	idleReader = time.Minute
 	// idleCopy is idleReader for a backup, which may pause to sync a large file.
-	idleCopy      = 5 * time.Minute
-	statementTime = 25 * time.Second
-	roundTripTime = statementTime + 5*time.Second
+	idleCopy         = 5 * time.Minute
+	statementTimeout = 25 * time.Second
+	roundTripTimeout = statementTimeout + 5*time.Second
 )
 
 // writerName is the application_name of the sessions that may be ended if they hold the
 // write lock for too long.
 const writerName = "agentmbx relay writer"
 
-// settings returns a statement that sets what the store depends on, whatever the defaults
+// settingsStatement returns a statement that sets what the store depends on, whatever the defaults
 // of the server, the role and a pooled connection are. $1 limits them to the transaction.
-func settings(application string, idle, statement, lock time.Duration, more ...string) string {
+func settingsStatement(application string, idle, statement, lock time.Duration, more ...string) string {
 	list := append([]string{
 		"application_name=" + application, "search_path=" + schema + ", pg_temp", "client_encoding=UTF8", "standard_conforming_strings=on",
 		fmt.Sprint("idle_in_transaction_session_timeout=", idle.Milliseconds()),
@@ -52,8 +52,8 @@ var indexPlans = []string{
 }
 
 var (
-	writerSettings = settings(writerName, idleWriter, statementTime, lockWait, indexPlans...)
-	readerSettings = settings("agentmbx relay", idleReader, statementTime, lockWait, indexPlans...)
+	writerSettings = settingsStatement(writerName, idleWriter, statementTimeout, lockWait, indexPlans...)
+	readerSettings = settingsStatement("agentmbx relay", idleReader, statementTimeout, lockWait, indexPlans...)
 	// bulkSettings are for work on a whole store.
-	bulkSettings = settings("agentmbx relay copy", 0, 0, 0)
+	bulkSettings = settingsStatement("agentmbx relay copy", 0, 0, 0)
 )

@@ -11,7 +11,7 @@ import (
 // sharedReader implements store.SharedReader.
 type sharedReader struct {
 	conn  *tables.Conn
-	state *state // zero until the transaction's first round trip
+	state *writerRow // zero until the transaction's first round trip
 }
 
 // tx is the store.Tx of an Update.
@@ -28,7 +28,7 @@ var (
 	_ store.SharedTx     = (*tx)(nil)
 )
 
-func (r sharedReader) load() error {
+func (r sharedReader) loadState() error {
 	if r.state.now.IsZero() {
 		_, err := r.conn.Exists("SELECT")
 		return err
@@ -37,12 +37,12 @@ func (r sharedReader) load() error {
 }
 
 func (r sharedReader) Now() (time.Time, error) {
-	err := r.load()
+	err := r.loadState()
 	return r.state.now, err
 }
 
 func (r sharedReader) Lease() (store.Lease, error) {
-	err := r.load()
+	err := r.loadState()
 	return r.state.lease, err
 }
 
@@ -54,14 +54,14 @@ func (t *tx) SetLease(l store.Lease) error {
 	return t.conn.Send("UPDATE writer SET lease_holder = ?, lease_term = ?, lease_expires = ? WHERE one", l.Holder, l.Term, l.Expires)
 }
 
-func (r sharedReader) entries(kind, where string, args ...any) (list []store.Entry, err error) {
+func (r sharedReader) queryEntries(kind, where string, args ...any) (list []store.Entry, err error) {
 	return tables.Collect(r.conn, func(row tables.Row) store.Entry {
 		return store.Entry{Kind: kind, Key: row.Text(0), Value: row.Bytes(1), Expires: row.Time(2)}
 	}, "SELECT key, value, expires FROM entries WHERE kind = ? AND "+where, append([]any{kind}, args...)...)
 }
 
 func (r sharedReader) Entry(kind, key string) (store.Entry, error) {
-	list, err := r.entries(kind, "key = ?", key)
+	list, err := r.queryEntries(kind, "key = ?", key)
 	if err == nil && len(list) == 0 {
 		err = store.ErrNotFound
 	}
@@ -72,7 +72,7 @@ func (r sharedReader) Entry(kind, key string) (store.Entry, error) {
 }
 
 func (r sharedReader) Entries(kind, after string, limit int) ([]store.Entry, error) {
-	return r.entries(kind, "key > ? ORDER BY key LIMIT ?", after, limit)
+	return r.queryEntries(kind, "key > ? ORDER BY key LIMIT ?", after, limit)
 }
 
 func (r sharedReader) CountEntries(kind string, limit int) (n int, err error) {

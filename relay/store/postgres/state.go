@@ -21,8 +21,8 @@ const (
 	lockWriter = "SELECT FROM writer WHERE one FOR UPDATE"
 )
 
-// state is what every transaction reads first.
-type state struct {
+// writerRow is what every transaction reads first.
+type writerRow struct {
 	version, commits   int64
 	stamp, hostsStamp  int64
 	lastServer, server string
@@ -35,22 +35,22 @@ type state struct {
 }
 
 // readState queues the read of st. The round trip fails if the store cannot be used.
-func (s *Store) readState(c *session, st *state, also func() error) {
-	seen := s.seen.Load()
-	c.add(selectState, []driver.Value{nil}, func(rows []tables.Row, _ int64) error {
+func (s *Store) readState(c *session, st *writerRow, also func() error) {
+	seen := s.seenCommits.Load()
+	c.enqueue(selectState, []driver.Value{nil}, func(rows []tables.Row, _ int64) error {
 		if len(rows) == 0 {
 			return errGone
 		}
 		r := rows[0]
-		*st = state{
+		*st = writerRow{
 			version: r.Int(0), commits: r.Int(1), stamp: r.Int(2), hostsStamp: r.Int(3), lastServer: r.Text(4),
 			lease: store.Lease{Holder: r.Text(5), Term: r.Int(6), Expires: r.Time(7)},
 			key:   r.Key(8), now: r.Time(9), server: r.Text(10), readOnly: r.Int(11) == 1, seen: seen,
 		}
-		if err := s.check(*st); err != nil {
+		if err := s.checkState(*st); err != nil {
 			return tables.Tag(err, store.ErrUnavailable)
 		}
-		s.saw(st.commits)
+		s.recordCommits(st.commits)
 		if !c.pooled {
 			c.server = []byte(st.server)
 		}
@@ -61,21 +61,21 @@ func (s *Store) readState(c *session, st *state, also func() error) {
 	}).takesServer = true
 }
 
-// check refuses a store that was upgraded or given another key.
-func (s *Store) check(st state) error {
+// checkState refuses a store that was upgraded or given another key.
+func (s *Store) checkState(st writerRow) error {
 	switch {
 	case st.server == "":
 		return errStandby
 	case st.version > int64(len(migrations)):
-		return newerSchema(int(st.version))
+		return newerSchemaError(int(st.version))
 	}
 	return checkKey(st.key, s.key)
 }
 
-// saw raises Store.seen.
-func (s *Store) saw(commits int64) {
-	for seen := s.seen.Load(); commits > seen && !s.seen.CompareAndSwap(seen, commits); {
-		seen = s.seen.Load()
+// recordCommits raises Store.seen.
+func (s *Store) recordCommits(commits int64) {
+	for seen := s.seenCommits.Load(); commits > seen && !s.seenCommits.CompareAndSwap(seen, commits); {
+		seen = s.seenCommits.Load()
 	}
 }
 

@@ -34,7 +34,7 @@ func Exclusive(ctx context.Context, url string, fn func(*Transfer) error) error 
 	err := withConn(ctx, url, func(c *pgx.Conn) error {
 		return inTransaction(ctx, c, beginWrite, func() error {
 			t := &Transfer{c: c}
-			if err := t.lock(ctx); err != nil {
+			if err := t.lockAndUpgrade(ctx); err != nil {
 				return err
 			}
 			result = fn(t)
@@ -53,8 +53,8 @@ func Exclusive(ctx context.Context, url string, fn func(*Transfer) error) error 
 	return err
 }
 
-// lock excludes other writers, and upgrades an older schema within the transaction.
-func (t *Transfer) lock(ctx context.Context) error {
+// lockAndUpgrade excludes other writers, and upgrades an older schema within the transaction.
+func (t *Transfer) lockAndUpgrade(ctx context.Context) error {
 	if err := checkServer(ctx, t.c, Options{}); err != nil {
 		return err
 	}
@@ -86,12 +86,12 @@ func (t *Transfer) Discard() { t.changed = false }
 
 // Info returns the store's key, epoch and heartbeat.
 func (t *Transfer) Info(ctx context.Context) (store.Info, error) {
-	return sqlite.InfoOf(ctx, source(t.c))
+	return sqlite.InfoOf(ctx, tableSource(t.c))
 }
 
 // RestoredPaths is like [Store.RestoredPaths].
 func (t *Transfer) RestoredPaths(ctx context.Context) (map[string]time.Time, error) {
-	return sqlite.RestoredPathsOf(ctx, source(t.c))
+	return sqlite.RestoredPathsOf(ctx, tableSource(t.c))
 }
 
 // Now returns the database's time.
@@ -118,19 +118,19 @@ func (t *Transfer) Export(ctx context.Context, path string, progress func(done, 
 	if err := t.c.QueryRow(ctx, "SELECT sum(pg_table_size(oid))::bigint FROM pg_class WHERE relkind = 'r' AND relnamespace = current_schema()::regnamespace").Scan(&size); err != nil {
 		return err
 	}
-	return sqlite.Build(ctx, path, source(t.c).WithProgress(size, progress))
+	return sqlite.Build(ctx, path, tableSource(t.c).WithProgress(size, progress))
 }
 
 // Load creates or replaces the store with an SQLite file of the newest schema.
 func (t *Transfer) Load(ctx context.Context, path string, progress func(done, total int64)) error {
 	return withFile(path, progress, func(file dump.Source) error {
 		if !t.exists {
-			if err := create(ctx, t.c); err != nil {
+			if err := createSchema(ctx, t.c); err != nil {
 				return err
 			}
 		}
 		t.exists, t.changed = true, true
-		return load(ctx, t.c, file)
+		return loadTables(ctx, t.c, file)
 	})
 }
 
@@ -142,7 +142,7 @@ func (t *Transfer) Compare(ctx context.Context, path string, progress func(done,
 		return nil, err
 	}
 	err = withFile(path, progress, func(file dump.Source) (err error) {
-		rows, err = dump.Compare(ctx, list, file, source(t.c))
+		rows, err = dump.Compare(ctx, list, file, tableSource(t.c))
 		return err
 	})
 	return rows, err
@@ -184,5 +184,5 @@ func (t *Transfer) SetAsideSchema(ctx context.Context) (name string, err error) 
 
 // State returns a row of the store's state, or store.ErrNotFound.
 func (t *Transfer) State(ctx context.Context, name string) ([]byte, error) {
-	return sqlite.StateOf(ctx, source(t.c), name)
+	return sqlite.StateOf(ctx, tableSource(t.c), name)
 }

@@ -19,9 +19,9 @@ var (
 	lowerOfArg  = regexp.MustCompile(`lower\((\$\d+)\)`)
 )
 
-// rewrite converts a statement of package tables to PostgreSQL's syntax. As in SQLite, a
+// rewriteQuery converts a statement of package tables to PostgreSQL's syntax. As in SQLite, a
 // placeholder without a number follows the highest so far, and lower changes only ASCII.
-func rewrite(query string) string {
+func rewriteQuery(query string) string {
 	highest := 0
 	query = placeholder.ReplaceAllStringFunc(query, func(p string) string {
 		n, err := strconv.Atoi(p[1:])

@@ -27,7 +27,7 @@ func TestRewrite(t *testing.T) {
 		"(?2, ?, ?1, ?)":                      "($2, $3, $1, $4)",
 		"t INDEXED BY t_x WHERE n = lower(?)": `t WHERE n = lower($1 COLLATE "C")`,
 	} {
-		if got := rewrite(query); got != want {
+		if got := rewriteQuery(query); got != want {
 			t.Errorf("got %q; want %q", got, want)
 		}
 	}

@@ -28,7 +28,7 @@ type reader struct {
 
 // View implements [store.Store]. Its first read also begins the transaction.
 func (s *Store) View(ctx context.Context, fn func(store.Reader) error) error {
-	if err := s.admit(ctx); err != nil {
+	if err := s.checkAvailable(ctx); err != nil {
 		return err
 	}
 	select {
@@ -56,16 +56,16 @@ func (s *Store) View(ctx context.Context, fn func(store.Reader) error) error {
 }
 
 func (s *Store) beginView(v *viewer) reader {
-	st := new(state)
+	st := new(writerRow)
 	v.conn.Failed = nil
 	v.begin(beginSnapshot)
 	s.readState(v.session, st, func() error { return s.refuseRewound(*st) })
 	return reader{tables.Reader{Conn: v.conn}, sharedReader{v.conn, st}}
 }
 
-// read runs fn on a snapshot with its own connection and no time limit.
-func (s *Store) read(ctx context.Context, fn func(tables.Reader) error) error {
-	if err := s.admit(ctx); err != nil {
+// viewUnlimited runs fn on a snapshot with its own connection and no time limit.
+func (s *Store) viewUnlimited(ctx context.Context, fn func(tables.Reader) error) error {
+	if err := s.checkAvailable(ctx); err != nil {
 		return err
 	}
 	v := viewerOf(s.newSession(bulkSettings))

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	channel  = "agentmbx_relay"
-	ringSize = 1024 // commits
+	notifyChannel = "agentmbx_relay"
+	ringSize      = 1024 // commits
 	// notifiedHosts is the most hosts that a notification lists. Its limit is 8,000 bytes.
 	notifiedHosts = 150
 )
@@ -28,12 +28,12 @@ func (s *Store) sendWakeups(c *session, commit int64, t *tx) {
 			hosts = append(hosts, key[:]...)
 		}
 	}
-	c.add(`INSERT INTO wakeups VALUES (?, ?, ?, ?) ON CONFLICT (slot) DO UPDATE SET n = excluded.n, stamp = excluded.stamp, hosts = excluded.hosts`,
+	c.enqueue(`INSERT INTO wakeups VALUES (?, ?, ?, ?) ON CONFLICT (slot) DO UPDATE SET n = excluded.n, stamp = excluded.stamp, hosts = excluded.hosts`,
 		[]driver.Value{commit % ringSize, commit, s.id.Load(), hosts}, nil)
 	if len(t.woken) > notifiedHosts {
 		hosts = nil
 	}
-	c.add("SELECT pg_notify('"+channel+"', ?)", []driver.Value{fmt.Sprint(s.id.Load(), " ", commit, " ", base64.StdEncoding.EncodeToString(hosts))}, nil)
+	c.enqueue("SELECT pg_notify('"+notifyChannel+"', ?)", []driver.Value{fmt.Sprint(s.id.Load(), " ", commit, " ", base64.StdEncoding.EncodeToString(hosts))}, nil)
 }
 
 // onNotification reports the hosts that another process's notification lists, or else asks
@@ -47,7 +47,7 @@ func (w *watcher) onNotification(payload string) {
 	}
 	hosts, undecodable := base64.StdEncoding.DecodeString(list)
 	if err != nil || undecodable != nil {
-		w.ask()
+		w.requestPoll()
 		return
 	}
 	w.mu.Lock()
@@ -61,9 +61,9 @@ func (w *watcher) onNotification(payload string) {
 	}
 }
 
-// read reports the wake-ups that no notification has. A later commit overwrites a slot only
+// readWakeups reports the wake-ups that no notification has. A later commit overwrites a slot only
 // after ringSize others, so reading at most half of the ring misses nothing.
-func (w *watcher) read() (st state, err error) {
+func (w *watcher) readWakeups() (st writerRow, err error) {
 	id := w.store.id.Load()
 	w.session.begin("")
 	w.store.readState(w.session, &st, func() error { return w.store.refuseRewound(st) })

@@ -18,12 +18,12 @@ const (
 // watcher reads the state and the wake-ups for a replica. Everything that asks for a read
 // while one is in progress shares the next.
 type watcher struct {
-	store     *Store
-	session   *session
-	asked     chan struct{}
-	listening atomic.Bool
-	problem   atomic.Pointer[error]
-	recent    atomic.Pointer[poll] // the last one that ended
+	store         *Store
+	session       *session
+	pollRequested chan struct{}
+	listening     atomic.Bool
+	problem       atomic.Pointer[error]
+	recent        atomic.Pointer[poll] // the last one that ended
 
 	mu       sync.Mutex
 	next     *poll
@@ -39,22 +39,22 @@ type poll struct {
 }
 
 func newWatcher(s *Store) *watcher {
-	w := &watcher{store: s, session: s.newSession(readerSettings), asked: make(chan struct{}, 1), next: &poll{done: make(chan struct{})}, notified: map[int64]bool{}}
+	w := &watcher{store: s, session: s.newSession(readerSettings), pollRequested: make(chan struct{}, 1), next: &poll{done: make(chan struct{})}, notified: map[int64]bool{}}
 	w.session.base, w.session.timeout = s.closing, pollTimeout
 	return w
 }
 
 func (w *watcher) start() {
 	w.store.background.Go(w.run)
-	w.store.background.Go(w.listen)
+	w.store.background.Go(w.listenLoop)
 }
 
-// ask returns a poll that has not started yet.
-func (w *watcher) ask() *poll {
+// requestPoll returns a poll that has not started yet.
+func (w *watcher) requestPoll() *poll {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	select {
-	case w.asked <- struct{}{}:
+	case w.pollRequested <- struct{}{}:
 	default:
 	}
 	return w.next
@@ -68,7 +68,7 @@ func (s *Store) HostVersion() (version uint64, stable bool) {
 	if s.member.Load() == nil || s.watcher.problem.Load() != nil {
 		return 0, false
 	}
-	p := s.watcher.ask()
+	p := s.watcher.requestPoll()
 	select {
 	case <-p.done:
 		return uint64(p.hostsStamp), p.ok
@@ -94,7 +94,7 @@ func (w *watcher) run() {
 	for {
 		select {
 		case <-timer.C:
-		case <-w.asked:
+		case <-w.pollRequested:
 		case <-w.store.closing.Done():
 			return
 		}
@@ -102,17 +102,17 @@ func (w *watcher) run() {
 		p := w.next
 		w.next = &poll{done: make(chan struct{})}
 		select {
-		case <-w.asked: // this poll serves it
+		case <-w.pollRequested: // this poll serves it
 		default:
 		}
 		w.mu.Unlock()
-		st, err := w.read()
+		st, err := w.readWakeups()
 		p.hostsStamp, p.ok = st.hostsStamp, err == nil
 		if err == nil && st.readOnly {
 			err = errReadOnly
 			w.session.close() // a session keeps the defaults that it started with
 		}
-		w.note(err)
+		w.recordResult(err)
 		close(p.done)
 		w.recent.Store(p)
 		if err != nil || w.listening.Load() {
@@ -123,8 +123,8 @@ func (w *watcher) run() {
 	}
 }
 
-// note records the result of a read, and logs changes.
-func (w *watcher) note(err error) {
+// recordResult records the result of a read, and logs changes.
+func (w *watcher) recordResult(err error) {
 	if w.store.closing.Err() != nil {
 		return
 	}

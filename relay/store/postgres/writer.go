@@ -33,7 +33,7 @@ const (
 
 // Update implements [store.Store].
 func (s *Store) Update(ctx context.Context, fn func(store.Tx) error) error {
-	if err := s.admit(ctx); err != nil {
+	if err := s.checkAvailable(ctx); err != nil {
 		return err
 	}
 	c := &call{reads: store.Prefetch(ctx), fn: fn, term: store.Term(ctx), done: make(chan struct{})}
@@ -62,11 +62,11 @@ type writer struct {
 	session *session
 	conn    *tables.Conn
 	tx      *tx
-	state   state
+	state   writerRow
 	hosts   tables.HostVersion // shows whether the transaction has changed hosts
 
 	stamp, hostsStamp int64 // of the state that the caches hold
-	synced            time.Duration
+	commitTime        time.Duration
 
 	blocked   error // see blockedFor
 	blockedAt time.Time
@@ -86,37 +86,37 @@ func (w *writer) run() {
 	for {
 		select {
 		case c := <-w.store.calls:
-			w.serve([]*call{c})
+			w.serveGroup([]*call{c})
 		case <-w.store.retry:
-			w.serve(nil)
+			w.serveGroup(nil)
 		case <-w.store.closing.Done():
 			return
 		}
 	}
 }
 
-// serve commits group and the calls that arrive while it waits for the lock.
-func (w *writer) serve(group []*call) {
+// serveGroup commits group and the calls that arrive while it waits for the lock.
+func (w *writer) serveGroup(group []*call) {
 	began := time.Now()
-	w.synced = 0
+	w.commitTime = 0
 	err := w.begin()
-	group = w.gather(group)
+	group = w.gatherCalls(group)
 	if err == nil {
-		err = w.finish(group)
-		w.noteStatement(err)
+		err = w.runAndCommit(group)
+		w.recordBlocked(err)
 	} else {
-		fail(group, err)
+		failCalls(group, err)
 	}
-	w.note(err)
+	w.recordResult(err)
 	if w.store.committed != nil && len(group) > 0 {
-		w.store.committed(sqlite.Commit{Calls: len(group), Took: time.Since(began), Sync: w.synced, Err: err != nil})
+		w.store.committed(sqlite.Commit{Calls: len(group), Took: time.Since(began), Sync: w.commitTime, Err: err != nil})
 	}
 	for _, c := range group {
 		close(c.done)
 	}
 }
 
-func (w *writer) gather(group []*call) []*call {
+func (w *writer) gatherCalls(group []*call) []*call {
 	for len(group) < groupCalls {
 		select {
 		case c := <-w.store.calls:
@@ -128,71 +128,71 @@ func (w *writer) gather(group []*call) []*call {
 	return group
 }
 
-func fail(calls []*call, err error) {
+func failCalls(calls []*call, err error) {
 	for _, c := range calls {
 		c.err = err
 	}
 }
 
-// transact is finish in a new transaction.
-func (w *writer) transact(calls []*call) error {
+// runInNewTx is finish in a new transaction.
+func (w *writer) runInNewTx(calls []*call) error {
 	if err := w.begin(); err != nil {
-		fail(calls, err)
+		failCalls(calls, err)
 		return err
 	}
-	return w.finish(calls)
+	return w.runAndCommit(calls)
 }
 
-// finish runs calls in the open transaction, and in further ones if they do not fit. It
+// runAndCommit runs calls in the open transaction, and in further ones if they do not fit. It
 // sets each call's result, and returns the error of the database, if there was one.
-func (w *writer) finish(calls []*call) error {
-	ran, spoiled, err := w.runGroup(calls)
-	if !spoiled && err == nil {
+func (w *writer) runAndCommit(calls []*call) error {
+	ran, mustRestart, err := w.runGroup(calls)
+	if !mustRestart && err == nil {
 		err = w.commit()
 	}
-	if spoiled || err != nil {
-		w.abort()
+	if mustRestart || err != nil {
+		w.abortTx()
 	}
 	group, rest := calls[:ran], calls[ran:]
 	switch {
-	case spoiled: // the last call keeps its error
+	case mustRestart: // the last call keeps its error
 		rest = slices.Concat(group[:ran-1], rest)
 	case err != nil && len(group) > 1 && !isOutage(err): // writes are sent late, so the error may be any call's
 		for ; len(group) > 0 && !isOutage(err); group = group[1:] {
-			err = w.transact(group[:1])
+			err = w.runInNewTx(group[:1])
 		}
 		rest = slices.Concat(group, rest)
 	case err != nil && (len(group) != 1 || !errors.Is(group[0].err, err)): // a lone call keeps the context that it added to err
-		fail(group, err)
+		failCalls(group, err)
 	}
 	if len(rest) > 0 && !isOutage(err) {
-		return cmp.Or(w.transact(rest), err)
+		return cmp.Or(w.runInNewTx(rest), err)
 	}
 	if len(rest) > 0 {
-		fail(rest, unavailable("an earlier write failed"))
+		failCalls(rest, unavailableError("an earlier write failed"))
 	}
 	return err
 }
 
 // runGroup runs calls until the group is full, a statement fails, or a call spoils the
 // transaction by failing after a write. A failed prefetch counts as having run them all.
-func (w *writer) runGroup(calls []*call) (ran int, spoiled bool, err error) {
-	if err := w.prefetch(calls); err != nil {
+func (w *writer) runGroup(calls []*call) (ran int, mustRestart bool, err error) {
+	if err := w.prefetchReads(calls); err != nil {
 		return len(calls), false, err
 	}
-	for ; ran < len(calls) && !spoiled && w.conn.Failed == nil && w.tx.Inserted < groupBytes; ran++ {
+	for ; ran < len(calls) && !mustRestart && w.conn.Failed == nil && w.tx.Inserted < groupBytes; ran++ {
 		c, writes := calls[ran], w.conn.Writes
 		if c.term != 0 && c.term != w.state.lease.Term {
 			c.err = store.ErrNotLeader
 			continue
 		}
 		c.err = w.tx.Call(func() error { return c.fn(w.tx) })
-		spoiled = c.err != nil && w.conn.Writes != writes && w.conn.Failed == nil
+		mustRestart = c.err != nil && w.conn.Writes != writes && w.conn.Failed == nil
 	}
-	return ran, spoiled, w.conn.Failed
+	return ran, mustRestart, w.conn.Failed
 }
 
-func (w *writer) prefetch(calls []*call) error {
+func (w *writer) prefetchReads(calls []*call) error {
 	return w.tx.Call(func() error {
 		return w.conn.Prefetch(func() {
 			for _, c := range calls {
@@ -208,16 +208,16 @@ func (w *writer) prefetch(calls []*call) error {
 // begin takes the write lock, drops the caches that another process has outdated, and
 // handles lost commits.
 func (w *writer) begin() error {
-	err := w.lock()
+	err := w.takeWriteLock()
 	if errors.Is(err, errLocked) {
 		w.endFrozenHolder()
-		err = w.lock()
+		err = w.takeWriteLock()
 	}
 	m := w.store.member.Load()
-	if err == nil && m != nil && w.state.rewound() != "" { // the connection may be to a former primary
-		w.abort()
+	if err == nil && m != nil && w.state.rewindReason() != "" { // the connection may be to a former primary
+		w.abortTx()
 		w.session.close()
-		err = w.lock()
+		err = w.takeWriteLock()
 	}
 	if err != nil {
 		return err
@@ -229,19 +229,19 @@ func (w *writer) begin() error {
 	w.tx.Begin()
 	w.conn.Failed, w.conn.Writes, w.tx.wokeAll = nil, 0, false
 	clear(w.tx.woken)
-	if m != nil && w.state.rewound() != "" {
-		return w.recover(m)
+	if m != nil && w.state.rewindReason() != "" {
+		return w.commitRewind(m)
 	}
 	return nil
 }
 
-func (w *writer) lock() error {
+func (w *writer) takeWriteLock() error {
 	w.session.begin(beginWrite)
-	w.session.add(lockWriter, nil, nil)
+	w.session.enqueue(lockWriter, nil, nil)
 	w.store.readState(w.session, &w.state, nil) // after the wait, so that it sees the last holder's commit
-	err := w.session.flush()
+	err := w.session.flushQueue()
 	if err != nil {
-		w.abort()
+		w.abortTx()
 	}
 	if errors.Is(err, errReadOnly) { // a session keeps the defaults that it started with
 		w.session.close()
@@ -275,7 +275,7 @@ func (w *writer) commit() error {
 		if _, unchanged := w.hosts.Get(); !unchanged {
 			st.hostsStamp = rand.Int64()
 		}
-		w.session.add("UPDATE writer SET commits = ?, stamp = ?, hosts_stamp = ?, server = ? WHERE one",
+		w.session.enqueue("UPDATE writer SET commits = ?, stamp = ?, hosts_stamp = ?, server = ? WHERE one",
 			[]driver.Value{st.commits, st.stamp, st.hostsStamp, st.lastServer}, nil)
 		w.store.sendWakeups(w.session, st.commits, w.tx)
 		began := time.Now()
@@ -285,19 +285,19 @@ func (w *writer) commit() error {
 			// treat it as another process's.
 			w.store.id.Store(rand.Int64())
 		}
-		w.synced = time.Since(began)
+		w.commitTime = time.Since(began)
 		if err != nil {
 			return err
 		}
-		w.store.saw(st.commits)
+		w.store.recordCommits(st.commits)
 	}
 	w.hosts.End()
 	w.tx.Committed, w.stamp, w.hostsStamp = true, st.stamp, st.hostsStamp
 	return nil
 }
 
-// abort rolls back, and empties the caches.
-func (w *writer) abort() {
+// abortTx rolls back, and empties the caches.
+func (w *writer) abortTx() {
 	w.session.rollback()
 	w.hosts.End()
 	w.conn.MakeWriter(&w.hosts)
@@ -308,8 +308,8 @@ func (w *writer) abort() {
 // is stored sooner. Writes to other tables succeed meanwhile, and prove nothing.
 const blockedFor = 30 * time.Second
 
-// noteStatement records the result of a transaction that got the write lock.
-func (w *writer) noteStatement(err error) {
+// recordBlocked records the result of a transaction that got the write lock.
+func (w *writer) recordBlocked(err error) {
 	switch {
 	case errors.Is(err, errLocked), errors.Is(err, ErrRejected), errors.Is(err, store.ErrGone):
 		w.blocked, w.blockedAt = err, time.Now()
@@ -318,8 +318,8 @@ func (w *writer) noteStatement(err error) {
 	}
 }
 
-// note records the result of a transaction for Problem and Size.
-func (w *writer) note(err error) {
+// recordResult records the result of a transaction for Problem and Size.
+func (w *writer) recordResult(err error) {
 	if errors.Is(err, store.ErrFull) {
 		w.store.fullAt.Store(new(time.Now()))
 	}

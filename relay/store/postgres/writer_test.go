@@ -75,7 +75,7 @@ func TestFailingCallsDoNotAffectTheirGroup(t *testing.T) {
 	}
 	w := newWriter(s, func() int64 { return 0 })
 	defer w.session.close()
-	_ = w.transact(group)
+	_ = w.runInNewTx(group)
 	for i, c := range group {
 		if wantErr := i != 0 && i != 5; (c.err != nil) != wantErr || isOutage(c.err) || errors.Is(c.err, errOwn) != (i == 1) {
 			t.Errorf("call %d: got %v", i, c.err)
@@ -102,9 +102,9 @@ func TestLargeGroupsAreSplit(t *testing.T) {
 	w := newWriter(s, func() int64 { return 0 })
 	defer w.session.close()
 	queued(t, s)
-	before := s.seen.Load()
-	if err := w.transact(group); err != nil || s.seen.Load()-before != 3 || len(queued(t, s)) != 5 {
-		t.Errorf("got %v, %d commits and items %q; want 3 commits and 5 items", err, s.seen.Load()-before, queued(t, s))
+	before := s.seenCommits.Load()
+	if err := w.runInNewTx(group); err != nil || s.seenCommits.Load()-before != 3 || len(queued(t, s)) != 5 {
+		t.Errorf("got %v, %d commits and items %q; want 3 commits and 5 items", err, s.seenCommits.Load()-before, queued(t, s))
 	}
 }
 

@@ -24,22 +24,22 @@ func (r Reader) AccountEnrolments(account string, after wire.PublicKey, limit in
 		r.Conn.EnrolmentQuery("SELECT "+EnrolmentColumns+" FROM enrolments WHERE account = ? AND host_pubkey > ? ORDER BY host_pubkey LIMIT ?"), account, after, limit)
 }
 
-// purging is the condition of the index enrolments_purging.
-const purging = "authorized_by = '" + store.AuthorizedPurging + "' AND revoked_at IS NOT NULL"
+// isPurging is the condition of the index enrolments_purging.
+const isPurging = "authorized_by = '" + store.AuthorizedPurging + "' AND revoked_at IS NOT NULL"
 
 func (r Reader) PurgingAccount() (string, error) {
-	return findOne(r.Conn, TextOf, "SELECT account FROM enrolments WHERE "+purging+" ORDER BY account"+r.Conn.pick("", " NULLS FIRST")+" LIMIT 1")
+	return findOne(r.Conn, TextOf, "SELECT account FROM enrolments WHERE "+isPurging+" ORDER BY account"+r.Conn.byDialect("", " NULLS FIRST")+" LIMIT 1")
 }
 
 func (r Reader) PurgingKeys(account string, after wire.PublicKey, limit int) ([]wire.PublicKey, error) {
-	ofAccount, args := matches("account", account)
+	ofAccount, args := equalsOrNull("account", account)
 	return Collect(r.Conn, KeyOf,
-		"SELECT host_pubkey FROM enrolments WHERE "+purging+" AND "+ofAccount+" AND host_pubkey > ? ORDER BY host_pubkey LIMIT ?", append(args, after, limit)...)
+		"SELECT host_pubkey FROM enrolments WHERE "+isPurging+" AND "+ofAccount+" AND host_pubkey > ? ORDER BY host_pubkey LIMIT ?", append(args, after, limit)...)
 }
 
 func (t *Tx) RemoveEnrolment(key wire.PublicKey) error {
 	e, err := t.Enrolment(key)
-	if err := found(e.Live(), err); err != nil {
+	if err := requireFound(e.Live(), err); err != nil {
 		return err
 	}
 	if err := t.deleteEnrolment(e); err != nil {
@@ -98,20 +98,20 @@ func (t *Tx) MarkPurging(key wire.PublicKey, account string, at time.Time) error
 }
 
 func (t *Tx) FinishPurge(key wire.PublicKey) error {
-	q, err := t.counters.queue(key)
+	q, err := t.counters.loadQueue(key)
 	if err != nil {
 		return err
 	}
-	if q.now.Items > 0 {
-		return fmt.Errorf("the queue of %s still has %d items", key.Fingerprint(), q.now.Items)
+	if q.value.Items > 0 {
+		return fmt.Errorf("the queue of %s still has %d items", key.Fingerprint(), q.value.Items)
 	}
 	return t.Erasing(func() error {
-		n, err := t.Conn.Exec("UPDATE enrolments SET account = NULL, authorized_by = ? WHERE host_pubkey = ? AND "+purging, store.AuthorizedPurged, key)
-		if err := found(n > 0, err); err != nil {
+		n, err := t.Conn.Exec("UPDATE enrolments SET account = NULL, authorized_by = ? WHERE host_pubkey = ? AND "+isPurging, store.AuthorizedPurged, key)
+		if err := requireFound(n > 0, err); err != nil {
 			return err
 		}
 		setCounter(t.counters, q, queueRow{})
-		if err := put(t.counters, q, func(queueRow) error { return t.execAll(key, "DELETE FROM seqs WHERE target_pubkey = ?") }); err != nil {
+		if err := writeIfChanged(t.counters, q, func(queueRow) error { return t.execAll(key, "DELETE FROM seqs WHERE target_pubkey = ?") }); err != nil {
 			return err
 		}
 		if err := t.deletePublished(key); err != nil {

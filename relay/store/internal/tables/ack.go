@@ -7,7 +7,7 @@ import (
 
 var _ store.AckPrefetcher = (*Tx)(nil)
 
-const acknowledged = " FROM items WHERE target_pubkey = ? AND seq <= ?"
+const fromAckedItems = " FROM items WHERE target_pubkey = ? AND seq <= ?"
 
 // ackPlan is the usage, by sender, of the items that an ack through a seq would remove.
 type ackPlan struct {
@@ -17,7 +17,7 @@ type ackPlan struct {
 
 // PrefetchAck implements [store.AckPrefetcher].
 func (t *Tx) PrefetchAck(target wire.PublicKey, seq int64) {
-	p := t.Conn.ahead
+	p := t.Conn.prefetched
 	if p == nil {
 		return
 	}
@@ -33,7 +33,7 @@ func (t *Tx) PrefetchAck(target wire.PublicKey, seq int64) {
 	if err := t.Conn.Query(func(r Row) error {
 		plan.removed[r.Key(0)] = store.Usage{Items: r.Int(1), Bytes: r.Int(2)}
 		return nil
-	}, "SELECT sender_pubkey, count(*), CAST(sum(bytes) AS bigint)"+acknowledged+" GROUP BY 1", target, seq); err != nil {
+	}, "SELECT sender_pubkey, count(*), CAST(sum(bytes) AS bigint)"+fromAckedItems+" GROUP BY 1", target, seq); err != nil {
 		return
 	}
 	p.ackPlans[target] = plan
@@ -52,12 +52,12 @@ func (t *Tx) AckThrough(target wire.PublicKey, seq int64) (deleted int64, err er
 		return 0, err
 	}
 	for sender, u := range removed {
-		if err := t.counters.leave(target, sender, account, u, false); err != nil {
+		if err := t.counters.subtractItems(target, sender, account, u, false); err != nil {
 			return 0, err
 		}
 		deleted += u.Items
 	}
-	if p := t.Conn.ahead; p != nil {
+	if p := t.Conn.prefetched; p != nil {
 		if was, ok := p.acked[target]; ok {
 			p.acked[target] = max(was, seq)
 		}
@@ -68,22 +68,22 @@ func (t *Tx) AckThrough(target wire.PublicKey, seq int64) (deleted int64, err er
 
 // deleteThrough deletes the queued items up to seq and returns their usage by sender.
 func (t *Tx) deleteThrough(target wire.PublicKey, seq int64) (map[wire.PublicKey]store.Usage, error) {
-	if p := t.Conn.ahead; p != nil {
+	if p := t.Conn.prefetched; p != nil {
 		if plan, ok := p.ackPlans[target]; ok && plan.through == seq {
 			delete(p.ackPlans, target)
-			return plan.removed, t.Conn.sendMaintained("DELETE"+acknowledged, target, seq)
+			return plan.removed, t.Conn.sendMaintained("DELETE"+fromAckedItems, target, seq)
 		}
 	}
 	removed := map[wire.PublicKey]store.Usage{}
 	err := t.Conn.Query(func(r Row) error {
 		removed[r.Key(0)] = AddUsage(removed[r.Key(0)], store.Usage{Items: 1, Bytes: r.Int(1)})
 		return nil
-	}, "DELETE"+acknowledged+" RETURNING sender_pubkey, bytes", target, seq)
+	}, "DELETE"+fromAckedItems+" RETURNING sender_pubkey, bytes", target, seq)
 	return removed, err
 }
 
 func (t *Tx) Acked(target wire.PublicKey) (int64, error) {
-	p := t.Conn.ahead
+	p := t.Conn.prefetched
 	if p == nil {
 		return t.Reader.Acked(target)
 	}

@@ -65,12 +65,12 @@ func (r Reader) Deliveries(state string, after *store.Delivery, each func(store.
 	}
 	yield := func(row Row) bool { return each(DeliveryOf(row)) }
 	if after == nil {
-		return r.list(yield, span{head + "created_at < ?" + tail, append(args, int64(math.MaxInt64))})
+		return r.scanRanges(yield, indexRange{head + "created_at < ?" + tail, append(args, int64(math.MaxInt64))})
 	}
 	args = slices.Clip(args) // both spans append to it
-	return r.list(yield,
-		span{head + "created_at = ? AND id < ? ORDER BY id DESC", append(args, after.CreatedAt, after.ID)},
-		span{head + "created_at < ?" + tail, append(args, after.CreatedAt)})
+	return r.scanRanges(yield,
+		indexRange{head + "created_at = ? AND id < ? ORDER BY id DESC", append(args, after.CreatedAt, after.ID)},
+		indexRange{head + "created_at < ?" + tail, append(args, after.CreatedAt)})
 }
 
 func (r Reader) WaitingDelivery() (store.Delivery, error) {
@@ -78,15 +78,15 @@ func (r Reader) WaitingDelivery() (store.Delivery, error) {
 		"SELECT "+DeliveryColumns+" FROM deliveries INDEXED BY deliveries_waiting WHERE state IN ('failed', 'needs-review') ORDER BY ended_at, id LIMIT 1")
 }
 
-// totalOf is the name of the total that counts the deliveries in a state.
-func totalOf(state string) string { return state + " deliveries" }
+// deliveryTotalName is the name of the total that counts the deliveries in a state.
+func deliveryTotalName(state string) string { return state + " deliveries" }
 
 func (r Reader) DeliveryCounts() (map[string]int64, error) {
-	return countByState(store.DeliveryStates, totalOf, r.readTotal)
+	return countByState(store.DeliveryStates, deliveryTotalName, r.readTotal)
 }
 
 func (t *Tx) DeliveryCounts() (map[string]int64, error) {
-	return countByState(store.DeliveryStates, totalOf, t.readTotal)
+	return countByState(store.DeliveryStates, deliveryTotalName, t.readTotal)
 }
 
 // countByState reads the total of each state, whose name totalName returns.
@@ -132,22 +132,22 @@ func (t *Tx) PutDelivery(d store.Delivery) error {
 		return err
 	}
 	if was != "" {
-		if err := t.counters.addTotal(totalOf(was), -1); err != nil {
+		if err := t.counters.addTotal(deliveryTotalName(was), -1); err != nil {
 			return err
 		}
 	}
-	return t.counters.addTotal(totalOf(d.State), 1)
+	return t.counters.addTotal(deliveryTotalName(d.State), 1)
 }
 
 func (t *Tx) PruneDeliveries(ended time.Time, limit int) (int64, error) {
-	return t.DropDeliveries(t.Conn.in("id", `SELECT id FROM deliveries INDEXED BY deliveries_ended
+	return t.DropDeliveries(t.Conn.inSubquery("id", `SELECT id FROM deliveries INDEXED BY deliveries_ended
 		WHERE state IN ('delivered', 'discarded') AND ended_at < ? ORDER BY ended_at, id LIMIT ?`), ended, limit)
 }
 
 // DropDeliveries deletes the alert deliveries that match a condition.
 func (t *Tx) DropDeliveries(where string, args ...any) (dropped int64, err error) {
 	err = t.Erasing(func() (err error) {
-		dropped, err = t.deleteCounted("deliveries", totalOf, where, args)
+		dropped, err = t.deleteCounted("deliveries", deliveryTotalName, where, args)
 		return err
 	})
 	return dropped, err

@@ -33,7 +33,7 @@ func TestWriterCachesAreBounded(t *testing.T) {
 	if n := max(len(c.hosts.enrolments), len(c.hosts.undenied)); n == 0 || n > memoSize {
 		t.Errorf("got %d cached lookups; want 1 to %d", n, memoSize)
 	}
-	if n := tx.counters.len(); n > keptCounters {
-		t.Errorf("got %d counters; want at most %d", n, keptCounters)
+	if n := tx.counters.len(); n > maxCachedCounters {
+		t.Errorf("got %d counters; want at most %d", n, maxCachedCounters)
 	}
 }

@@ -29,15 +29,15 @@ var counterComparisons = []comparison{
 	{"queue counter does not match the stored items", `
 		SELECT hex(target_pubkey), s.items, s.bytes, n, b
 		FROM (SELECT target_pubkey, sum(n) n, sum(b) b FROM tallies GROUP BY 1) t LEFT JOIN seqs s USING (target_pubkey)
-		WHERE s.items IS DISTINCT FROM n OR s.bytes IS DISTINCT FROM b` + inSum("seqs", "tallies"), 1},
+		WHERE s.items IS DISTINCT FROM n OR s.bytes IS DISTINCT FROM b` + compareSums("seqs", "tallies"), 1},
 	{"sender share counter does not match the stored items", `
 		SELECT hex(target_pubkey), hex(sender_pubkey), s.items, s.bytes, n, b
 		FROM tallies LEFT JOIN shares s USING (target_pubkey, sender_pubkey)
-		WHERE s.items IS DISTINCT FROM n OR s.bytes IS DISTINCT FROM b` + inSum("shares", "tallies", "NULL"), 1},
+		WHERE s.items IS DISTINCT FROM n OR s.bytes IS DISTINCT FROM b` + compareSums("shares", "tallies", "NULL"), 1},
 	{"account counter does not match the stored items", `
 		SELECT account, a.items, a.bytes, n, b
 		FROM (SELECT e.account, sum(n) n, sum(b) b FROM ` + accountTallies + ` GROUP BY 1) t LEFT JOIN accounts a USING (account)
-		WHERE a.items IS DISTINCT FROM n OR a.bytes IS DISTINCT FROM b` + inSum("accounts", accountTallies), 1},
+		WHERE a.items IS DISTINCT FROM n OR a.bytes IS DISTINCT FROM b` + compareSums("accounts", accountTallies), 1},
 	{"stored total does not match the rows", `
 		SELECT name, value, n FROM (
 			SELECT 'items' AS name, coalesce(sum(n), 0) n FROM tallies UNION ALL SELECT 'bytes', coalesce(sum(b), 0) FROM tallies
@@ -116,16 +116,16 @@ var comparisons = []comparison{
 		WHERE step NOT IN (60000, 3600000) OR at % step <> 0 OR (minutes | accepted | acked | rejected | expired | depth | disk_used | disk_free) < 0`, 8},
 }
 
-// inSum compares the sums of a table of counters with those of the tallies in counted.
-func inSum(counters, counted string, columns ...string) string {
+// compareSums compares the sums of a table of counters with those of the tallies in counted.
+func compareSums(counters, counted string, columns ...string) string {
 	return ` UNION ALL SELECT ` + strings.Join(append(columns, "'all'"), ", ") + `, i, c, n, b
 		FROM (SELECT coalesce(sum(items), 0) i, coalesce(sum(bytes), 0) c FROM ` + counters + `) stored,
 			(SELECT coalesce(sum(n), 0) n, coalesce(sum(b), 0) b FROM ` + counted + `) counted
 		WHERE i <> n OR c <> b`
 }
 
-// before2 defines what the comparisons need and schema 1 lacks.
-const before2 = `charged AS (SELECT target_pubkey, seq, sender_pubkey, bytes FROM items),
+// schema1Views defines what the comparisons need and schema 1 lacks.
+const schema1Views = `charged AS (SELECT target_pubkey, seq, sender_pubkey, bytes FROM items),
 	quarantine AS (SELECT target_pubkey, seq, sender_pubkey, bytes, wire FROM items WHERE false), `
 
 // itemsAgree reports whether counterComparisons and itemComparisons would all find
@@ -143,9 +143,9 @@ func itemsAgree(c *Conn, with string) (bool, error) {
 func CheckRows(c *Conn, schema int) (faults []error, err error) {
 	with := "WITH " + tallies
 	if schema == 1 {
-		with = "WITH " + before2 + tallies
+		with = "WITH " + schema1Views + tallies
 	}
-	lastDenial := c.pick("(SELECT seq FROM sqlite_sequence WHERE name = 'deny')", "pg_sequence_last_value('deny_id_seq')")
+	lastDenial := c.byDialect("(SELECT seq FROM sqlite_sequence WHERE name = 'deny')", "pg_sequence_last_value('deny_id_seq')")
 	todo := append(slices.Clip(comparisons), comparison{"denial id is above the last one allocated", "SELECT id FROM deny WHERE id > coalesce(" + lastDenial + ", 0)", 3})
 	if agree, err := itemsAgree(c, with); err != nil {
 		return nil, fmt.Errorf("compare the counters with the items: %w", err)
@@ -170,12 +170,12 @@ func CheckRows(c *Conn, schema int) (faults []error, err error) {
 		}
 		faults = append(faults, wrong...)
 	}
-	lists, err := checkLists(c)
+	lists, err := checkSenderLists(c)
 	return append(faults, lists...), err
 }
 
 func checkFingerprints(c *Conn) (faults []error, err error) {
-	err = c.scan(func(r Row) error {
+	err = c.queryUnbounded(func(r Row) error {
 		if k := r.Key(0); r.Text(1) != k.Fingerprint() {
 			faults = append(faults, fmt.Errorf("enrolment of %s has the wrong fingerprint %q", k.Fingerprint(), r.Text(1)))
 		}
@@ -184,12 +184,12 @@ func checkFingerprints(c *Conn) (faults []error, err error) {
 	return faults, err
 }
 
-// checkLists compares sender_lists with listed_senders, row by row: there may be
+// checkSenderLists compares sender_lists with listed_senders, row by row: there may be
 // millions. When every entry of a list is indexed and the index has no more rows
 // than that, it has no others.
-func checkLists(c *Conn) (faults []error, err error) {
+func checkSenderLists(c *Conn) (faults []error, err error) {
 	var entries, missing, rows int64
-	if err := c.scan(func(r Row) error {
+	if err := c.queryUnbounded(func(r Row) error {
 		target := r.Key(0)
 		for _, k := range UnpackKeys(r.Bytes(1)) {
 			ok, err := c.Exists("SELECT 1 FROM listed_senders WHERE sender_pubkey = ? AND target_pubkey = ?", k, target)

@@ -18,10 +18,10 @@ type Conn struct {
 	args   []driver.NamedValue
 	hosts  hostCache
 
-	inserts   *insertBuffer    // nil except on a store's writer
-	ahead     *prefetched      // nil except on a remote writer
-	batch     *batch           // nil except during Prefetch
-	preloaded map[string][]Row // see Preload
+	inserts    *insertBuffer    // nil except on a store's writer
+	prefetched *prefetched      // nil except on a remote writer
+	batch      *batch           // nil except during Prefetch
+	preloaded  map[string][]Row // see Preload
 
 	// Writes counts the statements that may have written.
 	Writes uint64
@@ -74,8 +74,8 @@ func (c *Conn) Close() error {
 	return errors.Join(append(errs, c.local.Close())...)
 }
 
-// ready updates the caches for a statement. On SQLite, it also prepares it and binds args.
-func (c *Conn) ready(query string, args []any) (driverStatement, error) {
+// prepareStatement updates the caches for a statement. On SQLite, it also prepares it and binds args.
+func (c *Conn) prepareStatement(query string, args []any) (driverStatement, error) {
 	if c.Failed != nil {
 		return nil, c.Failed
 	}
@@ -98,7 +98,7 @@ func (c *Conn) ready(query string, args []any) (driverStatement, error) {
 	}
 	if s.writes {
 		c.Writes++
-		c.ahead.invalidate(query)
+		c.prefetched.invalidate(query)
 	}
 	if s.changesHosts {
 		c.hosts.invalidate()
@@ -110,12 +110,12 @@ func (c *Conn) ready(query string, args []any) (driverStatement, error) {
 	}
 	c.args = c.args[:0]
 	for i, a := range args {
-		c.args = append(c.args, driver.NamedValue{Ordinal: i + 1, Value: value(a)})
+		c.args = append(c.args, driver.NamedValue{Ordinal: i + 1, Value: bindValue(a)})
 	}
 	return s.driverStatement, nil
 }
 
-func (c *Conn) fail(err error) error {
+func (c *Conn) recordFailure(err error) error {
 	if err != nil && c.Failed == nil {
 		c.Failed = err
 		if c.OnError != nil {
@@ -127,12 +127,12 @@ func (c *Conn) fail(err error) error {
 
 // Exec runs a statement and returns how many rows it changed.
 func (c *Conn) Exec(query string, args ...any) (affected int64, err error) {
-	return c.execute(context.Background(), query, args)
+	return c.execContext(context.Background(), query, args)
 }
 
 // ExecLong is like Exec, but Ctx cancels it. SQLite then rolls back the transaction.
 func (c *Conn) ExecLong(query string, args ...any) (affected int64, err error) {
-	return c.execute(c.Context(), query, args)
+	return c.execContext(c.Context(), query, args)
 }
 
 // Context returns Ctx, or the background context.
@@ -143,25 +143,25 @@ func (c *Conn) Context() context.Context {
 	return c.Ctx
 }
 
-func (c *Conn) execute(ctx context.Context, query string, args []any) (affected int64, err error) {
+func (c *Conn) execContext(ctx context.Context, query string, args []any) (affected int64, err error) {
 	if c.remote != nil {
 		return c.execRemote(query, args)
 	}
 	if c.Fault != nil {
 		if err := c.Fault(query, false); err != nil {
-			return 0, c.fail(err)
+			return 0, c.recordFailure(err)
 		}
 	}
-	s, err := c.ready(query, args)
+	s, err := c.prepareStatement(query, args)
 	if err != nil {
-		return 0, c.fail(err)
+		return 0, c.recordFailure(err)
 	}
 	res, err := s.ExecContext(ctx, c.args)
 	if err == nil && c.Fault != nil {
 		err = c.Fault(query, true)
 	}
 	if err != nil {
-		return 0, c.fail(err)
+		return 0, c.recordFailure(err)
 	}
 	return res.RowsAffected()
 }
@@ -173,26 +173,26 @@ func (c *Conn) Query(each func(r Row) error, query string, args ...any) (err err
 	}
 	if c.Fault != nil {
 		if err := c.Fault(query, false); err != nil {
-			return c.fail(err)
+			return c.recordFailure(err)
 		}
 		defer func() {
 			if err == nil {
-				err = c.fail(c.Fault(query, true))
+				err = c.recordFailure(c.Fault(query, true))
 			}
 		}()
 	}
-	s, err := c.ready(query, args)
+	s, err := c.prepareStatement(query, args)
 	if err != nil {
-		return c.fail(err)
+		return c.recordFailure(err)
 	}
 	ctx := c.Context()
 	rows, err := s.QueryContext(ctx, c.args)
 	if err != nil {
-		return c.fail(err)
+		return c.recordFailure(err)
 	}
 	defer func() {
 		if e := rows.Close(); e != nil && err == nil {
-			err = c.fail(e)
+			err = c.recordFailure(e)
 		}
 	}()
 	for n := len(rows.Columns()); ; {
@@ -200,7 +200,7 @@ func (c *Conn) Query(each func(r Row) error, query string, args ...any) (err err
 		if err := rows.Next(dest); err == io.EOF {
 			return nil
 		} else if err != nil {
-			return c.fail(err)
+			return c.recordFailure(err)
 		}
 		if err := ctx.Err(); err != nil { // the driver checks it only for the first row
 			return err

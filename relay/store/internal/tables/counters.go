@@ -36,12 +36,12 @@ type queueRow struct {
 	stale       bool  // oldest must be read again: the first item may have been removed
 }
 
-// queued returns how many items are not held.
-func (q queueRow) queued() int64 { return q.Items - q.held.Items }
+// queuedCount returns how many items are not held.
+func (q queueRow) queuedCount() int64 { return q.Items - q.held.Items }
 
-// joined updates oldest after an item was appended and counted.
-func (q queueRow) joined(accepted time.Time) queueRow {
-	if q.queued() == 1 {
+// afterAppend updates oldest after an item was appended and counted.
+func (q queueRow) afterAppend(accepted time.Time) queueRow {
+	if q.queuedCount() == 1 {
 		q.oldest, q.stale = accepted.UnixMilli(), false
 	}
 	return q
@@ -50,9 +50,9 @@ func (q queueRow) joined(accepted time.Time) queueRow {
 type shareKey struct{ target, sender wire.PublicKey }
 
 type counter[T comparable] struct {
-	now    T
-	stored T   // the value in the database, in this transaction
-	saved  int // the call whose undo log has it
+	value       T
+	stored      T   // the value in the database, in this transaction
+	savedInCall int // the call whose undo log has it
 }
 
 func newCounters(r Reader) *counters {
@@ -70,24 +70,24 @@ func (c *counters) reset() {
 	c.call, c.undo = 0, nil
 }
 
-// keptCounters is how many rows stay in memory after a commit. flush visits them all.
-const keptCounters = 512
+// maxCachedCounters is how many rows stay in memory after a commit. flush visits them all.
+const maxCachedCounters = 512
 
 func (c *counters) len() int { return len(c.queues) + len(c.shares) + len(c.accounts) + len(c.totals) }
 
 // beginCall starts the undo log of a call.
 func (c *counters) beginCall() { c.call, c.undo = c.call+1, c.undo[:0] }
 
-// revert undoes the current call's changes.
-func (c *counters) revert() {
+// revertCall undoes the current call's changes.
+func (c *counters) revertCall() {
 	for _, f := range slices.Backward(c.undo) {
 		f()
 	}
 	c.undo = c.undo[:0]
 }
 
-// load returns a cached counter, or reads its row.
-func load[K, T comparable](m map[K]*counter[T], k K, read func() (T, error)) (*counter[T], error) {
+// loadCounter returns a cached counter, or reads its row.
+func loadCounter[K, T comparable](m map[K]*counter[T], k K, read func() (T, error)) (*counter[T], error) {
 	if c, ok := m[k]; ok {
 		return c, nil
 	}
@@ -95,23 +95,23 @@ func load[K, T comparable](m map[K]*counter[T], k K, read func() (T, error)) (*c
 	if err != nil {
 		return nil, err
 	}
-	c := &counter[T]{now: v, stored: v}
+	c := &counter[T]{value: v, stored: v}
 	m[k] = c
 	return c, nil
 }
 
 // setCounter changes a counter and records how to revert it.
 func setCounter[T comparable](cs *counters, c *counter[T], v T) {
-	if c.saved != cs.call {
-		c.saved = cs.call
-		was := c.now
-		cs.undo = append(cs.undo, func() { c.now, c.saved = was, 0 })
+	if c.savedInCall != cs.call {
+		c.savedInCall = cs.call
+		was := c.value
+		cs.undo = append(cs.undo, func() { c.value, c.savedInCall = was, 0 })
 	}
-	c.now = v
+	c.value = v
 }
 
-func (c *counters) queue(target wire.PublicKey) (*counter[queueRow], error) {
-	return load(c.queues, target, func() (q queueRow, err error) {
+func (c *counters) loadQueue(target wire.PublicKey) (*counter[queueRow], error) {
+	return loadCounter(c.queues, target, func() (q queueRow, err error) {
 		_, err = c.r.Conn.One(func(r Row) {
 			q = queueRow{nextSeq: r.Int(0), Usage: store.Usage{Items: r.Int(1), Bytes: r.Int(2)},
 				held: store.Usage{Items: r.Int(3), Bytes: r.Int(4)}, oldest: r.Int(5)}
@@ -120,21 +120,21 @@ func (c *counters) queue(target wire.PublicKey) (*counter[queueRow], error) {
 	})
 }
 
-// freshQueue is queue with an up-to-date oldest. One query serves any number of removals.
-func (c *counters) freshQueue(target wire.PublicKey) (*counter[queueRow], error) {
-	q, err := c.queue(target)
+// loadFreshQueue is queue with an up-to-date oldest. One query serves any number of removals.
+func (c *counters) loadFreshQueue(target wire.PublicKey) (*counter[queueRow], error) {
+	q, err := c.loadQueue(target)
 	if err != nil {
 		return nil, err
 	}
-	return q, c.refresh(target, q)
+	return q, c.refreshOldest(target, q)
 }
 
 const oldestQuery = "SELECT accepted_at FROM items WHERE target_pubkey = ? ORDER BY seq LIMIT 1"
 
-func (c *counters) refresh(target wire.PublicKey, q *counter[queueRow]) error {
-	now := q.now
+func (c *counters) refreshOldest(target wire.PublicKey, q *counter[queueRow]) error {
+	now := q.value
 	switch {
-	case now.queued() == 0:
+	case now.queuedCount() == 0:
 		now.oldest = 0
 	case now.stale:
 		if _, err := c.r.Conn.One(func(r Row) { now.oldest = r.Int(0) }, oldestQuery, target); err != nil {
@@ -142,22 +142,22 @@ func (c *counters) refresh(target wire.PublicKey, q *counter[queueRow]) error {
 		}
 	}
 	now.stale = false
-	if now != q.now {
+	if now != q.value {
 		setCounter(c, q, now)
 	}
 	return nil
 }
 
-func (c *counters) share(target, sender wire.PublicKey) (*counter[store.Usage], error) {
-	return load(c.shares, shareKey{target, sender}, func() (store.Usage, error) { return c.r.ShareUsage(target, sender) })
+func (c *counters) loadShare(target, sender wire.PublicKey) (*counter[store.Usage], error) {
+	return loadCounter(c.shares, shareKey{target, sender}, func() (store.Usage, error) { return c.r.ShareUsage(target, sender) })
 }
 
-func (c *counters) account(name string) (*counter[store.Usage], error) {
-	return load(c.accounts, name, func() (store.Usage, error) { return c.r.AccountUsage(name) })
+func (c *counters) loadAccount(name string) (*counter[store.Usage], error) {
+	return loadCounter(c.accounts, name, func() (store.Usage, error) { return c.r.AccountUsage(name) })
 }
 
-func (c *counters) total(name string) (*counter[int64], error) {
-	return load(c.totals, name, func() (int64, error) { return c.r.readTotal(name) })
+func (c *counters) loadTotal(name string) (*counter[int64], error) {
+	return loadCounter(c.totals, name, func() (int64, error) { return c.r.readTotal(name) })
 }
 
 // currentValue returns the value of a counter that was just loaded.
@@ -165,84 +165,84 @@ func currentValue[T comparable](c *counter[T], err error) (value T, _ error) {
 	if err != nil {
 		return value, err
 	}
-	return c.now, nil
+	return c.value, nil
 }
 
 func (c *counters) addTotal(name string, n int64) error {
-	t, err := c.total(name)
+	t, err := c.loadTotal(name)
 	if err != nil {
 		return err
 	}
-	setCounter(c, t, t.now+n)
+	setCounter(c, t, t.value+n)
 	return nil
 }
 
-// enter adds an item to its queue, its sender's share, the account and the totals. It
+// addItem adds an item to its queue, its sender's share, the account and the totals. It
 // is held, or last in the queue.
-func (c *counters) enter(it store.Item, account string) error {
-	q, err := c.queue(it.Target)
+func (c *counters) addItem(it store.Item, account string) error {
+	q, err := c.loadQueue(it.Target)
 	if err != nil {
 		return err
 	}
-	now, one := q.now, store.Usage{Items: 1, Bytes: it.Size}
+	now, one := q.value, store.Usage{Items: 1, Bytes: it.Size}
 	now.Usage = AddUsage(now.Usage, one)
 	if it.Held {
 		now.held = AddUsage(now.held, one)
 	} else {
-		now = now.joined(it.AcceptedAt)
+		now = now.afterAppend(it.AcceptedAt)
 	}
 	setCounter(c, q, now)
-	return c.charge(it.Target, it.Sender, account, one, it.Held)
+	return c.addUsage(it.Target, it.Sender, account, one, it.Held)
 }
 
-// leave subtracts one sender's queued or held items.
-func (c *counters) leave(target, sender wire.PublicKey, account string, u store.Usage, held bool) error {
-	q, err := c.queue(target)
+// subtractItems subtracts one sender's queued or held items.
+func (c *counters) subtractItems(target, sender wire.PublicKey, account string, u store.Usage, held bool) error {
+	q, err := c.loadQueue(target)
 	if err != nil {
 		return err
 	}
-	now := q.now
-	now.Usage = AddUsage(now.Usage, minus(u))
+	now := q.value
+	now.Usage = AddUsage(now.Usage, negateUsage(u))
 	if held {
-		now.held = AddUsage(now.held, minus(u))
+		now.held = AddUsage(now.held, negateUsage(u))
 	} else {
 		now.stale = true
 	}
 	setCounter(c, q, now)
-	return c.charge(target, sender, account, minus(u), held)
+	return c.addUsage(target, sender, account, negateUsage(u), held)
 }
 
-// hold counts a queued item as held, and release does the reverse. Usage is unchanged.
-func (c *counters) hold(target wire.PublicKey, size int64) error {
-	q, err := c.queue(target)
+// countHeld counts a queued item as held, and release does the reverse. Usage is unchanged.
+func (c *counters) countHeld(target wire.PublicKey, size int64) error {
+	q, err := c.loadQueue(target)
 	if err != nil {
 		return err
 	}
-	now := q.now
+	now := q.value
 	now.held, now.stale = AddUsage(now.held, store.Usage{Items: 1, Bytes: size}), true
 	setCounter(c, q, now)
 	return c.addTotal(totalHeld, 1)
 }
 
-func (c *counters) release(target wire.PublicKey, size int64, accepted time.Time) error {
-	q, err := c.queue(target)
+func (c *counters) countReleased(target wire.PublicKey, size int64, accepted time.Time) error {
+	q, err := c.loadQueue(target)
 	if err != nil {
 		return err
 	}
-	now := q.now
+	now := q.value
 	now.held = AddUsage(now.held, store.Usage{Items: -1, Bytes: -size})
-	setCounter(c, q, now.joined(accepted))
+	setCounter(c, q, now.afterAppend(accepted))
 	return c.addTotal(totalHeld, -1)
 }
 
-// charge adds u, which may be negative, to a share, an account and the totals.
-func (c *counters) charge(target, sender wire.PublicKey, account string, u store.Usage, held bool) error {
-	s, err := c.share(target, sender)
+// addUsage adds u, which may be negative, to a share, an account and the totals.
+func (c *counters) addUsage(target, sender wire.PublicKey, account string, u store.Usage, held bool) error {
+	s, err := c.loadShare(target, sender)
 	if err != nil {
 		return err
 	}
-	setCounter(c, s, AddUsage(s.now, u))
-	if err := c.chargeAccount(account, u); err != nil {
+	setCounter(c, s, AddUsage(s.value, u))
+	if err := c.addAccountUsage(account, u); err != nil {
 		return err
 	}
 	if held {
@@ -256,14 +256,14 @@ func (c *counters) charge(target, sender wire.PublicKey, account string, u store
 	return c.addTotal(TotalBytes, u.Bytes)
 }
 
-func (c *counters) chargeAccount(account string, u store.Usage) error {
+func (c *counters) addAccountUsage(account string, u store.Usage) error {
 	if account == "" {
 		return nil
 	}
-	a, err := c.account(account)
+	a, err := c.loadAccount(account)
 	if err != nil {
 		return err
 	}
-	setCounter(c, a, AddUsage(a.now, u))
+	setCounter(c, a, AddUsage(a.value, u))
 	return nil
 }

@@ -21,45 +21,45 @@ func (c *counters) flush() error {
 	db := c.r.Conn
 	if err := db.Prefetch(func() {
 		for k, v := range c.queues {
-			_ = c.refresh(k, v)
+			_ = c.refreshOldest(k, v)
 		}
 	}); err != nil {
 		return err
 	}
 	if err := flushAll(c, c.queues, upsertQueues, func(rows *rowBatch, k wire.PublicKey, v *counter[queueRow]) error {
-		if err := c.refresh(k, v); err != nil {
+		if err := c.refreshOldest(k, v); err != nil {
 			return err
 		}
-		return put(c, v, func(q queueRow) error { return putQueue(rows, k, q, v.stored) })
+		return writeIfChanged(c, v, func(q queueRow) error { return putQueue(rows, k, q, v.stored) })
 	}); err != nil {
 		return err
 	}
 	if err := flushAll(c, c.shares, upsertShares, func(rows *rowBatch, k shareKey, v *counter[store.Usage]) error {
-		return put(c, v, func(u store.Usage) error {
+		return writeIfChanged(c, v, func(u store.Usage) error {
 			if u.Items == 0 {
 				return db.Send("DELETE FROM shares WHERE target_pubkey = ? AND sender_pubkey = ?", k.target, k.sender)
 			}
-			return rows.add(k.target, k.sender, u.Items, u.Bytes)
+			return rows.addRow(k.target, k.sender, u.Items, u.Bytes)
 		})
 	}); err != nil {
 		return err
 	}
 	if err := flushAll(c, c.accounts, upsertAccounts, func(rows *rowBatch, k string, v *counter[store.Usage]) error {
-		return put(c, v, func(u store.Usage) error {
+		return writeIfChanged(c, v, func(u store.Usage) error {
 			if u.Items == 0 {
 				return db.Send("DELETE FROM accounts WHERE account = ?", k)
 			}
-			return rows.add(k, u.Items, u.Bytes)
+			return rows.addRow(k, u.Items, u.Bytes)
 		})
 	}); err != nil {
 		return err
 	}
 	return flushAll(c, c.totals, upsertTotals, func(rows *rowBatch, k string, v *counter[int64]) error {
-		return put(c, v, func(n int64) error {
+		return writeIfChanged(c, v, func(n int64) error {
 			if db.remote == nil {
 				return db.Send("UPDATE totals SET value = ? WHERE name = ?", n, k)
 			}
-			return rows.add(k, n)
+			return rows.addRow(k, n)
 		})
 	})
 }
@@ -72,20 +72,20 @@ func flushAll[K, T comparable](c *counters, all map[K]*counter[T], upserts manyR
 			return err
 		}
 	}
-	return rows.send()
+	return rows.sendRows()
 }
 
 // putQueue writes a queue's row. On SQLite, assigning a column rewrites its indexes even
 // if the value is the same, so oldest and mib are assigned only when one of them changes.
 func putQueue(rows *rowBatch, target wire.PublicKey, q, was queueRow) (err error) {
 	var oldest any // NULL while nothing is queued
-	if q.queued() > 0 {
+	if q.queuedCount() > 0 {
 		oldest = q.oldest
 	}
 	switch {
 	case was.nextSeq == 0 || rows.conn.remote != nil:
-		err = rows.add(target, q.nextSeq, q.Items, q.Bytes, q.MiB(), q.held.Items, q.held.Bytes, oldest)
-	case q.MiB() != was.MiB() || q.oldest != was.oldest || (q.queued() == 0) != (was.queued() == 0):
+		err = rows.addRow(target, q.nextSeq, q.Items, q.Bytes, q.MiB(), q.held.Items, q.held.Bytes, oldest)
+	case q.MiB() != was.MiB() || q.oldest != was.oldest || (q.queuedCount() == 0) != (was.queuedCount() == 0):
 		err = rows.conn.Send(`UPDATE seqs SET next_seq = ?, items = ?, bytes = ?, mib = ?, held_items = ?, held_bytes = ?, oldest = ?
 			WHERE target_pubkey = ?`, q.nextSeq, q.Items, q.Bytes, q.MiB(), q.held.Items, q.held.Bytes, oldest, target)
 	default:
@@ -95,16 +95,16 @@ func putQueue(rows *rowBatch, target wire.PublicKey, q, was queueRow) (err error
 	return err
 }
 
-func put[T comparable](cs *counters, c *counter[T], write func(T) error) error {
-	if c.now == c.stored {
+func writeIfChanged[T comparable](cs *counters, c *counter[T], write func(T) error) error {
+	if c.value == c.stored {
 		return nil
 	}
-	if err := write(c.now); err != nil {
+	if err := write(c.value); err != nil {
 		return err
 	}
 	was := c.stored
 	cs.undo = append(cs.undo, func() { c.stored = was })
-	c.stored = c.now
+	c.stored = c.value
 	return nil
 }
 
@@ -129,7 +129,7 @@ type rowBatch struct {
 	rows       [][]any
 }
 
-func (b *rowBatch) add(row ...any) error {
+func (b *rowBatch) addRow(row ...any) error {
 	if b.conn.remote == nil {
 		return b.conn.Send(b.statements[0], row...)
 	}
@@ -137,7 +137,7 @@ func (b *rowBatch) add(row ...any) error {
 	return nil
 }
 
-func (b *rowBatch) send() error {
+func (b *rowBatch) sendRows() error {
 	for rows := range slices.Chunk(b.rows, len(b.statements)) {
 		if err := b.conn.Send(b.statements[len(rows)-1], slices.Concat(rows...)...); err != nil {
 			return err

@@ -29,7 +29,7 @@ func (t *Tx) QuarantineDamaged(it store.Item, at time.Time) (damaged bool, err e
 		if err := t.Conn.Run("UPDATE items SET bytes = ?"+byItemKey, it.Size, it.Target, it.Seq); err != nil {
 			return false, err
 		}
-		if err := t.quarantine(it, at, store.ActorIntegrity, reason); err != nil {
+		if err := t.moveToQuarantine(it, at, store.ActorIntegrity, reason); err != nil {
 			return false, err
 		}
 	}
@@ -39,7 +39,7 @@ func (t *Tx) QuarantineDamaged(it store.Item, at time.Time) (damaged bool, err e
 }
 
 func (t *Tx) ForgetItem(it store.Item) error {
-	senders, err := t.everyKey(it.Sender, formerKeys)
+	senders, err := t.allKeysOf(it.Sender, maxRecentKeys)
 	if err != nil {
 		return err
 	}

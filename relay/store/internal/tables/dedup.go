@@ -9,9 +9,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// formerKeys is the chain length from which a host's keys are found through its
+// maxRecentKeys is the chain length from which a host's keys are found through its
 // lineage instead of one rotation at a time.
-const formerKeys = 16
+const maxRecentKeys = 16
 
 // dedupEntry is a dedup row with the keys that it is stored under.
 type dedupEntry struct {
@@ -29,7 +29,7 @@ type keyLister func(wire.PublicKey) ([]wire.PublicKey, error)
 
 // RecentKeys lists up to formerKeys keys that led to key.
 func (r Reader) RecentKeys(key wire.PublicKey) ([]wire.PublicKey, error) {
-	return r.RotatedFrom(key, formerKeys)
+	return r.RotatedFrom(key, maxRecentKeys)
 }
 
 func (r Reader) Dedup(sender wire.PublicKey, itemID string, target wire.PublicKey) (store.Dedup, error) {
@@ -57,13 +57,13 @@ func (r Reader) findDedup(k store.DedupKey, recent keyLister) (dedupEntry, error
 	if err != nil || len(senders)+len(targets) == 0 {
 		return d, cmp.Or(err, store.ErrNotFound)
 	}
-	if r.hasSchema(7) && max(len(senders), len(targets)) == formerKeys {
+	if r.hasSchema(7) && max(len(senders), len(targets)) == maxRecentKeys {
 		if d, complete, err := r.DedupByLineage(k); complete || !errors.Is(err, store.ErrNotFound) {
 			return d, err
 		}
 	}
 	for _, t := range append([]wire.PublicKey{k.Target}, targets...) {
-		if d, err := r.dedupOf(append([]wire.PublicKey{k.Sender}, senders...), k.ItemID, t); !errors.Is(err, store.ErrNotFound) {
+		if d, err := r.findDedupOfAny(append([]wire.PublicKey{k.Sender}, senders...), k.ItemID, t); !errors.Is(err, store.ErrNotFound) {
 			return d, err
 		}
 	}
@@ -76,11 +76,11 @@ const MaxSameID = 2048
 // DedupByLineage returns the newest row of an item under any keys of both hosts.
 // complete is false if it found none and did not examine all rows of the ID.
 func (r Reader) DedupByLineage(k store.DedupKey) (d dedupEntry, complete bool, err error) {
-	sender, err := r.lineage(k.Sender)
+	sender, err := r.lineageOf(k.Sender)
 	if err != nil {
 		return d, false, err
 	}
-	target, err := r.lineage(k.Target)
+	target, err := r.lineageOf(k.Target)
 	if err != nil {
 		return d, false, err
 	}
@@ -98,11 +98,11 @@ func (r Reader) DedupByLineage(k store.DedupKey) (d dedupEntry, complete bool, e
 		return d, true, err
 	}
 	more, err := r.Conn.Exists("SELECT 1 FROM dedup WHERE item_id = ? LIMIT 1 OFFSET ?", k.ItemID, MaxSameID)
-	return d, !more, found(false, err)
+	return d, !more, requireFound(false, err)
 }
 
-// dedupOf looks for an item of any of these senders.
-func (r Reader) dedupOf(senders []wire.PublicKey, itemID string, target wire.PublicKey) (d dedupEntry, err error) {
+// findDedupOfAny looks for an item of any of these senders.
+func (r Reader) findDedupOfAny(senders []wire.PublicKey, itemID string, target wire.PublicKey) (d dedupEntry, err error) {
 	for _, s := range senders {
 		if d, err = r.DedupRow(s, itemID, target); !errors.Is(err, store.ErrNotFound) {
 			return d, err
@@ -120,14 +120,14 @@ const selectDedup = "SELECT wire_hash, seq, accepted_at FROM dedup" + ByDedupKey
 func (r Reader) DedupRow(sender wire.PublicKey, itemID string, target wire.PublicKey) (d dedupEntry, err error) {
 	d.DedupKey = store.DedupKey{Sender: sender, ItemID: itemID, Target: target}
 	if b := r.Conn.inserts; b != nil {
-		if buffered, ok := b.find(d.DedupKey); ok {
+		if buffered, ok := b.findDedup(d.DedupKey); ok {
 			return dedupEntry{d.DedupKey, buffered}, nil
 		}
 	}
-	ahead := r.Conn.ahead
+	ahead := r.Conn.prefetched
 	if ahead != nil {
 		if cached, ok := ahead.dedup[d.DedupKey]; ok {
-			return dedupEntry{d.DedupKey, cached}, found(cached.Seq != 0, nil)
+			return dedupEntry{d.DedupKey, cached}, requireFound(cached.Seq != 0, nil)
 		}
 	}
 	ok, err := r.Conn.One(func(row Row) { d.Dedup = store.Dedup{Hash: row.Hash(0), Seq: row.Int(1), AcceptedAt: row.Time(2)} },
@@ -135,7 +135,7 @@ func (r Reader) DedupRow(sender wire.PublicKey, itemID string, target wire.Publi
 	if ahead != nil && err == nil {
 		ahead.dedup[d.DedupKey] = d.Dedup
 	}
-	return d, found(ok, err)
+	return d, requireFound(ok, err)
 }
 
 // updateDedup sets the seq and outcome in an item's dedup row, and reports whether it
@@ -151,7 +151,7 @@ func (t *Tx) updateDedup(it store.Item, seq int64, outcome string, droppedAt tim
 	if done, err := follow(it.Sender); done || err != nil {
 		return done, err
 	}
-	others, err := t.everyKey(it.Sender, formerKeys)
+	others, err := t.allKeysOf(it.Sender, maxRecentKeys)
 	if err != nil {
 		return false, err
 	}
@@ -163,8 +163,8 @@ func (t *Tx) updateDedup(it store.Item, seq int64, outcome string, droppedAt tim
 	return false, nil
 }
 
-// prunable is true of a dedup row d that is older than the argument and has no item.
-const prunable = "d.accepted_at < ? AND " + ItemGone
+// isPrunable is true of a dedup row d that is older than the argument and has no item.
+const isPrunable = "d.accepted_at < ? AND " + ItemGone
 
 // ItemGone is true of a dedup row d whose item is neither queued nor held. A row that a
 // rotation moved keeps the seq of another queue after its item has gone, so the seq alone
@@ -176,7 +176,7 @@ const ItemGone = "NOT EXISTS (SELECT 1 FROM items i" + sameItem + ") AND NOT EXI
 const sameItem = " WHERE i.target_pubkey = d.target_pubkey AND i.seq = d.seq AND i.item_id = d.item_id LIMIT 1 OFFSET 0"
 
 func (r Reader) Prunable(before time.Time, limit int) ([]store.DedupKey, error) {
-	return Collect(r.Conn, DedupKeyOf, "SELECT sender_pubkey, item_id, target_pubkey FROM dedup d WHERE "+prunable+" ORDER BY accepted_at LIMIT ?", before, limit)
+	return Collect(r.Conn, DedupKeyOf, "SELECT sender_pubkey, item_id, target_pubkey FROM dedup d WHERE "+isPrunable+" ORDER BY accepted_at LIMIT ?", before, limit)
 }
 
 func (t *Tx) Forget(rows []store.DedupKey, before time.Time) (pruned int64, err error) {
@@ -184,7 +184,7 @@ func (t *Tx) Forget(rows []store.DedupKey, before time.Time) (pruned int64, err 
 	for i, k := range rows {
 		args[i] = []any{k.Sender, k.ItemID, k.Target, before}
 	}
-	return t.Conn.countChanged("DELETE FROM dedup AS d"+ByDedupKey+" AND "+prunable, args)
+	return t.Conn.countChanged("DELETE FROM dedup AS d"+ByDedupKey+" AND "+isPrunable, args)
 }
 
 var (

@@ -40,11 +40,11 @@ func (r Reader) Denied(hostFP, clientID string, at time.Time) (store.Denial, err
 }
 
 func (r Reader) Denials(hostFP string, before int64, each func(store.Denial) bool) error {
-	p := span{"SELECT " + DenialColumns + " FROM deny WHERE id < ? ORDER BY id DESC", []any{upperID(before)}}
+	p := indexRange{"SELECT " + DenialColumns + " FROM deny WHERE id < ? ORDER BY id DESC", []any{upperBound(before)}}
 	if hostFP != "" {
-		p = span{"SELECT " + DenialColumns + " FROM deny WHERE host_fp = ? AND id < ? ORDER BY id DESC", []any{hostFP, upperID(before)}}
+		p = indexRange{"SELECT " + DenialColumns + " FROM deny WHERE host_fp = ? AND id < ? ORDER BY id DESC", []any{hostFP, upperBound(before)}}
 	}
-	return r.list(func(row Row) bool { return each(DenialOf(row)) }, p)
+	return r.scanRanges(func(row Row) bool { return each(DenialOf(row)) }, p)
 }
 
 func (r Reader) DenialCount() (int64, error) {
@@ -52,12 +52,12 @@ func (r Reader) DenialCount() (int64, error) {
 }
 
 func (r Reader) DenialsNaming(hostFP, clientID string, each func(store.Denial) bool) error {
-	ofClient, args := matches("client_id", clientID, hostFP)
-	p := span{"SELECT " + DenialColumns + " FROM deny INDEXED BY deny_names WHERE host_fp = ? AND " + ofClient + " ORDER BY id DESC", args}
+	ofClient, args := equalsOrNull("client_id", clientID, hostFP)
+	p := indexRange{"SELECT " + DenialColumns + " FROM deny INDEXED BY deny_names WHERE host_fp = ? AND " + ofClient + " ORDER BY id DESC", args}
 	if hostFP == "" {
-		p = span{"SELECT " + DenialColumns + " FROM deny INDEXED BY deny_client_id WHERE host_fp IS NULL AND client_id = ? ORDER BY id DESC", []any{clientID}}
+		p = indexRange{"SELECT " + DenialColumns + " FROM deny INDEXED BY deny_client_id WHERE host_fp IS NULL AND client_id = ? ORDER BY id DESC", []any{clientID}}
 	}
-	return r.list(func(row Row) bool { return each(DenialOf(row)) }, p)
+	return r.scanRanges(func(row Row) bool { return each(DenialOf(row)) }, p)
 }
 
 func (t *Tx) AddDenial(d store.Denial) error {
@@ -66,7 +66,7 @@ func (t *Tx) AddDenial(d store.Denial) error {
 }
 
 func (t *Tx) PruneDenials(ended, added time.Time, limit int) (int64, error) {
-	return t.Conn.Exec("DELETE FROM deny WHERE "+t.Conn.in("id",
+	return t.Conn.Exec("DELETE FROM deny WHERE "+t.Conn.inSubquery("id",
 		`SELECT id FROM deny INDEXED BY deny_until WHERE until < ? AND added_at < ? ORDER BY until, id LIMIT ?`), ended, added, limit)
 }
 

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// pick returns the text for the connection's database.
-func (c *Conn) pick(sqlite, postgres string) string {
+// byDialect returns the text for the connection's database.
+func (c *Conn) byDialect(sqlite, postgres string) string {
 	if c.remote != nil {
 		return postgres
 	}
@@ -26,26 +26,26 @@ func upsert(table, key, columns string) string {
 	return "INSERT INTO " + table + " (" + columns + ") VALUES (" + strings.Repeat(", ?", len(all))[2:] + ") ON CONFLICT (" + key + ") DO UPDATE SET " + strings.Join(assignments, ", ")
 }
 
-// matches returns a condition that a column equals value, or is NULL if value is "". It
+// equalsOrNull returns a condition that a column equals value, or is NULL if value is "". It
 // appends the condition's argument to args.
-func matches(column, value string, args ...any) (string, []any) {
+func equalsOrNull(column, value string, args ...any) (string, []any) {
 	if value == "" {
 		return column + " IS NULL", args
 	}
 	return column + " = ?", append(args, value)
 }
 
-// in returns a condition that an indexed column is in the result of a subquery. PostgreSQL
+// inSubquery returns a condition that an indexed column is in the result of a subquery. PostgreSQL
 // would plan IN as a join, which reads the whole table if it was small at the time.
-func (c *Conn) in(column, subquery string) string {
-	return column + c.pick(" IN ("+subquery+")", " = ANY (ARRAY("+subquery+"))")
+func (c *Conn) inSubquery(column, subquery string) string {
+	return column + c.byDialect(" IN ("+subquery+")", " = ANY (ARRAY("+subquery+"))")
 }
 
-// larger and smaller return an expression for the maximum and minimum of two others.
-func larger(a, b string) string {
+// sqlMax and smaller return an expression for the maximum and minimum of two others.
+func sqlMax(a, b string) string {
 	return "CASE WHEN " + a + " > " + b + " THEN " + a + " ELSE " + b + " END"
 }
-func smaller(a, b string) string {
+func sqlMin(a, b string) string {
 	return "CASE WHEN " + a + " < " + b + " THEN " + a + " ELSE " + b + " END"
 }
 
@@ -54,5 +54,5 @@ func smaller(a, b string) string {
 func (c *Conn) queuedAndHeld(where, order string) string {
 	queued, held := "SELECT "+ItemColumns+", 0 FROM items"+where, "SELECT "+ItemColumns+", 1 FROM quarantine"+where
 	first := " ORDER BY " + order + " LIMIT ?3"
-	return c.pick(queued+" UNION ALL "+held, "SELECT * FROM (("+queued+first+") UNION ALL ("+held+first+")) i") + first
+	return c.byDialect(queued+" UNION ALL "+held, "SELECT * FROM (("+queued+first+") UNION ALL ("+held+first+")) i") + first
 }

@@ -8,13 +8,13 @@ import (
 func (r Reader) EncKey(host wire.PublicKey) (k store.EncKey, err error) {
 	ok, err := r.Conn.One(func(row Row) { k = store.EncKey{EncPub: row.Text(0), Sig: row.Text(1), At: row.Time(2)} },
 		"SELECT enc_pub, sig, at FROM enc_ads WHERE host_pubkey = ?", host)
-	return k, found(ok, err)
+	return k, requireFound(ok, err)
 }
 
 func (r Reader) EncAd(host wire.PublicKey) (ad store.EncAd, err error) {
 	ok, err := r.Conn.One(func(row Row) { ad = store.EncAd{Record: row.Bytes(0), Sig: row.Text(1), At: row.Time(2)} },
 		"SELECT record, sig, at FROM enc_ad_records WHERE host_pubkey = ?", host)
-	return ad, found(ok, err)
+	return ad, requireFound(ok, err)
 }
 
 func (t *Tx) PutEncKey(host wire.PublicKey, name string, k store.EncKey) error {

@@ -54,11 +54,11 @@ func (r Reader) Enrolments(after *store.Enrolment, each func(store.Enrolment) bo
 	head, tail := r.Conn.EnrolmentQuery("SELECT "+EnrolmentColumns+" FROM enrolments"), " ORDER BY lower(host_name), host_pubkey"
 	yield := func(row Row) bool { return each(EnrolmentOf(row)) }
 	if after == nil {
-		return r.list(yield, span{head + " WHERE lower(host_name) >= ''" + tail, nil})
+		return r.scanRanges(yield, indexRange{head + " WHERE lower(host_name) >= ''" + tail, nil})
 	}
-	return r.list(yield,
-		span{head + " WHERE lower(host_name) = lower(?) AND host_pubkey > ? ORDER BY host_pubkey", []any{after.Name, after.Key}},
-		span{head + " WHERE lower(host_name) > lower(?)" + tail, []any{after.Name}})
+	return r.scanRanges(yield,
+		indexRange{head + " WHERE lower(host_name) = lower(?) AND host_pubkey > ? ORDER BY host_pubkey", []any{after.Name, after.Key}},
+		indexRange{head + " WHERE lower(host_name) > lower(?)" + tail, []any{after.Name}})
 }
 
 func (r Reader) ByFingerprint(fp string, limit int) ([]store.Enrolment, error) {

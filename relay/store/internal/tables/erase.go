@@ -22,7 +22,7 @@ func (c *Conn) secureDelete(state string) error {
 	query := "PRAGMA secure_delete = " + state
 	if c.Fault != nil {
 		if err := c.Fault(query, false); err != nil {
-			return c.fail(err)
+			return c.recordFailure(err)
 		}
 	}
 	s, err := c.local.Prepare(query)
@@ -32,5 +32,5 @@ func (c *Conn) secureDelete(state string) error {
 	if err == nil && c.Fault != nil {
 		err = c.Fault(query, true)
 	}
-	return c.fail(err)
+	return c.recordFailure(err)
 }

@@ -2,21 +2,21 @@ package tables
 
 import "errors"
 
-// tagged is an error that also matches another one.
-type tagged struct {
+// taggedError is an error that also matches another one.
+type taggedError struct {
 	error
 	also error
 }
 
-func (t *tagged) Unwrap() error        { return t.error }
-func (t *tagged) Is(target error) bool { return target == t.also }
+func (t *taggedError) Unwrap() error        { return t.error }
+func (t *taggedError) Is(target error) bool { return target == t.also }
 
 // Tag returns err, with its text unchanged, as an error that also matches other. Nil stays nil.
 func Tag(err, other error) error {
 	if err == nil {
 		return nil
 	}
-	return &tagged{err, other}
+	return &taggedError{err, other}
 }
 
 // ErrDamaged means that the stored data contradicts itself.

@@ -16,14 +16,14 @@ import (
 const EvidenceColumns = "id, event_id, org_id, aggregate_id, aggregate_seq, event_type, redaction_class, resource_type, resource_id, resource_version, occurred_at, payload_sha256, " +
 	"state, attempts, available_at, claimed_at, delivered_at, reason, payload"
 
-// newColumns maps a row of evidence_new, which was never claimed, to EvidenceColumns.
-const newColumns = "id, event_id, org_id, aggregate_id, id, event_type, 'metadata', 'session', coalesce(resource_id, aggregate_id), 1, occurred_at, payload_sha256, " +
+// newEvidenceColumns maps a row of evidence_new, which was never claimed, to EvidenceColumns.
+const newEvidenceColumns = "id, event_id, org_id, aggregate_id, id, event_type, 'metadata', 'session', coalesce(resource_id, aggregate_id), 1, occurred_at, payload_sha256, " +
 	"'pending', 0, occurred_at, NULL, NULL, '', payload"
 
 // The starts of queries for EvidenceOf, in the outbox and among the new events.
 const (
 	SelectEvidence    = "SELECT " + EvidenceColumns + " FROM evidence_outbox WHERE "
-	SelectNewEvidence = "SELECT " + newColumns + " FROM evidence_new "
+	SelectNewEvidence = "SELECT " + newEvidenceColumns + " FROM evidence_new "
 )
 
 // EvidenceOf converts a row of EvidenceColumns.
@@ -38,44 +38,44 @@ func EvidenceOf(r Row) store.Evidence {
 	return e
 }
 
-// placedEvidence is an event, and whether it is still in evidence_new.
-type placedEvidence struct {
+// locatedEvidence is an event, and whether it is still in evidence_new.
+type locatedEvidence struct {
 	store.Evidence
 	isNew bool
 }
 
-// noteEvidence converts a row of a query, and caches it on a remote writer.
-func (r Reader) noteEvidence(query string, row Row) store.Evidence {
+// cacheEvidence converts a row of a query, and caches it on a remote writer.
+func (r Reader) cacheEvidence(query string, row Row) store.Evidence {
 	e := EvidenceOf(row)
-	if p := r.Conn.ahead; p != nil {
-		p.evidence[e.ID] = placedEvidence{e, strings.HasPrefix(query, SelectNewEvidence)}
+	if p := r.Conn.prefetched; p != nil {
+		p.evidence[e.ID] = locatedEvidence{e, strings.HasPrefix(query, SelectNewEvidence)}
 	}
 	return e
 }
 
-func (r Reader) oneEvidence(query string, args ...any) (store.Evidence, error) {
-	return findOne(r.Conn, func(row Row) store.Evidence { return r.noteEvidence(query, row) }, query, args...)
+func (r Reader) findEvidence(query string, args ...any) (store.Evidence, error) {
+	return findOne(r.Conn, func(row Row) store.Evidence { return r.cacheEvidence(query, row) }, query, args...)
 }
 
 func (r Reader) listEvidence(query string, args ...any) ([]store.Evidence, error) {
-	return Collect(r.Conn, func(row Row) store.Evidence { return r.noteEvidence(query, row) }, query, args...)
+	return Collect(r.Conn, func(row Row) store.Evidence { return r.cacheEvidence(query, row) }, query, args...)
 }
 
 func (r Reader) Evidence(id int64) (store.Evidence, error) {
-	if p := r.Conn.ahead; p != nil {
+	if p := r.Conn.prefetched; p != nil {
 		if cached, ok := p.evidence[id]; ok {
 			return cached.Evidence, nil
 		}
 	}
-	e, err := r.oneEvidence(SelectEvidence+"id = ?", id)
+	e, err := r.findEvidence(SelectEvidence+"id = ?", id)
 	if errors.Is(err, store.ErrNotFound) {
-		return r.oneEvidence(SelectNewEvidence+"WHERE id = ?", id)
+		return r.findEvidence(SelectNewEvidence+"WHERE id = ?", id)
 	}
 	return e, err
 }
 
 func (r Reader) EvidenceOf(event [16]byte) (store.Evidence, error) {
-	return r.oneEvidence(SelectEvidence+"event_id = ?", event[:])
+	return r.findEvidence(SelectEvidence+"event_id = ?", event[:])
 }
 
 // EvidenceWaits selects the events that can be claimed. It must match the partial indexes.
@@ -115,7 +115,7 @@ func (r Reader) AheadEvidence(at time.Time, limit int) ([]store.Evidence, error)
 }
 
 func (r Reader) PoisonEvidence(before int64, limit int) ([]store.Evidence, error) {
-	return r.listEvidence(SelectEvidence+"state = 'poison' AND id < ? ORDER BY id DESC LIMIT ?", upperID(before), limit)
+	return r.listEvidence(SelectEvidence+"state = 'poison' AND id < ? ORDER BY id DESC LIMIT ?", upperBound(before), limit)
 }
 
 var _ store.EvidenceHistory = Reader{}
@@ -125,7 +125,7 @@ func (r Reader) DeliveredEvidence(before int64, limit int) ([]store.Evidence, er
 	if some, err := r.Conn.Exists("SELECT 1 FROM evidence_outbox WHERE state = 'delivered' LIMIT 1"); !some {
 		return nil, err
 	}
-	return r.listEvidence(SelectEvidence+r.Conn.pick("+state", "state || ''")+" = 'delivered' AND id < ? ORDER BY id DESC LIMIT ?", upperID(before), limit)
+	return r.listEvidence(SelectEvidence+r.Conn.byDialect("+state", "state || ''")+" = 'delivered' AND id < ? ORDER BY id DESC LIMIT ?", upperBound(before), limit)
 }
 
 func (r Reader) RecordsEvidence() (on bool, err error) {
@@ -146,15 +146,15 @@ func (r Reader) RecordsEvidence() (on bool, err error) {
 // TotalEvidenceIDs names the total that holds the last event ID.
 const TotalEvidenceIDs = "evidence numbers"
 
-// totalIn is the name of the total that counts the events in a state.
-func totalIn(state string) string { return state + " evidence" }
+// evidenceTotalName is the name of the total that counts the events in a state.
+func evidenceTotalName(state string) string { return state + " evidence" }
 
 func (r Reader) EvidenceCounts() (store.EvidenceCounts, error) { return r.evidenceCounts(r.readTotal) }
 
 func (t *Tx) EvidenceCounts() (store.EvidenceCounts, error) { return t.evidenceCounts(t.readTotal) }
 
 func (r Reader) evidenceCounts(total func(name string) (int64, error)) (c store.EvidenceCounts, err error) {
-	if c.ByState, err = countByState(store.EvidenceStates, totalIn, total); err != nil {
+	if c.ByState, err = countByState(store.EvidenceStates, evidenceTotalName, total); err != nil {
 		return c, err
 	}
 	var since [3]time.Time
@@ -180,24 +180,24 @@ func (r Reader) evidenceCounts(total func(name string) (int64, error)) (c store.
 	return c, nil
 }
 
-// evidenceRow is the largest size of an event without its payload.
-const evidenceRow = 400
+// evidenceRowBytes is the largest size of an event without its payload.
+const evidenceRowBytes = 400
 
 // TakeEvidenceID allocates an event's ID, which is at least floor.
 func (t *Tx) TakeEvidenceID(floor int64) (int64, error) {
-	last, err := t.counters.total(TotalEvidenceIDs)
+	last, err := t.counters.loadTotal(TotalEvidenceIDs)
 	if err != nil {
 		return 0, err
 	}
-	setCounter(t.counters, last, max(last.now+1, floor))
-	return last.now, nil
+	setCounter(t.counters, last, max(last.value+1, floor))
+	return last.value, nil
 }
 
 // RaiseLastEvidenceID makes all future IDs greater than id.
 func (t *Tx) RaiseLastEvidenceID(id int64) error {
-	last, err := t.counters.total(TotalEvidenceIDs)
+	last, err := t.counters.loadTotal(TotalEvidenceIDs)
 	if err == nil {
-		setCounter(t.counters, last, max(last.now, id))
+		setCounter(t.counters, last, max(last.value, id))
 	}
 	return err
 }
@@ -207,10 +207,10 @@ func (t *Tx) AddEvidence(e store.Evidence) (err error) {
 	if e.ID, err = t.TakeEvidenceID(t.seqNow()); err != nil {
 		return err
 	}
-	t.Left -= 2 * (evidenceRow + int64(len(e.Payload))) // never refused; leaves less space for mail
+	t.Left -= 2 * (evidenceRowBytes + int64(len(e.Payload))) // never refused; leaves less space for mail
 	if e.EventID == [16]byte{} {
 		e.EventID = newEventID(e.At)
-		return t.insertNew(e)
+		return t.insertNewEvidence(e)
 	}
 	e.State, e.Attempts, e.ClaimedAt, e.DeliveredAt, e.Reason = store.EvidencePending, 0, time.Time{}, time.Time{}, ""
 	return t.InsertEvidence(e)
@@ -223,7 +223,7 @@ func newEventID(at time.Time) (id [16]byte) {
 	return id
 }
 
-func (t *Tx) insertNew(e store.Evidence) error {
+func (t *Tx) insertNewEvidence(e store.Evidence) error {
 	var fence any // NULL: the aggregate
 	if e.ResourceID != e.Aggregate {
 		fence = e.ResourceID
@@ -232,7 +232,7 @@ func (t *Tx) insertNew(e store.Evidence) error {
 		e.ID, e.EventID[:], e.Org[:], e.Aggregate, e.Type, fence, e.At, e.Digest, e.Payload); err != nil {
 		return err
 	}
-	return t.counters.addTotal(totalIn(store.EvidencePending), 1)
+	return t.counters.addTotal(evidenceTotalName(store.EvidencePending), 1)
 }
 
 // InsertEvidence adds an event to the outbox with the given ID and state.
@@ -242,13 +242,13 @@ func (t *Tx) InsertEvidence(e store.Evidence) error {
 		e.State, e.Attempts, e.AvailableAt, e.ClaimedAt, e.DeliveredAt, e.Reason, e.Payload); err != nil {
 		return err
 	}
-	return t.counters.addTotal(totalIn(e.State), 1)
+	return t.counters.addTotal(evidenceTotalName(e.State), 1)
 }
 
-// placeOf finds an event. Only its State is set, unless it is cached.
-func (t *Tx) placeOf(id int64) (p placedEvidence, err error) {
-	if t.Conn.ahead != nil {
-		if p, ok := t.Conn.ahead.evidence[id]; ok {
+// locateEvidence finds an event. Only its State is set, unless it is cached.
+func (t *Tx) locateEvidence(id int64) (p locatedEvidence, err error) {
+	if t.Conn.prefetched != nil {
+		if p, ok := t.Conn.prefetched.evidence[id]; ok {
 			return p, nil
 		}
 	}
@@ -257,11 +257,11 @@ func (t *Tx) placeOf(id int64) (p placedEvidence, err error) {
 		return p, err
 	}
 	ok, err = t.Conn.Exists("SELECT 1 FROM evidence_new WHERE id = ?", id)
-	return placedEvidence{store.Evidence{State: store.EvidencePending}, true}, found(ok, err)
+	return locatedEvidence{store.Evidence{State: store.EvidencePending}, true}, requireFound(ok, err)
 }
 
 func (t *Tx) MoveEvidence(e store.Evidence) error {
-	was, err := t.placeOf(e.ID)
+	was, err := t.locateEvidence(e.ID)
 	if err != nil {
 		return err
 	}
@@ -273,17 +273,17 @@ func (t *Tx) MoveEvidence(e store.Evidence) error {
 			return err
 		}
 	}
-	if p := t.Conn.ahead; p != nil {
+	if p := t.Conn.prefetched; p != nil {
 		delete(p.evidence, e.ID)
 	}
 	if err := t.Conn.sendMaintained("UPDATE evidence_outbox SET state = ?, attempts = ?, available_at = ?, claimed_at = ?, delivered_at = ?, reason = ? WHERE id = ?",
 		e.State, e.Attempts, e.AvailableAt, e.ClaimedAt, e.DeliveredAt, e.Reason, e.ID); err != nil || was.State == e.State {
 		return err
 	}
-	if err := t.counters.addTotal(totalIn(was.State), -1); err != nil {
+	if err := t.counters.addTotal(evidenceTotalName(was.State), -1); err != nil {
 		return err
 	}
-	return t.counters.addTotal(totalIn(e.State), 1)
+	return t.counters.addTotal(evidenceTotalName(e.State), 1)
 }
 
 func (t *Tx) DropEvidence(id int64) error {
@@ -292,16 +292,16 @@ func (t *Tx) DropEvidence(id int64) error {
 		return err
 	}
 	if n, err = t.Conn.Exec("DELETE FROM evidence_new WHERE id = ?", id); err != nil || n == 0 {
-		return found(n > 0, err)
+		return requireFound(n > 0, err)
 	}
-	return t.counters.addTotal(totalIn(store.EvidencePending), -1)
+	return t.counters.addTotal(evidenceTotalName(store.EvidencePending), -1)
 }
 
 func (t *Tx) PruneEvidence(delivered time.Time, limit int) (int64, error) {
-	return t.DropEvidenceWhere(t.Conn.in("id", `SELECT id FROM evidence_outbox WHERE state = 'delivered' AND delivered_at < ? ORDER BY delivered_at, id LIMIT ?`), delivered, limit)
+	return t.DropEvidenceWhere(t.Conn.inSubquery("id", `SELECT id FROM evidence_outbox WHERE state = 'delivered' AND delivered_at < ? ORDER BY delivered_at, id LIMIT ?`), delivered, limit)
 }
 
 // DropEvidenceWhere deletes the events in the outbox that match a condition.
 func (t *Tx) DropEvidenceWhere(where string, args ...any) (dropped int64, err error) {
-	return t.deleteCounted("evidence_outbox", totalIn, where, args)
+	return t.deleteCounted("evidence_outbox", evidenceTotalName, where, args)
 }

@@ -15,14 +15,14 @@ func (t *Tx) Hold(target wire.PublicKey, seq int64, at time.Time, actor, reason 
 	if err != nil {
 		return err
 	}
-	if !t.reserve(it.Size) {
+	if !t.reserveSpace(it.Size) {
 		return store.ErrFull
 	}
-	return t.quarantine(it, at, actor, reason)
+	return t.moveToQuarantine(it, at, actor, reason)
 }
 
-// quarantine moves a queued item to the quarantine.
-func (t *Tx) quarantine(it store.Item, at time.Time, actor, reason string) error {
+// moveToQuarantine moves a queued item to the quarantine.
+func (t *Tx) moveToQuarantine(it store.Item, at time.Time, actor, reason string) error {
 	if err := t.Conn.Run("INSERT INTO quarantine ("+ItemColumns+", held_at, actor, reason, wire) SELECT "+ItemColumns+
 		", ?, ?, ?, wire FROM items WHERE target_pubkey = ? AND seq = ?", at, actor, reason, it.Target, it.Seq); err != nil {
 		return err
@@ -30,7 +30,7 @@ func (t *Tx) quarantine(it store.Item, at time.Time, actor, reason string) error
 	if err := t.Conn.Run("DELETE FROM items WHERE target_pubkey = ? AND seq = ?", it.Target, it.Seq); err != nil {
 		return err
 	}
-	return t.counters.hold(it.Target, it.Size)
+	return t.counters.countHeld(it.Target, it.Size)
 }
 
 func (t *Tx) Release(target wire.PublicKey, seq int64) (int64, error) {
@@ -38,7 +38,7 @@ func (t *Tx) Release(target wire.PublicKey, seq int64) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	if !t.reserve(it.Size) {
+	if !t.reserveSpace(it.Size) {
 		return 0, store.ErrFull
 	}
 	newSeq, err := t.TakeSeq(target)
@@ -56,38 +56,38 @@ func (t *Tx) Release(target wire.PublicKey, seq int64) (int64, error) {
 	if _, err := t.updateDedup(it.Item, newSeq, "", time.Time{}); err != nil {
 		return 0, err
 	}
-	return newSeq, t.counters.release(target, it.Size, it.AcceptedAt)
+	return newSeq, t.counters.countReleased(target, it.Size, it.AcceptedAt)
 }
 
 const heldColumns = ItemColumns + ", held_at, actor, reason"
 
-func heldItem(row Row) store.HeldItem {
+func heldItemOf(row Row) store.HeldItem {
 	h := store.HeldItem{Item: ItemOf(row), HeldAt: row.Time(10), Actor: row.Text(11), Reason: row.Text(12)}
 	h.Item.Held = true
 	return h
 }
 
 func (r Reader) HeldItem(target wire.PublicKey, seq int64) (store.HeldItem, error) {
-	return findOne(r.Conn, heldItem, "SELECT "+heldColumns+" FROM quarantine WHERE target_pubkey = ? AND seq = ?", target, seq)
+	return findOne(r.Conn, heldItemOf, "SELECT "+heldColumns+" FROM quarantine WHERE target_pubkey = ? AND seq = ?", target, seq)
 }
 
 func (r Reader) Held(each func(store.HeldItem) bool) error {
-	return r.list(func(row Row) bool {
-		h := heldItem(row)
+	return r.scanRanges(func(row Row) bool {
+		h := heldItemOf(row)
 		h.Wire = row.Bytes(13)
 		return each(h)
-	}, span{"SELECT " + heldColumns + ", wire FROM quarantine ORDER BY target_pubkey, seq", nil})
+	}, indexRange{"SELECT " + heldColumns + ", wire FROM quarantine ORDER BY target_pubkey, seq", nil})
 }
 
 func (r Reader) Quarantine(after *store.HeldItem, each func(store.HeldItem) bool) error {
 	const head, tail = "SELECT " + heldColumns + " FROM quarantine", " ORDER BY held_at DESC, target_pubkey, seq"
-	yield := func(row Row) bool { return each(heldItem(row)) }
+	yield := func(row Row) bool { return each(heldItemOf(row)) }
 	if after == nil {
-		return r.list(yield, span{head + " WHERE held_at < ?" + tail, []any{int64(math.MaxInt64)}})
+		return r.scanRanges(yield, indexRange{head + " WHERE held_at < ?" + tail, []any{int64(math.MaxInt64)}})
 	}
 	at, target := after.HeldAt, after.Target
-	return r.list(yield,
-		span{head + " WHERE held_at = ? AND target_pubkey = ? AND seq > ? ORDER BY seq", []any{at, target, after.Seq}},
-		span{head + " WHERE held_at = ? AND target_pubkey > ? ORDER BY target_pubkey, seq", []any{at, target}},
-		span{head + " WHERE held_at < ?" + tail, []any{at}})
+	return r.scanRanges(yield,
+		indexRange{head + " WHERE held_at = ? AND target_pubkey = ? AND seq > ? ORDER BY seq", []any{at, target, after.Seq}},
+		indexRange{head + " WHERE held_at = ? AND target_pubkey > ? ORDER BY target_pubkey, seq", []any{at, target}},
+		indexRange{head + " WHERE held_at < ?" + tail, []any{at}})
 }

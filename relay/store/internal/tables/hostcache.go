@@ -27,13 +27,13 @@ type hostCache struct {
 	enrolments memo[wire.PublicKey, store.Enrolment]
 	formerKeys memo[wire.PublicKey, []wire.PublicKey]
 	policies   memo[[2]string, store.Policy]
-	listings   memo[shareKey, listing]
+	listings   memo[shareKey, senderListing]
 	undenied   memo[[2]string, int64] // no denial matches from this Unix millisecond on
 
 	version *HostVersion // of the store, if this is its writer
 }
 
-type listing struct{ listed, named bool }
+type senderListing struct{ listed, named bool }
 
 // clear empties the cache. A rollback requires no more: it changes no committed row.
 func (h *hostCache) clear() { *h = hostCache{version: h.version} }
@@ -41,7 +41,7 @@ func (h *hostCache) clear() { *h = hostCache{version: h.version} }
 func (h *hostCache) invalidate() {
 	h.clear()
 	if h.version != nil {
-		h.version.begin()
+		h.version.beginChange()
 	}
 }
 
@@ -49,7 +49,7 @@ func (h *hostCache) invalidate() {
 // Only the writer changes it.
 type HostVersion struct{ n atomic.Uint64 }
 
-func (v *HostVersion) begin() { v.n.Or(1) }
+func (v *HostVersion) beginChange() { v.n.Or(1) }
 
 // End marks the end of a transaction.
 func (v *HostVersion) End() { v.n.Add(v.n.Load() & 1) }
@@ -71,7 +71,7 @@ type memoEntry[V any] struct {
 // memoSize bounds a memo. A full one starts again empty.
 const memoSize = 4096
 
-func (m *memo[K, V]) get(key K, read func() (V, error)) (V, error) {
+func (m *memo[K, V]) getOrRead(key K, read func() (V, error)) (V, error) {
 	if e, ok := (*m)[key]; ok {
 		return e.value, e.err
 	}
@@ -90,26 +90,26 @@ func (m *memo[K, V]) put(key K, e memoEntry[V]) {
 }
 
 func (t *Tx) Info() (store.Info, error) {
-	return t.Conn.hosts.info.get(struct{}{}, t.Reader.Info)
+	return t.Conn.hosts.info.getOrRead(struct{}{}, t.Reader.Info)
 }
 
 func (t *Tx) Enrolment(key wire.PublicKey) (store.Enrolment, error) {
-	return t.Conn.hosts.enrolments.get(key, func() (store.Enrolment, error) { return t.Reader.Enrolment(key) })
+	return t.Conn.hosts.enrolments.getOrRead(key, func() (store.Enrolment, error) { return t.Reader.Enrolment(key) })
 }
 
 // RecentKeys is Reader.RecentKeys with a cache.
 func (t *Tx) RecentKeys(key wire.PublicKey) ([]wire.PublicKey, error) {
-	return t.Conn.hosts.formerKeys.get(key, func() ([]wire.PublicKey, error) { return t.Reader.RecentKeys(key) })
+	return t.Conn.hosts.formerKeys.getOrRead(key, func() ([]wire.PublicKey, error) { return t.Reader.RecentKeys(key) })
 }
 
 func (t *Tx) Policy(kind, subject string) (store.Policy, error) {
-	p, err := t.Conn.hosts.policies.get([2]string{kind, subject}, func() (store.Policy, error) { return t.Reader.Policy(kind, subject) })
+	p, err := t.Conn.hosts.policies.getOrRead([2]string{kind, subject}, func() (store.Policy, error) { return t.Reader.Policy(kind, subject) })
 	p.Value = bytes.Clone(p.Value) // the caller may change it
 	return p, err
 }
 
 func (t *Tx) Accepts(target, sender wire.PublicKey) (listed, named bool, err error) {
-	l, err := t.Conn.hosts.listings.get(shareKey{target, sender}, func() (l listing, err error) {
+	l, err := t.Conn.hosts.listings.getOrRead(shareKey{target, sender}, func() (l senderListing, err error) {
 		l.listed, l.named, err = t.Reader.Accepts(target, sender)
 		return l, err
 	})

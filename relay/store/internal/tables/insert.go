@@ -29,7 +29,7 @@ var itemTables = regexp.MustCompile(`\b(items|dedup|charged)\b`)
 // the buffer itself.
 func needsItems(query string) bool { return query != selectDedup && itemTables.MatchString(query) }
 
-func (b *insertBuffer) find(k store.DedupKey) (store.Dedup, bool) {
+func (b *insertBuffer) findDedup(k store.DedupKey) (store.Dedup, bool) {
 	for i := range b.items {
 		if it := &b.items[i]; it.ID == k.ItemID && it.Sender == k.Sender && it.Target == k.Target {
 			return dedupRowOf(it), true
@@ -40,13 +40,13 @@ func (b *insertBuffer) find(k store.DedupKey) (store.Dedup, bool) {
 
 // dedupRowOf returns the dedup row of a new item, as it will be read back.
 func dedupRowOf(it *store.Item) store.Dedup {
-	return store.Dedup{Hash: it.Hash, Seq: it.Seq, AcceptedAt: Row{value(it.AcceptedAt)}.Time(0)}
+	return store.Dedup{Hash: it.Hash, Seq: it.Seq, AcceptedAt: Row{bindValue(it.AcceptedAt)}.Time(0)}
 }
 
 // insertItem adds an item and its dedup row, through the buffer if c has one.
 func (c *Conn) insertItem(it store.Item) error {
-	if c.ahead != nil {
-		c.ahead.dedup[store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: it.Target}] = dedupRowOf(&it)
+	if c.prefetched != nil {
+		c.prefetched.dedup[store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: it.Target}] = dedupRowOf(&it)
 	}
 	b := c.inserts
 	if b == nil || len(it.Wire) > BufferedBytes/8 || c.Failed != nil {
@@ -121,7 +121,7 @@ func (c *Conn) insertRows(items []store.Item) error {
 	}
 	n, err := c.Exec(insertDedups, len(items))
 	if err == nil && n != int64(len(items)) { // the rowids have run out
-		return c.fail(fmt.Errorf("%w: %d new items got %d dedup rows", ErrDamaged, len(items), n))
+		return c.recordFailure(fmt.Errorf("%w: %d new items got %d dedup rows", ErrDamaged, len(items), n))
 	}
 	return err
 }

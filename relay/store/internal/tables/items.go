@@ -47,28 +47,28 @@ func (r Reader) Item(target wire.PublicKey, seq int64) (store.Item, error) {
 }
 
 func (r Reader) Items(after store.ItemMark, each func(store.Item) bool) error {
-	return r.list(func(row Row) bool { return each(ItemOf(row)) },
-		span{"SELECT " + ItemColumns + " FROM items WHERE target_pubkey = ? AND seq > ? ORDER BY seq", []any{after.Target, after.Seq}},
-		span{"SELECT " + ItemColumns + " FROM items WHERE target_pubkey > ? ORDER BY target_pubkey, seq", []any{after.Target}})
+	return r.scanRanges(func(row Row) bool { return each(ItemOf(row)) },
+		indexRange{"SELECT " + ItemColumns + " FROM items WHERE target_pubkey = ? AND seq > ? ORDER BY seq", []any{after.Target, after.Seq}},
+		indexRange{"SELECT " + ItemColumns + " FROM items WHERE target_pubkey > ? ORDER BY target_pubkey, seq", []any{after.Target}})
 }
 
 func (r Reader) QueueItems(target wire.PublicKey, after int64, limit int) ([]store.Item, error) {
 	return Collect(r.Conn, queuedOrHeldItemOf, r.Conn.queuedAndHeld(" WHERE target_pubkey = ?1 AND seq > ?2", "seq"), target, after, limit)
 }
 
-const expired = " WHERE expires_at <= ?1 AND accepted_at >= ?2"
+const whereExpired = " WHERE expires_at <= ?1 AND accepted_at >= ?2"
 
 func (r Reader) Expired(from, now time.Time, limit int) ([]store.Item, error) {
-	return Collect(r.Conn, queuedOrHeldItemOf, r.Conn.queuedAndHeld(expired, "expires_at"), now, from, limit)
+	return Collect(r.Conn, queuedOrHeldItemOf, r.Conn.queuedAndHeld(whereExpired, "expires_at"), now, from, limit)
 }
 
 func (r Reader) CountExpired(from, now time.Time) (int64, error) {
 	return r.Conn.Int(
-		"SELECT (SELECT count(*) FROM items"+expired+") + (SELECT count(*) FROM quarantine"+expired+")", now, from)
+		"SELECT (SELECT count(*) FROM items"+whereExpired+") + (SELECT count(*) FROM quarantine"+whereExpired+")", now, from)
 }
 
 func (t *Tx) Insert(it store.Item) (int64, error) {
-	if it.Kind != store.KindExpired && !t.reserve(int64(len(it.Wire))) {
+	if it.Kind != store.KindExpired && !t.reserveSpace(int64(len(it.Wire))) {
 		return 0, store.ErrFull
 	}
 	seq, err := t.TakeSeq(it.Target)
@@ -84,18 +84,18 @@ func (t *Tx) Insert(it store.Item) (int64, error) {
 }
 
 func (t *Tx) Drop(it store.Item) error {
-	it, err := t.remove(it)
+	it, err := t.deleteItem(it)
 	if err == nil {
 		_, err = t.updateDedup(it, it.Seq, store.CopyUnknown, time.Time{})
 	}
 	return err
 }
 
-// remove deletes a queued or held item and returns it as it was stored, without Wire.
-func (t *Tx) remove(it store.Item) (stored store.Item, err error) {
+// deleteItem deletes a queued or held item and returns it as it was stored, without Wire.
+func (t *Tx) deleteItem(it store.Item) (stored store.Item, err error) {
 	err = t.Conn.Query(func(r Row) error { stored = ItemOf(r); return nil },
 		"DELETE FROM "+ItemTable(it.Held)+byItemKey+" RETURNING "+ItemColumns, it.Target, it.Seq)
-	if err := found(stored.Seq != 0, err); err != nil {
+	if err := requireFound(stored.Seq != 0, err); err != nil {
 		return stored, err
 	}
 	charged := stored

@@ -19,8 +19,8 @@ type lineage struct {
 // the LIMIT bounds the cost for a host that merges many enrolments into one.
 const formerSenders = "SELECT host_pubkey FROM former_keys WHERE lineage = ?1 AND sent = 1 ORDER BY at DESC LIMIT 2048"
 
-// lineage finds the host of a current or former key.
-func (r Reader) lineage(key wire.PublicKey) (lineage, error) {
+// lineageOf finds the host of a current or former key.
+func (r Reader) lineageOf(key wire.PublicKey) (lineage, error) {
 	l := lineage{current: key}
 	_, err := r.Conn.One(func(row Row) { l = lineage{row.Int(0), row.Key(1), row.Int(2)} },
 		`SELECT id, host_pubkey, size FROM lineages WHERE host_pubkey = ?1 UNION ALL
@@ -29,16 +29,16 @@ func (r Reader) lineage(key wire.PublicKey) (lineage, error) {
 }
 
 func (r Reader) CurrentKey(key wire.PublicKey) (wire.PublicKey, error) {
-	l, err := r.lineage(key)
+	l, err := r.lineageOf(key)
 	return l.current, err
 }
 
 func (r Reader) FormerShareUsage(target, sender wire.PublicKey) (u store.Usage, err error) {
-	l, err := r.lineage(sender)
+	l, err := r.lineageOf(sender)
 	if err != nil {
 		return u, err
 	}
-	_, err = r.Conn.One(usage(&u), "SELECT CAST(sum(items) AS bigint), CAST(sum(bytes) AS bigint) FROM ("+formerSenders+
+	_, err = r.Conn.One(scanUsage(&u), "SELECT CAST(sum(items) AS bigint), CAST(sum(bytes) AS bigint) FROM ("+formerSenders+
 		") f CROSS JOIN shares WHERE target_pubkey = ?2 AND sender_pubkey = host_pubkey", l.id, target)
 	return u, err
 }
@@ -50,7 +50,7 @@ func (t *Tx) FormerShareUsage(target, sender wire.PublicKey) (sum store.Usage, e
 	if err != nil {
 		return sum, err
 	}
-	if len(keys) == formerKeys {
+	if len(keys) == maxRecentKeys {
 		if err := t.counters.flush(); err != nil {
 			return sum, err
 		}
@@ -69,11 +69,11 @@ func (t *Tx) FormerShareUsage(target, sender wire.PublicKey) (sum store.Usage, e
 // JoinLineages makes both keys of a rotation one host. If both have a history,
 // the smaller one is relabelled. Rotations may be joined in any order.
 func (t *Tx) JoinLineages(r store.Rotation) error {
-	kept, err := t.lineage(r.Old)
+	kept, err := t.lineageOf(r.Old)
 	if err != nil {
 		return err
 	}
-	merged, err := t.lineage(r.New)
+	merged, err := t.lineageOf(r.New)
 	if err != nil {
 		return err
 	}

@@ -15,9 +15,9 @@ func opOf(row Row) store.Op {
 
 func (r Reader) Log(op string, before int64, limit int) ([]store.Op, error) {
 	if op == "" {
-		return Collect(r.Conn, opOf, selectOps+"WHERE id < ? ORDER BY id DESC LIMIT ?", upperID(before), limit)
+		return Collect(r.Conn, opOf, selectOps+"WHERE id < ? ORDER BY id DESC LIMIT ?", upperBound(before), limit)
 	}
-	return Collect(r.Conn, opOf, selectOps+"WHERE op = ? AND id < ? ORDER BY id DESC LIMIT ?", op, upperID(before), limit)
+	return Collect(r.Conn, opOf, selectOps+"WHERE op = ? AND id < ? ORDER BY id DESC LIMIT ?", op, upperBound(before), limit)
 }
 
 // WholeLog returns every log entry, oldest first.

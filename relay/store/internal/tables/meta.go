@@ -42,7 +42,7 @@ func (t *Tx) SetHeartbeat(at time.Time) error { return t.SetMeta("heartbeat", at
 // SetMeta stores a value in the meta table.
 func (t *Tx) SetMeta(k string, v any) error {
 	if t.Conn.remote != nil {
-		v = MetaBytes(value(v))
+		v = MetaBytes(bindValue(v))
 	}
 	return t.Conn.Run(upsert("meta", "k", "k, v"), k, v)
 }
@@ -75,7 +75,7 @@ func (r Reader) State(name string) (value []byte, err error) {
 		return r.anyPolicy()
 	}
 	ok, err := r.Conn.One(func(row Row) { value = []byte(row.Text(0)) }, "SELECT value FROM state WHERE name = ?", name)
-	return value, found(ok, err)
+	return value, requireFound(ok, err)
 }
 
 func (t *Tx) SetState(name string, value []byte) (err error) {
@@ -83,7 +83,7 @@ func (t *Tx) SetState(name string, value []byte) (err error) {
 		return t.Conn.Run("DELETE FROM state WHERE name = ?", name)
 	}
 	if bytes.IndexByte(value, 0) >= 0 { // SQLite's json_valid stops at a zero byte
-		return t.Conn.fail(fmt.Errorf("state %s is not valid JSON: it has a zero byte", name))
+		return t.Conn.recordFailure(fmt.Errorf("state %s is not valid JSON: it has a zero byte", name))
 	}
 	return t.Conn.Run(upsert("state", "name", "name, value"), name, string(value))
 }

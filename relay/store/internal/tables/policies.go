@@ -25,7 +25,7 @@ func (r Reader) Policies(kind, after string, each func(store.Policy) bool) error
 	if !r.hasSchema(8) {
 		return nil
 	}
-	return r.list(func(row Row) bool { return each(policyOf(row)) }, span{
+	return r.scanRanges(func(row Row) bool { return each(policyOf(row)) }, indexRange{
 		"SELECT " + PolicyColumns + " FROM policies INDEXED BY policies_kind WHERE kind = ? AND subject > ? AND value IS NOT NULL ORDER BY subject",
 		[]any{kind, after},
 	})
@@ -43,7 +43,7 @@ func (r Reader) PoliciesOf(subject string) ([]store.Policy, error) {
 const InsertPolicy = "INSERT INTO policies (" + PolicyColumns + ") VALUES (?, ?, ?, ?) ON CONFLICT (subject, kind) DO UPDATE SET value = excluded.value, "
 
 func (t *Tx) SetPolicy(p store.Policy) error {
-	return t.Conn.Run(InsertPolicy+"changed_at = "+larger("excluded.changed_at", "policies.changed_at + 1"),
+	return t.Conn.Run(InsertPolicy+"changed_at = "+sqlMax("excluded.changed_at", "policies.changed_at + 1"),
 		p.Kind, p.Subject, Optional(string(p.Value)), p.ChangedAt)
 }
 

@@ -24,9 +24,9 @@ type batch struct {
 	pending []Statement
 }
 
-// result returns the rows of s, or queues s and returns errNotFetched.
-func (b *batch) result(s Statement) ([]Row, error) {
-	key := s.key()
+// resultOrQueue returns the rows of s, or queues s and returns errNotFetched.
+func (b *batch) resultOrQueue(s Statement) ([]Row, error) {
+	key := s.cacheKey()
 	if rows, ok := b.results[key]; ok {
 		return rows, nil
 	}
@@ -37,8 +37,8 @@ func (b *batch) result(s Statement) ([]Row, error) {
 	return nil, errNotFetched
 }
 
-// key is equal for equal statements only.
-func (s Statement) key() string {
+// cacheKey is equal for equal statements only.
+func (s Statement) cacheKey() string {
 	key := append(make([]byte, 0, 256), s.Query...)
 	for _, arg := range s.Args {
 		switch v := arg.(type) {
@@ -64,20 +64,20 @@ func (c *Conn) Prefetch(reads func()) error {
 	if c.remote == nil {
 		return nil
 	}
-	return c.fetch(map[string][]Row{}, reads)
+	return c.fetchInRounds(map[string][]Row{}, reads)
 }
 
 // Preload is Prefetch for a read-only snapshot, which has no caches. The results serve the
 // same queries until DropPreloaded.
 func (c *Conn) Preload(reads func()) error {
 	c.preloaded = map[string][]Row{}
-	return c.fetch(c.preloaded, reads)
+	return c.fetchInRounds(c.preloaded, reads)
 }
 
 // DropPreloaded discards the results of Preload.
 func (c *Conn) DropPreloaded() { c.preloaded = nil }
 
-func (c *Conn) fetch(results map[string][]Row, reads func()) error {
+func (c *Conn) fetchInRounds(results map[string][]Row, reads func()) error {
 	b := &batch{results: results, queued: map[string]bool{}}
 	defer func(outer *batch) { c.batch = outer }(c.batch)
 	c.batch = b
@@ -88,7 +88,7 @@ func (c *Conn) fetch(results map[string][]Row, reads func()) error {
 		}
 		rows, err := c.remote.Query(b.pending...)
 		if err != nil {
-			return c.fail(err)
+			return c.recordFailure(err)
 		}
 		for i, key := range b.keys {
 			results[key] = rows[i]
@@ -99,8 +99,8 @@ func (c *Conn) fetch(results map[string][]Row, reads func()) error {
 
 // PrefetchTotals reads the totals that pushes, acks and their evidence change.
 func (t *Tx) PrefetchTotals() {
-	for _, name := range []string{TotalItems, TotalBytes, TotalEvidenceIDs, totalIn(store.EvidencePending)} {
-		_, _ = t.counters.total(name) // a failed statement is in Conn.Failed
+	for _, name := range []string{TotalItems, TotalBytes, TotalEvidenceIDs, evidenceTotalName(store.EvidencePending)} {
+		_, _ = t.counters.loadTotal(name) // a failed statement is in Conn.Failed
 	}
 }
 
@@ -109,7 +109,7 @@ type prefetched struct {
 	dedup    map[store.DedupKey]store.Dedup // the zero value means that there is no row
 	acked    map[wire.PublicKey]int64
 	ackPlans map[wire.PublicKey]ackPlan
-	evidence map[int64]placedEvidence
+	evidence map[int64]locatedEvidence
 
 	maintained bool // the caller of the current statement updates the maps itself
 }
@@ -117,7 +117,7 @@ type prefetched struct {
 func newPrefetched() *prefetched {
 	return &prefetched{
 		dedup: map[store.DedupKey]store.Dedup{}, acked: map[wire.PublicKey]int64{},
-		ackPlans: map[wire.PublicKey]ackPlan{}, evidence: map[int64]placedEvidence{},
+		ackPlans: map[wire.PublicKey]ackPlan{}, evidence: map[int64]locatedEvidence{},
 	}
 }
 
@@ -146,7 +146,7 @@ func (p *prefetched) invalidate(query string) {
 
 // sendMaintained is Send for a caller that keeps c.ahead up to date.
 func (c *Conn) sendMaintained(query string, args ...any) error {
-	if p := c.ahead; p != nil {
+	if p := c.prefetched; p != nil {
 		defer func(was bool) { p.maintained = was }(p.maintained)
 		p.maintained = true
 	}

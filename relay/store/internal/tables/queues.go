@@ -45,32 +45,32 @@ func (r Reader) Queues(by store.QueueOrder, after *store.Queue, each func(store.
 	head, tail := "SELECT "+queueColumns+" FROM seqs s WHERE "+o.has, " ORDER BY "+o.order+", target_pubkey"
 	yield := func(row Row) bool { return each(queueOf(row)) }
 	if after == nil {
-		return r.list(yield, span{head + tail, nil})
+		return r.scanRanges(yield, indexRange{head + tail, nil})
 	}
-	place := o.place(*after)
-	return r.list(yield,
-		span{head + " AND " + o.column + " = ? AND target_pubkey > ? ORDER BY target_pubkey", []any{place, after.Target}},
-		span{head + " AND " + o.column + " " + o.further + " ?" + tail, []any{place}})
+	cursor := o.place(*after)
+	return r.scanRanges(yield,
+		indexRange{head + " AND " + o.column + " = ? AND target_pubkey > ? ORDER BY target_pubkey", []any{cursor, after.Target}},
+		indexRange{head + " AND " + o.column + " " + o.further + " ?" + tail, []any{cursor}})
 }
 
 func (r Reader) Shares(target, after wire.PublicKey, each func(wire.PublicKey, store.Usage) bool) error {
-	return r.list(func(row Row) bool { return each(row.Key(0), store.Usage{Items: row.Int(1), Bytes: row.Int(2)}) },
-		span{"SELECT sender_pubkey, items, bytes FROM shares WHERE target_pubkey = ? AND sender_pubkey > ? ORDER BY sender_pubkey", []any{target, after}})
+	return r.scanRanges(func(row Row) bool { return each(row.Key(0), store.Usage{Items: row.Int(1), Bytes: row.Int(2)}) },
+		indexRange{"SELECT sender_pubkey, items, bytes FROM shares WHERE target_pubkey = ? AND sender_pubkey > ? ORDER BY sender_pubkey", []any{target, after}})
 }
 
 func (r Reader) SharesOf(sender, after wire.PublicKey, each func(wire.PublicKey, store.Usage) bool) error {
-	return r.list(func(row Row) bool { return each(row.Key(0), store.Usage{Items: row.Int(1), Bytes: row.Int(2)}) },
-		span{"SELECT target_pubkey, items, bytes FROM shares WHERE sender_pubkey = ? AND target_pubkey > ? ORDER BY target_pubkey", []any{sender, after}})
+	return r.scanRanges(func(row Row) bool { return each(row.Key(0), store.Usage{Items: row.Int(1), Bytes: row.Int(2)}) },
+		indexRange{"SELECT target_pubkey, items, bytes FROM shares WHERE sender_pubkey = ? AND target_pubkey > ? ORDER BY target_pubkey", []any{sender, after}})
 }
 
 func (t *Tx) Queue(target wire.PublicKey) (store.Queue, error) {
-	c, err := t.counters.freshQueue(target)
+	c, err := t.counters.loadFreshQueue(target)
 	if err != nil {
 		return store.Queue{}, err
 	}
-	q := store.Queue{Target: target, Usage: c.now.Usage, Held: c.now.held, Head: max(c.now.nextSeq-1, 0)}
-	if c.now.queued() > 0 {
-		q.Oldest = time.UnixMilli(c.now.oldest).UTC()
+	q := store.Queue{Target: target, Usage: c.value.Usage, Held: c.value.held, Head: max(c.value.nextSeq-1, 0)}
+	if c.value.queuedCount() > 0 {
+		q.Oldest = time.UnixMilli(c.value.oldest).UTC()
 	}
 	q.Acked, err = t.Acked(target)
 	return q, err
@@ -105,7 +105,7 @@ func (r Reader) Head(target wire.PublicKey) (head int64, err error) {
 }
 
 func (t *Tx) Head(target wire.PublicKey) (int64, error) {
-	q, err := currentValue(t.counters.queue(target))
+	q, err := currentValue(t.counters.loadQueue(target))
 	return max(q.nextSeq-1, 0), err
 }
 
@@ -116,12 +116,12 @@ func (r Reader) Acked(target wire.PublicKey) (int64, error) {
 // TakeSeq allocates a queue's next seq. Seqs never fall behind the clock, so that a store
 // restored from a backup does not reuse one.
 func (t *Tx) TakeSeq(target wire.PublicKey) (int64, error) {
-	q, err := t.counters.queue(target)
+	q, err := t.counters.loadQueue(target)
 	if err != nil {
 		return 0, err
 	}
-	seq := max(q.now.nextSeq, t.seqNow(), 1)
-	now := q.now
+	seq := max(q.value.nextSeq, t.seqNow(), 1)
+	now := q.value
 	now.nextSeq = seq + 1
 	setCounter(t.counters, q, now)
 	return seq, nil
@@ -129,11 +129,11 @@ func (t *Tx) TakeSeq(target wire.PublicKey) (int64, error) {
 
 // RaiseNextSeq makes a queue's future seqs at least next, and reports whether that is a change.
 func (t *Tx) RaiseNextSeq(target wire.PublicKey, next int64) (raised bool, err error) {
-	q, err := t.counters.queue(target)
-	if err != nil || next <= q.now.nextSeq {
+	q, err := t.counters.loadQueue(target)
+	if err != nil || next <= q.value.nextSeq {
 		return false, err
 	}
-	now := q.now
+	now := q.value
 	now.nextSeq = next
 	setCounter(t.counters, q, now)
 	return true, nil

@@ -44,7 +44,7 @@ func Collect[T any](c *Conn, convert func(Row) T, query string, args ...any) (li
 // findOne returns the first row of a query, converted, or store.ErrNotFound.
 func findOne[T any](c *Conn, convert func(Row) T, query string, args ...any) (v T, err error) {
 	ok, err := c.One(func(r Row) { v = convert(r) }, query, args...)
-	return v, found(ok, err)
+	return v, requireFound(ok, err)
 }
 
 // KeyOf returns the first column of a row as a public key.
@@ -69,34 +69,34 @@ type Reader struct{ Conn *Conn }
 // hasSchema reports whether the database has the tables of a schema version.
 func (r Reader) hasSchema(version int) bool { return r.Conn.Schema == 0 || r.Conn.Schema >= version }
 
-// found turns "no row" into store.ErrNotFound.
-func found(ok bool, err error) error {
+// requireFound turns "no row" into store.ErrNotFound.
+func requireFound(ok bool, err error) error {
 	if err == nil && !ok {
 		return store.ErrNotFound
 	}
 	return err
 }
 
-// upperID returns the exclusive upper bound of a list, where 0 means none.
-func upperID(before int64) int64 {
+// upperBound returns the exclusive upper bound of a list, where 0 means none.
+func upperBound(before int64) int64 {
 	if before == 0 {
 		return math.MaxInt64
 	}
 	return before
 }
 
-// span is one range of an index. A list that resumes after a row has several: the rest of
+// indexRange is one range of an index. A list that resumes after a row has several: the rest of
 // the rows that tie with it, then the others. With one condition, SQLite would read all
 // rows and sort them.
-type span struct {
+type indexRange struct {
 	query string
 	args  []any
 }
 
-// list calls each for the rows of the spans, until it returns false.
-func (r Reader) list(each func(Row) bool, spans ...span) error {
+// scanRanges calls each for the rows of the spans, until it returns false.
+func (r Reader) scanRanges(each func(Row) bool, spans ...indexRange) error {
 	for _, p := range spans {
-		err := r.Conn.scan(func(row Row) error {
+		err := r.Conn.queryUnbounded(func(row Row) error {
 			if !each(row) {
 				return ErrStop
 			}

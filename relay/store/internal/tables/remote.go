@@ -24,13 +24,13 @@ type Remote interface {
 // NewRemoteConn returns a Conn for a database server.
 func NewRemoteConn(r Remote) *Conn { return &Conn{remote: r, stmts: map[string]statement{}} }
 
-func (c *Conn) readyRemote(query string, args []any) (Statement, error) {
-	if _, err := c.ready(query, nil); err != nil {
-		return Statement{}, c.fail(err)
+func (c *Conn) prepareRemote(query string, args []any) (Statement, error) {
+	if _, err := c.prepareStatement(query, nil); err != nil {
+		return Statement{}, c.recordFailure(err)
 	}
 	s := Statement{query, make([]driver.Value, len(args))}
 	for i, a := range args {
-		s.Args[i] = value(a)
+		s.Args[i] = bindValue(a)
 	}
 	return s, nil
 }
@@ -41,7 +41,7 @@ func (c *Conn) Send(query string, args ...any) error {
 	if c.remote == nil {
 		return c.Run(query, args...)
 	}
-	s, err := c.readyRemote(query, args)
+	s, err := c.prepareRemote(query, args)
 	if err == nil {
 		c.remote.Send(s)
 	}
@@ -49,52 +49,52 @@ func (c *Conn) Send(query string, args ...any) error {
 }
 
 func (c *Conn) execRemote(query string, args []any) (int64, error) {
-	s, err := c.readyRemote(query, args)
+	s, err := c.prepareRemote(query, args)
 	if err != nil {
 		return 0, err
 	}
 	affected, err := c.remote.Exec(s)
-	return affected, c.fail(err)
+	return affected, c.recordFailure(err)
 }
 
 func (c *Conn) queryRemote(each func(Row) error, query string, args []any) error {
-	s, err := c.readyRemote(query, args)
+	s, err := c.prepareRemote(query, args)
 	if err != nil {
 		return err
 	}
 	if c.batch != nil {
-		rows, err := c.batch.result(s)
+		rows, err := c.batch.resultOrQueue(s)
 		if err != nil {
 			return err
 		}
 		return eachRow(rows, each)
 	}
 	if c.preloaded != nil {
-		if rows, ok := c.preloaded[s.key()]; ok {
+		if rows, ok := c.preloaded[s.cacheKey()]; ok {
 			return eachRow(rows, each)
 		}
 	}
 	results, err := c.remote.Query(s)
 	if err != nil {
-		return c.fail(err)
+		return c.recordFailure(err)
 	}
 	return eachRow(results[0], each)
 }
 
-// scan is Query for a statement without a limit. It reads only a little beyond the row
+// queryUnbounded is Query for a statement without a limit. It reads only a little beyond the row
 // at which each stops.
-func (c *Conn) scan(each func(Row) error, query string, args ...any) error {
+func (c *Conn) queryUnbounded(each func(Row) error, query string, args ...any) error {
 	if c.remote == nil {
 		return c.Query(each, query, args...)
 	}
-	s, err := c.readyRemote(query, args)
+	s, err := c.prepareRemote(query, args)
 	if err != nil {
 		return err
 	}
 	for next := c.remote.Open(s); ; {
 		rows, err := next()
 		if err != nil || len(rows) == 0 {
-			return c.fail(err)
+			return c.recordFailure(err)
 		}
 		if err := eachRow(rows, each); err != nil {
 			return err
@@ -112,7 +112,7 @@ func (c *Conn) countChanged(query string, argLists [][]any) (changed int64, err 
 		if c.remote == nil {
 			n, err = c.Exec(query, args...)
 		} else {
-			s, err = c.readyRemote(query+" RETURNING 1", args)
+			s, err = c.prepareRemote(query+" RETURNING 1", args)
 			all = append(all, s)
 		}
 		changed += n
@@ -127,7 +127,7 @@ func (c *Conn) countChanged(query string, argLists [][]any) (changed int64, err 
 	for _, rows := range results {
 		changed += int64(len(rows))
 	}
-	return changed, c.fail(err)
+	return changed, c.recordFailure(err)
 }
 
 func eachRow(rows []Row, each func(Row) error) error {

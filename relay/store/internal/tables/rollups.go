@@ -44,7 +44,7 @@ func (t *Tx) AddRollup(r store.Rollup) error {
 func (t *Tx) PutRollup(r store.Rollup, overlaps bool) error {
 	count := func(a, b string) string { return a + " + " + b }
 	if overlaps {
-		count = larger
+		count = sqlMax
 	}
 	assign := func(combine func(a, b string) string, columns ...string) (list string) {
 		for _, c := range columns {
@@ -55,6 +55,6 @@ func (t *Tx) PutRollup(r store.Rollup, overlaps bool) error {
 	return t.Conn.Run("INSERT INTO rollups ("+RollupColumns+`, n)
 		VALUES (?1, ?, ?, ?, ?, ?, ?, ?, ?, ?, coalesce((SELECT max(n) FROM rollups WHERE step = ?1), 0) + 1)
 		ON CONFLICT (step, at) DO UPDATE SET minutes = rollups.minutes | excluded.minutes`+
-		assign(count, "accepted", "acked", "rejected", "expired")+assign(larger, "depth", "disk_used")+assign(smaller, "disk_free"),
+		assign(count, "accepted", "acked", "rejected", "expired")+assign(sqlMax, "depth", "disk_used")+assign(sqlMin, "disk_free"),
 		r.Step.Milliseconds(), r.At, int64(r.Minutes), r.Accepted, r.Acked, r.Rejected, r.Expired, r.Depth, r.DiskUsed, r.DiskFree)
 }

@@ -53,7 +53,7 @@ func (t *Tx) MoveQueue(from, to wire.PublicKey, fromAccount, toAccount string) (
 	if err != nil {
 		return 0, err
 	}
-	senders := t.EveryKeyOnce(formerKeys)
+	senders := t.EveryKeyOnce(maxRecentKeys)
 	if err := t.Conn.Prefetch(func() {
 		for _, it := range queue {
 			_, _ = t.ShareUsage(from, it.Sender)
@@ -67,28 +67,28 @@ func (t *Tx) MoveQueue(from, to wire.PublicKey, fromAccount, toAccount string) (
 		return 0, err
 	}
 	for _, it := range queue {
-		if err := t.counters.leave(from, it.Sender, fromAccount, store.Usage{Items: 1, Bytes: it.Size}, it.Held); err != nil {
+		if err := t.counters.subtractItems(from, it.Sender, fromAccount, store.Usage{Items: 1, Bytes: it.Size}, it.Held); err != nil {
 			return 0, err
 		}
 		keys, err := senders(it.Sender)
 		if err != nil {
 			return 0, err
 		}
-		there, err := t.dedupOf(keys, it.ID, to)
-		both := err == nil
+		existing, err := t.findDedupOfAny(keys, it.ID, to)
+		isDuplicate := err == nil
 		if err != nil && !errors.Is(err, store.ErrNotFound) {
 			return 0, err
 		}
-		t.Conn.ahead.forgetDedup(store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: from}, store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: to})
-		if both { // the new key's row is kept
+		t.Conn.prefetched.forgetDedup(store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: from}, store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: to})
+		if isDuplicate { // the new key's row is kept
 			if err := t.Conn.sendMaintained("DELETE FROM dedup WHERE sender_pubkey = ? AND item_id = ? AND target_pubkey = ? AND seq = ?",
 				it.Sender, it.ID, from, it.Seq); err != nil {
 				return 0, err
 			}
 		}
-		if both && there.Hash == it.Hash {
+		if isDuplicate && existing.Hash == it.Hash {
 			if it.Held {
-				if err := t.holdLike(it, to, there.Seq); err != nil {
+				if err := t.holdCopy(it, to, existing.Seq); err != nil {
 					return 0, err
 				}
 			}
@@ -105,14 +105,14 @@ func (t *Tx) MoveQueue(from, to wire.PublicKey, fromAccount, toAccount string) (
 			to, seq, from, it.Seq); err != nil {
 			return 0, err
 		}
-		if !both {
+		if !isDuplicate {
 			if err := t.Conn.sendMaintained(`UPDATE dedup SET target_pubkey = ?, seq = ?
 				WHERE sender_pubkey = ? AND item_id = ? AND target_pubkey = ? AND seq = ?`, to, seq, it.Sender, it.ID, from, it.Seq); err != nil {
 				return 0, err
 			}
 		}
 		it.Target, it.Seq = to, seq
-		if err := t.counters.enter(it, toAccount); err != nil {
+		if err := t.counters.addItem(it, toAccount); err != nil {
 			return 0, err
 		}
 		moved++
@@ -120,11 +120,11 @@ func (t *Tx) MoveQueue(from, to wire.PublicKey, fromAccount, toAccount string) (
 	return moved, nil
 }
 
-// holdLike holds the copy of a held item in key's queue, if it is still there, with the
+// holdCopy holds the copy of a held item in key's queue, if it is still there, with the
 // same time, actor and reason.
-func (t *Tx) holdLike(it store.Item, key wire.PublicKey, seq int64) error {
-	there, err := t.Item(key, seq)
-	if errors.Is(err, store.ErrNotFound) || err == nil && there.ID != it.ID {
+func (t *Tx) holdCopy(it store.Item, key wire.PublicKey, seq int64) error {
+	existing, err := t.Item(key, seq)
+	if errors.Is(err, store.ErrNotFound) || err == nil && existing.ID != it.ID {
 		return nil
 	}
 	if err != nil {
@@ -134,18 +134,18 @@ func (t *Tx) holdLike(it store.Item, key wire.PublicKey, seq int64) error {
 	if err != nil {
 		return err
 	}
-	return t.quarantine(there, h.HeldAt, h.Actor, h.Reason)
+	return t.moveToQuarantine(existing, h.HeldAt, h.Actor, h.Reason)
 }
 
 // MoveLists gives the old key's allowlist to the new key, unless that has a newer one, and
 // replaces the old key in other hosts' allowlists.
 func (t *Tx) MoveLists(from, to wire.PublicKey) error {
-	mine, err := t.SenderList(from)
+	oldList, err := t.SenderList(from)
 	if err == nil {
-		theirs, err := t.SenderList(to)
-		if errors.Is(err, store.ErrNotFound) || err == nil && mine.IAT.After(theirs.IAT) {
-			mine.Target = to
-			err = t.PutSenderList(mine)
+		newList, err := t.SenderList(to)
+		if errors.Is(err, store.ErrNotFound) || err == nil && oldList.IAT.After(newList.IAT) {
+			oldList.Target = to
+			err = t.PutSenderList(oldList)
 		}
 		if err != nil {
 			return err

@@ -49,7 +49,7 @@ func (t *Tx) RecordRotation(r store.Rotation) error {
 	if err := t.JoinLineages(r); err != nil {
 		return err
 	}
-	l, err := t.lineage(r.New)
+	l, err := t.lineageOf(r.New)
 	if err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (t *Tx) movePublished(from, to wire.PublicKey) error {
 	if err != nil || n == 0 {
 		return err
 	}
-	return t.Conn.Run("DELETE FROM published_rotations WHERE "+t.Conn.in("rowid",
+	return t.Conn.Run("DELETE FROM published_rotations WHERE "+t.Conn.inSubquery("rowid",
 		`SELECT rowid FROM published_rotations WHERE publisher = ? ORDER BY at, rowid LIMIT ? OFFSET ?`), to, math.MaxInt32, store.MaxPublishedRotations)
 }
 
@@ -88,7 +88,7 @@ func (t *Tx) PublishRotations(host wire.PublicKey, links []store.Rotation) error
 		} else if !errors.Is(err, store.ErrNotFound) {
 			return err
 		}
-		if !t.reserve(int64(len(r.Record))) {
+		if !t.reserveSpace(int64(len(r.Record))) {
 			return store.ErrFull
 		}
 		if err := t.Conn.Run("INSERT INTO published_rotations ("+RotationColumns+", publisher) VALUES (?, ?, ?, ?, ?, ?)",
@@ -134,9 +134,9 @@ func (r Reader) RotatedFrom(key wire.PublicKey, limit int) (keys []wire.PublicKe
 	return keys, nil
 }
 
-// everyKey lists the current key of key's host, then its former keys. It follows at most
+// allKeysOf lists the current key of key's host, then its former keys. It follows at most
 // limit rotations each way.
-func (r Reader) everyKey(key wire.PublicKey, limit int) ([]wire.PublicKey, error) {
+func (r Reader) allKeysOf(key wire.PublicKey, limit int) ([]wire.PublicKey, error) {
 	later, err := r.RotatedTo(key, limit)
 	if err != nil {
 		return nil, err
@@ -151,7 +151,7 @@ func (r Reader) everyKey(key wire.PublicKey, limit int) ([]wire.PublicKey, error
 // EveryKeyOnce returns a function that lists the current and former keys of a key's host.
 // It caches its results.
 func (t *Tx) EveryKeyOnce(limit int) func(wire.PublicKey) ([]wire.PublicKey, error) {
-	return Memoize(func(key wire.PublicKey) ([]wire.PublicKey, error) { return t.everyKey(key, limit) })
+	return Memoize(func(key wire.PublicKey) ([]wire.PublicKey, error) { return t.allKeysOf(key, limit) })
 }
 
 // Memoize returns a function that calls read for a key only until it succeeds.

@@ -33,8 +33,8 @@ func (r Row) Time(i int) time.Time {
 	return time.Time{}
 }
 
-// value converts an argument to what the database stores.
-func value(a any) driver.Value {
+// bindValue converts an argument to what the database stores.
+func bindValue(a any) driver.Value {
 	switch v := a.(type) {
 	case wire.PublicKey:
 		return v[:]

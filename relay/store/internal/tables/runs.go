@@ -18,15 +18,15 @@ func RunOf(row Row) store.Run {
 }
 
 func (r Reader) Runs(job string, before int64, limit int) ([]store.Run, error) {
-	query, args := "SELECT "+RunColumns+" FROM job_runs WHERE id < ? ORDER BY id DESC LIMIT ?", []any{upperID(before), limit}
+	query, args := "SELECT "+RunColumns+" FROM job_runs WHERE id < ? ORDER BY id DESC LIMIT ?", []any{upperBound(before), limit}
 	if job != "" {
-		query, args = "SELECT "+RunColumns+" FROM job_runs WHERE job = ? AND id < ? ORDER BY id DESC LIMIT ?", []any{job, upperID(before), limit}
+		query, args = "SELECT "+RunColumns+" FROM job_runs WHERE job = ? AND id < ? ORDER BY id DESC LIMIT ?", []any{job, upperBound(before), limit}
 	}
 	return Collect(r.Conn, RunOf, query, args...)
 }
 
 func (r Reader) LastRun(job, outcome string) (store.Run, error) {
-	withOutcome, args := matches("outcome", outcome, job)
+	withOutcome, args := equalsOrNull("outcome", outcome, job)
 	return findOne(r.Conn, RunOf,
 		"SELECT "+RunColumns+" FROM job_runs WHERE job = ? AND "+withOutcome+" ORDER BY id DESC LIMIT 1", args...)
 }
@@ -36,15 +36,15 @@ func (r Reader) Run(id int64) (store.Run, error) {
 }
 
 func (t *Tx) StartRun(r store.Run) (int64, error) {
-	left, err := t.LastRun(r.Job, "")
+	unfinished, err := t.LastRun(r.Job, "")
 	switch {
 	case err != nil && !errors.Is(err, store.ErrNotFound):
 		return 0, err
-	case err == nil && left.Holder == r.Holder:
-		return 0, fmt.Errorf("%w: %s, since %s", store.ErrRunning, r.Job, left.StartedAt.Format(time.RFC3339))
+	case err == nil && unfinished.Holder == r.Holder:
+		return 0, fmt.Errorf("%w: %s, since %s", store.ErrRunning, r.Job, unfinished.StartedAt.Format(time.RFC3339))
 	case err == nil:
 		if err := t.Conn.Run("UPDATE job_runs SET finished_at = ?, outcome = ?, detail = ? WHERE id = ?",
-			r.StartedAt, store.OutcomeCrashed, "the process exited before the job finished", left.ID); err != nil {
+			r.StartedAt, store.OutcomeCrashed, "the process exited before the job finished", unfinished.ID); err != nil {
 			return 0, err
 		}
 	}
@@ -60,7 +60,7 @@ func (t *Tx) FinishRun(r store.Run, keep int) error {
 	err := t.Conn.Query(func(row Row) error { ended, job = true, row.Text(0); return nil },
 		"UPDATE job_runs SET finished_at = ?, outcome = ?, detail = ? WHERE id = ? AND finished_at IS NULL RETURNING job",
 		r.FinishedAt, r.Outcome, r.Detail, r.ID)
-	if err := found(ended, err); err != nil {
+	if err := requireFound(ended, err); err != nil {
 		return err
 	}
 	return t.Conn.Run(`DELETE FROM job_runs WHERE job = ?1 AND finished_at IS NOT NULL

@@ -14,13 +14,13 @@ func (r Reader) SenderList(target wire.PublicKey) (l store.SenderList, err error
 	ok, err := r.Conn.One(func(row Row) {
 		l = store.SenderList{Target: target, Senders: UnpackKeys(row.Bytes(0)), IAT: row.Time(1), Record: row.Bytes(2), Sig: row.Text(3)}
 	}, "SELECT senders, iat, record, sig FROM sender_lists WHERE target_pubkey = ?", target)
-	return l, found(ok, err)
+	return l, requireFound(ok, err)
 }
 
 func (r Reader) SenderLists(after wire.PublicKey, each func(store.SenderList) bool) error {
-	return r.list(func(row Row) bool {
+	return r.scanRanges(func(row Row) bool {
 		return each(store.SenderList{Target: row.Key(0), Senders: UnpackKeys(row.Bytes(1)), IAT: row.Time(2)})
-	}, span{"SELECT target_pubkey, senders, iat FROM sender_lists WHERE target_pubkey > ? ORDER BY target_pubkey", []any{after}})
+	}, indexRange{"SELECT target_pubkey, senders, iat FROM sender_lists WHERE target_pubkey > ? ORDER BY target_pubkey", []any{after}})
 }
 
 func (r Reader) Accepts(target, sender wire.PublicKey) (listed, named bool, err error) {

@@ -52,7 +52,7 @@ func (r Reader) QueuedBefore(target wire.PublicKey, seq int64, limit int) (n int
 }
 
 func (t *Tx) DropAs(it store.Item, state string, at time.Time) error {
-	it, err := t.remove(it)
+	it, err := t.deleteItem(it)
 	if err != nil {
 		return err
 	}

@@ -17,16 +17,16 @@ type Tx struct {
 	Inserted  int64 // bytes of mail in this transaction
 	Committed bool  // the last transaction was committed, and nothing else has written since
 
-	room   func() int64
-	seqNow func() int64
+	freeSpace func() int64
+	seqNow    func() int64
 }
 
 var _ store.Tx = (*Tx)(nil)
 
 // NewTx returns a Tx on c. room returns the free bytes for new mail, and seqNow the lowest
 // sequence number that may be allocated.
-func NewTx(c *Conn, room, seqNow func() int64) *Tx {
-	t := &Tx{Reader: Reader{c}, room: room, seqNow: seqNow}
+func NewTx(c *Conn, freeSpace, seqNow func() int64) *Tx {
+	t := &Tx{Reader: Reader{c}, freeSpace: freeSpace, seqNow: seqNow}
 	t.counters = newCounters(t.Reader)
 	return t
 }
@@ -34,13 +34,13 @@ func NewTx(c *Conn, room, seqNow func() int64) *Tx {
 // Begin prepares t for a new transaction. It always checks the free space, so that even a
 // heartbeat notices a change.
 func (t *Tx) Begin() {
-	t.Left = t.room()
-	if !t.Committed || t.counters.len() > keptCounters {
+	t.Left = t.freeSpace()
+	if !t.Committed || t.counters.len() > maxCachedCounters {
 		t.counters.reset()
 	}
 	t.Committed, t.Inserted = false, 0
 	if t.Conn.remote != nil {
-		t.Conn.ahead = newPrefetched()
+		t.Conn.prefetched = newPrefetched()
 	}
 }
 
@@ -48,14 +48,14 @@ func (t *Tx) Begin() {
 // fails, Call reverts what it changed in memory, but not what it wrote.
 func (t *Tx) Call(fn func() error) (err error) {
 	t.counters.beginCall()
-	left := t.Left
+	unfinished := t.Left
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic in a store transaction: %v\n%s", p, debug.Stack())
 		}
 		if err != nil {
-			t.counters.revert()
-			t.Left = left
+			t.counters.revertCall()
+			t.Left = unfinished
 		}
 	}()
 	return fn()
@@ -65,15 +65,15 @@ func (t *Tx) Call(fn func() error) (err error) {
 // before a statement that reads their tables.
 func (t *Tx) FlushCounters() error { return t.counters.flush() }
 
-// spare is the free space, one page, that Room requires.
-const spare = 8192
+// spareBytes is the free space, one page, that Room requires.
+const spareBytes = 8192
 
-func (t *Tx) Room() bool { return t.reserve(0) }
+func (t *Tx) Room() bool { return t.reserveSpace(0) }
 
-// reserve claims disk space for n bytes of mail.
-func (t *Tx) reserve(n int64) bool {
+// reserveSpace claims disk space for n bytes of mail.
+func (t *Tx) reserveSpace(n int64) bool {
 	// Mail is stored twice until the WAL is checkpointed.
-	if need := 2*n + spare; need > t.Left {
+	if need := 2*n + spareBytes; need > t.Left {
 		return false
 	}
 	t.Left -= 2 * n

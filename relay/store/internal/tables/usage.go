@@ -7,7 +7,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func usage(u *store.Usage) func(Row) {
+func scanUsage(u *store.Usage) func(Row) {
 	return func(row Row) { *u = store.Usage{Items: row.Int(0), Bytes: row.Int(1)} }
 }
 
@@ -16,13 +16,13 @@ func AddUsage(a, b store.Usage) store.Usage {
 	return store.Usage{Items: a.Items + b.Items, Bytes: a.Bytes + b.Bytes}
 }
 
-func minus(u store.Usage) store.Usage { return store.Usage{Items: -u.Items, Bytes: -u.Bytes} }
+func negateUsage(u store.Usage) store.Usage { return store.Usage{Items: -u.Items, Bytes: -u.Bytes} }
 
 func (r Reader) readTotal(name string) (int64, error) {
 	return r.Conn.Int("SELECT value FROM totals WHERE name = ?", name)
 }
 
-func (t *Tx) readTotal(name string) (int64, error) { return currentValue(t.counters.total(name)) }
+func (t *Tx) readTotal(name string) (int64, error) { return currentValue(t.counters.loadTotal(name)) }
 
 func (r Reader) Totals() (t store.Totals, err error) {
 	err = r.Conn.Query(func(row Row) error {
@@ -53,31 +53,31 @@ func (t *Tx) Totals() (totals store.Totals, err error) {
 }
 
 func (r Reader) QueueUsage(target wire.PublicKey) (u store.Usage, err error) {
-	_, err = r.Conn.One(usage(&u), "SELECT items, bytes FROM seqs WHERE target_pubkey = ?", target)
+	_, err = r.Conn.One(scanUsage(&u), "SELECT items, bytes FROM seqs WHERE target_pubkey = ?", target)
 	return u, err
 }
 
 func (t *Tx) QueueUsage(target wire.PublicKey) (store.Usage, error) {
-	q, err := currentValue(t.counters.queue(target))
+	q, err := currentValue(t.counters.loadQueue(target))
 	return q.Usage, err
 }
 
 func (r Reader) ShareUsage(target, sender wire.PublicKey) (u store.Usage, err error) {
-	_, err = r.Conn.One(usage(&u), "SELECT items, bytes FROM shares WHERE target_pubkey = ? AND sender_pubkey = ?", target, sender)
+	_, err = r.Conn.One(scanUsage(&u), "SELECT items, bytes FROM shares WHERE target_pubkey = ? AND sender_pubkey = ?", target, sender)
 	return u, err
 }
 
 func (t *Tx) ShareUsage(target, sender wire.PublicKey) (store.Usage, error) {
-	return currentValue(t.counters.share(target, sender))
+	return currentValue(t.counters.loadShare(target, sender))
 }
 
 func (r Reader) AccountUsage(account string) (u store.Usage, err error) {
-	_, err = r.Conn.One(usage(&u), "SELECT items, bytes FROM accounts WHERE account = ?", account)
+	_, err = r.Conn.One(scanUsage(&u), "SELECT items, bytes FROM accounts WHERE account = ?", account)
 	return u, err
 }
 
 func (t *Tx) AccountUsage(account string) (store.Usage, error) {
-	return currentValue(t.counters.account(account))
+	return currentValue(t.counters.loadAccount(account))
 }
 
 // AccountOf returns the account that a target's queue counts against, or "" if there is none.
@@ -95,7 +95,7 @@ func (t *Tx) Charge(it store.Item) error {
 	if err != nil {
 		return err
 	}
-	return t.counters.enter(it, account)
+	return t.counters.addItem(it, account)
 }
 
 // Uncharge reverses Charge.
@@ -104,7 +104,7 @@ func (t *Tx) Uncharge(it store.Item) error {
 	if err != nil {
 		return err
 	}
-	return t.counters.leave(it.Target, it.Sender, account, store.Usage{Items: 1, Bytes: it.Size}, it.Held)
+	return t.counters.subtractItems(it.Target, it.Sender, account, store.Usage{Items: 1, Bytes: it.Size}, it.Held)
 }
 
 // moveAccount moves the usage of a queue from one account to another. "" means no account.
@@ -113,8 +113,8 @@ func (t *Tx) moveAccount(target wire.PublicKey, from, to string) error {
 	if err != nil {
 		return err
 	}
-	if err := t.counters.chargeAccount(from, minus(u)); err != nil {
+	if err := t.counters.addAccountUsage(from, negateUsage(u)); err != nil {
 		return err
 	}
-	return t.counters.chargeAccount(to, u)
+	return t.counters.addAccountUsage(to, u)
 }

@@ -47,7 +47,7 @@ func OpenFile(path, scratch string) (_ *File, err error) {
 	if st.Size() == 0 {
 		return nil, fmt.Errorf("%s: %w: the file is empty", path, ErrNotAStore)
 	}
-	if err := refuseCut(path, st.Size()); err != nil {
+	if err := checkNotTruncated(path, st.Size()); err != nil {
 		return nil, err
 	}
 	c, err := OpenImmutable(path, scratch)
@@ -84,7 +84,7 @@ func OpenFile(path, scratch string) (_ *File, err error) {
 	if f.Info.Schema < 1 {
 		return nil, fmt.Errorf("%w: it has no schema version", ErrNotAStore)
 	}
-	if err := checkTables(c, f.Info.Schema); err != nil {
+	if err := checkSchemaObjects(c, f.Info.Schema); err != nil {
 		return nil, err
 	}
 	if f.Info.Schema < len(Migrations) {
@@ -93,15 +93,15 @@ func OpenFile(path, scratch string) (_ *File, err error) {
 	return f, nil
 }
 
-// checkTables compares the tables, indexes and views of a file with those that
+// checkSchemaObjects compares the tables, indexes and views of a file with those that
 // the migrations make. A view or a trigger of somebody else's making would run
 // whenever the file is read.
-func checkTables(c *tables.Conn, version int) error {
-	want, err := expectedTables(version)
+func checkSchemaObjects(c *tables.Conn, version int) error {
+	want, err := expectedSchema(version)
 	if err != nil {
 		return err
 	}
-	have, err := tablesOf(c)
+	have, err := readSchema(c)
 	if err != nil {
 		return err
 	}
@@ -111,24 +111,24 @@ func checkTables(c *tables.Conn, version int) error {
 	return nil
 }
 
-// tablesByVersion caches expectedTables: running the migrations costs far more than
+// schemaByVersion caches expectedSchema: running the migrations costs far more than
 // opening a file.
-var tablesByVersion sync.Map
+var schemaByVersion sync.Map
 
-// expectedTables returns tablesOf a new database. Callers must not change the map.
-func expectedTables(version int) (map[string]string, error) {
-	if schema, ok := tablesByVersion.Load(version); ok {
+// expectedSchema returns readSchema a new database. Callers must not change the map.
+func expectedSchema(version int) (map[string]string, error) {
+	if schema, ok := schemaByVersion.Load(version); ok {
 		return schema.(map[string]string), nil
 	}
 	var schema map[string]string
-	if err := InMemory(version, func(c *tables.Conn) (err error) { schema, err = tablesOf(c); return err }); err != nil {
+	if err := InMemory(version, func(c *tables.Conn) (err error) { schema, err = readSchema(c); return err }); err != nil {
 		return nil, err
 	}
-	tablesByVersion.Store(version, schema)
+	schemaByVersion.Store(version, schema)
 	return schema, nil
 }
 
-func tablesOf(c *tables.Conn) (map[string]string, error) {
+func readSchema(c *tables.Conn) (map[string]string, error) {
 	schema := map[string]string{}
 	err := c.Query(func(r tables.Row) error {
 		schema[r.Text(0)+" "+r.Text(1)] = r.Text(2)
@@ -182,8 +182,8 @@ func CheckFormat(path string) (h [100]byte, err error) {
 	return h, err
 }
 
-// refuseCut is like refuseFormat, but also refuses a file that is shorter than its header says.
-func refuseCut(path string, size int64) error {
+// checkNotTruncated is like refuseFormat, but also refuses a file that is shorter than its header says.
+func checkNotTruncated(path string, size int64) error {
 	h, err := CheckFormat(path)
 	if err != nil {
 		return err

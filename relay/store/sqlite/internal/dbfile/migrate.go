@@ -104,7 +104,7 @@ func ApplyMigration(c *tables.Conn, version int, o MigrateOptions) error {
 	case 1:
 		err = initMeta(t, o.Key, o.Now())
 	case 3:
-		err = fingerprints(t)
+		err = fillFingerprints(t)
 	case 7:
 		err = buildLineages(t)
 	case 8:
@@ -161,9 +161,9 @@ func buildLineages(t *tables.Tx) error {
 	return t.Conn.Run(tables.ClearIdleSenders)
 }
 
-// fingerprints fills in those of the keys that were enrolled before schema 3. They
+// fillFingerprints fills in those of the keys that were enrolled before schema 3. They
 // are hashes, which SQLite does not make.
-func fingerprints(t *tables.Tx) error {
+func fillFingerprints(t *tables.Tx) error {
 	keys, err := tables.Collect(t.Conn, tables.KeyOf, "SELECT host_pubkey FROM enrolments")
 	if err != nil {
 		return err

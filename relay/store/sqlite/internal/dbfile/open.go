@@ -101,7 +101,7 @@ var PrivatePragmas = []string{
 
 // OpenImmutable opens a file that nothing writes to. It takes no lock and creates no files.
 func OpenImmutable(path string, scratch ...string) (*tables.Conn, error) {
-	addr, err := URI(path, "ro", filePragmas())
+	addr, err := URI(path, "ro", immutablePragmas())
 	if err != nil {
 		return nil, err
 	}
@@ -113,10 +113,10 @@ func ScratchOption(dirs ...string) string {
 	return "&" + url.Values{sqliteos.ScratchParameter: dirs}.Encode()
 }
 
-// filePragmas are for a file that may be damaged or made to harm: pages are looked
+// immutablePragmas are for a file that may be damaged or made to harm: pages are looked
 // over before they are used, and what has to be sorted goes to disk. Each sort of a query
 // takes as much memory as the cache.
-func filePragmas() []string {
+func immutablePragmas() []string {
 	return []string{"query_only(on)", "trusted_schema(off)", "cell_size_check(on)", "temp_store(file)", "cache_size(-4096)"}
 }
 

@@ -28,8 +28,8 @@ const (
 	SignedRotation = "key rotation"
 )
 
-// everyFormerKey bounds the search for who signed a list that rotations moved.
-const everyFormerKey = 1000
+// maxFormerKeys bounds the search for who signed a list that rotations moved.
+const maxFormerKeys = 1000
 
 // EachSigned calls each for every signed record, and stops at its first error.
 func (f *File) EachSigned(ctx context.Context, each func(Signed) error) error {
@@ -49,11 +49,11 @@ func (f *File) EachSigned(ctx context.Context, each func(Signed) error) error {
 				s := Signed{What: kind.what, Host: r.Key(0), Record: r.Bytes(1), Sig: r.Text(2), Name: r.Text(3), At: r.Time(4), New: r.Key(5)}
 				s.Signers = []wire.PublicKey{s.Host}
 				if kind.what == SignedSenders {
-					former, err := tables.Reader{Conn: f.Conn}.RotatedFrom(s.Host, everyFormerKey)
+					former, err := tables.Reader{Conn: f.Conn}.RotatedFrom(s.Host, maxFormerKeys)
 					if err != nil {
 						return err
 					}
-					s.Signers = append(append(s.Signers, former...), f.formerOf(s.Record)...)
+					s.Signers = append(append(s.Signers, former...), f.revokedSigner(s.Record)...)
 				}
 				if err := ctx.Err(); err != nil {
 					return err
@@ -67,10 +67,10 @@ func (f *File) EachSigned(ctx context.Context, each func(Signed) error) error {
 	})
 }
 
-// formerOf is the key that a sender list names as its host's, when that is a
+// revokedSigner is the key that a sender list names as its host's, when that is a
 // revoked one: a store that was imported has lists that rotations moved, but not
 // those rotations, which its relay did not keep.
-func (f *File) formerOf(list []byte) []wire.PublicKey {
+func (f *File) revokedSigner(list []byte) []wire.PublicKey {
 	var by struct {
 		Key wire.PublicKey `json:"host_pubkey"`
 	}

@@ -82,7 +82,7 @@ func ReadAccess(r tables.Reader) (Access, error) {
 	if a.FormerKeys, err = rekey.FormerKeys(r, in.RelayKey); err != nil {
 		return Access{}, err
 	}
-	a.LastDenial, err = lastDenial(r)
+	a.LastDenial, err = lastDenialID(r)
 	return a, err
 }
 
@@ -107,11 +107,11 @@ func (a Access) Lacks(old Access, at time.Time) (n int) {
 			n++
 		}
 	}
-	return n + a.lacksPolicies(old)
+	return n + a.countMissingPolicies(old)
 }
 
-// lacksPolicies counts the policies that merging old would change.
-func (a Access) lacksPolicies(old Access) (n int) {
+// countMissingPolicies counts the policies that merging old would change.
+func (a Access) countMissingPolicies(old Access) (n int) {
 	have := make(map[[2]string]Policy, len(a.Policies))
 	for _, p := range a.Policies {
 		have[[2]string{p.Kind, p.Subject}] = p

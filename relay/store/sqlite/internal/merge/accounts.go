@@ -11,11 +11,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// forgotten removes the enrolments of forgotten and rejected keys. Their queued items
+// removeForgottenHosts removes the enrolments of forgotten and rejected keys. Their queued items
 // stay until they expire or the host enrols again.
-func (c *carry) forgotten() error {
+func (c *merger) removeForgottenHosts() error {
 	var keys []wire.PublicKey
-	if err := c.t.Conn.Query(func(r tables.Row) error {
+	if err := c.tx.Conn.Query(func(r tables.Row) error {
 		if key, err := wire.ParsePublicKey(r.Text(0)); err == nil {
 			keys = append(keys, key)
 		}
@@ -25,21 +25,21 @@ func (c *carry) forgotten() error {
 		return err
 	}
 	for _, key := range keys {
-		if err := c.t.RemoveEnrolment(key); err != nil && !errors.Is(err, store.ErrNotFound) {
+		if err := c.tx.RemoveEnrolment(key); err != nil && !errors.Is(err, store.ErrNotFound) {
 			return err
 		}
 	}
 	return nil
 }
 
-// purged marks the keys that were purged after the backup, so that the relay removes
+// repeatPurges marks the keys that were purged after the backup, so that the relay removes
 // their data again. The items that they sent go at once, before a host can pull them.
-func (c *carry) purged() error {
-	if err := c.t.FlushCounters(); err != nil { // once, not for each key
+func (c *merger) repeatPurges() error {
+	if err := c.tx.FlushCounters(); err != nil { // once, not for each key
 		return err
 	}
 	senders, targets := map[wire.PublicKey]bool{}, map[wire.PublicKey]bool{}
-	for _, a := range c.sources() {
+	for _, a := range c.accessSources() {
 		for _, e := range a.Revoked {
 			if !e.Purged() || senders[e.Key] {
 				continue
@@ -48,7 +48,7 @@ func (c *carry) purged() error {
 			if err := c.markPurging(e.Key); err != nil {
 				return err
 			}
-			if err := c.t.Reader.SharesOf(e.Key, wire.PublicKey{}, func(target wire.PublicKey, _ store.Usage) bool {
+			if err := c.tx.Reader.SharesOf(e.Key, wire.PublicKey{}, func(target wire.PublicKey, _ store.Usage) bool {
 				targets[target] = true
 				return true
 			}); err != nil {
@@ -57,7 +57,7 @@ func (c *carry) purged() error {
 		}
 	}
 	for target := range targets {
-		items, err := c.t.QueueItems(target, 0, math.MaxInt)
+		items, err := c.tx.QueueItems(target, 0, math.MaxInt)
 		if err != nil {
 			return err
 		}
@@ -65,7 +65,7 @@ func (c *carry) purged() error {
 			if !senders[it.Sender] {
 				continue
 			}
-			if err := c.t.Drop(it); err != nil {
+			if err := c.tx.Drop(it); err != nil {
 				return err
 			}
 		}
@@ -75,23 +75,23 @@ func (c *carry) purged() error {
 
 // markPurging skips a key that the backup has as purged, unless an older access record
 // has brought its rotation back.
-func (c *carry) markPurging(key wire.PublicKey) error {
-	e, err := c.t.Enrolment(key)
+func (c *merger) markPurging(key wire.PublicKey) error {
+	e, err := c.tx.Enrolment(key)
 	if err != nil {
 		return err
 	}
-	rotated, err := c.rotatedAway(key)
+	rotated, err := c.hasSuccessor(key)
 	if err != nil || e.AuthorizedBy == store.AuthorizedPurged && !rotated {
 		return err
 	}
-	return c.t.MarkPurging(key, e.Account, c.r.At)
+	return c.tx.MarkPurging(key, e.Account, c.opts.At)
 }
 
-// policies keeps the newest change of each policy. In a tie the later source wins.
-func (c *carry) policies() error {
-	for _, a := range c.sources() {
+// mergePolicies keeps the newest change of each policy. In a tie the later source wins.
+func (c *merger) mergePolicies() error {
+	for _, a := range c.accessSources() {
 		for _, p := range a.Policies {
-			if err := c.t.Conn.Run(tables.InsertPolicy+"changed_at = excluded.changed_at WHERE excluded.changed_at >= changed_at",
+			if err := c.tx.Conn.Run(tables.InsertPolicy+"changed_at = excluded.changed_at WHERE excluded.changed_at >= changed_at",
 				p.Kind, p.Subject, tables.Optional(p.Value), p.ChangedAt); err != nil {
 				return err
 			}
@@ -100,19 +100,19 @@ func (c *carry) policies() error {
 	return nil
 }
 
-// invites closes each open invite whose latest state did not come from an intact
+// closeUnconfirmedInvites closes each open invite whose latest state did not come from an intact
 // replaced store. A backup or an access record may predate its last use or its revocation.
-func (c *carry) invites() error {
+func (c *merger) closeUnconfirmedInvites() error {
 	current := map[string]string{}
-	if c.current != nil && c.r.Salvage == nil {
-		for _, p := range c.current.Policies {
+	if c.replacedAccess != nil && c.opts.Salvage == nil {
+		for _, p := range c.replacedAccess.Policies {
 			if p.Kind == store.PolicyInvite {
 				current[p.Subject] = p.Value
 			}
 		}
 	}
 	var unconfirmed []store.Policy
-	err := c.t.Policies(store.PolicyInvite, "", func(p store.Policy) bool {
+	err := c.tx.Policies(store.PolicyInvite, "", func(p store.Policy) bool {
 		if current[p.Subject] != string(p.Value) {
 			unconfirmed = append(unconfirmed, p)
 		}
@@ -124,20 +124,20 @@ func (c *carry) invites() error {
 	closed := 0
 	for _, p := range unconfirmed {
 		var invite store.Invite
-		if json.Unmarshal(p.Value, &invite) != nil || invite.State(c.r.At) != store.InviteOpen {
+		if json.Unmarshal(p.Value, &invite) != nil || invite.State(c.opts.At) != store.InviteOpen {
 			continue // a malformed invite admits nobody
 		}
-		invite.Ended, p.ChangedAt = store.InviteClosed, c.r.At
+		invite.Ended, p.ChangedAt = store.InviteClosed, c.opts.At
 		if p.Value, err = json.Marshal(invite); err != nil {
 			return err
 		}
-		if err := c.t.SetPolicy(p); err != nil {
+		if err := c.tx.SetPolicy(p); err != nil {
 			return err
 		}
 		closed++
 	}
 	if closed > 0 {
-		c.warn("closed %s that may have been used or revoked since the backup: create new ones with agentmbx relay admin invites create",
+		c.addWarning("closed %s that may have been used or revoked since the backup: create new ones with agentmbx relay admin invites create",
 			display.Plural(closed, "open invite"))
 	}
 	return nil

@@ -12,42 +12,42 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/salvage"
 )
 
-// denied is the subject of a denial, and its source.
-type denied struct{ hostFP, clientID, source string }
+// denialSubject is the subject of a denial, and its source.
+type denialSubject struct{ hostFP, clientID, source string }
 
-func subjectOf(d store.Denial) denied { return denied{d.HostFP, d.ClientID, d.Source} }
+func subjectOf(d store.Denial) denialSubject { return denialSubject{d.HostFP, d.ClientID, d.Source} }
 
-// lastDenial returns the highest id that a denial was given. Before schema 3 the
+// lastDenialID returns the highest id that a denial was given. Before schema 3 the
 // store did not remember the ids of removed denials.
-func lastDenial(r tables.Reader) (int64, error) {
+func lastDenialID(r tables.Reader) (int64, error) {
 	return r.Conn.Int(
 		"SELECT max(coalesce((SELECT seq FROM sqlite_sequence WHERE name = 'deny'), 0), coalesce((SELECT max(id) FROM deny), 0))")
 }
 
-// denials merges the deny table. If the replaced store descends from the backup,
+// mergeDenials merges the deny table. If the replaced store descends from the backup,
 // its table replaces the backup's. Otherwise, and for access records, a denial in
 // any source stays unless some source has its tombstone. No id is given to a
 // second denial, so an operator who remembers one cannot unblock the wrong host.
-func (c *carry) denials() error {
-	backup, err := ReadAccess(c.t.Reader)
+func (c *merger) mergeDenials() error {
+	backup, err := ReadAccess(c.tx.Reader)
 	if err != nil {
 		return err
 	}
 	lifted, last, records := backup.Lifted, backup.LastDenial, c.records
-	for _, a := range c.sources() {
+	for _, a := range c.accessSources() {
 		lifted, last = append(lifted, a.Lifted...), max(last, a.LastDenial)
 	}
 	list, assigned := withoutLifted(backup.Denials, lifted), backup.LastDenial
-	if c.r.Salvage.Lost("deny") { // an incomplete table can only add denials
-		records = c.sources()
-	} else if c.current != nil {
-		theirs := withoutLifted(c.current.Denials, lifted)
-		assigned = max(assigned, c.current.LastDenial)
+	if c.opts.Salvage.Lost("deny") { // an incomplete table can only add denials
+		records = c.accessSources()
+	} else if c.replacedAccess != nil {
+		inReplaced := withoutLifted(c.replacedAccess.Denials, lifted)
+		assigned = max(assigned, c.replacedAccess.LastDenial)
 		switch {
 		case c.descends:
-			list = theirs
-		case !slices.Equal(list, theirs):
-			list = bothDenials(list, theirs)
+			list = inReplaced
+		case !slices.Equal(list, inReplaced):
+			list = unionDenials(list, inReplaced)
 			for i := range list {
 				last++
 				list[i].ID = last
@@ -64,8 +64,8 @@ func (c *carry) denials() error {
 		}
 		assigned = max(assigned, a.LastDenial)
 	}
-	c.done.Denials = len(missingDenials(backup.Denials, list))
-	return errors.Join(replaceDenials(c.t, list, last), c.t.AddLifted(lifted...))
+	c.result.Denials = len(missingDenials(backup.Denials, list))
+	return errors.Join(replaceDenials(c.tx, list, last), c.tx.AddLifted(lifted...))
 }
 
 // missingDenials returns the denials of more that list does not have, whether under
@@ -100,55 +100,55 @@ func replaceDenials(t *tables.Tx, list []store.Denial, last int64) error {
 	return t.Conn.Run("INSERT INTO sqlite_sequence (name, seq) VALUES ('deny', ?)", last)
 }
 
-// bothDenials combines the denials of two stores, neither of which descends from
+// unionDenials combines the denials of two stores, neither of which descends from
 // the other. A subject that both deny is denied until the later end.
-func bothDenials(mine, theirs []store.Denial) (list []store.Denial) {
-	named, longest := map[denied]bool{}, map[denied]time.Time{}
-	for _, d := range mine {
-		till, ok := longest[subjectOf(d)]
+func unionDenials(inBackup, inReplaced []store.Denial) (list []store.Denial) {
+	named, longest := map[denialSubject]bool{}, map[denialSubject]time.Time{}
+	for _, d := range inBackup {
+		until, ok := longest[subjectOf(d)]
 		longest[subjectOf(d)] = d.Until
 		if ok {
-			longest[subjectOf(d)] = later(till, d.Until)
+			longest[subjectOf(d)] = laterEnd(until, d.Until)
 		}
 	}
-	for _, d := range theirs {
+	for _, d := range inReplaced {
 		named[subjectOf(d)] = true
 	}
-	for _, d := range mine {
+	for _, d := range inBackup {
 		if !named[subjectOf(d)] {
 			list = append(list, d)
 		}
 	}
-	for _, d := range theirs {
-		if till, ok := longest[subjectOf(d)]; ok {
-			d.Until = later(d.Until, till)
+	for _, d := range inReplaced {
+		if until, ok := longest[subjectOf(d)]; ok {
+			d.Until = laterEnd(d.Until, until)
 		}
 		list = append(list, d)
 	}
 	return list
 }
 
-// later is the end that comes later; the zero time stands for none.
-func later(a, b time.Time) time.Time {
+// laterEnd is the end that comes later; the zero time stands for none.
+func laterEnd(a, b time.Time) time.Time {
 	if a.IsZero() || !b.IsZero() && a.After(b) {
 		return a
 	}
 	return b
 }
 
-// denyLists remembers every list that a source took, so that none is taken again.
-func (c *carry) denyLists() error {
-	for _, a := range c.sources() {
+// mergeDenyLists remembers every list that a source took, so that none is taken again.
+func (c *merger) mergeDenyLists() error {
+	for _, a := range c.accessSources() {
 		for _, l := range a.DenyLists {
-			was, err := c.t.DenyList(l.ID)
+			was, err := c.tx.DenyList(l.ID)
 			if err == nil && !l.IAT.After(was.IAT) && !l.Expires.After(was.Expires) {
 				continue
 			}
 			if err != nil && !errors.Is(err, store.ErrNotFound) {
 				return err
 			}
-			c.done.DenyLists++
-			if err := c.t.PutDenyList(l); err != nil {
+			c.result.DenyLists++
+			if err := c.tx.PutDenyList(l); err != nil {
 				return err
 			}
 		}

@@ -11,34 +11,34 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// standing is where an item stands in the restored store.
-type standing struct {
+// itemPosition is where an item stands in the restored store.
+type itemPosition struct {
 	seq    int64
 	held   bool
 	sender wire.PublicKey
 	hash   [32]byte
 }
 
-// held keeps in quarantine what an operator held: an item that the backup still
+// mergeHeldItems keeps in quarantine what an operator held: an item that the backup still
 // has queued is taken out of its queue again, one that it does not know is
 // brought along. What the backup holds stays held, whatever became of it since.
-func (c *carry) held() error {
-	keys, queue := c.t.EveryKeyOnce(math.MaxInt), tables.Memoize(c.standing)
-	c.still = map[store.ItemMark]bool{}
-	before, err := tables.Collect(c.t.Conn, func(r tables.Row) store.ItemMark { return store.ItemMark{Target: r.Key(0), Seq: r.Int(1)} },
+func (c *merger) mergeHeldItems() error {
+	keys, queue := c.tx.EveryKeyOnce(math.MaxInt), tables.Memoize(c.itemPositions)
+	c.stillHeld = map[store.ItemMark]bool{}
+	before, err := tables.Collect(c.tx.Conn, func(r tables.Row) store.ItemMark { return store.ItemMark{Target: r.Key(0), Seq: r.Int(1)} },
 		"SELECT target_pubkey, seq FROM quarantine")
 	if err != nil {
 		return err
 	}
 	var failed error
-	if err := c.from.Held(func(h store.HeldItem) bool {
+	if err := c.replaced.Held(func(h store.HeldItem) bool {
 		failed = func() error {
 			targets, err := keys(h.Target)
 			if err != nil {
 				return err
 			}
 			h.Target = targets[0] // where a rotation has brought the rest of its queue
-			stand, err := queue(h.Target)
+			positions, err := queue(h.Target)
 			if err != nil {
 				return err
 			}
@@ -46,23 +46,23 @@ func (c *carry) held() error {
 			if err != nil {
 				return err
 			}
-			for _, s := range stand[h.ID] {
+			for _, s := range positions[h.ID] {
 				if s.hash != h.Hash || !slices.Contains(senders, s.sender) {
 					continue
 				}
-				c.still[store.ItemMark{Target: h.Target, Seq: s.seq}] = true
+				c.stillHeld[store.ItemMark{Target: h.Target, Seq: s.seq}] = true
 				if s.held {
 					return c.updateHold(h.Target, s.seq, h.HeldAt, h.Actor, h.Reason)
 				}
-				c.done.Held++
-				return c.t.Hold(h.Target, s.seq, h.HeldAt, h.Actor, h.Reason)
+				c.result.Held++
+				return c.tx.Hold(h.Target, s.seq, h.HeldAt, h.Actor, h.Reason)
 			}
 			if h.Actor == store.ActorIntegrity { // its dedup row would block an intact copy
 				return nil
 			}
-			c.done.Held++
+			c.result.Held++
 			if h.Seq, err = c.insertHeld(h); err == nil {
-				c.still[store.ItemMark{Target: h.Target, Seq: h.Seq}] = true
+				c.stillHeld[store.ItemMark{Target: h.Target, Seq: h.Seq}] = true
 			}
 			return err
 		}()
@@ -71,23 +71,23 @@ func (c *carry) held() error {
 		return errors.Join(err, failed)
 	}
 	for _, b := range before {
-		if !c.still[b] {
-			c.done.HeldAgain++
+		if !c.stillHeld[b] {
+			c.result.HeldAgain++
 		}
 	}
 	return nil
 }
 
 // updateHold replaces the time, actor and reason of an item that is already held.
-func (c *carry) updateHold(target wire.PublicKey, seq int64, at time.Time, actor, reason string) error {
-	return c.t.Conn.Run("UPDATE quarantine SET held_at = ?, actor = ?, reason = ? WHERE target_pubkey = ? AND seq = ?", at, actor, reason, target, seq)
+func (c *merger) updateHold(target wire.PublicKey, seq int64, at time.Time, actor, reason string) error {
+	return c.tx.Conn.Run("UPDATE quarantine SET held_at = ?, actor = ?, reason = ? WHERE target_pubkey = ? AND seq = ?", at, actor, reason, target, seq)
 }
 
-// standing lists what is queued and held for a target, by id.
-func (c *carry) standing(target wire.PublicKey) (map[string][]standing, error) {
-	list := map[string][]standing{}
-	err := c.t.Conn.Query(func(r tables.Row) error {
-		list[r.Text(0)] = append(list[r.Text(0)], standing{r.Int(1), r.Int(2) == 1, r.Key(3), r.Hash(4)})
+// itemPositions lists what is queued and held for a target, by id.
+func (c *merger) itemPositions(target wire.PublicKey) (map[string][]itemPosition, error) {
+	list := map[string][]itemPosition{}
+	err := c.tx.Conn.Query(func(r tables.Row) error {
+		list[r.Text(0)] = append(list[r.Text(0)], itemPosition{r.Int(1), r.Int(2) == 1, r.Key(3), r.Hash(4)})
 		return nil
 	}, `SELECT item_id, seq, 0, sender_pubkey, wire_hash FROM items WHERE target_pubkey = ?1
 		UNION ALL SELECT item_id, seq, 1, sender_pubkey, wire_hash FROM quarantine WHERE target_pubkey = ?1`, target)
@@ -96,35 +96,35 @@ func (c *carry) standing(target wire.PublicKey) (map[string][]standing, error) {
 
 // insertHeld brings a held item along, under its own number unless another has
 // it here, with its dedup row and its charge. It answers the number.
-func (c *carry) insertHeld(h store.HeldItem) (seq int64, err error) {
-	taken, err := c.t.Conn.Exists("SELECT 1 FROM charged WHERE target_pubkey = ? AND seq = ?", h.Target, h.Seq)
+func (c *merger) insertHeld(h store.HeldItem) (seq int64, err error) {
+	taken, err := c.tx.Conn.Exists("SELECT 1 FROM charged WHERE target_pubkey = ? AND seq = ?", h.Target, h.Seq)
 	if err != nil {
 		return 0, err
 	}
-	if head, err := c.t.Head(h.Target); err != nil {
+	if head, err := c.tx.Head(h.Target); err != nil {
 		return 0, err
 	} else if taken || h.Seq > head {
-		if h.Seq, err = c.t.TakeSeq(h.Target); err != nil {
+		if h.Seq, err = c.tx.TakeSeq(h.Target); err != nil {
 			return 0, err
 		}
 	}
-	if err := c.t.Conn.Run("INSERT INTO quarantine ("+tables.ItemColumns+", held_at, actor, reason, wire) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+	if err := c.tx.Conn.Run("INSERT INTO quarantine ("+tables.ItemColumns+", held_at, actor, reason, wire) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
 		h.Target, h.Seq, h.Kind, h.ID, h.Sender, h.SenderHost, h.Hash, h.Size, h.AcceptedAt, h.ExpiresAt, h.HeldAt, h.Actor, h.Reason, h.Wire); err != nil {
 		return 0, err
 	}
 	// The held item may be a redelivery of one that the backup knows as acked.
-	if err := c.t.ForgetAcked(store.DedupKey{Sender: h.Sender, ItemID: h.ID, Target: h.Target}); err != nil {
+	if err := c.tx.ForgetAcked(store.DedupKey{Sender: h.Sender, ItemID: h.ID, Target: h.Target}); err != nil {
 		return 0, err
 	}
-	if err := c.t.Conn.Run("UPDATE former_keys SET sent = 1 WHERE host_pubkey = ?", h.Sender); err != nil {
+	if err := c.tx.Conn.Run("UPDATE former_keys SET sent = 1 WHERE host_pubkey = ?", h.Sender); err != nil {
 		return 0, err
 	}
 	// A row that the backup has of an item long gone from its queue now names
 	// this one; one of other bytes stands.
-	if err := c.t.Conn.Run(`INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at) VALUES (?, ?, ?, ?, ?, ?)
+	if err := c.tx.Conn.Run(`INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at) VALUES (?, ?, ?, ?, ?, ?)
 		ON CONFLICT DO UPDATE SET seq = excluded.seq, dropped = 0, outcome = NULL, dropped_at = NULL WHERE wire_hash = excluded.wire_hash`,
 		h.Sender, h.ID, h.Target, h.Hash, h.Seq, h.AcceptedAt); err != nil {
 		return 0, err
 	}
-	return h.Seq, c.t.Charge(h.Item)
+	return h.Seq, c.tx.Charge(h.Item)
 }

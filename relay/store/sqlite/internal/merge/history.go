@@ -10,25 +10,25 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// continues reports whether the replaced store went on from what the backup
+// descendsFromBackup reports whether the replaced store went on from what the backup
 // holds: it is the same store by its birth, and its log has the newest line of
 // the backup's that it need not have dropped. A store that was restored from an
 // older backup since is of the same birth, and did not; nor did one of an older
 // schema.
-func (c *carry) continues() (bool, error) {
-	mine, err := c.t.Info()
+func (c *merger) descendsFromBackup() (bool, error) {
+	inBackup, err := c.tx.Info()
 	if err != nil {
 		return false, err
 	}
-	theirs, err := c.from.Info()
-	if err != nil || !mine.CreatedAt.Equal(theirs.CreatedAt) || mine.RelayKey != theirs.RelayKey || c.schema < c.backup {
+	inReplaced, err := c.replaced.Info()
+	if err != nil || !inBackup.CreatedAt.Equal(inReplaced.CreatedAt) || inBackup.RelayKey != inReplaced.RelayKey || c.replacedSchema < c.backupSchema {
 		return false, err
 	}
-	lines, err := c.t.WholeLog()
+	lines, err := c.tx.WholeLog()
 	if err != nil {
 		return false, err
 	}
-	now, err := c.from.WholeLog()
+	now, err := c.replaced.WholeLog()
 	if err != nil {
 		return false, err
 	}
@@ -38,8 +38,8 @@ func (c *carry) continues() (bool, error) {
 		kept[l.Op]++
 	}
 	for _, l := range slices.Backward(lines) {
-		if there, ok := byID[l.ID]; ok {
-			return sameLine(l, there), nil
+		if inReplaced, ok := byID[l.ID]; ok {
+			return sameLogEntry(l, inReplaced), nil
 		}
 		if kept[l.Op] < store.LogKeep || l.ID > oldest[l.Op] {
 			return false, nil
@@ -48,35 +48,35 @@ func (c *carry) continues() (bool, error) {
 	return true, nil
 }
 
-func sameLine(a, b store.Op) bool {
+func sameLogEntry(a, b store.Op) bool {
 	return a.At.Equal(b.At) && a.Op == b.Op && string(a.Receipt) == string(b.Receipt)
 }
 
-// log goes on: the replaced store's lines, and of the backup's those that it
+// mergeLog goes on: the replaced store's lines, and of the backup's those that it
 // does not have. Where the two are no continuation of each other they are put in
 // order of time, under new ids.
-func (c *carry) log() error {
-	mine, err := c.t.WholeLog()
+func (c *merger) mergeLog() error {
+	inBackup, err := c.tx.WholeLog()
 	if err != nil {
 		return err
 	}
-	theirs, err := c.from.WholeLog()
+	inReplaced, err := c.replaced.WholeLog()
 	if err != nil {
 		return err
 	}
 	type text struct{ at, op, receipt any }
-	words := func(l store.Op) text { return text{l.At, l.Op, string(l.Receipt)} }
+	textOf := func(l store.Op) text { return text{l.At, l.Op, string(l.Receipt)} }
 	known, next := map[text]bool{}, int64(1)
-	for _, l := range mine {
-		known[words(l)] = true
+	for _, l := range inBackup {
+		known[textOf(l)] = true
 		next = max(next, l.ID+1)
 	}
-	all := slices.Clone(mine)
-	for _, l := range theirs {
+	all := slices.Clone(inBackup)
+	for _, l := range inReplaced {
 		next = max(next, l.ID+1)
-		if !known[words(l)] {
+		if !known[textOf(l)] {
 			all = append(all, l)
-			c.done.LogLines++
+			c.result.LogLines++
 		}
 	}
 	if !c.descends {
@@ -85,56 +85,56 @@ func (c *carry) log() error {
 			all[i].ID = next + int64(i)
 		}
 	}
-	if err := c.t.Conn.Run("DELETE FROM ops"); err != nil {
+	if err := c.tx.Conn.Run("DELETE FROM ops"); err != nil {
 		return err
 	}
 	for _, l := range all {
-		if err := c.t.Conn.Run("INSERT OR REPLACE INTO ops (id, at, op, receipt) VALUES (?, ?, ?, ?)", l.ID, l.At, l.Op, string(l.Receipt)); err != nil {
+		if err := c.tx.Conn.Run("INSERT OR REPLACE INTO ops (id, at, op, receipt) VALUES (?, ?, ?, ?)", l.ID, l.At, l.Op, string(l.Receipt)); err != nil {
 			return err
 		}
 	}
-	return c.t.Conn.Run(`DELETE FROM ops WHERE id IN (SELECT id FROM
+	return c.tx.Conn.Run(`DELETE FROM ops WHERE id IN (SELECT id FROM
 		(SELECT id, row_number() OVER (PARTITION BY op ORDER BY id DESC) n FROM ops) WHERE n > ?)`, store.LogKeep)
 }
 
-func everyRun(r tables.Reader) ([]store.Run, error) {
+func allRuns(r tables.Reader) ([]store.Run, error) {
 	return tables.Collect(r.Conn, tables.RunOf, "SELECT "+tables.RunColumns+" FROM job_runs ORDER BY id")
 }
 
-// runs goes on with the history of jobs: that of the replaced store, and when it
+// mergeRuns goes on with the history of jobs: that of the replaced store, and when it
 // did not go on from the backup, of both in the order of time.
-func (c *carry) runs() error {
-	all, err := everyRun(c.from)
+func (c *merger) mergeRuns() error {
+	all, err := allRuns(c.replaced)
 	if err != nil {
 		return err
 	}
-	if !c.supersedes("job_runs") {
-		mine, err := everyRun(c.t.Reader)
+	if !c.replacedSupersedes("job_runs") {
+		inBackup, err := allRuns(c.tx.Reader)
 		if err != nil {
 			return err
 		}
 		next := int64(1)
-		for _, r := range append(mine, all...) {
+		for _, r := range append(inBackup, all...) {
 			next = max(next, r.ID+1)
 		}
 		same := func(a, b store.Run) bool {
 			return a.Job == b.Job && a.Holder == b.Holder && a.StartedAt.Equal(b.StartedAt)
 		}
-		mine = slices.DeleteFunc(mine, func(m store.Run) bool {
+		inBackup = slices.DeleteFunc(inBackup, func(m store.Run) bool {
 			return slices.ContainsFunc(all, func(r store.Run) bool { return same(m, r) })
 		})
-		all = append(mine, all...)
+		all = append(inBackup, all...)
 		slices.SortStableFunc(all, func(a, b store.Run) int { return cmp.Or(a.StartedAt.Compare(b.StartedAt), cmp.Compare(a.ID, b.ID)) })
 		for i := range all {
 			all[i].ID = next + int64(i)
 		}
 	}
-	if err := c.t.Conn.Run("DELETE FROM job_runs"); err != nil {
+	if err := c.tx.Conn.Run("DELETE FROM job_runs"); err != nil {
 		return err
 	}
 	for _, r := range all {
-		c.crashed(&r)
-		if err := c.t.Conn.Run(`INSERT INTO job_runs (id, job, asked_by, holder, started_at, finished_at, outcome, detail)
+		c.markCrashed(&r)
+		if err := c.tx.Conn.Run(`INSERT INTO job_runs (id, job, asked_by, holder, started_at, finished_at, outcome, detail)
 			VALUES (?, ?, ?, ?, ?, ?, ?, ?)`, r.ID, r.Job, r.AskedBy, r.Holder, r.StartedAt, r.FinishedAt, r.Outcome, r.Detail); err != nil {
 			return err
 		}
@@ -142,68 +142,68 @@ func (c *carry) runs() error {
 	return nil
 }
 
-const endedEarly = "the process exited before the job finished"
+const crashedDetail = "the process exited before the job finished"
 
-// crashed ends a run that nobody runs any more.
-func (c *carry) crashed(r *store.Run) {
+// markCrashed ends a run that nobody runs any more.
+func (c *merger) markCrashed(r *store.Run) {
 	if r.FinishedAt.IsZero() {
-		r.FinishedAt, r.Outcome, r.Detail = c.r.At, store.OutcomeCrashed, endedEarly
+		r.FinishedAt, r.Outcome, r.Detail = c.opts.At, store.OutcomeCrashed, crashedDetail
 	}
 }
 
-// endRuns ends those that the backup found running.
-func (c *carry) endRuns() error {
-	return c.t.Conn.Run("UPDATE job_runs SET finished_at = ?, outcome = ?, detail = ? WHERE finished_at IS NULL",
-		c.r.At, store.OutcomeCrashed, endedEarly)
+// endOpenRuns ends those that the backup found running.
+func (c *merger) endOpenRuns() error {
+	return c.tx.Conn.Run("UPDATE job_runs SET finished_at = ?, outcome = ?, detail = ? WHERE finished_at IS NULL",
+		c.opts.At, store.OutcomeCrashed, crashedDetail)
 }
 
-// state takes over what the program remembers between its runs: the replaced
+// mergeState takes over what the program remembers between its runs: the replaced
 // store's word is newer. What a process suspected, wanted or trusted when the backup
 // was taken goes; the consumed paths of both stay consumed.
-func (c *carry) state() error {
-	mine, err := dbfile.RestoredPaths(c.t.Reader)
+func (c *merger) mergeState() error {
+	inBackup, err := dbfile.RestoredPaths(c.tx.Reader)
 	if err != nil {
 		return tables.Tag(err, errBackup)
 	}
-	theirs, err := dbfile.RestoredPaths(c.from)
+	inReplaced, err := dbfile.RestoredPaths(c.replaced)
 	if err != nil {
 		return err
 	}
-	for path, at := range theirs {
-		if _, ok := mine[path]; !ok {
-			c.done.RestoredPaths++
+	for path, at := range inReplaced {
+		if _, ok := inBackup[path]; !ok {
+			c.result.RestoredPaths++
 		}
-		mine[path] = at
+		inBackup[path] = at
 	}
-	if err := c.t.Conn.Run("DELETE FROM state WHERE name IN (?, ?) OR substr(name, 1, ?) = ?", store.StateClockJump, dbfile.StateIssuerKeys, len(dbfile.StateJobRequest), dbfile.StateJobRequest); err != nil {
+	if err := c.tx.Conn.Run("DELETE FROM state WHERE name IN (?, ?) OR substr(name, 1, ?) = ?", store.StateClockJump, dbfile.StateIssuerKeys, len(dbfile.StateJobRequest), dbfile.StateJobRequest); err != nil {
 		return err
 	}
-	if err := c.from.Conn.Query(func(r tables.Row) error {
-		return c.t.SetState(r.Text(0), []byte(r.Text(1)))
+	if err := c.replaced.Conn.Query(func(r tables.Row) error {
+		return c.tx.SetState(r.Text(0), []byte(r.Text(1)))
 	}, "SELECT name, value FROM state WHERE name <> ?", tables.StateLifted); err != nil {
 		return err
 	}
-	if len(mine) == 0 {
+	if len(inBackup) == 0 {
 		return nil
 	}
-	return c.t.SetJSON(dbfile.StateRestoredPaths, mine)
+	return c.tx.SetJSON(dbfile.StateRestoredPaths, inBackup)
 }
 
-// rollups merges the history of the replaced store. Where both stores have a period,
+// mergeRollups merges the history of the replaced store. Where both stores have a period,
 // one continues the other, so the larger count includes the smaller.
-func (c *carry) rollups() error {
-	if err := c.from.Conn.Query(func(r tables.Row) error { return c.t.PutRollup(tables.RollupOf(r), true) },
+func (c *merger) mergeRollups() error {
+	if err := c.replaced.Conn.Query(func(r tables.Row) error { return c.tx.PutRollup(tables.RollupOf(r), true) },
 		"SELECT "+tables.RollupColumns+" FROM rollups"); err != nil {
 		return err
 	}
 	// The stores have no common order of creation. Drop future periods first, then the oldest.
-	if err := c.t.Conn.Run(`UPDATE rollups SET n = o.n FROM
+	if err := c.tx.Conn.Run(`UPDATE rollups SET n = o.n FROM
 		(SELECT step, at, row_number() OVER (PARTITION BY step ORDER BY at <= ?, at) n FROM rollups) o
-		WHERE o.step = rollups.step AND o.at = rollups.at`, c.r.At); err != nil {
+		WHERE o.step = rollups.step AND o.at = rollups.at`, c.opts.At); err != nil {
 		return err
 	}
-	if err := c.t.TrimRollups(time.Minute); err != nil {
+	if err := c.tx.TrimRollups(time.Minute); err != nil {
 		return err
 	}
-	return c.t.TrimRollups(time.Hour)
+	return c.tx.TrimRollups(time.Hour)
 }

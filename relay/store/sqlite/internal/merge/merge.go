@@ -66,22 +66,22 @@ var ErrReplaced = errors.New("error in the replaced store")
 var errBackup = errors.New("error in the backup")
 
 // Run merges the store in the file current into the backup at path, as sqlite.Renew describes.
-func Run(ctx context.Context, path, current string, r Options) (done Result, err error) {
+func Run(ctx context.Context, path, current string, r Options) (result Result, err error) {
 	var from *dbfile.File
 	if r.Salvage != nil {
 		from = &r.Salvage.File
 	} else if current != "" {
 		if from, err = dbfile.OpenFile(current, ""); err != nil {
-			return done, tables.Tag(err, ErrReplaced)
+			return result, tables.Tag(err, ErrReplaced)
 		}
 		defer func() { err = errors.Join(err, from.Conn.Close()) }()
 	}
 	if err := dbfile.CheckHeader(path); err != nil {
-		return done, err
+		return result, err
 	}
 	c, err := dbfile.Open(path, "rw", dbfile.PrivatePragmas)
 	if err != nil {
-		return done, err
+		return result, err
 	}
 	defer func() {
 		if !errors.Is(err, ErrReplaced) {
@@ -94,297 +94,299 @@ func Run(ctx context.Context, path, current string, r Options) (done Result, err
 	backup, _ := (tables.Reader{Conn: c}).Info() // migrate says what is wrong with it
 	c.Failed = nil
 	if err := dbfile.Migrate(c, dbfile.MigrateOptions{Now: func() time.Time { return r.At }}); err != nil {
-		return done, err
+		return result, err
 	}
-	y := newCarry(c, r, backup.Schema)
+	m := newMerger(c, r, backup.Schema)
 	if from == nil {
-		return y.run(ctx, path, current)
+		return m.run(ctx, path, current)
 	}
-	y.from, y.schema = tables.Reader{Conn: from.Conn}, from.Info.Schema
-	done, err = y.run(ctx, path, from.Path)
-	if r.Salvage == nil || y.current == nil || !errors.Is(err, ErrReplaced) || !dbfile.Damaged(err) {
-		return done, err
+	m.replaced, m.replacedSchema = tables.Reader{Conn: from.Conn}, from.Info.Schema
+	result, err = m.run(ctx, path, from.Path)
+	if r.Salvage == nil || m.replacedAccess == nil || !errors.Is(err, ErrReplaced) || !dbfile.Damaged(err) {
+		return result, err
 	}
 	// A row that looked sound must not cost the revocations.
-	only := newCarry(c, r, backup.Schema)
-	only.current = y.current
-	only.warn("only revocations, denials and rotations were merged from the replaced store, not its holds, sender lists or log: %.300s", err)
-	return only.run(ctx, path, from.Path)
+	accessOnly := newMerger(c, r, backup.Schema)
+	accessOnly.replacedAccess = m.replacedAccess
+	accessOnly.addWarning("only revocations, denials and rotations were merged from the replaced store, not its holds, sender lists or log: %.300s", err)
+	return accessOnly.run(ctx, path, from.Path)
 }
 
-func newCarry(c *tables.Conn, r Options, backupSchema int) *carry {
+func newMerger(c *tables.Conn, r Options, backupSchema int) *merger {
 	t := tables.NewTx(c, func() int64 { return math.MaxInt64 }, func() int64 { return r.At.UnixMilli() })
-	return &carry{t: t, r: r, backup: backupSchema, records: r.Access, retired: map[wire.PublicKey]store.Enrolment{}}
+	return &merger{tx: t, opts: r, backupSchema: backupSchema, records: r.Access, retired: map[wire.PublicKey]store.Enrolment{}}
 }
 
 // run merges into the file at path in one transaction, and checks the result. current
 // names the replaced store in errors.
-func (c *carry) run(ctx context.Context, path, current string) (Result, error) {
-	c.t.Begin()
-	if err := c.t.Conn.Run("BEGIN IMMEDIATE"); err != nil {
+func (c *merger) run(ctx context.Context, path, current string) (Result, error) {
+	c.tx.Begin()
+	if err := c.tx.Conn.Run("BEGIN IMMEDIATE"); err != nil {
 		return Result{}, err
 	}
-	if err := c.during(ctx, func() error { return c.renew(ctx) }); err != nil {
-		if c.schema > 0 && c.from.Conn.Failed != nil && ctx.Err() == nil {
+	if err := c.withContext(ctx, func() error { return c.mergeAll(ctx) }); err != nil {
+		if c.replacedSchema > 0 && c.replaced.Conn.Failed != nil && ctx.Err() == nil {
 			err = tables.Tag(dbfile.TranslateError(err, current), ErrReplaced)
 		}
-		c.t.Conn.Failed = nil
-		return Result{}, errors.Join(err, c.t.Conn.Run("ROLLBACK"))
+		c.tx.Conn.Failed = nil
+		return Result{}, errors.Join(err, c.tx.Conn.Run("ROLLBACK"))
 	}
-	if err := c.t.Conn.Run("COMMIT"); err != nil || !c.checksAfterCommit() {
-		return c.done, err
+	if err := c.tx.Conn.Run("COMMIT"); err != nil || !c.checksAfterCommit() {
+		return c.result, err
 	}
 	rows, err := dbfile.OpenImmutable(path)
 	if err != nil {
 		return Result{}, err
 	}
 	// SQLite tests CHECK constraints only on a connection that can write.
-	err = c.finish(ctx, dbfile.CheckParallel(ctx, c.t.Conn, rows, 0))
-	return c.done, errors.Join(err, rows.Close())
+	err = c.finishAfterCheck(ctx, dbfile.CheckParallel(ctx, c.tx.Conn, rows, 0))
+	return c.result, errors.Join(err, rows.Close())
 }
 
 // checksAfterCommit reports whether no retry depends on rolling the merge back. A second
 // connection can only check what is committed.
-func (c *carry) checksAfterCommit() bool { return c.r.Disposable && c.r.Salvage == nil }
+func (c *merger) checksAfterCommit() bool { return c.opts.Disposable && c.opts.Salvage == nil }
 
-// finish sets the heartbeat if the check of the merged store found nothing.
-func (c *carry) finish(ctx context.Context, checkErr error) error {
+// finishAfterCheck sets the heartbeat if the check of the merged store found nothing.
+func (c *merger) finishAfterCheck(ctx context.Context, checkErr error) error {
 	if checkErr != nil {
 		err := fmt.Errorf("the restored store failed its integrity check: %w", checkErr)
-		if c.schema > 0 && errors.Is(err, tables.ErrDamaged) { // the backup was consistent before the merge
+		if c.replacedSchema > 0 && errors.Is(err, tables.ErrDamaged) { // the backup was consistent before the merge
 			err = tables.Tag(err, ErrReplaced)
 		}
 		return err
 	}
-	now := c.r.At
-	if c.r.Now != nil {
-		now = c.r.Now()
+	now := c.opts.At
+	if c.opts.Now != nil {
+		now = c.opts.Now()
 	}
-	return errors.Join(store.AdvanceHeartbeat(c.t, now), ctx.Err())
+	return errors.Join(store.AdvanceHeartbeat(c.tx, now), ctx.Err())
 }
 
-// carry is the work of one Run.
-type carry struct {
-	t         *tables.Tx              // on the copy of the backup
-	from      tables.Reader           // of the replaced store
-	schema    int                     // of the replaced store, 0 when there is none
-	backup    int                     // schema of the backup, as it was taken
-	descends  bool                    // the replaced store went on from what the backup holds
-	still     map[store.ItemMark]bool // of the restored store: what the replaced one holds too
-	current   *Access                 // of the replaced store, nil when there is none
-	records   []Access
-	retired   map[wire.PublicKey]store.Enrolment // keys that a rotation in a source revoked
-	cutOff    []wire.PublicKey                   // keys that one source rotated to from a key that another revoked
-	boundFrom wire.PublicKey                     // the backup's key if rekey replaced it
-	r         Options
-	done      Result
+// merger is the work of one Run.
+type merger struct {
+	tx                *tables.Tx              // on the copy of the backup
+	replaced          tables.Reader           // of the replaced store
+	replacedSchema    int                     // of the replaced store, 0 when there is none
+	backupSchema      int                     // schema of the backup, as it was taken
+	descends          bool                    // the replaced store went on from what the backup holds
+	stillHeld         map[store.ItemMark]bool // of the restored store: what the replaced one holds too
+	replacedAccess    *Access                 // of the replaced store, nil when there is none
+	records           []Access
+	retired           map[wire.PublicKey]store.Enrolment // keys that a rotation in a source revoked
+	revokedSuccessors []wire.PublicKey                   // keys that one source rotated to from a key that another revoked
+	backupKey         wire.PublicKey                     // the backup's key if rekey replaced it
+	opts              Options
+	result            Result
 }
 
-// sources are the access records and then that of the replaced store.
-func (c *carry) sources() []Access {
-	if c.current == nil {
+// accessSources are the access records and then that of the replaced store.
+func (c *merger) accessSources() []Access {
+	if c.replacedAccess == nil {
 		return c.records
 	}
-	return append(slices.Clone(c.records), *c.current)
+	return append(slices.Clone(c.records), *c.replacedAccess)
 }
 
-// carriers take over one subject each, in an order that matters: no number is
+// mergeSteps take over one subject each, in an order that matters: no number is
 // handed out before the floors stand; a name is free again once its revoked host
 // gave it up; and what is told by key needs the rotations. since is the schema
 // that the replaced store needs for it, or 0 for what is merged from every source.
-var carriers = []struct {
+var mergeSteps = []struct {
 	what  string
 	since int
-	carry func(*carry) error
+	carry func(*merger) error
 }{
-	{"sequence floors", 1, (*carry).floors},
-	{"revocations", 0, (*carry).revocations},
-	{"rotations", 0, (*carry).rotations},
-	{"published rotations", 0, (*carry).publishedRotations},
-	{"denials", 0, (*carry).denials},
-	{"deny lists", 0, (*carry).denyLists},
-	{"policies", 0, (*carry).policies},
-	{"approvals", 0, (*carry).approvals},
-	{"invites", 0, (*carry).invites},
-	{"sender lists", 1, (*carry).senderLists},
-	{"v1 encryption keys", 1, (*carry).encKeys},
-	{"v2 encryption keys", 1, (*carry).encAds},
-	{"held items", 2, (*carry).held},
-	{"discarded items", 3, (*carry).discarded},
-	{"newer mail", 1, (*carry).newerMail},
-	{"forgotten hosts", 0, (*carry).forgotten},
-	{"purged keys", 0, (*carry).purged},
-	{"alerts", 5, (*carry).alerts},
-	{"deliveries", 5, (*carry).deliveries},
-	{"evidence", 6, (*carry).evidence},
-	{"rollups", 8, (*carry).rollups},
-	{"runs", 2, (*carry).runs},
-	{"state", 2, (*carry).state},
-	{"log", 1, (*carry).log},
-	{"rekeys", 0, (*carry).formerKeys},
+	{"sequence floors", 1, (*merger).raiseSeqFloors},
+	{"revocations", 0, (*merger).mergeRevocations},
+	{"rotations", 0, (*merger).mergeRotations},
+	{"published rotations", 0, (*merger).mergePublishedRotations},
+	{"denials", 0, (*merger).mergeDenials},
+	{"deny lists", 0, (*merger).mergeDenyLists},
+	{"policies", 0, (*merger).mergePolicies},
+	{"approvals", 0, (*merger).removeInheritedApprovals},
+	{"invites", 0, (*merger).closeUnconfirmedInvites},
+	{"sender lists", 1, (*merger).mergeSenderLists},
+	{"v1 encryption keys", 1, (*merger).mergeEncKeys},
+	{"v2 encryption keys", 1, (*merger).mergeEncAds},
+	{"held items", 2, (*merger).mergeHeldItems},
+	{"discarded items", 3, (*merger).holdDiscardedItems},
+	{"newer mail", 1, (*merger).countNewerMail},
+	{"forgotten hosts", 0, (*merger).removeForgottenHosts},
+	{"purged keys", 0, (*merger).repeatPurges},
+	{"alerts", 5, (*merger).mergeAlerts},
+	{"deliveries", 5, (*merger).mergeDeliveries},
+	{"evidence", 6, (*merger).mergeEvidence},
+	{"rollups", 8, (*merger).mergeRollups},
+	{"runs", 2, (*merger).mergeRuns},
+	{"state", 2, (*merger).mergeState},
+	{"log", 1, (*merger).mergeLog},
+	{"rekeys", 0, (*merger).logMissingRekeys},
 }
 
-// during runs fn, whose queries of either store end with ctx.
-func (c *carry) during(ctx context.Context, fn func() error) error {
-	if c.schema == 0 {
-		return c.t.Conn.During(ctx, fn)
+// withContext runs fn, whose queries of either store end with ctx.
+func (c *merger) withContext(ctx context.Context, fn func() error) error {
+	if c.replacedSchema == 0 {
+		return c.tx.Conn.During(ctx, fn)
 	}
-	return c.t.Conn.During(ctx, func() error { return c.from.Conn.During(ctx, fn) })
+	return c.tx.Conn.During(ctx, func() error { return c.replaced.Conn.During(ctx, fn) })
 }
 
-// readCurrent reads the replaced store's access state and its relation to the backup.
-func (c *carry) readCurrent() (err error) {
-	if c.schema == 0 {
+// readReplacedAccess reads the replaced store's access state and its relation to the backup.
+func (c *merger) readReplacedAccess() (err error) {
+	if c.replacedSchema == 0 {
 		return nil
 	}
-	a, err := ReadAccess(c.from)
+	a, err := ReadAccess(c.replaced)
 	if err != nil {
 		return err
 	}
-	if c.r.Salvage.Lost("deny") {
+	if c.opts.Salvage.Lost("deny") {
 		// A lost row may have replaced a lifted one, or come from a list that must be taken again.
 		a.Lifted, a.DenyLists = nil, nil
 	}
-	c.current = &a
-	c.descends, err = c.continues()
+	c.replacedAccess = &a
+	c.descends, err = c.descendsFromBackup()
 	return err
 }
 
-// supersedes reports whether a row that these tables of the replaced store lack was
+// replacedSupersedes reports whether a row that these tables of the replaced store lack was
 // deleted after the backup.
-func (c *carry) supersedes(tables ...string) bool { return c.descends && !c.r.Salvage.Lost(tables...) }
+func (c *merger) replacedSupersedes(tables ...string) bool {
+	return c.descends && !c.opts.Salvage.Lost(tables...)
+}
 
-func (c *carry) renew(ctx context.Context) (err error) {
-	if err := c.rekey(); err != nil {
+func (c *merger) mergeAll(ctx context.Context) (err error) {
+	if err := c.rebindBackup(); err != nil {
 		return err
 	}
-	if err := c.readCurrent(); err != nil {
+	if err := c.readReplacedAccess(); err != nil {
 		return err
 	}
-	if err := c.stale(); err != nil {
+	if err := c.dropStaleRows(); err != nil {
 		return err
 	}
-	for _, k := range carriers {
+	for _, k := range mergeSteps {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if c.schema < k.since {
+		if c.replacedSchema < k.since {
 			continue
 		}
 		if err := k.carry(c); err != nil {
-			return c.whose(fmt.Errorf("merge %s: %w", k.what, err))
+			return c.attributeError(fmt.Errorf("merge %s: %w", k.what, err))
 		}
 	}
-	if c.r.Salvage != nil {
-		c.done.Warnings = append(c.done.Warnings, c.r.Salvage.Warnings()...)
+	if c.opts.Salvage != nil {
+		c.result.Warnings = append(c.result.Warnings, c.opts.Salvage.Warnings()...)
 	}
 	if err := tables.InOrder(
-		func() error { return c.t.SetEpoch(c.r.Epoch) },
-		c.endRuns, c.begin, c.report, c.t.FlushCounters,
-		func() error { return dbfile.ClearChecksum(c.t.Conn) },
+		func() error { return c.tx.SetEpoch(c.opts.Epoch) },
+		c.endOpenRuns, c.setInitialState, c.reportRestore, c.tx.FlushCounters,
+		func() error { return dbfile.ClearChecksum(c.tx.Conn) },
 	); err != nil {
 		return err
 	}
 	if c.checksAfterCommit() {
 		return ctx.Err()
 	}
-	return c.finish(ctx, dbfile.Check(c.t.Conn, 0))
+	return c.finishAfterCheck(ctx, dbfile.Check(c.tx.Conn, 0))
 }
 
-// whose marks an error of carrying that what is carried is at fault for: it does
+// attributeError marks an error of carrying that what is carried is at fault for: it does
 // not fit, or cannot be decoded. A statement that failed is the fault of its own
 // store otherwise, and run knows those of the replaced one.
-func (c *carry) whose(err error) error {
-	if c.schema == 0 || c.from.Conn.Failed != nil || errors.Is(err, errBackup) {
+func (c *merger) attributeError(err error) error {
+	if c.replacedSchema == 0 || c.replaced.Conn.Failed != nil || errors.Is(err, errBackup) {
 		return err
 	}
 	rejected := []int{sqlite3.SQLITE_CONSTRAINT, sqlite3.SQLITE_MISMATCH, sqlite3.SQLITE_TOOBIG}
-	if failed := c.t.Conn.Failed; failed != nil && !slices.Contains(rejected, sqlitefile.Code(failed)) {
+	if failed := c.tx.Conn.Failed; failed != nil && !slices.Contains(rejected, sqlitefile.Code(failed)) {
 		return err
 	}
 	return tables.Tag(tables.Tag(err, tables.ErrDamaged), ErrReplaced)
 }
 
-// begin leaves the state a restored store starts with.
-func (c *carry) begin() error {
-	if c.r.Consume != "" {
-		paths, err := dbfile.RestoredPaths(c.t.Reader)
+// setInitialState leaves the state a restored store starts with.
+func (c *merger) setInitialState() error {
+	if c.opts.Consume != "" {
+		paths, err := dbfile.RestoredPaths(c.tx.Reader)
 		if err != nil {
 			return err
 		}
-		paths[c.r.Consume] = c.r.At.UTC()
-		if err := c.t.SetJSON(dbfile.StateRestoredPaths, paths); err != nil {
+		paths[c.opts.Consume] = c.opts.At.UTC()
+		if err := c.tx.SetJSON(dbfile.StateRestoredPaths, paths); err != nil {
 			return err
 		}
 	}
-	if c.schema < 2 { // the issuer's keys may be out of date, but a clock jump may still apply
-		if err := c.t.SetState(dbfile.StateIssuerKeys, nil); err != nil {
+	if c.replacedSchema < 2 { // the issuer's keys may be out of date, but a clock jump may still apply
+		if err := c.tx.SetState(dbfile.StateIssuerKeys, nil); err != nil {
 			return err
 		}
 	}
-	return c.t.SetJSON(dbfile.StateJobRequest+"backup", "a restore")
+	return c.tx.SetJSON(dbfile.StateJobRequest+"backup", "a restore")
 }
 
-// report reads the final totals and lets the caller record the restore.
-func (c *carry) report() (err error) {
-	if c.done.After, err = c.t.Totals(); err != nil {
+// reportRestore reads the final totals and lets the caller record the restore.
+func (c *merger) reportRestore() (err error) {
+	if c.result.After, err = c.tx.Totals(); err != nil {
 		return err
 	}
-	return c.r.Report(c.t, c.done)
+	return c.opts.Report(c.tx, c.result)
 }
 
-// floors keeps every sequence number above what either store handed out.
-func (c *carry) floors() error {
-	return c.from.Conn.Query(func(r tables.Row) error {
-		raised, err := c.t.RaiseNextSeq(r.Key(0), r.Int(1))
+// raiseSeqFloors keeps every sequence number above what either store handed out.
+func (c *merger) raiseSeqFloors() error {
+	return c.replaced.Conn.Query(func(r tables.Row) error {
+		raised, err := c.tx.RaiseNextSeq(r.Key(0), r.Int(1))
 		if raised {
-			c.done.SeqFloors++
+			c.result.SeqFloors++
 		}
 		return err
 	}, "SELECT target_pubkey, next_seq FROM seqs")
 }
 
-// newerMail counts the items queued in the replaced store that the backup lacks. Their
+// countNewerMail counts the items queued in the replaced store that the backup lacks. Their
 // senders must send them again. The relay's own notices do not count.
-func (c *carry) newerMail() error {
+func (c *merger) countNewerMail() error {
 	// A cancellable query costs a goroutine, so only the outer scan watches ctx.
-	ctx := c.t.Conn.Context()
-	c.t.Conn.Ctx = nil
-	defer func() { c.t.Conn.Ctx = ctx }()
+	ctx := c.tx.Conn.Context()
+	c.tx.Conn.Ctx = nil
+	defer func() { c.tx.Conn.Ctx = ctx }()
 	count := func(r tables.Row) error {
 		key, accepted := tables.DedupKeyOf(r), r.Time(3)
-		if d, err := c.t.DedupRow(key.Sender, key.ItemID, key.Target); err == nil && d.Seq != 0 && !accepted.After(d.AcceptedAt) {
+		if d, err := c.tx.DedupRow(key.Sender, key.ItemID, key.Target); err == nil && d.Seq != 0 && !accepted.After(d.AcceptedAt) {
 			return nil // the usual case: the backup has this item
 		}
-		d, acked, err := c.t.FindAcked(key, c.t.RecentKeys)
+		d, acked, err := c.tx.FindAcked(key, c.tx.RecentKeys)
 		if redelivered := acked && accepted.After(d.AcceptedAt); err == nil && (d.Seq == 0 || redelivered) {
-			c.done.NewerMail++
+			c.result.NewerMail++
 		}
 		return err
 	}
-	if c.r.Salvage != nil {
-		return c.r.Salvage.EachQueued(ctx, count)
+	if c.opts.Salvage != nil {
+		return c.opts.Salvage.EachQueued(ctx, count)
 	}
-	return c.from.Conn.Query(count, "SELECT sender_pubkey, item_id, target_pubkey, accepted_at FROM items WHERE kind <> ?", store.KindExpired)
+	return c.replaced.Conn.Query(count, "SELECT sender_pubkey, item_id, target_pubkey, accepted_at FROM items WHERE kind <> ?", store.KindExpired)
 }
 
-// attempt undoes what fn did when it fails.
-func (c *carry) attempt(fn func() error) error {
-	if err := c.t.Conn.Run("SAVEPOINT attempt"); err != nil {
+// inSavepoint undoes what fn did when it fails.
+func (c *merger) inSavepoint(fn func() error) error {
+	if err := c.tx.Conn.Run("SAVEPOINT attempt"); err != nil {
 		return err
 	}
-	err := c.t.Call(fn)
-	if err != nil && c.t.Conn.Failed == nil {
-		if e := c.t.Conn.Run("ROLLBACK TO attempt"); e != nil {
+	err := c.tx.Call(fn)
+	if err != nil && c.tx.Conn.Failed == nil {
+		if e := c.tx.Conn.Run("ROLLBACK TO attempt"); e != nil {
 			return errors.Join(err, e)
 		}
 	}
-	if e := c.t.Conn.Run("RELEASE attempt"); e != nil {
+	if e := c.tx.Conn.Run("RELEASE attempt"); e != nil {
 		return errors.Join(err, e)
 	}
 	return err
 }
 
-func (c *carry) warn(format string, args ...any) {
-	c.done.Warnings = append(c.done.Warnings, fmt.Sprintf(format, args...))
+func (c *merger) addWarning(format string, args ...any) {
+	c.result.Warnings = append(c.result.Warnings, fmt.Sprintf(format, args...))
 }

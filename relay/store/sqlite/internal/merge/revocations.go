@@ -9,23 +9,23 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// revocations keeps every revoked key revoked. A key that was revoked by its
+// mergeRevocations keeps every revoked key revoked. A key that was revoked by its
 // rotation is left to rotations, which moves its mail. If one source revoked a key
 // outright and another rotated it, the revocation wins.
-func (c *carry) revocations() error {
+func (c *merger) mergeRevocations() error {
 	rotatedAt := map[wire.PublicKey][]time.Time{}
-	for _, a := range c.sources() {
+	for _, a := range c.accessSources() {
 		for _, r := range a.Rotations {
 			rotatedAt[r.Old] = append(rotatedAt[r.Old], r.At)
 		}
 	}
-	for _, a := range c.sources() {
+	for _, a := range c.accessSources() {
 		for _, e := range a.Revoked {
 			if slices.ContainsFunc(rotatedAt[e.Key], e.RevokedAt.Equal) {
 				c.retired[e.Key] = e
 				continue
 			}
-			if err := c.revoke(e); err != nil {
+			if err := c.applyRevocation(e); err != nil {
 				return err
 			}
 		}
@@ -33,39 +33,39 @@ func (c *carry) revocations() error {
 	return nil
 }
 
-func (c *carry) revoke(e store.Enrolment) error {
-	was, err := c.t.Enrolment(e.Key)
+func (c *merger) applyRevocation(e store.Enrolment) error {
+	was, err := c.tx.Enrolment(e.Key)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		err = c.putRevoked(e)
 	case err != nil:
 		return err
 	case was.Live():
-		_, err = c.t.Revoke(e.Key, e.RevokedAt)
+		_, err = c.tx.Revoke(e.Key, e.RevokedAt)
 	default:
 		return nil
 	}
-	c.done.Revocations++
+	c.result.Revocations++
 	return err
 }
 
 // putRevoked records a revoked host that the backup does not know. The backup may
 // still have data of a purged key, if its host was forgotten at the time.
-func (c *carry) putRevoked(e store.Enrolment) error {
+func (c *merger) putRevoked(e store.Enrolment) error {
 	if e.Purged() {
 		e.AuthorizedBy = store.AuthorizedPurging
 	}
-	return c.t.PutRevoked(e)
+	return c.tx.PutRevoked(e)
 }
 
-// rotations applies those that the backup does not know. The sources are taken
+// mergeRotations applies those that the backup does not know. The sources are taken
 // together, so that each chain is applied from its start whichever has its links.
-func (c *carry) rotations() error {
+func (c *merger) mergeRotations() error {
 	var todo []store.Rotation
 	seen := map[wire.PublicKey]bool{}
-	for _, a := range slices.Backward(c.sources()) { // if two disagree, the newer one wins
+	for _, a := range slices.Backward(c.accessSources()) { // if two disagree, the newer one wins
 		for _, r := range a.Rotations {
-			known, err := c.rotatedAway(r.Old)
+			known, err := c.hasSuccessor(r.Old)
 			if err != nil {
 				return err
 			}
@@ -89,90 +89,90 @@ func (c *carry) rotations() error {
 		r := todo[i]
 		todo = slices.Delete(todo, i, i+1)
 		leading[r.New]--
-		if err := c.rotate(r); err != nil {
+		if err := c.applyRotation(r); err != nil {
 			return err
 		}
-		c.done.Rotations++
+		c.result.Rotations++
 	}
 	return nil
 }
 
-// rotate brings one rotation into the restored store, as far as that knows the
+// applyRotation brings one rotation into the restored store, as far as that knows the
 // host. The new key is enrolled only in place of an old key that was live: no
 // enrolment is carried.
-func (c *carry) rotate(r store.Rotation) error {
-	was, err := c.t.Enrolment(r.Old)
+func (c *merger) applyRotation(r store.Rotation) error {
+	was, err := c.tx.Enrolment(r.Old)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
-		then, ok := c.retired[r.Old]
+		retired, ok := c.retired[r.Old]
 		if !ok {
-			then = store.Enrolment{Key: r.Old, Name: r.Name, EnrolledAt: r.At, RevokedAt: r.At}
+			retired = store.Enrolment{Key: r.Old, Name: r.Name, EnrolledAt: r.At, RevokedAt: r.At}
 		}
-		if err := c.putRevoked(then); err != nil {
+		if err := c.putRevoked(retired); err != nil {
 			return err
 		}
-		if err := c.t.MoveLists(r.Old, r.New); err != nil { // others may have named it
+		if err := c.tx.MoveLists(r.Old, r.New); err != nil { // others may have named it
 			return err
 		}
-		return c.t.RecordRotation(r)
+		return c.tx.RecordRotation(r)
 	case err != nil:
 		return err
 	case !was.Live(): // it ended in another way
-		c.cutOff = append(c.cutOff, r.New)
-		return c.t.RecordRotation(r)
+		c.revokedSuccessors = append(c.revokedSuccessors, r.New)
+		return c.tx.RecordRotation(r)
 	}
-	err = c.attempt(func() error { _, err := c.t.Rotate(r); return err })
+	err = c.inSavepoint(func() error { _, err := c.tx.Rotate(r); return err })
 	if errors.Is(err, store.ErrNameTaken) {
-		c.warn("kept the rotation of %s to %s and moved its mail, but the name %q is taken in its account: the host must enrol again",
+		c.addWarning("kept the rotation of %s to %s and moved its mail, but the name %q is taken in its account: the host must enrol again",
 			r.Old.Fingerprint(), r.New.Fingerprint(), was.Name)
-		err = c.followUnenrolled(r, was)
+		err = c.rotateWithoutEnrolling(r, was)
 	}
 	return err
 }
 
-// approvals removes each approval that a rotation took from a revoked key, so that the
+// removeInheritedApprovals removes each approval that a rotation took from a revoked key, so that the
 // revocation wins on a relay that requires approval too.
-func (c *carry) approvals() error {
-	for _, key := range c.cutOff {
-		key, err := c.t.CurrentKey(key)
+func (c *merger) removeInheritedApprovals() error {
+	for _, key := range c.revokedSuccessors {
+		key, err := c.tx.CurrentKey(key)
 		if err != nil {
 			return err
 		}
-		n, err := c.t.Conn.Exec(`UPDATE policies SET value = NULL, changed_at = max(?, changed_at + 1)
-			WHERE subject = ? AND kind = ? AND value ->> 'state' = ?`, c.r.At, key.String(), store.PolicyAdmission, store.AdmissionApproved)
+		n, err := c.tx.Conn.Exec(`UPDATE policies SET value = NULL, changed_at = max(?, changed_at + 1)
+			WHERE subject = ? AND kind = ? AND value ->> 'state' = ?`, c.opts.At, key.String(), store.PolicyAdmission, store.AdmissionApproved)
 		if err != nil {
 			return err
 		}
 		if n > 0 {
-			c.warn("removed the approval of %s, because an earlier key of that host is revoked", key.Fingerprint())
+			c.addWarning("removed the approval of %s, because an earlier key of that host is revoked", key.Fingerprint())
 		}
 	}
 	return nil
 }
 
-// followUnenrolled is a rotation that leaves the new key's enrolment as it is.
-func (c *carry) followUnenrolled(r store.Rotation, was store.Enrolment) error {
-	account, err := c.t.AccountOf(r.New)
+// rotateWithoutEnrolling is a rotation that leaves the new key's enrolment as it is.
+func (c *merger) rotateWithoutEnrolling(r store.Rotation, was store.Enrolment) error {
+	account, err := c.tx.AccountOf(r.New)
 	if err != nil {
 		return err
 	}
-	if _, err := c.t.Revoke(r.Old, r.At); err != nil {
+	if _, err := c.tx.Revoke(r.Old, r.At); err != nil {
 		return err
 	}
-	if _, err := c.t.MoveQueue(r.Old, r.New, was.Account, account); err != nil {
+	if _, err := c.tx.MoveQueue(r.Old, r.New, was.Account, account); err != nil {
 		return err
 	}
-	if err := c.t.MoveLists(r.Old, r.New); err != nil {
+	if err := c.tx.MoveLists(r.Old, r.New); err != nil {
 		return err
 	}
-	return c.t.RecordRotation(r)
+	return c.tx.RecordRotation(r)
 }
 
-// publishedRotations merges the links that hosts published after the backup.
-func (c *carry) publishedRotations() error {
-	for _, a := range c.sources() {
+// mergePublishedRotations merges the links that hosts published after the backup.
+func (c *merger) mergePublishedRotations() error {
+	for _, a := range c.accessSources() {
 		for _, p := range a.Published {
-			if err := c.t.PublishRotations(p.Publisher, []store.Rotation{p.Rotation}); err != nil {
+			if err := c.tx.PublishRotations(p.Publisher, []store.Rotation{p.Rotation}); err != nil {
 				return err
 			}
 		}
@@ -184,9 +184,9 @@ func (c *carry) publishedRotations() error {
 // live in the backup. A source has such links if its store did not know the host,
 // as when it started empty. They must be applied like recorded rotations: the host
 // cannot repeat a rotation once the merge has revoked the key it leads to.
-func (c *carry) publishedFromLiveKeys(recorded []store.Rotation) (links []store.Rotation, err error) {
+func (c *merger) publishedFromLiveKeys(recorded []store.Rotation) (links []store.Rotation, err error) {
 	all := slices.Clone(recorded)
-	for _, a := range c.sources() {
+	for _, a := range c.accessSources() {
 		for _, p := range a.Published {
 			if !p.OldEnrolled {
 				all = append(all, p.Rotation)
@@ -199,7 +199,7 @@ func (c *carry) publishedFromLiveKeys(recorded []store.Rotation) (links []store.
 		if _, ok := next[r.Old]; ok {
 			continue
 		}
-		e, err := c.t.Enrolment(r.Old)
+		e, err := c.tx.Enrolment(r.Old)
 		if err != nil && !errors.Is(err, store.ErrNotFound) {
 			return nil, err
 		}
@@ -222,7 +222,7 @@ func (c *carry) publishedFromLiveKeys(recorded []store.Rotation) (links []store.
 	return links, nil
 }
 
-// rotatedAway reports whether a key has a successor.
-func (c *carry) rotatedAway(key wire.PublicKey) (bool, error) {
-	return c.t.Conn.Exists("SELECT 1 FROM rotations WHERE old_pubkey = ?", key)
+// hasSuccessor reports whether a key has a successor.
+func (c *merger) hasSuccessor(key wire.PublicKey) (bool, error) {
+	return c.tx.Conn.Exists("SELECT 1 FROM rotations WHERE old_pubkey = ?", key)
 }

@@ -19,12 +19,12 @@ import (
 
 // File is a database file with its WAL. It is not safe for concurrent use.
 type File struct {
-	db, wal  *os.File
-	size     int64           // of a page
-	count    int64           // of pages
-	inWAL    map[int64]int64 // offsets of the pages that the WAL has replaced
-	ctx      context.Context // ends every read
-	firstErr error           // of ctx or the device; it is not damage
+	db, wal   *os.File
+	pageSize  int64           // of a page
+	pageCount int64           // of pages
+	inWAL     map[int64]int64 // offsets of the pages that the WAL has replaced
+	ctx       context.Context // ends every read
+	firstErr  error           // of ctx or the device; it is not damage
 }
 
 // Row is a row of a table or an entry of an index.
@@ -46,7 +46,7 @@ const (
 // Read calls fn with the database at path and the commits in its WAL. Nothing
 // else in this process may have the database open: closing the file drops its locks.
 func Read(ctx context.Context, path string, fn func(*File) error) (err error) {
-	p := &File{size: dbfile.PageSize, inWAL: map[int64]int64{}, ctx: ctx}
+	p := &File{pageSize: dbfile.PageSize, inWAL: map[int64]int64{}, ctx: ctx}
 	if p.db, err = os.Open(path); err != nil {
 		return err
 	}
@@ -55,12 +55,12 @@ func Read(ctx context.Context, path string, fn func(*File) error) (err error) {
 	if err != nil {
 		return err
 	}
-	if h := p.read(p.db, 0, 18); h != nil && string(h[:16]) == "SQLite format 3\x00" {
+	if h := p.readAt(p.db, 0, 18); h != nil && string(h[:16]) == "SQLite format 3\x00" {
 		if size := int64(binary.BigEndian.Uint16(h[16:])); size >= 512 && size&(size-1) == 0 {
-			p.size = size
+			p.pageSize = size
 		}
 	}
-	p.count = st.Size() / p.size
+	p.pageCount = st.Size() / p.pageSize
 	if p.wal, err = os.Open(path + "-wal"); err == nil {
 		defer p.wal.Close()
 		p.indexWAL()
@@ -71,8 +71,8 @@ func Read(ctx context.Context, path string, fn func(*File) error) (err error) {
 	return cmp.Or(p.firstErr, err)
 }
 
-// read returns nil beyond the end of the file, and after an error.
-func (p *File) read(f *os.File, offset, n int64) []byte {
+// readAt returns nil beyond the end of the file, and after an error.
+func (p *File) readAt(f *os.File, offset, n int64) []byte {
 	if p.firstErr == nil {
 		p.firstErr = p.ctx.Err()
 	}
@@ -92,9 +92,9 @@ func (p *File) read(f *os.File, offset, n int64) []byte {
 // indexWAL finds the newest committed frame of each page.
 func (p *File) indexWAL() {
 	const headerSize, frameHeaderSize = 32, 24
-	header, pending := p.read(p.wal, 0, headerSize), map[int64]int64{}
-	for at := int64(headerSize); header != nil; at += frameHeaderSize + p.size {
-		frame := p.read(p.wal, at, frameHeaderSize+p.size)
+	header, pending := p.readAt(p.wal, 0, headerSize), map[int64]int64{}
+	for at := int64(headerSize); header != nil; at += frameHeaderSize + p.pageSize {
+		frame := p.readAt(p.wal, at, frameHeaderSize+p.pageSize)
 		if frame == nil || string(frame[8:16]) != string(header[16:24]) { // another salt: from before a checkpoint
 			return
 		}
@@ -102,8 +102,8 @@ func (p *File) indexWAL() {
 		if commit := pageNumber(frame[4:]) != 0; commit {
 			for n, offset := range pending {
 				p.inWAL[n] = offset
-				if n <= p.count+int64(len(pending))+1 {
-					p.count = max(p.count, n)
+				if n <= p.pageCount+int64(len(pending))+1 {
+					p.pageCount = max(p.pageCount, n)
 				}
 			}
 			clear(pending)
@@ -113,14 +113,14 @@ func (p *File) indexWAL() {
 
 func pageNumber(b []byte) int64 { return int64(binary.BigEndian.Uint32(b)) }
 
-func (p *File) page(n int64) []byte {
+func (p *File) readPage(n int64) []byte {
 	if offset, ok := p.inWAL[n]; ok {
-		return p.read(p.wal, offset, p.size)
+		return p.readAt(p.wal, offset, p.pageSize)
 	}
-	if n < 1 || n > p.count {
+	if n < 1 || n > p.pageCount {
 		return nil
 	}
-	return p.read(p.db, (n-1)*p.size, p.size)
+	return p.readAt(p.db, (n-1)*p.pageSize, p.pageSize)
 }
 
 // Walk calls each for every readable row of the b-tree at root. It returns the
@@ -134,7 +134,7 @@ func (p *File) Walk(root int64, each func(Row)) (damaged []int64) {
 			continue
 		}
 		seen[n] = true
-		children, ok := p.rows(n, each)
+		children, ok := p.readCells(n, each)
 		todo = append(todo, children...)
 		if !ok {
 			damaged = append(damaged, n)
@@ -147,14 +147,14 @@ func (p *File) Walk(root int64, each func(Row)) (damaged []int64) {
 // to and old rows on free pages. Mail cannot pose as a b-tree page: an overflow
 // page starts with a page number, whose first byte is 0 below 128 GiB.
 func (p *File) Scan(each func(Row)) {
-	for n := int64(1); n <= p.count && p.firstErr == nil; n++ {
-		p.rows(n, each)
+	for n := int64(1); n <= p.pageCount && p.firstErr == nil; n++ {
+		p.readCells(n, each)
 	}
 }
 
-// rows calls each for the readable rows of one page and returns its child pages.
-func (p *File) rows(n int64, each func(Row)) (children []int64, ok bool) {
-	page := p.page(n)
+// readCells calls each for the readable rows of one page and returns its child pages.
+func (p *File) readCells(n int64, each func(Row)) (children []int64, ok bool) {
+	page := p.readPage(n)
 	if page == nil {
 		return nil, false
 	}
@@ -184,11 +184,11 @@ func (p *File) rows(n int64, each func(Row)) (children []int64, ok bool) {
 			continue
 		}
 		r := Row{Keyed: kind != tableLeaf, Page: n}
-		size, cell := varint(cell)
+		size, cell := decodeVarint(cell)
 		if !r.Keyed {
-			r.RowID, cell = varint(cell)
+			r.RowID, cell = decodeVarint(cell)
 		}
-		if r.Values = decodeRecord(p.payload(cell, size, r.Keyed)); r.Values == nil {
+		if r.Values = decodeRecord(p.readPayload(cell, size, r.Keyed)); r.Values == nil {
 			ok = false
 			continue
 		}
@@ -197,12 +197,12 @@ func (p *File) rows(n int64, each func(Row)) (children []int64, ok bool) {
 	return children, ok
 }
 
-// payload returns the size bytes of a record that starts in cell and may continue
+// readPayload returns the size bytes of a record that starts in cell and may continue
 // on overflow pages, or nil.
-func (p *File) payload(cell []byte, size int64, keyed bool) []byte {
-	maxLocal, minLocal := p.size-35, (p.size-12)*32/255-23
+func (p *File) readPayload(cell []byte, size int64, keyed bool) []byte {
+	maxLocal, minLocal := p.pageSize-35, (p.pageSize-12)*32/255-23
 	if keyed {
-		maxLocal = (p.size-12)*64/255 - 23
+		maxLocal = (p.pageSize-12)*64/255 - 23
 	}
 	if size <= maxLocal {
 		if size < 0 || size > int64(len(cell)) {
@@ -210,27 +210,27 @@ func (p *File) payload(cell []byte, size int64, keyed bool) []byte {
 		}
 		return cell[:size]
 	}
-	local := minLocal + (size-minLocal)%(p.size-4)
+	local := minLocal + (size-minLocal)%(p.pageSize-4)
 	if local > maxLocal {
 		local = minLocal
 	}
-	if local+4 > int64(len(cell)) || size > p.count*p.size {
+	if local+4 > int64(len(cell)) || size > p.pageCount*p.pageSize {
 		return nil
 	}
 	record, next := cell[:local:local], pageNumber(cell[local:])
 	for int64(len(record)) < size {
-		page := p.page(next)
+		page := p.readPage(next)
 		if page == nil {
 			return nil
 		}
-		record, next = append(record, page[4:min(p.size, 4+size-int64(len(record)))]...), pageNumber(page)
+		record, next = append(record, page[4:min(p.pageSize, 4+size-int64(len(record)))]...), pageNumber(page)
 	}
 	return record
 }
 
 // decodeRecord returns nil unless the values fill the record exactly.
 func decodeRecord(record []byte) (values tables.Row) {
-	headerSize, rest := varint(record)
+	headerSize, rest := decodeVarint(record)
 	start := int64(len(record) - len(rest))
 	if headerSize <= start || headerSize > int64(len(record)) {
 		return nil
@@ -238,7 +238,7 @@ func decodeRecord(record []byte) (values tables.Row) {
 	body := record[headerSize:]
 	for types := record[start:headerSize]; len(types) > 0; {
 		var kind int64
-		if kind, types = varint(types); kind < 0 || kind == 10 || kind == 11 {
+		if kind, types = decodeVarint(types); kind < 0 || kind == 10 || kind == 11 {
 			return nil
 		}
 		size := (kind - 12) / 2
@@ -276,8 +276,8 @@ func decodeValue(kind int64, b []byte) any {
 	return string(b)
 }
 
-// varint decodes SQLite's variable-length integer. It returns -1 if b is too short.
-func varint(b []byte) (v int64, rest []byte) {
+// decodeVarint decodes SQLite's variable-length integer. It returns -1 if b is too short.
+func decodeVarint(b []byte) (v int64, rest []byte) {
 	for i, c := range b {
 		if i == 8 {
 			return v<<8 | int64(c), b[9:]
@@ -292,15 +292,15 @@ func varint(b []byte) (v int64, rest []byte) {
 
 // Roots returns the root page of each table and index. If the schema is damaged,
 // some are missing or come from free pages and may be out of date.
-func (p *File) Roots() (roots map[string]int64, whole bool) {
+func (p *File) Roots() (roots map[string]int64, intact bool) {
 	roots = map[string]int64{}
 	add := func(r Row) {
 		if v := r.Values; len(v) == 5 && (v.Text(0) == "table" || v.Text(0) == "index") && roots[v.Text(1)] == 0 {
 			roots[v.Text(1)] = v.Int(3)
 		}
 	}
-	if whole = len(p.Walk(1, add)) == 0 && len(roots) > 0; !whole {
+	if intact = len(p.Walk(1, add)) == 0 && len(roots) > 0; !intact {
 		p.Scan(add)
 	}
-	return roots, whole
+	return roots, intact
 }

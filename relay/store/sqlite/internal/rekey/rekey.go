@@ -38,7 +38,7 @@ type Receipt struct {
 // Bind replaces the store's key from with to. It signs the queued and held expiry notices
 // again, keeping their IDs and seqs, and counts them in did. All dedup rows of notices
 // move to the new key, so that no sender gets a notice twice.
-func Bind(t *tables.Tx, from wire.PublicKey, to wire.PrivateKey, did *Receipt) error {
+func Bind(t *tables.Tx, from wire.PublicKey, to wire.PrivateKey, result *Receipt) error {
 	if err := t.Conn.Run("UPDATE OR REPLACE dedup SET sender_pubkey = ? WHERE sender_pubkey = ?", to.Public(), from); err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func Bind(t *tables.Tx, from wire.PublicKey, to wire.PrivateKey, did *Receipt) e
 				return err
 			}
 			for _, last = range notices {
-				if err := signNotice(t, last, held, from, to, did); err != nil {
+				if err := signNotice(t, last, held, from, to, result); err != nil {
 					return err
 				}
 			}
@@ -69,13 +69,13 @@ func noticesAfter(t *tables.Tx, last store.Item, held bool, from wire.PublicKey)
 		ORDER BY target_pubkey, seq LIMIT ?`, store.KindExpired, from, last.Target, last.Seq, BatchSize)
 }
 
-func signNotice(t *tables.Tx, it store.Item, held bool, from wire.PublicKey, to wire.PrivateKey, did *Receipt) error {
+func signNotice(t *tables.Tx, it store.Item, held bool, from wire.PublicKey, to wire.PrivateKey, result *Receipt) error {
 	body := it.Wire
 	if n, err := wire.ParseExpiryNotice(it.Wire, from); err == nil {
 		_, body = wire.MakeExpiryNotice(to, n.ItemID, n.Target, n.AcceptedAt, n.ExpiredAt)
-		did.Notices++
+		result.Notices++
 	} else if errors.Is(err, wire.ErrMalformed) || errors.Is(err, wire.ErrBadSignature) {
-		did.NoticesLeft++
+		result.NoticesLeft++
 	} else {
 		return err
 	}
@@ -127,14 +127,14 @@ func FormerKeys(r tables.Reader, key wire.PublicKey) ([]string, error) {
 // formerKeysIn returns the sorted fingerprints that the rekeys replaced, or none if
 // no rekey led to key: the log is then another relay's.
 func formerKeysIn(receipts []string, key wire.PublicKey) (list []string) {
-	ours := false
+	ledToKey := false
 	for _, receipt := range receipts {
-		var did Receipt
-		if json.Unmarshal([]byte(receipt), &did) == nil && did.From != "" {
-			list, ours = append(list, did.From), ours || did.ToKey == key.String()
+		var result Receipt
+		if json.Unmarshal([]byte(receipt), &result) == nil && result.From != "" {
+			list, ledToKey = append(list, result.From), ledToKey || result.ToKey == key.String()
 		}
 	}
-	if !ours {
+	if !ledToKey {
 		return nil
 	}
 	slices.Sort(list)

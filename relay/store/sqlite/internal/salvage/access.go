@@ -16,16 +16,16 @@ const SourceRebuilt = "restore"
 
 // recoverAccess looks elsewhere for revocations, denials and rotations that their
 // tables did not yield: on pages that no b-tree leads to, in the log and in indexes.
-func (s *DB) recoverAccess(p *pagefile.File, schemaWhole bool, now time.Time) {
-	if !schemaWhole { // a root from a free page may have led to another table
-		s.lose("enrolments")
-		s.lose("deny")
+func (s *DB) recoverAccess(p *pagefile.File, schemaIntact bool, now time.Time) {
+	if !schemaIntact { // a root from a free page may have led to another table
+		s.recordLoss("enrolments")
+		s.recordLoss("deny")
 	}
 	if s.Lost("enrolments", "deny", "rotations") {
 		s.recoverOrphans(p)
 	}
 	s.recoverLoggedRevocations()
-	if schemaWhole {
+	if schemaIntact {
 		s.recoverRevocations(p, now)
 		s.recoverDenials(p, now)
 	}
@@ -34,7 +34,7 @@ func (s *DB) recoverAccess(p *pagefile.File, schemaWhole bool, now time.Time) {
 // recoverOrphans recognises rows by their columns. An old row from a free page does
 // no harm: revocations and rotations are permanent, and a denial errs on the safe side.
 func (s *DB) recoverOrphans(p *pagefile.File) {
-	enrolment, denial, rotation := s.inserter("enrolments"), s.inserter("deny"), s.inserter("rotations")
+	enrolment, denial, rotation := s.newInserter("enrolments"), s.newInserter("deny"), s.newInserter("rotations")
 	p.Scan(func(r pagefile.Row) {
 		switch v := r.Values; {
 		case r.Keyed && len(v) > 8 && v[7] != nil && s.Lost("enrolments"):
@@ -47,20 +47,20 @@ func (s *DB) recoverOrphans(p *pagefile.File) {
 	})
 }
 
-// index calls each for the entries of an index and reports whether it read them all.
-func (s *DB) index(p *pagefile.File, name string, columns int, each func(tables.Row)) (whole bool) {
-	whole = true
+// walkIndex calls each for the entries of an index and reports whether it read them all.
+func (s *DB) walkIndex(p *pagefile.File, name string, columns int, each func(tables.Row)) (intact bool) {
+	intact = true
 	damaged := p.Walk(s.roots[name], func(r pagefile.Row) {
 		if r.Keyed && len(r.Values) == columns {
 			each(r.Values)
 		} else {
-			whole = false
+			intact = false
 		}
 	})
-	return whole && len(damaged) == 0
+	return intact && len(damaged) == 0
 }
 
-func (s *DB) has(query string, args ...any) (found bool) {
+func (s *DB) hasRow(query string, args ...any) (found bool) {
 	if s.err == nil {
 		found, s.err = s.Conn.Exists(query, args...)
 	}
@@ -71,20 +71,20 @@ func (s *DB) has(query string, args ...any) (found bool) {
 // lists every key, and another only the live ones.
 func (s *DB) recoverRevocations(p *pagefile.File, now time.Time) {
 	missing := map[wire.PublicKey]bool{}
-	all := s.index(p, "enrolments_fp", 2, func(v tables.Row) {
-		if key := v.Key(1); v.Text(0) == key.Fingerprint() && !s.has("SELECT 1 FROM enrolments WHERE host_pubkey = ?", key) {
+	all := s.walkIndex(p, "enrolments_fp", 2, func(v tables.Row) {
+		if key := v.Key(1); v.Text(0) == key.Fingerprint() && !s.hasRow("SELECT 1 FROM enrolments WHERE host_pubkey = ?", key) {
 			missing[key] = true
 		}
 	})
 	if len(missing) == 0 && !s.Lost("enrolments") {
 		return
 	}
-	loss := s.lose("enrolments")
-	if !s.index(p, "enrolments_name", 2, func(v tables.Row) { delete(missing, v.Key(1)) }) {
+	loss := s.recordLoss("enrolments")
+	if !s.walkIndex(p, "enrolments_name", 2, func(v tables.Row) { delete(missing, v.Key(1)) }) {
 		return // a revocation is permanent, so never guess one
 	}
 	for key := range missing {
-		s.revoke(key, "unknown", now)
+		s.rebuildRevocation(key, "unknown", now)
 	}
 	loss.complete = all
 }
@@ -92,9 +92,9 @@ func (s *DB) recoverRevocations(p *pagefile.File, now time.Time) {
 // recoverLoggedRevocations repeats the logged revocations that the table lacks. The
 // table and its indexes are neighbours in the file, so one fault can destroy them all.
 func (s *DB) recoverLoggedRevocations() {
-	lines, err := tables.Reader{Conn: s.Conn}.WholeLog()
+	entries, err := tables.Reader{Conn: s.Conn}.WholeLog()
 	s.err = cmp.Or(s.err, err)
-	for _, l := range lines {
+	for _, l := range entries {
 		var receipt struct {
 			Host struct {
 				Key         wire.PublicKey `json:"key"`
@@ -103,32 +103,32 @@ func (s *DB) recoverLoggedRevocations() {
 			} `json:"host"`
 		}
 		if h := &receipt.Host; l.Op == "revoke" && json.Unmarshal(l.Receipt, &receipt) == nil && h.Fingerprint == h.Key.Fingerprint() &&
-			!s.has("SELECT 1 FROM enrolments WHERE host_pubkey = ? AND revoked_at IS NOT NULL", h.Key) {
-			s.revoke(h.Key, h.Name, l.At)
+			!s.hasRow("SELECT 1 FROM enrolments WHERE host_pubkey = ? AND revoked_at IS NOT NULL", h.Key) {
+			s.rebuildRevocation(h.Key, h.Name, l.At)
 		}
 	}
 }
 
-// revoke rebuilds a revoked enrolment. A rotated key gets the time of its rotation,
+// rebuildRevocation rebuilds a revoked enrolment. A rotated key gets the time of its rotation,
 // by which a merge distinguishes a rotation from a revocation.
-func (s *DB) revoke(key wire.PublicKey, name string, at time.Time) {
+func (s *DB) rebuildRevocation(key wire.PublicKey, name string, at time.Time) {
 	s.exec(`INSERT INTO enrolments (host_pubkey, host_name, owner_fp, authorized_by, enrolled_at, revoked_at, host_fp)
 		VALUES (?1, ?2, '', 'unknown', ?3, coalesce((SELECT at FROM rotations WHERE old_pubkey = ?1), ?3), ?4)
 		ON CONFLICT (host_pubkey) DO UPDATE SET revoked_at = excluded.revoked_at`, key, name, at, key.Fingerprint())
-	s.rows++
-	s.lose("enrolments").recovered++
+	s.rowCount++
+	s.recordLoss("enrolments").recovered++
 }
 
 // recoverDenials rebuilds the denials that are missing. Their indexes have the id,
 // the subject and the end, but not the reason or the source.
 func (s *DB) recoverDenials(p *pagefile.File, now time.Time) {
 	add := func(hostFP, clientID string, end, id int64) {
-		if hostFP+clientID == "" || s.has("SELECT 1 FROM deny WHERE id = ? AND host_fp IS ? AND client_id IS ? AND "+tables.DenialEnd+" = ?",
+		if hostFP+clientID == "" || s.hasRow("SELECT 1 FROM deny WHERE id = ? AND host_fp IS ? AND client_id IS ? AND "+tables.DenialEnd+" = ?",
 			id, tables.Optional(hostFP), tables.Optional(clientID), end) {
 			return
 		}
 		var newID, until any = id, end
-		if id < 1 || id > dbfile.MaxDenialID || s.has("SELECT 1 FROM deny WHERE id = ?", id) {
+		if id < 1 || id > dbfile.MaxDenialID || s.hasRow("SELECT 1 FROM deny WHERE id = ?", id) {
 			newID = nil
 		}
 		if !dbfile.TimeInRange(end) {
@@ -136,11 +136,11 @@ func (s *DB) recoverDenials(p *pagefile.File, now time.Time) {
 		}
 		s.exec("INSERT INTO deny ("+tables.DenialColumns+") VALUES (?, ?, ?, 'recovered from a damaged store', ?, ?, ?)",
 			newID, tables.Optional(hostFP), tables.Optional(clientID), SourceRebuilt, now, until)
-		s.rows++
-		s.lose("deny").recovered++
+		s.rowCount++
+		s.recordLoss("deny").recovered++
 	}
-	hosts := s.index(p, "deny_host_ends", 4, func(v tables.Row) { add(v.Text(0), v.Text(1), v.Int(2), v.Int(3)) })
-	clients := s.index(p, "deny_client_ends", 3, func(v tables.Row) { add("", v.Text(0), v.Int(1), v.Int(2)) })
+	hosts := s.walkIndex(p, "deny_host_ends", 4, func(v tables.Row) { add(v.Text(0), v.Text(1), v.Int(2), v.Int(3)) })
+	clients := s.walkIndex(p, "deny_client_ends", 3, func(v tables.Row) { add("", v.Text(0), v.Int(1), v.Int(2)) })
 	if s.Lost("deny") {
 		s.losses["deny"].complete = hosts && clients
 	}

@@ -25,10 +25,10 @@ import (
 type DB struct {
 	dbfile.File // the temporary database, with the Path and Info of the damaged store
 
-	roots  map[string]int64      // of tables and indexes, by name
-	losses map[string]*tableLoss // by table
-	rows   int
-	err    error // the first error of the temporary database
+	roots    map[string]int64      // of tables and indexes, by name
+	losses   map[string]*tableLoss // by table
+	rowCount int
+	err      error // the first error of the temporary database
 }
 
 // tableLoss is what could not be read of one table.
@@ -88,10 +88,10 @@ func Open(ctx context.Context, path string, now time.Time, verify func(dbfile.Si
 	}
 	s := &DB{File: dbfile.File{Conn: c, Path: path}, losses: map[string]*tableLoss{}}
 	s.exec("BEGIN; DELETE FROM meta; DELETE FROM totals; DELETE FROM sqlite_sequence")
-	if err := pagefile.Read(ctx, path, func(p *pagefile.File) error { return s.load(p, now) }); err != nil {
+	if err := pagefile.Read(ctx, path, func(p *pagefile.File) error { return s.copyTables(p, now) }); err != nil {
 		return nil, err
 	}
-	if s.rows == 0 {
+	if s.rowCount == 0 {
 		return nil, fmt.Errorf("%w: no row can be read", dbfile.ErrNotAStore)
 	}
 	if err := s.dropUnverified(ctx, verify); err != nil {
@@ -109,18 +109,18 @@ func (s *DB) exec(query string, args ...any) {
 	}
 }
 
-func (s *DB) load(p *pagefile.File, now time.Time) (err error) {
+func (s *DB) copyTables(p *pagefile.File, now time.Time) (err error) {
 	newest := len(dbfile.Migrations)
-	var schemaWhole bool
-	s.roots, schemaWhole = p.Roots()
+	var schemaIntact bool
+	s.roots, schemaIntact = p.Roots()
 	for _, table := range salvagedTables {
 		if table.name == "items" || table.name != "meta" && s.Info.Schema < table.since {
 			continue
 		}
-		insert := s.inserter(table.name)
-		s.walk(p, table.name, func(r pagefile.Row) {
+		insert := s.newInserter(table.name)
+		s.walkTable(p, table.name, func(r pagefile.Row) {
 			if !insert(r) {
-				s.lose(table.name, r.Page)
+				s.recordLoss(table.name, r.Page)
 			}
 		})
 		if table.name != "meta" {
@@ -134,20 +134,20 @@ func (s *DB) load(p *pagefile.File, now time.Time) (err error) {
 		}
 		s.exec("INSERT OR REPLACE INTO meta VALUES ('schema_version', ?)", newest)
 	}
-	s.recoverAccess(p, schemaWhole, now)
+	s.recoverAccess(p, schemaIntact, now)
 	return s.err
 }
 
-// walk calls each for the readable rows of a table, and records what it cannot read.
-func (s *DB) walk(p *pagefile.File, table string, each func(pagefile.Row)) {
+// walkTable calls each for the readable rows of a table, and records what it cannot read.
+func (s *DB) walkTable(p *pagefile.File, table string, each func(pagefile.Row)) {
 	if s.roots[table] == 0 {
-		s.lose(table)
+		s.recordLoss(table)
 	} else if pages := p.Walk(s.roots[table], each); len(pages) > 0 {
-		s.lose(table, pages...)
+		s.recordLoss(table, pages...)
 	}
 }
 
-func (s *DB) lose(table string, pages ...int64) *tableLoss {
+func (s *DB) recordLoss(table string, pages ...int64) *tableLoss {
 	if s.losses[table] == nil {
 		s.losses[table] = &tableLoss{}
 	}
@@ -156,18 +156,18 @@ func (s *DB) lose(table string, pages ...int64) *tableLoss {
 	return loss
 }
 
-// inserter returns a function that copies a row into a table. The function reports
+// newInserter returns a function that copies a row into a table. The function reports
 // false for a row that breaks the table's constraints or contradicts itself.
-func (s *DB) inserter(table string) func(pagefile.Row) bool {
+func (s *DB) newInserter(table string) func(pagefile.Row) bool {
 	columns, err := tables.Collect(s.Conn, tables.TextOf, "SELECT name FROM pragma_table_info(?)", table)
 	s.err = errors.Join(s.err, err)
 	return func(r pagefile.Row) bool {
 		v := r.Values // shorter than columns if a migration added some later
-		if s.err != nil || len(v) > len(columns) || !consistentRow(table, v) {
+		if s.err != nil || len(v) > len(columns) || !isConsistentRow(table, v) {
 			return false
 		}
 		for i := range v {
-			if timeColumn(columns[i]) && !dbfile.TimeInRange(v.Int(i)) {
+			if isTimeColumn(columns[i]) && !dbfile.TimeInRange(v.Int(i)) {
 				return false
 			}
 		}
@@ -190,18 +190,18 @@ func (s *DB) inserter(table string) func(pagefile.Row) bool {
 			return false
 		}
 		s.err = err
-		s.rows++
+		s.rowCount++
 		return true
 	}
 }
 
-func timeColumn(name string) bool {
+func isTimeColumn(name string) bool {
 	return strings.HasSuffix(name, "_at") || slices.Contains([]string{"at", "iat", "until", "expires", "session_ends"}, name)
 }
 
-// consistentRow checks what the schema's constraints do not. v is in the order of
+// isConsistentRow checks what the schema's constraints do not. v is in the order of
 // the table's columns.
-func consistentRow(table string, v tables.Row) bool {
+func isConsistentRow(table string, v tables.Row) bool {
 	switch table {
 	case "enrolments": // host_fp exists since schema 3
 		return len(v) == 8 || len(v) > 8 && v.Text(8) == v.Key(0).Fingerprint()
@@ -247,7 +247,7 @@ func (s *DB) dropUnverified(ctx context.Context, verify func(dbfile.Signed) erro
 				return err
 			}
 			if n > 0 {
-				s.lose(t.table)
+				s.recordLoss(t.table)
 			}
 		}
 	}
@@ -258,7 +258,7 @@ func (s *DB) dropUnverified(ctx context.Context, verify func(dbfile.Signed) erro
 // except the relay's own notices.
 func (s *DB) EachQueued(ctx context.Context, each func(tables.Row) error) error {
 	return pagefile.Read(ctx, s.Path, func(p *pagefile.File) (err error) {
-		s.walk(p, "items", func(r pagefile.Row) {
+		s.walkTable(p, "items", func(r pagefile.Row) {
 			if v := r.Values; err == nil && len(v) == 11 && v.Text(2) != store.KindExpired {
 				err = each(tables.Row{v[4], v[3], v[0], v[8]})
 			}
@@ -292,7 +292,7 @@ func (s *DB) Warnings() (list []string) {
 		}
 	}
 	// Only its row in enrolments says that a revoked key was purged.
-	if s.Lost("enrolments") && s.has("SELECT 1 FROM ops WHERE op = 'purge-account'") {
+	if s.Lost("enrolments") && s.hasRow("SELECT 1 FROM ops WHERE op = 'purge-account'") {
 		list = append(list, "accounts purged since the backup may have their data again: repeat agentmbx relay admin accounts purge before you start the relay")
 	}
 	return list

@@ -16,20 +16,20 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// room looks whether there is room for the new store, and for a copy of the
+// checkFreeSpace looks whether there is room for the new store, and for a copy of the
 // source where one is needed, before anything is begun.
-func (o *Job) room() error {
+func (o *Job) checkFreeSpace() error {
 	st, err := os.Stat(o.File)
 	if err != nil {
 		return err
 	}
 	need := st.Size() + st.Size()/4
-	logs, err := o.logs()
+	logs, err := o.logSuffixes()
 	if err != nil {
 		return err
 	}
 	for _, suffix := range logs {
-		if st, err := os.Stat(o.real + suffix); err == nil {
+		if st, err := os.Stat(o.realPath + suffix); err == nil {
 			need += need + st.Size()
 		}
 	}
@@ -46,42 +46,42 @@ func (o *Job) room() error {
 // Open checks the free space in Dir and opens the source. If the source has a WAL or a
 // journal, Open copies both to the new folder scratch, because opening them writes to them.
 func (o *Job) Open(scratch string) (err error) {
-	o.real = o.File
+	o.realPath = o.File
 	if path, err := filepath.EvalSymlinks(o.File); err == nil { // the next steps report a bad path
-		o.real = path
+		o.realPath = path
 	}
-	if err := tables.InOrder(o.room, o.unused); err != nil {
+	if err := tables.InOrder(o.checkFreeSpace, o.checkNotInUse); err != nil {
 		return err
 	}
-	if o.was, err = os.Stat(o.real); err != nil {
+	if o.sourceInfo, err = os.Stat(o.realPath); err != nil {
 		return err
 	}
-	logs, err := o.logs()
+	logs, err := o.logSuffixes()
 	if err != nil {
 		return err
 	}
-	path := o.real
+	path := o.realPath
 	if len(logs) > 0 {
 		o.Progress("copying", 0, 1)
 		o.scratch = scratch
-		if path, err = copySource(o.real, scratch, logs); err != nil {
+		if path, err = copySource(o.realPath, scratch, logs); err != nil {
 			return errors.Join(err, os.RemoveAll(o.scratch))
 		}
 		o.Step("source copied")
 	}
-	if o.source, err = openForeign(path, o.File); err != nil {
+	if o.source, err = openSource(path, o.File); err != nil {
 		return errors.Join(err, os.RemoveAll(o.scratch))
 	}
 	return nil
 }
 
 // Close closes the source and removes its copy, if there is one.
-func (o *Job) Close() error { return errors.Join(o.source.c.Close(), os.RemoveAll(o.scratch)) }
+func (o *Job) Close() error { return errors.Join(o.source.conn.Close(), os.RemoveAll(o.scratch)) }
 
-// logs lists the endings of the logs with content beside the source.
-func (o *Job) logs() (list []string, err error) {
+// logSuffixes lists the endings of the logs with content beside the source.
+func (o *Job) logSuffixes() (list []string, err error) {
 	for _, suffix := range []string{"-wal", "-journal"} {
-		st, err := os.Lstat(o.real + suffix)
+		st, err := os.Lstat(o.realPath + suffix)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -89,7 +89,7 @@ func (o *Job) logs() (list []string, err error) {
 			return nil, err
 		}
 		if !st.Mode().IsRegular() {
-			return nil, fmt.Errorf("%s: %w: it is not a regular file", o.real+suffix, ErrForeign)
+			return nil, fmt.Errorf("%s: %w: it is not a regular file", o.realPath+suffix, ErrForeign)
 		}
 		if st.Size() > 0 {
 			list = append(list, suffix)
@@ -112,10 +112,10 @@ func copySource(file, dir string, logs []string) (path string, err error) {
 	}
 	c, err := dbfile.Open(path, "rw", []string{"trusted_schema(off)", "synchronous(off)", "locking_mode(exclusive)"})
 	if err != nil {
-		return "", foreignError(file, err)
+		return "", translateSourceError(file, err)
 	}
 	err = c.Drain("PRAGMA journal_mode = delete")
-	return path, errors.Join(foreignError(file, err), c.Close())
+	return path, errors.Join(translateSourceError(file, err), c.Close())
 }
 
 func copyFile(from, to string) (err error) {
@@ -132,9 +132,9 @@ func copyFile(from, to string) (err error) {
 	return errors.Join(err, w.Close())
 }
 
-// unused refuses a source that another process has open. In WAL mode SQLite
+// checkNotInUse refuses a source that another process has open. In WAL mode SQLite
 // holds a shared lock on the database for as long as it is open.
-func (o *Job) unused() error {
+func (o *Job) checkNotInUse() error {
 	st, err := os.Stat(o.File)
 	if err != nil {
 		return err
@@ -155,16 +155,16 @@ func (o *Job) unused() error {
 	return fmt.Errorf("%s: %w: process %d has it open; stop that relay first", o.File, ErrInUse, lock.Pid)
 }
 
-// unchanged refuses a source that a relay was started on in the meantime.
-func (o *Job) unchanged() error {
-	if err := o.unused(); err != nil {
+// checkUnchanged refuses a source that a relay was started on in the meantime.
+func (o *Job) checkUnchanged() error {
+	if err := o.checkNotInUse(); err != nil {
 		return fmt.Errorf("recheck the source: %w", err)
 	}
-	now, err := os.Stat(o.real)
+	now, err := os.Stat(o.realPath)
 	if err != nil {
 		return err
 	}
-	if !os.SameFile(now, o.was) || now.Size() != o.was.Size() || !now.ModTime().Equal(o.was.ModTime()) {
+	if !os.SameFile(now, o.sourceInfo) || now.Size() != o.sourceInfo.Size() || !now.ModTime().Equal(o.sourceInfo.ModTime()) {
 		return fmt.Errorf("%s: %w: it changed during the import; stop that relay first", o.File, ErrInUse)
 	}
 	return nil

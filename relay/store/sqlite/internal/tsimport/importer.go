@@ -19,30 +19,30 @@ import (
 
 // importer copies the rows of a foreign store into a new one, in one transaction.
 type importer struct {
-	ctx  context.Context // of the one call that it serves
-	f    *foreign
-	t    *tables.Tx
-	did  *Result
-	now  time.Time
-	step func(string)
-	tick func(done int64)
+	ctx      context.Context // of the one call that it serves
+	source   *tsStore
+	tx       *tables.Tx
+	result   *Result
+	now      time.Time
+	step     func(string)
+	progress func(done int64)
 
-	done     int64 // rows read
-	names    map[wire.PublicKey]string
-	revoked  map[wire.PublicKey]bool
-	accounts map[wire.PublicKey]string
-	seqs     map[wire.PublicKey]int64 // the next one
-	acked    map[wire.PublicKey]int64
-	charged  map[string]store.Usage // by account
+	rowsRead     int64 // rows read
+	names        map[wire.PublicKey]string
+	revoked      map[wire.PublicKey]bool
+	accounts     map[wire.PublicKey]string
+	seqs         map[wire.PublicKey]int64 // the next one
+	acked        map[wire.PublicKey]int64
+	accountUsage map[string]store.Usage // by account
 }
 
-func (i *importer) all(m tsMeta) error {
+func (i *importer) copyAll(m tsMeta) error {
 	i.names, i.accounts, i.revoked = map[wire.PublicKey]string{}, map[wire.PublicKey]string{}, map[wire.PublicKey]bool{}
-	i.seqs, i.acked, i.charged = map[wire.PublicKey]int64{}, map[wire.PublicKey]int64{}, map[string]store.Usage{}
+	i.seqs, i.acked, i.accountUsage = map[wire.PublicKey]int64{}, map[wire.PublicKey]int64{}, map[string]store.Usage{}
 	oldest := i.now
 	if err := tables.InOrder(
-		func() error { return i.enrolments(&oldest) },
-		i.encAds, i.encAdRecords, i.senderLists, i.queues, i.acks, i.dedup, i.items, i.missingDedup, func() error { return markUnknownOutcomes(i.t) }, i.log,
+		func() error { return i.copyEnrolments(&oldest) },
+		i.copyEncKeys, i.copyEncAds, i.copySenderLists, i.copySeqs, i.copyAcks, i.copyDedup, i.copyItems, i.addMissingDedup, func() error { return markUnknownOutcomes(i.tx) }, i.copyLog,
 	); err != nil {
 		return err
 	}
@@ -51,50 +51,50 @@ func (i *importer) all(m tsMeta) error {
 		m.expiryFrom = i.now
 	}
 	for k, v := range map[string]any{"epoch": m.epoch, "heartbeat": cmp.Or(m.heartbeat, i.now), "expiry_from": m.expiryFrom, "created_at": oldest} {
-		if err := i.t.SetMeta(k, v); err != nil {
+		if err := i.tx.SetMeta(k, v); err != nil {
 			return err
 		}
 	}
 	if len(m.paths) > 0 {
-		if err := i.t.SetJSON(dbfile.StateRestoredPaths, m.paths); err != nil {
+		if err := i.tx.SetJSON(dbfile.StateRestoredPaths, m.paths); err != nil {
 			return err
 		}
 	}
-	return i.t.SetJSON(dbfile.StateJobRequest+"backup", "an import")
+	return i.tx.SetJSON(dbfile.StateJobRequest+"backup", "an import")
 }
 
-// each copies the rows of a table; a row that the new store's own rules refuse
+// copyTable copies the rows of a table; a row that the new store's own rules refuse
 // is the foreign store's fault.
-func (i *importer) each(table string, n *int64, copy func(r *tsRow) error) error {
-	return i.f.rows(i.ctx, table, func(r *tsRow) error {
-		if i.done++; i.done%1000 == 0 {
-			i.tick(i.done)
+func (i *importer) copyTable(table string, n *int64, copy func(r *tsRow) error) error {
+	return i.source.eachRow(i.ctx, table, func(r *tsRow) error {
+		if i.rowsRead++; i.rowsRead%1000 == 0 {
+			i.progress(i.rowsRead)
 		}
 		err := copy(r)
 		if r.err != nil {
 			return r.err
 		}
 		switch {
-		case err == errBehind:
+		case err == errSkipRow:
 			return nil
 		case sqlitefile.Code(err) == sqlite3.SQLITE_CONSTRAINT:
-			return r.bad("the row", "duplicates another row or violates a constraint")
+			return r.reject("the row", "duplicates another row or violates a constraint")
 		}
 		*n++
 		return err
 	})
 }
 
-func (i *importer) enrolments(oldest *time.Time) error {
+func (i *importer) copyEnrolments(oldest *time.Time) error {
 	live := int64(0)
-	err := i.each("enrolments", &i.did.Enrolments, func(r *tsRow) error {
-		e := store.Enrolment{Key: r.key("host_pubkey"), Name: r.text("host_name"), OwnerFP: r.text("owner_fp"), Account: r.label("account"),
-			Org: r.label("org"), AuthorizedBy: r.label("authorized_by"), EnrolledAt: r.time("enrolled_at"), RevokedAt: r.optionalTime("revoked_at")}
+	err := i.copyTable("enrolments", &i.result.Enrolments, func(r *tsRow) error {
+		e := store.Enrolment{Key: r.keyColumn("host_pubkey"), Name: r.textColumn("host_name"), OwnerFP: r.textColumn("owner_fp"), Account: r.labelColumn("account"),
+			Org: r.labelColumn("org"), AuthorizedBy: r.labelColumn("authorized_by"), EnrolledAt: r.timeColumn("enrolled_at"), RevokedAt: r.optionalTime("revoked_at")}
 		if !wire.ValidHostName(e.Name) {
-			_ = r.bad("host_name", "not a valid host name")
+			_ = r.reject("host_name", "not a valid host name")
 		}
 		if !wire.ValidOwnerFP(e.OwnerFP) {
-			_ = r.bad("owner_fp", "not a valid owner fingerprint")
+			_ = r.reject("owner_fp", "not a valid owner fingerprint")
 		}
 		if r.err != nil {
 			return r.err
@@ -109,90 +109,90 @@ func (i *importer) enrolments(oldest *time.Time) error {
 		if e.Live() {
 			live++
 		} else {
-			i.did.Revoked++
+			i.result.Revoked++
 			i.revoked[e.Key] = true
 		}
-		return i.t.WriteEnrolment(e, "")
+		return i.tx.WriteEnrolment(e, "")
 	})
 	if err != nil {
 		return err
 	}
-	return i.total(tables.TotalEnrolments, live)
+	return i.setTotal(tables.TotalEnrolments, live)
 }
 
-func (i *importer) total(name string, n int64) error {
-	return i.t.Conn.Run("UPDATE totals SET value = ? WHERE name = ?", n, name)
+func (i *importer) setTotal(name string, n int64) error {
+	return i.tx.Conn.Run("UPDATE totals SET value = ? WHERE name = ?", n, name)
 }
 
-// encAds copies the v1 sealing keys. One that its host did not sign stays behind:
+// copyEncKeys copies the v1 sealing keys. One that its host did not sign stays behind:
 // hosts publish theirs again, and a backup with it would be a bad one.
-func (i *importer) encAds() error {
-	return i.each("enc_ads", &i.did.EncAds, func(r *tsRow) error {
-		host, name := r.key("host_pubkey"), r.optional("host_name")
+func (i *importer) copyEncKeys() error {
+	return i.copyTable("enc_ads", &i.result.EncAds, func(r *tsRow) error {
+		host, name := r.keyColumn("host_pubkey"), r.optionalText("host_name")
 		if name == "" {
 			name = i.names[host]
 		}
-		k := store.EncKey{EncPub: r.text("enc_pub"), Sig: r.sig("sig"), At: r.time("at")}
+		k := store.EncKey{EncPub: r.textColumn("enc_pub"), Sig: r.signatureColumn("sig"), At: r.timeColumn("at")}
 		pub, err := wire.ParseEncPublicKey(k.EncPub)
 		if err != nil {
-			_ = r.bad("enc_pub", "not a key: expected 44 characters of base64")
+			_ = r.reject("enc_pub", "not a key: expected 44 characters of base64")
 		}
 		if name != "" && !wire.ValidHostName(name) {
-			_ = r.bad("host_name", "not a valid host name")
+			_ = r.reject("host_name", "not a valid host name")
 		}
 		if r.err == nil && !host.Verify(wire.EncKeyV1Payload(name, pub), k.Sig) {
-			return i.unsigned()
+			return i.skipUnsigned()
 		}
 		if r.err != nil {
 			return r.err
 		}
-		return i.t.PutEncKey(host, name, k)
+		return i.tx.PutEncKey(host, name, k)
 	})
 }
 
-func (i *importer) encAdRecords() error {
-	return i.each("enc_ad_records", &i.did.EncAdRecords, func(r *tsRow) error {
-		host, ad := r.key("host_pubkey"), store.EncAd{Record: r.record("record"), Sig: r.sig("sig"), At: r.time("at")}
+func (i *importer) copyEncAds() error {
+	return i.copyTable("enc_ad_records", &i.result.EncAdRecords, func(r *tsRow) error {
+		host, ad := r.keyColumn("host_pubkey"), store.EncAd{Record: r.jsonColumn("record"), Sig: r.signatureColumn("sig"), At: r.timeColumn("at")}
 		if r.err != nil {
 			return r.err
 		}
-		var said struct {
+		var claims struct {
 			Host string `json:"host"`
 			IAT  string `json:"iat"`
 		}
-		err := wire.Decode(ad.Record, &said)
-		iat, bad := wire.ParseTime(said.IAT)
+		err := wire.Decode(ad.Record, &claims)
+		iat, bad := wire.ParseTime(claims.IAT)
 		if err == nil && bad == nil { // as of its own time: it may be over
-			_, err = wire.ParseEncAd(ad.Record, ad.Sig, said.Host, host, iat)
+			_, err = wire.ParseEncAd(ad.Record, ad.Sig, claims.Host, host, iat)
 		}
 		if err != nil || bad != nil {
-			return i.unsigned()
+			return i.skipUnsigned()
 		}
-		return i.t.PutEncAd(host, ad)
+		return i.tx.PutEncAd(host, ad)
 	})
 }
 
-// errBehind skips a row without failing the import.
-var errBehind = errors.New("row skipped")
+// errSkipRow skips a row without failing the import.
+var errSkipRow = errors.New("row skipped")
 
-func (i *importer) unsigned() error {
-	i.did.Unsigned++
-	return errBehind
+func (i *importer) skipUnsigned() error {
+	i.result.Unsigned++
+	return errSkipRow
 }
 
-// senderLists copies who may push to whom. What holds now stands in senders,
+// copySenderLists copies who may push to whom. What holds now stands in senders,
 // which a rotation may have changed since the record was signed; and a list that
 // a rotation moved was signed with the key before.
-func (i *importer) senderLists() error {
-	return i.each("sender_lists", &i.did.SenderLists, func(r *tsRow) error {
-		l := store.SenderList{Target: r.key("target_pubkey"), IAT: r.time("iat"), Record: r.record("record"), Sig: r.sig("sig")}
-		raw := r.record("senders")
+func (i *importer) copySenderLists() error {
+	return i.copyTable("sender_lists", &i.result.SenderLists, func(r *tsRow) error {
+		l := store.SenderList{Target: r.keyColumn("target_pubkey"), IAT: r.timeColumn("iat"), Record: r.jsonColumn("record"), Sig: r.signatureColumn("sig")}
+		raw := r.jsonColumn("senders")
 		var texts []string
 		if r.err == nil && json.Unmarshal(raw, &texts) != nil || texts == nil {
-			_ = r.bad("senders", "expected a JSON array of keys")
+			_ = r.reject("senders", "expected a JSON array of keys")
 		}
 		if len(texts) > wire.MaxSenders {
-			_ = r.bad("senders", fmt.Sprintf("has %d keys, but the limit is %d", len(texts), wire.MaxSenders))
+			_ = r.reject("senders", fmt.Sprintf("has %d keys, but the limit is %d", len(texts), wire.MaxSenders))
 		}
 		if r.err != nil {
 			return r.err
@@ -200,62 +200,62 @@ func (i *importer) senderLists() error {
 		for _, text := range texts {
 			key, err := wire.ParsePublicKey(text)
 			if err != nil {
-				return r.bad("senders", "expected a JSON array of keys")
+				return r.reject("senders", "expected a JSON array of keys")
 			}
 			l.Senders = append(l.Senders, key)
 		}
-		var by struct {
+		var signer struct {
 			Key wire.PublicKey `json:"host_pubkey"`
 		}
-		if err := wire.Decode(l.Record, &by); err != nil {
-			return r.bad("record", "not a sender list")
+		if err := wire.Decode(l.Record, &signer); err != nil {
+			return r.reject("record", "not a sender list")
 		}
-		if by.Key != l.Target && !i.revoked[by.Key] {
-			return r.bad("record", "belongs to another host")
+		if signer.Key != l.Target && !i.revoked[signer.Key] {
+			return r.reject("record", "belongs to another host")
 		}
-		if _, err := wire.ParseSenderList(l.Record, l.Sig, by.Key, l.IAT); err != nil {
-			return r.bad("record", "not a valid sender list signed by its host")
+		if _, err := wire.ParseSenderList(l.Record, l.Sig, signer.Key, l.IAT); err != nil {
+			return r.reject("record", "not a valid sender list signed by its host")
 		}
-		return i.t.PutSenderList(l)
+		return i.tx.PutSenderList(l)
 	})
 }
 
-func (i *importer) queues() error {
-	return i.each("seqs", &i.did.Queues, func(r *tsRow) error {
-		target, next := r.key("target_pubkey"), r.number("next_seq", 1)
+func (i *importer) copySeqs() error {
+	return i.copyTable("seqs", &i.result.Queues, func(r *tsRow) error {
+		target, next := r.keyColumn("target_pubkey"), r.intColumn("next_seq", 1)
 		if r.err != nil {
 			return r.err
 		}
 		i.seqs[target] = next
-		return i.t.Conn.Run("INSERT INTO seqs (target_pubkey, next_seq, items, bytes) VALUES (?, ?, 0, 0)", target, next)
+		return i.tx.Conn.Run("INSERT INTO seqs (target_pubkey, next_seq, items, bytes) VALUES (?, ?, 0, 0)", target, next)
 	})
 }
 
-func (i *importer) acks() error {
-	return i.each("acked", &i.did.Acked, func(r *tsRow) error {
-		target, through := r.key("target_pubkey"), r.number("acked_through", 0)
+func (i *importer) copyAcks() error {
+	return i.copyTable("acked", &i.result.Acked, func(r *tsRow) error {
+		target, through := r.keyColumn("target_pubkey"), r.intColumn("acked_through", 0)
 		if r.err == nil && through >= max(i.seqs[target], 1) && through > 0 {
-			_ = r.bad("acked_through", "must be below the queue's next_seq in table seqs")
+			_ = r.reject("acked_through", "must be below the queue's next_seq in table seqs")
 		}
 		if r.err != nil {
 			return r.err
 		}
 		i.acked[target] = through
-		return i.t.Conn.Run("INSERT INTO acked VALUES (?, ?)", target, through)
+		return i.tx.Conn.Run("INSERT INTO acked VALUES (?, ?)", target, through)
 	})
 }
 
-func (i *importer) dedup() error {
-	return i.each("dedup", &i.did.Dedup, func(r *tsRow) error {
-		sender, target, id := r.key("sender_pubkey"), r.key("target_pubkey"), r.text("item_id")
-		hash, seq, at := r.hash("wire_hash"), r.number("seq", 1), r.time("accepted_at")
+func (i *importer) copyDedup() error {
+	return i.copyTable("dedup", &i.result.Dedup, func(r *tsRow) error {
+		sender, target, id := r.keyColumn("sender_pubkey"), r.keyColumn("target_pubkey"), r.textColumn("item_id")
+		hash, seq, at := r.hashColumn("wire_hash"), r.intColumn("seq", 1), r.timeColumn("accepted_at")
 		if !validItemID(id) {
-			_ = r.bad("item_id", "not a valid item ID")
+			_ = r.reject("item_id", "not a valid item ID")
 		}
 		if r.err != nil {
 			return r.err
 		}
-		return i.t.Conn.Run(`INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at)
+		return i.tx.Conn.Run(`INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at)
 			VALUES (?, ?, ?, ?, ?, ?)`, sender, id, target, hash, seq, at)
 	})
 }
@@ -266,24 +266,24 @@ func validItemID(id string) bool {
 	return id != "" && len(id) <= 4*wire.MaxItemID
 }
 
-// missingDedup remembers the queued items that have no dedup row, so that a
+// addMissingDedup remembers the queued items that have no dedup row, so that a
 // retry of one is a duplicate here.
-func (i *importer) missingDedup() (err error) {
-	i.did.DedupAdded, err = i.t.Conn.ExecLong(`INSERT OR IGNORE INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at)
+func (i *importer) addMissingDedup() (err error) {
+	i.result.DedupAdded, err = i.tx.Conn.ExecLong(`INSERT OR IGNORE INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at)
 		SELECT sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at FROM items`)
 	return err
 }
 
-func (i *importer) log() error {
-	return i.each("ops", &i.did.LogLines, func(r *tsRow) error {
-		at, op, receipt := r.time("at"), r.label("op"), r.record("receipt")
+func (i *importer) copyLog() error {
+	return i.copyTable("ops", &i.result.LogLines, func(r *tsRow) error {
+		at, op, receipt := r.timeColumn("at"), r.labelColumn("op"), r.jsonColumn("receipt")
 		if r.err == nil && op == "" {
-			_ = r.bad("op", "must not be empty")
+			_ = r.reject("op", "must not be empty")
 		}
 		if r.err != nil {
 			return r.err
 		}
-		return i.t.Conn.Run("INSERT INTO ops (at, op, receipt) VALUES (?, ?, ?)", at, op, string(receipt))
+		return i.tx.Conn.Run("INSERT INTO ops (at, op, receipt) VALUES (?, ?, ?)", at, op, string(receipt))
 	})
 }
 

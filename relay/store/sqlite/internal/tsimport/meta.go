@@ -21,20 +21,20 @@ type tsMeta struct {
 	unknown    []string
 }
 
-func (f *foreign) meta(ctx context.Context) (m tsMeta, err error) {
-	err = f.rows(ctx, "meta", func(r *tsRow) error {
-		switch k := r.text("k"); k {
+func (f *tsStore) readMeta(ctx context.Context) (m tsMeta, err error) {
+	err = f.eachRow(ctx, "meta", func(r *tsRow) error {
+		switch k := r.textColumn("k"); k {
 		case "schema_version":
 		case "relay_pubkey":
-			m.key = r.key("v")
+			m.key = r.keyColumn("v")
 		case "epoch":
-			m.epoch = r.label("v")
+			m.epoch = r.labelColumn("v")
 		case "heartbeat":
-			m.heartbeat = r.moment("v")
+			m.heartbeat = r.millisOrTime("v")
 		case "expiry_from":
-			m.expiryFrom = r.moment("v")
+			m.expiryFrom = r.millisOrTime("v")
 		case "restored_paths":
-			m.paths = r.paths("v")
+			m.paths = r.pathsColumn("v")
 		default:
 			m.unknown = append(m.unknown, fmt.Sprintf("key %.60q of table meta", k))
 		}
@@ -49,34 +49,34 @@ func (f *foreign) meta(ctx context.Context) (m tsMeta, err error) {
 	return m, err
 }
 
-// moment is a time in milliseconds, or an ISO time.
-func (r *tsRow) moment(column string) time.Time {
-	s, isText := r.value(column).(string)
+// millisOrTime is a time in milliseconds, or an ISO time.
+func (r *tsRow) millisOrTime(column string) time.Time {
+	s, isText := r.columnValue(column).(string)
 	if !isText {
-		return time.UnixMilli(r.number(column, 1)).UTC()
+		return time.UnixMilli(r.intColumn(column, 1)).UTC()
 	}
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
 		if n < 1 || n > 1<<53-1 {
-			_ = r.bad(column, "out of range")
+			_ = r.reject(column, "out of range")
 			return time.Time{}
 		}
 		return time.UnixMilli(n).UTC()
 	}
-	return r.time(column)
+	return r.timeColumn(column)
 }
 
-// paths are the files that MBX_RELAY_RESTORE_FROM named, and when.
-func (r *tsRow) paths(column string) map[string]time.Time {
-	b := r.record(column)
+// pathsColumn are the files that MBX_RELAY_RESTORE_FROM named, and when.
+func (r *tsRow) pathsColumn(column string) map[string]time.Time {
+	b := r.jsonColumn(column)
 	var texts map[string]string
 	if r.err == nil && json.Unmarshal(b, &texts) != nil {
-		_ = r.bad(column, "expected a JSON object of paths and times")
+		_ = r.reject(column, "expected a JSON object of paths and times")
 	}
 	paths := map[string]time.Time{}
 	for path, text := range texts {
 		at, err := wire.ParseTime(text)
 		if err != nil || at.UnixMilli() <= 0 {
-			_ = r.bad(column, "expected a JSON object of paths and times")
+			_ = r.reject(column, "expected a JSON object of paths and times")
 			return nil
 		}
 		paths[path] = at.Truncate(time.Millisecond)
@@ -84,18 +84,18 @@ func (r *tsRow) paths(column string) map[string]time.Time {
 	return paths
 }
 
-// warnings are what the operator should know though the import goes on.
-func (m tsMeta) warnings(f *foreign, now time.Time) (list []string) {
+// listWarnings are what the operator should know though the import goes on.
+func (m tsMeta) listWarnings(f *tsStore, now time.Time) (list []string) {
 	if age := now.Sub(m.heartbeat); !m.heartbeat.IsZero() && age > 10*time.Minute {
 		list = append(list, fmt.Sprintf("the source's last heartbeat is %s old: if a relay has served a newer copy of this store, "+
 			"run agentmbx relay rotate-epoch before you serve this one", age.Round(time.Minute)))
 	}
-	behind := append(f.unknown(), m.unknown...)
-	slices.Sort(behind)
-	for _, what := range behind[:min(len(behind), 20)] {
+	skipped := append(f.unknownObjects(), m.unknown...)
+	slices.Sort(skipped)
+	for _, what := range skipped[:min(len(skipped), 20)] {
 		list = append(list, what+" is unknown and was not imported")
 	}
-	if more := len(behind) - 20; more > 0 {
+	if more := len(skipped) - 20; more > 0 {
 		list = append(list, fmt.Sprintf("%d more unknown tables, columns or keys were not imported", more))
 	}
 	return list

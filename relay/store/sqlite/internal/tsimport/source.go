@@ -16,65 +16,65 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// tsSchema is the newest schema of a TypeScript relay that is known here.
-const tsSchema = 2
+// newestTSSchema is the newest schema of a TypeScript relay that is known here.
+const newestTSSchema = 2
 
-// foreign is the store of a TypeScript relay, read row by row. Nothing in it is
+// tsStore is the store of a TypeScript relay, read row by row. Nothing in it is
 // trusted: its tables have no types that would hold, and any program may have
 // written them.
-type foreign struct {
-	c      *tables.Conn
-	path   string // as the operator named it
-	schema int
-	have   map[string]map[string]bool // tables and their columns
+type tsStore struct {
+	conn    *tables.Conn
+	path    string // as the operator named it
+	schema  int
+	columns map[string]map[string]bool // tables and their columns
 }
 
 // A tsColumn is a column of a foreign table.
 type tsColumn struct {
-	name string
-	most int64 // bytes it may have
-	from int   // the schema that brought it: an older store may lack it
+	name     string
+	maxBytes int64 // bytes it may have
+	since    int   // the schema that brought it: an older store may lack it
 }
 
 // Sizes that no relay's row exceeds. An item's is far above max_item_bytes.
 const (
-	tsShort = 1 << 12
-	tsLong  = 1 << 20
-	tsWire  = 64 << 20
+	maxShortValue = 1 << 12
+	maxLongValue  = 1 << 20
+	maxWire       = 64 << 20
 )
 
 // A tsTable is a table of a TypeScript relay's store: its columns in the order
 // in which they are read here, and its primary key, in whose order its rows come.
 type tsTable struct {
 	name    string
-	from    int
+	since   int
 	columns []tsColumn
 	key     string
 }
 
 // The tables, by name.
 var tsTables = map[string]tsTable{
-	"meta": {"meta", 1, []tsColumn{{"k", tsShort, 1}, {"v", tsLong, 1}}, "k"},
-	"enrolments": {"enrolments", 1, []tsColumn{{"host_pubkey", tsShort, 1}, {"host_name", tsShort, 1}, {"owner_fp", tsShort, 1},
-		{"enrolled_at", tsShort, 1}, {"revoked_at", tsShort, 1}, {"account", tsShort, 2}, {"org", tsShort, 3}, {"authorized_by", tsShort, 2}}, "host_pubkey"},
-	"enc_ads": {"enc_ads", 1, []tsColumn{{"host_pubkey", tsShort, 1}, {"enc_pub", tsShort, 1}, {"sig", tsShort, 1}, {"at", tsShort, 1},
-		{"host_name", tsShort, 2}}, "host_pubkey"},
-	"enc_ad_records": {"enc_ad_records", 2, []tsColumn{{"host_pubkey", tsShort, 1}, {"record", tsLong, 1}, {"sig", tsShort, 1}, {"at", tsShort, 1}}, "host_pubkey"},
-	"items": {"items", 1, []tsColumn{{"target_pubkey", tsShort, 1}, {"seq", tsShort, 1}, {"kind", tsShort, 1}, {"item_id", tsShort, 1},
-		{"sender_pubkey", tsShort, 1}, {"wire_hash", tsShort, 1}, {"bytes", tsShort, 1}, {"accepted_at", tsShort, 1}, {"wire", tsWire, 1},
-		{"expires_at", tsShort, 2}, {"sender_host", tsShort, 2}}, "target_pubkey,seq"},
-	"dedup": {"dedup", 1, []tsColumn{{"sender_pubkey", tsShort, 1}, {"item_id", tsShort, 1}, {"target_pubkey", tsShort, 1}, {"wire_hash", tsShort, 1},
-		{"seq", tsShort, 1}, {"accepted_at", tsShort, 1}}, "sender_pubkey,item_id,target_pubkey"},
-	"seqs":  {"seqs", 1, []tsColumn{{"target_pubkey", tsShort, 1}, {"next_seq", tsShort, 1}}, "target_pubkey"},
-	"acked": {"acked", 1, []tsColumn{{"target_pubkey", tsShort, 1}, {"acked_through", tsShort, 1}}, "target_pubkey"},
-	"sender_lists": {"sender_lists", 2, []tsColumn{{"target_pubkey", tsShort, 1}, {"senders", tsLong, 1}, {"iat", tsShort, 1},
-		{"record", tsLong, 1}, {"sig", tsShort, 1}}, "target_pubkey"},
-	"ops": {"ops", 2, []tsColumn{{"id", tsShort, 1}, {"at", tsShort, 1}, {"op", tsShort, 1}, {"receipt", tsLong, 1}}, "id"},
+	"meta": {"meta", 1, []tsColumn{{"k", maxShortValue, 1}, {"v", maxLongValue, 1}}, "k"},
+	"enrolments": {"enrolments", 1, []tsColumn{{"host_pubkey", maxShortValue, 1}, {"host_name", maxShortValue, 1}, {"owner_fp", maxShortValue, 1},
+		{"enrolled_at", maxShortValue, 1}, {"revoked_at", maxShortValue, 1}, {"account", maxShortValue, 2}, {"org", maxShortValue, 3}, {"authorized_by", maxShortValue, 2}}, "host_pubkey"},
+	"enc_ads": {"enc_ads", 1, []tsColumn{{"host_pubkey", maxShortValue, 1}, {"enc_pub", maxShortValue, 1}, {"sig", maxShortValue, 1}, {"at", maxShortValue, 1},
+		{"host_name", maxShortValue, 2}}, "host_pubkey"},
+	"enc_ad_records": {"enc_ad_records", 2, []tsColumn{{"host_pubkey", maxShortValue, 1}, {"record", maxLongValue, 1}, {"sig", maxShortValue, 1}, {"at", maxShortValue, 1}}, "host_pubkey"},
+	"items": {"items", 1, []tsColumn{{"target_pubkey", maxShortValue, 1}, {"seq", maxShortValue, 1}, {"kind", maxShortValue, 1}, {"item_id", maxShortValue, 1},
+		{"sender_pubkey", maxShortValue, 1}, {"wire_hash", maxShortValue, 1}, {"bytes", maxShortValue, 1}, {"accepted_at", maxShortValue, 1}, {"wire", maxWire, 1},
+		{"expires_at", maxShortValue, 2}, {"sender_host", maxShortValue, 2}}, "target_pubkey,seq"},
+	"dedup": {"dedup", 1, []tsColumn{{"sender_pubkey", maxShortValue, 1}, {"item_id", maxShortValue, 1}, {"target_pubkey", maxShortValue, 1}, {"wire_hash", maxShortValue, 1},
+		{"seq", maxShortValue, 1}, {"accepted_at", maxShortValue, 1}}, "sender_pubkey,item_id,target_pubkey"},
+	"seqs":  {"seqs", 1, []tsColumn{{"target_pubkey", maxShortValue, 1}, {"next_seq", maxShortValue, 1}}, "target_pubkey"},
+	"acked": {"acked", 1, []tsColumn{{"target_pubkey", maxShortValue, 1}, {"acked_through", maxShortValue, 1}}, "target_pubkey"},
+	"sender_lists": {"sender_lists", 2, []tsColumn{{"target_pubkey", maxShortValue, 1}, {"senders", maxLongValue, 1}, {"iat", maxShortValue, 1},
+		{"record", maxLongValue, 1}, {"sig", maxShortValue, 1}}, "target_pubkey"},
+	"ops": {"ops", 2, []tsColumn{{"id", maxShortValue, 1}, {"at", maxShortValue, 1}, {"op", maxShortValue, 1}, {"receipt", maxLongValue, 1}}, "id"},
 }
 
-// openForeign opens the store in the file at path, which nobody else writes to,
+// openSource opens the store in the file at path, which nobody else writes to,
 // and looks whether it is one. name is what to call it.
-func openForeign(path, name string) (_ *foreign, err error) {
+func openSource(path, name string) (_ *tsStore, err error) {
 	st, err := os.Stat(path)
 	switch {
 	case err != nil:
@@ -90,23 +90,23 @@ func openForeign(path, name string) (_ *foreign, err error) {
 	}
 	c, err := dbfile.OpenURI(addr+"&immutable=1", path) // no lock, no log, no trace
 	if err != nil {
-		return nil, foreignError(name, err)
+		return nil, translateSourceError(name, err)
 	}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Close())
 		}
 	}()
-	f := &foreign{c: c, path: name}
+	f := &tsStore{conn: c, path: name}
 	id, err := dbfile.ReadPragma(tables.Reader{Conn: c}, "application_id")
 	if err != nil {
-		return nil, foreignError(name, err)
+		return nil, translateSourceError(name, err)
 	}
 	if id == dbfile.ApplicationID {
 		return nil, notImportable(name, "it is already in this relay's format; to restore it, run agentmbx relay restore %s", name)
 	}
-	if err := f.look(); err != nil {
-		return nil, foreignError(name, err)
+	if err := f.readSchema(); err != nil {
+		return nil, translateSourceError(name, err)
 	}
 	return f, nil
 }
@@ -116,9 +116,9 @@ func notImportable(name, format string, args ...any) error {
 	return fmt.Errorf("%s: %w: %s", name, ErrForeign, fmt.Sprintf(format, args...))
 }
 
-// foreignError says what a driver's error means for a foreign store. One that
+// translateSourceError says what a driver's error means for a foreign store. One that
 // says it already stays as it is.
-func foreignError(name string, err error) error {
+func translateSourceError(name string, err error) error {
 	switch {
 	case err == nil, errors.Is(err, ErrForeign), errors.Is(err, dbfile.ErrNewerSchema):
 		return err
@@ -132,16 +132,16 @@ func foreignError(name string, err error) error {
 	return fmt.Errorf("%s: %w: it is damaged: %w", name, ErrForeign, err)
 }
 
-// look finds out which tables and columns there are, and the schema.
-func (f *foreign) look() error {
-	f.have = map[string]map[string]bool{}
+// readSchema finds out which tables and columns there are, and the schema.
+func (f *tsStore) readSchema() error {
+	f.columns = map[string]map[string]bool{}
 	keys := map[string][]string{}
-	if err := f.c.Query(func(r tables.Row) error {
+	if err := f.conn.Query(func(r tables.Row) error {
 		table := r.Text(0)
-		if f.have[table] == nil {
-			f.have[table] = map[string]bool{}
+		if f.columns[table] == nil {
+			f.columns[table] = map[string]bool{}
 		}
-		f.have[table][r.Text(1)] = true
+		f.columns[table][r.Text(1)] = true
 		if r.Int(2) > 0 {
 			keys[table] = append(keys[table], r.Text(1))
 		}
@@ -150,28 +150,28 @@ func (f *foreign) look() error {
 		WHERE s.type = 'table' AND s.name NOT LIKE 'sqlite!_%' ESCAPE '!' ORDER BY s.name, c.pk LIMIT 10000`); err != nil {
 		return err
 	}
-	if !f.have["meta"]["k"] || !f.have["meta"]["v"] {
+	if !f.columns["meta"]["k"] || !f.columns["meta"]["v"] {
 		return notImportable(f.path, "it has no table meta; use the relay.db of a TypeScript AgentMBX relay")
 	}
 	version := ""
-	if _, err := f.c.One(func(r tables.Row) { version = r.Text(0) }, "SELECT substr(v, 1, 20) FROM meta WHERE k = 'schema_version'"); err != nil {
+	if _, err := f.conn.One(func(r tables.Row) { version = r.Text(0) }, "SELECT substr(v, 1, 20) FROM meta WHERE k = 'schema_version'"); err != nil {
 		return err
 	}
 	if _, err := fmt.Sscanf(version, "%d", &f.schema); err != nil || f.schema < 1 || fmt.Sprint(f.schema) != version {
 		return notImportable(f.path, "its schema_version is %.20q; expected 1 or 2", version)
 	}
-	if f.schema > tsSchema {
-		return fmt.Errorf("%s: %w: it has schema %d of the TypeScript relay, but this binary supports up to %d; use a newer agentmbx", f.path, dbfile.ErrNewerSchema, f.schema, tsSchema)
+	if f.schema > newestTSSchema {
+		return fmt.Errorf("%s: %w: it has schema %d of the TypeScript relay, but this binary supports up to %d; use a newer agentmbx", f.path, dbfile.ErrNewerSchema, f.schema, newestTSSchema)
 	}
 	for _, t := range tsTables {
-		if f.have[t.name] == nil {
-			if t.from <= f.schema {
+		if f.columns[t.name] == nil {
+			if t.since <= f.schema {
 				return notImportable(f.path, "it has no table %s", t.name)
 			}
 			continue
 		}
 		for _, c := range t.columns {
-			if c.from <= f.schema && !f.have[t.name][c.name] {
+			if c.since <= f.schema && !f.columns[t.name][c.name] {
 				return notImportable(f.path, "table %s has no column %s", t.name, c.name)
 			}
 		}
@@ -182,9 +182,9 @@ func (f *foreign) look() error {
 	return nil
 }
 
-// unknown lists what stays behind: tables and columns that are not known here.
-func (f *foreign) unknown() (list []string) {
-	for table, columns := range f.have {
+// unknownObjects lists what stays behind: tables and columns that are not known here.
+func (f *tsStore) unknownObjects() (list []string) {
+	for table, columns := range f.columns {
 		t, ok := tsTables[table]
 		if !ok {
 			list = append(list, fmt.Sprintf("table %.60q", table))
@@ -199,17 +199,17 @@ func (f *foreign) unknown() (list []string) {
 	return list
 }
 
-// integrity has SQLite look over the file.
-func (f *foreign) integrity() error {
+// checkIntegrity has SQLite look over the file.
+func (f *tsStore) checkIntegrity() error {
 	var faults []string
 	failedReads := sqliteos.FailedReads()
-	if err := f.c.Query(func(r tables.Row) error {
+	if err := f.conn.Query(func(r tables.Row) error {
 		if r.Text(0) != "ok" {
 			faults = append(faults, r.Text(0))
 		}
 		return nil
 	}, "PRAGMA integrity_check(3)"); err != nil {
-		return foreignError(f.path, err)
+		return translateSourceError(f.path, err)
 	}
 	if len(faults) > 0 && sqliteos.FailedReads() != failedReads {
 		return dbfile.ErrUnreadPages
@@ -219,48 +219,48 @@ func (f *foreign) integrity() error {
 	return nil
 }
 
-// count counts the rows of all that will be read.
-func (f *foreign) count() (total int64, err error) {
+// countRows counts the rows of all that will be read.
+func (f *tsStore) countRows() (total int64, err error) {
 	for name := range tsTables {
-		if f.have[name] == nil {
+		if f.columns[name] == nil {
 			continue
 		}
-		if _, err := f.c.One(func(r tables.Row) { total += r.Int(0) }, "SELECT count(*) FROM "+name); err != nil {
-			return 0, foreignError(f.path, err)
+		if _, err := f.conn.One(func(r tables.Row) { total += r.Int(0) }, "SELECT count(*) FROM "+name); err != nil {
+			return 0, translateSourceError(f.path, err)
 		}
 	}
 	return total, nil
 }
 
-// rows calls each for the rows of a table, in the order of its primary key. A
+// eachRow calls each for the rows of a table, in the order of its primary key. A
 // value over its column's bound is never loaded. A table that is not there has
 // none.
-func (f *foreign) rows(ctx context.Context, table string, each func(r *tsRow) error) error {
+func (f *tsStore) eachRow(ctx context.Context, table string, each func(r *tsRow) error) error {
 	t := tsTables[table]
-	if f.have[table] == nil {
+	if f.columns[table] == nil {
 		return nil
 	}
-	r := &tsRow{f: f, t: &t}
-	var columns, over []string
+	r := &tsRow{source: f, table: &t}
+	var columns, tooLarge []string
 	for _, c := range t.columns {
-		if !f.have[table][c.name] {
+		if !f.columns[table][c.name] {
 			columns = append(columns, "NULL")
 			continue
 		}
 		// Beside the bound, it hides the declared type, by which the driver might convert.
-		columns = append(columns, fmt.Sprintf("CASE WHEN octet_length(%s) > %d THEN NULL ELSE %[1]s END", c.name, c.most))
-		over = append(over, fmt.Sprintf("WHEN octet_length(%s) > %d THEN '%[1]s'", c.name, c.most))
+		columns = append(columns, fmt.Sprintf("CASE WHEN octet_length(%s) > %d THEN NULL ELSE %[1]s END", c.name, c.maxBytes))
+		tooLarge = append(tooLarge, fmt.Sprintf("WHEN octet_length(%s) > %d THEN '%[1]s'", c.name, c.maxBytes))
 	}
-	columns = append(columns, "CASE "+strings.Join(over, " ")+" END")
-	err := f.c.Query(func(v tables.Row) error {
+	columns = append(columns, "CASE "+strings.Join(tooLarge, " ")+" END")
+	err := f.conn.Query(func(v tables.Row) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		r.n, r.v, r.err = r.n+1, v, nil
+		r.index, r.values, r.err = r.index+1, v, nil
 		if big, ok := v[len(t.columns)].(string); ok {
-			return r.bad(big, "too large")
+			return r.reject(big, "too large")
 		}
 		return each(r)
 	}, "SELECT "+strings.Join(columns, ", ")+" FROM "+table+" ORDER BY "+t.key)
-	return foreignError(f.path, err)
+	return translateSourceError(f.path, err)
 }

@@ -37,10 +37,10 @@ type Job struct {
 	Step      func(name string)                   // for tests: reports each finished step
 	Fault     func(query string, done bool) error // for tests: fails a statement
 
-	source  *foreign
-	scratch string      // the folder with a copy of the source, if one was made
-	was     os.FileInfo // of real, when it was opened
-	real    string      // File without symbolic links, because SQLite looks for the WAL there
+	source     *tsStore
+	scratch    string      // the folder with a copy of the source, if one was made
+	sourceInfo os.FileInfo // of real, when it was opened
+	realPath   string      // File without symbolic links, because SQLite looks for the WAL there
 }
 
 // Result describes an import. It is stored in the relay log under "import".
@@ -73,16 +73,16 @@ type Result struct {
 	Warnings      []string  `json:"warnings,omitempty"`
 }
 
-// freshBeat is how old the last heartbeat is of a relay that has surely ended:
+// minHeartbeatAge is how old the last heartbeat is of a relay that has surely ended:
 // three times as old as its relay would let it become.
-const freshBeat = 90 * time.Second
+const minHeartbeatAge = 90 * time.Second
 
 // Build writes the new store to path in one transaction, checks it and syncs it. It fails
 // if the source has changed since Open.
-func (o *Job) Build(ctx context.Context, path string) (did Result, err error) {
+func (o *Job) Build(ctx context.Context, path string) (result Result, err error) {
 	file, err := owner.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
-		return did, err
+		return result, err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
 	o.Step("begun")
@@ -90,12 +90,12 @@ func (o *Job) Build(ctx context.Context, path string) (did Result, err error) {
 	c, err := dbfile.Open(path, "rw", []string{"page_size(" + fmt.Sprint(dbfile.PageSize) + ")", "auto_vacuum(incremental)", "journal_mode(off)",
 		"synchronous(off)", "trusted_schema(off)", "temp_store(file)", "cache_size(-32768)", "locking_mode(exclusive)"})
 	if err != nil {
-		return did, err
+		return result, err
 	}
 	c.Fault = o.Fault
 	err = c.During(ctx, func() error {
-		return o.source.c.During(ctx, func() (err error) {
-			did, err = o.fill(ctx, o.source, c)
+		return o.source.conn.During(ctx, func() (err error) {
+			result, err = o.fillStore(ctx, o.source, c)
 			if err != nil {
 				return err
 			}
@@ -112,62 +112,62 @@ func (o *Job) Build(ctx context.Context, path string) (did Result, err error) {
 		err = dbfile.TranslateError(err, path)
 	}
 	if err := errors.Join(err, c.Close()); err != nil {
-		return did, err
+		return result, err
 	}
 	o.Step("checked")
 	err = file.Sync()
 	o.Step("synced")
 	if err != nil {
-		return did, err
+		return result, err
 	}
-	return did, o.unchanged()
+	return result, o.checkUnchanged()
 }
 
-// fill makes the schema and copies everything.
-func (o *Job) fill(ctx context.Context, f *foreign, c *tables.Conn) (did Result, err error) {
-	m, err := f.meta(ctx)
+// fillStore makes the schema and copies everything.
+func (o *Job) fillStore(ctx context.Context, f *tsStore, c *tables.Conn) (result Result, err error) {
+	m, err := f.readMeta(ctx)
 	if err != nil {
-		return did, err
+		return result, err
 	}
 	now := o.Now().UTC().Truncate(time.Millisecond)
 	if m.key != o.Key {
-		return did, fmt.Errorf("%s: %w: it belongs to %s, but the given key is %s", f.path, dbfile.ErrOtherKey, m.key.Fingerprint(), o.Key.Fingerprint())
+		return result, fmt.Errorf("%s: %w: it belongs to %s, but the given key is %s", f.path, dbfile.ErrOtherKey, m.key.Fingerprint(), o.Key.Fingerprint())
 	}
-	if age := now.Sub(m.heartbeat); !m.heartbeat.IsZero() && age < freshBeat && !o.Force {
+	if age := now.Sub(m.heartbeat); !m.heartbeat.IsZero() && age < minHeartbeatAge && !o.Force {
 		if age < 0 { // no wait makes it older
-			return did, fmt.Errorf("%s: %w: its last heartbeat is %s in the future; stop that relay and check both clocks, then use --force",
+			return result, fmt.Errorf("%s: %w: its last heartbeat is %s in the future; stop that relay and check both clocks, then use --force",
 				f.path, ErrInUse, (-age).Round(time.Second))
 		}
-		return did, fmt.Errorf("%s: %w: its last heartbeat was %s ago; stop that relay first and wait %s, or use --force if it has already stopped",
-			f.path, ErrInUse, age.Round(time.Second), freshBeat)
+		return result, fmt.Errorf("%s: %w: its last heartbeat was %s ago; stop that relay first and wait %s, or use --force if it has already stopped",
+			f.path, ErrInUse, age.Round(time.Second), minHeartbeatAge)
 	}
 	o.Progress("checking the source", 0, 1)
-	if err := f.integrity(); err != nil {
-		return did, err
+	if err := f.checkIntegrity(); err != nil {
+		return result, err
 	}
 	if err := dbfile.Migrate(c, dbfile.MigrateOptions{Key: o.Key, Now: func() time.Time { return now }}); err != nil {
-		return did, err
+		return result, err
 	}
-	total, err := f.count()
+	total, err := f.countRows()
 	if err != nil {
-		return did, err
+		return result, err
 	}
-	did = Result{V: 1, Type: "relay-import", At: now, Actor: o.Actor, Source: f.path, Schema: f.schema, RelayKey: m.key.String(),
-		Fingerprint: m.key.Fingerprint(), Epoch: m.epoch, LastSign: m.heartbeat, RestoredPaths: int64(len(m.paths)), Warnings: m.warnings(f, now)}
+	result = Result{V: 1, Type: "relay-import", At: now, Actor: o.Actor, Source: f.path, Schema: f.schema, RelayKey: m.key.String(),
+		Fingerprint: m.key.Fingerprint(), Epoch: m.epoch, LastSign: m.heartbeat, RestoredPaths: int64(len(m.paths)), Warnings: m.listWarnings(f, now)}
 	if err := c.Run("BEGIN IMMEDIATE"); err != nil {
-		return did, err
+		return result, err
 	}
-	i := importer{ctx: ctx, f: f, t: tables.NewTx(c, func() int64 { return 1 << 62 }, nil), did: &did, now: now, step: o.Step,
-		tick: func(done int64) { o.Progress("importing", done, total) }}
-	if err := i.all(m); err != nil {
-		return did, err
+	i := importer{ctx: ctx, source: f, tx: tables.NewTx(c, func() int64 { return 1 << 62 }, nil), result: &result, now: now, step: o.Step,
+		progress: func(done int64) { o.Progress("importing", done, total) }}
+	if err := i.copyAll(m); err != nil {
+		return result, err
 	}
-	receipt, err := json.Marshal(did)
+	receipt, err := json.Marshal(result)
 	if err != nil {
-		return did, err
+		return result, err
 	}
-	if err := i.t.AppendLog(now, "import", receipt); err != nil {
-		return did, err
+	if err := i.tx.AppendLog(now, "import", receipt); err != nil {
+		return result, err
 	}
-	return did, c.Run("COMMIT")
+	return result, c.Run("COMMIT")
 }
