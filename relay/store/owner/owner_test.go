@@ -148,7 +148,7 @@ func TestStoresAreWrittenByOwner(t *testing.T) {
 	makes := regexp.MustCompile(`os\.(Create|CreateTemp|WriteFile|Mkdir|MkdirAll|MkdirTemp)\(|os\.OpenFile\(.*O_CREATE`)
 	allowed := map[string]string{"sqlite/import.go": `os.MkdirTemp("", `} // a preview, which writes elsewhere
 	seen := 0
-	for _, dir := range []string{"../..", "../sqlite", "../../../backup", "../../../backup/drill"} {
+	for _, dir := range []string{"../..", "../sqlite", "../sqlite/internal/*", "../../../backup", "../../../backup/drill"} {
 		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		if err != nil {
 			t.Fatal(err)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -70,15 +69,8 @@ func differing(a, b Contents) (names []string) {
 func TestContentsOfACopy(t *testing.T) {
 	t.Parallel()
 	s := fullStore(t)
-	path := filepath.Join(t.TempDir(), "copy.db")
-	if err := s.Copy(t.Context(), path, CopyOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	f, err := OpenFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
+	path := mustCopy(t, s, CopyOptions{})
+	f := openFile(t, path)
 	told := int64(0)
 	want := mustContents(t, s, Look{Wires: true, Progress: func(n int64) { told = n }})
 	for _, wires := range []bool{false, true} {
@@ -198,18 +190,11 @@ func TestContentsExcept(t *testing.T) {
 func TestLongReadsEndWithTheirContext(t *testing.T) {
 	t.Parallel()
 	s := fullStore(t)
-	path := filepath.Join(t.TempDir(), "copy.db")
-	if err := s.Copy(t.Context(), path, CopyOptions{}); err != nil {
-		t.Fatal(err)
-	}
-	f, err := OpenFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
+	path := mustCopy(t, s, CopyOptions{})
+	f := openFile(t, path)
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
-	_, err = f.Contents(ctx, Look{})
+	_, err := f.Contents(ctx, Look{})
 	for what, err := range map[string]error{"contents": err, "check": f.Check(ctx)} {
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("%s: got %v; want context.Canceled", what, err)

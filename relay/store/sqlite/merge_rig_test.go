@@ -151,10 +151,7 @@ func replaced(t *testing.T, before, after story) (copied, current string) {
 	o := testOptions(t.TempDir())
 	s := mustOpen(t, o)
 	tell(t, s, before)
-	copied = filepath.Join(t.TempDir(), "copy.db")
-	if err := s.Copy(t.Context(), copied, CopyOptions{}); err != nil {
-		t.Fatal(err)
-	}
+	copied = mustCopy(t, s, CopyOptions{})
 	tell(t, s, after)
 	checkedClose(t, s)
 	return copied, foldedAt(t, o.Dir)

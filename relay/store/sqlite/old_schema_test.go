@@ -10,30 +10,15 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
 // changed is a dumped store that a statement has changed, at rest.
 func changed(t *testing.T, dump string, queries ...string) string {
 	t.Helper()
-	path := foldedAt(t, restoreDump(t, dump))
-	c, err := dbfile.Open(path, "rw", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, q := range queries {
-		if _, err := c.Exec(q); err != nil {
-			t.Fatalf("%s: %v", q, err)
-		}
-	}
-	if err := c.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := Fold(path); err != nil {
-		t.Fatal(err)
-	}
-	return path
+	dir := restoreDump(t, dump)
+	execFile(t, dir, queries...)
+	return foldedAt(t, dir)
 }
 
 func openFile(t *testing.T, path string) *File {

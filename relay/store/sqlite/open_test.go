@@ -232,10 +232,8 @@ func TestRefusals(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, q := range append(sql, "PRAGMA journal_mode=DELETE") {
-			if err := c.Query(func(row) error { return nil }, q); err != nil {
-				t.Fatalf("%s: %v", q, err)
-			}
+		if err := c.Drain(append(sql, "PRAGMA journal_mode=DELETE")...); err != nil {
+			t.Fatal(err)
 		}
 		if err := c.Close(); err != nil {
 			t.Fatal(err)
@@ -358,10 +356,8 @@ func TestHalfMadeStoreIsCompleted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, q := range dbfile.NewStorePragmas {
-		if err := c.Query(func(row) error { return nil }, q); err != nil {
-			t.Fatal(err)
-		}
+	if err := c.Drain(dbfile.NewStorePragmas...); err != nil {
+		t.Fatal(err)
 	}
 	if err := c.Close(); err != nil {
 		t.Fatal(err)

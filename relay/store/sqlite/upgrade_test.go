@@ -172,17 +172,7 @@ func TestNoMigrationWithoutACopy(t *testing.T) {
 func TestRepeatedUpgradeKeepsOneCopy(t *testing.T) {
 	t.Parallel()
 	o := testOptions(restoreDump(t, schema6))
-	exec := func(query string) {
-		c, err := dbfile.Open(filepath.Join(o.Dir, FileName), "rw", nil)
-		if err == nil {
-			_, err = c.Exec(query)
-			err = errors.Join(err, c.Close())
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	exec("CREATE TABLE policies (blocks_schema_8)")
+	execFile(t, o.Dir, "CREATE TABLE policies (blocks_schema_8)")
 	o.Upgrade.Verify = func(context.Context, string) error { return nil }
 	if _, err := Open(t.Context(), o); err == nil || !strings.Contains(err.Error(), "policies") {
 		t.Fatalf("got %v; want the migration to fail", err)
@@ -192,7 +182,7 @@ func TestRepeatedUpgradeKeepsOneCopy(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(o.Dir, UpgradeCopyPrefix+"copy.partial"), []byte("torn"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	exec("DROP TABLE policies; INSERT INTO ops (at, op, receipt) VALUES (1, 'by the previous release', '{}')")
+	execFile(t, o.Dir, "DROP TABLE policies; INSERT INTO ops (at, op, receipt) VALUES (1, 'by the previous release', '{}')")
 	before := contentAt(t, o.Dir, nil)
 	o.Upgrade.Verify = nil
 	o.Free = func(string) (int64, int64, error) { return 100 * dedupRewriteBytes, 1 << 30, nil }
