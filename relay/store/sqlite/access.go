@@ -102,14 +102,14 @@ type LiftedDenial = tables.Tombstone
 // Access returns the store's access record, read from one snapshot.
 func (s *Store) Access(ctx context.Context) (a Access, err error) {
 	err = s.View(ctx, func(r store.Reader) (err error) {
-		a, err = access(r.(reader))
+		a, err = readAccess(r.(reader))
 		return err
 	})
 	return a, err
 }
 
-// access reads the record of a store of any schema.
-func access(r reader) (Access, error) {
+// readAccess reads the record of a store of any schema.
+func readAccess(r reader) (Access, error) {
 	a, err := merge.ReadAccess(r)
 	if err != nil {
 		return Access{}, err
@@ -168,7 +168,7 @@ func (a Access) Validate() error {
 	}
 	next := map[wire.PublicKey]wire.PublicKey{}
 	for i, r := range a.Rotations {
-		if _, twice := next[r.Old]; twice || !r.valid() {
+		if _, twice := next[r.Old]; twice || !r.isValid() {
 			return fmt.Errorf("rotation %d is incomplete or repeats a key", i+1)
 		}
 		next[r.Old] = r.New
@@ -177,7 +177,7 @@ func (a Access) Validate() error {
 		return errors.New("its rotations form a cycle")
 	}
 	for i, p := range a.Published {
-		if !p.valid() || p.Publisher.IsZero() {
+		if !p.isValid() || p.Publisher.IsZero() {
 			return fmt.Errorf("published rotation %d is incomplete", i+1)
 		}
 	}
@@ -204,7 +204,7 @@ func (a Access) Validate() error {
 	return nil
 }
 
-func (r AccessRotation) valid() bool {
+func (r AccessRotation) isValid() bool {
 	return !r.Old.IsZero() && !r.New.IsZero() && r.Old != r.New && len(r.Record) > 0 && validTimes(r.At)
 }
 

@@ -23,12 +23,12 @@ func accessOf(t *testing.T, s *Store) (a Access) {
 	return a
 }
 
-// history applies the steps to one store. After each it takes a backup and a record.
-func history(t *testing.T, steps ...story) (backups []string, records []Access) {
+// backupsAndRecords applies the steps to one store. After each it takes a backup and a record.
+func backupsAndRecords(t *testing.T, steps ...storeChange) (backups []string, records []Access) {
 	t.Helper()
 	s := mustOpen(t, testOptions(t.TempDir()))
 	for _, step := range steps {
-		tell(t, s, step)
+		applyChanges(t, s, step)
 		path := filepath.Join(t.TempDir(), "copy.db")
 		if err := s.Copy(t.Context(), path, CopyOptions{}); err != nil {
 			t.Fatal(err)
@@ -38,16 +38,16 @@ func history(t *testing.T, steps ...story) (backups []string, records []Access) 
 	return backups, records
 }
 
-func duplicate(t *testing.T, path string) string {
+func copyOfFile(t *testing.T, path string) string {
 	t.Helper()
 	to := filepath.Join(t.TempDir(), "copy.db")
 	writeFile(t, to, readFile(t, path))
 	return to
 }
 
-func block(fp string) story { return denial4(fp, "operator", "why") }
+func blockHost(fp string) storeChange { return addDenial(fp, "operator", "why") }
 
-func unblock(id int64) story { return func(tx store.Tx) error { return tx.RemoveDenial(id) } }
+func unblockHost(id int64) storeChange { return func(tx store.Tx) error { return tx.RemoveDenial(id) } }
 
 func wantDenied(t *testing.T, r store.Reader, want ...string) {
 	t.Helper()
@@ -63,11 +63,11 @@ func wantDenied(t *testing.T, r store.Reader, want ...string) {
 func TestAccessFormat(t *testing.T) {
 	t.Parallel()
 	published := func(tx store.Tx) error {
-		return tx.(*txOfTest).PublishRotations(key("alpha"), []store.Rotation{{Old: key("old"), New: key("alpha"), Name: "alpha", Record: []byte("link"), At: early}})
+		return tx.(*rawTx).PublishRotations(key("alpha"), []store.Rotation{{Old: key("old"), New: key("alpha"), Name: "alpha", Record: []byte("link"), At: early}})
 	}
-	_, records := history(t,
-		all(hosts, revoke("gamma", late), rotated("beta", "beta2", late), published, block("aa"), block("bb"), unblock(1), listTaken("one", early)),
-		all(pushed("beta2", "alpha", "m1"), enrol("delta"), logged("backup", "{}", late)))
+	_, records := backupsAndRecords(t,
+		inSequence(enrolThreeHosts, revokeHost("gamma", late), rotateKey("beta", "beta2", late), published, blockHost("aa"), blockHost("bb"), unblockHost(1), putDenyList("one", early)),
+		inSequence(pushItem("beta2", "alpha", "m1"), enrolHost("delta"), appendLog("backup", "{}", late)))
 	want, err := os.ReadFile("testdata/access_v1.json")
 	for i, a := range records {
 		if got, _ := json.MarshalIndent(a, "", "  "); string(got)+"\n" != string(want) {
@@ -79,10 +79,10 @@ func TestAccessFormat(t *testing.T) {
 // Whichever of the backup, the records and the current store is newest decides.
 func TestAccessMergesInAnyOrder(t *testing.T) {
 	t.Parallel()
-	backups, records := history(t,
-		all(hosts, pushed("beta", "alpha", "m1"), block("lifted"), block("kept"), block("again")),
-		all(rotated("beta", "beta2", late), unblock(3), block("brief")),
-		all(rotated("beta2", "beta3", late), revoke("gamma", late), unblock(1), unblock(4), block("again"), listTaken("one", early)))
+	backups, records := backupsAndRecords(t,
+		inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), blockHost("lifted"), blockHost("kept"), blockHost("again")),
+		inSequence(rotateKey("beta", "beta2", late), unblockHost(3), blockHost("brief")),
+		inSequence(rotateKey("beta2", "beta3", late), revokeHost("gamma", late), unblockHost(1), unblockHost(4), blockHost("again"), putDenyList("one", early)))
 	for _, tt := range []struct {
 		name            string
 		backup, current int // -1: no current store
@@ -104,17 +104,17 @@ func TestAccessMergesInAnyOrder(t *testing.T) {
 			if tt.current >= 0 {
 				current = backups[tt.current]
 			}
-			s, done := renewed(t, duplicate(t, backups[tt.backup]), current, r)
+			s, done := mustRenew(t, copyOfFile(t, backups[tt.backup]), current, r)
 			if got := [4]int{done.Revocations, done.Rotations, done.Denials, done.DenyLists}; got != tt.want {
 				t.Errorf("counts: got %v; want %v", got, tt.want)
 			}
-			looks(t, s, func(r store.Reader) error {
+			mustView(t, s, func(r store.Reader) error {
 				for label, live := range map[string]bool{"alpha": true, "beta": false, "beta2": false, "beta3": true, "gamma": false} {
 					wantLive(t, r, label, live)
 				}
 				wantQueue(t, r, "beta3", "m1")
 				wantDenied(t, r, "again", "client of one", "host of one", "kept")
-				wantListTaken(t, r, "one", early)
+				wantDenyList(t, r, "one", early)
 				return nil
 			})
 			if got := accessOf(t, s); got.LastDenial < records[2].LastDenial || len(got.Lifted) != 3 {
@@ -127,15 +127,15 @@ func TestAccessMergesInAnyOrder(t *testing.T) {
 // Two stores restored from one backup reuse denial ids and may disagree about a key.
 func TestAccessOfDivergedStores(t *testing.T) {
 	t.Parallel()
-	backups, lost := history(t, all(hosts, pushed("beta", "alpha", "m1")), all(block("aa"), block("bb"), unblock(1), revoke("beta", early)))
-	s, _ := renewed(t, duplicate(t, backups[0]), "", Renewal{})
-	tell(t, s, block("cc"), rotated("beta", "thief", late))
+	backups, lost := backupsAndRecords(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1")), inSequence(blockHost("aa"), blockHost("bb"), unblockHost(1), revokeHost("beta", early)))
+	s, _ := mustRenew(t, copyOfFile(t, backups[0]), "", Renewal{})
+	applyChanges(t, s, blockHost("cc"), rotateKey("beta", "thief", late))
 	records := []Access{lost[1], accessOf(t, s)}
 	for range 2 {
-		s, _ := renewed(t, duplicate(t, backups[0]), "", Renewal{Access: records})
-		again, _ := renewed(t, duplicate(t, backups[0]), "", Renewal{Access: []Access{accessOf(t, s)}})
+		s, _ := mustRenew(t, copyOfFile(t, backups[0]), "", Renewal{Access: records})
+		again, _ := mustRenew(t, copyOfFile(t, backups[0]), "", Renewal{Access: []Access{accessOf(t, s)}})
 		for _, s := range []*Store{s, again} {
-			looks(t, s, func(r store.Reader) error {
+			mustView(t, s, func(r store.Reader) error {
 				wantDenied(t, r, "bb", "cc")
 				wantLive(t, r, "beta", false)
 				wantLive(t, r, "thief", false)
@@ -149,10 +149,10 @@ func TestAccessOfDivergedStores(t *testing.T) {
 
 func TestAccessChainAcrossSources(t *testing.T) {
 	t.Parallel()
-	backups, first := history(t, all(hosts, pushed("beta", "alpha", "m1")), rotated("beta", "beta2", late))
-	_, second := history(t, all(enrol("beta2"), rotated("beta2", "beta3", early)))
-	s, _ := renewed(t, backups[0], "", Renewal{Access: []Access{second[0], first[1]}})
-	looks(t, s, func(r store.Reader) error {
+	backups, first := backupsAndRecords(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1")), rotateKey("beta", "beta2", late))
+	_, second := backupsAndRecords(t, inSequence(enrolHost("beta2"), rotateKey("beta2", "beta3", early)))
+	s, _ := mustRenew(t, backups[0], "", Renewal{Access: []Access{second[0], first[1]}})
+	mustView(t, s, func(r store.Reader) error {
 		wantLive(t, r, "beta3", true)
 		wantQueue(t, r, "beta3", "m1")
 		return nil
@@ -161,7 +161,7 @@ func TestAccessChainAcrossSources(t *testing.T) {
 
 func TestMalformedAccessChangesNothing(t *testing.T) {
 	t.Parallel()
-	backups, records := history(t, hosts, all(revoke("gamma", late), rotated("beta", "beta2", late), listTaken("one", early)))
+	backups, records := backupsAndRecords(t, enrolThreeHosts, inSequence(revokeHost("gamma", late), rotateKey("beta", "beta2", late), putDenyList("one", early)))
 	was := readFile(t, backups[0])
 	good, _ := json.Marshal(records[1])
 	for name, change := range map[string]func(*Access){
@@ -184,7 +184,7 @@ func TestMalformedAccessChangesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		change(&a)
-		_, err := Renew(t.Context(), backups[0], backups[1], Renewal{Epoch: "e", At: restored, Access: []Access{records[1], a}})
+		_, err := Renew(t.Context(), backups[0], backups[1], Renewal{Epoch: "e", At: restoreTime, Access: []Access{records[1], a}})
 		if err == nil || !strings.Contains(err.Error(), "revocation record 2 of 2") || errors.Is(err, ErrReplaced) || !slices.Equal(was, readFile(t, backups[0])) {
 			t.Errorf("%s: got %v; want an error about the record and an unchanged file", name, err)
 		}

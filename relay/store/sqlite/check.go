@@ -23,8 +23,8 @@ func (s *Store) readAll(ctx context.Context, fn func(*conn) error) error {
 			return err
 		}
 		defer func() { err = errors.Join(err, c.Close()) }()
-		defer func() { s.noteError(err) }()
-		return s.snapshot(c, func(store.Reader) error {
+		defer func() { s.recordDamage(err) }()
+		return s.withSnapshot(c, func(store.Reader) error {
 			return c.During(ctx, func() error { return fn(c) })
 		})
 	})

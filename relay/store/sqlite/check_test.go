@@ -110,7 +110,7 @@ func TestCheckFindsFaults(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer st.Close()
-			if err := st.send(t.Context(), &call{direct: func(c *conn) error { _, err := c.Exec(tt.sql); return err }}); err != nil {
+			if err := st.submitCall(t.Context(), &call{direct: func(c *conn) error { _, err := c.Exec(tt.sql); return err }}); err != nil {
 				t.Fatalf("%s: %v", tt.sql, err)
 			}
 			err = st.Check(t.Context())
@@ -131,11 +131,11 @@ func TestCheckFindsFaults(t *testing.T) {
 func TestCheckWhile(t *testing.T) {
 	t.Parallel()
 	for _, dump := range releasedSchemas(t) {
-		err := openFile(t, changed(t, dump, "UPDATE items SET wire = x'00'")).CheckWhile(t.Context(), func(ctx context.Context) { <-ctx.Done() })
+		err := openFile(t, modifiedDump(t, dump, "UPDATE items SET wire = x'00'")).CheckWhile(t.Context(), func(ctx context.Context) { <-ctx.Done() })
 		if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "item size") {
 			t.Errorf("%s, damaged: got %v; want the wrong size", dump, err)
 		}
-		f := openFile(t, changed(t, dump))
+		f := openFile(t, modifiedDump(t, dump))
 		var during error
 		err = f.CheckWhile(t.Context(), func(ctx context.Context) {
 			removed := os.Remove(f.db.Path)
@@ -156,9 +156,9 @@ func TestRenewChecksItsResult(t *testing.T) {
 		"UPDATE shares SET bytes = bytes + 1":                                   "sender share counter",
 		"PRAGMA ignore_check_constraints = on; UPDATE items SET kind = 'other'": "CHECK constraint failed",
 	} {
-		for _, current := range []string{"", changed(t, dump)} {
+		for _, current := range []string{"", modifiedDump(t, dump)} {
 			for _, disposable := range []bool{false, true} {
-				_, err := Renew(t.Context(), changed(t, dump, damage), current, Renewal{Epoch: "e", At: restored, Disposable: disposable})
+				_, err := Renew(t.Context(), modifiedDump(t, dump, damage), current, Renewal{Epoch: "e", At: restoreTime, Disposable: disposable})
 				if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), want) || errors.Is(err, ErrReplaced) != (current != "") {
 					t.Errorf("%s, merging %q, disposable %v: got %v; want %q", damage, current, disposable, err, want)
 				}

@@ -13,10 +13,10 @@ import (
 // are; one whose COMMIT fails is told of as failed.
 func TestCommitted(t *testing.T) {
 	t.Parallel()
-	var told []Commit // by the writer, read after its answer
+	var reported []Commit // by the writer, read after its answer
 	var fail atomic.Bool
 	o := testOptions(t.TempDir())
-	o.Committed = func(c Commit) { told = append(told, c) }
+	o.Committed = func(c Commit) { reported = append(reported, c) }
 	o.fault = func(query string, done bool) error {
 		if fail.Load() && !done && strings.HasPrefix(query, "COMMIT") {
 			return errors.New("the disk is gone")
@@ -32,22 +32,22 @@ func TestCommitted(t *testing.T) {
 	if err := s.Update(t.Context(), nothing); err != nil {
 		t.Fatal(err)
 	}
-	if len(told) != 1 || told[0].Calls != 1 || told[0].Err || told[0].Sync <= 0 || told[0].Took < told[0].Sync {
-		t.Fatalf("got %+v; want one commit of one caller, with its times", told)
+	if len(reported) != 1 || reported[0].Calls != 1 || reported[0].Err || reported[0].Sync <= 0 || reported[0].Took < reported[0].Sync {
+		t.Fatalf("got %+v; want one commit of one caller, with its times", reported)
 	}
 	refusal := errors.New("the caller's own")
 	if err := s.Update(t.Context(), func(store.Tx) error { return refusal }); !errors.Is(err, refusal) {
 		t.Fatalf("got %v; want the caller's own error", err)
 	}
-	if len(told) != 2 || told[1].Err {
-		t.Fatalf("got %+v; want a second one that did not fail: a caller's error is its own", told)
+	if len(reported) != 2 || reported[1].Err {
+		t.Fatalf("got %+v; want a second one that did not fail: a caller's error is its own", reported)
 	}
 	fail.Store(true)
 	if err := s.Update(t.Context(), nothing); err == nil {
 		t.Fatal("got nil; want an error")
 	}
 	fail.Store(false)
-	if len(told) != 3 || !told[2].Err {
-		t.Fatalf("got %+v; want a third one that failed", told)
+	if len(reported) != 3 || !reported[2].Err {
+		t.Fatalf("got %+v; want a third one that failed", reported)
 	}
 }

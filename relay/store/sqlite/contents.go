@@ -69,9 +69,9 @@ type Look struct {
 
 const maxQueues = 100 // that Contents names
 
-// parts lists how each part is read. keys are the columns that hold a host's key,
+// partQueries lists how each part is read. keys are the columns that hold a host's key,
 // since is the first schema that has the table.
-var parts = []struct {
+var partQueries = []struct {
 	name          string
 	columns, from string
 	order         string
@@ -102,28 +102,28 @@ var parts = []struct {
 
 // Contents reads the file in full.
 func (f *File) Contents(ctx context.Context, l Look) (c Contents, err error) {
-	err = f.db.Read(ctx, func() error { c, err = contents(ctx, f.db.Conn, f.db.Info.Schema, l); return err })
+	err = f.db.Read(ctx, func() error { c, err = readContents(ctx, f.db.Conn, f.db.Info.Schema, l); return err })
 	return c, err
 }
 
 // Contents reads the store in full, over one snapshot.
 func (s *Store) Contents(ctx context.Context, l Look) (c Contents, err error) {
-	err = s.readAll(ctx, func(conn *conn) error { c, err = contents(ctx, conn, 0, l); return err })
+	err = s.readAll(ctx, func(conn *conn) error { c, err = readContents(ctx, conn, 0, l); return err })
 	return c, err
 }
 
-// contents reads what c sees; schema is 0 for the newest.
-func contents(ctx context.Context, c *conn, schema int, l Look) (Contents, error) {
+// readContents reads what c sees; schema is 0 for the newest.
+func readContents(ctx context.Context, c *conn, schema int, l Look) (Contents, error) {
 	out := Contents{Parts: map[string]Part{}}
 	except := map[wire.PublicKey]bool{}
 	for _, k := range l.Except {
 		except[k] = true
 	}
 	total := int64(0)
-	for _, p := range parts {
-		sum := summer{h: sha256.New(), later: p.later}
+	for _, p := range partQueries {
+		sum := partHasher{h: sha256.New(), optionalColumns: p.later}
 		if schema != 0 && schema < p.since {
-			out.put(p.name, p.since, sum)
+			out.addPart(p.name, p.since, sum)
 			continue
 		}
 		columns := c.EnrolmentQuery(p.columns)
@@ -143,32 +143,32 @@ func contents(ctx context.Context, c *conn, schema int, l Look) (Contents, error
 				}
 			}
 			if l.Wires && p.wires {
-				out.lookAtWire(r)
+				out.checkWire(r)
 				r = r[:len(r)-1]
 			}
-			out.note(p.name, r)
-			out.lookAtTimes(p.name, r, p.times)
-			sum.add(r)
+			out.countRow(p.name, r)
+			out.checkTimes(p.name, r, p.times)
+			sum.addRow(r)
 			return nil
 		}, "SELECT "+columns+" FROM "+p.from+" ORDER BY "+p.order)
 		if err != nil {
 			return out, err
 		}
-		out.put(p.name, p.since, sum)
+		out.addPart(p.name, p.since, sum)
 	}
 	return out, nil
 }
 
-// put notes the sum of a part. A store that has nothing of what came since schema 4
+// addPart notes the sum of a part. A store that has nothing of what came since schema 4
 // sums up as it did before: receipts of then are compared with it.
-func (c *Contents) put(name string, since int, sum summer) {
+func (c *Contents) addPart(name string, since int, sum partHasher) {
 	if since < 4 || sum.rows > 0 {
-		c.Parts[name] = sum.part()
+		c.Parts[name] = sum.toPart()
 	}
 }
 
-// lookAtWire compares the last column of an item's row with its hash.
-func (c *Contents) lookAtWire(r row) {
+// checkWire compares the last column of an item's row with its hash.
+func (c *Contents) checkWire(r row) {
 	if w := r.Bytes(len(r) - 1); sha256.Sum256(w) == r.Hash(6) && int64(len(w)) == r.Int(7) {
 		return
 	}
@@ -180,7 +180,7 @@ func (c *Contents) lookAtWire(r row) {
 // TimeInRange reports whether a time in Unix milliseconds is between 1970 and 9999.
 func TimeInRange(ms int64) bool { return dbfile.TimeInRange(ms) }
 
-func (c *Contents) lookAtTimes(part string, r row, columns []int) {
+func (c *Contents) checkTimes(part string, r row, columns []int) {
 	for _, i := range columns {
 		if r[i] == nil || TimeInRange(r.Int(i)) {
 			continue
@@ -195,7 +195,7 @@ func (c *Contents) lookAtTimes(part string, r row, columns []int) {
 // the runs, the alerts and when hosts were seen. table is one that has some.
 func (f *File) BadTimes(ctx context.Context) (n int64, table string, err error) {
 	err = f.db.Read(ctx, func() error {
-		for _, look := range []struct {
+		for _, check := range []struct {
 			table, bad string
 			since      int
 		}{
@@ -204,15 +204,15 @@ func (f *File) BadTimes(ctx context.Context) (n int64, table string, err error) 
 			{"last_seen", "at NOT BETWEEN 0 AND ?1", 3},
 			{"alerts", "at NOT BETWEEN 0 AND ?1", 5},
 		} {
-			if f.db.Info.Schema < look.since {
+			if f.db.Info.Schema < check.since {
 				continue
 			}
-			found, err := f.db.Conn.Int("SELECT count(*) FROM "+look.table+" WHERE "+look.bad, int64(dbfile.MaxTime))
+			found, err := f.db.Conn.Int("SELECT count(*) FROM "+check.table+" WHERE "+check.bad, int64(dbfile.MaxTime))
 			if err != nil {
 				return err
 			}
 			if found > 0 {
-				n, table = n+found, look.table
+				n, table = n+found, check.table
 			}
 		}
 		return nil
@@ -220,8 +220,8 @@ func (f *File) BadTimes(ctx context.Context) (n int64, table string, err error) 
 	return n, table, err
 }
 
-// note takes from a row what is told besides its part.
-func (c *Contents) note(part string, r row) {
+// countRow takes from a row what is told besides its part.
+func (c *Contents) countRow(part string, r row) {
 	switch {
 	case part == PartEnrolments && r[7] == nil:
 		c.Live++
@@ -235,21 +235,21 @@ func (c *Contents) note(part string, r row) {
 	}
 }
 
-// summer hashes rows, each value after its type and its length, so that no two
+// partHasher hashes rows, each value after its type and its length, so that no two
 // different lists of rows read the same. The columns that came later are left out
 // of a row that has nothing in any of them; such a row is followed by a key, and
 // no column of them holds one.
-type summer struct {
-	h     hash.Hash
-	rows  int64
-	later int
-	buf   []byte
+type partHasher struct {
+	h               hash.Hash
+	rows            int64
+	optionalColumns int
+	buf             []byte
 }
 
-func (s *summer) add(r row) {
+func (s *partHasher) addRow(r row) {
 	s.rows++
 	s.buf = s.buf[:0]
-	if first := len(r) - s.later; !slices.ContainsFunc(r[first:], func(v driver.Value) bool { return v != nil }) {
+	if first := len(r) - s.optionalColumns; !slices.ContainsFunc(r[first:], func(v driver.Value) bool { return v != nil }) {
 		r = r[:first]
 	}
 	for _, v := range r {
@@ -258,7 +258,7 @@ func (s *summer) add(r row) {
 	s.h.Write(s.buf)
 }
 
-func (s *summer) part() (p Part) {
+func (s *partHasher) toPart() (p Part) {
 	p.Rows = s.rows
 	s.h.Sum(p.Digest[:0])
 	return p

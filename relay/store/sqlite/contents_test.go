@@ -32,7 +32,7 @@ func fullStore(t *testing.T) *Store {
 		errs = append(errs, err, tx.Hold(key("b"), 3, at, "test", "why"),
 			tx.PutDenyList(store.DenyList{ID: "jti", Source: "s", IAT: at, Expires: at}), tx.AddAlert(store.Alert{At: at, Kind: "k", Text: "not told yet"}),
 			tx.PutDelivery(store.Delivery{ID: "01", Channel: "ops", Kind: "k", Text: "in doubt", Alerts: 1, State: store.DeliveryReview, CreatedAt: at, StartedAt: at, EndedAt: at}),
-			tx.AddEvidence(event("new", at)), tx.AddEvidence(eventOf("1", at)), published("a", "former", 1)(tx))
+			tx.AddEvidence(event("new", at)), tx.AddEvidence(eventOf("1", at)), publishRotations("a", "former", 1)(tx))
 		_, err = tx.Revoke(key("gone"), at)
 		errs = append(errs, err, tx.AddDenial(store.Denial{HostFP: "x", Reason: "r", Source: "s", AddedAt: at}),
 			tx.PutSenderList(store.SenderList{Target: key("a"), Senders: []wire.PublicKey{key("b")}, IAT: at, Record: []byte("{}"), Sig: "s"}),
@@ -57,7 +57,7 @@ func mustContents(t *testing.T, s *Store, l Look) Contents {
 
 // differing lists the parts of two contents that are not the same.
 func differing(a, b Contents) (names []string) {
-	for _, p := range parts {
+	for _, p := range partQueries {
 		if a.Parts[p.name] != b.Parts[p.name] {
 			names = append(names, p.name)
 		}
@@ -71,15 +71,15 @@ func TestContentsOfACopy(t *testing.T) {
 	s := fullStore(t)
 	path := mustCopy(t, s, CopyOptions{})
 	f := openFile(t, path)
-	told := int64(0)
-	want := mustContents(t, s, Look{Wires: true, Progress: func(n int64) { told = n }})
+	reported := int64(0)
+	want := mustContents(t, s, Look{Wires: true, Progress: func(n int64) { reported = n }})
 	for _, wires := range []bool{false, true} {
 		got, err := f.Contents(t.Context(), Look{Wires: wires})
 		if d := differing(want, got); err != nil || d != nil {
 			t.Errorf("wires %v: got %v different, %v; want nothing", wires, d, err)
 		}
 	}
-	for _, p := range parts {
+	for _, p := range partQueries {
 		if want.Parts[p.name].Rows == 0 {
 			t.Errorf("%s: got no rows; want some, or this shows nothing", p.name)
 		}
@@ -87,15 +87,15 @@ func TestContentsOfACopy(t *testing.T) {
 	if want.Live != 3 || want.Revoked != 2 || want.Head != 10 || want.BadWires != 0 || len(want.Queues) != 2 {
 		t.Errorf("got %+v", want)
 	}
-	if told != 0 { // fewer rows than it takes to tell
-		t.Errorf("got told of %d rows", told)
+	if reported != 0 { // fewer rows than it takes to tell
+		t.Errorf("got told of %d rows", reported)
 	}
 }
 
-// unchecked has the writer take what no constraint allows.
-func unchecked(t *testing.T, s *Store) {
+// disableConstraints has the writer take what no constraint allows.
+func disableConstraints(t *testing.T, s *Store) {
 	t.Helper()
-	if err := s.send(t.Context(), &call{direct: func(c *conn) error { _, err := c.Exec("PRAGMA ignore_check_constraints = on"); return err }}); err != nil {
+	if err := s.submitCall(t.Context(), &call{direct: func(c *conn) error { _, err := c.Exec("PRAGMA ignore_check_constraints = on"); return err }}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -103,7 +103,7 @@ func unchecked(t *testing.T, s *Store) {
 // A change of any value, or a row less, changes its part and no other.
 func TestContentsNoticeEveryValue(t *testing.T) {
 	t.Parallel()
-	for _, p := range parts {
+	for _, p := range partQueries {
 		t.Run(p.name, func(t *testing.T) {
 			t.Parallel()
 			s := fullStore(t)
@@ -115,14 +115,14 @@ func TestContentsNoticeEveryValue(t *testing.T) {
 				changes = append(changes, fmt.Sprintf("UPDATE %s SET %s = %s%s", p.from, column, other, first))
 			}
 			undo := errors.New("undo")
-			unchecked(t, s)
+			disableConstraints(t, s)
 			for _, query := range changes {
 				err := s.Update(t.Context(), func(x store.Tx) error {
 					c := x.(*tx).Conn
 					if n, err := c.Exec(query); err != nil || n != 1 {
 						return fmt.Errorf("%d rows: %w", n, err)
 					}
-					after, err := contents(t.Context(), c, 0, Look{})
+					after, err := readContents(t.Context(), c, 0, Look{})
 					if err != nil {
 						return err
 					}
@@ -148,7 +148,7 @@ func TestContentsNoticeAFlippedByte(t *testing.T) {
 		if _, err := c.Exec("UPDATE items SET wire = zeroblob(bytes) WHERE seq = 4"); err != nil {
 			return err
 		}
-		got, err := contents(t.Context(), c, 0, Look{Wires: true})
+		got, err := readContents(t.Context(), c, 0, Look{Wires: true})
 		if err != nil {
 			return err
 		}
@@ -203,7 +203,7 @@ func TestLongReadsEndWithTheirContext(t *testing.T) {
 	if err := f.Check(t.Context()); err != nil {
 		t.Errorf("the file, looked at again: %v", err)
 	}
-	if err := s.send(t.Context(), &call{direct: func(c *conn) error { // one statement that takes for ever
+	if err := s.submitCall(t.Context(), &call{direct: func(c *conn) error { // one statement that takes for ever
 		ctx, stop := context.WithCancel(t.Context())
 		time.AfterFunc(time.Millisecond, stop)
 		err := c.During(ctx, func() error {

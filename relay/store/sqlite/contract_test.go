@@ -10,10 +10,10 @@ import (
 func TestContract(t *testing.T) {
 	t.Parallel()
 	storetest.Run(t, func(t *testing.T, c storetest.Config) func() (store.Store, error) {
-		o := Options{Dir: t.TempDir(), Key: c.Key, Now: c.Now, SeqNow: c.SeqFloor, Free: plenty}
+		o := Options{Dir: t.TempDir(), Key: c.Key, Now: c.Now, SeqNow: c.SeqFloor, Free: ampleDisk}
 		return func() (store.Store, error) { return openQuickly(t, o) }
 	})
 }
 
-// plenty is a device with room for all, and so small that its reserve is too.
-func plenty(string) (free, size int64, err error) { return 1 << 40, 1 << 20, nil }
+// ampleDisk is a device with room for all, and so small that its reserve is too.
+func ampleDisk(string) (free, size int64, err error) { return 1 << 40, 1 << 20, nil }

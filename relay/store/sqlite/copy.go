@@ -14,12 +14,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// A copy goes in steps of copyStep pages, 2 MiB. Each is made durable before the
+// A copy goes in steps of copyStepPages pages, 2 MiB. Each is made durable before the
 // next, and then the disk belongs to others for as long as the step took: whoever
 // leaves a gigabyte to be flushed at the end keeps every commit waiting for it.
 const (
-	copyStep  = 256
-	longPause = 100 * time.Millisecond // between two steps
+	copyStepPages = 256
+	maxStepPause  = 100 * time.Millisecond // between two steps
 )
 
 // CopyOptions say what is copied. The zero value of each field is usable.
@@ -45,8 +45,8 @@ type CopyOptions struct {
 // The copy has no free pages. A store with many is vacuumed first, so that they
 // take no space while the copy is written either.
 func (s *Store) Copy(ctx context.Context, path string, o CopyOptions) error {
-	return writeSealed(ctx, path, func(f *os.File) error {
-		if s.space.reusable.Load() > copyStep*dbfile.PageSize {
+	return writeWithChecksum(ctx, path, func(f *os.File) error {
+		if s.space.reusable.Load() > copyStepPages*dbfile.PageSize {
 			if err := s.Maintain(ctx); err != nil && ctx.Err() == nil { // the copy only needs more space then
 				s.log.Warn("cannot vacuum the store before copying it", "err", err)
 			}
@@ -55,9 +55,9 @@ func (s *Store) Copy(ctx context.Context, path string, o CopyOptions) error {
 	})
 }
 
-// writeSealed creates the file at path and has write fill it. It then marks the file as a
+// writeWithChecksum creates the file at path and has write fill it. It then marks the file as a
 // store, adds the checksum and syncs it. After an error it removes the file.
-func writeSealed(ctx context.Context, path string, write func(*os.File) error) (err error) {
+func writeWithChecksum(ctx context.Context, path string, write func(*os.File) error) (err error) {
 	f, err := owner.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
@@ -73,10 +73,10 @@ func writeSealed(ctx context.Context, path string, write func(*os.File) error) (
 	if err := write(f); err != nil {
 		return err
 	}
-	if _, err := f.WriteAt(binary.BigEndian.AppendUint32(nil, dbfile.ApplicationID), idAt); err != nil {
+	if _, err := f.WriteAt(binary.BigEndian.AppendUint32(nil, dbfile.ApplicationID), applicationIDOffset); err != nil {
 		return err
 	}
-	if err := seal(ctx, f); err != nil {
+	if err := writeChecksum(ctx, f); err != nil {
 		return err
 	}
 	err = errors.Join(f.Sync(), f.Close())
@@ -85,7 +85,7 @@ func writeSealed(ctx context.Context, path string, write func(*os.File) error) (
 }
 
 // copyStore copies from a connection of its own, inside one read transaction:
-// without it every commit in between would begin the copy anew. What leaveOut puts
+// without it every commit in between would begin the copy anew. What redactCopy puts
 // back comes from the same moment.
 func (s *Store) copyStore(ctx context.Context, path string, f *os.File, o CopyOptions) (err error) {
 	c, err := dbfile.Open(s.path, "ro", dbfile.ReaderPragmas())
@@ -93,7 +93,7 @@ func (s *Store) copyStore(ctx context.Context, path string, f *os.File, o CopyOp
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	c.OnError = s.noteError
+	c.OnError = s.recordDamage
 	if err := c.Run("BEGIN"); err != nil {
 		return err
 	}
@@ -106,13 +106,13 @@ func (s *Store) copyStore(ctx context.Context, path string, f *os.File, o CopyOp
 	// The copy says of itself whose database it is: it is nobody's before all that is
 	// left out of it has gone. And it says, at bytes 18 and 19, that it has a
 	// write-ahead log: whoever only reads it would make one beside it.
-	if _, err := f.WriteAt(make([]byte, 4), idAt); err != nil {
+	if _, err := f.WriteAt(make([]byte, 4), applicationIDOffset); err != nil {
 		return err
 	}
 	if _, err := f.WriteAt([]byte{1, 1}, 18); err != nil {
 		return err
 	}
-	return c.During(ctx, func() error { return leaveOut(c, path, o) })
+	return c.During(ctx, func() error { return redactCopy(c, path, o) })
 }
 
 // copyPages copies every page of what c sees. Only the last step's word that
@@ -131,7 +131,7 @@ func (s *Store) copyPages(ctx context.Context, c *conn, path string, f *os.File,
 	defer func() { err = errors.Join(err, b.Finish()) }()
 	for {
 		began := time.Now()
-		more, err := b.Step(copyStep)
+		more, err := b.Step(copyStepPages)
 		if err != nil {
 			return err
 		}
@@ -145,7 +145,7 @@ func (s *Store) copyPages(ctx context.Context, c *conn, path string, f *os.File,
 		if err := f.Sync(); err != nil {
 			return err
 		}
-		if err := yield(ctx, time.Since(began)); err != nil {
+		if err := pauseAfterStep(ctx, time.Since(began)); err != nil {
 			return err
 		}
 	}

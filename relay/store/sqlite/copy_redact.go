@@ -8,15 +8,15 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// idAt is where a file's header says whose database it is.
-const idAt = 68
+// applicationIDOffset is where a file's header says whose database it is.
+const applicationIDOffset = 68
 
-// leaveOut takes out of the copy at path what is not to be in it. Tables are
+// redactCopy takes out of the copy at path what is not to be in it. Tables are
 // emptied whole, which writes over all of their pages: after the deletion of single
 // rows there are scraps of what SQLite had moved from page to page. What stays is
 // read again from the store that was copied. Evidence that nobody has claimed has a
 // table of its own, which stays as it is.
-func leaveOut(from *conn, path string, o CopyOptions) (err error) {
+func redactCopy(from *conn, path string, o CopyOptions) (err error) {
 	c, err := dbfile.Open(path, "rw", []string{"journal_mode(off)", "synchronous(off)", "trusted_schema(off)", "secure_delete(on)"})
 	if err != nil {
 		return err
@@ -42,7 +42,7 @@ func leaveOut(from *conn, path string, o CopyOptions) (err error) {
 	if err := t.FlushCounters(); err != nil {
 		return err
 	}
-	if err := vacuum(c, 0); err != nil {
+	if err := vacuumFreePages(c, 0); err != nil {
 		return err
 	}
 	return c.Run("COMMIT")

@@ -26,12 +26,12 @@ func mustCopy(t *testing.T, s *Store, o CopyOptions) string {
 
 // A copy keeps the deliveries whose outcome nobody knows or a person has a say in;
 // a redacted one keeps none. Neither keeps an alert, and both agree with themselves.
-func TestWhatACopyLeavesOut(t *testing.T) {
+func TestCopyOmitsAlerts(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(t.TempDir()))
-	tell(t, s, hosts, alerted("first"), alerted("second"))
+	applyChanges(t, s, enrolThreeHosts, addAlert("first"), addAlert("second"))
 	for _, state := range store.DeliveryStates {
-		tell(t, s, delivered("one "+state, state, early), delivered("two "+state, state, early))
+		applyChanges(t, s, putDelivery("one "+state, state, early), putDelivery("two "+state, state, early))
 	}
 	for _, c := range []struct {
 		redact bool
@@ -77,7 +77,7 @@ func (s *Store) delivery(t *testing.T, id string) (d store.Delivery, err error) 
 
 func deliveries(t *testing.T, s *Store) (counts map[string]int64) {
 	t.Helper()
-	looks(t, s, func(r store.Reader) (err error) { counts, err = r.DeliveryCounts(); return err })
+	mustView(t, s, func(r store.Reader) (err error) { counts, err = r.DeliveryCounts(); return err })
 	return counts
 }
 
@@ -106,8 +106,8 @@ const (
 	wordUndo = "this-never-was"
 )
 
-// traces counts the words in the bytes of a file.
-func traces(t *testing.T, path string) map[string]int {
+// countRemnants counts the words in the bytes of a file.
+func countRemnants(t *testing.T, path string) map[string]int {
 	t.Helper()
 	b, counts := readFile(t, path), map[string]int{}
 	for _, w := range []string{wordGone, wordKept, wordUndo} {
@@ -163,7 +163,7 @@ func (c *churn) round(tx store.Tx) error {
 		errs = append(errs, tx.DropAlerts([]int64{a.ID}))
 	}
 	if c.rnd.IntN(5) == 0 {
-		_, err := tx.(*txOfTest).DropDeliveries("state = ? AND id IN (SELECT id FROM deliveries ORDER BY random() LIMIT 200)", store.DeliveryDelivered)
+		_, err := tx.(*rawTx).DropDeliveries("state = ? AND id IN (SELECT id FROM deliveries ORDER BY random() LIMIT 200)", store.DeliveryDelivered)
 		errs = append(errs, err)
 	}
 	for range 5 {
@@ -177,17 +177,17 @@ func (c *churn) round(tx store.Tx) error {
 // What is left out of a copy leaves no byte in it, whatever SQLite did with its
 // pages before; and what was deleted from a store leaves none in its free pages, or in
 // those that mail took over.
-func TestNoTracesOfWhatIsGone(t *testing.T) {
+func TestDeletedAlertsAreErased(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(memDir(t)))
 	seed := storetest.Seed(t)
 	c := &churn{rnd: rand.New(rand.NewPCG(seed, 1))}
 	rounds := 200
-	if sampled() {
+	if runsSample() {
 		rounds = 40
 	}
 	for i := range rounds {
-		tell(t, s, c.round)
+		applyChanges(t, s, c.round)
 		if i%7 == 0 { // a dry run, say
 			if err := s.Update(t.Context(), func(tx store.Tx) error {
 				return errors.Join(errOwn, tx.AddAlert(store.Alert{At: faultTime, Kind: "kind", Text: c.text(wordUndo)}))
@@ -202,37 +202,37 @@ func TestNoTracesOfWhatIsGone(t *testing.T) {
 		}
 	}
 	for i := 0; i < c.n; i += 5 {
-		tell(t, s, func(tx store.Tx) error { return tx.PutDelivery(c.delivery(i, true)) })
+		applyChanges(t, s, func(tx store.Tx) error { return tx.PutDelivery(c.delivery(i, true)) })
 	}
 	for i := 2; i < c.n; i += 10 { // the last round may have dropped every delivered row
-		tell(t, s, func(tx store.Tx) error { return tx.PutDelivery(c.delivery(i, true)) })
+		applyChanges(t, s, func(tx store.Tx) error { return tx.PutDelivery(c.delivery(i, true)) })
 	}
 	counts := deliveries(t, s)
 	if n := int64(rounds / 4); counts[store.DeliveryPending] < n || counts[store.DeliveryDelivered] < n {
 		t.Errorf("got %v to leave out; want many, or this shows little", counts)
 	}
-	if got := traces(t, mustCopy(t, s, CopyOptions{})); got[wordGone] != 0 || got[wordUndo] != 0 || got[wordKept] < c.n/5 {
+	if got := countRemnants(t, mustCopy(t, s, CopyOptions{})); got[wordGone] != 0 || got[wordUndo] != 0 || got[wordKept] < c.n/5 {
 		t.Errorf("a copy: got %v; want only what is kept", got)
 	}
-	if got := traces(t, mustCopy(t, s, CopyOptions{Redact: true})); got[wordGone]+got[wordUndo]+got[wordKept] != 0 {
+	if got := countRemnants(t, mustCopy(t, s, CopyOptions{Redact: true})); got[wordGone]+got[wordUndo]+got[wordKept] != 0 {
 		t.Errorf("a redacted copy: got %v; want nothing", got)
 	}
-	tell(t, s, func(tx store.Tx) error { // whole, so that no page is left in which they were moved about
-		x := tx.(*txOfTest)
+	applyChanges(t, s, func(tx store.Tx) error { // whole, so that no page is left in which they were moved about
+		x := tx.(*rawTx)
 		_, err := x.DropDeliveries("true")
 		return errors.Join(err, x.Erasing(func() error { return errors.Join(x.sql("DELETE FROM alerts"), x.sql("DELETE FROM deliveries")) }))
 	})
 	checkedClose(t, s) // which folds the log
-	if got := traces(t, s.path); got[wordGone]+got[wordUndo]+got[wordKept] != 0 {
+	if got := countRemnants(t, s.path); got[wordGone]+got[wordUndo]+got[wordKept] != 0 {
 		t.Errorf("the store that they were deleted from: got %v; want nothing", got)
 	}
 }
 
 // An alert that a failed call wrote is in no page, not even a free one, and the other
 // calls of its group are stored.
-func TestNoTracesOfWhatWasUndone(t *testing.T) {
+func TestRolledBackAlertsAreErased(t *testing.T) {
 	t.Parallel()
-	s := openStill(t, testOptions(t.TempDir()))
+	s := openWithoutWriter(t, testOptions(t.TempDir()))
 	mail := func(id string, size int) func(store.Tx) error {
 		return func(tx store.Tx) error { return push(tx, storetest.Mail(key("a"), key("s"), id, size)) }
 	}
@@ -255,7 +255,7 @@ func TestNoTracesOfWhatWasUndone(t *testing.T) {
 				t.Errorf("%s: caller %d: got %v; want %v", c.name, i, err, c.want[i])
 			}
 		}
-		if got := traces(t, mustCopy(t, s, CopyOptions{})); got[wordUndo] != 0 {
+		if got := countRemnants(t, mustCopy(t, s, CopyOptions{})); got[wordUndo] != 0 {
 			t.Errorf("%s: got %d words of it in a copy; want none", c.name, got[wordUndo])
 		}
 	}

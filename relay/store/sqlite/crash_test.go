@@ -25,7 +25,7 @@ const crashChild = "MBX_CRASH_CHILD" // the folder of the store, then a word tha
 func TestMain(m *testing.M) {
 	if v := os.Getenv(crashChild); v != "" {
 		dir, round, _ := strings.Cut(v, "|")
-		fmt.Fprintln(os.Stderr, writeForEver(dir, round))
+		fmt.Fprintln(os.Stderr, writeForever(dir, round))
 		os.Exit(1)
 	}
 	os.Exit(m.Run())
@@ -33,9 +33,9 @@ func TestMain(m *testing.M) {
 
 var crashQueues = []string{"q0", "q1", "q2"}
 
-// writeForEver pushes, acks and denies until it is killed. It prints a line for each
+// writeForever pushes, acks and denies until it is killed. It prints a line for each
 // write once that was answered nil, and only then.
-func writeForEver(dir, round string) error {
+func writeForever(dir, round string) error {
 	o := testOptions(dir)
 	o.LockWait = 10 * time.Second
 	s, err := Open(context.Background(), o)
@@ -99,7 +99,7 @@ func writeForEver(dir, round string) error {
 	go func() {
 		for i := 0; ; i++ {
 			id := fmt.Sprintf("%s-list-%d", round, i)
-			err := s.Update(context.Background(), func(tx store.Tx) error { return takeList(tx, id) })
+			err := s.Update(context.Background(), func(tx store.Tx) error { return applyDenyList(tx, id) })
 			if err == nil {
 				err = say("deny %s", id)
 			}
@@ -112,9 +112,9 @@ func writeForEver(dir, round string) error {
 	return <-failed
 }
 
-// takeList takes a deny list with an entry for a host and one for a credential, and
+// applyDenyList takes a deny list with an entry for a host and one for a credential, and
 // tells of it.
-func takeList(tx store.Tx, id string) error {
+func applyDenyList(tx store.Tx, id string) error {
 	at := faultTime
 	if last, err := tx.NewestDenyList("issuer"); err == nil {
 		at = last.IAT.Add(time.Second)
@@ -302,7 +302,7 @@ func verifyCrashed(t *testing.T, dir, when string, puts []stored, lists []string
 
 // A store that was killed while it was being made, or closed uncleanly, is a
 // store still: the log is read back.
-func TestKilledWriterLeavesItsLog(t *testing.T) {
+func TestKilledWriterLeavesItsWAL(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	killedAfter(t, dir, "one", 1)

@@ -31,8 +31,8 @@ func (s *Store) Damage() error {
 	return nil
 }
 
-// noteError records err if it shows corruption. Every statement's error comes here.
-func (s *Store) noteError(err error) {
+// recordDamage records err if it shows corruption. Every statement's error comes here.
+func (s *Store) recordDamage(err error) {
 	if !Damaged(err) {
 		return
 	}
@@ -65,7 +65,7 @@ func (s *Store) recheckDamage(ctx context.Context) error {
 		if !Damaged(err) { // keep the earlier finding until a check refutes it
 			err = fmt.Errorf("damage was found earlier, and the database could not be checked again; fix this and restart before you restore: %w", dbfile.TranslateError(err, s.path))
 		}
-		s.noteError(tables.Tag(err, ErrDamaged))
+		s.recordDamage(tables.Tag(err, ErrDamaged))
 		return nil
 	}
 	if err := os.Remove(marker); err != nil {
@@ -107,7 +107,7 @@ func (s *Store) scanTable(ctx context.Context, held bool, damaged func(store.Ite
 			err = damaged(list[i])
 		}
 		if err == nil && after < last {
-			err = yield(ctx, time.Since(began))
+			err = pauseAfterStep(ctx, time.Since(began))
 		}
 	}
 	return err

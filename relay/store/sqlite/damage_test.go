@@ -19,7 +19,7 @@ func damagedStore(t *testing.T) (o Options, good []byte) {
 	t.Helper()
 	o = testOptions(t.TempDir())
 	s := mustOpen(t, o)
-	tell(t, s, bigMail("a", "victim", 7000), bigMail("a", "next", 7000), bigMail("b", "1", 7000), bigMail("b", "2", 7000))
+	applyChanges(t, s, bigMail("a", "victim", 7000), bigMail("a", "next", 7000), bigMail("b", "1", 7000), bigMail("b", "2", 7000))
 	checkedClose(t, s)
 	good = readFile(t, s.path)
 	bad := slices.Clone(good)
@@ -66,7 +66,7 @@ func TestDamageIsRememberedUntilRestored(t *testing.T) {
 func TestDamageFailsOnlyItsOwnCallInAGroup(t *testing.T) {
 	t.Parallel()
 	o, _ := damagedStore(t)
-	s := openStill(t, o)
+	s := openWithoutWriter(t, o)
 	defer s.Close() // it would fail the check at the end of the test
 	errs := s.serveAll(inserting("b", "3"), acking("a", 1), inserting("b", "4"))
 	if errs[0] != nil || !errors.Is(errs[1], ErrDamaged) || errs[2] != nil {

@@ -21,7 +21,7 @@ import (
 // Build writes every row of src to a new store file at path, and syncs it. After an error
 // the file is gone. After a crash, [OpenFile] refuses it.
 func Build(ctx context.Context, path string, src dump.Source) error {
-	return build(ctx, path, src, nil, func(*conn) error { return nil })
+	return buildFile(ctx, path, src, nil, func(*conn) error { return nil })
 }
 
 // BuildCopy is like [Build], but writes the backup that [Store.Copy] would. It ignores
@@ -31,7 +31,7 @@ func BuildCopy(ctx context.Context, path string, src dump.Source, o CopyOptions)
 	if o.Redact {
 		where["deliveries"] = "false"
 	}
-	return build(ctx, path, src, where, func(c *conn) error {
+	return buildFile(ctx, path, src, where, func(c *conn) error {
 		if err := c.Run(`UPDATE totals SET value = (SELECT count(*) FROM deliveries WHERE state || ' deliveries' = name)
 			WHERE name LIKE '% deliveries' OR name = 'delivered evidence'`); err != nil {
 			return err
@@ -40,13 +40,13 @@ func BuildCopy(ctx context.Context, path string, src dump.Source, o CopyOptions)
 	})
 }
 
-// build limits the tables named in where to those conditions, and calls finish last.
-func build(ctx context.Context, path string, src dump.Source, where map[string]string, finish func(*conn) error) error {
+// buildFile limits the tables named in where to those conditions, and calls finish last.
+func buildFile(ctx context.Context, path string, src dump.Source, where map[string]string, finish func(*conn) error) error {
 	list, err := Tables()
 	if err != nil {
 		return err
 	}
-	return writeSealed(ctx, path, func(*os.File) (err error) {
+	return writeWithChecksum(ctx, path, func(*os.File) (err error) {
 		c, err := dbfile.Open(path, "rw", nil)
 		if err != nil {
 			return err
@@ -67,7 +67,7 @@ func build(ctx context.Context, path string, src dump.Source, where map[string]s
 		if err := fillTables(ctx, c, src, list, where); err != nil {
 			return err
 		}
-		if err := errors.Join(finish(c), vacuum(c, 0)); err != nil {
+		if err := errors.Join(finish(c), vacuumFreePages(c, 0)); err != nil {
 			return err
 		}
 		return c.Run("COMMIT")
@@ -110,7 +110,7 @@ func AccessOf(ctx context.Context, src dump.Source) (a Access, err error) {
 		"enrolments": "revoked_at IS NOT NULL OR host_pubkey IN (SELECT old_pubkey FROM published_rotations)",
 		"state":      "name = '" + tables.StateLifted + "'",
 		"ops":        "op = 'rekey'",
-	}, func(r reader) (err error) { a, err = access(r); return err })
+	}, func(r reader) (err error) { a, err = readAccess(r); return err })
 	return a, err
 }
 

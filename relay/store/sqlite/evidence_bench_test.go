@@ -24,7 +24,7 @@ func BenchmarkClaimEvidence(b *testing.B) {
 					b.Fatal(err)
 				}
 				defer s.Close()
-				if err := s.send(b.Context(), &call{direct: func(c *conn) error {
+				if err := s.submitCall(b.Context(), &call{direct: func(c *conn) error {
 					_, err := c.Exec(of.query, waiting)
 					_, err2 := c.Exec("UPDATE totals SET value = ? WHERE name IN ('pending evidence', 'failed evidence', 'evidence numbers')", waiting)
 					if err == nil {
@@ -44,7 +44,7 @@ func BenchmarkClaimEvidence(b *testing.B) {
 							b.Fatalf("got %d, %v; want 32", len(due), err)
 						}
 						for _, e := range due {
-							if err := tx.MoveEvidence(moved(e, store.EvidenceInFlight, faultTime)); err != nil {
+							if err := tx.MoveEvidence(withState(e, store.EvidenceInFlight, faultTime)); err != nil {
 								return err
 							}
 						}

@@ -21,8 +21,8 @@ func eventOf(id string, at time.Time) store.Evidence {
 	return e
 }
 
-// moved is an event that came to a state at a time.
-func moved(e store.Evidence, state string, at time.Time) store.Evidence {
+// withState is an event that came to a state at a time.
+func withState(e store.Evidence, state string, at time.Time) store.Evidence {
 	e.State, e.ClaimedAt, e.DeliveredAt = state, at, time.Time{}
 	e.Attempts++
 	if state == store.EvidenceDelivered {

@@ -70,8 +70,8 @@ func (c faultCase) seed(tx store.Tx) error {
 		IAT: faultTime, Record: []byte("{}")}))
 }
 
-// mate is a push into the queue that the operation works on, wherever that is.
-func (c faultCase) mate(id string) func(store.Tx) error {
+// otherCaller is a push into the queue that the operation works on, wherever that is.
+func (c faultCase) otherCaller(id string) func(store.Tx) error {
 	return func(tx store.Tx) error {
 		e, err := tx.Enrolment(c.key("t"))
 		if err != nil {
@@ -84,8 +84,8 @@ func (c faultCase) mate(id string) func(store.Tx) error {
 	}
 }
 
-// facts tells the state of a case in words that are the same for every case.
-func (c faultCase) facts(t *testing.T, s *Store) string {
+// describeStore tells the state of a case in words that are the same for every case.
+func (c faultCase) describeStore(t *testing.T, s *Store) string {
 	t.Helper()
 	sc := storetest.Scope{Hosts: map[string]wire.PublicKey{}, Accounts: []string{c.tag("acme"), c.tag("zeta")},
 		Items: []string{"seed-1", "seed-2", "seed-3", "seed-4", "mate-1", "mate-2", "op-1", "op-2"}, Ops: []string{c.tag("op")},
@@ -134,7 +134,7 @@ var faultOps = []struct {
 	{"sweep", func(c faultCase, tx store.Tx) error {
 		it := c.item("t", "s", "seed-2")
 		it.Seq, it.Wire = 2, nil
-		if err := gone(tx.Drop(it)); err != nil {
+		if err := ignoreNotFound(tx.Drop(it)); err != nil {
 			return err
 		}
 		notice := c.item("s", "t", "op-1")
@@ -159,11 +159,11 @@ var faultOps = []struct {
 			tx.SetHeartbeat(faultTime.Add(time.Second)))
 	}, false},
 	{"hold", func(c faultCase, tx store.Tx) error {
-		return gone(tx.Hold(c.key("t"), 3, faultTime, "operator", "reason"))
+		return ignoreNotFound(tx.Hold(c.key("t"), 3, faultTime, "operator", "reason"))
 	}, false},
 	{"release", func(c faultCase, tx store.Tx) error {
 		_, err := tx.Release(c.key("t"), 4)
-		return gone(err)
+		return ignoreNotFound(err)
 	}, false},
 	{"hold, list, release and list again", func(c faultCase, tx store.Tx) error {
 		list := func() error {
@@ -171,7 +171,7 @@ var faultOps = []struct {
 			return errors.Join(err, tx.Queues(store.ByOldest, nil, func(store.Queue) bool { return false }))
 		}
 		if err := tx.Hold(c.key("t"), 2, faultTime, "operator", "reason"); err != nil {
-			return gone(err)
+			return ignoreNotFound(err)
 		}
 		err := list()
 		_, err2 := tx.Release(c.key("t"), 2)
@@ -182,7 +182,7 @@ var faultOps = []struct {
 		err2 := tx.Shares(c.key("t"), wire.PublicKey{}, func(wire.PublicKey, store.Usage) bool { return true })
 		_, err3 := tx.AckThrough(c.key("t"), 2)
 		_, err4 := tx.Queue(c.key("t"))
-		return errors.Join(errOwn, gone(err), err2, err3, err4)
+		return errors.Join(errOwn, ignoreNotFound(err), err2, err3, err4)
 	}, true},
 	{"see hosts and take a denial back", func(c faultCase, tx store.Tx) error {
 		last := int64(0)
@@ -244,7 +244,7 @@ var faultOps = []struct {
 		due, err := tx.DueEvidence(faultTime, 1000)
 		for _, e := range due {
 			if e.Aggregate == c.tag("ops") {
-				err = errors.Join(err, tx.MoveEvidence(moved(e, store.EvidenceInFlight, faultTime)))
+				err = errors.Join(err, tx.MoveEvidence(withState(e, store.EvidenceInFlight, faultTime)))
 			}
 		}
 		return err
@@ -258,7 +258,7 @@ var faultOps = []struct {
 			if err != nil {
 				return err
 			}
-			if err := tx.MoveEvidence(moved(due[0], state, faultTime)); err != nil {
+			if err := tx.MoveEvidence(withState(due[0], state, faultTime)); err != nil {
 				return err
 			}
 		}
@@ -271,7 +271,7 @@ var faultOps = []struct {
 	{"drop what is held", func(c faultCase, tx store.Tx) error {
 		it := c.item("t", "s", "seed-4")
 		it.Seq, it.Held = 4, true
-		return gone(tx.Drop(it))
+		return ignoreNotFound(tx.Drop(it))
 	}, false},
 	{"start a run where one was left", func(c faultCase, tx store.Tx) error {
 		_, err := tx.StartRun(store.Run{Job: c.tag("job"), Holder: "after", StartedAt: faultTime.Add(time.Second)})
@@ -283,7 +283,7 @@ var faultOps = []struct {
 	{"finish a run", func(c faultCase, tx store.Tx) error {
 		r, err := tx.LastRun(c.tag("job"), "")
 		if err != nil {
-			return gone(err)
+			return ignoreNotFound(err)
 		}
 		r.FinishedAt, r.Outcome, r.Detail = faultTime.Add(time.Second), store.OutcomeFailed, "detail"
 		return tx.FinishRun(r, 0)
@@ -309,8 +309,8 @@ var faultOps = []struct {
 	}, true},
 }
 
-// gone looks away from what a first try has taken away already.
-func gone(err error) error {
+// ignoreNotFound looks away from what a first try has taken away already.
+func ignoreNotFound(err error) error {
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
 	}

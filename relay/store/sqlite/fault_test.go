@@ -25,9 +25,9 @@ func memDir(t *testing.T) string {
 	return dir
 }
 
-// openStill opens a store whose writer does not run: the test itself serves
+// openWithoutWriter opens a store whose writer does not run: the test itself serves
 // groups of its own making, on its own goroutine.
-func openStill(t *testing.T, o Options) *Store {
+func openWithoutWriter(t *testing.T, o Options) *Store {
 	t.Helper()
 	s, err := Open(context.Background(), o)
 	if err != nil {
@@ -35,14 +35,14 @@ func openStill(t *testing.T, o Options) *Store {
 	}
 	s.closed.Store(true) // only the writer is stopped, nothing is closed
 	close(s.closing)
-	<-s.written
+	<-s.writerDone
 	still := &Store{
 		dir: s.dir, path: s.path, guard: s.guard, lock: s.lock, log: s.log, space: s.space,
-		calls: make(chan *call, 64), closing: make(chan struct{}), written: make(chan struct{}),
-		writer: s.writer, readers: s.readers, opened: s.opened, file: s.file,
+		calls: make(chan *call, 64), closing: make(chan struct{}), writerDone: make(chan struct{}),
+		writer: s.writer, readers: s.readers, openReaders: s.openReaders, file: s.file,
 	}
 	still.writer.store, still.writer.groupTime, still.writer.committed = still, time.Hour, nil
-	close(still.written)
+	close(still.writerDone)
 	t.Cleanup(func() { checkedClose(t, still) })
 	return still
 }
@@ -56,7 +56,7 @@ func (s *Store) serveAll(fns ...func(store.Tx) error) (errs []error) {
 		s.calls <- c
 	}
 	for len(s.calls) > 0 {
-		s.writer.serve(<-s.calls)
+		s.writer.serveGroup(<-s.calls)
 	}
 	for _, c := range calls {
 		<-c.done
@@ -113,7 +113,7 @@ func TestFaults(t *testing.T) {
 			f := &injector{}
 			o := testOptions(memDir(t))
 			o.fault = f.hook
-			table := faultTable{t: t, s: openStill(t, o), f: f, op: op.run, fails: op.fails, offset: i % 10, expected: map[string]string{}}
+			table := faultTable{t: t, s: openWithoutWriter(t, o), f: f, op: op.run, fails: op.fails, offset: i % 10, expected: map[string]string{}}
 			table.run(i == 0)
 		})
 	}
@@ -140,26 +140,26 @@ func (x *faultTable) prepare() (c faultCase, callers []func(store.Tx) error) {
 		x.t.Fatalf("seed: %v", err)
 	}
 	x.s.writer.tx.Committed = false // read every counter, whatever the last case left in memory
-	for i, fn := range []func(store.Tx) error{c.mate("mate-1"), func(tx store.Tx) error { return x.op(c, tx) }, c.mate("mate-2")} {
+	for i, fn := range []func(store.Tx) error{c.otherCaller("mate-1"), func(tx store.Tx) error { return x.op(c, tx) }, c.otherCaller("mate-2")} {
 		callers = append(callers, func(tx store.Tx) error { x.f.caller = i; return fn(tx) })
 	}
 	return c, callers
 }
 
 // clean is the state after some of the callers alone, without a fault.
-func (x *faultTable) clean(answered []bool) string {
+func (x *faultTable) clean(returned []bool) string {
 	x.t.Helper()
-	k := fmt.Sprint(answered)
+	k := fmt.Sprint(returned)
 	if _, ok := x.expected[k]; !ok {
 		c, callers := x.prepare()
 		for i, fn := range callers {
-			if answered[i] {
+			if returned[i] {
 				if err := x.s.serveAll(fn)[0]; err != nil {
-					x.t.Fatalf("clean run of %v: %v", answered, err)
+					x.t.Fatalf("clean run of %v: %v", returned, err)
 				}
 			}
 		}
-		x.expected[k] = c.facts(x.t, x.s)
+		x.expected[k] = c.describeStore(x.t, x.s)
 	}
 	return x.expected[k]
 }
@@ -195,26 +195,26 @@ func (x *faultTable) run(all bool) {
 	list, callers := x.statements()
 	failed := 0
 	for at, query := range list {
-		if !all && !control(query) && !insertsItems(query) && callers[at] != 1 {
+		if !all && !isTxControl(query) && !insertsItems(query) && callers[at] != 1 {
 			continue
 		}
-		if sampled() && at%10 != x.offset && query != "COMMIT" {
+		if runsSample() && at%10 != x.offset && query != "COMMIT" {
 			continue
 		}
 		for _, applied := range []bool{false, true} {
 			if applied && strings.HasPrefix(query, "SELECT") {
 				continue // a read takes no place
 			}
-			if x.one(at, query, applied, callers[at], "") {
+			if x.injectFault(at, query, applied, callers[at], "") {
 				failed++
 			}
 			if insertsItems(query) {
-				x.one(at, query, applied, callers[at], "ROLLBACK") // and the rollback fails too
+				x.injectFault(at, query, applied, callers[at], "ROLLBACK") // and the rollback fails too
 			}
 		}
 	}
 	x.t.Logf("%d statements, %d faults", len(list), failed)
-	if failed < 12 && !sampled() {
+	if failed < 12 && !runsSample() {
 		x.t.Errorf("got %d faults; want a table of them", failed)
 	}
 }
@@ -223,7 +223,7 @@ func insertsItems(query string) bool {
 	return strings.HasPrefix(query, "INSERT INTO items (") && strings.Contains(query, "VALUES") || strings.HasPrefix(query, "INSERT INTO dedup (")
 }
 
-func control(query string) bool {
+func isTxControl(query string) bool {
 	for _, p := range []string{"BEGIN", "ROLLBACK", "COMMIT", "INSERT INTO seqs", "UPDATE seqs", "SELECT accepted_at FROM items WHERE", "INSERT INTO shares", "INSERT INTO accounts",
 		"DELETE FROM shares", "DELETE FROM accounts", "UPDATE totals"} {
 		if strings.HasPrefix(query, p) {
@@ -233,9 +233,9 @@ func control(query string) bool {
 	return false
 }
 
-// one fails one statement of one group, in the closure of caller `inside` if
+// injectFault fails one statement of one group, in the closure of caller `inside` if
 // in any.
-func (x *faultTable) one(at int, query string, applied bool, inside int, also string) bool {
+func (x *faultTable) injectFault(at int, query string, applied bool, inside int, also string) bool {
 	t := x.t
 	t.Helper()
 	what := fmt.Sprintf("statement %d (applied %v, then %q) %.60q", at, applied, also, strings.Join(strings.Fields(query), " "))
@@ -259,14 +259,14 @@ func (x *faultTable) one(at int, query string, applied bool, inside int, also st
 			return false
 		}
 	}
-	after := c.facts(t, x.s)
+	after := c.describeStore(t, x.s)
 	if query == "COMMIT" && x.s.writer.conn == w {
 		t.Errorf("%s: the connection is the same; want it opened anew, whatever it still holds", what)
 	}
-	x.judge(what, query, applied, inside, errs, after)
+	x.checkOutcome(what, query, applied, inside, errs, after)
 
 	// Those who were told an error try again, and the store goes on.
-	again := []func(store.Tx) error{c.mate("later")}
+	again := []func(store.Tx) error{c.otherCaller("later")}
 	for i, err := range errs {
 		if err != nil && !(i == 1 && x.fails) {
 			again = append(again, callers[i])
@@ -289,19 +289,19 @@ func (x *faultTable) one(at int, query string, applied bool, inside int, also st
 	return true
 }
 
-// judge compares what the callers were told with what is stored.
-func (x *faultTable) judge(what, query string, applied bool, inside int, errs []error, after string) {
+// checkOutcome compares what the callers were told with what is stored.
+func (x *faultTable) checkOutcome(what, query string, applied bool, inside int, errs []error, after string) {
 	t := x.t
 	t.Helper()
-	answered := make([]bool, len(errs))
-	var unknown, told int
+	returned := make([]bool, len(errs))
+	var unknown, reported int
 	for i, err := range errs {
-		answered[i] = err == nil
+		returned[i] = err == nil
 		if errors.Is(err, store.ErrUnknownOutcome) {
 			unknown++
 		}
 		if err != nil && !errors.Is(err, errOwn) {
-			told++
+			reported++
 		}
 	}
 	var want string
@@ -311,7 +311,7 @@ func (x *faultTable) judge(what, query string, applied bool, inside int, errs []
 		if x.fails {
 			group = []bool{inside != 2, inside != 2, inside == 2}
 		}
-		stored := slices.Clone(answered)
+		stored := slices.Clone(returned)
 		for i, err := range errs {
 			if errors.Is(err, store.ErrUnknownOutcome) != group[i] {
 				t.Errorf("%s: got %v; want an unknown outcome for the callers %v", what, errs, group)
@@ -319,20 +319,20 @@ func (x *faultTable) judge(what, query string, applied bool, inside int, errs []
 			stored[i] = stored[i] || applied && group[i] && !(i == 1 && x.fails)
 		}
 		want = x.clean(stored)
-	case told == 0 && (query == "ROLLBACK" || insertsItems(query)): // the store reopens its connection, or runs each call alone
-		want = x.clean(answered)
-	case unknown > 0 || told == 0 && !(x.fails && inside == 1):
+	case reported == 0 && (query == "ROLLBACK" || insertsItems(query)): // the store reopens its connection, or runs each call alone
+		want = x.clean(returned)
+	case unknown > 0 || reported == 0 && !(x.fails && inside == 1):
 		t.Errorf("%s: got %v; want the fault answered, and its outcome known", what, errs)
 	default:
-		want = x.clean(answered)
+		want = x.clean(returned)
 	}
 	if d := storetest.FirstDifference(after, want); d != "" {
 		t.Errorf("%s: answered %v: %s", what, errs, d)
 	}
-	if control(query) || insertsItems(query) { // these may serve several callers
+	if isTxControl(query) || insertsItems(query) { // these may serve several callers
 		return
 	}
-	for i, ok := range answered { // a closure fails alone
+	for i, ok := range returned { // a closure fails alone
 		if !ok && i != inside && !(i == 1 && x.fails) {
 			t.Errorf("%s: caller %d got %v; want only caller %d to fail", what, i, errs[i], inside)
 		}

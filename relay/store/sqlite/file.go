@@ -47,11 +47,11 @@ func (f *File) View(fn func(store.Reader) error) error {
 // Check is Store.Check for a file at rest.
 func (f *File) Check(ctx context.Context) error {
 	f.db.Conn.Failed = nil
-	return f.explain(f.db.Conn.During(ctx, func() error { return dbfile.Check(f.db.Conn, f.db.Info.Schema) }))
+	return f.explainCheckError(f.db.Conn.During(ctx, func() error { return dbfile.Check(f.db.Conn, f.db.Info.Schema) }))
 }
 
-// explain adds the cause to an error that kept a check from finishing.
-func (f *File) explain(err error) error {
+// explainCheckError adds the cause to an error that kept a check from finishing.
+func (f *File) explainCheckError(err error) error {
 	if Damaged(err) || sqlitefile.Code(err) == 0 {
 		return err
 	}
@@ -78,7 +78,7 @@ func (f *File) CheckWhile(ctx context.Context, fn func(context.Context)) (err er
 	})
 	defer func() { cancel(); _ = wait() }() // if fn panics
 	fn(ctx)
-	return f.explain(wait())
+	return f.explainCheckError(wait())
 }
 
 // Rows counts the rows of every table.

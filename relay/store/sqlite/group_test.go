@@ -17,7 +17,7 @@ func TestCallsThatWaitShareACommit(t *testing.T) {
 	f := &injector{}
 	o := testOptions(memDir(t))
 	o.fault = f.hook
-	s := openStill(t, o)
+	s := openWithoutWriter(t, o)
 	var calls []func(store.Tx) error
 	for i := range 5 {
 		calls = append(calls, inserting("a", fmt.Sprint(i)))
@@ -124,7 +124,7 @@ func TestFailedClosureLeavesNothingInMemory(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			s := openStill(t, testOptions(memDir(t)))
+			s := openWithoutWriter(t, testOptions(memDir(t)))
 			if err := s.serveAll(enrol("acme"))[0]; err != nil {
 				t.Fatal(err)
 			}
@@ -166,7 +166,7 @@ func TestStoreThatCannotBeReopened(t *testing.T) {
 		}
 		return errInjected
 	}
-	s = openStill(t, o)
+	s = openWithoutWriter(t, o)
 	if err := s.serveAll(inserting("a", "before"))[0]; err != nil {
 		t.Fatal(err)
 	}
@@ -192,7 +192,7 @@ func TestStoreThatCannotBeReopened(t *testing.T) {
 	}
 }
 
-func TestPanicInAViewIsItsCallers(t *testing.T) {
+func TestPanicInAViewReachesItsCaller(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(t.TempDir()))
 	mustInsert(t, s, "a", "1")
@@ -214,11 +214,11 @@ func TestPanicInAViewIsItsCallers(t *testing.T) {
 }
 
 // The room that a group may take is not used up by closures that failed.
-func TestFailedClosureGivesItsRoomBack(t *testing.T) {
+func TestFailedClosureReleasesItsSpace(t *testing.T) {
 	t.Parallel()
 	o := testOptions(memDir(t))
 	o.Free = func(string) (free, size int64, err error) { return 150 << 10, 1 << 20, nil } // 98 KiB for new mail, its log included
-	s := openStill(t, o)
+	s := openWithoutWriter(t, o)
 	mail := func(id string, err error) func(store.Tx) error {
 		return func(tx store.Tx) error {
 			return errors.Join(push(tx, storetest.Mail(storetest.Key("a"), storetest.Key("s"), id, 20<<10)), err)

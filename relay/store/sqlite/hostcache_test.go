@@ -102,10 +102,10 @@ func randomWrite(rnd *rand.Rand, id string) func(*tx) error {
 	return writes[rnd.IntN(len(writes))]
 }
 
-// openStillVersioned is openStill for a test that calls HostVersion.
-func openStillVersioned(t *testing.T, o Options) *Store {
+// openVersionedWithoutWriter is openWithoutWriter for a test that calls HostVersion.
+func openVersionedWithoutWriter(t *testing.T, o Options) *Store {
 	t.Helper()
-	s := openStill(t, o)
+	s := openWithoutWriter(t, o)
 	s.writer.conn.MakeWriter(&s.hostVersion)
 	return s
 }
@@ -114,7 +114,7 @@ func TestCachedLookupsAgreeWithView(t *testing.T) {
 	t.Parallel()
 	rnd := rand.New(rand.NewPCG(storetest.Seed(t), 0))
 	for range 4 { // revoked keys stay revoked, so start again now and then
-		s := openStillVersioned(t, testOptions(memDir(t)))
+		s := openVersionedWithoutWriter(t, testOptions(memDir(t)))
 		view := func(lookups func(hostReader, time.Time) string, at time.Time) (text string) {
 			if err := s.View(t.Context(), func(r store.Reader) error { text = lookups(r.(hostReader), at); return nil }); err != nil {
 				t.Fatal(err)
@@ -127,8 +127,8 @@ func TestCachedLookupsAgreeWithView(t *testing.T) {
 			for i := range 1 + rnd.IntN(4) {
 				write, fail := randomWrite(rnd, fmt.Sprint(step, "-", i)), rnd.IntN(4) == 0
 				group = append(group, func(x store.Tx) error {
-					err := write(own(x))
-					if got, want := hostLookups(own(x), at), hostLookups(own(x).Reader, at); own(x).Conn.Failed == nil && got != want {
+					err := write(txImpl(x))
+					if got, want := hostLookups(txImpl(x), at), hostLookups(txImpl(x).Reader, at); txImpl(x).Conn.Failed == nil && got != want {
 						t.Errorf("step %d, in the transaction: %s", step, storetest.FirstDifference(got, want))
 					}
 					if fail {
@@ -148,7 +148,7 @@ func TestCachedLookupsAgreeWithView(t *testing.T) {
 				t.Fatalf("step %d: got version %d after %d, stable %v; want a stable one that follows the hosts", step, now, was, stable)
 			}
 			var got string
-			s.serveAll(func(x store.Tx) error { got = keptLookups(own(x), at); return nil })
+			s.serveAll(func(x store.Tx) error { got = keptLookups(txImpl(x), at); return nil })
 			if want := view(keptLookups, at); got != want {
 				t.Fatalf("step %d: %s", step, storetest.FirstDifference(got, want))
 			}
@@ -158,7 +158,7 @@ func TestCachedLookupsAgreeWithView(t *testing.T) {
 
 func mustUpdate(t *testing.T, s *Store, fn func(*tx) error) {
 	t.Helper()
-	if err := s.Update(t.Context(), func(x store.Tx) error { return fn(own(x)) }); err != nil {
+	if err := s.Update(t.Context(), func(x store.Tx) error { return fn(txImpl(x)) }); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -205,10 +205,10 @@ func TestHostVersionIsStableAfterAFailedVacuum(t *testing.T) {
 		failed = true
 		return errOwn
 	}
-	s := openStillVersioned(t, o)
+	s := openVersionedWithoutWriter(t, o)
 	s.serveAll(func(x store.Tx) error { return push(x, storetest.Mail(cacheKeys[0], cacheKeys[1], "1", 100_000)) })
 	s.serveAll(func(x store.Tx) error { _, err := x.AckThrough(cacheKeys[0], 1); return err })
-	s.writer.reclaim()
+	s.writer.reclaimSpace()
 	if _, stable := s.HostVersion(); !failed || !stable {
 		t.Errorf("got vacuum failed %v, stable %v; want both", failed, stable)
 	}

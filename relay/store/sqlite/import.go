@@ -28,9 +28,9 @@ var (
 // What an import that was cut off leaves in the store folder: the store being
 // built, and a private copy of the source with its log.
 const (
-	importPartial = FileName + ".import.partial"
-	importSource  = FileName + ".import.source.partial"
-	importPreview = FileName + ".import.preview.partial"
+	importPartialName = FileName + ".import.partial"
+	importSourceName  = FileName + ".import.source.partial"
+	importPreviewName = FileName + ".import.preview.partial"
 )
 
 // ImportOptions say what is imported, and where to.
@@ -72,52 +72,52 @@ func Import(ctx context.Context, o ImportOptions) (_ Imported, err error) {
 	if o.Lock == nil {
 		return Imported{}, errors.New("import: the caller must hold the store's lock")
 	}
-	if err := emptyFolder(o.Dir); err != nil {
+	if err := checkNoStore(o.Dir); err != nil {
 		return Imported{}, err
 	}
-	if err := sweepImport(o.Dir); err != nil {
+	if err := removeImportFiles(o.Dir); err != nil {
 		return Imported{}, err
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, sweepImport(o.Dir))
+			err = errors.Join(err, removeImportFiles(o.Dir))
 		}
 	}()
 	job := o.newJob()
-	if err := job.Open(filepath.Join(o.Dir, importSource)); err != nil {
+	if err := job.Open(filepath.Join(o.Dir, importSourceName)); err != nil {
 		return Imported{}, err
 	}
 	defer func() { err = errors.Join(err, job.Close()) }()
-	path := filepath.Join(o.Dir, importPartial)
+	path := filepath.Join(o.Dir, importPartialName)
 	result, err := job.Build(ctx, path)
-	did := Imported(result)
+	imported := Imported(result)
 	if err != nil {
-		return did, err
+		return imported, err
 	}
 	if o.Before != nil {
 		if err := o.Before(); err != nil {
-			return did, err
+			return imported, err
 		}
 	}
 	// A power cut must not bring back the WAL of a store that was just deleted from here.
 	if err := safefile.Sync(o.Dir); err != nil {
-		return did, err
+		return imported, err
 	}
 	job.Step("before rename")
 	if err := os.Rename(path, filepath.Join(o.Dir, FileName)); err != nil {
-		return did, err
+		return imported, err
 	}
 	job.Step("renamed")
 	if err := safefile.Sync(o.Dir); err != nil {
-		return did, fmt.Errorf("%w: cannot sync %s: %w; check the disk before you start the relay, and do not import again", ErrDoubt, o.Dir, err)
+		return imported, fmt.Errorf("%w: cannot sync %s: %w; check the disk before you start the relay, and do not import again", ErrDoubt, o.Dir, err)
 	}
-	return did, nil
+	return imported, nil
 }
 
 // PreviewImport does all that Import does, but in a folder of its own that is
 // gone afterwards: it says what would come over, or why nothing would.
 func PreviewImport(ctx context.Context, o ImportOptions) (_ Imported, err error) {
-	if err := emptyFolder(o.Dir); err != nil {
+	if err := checkNoStore(o.Dir); err != nil {
 		return Imported{}, err
 	}
 	scratch, err := os.MkdirTemp("", "agentmbx-import-")
@@ -125,7 +125,7 @@ func PreviewImport(ctx context.Context, o ImportOptions) (_ Imported, err error)
 		if owner.Mkdir(o.Dir, 0o700) == nil {
 			defer os.Remove(o.Dir) // it stays if another process has used it meanwhile
 		}
-		scratch = filepath.Join(o.Dir, importPreview)
+		scratch = filepath.Join(o.Dir, importPreviewName)
 		if e := errors.Join(os.RemoveAll(scratch), owner.Mkdir(scratch, 0o700)); e != nil {
 			return Imported{}, errors.Join(err, e)
 		}
@@ -133,11 +133,11 @@ func PreviewImport(ctx context.Context, o ImportOptions) (_ Imported, err error)
 	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
 	o.Dir = scratch
 	job := o.newJob()
-	if err := job.Open(filepath.Join(scratch, importSource)); err != nil {
+	if err := job.Open(filepath.Join(scratch, importSourceName)); err != nil {
 		return Imported{}, err
 	}
 	defer func() { err = errors.Join(err, job.Close()) }()
-	result, err := job.Build(ctx, filepath.Join(scratch, importPartial))
+	result, err := job.Build(ctx, filepath.Join(scratch, importPartialName))
 	return Imported(result), err
 }
 
@@ -160,9 +160,9 @@ func (o ImportOptions) newJob() *tsimport.Job {
 	return job
 }
 
-// emptyFolder refuses a folder that has a store, or parts of one: an old log
+// checkNoStore refuses a folder that has a store, or parts of one: an old log
 // beside a new database would be played into it.
-func emptyFolder(dir string) error {
+func checkNoStore(dir string) error {
 	st, err := os.Lstat(filepath.Join(dir, FileName))
 	switch {
 	case err == nil && (st.Size() > 0 || !st.Mode().IsRegular()):
@@ -188,7 +188,7 @@ func CutImport(dir string) error {
 	if err != nil || exists {
 		return err
 	}
-	path := filepath.Join(dir, importPartial)
+	path := filepath.Join(dir, importPartialName)
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
@@ -197,11 +197,11 @@ func CutImport(dir string) error {
 	return fmt.Errorf("unfinished import into %s: %w; run agentmbx relay import again, or remove %s to start with an empty store", dir, ErrCutOff, path)
 }
 
-// sweepImport removes what an import that was cut off left. The store's lock is
+// removeImportFiles removes what an import that was cut off left. The store's lock is
 // held.
-func sweepImport(dir string) error {
-	if err := os.Remove(filepath.Join(dir, importPartial)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+func removeImportFiles(dir string) error {
+	if err := os.Remove(filepath.Join(dir, importPartialName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return errors.Join(os.RemoveAll(filepath.Join(dir, importSource)), os.RemoveAll(filepath.Join(dir, importPreview)))
+	return errors.Join(os.RemoveAll(filepath.Join(dir, importSourceName)), os.RemoveAll(filepath.Join(dir, importPreviewName)))
 }

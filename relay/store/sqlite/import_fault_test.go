@@ -48,20 +48,20 @@ func TestImportFaults(t *testing.T) {
 	}
 }
 
-// TestImportBeatsAtItsEnd: however long an import takes, a start soon after it
+// TestImportSetsTheHeartbeatLast: however long an import takes, a start soon after it
 // finds a fresh heartbeat, and keeps the epoch.
-func TestImportBeatsAtItsEnd(t *testing.T) {
+func TestImportSetsTheHeartbeatLast(t *testing.T) {
 	t.Parallel()
-	o, now := importOptions(t, tsStore(t), t.TempDir()), fixtureNow
+	o, now := importOptions(t, newTSStore(t), t.TempDir()), fixtureNow
 	o.Now = func() time.Time { return now }
 	o.step = func(name string) {
 		if name == "committed" {
 			now = now.Add(time.Hour)
 		}
 	}
-	did, err := importInto(t, o)
-	if err != nil || !did.At.Equal(fixtureNow) {
-		t.Errorf("got %s, %v; want the time it began", did.At, err)
+	result, err := importInto(t, o)
+	if err != nil || !result.At.Equal(fixtureNow) {
+		t.Errorf("got %s, %v; want the time it began", result.At, err)
 	}
 	in, err := InfoAtRest(o.Dir)
 	if err != nil || !in.Heartbeat.Equal(now) {
@@ -73,7 +73,7 @@ func TestImportBeatsAtItsEnd(t *testing.T) {
 func TestImportEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	for _, at := range []string{"begun", "first item", "rows copied", "committed"} {
-		o := importOptions(t, tsStore(t), t.TempDir())
+		o := importOptions(t, newTSStore(t), t.TempDir())
 		o.Lock = mustLock(t, o.Dir)
 		ctx, stop := context.WithCancel(t.Context())
 		o.step = func(name string) {
@@ -93,7 +93,7 @@ func TestImportEndsWithItsContext(t *testing.T) {
 // the store stands.
 func TestImportInDoubt(t *testing.T) {
 	t.Parallel()
-	o := importOptions(t, tsStore(t), filepath.Join(t.TempDir(), "data"))
+	o := importOptions(t, newTSStore(t), filepath.Join(t.TempDir(), "data"))
 	if err := MakeFolder(o.Dir); err != nil {
 		t.Fatal(err)
 	}

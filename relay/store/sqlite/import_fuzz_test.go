@@ -18,20 +18,20 @@ func FuzzImportRow(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	places, err := tables.Collect(c, func(r row) [2]string { return [2]string{r.Text(0), r.Text(1)} },
+	columns, err := tables.Collect(c, func(r row) [2]string { return [2]string{r.Text(0), r.Text(1)} },
 		"SELECT s.name, c.name FROM sqlite_schema s, pragma_table_info(s.name) c WHERE s.type = 'table' AND s.name NOT LIKE 'sqlite_%' ORDER BY 1, 2")
-	if err := errors.Join(err, c.Close()); err != nil || len(places) == 0 {
-		f.Fatalf("got %d columns, %v; want those of the fixture", len(places), err)
+	if err := errors.Join(err, c.Close()); err != nil || len(columns) == 0 {
+		f.Fatalf("got %d columns, %v; want those of the fixture", len(columns), err)
 	}
 	texts := []string{"", "\x00\xff", "GRSk+RixrMyVG2FtIphVfZFE9hSj/TODWe1qALH5PK8=", "[[[[", "2026-02-30T00:00:00.000Z"}
-	for n := range places {
+	for n := range columns {
 		f.Add(uint8(n), uint8(n/2), texts[n%len(texts)], int64(n-20))
 	}
-	f.Fuzz(func(t *testing.T, place, kind uint8, text string, number int64) {
+	f.Fuzz(func(t *testing.T, column, kind uint8, text string, number int64) {
 		if len(text) > 1<<16 {
 			return
 		}
-		at := places[int(place)%len(places)]
+		at := columns[int(column)%len(columns)]
 		var value any
 		switch kind % 5 {
 		case 0:
@@ -43,7 +43,7 @@ func FuzzImportRow(f *testing.F) {
 		case 3:
 			value = float64(number) / 3
 		}
-		file, dir := tsStore(t), t.TempDir()
+		file, dir := newTSStore(t), t.TempDir()
 		db, err := sql.Open("sqlite", file)
 		if err != nil {
 			t.Fatal(err)

@@ -27,7 +27,7 @@ const (
 func TestTypeScriptRelayChild(t *testing.T) {
 	file := os.Getenv(tsChild)
 	if file == "" {
-		t.Skip("a child of TestImportFromALog")
+		t.Skip("a child of TestImportWithAWAL")
 	}
 	db, err := sql.Open("sqlite", "file:"+file+"?_pragma=journal_mode(wal)&_pragma=synchronous(full)")
 	if err != nil {
@@ -40,8 +40,8 @@ func TestTypeScriptRelayChild(t *testing.T) {
 	time.Sleep(time.Hour) // until killed; an empty select would be a deadlock, which ends a process
 }
 
-// child runs one of the tests above in a process of its own until it says a line.
-func child(t *testing.T, test, env, line string) (kill func()) {
+// startChild runs one of the tests above in a process of its own until it says a line.
+func startChild(t *testing.T, test, env, line string) (kill func()) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run", "^"+test+"$")
 	cmd.Env = append(os.Environ(), env)
@@ -70,13 +70,13 @@ func child(t *testing.T, test, env, line string) (kill func()) {
 	return nil
 }
 
-// TestImportFromALog: the store of a relay that runs is refused, whatever --force
+// TestImportWithAWAL: the store of a relay that runs is refused, whatever --force
 // says; one that was killed is read together with the log that it left, and
 // nothing of it is changed.
-func TestImportFromALog(t *testing.T) {
+func TestImportWithAWAL(t *testing.T) {
 	t.Parallel()
-	file, dir := tsStore(t), t.TempDir()
-	kill := child(t, "TestTypeScriptRelayChild", tsChild+"="+file, "open")
+	file, dir := newTSStore(t), t.TempDir()
+	kill := startChild(t, "TestTypeScriptRelayChild", tsChild+"="+file, "open")
 	o := importOptions(t, file, dir)
 	o.Force = true
 	if _, err := importInto(t, o); !errors.Is(err, ErrInUse) || !strings.Contains(err.Error(), "stop that relay first") {
@@ -92,17 +92,17 @@ func TestImportFromALog(t *testing.T) {
 		t.Fatal("the killed relay left no log")
 	}
 	o.Force = false
-	if did, err := PreviewImport(t.Context(), o); err != nil || did.Items != 5 {
-		t.Errorf("preview: got %d items, %v; want 5", did.Items, err)
+	if result, err := PreviewImport(t.Context(), o); err != nil || result.Items != 5 {
+		t.Errorf("preview: got %d items, %v; want 5", result.Items, err)
 	}
 	link := filepath.Join(t.TempDir(), "link.db")
 	if err := os.Symlink(file, link); err != nil {
 		t.Fatal(err)
 	}
 	o.File = link // SQLite's log stands beside the file, not the link
-	did, err := importInto(t, o)
-	if err != nil || did.Items != 5 {
-		t.Fatalf("got %d items, %v; want 5", did.Items, err)
+	result, err := importInto(t, o)
+	if err != nil || result.Items != 5 {
+		t.Fatalf("got %d items, %v; want 5", result.Items, err)
 	}
 	wantOnly(t, dir, "relay.db", "relay.lock")
 	for _, name := range dirEntries(t, filepath.Dir(file)) {
@@ -120,10 +120,10 @@ func TestImportFromALog(t *testing.T) {
 // relay folded when it stopped, is read where it lies.
 func TestImportOfAStoreThatWasClosed(t *testing.T) {
 	t.Parallel()
-	file, dir := tsStore(t, "PRAGMA journal_mode = wal", "DELETE FROM items WHERE seq = 1795161602000"), t.TempDir()
-	did, err := importInto(t, importOptions(t, file, dir))
-	if err != nil || did.Items != 5 {
-		t.Fatalf("got %d items, %v; want 5", did.Items, err)
+	file, dir := newTSStore(t, "PRAGMA journal_mode = wal", "DELETE FROM items WHERE seq = 1795161602000"), t.TempDir()
+	result, err := importInto(t, importOptions(t, file, dir))
+	if err != nil || result.Items != 5 {
+		t.Fatalf("got %d items, %v; want 5", result.Items, err)
 	}
 	wantOnly(t, filepath.Dir(file), "relay.db")
 }
@@ -158,13 +158,13 @@ func TestCrashImport(t *testing.T) {
 		t.Skip("long kill run: see make torture")
 	}
 	t.Parallel()
-	for range rounds(t) {
-		file := tsStore(t)
-		kill := child(t, "TestTypeScriptRelayChild", tsChild+"="+file, "open") // so that a log has to be copied, too
+	for range tortureRounds(t) {
+		file := newTSStore(t)
+		kill := startChild(t, "TestTypeScriptRelayChild", tsChild+"="+file, "open") // so that a log has to be copied, too
 		kill()
 		for _, step := range importSteps {
 			dir := t.TempDir()
-			child(t, "TestImportChild", impChild+"="+file+"|"+dir+"|"+step, "at the step")()
+			startChild(t, "TestImportChild", impChild+"="+file+"|"+dir+"|"+step, "at the step")()
 			exists, err := Exists(dir)
 			if err != nil || exists != (step == "renamed") {
 				t.Errorf("killed at %q: a store is there: %t, %v", step, exists, err)
@@ -192,16 +192,16 @@ func TestCrashImport(t *testing.T) {
 		}
 		// A start makes no empty store in its place, and leaves what tells of it.
 		dir := t.TempDir()
-		child(t, "TestImportChild", impChild+"="+file+"|"+dir+"|rows copied", "at the step")()
+		startChild(t, "TestImportChild", impChild+"="+file+"|"+dir+"|rows copied", "at the step")()
 		if s, err := Open(t.Context(), testOptions(dir)); !errors.Is(err, ErrCutOff) {
 			t.Errorf("got %v, %v; want ErrCutOff", s, err)
 		}
-		wantOnly(t, dir, importPartial, importSource, "relay.lock")
+		wantOnly(t, dir, importPartialName, importSourceName, "relay.lock")
 	}
 }
 
-// rounds is how often a process is killed at each step.
-func rounds(t *testing.T) int {
+// tortureRounds is how often a process is killed at each step.
+func tortureRounds(t *testing.T) int {
 	n := 2
 	if v := os.Getenv("MBX_TORTURE_ROUNDS"); v != "" {
 		if _, err := fmt.Sscan(v, &n); err != nil {

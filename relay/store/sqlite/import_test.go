@@ -34,8 +34,8 @@ func fixtureKey(t *testing.T) wire.PublicKey {
 	return k.Public()
 }
 
-// tsStore is a copy of the fixture, changed by statements.
-func tsStore(t *testing.T, statements ...string) (file string) {
+// newTSStore is a copy of the fixture, changed by statements.
+func newTSStore(t *testing.T, statements ...string) (file string) {
 	t.Helper()
 	file = filepath.Join(t.TempDir(), "relay.db")
 	writeFile(t, file, readFile(t, filepath.Join(fixtureDir, "relay.db")))
@@ -56,7 +56,7 @@ func tsStore(t *testing.T, statements ...string) (file string) {
 
 func importOptions(t *testing.T, file, dir string) ImportOptions {
 	t.Helper()
-	return ImportOptions{File: file, Dir: dir, Key: fixtureKey(t), Actor: "test", Now: func() time.Time { return fixtureNow }, Free: plenty}
+	return ImportOptions{File: file, Dir: dir, Key: fixtureKey(t), Actor: "test", Now: func() time.Time { return fixtureNow }, Free: ampleDisk}
 }
 
 // importInto imports into dir and answers what Import did.
@@ -100,15 +100,15 @@ func expected(t *testing.T) (e expectedStore) {
 func TestImportOfTheFixture(t *testing.T) {
 	t.Parallel()
 	dir, want := t.TempDir(), expected(t)
-	did, err := importInto(t, importOptions(t, filepath.Join(fixtureDir, "relay.db"), dir))
+	result, err := importInto(t, importOptions(t, filepath.Join(fixtureDir, "relay.db"), dir))
 	if err != nil {
 		t.Fatal(err)
 	}
 	counts := Imported{V: 1, Type: "relay-import", At: fixtureNow, Actor: "test", Source: filepath.Join(fixtureDir, "relay.db"), Schema: 2,
 		RelayKey: fixtureKey(t).String(), Fingerprint: "2241-28fe-77cd-67ad", Epoch: want.Epoch, LastSign: time.UnixMilli(1795161660000).UTC(),
 		Enrolments: 3, Revoked: 1, SenderLists: 1, EncAds: 1, EncAdRecords: 1, Items: 6, ItemBytes: 5*809 + 247, Dedup: 7, Queues: 2, Acked: 1,
-		LogLines: 1, RestoredPaths: 1, Warnings: did.Warnings}
-	if got, want := fmt.Sprintf("%+v", did), fmt.Sprintf("%+v", counts); got != want {
+		LogLines: 1, RestoredPaths: 1, Warnings: result.Warnings}
+	if got, want := fmt.Sprintf("%+v", result), fmt.Sprintf("%+v", counts); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	if st, err := os.Stat(filepath.Join(dir, FileName)); err != nil || st.Mode().Perm() != 0o600 {
@@ -216,12 +216,12 @@ var schema1 = []string{
 func TestImportOfSchema1(t *testing.T) {
 	t.Parallel()
 	dir, want := t.TempDir(), expected(t)
-	did, err := importInto(t, importOptions(t, tsStore(t, schema1...), dir))
+	result, err := importInto(t, importOptions(t, newTSStore(t, schema1...), dir))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if did.Schema != 1 || did.Items != 6 || did.EncAds != 1 || did.EncAdRecords != 0 || did.LogLines != 0 || !did.LastSign.IsZero() || len(did.Warnings) != 0 {
-		t.Errorf("got %+v", did)
+	if result.Schema != 1 || result.Items != 6 || result.EncAds != 1 || result.EncAdRecords != 0 || result.LogLines != 0 || !result.LastSign.IsZero() || len(result.Warnings) != 0 {
+		t.Errorf("got %+v", result)
 	}
 	o := testOptions(dir)
 	o.Key = fixtureKey(t)
@@ -248,7 +248,7 @@ func TestImportOfSchema1(t *testing.T) {
 func TestImportOddities(t *testing.T) {
 	t.Parallel()
 	stranger, home := "G3flv64QxS6VsmLG8M7/JF3yU72xBnLhrlePh3fFASo=", "GRSk+RixrMyVG2FtIphVfZFE9hSj/TODWe1qALH5PK8="
-	file := tsStore(t,
+	file := newTSStore(t,
 		"CREATE TABLE plugins (x)", "ALTER TABLE seqs ADD COLUMN colour TEXT", "INSERT INTO meta VALUES ('motd', 'hello')",
 		"DELETE FROM dedup WHERE item_id LIKE '%B003'",
 		"UPDATE enc_ads SET sig = replace(sig, 'U', 'V')",
@@ -258,12 +258,12 @@ func TestImportOddities(t *testing.T) {
 		"UPDATE sender_lists SET target_pubkey = '"+stranger+"'",
 	)
 	dir := t.TempDir()
-	did, err := importInto(t, importOptions(t, file, dir))
+	result, err := importInto(t, importOptions(t, file, dir))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if did.DedupAdded != 1 || did.Unsigned != 1 || did.EncAds != 0 {
-		t.Errorf("got %+v; want one dedup row added and one key left behind", did)
+	if result.DedupAdded != 1 || result.Unsigned != 1 || result.EncAds != 0 {
+		t.Errorf("got %+v; want one dedup row added and one key left behind", result)
 	}
 	f, err := OpenFile(filepath.Join(dir, FileName))
 	if err != nil {
@@ -282,7 +282,7 @@ func TestImportOddities(t *testing.T) {
 	}), f.Close()); err != nil {
 		t.Error(err)
 	}
-	warned := strings.Join(did.Warnings, "\n")
+	warned := strings.Join(result.Warnings, "\n")
 	for _, want := range []string{"last heartbeat is 59m0s old", `table "plugins"`, `column "colour" of table seqs`, `key "motd" of table meta`} {
 		if !strings.Contains(warned, want) {
 			t.Errorf("warnings: got %s; want %q in them", warned, want)
@@ -386,7 +386,7 @@ func TestImportRefuses(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			storetest.SkipUnlessQuick(t, tt.quick)
 			t.Parallel()
-			file, dir := tsStore(t, tt.statements...), t.TempDir()
+			file, dir := newTSStore(t, tt.statements...), t.TempDir()
 			o := importOptions(t, file, dir)
 			_, err := importInto(t, o)
 			if !errors.Is(err, tt.is) || !strings.Contains(err.Error(), tt.want) || !strings.HasPrefix(err.Error(), file) {
@@ -454,8 +454,8 @@ func TestImportOverwritesNothing(t *testing.T) {
 	}
 }
 
-// TestImportWithoutRoom says so before it begins.
-func TestImportWithoutRoom(t *testing.T) {
+// TestImportWithoutDiskSpace says so before it begins.
+func TestImportWithoutDiskSpace(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	o := importOptions(t, filepath.Join(fixtureDir, "relay.db"), dir)
@@ -495,9 +495,9 @@ func TestPreviewImportChangesNothing(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "new")
 	o := importOptions(t, filepath.Join(fixtureDir, "relay.db"), dir)
-	did, err := PreviewImport(t.Context(), o)
-	if err != nil || did.Items != 6 {
-		t.Errorf("got %+v, %v; want 6 items", did, err)
+	result, err := PreviewImport(t.Context(), o)
+	if err != nil || result.Items != 6 {
+		t.Errorf("got %+v, %v; want 6 items", result, err)
 	}
 	if _, err := os.Lstat(dir); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the store folder: got %v; want it not made", err)
@@ -509,7 +509,7 @@ func TestPreviewImportChangesNothing(t *testing.T) {
 func TestImportKeepsTheLastHeartbeat(t *testing.T) {
 	t.Parallel()
 	dir, want := t.TempDir(), fixtureNow.AddDate(-1, 0, 0)
-	file := tsStore(t, fmt.Sprintf("UPDATE meta SET v = '%d' WHERE k = 'heartbeat'", want.UnixMilli()))
+	file := newTSStore(t, fmt.Sprintf("UPDATE meta SET v = '%d' WHERE k = 'heartbeat'", want.UnixMilli()))
 	if _, err := importInto(t, importOptions(t, file, dir)); err != nil {
 		t.Fatal(err)
 	}
@@ -517,7 +517,7 @@ func TestImportKeepsTheLastHeartbeat(t *testing.T) {
 	o.Key = fixtureKey(t)
 	s := mustOpen(t, o)
 	defer checkedClose(t, s)
-	looks(t, s, func(r store.Reader) error {
+	mustView(t, s, func(r store.Reader) error {
 		got, err := store.LastServed(r, store.Info{Heartbeat: fixtureNow})
 		if !got.Equal(want) {
 			t.Errorf("last served: got %s; want %s", got, want)

@@ -24,7 +24,7 @@ func insertMail(id string, size int) func(store.Tx) error {
 // Large items bypass the buffer, and the caller overwrites its slice after each insert.
 func TestBufferedInsertsAreStored(t *testing.T) {
 	t.Parallel()
-	s := openStill(t, testOptions(memDir(t)))
+	s := openWithoutWriter(t, testOptions(memDir(t)))
 	for n := 1; n <= 2*tables.BufferedRows+1; n++ {
 		target := key(fmt.Sprint("t", n))
 		mail := func(i int) store.Item {
@@ -65,7 +65,7 @@ func TestBufferedInsertsAreStored(t *testing.T) {
 
 func TestACallSeesTheBufferedItemsOfItsGroup(t *testing.T) {
 	t.Parallel()
-	s := openStill(t, testOptions(memDir(t)))
+	s := openWithoutWriter(t, testOptions(memDir(t)))
 	var acked int64
 	errs := s.serveAll(insertMail("a", 100), insertMail("b", 100), func(tx store.Tx) error {
 		head, err := tx.Head(key("t"))
@@ -83,7 +83,7 @@ func TestABadBufferedItemFailsOnlyItsCall(t *testing.T) {
 	t.Parallel()
 	read := func(tx store.Tx) error { return tx.Page(key("t"), 0, 1, func(store.Item) bool { return true }) }
 	for name, next := range map[string]func(store.Tx) error{"at the commit": func(store.Tx) error { return nil }, "in a later call": read} {
-		s := openStill(t, testOptions(memDir(t)))
+		s := openWithoutWriter(t, testOptions(memDir(t)))
 		errs := s.serveAll(insertMail("a", 100), insertMail("a", 100), next, insertMail("b", 100))
 		if errs[1] == nil || errors.Join(errs[0], errs[2], errs[3]) != nil {
 			t.Errorf("%s: got %v; want only the duplicate to fail", name, errs)
@@ -96,7 +96,7 @@ func TestABadBufferedItemFailsOnlyItsCall(t *testing.T) {
 
 func TestBufferedItemsEndWithARollback(t *testing.T) {
 	t.Parallel()
-	s := openStill(t, testOptions(memDir(t)))
+	s := openWithoutWriter(t, testOptions(memDir(t)))
 	failed := s.serveAll(func(tx store.Tx) error { return errors.Join(insertMail("a", 100)(tx), errOwn) })[0]
 	err := s.serveAll(insertMail("b", 100))[0]
 	if got := queued(t, s, "t"); !errors.Is(failed, errOwn) || err != nil || !slices.Equal(got, []string{"b"}) {
@@ -128,7 +128,7 @@ func TestLargeCommitIsCheckpointedInTheBackground(t *testing.T) {
 
 func TestRolledBackMailKeepsTheHostVersion(t *testing.T) {
 	t.Parallel()
-	s := openStill(t, testOptions(memDir(t)))
+	s := openWithoutWriter(t, testOptions(memDir(t)))
 	s.writer.conn.MakeWriter(&s.hostVersion)
 	before, _ := s.HostVersion()
 	err := s.serveAll(func(tx store.Tx) error { return errors.Join(insertMail("a", 100)(tx), errOwn) })[0]

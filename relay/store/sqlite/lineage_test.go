@@ -10,16 +10,16 @@ import (
 )
 
 // rotatedTimes rotates a host to the keys name1, name2 and so on.
-func rotatedTimes(name string, n int) story {
-	steps := []story{rotated(name, name+"1", late)}
+func rotatedTimes(name string, n int) storeChange {
+	steps := []storeChange{rotateKey(name, name+"1", late)}
 	for i := 1; i < n; i++ {
-		steps = append(steps, rotated(fmt.Sprint(name, i), fmt.Sprint(name, i+1), late))
+		steps = append(steps, rotateKey(fmt.Sprint(name, i), fmt.Sprint(name, i+1), late))
 	}
-	return all(steps...)
+	return inSequence(steps...)
 }
 
-// published publishes links from the keys prefix0, prefix1 and so on.
-func published(host, prefix string, n int) story {
+// publishRotations publishes links from the keys prefix0, prefix1 and so on.
+func publishRotations(host, prefix string, n int) storeChange {
 	var links []store.Rotation
 	for i := range n {
 		links = append(links, store.Rotation{Old: key(fmt.Sprint(prefix, i)), New: key(host), Record: []byte("{}"), At: early})
@@ -27,7 +27,7 @@ func published(host, prefix string, n int) story {
 	return func(tx store.Tx) error { return tx.(store.RotationTx).PublishRotations(key(host), links) }
 }
 
-func ackedAll(target string) story {
+func ackedAll(target string) storeChange {
 	return func(tx store.Tx) error {
 		head, err := tx.Head(key(target))
 		_, err2 := tx.AckThrough(key(target), head)
@@ -37,7 +37,7 @@ func ackedAll(target string) story {
 
 func wantCount(t *testing.T, s *Store, from string, want int64) {
 	t.Helper()
-	looks(t, s, func(r store.Reader) error {
+	mustView(t, s, func(r store.Reader) error {
 		return r.(reader).Conn.Query(func(r row) error {
 			if r.Int(0) != want {
 				return fmt.Errorf("%s: got %d rows; want %d", from, r.Int(0), want)
@@ -58,11 +58,11 @@ func wantAcked(t *testing.T, r store.Reader, target, sender, id string, want boo
 func TestPublishedRotationsAreBoundedPerHost(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(t.TempDir()))
-	tell(t, s, hosts, published("alpha", "a", 600), published("alpha", "a", 600))
+	applyChanges(t, s, enrolThreeHosts, publishRotations("alpha", "a", 600), publishRotations("alpha", "a", 600))
 	wantCount(t, s, "published_rotations", 600)
-	tell(t, s, rotatedTimes("alpha", 2), published("alpha2", "b", 600), published("beta", "c", 10))
+	applyChanges(t, s, rotatedTimes("alpha", 2), publishRotations("alpha2", "b", 600), publishRotations("beta", "c", 10))
 	wantCount(t, s, "published_rotations", 1010)
-	tell(t, s, rotated("beta", "alpha2", late))
+	applyChanges(t, s, rotateKey("beta", "alpha2", late))
 	wantCount(t, s, "published_rotations", 1000)
 	wantCount(t, s, "former_keys WHERE sent", 0)
 }
@@ -70,12 +70,12 @@ func TestPublishedRotationsAreBoundedPerHost(t *testing.T) {
 func TestSchema6GainsLineagesAndDiscards(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(t.TempDir()))
-	tell(t, s, hosts, pushed("beta", "alpha", "discarded"), pushed("beta", "alpha", "acked"), discard("beta", "alpha", "discarded"),
-		ackedAll("beta"), pushed("beta", "alpha", "queued"), rotatedTimes("alpha", 300), rotatedTimes("beta", 40))
+	applyChanges(t, s, enrolThreeHosts, pushItem("beta", "alpha", "discarded"), pushItem("beta", "alpha", "acked"), discard("beta", "alpha", "discarded"),
+		ackedAll("beta"), pushItem("beta", "alpha", "queued"), rotatedTimes("alpha", 300), rotatedTimes("beta", 40))
 	s = upgradedFrom(t, s, 6)
 	wantCount(t, s, "lineages", 2)
 	wantCount(t, s, "former_keys WHERE sent", 1)
-	looks(t, s, func(r store.Reader) error {
+	mustView(t, s, func(r store.Reader) error {
 		for _, id := range []string{"discarded", "acked", "queued"} {
 			wantAcked(t, r, "beta40", "alpha300", id, id == "acked")
 		}
@@ -90,12 +90,12 @@ func TestSchema6GainsLineagesAndDiscards(t *testing.T) {
 
 func TestRestoreKeepsRotationRecords(t *testing.T) {
 	t.Parallel()
-	copied, current := replaced(t, all(hosts, published("alpha", "before", 2), pushed("alpha", "beta", "m")),
-		all(discard("alpha", "beta", "m"), rotatedTimes("alpha", 20), enrol("newcomer"), rotatedTimes("newcomer", 20),
-			published("newcomer20", "after", 3), revoke("newcomer20", late)))
-	s, _ := renewed(t, copied, current, Renewal{})
+	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, publishRotations("alpha", "before", 2), pushItem("alpha", "beta", "m")),
+		inSequence(discard("alpha", "beta", "m"), rotatedTimes("alpha", 20), enrolHost("newcomer"), rotatedTimes("newcomer", 20),
+			publishRotations("newcomer20", "after", 3), revokeHost("newcomer20", late)))
+	s, _ := mustRenew(t, copied, current, Renewal{})
 	wantCount(t, s, "published_rotations", 5)
-	looks(t, s, func(r store.Reader) error {
+	mustView(t, s, func(r store.Reader) error {
 		wantQueue(t, r, "alpha20")
 		for _, name := range []string{"alpha", "newcomer"} {
 			for i, old := 1, name; i <= 20; i++ {
@@ -113,7 +113,7 @@ func TestRestoreKeepsRotationRecords(t *testing.T) {
 
 func TestRestoreAfterRedelivery(t *testing.T) {
 	t.Parallel()
-	redelivered := func(id string) story {
+	redelivered := func(id string) storeChange {
 		return func(tx store.Tx) error {
 			it := storetest.Mail(key("beta"), key("alpha"), id, 200)
 			it.AcceptedAt = late
@@ -121,13 +121,13 @@ func TestRestoreAfterRedelivery(t *testing.T) {
 			return errors.Join(err, push(tx, it))
 		}
 	}
-	copied, current := replaced(t, all(hosts, pushed("beta", "alpha", "held"), pushed("beta", "alpha", "lost"), ackedAll("beta")),
-		all(redelivered("held"), redelivered("lost"), heldNow("beta", "held", late, "ops")))
-	s, done := renewed(t, copied, current, Renewal{})
+	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "held"), pushItem("beta", "alpha", "lost"), ackedAll("beta")),
+		inSequence(redelivered("held"), redelivered("lost"), holdItem("beta", "held", late, "ops")))
+	s, done := mustRenew(t, copied, current, Renewal{})
 	if done.NewerMail != 1 {
 		t.Errorf("newer mail: got %d; want 1", done.NewerMail)
 	}
-	looks(t, s, func(r store.Reader) error {
+	mustView(t, s, func(r store.Reader) error {
 		wantHeld(t, r, "held beta ops")
 		wantAcked(t, r, "beta", "alpha", "held", false)
 		wantAcked(t, r, "beta", "alpha", "lost", true)

@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	lockName  = "relay.lock"
-	lockPoll  = 100 * time.Millisecond // how often a waiter tries again
-	maxHolder = 4 << 10                // bytes read of what a holder wrote
+	lockName       = "relay.lock"
+	lockPoll       = 100 * time.Millisecond // how often a waiter tries again
+	maxHolderBytes = 4 << 10                // bytes read of what a holder wrote
 )
 
 // A Holder says who holds a store's lock. It is information for people: the
@@ -83,9 +83,9 @@ func (e *LockedError) Error() string {
 // file stays behind on purpose: removing it would let two processes lock two
 // files of one name.
 type Lock struct {
-	path string
-	file *flock.Flock
-	made bool // there was no lock file before
+	path        string
+	file        *flock.Flock
+	createdFile bool // there was no lock file before
 }
 
 // AcquireLock takes the lock of the store in dir, waiting up to wait for its
@@ -105,7 +105,7 @@ func AcquireLock(ctx context.Context, dir string, wait time.Duration, notify fun
 			return nil, err
 		}
 		if l != nil {
-			l.sign(ThisProcess())
+			l.writeHolder(ThisProcess())
 			return l, nil
 		}
 		if wait <= 0 {
@@ -126,13 +126,13 @@ func AcquireLock(ctx context.Context, dir string, wait time.Duration, notify fun
 
 // Made reports whether there was no lock file before this lock: no agentmbx has
 // had the folder's store open yet.
-func (l *Lock) Made() bool { return l.made }
+func (l *Lock) Made() bool { return l.createdFile }
 
 // Undo gives the lock back as if it had never been taken: a lock file that it
 // made goes, too. Who waits for the lock finds that out and makes another.
 func (l *Lock) Undo() error {
 	var err error
-	if l.made {
+	if l.createdFile {
 		err = os.Remove(l.path)
 	}
 	return errors.Join(err, l.Release())
@@ -192,7 +192,7 @@ func tryLock(path string) (*Lock, error) {
 	if err == nil {
 		var now fs.FileInfo
 		if now, err = os.Lstat(path); err == nil && os.SameFile(locked, now) {
-			return &Lock{path: path, file: f, made: made}, nil
+			return &Lock{path: path, file: f, createdFile: made}, nil
 		}
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -217,11 +217,11 @@ func checkLockFile(path string) error {
 	return nil
 }
 
-// sign writes h into the lock file, in place. Nothing depends on it, and the
+// writeHolder writes h into the lock file, in place. Nothing depends on it, and the
 // disk may be full, so a failure leaves a lock without a name, not no lock.
 // Opening the file a second time is harmless: a flock belongs to the one open
 // file that took it.
-func (l *Lock) sign(h Holder) {
+func (l *Lock) writeHolder(h Holder) {
 	if h.Since.IsZero() {
 		h.Since = time.Now().UTC()
 	}
@@ -246,18 +246,18 @@ func readHolder(path string) Holder {
 		return Holder{}
 	}
 	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxHolder))
+	b, err := io.ReadAll(io.LimitReader(f, maxHolderBytes))
 	if err != nil {
 		return Holder{}
 	}
 	var h Holder
-	if json.Unmarshal(b, &h) != nil || h.PID <= 0 || !shown(h.Host) || !shown(h.DeploymentID) {
+	if json.Unmarshal(b, &h) != nil || h.PID <= 0 || !isPrintable(h.Host) || !isPrintable(h.DeploymentID) {
 		return Holder{}
 	}
 	return h
 }
 
-// shown reports whether s can be printed on a line: no control codes, not long.
-func shown(s string) bool {
+// isPrintable reports whether s can be printed on a line: no control codes, not long.
+func isPrintable(s string) bool {
 	return len(s) <= 256 && display.Printable(s)
 }

@@ -85,11 +85,11 @@ func TestLockTakenOverFromKilledProcess(t *testing.T) {
 	dir := t.TempDir()
 	pid, kill := lockChild(t, dir)
 
-	var told []Holder
+	var reported []Holder
 	began := time.Now()
 	var killed time.Time
 	l, err := AcquireLock(t.Context(), dir, 30*time.Second, func(h Holder) {
-		told = append(told, h)
+		reported = append(reported, h)
 		killed = time.Now()
 		kill() // SIGKILL, only now that somebody waits
 	})
@@ -100,8 +100,8 @@ func TestLockTakenOverFromKilledProcess(t *testing.T) {
 	if took := time.Since(killed); took > 2*time.Second {
 		t.Errorf("got the lock %v after the kill (%v in all); want it within 2s", took, time.Since(began))
 	}
-	if len(told) != 1 || told[0].PID != pid || told[0].DeploymentID != "dep-1" || told[0].Since.IsZero() {
-		t.Errorf("notified of %+v; want once, of pid %d in dep-1", told, pid)
+	if len(reported) != 1 || reported[0].PID != pid || reported[0].DeploymentID != "dep-1" || reported[0].Since.IsZero() {
+		t.Errorf("notified of %+v; want once, of pid %d in dep-1", reported, pid)
 	}
 	h, held, err := ReadHolder(dir)
 	if err != nil || !held || h.PID != os.Getpid() {
@@ -187,7 +187,7 @@ func TestLockFileIsPrivate(t *testing.T) {
 	}
 }
 
-func TestLockRefusesWhatIsNoFile(t *testing.T) {
+func TestLockRefusesNonRegularFiles(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, lockName)
 	victim := filepath.Join(dir, "victim")
@@ -254,7 +254,7 @@ func TestReadHolderText(t *testing.T) {
 		{"two lines", `{"pid":7,"host":"a\nb"}`, Holder{}},
 		{"escape codes", `{"pid":7,"host":"\u001b[2J"}`, Holder{}},
 		{"too long", `{"pid":7,"host":"` + strings.Repeat("h", 257) + `"}`, Holder{}},
-		{"endless", `{"pid":7,"host":"h","x":"` + strings.Repeat("x", maxHolder) + `"}`, Holder{}},
+		{"endless", `{"pid":7,"host":"h","x":"` + strings.Repeat("x", maxHolderBytes) + `"}`, Holder{}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

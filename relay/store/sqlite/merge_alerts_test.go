@@ -12,12 +12,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-func alerted(text string) story {
+func addAlert(text string) storeChange {
 	return func(tx store.Tx) error { return tx.AddAlert(store.Alert{At: early, Kind: "kind", Text: text}) }
 }
 
-// delivered is a delivery in a state, since a time.
-func delivered(id, state string, at time.Time) story {
+// putDelivery is a delivery in a state, since a time.
+func putDelivery(id, state string, at time.Time) storeChange {
 	d := store.Delivery{ID: id, Channel: "ops", Kind: "kind", Text: "text of " + id, Alerts: 1, State: state, CreatedAt: early}
 	switch state {
 	case store.DeliveryPending:
@@ -30,10 +30,10 @@ func delivered(id, state string, at time.Time) story {
 	return func(tx store.Tx) error { return tx.PutDelivery(d) }
 }
 
-func settled(ids ...string) story {
+func pruneDeliveries(ids ...string) storeChange {
 	return func(tx store.Tx) error {
 		for _, id := range ids {
-			if _, err := tx.(*txOfTest).DropDeliveries("id = ?", id); err != nil {
+			if _, err := tx.(*rawTx).DropDeliveries("id = ?", id); err != nil {
 				return err
 			}
 		}
@@ -41,12 +41,12 @@ func settled(ids ...string) story {
 	}
 }
 
-// wantTold compares what is to be told: the texts of the alerts, and of each delivery
+// wantAlerts compares what is to be told: the texts of the alerts, and of each delivery
 // its id, its state and the minutes since when.
-func wantTold(t *testing.T, s *Store, alerts string, want ...string) {
+func wantAlerts(t *testing.T, s *Store, alerts string, want ...string) {
 	t.Helper()
 	var texts, got []string
-	looks(t, s, func(r store.Reader) error {
+	mustView(t, s, func(r store.Reader) error {
 		list, err := r.Alerts(100)
 		for _, a := range list {
 			texts = append(texts, a.Text)
@@ -71,14 +71,14 @@ func wantTold(t *testing.T, s *Store, alerts string, want ...string) {
 
 // What a person has to look at is what it was before the restore: nothing of it is
 // lost with the backup, and nothing that was settled comes back.
-func TestCarryAlerts(t *testing.T) {
+func TestMergeAlerts(t *testing.T) {
 	t.Parallel()
 	const pending, sending, sent, failed, review, discarded = store.DeliveryPending, store.DeliverySending, store.DeliveryDelivered, store.DeliveryFailed, store.DeliveryReview, store.DeliveryDiscarded
-	before := all(hosts, logged("backup", "{}", early), alerted("old"), delivered("a", review, early), delivered("b", failed, early), delivered("c", sending, early),
-		delivered("d", pending, early), delivered("e", discarded, early), delivered("f", sent, early))
+	before := inSequence(enrolThreeHosts, appendLog("backup", "{}", early), addAlert("old"), putDelivery("a", review, early), putDelivery("b", failed, early), putDelivery("c", sending, early),
+		putDelivery("d", pending, early), putDelivery("e", discarded, early), putDelivery("f", sent, early))
 	for _, c := range []struct {
 		name    string
-		after   story
+		after   storeChange
 		current func(t *testing.T, current string) string // nil: the store that went on
 		alerts  string
 		want    []string
@@ -86,28 +86,28 @@ func TestCarryAlerts(t *testing.T) {
 	}{
 		{name: "as it was", alerts: "old", carried: [2]int{1, 3},
 			want: []string{"a needs-review 0", "b failed 0", "c sending 0", "d pending 0", "e discarded 0", "f delivered 0"}},
-		{name: "settled and pruned since", after: all(delivered("a", sent, late), settled("a", "b", "c", "d", "e", "f")), alerts: "old", carried: [2]int{1, 0}},
-		{name: "in another state since", after: all(delivered("a", sent, late), delivered("b", pending, late), delivered("c", review, late), delivered("d", failed, late), settled("e", "f")),
+		{name: "settled and pruned since", after: inSequence(putDelivery("a", sent, late), pruneDeliveries("a", "b", "c", "d", "e", "f")), alerts: "old", carried: [2]int{1, 0}},
+		{name: "in another state since", after: inSequence(putDelivery("a", sent, late), putDelivery("b", pending, late), putDelivery("c", review, late), putDelivery("d", failed, late), pruneDeliveries("e", "f")),
 			alerts: "old", carried: [2]int{1, 4}, want: []string{"a delivered 60", "b pending 60", "c needs-review 60", "d failed 60"}},
-		{name: "new since", after: all(alerted("new"), delivered("g", review, late), delivered("h", pending, late), settled("a", "c", "d", "e", "f")),
+		{name: "new since", after: inSequence(addAlert("new"), putDelivery("g", review, late), putDelivery("h", pending, late), pruneDeliveries("a", "c", "d", "e", "f")),
 			alerts: "old, new", carried: [2]int{2, 2}, want: []string{"b failed 0", "g needs-review 60", "h pending 60"}},
 		{name: "over another store", current: func(t *testing.T, _ string) string {
-			return another(t, late, all(alerted("its own"), delivered("a", sent, late), delivered("x", failed, late)))
+			return unrelatedStore(t, late, inSequence(addAlert("its own"), putDelivery("a", sent, late), putDelivery("x", failed, late)))
 		}, alerts: "its own", carried: [2]int{1, 2}, want: []string{"a delivered 60", "b failed 0", "c sending 0", "x failed 60"}},
 		{name: "over no store", current: func(*testing.T, string) string { return "" },
 			want: []string{"a needs-review 0", "b failed 0", "c sending 0"}},
 		{name: "over a store of schema 4", current: func(t *testing.T, _ string) string {
-			return changed(t, "testdata/schema_004.sql")
+			return modifiedDump(t, "testdata/schema_004.sql")
 		}, want: []string{"a needs-review 0", "b failed 0", "c sending 0"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			copied, current := replaced(t, before, c.after)
+			copied, current := backupAndStore(t, before, c.after)
 			if c.current != nil {
 				current = c.current(t, current)
 			}
-			s, done := renewed(t, copied, current, Renewal{})
-			wantTold(t, s, c.alerts, c.want...)
+			s, done := mustRenew(t, copied, current, Renewal{})
+			wantAlerts(t, s, c.alerts, c.want...)
 			if got := [2]int{done.Alerts, done.Deliveries}; got != c.carried {
 				t.Errorf("carried: got %v; want %v", got, c.carried)
 			}
@@ -116,39 +116,39 @@ func TestCarryAlerts(t *testing.T) {
 }
 
 // A backup of an earlier schema has nothing of them, and takes over all there is.
-func TestCarryAlertsIntoAnOlderBackup(t *testing.T) {
+func TestMergeAlertsIntoAnOlderBackup(t *testing.T) {
 	t.Parallel()
-	current := another(t, late, all(alerted("new"), delivered("a", store.DeliveryReview, late)))
+	current := unrelatedStore(t, late, inSequence(addAlert("new"), putDelivery("a", store.DeliveryReview, late)))
 	for _, dump := range releasedSchemas(t) {
-		s, _ := renewed(t, changed(t, dump), current, Renewal{})
-		wantTold(t, s, "new", "a needs-review 60")
+		s, _ := mustRenew(t, modifiedDump(t, dump), current, Renewal{})
+		wantAlerts(t, s, "new", "a needs-review 60")
 	}
 }
 
 // The store that a restore replaced can be restored itself: what it had to send was
 // sent since, or stands in the store that took it over.
-func TestCarryAlertsBack(t *testing.T) {
+func TestMergeAlertsOnRollback(t *testing.T) {
 	t.Parallel()
-	before := all(hosts, logged("backup", "{}", early))
-	copied, old := replaced(t, before, all(alerted("old"), delivered("a", store.DeliveryPending, late), delivered("b", store.DeliveryPending, late), delivered("c", store.DeliveryReview, late)))
-	s, _ := renewed(t, copied, old, Renewal{Alert: func(Carried) store.Alert { return store.Alert{At: restored, Kind: "restored", Text: "restored"} }})
-	wantTold(t, s, "old, restored", "a pending 60", "b pending 60", "c needs-review 60")
-	tell(t, s, delivered("a", store.DeliveryDelivered, restored), settled("c"), func(tx store.Tx) error {
+	before := inSequence(enrolThreeHosts, appendLog("backup", "{}", early))
+	copied, old := backupAndStore(t, before, inSequence(addAlert("old"), putDelivery("a", store.DeliveryPending, late), putDelivery("b", store.DeliveryPending, late), putDelivery("c", store.DeliveryReview, late)))
+	s, _ := mustRenew(t, copied, old, Renewal{Alert: func(Carried) store.Alert { return store.Alert{At: restoreTime, Kind: "restored", Text: "restored"} }})
+	wantAlerts(t, s, "old, restored", "a pending 60", "b pending 60", "c needs-review 60")
+	applyChanges(t, s, putDelivery("a", store.DeliveryDelivered, restoreTime), pruneDeliveries("c"), func(tx store.Tx) error {
 		list, err := tx.Alerts(9)
 		return errors.Join(err, tx.DropAlerts([]int64{list[0].ID}))
 	})
 	checkedClose(t, s)
 	for _, lost := range []bool{false, true} {
-		path, current := filepath.Join(t.TempDir(), "back.db"), foldedAt(t, s.dir)
+		path, current := filepath.Join(t.TempDir(), "back.db"), checkpointedFile(t, s.dir)
 		writeFile(t, path, readFile(t, old))
 		if lost {
 			current = ""
 		}
-		back, _ := renewed(t, path, current, Renewal{Epoch: "back"})
+		back, _ := mustRenew(t, path, current, Renewal{Epoch: "back"})
 		if lost { // nobody knows what was sent
-			wantTold(t, back, "", "c needs-review 60")
+			wantAlerts(t, back, "", "c needs-review 60")
 			continue
 		}
-		wantTold(t, back, "restored", "a delivered 2880", "b pending 60")
+		wantAlerts(t, back, "restored", "a delivered 2880", "b pending 60")
 	}
 }

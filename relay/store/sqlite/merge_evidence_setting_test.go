@@ -11,33 +11,33 @@ import (
 
 func TestRestoreFollowsNewestEvidenceSetting(t *testing.T) {
 	t.Parallel()
-	turn := func(on bool, at time.Time) story {
+	turn := func(on bool, at time.Time) storeChange {
 		return func(tx store.Tx) error {
 			return tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: store.PolicyEvidence, Value: fmt.Appendf(nil, `{"on":%v}`, on), ChangedAt: at})
 		}
 	}
-	released := happened("a", store.EvidenceDelivered, early) // events, but no policy
+	released := putEvent("a", store.EvidenceDelivered, early) // events, but no policy
 	for _, c := range []struct {
 		name          string
-		before, after story
+		before, after storeChange
 		lost, want    bool
 	}{
-		{name: "never on", before: all(), after: all()},
-		{name: "on since the backup", before: all(), after: turn(true, late), want: true},
+		{name: "never on", before: inSequence(), after: inSequence()},
+		{name: "on since the backup", before: inSequence(), after: turn(true, late), want: true},
 		{name: "off since the backup", before: turn(true, early), after: turn(false, late)},
-		{name: "on in the backup of a lost store", before: turn(true, early), after: all(), lost: true, want: true},
-		{name: "released backup of a lost store", before: released, after: all(), lost: true, want: true},
-		{name: "released store", before: all(), after: released, want: true},
+		{name: "on in the backup of a lost store", before: turn(true, early), after: inSequence(), lost: true, want: true},
+		{name: "released backup of a lost store", before: released, after: inSequence(), lost: true, want: true},
+		{name: "released store", before: inSequence(), after: released, want: true},
 		{name: "released backup, off since", before: released, after: turn(false, late)},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			copied, current := replaced(t, all(hosts, c.before), c.after)
+			copied, current := backupAndStore(t, inSequence(enrolThreeHosts, c.before), c.after)
 			if c.lost {
 				current = ""
 			}
-			s, _ := renewed(t, copied, current, Renewal{EvidenceIfOn: true, Evidence: func(wire.PublicKey, Carried) (store.Evidence, error) {
-				return event("restore", restored), nil
+			s, _ := mustRenew(t, copied, current, Renewal{EvidenceIfOn: true, Evidence: func(wire.PublicKey, Carried) (store.Evidence, error) {
+				return event("restore", restoreTime), nil
 			}})
 			var want []string
 			if c.want {

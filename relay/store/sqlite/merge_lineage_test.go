@@ -15,10 +15,10 @@ import (
 
 // The log goes on: with the old ids where the replaced store is a continuation of
 // the backup, in the order of time where it is not.
-func TestCarryLog(t *testing.T) {
+func TestMergeLog(t *testing.T) {
 	t.Parallel()
 	texts := func(t *testing.T, s *Store) (list []string) {
-		looks(t, s, func(r store.Reader) error {
+		mustView(t, s, func(r store.Reader) error {
 			lines, err := r.Log("", 0, 5000)
 			for _, l := range slices.Backward(lines) {
 				list = append(list, fmt.Sprintf("%d %s", l.ID, l.Op))
@@ -28,29 +28,29 @@ func TestCarryLog(t *testing.T) {
 		return list
 	}
 	t.Run("continued", func(t *testing.T) {
-		copied, current := replaced(t, logged("one", "{}", early), all(logged("two", "{}", late), logged("three", "{}", early))) // the clock went back
-		s, done := renewed(t, copied, current, Renewal{})
+		copied, current := backupAndStore(t, appendLog("one", "{}", early), inSequence(appendLog("two", "{}", late), appendLog("three", "{}", early))) // the clock went back
+		s, done := mustRenew(t, copied, current, Renewal{})
 		if got, want := texts(t, s), []string{"1 one", "2 two", "3 three", "4 restore"}; !slices.Equal(got, want) || done.LogLines != 2 {
 			t.Errorf("got %v, %d carried; want %v, 2", got, done.LogLines, want)
 		}
 	})
 	t.Run("another store", func(t *testing.T) {
-		copied, _ := replaced(t, all(logged("one", "{}", early), logged("late", "{}", late.Add(time.Hour))), nil)
-		current := another(t, late, logged("begun", "{}", late))
-		s, done := renewed(t, copied, current, Renewal{})
+		copied, _ := backupAndStore(t, inSequence(appendLog("one", "{}", early), appendLog("late", "{}", late.Add(time.Hour))), nil)
+		current := unrelatedStore(t, late, appendLog("begun", "{}", late))
+		s, done := mustRenew(t, copied, current, Renewal{})
 		if got, want := texts(t, s), []string{"3 one", "4 begun", "5 late", "6 restore"}; !slices.Equal(got, want) || done.LogLines != 1 {
 			t.Errorf("got %v, %d carried; want %v, 1", got, done.LogLines, want)
 		}
 	})
 	t.Run("no store", func(t *testing.T) {
-		copied, _ := replaced(t, logged("one", "{}", early), nil)
-		s, _ := renewed(t, copied, "", Renewal{})
+		copied, _ := backupAndStore(t, appendLog("one", "{}", early), nil)
+		s, _ := mustRenew(t, copied, "", Renewal{})
 		if got, want := texts(t, s), []string{"1 one", "2 restore"}; !slices.Equal(got, want) {
 			t.Errorf("got %v; want %v", got, want)
 		}
 	})
 	t.Run("a thousand lines of a kind", func(t *testing.T) {
-		many := func(from, n int) story {
+		many := func(from, n int) storeChange {
 			return func(tx store.Tx) error {
 				for i := range n {
 					if err := tx.AppendLog(early, "sweep", fmt.Appendf(nil, `{"n":%d}`, from+i)); err != nil {
@@ -60,9 +60,9 @@ func TestCarryLog(t *testing.T) {
 				return nil
 			}
 		}
-		copied, current := replaced(t, all(logged("rare", "{}", early), denial4("aa", "op", "x"), many(0, 700)), all(noDenials, many(700, 1800)))
-		s, _ := renewed(t, copied, current, Renewal{})
-		looks(t, s, func(r store.Reader) error {
+		copied, current := backupAndStore(t, inSequence(appendLog("rare", "{}", early), addDenial("aa", "op", "x"), many(0, 700)), inSequence(noDenials, many(700, 1800)))
+		s, _ := mustRenew(t, copied, current, Renewal{})
+		mustView(t, s, func(r store.Reader) error {
 			lines, err := r.Log("sweep", 0, 5000)
 			if err != nil || len(lines) != store.LogKeep || string(lines[0].Receipt) != `{"n":2499}` {
 				t.Errorf("got %d lines, %v; want the last %d", len(lines), err, store.LogKeep)
@@ -80,18 +80,18 @@ func TestCarryLog(t *testing.T) {
 
 // What a store denies that did not go on from the backup adds to what the backup
 // denies, and so do its held items and its runs.
-func TestCarryFromAnotherStore(t *testing.T) {
+func TestMergeFromAnotherStore(t *testing.T) {
 	t.Parallel()
-	copied, _ := replaced(t, all(hosts, pushed("beta", "alpha", "m1"), denial4("aa", "op", "one"), denial4("bb", "op", "two"), logged("one", "{}", early),
-		ran("backup", early), stated("kept", "1"), stated("clock", `"x"`), rotated("gamma", "gamma2", early)), nil)
-	current := another(t, late, all(hosts, pushed("beta", "alpha", "new"), heldNow("beta", "new", late, "op"), denial4("bb", "op", "changed"),
-		denial4("cc", "issuer", "three"), ran("drill", late), listed("gamma", late, "alpha"),
-		pushed("gamma", "alpha", "astray"), heldNow("gamma", "astray", late, "op")))
-	s, done := renewed(t, copied, current, Renewal{Consume: "/b/two.db"})
+	copied, _ := backupAndStore(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), addDenial("aa", "op", "one"), addDenial("bb", "op", "two"), appendLog("one", "{}", early),
+		finishedRun("backup", early), setState("kept", "1"), setState("clock", `"x"`), rotateKey("gamma", "gamma2", early)), nil)
+	current := unrelatedStore(t, late, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "new"), holdItem("beta", "new", late, "op"), addDenial("bb", "op", "changed"),
+		addDenial("cc", "issuer", "three"), finishedRun("drill", late), putSenderList("gamma", late, "alpha"),
+		pushItem("gamma", "alpha", "astray"), holdItem("gamma", "astray", late, "op")))
+	s, done := mustRenew(t, copied, current, Renewal{Consume: "/b/two.db"})
 	if done.Denials != 2 || done.Held != 2 || done.SenderLists != 0 {
 		t.Errorf("got %+v; want 2 denials, 2 held, no list of a key that was rotated away", done)
 	}
-	looks(t, s, func(r store.Reader) error {
+	mustView(t, s, func(r store.Reader) error {
 		for fp, want := range map[string]string{"aa": "one", "bb": "changed", "cc": "three"} {
 			if d, err := r.Denied(fp, "", late); err != nil || d.Reason != want {
 				t.Errorf("%s: got %q, %v; want %q", fp, d.Reason, err, want)
@@ -116,9 +116,9 @@ func TestCarryFromAnotherStore(t *testing.T) {
 
 // A number that was ever given to a denial names that one or none after a restore:
 // who has it on a screen, or in a script, unblocks no other host.
-func TestCarryKeepsTheNumbersOfDenials(t *testing.T) {
+func TestMergeKeepsDenialIDs(t *testing.T) {
 	t.Parallel()
-	gone := func(ids ...int64) story {
+	gone := func(ids ...int64) storeChange {
 		return func(tx store.Tx) error {
 			for _, id := range ids {
 				if err := tx.RemoveDenial(id); err != nil {
@@ -128,10 +128,10 @@ func TestCarryKeepsTheNumbersOfDenials(t *testing.T) {
 			return nil
 		}
 	}
-	deny := func(fps ...string) story {
+	deny := func(fps ...string) storeChange {
 		return func(tx store.Tx) error {
 			for _, fp := range fps {
-				if err := denial4(fp, "op", "of "+fp)(tx); err != nil {
+				if err := addDenial(fp, "op", "of "+fp)(tx); err != nil {
 					return err
 				}
 			}
@@ -140,29 +140,29 @@ func TestCarryKeepsTheNumbersOfDenials(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		name          string
-		before, after story
-		other         story // of a store that did not go on from the backup
+		before, after storeChange
+		other         storeChange // of a store that did not go on from the backup
 		want          string
 		next          int64
 	}{
-		{"what was added and removed since", deny("aa", "bb"), all(gone(1), deny("cc", "dd"), gone(4)), nil, "2bb 3cc", 5},
+		{"what was added and removed since", deny("aa", "bb"), inSequence(gone(1), deny("cc", "dd"), gone(4)), nil, "2bb 3cc", 5},
 		{"a number that only the backup has", deny("aa", "bb"), gone(1, 2), nil, "", 3},
-		{"the last ones given are gone from both", all(deny("aa", "bb", "cc"), gone(3)), nil, nil, "1aa 2bb", 4},
-		{"the last ones given are gone from the backup", all(deny("aa"), gone(1)), nil, deny(), "", 2},
-		{"two stores", deny("aa", "bb", "cc"), nil, all(deny("xx", "bb", "yy", "zz"), gone(4)), "5aa 6cc 7xx 8bb 9yy", 10},
-		{"two stores that deny the same", deny("aa", "bb"), nil, all(deny("aa", "bb", "cc"), gone(3)), "1aa 2bb", 4},
-		{"two stores that deny the same under other numbers", deny("aa", "bb"), nil, all(deny("aa", "cc", "bb"), gone(2)), "4aa 5bb", 6},
+		{"the last ones given are gone from both", inSequence(deny("aa", "bb", "cc"), gone(3)), nil, nil, "1aa 2bb", 4},
+		{"the last ones given are gone from the backup", inSequence(deny("aa"), gone(1)), nil, deny(), "", 2},
+		{"two stores", deny("aa", "bb", "cc"), nil, inSequence(deny("xx", "bb", "yy", "zz"), gone(4)), "5aa 6cc 7xx 8bb 9yy", 10},
+		{"two stores that deny the same", deny("aa", "bb"), nil, inSequence(deny("aa", "bb", "cc"), gone(3)), "1aa 2bb", 4},
+		{"two stores that deny the same under other numbers", deny("aa", "bb"), nil, inSequence(deny("aa", "cc", "bb"), gone(2)), "4aa 5bb", 6},
 		{"two stores, only the backup denies", deny("aa"), nil, deny(), "2aa", 3},
 	} {
-		copied, current := replaced(t, tt.before, tt.after)
+		copied, current := backupAndStore(t, tt.before, tt.after)
 		if tt.other != nil {
-			current = another(t, late, tt.other)
+			current = unrelatedStore(t, late, tt.other)
 		}
-		s, _ := renewed(t, copied, current, Renewal{})
-		tell(t, s, deny("new"))
+		s, _ := mustRenew(t, copied, current, Renewal{})
+		applyChanges(t, s, deny("new"))
 		var got []string
-		looks(t, s, func(r store.Reader) error {
-			a, err := access(r.(reader))
+		mustView(t, s, func(r store.Reader) error {
+			a, err := readAccess(r.(reader))
 			for _, d := range a.Denials {
 				got = append(got, fmt.Sprint(d.ID, d.HostFP))
 			}
@@ -176,9 +176,9 @@ func TestCarryKeepsTheNumbersOfDenials(t *testing.T) {
 
 // Of two denials of one subject, in stores that did not go on from each other,
 // the one that lasts longer decides until when.
-func TestCarryKeepsTheLaterEndOfADenial(t *testing.T) {
+func TestMergeKeepsTheLaterEndOfADenial(t *testing.T) {
 	t.Parallel()
-	until := func(ends ...time.Time) story {
+	until := func(ends ...time.Time) storeChange {
 		return func(tx store.Tx) error {
 			for i, end := range ends {
 				if err := tx.AddDenial(store.Denial{HostFP: string(rune('a' + i)), Source: "op", Reason: "x", AddedAt: early, Until: end}); err != nil {
@@ -188,16 +188,16 @@ func TestCarryKeepsTheLaterEndOfADenial(t *testing.T) {
 			return nil
 		}
 	}
-	a, b, ever := restored, restored.Add(time.Hour), time.Time{}
+	a, b, ever := restoreTime, restoreTime.Add(time.Hour), time.Time{}
 	mine, theirs, want := []time.Time{ever, a, b, a, ever}, []time.Time{a, ever, a, b, ever}, []time.Time{ever, ever, b, b, ever}
-	copied, _ := replaced(t, until(mine...), nil)
-	s, done := renewed(t, copied, another(t, late, until(theirs...)), Renewal{})
+	copied, _ := backupAndStore(t, until(mine...), nil)
+	s, done := mustRenew(t, copied, unrelatedStore(t, late, until(theirs...)), Renewal{})
 	if done.Denials != 2 {
 		t.Errorf("got %d denials; want the two that last longer now", done.Denials)
 	}
 	var got []time.Time
-	looks(t, s, func(r store.Reader) error {
-		a, err := access(r.(reader))
+	mustView(t, s, func(r store.Reader) error {
+		a, err := readAccess(r.(reader))
 		for _, d := range a.Denials {
 			got = append(got, d.Until)
 		}
@@ -210,23 +210,23 @@ func TestCarryKeepsTheLaterEndOfADenial(t *testing.T) {
 
 // A store that was restored from an older backup since is of the same birth as a
 // newer backup, and does not know what that denies: its silence lifts nothing.
-func TestCarryLiftsNoDenialByIgnorance(t *testing.T) {
+func TestMergeKeepsDenialsUnknownToTheReplacedStore(t *testing.T) {
 	t.Parallel()
 	o := testOptions(t.TempDir())
 	s := mustOpen(t, o)
 	older, newer := filepath.Join(t.TempDir(), "older.db"), filepath.Join(t.TempDir(), "newer.db")
-	tell(t, s, logged("begun", "{}", early))
+	applyChanges(t, s, appendLog("begun", "{}", early))
 	if err := s.Copy(t.Context(), older, CopyOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	tell(t, s, all(denial4("aa", "op", "bad"), logged("deny", "{}", late)))
+	applyChanges(t, s, inSequence(addDenial("aa", "op", "bad"), appendLog("deny", "{}", late)))
 	if err := s.Copy(t.Context(), newer, CopyOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	lost, _ := renewed(t, older, "", Renewal{})
+	lost, _ := mustRenew(t, older, "", Renewal{})
 	checkedClose(t, lost)
-	s2, _ := renewed(t, newer, foldedAt(t, lost.Dir()), Renewal{})
-	looks(t, s2, func(r store.Reader) error {
+	s2, _ := mustRenew(t, newer, checkpointedFile(t, lost.Dir()), Renewal{})
+	mustView(t, s2, func(r store.Reader) error {
 		_, err := r.Denied("aa", "", late)
 		return err
 	})
@@ -234,21 +234,21 @@ func TestCarryLiftsNoDenialByIgnorance(t *testing.T) {
 
 // Restoring the replaced store brings it back as it was, and nothing that was
 // taken away in between comes back with it.
-func TestE1_RollbackCarriesNothingTwice(t *testing.T) {
+func TestRollbackMergesNothingTwice(t *testing.T) {
 	t.Parallel()
-	copied, current := replaced(t, all(hosts, pushed("beta", "alpha", "m1"), listed("beta", early, "alpha")),
-		all(pushed("beta", "alpha", "m2"), revoke("gamma", late), listed("beta", late, "alpha", "delta"), logged("backup", "{}", late)))
-	first, done := renewed(t, copied, current, Renewal{})
+	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), putSenderList("beta", early, "alpha")),
+		inSequence(pushItem("beta", "alpha", "m2"), revokeHost("gamma", late), putSenderList("beta", late, "alpha", "delta"), appendLog("backup", "{}", late)))
+	first, done := mustRenew(t, copied, current, Renewal{})
 	if done.Revocations != 1 || done.SenderLists != 1 || done.SeqFloors != 1 {
 		t.Errorf("restore: got %+v; want 1 of each", done)
 	}
-	tell(t, first, logged("backup", `{"after":"restore"}`, restored))
+	applyChanges(t, first, appendLog("backup", `{"after":"restore"}`, restoreTime))
 	checkedClose(t, first)
-	second, done := renewed(t, current, foldedAt(t, first.Dir()), Renewal{Epoch: "third", At: restored.Add(time.Hour)})
+	second, done := mustRenew(t, current, checkpointedFile(t, first.Dir()), Renewal{Epoch: "third", At: restoreTime.Add(time.Hour)})
 	if done.Revocations != 0 || done.SenderLists != 0 || done.NewerMail != 0 {
 		t.Errorf("rollback: got %+v; want nothing carried but the log", done)
 	}
-	looks(t, second, func(r store.Reader) error {
+	mustView(t, second, func(r store.Reader) error {
 		wantQueue(t, r, "beta", "m1", "m2")
 		wantLive(t, r, "gamma", false)
 		lines, err := r.Log("", 0, 9)
@@ -265,12 +265,12 @@ func TestE1_RollbackCarriesNothingTwice(t *testing.T) {
 
 // Between stores that did not go on from each other the signed time of an ad
 // tells which is newer, and when it was received only where none is told.
-func TestCarryAdsOfAnotherStore(t *testing.T) {
+func TestMergeEncKeysOfAnotherStore(t *testing.T) {
 	t.Parallel()
 	signed := func(iat time.Time, more string) string {
 		return `{"iat":"` + wire.FormatTime(iat) + `","of":"` + more + `"}`
 	}
-	ad := func(record string, at time.Time) story {
+	ad := func(record string, at time.Time) storeChange {
 		return func(tx store.Tx) error {
 			return tx.PutEncAd(key("beta"), store.EncAd{Record: []byte(record), Sig: "sig", At: at})
 		}
@@ -290,13 +290,13 @@ func TestCarryAdsOfAnotherStore(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			copied, _ := replaced(t, all(hosts, ad(c.mine, c.mineAt)), nil)
-			s, done := renewed(t, copied, another(t, late, all(enrol("beta"), ad(c.theirs, c.at))), Renewal{})
+			copied, _ := backupAndStore(t, inSequence(enrolThreeHosts, ad(c.mine, c.mineAt)), nil)
+			s, done := mustRenew(t, copied, unrelatedStore(t, late, inSequence(enrolHost("beta"), ad(c.theirs, c.at))), Renewal{})
 			want := c.mine
 			if c.carried > 0 {
 				want = c.theirs
 			}
-			looks(t, s, func(r store.Reader) error {
+			mustView(t, s, func(r store.Reader) error {
 				got, err := r.EncAd(key("beta"))
 				if string(got.Record) != want || done.EncAdRecords != c.carried {
 					t.Errorf("got %q, %+v; want %q", got.Record, done, want)

@@ -19,15 +19,15 @@ import (
 
 // Times of the stories here: the backup is taken between the first two.
 var (
-	early    = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
-	late     = early.Add(time.Hour)
-	restored = early.Add(48 * time.Hour)
+	early       = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
+	late        = early.Add(time.Hour)
+	restoreTime = early.Add(48 * time.Hour)
 )
 
-// story is a write in a story; it may run more than once.
-type story func(tx store.Tx) error
+// storeChange is a write in a story; it may run more than once.
+type storeChange func(tx store.Tx) error
 
-func all(parts ...story) story {
+func inSequence(parts ...storeChange) storeChange {
 	return func(tx store.Tx) error {
 		for _, p := range parts {
 			if err := p(tx); err != nil {
@@ -40,30 +40,30 @@ func all(parts ...story) story {
 
 func key(l string) wire.PublicKey { return storetest.Key(l) }
 
-func enrol(label string) story { return enrolAs(label, label, "") }
+func enrolHost(label string) storeChange { return enrolAs(label, label, "") }
 
-func enrolAs(label, name, account string) story {
+func enrolAs(label, name, account string) storeChange {
 	return func(tx store.Tx) error {
 		return tx.PutEnrolment(store.Enrolment{Key: key(label), Name: name, Account: account, AuthorizedBy: "host-key", EnrolledAt: early})
 	}
 }
 
-func revoke(label string, at time.Time) story {
+func revokeHost(label string, at time.Time) storeChange {
 	return func(tx store.Tx) error { _, err := tx.Revoke(key(label), at); return err }
 }
 
-func pushed(target, sender, id string) story {
+func pushItem(target, sender, id string) storeChange {
 	return func(tx store.Tx) error { return push(tx, storetest.Mail(key(target), key(sender), id, 300)) }
 }
 
-func rotated(from, to string, at time.Time) story {
+func rotateKey(from, to string, at time.Time) storeChange {
 	return func(tx store.Tx) error {
 		_, err := tx.Rotate(store.Rotation{Old: key(from), New: key(to), Name: from, Record: []byte("rotation " + from + to), At: at})
 		return err
 	}
 }
 
-func listed(target string, iat time.Time, senders ...string) story {
+func putSenderList(target string, iat time.Time, senders ...string) storeChange {
 	l := store.SenderList{Target: key(target), IAT: iat, Record: []byte("list " + strings.Join(senders, " ")), Sig: "sig"}
 	for _, s := range senders {
 		l.Senders = append(l.Senders, key(s))
@@ -71,27 +71,27 @@ func listed(target string, iat time.Time, senders ...string) story {
 	return func(tx store.Tx) error { return tx.PutSenderList(l) }
 }
 
-func advertised(host, what string, at time.Time) story {
+func putEncKeys(host, what string, at time.Time) storeChange {
 	return func(tx store.Tx) error {
 		return errors.Join(tx.PutEncKey(key(host), host, store.EncKey{EncPub: "v1 " + what, Sig: "sig", At: at}),
 			tx.PutEncAd(key(host), store.EncAd{Record: []byte("v2 " + what), Sig: "sig", At: at}))
 	}
 }
 
-func denial4(fp, source, reason string) story {
+func addDenial(fp, source, reason string) storeChange {
 	return func(tx store.Tx) error {
 		return tx.AddDenial(store.Denial{HostFP: fp, Source: source, Reason: reason, AddedAt: early})
 	}
 }
 
-func noDenials(tx store.Tx) error { return tx.(*txOfTest).sql("DELETE FROM deny") }
+func noDenials(tx store.Tx) error { return tx.(*rawTx).sql("DELETE FROM deny") }
 
-func logged(op, receipt string, at time.Time) story {
+func appendLog(op, receipt string, at time.Time) storeChange {
 	return func(tx store.Tx) error { return tx.AppendLog(at, op, []byte(receipt)) }
 }
 
-// heldNow holds an item of a queue by its id.
-func heldNow(target, id string, at time.Time, actor string) story {
+// holdItem holds an item of a queue by its id.
+func holdItem(target, id string, at time.Time, actor string) storeChange {
 	return func(tx store.Tx) error {
 		seq := int64(0)
 		if err := tx.Page(key(target), 0, 1000, func(it store.Item) bool {
@@ -106,18 +106,18 @@ func heldNow(target, id string, at time.Time, actor string) story {
 	}
 }
 
-func stated(name, value string) story {
+func setState(name, value string) storeChange {
 	return func(tx store.Tx) error { return tx.SetState(name, []byte(value)) }
 }
 
-func started(job, holder string, at time.Time) story {
+func startRun(job, holder string, at time.Time) storeChange {
 	return func(tx store.Tx) error {
 		_, err := tx.StartRun(store.Run{Job: job, AskedBy: "schedule", Holder: holder, StartedAt: at})
 		return err
 	}
 }
 
-func ran(job string, at time.Time) story {
+func finishedRun(job string, at time.Time) storeChange {
 	return func(tx store.Tx) error {
 		id, err := tx.StartRun(store.Run{Job: job, AskedBy: "schedule", Holder: "h", StartedAt: at})
 		if err != nil {
@@ -127,37 +127,37 @@ func ran(job string, at time.Time) story {
 	}
 }
 
-// txOfTest is a transaction that reaches below the contract.
-type txOfTest struct{ *tx }
+// rawTx is a transaction that reaches below the contract.
+type rawTx struct{ *tx }
 
-func (t *txOfTest) sql(q string, args ...any) error { _, err := t.Conn.Exec(q, args...); return err }
+func (t *rawTx) sql(q string, args ...any) error { _, err := t.Conn.Exec(q, args...); return err }
 
-func tell(t *testing.T, s *Store, stories ...story) {
+func applyChanges(t *testing.T, s *Store, stories ...storeChange) {
 	t.Helper()
 	for i, fn := range stories {
 		if fn == nil {
 			continue
 		}
-		if err := s.Update(t.Context(), func(x store.Tx) error { return fn(&txOfTest{x.(*tx)}) }); err != nil {
+		if err := s.Update(t.Context(), func(x store.Tx) error { return fn(&rawTx{x.(*tx)}) }); err != nil {
 			t.Fatalf("part %d of the story: %v", i, err)
 		}
 	}
 }
 
-// replaced tells a story with a backup in its middle, and answers the backup and
+// backupAndStore tells a story with a backup in its middle, and answers the backup and
 // the store that went on, both at rest.
-func replaced(t *testing.T, before, after story) (copied, current string) {
+func backupAndStore(t *testing.T, before, after storeChange) (copied, current string) {
 	t.Helper()
 	o := testOptions(t.TempDir())
 	s := mustOpen(t, o)
-	tell(t, s, before)
+	applyChanges(t, s, before)
 	copied = mustCopy(t, s, CopyOptions{})
-	tell(t, s, after)
+	applyChanges(t, s, after)
 	checkedClose(t, s)
-	return copied, foldedAt(t, o.Dir)
+	return copied, checkpointedFile(t, o.Dir)
 }
 
-func foldedAt(t *testing.T, dir string) string {
+func checkpointedFile(t *testing.T, dir string) string {
 	t.Helper()
 	path := filepath.Join(dir, FileName)
 	if err := Fold(path); err != nil {
@@ -166,25 +166,25 @@ func foldedAt(t *testing.T, dir string) string {
 	return path
 }
 
-// another is a store of its own, as one that was begun anew after a loss.
-func another(t *testing.T, at time.Time, parts story) string {
+// unrelatedStore is a store of its own, as one that was begun anew after a loss.
+func unrelatedStore(t *testing.T, at time.Time, parts storeChange) string {
 	t.Helper()
 	o := testOptions(t.TempDir())
 	o.Now = func() time.Time { return at }
 	s := mustOpen(t, o)
-	tell(t, s, parts)
+	applyChanges(t, s, parts)
 	checkedClose(t, s)
-	return foldedAt(t, o.Dir)
+	return checkpointedFile(t, o.Dir)
 }
 
-// renewed renews the copy and opens what it became.
-func renewed(t *testing.T, copied, current string, r Renewal) (*Store, Carried) {
+// mustRenew renews the copy and opens what it became.
+func mustRenew(t *testing.T, copied, current string, r Renewal) (*Store, Carried) {
 	t.Helper()
 	if r.Epoch == "" {
 		r.Epoch = "new epoch"
 	}
 	if r.At.IsZero() {
-		r.At = restored
+		r.At = restoreTime
 	}
 	if r.Finish == nil {
 		r.Finish = func(c Carried) ([]byte, error) { return json.Marshal(c) }
@@ -219,8 +219,8 @@ func renewed(t *testing.T, copied, current string, r Renewal) (*Store, Carried) 
 	return mustOpen(t, testOptions(dir)), done
 }
 
-// looks runs fn over a store.
-func looks(t *testing.T, s *Store, fn func(r store.Reader) error) {
+// mustView runs fn over a store.
+func mustView(t *testing.T, s *Store, fn func(r store.Reader) error) {
 	t.Helper()
 	if err := s.View(context.Background(), fn); err != nil {
 		t.Error(err)

@@ -9,20 +9,20 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-var hosts = all(enrol("alpha"), enrol("beta"), enrol("gamma"))
+var enrolThreeHosts = inSequence(enrolHost("alpha"), enrolHost("beta"), enrolHost("gamma"))
 
-func TestCarry(t *testing.T) {
+func TestMerge(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name          string
-		before, after story
+		before, after storeChange
 		want          Carried // without LogLines
 		warns         int
 		check         func(t *testing.T, r store.Reader)
 	}{
-		{name: "nothing happened since", before: hosts, check: func(t *testing.T, r store.Reader) {
+		{name: "nothing happened since", before: enrolThreeHosts, check: func(t *testing.T, r store.Reader) {
 			in, err := r.Info()
-			if err != nil || in.Epoch != "new epoch" || !in.Heartbeat.Equal(restored) || !in.CreatedAt.Equal(early) {
+			if err != nil || in.Epoch != "new epoch" || !in.Heartbeat.Equal(restoreTime) || !in.CreatedAt.Equal(early) {
 				t.Errorf("got %+v, %v; want the new epoch, a heartbeat now, the birth it had", in, err)
 			}
 			if v, err := r.State("job-wanted:backup"); err != nil || string(v) != `"a restore"` {
@@ -30,9 +30,9 @@ func TestCarry(t *testing.T) {
 			}
 		}},
 		{name: "E1 a revocation, a longer list, two more messages",
-			before: all(hosts, pushed("beta", "alpha", "m1"), listed("beta", early, "alpha"), advertised("beta", "one", early)),
-			after: all(pushed("beta", "alpha", "m4"), pushed("beta", "alpha", "m5"), revoke("gamma", late),
-				listed("beta", late, "alpha", "delta"), advertised("beta", "one", late)), // published again as it was
+			before: inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), putSenderList("beta", early, "alpha"), putEncKeys("beta", "one", early)),
+			after: inSequence(pushItem("beta", "alpha", "m4"), pushItem("beta", "alpha", "m5"), revokeHost("gamma", late),
+				putSenderList("beta", late, "alpha", "delta"), putEncKeys("beta", "one", late)), // published again as it was
 			want: Carried{Revocations: 1, SenderLists: 1, SeqFloors: 1, NewerMail: 2},
 			check: func(t *testing.T, r store.Reader) {
 				e, err := r.Enrolment(key("gamma"))
@@ -47,7 +47,7 @@ func TestCarry(t *testing.T) {
 					t.Errorf("head: got %d, %v; want 3, what the replaced store reached", head, err)
 				}
 			}},
-		{name: "G19 a newer enc ad", before: all(hosts, advertised("beta", "one", early)), after: advertised("beta", "two", late),
+		{name: "G19 a newer enc ad", before: inSequence(enrolThreeHosts, putEncKeys("beta", "one", early)), after: putEncKeys("beta", "two", late),
 			want: Carried{EncAds: 1, EncAdRecords: 1}, check: func(t *testing.T, r store.Reader) {
 				ad, err := r.EncAd(key("beta"))
 				k, err2 := r.EncKey(key("beta"))
@@ -56,8 +56,8 @@ func TestCarry(t *testing.T) {
 				}
 			}},
 		{name: "an older list does not come over, an ad of a clock that was set back does",
-			before: all(hosts, listed("beta", late, "alpha"), advertised("beta", "one", late)),
-			after:  all(listed("beta", early, "gamma"), advertised("beta", "two", early)),
+			before: inSequence(enrolThreeHosts, putSenderList("beta", late, "alpha"), putEncKeys("beta", "one", late)),
+			after:  inSequence(putSenderList("beta", early, "gamma"), putEncKeys("beta", "two", early)),
 			want:   Carried{EncAds: 1, EncAdRecords: 1},
 			check: func(t *testing.T, r store.Reader) {
 				ad, err := r.EncAd(key("beta"))
@@ -65,18 +65,18 @@ func TestCarry(t *testing.T) {
 					t.Errorf("got %v, %q, %v; want the backup's list and the ad published last", named, ad.Record, errors.Join(err, err2))
 				}
 			}},
-		{name: "a host that enrolled and was revoked since", before: hosts, after: all(enrolAs("delta", "d", "acct"), revoke("delta", late)),
+		{name: "a host that enrolled and was revoked since", before: enrolThreeHosts, after: inSequence(enrolAs("delta", "d", "acct"), revokeHost("delta", late)),
 			want: Carried{Revocations: 1}, check: func(t *testing.T, r store.Reader) {
 				if e, err := r.Enrolment(key("delta")); err != nil || e.Live() || e.Account != "acct" {
 					t.Errorf("got %+v, %v; want it revoked, with what was known of it", e, err)
 				}
 			}},
-		{name: "a host that enrolled since is not carried", before: hosts, after: enrol("delta"), check: func(t *testing.T, r store.Reader) {
+		{name: "a host that enrolled since is not carried", before: enrolThreeHosts, after: enrolHost("delta"), check: func(t *testing.T, r store.Reader) {
 			wantLive(t, r, "delta", false)
 		}},
-		{name: "a rotation", before: all(hosts, pushed("beta", "alpha", "m1"), pushed("beta", "gamma", "m2"), listed("beta", early, "alpha", "gamma"),
-			listed("alpha", early, "beta"), advertised("beta", "one", early)),
-			after: all(rotated("beta", "beta2", late), pushed("beta2", "alpha", "m3")),
+		{name: "a rotation", before: inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), pushItem("beta", "gamma", "m2"), putSenderList("beta", early, "alpha", "gamma"),
+			putSenderList("alpha", early, "beta"), putEncKeys("beta", "one", early)),
+			after: inSequence(rotateKey("beta", "beta2", late), pushItem("beta2", "alpha", "m3")),
 			want:  Carried{Rotations: 1, SeqFloors: 1, NewerMail: 1},
 			check: func(t *testing.T, r store.Reader) {
 				wantLive(t, r, "beta", false)
@@ -99,16 +99,16 @@ func TestCarry(t *testing.T) {
 					t.Errorf("head: got %d, %v; want it above all that was handed out", head, err)
 				}
 			}},
-		{name: "a chain of rotations on a clock that stood still, then revoked", before: all(hosts, pushed("beta", "alpha", "m1")),
-			after: all(rotated("beta", "z", late), rotated("z", "b", late), rotated("b", "a", late), revoke("a", late)),
+		{name: "a chain of rotations on a clock that stood still, then revoked", before: inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1")),
+			after: inSequence(rotateKey("beta", "z", late), rotateKey("z", "b", late), rotateKey("b", "a", late), revokeHost("a", late)),
 			want:  Carried{Rotations: 3, Revocations: 1, SeqFloors: 3}, check: func(t *testing.T, r store.Reader) {
 				for _, l := range []string{"beta", "z", "b", "a"} {
 					wantLive(t, r, l, false)
 				}
 				wantQueue(t, r, "a", "m1")
 			}},
-		{name: "a rotation of a host that the backup does not know", before: all(hosts, listed("alpha", early, "delta")),
-			after: all(enrol("delta"), rotated("delta", "delta2", late)), want: Carried{Rotations: 1}, check: func(t *testing.T, r store.Reader) {
+		{name: "a rotation of a host that the backup does not know", before: inSequence(enrolThreeHosts, putSenderList("alpha", early, "delta")),
+			after: inSequence(enrolHost("delta"), rotateKey("delta", "delta2", late)), want: Carried{Rotations: 1}, check: func(t *testing.T, r store.Reader) {
 				wantLive(t, r, "delta", false)
 				wantLive(t, r, "delta2", false)
 				if _, err := r.Enrolment(key("delta2")); !errors.Is(err, store.ErrNotFound) {
@@ -125,8 +125,8 @@ func TestCarry(t *testing.T) {
 				}
 			}},
 		{name: "a rotation into an account where the name was free again",
-			before: all(enrolAs("beta", "mac", ""), enrolAs("beta2", "other", "acct"), enrolAs("gamma", "mac", "acct"), pushed("beta", "alpha", "m1")),
-			after:  all(revoke("gamma", late), rotated("beta", "beta2", late)), want: Carried{Revocations: 1, Rotations: 1, SeqFloors: 1},
+			before: inSequence(enrolAs("beta", "mac", ""), enrolAs("beta2", "other", "acct"), enrolAs("gamma", "mac", "acct"), pushItem("beta", "alpha", "m1")),
+			after:  inSequence(revokeHost("gamma", late), rotateKey("beta", "beta2", late)), want: Carried{Revocations: 1, Rotations: 1, SeqFloors: 1},
 			check: func(t *testing.T, r store.Reader) {
 				wantLive(t, r, "beta2", true)
 				wantQueue(t, r, "beta2", "m1")
@@ -135,16 +135,16 @@ func TestCarry(t *testing.T) {
 				}
 			}},
 		{name: "a rotation whose name is taken in the backup", warns: 1,
-			before: all(enrolAs("beta", "mac", ""), enrolAs("beta2", "other", "acct"), enrolAs("gamma", "mac", "acct"), pushed("beta", "alpha", "m1")),
-			after:  all(enrolAs("gamma", "renamed", "acct"), rotated("beta", "beta2", late)), // gamma's new name is an enrolment, which is not carried
+			before: inSequence(enrolAs("beta", "mac", ""), enrolAs("beta2", "other", "acct"), enrolAs("gamma", "mac", "acct"), pushItem("beta", "alpha", "m1")),
+			after:  inSequence(enrolAs("gamma", "renamed", "acct"), rotateKey("beta", "beta2", late)), // gamma's new name is an enrolment, which is not carried
 			want:   Carried{Rotations: 1, SeqFloors: 1},
 			check: func(t *testing.T, r store.Reader) {
 				wantLive(t, r, "beta", false)
 				wantLive(t, r, "gamma", true)
 				wantQueue(t, r, "beta2", "m1")
 			}},
-		{name: "denials", before: all(denial4("aa", "op", "one"), denial4("bb", "op", "two"), denial4("cc", "op", "same")),
-			after: all(noDenials, denial4("aa", "op", "changed"), denial4("cc", "op", "same"), denial4("dd", "op", "new")),
+		{name: "denials", before: inSequence(addDenial("aa", "op", "one"), addDenial("bb", "op", "two"), addDenial("cc", "op", "same")),
+			after: inSequence(noDenials, addDenial("aa", "op", "changed"), addDenial("cc", "op", "same"), addDenial("dd", "op", "new")),
 			want:  Carried{Denials: 2}, check: func(t *testing.T, r store.Reader) {
 				for fp, want := range map[string]string{"aa": "changed", "bb": "", "cc": "same", "dd": "new"} {
 					d, err := r.Denied(fp, "", late)
@@ -153,11 +153,11 @@ func TestCarry(t *testing.T) {
 					}
 				}
 			}},
-		{name: "held items", before: all(hosts, pushed("beta", "alpha", "m1"), pushed("beta", "alpha", "m2"), pushed("beta", "alpha", "m3"), heldNow("beta", "m3", early, "first"),
-			pushed("beta", "alpha", "m5"), heldNow("beta", "m5", early, "first")),
-			after: all(heldNow("beta", "m2", late, "op"), pushed("beta", "alpha", "m4"), heldNow("beta", "m4", late, "op"),
+		{name: "held items", before: inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), pushItem("beta", "alpha", "m2"), pushItem("beta", "alpha", "m3"), holdItem("beta", "m3", early, "first"),
+			pushItem("beta", "alpha", "m5"), holdItem("beta", "m5", early, "first")),
+			after: inSequence(holdItem("beta", "m2", late, "op"), pushItem("beta", "alpha", "m4"), holdItem("beta", "m4", late, "op"),
 				func(tx store.Tx) error { // the hold of m5 was lifted, and m5 delivered
-					return tx.(*txOfTest).Drop(store.Item{Target: key("beta"), Seq: 4, Held: true})
+					return tx.(*rawTx).Drop(store.Item{Target: key("beta"), Seq: 4, Held: true})
 				}),
 			want: Carried{Held: 2, SeqFloors: 1, HeldAgain: 1}, check: func(t *testing.T, r store.Reader) {
 				wantQueue(t, r, "beta", "m1")
@@ -166,37 +166,37 @@ func TestCarry(t *testing.T) {
 					t.Errorf("usage: got %+v, %v; want the five charged", u, err)
 				}
 			}},
-		{name: "items held after a rotation of both ends", before: all(hosts, pushed("beta", "alpha", "m1"), pushed("beta", "alpha", "m2")),
-			after: all(rotated("beta", "beta2", late), rotated("alpha", "alpha2", late), heldNow("beta2", "m1", late, "op"),
-				pushed("beta2", "alpha2", "m3"), heldNow("beta2", "m3", late, "op")),
+		{name: "items held after a rotation of both ends", before: inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), pushItem("beta", "alpha", "m2")),
+			after: inSequence(rotateKey("beta", "beta2", late), rotateKey("alpha", "alpha2", late), holdItem("beta2", "m1", late, "op"),
+				pushItem("beta2", "alpha2", "m3"), holdItem("beta2", "m3", late, "op")),
 			want: Carried{Rotations: 2, SeqFloors: 1, Held: 2}, check: func(t *testing.T, r store.Reader) {
 				wantQueue(t, r, "beta2", "m2")
 				wantHeld(t, r, "m1 beta2 op", "m3 beta2 op")
 			}},
-		{name: "an item that was held before its queue moved", before: all(hosts, pushed("beta", "alpha", "m1")),
-			after: all(heldNow("beta", "m1", late, "op"), rotated("beta", "beta2", late)),
+		{name: "an item that was held before its queue moved", before: inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1")),
+			after: inSequence(holdItem("beta", "m1", late, "op"), rotateKey("beta", "beta2", late)),
 			want:  Carried{Rotations: 1, SeqFloors: 1, Held: 1}, check: func(t *testing.T, r store.Reader) {
 				wantQueue(t, r, "beta2")
 				wantHeld(t, r, "m1 beta2 op")
 			}},
-		{name: "runs", before: all(ran("drill", early), started("backup", "h", early)),
-			after: all(func(tx store.Tx) error {
+		{name: "runs", before: inSequence(finishedRun("drill", early), startRun("backup", "h", early)),
+			after: inSequence(func(tx store.Tx) error {
 				return tx.FinishRun(store.Run{ID: 2, FinishedAt: late, Outcome: store.OutcomeOK, Detail: "taken"}, 200)
-			}, started("sweep", "h", late)), check: func(t *testing.T, r store.Reader) {
+			}, startRun("sweep", "h", late)), check: func(t *testing.T, r store.Reader) {
 				if last, err := r.LastRun("backup", store.OutcomeOK); err != nil || last.ID != 2 || last.Detail != "taken" {
 					t.Errorf("backup: got %+v, %v; want the replaced store's word", last, err)
 				}
-				if last, err := r.LastRun("sweep", store.OutcomeCrashed); err != nil || !last.FinishedAt.Equal(restored) {
+				if last, err := r.LastRun("sweep", store.OutcomeCrashed); err != nil || !last.FinishedAt.Equal(restoreTime) {
 					t.Errorf("sweep: got %+v, %v; want it ended", last, err)
 				}
 				if list, err := r.Runs("", 0, 9); err != nil || len(list) != 3 {
 					t.Errorf("got %v, %v; want three runs", list, err)
 				}
 			}},
-		{name: "state", before: all(stated("clock", `"jumped"`), stated("job-wanted:drill", `"old wish"`), stated("kept", `1`), stated("both", `1`)),
-			after: all(stated("both", `2`), stated("new", `3`), func(tx store.Tx) error {
+		{name: "state", before: inSequence(setState("clock", `"jumped"`), setState("job-wanted:drill", `"old wish"`), setState("kept", `1`), setState("both", `1`)),
+			after: inSequence(setState("both", `2`), setState("new", `3`), func(tx store.Tx) error {
 				return errors.Join(tx.SetState("clock", nil), tx.SetState("job-wanted:drill", nil))
-			}, stated("restored_paths", `{"/b/one.db":"2026-10-02T12:00:00Z"}`)),
+			}, setState("restored_paths", `{"/b/one.db":"2026-10-02T12:00:00Z"}`)),
 			want: Carried{RestoredPaths: 1}, check: func(t *testing.T, r store.Reader) {
 				for name, want := range map[string]string{"clock": "", "job-wanted:drill": "", "kept": "1", "both": "2", "new": "3",
 					"restored_paths": `{"/b/one.db":"2026-10-02T12:00:00Z"}`} {
@@ -209,8 +209,8 @@ func TestCarry(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			copied, current := replaced(t, c.before, c.after)
-			s, done := renewed(t, copied, current, Renewal{})
+			copied, current := backupAndStore(t, c.before, c.after)
+			s, done := mustRenew(t, copied, current, Renewal{})
 			if len(done.Warnings) != c.warns {
 				t.Errorf("warnings: got %q; want %d", done.Warnings, c.warns)
 			}
@@ -222,7 +222,7 @@ func TestCarry(t *testing.T) {
 			if !reflect.DeepEqual(got, c.want) {
 				t.Errorf("carried: got %+v; want %+v", got, c.want)
 			}
-			looks(t, s, func(r store.Reader) error {
+			mustView(t, s, func(r store.Reader) error {
 				c.check(t, r)
 				totals, err := r.Totals()
 				if totals != done.After {
@@ -236,16 +236,16 @@ func TestCarry(t *testing.T) {
 
 // When hosts were seen is the backup's own; a key that only the replaced store
 // knew is found by its fingerprint, and what is held is counted.
-func TestCarryForTheDesk(t *testing.T) {
+func TestMergeKeepsAdminData(t *testing.T) {
 	t.Parallel()
-	seen := func(label string, at time.Time) story {
+	seen := func(label string, at time.Time) storeChange {
 		return func(tx store.Tx) error { return tx.SetSeen(key(label), at) }
 	}
-	copied, current := replaced(t, all(hosts, pushed("beta", "alpha", "m1"), pushed("beta", "alpha", "m2"), seen("alpha", early)),
-		all(seen("alpha", late), seen("beta", late), enrol("delta"), revoke("delta", late), heldNow("beta", "m1", late, "op"),
-			pushed("beta", "alpha", "m3"), heldNow("beta", "m3", late, "op")))
-	s, _ := renewed(t, copied, current, Renewal{})
-	looks(t, s, func(r store.Reader) error {
+	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), pushItem("beta", "alpha", "m2"), seen("alpha", early)),
+		inSequence(seen("alpha", late), seen("beta", late), enrolHost("delta"), revokeHost("delta", late), holdItem("beta", "m1", late, "op"),
+			pushItem("beta", "alpha", "m3"), holdItem("beta", "m3", late, "op")))
+	s, _ := mustRenew(t, copied, current, Renewal{})
+	mustView(t, s, func(r store.Reader) error {
 		a, err := r.Seen(key("alpha"))
 		b, err2 := r.Seen(key("beta"))
 		if !a.Equal(early) || !b.IsZero() {

@@ -132,7 +132,7 @@ func TestReleasedSchemasAreMigrated(t *testing.T) {
 			}); err != nil {
 				t.Fatal(err)
 			}
-			goesOn(t, s)
+			checkStillUsable(t, s)
 			checkedClose(t, s)
 			again := mustOpen(t, testOptions(dir))
 			if got := queued(t, again, "alpha"); !slices.Equal(got, []string{"for ever", "receipt", "new"}) {
@@ -142,8 +142,8 @@ func TestReleasedSchemasAreMigrated(t *testing.T) {
 	}
 }
 
-// goesOn does with a dumped store what came with later schemas.
-func goesOn(t *testing.T, s *Store) {
+// checkStillUsable does with a dumped store what came with later schemas.
+func checkStillUsable(t *testing.T, s *Store) {
 	t.Helper()
 	alpha, beta := storetest.Key("alpha"), storetest.Key("beta")
 	at := time.Date(2026, 10, 3, 12, 0, 0, 0, time.UTC)
@@ -173,7 +173,7 @@ func goesOn(t *testing.T, s *Store) {
 	}); err != nil {
 		t.Fatalf("after the migration: %v", err)
 	}
-	looks(t, s, func(r store.Reader) error {
+	mustView(t, s, func(r store.Reader) error {
 		for _, label := range []string{"alpha", "beta", "gamma", "gamma 2"} {
 			list, err := r.ByFingerprint(storetest.Key(label).Fingerprint(), 5)
 			if err != nil || len(list) != 1 || list[0].Key != storetest.Key(label) {
@@ -182,7 +182,7 @@ func goesOn(t *testing.T, s *Store) {
 		}
 		first := at.AddDate(0, 0, -1) // of all that the dumps hold
 		for what, want := range map[[2]string]string{{"fp", ""}: "blocked", {"x", "client"}: "listed", {"x", ""}: ""} {
-			if d, err := r.Denied(what[0], what[1], first); gone(err) != nil || d.Reason != want {
+			if d, err := r.Denied(what[0], what[1], first); ignoreNotFound(err) != nil || d.Reason != want {
 				t.Errorf("denial of %q: got %+v, %v; want reason %q", what, d, err, want)
 			}
 		}
@@ -203,7 +203,7 @@ func TestHeldItemsOfSchema2(t *testing.T) {
 	s := mustOpen(t, testOptions(restoreDump(t, "testdata/schema_002.sql")))
 	first := time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 	gamma, nobody := storetest.Key("gamma 2"), storetest.Key("nobody")
-	looks(t, s, func(r store.Reader) error {
+	mustView(t, s, func(r store.Reader) error {
 		for _, want := range []store.Queue{
 			{Target: gamma, Usage: store.Usage{Items: 3, Bytes: 126}, Held: store.Usage{Items: 2, Bytes: 86}, Oldest: first.Add(time.Minute), Head: 3},
 			{Target: nobody, Usage: store.Usage{Items: 1, Bytes: 25}, Held: store.Usage{Items: 1, Bytes: 25}, Head: 1},
@@ -235,8 +235,8 @@ func TestDenialsOfSchema3(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(restoreDump(t, "testdata/schema_003.sql")))
 	at, mallory := time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC), storetest.Key("mallory").Fingerprint()
-	tell(t, s, denial4("new", "operator", "new"))
-	looks(t, s, func(r store.Reader) error {
+	applyChanges(t, s, addDenial("new", "operator", "new"))
+	mustView(t, s, func(r store.Reader) error {
 		for _, tt := range []struct {
 			client string
 			at     time.Time
@@ -290,7 +290,7 @@ func TestMigrationFailsWhole(t *testing.T) {
 				continue // later steps are tried with their own dumps
 			}
 			for _, applied := range []bool{false, true} {
-				if sampled() && at%4 != 0 && query != "COMMIT" {
+				if runsSample() && at%4 != 0 && query != "COMMIT" {
 					continue
 				}
 				if applied && (strings.HasPrefix(query, "SELECT") || strings.HasPrefix(query, "PRAGMA")) {
@@ -330,7 +330,7 @@ func TestMigrationFailsWhole(t *testing.T) {
 				}
 			}
 		}
-		if writes < 4 && !sampled() { // begin, the schema, its number, commit
+		if writes < 4 && !runsSample() { // begin, the schema, its number, commit
 			t.Errorf("%s: got %d writes of a migration; want more", dump, writes)
 		}
 	}
@@ -343,7 +343,7 @@ func TestUpgradeWithoutSpaceChangesNothing(t *testing.T) {
 	if _, err := Open(t.Context(), o); !errors.Is(err, store.ErrFull) || !strings.Contains(err.Error(), "requires 1 MiB more") {
 		t.Fatalf("got %v; want ErrFull with the missing space", err)
 	}
-	if got := openFile(t, foldedAt(t, o.Dir)).Info().Schema; got != 6 {
+	if got := openFile(t, checkpointedFile(t, o.Dir)).Info().Schema; got != 6 {
 		t.Errorf("got schema %d; want 6, which the previous release opens", got)
 	}
 }

@@ -54,7 +54,7 @@ func RestoredPaths(dir string) (paths map[string]time.Time, err error) {
 	if err != nil || !exists {
 		return nil, err
 	}
-	err = stopped(dir, func(r reader) error {
+	err = readOffline(dir, func(r reader) error {
 		in, err := r.Info()
 		if err != nil || in.Schema < 2 {
 			return err
@@ -68,7 +68,7 @@ func RestoredPaths(dir string) (paths map[string]time.Time, err error) {
 // InfoAtRest is what the store in dir knows of itself, whatever its key and its
 // schema. The caller holds the store's lock, and nobody has the store open.
 func InfoAtRest(dir string) (in store.Info, err error) {
-	err = stopped(dir, func(r reader) (err error) { in, err = r.Info(); return err })
+	err = readOffline(dir, func(r reader) (err error) { in, err = r.Info(); return err })
 	return in, err
 }
 
@@ -82,8 +82,8 @@ func LookAtRest(dir string) (store.Info, error) {
 	return in, dbfile.TranslateError(dbfile.CheckSchema(in.Schema), filepath.Join(dir, FileName))
 }
 
-// stopped reads a store that nobody has open, with what its log holds.
-func stopped(dir string, fn func(reader) error) (err error) {
+// readOffline reads a store that nobody has open, with what its log holds.
+func readOffline(dir string, fn func(reader) error) (err error) {
 	path := filepath.Join(dir, FileName)
 	if err := dbfile.CheckHeader(path); err != nil {
 		return err
@@ -122,7 +122,7 @@ func Sidecars(path string) (list []string, err error) {
 // StateAtRest returns a row of the state of the store in dir, or store.ErrNotFound. The
 // caller must hold the store's lock, and the store must be closed.
 func StateAtRest(dir, name string) (value []byte, err error) {
-	err = stopped(dir, func(r reader) error {
+	err = readOffline(dir, func(r reader) error {
 		in, err := r.Info()
 		if err != nil {
 			return err

@@ -13,12 +13,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
-// changed is a dumped store that a statement has changed, at rest.
-func changed(t *testing.T, dump string, queries ...string) string {
+// modifiedDump is a dumped store that a statement has changed, at rest.
+func modifiedDump(t *testing.T, dump string, queries ...string) string {
 	t.Helper()
 	dir := restoreDump(t, dump)
 	execFile(t, dir, queries...)
-	return foldedAt(t, dir)
+	return checkpointedFile(t, dir)
 }
 
 func openFile(t *testing.T, path string) *File {
@@ -56,7 +56,7 @@ func TestContentsOfOlderSchemas(t *testing.T) {
 		return fmt.Sprintf("%x", h.Sum(nil))
 	}
 	for _, dump := range releasedSchemas(t) {
-		before, err := openFile(t, foldedAt(t, restoreDump(t, dump))).Contents(t.Context(), Look{Wires: true})
+		before, err := openFile(t, checkpointedFile(t, restoreDump(t, dump))).Contents(t.Context(), Look{Wires: true})
 		if want := sums[filepath.Base(dump)]; err != nil || sum(before) != want {
 			t.Errorf("%s: got %s, %v; want %s", dump, sum(before), err, want)
 		}
@@ -73,7 +73,7 @@ func TestFilesOfOlderSchemas(t *testing.T) {
 	t.Parallel()
 	mallory := storetest.Key("mallory")
 	for _, dump := range releasedSchemas(t) {
-		f := openFile(t, changed(t, dump, fmt.Sprintf(`UPDATE sender_lists SET record = CAST('{"host_pubkey":"%s"}' AS BLOB)`, mallory)))
+		f := openFile(t, modifiedDump(t, dump, fmt.Sprintf(`UPDATE sender_lists SET record = CAST('{"host_pubkey":"%s"}' AS BLOB)`, mallory)))
 		if err := f.View(func(r store.Reader) error {
 			e, err := r.Enrolment(mallory)
 			list, err2 := r.LiveByName("alpha", 9)

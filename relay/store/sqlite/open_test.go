@@ -26,7 +26,7 @@ var relayKey = storetest.Key("relay")
 // begin at 1.
 func testOptions(dir string) Options {
 	now := time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
-	return Options{Dir: dir, Key: relayKey, Now: func() time.Time { return now }, SeqNow: func() int64 { return 0 }, Free: plenty}
+	return Options{Dir: dir, Key: relayKey, Now: func() time.Time { return now }, SeqNow: func() int64 { return 0 }, Free: ampleDisk}
 }
 
 // mustOpen opens a store; the test's end checks and closes it.
@@ -162,7 +162,7 @@ func TestPragmas(t *testing.T) {
 			}
 		}
 	}
-	if err := s.send(t.Context(), &call{direct: func(c *conn) error {
+	if err := s.submitCall(t.Context(), &call{direct: func(c *conn) error {
 		compare("writer", c, map[string]any{
 			"auto_vacuum": int64(2), "page_size": int64(8192), "journal_mode": "wal", "synchronous": int64(2), "application_id": int64(dbfile.ApplicationID),
 			"foreign_keys": int64(1), "trusted_schema": int64(0),
@@ -183,7 +183,7 @@ func TestPragmas(t *testing.T) {
 	}
 }
 
-func TestFreedPagesGoBack(t *testing.T) {
+func TestFreedPagesAreReturned(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(t.TempDir()))
 	a := storetest.Key("a")
@@ -327,7 +327,7 @@ func writeFile(t *testing.T, path string, b []byte) {
 	}
 }
 
-func TestWithoutKeyNothingIsMade(t *testing.T) {
+func TestOpenWithoutKeyCreatesNothing(t *testing.T) {
 	t.Parallel()
 	parent := t.TempDir()
 	if err := os.Chmod(parent, 0o755); err != nil {
@@ -391,7 +391,7 @@ func TestHalfMadeStoreIsCompleted(t *testing.T) {
 
 // The first commit of a store may stand in its log alone when it is killed:
 // the file's own header then names no program.
-func TestStoreInItsLogAloneIsOurs(t *testing.T) {
+func TestStoreOnlyInItsWALIsRecognised(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(t.TempDir()))
 	mustInsert(t, s, "a", "1")
@@ -440,17 +440,17 @@ func TestSecondOpenWaitsForTheFirst(t *testing.T) {
 	}
 	mustInsert(t, s, "a", "1") // and it did no harm
 	o.LockWait = time.Minute
-	told := 0
+	reported := 0
 	o.Waiting = func(h Holder) {
-		told++
+		reported++
 		if h.PID != os.Getpid() {
 			t.Errorf("waiting for %+v; want this process", h)
 		}
 		checkedClose(t, s)
 	}
 	again := mustOpen(t, o)
-	if got := queued(t, again, "a"); told != 1 || !slices.Equal(got, []string{"1"}) {
-		t.Errorf("got %v, told %d times; want the item, told once", got, told)
+	if got := queued(t, again, "a"); reported != 1 || !slices.Equal(got, []string{"1"}) {
+		t.Errorf("got %v, told %d times; want the item, told once", got, reported)
 	}
 }
 
@@ -460,7 +460,7 @@ func TestVersions(t *testing.T) {
 		have, want string
 		ok         bool
 	}{{"3.51.3", "3.51.3", true}, {"3.51.2", "3.51.3", false}, {"3.54.1", "3.51.3", true}, {"3.6.9", "3.51.3", false}, {"4.0.0", "3.51.3", true}, {"x", "3.51.3", false}} {
-		if got := atLeast(tt.have, tt.want); got != tt.ok {
+		if got := versionAtLeast(tt.have, tt.want); got != tt.ok {
 			t.Errorf("%s for %s: got %v; want %v", tt.have, tt.want, got, tt.ok)
 		}
 	}
@@ -483,5 +483,5 @@ func TestOpenWritesNothing(t *testing.T) {
 	}
 }
 
-// own returns the implementation of a transaction.
-func own(t store.Tx) *tx { return t.(*tx) }
+// txImpl returns the implementation of a transaction.
+func txImpl(t store.Tx) *tx { return t.(*tx) }

@@ -67,7 +67,7 @@ func TestPlans(t *testing.T) {
 			[]string{items + "(target_pubkey=?)", held + " (target_pubkey=? AND seq=?)", "PRIMARY KEY (item_id=? AND sender_pubkey=? AND target_pubkey=?)"}, false},
 		{"a queue", func(tx store.Tx) error { _, err := tx.Queue(a); return err },
 			[]string{"acked"}, false},
-		{"a queue of a view", func(tx store.Tx) error { _, err := own(tx).Reader.Queue(a); return err },
+		{"a queue of a view", func(tx store.Tx) error { _, err := txImpl(tx).Reader.Queue(a); return err },
 			[]string{"SEARCH s USING PRIMARY KEY (target_pubkey=?)", "SEARCH a USING PRIMARY KEY (target_pubkey=?)"}, false},
 		{"queues by depth", queuesBy(store.ByDepth, nil), []string{"seqs_depth (items>?)"}, false},
 		{"queues by size", queuesBy(store.ByBytes, nil), []string{"seqs_mib (mib>?)"}, false},
@@ -98,7 +98,7 @@ func TestPlans(t *testing.T) {
 			return tx.Enrolments(&store.Enrolment{Name: "0"}, func(store.Enrolment) bool { return true })
 		}, []string{"enrolments_list (<expr>=? AND host_pubkey>?)", "enrolments_list (<expr>>?)"}, false},
 		{"live by name", func(tx store.Tx) error { _, err := tx.LiveByName("a", 5); return err }, []string{"enrolments_name (<expr>=?)"}, false},
-		{"live in an account", func(tx store.Tx) error { _, err := tx.LiveInAccount("a", "a"); return gone(err) },
+		{"live in an account", func(tx store.Tx) error { _, err := tx.LiveInAccount("a", "a"); return ignoreNotFound(err) },
 			[]string{"enrolments_account (account=? AND <expr>=?)"}, false},
 		{"by fingerprint", func(tx store.Tx) error { _, err := tx.ByFingerprint(a.Fingerprint(), 5); return err }, []string{"enrolments_fp (host_fp=?)"}, false},
 		{"seen", func(tx store.Tx) error {
@@ -108,9 +108,9 @@ func TestPlans(t *testing.T) {
 		{"denials", func(tx store.Tx) error { return tx.Denials("", 0, func(store.Denial) bool { return true }) }, []string{"INTEGER PRIMARY KEY (rowid<?)"}, false},
 		{"denials of a host", func(tx store.Tx) error { return tx.Denials("fp", 9, func(store.Denial) bool { return true }) },
 			[]string{"deny_host_fp (host_fp=? AND rowid<?)"}, false},
-		{"denied", func(tx store.Tx) error { _, err := tx.Denied("fp", "", at); return gone(err) },
+		{"denied", func(tx store.Tx) error { _, err := tx.Denied("fp", "", at); return ignoreNotFound(err) },
 			[]string{"deny_host_ends (host_fp=? AND client_id=? AND <expr>>?)"}, false},
-		{"denied with a credential", func(tx store.Tx) error { _, err := tx.Denied("fp", "client", at); return gone(err) },
+		{"denied with a credential", func(tx store.Tx) error { _, err := tx.Denied("fp", "client", at); return ignoreNotFound(err) },
 			[]string{"deny_host_ends (host_fp=? AND client_id=? AND <expr>>?)", "deny_client_ends (client_id=? AND <expr>>?)"}, false},
 		{"denials naming a host", func(tx store.Tx) error { return tx.DenialsNaming("fp", "", func(store.Denial) bool { return true }) },
 			[]string{"deny_names (host_fp=? AND client_id=?)"}, false},
@@ -126,7 +126,7 @@ func TestPlans(t *testing.T) {
 			[]string{"COVERING INDEX deny_until (until<", "INTEGER PRIMARY KEY (rowid=?)"}, false},
 		{"a deny list", func(tx store.Tx) error {
 			_, err := tx.DenyList("jti")
-			return errors.Join(gone(err), tx.PutDenyList(store.DenyList{ID: "jti", Source: "issuer", IAT: at, Expires: at}))
+			return errors.Join(ignoreNotFound(err), tx.PutDenyList(store.DenyList{ID: "jti", Source: "issuer", IAT: at, Expires: at}))
 		}, []string{"PRIMARY KEY (jti=?)"}, false},
 		{"the newest deny list", func(tx store.Tx) error { _, err := tx.NewestDenyList("issuer"); return err },
 			[]string{"deny_lists_newest (source=?)"}, false},
@@ -138,12 +138,15 @@ func TestPlans(t *testing.T) {
 		{"drop an alert", func(tx store.Tx) error { return tx.DropAlerts([]int64{1}) }, []string{"INTEGER PRIMARY KEY (rowid=?)"}, false},
 		{"put a delivery", func(tx store.Tx) error { return tx.PutDelivery(faultCase{}.delivery("01", store.DeliveryFailed)) },
 			[]string{"sqlite_autoindex_deliveries_1 (id=?)"}, false},
-		{"a delivery", func(tx store.Tx) error { _, err := tx.Delivery("01"); return gone(err) }, []string{"sqlite_autoindex_deliveries_1 (id=?)"}, false},
+		{"a delivery", func(tx store.Tx) error { _, err := tx.Delivery("01"); return ignoreNotFound(err) }, []string{"sqlite_autoindex_deliveries_1 (id=?)"}, false},
 		{"due deliveries", func(tx store.Tx) error { _, err := tx.DueDeliveries("ops", at, 9); return err }, []string{"deliveries_due (channel=? AND next_at<?)"}, false},
 		{"deliveries that were asked for", func(tx store.Tx) error { _, err := tx.AskedDeliveries("ops", time.Time{}, at, 9); return err },
 			[]string{"deliveries_asked (channel=? AND next_at>? AND next_at<?)"}, false},
 		{"the next delivery", func(tx store.Tx) error { _, err := tx.NextDelivery(); return err }, []string{"COVERING INDEX deliveries_next (next_at>?)"}, false},
-		{"the last delivery alike", func(tx store.Tx) error { _, err := tx.LastDelivery("ops", "kind", "subject"); return gone(err) },
+		{"the last delivery alike", func(tx store.Tx) error {
+			_, err := tx.LastDelivery("ops", "kind", "subject")
+			return ignoreNotFound(err)
+		},
 			[]string{"deliveries_alike (channel=? AND kind=? AND subject=?)"}, false},
 		{"deliveries", func(tx store.Tx) error { return tx.Deliveries("", nil, func(store.Delivery) bool { return true }) },
 			[]string{"deliveries_list (created_at<?)"}, false},
@@ -157,41 +160,44 @@ func TestPlans(t *testing.T) {
 		{"deliveries in a state, further", func(tx store.Tx) error {
 			return tx.Deliveries(store.DeliveryReview, &store.Delivery{ID: "01", CreatedAt: at}, func(store.Delivery) bool { return true })
 		}, []string{"deliveries_state (state=? AND created_at=? AND id<?)", "deliveries_state (state=? AND created_at<?)"}, false},
-		{"the delivery that waits longest", func(tx store.Tx) error { _, err := tx.WaitingDelivery(); return gone(err) }, []string{"SCAN deliveries USING INDEX deliveries_waiting"}, true}, // the first of it
-		{"counts of deliveries", func(tx store.Tx) error { _, err := own(tx).Reader.DeliveryCounts(); return err }, []string{"totals USING PRIMARY KEY (name=?)"}, false},
+		{"the delivery that waits longest", func(tx store.Tx) error { _, err := tx.WaitingDelivery(); return ignoreNotFound(err) }, []string{"SCAN deliveries USING INDEX deliveries_waiting"}, true}, // the first of it
+		{"counts of deliveries", func(tx store.Tx) error { _, err := txImpl(tx).Reader.DeliveryCounts(); return err }, []string{"totals USING PRIMARY KEY (name=?)"}, false},
 		{"prune deliveries", func(tx store.Tx) error { _, err := tx.PruneDeliveries(at, 9); return err },
 			[]string{"INDEX deliveries_ended (ended_at<?)", "sqlite_autoindex_deliveries_1 (id=?)"}, false},
-		{"an event", func(tx store.Tx) error { _, err := tx.Evidence(1); return gone(err) }, []string{"INTEGER PRIMARY KEY (rowid=?)"}, false},
-		{"an event by its id", func(tx store.Tx) error { _, err := tx.EvidenceOf([16]byte{}); return gone(err) }, []string{"sqlite_autoindex_evidence_outbox_1 (event_id=?)"}, false},
+		{"an event", func(tx store.Tx) error { _, err := tx.Evidence(1); return ignoreNotFound(err) }, []string{"INTEGER PRIMARY KEY (rowid=?)"}, false},
+		{"an event by its id", func(tx store.Tx) error { _, err := tx.EvidenceOf([16]byte{}); return ignoreNotFound(err) }, []string{"sqlite_autoindex_evidence_outbox_1 (event_id=?)"}, false},
 		{"due evidence", func(tx store.Tx) error { _, err := tx.DueEvidence(at, 9); return err }, []string{"evidence_due (available_at<?)", "SCAN evidence_new"}, true}, // by their ids, as far as the limit
 		{"stale evidence", func(tx store.Tx) error { _, err := tx.StaleEvidence(at, 9); return err }, []string{"evidence_claimed (claimed_at<?)"}, false},
 		{"evidence ahead", func(tx store.Tx) error { _, err := tx.AheadEvidence(at, 9); return err }, []string{"evidence_claimed (claimed_at>?)", "evidence_due (available_at>?)"}, false},
 		{"poisoned evidence", func(tx store.Tx) error { _, err := tx.PoisonEvidence(0, 9); return err }, []string{"evidence_poison (id<?)"}, false},
-		{"counts of evidence", func(tx store.Tx) error { _, err := own(tx).Reader.EvidenceCounts(); return err },
+		{"counts of evidence", func(tx store.Tx) error { _, err := txImpl(tx).Reader.EvidenceCounts(); return err },
 			[]string{"totals USING PRIMARY KEY (name=?)", "INDEX evidence_since", "INDEX evidence_due", "SCAN evidence_new", "COVERING INDEX evidence_claimed", "COVERING INDEX evidence_delivered"}, true}, // the first of each
 		{"add and claim an event", func(tx store.Tx) error {
 			err := tx.AddEvidence(event("a", at))
 			due, err2 := tx.DueEvidence(at, 1)
-			return errors.Join(err, err2, tx.MoveEvidence(moved(due[0], store.EvidenceDelivered, at)))
+			return errors.Join(err, err2, tx.MoveEvidence(withState(due[0], store.EvidenceDelivered, at)))
 		}, []string{"SEARCH evidence_outbox USING INTEGER PRIMARY KEY (rowid=?)", "SEARCH evidence_new USING INTEGER PRIMARY KEY (rowid=?)"}, true},
 		{"prune evidence", func(tx store.Tx) error { _, err := tx.PruneEvidence(at, 9); return err },
 			[]string{"INDEX evidence_delivered (delivered_at<?)", "INTEGER PRIMARY KEY (rowid=?)"}, false},
 		{"rotated to", func(tx store.Tx) error { _, err := tx.RotatedTo(a, 9); return err }, []string{"PRIMARY KEY (old_pubkey=?)"}, false},
-		{"dedup by lineage", func(tx store.Tx) error { _, _, err := own(tx).DedupByLineage(store.DedupKey{}); return gone(err) },
+		{"dedup by lineage", func(tx store.Tx) error {
+			_, _, err := txImpl(tx).DedupByLineage(store.DedupKey{})
+			return ignoreNotFound(err)
+		},
 			[]string{"dedup USING PRIMARY KEY (item_id=?)"}, true}, // scans its bounded subqueries
-		{"copies", func(tx store.Tx) error { _, err := own(tx).Copies("1", 9); return err },
+		{"copies", func(tx store.Tx) error { _, err := txImpl(tx).Copies("1", 9); return err },
 			[]string{"quarantine_id (item_id>? AND item_id<?)", "d USING PRIMARY KEY (item_id>? AND item_id<?)", "dedup USING PRIMARY KEY (item_id>? AND item_id<?)"}, false},
-		{"purge dedup", func(tx store.Tx) error { _, _, err := own(tx).PurgeDedup(nil, store.DedupKey{}, 9); return err },
+		{"purge dedup", func(tx store.Tx) error { _, _, err := txImpl(tx).PurgeDedup(nil, store.DedupKey{}, 9); return err },
 			[]string{"PRIMARY KEY ((item_id,sender_pubkey,target_pubkey)>(?,?,?))"}, false},
-		{"share of former keys", func(tx store.Tx) error { _, err := own(tx).Reader.FormerShareUsage(a, sender); return err },
+		{"share of former keys", func(tx store.Tx) error { _, err := txImpl(tx).Reader.FormerShareUsage(a, sender); return err },
 			[]string{"former_keys_lineage (lineage=? AND sent=?)", "shares USING PRIMARY KEY (target_pubkey=? AND sender_pubkey=?)"}, true}, // likewise
 		{"was acked", func(tx store.Tx) error {
-			_, err := own(tx).WasAcked(store.DedupKey{Sender: sender, ItemID: "1", Target: a})
+			_, err := txImpl(tx).WasAcked(store.DedupKey{Sender: sender, ItemID: "1", Target: a})
 			return err
 		},
 			[]string{"acked USING PRIMARY KEY (target_pubkey=?)"}, false},
-		{"publish rotations", published("a", "old", 1), []string{"published_rotations_publisher (publisher=?)"}, false},
-		{"undeny", func(tx store.Tx) error { return gone(tx.RemoveDenial(1)) }, []string{"INTEGER PRIMARY KEY (rowid=?)"}, false},
+		{"publish rotations", publishRotations("a", "old", 1), []string{"published_rotations_publisher (publisher=?)"}, false},
+		{"undeny", func(tx store.Tx) error { return ignoreNotFound(tx.RemoveDenial(1)) }, []string{"INTEGER PRIMARY KEY (rowid=?)"}, false},
 		{"sender lists", func(tx store.Tx) error {
 			return tx.SenderLists(wire.PublicKey{}, func(store.SenderList) bool { return true })
 		}, []string{"sqlite_autoindex_sender_lists_1 (target_pubkey>?)"}, false},
@@ -265,7 +271,7 @@ func explain(t *testing.T, s *Store, query string) (plan []string) {
 // Whether a host is denied costs the same however many denials there are, of others or
 // of itself that are over: each way to be denied is one step into an index that has
 // all that it asks for in its order.
-func TestDeniedIsOneStepForEachWay(t *testing.T) {
+func TestDeniedUsesOneLookupPerMatchKind(t *testing.T) {
 	t.Parallel()
 	var sent string
 	o := testOptions(t.TempDir())
@@ -277,7 +283,7 @@ func TestDeniedIsOneStepForEachWay(t *testing.T) {
 		if err := s.Update(t.Context(), func(tx store.Tx) error {
 			_, err := tx.Denied("fp", credential, time.UnixMilli(1))
 			query = sent
-			return gone(err)
+			return ignoreNotFound(err)
 		}); err != nil {
 			t.Fatal(err)
 		}
@@ -314,7 +320,7 @@ func TestPushLeavesTheOrderBySizeAlone(t *testing.T) {
 			continue
 		}
 		opened := map[string]bool{}
-		looks(t, s, func(r store.Reader) error {
+		mustView(t, s, func(r store.Reader) error {
 			names := map[int64]string{}
 			c := r.(reader).Conn
 			err := c.Query(func(r row) error { names[r.Int(0)] = r.Text(1); return nil }, "SELECT rootpage, name FROM sqlite_schema")

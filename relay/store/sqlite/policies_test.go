@@ -7,8 +7,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// policySet sets a policy, or removes it if value is "". The clock never advances.
-func policySet(subject, value string) story {
+// setPolicy sets a policy, or removes it if value is "". The clock never advances.
+func setPolicy(subject, value string) storeChange {
 	return func(tx store.Tx) error {
 		p := store.Policy{Kind: "quota", Subject: subject, ChangedAt: early.Add(time.Hour)}
 		if value != "" {
@@ -20,10 +20,10 @@ func policySet(subject, value string) story {
 
 func TestNewestPolicyChangeSurvivesARestore(t *testing.T) {
 	t.Parallel()
-	backups, records := history(t,
-		all(hosts, policySet("changed", "1"), policySet("removed", "2"), policySet("back", "3")),
-		all(policySet("changed", "4"), policySet("back", "")),
-		all(policySet("removed", ""), policySet("back", "5"), policySet("new", "6")))
+	backups, records := backupsAndRecords(t,
+		inSequence(enrolThreeHosts, setPolicy("changed", "1"), setPolicy("removed", "2"), setPolicy("back", "3")),
+		inSequence(setPolicy("changed", "4"), setPolicy("back", "")),
+		inSequence(setPolicy("removed", ""), setPolicy("back", "5"), setPolicy("new", "6")))
 	for _, tt := range []struct {
 		name, backup, current string
 		records               []Access
@@ -33,9 +33,9 @@ func TestNewestPolicyChangeSurvivesARestore(t *testing.T) {
 		{"from misordered records", backups[0], backups[1], []Access{records[2], records[0]}},
 		{"from the backup", backups[2], backups[0], records[:2]},
 	} {
-		s, _ := renewed(t, duplicate(t, tt.backup), tt.current, Renewal{Access: tt.records})
+		s, _ := mustRenew(t, copyOfFile(t, tt.backup), tt.current, Renewal{Access: tt.records})
 		got := ""
-		looks(t, s, func(r store.Reader) error {
+		mustView(t, s, func(r store.Reader) error {
 			return r.(store.PolicyReader).Policies("quota", "", func(p store.Policy) bool { got += p.Subject + "=" + string(p.Value) + " "; return true })
 		})
 		if want := "back=5 changed=4 new=6 "; got != want {

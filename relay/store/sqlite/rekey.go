@@ -27,17 +27,17 @@ type Rekeyed rekey.Receipt
 // that they have pinned. It does not need the old private key. Nobody else uses
 // the store: no relay runs on it. ErrOtherKey when it belongs to another key than
 // from.
-func (s *Store) Rekey(ctx context.Context, from wire.PublicKey, to wire.PrivateKey, at time.Time, actor, reason string) (did Rekeyed, err error) {
+func (s *Store) Rekey(ctx context.Context, from wire.PublicKey, to wire.PrivateKey, at time.Time, actor, reason string) (result Rekeyed, err error) {
 	return s.RekeyThen(ctx, from, to, at, actor, reason, func(store.Tx, Rekeyed) error { return nil })
 }
 
 // RekeyThen is like Rekey, and calls then at the end of its transaction.
-func (s *Store) RekeyThen(ctx context.Context, from wire.PublicKey, to wire.PrivateKey, at time.Time, actor, reason string, then func(store.Tx, Rekeyed) error) (did Rekeyed, err error) {
+func (s *Store) RekeyThen(ctx context.Context, from wire.PublicKey, to wire.PrivateKey, at time.Time, actor, reason string, then func(store.Tx, Rekeyed) error) (result Rekeyed, err error) {
 	at = at.UTC().Truncate(time.Millisecond)
-	if err := s.tempStore(ctx, "file"); err != nil { // what it sets aside grows with the store
-		return did, err
+	if err := s.setTempStore(ctx, "file"); err != nil { // what it sets aside grows with the store
+		return result, err
 	}
-	defer func() { _ = s.tempStore(context.WithoutCancel(ctx), "memory") }() // else it is only slower
+	defer func() { _ = s.setTempStore(context.WithoutCancel(ctx), "memory") }() // else it is only slower
 	err = s.Update(ctx, func(tx store.Tx) error {
 		t := tx.(*tables.Tx)
 		in, err := t.Info()
@@ -47,38 +47,38 @@ func (s *Store) RekeyThen(ctx context.Context, from wire.PublicKey, to wire.Priv
 		if in.RelayKey != from {
 			return fmt.Errorf("%w: it belongs to %s, not to %s", ErrOtherKey, in.RelayKey.Fingerprint(), from.Fingerprint())
 		}
-		did = Rekeyed{V: 1, Type: "relay-rekey", At: at, Actor: actor, Reason: reason, From: from.Fingerprint(), To: to.Public().Fingerprint(),
+		result = Rekeyed{V: 1, Type: "relay-rekey", At: at, Actor: actor, Reason: reason, From: from.Fingerprint(), To: to.Public().Fingerprint(),
 			ToKey: to.Public().String(), FromEpoch: in.Epoch, Epoch: uuid.NewString()}
 		if err := tables.InOrder(
-			func() error { return rekey.Bind(t, from, to, (*rekey.Receipt)(&did)) },
-			func() error { return t.SetEpoch(did.Epoch) },
+			func() error { return rekey.Bind(t, from, to, (*rekey.Receipt)(&result)) },
+			func() error { return t.SetEpoch(result.Epoch) },
 			func() error { return store.AdvanceHeartbeat(t, at) },
 			func() error { return t.SetJSON(dbfile.StateJobRequest+"backup", "a rekey") }, // older ones are of the old key
 		); err != nil {
 			return err
 		}
-		receipt, err := json.Marshal(did)
+		receipt, err := json.Marshal(result)
 		if err != nil {
 			return err
 		}
-		return errors.Join(t.AppendLog(at, "rekey", receipt), t.AddAlert(did.alert()), then(tx, did))
+		return errors.Join(t.AppendLog(at, "rekey", receipt), t.AddAlert(result.newAlert()), then(tx, result))
 	})
-	return did, err
+	return result, err
 }
 
-// alert tells the operator, since hosts stop at once.
-func (did Rekeyed) alert() store.Alert {
+// newAlert tells the operator, since hosts stop at once.
+func (result Rekeyed) newAlert() store.Alert {
 	why := ""
-	if did.Reason != "" {
-		why = ": " + did.Reason
+	if result.Reason != "" {
+		why = ": " + result.Reason
 	}
-	return store.Alert{At: did.At, Kind: "epoch-rotated",
-		Text: fmt.Sprintf("the relay key was changed to %s, with new epoch %s, by %s%s; each host stops using the relay until its owner confirms the key", did.To, did.Epoch, did.Actor, why)}
+	return store.Alert{At: result.At, Kind: "epoch-rotated",
+		Text: fmt.Sprintf("the relay key was changed to %s, with new epoch %s, by %s%s; each host stops using the relay until its owner confirms the key", result.To, result.Epoch, result.Actor, why)}
 }
 
-// tempStore says where the writer puts what it sets aside.
-func (s *Store) tempStore(ctx context.Context, where string) error {
-	return s.send(ctx, &call{direct: func(c *conn) error {
+// setTempStore says where the writer puts what it sets aside.
+func (s *Store) setTempStore(ctx context.Context, where string) error {
+	return s.submitCall(ctx, &call{direct: func(c *conn) error {
 		return dbfile.TranslateError(c.Run("PRAGMA temp_store = "+where), s.path)
 	}})
 }

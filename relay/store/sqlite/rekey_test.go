@@ -68,17 +68,17 @@ func TestRekey(t *testing.T) {
 	if _, err := s.Rekey(t.Context(), next.Public(), next, at, "test", ""); !errors.Is(err, ErrOtherKey) {
 		t.Errorf("from another key: got %v; want ErrOtherKey", err)
 	}
-	did, err := s.Rekey(t.Context(), old.Public(), next, at.Add(time.Minute), "test", "the key was lost")
+	result, err := s.Rekey(t.Context(), old.Public(), next, at.Add(time.Minute), "test", "the key was lost")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if did.Notices != 2 || did.NoticesLeft != 1 || did.From != old.Public().Fingerprint() || did.To != next.Public().Fingerprint() ||
-		did.FromEpoch != before.Epoch || did.Epoch == before.Epoch {
-		t.Errorf("got %+v", did)
+	if result.Notices != 2 || result.NoticesLeft != 1 || result.From != old.Public().Fingerprint() || result.To != next.Public().Fingerprint() ||
+		result.FromEpoch != before.Epoch || result.Epoch == before.Epoch {
+		t.Errorf("got %+v", result)
 	}
 	if err := s.View(t.Context(), func(r store.Reader) error {
 		in, err := r.Info()
-		if err != nil || in.RelayKey != next.Public() || in.Epoch != did.Epoch || !in.Heartbeat.Equal(at.Add(time.Minute)) {
+		if err != nil || in.RelayKey != next.Public() || in.Epoch != result.Epoch || !in.Heartbeat.Equal(at.Add(time.Minute)) {
 			t.Errorf("info: got %+v, %v", in, err)
 		}
 		var items []store.Item
@@ -119,12 +119,12 @@ func TestRekey(t *testing.T) {
 			t.Fatalf("log: got %v, %v", log, err)
 		}
 		var logged Rekeyed
-		if err := json.Unmarshal(log[0].Receipt, &logged); err != nil || logged != did {
-			t.Errorf("log: got %+v, %v; want %+v", logged, err, did)
+		if err := json.Unmarshal(log[0].Receipt, &logged); err != nil || logged != result {
+			t.Errorf("log: got %+v, %v; want %+v", logged, err, result)
 		}
-		want := fmt.Sprintf("the relay key was changed to %s, with new epoch %s, by test: the key was lost; each host stops using the relay until its owner confirms the key", did.To, did.Epoch)
-		if told, err := r.Alerts(9); err != nil || len(told) != 1 || told[0].Kind != "epoch-rotated" || told[0].Text != want || !told[0].At.Equal(did.At) {
-			t.Errorf("alerts: got %+v, %v; want one: %s", told, err, want)
+		want := fmt.Sprintf("the relay key was changed to %s, with new epoch %s, by test: the key was lost; each host stops using the relay until its owner confirms the key", result.To, result.Epoch)
+		if reported, err := r.Alerts(9); err != nil || len(reported) != 1 || reported[0].Kind != "epoch-rotated" || reported[0].Text != want || !reported[0].At.Equal(result.At) {
+			t.Errorf("alerts: got %+v, %v; want one: %s", reported, err, want)
 		}
 		return nil
 	}); err != nil {
@@ -146,7 +146,7 @@ func TestRekeyOfManyNotices(t *testing.T) {
 			for _, target := range targets {
 				id, body := wire.MakeExpiryNotice(old, fmt.Sprint("m", n), storetest.Key("three"), early, late)
 				if _, err := tx.Insert(store.Item{Target: target, Kind: store.KindExpired, ID: id, Sender: old.Public(), Hash: wire.Hash(body),
-					Size: int64(len(body)), AcceptedAt: early, ExpiresAt: restored, Wire: body}); err != nil {
+					Size: int64(len(body)), AcceptedAt: early, ExpiresAt: restoreTime, Wire: body}); err != nil {
 					return err
 				}
 			}
@@ -155,11 +155,11 @@ func TestRekeyOfManyNotices(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	did, err := s.Rekey(t.Context(), old.Public(), next, late, "test", "")
-	if want := int64(2 * rekey.BatchSize); err != nil || did.Notices != want || did.NoticesLeft != 0 {
-		t.Errorf("got %+v, %v; want %d signed again", did, err, want)
+	result, err := s.Rekey(t.Context(), old.Public(), next, late, "test", "")
+	if want := int64(2 * rekey.BatchSize); err != nil || result.Notices != want || result.NoticesLeft != 0 {
+		t.Errorf("got %+v, %v; want %d signed again", result, err, want)
 	}
-	looks(t, s, func(r store.Reader) error {
+	mustView(t, s, func(r store.Reader) error {
 		for _, target := range targets {
 			if u, err := r.ShareUsage(target, next.Public()); err != nil || u.Items != rekey.BatchSize {
 				t.Errorf("got %+v, %v; want all of them by the new key", u, err)

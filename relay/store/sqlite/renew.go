@@ -58,7 +58,7 @@ var ErrReplaced = merge.ErrReplaced
 // Unless r.Disposable is set, a merge that fails is rolled back. After a crash, discard
 // the file.
 func Renew(ctx context.Context, path, current string, r Renewal) (Carried, error) {
-	o := merge.Options{Epoch: r.Epoch, At: r.At, Now: r.Now, Consume: r.Consume, Key: r.Key, Disposable: r.Disposable, Report: r.report}
+	o := merge.Options{Epoch: r.Epoch, At: r.At, Now: r.Now, Consume: r.Consume, Key: r.Key, Disposable: r.Disposable, Report: r.recordRestore}
 	for i, a := range r.Access {
 		if err := a.Validate(); err != nil {
 			return Carried{}, fmt.Errorf("revocation record %d of %d is malformed: %w; remove it or restore without it", i+1, len(r.Access), err)
@@ -72,8 +72,8 @@ func Renew(ctx context.Context, path, current string, r Renewal) (Carried, error
 	return Carried(result), err
 }
 
-// report writes the log entry, the alert and the evidence of a restore.
-func (r Renewal) report(t *tx, result merge.Result) error {
+// recordRestore writes the log entry, the alert and the evidence of a restore.
+func (r Renewal) recordRestore(t *tx, result merge.Result) error {
 	if r.Finish != nil {
 		receipt, err := r.Finish(Carried(result))
 		if err != nil {

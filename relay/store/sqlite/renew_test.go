@@ -17,10 +17,10 @@ import (
 
 // An error of the store that is replaced is known from one of what is made of the
 // backup, and a damaged store from one that was only not reached.
-func TestRenewTellsWhoseErrorItIs(t *testing.T) {
+func TestRenewAttributesErrorsToTheRightStore(t *testing.T) {
 	t.Parallel()
 	undecodable := func(tx store.Tx) error {
-		return tx.(*txOfTest).sql("INSERT OR REPLACE INTO state (name, value) VALUES ('restored_paths', '[1]')")
+		return tx.(*rawTx).sql("INSERT OR REPLACE INTO state (name, value) VALUES ('restored_paths', '[1]')")
 	}
 	junk := filepath.Join(t.TempDir(), "junk")
 	if err := os.WriteFile(junk, []byte(strings.Repeat("junk", 4000)), 0o600); err != nil {
@@ -28,23 +28,23 @@ func TestRenewTellsWhoseErrorItIs(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name              string
-		before, after     story
+		before, after     storeChange
 		change            func(copied, current *string, r *Renewal)
 		replaced, damaged bool
 	}{
-		{"junk", hosts, nil, func(_, current *string, _ *Renewal) { *current = junk }, true, true},
-		{"missing", hosts, nil, func(_, current *string, _ *Renewal) { *current += ".none" }, true, false},
-		{"a state that cannot be decoded", hosts, undecodable, nil, true, true},
-		{"the same in the backup", all(hosts, undecodable), noDenials, nil, false, true},
-		{"the backup's copy is gone", hosts, nil, func(copied, _ *string, _ *Renewal) { *copied += ".none" }, false, false},
-		{"the device of the new one", hosts, nil, func(_, _ *string, r *Renewal) {
+		{"junk", enrolThreeHosts, nil, func(_, current *string, _ *Renewal) { *current = junk }, true, true},
+		{"missing", enrolThreeHosts, nil, func(_, current *string, _ *Renewal) { *current += ".none" }, true, false},
+		{"a state that cannot be decoded", enrolThreeHosts, undecodable, nil, true, true},
+		{"the same in the backup", inSequence(enrolThreeHosts, undecodable), noDenials, nil, false, true},
+		{"the backup's copy is gone", enrolThreeHosts, nil, func(copied, _ *string, _ *Renewal) { *copied += ".none" }, false, false},
+		{"the device of the new one", enrolThreeHosts, nil, func(_, _ *string, r *Renewal) {
 			r.Finish = func(Carried) ([]byte, error) { return nil, syscall.EIO }
 		}, false, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			copied, current := replaced(t, c.before, c.after)
-			r := Renewal{Epoch: "e", At: restored}
+			copied, current := backupAndStore(t, c.before, c.after)
+			r := Renewal{Epoch: "e", At: restoreTime}
 			if c.change != nil {
 				c.change(&copied, &current, &r)
 			}
@@ -59,7 +59,7 @@ func TestRenewTellsWhoseErrorItIs(t *testing.T) {
 // What SQLite itself answers counts as what it is.
 func TestDamagedAndUnwritable(t *testing.T) {
 	t.Parallel()
-	fresh := func(t *testing.T) string { return another(t, early, hosts) }
+	fresh := func(t *testing.T) string { return unrelatedStore(t, early, enrolThreeHosts) }
 	for _, c := range []struct {
 		name               string
 		fail               func(t *testing.T) error
@@ -116,22 +116,22 @@ func TestDamagedAndUnwritable(t *testing.T) {
 }
 
 // Backups and replaced stores of any earlier schema.
-func TestCarryOlderSchemas(t *testing.T) {
+func TestMergeOlderSchemas(t *testing.T) {
 	t.Parallel()
 	for _, dump := range releasedSchemas(t) {
 		t.Run("backup "+filepath.Base(dump), func(t *testing.T) {
-			copied := foldedAt(t, restoreDump(t, dump))
-			current := another(t, late, all(enrol("delta"), revoke("delta", late), stated("new", "1")))
-			s, done := renewed(t, copied, current, Renewal{})
+			copied := checkpointedFile(t, restoreDump(t, dump))
+			current := unrelatedStore(t, late, inSequence(enrolHost("delta"), revokeHost("delta", late), setState("new", "1")))
+			s, done := mustRenew(t, copied, current, Renewal{})
 			if done.Revocations != 1 {
 				t.Errorf("got %+v; want the revocation", done)
 			}
-			goesOn(t, s)
+			checkStillUsable(t, s)
 		})
 		t.Run("replaced "+filepath.Base(dump), func(t *testing.T) {
-			copied, _ := replaced(t, all(hosts, logged("backup", "{}", early), ran("backup", early), started("drill", "h", early), stated("kept", "1")), nil)
-			s, _ := renewed(t, copied, foldedAt(t, restoreDump(t, dump)), Renewal{})
-			looks(t, s, func(r store.Reader) error {
+			copied, _ := backupAndStore(t, inSequence(enrolThreeHosts, appendLog("backup", "{}", early), finishedRun("backup", early), startRun("drill", "h", early), setState("kept", "1")), nil)
+			s, _ := mustRenew(t, copied, checkpointedFile(t, restoreDump(t, dump)), Renewal{})
+			mustView(t, s, func(r store.Reader) error {
 				_, err := r.LastRun("drill", store.OutcomeCrashed)
 				_, err2 := r.LastRun("backup", store.OutcomeOK)
 				_, err3 := r.State("kept")
@@ -144,12 +144,12 @@ func TestCarryOlderSchemas(t *testing.T) {
 // Whatever statement fails, the copy is what it was, and the error is told.
 func TestRenewAllOrNothing(t *testing.T) {
 	t.Parallel()
-	copied, current := replaced(t, all(hosts, pushed("beta", "alpha", "m1")), all(rotated("beta", "beta2", late), revoke("gamma", late)))
+	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1")), inSequence(rotateKey("beta", "beta2", late), revokeHost("gamma", late)))
 	was := readFile(t, copied)
 	boom := errors.New("no receipt")
 	for name, fail := range map[string]func() error{
 		"the receipt": func() error {
-			_, err := Renew(t.Context(), copied, current, Renewal{Epoch: "e", At: restored, Finish: func(Carried) ([]byte, error) { return nil, boom }})
+			_, err := Renew(t.Context(), copied, current, Renewal{Epoch: "e", At: restoreTime, Finish: func(Carried) ([]byte, error) { return nil, boom }})
 			if !errors.Is(err, boom) {
 				t.Errorf("got %v; want the receipt's error", err)
 			}
@@ -157,11 +157,11 @@ func TestRenewAllOrNothing(t *testing.T) {
 		},
 		"an early end": func() error {
 			ctx, stop := context.WithCancel(t.Context())
-			_, err := Renew(ctx, copied, current, Renewal{Epoch: "e", At: restored, Finish: func(Carried) ([]byte, error) { stop(); return []byte("{}"), nil }})
+			_, err := Renew(ctx, copied, current, Renewal{Epoch: "e", At: restoreTime, Finish: func(Carried) ([]byte, error) { stop(); return []byte("{}"), nil }})
 			return err
 		},
 		"a receipt that is none": func() error {
-			_, err := Renew(t.Context(), copied, current, Renewal{Epoch: "e", At: restored, Finish: func(Carried) ([]byte, error) { return []byte("{"), nil }})
+			_, err := Renew(t.Context(), copied, current, Renewal{Epoch: "e", At: restoreTime, Finish: func(Carried) ([]byte, error) { return []byte("{"), nil }})
 			return err
 		},
 		"a current store that is none": func() error {
@@ -169,7 +169,7 @@ func TestRenewAllOrNothing(t *testing.T) {
 			if err := os.WriteFile(junk, []byte(strings.Repeat("junk", 1000)), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			_, err := Renew(t.Context(), copied, junk, Renewal{Epoch: "e", At: restored})
+			_, err := Renew(t.Context(), copied, junk, Renewal{Epoch: "e", At: restoreTime})
 			return err
 		},
 	} {
@@ -186,11 +186,11 @@ func TestRenewAllOrNothing(t *testing.T) {
 }
 
 // Fold and RestoredPaths read what a killed process left.
-func TestFoldTakesTheLogIn(t *testing.T) {
+func TestFoldCheckpointsTheWAL(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s := mustOpen(t, testOptions(dir))
-	tell(t, s, all(pushed("beta", "alpha", "m1"), stated("restored_paths", `{"/b/one.db":"2026-10-02T12:00:00Z"}`)))
+	applyChanges(t, s, inSequence(pushItem("beta", "alpha", "m1"), setState("restored_paths", `{"/b/one.db":"2026-10-02T12:00:00Z"}`)))
 	killed := t.TempDir()
 	for _, suffix := range []string{"", "-wal"} {
 		if err := os.WriteFile(filepath.Join(killed, FileName+suffix), readFile(t, filepath.Join(dir, FileName+suffix)), 0o600); err != nil {
@@ -200,7 +200,7 @@ func TestFoldTakesTheLogIn(t *testing.T) {
 	if paths, err := RestoredPaths(killed); err != nil || !paths["/b/one.db"].Equal(early) {
 		t.Errorf("restored paths: got %v, %v; want the one", paths, err)
 	}
-	path := foldedAt(t, killed)
+	path := checkpointedFile(t, killed)
 	if list, err := Sidecars(path); err != nil || len(list) > 0 {
 		t.Errorf("got %v, %v beside it; want nothing", list, err)
 	}
@@ -227,19 +227,19 @@ func TestFoldTakesTheLogIn(t *testing.T) {
 }
 
 // However long a restore takes, a start soon after it finds a fresh heartbeat.
-func TestRenewBeatsAtItsEnd(t *testing.T) {
+func TestRenewSetsTheHeartbeatLast(t *testing.T) {
 	t.Parallel()
-	copied, current := replaced(t, hosts, nil)
-	now := restored
-	s, _ := renewed(t, copied, current, Renewal{At: restored, Now: func() time.Time { return now },
+	copied, current := backupAndStore(t, enrolThreeHosts, nil)
+	now := restoreTime
+	s, _ := mustRenew(t, copied, current, Renewal{At: restoreTime, Now: func() time.Time { return now },
 		Finish: func(Carried) ([]byte, error) { now = now.Add(time.Hour); return []byte("{}"), nil }})
-	looks(t, s, func(r store.Reader) error {
+	mustView(t, s, func(r store.Reader) error {
 		in, err := r.Info()
-		if err != nil || !in.Heartbeat.Equal(restored.Add(time.Hour)) {
+		if err != nil || !in.Heartbeat.Equal(restoreTime.Add(time.Hour)) {
 			t.Errorf("got a heartbeat of %s, %v; want the time of the end", in.Heartbeat, err)
 		}
 		log, err := r.Log("restore", 0, 1)
-		if err != nil || len(log) != 1 || !log[0].At.Equal(restored) {
+		if err != nil || len(log) != 1 || !log[0].At.Equal(restoreTime) {
 			t.Errorf("got %v, %v; want the restore logged at its beginning", log, err)
 		}
 		return nil
@@ -249,14 +249,14 @@ func TestRenewBeatsAtItsEnd(t *testing.T) {
 // An end of the context is told as that, and not as a fault of either store.
 func TestRenewEndsWithItsContext(t *testing.T) {
 	t.Parallel()
-	copied, current := replaced(t, all(hosts, pushed("beta", "alpha", "m1")), all(revoke("gamma", late), pushed("beta", "alpha", "m2")))
+	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1")), inSequence(revokeHost("gamma", late), pushItem("beta", "alpha", "m2")))
 	was := readFile(t, copied)
 	for _, what := range []string{"before", "in its receipt"} {
 		ctx, stop := context.WithCancel(t.Context())
 		if what == "before" {
 			stop()
 		}
-		_, err := Renew(ctx, copied, current, Renewal{Epoch: "e", At: restored, Finish: func(Carried) ([]byte, error) { stop(); return []byte("{}"), nil }})
+		_, err := Renew(ctx, copied, current, Renewal{Epoch: "e", At: restoreTime, Finish: func(Carried) ([]byte, error) { stop(); return []byte("{}"), nil }})
 		if !errors.Is(err, context.Canceled) || errors.Is(err, ErrReplaced) || Damaged(err) {
 			t.Errorf("%s: got %v; want context.Canceled and nothing else", what, err)
 		}
@@ -270,7 +270,7 @@ func TestRenewEndsWithItsContext(t *testing.T) {
 // does a long write.
 func TestStatementsEndWithTheContext(t *testing.T) {
 	t.Parallel()
-	c, err := dbfile.Open(another(t, early, hosts), "rw", dbfile.PrivatePragmas)
+	c, err := dbfile.Open(unrelatedStore(t, early, enrolThreeHosts), "rw", dbfile.PrivatePragmas)
 	if err != nil {
 		t.Fatal(err)
 	}

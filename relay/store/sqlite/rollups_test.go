@@ -9,7 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-func acceptedAt(at time.Time, n int64) story {
+func acceptedAt(at time.Time, n int64) storeChange {
 	return func(tx store.Tx) error {
 		return tx.(store.RollupTx).AddRollup(store.Rollup{Step: time.Hour, At: at, Minutes: 1, Stats: store.Stats{Accepted: n}})
 	}
@@ -17,7 +17,7 @@ func acceptedAt(at time.Time, n int64) story {
 
 func hourlyRollups(t *testing.T, s *Store) (list []store.Rollup) {
 	t.Helper()
-	looks(t, s, func(r store.Reader) (err error) {
+	mustView(t, s, func(r store.Reader) (err error) {
 		list, err = r.(store.RollupReader).Rollups(time.Hour, early.AddDate(-20, 0, 0), early.AddDate(20, 0, 0))
 		return err
 	})
@@ -32,14 +32,14 @@ func TestRestoreMergesRollups(t *testing.T) {
 		want    string
 	}{
 		{"over the store that went on", func(_ *testing.T, current string) string { return current }, "0s:5 1h0m0s:7"},
-		{"over another store", func(t *testing.T, _ string) string { return another(t, late, acceptedAt(late, 9)) }, "0s:2 1h0m0s:9"},
+		{"over another store", func(t *testing.T, _ string) string { return unrelatedStore(t, late, acceptedAt(late, 9)) }, "0s:2 1h0m0s:9"},
 		{"over no store", func(*testing.T, string) string { return "" }, "0s:2"},
-		{"over a store of schema 7", func(t *testing.T, _ string) string { return changed(t, "testdata/schema_007.sql") }, "0s:2"},
+		{"over a store of schema 7", func(t *testing.T, _ string) string { return modifiedDump(t, "testdata/schema_007.sql") }, "0s:2"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			copied, current := replaced(t, acceptedAt(early, 2), all(acceptedAt(early, 3), acceptedAt(late, 7)))
-			s, _ := renewed(t, copied, tt.current(t, current), Renewal{})
+			copied, current := backupAndStore(t, acceptedAt(early, 2), inSequence(acceptedAt(early, 3), acceptedAt(late, 7)))
+			s, _ := mustRenew(t, copied, tt.current(t, current), Renewal{})
 			var got []string
 			for _, r := range hourlyRollups(t, s) {
 				got = append(got, fmt.Sprint(r.At.Sub(early), ":", r.Accepted))
@@ -54,13 +54,13 @@ func TestRestoreMergesRollups(t *testing.T) {
 func TestRestoreKeepsTheNewestRollups(t *testing.T) {
 	t.Parallel()
 	kept := store.RollupsKept(time.Hour)
-	var full []story
+	var full []storeChange
 	for i := range kept {
 		full = append(full, acceptedAt(early.Add(time.Duration(i+1-kept)*time.Hour), 1))
 	}
-	copied, _ := replaced(t, all(full...), nil)
-	other := another(t, late, all(acceptedAt(early.AddDate(-10, 0, 0), 1), acceptedAt(late, 1), acceptedAt(early.AddDate(10, 0, 0), 1)))
-	s, _ := renewed(t, copied, other, Renewal{})
+	copied, _ := backupAndStore(t, inSequence(full...), nil)
+	other := unrelatedStore(t, late, inSequence(acceptedAt(early.AddDate(-10, 0, 0), 1), acceptedAt(late, 1), acceptedAt(early.AddDate(10, 0, 0), 1)))
+	s, _ := mustRenew(t, copied, other, Renewal{})
 	got := hourlyRollups(t, s)
 	if len(got) != kept || !got[kept-1].At.Equal(late) || late.Sub(got[0].At) != time.Duration(kept-1)*time.Hour {
 		t.Errorf("got %d rollups from %s to %s; want the %d up to %s", len(got), got[0].At, got[len(got)-1].At, kept, late)
@@ -69,13 +69,13 @@ func TestRestoreKeepsTheNewestRollups(t *testing.T) {
 
 func TestSalvageKeepsRollups(t *testing.T) {
 	t.Parallel()
-	copied, current := replaced(t, acceptedAt(early, 2), acceptedAt(late, 7))
-	salvage, err := OpenSalvage(t.Context(), current, restored, func(Signed) error { return nil })
+	copied, current := backupAndStore(t, acceptedAt(early, 2), acceptedAt(late, 7))
+	salvage, err := OpenSalvage(t.Context(), current, restoreTime, func(Signed) error { return nil })
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer salvage.Close()
-	s, _ := renewed(t, copied, "", Renewal{Salvage: salvage})
+	s, _ := mustRenew(t, copied, "", Renewal{Salvage: salvage})
 	if got := hourlyRollups(t, s); len(got) != 2 || got[0].Accepted != 2 || got[1].Accepted != 7 {
 		t.Errorf("got %+v; want 2 and 7 accepted", got)
 	}

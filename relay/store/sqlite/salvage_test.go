@@ -12,9 +12,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
-func salvaged(t *testing.T, path string) *Salvage {
+func mustSalvage(t *testing.T, path string) *Salvage {
 	t.Helper()
-	s, err := OpenSalvage(t.Context(), path, restored, func(Signed) error { return nil })
+	s, err := OpenSalvage(t.Context(), path, restoreTime, func(Signed) error { return nil })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,17 +42,17 @@ func zeroRoots(t *testing.T, path string, names ...string) {
 func TestSalvageOfASoundStoreMergesTheSame(t *testing.T) {
 	t.Parallel()
 	large := func(tx store.Tx) error { return push(tx, storetest.Mail(key("alpha"), key("gamma"), "large", 50000)) }
-	copied, current := replaced(t, all(hosts, pushed("beta", "alpha", "m1"), block("aa")),
-		all(large, heldNow("alpha", "large", late, "op"), pushed("beta", "alpha", "m2"), rotated("beta", "beta2", late), revoke("gamma", late),
-			unblock(1), listTaken("one", early), listed("alpha", late, "beta2"), advertised("alpha", "one", late), ran("backup", late),
-			stated("new", "1"), logged("backup", "{}", late)))
+	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), blockHost("aa")),
+		inSequence(large, holdItem("alpha", "large", late, "op"), pushItem("beta", "alpha", "m2"), rotateKey("beta", "beta2", late), revokeHost("gamma", late),
+			unblockHost(1), putDenyList("one", early), putSenderList("alpha", late, "beta2"), putEncKeys("alpha", "one", late), finishedRun("backup", late),
+			setState("new", "1"), appendLog("backup", "{}", late)))
 	stores := []string{current}
 	for _, dump := range releasedSchemas(t) {
-		stores = append(stores, foldedAt(t, restoreDump(t, dump)))
+		stores = append(stores, checkpointedFile(t, restoreDump(t, dump)))
 	}
 	for i, path := range stores {
-		direct, want := renewed(t, duplicate(t, copied), path, Renewal{})
-		s, got := renewed(t, duplicate(t, copied), "", Renewal{Salvage: salvaged(t, path)})
+		direct, want := mustRenew(t, copyOfFile(t, copied), path, Renewal{})
+		s, got := mustRenew(t, copyOfFile(t, copied), "", Renewal{Salvage: mustSalvage(t, path)})
 		if !reflect.DeepEqual(got, want) || !reflect.DeepEqual(accessOf(t, s), accessOf(t, direct)) {
 			t.Errorf("store %d: got %+v; want %+v and the same access record", i, got, want)
 		}
@@ -60,12 +60,12 @@ func TestSalvageOfASoundStoreMergesTheSame(t *testing.T) {
 }
 
 // A block that replaced another is lost with its table: the older one must stay.
-func TestSalvageLiftsNothingByAnIncompleteTable(t *testing.T) {
+func TestSalvageKeepsDenialsIfTheTableIsIncomplete(t *testing.T) {
 	t.Parallel()
-	copied, current := replaced(t, all(hosts, block("aa")), all(unblock(1), denial4("aa", "operator", "new reason"), listTaken("one", early)))
+	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, blockHost("aa")), inSequence(unblockHost(1), addDenial("aa", "operator", "new reason"), putDenyList("one", early)))
 	zeroRoots(t, current, "deny", "deny_host_ends", "deny_client_ends")
-	s, done := renewed(t, copied, "", Renewal{Salvage: salvaged(t, current)})
-	looks(t, s, func(r store.Reader) error { wantDenied(t, r, "aa"); return nil })
+	s, done := mustRenew(t, copied, "", Renewal{Salvage: mustSalvage(t, current)})
+	mustView(t, s, func(r store.Reader) error { wantDenied(t, r, "aa"); return nil })
 	if done.DenyLists != 0 || len(done.Warnings) != 1 || !strings.Contains(done.Warnings[0], "may be admitted again") {
 		t.Errorf("got %+v; want a warning, and the deny list to be taken again", done)
 	}
@@ -75,10 +75,10 @@ func TestSalvageLiftsNothingByAnIncompleteTable(t *testing.T) {
 func TestSalvageWarnsOfAPurgeThatItCannotRepeat(t *testing.T) {
 	t.Parallel()
 	purge := func(tx store.Tx) error { return tx.(store.AccountTx).MarkPurging(key("gamma"), "acme", late) }
-	copied, current := replaced(t, hosts, all(purge, logged("purge-account", "{}", late)))
+	copied, current := backupAndStore(t, enrolThreeHosts, inSequence(purge, appendLog("purge-account", "{}", late)))
 	zeroRoots(t, current, "enrolments")
-	s, done := renewed(t, copied, "", Renewal{Salvage: salvaged(t, current)})
-	looks(t, s, func(r store.Reader) error { wantLive(t, r, "gamma", false); return nil })
+	s, done := mustRenew(t, copied, "", Renewal{Salvage: mustSalvage(t, current)})
+	mustView(t, s, func(r store.Reader) error { wantLive(t, r, "gamma", false); return nil })
 	if !strings.Contains(strings.Join(done.Warnings, "\n"), "accounts purge") {
 		t.Errorf("got %q; want a warning about purged accounts", done.Warnings)
 	}
@@ -87,16 +87,16 @@ func TestSalvageWarnsOfAPurgeThatItCannotRepeat(t *testing.T) {
 // A row that passes its table's constraints can still fail the merged store's check.
 func TestSalvageFallsBackToAccess(t *testing.T) {
 	t.Parallel()
-	copied, current := replaced(t, hosts, all(revoke("gamma", late), listed("alpha", late, "beta")))
-	damaged := salvaged(t, current)
+	copied, current := backupAndStore(t, enrolThreeHosts, inSequence(revokeHost("gamma", late), putSenderList("alpha", late, "beta")))
+	damaged := mustSalvage(t, current)
 	damaged.db.Conn.Fault = func(query string, _ bool) error {
 		if strings.Contains(query, "FROM sender_lists") {
 			return ErrDamaged
 		}
 		return nil
 	}
-	s, done := renewed(t, copied, "", Renewal{Salvage: damaged})
-	looks(t, s, func(r store.Reader) error { wantLive(t, r, "gamma", false); return nil })
+	s, done := mustRenew(t, copied, "", Renewal{Salvage: damaged})
+	mustView(t, s, func(r store.Reader) error { wantLive(t, r, "gamma", false); return nil })
 	if len(done.Warnings) != 1 || !strings.HasPrefix(done.Warnings[0], "only revocations") {
 		t.Errorf("got %q; want a warning", done.Warnings)
 	}
@@ -108,9 +108,9 @@ func TestSalvageReadsTheWAL(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	s := mustOpen(t, testOptions(dir))
-	tell(t, s, hosts, revoke("gamma", late))
+	applyChanges(t, s, enrolThreeHosts, revokeHost("gamma", late))
 	before := readFile(t, filepath.Join(dir, FileName+"-wal"))
-	tell(t, s, revoke("beta", late))
+	applyChanges(t, s, revokeHost("beta", late))
 	wal := readFile(t, filepath.Join(dir, FileName+"-wal"))
 	for len(wal) <= len(before) && wal[len(wal)-1] == before[len(wal)-1] { // the file is longer than its frames
 		wal = wal[:len(wal)-1]
@@ -122,7 +122,7 @@ func TestSalvageReadsTheWAL(t *testing.T) {
 		clear(db[:100])
 		writeFile(t, path, db)
 		writeFile(t, path+"-wal", wal)
-		if a, err := access(reader{Conn: salvaged(t, path).db.Conn}); err != nil || len(a.Revoked) != want {
+		if a, err := readAccess(reader{Conn: mustSalvage(t, path).db.Conn}); err != nil || len(a.Revoked) != want {
 			t.Errorf("got %d revocations, %v; want %d", len(a.Revoked), err, want)
 		}
 	}

@@ -34,7 +34,7 @@ func openQuickly(t *testing.T, o Options) (*Store, error) {
 	key := templateKey{o.Key, o.Now().UnixMilli()}
 	data, ok := templates.Load(key)
 	if !ok {
-		s, err := Open(ctx, Options{Dir: t.TempDir(), Key: o.Key, Now: o.Now, Free: plenty})
+		s, err := Open(ctx, Options{Dir: t.TempDir(), Key: o.Key, Now: o.Now, Free: ampleDisk})
 		if err != nil {
 			return nil, err
 		}
@@ -57,5 +57,5 @@ func openQuickly(t *testing.T, o Options) (*Store, error) {
 	return s, nil
 }
 
-// sampled reports whether fault tables and random tests run a sample of their cases.
-func sampled() bool { return testing.Short() || storetest.RaceDetector }
+// runsSample reports whether fault tables and random tests run a sample of their cases.
+func runsSample() bool { return testing.Short() || storetest.RaceDetector }

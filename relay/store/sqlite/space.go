@@ -15,16 +15,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// space watches the room on the device. New mail is refused before the disk is
+// diskSpace watches the room on the device. New mail is refused before the disk is
 // full, so that pulls and acks, which need room too, go on; and a small
 // reserve file is given back when it fills up all the same, since a database
 // with a write-ahead log cannot even be opened without room.
-type space struct {
-	reserve string
-	dir     string
-	measure func(dir string) (free, size int64, err error)
-	log     *slog.Logger
-	low     atomic.Bool
+type diskSpace struct {
+	reservePath string
+	dir         string
+	measure     func(dir string) (free, size int64, err error)
+	log         *slog.Logger
+	low         atomic.Bool
 
 	pageSize int64 // of this database; imported ones have smaller pages
 
@@ -35,39 +35,39 @@ type space struct {
 	walLimit atomic.Int64 // a longer WAL is oversized
 }
 
-const mostReserve = 16 << 20 // the reserve file, or a twentieth of a small device
+const maxReserve = 16 << 20 // the reserve file, or a twentieth of a small device
 
-func reserve(size int64) int64 { return min(mostReserve, size/20) }
+func reserveSize(size int64) int64 { return min(maxReserve, size/20) }
 
-// logPages is how long the log may grow before it is folded into the database:
+// walPages is how long the log may grow before it is folded into the database:
 // half the reserve, so that the reserve is room enough to fold it.
-func (s *space) logPages() int64 {
+func (s *diskSpace) walPages() int64 {
 	_, size, err := s.measure(s.dir)
 	if err != nil {
 		size = 0
 	}
-	return logPagesFor(size)
+	return walPagesFor(size)
 }
 
-func logPagesFor(size int64) int64 { return max(reserve(size)/2/dbfile.PageSize, 64) }
+func walPagesFor(size int64) int64 { return max(reserveSize(size)/2/dbfile.PageSize, 64) }
 
-func newSpace(dir string, measure func(string) (int64, int64, error), log *slog.Logger) *space {
+func newDiskSpace(dir string, measure func(string) (int64, int64, error), log *slog.Logger) *diskSpace {
 	if measure == nil {
 		measure = safefile.Space
 	}
-	return &space{reserve: filepath.Join(dir, reserveName), dir: dir, measure: measure, log: log}
+	return &diskSpace{reservePath: filepath.Join(dir, reserveName), dir: dir, measure: measure, log: log}
 }
 
-// headroom is how much new mail one group may take, 0 when it is refused: no
+// mailHeadroom is how much new mail one group may take, 0 when it is refused: no
 // more than leaves half of what is kept. It costs one system call; the writer
 // asks once a group.
-func (s *space) headroom() int64 {
+func (s *diskSpace) mailHeadroom() int64 {
 	free, size, err := s.measure(s.dir)
 	if err != nil {
 		return math.MaxInt64 // the write itself will tell
 	}
 	s.lastFree.Store(free)
-	s.walLimit.Store(walLimit(logPagesFor(size)))
+	s.walLimit.Store(walLimit(walPagesFor(size)))
 	kept := store.LeastFree(size)
 	// Space for the checkpoint is set aside. Free pages count only in part: new mail
 	// reuses them, but goes through the WAL first.
@@ -77,67 +77,67 @@ func (s *space) headroom() int64 {
 	case !low && usable < kept:
 		s.low.Store(true)
 		s.log.Error("disk nearly full: new mail is refused until space is freed", "dir", s.dir, "free_bytes", free, "needed_bytes", kept)
-	case low && usable >= kept+kept/4+s.missing(size): // and room for the reserve, which is written after the group
+	case low && usable >= kept+kept/4+s.reserveShortfall(size): // and room for the reserve, which is written after the group
 		s.low.Store(false)
 		s.log.Info("disk space is available again: accepting new mail", "dir", s.dir, "free_bytes", free)
 	}
 	if s.low.Load() {
 		return 0
 	}
-	return free - s.missing(size) - kept/2
+	return free - s.reserveShortfall(size) - kept/2
 }
 
-// missing is what the reserve file lacks.
-func (s *space) missing(size int64) int64 {
-	st, err := os.Lstat(s.reserve)
+// reserveShortfall is what the reserve file lacks.
+func (s *diskSpace) reserveShortfall(size int64) int64 {
+	st, err := os.Lstat(s.reservePath)
 	if err != nil {
-		return reserve(size)
+		return reserveSize(size)
 	}
-	return max(reserve(size)-st.Size(), 0)
+	return max(reserveSize(size)-st.Size(), 0)
 }
 
-// room reports whether there is any for new mail.
-func (s *space) room() bool { return s.headroom() > 0 }
+// hasFreeSpace reports whether there is any for new mail.
+func (s *diskSpace) hasFreeSpace() bool { return s.mailHeadroom() > 0 }
 
-// full is called when a write met a full disk. It reports whether things
+// handleDiskFull is called when a write met a full disk. It reports whether things
 // changed, so that the same acks may find room now.
-func (s *space) full() (again bool) {
+func (s *diskSpace) handleDiskFull() (again bool) {
 	if again = !s.low.Swap(true); again {
 		s.log.Error("disk full: new mail is refused until space is freed; deleting the reserve file so that acks still work", "dir", s.dir)
 	}
-	return s.giveReserve() || again
+	return s.releaseReserve() || again
 }
 
 // beforeOpen makes the room that opening needs.
-func (s *space) beforeOpen() {
-	if !s.room() {
-		s.giveReserve()
+func (s *diskSpace) beforeOpen() {
+	if !s.hasFreeSpace() {
+		s.releaseReserve()
 	}
 }
 
-func (s *space) afterOpen() {
-	_ = s.room() // look, for keepReserve
-	s.keepReserve()
+func (s *diskSpace) afterOpen() {
+	_ = s.hasFreeSpace() // look, for restoreReserve
+	s.restoreReserve()
 }
 
-func (s *space) giveReserve() (gave bool) {
-	err := os.Remove(s.reserve)
+func (s *diskSpace) releaseReserve() (gave bool) {
+	err := os.Remove(s.reservePath)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.log.Warn("cannot delete the reserve file; its disk space stays in use", "err", err)
 	}
 	return err == nil
 }
 
-// keepReserve writes the reserve file anew, unless room is scarce. It holds real blocks: a file with
+// restoreReserve writes the reserve file anew, unless room is scarce. It holds real blocks: a file with
 // holes would give nothing back.
-func (s *space) keepReserve() {
+func (s *diskSpace) restoreReserve() {
 	_, size, err := s.measure(s.dir)
-	if err != nil || s.low.Load() || s.missing(size) == 0 {
+	if err != nil || s.low.Load() || s.reserveShortfall(size) == 0 {
 		return
 	}
-	if err := writeReserve(s.reserve, reserve(size)); err != nil {
+	if err := writeReserve(s.reservePath, reserveSize(size)); err != nil {
 		s.log.Warn("cannot write the reserve file; if the disk fills up, you must free space manually", "err", err)
-		s.giveReserve()
+		s.releaseReserve()
 	}
 }
 

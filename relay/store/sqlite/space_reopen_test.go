@@ -17,10 +17,10 @@ func TestFullDeviceOpenedAgainAndAgain(t *testing.T) {
 	o.Free = nil
 	s := mustOpen(t, o)
 	const items = 20
-	tell(t, s, hosts)
+	applyChanges(t, s, enrolThreeHosts)
 	for i := range items {
 		id := fmt.Sprint("m", i)
-		tell(t, s, func(tx store.Tx) error { return push(tx, storetest.Mail(key("beta"), key("alpha"), id, 40_000)) }, heldNow("beta", id, early, "op"))
+		applyChanges(t, s, func(tx store.Tx) error { return push(tx, storetest.Mail(key("beta"), key("alpha"), id, 40_000)) }, holdItem("beta", id, early, "op"))
 	}
 	checkedClose(t, s)
 	if err := fill(dir + "/filler"); err != nil {

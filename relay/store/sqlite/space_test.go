@@ -120,7 +120,7 @@ func setPages(t *testing.T, s *Store, more int64) {
 		_, err = c.Exec(fmt.Sprintf("PRAGMA max_page_count = %d", n+more))
 		return err
 	}}
-	s.writer.serve(direct)
+	s.writer.serveGroup(direct)
 	if direct.err != nil {
 		t.Fatal(direct.err)
 	}
@@ -134,7 +134,7 @@ func TestFullDiskDropsNoMoreThanNewMail(t *testing.T) {
 	free.Store(1 << 40)
 	o := testOptions(memDir(t))
 	o.Free = func(string) (int64, int64, error) { return free.Load(), 1 << 20, nil }
-	s := openStill(t, o)
+	s := openWithoutWriter(t, o)
 	for _, id := range []string{"1", "2", "3", "4"} {
 		if err := s.serveAll(bigMail("a", id, 3000))[0]; err != nil {
 			t.Fatal(err)
@@ -432,7 +432,7 @@ func fullDevice(t *testing.T, fillAfter int) {
 }
 
 // Without the reserve a full disk is told in words.
-func TestNoRoomToOpenIsTold(t *testing.T) {
+func TestOpenReportsAFullDisk(t *testing.T) {
 	t.Parallel()
 	disk := smallDisk(t, 8)
 	o := testOptions(filepath.Join(disk, "store"))
@@ -466,7 +466,7 @@ func TestNoRoomToOpenIsTold(t *testing.T) {
 
 // Any write is enough to see that the disk has filled or has room, and room
 // that the reserve file takes is none.
-func TestRoomIsSeenByEveryWrite(t *testing.T) {
+func TestEveryWriteMeasuresFreeSpace(t *testing.T) {
 	t.Parallel()
 	const size, kept, reserve = 100 << 20, 10 << 20, 5 << 20
 	var free atomic.Int64 // of the device, were there no reserve file
@@ -520,7 +520,7 @@ func TestRoomIsSeenByEveryWrite(t *testing.T) {
 
 // To hold an item or to release it writes it a second time: without room it stays
 // where it is, and what makes room goes on.
-func TestHoldAndReleaseNeedRoom(t *testing.T) {
+func TestHoldAndReleaseNeedDiskSpace(t *testing.T) {
 	t.Parallel()
 	const size, kept = 100 << 20, 10 << 20
 	var free atomic.Int64

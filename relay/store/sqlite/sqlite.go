@@ -77,20 +77,20 @@ type Store struct {
 	guard     *walvfs.Guard
 	lock      *Lock
 	log       *slog.Logger
-	space     *space
+	space     *diskSpace
 	writer    *writer
 	damage    atomic.Pointer[error]
 
 	hostVersion tables.HostVersion
 
-	calls   chan *call
-	closing chan struct{}
-	closed  atomic.Bool
-	callers atomic.Int64  // how many are in send
-	written chan struct{} // closed when the writer has ended
+	calls      chan *call
+	closing    chan struct{}
+	closed     atomic.Bool
+	callers    atomic.Int64  // how many are in send
+	writerDone chan struct{} // closed when the writer has ended
 
-	readers *sqlitefile.Pool[*viewer]
-	opened  int // how many readers there are, in use or not
+	readers     *sqlitefile.Pool[*viewer]
+	openReaders int // how many readers there are, in use or not
 }
 
 var _ store.Store = (*Store)(nil)
@@ -128,19 +128,19 @@ func Open(ctx context.Context, o Options) (_ *Store, err error) {
 	}
 	s := &Store{
 		dir: o.Dir, path: filepath.Join(o.Dir, FileName), lock: l, log: o.Log,
-		space: newSpace(o.Dir, o.Free, o.Log),
-		calls: make(chan *call), closing: make(chan struct{}), written: make(chan struct{}),
+		space: newDiskSpace(o.Dir, o.Free, o.Log),
+		calls: make(chan *call), closing: make(chan struct{}), writerDone: make(chan struct{}),
 		readers: sqlitefile.NewPool[*viewer](readerConns),
 	}
 	s.writer = &writer{store: s, path: s.path, space: s.space, seqNow: o.SeqNow, fault: o.fault, committed: o.Committed,
-		groupTime: groupTime, pause: time.NewTimer(time.Hour)}
+		groupTime: groupTime, callTimer: time.NewTimer(time.Hour)}
 	l = nil // it is s's
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, s.release())
+			err = errors.Join(err, s.closeAll())
 		}
 	}()
-	if err := s.open(ctx, o); err != nil {
+	if err := s.openDatabase(ctx, o); err != nil {
 		return nil, err
 	}
 	if err := s.recheckDamage(ctx); err != nil {
@@ -149,19 +149,19 @@ func Open(ctx context.Context, o Options) (_ *Store, err error) {
 	if err := s.guard.Err(); err != nil { // from a step whose error is only logged
 		return nil, err
 	}
-	go s.writer.write()
+	go s.writer.writeLoop()
 	return s, nil
 }
 
-func (s *Store) open(ctx context.Context, o Options) (err error) {
+func (s *Store) openDatabase(ctx context.Context, o Options) (err error) {
 	s.space.beforeOpen()
 	if err := CutImport(s.dir); err != nil {
 		return err
 	}
-	if err := sweepImport(s.dir); err != nil { // the files only waste disk space
+	if err := removeImportFiles(s.dir); err != nil { // the files only waste disk space
 		s.log.Warn("cannot remove the files of an interrupted import; they only use disk space", "err", err)
 	}
-	if err := s.create(o); err != nil {
+	if err := s.createFile(o); err != nil {
 		return err
 	}
 	if err := dbfile.CheckHeader(s.path); err != nil {
@@ -170,7 +170,7 @@ func (s *Store) open(ctx context.Context, o Options) (err error) {
 	if s.guard, err = walvfs.Watch(s.path); err != nil {
 		return err
 	}
-	if s.writer.conn, err = openWriter(s.path, s.space.logPages()); err != nil {
+	if s.writer.conn, err = openWriter(s.path, s.space.walPages()); err != nil {
 		return err
 	}
 	if s.file, err = os.Stat(s.path); err != nil {
@@ -192,8 +192,8 @@ func (s *Store) open(ctx context.Context, o Options) (err error) {
 	if s.space.pageSize, err = dbfile.ReadPragma((reader{Conn: s.writer.conn}), "page_size"); err != nil {
 		return dbfile.TranslateError(err, s.path)
 	}
-	s.writer.setWriter(s.writer.conn)
-	if s.writer.checkpointer.c, err = dbfile.Open(s.path, "rw", []string{"synchronous(full)", "busy_timeout(5000)", "trusted_schema(off)", "cache_size(16)"}); err != nil {
+	s.writer.setConn(s.writer.conn)
+	if s.writer.checkpointer.conn, err = dbfile.Open(s.path, "rw", []string{"synchronous(full)", "busy_timeout(5000)", "trusted_schema(off)", "cache_size(16)"}); err != nil {
 		return err
 	}
 	for range readerConns {
@@ -201,15 +201,15 @@ func (s *Store) open(ctx context.Context, o Options) (err error) {
 		if err != nil {
 			return err
 		}
-		r.OnError = s.noteError
+		r.OnError = s.recordDamage
 		s.readers.Put(newViewer(r))
-		s.opened++
+		s.openReaders++
 	}
-	s.writer.measure()
+	s.writer.measureFiles()
 	s.space.afterOpen()
 	// Whoever opens a log does not know that it was folded, and would write behind
 	// what is in it: command after command would take what acks need.
-	s.writer.foldWhenLow()
+	s.writer.checkpointWhenLow()
 	return nil
 }
 
@@ -237,14 +237,14 @@ func Exists(dir string) (bool, error) {
 	return st.Size() > 0, nil
 }
 
-func noStore(dir string) error {
+func noStoreError(dir string) error {
 	return fmt.Errorf("%s: %w; start one with: agentmbx relay serve --store-dir %s", dir, ErrNoStore, dir)
 }
 
-// create makes a private file for a new store, so that SQLite never creates
+// createFile makes a private file for a new store, so that SQLite never creates
 // one that others may read (-wal and -shm take over its mode), and settles what
 // can only be settled before the first page is written.
-func (s *Store) create(o Options) error {
+func (s *Store) createFile(o Options) error {
 	exists, err := Exists(s.dir)
 	if err != nil {
 		return err
@@ -256,7 +256,7 @@ func (s *Store) create(o Options) error {
 		return nil
 	}
 	if o.Key.IsZero() {
-		return noStore(s.dir)
+		return noStoreError(s.dir)
 	}
 	f, err := owner.OpenFile(s.path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -276,9 +276,9 @@ func isForeignEntry(e os.DirEntry) bool {
 // prepareDir makes the folder, or tightens one that is ours to tighten: one
 // that holds a store, or nothing that is not ours.
 func prepareDir(dir string, create bool) error {
-	ours, err := Exists(dir)
-	if err == nil && !ours && !create {
-		return noStore(dir) // before anything, such as a lock file, is made in it
+	hasStore, err := Exists(dir)
+	if err == nil && !hasStore && !create {
+		return noStoreError(dir) // before anything, such as a lock file, is made in it
 	}
 	st, err := os.Stat(dir)
 	if errors.Is(err, os.ErrNotExist) {
@@ -294,7 +294,7 @@ func prepareDir(dir string, create bool) error {
 	if err != nil {
 		return err
 	}
-	if (ours || !slices.ContainsFunc(entries, isForeignEntry)) && st.Mode().Perm()&0o077 != 0 {
+	if (hasStore || !slices.ContainsFunc(entries, isForeignEntry)) && st.Mode().Perm()&0o077 != 0 {
 		_ = os.Chmod(dir, 0o700) // a folder of someone else's stays as it is; the files in it are 0600
 	}
 	return nil
@@ -314,14 +314,14 @@ func (s *Store) Size(context.Context) (z store.Size, err error) {
 	}
 	z.Free, z.Disk, err = s.space.measure(s.dir)
 	z.Low, z.Reusable = s.space.low.Load(), s.space.reusable.Load()
-	if s.gone() {
+	if s.fileReplaced() {
 		err = store.ErrGone
 	}
 	return z, err
 }
 
-// gone reports whether the database is no longer the file that was opened.
-func (s *Store) gone() bool {
+// fileReplaced reports whether the database is no longer the file that was opened.
+func (s *Store) fileReplaced() bool {
 	now, err := os.Stat(s.path)
 	return err != nil || !os.SameFile(now, s.file)
 }
@@ -340,21 +340,21 @@ func (s *Store) Close() error {
 		return store.ErrClosed
 	}
 	close(s.closing)
-	<-s.written
-	return s.release()
+	<-s.writerDone
+	return s.closeAll()
 }
 
-// release closes what is open: readers first, so that the writer is the last
+// closeAll closes what is open: readers first, so that the writer is the last
 // connection and folds the log into the database. On a full disk that would
 // use up the room that the next start needs: then the readers, which may not
 // fold, are the last, and the log stays.
-func (s *Store) release() error {
+func (s *Store) closeAll() error {
 	errs := []error{s.writer.checkpointer.close()}
-	if s.writer.conn != nil && !s.space.room() {
+	if s.writer.conn != nil && !s.space.hasFreeSpace() {
 		errs = append(errs, s.writer.conn.Close())
 		s.writer.conn = nil
 	}
-	for ; s.opened > 0; s.opened-- {
+	for ; s.openReaders > 0; s.openReaders-- {
 		<-s.readers.Ready() // waits for a View that is still running
 		errs = append(errs, s.readers.Take().close())
 	}
@@ -377,13 +377,13 @@ func checkVersion(c *conn) error {
 	if _, err := c.One(func(r row) { have = r.Text(0) }, "SELECT sqlite_version()"); err != nil {
 		return err
 	}
-	if !atLeast(have, minVersion) {
+	if !versionAtLeast(have, minVersion) {
 		return fmt.Errorf("this binary includes SQLite %s, but the store requires %s or newer", have, minVersion)
 	}
 	return nil
 }
 
-func atLeast(have, want string) bool {
+func versionAtLeast(have, want string) bool {
 	var h, w [3]int
 	_, errH := fmt.Sscanf(have, "%d.%d.%d", &h[0], &h[1], &h[2])
 	_, errW := fmt.Sscanf(want, "%d.%d.%d", &w[0], &w[1], &w[2])

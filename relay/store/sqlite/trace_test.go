@@ -43,7 +43,7 @@ func upgradedFrom(t *testing.T, s *Store, schema int) *Store {
 
 func wantCopies(t *testing.T, s *Store, want ...string) {
 	t.Helper()
-	looks(t, s, func(r store.Reader) error {
+	mustView(t, s, func(r store.Reader) error {
 		copies, err := r.(store.TraceReader).CopiesWithPrefix("m", 99)
 		var got []string
 		for _, c := range copies {
@@ -57,7 +57,7 @@ func wantCopies(t *testing.T, s *Store, want ...string) {
 	})
 }
 
-func expiredAt(target string, seq int64) story {
+func expiredAt(target string, seq int64) storeChange {
 	return func(tx store.Tx) error {
 		return tx.(store.TraceTx).DropAs(store.Item{Target: key(target), Seq: seq}, store.CopyExpired, late)
 	}
@@ -68,34 +68,34 @@ func TestOlderRowsAreNeverReportedAsAcked(t *testing.T) {
 	t.Parallel()
 	for _, schema := range []int{6, 7} {
 		s := mustOpen(t, testOptions(t.TempDir()))
-		tell(t, s, hosts, pushed("beta", "alpha", "m1"), pushed("beta", "alpha", "m2"), pushed("beta", "alpha", "m3"), pushed("beta", "alpha", "m4"),
-			discard("beta", "alpha", "m1"), expiredAt("beta", 2), heldNow("beta", "m4", late, "ops"), ackedAll("beta"), pushed("beta", "alpha", "m5"))
+		applyChanges(t, s, enrolThreeHosts, pushItem("beta", "alpha", "m1"), pushItem("beta", "alpha", "m2"), pushItem("beta", "alpha", "m3"), pushItem("beta", "alpha", "m4"),
+			discard("beta", "alpha", "m1"), expiredAt("beta", 2), holdItem("beta", "m4", late, "ops"), ackedAll("beta"), pushItem("beta", "alpha", "m5"))
 		s = upgradedFrom(t, s, schema)
-		tell(t, s, ackedAll("beta"))
+		applyChanges(t, s, ackedAll("beta"))
 		wantCopies(t, s, "m1 discarded true", fmt.Sprint("m2 unknown ", schema == 7), "m3 unknown false", "m4 held false", "m5 acked false")
 	}
 }
 
 func TestCopiesAfterARestore(t *testing.T) {
 	t.Parallel()
-	copied, current := replaced(t,
-		all(hosts, pushed("beta", "alpha", "m1"), pushed("beta", "alpha", "m2"), pushed("beta", "alpha", "m3"), expiredAt("beta", 2)),
-		all(discard("beta", "alpha", "m1"), ackedAll("beta"), pushed("beta", "alpha", "m4"), pushed("beta", "alpha", "m5"),
-			heldNow("beta", "m5", late, "ops"), rotated("beta", "beta1", late)))
-	s, _ := renewed(t, copied, current, Renewal{})
+	copied, current := backupAndStore(t,
+		inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), pushItem("beta", "alpha", "m2"), pushItem("beta", "alpha", "m3"), expiredAt("beta", 2)),
+		inSequence(discard("beta", "alpha", "m1"), ackedAll("beta"), pushItem("beta", "alpha", "m4"), pushItem("beta", "alpha", "m5"),
+			holdItem("beta", "m5", late, "ops"), rotateKey("beta", "beta1", late)))
+	s, _ := mustRenew(t, copied, current, Renewal{})
 	wantCopies(t, s, "m1 held false", "m2 expired true", "m3 queued false", "m5 held false")
 }
 
 // Other senders that use an ID thousands of times cannot hide a retry.
-func TestDedupOfALongChainWithACrowdedID(t *testing.T) {
+func TestDedupOfALongChainWithACommonID(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(t.TempDir()))
-	tell(t, s, hosts, rotatedTimes("alpha", 20), pushed("beta", "alpha20", "m"), rotated("alpha20", "last", late), func(tx store.Tx) error {
-		_, err := tx.(*txOfTest).Conn.Exec(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)
+	applyChanges(t, s, enrolThreeHosts, rotatedTimes("alpha", 20), pushItem("beta", "alpha20", "m"), rotateKey("alpha20", "last", late), func(tx store.Tx) error {
+		_, err := tx.(*rawTx).Conn.Exec(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)
 			INSERT INTO dedup SELECT zeroblob(32), 'm', randomblob(32), zeroblob(32), 1, 1, 0, NULL, NULL FROM n`, tables.MaxSameID)
 		return err
 	})
-	looks(t, s, func(r store.Reader) error {
+	mustView(t, s, func(r store.Reader) error {
 		_, err := r.Dedup(storetest.Key("last"), "m", storetest.Key("beta"))
 		return err
 	})
@@ -104,7 +104,7 @@ func TestDedupOfALongChainWithACrowdedID(t *testing.T) {
 func TestImportedRowsAreNeverReportedAsAcked(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	if _, err := importInto(t, importOptions(t, tsStore(t), dir)); err != nil {
+	if _, err := importInto(t, importOptions(t, newTSStore(t), dir)); err != nil {
 		t.Fatal(err)
 	}
 	states := map[string]int{}

@@ -67,7 +67,7 @@ func (s *Store) saveBeforeUpgrade(ctx context.Context, o Options) error {
 		migration.Log(o.Upgrade.Log).Warn("this store requires encrypted backups and MBX_BACKUP_AGE_RECIPIENT is not set, so the copy has its own age identity; move that off the volume, and pass it to restore with --identity",
 			"identity", identityPath)
 	}
-	s.writer.conn, err = openWriter(s.path, s.space.logPages())
+	s.writer.conn, err = openWriter(s.path, s.space.walPages())
 	return err
 }
 
@@ -133,7 +133,7 @@ func (s *Store) saveCopy(ctx context.Context, base, identityPath string, identit
 			return "", err
 		}
 	}
-	if err := copySealed(s.path, partial, o.Recipients); err != nil {
+	if err := copyWithChecksum(s.path, partial, o.Recipients); err != nil {
 		return "", err
 	}
 	if err := os.Rename(partial, path); err != nil {
@@ -169,9 +169,9 @@ func checkFile(ctx context.Context, path string) error {
 	return errors.Join(f.Check(ctx), f.Close())
 }
 
-// copySealed copies a file at rest with its checksum added, syncs the copy and reads it
+// copyWithChecksum copies a file at rest with its checksum added, syncs the copy and reads it
 // back. With recipients, it writes nothing unencrypted.
-func copySealed(from, to string, recipients []age.Recipient) (err error) {
+func copyWithChecksum(from, to string, recipients []age.Recipient) (err error) {
 	in, err := os.Open(from)
 	if err != nil {
 		return err
@@ -182,7 +182,7 @@ func copySealed(from, to string, recipients []age.Recipient) (err error) {
 	if err != nil {
 		return err
 	}
-	sealed := io.MultiReader(io.NewSectionReader(in, 0, sealAt), bytes.NewReader(binary.BigEndian.AppendUint32(nil, checksum.want())), io.NewSectionReader(in, sealAt+4, size))
+	sealed := io.MultiReader(io.NewSectionReader(in, 0, checksumOffset), bytes.NewReader(binary.BigEndian.AppendUint32(nil, checksum.expectedSum())), io.NewSectionReader(in, checksumOffset+4, size))
 	if len(recipients) > 0 {
 		if sealed, err = age.EncryptReader(sealed, recipients...); err != nil {
 			return err

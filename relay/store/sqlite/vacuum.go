@@ -22,7 +22,7 @@ func (s *Store) Maintain(ctx context.Context) error {
 	for steps := 2 * s.space.reusable.Load() / s.space.pageSize / vacuumPages; steps >= 0; steps-- {
 		var took time.Duration
 		var more bool
-		err := s.send(ctx, &call{direct: func(*conn) (err error) {
+		err := s.submitCall(ctx, &call{direct: func(*conn) (err error) {
 			began := time.Now()
 			more, err = s.writer.vacuumStep()
 			took = time.Since(began)
@@ -31,19 +31,19 @@ func (s *Store) Maintain(ctx context.Context) error {
 		if err != nil || !more {
 			return err
 		}
-		if err := yield(ctx, took); err != nil {
+		if err := pauseAfterStep(ctx, took); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// yield leaves the disk to other callers for as long as the last step took.
-func yield(ctx context.Context, took time.Duration) error {
+// pauseAfterStep leaves the disk to other callers for as long as the last step took.
+func pauseAfterStep(ctx context.Context, took time.Duration) error {
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-time.After(min(took, longPause)):
+	case <-time.After(min(took, maxStepPause)):
 		return nil
 	}
 }
@@ -54,10 +54,10 @@ func (w *writer) vacuumDue() bool {
 	return w.space.reusable.Load() > max(w.space.lastFree.Load()/8, minVacuum)
 }
 
-// reclaim is the writer's background work. It returns when to call it again, or 0
+// reclaimSpace is the writer's background work. It returns when to call it again, or 0
 // if there is nothing to do. While the disk is low it keeps measuring, so that Size
 // shows freed space without waiting for a write.
-func (w *writer) reclaim() (next time.Duration) {
+func (w *writer) reclaimSpace() (next time.Duration) {
 	if w.conn == nil {
 		return 0
 	}
@@ -66,7 +66,7 @@ func (w *writer) reclaim() (next time.Duration) {
 	if err != nil {
 		w.store.log.Debug("vacuum step failed", "err", err) // Maintain reports an error that persists
 	}
-	w.foldWhenLow()
+	w.checkpointWhenLow()
 	switch {
 	case more:
 		return max(time.Since(began), time.Millisecond)
@@ -81,16 +81,16 @@ func (w *writer) reclaim() (next time.Duration) {
 // step makes one, and so does every step while space is short.
 func (w *writer) vacuumStep() (more bool, err error) {
 	defer func() {
-		w.measure()
-		w.space.room()
+		w.measureFiles()
+		w.space.hasFreeSpace()
 		if dbfile.IsFull(err) { // the disk alerts report this
 			err = nil
 		}
 	}()
-	w.measure()
+	w.measureFiles()
 	before := w.space.reusable.Load()
 	missing := w.checkpointShortfall()
-	tight := !w.space.room() || w.oversized
+	tight := !w.space.hasFreeSpace() || w.walOversized
 	if missing <= 0 && (tight || before == 0) {
 		// Behind a long reader, a vacuum would only make the WAL longer.
 		if done, err := w.resetWAL(); err != nil || !done {
@@ -102,11 +102,11 @@ func (w *writer) vacuumStep() (more bool, err error) {
 	if before == 0 || before < missing || w.store.Damage() != nil {
 		return false, nil
 	}
-	if err := vacuum(w.conn, vacuumPages); err != nil {
+	if err := vacuumFreePages(w.conn, vacuumPages); err != nil {
 		w.rollback()
-		return dbfile.IsFull(err) && w.conn != nil && w.space.full(), err
+		return dbfile.IsFull(err) && w.conn != nil && w.space.handleDiskFull(), err
 	}
-	w.measure()
+	w.measureFiles()
 	left := w.space.reusable.Load()
 	more = 0 < left && left < before
 	if (tight || !more) && w.checkpointShortfall() <= 0 {
@@ -115,7 +115,7 @@ func (w *writer) vacuumStep() (more bool, err error) {
 	return more && err == nil, err
 }
 
-// vacuum removes up to n free pages from the database, or all of them if n is 0.
-func vacuum(c *conn, n int) error {
+// vacuumFreePages removes up to n free pages from the database, or all of them if n is 0.
+func vacuumFreePages(c *conn, n int) error {
 	return c.Drain(fmt.Sprintf("PRAGMA incremental_vacuum(%d)", n))
 }

@@ -81,7 +81,7 @@ func TestFullDiskRecoversAfterAcks(t *testing.T) {
 				if err := MakeFolder(o.Dir); err != nil {
 					t.Fatal(err)
 				}
-				if _, err := importInto(t, importOptions(t, tsStore(t), o.Dir)); err != nil {
+				if _, err := importInto(t, importOptions(t, newTSStore(t), o.Dir)); err != nil {
 					t.Fatal(err)
 				}
 				o.Key = fixtureKey(t)
@@ -102,7 +102,7 @@ func TestFullDiskRecoversAfterAcks(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				tell(t, s, acking("a", head))
+				applyChanges(t, s, acking("a", head))
 				release()
 				if c.restart {
 					checkedClose(t, s)
@@ -116,7 +116,7 @@ func TestFullDiskRecoversAfterAcks(t *testing.T) {
 				if c.noVacuum && z.Reusable < z.Data*9/10 {
 					t.Errorf("got %+v; want nearly all of it reusable", z)
 				}
-				tell(t, s, bigMail("a", "after", 100_000))
+				applyChanges(t, s, bigMail("a", "after", 100_000))
 			})
 		})
 	}
@@ -145,9 +145,9 @@ func TestCopyHasNoFreePages(t *testing.T) {
 	o.Free = func(string) (int64, int64, error) { return 1 << 40, 1 << 20, nil }
 	s := mustOpen(t, o)
 	for i := range 9 {
-		tell(t, s, bigMail("a", fmt.Sprint(i), 900_000))
+		applyChanges(t, s, bigMail("a", fmt.Sprint(i), 900_000))
 	}
-	tell(t, s, acking("a", 8), func(tx store.Tx) error { // left out of the copy
+	applyChanges(t, s, acking("a", 8), func(tx store.Tx) error { // left out of the copy
 		return tx.AddAlert(store.Alert{At: faultTime, Kind: "kind", Text: string(make([]byte, 500_000))})
 	})
 	if z := sizeOf(t, s); z.Reusable < 6<<20 {
@@ -183,7 +183,7 @@ func TestWALStaysBoundedUnderOverlappingReaders(t *testing.T) {
 		}
 		return nil
 	}
-	s := openStill(t, o)
+	s := openWithoutWriter(t, o)
 	for i := range 40 {
 		previous := release
 		release = pinWAL(t, s)

@@ -30,8 +30,8 @@ func (v *viewer) close() error {
 	return v.c.Close()
 }
 
-// do runs fn on the viewer's goroutine and waits for it. A panic is the caller's.
-func (v *viewer) do(fn func() error) (err error) {
+// runJob runs fn on the viewer's goroutine and waits for it. A panic is the caller's.
+func (v *viewer) runJob(fn func() error) (err error) {
 	done := make(chan any)
 	v.jobs <- func() {
 		defer func() { done <- recover() }()
@@ -49,7 +49,7 @@ func (s *Store) View(ctx context.Context, fn func(store.Reader) error) error {
 	case <-s.readers.Ready():
 		v := s.readers.Take()
 		defer s.readers.Put(v)
-		return v.do(func() error { return s.snapshot(v.c, fn) })
+		return v.runJob(func() error { return s.withSnapshot(v.c, fn) })
 	case <-s.closing:
 		return store.ErrClosed
 	case <-ctx.Done():
@@ -57,7 +57,7 @@ func (s *Store) View(ctx context.Context, fn func(store.Reader) error) error {
 	}
 }
 
-func (s *Store) snapshot(c *conn, fn func(store.Reader) error) (err error) {
+func (s *Store) withSnapshot(c *conn, fn func(store.Reader) error) (err error) {
 	c.Failed = nil
 	if err := c.Run("BEGIN"); err != nil {
 		return dbfile.TranslateError(err, s.path)

@@ -13,24 +13,24 @@ import (
 // readerWait is how long a checkpoint makes writes wait for readers to finish.
 const readerWait = 100 * time.Millisecond
 
-// measure updates the counts of free pages and of pages that are only in an
+// measureFiles updates the counts of free pages and of pages that are only in an
 // oversized WAL. After an error the previous counts remain.
-func (w *writer) measure() {
+func (w *writer) measureFiles() {
 	if w.conn == nil {
 		return
 	}
-	if pages, ok := w.header("freelist_count"); ok {
+	if pages, ok := w.readHeaderValue("freelist_count"); ok {
 		w.space.reusable.Store(pages * w.space.pageSize)
 	}
 	pending := int64(0)
-	if w.oversized = fileSize(w.path+"-wal") > w.space.walLimit.Load(); w.oversized {
+	if w.walOversized = fileSize(w.path+"-wal") > w.space.walLimit.Load(); w.walOversized {
 		pending = w.checkpointGrowth()
 	}
 	w.space.pending.Store(pending)
 }
 
-// header reads a number from the database header, outside a transaction.
-func (w *writer) header(pragma string) (n int64, ok bool) {
+// readHeaderValue reads a number from the database header, outside a transaction.
+func (w *writer) readHeaderValue(pragma string) (n int64, ok bool) {
 	fault := w.conn.Fault
 	w.conn.Failed, w.conn.Fault = nil, nil
 	n, err := dbfile.ReadPragma(reader{Conn: w.conn}, pragma)
@@ -49,7 +49,7 @@ func fileSize(path string) int64 {
 
 // checkpointGrowth is how many bytes a checkpoint would add to the database file.
 func (w *writer) checkpointGrowth() int64 {
-	pages, _ := w.header("page_count")
+	pages, _ := w.readHeaderValue("page_count")
 	return max(pages*w.space.pageSize-fileSize(w.path), 0)
 }
 
@@ -65,9 +65,9 @@ func (w *writer) checkpointShortfall() int64 {
 // boundWAL resets a WAL that has outgrown its limit. SQLite's automatic checkpoint
 // never waits for readers, so readers that overlap can keep it from ever finishing.
 func (w *writer) boundWAL() {
-	if w.conn != nil && w.oversized && w.checkpointShortfall() <= 0 {
+	if w.conn != nil && w.walOversized && w.checkpointShortfall() <= 0 {
 		_, _ = w.resetWAL() // tried again after the next commit
-		w.measure()
+		w.measureFiles()
 	}
 }
 
@@ -75,30 +75,30 @@ func (w *writer) boundWAL() {
 // and truncates it if it is oversized. It reports whether every page was copied. It
 // waits for short readers, but only once for a long one such as a backup.
 func (w *writer) resetWAL() (copied bool, err error) {
-	c, err := w.checkpoint("PASSIVE")
+	c, err := w.runCheckpoint("PASSIVE")
 	sameReader := c.done+1 == w.blockedAt
-	if err != nil || sameReader && !c.complete() {
+	if err != nil || sameReader && !c.isComplete() {
 		return false, err
 	}
 	mode, wait := "RESTART", readerWait
-	if w.oversized {
+	if w.walOversized {
 		mode = "TRUNCATE"
 	}
 	if sameReader {
 		wait = 0
 	}
-	if err := w.busyTimeout(wait); err != nil {
+	if err := w.setBusyTimeout(wait); err != nil {
 		return false, err
 	}
-	c, err = w.checkpoint(mode)
+	c, err = w.runCheckpoint(mode)
 	w.blockedAt = 0
 	if c.busy {
 		w.blockedAt = c.done + 1
 	}
-	return err == nil && c.complete(), errors.Join(err, w.busyTimeout(5*time.Second))
+	return err == nil && c.isComplete(), errors.Join(err, w.setBusyTimeout(5*time.Second))
 }
 
-func (w *writer) busyTimeout(d time.Duration) error {
+func (w *writer) setBusyTimeout(d time.Duration) error {
 	w.conn.Failed = nil
 	return w.conn.Drain(fmt.Sprintf("PRAGMA busy_timeout = %d", d.Milliseconds()))
 }
@@ -109,9 +109,9 @@ type checkpointResult struct {
 	frames, done int64
 }
 
-func (c checkpointResult) complete() bool { return c.frames >= 0 && c.frames == c.done }
+func (c checkpointResult) isComplete() bool { return c.frames >= 0 && c.frames == c.done }
 
-func (w *writer) checkpoint(mode string) (checkpointResult, error) {
+func (w *writer) runCheckpoint(mode string) (checkpointResult, error) {
 	w.checkpointer.running.Lock()
 	defer w.checkpointer.running.Unlock()
 	return checkpoint(w.conn, mode)
@@ -127,28 +127,28 @@ func checkpoint(c *conn, mode string) (result checkpointResult, err error) {
 	return result, err
 }
 
-// foldWhenLow folds the log into the database when room becomes scarce, while
+// checkpointWhenLow folds the log into the database when room becomes scarce, while
 // there is still enough for it: at once the log's own space serves what comes,
 // acks above all. Without enough room half a fold would take what acks need,
 // so that commits are kept from trying.
-func (w *writer) foldWhenLow() {
-	if w.conn == nil || !w.space.low.Load() && !w.folded && !w.unfold {
+func (w *writer) checkpointWhenLow() {
+	if w.conn == nil || !w.space.low.Load() && !w.checkpointedWhileLow && !w.autoCheckpointOff {
 		return
 	}
 	if !w.space.low.Load() { // there is room again
-		w.folded = false
-		w.space.keepReserve()
-	} else if !w.folded && w.checkpointShortfall() <= 0 {
-		c, _ := w.checkpoint("PASSIVE") // tried again after the next group
-		w.folded = c.complete()
+		w.checkpointedWhileLow = false
+		w.space.restoreReserve()
+	} else if !w.checkpointedWhileLow && w.checkpointShortfall() <= 0 {
+		c, _ := w.runCheckpoint("PASSIVE") // tried again after the next group
+		w.checkpointedWhileLow = c.isComplete()
 	}
-	if unfold := w.space.low.Load() && !w.folded; unfold != w.unfold {
-		pages := w.space.logPages()
+	if unfold := w.space.low.Load() && !w.checkpointedWhileLow; unfold != w.autoCheckpointOff {
+		pages := w.space.walPages()
 		if unfold {
 			pages = 0
 		}
 		_ = w.conn.Drain(fmt.Sprintf("PRAGMA wal_autocheckpoint = %d", pages)) // no I/O: it cannot fail
-		w.unfold = unfold
+		w.autoCheckpointOff = unfold
 	}
 	w.conn.Failed = nil
 }
@@ -162,27 +162,27 @@ const (
 // runs the next group. The writer's automatic checkpoint then has little left to copy.
 type checkpointer struct {
 	running sync.Mutex // held during a checkpoint, also by the writer
-	c       *conn
+	conn    *conn
 }
 
-// start begins a checkpoint unless one is running.
-func (k *checkpointer) start() {
-	if k.c == nil || !k.running.TryLock() {
+// startCheckpoint begins a checkpoint unless one is running.
+func (k *checkpointer) startCheckpoint() {
+	if k.conn == nil || !k.running.TryLock() {
 		return
 	}
 	go func() {
 		defer k.running.Unlock()
 		// A failed sync stops the store through its guard. After any other error the frames
 		// do not count as copied, so the writer's next checkpoint copies them.
-		_, _ = checkpoint(k.c, "PASSIVE")
+		_, _ = checkpoint(k.conn, "PASSIVE")
 	}()
 }
 
 func (k *checkpointer) close() error {
 	k.running.Lock()
 	defer k.running.Unlock()
-	c := k.c
-	k.c = nil
+	c := k.conn
+	k.conn = nil
 	if c == nil {
 		return nil
 	}
@@ -190,4 +190,4 @@ func (k *checkpointer) close() error {
 }
 
 // walLimit is the size in bytes that a longer WAL is truncated to.
-func walLimit(logPages int64) int64 { return 2 * logPages * dbfile.PageSize }
+func walLimit(walPages int64) int64 { return 2 * walPages * dbfile.PageSize }

@@ -22,7 +22,7 @@ import (
 type writer struct {
 	store     *Store
 	path      string
-	space     *space
+	space     *diskSpace
 	seqNow    func() int64
 	fault     func(query string, done bool) error
 	committed func(Commit)
@@ -31,14 +31,14 @@ type writer struct {
 	tx           *tx
 	checkpointer checkpointer
 
-	crowd     int           // how many callers to expect in a group
-	groupTime time.Duration // a field so that tests can keep a group whole
-	pause     *time.Timer   // bounds the wait for another call
-	synced    time.Duration // how long the last COMMIT took
-	folded    bool          // the WAL was checkpointed since disk space became low
-	unfold    bool          // automatic checkpoints are turned off
-	oversized bool          // the WAL is longer than its limit
-	blockedAt int64         // 1 + the WAL frame at which a reader blocked the last reset, or 0
+	expectedCalls        int           // how many callers to expect in a group
+	groupTime            time.Duration // a field so that tests can keep a group whole
+	callTimer            *time.Timer   // bounds the wait for another call
+	commitTime           time.Duration // how long the last COMMIT took
+	checkpointedWhileLow bool          // the WAL was checkpointed since disk space became low
+	autoCheckpointOff    bool          // automatic checkpoints are turned off
+	walOversized         bool          // the WAL is longer than its limit
+	blockedAt            int64         // 1 + the WAL frame at which a reader blocked the last reset, or 0
 }
 
 // call is one caller's wait for the writer.
@@ -65,10 +65,10 @@ type Commit struct {
 
 // Update hands fn to the writer and returns after the commit that carries it.
 func (s *Store) Update(ctx context.Context, fn func(store.Tx) error) error {
-	return s.send(ctx, &call{fn: fn})
+	return s.submitCall(ctx, &call{fn: fn})
 }
 
-func (s *Store) send(ctx context.Context, c *call) error {
+func (s *Store) submitCall(ctx context.Context, c *call) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -91,11 +91,11 @@ func (s *Store) send(ctx context.Context, c *call) error {
 	}
 }
 
-// write is the writer: the only goroutine that changes the database. It runs all
+// writeLoop is the writer: the only goroutine that changes the database. It runs all
 // waiting calls in one transaction and commits once. The next group gathers while a
 // commit waits for the disk.
-func (w *writer) write() {
-	defer close(w.store.written)
+func (w *writer) writeLoop() {
+	defer close(w.store.writerDone)
 	var reclaim <-chan time.Time // nil while there is no space to reclaim
 	for {
 		if reclaim == nil && w.vacuumDue() {
@@ -105,17 +105,17 @@ func (w *writer) write() {
 		}
 		select {
 		case c := <-w.store.calls:
-			w.serve(c)
+			w.serveGroup(c)
 		case <-reclaim:
 			reclaim = nil
-			if next := w.reclaim(); next > 0 {
+			if next := w.reclaimSpace(); next > 0 {
 				reclaim = time.After(next)
 			}
 		case <-w.store.closing:
 			for { // whoever got in before the close is served
 				select {
 				case c := <-w.store.calls:
-					w.serve(c)
+					w.serveGroup(c)
 				default:
 					return
 				}
@@ -124,36 +124,36 @@ func (w *writer) write() {
 	}
 }
 
-func (w *writer) serve(first *call) {
+func (w *writer) serveGroup(first *call) {
 	if err := w.store.guard.Err(); err != nil {
-		w.finish([]*call{first}, tables.Tag(err, store.ErrClosed))
+		w.wakeCallers([]*call{first}, tables.Tag(err, store.ErrClosed))
 		return
 	}
 	if w.conn == nil { // a reopen failed earlier
-		if err := w.reopen(); err != nil {
-			w.finish([]*call{first}, err)
+		if err := w.reopenConn(); err != nil {
+			w.wakeCallers([]*call{first}, err)
 			return
 		}
 	}
 	if first.direct != nil {
 		w.tx.Committed = false
-		w.finish([]*call{first}, first.direct(w.conn))
+		w.wakeCallers([]*call{first}, first.direct(w.conn))
 		if w.conn != nil {
 			w.conn.Failed = nil
 		}
 		return
 	}
 	began := time.Now()
-	w.synced = 0
-	group, alone, err := w.group(first, began)
-	if dbfile.IsFull(err) && !errors.Is(err, store.ErrUnknownOutcome) && w.space.full() {
+	w.commitTime = 0
+	group, alone, err := w.runGroup(first, began)
+	if dbfile.IsFull(err) && !errors.Is(err, store.ErrUnknownOutcome) && w.space.handleDiskFull() {
 		// The disk filled up under us and SQLite dropped the transaction. With
 		// the reserve given back, acks have room; new mail is now refused.
 		w.rollback()
-		err = w.rerun(group)
+		err = w.rerunCalls(group)
 	}
 	if culpritUnknown(err) && len(group) > 1 && !errors.Is(err, store.ErrUnknownOutcome) {
-		w.isolate(group)
+		w.runSeparately(group)
 	} else if err != nil {
 		w.rollback()
 		for _, c := range group {
@@ -161,39 +161,39 @@ func (w *writer) serve(first *call) {
 		}
 	}
 	if w.committed != nil {
-		w.committed(Commit{Calls: len(group), Took: time.Since(began), Sync: w.synced, Err: err != nil})
+		w.committed(Commit{Calls: len(group), Took: time.Since(began), Sync: w.commitTime, Err: err != nil})
 	}
-	w.measure()
-	w.finish(group, nil)
+	w.measureFiles()
+	w.wakeCallers(group, nil)
 	w.boundWAL()
-	w.foldWhenLow()
+	w.checkpointWhenLow()
 	if err == nil && w.tx.Inserted >= largeCommit && w.tx.Left >= ampleSpace {
-		w.checkpointer.start()
+		w.checkpointer.startCheckpoint()
 	}
 	if alone != nil {
-		w.serve(alone)
+		w.serveGroup(alone)
 	}
 }
 
-// group runs first, and whoever joins meanwhile, in one transaction. The error
+// runGroup runs first, and whoever joins meanwhile, in one transaction. The error
 // is that of the whole group. alone is a call that cannot share it.
-func (w *writer) group(first *call, began time.Time) (group []*call, alone *call, err error) {
+func (w *writer) runGroup(first *call, began time.Time) (group []*call, alone *call, err error) {
 	group = []*call{first}
-	if err = w.begin(); err != nil {
+	if err = w.beginGroup(); err != nil {
 		return group, nil, err
 	}
 	for i := 0; i < len(group); i++ {
-		if spoiled, err := w.run(group[i]); err != nil {
+		if mustRestart, err := w.runCall(group[i]); err != nil {
 			return group, alone, err
-		} else if spoiled {
-			return group, alone, w.restart(group, nil)
+		} else if mustRestart {
+			return group, alone, w.restartGroup(group, nil)
 		}
 		if alone != nil || len(group) == groupCalls || time.Since(began) > w.groupTime {
 			continue
 		}
-		c := w.waitingCall()
-		if c == nil && i == len(group)-1 && 2*len(group) < w.crowd {
-			c = w.nextCall(groupWait - time.Since(began))
+		c := w.takeWaitingCall()
+		if c == nil && i == len(group)-1 && 2*len(group) < w.expectedCalls {
+			c = w.awaitCall(groupWait - time.Since(began))
 		}
 		if c != nil && c.direct != nil {
 			alone = c
@@ -201,17 +201,17 @@ func (w *writer) group(first *call, began time.Time) (group []*call, alone *call
 			group = append(group, c)
 		}
 	}
-	err = w.commit()
-	w.crowd = max(int(w.store.callers.Load()), w.crowd-1)
+	err = w.commitGroup()
+	w.expectedCalls = max(int(w.store.callers.Load()), w.expectedCalls-1)
 	return group, alone, err
 }
 
-// restart rolls back a spoiled transaction. It then runs ran without its last call,
+// restartGroup rolls back a spoiled transaction. It then runs ran without its last call,
 // which spoiled it, and rest in a new one.
-func (w *writer) restart(ran, rest []*call) error {
+func (w *writer) restartGroup(ran, rest []*call) error {
 	w.rollback()
 	if w.conn == nil {
-		if err := w.reopen(); err != nil {
+		if err := w.reopenConn(); err != nil {
 			return err
 		}
 	}
@@ -219,11 +219,11 @@ func (w *writer) restart(ran, rest []*call) error {
 	if len(calls) == 0 {
 		return nil
 	}
-	return w.rerun(calls)
+	return w.rerunCalls(calls)
 }
 
-// waitingCall takes a caller that waits already, or nil.
-func (w *writer) waitingCall() *call {
+// takeWaitingCall takes a caller that waits already, or nil.
+func (w *writer) takeWaitingCall() *call {
 	select {
 	case c := <-w.store.calls:
 		return c
@@ -232,52 +232,52 @@ func (w *writer) waitingCall() *call {
 	}
 }
 
-// nextCall waits briefly for a call. A group waits only until it has half of the calls
+// awaitCall waits briefly for a call. A group waits only until it has half of the calls
 // that were recently in flight: one half then works on its requests while the other
 // waits for the disk. One or two callers never wait.
-func (w *writer) nextCall(wait time.Duration) *call {
+func (w *writer) awaitCall(wait time.Duration) *call {
 	if wait <= 0 {
 		return nil
 	}
-	w.pause.Reset(wait)
-	defer w.pause.Stop()
+	w.callTimer.Reset(wait)
+	defer w.callTimer.Stop()
 	select {
 	case c := <-w.store.calls:
 		return c
-	case <-w.pause.C:
-		w.crowd = 0 // they do not come back that fast
+	case <-w.callTimer.C:
+		w.expectedCalls = 0 // they do not come back that fast
 		return nil
 	}
 }
 
-// rerun is group for calls that already had their turn.
-func (w *writer) rerun(calls []*call) error {
+// rerunCalls is group for calls that already had their turn.
+func (w *writer) rerunCalls(calls []*call) error {
 	if w.conn == nil {
 		return store.ErrFull
 	}
-	if err := w.begin(); err != nil {
+	if err := w.beginGroup(); err != nil {
 		return err
 	}
 	for i, c := range calls {
-		if spoiled, err := w.run(c); err != nil {
+		if mustRestart, err := w.runCall(c); err != nil {
 			return err
-		} else if spoiled {
-			return w.restart(calls[:i+1], calls[i+1:])
+		} else if mustRestart {
+			return w.restartGroup(calls[:i+1], calls[i+1:])
 		}
 	}
-	return w.commit()
+	return w.commitGroup()
 }
 
-// begin opens a group's transaction.
-func (w *writer) begin() error {
+// beginGroup opens a group's transaction.
+func (w *writer) beginGroup() error {
 	w.conn.Failed = nil
 	w.tx.Begin()
 	return w.conn.Run("BEGIN IMMEDIATE")
 }
 
-// run runs one call and stores its result in c.err. The transaction is spoiled if the
+// runCall runs one call and stores its result in c.err. The transaction is spoiled if the
 // call failed after a write or a failed statement. err fails the whole group.
-func (w *writer) run(c *call) (spoiled bool, err error) {
+func (w *writer) runCall(c *call) (mustRestart bool, err error) {
 	writes := w.conn.Writes
 	c.err = w.tx.Call(func() error { return c.fn(w.tx) })
 	if broken := w.conn.Failed; broken != nil {
@@ -295,13 +295,13 @@ func culpritUnknown(err error) bool {
 	return Damaged(err) || errors.Is(err, tables.ErrBufferedInsert) && !dbfile.IsFull(err)
 }
 
-// commit ends the group's transaction. A file that was deleted or replaced takes
+// commitGroup ends the group's transaction. A file that was deleted or replaced takes
 // writes as if nothing were, and loses them: that is looked at here, after the
 // last call has joined. When COMMIT fails nobody can say what the disk holds: the
 // connection is opened anew, which rolls back whatever is not whole, before anyone
 // is answered.
-func (w *writer) commit() error {
-	if w.store.gone() {
+func (w *writer) commitGroup() error {
+	if w.store.fileReplaced() {
 		return store.ErrGone
 	}
 	if err := w.conn.FlushInserts(); err != nil {
@@ -310,18 +310,18 @@ func (w *writer) commit() error {
 	if err := w.tx.FlushCounters(); err != nil {
 		if sqlitefile.Code(err) == sqlite3.SQLITE_CONSTRAINT { // a counter disagrees with the rows it counts
 			err = tables.Tag(err, ErrDamaged)
-			w.store.noteError(err)
+			w.store.recordDamage(err)
 		}
 		return err
 	}
 	began := time.Now()
 	_, err := w.conn.Exec("COMMIT")
-	w.synced = time.Since(began)
+	w.commitTime = time.Since(began)
 	if err != nil {
 		if dbfile.IsFull(err) {
 			return err // its last frame found no room, so SQLite has dropped it: that much is known
 		}
-		return errors.Join(store.ErrUnknownOutcome, err, w.reopen())
+		return errors.Join(store.ErrUnknownOutcome, err, w.reopenConn())
 	}
 	w.tx.Committed = true
 	return nil
@@ -336,33 +336,33 @@ func (w *writer) rollback() {
 	w.conn.Failed = nil
 	w.conn.DiscardInserts()
 	if err := w.conn.Run("ROLLBACK"); err != nil && sqlitefile.Code(err) != sqlite3.SQLITE_ERROR { // "no transaction is active"
-		_ = w.reopen() // its error comes back with the next call
+		_ = w.reopenConn() // its error comes back with the next call
 	}
 }
 
-// reopen replaces the writer's connection.
-func (w *writer) reopen() error {
+// reopenConn replaces the writer's connection.
+func (w *writer) reopenConn() error {
 	if w.conn != nil {
 		_ = w.conn.Close() // it is being given up; what it holds is rolled back
 		w.conn = nil
 	}
-	c, err := openWriter(w.path, w.space.logPages())
+	c, err := openWriter(w.path, w.space.walPages())
 	if err != nil {
 		return err
 	}
-	w.setWriter(c)
+	w.setConn(c)
 	return nil
 }
 
-func (w *writer) setWriter(c *conn) {
-	c.Fault, c.OnError = w.fault, w.store.noteError
+func (w *writer) setConn(c *conn) {
+	c.Fault, c.OnError = w.fault, w.store.recordDamage
 	c.MakeWriter(&w.store.hostVersion)
-	w.unfold = false
-	w.conn, w.tx = c, tables.NewTx(c, w.space.headroom, w.seqNow)
+	w.autoCheckpointOff = false
+	w.conn, w.tx = c, tables.NewTx(c, w.space.mailHeadroom, w.seqNow)
 }
 
-// finish wakes the callers, whose transaction is over.
-func (w *writer) finish(calls []*call, err error) {
+// wakeCallers wakes the callers, whose transaction is over.
+func (w *writer) wakeCallers(calls []*call, err error) {
 	w.store.hostVersion.End()
 	for _, c := range calls {
 		if err != nil {
@@ -372,12 +372,12 @@ func (w *writer) finish(calls []*call, err error) {
 	}
 }
 
-// isolate runs each call of a group in its own transaction. After a corruption error
+// runSeparately runs each call of a group in its own transaction. After a corruption error
 // SQLite refuses further writes in that transaction, whichever pages they touch.
-func (w *writer) isolate(group []*call) {
+func (w *writer) runSeparately(group []*call) {
 	for _, c := range group {
 		w.rollback()
-		if err := w.rerun([]*call{c}); err != nil {
+		if err := w.rerunCalls([]*call{c}); err != nil {
 			c.err = dbfile.TranslateError(err, w.path)
 		}
 	}
@@ -386,15 +386,15 @@ func (w *writer) isolate(group []*call) {
 
 // Connection pragmas go into the address: one sent later would reach only the
 // connection it was sent on.
-func writerPragmas(logPages int64) []string {
+func writerPragmas(walPages int64) []string {
 	return []string{
 		"journal_mode(wal)", "synchronous(full)", "busy_timeout(5000)",
 		"foreign_keys(on)", "trusted_schema(off)", "temp_store(memory)", "cache_size(-16384)",
-		fmt.Sprintf("journal_size_limit(%d)", walLimit(logPages)), fmt.Sprintf("wal_autocheckpoint(%d)", logPages),
+		fmt.Sprintf("journal_size_limit(%d)", walLimit(walPages)), fmt.Sprintf("wal_autocheckpoint(%d)", walPages),
 	}
 }
 
 // openWriter opens a store's writing connection.
-func openWriter(path string, logPages int64) (*conn, error) {
-	return dbfile.OpenVFS(walvfs.Joined, path, "rw", writerPragmas(logPages))
+func openWriter(path string, walPages int64) (*conn, error) {
+	return dbfile.OpenVFS(walvfs.Joined, path, "rw", writerPragmas(walPages))
 }
