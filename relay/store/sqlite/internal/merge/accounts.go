@@ -13,9 +13,9 @@ import (
 
 // removeForgottenHosts removes the enrolments of forgotten and rejected keys. Their queued items
 // stay until they expire or the host enrols again.
-func (c *merger) removeForgottenHosts() error {
+func (m *merger) removeForgottenHosts() error {
 	var keys []wire.PublicKey
-	if err := c.tx.Conn.Query(func(r tables.Row) error {
+	if err := m.tx.Conn.Query(func(r tables.Row) error {
 		if key, err := wire.ParsePublicKey(r.Text(0)); err == nil {
 			keys = append(keys, key)
 		}
@@ -25,7 +25,7 @@ func (c *merger) removeForgottenHosts() error {
 		return err
 	}
 	for _, key := range keys {
-		if err := c.tx.RemoveEnrolment(key); err != nil && !errors.Is(err, store.ErrNotFound) {
+		if err := m.tx.RemoveEnrolment(key); err != nil && !errors.Is(err, store.ErrNotFound) {
 			return err
 		}
 	}
@@ -34,21 +34,21 @@ func (c *merger) removeForgottenHosts() error {
 
 // repeatPurges marks the keys that were purged after the backup, so that the relay removes
 // their data again. The items that they sent go at once, before a host can pull them.
-func (c *merger) repeatPurges() error {
-	if err := c.tx.FlushCounters(); err != nil { // once, not for each key
+func (m *merger) repeatPurges() error {
+	if err := m.tx.FlushCounters(); err != nil { // once, not for each key
 		return err
 	}
 	senders, targets := map[wire.PublicKey]bool{}, map[wire.PublicKey]bool{}
-	for _, a := range c.accessSources() {
+	for _, a := range m.accessSources() {
 		for _, e := range a.Revoked {
 			if !e.Purged() || senders[e.Key] {
 				continue
 			}
 			senders[e.Key] = true
-			if err := c.markPurging(e.Key); err != nil {
+			if err := m.markPurging(e.Key); err != nil {
 				return err
 			}
-			if err := c.tx.Reader.SharesOf(e.Key, wire.PublicKey{}, func(target wire.PublicKey, _ store.Usage) bool {
+			if err := m.tx.Reader.SharesOf(e.Key, wire.PublicKey{}, func(target wire.PublicKey, _ store.Usage) bool {
 				targets[target] = true
 				return true
 			}); err != nil {
@@ -57,7 +57,7 @@ func (c *merger) repeatPurges() error {
 		}
 	}
 	for target := range targets {
-		items, err := c.tx.QueueItems(target, 0, math.MaxInt)
+		items, err := m.tx.QueueItems(target, 0, math.MaxInt)
 		if err != nil {
 			return err
 		}
@@ -65,7 +65,7 @@ func (c *merger) repeatPurges() error {
 			if !senders[it.Sender] {
 				continue
 			}
-			if err := c.tx.Drop(it); err != nil {
+			if err := m.tx.Drop(it); err != nil {
 				return err
 			}
 		}
@@ -75,23 +75,23 @@ func (c *merger) repeatPurges() error {
 
 // markPurging skips a key that the backup has as purged, unless an older access record
 // has brought its rotation back.
-func (c *merger) markPurging(key wire.PublicKey) error {
-	e, err := c.tx.Enrolment(key)
+func (m *merger) markPurging(key wire.PublicKey) error {
+	e, err := m.tx.Enrolment(key)
 	if err != nil {
 		return err
 	}
-	rotated, err := c.hasSuccessor(key)
+	rotated, err := m.hasSuccessor(key)
 	if err != nil || e.AuthorizedBy == store.AuthorizedPurged && !rotated {
 		return err
 	}
-	return c.tx.MarkPurging(key, e.Account, c.opts.At)
+	return m.tx.MarkPurging(key, e.Account, m.opts.At)
 }
 
 // mergePolicies keeps the newest change of each policy. In a tie the later source wins.
-func (c *merger) mergePolicies() error {
-	for _, a := range c.accessSources() {
+func (m *merger) mergePolicies() error {
+	for _, a := range m.accessSources() {
 		for _, p := range a.Policies {
-			if err := c.tx.Conn.Run(tables.InsertPolicy+"changed_at = excluded.changed_at WHERE excluded.changed_at >= changed_at",
+			if err := m.tx.Conn.Run(tables.InsertPolicy+"changed_at = excluded.changed_at WHERE excluded.changed_at >= changed_at",
 				p.Kind, p.Subject, tables.Optional(p.Value), p.ChangedAt); err != nil {
 				return err
 			}
@@ -102,17 +102,17 @@ func (c *merger) mergePolicies() error {
 
 // closeUnconfirmedInvites closes each open invite whose latest state did not come from an intact
 // replaced store. A backup or an access record may predate its last use or its revocation.
-func (c *merger) closeUnconfirmedInvites() error {
+func (m *merger) closeUnconfirmedInvites() error {
 	current := map[string]string{}
-	if c.replacedAccess != nil && c.opts.Salvage == nil {
-		for _, p := range c.replacedAccess.Policies {
+	if m.replacedAccess != nil && m.opts.Salvage == nil {
+		for _, p := range m.replacedAccess.Policies {
 			if p.Kind == store.PolicyInvite {
 				current[p.Subject] = p.Value
 			}
 		}
 	}
 	var unconfirmed []store.Policy
-	err := c.tx.Policies(store.PolicyInvite, "", func(p store.Policy) bool {
+	err := m.tx.Policies(store.PolicyInvite, "", func(p store.Policy) bool {
 		if current[p.Subject] != string(p.Value) {
 			unconfirmed = append(unconfirmed, p)
 		}
@@ -124,20 +124,20 @@ func (c *merger) closeUnconfirmedInvites() error {
 	closed := 0
 	for _, p := range unconfirmed {
 		var invite store.Invite
-		if json.Unmarshal(p.Value, &invite) != nil || invite.State(c.opts.At) != store.InviteOpen {
+		if json.Unmarshal(p.Value, &invite) != nil || invite.State(m.opts.At) != store.InviteOpen {
 			continue // a malformed invite admits nobody
 		}
-		invite.Ended, p.ChangedAt = store.InviteClosed, c.opts.At
+		invite.Ended, p.ChangedAt = store.InviteClosed, m.opts.At
 		if p.Value, err = json.Marshal(invite); err != nil {
 			return err
 		}
-		if err := c.tx.SetPolicy(p); err != nil {
+		if err := m.tx.SetPolicy(p); err != nil {
 			return err
 		}
 		closed++
 	}
 	if closed > 0 {
-		c.addWarning("closed %s that may have been used or revoked since the backup: create new ones with agentmbx relay admin invites create",
+		m.addWarning("closed %s that may have been used or revoked since the backup: create new ones with agentmbx relay admin invites create",
 			display.Plural(closed, "open invite"))
 	}
 	return nil

@@ -28,23 +28,23 @@ func lastDenialID(r tables.Reader) (int64, error) {
 // its table replaces the backup's. Otherwise, and for access records, a denial in
 // any source stays unless some source has its tombstone. No id is given to a
 // second denial, so an operator who remembers one cannot unblock the wrong host.
-func (c *merger) mergeDenials() error {
-	backup, err := ReadAccess(c.tx.Reader)
+func (m *merger) mergeDenials() error {
+	backup, err := ReadAccess(m.tx.Reader)
 	if err != nil {
 		return err
 	}
-	lifted, last, records := backup.Lifted, backup.LastDenial, c.records
-	for _, a := range c.accessSources() {
+	lifted, last, records := backup.Lifted, backup.LastDenial, m.records
+	for _, a := range m.accessSources() {
 		lifted, last = append(lifted, a.Lifted...), max(last, a.LastDenial)
 	}
 	list, assigned := withoutLifted(backup.Denials, lifted), backup.LastDenial
-	if c.opts.Salvage.Lost("deny") { // an incomplete table can only add denials
-		records = c.accessSources()
-	} else if c.replacedAccess != nil {
-		inReplaced := withoutLifted(c.replacedAccess.Denials, lifted)
-		assigned = max(assigned, c.replacedAccess.LastDenial)
+	if m.opts.Salvage.Lost("deny") { // an incomplete table can only add denials
+		records = m.accessSources()
+	} else if m.replacedAccess != nil {
+		inReplaced := withoutLifted(m.replacedAccess.Denials, lifted)
+		assigned = max(assigned, m.replacedAccess.LastDenial)
 		switch {
-		case c.descends:
+		case m.descends:
 			list = inReplaced
 		case !slices.Equal(list, inReplaced):
 			list = unionDenials(list, inReplaced)
@@ -64,8 +64,8 @@ func (c *merger) mergeDenials() error {
 		}
 		assigned = max(assigned, a.LastDenial)
 	}
-	c.result.Denials = len(missingDenials(backup.Denials, list))
-	return errors.Join(replaceDenials(c.tx, list, last), c.tx.AddLifted(lifted...))
+	m.result.Denials = len(missingDenials(backup.Denials, list))
+	return errors.Join(replaceDenials(m.tx, list, last), m.tx.AddLifted(lifted...))
 }
 
 // missingDenials returns the denials of more that list does not have, whether under
@@ -137,18 +137,18 @@ func laterEnd(a, b time.Time) time.Time {
 }
 
 // mergeDenyLists remembers every list that a source took, so that none is taken again.
-func (c *merger) mergeDenyLists() error {
-	for _, a := range c.accessSources() {
+func (m *merger) mergeDenyLists() error {
+	for _, a := range m.accessSources() {
 		for _, l := range a.DenyLists {
-			was, err := c.tx.DenyList(l.ID)
+			was, err := m.tx.DenyList(l.ID)
 			if err == nil && !l.IAT.After(was.IAT) && !l.Expires.After(was.Expires) {
 				continue
 			}
 			if err != nil && !errors.Is(err, store.ErrNotFound) {
 				return err
 			}
-			c.result.DenyLists++
-			if err := c.tx.PutDenyList(l); err != nil {
+			m.result.DenyLists++
+			if err := m.tx.PutDenyList(l); err != nil {
 				return err
 			}
 		}

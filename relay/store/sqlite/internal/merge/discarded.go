@@ -22,12 +22,12 @@ type itemKey struct {
 
 // holdDiscardedItems keeps from its host what an operator discarded after the backup, which
 // has it still: it is held, and a person discards it again or releases it.
-func (c *merger) holdDiscardedItems() error {
-	if !c.descends { // nobody can tell what came first
+func (m *merger) holdDiscardedItems() error {
+	if !m.descends { // nobody can tell what came first
 		return nil
 	}
-	keys, queue := c.tx.EveryKeyOnce(math.MaxInt), tables.Memoize(c.itemPositions)
-	list, err := c.discardedSinceBackup(keys)
+	keys, queue := m.tx.EveryKeyOnce(math.MaxInt), tables.Memoize(m.itemPositions)
+	list, err := m.discardedSinceBackup(keys)
 	if err != nil {
 		return err
 	}
@@ -41,10 +41,10 @@ func (c *merger) holdDiscardedItems() error {
 			return err
 		}
 		for _, s := range positions[name.id] {
-			if c.stillHeld[store.ItemMark{Target: name.target, Seq: s.seq}] || !slices.Contains(senders, s.sender) {
+			if m.stillHeld[store.ItemMark{Target: name.target, Seq: s.seq}] || !slices.Contains(senders, s.sender) {
 				continue
 			}
-			if err := c.holdDiscarded(name.target, s, action); err != nil {
+			if err := m.holdDiscarded(name.target, s, action); err != nil {
 				return err
 			}
 		}
@@ -52,25 +52,25 @@ func (c *merger) holdDiscardedItems() error {
 	return nil
 }
 
-func (c *merger) holdDiscarded(target wire.PublicKey, s itemPosition, action *dbfile.ItemsReceipt) error {
+func (m *merger) holdDiscarded(target wire.PublicKey, s itemPosition, action *dbfile.ItemsReceipt) error {
 	reason := discardedReasonPrefix + action.Reason
-	c.result.Discarded++
+	m.result.Discarded++
 	if !s.held {
-		return c.tx.Hold(target, s.seq, action.At, action.Actor, reason)
+		return m.tx.Hold(target, s.seq, action.At, action.Actor, reason)
 	}
-	c.result.HeldAgain--
-	return c.updateHold(target, s.seq, action.At, action.Actor, reason)
+	m.result.HeldAgain--
+	return m.updateHold(target, s.seq, action.At, action.Actor, reason)
 }
 
 // discardedSinceBackup are the items that the replaced store's log says were discarded since the
 // backup, each with the last deed. One that a restore brought back and an operator
 // released then is none.
-func (c *merger) discardedSinceBackup(keys func(wire.PublicKey) ([]wire.PublicKey, error)) (map[itemKey]*dbfile.ItemsReceipt, error) {
-	inBackup, err := c.tx.WholeLog()
+func (m *merger) discardedSinceBackup(keys func(wire.PublicKey) ([]wire.PublicKey, error)) (map[itemKey]*dbfile.ItemsReceipt, error) {
+	inBackup, err := m.tx.WholeLog()
 	if err != nil {
 		return nil, err
 	}
-	lines, err := c.replaced.WholeLog()
+	lines, err := m.replaced.WholeLog()
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func (c *merger) discardedSinceBackup(keys func(wire.PublicKey) ([]wire.PublicKe
 		}
 	}
 	if bad > 0 {
-		c.addWarning("cannot read %d discard or release entries in the replaced store's log: discarded items may be queued again", bad)
+		m.addWarning("cannot read %d discard or release entries in the replaced store's log: discarded items may be queued again", bad)
 	}
 	return list, nil
 }

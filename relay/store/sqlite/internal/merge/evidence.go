@@ -13,28 +13,28 @@ import (
 // one. What it has delivered is not projected again, and what is poison there waits
 // for a person here. When that store went on from the backup, what it no longer has was
 // settled since.
-func (c *merger) mergeEvidence() error {
-	last, err := c.replaced.Conn.Int("SELECT value FROM totals WHERE name = ?", tables.TotalEvidenceIDs)
+func (m *merger) mergeEvidence() error {
+	last, err := m.replaced.Conn.Int("SELECT value FROM totals WHERE name = ?", tables.TotalEvidenceIDs)
 	if err != nil {
 		return err
 	}
-	if err := c.tx.RaiseLastEvidenceID(last); err != nil {
+	if err := m.tx.RaiseLastEvidenceID(last); err != nil {
 		return err
 	}
 	// Those that nobody has claimed are found by their ids only among the others.
-	if _, err := c.tx.Conn.ExecLong("INSERT INTO evidence_outbox (" + tables.EvidenceColumns + ") " + tables.SelectNewEvidence); err != nil {
+	if _, err := m.tx.Conn.ExecLong("INSERT INTO evidence_outbox (" + tables.EvidenceColumns + ") " + tables.SelectNewEvidence); err != nil {
 		return err
 	}
-	if _, err := c.tx.Conn.ExecLong("DELETE FROM evidence_new"); err != nil {
+	if _, err := m.tx.Conn.ExecLong("DELETE FROM evidence_new"); err != nil {
 		return err
 	}
-	if c.replacedSupersedes("evidence_new", "evidence_outbox") {
-		if _, err := c.tx.DropEvidenceWhere("true"); err != nil {
+	if m.replacedSupersedes("evidence_new", "evidence_outbox") {
+		if _, err := m.tx.DropEvidenceWhere("true"); err != nil {
 			return err
 		}
 	}
 	for _, query := range []string{tables.SelectEvidence + "true ORDER BY id", tables.SelectNewEvidence + "ORDER BY id"} {
-		if err := c.replaced.Conn.Query(func(r tables.Row) error { return c.mergeEvent(tables.EvidenceOf(r)) }, query); err != nil {
+		if err := m.replaced.Conn.Query(func(r tables.Row) error { return m.mergeEvent(tables.EvidenceOf(r)) }, query); err != nil {
 			return err
 		}
 	}
@@ -42,44 +42,44 @@ func (c *merger) mergeEvidence() error {
 }
 
 // mergeEvent takes over one that the replaced store has.
-func (c *merger) mergeEvent(e store.Evidence) error {
-	if _, err := c.tx.DropEvidenceWhere("event_id = ?", e.EventID[:]); err != nil || e.State == store.EvidenceDelivered {
+func (m *merger) mergeEvent(e store.Evidence) error {
+	if _, err := m.tx.DropEvidenceWhere("event_id = ?", e.EventID[:]); err != nil || e.State == store.EvidenceDelivered {
 		return err
 	}
-	taken, err := c.tx.Conn.Exists("SELECT 1 FROM evidence_outbox WHERE id = ?", e.ID)
+	taken, err := m.tx.Conn.Exists("SELECT 1 FROM evidence_outbox WHERE id = ?", e.ID)
 	if err != nil {
 		return err
 	}
 	if taken { // by an event of the backup's that this store never had
-		if e.ID, err = c.tx.TakeEvidenceID(1); err != nil {
+		if e.ID, err = m.tx.TakeEvidenceID(1); err != nil {
 			return err
 		}
 	}
-	if e.ResourceID, err = c.fenceResource(e); err != nil {
+	if e.ResourceID, err = m.fenceResource(e); err != nil {
 		return err
 	}
-	c.result.Evidence++
-	return c.tx.InsertEvidence(e)
+	m.result.Evidence++
+	return m.tx.InsertEvidence(e)
 }
 
 // fenceResource is what an event is fenced by from now on. A host that enrolled after the backup is
 // unknown here until it does so again: what is about it is the relay's, which nobody takes
 // for deleted.
-func (c *merger) fenceResource(e store.Evidence) (string, error) {
+func (m *merger) fenceResource(e store.Evidence) (string, error) {
 	key, err := wire.ParsePublicKey(e.ResourceID)
 	if err != nil { // no host's
 		return e.ResourceID, nil
 	}
-	next, err := c.tx.RotatedTo(key, math.MaxInt)
+	next, err := m.tx.RotatedTo(key, math.MaxInt)
 	if err != nil {
 		return "", err
 	}
 	if len(next) > 0 {
 		key = next[len(next)-1]
 	}
-	if _, err := c.tx.Enrolment(key); !errors.Is(err, store.ErrNotFound) {
+	if _, err := m.tx.Enrolment(key); !errors.Is(err, store.ErrNotFound) {
 		return e.ResourceID, err
 	}
-	in, err := c.tx.Info()
+	in, err := m.tx.Info()
 	return in.RelayKey.String(), err
 }

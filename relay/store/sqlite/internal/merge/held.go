@@ -22,16 +22,16 @@ type itemPosition struct {
 // mergeHeldItems keeps in quarantine what an operator held: an item that the backup still
 // has queued is taken out of its queue again, one that it does not know is
 // brought along. What the backup holds stays held, whatever became of it since.
-func (c *merger) mergeHeldItems() error {
-	keys, queue := c.tx.EveryKeyOnce(math.MaxInt), tables.Memoize(c.itemPositions)
-	c.stillHeld = map[store.ItemMark]bool{}
-	before, err := tables.Collect(c.tx.Conn, func(r tables.Row) store.ItemMark { return store.ItemMark{Target: r.Key(0), Seq: r.Int(1)} },
+func (m *merger) mergeHeldItems() error {
+	keys, queue := m.tx.EveryKeyOnce(math.MaxInt), tables.Memoize(m.itemPositions)
+	m.stillHeld = map[store.ItemMark]bool{}
+	before, err := tables.Collect(m.tx.Conn, func(r tables.Row) store.ItemMark { return store.ItemMark{Target: r.Key(0), Seq: r.Int(1)} },
 		"SELECT target_pubkey, seq FROM quarantine")
 	if err != nil {
 		return err
 	}
 	var failed error
-	if err := c.replaced.Held(func(h store.HeldItem) bool {
+	if err := m.replaced.Held(func(h store.HeldItem) bool {
 		failed = func() error {
 			targets, err := keys(h.Target)
 			if err != nil {
@@ -50,19 +50,19 @@ func (c *merger) mergeHeldItems() error {
 				if s.hash != h.Hash || !slices.Contains(senders, s.sender) {
 					continue
 				}
-				c.stillHeld[store.ItemMark{Target: h.Target, Seq: s.seq}] = true
+				m.stillHeld[store.ItemMark{Target: h.Target, Seq: s.seq}] = true
 				if s.held {
-					return c.updateHold(h.Target, s.seq, h.HeldAt, h.Actor, h.Reason)
+					return m.updateHold(h.Target, s.seq, h.HeldAt, h.Actor, h.Reason)
 				}
-				c.result.Held++
-				return c.tx.Hold(h.Target, s.seq, h.HeldAt, h.Actor, h.Reason)
+				m.result.Held++
+				return m.tx.Hold(h.Target, s.seq, h.HeldAt, h.Actor, h.Reason)
 			}
 			if h.Actor == store.ActorIntegrity { // its dedup row would block an intact copy
 				return nil
 			}
-			c.result.Held++
-			if h.Seq, err = c.insertHeld(h); err == nil {
-				c.stillHeld[store.ItemMark{Target: h.Target, Seq: h.Seq}] = true
+			m.result.Held++
+			if h.Seq, err = m.insertHeld(h); err == nil {
+				m.stillHeld[store.ItemMark{Target: h.Target, Seq: h.Seq}] = true
 			}
 			return err
 		}()
@@ -71,22 +71,22 @@ func (c *merger) mergeHeldItems() error {
 		return errors.Join(err, failed)
 	}
 	for _, b := range before {
-		if !c.stillHeld[b] {
-			c.result.HeldAgain++
+		if !m.stillHeld[b] {
+			m.result.HeldAgain++
 		}
 	}
 	return nil
 }
 
 // updateHold replaces the time, actor and reason of an item that is already held.
-func (c *merger) updateHold(target wire.PublicKey, seq int64, at time.Time, actor, reason string) error {
-	return c.tx.Conn.Run("UPDATE quarantine SET held_at = ?, actor = ?, reason = ? WHERE target_pubkey = ? AND seq = ?", at, actor, reason, target, seq)
+func (m *merger) updateHold(target wire.PublicKey, seq int64, at time.Time, actor, reason string) error {
+	return m.tx.Conn.Run("UPDATE quarantine SET held_at = ?, actor = ?, reason = ? WHERE target_pubkey = ? AND seq = ?", at, actor, reason, target, seq)
 }
 
 // itemPositions lists what is queued and held for a target, by id.
-func (c *merger) itemPositions(target wire.PublicKey) (map[string][]itemPosition, error) {
+func (m *merger) itemPositions(target wire.PublicKey) (map[string][]itemPosition, error) {
 	list := map[string][]itemPosition{}
-	err := c.tx.Conn.Query(func(r tables.Row) error {
+	err := m.tx.Conn.Query(func(r tables.Row) error {
 		list[r.Text(0)] = append(list[r.Text(0)], itemPosition{r.Int(1), r.Int(2) == 1, r.Key(3), r.Hash(4)})
 		return nil
 	}, `SELECT item_id, seq, 0, sender_pubkey, wire_hash FROM items WHERE target_pubkey = ?1
@@ -96,35 +96,35 @@ func (c *merger) itemPositions(target wire.PublicKey) (map[string][]itemPosition
 
 // insertHeld brings a held item along, under its own number unless another has
 // it here, with its dedup row and its charge. It answers the number.
-func (c *merger) insertHeld(h store.HeldItem) (seq int64, err error) {
-	taken, err := c.tx.Conn.Exists("SELECT 1 FROM charged WHERE target_pubkey = ? AND seq = ?", h.Target, h.Seq)
+func (m *merger) insertHeld(h store.HeldItem) (seq int64, err error) {
+	taken, err := m.tx.Conn.Exists("SELECT 1 FROM charged WHERE target_pubkey = ? AND seq = ?", h.Target, h.Seq)
 	if err != nil {
 		return 0, err
 	}
-	if head, err := c.tx.Head(h.Target); err != nil {
+	if head, err := m.tx.Head(h.Target); err != nil {
 		return 0, err
 	} else if taken || h.Seq > head {
-		if h.Seq, err = c.tx.TakeSeq(h.Target); err != nil {
+		if h.Seq, err = m.tx.TakeSeq(h.Target); err != nil {
 			return 0, err
 		}
 	}
-	if err := c.tx.Conn.Run("INSERT INTO quarantine ("+tables.ItemColumns+", held_at, actor, reason, wire) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+	if err := m.tx.Conn.Run("INSERT INTO quarantine ("+tables.ItemColumns+", held_at, actor, reason, wire) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
 		h.Target, h.Seq, h.Kind, h.ID, h.Sender, h.SenderHost, h.Hash, h.Size, h.AcceptedAt, h.ExpiresAt, h.HeldAt, h.Actor, h.Reason, h.Wire); err != nil {
 		return 0, err
 	}
 	// The held item may be a redelivery of one that the backup knows as acked.
-	if err := c.tx.ForgetAcked(store.DedupKey{Sender: h.Sender, ItemID: h.ID, Target: h.Target}); err != nil {
+	if err := m.tx.ForgetAcked(store.DedupKey{Sender: h.Sender, ItemID: h.ID, Target: h.Target}); err != nil {
 		return 0, err
 	}
-	if err := c.tx.Conn.Run("UPDATE former_keys SET sent = 1 WHERE host_pubkey = ?", h.Sender); err != nil {
+	if err := m.tx.Conn.Run("UPDATE former_keys SET sent = 1 WHERE host_pubkey = ?", h.Sender); err != nil {
 		return 0, err
 	}
 	// A row that the backup has of an item long gone from its queue now names
 	// this one; one of other bytes stands.
-	if err := c.tx.Conn.Run(`INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at) VALUES (?, ?, ?, ?, ?, ?)
+	if err := m.tx.Conn.Run(`INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at) VALUES (?, ?, ?, ?, ?, ?)
 		ON CONFLICT DO UPDATE SET seq = excluded.seq, dropped = 0, outcome = NULL, dropped_at = NULL WHERE wire_hash = excluded.wire_hash`,
 		h.Sender, h.ID, h.Target, h.Hash, h.Seq, h.AcceptedAt); err != nil {
 		return 0, err
 	}
-	return h.Seq, c.tx.Charge(h.Item)
+	return h.Seq, m.tx.Charge(h.Item)
 }

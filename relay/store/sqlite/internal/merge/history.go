@@ -15,20 +15,20 @@ import (
 // the backup's that it need not have dropped. A store that was restored from an
 // older backup since is of the same birth, and did not; nor did one of an older
 // schema.
-func (c *merger) descendsFromBackup() (bool, error) {
-	inBackup, err := c.tx.Info()
+func (m *merger) descendsFromBackup() (bool, error) {
+	inBackup, err := m.tx.Info()
 	if err != nil {
 		return false, err
 	}
-	inReplaced, err := c.replaced.Info()
-	if err != nil || !inBackup.CreatedAt.Equal(inReplaced.CreatedAt) || inBackup.RelayKey != inReplaced.RelayKey || c.replacedSchema < c.backupSchema {
+	inReplaced, err := m.replaced.Info()
+	if err != nil || !inBackup.CreatedAt.Equal(inReplaced.CreatedAt) || inBackup.RelayKey != inReplaced.RelayKey || m.replacedSchema < m.backupSchema {
 		return false, err
 	}
-	lines, err := c.tx.WholeLog()
+	lines, err := m.tx.WholeLog()
 	if err != nil {
 		return false, err
 	}
-	now, err := c.replaced.WholeLog()
+	now, err := m.replaced.WholeLog()
 	if err != nil {
 		return false, err
 	}
@@ -55,12 +55,12 @@ func sameLogEntry(a, b store.Op) bool {
 // mergeLog goes on: the replaced store's lines, and of the backup's those that it
 // does not have. Where the two are no continuation of each other they are put in
 // order of time, under new ids.
-func (c *merger) mergeLog() error {
-	inBackup, err := c.tx.WholeLog()
+func (m *merger) mergeLog() error {
+	inBackup, err := m.tx.WholeLog()
 	if err != nil {
 		return err
 	}
-	inReplaced, err := c.replaced.WholeLog()
+	inReplaced, err := m.replaced.WholeLog()
 	if err != nil {
 		return err
 	}
@@ -76,24 +76,24 @@ func (c *merger) mergeLog() error {
 		next = max(next, l.ID+1)
 		if !known[textOf(l)] {
 			all = append(all, l)
-			c.result.LogLines++
+			m.result.LogLines++
 		}
 	}
-	if !c.descends {
+	if !m.descends {
 		slices.SortStableFunc(all, func(a, b store.Op) int { return a.At.Compare(b.At) })
 		for i := range all {
 			all[i].ID = next + int64(i)
 		}
 	}
-	if err := c.tx.Conn.Run("DELETE FROM ops"); err != nil {
+	if err := m.tx.Conn.Run("DELETE FROM ops"); err != nil {
 		return err
 	}
 	for _, l := range all {
-		if err := c.tx.Conn.Run("INSERT OR REPLACE INTO ops (id, at, op, receipt) VALUES (?, ?, ?, ?)", l.ID, l.At, l.Op, string(l.Receipt)); err != nil {
+		if err := m.tx.Conn.Run("INSERT OR REPLACE INTO ops (id, at, op, receipt) VALUES (?, ?, ?, ?)", l.ID, l.At, l.Op, string(l.Receipt)); err != nil {
 			return err
 		}
 	}
-	return c.tx.Conn.Run(`DELETE FROM ops WHERE id IN (SELECT id FROM
+	return m.tx.Conn.Run(`DELETE FROM ops WHERE id IN (SELECT id FROM
 		(SELECT id, row_number() OVER (PARTITION BY op ORDER BY id DESC) n FROM ops) WHERE n > ?)`, store.LogKeep)
 }
 
@@ -103,13 +103,13 @@ func allRuns(r tables.Reader) ([]store.Run, error) {
 
 // mergeRuns goes on with the history of jobs: that of the replaced store, and when it
 // did not go on from the backup, of both in the order of time.
-func (c *merger) mergeRuns() error {
-	all, err := allRuns(c.replaced)
+func (m *merger) mergeRuns() error {
+	all, err := allRuns(m.replaced)
 	if err != nil {
 		return err
 	}
-	if !c.replacedSupersedes("job_runs") {
-		inBackup, err := allRuns(c.tx.Reader)
+	if !m.replacedSupersedes("job_runs") {
+		inBackup, err := allRuns(m.tx.Reader)
 		if err != nil {
 			return err
 		}
@@ -120,8 +120,8 @@ func (c *merger) mergeRuns() error {
 		same := func(a, b store.Run) bool {
 			return a.Job == b.Job && a.Holder == b.Holder && a.StartedAt.Equal(b.StartedAt)
 		}
-		inBackup = slices.DeleteFunc(inBackup, func(m store.Run) bool {
-			return slices.ContainsFunc(all, func(r store.Run) bool { return same(m, r) })
+		inBackup = slices.DeleteFunc(inBackup, func(old store.Run) bool {
+			return slices.ContainsFunc(all, func(r store.Run) bool { return same(old, r) })
 		})
 		all = append(inBackup, all...)
 		slices.SortStableFunc(all, func(a, b store.Run) int { return cmp.Or(a.StartedAt.Compare(b.StartedAt), cmp.Compare(a.ID, b.ID)) })
@@ -129,12 +129,12 @@ func (c *merger) mergeRuns() error {
 			all[i].ID = next + int64(i)
 		}
 	}
-	if err := c.tx.Conn.Run("DELETE FROM job_runs"); err != nil {
+	if err := m.tx.Conn.Run("DELETE FROM job_runs"); err != nil {
 		return err
 	}
 	for _, r := range all {
-		c.markCrashed(&r)
-		if err := c.tx.Conn.Run(`INSERT INTO job_runs (id, job, asked_by, holder, started_at, finished_at, outcome, detail)
+		m.markCrashed(&r)
+		if err := m.tx.Conn.Run(`INSERT INTO job_runs (id, job, asked_by, holder, started_at, finished_at, outcome, detail)
 			VALUES (?, ?, ?, ?, ?, ?, ?, ?)`, r.ID, r.Job, r.AskedBy, r.Holder, r.StartedAt, r.FinishedAt, r.Outcome, r.Detail); err != nil {
 			return err
 		}
@@ -145,65 +145,65 @@ func (c *merger) mergeRuns() error {
 const crashedDetail = "the process exited before the job finished"
 
 // markCrashed ends a run that nobody runs any more.
-func (c *merger) markCrashed(r *store.Run) {
+func (m *merger) markCrashed(r *store.Run) {
 	if r.FinishedAt.IsZero() {
-		r.FinishedAt, r.Outcome, r.Detail = c.opts.At, store.OutcomeCrashed, crashedDetail
+		r.FinishedAt, r.Outcome, r.Detail = m.opts.At, store.OutcomeCrashed, crashedDetail
 	}
 }
 
 // endOpenRuns ends those that the backup found running.
-func (c *merger) endOpenRuns() error {
-	return c.tx.Conn.Run("UPDATE job_runs SET finished_at = ?, outcome = ?, detail = ? WHERE finished_at IS NULL",
-		c.opts.At, store.OutcomeCrashed, crashedDetail)
+func (m *merger) endOpenRuns() error {
+	return m.tx.Conn.Run("UPDATE job_runs SET finished_at = ?, outcome = ?, detail = ? WHERE finished_at IS NULL",
+		m.opts.At, store.OutcomeCrashed, crashedDetail)
 }
 
 // mergeState takes over what the program remembers between its runs: the replaced
 // store's word is newer. What a process suspected, wanted or trusted when the backup
 // was taken goes; the consumed paths of both stay consumed.
-func (c *merger) mergeState() error {
-	inBackup, err := dbfile.RestoredPaths(c.tx.Reader)
+func (m *merger) mergeState() error {
+	inBackup, err := dbfile.RestoredPaths(m.tx.Reader)
 	if err != nil {
 		return tables.Tag(err, errBackup)
 	}
-	inReplaced, err := dbfile.RestoredPaths(c.replaced)
+	inReplaced, err := dbfile.RestoredPaths(m.replaced)
 	if err != nil {
 		return err
 	}
 	for path, at := range inReplaced {
 		if _, ok := inBackup[path]; !ok {
-			c.result.RestoredPaths++
+			m.result.RestoredPaths++
 		}
 		inBackup[path] = at
 	}
-	if err := c.tx.Conn.Run("DELETE FROM state WHERE name IN (?, ?) OR substr(name, 1, ?) = ?", store.StateClockJump, dbfile.StateIssuerKeys, len(dbfile.StateJobRequest), dbfile.StateJobRequest); err != nil {
+	if err := m.tx.Conn.Run("DELETE FROM state WHERE name IN (?, ?) OR substr(name, 1, ?) = ?", store.StateClockJump, dbfile.StateIssuerKeys, len(dbfile.StateJobRequest), dbfile.StateJobRequest); err != nil {
 		return err
 	}
-	if err := c.replaced.Conn.Query(func(r tables.Row) error {
-		return c.tx.SetState(r.Text(0), []byte(r.Text(1)))
+	if err := m.replaced.Conn.Query(func(r tables.Row) error {
+		return m.tx.SetState(r.Text(0), []byte(r.Text(1)))
 	}, "SELECT name, value FROM state WHERE name <> ?", tables.StateLifted); err != nil {
 		return err
 	}
 	if len(inBackup) == 0 {
 		return nil
 	}
-	return c.tx.SetJSON(dbfile.StateRestoredPaths, inBackup)
+	return m.tx.SetJSON(dbfile.StateRestoredPaths, inBackup)
 }
 
 // mergeRollups merges the history of the replaced store. Where both stores have a period,
 // one continues the other, so the larger count includes the smaller.
-func (c *merger) mergeRollups() error {
-	if err := c.replaced.Conn.Query(func(r tables.Row) error { return c.tx.PutRollup(tables.RollupOf(r), true) },
+func (m *merger) mergeRollups() error {
+	if err := m.replaced.Conn.Query(func(r tables.Row) error { return m.tx.PutRollup(tables.RollupOf(r), true) },
 		"SELECT "+tables.RollupColumns+" FROM rollups"); err != nil {
 		return err
 	}
 	// The stores have no common order of creation. Drop future periods first, then the oldest.
-	if err := c.tx.Conn.Run(`UPDATE rollups SET n = o.n FROM
+	if err := m.tx.Conn.Run(`UPDATE rollups SET n = o.n FROM
 		(SELECT step, at, row_number() OVER (PARTITION BY step ORDER BY at <= ?, at) n FROM rollups) o
-		WHERE o.step = rollups.step AND o.at = rollups.at`, c.opts.At); err != nil {
+		WHERE o.step = rollups.step AND o.at = rollups.at`, m.opts.At); err != nil {
 		return err
 	}
-	if err := c.tx.TrimRollups(time.Minute); err != nil {
+	if err := m.tx.TrimRollups(time.Minute); err != nil {
 		return err
 	}
-	return c.tx.TrimRollups(time.Hour)
+	return m.tx.TrimRollups(time.Hour)
 }

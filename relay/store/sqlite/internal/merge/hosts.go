@@ -12,61 +12,61 @@ import (
 )
 
 // mergeSenderLists takes over what targets said since of who may push to them.
-func (c *merger) mergeSenderLists() error {
-	return c.replaced.Conn.Query(func(r tables.Row) error {
+func (m *merger) mergeSenderLists() error {
+	return m.replaced.Conn.Query(func(r tables.Row) error {
 		l := store.SenderList{Target: r.Key(0), Senders: tables.UnpackKeys(r.Bytes(1)), IAT: r.Time(2), Record: r.Bytes(3), Sig: r.Text(4)}
-		if rotated, err := c.hasSuccessor(l.Target); rotated || err != nil {
+		if rotated, err := m.hasSuccessor(l.Target); rotated || err != nil {
 			return err
 		}
-		was, err := c.tx.SenderList(l.Target)
+		was, err := m.tx.SenderList(l.Target)
 		if err == nil && !l.IAT.After(was.IAT) {
 			return nil
 		}
 		if err != nil && !errors.Is(err, store.ErrNotFound) {
 			return err
 		}
-		c.result.SenderLists++
-		return c.tx.PutSenderList(l)
+		m.result.SenderLists++
+		return m.tx.PutSenderList(l)
 	}, "SELECT target_pubkey, senders, iat, record, sig FROM sender_lists")
 }
 
 // mergeEncKeys takes over newer v1 keys, which tell no time of their own: when they
 // were received has to do. The same key published again is no news.
-func (c *merger) mergeEncKeys() error {
-	return c.replaced.Conn.Query(func(r tables.Row) error {
+func (m *merger) mergeEncKeys() error {
+	return m.replaced.Conn.Query(func(r tables.Row) error {
 		host, k := r.Key(0), store.EncKey{EncPub: r.Text(2), Sig: r.Text(3), At: r.Time(4)}
-		if rotated, err := c.hasSuccessor(host); rotated || err != nil {
+		if rotated, err := m.hasSuccessor(host); rotated || err != nil {
 			return err
 		}
-		was, err := c.tx.EncKey(host)
-		if err == nil && (k.EncPub == was.EncPub && k.Sig == was.Sig || !c.descends && !k.At.After(was.At)) {
+		was, err := m.tx.EncKey(host)
+		if err == nil && (k.EncPub == was.EncPub && k.Sig == was.Sig || !m.descends && !k.At.After(was.At)) {
 			return nil
 		}
 		if err != nil && !errors.Is(err, store.ErrNotFound) {
 			return err
 		}
-		c.result.EncAds++
-		return c.tx.PutEncKey(host, r.Text(1), k)
+		m.result.EncAds++
+		return m.tx.PutEncKey(host, r.Text(1), k)
 	}, "SELECT host_pubkey, host_name, enc_pub, sig, at FROM enc_ads")
 }
 
 // mergeEncAds takes over newer v2 advertisements. A store that went on from the backup
 // has the newer one whatever its clock said; between others the signed times tell.
-func (c *merger) mergeEncAds() error {
-	return c.replaced.Conn.Query(func(r tables.Row) error {
+func (m *merger) mergeEncAds() error {
+	return m.replaced.Conn.Query(func(r tables.Row) error {
 		host, ad := r.Key(0), store.EncAd{Record: r.Bytes(1), Sig: r.Text(2), At: r.Time(3)}
-		if rotated, err := c.hasSuccessor(host); rotated || err != nil {
+		if rotated, err := m.hasSuccessor(host); rotated || err != nil {
 			return err
 		}
-		was, err := c.tx.EncAd(host)
-		if err == nil && (bytes.Equal(ad.Record, was.Record) && ad.Sig == was.Sig || !c.descends && !signedAfter(ad, was)) {
+		was, err := m.tx.EncAd(host)
+		if err == nil && (bytes.Equal(ad.Record, was.Record) && ad.Sig == was.Sig || !m.descends && !signedAfter(ad, was)) {
 			return nil
 		}
 		if err != nil && !errors.Is(err, store.ErrNotFound) {
 			return err
 		}
-		c.result.EncAdRecords++
-		return c.tx.PutEncAd(host, ad)
+		m.result.EncAdRecords++
+		return m.tx.PutEncAd(host, ad)
 	}, "SELECT host_pubkey, record, sig, at FROM enc_ad_records")
 }
 

@@ -119,48 +119,48 @@ func newMerger(c *tables.Conn, r Options, backupSchema int) *merger {
 
 // run merges into the file at path in one transaction, and checks the result. current
 // names the replaced store in errors.
-func (c *merger) run(ctx context.Context, path, current string) (Result, error) {
-	c.tx.Begin()
-	if err := c.tx.Conn.Run("BEGIN IMMEDIATE"); err != nil {
+func (m *merger) run(ctx context.Context, path, current string) (Result, error) {
+	m.tx.Begin()
+	if err := m.tx.Conn.Run("BEGIN IMMEDIATE"); err != nil {
 		return Result{}, err
 	}
-	if err := c.withContext(ctx, func() error { return c.mergeAll(ctx) }); err != nil {
-		if c.replacedSchema > 0 && c.replaced.Conn.Failed != nil && ctx.Err() == nil {
+	if err := m.withContext(ctx, func() error { return m.mergeAll(ctx) }); err != nil {
+		if m.replacedSchema > 0 && m.replaced.Conn.Failed != nil && ctx.Err() == nil {
 			err = tables.Tag(dbfile.TranslateError(err, current), ErrReplaced)
 		}
-		c.tx.Conn.Failed = nil
-		return Result{}, errors.Join(err, c.tx.Conn.Run("ROLLBACK"))
+		m.tx.Conn.Failed = nil
+		return Result{}, errors.Join(err, m.tx.Conn.Run("ROLLBACK"))
 	}
-	if err := c.tx.Conn.Run("COMMIT"); err != nil || !c.checksAfterCommit() {
-		return c.result, err
+	if err := m.tx.Conn.Run("COMMIT"); err != nil || !m.checksAfterCommit() {
+		return m.result, err
 	}
 	rows, err := dbfile.OpenImmutable(path)
 	if err != nil {
 		return Result{}, err
 	}
 	// SQLite tests CHECK constraints only on a connection that can write.
-	err = c.finishAfterCheck(ctx, dbfile.CheckParallel(ctx, c.tx.Conn, rows, 0))
-	return c.result, errors.Join(err, rows.Close())
+	err = m.finishAfterCheck(ctx, dbfile.CheckParallel(ctx, m.tx.Conn, rows, 0))
+	return m.result, errors.Join(err, rows.Close())
 }
 
 // checksAfterCommit reports whether no retry depends on rolling the merge back. A second
 // connection can only check what is committed.
-func (c *merger) checksAfterCommit() bool { return c.opts.Disposable && c.opts.Salvage == nil }
+func (m *merger) checksAfterCommit() bool { return m.opts.Disposable && m.opts.Salvage == nil }
 
 // finishAfterCheck sets the heartbeat if the check of the merged store found nothing.
-func (c *merger) finishAfterCheck(ctx context.Context, checkErr error) error {
+func (m *merger) finishAfterCheck(ctx context.Context, checkErr error) error {
 	if checkErr != nil {
 		err := fmt.Errorf("the restored store failed its integrity check: %w", checkErr)
-		if c.replacedSchema > 0 && errors.Is(err, tables.ErrDamaged) { // the backup was consistent before the merge
+		if m.replacedSchema > 0 && errors.Is(err, tables.ErrDamaged) { // the backup was consistent before the merge
 			err = tables.Tag(err, ErrReplaced)
 		}
 		return err
 	}
-	now := c.opts.At
-	if c.opts.Now != nil {
-		now = c.opts.Now()
+	now := m.opts.At
+	if m.opts.Now != nil {
+		now = m.opts.Now()
 	}
-	return errors.Join(store.AdvanceHeartbeat(c.tx, now), ctx.Err())
+	return errors.Join(store.AdvanceHeartbeat(m.tx, now), ctx.Err())
 }
 
 // merger is the work of one Run.
@@ -181,11 +181,11 @@ type merger struct {
 }
 
 // accessSources are the access records and then that of the replaced store.
-func (c *merger) accessSources() []Access {
-	if c.replacedAccess == nil {
-		return c.records
+func (m *merger) accessSources() []Access {
+	if m.replacedAccess == nil {
+		return m.records
 	}
-	return append(slices.Clone(c.records), *c.replacedAccess)
+	return append(slices.Clone(m.records), *m.replacedAccess)
 }
 
 // mergeSteps take over one subject each, in an order that matters: no number is
@@ -195,7 +195,7 @@ func (c *merger) accessSources() []Access {
 var mergeSteps = []struct {
 	what  string
 	since int
-	carry func(*merger) error
+	run   func(*merger) error
 }{
 	{"sequence floors", 1, (*merger).raiseSeqFloors},
 	{"revocations", 0, (*merger).mergeRevocations},
@@ -225,122 +225,122 @@ var mergeSteps = []struct {
 }
 
 // withContext runs fn, whose queries of either store end with ctx.
-func (c *merger) withContext(ctx context.Context, fn func() error) error {
-	if c.replacedSchema == 0 {
-		return c.tx.Conn.During(ctx, fn)
+func (m *merger) withContext(ctx context.Context, fn func() error) error {
+	if m.replacedSchema == 0 {
+		return m.tx.Conn.During(ctx, fn)
 	}
-	return c.tx.Conn.During(ctx, func() error { return c.replaced.Conn.During(ctx, fn) })
+	return m.tx.Conn.During(ctx, func() error { return m.replaced.Conn.During(ctx, fn) })
 }
 
 // readReplacedAccess reads the replaced store's access state and its relation to the backup.
-func (c *merger) readReplacedAccess() (err error) {
-	if c.replacedSchema == 0 {
+func (m *merger) readReplacedAccess() (err error) {
+	if m.replacedSchema == 0 {
 		return nil
 	}
-	a, err := ReadAccess(c.replaced)
+	a, err := ReadAccess(m.replaced)
 	if err != nil {
 		return err
 	}
-	if c.opts.Salvage.Lost("deny") {
+	if m.opts.Salvage.Lost("deny") {
 		// A lost row may have replaced a lifted one, or come from a list that must be taken again.
 		a.Lifted, a.DenyLists = nil, nil
 	}
-	c.replacedAccess = &a
-	c.descends, err = c.descendsFromBackup()
+	m.replacedAccess = &a
+	m.descends, err = m.descendsFromBackup()
 	return err
 }
 
 // replacedSupersedes reports whether a row that these tables of the replaced store lack was
 // deleted after the backup.
-func (c *merger) replacedSupersedes(tables ...string) bool {
-	return c.descends && !c.opts.Salvage.Lost(tables...)
+func (m *merger) replacedSupersedes(tables ...string) bool {
+	return m.descends && !m.opts.Salvage.Lost(tables...)
 }
 
-func (c *merger) mergeAll(ctx context.Context) (err error) {
-	if err := c.rebindBackup(); err != nil {
+func (m *merger) mergeAll(ctx context.Context) (err error) {
+	if err := m.rebindBackup(); err != nil {
 		return err
 	}
-	if err := c.readReplacedAccess(); err != nil {
+	if err := m.readReplacedAccess(); err != nil {
 		return err
 	}
-	if err := c.dropStaleRows(); err != nil {
+	if err := m.dropStaleRows(); err != nil {
 		return err
 	}
-	for _, k := range mergeSteps {
+	for _, step := range mergeSteps {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if c.replacedSchema < k.since {
+		if m.replacedSchema < step.since {
 			continue
 		}
-		if err := k.carry(c); err != nil {
-			return c.attributeError(fmt.Errorf("merge %s: %w", k.what, err))
+		if err := step.run(m); err != nil {
+			return m.attributeError(fmt.Errorf("merge %s: %w", step.what, err))
 		}
 	}
-	if c.opts.Salvage != nil {
-		c.result.Warnings = append(c.result.Warnings, c.opts.Salvage.Warnings()...)
+	if m.opts.Salvage != nil {
+		m.result.Warnings = append(m.result.Warnings, m.opts.Salvage.Warnings()...)
 	}
 	if err := tables.InOrder(
-		func() error { return c.tx.SetEpoch(c.opts.Epoch) },
-		c.endOpenRuns, c.setInitialState, c.reportRestore, c.tx.FlushCounters,
-		func() error { return dbfile.ClearChecksum(c.tx.Conn) },
+		func() error { return m.tx.SetEpoch(m.opts.Epoch) },
+		m.endOpenRuns, m.setInitialState, m.reportRestore, m.tx.FlushCounters,
+		func() error { return dbfile.ClearChecksum(m.tx.Conn) },
 	); err != nil {
 		return err
 	}
-	if c.checksAfterCommit() {
+	if m.checksAfterCommit() {
 		return ctx.Err()
 	}
-	return c.finishAfterCheck(ctx, dbfile.Check(c.tx.Conn, 0))
+	return m.finishAfterCheck(ctx, dbfile.Check(m.tx.Conn, 0))
 }
 
 // attributeError marks an error of carrying that what is carried is at fault for: it does
 // not fit, or cannot be decoded. A statement that failed is the fault of its own
 // store otherwise, and run knows those of the replaced one.
-func (c *merger) attributeError(err error) error {
-	if c.replacedSchema == 0 || c.replaced.Conn.Failed != nil || errors.Is(err, errBackup) {
+func (m *merger) attributeError(err error) error {
+	if m.replacedSchema == 0 || m.replaced.Conn.Failed != nil || errors.Is(err, errBackup) {
 		return err
 	}
 	rejected := []int{sqlite3.SQLITE_CONSTRAINT, sqlite3.SQLITE_MISMATCH, sqlite3.SQLITE_TOOBIG}
-	if failed := c.tx.Conn.Failed; failed != nil && !slices.Contains(rejected, sqlitefile.Code(failed)) {
+	if failed := m.tx.Conn.Failed; failed != nil && !slices.Contains(rejected, sqlitefile.Code(failed)) {
 		return err
 	}
 	return tables.Tag(tables.Tag(err, tables.ErrDamaged), ErrReplaced)
 }
 
 // setInitialState leaves the state a restored store starts with.
-func (c *merger) setInitialState() error {
-	if c.opts.Consume != "" {
-		paths, err := dbfile.RestoredPaths(c.tx.Reader)
+func (m *merger) setInitialState() error {
+	if m.opts.Consume != "" {
+		paths, err := dbfile.RestoredPaths(m.tx.Reader)
 		if err != nil {
 			return err
 		}
-		paths[c.opts.Consume] = c.opts.At.UTC()
-		if err := c.tx.SetJSON(dbfile.StateRestoredPaths, paths); err != nil {
+		paths[m.opts.Consume] = m.opts.At.UTC()
+		if err := m.tx.SetJSON(dbfile.StateRestoredPaths, paths); err != nil {
 			return err
 		}
 	}
-	if c.replacedSchema < 2 { // the issuer's keys may be out of date, but a clock jump may still apply
-		if err := c.tx.SetState(dbfile.StateIssuerKeys, nil); err != nil {
+	if m.replacedSchema < 2 { // the issuer's keys may be out of date, but a clock jump may still apply
+		if err := m.tx.SetState(dbfile.StateIssuerKeys, nil); err != nil {
 			return err
 		}
 	}
-	return c.tx.SetJSON(dbfile.StateJobRequest+"backup", "a restore")
+	return m.tx.SetJSON(dbfile.StateJobRequest+"backup", "a restore")
 }
 
 // reportRestore reads the final totals and lets the caller record the restore.
-func (c *merger) reportRestore() (err error) {
-	if c.result.After, err = c.tx.Totals(); err != nil {
+func (m *merger) reportRestore() (err error) {
+	if m.result.After, err = m.tx.Totals(); err != nil {
 		return err
 	}
-	return c.opts.Report(c.tx, c.result)
+	return m.opts.Report(m.tx, m.result)
 }
 
 // raiseSeqFloors keeps every sequence number above what either store handed out.
-func (c *merger) raiseSeqFloors() error {
-	return c.replaced.Conn.Query(func(r tables.Row) error {
-		raised, err := c.tx.RaiseNextSeq(r.Key(0), r.Int(1))
+func (m *merger) raiseSeqFloors() error {
+	return m.replaced.Conn.Query(func(r tables.Row) error {
+		raised, err := m.tx.RaiseNextSeq(r.Key(0), r.Int(1))
 		if raised {
-			c.result.SeqFloors++
+			m.result.SeqFloors++
 		}
 		return err
 	}, "SELECT target_pubkey, next_seq FROM seqs")
@@ -348,45 +348,45 @@ func (c *merger) raiseSeqFloors() error {
 
 // countNewerMail counts the items queued in the replaced store that the backup lacks. Their
 // senders must send them again. The relay's own notices do not count.
-func (c *merger) countNewerMail() error {
+func (m *merger) countNewerMail() error {
 	// A cancellable query costs a goroutine, so only the outer scan watches ctx.
-	ctx := c.tx.Conn.Context()
-	c.tx.Conn.Ctx = nil
-	defer func() { c.tx.Conn.Ctx = ctx }()
+	ctx := m.tx.Conn.Context()
+	m.tx.Conn.Ctx = nil
+	defer func() { m.tx.Conn.Ctx = ctx }()
 	count := func(r tables.Row) error {
 		key, accepted := tables.DedupKeyOf(r), r.Time(3)
-		if d, err := c.tx.DedupRow(key.Sender, key.ItemID, key.Target); err == nil && d.Seq != 0 && !accepted.After(d.AcceptedAt) {
+		if d, err := m.tx.DedupRow(key.Sender, key.ItemID, key.Target); err == nil && d.Seq != 0 && !accepted.After(d.AcceptedAt) {
 			return nil // the usual case: the backup has this item
 		}
-		d, acked, err := c.tx.FindAcked(key, c.tx.RecentKeys)
+		d, acked, err := m.tx.FindAcked(key, m.tx.RecentKeys)
 		if redelivered := acked && accepted.After(d.AcceptedAt); err == nil && (d.Seq == 0 || redelivered) {
-			c.result.NewerMail++
+			m.result.NewerMail++
 		}
 		return err
 	}
-	if c.opts.Salvage != nil {
-		return c.opts.Salvage.EachQueued(ctx, count)
+	if m.opts.Salvage != nil {
+		return m.opts.Salvage.EachQueued(ctx, count)
 	}
-	return c.replaced.Conn.Query(count, "SELECT sender_pubkey, item_id, target_pubkey, accepted_at FROM items WHERE kind <> ?", store.KindExpired)
+	return m.replaced.Conn.Query(count, "SELECT sender_pubkey, item_id, target_pubkey, accepted_at FROM items WHERE kind <> ?", store.KindExpired)
 }
 
 // inSavepoint undoes what fn did when it fails.
-func (c *merger) inSavepoint(fn func() error) error {
-	if err := c.tx.Conn.Run("SAVEPOINT attempt"); err != nil {
+func (m *merger) inSavepoint(fn func() error) error {
+	if err := m.tx.Conn.Run("SAVEPOINT attempt"); err != nil {
 		return err
 	}
-	err := c.tx.Call(fn)
-	if err != nil && c.tx.Conn.Failed == nil {
-		if e := c.tx.Conn.Run("ROLLBACK TO attempt"); e != nil {
+	err := m.tx.Call(fn)
+	if err != nil && m.tx.Conn.Failed == nil {
+		if e := m.tx.Conn.Run("ROLLBACK TO attempt"); e != nil {
 			return errors.Join(err, e)
 		}
 	}
-	if e := c.tx.Conn.Run("RELEASE attempt"); e != nil {
+	if e := m.tx.Conn.Run("RELEASE attempt"); e != nil {
 		return errors.Join(err, e)
 	}
 	return err
 }
 
-func (c *merger) addWarning(format string, args ...any) {
-	c.result.Warnings = append(c.result.Warnings, fmt.Sprintf(format, args...))
+func (m *merger) addWarning(format string, args ...any) {
+	m.result.Warnings = append(m.result.Warnings, fmt.Sprintf(format, args...))
 }

@@ -12,20 +12,20 @@ import (
 // mergeRevocations keeps every revoked key revoked. A key that was revoked by its
 // rotation is left to rotations, which moves its mail. If one source revoked a key
 // outright and another rotated it, the revocation wins.
-func (c *merger) mergeRevocations() error {
+func (m *merger) mergeRevocations() error {
 	rotatedAt := map[wire.PublicKey][]time.Time{}
-	for _, a := range c.accessSources() {
+	for _, a := range m.accessSources() {
 		for _, r := range a.Rotations {
 			rotatedAt[r.Old] = append(rotatedAt[r.Old], r.At)
 		}
 	}
-	for _, a := range c.accessSources() {
+	for _, a := range m.accessSources() {
 		for _, e := range a.Revoked {
 			if slices.ContainsFunc(rotatedAt[e.Key], e.RevokedAt.Equal) {
-				c.retired[e.Key] = e
+				m.retired[e.Key] = e
 				continue
 			}
-			if err := c.applyRevocation(e); err != nil {
+			if err := m.applyRevocation(e); err != nil {
 				return err
 			}
 		}
@@ -33,39 +33,39 @@ func (c *merger) mergeRevocations() error {
 	return nil
 }
 
-func (c *merger) applyRevocation(e store.Enrolment) error {
-	was, err := c.tx.Enrolment(e.Key)
+func (m *merger) applyRevocation(e store.Enrolment) error {
+	was, err := m.tx.Enrolment(e.Key)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
-		err = c.putRevoked(e)
+		err = m.putRevoked(e)
 	case err != nil:
 		return err
 	case was.Live():
-		_, err = c.tx.Revoke(e.Key, e.RevokedAt)
+		_, err = m.tx.Revoke(e.Key, e.RevokedAt)
 	default:
 		return nil
 	}
-	c.result.Revocations++
+	m.result.Revocations++
 	return err
 }
 
 // putRevoked records a revoked host that the backup does not know. The backup may
 // still have data of a purged key, if its host was forgotten at the time.
-func (c *merger) putRevoked(e store.Enrolment) error {
+func (m *merger) putRevoked(e store.Enrolment) error {
 	if e.Purged() {
 		e.AuthorizedBy = store.AuthorizedPurging
 	}
-	return c.tx.PutRevoked(e)
+	return m.tx.PutRevoked(e)
 }
 
 // mergeRotations applies those that the backup does not know. The sources are taken
 // together, so that each chain is applied from its start whichever has its links.
-func (c *merger) mergeRotations() error {
+func (m *merger) mergeRotations() error {
 	var todo []store.Rotation
 	seen := map[wire.PublicKey]bool{}
-	for _, a := range slices.Backward(c.accessSources()) { // if two disagree, the newer one wins
+	for _, a := range slices.Backward(m.accessSources()) { // if two disagree, the newer one wins
 		for _, r := range a.Rotations {
-			known, err := c.hasSuccessor(r.Old)
+			known, err := m.hasSuccessor(r.Old)
 			if err != nil {
 				return err
 			}
@@ -74,7 +74,7 @@ func (c *merger) mergeRotations() error {
 			}
 		}
 	}
-	published, err := c.publishedFromLiveKeys(todo)
+	published, err := m.publishedFromLiveKeys(todo)
 	if err != nil {
 		return err
 	}
@@ -89,10 +89,10 @@ func (c *merger) mergeRotations() error {
 		r := todo[i]
 		todo = slices.Delete(todo, i, i+1)
 		leading[r.New]--
-		if err := c.applyRotation(r); err != nil {
+		if err := m.applyRotation(r); err != nil {
 			return err
 		}
-		c.result.Rotations++
+		m.result.Rotations++
 	}
 	return nil
 }
@@ -100,79 +100,79 @@ func (c *merger) mergeRotations() error {
 // applyRotation brings one rotation into the restored store, as far as that knows the
 // host. The new key is enrolled only in place of an old key that was live: no
 // enrolment is carried.
-func (c *merger) applyRotation(r store.Rotation) error {
-	was, err := c.tx.Enrolment(r.Old)
+func (m *merger) applyRotation(r store.Rotation) error {
+	was, err := m.tx.Enrolment(r.Old)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
-		retired, ok := c.retired[r.Old]
+		retired, ok := m.retired[r.Old]
 		if !ok {
 			retired = store.Enrolment{Key: r.Old, Name: r.Name, EnrolledAt: r.At, RevokedAt: r.At}
 		}
-		if err := c.putRevoked(retired); err != nil {
+		if err := m.putRevoked(retired); err != nil {
 			return err
 		}
-		if err := c.tx.MoveLists(r.Old, r.New); err != nil { // others may have named it
+		if err := m.tx.MoveLists(r.Old, r.New); err != nil { // others may have named it
 			return err
 		}
-		return c.tx.RecordRotation(r)
+		return m.tx.RecordRotation(r)
 	case err != nil:
 		return err
 	case !was.Live(): // it ended in another way
-		c.revokedSuccessors = append(c.revokedSuccessors, r.New)
-		return c.tx.RecordRotation(r)
+		m.revokedSuccessors = append(m.revokedSuccessors, r.New)
+		return m.tx.RecordRotation(r)
 	}
-	err = c.inSavepoint(func() error { _, err := c.tx.Rotate(r); return err })
+	err = m.inSavepoint(func() error { _, err := m.tx.Rotate(r); return err })
 	if errors.Is(err, store.ErrNameTaken) {
-		c.addWarning("kept the rotation of %s to %s and moved its mail, but the name %q is taken in its account: the host must enrol again",
+		m.addWarning("kept the rotation of %s to %s and moved its mail, but the name %q is taken in its account: the host must enrol again",
 			r.Old.Fingerprint(), r.New.Fingerprint(), was.Name)
-		err = c.rotateWithoutEnrolling(r, was)
+		err = m.rotateWithoutEnrolling(r, was)
 	}
 	return err
 }
 
 // removeInheritedApprovals removes each approval that a rotation took from a revoked key, so that the
 // revocation wins on a relay that requires approval too.
-func (c *merger) removeInheritedApprovals() error {
-	for _, key := range c.revokedSuccessors {
-		key, err := c.tx.CurrentKey(key)
+func (m *merger) removeInheritedApprovals() error {
+	for _, key := range m.revokedSuccessors {
+		key, err := m.tx.CurrentKey(key)
 		if err != nil {
 			return err
 		}
-		n, err := c.tx.Conn.Exec(`UPDATE policies SET value = NULL, changed_at = max(?, changed_at + 1)
-			WHERE subject = ? AND kind = ? AND value ->> 'state' = ?`, c.opts.At, key.String(), store.PolicyAdmission, store.AdmissionApproved)
+		n, err := m.tx.Conn.Exec(`UPDATE policies SET value = NULL, changed_at = max(?, changed_at + 1)
+			WHERE subject = ? AND kind = ? AND value ->> 'state' = ?`, m.opts.At, key.String(), store.PolicyAdmission, store.AdmissionApproved)
 		if err != nil {
 			return err
 		}
 		if n > 0 {
-			c.addWarning("removed the approval of %s, because an earlier key of that host is revoked", key.Fingerprint())
+			m.addWarning("removed the approval of %s, because an earlier key of that host is revoked", key.Fingerprint())
 		}
 	}
 	return nil
 }
 
 // rotateWithoutEnrolling is a rotation that leaves the new key's enrolment as it is.
-func (c *merger) rotateWithoutEnrolling(r store.Rotation, was store.Enrolment) error {
-	account, err := c.tx.AccountOf(r.New)
+func (m *merger) rotateWithoutEnrolling(r store.Rotation, was store.Enrolment) error {
+	account, err := m.tx.AccountOf(r.New)
 	if err != nil {
 		return err
 	}
-	if _, err := c.tx.Revoke(r.Old, r.At); err != nil {
+	if _, err := m.tx.Revoke(r.Old, r.At); err != nil {
 		return err
 	}
-	if _, err := c.tx.MoveQueue(r.Old, r.New, was.Account, account); err != nil {
+	if _, err := m.tx.MoveQueue(r.Old, r.New, was.Account, account); err != nil {
 		return err
 	}
-	if err := c.tx.MoveLists(r.Old, r.New); err != nil {
+	if err := m.tx.MoveLists(r.Old, r.New); err != nil {
 		return err
 	}
-	return c.tx.RecordRotation(r)
+	return m.tx.RecordRotation(r)
 }
 
 // mergePublishedRotations merges the links that hosts published after the backup.
-func (c *merger) mergePublishedRotations() error {
-	for _, a := range c.accessSources() {
+func (m *merger) mergePublishedRotations() error {
+	for _, a := range m.accessSources() {
 		for _, p := range a.Published {
-			if err := c.tx.PublishRotations(p.Publisher, []store.Rotation{p.Rotation}); err != nil {
+			if err := m.tx.PublishRotations(p.Publisher, []store.Rotation{p.Rotation}); err != nil {
 				return err
 			}
 		}
@@ -184,9 +184,9 @@ func (c *merger) mergePublishedRotations() error {
 // live in the backup. A source has such links if its store did not know the host,
 // as when it started empty. They must be applied like recorded rotations: the host
 // cannot repeat a rotation once the merge has revoked the key it leads to.
-func (c *merger) publishedFromLiveKeys(recorded []store.Rotation) (links []store.Rotation, err error) {
+func (m *merger) publishedFromLiveKeys(recorded []store.Rotation) (links []store.Rotation, err error) {
 	all := slices.Clone(recorded)
-	for _, a := range c.accessSources() {
+	for _, a := range m.accessSources() {
 		for _, p := range a.Published {
 			if !p.OldEnrolled {
 				all = append(all, p.Rotation)
@@ -199,7 +199,7 @@ func (c *merger) publishedFromLiveKeys(recorded []store.Rotation) (links []store
 		if _, ok := next[r.Old]; ok {
 			continue
 		}
-		e, err := c.tx.Enrolment(r.Old)
+		e, err := m.tx.Enrolment(r.Old)
 		if err != nil && !errors.Is(err, store.ErrNotFound) {
 			return nil, err
 		}
@@ -223,6 +223,6 @@ func (c *merger) publishedFromLiveKeys(recorded []store.Rotation) (links []store
 }
 
 // hasSuccessor reports whether a key has a successor.
-func (c *merger) hasSuccessor(key wire.PublicKey) (bool, error) {
-	return c.tx.Conn.Exists("SELECT 1 FROM rotations WHERE old_pubkey = ?", key)
+func (m *merger) hasSuccessor(key wire.PublicKey) (bool, error) {
+	return m.tx.Conn.Exists("SELECT 1 FROM rotations WHERE old_pubkey = ?", key)
 }
