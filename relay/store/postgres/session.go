@@ -25,9 +25,9 @@ type session struct {
 
 	pg        *pgconn.PgConn // nil while closed
 	pooled    bool           // the server's session may change between transactions
-	server    []byte         // state.server once it is known, unless pooled: it is fixed for a connection
+	server    []byte         // writerRow.server once it is known, unless pooled: it is fixed for a connection
 	prepared  map[string]string
-	rewritten map[string]string // the results of rewrite
+	rewritten map[string]string // the results of rewriteQuery
 	nameCount int               // of statements and cursors
 
 	queue   []request

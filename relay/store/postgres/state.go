@@ -72,7 +72,7 @@ func (s *Store) checkState(st writerRow) error {
 	return checkKey(st.key, s.key)
 }
 
-// recordCommits raises Store.seen.
+// recordCommits raises Store.seenCommits.
 func (s *Store) recordCommits(commits int64) {
 	for seen := s.seenCommits.Load(); commits > seen && !s.seenCommits.CompareAndSwap(seen, commits); {
 		seen = s.seenCommits.Load()

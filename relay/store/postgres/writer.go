@@ -134,7 +134,7 @@ func failCalls(calls []*call, err error) {
 	}
 }
 
-// runInNewTx is finish in a new transaction.
+// runInNewTx is runAndCommit in a new transaction.
 func (w *writer) runInNewTx(calls []*call) error {
 	if err := w.begin(); err != nil {
 		failCalls(calls, err)

@@ -10,8 +10,12 @@
 //
 // The statements behind [store.Reader] and [store.Tx], the counters and the caches are
 // in the internal package tables, which the PostgreSQL store shares. This package has
-// the file, its schema, the connections and the transactions. Its file format is also
+// the file, the connections and the transactions. Its file format is also
 // the format of every backup.
+//
+// The internal package dbfile opens, migrates and checks a database file. The work on
+// closed files is in the internal packages merge (restores), salvage and pagefile (damaged
+// stores), rekey and tsimport.
 //
 // # Writes
 //

@@ -250,7 +250,7 @@ func (w *writer) awaitCall(wait time.Duration) *call {
 	}
 }
 
-// rerunCalls is group for calls that already had their turn.
+// rerunCalls runs calls again in a new transaction, and commits it.
 func (w *writer) rerunCalls(calls []*call) error {
 	if w.conn == nil {
 		return store.ErrFull

@@ -17,7 +17,7 @@ const (
 )
 
 // counters caches the rows that most writes change, and writes each once before a commit.
-// It records each row's value before the current call, so that revert can undo the call.
+// It records each row's value before the current call, so that revertCall can undo the call.
 type counters struct {
 	r        Reader
 	queues   map[wire.PublicKey]*counter[queueRow]
@@ -212,7 +212,7 @@ func (c *counters) subtractItems(target, sender wire.PublicKey, account string, 
 	return c.addUsage(target, sender, account, negateUsage(u), held)
 }
 
-// countHeld counts a queued item as held, and release does the reverse. Usage is unchanged.
+// countHeld counts a queued item as held, and countReleased does the reverse. Usage is unchanged.
 func (c *counters) countHeld(target wire.PublicKey, size int64) error {
 	q, err := c.loadQueue(target)
 	if err != nil {

@@ -15,7 +15,7 @@ var (
 	upsertTotals   = forManyRows(upsert("totals", "name", "name, value"))
 )
 
-// flush writes the changed counters. If a call flushes and then fails, revert also restores
+// flush writes the changed counters. If a call flushes and then fails, revertCall also restores
 // the stored values. Empty shares and accounts have no row.
 func (c *counters) flush() error {
 	db := c.r.Conn
@@ -122,7 +122,7 @@ func forManyRows(statement string) (list manyRows) {
 	return list
 }
 
-// rowBatch upserts rows with different keys: on SQLite at once, and otherwise in send.
+// rowBatch upserts rows with different keys: on SQLite at once, and otherwise in sendRows.
 type rowBatch struct {
 	conn       *Conn
 	statements manyRows

@@ -41,7 +41,7 @@ func (c *Conn) inSubquery(column, subquery string) string {
 	return column + c.byDialect(" IN ("+subquery+")", " = ANY (ARRAY("+subquery+"))")
 }
 
-// sqlMax and smaller return an expression for the maximum and minimum of two others.
+// sqlMax and sqlMin return an expression for the maximum and minimum of two others.
 func sqlMax(a, b string) string {
 	return "CASE WHEN " + a + " > " + b + " THEN " + a + " ELSE " + b + " END"
 }

@@ -3,7 +3,7 @@
 // [Conn], and begins and ends the transactions.
 //
 // Statements use SQLite's placeholders and may name an index with INDEXED BY; a [Remote]
-// rewrites both. The few that cannot be shared choose their text with Conn.pick.
+// rewrites both. The few that cannot be shared choose their text with Conn.byDialect.
 //
 // A [Tx] keeps counters and host lookups in memory between transactions. It buffers new
 // items, and writes each changed counter once, before the commit.

@@ -144,7 +144,7 @@ func (p *prefetched) invalidate(query string) {
 	}
 }
 
-// sendMaintained is Send for a caller that keeps c.ahead up to date.
+// sendMaintained is Send for a caller that keeps c.prefetched up to date.
 func (c *Conn) sendMaintained(query string, args ...any) error {
 	if p := c.prefetched; p != nil {
 		defer func(was bool) { p.maintained = was }(p.maintained)

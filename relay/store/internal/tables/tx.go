@@ -23,7 +23,7 @@ type Tx struct {
 
 var _ store.Tx = (*Tx)(nil)
 
-// NewTx returns a Tx on c. room returns the free bytes for new mail, and seqNow the lowest
+// NewTx returns a Tx on c. freeSpace returns the free bytes for new mail, and seqNow the lowest
 // sequence number that may be allocated.
 func NewTx(c *Conn, freeSpace, seqNow func() int64) *Tx {
 	t := &Tx{Reader: Reader{c}, freeSpace: freeSpace, seqNow: seqNow}

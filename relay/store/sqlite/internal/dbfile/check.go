@@ -21,7 +21,7 @@ func Check(c *tables.Conn, schema int) error {
 	return joinFaults(append(faults, more...), err)
 }
 
-// CheckParallel is check on two connections to the same database, one core each.
+// CheckParallel is Check on two connections to the same database, one core each.
 func CheckParallel(ctx context.Context, pages, rows *tables.Conn, schema int) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var faults, more []error

@@ -143,13 +143,13 @@ const ApplicationID = 0x4d425852
 // CheckHeader refuses what is not a database, or is another program's, by
 // the header alone: to open it for writing would turn it to a write-ahead log.
 // A header without our id may still be ours: that of a store whose first
-// commit stands in its log only. migrate looks at what SQLite sees.
+// commit stands in its log only. Migrate checks what SQLite sees.
 func CheckHeader(path string) error {
 	_, err := readHeader(path)
 	return err
 }
 
-// readHeader returns the header of a file that passes refuseForeign. It is zero for an empty file.
+// readHeader returns the header of a file that passes CheckHeader. It is zero for an empty file.
 func readHeader(path string) (h [100]byte, err error) {
 	f, err := os.Open(path) // the lock is ours and no connection is open yet
 	if err != nil {
@@ -182,7 +182,7 @@ func CheckFormat(path string) (h [100]byte, err error) {
 	return h, err
 }
 
-// checkNotTruncated is like refuseFormat, but also refuses a file that is shorter than its header says.
+// checkNotTruncated is like CheckFormat, but also refuses a file that is shorter than its header says.
 func checkNotTruncated(path string, size int64) error {
 	h, err := CheckFormat(path)
 	if err != nil {

@@ -21,7 +21,7 @@ import (
 // and halve the writes of a batch; the next size costs single items more than it saves.
 var NewFilePragmas = []string{fmt.Sprintf("PRAGMA page_size = %d", PageSize), "PRAGMA auto_vacuum = incremental"}
 
-// NewStorePragmas is newFile for a store that is served.
+// NewStorePragmas is NewFilePragmas for a store that is served.
 var NewStorePragmas = append(slices.Clone(NewFilePragmas), "PRAGMA journal_mode = wal")
 
 // PageSize is the page size of new stores, in bytes.

@@ -91,7 +91,7 @@ func Run(ctx context.Context, path, current string, r Options) (result Result, e
 			err = safefile.Sync(path)
 		}
 	}()
-	backup, _ := (tables.Reader{Conn: c}).Info() // migrate says what is wrong with it
+	backup, _ := (tables.Reader{Conn: c}).Info() // Migrate reports any error
 	c.Failed = nil
 	if err := dbfile.Migrate(c, dbfile.MigrateOptions{Now: func() time.Time { return r.At }}); err != nil {
 		return result, err
@@ -293,9 +293,9 @@ func (m *merger) mergeAll(ctx context.Context) (err error) {
 	return m.finishAfterCheck(ctx, dbfile.Check(m.tx.Conn, 0))
 }
 
-// attributeError marks an error of carrying that what is carried is at fault for: it does
-// not fit, or cannot be decoded. A statement that failed is the fault of its own
-// store otherwise, and run knows those of the replaced one.
+// attributeError marks err as damage of the replaced store if one of its rows cannot be
+// decoded or violates a constraint. Any other failed statement belongs to the store that
+// ran it, and run marks those of the replaced store.
 func (m *merger) attributeError(err error) error {
 	if m.replacedSchema == 0 || m.replaced.Conn.Failed != nil || errors.Is(err, errBackup) {
 		return err
