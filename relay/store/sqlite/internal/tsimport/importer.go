@@ -27,18 +27,16 @@ type importer struct {
 	step     func(string)
 	progress func(done int64)
 
-	rowsRead     int64 // rows read
-	names        map[wire.PublicKey]string
-	revoked      map[wire.PublicKey]bool
-	accounts     map[wire.PublicKey]string
-	seqs         map[wire.PublicKey]int64 // the next one
-	acked        map[wire.PublicKey]int64
-	accountUsage map[string]store.Usage // by account
+	rowsRead int64 // rows read
+	names    map[wire.PublicKey]string
+	revoked  map[wire.PublicKey]bool
+	seqs     map[wire.PublicKey]int64 // the next one
+	acked    map[wire.PublicKey]int64
 }
 
 func (i *importer) copyAll(m tsMeta) error {
-	i.names, i.accounts, i.revoked = map[wire.PublicKey]string{}, map[wire.PublicKey]string{}, map[wire.PublicKey]bool{}
-	i.seqs, i.acked, i.accountUsage = map[wire.PublicKey]int64{}, map[wire.PublicKey]int64{}, map[string]store.Usage{}
+	i.names, i.revoked = map[wire.PublicKey]string{}, map[wire.PublicKey]bool{}
+	i.seqs, i.acked = map[wire.PublicKey]int64{}, map[wire.PublicKey]int64{}
 	oldest := i.now
 	if err := tables.InOrder(
 		func() error { return i.copyEnrolments(&oldest) },
@@ -86,7 +84,6 @@ func (i *importer) copyTable(table string, n *int64, copy func(r *tsRow) error) 
 }
 
 func (i *importer) copyEnrolments(oldest *time.Time) error {
-	live := int64(0)
 	err := i.copyTable("enrolments", &i.result.Enrolments, func(r *tsRow) error {
 		e := store.Enrolment{Key: r.keyColumn("host_pubkey"), Name: r.textColumn("host_name"), OwnerFP: r.textColumn("owner_fp"), Account: r.labelColumn("account"),
 			Org: r.labelColumn("org"), AuthorizedBy: r.labelColumn("authorized_by"), EnrolledAt: r.timeColumn("enrolled_at"), RevokedAt: r.optionalTime("revoked_at")}
@@ -100,15 +97,10 @@ func (i *importer) copyEnrolments(oldest *time.Time) error {
 			return r.err
 		}
 		i.names[e.Key] = e.Name
-		if e.Account != "" {
-			i.accounts[e.Key] = e.Account
-		}
 		if e.EnrolledAt.Before(*oldest) {
 			*oldest = e.EnrolledAt
 		}
-		if e.Live() {
-			live++
-		} else {
+		if !e.Live() {
 			i.result.Revoked++
 			i.revoked[e.Key] = true
 		}
@@ -117,11 +109,7 @@ func (i *importer) copyEnrolments(oldest *time.Time) error {
 	if err != nil {
 		return err
 	}
-	return i.setTotal(tables.TotalEnrolments, live)
-}
-
-func (i *importer) setTotal(name string, n int64) error {
-	return i.tx.Conn.Run("UPDATE totals SET value = ? WHERE name = ?", n, name)
+	return i.tx.Conn.Run("UPDATE totals SET value = ? WHERE name = ?", i.result.Enrolments-i.result.Revoked, tables.TotalEnrolments)
 }
 
 // copyEncKeys copies the v1 sealing keys. One that its host did not sign stays behind:

@@ -1,46 +1,42 @@
 package tsimport
 
 import (
-	"errors"
 	"fmt"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// copyItems copies the queues, one after the other, and counts what each holds.
+// copyItems copies the queues one after the other, and counts their items.
 func (i *importer) copyItems() error {
-	q := queueTally{importer: i}
+	var target wire.PublicKey
 	err := i.copyTable("items", &i.result.Items, func(r *tsRow) error {
 		it := i.parseItem(r)
 		if r.err != nil {
 			return r.err
 		}
-		if err := q.addItem(it); err != nil {
+		if it.Target != target { // keep only one queue's counters in memory
+			if err := i.tx.FlushCounters(); err != nil {
+				return err
+			}
+			i.tx.Begin()
+			target = it.Target
+		}
+		if err := i.tx.Conn.Run("INSERT INTO items ("+tables.ItemColumns+", wire) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+			it.Target, it.Seq, it.Kind, it.ID, it.Sender, it.SenderHost, it.Hash, it.Size, it.AcceptedAt, it.ExpiresAt, it.Wire); err != nil {
 			return err
 		}
-		i.result.ItemBytes += it.Size
-		_, err := i.tx.Conn.Exec("INSERT INTO items ("+tables.ItemColumns+", wire) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
-			it.Target, it.Seq, it.Kind, it.ID, it.Sender, it.SenderHost, it.Hash, it.Size, it.AcceptedAt, it.ExpiresAt, it.Wire)
 		if r.index == 1 {
 			i.step("first item")
 		}
-		return err
+		i.result.ItemBytes += it.Size
+		return i.tx.Charge(it)
 	})
-	if err == nil {
-		err = q.writeCounters()
-	}
 	if err != nil {
 		return err
 	}
-	for account, u := range i.accountUsage {
-		if err := i.tx.Conn.Run("INSERT INTO accounts VALUES (?, ?, ?)", account, u.Items, u.Bytes); err != nil {
-			return err
-		}
-	}
-	return errors.Join(i.setTotal(tables.TotalItems, i.result.Items), i.setTotal(tables.TotalBytes, i.result.ItemBytes))
+	return i.tx.FlushCounters()
 }
 
 func (i *importer) parseItem(r *tsRow) store.Item {
@@ -72,45 +68,4 @@ func (i *importer) parseItem(r *tsRow) store.Item {
 		_ = r.reject("seq", fmt.Sprintf("already acknowledged: the queue is acked through %d", i.acked[it.Target]))
 	}
 	return it
-}
-
-// queueTally sums up one queue while its items go by.
-type queueTally struct {
-	importer *importer
-	target   wire.PublicKey
-	total    store.Usage
-	oldest   time.Time // when the first one was accepted
-	shares   map[wire.PublicKey]store.Usage
-}
-
-func (q *queueTally) addItem(it store.Item) error {
-	if it.Target != q.target {
-		if err := q.writeCounters(); err != nil {
-			return err
-		}
-		q.target, q.total, q.oldest, q.shares = it.Target, store.Usage{}, it.AcceptedAt, map[wire.PublicKey]store.Usage{}
-	}
-	one := store.Usage{Items: 1, Bytes: it.Size}
-	q.total, q.shares[it.Sender] = tables.AddUsage(q.total, one), tables.AddUsage(q.shares[it.Sender], one)
-	return nil
-}
-
-func (q *queueTally) writeCounters() error {
-	if q.total.Items == 0 {
-		return nil
-	}
-	c := q.importer.tx.Conn
-	if err := c.Run("UPDATE seqs SET items = ?, bytes = ?, mib = ?, oldest = ? WHERE target_pubkey = ?",
-		q.total.Items, q.total.Bytes, q.total.MiB(), q.oldest, q.target); err != nil {
-		return err
-	}
-	for sender, u := range q.shares {
-		if err := c.Run("INSERT INTO shares VALUES (?, ?, ?, ?)", q.target, sender, u.Items, u.Bytes); err != nil {
-			return err
-		}
-	}
-	if a := q.importer.accounts[q.target]; a != "" {
-		q.importer.accountUsage[a] = tables.AddUsage(q.importer.accountUsage[a], q.total)
-	}
-	return nil
 }
