@@ -67,6 +67,7 @@ var mayImport = map[string][]string{
 	"relay/safefile":                       {},
 	"relay/internal/migration":             {},
 	"relay/internal/sqlitefile":            {},
+	"relay/internal/sqlitec":               {},
 	"relay/internal/sqliteos":              {},
 	"relay/internal/storetx":               {"relay/store"},
 	"relay/internal/walvfs":                {},
@@ -78,7 +79,13 @@ var mayImport = map[string][]string{
 	"relay/store":                          {"relay/wire"},
 	"relay/store/owner":                    {},
 	"relay/store/storetest":                {"relay/store", "relay/wire"},
-	"relay/store/sqlite":                   {"relay/store", "relay/store/internal/dump", "relay/store/internal/tables", "relay/store/owner", "relay/wire"},
+	"relay/store/sqlite":                   {"relay/store", "relay/store/internal/dump", "relay/store/internal/tables", "relay/store/owner", "relay/store/sqlite/internal/dbfile", "relay/store/sqlite/internal/merge", "relay/store/sqlite/internal/rekey", "relay/store/sqlite/internal/salvage", "relay/store/sqlite/internal/tsimport", "relay/wire"},
+	"relay/store/sqlite/internal/dbfile":   {"relay/store", "relay/store/internal/tables", "relay/store/owner", "relay/wire"},
+	"relay/store/sqlite/internal/merge":    {"relay/store", "relay/store/internal/tables", "relay/store/sqlite/internal/dbfile", "relay/store/sqlite/internal/rekey", "relay/store/sqlite/internal/salvage", "relay/wire"},
+	"relay/store/sqlite/internal/pagefile": {"relay/store/internal/tables", "relay/store/sqlite/internal/dbfile"},
+	"relay/store/sqlite/internal/rekey":    {"relay/store", "relay/store/internal/tables", "relay/store/sqlite/internal/pagefile", "relay/wire"},
+	"relay/store/sqlite/internal/salvage":  {"relay/store", "relay/store/internal/tables", "relay/store/sqlite/internal/dbfile", "relay/store/sqlite/internal/pagefile", "relay/wire"},
+	"relay/store/sqlite/internal/tsimport": {"relay/store", "relay/store/internal/tables", "relay/store/owner", "relay/store/sqlite/internal/dbfile", "relay/wire"},
 	"relay/store/internal/dump":            {},
 	"relay/store/internal/tables":          {"relay/store", "relay/wire"},
 	"relay/store/postgres":                 {"relay/internal/pgdriver", "relay/store", "relay/store/internal/dump", "relay/store/internal/tables", "relay/store/sqlite", "relay/wire"},
@@ -108,7 +115,7 @@ var layers = [][]string{
 }
 
 // utilities are the packages that any other may import.
-var utilities = []string{"internal/capability", "relay/backoff", "relay/certfile", "relay/display", "relay/httpserve", "relay/input", "relay/internal/migration", "relay/internal/sqlitefile", "relay/internal/sqliteos", "relay/internal/walvfs", "relay/loopback", "relay/outbound", "relay/safefile"}
+var utilities = []string{"internal/capability", "relay/backoff", "relay/certfile", "relay/display", "relay/httpserve", "relay/input", "relay/internal/migration", "relay/internal/sqlitec", "relay/internal/sqlitefile", "relay/internal/sqliteos", "relay/internal/walvfs", "relay/loopback", "relay/outbound", "relay/safefile"}
 
 func TestImportsPointOneWay(t *testing.T) {
 	out, err := exec.Command("go", "list", "-f", "{{.ImportPath}} {{join .Imports \" \"}}", module+"...").Output()
