@@ -2,7 +2,6 @@ package host
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -143,7 +142,7 @@ func (e *examiner) refused(r *relayRow, row sessionRow, waiting int64) {
 	switch {
 	case r.state == relaySkew:
 		fix = "correct this host's clock or the relay's; this host's reads " + wire.FormatTime(e.now)
-	case strings.Contains(r.detail, "REVOKED"):
+	case r.cause == causeRevoked:
 		fix = "if this host was restored from a backup made before agentmbx rotate-key, restore the newest keys.json; otherwise " + fix
 	case row.reason == wire.ReasonRejected:
 		fix = "ask the relay's operator to approve this host" + own + "; an invite does not undo a rejection"
@@ -174,7 +173,7 @@ func (e *examiner) outOfUse(r *relayRow) {
 	if r.expected != "" {
 		text += "; " + pinned(r)
 	}
-	if fix := connectionFix(r.detail); fix != "" {
+	if fix := connectionFixes[r.cause]; fix != "" {
 		e.warn("relay", text, fix)
 		return
 	}

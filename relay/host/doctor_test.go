@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -217,4 +218,27 @@ func TestDoctorFindsThePinnedRelay(t *testing.T) {
 	otherKey(w)
 	alpha.tick()
 	hasCheck(t, alpha.doctor(), LevelFail, "relay", w.relay.key.Public().Fingerprint())
+}
+
+func TestDoctorRecognisesARevocationByItsCode(t *testing.T) {
+	w := newWorld(t)
+	alpha := w.host("alpha")
+	advisesRestore := func(response string) bool {
+		w.relay.on(http.MethodPost, "/v1/relay/enrol", refusing(http.StatusForbidden, response))
+		w.pass(time.Hour)
+		same(t, "state", alpha.tick().Relay.State, relayEnrolFailed)
+		return strings.Contains(alpha.doctor().String(), "restore the newest keys.json")
+	}
+	same(t, "with the code", advisesRestore(`{"error":"no","code":"REVOKED"}`), true)
+	same(t, "with the word in the text", advisesRestore(`{"error":"your licence is REVOKED","code":"OTHER"}`), false)
+}
+
+func TestDoctorsAdviceDoesNotDependOnTheStoredText(t *testing.T) {
+	w := newWorld(t)
+	alpha := w.host("alpha")
+	alpha.opts.RelayURL = strings.Replace(w.relay.url, "http:", "https:", 1)
+	alpha.reopen()
+	alpha.tick()
+	same(t, "rows", alpha.sql("UPDATE relays SET detail = 'reworded'"), 1)
+	hasCheck(t, alpha.doctor(), LevelWarn, "relay", "reworded", "does not serve HTTPS")
 }

@@ -146,7 +146,7 @@ func (h *Host) enrol(ctx context.Context, s *session, with *credential) error {
 
 // notTaken is a relay that refuses to enrol this host.
 func (h *Host) notTaken(status *relayclient.StatusError, with *credential) *trouble {
-	tr := &trouble{state: relayEnrolFailed, hold: true, detail: status.Error(), reason: status.ReasonCode}
+	tr := &trouble{state: relayEnrolFailed, hold: true, detail: status.Error(), cause: causeOf(status), reason: status.ReasonCode}
 	switch {
 	case status.ReasonCode == wire.ReasonPending, status.ReasonCode == wire.ReasonBadInvite:
 		tr.state, tr.hold, tr.wait = relayPending, false, approvalRetry

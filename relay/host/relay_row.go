@@ -50,6 +50,7 @@ type relayRow struct {
 	sendersFor       string
 	sendersIAT       int64
 	state, detail    string
+	cause            cause // stored in the table facts
 	stateAt, okAt    int64
 	holdUntil, holds int64
 }
@@ -59,9 +60,10 @@ func loadRelay(t *tx, url string) (*relayRow, error) {
 	r := &relayRow{url: url}
 	var key []byte
 	_, err := t.get(`SELECT key, pin_source, expected, served, epoch, position, acked, v1_cursor, enrolled, ad_at, ad_for,
-		senders_for, senders_iat, state, detail, state_at, ok_at, hold_until, holds FROM relays WHERE url = ?`, []any{url},
+		senders_for, senders_iat, state, detail, state_at, ok_at, hold_until, holds,
+		coalesce((SELECT value FROM facts WHERE name = 'cause ' || url), '') FROM relays WHERE url = ?`, []any{url},
 		&key, &r.pinSource, &r.expected, &r.served, &r.epoch, &r.position, &r.acked, &r.v1Cursor, &r.enrolled, &r.adAt, &r.adFor,
-		&r.sendersFor, &r.sendersIAT, &r.state, &r.detail, &r.stateAt, &r.okAt, &r.holdUntil, &r.holds)
+		&r.sendersFor, &r.sendersIAT, &r.state, &r.detail, &r.stateAt, &r.okAt, &r.holdUntil, &r.holds, &r.cause)
 	copy(r.key[:], key)
 	return r, err
 }
@@ -131,7 +133,7 @@ func (h *Host) noteState(ctx context.Context, url, state string, tr *trouble) er
 	}
 	ok := state == relayOK || state == relayV1
 	now := h.now()
-	if r.state == state && r.detail == detail && !tr.hold && tr.wait == 0 && r.holdUntil == 0 && (!ok || r.holds == 0 && 0 <= now.UnixMilli()-r.okAt && now.UnixMilli()-r.okAt < 30_000) {
+	if r.state == state && r.detail == detail && r.cause == tr.cause && !tr.hold && tr.wait == 0 && r.holdUntil == 0 && (!ok || r.holds == 0 && 0 <= now.UnixMilli()-r.okAt && now.UnixMilli()-r.okAt < 30_000) {
 		return nil
 	}
 	return h.db.write(ctx, func(t *tx) error {
@@ -155,6 +157,11 @@ func (h *Host) noteState(ctx context.Context, url, state string, tr *trouble) er
 		if tr.hold {
 			holds = r.holds + 1
 			until = t.now + holdFor(holds).Milliseconds()
+		}
+		if r.cause != tr.cause {
+			if _, err := t.exec("INSERT OR REPLACE INTO facts (name, value) VALUES ('cause ' || ?, ?)", url, string(tr.cause)); err != nil {
+				return err
+			}
 		}
 		_, err = t.exec("UPDATE relays SET state = ?, detail = ?, state_at = ?, ok_at = ?, hold_until = ?, holds = ? WHERE url = ?",
 			state, display.Line(detail), stateAt, okAt, until, holds, url)

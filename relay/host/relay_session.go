@@ -15,6 +15,7 @@ import (
 // state to show and why. With hold the relay is left alone for a while.
 type trouble struct {
 	state, detail string
+	cause         cause
 	hold          bool
 	wait          time.Duration // left alone for so long, however often
 	reason        string        // the relay's code of a refused token
@@ -64,7 +65,7 @@ func (h *Host) openSession(ctx context.Context, url string) (*session, error) {
 	}
 	// More than the whole wait is left when a wrong clock was set right since.
 	if left := r.holdUntil - h.now().UnixMilli(); left > 0 && left <= holdFor(max(r.holds, 1)).Milliseconds() {
-		return nil, &trouble{state: r.state, detail: r.detail, held: true}
+		return nil, &trouble{state: r.state, detail: r.detail, cause: r.cause, held: true}
 	}
 	s := &session{url: url, client: c, own: h.Key(), opened: h.now()}
 	caller := h.relayCaller()
@@ -144,17 +145,17 @@ func (h *Host) failed(err error, s *session) error {
 		case status.Code == codeOver && !s.enrolled:
 			return &trouble{state: relayOver, detail: "the account token for this session has expired"}
 		case !s.enrolled:
-			return &trouble{state: relayUnavailable, detail: "a signed request was rejected: " + status.Error()}
+			return &trouble{state: relayUnavailable, detail: "a signed request was rejected: " + status.Error(), cause: causeOf(err)}
 		}
 		if d := h.now().Sub(status.Date); !status.Date.IsZero() && (d > wire.HopSkew || d < -wire.HopSkew) {
 			return &trouble{state: relaySkew, hold: true,
 				detail: fmt.Sprintf("the relay's clock differs from this host's by %s: correct the clock that is wrong", d.Abs().Round(time.Second))}
 		}
-		return &trouble{state: relayRefused, hold: true, detail: "a signed request was rejected right after enrolment: " + status.Error()}
+		return &trouble{state: relayRefused, hold: true, detail: "a signed request was rejected right after enrolment: " + status.Error(), cause: causeOf(err)}
 	case errors.As(err, &status):
-		return &trouble{state: relayUnavailable, detail: status.Error()}
+		return &trouble{state: relayUnavailable, detail: status.Error(), cause: causeOf(err)}
 	case errors.Is(err, relayclient.ErrUnreachable):
-		return &trouble{state: relayDown, detail: err.Error()}
+		return &trouble{state: relayDown, detail: err.Error(), cause: causeOf(err)}
 	case errors.Is(err, relayclient.ErrBadAnswer):
 		return &trouble{state: relayBadAnswer, detail: err.Error()}
 	}

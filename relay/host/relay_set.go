@@ -65,7 +65,7 @@ func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) 
 	if proxyErr := outbound.Failure(err); proxyErr != nil {
 		out.Fix = proxyErr.Error()
 	} else if err != nil {
-		out.Fix = connectionFix(err.Error())
+		out.Fix = connectionFixes[causeOf(err)]
 	}
 	err = h.db.write(ctx, func(t *tx) error {
 		r, err := loadRelay(t, url)
