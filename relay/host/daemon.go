@@ -93,7 +93,8 @@ func (h *Host) Once(ctx context.Context) (total Report, err error) {
 		}
 		// The tick may have queued mail or receipts again, and the next run may be hours away.
 		due, err := h.anyDue(ctx)
-		if idle++; err != nil || !due || idle > 2 {
+		idle++
+		if err != nil || !due || idle > 2 {
 			return total, err
 		}
 	}

@@ -258,7 +258,8 @@ func TestDoctorReadsAgainWhenTheDatabaseMoved(t *testing.T) {
 	e := newExaminer(closedHome(t))
 	calls := 0
 	noError(t, e.readDB(context.Background(), filepath.Join(e.o.Home, dbFile), func(d *db) error {
-		if calls++; calls == 1 {
+		calls++
+		if calls == 1 {
 			h := must(Open(context.Background(), e.o))
 			must(h.NewPairToken(context.Background(), time.Minute))
 			noError(t, h.Close())

@@ -30,8 +30,10 @@ func (e *examiner) checkClock(t *tx) error {
 func (e *examiner) checkDaemon(t *tx) error {
 	var needed bool
 	_, err := t.get("SELECT EXISTS (SELECT 1 FROM peers) OR EXISTS (SELECT 1 FROM pair_tokens WHERE expires_at > ?)", []any{t.now}, &needed)
+	if err != nil || e.lockBad {
+		return err
+	}
 	switch {
-	case err != nil || e.lockBad:
 	case e.running:
 		e.ok("daemon", "running")
 	case needed:
@@ -39,7 +41,7 @@ func (e *examiner) checkDaemon(t *tx) error {
 	default:
 		e.info("daemon", "not running", runDaemon)
 	}
-	return err
+	return nil
 }
 
 // maxPeerLines is how many peers with trouble get a line of their own.
@@ -64,7 +66,8 @@ func (e *examiner) checkPeers(t *tx) error {
 	shown, more := 0, int64(0)
 	for _, p := range peers {
 		if p.adRefused != "" {
-			if shown++; shown > maxPeerLines {
+			shown++
+			if shown > maxPeerLines {
 				more++
 				continue
 			}
@@ -83,7 +86,8 @@ func (e *examiner) checkPeers(t *tx) error {
 			idle = append(idle, p.name)
 			continue
 		}
-		if shown++; shown > maxPeerLines {
+		shown++
+		if shown > maxPeerLines {
 			more++
 			continue
 		}
@@ -219,7 +223,8 @@ func (e *examiner) checkRotations(t *tx) error {
 		var name string
 		var at int64
 		err := scan(&name, &at)
-		if names = append(names, name); oldest == 0 || at < oldest {
+		names = append(names, name)
+		if oldest == 0 || at < oldest {
 			oldest = at
 		}
 		return err
@@ -240,11 +245,9 @@ func (e *examiner) checkRotations(t *tx) error {
 // checkStaged looks for a rotation that was begun.
 func (e *examiner) checkStaged() {
 	staged, err := readKeys(filepath.Join(e.o.Home, nextKeys))
-	switch {
-	case errors.Is(err, os.ErrNotExist):
-	case err == nil && (e.keys == nil || staged.follows(e.keys)):
+	if err == nil && (e.keys == nil || staged.follows(e.keys)) {
 		e.warn("rotation", "a key rotation was interrupted", "run agentmbx rotate-key to finish it")
-	default:
+	} else if !errors.Is(err, os.ErrNotExist) {
 		e.warn("rotation", nextKeys+" is not a valid rotation of "+keysFile, "move "+nextKeys+" away, then run agentmbx rotate-key")
 	}
 }

@@ -61,8 +61,10 @@ func (e *examiner) checkRelay(t *tx) error {
 	default:
 		e.outOfUse(r)
 	}
+	if !worked(r.state) {
+		return nil
+	}
 	switch age := e.now.Sub(e.at(r.okAt)); {
-	case !worked(r.state):
 	case e.running && age > passAge:
 		e.warn("relay-pass", "the daemon is running, but its last sync with the relay was "+e.ago(r.okAt), "check the daemon's log, then restart it")
 	case !e.running && age > passAgeOnce:

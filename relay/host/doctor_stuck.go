@@ -61,15 +61,17 @@ func (e *examiner) checkFaults(t *tx, q queue, noun string) error {
 
 func (e *examiner) checkReceiving(t *tx) error {
 	l, err := loadLink(t, relayURL(e.o, e.config))
+	if err != nil || l.failures < repeated {
+		return err
+	}
 	text := "mail could not be fetched from the relay " + e.lasts(l.behindSince)
 	switch {
-	case l.failures < repeated:
 	case l.pullError != "":
 		e.fail("receiving", text+": "+l.pullError, faultFixes[faultPush])
 	case e.now.Sub(e.at(l.behindSince)) >= outageGrace:
 		e.fail("receiving", text, faultFixes[faultSession])
 	}
-	return err
+	return nil
 }
 
 // checkFetched reports mail that a peer keeps fetching without confirming it,

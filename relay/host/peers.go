@@ -285,11 +285,12 @@ func firstWaiting(t *tx, fold string) (msgs []string, err error) {
 // countBySender counts messages by the mailbox they were sent from.
 func countBySender(t *tx, query, fold string) (counts map[string]int, err error) {
 	counts = map[string]int{}
-	return counts, t.each(query, []any{fold}, func(scan func(...any) error) error {
+	err = t.each(query, []any{fold}, func(scan func(...any) error) error {
 		var sender string
 		var n int
 		err := scan(&sender, &n)
 		counts[senderBox(sender)] += n
 		return err
 	})
+	return counts, err
 }

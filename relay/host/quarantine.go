@@ -215,7 +215,8 @@ func (h *Host) retryQuarantine(ctx context.Context) (accepted int, err error) {
 			for _, key := range keys {
 				found, err := column[int64](t, `SELECT id FROM quarantine WHERE sender = ? AND claims = ?
 					AND (reason = ? OR reason = ? AND retried_at = 0) ORDER BY id LIMIT ?`, key.String(), p.fold, notPaired, badSignature, maxRetries-len(ids))
-				if ids = append(ids, found...); err != nil || len(ids) == maxRetries {
+				ids = append(ids, found...)
+				if err != nil || len(ids) == maxRetries {
 					return err
 				}
 			}

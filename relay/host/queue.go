@@ -57,7 +57,8 @@ func (q queue) due(t *tx, take func(fold string, scan func(...any) error) error)
 		n := 0
 		for _, rows := range q.rows {
 			err := t.each(rows, []any{fold, t.now, share + 1 - n}, func(scan func(...any) error) error {
-				if n++; n > share || total == maxDue {
+				n++
+				if n > share || total == maxDue {
 					more = true
 					return nil
 				}

@@ -169,11 +169,10 @@ func (h *Host) localRecipients(t *tx, e wire.Envelope) (boxes []string, err erro
 	for _, to := range e.To {
 		name, host, at := wire.SplitAddress(to)
 		switch {
-		case at && wire.FoldName(host) == h.fold() && wire.ValidAgentName(name):
-			if !slices.Contains(p.local, name) {
+		case at:
+			if wire.FoldName(host) == h.fold() && wire.ValidAgentName(name) && !slices.Contains(p.local, name) {
 				p.local = append(p.local, name)
 			}
-		case at:
 		case to == "*":
 			err = p.addLocal(t, "SELECT name FROM mailboxes WHERE made AND name <> ? ORDER BY name", "")
 		case strings.HasPrefix(to, "role:"):

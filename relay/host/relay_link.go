@@ -91,7 +91,8 @@ func (h *Host) readLink(ctx context.Context, url string) (l link, err error) {
 func (h *Host) updateLink(ctx context.Context, url string, change func(*link)) error {
 	old, err := h.readLink(ctx, url)
 	next := old
-	if change(&next); err != nil || next == old {
+	change(&next)
+	if err != nil || next == old {
 		return err
 	}
 	return h.db.write(ctx, func(t *tx) error { return changeLink(t, url, change) })

@@ -64,14 +64,18 @@ func (h *Host) push(ctx context.Context, s *session, rows []row, receipts []owed
 		if err != nil {
 			return err
 		}
-		if parcels = rest; len(batch) == 0 {
+		parcels = rest
+		if len(batch) == 0 {
 			continue
 		}
 		cause, err := h.pushBatch(ctx, s, batch, report)
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case cause == nil:
+		}
+		if cause == nil {
+			continue
+		}
+		switch {
 		case !s.smallerMayWork(ctx, cause):
 			report.Failed += len(batch)
 			return h.failed(cause, s)
@@ -197,11 +201,9 @@ func (h *Host) pickParcels(ctx context.Context, rows []row, receipts []owed) (pa
 func takeTurns(parcels []parcel) {
 	turn, next := map[*row]int64{}, map[*peer]int64{}
 	for _, p := range parcels {
-		switch {
-		case p.mail == nil:
-		case p.mail.pushFailed && p.mail.size > smallRequest:
+		if p.mail != nil && p.mail.pushFailed && p.mail.size > smallRequest {
 			turn[p.mail] = maxDue + p.mail.size
-		default:
+		} else if p.mail != nil {
 			next[p.peer]++
 			turn[p.mail] = next[p.peer]
 		}
@@ -228,9 +230,7 @@ func (h *pusher) pack(ctx context.Context, parcels []parcel) (batch []parcel, si
 				former[p.mail] = old
 			}
 		}
-		switch n := len(p.item.Wire); {
-		case p.relayError != "":
-		case int64(n) > h.s.limits.MaxItemBytes:
+		if n := len(p.item.Wire); p.relayError == "" && int64(n) > h.s.limits.MaxItemBytes {
 			p.fail(faultItemSize, overLimit(n, h.s.limits.MaxItemBytes))
 		}
 		if p.relayError != "" {

@@ -148,13 +148,16 @@ func (h *Host) noteEpoch(ctx context.Context, s *session, before *relayRow, info
 	if err != nil {
 		return err
 	}
-	switch you := info.You; {
+	you := info.You
+	switch {
 	case r.epoch != info.Epoch:
 		return h.timeTravel(ctx, s.url, info.Epoch, "")
 	case you == nil || you.Key != h.Key():
+		return nil
 	case you.HeadSeq < min(before.position, r.position):
 		return h.timeTravel(ctx, s.url, info.Epoch, fmt.Sprintf("the relay's last sequence number is %d, but this host already received %d", you.HeadSeq, r.position))
-	case r.enrolled != h.enrolmentFor(s): // the position may be that of an earlier key
+	case r.enrolled != h.enrolmentFor(s):
+		return nil // the position may belong to an earlier key
 	case you.AckedThrough < min(before.acked, r.acked):
 		return h.timeTravel(ctx, s.url, info.Epoch, fmt.Sprintf("the relay lost this host's ack of item %d", r.acked))
 	case 0 < r.position && r.position < you.AckedThrough && you.AckedThrough <= you.HeadSeq:

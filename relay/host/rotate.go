@@ -244,7 +244,8 @@ func (h *Host) announceTo(ctx context.Context, fold string) error {
 			break
 		}
 		got, err := h.lan.Rotate(ctx, p.addr, chunk)
-		if results = append(results, got...); err != nil || len(got) != len(chunk) {
+		results = append(results, got...)
+		if err != nil || len(got) != len(chunk) {
 			break
 		}
 	}

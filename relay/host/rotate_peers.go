@@ -50,7 +50,8 @@ func (h *Host) lookUpRotations(ctx context.Context, s *session, force bool) erro
 				return err
 			}
 		}
-		if tries++; !more || tries == maxLookUps {
+		tries++
+		if !more || tries == maxLookUps {
 			offset, tries = offset+len(keys), 0
 		}
 	}

@@ -283,7 +283,8 @@ func (s *sim) replaceRelay() {
 	case "copied back with its epoch":
 		pick(s, s.backups...).copyBack()
 	default:
-		if r.stop(); how == "restored on a new volume" {
+		r.stop()
+		if how == "restored on a new volume" {
 			r.dir = s.t.TempDir()
 		}
 		r.restoreFile(pick(s, s.backups...).file)

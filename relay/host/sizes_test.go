@@ -31,7 +31,8 @@ func capRequests(limit int64, refuse middleware) middleware {
 func capResponses(limit int) middleware {
 	return func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		got := httptest.NewRecorder()
-		if relay.ServeHTTP(got, in); got.Body.Len() > limit {
+		relay.ServeHTTP(got, in)
+		if got.Body.Len() > limit {
 			hangUp(out)
 			return
 		}

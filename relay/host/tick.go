@@ -99,7 +99,8 @@ func (h *Host) anyDue(ctx context.Context) (due bool, err error) {
 	err = h.db.read(ctx, func(t *tx) error {
 		for _, q := range queues {
 			folds, err := q.hosts(t)
-			if due = len(folds) > 0; due || err != nil {
+			due = len(folds) > 0
+			if due || err != nil {
 				return err
 			}
 		}
