@@ -4,8 +4,6 @@ import (
 	"errors"
 	"net/http"
 	"strings"
-
-	"github.com/agentmbx/agentmbx/relay/host/lan"
 )
 
 // A fault is a kind of cause that stops mail, other than a peer being offline.
@@ -43,7 +41,6 @@ func (a *attempt) fail(f fault, reason string) { a.fault, a.relayError = f, reas
 
 // failure returns the fault and the reason to store after the LAN failed too.
 func (a *attempt) failure(cause error) (fault, string) {
-	status, refused := errors.AsType[*lan.StatusError](cause)
 	switch off := errors.Is(cause, errLANOff); {
 	case errors.Is(cause, errUnreadable), errors.Is(cause, errSeal):
 		return faultMessage, cause.Error()
@@ -53,7 +50,7 @@ func (a *attempt) failure(cause error) (fault, string) {
 		return faultNoRoute, cause.Error() + ", and no relay is set"
 	case a.relayError != "":
 		return a.fault, lanReason(cause) + "; " + a.relayError
-	case refused && status.Status == http.StatusUnauthorized:
+	case lanStatus(cause) == http.StatusUnauthorized:
 		return faultSender, lanReason(cause)
 	}
 	return noFault, lanReason(cause)
@@ -84,7 +81,7 @@ func refusalFault(refusal string) fault {
 // condition with one parameter, ?2.
 func retryNow(t *tx, where, arg string) error {
 	for _, q := range queues {
-		if _, err := t.exec("UPDATE "+q.table+" SET next_at = ?1 WHERE next_at > ?1 AND "+where, t.now, arg); err != nil {
+		if err := t.exec("UPDATE "+q.table+" SET next_at = ?1 WHERE next_at > ?1 AND "+where, t.now, arg); err != nil {
 			return err
 		}
 	}
@@ -95,8 +92,7 @@ func retryNow(t *tx, where, arg string) error {
 // that it has accepted an item for that peer.
 func peerIsBack(t *tx, folds map[string]bool) error {
 	for fold := range folds {
-		err := retryNow(t, "fault IN ('target', 'sender') AND fold = ?2", fold)
-		if err != nil {
+		if err := retryNow(t, "fault IN ('target', 'sender') AND fold = ?2", fold); err != nil {
 			return err
 		}
 	}

@@ -20,29 +20,16 @@ type Event struct {
 
 // audit writes an entry and drops the oldest one over the limit.
 func audit(t *tx, event, detail string) error {
-	if len(detail) > 500 {
-		detail = detail[:500]
-	}
-	if _, err := t.exec("INSERT INTO audit (at, event, detail) VALUES (?, ?, ?)", t.now, event, display.Line(detail)); err != nil {
+	if err := t.exec("INSERT INTO audit (at, event, detail) VALUES (?, ?, ?)", t.now, event, display.Line(cut(detail, 500))); err != nil {
 		return err
 	}
-	_, err := t.exec("DELETE FROM audit WHERE id <= (SELECT max(id) FROM audit) - ?", maxAudit)
-	return err
+	return t.exec("DELETE FROM audit WHERE id <= (SELECT max(id) FROM audit) - ?", maxAudit)
 }
 
 // Audit returns the newest entries, newest first; of one event, or of all for "".
 func (h *Host) Audit(ctx context.Context, event string, limit int) (events []Event, err error) {
-	events = []Event{}
-	err = h.db.read(ctx, func(t *tx) error {
-		return t.each(`SELECT at, event, detail FROM audit WHERE ?1 = '' OR event = ?1 ORDER BY id DESC LIMIT ?2`, []any{event, limit},
-			func(scan func(...any) error) error {
-				var e Event
-				var at int64
-				err := scan(&at, &e.Event, &e.Detail)
-				e.At = time.UnixMilli(at).UTC()
-				events = append(events, e)
-				return err
-			})
+	return readValue(ctx, h.db, func(t *tx) ([]Event, error) {
+		return collect(t, func(e *Event) []any { return []any{scanMillis(&e.At), &e.Event, &e.Detail} },
+			"SELECT at, event, detail FROM audit WHERE ?1 = '' OR event = ?1 ORDER BY id DESC LIMIT ?2", event, limit)
 	})
-	return events, err
 }

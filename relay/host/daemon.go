@@ -105,14 +105,10 @@ func (h *Host) Once(ctx context.Context) (total Report, err error) {
 func (r Report) plus(n Report) Report {
 	relay := n.Relay
 	relay.add(r.Relay)
-	relay.Accepted += r.Relay.Accepted
-	relay.Rejected += r.Relay.Rejected
-	relay.Failed += r.Relay.Failed
-	relay.ReceiptsSent += r.Relay.ReceiptsSent
 	return Report{
 		Relay:       relay,
-		LAN:         LANReport{r.LAN.Sent + n.LAN.Sent, r.LAN.Failed + n.LAN.Failed, r.LAN.Rejected + n.LAN.Rejected},
-		Receipts:    ReceiptReport{r.Receipts.Sent + n.Receipts.Sent, r.Receipts.Deferred + n.Receipts.Deferred},
+		LAN:         r.LAN.plus(n.LAN),
+		Receipts:    r.Receipts.plus(n.Receipts),
 		Unconfirmed: r.Unconfirmed + n.Unconfirmed, GivenUp: r.GivenUp + n.GivenUp, Retried: r.Retried + n.Retried,
 		More: n.More,
 	}
@@ -284,18 +280,11 @@ func (h *Host) noteLANAddr(ctx context.Context, addr string) error {
 	if err != nil || old == addr {
 		return err
 	}
-	return h.db.write(ctx, func(t *tx) error {
-		_, err := t.exec("INSERT INTO facts (name, value) VALUES ('lan_addr', ?1) ON CONFLICT (name) DO UPDATE SET value = ?1", addr)
-		return err
-	})
+	return h.db.write(ctx, func(t *tx) error { return setFact(t, "lan_addr", addr) })
 }
 
-func (h *Host) lanAddr(ctx context.Context) (addr string, err error) {
-	err = h.db.read(ctx, func(t *tx) error {
-		_, err := t.get("SELECT value FROM facts WHERE name = 'lan_addr'", nil, &addr)
-		return err
-	})
-	return addr, err
+func (h *Host) lanAddr(ctx context.Context) (string, error) {
+	return lookUp(ctx, h.db, fact, "lan_addr")
 }
 
 // lanNetwork makes an IPv4 address mean IPv4: as "tcp" 0.0.0.0 would be every

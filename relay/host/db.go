@@ -239,21 +239,44 @@ func (c *conn) prepare(query string) (*sql.Stmt, error) {
 
 // tx is a transaction. After a statement has failed every other one fails the
 // same way: SQLite may have rolled the whole of it back (a full disk does it),
-// and what follows would commit alone.
+// and what follows would commit alone. It is therefore safe to pass several
+// statements to cmp.Or or errors.Join.
 type tx struct {
 	c      *conn
 	now    int64 // milliseconds
 	failed error
 }
 
-// exec runs a statement and says how many rows it changed.
-func (t *tx) exec(query string, args ...any) (int64, error) {
+// prepare returns the prepared statement, or the error of an earlier one.
+func (t *tx) prepare(query string) (*sql.Stmt, error) {
 	if t.failed != nil {
-		return 0, t.failed
+		return nil, t.failed
 	}
 	st, err := t.c.prepare(query)
+	return st, t.fail(err)
+}
+
+// exec runs a statement.
+func (t *tx) exec(query string, args ...any) error {
+	_, err := t.execCount(query, args...)
+	return err
+}
+
+// execAll runs the statements in order, each with the same arguments.
+func (t *tx) execAll(queries []string, args ...any) error {
+	for _, query := range queries {
+		if err := t.exec(query, args...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// execCount runs a statement and returns the number of rows that it changed.
+func (t *tx) execCount(query string, args ...any) (int64, error) {
+	st, err := t.prepare(query)
 	if err != nil {
-		return 0, t.fail(err)
+		return 0, err
 	}
 	r, err := st.Exec(args...)
 	if err != nil {
@@ -264,31 +287,22 @@ func (t *tx) exec(query string, args ...any) (int64, error) {
 
 // get reads the first row of a query into dest and says whether there was one.
 func (t *tx) get(query string, args []any, dest ...any) (bool, error) {
-	if t.failed != nil {
-		return false, t.failed
-	}
-	st, err := t.c.prepare(query)
+	st, err := t.prepare(query)
 	if err != nil {
-		return false, t.fail(err)
+		return false, err
 	}
 	err = st.QueryRow(args...).Scan(dest...)
 	if errors.Is(err, sql.ErrNoRows) {
 		return false, nil
 	}
-	if err != nil {
-		return false, t.fail(err)
-	}
-	return true, nil
+	return err == nil, t.fail(err)
 }
 
 // each calls fn for every row of a query.
 func (t *tx) each(query string, args []any, fn func(scan func(dest ...any) error) error) (err error) {
-	if t.failed != nil {
-		return t.failed
-	}
-	st, err := t.c.prepare(query)
+	st, err := t.prepare(query)
 	if err != nil {
-		return t.fail(err)
+		return err
 	}
 	rows, err := st.Query(args...)
 	if err != nil {
@@ -308,30 +322,95 @@ func (t *tx) each(query string, args []any, fn func(scan func(dest ...any) error
 }
 
 // exists reports whether a query returns a row.
-func (t *tx) exists(query string, args ...any) (found bool, err error) {
-	_, err = t.get("SELECT EXISTS ("+query+")", args, &found)
-	return found, err
+func (t *tx) exists(query string, args ...any) (bool, error) {
+	return value[bool](t, "SELECT EXISTS ("+query+")", args...)
+}
+
+// value returns the only column of a query's first row, or the zero value if there is no row.
+func value[T any](t *tx, query string, args ...any) (v T, err error) {
+	_, err = t.get(query, args, &v)
+	return v, err
+}
+
+// collect returns a query's rows. columns lists where in a T each column is stored.
+// Without rows, the result is empty but not nil.
+func collect[T any](t *tx, columns func(*T) []any, query string, args ...any) ([]T, error) {
+	rows := []T{}
+	err := t.each(query, args, func(scan func(...any) error) error {
+		rows = append(rows, *new(T))
+		return scan(columns(&rows[len(rows)-1])...)
+	})
+	return rows, err
 }
 
 // column returns the values of a query with one column.
-func column[T any](t *tx, query string, args ...any) (values []T, err error) {
-	err = t.each(query, args, func(scan func(...any) error) error {
-		var v T
-		err := scan(&v)
-		values = append(values, v)
+func column[T any](t *tx, query string, args ...any) ([]T, error) {
+	values, err := collect(t, func(v *T) []any { return []any{v} }, query, args...)
+	if len(values) == 0 {
+		values = nil
+	}
+	return values, err
+}
+
+// scanMillis returns a scan destination that converts stored milliseconds to a time in UTC.
+func scanMillis(t *time.Time) sql.Scanner { return (*millis)(t) }
+
+type millis time.Time
+
+func (m *millis) Scan(src any) error {
+	ms, ok := src.(int64)
+	if !ok {
+		return fmt.Errorf("a time has the type %T", src)
+	}
+	*m = millis(time.UnixMilli(ms).UTC())
+	return nil
+}
+
+// keyColumn is a scan destination for the bytes of a key. NULL leaves them unchanged.
+type keyColumn []byte
+
+// Scan implements sql.Scanner.
+func (k keyColumn) Scan(src any) error {
+	b, ok := src.([]byte)
+	if !ok && src != nil {
+		return fmt.Errorf("a key has the type %T", src)
+	}
+	copy(k, b)
+	return nil
+}
+
+// readValue is like db.read for a function that returns a value.
+func readValue[T any](ctx context.Context, d *db, fn func(t *tx) (T, error)) (v T, err error) {
+	err = d.read(ctx, func(t *tx) (err error) {
+		v, err = fn(t)
 		return err
 	})
-	return values, err
+	return v, err
+}
+
+// writeValue is like db.write for a function that returns a value.
+func writeValue[T any](ctx context.Context, d *db, fn func(t *tx) (T, error)) (v T, err error) {
+	err = d.write(ctx, func(t *tx) (err error) {
+		v, err = fn(t)
+		return err
+	})
+	return v, err
+}
+
+// lookUp calls a function that loads a row by its key, in a read transaction of its own.
+func lookUp[T any](ctx context.Context, d *db, load func(t *tx, key string) (T, error), key string) (T, error) {
+	return readValue(ctx, d, func(t *tx) (T, error) { return load(t, key) })
+}
+
+// exec runs one statement in a write transaction of its own.
+func (d *db) exec(ctx context.Context, query string, args ...any) error {
+	return d.write(ctx, func(t *tx) error { return t.exec(query, args...) })
 }
 
 // writeIf runs fn as write does, but only if needed reports work for it. An idle
 // host then takes no write lock.
 func (d *db) writeIf(ctx context.Context, needed func(t *tx) (bool, error), fn func(t *tx) error) error {
-	work := false
-	err := d.read(ctx, func(t *tx) (err error) {
-		work, err = needed(t)
-		return err
-	})
+	work, err := readValue(ctx, d, needed)
 	if err != nil || !work {
 		return err
 	}
@@ -347,41 +426,35 @@ func (t *tx) fail(err error) error {
 // savepoint runs fn so that its failure undoes its own work only. An error
 // that SQLite answered by rolling back everything stays the transaction's.
 func (t *tx) savepoint(fn func() error) error {
-	if _, err := t.exec("SAVEPOINT item"); err != nil {
+	if err := t.exec("SAVEPOINT item"); err != nil {
 		return err
 	}
 	err := fn()
+	err = cmp.Or(err, t.failed)
 	if err == nil {
-		err = t.failed
-	}
-	if err == nil {
-		_, err = t.exec("RELEASE item")
-		return err
+		return t.exec("RELEASE item")
 	}
 	failed := t.failed
 	t.failed = nil
-	if _, back := t.exec("ROLLBACK TO item"); back != nil {
+	if back := t.exec("ROLLBACK TO item"); back != nil {
 		t.failed = errors.Join(failed, back)
 		return t.failed
 	}
-	_, back := t.exec("RELEASE item")
-	return errors.Join(err, back)
+	return errors.Join(err, t.exec("RELEASE item"))
 }
 
 // check looks for damage.
 func (d *db) check(ctx context.Context) error {
 	return d.read(ctx, func(t *tx) error {
-		var word string
 		failedReads := sqliteos.FailedReads()
-		if _, err := t.get("PRAGMA quick_check(1)", nil, &word); err != nil {
+		word, err := value[string](t, "PRAGMA quick_check(1)")
+		if err != nil || word == "ok" {
 			return err
 		}
-		if word != "ok" && sqliteos.FailedReads() != failedReads {
+		if sqliteos.FailedReads() != failedReads {
 			return errors.New("host.db could not be checked: I/O error, check the disk")
-		} else if word != "ok" {
-			return ErrDamagedDB
 		}
-		return nil
+		return ErrDamagedDB
 	})
 }
 
@@ -398,3 +471,13 @@ func dbError(err error) error {
 
 // isConstraint reports an error that the data itself caused.
 func isConstraint(err error) bool { return sqlitefile.Code(err) == sqlite3.SQLITE_CONSTRAINT }
+
+// fact returns a value from the table facts, or "" if it is not set.
+func fact(t *tx, name string) (string, error) {
+	return value[string](t, "SELECT value FROM facts WHERE name = ?", name)
+}
+
+// setFact stores a value in the table facts.
+func setFact(t *tx, name string, value any) error {
+	return t.exec("INSERT INTO facts (name, value) VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET value = ?2", name, value)
+}

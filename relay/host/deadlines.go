@@ -30,9 +30,8 @@ func (h *Host) extendOverdue(ctx context.Context) error {
 		err := h.db.writeIf(ctx, func(t *tx) (bool, error) {
 			return t.exists("SELECT 1 FROM "+q.table+where, t.now)
 		}, func(t *tx) error {
-			_, err := t.exec("UPDATE "+q.table+" SET queued_at = ?1 - ?2, next_at = ?1, attempts = 0, extensions = extensions + 1"+where,
+			return t.exec("UPDATE "+q.table+" SET queued_at = ?1 - ?2, next_at = ?1, attempts = 0, extensions = extensions + 1"+where,
 				t.now, lastHourAge.Milliseconds())
-			return err
 		})
 		if err != nil {
 			return err
@@ -95,7 +94,7 @@ var futureRows = []struct {
 
 func backToNow(t *tx) error {
 	for _, f := range futureRows {
-		if _, err := t.exec("UPDATE "+f.table+" SET "+f.set+" WHERE "+f.where, t.now, f.ahead.Milliseconds()); err != nil {
+		if err := t.exec("UPDATE "+f.table+" SET "+f.set+" WHERE "+f.where, t.now, f.ahead.Milliseconds()); err != nil {
 			return err
 		}
 	}

@@ -65,11 +65,7 @@ type examiner struct {
 }
 
 func newExaminer(o Options) *examiner {
-	now := time.Now
-	if o.Now != nil {
-		now = o.Now
-	}
-	return &examiner{o: o, now: now(), free: safefile.Free, writable: mayWrite}
+	return &examiner{o: o, now: o.clock()(), free: safefile.Free, writable: mayWrite}
 }
 
 func (e *examiner) examine(ctx context.Context) Diagnosis {

@@ -49,10 +49,9 @@ func (e *examiner) checkHome() bool {
 		e.fail("home", dir+" has no "+configFile, "restore it from a backup, or run agentmbx init --name with this host's name, which keeps the existing keys and mail")
 		return true
 	}
-	if !e.mayWrite("home", dir) {
-		return true
+	if e.mayWrite("home", dir) {
+		e.ok("home", dir)
 	}
-	e.ok("home", dir)
 	return true
 }
 

@@ -14,10 +14,9 @@ import (
 // checkClock looks for what this host stored at a time that has not come yet:
 // its clock was ahead then, or is behind now.
 func (e *examiner) checkClock(t *tx) error {
-	var latest int64
-	_, err := t.get(`SELECT max((SELECT coalesce(max(at), 0) FROM messages), (SELECT coalesce(max(at), 0) FROM audit),
+	latest, err := value[int64](t, `SELECT max((SELECT coalesce(max(at), 0) FROM messages), (SELECT coalesce(max(at), 0) FROM audit),
 		(SELECT coalesce(max(queued_at), 0) FROM outbox), (SELECT coalesce(max(max(seen_at, paired_at)), 0) FROM peers),
-		(SELECT coalesce(max(max(state_at, ok_at)), 0) FROM relays), (SELECT coalesce(max(state_at), 0) FROM relay_sent))`, nil, &latest)
+		(SELECT coalesce(max(max(state_at, ok_at)), 0) FROM relays), (SELECT coalesce(max(state_at), 0) FROM relay_sent))`)
 	if ahead := e.at(latest).Sub(e.now); err == nil && ahead > wire.MaxAhead {
 		e.warn("clock", "the clock has moved backwards: host.db has entries dated "+display.Approx(ahead)+" in the future",
 			fmt.Sprintf("check the clock, which reads %s; if it is correct, queued mail resumes by %s", wire.FormatTime(e.now), wire.FormatTime(e.at(latest))))
@@ -28,8 +27,7 @@ func (e *examiner) checkClock(t *tx) error {
 // checkDaemon says whether mail moves at all. A host that has nobody to write
 // to does not need a daemon yet.
 func (e *examiner) checkDaemon(t *tx) error {
-	var needed bool
-	_, err := t.get("SELECT EXISTS (SELECT 1 FROM peers) OR EXISTS (SELECT 1 FROM pair_tokens WHERE expires_at > ?)", []any{t.now}, &needed)
+	needed, err := value[bool](t, "SELECT EXISTS (SELECT 1 FROM peers) OR EXISTS (SELECT 1 FROM pair_tokens WHERE expires_at > ?)", t.now)
 	if err != nil || e.lockBad {
 		return err
 	}
@@ -57,44 +55,41 @@ func (e *examiner) checkPeers(t *tx) error {
 		e.info("peers", "no host is paired", "run agentmbx pair here, then agentmbx join on the other machine")
 		return nil
 	}
-	e.ok("peers", display.Plural(int64(len(peers)), "host")+" paired")
+	e.ok("peers", display.Plural(len(peers), "host")+" paired")
 	if len(peers) > wire.MaxSenders && relayURL(e.o, e.config) != "" {
 		e.warn("peers", fmt.Sprintf("over %d hosts are paired: no sender list is published, so any host enrolled at the relay can send mail to this one", wire.MaxSenders),
 			"remove unused peers: agentmbx peers remove NAME")
 	}
 	var idle []string
-	shown, more := 0, int64(0)
+	var warnings []Check
 	for _, p := range peers {
 		if p.adRefused != "" {
-			shown++
-			if shown > maxPeerLines {
-				more++
-				continue
-			}
-			e.warn("sealing-key", fmt.Sprintf("rejected the encryption key that the relay has for %s: %s", p.name, p.adRefused),
-				"mail for "+p.name+" stays queued until its daemon publishes a valid key or connects over the LAN")
+			warnings = append(warnings, Check{
+				Text: fmt.Sprintf("rejected the encryption key that the relay has for %s: %s", p.name, p.adRefused),
+				Fix:  "mail for " + p.name + " stays queued until its daemon publishes a valid key or connects over the LAN",
+			})
 			continue
 		}
 		if !p.enc.IsZero() || !p.adKey.IsZero() {
 			continue
 		}
-		var n int64
-		if _, err := t.get("SELECT count(*) FROM outbox WHERE fold = ? AND error <> ''", []any{p.fold}, &n); err != nil {
+		n, err := value[int64](t, "SELECT count(*) FROM outbox WHERE fold = ? AND error <> ''", p.fold)
+		if err != nil {
 			return err
 		}
 		if n == 0 {
 			idle = append(idle, p.name)
 			continue
 		}
-		shown++
-		if shown > maxPeerLines {
-			more++
-			continue
-		}
-		e.warn("sealing-key", fmt.Sprintf("%s for %s, whose encryption key is not known yet", waits(n, "message"), p.name),
-			"start the daemon on that host; it must be on the same LAN or use the same relay")
+		warnings = append(warnings, Check{
+			Text: fmt.Sprintf("%s for %s, whose encryption key is not known yet", waits(n, "message"), p.name),
+			Fix:  "start the daemon on that host; it must be on the same LAN or use the same relay",
+		})
 	}
-	if more > 0 {
+	for _, w := range warnings[:min(len(warnings), maxPeerLines)] {
+		e.warn("sealing-key", w.Text, w.Fix)
+	}
+	if more := len(warnings) - maxPeerLines; more > 0 {
 		e.warn("sealing-key", "no usable encryption key for "+display.Plural(more, "more peer"), "run agentmbx peers --json and check enc_key and enc_ad_refused")
 	}
 	if len(idle) > 0 {
@@ -179,8 +174,7 @@ func (e *examiner) checkRotations(t *tx) error {
 			if err != nil {
 				return err
 			}
-			var one int
-			known, err := t.get("SELECT 1 FROM rotations WHERE new_key = ?", []any{r.NewPub[:]}, &one)
+			known, err := hasRotation(t, r.NewPub)
 			if err != nil {
 				return err
 			}
@@ -203,21 +197,16 @@ func (e *examiner) checkRotations(t *tx) error {
 			e.warn("rotation", "the relay has not accepted this host's new key yet", e.nextPass())
 		}
 	}
-	var names, refusing []string
-	var oldest int64
-	err := t.each("SELECT coalesce(p.name, q.fold), q.refused FROM rotation_peers q LEFT JOIN peers p ON p.fold = q.fold WHERE q.refused <> '' GROUP BY q.fold ORDER BY q.fold", nil,
-		func(scan func(...any) error) error {
-			var name, why string
-			err := scan(&name, &why)
-			refusing = append(refusing, name+" ("+why+")")
-			return err
-		})
+	refusing, err := column[string](t, `SELECT coalesce(p.name, q.fold) || ' (' || q.refused || ')' FROM rotation_peers q LEFT JOIN peers p ON p.fold = q.fold
+		WHERE q.refused <> '' GROUP BY q.fold ORDER BY q.fold`)
 	if err != nil {
 		return err
 	}
 	if len(refusing) > 0 {
 		e.warn("rotation", "this host's new key was rejected by "+few(refusing), "pair again: remove the peer on both sides with agentmbx peers remove, then agentmbx pair and join")
 	}
+	var names []string
+	var oldest int64
 	err = t.each(`SELECT coalesce(p.name, q.fold), min(r.at) FROM rotation_peers q JOIN rotations r ON r.new_key = q.new_key LEFT JOIN peers p ON p.fold = q.fold
 		WHERE q.refused = '' GROUP BY q.fold ORDER BY q.fold`, nil, func(scan func(...any) error) error {
 		var name string

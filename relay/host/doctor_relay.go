@@ -198,10 +198,9 @@ func (e *examiner) outOfUse(r *relayRow) {
 
 // waitsForRelay counts the mail that the relay should take: what the LAN has
 // failed at, or has no way for.
-func waitsForRelay(t *tx) (n int64, err error) {
-	_, err = t.get(`SELECT count(*) FROM outbox o JOIN peers p ON p.fold = o.fold
-		WHERE o.attempts >= ? OR o.state = 'repush' OR p.addr = '' OR p.lan_failures > 0`, []any{relayAfter}, &n)
-	return n, err
+func waitsForRelay(t *tx) (int64, error) {
+	return value[int64](t, `SELECT count(*) FROM outbox o JOIN peers p ON p.fold = o.fold
+		WHERE o.attempts >= ? OR o.state = 'repush' OR p.addr = '' OR p.lan_failures > 0`, relayAfter)
 }
 
 // checkHeld counts what the relay has taken and what became of the rest.

@@ -139,9 +139,8 @@ func peersWithUnknownKeys(t *tx) (names []string, err error) {
 
 // checkUndelivered reports the failed mail that checkHeld does not cover.
 func (e *examiner) checkUndelivered(t *tx) error {
-	var n int64
-	_, err := t.get(`SELECT count(DISTINCT msg) FROM routes r LEFT JOIN relay_sent s USING (msg, fold)
-		WHERE r.state IN ('undelivered', 'unconfirmed') AND r.at > ? AND coalesce(s.state, 'settled') = 'settled'`, []any{e.now.Add(-reportFor).UnixMilli()}, &n)
+	n, err := value[int64](t, `SELECT count(DISTINCT msg) FROM routes r LEFT JOIN relay_sent s USING (msg, fold)
+		WHERE r.state IN ('undelivered', 'unconfirmed') AND r.at > ? AND coalesce(s.state, 'settled') = 'settled'`, e.now.Add(-reportFor).UnixMilli())
 	if n > 0 {
 		e.warn("sending", display.Plural(n, "message")+" not delivered in the last 30 days", "agentmbx sent shows the cause; fix it and send again")
 	}

@@ -136,11 +136,11 @@ func FuzzItem(f *testing.F) {
 				noError(t, err)
 				after, err := contents(x)
 				noError(t, err)
+				rejected := result != resultAccepted && result != resultDuplicate && result != resultStale
 				switch {
-				case result == resultAccepted, result == resultDuplicate, result == resultStale:
-				case !strings.HasPrefix(result, "rejected:"):
+				case rejected && !strings.HasPrefix(result, "rejected:"):
 					t.Fatalf("%s: got %q; want a word of the protocol", what, result)
-				case before != after:
+				case rejected && before != after:
 					t.Fatalf("%s: %q left something: %s, then %s", what, result, before, after)
 				}
 				if what == "notice" || what == "receipt" {

@@ -14,9 +14,8 @@ func handedOver(t *tx, msg, fold string) error {
 // scheduleHandover sets the next resend of the routes that match where. The wait
 // is the message's age, so it doubles. ?1 is the current time, and args start at ?2.
 func scheduleHandover(t *tx, where string, args ...any) error {
-	_, err := t.exec(fmt.Sprintf("UPDATE routes SET resend_at = (SELECT iif(?1 - m.at < %d, ?1 + min(max(?1 - m.at, %d), %d), 0) FROM messages m WHERE m.id = msg) WHERE %s",
+	return t.exec(fmt.Sprintf("UPDATE routes SET resend_at = (SELECT iif(?1 - m.at < %d, ?1 + min(max(?1 - m.at, %d), %d), 0) FROM messages m WHERE m.id = msg) WHERE %s",
 		redeliverFor.Milliseconds(), firstResend.Milliseconds(), maxResend.Milliseconds(), where), append([]any{t.now}, args...)...)
-	return err
 }
 
 const handoverDue = "state = 'handed-over' AND resend_at > 0 AND resend_at <= "
@@ -25,7 +24,7 @@ const handoverDue = "state = 'handed-over' AND resend_at > 0 AND resend_at <= "
 // for name@host is sure to get one. A peer that has never sent a receipt may be
 // too old for them, so it is tried for a shorter time.
 func resendHandedOver(t *tx, through int64) error {
-	_, err := t.exec(`INSERT OR IGNORE INTO outbox (msg, fold, queued_at, next_at) SELECT msg, fold, ?1, ?1 FROM routes WHERE `+handoverDue+`?2
+	err := t.exec(`INSERT OR IGNORE INTO outbox (msg, fold, queued_at, next_at) SELECT msg, fold, ?1, ?1 FROM routes WHERE `+handoverDue+`?2
 		AND instr(recipients, '@') AND (SELECT at FROM messages WHERE id = msg) > ?1 - (SELECT iif(confirms, ?3, ?4) FROM peers p WHERE p.fold = routes.fold)`,
 		t.now, through, redeliverFor.Milliseconds(), outboxLife.Milliseconds())
 	if err != nil {

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,6 +43,14 @@ type Options struct {
 	// TokenCommand and TokenFile are where an account's tokens for the relay come
 	// from, the command first; without either a sign-in is used for its relay.
 	TokenCommand, TokenFile string
+}
+
+// clock returns o.Now, or time.Now if that is nil.
+func (o Options) clock() func() time.Time {
+	if o.Now == nil {
+		return time.Now
+	}
+	return o.Now
 }
 
 // Host is an open home. Safe for concurrent use.
@@ -97,7 +106,7 @@ func Init(ctx context.Context, o Options, name string) error {
 		return err
 	}
 	for _, f := range []string{configFile, keysFile, dbFile} {
-		if _, err := os.Lstat(filepath.Join(o.Home, f)); err == nil && (f != keysFile && f != dbFile) {
+		if _, err := os.Lstat(filepath.Join(o.Home, f)); err == nil && f == configFile {
 			return ErrExists
 		} else if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
@@ -118,11 +127,7 @@ func Init(ctx context.Context, o Options, name string) error {
 			return err
 		}
 	}
-	now := o.Now
-	if now == nil {
-		now = time.Now
-	}
-	d, err := openDB(ctx, o.Home, true, now)
+	d, err := openDB(ctx, o.Home, true, o.clock())
 	if err != nil {
 		return err
 	}
@@ -139,15 +144,9 @@ func Open(ctx context.Context, o Options) (*Host, error) {
 		return nil, err
 	}
 	h := &Host{
-		opts: o, log: o.Log, now: o.Now, woken: make(chan struct{}, 1),
+		opts: o, log: cmp.Or(o.Log, slog.New(slog.DiscardHandler)), now: o.clock(), woken: make(chan struct{}, 1),
 		at: func(string) {}, group: 100, hops: map[string]time.Time{}, patience: tokenPatience,
 		pairingKey: wire.PairingKey,
-	}
-	if h.log == nil {
-		h.log = slog.New(slog.DiscardHandler)
-	}
-	if h.now == nil {
-		h.now = time.Now
 	}
 	h.start = h.now()
 	var err error

@@ -364,10 +364,9 @@ func TestReceiptsOfPeers(t *testing.T) {
 	same(t, "mallory's mail", ask[string](alpha, "SELECT state FROM routes WHERE msg = ?", sent.ID), "handed-over")
 	same(t, "its own receipt", mallory.reports(alpha, receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "read", 1<<52))[0], "accepted")
 	same(t, "again", mallory.reports(alpha, receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "read", 1<<52))[0], "duplicate")
-	noError(t, beta.db.write(context.Background(), func(t *tx) error { _, err := t.exec("UPDATE peers SET addr = ?", alpha.addr); return err }))
+	noError(t, beta.db.write(context.Background(), func(t *tx) error { return t.exec("UPDATE peers SET addr = ?", alpha.addr) }))
 	noError(t, alpha.db.write(context.Background(), func(t *tx) error {
-		_, err := t.exec("UPDATE peers SET addr = ?, lan_failures = 0 WHERE fold = 'beta'", beta.addr)
-		return err
+		return t.exec("UPDATE peers SET addr = ?, lan_failures = 0 WHERE fold = 'beta'", beta.addr)
 	}))
 	settle(alpha, beta)
 	same(t, "beta has its mail", beta.arrived(toBeta), 1)

@@ -21,6 +21,10 @@ type LANReport struct {
 	Rejected int `json:"rejected"` // rows that the other host refused for good
 }
 
+func (r LANReport) plus(n LANReport) LANReport {
+	return LANReport{r.Sent + n.Sent, r.Failed + n.Failed, r.Rejected + n.Rejected}
+}
+
 const (
 	maxLANCalls = 8                // hosts called at once
 	maxLANBatch = 1 << 20          // bytes of envelopes in one call: half a minute at 256 kbit/s
@@ -45,38 +49,44 @@ func (h *Host) lanIsOff() bool {
 
 // lanPass offers rows to their hosts. Those that the relay pass has taken are
 // no longer in the outbox and are left alone.
-func (h *Host) lanPass(ctx context.Context, rows []row) (report LANReport, err error) {
-	byFold := map[string][]row{}
+func (h *Host) lanPass(ctx context.Context, rows []row) (LANReport, error) {
+	return sendGrouped(ctx, rows, func(r row) string { return r.fold }, h.offer)
+}
+
+// sendGrouped groups items by their host, calls send for each host, and adds up the reports.
+func sendGrouped[T any, R interface{ plus(R) R }](ctx context.Context, items []T, hostOf func(T) string,
+	send func(ctx context.Context, fold string, items []T) (R, error),
+) (total R, err error) {
+	groups := map[string][]T{}
 	var folds []string
-	for _, r := range rows {
-		if byFold[r.fold] == nil {
-			folds = append(folds, r.fold)
+	for _, item := range items {
+		fold := hostOf(item)
+		if groups[fold] == nil {
+			folds = append(folds, fold)
 		}
-		byFold[r.fold] = append(byFold[r.fold], r)
+		groups[fold] = append(groups[fold], item)
 	}
 	var mu sync.Mutex
-	err = h.perHost(folds, func(fold string) error {
-		sent, failed, rejected, err := h.offer(ctx, fold, byFold[fold])
+	err = perHost(folds, func(fold string) error {
+		report, err := send(ctx, fold, groups[fold])
 		mu.Lock()
-		report.Sent += sent
-		report.Failed += failed
-		report.Rejected += rejected
-		mu.Unlock()
+		defer mu.Unlock()
+		total = total.plus(report)
 		return err
 	})
-	return report, err
+	return total, err
 }
 
 // perHost calls fn for every host, a few at a time: one that hangs keeps the
 // others waiting only a little.
-func (h *Host) perHost(folds []string, fn func(fold string) error) error {
+func perHost[T any](hosts []T, fn func(T) error) error {
 	var wg sync.WaitGroup
-	errs := make([]error, len(folds))
+	errs := make([]error, len(hosts))
 	slots := make(chan struct{}, maxLANCalls)
-	for i, fold := range folds {
+	for i, host := range hosts {
 		slots <- struct{}{}
 		wg.Go(func() {
-			errs[i] = fn(fold)
+			errs[i] = fn(host)
 			<-slots
 		})
 	}
@@ -91,7 +101,7 @@ type letter struct {
 }
 
 // offer gives one host its rows.
-func (h *Host) offer(ctx context.Context, fold string, rows []row) (sent, failed, rejected int, err error) {
+func (h *Host) offer(ctx context.Context, fold string, rows []row) (report LANReport, err error) {
 	var p *peer
 	var letters []letter
 	var unreadable []row
@@ -100,8 +110,7 @@ func (h *Host) offer(ctx context.Context, fold string, rows []row) (sent, failed
 			return err
 		}
 		for _, r := range rows {
-			var one int
-			if still, err := t.get("SELECT 1 FROM outbox WHERE msg = ? AND fold = ?", []any{r.msg, fold}, &one); err != nil {
+			if still, err := inOutbox(t, r.msg, fold); err != nil {
 				return err
 			} else if !still {
 				continue
@@ -129,7 +138,7 @@ func (h *Host) offer(ctx context.Context, fold string, rows []row) (sent, failed
 		})
 	}
 	if err != nil || len(letters) == 0 || p == nil {
-		return 0, 0, 0, err
+		return report, err
 	}
 	enc, cause := h.pinnedEnc(ctx, p)
 	started := h.now()
@@ -139,28 +148,28 @@ func (h *Host) offer(ctx context.Context, fold string, rows []row) (sent, failed
 		}
 		batch, sealed, left, err := h.sealBatch(ctx, letters, enc)
 		if err != nil {
-			return sent, failed, rejected, err
+			return report, err
 		}
-		failed += len(letters) - len(sealed) - len(left)
+		report.Failed += len(letters) - len(sealed) - len(left)
 		if len(batch) > 0 {
 			var results []lan.Result
 			if results, cause = h.lan.Envelopes(ctx, h.caller(), p.addr, batch); cause != nil {
 				letters = append(sealed, left...)
 				break
 			}
-			s, r, err := h.takeResults(ctx, p, sealed, results)
+			taken, err := h.takeResults(ctx, p, sealed, results)
 			if err != nil {
-				return sent, failed, rejected, err
+				return report, err
 			}
-			sent, rejected = sent+s, rejected+r
+			report = report.plus(taken)
 		}
 		letters = left
 	}
 	if ctx.Err() != nil {
-		return sent, failed, rejected, ctx.Err()
+		return report, ctx.Err()
 	}
 	if cause == nil {
-		return sent, failed, rejected, h.reached(ctx, p)
+		return report, h.reached(ctx, p)
 	}
 	err = h.db.write(ctx, func(t *tx) error {
 		for _, l := range letters {
@@ -170,7 +179,8 @@ func (h *Host) offer(ctx context.Context, fold string, rows []row) (sent, failed
 		}
 		return noteLANFailure(t, p, cause)
 	})
-	return sent, failed + len(letters), rejected, err
+	report.Failed += len(letters)
+	return report, err
 }
 
 // sealBatch seals letters up to the size of one call. One that can't be sealed
@@ -200,31 +210,27 @@ func sealError(err error) error { return fmt.Errorf("%w: %w", errSeal, err) }
 
 // takeResults ends the rows that the host has decided about. A result that is
 // missing, or is none that the protocol knows, is a refusal: the sender hears.
-func (h *Host) takeResults(ctx context.Context, p *peer, letters []letter, results []lan.Result) (sent, rejected int, err error) {
+func (h *Host) takeResults(ctx context.Context, p *peer, letters []letter, results []lan.Result) (report LANReport, err error) {
 	err = h.db.write(ctx, func(t *tx) error {
-		sent, rejected = 0, 0
 		for i, l := range letters {
 			// A receipt may have overtaken this response.
-			waiting, err := t.exists("SELECT 1 FROM outbox WHERE msg = ? AND fold = ?", l.msg, l.fold)
+			waiting, err := inOutbox(t, l.msg, l.fold)
 			if err != nil {
 				return err
 			}
 			if !waiting {
-				sent++
+				report.Sent++
 				continue
 			}
-			result := ""
-			if i < len(results) {
-				result = results[i].Result
-			}
+			result := resultAt(results, i).Result
 			if result == resultAccepted || result == resultDuplicate {
-				sent++
+				report.Sent++
 				if err := handedOver(t, l.msg, l.fold); err != nil {
 					return err
 				}
 				continue
 			}
-			rejected++
+			report.Rejected++
 			reason := "the host's response has no result for this message"
 			if after, ok := strings.CutPrefix(result, "rejected:"); ok {
 				reason = "the host refused it: " + display.Line(after)
@@ -235,7 +241,15 @@ func (h *Host) takeResults(ctx context.Context, p *peer, letters []letter, resul
 		}
 		return nil
 	})
-	return sent, rejected, err
+	return report, err
+}
+
+// resultAt returns the result for item i, or the zero value if the response has too few.
+func resultAt[T any](results []T, i int) (result T) {
+	if i < len(results) {
+		return results[i]
+	}
+	return result
 }
 
 // pinnedEnc is the peer's pinned sealing key; when there is none, the peer is
@@ -257,16 +271,9 @@ var errBadEncKey = errors.New("the peer's encryption key is not signed by its pa
 // RefreshEncKey asks a peer for its sealing key and pins it, if the paired host
 // signed it.
 func (h *Host) RefreshEncKey(ctx context.Context, name string) error {
-	var p *peer
-	err := h.db.read(ctx, func(t *tx) (err error) {
-		p, err = findPeer(t, wire.FoldName(name))
-		return err
-	})
+	p, err := h.pairedPeer(ctx, name)
 	if err != nil {
 		return err
-	}
-	if p == nil {
-		return fmt.Errorf("%s: %w", name, ErrNoPeer)
 	}
 	_, err = h.refreshEnc(ctx, p)
 	return err
@@ -286,7 +293,7 @@ func (h *Host) refreshEnc(ctx context.Context, p *peer) (wire.EncPublicKey, erro
 	}
 	return enc, h.db.write(ctx, func(t *tx) error {
 		// Only for the key that was asked for: the peer may have rotated meanwhile.
-		n, err := t.exec("UPDATE peers SET enc_key = ? WHERE fold = ? AND key = ?", enc[:], p.fold, p.key[:])
+		n, err := t.execCount("UPDATE peers SET enc_key = ? WHERE fold = ? AND key = ?", enc[:], p.fold, p.key[:])
 		if err != nil || n == 0 {
 			return err
 		}
@@ -296,17 +303,26 @@ func (h *Host) refreshEnc(ctx context.Context, p *peer) (wire.EncPublicKey, erro
 
 // lanReason is what a row says about its last attempt.
 func lanReason(cause error) string {
-	var status *lan.StatusError
 	switch {
 	case errors.Is(cause, lan.ErrUnreachable):
 		return "the host cannot be reached on the LAN"
-	case errors.As(cause, &status) && tooOld(status.Status):
+	case tooOld(cause):
 		return "the host's version does not support encrypted mail: upgrade agentmbx there"
 	}
 	return cause.Error()
 }
 
-func tooOld(status int) bool {
+// lanStatus returns the HTTP status of a peer's error response, or 0.
+func lanStatus(err error) int {
+	if status, ok := errors.AsType[*lan.StatusError](err); ok {
+		return status.Status
+	}
+	return 0
+}
+
+// tooOld reports whether a request failed because the peer's version lacks the route.
+func tooOld(err error) bool {
+	status := lanStatus(err)
 	return status == http.StatusNotFound || status == http.StatusMethodNotAllowed || status == http.StatusNotImplemented
 }
 
@@ -323,8 +339,7 @@ func (h *Host) reached(ctx context.Context, p *peer) error {
 		return nil
 	}
 	return h.db.write(ctx, func(t *tx) error {
-		_, err := t.exec("UPDATE peers SET lan_failures = 0, lan_bad = 0, seen_at = ? WHERE fold = ?", t.now, p.fold)
-		return err
+		return t.exec("UPDATE peers SET lan_failures = 0, lan_bad = 0, seen_at = ? WHERE fold = ?", t.now, p.fold)
 	})
 }
 
@@ -334,17 +349,14 @@ func noteLANFailure(t *tx, p *peer, cause error) error {
 	if errors.Is(cause, errLANOff) {
 		return nil
 	}
-	if status, ok := errors.AsType[*lan.StatusError](cause); ok && status.Status == http.StatusUnauthorized {
+	if lanStatus(cause) == http.StatusUnauthorized {
 		// The peer may have lost rotations that it once took, as after a restore.
 		if err := announceAgain(t, "fold = ?2", p.fold); err != nil {
 			return err
 		}
 	}
-	down := 0
-	if errors.Is(cause, lan.ErrUnreachable) || errors.Is(cause, context.DeadlineExceeded) {
-		down = 1
-	}
-	if _, err := t.exec("UPDATE peers SET lan_failures = lan_failures + ?, lan_bad = 1 WHERE fold = ?", down, p.fold); err != nil {
+	down := errors.Is(cause, lan.ErrUnreachable) || errors.Is(cause, context.DeadlineExceeded)
+	if err := t.exec("UPDATE peers SET lan_failures = lan_failures + ?, lan_bad = 1 WHERE fold = ?", down, p.fold); err != nil {
 		return err
 	}
 	return tryOtherAddr(t, p.fold)
@@ -356,27 +368,14 @@ func (h *Host) probe(ctx context.Context) error {
 	if h.lanIsOff() {
 		return nil
 	}
-	var down []*peer
-	err := h.db.read(ctx, func(t *tx) error {
-		all, err := allPeers(t)
-		for _, p := range all {
-			if p.addr != "" && (p.lanFailures > 0 || p.enc.IsZero()) {
-				down = append(down, p)
-			}
-		}
-		return err
-	})
+	peers, err := readValue(ctx, h.db, allPeers)
 	if err != nil {
 		return err
 	}
-	peers := map[string]*peer{}
-	var folds []string
-	for _, p := range down {
-		peers[p.fold] = p
-		folds = append(folds, p.fold)
-	}
-	return h.perHost(folds, func(fold string) error {
-		p := peers[fold]
+	return perHost(peers, func(p *peer) error {
+		if p.addr == "" || p.lanFailures == 0 && !p.enc.IsZero() {
+			return nil
+		}
 		st, err := h.lan.Status(ctx, p.addr)
 		if err != nil || st.HostPubkey != p.key {
 			return ctx.Err()

@@ -59,9 +59,8 @@ type Message struct {
 // wants it; else mail for it came, which must not give it the mail of a bare
 // name: anybody who is paired could have sent that.
 func ensureMailbox(t *tx, name string, made bool) error {
-	_, err := t.exec(`INSERT INTO mailboxes (name, created_at, made) VALUES (?1, ?2, ?3)
+	return t.exec(`INSERT INTO mailboxes (name, created_at, made) VALUES (?1, ?2, ?3)
 		ON CONFLICT (name) DO UPDATE SET made = 1 WHERE ?3 AND NOT made`, name, t.now, made)
-	return err
 }
 
 // AddMailbox makes a mailbox, or gives one that is there these roles.
@@ -79,9 +78,8 @@ func (h *Host) AddMailbox(ctx context.Context, name string, roles []string) erro
 		list = " " + strings.Join(roles, " ") + " "
 	}
 	return h.db.write(ctx, func(t *tx) error {
-		_, err := t.exec(`INSERT INTO mailboxes (name, roles, created_at, made) VALUES (?1, ?2, ?3, 1)
+		return t.exec(`INSERT INTO mailboxes (name, roles, created_at, made) VALUES (?1, ?2, ?3, 1)
 			ON CONFLICT (name) DO UPDATE SET made = 1, roles = iif(?2 = '', roles, ?2)`, name, list, t.now)
-		return err
 	})
 }
 
@@ -131,13 +129,10 @@ func (h *Host) Inbox(ctx context.Context, mailbox, after string, all bool, limit
 				m := Message{Mailbox: mailbox}
 				var id string
 				var env []byte
-				var at int64
-				if err := scan(&id, &env, &at, &m.State, &m.Note, &m.Did); err != nil {
+				if err := scan(&id, &env, scanMillis(&m.StoredAt), &m.State, &m.Note, &m.Did); err != nil {
 					return err
 				}
-				m.StoredAt = time.UnixMilli(at).UTC()
-				m.fillOrSay(env)
-				m.ID, m.Body = id, ""
+				m.fillOrSay(id, env)
 				msgs = append(msgs, m)
 				return nil
 			})
@@ -159,12 +154,13 @@ func (m *Message) fill(env []byte) error {
 	return nil
 }
 
-// fillOrSay is fill for lists: one that can't be read says so, and the others
-// are shown.
-func (m *Message) fillOrSay(env []byte) {
+// fillOrSay is like fill, but leaves out the body. If the envelope is unreadable, it
+// reports that in the subject, so that the rest of a list can still be shown.
+func (m *Message) fillOrSay(id string, env []byte) {
 	if m.fill(env) != nil {
 		m.Subject, m.To = "("+errUnreadable.Error()+")", []string{}
 	}
+	m.ID, m.Body = id, ""
 }
 
 // storedEnvelope reads an envelope that this host has stored. Its shape was
@@ -179,21 +175,12 @@ func storedEnvelope(env []byte) (e wire.Envelope, err error) {
 
 // Read returns a message of a mailbox with its body and marks it read.
 func (h *Host) Read(ctx context.Context, mailbox, id string) (m Message, err error) {
-	err = h.db.write(ctx, func(t *tx) (err error) {
-		m, err = h.advance(t, mailbox, id, StateRead, "", "")
-		return err
-	})
-	h.wake()
-	return m, err
+	return h.markDelivery(ctx, mailbox, id, StateRead, "", "")
 }
 
 // Notify marks a message as shown to its mailbox's owner.
 func (h *Host) Notify(ctx context.Context, mailbox, id string) error {
-	err := h.db.write(ctx, func(t *tx) error {
-		_, err := h.advance(t, mailbox, id, StateNotified, "", "")
-		return err
-	})
-	h.wake()
+	_, err := h.markDelivery(ctx, mailbox, id, StateNotified, "", "")
 	return err
 }
 
@@ -202,12 +189,13 @@ func (h *Host) Ack(ctx context.Context, mailbox, id, note, did string) (m Messag
 	if wire.UTF16Len(note) > 500 || wire.UTF16Len(did) > 200 {
 		return Message{}, fmt.Errorf("%w: --note must be at most 500 characters, and --did at most 200", ErrBadMail)
 	}
-	err = h.db.write(ctx, func(t *tx) (err error) {
-		m, err = h.advance(t, mailbox, id, StateAcked, note, did)
-		return err
-	})
-	h.wake()
-	return m, err
+	return h.markDelivery(ctx, mailbox, id, StateAcked, note, did)
+}
+
+// markDelivery commits a delivery's new state and wakes the daemon to send the receipt.
+func (h *Host) markDelivery(ctx context.Context, mailbox, id, state, note, did string) (Message, error) {
+	defer h.wake()
+	return writeValue(ctx, h.db, func(t *tx) (Message, error) { return h.advance(t, mailbox, id, state, note, did) })
 }
 
 // advance moves a delivery up to state, never down, and owes the sending host
@@ -215,17 +203,15 @@ func (h *Host) Ack(ctx context.Context, mailbox, id, note, did string) (m Messag
 func (h *Host) advance(t *tx, mailbox, id, state, note, did string) (Message, error) {
 	m := Message{Mailbox: mailbox}
 	var env []byte
-	var at int64
 	var origin string
 	found, err := t.get(`SELECT m.envelope, m.at, m.origin, d.state, d.note, d.did FROM deliveries d JOIN messages m ON m.id = d.msg
-		WHERE d.msg = ? AND d.mailbox = ?`, []any{id, mailbox}, &env, &at, &origin, &m.State, &m.Note, &m.Did)
+		WHERE d.msg = ? AND d.mailbox = ?`, []any{id, mailbox}, &env, scanMillis(&m.StoredAt), &origin, &m.State, &m.Note, &m.Did)
 	if err != nil {
 		return Message{}, err
 	}
 	if !found {
 		return Message{}, fmt.Errorf("%s in the mailbox %s: %w", display.Line(id), mailbox, ErrNoMessage)
 	}
-	m.StoredAt = time.UnixMilli(at).UTC()
 	if err := m.fill(env); err != nil {
 		return Message{}, err
 	}
@@ -234,7 +220,7 @@ func (h *Host) advance(t *tx, mailbox, id, state, note, did string) (Message, er
 		return m, nil
 	}
 	m.State, m.Note, m.Did = state, note, did
-	_, err = t.exec("UPDATE deliveries SET state = ?, at = ?, note = ?, did = ? WHERE msg = ? AND mailbox = ?", state, t.now, note, did, id, mailbox)
+	err = t.exec("UPDATE deliveries SET state = ?, at = ?, note = ?, did = ? WHERE msg = ? AND mailbox = ?", state, t.now, note, did, id, mailbox)
 	if err == nil && origin != "" {
 		err = h.oweReceipt(t, id, origin, wire.Receipt{
 			Msg: wireID(id), Recipient: mailbox + "@" + h.Name(), State: state, At: time.UnixMilli(t.now), Note: note, Did: did,
@@ -252,7 +238,7 @@ func wireID(id string) string {
 // storeMessage stores an envelope under id with its body open and delivers it to
 // the mailboxes. Origin is the fold of the host it came from, "" for this one.
 func (h *Host) storeMessage(t *tx, id string, e wire.Envelope, opened []byte, origin string, mailboxes []string, overRelay bool) error {
-	_, err := t.exec("INSERT INTO messages (id, origin, sender, subject, kind, at, envelope) VALUES (?, ?, ?, ?, ?, ?, ?)",
+	err := t.exec("INSERT INTO messages (id, origin, sender, subject, kind, at, envelope) VALUES (?, ?, ?, ?, ?, ?, ?)",
 		id, origin, e.From, e.Subject, e.Kind, t.now, opened)
 	if err != nil {
 		return err
@@ -261,7 +247,7 @@ func (h *Host) storeMessage(t *tx, id string, e wire.Envelope, opened []byte, or
 		if err := ensureMailbox(t, box, false); err != nil {
 			return err
 		}
-		if _, err := t.exec("INSERT INTO deliveries (msg, mailbox, n, state, at) VALUES (?1, ?2, (SELECT n FROM messages WHERE id = ?1), 'delivered', ?3)", id, box, t.now); err != nil {
+		if err := t.exec("INSERT INTO deliveries (msg, mailbox, n, state, at) VALUES (?1, ?2, (SELECT n FROM messages WHERE id = ?1), 'delivered', ?3)", id, box, t.now); err != nil {
 			return err
 		}
 		if origin == "" {
@@ -308,13 +294,7 @@ func cutSubject(s string) string {
 
 // MailboxesWith names the mailboxes here that have a message.
 func (h *Host) MailboxesWith(ctx context.Context, id string) (boxes []string, err error) {
-	err = h.db.read(ctx, func(t *tx) error {
-		return t.each("SELECT mailbox FROM deliveries WHERE msg = ? ORDER BY mailbox", []any{id}, func(scan func(...any) error) error {
-			var box string
-			err := scan(&box)
-			boxes = append(boxes, box)
-			return err
-		})
+	return readValue(ctx, h.db, func(t *tx) ([]string, error) {
+		return column[string](t, "SELECT mailbox FROM deliveries WHERE msg = ? ORDER BY mailbox", id)
 	})
-	return boxes, err
 }

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -47,51 +48,46 @@ func retryDelay(attempts int) time.Duration {
 // postpone records that neither the relay nor the LAN took a row.
 func postpone(t *tx, r row, cause error) error {
 	f, reason := r.failure(cause)
-	_, err := t.exec("UPDATE outbox"+setFailure+"WHERE msg = ?4 AND fold = ?5",
+	return t.exec("UPDATE outbox"+setFailure+"WHERE msg = ?4 AND fold = ?5",
 		t.now+retryDelay(r.attempts).Milliseconds(), display.Line(reason), string(f), r.msg, r.fold)
-	return err
 }
 
 // setError records why the relay did not take a row.
 func setError(t *tx, r *row, f fault, reason string) error {
 	r.fail(f, reason)
-	_, err := t.exec("UPDATE outbox SET error = ? WHERE msg = ? AND fold = ?", display.Line(reason), r.msg, r.fold)
-	return err
+	return t.exec("UPDATE outbox SET error = ? WHERE msg = ? AND fold = ?", display.Line(reason), r.msg, r.fold)
+}
+
+// inOutbox reports whether a message still waits in the outbox for a host.
+func inOutbox(t *tx, msg, fold string) (bool, error) {
+	return t.exists("SELECT 1 FROM outbox WHERE msg = ? AND fold = ?", msg, fold)
 }
 
 // leave takes a row out of the outbox.
 func leave(t *tx, msg, fold string) error {
-	_, err := t.exec("DELETE FROM outbox WHERE msg = ? AND fold = ?", msg, fold)
-	return err
+	return t.exec("DELETE FROM outbox WHERE msg = ? AND fold = ?", msg, fold)
 }
 
 // setRoute sets a route's state and clears the cause of the previous one.
 func setRoute(t *tx, msg, fold, state string) error {
-	_, err := t.exec("UPDATE routes SET state = ?, at = ?, error = '' WHERE msg = ? AND fold = ?", state, t.now, msg, fold)
-	return err
+	return t.exec("UPDATE routes SET state = ?, at = ?, error = '' WHERE msg = ? AND fold = ?", state, t.now, msg, fold)
 }
 
 // setCause stores what agentmbx sent shows beside a route's state.
 func setCause(t *tx, msg, fold, cause string) error {
-	_, err := t.exec("UPDATE routes SET error = ? WHERE msg = ? AND fold = ?", display.Line(cause), msg, fold)
-	return err
+	return t.exec("UPDATE routes SET error = ? WHERE msg = ? AND fold = ?", display.Line(cause), msg, fold)
 }
 
 // end ends a message's way to a host: nothing waits for it any more, neither
 // here nor of what a relay holds. sent is the state of the relay's copy, if it
 // has one that is open, route that of the way.
 func end(t *tx, msg, fold, sent, route string) error {
-	if err := leave(t, msg, fold); err != nil {
-		return err
-	}
-	_, err := t.exec("UPDATE relay_sent SET state = ?, state_at = ? WHERE msg = ? AND fold = ? AND state IN ('relay-accepted', 'repush')", sent, t.now, msg, fold)
-	if err != nil {
-		return err
-	}
-	if _, err := t.exec("DELETE FROM wires WHERE msg = ? AND fold = ?", msg, fold); err != nil {
-		return err
-	}
-	return setRoute(t, msg, fold, route)
+	return cmp.Or(
+		leave(t, msg, fold),
+		t.exec("UPDATE relay_sent SET state = ?, state_at = ? WHERE msg = ? AND fold = ? AND state IN ('relay-accepted', 'repush')", sent, t.now, msg, fold),
+		t.exec("DELETE FROM wires WHERE msg = ? AND fold = ?", msg, fold),
+		setRoute(t, msg, fold, route),
+	)
 }
 
 // undelivered ends a row for good and tells the local sender.
@@ -135,14 +131,8 @@ func senderBox(sender string) string {
 // have failed their last attempt. Mail that a relay has held has its own deadline.
 func (h *Host) giveUp(t *tx, started int64) (n int, err error) {
 	type failed struct{ msg, fold, reason string }
-	var rows []failed
-	err = t.each("SELECT msg, fold, error FROM outbox WHERE state = 'queued' AND "+exhausted+" ORDER BY queued_at LIMIT ?2",
-		[]any{started, maxDue}, func(scan func(...any) error) error {
-			var r failed
-			err := scan(&r.msg, &r.fold, &r.reason)
-			rows = append(rows, r)
-			return err
-		})
+	rows, err := collect(t, func(r *failed) []any { return []any{&r.msg, &r.fold, &r.reason} },
+		"SELECT msg, fold, error FROM outbox WHERE state = 'queued' AND "+exhausted+" ORDER BY queued_at LIMIT ?2", started, maxDue)
 	if err != nil {
 		return 0, err
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"strconv"
 	"strings"
 	"time"
@@ -52,23 +53,21 @@ func (h *Host) NewPairToken(ctx context.Context, life time.Duration) (token stri
 		if err := dropTokens(t); err != nil {
 			return err
 		}
-		var n int
-		if _, err := t.get("SELECT count(*) FROM pair_tokens", nil, &n); err != nil {
+		n, err := value[int](t, "SELECT count(*) FROM pair_tokens")
+		if err != nil {
 			return err
 		}
 		if n >= maxTokens {
 			return ErrTooManyOpen
 		}
-		_, err := t.exec("INSERT INTO pair_tokens (key, expires_at) VALUES (?, ?)", key[:], t.now+life.Milliseconds())
-		return err
+		return t.exec("INSERT INTO pair_tokens (key, expires_at) VALUES (?, ?)", key[:], t.now+life.Milliseconds())
 	})
 }
 
 // dropTokens drops tokens that are over, also after the clock was set back by
 // more than a token's life.
 func dropTokens(t *tx) error {
-	_, err := t.exec("DELETE FROM pair_tokens WHERE expires_at <= ?1 OR expires_at > ?1 + ?2 OR failures >= ?3", t.now, MaxTokenLife.Milliseconds(), tokenTries)
-	return err
+	return t.exec("DELETE FROM pair_tokens WHERE expires_at <= ?1 OR expires_at > ?1 + ?2 OR failures >= ?3", t.now, MaxTokenLife.Milliseconds(), tokenTries)
 }
 
 // Identity is part of lan.Node.
@@ -76,11 +75,7 @@ func (h *Host) Identity() lan.Identity { return lan.Identity{Host: h.Name(), Hos
 
 // Peer is part of lan.Node.
 func (h *Host) Peer(ctx context.Context, name string) (lan.Peer, error) {
-	var p *peer
-	err := h.db.read(ctx, func(t *tx) (err error) {
-		p, err = findPeer(t, wire.FoldName(name))
-		return err
-	})
+	p, err := lookUp(ctx, h.db, findPeer, wire.FoldName(name))
 	if err == nil && p == nil {
 		err = lan.ErrRefused
 	}
@@ -94,11 +89,7 @@ func (h *Host) Peer(ctx context.Context, name string) (lan.Peer, error) {
 // remembered: it takes the place of the known address when that one fails. A
 // call that is not newer than the last one may be a replay from anywhere.
 func (h *Host) Seen(ctx context.Context, from lan.Peer, addr string, at time.Time) {
-	var p *peer
-	err := h.db.read(ctx, func(t *tx) (err error) {
-		p, err = findPeer(t, wire.FoldName(from.Name))
-		return err
-	})
+	p, err := lookUp(ctx, h.db, findPeer, wire.FoldName(from.Name))
 	if err != nil || p == nil || !h.newerHop(p.fold, at) {
 		return
 	}
@@ -108,15 +99,14 @@ func (h *Host) Seen(ctx context.Context, from lan.Peer, addr string, at time.Tim
 	}
 	err = h.db.write(ctx, func(t *tx) error {
 		if moved {
-			if _, err := t.exec("UPDATE peers SET seen_addr = ? WHERE fold = ? AND key = ?", addr, p.fold, from.Key[:]); err != nil {
+			if err := t.exec("UPDATE peers SET seen_addr = ? WHERE fold = ? AND key = ?", addr, p.fold, from.Key[:]); err != nil {
 				return err
 			}
 			if err := tryOtherAddr(t, p.fold); err != nil {
 				return err
 			}
 		}
-		_, err := t.exec("UPDATE peers SET seen_at = ? WHERE fold = ?", t.now, p.fold)
-		return err
+		return t.exec("UPDATE peers SET seen_at = ? WHERE fold = ?", t.now, p.fold)
 	})
 	if err != nil {
 		h.log.Warn("cannot save a peer's address: its previous address stays in use", "peer", p.name, "err", err)
@@ -142,16 +132,14 @@ func (h *Host) newerHop(fold string, at time.Time) bool {
 // tryOtherAddr lets the address that a peer was seen at take the place of one
 // that fails, or of none.
 func tryOtherAddr(t *tx, fold string) error {
-	_, err := t.exec(`UPDATE peers SET addr = seen_addr, seen_addr = '', lan_failures = 0, lan_bad = 0
+	return t.exec(`UPDATE peers SET addr = seen_addr, seen_addr = '', lan_failures = 0, lan_bad = 0
 		WHERE fold = ? AND (addr = '' OR lan_bad) AND seen_addr NOT IN ('', addr)`, fold)
-	return err
 }
 
 // Join is part of lan.Node: it pairs a host that knows a token of ours. The
 // token is used up in the transaction that pairs.
 func (h *Host) Join(ctx context.Context, j lan.Join) (mac string, err error) {
 	err = h.db.write(ctx, func(t *tx) error {
-		mac = ""
 		if err := dropTokens(t); err != nil {
 			return err
 		}
@@ -160,13 +148,12 @@ func (h *Host) Join(ctx context.Context, j lan.Join) (mac string, err error) {
 			return err
 		}
 		if id == 0 { // whose token was meant can't be told: each counts it
-			_, err := t.exec("UPDATE pair_tokens SET failures = failures + 1")
-			return err
+			return t.exec("UPDATE pair_tokens SET failures = failures + 1")
 		}
 		if err := h.addPeer(t, j.Host, j.HostKey, j.OwnerKey, j.Addr); err != nil {
 			return err
 		}
-		if _, err := t.exec("DELETE FROM pair_tokens WHERE id = ?", id); err != nil {
+		if err := t.exec("DELETE FROM pair_tokens WHERE id = ?", id); err != nil {
 			return err
 		}
 		mac = wire.PairingMAC(key, wire.PairAccept, j.Transcript)
@@ -187,12 +174,10 @@ func (h *Host) Join(ctx context.Context, j lan.Join) (mac string, err error) {
 func matchToken(t *tx, j lan.Join) (id int64, key [32]byte, err error) {
 	err = t.each("SELECT id, key FROM pair_tokens ORDER BY id", nil, func(scan func(...any) error) error {
 		var n int64
-		var b []byte
-		if err := scan(&n, &b); err != nil {
+		var k [32]byte
+		if err := scan(&n, keyColumn(k[:])); err != nil {
 			return err
 		}
-		var k [32]byte
-		copy(k[:], b)
 		if wire.CheckPairingMAC(k, wire.PairJoin, j.Transcript, j.MAC) {
 			id, key = n, k
 		}
@@ -265,11 +250,10 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 		Host: me.Host, HostKey: me.HostKey, Nonce: me.Nonce, Addr: own, NonceA: hello.Nonce,
 		MAC: wire.PairingMAC(key, wire.PairJoin, transcript),
 	})
-	var status *lan.StatusError
-	if errors.As(err, &status) && status.Status == 401 {
+	if lanStatus(err) == http.StatusUnauthorized {
 		return "", ErrPairRefused
 	}
-	if errors.As(err, &status) && status.Status == 409 {
+	if lanStatus(err) == http.StatusConflict {
 		return "", fmt.Errorf("%w at the other host: run agentmbx peers remove %s there first", ErrTaken, me.Host)
 	}
 	if err != nil {

@@ -37,26 +37,20 @@ func (h *Host) Prune(ctx context.Context, age time.Duration) (out Pruned, err er
 	var lastAt, lastN int64 // what is kept is not looked at twice
 	for more := true; err == nil && more; {
 		err = h.db.write(ctx, func(t *tx) error {
-			var ids []string
-			var origins []string
-			err := t.each(`SELECT m.id, m.origin, m.at, m.n FROM messages m WHERE m.at < ? AND (m.at, m.n) > (?, ?)
-				AND NOT (`+waiting+`) AND NOT (`+open+`) ORDER BY m.at, m.n LIMIT 500`,
-				[]any{cut, lastAt, lastN}, func(scan func(...any) error) error {
-					var id, origin string
-					err := scan(&id, &origin, &lastAt, &lastN)
-					ids, origins = append(ids, id), append(origins, origin)
-					return err
-				})
+			type message struct{ id, origin string }
+			batch, err := collect(t, func(m *message) []any { return []any{&m.id, &m.origin, &lastAt, &lastN} },
+				`SELECT m.id, m.origin, m.at, m.n FROM messages m WHERE m.at < ? AND (m.at, m.n) > (?, ?)
+				AND NOT (`+waiting+`) AND NOT (`+open+`) ORDER BY m.at, m.n LIMIT 500`, cut, lastAt, lastN)
 			if err != nil {
 				return err
 			}
-			more = len(ids) == 500
-			for i, id := range ids {
-				if err := pruneOne(t, id, origins[i]); err != nil {
+			more = len(batch) == 500
+			for _, m := range batch {
+				if err := pruneOne(t, m.id, m.origin); err != nil {
 					return err
 				}
 			}
-			out.Removed += int64(len(ids))
+			out.Removed += int64(len(batch))
 			return nil
 		})
 	}
@@ -67,17 +61,12 @@ func (h *Host) Prune(ctx context.Context, age time.Duration) (out Pruned, err er
 }
 
 func pruneOne(t *tx, id, origin string) error {
-	_, err := t.exec("INSERT OR REPLACE INTO pruned_ids (id, origin, at, mailboxes) SELECT ?, ?, ?, group_concat(mailbox, ' ') FROM deliveries WHERE msg = ?",
+	err := t.exec("INSERT OR REPLACE INTO pruned_ids (id, origin, at, mailboxes) SELECT ?, ?, ?, group_concat(mailbox, ' ') FROM deliveries WHERE msg = ?",
 		wireID(id), origin, t.now, id)
 	if err != nil {
 		return err
 	}
-	for _, q := range []string{"DELETE FROM relay_sent WHERE msg = ?", "DELETE FROM wires WHERE msg = ?", "DELETE FROM messages WHERE id = ?"} {
-		if _, err := t.exec(q, id); err != nil {
-			return err
-		}
-	}
-	return nil
+	return t.execAll([]string{"DELETE FROM relay_sent WHERE msg = ?", "DELETE FROM wires WHERE msg = ?", "DELETE FROM messages WHERE id = ?"}, id)
 }
 
 // prunedMailboxes returns the mailboxes that a pruned message was delivered to.

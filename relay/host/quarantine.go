@@ -48,11 +48,10 @@ func (h *Host) quarantine(t *tx, s *session, it relayclient.PulledItem, reason s
 	if raw == nil {
 		raw = []byte{}
 	}
-	_, err := t.exec(`INSERT INTO quarantine (relay, epoch, seq, kind, item_id, sender, claims, reason, wire, at)
+	return t.exec(`INSERT INTO quarantine (relay, epoch, seq, kind, item_id, sender, claims, reason, wire, at)
 		SELECT ?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10
 		WHERE NOT EXISTS (SELECT 1 FROM quarantine WHERE item_id = ?5 AND sender = ?6 AND kind = ?4 AND wire = ?9)`,
 		s.url, s.epoch, it.Seq, cut(it.Kind, 20), cut(it.ID, 3*wire.MaxItemID), cut(it.Sender, 64), claimedHost(it.Kind, raw), cut(reason, 200), raw, t.now)
-	return err
 }
 
 func cut(s string, n int) string { return s[:min(len(s), n)] }
@@ -94,42 +93,24 @@ func (h *Host) roomInQuarantine(ctx context.Context) error {
 
 const quarantineColumns = "id, relay, epoch, seq, kind, item_id, sender, claims, reason, bytes, at"
 
-func (q *Quarantined) scan(scan func(...any) error, more ...any) error {
-	var at int64
-	err := scan(append([]any{&q.ID, &q.Relay, &q.Epoch, &q.Seq, &q.Kind, &q.ItemID, &q.Sender, &q.Claims, &q.Reason, &q.Bytes, &at}, more...)...)
-	q.At = time.UnixMilli(at).UTC()
-	return err
+func (q *Quarantined) columns() []any {
+	return []any{&q.ID, &q.Relay, &q.Epoch, &q.Seq, &q.Kind, &q.ItemID, &q.Sender, &q.Claims, &q.Reason, &q.Bytes, scanMillis(&q.At)}
 }
 
 // Quarantine lists a page of what is in quarantine, oldest first, after an id.
 func (h *Host) Quarantine(ctx context.Context, after int64, limit int) (list []Quarantined, err error) {
-	list = []Quarantined{}
-	err = h.db.read(ctx, func(t *tx) error {
-		return t.each("SELECT "+quarantineColumns+" FROM quarantine WHERE id > ? ORDER BY id LIMIT ?", []any{after, limit}, func(scan func(...any) error) error {
-			var q Quarantined
-			err := q.scan(scan)
-			list = append(list, q)
-			return err
-		})
+	return readValue(ctx, h.db, func(t *tx) ([]Quarantined, error) {
+		return collect(t, (*Quarantined).columns, "SELECT "+quarantineColumns+" FROM quarantine WHERE id > ? ORDER BY id LIMIT ?", after, limit)
 	})
-	return list, err
 }
 
 // Quarantined returns one item with its bytes.
 func (h *Host) Quarantined(ctx context.Context, id int64) (q Quarantined, err error) {
-	err = h.db.read(ctx, func(t *tx) (err error) {
-		q, err = getQuarantined(t, id)
-		return err
-	})
-	return q, err
+	return readValue(ctx, h.db, func(t *tx) (Quarantined, error) { return getQuarantined(t, id) })
 }
 
 func getQuarantined(t *tx, id int64) (q Quarantined, err error) {
-	found := false
-	err = t.each("SELECT "+quarantineColumns+", wire FROM quarantine WHERE id = ?", []any{id}, func(scan func(...any) error) error {
-		found = true
-		return q.scan(scan, &q.Wire)
-	})
+	found, err := t.get("SELECT "+quarantineColumns+", wire FROM quarantine WHERE id = ?", []any{id}, append(q.columns(), &q.Wire)...)
 	if err == nil && !found {
 		err = fmt.Errorf("%d: %w", id, ErrNotQuarantined)
 	}
@@ -158,24 +139,18 @@ func (h *Host) retry(t *tx, q Quarantined) (result string, err error) {
 		return "", err
 	}
 	it := relayclient.PulledItem{Seq: q.Seq, Kind: q.Kind, ID: q.ItemID, Sender: q.Sender, Wire: q.Wire, WireOK: true}
-	err = t.savepoint(func() (err error) {
-		result, err = h.judgeItem(t, &session{url: q.Relay, key: r.key, epoch: q.Epoch}, it)
-		return err
-	})
-	if isConstraint(err) {
-		result, err = "rejected:unreadable item", nil
-	}
+	result, err = h.judgeItem(t, r.key, it)
 	if err != nil {
 		return "", err
 	}
 	switch result {
 	case resultAccepted, resultDuplicate, resultStale:
-		if _, err := t.exec("DELETE FROM quarantine WHERE id = ?", q.ID); err != nil {
+		if err := t.exec("DELETE FROM quarantine WHERE id = ?", q.ID); err != nil {
 			return "", err
 		}
 		return result, audit(t, "quarantine.released", fmt.Sprintf("%d %s: %s", q.ID, q.ItemID, result))
 	}
-	_, err = t.exec("UPDATE quarantine SET reason = ?, retried_at = ? WHERE id = ?", cut(result, 200), t.now, q.ID)
+	err = t.exec("UPDATE quarantine SET reason = ?, retried_at = ? WHERE id = ?", cut(result, 200), t.now, q.ID)
 	return result, err
 }
 
@@ -186,7 +161,7 @@ func (h *Host) DiscardQuarantined(ctx context.Context, id int64) error {
 		if err != nil {
 			return err
 		}
-		if _, err := t.exec("DELETE FROM quarantine WHERE id = ?", id); err != nil {
+		if err := t.exec("DELETE FROM quarantine WHERE id = ?", id); err != nil {
 			return err
 		}
 		return audit(t, "quarantine.discarded", fmt.Sprintf("%d %s: %s", id, q.ItemID, q.Reason))
@@ -199,8 +174,7 @@ func (h *Host) DiscardQuarantined(ctx context.Context, id int64) error {
 func (h *Host) retryQuarantine(ctx context.Context) (accepted int, err error) {
 	var ids []int64
 	err = h.db.read(ctx, func(t *tx) error {
-		var one int
-		if any, err := t.get("SELECT 1 FROM quarantine LIMIT 1", nil, &one); err != nil || !any {
+		if found, err := t.exists("SELECT 1 FROM quarantine"); err != nil || !found {
 			return err
 		}
 		peers, err := allPeers(t)

@@ -82,8 +82,7 @@ func (q queue) hosts(t *tx) (folds []string, err error) {
 			return folds, err
 		}
 		last = *next
-		var one int
-		found, err := t.get(q.hasDue, []any{last, t.now}, &one)
+		found, err := value[bool](t, q.hasDue, last, t.now)
 		if err != nil {
 			return nil, err
 		}

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -13,6 +14,10 @@ import (
 type ReceiptReport struct {
 	Sent     int `json:"sent"`
 	Deferred int `json:"deferred"`
+}
+
+func (r ReceiptReport) plus(n ReceiptReport) ReceiptReport {
+	return ReceiptReport{r.Sent + n.Sent, r.Deferred + n.Deferred}
 }
 
 // owed is a row of receipts_out.
@@ -37,8 +42,7 @@ func dueReceipts(t *tx) (all []owed, more bool, err error) {
 }
 
 func (o owed) drop(t *tx) error {
-	_, err := t.exec("DELETE FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", o.msg, o.recipient, o.seq)
-	return err
+	return t.exec("DELETE FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", o.msg, o.recipient, o.seq)
 }
 
 // receiptsUnknown is what a row for a peer that knows no receipts says.
@@ -48,55 +52,32 @@ const receiptsUnknown = "an older peer: it takes no receipts"
 func (o owed) postpone(t *tx, cause error) error {
 	wait := retryDelay(o.attempts)
 	f, reason := o.failure(cause)
-	var status *lan.StatusError
-	if errors.As(cause, &status) && tooOld(status.Status) {
+	if tooOld(cause) {
 		wait, reason = receiptHold, receiptsUnknown
 	}
-	_, err := t.exec("UPDATE receipts_out"+setFailure+"WHERE msg = ?4 AND recipient = ?5 AND seq = ?6",
+	return t.exec("UPDATE receipts_out"+setFailure+"WHERE msg = ?4 AND recipient = ?5 AND seq = ?6",
 		t.now+wait.Milliseconds(), display.Line(reason), string(f), o.msg, o.recipient, o.seq)
-	return err
 }
 
 // lanReceipts brings receipts to their hosts over the LAN.
-func (h *Host) lanReceipts(ctx context.Context, all []owed) (report ReceiptReport, err error) {
-	byFold := map[string][]owed{}
-	var folds []string
-	for _, o := range all {
-		if byFold[o.fold] == nil {
-			folds = append(folds, o.fold)
-		}
-		byFold[o.fold] = append(byFold[o.fold], o)
-	}
-	sent, deferred := make(chan int, len(folds)), make(chan int, len(folds))
-	err = h.perHost(folds, func(fold string) error {
-		s, d, err := h.bring(ctx, fold, byFold[fold])
-		sent <- s
-		deferred <- d
-		return err
-	})
-	for range folds {
-		report.Sent += <-sent
-		report.Deferred += <-deferred
-	}
-	return report, err
+func (h *Host) lanReceipts(ctx context.Context, all []owed) (ReceiptReport, error) {
+	return sendGrouped(ctx, all, func(o owed) string { return o.fold }, h.bring)
 }
 
+var errNoReceiptResult = errors.New("the host's response has no result for this receipt")
+
 // bring gives one host its receipts.
-func (h *Host) bring(ctx context.Context, fold string, all []owed) (sent, deferred int, err error) {
-	var p *peer
-	err = h.db.read(ctx, func(t *tx) (err error) {
-		p, err = findPeer(t, fold)
-		return err
-	})
+func (h *Host) bring(ctx context.Context, fold string, all []owed) (report ReceiptReport, err error) {
+	p, err := lookUp(ctx, h.db, findPeer, fold)
 	if err != nil || p == nil {
-		return 0, 0, err
+		return report, err
 	}
 	wires := make([][]byte, len(all))
 	for i, o := range all {
 		wires[i] = o.wire
 	}
 	var results []string
-	cause := error(nil)
+	var cause error
 	switch {
 	case h.lanIsOff():
 		cause = errLANOff
@@ -106,33 +87,25 @@ func (h *Host) bring(ctx context.Context, fold string, all []owed) (sent, deferr
 		results, cause = h.lan.Receipts(ctx, h.caller(), p.addr, wires)
 	}
 	if ctx.Err() != nil {
-		return 0, 0, ctx.Err()
+		return report, ctx.Err()
 	}
 	err = h.db.write(ctx, func(t *tx) error {
-		sent, deferred = 0, 0
 		for i, o := range all {
-			result := ""
-			if i < len(results) {
-				result = results[i]
-			}
+			result := resultAt(results, i)
 			switch after, rejected := strings.CutPrefix(result, "rejected:"); {
 			case result == resultAccepted, result == resultDuplicate, result == resultStale:
-				sent++
+				report.Sent++
 				if err := o.drop(t); err != nil {
 					return err
 				}
 			case rejected:
-				sent++
+				report.Sent++
 				if err := errors.Join(o.drop(t), audit(t, "receipt.rejected", p.name+": "+after)); err != nil {
 					return err
 				}
 			default:
-				deferred++
-				err := cause
-				if err == nil {
-					err = errors.New("the host's response has no result for this receipt")
-				}
-				if err := o.postpone(t, err); err != nil {
+				report.Deferred++
+				if err := o.postpone(t, cmp.Or(cause, errNoReceiptResult)); err != nil {
 					return err
 				}
 			}
@@ -145,5 +118,5 @@ func (h *Host) bring(ctx context.Context, fold string, all []owed) (sent, deferr
 	if err == nil && cause == nil {
 		err = h.reached(ctx, p)
 	}
-	return sent, deferred, err
+	return report, err
 }

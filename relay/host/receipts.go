@@ -28,12 +28,11 @@ func (h *Host) oweReceipt(t *tx, id, origin string, r wire.Receipt, mailbox stri
 	}
 	r.Seq = seq
 	signed := wire.MakeReceipt(h.keyring().key, r)
-	if _, err := t.exec("UPDATE deliveries SET receipt = NULL, seq = ? WHERE msg = ? AND mailbox = ?", seq, id, mailbox); err != nil {
+	if err := t.exec("UPDATE deliveries SET receipt = NULL, seq = ? WHERE msg = ? AND mailbox = ?", seq, id, mailbox); err != nil {
 		return err
 	}
-	_, err = t.exec("INSERT INTO receipts_out (msg, recipient, seq, fold, wire, queued_at, next_at, relay) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?6, ?7)",
+	return t.exec("INSERT INTO receipts_out (msg, recipient, seq, fold, wire, queued_at, next_at, relay) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?6, ?7)",
 		r.Msg, r.Recipient, seq, origin, signed, t.now, overRelay)
-	return err
 }
 
 // signedByAnother is how a relay refuses a receipt whose signature is not of
@@ -45,8 +44,7 @@ const signedByAnother = "receipt is not signed by the sending host"
 func (h *Host) receiptRefused(t *tx, o owed, refusal string) error {
 	r, err := wire.CheckReceipt(o.wire)
 	if err != nil || !strings.HasPrefix(refusal, signedByAnother) || r.SignedBy(h.Key()) {
-		_, err := t.exec("UPDATE receipts_out SET error = ? WHERE msg = ? AND recipient = ? AND seq = ?", o.relayError, o.msg, o.recipient, o.seq)
-		return err
+		return t.exec("UPDATE receipts_out SET error = ? WHERE msg = ? AND recipient = ? AND seq = ?", o.relayError, o.msg, o.recipient, o.seq)
 	}
 	if err := o.drop(t); err != nil {
 		return err
@@ -67,7 +65,7 @@ func (h *Host) receiptRefused(t *tx, o owed, refusal string) error {
 // Nothing asks for later states, so those are sent a second time.
 func (o owed) relayed(t *tx, keep time.Duration) error {
 	r, err := wire.CheckReceipt(o.wire)
-	_, err = t.exec(`INSERT INTO receipts_sent (msg, recipient, fold, seq, wire, expires_at, resend_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6, iif(?7, ?8, NULL))
+	err = t.exec(`INSERT INTO receipts_sent (msg, recipient, fold, seq, wire, expires_at, resend_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6, iif(?7, ?8, NULL))
 		ON CONFLICT DO UPDATE SET seq = ?4, wire = ?5, expires_at = ?6, resend_at = excluded.resend_at WHERE seq < ?4`,
 		o.msg, o.recipient, o.fold, o.seq, o.wire, t.now+keep.Milliseconds(), err == nil && r.State != StateDelivered, t.now+firstResend.Milliseconds())
 	return errors.Join(err, o.drop(t))
@@ -75,14 +73,13 @@ func (o owed) relayed(t *tx, keep time.Duration) error {
 
 // nextReceiptSeq never goes back, whatever the clock does, and stays ahead of
 // what a restored older copy of host.db has forgotten.
-func nextReceiptSeq(t *tx) (seq int64, err error) {
-	var last int64
-	if _, err := t.get("SELECT CAST(value AS INTEGER) FROM facts WHERE name = 'receipt_seq'", nil, &last); err != nil {
+func nextReceiptSeq(t *tx) (int64, error) {
+	last, err := value[int64](t, "SELECT CAST(value AS INTEGER) FROM facts WHERE name = 'receipt_seq'")
+	if err != nil {
 		return 0, err
 	}
-	seq = max(last+1, t.now)
-	_, err = t.exec("INSERT INTO facts (name, value) VALUES ('receipt_seq', ?1) ON CONFLICT (name) DO UPDATE SET value = ?1", seq)
-	return seq, err
+	seq := max(last+1, t.now)
+	return seq, setFact(t, "receipt_seq", seq)
 }
 
 // confirmAgain queues new receipts for a message that arrived twice: its sender
@@ -94,9 +91,7 @@ func (h *Host) confirmAgain(t *tx, id string, e wire.Envelope, origin string, ov
 	err := t.each("SELECT mailbox, state, at, note, did FROM deliveries WHERE msg = ?", []any{id}, func(scan func(...any) error) error {
 		var r wire.Receipt
 		var box string
-		var at int64
-		err := scan(&box, &r.State, &at, &r.Note, &r.Did)
-		r.At = time.UnixMilli(at)
+		err := scan(&box, &r.State, scanMillis(&r.At), &r.Note, &r.Did)
 		boxes, receipts = append(boxes, box), append(receipts, r)
 		return err
 	})
@@ -119,7 +114,7 @@ func (h *Host) confirmAgain(t *tx, id string, e wire.Envelope, origin string, ov
 // made due instead: repeats must not grow the queue.
 func (h *Host) confirm(t *tx, id, origin string, r wire.Receipt, mailbox string, overRelay bool) error {
 	r.Msg, r.Recipient = wireID(id), mailbox+"@"+h.Name()
-	n, err := t.exec("UPDATE receipts_out SET next_at = ?, relay = max(relay, ?) WHERE msg = ? AND recipient = ? AND +fold = ?", t.now, overRelay, r.Msg, r.Recipient, origin)
+	n, err := t.execCount("UPDATE receipts_out SET next_at = ?, relay = max(relay, ?) WHERE msg = ? AND recipient = ? AND +fold = ?", t.now, overRelay, r.Msg, r.Recipient, origin)
 	if err != nil || n > 0 {
 		return err
 	}
@@ -128,17 +123,7 @@ func (h *Host) confirm(t *tx, id, origin string, r wire.Receipt, mailbox string,
 
 // Receipts takes delivery receipts that a peer brought over the LAN. It is part of lan.Node.
 func (h *Host) Receipts(ctx context.Context, from lan.Peer, receipts [][]byte) (results []string, err error) {
-	err = h.db.write(ctx, func(t *tx) error {
-		for _, raw := range receipts {
-			result, err := h.acceptReceipt(t, raw, from.Name)
-			if err != nil {
-				return err
-			}
-			results = append(results, result)
-		}
-		return nil
-	})
-	return results, err
+	return applyAll(ctx, h.db, receipts, func(t *tx, raw []byte) (string, error) { return h.acceptReceipt(t, raw, from.Name) })
 }
 
 // acceptReceipt applies a receipt by rank, then by sequence. Caller names the
@@ -166,14 +151,12 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 	if !slices.ContainsFunc(keys, r.SignedBy) {
 		return badSignature, nil
 	}
-	var routed string
-	found, err := t.get("SELECT state FROM routes WHERE msg = ? AND fold = ?", []any{r.Msg, p.fold}, &routed)
+	found, err := t.exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ?", r.Msg, p.fold)
 	if err != nil {
 		return "", err
 	}
 	if !found {
-		var one int
-		if pruned, err := t.get("SELECT 1 FROM pruned_ids WHERE id = ? AND origin = ''", []any{r.Msg}, &one); err != nil || pruned {
+		if pruned, err := t.exists("SELECT 1 FROM pruned_ids WHERE id = ? AND origin = ''", r.Msg); err != nil || pruned {
 			return resultStale, err // mail of this host that it keeps no longer
 		}
 		return "rejected:unknown message", nil
@@ -196,15 +179,15 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 		}
 	}
 	if !known { // a host has only so many mailboxes, whatever it says
-		var n int
-		if _, err := t.get("SELECT count(*) FROM confirmations WHERE msg = ?", []any{r.Msg}, &n); err != nil {
+		n, err := value[int](t, "SELECT count(*) FROM confirmations WHERE msg = ?", r.Msg)
+		if err != nil {
 			return "", err
 		}
 		if n >= maxConfirmations {
 			return "rejected:too many recipients", nil
 		}
 	}
-	_, err = t.exec(`INSERT INTO confirmations (msg, recipient, fold, state, at, note, did, seq, receipt) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)
+	err = t.exec(`INSERT INTO confirmations (msg, recipient, fold, state, at, note, did, seq, receipt) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)
 		ON CONFLICT (msg, recipient) DO UPDATE SET state = ?4, at = ?5, note = ?6, did = ?7, seq = ?8, receipt = ?9`,
 		r.Msg, r.Recipient, p.fold, r.State, r.At.UnixMilli(), r.Note, r.Did, r.Seq, raw)
 	if err != nil {
@@ -218,31 +201,26 @@ func confirmed(t *tx, msg string, p *peer) error {
 	if err := errors.Join(resendEarlier(t, msg, p.fold), end(t, msg, p.fold, "settled", "confirmed")); err != nil {
 		return err
 	}
-	for _, q := range []string{
+	err := t.execAll([]string{
 		// A late receipt corrects an earlier verdict.
 		"UPDATE relay_sent SET state = 'settled' WHERE msg = ?1 AND fold = ?2 AND state <> 'settled'",
 		// The peer verified the message, so it knows the keys that this host had by then.
 		`DELETE FROM rotation_peers WHERE fold = ?2 AND
 			(SELECT at FROM rotations r WHERE r.new_key = rotation_peers.new_key) < (SELECT at FROM messages WHERE id = ?1)`,
-	} {
-		if _, err := t.exec(q, msg, p.fold); err != nil {
-			return err
-		}
+	}, msg, p.fold)
+	if err != nil || p.confirms {
+		return err
 	}
-	if p.confirms {
-		return nil
-	}
-	_, err := t.exec("UPDATE peers SET confirms = 1 WHERE fold = ?", p.fold)
-	return err
+	return t.exec("UPDATE peers SET confirms = 1 WHERE fold = ?", p.fold)
 }
 
 // expireReceipts drops the receipts that could not be delivered, and the copies of
 // those that the relay no longer keeps.
 func expireReceipts(t *tx, started int64) error {
-	if _, err := t.exec("DELETE FROM receipts_sent WHERE (msg, recipient, fold) IN (SELECT msg, recipient, fold FROM receipts_sent WHERE expires_at < ? LIMIT 1000)", t.now); err != nil {
+	if err := t.exec("DELETE FROM receipts_sent WHERE (msg, recipient, fold) IN (SELECT msg, recipient, fold FROM receipts_sent WHERE expires_at < ? LIMIT 1000)", t.now); err != nil {
 		return err
 	}
-	n, err := t.exec("DELETE FROM receipts_out WHERE (msg, recipient, seq) IN (SELECT msg, recipient, seq FROM receipts_out WHERE "+exhausted+" LIMIT 1000)", started)
+	n, err := t.execCount("DELETE FROM receipts_out WHERE (msg, recipient, seq) IN (SELECT msg, recipient, seq FROM receipts_out WHERE "+exhausted+" LIMIT 1000)", started)
 	if err != nil || n == 0 {
 		return err
 	}

@@ -16,28 +16,38 @@ const (
 	resultDuplicate = "duplicate"
 	resultStale     = "stale"
 	notPaired       = "rejected:host not paired"
+	unreadableItem  = "rejected:unreadable item"
 	badSignature    = "rejected:bad signature"
 )
 
 // Envelopes takes mail that a peer handed over on the LAN. It makes Host a lan.Node.
 func (h *Host) Envelopes(ctx context.Context, from lan.Peer, envelopes [][]byte) (results []lan.Result, err error) {
 	for chunk := range slices.Chunk(envelopes, h.group) {
-		err := h.db.write(ctx, func(t *tx) error {
-			for _, raw := range chunk {
-				id, result, err := h.receiveEnvelope(t, raw, from.Name, false)
-				if err != nil {
-					return err
-				}
-				results = append(results, lan.Result{ID: id, Result: result})
-			}
-			return nil
+		stored, err := applyAll(ctx, h.db, chunk, func(t *tx, raw []byte) (lan.Result, error) {
+			id, result, err := h.receiveEnvelope(t, raw, from.Name, false)
+			return lan.Result{ID: id, Result: result}, err
 		})
 		if err != nil {
 			return nil, err
 		}
+		results = append(results, stored...)
 	}
 	h.wake()
 	return results, nil
+}
+
+// applyAll applies the documents in one transaction and returns their results.
+func applyAll[R any](ctx context.Context, d *db, docs [][]byte, apply func(t *tx, raw []byte) (R, error)) ([]R, error) {
+	return writeValue(ctx, d, func(t *tx) (results []R, err error) {
+		for _, raw := range docs {
+			result, err := apply(t, raw)
+			if err != nil {
+				return nil, err
+			}
+			results = append(results, result)
+		}
+		return results, nil
+	})
 }
 
 // receiveEnvelope checks an envelope in the order of host.md §2 and stores it
@@ -127,7 +137,7 @@ func (h *Host) takeIn(t *tx, e wire.Envelope, raw, body []byte, p *peer, overRel
 		return "", err
 	}
 	if len(boxes) == 0 { // a name that nobody here has: known from now on, and not kept
-		_, err := t.exec("INSERT INTO pruned_ids (id, origin, at, mailboxes) VALUES (?, ?, ?, '')", e.ID, p.fold, t.now)
+		err := t.exec("INSERT INTO pruned_ids (id, origin, at, mailboxes) VALUES (?, ?, ?, '')", e.ID, p.fold, t.now)
 		return resultAccepted, err
 	}
 	opened, err := wire.OpenedForm(raw, body)
@@ -170,8 +180,8 @@ func (h *Host) localRecipients(t *tx, e wire.Envelope) (boxes []string, err erro
 		name, host, at := wire.SplitAddress(to)
 		switch {
 		case at:
-			if wire.FoldName(host) == h.fold() && wire.ValidAgentName(name) && !slices.Contains(p.local, name) {
-				p.local = append(p.local, name)
+			if wire.FoldName(host) == h.fold() && wire.ValidAgentName(name) {
+				p.addMailbox(name)
 			}
 		case to == "*":
 			err = p.addLocal(t, "SELECT name FROM mailboxes WHERE made AND name <> ? ORDER BY name", "")

@@ -462,7 +462,7 @@ func TestOwnerIsHeardWhileASessionOpens(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
 	snapshot := alpha.relayRow()
-	noError(t, alpha.db.write(t.Context(), func(t *tx) error { return makeRelay(t, w.relay.url) }))
+	noError(t, alpha.db.write(t.Context(), func(t *tx) error { _, err := ensureRelay(t, w.relay.url); return err }))
 	alpha.sql("UPDATE relays SET expected = '0000-0000-0000-0000'")
 	err := alpha.checkRelayKey(t.Context(), snapshot, w.relay.key.Public())
 	hasPart(t, "the session", fmt.Sprint(err), relayMismatch)

@@ -29,14 +29,9 @@ func (h *Host) pushBatch(ctx context.Context, s *session, batch []parcel, report
 	var done RelayReport
 	newEpoch := ""
 	err = h.db.write(ctx, func(t *tx) error {
-		done, newEpoch = RelayReport{}, ""
 		reached := map[string]bool{}
 		for i, p := range batch {
-			r := relayclient.PushResult{}
-			if i < len(results) {
-				r = results[i]
-			}
-			epoch, err := h.takeResult(t, s, p, r, own, &done)
+			epoch, err := h.takeResult(t, s, p, resultAt(results, i), own, &done)
 			if err != nil {
 				return err
 			}
@@ -52,10 +47,7 @@ func (h *Host) pushBatch(ctx context.Context, s *session, batch []parcel, report
 	if err != nil {
 		return nil, err
 	}
-	report.Accepted += done.Accepted
-	report.Rejected += done.Rejected
-	report.Failed += done.Failed
-	report.ReceiptsSent += done.ReceiptsSent
+	report.add(done)
 	if newEpoch != "" {
 		return nil, h.timeTravel(ctx, s.url, newEpoch, "")
 	}
@@ -142,11 +134,11 @@ func (h *Host) refusedByRelay(t *tx, s *session, p parcel, refusal string) error
 // rejection is not signed.
 func conflict(t *tx, s *session, p parcel) error {
 	msg, fold := p.mail.msg, p.mail.fold
-	n, err := t.exec("UPDATE outbox SET state = 'repush' WHERE msg = ? AND fold = ?", msg, fold)
+	n, err := t.execCount("UPDATE outbox SET state = 'repush' WHERE msg = ? AND fold = ?", msg, fold)
 	if err != nil || n == 0 {
 		return err
 	}
-	_, err = t.exec(`INSERT INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline, state, state_at)
+	err = t.exec(`INSERT INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline, state, state_at)
 		VALUES (?1, ?2, ?3, ?4, '', 0, ?5, x'', '', ?6, ?6 + ?7, 'repush', ?6)
 		ON CONFLICT DO UPDATE SET state = 'repush', state_at = ?6, deadline = ?6 + ?7 WHERE state <> 'repush'`,
 		msg, fold, s.url, p.item.Target[:], s.epoch, t.now, (retention(s.limits.RetentionDays) + deadlineGrace).Milliseconds())
@@ -158,7 +150,7 @@ func conflict(t *tx, s *session, p parcel) error {
 		return err
 	}
 	if len(former) > 0 {
-		if _, err := t.exec("UPDATE wires SET wire = ?, hash = ?, former = NULL WHERE msg = ? AND fold = ?", former, wire.HashHex(former), msg, fold); err != nil {
+		if err := t.exec("UPDATE wires SET wire = ?, hash = ?, former = NULL WHERE msg = ? AND fold = ?", former, wire.HashHex(former), msg, fold); err != nil {
 			return err
 		}
 	}
@@ -171,16 +163,15 @@ const notConfirmed = "it left the relay without being confirmed, and was sent ag
 // the recipient confirms it.
 func (h *Host) relayTook(t *tx, s *session, p parcel, a wire.Accept, target wire.AcceptTarget, r relayclient.PushResult) error {
 	msg, fold := p.mail.msg, p.mail.fold
-	waiting, err := t.exists("SELECT 1 FROM outbox WHERE msg = ? AND fold = ?", msg, fold)
+	waiting, err := inOutbox(t, msg, fold)
 	if err != nil {
 		return err
 	}
 	at, deadline := clampAccept(a, s.limits.RetentionDays, p.sealed, t.now)
 	if !waiting { // a receipt overtook the response; still record that the relay carried the message
-		_, err := t.exec(`INSERT OR IGNORE INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline, state, state_at)
+		return t.exec(`INSERT OR IGNORE INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline, state, state_at)
 			SELECT msg, fold, ?, ?, ?, ?, ?, ?, ?, ?, ?, 'settled', ? FROM routes WHERE msg = ? AND fold = ? AND state = 'confirmed'`,
 			s.url, p.item.Target[:], p.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline, t.now, msg, fold)
-		return err
 	}
 	// A routine resend to the same store keeps the first copy's times.
 	var resends, fetched int
@@ -199,7 +190,7 @@ func (h *Host) relayTook(t *tx, s *session, p parcel, a wire.Accept, target wire
 	if err != nil {
 		return err
 	}
-	_, err = t.exec(`INSERT OR REPLACE INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline,
+	err = t.exec(`INSERT OR REPLACE INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline,
 		state, state_at, resend_after, resends, fetched, uncertain) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 'relay-accepted', ?, ?, ?, ?, ?)`,
 		msg, fold, s.url, p.item.Target[:], p.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline,
 		t.now, backoff.Double(firstResend, maxResend, resends).Milliseconds(), resends, fetched, uncertain)

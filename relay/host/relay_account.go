@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,10 +69,9 @@ func loadSession(t *tx, url string) (r sessionRow, err error) {
 }
 
 func (r sessionRow) store(t *tx, url string) error {
-	_, err := t.exec(`INSERT INTO sessions (url, source, ends, renew_at, trouble, reason) VALUES (?1, ?2, ?3, ?4, ?5, ?6)
+	return t.exec(`INSERT INTO sessions (url, source, ends, renew_at, trouble, reason) VALUES (?1, ?2, ?3, ?4, ?5, ?6)
 		ON CONFLICT (url) DO UPDATE SET source = ?2, ends = ?3, renew_at = ?4, trouble = ?5, reason = ?6`,
 		url, string(r.source), r.ends, r.renewAt, display.Line(r.trouble), display.Line(r.reason))
-	return err
 }
 
 // granted is the row of a host that the relay has taken, with a token or without.
@@ -202,17 +202,15 @@ func (h *Host) enrolAnew(ctx context.Context, s *session) (over bool, with *cred
 		}
 		err = tr
 	}
-	if errors.As(err, &tr) && tr.rateLimited && state == relayPending {
+	if !errors.As(err, &tr) {
+		return over, with, err
+	}
+	if tr.rateLimited && state == relayPending {
 		// Waiting hosts behind one address share its rate limit. They back off and still wait.
 		tr.state = relayPending
 	}
-	if errors.As(err, &tr) {
-		was.source, was.reason, was.trouble = h.tokens.For(s.url), tr.reason, ""
-		if err := h.db.write(ctx, func(t *tx) error { return was.store(t, s.url) }); err != nil {
-			return over, nil, err
-		}
-	}
-	return over, with, err
+	was.source, was.reason, was.trouble = h.tokens.For(s.url), tr.reason, ""
+	return over, nil, cmp.Or(h.db.write(ctx, func(t *tx) error { return was.store(t, s.url) }), err)
 }
 
 // renew shows the relay the next token when the one that it has is nearly over.
@@ -221,11 +219,7 @@ func (h *Host) renew(ctx context.Context, s *session) error {
 	if h.tokens.For(s.url) == account.ByNone {
 		return nil
 	}
-	var row sessionRow
-	err := h.db.read(ctx, func(t *tx) (err error) {
-		row, err = loadSession(t, s.url)
-		return err
-	})
+	row, err := lookUp(ctx, h.db, loadSession, s.url)
 	if err != nil {
 		return err
 	}
@@ -280,13 +274,11 @@ func (h *Host) Login(ctx context.Context, base string, show func(account.Prompt)
 	}
 	return r, h.db.write(context.WithoutCancel(ctx), func(t *tx) error {
 		// A relay that wanted a token need not be left alone any longer.
-		if _, err := t.exec("UPDATE relays SET hold_until = 0, holds = 0 WHERE url = ?", r.Resources.Relay); err != nil {
-			return err
-		}
-		if _, err := t.exec("UPDATE sessions SET renew_at = 0 WHERE url = ?", r.Resources.Relay); err != nil {
-			return err
-		}
-		return audit(t, "account.login", r.Base+" "+r.ClientID)
+		return cmp.Or(
+			t.exec("UPDATE relays SET hold_until = 0, holds = 0 WHERE url = ?", r.Resources.Relay),
+			t.exec("UPDATE sessions SET renew_at = 0 WHERE url = ?", r.Resources.Relay),
+			audit(t, "account.login", r.Base+" "+r.ClientID),
+		)
 	})
 }
 

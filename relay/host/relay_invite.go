@@ -44,10 +44,7 @@ func (h *Host) UseInvite(ctx context.Context, url string, invite wire.Invite) (e
 	if err := homefile.Write(filepath.Join(h.opts.Home, inviteFile), data); err != nil {
 		return false, fmt.Errorf("save the invite: %w", err)
 	}
-	err = h.db.write(ctx, func(t *tx) error {
-		_, err := t.exec("UPDATE relays SET hold_until = 0, holds = 0 WHERE url = ?", url)
-		return err
-	})
+	err = h.db.exec(ctx, "UPDATE relays SET hold_until = 0, holds = 0 WHERE url = ?", url)
 	if err != nil || url != h.relayURL() {
 		return false, err
 	}

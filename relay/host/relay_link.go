@@ -75,21 +75,12 @@ func changeLink(t *tx, url string, change func(*link)) error {
 		return err
 	}
 	change(&l)
-	_, err = t.exec("INSERT OR REPLACE INTO links ("+linkColumns+", url) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", append(l.columns(), url)...)
-	return err
-}
-
-func (h *Host) readLink(ctx context.Context, url string) (l link, err error) {
-	err = h.db.read(ctx, func(t *tx) (err error) {
-		l, err = loadLink(t, url)
-		return err
-	})
-	return l, err
+	return t.exec("INSERT OR REPLACE INTO links ("+linkColumns+", url) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", append(l.columns(), url)...)
 }
 
 // updateLink stores a change. It writes nothing if the link stays the same.
 func (h *Host) updateLink(ctx context.Context, url string, change func(*link)) error {
-	old, err := h.readLink(ctx, url)
+	old, err := lookUp(ctx, h.db, loadLink, url)
 	next := old
 	change(&next)
 	if err != nil || next == old {

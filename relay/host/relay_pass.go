@@ -24,6 +24,10 @@ type RelayReport struct {
 }
 
 func (r *RelayReport) add(d RelayReport) {
+	r.Accepted += d.Accepted
+	r.Rejected += d.Rejected
+	r.Failed += d.Failed
+	r.ReceiptsSent += d.ReceiptsSent
 	r.Received += d.Received
 	r.Duplicates += d.Duplicates
 	r.Receipts += d.Receipts

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -23,7 +22,7 @@ const (
 // when it ends soon, and once a day. The rotation chain and the sender list go
 // with it, because info does not show whether the relay still has them.
 func (h *Host) ensureAd(ctx context.Context, s *session, you *relayclient.You) error {
-	r, err := h.readRelay(ctx, s.url)
+	r, err := lookUp(ctx, h.db, loadRelay, s.url)
 	if err != nil {
 		return err
 	}
@@ -63,8 +62,7 @@ func (h *Host) ensureAd(ctx context.Context, s *session, you *relayclient.You) e
 				return err
 			}
 		}
-		_, err := t.exec("UPDATE relays SET ad_at = ?, ad_for = ?, senders_for = '' WHERE url = ?", iat.UnixMilli(), want, s.url)
-		return err
+		return t.exec("UPDATE relays SET ad_at = ?, ad_for = ?, senders_for = '' WHERE url = ?", iat.UnixMilli(), want, s.url)
 	})
 }
 
@@ -87,18 +85,11 @@ const sendersAhead = 4 * time.Minute
 // ensureSenders publishes whom this host takes mail from: its peers. A host
 // that never had one publishes nothing.
 func (h *Host) ensureSenders(ctx context.Context, s *session) error {
-	r, err := h.readRelay(ctx, s.url)
+	r, err := lookUp(ctx, h.db, loadRelay, s.url)
 	if err != nil {
 		return err
 	}
-	var keys []wire.PublicKey
-	err = h.db.read(ctx, func(t *tx) error {
-		peers, err := allPeers(t)
-		for _, p := range peers {
-			keys = append(keys, p.key)
-		}
-		return err
-	})
+	keys, err := readValue(ctx, h.db, func(t *tx) ([]wire.PublicKey, error) { return keyList(t, "SELECT key FROM peers") })
 	if err != nil {
 		return err
 	}
@@ -121,25 +112,18 @@ func (h *Host) ensureSenders(ctx context.Context, s *session) error {
 	iat := min(max(now, r.sendersIAT+1), now+sendersAhead.Milliseconds())
 	list, sig := wire.MakeSenderList(h.keyring().key, keys, time.UnixMilli(iat))
 	err = s.client.PublishSenders(ctx, h.relayCaller(), list, sig)
-	var status *relayclient.StatusError
-	if errors.As(err, &status) && (status.Status == http.StatusConflict || status.Status == http.StatusBadRequest) {
+	if status := statusOf(err); status == http.StatusConflict || status == http.StatusBadRequest {
 		// A list of ours is newer than our clock or our memory: go past it. One
 		// that is too new for the relay's clock starts over. Mail does not wait.
 		next := iat + 10_000
-		if status.Status == http.StatusBadRequest {
+		if status == http.StatusBadRequest {
 			next = 1
 		}
 		h.log.Warn("the relay rejected the sender list; will retry", "relay", s.url, "err", err)
-		return h.db.write(ctx, func(t *tx) error {
-			_, err := t.exec("UPDATE relays SET senders_iat = ? WHERE url = ?", next, s.url)
-			return err
-		})
+		return h.db.exec(ctx, "UPDATE relays SET senders_iat = ? WHERE url = ?", next, s.url)
 	}
 	if err != nil {
 		return h.failed(err, s)
 	}
-	return h.db.write(ctx, func(t *tx) error {
-		_, err := t.exec("UPDATE relays SET senders_for = ?, senders_iat = ? WHERE url = ?", want, iat, s.url)
-		return err
-	})
+	return h.db.exec(ctx, "UPDATE relays SET senders_for = ?, senders_iat = ? WHERE url = ?", want, iat, s.url)
 }

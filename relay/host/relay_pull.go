@@ -61,7 +61,7 @@ func (h *Host) readQueue(ctx context.Context, s *session, wait time.Duration, re
 		if h.now().Sub(started) > wait+maxPass {
 			return true, nil
 		}
-		r, err := h.readRelay(ctx, s.url)
+		r, err := lookUp(ctx, h.db, loadRelay, s.url)
 		if err != nil {
 			return false, err
 		}
@@ -125,7 +125,7 @@ func (h *Host) readQueue(ctx context.Context, s *session, wait time.Duration, re
 // asks again without the long poll, which some proxies cut, and then for ever
 // smaller pages, down to one item.
 func (h *Host) pullPage(ctx context.Context, s *session, after int64, wait time.Duration, previous []relayclient.PulledItem) (relayclient.Page, error) {
-	l, err := h.readLink(ctx, s.url)
+	l, err := lookUp(ctx, h.db, loadLink, s.url)
 	if err != nil {
 		return relayclient.Page{}, err
 	}
@@ -178,11 +178,18 @@ func checkPage(p relayclient.Page, after int64) error {
 
 // pullFailed follows a relay into its new epoch.
 func (h *Host) pullFailed(ctx context.Context, s *session, err error) error {
-	var status *relayclient.StatusError
-	if errors.As(err, &status) && status.Status == http.StatusConflict && status.Epoch != "" && status.Epoch != s.epoch {
-		return h.timeTravel(ctx, s.url, status.Epoch, "")
+	if epoch := s.changedEpoch(err); epoch != "" {
+		return h.timeTravel(ctx, s.url, epoch, "")
 	}
 	return h.failed(err, s)
+}
+
+// changedEpoch returns the relay's new epoch if err reports one, and "" otherwise.
+func (s *session) changedEpoch(err error) string {
+	if status, ok := errors.AsType[*relayclient.StatusError](err); ok && status.Status == http.StatusConflict && status.Epoch != s.epoch {
+		return status.Epoch
+	}
+	return ""
 }
 
 // takePage processes a page in a few transactions; the last one stores the
@@ -193,7 +200,6 @@ func (h *Host) takePage(ctx context.Context, s *session, page relayclient.Page, 
 		left -= len(group)
 		var done RelayReport
 		err := h.db.write(ctx, func(t *tx) error {
-			done = RelayReport{}
 			for _, it := range group {
 				if err := h.takeItem(t, s, it, &done); err != nil {
 					return err
@@ -202,7 +208,7 @@ func (h *Host) takePage(ctx context.Context, s *session, page relayclient.Page, 
 			if left > 0 {
 				return nil
 			}
-			n, err := t.exec("UPDATE relays SET position = ? WHERE url = ? AND position = ? AND epoch = ?", page.LastSeq, s.url, after, s.epoch)
+			n, err := t.execCount("UPDATE relays SET position = ? WHERE url = ? AND position = ? AND epoch = ?", page.LastSeq, s.url, after, s.epoch)
 			if err == nil && n == 0 {
 				err = errMoved
 			}
@@ -221,14 +227,7 @@ func (h *Host) takePage(ctx context.Context, s *session, page relayclient.Page, 
 
 // takeItem processes one item: afterwards it is stored, or in quarantine.
 func (h *Host) takeItem(t *tx, s *session, it relayclient.PulledItem, report *RelayReport) error {
-	result := ""
-	err := t.savepoint(func() (err error) {
-		result, err = h.judgeItem(t, s, it)
-		return err
-	})
-	if isConstraint(err) { // the item itself: it would stop the queue for ever
-		result, err = "rejected:unreadable item", nil
-	}
+	result, err := h.judgeItem(t, s.key, it)
 	if err != nil {
 		return err
 	}
@@ -251,19 +250,28 @@ func (h *Host) takeItem(t *tx, s *session, it relayclient.PulledItem, report *Re
 	return nil
 }
 
-func (h *Host) judgeItem(t *tx, s *session, it relayclient.PulledItem) (result string, err error) {
-	switch {
-	case !it.WireOK:
-		return "rejected:unreadable item", nil
-	case it.Kind == wire.KindEnvelope:
-		_, result, err = h.receiveEnvelope(t, it.Wire, "", true)
-		return result, err
-	case it.Kind == wire.KindReceipt:
-		return h.acceptReceipt(t, it.Wire, "")
-	case it.Kind == wire.KindExpired:
-		return h.takeNotice(t, s.key, it.ID, it.Wire)
+// judgeItem verifies and applies an item from the relay that has this key. An item that
+// violates a constraint is undone and rejected, because it would block the queue for ever.
+func (h *Host) judgeItem(t *tx, relay wire.PublicKey, it relayclient.PulledItem) (result string, err error) {
+	err = t.savepoint(func() (err error) {
+		switch {
+		case !it.WireOK:
+			result = unreadableItem
+		case it.Kind == wire.KindEnvelope:
+			_, result, err = h.receiveEnvelope(t, it.Wire, "", true)
+		case it.Kind == wire.KindReceipt:
+			result, err = h.acceptReceipt(t, it.Wire, "")
+		case it.Kind == wire.KindExpired:
+			result, err = h.takeNotice(t, relay, it.ID, it.Wire)
+		default:
+			result = "rejected:unknown item kind"
+		}
+		return err
+	})
+	if isConstraint(err) {
+		return unreadableItem, nil
 	}
-	return "rejected:unknown item kind", nil
+	return result, err
 }
 
 // ack tells the relay what is stored. When it fails nothing is lost: the relay
@@ -272,17 +280,14 @@ func (h *Host) judgeItem(t *tx, s *session, it relayclient.PulledItem) (result s
 func (h *Host) ack(ctx context.Context, s *session, through int64) (back bool, err error) {
 	_, err = s.client.Ack(ctx, h.relayCaller(), s.epoch, through)
 	var status *relayclient.StatusError
-	switch {
-	case errors.As(err, &status) && status.Status == http.StatusConflict && status.Epoch != "" && status.Epoch != s.epoch:
-		return true, h.timeTravel(ctx, s.url, status.Epoch, "")
+	switch epoch := s.changedEpoch(err); {
+	case epoch != "":
+		return true, h.timeTravel(ctx, s.url, epoch, "")
 	case errors.As(err, &status) && status.Code == "BAD_ACK":
 		return true, h.timeTravel(ctx, s.url, s.epoch, fmt.Sprintf("the relay has no record of item %d, which this host already received", through))
 	case err != nil:
 		return false, h.failed(err, s)
 	}
 	h.at("receive:acked") // unless it is noted below it is sent again, which changes nothing
-	return false, h.db.write(ctx, func(t *tx) error {
-		_, err := t.exec("UPDATE relays SET acked = ? WHERE url = ? AND epoch = ? AND position >= ?", through, s.url, s.epoch, through)
-		return err
-	})
+	return false, h.db.exec(ctx, "UPDATE relays SET acked = ? WHERE url = ? AND epoch = ? AND position >= ?", through, s.url, s.epoch, through)
 }

@@ -51,7 +51,7 @@ func (h *Host) push(ctx context.Context, s *session, rows []row, receipts []owed
 	if err != nil || len(parcels) == 0 {
 		return err
 	}
-	l, err := h.readLink(ctx, s.url)
+	l, err := lookUp(ctx, h.db, loadLink, s.url)
 	if err != nil {
 		return err
 	}
@@ -257,7 +257,7 @@ func (h *pusher) pack(ctx context.Context, parcels []parcel) (batch []parcel, si
 		}
 		for _, p := range fresh {
 			// Not for a row that was confirmed meanwhile: nobody would take its bytes away.
-			_, err := t.exec(`INSERT INTO wires (msg, fold, target, wire, hash, sealed_at, former)
+			err := t.exec(`INSERT INTO wires (msg, fold, target, wire, hash, sealed_at, former)
 				SELECT ?1, ?2, ?3, ?4, ?5, ?6, ?7 WHERE EXISTS (SELECT 1 FROM outbox WHERE msg = ?1 AND fold = ?2)
 				ON CONFLICT (msg, fold) DO UPDATE SET target = ?3, wire = ?4, hash = ?5, sealed_at = ?6, former = ?7`,
 				p.mail.msg, p.mail.fold, p.peer.key[:], p.item.Wire, p.hash, p.sealed, former[p.mail])

@@ -58,20 +58,20 @@ type relayRow struct {
 // loadRelay reads what is known of a relay; for a new one, nothing.
 func loadRelay(t *tx, url string) (*relayRow, error) {
 	r := &relayRow{url: url}
-	var key []byte
 	_, err := t.get(`SELECT key, pin_source, expected, served, epoch, position, acked, v1_cursor, enrolled, ad_at, ad_for,
 		senders_for, senders_iat, state, detail, state_at, ok_at, hold_until, holds,
 		coalesce((SELECT value FROM facts WHERE name = 'cause ' || url), '') FROM relays WHERE url = ?`, []any{url},
-		&key, &r.pinSource, &r.expected, &r.served, &r.epoch, &r.position, &r.acked, &r.v1Cursor, &r.enrolled, &r.adAt, &r.adFor,
+		keyColumn(r.key[:]), &r.pinSource, &r.expected, &r.served, &r.epoch, &r.position, &r.acked, &r.v1Cursor, &r.enrolled, &r.adAt, &r.adFor,
 		&r.sendersFor, &r.sendersIAT, &r.state, &r.detail, &r.stateAt, &r.okAt, &r.holdUntil, &r.holds, &r.cause)
-	copy(r.key[:], key)
 	return r, err
 }
 
-// makeRelay makes sure that there is a row to update.
-func makeRelay(t *tx, url string) error {
-	_, err := t.exec("INSERT INTO relays (url) VALUES (?) ON CONFLICT DO NOTHING", url)
-	return err
+// ensureRelay is like loadRelay, but first creates the row if it does not exist.
+func ensureRelay(t *tx, url string) (*relayRow, error) {
+	if err := t.exec("INSERT INTO relays (url) VALUES (?) ON CONFLICT DO NOTHING", url); err != nil {
+		return nil, err
+	}
+	return loadRelay(t, url)
 }
 
 // relayURL is the relay in use, "" for none.
@@ -122,25 +122,17 @@ func (h *Host) noteState(ctx context.Context, url, state string, tr *trouble) er
 	if tr == nil {
 		tr = &trouble{}
 	}
-	detail := tr.detail
-	var r *relayRow
-	err := h.db.read(ctx, func(t *tx) (err error) {
-		r, err = loadRelay(t, url)
-		return err
-	})
+	r, err := lookUp(ctx, h.db, loadRelay, url)
 	if err != nil {
 		return err
 	}
-	ok := state == relayOK || state == relayV1
+	ok := worked(state)
 	now := h.now()
-	if r.state == state && r.detail == detail && r.cause == tr.cause && !tr.hold && tr.wait == 0 && r.holdUntil == 0 && (!ok || r.holds == 0 && 0 <= now.UnixMilli()-r.okAt && now.UnixMilli()-r.okAt < 30_000) {
+	if r.state == state && r.detail == tr.detail && r.cause == tr.cause && !tr.hold && tr.wait == 0 && r.holdUntil == 0 && (!ok || r.holds == 0 && 0 <= now.UnixMilli()-r.okAt && now.UnixMilli()-r.okAt < 30_000) {
 		return nil
 	}
 	return h.db.write(ctx, func(t *tx) error {
-		if err := makeRelay(t, url); err != nil {
-			return err
-		}
-		r, err := loadRelay(t, url)
+		r, err := ensureRelay(t, url)
 		if err != nil {
 			return err
 		}
@@ -159,13 +151,12 @@ func (h *Host) noteState(ctx context.Context, url, state string, tr *trouble) er
 			until = t.now + holdFor(holds).Milliseconds()
 		}
 		if r.cause != tr.cause {
-			if _, err := t.exec("INSERT OR REPLACE INTO facts (name, value) VALUES ('cause ' || ?, ?)", url, string(tr.cause)); err != nil {
+			if err := setFact(t, "cause "+url, string(tr.cause)); err != nil {
 				return err
 			}
 		}
-		_, err = t.exec("UPDATE relays SET state = ?, detail = ?, state_at = ?, ok_at = ?, hold_until = ?, holds = ? WHERE url = ?",
-			state, display.Line(detail), stateAt, okAt, until, holds, url)
-		return err
+		return t.exec("UPDATE relays SET state = ?, detail = ?, state_at = ?, ok_at = ?, hold_until = ?, holds = ? WHERE url = ?",
+			state, display.Line(tr.detail), stateAt, okAt, until, holds, url)
 	})
 }
 

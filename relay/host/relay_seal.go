@@ -77,8 +77,7 @@ const adReplay = "replay of an old key"
 // the newest taken.
 func (h *Host) lookUpAd(ctx context.Context, s *session, p *peer) (adAnswer, error) {
 	got, err := s.client.EncKey(ctx, h.relayCaller(), p.key)
-	var status *relayclient.StatusError
-	if errors.As(err, &status) && status.Status == http.StatusNotFound {
+	if statusOf(err) == http.StatusNotFound {
 		return adAnswer{refused: "none is published at the relay"}, nil
 	}
 	if err != nil && ownTrouble(err) {
@@ -96,23 +95,19 @@ func (h *Host) lookUpAd(ctx context.Context, s *session, p *peer) (adAnswer, err
 			if err := audit(t, "enc_ad.refused", p.name+": "+refused); err != nil {
 				return err
 			}
-			_, err := t.exec("UPDATE peers SET ad_refused = ? WHERE fold = ? AND key = ?", refused, p.fold, p.key[:])
-			return err
+			return t.exec("UPDATE peers SET ad_refused = ? WHERE fold = ? AND key = ?", refused, p.fold, p.key[:])
 		}
-		_, err := t.exec("UPDATE peers SET ad_refused = '', ad_key = ?, ad_iat = max(ad_iat, ?) WHERE fold = ? AND key = ?",
+		return t.exec("UPDATE peers SET ad_refused = '', ad_key = ?, ad_iat = max(ad_iat, ?) WHERE fold = ? AND key = ?",
 			ad.EncPub[:], ad.IAT.UnixMilli(), p.fold, p.key[:])
-		return err
 	})
 }
 
 // ownTrouble reports an answer that says something about this one peer, and not
 // about the relay or this host.
 func ownTrouble(err error) bool {
-	var status *relayclient.StatusError
-	if !errors.As(err, &status) {
+	switch statusOf(err) {
+	case 0:
 		return errors.Is(err, relayclient.ErrBadAnswer)
-	}
-	switch status.Status {
 	case http.StatusUnauthorized, http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		return false
 	}

@@ -55,7 +55,7 @@ func (h *Host) openSession(ctx context.Context, url string) (*session, error) {
 	if err != nil { // somebody wrote it into config.json
 		return nil, &trouble{state: relayUnavailable, detail: err.Error()}
 	}
-	r, err := h.readRelay(ctx, url)
+	r, err := lookUp(ctx, h.db, loadRelay, url)
 	if err != nil {
 		return nil, err
 	}
@@ -78,8 +78,7 @@ func (h *Host) openSession(ctx context.Context, url string) (*session, error) {
 	infoCtx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	info, err := c.Info(infoCtx, &caller)
-	var status *relayclient.StatusError
-	if errors.As(err, &status) && status.Status == http.StatusNotFound && r.key.IsZero() && r.expected == "" {
+	if statusOf(err) == http.StatusNotFound && r.key.IsZero() && r.expected == "" {
 		s.v1 = true
 		return s, h.openV1(ctx, s, r)
 	}
@@ -119,14 +118,6 @@ func (h *Host) openSession(ctx context.Context, url string) (*session, error) {
 	})
 }
 
-func (h *Host) readRelay(ctx context.Context, url string) (r *relayRow, err error) {
-	err = h.db.read(ctx, func(t *tx) (err error) {
-		r, err = loadRelay(t, url)
-		return err
-	})
-	return r, err
-}
-
 // failed turns a call's error into trouble. A relay that no longer knows this
 // host is asked again in the next pass; one that took it a moment ago and then
 // refused it is left alone for a while.
@@ -136,7 +127,7 @@ func (h *Host) failed(err error, s *session) error {
 	case errors.Is(err, context.Canceled):
 		return err
 	case errors.As(err, &status) && status.Status == http.StatusUnauthorized:
-		if err := h.forgetEnrolment(s.url); err != nil {
+		if err := h.db.write(context.Background(), func(t *tx) error { return forgetEnrolment(t, s.url) }); err != nil {
 			return err
 		}
 		switch {
@@ -162,11 +153,9 @@ func (h *Host) failed(err error, s *session) error {
 	return err
 }
 
-func (h *Host) forgetEnrolment(url string) error {
-	return h.db.write(context.Background(), func(t *tx) error {
-		_, err := t.exec("UPDATE relays SET enrolled = '', ad_for = '', senders_for = '' WHERE url = ?", url)
-		return err
-	})
+// forgetEnrolment makes the next session enrol and publish its records again.
+func forgetEnrolment(t *tx, url string) error {
+	return t.exec("UPDATE relays SET enrolled = '', ad_for = '', senders_for = '' WHERE url = ?", url)
 }
 
 // checkRelayKey compares the key that a relay shows with the one it must have.
@@ -178,11 +167,7 @@ func (h *Host) checkRelayKey(ctx context.Context, r *relayRow, served wire.Publi
 	}
 	fp, mismatch := served.Fingerprint(), ""
 	err := h.db.write(ctx, func(t *tx) error {
-		mismatch = ""
-		if err := makeRelay(t, r.url); err != nil {
-			return err
-		}
-		r, err := loadRelay(t, r.url)
+		r, err := ensureRelay(t, r.url)
 		if err != nil {
 			return err
 		}
@@ -198,7 +183,7 @@ func (h *Host) checkRelayKey(ctx context.Context, r *relayRow, served wire.Publi
 		if r.served == fp {
 			return nil
 		}
-		if _, err := t.exec("UPDATE relays SET served = ? WHERE url = ?", fp, r.url); err != nil {
+		if err := t.exec("UPDATE relays SET served = ? WHERE url = ?", fp, r.url); err != nil {
 			return err
 		}
 		return audit(t, "relay.key_changed", fmt.Sprintf("%s presents the key %s, not %s", r.url, fp, want))
@@ -228,16 +213,14 @@ func (h *Host) ensureRotated(ctx context.Context, s *session, state string, you 
 	if you != nil {
 		return you, nil
 	}
-	restored := false
-	err = h.db.read(ctx, func(t *tx) error {
+	restored, err := readValue(ctx, h.db, func(t *tx) (bool, error) {
 		l, err := loadLink(t, s.url)
 		if err != nil {
-			return err
+			return false, err
 		}
 		// An expired token explains it too, unless enrolling with a new one has failed.
 		token, err := loadSession(t, s.url)
-		restored = l.enrolled && (!token.over(t.now, state) || state == relayEnrolFailed)
-		return err
+		return l.enrolled && (!token.over(t.now, state) || state == relayEnrolFailed), err
 	})
 	if err != nil || !restored {
 		return nil, err
@@ -255,7 +238,7 @@ func (h *Host) enrolmentFor(s *session) string {
 
 // ensureEnrolled enrols this host unless the relay knows it under this name and key.
 func (h *Host) ensureEnrolled(ctx context.Context, s *session, you *relayclient.You) error {
-	r, err := h.readRelay(ctx, s.url)
+	r, err := lookUp(ctx, h.db, loadRelay, s.url)
 	if err != nil {
 		return err
 	}
@@ -263,11 +246,7 @@ func (h *Host) ensureEnrolled(ctx context.Context, s *session, you *relayclient.
 	if you != nil && you.Key == h.Key() && wire.FoldName(you.Host) == h.fold() {
 		if r.enrolled != want {
 			h.dropInvite(s.url) // the response to the enrolment may have been lost
-			err := h.db.write(ctx, func(t *tx) error {
-				_, err := t.exec("UPDATE relays SET enrolled = ? WHERE url = ?", want, s.url)
-				return err
-			})
-			if err != nil {
+			if err := h.db.exec(ctx, "UPDATE relays SET enrolled = ? WHERE url = ?", want, s.url); err != nil {
 				return err
 			}
 		}
@@ -292,7 +271,7 @@ func (h *Host) ensureEnrolled(ctx context.Context, s *session, you *relayclient.
 			}
 		}
 		// A relay that did not know this host has lost its key and its list, too.
-		if _, err := t.exec("UPDATE relays SET enrolled = ?, ad_for = '', senders_for = '' WHERE url = ?", want, s.url); err != nil || over {
+		if err := t.exec("UPDATE relays SET enrolled = ?, ad_for = '', senders_for = '' WHERE url = ?", want, s.url); err != nil || over {
 			return err
 		}
 		return audit(t, "relay.enrolled", s.url)

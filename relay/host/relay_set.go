@@ -68,11 +68,8 @@ func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) 
 		out.Fix = connectionFixes[causeOf(err)]
 	}
 	err = h.db.write(ctx, func(t *tx) error {
-		r, err := loadRelay(t, url)
+		r, err := ensureRelay(t, url)
 		if err != nil {
-			return err
-		}
-		if err := makeRelay(t, url); err != nil {
 			return err
 		}
 		if !out.Reachable {
@@ -82,8 +79,7 @@ func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) 
 				}
 				return nil
 			}
-			_, err := t.exec("UPDATE relays SET expected = ? WHERE url = ?", want, url)
-			return err
+			return t.exec("UPDATE relays SET expected = ? WHERE url = ?", want, url)
 		}
 		served := info.RelayKey.Fingerprint()
 		if want != "" && served != want {
@@ -134,12 +130,12 @@ func pinRelay(t *tx, r *relayRow, key wire.PublicKey, byOwner bool) (source stri
 	switch {
 	case changed:
 		event = "relay.key_confirmed"
-		_, err = t.exec("UPDATE relays SET enrolled = '', ad_for = '', senders_for = '' WHERE url = ?", r.url)
+		err = forgetEnrolment(t, r.url)
 	case r.key == key && source == r.pinSource:
 		event = ""
 	}
 	if err == nil {
-		_, err = t.exec("UPDATE relays SET key = ?, pin_source = ?, expected = '', served = '', hold_until = 0, holds = 0 WHERE url = ?", key[:], source, r.url)
+		err = t.exec("UPDATE relays SET key = ?, pin_source = ?, expected = '', served = '', hold_until = 0, holds = 0 WHERE url = ?", key[:], source, r.url)
 	}
 	if err == nil && event != "" {
 		err = audit(t, event, r.url+" "+key.Fingerprint())

@@ -19,7 +19,7 @@ func (h *Host) openV1(ctx context.Context, s *session, r *relayRow) error {
 	if r.enrolled == want {
 		return nil
 	}
-	if err := h.db.write(ctx, func(t *tx) error { return makeRelay(t, s.url) }); err != nil {
+	if _, err := writeValue(ctx, h.db, func(t *tx) (*relayRow, error) { return ensureRelay(t, s.url) }); err != nil {
 		return err
 	}
 	if err := h.enrol(ctx, s, nil); err != nil {
@@ -34,7 +34,7 @@ func (h *Host) openV1(ctx context.Context, s *session, r *relayRow) error {
 	return h.db.write(ctx, func(t *tx) error {
 		// A relay that did not know this host may count from 1 again: what is above
 		// an old cursor would be acked unread.
-		if _, err := t.exec("UPDATE relays SET enrolled = ?, v1_cursor = 0 WHERE url = ?", want, s.url); err != nil {
+		if err := t.exec("UPDATE relays SET enrolled = ?, v1_cursor = 0 WHERE url = ?", want, s.url); err != nil {
 			return err
 		}
 		return audit(t, "relay.enrolled", s.url+" (v1)")
@@ -73,9 +73,8 @@ func (h *Host) pushV1(ctx context.Context, s *session, p parcel, report *RelayRe
 	enc := p.peer.enc
 	if enc.IsZero() {
 		got, err := s.client.V1EncKey(ctx, h.relayCaller(), p.peer.name)
-		var status *relayclient.StatusError
 		switch {
-		case errors.As(err, &status) && status.Status == http.StatusNotFound:
+		case statusOf(err) == http.StatusNotFound:
 			return held(faultTarget, "no encryption key for the peer: none is published at the relay")
 		case err != nil:
 			return h.failed(err, s)
@@ -121,10 +120,7 @@ func (h *Host) pushV1(ctx context.Context, s *session, p parcel, report *RelayRe
 	}
 	report.Accepted++
 	return h.db.write(ctx, func(t *tx) error {
-		if err := leave(t, p.mail.msg, p.mail.fold); err != nil {
-			return err
-		}
-		return setRoute(t, p.mail.msg, p.mail.fold, "handed-over")
+		return cmp.Or(leave(t, p.mail.msg, p.mail.fold), setRoute(t, p.mail.msg, p.mail.fold, "handed-over"))
 	})
 }
 
@@ -143,7 +139,7 @@ func onlyFor(to []string, host string) (kept []string) {
 func (h *Host) pullV1(ctx context.Context, s *session, report *RelayReport) error {
 	h.receiving.Lock()
 	defer h.receiving.Unlock()
-	r, err := h.readRelay(ctx, s.url)
+	r, err := lookUp(ctx, h.db, loadRelay, s.url)
 	if err != nil {
 		return err
 	}
@@ -162,7 +158,6 @@ func (h *Host) pullV1(ctx context.Context, s *session, report *RelayReport) erro
 	}
 	var done RelayReport
 	err = h.db.write(ctx, func(t *tx) error {
-		done = RelayReport{}
 		for _, it := range items {
 			head, _ := wire.CheckEnvelope(it.Envelope)
 			item := relayclient.PulledItem{Seq: it.Seq, Kind: wire.KindEnvelope, ID: head.ID, Wire: it.Envelope, WireOK: true}
@@ -170,8 +165,7 @@ func (h *Host) pullV1(ctx context.Context, s *session, report *RelayReport) erro
 				return err
 			}
 		}
-		_, err := t.exec("UPDATE relays SET v1_cursor = ? WHERE url = ?", cursor, s.url)
-		return err
+		return t.exec("UPDATE relays SET v1_cursor = ? WHERE url = ?", cursor, s.url)
 	})
 	if err != nil {
 		return err

@@ -33,24 +33,22 @@ const (
 func requeue(t *tx, where, resends string, args ...any) (int64, error) {
 	where = " WHERE state = 'relay-accepted' AND " + where
 	args = append([]any{t.now}, args...)
-	for _, q := range []string{
+	err := t.execAll([]string{
 		"INSERT INTO outbox (msg, fold, state, queued_at, next_at) SELECT msg, fold, 'repush', ?1, ?1 FROM relay_sent" + where +
 			" AND +fold IN (SELECT fold FROM peers) ON CONFLICT DO NOTHING",
 		"UPDATE routes SET state = 'queued', at = ?1 WHERE (msg, fold) IN (SELECT msg, fold FROM relay_sent" + where + ")",
-	} {
-		if _, err := t.exec(q, args...); err != nil {
-			return 0, err
-		}
+	}, args...)
+	if err != nil {
+		return 0, err
 	}
-	return t.exec("UPDATE relay_sent SET state = 'repush', state_at = ?1, resends = "+resends+where, args...)
+	return t.execCount("UPDATE relay_sent SET state = 'repush', state_at = ?1, resends = "+resends+where, args...)
 }
 
 // requeueReceipts queues the relayed receipts that match where again. Its
 // parameters are those of requeue.
 func requeueReceipts(t *tx, where string, args ...any) error {
-	_, err := t.exec(`INSERT INTO receipts_out (msg, recipient, seq, fold, wire, queued_at, next_at, relay)
+	return t.exec(`INSERT INTO receipts_out (msg, recipient, seq, fold, wire, queued_at, next_at, relay)
 		SELECT msg, recipient, seq, fold, wire, ?1, ?1, 1 FROM receipts_sent WHERE `+where+` ON CONFLICT DO NOTHING`, append([]any{t.now}, args...)...)
-	return err
 }
 
 // resendDue queues the mail and receipts whose resend time has come.
@@ -63,8 +61,7 @@ func resendDue(t *tx, through int64) error {
 	if err := requeueReceipts(t, "resend_at <= ?2", through); err != nil {
 		return err
 	}
-	_, err = t.exec("UPDATE receipts_sent SET resend_at = NULL WHERE resend_at <= ?", through)
-	return err
+	return t.exec("UPDATE receipts_sent SET resend_at = NULL WHERE resend_at <= ?", through)
 }
 
 // resendEarlier brings forward the resend of mail that left for a host before
@@ -72,10 +69,9 @@ func resendDue(t *tx, through int64) error {
 // be resent with every later message, so the wait still doubles: 0, 1, 3, 7,
 // 15 and 31 minutes.
 func resendEarlier(t *tx, msg, fold string) error {
-	_, err := t.exec(`UPDATE relay_sent SET resend_after = 60000 * ((1 << resends) - 1)
+	return t.exec(`UPDATE relay_sent SET resend_after = 60000 * ((1 << resends) - 1)
 		WHERE fold = ?2 AND state = 'relay-accepted' AND resend_after >= 3600000 AND resends < 6
 		AND state_at < (SELECT at FROM routes WHERE msg = ?1 AND fold = ?2 AND state IN ('relay-accepted', 'handed-over'))`, msg, fold)
-	return err
 }
 
 // unnoticedRestore is the age up to which a relay that starts on an older copy of
@@ -93,7 +89,7 @@ func afterOutage(t *tx, url string) error {
 		return err
 	}
 	from, to := l.behindSince+(firstResend-unnoticedRestore).Milliseconds(), l.behindSince+firstResend.Milliseconds()
-	_, err = t.exec("UPDATE relay_sent SET resend_after = 0 WHERE state = 'relay-accepted' AND resends = 0 AND state_at + resend_after BETWEEN ? AND ?", from, to)
+	err = t.exec("UPDATE relay_sent SET resend_after = 0 WHERE state = 'relay-accepted' AND resends = 0 AND state_at + resend_after BETWEEN ? AND ?", from, to)
 	return errors.Join(err, requeueReceipts(t, "resend_at BETWEEN ?2 AND ?3", from, to))
 }
 
@@ -112,7 +108,7 @@ func (h *Host) followRelay(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if _, err := t.exec("INSERT OR REPLACE INTO facts (name, value) VALUES ('relay', ?)", url); err != nil {
+		if err := setFact(t, "relay", url); err != nil {
 			return err
 		}
 		n, err := requeue(t, "relay <> ?2", "0", url)
@@ -126,14 +122,13 @@ func (h *Host) followRelay(ctx context.Context) error {
 // startOver assumes that a relay has lost whatever this host gave it, apart from
 // mail: its rotations, published records and receipts are sent again.
 func startOver(t *tx, url string) error {
-	for _, q := range []string{
+	err := t.execAll([]string{
 		"UPDATE relays SET position = 0, acked = 0, ad_for = '', senders_for = '' WHERE url = ?",
 		"UPDATE links SET enrolled = 0 WHERE url = ?",
 		"UPDATE rotations SET relay = '' WHERE relay = ?",
-	} {
-		if _, err := t.exec(q, url); err != nil {
-			return err
-		}
+	}, url)
+	if err != nil {
+		return err
 	}
 	const newest = `(msg, recipient, fold) IN (SELECT msg, recipient, fold FROM (
 		SELECT msg, recipient, fold, row_number() OVER (PARTITION BY fold ORDER BY seq DESC) AS n FROM receipts_sent) WHERE n <= ?2)`
@@ -144,7 +139,7 @@ func startOver(t *tx, url string) error {
 // whether either was restored. A long poll may move the position meanwhile, so
 // before is the row as it was before the request.
 func (h *Host) noteEpoch(ctx context.Context, s *session, before *relayRow, info relayclient.Info) error {
-	r, err := h.readRelay(ctx, s.url)
+	r, err := lookUp(ctx, h.db, loadRelay, s.url)
 	if err != nil {
 		return err
 	}
@@ -163,7 +158,7 @@ func (h *Host) noteEpoch(ctx context.Context, s *session, before *relayRow, info
 	case 0 < r.position && r.position < you.AckedThrough && you.AckedThrough <= you.HeadSeq:
 		// This host acked items that it no longer has, and receipts may be among them.
 		return h.db.write(ctx, func(t *tx) error {
-			if _, err := t.exec("UPDATE relays SET position = 0, acked = 0 WHERE url = ?", s.url); err != nil {
+			if err := t.exec("UPDATE relays SET position = 0, acked = 0 WHERE url = ?", s.url); err != nil {
 				return err
 			}
 			n, err := requeue(t, "relay = ?2", "0", s.url)
@@ -184,7 +179,7 @@ func (h *Host) timeTravel(ctx context.Context, url, epoch, rewind string) error 
 		if err != nil {
 			return err
 		}
-		if _, err := t.exec("UPDATE relays SET epoch = ? WHERE url = ?", epoch, url); err != nil || r.epoch == "" {
+		if err := t.exec("UPDATE relays SET epoch = ? WHERE url = ?", epoch, url); err != nil || r.epoch == "" {
 			return err
 		}
 		if err := startOver(t, url); err != nil {

@@ -286,7 +286,7 @@ func (h *testHost) sql(query string, args ...any) int64 {
 	h.w.t.Helper()
 	var n int64
 	noError(h.w.t, h.db.write(context.Background(), func(t *tx) (err error) {
-		n, err = t.exec(query, args...)
+		n, err = t.execCount(query, args...)
 		return err
 	}))
 	return n
@@ -376,7 +376,7 @@ func (h *testHost) audited(event string) int {
 // relayRow is what the host knows of the relay.
 func (h *testHost) relayRow() *relayRow {
 	h.w.t.Helper()
-	r, err := h.readRelay(context.Background(), h.relayURL())
+	r, err := lookUp(context.Background(), h.db, loadRelay, h.relayURL())
 	noError(h.w.t, err)
 	return r
 }

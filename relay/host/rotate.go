@@ -77,6 +77,11 @@ func rotationWarning(t *tx, url string) (string, error) {
 	return fmt.Sprintf("this is rotation %d in 24 hours, and the relay allows %d: past the limit, mail over the relay waits until it accepts the new key", n, l.rotationsPerDay), nil
 }
 
+// hasRotation reports whether this host's rotation to key is queued in the database.
+func hasRotation(t *tx, key wire.PublicKey) (bool, error) {
+	return t.exists("SELECT 1 FROM rotations WHERE new_key = ?", key[:])
+}
+
 // noteRotations queues the rotations that keys.json has and the database has
 // not: a crash between the two is made good by the next start.
 func (h *Host) noteRotations(ctx context.Context) error {
@@ -85,12 +90,7 @@ func (h *Host) noteRotations(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		var one int
-		known := false
-		err = h.db.read(ctx, func(t *tx) (err error) {
-			known, err = t.get("SELECT 1 FROM rotations WHERE new_key = ?", []any{r.NewPub[:]}, &one)
-			return err
-		})
+		known, err := readValue(ctx, h.db, func(t *tx) (bool, error) { return hasRotation(t, r.NewPub) })
 		if err != nil {
 			return err
 		}
@@ -104,12 +104,12 @@ func (h *Host) noteRotations(ctx context.Context) error {
 		}
 		err = h.db.write(ctx, func(t *tx) error {
 			// They follow one another, also when the clock went back between them.
-			n, err := t.exec(`INSERT INTO rotations (new_key, at, record) VALUES (?, max(?, (SELECT coalesce(max(at), 0) + 1 FROM rotations)), ?)
+			n, err := t.execCount(`INSERT INTO rotations (new_key, at, record) VALUES (?, max(?, (SELECT coalesce(max(at), 0) + 1 FROM rotations)), ?)
 				ON CONFLICT DO NOTHING`, r.NewPub[:], r.IAT.UnixMilli(), record)
 			if err != nil || n == 0 {
 				return err
 			}
-			if _, err := t.exec("INSERT INTO rotation_peers (fold, new_key, next_at) SELECT fold, ?, ? FROM peers", r.NewPub[:], t.now); err != nil {
+			if err := t.exec("INSERT INTO rotation_peers (fold, new_key, next_at) SELECT fold, ?, ? FROM peers", r.NewPub[:], t.now); err != nil {
 				return err
 			}
 			return audit(t, "keys.rotated", r.OldPub.Fingerprint()+" to "+r.NewPub.Fingerprint())
@@ -125,14 +125,9 @@ func (h *Host) noteRotations(ctx context.Context) error {
 // that never knew the old key has nothing to move.
 func (h *Host) tellRotations(ctx context.Context, s *session) (rotated bool, err error) {
 	type pending struct{ key, record []byte }
-	var all []pending
-	err = h.db.read(ctx, func(t *tx) error {
-		return t.each("SELECT new_key, record FROM rotations WHERE relay <> ? ORDER BY at, new_key", []any{s.url}, func(scan func(...any) error) error {
-			var p pending
-			err := scan(&p.key, &p.record)
-			all = append(all, p)
-			return err
-		})
+	all, err := readValue(ctx, h.db, func(t *tx) ([]pending, error) {
+		return collect(t, func(p *pending) []any { return []any{&p.key, &p.record} },
+			"SELECT new_key, record FROM rotations WHERE relay <> ? ORDER BY at, new_key", s.url)
 	})
 	for _, p := range all {
 		if err != nil {
@@ -149,7 +144,7 @@ func (h *Host) tellRotations(ctx context.Context, s *session) (rotated bool, err
 				return rotated, h.failed(callErr, s)
 			}
 			err = h.db.write(ctx, func(t *tx) error {
-				n, err := t.exec("UPDATE rotations SET refused = ?1 WHERE new_key = ?2 AND refused <> ?1", status.Error(), p.key)
+				n, err := t.execCount("UPDATE rotations SET refused = ?1 WHERE new_key = ?2 AND refused <> ?1", status.Error(), p.key)
 				if err != nil || n == 0 {
 					return err
 				}
@@ -159,12 +154,12 @@ func (h *Host) tellRotations(ctx context.Context, s *session) (rotated bool, err
 		}
 		rotated = rotated || callErr == nil
 		err = h.db.write(ctx, func(t *tx) error {
-			if _, err := t.exec("UPDATE rotations SET relay = ?, refused = '' WHERE new_key = ?", s.url, p.key); err != nil {
+			if err := t.exec("UPDATE rotations SET relay = ?, refused = '' WHERE new_key = ?", s.url, p.key); err != nil {
 				return err
 			}
 			// The items have new sequence numbers under the new key; also when a
 			// first answer was lost and the relay says 404 to the second call.
-			if _, err := t.exec("UPDATE relays SET position = 0, acked = 0 WHERE url = ?", s.url); err != nil || gone {
+			if err := t.exec("UPDATE relays SET position = 0, acked = 0 WHERE url = ?", s.url); err != nil || gone {
 				return err
 			}
 			return audit(t, "relay.rotated", s.url)
@@ -194,9 +189,8 @@ func (h *Host) publishRotations(ctx context.Context, s *session) error {
 // announceAgain queues all of this host's rotations for the peers that match
 // where. ?1 is the current time, and args start at ?2.
 func announceAgain(t *tx, where string, args ...any) error {
-	_, err := t.exec("INSERT OR IGNORE INTO rotation_peers (fold, new_key, next_at) SELECT fold, new_key, ?1 FROM peers, rotations WHERE "+where,
+	return t.exec("INSERT OR IGNORE INTO rotation_peers (fold, new_key, next_at) SELECT fold, new_key, ?1 FROM peers, rotations WHERE "+where,
 		append([]any{t.now}, args...)...)
-	return err
 }
 
 // announceRotations tells peers over the LAN.
@@ -204,19 +198,13 @@ func (h *Host) announceRotations(ctx context.Context) error {
 	if h.lanIsOff() {
 		return nil
 	}
-	var folds []string
-	err := h.db.read(ctx, func(t *tx) error {
-		return t.each("SELECT DISTINCT fold FROM rotation_peers WHERE next_at <= ?1 OR next_at > ?1 + ?2 LIMIT 100", []any{t.now, maxBackoff.Milliseconds()}, func(scan func(...any) error) error {
-			var fold string
-			err := scan(&fold)
-			folds = append(folds, fold)
-			return err
-		})
+	folds, err := readValue(ctx, h.db, func(t *tx) ([]string, error) {
+		return column[string](t, "SELECT DISTINCT fold FROM rotation_peers WHERE next_at <= ?1 OR next_at > ?1 + ?2 LIMIT 100", t.now, maxBackoff.Milliseconds())
 	})
 	if err != nil {
 		return err
 	}
-	return h.perHost(folds, func(fold string) error { return h.announceTo(ctx, fold) })
+	return perHost(folds, func(fold string) error { return h.announceTo(ctx, fold) })
 }
 
 func (h *Host) announceTo(ctx context.Context, fold string) error {
@@ -254,39 +242,35 @@ func (h *Host) announceTo(ctx context.Context, fold string) error {
 	}
 	return h.db.write(ctx, func(t *tx) error {
 		for i, k := range keys {
-			result := ""
-			if i < len(results) {
-				result = results[i]
-			}
+			result := resultAt(results, i)
 			if i < len(results) && slices.Contains(results[i:], "rotated") {
 				result = "rotated" // a peer that has a later key needs no earlier one
 			}
-			after, refused := strings.CutPrefix(result, "rejected:")
-			if result != "rotated" && !refused {
-				_, err := t.exec("UPDATE rotation_peers SET attempts = attempts + 1, next_at = ? WHERE fold = ? AND new_key = ?",
-					t.now+retryDelay(attempts).Milliseconds(), fold, k)
-				if err != nil {
-					return err
-				}
-				continue
-			}
-			if refused { // it may have been paired with other keys: it is asked again, and doctor says so
-				n, err := t.exec("UPDATE rotation_peers SET refused = ?1, attempts = attempts + 1, next_at = ?2 WHERE fold = ?3 AND new_key = ?4 AND refused <> ?1",
-					cut(after, 200), t.now+maxBackoff.Milliseconds(), fold, k)
-				if err == nil && n > 0 {
-					err = audit(t, "rotation.refused", p.name+": "+after)
-				} else if err == nil {
-					_, err = t.exec("UPDATE rotation_peers SET next_at = ? WHERE fold = ? AND new_key = ?", t.now+maxBackoff.Milliseconds(), fold, k)
-				}
-				if err != nil {
-					return err
-				}
-				continue
-			}
-			if _, err := t.exec("DELETE FROM rotation_peers WHERE fold = ? AND new_key = ?", fold, k); err != nil {
+			if err := recordAnnouncement(t, p, k, result, attempts); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
+}
+
+// recordAnnouncement stores a peer's result for the rotation to key. A peer that refuses
+// it may have been paired with other keys. It is asked again later, and doctor reports it.
+func recordAnnouncement(t *tx, p *peer, key []byte, result string, attempts int) error {
+	const where = " WHERE fold = ?1 AND new_key = ?2"
+	if result == "rotated" {
+		return t.exec("DELETE FROM rotation_peers"+where, p.fold, key)
+	}
+	reason, refused := strings.CutPrefix(result, "rejected:")
+	if !refused {
+		return t.exec("UPDATE rotation_peers SET attempts = attempts + 1, next_at = ?3"+where, p.fold, key, t.now+retryDelay(attempts).Milliseconds())
+	}
+	if err := t.exec("UPDATE rotation_peers SET next_at = ?3"+where, p.fold, key, t.now+maxBackoff.Milliseconds()); err != nil {
+		return err
+	}
+	n, err := t.execCount("UPDATE rotation_peers SET refused = ?3, attempts = attempts + 1"+where+" AND refused <> ?3", p.fold, key, cut(reason, 200))
+	if err != nil || n == 0 {
+		return err
+	}
+	return audit(t, "rotation.refused", p.name+": "+reason)
 }

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,13 +30,8 @@ func (h *Host) lookUpRotations(ctx context.Context, s *session, force bool) erro
 		return nil
 	}
 	for offset, tries := 0, 0; ; {
-		var keys []wire.PublicKey
-		err := h.db.read(ctx, func(t *tx) error {
-			raw, err := column[[]byte](t, "SELECT key FROM peers ORDER BY fold LIMIT ? OFFSET ?", relayclient.MaxRotationKeys, offset)
-			for _, k := range raw {
-				keys = append(keys, wire.PublicKey(k))
-			}
-			return err
+		keys, err := readValue(ctx, h.db, func(t *tx) ([]wire.PublicKey, error) {
+			return keyList(t, "SELECT key FROM peers ORDER BY fold LIMIT ? OFFSET ?", relayclient.MaxRotationKeys, offset)
 		})
 		if err != nil || len(keys) == 0 {
 			return err
@@ -75,18 +71,8 @@ func (h *Host) Rotate(ctx context.Context, records [][]byte) (results []string, 
 	return results, err
 }
 
-func (h *Host) applyRotations(ctx context.Context, records [][]byte) (results []string, err error) {
-	err = h.db.write(ctx, func(t *tx) error {
-		for _, record := range records {
-			result, err := h.rotatePeer(t, record)
-			if err != nil {
-				return err
-			}
-			results = append(results, result)
-		}
-		return nil
-	})
-	return results, err
+func (h *Host) applyRotations(ctx context.Context, records [][]byte) ([]string, error) {
+	return applyAll(ctx, h.db, records, h.rotatePeer)
 }
 
 // rotatePeer pins a peer's new keys on its old key's word. The old key keeps
@@ -110,27 +96,20 @@ func (h *Host) rotatePeer(t *tx, record []byte) (string, error) {
 	case p.key != r.OldPub:
 		return "rejected:not the paired key", nil
 	}
-	var taken string
-	if _, err := t.get("SELECT fold FROM peers WHERE key = ?1 UNION ALL SELECT fold FROM retired_keys WHERE key = ?1", []any{r.NewPub[:]}, &taken); err != nil {
-		return "", err
-	}
-	if taken != "" || r.NewPub == h.Key() {
-		return "rejected:the new key is known already", nil
-	}
-	if _, err := t.exec("INSERT INTO retired_keys (key, fold, retired_at) VALUES (?, ?, ?)", p.key[:], p.fold, t.now); err != nil {
-		return "", err
-	}
-	_, err = t.exec("UPDATE peers SET key = ?, enc_key = ?, ad_key = NULL, ad_iat = 0, ad_refused = '' WHERE fold = ?", r.NewPub[:], r.NewEncPub[:], p.fold)
+	taken, err := t.exists("SELECT 1 FROM peers WHERE key = ?1 UNION ALL SELECT 1 FROM retired_keys WHERE key = ?1", r.NewPub[:])
 	if err != nil {
 		return "", err
 	}
-	// What waited for the new key may go now, and what a relay brought ahead of
-	// this record may come in.
-	if err := retryNow(t, "fold = ?2", p.fold); err != nil {
-		return "", err
+	if taken || r.NewPub == h.Key() {
+		return "rejected:the new key is known already", nil
 	}
-	if _, err := t.exec("UPDATE quarantine SET retried_at = 0 WHERE claims = ? AND retried_at > 0", p.fold); err != nil {
-		return "", err
-	}
-	return "rotated", audit(t, "peer.rotated", fmt.Sprintf("%s: %s to %s", p.name, p.key.Fingerprint(), r.NewPub.Fingerprint()))
+	return "rotated", cmp.Or(
+		t.exec("INSERT INTO retired_keys (key, fold, retired_at) VALUES (?, ?, ?)", p.key[:], p.fold, t.now),
+		t.exec("UPDATE peers SET key = ?, enc_key = ?, ad_key = NULL, ad_iat = 0, ad_refused = '' WHERE fold = ?", r.NewPub[:], r.NewEncPub[:], p.fold),
+		// Retry the outgoing mail that waited for the new key, and the quarantined
+		// mail that arrived before this record.
+		retryNow(t, "fold = ?2", p.fold),
+		t.exec("UPDATE quarantine SET retried_at = 0 WHERE claims = ? AND retried_at > 0", p.fold),
+		audit(t, "peer.rotated", fmt.Sprintf("%s: %s to %s", p.name, p.key.Fingerprint(), r.NewPub.Fingerprint())),
+	)
 }

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -43,9 +44,7 @@ type Sent struct {
 // the mail is durable. It returns an error that matches ErrBadMail for mail
 // that can't be sent as it is, ErrNoPeer for a host that is not paired.
 func (h *Host) Send(ctx context.Context, d Draft) (s Sent, err error) {
-	if d.From == "" {
-		d.From = "owner"
-	}
+	d.From = cmp.Or(d.From, "owner")
 	if !wire.ValidAgentName(d.From) {
 		return Sent{}, fmt.Errorf("%w: from %q: %w", ErrBadMail, d.From, ErrBadName)
 	}
@@ -55,10 +54,7 @@ func (h *Host) Send(ctx context.Context, d Draft) (s Sent, err error) {
 	if len(d.Body) > wire.MaxPlainBody {
 		return Sent{}, fmt.Errorf("%w: %w", ErrBadMail, wire.ErrBodyTooLarge)
 	}
-	err = h.db.write(ctx, func(t *tx) (err error) {
-		s, err = h.send(t, d)
-		return err
-	})
+	s, err = writeValue(ctx, h.db, func(t *tx) (Sent, error) { return h.send(t, d) })
 	if err == nil {
 		h.wake()
 	}
@@ -97,10 +93,10 @@ func (h *Host) send(t *tx, d Draft) (Sent, error) {
 		if err != nil {
 			return Sent{}, err
 		}
-		if _, err := t.exec("INSERT INTO routes (msg, fold, recipients, state, at) VALUES (?, ?, ?, 'queued', ?)", e.ID, p.fold, string(to), t.now); err != nil {
+		if err := t.exec("INSERT INTO routes (msg, fold, recipients, state, at) VALUES (?, ?, ?, 'queued', ?)", e.ID, p.fold, string(to), t.now); err != nil {
 			return Sent{}, err
 		}
-		if _, err := t.exec("INSERT INTO outbox (msg, fold, queued_at, next_at) VALUES (?, ?, ?, ?)", e.ID, p.fold, t.now, t.now); err != nil {
+		if err := t.exec("INSERT INTO outbox (msg, fold, queued_at, next_at) VALUES (?, ?, ?, ?)", e.ID, p.fold, t.now, t.now); err != nil {
 			return Sent{}, err
 		}
 		s.Hosts = append(s.Hosts, p.name)
@@ -108,7 +104,7 @@ func (h *Host) send(t *tx, d Draft) (Sent, error) {
 	for _, name := range plan.sought {
 		if len(plan.hosts) == 0 {
 			s.Warnings = append(s.Warnings, "no mailbox here matches "+name+", and no host is paired")
-		} else if _, err := t.exec("INSERT OR IGNORE INTO name_checks (msg, name, next_at) VALUES (?, ?, ?)", e.ID, name, t.now+nameWait.Milliseconds()); err != nil {
+		} else if err := t.exec("INSERT OR IGNORE INTO name_checks (msg, name, next_at) VALUES (?, ?, ?)", e.ID, name, t.now+nameWait.Milliseconds()); err != nil {
 			return Sent{}, err
 		}
 	}
@@ -129,11 +125,8 @@ func (h *Host) compose(t *tx, d Draft, plan plan) wire.Envelope {
 	now := time.UnixMilli(t.now)
 	e := wire.Envelope{
 		V: 3, ID: wire.NewID(now), TS: wire.FormatTime(now), From: d.From + "@" + h.Name(), To: d.To,
-		Thread: d.Thread, Kind: d.Kind, Subject: d.Subject, Body: d.Body, NeedsReply: d.NeedsReply,
+		Thread: d.Thread, Kind: cmp.Or(d.Kind, "message"), Subject: d.Subject, Body: d.Body, NeedsReply: d.NeedsReply,
 		Refs: d.Refs, Meta: emptyMeta(),
-	}
-	if e.Kind == "" {
-		e.Kind = "message"
 	}
 	if e.Refs == nil {
 		e.Refs = []string{}
@@ -242,9 +235,7 @@ func (h *Host) routeTo(t *tx, p *plan, to, name, host string) error {
 		return fmt.Errorf("%w: %q is not an address: use name@host", ErrBadMail, display.Line(to))
 	}
 	if wire.FoldName(host) == h.fold() {
-		if !slices.Contains(p.local, name) {
-			p.local = append(p.local, name)
-		}
+		p.addMailbox(name)
 		return nil
 	}
 	peer, err := findPeer(t, wire.FoldName(host))
@@ -276,12 +267,15 @@ func (p *plan) addRole(t *tx, role string) error {
 }
 
 func (p *plan) addLocal(t *tx, query, arg string) error {
-	return t.each(query, []any{arg}, func(scan func(...any) error) error {
-		var name string
-		err := scan(&name)
-		if !slices.Contains(p.local, name) {
-			p.local = append(p.local, name)
-		}
-		return err
-	})
+	names, err := column[string](t, query, arg)
+	for _, name := range names {
+		p.addMailbox(name)
+	}
+	return err
+}
+
+func (p *plan) addMailbox(name string) {
+	if !slices.Contains(p.local, name) {
+		p.local = append(p.local, name)
+	}
 }

@@ -44,23 +44,17 @@ type Confirmation struct {
 func (h *Host) SentMail(ctx context.Context, id string) (m SentMessage, err error) {
 	err = h.db.read(ctx, func(t *tx) error {
 		var env []byte
-		var at int64
-		found, err := t.get("SELECT envelope, at FROM messages WHERE id = ? AND origin = ''", []any{id}, &env, &at)
+		found, err := t.get("SELECT envelope, at FROM messages WHERE id = ? AND origin = ''", []any{id}, &env, scanMillis(&m.StoredAt))
 		if err != nil {
 			return err
 		}
 		if !found {
 			return fmt.Errorf("%s: %w was sent from here", display.Line(id), ErrNoMessage)
 		}
-		m.StoredAt = time.UnixMilli(at).UTC()
 		if err := m.fill(env); err != nil {
 			return err
 		}
-		if m.Routes, err = routesOf(t, id); err != nil {
-			return err
-		}
-		m.Confirmations, err = confirmationsOf(t, id)
-		return err
+		return m.loadProgress(t, id)
 	})
 	return m, err
 }
@@ -74,22 +68,16 @@ func (h *Host) SentMails(ctx context.Context, limit int) (ms []SentMessage, err 
 			var m SentMessage
 			var id string
 			var env []byte
-			var at int64
-			if err := scan(&id, &env, &at); err != nil {
+			if err := scan(&id, &env, scanMillis(&m.StoredAt)); err != nil {
 				return err
 			}
-			m.StoredAt = time.UnixMilli(at).UTC()
-			m.fillOrSay(env)
-			m.ID, m.Body = id, ""
+			m.fillOrSay(id, env)
 			ms = append(ms, m)
 			return nil
 		})
 		for i := range ms {
 			if err == nil {
-				ms[i].Routes, err = routesOf(t, ms[i].ID)
-			}
-			if err == nil {
-				ms[i].Confirmations, err = confirmationsOf(t, ms[i].ID)
+				err = ms[i].loadProgress(t, ms[i].ID)
 			}
 		}
 		return err
@@ -105,28 +93,23 @@ func routesOf(t *tx, id string) (routes []Route, err error) {
 		LEFT JOIN outbox o ON o.msg = r.msg AND o.fold = r.fold WHERE r.msg = ? ORDER BY r.fold`, []any{id}, func(scan func(...any) error) error {
 		var r Route
 		var to []byte
-		var at int64
-		if err := scan(&r.Host, &to, &r.State, &at, &r.Relay, &r.Attempts, &r.Error); err != nil {
+		if err := scan(&r.Host, &to, &r.State, scanMillis(&r.At), &r.Relay, &r.Attempts, &r.Error); err != nil {
 			return err
 		}
-		r.At = time.UnixMilli(at).UTC()
 		routes = append(routes, r)
 		return json.Unmarshal(to, &routes[len(routes)-1].To)
 	})
 	return routes, err
 }
 
-func confirmationsOf(t *tx, id string) (cs []Confirmation, err error) {
-	cs = []Confirmation{}
-	err = t.each("SELECT recipient, state, at, note, did FROM confirmations WHERE msg = ? ORDER BY recipient", []any{id}, func(scan func(...any) error) error {
-		var c Confirmation
-		var at int64
-		err := scan(&c.Recipient, &c.State, &at, &c.Note, &c.Did)
-		c.At = time.UnixMilli(at).UTC()
-		cs = append(cs, c)
+// loadProgress fills in the routes and confirmations of the message with this ID.
+func (m *SentMessage) loadProgress(t *tx, id string) (err error) {
+	if m.Routes, err = routesOf(t, id); err != nil {
 		return err
-	})
-	return cs, err
+	}
+	m.Confirmations, err = collect(t, func(c *Confirmation) []any { return []any{&c.Recipient, &c.State, scanMillis(&c.At), &c.Note, &c.Did} },
+		"SELECT recipient, state, at, note, did FROM confirmations WHERE msg = ? ORDER BY recipient", id)
+	return err
 }
 
 // named reports whether one of the recipients names a mailbox of the host: only

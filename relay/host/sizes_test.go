@@ -95,7 +95,7 @@ func TestPagesShrinkUntilTheyArrive(t *testing.T) {
 	rounds(alpha, beta)
 	confirmedOnce(alpha, beta, big)
 	beta.wantHealthy()
-	same(t, "page size an hour later", must(beta.readLink(t.Context(), w.relay.url)).pull.current(w.clock().Add(time.Hour), maxPageBytes), maxPageBytes)
+	same(t, "page size an hour later", must(lookUp(t.Context(), beta.db, loadLink, w.relay.url)).pull.current(w.clock().Add(time.Hour), maxPageBytes), maxPageBytes)
 }
 
 func TestProxyThatCutsLongPolls(t *testing.T) {

@@ -80,8 +80,7 @@ func (h *Host) stillOwed(ctx context.Context, receipts []owed) (left []owed, err
 	}
 	err = h.db.read(ctx, func(t *tx) error {
 		for _, o := range receipts {
-			var one int
-			owed, err := t.get("SELECT 1 FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", []any{o.msg, o.recipient, o.seq}, &one)
+			owed, err := t.exists("SELECT 1 FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", o.msg, o.recipient, o.seq)
 			if err != nil {
 				return err
 			}

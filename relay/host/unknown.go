@@ -65,7 +65,7 @@ func (h *Host) takeUnknown(t *tx, r wire.Receipt, p *peer) (result string, err e
 			names = append(names, to)
 		}
 	}
-	n, err := t.exec("UPDATE routes SET unknown = ? WHERE msg = ? AND fold = ? AND unknown = ''", strings.Join(names, " "), r.Msg, p.fold)
+	n, err := t.execCount("UPDATE routes SET unknown = ? WHERE msg = ? AND fold = ? AND unknown = ''", strings.Join(names, " "), r.Msg, p.fold)
 	if err != nil || n == 0 {
 		return resultDuplicate, err
 	}
@@ -100,14 +100,13 @@ func (h *Host) checkNames(t *tx, msg string, through int64) error {
 	for _, name := range names {
 		decided, err := h.checkName(t, msg, name, through)
 		if err == nil && decided {
-			_, err = t.exec("DELETE FROM name_checks WHERE msg = ? AND name = ?", msg, name)
+			err = t.exec("DELETE FROM name_checks WHERE msg = ? AND name = ?", msg, name)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	_, err = t.exec("UPDATE name_checks SET next_at = ? WHERE msg = ?", t.now+nameWait.Milliseconds(), msg)
-	return err
+	return t.exec("UPDATE name_checks SET next_at = ? WHERE msg = ?", t.now+nameWait.Milliseconds(), msg)
 }
 
 // checkName alerts the sender if every host has seen the message and none has
@@ -137,7 +136,7 @@ func (h *Host) checkName(t *tx, msg, name string, through int64) (decided bool, 
 		state, what, reason = "unconfirmed", "Undelivered/unconfirmed", "no paired host has confirmed a mailbox for "+name
 	}
 	reason += "; check the spelling"
-	_, err = t.exec(`UPDATE routes SET state = ?2, at = ?3, error = ?4 WHERE msg = ?1 AND state = 'handed-over'
+	err = t.exec(`UPDATE routes SET state = ?2, at = ?3, error = ?4 WHERE msg = ?1 AND state = 'handed-over'
 		AND (unknown <> '' AND error <> '' OR json_array_length(recipients) = 1)`, msg, state, t.now, reason)
 	if err != nil {
 		return false, err
