@@ -72,11 +72,11 @@ func (h *testHost) wantHealthy() {
 func (h *testHost) snapshot() (restore func()) {
 	path := filepath.Join(h.opts.Home, dbFile)
 	whileStopped := func(fn func()) {
-		port, off := h.lanPort, h.lanOff
+		port, off := h.lan.lanPort, h.lan.lanOff
 		noError(h.w.t, h.Close())
 		fn()
 		h.Host = must(Open(h.w.t.Context(), h.opts))
-		h.lanPort, h.lanOff = port, off
+		h.lan.lanPort, h.lan.lanOff = port, off
 	}
 	var saved []byte
 	whileStopped(func() { saved = must(os.ReadFile(path)) })

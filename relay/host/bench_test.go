@@ -149,7 +149,7 @@ func BenchmarkHostDrain(b *testing.B) {
 				}
 				b.StartTimer()
 				for beta.inbox() < v.rows {
-					if _, _, err := beta.relayPass(context.Background(), nil, nil, true); err != nil {
+					if _, _, err := beta.relay.relayPass(context.Background(), nil, nil, true); err != nil {
 						b.Fatal(err)
 					}
 				}

@@ -55,11 +55,11 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 			return fmt.Errorf("listen on the LAN: %w: stop any other daemon, or change --lan-port or --lan-bind", err)
 		}
 		addr = l.Addr().String()
-		h.listensAt(l.Addr())
+		h.lan.listensAt(l.Addr())
 		srv := lan.NewServer(lan.Options{Node: h, Version: h.opts.Version, Now: h.now})
 		g.Go(func() error { return srv.Serve(ctx, l) })
 	}
-	if err := h.noteLANAddr(ctx, addr); err != nil {
+	if err := h.lan.noteLANAddr(ctx, addr); err != nil {
 		h.log.Warn("cannot save the LAN address: agentmbx pair and join may use the wrong port", "err", err)
 	}
 	if o.Ready != nil {
@@ -67,8 +67,8 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 	}
 	g.Go(func() error { return h.db.pool.Guard.Wait(ctx) })
 	g.Go(func() error { return h.tickLoop(ctx) })
-	g.Go(func() error { return h.pollLoop(ctx) })
-	g.Go(func() error { return h.probeLoop(ctx) })
+	g.Go(func() error { return h.relay.pollLoop(ctx) })
+	g.Go(func() error { return h.lan.probeLoop(ctx) })
 	return g.Wait()
 }
 
@@ -80,7 +80,7 @@ func (h *Host) Once(ctx context.Context) (total Report, err error) {
 		return Report{}, err
 	}
 	defer lock.Unlock()
-	h.waitForTokens()
+	h.relay.waitForTokens()
 	idle := 0
 	for range 1000 {
 		r, err := h.Tick(ctx)
@@ -116,21 +116,23 @@ func (r Report) plus(n Report) Report {
 
 // SwitchLANOff makes this host call nobody over the LAN: its mail goes over the
 // relay. Daemon does it by itself when it is not told to listen.
-func (h *Host) SwitchLANOff() {
-	h.mu.Lock()
-	h.lanOff = true
-	h.mu.Unlock()
+func (h *Host) SwitchLANOff() { h.lan.switchOff() }
+
+func (lt *lanTransport) switchOff() {
+	lt.mu.Lock()
+	lt.lanOff = true
+	lt.mu.Unlock()
 }
 
-func (h *Host) listensAt(addr net.Addr) {
+func (lt *lanTransport) listensAt(addr net.Addr) {
 	_, port, err := net.SplitHostPort(addr.String())
 	n, convErr := strconv.Atoi(port)
 	if err != nil || convErr != nil {
 		return
 	}
-	h.mu.Lock()
-	h.lanPort = n
-	h.mu.Unlock()
+	lt.mu.Lock()
+	lt.lanPort = n
+	lt.mu.Unlock()
 }
 
 // tickLoop ticks every two seconds, and at once when there is something new:
@@ -166,10 +168,10 @@ func (h *Host) tickLoop(ctx context.Context) error {
 			continue
 		}
 		if news {
-			h.staleSession()
+			h.relay.staleSession()
 			news = false
 		}
-		report, err := h.tick(ctx, h.polls())
+		report, err := h.tick(ctx, h.relay.polls())
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -195,56 +197,56 @@ func (r Report) news() bool {
 }
 
 // staleSession makes the next tick look at the relay anew.
-func (h *Host) staleSession() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.session != nil {
-		s := *h.session
+func (rt *relayTransport) staleSession() {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	if rt.session != nil {
+		s := *rt.session
 		s.opened = time.Time{}
-		h.session = &s
+		rt.session = &s
 	}
 }
 
 // polls reports whether the long poll takes in what the relay has.
-func (h *Host) polls() bool {
-	s := h.sessionNow()
+func (rt *relayTransport) polls() bool {
+	s := rt.sessionNow()
 	return s != nil && !s.v1 && s.limits.MaxWaitS > 0
 }
 
 // pollLoop waits at the relay, so that mail arrives when it is there.
-func (h *Host) pollLoop(ctx context.Context) error {
+func (rt *relayTransport) pollLoop(ctx context.Context) error {
 	for ctx.Err() == nil {
-		if !h.polls() {
+		if !rt.polls() {
 			_ = backoff.Sleep(ctx, lookEvery)
 			continue
 		}
-		s := h.sessionNow()
+		s := rt.sessionNow()
 		if s == nil {
 			continue
 		}
 		var report RelayReport
-		started := h.now()
-		_, err := h.receive(ctx, s, min(time.Duration(s.limits.MaxWaitS)*time.Second, maxPollGap), &report)
+		started := rt.now()
+		_, err := s.receive(ctx, min(time.Duration(s.limits.MaxWaitS)*time.Second, maxPollGap), &report)
 		if report.Received+report.Duplicates+report.Receipts > 0 {
-			h.wake() // receipts are owed
+			rt.wake() // receipts are owed
 		}
 		var tr *trouble
 		switch {
 		case ctx.Err() != nil:
 			return nil
 		case errors.As(err, &tr):
-			h.dropSession(s)
+			rt.dropSession(s)
 			if tr.state == relayOver {
-				h.wake() // the next tick enrols again
+				rt.wake() // the next tick enrols again
 			}
-			if err := h.noteState(ctx, s.url, tr.state, tr); err != nil && ctx.Err() == nil {
-				h.log.Error("cannot save the relay's state: agentmbx doctor may be out of date", "err", err)
+			if err := rt.noteState(ctx, s.url, tr.state, tr); err != nil && ctx.Err() == nil {
+				rt.log.Error("cannot save the relay's state: agentmbx doctor may be out of date", "err", err)
 			}
 			_ = backoff.Sleep(ctx, pollPause)
 		case err != nil:
-			h.log.Error("receiving mail failed; will retry", "err", err)
+			rt.log.Error("receiving mail failed; will retry", "err", err)
 			_ = backoff.Sleep(ctx, pollPause)
-		case h.now().Sub(started) < lookEvery && report.Received == 0:
+		case rt.now().Sub(started) < lookEvery && report.Received == 0:
 			_ = backoff.Sleep(ctx, lookEvery) // a relay that answers an empty queue at once
 		}
 	}
@@ -252,22 +254,22 @@ func (h *Host) pollLoop(ctx context.Context) error {
 }
 
 // dropSession forgets a session that went wrong, if it is still the one in use.
-func (h *Host) dropSession(s *session) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.session != nil && h.session.epoch == s.epoch && h.session.url == s.url {
-		h.session = nil
+func (rt *relayTransport) dropSession(s *session) {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	if rt.session != nil && rt.session.epoch == s.epoch && rt.session.url == s.url {
+		rt.session = nil
 	}
 }
 
-func (h *Host) probeLoop(ctx context.Context) error {
+func (lt *lanTransport) probeLoop(ctx context.Context) error {
 	for ctx.Err() == nil {
 		_ = backoff.Sleep(ctx, probeAfter)
 		if ctx.Err() != nil {
 			return nil
 		}
-		if err := h.probe(ctx); err != nil && ctx.Err() == nil {
-			h.log.Warn("checking peers on the LAN failed; will retry", "err", err)
+		if err := lt.probe(ctx); err != nil && ctx.Err() == nil {
+			lt.log.Warn("checking peers on the LAN failed; will retry", "err", err)
 		}
 	}
 	return nil
@@ -275,16 +277,16 @@ func (h *Host) probeLoop(ctx context.Context) error {
 
 // noteLANAddr remembers where this home's daemon serves the LAN, for the
 // commands beside it.
-func (h *Host) noteLANAddr(ctx context.Context, addr string) error {
-	old, err := h.lanAddr(ctx)
+func (lt *lanTransport) noteLANAddr(ctx context.Context, addr string) error {
+	old, err := lt.lanAddr(ctx)
 	if err != nil || old == addr {
 		return err
 	}
-	return h.db.write(ctx, func(t *tx) error { return setFact(t, "lan_addr", addr) })
+	return lt.db.write(ctx, func(t *tx) error { return setFact(t, "lan_addr", addr) })
 }
 
-func (h *Host) lanAddr(ctx context.Context) (string, error) {
-	return lookUp(ctx, h.db, fact, "lan_addr")
+func (lt *lanTransport) lanAddr(ctx context.Context) (string, error) {
+	return lookUp(ctx, lt.db, fact, "lan_addr")
 }
 
 // lanNetwork makes an IPv4 address mean IPv4: as "tcp" 0.0.0.0 would be every

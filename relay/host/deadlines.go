@@ -43,22 +43,22 @@ func (h *Host) extendOverdue(ctx context.Context) error {
 // receiptsThrough returns the time up to which a missing receipt was really not
 // sent, rather than still waiting at the relay. After an hour without reading the
 // relay's queue to its end, the host stops waiting for it.
-func (h *Host) receiptsThrough(t *tx) (int64, error) {
-	url := h.relayURL()
+func (rt *relayTransport) receiptsThrough(t *tx) (int64, error) {
+	url := rt.relayURL()
 	l, err := loadLink(t, url)
 	if url == "" || l.behindSteps == maxBehindSteps {
 		return t.now, err
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return min(h.drained.UnixMilli(), t.now), err
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	return min(rt.drained.UnixMilli(), t.now), err
 }
 
 // deadlines resends or ends what has waited long enough. Most ticks write nothing.
 func (h *Host) deadlines(ctx context.Context, started int64, report *Report) error {
 	var through int64
 	return h.db.writeIf(ctx, func(t *tx) (_ bool, err error) {
-		if through, err = h.receiptsThrough(t); err != nil {
+		if through, err = h.relay.receiptsThrough(t); err != nil {
 			return false, err
 		}
 		return anythingOver(t, through)

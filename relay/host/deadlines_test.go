@@ -8,7 +8,7 @@ import (
 func TestSleepIsNotAFailure(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := apart(w)
-	alpha.lanOff = false
+	alpha.lan.lanOff = false
 	got := beta.send(alpha, "task")
 	rounds(beta, alpha)
 	must(alpha.Ack(t.Context(), "reviewer", got, "", "merged"))

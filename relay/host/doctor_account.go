@@ -32,7 +32,7 @@ func (e *examiner) checkAccount() {
 		return
 	}
 	text := fmt.Sprintf("signed in at %s as client %s", r.Base, r.ClientID)
-	switch used := relayURL(e.o, e.config); {
+	switch used := e.config.relayURL(e.o.RelayURL); {
 	case r.Resources.Relay == "":
 		e.ok("account", text+"; the issuer did not provide a relay")
 	case used != r.Resources.Relay:
@@ -52,7 +52,7 @@ func (e *examiner) source(relay string) account.Kind {
 
 // checkSession tells until when a hosted relay serves this host.
 func (e *examiner) checkSession(t *tx) error {
-	url := relayURL(e.o, e.config)
+	url := e.config.relayURL(e.o.RelayURL)
 	row, err := e.session(t, url)
 	if err != nil || row.ends == 0 {
 		return err

@@ -31,24 +31,24 @@ var accountStates = []struct {
 	{"session-over", func(w *hosted, alpha *member) { alpha.tick(); w.pass(20 * time.Minute) }},
 	{"session-over-at-the-relay", func(w *hosted, alpha *member) {
 		alpha.tick()
-		s := *alpha.sessionNow()
+		s := *alpha.relay.sessionNow()
 		s.enrolled = false
 		w.pass(20 * time.Minute)
-		_, err := alpha.ack(context.Background(), &s, 0)
-		noError(w.t, alpha.noteState(context.Background(), s.url, relayOver, err.(*trouble)))
+		_, err := s.ack(context.Background(), 0)
+		noError(w.t, alpha.relay.noteState(context.Background(), s.url, relayOver, err.(*trouble)))
 	}},
 	{"session-over-no-token", func(w *hosted, alpha *member) { alpha.tick(); w.pass(20 * time.Minute); alpha.tick() }},
 	{"no-token-source", func(w *hosted, alpha *member) { alpha.opts.TokenFile = ""; alpha.reopen(); alpha.tick() }},
 	{"token-command-fails", func(w *hosted, alpha *member) {
 		alpha.opts.TokenCommand = "echo secret >&2; exit 4"
 		alpha.reopen()
-		alpha.patience = time.Minute
+		alpha.relay.patience = time.Minute
 		alpha.tick()
 	}},
 	{"token-file-missing", func(w *hosted, alpha *member) {
 		alpha.opts.TokenFile = filepath.Join(alpha.opts.Home, "no-token")
 		alpha.reopen()
-		alpha.patience = time.Minute
+		alpha.relay.patience = time.Minute
 		alpha.tick()
 	}},
 	{"token-of-another-relay", func(w *hosted, alpha *member) {

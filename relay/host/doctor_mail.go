@@ -56,7 +56,7 @@ func (e *examiner) checkPeers(t *tx) error {
 		return nil
 	}
 	e.ok("peers", display.Plural(len(peers), "host")+" paired")
-	if len(peers) > wire.MaxSenders && relayURL(e.o, e.config) != "" {
+	if len(peers) > wire.MaxSenders && e.config.relayURL(e.o.RelayURL) != "" {
 		e.warn("peers", fmt.Sprintf("over %d hosts are paired: no sender list is published, so any host enrolled at the relay can send mail to this one", wire.MaxSenders),
 			"remove unused peers: agentmbx peers remove NAME")
 	}
@@ -183,7 +183,7 @@ func (e *examiner) checkRotations(t *tx) error {
 			}
 		}
 	}
-	if url := relayURL(e.o, e.config); url != "" {
+	if url := e.config.relayURL(e.o.RelayURL); url != "" {
 		var n int64
 		var refused string
 		_, err := t.get("SELECT count(*), coalesce(max(refused), '') FROM rotations WHERE relay <> ?1 AND NOT EXISTS (SELECT 1 FROM relays WHERE url = ?1 AND state = ?2)",

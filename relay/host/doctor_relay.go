@@ -20,7 +20,7 @@ const runDaemon = "run agentmbx daemon, or run agentmbx daemon --once regularly"
 
 // checkRelay tells how the relay and this host stand, as far as is stored.
 func (e *examiner) checkRelay(t *tx) error {
-	url := relayURL(e.o, e.config)
+	url := e.config.relayURL(e.o.RelayURL)
 	if url == "" && e.config.V == 0 {
 		return nil // the configuration that would name it can't be read
 	}

@@ -172,7 +172,7 @@ var states = []struct {
 	}},
 	{"rotation-begun", true, func(w *world, alpha *testHost) {
 		alpha.tick()
-		noError(w.t, must(alpha.keyring().next("alpha", w.clock())).write(filepath.Join(alpha.opts.Home, nextKeys)))
+		noError(w.t, must(alpha.self.keyring().next("alpha", w.clock())).write(filepath.Join(alpha.opts.Home, nextKeys)))
 	}},
 	{"rotation-does-not-follow", true, func(w *world, alpha *testHost) {
 		alpha.tick()

@@ -42,7 +42,7 @@ func (e *examiner) checkFaults(t *tx, q queue, noun string) error {
 	// One that it accepted mail for has been revoked, or has a key unknown here.
 	const wasEnrolled = "fold IN (SELECT s.fold FROM relay_sent s JOIN relays r ON r.url = ?2 AND r.epoch = s.epoch)"
 	return t.each("SELECT fault, count(*), group_concat(DISTINCT fold), max(error), max("+wasEnrolled+") FROM "+q.table+" WHERE faults >= ?1 GROUP BY fault ORDER BY fault",
-		[]any{repeated, relayURL(e.o, e.config)}, func(scan func(...any) error) error {
+		[]any{repeated, e.config.relayURL(e.o.RelayURL)}, func(scan func(...any) error) error {
 			var f fault
 			var n int64
 			var hosts, reason string
@@ -60,7 +60,7 @@ func (e *examiner) checkFaults(t *tx, q queue, noun string) error {
 }
 
 func (e *examiner) checkReceiving(t *tx) error {
-	l, err := loadLink(t, relayURL(e.o, e.config))
+	l, err := loadLink(t, e.config.relayURL(e.o.RelayURL))
 	if err != nil || l.failures < repeated {
 		return err
 	}
@@ -98,7 +98,7 @@ func (e *examiner) checkUnknownKeys(t *tx) error {
 		e.fail("receiving", "mail from "+few(from)+" is in quarantine because it is signed by an unknown key",
 			"if the peer ran rotate-key, "+fix+"; otherwise run agentmbx relay quarantine discard ID")
 	}
-	l, err := loadLink(t, relayURL(e.o, e.config))
+	l, err := loadLink(t, e.config.relayURL(e.o.RelayURL))
 	if err != nil || !l.older() {
 		return err
 	}

@@ -107,7 +107,7 @@ func TestG3_DoctorWarnsAboutARefusedSealingKey(t *testing.T) {
 	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		if in.URL.Path == "/v2/relay/enc-key" && in.Method == http.MethodGet {
 			// What an older host publishes: no record that ends.
-			k := beta.keyring()
+			k := beta.self.keyring()
 			fmt.Fprintf(out, `{"host":"beta","host_pubkey":%q,"enc_pub":%q,"sig":%q}`, beta.Key(), k.enc.Public(), k.key.Sign(wire.EncKeyV1Payload("beta", k.enc.Public())))
 			return
 		}

@@ -96,12 +96,12 @@ func TestG3_ARelayThatLiesAboutAKey(t *testing.T) {
 	pair(alpha, beta, false)
 	beta.tick()
 	alpha.tick()
-	key, hers := beta.keyring().key, mallory.keyring().enc.Public()
+	key, hers := beta.self.keyring().key, mallory.self.keyring().enc.Public()
 	now := w.clock()
-	honest := adOf(key, "beta", beta.keyring().enc.Public(), now, wire.EncAdLifetime)
+	honest := adOf(key, "beta", beta.self.keyring().enc.Public(), now, wire.EncAdLifetime)
 	unsigned, v1Only := honest, honest
 	unsigned.AdSig = ""
-	v1Only.Ad, v1Only.AdSig, v1Only.Sig = nil, "", key.Sign(wire.EncKeyV1Payload("beta", beta.keyring().enc.Public()))
+	v1Only.Ad, v1Only.AdSig, v1Only.Sig = nil, "", key.Sign(wire.EncKeyV1Payload("beta", beta.self.keyring().enc.Public()))
 	msg := alpha.send(beta, "hello")
 	refused := 0
 	for _, lie := range []struct {
@@ -109,8 +109,8 @@ func TestG3_ARelayThatLiesAboutAKey(t *testing.T) {
 		k            relayclient.EncKey
 	}{
 		{"tampered", "bad signature", replaced(honest, beta.encPub(), hers.String())},
-		{"expired", "expired", adOf(key, "beta", beta.keyring().enc.Public(), now.Add(-31*day), wire.EncAdLifetime)},
-		{"wrong peer", "wrong peer", adOf(mallory.keyring().key, "beta", hers, now, wire.EncAdLifetime)},
+		{"expired", "expired", adOf(key, "beta", beta.self.keyring().enc.Public(), now.Add(-31*day), wire.EncAdLifetime)},
+		{"wrong peer", "wrong peer", adOf(mallory.self.keyring().key, "beta", hers, now, wire.EncAdLifetime)},
 		{"unsigned", "unsigned", unsigned},
 		{"v1 only", "a v1 key only", v1Only},
 	} {
@@ -150,7 +150,7 @@ func TestAnOldAdIsNoReplacement(t *testing.T) {
 	pair(alpha, beta, false)
 	beta.tick()
 	alpha.tick()
-	key := beta.keyring().key
+	key := beta.self.keyring().key
 	first, second, third := must(wire.GenerateEncKey()).Public(), must(wire.GenerateEncKey()).Public(), must(wire.GenerateEncKey()).Public()
 	at := w.clock().Add(-time.Hour)
 	for _, tc := range []struct {
@@ -204,7 +204,7 @@ func TestAdIsPublishedAgain(t *testing.T) {
 	check("and a little more", 2)
 
 	put := func(life time.Duration) {
-		ad, sig := wire.MakeEncAd(alpha.keyring().key, "alpha", alpha.keyring().enc.Public(), w.clock(), w.clock().Add(life))
+		ad, sig := wire.MakeEncAd(alpha.self.keyring().key, "alpha", alpha.self.keyring().enc.Public(), w.clock(), w.clock().Add(life))
 		w.relay.change(func(tx store.Tx) error {
 			return tx.PutEncAd(alpha.Key(), store.EncAd{Record: ad, Sig: sig, At: w.clock()})
 		})
@@ -258,7 +258,7 @@ func TestI1_TheSealingKeyOverTheLAN(t *testing.T) {
 	}
 	same(t, "pinned at first", pinned(), "")
 	noError(t, alpha.RefreshEncKey(t.Context(), "beta"))
-	enc := beta.keyring().enc.Public()
+	enc := beta.self.keyring().enc.Public()
 	same(t, "pinned", pinned(), strings.ToUpper(hexOf(enc[:])))
 	same(t, "audited", alpha.audited("enc_key.pinned"), 1)
 	noError(t, alpha.RefreshEncKey(t.Context(), "Beta"))

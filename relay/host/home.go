@@ -2,6 +2,7 @@ package host
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"path/filepath"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -84,4 +86,14 @@ func writeConfig(home string, c Config) error {
 		return err
 	}
 	return homefile.Write(filepath.Join(home, configFile), append(data, '\n'))
+}
+
+// relayURL returns override, or the configured relay if override is empty. It normalises
+// a valid URL, because a pinned key must not depend on a trailing slash.
+func (c Config) relayURL(override string) string {
+	raw := cmp.Or(override, c.Relay)
+	if url, err := relayclient.ParseURL(raw); err == nil {
+		return url
+	}
+	return raw
 }

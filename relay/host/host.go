@@ -10,12 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/host/account"
-	"github.com/agentmbx/agentmbx/relay/host/lan"
-	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -55,43 +51,27 @@ func (o Options) clock() func() time.Time {
 
 // Host is an open home. Safe for concurrent use.
 type Host struct {
-	opts   Options
-	log    *slog.Logger
-	now    func() time.Time
-	db     *db
-	lan    *lan.Client
-	tokens *account.Source
-	start  time.Time
+	*env
+	relay *relayTransport
+	lan   *lanTransport
 
-	mu        sync.Mutex // guards what follows
-	config    Config
-	keys      *keyring
-	keysFile  os.FileInfo // of the keys that are loaded
-	client    *relayclient.Client
-	clientURL string
-	lanPort   int // where this host listens, 0 when it does not
-	lanOff    bool
-	patience  time.Duration // how long a pass waits for a token
+	ticking sync.Mutex // allows one tick at a time
 
-	session     *session             // with the relay, as it was opened last
-	hops        map[string]time.Time // the newest hop of each peer, by fold
-	republished time.Time            // when the relay was last found without our sealing key
-	lookedUp    time.Time            // when the relay was last asked for peers' rotations
-	drained     time.Time            // when the relay's queue was last read to its end
-
-	triedRelay atomic.Bool // this process has tried to open a session
-
-	ticking   sync.Mutex // one tick at a time
-	receiving sync.Mutex // one reader of the relay's queue at a time
-
-	woken chan struct{} // a tick is wanted
-
-	// at, in tests, is told where a crash would matter.
-	at func(point string)
-	// group, in tests, is how many items are received in one transaction.
-	group int
-
+	group      int                         // items received in one transaction; tests lower it
 	pairingKey func(token string) [32]byte // wire.PairingKey; tests use a cheaper one
+}
+
+// env holds what a Host shares with its transports.
+type env struct {
+	opts  Options
+	log   *slog.Logger
+	now   func() time.Time
+	db    *db
+	self  *identity
+	woken chan struct{} // signals the daemon to tick
+
+	// at is called at each point where a crash would matter. Only tests set it.
+	at func(point string)
 }
 
 // Init makes a host of this name in a folder that has none.
@@ -140,114 +120,54 @@ func Init(ctx context.Context, o Options, name string) error {
 
 // Open opens a home. It returns ErrNoHome when there is none.
 func Open(ctx context.Context, o Options) (*Host, error) {
-	if err := checkHome(o.Home); err != nil {
+	self, err := loadIdentity(o.Home)
+	if err != nil {
 		return nil, err
 	}
-	h := &Host{
-		opts: o, log: cmp.Or(o.Log, slog.New(slog.DiscardHandler)), now: o.clock(), woken: make(chan struct{}, 1),
-		at: func(string) {}, group: 100, hops: map[string]time.Time{}, patience: tokenPatience,
-		pairingKey: wire.PairingKey,
+	e := &env{
+		opts: o, log: cmp.Or(o.Log, slog.New(slog.DiscardHandler)), now: o.clock(), self: self,
+		woken: make(chan struct{}, 1), at: func(string) {},
 	}
-	h.start = h.now()
-	var err error
-	if h.config, err = readConfig(o.Home); err != nil {
+	if e.db, err = openDB(ctx, o.Home, false, e.now); err != nil {
 		return nil, err
 	}
-	if err := h.loadKeys(); err != nil {
-		return nil, err
-	}
-	if h.db, err = openDB(ctx, o.Home, false, h.now); err != nil {
-		return nil, err
-	}
+	h := &Host{env: e, group: 100, pairingKey: wire.PairingKey}
 	if err := h.noteRotations(ctx); err != nil {
 		return nil, errors.Join(err, h.db.close())
 	}
-	h.lan = lan.NewClient(h.now)
-	h.tokens = account.NewSource(account.SourceOptions{Home: o.Home, Command: o.TokenCommand, File: o.TokenFile, Now: h.now})
+	h.relay, h.lan = newRelayTransport(h), newLANTransport(h)
 	return h, nil
 }
 
 // Close closes the home. Nothing of it may be used afterwards.
 func (h *Host) Close() error {
-	h.lan.Close()
-	h.tokens.Close()
-	h.mu.Lock()
-	if h.client != nil {
-		h.client.Close()
-	}
-	h.mu.Unlock()
+	h.lan.client.Close()
+	h.relay.close()
 	return h.db.close()
 }
 
 // Name is this host's name.
-func (h *Host) Name() string {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.config.Host
-}
+func (h *Host) Name() string { return h.self.name() }
 
 // Key is this host's public key.
-func (h *Host) Key() wire.PublicKey { return h.keyring().key.Public() }
-
-func (h *Host) fold() string { return wire.FoldName(h.Name()) }
-
-func (h *Host) keyring() *keyring {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.keys
-}
-
-// loadKeys reads keys.json when it is not the file that was read last.
-func (h *Host) loadKeys() error {
-	path := filepath.Join(h.opts.Home, keysFile)
-	fi, err := os.Stat(path) // a mounted secret changes behind its link
-	if errors.Is(err, os.ErrNotExist) {
-		return errNoKeys
-	}
-	if err != nil {
-		return err
-	}
-	h.mu.Lock()
-	same := h.keysFile != nil && os.SameFile(fi, h.keysFile) && fi.ModTime().Equal(h.keysFile.ModTime())
-	h.mu.Unlock()
-	if same {
-		return nil
-	}
-	k, err := readKeys(path)
-	if err != nil {
-		return err
-	}
-	h.mu.Lock()
-	h.keys, h.keysFile = k, fi
-	h.mu.Unlock()
-	return nil
-}
+func (h *Host) Key() wire.PublicKey { return h.self.publicKey() }
 
 // reload takes over what another process changed in the home's files.
 func (h *Host) reload(ctx context.Context) error {
-	before := h.keyring()
-	if err := h.loadKeys(); err != nil {
-		return err
+	changed, err := h.self.reloadKeys()
+	if err == nil && changed {
+		err = h.noteRotations(ctx)
 	}
-	if h.keyring() != before {
-		if err := h.noteRotations(ctx); err != nil {
-			return err
-		}
-	}
-	c, err := readConfig(h.opts.Home)
 	if err != nil {
 		return err
 	}
-	h.mu.Lock()
-	h.config = c
-	h.mu.Unlock()
-	return nil
+	return h.self.reloadConfig()
 }
 
 // wake asks for a tick soon.
-func (h *Host) wake() {
+func (e *env) wake() {
 	select {
-	case h.woken <- struct{}{}:
+	case e.woken <- struct{}{}:
 	default:
 	}
 }

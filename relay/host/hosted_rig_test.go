@@ -52,7 +52,7 @@ func (w *hosted) member(name string) *member {
 	noError(w.t, homefile.Write(filepath.Join(m.opts.Home, account.KeyFile), wire.FormatKeyFile(m.cloud)))
 	m.opts.TokenFile = filepath.Join(w.t.TempDir(), "token")
 	m.reopen()
-	m.patience = time.Minute
+	m.relay.patience = time.Minute
 	m.give(nil)
 	return m
 }
@@ -61,7 +61,7 @@ func (w *hosted) member(name string) *member {
 func (m *member) give(change jwkstest.JSON) {
 	m.w.t.Helper()
 	m.hosted.given++
-	claims := jwkstest.Host{Key: m.keyring().key, Cloud: m.cloud}.Claims(m.hosted.issuer.URL, m.hosted.relay.url, m.w.clock())
+	claims := jwkstest.Host{Key: m.self.keyring().key, Cloud: m.cloud}.Claims(m.hosted.issuer.URL, m.hosted.relay.url, m.w.clock())
 	claims["client_id"], claims["sub"], claims["jti"] = "client-"+m.Name(), m.Name(), fmt.Sprint("token-", m.hosted.given)
 	maps.Copy(claims, change)
 	m.put(m.hosted.key.Sign(nil, claims))

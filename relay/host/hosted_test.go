@@ -58,18 +58,18 @@ func TestQuietTicksRenewTheSession(t *testing.T) {
 	w := newHosted(t)
 	alpha := w.member("alpha")
 	alpha.tick()
-	same(t, "fresh", alpha.fresh(alpha.sessionNow()), true)
+	same(t, "fresh", alpha.relay.fresh(alpha.relay.sessionNow()), true)
 	alpha.give(jwkstest.JSON{"exp": w.clock().Add(20 * time.Second).Unix()})
 	w.pass(9*time.Minute + 50*time.Second)
 	alpha.give(jwkstest.JSON{"exp": w.clock().Add(25 * time.Second).Unix()})
 	alpha.tick() // renews for 25 s: at 20 s the next one is due
 	w.pass(9 * time.Second)
-	same(t, "fresh before", alpha.fresh(alpha.sessionNow()), true)
+	same(t, "fresh before", alpha.relay.fresh(alpha.relay.sessionNow()), true)
 	alpha.tick()
 	w.pass(9 * time.Second)
 	alpha.tick()
 	w.pass(2 * time.Second)
-	same(t, "fresh when it is time", alpha.fresh(alpha.sessionNow()), false)
+	same(t, "fresh when it is time", alpha.relay.fresh(alpha.relay.sessionNow()), false)
 }
 
 // The end of a session in the middle of anything loses nothing and doubles
@@ -149,12 +149,12 @@ func TestSessionEndsWhileALongPollWaits(t *testing.T) {
 	beta.tick()
 	alpha.give(jwkstest.JSON{"exp": w.clock().Add(time.Second).Unix()})
 	alpha.tick()
-	s := *alpha.sessionNow()
+	s := *alpha.relay.sessionNow()
 	s.enrolled = false // a later pass than the one that enrolled
 	ended := make(chan error)
 	go func() {
 		var report RelayReport
-		_, err := alpha.receive(context.Background(), &s, 25*time.Second, &report)
+		_, err := s.receive(context.Background(), 25*time.Second, &report)
 		ended <- err
 	}()
 	for look := time.NewTicker(10 * time.Millisecond); must(w.relay.relay.Status(context.Background())).LongPolls == 0; <-look.C {
@@ -218,10 +218,10 @@ func TestDeniedWhileInUse(t *testing.T) {
 	pair(alpha.testHost, beta.testHost, true)
 	alpha.tick()
 	beta.tick()
-	s := alpha.sessionNow()
+	s := alpha.relay.sessionNow()
 	deny(alpha)
 	var report RelayReport
-	_, err := alpha.receive(context.Background(), s, 0, &report)
+	_, err := s.receive(context.Background(), 0, &report)
 	if tr, is := err.(*trouble); !is || tr.state != relayDenied || !tr.hold || !strings.Contains(tr.detail, "left the company") {
 		t.Errorf("got %v; want denied with the reason, and a hold", err)
 	}

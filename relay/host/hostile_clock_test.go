@@ -297,6 +297,6 @@ func TestClockSetBack(t *testing.T) {
 			same(t, "relay ok lately", h.relayRow().okAt, w.now.Load())
 			same(t, "sealing key published lately", h.relayRow().adAt, w.now.Load())
 		}
-		same(t, "session", alpha.fresh(alpha.sessionNow()), true)
+		same(t, "session", alpha.relay.fresh(alpha.relay.sessionNow()), true)
 	})
 }

@@ -415,7 +415,7 @@ func TestTwoProcessesOnOneHome(t *testing.T) {
 	pair(alpha, beta, true)
 	cli := must(Open(context.Background(), alpha.opts)) // a database handle of its own, as another process has
 	defer cli.Close()
-	cli.listensAt(alpha.lanSrv.Listener.Addr())
+	cli.lan.listensAt(alpha.lanSrv.Listener.Addr())
 	ctx := context.Background()
 	var wg sync.WaitGroup
 	var mu sync.Mutex

@@ -326,7 +326,7 @@ func TestItemsThatAreNone(t *testing.T) {
 	relay := w.lies()
 
 	at := func(h *testHost) *wiretest.Host {
-		return &wiretest.Host{Name: h.Name(), Key: h.keyring().key, Enc: h.keyring().enc}
+		return &wiretest.Host{Name: h.Name(), Key: h.self.keyring().key, Enc: h.self.keyring().enc}
 	}
 	a, b, mallory := at(alpha), at(beta), wiretest.NewHost("mallory")
 	draft := func(edit func(e *wire.Envelope)) (string, []byte) {

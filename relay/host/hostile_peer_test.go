@@ -136,7 +136,7 @@ func (r *rogue) reports(to *testHost, receipts ...[]byte) []string {
 
 // side is a host of the test as somebody who makes mail by hand.
 func side(h *testHost) *wiretest.Host {
-	return &wiretest.Host{Name: h.Name(), Key: h.keyring().key, Enc: h.keyring().enc}
+	return &wiretest.Host{Name: h.Name(), Key: h.self.keyring().key, Enc: h.self.keyring().enc}
 }
 
 // receiptOf makes a receipt.

@@ -253,7 +253,7 @@ func TestReplayedSealingKey(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, _ := twoOverRelay(w)
 	lost := must(wire.GenerateEncKey())
-	old, sig := wire.MakeEncAd(beta.keyring().key, "beta", lost.Public(), t0.Add(-time.Hour), t0.Add(20*24*time.Hour))
+	old, sig := wire.MakeEncAd(beta.self.keyring().key, "beta", lost.Public(), t0.Add(-time.Hour), t0.Add(20*24*time.Hour))
 	first := alpha.sendByRelay(beta, "first") // takes the newer one
 
 	relay := w.lies()

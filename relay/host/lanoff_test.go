@@ -26,9 +26,9 @@ func TestLANOffGivesMailToTheRelayAtOnce(t *testing.T) {
 	same(t, "state", alpha.sentState(msg), "settled")
 
 	// The receipt of mail that came over the LAN, before it was switched off.
-	alpha.lanOff = false
+	alpha.lan.lanOff = false
 	msg = alpha.send(beta, "over the LAN")
-	beta.lanOff = false
+	beta.lan.lanOff = false
 	same(t, "handed over", alpha.tick().LAN.Sent, 1)
 	beta.SwitchLANOff()
 	alpha.SwitchLANOff()

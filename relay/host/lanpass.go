@@ -35,22 +35,22 @@ const (
 var errLANOff = errors.New("the LAN is disabled by --no-lan")
 
 // caller is who signs this host's LAN calls.
-func (h *Host) caller() lan.Caller {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return lan.Caller{Host: h.config.Host, Key: h.keys.key, Port: h.lanPort}
+func (lt *lanTransport) caller() lan.Caller {
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
+	return lan.Caller{Host: lt.self.name(), Key: lt.self.keyring().key, Port: lt.lanPort}
 }
 
-func (h *Host) lanIsOff() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.lanOff
+func (lt *lanTransport) lanIsOff() bool {
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
+	return lt.lanOff
 }
 
 // lanPass offers rows to their hosts. Those that the relay pass has taken are
 // no longer in the outbox and are left alone.
-func (h *Host) lanPass(ctx context.Context, rows []row) (LANReport, error) {
-	return sendGrouped(ctx, rows, func(r row) string { return r.fold }, h.offer)
+func (lt *lanTransport) lanPass(ctx context.Context, rows []row) (LANReport, error) {
+	return sendGrouped(ctx, rows, func(r row) string { return r.fold }, lt.offer)
 }
 
 // sendGrouped groups items by their host, calls send for each host, and adds up the reports.
@@ -101,11 +101,11 @@ type letter struct {
 }
 
 // offer gives one host its rows.
-func (h *Host) offer(ctx context.Context, fold string, rows []row) (report LANReport, err error) {
+func (lt *lanTransport) offer(ctx context.Context, fold string, rows []row) (report LANReport, err error) {
 	var p *peer
 	var letters []letter
 	var unreadable []row
-	err = h.db.read(ctx, func(t *tx) (err error) {
+	err = lt.db.read(ctx, func(t *tx) (err error) {
 		if p, err = findPeer(t, fold); err != nil || p == nil {
 			return err
 		}
@@ -128,7 +128,7 @@ func (h *Host) offer(ctx context.Context, fold string, rows []row) (report LANRe
 		return nil
 	})
 	if err == nil && len(unreadable) > 0 {
-		err = h.db.write(ctx, func(t *tx) error {
+		err = lt.db.write(ctx, func(t *tx) error {
 			for _, r := range unreadable {
 				if err := postpone(t, r, errUnreadable); err != nil {
 					return err
@@ -140,24 +140,24 @@ func (h *Host) offer(ctx context.Context, fold string, rows []row) (report LANRe
 	if err != nil || len(letters) == 0 || p == nil {
 		return report, err
 	}
-	enc, cause := h.pinnedEnc(ctx, p)
-	started := h.now()
+	enc, cause := lt.pinnedEnc(ctx, p)
+	started := lt.now()
 	for cause == nil && len(letters) > 0 {
-		if h.now().Sub(started) > maxOffer {
+		if lt.now().Sub(started) > maxOffer {
 			break // the rest stays due: the other hosts have waited long enough
 		}
-		batch, sealed, left, err := h.sealBatch(ctx, letters, enc)
+		batch, sealed, left, err := lt.sealBatch(ctx, letters, enc)
 		if err != nil {
 			return report, err
 		}
 		report.Failed += len(letters) - len(sealed) - len(left)
 		if len(batch) > 0 {
 			var results []lan.Result
-			if results, cause = h.lan.Envelopes(ctx, h.caller(), p.addr, batch); cause != nil {
+			if results, cause = lt.client.Envelopes(ctx, lt.caller(), p.addr, batch); cause != nil {
 				letters = append(sealed, left...)
 				break
 			}
-			taken, err := h.takeResults(ctx, p, sealed, results)
+			taken, err := lt.takeResults(ctx, p, sealed, results)
 			if err != nil {
 				return report, err
 			}
@@ -169,9 +169,9 @@ func (h *Host) offer(ctx context.Context, fold string, rows []row) (report LANRe
 		return report, ctx.Err()
 	}
 	if cause == nil {
-		return report, h.reached(ctx, p)
+		return report, lt.reached(ctx, p)
 	}
-	err = h.db.write(ctx, func(t *tx) error {
+	err = lt.db.write(ctx, func(t *tx) error {
 		for _, l := range letters {
 			if err := postpone(t, l.row, cause); err != nil {
 				return err
@@ -185,12 +185,12 @@ func (h *Host) offer(ctx context.Context, fold string, rows []row) (report LANRe
 
 // sealBatch seals letters up to the size of one call. One that can't be sealed
 // is postponed with the reason: it is its own trouble, not the others'.
-func (h *Host) sealBatch(ctx context.Context, letters []letter, enc wire.EncPublicKey) (batch [][]byte, sealed, left []letter, err error) {
+func (lt *lanTransport) sealBatch(ctx context.Context, letters []letter, enc wire.EncPublicKey) (batch [][]byte, sealed, left []letter, err error) {
 	size := 0
 	for i, l := range letters {
-		wired, err := wire.Seal(l.env, enc, h.keyring().key, h.Name())
+		wired, err := wire.Seal(l.env, enc, lt.self.keyring().key, lt.self.name())
 		if err != nil {
-			if err := h.db.write(ctx, func(t *tx) error { return postpone(t, l.row, sealError(err)) }); err != nil {
+			if err := lt.db.write(ctx, func(t *tx) error { return postpone(t, l.row, sealError(err)) }); err != nil {
 				return nil, nil, nil, err
 			}
 			continue
@@ -210,8 +210,8 @@ func sealError(err error) error { return fmt.Errorf("%w: %w", errSeal, err) }
 
 // takeResults ends the rows that the host has decided about. A result that is
 // missing, or is none that the protocol knows, is a refusal: the sender hears.
-func (h *Host) takeResults(ctx context.Context, p *peer, letters []letter, results []lan.Result) (report LANReport, err error) {
-	err = h.db.write(ctx, func(t *tx) error {
+func (lt *lanTransport) takeResults(ctx context.Context, p *peer, letters []letter, results []lan.Result) (report LANReport, err error) {
+	err = lt.db.write(ctx, func(t *tx) error {
 		for i, l := range letters {
 			// A receipt may have overtaken this response.
 			waiting, err := inOutbox(t, l.msg, l.fold)
@@ -235,7 +235,7 @@ func (h *Host) takeResults(ctx context.Context, p *peer, letters []letter, resul
 			if after, ok := strings.CutPrefix(result, "rejected:"); ok {
 				reason = "the host refused it: " + display.Line(after)
 			}
-			if err := h.undelivered(t, l.msg, p, reason); err != nil {
+			if err := lt.host.undelivered(t, l.msg, p, reason); err != nil {
 				return err
 			}
 		}
@@ -254,16 +254,16 @@ func resultAt[T any](results []T, i int) (result T) {
 
 // pinnedEnc is the peer's pinned sealing key; when there is none, the peer is
 // asked for it.
-func (h *Host) pinnedEnc(ctx context.Context, p *peer) (wire.EncPublicKey, error) {
+func (lt *lanTransport) pinnedEnc(ctx context.Context, p *peer) (wire.EncPublicKey, error) {
 	switch {
-	case h.lanIsOff():
+	case lt.lanIsOff():
 		return wire.EncPublicKey{}, errLANOff
 	case p.addr == "":
 		return wire.EncPublicKey{}, fmt.Errorf("no address is known: %w", lan.ErrUnreachable)
 	case !p.enc.IsZero():
 		return p.enc, nil
 	}
-	return h.refreshEnc(ctx, p)
+	return lt.refreshEnc(ctx, p)
 }
 
 var errBadEncKey = errors.New("the peer's encryption key is not signed by its paired key")
@@ -275,23 +275,23 @@ func (h *Host) RefreshEncKey(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	_, err = h.refreshEnc(ctx, p)
+	_, err = h.lan.refreshEnc(ctx, p)
 	return err
 }
 
-func (h *Host) refreshEnc(ctx context.Context, p *peer) (wire.EncPublicKey, error) {
-	host, enc, sig, err := h.lan.EncKey(ctx, h.caller(), p.addr)
+func (lt *lanTransport) refreshEnc(ctx context.Context, p *peer) (wire.EncPublicKey, error) {
+	host, enc, sig, err := lt.client.EncKey(ctx, lt.caller(), p.addr)
 	if err != nil {
 		return wire.EncPublicKey{}, err
 	}
 	if wire.FoldName(host) != p.fold || !p.key.Verify(wire.EncKeyV1Payload(host, enc), sig) {
-		err := h.db.write(ctx, func(t *tx) error { return audit(t, "enc_key.rejected", p.name+": "+errBadEncKey.Error()) })
+		err := lt.db.write(ctx, func(t *tx) error { return audit(t, "enc_key.rejected", p.name+": "+errBadEncKey.Error()) })
 		return wire.EncPublicKey{}, errors.Join(errBadEncKey, err)
 	}
 	if enc == p.enc {
 		return enc, nil
 	}
-	return enc, h.db.write(ctx, func(t *tx) error {
+	return enc, lt.db.write(ctx, func(t *tx) error {
 		// Only for the key that was asked for: the peer may have rotated meanwhile.
 		n, err := t.execCount("UPDATE peers SET enc_key = ? WHERE fold = ? AND key = ?", enc[:], p.fold, p.key[:])
 		if err != nil || n == 0 {
@@ -328,17 +328,17 @@ func tooOld(err error) bool {
 
 // lately reports whether a time is of the last minute. One that is ahead of the
 // clock is not: the clock was set back since.
-func (h *Host) lately(at int64) bool {
-	age := h.now().UnixMilli() - at
+func (lt *lanTransport) lately(at int64) bool {
+	age := lt.now().UnixMilli() - at
 	return 0 <= age && age < time.Minute.Milliseconds()
 }
 
 // reached notes that a peer answered.
-func (h *Host) reached(ctx context.Context, p *peer) error {
-	if p.lanFailures == 0 && !p.lanBad && h.lately(p.seenAt) {
+func (lt *lanTransport) reached(ctx context.Context, p *peer) error {
+	if p.lanFailures == 0 && !p.lanBad && lt.lately(p.seenAt) {
 		return nil
 	}
-	return h.db.write(ctx, func(t *tx) error {
+	return lt.db.write(ctx, func(t *tx) error {
 		return t.exec("UPDATE peers SET lan_failures = 0, lan_bad = 0, seen_at = ? WHERE fold = ?", t.now, p.fold)
 	})
 }
@@ -364,11 +364,11 @@ func noteLANFailure(t *tx, p *peer, cause error) error {
 
 // probe looks whether peers that could not be reached are back, so that their
 // mail goes over the LAN again, and learns sealing keys not yet known.
-func (h *Host) probe(ctx context.Context) error {
-	if h.lanIsOff() {
+func (lt *lanTransport) probe(ctx context.Context) error {
+	if lt.lanIsOff() {
 		return nil
 	}
-	peers, err := readValue(ctx, h.db, allPeers)
+	peers, err := readValue(ctx, lt.db, allPeers)
 	if err != nil {
 		return err
 	}
@@ -376,15 +376,15 @@ func (h *Host) probe(ctx context.Context) error {
 		if p.addr == "" || p.lanFailures == 0 && !p.enc.IsZero() {
 			return nil
 		}
-		st, err := h.lan.Status(ctx, p.addr)
+		st, err := lt.client.Status(ctx, p.addr)
 		if err != nil || st.HostPubkey != p.key {
 			return ctx.Err()
 		}
 		if p.enc.IsZero() {
-			if _, err := h.refreshEnc(ctx, p); err != nil {
-				h.log.Info("cannot fetch the peer's encryption key", "peer", p.name, "err", err)
+			if _, err := lt.refreshEnc(ctx, p); err != nil {
+				lt.log.Info("cannot fetch the peer's encryption key", "peer", p.name, "err", err)
 			}
 		}
-		return h.reached(ctx, p)
+		return lt.reached(ctx, p)
 	})
 }

@@ -38,7 +38,7 @@ func (h *Host) DaemonRuns(ctx context.Context) (runs bool, addr string, err erro
 	if runs, err = daemonRuns(h.opts.Home); err != nil {
 		return false, "", err
 	}
-	addr, err = h.lanAddr(ctx)
+	addr, err = h.lan.lanAddr(ctx)
 	return runs, addr, err
 }
 

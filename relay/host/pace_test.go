@@ -72,7 +72,7 @@ func TestTickDoesNotWaitForTheLongPoll(t *testing.T) {
 	go func() {
 		defer close(ended)
 		var report RelayReport
-		_, _ = alpha.receive(ctx, alpha.sessionNow(), 25*time.Second, &report)
+		_, _ = alpha.relay.sessionNow().receive(ctx, 25*time.Second, &report)
 	}()
 	<-polling
 	alpha.send(beta, "hello")

@@ -90,11 +90,11 @@ func (h *Host) Peer(ctx context.Context, name string) (lan.Peer, error) {
 // call that is not newer than the last one may be a replay from anywhere.
 func (h *Host) Seen(ctx context.Context, from lan.Peer, addr string, at time.Time) {
 	p, err := lookUp(ctx, h.db, findPeer, wire.FoldName(from.Name))
-	if err != nil || p == nil || !h.newerHop(p.fold, at) {
+	if err != nil || p == nil || !h.lan.newerHop(p.fold, at) {
 		return
 	}
 	moved := addr != "" && addr != p.addr
-	if (!moved || addr == p.seenAddr && !p.lanBad && p.addr != "") && h.lately(p.seenAt) {
+	if (!moved || addr == p.seenAddr && !p.lanBad && p.addr != "") && h.lan.lately(p.seenAt) {
 		return
 	}
 	err = h.db.write(ctx, func(t *tx) error {
@@ -115,17 +115,17 @@ func (h *Host) Seen(ctx context.Context, from lan.Peer, addr string, at time.Tim
 
 // newerHop reports whether a peer's hop is newer than all before it, and
 // remembers it. What was signed before this process started may be a replay.
-func (h *Host) newerHop(fold string, at time.Time) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	last, ok := h.hops[fold]
+func (lt *lanTransport) newerHop(fold string, at time.Time) bool {
+	lt.mu.Lock()
+	defer lt.mu.Unlock()
+	last, ok := lt.hops[fold]
 	if !ok {
-		last = h.start.Add(-time.Millisecond)
+		last = lt.start.Add(-time.Millisecond)
 	}
 	if !at.After(last) {
 		return false
 	}
-	h.hops[fold] = at
+	lt.hops[fold] = at
 	return true
 }
 
@@ -188,7 +188,7 @@ func matchToken(t *tx, j lan.Join) (id int64, key [32]byte, err error) {
 
 // EncKey is part of lan.Node.
 func (h *Host) EncKey(ctx context.Context) (wire.EncPublicKey, string, error) {
-	k := h.keyring()
+	k := h.self.keyring()
 	// A rotation carries the sealing key, so a caller that asks for it may have
 	// lost one, and then cannot verify this response. Seen has just noted the caller.
 	if len(k.rotations) > 0 {
@@ -223,11 +223,11 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 		return "", err
 	}
 	if own == "" {
-		own = h.ownAddr(ctx, addr)
+		own = h.lan.ownAddr(ctx, addr)
 	} else if own, err = lan.NormalizeAddr(own); err != nil {
 		return "", err
 	}
-	hello, err := h.lan.Hello(ctx, addr)
+	hello, err := h.lan.client.Hello(ctx, addr)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", addr, err)
 	}
@@ -246,7 +246,7 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 	me := wire.PairSide{Host: h.Name(), HostKey: h.Key(), Nonce: base64.RawURLEncoding.EncodeToString(nonce), Addr: own}
 	transcript := wire.Transcript(wire.PairSide{Host: hello.Host, HostKey: hello.HostKey, OwnerKey: hello.OwnerKey, Nonce: hello.Nonce}, me)
 	key := h.pairingKey(plain)
-	host, mac, err := h.lan.Join(ctx, addr, lan.JoinRequest{
+	host, mac, err := h.lan.client.Join(ctx, addr, lan.JoinRequest{
 		Host: me.Host, HostKey: me.HostKey, Nonce: me.Nonce, Addr: own, NonceA: hello.Nonce,
 		MAC: wire.PairingMAC(key, wire.PairJoin, transcript),
 	})
@@ -272,7 +272,7 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 
 // ownAddr is this machine's address on the way to another, with the port that
 // the daemon of this home had last, else the default one; "" when there is no way.
-func (h *Host) ownAddr(ctx context.Context, other string) string {
+func (lt *lanTransport) ownAddr(ctx context.Context, other string) string {
 	c, err := net.Dial("udp", other) // sends nothing
 	if err != nil {
 		return ""
@@ -283,7 +283,7 @@ func (h *Host) ownAddr(ctx context.Context, other string) string {
 		return ""
 	}
 	port := strconv.Itoa(lan.DefaultPort)
-	if addr, err := h.lanAddr(ctx); err == nil && addr != "" {
+	if addr, err := lt.lanAddr(ctx); err == nil && addr != "" {
 		if _, p, err := net.SplitHostPort(addr); err == nil {
 			port = p
 		}

@@ -116,7 +116,7 @@ func (h *Host) addPeer(t *tx, name string, key wire.PublicKey, ownerKey, addr st
 // mayPair returns ErrTaken for a host that can't be paired, and the peer that
 // it is already, nil for none.
 func (h *Host) mayPair(t *tx, fold string, key wire.PublicKey) (*peer, error) {
-	if fold == h.fold() || key == h.Key() {
+	if fold == h.self.fold() || key == h.Key() {
 		return nil, fmt.Errorf("%w by this host: pair with a host that has a different name and key", ErrTaken)
 	}
 	taken, err := t.exists("SELECT 1 FROM peers WHERE key = ?1 AND fold <> ?2 UNION ALL SELECT 1 FROM retired_keys WHERE key = ?1", key[:], fold)
@@ -168,7 +168,7 @@ func (h *Host) RemovePeer(ctx context.Context, name string) (undelivered int, er
 		return 0, err
 	}
 	if p.addr != "" {
-		if err := h.lan.Unpair(ctx, h.caller(), p.addr); err != nil {
+		if err := h.lan.client.Unpair(ctx, h.lan.caller(), p.addr); err != nil {
 			h.log.Info("could not notify the removed peer: run agentmbx peers remove there too", "peer", p.name, "err", err)
 		}
 	}

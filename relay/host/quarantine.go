@@ -76,9 +76,9 @@ func claimedHost(kind string, raw []byte) string {
 }
 
 // roomInQuarantine is trouble when the quarantine is full.
-func (h *Host) roomInQuarantine(ctx context.Context) error {
+func (rt *relayTransport) roomInQuarantine(ctx context.Context) error {
 	var n, bytes int64
-	err := h.db.read(ctx, func(t *tx) error {
+	err := rt.db.read(ctx, func(t *tx) error {
 		_, err := t.get("SELECT count(*), coalesce(sum(bytes), 0) FROM quarantine", nil, &n, &bytes)
 		return err
 	})

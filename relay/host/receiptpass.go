@@ -60,15 +60,15 @@ func (o owed) postpone(t *tx, cause error) error {
 }
 
 // lanReceipts brings receipts to their hosts over the LAN.
-func (h *Host) lanReceipts(ctx context.Context, all []owed) (ReceiptReport, error) {
-	return sendGrouped(ctx, all, func(o owed) string { return o.fold }, h.bring)
+func (lt *lanTransport) lanReceipts(ctx context.Context, all []owed) (ReceiptReport, error) {
+	return sendGrouped(ctx, all, func(o owed) string { return o.fold }, lt.bring)
 }
 
 var errNoReceiptResult = errors.New("the host's response has no result for this receipt")
 
 // bring gives one host its receipts.
-func (h *Host) bring(ctx context.Context, fold string, all []owed) (report ReceiptReport, err error) {
-	p, err := lookUp(ctx, h.db, findPeer, fold)
+func (lt *lanTransport) bring(ctx context.Context, fold string, all []owed) (report ReceiptReport, err error) {
+	p, err := lookUp(ctx, lt.db, findPeer, fold)
 	if err != nil || p == nil {
 		return report, err
 	}
@@ -79,17 +79,17 @@ func (h *Host) bring(ctx context.Context, fold string, all []owed) (report Recei
 	var results []string
 	var cause error
 	switch {
-	case h.lanIsOff():
+	case lt.lanIsOff():
 		cause = errLANOff
 	case p.addr == "":
 		cause = lan.ErrUnreachable
 	default:
-		results, cause = h.lan.Receipts(ctx, h.caller(), p.addr, wires)
+		results, cause = lt.client.Receipts(ctx, lt.caller(), p.addr, wires)
 	}
 	if ctx.Err() != nil {
 		return report, ctx.Err()
 	}
-	err = h.db.write(ctx, func(t *tx) error {
+	err = lt.db.write(ctx, func(t *tx) error {
 		for i, o := range all {
 			result := resultAt(results, i)
 			switch after, rejected := strings.CutPrefix(result, "rejected:"); {
@@ -116,7 +116,7 @@ func (h *Host) bring(ctx context.Context, fold string, all []owed) (report Recei
 		return nil
 	})
 	if err == nil && cause == nil {
-		err = h.reached(ctx, p)
+		err = lt.reached(ctx, p)
 	}
 	return report, err
 }

@@ -27,7 +27,7 @@ func (h *Host) oweReceipt(t *tx, id, origin string, r wire.Receipt, mailbox stri
 		return err
 	}
 	r.Seq = seq
-	signed := wire.MakeReceipt(h.keyring().key, r)
+	signed := wire.MakeReceipt(h.self.keyring().key, r)
 	if err := t.exec("UPDATE deliveries SET receipt = NULL, seq = ? WHERE msg = ? AND mailbox = ?", seq, id, mailbox); err != nil {
 		return err
 	}

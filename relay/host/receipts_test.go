@@ -141,7 +141,7 @@ func TestH2_JudgingReceipts(t *testing.T) {
 	alpha.tick()
 	beta.tick()
 
-	key := beta.keyring().key
+	key := beta.self.keyring().key
 	seq := ask[int64](alpha, "SELECT coalesce(max(seq), 0) FROM confirmations") + 100
 	receipt := func(change func(r *wire.Receipt)) []byte {
 		r := wire.Receipt{Msg: msg, Recipient: "reviewer@beta", State: "read", At: w.clock(), Seq: seq}
@@ -159,7 +159,7 @@ func TestH2_JudgingReceipts(t *testing.T) {
 		{"a lower seq", "stale", receipt(func(r *wire.Receipt) { r.Seq = seq - 1 })},
 		{"a higher seq", "accepted", receipt(func(r *wire.Receipt) { r.Seq = seq + 1 })},
 		{"altered", "rejected:bad signature", bytes.Replace(good, []byte(`"state":"read"`), []byte(`"state":"acked"`), 1)},
-		{"signed by another host", "rejected:bad signature", wire.MakeReceipt(gamma.keyring().key, wire.Receipt{Msg: msg, Recipient: "reviewer@beta", State: "acked", At: w.clock(), Seq: seq + 2})},
+		{"signed by another host", "rejected:bad signature", wire.MakeReceipt(gamma.self.keyring().key, wire.Receipt{Msg: msg, Recipient: "reviewer@beta", State: "acked", At: w.clock(), Seq: seq + 2})},
 		{"a recipient at another host", "rejected:recipient at another host", receipt(func(r *wire.Receipt) { r.Recipient = "reviewer@gamma" })},
 		{"a recipient at a stranger", "rejected:host not paired", receipt(func(r *wire.Receipt) { r.Recipient = "reviewer@delta" })},
 		{"an unknown message", "rejected:unknown message", receipt(func(r *wire.Receipt) { r.Msg = wire.NewID(w.clock()) })},
@@ -178,7 +178,7 @@ func TestH2_JudgingReceipts(t *testing.T) {
 	// Over a relay the host is the one that the receipt names: gamma, whom this
 	// message never went to, has no say.
 	noError(t, alpha.db.write(ctx, func(tx *tx) error {
-		got, err := alpha.acceptReceipt(tx, wire.MakeReceipt(gamma.keyring().key, wire.Receipt{
+		got, err := alpha.acceptReceipt(tx, wire.MakeReceipt(gamma.self.keyring().key, wire.Receipt{
 			Msg: msg, Recipient: "reviewer@gamma", State: "acked", At: w.clock(), Seq: 1,
 		}), "")
 		same(t, "of a host it never went to", got, "rejected:unknown message")

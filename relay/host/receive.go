@@ -106,7 +106,7 @@ func idOf(raw []byte) string {
 
 // open opens a sealed body with the key of now, then with those of before.
 func (h *Host) open(raw []byte) (body []byte, err error) {
-	k := h.keyring()
+	k := h.self.keyring()
 	body, err = wire.Open(raw, k.enc)
 	for _, enc := range k.retired {
 		if !errors.Is(err, wire.ErrUndecryptable) {
@@ -168,7 +168,7 @@ func placeFor(t *tx, id, origin string) (place string, known bool, err error) {
 // isHere reports whether an address names this host.
 func (h *Host) isHere(addr string) bool {
 	_, host, at := wire.SplitAddress(addr)
-	return at && wire.FoldName(host) == h.fold()
+	return at && wire.FoldName(host) == h.self.fold()
 }
 
 // localRecipients are the mailboxes of this host that an envelope is for:
@@ -180,7 +180,7 @@ func (h *Host) localRecipients(t *tx, e wire.Envelope) (boxes []string, err erro
 		name, host, at := wire.SplitAddress(to)
 		switch {
 		case at:
-			if wire.FoldName(host) == h.fold() && wire.ValidAgentName(name) {
+			if wire.FoldName(host) == h.self.fold() && wire.ValidAgentName(name) {
 				p.addMailbox(name)
 			}
 		case to == "*":

@@ -49,7 +49,7 @@ func (r *testRelay) adV1(key wire.PublicKey) string {
 }
 
 // encPub is a host's own sealing key.
-func (h *testHost) encPub() string { return h.keyring().enc.Public().String() }
+func (h *testHost) encPub() string { return h.self.keyring().enc.Public().String() }
 
 func TestG4_TheRelayLostEverything(t *testing.T) {
 	w := newWorld(t)
@@ -102,7 +102,7 @@ func TestG5_EnrolmentLostAndKeyStale(t *testing.T) {
 	stale := must(wire.GenerateEncKey()).Public()
 	w.relay.change(func(tx store.Tx) error {
 		return tx.PutEncKey(beta.Key(), "beta", store.EncKey{
-			EncPub: stale.String(), Sig: beta.keyring().key.Sign(wire.EncKeyV1Payload("beta", stale)), At: w.clock(),
+			EncPub: stale.String(), Sig: beta.self.keyring().key.Sign(wire.EncKeyV1Payload("beta", stale)), At: w.clock(),
 		})
 	})
 
@@ -444,7 +444,7 @@ func TestSenderListNewerThanOurs(t *testing.T) {
 	pair(alpha, beta, false)
 	beta.tick()
 	newer := w.clock().Add(time.Minute)
-	list, sig := wire.MakeSenderList(beta.keyring().key, nil, newer)
+	list, sig := wire.MakeSenderList(beta.self.keyring().key, nil, newer)
 	w.relay.change(func(tx store.Tx) error {
 		return tx.PutSenderList(store.SenderList{Target: beta.Key(), IAT: newer, Record: list, Sig: sig})
 	})
@@ -464,7 +464,7 @@ func TestOwnerIsHeardWhileASessionOpens(t *testing.T) {
 	snapshot := alpha.relayRow()
 	noError(t, alpha.db.write(t.Context(), func(t *tx) error { _, err := ensureRelay(t, w.relay.url); return err }))
 	alpha.sql("UPDATE relays SET expected = '0000-0000-0000-0000'")
-	err := alpha.checkRelayKey(t.Context(), snapshot, w.relay.key.Public())
+	err := alpha.relay.checkRelayKey(t.Context(), snapshot, w.relay.key.Public())
 	hasPart(t, "the session", fmt.Sprint(err), relayMismatch)
 	same(t, "pinned", ask[int64](alpha, "SELECT count(*) FROM relays WHERE key IS NOT NULL"), 0)
 }

@@ -14,28 +14,28 @@ import (
 
 // pushBatch pushes parcels and stores the results. cause is the request's error,
 // and err is this host's own.
-func (h *Host) pushBatch(ctx context.Context, s *session, batch []parcel, report *RelayReport) (cause, err error) {
+func (ps *pusher) pushBatch(ctx context.Context, batch []parcel) (cause, err error) {
 	items := make([]relayclient.Item, len(batch))
 	for i := range batch {
 		items[i] = batch[i].item
 	}
-	own := h.Key()
-	h.at("push:stored")
-	results, err := s.client.Push(ctx, h.relayCaller(), items)
+	own := ps.self.publicKey()
+	ps.at("push:stored")
+	results, err := ps.client.Push(ctx, ps.relayCaller(), items)
 	if err != nil {
 		return err, nil
 	}
-	h.at("push:answered")
+	ps.at("push:answered")
 	var done RelayReport
 	newEpoch := ""
-	err = h.db.write(ctx, func(t *tx) error {
+	err = ps.db.write(ctx, func(t *tx) error {
 		reached := map[string]bool{}
 		for i, p := range batch {
-			epoch, err := h.takeResult(t, s, p, resultAt(results, i), own, &done)
+			epoch, err := ps.takeResult(t, p, resultAt(results, i), own, &done)
 			if err != nil {
 				return err
 			}
-			if epoch != "" && epoch != s.epoch {
+			if epoch != "" && epoch != ps.epoch {
 				newEpoch = epoch
 			}
 			if epoch != "" {
@@ -47,37 +47,37 @@ func (h *Host) pushBatch(ctx context.Context, s *session, batch []parcel, report
 	if err != nil {
 		return nil, err
 	}
-	report.add(done)
+	ps.report.add(done)
 	if newEpoch != "" {
-		return nil, h.timeTravel(ctx, s.url, newEpoch, "")
+		return nil, ps.timeTravel(ctx, newEpoch, "")
 	}
 	return nil, nil
 }
 
 // takeResult acts on what the relay says of one parcel. Only its signed word
 // about exactly these bytes, for this target, from this host, counts.
-func (h *Host) takeResult(t *tx, s *session, p parcel, r relayclient.PushResult, own wire.PublicKey, report *RelayReport) (epoch string, err error) {
+func (ps *pusher) takeResult(t *tx, p parcel, r relayclient.PushResult, own wire.PublicKey, report *RelayReport) (epoch string, err error) {
 	if refusal, rejected := strings.CutPrefix(r.Status, "rejected:"); rejected {
 		if p.mail != nil {
 			report.Rejected++
 		}
-		return "", h.refusedByRelay(t, s, p, refusal)
+		return "", ps.refusedByRelay(t, p, refusal)
 	}
 	if r.Status != resultAccepted && r.Status != resultDuplicate {
 		report.Failed++
-		return "", h.noAccept(t, p, "the relay's response has no result for this item")
+		return "", ps.noAccept(t, p, "the relay's response has no result for this item")
 	}
-	a, target, err := checkAccept(r, s.key, own, p)
+	a, target, err := checkAccept(r, ps.key, own, p)
 	if err != nil {
 		report.Failed++
-		return "", h.noAccept(t, p, "the relay's signed accept is invalid: "+err.Error())
+		return "", ps.noAccept(t, p, "the relay's signed accept is invalid: "+err.Error())
 	}
 	if p.receipt != nil {
 		report.ReceiptsSent++
-		return a.Epoch, p.receipt.relayed(t, retention(s.limits.RetentionDays))
+		return a.Epoch, p.receipt.relayed(t, retention(ps.limits.RetentionDays))
 	}
 	report.Accepted++
-	return a.Epoch, h.relayTook(t, s, p, a, target, r)
+	return a.Epoch, ps.relayTook(t, p, a, target, r)
 }
 
 // checkAccept verifies an accept and that it is about this parcel.
@@ -101,7 +101,7 @@ func checkAccept(r relayclient.PushResult, relay, own wire.PublicKey, p parcel) 
 }
 
 // noAccept leaves a parcel where it is and notes why.
-func (h *Host) noAccept(t *tx, p parcel, reason string) error {
+func (ps *pusher) noAccept(t *tx, p parcel, reason string) error {
 	p.fail(faultPush, reason)
 	if err := audit(t, "relay.bad_accept", p.item.ID+" for "+p.peer.name+": "+reason); err != nil || p.mail == nil {
 		return err
@@ -110,19 +110,19 @@ func (h *Host) noAccept(t *tx, p parcel, reason string) error {
 }
 
 // refusedByRelay records a rejection. The parcel stays queued for both transports.
-func (h *Host) refusedByRelay(t *tx, s *session, p parcel, refusal string) error {
+func (ps *pusher) refusedByRelay(t *tx, p parcel, refusal string) error {
 	p.fail(refusalFault(refusal), "the relay refused it: "+display.Line(refusal))
 	if p.fault == faultTarget {
-		h.lookUpSoon()
+		ps.transport.lookUpSoon()
 	}
 	if p.receipt != nil {
-		return h.receiptRefused(t, *p.receipt, refusal)
+		return ps.transport.host.receiptRefused(t, *p.receipt, refusal)
 	}
 	if err := audit(t, "relay.push_rejected", p.item.ID+" for "+p.peer.name+": "+refusal); err != nil {
 		return err
 	}
 	if refusal == "conflict" {
-		return conflict(t, s, p)
+		return conflict(t, ps.session, p)
 	}
 	return setError(t, p.mail, p.fault, p.relayError)
 }
@@ -161,17 +161,17 @@ const notConfirmed = "it left the relay without being confirmed, and was sent ag
 
 // relayTook moves a row from the outbox to relay_sent. Its bytes are kept until
 // the recipient confirms it.
-func (h *Host) relayTook(t *tx, s *session, p parcel, a wire.Accept, target wire.AcceptTarget, r relayclient.PushResult) error {
+func (ps *pusher) relayTook(t *tx, p parcel, a wire.Accept, target wire.AcceptTarget, r relayclient.PushResult) error {
 	msg, fold := p.mail.msg, p.mail.fold
 	waiting, err := inOutbox(t, msg, fold)
 	if err != nil {
 		return err
 	}
-	at, deadline := clampAccept(a, s.limits.RetentionDays, p.sealed, t.now)
+	at, deadline := clampAccept(a, ps.limits.RetentionDays, p.sealed, t.now)
 	if !waiting { // a receipt overtook the response; still record that the relay carried the message
 		return t.exec(`INSERT OR IGNORE INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline, state, state_at)
 			SELECT msg, fold, ?, ?, ?, ?, ?, ?, ?, ?, ?, 'settled', ? FROM routes WHERE msg = ? AND fold = ? AND state = 'confirmed'`,
-			s.url, p.item.Target[:], p.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline, t.now, msg, fold)
+			ps.url, p.item.Target[:], p.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline, t.now, msg, fold)
 	}
 	// A routine resend to the same store keeps the first copy's times.
 	var resends, fetched int
@@ -192,7 +192,7 @@ func (h *Host) relayTook(t *tx, s *session, p parcel, a wire.Accept, target wire
 	}
 	err = t.exec(`INSERT OR REPLACE INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline,
 		state, state_at, resend_after, resends, fetched, uncertain) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 'relay-accepted', ?, ?, ?, ?, ?)`,
-		msg, fold, s.url, p.item.Target[:], p.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline,
+		msg, fold, ps.url, p.item.Target[:], p.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline,
 		t.now, backoff.Double(firstResend, maxResend, resends).Milliseconds(), resends, fetched, uncertain)
 	if err != nil {
 		return err

@@ -94,15 +94,15 @@ func granted(with *credential, now time.Time) (r sessionRow) {
 }
 
 // credential asks for a token for a relay; nil where none comes from anywhere.
-func (h *Host) credential(ctx context.Context, url string) (*credential, error) {
-	kind := h.tokens.For(url)
+func (rt *relayTransport) credential(ctx context.Context, url string) (*credential, error) {
+	kind := rt.tokens.For(url)
 	if kind == account.ByNone {
 		return nil, nil
 	}
-	h.mu.Lock()
-	patience := h.patience
-	h.mu.Unlock()
-	token, cloud, err := h.tokens.Token(ctx, url, patience)
+	rt.mu.Lock()
+	patience := rt.patience
+	rt.mu.Unlock()
+	token, cloud, err := rt.tokens.Token(ctx, url, patience)
 	if err != nil {
 		return nil, err
 	}
@@ -110,10 +110,10 @@ func (h *Host) credential(ctx context.Context, url string) (*credential, error) 
 }
 
 // waitForTokens makes every pass wait for a token as long as it takes.
-func (h *Host) waitForTokens() {
-	h.mu.Lock()
-	h.patience = oncePatience
-	h.mu.Unlock()
+func (rt *relayTransport) waitForTokens() {
+	rt.mu.Lock()
+	rt.patience = oncePatience
+	rt.mu.Unlock()
 }
 
 // outageCodes mean that the relay could not decide about an enrolment. They cause no
@@ -121,31 +121,31 @@ func (h *Host) waitForTokens() {
 var outageCodes = []string{"STORE_UNAVAILABLE", "UNKNOWN_OUTCOME"}
 
 // enrol answers the relay's challenge, with a token unless that is nil.
-func (h *Host) enrol(ctx context.Context, s *session, with *credential) error {
-	caller := h.relayCaller()
+func (s *session) enrol(ctx context.Context, with *credential) error {
+	caller := s.relayCaller()
 	challenge, err := s.client.Challenge(ctx, caller)
 	if err == nil {
 		var proof jsontext.Value
 		if with != nil {
-			proof = with.token.Proof(caller.Key, with.cloud, challenge, s.url, h.now())
+			proof = with.token.Proof(caller.Key, with.cloud, challenge, s.url, s.now())
 		} else {
-			proof = h.inviteProof(s.url)
+			proof = s.transport.inviteProof(s.url)
 		}
 		err = s.client.Enrol(ctx, caller, "", challenge, proof)
 	}
 	var status *relayclient.StatusError
 	if errors.As(err, &status) && !slices.Contains(outageCodes, status.Code) {
-		return h.notTaken(status, with)
+		return s.notTaken(status, with)
 	}
 	if err != nil {
-		return h.failed(err, s)
+		return s.failed(err)
 	}
-	h.dropInvite(s.url)
+	s.transport.dropInvite(s.url)
 	return nil
 }
 
 // notTaken is a relay that refuses to enrol this host.
-func (h *Host) notTaken(status *relayclient.StatusError, with *credential) *trouble {
+func (s *session) notTaken(status *relayclient.StatusError, with *credential) *trouble {
 	tr := &trouble{state: relayEnrolFailed, hold: true, detail: status.Error(), cause: causeOf(status), reason: status.ReasonCode}
 	switch {
 	case status.ReasonCode == wire.ReasonPending, status.ReasonCode == wire.ReasonBadInvite:
@@ -157,7 +157,7 @@ func (h *Host) notTaken(status *relayclient.StatusError, with *credential) *trou
 	case status.Status == http.StatusForbidden && status.Code == codeDenied && status.ReasonCode == "" && with != nil:
 		tr.state = relayDenied
 	}
-	if d := h.now().Sub(status.Date); timeReasons[status.ReasonCode] && !status.Date.IsZero() && d.Abs() > time.Minute {
+	if d := s.now().Sub(status.Date); timeReasons[status.ReasonCode] && !status.Date.IsZero() && d.Abs() > time.Minute {
 		tr.detail += fmt.Sprintf("; the relay's clock differs from this host's by %s", d.Abs().Round(time.Second))
 	}
 	if status.ReasonCode == reasonBinding && with != nil {
@@ -169,10 +169,10 @@ func (h *Host) notTaken(status *relayclient.StatusError, with *credential) *trou
 }
 
 // enrolAnew enrols a host that the relay does not know, or whose session is over.
-func (h *Host) enrolAnew(ctx context.Context, s *session) (over bool, with *credential, err error) {
+func (s *session) enrolAnew(ctx context.Context) (over bool, with *credential, err error) {
 	var was sessionRow
 	var state string
-	err = h.db.read(ctx, func(t *tx) (err error) {
+	err = s.db.read(ctx, func(t *tx) (err error) {
 		if was, err = loadSession(t, s.url); err != nil {
 			return err
 		}
@@ -183,9 +183,9 @@ func (h *Host) enrolAnew(ctx context.Context, s *session) (over bool, with *cred
 	if err != nil {
 		return false, nil, err
 	}
-	now := h.now()
+	now := s.now()
 	over = was.over(now.UnixMilli(), state)
-	with, err = h.credential(ctx, s.url)
+	with, err = s.transport.credential(ctx, s.url)
 	if err != nil && ctx.Err() != nil {
 		return over, nil, ctx.Err()
 	}
@@ -194,7 +194,7 @@ func (h *Host) enrolAnew(ctx context.Context, s *session) (over bool, with *cred
 	}
 	var tr *trouble
 	if err == nil {
-		err = h.enrol(ctx, s, with)
+		err = s.enrol(ctx, with)
 	} else {
 		tr = &trouble{state: relayNoToken, detail: err.Error()}
 		if !errors.Is(err, account.ErrWaiting) {
@@ -209,26 +209,26 @@ func (h *Host) enrolAnew(ctx context.Context, s *session) (over bool, with *cred
 		// Waiting hosts behind one address share its rate limit. They back off and still wait.
 		tr.state = relayPending
 	}
-	was.source, was.reason, was.trouble = h.tokens.For(s.url), tr.reason, ""
-	return over, nil, cmp.Or(h.db.write(ctx, func(t *tx) error { return was.store(t, s.url) }), err)
+	was.source, was.reason, was.trouble = s.transport.tokens.For(s.url), tr.reason, ""
+	return over, nil, cmp.Or(s.db.write(ctx, func(t *tx) error { return was.store(t, s.url) }), err)
 }
 
 // renew shows the relay the next token when the one that it has is nearly over.
 // While it has not ended nothing that goes wrong here is trouble of the pass.
-func (h *Host) renew(ctx context.Context, s *session) error {
-	if h.tokens.For(s.url) == account.ByNone {
+func (s *session) renew(ctx context.Context) error {
+	if s.transport.tokens.For(s.url) == account.ByNone {
 		return nil
 	}
-	row, err := lookUp(ctx, h.db, loadSession, s.url)
+	row, err := lookUp(ctx, s.db, loadSession, s.url)
 	if err != nil {
 		return err
 	}
-	now := h.now()
+	now := s.now()
 	s.renewAt = time.UnixMilli(row.renewAt)
 	if now.Before(s.renewAt) {
 		return nil
 	}
-	with, err := h.credential(ctx, s.url)
+	with, err := s.transport.credential(ctx, s.url)
 	pause := account.AskEvery
 	var tr *trouble
 	switch {
@@ -243,7 +243,7 @@ func (h *Host) renew(ctx context.Context, s *session) error {
 	case row.ends > 0 && !with.token.Expires.IsZero() && with.token.Expires.UnixMilli() <= row.ends:
 		row.trouble, row.reason = fmt.Sprintf("%s still returns the token that expires at %s", with.kind, wire.FormatTime(with.token.Expires)), ""
 	default:
-		err = h.enrol(ctx, s, with)
+		err = s.enrol(ctx, with)
 		if err == nil {
 			row = granted(with, now)
 			break
@@ -255,16 +255,16 @@ func (h *Host) renew(ctx context.Context, s *session) error {
 	}
 	if row.trouble != "" {
 		row.renewAt = now.Add(pause).UnixMilli()
-		h.log.Warn("cannot renew the relay session; will retry", "relay", s.url, "reason", row.trouble)
+		s.log.Warn("cannot renew the relay session; will retry", "relay", s.url, "reason", row.trouble)
 	}
 	s.renewAt = time.UnixMilli(row.renewAt)
-	return h.db.write(ctx, func(t *tx) error { return row.store(t, s.url) })
+	return s.db.write(ctx, func(t *tx) error { return row.store(t, s.url) })
 }
 
 // Login signs this host in at an accounts issuer; see account.Login.
 func (h *Host) Login(ctx context.Context, base string, show func(account.Prompt) error) (account.Record, error) {
 	r, err := account.Login(ctx, account.LoginOptions{
-		Home: h.opts.Home, Base: base, Host: h.Name(), Key: h.keyring().key, Show: show, Now: h.now,
+		Home: h.opts.Home, Base: base, Host: h.Name(), Key: h.self.keyring().key, Show: show, Now: h.now,
 		Noted: func(text string) {
 			h.log.Warn("sign-out failed: revoke this login's session in your account at the issuer", "reason", text)
 		},

@@ -48,24 +48,24 @@ func (h *Host) UseInvite(ctx context.Context, url string, invite wire.Invite) (e
 	if err != nil || url != h.relayURL() {
 		return false, err
 	}
-	_, err = h.openSession(ctx, url)
+	_, err = h.relay.openSession(ctx, url)
 	tr, ok := errors.AsType[*trouble](err)
 	switch {
 	case err == nil:
-		h.dropInvite(url)
-		return true, h.noteState(ctx, url, relayOK, nil)
+		h.relay.dropInvite(url)
+		return true, h.relay.noteState(ctx, url, relayOK, nil)
 	case !ok:
 		return false, err
 	}
-	if err := h.noteState(ctx, url, tr.state, tr); err != nil || !refusesUs(tr.state) {
+	if err := h.relay.noteState(ctx, url, tr.state, tr); err != nil || !refusesUs(tr.state) {
 		return false, err
 	}
 	return false, fmt.Errorf("%w: %s", ErrNotEnrolled, tr.detail)
 }
 
 // readInvite returns the token that is saved for the relay at url, or "".
-func (h *Host) readInvite(url string) (string, error) {
-	data, err := homefile.Read(filepath.Join(h.opts.Home, inviteFile))
+func (rt *relayTransport) readInvite(url string) (string, error) {
+	data, err := homefile.Read(filepath.Join(rt.opts.Home, inviteFile))
 	if errors.Is(err, os.ErrNotExist) {
 		return "", nil
 	}
@@ -84,10 +84,10 @@ func (h *Host) readInvite(url string) (string, error) {
 
 // inviteProof returns the enrolment proof for a saved invite, or nil. An unusable
 // file is only logged, because the operator can still approve the host.
-func (h *Host) inviteProof(url string) jsontext.Value {
-	token, err := h.readInvite(url)
+func (rt *relayTransport) inviteProof(url string) jsontext.Value {
+	token, err := rt.readInvite(url)
 	if err != nil {
-		h.log.Warn("enrolling without the saved invite", "err", err)
+		rt.log.Warn("enrolling without the saved invite", "err", err)
 	}
 	if token == "" {
 		return nil
@@ -97,12 +97,12 @@ func (h *Host) inviteProof(url string) jsontext.Value {
 }
 
 // dropInvite deletes the invite for a relay that has enrolled this host.
-func (h *Host) dropInvite(url string) {
-	if token, _ := h.readInvite(url); token == "" {
+func (rt *relayTransport) dropInvite(url string) {
+	if token, _ := rt.readInvite(url); token == "" {
 		return
 	}
-	if err := os.Remove(filepath.Join(h.opts.Home, inviteFile)); err != nil && !errors.Is(err, os.ErrNotExist) {
-		h.log.Warn("cannot delete the used invite: remove invite.json from the host's folder", "err", err)
+	if err := os.Remove(filepath.Join(rt.opts.Home, inviteFile)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		rt.log.Warn("cannot delete the used invite: remove invite.json from the host's folder", "err", err)
 	}
 }
 

@@ -79,20 +79,20 @@ func changeLink(t *tx, url string, change func(*link)) error {
 }
 
 // updateLink stores a change. It writes nothing if the link stays the same.
-func (h *Host) updateLink(ctx context.Context, url string, change func(*link)) error {
-	old, err := lookUp(ctx, h.db, loadLink, url)
+func (rt *relayTransport) updateLink(ctx context.Context, url string, change func(*link)) error {
+	old, err := lookUp(ctx, rt.db, loadLink, url)
 	next := old
 	change(&next)
 	if err != nil || next == old {
 		return err
 	}
-	return h.db.write(ctx, func(t *tx) error { return changeLink(t, url, change) })
+	return rt.db.write(ctx, func(t *tx) error { return changeLink(t, url, change) })
 }
 
 // noteBehind records a pass that did not read the relay's queue to its end.
-func (h *Host) noteBehind(ctx context.Context, url string, failed bool, pullError string) error {
-	now := h.now().UnixMilli()
-	return h.updateLink(ctx, url, func(l *link) {
+func (rt *relayTransport) noteBehind(ctx context.Context, url string, failed bool, pullError string) error {
+	now := rt.now().UnixMilli()
+	return rt.updateLink(ctx, url, func(l *link) {
 		if l.behindSince == 0 || l.behindAt > now {
 			l.behindSince, l.behindAt = now, now
 		}
@@ -107,11 +107,11 @@ func (h *Host) noteBehind(ctx context.Context, url string, failed bool, pullErro
 }
 
 // noteDrained records that all the relay had for this host at the given time is stored.
-func (h *Host) noteDrained(ctx context.Context, url string, at time.Time) error {
-	h.mu.Lock()
-	h.drained = at
-	h.mu.Unlock()
-	return h.updateLink(ctx, url, func(l *link) { l.behindSince, l.behindSteps, l.failures, l.pullError = 0, 0, 0, "" })
+func (rt *relayTransport) noteDrained(ctx context.Context, url string, at time.Time) error {
+	rt.mu.Lock()
+	rt.drained = at
+	rt.mu.Unlock()
+	return rt.updateLink(ctx, url, func(l *link) { l.behindSince, l.behindSteps, l.failures, l.pullError = 0, 0, 0, "" })
 }
 
 // smallerMayWork reports whether a failed request is worth repeating in smaller

@@ -38,21 +38,21 @@ func (r *RelayReport) add(d RelayReport) {
 // relayPass opens a session, gives the relay what is for it and, with pull,
 // takes what it has. Trouble with the relay is part of the report; an error is
 // this host's own.
-func (h *Host) relayPass(ctx context.Context, rows []row, receipts []owed, pull bool) (report RelayReport, more bool, err error) {
-	url := h.relayURL()
+func (rt *relayTransport) relayPass(ctx context.Context, rows []row, receipts []owed, pull bool) (report RelayReport, more bool, err error) {
+	url := rt.relayURL()
 	if url == "" {
-		h.setSession(nil)
+		rt.setSession(nil)
 		return report, false, nil
 	}
-	s, err := h.openSession(ctx, url)
+	s, err := rt.openSession(ctx, url)
 	kind := faultSession
 	if err == nil {
 		kind = faultPush
-		h.setSession(s)
-		more, err = h.useSession(ctx, s, rows, receipts, pull, &report)
+		rt.setSession(s)
+		more, err = s.useSession(ctx, rows, receipts, pull, &report)
 	}
 	if err != nil {
-		if err := h.blame(ctx, rows, receipts, kind, err); err != nil {
+		if err := rt.blame(ctx, rows, receipts, kind, err); err != nil {
 			return report, false, err
 		}
 	}
@@ -63,10 +63,10 @@ func (h *Host) relayPass(ctx context.Context, rows []row, receipts []owed, pull 
 	case err == nil:
 		report.State = relayOK
 	case errors.As(err, &tr):
-		h.setSession(nil)
+		rt.setSession(nil)
 		report.State, report.Detail = tr.state, tr.detail
 		if kind == faultSession || s.v1 {
-			if err := h.noteBehind(ctx, url, true, ""); err != nil {
+			if err := rt.noteBehind(ctx, url, true, ""); err != nil {
 				return report, false, err
 			}
 		}
@@ -74,20 +74,20 @@ func (h *Host) relayPass(ctx context.Context, rows []row, receipts []owed, pull 
 			return report, false, nil
 		}
 	default:
-		h.setSession(nil)
+		rt.setSession(nil)
 		return report, false, err
 	}
-	return report, more, h.noteState(ctx, url, report.State, tr)
+	return report, more, rt.noteState(ctx, url, report.State, tr)
 }
 
 // blame makes a failed pass the cause for everything that was meant for the relay
 // and has no cause of its own.
-func (h *Host) blame(ctx context.Context, rows []row, receipts []owed, kind fault, cause error) error {
+func (rt *relayTransport) blame(ctx context.Context, rows []row, receipts []owed, kind fault, cause error) error {
 	reason := "relay " + cause.Error()
 	if tr, ok := errors.AsType[*trouble](cause); ok && tr.state == relayDown {
 		reason = tr.detail // it names the state already
 	}
-	parcels, err := h.pickParcels(ctx, rows, receipts)
+	parcels, err := rt.pickParcels(ctx, rows, receipts)
 	for _, p := range parcels {
 		if p.relayError == "" && !p.untried {
 			p.fail(kind, reason)
@@ -96,45 +96,45 @@ func (h *Host) blame(ctx context.Context, rows []row, receipts []owed, kind faul
 	return err
 }
 
-func (h *Host) useSession(ctx context.Context, s *session, rows []row, receipts []owed, pull bool, report *RelayReport) (more bool, err error) {
+func (s *session) useSession(ctx context.Context, rows []row, receipts []owed, pull bool, report *RelayReport) (more bool, err error) {
 	if s.v1 {
 		for i := range receipts {
 			receipts[i].fail(noFault, "a v1 relay does not support receipts")
 		}
-		if err := h.useV1(ctx, s, rows, report); err != nil {
+		if err := s.useV1(ctx, rows, report); err != nil {
 			return false, err
 		}
-		return false, h.noteDrained(ctx, s.url, s.opened)
+		return false, s.transport.noteDrained(ctx, s.url, s.opened)
 	}
-	pushErr := h.push(ctx, s, rows, receipts, report)
+	pushErr := s.push(ctx, rows, receipts, report)
 	var tr *trouble
 	if pushErr != nil && (!errors.As(pushErr, &tr) || tr.state != relayUnavailable && !tr.pushOnly) || !pull {
 		return false, pushErr
 	}
 	// A relay that takes nothing now (its disk is full) may still give: what is
 	// fetched makes room there.
-	more, err = h.receive(ctx, s, 0, report)
+	more, err = s.receive(ctx, 0, report)
 	return more, cmp.Or(err, pushErr)
 }
 
 // setSession keeps a session for the long poll.
-func (h *Host) setSession(s *session) {
-	h.mu.Lock()
-	h.session = s
-	h.mu.Unlock()
+func (rt *relayTransport) setSession(s *session) {
+	rt.mu.Lock()
+	rt.session = s
+	rt.mu.Unlock()
 }
 
 // sessionNow is the session that was opened last, nil for none.
-func (h *Host) sessionNow() *session {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.session
+func (rt *relayTransport) sessionNow() *session {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	return rt.session
 }
 
 // fresh reports whether a session needs no new look at the relay yet.
-func (h *Host) fresh(s *session) bool {
-	return s != nil && !s.v1 && s.url == h.relayURL() && s.own == h.Key() && h.now().Sub(s.opened) < sessionLife && !h.now().Before(s.opened) &&
-		(s.renewAt.IsZero() || h.now().Before(s.renewAt))
+func (rt *relayTransport) fresh(s *session) bool {
+	return s != nil && !s.v1 && s.url == rt.relayURL() && s.own == rt.self.publicKey() && rt.now().Sub(s.opened) < sessionLife && !rt.now().Before(s.opened) &&
+		(s.renewAt.IsZero() || rt.now().Before(s.renewAt))
 }
 
 const sessionLife = 10 * time.Second

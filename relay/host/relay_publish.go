@@ -21,15 +21,15 @@ const (
 // ensureAd publishes this host's sealing key when the relay does not have it,
 // when it ends soon, and once a day. The rotation chain and the sender list go
 // with it, because info does not show whether the relay still has them.
-func (h *Host) ensureAd(ctx context.Context, s *session, you *relayclient.You) error {
-	r, err := lookUp(ctx, h.db, loadRelay, s.url)
+func (s *session) ensureAd(ctx context.Context, you *relayclient.You) error {
+	r, err := lookUp(ctx, s.db, loadRelay, s.url)
 	if err != nil {
 		return err
 	}
-	k := h.keyring()
+	k := s.self.keyring()
 	enc := k.enc.Public()
-	now := h.now()
-	want := h.enrolmentFor(s) + " " + enc.String()
+	now := s.now()
+	want := s.enrolmentFor() + " " + enc.String()
 	there := !s.enrolled && you != nil && you.Ad != nil && you.Ad.EncPub == enc.String() && you.Ad.Exp.Sub(now) > adSpare &&
 		(you.Ad.V1 == "" || you.Ad.V1 == enc.String()) // an older sender would seal for another key; none is harmless
 	age := now.UnixMilli() - r.adAt
@@ -37,26 +37,26 @@ func (h *Host) ensureAd(ctx context.Context, s *session, you *relayclient.You) e
 		return nil
 	}
 	drift := !there && r.adFor == want
-	if drift && !h.mayRepublish(now) {
+	if drift && !s.transport.mayRepublish(now) {
 		return nil // it has just been put right: a relay that denies it again may wait
 	}
 	iat := now
 	if last := time.UnixMilli(r.adAt); last.After(now) && last.Before(now.Add(wire.MaxAhead)) {
 		iat = last.Add(time.Millisecond) // the clock went back a little: peers take only newer ones
 	}
-	caller := h.relayCaller()
+	caller := s.relayCaller()
 	ad, sig := wire.MakeEncAd(k.key, caller.Host, enc, iat, iat.Add(wire.EncAdLifetime))
 	if err := s.client.PublishEncAd(ctx, caller, ad, sig); err != nil {
-		return h.failed(err, s)
+		return s.failed(err)
 	}
-	if err := h.publishRotations(ctx, s); err != nil {
+	if err := s.publishRotations(ctx); err != nil {
 		return err
 	}
 	// For older senders; a relay that does not take it still has the record.
 	if err := s.client.PublishEncKeyV1(ctx, caller, enc, k.key.Sign(wire.EncKeyV1Payload(caller.Host, enc))); err != nil {
-		h.log.Info("cannot publish the v1 encryption key", "relay", s.url, "err", err)
+		s.log.Info("cannot publish the v1 encryption key", "relay", s.url, "err", err)
 	}
-	return h.db.write(ctx, func(t *tx) error {
+	return s.db.write(ctx, func(t *tx) error {
 		if drift {
 			if err := audit(t, "relay.enc_ad_missing", s.url); err != nil {
 				return err
@@ -68,13 +68,13 @@ func (h *Host) ensureAd(ctx context.Context, s *session, you *relayclient.You) e
 
 // mayRepublish allows one republication a minute to a relay that says it has no
 // sealing key of ours.
-func (h *Host) mayRepublish(now time.Time) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if since := now.Sub(h.republished); 0 <= since && since < time.Minute {
+func (rt *relayTransport) mayRepublish(now time.Time) bool {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	if since := now.Sub(rt.republished); 0 <= since && since < time.Minute {
 		return false
 	}
-	h.republished = now
+	rt.republished = now
 	return true
 }
 
@@ -84,12 +84,12 @@ const sendersAhead = 4 * time.Minute
 
 // ensureSenders publishes whom this host takes mail from: its peers. A host
 // that never had one publishes nothing.
-func (h *Host) ensureSenders(ctx context.Context, s *session) error {
-	r, err := lookUp(ctx, h.db, loadRelay, s.url)
+func (s *session) ensureSenders(ctx context.Context) error {
+	r, err := lookUp(ctx, s.db, loadRelay, s.url)
 	if err != nil {
 		return err
 	}
-	keys, err := readValue(ctx, h.db, func(t *tx) ([]wire.PublicKey, error) { return keyList(t, "SELECT key FROM peers") })
+	keys, err := readValue(ctx, s.db, func(t *tx) ([]wire.PublicKey, error) { return keyList(t, "SELECT key FROM peers") })
 	if err != nil {
 		return err
 	}
@@ -98,20 +98,20 @@ func (h *Host) ensureSenders(ctx context.Context, s *session) error {
 	for _, k := range keys {
 		sum.Write(k[:])
 	}
-	want := h.enrolmentFor(s) + " " + hex.EncodeToString(sum.Sum(nil))
+	want := s.enrolmentFor() + " " + hex.EncodeToString(sum.Sum(nil))
 	if r.sendersFor == want || len(keys) == 0 && r.sendersIAT == 0 {
 		return nil
 	}
 	if len(keys) > wire.MaxSenders {
-		h.log.Warn("too many peers for a sender list: any host enrolled at the relay can send mail to this one", "peers", len(keys))
+		s.log.Warn("too many peers for a sender list: any host enrolled at the relay can send mail to this one", "peers", len(keys))
 		return nil
 	}
 	// Past the last one, also when the clock was set back, but never so far ahead
 	// that a relay which lies about what it holds makes honest ones refuse it.
-	now := h.now().UnixMilli()
+	now := s.now().UnixMilli()
 	iat := min(max(now, r.sendersIAT+1), now+sendersAhead.Milliseconds())
-	list, sig := wire.MakeSenderList(h.keyring().key, keys, time.UnixMilli(iat))
-	err = s.client.PublishSenders(ctx, h.relayCaller(), list, sig)
+	list, sig := wire.MakeSenderList(s.self.keyring().key, keys, time.UnixMilli(iat))
+	err = s.client.PublishSenders(ctx, s.relayCaller(), list, sig)
 	if status := statusOf(err); status == http.StatusConflict || status == http.StatusBadRequest {
 		// A list of ours is newer than our clock or our memory: go past it. One
 		// that is too new for the relay's clock starts over. Mail does not wait.
@@ -119,11 +119,11 @@ func (h *Host) ensureSenders(ctx context.Context, s *session) error {
 		if status == http.StatusBadRequest {
 			next = 1
 		}
-		h.log.Warn("the relay rejected the sender list; will retry", "relay", s.url, "err", err)
-		return h.db.exec(ctx, "UPDATE relays SET senders_iat = ? WHERE url = ?", next, s.url)
+		s.log.Warn("the relay rejected the sender list; will retry", "relay", s.url, "err", err)
+		return s.db.exec(ctx, "UPDATE relays SET senders_iat = ? WHERE url = ?", next, s.url)
 	}
 	if err != nil {
-		return h.failed(err, s)
+		return s.failed(err)
 	}
-	return h.db.exec(ctx, "UPDATE relays SET senders_for = ?, senders_iat = ? WHERE url = ?", want, iat, s.url)
+	return s.db.exec(ctx, "UPDATE relays SET senders_for = ?, senders_iat = ? WHERE url = ?", want, iat, s.url)
 }

@@ -29,39 +29,39 @@ var errRestarted = errors.New("receiving restarts at the next sync")
 // relay told. With wait an empty queue is waited on. It reports whether there
 // may be more. While another call waits on the queue there is nothing to do for
 // one that would not: a tick that stood in line would send nothing meanwhile.
-func (h *Host) receive(ctx context.Context, s *session, wait time.Duration, report *RelayReport) (more bool, err error) {
+func (s *session) receive(ctx context.Context, wait time.Duration, report *RelayReport) (more bool, err error) {
 	if wait > 0 {
-		h.receiving.Lock()
-	} else if !h.receiving.TryLock() {
+		s.transport.receiving.Lock()
+	} else if !s.transport.receiving.TryLock() {
 		return false, nil
 	}
-	defer h.receiving.Unlock()
-	started := h.now()
-	more, err = h.readQueue(ctx, s, wait, report)
+	defer s.transport.receiving.Unlock()
+	started := s.now()
+	more, err = s.readQueue(ctx, wait, report)
 	switch {
 	case ctx.Err() != nil:
 		return false, cmp.Or(err, ctx.Err())
 	case errors.Is(err, errRestarted):
-		return false, h.noteBehind(ctx, s.url, false, "")
+		return false, s.transport.noteBehind(ctx, s.url, false, "")
 	case err != nil:
-		return false, cmp.Or(h.noteBehind(ctx, s.url, true, err.Error()), err)
+		return false, cmp.Or(s.transport.noteBehind(ctx, s.url, true, err.Error()), err)
 	case more:
-		return true, h.noteBehind(ctx, s.url, false, "")
+		return true, s.transport.noteBehind(ctx, s.url, false, "")
 	}
-	return false, h.noteDrained(ctx, s.url, started)
+	return false, s.transport.noteDrained(ctx, s.url, started)
 }
 
 // readQueue does the work of receive. It returns errRestarted if the relay's
 // store was replaced meanwhile.
-func (h *Host) readQueue(ctx context.Context, s *session, wait time.Duration, report *RelayReport) (more bool, err error) {
-	started := h.now()
+func (s *session) readQueue(ctx context.Context, wait time.Duration, report *RelayReport) (more bool, err error) {
+	started := s.now()
 	rewound := false
 	var page relayclient.Page
 	for range maxPages {
-		if h.now().Sub(started) > wait+maxPass {
+		if s.now().Sub(started) > wait+maxPass {
 			return true, nil
 		}
-		r, err := lookUp(ctx, h.db, loadRelay, s.url)
+		r, err := lookUp(ctx, s.db, loadRelay, s.url)
 		if err != nil {
 			return false, err
 		}
@@ -69,7 +69,7 @@ func (h *Host) readQueue(ctx context.Context, s *session, wait time.Duration, re
 			return false, errRestarted
 		}
 		if r.acked < r.position { // an ack that was lost
-			back, err := h.ack(ctx, s, r.position)
+			back, err := s.ack(ctx, r.position)
 			if err != nil || back && rewound { // once a pass: it could go on for ever
 				return false, cmp.Or(err, errRestarted)
 			}
@@ -78,19 +78,19 @@ func (h *Host) readQueue(ctx context.Context, s *session, wait time.Duration, re
 				continue
 			}
 		}
-		if err := h.roomInQuarantine(ctx); err != nil {
+		if err := s.transport.roomInQuarantine(ctx); err != nil {
 			return false, err
 		}
-		page, err = h.pullPage(ctx, s, r.position, wait, page.Items)
+		page, err = s.pullPage(ctx, r.position, wait, page.Items)
 		if err != nil {
-			return false, cmp.Or(h.pullFailed(ctx, s, err), errRestarted)
+			return false, cmp.Or(s.pullFailed(ctx, err), errRestarted)
 		}
 		wait = 0
 		if page.Epoch != s.epoch {
-			return false, cmp.Or(h.timeTravel(ctx, s.url, page.Epoch, ""), errRestarted)
+			return false, cmp.Or(s.timeTravel(ctx, page.Epoch, ""), errRestarted)
 		}
 		if page.HeadSeq < r.position {
-			err := h.timeTravel(ctx, s.url, s.epoch, fmt.Sprintf("the relay's last sequence number is %d, but this host already received %d", page.HeadSeq, r.position))
+			err := s.timeTravel(ctx, s.epoch, fmt.Sprintf("the relay's last sequence number is %d, but this host already received %d", page.HeadSeq, r.position))
 			if err != nil || rewound {
 				return false, cmp.Or(err, errRestarted)
 			}
@@ -103,15 +103,15 @@ func (h *Host) readQueue(ctx context.Context, s *session, wait time.Duration, re
 		if len(page.Items) == 0 {
 			return false, nil
 		}
-		err = h.takePage(ctx, s, page, r.position, report)
+		err = s.takePage(ctx, page, r.position, report)
 		if errors.Is(err, errMoved) {
 			return true, nil
 		}
 		if err != nil {
 			return false, err
 		}
-		h.at("receive:checkpointed")
-		if back, err := h.ack(ctx, s, page.LastSeq); back || err != nil {
+		s.at("receive:checkpointed")
+		if back, err := s.ack(ctx, page.LastSeq); back || err != nil {
 			return false, cmp.Or(err, errRestarted)
 		}
 		if !page.More {
@@ -124,12 +124,12 @@ func (h *Host) readQueue(ctx context.Context, s *session, wait time.Duration, re
 // pullPage requests one page. While that fails and the relay still responds, it
 // asks again without the long poll, which some proxies cut, and then for ever
 // smaller pages, down to one item.
-func (h *Host) pullPage(ctx context.Context, s *session, after int64, wait time.Duration, previous []relayclient.PulledItem) (relayclient.Page, error) {
-	l, err := lookUp(ctx, h.db, loadLink, s.url)
+func (s *session) pullPage(ctx context.Context, after int64, wait time.Duration, previous []relayclient.PulledItem) (relayclient.Page, error) {
+	l, err := lookUp(ctx, s.db, loadLink, s.url)
 	if err != nil {
 		return relayclient.Page{}, err
 	}
-	q := relayclient.PageQuery{After: after, Limit: s.limits.MaxPull, MaxBytes: l.pull.current(h.now(), maxPageBytes), Epoch: s.epoch, Wait: wait}
+	q := relayclient.PageQuery{After: after, Limit: s.limits.MaxPull, MaxBytes: l.pull.current(s.now(), maxPageBytes), Epoch: s.epoch, Wait: wait}
 	if l.older() { // it ignores MaxBytes: start small, then go by the previous page
 		largest := 1
 		for _, it := range previous {
@@ -141,10 +141,10 @@ func (h *Host) pullPage(ctx context.Context, s *session, after int64, wait time.
 		if q.MaxBytes < maxPageBytes {
 			q.Limit = min(q.Limit, int(q.MaxBytes/smallRequest))
 		}
-		page, err := s.client.PullPage(ctx, h.relayCaller(), q)
+		page, err := s.client.PullPage(ctx, s.relayCaller(), q)
 		switch {
 		case err == nil && q.MaxBytes < first && page.More:
-			return page, h.updateLink(ctx, s.url, func(l *link) { l.pull = sizeLimit{q.MaxBytes, h.now().UnixMilli()} })
+			return page, s.transport.updateLink(ctx, s.url, func(l *link) { l.pull = sizeLimit{q.MaxBytes, s.now().UnixMilli()} })
 		case err == nil, q.Wait == 0 && q.Limit == 1, !s.smallerMayWork(ctx, err):
 			return page, err
 		case q.Wait > 0:
@@ -177,11 +177,11 @@ func checkPage(p relayclient.Page, after int64) error {
 }
 
 // pullFailed follows a relay into its new epoch.
-func (h *Host) pullFailed(ctx context.Context, s *session, err error) error {
+func (s *session) pullFailed(ctx context.Context, err error) error {
 	if epoch := s.changedEpoch(err); epoch != "" {
-		return h.timeTravel(ctx, s.url, epoch, "")
+		return s.timeTravel(ctx, epoch, "")
 	}
-	return h.failed(err, s)
+	return s.failed(err)
 }
 
 // changedEpoch returns the relay's new epoch if err reports one, and "" otherwise.
@@ -194,14 +194,14 @@ func (s *session) changedEpoch(err error) string {
 
 // takePage processes a page in a few transactions; the last one stores the
 // position. A crash between them repeats items, which are duplicates then.
-func (h *Host) takePage(ctx context.Context, s *session, page relayclient.Page, after int64, report *RelayReport) error {
+func (s *session) takePage(ctx context.Context, page relayclient.Page, after int64, report *RelayReport) error {
 	left := len(page.Items)
-	for group := range slices.Chunk(page.Items, h.group) {
+	for group := range slices.Chunk(page.Items, s.transport.host.group) {
 		left -= len(group)
 		var done RelayReport
-		err := h.db.write(ctx, func(t *tx) error {
+		err := s.db.write(ctx, func(t *tx) error {
 			for _, it := range group {
-				if err := h.takeItem(t, s, it, &done); err != nil {
+				if err := s.transport.host.takeItem(t, s, it, &done); err != nil {
 					return err
 				}
 			}
@@ -219,7 +219,7 @@ func (h *Host) takePage(ctx context.Context, s *session, page relayclient.Page, 
 		}
 		report.add(done)
 		if left > 0 {
-			h.at("receive:delivered")
+			s.at("receive:delivered")
 		}
 	}
 	return nil
@@ -242,7 +242,7 @@ func (h *Host) takeItem(t *tx, s *session, it relayclient.PulledItem, report *Re
 		report.Duplicates++
 	default:
 		if result == badSignature {
-			h.lookUpSoon()
+			h.relay.lookUpSoon()
 		}
 		report.Quarantined++
 		return h.quarantine(t, s, it, result)
@@ -277,17 +277,17 @@ func (h *Host) judgeItem(t *tx, relay wire.PublicKey, it relayclient.PulledItem)
 // ack tells the relay what is stored. When it fails nothing is lost: the relay
 // still holds the items, and the next ack covers them. It reports whether the
 // relay went back in time, so that receiving starts over.
-func (h *Host) ack(ctx context.Context, s *session, through int64) (back bool, err error) {
-	_, err = s.client.Ack(ctx, h.relayCaller(), s.epoch, through)
+func (s *session) ack(ctx context.Context, through int64) (back bool, err error) {
+	_, err = s.client.Ack(ctx, s.relayCaller(), s.epoch, through)
 	var status *relayclient.StatusError
 	switch epoch := s.changedEpoch(err); {
 	case epoch != "":
-		return true, h.timeTravel(ctx, s.url, epoch, "")
+		return true, s.timeTravel(ctx, epoch, "")
 	case errors.As(err, &status) && status.Code == "BAD_ACK":
-		return true, h.timeTravel(ctx, s.url, s.epoch, fmt.Sprintf("the relay has no record of item %d, which this host already received", through))
+		return true, s.timeTravel(ctx, s.epoch, fmt.Sprintf("the relay has no record of item %d, which this host already received", through))
 	case err != nil:
-		return false, h.failed(err, s)
+		return false, s.failed(err)
 	}
-	h.at("receive:acked") // unless it is noted below it is sent again, which changes nothing
-	return false, h.db.exec(ctx, "UPDATE relays SET acked = ? WHERE url = ? AND epoch = ? AND position >= ?", through, s.url, s.epoch, through)
+	s.at("receive:acked") // unless it is noted below it is sent again, which changes nothing
+	return false, s.db.exec(ctx, "UPDATE relays SET acked = ? WHERE url = ? AND epoch = ? AND position >= ?", through, s.url, s.epoch, through)
 }

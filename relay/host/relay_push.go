@@ -35,8 +35,7 @@ func (p parcel) size() int64 {
 
 // pusher is the state of one pass's pushes.
 type pusher struct {
-	*Host
-	s      *session
+	*session
 	report *RelayReport
 	ads    map[string]adAnswer // each peer is looked up once
 	until  time.Time
@@ -46,20 +45,20 @@ type pusher struct {
 // push sends the relay its share of this tick's messages and receipts. A batch
 // that fails while the relay responds is split, so that neither a proxy's size
 // limit nor a single item holds up the rest.
-func (h *Host) push(ctx context.Context, s *session, rows []row, receipts []owed, report *RelayReport) error {
-	parcels, err := h.pickParcels(ctx, rows, receipts)
+func (s *session) push(ctx context.Context, rows []row, receipts []owed, report *RelayReport) error {
+	parcels, err := s.transport.pickParcels(ctx, rows, receipts)
 	if err != nil || len(parcels) == 0 {
 		return err
 	}
-	l, err := lookUp(ctx, h.db, loadLink, s.url)
+	l, err := lookUp(ctx, s.db, loadLink, s.url)
 	if err != nil {
 		return err
 	}
-	p := &pusher{Host: h, s: s, report: report, ads: map[string]adAnswer{}, until: h.now().Add(maxPass),
-		limit: l.push.current(h.now(), maxPushBytes)}
+	p := &pusher{session: s, report: report, ads: map[string]adAnswer{}, until: s.now().Add(maxPass),
+		limit: l.push.current(s.now(), maxPushBytes)}
 	takeTurns(parcels)
 	var failures []error
-	for len(parcels) > 0 && h.now().Before(p.until) && len(failures) < maxItemFailures {
+	for len(parcels) > 0 && s.now().Before(p.until) && len(failures) < maxItemFailures {
 		batch, size, rest, err := p.pack(ctx, parcels)
 		if err != nil {
 			return err
@@ -68,7 +67,7 @@ func (h *Host) push(ctx context.Context, s *session, rows []row, receipts []owed
 		if len(batch) == 0 {
 			continue
 		}
-		cause, err := h.pushBatch(ctx, s, batch, report)
+		cause, err := p.pushBatch(ctx, batch)
 		if err != nil {
 			return err
 		}
@@ -78,18 +77,18 @@ func (h *Host) push(ctx context.Context, s *session, rows []row, receipts []owed
 		switch {
 		case !s.smallerMayWork(ctx, cause):
 			report.Failed += len(batch)
-			return h.failed(cause, s)
+			return s.failed(cause)
 		case statusOf(cause) == 0 && size <= smallRequest:
 			report.Failed += len(batch)
-			return h.pushFailed(cause, s)
+			return s.pushFailed(cause)
 		case len(batch) > 1:
 			parcels, p.limit = append(batch, rest...), size/2
-			if !h.now().Before(p.until) { // it hung: count that as an attempt
+			if !s.now().Before(p.until) { // it hung: count that as an attempt
 				for _, item := range batch {
 					item.fail(faultPush, cause.Error())
 				}
 			}
-			if err := h.updateLink(ctx, s.url, func(l *link) { l.push = sizeLimit{p.limit, h.now().UnixMilli()} }); err != nil {
+			if err := s.transport.updateLink(ctx, s.url, func(l *link) { l.push = sizeLimit{p.limit, s.now().UnixMilli()} }); err != nil {
 				return err
 			}
 		default:
@@ -99,16 +98,16 @@ func (h *Host) push(ctx context.Context, s *session, rows []row, receipts []owed
 			failures = append(failures, cause)
 		}
 	}
-	h.leaveDue(parcels)
+	s.transport.leaveDue(parcels)
 	if len(failures) == 0 {
 		return nil
 	}
-	return h.pushFailed(failures[0], s)
+	return s.pushFailed(failures[0])
 }
 
 // pushFailed is failed for a relay that still responds, so the pass goes on to pull.
-func (h *Host) pushFailed(cause error, s *session) error {
-	err := h.failed(cause, s)
+func (s *session) pushFailed(cause error) error {
+	err := s.failed(cause)
 	if tr, ok := errors.AsType[*trouble](err); ok {
 		tr.pushOnly = true
 	}
@@ -117,8 +116,8 @@ func (h *Host) pushFailed(cause error, s *session) error {
 
 // failedAlone records an item that failed in a request of its own. If its size is
 // the likely cause, larger items are not tried in this pass.
-func (h *pusher) failedAlone(ctx context.Context, p parcel, rest []parcel, cause error) error {
-	h.report.Failed++
+func (ps *pusher) failedAlone(ctx context.Context, p parcel, rest []parcel, cause error) error {
+	ps.report.Failed++
 	p.fail(faultPush, fmt.Sprintf("a request of %d bytes failed while the relay was up: %v", p.size(), cause))
 	switch statusOf(cause) {
 	case http.StatusRequestEntityTooLarge:
@@ -130,7 +129,7 @@ func (h *pusher) failedAlone(ctx context.Context, p parcel, rest []parcel, cause
 				continue
 			}
 			// Compare sealed sizes: JSON escapes inflate a stored body, but not a sealed one.
-			if _, err := h.wireFor(ctx, h.s, &other, h.ads); err != nil {
+			if _, err := ps.wireFor(ctx, &other); err != nil {
 				return err
 			}
 			if other.relayError == "" && other.size() >= p.size() {
@@ -142,18 +141,18 @@ func (h *pusher) failedAlone(ctx context.Context, p parcel, rest []parcel, cause
 }
 
 // leaveDue keeps the parcels that a pass did not get to from counting as failed.
-func (h *Host) leaveDue(parcels []parcel) {
+func (rt *relayTransport) leaveDue(parcels []parcel) {
 	for _, p := range parcels {
-		p.untried = p.relayError == "" && (h.lanIsOff() || p.peer.lanDown())
+		p.untried = p.relayError == "" && (rt.host.lan.lanIsOff() || p.peer.lanDown())
 	}
 }
 
 // pickParcels leaves out what still goes over the LAN. What a relay has held
 // before, or what answers mail that came over one, is not kept waiting; where
 // the LAN is switched off no address reaches anybody, and nothing is.
-func (h *Host) pickParcels(ctx context.Context, rows []row, receipts []owed) (parcels []parcel, err error) {
-	lanOff := h.lanIsOff()
-	err = h.db.read(ctx, func(t *tx) error {
+func (rt *relayTransport) pickParcels(ctx context.Context, rows []row, receipts []owed) (parcels []parcel, err error) {
+	lanOff := rt.host.lan.lanIsOff()
+	err = rt.db.read(ctx, func(t *tx) error {
 		peers := map[string]*peer{}
 		forRelay := func(fold string, attempts int, knowsIt bool) (*peer, error) {
 			p, ok := peers[fold]
@@ -213,34 +212,34 @@ func takeTurns(parcels []parcel) {
 
 // pack takes the next batch from parcels, and stores newly sealed bytes before
 // anything is sent. A parcel that cannot be pushed now is counted as failed.
-func (h *pusher) pack(ctx context.Context, parcels []parcel) (batch []parcel, size int64, rest []parcel, err error) {
+func (ps *pusher) pack(ctx context.Context, parcels []parcel) (batch []parcel, size int64, rest []parcel, err error) {
 	var fresh []parcel
 	var failed []*row
 	former := map[*row][]byte{}
-	for rest = parcels; len(rest) > 0 && len(batch) < h.s.limits.MaxBatch && h.now().Before(h.until); rest = rest[1:] {
+	for rest = parcels; len(rest) > 0 && len(batch) < ps.limits.MaxBatch && ps.now().Before(ps.until); rest = rest[1:] {
 		p := rest[0]
 		if p.mail != nil && p.relayError == "" {
-			old, err := h.wireFor(ctx, h.s, &p, h.ads)
+			old, err := ps.wireFor(ctx, &p)
 			if err != nil {
 				return nil, 0, nil, err
 			}
 			if p.relayError == "" && p.sealed == 0 {
-				p.sealed = h.now().UnixMilli()
+				p.sealed = ps.now().UnixMilli()
 				fresh = append(fresh, p)
 				former[p.mail] = old
 			}
 		}
-		if n := len(p.item.Wire); p.relayError == "" && int64(n) > h.s.limits.MaxItemBytes {
-			p.fail(faultItemSize, overLimit(n, h.s.limits.MaxItemBytes))
+		if n := len(p.item.Wire); p.relayError == "" && int64(n) > ps.limits.MaxItemBytes {
+			p.fail(faultItemSize, overLimit(n, ps.limits.MaxItemBytes))
 		}
 		if p.relayError != "" {
-			h.report.Failed++
+			ps.report.Failed++
 			if p.mail != nil {
 				failed = append(failed, p.mail)
 			}
 			continue
 		}
-		if len(batch) > 0 && size+p.size() > h.limit {
+		if len(batch) > 0 && size+p.size() > ps.limit {
 			break
 		}
 		size += p.size()
@@ -249,7 +248,7 @@ func (h *pusher) pack(ctx context.Context, parcels []parcel) (batch []parcel, si
 	if len(fresh)+len(failed) == 0 {
 		return batch, size, rest, nil
 	}
-	return batch, size, rest, h.db.write(ctx, func(t *tx) error {
+	return batch, size, rest, ps.db.write(ctx, func(t *tx) error {
 		for _, r := range failed {
 			if err := setError(t, r, r.fault, r.relayError); err != nil {
 				return err

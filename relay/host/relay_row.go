@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -75,63 +74,47 @@ func ensureRelay(t *tx, url string) (*relayRow, error) {
 }
 
 // relayURL is the relay in use, "" for none.
-func (h *Host) relayURL() string {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return relayURL(h.opts, h.config)
-}
-
-// relayURL is the relay in use as SetRelay writes it: a pin must not depend on
-// a slash at the end of an environment variable.
-func relayURL(o Options, c Config) string {
-	raw := cmp.Or(o.RelayURL, c.Relay)
-	if url, err := relayclient.ParseURL(raw); err == nil {
-		return url
-	}
-	return raw
-}
+func (e *env) relayURL() string { return e.self.currentConfig().relayURL(e.opts.RelayURL) }
 
 // relayClient is the client for a relay, kept from call to call.
-func (h *Host) relayClient(url string) (*relayclient.Client, error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.client != nil && h.clientURL == url {
-		return h.client, nil
+func (rt *relayTransport) relayClient(url string) (*relayclient.Client, error) {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	if rt.client != nil && rt.clientURL == url {
+		return rt.client, nil
 	}
-	c, err := relayclient.New(url, relayclient.Options{Now: h.now, Transport: h.opts.Transport})
+	c, err := relayclient.New(url, relayclient.Options{Now: rt.now, Transport: rt.opts.Transport})
 	if err != nil {
 		return nil, err
 	}
-	if h.client != nil {
-		h.client.Close()
+	if rt.client != nil {
+		rt.client.Close()
 	}
-	h.client, h.clientURL = c, url
+	rt.client, rt.clientURL = c, url
 	return c, nil
 }
 
 // relayCaller is who signs this host's calls to a relay.
-func (h *Host) relayCaller() relayclient.Caller {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return relayclient.Caller{Host: h.config.Host, Key: h.keys.key}
+func (e *env) relayCaller() relayclient.Caller {
+	return relayclient.Caller{Host: e.self.name(), Key: e.self.keyring().key}
 }
 
 // noteState records how the last pass went. A state that stays is written only
 // now and then: a pass every two seconds should not cost a write each.
-func (h *Host) noteState(ctx context.Context, url, state string, tr *trouble) error {
+func (rt *relayTransport) noteState(ctx context.Context, url, state string, tr *trouble) error {
 	if tr == nil {
 		tr = &trouble{}
 	}
-	r, err := lookUp(ctx, h.db, loadRelay, url)
+	r, err := lookUp(ctx, rt.db, loadRelay, url)
 	if err != nil {
 		return err
 	}
 	ok := worked(state)
-	now := h.now()
+	now := rt.now()
 	if r.state == state && r.detail == tr.detail && r.cause == tr.cause && !tr.hold && tr.wait == 0 && r.holdUntil == 0 && (!ok || r.holds == 0 && 0 <= now.UnixMilli()-r.okAt && now.UnixMilli()-r.okAt < 30_000) {
 		return nil
 	}
-	return h.db.write(ctx, func(t *tx) error {
+	return rt.db.write(ctx, func(t *tx) error {
 		r, err := ensureRelay(t, url)
 		if err != nil {
 			return err

@@ -14,10 +14,10 @@ import (
 // wireFor fills in a parcel's bytes: those of before, or new ones when there are
 // none or when the peer has another host key now. Then it returns the old ones.
 // A parcel that cannot be sealed is marked as failed.
-func (h *Host) wireFor(ctx context.Context, s *session, p *parcel, ads map[string]adAnswer) (old []byte, err error) {
+func (ps *pusher) wireFor(ctx context.Context, p *parcel) (old []byte, err error) {
 	var target, wired []byte
 	var env wire.Envelope
-	err = h.db.read(ctx, func(t *tx) (err error) {
+	err = ps.db.read(ctx, func(t *tx) (err error) {
 		if _, err = t.get("SELECT target, wire, hash, sealed_at FROM wires WHERE msg = ? AND fold = ?", []any{p.mail.msg, p.mail.fold},
 			&target, &wired, &p.hash, &p.sealed); err != nil {
 			return err
@@ -33,8 +33,8 @@ func (h *Host) wireFor(ctx context.Context, s *session, p *parcel, ads map[strin
 		return nil, err
 	}
 	p.item = relayclient.Item{Kind: wire.KindEnvelope, ID: p.mail.msg, Target: p.peer.key, Wire: wired}
-	if sent, err := wire.ParseTime(env.TS); err == nil && p.mail.repush && s.features.Redeliver {
-		p.item.Redeliver = h.now().Sub(sent) < redeliverFor
+	if sent, err := wire.ParseTime(env.TS); err == nil && p.mail.repush && ps.features.Redeliver {
+		p.item.Redeliver = ps.now().Sub(sent) < redeliverFor
 	}
 	if bytes.Equal(target, p.peer.key[:]) {
 		return nil, nil
@@ -42,21 +42,21 @@ func (h *Host) wireFor(ctx context.Context, s *session, p *parcel, ads map[strin
 	p.sealed = 0
 	enc := p.peer.enc
 	if enc.IsZero() {
-		answer, asked := ads[p.peer.fold]
+		answer, asked := ps.ads[p.peer.fold]
 		if !asked {
-			if answer, err = h.lookUpAd(ctx, s, p.peer); err != nil {
+			if answer, err = ps.lookUpAd(ctx, p.peer); err != nil {
 				return nil, err
 			}
-			ads[p.peer.fold] = answer
+			ps.ads[p.peer.fold] = answer
 		}
 		if answer.refused != "" {
-			h.lookUpSoon()
+			ps.transport.lookUpSoon()
 			p.fail(faultTarget, "no encryption key for the peer: "+answer.refused)
 			return nil, nil
 		}
 		enc = answer.enc
 	}
-	if p.item.Wire, err = wire.Seal(env, enc, h.keyring().key, h.Name()); err != nil {
+	if p.item.Wire, err = wire.Seal(env, enc, ps.self.keyring().key, ps.self.name()); err != nil {
 		p.fail(faultMessage, sealError(err).Error())
 		return nil, nil
 	}
@@ -75,8 +75,8 @@ const adReplay = "replay of an old key"
 // lookUpAd asks the relay for a peer's sealing key. Only a record that the
 // pinned host key signed counts, and one with another key must be newer than
 // the newest taken.
-func (h *Host) lookUpAd(ctx context.Context, s *session, p *peer) (adAnswer, error) {
-	got, err := s.client.EncKey(ctx, h.relayCaller(), p.key)
+func (ps *pusher) lookUpAd(ctx context.Context, p *peer) (adAnswer, error) {
+	got, err := ps.client.EncKey(ctx, ps.relayCaller(), p.key)
 	if statusOf(err) == http.StatusNotFound {
 		return adAnswer{refused: "none is published at the relay"}, nil
 	}
@@ -84,13 +84,13 @@ func (h *Host) lookUpAd(ctx context.Context, s *session, p *peer) (adAnswer, err
 		return adAnswer{refused: "the lookup at the relay failed: " + err.Error()}, nil
 	}
 	if err != nil {
-		return adAnswer{}, h.failed(err, s)
+		return adAnswer{}, ps.failed(err)
 	}
-	ad, refused := checkAd(got, p, h.now())
+	ad, refused := checkAd(got, p, ps.now())
 	if refused == p.adRefused && (refused != "" || ad.EncPub == p.adKey && ad.IAT.UnixMilli() <= p.adIAT) {
 		return adAnswer{ad.EncPub, refused}, nil // nothing new
 	}
-	return adAnswer{ad.EncPub, refused}, h.db.write(ctx, func(t *tx) error {
+	return adAnswer{ad.EncPub, refused}, ps.db.write(ctx, func(t *tx) error {
 		if refused != "" {
 			if err := audit(t, "enc_ad.refused", p.name+": "+refused); err != nil {
 				return err

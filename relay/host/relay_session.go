@@ -28,6 +28,9 @@ func (e *trouble) Error() string { return e.state + ": " + e.detail }
 
 // session is a relay in use: its pinned key is verified, this host is enrolled.
 type session struct {
+	*env
+	transport *relayTransport
+
 	url      string
 	client   *relayclient.Client
 	key      wire.PublicKey // the relay's
@@ -50,25 +53,25 @@ const (
 // openSession asks the relay who it is and whom it knows, and puts right what
 // is not: epoch, rotations, enrolment, sealing key, sender list. A *trouble
 // says why there is no session.
-func (h *Host) openSession(ctx context.Context, url string) (*session, error) {
-	c, err := h.relayClient(url)
+func (rt *relayTransport) openSession(ctx context.Context, url string) (*session, error) {
+	c, err := rt.relayClient(url)
 	if err != nil { // somebody wrote it into config.json
 		return nil, &trouble{state: relayUnavailable, detail: err.Error()}
 	}
-	r, err := lookUp(ctx, h.db, loadRelay, url)
+	r, err := lookUp(ctx, rt.db, loadRelay, url)
 	if err != nil {
 		return nil, err
 	}
 	// A new process asks for approval at once, so that daemon --once works right after it.
-	if first := !h.triedRelay.Swap(true); first && r.state == relayPending {
+	if first := !rt.triedRelay.Swap(true); first && r.state == relayPending {
 		r.holdUntil = 0
 	}
 	// More than the whole wait is left when a wrong clock was set right since.
-	if left := r.holdUntil - h.now().UnixMilli(); left > 0 && left <= holdFor(max(r.holds, 1)).Milliseconds() {
+	if left := r.holdUntil - rt.now().UnixMilli(); left > 0 && left <= holdFor(max(r.holds, 1)).Milliseconds() {
 		return nil, &trouble{state: r.state, detail: r.detail, cause: r.cause, held: true}
 	}
-	s := &session{url: url, client: c, own: h.Key(), opened: h.now()}
-	caller := h.relayCaller()
+	s := &session{env: rt.env, transport: rt, url: url, client: c, own: rt.self.publicKey(), opened: rt.now()}
+	caller := rt.relayCaller()
 	// The LAN has its turn after the relay: one that hangs may not cost each tick
 	// as long as the first.
 	patience := infoTime
@@ -80,39 +83,39 @@ func (h *Host) openSession(ctx context.Context, url string) (*session, error) {
 	info, err := c.Info(infoCtx, &caller)
 	if statusOf(err) == http.StatusNotFound && r.key.IsZero() && r.expected == "" {
 		s.v1 = true
-		return s, h.openV1(ctx, s, r)
+		return s, s.openV1(ctx, r)
 	}
 	if err != nil {
-		return nil, h.failed(err, s)
+		return nil, s.failed(err)
 	}
-	if err := h.checkRelayKey(ctx, r, info.RelayKey); err != nil {
+	if err := rt.checkRelayKey(ctx, r, info.RelayKey); err != nil {
 		return nil, err
 	}
 	s.key, s.epoch, s.limits, s.features = info.RelayKey, info.Epoch, info.Limits, info.Features
-	if err := h.noteEpoch(ctx, s, r, info); err != nil {
+	if err := s.noteEpoch(ctx, r, info); err != nil {
 		return nil, err
 	}
-	if info.You, err = h.ensureRotated(ctx, s, r.state, info.You); err != nil {
+	if info.You, err = s.ensureRotated(ctx, r.state, info.You); err != nil {
 		return nil, err
 	}
-	if err := h.ensureEnrolled(ctx, s, info.You); err != nil {
+	if err := s.ensureEnrolled(ctx, info.You); err != nil {
 		return nil, err
 	}
-	if err := h.ensureAd(ctx, s, info.You); err != nil {
+	if err := s.ensureAd(ctx, info.You); err != nil {
 		return nil, err
 	}
-	if err := h.lookUpRotations(ctx, s, r.epoch != s.epoch || s.enrolled); err != nil {
+	if err := s.lookUpRotations(ctx, r.epoch != s.epoch || s.enrolled); err != nil {
 		return nil, err
 	}
-	if err := h.ensureSenders(ctx, s); err != nil {
+	if err := s.ensureSenders(ctx); err != nil {
 		return nil, err
 	}
 	if !worked(r.state) && r.state != "" {
-		if err := h.db.write(ctx, func(t *tx) error { return afterOutage(t, url) }); err != nil {
+		if err := rt.db.write(ctx, func(t *tx) error { return afterOutage(t, url) }); err != nil {
 			return nil, err
 		}
 	}
-	return s, h.updateLink(ctx, url, func(l *link) {
+	return s, rt.updateLink(ctx, url, func(l *link) {
 		l.setLimits(info)
 		l.enrolled = true
 	})
@@ -121,13 +124,13 @@ func (h *Host) openSession(ctx context.Context, url string) (*session, error) {
 // failed turns a call's error into trouble. A relay that no longer knows this
 // host is asked again in the next pass; one that took it a moment ago and then
 // refused it is left alone for a while.
-func (h *Host) failed(err error, s *session) error {
+func (s *session) failed(err error) error {
 	var status *relayclient.StatusError
 	switch {
 	case errors.Is(err, context.Canceled):
 		return err
 	case errors.As(err, &status) && status.Status == http.StatusUnauthorized:
-		if err := h.db.write(context.Background(), func(t *tx) error { return forgetEnrolment(t, s.url) }); err != nil {
+		if err := s.db.write(context.Background(), func(t *tx) error { return forgetEnrolment(t, s.url) }); err != nil {
 			return err
 		}
 		switch {
@@ -138,7 +141,7 @@ func (h *Host) failed(err error, s *session) error {
 		case !s.enrolled:
 			return &trouble{state: relayUnavailable, detail: "a signed request was rejected: " + status.Error(), cause: causeOf(err)}
 		}
-		if d := h.now().Sub(status.Date); !status.Date.IsZero() && (d > wire.HopSkew || d < -wire.HopSkew) {
+		if d := s.now().Sub(status.Date); !status.Date.IsZero() && (d > wire.HopSkew || d < -wire.HopSkew) {
 			return &trouble{state: relaySkew, hold: true,
 				detail: fmt.Sprintf("the relay's clock differs from this host's by %s: correct the clock that is wrong", d.Abs().Round(time.Second))}
 		}
@@ -161,12 +164,12 @@ func forgetEnrolment(t *tx, url string) error {
 // checkRelayKey compares the key that a relay shows with the one it must have.
 // One that is not known yet is pinned. What the owner said meanwhile counts: r
 // is only good enough to see that nothing has to be done.
-func (h *Host) checkRelayKey(ctx context.Context, r *relayRow, served wire.PublicKey) error {
+func (rt *relayTransport) checkRelayKey(ctx context.Context, r *relayRow, served wire.PublicKey) error {
 	if r.expected == "" && r.served == "" && served == r.key {
 		return nil
 	}
 	fp, mismatch := served.Fingerprint(), ""
-	err := h.db.write(ctx, func(t *tx) error {
+	err := rt.db.write(ctx, func(t *tx) error {
 		r, err := ensureRelay(t, r.url)
 		if err != nil {
 			return err
@@ -198,22 +201,22 @@ func (h *Host) checkRelayKey(ctx context.Context, r *relayRow, served wire.Publi
 // it then knows the host. A relay that knew the host and no longer does has been
 // restored: it gets all rotations again before the host enrols, or the mail and
 // the name would stay with an old key. state is that of the last pass.
-func (h *Host) ensureRotated(ctx context.Context, s *session, state string, you *relayclient.You) (*relayclient.You, error) {
-	rotated, err := h.tellRotations(ctx, s)
+func (s *session) ensureRotated(ctx context.Context, state string, you *relayclient.You) (*relayclient.You, error) {
+	rotated, err := s.tellRotations(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if rotated {
-		info, err := s.client.Info(ctx, new(h.relayCaller()))
+		info, err := s.client.Info(ctx, new(s.relayCaller()))
 		if err != nil {
-			return nil, h.failed(err, s)
+			return nil, s.failed(err)
 		}
 		you = info.You
 	}
 	if you != nil {
 		return you, nil
 	}
-	restored, err := readValue(ctx, h.db, func(t *tx) (bool, error) {
+	restored, err := readValue(ctx, s.db, func(t *tx) (bool, error) {
 		l, err := loadLink(t, s.url)
 		if err != nil {
 			return false, err
@@ -225,40 +228,40 @@ func (h *Host) ensureRotated(ctx context.Context, s *session, state string, you 
 	if err != nil || !restored {
 		return nil, err
 	}
-	if err := h.timeTravel(ctx, s.url, s.epoch, "the relay lost this host's enrolment"); err != nil {
+	if err := s.timeTravel(ctx, s.epoch, "the relay lost this host's enrolment"); err != nil {
 		return nil, err
 	}
-	return h.ensureRotated(ctx, s, state, nil) // once: timeTravel has cleared link.enrolled
+	return s.ensureRotated(ctx, state, nil) // once: timeTravel has cleared link.enrolled
 }
 
 // enrolmentFor names what an enrolment holds for.
-func (h *Host) enrolmentFor(s *session) string {
-	return s.key.String() + " " + s.epoch + " " + h.Key().String()
+func (s *session) enrolmentFor() string {
+	return s.key.String() + " " + s.epoch + " " + s.self.publicKey().String()
 }
 
 // ensureEnrolled enrols this host unless the relay knows it under this name and key.
-func (h *Host) ensureEnrolled(ctx context.Context, s *session, you *relayclient.You) error {
-	r, err := lookUp(ctx, h.db, loadRelay, s.url)
+func (s *session) ensureEnrolled(ctx context.Context, you *relayclient.You) error {
+	r, err := lookUp(ctx, s.db, loadRelay, s.url)
 	if err != nil {
 		return err
 	}
-	want := h.enrolmentFor(s)
-	if you != nil && you.Key == h.Key() && wire.FoldName(you.Host) == h.fold() {
+	want := s.enrolmentFor()
+	if you != nil && you.Key == s.self.publicKey() && wire.FoldName(you.Host) == s.self.fold() {
 		if r.enrolled != want {
-			h.dropInvite(s.url) // the response to the enrolment may have been lost
-			if err := h.db.exec(ctx, "UPDATE relays SET enrolled = ? WHERE url = ?", want, s.url); err != nil {
+			s.transport.dropInvite(s.url) // the response to the enrolment may have been lost
+			if err := s.db.exec(ctx, "UPDATE relays SET enrolled = ? WHERE url = ?", want, s.url); err != nil {
 				return err
 			}
 		}
-		return h.renew(ctx, s)
+		return s.renew(ctx)
 	}
-	over, with, err := h.enrolAnew(ctx, s)
+	over, with, err := s.enrolAnew(ctx)
 	if err != nil {
 		return err
 	}
 	s.enrolled = true
-	return h.db.write(ctx, func(t *tx) error {
-		row := granted(with, h.now())
+	return s.db.write(ctx, func(t *tx) error {
+		row := granted(with, s.now())
 		if err := row.store(t, s.url); err != nil {
 			return err
 		}

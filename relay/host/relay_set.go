@@ -101,7 +101,7 @@ func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) 
 	if err != nil {
 		return RelaySet{}, err
 	}
-	return out, h.setConfigRelay(url)
+	return out, h.self.setRelay(url)
 }
 
 // relayFingerprint reads what --key may be.
@@ -144,19 +144,4 @@ func pinRelay(t *tx, r *relayRow, key wire.PublicKey, byOwner bool) (source stri
 }
 
 // UnsetRelay stops using a relay. What is known of it, its key first of all, is kept.
-func (h *Host) UnsetRelay() error { return h.setConfigRelay("") }
-
-func (h *Host) setConfigRelay(url string) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	c, err := readConfig(h.opts.Home)
-	if err != nil {
-		return err
-	}
-	c.Relay = url
-	if err := writeConfig(h.opts.Home, c); err != nil {
-		return err
-	}
-	h.config = c
-	return nil
-}
+func (h *Host) UnsetRelay() error { return h.self.setRelay("") }

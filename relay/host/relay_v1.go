@@ -14,24 +14,24 @@ import (
 // when info answers exactly 404 and no relay key was ever pinned.
 
 // openV1 enrols this host and publishes its sealing key, once for each key.
-func (h *Host) openV1(ctx context.Context, s *session, r *relayRow) error {
-	want := "v1 " + h.Key().String()
+func (s *session) openV1(ctx context.Context, r *relayRow) error {
+	want := "v1 " + s.self.publicKey().String()
 	if r.enrolled == want {
 		return nil
 	}
-	if _, err := writeValue(ctx, h.db, func(t *tx) (*relayRow, error) { return ensureRelay(t, s.url) }); err != nil {
+	if _, err := writeValue(ctx, s.db, func(t *tx) (*relayRow, error) { return ensureRelay(t, s.url) }); err != nil {
 		return err
 	}
-	if err := h.enrol(ctx, s, nil); err != nil {
+	if err := s.enrol(ctx, nil); err != nil {
 		return err
 	}
 	s.enrolled = true
-	k, caller := h.keyring(), h.relayCaller()
+	k, caller := s.self.keyring(), s.relayCaller()
 	enc := k.enc.Public()
 	if err := s.client.PublishEncKeyV1(ctx, caller, enc, k.key.Sign(wire.EncKeyV1Payload(caller.Host, enc))); err != nil {
-		return h.failed(err, s)
+		return s.failed(err)
 	}
-	return h.db.write(ctx, func(t *tx) error {
+	return s.db.write(ctx, func(t *tx) error {
 		// A relay that did not know this host may count from 1 again: what is above
 		// an old cursor would be acked unread.
 		if err := t.exec("UPDATE relays SET enrolled = ?, v1_cursor = 0 WHERE url = ?", want, s.url); err != nil {
@@ -42,17 +42,17 @@ func (h *Host) openV1(ctx context.Context, s *session, r *relayRow) error {
 }
 
 // useV1 gives a v1 relay its mail, one envelope a request, and takes one page.
-func (h *Host) useV1(ctx context.Context, s *session, rows []row, report *RelayReport) error {
-	parcels, err := h.pickParcels(ctx, rows, nil)
+func (s *session) useV1(ctx context.Context, rows []row, report *RelayReport) error {
+	parcels, err := s.transport.pickParcels(ctx, rows, nil)
 	if err != nil {
 		return err
 	}
 	var pushErr error
-	until := h.now().Add(maxPass)
+	until := s.now().Add(maxPass)
 	for i, p := range parcels {
-		if pushErr = h.pushV1(ctx, s, p, report); pushErr != nil || !h.now().Before(until) {
+		if pushErr = s.pushV1(ctx, p, report); pushErr != nil || !s.now().Before(until) {
 			if pushErr == nil {
-				h.leaveDue(parcels[i+1:])
+				s.transport.leaveDue(parcels[i+1:])
 			}
 			break
 		}
@@ -61,23 +61,23 @@ func (h *Host) useV1(ctx context.Context, s *session, rows []row, report *RelayR
 	if pushErr != nil && (!errors.As(pushErr, &tr) || tr.state != relayUnavailable) {
 		return pushErr
 	}
-	return cmp.Or(h.pullV1(ctx, s, report), pushErr)
+	return cmp.Or(s.pullV1(ctx, report), pushErr)
 }
 
 // pushV1 ends a row on the relay's unsigned word: it is all that v1 has.
-func (h *Host) pushV1(ctx context.Context, s *session, p parcel, report *RelayReport) error {
+func (s *session) pushV1(ctx context.Context, p parcel, report *RelayReport) error {
 	held := func(f fault, reason string) error {
 		report.Failed++
-		return h.db.write(ctx, func(t *tx) error { return setError(t, p.mail, f, reason) })
+		return s.db.write(ctx, func(t *tx) error { return setError(t, p.mail, f, reason) })
 	}
 	enc := p.peer.enc
 	if enc.IsZero() {
-		got, err := s.client.V1EncKey(ctx, h.relayCaller(), p.peer.name)
+		got, err := s.client.V1EncKey(ctx, s.relayCaller(), p.peer.name)
 		switch {
 		case statusOf(err) == http.StatusNotFound:
 			return held(faultTarget, "no encryption key for the peer: none is published at the relay")
 		case err != nil:
-			return h.failed(err, s)
+			return s.failed(err)
 		}
 		enc, err = wire.ParseEncPublicKey(got.EncPub)
 		if err != nil || !p.peer.key.Verify(wire.EncKeyV1Payload(p.peer.name, enc), got.Sig) {
@@ -86,7 +86,7 @@ func (h *Host) pushV1(ctx context.Context, s *session, p parcel, report *RelayRe
 	}
 	var env wire.Envelope
 	var recipients []byte
-	err := h.db.read(ctx, func(t *tx) (err error) {
+	err := s.db.read(ctx, func(t *tx) (err error) {
 		if env, err = loadEnvelope(t, p.mail.msg); err != nil {
 			return err
 		}
@@ -103,23 +103,23 @@ func (h *Host) pushV1(ctx context.Context, s *session, p parcel, report *RelayRe
 	if len(env.To) == 0 || !allNamed(recipients) { // the others would be left out without a word
 		return held(faultPush, "a v1 relay accepts only name@host recipients")
 	}
-	wired, err := wire.Seal(env, enc, h.keyring().key, h.Name())
+	wired, err := wire.Seal(env, enc, s.self.keyring().key, s.self.name())
 	if err != nil {
 		return held(faultMessage, sealError(err).Error())
 	}
-	stored, reason, err := s.client.V1Push(ctx, h.relayCaller(), [][]byte{wired})
+	stored, reason, err := s.client.V1Push(ctx, s.relayCaller(), [][]byte{wired})
 	if statusOf(err) == http.StatusRequestEntityTooLarge {
 		return held(faultProxySize, err.Error())
 	}
 	if err != nil {
 		report.Failed++
-		return h.failed(err, s)
+		return s.failed(err)
 	}
 	if stored < 1 {
 		return held(faultPush, "the relay refused it: "+reason)
 	}
 	report.Accepted++
-	return h.db.write(ctx, func(t *tx) error {
+	return s.db.write(ctx, func(t *tx) error {
 		return cmp.Or(leave(t, p.mail.msg, p.mail.fold), setRoute(t, p.mail.msg, p.mail.fold, "handed-over"))
 	})
 }
@@ -136,19 +136,19 @@ func onlyFor(to []string, host string) (kept []string) {
 
 // pullV1 takes one page. The position is stored with it, then acked; what is
 // refused goes to quarantine here, too.
-func (h *Host) pullV1(ctx context.Context, s *session, report *RelayReport) error {
-	h.receiving.Lock()
-	defer h.receiving.Unlock()
-	r, err := lookUp(ctx, h.db, loadRelay, s.url)
+func (s *session) pullV1(ctx context.Context, report *RelayReport) error {
+	s.transport.receiving.Lock()
+	defer s.transport.receiving.Unlock()
+	r, err := lookUp(ctx, s.db, loadRelay, s.url)
 	if err != nil {
 		return err
 	}
-	if err := h.roomInQuarantine(ctx); err != nil {
+	if err := s.transport.roomInQuarantine(ctx); err != nil {
 		return err
 	}
-	items, cursor, err := s.client.V1Pull(ctx, h.relayCaller(), r.v1Cursor)
+	items, cursor, err := s.client.V1Pull(ctx, s.relayCaller(), r.v1Cursor)
 	if err != nil {
-		return h.failed(err, s)
+		return s.failed(err)
 	}
 	if cursor < r.v1Cursor { // an in-memory relay that was started again
 		cursor = 0
@@ -157,11 +157,11 @@ func (h *Host) pullV1(ctx context.Context, s *session, report *RelayReport) erro
 		return nil
 	}
 	var done RelayReport
-	err = h.db.write(ctx, func(t *tx) error {
+	err = s.db.write(ctx, func(t *tx) error {
 		for _, it := range items {
 			head, _ := wire.CheckEnvelope(it.Envelope)
 			item := relayclient.PulledItem{Seq: it.Seq, Kind: wire.KindEnvelope, ID: head.ID, Wire: it.Envelope, WireOK: true}
-			if err := h.takeItem(t, s, item, &done); err != nil {
+			if err := s.transport.host.takeItem(t, s, item, &done); err != nil {
 				return err
 			}
 		}
@@ -171,8 +171,8 @@ func (h *Host) pullV1(ctx context.Context, s *session, report *RelayReport) erro
 		return err
 	}
 	report.add(done)
-	if err := s.client.V1Ack(ctx, h.relayCaller(), cursor); err != nil {
-		return h.failed(err, s)
+	if err := s.client.V1Ack(ctx, s.relayCaller(), cursor); err != nil {
+		return s.failed(err)
 	}
 	return nil
 }

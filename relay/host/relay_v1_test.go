@@ -59,7 +59,7 @@ func (r *testRelay) change(fn func(t store.Tx) error) {
 
 // opens reports whether a host can open a sealed envelope.
 func (h *testHost) opens(wired []byte) bool {
-	_, err := wire.Open(wired, h.keyring().enc)
+	_, err := wire.Open(wired, h.self.keyring().enc)
 	return err == nil
 }
 
@@ -81,7 +81,7 @@ func TestB2_MailOverAV1Relay(t *testing.T) {
 	for _, h := range []*testHost{alpha, beta} {
 		noError(t, w.relay.store.View(t.Context(), func(v store.Reader) error {
 			k, err := v.EncKey(h.Key())
-			same(t, h.Name()+"'s published key", k.EncPub, h.keyring().enc.Public().String())
+			same(t, h.Name()+"'s published key", k.EncPub, h.self.keyring().enc.Public().String())
 			return err
 		}))
 	}
@@ -147,10 +147,10 @@ func TestB5_ASquatterOpensNothing(t *testing.T) {
 			if !tc.lie { // a second holder of the name makes it ambiguous
 				same(t, "mallory enrols as beta", mallory.relayOnly().State, "ok-v1")
 			}
-			hers := mallory.keyring().enc.Public()
-			sig := beta.keyring().key.Sign(wire.EncKeyV1Payload("beta", beta.keyring().enc.Public()))
+			hers := mallory.self.keyring().enc.Public()
+			sig := beta.self.keyring().key.Sign(wire.EncKeyV1Payload("beta", beta.self.keyring().enc.Public()))
 			if tc.signed {
-				sig = mallory.keyring().key.Sign(wire.EncKeyV1Payload("beta", hers))
+				sig = mallory.self.keyring().key.Sign(wire.EncKeyV1Payload("beta", hers))
 			}
 			w.relay.change(func(tx store.Tx) error {
 				return tx.PutEncKey(beta.Key(), "beta", store.EncKey{EncPub: hers.String(), Sig: sig, At: w.clock()})

@@ -102,7 +102,7 @@ func TestD4_AnotherRelayKeyIsPinned(t *testing.T) {
 
 	for range 2 {
 		same(t, "state", alpha.relayOnly().State, relayMismatch)
-		same(t, "a session", alpha.sessionNow() != nil, false)
+		same(t, "a session", alpha.relay.sessionNow() != nil, false)
 	}
 	same(t, "audit, once", alpha.audited("relay.key_changed"), 1)
 	same(t, "outbox", alpha.outbox(), 1)
@@ -278,12 +278,12 @@ func TestD10_RelayWithoutV2(t *testing.T) {
 
 	w.relay.on("GET", infoPath, refusing(404, `{"error":"not found"}`))
 	same(t, "a pinned relay: state", alpha.relayOnly().State, relayUnavailable)
-	same(t, "a pinned relay: a session", alpha.sessionNow() != nil, false)
+	same(t, "a pinned relay: a session", alpha.relay.sessionNow() != nil, false)
 	same(t, "a pinned relay: outbox", alpha.outbox(), 1)
 	same(t, "a pinned relay: holds", w.relay.queued(beta), 0)
 
 	same(t, "an unknown relay: state", fresh.relayOnly().State, relayV1)
-	same(t, "an unknown relay: v1", fresh.sessionNow().v1, true)
+	same(t, "an unknown relay: v1", fresh.relay.sessionNow().v1, true)
 	same(t, "an unknown relay: pinned", fresh.relayRow().key.IsZero(), true)
 }
 

@@ -95,9 +95,9 @@ func afterOutage(t *tx, url string) error {
 
 // followRelay notices that the relay was changed or unset, and queues again what
 // the previous one accepted.
-func (h *Host) followRelay(ctx context.Context) error {
-	url := h.relayURL()
-	return h.db.writeIf(ctx, func(t *tx) (bool, error) {
+func (rt *relayTransport) followRelay(ctx context.Context) error {
+	url := rt.relayURL()
+	return rt.db.writeIf(ctx, func(t *tx) (bool, error) {
 		same, err := t.exists("SELECT 1 FROM facts WHERE name = 'relay' AND value = ?", url)
 		return !same, err
 	}, func(t *tx) error {
@@ -138,26 +138,26 @@ func startOver(t *tx, url string) error {
 // noteEpoch compares a relay's info with what this host has stored, to find out
 // whether either was restored. A long poll may move the position meanwhile, so
 // before is the row as it was before the request.
-func (h *Host) noteEpoch(ctx context.Context, s *session, before *relayRow, info relayclient.Info) error {
-	r, err := lookUp(ctx, h.db, loadRelay, s.url)
+func (s *session) noteEpoch(ctx context.Context, before *relayRow, info relayclient.Info) error {
+	r, err := lookUp(ctx, s.db, loadRelay, s.url)
 	if err != nil {
 		return err
 	}
 	you := info.You
 	switch {
 	case r.epoch != info.Epoch:
-		return h.timeTravel(ctx, s.url, info.Epoch, "")
-	case you == nil || you.Key != h.Key():
+		return s.timeTravel(ctx, info.Epoch, "")
+	case you == nil || you.Key != s.self.publicKey():
 		return nil
 	case you.HeadSeq < min(before.position, r.position):
-		return h.timeTravel(ctx, s.url, info.Epoch, fmt.Sprintf("the relay's last sequence number is %d, but this host already received %d", you.HeadSeq, r.position))
-	case r.enrolled != h.enrolmentFor(s):
+		return s.timeTravel(ctx, info.Epoch, fmt.Sprintf("the relay's last sequence number is %d, but this host already received %d", you.HeadSeq, r.position))
+	case r.enrolled != s.enrolmentFor():
 		return nil // the position may belong to an earlier key
 	case you.AckedThrough < min(before.acked, r.acked):
-		return h.timeTravel(ctx, s.url, info.Epoch, fmt.Sprintf("the relay lost this host's ack of item %d", r.acked))
+		return s.timeTravel(ctx, info.Epoch, fmt.Sprintf("the relay lost this host's ack of item %d", r.acked))
 	case 0 < r.position && r.position < you.AckedThrough && you.AckedThrough <= you.HeadSeq:
 		// This host acked items that it no longer has, and receipts may be among them.
-		return h.db.write(ctx, func(t *tx) error {
+		return s.db.write(ctx, func(t *tx) error {
 			if err := t.exec("UPDATE relays SET position = 0, acked = 0 WHERE url = ?", s.url); err != nil {
 				return err
 			}
@@ -173,16 +173,16 @@ func (h *Host) noteEpoch(ctx context.Context, s *session, before *relayRow, info
 
 // timeTravel starts over with a relay whose store was replaced: it has a new
 // epoch, or rewind says what gave it away.
-func (h *Host) timeTravel(ctx context.Context, url, epoch, rewind string) error {
-	return h.db.write(ctx, func(t *tx) error {
-		r, err := loadRelay(t, url)
+func (s *session) timeTravel(ctx context.Context, epoch, rewind string) error {
+	return s.db.write(ctx, func(t *tx) error {
+		r, err := loadRelay(t, s.url)
 		if err != nil {
 			return err
 		}
-		if err := t.exec("UPDATE relays SET epoch = ? WHERE url = ?", epoch, url); err != nil || r.epoch == "" {
+		if err := t.exec("UPDATE relays SET epoch = ? WHERE url = ?", epoch, s.url); err != nil || r.epoch == "" {
 			return err
 		}
-		if err := startOver(t, url); err != nil {
+		if err := startOver(t, s.url); err != nil {
 			return err
 		}
 		n, err := requeue(t, "(?2 OR epoch <> ?3)", "0", rewind != "", epoch)
@@ -190,8 +190,8 @@ func (h *Host) timeTravel(ctx context.Context, url, epoch, rewind string) error 
 			return err
 		}
 		if rewind != "" {
-			return audit(t, "relay.rewind", fmt.Sprintf("%s: %s; %s queued for resending", url, rewind, display.Plural(n, "message")))
+			return audit(t, "relay.rewind", fmt.Sprintf("%s: %s; %s queued for resending", s.url, rewind, display.Plural(n, "message")))
 		}
-		return audit(t, "relay.epoch_changed", fmt.Sprintf("%s: epoch changed from %s to %s; %s queued for resending", url, r.epoch, epoch, display.Plural(n, "message")))
+		return audit(t, "relay.epoch_changed", fmt.Sprintf("%s: epoch changed from %s to %s; %s queued for resending", s.url, r.epoch, epoch, display.Plural(n, "message")))
 	})
 }

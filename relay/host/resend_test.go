@@ -20,7 +20,7 @@ func TestMailLostWithoutANewEpochIsSentAgain(t *testing.T) {
 		},
 		"the relay is unset, and the hosts share a LAN": func(_ *world, alpha, beta *testHost) {
 			pair(alpha, beta, true)
-			alpha.Host.opts.RelayURL, alpha.lanOff, beta.lanOff = "", false, false
+			alpha.Host.opts.RelayURL, alpha.lan.lanOff, beta.lan.lanOff = "", false, false
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

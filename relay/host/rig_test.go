@@ -244,7 +244,7 @@ func (w *world) host(name string) *testHost {
 
 func (h *testHost) setPort(port string) {
 	l := must(net.ResolveTCPAddr("tcp", "127.0.0.1:"+port))
-	h.listensAt(l)
+	h.lan.listensAt(l)
 }
 
 // open opens the home. With -short, pairing tokens are hashed without scrypt.
@@ -258,10 +258,10 @@ func (h *testHost) open() {
 // reopen closes the home and opens it again, as a restart does.
 func (h *testHost) reopen() {
 	h.w.t.Helper()
-	port := h.lanPort
+	port := h.lan.lanPort
 	noError(h.w.t, h.Close())
 	h.open()
-	h.lanPort = port
+	h.lan.lanPort = port
 }
 
 // pair pins two hosts to each other. Without a LAN between them each knows only
@@ -337,7 +337,7 @@ func (h *testHost) relayOnly() RelayReport {
 		receipts, _, err = dueReceipts(t)
 		return err
 	}))
-	r, _, err := h.relayPass(context.Background(), rows, receipts, true)
+	r, _, err := h.relay.relayPass(context.Background(), rows, receipts, true)
 	noError(h.w.t, err)
 	return r
 }

@@ -85,7 +85,7 @@ func hasRotation(t *tx, key wire.PublicKey) (bool, error) {
 // noteRotations queues the rotations that keys.json has and the database has
 // not: a crash between the two is made good by the next start.
 func (h *Host) noteRotations(ctx context.Context) error {
-	for _, record := range h.keyring().rotations {
+	for _, record := range h.self.keyring().rotations {
 		r, err := wire.ParseRotation(record)
 		if err != nil {
 			return err
@@ -123,9 +123,9 @@ func (h *Host) noteRotations(ctx context.Context) error {
 
 // tellRotations gives the relay the rotations that it has not taken. A relay
 // that never knew the old key has nothing to move.
-func (h *Host) tellRotations(ctx context.Context, s *session) (rotated bool, err error) {
+func (s *session) tellRotations(ctx context.Context) (rotated bool, err error) {
 	type pending struct{ key, record []byte }
-	all, err := readValue(ctx, h.db, func(t *tx) ([]pending, error) {
+	all, err := readValue(ctx, s.db, func(t *tx) ([]pending, error) {
 		return collect(t, func(p *pending) []any { return []any{&p.key, &p.record} },
 			"SELECT new_key, record FROM rotations WHERE relay <> ? ORDER BY at, new_key", s.url)
 	})
@@ -141,9 +141,9 @@ func (h *Host) tellRotations(ctx context.Context, s *session) (rotated bool, err
 		}
 		if callErr != nil && !gone {
 			if status == nil || status.Status != http.StatusConflict && status.Status != http.StatusBadRequest {
-				return rotated, h.failed(callErr, s)
+				return rotated, s.failed(callErr)
 			}
-			err = h.db.write(ctx, func(t *tx) error {
+			err = s.db.write(ctx, func(t *tx) error {
 				n, err := t.execCount("UPDATE rotations SET refused = ?1 WHERE new_key = ?2 AND refused <> ?1", status.Error(), p.key)
 				if err != nil || n == 0 {
 					return err
@@ -153,7 +153,7 @@ func (h *Host) tellRotations(ctx context.Context, s *session) (rotated bool, err
 			continue
 		}
 		rotated = rotated || callErr == nil
-		err = h.db.write(ctx, func(t *tx) error {
+		err = s.db.write(ctx, func(t *tx) error {
 			if err := t.exec("UPDATE rotations SET relay = ?, refused = '' WHERE new_key = ?", s.url, p.key); err != nil {
 				return err
 			}
@@ -170,17 +170,17 @@ func (h *Host) tellRotations(ctx context.Context, s *session) (rotated bool, err
 
 // publishRotations lets peers fetch this host's chain from a relay that never
 // knew its earlier keys.
-func (h *Host) publishRotations(ctx context.Context, s *session) error {
-	records := h.keyring().rotations
+func (s *session) publishRotations(ctx context.Context) error {
+	records := s.self.keyring().rotations
 	for s.features.Rotations && len(records) > 0 {
-		err := s.client.PublishRotations(ctx, h.relayCaller(), records)
+		err := s.client.PublishRotations(ctx, s.relayCaller(), records)
 		switch status := statusOf(err); {
 		case err == nil:
 			return nil
 		case status != http.StatusRequestEntityTooLarge && status != http.StatusBadRequest:
-			return h.failed(err, s)
+			return s.failed(err)
 		}
-		h.log.Warn("the relay rejected this host's key rotations: some peers may learn the new key only over the LAN", "relay", s.url, "records", len(records), "err", err)
+		s.log.Warn("the relay rejected this host's key rotations: some peers may learn the new key only over the LAN", "relay", s.url, "records", len(records), "err", err)
 		records = records[(len(records)+1)/2:] // most peers need only the newest
 	}
 	return nil
@@ -194,24 +194,24 @@ func announceAgain(t *tx, where string, args ...any) error {
 }
 
 // announceRotations tells peers over the LAN.
-func (h *Host) announceRotations(ctx context.Context) error {
-	if h.lanIsOff() {
+func (lt *lanTransport) announceRotations(ctx context.Context) error {
+	if lt.lanIsOff() {
 		return nil
 	}
-	folds, err := readValue(ctx, h.db, func(t *tx) ([]string, error) {
+	folds, err := readValue(ctx, lt.db, func(t *tx) ([]string, error) {
 		return column[string](t, "SELECT DISTINCT fold FROM rotation_peers WHERE next_at <= ?1 OR next_at > ?1 + ?2 LIMIT 100", t.now, maxBackoff.Milliseconds())
 	})
 	if err != nil {
 		return err
 	}
-	return perHost(folds, func(fold string) error { return h.announceTo(ctx, fold) })
+	return perHost(folds, func(fold string) error { return lt.announceTo(ctx, fold) })
 }
 
-func (h *Host) announceTo(ctx context.Context, fold string) error {
+func (lt *lanTransport) announceTo(ctx context.Context, fold string) error {
 	var p *peer
 	var keys, records [][]byte
 	attempts := 0
-	err := h.db.read(ctx, func(t *tx) (err error) {
+	err := lt.db.read(ctx, func(t *tx) (err error) {
 		if p, err = findPeer(t, fold); err != nil {
 			return err
 		}
@@ -231,7 +231,7 @@ func (h *Host) announceTo(ctx context.Context, fold string) error {
 		if p.addr == "" {
 			break
 		}
-		got, err := h.lan.Rotate(ctx, p.addr, chunk)
+		got, err := lt.client.Rotate(ctx, p.addr, chunk)
 		results = append(results, got...)
 		if err != nil || len(got) != len(chunk) {
 			break
@@ -240,7 +240,7 @@ func (h *Host) announceTo(ctx context.Context, fold string) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return h.db.write(ctx, func(t *tx) error {
+	return lt.db.write(ctx, func(t *tx) error {
 		for i, k := range keys {
 			result := resultAt(results, i)
 			if i < len(results) && slices.Contains(results[i:], "rotated") {

@@ -19,30 +19,30 @@ const (
 // lookUpRotations asks the relay whether any peer has rotated away from its
 // pinned key: once a minute, after lookUpSoon, or with force. The relay only
 // carries the records; rotatePeer verifies each against the pinned key.
-func (h *Host) lookUpRotations(ctx context.Context, s *session, force bool) error {
-	h.mu.Lock()
-	due := s.features.Rotations && (force || h.now().Sub(h.lookedUp).Abs() >= lookUpEvery)
+func (s *session) lookUpRotations(ctx context.Context, force bool) error {
+	s.transport.mu.Lock()
+	due := s.features.Rotations && (force || s.now().Sub(s.transport.lookedUp).Abs() >= lookUpEvery)
 	if due {
-		h.lookedUp = h.now()
+		s.transport.lookedUp = s.now()
 	}
-	h.mu.Unlock()
+	s.transport.mu.Unlock()
 	if !due {
 		return nil
 	}
 	for offset, tries := 0, 0; ; {
-		keys, err := readValue(ctx, h.db, func(t *tx) ([]wire.PublicKey, error) {
+		keys, err := readValue(ctx, s.db, func(t *tx) ([]wire.PublicKey, error) {
 			return keyList(t, "SELECT key FROM peers ORDER BY fold LIMIT ? OFFSET ?", relayclient.MaxRotationKeys, offset)
 		})
 		if err != nil || len(keys) == 0 {
 			return err
 		}
-		records, more, err := s.client.Rotations(ctx, h.relayCaller(), keys)
+		records, more, err := s.client.Rotations(ctx, s.relayCaller(), keys)
 		if err != nil { // mail for other peers does not depend on it
-			h.log.Warn("cannot look up key rotations: mail with a peer that changed its key may be delayed", "relay", s.url, "err", err)
+			s.log.Warn("cannot look up key rotations: mail with a peer that changed its key may be delayed", "relay", s.url, "err", err)
 			return ctx.Err()
 		}
 		if len(records) > 0 {
-			if _, err := h.applyRotations(ctx, records); err != nil {
+			if _, err := s.transport.host.applyRotations(ctx, records); err != nil {
 				return err
 			}
 		}
@@ -54,11 +54,11 @@ func (h *Host) lookUpRotations(ctx context.Context, s *session, force bool) erro
 }
 
 // lookUpSoon makes the next tick ask for rotations: a peer seems to have a new key.
-func (h *Host) lookUpSoon() {
-	h.mu.Lock()
-	h.lookedUp = time.Time{}
-	h.mu.Unlock()
-	h.staleSession()
+func (rt *relayTransport) lookUpSoon() {
+	rt.mu.Lock()
+	rt.lookedUp = time.Time{}
+	rt.mu.Unlock()
+	rt.staleSession()
 }
 
 // Rotate takes peers' signed rotations. It is part of lan.Node.

@@ -59,7 +59,7 @@ func TestQuarantineIsReleasedWhenTheChainArrives(t *testing.T) {
 		w.pass(time.Second)
 		msgs = append(msgs, beta.sendByRelay(alpha, "hello"))
 	}
-	alpha.lookedUp = w.clock()
+	alpha.relay.lookedUp = w.clock()
 	same(t, "quarantined", alpha.tick().Relay.Quarantined, 2)
 	same(t, "released by the next tick", alpha.tick().Retried, 2)
 	rounds(alpha, beta)

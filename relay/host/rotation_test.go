@@ -17,7 +17,7 @@ import (
 )
 
 // records are a host's signed rotations, oldest first.
-func (h *testHost) records() [][]byte { return h.keyring().rotations }
+func (h *testHost) records() [][]byte { return h.self.keyring().rotations }
 
 // rotateAt gives a host the rotations of another as the LAN does.
 func rotateAt(at, of *testHost) error {
@@ -126,7 +126,7 @@ func TestARotationReleasesItsOwnMailOnly(t *testing.T) {
 			env, err = loadEnvelope(t, msg)
 			return err
 		}))
-		forged := must(wire.Seal(env, beta.keyring().enc.Public(), mallory.keyring().key, "alpha"))
+		forged := must(wire.Seal(env, beta.self.keyring().enc.Public(), mallory.self.keyring().key, "alpha"))
 		w.relay.plant(beta, wire.KindEnvelope, msg, sender, forged)
 	}
 	same(t, "quarantined", beta.relayOnly().Quarantined, 2)
@@ -270,7 +270,7 @@ func TestJudgingAPeersRotation(t *testing.T) {
 	alpha, beta, gamma := w.host("alpha"), w.host("beta"), w.host("gamma")
 	pair(alpha, beta, false)
 	pair(alpha, gamma, false)
-	k0 := beta.keyring().key
+	k0 := beta.self.keyring().key
 	fresh := func() wire.PrivateKey { return must(wire.GenerateKey()) }
 	enc := must(wire.GenerateEncKey()).Public()
 	record := func(from, to wire.PrivateKey, host string) []byte {
@@ -289,8 +289,8 @@ func TestJudgingAPeersRotation(t *testing.T) {
 		{"out of order", "rejected:not the paired key", second},
 		{"of a stranger", "rejected:host not paired", record(k0, k1, "delta")},
 		{"under another peer's name", "rejected:not the paired key", record(k0, k1, "gamma")},
-		{"to another peer's key", "rejected:the new key is known already", record(k0, gamma.keyring().key, "beta")},
-		{"to this host's own key", "rejected:the new key is known already", record(k0, alpha.keyring().key, "beta")},
+		{"to another peer's key", "rejected:the new key is known already", record(k0, gamma.self.keyring().key, "beta")},
+		{"to this host's own key", "rejected:the new key is known already", record(k0, alpha.self.keyring().key, "beta")},
 		{"altered", "rejected:bad signature", altered},
 		{"signed by the new key only", "rejected:bad signature", must(json.Marshal(half))},
 		{"not JSON", "rejected:malformed", []byte(`{"rec"`)},
@@ -323,7 +323,7 @@ func TestMailInFlightAtARotation(t *testing.T) {
 	signedBefore := alpha.sendByRelay(beta, "signed with the old key")
 	sealedBefore := beta.sendByRelay(alpha, "sealed for the old key")
 	w.relay.intercept(nil)
-	old := alpha.keyring()
+	old := alpha.self.keyring()
 
 	must(alpha.RotateKey(ctx))
 	noError(t, rotateAt(beta, alpha))
@@ -553,6 +553,6 @@ func TestRotationsDoNotFork(t *testing.T) {
 		noError(t, <-done)
 	}
 	alpha.tick()
-	same(t, "rotations", len(alpha.keyring().rotations), 6)
+	same(t, "rotations", len(alpha.self.keyring().rotations), 6)
 	same(t, "the key beta knows", must(beta.Peer(context.Background(), "alpha")).Key, alpha.Key())
 }

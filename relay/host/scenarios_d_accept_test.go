@@ -204,7 +204,7 @@ func TestReceiptOvertakesThePushAnswer(t *testing.T) {
 		altering(func(body []byte) []byte {
 			same(t, "received", beta.relayOnly().Received, 1)
 			receipt := ask[[]byte](beta, "SELECT wire FROM receipts_out")
-			results, err := beta.lan.Receipts(in.Context(), beta.caller(), alpha.addr, [][]byte{receipt})
+			results, err := beta.lan.client.Receipts(in.Context(), beta.lan.caller(), alpha.addr, [][]byte{receipt})
 			noError(t, err)
 			same(t, "receipt", results[0], resultAccepted)
 			return body

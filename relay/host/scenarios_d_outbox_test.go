@@ -230,7 +230,7 @@ func TestLANComesFirstAgainWhenItIsBack(t *testing.T) {
 	same(t, "two, to an address that reaches nobody", alpha.tick().Relay.Accepted, 1)
 
 	alpha.sql("UPDATE peers SET addr = ?", beta.addr)
-	noError(t, alpha.probe(context.Background()))
+	noError(t, alpha.lan.probe(context.Background()))
 	three := alpha.send(beta, "three")
 	r = alpha.tick()
 	same(t, "three: accepted by the relay", r.Relay.Accepted, 0)

@@ -161,7 +161,7 @@ func rotate(t *testing.T, h, peer *testHost) {
 	t.Helper()
 	must(h.RotateKey(context.Background()))
 	h.tick()
-	results := must(peer.Rotate(context.Background(), h.keyring().rotations))
+	results := must(peer.Rotate(context.Background(), h.self.keyring().rotations))
 	same(t, "rotation at the peer", strings.Join(results, " "), "rotated")
 }
 

@@ -73,7 +73,7 @@ func (h *Host) send(t *tx, d Draft) (Sent, error) {
 		}
 	}
 	// Signing checks the whole shape; the copy that is kept has its body open.
-	opened, err := wire.SignEnvelope(e, h.keyring().key, h.Name())
+	opened, err := wire.SignEnvelope(e, h.self.keyring().key, h.Name())
 	var shape *wire.ShapeError
 	if errors.As(err, &shape) {
 		return Sent{}, fmt.Errorf("%w: its %s is too large or malformed", ErrBadMail, shape.What)
@@ -113,7 +113,7 @@ func (h *Host) send(t *tx, d Draft) (Sent, error) {
 	if err != nil || len(plan.hosts) == 0 || l.maxItemBytes == 0 || int64(3*len(opened)+512) <= l.maxItemBytes {
 		return s, err
 	}
-	k := h.keyring()
+	k := h.self.keyring()
 	sealed, err := wire.Seal(e, k.enc.Public(), k.key, h.Name())
 	if int64(len(sealed)) > l.maxItemBytes {
 		s.Warnings = append(s.Warnings, overLimit(len(sealed), l.maxItemBytes))
@@ -234,7 +234,7 @@ func (h *Host) routeTo(t *tx, p *plan, to, name, host string) error {
 	if !wire.ValidAgentName(name) || !wire.ValidHostName(host) {
 		return fmt.Errorf("%w: %q is not an address: use name@host", ErrBadMail, display.Line(to))
 	}
-	if wire.FoldName(host) == h.fold() {
+	if wire.FoldName(host) == h.self.fold() {
 		p.addMailbox(name)
 		return nil
 	}

@@ -109,7 +109,7 @@ func TestProxyThatCutsLongPolls(t *testing.T) {
 	})
 	alpha.sendByRelay(beta, "hello")
 	var r RelayReport
-	must(beta.receive(t.Context(), beta.sessionNow(), maxPollGap, &r))
+	must(beta.relay.sessionNow().receive(t.Context(), maxPollGap, &r))
 	same(t, "received", r.Received, 1)
 }
 
@@ -221,5 +221,5 @@ func TestRelayTakesOverAfterALANTimeout(t *testing.T) {
 	noError(t, alpha.db.write(t.Context(), func(tx *tx) error {
 		return noteLANFailure(tx, must(findPeer(tx, "beta")), context.DeadlineExceeded)
 	}))
-	same(t, "new messages offered to the relay", len(must(alpha.pickParcels(t.Context(), []row{{fold: "beta"}}, nil))), 1)
+	same(t, "new messages offered to the relay", len(must(alpha.relay.pickParcels(t.Context(), []row{{fold: "beta"}}, nil))), 1)
 }

@@ -31,7 +31,7 @@ func (h *Host) tick(ctx context.Context, polled bool) (report Report, err error)
 		return report, err
 	}
 	started := h.now().UnixMilli()
-	if err := errors.Join(h.followRelay(ctx), h.extendOverdue(ctx)); err != nil {
+	if err := errors.Join(h.relay.followRelay(ctx), h.extendOverdue(ctx)); err != nil {
 		return report, err
 	}
 	var rows []row
@@ -50,20 +50,20 @@ func (h *Host) tick(ctx context.Context, polled bool) (report Report, err error)
 	// What goes wrong in one of these is not a reason to leave out the others.
 	var errs []error
 	try := func(err error) { errs = append(errs, err) }
-	if quiet := polled && len(rows) == 0 && len(receipts) == 0 && h.fresh(h.sessionNow()); !quiet {
-		report.Relay, moreItems, err = h.relayPass(ctx, rows, receipts, !polled)
+	if quiet := polled && len(rows) == 0 && len(receipts) == 0 && h.relay.fresh(h.relay.sessionNow()); !quiet {
+		report.Relay, moreItems, err = h.relay.relayPass(ctx, rows, receipts, !polled)
 		try(err)
 	}
 	picked := len(rows) + len(receipts)
 	rows = slices.DeleteFunc(rows, func(r row) bool { return r.untried })
 	receipts = slices.DeleteFunc(receipts, func(o owed) bool { return o.untried })
 	moreRows = moreRows || len(rows)+len(receipts) < picked
-	try(h.announceRotations(ctx))
-	report.LAN, err = h.lanPass(ctx, rows)
+	try(h.lan.announceRotations(ctx))
+	report.LAN, err = h.lan.lanPass(ctx, rows)
 	try(err)
 	receipts, err = h.stillOwed(ctx, receipts)
 	try(err)
-	report.Receipts, err = h.lanReceipts(ctx, receipts)
+	report.Receipts, err = h.lan.lanReceipts(ctx, receipts)
 	try(err)
 	report.Retried, err = h.retryQuarantine(ctx)
 	try(err)

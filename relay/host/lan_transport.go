@@ -1,0 +1,26 @@
+package host
+
+import (
+	"sync"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/lan"
+)
+
+// lanTransport sends mail, receipts and rotations to peers over the LAN. Safe for
+// concurrent use.
+type lanTransport struct {
+	*env
+	host   *Host // alerts the senders of rejected mail
+	client *lan.Client
+	start  time.Time // when the home was opened
+
+	mu      sync.Mutex // guards the fields below
+	lanPort int        // 0 if this host does not listen
+	lanOff  bool
+	hops    map[string]time.Time // the time of each peer's newest signed request
+}
+
+func newLANTransport(h *Host) *lanTransport {
+	return &lanTransport{env: h.env, host: h, client: lan.NewClient(h.now), start: h.now(), hops: map[string]time.Time{}}
+}
