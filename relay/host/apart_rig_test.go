@@ -9,9 +9,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// apart returns two enrolled hosts that have only the relay between them and
+// relayOnlyPair returns two enrolled hosts that have only the relay between them and
 // have exchanged a first message.
-func apart(w *world) (alpha, beta *testHost) {
+func relayOnlyPair(w *world) (alpha, beta *testHost) {
 	w.t.Helper()
 	alpha, beta = w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -19,35 +19,35 @@ func apart(w *world) (alpha, beta *testHost) {
 	beta.SwitchLANOff()
 	beta.tick()
 	first := alpha.send(beta, "first")
-	rounds(alpha, beta)
-	confirmedOnce(alpha, beta, first)
+	runRounds(alpha, beta)
+	wantConfirmedOnce(alpha, beta, first)
 	return alpha, beta
 }
 
-// rounds runs daemon --once on each host four times, 20 seconds apart.
-func rounds(hosts ...*testHost) {
+// runRounds runs daemon --once on each host four times, 20 seconds apart.
+func runRounds(hosts ...*testHost) {
 	for range 4 {
-		hosts[0].w.pass(20 * time.Second)
+		hosts[0].w.advance(20 * time.Second)
 		for _, h := range hosts {
 			must(h.Once(h.w.t.Context()))
 		}
 	}
 }
 
-// awake lets time pass with a tick every hour, but none at the end.
-func (h *testHost) awake(d time.Duration) {
+// tickHourlyFor lets time pass with a tick every hour, but none at the end.
+func (h *testHost) tickHourlyFor(d time.Duration) {
 	for ; d > time.Hour; d -= time.Hour {
-		h.w.pass(time.Hour)
+		h.w.advance(time.Hour)
 		h.tick()
 	}
-	h.w.pass(d)
+	h.w.advance(d)
 }
 
-func confirmedOnce(from, to *testHost, msgs ...string) {
+func wantConfirmedOnce(from, to *testHost, msgs ...string) {
 	from.w.t.Helper()
 	for _, msg := range msgs {
-		if r := from.firstRoute(msg); r.State != "confirmed" || to.arrived(msg) != 1 {
-			from.w.t.Errorf("got %d copies and the route %+v; want 1, confirmed", to.arrived(msg), r)
+		if r := from.firstRoute(msg); r.State != "confirmed" || to.copiesOf(msg) != 1 {
+			from.w.t.Errorf("got %d copies and the route %+v; want 1, confirmed", to.copiesOf(msg), r)
 		}
 	}
 }
@@ -57,7 +57,7 @@ func (h *testHost) firstRoute(msg string) Route {
 }
 
 func (h *testHost) sendBytes(n int, to ...string) Sent {
-	h.w.pass(time.Millisecond)
+	h.w.advance(time.Millisecond)
 	return must(h.Send(h.w.t.Context(), Draft{From: "builder", To: to, Subject: "s", Body: strings.Repeat("x", n)}))
 }
 
@@ -72,11 +72,11 @@ func (h *testHost) wantHealthy() {
 func (h *testHost) snapshot() (restore func()) {
 	path := filepath.Join(h.opts.Home, dbFile)
 	whileStopped := func(fn func()) {
-		port, off := h.lan.lanPort, h.lan.lanOff
+		port, off := h.lan.port, h.lan.off
 		noError(h.w.t, h.Close())
 		fn()
 		h.Host = must(Open(h.w.t.Context(), h.opts))
-		h.lan.lanPort, h.lan.lanOff = port, off
+		h.lan.port, h.lan.off = port, off
 	}
 	var saved []byte
 	whileStopped(func() { saved = must(os.ReadFile(path)) })
@@ -97,18 +97,18 @@ func (r *testRelay) snapshot() (restore func()) {
 	}
 }
 
-// outage runs a host for a while without the relay.
-func outage(h *testHost) {
+// runWithoutRelay runs a host for a while without the relay.
+func runWithoutRelay(h *testHost) {
 	h.w.relay.intercept(requestLost)
-	rounds(h)
+	runRounds(h)
 	h.w.relay.intercept(nil)
 }
 
 // hideFeatures makes the relay's info look like that of version 0.6.0.
-func (w *world) hideFeatures() *liar {
-	l := w.lies()
-	l.says(nil, lieOn(callInfo, func(c *passing) {
-		c.change(func(m map[string]any) {
+func (w *world) hideFeatures() *tamperingProxy {
+	l := w.newProxy()
+	l.setHooks(nil, tamperOn(callInfo, func(c *proxiedCall) {
+		c.editJSON(func(m map[string]any) {
 			delete(m, "features")
 			delete(m["limits"].(map[string]any), "rotations_per_day")
 		})

@@ -37,10 +37,10 @@ type attempt struct {
 	untried    bool // only the relay can take it, and the pass ran out of time
 }
 
-func (a *attempt) fail(f fault, reason string) { a.fault, a.relayError = f, reason }
+func (a *attempt) setRelayError(f fault, reason string) { a.fault, a.relayError = f, reason }
 
-// failure returns the fault and the reason to store after the LAN failed too.
-func (a *attempt) failure(cause error) (fault, string) {
+// combinedFailure returns the fault and the reason to store after the LAN failed too.
+func (a *attempt) combinedFailure(cause error) (fault, string) {
 	switch off := errors.Is(cause, errLANOff); {
 	case errors.Is(cause, errUnreadable), errors.Is(cause, errSeal):
 		return faultMessage, cause.Error()
@@ -88,11 +88,11 @@ func retryNow(t *tx, where, arg string) error {
 	return nil
 }
 
-// peerIsBack ends the backoff of what the relay refused because of a peer, now
+// retryRefusedByPeer ends the backoff of what the relay refused because of a peer, now
 // that it has accepted an item for that peer.
-func peerIsBack(t *tx, folds map[string]bool) error {
-	for fold := range folds {
-		if err := retryNow(t, "fault IN ('target', 'sender') AND fold = ?2", fold); err != nil {
+func retryRefusedByPeer(t *tx, hostIDs map[string]bool) error {
+	for hostID := range hostIDs {
+		if err := retryNow(t, "fault IN ('target', 'sender') AND fold = ?2", hostID); err != nil {
 			return err
 		}
 	}

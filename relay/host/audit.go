@@ -20,7 +20,7 @@ type Event struct {
 
 // audit writes an entry and drops the oldest one over the limit.
 func audit(t *tx, event, detail string) error {
-	if err := t.exec("INSERT INTO audit (at, event, detail) VALUES (?, ?, ?)", t.now, event, display.Line(cut(detail, 500))); err != nil {
+	if err := t.exec("INSERT INTO audit (at, event, detail) VALUES (?, ?, ?)", t.now, event, display.Line(truncate(detail, 500))); err != nil {
 		return err
 	}
 	return t.exec("DELETE FROM audit WHERE id <= (SELECT max(id) FROM audit) - ?", maxAudit)

@@ -68,7 +68,7 @@ func waiting(b *testing.B, alpha, beta *testHost, n int) {
 		for i := range n {
 			t.now++ // ids begin with the time: mail of one moment would stand in random order
 			d := Draft{From: "builder", To: []string{"reviewer@" + beta.Name()}, Subject: fmt.Sprint("report ", i), Body: benchBody}
-			if _, err := alpha.Host.send(t, d); err != nil {
+			if _, err := alpha.Host.queueMessage(t, d); err != nil {
 				return err
 			}
 		}
@@ -77,10 +77,10 @@ func waiting(b *testing.B, alpha, beta *testHost, n int) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	alpha.w.pass(time.Duration(n) * time.Millisecond)
+	alpha.w.advance(time.Duration(n) * time.Millisecond)
 }
 
-func roomy(l *relay.Limits) {
+func generousLimits(l *relay.Limits) {
 	l.MaxQueueItems, l.MaxSenderItems, l.MaxOwnerItems = 1e6, 1e6, 1e6
 	l.MaxQueueBytes, l.MaxSenderBytes, l.MaxOwnerBytes = 1<<40, 1<<40, 1<<40
 }
@@ -103,7 +103,7 @@ func BenchmarkHostPush(b *testing.B) {
 		b.Run(v.name, func(b *testing.B) {
 			for range b.N {
 				b.StopTimer()
-				w := newWorld(b, roomy, func(l *relay.Limits) { l.MaxBatch = v.batch })
+				w := newWorld(b, generousLimits, func(l *relay.Limits) { l.MaxBatch = v.batch })
 				alpha, beta := w.host("alpha"), w.host("beta")
 				pair(alpha, beta, false)
 				beta.tick()
@@ -132,7 +132,7 @@ func BenchmarkHostDrain(b *testing.B) {
 		b.Run(v.name, func(b *testing.B) {
 			for range b.N {
 				b.StopTimer()
-				w := newWorld(b, roomy)
+				w := newWorld(b, generousLimits)
 				alpha, beta := w.host("alpha"), w.host("beta")
 				pair(alpha, beta, false)
 				beta.tick()
@@ -140,16 +140,16 @@ func BenchmarkHostDrain(b *testing.B) {
 				waiting(b, alpha, beta, v.rows)
 				alpha.lanFailedTwice()
 				untilDone(alpha)
-				beta.group = v.group
+				beta.itemsPerTx = v.group
 				acks, calls := 0, w.relay.listen(nil)
-				beta.at = func(point string) {
+				beta.crashPoint = func(point string) {
 					if point == "receive:acked" {
 						acks++
 					}
 				}
 				b.StartTimer()
 				for beta.inbox() < v.rows {
-					if _, _, err := beta.relay.relayPass(context.Background(), nil, nil, true); err != nil {
+					if _, _, err := beta.relay.runPass(context.Background(), nil, nil, true); err != nil {
 						b.Fatal(err)
 					}
 				}
@@ -180,17 +180,17 @@ func BenchmarkHostRow(b *testing.B) {
 			b.ResetTimer()
 			before := processorTime()
 			for b.Loop() {
-				w.pass(time.Millisecond)
+				w.advance(time.Millisecond)
 				alpha.send(beta, "one more")
 				err := alpha.db.write(context.Background(), func(t *tx) error {
-					rows, _, err := due(t)
+					rows, _, err := dueMail(t)
 					if err == nil && len(rows) != 1 {
 						return fmt.Errorf("got %d rows due; want 1", len(rows))
 					}
 					if err != nil {
 						return err
 					}
-					return postpone(t, rows[0], errLANOff)
+					return postponeMail(t, rows[0], errLANOff)
 				})
 				if err != nil {
 					b.Fatal(err)
@@ -237,10 +237,10 @@ func BenchmarkHostMemory(b *testing.B) {
 	}
 	for _, depth := range []int{1000, many} {
 		b.Run(fmt.Sprintf("queue%d", depth), func(b *testing.B) {
-			most := int64(0)
+			limit := int64(0)
 			for range b.N {
 				b.StopTimer()
-				w := newWorld(b, roomy)
+				w := newWorld(b, generousLimits)
 				w.now.Store(time.Now().UnixMilli()) // the process has a clock of its own
 				alpha, beta := w.host("alpha"), w.host("beta")
 				pair(alpha, beta, false)
@@ -260,7 +260,7 @@ func BenchmarkHostMemory(b *testing.B) {
 				go func() { done <- cmd.Wait() }()
 				err := error(nil)
 				for running := true; running; {
-					most = max(most, peakMemory(cmd.Process.Pid))
+					limit = max(limit, peakMemory(cmd.Process.Pid))
 					select {
 					case err = <-done:
 						running = false
@@ -275,7 +275,7 @@ func BenchmarkHostMemory(b *testing.B) {
 					b.Fatalf("got %d messages; want %d\n%s", n, depth, out.String())
 				}
 			}
-			b.ReportMetric(float64(most)/(1<<20), "MiB-peak")
+			b.ReportMetric(float64(limit)/(1<<20), "MiB-peak")
 		})
 	}
 }

@@ -39,15 +39,15 @@ type relayTask struct {
 	At, By   string
 }
 
-// armed is a store, and a handler over it, with the point built in. One host
+// crashTrigger is a store, and a handler over it, with the point built in. One host
 // calls at a time.
-type armed struct {
+type crashTrigger struct {
 	store.Store
 	relayTask
 	call atomic.Pointer[string] // in progress
 }
 
-func (a *armed) Update(ctx context.Context, fn func(store.Tx) error) error {
+func (a *crashTrigger) Update(ctx context.Context, fn func(store.Tx) error) error {
 	call := *a.call.Load()
 	err := a.Store.Update(ctx, func(tx store.Tx) error {
 		err := fn(tx)
@@ -62,7 +62,7 @@ func (a *armed) Update(ctx context.Context, fn func(store.Tx) error) error {
 	return err
 }
 
-func (a *armed) over(next http.Handler) http.Handler {
+func (a *crashTrigger) over(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(out http.ResponseWriter, in *http.Request) {
 		call := ""
 		if a.By == in.Header.Get(wire.HeaderKey) {
@@ -91,7 +91,7 @@ func (c relayTask) run() error {
 		return err
 	}
 	none := ""
-	a := &armed{Store: st, relayTask: c}
+	a := &crashTrigger{Store: st, relayTask: c}
 	a.call.Store(&none)
 	r, err := relay.New(ctx, relay.Options{Store: a, Key: key, Version: "test", Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, Now: now})
 	if err != nil {
@@ -109,10 +109,10 @@ func (c relayTask) run() error {
 	return http.Serve(l, a.over(server.New(server.Options{Relay: r}).Handler()))
 }
 
-// killedAt puts a child in the relay's place while during runs; it must have
+// killAt puts a child in the relay's place while during runs; it must have
 // been killed at the point. Then the relay runs in this process again, so that
 // it can be looked into.
-func (r *testRelay) killedAt(point string, by *testHost, during func()) {
+func (r *testRelay) killAt(point string, by *testHost, during func()) {
 	r.w.t.Helper()
 	r.stop()
 	task := childTask{Do: "relay", Relayed: relayTask{Dir: r.dir, Key: r.key.Seed(), Now: r.w.now.Load(), At: point, By: by.Key().String()}}
@@ -155,7 +155,7 @@ func (r *testRelay) epoch() (epoch string) {
 	return epoch
 }
 
-func TestF1_CrashOfTheRelayAtEachBoundary(t *testing.T) {
+func TestCrashOfTheRelayAtEachBoundary(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -165,33 +165,33 @@ func TestF1_CrashOfTheRelayAtEachBoundary(t *testing.T) {
 	m1 := alpha.send(beta, "m1")
 	alpha.lanFailedTwice()
 
-	w.relay.killedAt("push:committing", alpha, func() { same(t, "(a) accepted", alpha.relayOnly().Accepted, 0) })
+	w.relay.killAt("push:committing", alpha, func() { same(t, "(a) accepted", alpha.relayPassOnly().Accepted, 0) })
 	same(t, "(a) at the relay", w.relay.queued(beta), 0)
 	same(t, "(a) outbox", alpha.outbox(), 1)
 
-	w.relay.killedAt("push:committed", alpha, func() { same(t, "(b) accepted", alpha.relayOnly().Accepted, 0) })
+	w.relay.killAt("push:committed", alpha, func() { same(t, "(b) accepted", alpha.relayPassOnly().Accepted, 0) })
 	same(t, "(b) at the relay", w.relay.queued(beta), 1)
 	same(t, "(b) outbox", alpha.outbox(), 1)
 	item := w.relay.held(beta)[0]
 
-	w.pass(time.Minute)
-	w.relay.killedAt("pull:answering", beta, func() {
-		same(t, "(c) accepted", alpha.relayOnly().Accepted, 1)
-		same(t, "(c) seq", ask[int64](alpha, "SELECT seq FROM relay_sent WHERE msg = ?", m1), item.Seq)
-		same(t, "(c) time", ask[int64](alpha, "SELECT accepted_at FROM relay_sent WHERE msg = ?", m1), item.AcceptedAt.UnixMilli())
-		same(t, "(c) epoch", ask[string](alpha, "SELECT epoch FROM relay_sent WHERE msg = ?", m1), epoch)
+	w.advance(time.Minute)
+	w.relay.killAt("pull:answering", beta, func() {
+		same(t, "(c) accepted", alpha.relayPassOnly().Accepted, 1)
+		same(t, "(c) seq", queryValue[int64](alpha, "SELECT seq FROM relay_sent WHERE msg = ?", m1), item.Seq)
+		same(t, "(c) time", queryValue[int64](alpha, "SELECT accepted_at FROM relay_sent WHERE msg = ?", m1), item.AcceptedAt.UnixMilli())
+		same(t, "(c) epoch", queryValue[string](alpha, "SELECT epoch FROM relay_sent WHERE msg = ?", m1), epoch)
 		same(t, "(c) outbox", alpha.outbox(), 0)
 		same(t, "(c) received", beta.tick().Relay.Received, 0)
 	})
 	same(t, "(c) inbox", beta.inbox(), 0)
 	same(t, "(c) at the relay", w.relay.queued(beta), 1)
 
-	w.relay.killedAt("ack:committing", beta, func() { same(t, "(d) received", beta.tick().Relay.Received, 1) })
+	w.relay.killAt("ack:committing", beta, func() { same(t, "(d) received", beta.tick().Relay.Received, 1) })
 	same(t, "(d) at the relay", w.relay.queued(beta), 1)
 	same(t, "(d) acked", w.relay.ackedBy(beta), 0)
 	same(t, "(d) inbox", beta.inbox(), 1)
 
-	w.relay.killedAt("ack:committed", beta, func() { same(t, "(e) received", beta.tick().Relay.Received, 0) })
+	w.relay.killAt("ack:committed", beta, func() { same(t, "(e) received", beta.tick().Relay.Received, 0) })
 	same(t, "(e) at the relay", w.relay.queued(beta), 0)
 	same(t, "(e) acked", w.relay.ackedBy(beta), item.Seq)
 	same(t, "(e) not noted yet", beta.relayRow().acked, 0)
@@ -201,9 +201,9 @@ func TestF1_CrashOfTheRelayAtEachBoundary(t *testing.T) {
 	same(t, "(f) inbox", beta.inbox(), 1)
 	m2 := alpha.send(beta, "m2")
 	alpha.lanFailedTwice()
-	same(t, "(f) accepted", alpha.relayOnly().Accepted, 1)
+	same(t, "(f) accepted", alpha.relayPassOnly().Accepted, 1)
 	same(t, "(f) m2 received", beta.tick().Relay.Received, 1)
-	if seq := ask[int64](alpha, "SELECT seq FROM relay_sent WHERE msg = ?", m2); seq <= item.Seq {
+	if seq := queryValue[int64](alpha, "SELECT seq FROM relay_sent WHERE msg = ?", m2); seq <= item.Seq {
 		t.Errorf("(f) seq of m2: got %d; want it above %d", seq, item.Seq)
 	}
 	same(t, "(f) inbox with m2", beta.inbox(), 2)

@@ -70,13 +70,13 @@ func (c childTask) run() error {
 	if err != nil {
 		return err
 	}
-	h.at = func(point string) {
+	h.crashPoint = func(point string) {
 		if point == c.At {
 			die()
 		}
 	}
 	if c.Group > 0 {
-		h.group = c.Group
+		h.itemsPerTx = c.Group
 	}
 	var out any
 	if c.Do == "rotate" {
@@ -92,12 +92,12 @@ func (c childTask) run() error {
 func (h *testHost) child(c childTask, out any) {
 	h.w.t.Helper()
 	c.Home, c.Relay, c.Now = h.opts.Home, h.opts.RelayURL, h.opts.Now().UnixMilli()
-	port := h.lan.lanPort
+	port := h.lan.port
 	noError(h.w.t, h.Close())
 	defer func() {
 		h.w.t.Helper()
 		h.Host = must(Open(context.Background(), h.opts))
-		h.lan.lanPort = port
+		h.lan.port = port
 		noError(h.w.t, h.db.check(context.Background()))
 	}()
 	cmd := exec.Command(os.Args[0])
@@ -117,8 +117,8 @@ func (h *testHost) child(c childTask, out any) {
 	}
 }
 
-// killedAt ticks in a child that is killed at a point.
-func (h *testHost) killedAt(point string) {
+// killAt ticks in a child that is killed at a point.
+func (h *testHost) killAt(point string) {
 	h.w.t.Helper()
 	h.child(childTask{Do: "tick", At: point, Group: 1}, nil)
 }
@@ -154,7 +154,7 @@ func (r *testRelay) ackedBy(h *testHost) (through int64) {
 
 // One message: its delivery and the position are one transaction, so that
 // boundary (d) is in the next test.
-func TestF2_CrashOfHostsAtEachBoundary(t *testing.T) {
+func TestCrashOfHostsAtEachBoundary(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -162,15 +162,15 @@ func TestF2_CrashOfHostsAtEachBoundary(t *testing.T) {
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 
-	alpha.killedAt("push:stored")
-	hash := ask[string](alpha, "SELECT hash FROM wires WHERE msg = ?", msg)
+	alpha.killAt("push:stored")
+	hash := queryValue[string](alpha, "SELECT hash FROM wires WHERE msg = ?", msg)
 	same(t, "(a) outbox", alpha.outbox(), 1)
-	same(t, "(a) hash stored", hash, wire.HashHex(ask[[]byte](alpha, "SELECT wire FROM wires WHERE msg = ?", msg)))
+	same(t, "(a) hash stored", hash, wire.HashHex(queryValue[[]byte](alpha, "SELECT wire FROM wires WHERE msg = ?", msg)))
 	same(t, "(a) at the relay", w.relay.queued(beta), 0)
 
-	alpha.killedAt("push:answered")
+	alpha.killAt("push:answered")
 	same(t, "(b) outbox", alpha.outbox(), 1)
-	same(t, "(b) relay_sent", ask[int64](alpha, "SELECT count(*) FROM relay_sent"), 0)
+	same(t, "(b) relay_sent", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent"), 0)
 	same(t, "(b) at the relay", w.relay.queued(beta), 1)
 	item := w.relay.held(beta)[0]
 	same(t, "(b) hash at the relay", hex.EncodeToString(item.Hash[:]), hash)
@@ -178,15 +178,15 @@ func TestF2_CrashOfHostsAtEachBoundary(t *testing.T) {
 	same(t, "(c) accepted", alpha.restarted().Relay.Accepted, 1)
 	same(t, "(c) outbox", alpha.outbox(), 0)
 	same(t, "(c) state", alpha.sentState(msg), "relay-accepted")
-	same(t, "(c) seq", ask[int64](alpha, "SELECT seq FROM relay_sent WHERE msg = ?", msg), item.Seq)
+	same(t, "(c) seq", queryValue[int64](alpha, "SELECT seq FROM relay_sent WHERE msg = ?", msg), item.Seq)
 	same(t, "(c) at the relay", w.relay.queued(beta), 1)
 
-	beta.killedAt("receive:checkpointed")
+	beta.killAt("receive:checkpointed")
 	same(t, "(e) inbox", beta.inbox(), 1)
 	same(t, "(e) position", beta.relayRow().position, item.Seq)
 	same(t, "(e) at the relay", w.relay.queued(beta), 1)
 
-	beta.killedAt("receive:acked")
+	beta.killAt("receive:acked")
 	same(t, "(f) at the relay", w.relay.queued(beta), 0)
 	same(t, "(f) acked", w.relay.ackedBy(beta), item.Seq)
 
@@ -198,14 +198,14 @@ func TestF2_CrashOfHostsAtEachBoundary(t *testing.T) {
 	same(t, "(h) receipts applied", r.Relay.Receipts, 1)
 	same(t, "(h) state", alpha.sentState(msg), "settled")
 	same(t, "(h) unconfirmed", r.Unconfirmed, 0)
-	same(t, "(h) bytes kept", ask[int64](alpha, "SELECT count(*) FROM wires"), 0)
+	same(t, "(h) bytes kept", queryValue[int64](alpha, "SELECT count(*) FROM wires"), 0)
 	same(t, "alerts", len(alpha.alerts("builder")), 0)
-	same(t, "in quarantine", ask[int64](beta, "SELECT count(*) FROM quarantine"), 0)
+	same(t, "in quarantine", queryValue[int64](beta, "SELECT count(*) FROM quarantine"), 0)
 }
 
 // Two messages, each received in a transaction of its own: between them there
 // is a delivery whose checkpoint is not written.
-func TestF2_CrashBetweenDeliveryAndCheckpoint(t *testing.T) {
+func TestCrashBetweenDeliveryAndCheckpoint(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -217,18 +217,18 @@ func TestF2_CrashBetweenDeliveryAndCheckpoint(t *testing.T) {
 	same(t, "at the relay", len(items), 2)
 
 	for _, again := range []string{"once", "again"} {
-		beta.killedAt("receive:delivered")
+		beta.killAt("receive:delivered")
 		same(t, "(d) inbox, "+again, beta.inbox(), 1)
 		same(t, "(d) position, "+again, beta.relayRow().position, 0)
 		same(t, "(d) at the relay, "+again, w.relay.queued(beta), 2)
 	}
 
-	beta.killedAt("receive:checkpointed")
+	beta.killAt("receive:checkpointed")
 	same(t, "(e) inbox", beta.inbox(), 2)
 	same(t, "(e) position", beta.relayRow().position, items[1].Seq)
 	same(t, "(e) at the relay", w.relay.queued(beta), 2)
 
-	beta.killedAt("receive:acked")
+	beta.killAt("receive:acked")
 	same(t, "(f) at the relay", w.relay.queued(beta), 0)
 	same(t, "(f) acked", w.relay.ackedBy(beta), items[1].Seq)
 
@@ -244,7 +244,7 @@ func TestF2_CrashBetweenDeliveryAndCheckpoint(t *testing.T) {
 
 // A receipt is pushed as mail is: a crash on either side of the push sends the
 // same one again, and the sender applies it once.
-func TestF2_CrashWhileReceiptsAreSent(t *testing.T) {
+func TestCrashWhileReceiptsAreSent(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -254,21 +254,21 @@ func TestF2_CrashWhileReceiptsAreSent(t *testing.T) {
 	alpha.restarted()
 	same(t, "received", beta.restarted().Relay.Received, 1)
 
-	owed := func() int64 { return ask[int64](beta, "SELECT count(*) FROM receipts_out") }
-	beta.killedAt("push:stored")
-	same(t, "owed before the push", owed(), 1)
+	pending := func() int64 { return queryValue[int64](beta, "SELECT count(*) FROM receipts_out") }
+	beta.killAt("push:stored")
+	same(t, "owed before the push", pending(), 1)
 	same(t, "at the relay before the push", w.relay.queued(alpha), 0)
-	beta.killedAt("push:answered")
-	same(t, "owed after the answer", owed(), 1)
+	beta.killAt("push:answered")
+	same(t, "owed after the answer", pending(), 1)
 	same(t, "at the relay after the answer", w.relay.queued(alpha), 1)
 	same(t, "sent by the next start", beta.restarted().Relay.ReceiptsSent, 1)
-	same(t, "owed after it", owed(), 0)
+	same(t, "owed after it", pending(), 0)
 	same(t, "at the relay after it", w.relay.queued(alpha), 1)
 
-	alpha.killedAt("receive:checkpointed")
+	alpha.killAt("receive:checkpointed")
 	same(t, "state", alpha.sentState(msg), "settled")
 	same(t, "receipts in the next start", alpha.restarted().Relay.Receipts, 0)
-	same(t, "confirmations", ask[int64](alpha, "SELECT count(*) FROM confirmations"), 1)
+	same(t, "confirmations", queryValue[int64](alpha, "SELECT count(*) FROM confirmations"), 1)
 	same(t, "at the relay at the end", w.relay.queued(alpha), 0)
 }
 
@@ -282,7 +282,7 @@ func TestCrashWhileKeysRotate(t *testing.T) {
 	beta.tick()
 	beta.send(alpha, "for the key of before")
 	beta.lanFailedTwice()
-	same(t, "accepted", beta.relayOnly().Accepted, 1)
+	same(t, "accepted", beta.relayPassOnly().Accepted, 1)
 	first := alpha.Key()
 
 	alpha.child(childTask{Do: "rotate", At: "rotate:staged"}, nil)
@@ -298,12 +298,12 @@ func TestCrashWhileKeysRotate(t *testing.T) {
 	if last == staged {
 		t.Error("key after the crash: got the one of before; want the new one")
 	}
-	same(t, "rotations", ask[int64](alpha, "SELECT count(*) FROM rotations"), 2)
-	same(t, "peers to tell", ask[int64](alpha, "SELECT count(*) FROM rotation_peers"), 2)
+	same(t, "rotations", queryValue[int64](alpha, "SELECT count(*) FROM rotations"), 2)
+	same(t, "peers to tell", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 2)
 
 	same(t, "received", alpha.restarted().Relay.Received, 1)
 	same(t, "received again", alpha.restarted().Relay.Received, 0)
-	same(t, "in quarantine", ask[int64](alpha, "SELECT count(*) FROM quarantine"), 0)
+	same(t, "in quarantine", queryValue[int64](alpha, "SELECT count(*) FROM quarantine"), 0)
 	for key, live := range map[wire.PublicKey]bool{first: false, staged: false, last: true} {
 		noError(t, w.relay.store.View(context.Background(), func(v store.Reader) error {
 			e, err := v.Enrolment(key)

@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	tickEvery  = 2 * time.Second
-	lookEvery  = 100 * time.Millisecond // for what another process has written
-	pushGap    = 600 * time.Millisecond // between pushes of what is new: a relay takes 120 a minute
-	pollPause  = 2 * time.Second        // after a long poll that failed
-	maxPollGap = 25 * time.Second
+	tickInterval        = 2 * time.Second
+	changeCheckInterval = 100 * time.Millisecond // for what another process has written
+	pushGap             = 600 * time.Millisecond // between pushes of what is new: a relay takes 120 a minute
+	pollPause           = 2 * time.Second        // after a long poll that failed
+	maxPollGap          = 25 * time.Second
 )
 
 // DaemonOptions says how a daemon runs.
@@ -37,7 +37,7 @@ type DaemonOptions struct {
 // then, ErrDaemonRuns if another daemon has this home, and an error as soon as the disk
 // fails a sync of host.db. Close the Host then: the next Open recovers the file.
 func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
-	lock, err := h.lock()
+	lock, err := h.lockDaemon()
 	if err != nil {
 		return err
 	}
@@ -55,11 +55,11 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 			return fmt.Errorf("listen on the LAN: %w: stop any other daemon, or change --lan-port or --lan-bind", err)
 		}
 		addr = l.Addr().String()
-		h.lan.listensAt(l.Addr())
+		h.lan.setListenAddr(l.Addr())
 		srv := lan.NewServer(lan.Options{Node: h, Version: h.opts.Version, Now: h.now})
 		g.Go(func() error { return srv.Serve(ctx, l) })
 	}
-	if err := h.lan.noteLANAddr(ctx, addr); err != nil {
+	if err := h.lan.saveListenAddr(ctx, addr); err != nil {
 		h.log.Warn("cannot save the LAN address: agentmbx pair and join may use the wrong port", "err", err)
 	}
 	if o.Ready != nil {
@@ -75,7 +75,7 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 // Once does what is due now and returns: for scripts, and for hosts that are
 // not always on. It receives until the relay's queue is empty.
 func (h *Host) Once(ctx context.Context) (total Report, err error) {
-	lock, err := h.lock()
+	lock, err := h.lockDaemon()
 	if err != nil {
 		return Report{}, err
 	}
@@ -88,7 +88,7 @@ func (h *Host) Once(ctx context.Context) (total Report, err error) {
 			return total, err
 		}
 		total = total.plus(r)
-		if r.Relay.Received > 0 || r.More && r.news() {
+		if r.Relay.Received > 0 || r.More && r.madeProgress() {
 			continue
 		}
 		// The tick may have queued mail or receipts again, and the next run may be hours away.
@@ -120,18 +120,18 @@ func (h *Host) SwitchLANOff() { h.lan.switchOff() }
 
 func (lt *lanTransport) switchOff() {
 	lt.mu.Lock()
-	lt.lanOff = true
+	lt.off = true
 	lt.mu.Unlock()
 }
 
-func (lt *lanTransport) listensAt(addr net.Addr) {
+func (lt *lanTransport) setListenAddr(addr net.Addr) {
 	_, port, err := net.SplitHostPort(addr.String())
 	n, convErr := strconv.Atoi(port)
 	if err != nil || convErr != nil {
 		return
 	}
 	lt.mu.Lock()
-	lt.lanPort = n
+	lt.port = n
 	lt.mu.Unlock()
 }
 
@@ -141,37 +141,37 @@ func (lt *lanTransport) listensAt(addr net.Addr) {
 func (h *Host) tickLoop(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	look := time.NewTicker(lookEvery)
-	defer look.Stop()
+	checkTicker := time.NewTicker(changeCheckInterval)
+	defer checkTicker.Stop()
 	changes, err := h.db.changes()
 	if err != nil {
 		return err
 	}
-	news := false
+	changed := false
 	var pushed time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-timer.C:
-		case <-h.woken:
-			news = true
-		case <-look.C:
+		case <-h.tickRequests:
+			changed = true
+		case <-checkTicker.C:
 			n, err := h.db.changes()
 			if err != nil || n == changes { // what is wrong with the database a tick will say
 				continue
 			}
-			changes, news = n, true
+			changes, changed = n, true
 		}
-		if wait := pushGap - time.Since(pushed); news && wait > 0 {
+		if wait := pushGap - time.Since(pushed); changed && wait > 0 {
 			timer.Reset(wait)
 			continue
 		}
-		if news {
-			h.relay.staleSession()
-			news = false
+		if changed {
+			h.relay.markSessionStale()
+			changed = false
 		}
-		report, err := h.tick(ctx, h.relay.polls())
+		report, err := h.runTick(ctx, h.relay.usesLongPoll())
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -181,23 +181,23 @@ func (h *Host) tickLoop(ctx context.Context) error {
 		if err != nil {
 			h.log.Error("mail processing failed; will retry", "err", err)
 		}
-		if err == nil && (report.More && report.news() || report.Relay.Received > 0) { // receipts are owed for what was received
+		if err == nil && (report.More && report.madeProgress() || report.Relay.Received > 0) { // receipts are owed for what was received
 			timer.Reset(0)
 		} else {
-			timer.Reset(tickEvery)
+			timer.Reset(tickInterval)
 		}
 	}
 }
 
-// news reports whether a tick has moved anything: a relay that says for ever
+// madeProgress reports whether a tick has moved anything: a relay that says for ever
 // that there is more is asked no more often than others.
-func (r Report) news() bool {
+func (r Report) madeProgress() bool {
 	return r.Relay.Received+r.Relay.Receipts+r.Relay.Notices+r.Relay.Accepted+r.Relay.ReceiptsSent+
 		r.LAN.Sent+r.LAN.Rejected+r.Receipts.Sent > 0
 }
 
-// staleSession makes the next tick look at the relay anew.
-func (rt *relayTransport) staleSession() {
+// markSessionStale makes the next tick look at the relay anew.
+func (rt *relayTransport) markSessionStale() {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	if rt.session != nil {
@@ -207,47 +207,47 @@ func (rt *relayTransport) staleSession() {
 	}
 }
 
-// polls reports whether the long poll takes in what the relay has.
-func (rt *relayTransport) polls() bool {
-	s := rt.sessionNow()
+// usesLongPoll reports whether the long poll takes in what the relay has.
+func (rt *relayTransport) usesLongPoll() bool {
+	s := rt.currentSession()
 	return s != nil && !s.v1 && s.limits.MaxWaitS > 0
 }
 
 // pollLoop waits at the relay, so that mail arrives when it is there.
 func (rt *relayTransport) pollLoop(ctx context.Context) error {
 	for ctx.Err() == nil {
-		if !rt.polls() {
-			_ = backoff.Sleep(ctx, lookEvery)
+		if !rt.usesLongPoll() {
+			_ = backoff.Sleep(ctx, changeCheckInterval)
 			continue
 		}
-		s := rt.sessionNow()
+		s := rt.currentSession()
 		if s == nil {
 			continue
 		}
 		var report RelayReport
 		started := rt.now()
-		_, err := s.receive(ctx, min(time.Duration(s.limits.MaxWaitS)*time.Second, maxPollGap), &report)
+		_, err := s.receiveMail(ctx, min(time.Duration(s.limits.MaxWaitS)*time.Second, maxPollGap), &report)
 		if report.Received+report.Duplicates+report.Receipts > 0 {
-			rt.wake() // receipts are owed
+			rt.requestTick() // receipts are owed
 		}
-		var tr *trouble
+		var failure *relayError
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case errors.As(err, &tr):
+		case errors.As(err, &failure):
 			rt.dropSession(s)
-			if tr.state == relayOver {
-				rt.wake() // the next tick enrols again
+			if failure.state == relayOver {
+				rt.requestTick() // the next tick enrols again
 			}
-			if err := rt.noteState(ctx, s.url, tr.state, tr); err != nil && ctx.Err() == nil {
+			if err := rt.recordState(ctx, s.url, failure.state, failure); err != nil && ctx.Err() == nil {
 				rt.log.Error("cannot save the relay's state: agentmbx doctor may be out of date", "err", err)
 			}
 			_ = backoff.Sleep(ctx, pollPause)
 		case err != nil:
 			rt.log.Error("receiving mail failed; will retry", "err", err)
 			_ = backoff.Sleep(ctx, pollPause)
-		case rt.now().Sub(started) < lookEvery && report.Received == 0:
-			_ = backoff.Sleep(ctx, lookEvery) // a relay that answers an empty queue at once
+		case rt.now().Sub(started) < changeCheckInterval && report.Received == 0:
+			_ = backoff.Sleep(ctx, changeCheckInterval) // a relay that answers an empty queue at once
 		}
 	}
 	return nil
@@ -264,28 +264,28 @@ func (rt *relayTransport) dropSession(s *session) {
 
 func (lt *lanTransport) probeLoop(ctx context.Context) error {
 	for ctx.Err() == nil {
-		_ = backoff.Sleep(ctx, probeAfter)
+		_ = backoff.Sleep(ctx, probeInterval)
 		if ctx.Err() != nil {
 			return nil
 		}
-		if err := lt.probe(ctx); err != nil && ctx.Err() == nil {
+		if err := lt.probePeers(ctx); err != nil && ctx.Err() == nil {
 			lt.log.Warn("checking peers on the LAN failed; will retry", "err", err)
 		}
 	}
 	return nil
 }
 
-// noteLANAddr remembers where this home's daemon serves the LAN, for the
+// saveListenAddr remembers where this home's daemon serves the LAN, for the
 // commands beside it.
-func (lt *lanTransport) noteLANAddr(ctx context.Context, addr string) error {
-	old, err := lt.lanAddr(ctx)
+func (lt *lanTransport) saveListenAddr(ctx context.Context, addr string) error {
+	old, err := lt.savedListenAddr(ctx)
 	if err != nil || old == addr {
 		return err
 	}
 	return lt.db.write(ctx, func(t *tx) error { return setFact(t, "lan_addr", addr) })
 }
 
-func (lt *lanTransport) lanAddr(ctx context.Context) (string, error) {
+func (lt *lanTransport) savedListenAddr(ctx context.Context) (string, error) {
 	return lookUp(ctx, lt.db, fact, "lan_addr")
 }
 

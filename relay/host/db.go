@@ -53,7 +53,7 @@ const readerConns = 2
 
 // conn is one connection. Statements are prepared once.
 type conn struct {
-	c     *sql.Conn
+	raw   *sql.Conn
 	stmts map[string]*sql.Stmt
 }
 
@@ -74,22 +74,22 @@ func openDB(ctx context.Context, home string, create bool, now func() time.Time)
 		return nil, err
 	}
 	d := &db{pool: pool, readers: sqlitefile.NewPool[*conn](readerConns), now: now}
-	if err := d.start(ctx, create); err != nil {
+	if err := d.openConns(ctx, create); err != nil {
 		return nil, errors.Join(err, d.close())
 	}
 	return d, nil
 }
 
-func (d *db) start(ctx context.Context, create bool) error {
+func (d *db) openConns(ctx context.Context, create bool) error {
 	err := d.migrate(ctx, create)
 	if err != nil {
-		return dbError(err)
+		return translateError(err)
 	}
-	if d.writer, err = d.connect(ctx); err != nil {
+	if d.writer, err = d.newConn(ctx); err != nil {
 		return err
 	}
 	for range readerConns {
-		c, err := d.connect(ctx)
+		c, err := d.newConn(ctx)
 		if err != nil {
 			return err
 		}
@@ -98,18 +98,18 @@ func (d *db) start(ctx context.Context, create bool) error {
 	return nil
 }
 
-func (d *db) connect(ctx context.Context) (*conn, error) {
+func (d *db) newConn(ctx context.Context) (*conn, error) {
 	c, err := d.pool.Conn(ctx)
 	if err != nil {
-		return nil, dbError(err)
+		return nil, translateError(err)
 	}
-	return &conn{c: c, stmts: map[string]*sql.Stmt{}}, nil
+	return &conn{raw: c, stmts: map[string]*sql.Stmt{}}, nil
 }
 
 // schemaOf is the version of the database's schema, 0 for an empty one. It
 // returns ErrForeignDB or ErrNewerDB for one that is not for us.
 func schemaOf(t *tx) (int, error) {
-	version, err := hostSchema.Version(context.Background(), t.c.c.QueryRowContext)
+	version, err := hostSchema.Version(context.Background(), t.conn.raw.QueryRowContext)
 	if err == nil && version > schemaVersion {
 		err = ErrNewerDB
 	}
@@ -166,7 +166,7 @@ func (d *db) write(ctx context.Context, fn func(t *tx) error) error {
 	}
 	d.writing.Lock()
 	defer d.writing.Unlock()
-	return dbError(d.pool.Guard.Explain(d.writer.in("BEGIN IMMEDIATE", d.now(), fn)))
+	return translateError(d.pool.Guard.Explain(d.writer.runTx("BEGIN IMMEDIATE", d.now(), fn)))
 }
 
 // read runs fn over one snapshot.
@@ -175,7 +175,7 @@ func (d *db) read(ctx context.Context, fn func(t *tx) error) error {
 	case <-d.readers.Ready():
 		c := d.readers.Take()
 		defer d.readers.Put(c)
-		return dbError(c.in("BEGIN", d.now(), fn))
+		return translateError(c.runTx("BEGIN", d.now(), fn))
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -190,28 +190,28 @@ func (d *db) changes() (n int64, err error) {
 	if err == nil {
 		err = st.QueryRow().Scan(&n)
 	}
-	return n, dbError(err)
+	return n, translateError(err)
 }
 
-func (c *conn) in(begin string, now time.Time, fn func(t *tx) error) (err error) {
+func (c *conn) runTx(begin string, now time.Time, fn func(t *tx) error) (err error) {
 	ctx := context.Background()
-	if _, err := c.c.ExecContext(ctx, begin); err != nil {
+	if _, err := c.raw.ExecContext(ctx, begin); err != nil {
 		return err
 	}
 	done := false
 	defer func() {
 		if !done { // fn failed, panicked, or the commit did: SQLite may have rolled back itself
-			_, _ = c.c.ExecContext(ctx, "ROLLBACK")
+			_, _ = c.raw.ExecContext(ctx, "ROLLBACK")
 		}
 	}()
-	t := &tx{c: c, now: now.UnixMilli()}
+	t := &tx{conn: c, now: now.UnixMilli()}
 	if err := fn(t); err != nil {
 		return err
 	}
 	if t.failed != nil {
 		return t.failed
 	}
-	if _, err := c.c.ExecContext(ctx, "COMMIT"); err != nil {
+	if _, err := c.raw.ExecContext(ctx, "COMMIT"); err != nil {
 		return err
 	}
 	done = true
@@ -223,14 +223,14 @@ func (c *conn) close() error {
 	for _, st := range c.stmts {
 		errs = append(errs, st.Close())
 	}
-	return errors.Join(append(errs, c.c.Close())...)
+	return errors.Join(append(errs, c.raw.Close())...)
 }
 
 func (c *conn) prepare(query string) (*sql.Stmt, error) {
 	if st := c.stmts[query]; st != nil {
 		return st, nil
 	}
-	st, err := c.c.PrepareContext(context.Background(), query)
+	st, err := c.raw.PrepareContext(context.Background(), query)
 	if err == nil {
 		c.stmts[query] = st
 	}
@@ -242,7 +242,7 @@ func (c *conn) prepare(query string) (*sql.Stmt, error) {
 // and what follows would commit alone. It is therefore safe to pass several
 // statements to cmp.Or or errors.Join.
 type tx struct {
-	c      *conn
+	conn   *conn
 	now    int64 // milliseconds
 	failed error
 }
@@ -252,8 +252,8 @@ func (t *tx) prepare(query string) (*sql.Stmt, error) {
 	if t.failed != nil {
 		return nil, t.failed
 	}
-	st, err := t.c.prepare(query)
-	return st, t.fail(err)
+	st, err := t.conn.prepare(query)
+	return st, t.recordError(err)
 }
 
 // exec runs a statement.
@@ -280,7 +280,7 @@ func (t *tx) execCount(query string, args ...any) (int64, error) {
 	}
 	r, err := st.Exec(args...)
 	if err != nil {
-		return 0, t.fail(err)
+		return 0, t.recordError(err)
 	}
 	return r.RowsAffected()
 }
@@ -295,7 +295,7 @@ func (t *tx) get(query string, args []any, dest ...any) (bool, error) {
 	if errors.Is(err, sql.ErrNoRows) {
 		return false, nil
 	}
-	return err == nil, t.fail(err)
+	return err == nil, t.recordError(err)
 }
 
 // each calls fn for every row of a query.
@@ -306,11 +306,11 @@ func (t *tx) each(query string, args []any, fn func(scan func(dest ...any) error
 	}
 	rows, err := st.Query(args...)
 	if err != nil {
-		return t.fail(err)
+		return t.recordError(err)
 	}
 	defer func() {
 		if err2 := errors.Join(rows.Err(), rows.Close()); err == nil && err2 != nil {
-			err = t.fail(err2)
+			err = t.recordError(err2)
 		}
 	}()
 	for rows.Next() {
@@ -417,8 +417,8 @@ func (d *db) writeIf(ctx context.Context, needed func(t *tx) (bool, error), fn f
 	return d.write(ctx, fn)
 }
 
-// fail remembers the first error.
-func (t *tx) fail(err error) error {
+// recordError remembers the first error.
+func (t *tx) recordError(err error) error {
 	t.failed = err
 	return err
 }
@@ -436,8 +436,8 @@ func (t *tx) savepoint(fn func() error) error {
 	}
 	failed := t.failed
 	t.failed = nil
-	if back := t.exec("ROLLBACK TO item"); back != nil {
-		t.failed = errors.Join(failed, back)
+	if rollback := t.exec("ROLLBACK TO item"); rollback != nil {
+		t.failed = errors.Join(failed, rollback)
 		return t.failed
 	}
 	return errors.Join(err, t.exec("RELEASE item"))
@@ -458,8 +458,8 @@ func (d *db) check(ctx context.Context) error {
 	})
 }
 
-// dbError puts what SQLite says into plain words.
-func dbError(err error) error {
+// translateError puts what SQLite says into plain words.
+func translateError(err error) error {
 	switch sqlitefile.Code(err) {
 	case sqlite3.SQLITE_CORRUPT:
 		return fmt.Errorf("%w: %w", ErrDamagedDB, err)

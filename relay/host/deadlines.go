@@ -54,25 +54,25 @@ func (rt *relayTransport) receiptsThrough(t *tx) (int64, error) {
 	return min(rt.drained.UnixMilli(), t.now), err
 }
 
-// deadlines resends or ends what has waited long enough. Most ticks write nothing.
-func (h *Host) deadlines(ctx context.Context, started int64, report *Report) error {
+// enforceDeadlines resends or ends what has waited long enough. Most ticks write nothing.
+func (h *Host) enforceDeadlines(ctx context.Context, started int64, report *Report) error {
 	var through int64
 	return h.db.writeIf(ctx, func(t *tx) (_ bool, err error) {
 		if through, err = h.relay.receiptsThrough(t); err != nil {
 			return false, err
 		}
-		return anythingOver(t, through)
+		return anyDeadlinePassed(t, through)
 	}, func(t *tx) (err error) {
-		if err := errors.Join(backToNow(t), resendDue(t, through), resendHandedOver(t, through)); err != nil {
+		if err := errors.Join(resetFutureTimes(t), resendDue(t, through), resendHandedOver(t, through)); err != nil {
 			return err
 		}
-		if report.Unconfirmed, err = h.sweepDeadlines(t, through); err != nil {
+		if report.Unconfirmed, err = h.expireUnconfirmed(t, through); err != nil {
 			return err
 		}
-		if report.GivenUp, err = h.giveUp(t, started); err != nil {
+		if report.GivenUp, err = h.expireOutbox(t, started); err != nil {
 			return err
 		}
-		return errors.Join(h.checkNamesDue(t, through), expireReceipts(t, started), dropTokens(t))
+		return errors.Join(h.checkNamesDue(t, through), expireReceipts(t, started), deleteExpiredTokens(t))
 	})
 }
 
@@ -92,7 +92,7 @@ var futureRows = []struct {
 	{"relay_sent", "state IN ('relay-accepted', 'repush') AND deadline > ?1 + ?2", "deadline = ?1 + min(deadline - accepted_at, ?2)", maxDeadline},
 }
 
-func backToNow(t *tx) error {
+func resetFutureTimes(t *tx) error {
 	for _, f := range futureRows {
 		if err := t.exec("UPDATE "+f.table+" SET "+f.set+" WHERE "+f.where, t.now, f.ahead.Milliseconds()); err != nil {
 			return err
@@ -101,7 +101,7 @@ func backToNow(t *tx) error {
 	return nil
 }
 
-func anythingOver(t *tx, through int64) (bool, error) {
+func anyDeadlinePassed(t *tx, through int64) (bool, error) {
 	for _, q := range []struct {
 		from string
 		at   int64

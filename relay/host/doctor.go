@@ -45,30 +45,30 @@ type Diagnosis struct {
 // It reads what is stored there and calls nobody: of the relay it tells how the
 // last pass went. It changes nothing.
 func Doctor(ctx context.Context, o Options) Diagnosis {
-	return newExaminer(o).examine(ctx)
+	return newChecker(o).run(ctx)
 }
 
-// examiner collects the checks of one home.
-type examiner struct {
-	o        Options
+// checker collects the checks of one home.
+type checker struct {
+	opts     Options
 	now      time.Time
 	free     func(dir string) (int64, error) // bytes
 	writable func(path string) error
 
-	config  Config
-	keys    *keyring
-	running bool // a daemon
-	lockBad bool // whether one runs can't be told
+	config        Config
+	keys          *keyring
+	daemonRunning bool // a daemon
+	lockUnknown   bool // whether one runs can't be told
 
 	badAccount bool // the sign-in or the cloud key can't be used
 	checks     []Check
 }
 
-func newExaminer(o Options) *examiner {
-	return &examiner{o: o, now: o.clock()(), free: safefile.Free, writable: mayWrite}
+func newChecker(o Options) *checker {
+	return &checker{opts: o, now: o.nowFunc()(), free: safefile.Free, writable: writeAccess}
 }
 
-func (e *examiner) examine(ctx context.Context) Diagnosis {
+func (e *checker) run(ctx context.Context) Diagnosis {
 	if e.checkHome() {
 		e.checkConfig()
 		e.checkKeys()
@@ -77,7 +77,7 @@ func (e *examiner) examine(ctx context.Context) Diagnosis {
 		e.checkLock()
 		e.checkDatabase(ctx)
 	}
-	d := Diagnosis{Home: e.o.Home, Host: e.config.Host, Checks: e.checks, Healthy: true}
+	d := Diagnosis{Home: e.opts.Home, Host: e.config.Host, Checks: e.checks, Healthy: true}
 	if e.keys != nil {
 		d.Fingerprint, d.Key = e.keys.key.Public().Fingerprint(), e.keys.key.Public().String()
 	}
@@ -88,9 +88,9 @@ func (e *examiner) examine(ctx context.Context) Diagnosis {
 }
 
 // checkContents looks at what is stored.
-func (e *examiner) checkContents(t *tx) error {
+func (e *checker) checkContents(t *tx) error {
 	for _, check := range []func(*tx) error{
-		e.checkClock, e.checkDaemon, e.checkRelay, e.checkSession, e.checkHeld, e.checkQuarantine,
+		e.checkClock, e.checkDaemon, e.checkRelay, e.checkSession, e.checkRelayedMail, e.checkQuarantine,
 		e.checkRotations, e.checkPeers, e.checkTokens, e.checkOutbox, e.checkReceipts, e.checkStuck,
 	} {
 		if err := check(t); err != nil {
@@ -100,17 +100,17 @@ func (e *examiner) checkContents(t *tx) error {
 	return nil
 }
 
-func (e *examiner) ok(name, text string)        { e.add(LevelOK, name, text, "") }
-func (e *examiner) info(name, text, fix string) { e.add(LevelInfo, name, text, fix) }
-func (e *examiner) warn(name, text, fix string) { e.add(LevelWarn, name, text, fix) }
-func (e *examiner) fail(name, text, fix string) { e.add(LevelFail, name, text, fix) }
+func (e *checker) ok(name, text string)        { e.add(LevelOK, name, text, "") }
+func (e *checker) info(name, text, fix string) { e.add(LevelInfo, name, text, fix) }
+func (e *checker) warn(name, text, fix string) { e.add(LevelWarn, name, text, fix) }
+func (e *checker) fail(name, text, fix string) { e.add(LevelFail, name, text, fix) }
 
-func (e *examiner) add(level Level, name, text, fix string) {
+func (e *checker) add(level Level, name, text, fix string) {
 	e.checks = append(e.checks, Check{level, name, display.Line(text), display.Line(fix)})
 }
 
-// failed adds the check of an error. Ours say what is wrong, then what to do.
-func (e *examiner) failed(name string, err error, otherwise string) {
+// failWithError adds the check of an error. Ours say what is wrong, then what to do.
+func (e *checker) failWithError(name string, err error, otherwise string) {
 	text, fix, ok := strings.Cut(oneLine(err), ": ")
 	if !ok {
 		fix = otherwise
@@ -153,10 +153,10 @@ func (d Diagnosis) String() string {
 }
 
 // at is a stored time.
-func (e *examiner) at(ms int64) time.Time { return time.UnixMilli(ms) }
+func (e *checker) at(ms int64) time.Time { return time.UnixMilli(ms) }
 
-// ago says how long something is past.
-func (e *examiner) ago(ms int64) string {
+// timeAgo says how long something is past.
+func (e *checker) timeAgo(ms int64) string {
 	switch d := e.now.Sub(e.at(ms)); {
 	case d < -time.Minute:
 		return display.Approx(-d) + " in the future"
@@ -167,16 +167,16 @@ func (e *examiner) ago(ms int64) string {
 	}
 }
 
-// lasts says for how long something has been so.
-func (e *examiner) lasts(ms int64) string {
+// forDuration says for how long something has been so.
+func (e *checker) forDuration(ms int64) string {
 	return "for " + display.Approx(max(0, e.now.Sub(e.at(ms))))
 }
 
 // few joins names, the first ones of many.
 func few(names []string) string {
-	const most = 5
-	if len(names) > most {
-		return strings.Join(names[:most], ", ") + fmt.Sprintf(" and %d more", len(names)-most)
+	const limit = 5
+	if len(names) > limit {
+		return strings.Join(names[:limit], ", ") + fmt.Sprintf(" and %d more", len(names)-limit)
 	}
 	return strings.Join(names, ", ")
 }

@@ -9,30 +9,30 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-const signIn = "agentmbx login --base-url URL"
+const loginCommand = "agentmbx login --base-url URL"
 
 // checkAccount looks at the sign-in and its key. A host that never had either
 // hears nothing of them.
-func (e *examiner) checkAccount() {
-	r, err := account.ReadRecord(e.o.Home)
+func (e *checker) checkAccount() {
+	r, err := account.ReadRecord(e.opts.Home)
 	signedIn := !errors.Is(err, account.ErrNoRecord)
 	if signedIn && err != nil {
-		e.failedFile("account", err)
+		e.failWithFileError("account", err)
 		e.badAccount = true
 	}
-	_, keyErr := account.ReadKey(e.o.Home)
+	_, keyErr := account.ReadKey(e.opts.Home)
 	switch {
 	case errors.Is(keyErr, account.ErrNoKey) && !signedIn:
 		return
 	case keyErr != nil:
-		e.failedFile("cloud-key", keyErr)
+		e.failWithFileError("cloud-key", keyErr)
 		e.badAccount = true
 	}
 	if err != nil {
 		return
 	}
 	text := fmt.Sprintf("signed in at %s as client %s", r.Base, r.ClientID)
-	switch used := e.config.relayURL(e.o.RelayURL); {
+	switch used := e.config.relayURL(e.opts.RelayURL); {
 	case r.Resources.Relay == "":
 		e.ok("account", text+"; the issuer did not provide a relay")
 	case used != r.Resources.Relay:
@@ -42,18 +42,18 @@ func (e *examiner) checkAccount() {
 	}
 }
 
-// source is where this process would take tokens for a relay from. A daemon may
+// tokenSource is where this process would take tokens for a relay from. A daemon may
 // have been started with other variables.
-func (e *examiner) source(relay string) account.Kind {
-	s := account.NewSource(account.SourceOptions{Home: e.o.Home, Command: e.o.TokenCommand, File: e.o.TokenFile})
+func (e *checker) tokenSource(relay string) account.Kind {
+	s := account.NewSource(account.SourceOptions{Home: e.opts.Home, Command: e.opts.TokenCommand, File: e.opts.TokenFile})
 	defer s.Close()
 	return s.For(relay)
 }
 
 // checkSession tells until when a hosted relay serves this host.
-func (e *examiner) checkSession(t *tx) error {
-	url := e.config.relayURL(e.o.RelayURL)
-	row, err := e.session(t, url)
+func (e *checker) checkSession(t *tx) error {
+	url := e.config.relayURL(e.opts.RelayURL)
+	row, err := e.storedSession(t, url)
 	if err != nil || row.ends == 0 {
 		return err
 	}
@@ -67,7 +67,7 @@ func (e *examiner) checkSession(t *tx) error {
 	case !ends.After(e.now) && refusesUs(r.state):
 		e.info("session", "expired at "+wire.FormatTime(ends)+"; the relay check shows why it was not renewed", "")
 	case !ends.After(e.now):
-		e.info("session", "expired at "+wire.FormatTime(ends)+"; it is renewed at the next contact with the relay", e.nextPass())
+		e.info("session", "expired at "+wire.FormatTime(ends)+"; it is renewed at the next contact with the relay", e.nextSyncFix())
 	case row.trouble != "":
 		e.warn("session", fmt.Sprintf("expires in %s, at %s, and renewal failed: %s", display.Approx(ends.Sub(e.now)), wire.FormatTime(ends), row.trouble),
 			e.tokenFix(url, row.source, row.reason))
@@ -77,8 +77,8 @@ func (e *examiner) checkSession(t *tx) error {
 	return nil
 }
 
-// session is what is stored of a session; nothing in a database of an earlier version.
-func (e *examiner) session(t *tx, url string) (sessionRow, error) {
+// storedSession is what is stored of a session; nothing in a database of an earlier version.
+func (e *checker) storedSession(t *tx, url string) (sessionRow, error) {
 	version, err := schemaOf(t)
 	if err != nil || version < 2 {
 		return sessionRow{}, err
@@ -88,11 +88,11 @@ func (e *examiner) session(t *tx, url string) (sessionRow, error) {
 
 // tokenFix says what to do about a token, by the relay's code of what is wrong
 // with it, or for a source that gave none.
-func (e *examiner) tokenFix(relay string, source account.Kind, reason string) string {
+func (e *checker) tokenFix(relay string, source account.Kind, reason string) string {
 	if source == account.ByNone {
-		source = e.source(relay)
+		source = e.tokenSource(relay)
 	}
-	again := "sign in again: " + signIn
+	again := "sign in again: " + loginCommand
 	if source == account.ByCommand || source == account.ByFile {
 		again = "check that " + source.String() + " provides a token for this host"
 	}
@@ -109,7 +109,7 @@ func (e *examiner) tokenFix(relay string, source account.Kind, reason string) st
 		}
 		return "the host retries automatically; if the error persists, " + again
 	case "PROOF_MISSING":
-		return signIn + "; or set MBX_ACCOUNT_TOKEN_CMD for the daemon"
+		return loginCommand + "; or set MBX_ACCOUNT_TOKEN_CMD for the daemon"
 	case "TOKEN_AUDIENCE":
 		return "the token is for another relay: request one for exactly " + relay + ", or switch relays with agentmbx relay set URL"
 	case "TOKEN_EXPIRED", "TOKEN_EARLY", "TOKEN_LIFETIME": // timeReasons
@@ -122,7 +122,7 @@ func (e *examiner) tokenFix(relay string, source account.Kind, reason string) st
 		return "the relay's public URL is not " + relay + ": ask its operator for the URL, then run agentmbx relay set URL"
 	case "CERTIFICATE_HOST", "CERTIFICATE_SIGNATURE", "CERTIFICATE_BAD", "CLOUD_PROOF", "PROOF_BAD":
 		return "the relay rejected this host's signatures: report this to its operator"
-	case reasonKeyless:
+	case reasonKeysUnavailable:
 		return "the relay cannot fetch its issuer's keys; this host retries every minute; contact the relay's operator if the error persists"
 	}
 	return again + "; if the error persists, report the code " + reason + " to the relay's operator"

@@ -19,59 +19,63 @@ var accountStates = []struct {
 	name  string
 	state func(w *hosted, alpha *member)
 }{
-	{"session", func(w *hosted, alpha *member) { alpha.tick(); w.pass(2 * time.Minute) }},
-	{"session-signed-in", func(w *hosted, alpha *member) { signedIn(alpha, w.relay.url); alpha.tick(); w.pass(time.Minute) }},
-	{"session-not-renewed", func(w *hosted, alpha *member) { alpha.tick(); w.pass(9 * time.Minute); alpha.tick() }},
+	{"session", func(w *hosted, alpha *member) { alpha.tick(); w.advance(2 * time.Minute) }},
+	{"session-signed-in", func(w *hosted, alpha *member) { writeLogin(alpha, w.relay.url); alpha.tick(); w.advance(time.Minute) }},
+	{"session-not-renewed", func(w *hosted, alpha *member) { alpha.tick(); w.advance(9 * time.Minute); alpha.tick() }},
 	{"session-not-renewed-refused", func(w *hosted, alpha *member) {
 		alpha.tick()
-		w.pass(9 * time.Minute)
-		alpha.give(jwkstest.JSON{"aud": "https://other.example"})
+		w.advance(9 * time.Minute)
+		alpha.issueToken(jwkstest.JSON{"aud": "https://other.example"})
 		alpha.tick()
 	}},
-	{"session-over", func(w *hosted, alpha *member) { alpha.tick(); w.pass(20 * time.Minute) }},
+	{"session-over", func(w *hosted, alpha *member) { alpha.tick(); w.advance(20 * time.Minute) }},
 	{"session-over-at-the-relay", func(w *hosted, alpha *member) {
 		alpha.tick()
-		s := *alpha.relay.sessionNow()
+		s := *alpha.relay.currentSession()
 		s.enrolled = false
-		w.pass(20 * time.Minute)
-		_, err := s.ack(context.Background(), 0)
-		noError(w.t, alpha.relay.noteState(context.Background(), s.url, relayOver, err.(*trouble)))
+		w.advance(20 * time.Minute)
+		_, err := s.ackThrough(context.Background(), 0)
+		noError(w.t, alpha.relay.recordState(context.Background(), s.url, relayOver, err.(*relayError)))
 	}},
-	{"session-over-no-token", func(w *hosted, alpha *member) { alpha.tick(); w.pass(20 * time.Minute); alpha.tick() }},
+	{"session-over-no-token", func(w *hosted, alpha *member) { alpha.tick(); w.advance(20 * time.Minute); alpha.tick() }},
 	{"no-token-source", func(w *hosted, alpha *member) { alpha.opts.TokenFile = ""; alpha.reopen(); alpha.tick() }},
 	{"token-command-fails", func(w *hosted, alpha *member) {
 		alpha.opts.TokenCommand = "echo secret >&2; exit 4"
 		alpha.reopen()
-		alpha.relay.patience = time.Minute
+		alpha.relay.tokenTimeout = time.Minute
 		alpha.tick()
 	}},
 	{"token-file-missing", func(w *hosted, alpha *member) {
 		alpha.opts.TokenFile = filepath.Join(alpha.opts.Home, "no-token")
 		alpha.reopen()
-		alpha.relay.patience = time.Minute
+		alpha.relay.tokenTimeout = time.Minute
 		alpha.tick()
 	}},
 	{"token-of-another-relay", func(w *hosted, alpha *member) {
-		alpha.give(jwkstest.JSON{"aud": "https://other.example"})
+		alpha.issueToken(jwkstest.JSON{"aud": "https://other.example"})
 		alpha.tick()
 	}},
-	{"token-too-old", func(w *hosted, alpha *member) { w.pass(15 * time.Minute); alpha.tick() }},
-	{"token-of-another-key", func(w *hosted, alpha *member) { alpha.cloud = must(wire.GenerateKey()); alpha.give(nil); alpha.tick() }},
-	{"token-without-binding", func(w *hosted, alpha *member) { alpha.give(jwkstest.JSON{"cnf": nil}); alpha.tick() }},
+	{"token-too-old", func(w *hosted, alpha *member) { w.advance(15 * time.Minute); alpha.tick() }},
+	{"token-of-another-key", func(w *hosted, alpha *member) {
+		alpha.cloud = must(wire.GenerateKey())
+		alpha.issueToken(nil)
+		alpha.tick()
+	}},
+	{"token-without-binding", func(w *hosted, alpha *member) { alpha.issueToken(jwkstest.JSON{"cnf": nil}); alpha.tick() }},
 	{"token-of-another-issuer", func(w *hosted, alpha *member) {
-		alpha.give(jwkstest.JSON{"iss": "https://other.example"})
+		alpha.issueToken(jwkstest.JSON{"iss": "https://other.example"})
 		alpha.tick()
 	}},
 	{"token-and-clock", func(w *hosted, alpha *member) {
-		w.pass(-4 * time.Minute)
+		w.advance(-4 * time.Minute)
 		alpha.ahead.Store(4 * time.Minute.Milliseconds())
 		alpha.tick()
 	}},
-	{"denied", func(w *hosted, alpha *member) { deny(alpha); alpha.tick(); w.pass(10 * time.Second) }},
+	{"denied", func(w *hosted, alpha *member) { deny(alpha); alpha.tick(); w.advance(10 * time.Second) }},
 	{"relay-without-keys", func(w *hosted, alpha *member) { w.issuer.Serve(jwkstest.Status(500)); alpha.tick() }},
-	{"signed-in-for-another-relay", func(w *hosted, alpha *member) { signedIn(alpha, "https://other.example"); alpha.tick() }},
+	{"signed-in-for-another-relay", func(w *hosted, alpha *member) { writeLogin(alpha, "https://other.example"); alpha.tick() }},
 	{"cloud-key-missing", func(w *hosted, alpha *member) {
-		signedIn(alpha, w.relay.url)
+		writeLogin(alpha, w.relay.url)
 		noError(w.t, os.Remove(filepath.Join(alpha.opts.Home, account.KeyFile)))
 		alpha.tick()
 	}},
@@ -94,7 +98,7 @@ var accountStates = []struct {
 	}},
 }
 
-func TestDoctorOfAnAccount(t *testing.T) {
+func TestDoctorWithAnAccount(t *testing.T) {
 	for _, tt := range accountStates {
 		t.Run(tt.name, func(t *testing.T) {
 			storetest.SampleIfShort(t)
@@ -102,9 +106,9 @@ func TestDoctorOfAnAccount(t *testing.T) {
 			alpha := w.member("alpha")
 			w.relay.listen(nil) // with the world's time
 			tt.state(w, alpha)
-			e := newExaminer(alpha.opts)
+			e := newChecker(alpha.opts)
 			e.free = func(string) (int64, error) { return 1 << 40, nil }
-			d := e.examine(context.Background())
+			d := e.run(context.Background())
 			if cloud, err := account.ReadKey(alpha.opts.Home); err == nil {
 				alpha.cloud = cloud
 			}
@@ -114,8 +118,8 @@ func TestDoctorOfAnAccount(t *testing.T) {
 	}
 }
 
-// signedIn leaves what a sign-in does.
-func signedIn(m *member, relay string) {
+// writeLogin leaves what a sign-in does.
+func writeLogin(m *member, relay string) {
 	m.w.t.Helper()
 	noError(m.w.t, homefile.Write(filepath.Join(m.opts.Home, account.File), []byte(`{"v":1,"base":"https://accounts.example","host_id":"host-1",
 		"client_id":"client-1","token_endpoint":"https://accounts.example/token","jwks_uri":"","resources":{"api":"","relay":"`+relay+`"}}`)))

@@ -23,49 +23,49 @@ const (
 	diskLow  = 128 << 20
 )
 
-// mayWrite asks without opening: to close a file drops this process's locks on
+// writeAccess asks without opening: to close a file drops this process's locks on
 // it, SQLite's among them.
-func mayWrite(path string) error { return unix.Access(path, unix.W_OK) }
+func writeAccess(path string) error { return unix.Access(path, unix.W_OK) }
 
 // checkHome reports whether there is a home to look into.
-func (e *examiner) checkHome() bool {
-	dir := e.o.Home
+func (e *checker) checkHome() bool {
+	dir := e.opts.Home
 	switch err := checkHome(dir); {
 	case errors.Is(err, ErrNoHome):
 		e.fail("home", dir+" does not exist", "run agentmbx init, or set MBX_HOME to the folder of an existing host")
 		return false
-	case err != nil && notOurs(err):
+	case err != nil && isPathError(err):
 		e.fail("home", oneLine(err), "run agentmbx as the user who owns the host's folder")
 		return false
 	case err != nil:
-		e.failed("home", err, "set MBX_HOME to the folder of a host")
+		e.failWithError("home", err, "set MBX_HOME to the folder of a host")
 		return false
 	}
 	if _, err := os.Lstat(filepath.Join(dir, configFile)); errors.Is(err, os.ErrNotExist) {
-		if !e.remains() {
+		if !e.hasHostData() {
 			e.fail("home", dir+" has no host", "run agentmbx init, or set MBX_HOME to the folder of an existing host")
 			return false
 		}
 		e.fail("home", dir+" has no "+configFile, "restore it from a backup, or run agentmbx init --name with this host's name, which keeps the existing keys and mail")
 		return true
 	}
-	if e.mayWrite("home", dir) {
+	if e.checkWritable("home", dir) {
 		e.ok("home", dir)
 	}
 	return true
 }
 
-// remains reports whether a home without a configuration has anything else.
-func (e *examiner) remains() bool {
+// hasHostData reports whether a home without a configuration has anything else.
+func (e *checker) hasHostData() bool {
 	for _, f := range []string{keysFile, dbFile} {
-		if _, err := os.Lstat(filepath.Join(e.o.Home, f)); err == nil {
+		if _, err := os.Lstat(filepath.Join(e.opts.Home, f)); err == nil {
 			return true
 		}
 	}
 	return false
 }
 
-func (e *examiner) mayWrite(name, path string) bool {
+func (e *checker) checkWritable(name, path string) bool {
 	switch err := e.writable(path); {
 	case err == nil:
 		return true
@@ -73,85 +73,85 @@ func (e *examiner) mayWrite(name, path string) bool {
 		e.fail(name, path+" is on a read-only file system", "remount it read-write")
 	default:
 		e.fail(name, fmt.Sprintf("%s is not writable by uid %d", path, os.Getuid()),
-			"run agentmbx as the user who owns the host's folder, or change its owner: chown -R "+fmt.Sprint(os.Getuid())+" "+e.o.Home)
+			"run agentmbx as the user who owns the host's folder, or change its owner: chown -R "+fmt.Sprint(os.Getuid())+" "+e.opts.Home)
 	}
 	return false
 }
 
-// notOurs tells an error of the operating system, which says nothing about what to do.
-func notOurs(err error) bool {
+// isPathError tells an error of the operating system, which says nothing about what to do.
+func isPathError(err error) bool {
 	var p *fs.PathError
 	return errors.As(err, &p)
 }
 
-func (e *examiner) failedFile(name string, err error) {
-	if notOurs(err) {
+func (e *checker) failWithFileError(name string, err error) {
+	if isPathError(err) {
 		e.fail(name, oneLine(err), "check the owner and permissions of the files in the host's folder")
 		return
 	}
-	e.failed(name, err, "move the file away and restore it from a backup")
+	e.failWithError(name, err, "move the file away and restore it from a backup")
 }
 
-func (e *examiner) checkConfig() {
-	c, err := readConfig(e.o.Home)
+func (e *checker) checkConfig() {
+	c, err := readConfig(e.opts.Home)
 	if errors.Is(err, ErrNoHome) {
 		return // checkHome said so
 	}
 	if err != nil {
-		e.failedFile("config", err)
+		e.failWithFileError("config", err)
 		return
 	}
 	e.config = c
 	e.ok("config", "host "+c.Host)
 }
 
-func (e *examiner) checkKeys() {
-	k, err := readKeys(filepath.Join(e.o.Home, keysFile))
+func (e *checker) checkKeys() {
+	k, err := readKeys(filepath.Join(e.opts.Home, keysFile))
 	if errors.Is(err, os.ErrNotExist) {
 		err = errNoKeys
 	}
 	if err != nil {
-		e.failedFile("keys", err)
+		e.failWithFileError("keys", err)
 		return
 	}
 	e.keys = k
 	e.ok("keys", "host key "+k.key.Public().Fingerprint())
 }
 
-func (e *examiner) checkDisk() {
-	free, err := e.free(e.o.Home)
+func (e *checker) checkDisk() {
+	free, err := e.free(e.opts.Home)
 	switch {
 	case err != nil:
 		e.warn("disk", "cannot measure free disk space: "+oneLine(err), "check it with df")
 	case free < diskFull:
-		e.fail("disk", "the disk is full: nothing can be stored", "free up space on the disk that holds "+e.o.Home)
+		e.fail("disk", "the disk is full: nothing can be stored", "free up space on the disk that holds "+e.opts.Home)
 	case free < diskLow:
-		e.warn("disk", fmt.Sprintf("only %d MiB free", free>>20), "free up space on the disk that holds "+e.o.Home)
+		e.warn("disk", fmt.Sprintf("only %d MiB free", free>>20), "free up space on the disk that holds "+e.opts.Home)
 	}
 }
 
-func (e *examiner) checkLock() {
-	running, err := daemonRuns(e.o.Home)
+func (e *checker) checkLock() {
+	running, err := daemonRuns(e.opts.Home)
 	if err != nil {
 		text, _, _ := strings.Cut(oneLine(err), ": ")
 		e.fail("daemon", text, "remove "+lockFile+" while the daemon is stopped")
 	}
-	e.running, e.lockBad = running, err != nil
+	e.daemonRunning, e.lockUnknown = running, err != nil
 }
 
 // checkDatabase looks at host.db itself, then at what is in it.
-func (e *examiner) checkDatabase(ctx context.Context) {
-	path := filepath.Join(e.o.Home, dbFile)
+func (e *checker) checkDatabase(ctx context.Context) {
+	path := filepath.Join(e.opts.Home, dbFile)
 	before := e.checks
 	err := e.readDB(ctx, path, func(d *db) error {
 		e.checks = before[:len(before):len(before)] // it may be called again
-		if err := d.read(ctx, rightSchema); err != nil {
+		if err := d.read(ctx, checkSchema); err != nil {
 			return err
 		}
 		if err := d.check(ctx); err != nil {
 			return err
 		}
-		if e.mayWrite("database", path) {
+		if e.checkWritable("database", path) {
 			e.ok("database", dbFile+" passed the integrity check")
 		}
 		return d.read(ctx, e.checkContents)
@@ -165,10 +165,10 @@ func (e *examiner) checkDatabase(ctx context.Context) {
 			err = known // without what SQLite adds
 		}
 	}
-	e.failedFile("database", err)
+	e.failWithFileError("database", err)
 }
 
-func rightSchema(t *tx) error {
+func checkSchema(t *tx) error {
 	version, err := schemaOf(t)
 	if err == nil && version == 0 {
 		err = ErrDamagedDB // an empty file, in a home that has a host
@@ -179,25 +179,25 @@ func rightSchema(t *tx) error {
 // readDB calls fn with host.db open for reading only. Where no other process
 // has it open, SQLite is told that nothing changes: it then makes no files of
 // its own. If something did change, fn is called again.
-func (e *examiner) readDB(ctx context.Context, path string, fn func(*db) error) error {
+func (e *checker) readDB(ctx context.Context, path string, fn func(*db) error) error {
 	if err := homefile.Check(path); errors.Is(err, os.ErrNotExist) {
 		return ErrNoDB
 	} else if err != nil {
 		return err
 	}
 	for try := 0; ; try++ {
-		quiet, before := stamp(path)
+		quiet, before := fileStamp(path)
 		err := openReading(ctx, path, quiet && try < 3, e.now, fn)
-		_, after := stamp(path)
+		_, after := fileStamp(path)
 		if !quiet || before == after || try == 3 {
 			return err
 		}
 	}
 }
 
-// stamp is how host.db looks from outside; quiet without a log beside it, which
+// fileStamp is how host.db looks from outside; quiet without a log beside it, which
 // is there as long as a process has the database open.
-func stamp(path string) (quiet bool, s string) {
+func fileStamp(path string) (quiet bool, s string) {
 	if _, err := os.Lstat(path + "-wal"); errors.Is(err, os.ErrNotExist) {
 		quiet = true
 	}
@@ -219,7 +219,7 @@ func openReading(ctx context.Context, path string, immutable bool, now time.Time
 	}
 	d := &db{pool: pool, readers: sqlitefile.NewPool[*conn](1), now: func() time.Time { return now }}
 	defer func() { err = errors.Join(err, d.close()) }()
-	c, err := d.connect(ctx)
+	c, err := d.newConn(ctx)
 	if err != nil {
 		return err
 	}

@@ -26,56 +26,56 @@ func closedHome(t *testing.T) Options {
 var brokenHomes = []struct {
 	name  string
 	opens bool // Open looks less closely, or later
-	spoil func(t *testing.T, e *examiner)
+	spoil func(t *testing.T, e *checker)
 }{
-	{"no-home", false, func(t *testing.T, e *examiner) { noError(t, os.RemoveAll(e.o.Home)) }},
-	{"no-host", false, func(t *testing.T, e *examiner) {
-		noError(t, os.RemoveAll(e.o.Home))
-		noError(t, os.Mkdir(e.o.Home, 0o700))
+	{"no-home", false, func(t *testing.T, e *checker) { noError(t, os.RemoveAll(e.opts.Home)) }},
+	{"no-host", false, func(t *testing.T, e *checker) {
+		noError(t, os.RemoveAll(e.opts.Home))
+		noError(t, os.Mkdir(e.opts.Home, 0o700))
 	}},
-	{"home-is-a-file", false, func(t *testing.T, e *examiner) {
-		noError(t, os.RemoveAll(e.o.Home))
-		noError(t, os.WriteFile(e.o.Home, nil, 0o600))
+	{"home-is-a-file", false, func(t *testing.T, e *checker) {
+		noError(t, os.RemoveAll(e.opts.Home))
+		noError(t, os.WriteFile(e.opts.Home, nil, 0o600))
 	}},
-	{"home-open-to-others", false, func(t *testing.T, e *examiner) { noError(t, os.Chmod(e.o.Home, 0o750)) }},
-	{"home-not-writable", true, func(t *testing.T, e *examiner) {
+	{"home-open-to-others", false, func(t *testing.T, e *checker) { noError(t, os.Chmod(e.opts.Home, 0o750)) }},
+	{"home-not-writable", true, func(t *testing.T, e *checker) {
 		e.writable = func(path string) error {
-			if path == e.o.Home {
+			if path == e.opts.Home {
 				return unix.EACCES
 			}
 			return nil
 		}
 	}},
-	{"read-only-file-system", true, func(t *testing.T, e *examiner) { e.writable = func(string) error { return unix.EROFS } }},
-	{"config-missing", false, func(t *testing.T, e *examiner) { remove(t, e, configFile) }},
-	{"config-damaged", false, func(t *testing.T, e *examiner) { fill(t, e, configFile, `{"v":1,`) }},
-	{"config-readable-by-others", false, func(t *testing.T, e *examiner) {
-		noError(t, os.Chmod(filepath.Join(e.o.Home, configFile), 0o644))
+	{"read-only-file-system", true, func(t *testing.T, e *checker) { e.writable = func(string) error { return unix.EROFS } }},
+	{"config-missing", false, func(t *testing.T, e *checker) { removeFile(t, e, configFile) }},
+	{"config-damaged", false, func(t *testing.T, e *checker) { overwriteFile(t, e, configFile, `{"v":1,`) }},
+	{"config-readable-by-others", false, func(t *testing.T, e *checker) {
+		noError(t, os.Chmod(filepath.Join(e.opts.Home, configFile), 0o644))
 	}},
-	{"keys-missing", false, func(t *testing.T, e *examiner) { remove(t, e, keysFile) }},
-	{"keys-damaged", false, func(t *testing.T, e *examiner) { fill(t, e, keysFile, `{"v":1}`) }},
-	{"keys-readable-by-others", false, func(t *testing.T, e *examiner) {
-		noError(t, os.Chmod(filepath.Join(e.o.Home, keysFile), 0o644))
+	{"keys-missing", false, func(t *testing.T, e *checker) { removeFile(t, e, keysFile) }},
+	{"keys-damaged", false, func(t *testing.T, e *checker) { overwriteFile(t, e, keysFile, `{"v":1}`) }},
+	{"keys-readable-by-others", false, func(t *testing.T, e *checker) {
+		noError(t, os.Chmod(filepath.Join(e.opts.Home, keysFile), 0o644))
 	}},
-	{"keys-symlink", false, func(t *testing.T, e *examiner) {
-		path := filepath.Join(e.o.Home, keysFile)
-		noError(t, os.Rename(path, filepath.Join(e.o.Home, "elsewhere")))
+	{"keys-symlink", false, func(t *testing.T, e *checker) {
+		path := filepath.Join(e.opts.Home, keysFile)
+		noError(t, os.Rename(path, filepath.Join(e.opts.Home, "elsewhere")))
 		noError(t, os.Symlink("elsewhere", path))
 	}},
-	{"db-missing", false, func(t *testing.T, e *examiner) { remove(t, e, dbFile) }},
-	{"db-empty", false, func(t *testing.T, e *examiner) { fill(t, e, dbFile, "") }},
-	{"db-foreign", false, func(t *testing.T, e *examiner) { pragma(t, e, "application_id = 7") }},
-	{"db-no-database", false, func(t *testing.T, e *examiner) { fill(t, e, dbFile, strings.Repeat("no database ", 1000)) }},
-	{"db-newer", false, func(t *testing.T, e *examiner) { pragma(t, e, "user_version = 99") }},
-	{"db-damaged", true, func(t *testing.T, e *examiner) {
-		f := must(os.OpenFile(filepath.Join(e.o.Home, dbFile), os.O_WRONLY, 0))
+	{"db-missing", false, func(t *testing.T, e *checker) { removeFile(t, e, dbFile) }},
+	{"db-empty", false, func(t *testing.T, e *checker) { overwriteFile(t, e, dbFile, "") }},
+	{"db-foreign", false, func(t *testing.T, e *checker) { setPragma(t, e, "application_id = 7") }},
+	{"db-no-database", false, func(t *testing.T, e *checker) { overwriteFile(t, e, dbFile, strings.Repeat("no database ", 1000)) }},
+	{"db-newer", false, func(t *testing.T, e *checker) { setPragma(t, e, "user_version = 99") }},
+	{"db-damaged", true, func(t *testing.T, e *checker) {
+		f := must(os.OpenFile(filepath.Join(e.opts.Home, dbFile), os.O_WRONLY, 0))
 		must(f.WriteAt([]byte(strings.Repeat("\xff", 4096)), 4*4096))
 		noError(t, f.Close())
 	}},
-	{"db-readable-by-others", false, func(t *testing.T, e *examiner) {
-		noError(t, os.Chmod(filepath.Join(e.o.Home, dbFile), 0o604))
+	{"db-readable-by-others", false, func(t *testing.T, e *checker) {
+		noError(t, os.Chmod(filepath.Join(e.opts.Home, dbFile), 0o604))
 	}},
-	{"db-not-writable", true, func(t *testing.T, e *examiner) {
+	{"db-not-writable", true, func(t *testing.T, e *checker) {
 		e.writable = func(path string) error {
 			if filepath.Base(path) == dbFile {
 				return unix.EACCES
@@ -83,26 +83,26 @@ var brokenHomes = []struct {
 			return nil
 		}
 	}},
-	{"lock-symlink", true, func(t *testing.T, e *examiner) {
-		noError(t, os.Symlink(keysFile, filepath.Join(e.o.Home, lockFile)))
+	{"lock-symlink", true, func(t *testing.T, e *checker) {
+		noError(t, os.Symlink(keysFile, filepath.Join(e.opts.Home, lockFile)))
 	}},
-	{"disk-full", true, func(t *testing.T, e *examiner) { e.free = func(string) (int64, error) { return diskFull - 1, nil } }},
+	{"disk-full", true, func(t *testing.T, e *checker) { e.free = func(string) (int64, error) { return diskFull - 1, nil } }},
 }
 
-func remove(t *testing.T, e *examiner, file string) {
+func removeFile(t *testing.T, e *checker, file string) {
 	t.Helper()
-	noError(t, os.Remove(filepath.Join(e.o.Home, file)))
+	noError(t, os.Remove(filepath.Join(e.opts.Home, file)))
 }
 
-func fill(t *testing.T, e *examiner, file, content string) {
+func overwriteFile(t *testing.T, e *checker, file, content string) {
 	t.Helper()
-	noError(t, os.WriteFile(filepath.Join(e.o.Home, file), []byte(content), 0o600))
+	noError(t, os.WriteFile(filepath.Join(e.opts.Home, file), []byte(content), 0o600))
 }
 
-func pragma(t *testing.T, e *examiner, set string) {
+func setPragma(t *testing.T, e *checker, set string) {
 	t.Helper()
-	d := must(openDB(context.Background(), e.o.Home, false, e.o.Now))
-	must(d.writer.c.ExecContext(context.Background(), "PRAGMA "+set))
+	d := must(openDB(context.Background(), e.opts.Home, false, e.opts.Now))
+	must(d.writer.raw.ExecContext(context.Background(), "PRAGMA "+set))
 	noError(t, d.close())
 }
 
@@ -110,24 +110,24 @@ func TestDoctorOnAHomeThatCannotBeUsed(t *testing.T) {
 	for _, tt := range brokenHomes {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			e := newExaminer(closedHome(t))
+			e := newChecker(closedHome(t))
 			e.free = func(string) (int64, error) { return 1 << 40, nil }
 			fingerprint := ""
-			if h, err := Open(context.Background(), e.o); err == nil {
+			if h, err := Open(context.Background(), e.opts); err == nil {
 				fingerprint = h.Key().Fingerprint()
 				noError(t, h.Close())
 			}
 			tt.spoil(t, e)
-			h, err := Open(context.Background(), e.o)
+			h, err := Open(context.Background(), e.opts)
 			if err == nil {
 				noError(t, h.Close())
 			}
 			if tt.opens != (err == nil) {
 				t.Errorf("open: got %v; want an error: %v", err, !tt.opens)
 			}
-			d := e.examine(context.Background())
+			d := e.run(context.Background())
 			same(t, "healthy", d.Healthy, false)
-			golden(t, tt.name, d, e.o.Home, "HOME", fingerprint, "OWN-KEY")
+			golden(t, tt.name, d, e.opts.Home, "HOME", fingerprint, "OWN-KEY")
 		})
 	}
 }
@@ -137,18 +137,18 @@ func TestDoctorOnAHomeThatCannotBeUsed(t *testing.T) {
 func TestDoctorChangesNothingOfAnOpenHome(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
-	atRelay(w, alpha, "hello")
+	leaveAtRelay(w, alpha, "hello")
 	alpha.send(alpha, "to itself")
-	before, commits := dump(alpha), must(alpha.db.changes())
-	names := listing(t, alpha.opts.Home, false)
+	before, commits := dumpDatabase(alpha), must(alpha.db.changes())
+	names := listFiles(t, alpha.opts.Home, false)
 	hasCheck(t, alpha.doctor(), LevelInfo, "relay-mail", "1 message accepted by the relay")
-	same(t, "database", dump(alpha), before)
+	same(t, "database", dumpDatabase(alpha), before)
 	same(t, "commits", must(alpha.db.changes()), commits)
-	same(t, "files", listing(t, alpha.opts.Home, false), names)
+	same(t, "files", listFiles(t, alpha.opts.Home, false), names)
 }
 
-// dump is all that host.db holds.
-func dump(h *testHost) string {
+// dumpDatabase is all that host.db holds.
+func dumpDatabase(h *testHost) string {
 	var b strings.Builder
 	noError(h.w.t, h.db.read(context.Background(), func(t *tx) error {
 		var tables []string
@@ -162,7 +162,7 @@ func dump(h *testHost) string {
 			return err
 		}
 		for _, table := range tables {
-			rows, err := t.c.c.QueryContext(context.Background(), "SELECT * FROM "+table)
+			rows, err := t.conn.raw.QueryContext(context.Background(), "SELECT * FROM "+table)
 			if err != nil {
 				return err
 			}
@@ -188,9 +188,9 @@ func dump(h *testHost) string {
 	return b.String()
 }
 
-// listing is every file of a folder with its mode and time, and with contents
+// listFiles is every file of a folder with its mode and time, and with contents
 // what is in it.
-func listing(t *testing.T, dir string, contents bool) string {
+func listFiles(t *testing.T, dir string, contents bool) string {
 	t.Helper()
 	var b strings.Builder
 	for _, entry := range must(os.ReadDir(dir)) {
@@ -211,7 +211,7 @@ func listing(t *testing.T, dir string, contents bool) string {
 func TestDoctorChangesNoByte(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
-	atRelay(w, alpha, "hello")
+	leaveAtRelay(w, alpha, "hello")
 	copyHome := func(name string) Options {
 		o := alpha.opts
 		o.Home = filepath.Join(t.TempDir(), name)
@@ -227,25 +227,25 @@ func TestDoctorChangesNoByte(t *testing.T) {
 		t.Fatalf("got %v; want no log beside a closed database", err)
 	}
 	for _, o := range []Options{closed, crashed, noIndex} {
-		before := listing(t, o.Home, true)
+		before := listFiles(t, o.Home, true)
 		d := Doctor(context.Background(), o)
 		hasCheck(t, d, LevelInfo, "relay-mail", "1 message accepted by the relay")
 		hasCheck(t, d, LevelOK, "database")
-		if after := listing(t, o.Home, true); after != before {
+		if after := listFiles(t, o.Home, true); after != before {
 			t.Errorf("%s: the home has changed: got\n%.2000s\nwant\n%.2000s", filepath.Base(o.Home), after, before)
 		}
 		h := must(Open(context.Background(), o))
 		noError(t, errors.Join(h.db.check(context.Background()), h.Close()))
 	}
 	for _, tt := range brokenHomes {
-		e := newExaminer(closedHome(t))
+		e := newChecker(closedHome(t))
 		tt.spoil(t, e)
-		if fi, err := os.Stat(e.o.Home); err != nil || !fi.IsDir() {
+		if fi, err := os.Stat(e.opts.Home); err != nil || !fi.IsDir() {
 			continue
 		}
-		before := listing(t, e.o.Home, true)
-		e.examine(context.Background())
-		if after := listing(t, e.o.Home, true); after != before {
+		before := listFiles(t, e.opts.Home, true)
+		e.run(context.Background())
+		if after := listFiles(t, e.opts.Home, true); after != before {
 			t.Errorf("%s: the home has changed", tt.name)
 		}
 	}
@@ -255,12 +255,12 @@ func TestDoctorChangesNoByte(t *testing.T) {
 // the database for a quiet one.
 func TestDoctorReadsAgainWhenTheDatabaseMoved(t *testing.T) {
 	t.Parallel()
-	e := newExaminer(closedHome(t))
+	e := newChecker(closedHome(t))
 	calls := 0
-	noError(t, e.readDB(context.Background(), filepath.Join(e.o.Home, dbFile), func(d *db) error {
+	noError(t, e.readDB(context.Background(), filepath.Join(e.opts.Home, dbFile), func(d *db) error {
 		calls++
 		if calls == 1 {
-			h := must(Open(context.Background(), e.o))
+			h := must(Open(context.Background(), e.opts))
 			must(h.NewPairToken(context.Background(), time.Minute))
 			noError(t, h.Close())
 		}

@@ -13,7 +13,7 @@ import (
 
 // checkClock looks for what this host stored at a time that has not come yet:
 // its clock was ahead then, or is behind now.
-func (e *examiner) checkClock(t *tx) error {
+func (e *checker) checkClock(t *tx) error {
 	latest, err := value[int64](t, `SELECT max((SELECT coalesce(max(at), 0) FROM messages), (SELECT coalesce(max(at), 0) FROM audit),
 		(SELECT coalesce(max(queued_at), 0) FROM outbox), (SELECT coalesce(max(max(seen_at, paired_at)), 0) FROM peers),
 		(SELECT coalesce(max(max(state_at, ok_at)), 0) FROM relays), (SELECT coalesce(max(state_at), 0) FROM relay_sent))`)
@@ -26,13 +26,13 @@ func (e *examiner) checkClock(t *tx) error {
 
 // checkDaemon says whether mail moves at all. A host that has nobody to write
 // to does not need a daemon yet.
-func (e *examiner) checkDaemon(t *tx) error {
+func (e *checker) checkDaemon(t *tx) error {
 	needed, err := value[bool](t, "SELECT EXISTS (SELECT 1 FROM peers) OR EXISTS (SELECT 1 FROM pair_tokens WHERE expires_at > ?)", t.now)
-	if err != nil || e.lockBad {
+	if err != nil || e.lockUnknown {
 		return err
 	}
 	switch {
-	case e.running:
+	case e.daemonRunning:
 		e.ok("daemon", "running")
 	case needed:
 		e.warn("daemon", "not running: mail is not sent or received", runDaemon)
@@ -46,7 +46,7 @@ func (e *examiner) checkDaemon(t *tx) error {
 const maxPeerLines = 10
 
 // checkPeers looks at the paired hosts and at whether mail for them can be sealed.
-func (e *examiner) checkPeers(t *tx) error {
+func (e *checker) checkPeers(t *tx) error {
 	peers, err := allPeers(t)
 	if err != nil {
 		return err
@@ -56,7 +56,7 @@ func (e *examiner) checkPeers(t *tx) error {
 		return nil
 	}
 	e.ok("peers", display.Plural(len(peers), "host")+" paired")
-	if len(peers) > wire.MaxSenders && e.config.relayURL(e.o.RelayURL) != "" {
+	if len(peers) > wire.MaxSenders && e.config.relayURL(e.opts.RelayURL) != "" {
 		e.warn("peers", fmt.Sprintf("over %d hosts are paired: no sender list is published, so any host enrolled at the relay can send mail to this one", wire.MaxSenders),
 			"remove unused peers: agentmbx peers remove NAME")
 	}
@@ -73,7 +73,7 @@ func (e *examiner) checkPeers(t *tx) error {
 		if !p.enc.IsZero() || !p.adKey.IsZero() {
 			continue
 		}
-		n, err := value[int64](t, "SELECT count(*) FROM outbox WHERE fold = ? AND error <> ''", p.fold)
+		n, err := value[int64](t, "SELECT count(*) FROM outbox WHERE fold = ? AND error <> ''", p.hostID)
 		if err != nil {
 			return err
 		}
@@ -82,7 +82,7 @@ func (e *examiner) checkPeers(t *tx) error {
 			continue
 		}
 		warnings = append(warnings, Check{
-			Text: fmt.Sprintf("%s for %s, whose encryption key is not known yet", waits(n, "message"), p.name),
+			Text: fmt.Sprintf("%s for %s, whose encryption key is not known yet", describeQueued(n, "message"), p.name),
 			Fix:  "start the daemon on that host; it must be on the same LAN or use the same relay",
 		})
 	}
@@ -98,24 +98,24 @@ func (e *examiner) checkPeers(t *tx) error {
 	return nil
 }
 
-func waits(n int64, what string) string {
+func describeQueued(n int64, what string) string {
 	if n == 1 {
 		return "1 " + what + " is queued"
 	}
 	return display.Plural(n, what) + " are queued"
 }
 
-func (e *examiner) checkTokens(t *tx) error {
+func (e *checker) checkTokens(t *tx) error {
 	var n, last int64
 	_, err := t.get("SELECT count(*), coalesce(max(expires_at), 0) FROM pair_tokens WHERE expires_at > ?1 AND expires_at <= ?1 + ?2 AND failures < ?3",
-		[]any{t.now, MaxTokenLife.Milliseconds(), tokenTries}, &n, &last)
+		[]any{t.now, MaxTokenLife.Milliseconds(), maxTokenFailures}, &n, &last)
 	if err == nil && n > 0 {
 		e.info("pairing", fmt.Sprintf("%s; the last expires in %s", display.Plural(n, "unused token"), display.Approx(e.at(last).Sub(e.now))), "")
 	}
 	return err
 }
 
-func (e *examiner) checkOutbox(t *tx) error {
+func (e *checker) checkOutbox(t *tx) error {
 	var n, again int64
 	if _, err := t.get("SELECT count(*), coalesce(sum(state = 'repush'), 0) FROM outbox", nil, &n, &again); err != nil {
 		return err
@@ -125,33 +125,33 @@ func (e *examiner) checkOutbox(t *tx) error {
 		return nil
 	}
 	var queued int64
-	var reason, fold string
-	_, err := t.get("SELECT queued_at, error, fold FROM outbox ORDER BY queued_at, msg, fold LIMIT 1", nil, &queued, &reason, &fold)
+	var reason, hostID string
+	_, err := t.get("SELECT queued_at, error, fold FROM outbox ORDER BY queued_at, msg, fold LIMIT 1", nil, &queued, &reason, &hostID)
 	if err != nil {
 		return err
 	}
-	text := waits(n, "message")
+	text := describeQueued(n, "message")
 	if again > 0 {
 		text += fmt.Sprintf(" (%d to be resent to the relay)", again)
 	}
-	text += ", the oldest " + e.lasts(queued)
+	text += ", the oldest " + e.forDuration(queued)
 	if reason != "" {
-		text += "; last error for " + fold + ": " + reason
+		text += "; last error for " + hostID + ": " + reason
 	}
 	e.info("outbox", text, "")
 	return nil
 }
 
-func (e *examiner) checkReceipts(t *tx) error {
+func (e *checker) checkReceipts(t *tx) error {
 	var n, old int64
 	var hosts []string
 	err := t.each("SELECT fold, count(*), coalesce(sum(error = ?), 0) FROM receipts_out GROUP BY fold ORDER BY fold", []any{receiptsUnknown}, func(scan func(...any) error) error {
-		var fold string
+		var hostID string
 		var all, tooOld int64
-		err := scan(&fold, &all, &tooOld)
+		err := scan(&hostID, &all, &tooOld)
 		n, old = n+all, old+tooOld
 		if tooOld > 0 {
-			hosts = append(hosts, fold)
+			hosts = append(hosts, hostID)
 		}
 		return err
 	})
@@ -166,8 +166,8 @@ func (e *examiner) checkReceipts(t *tx) error {
 
 // checkRotations looks for a change of this host's keys that is not complete,
 // or that others have not heard of.
-func (e *examiner) checkRotations(t *tx) error {
-	e.checkStaged()
+func (e *checker) checkRotations(t *tx) error {
+	e.checkStagedKeys()
 	if e.keys != nil {
 		for _, record := range e.keys.rotations {
 			r, err := wire.ParseRotation(record)
@@ -179,11 +179,11 @@ func (e *examiner) checkRotations(t *tx) error {
 				return err
 			}
 			if !known {
-				e.warn("rotation", "this host's key was rotated, but the new key has not been announced yet", e.nextPass())
+				e.warn("rotation", "this host's key was rotated, but the new key has not been announced yet", e.nextSyncFix())
 			}
 		}
 	}
-	if url := e.config.relayURL(e.o.RelayURL); url != "" {
+	if url := e.config.relayURL(e.opts.RelayURL); url != "" {
 		var n int64
 		var refused string
 		_, err := t.get("SELECT count(*), coalesce(max(refused), '') FROM rotations WHERE relay <> ?1 AND NOT EXISTS (SELECT 1 FROM relays WHERE url = ?1 AND state = ?2)",
@@ -194,7 +194,7 @@ func (e *examiner) checkRotations(t *tx) error {
 		case refused != "":
 			e.warn("rotation", "the relay rejected this host's new key: "+refused, "contact the relay's operator; if the new key itself is the cause, rotate again: agentmbx rotate-key")
 		case n > 0:
-			e.warn("rotation", "the relay has not accepted this host's new key yet", e.nextPass())
+			e.warn("rotation", "the relay has not accepted this host's new key yet", e.nextSyncFix())
 		}
 	}
 	refusing, err := column[string](t, `SELECT coalesce(p.name, q.fold) || ' (' || q.refused || ')' FROM rotation_peers q LEFT JOIN peers p ON p.fold = q.fold
@@ -221,7 +221,7 @@ func (e *examiner) checkRotations(t *tx) error {
 	if err != nil || len(names) == 0 {
 		return err
 	}
-	text := "this host's new key is not confirmed yet by " + few(names) + " (rotated " + e.ago(oldest) + ")"
+	text := "this host's new key is not confirmed yet by " + few(names) + " (rotated " + e.timeAgo(oldest) + ")"
 	fix := "peers learn it from the relay or over the LAN (older versions only over the LAN); send each a message to check"
 	if e.now.Sub(e.at(oldest)) > 24*time.Hour {
 		e.warn("rotation", text, fix)
@@ -231,9 +231,9 @@ func (e *examiner) checkRotations(t *tx) error {
 	return nil
 }
 
-// checkStaged looks for a rotation that was begun.
-func (e *examiner) checkStaged() {
-	staged, err := readKeys(filepath.Join(e.o.Home, nextKeys))
+// checkStagedKeys looks for a rotation that was begun.
+func (e *checker) checkStagedKeys() {
+	staged, err := readKeys(filepath.Join(e.opts.Home, nextKeys))
 	if err == nil && (e.keys == nil || staged.follows(e.keys)) {
 		e.warn("rotation", "a key rotation was interrupted", "run agentmbx rotate-key to finish it")
 	} else if !errors.Is(err, os.ErrNotExist) {

@@ -12,15 +12,15 @@ import (
 // How old the last successful sync may be: a daemon makes one every few seconds, and
 // without one somebody should now and then.
 const (
-	passAge     = 10 * time.Minute
-	passAgeOnce = 24 * time.Hour
+	maxSyncAge              = 10 * time.Minute
+	maxSyncAgeWithoutDaemon = 24 * time.Hour
 )
 
 const runDaemon = "run agentmbx daemon, or run agentmbx daemon --once regularly"
 
 // checkRelay tells how the relay and this host stand, as far as is stored.
-func (e *examiner) checkRelay(t *tx) error {
-	url := e.config.relayURL(e.o.RelayURL)
+func (e *checker) checkRelay(t *tx) error {
+	url := e.config.relayURL(e.opts.RelayURL)
 	if url == "" && e.config.V == 0 {
 		return nil // the configuration that would name it can't be read
 	}
@@ -36,39 +36,39 @@ func (e *examiner) checkRelay(t *tx) error {
 	if err != nil {
 		return err
 	}
-	waiting, err := waitsForRelay(t)
+	waiting, err := countWaitingForRelay(t)
 	if err != nil {
 		return err
 	}
 	switch {
 	case r.served != "" && r.served != r.expected:
-		e.keyMismatch(r)
+		e.reportKeyMismatch(r)
 	case r.state == "":
-		e.info("relay", url+" is not in use yet: "+pinned(r), e.nextPass())
+		e.info("relay", url+" is not in use yet: "+describePin(r), e.nextSyncFix())
 	case r.state == relayMismatch, r.expected != "" && worked(r.state): // the owner has said since which key it is
-		e.warn("relay", fmt.Sprintf("no sync with %s since agentmbx relay set: %s", url, pinned(r)), e.nextPass())
+		e.warn("relay", fmt.Sprintf("no sync with %s since agentmbx relay set: %s", url, describePin(r)), e.nextSyncFix())
 	case r.state == relayOK:
-		e.inUse(r)
+		e.reportInUse(r)
 	case r.state == relayV1:
-		e.info("relay", fmt.Sprintf("%s supports only protocol v1, which has no signed accepts: mail that it loses is not resent; last sync %s", url, e.ago(r.okAt)),
+		e.info("relay", fmt.Sprintf("%s supports only protocol v1, which has no signed accepts: mail that it loses is not resent; last sync %s", url, e.timeAgo(r.okAt)),
 			"ask the relay's operator to upgrade it")
 	case refusesUs(r.state):
-		row, err := e.session(t, url)
+		row, err := e.storedSession(t, url)
 		if err != nil {
 			return err
 		}
-		e.refused(r, row, waiting)
+		e.reportRefusal(r, row, waiting)
 	default:
-		e.outOfUse(r)
+		e.reportOutage(r)
 	}
 	if !worked(r.state) {
 		return nil
 	}
 	switch age := e.now.Sub(e.at(r.okAt)); {
-	case e.running && age > passAge:
-		e.warn("relay-pass", "the daemon is running, but its last sync with the relay was "+e.ago(r.okAt), "check the daemon's log, then restart it")
-	case !e.running && age > passAgeOnce:
-		e.warn("relay-pass", "the last sync with the relay was "+e.ago(r.okAt), runDaemon)
+	case e.daemonRunning && age > maxSyncAge:
+		e.warn("relay-pass", "the daemon is running, but its last sync with the relay was "+e.timeAgo(r.okAt), "check the daemon's log, then restart it")
+	case !e.daemonRunning && age > maxSyncAgeWithoutDaemon:
+		e.warn("relay-pass", "the last sync with the relay was "+e.timeAgo(r.okAt), runDaemon)
 	}
 	return nil
 }
@@ -76,51 +76,51 @@ func (e *examiner) checkRelay(t *tx) error {
 // worked reports whether the last pass went well.
 func worked(state string) bool { return state == relayOK || state == relayV1 }
 
-// nextPass is the fix of what the next pass puts right.
-func (e *examiner) nextPass() string {
-	if e.running {
+// nextSyncFix is the fix of what the next pass puts right.
+func (e *checker) nextSyncFix() string {
+	if e.daemonRunning {
 		return "wait a minute for the daemon's next sync; if nothing changes, check its log"
 	}
 	return runDaemon
 }
 
-// pinned says which key a relay must have.
-func pinned(r *relayRow) string {
+// describePin says which key a relay must have.
+func describePin(r *relayRow) string {
 	switch {
 	case r.expected != "":
 		return "only the key " + r.expected + ", given with --key, will be pinned"
 	case r.key.IsZero():
 		return "the first key that the relay presents will be pinned"
 	}
-	return "its key " + r.key.Fingerprint() + " is " + pinnedBy(r)
+	return "its key " + r.key.Fingerprint() + " is " + describePinSource(r)
 }
 
-func pinnedBy(r *relayRow) string {
+func describePinSource(r *relayRow) string {
 	if r.pinSource == "owner" {
 		return "pinned with --key"
 	}
 	return "pinned on first use"
 }
 
-func (e *examiner) keyMismatch(r *relayRow) {
+func (e *checker) reportKeyMismatch(r *relayRow) {
 	want := r.expected + ", which was given with --key"
 	if r.expected == "" {
-		want = r.key.Fingerprint() + ", which was " + pinnedBy(r)
+		want = r.key.Fingerprint() + ", which was " + describePinSource(r)
 	}
 	e.fail("relay", fmt.Sprintf("%s presents the key %s, not %s: the relay is not being used", r.url, r.served, want),
 		fmt.Sprintf("if the relay's operator confirms the new key, run agentmbx relay set %s --key %s", r.url, r.served))
 }
 
-// inUse is a relay whose last pass went well. The enrolment must be for the key
+// reportInUse is a relay whose last pass went well. The enrolment must be for the key
 // that is pinned, the epoch of now and this host's key of now.
-func (e *examiner) inUse(r *relayRow) {
-	facts := fmt.Sprintf("%s, epoch %s, last sync %s", pinned(r), r.epoch, e.ago(r.okAt))
+func (e *checker) reportInUse(r *relayRow) {
+	facts := fmt.Sprintf("%s, epoch %s, last sync %s", describePin(r), r.epoch, e.timeAgo(r.okAt))
 	if e.keys == nil {
 		e.info("relay", r.url+": "+facts, "")
 		return
 	}
 	if r.enrolled != r.key.String()+" "+r.epoch+" "+e.keys.key.Public().String() {
-		e.warn("relay", fmt.Sprintf("not enrolled at %s with the current keys and epoch: %s", r.url, facts), e.nextPass())
+		e.warn("relay", fmt.Sprintf("not enrolled at %s with the current keys and epoch: %s", r.url, facts), e.nextSyncFix())
 		return
 	}
 	e.ok("relay", "enrolled at "+r.url+": "+facts)
@@ -135,7 +135,7 @@ func refusesUs(state string) bool {
 	return false
 }
 
-func (e *examiner) refused(r *relayRow, row sessionRow, waiting int64) {
+func (e *checker) reportRefusal(r *relayRow, row sessionRow, waiting int64) {
 	own := ""
 	if e.keys != nil {
 		own = " (key " + e.keys.key.Public().Fingerprint() + ")"
@@ -153,27 +153,27 @@ func (e *examiner) refused(r *relayRow, row sessionRow, waiting int64) {
 	case r.state == relayNoToken || r.state == relayKeyless || row.reason != "" && r.state == relayEnrolFailed:
 		fix = e.tokenFix(r.url, row.source, row.reason)
 	}
-	text := fmt.Sprintf("not enrolled at %s (%s %s): %s", r.url, r.state, e.lasts(r.stateAt), r.detail)
+	text := fmt.Sprintf("not enrolled at %s (%s %s): %s", r.url, r.state, e.forDuration(r.stateAt), r.detail)
 	if r.state == relayPending {
-		text, fix = e.waitingForApproval(r, row.reason)
+		text, fix = e.describePendingApproval(r, row.reason)
 	} else if left := e.at(r.holdUntil).Sub(e.now); left > 0 {
 		text += "; next attempt in " + display.Approx(left)
 	}
 	e.warn("relay", text, fix)
 	if waiting > 0 {
-		e.fail("relay-mail", waits(waiting, "message")+" for the relay, but this host is not enrolled", fix)
+		e.fail("relay-mail", describeQueued(waiting, "message")+" for the relay, but this host is not enrolled", fix)
 	}
 }
 
-// outOfUse is a relay whose last pass went wrong on its side or on the way.
-func (e *examiner) outOfUse(r *relayRow) {
+// reportOutage is a relay whose last pass went wrong on its side or on the way.
+func (e *checker) reportOutage(r *relayRow) {
 	last := "no successful sync yet"
 	if r.okAt > 0 {
-		last = "last successful sync " + e.ago(r.okAt)
+		last = "last successful sync " + e.timeAgo(r.okAt)
 	}
-	text := fmt.Sprintf("%s: %s %s (%s): %s", r.url, r.state, e.lasts(r.stateAt), last, r.detail)
+	text := fmt.Sprintf("%s: %s %s (%s): %s", r.url, r.state, e.forDuration(r.stateAt), last, r.detail)
 	if r.expected != "" {
-		text += "; " + pinned(r)
+		text += "; " + describePin(r)
 	}
 	if fix := connectionFixes[r.cause]; fix != "" {
 		e.warn("relay", text, fix)
@@ -181,7 +181,7 @@ func (e *examiner) outOfUse(r *relayRow) {
 	}
 	switch r.state {
 	case relayFull:
-		e.fail("relay", "no mail received from the relay "+e.lasts(r.stateAt)+": "+r.detail,
+		e.fail("relay", "no mail received from the relay "+e.forDuration(r.stateAt)+": "+r.detail,
 			"list the items with agentmbx relay quarantine, then delete them with agentmbx relay quarantine discard ID...")
 	case relayDown:
 		e.warn("relay", text, "check the network and the relay's URL; until then mail stays queued or is sent over the LAN")
@@ -190,27 +190,27 @@ func (e *examiner) outOfUse(r *relayRow) {
 	case relayRotationLimit:
 		e.fail("relay", text, "wait up to 24 hours, or ask the relay's operator to raise MBX_RELAY_LIMIT_ROTATIONS_PER_DAY")
 	case relayOver:
-		e.info("relay", text, e.nextPass())
+		e.info("relay", text, e.nextSyncFix())
 	default:
 		e.warn("relay", text, "the host retries automatically; if the error persists, contact the relay's operator")
 	}
 }
 
-// waitsForRelay counts the mail that the relay should take: what the LAN has
+// countWaitingForRelay counts the mail that the relay should take: what the LAN has
 // failed at, or has no way for.
-func waitsForRelay(t *tx) (int64, error) {
+func countWaitingForRelay(t *tx) (int64, error) {
 	return value[int64](t, `SELECT count(*) FROM outbox o JOIN peers p ON p.fold = o.fold
-		WHERE o.attempts >= ? OR o.state = 'repush' OR p.addr = '' OR p.lan_failures > 0`, relayAfter)
+		WHERE o.attempts >= ? OR o.state = 'repush' OR p.addr = '' OR p.lan_failures > 0`, relayAfterAttempts)
 }
 
-// checkHeld counts what the relay has taken and what became of the rest.
-func (e *examiner) checkHeld(t *tx) error {
+// checkRelayedMail counts what the relay has taken and what became of the rest.
+func (e *checker) checkRelayedMail(t *tx) error {
 	type tally struct {
 		n      int64
 		oldest int64
 	}
 	byState := map[string]tally{}
-	since := e.now.Add(-reportFor).UnixMilli()
+	since := e.now.Add(-failureReportWindow).UnixMilli()
 	err := t.each(`SELECT state, count(*), min(accepted_at) FROM relay_sent
 		WHERE state IN ('relay-accepted', 'repush') OR state IN ('expired', 'rejected', 'unconfirmed') AND state_at > ? GROUP BY state`,
 		[]any{since}, func(scan func(...any) error) error {
@@ -224,7 +224,7 @@ func (e *examiner) checkHeld(t *tx) error {
 		return err
 	}
 	if c := byState["relay-accepted"]; c.n > 0 {
-		e.info("relay-mail", fmt.Sprintf("%s accepted by the relay and not confirmed yet, the oldest %s", display.Plural(c.n, "message"), e.ago(c.oldest)), "")
+		e.info("relay-mail", fmt.Sprintf("%s accepted by the relay and not confirmed yet, the oldest %s", display.Plural(c.n, "message"), e.timeAgo(c.oldest)), "")
 	}
 	if c := byState["repush"]; c.n > 0 {
 		e.info("relay-mail", "resending "+display.Plural(c.n, "unconfirmed message"), "")
@@ -242,10 +242,10 @@ func (e *examiner) checkHeld(t *tx) error {
 	return nil
 }
 
-// reportFor is how long mail that came to nothing is reported.
-const reportFor = 30 * 24 * time.Hour
+// failureReportWindow is how long mail that came to nothing is reported.
+const failureReportWindow = 30 * 24 * time.Hour
 
-func (e *examiner) checkQuarantine(t *tx) error {
+func (e *checker) checkQuarantine(t *tx) error {
 	var total int64
 	var reasons []string
 	err := t.each("SELECT reason, count(*) FROM quarantine GROUP BY reason ORDER BY count(*) DESC, reason", nil, func(scan func(...any) error) error {

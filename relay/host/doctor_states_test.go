@@ -13,8 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// states are what a host that works may be in.
-var states = []struct {
+// doctorStates are what a host that works may be in.
+var doctorStates = []struct {
 	name  string
 	relay bool
 	state func(w *world, alpha *testHost)
@@ -29,27 +29,27 @@ var states = []struct {
 		w.relay.start()
 	}},
 	{"relay-set-and-down", true, func(w *world, alpha *testHost) {
-		refuse(w)
+		dropConnections(w)
 		setRelay(alpha, w.relay.key.Public().Fingerprint())
 		alpha.tick()
-		w.pass(time.Hour)
+		w.advance(time.Hour)
 	}},
 	{"relay-bad-url", true, func(w *world, alpha *testHost) { alpha.opts.RelayURL = "https://user:secret@relay.example" }},
-	{"enrolled", true, func(w *world, alpha *testHost) { alpha.tick(); w.pass(time.Minute) }},
+	{"enrolled", true, func(w *world, alpha *testHost) { alpha.tick(); w.advance(time.Minute) }},
 	{"enrolled-by-owner-with-daemon", true, func(w *world, alpha *testHost) {
 		setRelay(alpha, w.relay.key.Public().Fingerprint())
 		alpha.tick()
-		daemon(alpha)
+		holdDaemonLock(alpha)
 	}},
-	{"daemon-without-passes", true, func(w *world, alpha *testHost) { alpha.tick(); daemon(alpha); w.pass(3 * time.Hour) }},
+	{"daemon-without-passes", true, func(w *world, alpha *testHost) { alpha.tick(); holdDaemonLock(alpha); w.advance(3 * time.Hour) }},
 	{"rotated-since", true, func(w *world, alpha *testHost) {
 		alpha.tick()
 		must(alpha.RotateKey(context.Background()))
 	}},
-	{"key-mismatch", true, func(w *world, alpha *testHost) { alpha.tick(); otherKey(w); alpha.tick() }},
+	{"key-mismatch", true, func(w *world, alpha *testHost) { alpha.tick(); replaceRelayKey(w); alpha.tick() }},
 	{"key-mismatch-owner", true, func(w *world, alpha *testHost) {
 		setRelay(alpha, w.relay.key.Public().Fingerprint())
-		otherKey(w)
+		replaceRelayKey(w)
 		alpha.tick()
 	}},
 	{"key-not-expected", true, func(w *world, alpha *testHost) {
@@ -60,29 +60,29 @@ var states = []struct {
 	}},
 	{"key-confirmed", true, func(w *world, alpha *testHost) {
 		alpha.tick()
-		otherKey(w)
+		replaceRelayKey(w)
 		alpha.tick()
 		setRelay(alpha, w.relay.key.Public().Fingerprint())
 	}},
 	{"unreachable", true, func(w *world, alpha *testHost) {
 		alpha.tick()
-		w.pass(time.Hour)
-		refuse(w)
+		w.advance(time.Hour)
+		dropConnections(w)
 		alpha.tick()
-		w.pass(2 * time.Hour)
+		w.advance(2 * time.Hour)
 	}},
-	{"never-reached", true, func(w *world, alpha *testHost) { refuse(w); alpha.tick(); w.pass(50 * time.Hour) }},
+	{"never-reached", true, func(w *world, alpha *testHost) { dropConnections(w); alpha.tick(); w.advance(50 * time.Hour) }},
 	{"unavailable", true, func(w *world, alpha *testHost) {
 		alpha.tick()
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 		w.relay.intercept(func(out http.ResponseWriter, _ *http.Request, _ http.Handler) { out.WriteHeader(503) })
 		alpha.tick()
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 	}},
 	{"bad-answer", true, func(w *world, alpha *testHost) {
 		w.relay.intercept(func(out http.ResponseWriter, _ *http.Request, _ http.Handler) { fmt.Fprint(out, "<html>") })
 		alpha.tick()
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 	}},
 	{"clock-skew", true, func(w *world, alpha *testHost) {
 		w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
@@ -102,17 +102,17 @@ var states = []struct {
 			relay.ServeHTTP(out, in)
 		})
 		alpha.tick()
-		w.pass(20 * time.Second)
+		w.advance(20 * time.Second)
 	}},
-	{"enrol-failed", true, func(w *world, alpha *testHost) { revoked(w, alpha); w.pass(10 * time.Second) }},
+	{"enrol-failed", true, func(w *world, alpha *testHost) { enrolAndRevoke(w, alpha); w.advance(10 * time.Second) }},
 	{"enrol-failed-mail-waits", true, func(w *world, alpha *testHost) {
 		beta := w.host("beta")
 		pair(alpha, beta, false)
 		alpha.send(beta, "one")
 		alpha.send(beta, "two")
 		alpha.lanFailedTwice()
-		revoked(w, alpha)
-		w.pass(90 * time.Second)
+		enrolAndRevoke(w, alpha)
+		w.advance(90 * time.Second)
 	}},
 	{"relay-v1", true, func(w *world, alpha *testHost) {
 		w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
@@ -126,48 +126,48 @@ var states = []struct {
 	}},
 	{"quarantine", true, func(w *world, alpha *testHost) {
 		alpha.tick()
-		quarantined(alpha, "rejected:undecryptable body", 1)
-		quarantined(alpha, "rejected:host not paired", 2)
+		addQuarantined(alpha, "rejected:undecryptable body", 1)
+		addQuarantined(alpha, "rejected:host not paired", 2)
 	}},
 	{"quarantine-full", true, func(w *world, alpha *testHost) {
 		alpha.tick()
-		quarantined(alpha, "rejected:host not paired", maxQuarantine)
+		addQuarantined(alpha, "rejected:host not paired", maxQuarantine)
 		alpha.tick()
-		w.pass(3 * time.Minute)
+		w.advance(3 * time.Minute)
 	}},
 	{"outbox", true, func(w *world, alpha *testHost) {
 		beta := w.host("beta")
 		pair(alpha, beta, false)
 		alpha.send(beta, "one")
-		w.pass(2 * time.Hour)
+		w.advance(2 * time.Hour)
 		alpha.send(beta, "two")
-		alpha.relayOnly()
+		alpha.relayPassOnly()
 		alpha.sql("UPDATE outbox SET error = 'the host cannot be reached on the LAN'")
 	}},
 	{"at-the-relay", true, func(w *world, alpha *testHost) {
-		atRelay(w, alpha, "one")
-		w.pass(3 * 24 * time.Hour)
-		atRelay(w, alpha, "two")
+		leaveAtRelay(w, alpha, "one")
+		w.advance(3 * 24 * time.Hour)
+		leaveAtRelay(w, alpha, "two")
 	}},
 	{"repush", true, func(w *world, alpha *testHost) {
-		atRelay(w, alpha, "one")
+		leaveAtRelay(w, alpha, "one")
 		w.relay.wipe()
 		alpha.tick() // the row is due from the next one on
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 	}},
 	{"came-to-nothing", true, func(w *world, alpha *testHost) {
 		for i, state := range []string{"expired", "expired", "rejected", "unconfirmed"} {
-			id := atRelay(w, alpha, fmt.Sprint(i))
+			id := leaveAtRelay(w, alpha, fmt.Sprint(i))
 			alpha.sql("UPDATE relay_sent SET state = ?, state_at = ? WHERE msg = ?", state, alpha.now().UnixMilli(), id)
 		}
-		w.pass(29 * 24 * time.Hour)
+		w.advance(29 * 24 * time.Hour)
 	}},
 	{"came-to-nothing-long-ago", true, func(w *world, alpha *testHost) {
 		for i, state := range []string{"expired", "rejected", "unconfirmed"} {
-			id := atRelay(w, alpha, fmt.Sprint(i))
+			id := leaveAtRelay(w, alpha, fmt.Sprint(i))
 			alpha.sql("UPDATE relay_sent SET state = ?, state_at = ? WHERE msg = ?", state, alpha.now().UnixMilli(), id)
 		}
-		w.pass(31 * 24 * time.Hour)
+		w.advance(31 * 24 * time.Hour)
 		alpha.tick()
 	}},
 	{"rotation-begun", true, func(w *world, alpha *testHost) {
@@ -200,14 +200,14 @@ var states = []struct {
 		pair(alpha, w.host("beta"), false)
 		must(alpha.RotateKey(context.Background()))
 		alpha.tick()
-		w.pass(5 * time.Second)
+		w.advance(5 * time.Second)
 	}},
 	{"rotation-peers-not-told-for-days", true, func(w *world, alpha *testHost) {
 		for i := range 7 {
 			addPeerRow(alpha, fmt.Sprintf("peer%d", i), "")
 		}
 		must(alpha.RotateKey(context.Background()))
-		w.pass(49 * time.Hour)
+		w.advance(49 * time.Hour)
 		alpha.tick()
 	}},
 	{"rotation-refused-by-a-peer", true, func(w *world, alpha *testHost) {
@@ -216,7 +216,7 @@ var states = []struct {
 		beta.sql("UPDATE peers SET key = zeroblob(32)") // it knows other keys
 		must(alpha.RotateKey(context.Background()))
 		alpha.tick()
-		w.pass(5 * time.Second)
+		w.advance(5 * time.Second)
 	}},
 	{"sealing-keys", true, func(w *world, alpha *testHost) {
 		beta, gamma := w.host("beta"), w.host("gamma")
@@ -225,8 +225,8 @@ var states = []struct {
 		alpha.tick()
 		alpha.send(beta, "one")
 		alpha.lanFailedTwice()
-		alpha.relayOnly() // asks the relay, where beta never was
-		w.pass(time.Minute)
+		alpha.relayPassOnly() // asks the relay, where beta never was
+		w.advance(time.Minute)
 		alpha.send(gamma, "two")
 		addPeerRow(alpha, "delta", adReplay)
 	}},
@@ -247,16 +247,16 @@ var states = []struct {
 				fmt.Sprint(i), fmt.Sprint("host", i), w.now.Load(), reason)
 		}
 	}},
-	{"clock-back", true, func(w *world, alpha *testHost) { alpha.tick(); w.pass(-3 * 24 * time.Hour) }},
+	{"clock-back", true, func(w *world, alpha *testHost) { alpha.tick(); w.advance(-3 * 24 * time.Hour) }},
 	{"tokens", false, func(w *world, alpha *testHost) {
 		must(alpha.NewPairToken(context.Background(), time.Minute))
 		must(alpha.NewPairToken(context.Background(), TokenLife))
-		w.pass(3 * time.Minute)
+		w.advance(3 * time.Minute)
 	}},
 }
 
 func TestDoctor(t *testing.T) {
-	for _, tt := range states {
+	for _, tt := range doctorStates {
 		t.Run(tt.name, func(t *testing.T) {
 			storetest.SampleIfShort(t)
 			w := newWorld(t)
@@ -267,12 +267,12 @@ func TestDoctor(t *testing.T) {
 			first := w.relay.key.Public().Fingerprint()
 			epoch := ""
 			tt.state(w, alpha)
-			e := newExaminer(alpha.opts)
+			e := newChecker(alpha.opts)
 			e.free = func(string) (int64, error) { return 1 << 40, nil }
 			if tt.name == "disk-low" {
 				e.free = func(string) (int64, error) { return 100 << 20, nil }
 			}
-			d := e.examine(context.Background())
+			d := e.run(context.Background())
 			same(t, "host", d.Host, "alpha")
 			served, expected := "", ""
 			if tt.relay {
@@ -292,21 +292,21 @@ func setRelay(h *testHost, key string) {
 	noError(h.w.t, err)
 }
 
-// daemon makes this process the home's daemon until the test ends.
-func daemon(h *testHost) {
-	l := must(h.lock())
+// holdDaemonLock makes this process the home's daemon until the test ends.
+func holdDaemonLock(h *testHost) {
+	l := must(h.lockDaemon())
 	h.w.t.Cleanup(func() { noError(h.w.t, l.Close()) })
 }
 
-// otherKey gives the relay a new store and another key.
-func otherKey(w *world) {
+// replaceRelayKey gives the relay a new store and another key.
+func replaceRelayKey(w *world) {
 	w.relay.stop()
 	w.relay.dir, w.relay.key = w.t.TempDir(), must(wire.GenerateKey())
 	w.relay.start()
 }
 
-// refuse makes the relay end every connection.
-func refuse(w *world) {
+// dropConnections makes the relay end every connection.
+func dropConnections(w *world) {
 	w.relay.intercept(func(out http.ResponseWriter, _ *http.Request, _ http.Handler) {
 		c, _, err := out.(http.Hijacker).Hijack()
 		noError(w.t, err)
@@ -314,8 +314,8 @@ func refuse(w *world) {
 	})
 }
 
-// revoked makes the relay revoke a host that it knows.
-func revoked(w *world, h *testHost) {
+// enrolAndRevoke makes the relay revoke a host that it knows.
+func enrolAndRevoke(w *world, h *testHost) {
 	if !h.relayRow().key.IsZero() {
 		w.t.Fatal("enrolled already")
 	}
@@ -324,11 +324,11 @@ func revoked(w *world, h *testHost) {
 	h.tick() // enrols
 	must(w.relay.relay.RevokeHost(context.Background(), h.Key(), relay.Deed{Actor: "test"}))
 	h.sql("UPDATE outbox SET next_at = next_at - 1000000")
-	h.relayOnly()
+	h.relayPassOnly()
 	same(w.t, "outbox", h.outbox(), waiting)
 }
 
-func quarantined(h *testHost, reason string, n int) {
+func addQuarantined(h *testHost, reason string, n int) {
 	h.w.t.Helper()
 	h.sql(`INSERT INTO quarantine (relay, epoch, seq, kind, item_id, sender, claims, reason, wire, at)
 		WITH RECURSIVE n (i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n WHERE i < ?1)
@@ -344,16 +344,16 @@ func addPeerRow(h *testHost, name, refused string) {
 	h.sql("UPDATE peers SET ad_refused = ? WHERE fold = ?", refused, name)
 }
 
-// atRelay leaves a message to beta at the relay.
-func atRelay(w *world, alpha *testHost, subject string) string {
+// leaveAtRelay leaves a message to beta at the relay.
+func leaveAtRelay(w *world, alpha *testHost, subject string) string {
 	w.t.Helper()
-	if ask[int64](alpha, "SELECT count(*) FROM peers") == 0 {
+	if queryValue[int64](alpha, "SELECT count(*) FROM peers") == 0 {
 		beta := w.host("beta")
 		pair(alpha, beta, false)
 		beta.tick()
 	}
 	s := must(alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@beta"}, Subject: subject, Body: "body"}))
 	alpha.lanFailedTwice()
-	same(w.t, "accepted", alpha.relayOnly().Accepted, 1)
+	same(w.t, "accepted", alpha.relayPassOnly().Accepted, 1)
 	return s.ID
 }

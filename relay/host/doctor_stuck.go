@@ -29,7 +29,7 @@ var faultFixes = map[fault]string{
 
 // checkStuck reports mail that keeps failing, in either direction. A peer that is
 // only offline is not a failure.
-func (e *examiner) checkStuck(t *tx) error {
+func (e *checker) checkStuck(t *tx) error {
 	if version, err := schemaOf(t); err != nil || version < 3 { // doctor does not migrate
 		return err
 	}
@@ -37,12 +37,12 @@ func (e *examiner) checkStuck(t *tx) error {
 		e.checkReceiving(t), e.checkFetched(t), e.checkUnknownKeys(t), e.checkUndelivered(t))
 }
 
-func (e *examiner) checkFaults(t *tx, q queue, noun string) error {
+func (e *checker) checkFaults(t *tx, q queue, noun string) error {
 	// A peer that the relay's current store has never known may simply be offline.
 	// One that it accepted mail for has been revoked, or has a key unknown here.
 	const wasEnrolled = "fold IN (SELECT s.fold FROM relay_sent s JOIN relays r ON r.url = ?2 AND r.epoch = s.epoch)"
 	return t.each("SELECT fault, count(*), group_concat(DISTINCT fold), max(error), max("+wasEnrolled+") FROM "+q.table+" WHERE faults >= ?1 GROUP BY fault ORDER BY fault",
-		[]any{repeated, e.config.relayURL(e.o.RelayURL)}, func(scan func(...any) error) error {
+		[]any{repeated, e.config.relayURL(e.opts.RelayURL)}, func(scan func(...any) error) error {
 			var f fault
 			var n int64
 			var hosts, reason string
@@ -59,12 +59,12 @@ func (e *examiner) checkFaults(t *tx, q queue, noun string) error {
 		})
 }
 
-func (e *examiner) checkReceiving(t *tx) error {
-	l, err := loadLink(t, e.config.relayURL(e.o.RelayURL))
+func (e *checker) checkReceiving(t *tx) error {
+	l, err := loadLink(t, e.config.relayURL(e.opts.RelayURL))
 	if err != nil || l.failures < repeated {
 		return err
 	}
-	text := "mail could not be fetched from the relay " + e.lasts(l.behindSince)
+	text := "mail could not be fetched from the relay " + e.forDuration(l.behindSince)
 	switch {
 	case l.pullError != "":
 		e.fail("receiving", text+": "+l.pullError, faultFixes[faultPush])
@@ -76,7 +76,7 @@ func (e *examiner) checkReceiving(t *tx) error {
 
 // checkFetched reports mail that a peer keeps fetching without confirming it,
 // although it has sent receipts before.
-func (e *examiner) checkFetched(t *tx) error {
+func (e *checker) checkFetched(t *tx) error {
 	hosts, err := column[string](t, `SELECT p.name FROM relay_sent s JOIN peers p USING (fold) JOIN routes r USING (msg, fold)
 		WHERE s.state IN ('relay-accepted', 'repush') AND s.fetched >= ? AND p.confirms AND instr(r.recipients, '@') ORDER BY p.name`, repeated)
 	if n := int64(len(hosts)); n > 0 {
@@ -88,7 +88,7 @@ func (e *examiner) checkFetched(t *tx) error {
 
 // checkUnknownKeys reports mail, in either direction, that waits for a rotation
 // which the relay does not pass on.
-func (e *examiner) checkUnknownKeys(t *tx) error {
+func (e *checker) checkUnknownKeys(t *tx) error {
 	const fix = "run both daemons on one LAN once, or upgrade the relay and both hosts"
 	from, err := peersWithUnknownKeys(t)
 	if err != nil {
@@ -98,7 +98,7 @@ func (e *examiner) checkUnknownKeys(t *tx) error {
 		e.fail("receiving", "mail from "+few(from)+" is in quarantine because it is signed by an unknown key",
 			"if the peer ran rotate-key, "+fix+"; otherwise run agentmbx relay quarantine discard ID")
 	}
-	l, err := loadLink(t, e.config.relayURL(e.o.RelayURL))
+	l, err := loadLink(t, e.config.relayURL(e.opts.RelayURL))
 	if err != nil || !l.older() {
 		return err
 	}
@@ -119,7 +119,7 @@ func peersWithUnknownKeys(t *tx) (names []string, err error) {
 	}
 	for _, p := range peers {
 		senders, err := column[string](t, "SELECT DISTINCT sender FROM quarantine WHERE claims = ? AND kind = 'envelope' AND reason = ? AND at <= ?",
-			p.fold, badSignature, t.now-sessionLife.Milliseconds())
+			p.hostID, resultBadSignature, t.now-sessionCheckInterval.Milliseconds())
 		if err != nil {
 			return nil, err
 		}
@@ -137,10 +137,10 @@ func peersWithUnknownKeys(t *tx) (names []string, err error) {
 	return names, nil
 }
 
-// checkUndelivered reports the failed mail that checkHeld does not cover.
-func (e *examiner) checkUndelivered(t *tx) error {
+// checkUndelivered reports the failed mail that checkRelayedMail does not cover.
+func (e *checker) checkUndelivered(t *tx) error {
 	n, err := value[int64](t, `SELECT count(DISTINCT msg) FROM routes r LEFT JOIN relay_sent s USING (msg, fold)
-		WHERE r.state IN ('undelivered', 'unconfirmed') AND r.at > ? AND coalesce(s.state, 'settled') = 'settled'`, e.now.Add(-reportFor).UnixMilli())
+		WHERE r.state IN ('undelivered', 'unconfirmed') AND r.at > ? AND coalesce(s.state, 'settled') = 'settled'`, e.now.Add(-failureReportWindow).UnixMilli())
 	if n > 0 {
 		e.warn("sending", display.Plural(n, "message")+" not delivered in the last 30 days", "agentmbx sent shows the cause; fix it and send again")
 	}

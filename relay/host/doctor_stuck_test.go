@@ -31,13 +31,13 @@ func TestDoctorFailsWhileMailIsStuck(t *testing.T) {
 	} {
 		t.Run(c.cause, func(t *testing.T) {
 			w := newWorld(t, func(l *relay.Limits) { l.MaxSenderItems = 1 })
-			alpha, beta := apart(w)
+			alpha, beta := relayOnlyPair(w)
 			c.start(w, alpha, beta)
 			msg := alpha.send(beta, "hello")
 			alpha.tick()
 			hasPart(t, "cause", alpha.firstRoute(msg).Error, c.cause)
 			noCheck(t, alpha.doctor(), LevelFail, "sending")
-			rounds(alpha)
+			runRounds(alpha)
 			hasCheck(t, alpha.doctor(), LevelFail, "sending", c.cause, c.fix)
 		})
 	}
@@ -45,13 +45,13 @@ func TestDoctorFailsWhileMailIsStuck(t *testing.T) {
 
 func TestDoctorFailsWhenAPeerFetchesWithoutConfirming(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	msg := alpha.sendByRelay(beta, "hello")
 	for range repeated {
 		alpha.wantHealthy()
 		beta.receiveSilently()
-		w.pass(2 * firstResend)
-		rounds(alpha)
+		w.advance(2 * firstResend)
+		runRounds(alpha)
 	}
 	same(t, "cause", alpha.firstRoute(msg).Error, notConfirmed)
 	hasCheck(t, alpha.doctor(), LevelFail, "sending", "quarantine")
@@ -62,23 +62,23 @@ func TestPeerThatNeverEnrolledMayBeOffline(t *testing.T) {
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
 	msg := alpha.send(beta, "hello")
-	alpha.awake(12*time.Hour + time.Second)
+	alpha.tickHourlyFor(12*time.Hour + time.Second)
 	alpha.wantHealthy()
 	hasCheck(t, alpha.doctor(), LevelWarn, "sending", "enrolled")
 	beta.send(alpha, "here now") // ends the hour of backoff
-	rounds(beta, alpha)
-	confirmedOnce(alpha, beta, msg)
+	runRounds(beta, alpha)
+	wantConfirmedOnce(alpha, beta, msg)
 }
 
 func TestBackoffEndsWithTheOutage(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	w.relay.intercept(requestLost)
 	msg := alpha.send(beta, "hello")
-	alpha.awake(12*time.Hour + time.Second)
+	alpha.tickHourlyFor(12*time.Hour + time.Second)
 	w.relay.intercept(nil)
-	rounds(alpha, beta)
-	confirmedOnce(alpha, beta, msg)
+	runRounds(alpha, beta)
+	wantConfirmedOnce(alpha, beta, msg)
 	alpha.wantHealthy()
 }
 

@@ -86,11 +86,11 @@ func golden(t *testing.T, name string, d Diagnosis, standIns ...string) {
 	}
 }
 
-func TestD11_DoctorOnAnEnrolledHost(t *testing.T) {
+func TestDoctorOnAnEnrolledHost(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
-	atRelay(w, alpha, "hello")
-	quarantined(alpha, "rejected:undecryptable body", 1)
+	leaveAtRelay(w, alpha, "hello")
+	addQuarantined(alpha, "rejected:undecryptable body", 1)
 	d := alpha.doctor()
 	hasCheck(t, d, LevelOK, "relay", "enrolled at "+w.relay.url, w.relay.key.Public().Fingerprint(), alpha.relayRow().epoch)
 	hasCheck(t, d, LevelInfo, "relay-mail", "1 message accepted by the relay")
@@ -98,7 +98,7 @@ func TestD11_DoctorOnAnEnrolledHost(t *testing.T) {
 	same(t, "healthy", d.Healthy, true)
 }
 
-func TestG3_DoctorWarnsAboutARefusedSealingKey(t *testing.T) {
+func TestDoctorWarnsAboutARefusedSealingKey(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -114,24 +114,24 @@ func TestG3_DoctorWarnsAboutARefusedSealingKey(t *testing.T) {
 		relay.ServeHTTP(out, in)
 	})
 	alpha.lanFailedTwice()
-	same(t, "accepted", alpha.relayOnly().Accepted, 0)
+	same(t, "accepted", alpha.relayPassOnly().Accepted, 0)
 	d := alpha.doctor()
 	hasCheck(t, d, LevelWarn, "sealing-key", "beta", "unsigned: a v1 key only")
 
 	w.relay.intercept(nil)
 	alpha.lanFailedTwice()
-	same(t, "accepted from an honest relay", alpha.relayOnly().Accepted, 1)
+	same(t, "accepted from an honest relay", alpha.relayPassOnly().Accepted, 1)
 	same(t, "state", alpha.sentState(msg), "relay-accepted")
 	noCheck(t, alpha.doctor(), LevelWarn, "sealing-key")
 }
 
-func TestG7_DoctorOnAHostThatTheRelayRevoked(t *testing.T) {
+func TestDoctorOnAHostThatTheRelayRevoked(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
 	alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
-	revoked(w, alpha)
+	enrolAndRevoke(w, alpha)
 	same(t, "state", alpha.relayRow().state, relayEnrolFailed)
 	d := alpha.doctor()
 	hasCheck(t, d, LevelWarn, "relay", "not enrolled", "403", "revoked")
@@ -140,7 +140,7 @@ func TestG7_DoctorOnAHostThatTheRelayRevoked(t *testing.T) {
 	same(t, "healthy", d.Healthy, false)
 }
 
-func TestG9_DoctorAndThePinnedKey(t *testing.T) {
+func TestDoctorAndThePinnedKey(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
 	first := w.relay.key.Public().Fingerprint()
@@ -148,7 +148,7 @@ func TestG9_DoctorAndThePinnedKey(t *testing.T) {
 	alpha.tick()
 	hasCheck(t, alpha.doctor(), LevelOK, "relay", "its key "+first+" is pinned with --key")
 
-	otherKey(w)
+	replaceRelayKey(w)
 	second := w.relay.key.Public().Fingerprint()
 	alpha.tick()
 	d := alpha.doctor()
@@ -163,7 +163,7 @@ func TestG9_DoctorAndThePinnedKey(t *testing.T) {
 	hasCheck(t, d, LevelOK, "relay", "its key "+second+" is pinned with --key")
 }
 
-func TestG10_DoctorAndAKeyExpectedUnseen(t *testing.T) {
+func TestDoctorAndAKeyExpectedUnseen(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
 	served := w.relay.key.Public().Fingerprint()
@@ -187,14 +187,14 @@ func TestG10_DoctorAndAKeyExpectedUnseen(t *testing.T) {
 	hasCheck(t, alpha.doctor(), LevelOK, "relay", served+" is pinned with --key")
 }
 
-func TestE9c_DoctorWarnsAboutARejectedRePush(t *testing.T) {
+func TestDoctorWarnsAboutARejectedRePush(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
-	msg := atRelay(w, alpha, "hello")
+	msg := leaveAtRelay(w, alpha, "hello")
 	alpha.sql("UPDATE relay_sent SET state = 'repush' WHERE msg = ?", msg)
 	noError(t, alpha.db.write(context.Background(), func(t *tx) error {
 		p, err := findPeer(t, "beta")
-		return errors.Join(err, alpha.undelivered(t, msg, p, "the host refused it"))
+		return errors.Join(err, alpha.markUndelivered(t, msg, p, "the host refused it"))
 	}))
 	same(t, "state", alpha.sentState(msg), "rejected")
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay-mail", "1 resent message rejected")
@@ -215,7 +215,7 @@ func TestDoctorFindsThePinnedRelay(t *testing.T) {
 	alpha.opts.RelayURL = w.relay.url + "/"
 	alpha.reopen()
 	same(t, "relay", alpha.relayURL(), w.relay.url)
-	otherKey(w)
+	replaceRelayKey(w)
 	alpha.tick()
 	hasCheck(t, alpha.doctor(), LevelFail, "relay", w.relay.key.Public().Fingerprint())
 }
@@ -225,7 +225,7 @@ func TestDoctorRecognisesARevocationByItsCode(t *testing.T) {
 	alpha := w.host("alpha")
 	advisesRestore := func(response string) bool {
 		w.relay.on(http.MethodPost, "/v1/relay/enrol", refusing(http.StatusForbidden, response))
-		w.pass(time.Hour)
+		w.advance(time.Hour)
 		same(t, "state", alpha.tick().Relay.State, relayEnrolFailed)
 		return strings.Contains(alpha.doctor().String(), "restore the newest keys.json")
 	}

@@ -29,7 +29,7 @@ func replaced(k relayclient.EncKey, old, new string) relayclient.EncKey {
 	return k
 }
 
-func TestG1_CheckingAnAd(t *testing.T) {
+func TestEncKeyAdvertisementVerification(t *testing.T) {
 	key, other := must(wire.GenerateKey()), must(wire.GenerateKey())
 	enc, otherEnc := must(wire.GenerateEncKey()).Public(), must(wire.GenerateEncKey()).Public()
 	good := adOf(key, "beta", enc, t0, wire.EncAdLifetime)
@@ -86,11 +86,11 @@ func (r *testRelay) serveAd(k relayclient.EncKey) {
 		if k.AdSig != "" {
 			m["ad_sig"] = k.AdSig
 		}
-		answerJSON(out, m)
+		writeJSON(out, m)
 	})
 }
 
-func TestG3_ARelayThatLiesAboutAKey(t *testing.T) {
+func TestARelayThatLiesAboutAKey(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, mallory := w.host("alpha"), w.host("beta"), w.host("mallory")
 	pair(alpha, beta, false)
@@ -117,7 +117,7 @@ func TestG3_ARelayThatLiesAboutAKey(t *testing.T) {
 		w.relay.serveAd(lie.k)
 		alpha.lanFailedTwice()
 		for range 2 {
-			r := alpha.relayOnly()
+			r := alpha.relayPassOnly()
 			same(t, lie.name+": state", r.State, "ok")
 			same(t, lie.name+": accepted", r.Accepted, 0)
 			same(t, lie.name+": rejected", r.Rejected, 0)
@@ -125,16 +125,16 @@ func TestG3_ARelayThatLiesAboutAKey(t *testing.T) {
 		}
 		same(t, lie.name+": outbox", alpha.outbox(), 1)
 		same(t, lie.name+": bytes sealed", alpha.count("wires"), 0)
-		hasPart(t, lie.name+": reason", ask[string](alpha, "SELECT ad_refused FROM peers"), lie.reason)
+		hasPart(t, lie.name+": reason", queryValue[string](alpha, "SELECT ad_refused FROM peers"), lie.reason)
 		hasPart(t, lie.name+": the row says", alpha.rowError(msg), lie.reason)
 		refused++
-		same(t, lie.name+": audited once", alpha.audited("enc_ad.refused"), refused)
+		same(t, lie.name+": audited once", alpha.auditCount("enc_ad.refused"), refused)
 		hasCheck(t, alpha.doctor(), LevelWarn, "sealing-key", "beta", lie.reason)
 		hasPart(t, lie.name+": peers say", must(alpha.Peers(t.Context()))[0].AdRefused, lie.reason)
 	}
 	w.relay.intercept(nil)
-	same(t, "honest: accepted", alpha.relayOnly().Accepted, 1)
-	same(t, "honest: reason", ask[string](alpha, "SELECT ad_refused FROM peers"), "")
+	same(t, "honest: accepted", alpha.relayPassOnly().Accepted, 1)
+	same(t, "honest: reason", queryValue[string](alpha, "SELECT ad_refused FROM peers"), "")
 	noCheck(t, alpha.doctor(), LevelWarn, "sealing-key")
 	for _, it := range w.relay.held(beta) {
 		same(t, "beta opens it", beta.opens(it.Wire), true)
@@ -171,8 +171,8 @@ func TestAnOldAdIsNoReplacement(t *testing.T) {
 		w.relay.serveAd(tc.k)
 		alpha.send(beta, tc.name)
 		alpha.lanFailedTwice()
-		r := alpha.relayOnly()
-		same(t, tc.name+": refused", ask[string](alpha, "SELECT ad_refused FROM peers"), tc.refused)
+		r := alpha.relayPassOnly()
+		same(t, tc.name+": refused", queryValue[string](alpha, "SELECT ad_refused FROM peers"), tc.refused)
 		same(t, tc.name+": accepted", r.Accepted > 0, tc.refused == "")
 		alpha.sql("DELETE FROM outbox")
 	}
@@ -186,21 +186,21 @@ func TestAdIsPublishedAgain(t *testing.T) {
 	calls := w.relay.listen(nil)
 	check := func(what string, times int) {
 		t.Helper()
-		same(t, what+": state", alpha.relayOnly().State, "ok")
+		same(t, what+": state", alpha.relayPassOnly().State, "ok")
 		same(t, what+": v2", calls.count("POST /v2/relay/enc-key"), times)
 		same(t, what+": v1", calls.count("POST /v1/relay/enc-key"), times)
 	}
 	check("at first", 1)
 	check("at once", 1)
-	w.pass(day - time.Millisecond)
+	w.advance(day - time.Millisecond)
 	check("within the day", 1)
-	w.pass(time.Millisecond)
+	w.advance(time.Millisecond)
 	check("after a day", 2)
 	check("at once again", 2)
 
-	w.pass(-3 * time.Second)
+	w.advance(-3 * time.Second)
 	check("the clock went back a little", 2)
-	w.pass(-2 * time.Minute)
+	w.advance(-2 * time.Minute)
 	check("and a little more", 2)
 
 	put := func(life time.Duration) {
@@ -229,7 +229,7 @@ func TestAdWithoutAV1Form(t *testing.T) {
 		return false
 	})
 	for range 5 {
-		same(t, "state", alpha.relayOnly().State, "ok")
+		same(t, "state", alpha.relayPassOnly().State, "ok")
 	}
 	same(t, "published", calls.count("POST /v2/relay/enc-key"), 1)
 }
@@ -239,34 +239,34 @@ func TestANameSquatterGetsNoMail(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, mallory := w.host("alpha"), w.host("beta"), w.host("beta")
 	pair(alpha, beta, false)
-	same(t, "mallory enrols as beta", mallory.relayOnly().State, "ok")
+	same(t, "mallory enrols as beta", mallory.relayPassOnly().State, "ok")
 	alpha.send(beta, "before beta is there")
 	alpha.lanFailedTwice()
-	same(t, "accepted", alpha.relayOnly().Accepted, 0)
+	same(t, "accepted", alpha.relayPassOnly().Accepted, 0)
 	beta.tick()
-	same(t, "accepted", alpha.relayOnly().Accepted, 1)
+	same(t, "accepted", alpha.relayPassOnly().Accepted, 1)
 	same(t, "mallory's queue", w.relay.queued(mallory), 0)
 	same(t, "beta receives", beta.tick().Relay.Received, 1)
 }
 
-func TestI1_TheSealingKeyOverTheLAN(t *testing.T) {
+func TestTheSealingKeyOverTheLAN(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, true)
 	pinned := func() string {
-		return ask[string](alpha, "SELECT coalesce(hex(enc_key), '') FROM peers")
+		return queryValue[string](alpha, "SELECT coalesce(hex(enc_key), '') FROM peers")
 	}
 	same(t, "pinned at first", pinned(), "")
 	noError(t, alpha.RefreshEncKey(t.Context(), "beta"))
 	enc := beta.self.keyring().enc.Public()
 	same(t, "pinned", pinned(), strings.ToUpper(hexOf(enc[:])))
-	same(t, "audited", alpha.audited("enc_key.pinned"), 1)
+	same(t, "audited", alpha.auditCount("enc_key.pinned"), 1)
 	noError(t, alpha.RefreshEncKey(t.Context(), "Beta"))
 	same(t, "pinned still", pinned(), strings.ToUpper(hexOf(enc[:])))
-	same(t, "audited once", alpha.audited("enc_key.pinned"), 1)
+	same(t, "audited once", alpha.auditCount("enc_key.pinned"), 1)
 }
 
-func TestI2_AnImpostorIsPinned(t *testing.T) {
+func TestAnImpostorIsPinned(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, impostor := w.host("alpha"), w.host("beta"), w.host("beta")
 	alpha.pin(impostor, beta.addr)
@@ -274,8 +274,8 @@ func TestI2_AnImpostorIsPinned(t *testing.T) {
 	if err := alpha.RefreshEncKey(t.Context(), "beta"); err == nil {
 		t.Error("got no error; want the answer refused")
 	}
-	same(t, "pinned", ask[int64](alpha, "SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), 0)
-	same(t, "audited", alpha.audited("enc_key.rejected"), 1)
+	same(t, "pinned", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), 0)
+	same(t, "audited", alpha.auditCount("enc_key.rejected"), 1)
 	// No mail either: it could be sealed for the wrong one.
 	alpha.send(beta, "hello")
 	alpha.tick()

@@ -30,6 +30,6 @@ func TestDaemonEndsAfterAFailedSync(t *testing.T) {
 	}
 
 	a.open()
-	same(t, "messages kept", ask[int64](a, "SELECT count(*) FROM messages WHERE id = ?", id), 1)
+	same(t, "messages kept", queryValue[int64](a, "SELECT count(*) FROM messages WHERE id = ?", id), 1)
 	a.send(b, "after the restart")
 }

@@ -14,7 +14,7 @@ func TestForgottenHostRecovers(t *testing.T) {
 	pair(alpha, beta, false)
 	tick := func() {
 		for range 3 {
-			w.pass(time.Minute)
+			w.advance(time.Minute)
 			alpha.tick()
 			beta.tick()
 		}
@@ -28,7 +28,7 @@ func TestForgottenHostRecovers(t *testing.T) {
 	same(t, "forgotten", outcomes[0].Done, true)
 	alpha.send(beta, "meanwhile")
 	alpha.lanFailedTwice()
-	alpha.relayOnly()
+	alpha.relayPassOnly()
 
 	beta.tick()
 	same(t, "copies queued again after beta has returned", len(w.relay.waiting(alpha)), 0)

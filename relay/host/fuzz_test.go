@@ -167,7 +167,7 @@ func FuzzItem(f *testing.F) {
 			}
 		}
 		judge("receipt", func(x *tx) (string, error) { return h.acceptReceipt(x, raw, "") })
-		judge("notice", func(x *tx) (string, error) { return h.takeNotice(x, relayKey.Public(), "expired:"+sent.ID, raw) })
+		judge("notice", func(x *tx) (string, error) { return h.applyExpiryNotice(x, relayKey.Public(), "expired:"+sent.ID, raw) })
 		judge("rotation", func(x *tx) (string, error) {
 			r, err := h.rotatePeer(x, raw)
 			if r == "rotated" {
@@ -213,14 +213,14 @@ func FuzzCheckPage(f *testing.F) {
 			at = n
 		}
 		good := rising && last == at && head >= at && !(more && len(seqs) == 0)
-		var tr *trouble
+		var failure *relayError
 		switch {
 		case good && err != nil:
 			t.Fatalf("got %v for a good page", err)
-		case !good && !errors.As(err, &tr):
+		case !good && !errors.As(err, &failure):
 			t.Fatalf("got %v for a page that contradicts itself", err)
 		case !good:
-			same(t, "state", tr.state, relayBadAnswer)
+			same(t, "state", failure.state, relayBadAnswer)
 		}
 	})
 }

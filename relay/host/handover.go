@@ -4,11 +4,11 @@ import "fmt"
 
 // handedOver records that a host took a message over the LAN. Its receipt can
 // still be lost, so the message is sent again until it is confirmed.
-func handedOver(t *tx, msg, fold string) error {
-	if err := end(t, msg, fold, "settled", "handed-over"); err != nil {
+func handedOver(t *tx, msg, hostID string) error {
+	if err := end(t, msg, hostID, "settled", "handed-over"); err != nil {
 		return err
 	}
-	return scheduleHandover(t, "msg = ?2 AND fold = ?3", msg, fold)
+	return scheduleHandover(t, "msg = ?2 AND fold = ?3", msg, hostID)
 }
 
 // scheduleHandover sets the next resend of the routes that match where. The wait
@@ -35,10 +35,10 @@ func resendHandedOver(t *tx, through int64) error {
 
 // keepHandedOver ends a failed resend of a message that the host took earlier,
 // and reports whether this is one. Such a message is not undelivered.
-func keepHandedOver(t *tx, msg, fold string) (bool, error) {
-	was, err := t.exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ? AND resend_at IS NOT NULL", msg, fold)
-	if err != nil || !was {
+func keepHandedOver(t *tx, msg, hostID string) (bool, error) {
+	stored, err := t.exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ? AND resend_at IS NOT NULL", msg, hostID)
+	if err != nil || !stored {
 		return false, err
 	}
-	return true, handedOver(t, msg, fold)
+	return true, handedOver(t, msg, hostID)
 }

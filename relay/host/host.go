@@ -41,8 +41,8 @@ type Options struct {
 	TokenCommand, TokenFile string
 }
 
-// clock returns o.Now, or time.Now if that is nil.
-func (o Options) clock() func() time.Time {
+// nowFunc returns o.Now, or time.Now if that is nil.
+func (o Options) nowFunc() func() time.Time {
 	if o.Now == nil {
 		return time.Now
 	}
@@ -55,23 +55,23 @@ type Host struct {
 	relay *relayTransport
 	lan   *lanTransport
 
-	ticking sync.Mutex // allows one tick at a time
+	tickMu sync.Mutex // allows one tick at a time
 
-	group      int                         // items received in one transaction; tests lower it
+	itemsPerTx int                         // items received in one transaction; tests lower it
 	pairingKey func(token string) [32]byte // wire.PairingKey; tests use a cheaper one
 }
 
 // env holds what a Host shares with its transports.
 type env struct {
-	opts  Options
-	log   *slog.Logger
-	now   func() time.Time
-	db    *db
-	self  *identity
-	woken chan struct{} // signals the daemon to tick
+	opts         Options
+	log          *slog.Logger
+	now          func() time.Time
+	db           *db
+	self         *identity
+	tickRequests chan struct{} // signals the daemon to tick
 
-	// at is called at each point where a crash would matter. Only tests set it.
-	at func(point string)
+	// crashPoint is called at each point where a crash would matter. Only tests set it.
+	crashPoint func(point string)
 }
 
 // Init makes a host of this name in a folder that has none.
@@ -107,7 +107,7 @@ func Init(ctx context.Context, o Options, name string) error {
 			return err
 		}
 	}
-	d, err := openDB(ctx, o.Home, true, o.clock())
+	d, err := openDB(ctx, o.Home, true, o.nowFunc())
 	if err != nil {
 		return err
 	}
@@ -125,14 +125,14 @@ func Open(ctx context.Context, o Options) (*Host, error) {
 		return nil, err
 	}
 	e := &env{
-		opts: o, log: cmp.Or(o.Log, slog.New(slog.DiscardHandler)), now: o.clock(), self: self,
-		woken: make(chan struct{}, 1), at: func(string) {},
+		opts: o, log: cmp.Or(o.Log, slog.New(slog.DiscardHandler)), now: o.nowFunc(), self: self,
+		tickRequests: make(chan struct{}, 1), crashPoint: func(string) {},
 	}
 	if e.db, err = openDB(ctx, o.Home, false, e.now); err != nil {
 		return nil, err
 	}
-	h := &Host{env: e, group: 100, pairingKey: wire.PairingKey}
-	if err := h.noteRotations(ctx); err != nil {
+	h := &Host{env: e, itemsPerTx: 100, pairingKey: wire.PairingKey}
+	if err := h.queueRotations(ctx); err != nil {
 		return nil, errors.Join(err, h.db.close())
 	}
 	h.relay, h.lan = newRelayTransport(h), newLANTransport(h)
@@ -152,11 +152,11 @@ func (h *Host) Name() string { return h.self.name() }
 // Key is this host's public key.
 func (h *Host) Key() wire.PublicKey { return h.self.publicKey() }
 
-// reload takes over what another process changed in the home's files.
-func (h *Host) reload(ctx context.Context) error {
+// reloadFiles takes over what another process changed in the home's files.
+func (h *Host) reloadFiles(ctx context.Context) error {
 	changed, err := h.self.reloadKeys()
 	if err == nil && changed {
-		err = h.noteRotations(ctx)
+		err = h.queueRotations(ctx)
 	}
 	if err != nil {
 		return err
@@ -164,10 +164,10 @@ func (h *Host) reload(ctx context.Context) error {
 	return h.self.reloadConfig()
 }
 
-// wake asks for a tick soon.
-func (e *env) wake() {
+// requestTick asks for a tick soon.
+func (e *env) requestTick() {
 	select {
-	case e.woken <- struct{}{}:
+	case e.tickRequests <- struct{}{}:
 	default:
 	}
 }

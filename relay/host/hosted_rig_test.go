@@ -52,22 +52,22 @@ func (w *hosted) member(name string) *member {
 	noError(w.t, homefile.Write(filepath.Join(m.opts.Home, account.KeyFile), wire.FormatKeyFile(m.cloud)))
 	m.opts.TokenFile = filepath.Join(w.t.TempDir(), "token")
 	m.reopen()
-	m.relay.patience = time.Minute
-	m.give(nil)
+	m.relay.tokenTimeout = time.Minute
+	m.issueToken(nil)
 	return m
 }
 
-// give puts a fresh token of ten minutes into the file, with other claims.
-func (m *member) give(change jwkstest.JSON) {
+// issueToken puts a fresh token of ten minutes into the file, with other claims.
+func (m *member) issueToken(change jwkstest.JSON) {
 	m.w.t.Helper()
 	m.hosted.given++
 	claims := jwkstest.Host{Key: m.self.keyring().key, Cloud: m.cloud}.Claims(m.hosted.issuer.URL, m.hosted.relay.url, m.w.clock())
 	claims["client_id"], claims["sub"], claims["jti"] = "client-"+m.Name(), m.Name(), fmt.Sprint("token-", m.hosted.given)
 	maps.Copy(claims, change)
-	m.put(m.hosted.key.Sign(nil, claims))
+	m.writeToken(m.hosted.key.Sign(nil, claims))
 }
 
-func (m *member) put(token string) {
+func (m *member) writeToken(token string) {
 	m.w.t.Helper()
 	noError(m.w.t, os.WriteFile(m.opts.TokenFile, []byte(token+"\n"), 0o600))
 }

@@ -28,24 +28,24 @@ func TestSessionIsRenewedBeforeItsEnd(t *testing.T) {
 	same(t, "ends", row.ends, t0.Add(10*time.Minute).UnixMilli())
 	same(t, "renewed at", row.renewAt, t0.Add(8*time.Minute).UnixMilli())
 
-	w.pass(8*time.Minute - time.Second)
+	w.advance(8*time.Minute - time.Second)
 	alpha.tick()
 	same(t, "enrolments before it is time", calls.count("POST /v1/relay/enrol"), 1)
-	w.pass(time.Second)
+	w.advance(time.Second)
 	alpha.tick()
 	same(t, "the same token: enrolments", calls.count("POST /v1/relay/enrol"), 1)
 	hasPart(t, "why", alpha.sessionRow().trouble, "MBX_ACCOUNT_TOKEN_FILE still returns the token that expires at 2026-10-02T12:10:00.000Z")
-	w.pass(30 * time.Second)
-	alpha.give(nil)
+	w.advance(30 * time.Second)
+	alpha.issueToken(nil)
 	same(t, "state", alpha.tick().Relay.State, relayOK)
 	same(t, "enrolments", calls.count("POST /v1/relay/enrol"), 2)
 	row = alpha.sessionRow()
 	same(t, "ends", row.ends, w.clock().Add(10*time.Minute).UnixMilli())
 	same(t, "trouble", row.trouble, "")
-	w.pass(5 * time.Minute) // past the end of the first
+	w.advance(5 * time.Minute) // past the end of the first
 	same(t, "state", alpha.tick().Relay.State, relayOK)
 	same(t, "sealing keys published", calls.count("POST /v2/relay/enc-key"), 1)
-	same(t, "noted", alpha.audited("relay.enrolled")+alpha.audited("relay.enrolment_lost"), 1)
+	same(t, "noted", alpha.auditCount("relay.enrolled")+alpha.auditCount("relay.enrolment_lost"), 1)
 
 	e := Options{Home: alpha.opts.Home}
 	if data := string(must(os.ReadFile(e.Home + "/host.db"))); strings.Contains(data, strings.TrimSpace(string(must(os.ReadFile(alpha.opts.TokenFile))))) {
@@ -58,18 +58,18 @@ func TestQuietTicksRenewTheSession(t *testing.T) {
 	w := newHosted(t)
 	alpha := w.member("alpha")
 	alpha.tick()
-	same(t, "fresh", alpha.relay.fresh(alpha.relay.sessionNow()), true)
-	alpha.give(jwkstest.JSON{"exp": w.clock().Add(20 * time.Second).Unix()})
-	w.pass(9*time.Minute + 50*time.Second)
-	alpha.give(jwkstest.JSON{"exp": w.clock().Add(25 * time.Second).Unix()})
+	same(t, "fresh", alpha.relay.isFresh(alpha.relay.currentSession()), true)
+	alpha.issueToken(jwkstest.JSON{"exp": w.clock().Add(20 * time.Second).Unix()})
+	w.advance(9*time.Minute + 50*time.Second)
+	alpha.issueToken(jwkstest.JSON{"exp": w.clock().Add(25 * time.Second).Unix()})
 	alpha.tick() // renews for 25 s: at 20 s the next one is due
-	w.pass(9 * time.Second)
-	same(t, "fresh before", alpha.relay.fresh(alpha.relay.sessionNow()), true)
+	w.advance(9 * time.Second)
+	same(t, "fresh before", alpha.relay.isFresh(alpha.relay.currentSession()), true)
 	alpha.tick()
-	w.pass(9 * time.Second)
+	w.advance(9 * time.Second)
 	alpha.tick()
-	w.pass(2 * time.Second)
-	same(t, "fresh when it is time", alpha.relay.fresh(alpha.relay.sessionNow()), false)
+	w.advance(2 * time.Second)
+	same(t, "fresh when it is time", alpha.relay.isFresh(alpha.relay.currentSession()), false)
 }
 
 // The end of a session in the middle of anything loses nothing and doubles
@@ -85,7 +85,7 @@ func TestSessionEndsInMidCall(t *testing.T) {
 			alpha, beta := w.member("alpha"), w.member("beta")
 			pair(alpha.testHost, beta.testHost, false)
 			beta.tick()
-			alpha.give(jwkstest.JSON{"exp": w.clock().Add(time.Minute).Unix()})
+			alpha.issueToken(jwkstest.JSON{"exp": w.clock().Add(time.Minute).Unix()})
 			alpha.tick()
 			// Something has been taken and acked before, so that a position matters.
 			first := beta.sendByRelay(alpha.testHost, "earlier")
@@ -101,15 +101,15 @@ func TestSessionEndsInMidCall(t *testing.T) {
 				hit := !over && in.Header.Get(wire.HeaderHost) == "alpha" && in.Method+" "+in.URL.Path == what
 				if hit && !answered {
 					over = true
-					w.pass(time.Minute)
+					w.advance(time.Minute)
 				}
 				relay.ServeHTTP(out, in)
 				if hit && answered { // the next call finds it over
 					over = true
-					w.pass(time.Minute)
+					w.advance(time.Minute)
 				}
 			})
-			r := alpha.relayOnly()
+			r := alpha.relayPassOnly()
 			if !over {
 				t.Fatal("no such call was made")
 			}
@@ -117,11 +117,11 @@ func TestSessionEndsInMidCall(t *testing.T) {
 				t.Errorf("state: got %s; want %s", r.State, relayOver)
 			}
 			for _, m := range []*member{alpha, beta} {
-				m.give(nil)
+				m.issueToken(nil)
 				same(t, m.Name()+"'s state then", m.tick().Relay.State, relayOK)
 			}
 			for range 3 {
-				w.pass(30 * time.Second)
+				w.advance(30 * time.Second)
 				alpha.lanFailedTwice()
 				alpha.tick()
 				beta.tick()
@@ -132,10 +132,10 @@ func TestSessionEndsInMidCall(t *testing.T) {
 			for _, msg := range []string{first, in} {
 				same(t, "beta's mail", beta.sentState(msg), "settled")
 			}
-			same(t, "alpha's mail", ask[string](alpha.testHost, "SELECT group_concat(DISTINCT state) FROM relay_sent"), "settled")
-			same(t, "quarantined", ask[int64](alpha.testHost, "SELECT count(*) FROM quarantine"), 0)
-			same(t, "went back in time", alpha.audited("relay.rewind")+alpha.audited("relay.epoch_changed"), 0)
-			same(t, "lost enrolments", alpha.audited("relay.enrolment_lost"), 0)
+			same(t, "alpha's mail", queryValue[string](alpha.testHost, "SELECT group_concat(DISTINCT state) FROM relay_sent"), "settled")
+			same(t, "quarantined", queryValue[int64](alpha.testHost, "SELECT count(*) FROM quarantine"), 0)
+			same(t, "went back in time", alpha.auditCount("relay.rewind")+alpha.auditCount("relay.epoch_changed"), 0)
+			same(t, "lost enrolments", alpha.auditCount("relay.enrolment_lost"), 0)
 		})
 	}
 }
@@ -147,24 +147,24 @@ func TestSessionEndsWhileALongPollWaits(t *testing.T) {
 	alpha, beta := w.member("alpha"), w.member("beta")
 	pair(alpha.testHost, beta.testHost, false)
 	beta.tick()
-	alpha.give(jwkstest.JSON{"exp": w.clock().Add(time.Second).Unix()})
+	alpha.issueToken(jwkstest.JSON{"exp": w.clock().Add(time.Second).Unix()})
 	alpha.tick()
-	s := *alpha.relay.sessionNow()
+	s := *alpha.relay.currentSession()
 	s.enrolled = false // a later pass than the one that enrolled
 	ended := make(chan error)
 	go func() {
 		var report RelayReport
-		_, err := s.receive(context.Background(), 25*time.Second, &report)
+		_, err := s.receiveMail(context.Background(), 25*time.Second, &report)
 		ended <- err
 	}()
-	for look := time.NewTicker(10 * time.Millisecond); must(w.relay.relay.Status(context.Background())).LongPolls == 0; <-look.C {
+	for ticker := time.NewTicker(10 * time.Millisecond); must(w.relay.relay.Status(context.Background())).LongPolls == 0; <-ticker.C {
 	}
-	w.pass(time.Second)
-	if tr, is := (<-ended).(*trouble); !is || tr.state != relayOver {
-		t.Fatalf("got %v; want the session over", tr)
+	w.advance(time.Second)
+	if failure, is := (<-ended).(*relayError); !is || failure.state != relayOver {
+		t.Fatalf("got %v; want the session over", failure)
 	}
 	beta.sendByRelay(alpha.testHost, "late")
-	alpha.give(nil)
+	alpha.issueToken(nil)
 	r := alpha.tick().Relay
 	same(t, "state", r.State, relayOK)
 	same(t, "received", r.Received, 1)
@@ -178,11 +178,11 @@ func TestRefusedTokens(t *testing.T) {
 		waits               []time.Duration // of one refusal after the other
 	}{
 		{"none", "PROOF_MISSING", relayEnrolFailed, func(m *member) { m.opts.TokenFile = ""; m.reopen() }, []time.Duration{time.Minute, 2 * time.Minute}},
-		{"of another relay", "TOKEN_AUDIENCE", relayEnrolFailed, func(m *member) { m.give(jwkstest.JSON{"aud": "https://api.example"}) }, []time.Duration{time.Minute, 2 * time.Minute}},
+		{"of another relay", "TOKEN_AUDIENCE", relayEnrolFailed, func(m *member) { m.issueToken(jwkstest.JSON{"aud": "https://api.example"}) }, []time.Duration{time.Minute, 2 * time.Minute}},
 		{"too old", "TOKEN_EXPIRED", relayEnrolFailed, func(m *member) {
-			m.give(jwkstest.JSON{"iat": t0.Add(-time.Hour).Unix(), "exp": t0.Add(-50 * time.Minute).Unix()})
+			m.issueToken(jwkstest.JSON{"iat": t0.Add(-time.Hour).Unix(), "exp": t0.Add(-50 * time.Minute).Unix()})
 		}, []time.Duration{time.Minute, 2 * time.Minute}},
-		{"of another cloud key", "TOKEN_BINDING", relayEnrolFailed, func(m *member) { m.cloud = must(wire.GenerateKey()); m.give(nil) }, []time.Duration{time.Minute, 2 * time.Minute}},
+		{"of another cloud key", "TOKEN_BINDING", relayEnrolFailed, func(m *member) { m.cloud = must(wire.GenerateKey()); m.issueToken(nil) }, []time.Duration{time.Minute, 2 * time.Minute}},
 		{"no keys", "KEYS_UNAVAILABLE", relayKeyless, func(m *member) { m.hosted.issuer.Serve(jwkstest.Status(500)) }, []time.Duration{time.Minute, time.Minute, time.Minute}},
 		{"denied", "", relayDenied, func(m *member) { deny(m) }, []time.Duration{time.Minute, 2 * time.Minute}},
 	} {
@@ -197,7 +197,7 @@ func TestRefusedTokens(t *testing.T) {
 				hasPart(t, "detail", r.Detail, tt.reason)
 				same(t, "reason", alpha.sessionRow().reason, tt.reason)
 				same(t, "left alone for", time.UnixMilli(alpha.relayRow().holdUntil).Sub(before), wait)
-				w.pass(wait)
+				w.advance(wait)
 			}
 		})
 	}
@@ -218,11 +218,11 @@ func TestDeniedWhileInUse(t *testing.T) {
 	pair(alpha.testHost, beta.testHost, true)
 	alpha.tick()
 	beta.tick()
-	s := alpha.relay.sessionNow()
+	s := alpha.relay.currentSession()
 	deny(alpha)
 	var report RelayReport
-	_, err := s.receive(context.Background(), 0, &report)
-	if tr, is := err.(*trouble); !is || tr.state != relayDenied || !tr.hold || !strings.Contains(tr.detail, "left the company") {
+	_, err := s.receiveMail(context.Background(), 0, &report)
+	if failure, is := err.(*relayError); !is || failure.state != relayDenied || !failure.hold || !strings.Contains(failure.detail, "left the company") {
 		t.Errorf("got %v; want denied with the reason, and a hold", err)
 	}
 	r := alpha.tick()
@@ -234,22 +234,22 @@ func TestDeniedWhileInUse(t *testing.T) {
 
 // A source that fails costs the session nothing while it lasts, and afterwards
 // is asked every 30 seconds.
-func TestTheSourceFails(t *testing.T) {
+func TestTokenSourceFails(t *testing.T) {
 	w := newHosted(t)
 	alpha, beta := w.member("alpha"), w.member("beta")
 	pair(alpha.testHost, beta.testHost, false)
 	beta.tick()
 	alpha.tick()
 	noError(t, os.Remove(alpha.opts.TokenFile))
-	w.pass(9 * time.Minute)
-	beta.give(nil)
+	w.advance(9 * time.Minute)
+	beta.issueToken(nil)
 	beta.sendByRelay(alpha.testHost, "hello")
 	r := alpha.tick().Relay
 	same(t, "state", r.State, relayOK)
 	same(t, "received", r.Received, 1)
 	hasPart(t, "why", alpha.sessionRow().trouble, "MBX_ACCOUNT_TOKEN_FILE: ")
 
-	w.pass(2 * time.Minute)
+	w.advance(2 * time.Minute)
 	calls := w.relay.listen(nil)
 	r = alpha.tick().Relay
 	same(t, "state", r.State, relayNoToken)
@@ -257,17 +257,17 @@ func TestTheSourceFails(t *testing.T) {
 	alpha.tick()
 	same(t, "calls meanwhile", calls.count("GET /v2/relay/info"), 1)
 	same(t, "enrolments", calls.count("POST /v1/relay/enrol"), 0)
-	alpha.give(nil)
-	w.pass(30 * time.Second)
+	alpha.issueToken(nil)
+	w.advance(30 * time.Second)
 	same(t, "state", alpha.tick().Relay.State, relayOK)
 }
 
 // The old token of a session that is over is not shown again.
-func TestTheEndedTokenIsNotShownAgain(t *testing.T) {
+func TestExpiredTokenIsNotSentAgain(t *testing.T) {
 	w := newHosted(t)
 	alpha := w.member("alpha")
 	alpha.tick()
-	w.pass(11 * time.Minute)
+	w.advance(11 * time.Minute)
 	calls := w.relay.listen(nil)
 	r := alpha.tick().Relay
 	same(t, "state", r.State, relayNoToken)
@@ -276,7 +276,7 @@ func TestTheEndedTokenIsNotShownAgain(t *testing.T) {
 }
 
 // A session that was just made and is refused at once is left alone for a while.
-func TestSessionOverRightAfterEnrolling(t *testing.T) {
+func TestSessionExpiresRightAfterEnrolling(t *testing.T) {
 	w := newHosted(t)
 	alpha := w.member("alpha")
 	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
@@ -309,5 +309,5 @@ func TestNoTokenForAHostKeyRelay(t *testing.T) {
 	if len(enrolled) != 1 || strings.Contains(enrolled[0], "proof") {
 		t.Errorf("got %q; want one enrolment without a proof", enrolled)
 	}
-	same(t, "sessions that end", ask[int64](alpha, "SELECT count(*) FROM sessions WHERE ends + renew_at > 0"), 0)
+	same(t, "sessions that end", queryValue[int64](alpha, "SELECT count(*) FROM sessions WHERE ends + renew_at > 0"), 0)
 }

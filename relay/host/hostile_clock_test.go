@@ -11,8 +11,8 @@ import (
 
 const year = 365 * 24 * time.Hour
 
-// off puts a host's clock off by so much.
-func (h *testHost) off(d time.Duration) { h.ahead.Store(d.Milliseconds()) }
+// setClockOffset puts a host's clock off by so much.
+func (h *testHost) setClockOffset(d time.Duration) { h.ahead.Store(d.Milliseconds()) }
 
 // TestClocksApart: while clocks are too far apart nothing is delivered, nothing
 // is lost and it is said why. Once they agree, everything arrives, once, within
@@ -24,7 +24,7 @@ func TestClocksApart(t *testing.T) {
 				t.Run(fmt.Sprint(skew, " ", who, " LAN ", overLAN), func(t *testing.T) {
 					storetest.SampleIfShort(t)
 					w := newWorld(t)
-					relay := w.lies() // for its Date only
+					relay := w.newProxy() // for its Date only
 					alpha, beta := w.host("alpha"), w.host("beta")
 					pair(alpha, beta, overLAN)
 					if overLAN {
@@ -34,7 +34,7 @@ func TestClocksApart(t *testing.T) {
 					}
 					for _, h := range []*testHost{alpha, beta} {
 						if who == h.Name() || who == "both hosts" {
-							h.off(skew)
+							h.setClockOffset(skew)
 						}
 					}
 					msg := alpha.send(beta, "hello")
@@ -43,31 +43,31 @@ func TestClocksApart(t *testing.T) {
 						for _, h := range []*testHost{alpha, beta} {
 							states[h.tick().Relay.State] = true
 						}
-						w.pass(20 * time.Second)
-						kept(alpha, beta, msg)
+						w.advance(20 * time.Second)
+						wantNotLost(alpha, beta, msg)
 					}
 					if !overLAN && !states[relaySkew] {
 						t.Errorf("got the states %v; want one of them to be %s", states, relaySkew)
 					}
 					if overLAN && who == "both hosts" {
-						same(t, "between hosts that agree", beta.arrived(msg), 1)
-					} else if n := beta.arrived(msg); n != 0 && (overLAN || who != "both hosts") {
+						same(t, "between hosts that agree", beta.copiesOf(msg), 1)
+					} else if n := beta.copiesOf(msg); n != 0 && (overLAN || who != "both hosts") {
 						t.Errorf("got %d copies while the clocks are apart", n)
 					}
 					same(t, "alerts meanwhile", len(alpha.alerts("builder")), 0)
 
-					alpha.off(0)
-					beta.off(0)
-					w.pass(61 * time.Minute) // the longest backoff, or hold
+					alpha.setClockOffset(0)
+					beta.setClockOffset(0)
+					w.advance(61 * time.Minute) // the longest backoff, or hold
 					for range 12 {
 						alpha.tick()
 						beta.tick()
-						w.pass(10 * time.Minute)
+						w.advance(10 * time.Minute)
 					}
 					same(t, "outbox", alpha.outbox(), 0)
 					same(t, "receipts owed", beta.count("receipts_out"), 0)
-					same(t, "copies", beta.arrived(msg), 1)
-					same(t, "confirmed", ask[string](alpha, "SELECT state FROM routes"), "confirmed")
+					same(t, "copies", beta.copiesOf(msg), 1)
+					same(t, "confirmed", queryValue[string](alpha, "SELECT state FROM routes"), "confirmed")
 					same(t, "alerts", len(alpha.alerts("builder")), 0)
 					if !overLAN {
 						relay.sawNoBody()
@@ -84,22 +84,22 @@ func TestRelayClockApart(t *testing.T) {
 	for _, skew := range []time.Duration{10 * time.Minute, -10 * time.Minute, year, -year} {
 		t.Run(skew.String(), func(t *testing.T) {
 			w := newWorld(t)
-			w.lies()
+			w.newProxy()
 			alpha, beta, msgs := twoOverRelay(w, "hello")
-			w.pass(skew) // everybody's clock, and the hosts' back
-			alpha.off(-skew)
-			beta.off(-skew)
+			w.advance(skew) // everybody's clock, and the hosts' back
+			alpha.setClockOffset(-skew)
+			beta.setClockOffset(-skew)
 			for range 5 {
 				state := alpha.tick().Relay.State
-				oneState(t, "state", state, relaySkew, relayUnavailable)
-				w.pass(20 * time.Second)
+				wantStateIn(t, "state", state, relaySkew, relayUnavailable)
+				w.advance(20 * time.Second)
 			}
 			hasPart(t, "what to do", alpha.relayRow().detail, "clock")
-			kept(alpha, beta, msgs...)
-			w.pass(-skew)
-			alpha.off(0)
-			beta.off(0)
-			arriveOnce(alpha, beta, msgs...)
+			wantNotLost(alpha, beta, msgs...)
+			w.advance(-skew)
+			alpha.setClockOffset(0)
+			beta.setClockOffset(0)
+			wantArriveOnce(alpha, beta, msgs...)
 			same(t, "state", alpha.relayRow().state, relayOK)
 		})
 	}
@@ -110,14 +110,14 @@ func TestRelayClockApart(t *testing.T) {
 func TestRefusedAfterEnrolling(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, msgs := twoOverRelay(w, "hello")
-	relay := w.lies()
-	relay.says(func(c *passing) bool {
-		if c.call == callAsk || c.call == callEnrol || c.call == callInfo {
+	relay := w.newProxy()
+	relay.setHooks(func(c *proxiedCall) bool {
+		if c.call == callChallenge || c.call == callEnrol || c.call == callInfo {
 			return false
 		}
-		c.status, c.answer = 401, []byte(`{"error":"bad relay hop"}`)
+		c.status, c.response = 401, []byte(`{"error":"bad relay hop"}`)
 		return true
-	}, lieOn(callInfo, func(c *passing) { c.change(func(m map[string]any) { delete(m, "you") }) }))
+	}, tamperOn(callInfo, func(c *proxiedCall) { c.editJSON(func(m map[string]any) { delete(m, "you") }) }))
 	hold := int64(0)
 	for i := range 12 {
 		same(t, "state", alpha.tick().Relay.State, relayRefused)
@@ -129,12 +129,12 @@ func TestRefusedAfterEnrolling(t *testing.T) {
 			t.Errorf("hold %d: got %d ms after %d; want it to grow to an hour", i, next, hold)
 		}
 		hold = next
-		w.pass(time.Duration(next+1) * time.Millisecond)
+		w.advance(time.Duration(next+1) * time.Millisecond)
 	}
 	same(t, "the longest", hold, time.Hour.Milliseconds())
-	kept(alpha, beta, msgs...)
-	relay.honest()
-	arriveOnce(alpha, beta, msgs...)
+	wantNotLost(alpha, beta, msgs...)
+	relay.clearHooks()
+	wantArriveOnce(alpha, beta, msgs...)
 }
 
 // TestClockSetBack: what was written while the clock was a year ahead is not
@@ -145,7 +145,7 @@ func TestClockSetBack(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.host("alpha"), w.host("beta")
 		pair(alpha, beta, true)
-		w.pass(year)
+		w.advance(year)
 		got := beta.send(alpha, "to alpha") // alpha will owe receipts for it
 		beta.tick()
 		beta.lanUp.Store(false)
@@ -153,31 +153,31 @@ func TestClockSetBack(t *testing.T) {
 		msg := alpha.send(beta, "to beta")
 		for range 3 {
 			alpha.tick()
-			w.pass(time.Hour)
+			w.advance(time.Hour)
 		}
-		w.pass(-year - 3*time.Hour)
+		w.advance(-year - 3*time.Hour)
 		beta.lanUp.Store(true)
 		r := alpha.tick()
 		same(t, "sent at once", r.LAN.Sent, 1)
 		same(t, "receipts sent at once", r.Receipts.Sent > 0, true)
-		same(t, "arrived", beta.arrived(msg), 1)
-		same(t, "confirmed", ask[string](beta, "SELECT state FROM confirmations WHERE msg = ?", got), "delivered")
+		same(t, "arrived", beta.copiesOf(msg), 1)
+		same(t, "confirmed", queryValue[string](beta, "SELECT state FROM confirmations WHERE msg = ?", got), "delivered")
 	})
 	t.Run("what nobody takes ends", func(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.host("alpha"), w.host("beta")
 		pair(alpha, beta, false)
 		w.relay.intercept(refusing(503, ""))
-		w.pass(year)
+		w.advance(year)
 		msg := alpha.send(beta, "to nobody")
 		alpha.tick()
-		w.pass(-year)
+		w.advance(-year)
 		alpha.tick()
-		alpha.awake(outboxLife)
+		alpha.tickHourlyFor(outboxLife)
 		same(t, "given up before its time", alpha.tick().GivenUp, 0)
-		w.pass(time.Millisecond)
+		w.advance(time.Millisecond)
 		same(t, "given up", alpha.tick().GivenUp, 1)
-		same(t, "route", ask[string](alpha, "SELECT state FROM routes WHERE msg = ?", msg), "undelivered")
+		same(t, "route", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", msg), "undelivered")
 		same(t, "alerts", len(alpha.alerts("builder")), 1)
 	})
 	t.Run("receipts that nobody takes end", func(t *testing.T) {
@@ -187,30 +187,30 @@ func TestClockSetBack(t *testing.T) {
 		alpha.opts.RelayURL, beta.opts.RelayURL = "", ""
 		alpha.reopen()
 		beta.reopen()
-		w.pass(year)
+		w.advance(year)
 		beta.send(alpha, "to alpha")
 		beta.tick()
 		beta.lanUp.Store(false)
 		alpha.tick()
-		w.pass(-year)
+		w.advance(-year)
 		alpha.tick()
 		same(t, "owed", alpha.count("receipts_out"), 1)
-		alpha.awake(outboxLife + time.Millisecond)
+		alpha.tickHourlyFor(outboxLife + time.Millisecond)
 		alpha.tick()
 		same(t, "owed after 72 hours", alpha.count("receipts_out"), 0)
-		same(t, "audited", alpha.audited("receipt.expired"), 1)
+		same(t, "audited", alpha.auditCount("receipt.expired"), 1)
 	})
 	t.Run("a relay's copy ends", func(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.host("alpha"), w.host("beta")
 		pair(alpha, beta, false)
-		w.pass(year)
+		w.advance(year)
 		beta.tick()
 		msg := alpha.sendByRelay(beta, "hello")
-		w.pass(-year)
-		alpha.relayOnly()
+		w.advance(-year)
+		alpha.relayPassOnly()
 		alpha.tick()
-		left := ask[int64](alpha, "SELECT deadline FROM relay_sent WHERE msg = ?", msg) - w.now.Load()
+		left := queryValue[int64](alpha, "SELECT deadline FROM relay_sent WHERE msg = ?", msg) - w.now.Load()
 		if want := (15 * 24 * time.Hour).Milliseconds(); left < want-60_000 || left > want+60_000 {
 			t.Errorf("got a deadline in %d ms; want the %d it had", left, want)
 		}
@@ -221,27 +221,27 @@ func TestClockSetBack(t *testing.T) {
 		pair(alpha, beta, false)
 		beta.tick()
 		alpha.tick()
-		relay := w.lies()
+		relay := w.newProxy()
 		msg := alpha.send(beta, "hello")
 		alpha.lanFailedTwice()
-		relay.says(func(c *passing) bool { return c.call == callPush }, nil) // never arrives
-		alpha.relayOnly()
+		relay.setHooks(func(c *proxiedCall) bool { return c.call == callPush }, nil) // never arrives
+		alpha.relayPassOnly()
 		alpha.sql("UPDATE wires SET sealed_at = sealed_at + ?", year.Milliseconds()) // as a clock a year ahead has it
-		relay.honest()
+		relay.clearHooks()
 		alpha.lanFailedTwice()
-		same(t, "accepted", alpha.relayOnly().Accepted, 1)
-		left := ask[int64](alpha, "SELECT deadline FROM relay_sent WHERE msg = ?", msg) - w.now.Load()
-		if most := (15*24*time.Hour + 5*time.Minute).Milliseconds(); left > most {
-			t.Errorf("got a deadline in %d ms; want %d at most", left, most)
+		same(t, "accepted", alpha.relayPassOnly().Accepted, 1)
+		left := queryValue[int64](alpha, "SELECT deadline FROM relay_sent WHERE msg = ?", msg) - w.now.Load()
+		if limit := (15*24*time.Hour + 5*time.Minute).Milliseconds(); left > limit {
+			t.Errorf("got a deadline in %d ms; want %d at most", left, limit)
 		}
-		arriveOnce(alpha, beta, msg)
+		wantArriveOnce(alpha, beta, msg)
 	})
 	t.Run("tokens", func(t *testing.T) {
 		w := newWorld(t)
 		alpha := w.host("alpha")
-		w.pass(year)
+		w.advance(year)
 		token := must(alpha.NewPairToken(context.Background(), time.Hour))
-		w.pass(-year)
+		w.advance(-year)
 		if token == "" {
 			t.Error("no token")
 		}
@@ -252,15 +252,15 @@ func TestClockSetBack(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.host("alpha"), w.host("beta")
 		pair(alpha, beta, true)
-		w.pass(year)
+		w.advance(year)
 		msg := alpha.send(beta, "hello")
 		alpha.tick()
 		beta.tick()
-		w.pass(-year)
+		w.advance(-year)
 		must(beta.Read(context.Background(), "reviewer", msg))
 		must(beta.Ack(context.Background(), "reviewer", msg, "", ""))
 		beta.tick()
-		same(t, "state", ask[string](alpha, "SELECT state FROM confirmations"), "acked")
+		same(t, "state", queryValue[string](alpha, "SELECT state FROM confirmations"), "acked")
 		same(t, "owed", beta.count("receipts_out"), 0)
 	})
 	t.Run("rotations are told", func(t *testing.T) {
@@ -268,35 +268,35 @@ func TestClockSetBack(t *testing.T) {
 		alpha, beta := w.host("alpha"), w.host("beta")
 		pair(alpha, beta, true)
 		beta.lanUp.Store(false)
-		w.pass(year)
+		w.advance(year)
 		must(alpha.RotateKey(context.Background()))
 		alpha.tick()
-		w.pass(-year)
+		w.advance(-year)
 		beta.lanUp.Store(true)
 		alpha.tick()
 		same(t, "still owed", alpha.count("rotation_peers"), 0)
 		key := alpha.Key()
-		same(t, "the key that beta knows", hexOf(ask[[]byte](beta, "SELECT key FROM peers")), hexOf(key[:]))
+		same(t, "the key that beta knows", hexOf(queryValue[[]byte](beta, "SELECT key FROM peers")), hexOf(key[:]))
 	})
 	t.Run("seen and sessions", func(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.host("alpha"), w.host("beta")
 		pair(alpha, beta, true)
-		w.pass(year)
+		w.advance(year)
 		alpha.send(beta, "one")
 		alpha.tick()
 		beta.tick()
-		w.pass(-year)
+		w.advance(-year)
 		msg := alpha.send(beta, "two")
 		alpha.tick()
 		beta.tick()
 		alpha.tick()
-		same(t, "arrived", beta.arrived(msg), 1)
+		same(t, "arrived", beta.copiesOf(msg), 1)
 		for _, h := range []*testHost{alpha, beta} {
-			same(t, "seen lately", ask[int64](h, "SELECT seen_at FROM peers"), w.now.Load())
+			same(t, "seen lately", queryValue[int64](h, "SELECT seen_at FROM peers"), w.now.Load())
 			same(t, "relay ok lately", h.relayRow().okAt, w.now.Load())
 			same(t, "sealing key published lately", h.relayRow().adAt, w.now.Load())
 		}
-		same(t, "session", alpha.relay.fresh(alpha.relay.sessionNow()), true)
+		same(t, "session", alpha.relay.isFresh(alpha.relay.currentSession()), true)
 	})
 }

@@ -72,7 +72,7 @@ func use(o Options) error {
 // TestDamagedDatabase: host.db in any state gives an error that says what to do,
 // or works; it is never made anew over what was there, and a copy put back works.
 func TestDamagedDatabase(t *testing.T) {
-	muchWork(t)
+	skipBulkTest(t)
 	w := newWorld(t)
 	home := usedHome(t, w)
 	whole := must(os.ReadFile(filepath.Join(home, dbFile)))
@@ -149,7 +149,7 @@ func TestDamagedDatabase(t *testing.T) {
 // TestFlippedBytes: whatever stands in host.db, nothing panics, and a database
 // that fails its check does not get a daemon.
 func TestFlippedBytes(t *testing.T) {
-	muchWork(t)
+	skipBulkTest(t)
 	w := newWorld(t)
 	home := usedHome(t, w)
 	whole := must(os.ReadFile(filepath.Join(home, dbFile)))
@@ -324,7 +324,7 @@ func (h *testHost) diskFull() (space func()) {
 	pragma := func(s string) (n int64) {
 		h.db.writing.Lock()
 		defer h.db.writing.Unlock()
-		noError(h.w.t, h.db.writer.c.QueryRowContext(context.Background(), s).Scan(&n))
+		noError(h.w.t, h.db.writer.raw.QueryRowContext(context.Background(), s).Scan(&n))
 		return n
 	}
 	pragma(fmt.Sprintf("PRAGMA max_page_count = %d", pragma("PRAGMA page_count")+2))
@@ -350,7 +350,7 @@ func TestFullDisk(t *testing.T) {
 			noError(t, err)
 			if !overLAN {
 				alpha.lanFailedTwice()
-				same(t, "accepted", alpha.relayOnly().Accepted, 1)
+				same(t, "accepted", alpha.relayPassOnly().Accepted, 1)
 			}
 
 			space := beta.diskFull()
@@ -373,19 +373,19 @@ func TestFullDisk(t *testing.T) {
 					}
 					same(t, "still at the relay", w.relay.queued(beta), 1)
 				}
-				w.pass(time.Minute)
-				kept(alpha, beta, msg)
+				w.advance(time.Minute)
+				wantNotLost(alpha, beta, msg)
 			}
-			same(t, "arrived", beta.arrived(msg), 0)
+			same(t, "arrived", beta.copiesOf(msg), 0)
 			same(t, "quarantine", beta.count("quarantine"), 0)
 
 			space()
-			w.pass(time.Hour)
-			arriveOnce(alpha, beta, msg)
-			back, err := mail(beta, "alpha", "room again")
+			w.advance(time.Hour)
+			wantArriveOnce(alpha, beta, msg)
+			reply, err := mail(beta, "alpha", "room again")
 			noError(t, err)
 			settle(alpha, beta)
-			same(t, "sent after that", alpha.arrived(back), 1)
+			same(t, "sent after that", alpha.copiesOf(reply), 1)
 		})
 	}
 }
@@ -399,11 +399,11 @@ func TestFullDiskAtTheSender(t *testing.T) {
 	for range 5 {
 		_, _ = alpha.Tick(context.Background()) // may find room in a page that is free
 		_, _ = beta.Tick(context.Background())
-		kept(alpha, beta, msgs...)
-		w.pass(time.Minute)
+		wantNotLost(alpha, beta, msgs...)
+		w.advance(time.Minute)
 	}
 	space()
-	arriveOnce(alpha, beta, msgs...)
+	wantArriveOnce(alpha, beta, msgs...)
 }
 
 // TestTwoProcessesOnOneHome: commands that write beside a daemon. Each write is
@@ -415,7 +415,7 @@ func TestTwoProcessesOnOneHome(t *testing.T) {
 	pair(alpha, beta, true)
 	cli := must(Open(context.Background(), alpha.opts)) // a database handle of its own, as another process has
 	defer cli.Close()
-	cli.lan.listensAt(alpha.lanSrv.Listener.Addr())
+	cli.lan.setListenAddr(alpha.lanSrv.Listener.Addr())
 	ctx := context.Background()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
@@ -478,10 +478,10 @@ func TestTwoProcessesOnOneHome(t *testing.T) {
 	settle(alpha, beta)
 	same(t, "sent", len(out), 2*each)
 	for _, id := range out {
-		same(t, id, beta.arrived(id), 1)
+		same(t, id, beta.copiesOf(id), 1)
 	}
 	for _, id := range in {
-		same(t, id, alpha.arrived(id), 1)
+		same(t, id, alpha.copiesOf(id), 1)
 	}
 	same(t, "at beta", beta.inbox(), 2*each)
 	same(t, "at alpha", alpha.inbox(), each)

@@ -39,8 +39,8 @@ func TestIDsOfOthersMail(t *testing.T) {
 			e.ID, e.Thread, e.To = s.ID, s.ID, []string{c.to}
 			squatted := must(wire.Seal(e, side(beta).Enc.Public(), mallory.Key, mallory.Name))
 			squat := func() {
-				same(t, "mallory's own", mallory.mails(beta, squatted)[0], "accepted")
-				same(t, "mallory's own again", mallory.mails(beta, squatted)[0], "duplicate")
+				same(t, "mallory's own", mallory.sendEnvelopes(beta, squatted)[0], "accepted")
+				same(t, "mallory's own again", mallory.sendEnvelopes(beta, squatted)[0], "duplicate")
 			}
 			if c.first {
 				squat()
@@ -54,8 +54,8 @@ func TestIDsOfOthersMail(t *testing.T) {
 				squat()
 			}
 			real := "m.origin = 'alpha' AND d.mailbox = 'reviewer'"
-			same(t, "alpha's message", int(ask[int64](beta, "SELECT count(*) FROM deliveries d JOIN messages m ON m.id = d.msg WHERE "+real)), 1)
-			same(t, "mallory's", int(ask[int64](beta, "SELECT count(*) FROM messages WHERE origin = 'mallory'")), c.kept)
+			same(t, "alpha's message", int(queryValue[int64](beta, "SELECT count(*) FROM deliveries d JOIN messages m ON m.id = d.msg WHERE "+real)), 1)
+			same(t, "mallory's", int(queryValue[int64](beta, "SELECT count(*) FROM messages WHERE origin = 'mallory'")), c.kept)
 			same(t, "quarantine", beta.count("quarantine"), 0)
 
 			// Each can be read and acked by the id that the inbox shows, and the
@@ -67,10 +67,10 @@ func TestIDsOfOthersMail(t *testing.T) {
 				same(t, "from and body", full.From == "builder@alpha", full.Body == "the body of real")
 				must(beta.Ack(context.Background(), "reviewer", m.ID, "", ""))
 				if full.From == "builder@alpha" {
-					answer, err := beta.Send(context.Background(), Draft{From: "reviewer", To: []string{"builder@alpha"}, Subject: "re", Body: "the body of re", ReplyTo: m.ID})
+					response, err := beta.Send(context.Background(), Draft{From: "reviewer", To: []string{"builder@alpha"}, Subject: "re", Body: "the body of re", ReplyTo: m.ID})
 					noError(t, err)
-					same(t, "thread of the answer", must(beta.SentMail(context.Background(), answer.ID)).Thread, s.ID)
-					same(t, "what it answers", must(beta.SentMail(context.Background(), answer.ID)).ReplyTo, s.ID)
+					same(t, "thread of the answer", must(beta.SentMail(context.Background(), response.ID)).Thread, s.ID)
+					same(t, "what it answers", must(beta.SentMail(context.Background(), response.ID)).ReplyTo, s.ID)
 				}
 			}
 			for range 4 {
@@ -78,15 +78,15 @@ func TestIDsOfOthersMail(t *testing.T) {
 				beta.tick()
 				alpha.tick()
 			}
-			same(t, "alpha sees", ask[string](alpha, "SELECT state FROM confirmations WHERE msg = ? AND fold = 'beta'", s.ID), "acked")
+			same(t, "alpha sees", queryValue[string](alpha, "SELECT state FROM confirmations WHERE msg = ? AND fold = 'beta'", s.ID), "acked")
 			same(t, "alerts", len(alpha.alerts("builder")), 0)
 
 			// Pruned, it is still known, to each host for its own.
-			w.pass(10 * 24 * time.Hour)
+			w.advance(10 * 24 * time.Hour)
 			beta.sql("DELETE FROM outbox") // the answers: not the matter here
 			same(t, "pruned", must(beta.Prune(context.Background(), 24*time.Hour)).Kept.Open, int64(0))
-			same(t, "mallory's own after that", mallory.mails(beta, squatted)[0], "duplicate")
-			again := ask[[]byte](alpha, "SELECT envelope FROM messages WHERE id = ?", s.ID)
+			same(t, "mallory's own after that", mallory.sendEnvelopes(beta, squatted)[0], "duplicate")
+			again := queryValue[[]byte](alpha, "SELECT envelope FROM messages WHERE id = ?", s.ID)
 			resealed := must(wire.Seal(must(wire.ParseEnvelope(again)), side(beta).Enc.Public(), side(alpha).Key, "alpha"))
 			noError(t, beta.db.write(context.Background(), func(t2 *tx) error {
 				_, result, err := beta.receiveEnvelope(t2, resealed, "alpha", false)
@@ -108,10 +108,10 @@ func TestOwnIDComesBack(t *testing.T) {
 	alpha.tick()
 	e := mallory.Draft(side(alpha), "echo", "echo")
 	e.ID, e.To = s.ID, []string{"builder@alpha"}
-	same(t, "result", mallory.mails(alpha, must(wire.Seal(e, side(alpha).Enc.Public(), mallory.Key, mallory.Name)))[0], "accepted")
+	same(t, "result", mallory.sendEnvelopes(alpha, must(wire.Seal(e, side(alpha).Enc.Public(), mallory.Key, mallory.Name)))[0], "accepted")
 	inbox := must(alpha.Inbox(context.Background(), "builder", "", true, 10))
 	same(t, "both are there", len(inbox), 2)
 	same(t, "its own is as it was", must(alpha.SentMail(context.Background(), s.ID)).Subject, "real")
 	same(t, "the local copy", must(alpha.Read(context.Background(), "builder", s.ID)).Subject, "real")
-	same(t, "confirmed by it", mallory.reports(alpha, receiptOf(mallory.Key, s.ID, "reviewer@mallory", "read", 9))[0], "accepted")
+	same(t, "confirmed by it", mallory.sendReceipts(alpha, receiptOf(mallory.Key, s.ID, "reviewer@mallory", "read", 9))[0], "accepted")
 }

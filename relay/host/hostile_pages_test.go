@@ -19,7 +19,7 @@ import (
 func threeWaiting(w *world) (alpha, beta *testHost, msgs []string) {
 	w.t.Helper()
 	alpha, beta, msgs = twoOverRelay(w, "one", "two", "three")
-	same(w.t, "accepted", alpha.relayOnly().Accepted, 3)
+	same(w.t, "accepted", alpha.relayPassOnly().Accepted, 3)
 	return alpha, beta, msgs
 }
 
@@ -57,35 +57,35 @@ func TestPagesThatContradictThemselves(t *testing.T) {
 			storetest.SampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta, msgs := threeWaiting(w)
-			relay := w.lies()
-			relay.says(nil, lieOn(callPull, func(c *passing) { c.page(lie) }))
+			relay := w.newProxy()
+			relay.setHooks(nil, tamperOn(callPull, func(c *proxiedCall) { c.editPage(lie) }))
 			for range 3 {
 				r := beta.tick().Relay
 				same(t, "state", r.State, relayBadAnswer)
 				same(t, "received", r.Received+r.Duplicates+r.Quarantined, 0)
-				w.pass(time.Minute)
+				w.advance(time.Minute)
 			}
 			same(t, "position", beta.relayRow().position, int64(0))
 			same(t, "acks", relay.count(callAck), 0)
 			same(t, "quarantine", beta.count("quarantine"), 0)
 			same(t, "inbox", beta.inbox(), 0)
 			same(t, "still at the relay", w.relay.queued(beta), 3)
-			kept(alpha, beta, msgs...)
-			relay.honest()
-			arriveOnce(alpha, beta, msgs...)
+			wantNotLost(alpha, beta, msgs...)
+			relay.clearHooks()
+			wantArriveOnce(alpha, beta, msgs...)
 			relay.sawNoBody()
 		})
 	}
 }
 
-// TestPagesOfHalfTruths: what can't be told from an honest answer costs time,
+// TestMisleadingPages: what can't be told from an honest answer costs time,
 // never mail.
-func TestPagesOfHalfTruths(t *testing.T) {
+func TestMisleadingPages(t *testing.T) {
 	for name, lie := range map[string]func(after int64, p *servedPage){
-		"the last item kept back":   func(_ int64, p *servedPage) { p.Items = p.Items[:len(p.Items)-1]; fix(p) },
-		"kept back, and more":       func(_ int64, p *servedPage) { p.Items = p.Items[:1]; fix(p); p.More = true },
+		"the last item kept back":   func(_ int64, p *servedPage) { p.Items = p.Items[:len(p.Items)-1]; fixPage(p) },
+		"kept back, and more":       func(_ int64, p *servedPage) { p.Items = p.Items[:1]; fixPage(p); p.More = true },
 		"a head far above":          func(_ int64, p *servedPage) { p.Head += 1 << 40 },
-		"places far above":          func(_ int64, p *servedPage) { p.Items[2].Seq += 1 << 40; fix(p); p.Head = p.Last },
+		"places far above":          func(_ int64, p *servedPage) { p.Items[2].Seq += 1 << 40; fixPage(p); p.Head = p.Last },
 		"nothing at all":            func(after int64, p *servedPage) { p.Items, p.Last, p.More = []servedItem{}, after, false },
 		"a head of nought, nothing": func(after int64, p *servedPage) { p.Items, p.Last, p.Head, p.More = []servedItem{}, after, 0, false },
 		"other names": func(_ int64, p *servedPage) {
@@ -98,7 +98,7 @@ func TestPagesOfHalfTruths(t *testing.T) {
 				it := p.Items[0]
 				it.Seq = p.Last + 1
 				p.Items, p.Head = append(p.Items, it), p.Head+1
-				fix(p)
+				fixPage(p)
 			}
 		},
 	} {
@@ -106,30 +106,30 @@ func TestPagesOfHalfTruths(t *testing.T) {
 			storetest.SampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta, msgs := threeWaiting(w)
-			relay := w.lies()
-			relay.says(nil, lieOn(callPull, func(c *passing) {
-				c.page(func(p *servedPage) {
+			relay := w.newProxy()
+			relay.setHooks(nil, tamperOn(callPull, func(c *proxiedCall) {
+				c.editPage(func(p *servedPage) {
 					if len(p.Items) > 0 {
 						lie(after(c), p)
 					}
 				})
 			}))
 			for range 5 {
-				oneState(t, "state", beta.tick().Relay.State)
+				wantStateIn(t, "state", beta.tick().Relay.State)
 				alpha.tick()
-				kept(alpha, beta, msgs...)
-				w.pass(time.Minute)
+				wantNotLost(alpha, beta, msgs...)
+				w.advance(time.Minute)
 			}
-			relay.honest()
-			arriveOnce(alpha, beta, msgs...)
+			relay.clearHooks()
+			wantArriveOnce(alpha, beta, msgs...)
 			same(t, "quarantine", beta.count("quarantine"), 0)
 			relay.sawNoBody()
 		})
 	}
 }
 
-// fix makes a page's end that of its items.
-func fix(p *servedPage) {
+// fixPage makes a page's end that of its items.
+func fixPage(p *servedPage) {
 	p.Last = 0
 	if n := len(p.Items); n > 0 {
 		p.Last = p.Items[n-1].Seq
@@ -139,39 +139,39 @@ func fix(p *servedPage) {
 // TestHeadsThatGoUpAndDown: a head below the position is a relay that went back
 // in time. One that says so for ever costs a little each time.
 func TestHeadsThatGoUpAndDown(t *testing.T) {
-	for name, lie := range map[string]func(c *passing){
-		"in the info": lieOn(callInfo, func(c *passing) {
-			c.change(func(m map[string]any) {
+	for name, lie := range map[string]func(c *proxiedCall){
+		"in the info": tamperOn(callInfo, func(c *proxiedCall) {
+			c.editJSON(func(m map[string]any) {
 				if you, is := m["you"].(map[string]any); is {
 					you["head_seq"] = 0
 				}
 			})
 		}),
-		"in the page": lieOn(callPull, func(c *passing) {
-			c.page(func(p *servedPage) {
+		"in the page": tamperOn(callPull, func(c *proxiedCall) {
+			c.editPage(func(p *servedPage) {
 				if after(c) > 0 {
 					p.Items, p.Last, p.Head, p.More = []servedItem{}, after(c), 0, false
 				}
 			})
 		}),
-		"in the page, after all of it again": lieOn(callPull, func(c *passing) {
-			c.page(func(p *servedPage) {
+		"in the page, after all of it again": tamperOn(callPull, func(c *proxiedCall) {
+			c.editPage(func(p *servedPage) {
 				if p.More = len(p.Items) > 0; !p.More && after(c) > 0 {
 					p.Last, p.Head = after(c), 0
 				}
 			})
 		}),
-		"for the ack": func(c *passing) {
+		"for the ack": func(c *proxiedCall) {
 			if c.call == callAck {
-				c.status, c.answer = http.StatusBadRequest, []byte(`{"error":"beyond the head","code":"BAD_ACK","epoch":"x","head_seq":0}`)
+				c.status, c.response = http.StatusBadRequest, []byte(`{"error":"beyond the head","code":"BAD_ACK","epoch":"x","head_seq":0}`)
 			}
 		},
-		"for the ack, with all of it again and more": lieOn(callPull, func(c *passing) {
-			c.page(func(p *servedPage) { p.More = len(p.Items) > 0 })
+		"for the ack, with all of it again and more": tamperOn(callPull, func(c *proxiedCall) {
+			c.editPage(func(p *servedPage) { p.More = len(p.Items) > 0 })
 		}),
-		"for the ack, another epoch each time": func(c *passing) {
+		"for the ack, another epoch each time": func(c *proxiedCall) {
 			if c.call == callAck {
-				c.status, c.answer = http.StatusConflict, fmt.Appendf(nil, `{"error":"not the epoch","code":"EPOCH","epoch":"%x","head_seq":0}`, c.in.Header.Get("x-mbx-sig")[:8])
+				c.status, c.response = http.StatusConflict, fmt.Appendf(nil, `{"error":"not the epoch","code":"EPOCH","epoch":"%x","head_seq":0}`, c.in.Header.Get("x-mbx-sig")[:8])
 			}
 		},
 	} {
@@ -179,16 +179,16 @@ func TestHeadsThatGoUpAndDown(t *testing.T) {
 			storetest.SampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta, msgs := threeWaiting(w)
-			back := beta.send(alpha, "back")
+			reply := beta.send(alpha, "back")
 			beta.lanFailedTwice()
-			beta.relayOnly()
-			relay := w.lies()
-			relay.says(func(c *passing) bool {
+			beta.relayPassOnly()
+			relay := w.newProxy()
+			relay.setHooks(func(c *proxiedCall) bool {
 				switch {
 				case c.call != callAck || !strings.Contains(name, "again"):
 					return false
 				case strings.HasPrefix(name, "for the ack"):
-					c.status, c.answer = http.StatusBadRequest, []byte(`{"error":"beyond the head","code":"BAD_ACK"}`)
+					c.status, c.response = http.StatusBadRequest, []byte(`{"error":"beyond the head","code":"BAD_ACK"}`)
 				default: // says that it drops the items and keeps them
 					return ackAll(c)
 				}
@@ -201,39 +201,39 @@ func TestHeadsThatGoUpAndDown(t *testing.T) {
 				if calls := relay.count("") - before; calls > 30 {
 					t.Errorf("got %d calls in a tick of two hosts; want a few", calls)
 				}
-				kept(alpha, beta, msgs...)
-				kept(beta, alpha, back)
-				w.pass(time.Minute)
+				wantNotLost(alpha, beta, msgs...)
+				wantNotLost(beta, alpha, reply)
+				w.advance(time.Minute)
 			}
 			same(t, "inbox meanwhile", beta.inbox(), 3)
-			relay.honest()
+			relay.clearHooks()
 			settle(alpha, beta)
-			same(t, "back", alpha.arrived(back), 1)
-			arriveOnce(alpha, beta, msgs...)
+			same(t, "back", alpha.copiesOf(reply), 1)
+			wantArriveOnce(alpha, beta, msgs...)
 			relay.sawNoBody()
 		})
 	}
 }
 
 // ackAll takes any ack.
-func ackAll(c *passing) bool {
+func ackAll(c *proxiedCall) bool {
 	if c.call != callAck {
 		return false
 	}
-	c.status, c.answer = http.StatusOK, []byte(`{"acked_through":0,"deleted":0,"head_seq":0}`)
+	c.status, c.response = http.StatusOK, []byte(`{"acked_through":0,"deleted":0,"head_seq":0}`)
 	return true
 }
 
 // TestMoreForEver: the same items under rising places and always more to come. A
 // tick ends all the same, and what was sent is there once.
 func TestMoreForEver(t *testing.T) {
-	muchWork(t)
+	skipBulkTest(t)
 	w := newWorld(t)
 	alpha, beta, msgs := threeWaiting(w)
-	relay := w.lies()
+	relay := w.newProxy()
 	var items []servedItem
-	relay.says(ackAll, lieOn(callPull, func(c *passing) {
-		c.page(func(p *servedPage) {
+	relay.setHooks(ackAll, tamperOn(callPull, func(c *proxiedCall) {
+		c.editPage(func(p *servedPage) {
 			relay.mu.Lock()
 			defer relay.mu.Unlock()
 			if items == nil {
@@ -245,7 +245,7 @@ func TestMoreForEver(t *testing.T) {
 				it.Seq = after(c) + int64(i) + 1
 				p.Items = append(p.Items, it)
 			}
-			fix(p)
+			fixPage(p)
 			p.Head, p.More = p.Last+1000, true
 		})
 	}))
@@ -255,36 +255,36 @@ func TestMoreForEver(t *testing.T) {
 		r := beta.tick()
 		same(t, "pages in a tick", relay.count(callPull)-before, maxPages)
 		same(t, "received again", r.Relay.Received, 0)
-		same(t, "is it news", r.news() && r.Relay.ReceiptsSent == 0, false)
+		same(t, "is it news", r.madeProgress() && r.Relay.ReceiptsSent == 0, false)
 	}
 	same(t, "inbox", beta.inbox(), 3)
-	relay.honest()
-	arriveOnce(alpha, beta, msgs...)
+	relay.clearHooks()
+	wantArriveOnce(alpha, beta, msgs...)
 	relay.sawNoBody()
 }
 
 // TestQuarantineFlood: what can't be accepted is kept, up to a bound. Then
 // nothing more is received until a person has looked, and nothing is lost.
 func TestQuarantineFlood(t *testing.T) {
-	muchWork(t)
+	skipBulkTest(t)
 	w := newWorld(t)
 	alpha, beta, msgs := threeWaiting(w)
-	relay := w.lies()
-	relay.says(ackAll, func(c *passing) {
+	relay := w.newProxy()
+	relay.setHooks(ackAll, func(c *proxiedCall) {
 		switch c.call {
 		case callInfo:
-			c.change(func(m map[string]any) {
+			c.editJSON(func(m map[string]any) {
 				if you, is := m["you"].(map[string]any); is {
 					you["head_seq"], you["acked_through"] = 1_000_000, beta.relayRow().acked
 				}
 			})
 		case callPull:
-			c.page(func(p *servedPage) {
+			c.editPage(func(p *servedPage) {
 				p.Items = nil
 				for i := range int64(500) {
-					p.Items = append(p.Items, foreign(after(c)+i+1, "flood", fmt.Sprint("junk", after(c)+i), beta.Key(), []byte("junk")))
+					p.Items = append(p.Items, forgedItem(after(c)+i+1, "flood", fmt.Sprint("junk", after(c)+i), beta.Key(), []byte("junk")))
 				}
-				fix(p)
+				fixPage(p)
 				p.Head, p.More = 1_000_000, true
 			})
 		}
@@ -300,30 +300,30 @@ func TestQuarantineFlood(t *testing.T) {
 	}
 	same(t, "position", beta.relayRow().position, position)
 	same(t, "kept", beta.count("quarantine"), maxQuarantine)
-	back := beta.send(alpha, "sending goes on")
+	reply := beta.send(alpha, "sending goes on")
 	beta.lanFailedTwice()
 	same(t, "accepted while it is full", beta.tick().Relay.Accepted, 1)
 
-	relay.honest()
+	relay.clearHooks()
 	same(t, "state", beta.tick().Relay.State, relayFull)
-	first := ask[int64](beta, "SELECT min(id) FROM quarantine")
+	first := queryValue[int64](beta, "SELECT min(id) FROM quarantine")
 	noError(t, beta.DiscardQuarantined(context.Background(), first))
-	same(t, "audited", beta.audited("quarantine.discarded"), 1)
+	same(t, "audited", beta.auditCount("quarantine.discarded"), 1)
 	settle(alpha, beta)
-	same(t, "back", alpha.arrived(back), 1)
-	arriveOnce(alpha, beta, msgs...)
+	same(t, "back", alpha.copiesOf(reply), 1)
+	wantArriveOnce(alpha, beta, msgs...)
 	same(t, "state", beta.relayRow().state, relayOK)
 	same(t, "the rest is kept", beta.count("quarantine"), maxQuarantine-1)
 	relay.sawNoBody()
 }
 
-// TestItemsThatAreNone: each foreign item is kept with a reason, the mail around
+// TestMalformedItems: each foreign item is kept with a reason, the mail around
 // it is delivered, and a second look changes nothing.
-func TestItemsThatAreNone(t *testing.T) {
+func TestMalformedItems(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, msgs := twoOverRelay(w, "one", "two")
-	same(t, "accepted", alpha.relayOnly().Accepted, 2)
-	relay := w.lies()
+	same(t, "accepted", alpha.relayPassOnly().Accepted, 2)
+	relay := w.newProxy()
 
 	at := func(h *testHost) *wiretest.Host {
 		return &wiretest.Host{Name: h.Name(), Key: h.self.keyring().key, Enc: h.self.keyring().enc}
@@ -363,21 +363,21 @@ func TestItemsThatAreNone(t *testing.T) {
 	add("rejected:bad expiry notice", "expired")(wire.MakeExpiryNotice(mallory.Key, msgs[0], alpha.Key(), t0, t0))
 	add("rejected:bad expiry notice", "expired")("expired:other", second(wire.MakeExpiryNotice(w.relay.key, msgs[0], alpha.Key(), t0, t0)))
 
-	relay.says(nil, lieOn(callPull, func(c *passing) {
+	relay.setHooks(nil, tamperOn(callPull, func(c *proxiedCall) {
 		if after(c) > 0 {
 			return
 		}
-		c.page(func(p *servedPage) {
+		c.editPage(func(p *servedPage) {
 			real := p.Items
 			p.Items = []servedItem{real[0]}
 			for i, it := range items {
-				p.Items = append(p.Items, foreign(int64(i)+10, it.kind, it.id, mallory.Pub(), it.raw))
+				p.Items = append(p.Items, forgedItem(int64(i)+10, it.kind, it.id, mallory.Pub(), it.raw))
 			}
-			noBase64 := foreign(900, "envelope", strings.Repeat("é", 5000), mallory.Pub(), nil)
+			noBase64 := forgedItem(900, "envelope", strings.Repeat("é", 5000), mallory.Pub(), nil)
 			noBase64.Wire = "{not base64}"
 			real[1].Seq = 1000
 			p.Items = append(p.Items, noBase64, real[1])
-			fix(p)
+			fixPage(p)
 			p.Head = p.Last
 		})
 	}))
@@ -398,8 +398,8 @@ func TestItemsThatAreNone(t *testing.T) {
 	must(beta.RetryQuarantined(context.Background(), list[len(items)].ID))
 	same(t, "still there", beta.count("quarantine"), len(items)+1)
 
-	relay.honest() // its head is below the position: everything comes once more
-	arriveOnce(alpha, beta, msgs...)
+	relay.clearHooks() // its head is below the position: everything comes once more
+	wantArriveOnce(alpha, beta, msgs...)
 	same(t, "quarantine", beta.count("quarantine"), len(items)+1)
 	relay.sawNoBody()
 }
@@ -409,13 +409,13 @@ func second[A, B any](_ A, b B) B { return b }
 // TestLargePages: a page as large as a relay may serve is taken in, one that is
 // larger is refused whole and the mail behind it waits.
 func TestLargePages(t *testing.T) {
-	muchWork(t)
+	skipBulkTest(t)
 	w := newWorld(t)
 	alpha, beta, msgs := threeWaiting(w)
 	junk := base64.StdEncoding.EncodeToString(make([]byte, 350<<10))
 	page := func(items int64) {
 		w.relay.on("GET", "/v2/relay/items", func(out http.ResponseWriter, in *http.Request, _ http.Handler) {
-			if after(&passing{in: in}) != 0 {
+			if after(&proxiedCall{in: in}) != 0 {
 				fmt.Fprintf(out, `{"epoch":%q,"head_seq":%s,"items":[],"last_seq":%[2]s,"more":false}`, w.relay.epoch(), in.URL.Query().Get("after"))
 				return
 			}
@@ -441,5 +441,5 @@ func TestLargePages(t *testing.T) {
 	r = beta.tick().Relay
 	same(t, "10 items of 350 KiB: quarantined", r.Quarantined, 10)
 	w.relay.intercept(nil)
-	arriveOnce(alpha, beta, msgs...)
+	wantArriveOnce(alpha, beta, msgs...)
 }

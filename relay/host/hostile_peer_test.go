@@ -26,9 +26,9 @@ type rogue struct {
 	w    *world
 	addr string
 
-	mu     sync.Mutex
-	seen   strings.Builder
-	answer http.HandlerFunc
+	mu      sync.Mutex
+	seen    strings.Builder
+	respond http.HandlerFunc
 }
 
 // rogue pairs a host with one that answers envelopes and receipts as it likes,
@@ -40,12 +40,12 @@ func (w *world) rogue(name string, victims ...*testHost) *rogue {
 		body, _ := io.ReadAll(in.Body)
 		r.mu.Lock()
 		fmt.Fprintln(&r.seen, in.Method, in.URL, in.Header, string(body))
-		answer := r.answer
+		response := r.respond
 		r.mu.Unlock()
 		in.Body = io.NopCloser(strings.NewReader(string(body)))
 		switch {
-		case answer != nil:
-			answer(out, in)
+		case response != nil:
+			response(out, in)
 		default:
 			r.behave(out, in)
 		}
@@ -63,11 +63,11 @@ func (r *rogue) behave(out http.ResponseWriter, in *http.Request) {
 	switch in.URL.Path {
 	case "/v1/enc-key":
 		pub := r.Enc.Public()
-		answerJSON(out, map[string]any{"v": 1, "host": r.Name, "enc_pub": pub.String(), "sig": r.Key.Sign(wire.EncKeyV1Payload(r.Name, pub))})
+		writeJSON(out, map[string]any{"v": 1, "host": r.Name, "enc_pub": pub.String(), "sig": r.Key.Sign(wire.EncKeyV1Payload(r.Name, pub))})
 	case "/v2/envelopes":
-		answerJSON(out, map[string]any{"results": r.results(in, "accepted")})
+		writeJSON(out, map[string]any{"results": r.results(in, "accepted")})
 	case "/v1/receipts":
-		answerJSON(out, map[string]any{"results": []string{}})
+		writeJSON(out, map[string]any{"results": []string{}})
 	default:
 		http.NotFound(out, in)
 	}
@@ -87,13 +87,13 @@ func (r *rogue) results(in *http.Request, word string) (list []map[string]any) {
 	return list
 }
 
-// answers sets what it says to one path; nil ends that.
-func (r *rogue) answers(path string, fn http.HandlerFunc) {
+// respondWith sets what it says to one path; nil ends that.
+func (r *rogue) respondWith(path string, fn http.HandlerFunc) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.answer = nil
+	r.respond = nil
 	if fn != nil {
-		r.answer = func(out http.ResponseWriter, in *http.Request) {
+		r.respond = func(out http.ResponseWriter, in *http.Request) {
 			if in.URL.Path == path {
 				fn(out, in)
 			} else {
@@ -110,9 +110,9 @@ func (r *rogue) sawNoBody() {
 	sawNoBody(r.w.t, r.Name, []byte(r.seen.String()))
 }
 
-// mails has it hand envelopes to a host over the LAN and returns what came of
+// sendEnvelopes has it hand envelopes to a host over the LAN and returns what came of
 // each.
-func (r *rogue) mails(to *testHost, envelopes ...[]byte) (results []string) {
+func (r *rogue) sendEnvelopes(to *testHost, envelopes ...[]byte) (results []string) {
 	r.w.t.Helper()
 	c := lan.NewClient(r.w.clock)
 	defer c.Close()
@@ -124,8 +124,8 @@ func (r *rogue) mails(to *testHost, envelopes ...[]byte) (results []string) {
 	return results
 }
 
-// reports has it bring receipts.
-func (r *rogue) reports(to *testHost, receipts ...[]byte) []string {
+// sendReceipts has it bring receipts.
+func (r *rogue) sendReceipts(to *testHost, receipts ...[]byte) []string {
 	r.w.t.Helper()
 	c := lan.NewClient(r.w.clock)
 	defer c.Close()
@@ -144,10 +144,10 @@ func receiptOf(key wire.PrivateKey, msg, recipient, state string, seq int64) []b
 	return wire.MakeReceipt(key, wire.Receipt{Msg: msg, Recipient: recipient, State: state, At: t0, Seq: seq})
 }
 
-// TestAnswersOfPeers: what a peer answers instead of its results either ends a
+// TestBadResponsesFromPeers: what a peer answers instead of its results either ends a
 // row, and the sender hears of it, or leaves it for another try; it never
 // touches another host's mail.
-func TestAnswersOfPeers(t *testing.T) {
+func TestBadResponsesFromPeers(t *testing.T) {
 	type outcome struct {
 		row   int    // rows that are left
 		route string // where the sender sees the mail
@@ -175,7 +175,7 @@ func TestAnswersOfPeers(t *testing.T) {
 	list := func(edit func(l []map[string]any) []map[string]any) func(r *rogue) http.HandlerFunc {
 		return func(r *rogue) http.HandlerFunc {
 			return func(out http.ResponseWriter, in *http.Request) {
-				answerJSON(out, map[string]any{"results": edit(r.results(in, "accepted"))})
+				writeJSON(out, map[string]any{"results": edit(r.results(in, "accepted"))})
 			}
 		}
 	}
@@ -218,15 +218,15 @@ func TestAnswersOfPeers(t *testing.T) {
 			alpha, beta := w.host("alpha"), w.host("beta")
 			pair(alpha, beta, true)
 			mallory := w.rogue("aaa-mallory", alpha) // before beta
-			mallory.answers("/v2/envelopes", c.answer(mallory))
+			mallory.respondWith("/v2/envelopes", c.answer(mallory))
 			subject := strings.Repeat("s", 200)
 			sent, err := alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@aaa-mallory"}, Subject: subject, Body: "the body of evil"})
 			noError(t, err)
 			good := alpha.send(beta, "good")
 			alpha.tick()
-			same(t, "the other host's mail in the same tick", beta.arrived(good), 1)
-			same(t, "rows left", int(ask[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ?", sent.ID)), c.want.row)
-			same(t, "route", ask[string](alpha, "SELECT state FROM routes WHERE msg = ?", sent.ID), c.want.route)
+			same(t, "the other host's mail in the same tick", beta.copiesOf(good), 1)
+			same(t, "rows left", int(queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ?", sent.ID)), c.want.row)
+			same(t, "route", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", sent.ID), c.want.route)
 			alerts := alpha.alerts("builder")
 			same(t, "alerts", len(alerts), c.want.alert)
 			for _, a := range alerts {
@@ -237,12 +237,12 @@ func TestAnswersOfPeers(t *testing.T) {
 				if text := alpha.rowError(sent.ID); text == "" || text != display.Line(text) || len(text) > 1000 {
 					t.Errorf("got %q as the row's error; want a short printable reason", text)
 				}
-				due := ask[int64](alpha, "SELECT next_at FROM outbox WHERE msg = ?", sent.ID) - w.now.Load()
+				due := queryValue[int64](alpha, "SELECT next_at FROM outbox WHERE msg = ?", sent.ID) - w.now.Load()
 				same(t, "waits", due, int64(5000))
-				mallory.answers("", nil)
-				w.pass(time.Minute)
+				mallory.respondWith("", nil)
+				w.advance(time.Minute)
 				alpha.tick()
-				same(t, "route after an honest answer", ask[string](alpha, "SELECT state FROM routes WHERE msg = ?", sent.ID), "handed-over")
+				same(t, "route after an honest answer", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", sent.ID), "handed-over")
 			}
 			mallory.sawNoBody()
 		})
@@ -259,7 +259,7 @@ func TestPeerThatAcceptsAndForgets(t *testing.T) {
 	noError(t, err)
 	for range 5 {
 		alpha.tick()
-		w.pass(30 * 24 * time.Hour)
+		w.advance(30 * 24 * time.Hour)
 	}
 	m := must(alpha.SentMail(context.Background(), sent.ID))
 	same(t, "route", m.Routes[0].State, "handed-over")
@@ -273,7 +273,7 @@ func TestPeerThatAcceptsAndForgets(t *testing.T) {
 func TestSealingKeysOfOthers(t *testing.T) {
 	stranger := wiretest.NewHost("stranger")
 	pub := stranger.Enc.Public()
-	for name, answer := range map[string]func(r *rogue) map[string]any{
+	for name, response := range map[string]func(r *rogue) map[string]any{
 		"signed by another": func(r *rogue) map[string]any {
 			return map[string]any{"v": 1, "host": r.Name, "enc_pub": pub.String(), "sig": stranger.Key.Sign(wire.EncKeyV1Payload(r.Name, pub))}
 		},
@@ -300,20 +300,20 @@ func TestSealingKeysOfOthers(t *testing.T) {
 			w := newWorld(t)
 			alpha := w.host("alpha")
 			mallory := w.rogue("mallory", alpha)
-			mallory.answers("/v1/enc-key", func(out http.ResponseWriter, _ *http.Request) { answerJSON(out, answer(mallory)) })
+			mallory.respondWith("/v1/enc-key", func(out http.ResponseWriter, _ *http.Request) { writeJSON(out, response(mallory)) })
 			_, err := alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@mallory"}, Subject: "hello", Body: "the body of hello"})
 			noError(t, err)
 			r := alpha.tick()
 			same(t, "sent", r.LAN.Sent, 0)
 			same(t, "failed", r.LAN.Failed, 1)
 			same(t, "outbox", alpha.outbox(), 1)
-			same(t, "pinned", ask[int64](alpha, "SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), int64(0))
+			same(t, "pinned", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), int64(0))
 			if strings.Contains(mallory.seen.String(), "/v2/envelopes") {
 				t.Error("mail was sent without a sealing key of the host")
 			}
 			mallory.sawNoBody()
-			mallory.answers("", nil)
-			w.pass(time.Minute)
+			mallory.respondWith("", nil)
+			w.advance(time.Minute)
 			same(t, "sent with its own key", alpha.tick().LAN.Sent, 1)
 			mallory.sawNoBody()
 		})
@@ -355,21 +355,21 @@ func TestReceiptsOfPeers(t *testing.T) {
 		{"a sequence of nought", receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "read", 0), "rejected:invalid receipt"},
 		{"no receipt", []byte(`{"a":1}`), "rejected:invalid receipt"},
 	} {
-		if result := mallory.reports(alpha, c.receipt)[0]; result != c.want {
+		if result := mallory.sendReceipts(alpha, c.receipt)[0]; result != c.want {
 			t.Errorf("%s: got %q; want %q", c.what, result, c.want)
 		}
 	}
 	same(t, "confirmations", alpha.count("confirmations"), 0)
 	same(t, "beta's mail", alpha.outbox(), 1)
-	same(t, "mallory's mail", ask[string](alpha, "SELECT state FROM routes WHERE msg = ?", sent.ID), "handed-over")
-	same(t, "its own receipt", mallory.reports(alpha, receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "read", 1<<52))[0], "accepted")
-	same(t, "again", mallory.reports(alpha, receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "read", 1<<52))[0], "duplicate")
+	same(t, "mallory's mail", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", sent.ID), "handed-over")
+	same(t, "its own receipt", mallory.sendReceipts(alpha, receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "read", 1<<52))[0], "accepted")
+	same(t, "again", mallory.sendReceipts(alpha, receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "read", 1<<52))[0], "duplicate")
 	noError(t, beta.db.write(context.Background(), func(t *tx) error { return t.exec("UPDATE peers SET addr = ?", alpha.addr) }))
 	noError(t, alpha.db.write(context.Background(), func(t *tx) error {
 		return t.exec("UPDATE peers SET addr = ?, lan_failures = 0 WHERE fold = 'beta'", beta.addr)
 	}))
 	settle(alpha, beta)
-	same(t, "beta has its mail", beta.arrived(toBeta), 1)
+	same(t, "beta has its mail", beta.copiesOf(toBeta), 1)
 }
 
 // TestEnvelopesOfPeers: what a peer can't prove to be its own is refused and
@@ -414,7 +414,7 @@ func TestEnvelopesOfPeers(t *testing.T) {
 		{"no recipients", retold(`"to":[`, `"to":[],"was":[`), "rejected:bad envelope"},
 		{"an empty object", []byte(`{}`), "rejected:bad envelope"},
 	} {
-		if result := mallory.mails(alpha, c.raw)[0]; !strings.HasPrefix(result, c.want) {
+		if result := mallory.sendEnvelopes(alpha, c.raw)[0]; !strings.HasPrefix(result, c.want) {
 			t.Errorf("%s: got %q; want %q", c.what, result, c.want)
 		}
 	}
@@ -428,22 +428,22 @@ func TestEnvelopesOfPeers(t *testing.T) {
 		e.To = []string{"\x1b[2J@alpha", "A B@alpha", "..@alpha", "reviewer@alpha", "x@nowhere"}
 		e.Thread = "\x1b[2J"
 	})
-	same(t, "odd recipients", mallory.mails(alpha, odd)[0], "accepted")
+	same(t, "odd recipients", mallory.sendEnvelopes(alpha, odd)[0], "accepted")
 	same(t, "mailboxes", alpha.count("mailboxes"), 2)
 	same(t, "in reviewer", alpha.inbox(), 1)
 
 	// The same envelope again, by its owner and by another.
-	same(t, "again", mallory.mails(alpha, odd)[0], "duplicate")
+	same(t, "again", mallory.sendEnvelopes(alpha, odd)[0], "duplicate")
 	other := w.rogue("oscar", alpha)
-	same(t, "brought by another", other.mails(alpha, odd)[0], "rejected:sender host mismatch")
+	same(t, "brought by another", other.sendEnvelopes(alpha, odd)[0], "rejected:sender host mismatch")
 	same(t, "in reviewer", alpha.inbox(), 1)
 	same(t, "messages", alpha.count("messages"), 1)
 }
 
-// TestMuchFromAPeer: mail up to the protocol's bounds arrives, more is refused
+// TestLargeRequestsFromAPeer: mail up to the protocol's bounds arrives, more is refused
 // whole, and the bounds of one call never lose a message.
-func TestMuchFromAPeer(t *testing.T) {
-	muchWork(t)
+func TestLargeRequestsFromAPeer(t *testing.T) {
+	skipBulkTest(t)
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, true)
@@ -457,7 +457,7 @@ func TestMuchFromAPeer(t *testing.T) {
 		return list
 	}
 	accepted := 0
-	for _, r := range mallory.mails(alpha, raw(200, 10)...) {
+	for _, r := range mallory.sendEnvelopes(alpha, raw(200, 10)...) {
 		if r == resultAccepted {
 			accepted++
 		}
@@ -492,7 +492,7 @@ func TestMuchFromAPeer(t *testing.T) {
 	}
 	same(t, "sent in a tick", beta.tick().LAN.Sent, 16)
 	for _, m := range msgs {
-		same(t, m, alpha.arrived(m), 1)
+		same(t, m, alpha.copiesOf(m), 1)
 	}
 	same(t, "outbox", beta.outbox(), 0)
 }
@@ -517,7 +517,7 @@ func TestPeersThatHang(t *testing.T) {
 		if i%2 == 1 {
 			path = "/v1/enc-key"
 		}
-		r.answers(path, func(out http.ResponseWriter, _ *http.Request) {
+		r.respondWith(path, func(out http.ResponseWriter, _ *http.Request) {
 			<-over
 			hangUp(out)
 		})
@@ -529,16 +529,16 @@ func TestPeersThatHang(t *testing.T) {
 	var ended sync.WaitGroup
 	ended.Go(func() { alpha.tick() })
 	select {
-	case <-zeta.woken: // it has stored mail
+	case <-zeta.tickRequests: // it has stored mail
 	case <-time.After(20 * time.Second):
 		t.Fatal("the other host's mail waits for the ones that hang")
 	}
-	same(t, "the other host's mail", zeta.arrived(good), 1)
-	same(t, "hosts that hang still do", int(ask[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ? AND attempts = 0", sent.ID)), len(names))
+	same(t, "the other host's mail", zeta.copiesOf(good), 1)
+	same(t, "hosts that hang still do", int(queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ? AND attempts = 0", sent.ID)), len(names))
 	close(over)
 	ended.Wait()
 	same(t, "rows that wait", alpha.outbox(), len(names))
-	same(t, "attempts", int(ask[int64](alpha, "SELECT count(*) FROM outbox WHERE attempts = 1")), len(names))
+	same(t, "attempts", int(queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE attempts = 1")), len(names))
 }
 
 // TestSlowPeer: a host that takes its time with each call is left for the next
@@ -548,9 +548,9 @@ func TestSlowPeer(t *testing.T) {
 	alpha := w.host("alpha")
 	mallory := w.rogue("mallory", alpha)
 	calls := 0
-	mallory.answers("/v2/envelopes", func(out http.ResponseWriter, in *http.Request) {
+	mallory.respondWith("/v2/envelopes", func(out http.ResponseWriter, in *http.Request) {
 		calls++
-		w.pass(14 * time.Second)
+		w.advance(14 * time.Second)
 		mallory.behave(out, in)
 	})
 	for i := range 12 {
@@ -560,7 +560,7 @@ func TestSlowPeer(t *testing.T) {
 	sent := alpha.tick().LAN.Sent
 	same(t, "calls in a tick", calls, 2)
 	same(t, "rows left", alpha.outbox(), 12-sent)
-	same(t, "attempts", ask[int64](alpha, "SELECT sum(attempts) FROM outbox"), int64(0))
+	same(t, "attempts", queryValue[int64](alpha, "SELECT sum(attempts) FROM outbox"), int64(0))
 	for range 5 {
 		sent += alpha.tick().LAN.Sent
 	}

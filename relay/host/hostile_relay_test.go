@@ -12,11 +12,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func TestAcceptsThatDoNotHold(t *testing.T) {
+func TestInvalidAccepts(t *testing.T) {
 	stranger := must(wire.GenerateKey())
-	results := func(edit func(r map[string]any)) func(w *world, c *passing) {
-		return func(_ *world, c *passing) {
-			c.change(func(m map[string]any) {
+	results := func(edit func(r map[string]any)) func(w *world, c *proxiedCall) {
+		return func(_ *world, c *proxiedCall) {
+			c.editJSON(func(m map[string]any) {
 				list, _ := m["results"].([]any)
 				for _, one := range list {
 					edit(one.(map[string]any))
@@ -24,12 +24,12 @@ func TestAcceptsThatDoNotHold(t *testing.T) {
 			})
 		}
 	}
-	resigned := func(edit func(a *wire.Accept)) func(w *world, c *passing) {
-		return func(w *world, c *passing) { c.accept(w.relay.key, edit) }
+	resigned := func(edit func(a *wire.Accept)) func(w *world, c *proxiedCall) {
+		return func(w *world, c *proxiedCall) { c.editAccepts(w.relay.key, edit) }
 	}
 	for _, l := range []struct {
 		name string
-		lie  func(w *world, c *passing)
+		lie  func(w *world, c *proxiedCall)
 		bad  bool // the answer as a whole
 	}{
 		{name: "other bytes", lie: resigned(func(a *wire.Accept) { a.Targets[0].WireHash = wire.HashHex([]byte("other")) })},
@@ -40,10 +40,10 @@ func TestAcceptsThatDoNotHold(t *testing.T) {
 		{name: "no target", lie: resigned(func(a *wire.Accept) { a.Targets = nil })},
 		{name: "no time", lie: resigned(func(a *wire.Accept) { a.At = "soon" })},
 		{name: "no epoch", lie: resigned(func(a *wire.Accept) { a.Epoch = "" })},
-		{name: "another relay's", lie: func(_ *world, c *passing) {
-			c.accept(stranger, func(a *wire.Accept) { a.RelayPubkey = stranger.Public() })
+		{name: "another relay's", lie: func(_ *world, c *proxiedCall) {
+			c.editAccepts(stranger, func(a *wire.Accept) { a.RelayPubkey = stranger.Public() })
 		}},
-		{name: "signed by another key", lie: func(_ *world, c *passing) { c.accept(stranger, func(*wire.Accept) {}) }},
+		{name: "signed by another key", lie: func(_ *world, c *proxiedCall) { c.editAccepts(stranger, func(*wire.Accept) {}) }},
 		{name: "a time changed after signing", lie: results(func(r map[string]any) {
 			r["accept"].(map[string]any)["at"] = "2999-01-01T00:00:00.000Z"
 		})},
@@ -53,19 +53,19 @@ func TestAcceptsThatDoNotHold(t *testing.T) {
 		{name: "a duplicate without an accept", lie: results(func(r map[string]any) { r["status"] = "duplicate"; delete(r, "accept") })},
 		{name: "a result of another item", lie: results(func(r map[string]any) { r["item_id"] = wire.NewID(t0) })},
 		{name: "a word that is none", lie: results(func(r map[string]any) { r["status"] = "stored \x1b[2J" })},
-		{name: "no results", lie: func(_ *world, c *passing) { c.answer = []byte(`{"results":[]}`) }},
-		{name: "results of null", lie: func(_ *world, c *passing) { c.answer = []byte(`{"results":[null]}`) }, bad: true},
-		{name: "an empty answer", lie: func(_ *world, c *passing) { c.answer = []byte(`{}`) }, bad: true},
-		{name: "a member twice", lie: func(_ *world, c *passing) {
-			c.answer = append([]byte(`{"results":[],`), c.answer[1:]...)
+		{name: "no results", lie: func(_ *world, c *proxiedCall) { c.response = []byte(`{"results":[]}`) }},
+		{name: "results of null", lie: func(_ *world, c *proxiedCall) { c.response = []byte(`{"results":[null]}`) }, bad: true},
+		{name: "an empty answer", lie: func(_ *world, c *proxiedCall) { c.response = []byte(`{}`) }, bad: true},
+		{name: "a member twice", lie: func(_ *world, c *proxiedCall) {
+			c.response = append([]byte(`{"results":[],`), c.response[1:]...)
 		}, bad: true},
 	} {
 		t.Run(l.name, func(t *testing.T) {
 			storetest.SampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta, msgs := twoOverRelay(w, "hello")
-			relay := w.lies()
-			relay.says(nil, lieOn(callPush, func(c *passing) { l.lie(w, c) }))
+			relay := w.newProxy()
+			relay.setHooks(nil, tamperOn(callPush, func(c *proxiedCall) { l.lie(w, c) }))
 
 			r := alpha.tick()
 			same(t, "accepted", r.Relay.Accepted, 0)
@@ -74,17 +74,17 @@ func TestAcceptsThatDoNotHold(t *testing.T) {
 				same(t, "state", r.Relay.State, relayBadAnswer)
 			} else {
 				same(t, "state", r.Relay.State, relayOK)
-				same(t, "audited", alpha.audited("relay.bad_accept"), 1)
+				same(t, "audited", alpha.auditCount("relay.bad_accept"), 1)
 			}
 			same(t, "outbox", alpha.outbox(), 1)
 			same(t, "held by the relay, as far as alpha knows", alpha.count("relay_sent"), 0)
 			if text := alpha.rowError(msgs[0]); text == "" || text != display.Line(text) {
 				t.Errorf("got %q as the row's error; want a printable reason", text)
 			}
-			kept(alpha, beta, msgs...)
+			wantNotLost(alpha, beta, msgs...)
 
-			relay.honest()
-			arriveOnce(alpha, beta, msgs...)
+			relay.clearHooks()
+			wantArriveOnce(alpha, beta, msgs...)
 			relay.sawNoBody()
 		})
 	}
@@ -114,38 +114,38 @@ func TestTimesOfAccepts(t *testing.T) {
 			storetest.SampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta, msgs := twoOverRelay(w, "hello")
-			relay := w.lies()
-			relay.says(nil, func(p *passing) {
+			relay := w.newProxy()
+			relay.setHooks(nil, func(p *proxiedCall) {
 				switch {
 				case p.call == callPush && c.at != "":
-					p.accept(w.relay.key, func(a *wire.Accept) { a.At = c.at })
+					p.editAccepts(w.relay.key, func(a *wire.Accept) { a.At = c.at })
 				case p.call == callInfo && c.retention != nil:
-					p.change(func(m map[string]any) { m["limits"].(map[string]any)["retention_days"] = c.retention })
+					p.editJSON(func(m map[string]any) { m["limits"].(map[string]any)["retention_days"] = c.retention })
 				case p.call == callPull: // what it took, it never hands out
-					p.page(func(s *servedPage) { s.Items, s.Last, s.More = []servedItem{}, after(p), false })
+					p.editPage(func(s *servedPage) { s.Items, s.Last, s.More = []servedItem{}, after(p), false })
 				}
 			})
 			start := w.clock()
 			same(t, "accepted", alpha.tick().Relay.Accepted, 1)
-			left := time.UnixMilli(ask[int64](alpha, "SELECT deadline FROM relay_sent")).Sub(start)
+			left := time.UnixMilli(queryValue[int64](alpha, "SELECT deadline FROM relay_sent")).Sub(start)
 			if left < c.least || left > c.most {
 				t.Errorf("got a deadline in %s; want %s to %s", left, c.least, c.most)
 			}
-			w.pass(left)
+			w.advance(left)
 			same(t, "unconfirmed at the deadline", alpha.tick().Unconfirmed, 0)
-			w.pass(time.Millisecond)
+			w.advance(time.Millisecond)
 			same(t, "unconfirmed after it", alpha.tick().Unconfirmed, 1)
 			same(t, "state", alpha.sentState(msgs[0]), "unconfirmed")
 			same(t, "alerts", len(alpha.alerts("builder")), 1)
 			same(t, "outbox", alpha.outbox(), 0)
-			same(t, "arrived", beta.arrived(msgs[0]), 0)
+			same(t, "arrived", beta.copiesOf(msgs[0]), 0)
 			relay.sawNoBody()
 		})
 	}
 }
 
 // after is the position that a pull asks from.
-func after(c *passing) (n int64) {
+func after(c *proxiedCall) (n int64) {
 	_, _ = fmt.Sscan(c.in.URL.Query().Get("after"), &n)
 	return n
 }
@@ -153,21 +153,21 @@ func after(c *passing) (n int64) {
 func TestEpochsThatChangeWithEveryCall(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, msgs := twoOverRelay(w, "one", "two", "three")
-	relay := w.lies()
+	relay := w.newProxy()
 	n := 0
 	next := func() string { n++; return fmt.Sprintf("epoch-%d", n) }
-	relay.says(nil, func(c *passing) {
+	relay.setHooks(nil, func(c *proxiedCall) {
 		relay.mu.Lock()
 		defer relay.mu.Unlock()
 		switch c.call {
 		case callInfo:
-			c.change(func(m map[string]any) { m["epoch"] = next() })
+			c.editJSON(func(m map[string]any) { m["epoch"] = next() })
 		case callPull:
 			if c.status == http.StatusConflict {
-				c.change(func(m map[string]any) { m["epoch"] = next() })
+				c.editJSON(func(m map[string]any) { m["epoch"] = next() })
 			}
 		case callPush:
-			c.accept(w.relay.key, func(a *wire.Accept) { a.Epoch, a.At = next(), wire.FormatTime(w.clock()) })
+			c.editAccepts(w.relay.key, func(a *wire.Accept) { a.Epoch, a.At = next(), wire.FormatTime(w.clock()) })
 		}
 	})
 	for range 10 {
@@ -177,31 +177,31 @@ func TestEpochsThatChangeWithEveryCall(t *testing.T) {
 		if calls := relay.count("") - before; calls > 40 {
 			t.Errorf("got %d calls in a tick of two hosts; want a few", calls)
 		}
-		w.pass(time.Minute)
-		kept(alpha, beta, msgs...)
+		w.advance(time.Minute)
+		wantNotLost(alpha, beta, msgs...)
 	}
-	same(t, "rows", alpha.outbox()+int(ask[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state = 'relay-accepted'")), 3)
-	if alpha.audited("relay.epoch_changed") == 0 {
+	same(t, "rows", alpha.outbox()+int(queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state = 'relay-accepted'")), 3)
+	if alpha.auditCount("relay.epoch_changed") == 0 {
 		t.Error("no epoch change was noted")
 	}
-	relay.honest()
-	arriveOnce(alpha, beta, msgs...)
+	relay.clearHooks()
+	wantArriveOnce(alpha, beta, msgs...)
 	relay.sawNoBody()
 }
 
 // TestRelayThatStartsOverForEver: each new epoch has the mail accepted anew, and
 // still the sender hears of an end.
 func TestRelayThatStartsOverForEver(t *testing.T) {
-	muchWork(t)
+	skipBulkTest(t)
 	w := newWorld(t)
 	alpha, beta, msgs := twoOverRelay(w, "hello")
-	relay := w.lies()
-	relay.says(nil, func(c *passing) {
+	relay := w.newProxy()
+	relay.setHooks(nil, func(c *proxiedCall) {
 		switch c.call {
 		case callInfo:
-			c.change(func(m map[string]any) { m["epoch"] = fmt.Sprint("epoch-", w.clock().Unix()) })
+			c.editJSON(func(m map[string]any) { m["epoch"] = fmt.Sprint("epoch-", w.clock().Unix()) })
 		case callPush:
-			c.accept(w.relay.key, func(a *wire.Accept) {
+			c.editAccepts(w.relay.key, func(a *wire.Accept) {
 				a.Epoch, a.At = fmt.Sprint("epoch-", w.clock().Unix()), wire.FormatTime(w.clock())
 			})
 		}
@@ -209,40 +209,40 @@ func TestRelayThatStartsOverForEver(t *testing.T) {
 	days := 0
 	for alpha.outbox() > 0 || alpha.sentState(msgs[0]) == "relay-accepted" {
 		alpha.tick()
-		w.pass(48 * time.Hour)
+		w.advance(48 * time.Hour)
 		if days += 2; days > 70 {
 			t.Fatalf("after %d days the sender knows nothing; state %q", days, alpha.sentState(msgs[0]))
 		}
 	}
 	same(t, "state", alpha.sentState(msgs[0]), "unconfirmed")
 	same(t, "alerts", len(alpha.alerts("builder")), 1)
-	same(t, "arrived", beta.arrived(msgs[0]), 0)
+	same(t, "arrived", beta.copiesOf(msgs[0]), 0)
 }
 
 func TestRelayWithAnotherKey(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, msgs := twoOverRelay(w, "hello")
-	relay := w.lies()
+	relay := w.newProxy()
 	other := must(wire.GenerateKey())
-	relay.says(nil, func(c *passing) {
+	relay.setHooks(nil, func(c *proxiedCall) {
 		switch c.call {
 		case callInfo:
-			c.change(func(m map[string]any) { m["relay_pubkey"] = other.Public().String() })
+			c.editJSON(func(m map[string]any) { m["relay_pubkey"] = other.Public().String() })
 		case callPush:
-			c.accept(other, func(a *wire.Accept) { a.RelayPubkey = other.Public() })
+			c.editAccepts(other, func(a *wire.Accept) { a.RelayPubkey = other.Public() })
 		}
 	})
 	before := relay.count("")
 	for range 3 {
 		same(t, "state", alpha.tick().Relay.State, relayMismatch)
-		w.pass(time.Hour)
+		w.advance(time.Hour)
 	}
 	same(t, "calls", relay.count("")-before, 3)
-	same(t, "audited once", alpha.audited("relay.key_changed"), 1)
+	same(t, "audited once", alpha.auditCount("relay.key_changed"), 1)
 	same(t, "outbox", alpha.outbox(), 1)
 	same(t, "sealed for it", alpha.count("wires"), 0)
-	relay.honest()
-	arriveOnce(alpha, beta, msgs...)
+	relay.clearHooks()
+	wantArriveOnce(alpha, beta, msgs...)
 	same(t, "state", alpha.relayRow().state, relayOK)
 	relay.sawNoBody()
 }
@@ -256,9 +256,9 @@ func TestReplayedSealingKey(t *testing.T) {
 	old, sig := wire.MakeEncAd(beta.self.keyring().key, "beta", lost.Public(), t0.Add(-time.Hour), t0.Add(20*24*time.Hour))
 	first := alpha.sendByRelay(beta, "first") // takes the newer one
 
-	relay := w.lies()
-	relay.says(nil, lieOn(callEncKey, func(c *passing) {
-		c.change(func(m map[string]any) { m["ad"], m["ad_sig"] = json.RawMessage(old), sig })
+	relay := w.newProxy()
+	relay.setHooks(nil, tamperOn(callEncKey, func(c *proxiedCall) {
+		c.editJSON(func(m map[string]any) { m["ad"], m["ad_sig"] = json.RawMessage(old), sig })
 	}))
 	second := alpha.send(beta, "second")
 	alpha.lanFailedTwice()
@@ -266,12 +266,12 @@ func TestReplayedSealingKey(t *testing.T) {
 	same(t, "accepted", r.Relay.Accepted, 0)
 	same(t, "failed", r.Relay.Failed, 1)
 	same(t, "outbox", alpha.outbox(), 1)
-	same(t, "sealed", ask[int64](alpha, "SELECT count(*) FROM wires WHERE msg = ?", second), int64(0))
-	same(t, "audited", alpha.audited("enc_ad.refused"), 1)
-	hasPart(t, "refused because", ask[string](alpha, "SELECT ad_refused FROM peers"), adReplay)
-	relay.honest()
-	arriveOnce(alpha, beta, first, second)
-	same(t, "refusal kept", ask[string](alpha, "SELECT ad_refused FROM peers"), "")
+	same(t, "sealed", queryValue[int64](alpha, "SELECT count(*) FROM wires WHERE msg = ?", second), int64(0))
+	same(t, "audited", alpha.auditCount("enc_ad.refused"), 1)
+	hasPart(t, "refused because", queryValue[string](alpha, "SELECT ad_refused FROM peers"), adReplay)
+	relay.clearHooks()
+	wantArriveOnce(alpha, beta, first, second)
+	same(t, "refusal kept", queryValue[string](alpha, "SELECT ad_refused FROM peers"), "")
 	relay.sawNoBody()
 }
 
@@ -325,8 +325,8 @@ func TestAbsurdLimits(t *testing.T) {
 			storetest.SampleIfShort(t)
 			w := newWorld(t)
 			alpha, beta, msgs := twoOverRelay(w, "one", "two", "three")
-			relay := w.lies()
-			relay.says(func(c *passing) bool {
+			relay := w.newProxy()
+			relay.setHooks(func(c *proxiedCall) bool {
 				if c.call == callPull {
 					var limit, wait int
 					_, _ = fmt.Sscan(c.in.URL.Query().Get("limit"), &limit)
@@ -336,10 +336,10 @@ func TestAbsurdLimits(t *testing.T) {
 					}
 				}
 				return false
-			}, lieOn(callInfo, func(c *passing) {
-				c.change(func(m map[string]any) { edit(m["limits"].(map[string]any)) })
+			}, tamperOn(callInfo, func(c *proxiedCall) {
+				c.editJSON(func(m map[string]any) { edit(m["limits"].(map[string]any)) })
 			}))
-			arriveOnce(alpha, beta, msgs...)
+			wantArriveOnce(alpha, beta, msgs...)
 			relay.sawNoBody()
 		})
 	}
@@ -350,15 +350,15 @@ func TestAbsurdLimits(t *testing.T) {
 func TestItemLimitOfOne(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, msgs := twoOverRelay(w, "hello")
-	relay := w.lies()
-	relay.says(nil, lieOn(callInfo, func(c *passing) {
-		c.change(func(m map[string]any) { m["limits"].(map[string]any)["max_item_bytes"] = 1 })
+	relay := w.newProxy()
+	relay.setHooks(nil, tamperOn(callInfo, func(c *proxiedCall) {
+		c.editJSON(func(m map[string]any) { m["limits"].(map[string]any)["max_item_bytes"] = 1 })
 	}))
-	same(t, "failed", alpha.relayOnly().Failed, 1)
+	same(t, "failed", alpha.relayPassOnly().Failed, 1)
 	hasPart(t, "the row", alpha.rowError(msgs[0]), "over the relay's limit")
-	kept(alpha, beta, msgs...)
-	relay.honest()
-	arriveOnce(alpha, beta, msgs...)
+	wantNotLost(alpha, beta, msgs...)
+	relay.clearHooks()
+	wantArriveOnce(alpha, beta, msgs...)
 }
 
 // TestSenderListNeverTaken: a relay that calls every sender list too old does
@@ -366,15 +366,15 @@ func TestItemLimitOfOne(t *testing.T) {
 func TestSenderListNeverTaken(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, msgs := twoOverRelay(w, "hello")
-	relay := w.lies()
+	relay := w.newProxy()
 	gamma := w.host("gamma")
 	pair(beta, gamma, false) // the list changes
 	for _, status := range []int{http.StatusConflict, http.StatusBadRequest} {
-		relay.says(func(c *passing) bool {
+		relay.setHooks(func(c *proxiedCall) bool {
 			if c.call != callSenders {
 				return false
 			}
-			c.status, c.answer = status, []byte(`{"error":"no","code":"NOT_NEWER"}`)
+			c.status, c.response = status, []byte(`{"error":"no","code":"NOT_NEWER"}`)
 			return true
 		}, nil)
 		for range 40 { // 10 s further each time: beyond 5 minutes
@@ -384,13 +384,13 @@ func TestSenderListNeverTaken(t *testing.T) {
 			t.Errorf("after 40 answers of %d lists are dated %d ms ahead; want less than 5 minutes", status, ahead)
 		}
 	}
-	relay.honest()
+	relay.clearHooks()
 	for range 3 {
 		beta.tick()
-		w.pass(2 * time.Second)
+		w.advance(2 * time.Second)
 	}
 	if _, named := w.relay.accepts(beta, gamma); !named {
 		t.Error("the list was not published once the relay was honest again")
 	}
-	arriveOnce(alpha, beta, msgs...)
+	wantArriveOnce(alpha, beta, msgs...)
 }

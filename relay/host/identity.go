@@ -51,8 +51,8 @@ func (id *identity) keyring() *keyring {
 // name returns the host's name.
 func (id *identity) name() string { return id.currentConfig().Host }
 
-// fold returns the host's name in the normalised form that identifies it.
-func (id *identity) fold() string { return wire.FoldName(id.name()) }
+// hostID returns the host's name in the normalised form that identifies it.
+func (id *identity) hostID() string { return wire.FoldName(id.name()) }
 
 // publicKey returns the host's current public key.
 func (id *identity) publicKey() wire.PublicKey { return id.keyring().key.Public() }

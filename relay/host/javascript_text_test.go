@@ -103,7 +103,7 @@ func TestLoneSurrogatesCrossEveryTransport(t *testing.T) {
 		same(t, "subject", m.Subject, "done \ufffd")
 		same(t, "ref", m.Refs[0], "\ufffd")
 		same(t, "subject in the inbox", must(beta.Inbox(t.Context(), "reviewer", "", true, 1))[0].Subject, m.Subject)
-		stored := ask[[]byte](beta, "SELECT envelope FROM messages WHERE id = ?", id)
+		stored := queryValue[[]byte](beta, "SELECT envelope FROM messages WHERE id = ?", id)
 		hasPart(t, "stored envelope", string(stored), `"done \ud83d"`)
 		noError(t, wire.VerifyEnvelope(stored, alpha.Key()))
 
@@ -115,7 +115,7 @@ func TestLoneSurrogatesCrossEveryTransport(t *testing.T) {
 		id, doc = cutReceipt(alpha, reply.ID)
 		pushAmongMalformed(t, alpha, beta, wire.KindReceipt, id, doc)
 		beta.tick()
-		same(t, "stored receipt", ask[string](beta, "SELECT receipt FROM confirmations"), string(doc))
+		same(t, "stored receipt", queryValue[string](beta, "SELECT receipt FROM confirmations"), string(doc))
 		same(t, "note", must(beta.SentMail(t.Context(), reply.ID)).Confirmations[0].Note, "ok \ufffd")
 	})
 }
@@ -126,10 +126,10 @@ func TestLoneSurrogatesSurviveQuarantine(t *testing.T) {
 	id, doc := cutEnvelope(alpha, beta)
 	item := relayclient.PulledItem{Seq: 1, Kind: wire.KindEnvelope, ID: id, Sender: alpha.Key().String(), Wire: doc, WireOK: true}
 	noError(t, beta.db.write(t.Context(), func(t *tx) error {
-		return beta.takeItem(t, &session{url: w.relay.url}, item, &RelayReport{})
+		return beta.receiveItem(t, &session{url: w.relay.url}, item, &RelayReport{})
 	}))
 	q := must(beta.Quarantined(t.Context(), 1))
-	same(t, "reason", q.Reason, notPaired)
+	same(t, "reason", q.Reason, resultNotPaired)
 	same(t, "wire", string(q.Wire), string(doc))
 	pair(alpha, beta, false)
 	beta.tick()

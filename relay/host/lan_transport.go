@@ -15,12 +15,12 @@ type lanTransport struct {
 	client *lan.Client
 	start  time.Time // when the home was opened
 
-	mu      sync.Mutex // guards the fields below
-	lanPort int        // 0 if this host does not listen
-	lanOff  bool
-	hops    map[string]time.Time // the time of each peer's newest signed request
+	mu          sync.Mutex // guards the fields below
+	port        int        // 0 if this host does not listen
+	off         bool
+	lastRequest map[string]time.Time // the time of each peer's newest signed request
 }
 
 func newLANTransport(h *Host) *lanTransport {
-	return &lanTransport{env: h.env, host: h, client: lan.NewClient(h.now), start: h.now(), hops: map[string]time.Time{}}
+	return &lanTransport{env: h.env, host: h, client: lan.NewClient(h.now), start: h.now(), lastRequest: map[string]time.Time{}}
 }

@@ -26,9 +26,9 @@ func TestLANOffGivesMailToTheRelayAtOnce(t *testing.T) {
 	same(t, "state", alpha.sentState(msg), "settled")
 
 	// The receipt of mail that came over the LAN, before it was switched off.
-	alpha.lan.lanOff = false
+	alpha.lan.off = false
 	msg = alpha.send(beta, "over the LAN")
-	beta.lan.lanOff = false
+	beta.lan.off = false
 	same(t, "handed over", alpha.tick().LAN.Sent, 1)
 	beta.SwitchLANOff()
 	alpha.SwitchLANOff()
@@ -36,7 +36,7 @@ func TestLANOffGivesMailToTheRelayAtOnce(t *testing.T) {
 	same(t, "receipts given to the relay", r.Relay.ReceiptsSent, 1)
 	same(t, "receipts over the LAN", r.Receipts, ReceiptReport{})
 	same(t, "receipts applied", alpha.tick().Relay.Receipts, 1)
-	same(t, "confirmations", ask[int64](alpha, "SELECT count(*) FROM confirmations WHERE msg = ?", msg), 1)
+	same(t, "confirmations", queryValue[int64](alpha, "SELECT count(*) FROM confirmations WHERE msg = ?", msg), 1)
 }
 
 // With the LAN off a row that the relay could not take waits under the same
@@ -53,6 +53,6 @@ func TestLANOffKeepsTheBackoff(t *testing.T) {
 	same(t, "failed attempts", alpha.tick().LAN.Failed, 1)
 	w.relay.start()
 	same(t, "accepted before its time", alpha.tick().Relay.Accepted, 0)
-	w.pass(firstBackoff)
+	w.advance(firstBackoff)
 	same(t, "accepted at its time", alpha.tick().Relay.Accepted, 1)
 }

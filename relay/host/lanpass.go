@@ -26,49 +26,49 @@ func (r LANReport) plus(n LANReport) LANReport {
 }
 
 const (
-	maxLANCalls = 8                // hosts called at once
-	maxLANBatch = 1 << 20          // bytes of envelopes in one call: half a minute at 256 kbit/s
-	maxOffer    = 15 * time.Second // before a host with more to take leaves it for the next tick
-	probeAfter  = time.Minute
+	maxLANCalls    = 8                // hosts called at once
+	maxLANBatch    = 1 << 20          // bytes of envelopes in one call: half a minute at 256 kbit/s
+	maxTimePerPeer = 15 * time.Second // before a host with more to take leaves it for the next tick
+	probeInterval  = time.Minute
 )
 
 var errLANOff = errors.New("the LAN is disabled by --no-lan")
 
-// caller is who signs this host's LAN calls.
-func (lt *lanTransport) caller() lan.Caller {
+// signingCaller is who signs this host's LAN calls.
+func (lt *lanTransport) signingCaller() lan.Caller {
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
-	return lan.Caller{Host: lt.self.name(), Key: lt.self.keyring().key, Port: lt.lanPort}
+	return lan.Caller{Host: lt.self.name(), Key: lt.self.keyring().key, Port: lt.port}
 }
 
-func (lt *lanTransport) lanIsOff() bool {
+func (lt *lanTransport) isOff() bool {
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
-	return lt.lanOff
+	return lt.off
 }
 
-// lanPass offers rows to their hosts. Those that the relay pass has taken are
+// sendMail offers rows to their hosts. Those that the relay pass has taken are
 // no longer in the outbox and are left alone.
-func (lt *lanTransport) lanPass(ctx context.Context, rows []row) (LANReport, error) {
-	return sendGrouped(ctx, rows, func(r row) string { return r.fold }, lt.offer)
+func (lt *lanTransport) sendMail(ctx context.Context, rows []outboxRow) (LANReport, error) {
+	return sendGrouped(ctx, rows, func(r outboxRow) string { return r.hostID }, lt.sendMailTo)
 }
 
 // sendGrouped groups items by their host, calls send for each host, and adds up the reports.
 func sendGrouped[T any, R interface{ plus(R) R }](ctx context.Context, items []T, hostOf func(T) string,
-	send func(ctx context.Context, fold string, items []T) (R, error),
+	send func(ctx context.Context, hostID string, items []T) (R, error),
 ) (total R, err error) {
 	groups := map[string][]T{}
-	var folds []string
+	var hostIDs []string
 	for _, item := range items {
-		fold := hostOf(item)
-		if groups[fold] == nil {
-			folds = append(folds, fold)
+		hostID := hostOf(item)
+		if groups[hostID] == nil {
+			hostIDs = append(hostIDs, hostID)
 		}
-		groups[fold] = append(groups[fold], item)
+		groups[hostID] = append(groups[hostID], item)
 	}
 	var mu sync.Mutex
-	err = perHost(folds, func(fold string) error {
-		report, err := send(ctx, fold, groups[fold])
+	err = forEachPeer(hostIDs, func(hostID string) error {
+		report, err := send(ctx, hostID, groups[hostID])
 		mu.Lock()
 		defer mu.Unlock()
 		total = total.plus(report)
@@ -77,9 +77,9 @@ func sendGrouped[T any, R interface{ plus(R) R }](ctx context.Context, items []T
 	return total, err
 }
 
-// perHost calls fn for every host, a few at a time: one that hangs keeps the
+// forEachPeer calls fn for every host, a few at a time: one that hangs keeps the
 // others waiting only a little.
-func perHost[T any](hosts []T, fn func(T) error) error {
+func forEachPeer[T any](hosts []T, fn func(T) error) error {
 	var wg sync.WaitGroup
 	errs := make([]error, len(hosts))
 	slots := make(chan struct{}, maxLANCalls)
@@ -94,23 +94,23 @@ func perHost[T any](hosts []T, fn func(T) error) error {
 	return errors.Join(errs...)
 }
 
-// letter is a row with what is needed to seal it.
-type letter struct {
-	row
+// lanMessage is a row with what is needed to seal it.
+type lanMessage struct {
+	outboxRow
 	env wire.Envelope
 }
 
-// offer gives one host its rows.
-func (lt *lanTransport) offer(ctx context.Context, fold string, rows []row) (report LANReport, err error) {
+// sendMailTo gives one host its rows.
+func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []outboxRow) (report LANReport, err error) {
 	var p *peer
-	var letters []letter
-	var unreadable []row
+	var messages []lanMessage
+	var unreadable []outboxRow
 	err = lt.db.read(ctx, func(t *tx) (err error) {
-		if p, err = findPeer(t, fold); err != nil || p == nil {
+		if p, err = findPeer(t, hostID); err != nil || p == nil {
 			return err
 		}
 		for _, r := range rows {
-			if still, err := inOutbox(t, r.msg, fold); err != nil {
+			if still, err := inOutbox(t, r.msg, hostID); err != nil {
 				return err
 			} else if !still {
 				continue
@@ -123,83 +123,83 @@ func (lt *lanTransport) offer(ctx context.Context, fold string, rows []row) (rep
 			if err != nil {
 				return err
 			}
-			letters = append(letters, letter{r, env})
+			messages = append(messages, lanMessage{r, env})
 		}
 		return nil
 	})
 	if err == nil && len(unreadable) > 0 {
 		err = lt.db.write(ctx, func(t *tx) error {
 			for _, r := range unreadable {
-				if err := postpone(t, r, errUnreadable); err != nil {
+				if err := postponeMail(t, r, errUnreadable); err != nil {
 					return err
 				}
 			}
 			return nil
 		})
 	}
-	if err != nil || len(letters) == 0 || p == nil {
+	if err != nil || len(messages) == 0 || p == nil {
 		return report, err
 	}
-	enc, cause := lt.pinnedEnc(ctx, p)
+	enc, cause := lt.ensureEncKey(ctx, p)
 	started := lt.now()
-	for cause == nil && len(letters) > 0 {
-		if lt.now().Sub(started) > maxOffer {
+	for cause == nil && len(messages) > 0 {
+		if lt.now().Sub(started) > maxTimePerPeer {
 			break // the rest stays due: the other hosts have waited long enough
 		}
-		batch, sealed, left, err := lt.sealBatch(ctx, letters, enc)
+		batch, sealed, left, err := lt.sealBatch(ctx, messages, enc)
 		if err != nil {
 			return report, err
 		}
-		report.Failed += len(letters) - len(sealed) - len(left)
+		report.Failed += len(messages) - len(sealed) - len(left)
 		if len(batch) > 0 {
 			var results []lan.Result
-			if results, cause = lt.client.Envelopes(ctx, lt.caller(), p.addr, batch); cause != nil {
-				letters = append(sealed, left...)
+			if results, cause = lt.client.Envelopes(ctx, lt.signingCaller(), p.addr, batch); cause != nil {
+				messages = append(sealed, left...)
 				break
 			}
-			taken, err := lt.takeResults(ctx, p, sealed, results)
+			taken, err := lt.applyResults(ctx, p, sealed, results)
 			if err != nil {
 				return report, err
 			}
 			report = report.plus(taken)
 		}
-		letters = left
+		messages = left
 	}
 	if ctx.Err() != nil {
 		return report, ctx.Err()
 	}
 	if cause == nil {
-		return report, lt.reached(ctx, p)
+		return report, lt.recordContact(ctx, p)
 	}
 	err = lt.db.write(ctx, func(t *tx) error {
-		for _, l := range letters {
-			if err := postpone(t, l.row, cause); err != nil {
+		for _, l := range messages {
+			if err := postponeMail(t, l.outboxRow, cause); err != nil {
 				return err
 			}
 		}
-		return noteLANFailure(t, p, cause)
+		return recordLANFailure(t, p, cause)
 	})
-	report.Failed += len(letters)
+	report.Failed += len(messages)
 	return report, err
 }
 
 // sealBatch seals letters up to the size of one call. One that can't be sealed
 // is postponed with the reason: it is its own trouble, not the others'.
-func (lt *lanTransport) sealBatch(ctx context.Context, letters []letter, enc wire.EncPublicKey) (batch [][]byte, sealed, left []letter, err error) {
+func (lt *lanTransport) sealBatch(ctx context.Context, messages []lanMessage, enc wire.EncPublicKey) (batch [][]byte, sealed, left []lanMessage, err error) {
 	size := 0
-	for i, l := range letters {
-		wired, err := wire.Seal(l.env, enc, lt.self.keyring().key, lt.self.name())
+	for i, l := range messages {
+		sealedBytes, err := wire.Seal(l.env, enc, lt.self.keyring().key, lt.self.name())
 		if err != nil {
-			if err := lt.db.write(ctx, func(t *tx) error { return postpone(t, l.row, sealError(err)) }); err != nil {
+			if err := lt.db.write(ctx, func(t *tx) error { return postponeMail(t, l.outboxRow, sealError(err)) }); err != nil {
 				return nil, nil, nil, err
 			}
 			continue
 		}
-		if len(batch) > 0 && (size+len(wired) > maxLANBatch || len(batch) == lan.MaxEnvelopes) {
-			return batch, sealed, letters[i:], nil
+		if len(batch) > 0 && (size+len(sealedBytes) > maxLANBatch || len(batch) == lan.MaxEnvelopes) {
+			return batch, sealed, messages[i:], nil
 		}
-		size += len(wired)
-		batch, sealed = append(batch, wired), append(sealed, l)
+		size += len(sealedBytes)
+		batch, sealed = append(batch, sealedBytes), append(sealed, l)
 	}
 	return batch, sealed, nil, nil
 }
@@ -208,13 +208,13 @@ var errSeal = errors.New("cannot encrypt the message")
 
 func sealError(err error) error { return fmt.Errorf("%w: %w", errSeal, err) }
 
-// takeResults ends the rows that the host has decided about. A result that is
+// applyResults ends the rows that the host has decided about. A result that is
 // missing, or is none that the protocol knows, is a refusal: the sender hears.
-func (lt *lanTransport) takeResults(ctx context.Context, p *peer, letters []letter, results []lan.Result) (report LANReport, err error) {
+func (lt *lanTransport) applyResults(ctx context.Context, p *peer, messages []lanMessage, results []lan.Result) (report LANReport, err error) {
 	err = lt.db.write(ctx, func(t *tx) error {
-		for i, l := range letters {
+		for i, l := range messages {
 			// A receipt may have overtaken this response.
-			waiting, err := inOutbox(t, l.msg, l.fold)
+			waiting, err := inOutbox(t, l.msg, l.hostID)
 			if err != nil {
 				return err
 			}
@@ -225,7 +225,7 @@ func (lt *lanTransport) takeResults(ctx context.Context, p *peer, letters []lett
 			result := resultAt(results, i).Result
 			if result == resultAccepted || result == resultDuplicate {
 				report.Sent++
-				if err := handedOver(t, l.msg, l.fold); err != nil {
+				if err := handedOver(t, l.msg, l.hostID); err != nil {
 					return err
 				}
 				continue
@@ -235,7 +235,7 @@ func (lt *lanTransport) takeResults(ctx context.Context, p *peer, letters []lett
 			if after, ok := strings.CutPrefix(result, "rejected:"); ok {
 				reason = "the host refused it: " + display.Line(after)
 			}
-			if err := lt.host.undelivered(t, l.msg, p, reason); err != nil {
+			if err := lt.host.markUndelivered(t, l.msg, p, reason); err != nil {
 				return err
 			}
 		}
@@ -252,18 +252,18 @@ func resultAt[T any](results []T, i int) (result T) {
 	return result
 }
 
-// pinnedEnc is the peer's pinned sealing key; when there is none, the peer is
+// ensureEncKey is the peer's pinned sealing key; when there is none, the peer is
 // asked for it.
-func (lt *lanTransport) pinnedEnc(ctx context.Context, p *peer) (wire.EncPublicKey, error) {
+func (lt *lanTransport) ensureEncKey(ctx context.Context, p *peer) (wire.EncPublicKey, error) {
 	switch {
-	case lt.lanIsOff():
+	case lt.isOff():
 		return wire.EncPublicKey{}, errLANOff
 	case p.addr == "":
 		return wire.EncPublicKey{}, fmt.Errorf("no address is known: %w", lan.ErrUnreachable)
 	case !p.enc.IsZero():
 		return p.enc, nil
 	}
-	return lt.refreshEnc(ctx, p)
+	return lt.fetchEncKey(ctx, p)
 }
 
 var errBadEncKey = errors.New("the peer's encryption key is not signed by its paired key")
@@ -275,16 +275,16 @@ func (h *Host) RefreshEncKey(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	_, err = h.lan.refreshEnc(ctx, p)
+	_, err = h.lan.fetchEncKey(ctx, p)
 	return err
 }
 
-func (lt *lanTransport) refreshEnc(ctx context.Context, p *peer) (wire.EncPublicKey, error) {
-	host, enc, sig, err := lt.client.EncKey(ctx, lt.caller(), p.addr)
+func (lt *lanTransport) fetchEncKey(ctx context.Context, p *peer) (wire.EncPublicKey, error) {
+	host, enc, sig, err := lt.client.EncKey(ctx, lt.signingCaller(), p.addr)
 	if err != nil {
 		return wire.EncPublicKey{}, err
 	}
-	if wire.FoldName(host) != p.fold || !p.key.Verify(wire.EncKeyV1Payload(host, enc), sig) {
+	if wire.FoldName(host) != p.hostID || !p.key.Verify(wire.EncKeyV1Payload(host, enc), sig) {
 		err := lt.db.write(ctx, func(t *tx) error { return audit(t, "enc_key.rejected", p.name+": "+errBadEncKey.Error()) })
 		return wire.EncPublicKey{}, errors.Join(errBadEncKey, err)
 	}
@@ -293,7 +293,7 @@ func (lt *lanTransport) refreshEnc(ctx context.Context, p *peer) (wire.EncPublic
 	}
 	return enc, lt.db.write(ctx, func(t *tx) error {
 		// Only for the key that was asked for: the peer may have rotated meanwhile.
-		n, err := t.execCount("UPDATE peers SET enc_key = ? WHERE fold = ? AND key = ?", enc[:], p.fold, p.key[:])
+		n, err := t.execCount("UPDATE peers SET enc_key = ? WHERE fold = ? AND key = ?", enc[:], p.hostID, p.key[:])
 		if err != nil || n == 0 {
 			return err
 		}
@@ -306,7 +306,7 @@ func lanReason(cause error) string {
 	switch {
 	case errors.Is(cause, lan.ErrUnreachable):
 		return "the host cannot be reached on the LAN"
-	case tooOld(cause):
+	case isUnsupported(cause):
 		return "the host's version does not support encrypted mail: upgrade agentmbx there"
 	}
 	return cause.Error()
@@ -320,59 +320,59 @@ func lanStatus(err error) int {
 	return 0
 }
 
-// tooOld reports whether a request failed because the peer's version lacks the route.
-func tooOld(err error) bool {
+// isUnsupported reports whether a request failed because the peer's version lacks the route.
+func isUnsupported(err error) bool {
 	status := lanStatus(err)
 	return status == http.StatusNotFound || status == http.StatusMethodNotAllowed || status == http.StatusNotImplemented
 }
 
-// lately reports whether a time is of the last minute. One that is ahead of the
+// isRecent reports whether a time is of the last minute. One that is ahead of the
 // clock is not: the clock was set back since.
-func (lt *lanTransport) lately(at int64) bool {
+func (lt *lanTransport) isRecent(at int64) bool {
 	age := lt.now().UnixMilli() - at
 	return 0 <= age && age < time.Minute.Milliseconds()
 }
 
-// reached notes that a peer answered.
-func (lt *lanTransport) reached(ctx context.Context, p *peer) error {
-	if p.lanFailures == 0 && !p.lanBad && lt.lately(p.seenAt) {
+// recordContact notes that a peer answered.
+func (lt *lanTransport) recordContact(ctx context.Context, p *peer) error {
+	if p.lanFailures == 0 && !p.lanBad && lt.isRecent(p.seenAt) {
 		return nil
 	}
 	return lt.db.write(ctx, func(t *tx) error {
-		return t.exec("UPDATE peers SET lan_failures = 0, lan_bad = 0, seen_at = ? WHERE fold = ?", t.now, p.fold)
+		return t.exec("UPDATE peers SET lan_failures = 0, lan_bad = 0, seen_at = ? WHERE fold = ?", t.now, p.hostID)
 	})
 }
 
-// noteLANFailure counts calls in a row that reached nobody or timed out, and lets
+// recordLANFailure counts calls in a row that reached nobody or timed out, and lets
 // another address have its turn.
-func noteLANFailure(t *tx, p *peer, cause error) error {
+func recordLANFailure(t *tx, p *peer, cause error) error {
 	if errors.Is(cause, errLANOff) {
 		return nil
 	}
 	if lanStatus(cause) == http.StatusUnauthorized {
 		// The peer may have lost rotations that it once took, as after a restore.
-		if err := announceAgain(t, "fold = ?2", p.fold); err != nil {
+		if err := announceAgain(t, "fold = ?2", p.hostID); err != nil {
 			return err
 		}
 	}
 	down := errors.Is(cause, lan.ErrUnreachable) || errors.Is(cause, context.DeadlineExceeded)
-	if err := t.exec("UPDATE peers SET lan_failures = lan_failures + ?, lan_bad = 1 WHERE fold = ?", down, p.fold); err != nil {
+	if err := t.exec("UPDATE peers SET lan_failures = lan_failures + ?, lan_bad = 1 WHERE fold = ?", down, p.hostID); err != nil {
 		return err
 	}
-	return tryOtherAddr(t, p.fold)
+	return tryOtherAddr(t, p.hostID)
 }
 
-// probe looks whether peers that could not be reached are back, so that their
+// probePeers looks whether peers that could not be reached are back, so that their
 // mail goes over the LAN again, and learns sealing keys not yet known.
-func (lt *lanTransport) probe(ctx context.Context) error {
-	if lt.lanIsOff() {
+func (lt *lanTransport) probePeers(ctx context.Context) error {
+	if lt.isOff() {
 		return nil
 	}
 	peers, err := readValue(ctx, lt.db, allPeers)
 	if err != nil {
 		return err
 	}
-	return perHost(peers, func(p *peer) error {
+	return forEachPeer(peers, func(p *peer) error {
 		if p.addr == "" || p.lanFailures == 0 && !p.enc.IsZero() {
 			return nil
 		}
@@ -381,10 +381,10 @@ func (lt *lanTransport) probe(ctx context.Context) error {
 			return ctx.Err()
 		}
 		if p.enc.IsZero() {
-			if _, err := lt.refreshEnc(ctx, p); err != nil {
+			if _, err := lt.fetchEncKey(ctx, p); err != nil {
 				lt.log.Info("cannot fetch the peer's encryption key", "peer", p.name, "err", err)
 			}
 		}
-		return lt.reached(ctx, p)
+		return lt.recordContact(ctx, p)
 	})
 }

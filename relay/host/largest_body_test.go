@@ -29,7 +29,7 @@ func eachTransport(t *testing.T, test func(t *testing.T, alpha, beta *testHost))
 }
 
 func TestLargestBodyArrivesWithDefaultLimits(t *testing.T) {
-	muchWork(t)
+	skipBulkTest(t)
 	eachTransport(t, func(t *testing.T, alpha, beta *testHost) {
 		for _, unit := range []string{"x", "\x00\x01\x1b\n", `"\`, "é€\u2028", "😀"} {
 			body := strings.Repeat(unit, wire.MaxPlainBody/len(unit))

@@ -12,9 +12,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 )
 
-// lock makes this process the home's only daemon. The operating system holds
+// lockDaemon makes this process the home's only daemon. The operating system holds
 // it, so that it ends with the process.
-func (h *Host) lock() (*flock.Flock, error) {
+func (h *Host) lockDaemon() (*flock.Flock, error) {
 	l := flock.New(filepath.Join(h.opts.Home, lockFile), flock.SetPermissions(0o600))
 	// A command that looks whether a daemon runs holds it for a moment.
 	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
@@ -38,7 +38,7 @@ func (h *Host) DaemonRuns(ctx context.Context) (runs bool, addr string, err erro
 	if runs, err = daemonRuns(h.opts.Home); err != nil {
 		return false, "", err
 	}
-	addr, err = h.lan.lanAddr(ctx)
+	addr, err = h.lan.savedListenAddr(ctx)
 	return runs, addr, err
 }
 

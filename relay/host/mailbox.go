@@ -132,7 +132,7 @@ func (h *Host) Inbox(ctx context.Context, mailbox, after string, all bool, limit
 				if err := scan(&id, &env, scanMillis(&m.StoredAt), &m.State, &m.Note, &m.Did); err != nil {
 					return err
 				}
-				m.fillOrSay(id, env)
+				m.fillSummary(id, env)
 				msgs = append(msgs, m)
 				return nil
 			})
@@ -140,8 +140,8 @@ func (h *Host) Inbox(ctx context.Context, mailbox, after string, all bool, limit
 	return msgs, err
 }
 
-// fill takes over what the envelope says.
-func (m *Message) fill(env []byte) error {
+// fillFromEnvelope takes over what the envelope says.
+func (m *Message) fillFromEnvelope(env []byte) error {
 	e, err := storedEnvelope(env)
 	if err != nil {
 		return err
@@ -154,10 +154,10 @@ func (m *Message) fill(env []byte) error {
 	return nil
 }
 
-// fillOrSay is like fill, but leaves out the body. If the envelope is unreadable, it
+// fillSummary is like fill, but leaves out the body. If the envelope is unreadable, it
 // reports that in the subject, so that the rest of a list can still be shown.
-func (m *Message) fillOrSay(id string, env []byte) {
-	if m.fill(env) != nil {
+func (m *Message) fillSummary(id string, env []byte) {
+	if m.fillFromEnvelope(env) != nil {
 		m.Subject, m.To = "("+errUnreadable.Error()+")", []string{}
 	}
 	m.ID, m.Body = id, ""
@@ -194,13 +194,13 @@ func (h *Host) Ack(ctx context.Context, mailbox, id, note, did string) (m Messag
 
 // markDelivery commits a delivery's new state and wakes the daemon to send the receipt.
 func (h *Host) markDelivery(ctx context.Context, mailbox, id, state, note, did string) (Message, error) {
-	defer h.wake()
-	return writeValue(ctx, h.db, func(t *tx) (Message, error) { return h.advance(t, mailbox, id, state, note, did) })
+	defer h.requestTick()
+	return writeValue(ctx, h.db, func(t *tx) (Message, error) { return h.advanceDelivery(t, mailbox, id, state, note, did) })
 }
 
-// advance moves a delivery up to state, never down, and owes the sending host
+// advanceDelivery moves a delivery up to state, never down, and owes the sending host
 // a receipt for it in the same transaction. To reach a state again changes nothing.
-func (h *Host) advance(t *tx, mailbox, id, state, note, did string) (Message, error) {
+func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, did string) (Message, error) {
 	m := Message{Mailbox: mailbox}
 	var env []byte
 	var origin string
@@ -212,7 +212,7 @@ func (h *Host) advance(t *tx, mailbox, id, state, note, did string) (Message, er
 	if !found {
 		return Message{}, fmt.Errorf("%s in the mailbox %s: %w", display.Line(id), mailbox, ErrNoMessage)
 	}
-	if err := m.fill(env); err != nil {
+	if err := m.fillFromEnvelope(env); err != nil {
 		return Message{}, err
 	}
 	m.ID = id
@@ -222,14 +222,14 @@ func (h *Host) advance(t *tx, mailbox, id, state, note, did string) (Message, er
 	m.State, m.Note, m.Did = state, note, did
 	err = t.exec("UPDATE deliveries SET state = ?, at = ?, note = ?, did = ? WHERE msg = ? AND mailbox = ?", state, t.now, note, did, id, mailbox)
 	if err == nil && origin != "" {
-		err = h.oweReceipt(t, id, origin, wire.Receipt{
+		err = h.queueReceipt(t, id, origin, wire.Receipt{
 			Msg: wireID(id), Recipient: mailbox + "@" + h.Name(), State: state, At: time.UnixMilli(t.now), Note: note, Did: did,
 		}, mailbox, false)
 	}
 	return m, err
 }
 
-// wireID is the id of a message in its envelope: see placeFor.
+// wireID is the id of a message in its envelope: see localMessageID.
 func wireID(id string) string {
 	id, _, _ = strings.Cut(id, "@")
 	return id
@@ -253,7 +253,7 @@ func (h *Host) storeMessage(t *tx, id string, e wire.Envelope, opened []byte, or
 		if origin == "" {
 			continue
 		}
-		err := h.oweReceipt(t, id, origin, wire.Receipt{
+		err := h.queueReceipt(t, id, origin, wire.Receipt{
 			Msg: e.ID, Recipient: box + "@" + h.Name(), State: StateDelivered, At: time.UnixMilli(t.now),
 		}, box, overRelay)
 		if err != nil {
@@ -263,12 +263,12 @@ func (h *Host) storeMessage(t *tx, id string, e wire.Envelope, opened []byte, or
 	return nil
 }
 
-// alert leaves a message of the host itself in a mailbox.
-func (h *Host) alert(t *tx, mailbox, subject, body string) error {
+// storeAlert leaves a message of the host itself in a mailbox.
+func (h *Host) storeAlert(t *tx, mailbox, subject, body string) error {
 	from := "agentmbx@" + h.Name()
 	e := wire.Envelope{
 		V: 3, ID: wire.NewID(time.UnixMilli(t.now)), TS: wire.FormatTime(time.UnixMilli(t.now)), From: from,
-		To: []string{mailbox + "@" + h.Name()}, Kind: "alert", Subject: cutSubject(subject), Body: body,
+		To: []string{mailbox + "@" + h.Name()}, Kind: "alert", Subject: truncateSubject(subject), Body: body,
 		Refs: []string{}, Meta: emptyMeta(),
 	}
 	env, err := wire.Marshal(e)
@@ -282,8 +282,8 @@ func emptyMeta() wire.Meta {
 	return wire.Meta{Mentions: []string{}, Directives: []string{}, Tags: []string{}, TaskRefs: []string{}}
 }
 
-// cutSubject makes a subject of at most 200 UTF-16 units without control characters.
-func cutSubject(s string) string {
+// truncateSubject makes a subject of at most 200 UTF-16 units without control characters.
+func truncateSubject(s string) string {
 	s = display.Line(s)
 	for wire.UTF16Len(s) > 200 {
 		r := []rune(s)

@@ -47,20 +47,20 @@ func TestMigrationFromSchema1(t *testing.T) {
 
 func TestMigrationFromSchema2KeepsMailMoving(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	pruned := alpha.sendByRelay(beta, "pruned")
 	beta.receiveSilently()
 	must(beta.Ack(t.Context(), "reviewer", pruned, "", ""))
-	w.pass(time.Second)
+	w.advance(time.Second)
 	same(t, "pruned", must(beta.Prune(t.Context(), 0)).Removed, 1)
 	beta.sql("DELETE FROM receipts_out")
 	accepted, queued := alpha.sendByRelay(beta, "accepted"), alpha.send(beta, "queued")
 	alpha.downgrade(2)
 	beta.downgrade(2)
-	rounds(alpha, beta)
-	confirmedOnce(alpha, beta, accepted, queued)
-	same(t, "copies of the pruned message", beta.arrived(pruned), 0)
-	same(t, "its state", alpha.routed(pruned), "confirmed")
+	runRounds(alpha, beta)
+	wantConfirmedOnce(alpha, beta, accepted, queued)
+	same(t, "copies of the pruned message", beta.copiesOf(pruned), 0)
+	same(t, "its state", alpha.routeState(pruned), "confirmed")
 }
 
 func TestNegativeSchemaVersionIsRefused(t *testing.T) {
@@ -75,7 +75,7 @@ func TestNegativeSchemaVersionIsRefused(t *testing.T) {
 
 func TestMigrationSavesACopy(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	queued := alpha.send(beta, "queued")
 	path := filepath.Join(alpha.opts.Home, "before-upgrade-schema2-host.db")
 	noError(t, os.WriteFile(path+".partial", []byte("torn by a crash"), 0o600))

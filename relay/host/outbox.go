@@ -13,26 +13,26 @@ import (
 
 // Retry schedule of queued messages and receipts.
 const (
-	firstBackoff = 5 * time.Second
-	maxBackoff   = time.Hour
-	outboxLife   = 72 * time.Hour // of a row that no relay holds
-	lastHourAge  = outboxLife - time.Hour
-	relayAfter   = 2 // attempts over the LAN before the relay takes a row
+	firstBackoff       = 5 * time.Second
+	maxBackoff         = time.Hour
+	outboxLife         = 72 * time.Hour // of a row that no relay holds
+	lastHourAge        = outboxLife - time.Hour
+	relayAfterAttempts = 2 // attempts over the LAN before the relay takes a row
 )
 
-// row is a row of the outbox: one message for one host.
-type row struct {
-	msg, fold  string
-	repush     bool  // a relay has held it; its deadline is in relay_sent
-	pushFailed bool  // the last attempt ended with faultPush
-	size       int64 // of the sealed message, or of the stored one until it is sealed
+// outboxRow is a row of the outbox: one message for one host.
+type outboxRow struct {
+	msg, hostID string
+	repush      bool  // a relay has held it; its deadline is in relay_sent
+	pushFailed  bool  // the last attempt ended with faultPush
+	size        int64 // of the sealed message, or of the stored one until it is sealed
 	attempt
 }
 
-// due are the rows of this tick.
-func due(t *tx) (rows []row, more bool, err error) {
-	more, err = mailQueue.due(t, func(fold string, scan func(...any) error) error {
-		r := row{fold: fold}
+// dueMail are the rows of this tick.
+func dueMail(t *tx) (rows []outboxRow, more bool, err error) {
+	more, err = mailQueue.due(t, func(hostID string, scan func(...any) error) error {
+		r := outboxRow{hostID: hostID}
 		err := scan(&r.msg, &r.repush, &r.pushFailed, &r.size, &r.attempts, &r.lastHour)
 		rows = append(rows, r)
 		return err
@@ -45,64 +45,64 @@ func retryDelay(attempts int) time.Duration {
 	return backoff.Double(firstBackoff, maxBackoff, attempts)
 }
 
-// postpone records that neither the relay nor the LAN took a row.
-func postpone(t *tx, r row, cause error) error {
-	f, reason := r.failure(cause)
+// postponeMail records that neither the relay nor the LAN took a row.
+func postponeMail(t *tx, r outboxRow, cause error) error {
+	f, reason := r.combinedFailure(cause)
 	return t.exec("UPDATE outbox"+setFailure+"WHERE msg = ?4 AND fold = ?5",
-		t.now+retryDelay(r.attempts).Milliseconds(), display.Line(reason), string(f), r.msg, r.fold)
+		t.now+retryDelay(r.attempts).Milliseconds(), display.Line(reason), string(f), r.msg, r.hostID)
 }
 
-// setError records why the relay did not take a row.
-func setError(t *tx, r *row, f fault, reason string) error {
-	r.fail(f, reason)
-	return t.exec("UPDATE outbox SET error = ? WHERE msg = ? AND fold = ?", display.Line(reason), r.msg, r.fold)
+// recordRelayError records why the relay did not take a row.
+func recordRelayError(t *tx, r *outboxRow, f fault, reason string) error {
+	r.setRelayError(f, reason)
+	return t.exec("UPDATE outbox SET error = ? WHERE msg = ? AND fold = ?", display.Line(reason), r.msg, r.hostID)
 }
 
 // inOutbox reports whether a message still waits in the outbox for a host.
-func inOutbox(t *tx, msg, fold string) (bool, error) {
-	return t.exists("SELECT 1 FROM outbox WHERE msg = ? AND fold = ?", msg, fold)
+func inOutbox(t *tx, msg, hostID string) (bool, error) {
+	return t.exists("SELECT 1 FROM outbox WHERE msg = ? AND fold = ?", msg, hostID)
 }
 
 // leave takes a row out of the outbox.
-func leave(t *tx, msg, fold string) error {
-	return t.exec("DELETE FROM outbox WHERE msg = ? AND fold = ?", msg, fold)
+func leave(t *tx, msg, hostID string) error {
+	return t.exec("DELETE FROM outbox WHERE msg = ? AND fold = ?", msg, hostID)
 }
 
 // setRoute sets a route's state and clears the cause of the previous one.
-func setRoute(t *tx, msg, fold, state string) error {
-	return t.exec("UPDATE routes SET state = ?, at = ?, error = '' WHERE msg = ? AND fold = ?", state, t.now, msg, fold)
+func setRoute(t *tx, msg, hostID, state string) error {
+	return t.exec("UPDATE routes SET state = ?, at = ?, error = '' WHERE msg = ? AND fold = ?", state, t.now, msg, hostID)
 }
 
 // setCause stores what agentmbx sent shows beside a route's state.
-func setCause(t *tx, msg, fold, cause string) error {
-	return t.exec("UPDATE routes SET error = ? WHERE msg = ? AND fold = ?", display.Line(cause), msg, fold)
+func setCause(t *tx, msg, hostID, cause string) error {
+	return t.exec("UPDATE routes SET error = ? WHERE msg = ? AND fold = ?", display.Line(cause), msg, hostID)
 }
 
 // end ends a message's way to a host: nothing waits for it any more, neither
 // here nor of what a relay holds. sent is the state of the relay's copy, if it
 // has one that is open, route that of the way.
-func end(t *tx, msg, fold, sent, route string) error {
+func end(t *tx, msg, hostID, sent, route string) error {
 	return cmp.Or(
-		leave(t, msg, fold),
-		t.exec("UPDATE relay_sent SET state = ?, state_at = ? WHERE msg = ? AND fold = ? AND state IN ('relay-accepted', 'repush')", sent, t.now, msg, fold),
-		t.exec("DELETE FROM wires WHERE msg = ? AND fold = ?", msg, fold),
-		setRoute(t, msg, fold, route),
+		leave(t, msg, hostID),
+		t.exec("UPDATE relay_sent SET state = ?, state_at = ? WHERE msg = ? AND fold = ? AND state IN ('relay-accepted', 'repush')", sent, t.now, msg, hostID),
+		t.exec("DELETE FROM wires WHERE msg = ? AND fold = ?", msg, hostID),
+		setRoute(t, msg, hostID, route),
 	)
 }
 
-// undelivered ends a row for good and tells the local sender.
-func (h *Host) undelivered(t *tx, msg string, p *peer, reason string) error {
-	if kept, err := keepHandedOver(t, msg, p.fold); err != nil || kept {
+// markUndelivered ends a row for good and tells the local sender.
+func (h *Host) markUndelivered(t *tx, msg string, p *peer, reason string) error {
+	if kept, err := keepHandedOver(t, msg, p.hostID); err != nil || kept {
 		return err
 	}
-	if err := end(t, msg, p.fold, "rejected", "undelivered"); err != nil {
+	if err := end(t, msg, p.hostID, "rejected", "undelivered"); err != nil {
 		return err
 	}
-	return h.tellSender(t, msg, p.name, "Undelivered", reason)
+	return h.reportRouteFailure(t, msg, p.name, "Undelivered", reason)
 }
 
-// tellSender stores why a route failed and alerts the sending mailbox.
-func (h *Host) tellSender(t *tx, msg, host, what, reason string) error {
+// reportRouteFailure stores why a route failed and alerts the sending mailbox.
+func (h *Host) reportRouteFailure(t *tx, msg, host, what, reason string) error {
 	if err := setCause(t, msg, wire.FoldName(host), reason); err != nil {
 		return err
 	}
@@ -115,11 +115,11 @@ func (h *Host) alertSender(t *tx, msg, to, what, reason string) error {
 	if _, err := t.get("SELECT sender, subject FROM messages WHERE id = ?", []any{msg}, &sender, &subject); err != nil {
 		return err
 	}
-	return h.alert(t, senderBox(sender), fmt.Sprintf("%s to %s: %s", what, to, subject), fmt.Sprintf("Message %s to %s: %s.\n", msg, to, reason))
+	return h.storeAlert(t, senderMailbox(sender), fmt.Sprintf("%s to %s: %s", what, to, subject), fmt.Sprintf("Message %s to %s: %s.\n", msg, to, reason))
 }
 
-// senderBox is the mailbox that a message of this host was sent from.
-func senderBox(sender string) string {
+// senderMailbox is the mailbox that a message of this host was sent from.
+func senderMailbox(sender string) string {
 	box, _, _ := wire.SplitAddress(sender)
 	if !wire.ValidAgentName(box) {
 		return "owner"
@@ -127,19 +127,19 @@ func senderBox(sender string) string {
 	return box
 }
 
-// giveUp ends the rows that were older than outboxLife when the tick started and
+// expireOutbox ends the rows that were older than outboxLife when the tick started and
 // have failed their last attempt. Mail that a relay has held has its own deadline.
-func (h *Host) giveUp(t *tx, started int64) (n int, err error) {
-	type failed struct{ msg, fold, reason string }
-	rows, err := collect(t, func(r *failed) []any { return []any{&r.msg, &r.fold, &r.reason} },
+func (h *Host) expireOutbox(t *tx, started int64) (n int, err error) {
+	type failed struct{ msg, hostID, reason string }
+	rows, err := collect(t, func(r *failed) []any { return []any{&r.msg, &r.hostID, &r.reason} },
 		"SELECT msg, fold, error FROM outbox WHERE state = 'queued' AND "+exhausted+" ORDER BY queued_at LIMIT ?2", started, maxDue)
 	if err != nil {
 		return 0, err
 	}
 	for _, r := range rows {
-		p, err := peerOrGone(t, r.fold)
+		p, err := peerOrGone(t, r.hostID)
 		if err == nil {
-			err = h.undelivered(t, r.msg, p, "it could not be delivered for 72 hours: "+r.reason)
+			err = h.markUndelivered(t, r.msg, p, "it could not be delivered for 72 hours: "+r.reason)
 		}
 		if err != nil {
 			return 0, err
@@ -149,10 +149,10 @@ func (h *Host) giveUp(t *tx, started int64) (n int, err error) {
 }
 
 // peerOrGone stands in for a peer that was removed.
-func peerOrGone(t *tx, fold string) (*peer, error) {
-	p, err := findPeer(t, fold)
+func peerOrGone(t *tx, hostID string) (*peer, error) {
+	p, err := findPeer(t, hostID)
 	if err == nil && p == nil {
-		p = &peer{fold: fold, name: fold}
+		p = &peer{hostID: hostID, name: hostID}
 	}
 	return p, err
 }

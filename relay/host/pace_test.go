@@ -43,11 +43,11 @@ func TestSteadyMailStaysUnderTheRelaysRate(t *testing.T) {
 	took := time.Since(began)
 
 	if n := alpha.outbox(); n > 0 {
-		t.Errorf("left in the outbox: got %d, %q; want 0", n, ask[string](alpha, "SELECT max(error) FROM outbox"))
+		t.Errorf("left in the outbox: got %d, %q; want 0", n, queryValue[string](alpha, "SELECT max(error) FROM outbox"))
 	}
-	same(t, "accepted", int(ask[int64](alpha, "SELECT count(*) FROM relay_sent")), sent)
-	if got, most := pushes.Load(), int64(took/(500*time.Millisecond))+1; got > most || got == 0 {
-		t.Errorf("got %d pushes in %s; want at most %d, as 120 a minute allow", got, took, most)
+	same(t, "accepted", int(queryValue[int64](alpha, "SELECT count(*) FROM relay_sent")), sent)
+	if got, limit := pushes.Load(), int64(took/(500*time.Millisecond))+1; got > limit || got == 0 {
+		t.Errorf("got %d pushes in %s; want at most %d, as 120 a minute allow", got, took, limit)
 	}
 }
 
@@ -72,7 +72,7 @@ func TestTickDoesNotWaitForTheLongPoll(t *testing.T) {
 	go func() {
 		defer close(ended)
 		var report RelayReport
-		_, _ = alpha.relay.sessionNow().receive(ctx, 25*time.Second, &report)
+		_, _ = alpha.relay.currentSession().receiveMail(ctx, 25*time.Second, &report)
 	}()
 	<-polling
 	alpha.send(beta, "hello")

@@ -18,10 +18,10 @@ import (
 
 // Lives of a pairing token (host.md §1).
 const (
-	TokenLife    = 10 * time.Minute
-	MaxTokenLife = time.Hour
-	maxTokens    = 20 // open at once
-	tokenTries   = 5  // wrong answers burn a token
+	TokenLife        = 10 * time.Minute
+	MaxTokenLife     = time.Hour
+	maxTokens        = 20 // open at once
+	maxTokenFailures = 5  // wrong answers burn a token
 )
 
 // Errors of pairing.
@@ -50,7 +50,7 @@ func (h *Host) NewPairToken(ctx context.Context, life time.Duration) (token stri
 	}
 	key := h.pairingKey(plain)
 	return token, h.db.write(ctx, func(t *tx) error {
-		if err := dropTokens(t); err != nil {
+		if err := deleteExpiredTokens(t); err != nil {
 			return err
 		}
 		n, err := value[int](t, "SELECT count(*) FROM pair_tokens")
@@ -64,10 +64,10 @@ func (h *Host) NewPairToken(ctx context.Context, life time.Duration) (token stri
 	})
 }
 
-// dropTokens drops tokens that are over, also after the clock was set back by
+// deleteExpiredTokens drops tokens that are over, also after the clock was set back by
 // more than a token's life.
-func dropTokens(t *tx) error {
-	return t.exec("DELETE FROM pair_tokens WHERE expires_at <= ?1 OR expires_at > ?1 + ?2 OR failures >= ?3", t.now, MaxTokenLife.Milliseconds(), tokenTries)
+func deleteExpiredTokens(t *tx) error {
+	return t.exec("DELETE FROM pair_tokens WHERE expires_at <= ?1 OR expires_at > ?1 + ?2 OR failures >= ?3", t.now, MaxTokenLife.Milliseconds(), maxTokenFailures)
 }
 
 // Identity is part of lan.Node.
@@ -90,57 +90,57 @@ func (h *Host) Peer(ctx context.Context, name string) (lan.Peer, error) {
 // call that is not newer than the last one may be a replay from anywhere.
 func (h *Host) Seen(ctx context.Context, from lan.Peer, addr string, at time.Time) {
 	p, err := lookUp(ctx, h.db, findPeer, wire.FoldName(from.Name))
-	if err != nil || p == nil || !h.lan.newerHop(p.fold, at) {
+	if err != nil || p == nil || !h.lan.recordIfNewest(p.hostID, at) {
 		return
 	}
 	moved := addr != "" && addr != p.addr
-	if (!moved || addr == p.seenAddr && !p.lanBad && p.addr != "") && h.lan.lately(p.seenAt) {
+	if (!moved || addr == p.seenAddr && !p.lanBad && p.addr != "") && h.lan.isRecent(p.seenAt) {
 		return
 	}
 	err = h.db.write(ctx, func(t *tx) error {
 		if moved {
-			if err := t.exec("UPDATE peers SET seen_addr = ? WHERE fold = ? AND key = ?", addr, p.fold, from.Key[:]); err != nil {
+			if err := t.exec("UPDATE peers SET seen_addr = ? WHERE fold = ? AND key = ?", addr, p.hostID, from.Key[:]); err != nil {
 				return err
 			}
-			if err := tryOtherAddr(t, p.fold); err != nil {
+			if err := tryOtherAddr(t, p.hostID); err != nil {
 				return err
 			}
 		}
-		return t.exec("UPDATE peers SET seen_at = ? WHERE fold = ?", t.now, p.fold)
+		return t.exec("UPDATE peers SET seen_at = ? WHERE fold = ?", t.now, p.hostID)
 	})
 	if err != nil {
 		h.log.Warn("cannot save a peer's address: its previous address stays in use", "peer", p.name, "err", err)
 	}
 }
 
-// newerHop reports whether a peer's hop is newer than all before it, and
+// recordIfNewest reports whether a peer's hop is newer than all before it, and
 // remembers it. What was signed before this process started may be a replay.
-func (lt *lanTransport) newerHop(fold string, at time.Time) bool {
+func (lt *lanTransport) recordIfNewest(hostID string, at time.Time) bool {
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
-	last, ok := lt.hops[fold]
+	last, ok := lt.lastRequest[hostID]
 	if !ok {
 		last = lt.start.Add(-time.Millisecond)
 	}
 	if !at.After(last) {
 		return false
 	}
-	lt.hops[fold] = at
+	lt.lastRequest[hostID] = at
 	return true
 }
 
 // tryOtherAddr lets the address that a peer was seen at take the place of one
 // that fails, or of none.
-func tryOtherAddr(t *tx, fold string) error {
+func tryOtherAddr(t *tx, hostID string) error {
 	return t.exec(`UPDATE peers SET addr = seen_addr, seen_addr = '', lan_failures = 0, lan_bad = 0
-		WHERE fold = ? AND (addr = '' OR lan_bad) AND seen_addr NOT IN ('', addr)`, fold)
+		WHERE fold = ? AND (addr = '' OR lan_bad) AND seen_addr NOT IN ('', addr)`, hostID)
 }
 
 // Join is part of lan.Node: it pairs a host that knows a token of ours. The
 // token is used up in the transaction that pairs.
 func (h *Host) Join(ctx context.Context, j lan.Join) (mac string, err error) {
 	err = h.db.write(ctx, func(t *tx) error {
-		if err := dropTokens(t); err != nil {
+		if err := deleteExpiredTokens(t); err != nil {
 			return err
 		}
 		id, key, err := matchToken(t, j)
@@ -167,7 +167,7 @@ func (h *Host) Join(ctx context.Context, j lan.Join) (mac string, err error) {
 	case mac == "":
 		return "", lan.ErrRefused
 	}
-	h.wake()
+	h.requestTick()
 	return mac, nil
 }
 
@@ -233,7 +233,7 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 	}
 	// Before the token is used up, and the other host has a peer that is none here.
 	err = h.db.read(ctx, func(t *tx) error {
-		_, err := h.mayPair(t, wire.FoldName(hello.Host), hello.HostKey)
+		_, err := h.checkPairable(t, wire.FoldName(hello.Host), hello.HostKey)
 		return err
 	})
 	if err != nil {
@@ -266,7 +266,7 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 	if err != nil {
 		return "", err
 	}
-	h.wake()
+	h.requestTick()
 	return hello.Host, nil
 }
 
@@ -283,7 +283,7 @@ func (lt *lanTransport) ownAddr(ctx context.Context, other string) string {
 		return ""
 	}
 	port := strconv.Itoa(lan.DefaultPort)
-	if addr, err := lt.lanAddr(ctx); err == nil && addr != "" {
+	if addr, err := lt.savedListenAddr(ctx); err == nil && addr != "" {
 		if _, p, err := net.SplitHostPort(addr); err == nil {
 			port = p
 		}

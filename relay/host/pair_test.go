@@ -82,7 +82,7 @@ func TestPairing(t *testing.T) {
 	same(t, "tokens kept", alpha.count("pair_tokens"), 0)
 }
 
-func TestPairingTokenEnds(t *testing.T) {
+func TestPairingTokenExpires(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	at := alpha.serves()
@@ -91,19 +91,19 @@ func TestPairingTokenEnds(t *testing.T) {
 		isError(t, life.String(), err, ErrBadTokenLife)
 	}
 	token := alpha.token(TokenLife)
-	w.pass(TokenLife)
+	w.advance(TokenLife)
 	isError(t, "ten minutes later", beta.join(at, token), ErrPairRefused)
 
 	token = alpha.token(TokenLife)
-	w.pass(-2 * MaxTokenLife)
+	w.advance(-2 * MaxTokenLife)
 	isError(t, "with the clock set back by hours", beta.join(at, token), ErrPairRefused)
 	token = alpha.token(TokenLife)
-	w.pass(TokenLife - time.Millisecond)
+	w.advance(TokenLife - time.Millisecond)
 	noError(t, beta.join(at, token))
 }
 
 // Five wrong answers burn a token; four do not.
-func TestPairingTokenBurns(t *testing.T) {
+func TestPairingTokenIsVoidAfterFailures(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
 	alpha, beta := w.host("alpha"), w.host("beta")
@@ -147,7 +147,7 @@ func TestPairingConflicts(t *testing.T) {
 	noError(t, beta.join(at, token))
 	same(t, "the same again: address", must(alpha.Peers(ctx))[0].Addr, beta.addr)
 	same(t, "the same again: reachable", must(alpha.Peers(ctx))[0].Reachable, true)
-	same(t, "paired", alpha.audited("peer.paired"), 1)
+	same(t, "paired", alpha.auditCount("peer.paired"), 1)
 
 	// The same key under another name.
 	token = alpha.token(TokenLife)
@@ -173,7 +173,7 @@ func TestPairingConflictOfTheJoiner(t *testing.T) {
 }
 
 // Somebody in between gets neither side paired with a key of his own.
-func TestPairingWithSomebodyInBetween(t *testing.T) {
+func TestPairingThroughAnInterceptor(t *testing.T) {
 	mallorys := must(wire.GenerateKey()).Public().String()
 	for _, tc := range []struct {
 		name, path   string
@@ -253,7 +253,7 @@ func TestUnpairing(t *testing.T) {
 	sameList(t, "beta's alerts", beta.alerts("builder"), "Undelivered to alpha: three")
 	same(t, "beta's receipts", beta.count("receipts_out"), 0)
 	same(t, "outboxes", alpha.outbox()+beta.outbox(), 0)
-	same(t, "beta's record of it", beta.audited("peer.unpaired"), 1)
+	same(t, "beta's record of it", beta.auditCount("peer.unpaired"), 1)
 	_, err = alpha.RemovePeer(ctx, "beta")
 	isError(t, "again", err, ErrNoPeer)
 	_, err = beta.Send(ctx, Draft{To: []string{"builder@alpha"}, Subject: "too late"})
@@ -290,8 +290,8 @@ func TestAddressOfAPeer(t *testing.T) {
 	pair(alpha, beta, true)
 	ctx := context.Background()
 	who := lan.Peer{Name: "beta", Key: beta.Key()}
-	addr := func() string { return ask[string](alpha, "SELECT addr FROM peers") }
-	w.pass(time.Second)
+	addr := func() string { return queryValue[string](alpha, "SELECT addr FROM peers") }
+	w.advance(time.Second)
 	alpha.Seen(ctx, who, "192.0.2.9:1", w.clock())
 	same(t, "while the known one works", addr(), beta.addr)
 
@@ -304,10 +304,10 @@ func TestAddressOfAPeer(t *testing.T) {
 	alpha.sql("UPDATE peers SET addr = ?, lan_bad = 1", deadAddr)
 	alpha.Seen(ctx, who, beta.addr, w.clock())
 	same(t, "a replay", addr(), deadAddr)
-	w.pass(time.Second)
+	w.advance(time.Second)
 	alpha.Seen(ctx, who, beta.addr, w.clock())
 	same(t, "a newer call, while the known one fails", addr(), beta.addr)
-	w.pass(time.Minute)
+	w.advance(time.Minute)
 	same(t, "sent", alpha.tick().LAN.Sent, 1)
 }
 

@@ -28,19 +28,19 @@ type Peer struct {
 
 // peer is a row of peers.
 type peer struct {
-	fold, name  string
-	key         wire.PublicKey
-	addr        string
-	pairedAt    int64
-	seenAt      int64
-	lanFailures int
-	lanBad      bool
-	seenAddr    string
-	enc         wire.EncPublicKey // zero for none
-	adKey       wire.EncPublicKey
-	adIAT       int64
-	adRefused   string
-	confirms    bool
+	hostID, name string
+	key          wire.PublicKey
+	addr         string
+	pairedAt     int64
+	seenAt       int64
+	lanFailures  int
+	lanBad       bool
+	seenAddr     string
+	enc          wire.EncPublicKey // zero for none
+	adKey        wire.EncPublicKey
+	adIAT        int64
+	adRefused    string
+	confirms     bool
 }
 
 // lanDown reports whether the peer's last address is known to reach nobody.
@@ -49,14 +49,14 @@ func (p *peer) lanDown() bool { return p.addr == "" || p.lanFailures > 0 }
 const peerColumns = "fold, name, key, addr, paired_at, seen_at, lan_failures, lan_bad, seen_addr, enc_key, ad_key, ad_iat, ad_refused, confirms"
 
 func (p *peer) columns() []any {
-	return []any{&p.fold, &p.name, keyColumn(p.key[:]), &p.addr, &p.pairedAt, &p.seenAt, &p.lanFailures, &p.lanBad, &p.seenAddr,
+	return []any{&p.hostID, &p.name, keyColumn(p.key[:]), &p.addr, &p.pairedAt, &p.seenAt, &p.lanFailures, &p.lanBad, &p.seenAddr,
 		keyColumn(p.enc[:]), keyColumn(p.adKey[:]), &p.adIAT, &p.adRefused, &p.confirms}
 }
 
 // findPeer returns nil for a name that is not paired.
-func findPeer(t *tx, fold string) (*peer, error) {
+func findPeer(t *tx, hostID string) (*peer, error) {
 	p := &peer{}
-	found, err := t.get("SELECT "+peerColumns+" FROM peers WHERE fold = ?", []any{fold}, p.columns()...)
+	found, err := t.get("SELECT "+peerColumns+" FROM peers WHERE fold = ?", []any{hostID}, p.columns()...)
 	if err != nil || !found {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func allPeers(t *tx) (peers []*peer, err error) {
 // keysOf are the keys that a peer's signature may be of: its own, then those
 // it has rotated away from.
 func keysOf(t *tx, p *peer) ([]wire.PublicKey, error) {
-	retired, err := keyList(t, "SELECT key FROM retired_keys WHERE fold = ? ORDER BY retired_at DESC", p.fold)
+	retired, err := keyList(t, "SELECT key FROM retired_keys WHERE fold = ? ORDER BY retired_at DESC", p.hostID)
 	return append([]wire.PublicKey{p.key}, retired...), err
 }
 
@@ -90,40 +90,40 @@ var ErrTaken = errors.New("the host name or key is already in use")
 // addPeer pairs a host. To pair again with the same name and key renews the
 // address; anything else that collides is ErrTaken.
 func (h *Host) addPeer(t *tx, name string, key wire.PublicKey, ownerKey, addr string) error {
-	fold := wire.FoldName(name)
-	p, err := h.mayPair(t, fold, key)
+	hostID := wire.FoldName(name)
+	p, err := h.checkPairable(t, hostID, key)
 	switch {
 	case err != nil:
 		return err
 	case p != nil:
-		return t.exec("UPDATE peers SET name = ?, owner_key = ?, addr = ?, lan_failures = 0, lan_bad = 0, seen_addr = '' WHERE fold = ?", name, ownerKey, addr, fold)
+		return t.exec("UPDATE peers SET name = ?, owner_key = ?, addr = ?, lan_failures = 0, lan_bad = 0, seen_addr = '' WHERE fold = ?", name, ownerKey, addr, hostID)
 	}
 	err = t.exec("INSERT INTO peers (fold, name, key, owner_key, addr, paired_at) VALUES (?, ?, ?, ?, ?, ?)",
-		fold, name, key[:], ownerKey, addr, t.now)
+		hostID, name, key[:], ownerKey, addr, t.now)
 	if err != nil {
 		return err
 	}
 	// Keys that were rotated a moment ago, by another process perhaps, may not
 	// be the ones that this pairing was signed with: the new peer hears of it, too.
 	err = t.exec(`INSERT INTO rotation_peers (fold, new_key, next_at) SELECT ?1, new_key, ?2 FROM rotations
-		WHERE abs(at - ?2) < ?3 ORDER BY at DESC LIMIT 1`, fold, t.now, time.Hour.Milliseconds())
+		WHERE abs(at - ?2) < ?3 ORDER BY at DESC LIMIT 1`, hostID, t.now, time.Hour.Milliseconds())
 	if err != nil {
 		return err
 	}
 	return audit(t, "peer.paired", name+" "+key.Fingerprint())
 }
 
-// mayPair returns ErrTaken for a host that can't be paired, and the peer that
+// checkPairable returns ErrTaken for a host that can't be paired, and the peer that
 // it is already, nil for none.
-func (h *Host) mayPair(t *tx, fold string, key wire.PublicKey) (*peer, error) {
-	if fold == h.self.fold() || key == h.Key() {
+func (h *Host) checkPairable(t *tx, hostID string, key wire.PublicKey) (*peer, error) {
+	if hostID == h.self.hostID() || key == h.Key() {
 		return nil, fmt.Errorf("%w by this host: pair with a host that has a different name and key", ErrTaken)
 	}
-	taken, err := t.exists("SELECT 1 FROM peers WHERE key = ?1 AND fold <> ?2 UNION ALL SELECT 1 FROM retired_keys WHERE key = ?1", key[:], fold)
+	taken, err := t.exists("SELECT 1 FROM peers WHERE key = ?1 AND fold <> ?2 UNION ALL SELECT 1 FROM retired_keys WHERE key = ?1", key[:], hostID)
 	if err != nil {
 		return nil, err
 	}
-	p, err := findPeer(t, fold)
+	p, err := findPeer(t, hostID)
 	if err == nil && (taken || p != nil && p.key != key) {
 		err = ErrTaken
 	}
@@ -168,7 +168,7 @@ func (h *Host) RemovePeer(ctx context.Context, name string) (undelivered int, er
 		return 0, err
 	}
 	if p.addr != "" {
-		if err := h.lan.client.Unpair(ctx, h.lan.caller(), p.addr); err != nil {
+		if err := h.lan.client.Unpair(ctx, h.lan.signingCaller(), p.addr); err != nil {
 			h.log.Info("could not notify the removed peer: run agentmbx peers remove there too", "peer", p.name, "err", err)
 		}
 	}
@@ -178,28 +178,28 @@ func (h *Host) RemovePeer(ctx context.Context, name string) (undelivered int, er
 // dropPeer forgets a peer. Mail on its way to it ends, and its senders are told;
 // receipts for it have nowhere to go.
 func (h *Host) dropPeer(t *tx, p *peer, event string) (undelivered int, err error) {
-	resent, err := column[string](t, "SELECT msg FROM routes WHERE fold = ? AND resend_at IS NOT NULL AND state IN ('queued', 'relay-accepted', 'handed-over')", p.fold)
+	resent, err := column[string](t, "SELECT msg FROM routes WHERE fold = ? AND resend_at IS NOT NULL AND state IN ('queued', 'relay-accepted', 'handed-over')", p.hostID)
 	for _, msg := range resent {
 		if err == nil {
-			err = handedOver(t, msg, p.fold)
+			err = handedOver(t, msg, p.hostID)
 		}
 	}
 	if err != nil {
 		return 0, err
 	}
-	few, err := column[string](t, "SELECT msg FROM outbox WHERE fold = ? ORDER BY queued_at, msg LIMIT ?", p.fold, maxAlerts+1)
+	individual, err := column[string](t, "SELECT msg FROM outbox WHERE fold = ? ORDER BY queued_at, msg LIMIT ?", p.hostID, maxAlerts+1)
 	if err != nil {
 		return 0, err
 	}
-	if len(few) > maxAlerts {
-		few = nil // each sender gets a summary instead
+	if len(individual) > maxAlerts {
+		individual = nil // each sender gets a summary instead
 	}
-	waiting, err := countBySender(t, "SELECT m.sender, count(*) FROM outbox o JOIN messages m ON m.id = o.msg WHERE o.fold = ? GROUP BY m.sender", p.fold)
+	waiting, err := countBySender(t, "SELECT m.sender, count(*) FROM outbox o JOIN messages m ON m.id = o.msg WHERE o.fold = ? GROUP BY m.sender", p.hostID)
 	if err != nil {
 		return 0, err
 	}
 	held, err := countBySender(t, `SELECT m.sender, count(*) FROM relay_sent s JOIN messages m ON m.id = s.msg
-		WHERE s.fold = ? AND s.state = 'relay-accepted' GROUP BY m.sender`, p.fold)
+		WHERE s.fold = ? AND s.state = 'relay-accepted' GROUP BY m.sender`, p.hostID)
 	if err != nil {
 		return 0, err
 	}
@@ -215,28 +215,28 @@ func (h *Host) dropPeer(t *tx, p *peer, event string) (undelivered int, err erro
 		"DELETE FROM rotation_peers WHERE fold = ?",
 		"DELETE FROM retired_keys WHERE fold = ?",
 		"DELETE FROM peers WHERE fold = ?",
-	}, p.fold, t.now)
+	}, p.hostID, t.now)
 	if err != nil {
 		return 0, err
 	}
-	for _, msg := range few {
-		if err := h.tellSender(t, msg, p.name, "Undelivered", "the host is no longer paired"); err != nil {
+	for _, msg := range individual {
+		if err := h.reportRouteFailure(t, msg, p.name, "Undelivered", "the host is no longer paired"); err != nil {
 			return 0, err
 		}
 	}
 	for box, n := range waiting {
 		undelivered += n
-		if len(few) > 0 {
+		if len(individual) > 0 {
 			continue // each message has had its own alert
 		}
-		err := h.alert(t, box, fmt.Sprintf("Undelivered to %s: %s", p.name, display.Plural(n, "message")),
+		err := h.storeAlert(t, box, fmt.Sprintf("Undelivered to %s: %s", p.name, display.Plural(n, "message")),
 			"The host is no longer paired. Mail queued for it is marked undelivered: see agentmbx sent.\n")
 		if err != nil {
 			return 0, err
 		}
 	}
 	for box, n := range held {
-		err := h.alert(t, box, fmt.Sprintf("Undelivered/unconfirmed to %s: %s", p.name, display.Plural(n, "message")),
+		err := h.storeAlert(t, box, fmt.Sprintf("Undelivered/unconfirmed to %s: %s", p.name, display.Plural(n, "message")),
 			"The host is no longer paired. A relay had already accepted this mail, so it may still arrive, but delivery can no longer be confirmed.\n")
 		if err != nil {
 			return 0, err
@@ -249,13 +249,13 @@ func (h *Host) dropPeer(t *tx, p *peer, event string) (undelivered int, err erro
 const maxAlerts = 50
 
 // countBySender counts messages by the mailbox they were sent from.
-func countBySender(t *tx, query, fold string) (counts map[string]int, err error) {
+func countBySender(t *tx, query, hostID string) (counts map[string]int, err error) {
 	counts = map[string]int{}
-	err = t.each(query, []any{fold}, func(scan func(...any) error) error {
+	err = t.each(query, []any{hostID}, func(scan func(...any) error) error {
 		var sender string
 		var n int
 		err := scan(&sender, &n)
-		counts[senderBox(sender)] += n
+		counts[senderMailbox(sender)] += n
 		return err
 	})
 	return counts, err

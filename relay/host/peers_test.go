@@ -23,7 +23,7 @@ func TestRemovedPeerLeavesNothingWaiting(t *testing.T) {
 	same(t, "undelivered", n, maxAlerts+1)
 	same(t, "outbox", alpha.outbox(), 0)
 	same(t, "held: state", alpha.sentState(held), "unconfirmed")
-	same(t, "bytes kept", ask[int64](alpha, "SELECT count(*) FROM wires"), 0)
+	same(t, "bytes kept", queryValue[int64](alpha, "SELECT count(*) FROM wires"), 0)
 	alerts := alpha.alerts("builder")
 	same(t, "alerts", len(alerts), 2)
 	same(t, "about what waited", alerts[0], fmt.Sprintf("Undelivered to beta: %d messages", maxAlerts+1))

@@ -46,7 +46,7 @@ func (h *Host) Prune(ctx context.Context, age time.Duration) (out Pruned, err er
 			}
 			more = len(batch) == 500
 			for _, m := range batch {
-				if err := pruneOne(t, m.id, m.origin); err != nil {
+				if err := pruneMessage(t, m.id, m.origin); err != nil {
 					return err
 				}
 			}
@@ -60,7 +60,7 @@ func (h *Host) Prune(ctx context.Context, age time.Duration) (out Pruned, err er
 	return out, h.db.shrink(ctx)
 }
 
-func pruneOne(t *tx, id, origin string) error {
+func pruneMessage(t *tx, id, origin string) error {
 	err := t.exec("INSERT OR REPLACE INTO pruned_ids (id, origin, at, mailboxes) SELECT ?, ?, ?, group_concat(mailbox, ' ') FROM deliveries WHERE msg = ?",
 		wireID(id), origin, t.now, id)
 	if err != nil {
@@ -88,8 +88,8 @@ func (d *db) shrink(ctx context.Context) error {
 	run := func(script string) error {
 		d.writing.Lock()
 		defer d.writing.Unlock()
-		if _, err := d.writer.c.ExecContext(ctx, script); err != nil {
-			return fmt.Errorf("the messages were removed, but host.db was not compacted: %w", dbError(err))
+		if _, err := d.writer.raw.ExecContext(ctx, script); err != nil {
+			return fmt.Errorf("the messages were removed, but host.db was not compacted: %w", translateError(err))
 		}
 		return nil
 	}

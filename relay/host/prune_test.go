@@ -12,26 +12,26 @@ func TestPrunedMailIsConfirmedButNotDeliveredAgain(t *testing.T) {
 	for _, days := range []time.Duration{22, 1000} {
 		t.Run(fmt.Sprintf("%d days", days), func(t *testing.T) {
 			w := newWorld(t)
-			alpha, beta := apart(w)
+			alpha, beta := relayOnlyPair(w)
 			msg := alpha.send(beta, "do this once")
 			restore := alpha.snapshot()
-			rounds(alpha, beta)
+			runRounds(alpha, beta)
 			must(beta.Ack(t.Context(), "reviewer", msg, "", ""))
 			same(t, "pruned", must(beta.Prune(t.Context(), 0)).Removed, 1)
 			beta.tick()
-			w.pass(days * 24 * time.Hour)
+			w.advance(days * 24 * time.Hour)
 			beta.tick()
 			w.relay.wipe()
 			restore()
-			rounds(beta, alpha)
-			same(t, "copies", beta.arrived(msg), 0)
-			same(t, "state", alpha.routed(msg), "confirmed")
+			runRounds(beta, alpha)
+			same(t, "copies", beta.copiesOf(msg), 0)
+			same(t, "state", alpha.routeState(msg), "confirmed")
 		})
 	}
 }
 
 func TestPruneFreesDiskSpace(t *testing.T) {
-	muchWork(t)
+	skipBulkTest(t)
 	w := newWorld(t)
 	alpha := w.host("alpha")
 	daemon := must(Open(t.Context(), alpha.opts))
@@ -40,7 +40,7 @@ func TestPruneFreesDiskSpace(t *testing.T) {
 		for range n {
 			must(alpha.Ack(t.Context(), "owner", alpha.sendBytes(200_000, "owner").ID, "", ""))
 		}
-		w.pass(time.Second)
+		w.advance(time.Second)
 		must(alpha.Prune(t.Context(), 0))
 		var size int64
 		for _, path := range must(filepath.Glob(filepath.Join(alpha.opts.Home, dbFile+"*"))) {

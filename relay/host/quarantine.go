@@ -15,9 +15,9 @@ import (
 // Bounds of the quarantine. When it is full nothing more is received, since
 // nothing may be dropped: a person has to look.
 const (
-	maxQuarantine      = 10_000
-	maxQuarantineBytes = 256 << 20
-	maxRetries         = 100 // rows tried again in one pass
+	maxQuarantine        = 10_000
+	maxQuarantineBytes   = 256 << 20
+	maxQuarantineRetries = 100 // rows tried again in one pass
 )
 
 // ErrNotQuarantined is returned for an id that is not in quarantine.
@@ -39,8 +39,8 @@ type Quarantined struct {
 	Wire   []byte    `json:"wire,omitempty"` // only when one item is asked for
 }
 
-// quarantine stores a refused item, once however often its sender pushes it.
-func (h *Host) quarantine(t *tx, s *session, it relayclient.PulledItem, reason string) error {
+// quarantineItem stores a refused item, once however often its sender pushes it.
+func (h *Host) quarantineItem(t *tx, s *session, it relayclient.PulledItem, reason string) error {
 	raw := it.Wire
 	if !it.WireOK {
 		raw = it.Raw
@@ -51,10 +51,10 @@ func (h *Host) quarantine(t *tx, s *session, it relayclient.PulledItem, reason s
 	return t.exec(`INSERT INTO quarantine (relay, epoch, seq, kind, item_id, sender, claims, reason, wire, at)
 		SELECT ?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10
 		WHERE NOT EXISTS (SELECT 1 FROM quarantine WHERE item_id = ?5 AND sender = ?6 AND kind = ?4 AND wire = ?9)`,
-		s.url, s.epoch, it.Seq, cut(it.Kind, 20), cut(it.ID, 3*wire.MaxItemID), cut(it.Sender, 64), claimedHost(it.Kind, raw), cut(reason, 200), raw, t.now)
+		s.url, s.epoch, it.Seq, truncate(it.Kind, 20), truncate(it.ID, 3*wire.MaxItemID), truncate(it.Sender, 64), claimedHost(it.Kind, raw), truncate(reason, 200), raw, t.now)
 }
 
-func cut(s string, n int) string { return s[:min(len(s), n)] }
+func truncate(s string, n int) string { return s[:min(len(s), n)] }
 
 // claimedHost is the fold of the host that an item names as its sender.
 func claimedHost(kind string, raw []byte) string {
@@ -75,8 +75,8 @@ func claimedHost(kind string, raw []byte) string {
 	return ""
 }
 
-// roomInQuarantine is trouble when the quarantine is full.
-func (rt *relayTransport) roomInQuarantine(ctx context.Context) error {
+// checkQuarantineSpace is trouble when the quarantine is full.
+func (rt *relayTransport) checkQuarantineSpace(ctx context.Context) error {
 	var n, bytes int64
 	err := rt.db.read(ctx, func(t *tx) error {
 		_, err := t.get("SELECT count(*), coalesce(sum(bytes), 0) FROM quarantine", nil, &n, &bytes)
@@ -86,7 +86,7 @@ func (rt *relayTransport) roomInQuarantine(ctx context.Context) error {
 		return err
 	}
 	if n >= maxQuarantine || bytes >= maxQuarantineBytes {
-		return &trouble{state: relayFull, detail: fmt.Sprintf("quarantine is full (%s, %d bytes): discard items with agentmbx relay quarantine discard to receive mail again", display.Plural(n, "item"), bytes)}
+		return &relayError{state: relayFull, detail: fmt.Sprintf("quarantine is full (%s, %d bytes): discard items with agentmbx relay quarantine discard to receive mail again", display.Plural(n, "item"), bytes)}
 	}
 	return nil
 }
@@ -125,21 +125,21 @@ func (h *Host) RetryQuarantined(ctx context.Context, id int64) (result string, e
 		if err != nil {
 			return err
 		}
-		result, err = h.retry(t, q)
+		result, err = h.retryItem(t, q)
 		return err
 	})
-	h.wake()
+	h.requestTick()
 	return result, err
 }
 
-// retry judges a quarantined item again.
-func (h *Host) retry(t *tx, q Quarantined) (result string, err error) {
+// retryItem judges a quarantined item again.
+func (h *Host) retryItem(t *tx, q Quarantined) (result string, err error) {
 	r, err := loadRelay(t, q.Relay)
 	if err != nil {
 		return "", err
 	}
 	it := relayclient.PulledItem{Seq: q.Seq, Kind: q.Kind, ID: q.ItemID, Sender: q.Sender, Wire: q.Wire, WireOK: true}
-	result, err = h.judgeItem(t, r.key, it)
+	result, err = h.applyItem(t, r.key, it)
 	if err != nil {
 		return "", err
 	}
@@ -150,7 +150,7 @@ func (h *Host) retry(t *tx, q Quarantined) (result string, err error) {
 		}
 		return result, audit(t, "quarantine.released", fmt.Sprintf("%d %s: %s", q.ID, q.ItemID, result))
 	}
-	err = t.exec("UPDATE quarantine SET reason = ?, retried_at = ? WHERE id = ?", cut(result, 200), t.now, q.ID)
+	err = t.exec("UPDATE quarantine SET reason = ?, retried_at = ? WHERE id = ?", truncate(result, 200), t.now, q.ID)
 	return result, err
 }
 
@@ -188,9 +188,9 @@ func (h *Host) retryQuarantine(ctx context.Context) (accepted int, err error) {
 			}
 			for _, key := range keys {
 				found, err := column[int64](t, `SELECT id FROM quarantine WHERE sender = ? AND claims = ?
-					AND (reason = ? OR reason = ? AND retried_at = 0) ORDER BY id LIMIT ?`, key.String(), p.fold, notPaired, badSignature, maxRetries-len(ids))
+					AND (reason = ? OR reason = ? AND retried_at = 0) ORDER BY id LIMIT ?`, key.String(), p.hostID, resultNotPaired, resultBadSignature, maxQuarantineRetries-len(ids))
 				ids = append(ids, found...)
-				if err != nil || len(ids) == maxRetries {
+				if err != nil || len(ids) == maxQuarantineRetries {
 					return err
 				}
 			}

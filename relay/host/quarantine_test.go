@@ -9,92 +9,92 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// strangersMail puts mail of a host that beta does not know into its quarantine.
-func strangersMail(t *testing.T, w *world) (beta, gamma *testHost, msg string) {
+// mailFromUnpairedHost puts mail of a host that beta does not know into its quarantine.
+func mailFromUnpairedHost(t *testing.T, w *world) (beta, gamma *testHost, msg string) {
 	t.Helper()
 	beta, gamma = w.host("beta"), w.host("gamma")
 	gamma.pin(beta, deadAddr)
-	beta.relayOnly()
+	beta.relayPassOnly()
 	msg = gamma.sendByRelay(beta, "hello")
-	same(t, "quarantined", beta.relayOnly().Quarantined, 1)
-	same(t, "reason", beta.reason(), notPaired)
+	same(t, "quarantined", beta.relayPassOnly().Quarantined, 1)
+	same(t, "reason", beta.quarantineReason(), resultNotPaired)
 	same(t, "still wanted by the relay", w.relay.queued(beta), 0)
 	return beta, gamma, msg
 }
 
-func TestJ7_RetriedOncePaired(t *testing.T) {
+func TestQuarantineIsRetriedOncePaired(t *testing.T) {
 	w := newWorld(t)
-	beta, gamma, msg := strangersMail(t, w)
+	beta, gamma, msg := mailFromUnpairedHost(t, w)
 	same(t, "retried before", beta.tick().Retried, 0)
 	beta.pin(gamma, deadAddr)
 	same(t, "retried", beta.tick().Retried, 1)
 	same(t, "inbox", beta.inbox(), 1)
 	same(t, "body", beta.body(msg), "the body of hello")
 	same(t, "in quarantine", beta.count("quarantine"), 0)
-	same(t, "released", beta.audited("quarantine.released"), 1)
+	same(t, "released", beta.auditCount("quarantine.released"), 1)
 	same(t, "retried again", beta.tick().Retried, 0)
 	for range 2 {
-		beta.relayOnly()
-		gamma.relayOnly()
+		beta.relayPassOnly()
+		gamma.relayPassOnly()
 	}
 	same(t, "settled", gamma.sentState(msg), "settled")
 }
 
-func TestJ7_NotRetriedUnderAnotherName(t *testing.T) {
+func TestQuarantineIsNotRetriedUnderAnotherName(t *testing.T) {
 	w := newWorld(t)
-	beta, gamma, _ := strangersMail(t, w)
+	beta, gamma, _ := mailFromUnpairedHost(t, w)
 	noError(t, beta.db.write(t.Context(), func(tx *tx) error { return beta.addPeer(tx, "delta", gamma.Key(), "", deadAddr) }))
 	for range 3 {
 		same(t, "retried", beta.tick().Retried, 0)
 	}
-	same(t, "tried at all", ask[int64](beta, "SELECT max(retried_at) FROM quarantine"), 0)
-	same(t, "reason", beta.reason(), notPaired)
+	same(t, "tried at all", queryValue[int64](beta, "SELECT max(retried_at) FROM quarantine"), 0)
+	same(t, "reason", beta.quarantineReason(), resultNotPaired)
 	same(t, "inbox", beta.inbox(), 0)
 }
 
-func TestJ7_NotRetriedForAnotherKey(t *testing.T) {
+func TestQuarantineIsNotRetriedForAnotherKey(t *testing.T) {
 	w := newWorld(t)
-	beta, _, _ := strangersMail(t, w)
+	beta, _, _ := mailFromUnpairedHost(t, w)
 	beta.pin(w.host("gamma"), deadAddr) // of the same name
 	for range 3 {
 		same(t, "retried", beta.tick().Retried, 0)
 	}
-	same(t, "tried at all", ask[int64](beta, "SELECT max(retried_at) FROM quarantine"), 0)
+	same(t, "tried at all", queryValue[int64](beta, "SELECT max(retried_at) FROM quarantine"), 0)
 }
 
 // What fails its retry for another reason is tried no more.
 func TestARetryThatFailsIsTheLast(t *testing.T) {
 	w := newWorld(t)
 	beta, gamma := w.host("beta"), w.host("gamma")
-	beta.relayOnly()
+	beta.relayPassOnly()
 	gamma.pin(beta, deadAddr)
 	// Sealed for a key that beta never had.
 	enc := must(wire.GenerateEncKey()).Public()
 	gamma.sql("UPDATE peers SET enc_key = ?", enc[:])
 	gamma.sendByRelay(beta, "for somebody else")
-	beta.relayOnly()
+	beta.relayPassOnly()
 	beta.pin(gamma, deadAddr)
 	same(t, "retried", beta.tick().Retried, 0)
-	same(t, "reason", beta.reason(), "rejected:undecryptable body")
-	at := ask[int64](beta, "SELECT retried_at FROM quarantine")
-	w.pass(time.Second)
+	same(t, "reason", beta.quarantineReason(), "rejected:undecryptable body")
+	at := queryValue[int64](beta, "SELECT retried_at FROM quarantine")
+	w.advance(time.Second)
 	beta.tick()
-	same(t, "tried again", ask[int64](beta, "SELECT retried_at FROM quarantine"), at)
+	same(t, "tried again", queryValue[int64](beta, "SELECT retried_at FROM quarantine"), at)
 }
 
 // A pass tries a hundred, the next one goes on.
 func TestRetriesAreBounded(t *testing.T) {
-	muchWork(t)
+	skipBulkTest(t)
 	w := newWorld(t)
 	beta, gamma := w.host("beta"), w.host("gamma")
 	beta.pin(gamma, deadAddr)
 	for i := range 150 {
 		beta.sql(`INSERT INTO quarantine (relay, epoch, seq, kind, item_id, sender, claims, reason, wire, at) VALUES ('r', 'e', ?, 'envelope', ?, ?, 'gamma', ?, x'7b7d', 1)`,
-			i, fmt.Sprint(i), gamma.Key().String(), notPaired)
+			i, fmt.Sprint(i), gamma.Key().String(), resultNotPaired)
 	}
 	for _, want := range []int64{100, 150, 150} {
 		beta.tick()
-		same(t, "tried", ask[int64](beta, "SELECT count(*) FROM quarantine WHERE retried_at > 0"), want)
+		same(t, "tried", queryValue[int64](beta, "SELECT count(*) FROM quarantine WHERE retried_at > 0"), want)
 	}
 	same(t, "kept", beta.count("quarantine"), 150)
 }
@@ -103,7 +103,7 @@ func TestRetriesAreBounded(t *testing.T) {
 func TestQuarantineByHand(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
-	beta, gamma, msg := strangersMail(t, w)
+	beta, gamma, msg := mailFromUnpairedHost(t, w)
 	list := must(beta.Quarantine(ctx, 0, 10))
 	q := must(beta.Quarantined(ctx, list[0].ID))
 	same(t, "item", q.ItemID, msg)
@@ -112,7 +112,7 @@ func TestQuarantineByHand(t *testing.T) {
 	same(t, "beta can open it", beta.opens(q.Wire), true)
 	same(t, "bytes", q.Bytes, int64(len(q.Wire)))
 
-	same(t, "tried again", must(beta.RetryQuarantined(ctx, q.ID)), notPaired)
+	same(t, "tried again", must(beta.RetryQuarantined(ctx, q.ID)), resultNotPaired)
 	same(t, "kept", beta.count("quarantine"), 1)
 	beta.pin(gamma, deadAddr)
 	same(t, "tried once paired", must(beta.RetryQuarantined(ctx, q.ID)), "accepted")
@@ -124,11 +124,11 @@ func TestQuarantineByHand(t *testing.T) {
 	enc := must(wire.GenerateEncKey()).Public()
 	gamma.sql("UPDATE peers SET enc_key = ?", enc[:])
 	gamma.sendByRelay(beta, "junk")
-	beta.relayOnly()
+	beta.relayPassOnly()
 	list = must(beta.Quarantine(ctx, q.ID, 10))
 	noError(t, beta.DiscardQuarantined(ctx, list[0].ID))
 	same(t, "in quarantine", beta.count("quarantine"), 0)
-	same(t, "audited", beta.audited("quarantine.discarded"), 1)
+	same(t, "audited", beta.auditCount("quarantine.discarded"), 1)
 	if err := beta.DiscardQuarantined(ctx, list[0].ID); !errors.Is(err, ErrNotQuarantined) {
 		t.Errorf("discard again: got %v; want ErrNotQuarantined", err)
 	}
@@ -137,11 +137,11 @@ func TestQuarantineByHand(t *testing.T) {
 func TestFailedRetryKeepsDoctorUnhealthy(t *testing.T) {
 	w := newWorld(t)
 	w.hideFeatures()
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	must(alpha.RotateKey(t.Context()))
 	alpha.send(beta, "signed by the new key")
-	rounds(alpha, beta)
+	runRounds(alpha, beta)
 	held := must(beta.Quarantine(t.Context(), 0, 10))
-	same(t, "retry", must(beta.RetryQuarantined(t.Context(), held[0].ID)), badSignature)
+	same(t, "retry", must(beta.RetryQuarantined(t.Context(), held[0].ID)), resultBadSignature)
 	hasCheck(t, beta.doctor(), LevelFail, "receiving", "unknown key")
 }

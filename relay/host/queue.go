@@ -47,23 +47,23 @@ func newQueue(table, columns, expiring string) queue {
 // due gives take the rows that are due, at most maxDue in all, shared out evenly
 // over the hosts that have any: one host's backlog keeps nobody else's waiting.
 // It reports whether there are more.
-func (q queue) due(t *tx, take func(fold string, scan func(...any) error) error) (more bool, err error) {
-	folds, err := q.hosts(t)
-	if err != nil || len(folds) == 0 {
+func (q queue) due(t *tx, take func(hostID string, scan func(...any) error) error) (more bool, err error) {
+	hostIDs, err := q.hosts(t)
+	if err != nil || len(hostIDs) == 0 {
 		return false, err
 	}
-	share, total := max(1, maxDue/len(folds)), 0
-	for _, fold := range folds {
+	share, total := max(1, maxDue/len(hostIDs)), 0
+	for _, hostID := range hostIDs {
 		n := 0
 		for _, rows := range q.rows {
-			err := t.each(rows, []any{fold, t.now, share + 1 - n}, func(scan func(...any) error) error {
+			err := t.each(rows, []any{hostID, t.now, share + 1 - n}, func(scan func(...any) error) error {
 				n++
 				if n > share || total == maxDue {
 					more = true
 					return nil
 				}
 				total++
-				return take(fold, scan)
+				return take(hostID, scan)
 			})
 			if err != nil {
 				return false, err
@@ -75,11 +75,11 @@ func (q queue) due(t *tx, take func(fold string, scan func(...any) error) error)
 
 // hosts are those that have due rows. It steps from host to host in the index:
 // what it costs grows with the hosts, not with the rows.
-func (q queue) hosts(t *tx) (folds []string, err error) {
+func (q queue) hosts(t *tx) (hostIDs []string, err error) {
 	for last := ""; ; {
 		var next *string
 		if _, err := t.get(q.nextHost, []any{last}, &next); err != nil || next == nil {
-			return folds, err
+			return hostIDs, err
 		}
 		last = *next
 		found, err := value[bool](t, q.hasDue, last, t.now)
@@ -87,7 +87,7 @@ func (q queue) hosts(t *tx) (folds []string, err error) {
 			return nil, err
 		}
 		if found {
-			folds = append(folds, last)
+			hostIDs = append(hostIDs, last)
 		}
 	}
 }

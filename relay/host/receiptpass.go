@@ -20,20 +20,20 @@ func (r ReceiptReport) plus(n ReceiptReport) ReceiptReport {
 	return ReceiptReport{r.Sent + n.Sent, r.Deferred + n.Deferred}
 }
 
-// owed is a row of receipts_out.
-type owed struct {
+// pendingReceipt is a row of receipts_out.
+type pendingReceipt struct {
 	msg, recipient string
 	seq            int64
-	fold           string
+	hostID         string
 	wire           []byte
 	overRelay      bool // it may go over the relay at once
 	attempt
 }
 
 // dueReceipts are the receipts of this tick.
-func dueReceipts(t *tx) (all []owed, more bool, err error) {
-	more, err = receiptQueue.due(t, func(fold string, scan func(...any) error) error {
-		o := owed{fold: fold}
+func dueReceipts(t *tx) (all []pendingReceipt, more bool, err error) {
+	more, err = receiptQueue.due(t, func(hostID string, scan func(...any) error) error {
+		o := pendingReceipt{hostID: hostID}
 		err := scan(&o.msg, &o.recipient, &o.seq, &o.wire, &o.overRelay, &o.attempts, &o.lastHour)
 		all = append(all, o)
 		return err
@@ -41,34 +41,34 @@ func dueReceipts(t *tx) (all []owed, more bool, err error) {
 	return all, more, err
 }
 
-func (o owed) drop(t *tx) error {
+func (o pendingReceipt) deleteRow(t *tx) error {
 	return t.exec("DELETE FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", o.msg, o.recipient, o.seq)
 }
 
 // receiptsUnknown is what a row for a peer that knows no receipts says.
 const receiptsUnknown = "an older peer: it takes no receipts"
 
-// postpone notes a failed attempt; a peer that knows no receipts is left alone for an hour.
-func (o owed) postpone(t *tx, cause error) error {
+// postponeAfter notes a failed attempt; a peer that knows no receipts is left alone for an hour.
+func (o pendingReceipt) postponeAfter(t *tx, cause error) error {
 	wait := retryDelay(o.attempts)
-	f, reason := o.failure(cause)
-	if tooOld(cause) {
-		wait, reason = receiptHold, receiptsUnknown
+	f, reason := o.combinedFailure(cause)
+	if isUnsupported(cause) {
+		wait, reason = unsupportedReceiptDelay, receiptsUnknown
 	}
 	return t.exec("UPDATE receipts_out"+setFailure+"WHERE msg = ?4 AND recipient = ?5 AND seq = ?6",
 		t.now+wait.Milliseconds(), display.Line(reason), string(f), o.msg, o.recipient, o.seq)
 }
 
-// lanReceipts brings receipts to their hosts over the LAN.
-func (lt *lanTransport) lanReceipts(ctx context.Context, all []owed) (ReceiptReport, error) {
-	return sendGrouped(ctx, all, func(o owed) string { return o.fold }, lt.bring)
+// sendReceipts brings receipts to their hosts over the LAN.
+func (lt *lanTransport) sendReceipts(ctx context.Context, all []pendingReceipt) (ReceiptReport, error) {
+	return sendGrouped(ctx, all, func(o pendingReceipt) string { return o.hostID }, lt.sendReceiptsTo)
 }
 
 var errNoReceiptResult = errors.New("the host's response has no result for this receipt")
 
-// bring gives one host its receipts.
-func (lt *lanTransport) bring(ctx context.Context, fold string, all []owed) (report ReceiptReport, err error) {
-	p, err := lookUp(ctx, lt.db, findPeer, fold)
+// sendReceiptsTo gives one host its receipts.
+func (lt *lanTransport) sendReceiptsTo(ctx context.Context, hostID string, all []pendingReceipt) (report ReceiptReport, err error) {
+	p, err := lookUp(ctx, lt.db, findPeer, hostID)
 	if err != nil || p == nil {
 		return report, err
 	}
@@ -79,12 +79,12 @@ func (lt *lanTransport) bring(ctx context.Context, fold string, all []owed) (rep
 	var results []string
 	var cause error
 	switch {
-	case lt.lanIsOff():
+	case lt.isOff():
 		cause = errLANOff
 	case p.addr == "":
 		cause = lan.ErrUnreachable
 	default:
-		results, cause = lt.client.Receipts(ctx, lt.caller(), p.addr, wires)
+		results, cause = lt.client.Receipts(ctx, lt.signingCaller(), p.addr, wires)
 	}
 	if ctx.Err() != nil {
 		return report, ctx.Err()
@@ -95,28 +95,28 @@ func (lt *lanTransport) bring(ctx context.Context, fold string, all []owed) (rep
 			switch after, rejected := strings.CutPrefix(result, "rejected:"); {
 			case result == resultAccepted, result == resultDuplicate, result == resultStale:
 				report.Sent++
-				if err := o.drop(t); err != nil {
+				if err := o.deleteRow(t); err != nil {
 					return err
 				}
 			case rejected:
 				report.Sent++
-				if err := errors.Join(o.drop(t), audit(t, "receipt.rejected", p.name+": "+after)); err != nil {
+				if err := errors.Join(o.deleteRow(t), audit(t, "receipt.rejected", p.name+": "+after)); err != nil {
 					return err
 				}
 			default:
 				report.Deferred++
-				if err := o.postpone(t, cmp.Or(cause, errNoReceiptResult)); err != nil {
+				if err := o.postponeAfter(t, cmp.Or(cause, errNoReceiptResult)); err != nil {
 					return err
 				}
 			}
 		}
 		if cause != nil {
-			return noteLANFailure(t, p, cause)
+			return recordLANFailure(t, p, cause)
 		}
 		return nil
 	})
 	if err == nil && cause == nil {
-		err = lt.reached(ctx, p)
+		err = lt.recordContact(ctx, p)
 	}
 	return report, err
 }

@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	receiptHold = time.Hour // the wait after a peer that takes no receipts
+	unsupportedReceiptDelay = time.Hour // the wait after a peer that takes no receipts
 
 	maxConfirmations = 1000 // of one message
 )
 
-// oweReceipt signs a receipt for a delivery of the message id and
+// queueReceipt signs a receipt for a delivery of the message id and
 // queues it for the host that sent the message. What came over a relay may be
 // confirmed over it at once.
-func (h *Host) oweReceipt(t *tx, id, origin string, r wire.Receipt, mailbox string, overRelay bool) error {
+func (h *Host) queueReceipt(t *tx, id, origin string, r wire.Receipt, mailbox string, overRelay bool) error {
 	seq, err := nextReceiptSeq(t)
 	if err != nil {
 		return err
@@ -39,36 +39,36 @@ func (h *Host) oweReceipt(t *tx, id, origin string, r wire.Receipt, mailbox stri
 // the pushing host: one that lost its store has lost this host's rotations, too.
 const signedByAnother = "receipt is not signed by the sending host"
 
-// receiptRefused signs a receipt again if the relay refused it for its old key,
+// handleRefusedReceipt signs a receipt again if the relay refused it for its old key,
 // and otherwise records the reason.
-func (h *Host) receiptRefused(t *tx, o owed, refusal string) error {
+func (h *Host) handleRefusedReceipt(t *tx, o pendingReceipt, refusal string) error {
 	r, err := wire.CheckReceipt(o.wire)
 	if err != nil || !strings.HasPrefix(refusal, signedByAnother) || r.SignedBy(h.Key()) {
 		return t.exec("UPDATE receipts_out SET error = ? WHERE msg = ? AND recipient = ? AND seq = ?", o.relayError, o.msg, o.recipient, o.seq)
 	}
-	if err := o.drop(t); err != nil {
+	if err := o.deleteRow(t); err != nil {
 		return err
 	}
 	box, _, _ := wire.SplitAddress(o.recipient)
-	id, _, err := placeFor(t, o.msg, o.fold)
+	id, _, err := localMessageID(t, o.msg, o.hostID)
 	if err != nil {
 		return err
 	}
 	if newer, err := t.exists("SELECT 1 FROM deliveries WHERE msg = ? AND mailbox = ? AND seq > ?", id, box, o.seq); err != nil || newer {
 		return err
 	}
-	return h.oweReceipt(t, id, o.fold, r, box, true)
+	return h.queueReceipt(t, id, o.hostID, r, box, true)
 }
 
-// relayed moves a receipt that the relay accepted to receipts_sent. If the relay
+// markRelayed moves a receipt that the relay accepted to receipts_sent. If the relay
 // loses a "delivered" receipt unnoticed, the sender's resend brings it back.
 // Nothing asks for later states, so those are sent a second time.
-func (o owed) relayed(t *tx, keep time.Duration) error {
+func (o pendingReceipt) markRelayed(t *tx, keep time.Duration) error {
 	r, err := wire.CheckReceipt(o.wire)
 	err = t.exec(`INSERT INTO receipts_sent (msg, recipient, fold, seq, wire, expires_at, resend_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6, iif(?7, ?8, NULL))
 		ON CONFLICT DO UPDATE SET seq = ?4, wire = ?5, expires_at = ?6, resend_at = excluded.resend_at WHERE seq < ?4`,
-		o.msg, o.recipient, o.fold, o.seq, o.wire, t.now+keep.Milliseconds(), err == nil && r.State != StateDelivered, t.now+firstResend.Milliseconds())
-	return errors.Join(err, o.drop(t))
+		o.msg, o.recipient, o.hostID, o.seq, o.wire, t.now+keep.Milliseconds(), err == nil && r.State != StateDelivered, t.now+firstResend.Milliseconds())
+	return errors.Join(err, o.deleteRow(t))
 }
 
 // nextReceiptSeq never goes back, whatever the clock does, and stays ahead of
@@ -103,22 +103,22 @@ func (h *Host) confirmAgain(t *tx, id string, e wire.Envelope, origin string, ov
 		return err
 	}
 	for i, r := range receipts {
-		if err := h.confirm(t, id, origin, r, boxes[i], overRelay); err != nil {
+		if err := h.ensureReceiptQueued(t, id, origin, r, boxes[i], overRelay); err != nil {
 			return err
 		}
 	}
 	return h.reportUnknown(t, id, e, origin, boxes, overRelay)
 }
 
-// confirm queues a receipt from a mailbox. If one is queued already, that one is
+// ensureReceiptQueued queues a receipt from a mailbox. If one is queued already, that one is
 // made due instead: repeats must not grow the queue.
-func (h *Host) confirm(t *tx, id, origin string, r wire.Receipt, mailbox string, overRelay bool) error {
+func (h *Host) ensureReceiptQueued(t *tx, id, origin string, r wire.Receipt, mailbox string, overRelay bool) error {
 	r.Msg, r.Recipient = wireID(id), mailbox+"@"+h.Name()
 	n, err := t.execCount("UPDATE receipts_out SET next_at = ?, relay = max(relay, ?) WHERE msg = ? AND recipient = ? AND +fold = ?", t.now, overRelay, r.Msg, r.Recipient, origin)
 	if err != nil || n > 0 {
 		return err
 	}
-	return h.oweReceipt(t, id, origin, r, mailbox, overRelay)
+	return h.queueReceipt(t, id, origin, r, mailbox, overRelay)
 }
 
 // Receipts takes delivery receipts that a peer brought over the LAN. It is part of lan.Node.
@@ -140,8 +140,8 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 	case err != nil:
 		return "", err
 	case p == nil:
-		return notPaired, nil
-	case caller != "" && wire.FoldName(caller) != p.fold:
+		return resultNotPaired, nil
+	case caller != "" && wire.FoldName(caller) != p.hostID:
 		return "rejected:recipient at another host", nil
 	}
 	keys, err := keysOf(t, p)
@@ -149,9 +149,9 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 		return "", err
 	}
 	if !slices.ContainsFunc(keys, r.SignedBy) {
-		return badSignature, nil
+		return resultBadSignature, nil
 	}
-	found, err := t.exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ?", r.Msg, p.fold)
+	found, err := t.exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ?", r.Msg, p.hostID)
 	if err != nil {
 		return "", err
 	}
@@ -162,7 +162,7 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 		return "rejected:unknown message", nil
 	}
 	if isUnknownReport(r) {
-		return h.takeUnknown(t, r, p)
+		return h.applyUnknownReport(t, r, p)
 	}
 	var state string
 	var seq int64
@@ -189,16 +189,16 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 	}
 	err = t.exec(`INSERT INTO confirmations (msg, recipient, fold, state, at, note, did, seq, receipt) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)
 		ON CONFLICT (msg, recipient) DO UPDATE SET state = ?4, at = ?5, note = ?6, did = ?7, seq = ?8, receipt = ?9`,
-		r.Msg, r.Recipient, p.fold, r.State, r.At.UnixMilli(), r.Note, r.Did, r.Seq, raw)
+		r.Msg, r.Recipient, p.hostID, r.State, r.At.UnixMilli(), r.Note, r.Did, r.Seq, raw)
 	if err != nil {
 		return "", err
 	}
-	return resultAccepted, confirmed(t, r.Msg, p)
+	return resultAccepted, markConfirmed(t, r.Msg, p)
 }
 
-// confirmed ends a message's way to a host: it is there.
-func confirmed(t *tx, msg string, p *peer) error {
-	if err := errors.Join(resendEarlier(t, msg, p.fold), end(t, msg, p.fold, "settled", "confirmed")); err != nil {
+// markConfirmed ends a message's way to a host: it is there.
+func markConfirmed(t *tx, msg string, p *peer) error {
+	if err := errors.Join(resendEarlier(t, msg, p.hostID), end(t, msg, p.hostID, "settled", "confirmed")); err != nil {
 		return err
 	}
 	err := t.execAll([]string{
@@ -207,11 +207,11 @@ func confirmed(t *tx, msg string, p *peer) error {
 		// The peer verified the message, so it knows the keys that this host had by then.
 		`DELETE FROM rotation_peers WHERE fold = ?2 AND
 			(SELECT at FROM rotations r WHERE r.new_key = rotation_peers.new_key) < (SELECT at FROM messages WHERE id = ?1)`,
-	}, msg, p.fold)
+	}, msg, p.hostID)
 	if err != nil || p.confirms {
 		return err
 	}
-	return t.exec("UPDATE peers SET confirms = 1 WHERE fold = ?", p.fold)
+	return t.exec("UPDATE peers SET confirms = 1 WHERE fold = ?", p.hostID)
 }
 
 // expireReceipts drops the receipts that could not be delivered, and the copies of

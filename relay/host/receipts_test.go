@@ -28,13 +28,13 @@ func (h *testHost) confirmation(msg, recipient string) (c Confirmation) {
 	return Confirmation{}
 }
 
-// routed is where a message stands on its way to a host.
-func (h *testHost) routed(msg string) string {
-	return ask[string](h, "SELECT state FROM routes WHERE msg = ?", msg)
+// routeState is where a message stands on its way to a host.
+func (h *testHost) routeState(msg string) string {
+	return queryValue[string](h, "SELECT state FROM routes WHERE msg = ?", msg)
 }
 
-// owed are the states of the receipts that wait, in their order.
-func (h *testHost) owed() (states []string) {
+// pendingReceipts are the states of the receipts that wait, in their order.
+func (h *testHost) pendingReceipts() (states []string) {
 	h.w.t.Helper()
 	noError(h.w.t, h.db.read(context.Background(), func(t *tx) error {
 		return t.each("SELECT wire FROM receipts_out ORDER BY seq", nil, func(scan func(...any) error) error {
@@ -68,7 +68,7 @@ func (h *testHost) oldPeer(path string) {
 	h.setPort(port)
 }
 
-func TestH1_ReceiptsComeBack(t *testing.T) {
+func TestReceiptsComeBack(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
 	alpha, beta := w.host("alpha"), w.host("beta")
@@ -79,26 +79,26 @@ func TestH1_ReceiptsComeBack(t *testing.T) {
 	r := alpha.tick()
 	same(t, "(a) sent", r.LAN.Sent, 1)
 	same(t, "(a) failed", r.LAN.Failed, 0)
-	sameList(t, "(a) beta owes", beta.owed(), "delivered")
-	same(t, "(a) alpha shows", alpha.routed(s.ID), "handed-over")
+	sameList(t, "(a) beta owes", beta.pendingReceipts(), "delivered")
+	same(t, "(a) alpha shows", alpha.routeState(s.ID), "handed-over")
 
 	rr := beta.tick().Receipts
 	same(t, "(b) sent", rr.Sent, 1)
 	same(t, "(b) deferred", rr.Deferred, 0)
 	same(t, "(b) alpha shows", alpha.confirmation(s.ID, "reviewer@beta").State, "delivered")
-	same(t, "(b) route", alpha.routed(s.ID), "confirmed")
+	same(t, "(b) route", alpha.routeState(s.ID), "confirmed")
 
-	w.pass(time.Minute)
+	w.advance(time.Minute)
 	m, err := beta.Read(ctx, "reviewer", s.ID)
 	noError(t, err)
 	same(t, "(c) body", m.Body, "at this")
 	_, err = beta.Ack(ctx, "reviewer", s.ID, "fine", "merged it")
 	noError(t, err)
-	sameList(t, "(c) beta owes", beta.owed(), "read", "acked")
+	sameList(t, "(c) beta owes", beta.pendingReceipts(), "read", "acked")
 	same(t, "(c) sent", beta.tick().Receipts.Sent, 2)
 	c := alpha.confirmation(s.ID, "reviewer@beta")
 	same(t, "(c) alpha shows", c, Confirmation{Recipient: "reviewer@beta", State: "acked", At: w.clock(), Note: "fine", Did: "merged it"})
-	kept := ask[[]byte](alpha, "SELECT receipt FROM confirmations WHERE msg = ?", s.ID)
+	kept := queryValue[[]byte](alpha, "SELECT receipt FROM confirmations WHERE msg = ?", s.ID)
 	if signed, err := wire.CheckReceipt(kept); err != nil || !signed.SignedBy(beta.Key()) || signed.Did != "merged it" {
 		t.Errorf("(c) kept: got %s, %v; want the record that beta signed", kept, err)
 	}
@@ -108,7 +108,7 @@ func TestH1_ReceiptsComeBack(t *testing.T) {
 	noError(t, err)
 	_, err = beta.Ack(ctx, "helper", local.ID, "", "")
 	noError(t, err)
-	sameList(t, "(d) beta owes for local mail", beta.owed())
+	sameList(t, "(d) beta owes for local mail", beta.pendingReceipts())
 
 	bare, err := alpha.Send(ctx, Draft{From: "builder", To: []string{"helper"}, Subject: "whoever"})
 	noError(t, err)
@@ -130,7 +130,7 @@ func sameList(t *testing.T, what string, got []string, want ...string) {
 	}
 }
 
-func TestH2_JudgingReceipts(t *testing.T) {
+func TestReceiptVerification(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
 	alpha, beta, gamma := w.host("alpha"), w.host("beta"), w.host("gamma")
@@ -142,7 +142,7 @@ func TestH2_JudgingReceipts(t *testing.T) {
 	beta.tick()
 
 	key := beta.self.keyring().key
-	seq := ask[int64](alpha, "SELECT coalesce(max(seq), 0) FROM confirmations") + 100
+	seq := queryValue[int64](alpha, "SELECT coalesce(max(seq), 0) FROM confirmations") + 100
 	receipt := func(change func(r *wire.Receipt)) []byte {
 		r := wire.Receipt{Msg: msg, Recipient: "reviewer@beta", State: "read", At: w.clock(), Seq: seq}
 		change(&r)
@@ -186,7 +186,7 @@ func TestH2_JudgingReceipts(t *testing.T) {
 	}))
 }
 
-func TestH3_APeerWithoutReceipts(t *testing.T) {
+func TestAPeerWithoutReceipts(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	alpha.oldPeer("/v1/receipts")
@@ -197,21 +197,21 @@ func TestH3_APeerWithoutReceipts(t *testing.T) {
 	r := beta.tick().Receipts
 	same(t, "sent", r.Sent, 0)
 	same(t, "deferred", r.Deferred, 1)
-	hasPart(t, "note", ask[string](beta, "SELECT error FROM receipts_out"), "older peer")
-	wait := time.Duration(ask[int64](beta, "SELECT next_at FROM receipts_out")-w.now.Load()) * time.Millisecond
+	hasPart(t, "note", queryValue[string](beta, "SELECT error FROM receipts_out"), "older peer")
+	wait := time.Duration(queryValue[int64](beta, "SELECT next_at FROM receipts_out")-w.now.Load()) * time.Millisecond
 	if wait < 55*time.Minute || wait > 65*time.Minute {
 		t.Errorf("next try: got in %s; want in about an hour", wait)
 	}
-	w.pass(time.Minute)
+	w.advance(time.Minute)
 	r = beta.tick().Receipts
 	same(t, "after 60 s: sent", r.Sent, 0)
 	same(t, "after 60 s: deferred", r.Deferred, 0)
 	beta.Host.opts.RelayURL = "" // a relay would take the receipt
-	beta.awake(73 * time.Hour)
+	beta.tickHourlyFor(73 * time.Hour)
 	beta.tick()
-	sameList(t, "after 73 h", beta.owed())
-	same(t, "audited", beta.audited("receipt.expired"), 1)
-	same(t, "alpha shows", alpha.routed(msg), "handed-over")
+	sameList(t, "after 73 h", beta.pendingReceipts())
+	same(t, "audited", beta.auditCount("receipt.expired"), 1)
+	same(t, "alpha shows", alpha.routeState(msg), "handed-over")
 }
 
 // States rise, skip what nobody did, and are reported once each.
@@ -226,7 +226,7 @@ func TestEveryStateIsReportedOnce(t *testing.T) {
 	step := func(what string, do func() error, owes []string, shows string) {
 		t.Helper()
 		noError(t, do())
-		sameList(t, what+": owes", beta.owed(), owes...)
+		sameList(t, what+": owes", beta.pendingReceipts(), owes...)
 		beta.tick()
 		same(t, what+": alpha shows", alpha.confirmation(msg, "reviewer@beta").State, shows)
 	}
@@ -270,7 +270,7 @@ func TestReceiptsOutOfOrder(t *testing.T) {
 	sameList(t, "results", results, "accepted", "stale", "stale")
 	same(t, "alpha shows", alpha.confirmation(msg, "reviewer@beta").State, "acked")
 	same(t, "beta sends them all the same", beta.tick().Receipts.Sent, 3)
-	sameList(t, "beta owes", beta.owed())
+	sameList(t, "beta owes", beta.pendingReceipts())
 }
 
 // A duplicate message gets a new receipt, whose bytes then stay the same.
@@ -282,19 +282,19 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 	beta.tick()
 	alpha.tick()
 	msg := alpha.sendByRelay(beta, "hello")
-	beta.relayOnly()
+	beta.relayPassOnly()
 	bytesOwed := func() []byte {
 		t.Helper()
 		same(t, "receipts owed", beta.count("receipts_out"), 1)
-		return ask[[]byte](beta, "SELECT wire FROM receipts_out")
+		return queryValue[[]byte](beta, "SELECT wire FROM receipts_out")
 	}
 	first := bytesOwed()
-	same(t, "sent", beta.relayOnly().ReceiptsSent, 1)
+	same(t, "sent", beta.relayPassOnly().ReceiptsSent, 1)
 
 	var second []byte
 	again := func(what string) {
 		t.Helper()
-		env := ask[[]byte](alpha, "SELECT wire FROM wires WHERE msg = ?", msg)
+		env := queryValue[[]byte](alpha, "SELECT wire FROM wires WHERE msg = ?", msg)
 		noError(t, beta.db.write(ctx, func(tx *tx) error {
 			_, result, err := beta.receiveEnvelope(tx, env, "", true)
 			same(t, what, result, "duplicate")
@@ -309,13 +309,13 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 			t.Errorf("%s: got %s; want %s", what, got, second)
 		}
 	}
-	w.pass(time.Hour)
+	w.advance(time.Hour)
 	again("an hour later")
 	must(beta.RotateKey(ctx))
-	w.pass(time.Hour)
+	w.advance(time.Hour)
 	again("after its own rotation")
-	same(t, "the relay takes it", beta.relayOnly().ReceiptsSent, 1)
-	r := alpha.relayOnly()
+	same(t, "the relay takes it", beta.relayPassOnly().ReceiptsSent, 1)
+	r := alpha.relayPassOnly()
 	same(t, "applied", r.Receipts, 2)
 	same(t, "in quarantine", r.Quarantined, 0)
 	same(t, "settled", alpha.sentState(msg), "settled")
@@ -330,12 +330,12 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 		t.Errorf("for the LAN: got %s; want %s", got, second)
 	}
 	same(t, "sent over the LAN", beta.tick().Receipts.Sent, 1)
-	same(t, "refused", beta.audited("receipt.rejected"), 0)
+	same(t, "refused", beta.auditCount("receipt.rejected"), 0)
 }
 
 // The relay says duplicate when it has the mail already: the receiver is not
 // asked, but what it owes is queued again when the relay brings it again.
-func TestARelayDuplicateOwesReceiptsAgain(t *testing.T) {
+func TestARelayDuplicateQueuesNewReceipts(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -343,13 +343,13 @@ func TestARelayDuplicateOwesReceiptsAgain(t *testing.T) {
 	msg := alpha.sendByRelay(beta, "hello")
 	beta.receiveSilently() // its receipt is lost
 	w.relay.wipe()
-	beta.relayOnly()
-	alpha.relayOnly()
-	same(t, "pushed again", alpha.relayOnly().Accepted, 1)
-	same(t, "a duplicate at beta", beta.relayOnly().Duplicates, 1)
-	sameList(t, "beta owes", beta.owed(), "delivered")
-	same(t, "sent", beta.relayOnly().ReceiptsSent, 1)
-	alpha.relayOnly()
+	beta.relayPassOnly()
+	alpha.relayPassOnly()
+	same(t, "pushed again", alpha.relayPassOnly().Accepted, 1)
+	same(t, "a duplicate at beta", beta.relayPassOnly().Duplicates, 1)
+	sameList(t, "beta owes", beta.pendingReceipts(), "delivered")
+	same(t, "sent", beta.relayPassOnly().ReceiptsSent, 1)
+	alpha.relayPassOnly()
 	same(t, "settled", alpha.sentState(msg), "settled")
 }
 
@@ -367,7 +367,7 @@ func TestReceiptForPrunedMailIsStale(t *testing.T) {
 	beta.tick()
 	alpha.tick()
 	same(t, "state before", alpha.sentState(msg), "settled")
-	w.pass(8 * 24 * time.Hour)
+	w.advance(8 * 24 * time.Hour)
 	pruned, err := alpha.Prune(t.Context(), 7*24*time.Hour)
 	noError(t, err)
 	same(t, "removed", pruned.Removed, 1)
@@ -375,7 +375,7 @@ func TestReceiptForPrunedMailIsStale(t *testing.T) {
 	_, err = beta.Read(t.Context(), "reviewer", msg)
 	noError(t, err)
 	for range 4 { // the LAN is tried twice first
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 		beta.tick()
 	}
 	r := alpha.tick()

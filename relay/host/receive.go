@@ -12,17 +12,17 @@ import (
 
 // What became of an envelope or a receipt. Everything else begins with "rejected:".
 const (
-	resultAccepted  = "accepted"
-	resultDuplicate = "duplicate"
-	resultStale     = "stale"
-	notPaired       = "rejected:host not paired"
-	unreadableItem  = "rejected:unreadable item"
-	badSignature    = "rejected:bad signature"
+	resultAccepted     = "accepted"
+	resultDuplicate    = "duplicate"
+	resultStale        = "stale"
+	resultNotPaired    = "rejected:host not paired"
+	resultUnreadable   = "rejected:unreadable item"
+	resultBadSignature = "rejected:bad signature"
 )
 
 // Envelopes takes mail that a peer handed over on the LAN. It makes Host a lan.Node.
 func (h *Host) Envelopes(ctx context.Context, from lan.Peer, envelopes [][]byte) (results []lan.Result, err error) {
-	for chunk := range slices.Chunk(envelopes, h.group) {
+	for chunk := range slices.Chunk(envelopes, h.itemsPerTx) {
 		stored, err := applyAll(ctx, h.db, chunk, func(t *tx, raw []byte) (lan.Result, error) {
 			id, result, err := h.receiveEnvelope(t, raw, from.Name, false)
 			return lan.Result{ID: id, Result: result}, err
@@ -32,7 +32,7 @@ func (h *Host) Envelopes(ctx context.Context, from lan.Peer, envelopes [][]byte)
 		}
 		results = append(results, stored...)
 	}
-	h.wake()
+	h.requestTick()
 	return results, nil
 }
 
@@ -57,20 +57,20 @@ func applyAll[R any](ctx context.Context, d *db, docs [][]byte, apply func(t *tx
 func (h *Host) receiveEnvelope(t *tx, raw []byte, caller string, overRelay bool) (id, result string, err error) {
 	e, err := wire.ParseEnvelope(raw)
 	if err != nil {
-		return idOf(raw), "rejected:" + err.Error(), nil
+		return extractID(raw), "rejected:" + err.Error(), nil
 	}
 	name, host, _ := wire.SplitAddress(e.From)
-	judged := host
+	sender := host
 	if caller != "" {
-		judged = caller
+		sender = caller
 	}
-	p, err := findPeer(t, wire.FoldName(judged))
+	p, err := findPeer(t, wire.FoldName(sender))
 	switch {
 	case err != nil:
 		return e.ID, "", err
 	case p == nil:
-		return e.ID, notPaired, nil
-	case wire.FoldName(host) != p.fold || e.Sig == nil || wire.FoldName(e.Sig.Host) != p.fold:
+		return e.ID, resultNotPaired, nil
+	case wire.FoldName(host) != p.hostID || e.Sig == nil || wire.FoldName(e.Sig.Host) != p.hostID:
 		return e.ID, "rejected:sender host mismatch", nil
 	case !wire.ValidAgentName(name):
 		return e.ID, "rejected:bad sender address", nil
@@ -80,21 +80,21 @@ func (h *Host) receiveEnvelope(t *tx, raw []byte, caller string, overRelay bool)
 		return e.ID, "", err
 	}
 	if !slices.ContainsFunc(keys, func(k wire.PublicKey) bool { return k.Fingerprint() == e.Sig.Key && wire.VerifyEnvelope(raw, k) == nil }) {
-		return e.ID, badSignature, nil
+		return e.ID, resultBadSignature, nil
 	}
-	body, err := h.open(raw)
+	body, err := h.decryptBody(raw)
 	if errors.Is(err, wire.ErrNotSealed) {
 		return e.ID, "rejected:envelope body is not sealed", nil
 	}
 	if err != nil {
 		return e.ID, "rejected:undecryptable body", nil
 	}
-	result, err = h.takeIn(t, e, raw, body, p, overRelay)
+	result, err = h.storeEnvelope(t, e, raw, body, p, overRelay)
 	return e.ID, result, err
 }
 
-// idOf finds the id of something that is no envelope, to name it in an answer.
-func idOf(raw []byte) string {
+// extractID finds the id of something that is no envelope, to name it in an answer.
+func extractID(raw []byte) string {
 	var head struct {
 		ID string `json:"id"`
 	}
@@ -104,8 +104,8 @@ func idOf(raw []byte) string {
 	return head.ID
 }
 
-// open opens a sealed body with the key of now, then with those of before.
-func (h *Host) open(raw []byte) (body []byte, err error) {
+// decryptBody opens a sealed body with the key of now, then with those of before.
+func (h *Host) decryptBody(raw []byte) (body []byte, err error) {
 	k := h.self.keyring()
 	body, err = wire.Open(raw, k.enc)
 	for _, enc := range k.retired {
@@ -117,43 +117,43 @@ func (h *Host) open(raw []byte) (body []byte, err error) {
 	return body, err
 }
 
-// takeIn stores an envelope that was verified and opened, unless it is known.
-func (h *Host) takeIn(t *tx, e wire.Envelope, raw, body []byte, p *peer, overRelay bool) (string, error) {
-	id, known, err := placeFor(t, e.ID, p.fold)
+// storeEnvelope stores an envelope that was verified and opened, unless it is known.
+func (h *Host) storeEnvelope(t *tx, e wire.Envelope, raw, body []byte, p *peer, overRelay bool) (string, error) {
+	id, known, err := localMessageID(t, e.ID, p.hostID)
 	if err != nil {
 		return "", err
 	}
 	if known {
-		return resultDuplicate, h.confirmAgain(t, id, e, p.fold, overRelay)
+		return resultDuplicate, h.confirmAgain(t, id, e, p.hostID, overRelay)
 	}
 	boxes, err := h.localRecipients(t, e)
 	if err != nil {
 		return "", err
 	}
-	if len(boxes) == 0 && slices.ContainsFunc(e.To, h.isHere) {
+	if len(boxes) == 0 && slices.ContainsFunc(e.To, h.isLocalAddress) {
 		return "rejected:no such mailbox", nil // nothing that can be one
 	}
-	if err := h.reportUnknown(t, id, e, p.fold, boxes, overRelay); err != nil {
+	if err := h.reportUnknown(t, id, e, p.hostID, boxes, overRelay); err != nil {
 		return "", err
 	}
 	if len(boxes) == 0 { // a name that nobody here has: known from now on, and not kept
-		err := t.exec("INSERT INTO pruned_ids (id, origin, at, mailboxes) VALUES (?, ?, ?, '')", e.ID, p.fold, t.now)
+		err := t.exec("INSERT INTO pruned_ids (id, origin, at, mailboxes) VALUES (?, ?, ?, '')", e.ID, p.hostID, t.now)
 		return resultAccepted, err
 	}
 	opened, err := wire.OpenedForm(raw, body)
 	if err != nil {
 		return "", err
 	}
-	return resultAccepted, h.storeMessage(t, id, e, opened, p.fold, boxes, overRelay)
+	return resultAccepted, h.storeMessage(t, id, e, opened, p.hostID, boxes, overRelay)
 }
 
-// placeFor is the id that a host's message has here, and whether it is known.
+// localMessageID is the id that a host's message has here, and whether it is known.
 // A host that got a copy of another's message knows its id; with a message of
 // its own under that id it must not keep the other one out.
-func placeFor(t *tx, id, origin string) (place string, known bool, err error) {
-	known, err = t.get("SELECT id FROM messages WHERE id IN (?1, ?1 || '@' || ?2) AND origin = ?2", []any{id, origin}, &place)
+func localMessageID(t *tx, id, origin string) (localID string, known bool, err error) {
+	known, err = t.get("SELECT id FROM messages WHERE id IN (?1, ?1 || '@' || ?2) AND origin = ?2", []any{id, origin}, &localID)
 	if known || err != nil {
-		return place, known, err
+		return localID, known, err
 	}
 	if known, err = t.exists("SELECT 1 FROM pruned_ids WHERE id = ? AND origin = ?", id, origin); err != nil {
 		return "", false, err
@@ -165,22 +165,22 @@ func placeFor(t *tx, id, origin string) (place string, known bool, err error) {
 	return id, known, err
 }
 
-// isHere reports whether an address names this host.
-func (h *Host) isHere(addr string) bool {
+// isLocalAddress reports whether an address names this host.
+func (h *Host) isLocalAddress(addr string) bool {
 	_, host, at := wire.SplitAddress(addr)
-	return at && wire.FoldName(host) == h.self.fold()
+	return at && wire.FoldName(host) == h.self.hostID()
 }
 
 // localRecipients are the mailboxes of this host that an envelope is for:
 // name@thishost always, a bare name only when the mailbox was created here and
 // the sender did not mean its own.
 func (h *Host) localRecipients(t *tx, e wire.Envelope) (boxes []string, err error) {
-	p := plan{}
+	p := routePlan{}
 	for _, to := range e.To {
 		name, host, at := wire.SplitAddress(to)
 		switch {
 		case at:
-			if wire.FoldName(host) == h.self.fold() && wire.ValidAgentName(name) {
+			if wire.FoldName(host) == h.self.hostID() && wire.ValidAgentName(name) {
 				p.addMailbox(name)
 			}
 		case to == "*":

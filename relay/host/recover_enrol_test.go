@@ -51,7 +51,7 @@ func (r *testRelay) adV1(key wire.PublicKey) string {
 // encPub is a host's own sealing key.
 func (h *testHost) encPub() string { return h.self.keyring().enc.Public().String() }
 
-func TestG4_TheRelayLostEverything(t *testing.T) {
+func TestTheRelayLostEverything(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -60,18 +60,18 @@ func TestG4_TheRelayLostEverything(t *testing.T) {
 	w.relay.wipe()
 	calls := w.relay.listen(nil)
 
-	same(t, "beta's state", beta.relayOnly().State, "ok")
-	same(t, "alpha's state", alpha.relayOnly().State, "ok")
+	same(t, "beta's state", beta.relayPassOnly().State, "ok")
+	same(t, "alpha's state", alpha.relayPassOnly().State, "ok")
 	same(t, "challenges", calls.count("POST /v1/relay/challenge"), 2)
 	same(t, "enrolments", calls.count("POST /v1/relay/enrol"), 2)
 	for _, h := range []*testHost{alpha, beta} {
 		same(t, h.Name()+"'s ad", w.relay.ad(h.Key(), h.Name()), h.encPub())
-		same(t, h.Name()+"'s enrolments", h.audited("relay.enrolled"), 2)
+		same(t, h.Name()+"'s enrolments", h.auditCount("relay.enrolled"), 2)
 	}
 	same(t, "outbox", alpha.outbox(), 1)
 	same(t, "state of the row", alpha.sentState(msg), "repush")
 
-	same(t, "pushed again", alpha.relayOnly().Accepted, 1)
+	same(t, "pushed again", alpha.relayPassOnly().Accepted, 1)
 	held := w.relay.held(beta)
 	if len(held) != 1 || strings.Contains(string(held[0].Wire), "the body of") || !beta.opens(held[0].Wire) || alpha.opens(held[0].Wire) {
 		t.Errorf("the relay holds %v; want one envelope that only beta opens", held)
@@ -84,7 +84,7 @@ func TestG4_TheRelayLostEverything(t *testing.T) {
 	same(t, "settled", alpha.sentState(msg), "settled")
 }
 
-func TestG5_EnrolmentLostAndKeyStale(t *testing.T) {
+func TestEnrolmentLostAndKeyStale(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -108,27 +108,27 @@ func TestG5_EnrolmentLostAndKeyStale(t *testing.T) {
 
 	alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
-	r := alpha.relayOnly()
+	r := alpha.relayPassOnly()
 	same(t, "alpha's state", r.State, "ok")
 	same(t, "pushed in the same pass", r.Accepted, 1)
-	same(t, "enrolment lost", alpha.audited("relay.enrolment_lost"), 1)
+	same(t, "enrolment lost", alpha.auditCount("relay.enrolment_lost"), 1)
 	same(t, "alpha's ad", w.relay.ad(alpha.Key(), "alpha"), alpha.encPub())
-	same(t, "alpha's ad missing", alpha.audited("relay.enc_ad_missing"), 0)
+	same(t, "alpha's ad missing", alpha.auditCount("relay.enc_ad_missing"), 0)
 
-	same(t, "received", beta.relayOnly().Received, 1)
-	same(t, "beta's key was stale", beta.audited("relay.enc_ad_missing"), 1)
+	same(t, "received", beta.relayPassOnly().Received, 1)
+	same(t, "beta's key was stale", beta.auditCount("relay.enc_ad_missing"), 1)
 	same(t, "beta's ad", w.relay.ad(beta.Key(), "beta"), beta.encPub())
 	same(t, "beta's v1 key", w.relay.adV1(beta.Key()), beta.encPub())
-	beta.relayOnly()
-	same(t, "once", beta.audited("relay.enc_ad_missing"), 1)
-	same(t, "beta was not forgotten", beta.audited("relay.enrolment_lost"), 0)
+	beta.relayPassOnly()
+	same(t, "once", beta.auditCount("relay.enc_ad_missing"), 1)
+	same(t, "beta was not forgotten", beta.auditCount("relay.enrolment_lost"), 0)
 	// Alpha's list is back, too: only beta may push to it.
 	listed, named := w.relay.accepts(alpha, beta)
 	same(t, "alpha published a list", listed, true)
 	same(t, "beta is on it", named, true)
 }
 
-func TestG7_OwnKeyRevoked(t *testing.T) {
+func TestOwnKeyRevoked(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -141,7 +141,7 @@ func TestG7_OwnKeyRevoked(t *testing.T) {
 	alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	calls := w.relay.listen(nil)
-	r := alpha.relayOnly()
+	r := alpha.relayPassOnly()
 	same(t, "state", r.State, "enrol-failed")
 	hasPart(t, "detail", r.Detail, "403")
 	hasPart(t, "detail", r.Detail, "revoked")
@@ -154,7 +154,7 @@ func TestG7_OwnKeyRevoked(t *testing.T) {
 	hasCheck(t, d, LevelFail, "relay-mail", "1 message is queued")
 }
 
-func TestG9_PinningTheRelaysKey(t *testing.T) {
+func TestPinningTheRelaysKey(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
 	alpha, beta := w.host("alpha"), w.host("beta")
@@ -181,8 +181,8 @@ func TestG9_PinningTheRelaysKey(t *testing.T) {
 	noError(t, err)
 	same(t, "set", set, RelaySet{URL: url, Fingerprint: right, Pinned: true, Source: "owner", Reachable: true})
 	same(t, "pinned", alpha.relayRow().key, w.relay.key.Public())
-	same(t, "state", alpha.relayOnly().State, "ok")
-	same(t, "enrolments", alpha.audited("relay.enrolled"), 1)
+	same(t, "state", alpha.relayPassOnly().State, "ok")
+	same(t, "enrolments", alpha.auditCount("relay.enrolled"), 1)
 	hasCheck(t, alpha.doctor(), LevelOK, "relay", right, "pinned with --key")
 
 	// The relay has another key now.
@@ -194,9 +194,9 @@ func TestG9_PinningTheRelaysKey(t *testing.T) {
 	alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	for range 3 {
-		same(t, "state with another key", alpha.relayOnly().State, "key-mismatch")
+		same(t, "state with another key", alpha.relayPassOnly().State, "key-mismatch")
 	}
-	same(t, "noticed", alpha.audited("relay.key_changed"), 1)
+	same(t, "noticed", alpha.auditCount("relay.key_changed"), 1)
 	same(t, "calls but info", calls.count("")-calls.count("GET /v2/relay/info"), 0)
 	same(t, "pinned still", alpha.relayRow().key, old)
 	confirm := "agentmbx relay set " + url + " --key " + w.relay.key.Public().Fingerprint()
@@ -211,9 +211,9 @@ func TestG9_PinningTheRelaysKey(t *testing.T) {
 	set, err = alpha.SetRelay(ctx, url, w.relay.key.Public().String())
 	noError(t, err)
 	same(t, "source", set.Source, "owner")
-	same(t, "confirmed", alpha.audited("relay.key_confirmed"), 1)
-	same(t, "state", alpha.relayOnly().State, "ok")
-	same(t, "enrolments", alpha.audited("relay.enrolled"), 2)
+	same(t, "confirmed", alpha.auditCount("relay.key_confirmed"), 1)
+	same(t, "state", alpha.relayPassOnly().State, "ok")
+	same(t, "enrolments", alpha.auditCount("relay.enrolled"), 2)
 	same(t, "outbox", alpha.outbox(), 1) // beta is not there yet
 	noCheck(t, alpha.doctor(), LevelFail, "relay")
 }
@@ -222,21 +222,21 @@ func TestG9_PinningTheRelaysKey(t *testing.T) {
 func TestTheOldKeyIsBack(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
-	alpha.relayOnly()
+	alpha.relayPassOnly()
 	dir, key := w.relay.dir, w.relay.key
 	w.relay.stop()
 	w.relay.key, w.relay.dir = must(wire.GenerateKey()), t.TempDir()
 	w.relay.start()
-	same(t, "state", alpha.relayOnly().State, "key-mismatch")
+	same(t, "state", alpha.relayPassOnly().State, "key-mismatch")
 	w.relay.stop()
 	w.relay.key, w.relay.dir = key, dir
 	w.relay.start()
-	same(t, "state", alpha.relayOnly().State, "ok")
+	same(t, "state", alpha.relayPassOnly().State, "ok")
 	same(t, "the other key is forgotten", alpha.relayRow().served, "")
-	same(t, "enrolments", alpha.audited("relay.enrolled"), 1)
+	same(t, "enrolments", alpha.auditCount("relay.enrolled"), 1)
 }
 
-func TestG10_ExpectingAKeyUnseen(t *testing.T) {
+func TestExpectingAKeyUnseen(t *testing.T) {
 	w := newWorld(t)
 	url := w.relay.url
 	right, wrong := w.relay.key.Public().Fingerprint(), must(wire.GenerateKey()).Public().Fingerprint()
@@ -246,16 +246,16 @@ func TestG10_ExpectingAKeyUnseen(t *testing.T) {
 		set, err := h.SetRelay(t.Context(), url, key)
 		noError(t, err)
 		same(t, "set", set, RelaySet{URL: url, Fingerprint: key})
-		same(t, "state", h.relayOnly().State, "unreachable")
+		same(t, "state", h.relayPassOnly().State, "unreachable")
 	}
 	w.relay.start()
 	for range 2 {
-		same(t, "alpha's state", alpha.relayOnly().State, "key-mismatch")
+		same(t, "alpha's state", alpha.relayPassOnly().State, "key-mismatch")
 	}
 	same(t, "alpha pinned", alpha.relayRow().key.IsZero(), true)
-	same(t, "alpha enrolled", alpha.audited("relay.enrolled"), 0)
+	same(t, "alpha enrolled", alpha.auditCount("relay.enrolled"), 0)
 	hasCheck(t, alpha.doctor(), LevelFail, "relay", wrong, right)
-	same(t, "beta's state", beta.relayOnly().State, "ok")
+	same(t, "beta's state", beta.relayPassOnly().State, "ok")
 	same(t, "beta's source", beta.relayRow().pinSource, "owner")
 	same(t, "beta expects", beta.relayRow().expected, "")
 }
@@ -268,7 +268,7 @@ func TestEnrolmentBackoff(t *testing.T) {
 	refuse := func(out http.ResponseWriter, in *http.Request) bool {
 		if in.URL.Path == "/v1/relay/enrol" {
 			out.WriteHeader(http.StatusForbidden)
-			answerJSON(out, map[string]string{"error": "not now", "code": "DENIED"})
+			writeJSON(out, map[string]string{"error": "not now", "code": "DENIED"})
 			return true
 		}
 		return false
@@ -277,13 +277,13 @@ func TestEnrolmentBackoff(t *testing.T) {
 		t.Helper()
 		for _, wait := range want {
 			before := calls.count("POST /v1/relay/enrol")
-			same(t, "state", alpha.relayOnly().State, "enrol-failed")
+			same(t, "state", alpha.relayPassOnly().State, "enrol-failed")
 			same(t, "tries", calls.count("POST /v1/relay/enrol"), before+1)
 			all := calls.count("")
-			w.pass(wait - time.Millisecond)
-			same(t, "state meanwhile", alpha.relayOnly().State, "enrol-failed")
+			w.advance(wait - time.Millisecond)
+			same(t, "state meanwhile", alpha.relayPassOnly().State, "enrol-failed")
 			same(t, "calls before "+wait.String(), calls.count(""), all)
-			w.pass(time.Millisecond)
+			w.advance(time.Millisecond)
 		}
 	}
 	calls := w.relay.listen(refuse)
@@ -291,13 +291,13 @@ func TestEnrolmentBackoff(t *testing.T) {
 
 	// It can't be reached for once: the next refusal goes on where it was.
 	w.relay.listen(func(out http.ResponseWriter, _ *http.Request) bool { hangUp(out); return true })
-	same(t, "state", alpha.relayOnly().State, "unreachable")
-	same(t, "is asked again at once", alpha.relayOnly().State, "unreachable")
+	same(t, "state", alpha.relayPassOnly().State, "unreachable")
+	same(t, "is asked again at once", alpha.relayPassOnly().State, "unreachable")
 	calls = w.relay.listen(refuse)
 	tries(calls, 8*time.Minute, 16*time.Minute, 32*time.Minute, time.Hour, time.Hour)
 
 	w.relay.listen(nil)
-	same(t, "state", alpha.relayOnly().State, "ok")
+	same(t, "state", alpha.relayPassOnly().State, "ok")
 	w.relay.wipe()
 	calls = w.relay.listen(refuse)
 	tries(calls, time.Minute, 2*time.Minute)
@@ -312,13 +312,13 @@ func TestEnrolmentDuringADatabaseOutage(t *testing.T) {
 				return false
 			}
 			out.WriteHeader(http.StatusServiceUnavailable)
-			answerJSON(out, map[string]string{"error": "try again later", "code": code})
+			writeJSON(out, map[string]string{"error": "try again later", "code": code})
 			return true
 		})
-		same(t, code, alpha.relayOnly().State, "unavailable")
+		same(t, code, alpha.relayPassOnly().State, "unavailable")
 	}
 	w.relay.listen(nil)
-	same(t, "state without a wait", alpha.relayOnly().State, "ok")
+	same(t, "state without a wait", alpha.relayPassOnly().State, "ok")
 }
 
 func TestClockSkew(t *testing.T) {
@@ -327,20 +327,20 @@ func TestClockSkew(t *testing.T) {
 		alpha := w.host("alpha" + ahead.String()[:1])
 		alpha.ahead.Store(ahead.Milliseconds())
 		calls := w.relay.listen(nil)
-		r := alpha.relayOnly()
+		r := alpha.relayPassOnly()
 		same(t, "state", r.State, "clock-skew")
 		hasPart(t, "detail", r.Detail, "10m0s")
 		all := calls.count("")
-		alpha.relayOnly()
+		alpha.relayPassOnly()
 		same(t, "calls while it is left alone", calls.count(""), all)
 
 		// With the clock set right it works within the minute.
 		alpha.ahead.Store(0)
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 		if ahead < 0 { // its own clock jumped over the wait
-			w.pass(-time.Minute)
+			w.advance(-time.Minute)
 		}
-		same(t, "state with the right clock", alpha.relayOnly().State, "ok")
+		same(t, "state with the right clock", alpha.relayPassOnly().State, "ok")
 	}
 }
 
@@ -354,17 +354,17 @@ func TestRefusedAfterEnrol(t *testing.T) {
 		}
 		return false
 	})
-	same(t, "state", alpha.relayOnly().State, "refused-after-enrol")
+	same(t, "state", alpha.relayPassOnly().State, "refused-after-enrol")
 	same(t, "enrolment kept", alpha.relayRow().enrolled, "")
 	all := calls.count("")
-	w.pass(59 * time.Second)
-	alpha.relayOnly()
+	w.advance(59 * time.Second)
+	alpha.relayPassOnly()
 	same(t, "calls within a minute", calls.count(""), all)
-	w.pass(time.Second)
+	w.advance(time.Second)
 	// It is enrolled there: the signed call is refused for no reason it could know.
-	same(t, "state after a minute", alpha.relayOnly().State, "unavailable")
+	same(t, "state after a minute", alpha.relayPassOnly().State, "unavailable")
 	w.relay.listen(nil)
-	same(t, "state in the end", alpha.relayOnly().State, "ok")
+	same(t, "state in the end", alpha.relayPassOnly().State, "ok")
 }
 
 // A 401 on any signed call makes the host enrol again, in the next pass, when
@@ -372,7 +372,7 @@ func TestRefusedAfterEnrol(t *testing.T) {
 func TestA401ForgetsTheEnrolment(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
-	alpha.relayOnly()
+	alpha.relayPassOnly()
 	w.relay.listen(func(out http.ResponseWriter, in *http.Request) bool {
 		if in.Method == http.MethodGet && in.URL.Path == "/v2/relay/items" {
 			refusing(401, `{"error":"bad relay hop"}`)(out, in, nil)
@@ -380,10 +380,10 @@ func TestA401ForgetsTheEnrolment(t *testing.T) {
 		}
 		return false
 	})
-	same(t, "state", alpha.relayOnly().State, "unavailable")
+	same(t, "state", alpha.relayPassOnly().State, "unavailable")
 	same(t, "enrolled", alpha.relayRow().enrolled, "")
 	calls := w.relay.listen(nil)
-	same(t, "state", alpha.relayOnly().State, "ok")
+	same(t, "state", alpha.relayPassOnly().State, "ok")
 	same(t, "a known host enrols", calls.count("POST /v1/relay/enrol"), 0)
 	same(t, "but publishes again", calls.count("POST /v2/relay/enc-key"), 1)
 }
@@ -404,12 +404,12 @@ func TestSenderListFollowsThePeers(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, gamma := w.host("alpha"), w.host("beta"), w.host("gamma")
 	calls := w.relay.listen(nil)
-	published := func() int { return calls.count("POST /v2/relay/senders") }
+	sent := func() int { return calls.count("POST /v2/relay/senders") }
 	check := func(what string, lists int, listed, takesAlpha, takesGamma bool) {
 		t.Helper()
-		beta.relayOnly()
-		beta.relayOnly()
-		same(t, what+": published", published(), lists)
+		beta.relayPassOnly()
+		beta.relayPassOnly()
+		same(t, what+": published", sent(), lists)
 		got, named := w.relay.accepts(beta, alpha)
 		same(t, what+": there is a list", got, listed)
 		same(t, what+": alpha", named, takesAlpha)
@@ -432,7 +432,7 @@ func TestSenderListFollowsThePeers(t *testing.T) {
 	gamma.pin(beta, deadAddr)
 	gamma.send(beta, "hello")
 	gamma.lanFailedTwice()
-	same(t, "rejected", gamma.relayOnly().Rejected, 1)
+	same(t, "rejected", gamma.relayPassOnly().Rejected, 1)
 	same(t, "at the relay", w.relay.queued(beta), 0)
 }
 
@@ -450,7 +450,7 @@ func TestSenderListNewerThanOurs(t *testing.T) {
 	})
 	beta.pin(w.host("gamma"), deadAddr)
 	for range 10 {
-		same(t, "state", beta.relayOnly().State, "ok")
+		same(t, "state", beta.relayPassOnly().State, "ok")
 	}
 	_, named := w.relay.accepts(beta, alpha)
 	same(t, "alpha is listed", named, true)
@@ -458,7 +458,7 @@ func TestSenderListNewerThanOurs(t *testing.T) {
 
 // An owner's word that comes while a session is being opened is not overwritten
 // by a first use.
-func TestOwnerIsHeardWhileASessionOpens(t *testing.T) {
+func TestRelaySetAppliesWhileASessionOpens(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
 	snapshot := alpha.relayRow()
@@ -466,5 +466,5 @@ func TestOwnerIsHeardWhileASessionOpens(t *testing.T) {
 	alpha.sql("UPDATE relays SET expected = '0000-0000-0000-0000'")
 	err := alpha.relay.checkRelayKey(t.Context(), snapshot, w.relay.key.Public())
 	hasPart(t, "the session", fmt.Sprint(err), relayMismatch)
-	same(t, "pinned", ask[int64](alpha, "SELECT count(*) FROM relays WHERE key IS NOT NULL"), 0)
+	same(t, "pinned", queryValue[int64](alpha, "SELECT count(*) FROM relays WHERE key IS NOT NULL"), 0)
 }

@@ -11,7 +11,7 @@ import (
 
 const day = 24 * time.Hour
 
-func TestE4_ExpiryNotices(t *testing.T) {
+func TestExpiryNotices(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -19,7 +19,7 @@ func TestE4_ExpiryNotices(t *testing.T) {
 	m1 := alpha.sendByRelay(beta, "m1")
 
 	// (a) The relay's own sweep.
-	w.pass(14*day + time.Second)
+	w.advance(14*day + time.Second)
 	same(t, "(a) notices of the sweep", must(w.relay.relay.Sweep(context.Background())).Notices, 1)
 	same(t, "(a) notices taken", alpha.tick().Relay.Notices, 1)
 	same(t, "(a) state", alpha.sentState(m1), "expired")
@@ -28,7 +28,7 @@ func TestE4_ExpiryNotices(t *testing.T) {
 	same(t, "(a) quarantine", alpha.count("quarantine"), 0)
 	same(t, "(a) route", must(alpha.SentMail(context.Background(), m1)).Routes[0].State, "undelivered")
 	same(t, "(a) received later", beta.tick().Relay.Received, 0)
-	w.pass(3 * day) // past the deadline
+	w.advance(3 * day) // past the deadline
 	same(t, "(a) unconfirmed later", alpha.tick().Unconfirmed, 0)
 	same(t, "(a) inbox later", beta.inbox(), 0)
 
@@ -48,7 +48,7 @@ func TestE4_ExpiryNotices(t *testing.T) {
 	m3 := alpha.sendByRelay(beta, "m3")
 	w.relay.plantNotice(must(wire.GenerateKey()), alpha, m3, beta.Key())
 	same(t, "(c) quarantined", alpha.tick().Relay.Quarantined, 1)
-	same(t, "(c) reason", alpha.reason(), "rejected:bad expiry notice")
+	same(t, "(c) reason", alpha.quarantineReason(), "rejected:bad expiry notice")
 	same(t, "(c) state", alpha.sentState(m3), "relay-accepted")
 	same(t, "(c) bytes kept", alpha.count("wires"), 1)
 	same(t, "(c) alerts", len(alpha.alerts("builder")), 1)
@@ -63,7 +63,7 @@ func TestE4_ExpiryNotices(t *testing.T) {
 	w.relay.plantNotice(w.relay.key, alpha, m4, beta.Key())
 	alpha.tick()
 	same(t, "(d) state", alpha.sentState(m4), "expired")
-	same(t, "(d) outbox", ask[string](alpha, "SELECT group_concat(msg) FROM outbox"), m3)
+	same(t, "(d) outbox", queryValue[string](alpha, "SELECT group_concat(msg) FROM outbox"), m3)
 	same(t, "(d) alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: m1; Undelivered to beta: m4")
 }
 
@@ -77,21 +77,21 @@ func TestNoticeForAnotherTarget(t *testing.T) {
 	gamma.tick()
 	s := must(alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@beta", "reviewer@gamma"}, Subject: "both"}))
 	alpha.lanFailedTwice()
-	same(t, "accepted", alpha.relayOnly().Accepted, 2)
+	same(t, "accepted", alpha.relayPassOnly().Accepted, 2)
 
 	w.relay.plantNotice(w.relay.key, alpha, s.ID, must(wire.GenerateKey()).Public())
-	same(t, "for nobody's key: notices", alpha.relayOnly().Notices, 1)
-	same(t, "for nobody's key: open rows", ask[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state = 'relay-accepted'"), 2)
+	same(t, "for nobody's key: notices", alpha.relayPassOnly().Notices, 1)
+	same(t, "for nobody's key: open rows", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state = 'relay-accepted'"), 2)
 
 	w.relay.plantNotice(w.relay.key, alpha, s.ID, gamma.Key())
-	same(t, "for gamma: notices", alpha.relayOnly().Notices, 1)
-	same(t, "for gamma: state", ask[string](alpha, "SELECT state FROM relay_sent WHERE fold = 'gamma'"), "expired")
-	same(t, "for gamma: beta's state", ask[string](alpha, "SELECT state FROM relay_sent WHERE fold = 'beta'"), "relay-accepted")
+	same(t, "for gamma: notices", alpha.relayPassOnly().Notices, 1)
+	same(t, "for gamma: state", queryValue[string](alpha, "SELECT state FROM relay_sent WHERE fold = 'gamma'"), "expired")
+	same(t, "for gamma: beta's state", queryValue[string](alpha, "SELECT state FROM relay_sent WHERE fold = 'beta'"), "relay-accepted")
 	same(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to gamma: both")
 	same(t, "beta received", beta.tick().Relay.Received, 1)
 }
 
-func TestE5_LocalRules(t *testing.T) {
+func TestRepushRules(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -108,7 +108,7 @@ func TestE5_LocalRules(t *testing.T) {
 	// held is not given up after 72 hours.
 	beta.receiveSilently()
 	w.relay.wipe()
-	alpha.relayOnly()
+	alpha.relayPassOnly()
 	w.relay.stop()
 	beta.lanUp.Store(false)
 	alpha.tick() // tried, and put off
@@ -117,18 +117,18 @@ func TestE5_LocalRules(t *testing.T) {
 	same(t, "(b) sent", r.LAN.Sent, 0)
 	same(t, "(b) failed", r.LAN.Failed+r.LAN.Rejected+r.GivenUp+r.Relay.Failed, 0)
 	same(t, "(b) outbox", alpha.outbox(), 1)
-	same(t, "(b) row", ask[string](alpha, "SELECT state FROM outbox"), "repush")
+	same(t, "(b) row", queryValue[string](alpha, "SELECT state FROM outbox"), "repush")
 	same(t, "(b) alerts", len(alpha.alerts("builder")), 0)
 	p = alpha.prune(day)
 	same(t, "(b) pruned", p.Removed, 0)
 	same(t, "(b) kept, outbox", p.Kept.Outbox, 1)
 
 	// (c) It has the deadline that it got when the relay took it.
-	deadline := ask[int64](alpha, "SELECT deadline FROM relay_sent")
-	if most := w.clock().Add(14*day + 24*time.Hour + time.Minute).UnixMilli(); deadline > most {
-		t.Errorf("(c) deadline: got %d; want at most %d", deadline, most)
+	deadline := queryValue[int64](alpha, "SELECT deadline FROM relay_sent")
+	if limit := w.clock().Add(14*day + 24*time.Hour + time.Minute).UnixMilli(); deadline > limit {
+		t.Errorf("(c) deadline: got %d; want at most %d", deadline, limit)
 	}
-	alpha.awake(time.Duration(deadline-1-w.now.Load()) * time.Millisecond)
+	alpha.tickHourlyFor(time.Duration(deadline-1-w.now.Load()) * time.Millisecond)
 	r = alpha.tick()
 	same(t, "(c) before: unconfirmed", r.Unconfirmed, 0)
 	same(t, "(c) before: outbox", alpha.outbox(), 1)
@@ -143,27 +143,27 @@ func TestE5_LocalRules(t *testing.T) {
 	same(t, "(c) pruned later", alpha.prune(day).Removed, 1)
 }
 
-func TestE5_RepushConfirmedByAReceipt(t *testing.T) {
+func TestRepushConfirmedByAReceipt(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
 	beta.tick()
 	msg := alpha.sendByRelay(beta, "hello")
-	beta.relayOnly() // owes a receipt
+	beta.relayPassOnly() // owes a receipt
 	w.relay.newEpoch()
-	alpha.relayOnly()
+	alpha.relayPassOnly()
 	same(t, "state before", alpha.sentState(msg), "repush")
 	alpha.sql("UPDATE outbox SET next_at = ?", w.clock().Add(time.Hour).UnixMilli())
 
-	same(t, "receipts sent", beta.relayOnly().ReceiptsSent, 1)
-	same(t, "receipts applied", alpha.relayOnly().Receipts, 1)
+	same(t, "receipts sent", beta.relayPassOnly().ReceiptsSent, 1)
+	same(t, "receipts applied", alpha.relayPassOnly().Receipts, 1)
 	same(t, "(d) state", alpha.sentState(msg), "settled")
 	same(t, "(d) outbox", alpha.outbox(), 0)
 	same(t, "(d) bytes kept", alpha.count("wires"), 0)
 	same(t, "(d) unconfirmed", alpha.tick().Unconfirmed, 0)
 }
 
-func TestE7_PrunedMailComesOnceMore(t *testing.T) {
+func TestPrunedMailComesOnceMore(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -171,10 +171,10 @@ func TestE7_PrunedMailComesOnceMore(t *testing.T) {
 	msg := alpha.sendByRelay(beta, "hello")
 	b := w.relay.backup("")
 
-	same(t, "received", beta.relayOnly().Received, 1)
-	beta.relayOnly() // its receipt goes
+	same(t, "received", beta.relayPassOnly().Received, 1)
+	beta.relayPassOnly() // its receipt goes
 	must(beta.Ack(context.Background(), "reviewer", msg, "", ""))
-	w.pass(time.Second)
+	w.advance(time.Second)
 	same(t, "pruned", beta.prune(0).Removed, 1)
 	pruned := w.clock()
 
@@ -185,7 +185,7 @@ func TestE7_PrunedMailComesOnceMore(t *testing.T) {
 	r := beta.tick()
 	same(t, "stored", r.Relay.Received, 0)
 	same(t, "duplicates", r.Relay.Duplicates, 1)
-	same(t, "messages", ask[int64](beta, "SELECT count(*) FROM messages WHERE origin <> ''"), 0)
+	same(t, "messages", queryValue[int64](beta, "SELECT count(*) FROM messages WHERE origin <> ''"), 0)
 	same(t, "inbox", beta.inbox(), 0)
 	same(t, "relay holds", w.relay.queued(beta), 0)
 
@@ -204,7 +204,7 @@ func TestE7_PrunedMailComesOnceMore(t *testing.T) {
 	}
 }
 
-func TestE9_RepushRowsOnTheLAN(t *testing.T) {
+func TestRepushRowsOnTheLAN(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, true)
@@ -213,23 +213,23 @@ func TestE9_RepushRowsOnTheLAN(t *testing.T) {
 	wrong := alpha.sendByRelay(beta, "wrong key")
 	right := alpha.sendByRelay(beta, "right key")
 	w.relay.wipe() // neither was fetched
-	alpha.relayOnly()
+	alpha.relayPassOnly()
 	w.relay.stop()
 	beta.lanUp.Store(true)
-	same(t, "rows to push again", ask[int64](alpha, "SELECT count(*) FROM outbox WHERE state = 'repush'"), 2)
+	same(t, "rows to push again", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE state = 'repush'"), 2)
 
 	other := must(wire.GenerateEncKey()).Public()
 	alpha.sql("UPDATE peers SET enc_key = ?", other[:])
 	alpha.sql("UPDATE outbox SET next_at = ? WHERE msg = ?", w.clock().Add(time.Hour).UnixMilli(), right)
 	same(t, "(a) rejected", alpha.tick().LAN.Rejected, 1)
 	same(t, "(a) state", alpha.sentState(wrong), "rejected")
-	same(t, "(a) outbox", ask[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ?", wrong), 0)
+	same(t, "(a) outbox", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ?", wrong), 0)
 	same(t, "(a) alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: wrong key")
 	hasPart(t, "(a) alert", alpha.alertText("builder"), "undecryptable body")
 	same(t, "(a) inbox", beta.inbox(), 0)
 
 	noError(t, alpha.RefreshEncKey(context.Background(), "beta"))
-	w.pass(time.Hour)
+	w.advance(time.Hour)
 	same(t, "(b) sent", alpha.tick().LAN.Sent, 1)
 	same(t, "(b) state", alpha.sentState(right), "settled")
 	same(t, "(b) outbox", alpha.outbox(), 0)

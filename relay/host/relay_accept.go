@@ -14,24 +14,24 @@ import (
 
 // pushBatch pushes parcels and stores the results. cause is the request's error,
 // and err is this host's own.
-func (ps *pusher) pushBatch(ctx context.Context, batch []parcel) (cause, err error) {
+func (ps *pusher) pushBatch(ctx context.Context, batch []outgoingItem) (cause, err error) {
 	items := make([]relayclient.Item, len(batch))
 	for i := range batch {
 		items[i] = batch[i].item
 	}
 	own := ps.self.publicKey()
-	ps.at("push:stored")
+	ps.crashPoint("push:stored")
 	results, err := ps.client.Push(ctx, ps.relayCaller(), items)
 	if err != nil {
 		return err, nil
 	}
-	ps.at("push:answered")
+	ps.crashPoint("push:answered")
 	var done RelayReport
 	newEpoch := ""
 	err = ps.db.write(ctx, func(t *tx) error {
 		reached := map[string]bool{}
 		for i, p := range batch {
-			epoch, err := ps.takeResult(t, p, resultAt(results, i), own, &done)
+			epoch, err := ps.applyResult(t, p, resultAt(results, i), own, &done)
 			if err != nil {
 				return err
 			}
@@ -39,49 +39,49 @@ func (ps *pusher) pushBatch(ctx context.Context, batch []parcel) (cause, err err
 				newEpoch = epoch
 			}
 			if epoch != "" {
-				reached[p.peer.fold] = true
+				reached[p.peer.hostID] = true
 			}
 		}
-		return peerIsBack(t, reached)
+		return retryRefusedByPeer(t, reached)
 	})
 	if err != nil {
 		return nil, err
 	}
 	ps.report.add(done)
 	if newEpoch != "" {
-		return nil, ps.timeTravel(ctx, newEpoch, "")
+		return nil, ps.recoverFromRestore(ctx, newEpoch, "")
 	}
 	return nil, nil
 }
 
-// takeResult acts on what the relay says of one parcel. Only its signed word
+// applyResult acts on what the relay says of one parcel. Only its signed word
 // about exactly these bytes, for this target, from this host, counts.
-func (ps *pusher) takeResult(t *tx, p parcel, r relayclient.PushResult, own wire.PublicKey, report *RelayReport) (epoch string, err error) {
+func (ps *pusher) applyResult(t *tx, p outgoingItem, r relayclient.PushResult, own wire.PublicKey, report *RelayReport) (epoch string, err error) {
 	if refusal, rejected := strings.CutPrefix(r.Status, "rejected:"); rejected {
 		if p.mail != nil {
 			report.Rejected++
 		}
-		return "", ps.refusedByRelay(t, p, refusal)
+		return "", ps.recordRefusal(t, p, refusal)
 	}
 	if r.Status != resultAccepted && r.Status != resultDuplicate {
 		report.Failed++
-		return "", ps.noAccept(t, p, "the relay's response has no result for this item")
+		return "", ps.recordBadAccept(t, p, "the relay's response has no result for this item")
 	}
-	a, target, err := checkAccept(r, ps.key, own, p)
+	a, target, err := checkAccept(r, ps.relayKey, own, p)
 	if err != nil {
 		report.Failed++
-		return "", ps.noAccept(t, p, "the relay's signed accept is invalid: "+err.Error())
+		return "", ps.recordBadAccept(t, p, "the relay's signed accept is invalid: "+err.Error())
 	}
 	if p.receipt != nil {
 		report.ReceiptsSent++
-		return a.Epoch, p.receipt.relayed(t, retention(ps.limits.RetentionDays))
+		return a.Epoch, p.receipt.markRelayed(t, retention(ps.limits.RetentionDays))
 	}
 	report.Accepted++
-	return a.Epoch, ps.relayTook(t, p, a, target, r)
+	return a.Epoch, ps.recordAccept(t, p, a, target, r)
 }
 
 // checkAccept verifies an accept and that it is about this parcel.
-func checkAccept(r relayclient.PushResult, relay, own wire.PublicKey, p parcel) (wire.Accept, wire.AcceptTarget, error) {
+func checkAccept(r relayclient.PushResult, relay, own wire.PublicKey, p outgoingItem) (wire.Accept, wire.AcceptTarget, error) {
 	a, err := wire.VerifyAccept(r.Accept, r.Sig, relay)
 	if err != nil {
 		return a, wire.AcceptTarget{}, err
@@ -100,83 +100,83 @@ func checkAccept(r relayclient.PushResult, relay, own wire.PublicKey, p parcel) 
 	return a, wire.AcceptTarget{}, errors.New("wrong target host")
 }
 
-// noAccept leaves a parcel where it is and notes why.
-func (ps *pusher) noAccept(t *tx, p parcel, reason string) error {
-	p.fail(faultPush, reason)
+// recordBadAccept leaves a parcel where it is and notes why.
+func (ps *pusher) recordBadAccept(t *tx, p outgoingItem, reason string) error {
+	p.setRelayError(faultPush, reason)
 	if err := audit(t, "relay.bad_accept", p.item.ID+" for "+p.peer.name+": "+reason); err != nil || p.mail == nil {
 		return err
 	}
-	return setError(t, p.mail, faultPush, reason)
+	return recordRelayError(t, p.mail, faultPush, reason)
 }
 
-// refusedByRelay records a rejection. The parcel stays queued for both transports.
-func (ps *pusher) refusedByRelay(t *tx, p parcel, refusal string) error {
-	p.fail(refusalFault(refusal), "the relay refused it: "+display.Line(refusal))
+// recordRefusal records a rejection. The parcel stays queued for both transports.
+func (ps *pusher) recordRefusal(t *tx, p outgoingItem, refusal string) error {
+	p.setRelayError(refusalFault(refusal), "the relay refused it: "+display.Line(refusal))
 	if p.fault == faultTarget {
-		ps.transport.lookUpSoon()
+		ps.transport.requestRotationLookup()
 	}
 	if p.receipt != nil {
-		return ps.transport.host.receiptRefused(t, *p.receipt, refusal)
+		return ps.transport.host.handleRefusedReceipt(t, *p.receipt, refusal)
 	}
 	if err := audit(t, "relay.push_rejected", p.item.ID+" for "+p.peer.name+": "+refusal); err != nil {
 		return err
 	}
 	if refusal == "conflict" {
-		return conflict(t, ps.session, p)
+		return recordConflict(t, ps.session, p)
 	}
-	return setError(t, p.mail, p.fault, p.relayError)
+	return recordRelayError(t, p.mail, p.fault, p.relayError)
 }
 
-// conflict handles a relay that accepted this message earlier with other bytes:
+// recordConflict handles a relay that accepted this message earlier with other bytes:
 // those sealed for the peer's former key, or by this host before a restore. The
 // message may well have arrived, so it gets the deadline of relayed mail and can
 // end as unconfirmed, but not as undelivered. It stays in the outbox, since a
 // rejection is not signed.
-func conflict(t *tx, s *session, p parcel) error {
-	msg, fold := p.mail.msg, p.mail.fold
-	n, err := t.execCount("UPDATE outbox SET state = 'repush' WHERE msg = ? AND fold = ?", msg, fold)
+func recordConflict(t *tx, s *session, p outgoingItem) error {
+	msg, hostID := p.mail.msg, p.mail.hostID
+	n, err := t.execCount("UPDATE outbox SET state = 'repush' WHERE msg = ? AND fold = ?", msg, hostID)
 	if err != nil || n == 0 {
 		return err
 	}
 	err = t.exec(`INSERT INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline, state, state_at)
 		VALUES (?1, ?2, ?3, ?4, '', 0, ?5, x'', '', ?6, ?6 + ?7, 'repush', ?6)
 		ON CONFLICT DO UPDATE SET state = 'repush', state_at = ?6, deadline = ?6 + ?7 WHERE state <> 'repush'`,
-		msg, fold, s.url, p.item.Target[:], s.epoch, t.now, (retention(s.limits.RetentionDays) + deadlineGrace).Milliseconds())
+		msg, hostID, s.url, p.item.Target[:], s.epoch, t.now, (retention(s.limits.RetentionDays) + deadlineGrace).Milliseconds())
 	if err != nil {
 		return err
 	}
 	var former []byte
-	if _, err := t.get("SELECT former FROM wires WHERE msg = ? AND fold = ?", []any{msg, fold}, &former); err != nil {
+	if _, err := t.get("SELECT former FROM wires WHERE msg = ? AND fold = ?", []any{msg, hostID}, &former); err != nil {
 		return err
 	}
 	if len(former) > 0 {
-		if err := t.exec("UPDATE wires SET wire = ?, hash = ?, former = NULL WHERE msg = ? AND fold = ?", former, wire.HashHex(former), msg, fold); err != nil {
+		if err := t.exec("UPDATE wires SET wire = ?, hash = ?, former = NULL WHERE msg = ? AND fold = ?", former, wire.HashHex(former), msg, hostID); err != nil {
 			return err
 		}
 	}
-	return setError(t, p.mail, noFault, "the relay accepted an earlier copy (conflict); waiting for the host to confirm it")
+	return recordRelayError(t, p.mail, noFault, "the relay accepted an earlier copy (conflict); waiting for the host to confirm it")
 }
 
 const notConfirmed = "it left the relay without being confirmed, and was sent again"
 
-// relayTook moves a row from the outbox to relay_sent. Its bytes are kept until
+// recordAccept moves a row from the outbox to relay_sent. Its bytes are kept until
 // the recipient confirms it.
-func (ps *pusher) relayTook(t *tx, p parcel, a wire.Accept, target wire.AcceptTarget, r relayclient.PushResult) error {
-	msg, fold := p.mail.msg, p.mail.fold
-	waiting, err := inOutbox(t, msg, fold)
+func (ps *pusher) recordAccept(t *tx, p outgoingItem, a wire.Accept, target wire.AcceptTarget, r relayclient.PushResult) error {
+	msg, hostID := p.mail.msg, p.mail.hostID
+	waiting, err := inOutbox(t, msg, hostID)
 	if err != nil {
 		return err
 	}
-	at, deadline := clampAccept(a, ps.limits.RetentionDays, p.sealed, t.now)
+	at, deadline := clampAccept(a, ps.limits.RetentionDays, p.sealedAt, t.now)
 	if !waiting { // a receipt overtook the response; still record that the relay carried the message
 		return t.exec(`INSERT OR IGNORE INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline, state, state_at)
 			SELECT msg, fold, ?, ?, ?, ?, ?, ?, ?, ?, ?, 'settled', ? FROM routes WHERE msg = ? AND fold = ? AND state = 'confirmed'`,
-			ps.url, p.item.Target[:], p.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline, t.now, msg, fold)
+			ps.url, p.item.Target[:], p.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline, t.now, msg, hostID)
 	}
 	// A routine resend to the same store keeps the first copy's times.
 	var resends, fetched int
 	resent, err := t.get("SELECT accepted_at, deadline, resends, fetched FROM relay_sent WHERE msg = ? AND fold = ? AND epoch = ? AND resends > 0",
-		[]any{msg, fold, a.Epoch}, &at, &deadline, &resends, &fetched)
+		[]any{msg, hostID, a.Epoch}, &at, &deadline, &resends, &fetched)
 	if err != nil {
 		return err
 	}
@@ -186,21 +186,21 @@ func (ps *pusher) relayTook(t *tx, p parcel, a wire.Accept, target wire.AcceptTa
 			deadline = t.now + deadlineGrace.Milliseconds()
 		}
 	}
-	uncertain, err := t.exists("SELECT 1 FROM relay_sent WHERE msg = ? AND fold = ? AND (uncertain OR epoch <> ? OR ?)", msg, fold, a.Epoch, r.Status == resultAccepted)
+	uncertain, err := t.exists("SELECT 1 FROM relay_sent WHERE msg = ? AND fold = ? AND (uncertain OR epoch <> ? OR ?)", msg, hostID, a.Epoch, r.Status == resultAccepted)
 	if err != nil {
 		return err
 	}
 	err = t.exec(`INSERT OR REPLACE INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline,
 		state, state_at, resend_after, resends, fetched, uncertain) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 'relay-accepted', ?, ?, ?, ?, ?)`,
-		msg, fold, ps.url, p.item.Target[:], p.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline,
+		msg, hostID, ps.url, p.item.Target[:], p.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline,
 		t.now, backoff.Double(firstResend, maxResend, resends).Milliseconds(), resends, fetched, uncertain)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(leave(t, msg, fold), setRoute(t, msg, fold, "relay-accepted")); err != nil || fetched == 0 {
+	if err := errors.Join(leave(t, msg, hostID), setRoute(t, msg, hostID, "relay-accepted")); err != nil || fetched == 0 {
 		return err
 	}
-	return setCause(t, msg, fold, notConfirmed)
+	return setCause(t, msg, hostID, notConfirmed)
 }
 
 // Bounds of what a relay says about times: it supplies them.

@@ -24,21 +24,21 @@ import (
 
 // Codes of a relay that has sessions.
 const (
-	codeOver   = "SESSION_EXPIRED"
-	codeDenied = "DENIED"
+	codeSessionExpired = "SESSION_EXPIRED"
+	codeDenied         = "DENIED"
 
-	reasonKeyless = "KEYS_UNAVAILABLE"
-	reasonBinding = "TOKEN_BINDING"
+	reasonKeysUnavailable = "KEYS_UNAVAILABLE"
+	reasonBinding         = "TOKEN_BINDING"
 )
 
 // timeReasons are the codes of tokens whose times are wrong, or the clock is.
 var timeReasons = map[string]bool{"TOKEN_EXPIRED": true, "TOKEN_EARLY": true, "TOKEN_LIFETIME": true}
 
 const (
-	tokenPatience = 5 * time.Second  // how long a pass waits for a token: the LAN waits, too
-	oncePatience  = 40 * time.Second // of a host that is here for this only
-	renewPause    = time.Minute      // after a renewal that the relay did not take
-	unknownLife   = 5 * time.Minute  // of a token that does not say
+	tokenTimeout     = 5 * time.Second  // how long a pass waits for a token: the LAN waits, too
+	onceTokenTimeout = 40 * time.Second // of a host that is here for this only
+	renewPause       = time.Minute      // after a renewal that the relay did not take
+	defaultTokenLife = 5 * time.Minute  // of a token that does not say
 )
 
 // credential is what a host shows to a hosted relay.
@@ -74,35 +74,35 @@ func (r sessionRow) store(t *tx, url string) error {
 		url, string(r.source), r.ends, r.renewAt, display.Line(r.trouble), display.Line(r.reason))
 }
 
-// granted is the row of a host that the relay has taken, with a token or without.
-func granted(with *credential, now time.Time) (r sessionRow) {
-	if with == nil {
+// newSessionRow is the row of a host that the relay has taken, with a token or without.
+func newSessionRow(cred *credential, now time.Time) (r sessionRow) {
+	if cred == nil {
 		return r
 	}
-	renew := with.token.Renew()
+	renew := cred.token.Renew()
 	switch {
 	case renew.IsZero():
-		renew = now.Add(unknownLife)
+		renew = now.Add(defaultTokenLife)
 	case !now.Before(renew): // nearly over when it was given: one of the clocks is wrong
 		renew = now.Add(account.AskEvery)
 	}
-	r.source, r.renewAt = with.kind, renew.UnixMilli()
-	if !with.token.Expires.IsZero() {
-		r.ends = with.token.Expires.UnixMilli()
+	r.source, r.renewAt = cred.kind, renew.UnixMilli()
+	if !cred.token.Expires.IsZero() {
+		r.ends = cred.token.Expires.UnixMilli()
 	}
 	return r
 }
 
-// credential asks for a token for a relay; nil where none comes from anywhere.
-func (rt *relayTransport) credential(ctx context.Context, url string) (*credential, error) {
+// fetchCredential asks for a token for a relay; nil where none comes from anywhere.
+func (rt *relayTransport) fetchCredential(ctx context.Context, url string) (*credential, error) {
 	kind := rt.tokens.For(url)
 	if kind == account.ByNone {
 		return nil, nil
 	}
 	rt.mu.Lock()
-	patience := rt.patience
+	timeout := rt.tokenTimeout
 	rt.mu.Unlock()
-	token, cloud, err := rt.tokens.Token(ctx, url, patience)
+	token, cloud, err := rt.tokens.Token(ctx, url, timeout)
 	if err != nil {
 		return nil, err
 	}
@@ -112,7 +112,7 @@ func (rt *relayTransport) credential(ctx context.Context, url string) (*credenti
 // waitForTokens makes every pass wait for a token as long as it takes.
 func (rt *relayTransport) waitForTokens() {
 	rt.mu.Lock()
-	rt.patience = oncePatience
+	rt.tokenTimeout = onceTokenTimeout
 	rt.mu.Unlock()
 }
 
@@ -120,14 +120,14 @@ func (rt *relayTransport) waitForTokens() {
 // backoff beyond that of any failed request.
 var outageCodes = []string{"STORE_UNAVAILABLE", "UNKNOWN_OUTCOME"}
 
-// enrol answers the relay's challenge, with a token unless that is nil.
-func (s *session) enrol(ctx context.Context, with *credential) error {
+// answerChallenge answers the relay's challenge, with a token unless that is nil.
+func (s *session) answerChallenge(ctx context.Context, cred *credential) error {
 	caller := s.relayCaller()
 	challenge, err := s.client.Challenge(ctx, caller)
 	if err == nil {
 		var proof jsontext.Value
-		if with != nil {
-			proof = with.token.Proof(caller.Key, with.cloud, challenge, s.url, s.now())
+		if cred != nil {
+			proof = cred.token.Proof(caller.Key, cred.cloud, challenge, s.url, s.now())
 		} else {
 			proof = s.transport.inviteProof(s.url)
 		}
@@ -135,45 +135,45 @@ func (s *session) enrol(ctx context.Context, with *credential) error {
 	}
 	var status *relayclient.StatusError
 	if errors.As(err, &status) && !slices.Contains(outageCodes, status.Code) {
-		return s.notTaken(status, with)
+		return s.enrolmentError(status, cred)
 	}
 	if err != nil {
-		return s.failed(err)
+		return s.translateError(err)
 	}
 	s.transport.dropInvite(s.url)
 	return nil
 }
 
-// notTaken is a relay that refuses to enrol this host.
-func (s *session) notTaken(status *relayclient.StatusError, with *credential) *trouble {
-	tr := &trouble{state: relayEnrolFailed, hold: true, detail: status.Error(), cause: causeOf(status), reason: status.ReasonCode}
+// enrolmentError is a relay that refuses to enrol this host.
+func (s *session) enrolmentError(status *relayclient.StatusError, cred *credential) *relayError {
+	failure := &relayError{state: relayEnrolFailed, hold: true, detail: status.Error(), cause: causeOf(status), reason: status.ReasonCode}
 	switch {
 	case status.ReasonCode == wire.ReasonPending, status.ReasonCode == wire.ReasonBadInvite:
-		tr.state, tr.hold, tr.wait = relayPending, false, approvalRetry
+		failure.state, failure.hold, failure.wait = relayPending, false, approvalRetry
 	case status.Status == http.StatusTooManyRequests:
-		tr.rateLimited = true
-	case status.ReasonCode == reasonKeyless:
-		tr.state, tr.hold, tr.wait = relayKeyless, false, time.Minute
-	case status.Status == http.StatusForbidden && status.Code == codeDenied && status.ReasonCode == "" && with != nil:
-		tr.state = relayDenied
+		failure.rateLimited = true
+	case status.ReasonCode == reasonKeysUnavailable:
+		failure.state, failure.hold, failure.wait = relayKeyless, false, time.Minute
+	case status.Status == http.StatusForbidden && status.Code == codeDenied && status.ReasonCode == "" && cred != nil:
+		failure.state = relayDenied
 	}
 	if d := s.now().Sub(status.Date); timeReasons[status.ReasonCode] && !status.Date.IsZero() && d.Abs() > time.Minute {
-		tr.detail += fmt.Sprintf("; the relay's clock differs from this host's by %s", d.Abs().Round(time.Second))
+		failure.detail += fmt.Sprintf("; the relay's clock differs from this host's by %s", d.Abs().Round(time.Second))
 	}
-	if status.ReasonCode == reasonBinding && with != nil {
-		if err := with.token.CheckBinding(with.cloud.Public()); err != nil {
-			tr.detail += "; " + err.Error()
+	if status.ReasonCode == reasonBinding && cred != nil {
+		if err := cred.token.CheckBinding(cred.cloud.Public()); err != nil {
+			failure.detail += "; " + err.Error()
 		}
 	}
-	return tr
+	return failure
 }
 
-// enrolAnew enrols a host that the relay does not know, or whose session is over.
-func (s *session) enrolAnew(ctx context.Context) (over bool, with *credential, err error) {
-	var was sessionRow
+// enrolWithNewToken enrols a host that the relay does not know, or whose session is over.
+func (s *session) enrolWithNewToken(ctx context.Context) (over bool, cred *credential, err error) {
+	var stored sessionRow
 	var state string
 	err = s.db.read(ctx, func(t *tx) (err error) {
-		if was, err = loadSession(t, s.url); err != nil {
+		if stored, err = loadSession(t, s.url); err != nil {
 			return err
 		}
 		r, err := loadRelay(t, s.url)
@@ -184,38 +184,38 @@ func (s *session) enrolAnew(ctx context.Context) (over bool, with *credential, e
 		return false, nil, err
 	}
 	now := s.now()
-	over = was.over(now.UnixMilli(), state)
-	with, err = s.transport.credential(ctx, s.url)
+	over = stored.over(now.UnixMilli(), state)
+	cred, err = s.transport.fetchCredential(ctx, s.url)
 	if err != nil && ctx.Err() != nil {
 		return over, nil, ctx.Err()
 	}
-	if err == nil && with != nil && was.ends > 0 && with.token.Expires.UnixMilli() <= was.ends && !now.Before(with.token.Expires) {
-		err = fmt.Errorf("%s still returns the token that expired at %s", with.kind, wire.FormatTime(with.token.Expires))
+	if err == nil && cred != nil && stored.ends > 0 && cred.token.Expires.UnixMilli() <= stored.ends && !now.Before(cred.token.Expires) {
+		err = fmt.Errorf("%s still returns the token that expired at %s", cred.kind, wire.FormatTime(cred.token.Expires))
 	}
-	var tr *trouble
+	var failure *relayError
 	if err == nil {
-		err = s.enrol(ctx, with)
+		err = s.answerChallenge(ctx, cred)
 	} else {
-		tr = &trouble{state: relayNoToken, detail: err.Error()}
+		failure = &relayError{state: relayNoToken, detail: err.Error()}
 		if !errors.Is(err, account.ErrWaiting) {
-			tr.wait = account.AskEvery
+			failure.wait = account.AskEvery
 		}
-		err = tr
+		err = failure
 	}
-	if !errors.As(err, &tr) {
-		return over, with, err
+	if !errors.As(err, &failure) {
+		return over, cred, err
 	}
-	if tr.rateLimited && state == relayPending {
+	if failure.rateLimited && state == relayPending {
 		// Waiting hosts behind one address share its rate limit. They back off and still wait.
-		tr.state = relayPending
+		failure.state = relayPending
 	}
-	was.source, was.reason, was.trouble = s.transport.tokens.For(s.url), tr.reason, ""
-	return over, nil, cmp.Or(s.db.write(ctx, func(t *tx) error { return was.store(t, s.url) }), err)
+	stored.source, stored.reason, stored.trouble = s.transport.tokens.For(s.url), failure.reason, ""
+	return over, nil, cmp.Or(s.db.write(ctx, func(t *tx) error { return stored.store(t, s.url) }), err)
 }
 
-// renew shows the relay the next token when the one that it has is nearly over.
+// renewToken shows the relay the next token when the one that it has is nearly over.
 // While it has not ended nothing that goes wrong here is trouble of the pass.
-func (s *session) renew(ctx context.Context) error {
+func (s *session) renewToken(ctx context.Context) error {
 	if s.transport.tokens.For(s.url) == account.ByNone {
 		return nil
 	}
@@ -228,9 +228,9 @@ func (s *session) renew(ctx context.Context) error {
 	if now.Before(s.renewAt) {
 		return nil
 	}
-	with, err := s.transport.credential(ctx, s.url)
+	cred, err := s.transport.fetchCredential(ctx, s.url)
 	pause := account.AskEvery
-	var tr *trouble
+	var failure *relayError
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
@@ -238,20 +238,20 @@ func (s *session) renew(ctx context.Context) error {
 		return nil // the next pass takes it
 	case err != nil:
 		row.trouble, row.reason = err.Error(), ""
-	case with == nil:
+	case cred == nil:
 		return nil
-	case row.ends > 0 && !with.token.Expires.IsZero() && with.token.Expires.UnixMilli() <= row.ends:
-		row.trouble, row.reason = fmt.Sprintf("%s still returns the token that expires at %s", with.kind, wire.FormatTime(with.token.Expires)), ""
+	case row.ends > 0 && !cred.token.Expires.IsZero() && cred.token.Expires.UnixMilli() <= row.ends:
+		row.trouble, row.reason = fmt.Sprintf("%s still returns the token that expires at %s", cred.kind, wire.FormatTime(cred.token.Expires)), ""
 	default:
-		err = s.enrol(ctx, with)
+		err = s.answerChallenge(ctx, cred)
 		if err == nil {
-			row = granted(with, now)
+			row = newSessionRow(cred, now)
 			break
 		}
-		if !errors.As(err, &tr) {
+		if !errors.As(err, &failure) {
 			return err
 		}
-		row.trouble, row.reason, pause = tr.detail, tr.reason, renewPause
+		row.trouble, row.reason, pause = failure.detail, failure.reason, renewPause
 	}
 	if row.trouble != "" {
 		row.renewAt = now.Add(pause).UnixMilli()

@@ -11,7 +11,7 @@ func TestSenderLearnsOfMailDamagedAtTheRelay(t *testing.T) {
 	w := newWorld(t)
 	a, b := w.host("alpha"), w.host("beta")
 	pair(a, b, false)
-	b.relayOnly()
+	b.relayPassOnly()
 	lost := a.sendByRelay(b, "damaged")
 	next := a.sendByRelay(b, "intact")
 	var first store.Item
@@ -20,11 +20,11 @@ func TestSenderLearnsOfMailDamagedAtTheRelay(t *testing.T) {
 	}))
 	testdb.FlipBit(t, w.relay.store, first.Wire)
 
-	got := b.relayOnly()
+	got := b.relayPassOnly()
 	same(t, "received", got.Received, 1)
 	same(t, "quarantined by the host", got.Quarantined, 0)
-	b.relayOnly() // sends the receipt
-	same(t, "notices", a.relayOnly().Notices, 1)
+	b.relayPassOnly() // sends the receipt
+	same(t, "notices", a.relayPassOnly().Notices, 1)
 	same(t, "the damaged message", a.sentState(lost), "expired")
 	same(t, "the next message", a.sentState(next), "settled")
 	same(t, "messages about undelivered mail", len(a.alerts("builder")), 1)

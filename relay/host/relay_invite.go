@@ -49,18 +49,18 @@ func (h *Host) UseInvite(ctx context.Context, url string, invite wire.Invite) (e
 		return false, err
 	}
 	_, err = h.relay.openSession(ctx, url)
-	tr, ok := errors.AsType[*trouble](err)
+	failure, ok := errors.AsType[*relayError](err)
 	switch {
 	case err == nil:
 		h.relay.dropInvite(url)
-		return true, h.relay.noteState(ctx, url, relayOK, nil)
+		return true, h.relay.recordState(ctx, url, relayOK, nil)
 	case !ok:
 		return false, err
 	}
-	if err := h.relay.noteState(ctx, url, tr.state, tr); err != nil || !refusesUs(tr.state) {
+	if err := h.relay.recordState(ctx, url, failure.state, failure); err != nil || !refusesUs(failure.state) {
 		return false, err
 	}
-	return false, fmt.Errorf("%w: %s", ErrNotEnrolled, tr.detail)
+	return false, fmt.Errorf("%w: %s", ErrNotEnrolled, failure.detail)
 }
 
 // readInvite returns the token that is saved for the relay at url, or "".
@@ -106,18 +106,18 @@ func (rt *relayTransport) dropInvite(url string) {
 	}
 }
 
-// waitingForApproval reports a host that is in the relay's pending list.
-func (e *examiner) waitingForApproval(r *relayRow, reason string) (text, fix string) {
+// describePendingApproval reports a host that is in the relay's pending list.
+func (e *checker) describePendingApproval(r *relayRow, reason string) (text, fix string) {
 	fp := "FINGERPRINT"
 	if e.keys != nil {
 		fp = e.keys.key.Public().Fingerprint()
 	}
-	text = fmt.Sprintf("waiting for approval at %s %s; this host's fingerprint is %s", r.url, e.lasts(r.stateAt), fp)
+	text = fmt.Sprintf("waiting for approval at %s %s; this host's fingerprint is %s", r.url, e.forDuration(r.stateAt), fp)
 	if reason == wire.ReasonBadInvite {
 		text += "; its invite was refused: " + r.detail
 	}
 	fix = "ask the relay's operator for an invite, or to run: agentmbx relay admin enrolments approve " + fp
-	if !e.running {
+	if !e.daemonRunning {
 		fix += "; then run agentmbx daemon here"
 	}
 	return text, fix

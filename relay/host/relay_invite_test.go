@@ -45,7 +45,7 @@ func TestHostWaitsForApproval(t *testing.T) {
 	alpha, beta := w.host("alpha"), w.host("beta")
 	for range 5 { // the delay does not grow
 		same(t, "state", alpha.tick().Relay.State, relayPending)
-		w.pass(approvalRetry)
+		w.advance(approvalRetry)
 	}
 	fp := alpha.Key().Fingerprint()
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay", "waiting for approval", fp)
@@ -73,7 +73,7 @@ func TestV1HostWaitsForApproval(t *testing.T) {
 	alpha := w.host("alpha")
 	same(t, "state", alpha.tick().Relay.State, relayPending)
 	w.relay.approve(alpha)
-	w.pass(approvalRetry)
+	w.advance(approvalRetry)
 	same(t, "state", alpha.tick().Relay.State, relayV1)
 }
 
@@ -84,7 +84,7 @@ func TestRateLimitedHostStillWaits(t *testing.T) {
 	limits := w.relay.limits
 	limits.EnrolPerMinute = 1
 	w.relay.relay.SetLimits(limits)
-	w.pass(approvalRetry)
+	w.advance(approvalRetry)
 	same(t, "rate limited", strings.Contains(alpha.tick().Relay.Detail, "429"), true)
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay", "waiting for approval")
 }

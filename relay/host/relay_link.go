@@ -44,9 +44,9 @@ type link struct {
 type sizeLimit struct{ bytes, at int64 }
 
 // current returns the size to use now. It doubles over time until it reaches most.
-func (l sizeLimit) current(now time.Time, most int64) int64 {
+func (l sizeLimit) current(now time.Time, limit int64) int64 {
 	steps := now.Sub(time.UnixMilli(l.at)).Abs() / regrowEvery
-	return min(max(l.bytes, smallRequest)<<min(steps, 10), most)
+	return min(max(l.bytes, smallRequest)<<min(steps, 10), limit)
 }
 
 func (l *link) setLimits(info relayclient.Info) {
@@ -89,8 +89,8 @@ func (rt *relayTransport) updateLink(ctx context.Context, url string, change fun
 	return rt.db.write(ctx, func(t *tx) error { return changeLink(t, url, change) })
 }
 
-// noteBehind records a pass that did not read the relay's queue to its end.
-func (rt *relayTransport) noteBehind(ctx context.Context, url string, failed bool, pullError string) error {
+// recordBehind records a pass that did not read the relay's queue to its end.
+func (rt *relayTransport) recordBehind(ctx context.Context, url string, failed bool, pullError string) error {
 	now := rt.now().UnixMilli()
 	return rt.updateLink(ctx, url, func(l *link) {
 		if l.behindSince == 0 || l.behindAt > now {
@@ -106,8 +106,8 @@ func (rt *relayTransport) noteBehind(ctx context.Context, url string, failed boo
 	})
 }
 
-// noteDrained records that all the relay had for this host at the given time is stored.
-func (rt *relayTransport) noteDrained(ctx context.Context, url string, at time.Time) error {
+// recordDrained records that all the relay had for this host at the given time is stored.
+func (rt *relayTransport) recordDrained(ctx context.Context, url string, at time.Time) error {
 	rt.mu.Lock()
 	rt.drained = at
 	rt.mu.Unlock()
@@ -124,7 +124,7 @@ func (s *session) smallerMayWork(ctx context.Context, err error) bool {
 	case http.StatusUnauthorized, http.StatusNotFound, http.StatusConflict, http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, infoTime)
+	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
 	defer cancel()
 	_, err = s.client.Info(ctx, nil)
 	return err == nil

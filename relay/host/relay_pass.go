@@ -35,10 +35,10 @@ func (r *RelayReport) add(d RelayReport) {
 	r.Quarantined += d.Quarantined
 }
 
-// relayPass opens a session, gives the relay what is for it and, with pull,
+// runPass opens a session, gives the relay what is for it and, with pull,
 // takes what it has. Trouble with the relay is part of the report; an error is
 // this host's own.
-func (rt *relayTransport) relayPass(ctx context.Context, rows []row, receipts []owed, pull bool) (report RelayReport, more bool, err error) {
+func (rt *relayTransport) runPass(ctx context.Context, rows []outboxRow, receipts []pendingReceipt, pull bool) (report RelayReport, more bool, err error) {
 	url := rt.relayURL()
 	if url == "" {
 		rt.setSession(nil)
@@ -49,71 +49,71 @@ func (rt *relayTransport) relayPass(ctx context.Context, rows []row, receipts []
 	if err == nil {
 		kind = faultPush
 		rt.setSession(s)
-		more, err = s.useSession(ctx, rows, receipts, pull, &report)
+		more, err = s.exchangeMail(ctx, rows, receipts, pull, &report)
 	}
 	if err != nil {
-		if err := rt.blame(ctx, rows, receipts, kind, err); err != nil {
+		if err := rt.recordPassFailure(ctx, rows, receipts, kind, err); err != nil {
 			return report, false, err
 		}
 	}
-	var tr *trouble
+	var failure *relayError
 	switch {
 	case err == nil && s.v1:
 		report.State = relayV1
 	case err == nil:
 		report.State = relayOK
-	case errors.As(err, &tr):
+	case errors.As(err, &failure):
 		rt.setSession(nil)
-		report.State, report.Detail = tr.state, tr.detail
+		report.State, report.Detail = failure.state, failure.detail
 		if kind == faultSession || s.v1 {
-			if err := rt.noteBehind(ctx, url, true, ""); err != nil {
+			if err := rt.recordBehind(ctx, url, true, ""); err != nil {
 				return report, false, err
 			}
 		}
-		if tr.held {
+		if failure.backingOff {
 			return report, false, nil
 		}
 	default:
 		rt.setSession(nil)
 		return report, false, err
 	}
-	return report, more, rt.noteState(ctx, url, report.State, tr)
+	return report, more, rt.recordState(ctx, url, report.State, failure)
 }
 
-// blame makes a failed pass the cause for everything that was meant for the relay
+// recordPassFailure makes a failed pass the cause for everything that was meant for the relay
 // and has no cause of its own.
-func (rt *relayTransport) blame(ctx context.Context, rows []row, receipts []owed, kind fault, cause error) error {
+func (rt *relayTransport) recordPassFailure(ctx context.Context, rows []outboxRow, receipts []pendingReceipt, kind fault, cause error) error {
 	reason := "relay " + cause.Error()
-	if tr, ok := errors.AsType[*trouble](cause); ok && tr.state == relayDown {
-		reason = tr.detail // it names the state already
+	if failure, ok := errors.AsType[*relayError](cause); ok && failure.state == relayDown {
+		reason = failure.detail // it names the state already
 	}
-	parcels, err := rt.pickParcels(ctx, rows, receipts)
-	for _, p := range parcels {
+	items, err := rt.selectItems(ctx, rows, receipts)
+	for _, p := range items {
 		if p.relayError == "" && !p.untried {
-			p.fail(kind, reason)
+			p.setRelayError(kind, reason)
 		}
 	}
 	return err
 }
 
-func (s *session) useSession(ctx context.Context, rows []row, receipts []owed, pull bool, report *RelayReport) (more bool, err error) {
+func (s *session) exchangeMail(ctx context.Context, rows []outboxRow, receipts []pendingReceipt, pull bool, report *RelayReport) (more bool, err error) {
 	if s.v1 {
 		for i := range receipts {
-			receipts[i].fail(noFault, "a v1 relay does not support receipts")
+			receipts[i].setRelayError(noFault, "a v1 relay does not support receipts")
 		}
-		if err := s.useV1(ctx, rows, report); err != nil {
+		if err := s.exchangeV1(ctx, rows, report); err != nil {
 			return false, err
 		}
-		return false, s.transport.noteDrained(ctx, s.url, s.opened)
+		return false, s.transport.recordDrained(ctx, s.url, s.opened)
 	}
-	pushErr := s.push(ctx, rows, receipts, report)
-	var tr *trouble
-	if pushErr != nil && (!errors.As(pushErr, &tr) || tr.state != relayUnavailable && !tr.pushOnly) || !pull {
+	pushErr := s.pushMail(ctx, rows, receipts, report)
+	var failure *relayError
+	if pushErr != nil && (!errors.As(pushErr, &failure) || failure.state != relayUnavailable && !failure.pushOnly) || !pull {
 		return false, pushErr
 	}
 	// A relay that takes nothing now (its disk is full) may still give: what is
 	// fetched makes room there.
-	more, err = s.receive(ctx, 0, report)
+	more, err = s.receiveMail(ctx, 0, report)
 	return more, cmp.Or(err, pushErr)
 }
 
@@ -124,17 +124,17 @@ func (rt *relayTransport) setSession(s *session) {
 	rt.mu.Unlock()
 }
 
-// sessionNow is the session that was opened last, nil for none.
-func (rt *relayTransport) sessionNow() *session {
+// currentSession is the session that was opened last, nil for none.
+func (rt *relayTransport) currentSession() *session {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	return rt.session
 }
 
-// fresh reports whether a session needs no new look at the relay yet.
-func (rt *relayTransport) fresh(s *session) bool {
-	return s != nil && !s.v1 && s.url == rt.relayURL() && s.own == rt.self.publicKey() && rt.now().Sub(s.opened) < sessionLife && !rt.now().Before(s.opened) &&
+// isFresh reports whether a session needs no new look at the relay yet.
+func (rt *relayTransport) isFresh(s *session) bool {
+	return s != nil && !s.v1 && s.url == rt.relayURL() && s.hostKey == rt.self.publicKey() && rt.now().Sub(s.opened) < sessionCheckInterval && !rt.now().Before(s.opened) &&
 		(s.renewAt.IsZero() || rt.now().Before(s.renewAt))
 }
 
-const sessionLife = 10 * time.Second
+const sessionCheckInterval = 10 * time.Second

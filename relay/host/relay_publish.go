@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	adDaily = 24 * time.Hour
-	adSpare = 7 * 24 * time.Hour // an advertisement with less left is renewed
+	adRepublishInterval = 24 * time.Hour
+	adRenewalMargin     = 7 * 24 * time.Hour // an advertisement with less left is renewed
 )
 
-// ensureAd publishes this host's sealing key when the relay does not have it,
+// publishEncKey publishes this host's sealing key when the relay does not have it,
 // when it ends soon, and once a day. The rotation chain and the sender list go
 // with it, because info does not show whether the relay still has them.
-func (s *session) ensureAd(ctx context.Context, you *relayclient.You) error {
+func (s *session) publishEncKey(ctx context.Context, you *relayclient.You) error {
 	r, err := lookUp(ctx, s.db, loadRelay, s.url)
 	if err != nil {
 		return err
@@ -29,14 +29,14 @@ func (s *session) ensureAd(ctx context.Context, you *relayclient.You) error {
 	k := s.self.keyring()
 	enc := k.enc.Public()
 	now := s.now()
-	want := s.enrolmentFor() + " " + enc.String()
-	there := !s.enrolled && you != nil && you.Ad != nil && you.Ad.EncPub == enc.String() && you.Ad.Exp.Sub(now) > adSpare &&
+	want := s.enrolmentID() + " " + enc.String()
+	published := !s.enrolled && you != nil && you.Ad != nil && you.Ad.EncPub == enc.String() && you.Ad.Exp.Sub(now) > adRenewalMargin &&
 		(you.Ad.V1 == "" || you.Ad.V1 == enc.String()) // an older sender would seal for another key; none is harmless
 	age := now.UnixMilli() - r.adAt
-	if there && r.adFor == want && -wire.MaxAhead.Milliseconds() < age && age < adDaily.Milliseconds() {
+	if published && r.adFor == want && -wire.MaxAhead.Milliseconds() < age && age < adRepublishInterval.Milliseconds() {
 		return nil
 	}
-	drift := !there && r.adFor == want
+	drift := !published && r.adFor == want
 	if drift && !s.transport.mayRepublish(now) {
 		return nil // it has just been put right: a relay that denies it again may wait
 	}
@@ -47,7 +47,7 @@ func (s *session) ensureAd(ctx context.Context, you *relayclient.You) error {
 	caller := s.relayCaller()
 	ad, sig := wire.MakeEncAd(k.key, caller.Host, enc, iat, iat.Add(wire.EncAdLifetime))
 	if err := s.client.PublishEncAd(ctx, caller, ad, sig); err != nil {
-		return s.failed(err)
+		return s.translateError(err)
 	}
 	if err := s.publishRotations(ctx); err != nil {
 		return err
@@ -82,9 +82,9 @@ func (rt *relayTransport) mayRepublish(now time.Time) bool {
 // refuse more than wire.MaxAhead.
 const sendersAhead = 4 * time.Minute
 
-// ensureSenders publishes whom this host takes mail from: its peers. A host
+// publishSenderList publishes whom this host takes mail from: its peers. A host
 // that never had one publishes nothing.
-func (s *session) ensureSenders(ctx context.Context) error {
+func (s *session) publishSenderList(ctx context.Context) error {
 	r, err := lookUp(ctx, s.db, loadRelay, s.url)
 	if err != nil {
 		return err
@@ -98,7 +98,7 @@ func (s *session) ensureSenders(ctx context.Context) error {
 	for _, k := range keys {
 		sum.Write(k[:])
 	}
-	want := s.enrolmentFor() + " " + hex.EncodeToString(sum.Sum(nil))
+	want := s.enrolmentID() + " " + hex.EncodeToString(sum.Sum(nil))
 	if r.sendersFor == want || len(keys) == 0 && r.sendersIAT == 0 {
 		return nil
 	}
@@ -123,7 +123,7 @@ func (s *session) ensureSenders(ctx context.Context) error {
 		return s.db.exec(ctx, "UPDATE relays SET senders_iat = ? WHERE url = ?", next, s.url)
 	}
 	if err != nil {
-		return s.failed(err)
+		return s.translateError(err)
 	}
 	return s.db.exec(ctx, "UPDATE relays SET senders_for = ?, senders_iat = ? WHERE url = ?", want, iat, s.url)
 }

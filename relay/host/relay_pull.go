@@ -15,40 +15,40 @@ import (
 
 // maxPages is how many pages one pass reads; a slow relay has less.
 const (
-	maxPages = 20
-	maxPass  = 30 * time.Second // then the rest of the tick has waited long enough
+	maxPages        = 20
+	maxPassDuration = 30 * time.Second // then the rest of the tick has waited long enough
 )
 
-// errMoved is a page that no longer fits: the position changed while it was on its way.
-var errMoved = errors.New("the receive cursor changed during the pull")
+// errCursorMoved is a page that no longer fits: the position changed while it was on its way.
+var errCursorMoved = errors.New("the receive cursor changed during the pull")
 
 var errRestarted = errors.New("receiving restarts at the next sync")
 
-// receive reads the relay's queue from the stored position, a page at a time:
+// receiveMail reads the relay's queue from the stored position, a page at a time:
 // every item is processed, in order, and the position stored; only then is the
 // relay told. With wait an empty queue is waited on. It reports whether there
 // may be more. While another call waits on the queue there is nothing to do for
 // one that would not: a tick that stood in line would send nothing meanwhile.
-func (s *session) receive(ctx context.Context, wait time.Duration, report *RelayReport) (more bool, err error) {
+func (s *session) receiveMail(ctx context.Context, wait time.Duration, report *RelayReport) (more bool, err error) {
 	if wait > 0 {
-		s.transport.receiving.Lock()
-	} else if !s.transport.receiving.TryLock() {
+		s.transport.receiveMu.Lock()
+	} else if !s.transport.receiveMu.TryLock() {
 		return false, nil
 	}
-	defer s.transport.receiving.Unlock()
+	defer s.transport.receiveMu.Unlock()
 	started := s.now()
 	more, err = s.readQueue(ctx, wait, report)
 	switch {
 	case ctx.Err() != nil:
 		return false, cmp.Or(err, ctx.Err())
 	case errors.Is(err, errRestarted):
-		return false, s.transport.noteBehind(ctx, s.url, false, "")
+		return false, s.transport.recordBehind(ctx, s.url, false, "")
 	case err != nil:
-		return false, cmp.Or(s.transport.noteBehind(ctx, s.url, true, err.Error()), err)
+		return false, cmp.Or(s.transport.recordBehind(ctx, s.url, true, err.Error()), err)
 	case more:
-		return true, s.transport.noteBehind(ctx, s.url, false, "")
+		return true, s.transport.recordBehind(ctx, s.url, false, "")
 	}
-	return false, s.transport.noteDrained(ctx, s.url, started)
+	return false, s.transport.recordDrained(ctx, s.url, started)
 }
 
 // readQueue does the work of receive. It returns errRestarted if the relay's
@@ -58,7 +58,7 @@ func (s *session) readQueue(ctx context.Context, wait time.Duration, report *Rel
 	rewound := false
 	var page relayclient.Page
 	for range maxPages {
-		if s.now().Sub(started) > wait+maxPass {
+		if s.now().Sub(started) > wait+maxPassDuration {
 			return true, nil
 		}
 		r, err := lookUp(ctx, s.db, loadRelay, s.url)
@@ -69,28 +69,28 @@ func (s *session) readQueue(ctx context.Context, wait time.Duration, report *Rel
 			return false, errRestarted
 		}
 		if r.acked < r.position { // an ack that was lost
-			back, err := s.ack(ctx, r.position)
-			if err != nil || back && rewound { // once a pass: it could go on for ever
+			restored, err := s.ackThrough(ctx, r.position)
+			if err != nil || restored && rewound { // once a pass: it could go on for ever
 				return false, cmp.Or(err, errRestarted)
 			}
-			if back {
+			if restored {
 				rewound = true
 				continue
 			}
 		}
-		if err := s.transport.roomInQuarantine(ctx); err != nil {
+		if err := s.transport.checkQuarantineSpace(ctx); err != nil {
 			return false, err
 		}
 		page, err = s.pullPage(ctx, r.position, wait, page.Items)
 		if err != nil {
-			return false, cmp.Or(s.pullFailed(ctx, err), errRestarted)
+			return false, cmp.Or(s.handlePullError(ctx, err), errRestarted)
 		}
 		wait = 0
 		if page.Epoch != s.epoch {
-			return false, cmp.Or(s.timeTravel(ctx, page.Epoch, ""), errRestarted)
+			return false, cmp.Or(s.recoverFromRestore(ctx, page.Epoch, ""), errRestarted)
 		}
 		if page.HeadSeq < r.position {
-			err := s.timeTravel(ctx, s.epoch, fmt.Sprintf("the relay's last sequence number is %d, but this host already received %d", page.HeadSeq, r.position))
+			err := s.recoverFromRestore(ctx, s.epoch, fmt.Sprintf("the relay's last sequence number is %d, but this host already received %d", page.HeadSeq, r.position))
 			if err != nil || rewound {
 				return false, cmp.Or(err, errRestarted)
 			}
@@ -103,15 +103,15 @@ func (s *session) readQueue(ctx context.Context, wait time.Duration, report *Rel
 		if len(page.Items) == 0 {
 			return false, nil
 		}
-		err = s.takePage(ctx, page, r.position, report)
-		if errors.Is(err, errMoved) {
+		err = s.storePage(ctx, page, r.position, report)
+		if errors.Is(err, errCursorMoved) {
 			return true, nil
 		}
 		if err != nil {
 			return false, err
 		}
-		s.at("receive:checkpointed")
-		if back, err := s.ack(ctx, page.LastSeq); back || err != nil {
+		s.crashPoint("receive:checkpointed")
+		if restored, err := s.ackThrough(ctx, page.LastSeq); restored || err != nil {
 			return false, cmp.Or(err, errRestarted)
 		}
 		if !page.More {
@@ -161,27 +161,27 @@ func checkPage(p relayclient.Page, after int64) error {
 	last := after
 	for _, it := range p.Items {
 		if it.Seq <= last {
-			return &trouble{state: relayBadAnswer, detail: fmt.Sprintf("pull after item %d: item %d is out of order after %d", after, it.Seq, last)}
+			return &relayError{state: relayBadAnswer, detail: fmt.Sprintf("pull after item %d: item %d is out of order after %d", after, it.Seq, last)}
 		}
 		last = it.Seq
 	}
 	switch {
 	case p.LastSeq != last:
-		return &trouble{state: relayBadAnswer, detail: fmt.Sprintf("pull: last_seq is %d, but the page ends at %d", p.LastSeq, last)}
+		return &relayError{state: relayBadAnswer, detail: fmt.Sprintf("pull: last_seq is %d, but the page ends at %d", p.LastSeq, last)}
 	case p.HeadSeq < last:
-		return &trouble{state: relayBadAnswer, detail: fmt.Sprintf("pull: item %d is beyond head_seq %d", last, p.HeadSeq)}
+		return &relayError{state: relayBadAnswer, detail: fmt.Sprintf("pull: item %d is beyond head_seq %d", last, p.HeadSeq)}
 	case p.More && len(p.Items) == 0:
-		return &trouble{state: relayBadAnswer, detail: "pull: more is set on an empty page"}
+		return &relayError{state: relayBadAnswer, detail: "pull: more is set on an empty page"}
 	}
 	return nil
 }
 
-// pullFailed follows a relay into its new epoch.
-func (s *session) pullFailed(ctx context.Context, err error) error {
+// handlePullError follows a relay into its new epoch.
+func (s *session) handlePullError(ctx context.Context, err error) error {
 	if epoch := s.changedEpoch(err); epoch != "" {
-		return s.timeTravel(ctx, epoch, "")
+		return s.recoverFromRestore(ctx, epoch, "")
 	}
-	return s.failed(err)
+	return s.translateError(err)
 }
 
 // changedEpoch returns the relay's new epoch if err reports one, and "" otherwise.
@@ -192,16 +192,16 @@ func (s *session) changedEpoch(err error) string {
 	return ""
 }
 
-// takePage processes a page in a few transactions; the last one stores the
+// storePage processes a page in a few transactions; the last one stores the
 // position. A crash between them repeats items, which are duplicates then.
-func (s *session) takePage(ctx context.Context, page relayclient.Page, after int64, report *RelayReport) error {
+func (s *session) storePage(ctx context.Context, page relayclient.Page, after int64, report *RelayReport) error {
 	left := len(page.Items)
-	for group := range slices.Chunk(page.Items, s.transport.host.group) {
+	for group := range slices.Chunk(page.Items, s.transport.host.itemsPerTx) {
 		left -= len(group)
 		var done RelayReport
 		err := s.db.write(ctx, func(t *tx) error {
 			for _, it := range group {
-				if err := s.transport.host.takeItem(t, s, it, &done); err != nil {
+				if err := s.transport.host.receiveItem(t, s, it, &done); err != nil {
 					return err
 				}
 			}
@@ -210,7 +210,7 @@ func (s *session) takePage(ctx context.Context, page relayclient.Page, after int
 			}
 			n, err := t.execCount("UPDATE relays SET position = ? WHERE url = ? AND position = ? AND epoch = ?", page.LastSeq, s.url, after, s.epoch)
 			if err == nil && n == 0 {
-				err = errMoved
+				err = errCursorMoved
 			}
 			return err
 		})
@@ -219,15 +219,15 @@ func (s *session) takePage(ctx context.Context, page relayclient.Page, after int
 		}
 		report.add(done)
 		if left > 0 {
-			s.at("receive:delivered")
+			s.crashPoint("receive:delivered")
 		}
 	}
 	return nil
 }
 
-// takeItem processes one item: afterwards it is stored, or in quarantine.
-func (h *Host) takeItem(t *tx, s *session, it relayclient.PulledItem, report *RelayReport) error {
-	result, err := h.judgeItem(t, s.key, it)
+// receiveItem processes one item: afterwards it is stored, or in quarantine.
+func (h *Host) receiveItem(t *tx, s *session, it relayclient.PulledItem, report *RelayReport) error {
+	result, err := h.applyItem(t, s.relayKey, it)
 	if err != nil {
 		return err
 	}
@@ -241,53 +241,53 @@ func (h *Host) takeItem(t *tx, s *session, it relayclient.PulledItem, report *Re
 	case result == resultDuplicate || result == resultStale:
 		report.Duplicates++
 	default:
-		if result == badSignature {
-			h.relay.lookUpSoon()
+		if result == resultBadSignature {
+			h.relay.requestRotationLookup()
 		}
 		report.Quarantined++
-		return h.quarantine(t, s, it, result)
+		return h.quarantineItem(t, s, it, result)
 	}
 	return nil
 }
 
-// judgeItem verifies and applies an item from the relay that has this key. An item that
+// applyItem verifies and applies an item from the relay that has this key. An item that
 // violates a constraint is undone and rejected, because it would block the queue for ever.
-func (h *Host) judgeItem(t *tx, relay wire.PublicKey, it relayclient.PulledItem) (result string, err error) {
+func (h *Host) applyItem(t *tx, relay wire.PublicKey, it relayclient.PulledItem) (result string, err error) {
 	err = t.savepoint(func() (err error) {
 		switch {
 		case !it.WireOK:
-			result = unreadableItem
+			result = resultUnreadable
 		case it.Kind == wire.KindEnvelope:
 			_, result, err = h.receiveEnvelope(t, it.Wire, "", true)
 		case it.Kind == wire.KindReceipt:
 			result, err = h.acceptReceipt(t, it.Wire, "")
 		case it.Kind == wire.KindExpired:
-			result, err = h.takeNotice(t, relay, it.ID, it.Wire)
+			result, err = h.applyExpiryNotice(t, relay, it.ID, it.Wire)
 		default:
 			result = "rejected:unknown item kind"
 		}
 		return err
 	})
 	if isConstraint(err) {
-		return unreadableItem, nil
+		return resultUnreadable, nil
 	}
 	return result, err
 }
 
-// ack tells the relay what is stored. When it fails nothing is lost: the relay
+// ackThrough tells the relay what is stored. When it fails nothing is lost: the relay
 // still holds the items, and the next ack covers them. It reports whether the
 // relay went back in time, so that receiving starts over.
-func (s *session) ack(ctx context.Context, through int64) (back bool, err error) {
+func (s *session) ackThrough(ctx context.Context, through int64) (restored bool, err error) {
 	_, err = s.client.Ack(ctx, s.relayCaller(), s.epoch, through)
 	var status *relayclient.StatusError
 	switch epoch := s.changedEpoch(err); {
 	case epoch != "":
-		return true, s.timeTravel(ctx, epoch, "")
+		return true, s.recoverFromRestore(ctx, epoch, "")
 	case errors.As(err, &status) && status.Code == "BAD_ACK":
-		return true, s.timeTravel(ctx, s.epoch, fmt.Sprintf("the relay has no record of item %d, which this host already received", through))
+		return true, s.recoverFromRestore(ctx, s.epoch, fmt.Sprintf("the relay has no record of item %d, which this host already received", through))
 	case err != nil:
-		return false, s.failed(err)
+		return false, s.translateError(err)
 	}
-	s.at("receive:acked") // unless it is noted below it is sent again, which changes nothing
+	s.crashPoint("receive:acked") // unless it is noted below it is sent again, which changes nothing
 	return false, s.db.exec(ctx, "UPDATE relays SET acked = ? WHERE url = ? AND epoch = ? AND position >= ?", through, s.url, s.epoch, through)
 }

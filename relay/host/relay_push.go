@@ -17,53 +17,53 @@ import (
 // maxItemFailures is how many single items may fail in transit in one pass.
 const maxItemFailures = 4
 
-// parcel is one item on its way to a relay: a message or a receipt.
-type parcel struct {
+// outgoingItem is one item on its way to a relay: a message or a receipt.
+type outgoingItem struct {
 	*attempt // of mail or of receipt
-	mail     *row
-	receipt  *owed
+	mail     *outboxRow
+	receipt  *pendingReceipt
 	peer     *peer
 	item     relayclient.Item
 	hash     string
-	sealed   int64 // when the bytes were made, which is before they were first pushed
+	sealedAt int64 // when the bytes were made, which is before they were first pushed
 }
 
-// size is an upper bound of the parcel's JSON in a push.
-func (p parcel) size() int64 {
+// jsonSize is an upper bound of the parcel's JSON in a push.
+func (p outgoingItem) jsonSize() int64 {
 	return int64(base64.StdEncoding.EncodedLen(len(p.item.Wire)) + len(p.item.ID) + 170)
 }
 
 // pusher is the state of one pass's pushes.
 type pusher struct {
 	*session
-	report *RelayReport
-	ads    map[string]adAnswer // each peer is looked up once
-	until  time.Time
-	limit  int64 // bytes in one request
+	report  *RelayReport
+	encKeys map[string]encKeyLookup // each peer is looked up once
+	until   time.Time
+	limit   int64 // bytes in one request
 }
 
-// push sends the relay its share of this tick's messages and receipts. A batch
+// pushMail sends the relay its share of this tick's messages and receipts. A batch
 // that fails while the relay responds is split, so that neither a proxy's size
 // limit nor a single item holds up the rest.
-func (s *session) push(ctx context.Context, rows []row, receipts []owed, report *RelayReport) error {
-	parcels, err := s.transport.pickParcels(ctx, rows, receipts)
-	if err != nil || len(parcels) == 0 {
+func (s *session) pushMail(ctx context.Context, rows []outboxRow, receipts []pendingReceipt, report *RelayReport) error {
+	items, err := s.transport.selectItems(ctx, rows, receipts)
+	if err != nil || len(items) == 0 {
 		return err
 	}
 	l, err := lookUp(ctx, s.db, loadLink, s.url)
 	if err != nil {
 		return err
 	}
-	p := &pusher{session: s, report: report, ads: map[string]adAnswer{}, until: s.now().Add(maxPass),
+	p := &pusher{session: s, report: report, encKeys: map[string]encKeyLookup{}, until: s.now().Add(maxPassDuration),
 		limit: l.push.current(s.now(), maxPushBytes)}
-	takeTurns(parcels)
+	orderFairly(items)
 	var failures []error
-	for len(parcels) > 0 && s.now().Before(p.until) && len(failures) < maxItemFailures {
-		batch, size, rest, err := p.pack(ctx, parcels)
+	for len(items) > 0 && s.now().Before(p.until) && len(failures) < maxItemFailures {
+		batch, size, rest, err := p.nextBatch(ctx, items)
 		if err != nil {
 			return err
 		}
-		parcels = rest
+		items = rest
 		if len(batch) == 0 {
 			continue
 		}
@@ -77,51 +77,51 @@ func (s *session) push(ctx context.Context, rows []row, receipts []owed, report 
 		switch {
 		case !s.smallerMayWork(ctx, cause):
 			report.Failed += len(batch)
-			return s.failed(cause)
+			return s.translateError(cause)
 		case statusOf(cause) == 0 && size <= smallRequest:
 			report.Failed += len(batch)
-			return s.pushFailed(cause)
+			return s.translatePushError(cause)
 		case len(batch) > 1:
-			parcels, p.limit = append(batch, rest...), size/2
+			items, p.limit = append(batch, rest...), size/2
 			if !s.now().Before(p.until) { // it hung: count that as an attempt
 				for _, item := range batch {
-					item.fail(faultPush, cause.Error())
+					item.setRelayError(faultPush, cause.Error())
 				}
 			}
 			if err := s.transport.updateLink(ctx, s.url, func(l *link) { l.push = sizeLimit{p.limit, s.now().UnixMilli()} }); err != nil {
 				return err
 			}
 		default:
-			if err := p.failedAlone(ctx, batch[0], rest, cause); err != nil {
+			if err := p.recordSingleFailure(ctx, batch[0], rest, cause); err != nil {
 				return err
 			}
 			failures = append(failures, cause)
 		}
 	}
-	s.transport.leaveDue(parcels)
+	s.transport.markUntried(items)
 	if len(failures) == 0 {
 		return nil
 	}
-	return s.pushFailed(failures[0])
+	return s.translatePushError(failures[0])
 }
 
-// pushFailed is failed for a relay that still responds, so the pass goes on to pull.
-func (s *session) pushFailed(cause error) error {
-	err := s.failed(cause)
-	if tr, ok := errors.AsType[*trouble](err); ok {
-		tr.pushOnly = true
+// translatePushError is failed for a relay that still responds, so the pass goes on to pull.
+func (s *session) translatePushError(cause error) error {
+	err := s.translateError(cause)
+	if failure, ok := errors.AsType[*relayError](err); ok {
+		failure.pushOnly = true
 	}
 	return err
 }
 
-// failedAlone records an item that failed in a request of its own. If its size is
+// recordSingleFailure records an item that failed in a request of its own. If its size is
 // the likely cause, larger items are not tried in this pass.
-func (ps *pusher) failedAlone(ctx context.Context, p parcel, rest []parcel, cause error) error {
+func (ps *pusher) recordSingleFailure(ctx context.Context, p outgoingItem, rest []outgoingItem, cause error) error {
 	ps.report.Failed++
-	p.fail(faultPush, fmt.Sprintf("a request of %d bytes failed while the relay was up: %v", p.size(), cause))
+	p.setRelayError(faultPush, fmt.Sprintf("a request of %d bytes failed while the relay was up: %v", p.jsonSize(), cause))
 	switch statusOf(cause) {
 	case http.StatusRequestEntityTooLarge:
-		p.fail(faultProxySize, fmt.Sprintf("a proxy in front of the relay refuses requests of %d bytes as too large (HTTP 413)", p.size()))
+		p.setRelayError(faultProxySize, fmt.Sprintf("a proxy in front of the relay refuses requests of %d bytes as too large (HTTP 413)", p.jsonSize()))
 		fallthrough
 	case 0:
 		for _, other := range rest {
@@ -129,77 +129,77 @@ func (ps *pusher) failedAlone(ctx context.Context, p parcel, rest []parcel, caus
 				continue
 			}
 			// Compare sealed sizes: JSON escapes inflate a stored body, but not a sealed one.
-			if _, err := ps.wireFor(ctx, &other); err != nil {
+			if _, err := ps.sealItem(ctx, &other); err != nil {
 				return err
 			}
-			if other.relayError == "" && other.size() >= p.size() {
-				other.fail(p.fault, p.relayError)
+			if other.relayError == "" && other.jsonSize() >= p.jsonSize() {
+				other.setRelayError(p.fault, p.relayError)
 			}
 		}
 	}
 	return nil
 }
 
-// leaveDue keeps the parcels that a pass did not get to from counting as failed.
-func (rt *relayTransport) leaveDue(parcels []parcel) {
-	for _, p := range parcels {
-		p.untried = p.relayError == "" && (rt.host.lan.lanIsOff() || p.peer.lanDown())
+// markUntried keeps the parcels that a pass did not get to from counting as failed.
+func (rt *relayTransport) markUntried(items []outgoingItem) {
+	for _, p := range items {
+		p.untried = p.relayError == "" && (rt.host.lan.isOff() || p.peer.lanDown())
 	}
 }
 
-// pickParcels leaves out what still goes over the LAN. What a relay has held
+// selectItems leaves out what still goes over the LAN. What a relay has held
 // before, or what answers mail that came over one, is not kept waiting; where
 // the LAN is switched off no address reaches anybody, and nothing is.
-func (rt *relayTransport) pickParcels(ctx context.Context, rows []row, receipts []owed) (parcels []parcel, err error) {
-	lanOff := rt.host.lan.lanIsOff()
+func (rt *relayTransport) selectItems(ctx context.Context, rows []outboxRow, receipts []pendingReceipt) (items []outgoingItem, err error) {
+	lanOff := rt.host.lan.isOff()
 	err = rt.db.read(ctx, func(t *tx) error {
 		peers := map[string]*peer{}
-		forRelay := func(fold string, attempts int, knowsIt bool) (*peer, error) {
-			p, ok := peers[fold]
+		forRelay := func(hostID string, attempts int, skipLAN bool) (*peer, error) {
+			p, ok := peers[hostID]
 			if !ok {
 				var err error
-				if p, err = findPeer(t, fold); err != nil {
+				if p, err = findPeer(t, hostID); err != nil {
 					return nil, err
 				}
-				peers[fold] = p
+				peers[hostID] = p
 			}
-			if p == nil || attempts < relayAfter && !knowsIt && !p.lanDown() && !lanOff {
+			if p == nil || attempts < relayAfterAttempts && !skipLAN && !p.lanDown() && !lanOff {
 				return nil, nil
 			}
 			return p, nil
 		}
 		for i := range rows {
-			p, err := forRelay(rows[i].fold, rows[i].attempts, rows[i].repush || rows[i].lastHour)
+			p, err := forRelay(rows[i].hostID, rows[i].attempts, rows[i].repush || rows[i].lastHour)
 			if err != nil {
 				return err
 			}
 			if p != nil {
-				parcels = append(parcels, parcel{attempt: &rows[i].attempt, mail: &rows[i], peer: p})
+				items = append(items, outgoingItem{attempt: &rows[i].attempt, mail: &rows[i], peer: p})
 			}
 		}
 		for i := range receipts {
 			o := &receipts[i]
-			p, err := forRelay(o.fold, o.attempts, o.overRelay || o.lastHour)
+			p, err := forRelay(o.hostID, o.attempts, o.overRelay || o.lastHour)
 			if err != nil {
 				return err
 			}
 			if p != nil {
 				id := fmt.Sprintf("receipt:%s:%s:%d", o.msg, o.recipient, o.seq)
-				parcels = append(parcels, parcel{attempt: &o.attempt, receipt: o, peer: p, hash: wire.HashHex(o.wire),
+				items = append(items, outgoingItem{attempt: &o.attempt, receipt: o, peer: p, hash: wire.HashHex(o.wire),
 					item: relayclient.Item{Kind: wire.KindReceipt, ID: id, Target: p.key, Wire: o.wire}})
 			}
 		}
 		return nil
 	})
-	return parcels, err
+	return items, err
 }
 
-// takeTurns orders parcels so that no backlog delays the rest on a slow link:
+// orderFairly orders parcels so that no backlog delays the rest on a slow link:
 // receipts first, then one message for each peer in turn. Large messages that
 // have failed before go last, smallest first, since each may hang for minutes.
-func takeTurns(parcels []parcel) {
-	turn, next := map[*row]int64{}, map[*peer]int64{}
-	for _, p := range parcels {
+func orderFairly(items []outgoingItem) {
+	turn, next := map[*outboxRow]int64{}, map[*peer]int64{}
+	for _, p := range items {
 		if p.mail != nil && p.mail.pushFailed && p.mail.size > smallRequest {
 			turn[p.mail] = maxDue + p.mail.size
 		} else if p.mail != nil {
@@ -207,30 +207,30 @@ func takeTurns(parcels []parcel) {
 			turn[p.mail] = next[p.peer]
 		}
 	}
-	slices.SortStableFunc(parcels, func(a, b parcel) int { return cmp.Compare(turn[a.mail], turn[b.mail]) })
+	slices.SortStableFunc(items, func(a, b outgoingItem) int { return cmp.Compare(turn[a.mail], turn[b.mail]) })
 }
 
-// pack takes the next batch from parcels, and stores newly sealed bytes before
+// nextBatch takes the next batch from parcels, and stores newly sealed bytes before
 // anything is sent. A parcel that cannot be pushed now is counted as failed.
-func (ps *pusher) pack(ctx context.Context, parcels []parcel) (batch []parcel, size int64, rest []parcel, err error) {
-	var fresh []parcel
-	var failed []*row
-	former := map[*row][]byte{}
-	for rest = parcels; len(rest) > 0 && len(batch) < ps.limits.MaxBatch && ps.now().Before(ps.until); rest = rest[1:] {
+func (ps *pusher) nextBatch(ctx context.Context, items []outgoingItem) (batch []outgoingItem, size int64, rest []outgoingItem, err error) {
+	var fresh []outgoingItem
+	var failed []*outboxRow
+	former := map[*outboxRow][]byte{}
+	for rest = items; len(rest) > 0 && len(batch) < ps.limits.MaxBatch && ps.now().Before(ps.until); rest = rest[1:] {
 		p := rest[0]
 		if p.mail != nil && p.relayError == "" {
-			old, err := ps.wireFor(ctx, &p)
+			old, err := ps.sealItem(ctx, &p)
 			if err != nil {
 				return nil, 0, nil, err
 			}
-			if p.relayError == "" && p.sealed == 0 {
-				p.sealed = ps.now().UnixMilli()
+			if p.relayError == "" && p.sealedAt == 0 {
+				p.sealedAt = ps.now().UnixMilli()
 				fresh = append(fresh, p)
 				former[p.mail] = old
 			}
 		}
 		if n := len(p.item.Wire); p.relayError == "" && int64(n) > ps.limits.MaxItemBytes {
-			p.fail(faultItemSize, overLimit(n, ps.limits.MaxItemBytes))
+			p.setRelayError(faultItemSize, describeOversize(n, ps.limits.MaxItemBytes))
 		}
 		if p.relayError != "" {
 			ps.report.Failed++
@@ -239,10 +239,10 @@ func (ps *pusher) pack(ctx context.Context, parcels []parcel) (batch []parcel, s
 			}
 			continue
 		}
-		if len(batch) > 0 && size+p.size() > ps.limit {
+		if len(batch) > 0 && size+p.jsonSize() > ps.limit {
 			break
 		}
-		size += p.size()
+		size += p.jsonSize()
 		batch = append(batch, p)
 	}
 	if len(fresh)+len(failed) == 0 {
@@ -250,7 +250,7 @@ func (ps *pusher) pack(ctx context.Context, parcels []parcel) (batch []parcel, s
 	}
 	return batch, size, rest, ps.db.write(ctx, func(t *tx) error {
 		for _, r := range failed {
-			if err := setError(t, r, r.fault, r.relayError); err != nil {
+			if err := recordRelayError(t, r, r.fault, r.relayError); err != nil {
 				return err
 			}
 		}
@@ -259,7 +259,7 @@ func (ps *pusher) pack(ctx context.Context, parcels []parcel) (batch []parcel, s
 			err := t.exec(`INSERT INTO wires (msg, fold, target, wire, hash, sealed_at, former)
 				SELECT ?1, ?2, ?3, ?4, ?5, ?6, ?7 WHERE EXISTS (SELECT 1 FROM outbox WHERE msg = ?1 AND fold = ?2)
 				ON CONFLICT (msg, fold) DO UPDATE SET target = ?3, wire = ?4, hash = ?5, sealed_at = ?6, former = ?7`,
-				p.mail.msg, p.mail.fold, p.peer.key[:], p.item.Wire, p.hash, p.sealed, former[p.mail])
+				p.mail.msg, p.mail.hostID, p.peer.key[:], p.item.Wire, p.hash, p.sealedAt, former[p.mail])
 			if err != nil {
 				return err
 			}
@@ -268,6 +268,6 @@ func (ps *pusher) pack(ctx context.Context, parcels []parcel) (batch []parcel, s
 	})
 }
 
-func overLimit(size int, limit int64) string {
+func describeOversize(size int, limit int64) string {
 	return fmt.Sprintf("the sealed message has %d bytes, over the relay's limit of %d bytes, so only the LAN can deliver it", size, limit)
 }

@@ -76,8 +76,8 @@ func ensureRelay(t *tx, url string) (*relayRow, error) {
 // relayURL is the relay in use, "" for none.
 func (e *env) relayURL() string { return e.self.currentConfig().relayURL(e.opts.RelayURL) }
 
-// relayClient is the client for a relay, kept from call to call.
-func (rt *relayTransport) relayClient(url string) (*relayclient.Client, error) {
+// clientFor is the client for a relay, kept from call to call.
+func (rt *relayTransport) clientFor(url string) (*relayclient.Client, error) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	if rt.client != nil && rt.clientURL == url {
@@ -99,11 +99,11 @@ func (e *env) relayCaller() relayclient.Caller {
 	return relayclient.Caller{Host: e.self.name(), Key: e.self.keyring().key}
 }
 
-// noteState records how the last pass went. A state that stays is written only
+// recordState records how the last pass went. A state that stays is written only
 // now and then: a pass every two seconds should not cost a write each.
-func (rt *relayTransport) noteState(ctx context.Context, url, state string, tr *trouble) error {
-	if tr == nil {
-		tr = &trouble{}
+func (rt *relayTransport) recordState(ctx context.Context, url, state string, failure *relayError) error {
+	if failure == nil {
+		failure = &relayError{}
 	}
 	r, err := lookUp(ctx, rt.db, loadRelay, url)
 	if err != nil {
@@ -111,7 +111,7 @@ func (rt *relayTransport) noteState(ctx context.Context, url, state string, tr *
 	}
 	ok := worked(state)
 	now := rt.now()
-	if r.state == state && r.detail == tr.detail && r.cause == tr.cause && !tr.hold && tr.wait == 0 && r.holdUntil == 0 && (!ok || r.holds == 0 && 0 <= now.UnixMilli()-r.okAt && now.UnixMilli()-r.okAt < 30_000) {
+	if r.state == state && r.detail == failure.detail && r.cause == failure.cause && !failure.hold && failure.wait == 0 && r.holdUntil == 0 && (!ok || r.holds == 0 && 0 <= now.UnixMilli()-r.okAt && now.UnixMilli()-r.okAt < 30_000) {
 		return nil
 	}
 	return rt.db.write(ctx, func(t *tx) error {
@@ -126,26 +126,26 @@ func (rt *relayTransport) noteState(ctx context.Context, url, state string, tr *
 		if ok {
 			okAt, holds = t.now, 0 // nothing else ends a row of refusals
 		}
-		if tr.wait > 0 {
-			until = t.now + tr.wait.Milliseconds()
+		if failure.wait > 0 {
+			until = t.now + failure.wait.Milliseconds()
 		}
-		if tr.hold {
+		if failure.hold {
 			holds = r.holds + 1
-			until = t.now + holdFor(holds).Milliseconds()
+			until = t.now + refusalBackoff(holds).Milliseconds()
 		}
-		if r.cause != tr.cause {
-			if err := setFact(t, "cause "+url, string(tr.cause)); err != nil {
+		if r.cause != failure.cause {
+			if err := setFact(t, "cause "+url, string(failure.cause)); err != nil {
 				return err
 			}
 		}
 		return t.exec("UPDATE relays SET state = ?, detail = ?, state_at = ?, ok_at = ?, hold_until = ?, holds = ? WHERE url = ?",
-			state, display.Line(tr.detail), stateAt, okAt, until, holds, url)
+			state, display.Line(failure.detail), stateAt, okAt, until, holds, url)
 	})
 }
 
-// holdFor is the wait after a relay has refused this host so many times: 60 s,
+// refusalBackoff is the wait after a relay has refused this host so many times: 60 s,
 // doubling to an hour.
-func holdFor(times int64) time.Duration {
+func refusalBackoff(times int64) time.Duration {
 	return backoff.Double(time.Minute, time.Hour, times-1)
 }
 

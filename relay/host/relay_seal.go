@@ -11,100 +11,100 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// wireFor fills in a parcel's bytes: those of before, or new ones when there are
+// sealItem fills in a parcel's bytes: those of before, or new ones when there are
 // none or when the peer has another host key now. Then it returns the old ones.
 // A parcel that cannot be sealed is marked as failed.
-func (ps *pusher) wireFor(ctx context.Context, p *parcel) (old []byte, err error) {
-	var target, wired []byte
+func (ps *pusher) sealItem(ctx context.Context, p *outgoingItem) (old []byte, err error) {
+	var target, sealedBytes []byte
 	var env wire.Envelope
 	err = ps.db.read(ctx, func(t *tx) (err error) {
-		if _, err = t.get("SELECT target, wire, hash, sealed_at FROM wires WHERE msg = ? AND fold = ?", []any{p.mail.msg, p.mail.fold},
-			&target, &wired, &p.hash, &p.sealed); err != nil {
+		if _, err = t.get("SELECT target, wire, hash, sealed_at FROM wires WHERE msg = ? AND fold = ?", []any{p.mail.msg, p.mail.hostID},
+			&target, &sealedBytes, &p.hash, &p.sealedAt); err != nil {
 			return err
 		}
 		env, err = loadEnvelope(t, p.mail.msg)
 		return err
 	})
 	if errors.Is(err, errUnreadable) {
-		p.fail(faultMessage, err.Error())
+		p.setRelayError(faultMessage, err.Error())
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	p.item = relayclient.Item{Kind: wire.KindEnvelope, ID: p.mail.msg, Target: p.peer.key, Wire: wired}
+	p.item = relayclient.Item{Kind: wire.KindEnvelope, ID: p.mail.msg, Target: p.peer.key, Wire: sealedBytes}
 	if sent, err := wire.ParseTime(env.TS); err == nil && p.mail.repush && ps.features.Redeliver {
 		p.item.Redeliver = ps.now().Sub(sent) < redeliverFor
 	}
 	if bytes.Equal(target, p.peer.key[:]) {
 		return nil, nil
 	}
-	p.sealed = 0
+	p.sealedAt = 0
 	enc := p.peer.enc
 	if enc.IsZero() {
-		answer, asked := ps.ads[p.peer.fold]
-		if !asked {
-			if answer, err = ps.lookUpAd(ctx, p.peer); err != nil {
+		lookup, cached := ps.encKeys[p.peer.hostID]
+		if !cached {
+			if lookup, err = ps.fetchEncKey(ctx, p.peer); err != nil {
 				return nil, err
 			}
-			ps.ads[p.peer.fold] = answer
+			ps.encKeys[p.peer.hostID] = lookup
 		}
-		if answer.refused != "" {
-			ps.transport.lookUpSoon()
-			p.fail(faultTarget, "no encryption key for the peer: "+answer.refused)
+		if lookup.refused != "" {
+			ps.transport.requestRotationLookup()
+			p.setRelayError(faultTarget, "no encryption key for the peer: "+lookup.refused)
 			return nil, nil
 		}
-		enc = answer.enc
+		enc = lookup.enc
 	}
 	if p.item.Wire, err = wire.Seal(env, enc, ps.self.keyring().key, ps.self.name()); err != nil {
-		p.fail(faultMessage, sealError(err).Error())
+		p.setRelayError(faultMessage, sealError(err).Error())
 		return nil, nil
 	}
 	p.hash = wire.HashHex(p.item.Wire)
-	return wired, nil
+	return sealedBytes, nil
 }
 
-// adAnswer is a peer's sealing key from the relay, or why there is none.
-type adAnswer struct {
+// encKeyLookup is a peer's sealing key from the relay, or why there is none.
+type encKeyLookup struct {
 	enc     wire.EncPublicKey
 	refused string
 }
 
 const adReplay = "replay of an old key"
 
-// lookUpAd asks the relay for a peer's sealing key. Only a record that the
+// fetchEncKey asks the relay for a peer's sealing key. Only a record that the
 // pinned host key signed counts, and one with another key must be newer than
 // the newest taken.
-func (ps *pusher) lookUpAd(ctx context.Context, p *peer) (adAnswer, error) {
+func (ps *pusher) fetchEncKey(ctx context.Context, p *peer) (encKeyLookup, error) {
 	got, err := ps.client.EncKey(ctx, ps.relayCaller(), p.key)
 	if statusOf(err) == http.StatusNotFound {
-		return adAnswer{refused: "none is published at the relay"}, nil
+		return encKeyLookup{refused: "none is published at the relay"}, nil
 	}
-	if err != nil && ownTrouble(err) {
-		return adAnswer{refused: "the lookup at the relay failed: " + err.Error()}, nil
+	if err != nil && isPeerSpecific(err) {
+		return encKeyLookup{refused: "the lookup at the relay failed: " + err.Error()}, nil
 	}
 	if err != nil {
-		return adAnswer{}, ps.failed(err)
+		return encKeyLookup{}, ps.translateError(err)
 	}
 	ad, refused := checkAd(got, p, ps.now())
 	if refused == p.adRefused && (refused != "" || ad.EncPub == p.adKey && ad.IAT.UnixMilli() <= p.adIAT) {
-		return adAnswer{ad.EncPub, refused}, nil // nothing new
+		return encKeyLookup{ad.EncPub, refused}, nil // nothing new
 	}
-	return adAnswer{ad.EncPub, refused}, ps.db.write(ctx, func(t *tx) error {
+	return encKeyLookup{ad.EncPub, refused}, ps.db.write(ctx, func(t *tx) error {
 		if refused != "" {
 			if err := audit(t, "enc_ad.refused", p.name+": "+refused); err != nil {
 				return err
 			}
-			return t.exec("UPDATE peers SET ad_refused = ? WHERE fold = ? AND key = ?", refused, p.fold, p.key[:])
+			return t.exec("UPDATE peers SET ad_refused = ? WHERE fold = ? AND key = ?", refused, p.hostID, p.key[:])
 		}
 		return t.exec("UPDATE peers SET ad_refused = '', ad_key = ?, ad_iat = max(ad_iat, ?) WHERE fold = ? AND key = ?",
-			ad.EncPub[:], ad.IAT.UnixMilli(), p.fold, p.key[:])
+			ad.EncPub[:], ad.IAT.UnixMilli(), p.hostID, p.key[:])
 	})
 }
 
-// ownTrouble reports an answer that says something about this one peer, and not
+// isPeerSpecific reports an answer that says something about this one peer, and not
 // about the relay or this host.
-func ownTrouble(err error) bool {
+func isPeerSpecific(err error) bool {
 	switch statusOf(err) {
 	case 0:
 		return errors.Is(err, relayclient.ErrBadAnswer)

@@ -2,15 +2,15 @@ package host
 
 import "github.com/agentmbx/agentmbx/relay/wire"
 
-// sweepDeadlines ends mail that a relay accepted and that was not confirmed by its
+// expireUnconfirmed ends mail that a relay accepted and that was not confirmed by its
 // deadline. It does not rely on the relay, which cannot report mail it has lost.
 // Mail that was just queued again gets that attempt first.
-func (h *Host) sweepDeadlines(t *tx, through int64) (n int, err error) {
+func (h *Host) expireUnconfirmed(t *tx, through int64) (n int, err error) {
 	type late struct {
-		msg, fold  string
-		recipients []byte
+		msg, hostID string
+		recipients  []byte
 	}
-	rows, err := collect(t, func(l *late) []any { return []any{&l.msg, &l.fold, &l.recipients} },
+	rows, err := collect(t, func(l *late) []any { return []any{&l.msg, &l.hostID, &l.recipients} },
 		`SELECT s.msg, s.fold, r.recipients FROM relay_sent s JOIN routes r ON r.msg = s.msg AND r.fold = s.fold
 		WHERE s.state IN ('relay-accepted', 'repush') AND s.deadline < ? AND NOT EXISTS (
 			SELECT 1 FROM outbox o JOIN wires w USING (msg, fold) WHERE o.msg = s.msg AND o.fold = s.fold AND o.attempts = 0 AND w.sealed_at > ?)
@@ -19,7 +19,7 @@ func (h *Host) sweepDeadlines(t *tx, through int64) (n int, err error) {
 		return 0, err
 	}
 	for _, l := range rows {
-		if err := h.unconfirmed(t, l.msg, l.fold, l.recipients); err != nil {
+		if err := h.markUnconfirmed(t, l.msg, l.hostID, l.recipients); err != nil {
 			return n, err
 		}
 		n++
@@ -27,68 +27,68 @@ func (h *Host) sweepDeadlines(t *tx, through int64) (n int, err error) {
 	return n, nil
 }
 
-func (h *Host) unconfirmed(t *tx, msg, fold string, recipients []byte) error {
-	if kept, err := keepHandedOver(t, msg, fold); err != nil || kept {
+func (h *Host) markUnconfirmed(t *tx, msg, hostID string, recipients []byte) error {
+	if kept, err := keepHandedOver(t, msg, hostID); err != nil || kept {
 		return err
 	}
-	if err := end(t, msg, fold, "unconfirmed", "unconfirmed"); err != nil {
+	if err := end(t, msg, hostID, "unconfirmed", "unconfirmed"); err != nil {
 		return err
 	}
-	if !named(recipients) {
+	if !anyHasHost(recipients) {
 		// A name or a role that another host turned out to have: nobody waits for this one.
-		if heard, err := t.exists("SELECT 1 FROM confirmations WHERE msg = ?", msg); err != nil || heard {
+		if confirmed, err := t.exists("SELECT 1 FROM confirmations WHERE msg = ?", msg); err != nil || confirmed {
 			return err
 		}
 	}
-	p, err := peerOrGone(t, fold)
+	p, err := peerOrGone(t, hostID)
 	if err != nil {
 		return err
 	}
 	if p.confirms {
-		return h.tellSender(t, msg, p.name, "Undelivered/unconfirmed",
+		return h.reportRouteFailure(t, msg, p.name, "Undelivered/unconfirmed",
 			"the relay accepted it, but the host never confirmed it; it may be lost")
 	}
-	return h.tellSender(t, msg, p.name, "Undelivered/unconfirmed",
+	return h.reportRouteFailure(t, msg, p.name, "Undelivered/unconfirmed",
 		"there is no delivery confirmation, but this peer has never sent a receipt: it may be older than 0.5.3, and the message may have arrived")
 }
 
-// takeNotice ends a row that the relay says it dropped unread. Only the pinned
+// applyExpiryNotice ends a row that the relay says it dropped unread. Only the pinned
 // relay's word counts, and only for mail that it holds for this target.
-func (h *Host) takeNotice(t *tx, relay wire.PublicKey, itemID string, raw []byte) (result string, err error) {
+func (h *Host) applyExpiryNotice(t *tx, relay wire.PublicKey, itemID string, raw []byte) (result string, err error) {
 	n, err := wire.ParseExpiryNotice(raw, relay)
 	if err != nil || n.ID() != itemID {
 		return "rejected:bad expiry notice", nil
 	}
 	const open = "SELECT fold FROM relay_sent s WHERE msg = ? AND state IN ('relay-accepted', 'repush') AND "
-	folds, err := column[string](t, open+"target = ?", n.ItemID, n.Target[:])
-	if err == nil && len(folds) == 0 { // the relay may have moved the item to the peer's new key
-		folds, err = column[string](t, open+"fold IN (SELECT fold FROM peers WHERE key = ?)", n.ItemID, n.Target[:])
+	hostIDs, err := column[string](t, open+"target = ?", n.ItemID, n.Target[:])
+	if err == nil && len(hostIDs) == 0 { // the relay may have moved the item to the peer's new key
+		hostIDs, err = column[string](t, open+"fold IN (SELECT fold FROM peers WHERE key = ?)", n.ItemID, n.Target[:])
 	}
 	if err != nil {
 		return "", err
 	}
-	for _, fold := range folds {
-		if err := h.expired(t, n.ItemID, fold); err != nil {
+	for _, hostID := range hostIDs {
+		if err := h.markExpired(t, n.ItemID, hostID); err != nil {
 			return "", err
 		}
 	}
 	return resultAccepted, nil
 }
 
-func (h *Host) expired(t *tx, msg, fold string) error {
-	p, err := peerOrGone(t, fold)
+func (h *Host) markExpired(t *tx, msg, hostID string) error {
+	p, err := peerOrGone(t, hostID)
 	if err != nil {
 		return err
 	}
-	uncertain, err := t.exists("SELECT 1 FROM relay_sent WHERE msg = ? AND fold = ? AND uncertain", msg, fold)
+	uncertain, err := t.exists("SELECT 1 FROM relay_sent WHERE msg = ? AND fold = ? AND uncertain", msg, hostID)
 	if err != nil || uncertain { // an earlier copy may have arrived: the deadline decides
 		return err
 	}
-	if kept, err := keepHandedOver(t, msg, fold); err != nil || kept {
+	if kept, err := keepHandedOver(t, msg, hostID); err != nil || kept {
 		return err
 	}
-	if err := end(t, msg, fold, "expired", "undelivered"); err != nil {
+	if err := end(t, msg, hostID, "expired", "undelivered"); err != nil {
 		return err
 	}
-	return h.tellSender(t, msg, p.name, "Undelivered", "it expired at the relay before the host fetched it")
+	return h.reportRouteFailure(t, msg, p.name, "Undelivered", "it expired at the relay before the host fetched it")
 }

@@ -11,20 +11,20 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// trouble is a relay that can't be used in this pass, or not to the end: the
+// relayError is a relay that can't be used in this pass, or not to the end: the
 // state to show and why. With hold the relay is left alone for a while.
-type trouble struct {
+type relayError struct {
 	state, detail string
 	cause         cause
 	hold          bool
 	wait          time.Duration // left alone for so long, however often
 	reason        string        // the relay's code of a refused token
-	held          bool          // still left alone for what went wrong before
+	backingOff    bool          // still left alone for what went wrong before
 	pushOnly      bool          // the relay responds, and only pushes fail
 	rateLimited   bool          // an enrolment got 429
 }
 
-func (e *trouble) Error() string { return e.state + ": " + e.detail }
+func (e *relayError) Error() string { return e.state + ": " + e.detail }
 
 // session is a relay in use: its pinned key is verified, this host is enrolled.
 type session struct {
@@ -33,8 +33,8 @@ type session struct {
 
 	url      string
 	client   *relayclient.Client
-	key      wire.PublicKey // the relay's
-	own      wire.PublicKey // this host's, when it was opened
+	relayKey wire.PublicKey // the relay's
+	hostKey  wire.PublicKey // this host's, when it was opened
 	epoch    string
 	limits   relayclient.Limits
 	features relayclient.Features
@@ -46,17 +46,17 @@ type session struct {
 
 // How long a relay may take to say who it is, at first and after it has been silent.
 const (
-	infoTime      = 15 * time.Second
-	infoTimeAgain = 4 * time.Second
+	infoTimeout            = 15 * time.Second
+	infoTimeoutAfterOutage = 4 * time.Second
 )
 
 // openSession asks the relay who it is and whom it knows, and puts right what
 // is not: epoch, rotations, enrolment, sealing key, sender list. A *trouble
 // says why there is no session.
 func (rt *relayTransport) openSession(ctx context.Context, url string) (*session, error) {
-	c, err := rt.relayClient(url)
+	c, err := rt.clientFor(url)
 	if err != nil { // somebody wrote it into config.json
-		return nil, &trouble{state: relayUnavailable, detail: err.Error()}
+		return nil, &relayError{state: relayUnavailable, detail: err.Error()}
 	}
 	r, err := lookUp(ctx, rt.db, loadRelay, url)
 	if err != nil {
@@ -67,18 +67,18 @@ func (rt *relayTransport) openSession(ctx context.Context, url string) (*session
 		r.holdUntil = 0
 	}
 	// More than the whole wait is left when a wrong clock was set right since.
-	if left := r.holdUntil - rt.now().UnixMilli(); left > 0 && left <= holdFor(max(r.holds, 1)).Milliseconds() {
-		return nil, &trouble{state: r.state, detail: r.detail, cause: r.cause, held: true}
+	if left := r.holdUntil - rt.now().UnixMilli(); left > 0 && left <= refusalBackoff(max(r.holds, 1)).Milliseconds() {
+		return nil, &relayError{state: r.state, detail: r.detail, cause: r.cause, backingOff: true}
 	}
-	s := &session{env: rt.env, transport: rt, url: url, client: c, own: rt.self.publicKey(), opened: rt.now()}
+	s := &session{env: rt.env, transport: rt, url: url, client: c, hostKey: rt.self.publicKey(), opened: rt.now()}
 	caller := rt.relayCaller()
 	// The LAN has its turn after the relay: one that hangs may not cost each tick
 	// as long as the first.
-	patience := infoTime
+	timeout := infoTimeout
 	if r.state == relayDown {
-		patience = infoTimeAgain
+		timeout = infoTimeoutAfterOutage
 	}
-	infoCtx, cancel := context.WithTimeout(ctx, patience)
+	infoCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	info, err := c.Info(infoCtx, &caller)
 	if statusOf(err) == http.StatusNotFound && r.key.IsZero() && r.expected == "" {
@@ -86,13 +86,13 @@ func (rt *relayTransport) openSession(ctx context.Context, url string) (*session
 		return s, s.openV1(ctx, r)
 	}
 	if err != nil {
-		return nil, s.failed(err)
+		return nil, s.translateError(err)
 	}
 	if err := rt.checkRelayKey(ctx, r, info.RelayKey); err != nil {
 		return nil, err
 	}
-	s.key, s.epoch, s.limits, s.features = info.RelayKey, info.Epoch, info.Limits, info.Features
-	if err := s.noteEpoch(ctx, r, info); err != nil {
+	s.relayKey, s.epoch, s.limits, s.features = info.RelayKey, info.Epoch, info.Limits, info.Features
+	if err := s.detectRestore(ctx, r, info); err != nil {
 		return nil, err
 	}
 	if info.You, err = s.ensureRotated(ctx, r.state, info.You); err != nil {
@@ -101,13 +101,13 @@ func (rt *relayTransport) openSession(ctx context.Context, url string) (*session
 	if err := s.ensureEnrolled(ctx, info.You); err != nil {
 		return nil, err
 	}
-	if err := s.ensureAd(ctx, info.You); err != nil {
+	if err := s.publishEncKey(ctx, info.You); err != nil {
 		return nil, err
 	}
 	if err := s.lookUpRotations(ctx, r.epoch != s.epoch || s.enrolled); err != nil {
 		return nil, err
 	}
-	if err := s.ensureSenders(ctx); err != nil {
+	if err := s.publishSenderList(ctx); err != nil {
 		return nil, err
 	}
 	if !worked(r.state) && r.state != "" {
@@ -121,10 +121,10 @@ func (rt *relayTransport) openSession(ctx context.Context, url string) (*session
 	})
 }
 
-// failed turns a call's error into trouble. A relay that no longer knows this
+// translateError turns a call's error into trouble. A relay that no longer knows this
 // host is asked again in the next pass; one that took it a moment ago and then
 // refused it is left alone for a while.
-func (s *session) failed(err error) error {
+func (s *session) translateError(err error) error {
 	var status *relayclient.StatusError
 	switch {
 	case errors.Is(err, context.Canceled):
@@ -135,23 +135,23 @@ func (s *session) failed(err error) error {
 		}
 		switch {
 		case status.Code == codeDenied:
-			return &trouble{state: relayDenied, hold: true, detail: status.Error()}
-		case status.Code == codeOver && !s.enrolled:
-			return &trouble{state: relayOver, detail: "the account token for this session has expired"}
+			return &relayError{state: relayDenied, hold: true, detail: status.Error()}
+		case status.Code == codeSessionExpired && !s.enrolled:
+			return &relayError{state: relayOver, detail: "the account token for this session has expired"}
 		case !s.enrolled:
-			return &trouble{state: relayUnavailable, detail: "a signed request was rejected: " + status.Error(), cause: causeOf(err)}
+			return &relayError{state: relayUnavailable, detail: "a signed request was rejected: " + status.Error(), cause: causeOf(err)}
 		}
 		if d := s.now().Sub(status.Date); !status.Date.IsZero() && (d > wire.HopSkew || d < -wire.HopSkew) {
-			return &trouble{state: relaySkew, hold: true,
+			return &relayError{state: relaySkew, hold: true,
 				detail: fmt.Sprintf("the relay's clock differs from this host's by %s: correct the clock that is wrong", d.Abs().Round(time.Second))}
 		}
-		return &trouble{state: relayRefused, hold: true, detail: "a signed request was rejected right after enrolment: " + status.Error(), cause: causeOf(err)}
+		return &relayError{state: relayRefused, hold: true, detail: "a signed request was rejected right after enrolment: " + status.Error(), cause: causeOf(err)}
 	case errors.As(err, &status):
-		return &trouble{state: relayUnavailable, detail: status.Error(), cause: causeOf(err)}
+		return &relayError{state: relayUnavailable, detail: status.Error(), cause: causeOf(err)}
 	case errors.Is(err, relayclient.ErrUnreachable):
-		return &trouble{state: relayDown, detail: err.Error(), cause: causeOf(err)}
+		return &relayError{state: relayDown, detail: err.Error(), cause: causeOf(err)}
 	case errors.Is(err, relayclient.ErrBadAnswer):
-		return &trouble{state: relayBadAnswer, detail: err.Error()}
+		return &relayError{state: relayBadAnswer, detail: err.Error()}
 	}
 	return err
 }
@@ -192,7 +192,7 @@ func (rt *relayTransport) checkRelayKey(ctx context.Context, r *relayRow, served
 		return audit(t, "relay.key_changed", fmt.Sprintf("%s presents the key %s, not %s", r.url, fp, want))
 	})
 	if err == nil && mismatch != "" {
-		err = &trouble{state: relayMismatch, detail: mismatch}
+		err = &relayError{state: relayMismatch, detail: mismatch}
 	}
 	return err
 }
@@ -202,14 +202,14 @@ func (rt *relayTransport) checkRelayKey(ctx context.Context, r *relayRow, served
 // restored: it gets all rotations again before the host enrols, or the mail and
 // the name would stay with an old key. state is that of the last pass.
 func (s *session) ensureRotated(ctx context.Context, state string, you *relayclient.You) (*relayclient.You, error) {
-	rotated, err := s.tellRotations(ctx)
+	rotated, err := s.sendRotations(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if rotated {
 		info, err := s.client.Info(ctx, new(s.relayCaller()))
 		if err != nil {
-			return nil, s.failed(err)
+			return nil, s.translateError(err)
 		}
 		you = info.You
 	}
@@ -228,15 +228,15 @@ func (s *session) ensureRotated(ctx context.Context, state string, you *relaycli
 	if err != nil || !restored {
 		return nil, err
 	}
-	if err := s.timeTravel(ctx, s.epoch, "the relay lost this host's enrolment"); err != nil {
+	if err := s.recoverFromRestore(ctx, s.epoch, "the relay lost this host's enrolment"); err != nil {
 		return nil, err
 	}
-	return s.ensureRotated(ctx, state, nil) // once: timeTravel has cleared link.enrolled
+	return s.ensureRotated(ctx, state, nil) // once: recoverFromRestore has cleared link.enrolled
 }
 
-// enrolmentFor names what an enrolment holds for.
-func (s *session) enrolmentFor() string {
-	return s.key.String() + " " + s.epoch + " " + s.self.publicKey().String()
+// enrolmentID names what an enrolment holds for.
+func (s *session) enrolmentID() string {
+	return s.relayKey.String() + " " + s.epoch + " " + s.self.publicKey().String()
 }
 
 // ensureEnrolled enrols this host unless the relay knows it under this name and key.
@@ -245,27 +245,27 @@ func (s *session) ensureEnrolled(ctx context.Context, you *relayclient.You) erro
 	if err != nil {
 		return err
 	}
-	want := s.enrolmentFor()
-	if you != nil && you.Key == s.self.publicKey() && wire.FoldName(you.Host) == s.self.fold() {
+	want := s.enrolmentID()
+	if you != nil && you.Key == s.self.publicKey() && wire.FoldName(you.Host) == s.self.hostID() {
 		if r.enrolled != want {
 			s.transport.dropInvite(s.url) // the response to the enrolment may have been lost
 			if err := s.db.exec(ctx, "UPDATE relays SET enrolled = ? WHERE url = ?", want, s.url); err != nil {
 				return err
 			}
 		}
-		return s.renew(ctx)
+		return s.renewToken(ctx)
 	}
-	over, with, err := s.enrolAnew(ctx)
+	over, cred, err := s.enrolWithNewToken(ctx)
 	if err != nil {
 		return err
 	}
 	s.enrolled = true
 	return s.db.write(ctx, func(t *tx) error {
-		row := granted(with, s.now())
+		row := newSessionRow(cred, s.now())
 		if err := row.store(t, s.url); err != nil {
 			return err
 		}
-		if with != nil {
+		if cred != nil {
 			s.renewAt = time.UnixMilli(row.renewAt)
 		}
 		if r.enrolled == want && !over {

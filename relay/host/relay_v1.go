@@ -22,14 +22,14 @@ func (s *session) openV1(ctx context.Context, r *relayRow) error {
 	if _, err := writeValue(ctx, s.db, func(t *tx) (*relayRow, error) { return ensureRelay(t, s.url) }); err != nil {
 		return err
 	}
-	if err := s.enrol(ctx, nil); err != nil {
+	if err := s.answerChallenge(ctx, nil); err != nil {
 		return err
 	}
 	s.enrolled = true
 	k, caller := s.self.keyring(), s.relayCaller()
 	enc := k.enc.Public()
 	if err := s.client.PublishEncKeyV1(ctx, caller, enc, k.key.Sign(wire.EncKeyV1Payload(caller.Host, enc))); err != nil {
-		return s.failed(err)
+		return s.translateError(err)
 	}
 	return s.db.write(ctx, func(t *tx) error {
 		// A relay that did not know this host may count from 1 again: what is above
@@ -41,34 +41,34 @@ func (s *session) openV1(ctx context.Context, r *relayRow) error {
 	})
 }
 
-// useV1 gives a v1 relay its mail, one envelope a request, and takes one page.
-func (s *session) useV1(ctx context.Context, rows []row, report *RelayReport) error {
-	parcels, err := s.transport.pickParcels(ctx, rows, nil)
+// exchangeV1 gives a v1 relay its mail, one envelope a request, and takes one page.
+func (s *session) exchangeV1(ctx context.Context, rows []outboxRow, report *RelayReport) error {
+	items, err := s.transport.selectItems(ctx, rows, nil)
 	if err != nil {
 		return err
 	}
 	var pushErr error
-	until := s.now().Add(maxPass)
-	for i, p := range parcels {
+	until := s.now().Add(maxPassDuration)
+	for i, p := range items {
 		if pushErr = s.pushV1(ctx, p, report); pushErr != nil || !s.now().Before(until) {
 			if pushErr == nil {
-				s.transport.leaveDue(parcels[i+1:])
+				s.transport.markUntried(items[i+1:])
 			}
 			break
 		}
 	}
-	var tr *trouble
-	if pushErr != nil && (!errors.As(pushErr, &tr) || tr.state != relayUnavailable) {
+	var failure *relayError
+	if pushErr != nil && (!errors.As(pushErr, &failure) || failure.state != relayUnavailable) {
 		return pushErr
 	}
 	return cmp.Or(s.pullV1(ctx, report), pushErr)
 }
 
 // pushV1 ends a row on the relay's unsigned word: it is all that v1 has.
-func (s *session) pushV1(ctx context.Context, p parcel, report *RelayReport) error {
+func (s *session) pushV1(ctx context.Context, p outgoingItem, report *RelayReport) error {
 	held := func(f fault, reason string) error {
 		report.Failed++
-		return s.db.write(ctx, func(t *tx) error { return setError(t, p.mail, f, reason) })
+		return s.db.write(ctx, func(t *tx) error { return recordRelayError(t, p.mail, f, reason) })
 	}
 	enc := p.peer.enc
 	if enc.IsZero() {
@@ -77,7 +77,7 @@ func (s *session) pushV1(ctx context.Context, p parcel, report *RelayReport) err
 		case statusOf(err) == http.StatusNotFound:
 			return held(faultTarget, "no encryption key for the peer: none is published at the relay")
 		case err != nil:
-			return s.failed(err)
+			return s.translateError(err)
 		}
 		enc, err = wire.ParseEncPublicKey(got.EncPub)
 		if err != nil || !p.peer.key.Verify(wire.EncKeyV1Payload(p.peer.name, enc), got.Sig) {
@@ -90,7 +90,7 @@ func (s *session) pushV1(ctx context.Context, p parcel, report *RelayReport) err
 		if env, err = loadEnvelope(t, p.mail.msg); err != nil {
 			return err
 		}
-		_, err = t.get("SELECT recipients FROM routes WHERE msg = ? AND fold = ?", []any{p.mail.msg, p.mail.fold}, &recipients)
+		_, err = t.get("SELECT recipients FROM routes WHERE msg = ? AND fold = ?", []any{p.mail.msg, p.mail.hostID}, &recipients)
 		return err
 	})
 	if errors.Is(err, errUnreadable) {
@@ -99,33 +99,33 @@ func (s *session) pushV1(ctx context.Context, p parcel, report *RelayReport) err
 	if err != nil {
 		return err
 	}
-	env.To = onlyFor(env.To, p.peer.name)          // v1 routes by the recipients' hosts
-	if len(env.To) == 0 || !allNamed(recipients) { // the others would be left out without a word
+	env.To = recipientsAt(env.To, p.peer.name)        // v1 routes by the recipients' hosts
+	if len(env.To) == 0 || !allHaveHost(recipients) { // the others would be left out without a word
 		return held(faultPush, "a v1 relay accepts only name@host recipients")
 	}
-	wired, err := wire.Seal(env, enc, s.self.keyring().key, s.self.name())
+	sealedBytes, err := wire.Seal(env, enc, s.self.keyring().key, s.self.name())
 	if err != nil {
 		return held(faultMessage, sealError(err).Error())
 	}
-	stored, reason, err := s.client.V1Push(ctx, s.relayCaller(), [][]byte{wired})
+	stored, reason, err := s.client.V1Push(ctx, s.relayCaller(), [][]byte{sealedBytes})
 	if statusOf(err) == http.StatusRequestEntityTooLarge {
 		return held(faultProxySize, err.Error())
 	}
 	if err != nil {
 		report.Failed++
-		return s.failed(err)
+		return s.translateError(err)
 	}
 	if stored < 1 {
 		return held(faultPush, "the relay refused it: "+reason)
 	}
 	report.Accepted++
 	return s.db.write(ctx, func(t *tx) error {
-		return cmp.Or(leave(t, p.mail.msg, p.mail.fold), setRoute(t, p.mail.msg, p.mail.fold, "handed-over"))
+		return cmp.Or(leave(t, p.mail.msg, p.mail.hostID), setRoute(t, p.mail.msg, p.mail.hostID, "handed-over"))
 	})
 }
 
-// onlyFor keeps the recipients at one host.
-func onlyFor(to []string, host string) (kept []string) {
+// recipientsAt keeps the recipients at one host.
+func recipientsAt(to []string, host string) (kept []string) {
 	for _, a := range to {
 		if _, at, ok := wire.SplitAddress(a); ok && wire.FoldName(at) == wire.FoldName(host) {
 			kept = append(kept, a)
@@ -137,18 +137,18 @@ func onlyFor(to []string, host string) (kept []string) {
 // pullV1 takes one page. The position is stored with it, then acked; what is
 // refused goes to quarantine here, too.
 func (s *session) pullV1(ctx context.Context, report *RelayReport) error {
-	s.transport.receiving.Lock()
-	defer s.transport.receiving.Unlock()
+	s.transport.receiveMu.Lock()
+	defer s.transport.receiveMu.Unlock()
 	r, err := lookUp(ctx, s.db, loadRelay, s.url)
 	if err != nil {
 		return err
 	}
-	if err := s.transport.roomInQuarantine(ctx); err != nil {
+	if err := s.transport.checkQuarantineSpace(ctx); err != nil {
 		return err
 	}
 	items, cursor, err := s.client.V1Pull(ctx, s.relayCaller(), r.v1Cursor)
 	if err != nil {
-		return s.failed(err)
+		return s.translateError(err)
 	}
 	if cursor < r.v1Cursor { // an in-memory relay that was started again
 		cursor = 0
@@ -161,7 +161,7 @@ func (s *session) pullV1(ctx context.Context, report *RelayReport) error {
 		for _, it := range items {
 			head, _ := wire.CheckEnvelope(it.Envelope)
 			item := relayclient.PulledItem{Seq: it.Seq, Kind: wire.KindEnvelope, ID: head.ID, Wire: it.Envelope, WireOK: true}
-			if err := s.transport.host.takeItem(t, s, item, &done); err != nil {
+			if err := s.transport.host.receiveItem(t, s, item, &done); err != nil {
 				return err
 			}
 		}
@@ -172,7 +172,7 @@ func (s *session) pullV1(ctx context.Context, report *RelayReport) error {
 	}
 	report.add(done)
 	if err := s.client.V1Ack(ctx, s.relayCaller(), cursor); err != nil {
-		return s.failed(err)
+		return s.translateError(err)
 	}
 	return nil
 }

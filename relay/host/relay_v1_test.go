@@ -58,8 +58,8 @@ func (r *testRelay) change(fn func(t store.Tx) error) {
 }
 
 // opens reports whether a host can open a sealed envelope.
-func (h *testHost) opens(wired []byte) bool {
-	_, err := wire.Open(wired, h.self.keyring().enc)
+func (h *testHost) opens(sealedBytes []byte) bool {
+	_, err := wire.Open(sealedBytes, h.self.keyring().enc)
 	return err == nil
 }
 
@@ -71,13 +71,13 @@ func (h *testHost) body(msg string) string {
 	return m.Body
 }
 
-func TestB2_MailOverAV1Relay(t *testing.T) {
+func TestMailOverAV1Relay(t *testing.T) {
 	w := newWorld(t)
 	w.relay.onlyV1()
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
-	same(t, "alpha's state", alpha.relayOnly().State, "ok-v1")
-	same(t, "beta's state", beta.relayOnly().State, "ok-v1")
+	same(t, "alpha's state", alpha.relayPassOnly().State, "ok-v1")
+	same(t, "beta's state", beta.relayPassOnly().State, "ok-v1")
 	for _, h := range []*testHost{alpha, beta} {
 		noError(t, w.relay.store.View(t.Context(), func(v store.Reader) error {
 			k, err := v.EncKey(h.Key())
@@ -88,9 +88,9 @@ func TestB2_MailOverAV1Relay(t *testing.T) {
 
 	msg := alpha.send(beta, "hello")
 	same(t, "outbox", alpha.outbox(), 1)
-	same(t, "a fresh row is for the LAN: accepted", alpha.relayOnly().Accepted, 0)
+	same(t, "a fresh row is for the LAN: accepted", alpha.relayPassOnly().Accepted, 0)
 	alpha.lanFailedTwice()
-	r := alpha.relayOnly()
+	r := alpha.relayPassOnly()
 	same(t, "pushed", r.Accepted, 1)
 	same(t, "failed", r.Failed, 0)
 	same(t, "outbox after", alpha.outbox(), 0)
@@ -99,35 +99,35 @@ func TestB2_MailOverAV1Relay(t *testing.T) {
 	if len(held) != 1 || strings.Contains(string(held[0].Wire), "the body of") || !beta.opens(held[0].Wire) || alpha.opens(held[0].Wire) {
 		t.Errorf("the relay holds %v; want one envelope that only beta opens", held)
 	}
-	same(t, "beta pulls", beta.relayOnly().Received, 1)
+	same(t, "beta pulls", beta.relayPassOnly().Received, 1)
 	same(t, "plaintext", beta.body(msg), "the body of hello")
 	for range 2 {
-		r := beta.relayOnly()
+		r := beta.relayPassOnly()
 		same(t, "beta pulls again", r.Received+r.Duplicates+r.Quarantined, 0)
 	}
 	same(t, "inbox", beta.inbox(), 1)
 	same(t, "left at the relay", w.relay.queued(beta), 0)
 }
 
-func TestB3_NoSealingKeyNoMail(t *testing.T) {
+func TestNoSealingKeyNoMail(t *testing.T) {
 	w := newWorld(t)
 	w.relay.onlyV1()
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
-	alpha.relayOnly()
-	beta.relayOnly()
+	alpha.relayPassOnly()
+	beta.relayPassOnly()
 	w.relay.sql("DELETE FROM enc_ads", "DELETE FROM enc_ad_records")
 
 	alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
-	r := alpha.relayOnly()
+	r := alpha.relayPassOnly()
 	same(t, "pushed", r.Accepted, 0)
 	same(t, "failed", r.Failed, 1)
 	same(t, "at the relay", w.relay.queued(beta), 0)
 	same(t, "outbox", alpha.outbox(), 1)
 }
 
-func TestB5_ASquatterOpensNothing(t *testing.T) {
+func TestASquatterOpensNothing(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
 		lie    bool // the relay itself serves the altered row
@@ -142,10 +142,10 @@ func TestB5_ASquatterOpensNothing(t *testing.T) {
 			w.relay.onlyV1()
 			alpha, beta, mallory := w.host("alpha"), w.host("beta"), w.host("beta")
 			pair(alpha, beta, false)
-			alpha.relayOnly()
-			beta.relayOnly()
+			alpha.relayPassOnly()
+			beta.relayPassOnly()
 			if !tc.lie { // a second holder of the name makes it ambiguous
-				same(t, "mallory enrols as beta", mallory.relayOnly().State, "ok-v1")
+				same(t, "mallory enrols as beta", mallory.relayPassOnly().State, "ok-v1")
 			}
 			hers := mallory.self.keyring().enc.Public()
 			sig := beta.self.keyring().key.Sign(wire.EncKeyV1Payload("beta", beta.self.keyring().enc.Public()))
@@ -161,7 +161,7 @@ func TestB5_ASquatterOpensNothing(t *testing.T) {
 					case strings.HasPrefix(in.URL.Path, "/v2/"):
 						http.NotFound(out, in)
 					case in.Method == http.MethodGet && in.URL.Path == "/v1/relay/enc-key":
-						answerJSON(out, map[string]any{"host": "beta", "host_pubkey": beta.Key(), "enc_pub": hers, "sig": sig})
+						writeJSON(out, map[string]any{"host": "beta", "host_pubkey": beta.Key(), "enc_pub": hers, "sig": sig})
 					default:
 						relay.ServeHTTP(out, in)
 					}
@@ -171,7 +171,7 @@ func TestB5_ASquatterOpensNothing(t *testing.T) {
 			alpha.send(beta, "hello")
 			for range 3 {
 				alpha.lanFailedTwice()
-				same(t, "pushed", alpha.relayOnly().Accepted, 0)
+				same(t, "pushed", alpha.relayPassOnly().Accepted, 0)
 			}
 			same(t, "outbox", alpha.outbox(), 1)
 			for _, h := range []*testHost{beta, mallory} {
@@ -185,29 +185,29 @@ func TestB5_ASquatterOpensNothing(t *testing.T) {
 	}
 }
 
-func TestB6_AKeySignedByThePinnedHostIsEnough(t *testing.T) {
+func TestAKeySignedByThePinnedHostIsEnough(t *testing.T) {
 	w := newWorld(t)
 	w.relay.onlyV1()
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
-	beta.relayOnly()
-	same(t, "pinned sealing keys", ask[int64](alpha, "SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), 0)
+	beta.relayPassOnly()
+	same(t, "pinned sealing keys", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), 0)
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
-	same(t, "pushed", alpha.relayOnly().Accepted, 1)
-	same(t, "beta pulls", beta.relayOnly().Received, 1)
+	same(t, "pushed", alpha.relayPassOnly().Accepted, 1)
+	same(t, "beta pulls", beta.relayPassOnly().Received, 1)
 	same(t, "plaintext", beta.body(msg), "the body of hello")
 }
 
 // The relay takes mail and its answer is lost: the retry, sealed anew, is no
 // second message.
-func TestV1AnswerLost(t *testing.T) {
+func TestV1ResponseLost(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
 	w.relay.onlyV1()
-	alpha.relayOnly()
-	beta.relayOnly()
+	alpha.relayPassOnly()
+	beta.relayPassOnly()
 	alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
@@ -216,25 +216,25 @@ func TestV1AnswerLost(t *testing.T) {
 			return
 		}
 		if in.Method == http.MethodPost && in.URL.Path == "/v1/relay/messages" {
-			answerLost(out, in, relay)
+			responseLost(out, in, relay)
 			return
 		}
 		relay.ServeHTTP(out, in)
 	})
-	same(t, "state", alpha.relayOnly().State, "unreachable")
+	same(t, "state", alpha.relayPassOnly().State, "unreachable")
 	same(t, "outbox", alpha.outbox(), 1)
 	same(t, "at the relay", w.relay.queued(beta), 1)
 
 	w.relay.onlyV1()
-	same(t, "pushed again", alpha.relayOnly().Accepted, 1)
+	same(t, "pushed again", alpha.relayPassOnly().Accepted, 1)
 	same(t, "at the relay", w.relay.queued(beta), 1)
-	same(t, "beta pulls", beta.relayOnly().Received, 1)
+	same(t, "beta pulls", beta.relayPassOnly().Received, 1)
 	same(t, "inbox", beta.inbox(), 1)
 }
 
 // A 200 that stored nothing is no reason to drop a row.
 func TestV1KeepsWhatWasNotStored(t *testing.T) {
-	for name, answer := range map[string]struct {
+	for name, response := range map[string]struct {
 		status int
 		body   map[string]any
 	}{
@@ -249,8 +249,8 @@ func TestV1KeepsWhatWasNotStored(t *testing.T) {
 			alpha, beta := w.host("alpha"), w.host("beta")
 			pair(alpha, beta, false)
 			w.relay.onlyV1()
-			alpha.relayOnly()
-			beta.relayOnly()
+			alpha.relayPassOnly()
+			beta.relayPassOnly()
 			alpha.send(beta, "hello")
 			alpha.lanFailedTwice()
 			w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
@@ -259,20 +259,20 @@ func TestV1KeepsWhatWasNotStored(t *testing.T) {
 					http.NotFound(out, in)
 				case in.Method == http.MethodPost && in.URL.Path == "/v1/relay/messages":
 					out.Header().Set("Content-Type", "application/json")
-					out.WriteHeader(answer.status)
-					answerJSON(out, answer.body)
+					out.WriteHeader(response.status)
+					writeJSON(out, response.body)
 				default:
 					relay.ServeHTTP(out, in)
 				}
 			})
-			r := alpha.relayOnly()
+			r := alpha.relayPassOnly()
 			same(t, "pushed", r.Accepted, 0)
 			same(t, "failed", r.Failed, 1)
 			same(t, "outbox", alpha.outbox(), 1)
 			w.relay.onlyV1()
-			alpha.relayOnly() // after the 401 it enrols again
+			alpha.relayPassOnly() // after the 401 it enrols again
 			same(t, "outbox in the end", alpha.outbox(), 0)
-			same(t, "beta pulls", beta.relayOnly().Received, 1)
+			same(t, "beta pulls", beta.relayPassOnly().Received, 1)
 		})
 	}
 }
@@ -285,22 +285,22 @@ func TestV1RelayStartedAgain(t *testing.T) {
 	pair(alpha, beta, false)
 	gamma.pin(beta, deadAddr)
 	for _, h := range []*testHost{alpha, beta, gamma} {
-		h.relayOnly()
+		h.relayPassOnly()
 	}
 	deliver := func(from *testHost, subject string) {
 		t.Helper()
 		from.send(beta, subject)
 		from.lanFailedTwice()
-		same(t, subject+" is pushed", from.relayOnly().Accepted, 1)
+		same(t, subject+" is pushed", from.relayPassOnly().Accepted, 1)
 	}
 	deliver(gamma, "stranger 1") // seq 1, into quarantine
 	deliver(alpha, "one")
-	r := beta.relayOnly()
+	r := beta.relayPassOnly()
 	same(t, "received", r.Received, 1)
 	same(t, "quarantined", r.Quarantined, 1)
 
 	w.relay.wipe()
-	same(t, "beta is not known", beta.relayOnly().State, "unavailable")
+	same(t, "beta is not known", beta.relayPassOnly().State, "unavailable")
 	// It enrols again and can't read yet; meanwhile as much arrives as before.
 	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		if strings.HasPrefix(in.URL.Path, "/v2/") || in.Method == http.MethodGet && in.URL.Path == "/v1/relay/messages" {
@@ -309,19 +309,19 @@ func TestV1RelayStartedAgain(t *testing.T) {
 		}
 		relay.ServeHTTP(out, in)
 	})
-	beta.relayOnly()
+	beta.relayPassOnly()
 	w.relay.onlyV1()
 	for _, h := range []*testHost{alpha, gamma} {
-		h.relayOnly()
-		h.relayOnly()
+		h.relayPassOnly()
+		h.relayPassOnly()
 	}
 	deliver(gamma, "stranger 2") // seq 1 again
 	deliver(alpha, "two")
-	r = beta.relayOnly()
+	r = beta.relayPassOnly()
 	same(t, "received", r.Received, 1)
 	same(t, "quarantined", r.Quarantined, 1)
 	same(t, "inbox", beta.inbox(), 2)
-	same(t, "both strangers' mail is kept", ask[int64](beta, "SELECT count(DISTINCT item_id) FROM quarantine"), 2)
+	same(t, "both strangers' mail is kept", queryValue[int64](beta, "SELECT count(DISTINCT item_id) FROM quarantine"), 2)
 }
 
 // Nothing goes the unsigned way any more once a relay's key was seen, or is
@@ -331,7 +331,7 @@ func TestV1IsNotUsedOnceAKeyIsKnown(t *testing.T) {
 		name  string
 		known func(t *testing.T, h *testHost)
 	}{
-		{"pinned", func(t *testing.T, h *testHost) { same(t, "state", h.relayOnly().State, "ok") }},
+		{"pinned", func(t *testing.T, h *testHost) { same(t, "state", h.relayPassOnly().State, "ok") }},
 		{"expected", func(t *testing.T, h *testHost) {
 			url := h.w.relay.url
 			h.w.relay.intercept(refusing(502, ""))
@@ -344,12 +344,12 @@ func TestV1IsNotUsedOnceAKeyIsKnown(t *testing.T) {
 			w := newWorld(t)
 			alpha, beta := w.host("alpha"), w.host("beta")
 			pair(alpha, beta, false)
-			beta.relayOnly()
+			beta.relayPassOnly()
 			tc.known(t, alpha)
 			alpha.send(beta, "hello")
 			alpha.lanFailedTwice()
 			calls := w.relay.onlyV1()
-			r := alpha.relayOnly()
+			r := alpha.relayPassOnly()
 			same(t, "state", r.State, "unavailable")
 			same(t, "pushed", r.Accepted, 0)
 			same(t, "v1 calls", calls.count("POST /v1/")+calls.count("GET /v1/"), 0)
@@ -375,7 +375,7 @@ func TestV1IsUsedAfterA404Only(t *testing.T) {
 			}
 			relay.ServeHTTP(out, in)
 		})
-		same(t, http.StatusText(status), alpha.relayOnly().State, "unavailable")
+		same(t, http.StatusText(status), alpha.relayPassOnly().State, "unavailable")
 		same(t, http.StatusText(status)+": v1 calls", calls.count("POST /v1/")+calls.count("GET /v1/"), 0)
 	}
 }
@@ -386,21 +386,21 @@ func TestV1RelayBecomesV2(t *testing.T) {
 	w.relay.onlyV1()
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
-	alpha.relayOnly()
-	beta.relayOnly()
+	alpha.relayPassOnly()
+	beta.relayPassOnly()
 	alpha.send(beta, "before")
 	alpha.lanFailedTwice()
-	same(t, "pushed", alpha.relayOnly().Accepted, 1)
+	same(t, "pushed", alpha.relayPassOnly().Accepted, 1)
 
 	w.relay.intercept(nil)
-	same(t, "beta's state", beta.relayOnly().State, "ok")
+	same(t, "beta's state", beta.relayPassOnly().State, "ok")
 	same(t, "inbox", beta.inbox(), 1)
 	same(t, "pin", beta.relayRow().pinSource, "first-use")
 	alpha.send(beta, "after")
 	alpha.lanFailedTwice()
-	same(t, "pushed over v2", alpha.relayOnly().Accepted, 1)
-	beta.relayOnly()
-	beta.relayOnly()
+	same(t, "pushed over v2", alpha.relayPassOnly().Accepted, 1)
+	beta.relayPassOnly()
+	beta.relayPassOnly()
 	same(t, "inbox", beta.inbox(), 2)
 }
 
@@ -421,7 +421,7 @@ func TestV1RefusedAfterEnrol(t *testing.T) {
 			relay.ServeHTTP(out, in)
 		}
 	})
-	same(t, "state", alpha.relayOnly().State, "refused-after-enrol")
-	alpha.relayOnly()
+	same(t, "state", alpha.relayPassOnly().State, "refused-after-enrol")
+	alpha.relayPassOnly()
 	same(t, "enrolments tried", calls.count("POST /v1/relay/enrol"), 1)
 }

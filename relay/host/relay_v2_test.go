@@ -11,18 +11,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func TestD1_MailOverTheRelayEndToEnd(t *testing.T) {
+func TestMailOverTheRelayEndToEnd(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
 	beta.tick() // enrols
 	msg := alpha.send(beta, "hello")
 
-	same(t, "(a) a fresh row stays: accepted", alpha.relayOnly().Accepted, 0)
+	same(t, "(a) a fresh row stays: accepted", alpha.relayPassOnly().Accepted, 0)
 	same(t, "(a) outbox", alpha.outbox(), 1)
 
 	alpha.lanFailedTwice()
-	same(t, "(b) accepted", alpha.relayOnly().Accepted, 1)
+	same(t, "(b) accepted", alpha.relayPassOnly().Accepted, 1)
 	same(t, "(b) outbox", alpha.outbox(), 0)
 	same(t, "(b) state", alpha.sentState(msg), "relay-accepted")
 
@@ -35,13 +35,13 @@ func TestD1_MailOverTheRelayEndToEnd(t *testing.T) {
 
 	r = alpha.tick()
 	same(t, "(e) receipts applied", r.Relay.Receipts, 1)
-	same(t, "(e) confirmations", ask[int64](alpha, "SELECT count(*) FROM confirmations"), 1)
+	same(t, "(e) confirmations", queryValue[int64](alpha, "SELECT count(*) FROM confirmations"), 1)
 	same(t, "(e) state", alpha.sentState(msg), "settled")
 	same(t, "(e) unconfirmed", r.Unconfirmed, 0)
-	same(t, "(e) bytes kept", ask[int64](alpha, "SELECT count(*) FROM wires"), 0)
+	same(t, "(e) bytes kept", queryValue[int64](alpha, "SELECT count(*) FROM wires"), 0)
 }
 
-func TestD2_PushAnswerLostAfterTheCommit(t *testing.T) {
+func TestPushResponseLostAfterTheCommit(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -49,22 +49,22 @@ func TestD2_PushAnswerLostAfterTheCommit(t *testing.T) {
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 
-	w.relay.on("POST", itemsPath, answerLost)
-	same(t, "accepted", alpha.relayOnly().Accepted, 0)
+	w.relay.on("POST", itemsPath, responseLost)
+	same(t, "accepted", alpha.relayPassOnly().Accepted, 0)
 	same(t, "outbox", alpha.outbox(), 1)
 	same(t, "bytes stored", alpha.count("wires"), 1)
 	same(t, "relay holds", w.relay.queued(beta), 1)
-	hash := ask[string](alpha, "SELECT hash FROM wires WHERE msg = ?", msg)
+	hash := queryValue[string](alpha, "SELECT hash FROM wires WHERE msg = ?", msg)
 
 	w.relay.intercept(nil)
-	same(t, "retry accepted", alpha.relayOnly().Accepted, 1)
-	same(t, "hash", ask[string](alpha, "SELECT hash FROM relay_sent WHERE msg = ?", msg), hash)
+	same(t, "retry accepted", alpha.relayPassOnly().Accepted, 1)
+	same(t, "hash", queryValue[string](alpha, "SELECT hash FROM relay_sent WHERE msg = ?", msg), hash)
 	same(t, "outbox after the retry", alpha.outbox(), 0)
 	same(t, "relay holds after the retry", w.relay.queued(beta), 1)
 	same(t, "received", beta.tick().Relay.Received, 1)
 }
 
-func TestD3_AcceptThatDoesNotHoldAndRefusal(t *testing.T) {
+func TestInvalidAcceptAndRefusal(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -72,24 +72,24 @@ func TestD3_AcceptThatDoesNotHoldAndRefusal(t *testing.T) {
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 
-	w.relay.on("POST", itemsPath, lying(func(r *pushAnswered, a wire.Accept) {
+	w.relay.on("POST", itemsPath, alteringResult(func(r *pushResult, a wire.Accept) {
 		r.Accept = []byte(strings.ReplaceAll(string(r.Accept), a.Targets[0].WireHash, wire.HashHex([]byte("other bytes"))))
 	}))
-	same(t, "(a) accepted", alpha.relayOnly().Accepted, 0)
+	same(t, "(a) accepted", alpha.relayPassOnly().Accepted, 0)
 	same(t, "(a) outbox", alpha.outbox(), 1)
 	same(t, "(a) relay_sent", alpha.count("relay_sent"), 0)
 
 	w.relay.intercept(nil)
 	must(w.relay.relay.RevokeHost(context.Background(), beta.Key(), relay.Deed{Actor: "test"}))
-	r := alpha.relayOnly()
+	r := alpha.relayPassOnly()
 	same(t, "(b) accepted", r.Accepted, 0)
 	same(t, "(b) rejected", r.Rejected, 1)
 	same(t, "(b) outbox", alpha.outbox(), 1)
-	same(t, "(b) audit", alpha.audited("relay.push_rejected"), 1)
+	same(t, "(b) audit", alpha.auditCount("relay.push_rejected"), 1)
 	hasPart(t, "(b) reason", alpha.rowError(msg), "target not enrolled")
 }
 
-func TestD4_AnotherRelayKeyIsPinned(t *testing.T) {
+func TestAnotherRelayKeyIsPinned(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -101,15 +101,15 @@ func TestD4_AnotherRelayKeyIsPinned(t *testing.T) {
 	alpha.lanFailedTwice()
 
 	for range 2 {
-		same(t, "state", alpha.relayOnly().State, relayMismatch)
-		same(t, "a session", alpha.relay.sessionNow() != nil, false)
+		same(t, "state", alpha.relayPassOnly().State, relayMismatch)
+		same(t, "a session", alpha.relay.currentSession() != nil, false)
 	}
-	same(t, "audit, once", alpha.audited("relay.key_changed"), 1)
+	same(t, "audit, once", alpha.auditCount("relay.key_changed"), 1)
 	same(t, "outbox", alpha.outbox(), 1)
 	same(t, "relay holds", w.relay.queued(beta), 0)
 }
 
-func TestD5_RowsThatAreNotForTheRelayYet(t *testing.T) {
+func TestRowsThatAreNotForTheRelayYet(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -127,12 +127,12 @@ func TestD5_RowsThatAreNotForTheRelayYet(t *testing.T) {
 		{"two attempts, due now", 2, 0, 1},
 	} {
 		alpha.sql("UPDATE outbox SET attempts = ?, next_at = ?", c.attempts, w.clock().Add(c.in).UnixMilli())
-		same(t, c.name+": pushed", alpha.relayOnly().Accepted, c.accepted)
+		same(t, c.name+": pushed", alpha.relayPassOnly().Accepted, c.accepted)
 		same(t, c.name+": relay holds", w.relay.queued(beta), c.accepted)
 	}
 }
 
-func TestD6_BadItemAndLostAck(t *testing.T) {
+func TestBadItemAndLostAck(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -143,23 +143,23 @@ func TestD6_BadItemAndLostAck(t *testing.T) {
 	alpha.sendByRelay(beta, "sealed for another key")
 
 	w.relay.on("POST", ackPath, requestLost)
-	r := beta.relayOnly()
+	r := beta.relayPassOnly()
 	same(t, "(a) accepted", r.Received, 1)
 	same(t, "(a) quarantined", r.Quarantined, 1)
 	same(t, "(a) quarantine", beta.count("quarantine"), 1)
-	same(t, "(a) reason", beta.reason(), "rejected:undecryptable body")
+	same(t, "(a) reason", beta.quarantineReason(), "rejected:undecryptable body")
 	same(t, "(b) position", beta.relayRow().position, 2)
 	same(t, "(c) relay holds", w.relay.queued(beta), 2)
 
 	w.relay.intercept(nil)
-	r = beta.relayOnly()
+	r = beta.relayPassOnly()
 	same(t, "(d) relay holds", w.relay.queued(beta), 0)
 	same(t, "(d) received", r.Received+r.Duplicates+r.Quarantined, 0)
 	same(t, "(d) acked", beta.relayRow().acked, 2)
 	same(t, "(d) inbox", beta.inbox(), 1)
 }
 
-func TestD7_RelayStoreEmptiedInANewEpoch(t *testing.T) {
+func TestRelayStoreEmptiedInANewEpoch(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -167,26 +167,26 @@ func TestD7_RelayStoreEmptiedInANewEpoch(t *testing.T) {
 	msg := alpha.sendByRelay(beta, "hello")
 	same(t, "delivered", beta.receiveSilently().Received, 1)
 	same(t, "acked", w.relay.queued(beta), 0)
-	hash := ask[string](alpha, "SELECT hash FROM wires")
+	hash := queryValue[string](alpha, "SELECT hash FROM wires")
 
 	w.relay.wipe()
-	same(t, "pushed in the pass that notices", alpha.relayOnly().Accepted, 0)
+	same(t, "pushed in the pass that notices", alpha.relayPassOnly().Accepted, 0)
 	same(t, "(a) outbox", alpha.outbox(), 1)
-	same(t, "(a) row", ask[string](alpha, "SELECT state FROM outbox WHERE msg = ?", msg), "repush")
+	same(t, "(a) row", queryValue[string](alpha, "SELECT state FROM outbox WHERE msg = ?", msg), "repush")
 	same(t, "(a) state", alpha.sentState(msg), "repush")
 
 	r := beta.tick() // enrols again
 	same(t, "received from the empty store", r.Relay.Received, 0)
-	same(t, "(b) re-push accepted", alpha.relayOnly().Accepted, 1)
+	same(t, "(b) re-push accepted", alpha.relayPassOnly().Accepted, 1)
 	same(t, "(b) state", alpha.sentState(msg), "relay-accepted")
-	same(t, "(b) same bytes", ask[string](alpha, "SELECT hash FROM relay_sent"), hash)
+	same(t, "(b) same bytes", queryValue[string](alpha, "SELECT hash FROM relay_sent"), hash)
 
 	r = beta.tick()
 	same(t, "(c) accepted", r.Relay.Received, 0)
 	same(t, "(c) duplicates", r.Relay.Duplicates, 1)
 	same(t, "(c) inbox", beta.inbox(), 1)
-	same(t, "(c) audit at beta", beta.audited("relay.epoch_changed"), 1)
-	same(t, "(c) audit at alpha", alpha.audited("relay.epoch_changed"), 1)
+	same(t, "(c) audit at beta", beta.auditCount("relay.epoch_changed"), 1)
+	same(t, "(c) audit at alpha", alpha.auditCount("relay.epoch_changed"), 1)
 
 	// The duplicate made beta confirm once more.
 	same(t, "receipts", beta.tick().Relay.ReceiptsSent, 1)
@@ -194,33 +194,33 @@ func TestD7_RelayStoreEmptiedInANewEpoch(t *testing.T) {
 	same(t, "state", alpha.sentState(msg), "settled")
 }
 
-func TestD8_PositionAboveTheHead(t *testing.T) {
+func TestPositionAboveTheHead(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
 	beta.tick()
 	alpha.sendByRelay(beta, "one")
 	alpha.sendByRelay(beta, "two")
-	same(t, "received", beta.relayOnly().Received, 2)
+	same(t, "received", beta.relayPassOnly().Received, 2)
 	head := beta.relayRow().position
 	beta.sql("UPDATE relays SET position = ?", head+50)
 
 	alpha.sendByRelay(beta, "three")
-	same(t, "the new item", beta.relayOnly().Received, 1)
+	same(t, "the new item", beta.relayPassOnly().Received, 1)
 	same(t, "messages", beta.inbox(), 3)
-	same(t, "rewinds", beta.audited("relay.rewind"), 1)
+	same(t, "rewinds", beta.auditCount("relay.rewind"), 1)
 	same(t, "position", beta.relayRow().position, head+1)
 	same(t, "relay holds", w.relay.queued(beta), 0)
 }
 
-func TestD9_DeadlineWithoutAnyNotice(t *testing.T) {
+func TestDeadlineWithoutAnyNotice(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
 	beta.tick()
 	sent := w.clock()
 	msg := alpha.sendByRelay(beta, "hello")
-	deadline := time.UnixMilli(ask[int64](alpha, "SELECT deadline FROM relay_sent"))
+	deadline := time.UnixMilli(queryValue[int64](alpha, "SELECT deadline FROM relay_sent"))
 	if least := sent.Add(14*day + 24*time.Hour - time.Minute); deadline.Before(least) {
 		t.Errorf("deadline: got %s; want at least %s", deadline, least)
 	}
@@ -238,7 +238,7 @@ func TestD9_DeadlineWithoutAnyNotice(t *testing.T) {
 	hasPart(t, "alert", alpha.alertText("builder"), "older than 0.5.3")
 
 	for range 3 {
-		w.pass(day)
+		w.advance(day)
 		same(t, "later: unconfirmed", alpha.tick().Unconfirmed, 0)
 	}
 	same(t, "later: alerts", len(alpha.alerts("builder")), 1)
@@ -246,7 +246,7 @@ func TestD9_DeadlineWithoutAnyNotice(t *testing.T) {
 
 // A host that has confirmed mail before is no older one: what it does not
 // confirm may be lost, and the alert says so.
-func TestD9_DeadlineOfAHostThatConfirms(t *testing.T) {
+func TestDeadlineOfAHostThatConfirms(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -257,7 +257,7 @@ func TestD9_DeadlineOfAHostThatConfirms(t *testing.T) {
 	alpha.tick()
 	alpha.sendByRelay(beta, "never fetched")
 
-	w.pass(15*24*time.Hour + time.Millisecond)
+	w.advance(15*24*time.Hour + time.Millisecond)
 	same(t, "unconfirmed", must(alpha.Once(t.Context())).Unconfirmed, 1)
 	same(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered/unconfirmed to beta: never fetched")
 	hasPart(t, "alert", alpha.alertText("builder"), "may be lost")
@@ -266,7 +266,7 @@ func TestD9_DeadlineOfAHostThatConfirms(t *testing.T) {
 	}
 }
 
-func TestD10_RelayWithoutV2(t *testing.T) {
+func TestRelayWithoutV2(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -277,17 +277,17 @@ func TestD10_RelayWithoutV2(t *testing.T) {
 	fresh := w.host("fresh")
 
 	w.relay.on("GET", infoPath, refusing(404, `{"error":"not found"}`))
-	same(t, "a pinned relay: state", alpha.relayOnly().State, relayUnavailable)
-	same(t, "a pinned relay: a session", alpha.relay.sessionNow() != nil, false)
+	same(t, "a pinned relay: state", alpha.relayPassOnly().State, relayUnavailable)
+	same(t, "a pinned relay: a session", alpha.relay.currentSession() != nil, false)
 	same(t, "a pinned relay: outbox", alpha.outbox(), 1)
 	same(t, "a pinned relay: holds", w.relay.queued(beta), 0)
 
-	same(t, "an unknown relay: state", fresh.relayOnly().State, relayV1)
-	same(t, "an unknown relay: v1", fresh.relay.sessionNow().v1, true)
+	same(t, "an unknown relay: state", fresh.relayPassOnly().State, relayV1)
+	same(t, "an unknown relay: v1", fresh.relay.currentSession().v1, true)
 	same(t, "an unknown relay: pinned", fresh.relayRow().key.IsZero(), true)
 }
 
-func TestD12_SenderList(t *testing.T) {
+func TestSenderList(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, gamma := w.host("alpha"), w.host("beta"), w.host("gamma")
 	pair(alpha, beta, false)
@@ -303,7 +303,7 @@ func TestD12_SenderList(t *testing.T) {
 	gamma.pin(beta, deadAddr)
 	msg := gamma.send(beta, "from a stranger")
 	gamma.lanFailedTwice()
-	r := gamma.relayOnly()
+	r := gamma.relayPassOnly()
 	same(t, "enrolled", r.State, relayOK)
 	same(t, "rejected", r.Rejected, 1)
 	hasPart(t, "reason", gamma.rowError(msg), "sender not accepted by target")

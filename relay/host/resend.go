@@ -68,10 +68,10 @@ func resendDue(t *tx, through int64) error {
 // msg, which that host has just confirmed. Mail that is never confirmed must not
 // be resent with every later message, so the wait still doubles: 0, 1, 3, 7,
 // 15 and 31 minutes.
-func resendEarlier(t *tx, msg, fold string) error {
+func resendEarlier(t *tx, msg, hostID string) error {
 	return t.exec(`UPDATE relay_sent SET resend_after = 60000 * ((1 << resends) - 1)
 		WHERE fold = ?2 AND state = 'relay-accepted' AND resend_after >= 3600000 AND resends < 6
-		AND state_at < (SELECT at FROM routes WHERE msg = ?1 AND fold = ?2 AND state IN ('relay-accepted', 'handed-over'))`, msg, fold)
+		AND state_at < (SELECT at FROM routes WHERE msg = ?1 AND fold = ?2 AND state IN ('relay-accepted', 'handed-over'))`, msg, hostID)
 }
 
 // unnoticedRestore is the age up to which a relay that starts on an older copy of
@@ -93,9 +93,9 @@ func afterOutage(t *tx, url string) error {
 	return errors.Join(err, requeueReceipts(t, "resend_at BETWEEN ?2 AND ?3", from, to))
 }
 
-// followRelay notices that the relay was changed or unset, and queues again what
+// handleRelayChange notices that the relay was changed or unset, and queues again what
 // the previous one accepted.
-func (rt *relayTransport) followRelay(ctx context.Context) error {
+func (rt *relayTransport) handleRelayChange(ctx context.Context) error {
 	url := rt.relayURL()
 	return rt.db.writeIf(ctx, func(t *tx) (bool, error) {
 		same, err := t.exists("SELECT 1 FROM facts WHERE name = 'relay' AND value = ?", url)
@@ -135,10 +135,10 @@ func startOver(t *tx, url string) error {
 	return errors.Join(requeueReceipts(t, newest, maxReplayed), retryNow(t, "fault <> ?2", string(noFault)))
 }
 
-// noteEpoch compares a relay's info with what this host has stored, to find out
+// detectRestore compares a relay's info with what this host has stored, to find out
 // whether either was restored. A long poll may move the position meanwhile, so
 // before is the row as it was before the request.
-func (s *session) noteEpoch(ctx context.Context, before *relayRow, info relayclient.Info) error {
+func (s *session) detectRestore(ctx context.Context, before *relayRow, info relayclient.Info) error {
 	r, err := lookUp(ctx, s.db, loadRelay, s.url)
 	if err != nil {
 		return err
@@ -146,15 +146,15 @@ func (s *session) noteEpoch(ctx context.Context, before *relayRow, info relaycli
 	you := info.You
 	switch {
 	case r.epoch != info.Epoch:
-		return s.timeTravel(ctx, info.Epoch, "")
+		return s.recoverFromRestore(ctx, info.Epoch, "")
 	case you == nil || you.Key != s.self.publicKey():
 		return nil
 	case you.HeadSeq < min(before.position, r.position):
-		return s.timeTravel(ctx, info.Epoch, fmt.Sprintf("the relay's last sequence number is %d, but this host already received %d", you.HeadSeq, r.position))
-	case r.enrolled != s.enrolmentFor():
+		return s.recoverFromRestore(ctx, info.Epoch, fmt.Sprintf("the relay's last sequence number is %d, but this host already received %d", you.HeadSeq, r.position))
+	case r.enrolled != s.enrolmentID():
 		return nil // the position may belong to an earlier key
 	case you.AckedThrough < min(before.acked, r.acked):
-		return s.timeTravel(ctx, info.Epoch, fmt.Sprintf("the relay lost this host's ack of item %d", r.acked))
+		return s.recoverFromRestore(ctx, info.Epoch, fmt.Sprintf("the relay lost this host's ack of item %d", r.acked))
 	case 0 < r.position && r.position < you.AckedThrough && you.AckedThrough <= you.HeadSeq:
 		// This host acked items that it no longer has, and receipts may be among them.
 		return s.db.write(ctx, func(t *tx) error {
@@ -171,9 +171,9 @@ func (s *session) noteEpoch(ctx context.Context, before *relayRow, info relaycli
 	return nil
 }
 
-// timeTravel starts over with a relay whose store was replaced: it has a new
+// recoverFromRestore starts over with a relay whose store was replaced: it has a new
 // epoch, or rewind says what gave it away.
-func (s *session) timeTravel(ctx context.Context, epoch, rewind string) error {
+func (s *session) recoverFromRestore(ctx context.Context, epoch, rewind string) error {
 	return s.db.write(ctx, func(t *tx) error {
 		r, err := loadRelay(t, s.url)
 		if err != nil {

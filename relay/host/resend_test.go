@@ -9,10 +9,10 @@ import (
 
 func TestMailLostWithoutANewEpochIsSentAgain(t *testing.T) {
 	for name, sign := range map[string]func(w *world, alpha, beta *testHost){
-		"an hour passes":                      func(w *world, _, _ *testHost) { w.pass(firstResend) },
+		"an hour passes":                      func(w *world, _, _ *testHost) { w.advance(firstResend) },
 		"later mail is confirmed":             func(_ *world, alpha, beta *testHost) { alpha.send(beta, "later") },
-		"the sender sleeps past the deadline": func(w *world, _, _ *testHost) { w.pass(16 * 24 * time.Hour) },
-		"an outage ends":                      func(w *world, alpha, _ *testHost) { outage(alpha) },
+		"the sender sleeps past the deadline": func(w *world, _, _ *testHost) { w.advance(16 * 24 * time.Hour) },
+		"an outage ends":                      func(w *world, alpha, _ *testHost) { runWithoutRelay(alpha) },
 		"the relay moves": func(w *world, alpha, beta *testHost) {
 			moved := httptest.NewServer(w.relay.handler)
 			w.t.Cleanup(moved.Close)
@@ -20,20 +20,20 @@ func TestMailLostWithoutANewEpochIsSentAgain(t *testing.T) {
 		},
 		"the relay is unset, and the hosts share a LAN": func(_ *world, alpha, beta *testHost) {
 			pair(alpha, beta, true)
-			alpha.Host.opts.RelayURL, alpha.lan.lanOff, beta.lan.lanOff = "", false, false
+			alpha.Host.opts.RelayURL, alpha.lan.off, beta.lan.off = "", false, false
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
-			alpha, beta := apart(w)
+			alpha, beta := relayOnlyPair(w)
 			restore := w.relay.snapshot()
 			msg := alpha.sendByRelay(beta, "lost")
 			restore()
-			rounds(alpha, beta)
-			same(t, "copies before the sign", beta.arrived(msg), 0)
+			runRounds(alpha, beta)
+			same(t, "copies before the sign", beta.copiesOf(msg), 0)
 			sign(w, alpha, beta)
-			rounds(alpha, beta)
-			confirmedOnce(alpha, beta, msg)
+			runRounds(alpha, beta)
+			wantConfirmedOnce(alpha, beta, msg)
 			sameList(t, "alerts", alpha.alerts("builder"))
 		})
 	}
@@ -41,10 +41,10 @@ func TestMailLostWithoutANewEpochIsSentAgain(t *testing.T) {
 
 func TestOfflinePeerIsHealthyAndCostsFewResends(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	pushes := w.relay.pushes()
 	msg := alpha.sendByRelay(beta, "hello")
-	alpha.awake(4 * 24 * time.Hour)
+	alpha.tickHourlyFor(4 * 24 * time.Hour)
 	same(t, "pushes, after waits of 1, 2, 4, 8, 16, 24 and 24 hours", len(pushes()[msg]), 8)
 	same(t, "copies at the relay", w.relay.queued(beta), 1)
 	alpha.wantHealthy()
@@ -52,22 +52,22 @@ func TestOfflinePeerIsHealthyAndCostsFewResends(t *testing.T) {
 
 func TestReceiptsLostAtTheRelayAreSentAgain(t *testing.T) {
 	for name, sign := range map[string]func(w *world, beta *testHost){
-		"an outage ends": func(_ *world, beta *testHost) { outage(beta) },
+		"an outage ends": func(_ *world, beta *testHost) { runWithoutRelay(beta) },
 		"a new epoch":    func(w *world, _ *testHost) { w.relay.newEpoch() },
-		"an hour passes": func(w *world, _ *testHost) { w.pass(firstResend) },
+		"an hour passes": func(w *world, _ *testHost) { w.advance(firstResend) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
-			alpha, beta := apart(w)
+			alpha, beta := relayOnlyPair(w)
 			msg := alpha.send(beta, "task")
-			rounds(alpha, beta)
+			runRounds(alpha, beta)
 			restore := w.relay.snapshot()
 			must(beta.Ack(t.Context(), "reviewer", msg, "", "merged"))
 			beta.tick()
 			same(t, "pruned", must(beta.Prune(t.Context(), 0)).Removed, 1)
 			restore()
 			sign(w, beta)
-			rounds(alpha, beta)
+			runRounds(alpha, beta)
 			same(t, "did", alpha.confirmation(msg, "reviewer@beta").Did, "merged")
 		})
 	}
@@ -77,46 +77,46 @@ func TestRestoredSenderGetsItsConfirmation(t *testing.T) {
 	for _, state := range []string{"queued", "relay-accepted"} {
 		t.Run(state, func(t *testing.T) {
 			w := newWorld(t)
-			alpha, beta := apart(w)
+			alpha, beta := relayOnlyPair(w)
 			msg := alpha.send(beta, "once")
 			if state != "queued" {
 				alpha.tick()
 			}
 			restore := alpha.snapshot()
-			rounds(alpha, beta)
+			runRounds(alpha, beta)
 			restore()
-			same(t, "restored state", alpha.routed(msg), state)
-			rounds(alpha, beta)
-			confirmedOnce(alpha, beta, msg)
+			same(t, "restored state", alpha.routeState(msg), state)
+			runRounds(alpha, beta)
+			wantConfirmedOnce(alpha, beta, msg)
 		})
 	}
 }
 
 func TestConflictIsNotUndelivered(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	msg := alpha.send(beta, "once")
 	restore := alpha.snapshot()
 	alpha.tick()
 	restore()
-	alpha.awake(80 * time.Hour)
+	alpha.tickHourlyFor(80 * time.Hour)
 	hasPart(t, "cause", alpha.firstRoute(msg).Error, "earlier copy")
 	alpha.wantHealthy()
-	rounds(alpha, beta)
-	confirmedOnce(alpha, beta, msg)
+	runRounds(alpha, beta)
+	wantConfirmedOnce(alpha, beta, msg)
 	sameList(t, "alerts", alpha.alerts("builder"))
 }
 
 func TestRestoredReceiverGetsUnconfirmedMailAgain(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	restore := beta.snapshot()
 	msg := alpha.sendByRelay(beta, "hello")
 	same(t, "received", beta.tick().Relay.Received, 1)
 	restore()
-	w.pass(firstResend)
-	rounds(alpha, beta)
-	confirmedOnce(alpha, beta, msg)
+	w.advance(firstResend)
+	runRounds(alpha, beta)
+	wantConfirmedOnce(alpha, beta, msg)
 }
 
 func TestHandedOverMailIsSentAgainUntilConfirmed(t *testing.T) {
@@ -131,19 +131,19 @@ func TestHandedOverMailIsSentAgainUntilConfirmed(t *testing.T) {
 		return msg
 	}
 	msg := lose() // beta has never sent a receipt
-	w.pass(firstResend)
-	rounds(alpha, beta)
-	confirmedOnce(alpha, beta, msg)
+	w.advance(firstResend)
+	runRounds(alpha, beta)
+	wantConfirmedOnce(alpha, beta, msg)
 
 	msg = lose()
 	beta.lanUp.Store(false)
-	alpha.awake(80 * time.Hour)
-	same(t, "state while the peer is away", alpha.routed(msg), "handed-over")
+	alpha.tickHourlyFor(80 * time.Hour)
+	same(t, "state while the peer is away", alpha.routeState(msg), "handed-over")
 	sameList(t, "alerts", alpha.alerts("builder"))
 	beta.lanUp.Store(true)
-	w.pass(maxResend)
-	rounds(alpha, beta)
-	confirmedOnce(alpha, beta, msg)
+	w.advance(maxResend)
+	runRounds(alpha, beta)
+	wantConfirmedOnce(alpha, beta, msg)
 }
 
 func TestReceiptThatOvertakesTheLANResponse(t *testing.T) {
@@ -160,21 +160,21 @@ func TestReceiptThatOvertakesTheLANResponse(t *testing.T) {
 	alpha.sql("UPDATE peers SET addr = ?", slow.Listener.Addr().String())
 	msg := alpha.send(beta, "hello")
 	alpha.tick()
-	confirmedOnce(alpha, beta, msg)
+	wantConfirmedOnce(alpha, beta, msg)
 }
 
 func TestExpiryOfASecondCopyIsNotUndelivered(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	msg := alpha.sendByRelay(beta, "once")
 	restore := alpha.snapshot()
-	rounds(alpha, beta)
+	runRounds(alpha, beta)
 	restore()
-	rounds(alpha)
-	w.pass(16 * 24 * time.Hour)
+	runRounds(alpha)
+	w.advance(16 * 24 * time.Hour)
 	same(t, "notices", must(w.relay.relay.Sweep(t.Context())).Notices, 1)
-	rounds(alpha)
-	same(t, "state", alpha.routed(msg), "unconfirmed")
+	runRounds(alpha)
+	same(t, "state", alpha.routeState(msg), "unconfirmed")
 }
 
 func TestOnlyTheNewestReceiptsAreReplayed(t *testing.T) {
@@ -184,19 +184,19 @@ func TestOnlyTheNewestReceiptsAreReplayed(t *testing.T) {
 		INSERT INTO receipts_sent SELECT i, 'owner@alpha', iif(i = 1, 'gamma', 'beta'), i, x'00', 0, NULL FROM n`, maxReplayed+10)
 	noError(t, alpha.db.write(t.Context(), func(t *tx) error { return startOver(t, w.relay.url) }))
 	same(t, "queued", alpha.count("receipts_out"), maxReplayed+1)
-	same(t, "oldest for beta", ask[int](alpha, "SELECT min(seq) FROM receipts_out WHERE fold = 'beta'"), 11)
+	same(t, "oldest for beta", queryValue[int](alpha, "SELECT min(seq) FROM receipts_out WHERE fold = 'beta'"), 11)
 }
 
 func TestConflictAfterAHandoverHasADeadline(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	msg := alpha.sendByRelay(beta, "hello")
 	noError(t, alpha.db.write(t.Context(), func(t *tx) error { return handedOver(t, msg, "beta") }))
-	w.pass(firstResend)
-	rounds(alpha)
+	w.advance(firstResend)
+	runRounds(alpha)
 	hasPart(t, "cause", alpha.firstRoute(msg).Error, "conflict")
-	w.pass(22 * 24 * time.Hour)
-	rounds(alpha)
+	w.advance(22 * 24 * time.Hour)
+	runRounds(alpha)
 	same(t, "outbox", alpha.outbox(), 0)
-	same(t, "state", alpha.routed(msg), "handed-over")
+	same(t, "state", alpha.routeState(msg), "handed-over")
 }

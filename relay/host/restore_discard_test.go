@@ -24,14 +24,14 @@ func TestRestoreDeliversNothingDiscarded(t *testing.T) {
 	alpha.sendByRelay(beta, "unwanted")
 	b := w.relay.backup("")
 
-	w.pass(time.Minute)
+	w.advance(time.Minute)
 	refs := w.relay.waiting(beta)[1:]
 	by := relay.Deed{Actor: "ops", Reason: "a loop"}
 	must(w.relay.relay.Hold(context.Background(), refs, by))
 	if out := must(w.relay.relay.Discard(context.Background(), refs, by)); !out[0].Done {
 		t.Fatalf("discard: got %+v; want it done", out)
 	}
-	alpha.relayOnly() // it hears
+	alpha.relayPassOnly() // it hears
 	must(beta.RotateKey(context.Background()))
 	beta.intoSession()
 	must(alpha.Rotate(context.Background(), beta.records()))
@@ -52,7 +52,7 @@ func TestRestoreDeliversNothingDiscarded(t *testing.T) {
 		beta.tick()
 	}
 	beta.once(t, "restored", "wanted")
-	aside := w.relay.aside()
+	aside := w.relay.whileStopped()
 	if len(aside) != 1 || aside[0].Target != beta.Key() || aside[0].Actor != "ops" || aside[0].Reason != "discarded before the restore: a loop" {
 		t.Fatalf("got %+v held; want the discarded item, for beta's new key", aside)
 	}

@@ -101,8 +101,8 @@ func (r *testRelay) holdLast(h *testHost) {
 	r.change(func(tx store.Tx) error { return tx.Hold(h.Key(), seq, r.w.clock(), "operator", "it looks odd") })
 }
 
-// aside lists what is held.
-func (r *testRelay) aside() (list []store.HeldItem) {
+// whileStopped lists what is held.
+func (r *testRelay) whileStopped() (list []store.HeldItem) {
 	r.w.t.Helper()
 	noError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
 		return v.Held(func(it store.HeldItem) bool { list = append(list, it); return true })
@@ -121,7 +121,7 @@ func (h *testHost) intoSession() {
 		}
 		relay.ServeHTTP(out, in)
 	})
-	_ = h.relayOnly()
+	_ = h.relayPassOnly()
 	h.w.relay.intercept(nil)
 }
 
@@ -157,7 +157,7 @@ func sha256Of(t *testing.T, path string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-func TestE1_RestoreDrill(t *testing.T) {
+func TestRestoreDrill(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, gamma, delta := w.host("alpha"), w.host("beta"), w.host("gamma"), w.host("delta")
 	pair(alpha, beta, false)
@@ -188,7 +188,7 @@ func TestE1_RestoreDrill(t *testing.T) {
 	}
 
 	// (b) after it
-	w.pass(time.Minute)
+	w.advance(time.Minute)
 	m5 := alpha.sendByRelay(beta, "m5")
 	same(t, "(b) m3 and m5 delivered", beta.receiveSilently().Received, 2)
 	m4 := alpha.sendByRelay(beta, "m4")
@@ -220,19 +220,19 @@ func TestE1_RestoreDrill(t *testing.T) {
 	w.relay.start()
 	same(t, "(e) epoch", w.relay.epoch(), r.To)
 	same(t, "(e) gamma", w.relay.live(gamma.Key()), false)
-	same(t, "(e) gamma's pass", gamma.relayOnly().State, relayEnrolFailed)
+	same(t, "(e) gamma's pass", gamma.relayPassOnly().State, relayEnrolFailed)
 	if _, named := w.relay.accepts(beta, delta); !named {
 		t.Error("(e) delta is not in beta's list")
 	}
 	same(t, "(e) queue of beta", w.relay.queued(beta), 1)
 
 	// (f)
-	alpha.relayOnly() // notices the epoch
+	alpha.relayPassOnly() // notices the epoch
 	for _, m := range []string{m2, m3, m4, m5} {
 		same(t, "(f) row", alpha.sentState(m), "repush")
 	}
 	same(t, "(f) m1", alpha.sentState(m1), "settled")
-	push := alpha.relayOnly()
+	push := alpha.relayPassOnly()
 	same(t, "(f) accepted", push.Accepted, 4)
 	same(t, "(f) rejected", push.Rejected, 0)
 	if now := w.relay.head(beta); now <= head {
@@ -240,7 +240,7 @@ func TestE1_RestoreDrill(t *testing.T) {
 	}
 
 	// (g)
-	beta.relayOnly()
+	beta.relayPassOnly()
 	beta.once(t, "(g)", "m1", "m2", "m3", "m4", "m5")
 	same(t, "(g) queue of beta", w.relay.queued(beta), 0)
 
@@ -258,21 +258,21 @@ func TestE1_RestoreDrill(t *testing.T) {
 	// (j) the rollback copy, restored in its turn
 	between := w.relay.epoch()
 	w.relay.stop()
-	back := w.relay.restoreFile(r.Rollback)
-	same(t, "(j) from", back.From, between)
-	same(t, "(j) revocations", back.Carried.Revocations, 0)
+	rollback := w.relay.restoreFile(r.Rollback)
+	same(t, "(j) from", rollback.From, between)
+	same(t, "(j) revocations", rollback.Carried.Revocations, 0)
 	w.relay.start()
-	alpha.relayOnly()
+	alpha.relayPassOnly()
 	alpha.send(beta, "m6")
 	alpha.lanFailedTwice()
-	same(t, "(j) m6 accepted", alpha.relayOnly().Accepted, 1)
-	beta.relayOnly()
+	same(t, "(j) m6 accepted", alpha.relayPassOnly().Accepted, 1)
+	beta.relayPassOnly()
 	beta.once(t, "(j)", "m1", "m2", "m3", "m4", "m5", "m6")
 	same(t, "(j) gamma", w.relay.live(gamma.Key()), false)
 	same(t, "(j) log", strings.Join(w.relay.log()[:3], " "), "restore restore backup")
 }
 
-func TestG19_RestoreAndEncAds(t *testing.T) {
+func TestRestoreAndEncAds(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -282,11 +282,11 @@ func TestG19_RestoreAndEncAds(t *testing.T) {
 	b := w.relay.backup("")
 	alpha.sendByRelay(beta, "m2")
 	same(t, "delivered", beta.receiveSilently().Received, 2)
-	w.pass(time.Minute)
+	w.advance(time.Minute)
 	first := w.relay.adRecord(beta)
 	key := beta.Key()
 	w.relay.sql("DELETE FROM enc_ad_records WHERE host_pubkey = x'" + hexOf(key[:]) + "'")
-	beta.relayOnly() // misses its ad and publishes a second one
+	beta.relayPassOnly() // misses its ad and publishes a second one
 	second := w.relay.adRecord(beta)
 	if second == first || second == "" {
 		t.Fatalf("got %q; want another ad than %q", second, first)
@@ -299,11 +299,11 @@ func TestG19_RestoreAndEncAds(t *testing.T) {
 	w.relay.start()
 	same(t, "the restored relay's ad", w.relay.adRecord(beta), second)
 
-	alpha.relayOnly() // notices the epoch
-	push := alpha.relayOnly()
+	alpha.relayPassOnly() // notices the epoch
+	push := alpha.relayPassOnly()
 	same(t, "accepted", push.Accepted, 3)
 	same(t, "rejected", push.Rejected, 0)
-	beta.relayOnly()
+	beta.relayPassOnly()
 	beta.once(t, "after the restore", "m1", "m2", "m3")
 	beta.tick()
 	alpha.tick()
@@ -329,7 +329,7 @@ func TestRecoveryStory(t *testing.T) {
 
 	// After the backup: an item is held, mail goes on, beta takes a new key, a
 	// longer list and another advertisement, gamma is revoked.
-	w.pass(time.Minute)
+	w.advance(time.Minute)
 	w.relay.holdLast(beta)
 	alpha.sendByRelay(beta, "delivered after")
 	same(t, "received", beta.receiveSilently().Received, 2)
@@ -343,7 +343,7 @@ func TestRecoveryStory(t *testing.T) {
 	sameList(t, "the LAN record", results, "rotated")
 	first, key := w.relay.adRecord(beta), beta.Key()
 	w.relay.sql("DELETE FROM enc_ad_records WHERE host_pubkey = x'" + hexOf(key[:]) + "'")
-	w.pass(time.Second)
+	w.advance(time.Second)
 	beta.intoSession()
 	second := w.relay.adRecord(beta)
 	if first == "" || second == "" || first == second {
@@ -356,12 +356,12 @@ func TestRecoveryStory(t *testing.T) {
 		same(t, when+": the old key", w.relay.live(old), false)
 		same(t, when+": the new key", w.relay.live(beta.Key()), true)
 		same(t, when+": gamma", w.relay.live(gamma.Key()), false)
-		same(t, when+": gamma's pass", gamma.relayOnly().State, relayEnrolFailed)
+		same(t, when+": gamma's pass", gamma.relayPassOnly().State, relayEnrolFailed)
 		if _, named := w.relay.accepts(beta, delta); !named {
 			t.Errorf("%s: delta is not in beta's list", when)
 		}
 		same(t, when+": beta's ad", w.relay.adRecord(beta), second)
-		aside := w.relay.aside()
+		aside := w.relay.whileStopped()
 		if len(aside) != 1 || aside[0].Target != beta.Key() || aside[0].Actor != "operator" {
 			t.Errorf("%s: got %v held; want the one item, for beta's new key", when, aside)
 		}
@@ -400,7 +400,7 @@ func TestRecoveryStory(t *testing.T) {
 
 // A store that was lost together with a rotation learns it again from the host:
 // the old key does not stay enrolled, and its queue follows.
-func TestRotationIsToldAgainAfterALostStore(t *testing.T) {
+func TestRotationIsSentAgainAfterALostStore(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -424,5 +424,5 @@ func TestRotationIsToldAgainAfterALostStore(t *testing.T) {
 	beta.tick()
 	beta.once(t, "after the restore", "before")
 	same(t, "queue", w.relay.queued(beta), 0)
-	same(t, "rotations refused", beta.audited("relay.rotation_refused"), 0)
+	same(t, "rotations refused", beta.auditCount("relay.rotation_refused"), 0)
 }

@@ -32,7 +32,7 @@ import (
 // The tests of this package run real hosts, each over its own home and served
 // on loopback, against a real relay over a real store. All clocks are the
 // test's and move only when it says so; the relay's sequence numbers run 1, 2,
-// 3. Those that prove a situation of scenarios.md are named after it.
+// 3.
 
 var t0 = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 
@@ -68,8 +68,8 @@ func newWorld(t testing.TB, change ...func(l *relay.Limits)) *world {
 
 func (w *world) clock() time.Time { return time.UnixMilli(w.now.Load()).UTC() }
 
-// pass lets time go by.
-func (w *world) pass(d time.Duration) { w.now.Add(d.Milliseconds()) }
+// advance lets time go by.
+func (w *world) advance(d time.Duration) { w.now.Add(d.Milliseconds()) }
 
 // testRelay is a relay behind a fixed address. Tests can stop it, wipe it, give
 // it another key, and stand between it and its hosts.
@@ -244,7 +244,7 @@ func (w *world) host(name string) *testHost {
 
 func (h *testHost) setPort(port string) {
 	l := must(net.ResolveTCPAddr("tcp", "127.0.0.1:"+port))
-	h.lan.listensAt(l)
+	h.lan.setListenAddr(l)
 }
 
 // open opens the home. With -short, pairing tokens are hashed without scrypt.
@@ -258,10 +258,10 @@ func (h *testHost) open() {
 // reopen closes the home and opens it again, as a restart does.
 func (h *testHost) reopen() {
 	h.w.t.Helper()
-	port := h.lan.lanPort
+	port := h.lan.port
 	noError(h.w.t, h.Close())
 	h.open()
-	h.lan.lanPort = port
+	h.lan.port = port
 }
 
 // pair pins two hosts to each other. Without a LAN between them each knows only
@@ -292,8 +292,8 @@ func (h *testHost) sql(query string, args ...any) int64 {
 	return n
 }
 
-// ask reads one value of a host's database.
-func ask[T any](h *testHost, query string, args ...any) T {
+// queryValue reads one value of a host's database.
+func queryValue[T any](h *testHost, query string, args ...any) T {
 	h.w.t.Helper()
 	var v T
 	noError(h.w.t, h.db.read(context.Background(), func(t *tx) error {
@@ -325,34 +325,34 @@ func (h *testHost) tick() Report {
 	return r
 }
 
-// relayOnly is the relay's half of a tick.
-func (h *testHost) relayOnly() RelayReport {
+// relayPassOnly is the relay's half of a tick.
+func (h *testHost) relayPassOnly() RelayReport {
 	h.w.t.Helper()
-	var rows []row
-	var receipts []owed
+	var rows []outboxRow
+	var receipts []pendingReceipt
 	noError(h.w.t, h.db.read(context.Background(), func(t *tx) (err error) {
-		if rows, _, err = due(t); err != nil {
+		if rows, _, err = dueMail(t); err != nil {
 			return err
 		}
 		receipts, _, err = dueReceipts(t)
 		return err
 	}))
-	r, _, err := h.relay.relayPass(context.Background(), rows, receipts, true)
+	r, _, err := h.relay.runPass(context.Background(), rows, receipts, true)
 	noError(h.w.t, err)
 	return r
 }
 
 // outbox counts the rows that wait.
-func (h *testHost) outbox() int { return int(ask[int64](h, "SELECT count(*) FROM outbox")) }
+func (h *testHost) outbox() int { return int(queryValue[int64](h, "SELECT count(*) FROM outbox")) }
 
 // inbox counts the messages from other hosts in the mailbox reviewer.
 func (h *testHost) inbox() int {
-	return int(ask[int64](h, "SELECT count(*) FROM deliveries d JOIN messages m ON m.id = d.msg WHERE d.mailbox = 'reviewer' AND m.origin <> ''"))
+	return int(queryValue[int64](h, "SELECT count(*) FROM deliveries d JOIN messages m ON m.id = d.msg WHERE d.mailbox = 'reviewer' AND m.origin <> ''"))
 }
 
 // sentState is the state of what a relay holds of a message, "" for nothing.
 func (h *testHost) sentState(msg string) string {
-	return ask[string](h, "SELECT state FROM relay_sent WHERE msg = ?", msg)
+	return queryValue[string](h, "SELECT state FROM relay_sent WHERE msg = ?", msg)
 }
 
 // alerts are the subjects of the alerts in a mailbox.
@@ -368,9 +368,9 @@ func (h *testHost) alerts(mailbox string) (subjects []string) {
 	return subjects
 }
 
-// audited counts the audit's entries of one event.
-func (h *testHost) audited(event string) int {
-	return int(ask[int64](h, "SELECT count(*) FROM audit WHERE event = ?", event))
+// auditCount counts the audit's entries of one event.
+func (h *testHost) auditCount(event string) int {
+	return int(queryValue[int64](h, "SELECT count(*) FROM audit WHERE event = ?", event))
 }
 
 // relayRow is what the host knows of the relay.
@@ -424,8 +424,8 @@ func (r *testRelay) sql(statements ...string) {
 	r.start()
 }
 
-// answerJSON answers in a relay's, or a host's, place.
-func answerJSON(out http.ResponseWriter, v any) {
+// writeJSON answers in a relay's, or a host's, place.
+func writeJSON(out http.ResponseWriter, v any) {
 	out.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(out).Encode(v)
 }
@@ -440,9 +440,9 @@ func openLimits() relay.Limits {
 // hexOf writes bytes as SQL's x'…' takes them.
 func hexOf(b []byte) string { return hex.EncodeToString(b) }
 
-// muchWork skips a bulk test under -short, and under the race detector, where it
+// skipBulkTest skips a bulk test under -short, and under the race detector, where it
 // takes minutes and finds nothing.
-func muchWork(t *testing.T) {
+func skipBulkTest(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("bulk test: see make test-full")

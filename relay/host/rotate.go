@@ -32,8 +32,8 @@ type Rotated struct {
 // sealed for them; peers and the relay are told by the record that both keys
 // signed. A call that a crash cut short is completed by the next one.
 func (h *Host) RotateKey(ctx context.Context) (Rotated, error) {
-	h.ticking.Lock()
-	defer h.ticking.Unlock()
+	h.tickMu.Lock()
+	defer h.tickMu.Unlock()
 	// One at a time, in whichever process: two would rotate away from the same
 	// key, and the peers would follow the one that was lost.
 	lock := flock.New(filepath.Join(h.opts.Home, keysLock), flock.SetPermissions(0o600))
@@ -41,12 +41,12 @@ func (h *Host) RotateKey(ctx context.Context) (Rotated, error) {
 		return Rotated{}, err
 	}
 	defer lock.Unlock()
-	k, resumed, err := rotateKeys(h.opts.Home, h.Name(), h.now(), h.at)
+	k, resumed, err := rotateKeys(h.opts.Home, h.Name(), h.now(), h.crashPoint)
 	if err != nil {
 		return Rotated{}, err
 	}
-	h.at("rotate:renamed")
-	if err := h.reload(ctx); err != nil {
+	h.crashPoint("rotate:renamed")
+	if err := h.reloadFiles(ctx); err != nil {
 		return Rotated{}, err
 	}
 	out := Rotated{Fingerprint: k.key.Public().Fingerprint(), Resumed: resumed}
@@ -58,7 +58,7 @@ func (h *Host) RotateKey(ctx context.Context) (Rotated, error) {
 		}
 		return err
 	})
-	h.wake()
+	h.requestTick()
 	return out, err
 }
 
@@ -82,9 +82,9 @@ func hasRotation(t *tx, key wire.PublicKey) (bool, error) {
 	return t.exists("SELECT 1 FROM rotations WHERE new_key = ?", key[:])
 }
 
-// noteRotations queues the rotations that keys.json has and the database has
+// queueRotations queues the rotations that keys.json has and the database has
 // not: a crash between the two is made good by the next start.
-func (h *Host) noteRotations(ctx context.Context) error {
+func (h *Host) queueRotations(ctx context.Context) error {
 	for _, record := range h.self.keyring().rotations {
 		r, err := wire.ParseRotation(record)
 		if err != nil {
@@ -121,9 +121,9 @@ func (h *Host) noteRotations(ctx context.Context) error {
 	return nil
 }
 
-// tellRotations gives the relay the rotations that it has not taken. A relay
+// sendRotations gives the relay the rotations that it has not taken. A relay
 // that never knew the old key has nothing to move.
-func (s *session) tellRotations(ctx context.Context) (rotated bool, err error) {
+func (s *session) sendRotations(ctx context.Context) (rotated bool, err error) {
 	type pending struct{ key, record []byte }
 	all, err := readValue(ctx, s.db, func(t *tx) ([]pending, error) {
 		return collect(t, func(p *pending) []any { return []any{&p.key, &p.record} },
@@ -137,11 +137,11 @@ func (s *session) tellRotations(ctx context.Context) (rotated bool, err error) {
 		var status *relayclient.StatusError
 		gone := errors.As(callErr, &status) && status.Status == http.StatusNotFound
 		if status != nil && status.Code == "ROTATION_LIMIT" {
-			return rotated, &trouble{state: relayRotationLimit, detail: status.Error(), wait: time.Minute}
+			return rotated, &relayError{state: relayRotationLimit, detail: status.Error(), wait: time.Minute}
 		}
 		if callErr != nil && !gone {
 			if status == nil || status.Status != http.StatusConflict && status.Status != http.StatusBadRequest {
-				return rotated, s.failed(callErr)
+				return rotated, s.translateError(callErr)
 			}
 			err = s.db.write(ctx, func(t *tx) error {
 				n, err := t.execCount("UPDATE rotations SET refused = ?1 WHERE new_key = ?2 AND refused <> ?1", status.Error(), p.key)
@@ -178,7 +178,7 @@ func (s *session) publishRotations(ctx context.Context) error {
 		case err == nil:
 			return nil
 		case status != http.StatusRequestEntityTooLarge && status != http.StatusBadRequest:
-			return s.failed(err)
+			return s.translateError(err)
 		}
 		s.log.Warn("the relay rejected this host's key rotations: some peers may learn the new key only over the LAN", "relay", s.url, "records", len(records), "err", err)
 		records = records[(len(records)+1)/2:] // most peers need only the newest
@@ -195,28 +195,28 @@ func announceAgain(t *tx, where string, args ...any) error {
 
 // announceRotations tells peers over the LAN.
 func (lt *lanTransport) announceRotations(ctx context.Context) error {
-	if lt.lanIsOff() {
+	if lt.isOff() {
 		return nil
 	}
-	folds, err := readValue(ctx, lt.db, func(t *tx) ([]string, error) {
+	hostIDs, err := readValue(ctx, lt.db, func(t *tx) ([]string, error) {
 		return column[string](t, "SELECT DISTINCT fold FROM rotation_peers WHERE next_at <= ?1 OR next_at > ?1 + ?2 LIMIT 100", t.now, maxBackoff.Milliseconds())
 	})
 	if err != nil {
 		return err
 	}
-	return perHost(folds, func(fold string) error { return lt.announceTo(ctx, fold) })
+	return forEachPeer(hostIDs, func(hostID string) error { return lt.announceTo(ctx, hostID) })
 }
 
-func (lt *lanTransport) announceTo(ctx context.Context, fold string) error {
+func (lt *lanTransport) announceTo(ctx context.Context, hostID string) error {
 	var p *peer
 	var keys, records [][]byte
 	attempts := 0
 	err := lt.db.read(ctx, func(t *tx) (err error) {
-		if p, err = findPeer(t, fold); err != nil {
+		if p, err = findPeer(t, hostID); err != nil {
 			return err
 		}
 		return t.each(`SELECT r.new_key, r.record, q.attempts FROM rotation_peers q JOIN rotations r ON r.new_key = q.new_key
-			WHERE q.fold = ? ORDER BY r.at, r.new_key`, []any{fold}, func(scan func(...any) error) error {
+			WHERE q.fold = ? ORDER BY r.at, r.new_key`, []any{hostID}, func(scan func(...any) error) error {
 			var k, r []byte
 			err := scan(&k, &r, &attempts)
 			keys, records = append(keys, k), append(records, r)
@@ -259,16 +259,16 @@ func (lt *lanTransport) announceTo(ctx context.Context, fold string) error {
 func recordAnnouncement(t *tx, p *peer, key []byte, result string, attempts int) error {
 	const where = " WHERE fold = ?1 AND new_key = ?2"
 	if result == "rotated" {
-		return t.exec("DELETE FROM rotation_peers"+where, p.fold, key)
+		return t.exec("DELETE FROM rotation_peers"+where, p.hostID, key)
 	}
 	reason, refused := strings.CutPrefix(result, "rejected:")
 	if !refused {
-		return t.exec("UPDATE rotation_peers SET attempts = attempts + 1, next_at = ?3"+where, p.fold, key, t.now+retryDelay(attempts).Milliseconds())
+		return t.exec("UPDATE rotation_peers SET attempts = attempts + 1, next_at = ?3"+where, p.hostID, key, t.now+retryDelay(attempts).Milliseconds())
 	}
-	if err := t.exec("UPDATE rotation_peers SET next_at = ?3"+where, p.fold, key, t.now+maxBackoff.Milliseconds()); err != nil {
+	if err := t.exec("UPDATE rotation_peers SET next_at = ?3"+where, p.hostID, key, t.now+maxBackoff.Milliseconds()); err != nil {
 		return err
 	}
-	n, err := t.execCount("UPDATE rotation_peers SET refused = ?3, attempts = attempts + 1"+where+" AND refused <> ?3", p.fold, key, cut(reason, 200))
+	n, err := t.execCount("UPDATE rotation_peers SET refused = ?3, attempts = attempts + 1"+where+" AND refused <> ?3", p.hostID, key, truncate(reason, 200))
 	if err != nil || n == 0 {
 		return err
 	}

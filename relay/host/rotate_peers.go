@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	lookUpEvery = time.Minute
-	maxLookUps  = 20 // requests for one group of peers in one pass
+	rotationLookupInterval = time.Minute
+	maxLookUps             = 20 // requests for one group of peers in one pass
 )
 
 // lookUpRotations asks the relay whether any peer has rotated away from its
-// pinned key: once a minute, after lookUpSoon, or with force. The relay only
+// pinned key: once a minute, after requestRotationLookup, or with force. The relay only
 // carries the records; rotatePeer verifies each against the pinned key.
 func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 	s.transport.mu.Lock()
-	due := s.features.Rotations && (force || s.now().Sub(s.transport.lookedUp).Abs() >= lookUpEvery)
+	due := s.features.Rotations && (force || s.now().Sub(s.transport.lookedUp).Abs() >= rotationLookupInterval)
 	if due {
 		s.transport.lookedUp = s.now()
 	}
@@ -53,12 +53,12 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 	}
 }
 
-// lookUpSoon makes the next tick ask for rotations: a peer seems to have a new key.
-func (rt *relayTransport) lookUpSoon() {
+// requestRotationLookup makes the next tick ask for rotations: a peer seems to have a new key.
+func (rt *relayTransport) requestRotationLookup() {
 	rt.mu.Lock()
 	rt.lookedUp = time.Time{}
 	rt.mu.Unlock()
-	rt.staleSession()
+	rt.markSessionStale()
 }
 
 // Rotate takes peers' signed rotations. It is part of lan.Node.
@@ -67,7 +67,7 @@ func (h *Host) Rotate(ctx context.Context, records [][]byte) (results []string, 
 	if err == nil {
 		_, err = h.retryQuarantine(ctx) // mail that arrived ahead of the record
 	}
-	h.wake()
+	h.requestTick()
 	return results, err
 }
 
@@ -90,7 +90,7 @@ func (h *Host) rotatePeer(t *tx, record []byte) (string, error) {
 	case err != nil:
 		return "", err
 	case p == nil:
-		return notPaired, nil
+		return resultNotPaired, nil
 	case p.key == r.NewPub:
 		return "rotated", nil
 	case p.key != r.OldPub:
@@ -104,12 +104,12 @@ func (h *Host) rotatePeer(t *tx, record []byte) (string, error) {
 		return "rejected:the new key is known already", nil
 	}
 	return "rotated", cmp.Or(
-		t.exec("INSERT INTO retired_keys (key, fold, retired_at) VALUES (?, ?, ?)", p.key[:], p.fold, t.now),
-		t.exec("UPDATE peers SET key = ?, enc_key = ?, ad_key = NULL, ad_iat = 0, ad_refused = '' WHERE fold = ?", r.NewPub[:], r.NewEncPub[:], p.fold),
+		t.exec("INSERT INTO retired_keys (key, fold, retired_at) VALUES (?, ?, ?)", p.key[:], p.hostID, t.now),
+		t.exec("UPDATE peers SET key = ?, enc_key = ?, ad_key = NULL, ad_iat = 0, ad_refused = '' WHERE fold = ?", r.NewPub[:], r.NewEncPub[:], p.hostID),
 		// Retry the outgoing mail that waited for the new key, and the quarantined
 		// mail that arrived before this record.
-		retryNow(t, "fold = ?2", p.fold),
-		t.exec("UPDATE quarantine SET retried_at = 0 WHERE claims = ? AND retried_at > 0", p.fold),
+		retryNow(t, "fold = ?2", p.hostID),
+		t.exec("UPDATE quarantine SET retried_at = 0 WHERE claims = ? AND retried_at > 0", p.hostID),
 		audit(t, "peer.rotated", fmt.Sprintf("%s: %s to %s", p.name, p.key.Fingerprint(), r.NewPub.Fingerprint())),
 	)
 }

@@ -24,10 +24,10 @@ func TestRotationOverTheRelayAlone(t *testing.T) {
 	}{{"once", 1, false}, {"60 times", 60, false}, {"the relay has lost the records", 3, true}} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newWorld(t)
-			alpha, beta := apart(w)
+			alpha, beta := relayOnlyPair(w)
 			var fromBeta []string
 			for range c.rotations {
-				w.pass(2 * time.Hour)
+				w.advance(2 * time.Hour)
 				must(beta.RotateKey(t.Context()))
 				if len(fromBeta) < 3 { // signed by keys that alpha never pins
 					fromBeta = append(fromBeta, beta.send(alpha, "back"))
@@ -38,11 +38,11 @@ func TestRotationOverTheRelayAlone(t *testing.T) {
 			if c.wipe {
 				w.relay.wipe()
 			}
-			there := alpha.send(beta, "there")
-			rounds(alpha, beta)
-			rounds(alpha, beta)
-			confirmedOnce(alpha, beta, there)
-			confirmedOnce(beta, alpha, fromBeta...)
+			sent := alpha.send(beta, "there")
+			runRounds(alpha, beta)
+			runRounds(alpha, beta)
+			wantConfirmedOnce(alpha, beta, sent)
+			wantConfirmedOnce(beta, alpha, fromBeta...)
 			same(t, "in quarantine", alpha.count("quarantine")+beta.count("quarantine"), 0)
 			alpha.wantHealthy()
 			beta.wantHealthy()
@@ -52,39 +52,39 @@ func TestRotationOverTheRelayAlone(t *testing.T) {
 
 func TestQuarantineIsReleasedWhenTheChainArrives(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	var msgs []string
 	for range 2 {
 		must(beta.RotateKey(t.Context()))
-		w.pass(time.Second)
+		w.advance(time.Second)
 		msgs = append(msgs, beta.sendByRelay(alpha, "hello"))
 	}
 	alpha.relay.lookedUp = w.clock()
 	same(t, "quarantined", alpha.tick().Relay.Quarantined, 2)
 	same(t, "released by the next tick", alpha.tick().Retried, 2)
-	rounds(alpha, beta)
-	confirmedOnce(beta, alpha, msgs...)
+	runRounds(alpha, beta)
+	wantConfirmedOnce(beta, alpha, msgs...)
 	noCheck(t, beta.doctor(), LevelInfo, "rotation")
 }
 
 func TestRelayCannotForgeARotation(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	old, next := must(newKeyring()), must(newKeyring())
 	other := wire.MakeRotation(old.key, next.key, "beta", next.enc.Public(), w.clock())
 	forged := bytes.ReplaceAll(other, []byte(old.key.Public().String()), []byte(beta.Key().String()))
-	var asked atomic.Int64
+	var requests atomic.Int64
 	w.relay.listen(func(out http.ResponseWriter, in *http.Request) bool {
 		if !strings.Contains(in.URL.Path, "rotations") {
 			return false
 		}
-		asked.Add(1)
+		requests.Add(1)
 		fmt.Fprintf(out, `{"rotations":[%s,%s],"more":true}`, other, forged)
 		return true
 	})
-	w.pass(lookUpEvery)
+	w.advance(rotationLookupInterval)
 	alpha.tick()
-	same(t, "requests", asked.Load(), maxLookUps)
+	same(t, "requests", requests.Load(), maxLookUps)
 	same(t, "pinned key", must(alpha.Peers(t.Context()))[0].Key, beta.Key())
 }
 
@@ -106,9 +106,9 @@ func TestRestoredPeerCatchesUpOverTheLAN(t *testing.T) {
 			}
 			beta.tick()
 			restore()
-			there := alpha.send(beta, "there") // beta has nothing of its own to send
-			rounds(alpha, beta)
-			confirmedOnce(alpha, beta, there)
+			sent := alpha.send(beta, "there") // beta has nothing of its own to send
+			runRounds(alpha, beta)
+			wantConfirmedOnce(alpha, beta, sent)
 			same(t, "rotations pending", beta.count("rotation_peers"), 0)
 		})
 	}
@@ -116,18 +116,18 @@ func TestRestoredPeerCatchesUpOverTheLAN(t *testing.T) {
 
 func TestRotationLimitIsReportedAndPasses(t *testing.T) {
 	w := newWorld(t, func(l *relay.Limits) { l.RotationsPerDay = 2 })
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	same(t, "first warning", must(alpha.RotateKey(t.Context())).Warning, "")
 	for range 2 {
 		hasPart(t, "warning", must(alpha.RotateKey(t.Context())).Warning, "the relay allows 2")
 	}
 	msg := alpha.send(beta, "hello")
-	rounds(alpha, beta)
+	runRounds(alpha, beta)
 	hasPart(t, "cause", alpha.firstRoute(msg).Error, "ROTATION_LIMIT")
 	hasCheck(t, alpha.doctor(), LevelFail, "relay", "MBX_RELAY_LIMIT_ROTATIONS_PER_DAY")
-	w.pass(24 * time.Hour)
-	rounds(alpha, beta)
-	confirmedOnce(alpha, beta, msg)
+	w.advance(24 * time.Hour)
+	runRounds(alpha, beta)
+	wantConfirmedOnce(alpha, beta, msg)
 	alpha.wantHealthy()
 }
 
@@ -141,9 +141,9 @@ func TestRelayCopiedBackFromBeforeARotation(t *testing.T) {
 			must(alpha.RotateKey(t.Context()))
 			alpha.tick()
 			restore()
-			w.pass(away)
-			alpha.give(nil)
-			rounds(alpha.testHost)
+			w.advance(away)
+			alpha.issueToken(nil)
+			runRounds(alpha.testHost)
 			same(t, "state", alpha.tick().Relay.State, relayOK)
 			same(t, "the old key is live", w.relay.live(old), false)
 		})
@@ -153,22 +153,22 @@ func TestRelayCopiedBackFromBeforeARotation(t *testing.T) {
 func TestRotationAtAnOlderRelayIsReported(t *testing.T) {
 	w := newWorld(t)
 	older := w.hideFeatures()
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	hasPart(t, "warning", must(alpha.RotateKey(t.Context())).Warning, "too old")
 	msg := alpha.send(beta, "hello")
-	rounds(alpha, beta)
+	runRounds(alpha, beta)
 	hasCheck(t, alpha.doctor(), LevelFail, "sending", "one LAN")
 	hasCheck(t, beta.doctor(), LevelFail, "receiving", "one LAN")
-	older.honest()
-	rounds(alpha, beta)
-	confirmedOnce(alpha, beta, msg)
+	older.clearHooks()
+	runRounds(alpha, beta)
+	wantConfirmedOnce(alpha, beta, msg)
 	alpha.wantHealthy()
 	beta.wantHealthy()
 }
 
 func TestRotationsWhileTheRelayRanEmpty(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	file, first := filepath.Join(t.TempDir(), "backup.db"), beta.Key()
 	w.relay.backup(file)
 	w.relay.wipe()
@@ -181,17 +181,17 @@ func TestRotationsWhileTheRelayRanEmpty(t *testing.T) {
 	w.relay.restoreFile(file)
 	w.relay.start()
 	same(t, "the first key is live", w.relay.live(first), false)
-	there, back := alpha.send(beta, "there"), beta.send(alpha, "back")
-	rounds(alpha, beta)
-	confirmedOnce(alpha, beta, there)
-	confirmedOnce(beta, alpha, back)
+	sent, reply := alpha.send(beta, "there"), beta.send(alpha, "back")
+	runRounds(alpha, beta)
+	wantConfirmedOnce(alpha, beta, sent)
+	wantConfirmedOnce(beta, alpha, reply)
 }
 
 func TestRestoreMergesAChainWithAPublishedMiddle(t *testing.T) {
 	w := newWorld(t)
 	empty, enrolled := filepath.Join(t.TempDir(), "empty.db"), filepath.Join(t.TempDir(), "enrolled.db")
 	w.relay.backup(empty)
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	w.relay.backup(enrolled)
 	for i, file := range []string{empty, enrolled} { // recorded; then published and recorded
 		for range i + 1 {
@@ -203,6 +203,6 @@ func TestRestoreMergesAChainWithAPublishedMiddle(t *testing.T) {
 		w.relay.start()
 	}
 	msg := alpha.send(beta, "hello")
-	rounds(alpha, beta)
-	confirmedOnce(alpha, beta, msg)
+	runRounds(alpha, beta)
+	wantConfirmedOnce(alpha, beta, msg)
 }

@@ -46,7 +46,7 @@ func (h *testHost) crashAt(point string, fn func()) {
 	crashed := false
 	func() {
 		defer func() { crashed = recover() == point }()
-		h.at = func(p string) {
+		h.crashPoint = func(p string) {
 			if p == point {
 				panic(point)
 			}
@@ -57,7 +57,7 @@ func (h *testHost) crashAt(point string, fn func()) {
 	h.reopen()
 }
 
-func TestG6_OwnRotationWithMailQueued(t *testing.T) {
+func TestOwnRotationWithMailQueued(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
 	alpha, beta := w.host("alpha"), w.host("beta")
@@ -69,7 +69,7 @@ func TestG6_OwnRotationWithMailQueued(t *testing.T) {
 	alpha.lanFailedTwice()
 	must(alpha.RotateKey(ctx))
 
-	r := alpha.relayOnly()
+	r := alpha.relayPassOnly()
 	same(t, "state", r.State, "ok")
 	same(t, "pushed", r.Accepted, 1)
 	same(t, "the old key is enrolled", w.relay.live(old), false)
@@ -81,7 +81,7 @@ func TestG6_OwnRotationWithMailQueued(t *testing.T) {
 	results, err := beta.Rotate(ctx, alpha.records())
 	noError(t, err)
 	sameList(t, "the LAN record", results, "rotated")
-	same(t, "received", beta.relayOnly().Received, 1)
+	same(t, "received", beta.relayPassOnly().Received, 1)
 	same(t, "inbox", beta.inbox(), 1)
 }
 
@@ -96,16 +96,16 @@ func TestMailAheadOfTheRotation(t *testing.T) {
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	must(alpha.RotateKey(ctx))
-	same(t, "pushed", alpha.relayOnly().Accepted, 1)
+	same(t, "pushed", alpha.relayPassOnly().Accepted, 1)
 
-	r := beta.relayOnly()
+	r := beta.relayPassOnly()
 	same(t, "received", r.Received, 0)
 	same(t, "quarantined", r.Quarantined, 1)
 	noError(t, rotateAt(beta, alpha))
 	same(t, "inbox", beta.inbox(), 1)
 	same(t, "in quarantine", beta.count("quarantine"), 0)
-	beta.relayOnly() // its receipt
-	alpha.relayOnly()
+	beta.relayPassOnly() // its receipt
+	alpha.relayPassOnly()
 	same(t, "settled", alpha.sentState(msg), "settled")
 }
 
@@ -129,9 +129,9 @@ func TestARotationReleasesItsOwnMailOnly(t *testing.T) {
 		forged := must(wire.Seal(env, beta.self.keyring().enc.Public(), mallory.self.keyring().key, "alpha"))
 		w.relay.plant(beta, wire.KindEnvelope, msg, sender, forged)
 	}
-	same(t, "quarantined", beta.relayOnly().Quarantined, 2)
+	same(t, "quarantined", beta.relayPassOnly().Quarantined, 2)
 	noError(t, rotateAt(beta, alpha))
-	same(t, "in quarantine", ask[int64](beta, "SELECT count(*) FROM quarantine WHERE reason = 'rejected:bad signature'"), 2)
+	same(t, "in quarantine", queryValue[int64](beta, "SELECT count(*) FROM quarantine WHERE reason = 'rejected:bad signature'"), 2)
 	same(t, "inbox", beta.inbox(), 0)
 }
 
@@ -161,7 +161,7 @@ func rotateCutShort(t *testing.T, point string, overLAN bool) {
 	if !overLAN {
 		alpha.lanFailedTwice()
 		beta.lanFailedTwice()
-		same(t, "beta pushes to the old key", beta.relayOnly().Accepted, 1)
+		same(t, "beta pushes to the old key", beta.relayPassOnly().Accepted, 1)
 	}
 
 	alpha.crashAt(point, func() { _, _ = alpha.RotateKey(ctx) })
@@ -180,27 +180,27 @@ func rotateCutShort(t *testing.T, point string, overLAN bool) {
 	if _, err := os.Stat(filepath.Join(alpha.opts.Home, nextKeys)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("%s: got %v; want it gone", nextKeys, err)
 	}
-	same(t, "peers to tell", ask[int64](alpha, "SELECT count(*) FROM rotation_peers"), 1)
-	same(t, "audited", alpha.audited("keys.rotated"), 1)
+	same(t, "peers to tell", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 1)
+	same(t, "audited", alpha.auditCount("keys.rotated"), 1)
 
 	alpha.tick()
 	same(t, "the relay knows the new key", w.relay.live(next), true)
 	same(t, "and not the old one", w.relay.live(old), false)
 	if overLAN {
-		same(t, "beta knows the new key", ask[int64](beta, "SELECT count(*) FROM peers WHERE key = ?", next[:]), 1)
-		same(t, "nobody is left to tell", ask[int64](alpha, "SELECT count(*) FROM rotation_peers"), 0)
+		same(t, "beta knows the new key", queryValue[int64](beta, "SELECT count(*) FROM peers WHERE key = ?", next[:]), 1)
+		same(t, "nobody is left to tell", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 0)
 	} else {
 		noError(t, rotateAt(beta, alpha))
 	}
 	for range 3 {
-		w.pass(2 * time.Hour)
+		w.advance(2 * time.Hour)
 		beta.tick()
 		alpha.tick()
 	}
 	same(t, "beta's inbox", beta.inbox(), 1)
 	same(t, "alpha's inbox", alpha.inbox(), 1)
-	same(t, "alpha's mail", alpha.routed(out), "confirmed")
-	same(t, "beta's mail", beta.routed(in), "confirmed")
+	same(t, "alpha's mail", alpha.routeState(out), "confirmed")
+	same(t, "beta's mail", beta.routeState(in), "confirmed")
 	same(t, "in quarantine", alpha.count("quarantine")+beta.count("quarantine"), 0)
 	same(t, "alerts", len(alpha.alerts("builder"))+len(beta.alerts("builder")), 0)
 }
@@ -242,21 +242,21 @@ func TestSeveralRotationsAtOnce(t *testing.T) {
 		keys = append(keys, alpha.Key())
 	}
 	alpha.ahead.Store(0)
-	same(t, "to tell", ask[int64](alpha, "SELECT count(*) FROM rotation_peers"), 6)
+	same(t, "to tell", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 6)
 
 	w.relay.start()
 	beta.lanUp.Store(true)
-	w.pass(2 * time.Hour)
+	w.advance(2 * time.Hour)
 	r := alpha.tick()
 	same(t, "state", r.Relay.State, "ok")
 	for i, key := range keys {
 		same(t, "enrolled", w.relay.live(key), i == len(keys)-1)
 	}
 	own := alpha.Key()
-	same(t, "beta's key of alpha", ask[int64](beta, "SELECT count(*) FROM peers WHERE key = ?", own[:]), 1)
+	same(t, "beta's key of alpha", queryValue[int64](beta, "SELECT count(*) FROM peers WHERE key = ?", own[:]), 1)
 	same(t, "keys retired at beta", beta.count("retired_keys"), 6)
 	same(t, "left to tell", alpha.count("rotation_peers"), 0)
-	same(t, "refused", ask[int64](alpha, "SELECT count(*) FROM rotations WHERE refused <> ''")+int64(alpha.audited("rotation.refused")), 0)
+	same(t, "refused", queryValue[int64](alpha, "SELECT count(*) FROM rotations WHERE refused <> ''")+int64(alpha.auditCount("rotation.refused")), 0)
 	alpha.send(beta, "hello")
 	alpha.tick()
 	same(t, "inbox", beta.inbox(), 1)
@@ -264,7 +264,7 @@ func TestSeveralRotationsAtOnce(t *testing.T) {
 
 // A record is taken only for the peer it names, from the key that is paired, to
 // a key that is nobody's.
-func TestJudgingAPeersRotation(t *testing.T) {
+func TestPeerRotationVerification(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
 	alpha, beta, gamma := w.host("alpha"), w.host("beta"), w.host("gamma")
@@ -305,9 +305,9 @@ func TestJudgingAPeersRotation(t *testing.T) {
 		noError(t, err)
 		sameList(t, tc.name, results, tc.want)
 	}
-	same(t, "audited", alpha.audited("peer.rotated"), 3)
+	same(t, "audited", alpha.auditCount("peer.rotated"), 3)
 	same(t, "retired", alpha.count("retired_keys"), 3)
-	same(t, "the sealing key", ask[int64](alpha, "SELECT count(*) FROM peers WHERE fold = 'beta' AND enc_key = ?", enc[:]), 1)
+	same(t, "the sealing key", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE fold = 'beta' AND enc_key = ?", enc[:]), 1)
 }
 
 // Mail that was on its way while the keys changed still arrives: signed with
@@ -331,13 +331,13 @@ func TestMailInFlightAtARotation(t *testing.T) {
 	if len(held) != 1 || wire.VerifyEnvelope(held[0].Wire, old.key.Public()) != nil {
 		t.Errorf("the relay holds %v; want one signed with the old key", held)
 	}
-	same(t, "beta receives", beta.relayOnly().Received, 1)
-	same(t, "alpha receives", alpha.relayOnly().Received, 1)
+	same(t, "beta receives", beta.relayPassOnly().Received, 1)
+	same(t, "alpha receives", alpha.relayPassOnly().Received, 1)
 	same(t, "beta reads it", beta.body(signedBefore), "the body of signed with the old key")
 	same(t, "alpha reads it", alpha.body(sealedBefore), "the body of sealed for the old key")
 	for range 2 {
-		alpha.relayOnly()
-		beta.relayOnly()
+		alpha.relayPassOnly()
+		beta.relayPassOnly()
 	}
 	same(t, "settled", alpha.sentState(signedBefore), "settled")
 	same(t, "settled", beta.sentState(sealedBefore), "settled")
@@ -345,7 +345,7 @@ func TestMailInFlightAtARotation(t *testing.T) {
 
 // The relay takes a rotation and its answer is lost: it says 404 from then on,
 // and the receive position is one of before all the same.
-func TestRotationAnswerLost(t *testing.T) {
+func TestRotationResponseLost(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -353,37 +353,37 @@ func TestRotationAnswerLost(t *testing.T) {
 	beta.tick()
 	for _, subject := range []string{"one", "two"} { // seqs 1 and 2 of the old key
 		beta.sendByRelay(alpha, subject)
-		alpha.relayOnly()
+		alpha.relayPassOnly()
 	}
 	same(t, "position", alpha.relayRow().position, 2)
-	w.relay.on(http.MethodPost, "/v2/relay/rotate", answerLost)
+	w.relay.on(http.MethodPost, "/v2/relay/rotate", responseLost)
 	must(alpha.RotateKey(t.Context()))
-	same(t, "state", alpha.relayOnly().State, "unreachable")
+	same(t, "state", alpha.relayPassOnly().State, "unreachable")
 	noError(t, rotateAt(beta, alpha))
 	w.relay.intercept(nil)
 	for _, subject := range []string{"three", "four"} { // seqs 1 and 2 of the new key
 		beta.sendByRelay(alpha, subject)
 	}
-	alpha.relayOnly()
+	alpha.relayPassOnly()
 	same(t, "inbox", alpha.inbox(), 4)
-	same(t, "not told yet", ask[int64](alpha, "SELECT count(*) FROM rotations WHERE relay = ''"), 0)
+	same(t, "not told yet", queryValue[int64](alpha, "SELECT count(*) FROM rotations WHERE relay = ''"), 0)
 }
 
 // A relay that refuses a rotation is used all the same, and the refusal is kept.
 func TestRelayRefusesARotation(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
-	alpha.relayOnly()
+	alpha.relayPassOnly()
 	w.relay.on(http.MethodPost, "/v2/relay/rotate", refusing(409, `{"error":"the new key is revoked here","code":"REVOKED"}`))
 	must(alpha.RotateKey(t.Context()))
 	for range 3 {
-		same(t, "state", alpha.relayOnly().State, "ok")
+		same(t, "state", alpha.relayPassOnly().State, "ok")
 	}
-	same(t, "audited once", alpha.audited("relay.rotation_refused"), 1)
-	hasPart(t, "why", ask[string](alpha, "SELECT refused FROM rotations"), "revoked")
+	same(t, "audited once", alpha.auditCount("relay.rotation_refused"), 1)
+	hasPart(t, "why", queryValue[string](alpha, "SELECT refused FROM rotations"), "revoked")
 	w.relay.intercept(nil)
-	same(t, "state", alpha.relayOnly().State, "ok")
-	same(t, "refused still", ask[string](alpha, "SELECT refused FROM rotations"), "")
+	same(t, "state", alpha.relayPassOnly().State, "ok")
+	same(t, "refused still", queryValue[string](alpha, "SELECT refused FROM rotations"), "")
 }
 
 // A peer that rotated is reached under its new key: what was sealed for the old
@@ -400,23 +400,23 @@ func TestPeerRotatesWhileMailWaits(t *testing.T) {
 	w.relay.on(http.MethodPost, itemsPath, requestLost)
 	waiting := alpha.send(beta, "waiting here")
 	alpha.lanFailedTwice()
-	alpha.relayOnly()
+	alpha.relayPassOnly()
 	w.relay.intercept(nil)
-	sealed := ask[string](alpha, "SELECT hash FROM wires WHERE msg = ?", waiting)
+	sealed := queryValue[string](alpha, "SELECT hash FROM wires WHERE msg = ?", waiting)
 
 	must(beta.RotateKey(ctx))
-	beta.relayOnly()
-	same(t, "to the old key", alpha.relayOnly().Rejected, 1)
+	beta.relayPassOnly()
+	same(t, "to the old key", alpha.relayPassOnly().Rejected, 1)
 	same(t, "outbox", alpha.outbox(), 1)
 	noError(t, rotateAt(alpha, beta))
-	same(t, "to the new key", alpha.relayOnly().Accepted, 1)
-	if now := ask[string](alpha, "SELECT hash FROM wires WHERE msg = ?", waiting); now == sealed {
+	same(t, "to the new key", alpha.relayPassOnly().Accepted, 1)
+	if now := queryValue[string](alpha, "SELECT hash FROM wires WHERE msg = ?", waiting); now == sealed {
 		t.Errorf("wire hash: got %s; want another one than for the old key", now)
 	}
-	beta.relayOnly()
+	beta.relayPassOnly()
 	same(t, "inbox", beta.inbox(), 2)
-	beta.relayOnly()
-	alpha.relayOnly()
+	beta.relayPassOnly()
+	alpha.relayPassOnly()
 	same(t, "settled", alpha.sentState(held)+" "+alpha.sentState(waiting), "settled settled")
 }
 
@@ -434,13 +434,13 @@ func TestRotatedByAnotherProcess(t *testing.T) {
 	alpha.tick()
 	same(t, "the key", alpha.Key(), next)
 	same(t, "the relay's", w.relay.live(next), true)
-	same(t, "beta's", ask[int64](beta, "SELECT count(*) FROM peers WHERE key = ?", next[:]), 1)
+	same(t, "beta's", queryValue[int64](beta, "SELECT count(*) FROM peers WHERE key = ?", next[:]), 1)
 	alpha.send(beta, "hello")
 	same(t, "sent", alpha.tick().LAN.Sent, 1)
 }
 
 // A peer that can't be reached is told later, with the outbox's backoff.
-func TestTellingARotationLater(t *testing.T) {
+func TestRotationIsAnnouncedLater(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, true)
@@ -450,13 +450,13 @@ func TestTellingARotationLater(t *testing.T) {
 	must(alpha.RotateKey(t.Context()))
 	wait := 5 * time.Second
 	for range 3 {
-		before := ask[int64](alpha, "SELECT attempts FROM rotation_peers")
+		before := queryValue[int64](alpha, "SELECT attempts FROM rotation_peers")
 		alpha.tick()
-		same(t, "attempts", ask[int64](alpha, "SELECT attempts FROM rotation_peers"), before+1)
-		w.pass(wait - time.Millisecond)
+		same(t, "attempts", queryValue[int64](alpha, "SELECT attempts FROM rotation_peers"), before+1)
+		w.advance(wait - time.Millisecond)
 		alpha.tick()
-		same(t, "attempts before "+wait.String(), ask[int64](alpha, "SELECT attempts FROM rotation_peers"), before+1)
-		w.pass(time.Millisecond)
+		same(t, "attempts before "+wait.String(), queryValue[int64](alpha, "SELECT attempts FROM rotation_peers"), before+1)
+		w.advance(time.Millisecond)
 		wait *= 2
 	}
 	beta.lanUp.Store(true)
@@ -474,23 +474,23 @@ func TestReceiptOfTheOldKeyAfterTheRelayLostTheRotation(t *testing.T) {
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	alpha.tick()
-	same(t, "received", beta.relayOnly().Received, 1)
+	same(t, "received", beta.relayPassOnly().Received, 1)
 	w.relay.wipe()
 	rotated, err := beta.RotateKey(t.Context())
 	noError(t, err)
 	same(t, "peers to tell", rotated.Peers, 1)
-	record := ask[[]byte](beta, "SELECT record FROM rotations")
+	record := queryValue[[]byte](beta, "SELECT record FROM rotations")
 	results, err := alpha.Rotate(t.Context(), [][]byte{record})
 	noError(t, err)
 	same(t, "the record over the LAN", results[0], "rotated")
 	for range 6 {
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 		alpha.tick()
 		beta.tick()
 	}
 	same(t, "state", alpha.sentState(msg), "settled")
 	same(t, "inbox", beta.inbox(), 1)
-	same(t, "owed", ask[int64](beta, "SELECT count(*) FROM receipts_out"), 0)
+	same(t, "owed", queryValue[int64](beta, "SELECT count(*) FROM receipts_out"), 0)
 }
 
 // A pairing that was signed with keys that another process has just rotated
@@ -503,7 +503,7 @@ func TestPairingDuringARotation(t *testing.T) {
 	noError(t, err)
 	pair(alpha, beta, true)
 	alpha.sql("UPDATE peers SET key = ?", old[:]) // what a daemon that had not noticed would have said
-	w.pass(time.Second)
+	w.advance(time.Second)
 	beta.tick()
 	same(t, "the key alpha knows", must(alpha.Peer(t.Context(), "beta")).Key, beta.Key())
 }
@@ -528,10 +528,10 @@ func TestRelayThatDeniesTheAdIsNotFlooded(t *testing.T) {
 		noError(t, json.NewEncoder(out).Encode(m))
 	})
 	for range 31 {
-		w.pass(2 * time.Second)
+		w.advance(2 * time.Second)
 		alpha.tick()
 	}
-	same(t, "audit entries in a minute", alpha.audited("relay.enc_ad_missing"), 2)
+	same(t, "audit entries in a minute", alpha.auditCount("relay.enc_ad_missing"), 2)
 }
 
 // Two calls at once rotate one after the other: no key that was told of is lost.

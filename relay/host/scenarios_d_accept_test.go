@@ -14,42 +14,42 @@ import (
 // bytes, for this target, from this host, and on nothing else.
 func TestAcceptMustBeAboutThisItem(t *testing.T) {
 	stranger := must(wire.GenerateKey())
-	sign := func(r *pushAnswered, key wire.PrivateKey, a wire.Accept) { r.Accept, r.Sig = wire.SignAccept(key, a) }
+	sign := func(r *pushResult, key wire.PrivateKey, a wire.Accept) { r.Accept, r.Sig = wire.SignAccept(key, a) }
 	for _, c := range []struct {
 		name string
-		lie  func(w *world, r *pushAnswered, a wire.Accept)
+		lie  func(w *world, r *pushResult, a wire.Accept)
 	}{
-		{"for another target", func(w *world, r *pushAnswered, a wire.Accept) {
+		{"for another target", func(w *world, r *pushResult, a wire.Accept) {
 			a.Targets[0].HostPubkey = stranger.Public()
 			sign(r, w.relay.key, a)
 		}},
-		{"from another sender", func(w *world, r *pushAnswered, a wire.Accept) {
+		{"from another sender", func(w *world, r *pushResult, a wire.Accept) {
 			a.SenderPubkey = stranger.Public()
 			sign(r, w.relay.key, a)
 		}},
-		{"about another item", func(w *world, r *pushAnswered, a wire.Accept) {
+		{"about another item", func(w *world, r *pushResult, a wire.Accept) {
 			a.ItemID = wire.NewID(t0)
 			sign(r, w.relay.key, a)
 		}},
-		{"about other bytes", func(w *world, r *pushAnswered, a wire.Accept) {
+		{"about other bytes", func(w *world, r *pushResult, a wire.Accept) {
 			a.Targets[0].WireHash = wire.HashHex([]byte("other bytes"))
 			sign(r, w.relay.key, a)
 		}},
-		{"the bytes under another target", func(w *world, r *pushAnswered, a wire.Accept) {
+		{"the bytes under another target", func(w *world, r *pushResult, a wire.Accept) {
 			other := a.Targets[0]
 			a.Targets[0].WireHash, other.HostPubkey = wire.HashHex([]byte("other bytes")), stranger.Public()
 			a.Targets = append(a.Targets, other)
 			sign(r, w.relay.key, a)
 		}},
-		{"signed by another key", func(_ *world, r *pushAnswered, a wire.Accept) { sign(r, stranger, a) }},
-		{"of another relay", func(_ *world, r *pushAnswered, a wire.Accept) {
+		{"signed by another key", func(_ *world, r *pushResult, a wire.Accept) { sign(r, stranger, a) }},
+		{"of another relay", func(_ *world, r *pushResult, a wire.Accept) {
 			a.RelayPubkey = stranger.Public()
 			sign(r, stranger, a)
 		}},
-		{"not signed", func(_ *world, r *pushAnswered, _ wire.Accept) { r.Sig = "" }},
-		{"none", func(_ *world, r *pushAnswered, _ wire.Accept) { r.Accept, r.Sig = nil, "" }},
-		{"under an unknown status", func(_ *world, r *pushAnswered, _ wire.Accept) { r.Status = "stored" }},
-		{"in a result of another item", func(_ *world, r *pushAnswered, _ wire.Accept) { r.ItemID = wire.NewID(t0) }},
+		{"not signed", func(_ *world, r *pushResult, _ wire.Accept) { r.Sig = "" }},
+		{"none", func(_ *world, r *pushResult, _ wire.Accept) { r.Accept, r.Sig = nil, "" }},
+		{"under an unknown status", func(_ *world, r *pushResult, _ wire.Accept) { r.Status = "stored" }},
+		{"in a result of another item", func(_ *world, r *pushResult, _ wire.Accept) { r.ItemID = wire.NewID(t0) }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			storetest.SampleIfShort(t)
@@ -60,18 +60,18 @@ func TestAcceptMustBeAboutThisItem(t *testing.T) {
 			msg := alpha.send(beta, "hello")
 			alpha.lanFailedTwice()
 
-			w.relay.on("POST", itemsPath, lying(func(r *pushAnswered, a wire.Accept) { c.lie(w, r, a) }))
-			r := alpha.relayOnly()
+			w.relay.on("POST", itemsPath, alteringResult(func(r *pushResult, a wire.Accept) { c.lie(w, r, a) }))
+			r := alpha.relayPassOnly()
 			same(t, "accepted", r.Accepted, 0)
 			same(t, "failed", r.Failed, 1)
 			same(t, "outbox", alpha.outbox(), 1)
 			same(t, "relay_sent", alpha.count("relay_sent"), 0)
 			same(t, "bytes kept", alpha.count("wires"), 1)
-			same(t, "audit", alpha.audited("relay.bad_accept"), 1)
+			same(t, "audit", alpha.auditCount("relay.bad_accept"), 1)
 			same(t, "a reason", alpha.rowError(msg) != "", true)
 
 			w.relay.intercept(nil)
-			same(t, "honest: accepted", alpha.relayOnly().Accepted, 1)
+			same(t, "honest: accepted", alpha.relayPassOnly().Accepted, 1)
 			same(t, "honest: outbox", alpha.outbox(), 0)
 			same(t, "honest: received", beta.tick().Relay.Received, 1)
 		})
@@ -79,7 +79,7 @@ func TestAcceptMustBeAboutThisItem(t *testing.T) {
 }
 
 // A 200 that says nothing about the items leaves them where they are.
-func TestPushAnswerWithoutResults(t *testing.T) {
+func TestPushResponseWithoutResults(t *testing.T) {
 	for _, body := range []string{`{"results":[]}`, `{}`, `{"results":null}`, `[]`, ``, `<html>`} {
 		t.Run(body, func(t *testing.T) {
 			w := newWorld(t)
@@ -89,7 +89,7 @@ func TestPushAnswerWithoutResults(t *testing.T) {
 			alpha.send(beta, "hello")
 			alpha.lanFailedTwice()
 			w.relay.on("POST", itemsPath, refusing(200, body))
-			r := alpha.relayOnly()
+			r := alpha.relayPassOnly()
 			same(t, "accepted", r.Accepted, 0)
 			same(t, "failed", r.Failed, 1)
 			same(t, "outbox", alpha.outbox(), 1)
@@ -109,24 +109,24 @@ func TestAcceptOfAnOlderEpoch(t *testing.T) {
 	alpha.lanFailedTwice()
 	var old []byte
 	w.relay.on("POST", itemsPath, altering(func(body []byte) []byte { old = body; return body }))
-	same(t, "accepted", alpha.relayOnly().Accepted, 1)
+	same(t, "accepted", alpha.relayPassOnly().Accepted, 1)
 
 	w.relay.wipe()
 	w.relay.on("POST", itemsPath, func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		refusing(200, string(old))(out, in, relay)
 	})
-	alpha.relayOnly()
+	alpha.relayPassOnly()
 	same(t, "state in the new epoch", alpha.sentState(msg), "repush")
-	alpha.relayOnly() // the old accept
+	alpha.relayPassOnly() // the old accept
 	w.relay.intercept(nil)
 	beta.tick()
 	same(t, "relay holds", w.relay.queued(beta), 0)
 
-	alpha.relayOnly()
+	alpha.relayPassOnly()
 	same(t, "state after the lie", alpha.sentState(msg), "repush")
 	same(t, "outbox after the lie", alpha.outbox(), 1)
-	same(t, "accepted again", alpha.relayOnly().Accepted, 1)
-	same(t, "epoch", ask[string](alpha, "SELECT epoch FROM relay_sent"), alpha.relayRow().epoch)
+	same(t, "accepted again", alpha.relayPassOnly().Accepted, 1)
+	same(t, "epoch", queryValue[string](alpha, "SELECT epoch FROM relay_sent"), alpha.relayRow().epoch)
 	beta.tick()
 	beta.tick()
 	alpha.tick()
@@ -156,7 +156,7 @@ func TestAcceptTimesAreClamped(t *testing.T) {
 			beta.tick()
 			alpha.send(beta, "hello")
 			alpha.lanFailedTwice()
-			push := lying(func(r *pushAnswered, a wire.Accept) {
+			push := alteringResult(func(r *pushResult, a wire.Accept) {
 				a.At = c.at
 				r.Accept, r.Sig = wire.SignAccept(w.relay.key, a)
 			})
@@ -179,16 +179,16 @@ func TestAcceptTimesAreClamped(t *testing.T) {
 					relay.ServeHTTP(out, in)
 				}
 			})
-			same(t, "accepted", alpha.relayOnly().Accepted, 1)
-			same(t, "accepted at", ask[int64](alpha, "SELECT accepted_at FROM relay_sent"), c.acceptedAt.UnixMilli())
-			same(t, "deadline", ask[int64](alpha, "SELECT deadline FROM relay_sent"), c.acceptedAt.Add(c.deadline).UnixMilli())
+			same(t, "accepted", alpha.relayPassOnly().Accepted, 1)
+			same(t, "accepted at", queryValue[int64](alpha, "SELECT accepted_at FROM relay_sent"), c.acceptedAt.UnixMilli())
+			same(t, "deadline", queryValue[int64](alpha, "SELECT deadline FROM relay_sent"), c.acceptedAt.Add(c.deadline).UnixMilli())
 		})
 	}
 }
 
 // The recipient may confirm before the sender has heard that the relay took the
 // mail: then there is nothing left to wait for.
-func TestReceiptOvertakesThePushAnswer(t *testing.T) {
+func TestReceiptOvertakesThePushResponse(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, true)
@@ -202,23 +202,23 @@ func TestReceiptOvertakesThePushAnswer(t *testing.T) {
 			return
 		}
 		altering(func(body []byte) []byte {
-			same(t, "received", beta.relayOnly().Received, 1)
-			receipt := ask[[]byte](beta, "SELECT wire FROM receipts_out")
-			results, err := beta.lan.client.Receipts(in.Context(), beta.lan.caller(), alpha.addr, [][]byte{receipt})
+			same(t, "received", beta.relayPassOnly().Received, 1)
+			receipt := queryValue[[]byte](beta, "SELECT wire FROM receipts_out")
+			results, err := beta.lan.client.Receipts(in.Context(), beta.lan.signingCaller(), alpha.addr, [][]byte{receipt})
 			noError(t, err)
 			same(t, "receipt", results[0], resultAccepted)
 			return body
 		})(out, in, relay)
 	})
-	alpha.relayOnly()
+	alpha.relayPassOnly()
 	same(t, "outbox", alpha.outbox(), 0)
 	same(t, "bytes kept", alpha.count("wires"), 0)
-	same(t, "open at the relay", ask[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state IN ('relay-accepted', 'repush')"), 0)
-	same(t, "route", ask[string](alpha, "SELECT state FROM routes WHERE msg = ?", msg), "confirmed")
-	same(t, "the relay's copy", ask[string](alpha, "SELECT state FROM relay_sent WHERE msg = ?", msg), "settled")
+	same(t, "open at the relay", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state IN ('relay-accepted', 'repush')"), 0)
+	same(t, "route", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", msg), "confirmed")
+	same(t, "the relay's copy", queryValue[string](alpha, "SELECT state FROM relay_sent WHERE msg = ?", msg), "settled")
 
 	w.relay.intercept(nil)
-	w.pass(16 * day)
+	w.advance(16 * day)
 	r := alpha.tick()
 	same(t, "unconfirmed", r.Unconfirmed+r.GivenUp, 0)
 	same(t, "alerts", len(alpha.alerts("builder")), 0)

@@ -12,7 +12,7 @@ import (
 // A relay that went back in time is noticed wherever it shows, with one
 // consequence: the position goes back to 0, what nobody confirmed is pushed
 // again, and nothing is lost or doubled.
-func TestTimeTravelIsSeenEverywhere(t *testing.T) {
+func TestRestoreIsDetectedByEveryCall(t *testing.T) {
 	const badAck = `{"error":"through is no sequence number of this queue","code":"BAD_ACK","head_seq":1}`
 	for _, c := range []struct {
 		name         string
@@ -37,14 +37,14 @@ func TestTimeTravelIsSeenEverywhere(t *testing.T) {
 			beta.tick()
 			alpha.tick()
 			m1 := alpha.sendByRelay(beta, "m1") // delivered, not confirmed
-			same(t, "m1 received", beta.relayOnly().Received, 1)
+			same(t, "m1 received", beta.relayPassOnly().Received, 1)
 			hold := func(h *testHost, until int64) { h.sql("UPDATE receipts_out SET next_at = ?", until) }
 			hold(beta, w.clock().Add(time.Minute).UnixMilli())
 			beta.sendByRelay(alpha, "b1")
 			if c.lostAck {
 				w.relay.on("POST", ackPath, requestLost)
 			}
-			same(t, "b1 received", alpha.relayOnly().Received, 1)
+			same(t, "b1 received", alpha.relayPassOnly().Received, 1)
 			hold(alpha, w.clock().Add(time.Minute).UnixMilli())
 			w.relay.intercept(nil)
 			beta.sendByRelay(alpha, "b2")
@@ -62,20 +62,20 @@ func TestTimeTravelIsSeenEverywhere(t *testing.T) {
 				done = true
 				act(out, in, relay)
 			})
-			r := alpha.relayOnly()
+			r := alpha.relayPassOnly()
 			w.relay.intercept(nil)
 			same(t, "m2 accepted", r.Accepted, 1)
 			same(t, "m1 state", alpha.sentState(m1), "repush")
-			same(t, "m1 row", ask[string](alpha, "SELECT state FROM outbox WHERE msg = ?", m1), "repush")
-			same(t, "m1 due", ask[int64](alpha, "SELECT next_at <= ? FROM outbox WHERE msg = ?", w.now.Load(), m1), 1)
+			same(t, "m1 row", queryValue[string](alpha, "SELECT state FROM outbox WHERE msg = ?", m1), "repush")
+			same(t, "m1 due", queryValue[int64](alpha, "SELECT next_at <= ? FROM outbox WHERE msg = ?", w.now.Load(), m1), 1)
 			changed, rewound := 1, 0
 			if c.rewind {
 				changed, rewound = 0, 1
 			} else {
 				same(t, "position", alpha.relayRow().position, 0)
 			}
-			same(t, "epoch changes", alpha.audited("relay.epoch_changed"), changed)
-			same(t, "rewinds", alpha.audited("relay.rewind"), rewound)
+			same(t, "epoch changes", alpha.auditCount("relay.epoch_changed"), changed)
+			same(t, "rewinds", alpha.auditCount("relay.rewind"), rewound)
 			same(t, "another epoch", alpha.relayRow().epoch != epoch, !c.rewind)
 
 			hold(alpha, w.now.Load())
@@ -87,11 +87,11 @@ func TestTimeTravelIsSeenEverywhere(t *testing.T) {
 			same(t, "alpha's inbox", alpha.inbox(), 2)
 			same(t, "beta's inbox", beta.inbox(), 2)
 			same(t, "alpha's position", alpha.relayRow().position >= 2, true)
-			same(t, "settled", ask[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state = 'settled'"), 2)
+			same(t, "settled", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state = 'settled'"), 2)
 			same(t, "outbox", alpha.outbox(), 0)
 			same(t, "relay holds", w.relay.queued(alpha)+w.relay.queued(beta), 0)
-			same(t, "later epoch changes", alpha.audited("relay.epoch_changed"), changed)
-			same(t, "later rewinds", alpha.audited("relay.rewind"), rewound)
+			same(t, "later epoch changes", alpha.auditCount("relay.epoch_changed"), changed)
+			same(t, "later rewinds", alpha.auditCount("relay.rewind"), rewound)
 		})
 	}
 }
@@ -113,23 +113,23 @@ func TestOwnRotationStartsTheQueueOver(t *testing.T) {
 	beta.tick()
 	alpha.sendByRelay(beta, "one")
 	alpha.sendByRelay(beta, "two")
-	same(t, "received before", beta.relayOnly().Received, 2)
+	same(t, "received before", beta.relayPassOnly().Received, 2)
 	same(t, "position before", beta.relayRow().position, 2)
 	alpha.sendByRelay(beta, "three")
 
 	must(beta.RotateKey(context.Background()))
-	r := beta.relayOnly()
+	r := beta.relayPassOnly()
 	same(t, "received after", r.Received, 1)
 	same(t, "position after", beta.relayRow().position, 1)
-	same(t, "audit", beta.audited("relay.rotated"), 1)
-	same(t, "taken for a rewind", beta.audited("relay.rewind")+beta.audited("relay.epoch_changed"), 0)
+	same(t, "audit", beta.auditCount("relay.rotated"), 1)
+	same(t, "taken for a rewind", beta.auditCount("relay.rewind")+beta.auditCount("relay.epoch_changed"), 0)
 	same(t, "inbox", beta.inbox(), 3)
 	same(t, "relay holds", w.relay.queued(beta), 0)
 }
 
 // A place in a queue is not for ever one item's: after a rotation, or a rewind,
 // another one may have its sequence number. Both stay in quarantine.
-func TestQuarantineOfTwoItemsAtOnePlace(t *testing.T) {
+func TestQuarantineOfTwoItemsWithOneSeq(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
@@ -137,11 +137,11 @@ func TestQuarantineOfTwoItemsAtOnePlace(t *testing.T) {
 	wrong := must(wire.GenerateEncKey()).Public()
 	alpha.sql("UPDATE peers SET enc_key = ?", wrong[:])
 	alpha.sendByRelay(beta, "one")
-	same(t, "quarantined before", beta.relayOnly().Quarantined, 1)
+	same(t, "quarantined before", beta.relayPassOnly().Quarantined, 1)
 	alpha.sendByRelay(beta, "two")
 
 	must(beta.RotateKey(context.Background()))
-	same(t, "quarantined after", beta.relayOnly().Quarantined, 1)
+	same(t, "quarantined after", beta.relayPassOnly().Quarantined, 1)
 	list := must(beta.Quarantine(context.Background(), 0, 10))
 	same(t, "in quarantine", len(list), 2)
 	same(t, "at the same place", list[0].Seq == list[len(list)-1].Seq, true)
@@ -160,7 +160,7 @@ func TestQuarantineOfOneItemReadTwice(t *testing.T) {
 	alpha.sendByRelay(beta, "one")
 	w.relay.on("POST", ackPath, requestLost)
 	for range 3 {
-		beta.relayOnly()
+		beta.relayPassOnly()
 		beta.sql("UPDATE relays SET position = 0, acked = 0")
 	}
 	same(t, "in quarantine", beta.count("quarantine"), 1)
@@ -168,7 +168,7 @@ func TestQuarantineOfOneItemReadTwice(t *testing.T) {
 
 // What a relay can't take now (its disk is full, it is over a rate) keeps no
 // host from what it holds: fetching is what makes room there.
-func TestRelayThatTakesNothingStillGives(t *testing.T) {
+func TestPullContinuesWhenPushesAreRefused(t *testing.T) {
 	for _, status := range []int{503, 500, 413, 429} {
 		t.Run(http.StatusText(status), func(t *testing.T) {
 			w := newWorld(t)
@@ -181,7 +181,7 @@ func TestRelayThatTakesNothingStillGives(t *testing.T) {
 			alpha.lanFailedTwice()
 
 			w.relay.on("POST", itemsPath, refusing(status, `{"error":"the relay's disk is full; try again later","code":"STORE_FULL"}`))
-			r := alpha.relayOnly()
+			r := alpha.relayPassOnly()
 			same(t, "accepted", r.Accepted, 0)
 			same(t, "failed", r.Failed, 1)
 			same(t, "state", r.State, relayUnavailable)
@@ -190,7 +190,7 @@ func TestRelayThatTakesNothingStillGives(t *testing.T) {
 			same(t, "outbox", alpha.outbox(), 1)
 
 			w.relay.intercept(nil)
-			same(t, "accepted later", alpha.relayOnly().Accepted, 1)
+			same(t, "accepted later", alpha.relayPassOnly().Accepted, 1)
 		})
 	}
 }

@@ -17,17 +17,17 @@ func TestOutboxGivesUpAfter72Hours(t *testing.T) {
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false) // beta is nowhere: not on the LAN, not at the relay
 	msg := alpha.send(beta, "hello")
-	alpha.awake(72 * time.Hour)
+	alpha.tickHourlyFor(72 * time.Hour)
 	same(t, "at 72 h: given up", alpha.tick().GivenUp, 0)
 	same(t, "at 72 h: outbox", alpha.outbox(), 1)
-	w.pass(time.Millisecond)
+	w.advance(time.Millisecond)
 	same(t, "after it: given up", alpha.tick().GivenUp, 1)
 	same(t, "after it: outbox", alpha.outbox(), 0)
 	same(t, "after it: route", must(alpha.SentMail(context.Background(), msg)).Routes[0].State, "undelivered")
 	same(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: hello")
 	hasPart(t, "alert", alpha.alertText("builder"), "72 hours")
 
-	w.pass(day)
+	w.advance(day)
 	same(t, "later: given up", alpha.tick().GivenUp, 0)
 	same(t, "later: alerts", len(alpha.alerts("builder")), 1)
 }
@@ -43,19 +43,19 @@ func TestBackoffTable(t *testing.T) {
 	for i, wait := range want {
 		alpha.tick()
 		name := fmt.Sprintf("attempt %d", i+1)
-		same(t, name+": attempts", ask[int64](alpha, "SELECT attempts FROM outbox"), int64(i+1))
-		same(t, name+": wait", ask[int64](alpha, "SELECT next_at FROM outbox")-w.now.Load(), (wait * time.Second).Milliseconds())
+		same(t, name+": attempts", queryValue[int64](alpha, "SELECT attempts FROM outbox"), int64(i+1))
+		same(t, name+": wait", queryValue[int64](alpha, "SELECT next_at FROM outbox")-w.now.Load(), (wait * time.Second).Milliseconds())
 
-		w.pass(wait*time.Second - time.Millisecond)
+		w.advance(wait*time.Second - time.Millisecond)
 		r := alpha.tick()
 		same(t, name+": tried too early", r.LAN.Failed+r.Relay.Failed, 0)
-		w.pass(time.Millisecond)
+		w.advance(time.Millisecond)
 	}
 }
 
 // One host's backlog keeps nobody else's mail waiting, on either way.
-func TestDeadHostHoldsNobodyBack(t *testing.T) {
-	muchWork(t)
+func TestDeadHostDoesNotDelayOthers(t *testing.T) {
+	skipBulkTest(t)
 	for _, overLAN := range []bool{true, false} {
 		t.Run(map[bool]string{true: "LAN", false: "relay"}[overLAN], func(t *testing.T) {
 			w := newWorld(t)
@@ -72,8 +72,8 @@ func TestDeadHostHoldsNobodyBack(t *testing.T) {
 
 			r := alpha.tick()
 			same(t, "sent in the first tick", r.LAN.Sent+r.Relay.Accepted, 1)
-			same(t, "waits for beta", ask[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ?", msg), 0)
-			same(t, "waits for the dead host", ask[int64](alpha, "SELECT count(*) FROM outbox WHERE fold = 'dead'"), 1000)
+			same(t, "waits for beta", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ?", msg), 0)
+			same(t, "waits for the dead host", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE fold = 'dead'"), 1000)
 			beta.tick()
 			same(t, "inbox", beta.inbox(), 1)
 
@@ -134,14 +134,14 @@ func TestPruneKeepsWhatIsNotDone(t *testing.T) {
 	half := must(alpha.Send(ctx, Draft{From: "builder", To: []string{"reviewer@alpha", "tester@alpha"}, Subject: "half"})).ID
 	must(alpha.Ack(ctx, "reviewer", half, "", ""))
 	edge := w.clock()
-	w.pass(time.Millisecond)
+	w.advance(time.Millisecond)
 	young := local("young")
 	must(alpha.Ack(ctx, "reviewer", young, "", ""))
 
 	w.now.Store(edge.Add(day).UnixMilli())
 	p := alpha.prune(day)
 	same(t, "at its age: removed", p.Removed, 0)
-	w.pass(time.Millisecond)
+	w.advance(time.Millisecond)
 	p = alpha.prune(day)
 	same(t, "removed", p.Removed, 2)
 	same(t, "kept, outbox", p.Kept.Outbox, 3)
@@ -150,11 +150,11 @@ func TestPruneKeepsWhatIsNotDone(t *testing.T) {
 		id   string
 		kept int64
 	}{{settled, 0}, {done, 0}, {accepted, 1}, {repushed, 1}, {queued, 1}, {open, 1}, {half, 1}, {young, 1}} {
-		same(t, "message "+c.id, ask[int64](alpha, "SELECT count(*) FROM messages WHERE id = ?", c.id), c.kept)
+		same(t, "message "+c.id, queryValue[int64](alpha, "SELECT count(*) FROM messages WHERE id = ?", c.id), c.kept)
 	}
-	same(t, "what hung on them", ask[int64](alpha, "SELECT count(*) FROM routes WHERE msg = ?1", settled)+
-		ask[int64](alpha, "SELECT count(*) FROM relay_sent WHERE msg = ?1", settled)+
-		ask[int64](alpha, "SELECT count(*) FROM confirmations WHERE msg = ?1", settled), 0)
+	same(t, "what hung on them", queryValue[int64](alpha, "SELECT count(*) FROM routes WHERE msg = ?1", settled)+
+		queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE msg = ?1", settled)+
+		queryValue[int64](alpha, "SELECT count(*) FROM confirmations WHERE msg = ?1", settled), 0)
 	same(t, "tombstones, for receipts that come late", alpha.count("pruned_ids"), 2)
 	same(t, "a second time", alpha.prune(day).Removed, 0)
 }
@@ -165,10 +165,10 @@ func TestPrunedIDsDoNotExpire(t *testing.T) {
 	pair(alpha, beta, false)
 	beta.tick()
 	msg := alpha.sendByRelay(beta, "hello")
-	raw := ask[[]byte](alpha, "SELECT wire FROM wires")
+	raw := queryValue[[]byte](alpha, "SELECT wire FROM wires")
 	beta.tick()
 	must(beta.Ack(context.Background(), "reviewer", msg, "", ""))
-	w.pass(time.Millisecond)
+	w.advance(time.Millisecond)
 	same(t, "pruned", beta.prune(0).Removed, 1)
 	pruned := w.clock()
 
@@ -184,7 +184,7 @@ func TestPrunedIDsDoNotExpire(t *testing.T) {
 	w.now.Store(pruned.Add(21 * day).UnixMilli())
 	beta.tick()
 	same(t, "at 21 days", again(), resultDuplicate)
-	w.pass(time.Millisecond)
+	w.advance(time.Millisecond)
 	beta.tick()
 	same(t, "after 21 days: tombstones", beta.count("pruned_ids"), 1)
 	same(t, "after 21 days", again(), resultDuplicate)
@@ -200,16 +200,16 @@ func TestRetryPushesTheSameBytes(t *testing.T) {
 	beta.tick()
 	alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
-	w.relay.on("POST", itemsPath, answerLost)
-	alpha.relayOnly()
-	hash := ask[string](alpha, "SELECT hash FROM wires")
+	w.relay.on("POST", itemsPath, responseLost)
+	alpha.relayPassOnly()
+	hash := queryValue[string](alpha, "SELECT hash FROM wires")
 
 	other := must(wire.GenerateEncKey()).Public()
 	alpha.sql("UPDATE peers SET enc_key = ?", other[:])
 	alpha.reopen()
 	w.relay.intercept(nil)
-	same(t, "accepted", alpha.relayOnly().Accepted, 1)
-	same(t, "hash", ask[string](alpha, "SELECT hash FROM relay_sent"), hash)
+	same(t, "accepted", alpha.relayPassOnly().Accepted, 1)
+	same(t, "hash", queryValue[string](alpha, "SELECT hash FROM relay_sent"), hash)
 	same(t, "received", beta.tick().Relay.Received, 1)
 }
 
@@ -224,13 +224,13 @@ func TestLANComesFirstAgainWhenItIsBack(t *testing.T) {
 	alpha.send(beta, "one")
 	r := alpha.tick() // over the LAN first
 	same(t, "one, first tick", r.Relay.Accepted, 0)
-	w.pass(5 * time.Second)
+	w.advance(5 * time.Second)
 	same(t, "one, when its address has reached nobody", alpha.tick().Relay.Accepted, 1)
 	two := alpha.send(beta, "two")
 	same(t, "two, to an address that reaches nobody", alpha.tick().Relay.Accepted, 1)
 
 	alpha.sql("UPDATE peers SET addr = ?", beta.addr)
-	noError(t, alpha.lan.probe(context.Background()))
+	noError(t, alpha.lan.probePeers(context.Background()))
 	three := alpha.send(beta, "three")
 	r = alpha.tick()
 	same(t, "three: accepted by the relay", r.Relay.Accepted, 0)
@@ -264,7 +264,7 @@ func TestUnreadableMessageStopsNothingElse(t *testing.T) {
 	list, err := alpha.SentMails(context.Background(), 10)
 	noError(t, err)
 	same(t, "listed", len(list), 4)
-	alpha.awake(outboxLife + time.Second)
+	alpha.tickHourlyFor(outboxLife + time.Second)
 	must(alpha.Once(t.Context()))
 	same(t, "outbox in the end", alpha.outbox(), 0)
 	same(t, "alerts", len(alpha.alerts("builder")), 2)
@@ -285,7 +285,7 @@ func TestNoBytesAreKeptOfWhatWasConfirmedMeanwhile(t *testing.T) {
 		}))
 		relay.ServeHTTP(out, in)
 	})
-	alpha.relayOnly()
+	alpha.relayPassOnly()
 	same(t, "outbox", alpha.outbox(), 0)
 	same(t, "bytes kept", alpha.count("wires"), 0)
 	same(t, "route", must(alpha.SentMail(context.Background(), msg)).Routes[0].State, "confirmed")

@@ -14,8 +14,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// What the situations of letters D and E need beyond the rig: a relay that
-// loses answers, lies, goes back in time, or holds what no honest one would.
+// These helpers make the relay lose or alter responses, change its epoch, or queue
+// items that a push would not accept.
 
 const (
 	itemsPath = "/v2/relay/items"
@@ -44,8 +44,8 @@ func hangUp(out http.ResponseWriter) {
 // requestLost is a call that never gets to the relay.
 func requestLost(out http.ResponseWriter, _ *http.Request, _ http.Handler) { hangUp(out) }
 
-// answerLost is a call whose effect is there and whose answer is not.
-func answerLost(out http.ResponseWriter, in *http.Request, relay http.Handler) {
+// responseLost is a call whose effect is there and whose answer is not.
+func responseLost(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 	relay.ServeHTTP(httptest.NewRecorder(), in)
 	hangUp(out)
 }
@@ -68,12 +68,12 @@ func altering(change func(body []byte) []byte) func(http.ResponseWriter, *http.R
 	}
 }
 
-// pushAnswer is the body of an answer to a push.
-type pushAnswer struct {
-	Results []pushAnswered `json:"results"`
+// pushResponse is the body of an answer to a push.
+type pushResponse struct {
+	Results []pushResult `json:"results"`
 }
 
-type pushAnswered struct {
+type pushResult struct {
 	ItemID  string          `json:"item_id"`
 	Status  string          `json:"status"`
 	Targets json.RawMessage `json:"targets"`
@@ -81,10 +81,10 @@ type pushAnswered struct {
 	Sig     string          `json:"sig,omitempty"`
 }
 
-// lying changes a push's first result. The accept it is given is the honest one.
-func lying(change func(r *pushAnswered, a wire.Accept)) func(http.ResponseWriter, *http.Request, http.Handler) {
+// alteringResult changes a push's first result. The accept it is given is the honest one.
+func alteringResult(change func(r *pushResult, a wire.Accept)) func(http.ResponseWriter, *http.Request, http.Handler) {
 	return altering(func(body []byte) []byte {
-		var d pushAnswer
+		var d pushResponse
 		var a wire.Accept
 		if json.Unmarshal(body, &d) != nil || len(d.Results) == 0 || json.Unmarshal(d.Results[0].Accept, &a) != nil {
 			return body
@@ -165,7 +165,7 @@ func (h *testHost) sendByRelay(to *testHost, subject string) string {
 	h.w.t.Helper()
 	msg := h.send(to, subject)
 	h.lanFailedTwice()
-	if r := h.relayOnly(); r.Accepted != 1 {
+	if r := h.relayPassOnly(); r.Accepted != 1 {
 		h.w.t.Fatalf("%s: got %+v; want it accepted by the relay", subject, r)
 	}
 	return msg
@@ -174,21 +174,23 @@ func (h *testHost) sendByRelay(to *testHost, subject string) string {
 // receiveSilently receives what the relay has and loses the receipts for it.
 func (h *testHost) receiveSilently() RelayReport {
 	h.w.t.Helper()
-	r := h.relayOnly()
+	r := h.relayPassOnly()
 	h.sql("DELETE FROM receipts_out")
 	return r
 }
 
 // rowError is what a row of the outbox says about its last attempt.
 func (h *testHost) rowError(msg string) string {
-	return ask[string](h, "SELECT error FROM outbox WHERE msg = ?", msg)
+	return queryValue[string](h, "SELECT error FROM outbox WHERE msg = ?", msg)
 }
 
 // count counts the rows of a table.
-func (h *testHost) count(table string) int { return int(ask[int64](h, "SELECT count(*) FROM "+table)) }
+func (h *testHost) count(table string) int {
+	return int(queryValue[int64](h, "SELECT count(*) FROM "+table))
+}
 
-// reason is why the only item in quarantine is there.
-func (h *testHost) reason() string {
+// quarantineReason is why the only item in quarantine is there.
+func (h *testHost) quarantineReason() string {
 	h.w.t.Helper()
 	list := must(h.Quarantine(context.Background(), 0, 10))
 	if len(list) != 1 {

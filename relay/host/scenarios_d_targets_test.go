@@ -20,13 +20,13 @@ func TestOneItemForSeveralRecipientsOnAHost(t *testing.T) {
 	same(t, "outbox", alpha.outbox(), 1)
 	alpha.lanFailedTwice()
 	pushed := w.relay.pushes()
-	same(t, "accepted", alpha.relayOnly().Accepted, 1)
+	same(t, "accepted", alpha.relayPassOnly().Accepted, 1)
 	same(t, "items", len(pushed()), 1)
 	same(t, "targets", strings.Join(pushed()[s.ID], " "), beta.Key().String())
 	same(t, "relay holds", w.relay.queued(beta), 1)
 
 	same(t, "received", beta.tick().Relay.Received, 1)
-	same(t, "deliveries", ask[string](beta, "SELECT group_concat(mailbox, ' ') FROM (SELECT mailbox FROM deliveries WHERE msg = ? ORDER BY mailbox)", s.ID), "reviewer tester")
+	same(t, "deliveries", queryValue[string](beta, "SELECT group_concat(mailbox, ' ') FROM (SELECT mailbox FROM deliveries WHERE msg = ? ORDER BY mailbox)", s.ID), "reviewer tester")
 	same(t, "receipts", beta.tick().Relay.ReceiptsSent, 2)
 	same(t, "receipts applied", alpha.tick().Relay.Receipts, 2)
 	same(t, "state", alpha.sentState(s.ID), "settled")
@@ -70,7 +70,7 @@ func TestRelayIsAskedForPinnedKeysOnly(t *testing.T) {
 			same(t, "hosts", strings.Join(s.Hosts, " "), c.hosts)
 			alpha.lanFailedTwice()
 			pushed := w.relay.pushes()
-			alpha.relayOnly()
+			alpha.relayPassOnly()
 
 			names := map[string]string{beta.Key().String(): "beta", gamma.Key().String(): "gamma"}
 			var targets []string
@@ -90,8 +90,8 @@ func TestRelayIsAskedForPinnedKeysOnly(t *testing.T) {
 			beta.tick()
 			gamma.tick()
 			const boxes = "SELECT coalesce(group_concat(mailbox, ' '), '') FROM (SELECT mailbox FROM deliveries WHERE msg = ? ORDER BY mailbox)"
-			same(t, "at beta", ask[string](beta, boxes, s.ID), c.beta)
-			same(t, "at gamma", ask[string](gamma, boxes, s.ID), c.gamma)
+			same(t, "at beta", queryValue[string](beta, boxes, s.ID), c.beta)
+			same(t, "at gamma", queryValue[string](gamma, boxes, s.ID), c.gamma)
 			same(t, "in quarantine", beta.count("quarantine")+gamma.count("quarantine"), 0)
 		})
 	}
@@ -107,15 +107,15 @@ func TestPeerRotatesBeforeThePush(t *testing.T) {
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	w.relay.on("POST", itemsPath, requestLost)
-	alpha.relayOnly()
-	first := ask[string](alpha, "SELECT hash FROM wires")
+	alpha.relayPassOnly()
+	first := queryValue[string](alpha, "SELECT hash FROM wires")
 	w.relay.intercept(nil)
 
 	rotate(t, beta, alpha)
 	pushed := w.relay.pushes()
-	same(t, "accepted", alpha.relayOnly().Accepted, 1)
+	same(t, "accepted", alpha.relayPassOnly().Accepted, 1)
 	same(t, "targets", strings.Join(pushed()[msg], " "), beta.Key().String())
-	same(t, "sealed again", ask[string](alpha, "SELECT hash FROM relay_sent") != first, true)
+	same(t, "sealed again", queryValue[string](alpha, "SELECT hash FROM relay_sent") != first, true)
 	same(t, "received", beta.tick().Relay.Received, 1)
 	same(t, "in quarantine", beta.count("quarantine"), 0)
 	beta.tick()
@@ -126,25 +126,25 @@ func TestPeerRotatesBeforeThePush(t *testing.T) {
 // When the relay did take the bytes, and only its answer was lost, it holds them
 // under the peer's new key: what was sealed again conflicts with them, and the
 // bytes of before are pushed once more. One copy is delivered.
-func TestPeerRotatesBetweenThePushAndItsAnswer(t *testing.T) {
+func TestPeerRotatesDuringAPush(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, false)
 	beta.tick()
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
-	w.relay.on("POST", itemsPath, answerLost)
-	alpha.relayOnly()
-	first := ask[string](alpha, "SELECT hash FROM wires")
+	w.relay.on("POST", itemsPath, responseLost)
+	alpha.relayPassOnly()
+	first := queryValue[string](alpha, "SELECT hash FROM wires")
 	w.relay.intercept(nil)
 
 	rotate(t, beta, alpha)
-	r := alpha.relayOnly()
+	r := alpha.relayPassOnly()
 	same(t, "sealed again: accepted", r.Accepted, 0)
 	same(t, "sealed again: rejected", r.Rejected, 1)
 	hasPart(t, "sealed again: reason", alpha.rowError(msg), "conflict")
-	same(t, "the bytes of before: accepted", alpha.relayOnly().Accepted, 1)
-	same(t, "the bytes of before: hash", ask[string](alpha, "SELECT hash FROM relay_sent"), first)
+	same(t, "the bytes of before: accepted", alpha.relayPassOnly().Accepted, 1)
+	same(t, "the bytes of before: hash", queryValue[string](alpha, "SELECT hash FROM relay_sent"), first)
 	same(t, "outbox", alpha.outbox(), 0)
 
 	for range 3 {
@@ -187,9 +187,9 @@ func TestMailOverTheRelaysLimitWaitsForTheLAN(t *testing.T) {
 	hasPart(t, "reason", reason, "cannot be reached on the LAN")
 
 	alpha.sql("UPDATE peers SET addr = ?", beta.addr)
-	w.pass(maxBackoff)
+	w.advance(maxBackoff)
 	same(t, "sent over the LAN", alpha.tick().LAN.Sent, 1)
 	beta.tick()
 	same(t, "inbox", beta.inbox(), 2)
-	same(t, "bytes kept", ask[int64](alpha, "SELECT count(*) FROM wires WHERE msg = ?", s.ID), 0)
+	same(t, "bytes kept", queryValue[int64](alpha, "SELECT count(*) FROM wires WHERE msg = ?", s.ID), 0)
 }

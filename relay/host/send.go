@@ -54,19 +54,19 @@ func (h *Host) Send(ctx context.Context, d Draft) (s Sent, err error) {
 	if len(d.Body) > wire.MaxPlainBody {
 		return Sent{}, fmt.Errorf("%w: %w", ErrBadMail, wire.ErrBodyTooLarge)
 	}
-	s, err = writeValue(ctx, h.db, func(t *tx) (Sent, error) { return h.send(t, d) })
+	s, err = writeValue(ctx, h.db, func(t *tx) (Sent, error) { return h.queueMessage(t, d) })
 	if err == nil {
-		h.wake()
+		h.requestTick()
 	}
 	return s, err
 }
 
-func (h *Host) send(t *tx, d Draft) (Sent, error) {
-	plan, err := h.route(t, d)
+func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
+	plan, err := h.resolveRecipients(t, d)
 	if err != nil {
 		return Sent{}, err
 	}
-	e := h.compose(t, d, plan)
+	e := h.composeEnvelope(t, d, plan)
 	if e.Thread == "" {
 		if e.Thread, err = threadOf(t, d.ReplyTo, e.ID); err != nil {
 			return Sent{}, err
@@ -89,19 +89,19 @@ func (h *Host) send(t *tx, d Draft) (Sent, error) {
 	}
 	s := Sent{ID: e.ID, Local: plan.local, Hosts: []string{}}
 	for _, p := range plan.hosts {
-		to, err := json.Marshal(plan.recipients[p.fold])
+		to, err := json.Marshal(plan.recipients[p.hostID])
 		if err != nil {
 			return Sent{}, err
 		}
-		if err := t.exec("INSERT INTO routes (msg, fold, recipients, state, at) VALUES (?, ?, ?, 'queued', ?)", e.ID, p.fold, string(to), t.now); err != nil {
+		if err := t.exec("INSERT INTO routes (msg, fold, recipients, state, at) VALUES (?, ?, ?, 'queued', ?)", e.ID, p.hostID, string(to), t.now); err != nil {
 			return Sent{}, err
 		}
-		if err := t.exec("INSERT INTO outbox (msg, fold, queued_at, next_at) VALUES (?, ?, ?, ?)", e.ID, p.fold, t.now, t.now); err != nil {
+		if err := t.exec("INSERT INTO outbox (msg, fold, queued_at, next_at) VALUES (?, ?, ?, ?)", e.ID, p.hostID, t.now, t.now); err != nil {
 			return Sent{}, err
 		}
 		s.Hosts = append(s.Hosts, p.name)
 	}
-	for _, name := range plan.sought {
+	for _, name := range plan.unmatched {
 		if len(plan.hosts) == 0 {
 			s.Warnings = append(s.Warnings, "no mailbox here matches "+name+", and no host is paired")
 		} else if err := t.exec("INSERT OR IGNORE INTO name_checks (msg, name, next_at) VALUES (?, ?, ?)", e.ID, name, t.now+nameWait.Milliseconds()); err != nil {
@@ -116,12 +116,12 @@ func (h *Host) send(t *tx, d Draft) (Sent, error) {
 	k := h.self.keyring()
 	sealed, err := wire.Seal(e, k.enc.Public(), k.key, h.Name())
 	if int64(len(sealed)) > l.maxItemBytes {
-		s.Warnings = append(s.Warnings, overLimit(len(sealed), l.maxItemBytes))
+		s.Warnings = append(s.Warnings, describeOversize(len(sealed), l.maxItemBytes))
 	}
 	return s, err
 }
 
-func (h *Host) compose(t *tx, d Draft, plan plan) wire.Envelope {
+func (h *Host) composeEnvelope(t *tx, d Draft, plan routePlan) wire.Envelope {
 	now := time.UnixMilli(t.now)
 	e := wire.Envelope{
 		V: 3, ID: wire.NewID(now), TS: wire.FormatTime(now), From: d.From + "@" + h.Name(), To: d.To,
@@ -159,21 +159,21 @@ func threadOf(t *tx, replyTo, id string) (string, error) {
 	return e.Thread, nil
 }
 
-// plan is where a message goes: the mailboxes here, and the hosts with the
+// routePlan is where a message goes: the mailboxes here, and the hosts with the
 // recipients that led to each. Several recipients on one host are one target.
-type plan struct {
+type routePlan struct {
 	local       []string
 	localNames  []string // bare names that were meant for this host
-	sought      []string // bare names and roles that match nothing here
+	unmatched   []string // bare names and roles that match nothing here
 	toEveryPeer bool
 	hosts       []*peer
 	recipients  map[string][]string
 }
 
-// route resolves every recipient to mailboxes here and to concrete hosts: a
+// resolveRecipients resolves every recipient to mailboxes here and to concrete hosts: a
 // relay is never asked to.
-func (h *Host) route(t *tx, d Draft) (plan, error) {
-	p := plan{local: []string{}, recipients: map[string][]string{}}
+func (h *Host) resolveRecipients(t *tx, d Draft) (routePlan, error) {
+	p := routePlan{local: []string{}, recipients: map[string][]string{}}
 	var peers []*peer
 	everyPeer := func(to string) error {
 		p.toEveryPeer = true
@@ -184,7 +184,7 @@ func (h *Host) route(t *tx, d Draft) (plan, error) {
 			}
 		}
 		for _, peer := range peers {
-			p.add(peer, to)
+			p.addHost(peer, to)
 		}
 		return nil
 	}
@@ -194,7 +194,7 @@ func (h *Host) route(t *tx, d Draft) (plan, error) {
 		var err error
 		switch {
 		case at:
-			err = h.routeTo(t, &p, to, name, host)
+			err = h.resolveAddress(t, &p, to, name, host)
 		case to == "*":
 			if err = everyPeer(to); err == nil {
 				err = p.addLocal(t, "SELECT name FROM mailboxes WHERE made AND name <> ? ORDER BY name", d.From)
@@ -213,28 +213,28 @@ func (h *Host) route(t *tx, d Draft) (plan, error) {
 					p.localNames = append(p.localNames, to)
 				}
 			} else {
-				p.sought = append(p.sought, to)
+				p.unmatched = append(p.unmatched, to)
 				err = everyPeer(to)
 			}
 		default:
 			err = fmt.Errorf("%w: %q is not a recipient: use name@host, a name, role:NAME or *", ErrBadMail, display.Line(to))
 		}
 		if err != nil {
-			return plan{}, err
+			return routePlan{}, err
 		}
 	}
 	if len(p.local) == 0 && len(p.hosts) == 0 {
-		return plan{}, fmt.Errorf("no mailbox here matches %s, and this host is %w", display.Line(strings.Join(d.To, ", ")), ErrNoPeer)
+		return routePlan{}, fmt.Errorf("no mailbox here matches %s, and this host is %w", display.Line(strings.Join(d.To, ", ")), ErrNoPeer)
 	}
 	return p, nil
 }
 
-// routeTo resolves name@host.
-func (h *Host) routeTo(t *tx, p *plan, to, name, host string) error {
+// resolveAddress resolves name@host.
+func (h *Host) resolveAddress(t *tx, p *routePlan, to, name, host string) error {
 	if !wire.ValidAgentName(name) || !wire.ValidHostName(host) {
 		return fmt.Errorf("%w: %q is not an address: use name@host", ErrBadMail, display.Line(to))
 	}
-	if wire.FoldName(host) == h.self.fold() {
+	if wire.FoldName(host) == h.self.hostID() {
 		p.addMailbox(name)
 		return nil
 	}
@@ -245,28 +245,28 @@ func (h *Host) routeTo(t *tx, p *plan, to, name, host string) error {
 	if peer == nil {
 		return fmt.Errorf("%s: %w", host, ErrNoPeer)
 	}
-	p.add(peer, to)
+	p.addHost(peer, to)
 	return nil
 }
 
-func (p *plan) add(peer *peer, to string) {
-	if p.recipients[peer.fold] == nil {
+func (p *routePlan) addHost(peer *peer, to string) {
+	if p.recipients[peer.hostID] == nil {
 		p.hosts = append(p.hosts, peer)
 	}
-	p.recipients[peer.fold] = append(p.recipients[peer.fold], to)
+	p.recipients[peer.hostID] = append(p.recipients[peer.hostID], to)
 }
 
-func (p *plan) addRole(t *tx, role string) error {
+func (p *routePlan) addRole(t *tx, role string) error {
 	const query = "SELECT name FROM mailboxes WHERE made AND instr(roles, ?) ORDER BY name"
 	found, err := t.exists(query, " "+role+" ")
 	if err != nil || !found {
-		p.sought = append(p.sought, "role:"+role)
+		p.unmatched = append(p.unmatched, "role:"+role)
 		return err
 	}
 	return p.addLocal(t, query, " "+role+" ")
 }
 
-func (p *plan) addLocal(t *tx, query, arg string) error {
+func (p *routePlan) addLocal(t *tx, query, arg string) error {
 	names, err := column[string](t, query, arg)
 	for _, name := range names {
 		p.addMailbox(name)
@@ -274,7 +274,7 @@ func (p *plan) addLocal(t *tx, query, arg string) error {
 	return err
 }
 
-func (p *plan) addMailbox(name string) {
+func (p *routePlan) addMailbox(name string) {
 	if !slices.Contains(p.local, name) {
 		p.local = append(p.local, name)
 	}

@@ -51,7 +51,7 @@ func (h *Host) SentMail(ctx context.Context, id string) (m SentMessage, err erro
 		if !found {
 			return fmt.Errorf("%s: %w was sent from here", display.Line(id), ErrNoMessage)
 		}
-		if err := m.fill(env); err != nil {
+		if err := m.fillFromEnvelope(env); err != nil {
 			return err
 		}
 		return m.loadProgress(t, id)
@@ -71,7 +71,7 @@ func (h *Host) SentMails(ctx context.Context, limit int) (ms []SentMessage, err 
 			if err := scan(&id, &env, scanMillis(&m.StoredAt)); err != nil {
 				return err
 			}
-			m.fillOrSay(id, env)
+			m.fillSummary(id, env)
 			ms = append(ms, m)
 			return nil
 		})
@@ -112,15 +112,15 @@ func (m *SentMessage) loadProgress(t *tx, id string) (err error) {
 	return err
 }
 
-// named reports whether one of the recipients names a mailbox of the host: only
+// anyHasHost reports whether one of the recipients names a mailbox of the host: only
 // then must there be a confirmation.
-func named(recipients []byte) bool {
+func anyHasHost(recipients []byte) bool {
 	var to []string
 	return json.Unmarshal(recipients, &to) != nil || slices.ContainsFunc(to, hasHost)
 }
 
-// allNamed reports whether every one of them does.
-func allNamed(recipients []byte) bool {
+// allHaveHost reports whether every one of them does.
+func allHaveHost(recipients []byte) bool {
 	var to []string
 	return json.Unmarshal(recipients, &to) == nil && !slices.ContainsFunc(to, func(a string) bool { return !hasHost(a) })
 }

@@ -42,11 +42,11 @@ func (s *sim) checkArrivals() {
 
 // checkVerdicts checks each change of state in a host's sent mail.
 func (s *sim) checkVerdicts(h *simHost) {
-	if n := ask[int](h.testHost, "SELECT count(*) FROM outbox WHERE attempts > 0 AND error = ''"); n > 0 {
+	if n := queryValue[int](h.testHost, "SELECT count(*) FROM outbox WHERE attempts > 0 AND error = ''"); n > 0 {
 		s.t.Errorf("step %d: %s shows no cause for %d waiting messages", s.steps, h.Name(), n)
 	}
 	var states map[string]string
-	noError(s.t, json.Unmarshal(ask[[]byte](h.testHost, "SELECT json_group_object(msg, state) FROM routes"), &states))
+	noError(s.t, json.Unmarshal(queryValue[[]byte](h.testHost, "SELECT json_group_object(msg, state) FROM routes"), &states))
 	for _, m := range s.mail {
 		state := states[m.id]
 		if state == "" || state == m.state {
@@ -61,7 +61,7 @@ func (s *sim) checkVerdicts(h *simHost) {
 				s.t.Errorf("step %d: %s is %s, but has not arrived", s.steps, m, state)
 			}
 		case "undelivered", "unconfirmed":
-			alerted := ask[bool](h.testHost, "SELECT count(*) > 0 FROM messages WHERE kind = 'alert' AND instr(CAST(envelope AS TEXT), ?)", m.id)
+			alerted := queryValue[bool](h.testHost, "SELECT count(*) > 0 FROM messages WHERE kind = 'alert' AND instr(CAST(envelope AS TEXT), ?)", m.id)
 			if route.At.After(m.senderRestored) && !s.mayFail(m, state) || route.Error == "" || !alerted {
 				s.t.Errorf("step %d: %s is %s (cause %q, alert %t)", s.steps, m, state, route.Error, alerted)
 			}
@@ -93,7 +93,7 @@ func (s *sim) outcome(m *simMail) string {
 		return "sender-restored-from-before"
 	case m.erased && m.state == "confirmed":
 		return "receiver-restored-after-confirming"
-	case m.state == "handed-over" && m.from.routed(m.id) == "":
+	case m.state == "handed-over" && m.from.routeState(m.id) == "":
 		return "pruned-after-handover"
 	case m.state == "undelivered", m.state == "unconfirmed": // checkVerdicts allowed it
 		return "reported-" + m.state
@@ -109,6 +109,6 @@ func (s *sim) checkHosts() {
 		if d := Doctor(s.t.Context(), h.opts); !d.Healthy {
 			s.t.Errorf("%s is unhealthy on a healed network:\n%s", h.Name(), d)
 		}
-		same(s.t, h.Name()+"'s mail in quarantine", ask[int](h.testHost, "SELECT count(*) FROM quarantine WHERE kind = 'envelope'"), 0)
+		same(s.t, h.Name()+"'s mail in quarantine", queryValue[int](h.testHost, "SELECT count(*) FROM quarantine WHERE kind = 'envelope'"), 0)
 	}
 }

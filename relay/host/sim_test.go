@@ -159,10 +159,10 @@ func (s *sim) step() {
 		s.event(pick(s, s.hosts...))
 		s.tick(pick(s, s.hosts...))
 	}
-	s.pass(pick(s, time.Minute, 20*time.Minute, 3*time.Hour, 12*time.Hour, simDay))
+	s.advance(pick(s, time.Minute, 20*time.Minute, 3*time.Hour, 12*time.Hour, simDay))
 	if s.rand.IntN(50) == 0 {
 		s.logf("all hosts sleep for 23 days")
-		s.pass(23 * simDay)
+		s.advance(23 * simDay)
 		for _, h := range s.hosts {
 			h.asleep = max(h.asleep, s.steps+1)
 		}
@@ -185,7 +185,7 @@ func (s *sim) tick(h *simHost) {
 	if s.steps < h.asleep {
 		return
 	}
-	s.pass(3 * time.Second)
+	s.advance(3 * time.Second)
 	if h.RelayURL() != s.url {
 		must(h.SetRelay(s.t.Context(), s.url, ""))
 	}
@@ -231,7 +231,7 @@ func (s *sim) event(h *simHost) {
 func (s *sim) send(from *simHost) {
 	to := s.hosts[(slices.Index(s.hosts, from)+1+s.rand.IntN(2))%3]
 	for range pick(s, 1, 1, 1, 3) {
-		s.pass(time.Millisecond) // IDs then sort the same way in every run
+		s.advance(time.Millisecond) // IDs then sort the same way in every run
 		m := &simMail{from: from, to: to, at: s.clock(), body: strings.Repeat("x", pick(s, 10, 10, 2000, 8000))}
 		m.id = must(from.Send(s.t.Context(), Draft{From: "builder", To: []string{"reviewer@" + to.Name()}, Subject: "s", Body: m.body})).ID
 		s.mail = append(s.mail, m)
@@ -244,7 +244,7 @@ func (s *sim) ackAndPrune(h *simHost) {
 	for _, m := range must(h.Inbox(ctx, "reviewer", "", false, 1000)) {
 		must(h.Ack(ctx, "reviewer", m.ID, "", ""))
 	}
-	s.pass(time.Second)
+	s.advance(time.Second)
 	s.checkVerdicts(h)
 	must(h.Prune(ctx, 0))
 }
@@ -305,7 +305,7 @@ func (s *sim) heal() {
 		h.lanUp.Store(false)
 	}
 	for _, d := range []time.Duration{0, time.Minute, time.Hour, simDay, simDay, simDay, time.Hour} {
-		s.pass(d)
+		s.advance(d)
 		s.round()
 		s.round()
 		s.steps++

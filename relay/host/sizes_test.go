@@ -45,7 +45,7 @@ func TestOversizedMessageDoesNotBlockOthers(t *testing.T) {
 	for cause, refuse := range map[string]middleware{"413": refusing(413, "<html>"), "403": refusing(403, ""), "502": refusing(502, ""), "unreachable": requestLost} {
 		t.Run(cause, func(t *testing.T) {
 			w := newWorld(t)
-			alpha, beta := apart(w)
+			alpha, beta := relayOnlyPair(w)
 			w.relay.intercept(capRequests(50_000, refuse))
 			big := alpha.sendBytes(30_000, "reviewer@beta").ID
 			var others []string
@@ -53,14 +53,14 @@ func TestOversizedMessageDoesNotBlockOthers(t *testing.T) {
 				others = append(others, alpha.sendBytes(n, "reviewer@beta").ID)
 			}
 			same(t, "accepted in the first tick", alpha.tick().Relay.Accepted, len(others))
-			rounds(alpha, beta)
-			confirmedOnce(alpha, beta, others...)
+			runRounds(alpha, beta)
+			wantConfirmedOnce(alpha, beta, others...)
 			hasPart(t, "cause", alpha.firstRoute(big).Error, cause)
 			hasCheck(t, alpha.doctor(), LevelFail, "sending", "1 message for beta", cause, "proxy")
 
 			w.relay.intercept(nil)
-			rounds(alpha, beta)
-			confirmedOnce(alpha, beta, big)
+			runRounds(alpha, beta)
+			wantConfirmedOnce(alpha, beta, big)
 			alpha.wantHealthy()
 		})
 	}
@@ -68,19 +68,19 @@ func TestOversizedMessageDoesNotBlockOthers(t *testing.T) {
 
 func TestLargestBodiesFitADefaultProxy(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	w.relay.intercept(capRequests(1<<20, func(_ http.ResponseWriter, in *http.Request, _ http.Handler) {
 		t.Errorf("got a request of %d bytes; want at most 1 MiB", in.ContentLength)
 	}))
 	a, b := alpha.sendBytes(wire.MaxPlainBody, "reviewer@beta"), alpha.sendBytes(wire.MaxPlainBody, "reviewer@beta")
 	same(t, "warnings", len(a.Warnings), 0)
-	rounds(alpha, beta)
-	confirmedOnce(alpha, beta, a.ID, b.ID)
+	runRounds(alpha, beta)
+	wantConfirmedOnce(alpha, beta, a.ID, b.ID)
 }
 
 func TestPagesShrinkUntilTheyArrive(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	w.relay.intercept(capResponses(50_000))
 	for range 6 {
 		alpha.sendBytes(9000, "reviewer@beta")
@@ -89,18 +89,18 @@ func TestPagesShrinkUntilTheyArrive(t *testing.T) {
 	same(t, "received in the first tick", beta.tick().Relay.Received, 6)
 
 	big := alpha.sendBytes(30_000, "reviewer@beta").ID
-	rounds(alpha, beta)
+	runRounds(alpha, beta)
 	hasCheck(t, beta.doctor(), LevelFail, "receiving", "pull", "proxy")
 	w.relay.intercept(nil)
-	rounds(alpha, beta)
-	confirmedOnce(alpha, beta, big)
+	runRounds(alpha, beta)
+	wantConfirmedOnce(alpha, beta, big)
 	beta.wantHealthy()
 	same(t, "page size an hour later", must(lookUp(t.Context(), beta.db, loadLink, w.relay.url)).pull.current(w.clock().Add(time.Hour), maxPageBytes), maxPageBytes)
 }
 
 func TestProxyThatCutsLongPolls(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	w.relay.listen(func(out http.ResponseWriter, in *http.Request) bool {
 		if in.URL.Query().Has("wait") {
 			out.WriteHeader(http.StatusGatewayTimeout)
@@ -109,40 +109,40 @@ func TestProxyThatCutsLongPolls(t *testing.T) {
 	})
 	alpha.sendByRelay(beta, "hello")
 	var r RelayReport
-	must(beta.relay.sessionNow().receive(t.Context(), maxPollGap, &r))
+	must(beta.relay.currentSession().receiveMail(t.Context(), maxPollGap, &r))
 	same(t, "received", r.Received, 1)
 }
 
 func TestSlowPassLeavesTheRestDue(t *testing.T) {
 	w := newWorld(t, func(l *relay.Limits) { l.MaxBatch = 1 })
-	alpha, _ := apart(w)
+	alpha, _ := relayOnlyPair(w)
 	gamma := w.host("gamma")
 	pair(alpha, gamma, false)
 	gamma.tick()
 	w.relay.on("POST", "/v2/relay/items", func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
-		w.pass(maxPass / 2)
+		w.advance(maxPassDuration / 2)
 		relay.ServeHTTP(out, in)
 	})
 	alpha.sendBytes(10, "reviewer@beta")
 	last := alpha.sendBytes(10, "reviewer@beta").ID
 	other := alpha.sendBytes(10, "reviewer@gamma").ID
 	same(t, "more to do", alpha.tick().More, true)
-	same(t, "mail for another peer", alpha.routed(other), "relay-accepted")
+	same(t, "mail for another peer", alpha.routeState(other), "relay-accepted")
 	same(t, "failed attempts", alpha.firstRoute(last).Attempts, 0)
 	same(t, "accepted in the next tick", alpha.tick().Relay.Accepted, 1)
 }
 
 func TestSendWarnsAboutTheRelaysSizeLimit(t *testing.T) {
 	w := newWorld(t, func(l *relay.Limits) { l.MaxItemBytes = 20_000 })
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	warned := map[string]bool{}
 	for n := 7000; n < 7500; n += 25 { // on both sides of the limit
 		s := alpha.sendBytes(n, "reviewer@beta")
 		warned[s.ID] = len(s.Warnings) == 1
 	}
-	rounds(alpha, beta)
+	runRounds(alpha, beta)
 	for msg, warning := range warned {
-		same(t, "warned", warning, beta.arrived(msg) == 0)
+		same(t, "warned", warning, beta.copiesOf(msg) == 0)
 	}
 	same(t, "some arrived", beta.inbox() > 1, true)
 	hasCheck(t, alpha.doctor(), LevelFail, "sending", "limit of 20000 bytes", "MBX_RELAY_LIMIT_MAX_ITEM_BYTES")
@@ -150,7 +150,7 @@ func TestSendWarnsAboutTheRelaysSizeLimit(t *testing.T) {
 
 func TestFailingPushDoesNotStopReceiving(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	beta.sendByRelay(alpha, "for alpha")
 	alpha.send(beta, "for beta")
 	w.relay.on("POST", itemsPath, requestLost)
@@ -159,9 +159,9 @@ func TestFailingPushDoesNotStopReceiving(t *testing.T) {
 
 func TestSmallMailPassesUploadsThatHang(t *testing.T) {
 	w := newWorld(t)
-	alpha, _ := apart(w)
+	alpha, _ := relayOnlyPair(w)
 	w.relay.intercept(capRequests(100_000, func(out http.ResponseWriter, _ *http.Request, _ http.Handler) {
-		w.pass(2 * time.Minute)
+		w.advance(2 * time.Minute)
 		hangUp(out)
 	}))
 	for range 3 {
@@ -170,8 +170,8 @@ func TestSmallMailPassesUploadsThatHang(t *testing.T) {
 	small := alpha.sendBytes(3, "reviewer@beta").ID
 	alpha.tick()
 	alpha.tick()
-	same(t, "state", alpha.routed(small), "relay-accepted")
-	w.pass(time.Minute)
+	same(t, "state", alpha.routeState(small), "relay-accepted")
+	w.advance(time.Minute)
 	alpha.tick()
 	hasCheck(t, alpha.doctor(), LevelFail, "sending", "3 messages")
 }
@@ -179,7 +179,7 @@ func TestSmallMailPassesUploadsThatHang(t *testing.T) {
 func TestPagesFromAnOlderRelayStartSmall(t *testing.T) {
 	w := newWorld(t)
 	older := w.hideFeatures()
-	alpha, beta := apart(w)
+	alpha, beta := relayOnlyPair(w)
 	for range 12 {
 		alpha.send(beta, "hello")
 	}
@@ -194,21 +194,21 @@ func TestEscapedBodyIsJudgedByItsSealedSize(t *testing.T) {
 	for name, hang := range map[string]bool{"refused": false, "hanging": true} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
-			alpha, beta := apart(w)
+			alpha, beta := relayOnlyPair(w)
 			w.relay.intercept(capRequests(100_000, func(out http.ResponseWriter, _ *http.Request, _ http.Handler) {
 				if hang {
-					w.pass(2 * time.Minute)
+					w.advance(2 * time.Minute)
 					hangUp(out)
 					return
 				}
 				out.WriteHeader(http.StatusRequestEntityTooLarge)
 			}))
 			tooLarge := alpha.sendBytes(29_000, "reviewer@beta").ID
-			w.pass(time.Millisecond)
+			w.advance(time.Millisecond)
 			fits := must(alpha.Send(t.Context(), Draft{From: "builder", To: []string{"reviewer@beta"}, Subject: "s", Body: strings.Repeat("\"a\":\"bc\",\n", 2200)})).ID
-			rounds(alpha, beta)
-			same(t, "the message over the limit", beta.arrived(tooLarge), 0)
-			same(t, "the message under the limit", beta.arrived(fits), 1)
+			runRounds(alpha, beta)
+			same(t, "the message over the limit", beta.copiesOf(tooLarge), 0)
+			same(t, "the message under the limit", beta.copiesOf(fits), 1)
 		})
 	}
 }
@@ -219,7 +219,7 @@ func TestRelayTakesOverAfterALANTimeout(t *testing.T) {
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, true)
 	noError(t, alpha.db.write(t.Context(), func(tx *tx) error {
-		return noteLANFailure(tx, must(findPeer(tx, "beta")), context.DeadlineExceeded)
+		return recordLANFailure(tx, must(findPeer(tx, "beta")), context.DeadlineExceeded)
 	}))
-	same(t, "new messages offered to the relay", len(must(alpha.relay.pickParcels(t.Context(), []row{{fold: "beta"}}, nil))), 1)
+	same(t, "new messages offered to the relay", len(must(alpha.relay.selectItems(t.Context(), []outboxRow{{hostID: "beta"}}, nil))), 1)
 }

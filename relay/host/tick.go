@@ -20,25 +20,25 @@ type Report struct {
 // Tick does once what a daemon does every two seconds: the relay, then the LAN,
 // over the rows due at its start, then what has a deadline. Trouble with peers
 // or the relay is part of the report; an error is this host's own.
-func (h *Host) Tick(ctx context.Context) (Report, error) { return h.tick(ctx, false) }
+func (h *Host) Tick(ctx context.Context) (Report, error) { return h.runTick(ctx, false) }
 
-// tick with polled leaves the relay's queue to the long poll, and the relay
+// runTick with polled leaves the relay's queue to the long poll, and the relay
 // alone for a while when there is nothing for it.
-func (h *Host) tick(ctx context.Context, polled bool) (report Report, err error) {
-	h.ticking.Lock()
-	defer h.ticking.Unlock()
-	if err := h.reload(ctx); err != nil {
+func (h *Host) runTick(ctx context.Context, polled bool) (report Report, err error) {
+	h.tickMu.Lock()
+	defer h.tickMu.Unlock()
+	if err := h.reloadFiles(ctx); err != nil {
 		return report, err
 	}
 	started := h.now().UnixMilli()
-	if err := errors.Join(h.relay.followRelay(ctx), h.extendOverdue(ctx)); err != nil {
+	if err := errors.Join(h.relay.handleRelayChange(ctx), h.extendOverdue(ctx)); err != nil {
 		return report, err
 	}
-	var rows []row
-	var receipts []owed
+	var rows []outboxRow
+	var receipts []pendingReceipt
 	var moreRows, moreReceipts, moreItems bool
 	err = h.db.read(ctx, func(t *tx) (err error) {
-		if rows, moreRows, err = due(t); err != nil {
+		if rows, moreRows, err = dueMail(t); err != nil {
 			return err
 		}
 		receipts, moreReceipts, err = dueReceipts(t)
@@ -50,41 +50,41 @@ func (h *Host) tick(ctx context.Context, polled bool) (report Report, err error)
 	// What goes wrong in one of these is not a reason to leave out the others.
 	var errs []error
 	try := func(err error) { errs = append(errs, err) }
-	if quiet := polled && len(rows) == 0 && len(receipts) == 0 && h.relay.fresh(h.relay.sessionNow()); !quiet {
-		report.Relay, moreItems, err = h.relay.relayPass(ctx, rows, receipts, !polled)
+	if quiet := polled && len(rows) == 0 && len(receipts) == 0 && h.relay.isFresh(h.relay.currentSession()); !quiet {
+		report.Relay, moreItems, err = h.relay.runPass(ctx, rows, receipts, !polled)
 		try(err)
 	}
 	picked := len(rows) + len(receipts)
-	rows = slices.DeleteFunc(rows, func(r row) bool { return r.untried })
-	receipts = slices.DeleteFunc(receipts, func(o owed) bool { return o.untried })
+	rows = slices.DeleteFunc(rows, func(r outboxRow) bool { return r.untried })
+	receipts = slices.DeleteFunc(receipts, func(o pendingReceipt) bool { return o.untried })
 	moreRows = moreRows || len(rows)+len(receipts) < picked
 	try(h.lan.announceRotations(ctx))
-	report.LAN, err = h.lan.lanPass(ctx, rows)
+	report.LAN, err = h.lan.sendMail(ctx, rows)
 	try(err)
-	receipts, err = h.stillOwed(ctx, receipts)
+	receipts, err = h.stillPending(ctx, receipts)
 	try(err)
-	report.Receipts, err = h.lan.lanReceipts(ctx, receipts)
+	report.Receipts, err = h.lan.sendReceipts(ctx, receipts)
 	try(err)
 	report.Retried, err = h.retryQuarantine(ctx)
 	try(err)
-	try(h.deadlines(ctx, started, &report))
+	try(h.enforceDeadlines(ctx, started, &report))
 	progress := report.LAN.Sent+report.LAN.Rejected+report.Relay.Accepted+report.Receipts.Sent+report.Relay.ReceiptsSent > 0
 	report.More = moreItems || (moreRows || moreReceipts) && progress
 	return report, errors.Join(errs...)
 }
 
-// stillOwed leaves out the receipts that the relay has taken.
-func (h *Host) stillOwed(ctx context.Context, receipts []owed) (left []owed, err error) {
+// stillPending leaves out the receipts that the relay has taken.
+func (h *Host) stillPending(ctx context.Context, receipts []pendingReceipt) (left []pendingReceipt, err error) {
 	if len(receipts) == 0 {
 		return nil, nil
 	}
 	err = h.db.read(ctx, func(t *tx) error {
 		for _, o := range receipts {
-			owed, err := t.exists("SELECT 1 FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", o.msg, o.recipient, o.seq)
+			pending, err := t.exists("SELECT 1 FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", o.msg, o.recipient, o.seq)
 			if err != nil {
 				return err
 			}
-			if owed {
+			if pending {
 				left = append(left, o)
 			}
 		}
@@ -97,8 +97,8 @@ func (h *Host) stillOwed(ctx context.Context, receipts []owed) (left []owed, err
 func (h *Host) anyDue(ctx context.Context) (due bool, err error) {
 	err = h.db.read(ctx, func(t *tx) error {
 		for _, q := range queues {
-			folds, err := q.hosts(t)
-			due = len(folds) > 0
+			hostIDs, err := q.hosts(t)
+			due = len(hostIDs) > 0
 			if due || err != nil {
 				return err
 			}

@@ -42,15 +42,15 @@ func (h *Host) reportUnknown(t *tx, id string, e wire.Envelope, origin string, b
 	if note == unknownNote {
 		return nil
 	}
-	return h.confirm(t, id, origin, wire.Receipt{State: StateDelivered, At: time.UnixMilli(t.now), Note: note}, unknownMailbox, overRelay)
+	return h.ensureReceiptQueued(t, id, origin, wire.Receipt{State: StateDelivered, At: time.UnixMilli(t.now), Note: note}, unknownMailbox, overRelay)
 }
 
 func isUnknownReport(r wire.Receipt) bool {
 	return r.State == StateDelivered && strings.HasPrefix(r.Recipient, unknownMailbox+"@") && strings.HasPrefix(r.Note, unknownNote)
 }
 
-// takeUnknown applies a peer's verified report.
-func (h *Host) takeUnknown(t *tx, r wire.Receipt, p *peer) (result string, err error) {
+// applyUnknownReport applies a peer's verified report.
+func (h *Host) applyUnknownReport(t *tx, r wire.Receipt, p *peer) (result string, err error) {
 	e, err := loadEnvelope(t, r.Msg)
 	if errors.Is(err, errUnreadable) {
 		return resultStale, nil
@@ -65,14 +65,14 @@ func (h *Host) takeUnknown(t *tx, r wire.Receipt, p *peer) (result string, err e
 			names = append(names, to)
 		}
 	}
-	n, err := t.execCount("UPDATE routes SET unknown = ? WHERE msg = ? AND fold = ? AND unknown = ''", strings.Join(names, " "), r.Msg, p.fold)
+	n, err := t.execCount("UPDATE routes SET unknown = ? WHERE msg = ? AND fold = ? AND unknown = ''", strings.Join(names, " "), r.Msg, p.hostID)
 	if err != nil || n == 0 {
 		return resultDuplicate, err
 	}
 	// If no recipient is left at that host, no other receipt will come.
-	all, err := t.exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ? AND state IN ('queued', 'relay-accepted', 'handed-over') AND json_array_length(recipients) = ?", r.Msg, p.fold, len(names))
+	all, err := t.exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ? AND state IN ('queued', 'relay-accepted', 'handed-over') AND json_array_length(recipients) = ?", r.Msg, p.hostID, len(names))
 	if err == nil && all {
-		err = errors.Join(end(t, r.Msg, p.fold, "settled", "handed-over"), setCause(t, r.Msg, p.fold, "the host has no mailbox for "+few(names)))
+		err = errors.Join(end(t, r.Msg, p.hostID, "settled", "handed-over"), setCause(t, r.Msg, p.hostID, "the host has no mailbox for "+few(names)))
 	}
 	if err != nil {
 		return "", err

@@ -30,11 +30,11 @@ func TestUnknownNamesAreReported(t *testing.T) {
 				noError(t, alpha.AddMailbox(t.Context(), "helper", []string{"local"}))
 				msg := alpha.sendBytes(1, strings.Fields(c.to)...).ID
 				for range 2 { // at once, and nothing changes later
-					rounds(alpha, beta, gamma)
+					runRounds(alpha, beta, gamma)
 					r := must(alpha.SentMail(t.Context(), msg)).Routes
 					same(t, "states", r[0].State+" "+r[1].State, c.states)
 					same(t, "alerts", strings.Join(alpha.alerts("builder"), "|"), c.alert)
-					w.pass(16 * 24 * time.Hour)
+					w.advance(16 * 24 * time.Hour)
 				}
 				same(t, "open checks", alpha.count("name_checks"), 0)
 			})
@@ -47,13 +47,13 @@ func TestUnknownNameAtAHostThatSendsNoReport(t *testing.T) {
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, true)
 	msg := alpha.sendBytes(1, "reveiwer").ID
-	rounds(alpha)
+	runRounds(alpha)
 	sameList(t, "early alerts", alpha.alerts("builder"))
-	w.pass(2 * nameWait)
+	w.advance(2 * nameWait)
 	alpha.tick()
-	same(t, "state", alpha.routed(msg), "unconfirmed")
+	same(t, "state", alpha.routeState(msg), "unconfirmed")
 	beta.tick()
-	same(t, "state after a late report", alpha.routed(msg), "unconfirmed")
+	same(t, "state after a late report", alpha.routeState(msg), "unconfirmed")
 	sameList(t, "alerts", alpha.alerts("builder"), "Undelivered/unconfirmed to reveiwer: s")
 }
 
