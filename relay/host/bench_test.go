@@ -64,9 +64,9 @@ var benchBody = strings.Repeat("The build is green. ", 42)
 // waiting writes n messages for beta into alpha's outbox, ready for the relay.
 func waiting(b *testing.B, alpha, beta *testHost, n int) {
 	b.Helper()
-	err := alpha.db.write(context.Background(), func(t *tx) error {
+	err := alpha.db.Write(context.Background(), func(t *tx) error {
 		for i := range n {
-			t.now++ // ids begin with the time: mail of one moment would stand in random order
+			t.Now++ // ids begin with the time: mail of one moment would stand in random order
 			d := Draft{From: "builder", To: []string{"reviewer@" + beta.Name()}, Subject: fmt.Sprint("report ", i), Body: benchBody}
 			if _, err := alpha.Host.queueMessage(t, d); err != nil {
 				return err
@@ -176,13 +176,13 @@ func BenchmarkHostRow(b *testing.B) {
 			pair(alpha, beta, false)
 			waiting(b, alpha, beta, depth)
 			alpha.sql("UPDATE outbox SET next_at = ?", w.now.Load()+time.Hour.Milliseconds()/2)
-			noError(b, alpha.db.pool.QueryRow("PRAGMA wal_checkpoint(TRUNCATE)").Err()) // what was just written is not the row's cost
+			noError(b, alpha.db.File.QueryRow("PRAGMA wal_checkpoint(TRUNCATE)").Err()) // what was just written is not the row's cost
 			b.ResetTimer()
 			before := processorTime()
 			for b.Loop() {
 				w.advance(time.Millisecond)
 				alpha.send(beta, "one more")
-				err := alpha.db.write(context.Background(), func(t *tx) error {
+				err := alpha.db.Write(context.Background(), func(t *tx) error {
 					rows, _, err := dueMail(t)
 					if err == nil && len(rows) != 1 {
 						return fmt.Errorf("got %d rows due; want 1", len(rows))

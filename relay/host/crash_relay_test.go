@@ -194,10 +194,10 @@ func TestCrashOfTheRelayAtEachBoundary(t *testing.T) {
 	w.relay.killAt("ack:committed", beta, func() { same(t, "(e) received", beta.tick().Relay.Received, 0) })
 	same(t, "(e) at the relay", w.relay.queued(beta), 0)
 	same(t, "(e) acked", w.relay.ackedBy(beta), item.Seq)
-	same(t, "(e) not noted yet", beta.relayRow().acked, 0)
+	same(t, "(e) not noted yet", beta.relayRow().Acked, 0)
 
 	same(t, "(f) received", beta.tick().Relay.Received, 0)
-	same(t, "(f) ack noted", beta.relayRow().acked, item.Seq)
+	same(t, "(f) ack noted", beta.relayRow().Acked, item.Seq)
 	same(t, "(f) inbox", beta.inbox(), 1)
 	m2 := alpha.send(beta, "m2")
 	alpha.lanFailedTwice()

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -98,7 +99,7 @@ func (h *testHost) child(c childTask, out any) {
 		h.w.t.Helper()
 		h.Host = must(Open(context.Background(), h.opts))
 		h.lan.port = port
-		noError(h.w.t, h.db.check(context.Background()))
+		noError(h.w.t, h.db.Check(context.Background()))
 	}()
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), crashChildEnv+"="+string(must(json.Marshal(c))))
@@ -183,7 +184,7 @@ func TestCrashOfHostsAtEachBoundary(t *testing.T) {
 
 	beta.killAt("receive:checkpointed")
 	same(t, "(e) inbox", beta.inbox(), 1)
-	same(t, "(e) position", beta.relayRow().position, item.Seq)
+	same(t, "(e) position", beta.relayRow().Position, item.Seq)
 	same(t, "(e) at the relay", w.relay.queued(beta), 1)
 
 	beta.killAt("receive:acked")
@@ -192,7 +193,7 @@ func TestCrashOfHostsAtEachBoundary(t *testing.T) {
 
 	same(t, "(g) accepted", beta.restarted().Relay.Received, 0)
 	same(t, "(g) inbox", beta.inbox(), 1)
-	same(t, "(g) ack noted", beta.relayRow().acked, item.Seq)
+	same(t, "(g) ack noted", beta.relayRow().Acked, item.Seq)
 
 	r := alpha.restarted()
 	same(t, "(h) receipts applied", r.Relay.Receipts, 1)
@@ -219,13 +220,13 @@ func TestCrashBetweenDeliveryAndCheckpoint(t *testing.T) {
 	for _, again := range []string{"once", "again"} {
 		beta.killAt("receive:delivered")
 		same(t, "(d) inbox, "+again, beta.inbox(), 1)
-		same(t, "(d) position, "+again, beta.relayRow().position, 0)
+		same(t, "(d) position, "+again, beta.relayRow().Position, 0)
 		same(t, "(d) at the relay, "+again, w.relay.queued(beta), 2)
 	}
 
 	beta.killAt("receive:checkpointed")
 	same(t, "(e) inbox", beta.inbox(), 2)
-	same(t, "(e) position", beta.relayRow().position, items[1].Seq)
+	same(t, "(e) position", beta.relayRow().Position, items[1].Seq)
 	same(t, "(e) at the relay", w.relay.queued(beta), 2)
 
 	beta.killAt("receive:acked")
@@ -287,7 +288,7 @@ func TestCrashWhileKeysRotate(t *testing.T) {
 
 	alpha.child(childTask{Do: "rotate", At: "rotate:staged"}, nil)
 	same(t, "key after the crash", alpha.Key(), first)
-	staged := must(readKeys(filepath.Join(alpha.opts.Home, nextKeys))).key.Public()
+	staged := must(hostdir.ReadKeys(filepath.Join(alpha.opts.Home, hostdir.NextKeysFile))).Key.Public()
 	var r Rotated
 	alpha.child(childTask{Do: "rotate"}, &r)
 	same(t, "resumed", r.Resumed, true)

@@ -11,6 +11,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 )
 
@@ -37,12 +39,12 @@ type DaemonOptions struct {
 // then, ErrDaemonRuns if another daemon has this home, and an error as soon as the disk
 // fails a sync of host.db. Close the Host then: the next Open recovers the file.
 func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
-	lock, err := h.lockDaemon()
+	lock, err := hostdir.LockDaemon(h.opts.Home)
 	if err != nil {
 		return err
 	}
 	defer lock.Unlock()
-	if err := h.db.check(ctx); err != nil {
+	if err := h.db.Check(ctx); err != nil {
 		return err
 	}
 	g, ctx := errgroup.WithContext(ctx)
@@ -65,7 +67,7 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 	if o.Ready != nil {
 		o.Ready(addr)
 	}
-	g.Go(func() error { return h.db.pool.Guard.Wait(ctx) })
+	g.Go(func() error { return h.db.File.Guard.Wait(ctx) })
 	g.Go(func() error { return h.tickLoop(ctx) })
 	g.Go(func() error { return h.relay.pollLoop(ctx) })
 	g.Go(func() error { return h.lan.probeLoop(ctx) })
@@ -75,7 +77,7 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 // Once does what is due now and returns: for scripts, and for hosts that are
 // not always on. It receives until the relay's queue is empty.
 func (h *Host) Once(ctx context.Context) (total Report, err error) {
-	lock, err := h.lockDaemon()
+	lock, err := hostdir.LockDaemon(h.opts.Home)
 	if err != nil {
 		return Report{}, err
 	}
@@ -143,7 +145,7 @@ func (h *Host) tickLoop(ctx context.Context) error {
 	defer timer.Stop()
 	checkTicker := time.NewTicker(changeCheckInterval)
 	defer checkTicker.Stop()
-	changes, err := h.db.changes()
+	changes, err := h.db.DataVersion()
 	if err != nil {
 		return err
 	}
@@ -157,7 +159,7 @@ func (h *Host) tickLoop(ctx context.Context) error {
 		case <-h.tickRequests:
 			changed = true
 		case <-checkTicker.C:
-			n, err := h.db.changes()
+			n, err := h.db.DataVersion()
 			if err != nil || n == changes { // what is wrong with the database a tick will say
 				continue
 			}
@@ -236,7 +238,7 @@ func (rt *relayTransport) pollLoop(ctx context.Context) error {
 			return nil
 		case errors.As(err, &failure):
 			rt.dropSession(s)
-			if failure.state == relayOver {
+			if failure.state == hostdb.RelaySessionExpired {
 				rt.requestTick() // the next tick enrols again
 			}
 			if err := rt.recordState(ctx, s.url, failure.state, failure); err != nil && ctx.Err() == nil {
@@ -282,11 +284,11 @@ func (lt *lanTransport) saveListenAddr(ctx context.Context, addr string) error {
 	if err != nil || old == addr {
 		return err
 	}
-	return lt.db.write(ctx, func(t *tx) error { return setFact(t, "lan_addr", addr) })
+	return lt.db.Write(ctx, func(t *tx) error { return hostdb.SetFact(t, "lan_addr", addr) })
 }
 
 func (lt *lanTransport) savedListenAddr(ctx context.Context) (string, error) {
-	return lookUp(ctx, lt.db, fact, "lan_addr")
+	return hostdb.Load(ctx, lt.db, hostdb.Fact, "lan_addr")
 }
 
 // lanNetwork makes an IPv4 address mean IPv4: as "tcp" 0.0.0.0 would be every
@@ -297,4 +299,14 @@ func lanNetwork(listen string) string {
 		return "tcp4"
 	}
 	return "tcp"
+}
+
+// DaemonRuns says whether a daemon has this home, and where the last one served
+// the LAN: "" when it did not, or when none has run yet.
+func (h *Host) DaemonRuns(ctx context.Context) (runs bool, addr string, err error) {
+	if runs, err = hostdir.DaemonRuns(h.opts.Home); err != nil {
+		return false, "", err
+	}
+	addr, err = h.lan.savedListenAddr(ctx)
+	return runs, addr, err
 }

@@ -3,6 +3,8 @@ package host
 import (
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
 func TestSleepIsNotAFailure(t *testing.T) {
@@ -43,7 +45,7 @@ func TestHostThatRunsDailyGivesUpWithTheCause(t *testing.T) {
 	alpha, beta := relayOnlyPair(w)
 	w.relay.intercept(refusing(502, ""))
 	msg := alpha.send(beta, "hello")
-	for range 3 + maxExtensions {
+	for range 3 + hostdb.MaxExtensions {
 		same(t, "state", alpha.routeState(msg), "queued")
 		w.advance(24 * time.Hour)
 		alpha.tick()

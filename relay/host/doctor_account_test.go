@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -35,7 +36,7 @@ var accountStates = []struct {
 		s.enrolled = false
 		w.advance(20 * time.Minute)
 		_, err := s.ackThrough(context.Background(), 0)
-		noError(w.t, alpha.relay.recordState(context.Background(), s.url, relayOver, err.(*relayError)))
+		noError(w.t, alpha.relay.recordState(context.Background(), s.url, hostdb.RelaySessionExpired, err.(*relayError)))
 	}},
 	{"session-over-no-token", func(w *hosted, alpha *member) { alpha.tick(); w.advance(20 * time.Minute); alpha.tick() }},
 	{"no-token-source", func(w *hosted, alpha *member) { alpha.opts.TokenFile = ""; alpha.reopen(); alpha.tick() }},
@@ -107,7 +108,6 @@ func TestDoctorWithAnAccount(t *testing.T) {
 			w.relay.listen(nil) // with the world's time
 			tt.state(w, alpha)
 			e := newChecker(alpha.opts)
-			e.free = func(string) (int64, error) { return 1 << 40, nil }
 			d := e.run(context.Background())
 			if cloud, err := account.ReadKey(alpha.opts.Home); err == nil {
 				alpha.cloud = cloud

@@ -12,6 +12,9 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 )
 
 // closedHome is a home that no process has open.
@@ -47,46 +50,48 @@ var brokenHomes = []struct {
 		}
 	}},
 	{"read-only-file-system", true, func(t *testing.T, e *checker) { e.writable = func(string) error { return unix.EROFS } }},
-	{"config-missing", false, func(t *testing.T, e *checker) { removeFile(t, e, configFile) }},
-	{"config-damaged", false, func(t *testing.T, e *checker) { overwriteFile(t, e, configFile, `{"v":1,`) }},
+	{"config-missing", false, func(t *testing.T, e *checker) { removeFile(t, e, hostdir.ConfigFile) }},
+	{"config-damaged", false, func(t *testing.T, e *checker) { overwriteFile(t, e, hostdir.ConfigFile, `{"v":1,`) }},
 	{"config-readable-by-others", false, func(t *testing.T, e *checker) {
-		noError(t, os.Chmod(filepath.Join(e.opts.Home, configFile), 0o644))
+		noError(t, os.Chmod(filepath.Join(e.opts.Home, hostdir.ConfigFile), 0o644))
 	}},
-	{"keys-missing", false, func(t *testing.T, e *checker) { removeFile(t, e, keysFile) }},
-	{"keys-damaged", false, func(t *testing.T, e *checker) { overwriteFile(t, e, keysFile, `{"v":1}`) }},
+	{"keys-missing", false, func(t *testing.T, e *checker) { removeFile(t, e, hostdir.KeysFile) }},
+	{"keys-damaged", false, func(t *testing.T, e *checker) { overwriteFile(t, e, hostdir.KeysFile, `{"v":1}`) }},
 	{"keys-readable-by-others", false, func(t *testing.T, e *checker) {
-		noError(t, os.Chmod(filepath.Join(e.opts.Home, keysFile), 0o644))
+		noError(t, os.Chmod(filepath.Join(e.opts.Home, hostdir.KeysFile), 0o644))
 	}},
 	{"keys-symlink", false, func(t *testing.T, e *checker) {
-		path := filepath.Join(e.opts.Home, keysFile)
+		path := filepath.Join(e.opts.Home, hostdir.KeysFile)
 		noError(t, os.Rename(path, filepath.Join(e.opts.Home, "elsewhere")))
 		noError(t, os.Symlink("elsewhere", path))
 	}},
-	{"db-missing", false, func(t *testing.T, e *checker) { removeFile(t, e, dbFile) }},
-	{"db-empty", false, func(t *testing.T, e *checker) { overwriteFile(t, e, dbFile, "") }},
+	{"db-missing", false, func(t *testing.T, e *checker) { removeFile(t, e, hostdb.FileName) }},
+	{"db-empty", false, func(t *testing.T, e *checker) { overwriteFile(t, e, hostdb.FileName, "") }},
 	{"db-foreign", false, func(t *testing.T, e *checker) { setPragma(t, e, "application_id = 7") }},
-	{"db-no-database", false, func(t *testing.T, e *checker) { overwriteFile(t, e, dbFile, strings.Repeat("no database ", 1000)) }},
+	{"db-no-database", false, func(t *testing.T, e *checker) {
+		overwriteFile(t, e, hostdb.FileName, strings.Repeat("no database ", 1000))
+	}},
 	{"db-newer", false, func(t *testing.T, e *checker) { setPragma(t, e, "user_version = 99") }},
 	{"db-damaged", true, func(t *testing.T, e *checker) {
-		f := must(os.OpenFile(filepath.Join(e.opts.Home, dbFile), os.O_WRONLY, 0))
+		f := must(os.OpenFile(filepath.Join(e.opts.Home, hostdb.FileName), os.O_WRONLY, 0))
 		must(f.WriteAt([]byte(strings.Repeat("\xff", 4096)), 4*4096))
 		noError(t, f.Close())
 	}},
 	{"db-readable-by-others", false, func(t *testing.T, e *checker) {
-		noError(t, os.Chmod(filepath.Join(e.opts.Home, dbFile), 0o604))
+		noError(t, os.Chmod(filepath.Join(e.opts.Home, hostdb.FileName), 0o604))
 	}},
 	{"db-not-writable", true, func(t *testing.T, e *checker) {
 		e.writable = func(path string) error {
-			if filepath.Base(path) == dbFile {
+			if filepath.Base(path) == hostdb.FileName {
 				return unix.EACCES
 			}
 			return nil
 		}
 	}},
 	{"lock-symlink", true, func(t *testing.T, e *checker) {
-		noError(t, os.Symlink(keysFile, filepath.Join(e.opts.Home, lockFile)))
+		noError(t, os.Symlink(hostdir.KeysFile, filepath.Join(e.opts.Home, hostdir.LockFile)))
 	}},
-	{"disk-full", true, func(t *testing.T, e *checker) { e.free = func(string) (int64, error) { return diskFull - 1, nil } }},
+	{"disk-full", true, func(t *testing.T, e *checker) { e.free = func(string) (int64, error) { return 1<<20 - 1, nil } }},
 }
 
 func removeFile(t *testing.T, e *checker, file string) {
@@ -101,9 +106,9 @@ func overwriteFile(t *testing.T, e *checker, file, content string) {
 
 func setPragma(t *testing.T, e *checker, set string) {
 	t.Helper()
-	d := must(openDB(context.Background(), e.opts.Home, false, e.opts.Now))
-	must(d.writer.raw.ExecContext(context.Background(), "PRAGMA "+set))
-	noError(t, d.close())
+	d := must(hostdb.Open(context.Background(), e.opts.Home, false, e.opts.Now))
+	must(d.File.ExecContext(context.Background(), "PRAGMA "+set))
+	noError(t, d.Close())
 }
 
 func TestDoctorOnAHomeThatCannotBeUsed(t *testing.T) {
@@ -111,7 +116,6 @@ func TestDoctorOnAHomeThatCannotBeUsed(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			e := newChecker(closedHome(t))
-			e.free = func(string) (int64, error) { return 1 << 40, nil }
 			fingerprint := ""
 			if h, err := Open(context.Background(), e.opts); err == nil {
 				fingerprint = h.Key().Fingerprint()
@@ -139,20 +143,20 @@ func TestDoctorChangesNothingOfAnOpenHome(t *testing.T) {
 	alpha := w.host("alpha")
 	leaveAtRelay(w, alpha, "hello")
 	alpha.send(alpha, "to itself")
-	before, commits := dumpDatabase(alpha), must(alpha.db.changes())
+	before, commits := dumpDatabase(alpha), must(alpha.db.DataVersion())
 	names := listFiles(t, alpha.opts.Home, false)
 	hasCheck(t, alpha.doctor(), LevelInfo, "relay-mail", "1 message accepted by the relay")
 	same(t, "database", dumpDatabase(alpha), before)
-	same(t, "commits", must(alpha.db.changes()), commits)
+	same(t, "commits", must(alpha.db.DataVersion()), commits)
 	same(t, "files", listFiles(t, alpha.opts.Home, false), names)
 }
 
 // dumpDatabase is all that host.db holds.
 func dumpDatabase(h *testHost) string {
 	var b strings.Builder
-	noError(h.w.t, h.db.read(context.Background(), func(t *tx) error {
+	noError(h.w.t, h.db.Read(context.Background(), func(t *tx) error {
 		var tables []string
-		err := t.each("SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name", nil, func(scan func(...any) error) error {
+		err := t.Each("SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name", nil, func(scan func(...any) error) error {
 			var name string
 			err := scan(&name)
 			tables = append(tables, name)
@@ -162,7 +166,7 @@ func dumpDatabase(h *testHost) string {
 			return err
 		}
 		for _, table := range tables {
-			rows, err := t.conn.raw.QueryContext(context.Background(), "SELECT * FROM "+table)
+			rows, err := h.db.File.QueryContext(context.Background(), "SELECT * FROM "+table)
 			if err != nil {
 				return err
 			}
@@ -220,10 +224,10 @@ func TestDoctorChangesNoByte(t *testing.T) {
 		return o
 	}
 	crashed, noIndex := copyHome("crashed"), copyHome("no-index")
-	noError(t, os.Remove(filepath.Join(noIndex.Home, dbFile+"-shm")))
+	noError(t, os.Remove(filepath.Join(noIndex.Home, hostdb.FileName+"-shm")))
 	closed := copyHome("closed")
 	noError(t, must(Open(context.Background(), closed)).Close())
-	if _, err := os.Stat(filepath.Join(closed.Home, dbFile+"-wal")); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(closed.Home, hostdb.FileName+"-wal")); !errors.Is(err, os.ErrNotExist) {
 		t.Fatalf("got %v; want no log beside a closed database", err)
 	}
 	for _, o := range []Options{closed, crashed, noIndex} {
@@ -235,7 +239,7 @@ func TestDoctorChangesNoByte(t *testing.T) {
 			t.Errorf("%s: the home has changed: got\n%.2000s\nwant\n%.2000s", filepath.Base(o.Home), after, before)
 		}
 		h := must(Open(context.Background(), o))
-		noError(t, errors.Join(h.db.check(context.Background()), h.Close()))
+		noError(t, errors.Join(h.db.Check(context.Background()), h.Close()))
 	}
 	for _, tt := range brokenHomes {
 		e := newChecker(closedHome(t))
@@ -257,7 +261,7 @@ func TestDoctorReadsAgainWhenTheDatabaseMoved(t *testing.T) {
 	t.Parallel()
 	e := newChecker(closedHome(t))
 	calls := 0
-	noError(t, e.readDB(context.Background(), filepath.Join(e.opts.Home, dbFile), func(d *db) error {
+	noError(t, hostdb.Inspect(context.Background(), e.opts.Home, t0, func(d *hostdb.DB) error {
 		calls++
 		if calls == 1 {
 			h := must(Open(context.Background(), e.opts))

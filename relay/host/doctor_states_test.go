@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -172,15 +174,15 @@ var doctorStates = []struct {
 	}},
 	{"rotation-begun", true, func(w *world, alpha *testHost) {
 		alpha.tick()
-		noError(w.t, must(alpha.self.keyring().next("alpha", w.clock())).write(filepath.Join(alpha.opts.Home, nextKeys)))
+		noError(w.t, must(alpha.self.Keyring().Next("alpha", w.clock())).Write(filepath.Join(alpha.opts.Home, hostdir.NextKeysFile)))
 	}},
 	{"rotation-does-not-follow", true, func(w *world, alpha *testHost) {
 		alpha.tick()
-		noError(w.t, must(newKeyring()).write(filepath.Join(alpha.opts.Home, nextKeys)))
+		noError(w.t, must(hostdir.NewKeyring()).Write(filepath.Join(alpha.opts.Home, hostdir.NextKeysFile)))
 	}},
 	{"rotation-not-noted", true, func(w *world, alpha *testHost) {
 		alpha.tick()
-		_, _, err := rotateKeys(alpha.opts.Home, "alpha", w.clock(), func(string) {})
+		_, _, err := hostdir.RotateKeys(alpha.opts.Home, "alpha", w.clock(), func(string) {})
 		noError(w.t, err)
 	}},
 	{"rotation-refused", true, func(w *world, alpha *testHost) {
@@ -231,7 +233,7 @@ var doctorStates = []struct {
 		addPeerRow(alpha, "delta", adReplay)
 	}},
 	{"many-sealing-keys-refused", false, func(w *world, alpha *testHost) {
-		for i := range maxPeerLines + 3 {
+		for i := range 13 { // three more than doctor lists
 			addPeerRow(alpha, fmt.Sprintf("peer%02d", i), wire.AdUnsigned)
 		}
 	}},
@@ -242,7 +244,7 @@ var doctorStates = []struct {
 		alpha.tick()
 	}},
 	{"receipts", false, func(w *world, alpha *testHost) {
-		for i, reason := range []string{"", "the host cannot be reached on the LAN", receiptsUnknown} {
+		for i, reason := range []string{"", "the host cannot be reached on the LAN", hostdb.ReceiptsUnsupported} {
 			alpha.sql("INSERT INTO receipts_out (msg, recipient, seq, fold, wire, queued_at, next_at, error) VALUES (?, 'a', 1, ?, x'00', ?, 0, ?)",
 				fmt.Sprint(i), fmt.Sprint("host", i), w.now.Load(), reason)
 		}
@@ -268,7 +270,6 @@ func TestDoctor(t *testing.T) {
 			epoch := ""
 			tt.state(w, alpha)
 			e := newChecker(alpha.opts)
-			e.free = func(string) (int64, error) { return 1 << 40, nil }
 			if tt.name == "disk-low" {
 				e.free = func(string) (int64, error) { return 100 << 20, nil }
 			}
@@ -277,7 +278,7 @@ func TestDoctor(t *testing.T) {
 			served, expected := "", ""
 			if tt.relay {
 				r := alpha.relayRow()
-				epoch, served, expected = r.epoch, r.served, r.expected
+				epoch, served, expected = r.Epoch, r.Served, r.Expected
 			}
 			golden(t, tt.name, d, alpha.opts.Home, "HOME", w.relay.url, "RELAY", d.Fingerprint, "OWN-KEY", first, "RELAY-KEY",
 				served, "SERVED-KEY", w.relay.key.Public().Fingerprint(), "NEW-RELAY-KEY", expected, "EXPECTED-KEY", epoch, "EPOCH")
@@ -285,7 +286,7 @@ func TestDoctor(t *testing.T) {
 	}
 }
 
-// setRelay runs relay set.
+// SetRelay runs relay set.
 func setRelay(h *testHost, key string) {
 	h.w.t.Helper()
 	_, err := h.SetRelay(context.Background(), h.w.relay.url, key)
@@ -294,7 +295,7 @@ func setRelay(h *testHost, key string) {
 
 // holdDaemonLock makes this process the home's daemon until the test ends.
 func holdDaemonLock(h *testHost) {
-	l := must(h.lockDaemon())
+	l := must(hostdir.LockDaemon(h.opts.Home))
 	h.w.t.Cleanup(func() { noError(h.w.t, l.Close()) })
 }
 
@@ -316,7 +317,7 @@ func dropConnections(w *world) {
 
 // enrolAndRevoke makes the relay revoke a host that it knows.
 func enrolAndRevoke(w *world, h *testHost) {
-	if !h.relayRow().key.IsZero() {
+	if !h.relayRow().Key.IsZero() {
 		w.t.Fatal("enrolled already")
 	}
 	waiting := h.outbox()
@@ -338,7 +339,7 @@ func addQuarantined(h *testHost, reason string, n int) {
 // addPeerRow adds a paired host that does not exist.
 func addPeerRow(h *testHost, name, refused string) {
 	h.w.t.Helper()
-	noError(h.w.t, h.db.write(context.Background(), func(t *tx) error {
+	noError(h.w.t, h.db.Write(context.Background(), func(t *tx) error {
 		return h.addPeer(t, name, must(wire.GenerateKey()).Public(), "", deadAddr)
 	}))
 	h.sql("UPDATE peers SET ad_refused = ? WHERE fold = ?", refused, name)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
 func TestDoctorFailsWhileMailIsStuck(t *testing.T) {
@@ -47,10 +48,10 @@ func TestDoctorFailsWhenAPeerFetchesWithoutConfirming(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := relayOnlyPair(w)
 	msg := alpha.sendByRelay(beta, "hello")
-	for range repeated {
+	for range hostdb.RepeatedFailures {
 		alpha.wantHealthy()
 		beta.receiveSilently()
-		w.advance(2 * firstResend)
+		w.advance(2 * hostdb.FirstResend)
 		runRounds(alpha)
 	}
 	same(t, "cause", alpha.firstRoute(msg).Error, notConfirmed)
@@ -84,7 +85,8 @@ func TestBackoffEndsWithTheOutage(t *testing.T) {
 
 func TestDoctorNamesOnlyDocumentedSettings(t *testing.T) {
 	docs := string(must(os.ReadFile("../../docs/settings.md"))) + string(must(os.ReadFile("../../docs/hosts.md")))
-	for _, file := range must(filepath.Glob("doctor*.go")) {
+	for _, entry := range must(os.ReadDir("internal/doctor")) {
+		file := filepath.Join("internal/doctor", entry.Name())
 		for _, name := range regexp.MustCompile(`MBX_[A-Z_]+`).FindAll(must(os.ReadFile(file)), -1) {
 			if !strings.Contains(docs, "`"+string(name)+"`") {
 				t.Errorf("%s names %s; want a documented setting", file, name)

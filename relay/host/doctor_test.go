@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -21,6 +23,23 @@ var update = flag.Bool("update", false, "write testdata/doctor/*.golden anew")
 
 // doctor examines the host's home with its clock.
 func (h *testHost) doctor() Diagnosis { return Doctor(context.Background(), h.opts) }
+
+// checker runs the doctor with a fake file system state. The disk has plenty of space at first.
+type checker struct {
+	opts     Options
+	free     func(dir string) (int64, error)
+	writable func(path string) error
+}
+
+func newChecker(o Options) *checker {
+	return &checker{opts: o, free: func(string) (int64, error) { return 1 << 40, nil }}
+}
+
+func (c *checker) run(ctx context.Context) Diagnosis {
+	o := c.opts.doctorOptions()
+	o.FreeBytes, o.Writable = c.free, c.writable
+	return doctor.Run(ctx, o)
+}
 
 // checksOf are the checks of one level and name.
 func checksOf(d Diagnosis, level Level, name string) (found []Check) {
@@ -92,7 +111,7 @@ func TestDoctorOnAnEnrolledHost(t *testing.T) {
 	leaveAtRelay(w, alpha, "hello")
 	addQuarantined(alpha, "rejected:undecryptable body", 1)
 	d := alpha.doctor()
-	hasCheck(t, d, LevelOK, "relay", "enrolled at "+w.relay.url, w.relay.key.Public().Fingerprint(), alpha.relayRow().epoch)
+	hasCheck(t, d, LevelOK, "relay", "enrolled at "+w.relay.url, w.relay.key.Public().Fingerprint(), alpha.relayRow().Epoch)
 	hasCheck(t, d, LevelInfo, "relay-mail", "1 message accepted by the relay")
 	hasCheck(t, d, LevelWarn, "quarantine", "1 item", "undecryptable body", "agentmbx relay quarantine")
 	same(t, "healthy", d.Healthy, true)
@@ -107,8 +126,8 @@ func TestDoctorWarnsAboutARefusedSealingKey(t *testing.T) {
 	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		if in.URL.Path == "/v2/relay/enc-key" && in.Method == http.MethodGet {
 			// What an older host publishes: no record that ends.
-			k := beta.self.keyring()
-			fmt.Fprintf(out, `{"host":"beta","host_pubkey":%q,"enc_pub":%q,"sig":%q}`, beta.Key(), k.enc.Public(), k.key.Sign(wire.EncKeyV1Payload("beta", k.enc.Public())))
+			k := beta.self.Keyring()
+			fmt.Fprintf(out, `{"host":"beta","host_pubkey":%q,"enc_pub":%q,"sig":%q}`, beta.Key(), k.Enc.Public(), k.Key.Sign(wire.EncKeyV1Payload("beta", k.Enc.Public())))
 			return
 		}
 		relay.ServeHTTP(out, in)
@@ -132,7 +151,7 @@ func TestDoctorOnAHostThatTheRelayRevoked(t *testing.T) {
 	alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	enrolAndRevoke(w, alpha)
-	same(t, "state", alpha.relayRow().state, relayEnrolFailed)
+	same(t, "state", alpha.relayRow().State, hostdb.RelayEnrolFailed)
 	d := alpha.doctor()
 	hasCheck(t, d, LevelWarn, "relay", "not enrolled", "403", "revoked")
 	hasCheck(t, d, LevelFail, "relay-mail", "1 message is queued")
@@ -176,7 +195,7 @@ func TestDoctorAndAKeyExpectedUnseen(t *testing.T) {
 
 	w.relay.start()
 	alpha.tick()
-	same(t, "pinned", alpha.relayRow().key.IsZero(), true)
+	same(t, "pinned", alpha.relayRow().Key.IsZero(), true)
 	hasCheck(t, alpha.doctor(), LevelFail, "relay", served, wrong, "agentmbx relay set "+w.relay.url+" --key "+served)
 
 	w.relay.stop()
@@ -192,8 +211,8 @@ func TestDoctorWarnsAboutARejectedRePush(t *testing.T) {
 	alpha := w.host("alpha")
 	msg := leaveAtRelay(w, alpha, "hello")
 	alpha.sql("UPDATE relay_sent SET state = 'repush' WHERE msg = ?", msg)
-	noError(t, alpha.db.write(context.Background(), func(t *tx) error {
-		p, err := findPeer(t, "beta")
+	noError(t, alpha.db.Write(context.Background(), func(t *tx) error {
+		p, err := hostdb.FindPeer(t, "beta")
 		return errors.Join(err, alpha.markUndelivered(t, msg, p, "the host refused it"))
 	}))
 	same(t, "state", alpha.sentState(msg), "rejected")
@@ -202,7 +221,9 @@ func TestDoctorWarnsAboutARejectedRePush(t *testing.T) {
 
 func TestDiagnosisAsJSON(t *testing.T) {
 	t.Parallel()
-	d := Diagnosis{Home: "/h", Host: "alpha", Fingerprint: "f", Healthy: true, Checks: []Check{{LevelInfo, "relay", "not set", ""}, {LevelWarn, "disk", "low", "make room"}}}
+	d := Diagnosis{Home: "/h", Host: "alpha", Fingerprint: "f", Healthy: true, Checks: []Check{
+		{Level: LevelInfo, Name: "relay", Text: "not set"}, {Level: LevelWarn, Name: "disk", Text: "low", Fix: "make room"},
+	}}
 	same(t, "json", string(must(json.Marshal(d))), `{"home":"/h","host":"alpha","fingerprint":"f","healthy":true,"checks":[`+
 		`{"level":"info","name":"relay","text":"not set"},{"level":"warn","name":"disk","text":"low","fix":"make room"}]}`)
 }
@@ -226,7 +247,7 @@ func TestDoctorRecognisesARevocationByItsCode(t *testing.T) {
 	advisesRestore := func(response string) bool {
 		w.relay.on(http.MethodPost, "/v1/relay/enrol", refusing(http.StatusForbidden, response))
 		w.advance(time.Hour)
-		same(t, "state", alpha.tick().Relay.State, relayEnrolFailed)
+		same(t, "state", alpha.tick().Relay.State, hostdb.RelayEnrolFailed)
 		return strings.Contains(alpha.doctor().String(), "restore the newest keys.json")
 	}
 	same(t, "with the code", advisesRestore(`{"error":"no","code":"REVOKED"}`), true)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -62,7 +63,7 @@ func TestEncKeyAdvertisementVerification(t *testing.T) {
 		{"a short key", "malformed", relayclient.EncKey{Ad: short, AdSig: key.Sign(short)}},
 		{"v1 only", "unsigned: a v1 key only", v1Only},
 	} {
-		ad, refused := checkAd(tc.k, &peer{name: "beta", key: key.Public()}, t0)
+		ad, refused := checkAd(tc.k, &hostdb.Peer{Name: "beta", Key: key.Public()}, t0)
 		same(t, tc.name, refused, tc.refused)
 		if refused == "" {
 			same(t, tc.name+": key", ad.EncPub, enc)
@@ -96,12 +97,12 @@ func TestARelayThatLiesAboutAKey(t *testing.T) {
 	pair(alpha, beta, false)
 	beta.tick()
 	alpha.tick()
-	key, hers := beta.self.keyring().key, mallory.self.keyring().enc.Public()
+	key, hers := beta.self.Keyring().Key, mallory.self.Keyring().Enc.Public()
 	now := w.clock()
-	honest := adOf(key, "beta", beta.self.keyring().enc.Public(), now, wire.EncAdLifetime)
+	honest := adOf(key, "beta", beta.self.Keyring().Enc.Public(), now, wire.EncAdLifetime)
 	unsigned, v1Only := honest, honest
 	unsigned.AdSig = ""
-	v1Only.Ad, v1Only.AdSig, v1Only.Sig = nil, "", key.Sign(wire.EncKeyV1Payload("beta", beta.self.keyring().enc.Public()))
+	v1Only.Ad, v1Only.AdSig, v1Only.Sig = nil, "", key.Sign(wire.EncKeyV1Payload("beta", beta.self.Keyring().Enc.Public()))
 	msg := alpha.send(beta, "hello")
 	refused := 0
 	for _, lie := range []struct {
@@ -109,8 +110,8 @@ func TestARelayThatLiesAboutAKey(t *testing.T) {
 		k            relayclient.EncKey
 	}{
 		{"tampered", "bad signature", replaced(honest, beta.encPub(), hers.String())},
-		{"expired", "expired", adOf(key, "beta", beta.self.keyring().enc.Public(), now.Add(-31*day), wire.EncAdLifetime)},
-		{"wrong peer", "wrong peer", adOf(mallory.self.keyring().key, "beta", hers, now, wire.EncAdLifetime)},
+		{"expired", "expired", adOf(key, "beta", beta.self.Keyring().Enc.Public(), now.Add(-31*day), wire.EncAdLifetime)},
+		{"wrong peer", "wrong peer", adOf(mallory.self.Keyring().Key, "beta", hers, now, wire.EncAdLifetime)},
 		{"unsigned", "unsigned", unsigned},
 		{"v1 only", "a v1 key only", v1Only},
 	} {
@@ -150,7 +151,7 @@ func TestAnOldAdIsNoReplacement(t *testing.T) {
 	pair(alpha, beta, false)
 	beta.tick()
 	alpha.tick()
-	key := beta.self.keyring().key
+	key := beta.self.Keyring().Key
 	first, second, third := must(wire.GenerateEncKey()).Public(), must(wire.GenerateEncKey()).Public(), must(wire.GenerateEncKey()).Public()
 	at := w.clock().Add(-time.Hour)
 	for _, tc := range []struct {
@@ -204,7 +205,7 @@ func TestAdIsPublishedAgain(t *testing.T) {
 	check("and a little more", 2)
 
 	put := func(life time.Duration) {
-		ad, sig := wire.MakeEncAd(alpha.self.keyring().key, "alpha", alpha.self.keyring().enc.Public(), w.clock(), w.clock().Add(life))
+		ad, sig := wire.MakeEncAd(alpha.self.Keyring().Key, "alpha", alpha.self.Keyring().Enc.Public(), w.clock(), w.clock().Add(life))
 		w.relay.change(func(tx store.Tx) error {
 			return tx.PutEncAd(alpha.Key(), store.EncAd{Record: ad, Sig: sig, At: w.clock()})
 		})
@@ -258,7 +259,7 @@ func TestTheSealingKeyOverTheLAN(t *testing.T) {
 	}
 	same(t, "pinned at first", pinned(), "")
 	noError(t, alpha.RefreshEncKey(t.Context(), "beta"))
-	enc := beta.self.keyring().enc.Public()
+	enc := beta.self.Keyring().Enc.Public()
 	same(t, "pinned", pinned(), strings.ToUpper(hexOf(enc[:])))
 	same(t, "audited", alpha.auditCount("enc_key.pinned"), 1)
 	noError(t, alpha.RefreshEncKey(t.Context(), "Beta"))

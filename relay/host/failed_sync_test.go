@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
 func TestDaemonEndsAfterAFailedSync(t *testing.T) {
@@ -13,13 +15,13 @@ func TestDaemonEndsAfterAFailedSync(t *testing.T) {
 	a, b := w.host("alpha"), w.host("beta")
 	pair(a, b, false)
 	id := a.send(b, "before the failure")
-	path := filepath.Join(a.opts.Home, dbFile)
+	path := filepath.Join(a.opts.Home, hostdb.FileName)
 
-	err := a.Daemon(t.Context(), DaemonOptions{Ready: func(string) { a.db.pool.Guard.Fail(path, syscall.EIO) }})
+	err := a.Daemon(t.Context(), DaemonOptions{Ready: func(string) { a.db.File.Guard.Fail(path, syscall.EIO) }})
 	if !errors.Is(err, syscall.EIO) {
 		t.Errorf("Daemon: got %v; want the cause", err)
 	}
-	if err := a.db.write(t.Context(), func(*tx) error { return nil }); !errors.Is(err, syscall.EIO) {
+	if err := a.db.Write(t.Context(), func(*tx) error { return nil }); !errors.Is(err, syscall.EIO) {
 		t.Errorf("a later write: got %v; want the cause", err)
 	}
 	if err := a.Close(); !errors.Is(err, syscall.EIO) {

@@ -155,7 +155,7 @@ func (r *testRelay) plantNotice(key wire.PrivateKey, sender *testHost, msg strin
 // pin makes a host know another one, and not the other way round.
 func (h *testHost) pin(other *testHost, addr string) {
 	h.w.t.Helper()
-	noError(h.w.t, h.db.write(context.Background(), func(t *tx) error {
+	noError(h.w.t, h.db.Write(context.Background(), func(t *tx) error {
 		return h.addPeer(t, other.Name(), other.Key(), "", addr)
 	}))
 }

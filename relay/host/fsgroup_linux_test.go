@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 )
 
 func TestHomeOnFSGroupVolume(t *testing.T) {
@@ -22,7 +24,7 @@ func TestHomeOnFSGroupVolume(t *testing.T) {
 func TestKeysMountedAsSecret(t *testing.T) {
 	o := Options{Home: filepath.Join(t.TempDir(), "home")}
 	noError(t, Init(t.Context(), o, "alpha"))
-	link, secret := filepath.Join(o.Home, keysFile), filepath.Join(t.TempDir(), "secret")
+	link, secret := filepath.Join(o.Home, hostdir.KeysFile), filepath.Join(t.TempDir(), "secret")
 	noError(t, errors.Join(os.Rename(link, secret), os.Symlink(secret, link), os.Chmod(secret, 0o444)))
 	_, err := Open(t.Context(), o)
 	same(t, "world-readable secret refused", errors.Is(err, ErrUnsafe), true)
@@ -30,7 +32,7 @@ func TestKeysMountedAsSecret(t *testing.T) {
 	noError(t, os.Chmod(secret, 0o440))
 	if os.Geteuid() == 0 {
 		noError(t, must(Open(t.Context(), o)).Close())
-		_, _, err = rotateKeys(o.Home, "alpha", time.Now(), func(string) {})
+		_, _, err = hostdir.RotateKeys(o.Home, "alpha", time.Now(), func(string) {})
 		same(t, "rotation refused", errors.Is(err, ErrUnsafe), true)
 		noError(t, os.Chown(secret, 10001, -1))
 	}

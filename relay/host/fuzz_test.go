@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -20,32 +22,32 @@ import (
 // nothing of it, and what was read is written back as the same keys.
 func FuzzKeysFile(f *testing.F) {
 	dir := f.TempDir()
-	path, again := filepath.Join(dir, keysFile), filepath.Join(dir, "again.json")
-	k := must(newKeyring())
-	noError(f, k.write(path))
+	path, again := filepath.Join(dir, hostdir.KeysFile), filepath.Join(dir, "again.json")
+	k := must(hostdir.NewKeyring())
+	noError(f, k.Write(path))
 	f.Add(must(os.ReadFile(path)))
-	next := must(k.next("alpha", t0))
-	noError(f, next.write(path))
+	next := must(k.Next("alpha", t0))
+	noError(f, next.Write(path))
 	f.Add(must(os.ReadFile(path)))
 	f.Add([]byte(`{"v":1,"host_key":"","enc_key":"","retired_enc_keys":null,"rotations":["{}"]}`))
 	f.Add([]byte(`{}`))
 	f.Add([]byte(nil))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		noError(t, os.WriteFile(path, data, 0o600))
-		k, err := readKeys(path)
+		k, err := hostdir.ReadKeys(path)
 		if err != nil {
-			if !errors.Is(err, errBadKeys) && len(data) <= homefile.MaxSize {
-				t.Fatalf("got %v; want %v", err, errBadKeys)
+			if !errors.Is(err, hostdir.ErrBadKeys) && len(data) <= homefile.MaxSize {
+				t.Fatalf("got %v; want %v", err, hostdir.ErrBadKeys)
 			}
 			return
 		}
-		if k.key.IsZero() || k.enc.IsZero() {
+		if k.Key.IsZero() || k.Enc.IsZero() {
 			t.Fatal("a keyring without keys was read")
 		}
-		noError(t, k.write(again))
-		k2, err := readKeys(again)
+		noError(t, k.Write(again))
+		k2, err := hostdir.ReadKeys(again)
 		noError(t, err)
-		if k2.key.Seed() != k.key.Seed() || k2.enc.Seed() != k.enc.Seed() || len(k2.retired) != len(k.retired) || len(k2.rotations) != len(k.rotations) {
+		if k2.Key.Seed() != k.Key.Seed() || k2.Enc.Seed() != k.Enc.Seed() || len(k2.Retired) != len(k.Retired) || len(k2.Rotations) != len(k.Rotations) {
 			t.Fatal("what was written is not what was read")
 		}
 	})
@@ -61,17 +63,17 @@ func FuzzConfigFile(f *testing.F) {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		noError(t, os.WriteFile(filepath.Join(home, configFile), data, 0o600))
-		c, err := readConfig(home)
+		noError(t, os.WriteFile(filepath.Join(home, hostdir.ConfigFile), data, 0o600))
+		c, err := hostdir.ReadConfig(home)
 		if err != nil {
-			hasPart(t, "error", err.Error(), configFile)
+			hasPart(t, "error", err.Error(), hostdir.ConfigFile)
 			return
 		}
 		if c.V != 1 || !wire.ValidHostName(c.Host) {
 			t.Fatalf("got %+v; want a configuration that names a host", c)
 		}
-		noError(t, writeConfig(home, c))
-		same(t, "written and read", must(readConfig(home)), c)
+		noError(t, hostdir.WriteConfig(home, c))
+		same(t, "written and read", must(hostdir.ReadConfig(home)), c)
 	})
 }
 
@@ -83,7 +85,7 @@ func contents(t *tx) (rows string, err error) {
 	var b strings.Builder
 	for _, table := range tables {
 		var n int64
-		if _, err := t.get("SELECT count(*) FROM "+table, nil, &n); err != nil {
+		if _, err := t.Get("SELECT count(*) FROM "+table, nil, &n); err != nil {
 			return "", err
 		}
 		b.WriteString(table + " " + time.Duration(n).String() + " ")
@@ -104,10 +106,10 @@ func FuzzItem(f *testing.F) {
 	h := must(Open(ctx, o))
 	f.Cleanup(func() { noError(f, h.Close()) })
 	alpha, relayKey := wiretest.NewHost("alpha"), must(wire.GenerateKey())
-	noError(f, h.db.write(ctx, func(t *tx) error { return h.addPeer(t, "alpha", alpha.Pub(), "", deadAddr) }))
+	noError(f, h.db.Write(ctx, func(t *tx) error { return h.addPeer(t, "alpha", alpha.Pub(), "", deadAddr) }))
 	sent := must(h.Send(ctx, Draft{From: "builder", To: []string{"reviewer@alpha"}, Subject: "hello", Body: "hello"}))
-	beta := &wiretest.Host{Name: "beta", Key: h.self.keyring().key, Enc: h.self.keyring().enc}
-	noError(f, h.db.write(ctx, func(t *tx) error { return ensureMailbox(t, "reviewer", true) }))
+	beta := &wiretest.Host{Name: "beta", Key: h.self.Keyring().Key, Enc: h.self.Keyring().Enc}
+	noError(f, h.db.Write(ctx, func(t *tx) error { return ensureMailbox(t, "reviewer", true) }))
 
 	_, good := alpha.Envelope(beta, "hello", "hello")
 	f.Add(good)
@@ -129,7 +131,7 @@ func FuzzItem(f *testing.F) {
 	f.Add([]byte(`{"id":"` + wire.NewID(t0) + `"}`))
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		judge := func(what string, fn func(x *tx) (string, error)) {
-			err := h.db.write(ctx, func(x *tx) error {
+			err := h.db.Write(ctx, func(x *tx) error {
 				before, err := contents(x)
 				noError(t, err)
 				result, err := fn(x)
@@ -159,15 +161,23 @@ func FuzzItem(f *testing.F) {
 			}
 		}
 		judge("envelope over a relay", func(x *tx) (string, error) { _, r, err := h.receiveEnvelope(x, raw, "", true); return r, err })
-		judge("envelope over the LAN", func(x *tx) (string, error) { _, r, err := h.receiveEnvelope(x, raw, "alpha", false); return r, err })
+		judge("envelope over the LAN", func(x *tx) (string, error) {
+			_, r, err := h.receiveEnvelope(x, raw, "alpha", false)
+			return r, err
+		})
 		// What has the shape of mail, signed as alpha would sign it, gets further.
 		if e, err := wire.ParseEnvelope(raw); err == nil {
 			if sealed, err := wire.Seal(e, beta.Enc.Public(), alpha.Key, "alpha"); err == nil {
-				judge("envelope signed by a peer", func(x *tx) (string, error) { _, r, err := h.receiveEnvelope(x, sealed, "alpha", false); return r, err })
+				judge("envelope signed by a peer", func(x *tx) (string, error) {
+					_, r, err := h.receiveEnvelope(x, sealed, "alpha", false)
+					return r, err
+				})
 			}
 		}
 		judge("receipt", func(x *tx) (string, error) { return h.acceptReceipt(x, raw, "") })
-		judge("notice", func(x *tx) (string, error) { return h.applyExpiryNotice(x, relayKey.Public(), "expired:"+sent.ID, raw) })
+		judge("notice", func(x *tx) (string, error) {
+			return h.applyExpiryNotice(x, relayKey.Public(), "expired:"+sent.ID, raw)
+		})
 		judge("rotation", func(x *tx) (string, error) {
 			r, err := h.rotatePeer(x, raw)
 			if r == "rotated" {
@@ -220,7 +230,7 @@ func FuzzCheckPage(f *testing.F) {
 		case !good && !errors.As(err, &failure):
 			t.Fatalf("got %v for a page that contradicts itself", err)
 		case !good:
-			same(t, "state", failure.state, relayBadAnswer)
+			same(t, "state", failure.state, hostdb.RelayBadResponse)
 		}
 	})
 }

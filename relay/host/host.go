@@ -12,9 +12,34 @@ import (
 	"sync"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
+
+// Errors about a home.
+var (
+	ErrNoHome     = hostdir.ErrNoHome                                  // Init has not made a host in the folder
+	ErrExists     = errors.New("a host already exists in this folder") // returned by Init
+	ErrUnsafe     = homefile.ErrUnsafe                                 // other users may have placed, or may read, the home or a file in it
+	ErrDaemonRuns = hostdir.ErrDaemonRuns                              // another process is the home's daemon
+)
+
+// Errors about host.db. Each says what to do next.
+var (
+	ErrForeignDB = hostdb.ErrForeignDB
+	ErrNewerDB   = hostdb.ErrNewerDB
+	ErrNoDB      = hostdb.ErrNoDB
+	ErrDamagedDB = hostdb.ErrDamagedDB
+)
+
+// Config is the content of config.json: its version V, the name Host and the URL Relay.
+type Config = hostdir.Config
+
+// tx is a transaction on host.db.
+type tx = hostdb.Tx
 
 // Options says how to open a home.
 type Options struct {
@@ -66,8 +91,8 @@ type env struct {
 	opts         Options
 	log          *slog.Logger
 	now          func() time.Time
-	db           *db
-	self         *identity
+	db           *hostdb.DB
+	self         *hostdir.Identity
 	tickRequests chan struct{} // signals the daemon to tick
 
 	// crashPoint is called at each point where a crash would matter. Only tests set it.
@@ -82,11 +107,11 @@ func Init(ctx context.Context, o Options, name string) error {
 	if err := os.MkdirAll(o.Home, 0o700); err != nil {
 		return err
 	}
-	if err := checkHome(o.Home); err != nil {
+	if err := hostdir.Check(o.Home); err != nil {
 		return err
 	}
-	for _, f := range []string{configFile, keysFile, dbFile} {
-		if _, err := os.Lstat(filepath.Join(o.Home, f)); err == nil && f == configFile {
+	for _, f := range []string{hostdir.ConfigFile, hostdir.KeysFile, hostdb.FileName} {
+		if _, err := os.Lstat(filepath.Join(o.Home, f)); err == nil && f == hostdir.ConfigFile {
 			return ErrExists
 		} else if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
@@ -97,30 +122,30 @@ func Init(ctx context.Context, o Options, name string) error {
 	}
 	// The configuration comes last: without it there is no host, and a call that
 	// was cut short is simply made again.
-	keys := filepath.Join(o.Home, keysFile)
+	keys := filepath.Join(o.Home, hostdir.KeysFile)
 	if _, err := os.Lstat(keys); errors.Is(err, os.ErrNotExist) {
-		k, err := newKeyring()
+		k, err := hostdir.NewKeyring()
 		if err != nil {
 			return err
 		}
-		if err := k.write(keys); err != nil {
+		if err := k.Write(keys); err != nil {
 			return err
 		}
 	}
-	d, err := openDB(ctx, o.Home, true, o.nowFunc())
+	d, err := hostdb.Open(ctx, o.Home, true, o.nowFunc())
 	if err != nil {
 		return err
 	}
-	err = d.write(ctx, func(t *tx) error { return ensureMailbox(t, "owner", true) })
-	if err := errors.Join(err, d.close()); err != nil {
+	err = d.Write(ctx, func(t *tx) error { return ensureMailbox(t, "owner", true) })
+	if err := errors.Join(err, d.Close()); err != nil {
 		return err
 	}
-	return writeConfig(o.Home, Config{V: 1, Host: name})
+	return hostdir.WriteConfig(o.Home, Config{V: 1, Host: name})
 }
 
 // Open opens a home. It returns ErrNoHome when there is none.
 func Open(ctx context.Context, o Options) (*Host, error) {
-	self, err := loadIdentity(o.Home)
+	self, err := hostdir.LoadIdentity(o.Home)
 	if err != nil {
 		return nil, err
 	}
@@ -128,12 +153,12 @@ func Open(ctx context.Context, o Options) (*Host, error) {
 		opts: o, log: cmp.Or(o.Log, slog.New(slog.DiscardHandler)), now: o.nowFunc(), self: self,
 		tickRequests: make(chan struct{}, 1), crashPoint: func(string) {},
 	}
-	if e.db, err = openDB(ctx, o.Home, false, e.now); err != nil {
+	if e.db, err = hostdb.Open(ctx, o.Home, false, e.now); err != nil {
 		return nil, err
 	}
 	h := &Host{env: e, itemsPerTx: 100, pairingKey: wire.PairingKey}
 	if err := h.queueRotations(ctx); err != nil {
-		return nil, errors.Join(err, h.db.close())
+		return nil, errors.Join(err, h.db.Close())
 	}
 	h.relay, h.lan = newRelayTransport(h), newLANTransport(h)
 	return h, nil
@@ -143,25 +168,25 @@ func Open(ctx context.Context, o Options) (*Host, error) {
 func (h *Host) Close() error {
 	h.lan.client.Close()
 	h.relay.close()
-	return h.db.close()
+	return h.db.Close()
 }
 
 // Name is this host's name.
-func (h *Host) Name() string { return h.self.name() }
+func (h *Host) Name() string { return h.self.Name() }
 
 // Key is this host's public key.
-func (h *Host) Key() wire.PublicKey { return h.self.publicKey() }
+func (h *Host) Key() wire.PublicKey { return h.self.PublicKey() }
 
 // reloadFiles takes over what another process changed in the home's files.
 func (h *Host) reloadFiles(ctx context.Context) error {
-	changed, err := h.self.reloadKeys()
+	changed, err := h.self.ReloadKeys()
 	if err == nil && changed {
 		err = h.queueRotations(ctx)
 	}
 	if err != nil {
 		return err
 	}
-	return h.self.reloadConfig()
+	return h.self.ReloadConfig()
 }
 
 // requestTick asks for a tick soon.

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -61,7 +62,7 @@ func (w *hosted) member(name string) *member {
 func (m *member) issueToken(change jwkstest.JSON) {
 	m.w.t.Helper()
 	m.hosted.given++
-	claims := jwkstest.Host{Key: m.self.keyring().key, Cloud: m.cloud}.Claims(m.hosted.issuer.URL, m.hosted.relay.url, m.w.clock())
+	claims := jwkstest.Host{Key: m.self.Keyring().Key, Cloud: m.cloud}.Claims(m.hosted.issuer.URL, m.hosted.relay.url, m.w.clock())
 	claims["client_id"], claims["sub"], claims["jti"] = "client-"+m.Name(), m.Name(), fmt.Sprint("token-", m.hosted.given)
 	maps.Copy(claims, change)
 	m.writeToken(m.hosted.key.Sign(nil, claims))
@@ -72,11 +73,11 @@ func (m *member) writeToken(token string) {
 	noError(m.w.t, os.WriteFile(m.opts.TokenFile, []byte(token+"\n"), 0o600))
 }
 
-// sessionRow is what the host knows of its session.
-func (m *member) sessionRow() (r sessionRow) {
+// hostdb.Session is what the host knows of its session.
+func (m *member) sessionRow() (r hostdb.Session) {
 	m.w.t.Helper()
-	noError(m.w.t, m.db.read(context.Background(), func(t *tx) (err error) {
-		r, err = loadSession(t, m.relayURL())
+	noError(m.w.t, m.db.Read(context.Background(), func(t *tx) (err error) {
+		r, err = hostdb.LoadSession(t, m.relayURL())
 		return err
 	}))
 	return r

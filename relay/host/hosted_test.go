@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -23,10 +24,10 @@ func TestSessionIsRenewedBeforeItsEnd(t *testing.T) {
 	w := newHosted(t)
 	alpha := w.member("alpha")
 	calls := w.relay.listen(nil)
-	same(t, "state", alpha.tick().Relay.State, relayOK)
+	same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
 	row := alpha.sessionRow()
-	same(t, "ends", row.ends, t0.Add(10*time.Minute).UnixMilli())
-	same(t, "renewed at", row.renewAt, t0.Add(8*time.Minute).UnixMilli())
+	same(t, "ends", row.Ends, t0.Add(10*time.Minute).UnixMilli())
+	same(t, "renewed at", row.RenewAt, t0.Add(8*time.Minute).UnixMilli())
 
 	w.advance(8*time.Minute - time.Second)
 	alpha.tick()
@@ -34,16 +35,16 @@ func TestSessionIsRenewedBeforeItsEnd(t *testing.T) {
 	w.advance(time.Second)
 	alpha.tick()
 	same(t, "the same token: enrolments", calls.count("POST /v1/relay/enrol"), 1)
-	hasPart(t, "why", alpha.sessionRow().trouble, "MBX_ACCOUNT_TOKEN_FILE still returns the token that expires at 2026-10-02T12:10:00.000Z")
+	hasPart(t, "why", alpha.sessionRow().RenewError, "MBX_ACCOUNT_TOKEN_FILE still returns the token that expires at 2026-10-02T12:10:00.000Z")
 	w.advance(30 * time.Second)
 	alpha.issueToken(nil)
-	same(t, "state", alpha.tick().Relay.State, relayOK)
+	same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
 	same(t, "enrolments", calls.count("POST /v1/relay/enrol"), 2)
 	row = alpha.sessionRow()
-	same(t, "ends", row.ends, w.clock().Add(10*time.Minute).UnixMilli())
-	same(t, "trouble", row.trouble, "")
+	same(t, "ends", row.Ends, w.clock().Add(10*time.Minute).UnixMilli())
+	same(t, "trouble", row.RenewError, "")
 	w.advance(5 * time.Minute) // past the end of the first
-	same(t, "state", alpha.tick().Relay.State, relayOK)
+	same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
 	same(t, "sealing keys published", calls.count("POST /v2/relay/enc-key"), 1)
 	same(t, "noted", alpha.auditCount("relay.enrolled")+alpha.auditCount("relay.enrolment_lost"), 1)
 
@@ -113,12 +114,12 @@ func TestSessionEndsInMidCall(t *testing.T) {
 			if !over {
 				t.Fatal("no such call was made")
 			}
-			if r.State != relayOver && !(answered && r.State == relayOK) {
-				t.Errorf("state: got %s; want %s", r.State, relayOver)
+			if r.State != hostdb.RelaySessionExpired && !(answered && r.State == hostdb.RelayOK) {
+				t.Errorf("state: got %s; want %s", r.State, hostdb.RelaySessionExpired)
 			}
 			for _, m := range []*member{alpha, beta} {
 				m.issueToken(nil)
-				same(t, m.Name()+"'s state then", m.tick().Relay.State, relayOK)
+				same(t, m.Name()+"'s state then", m.tick().Relay.State, hostdb.RelayOK)
 			}
 			for range 3 {
 				w.advance(30 * time.Second)
@@ -160,13 +161,13 @@ func TestSessionEndsWhileALongPollWaits(t *testing.T) {
 	for ticker := time.NewTicker(10 * time.Millisecond); must(w.relay.relay.Status(context.Background())).LongPolls == 0; <-ticker.C {
 	}
 	w.advance(time.Second)
-	if failure, is := (<-ended).(*relayError); !is || failure.state != relayOver {
+	if failure, is := (<-ended).(*relayError); !is || failure.state != hostdb.RelaySessionExpired {
 		t.Fatalf("got %v; want the session over", failure)
 	}
 	beta.sendByRelay(alpha.testHost, "late")
 	alpha.issueToken(nil)
 	r := alpha.tick().Relay
-	same(t, "state", r.State, relayOK)
+	same(t, "state", r.State, hostdb.RelayOK)
 	same(t, "received", r.Received, 1)
 }
 
@@ -177,14 +178,14 @@ func TestRefusedTokens(t *testing.T) {
 		prepare             func(m *member)
 		waits               []time.Duration // of one refusal after the other
 	}{
-		{"none", "PROOF_MISSING", relayEnrolFailed, func(m *member) { m.opts.TokenFile = ""; m.reopen() }, []time.Duration{time.Minute, 2 * time.Minute}},
-		{"of another relay", "TOKEN_AUDIENCE", relayEnrolFailed, func(m *member) { m.issueToken(jwkstest.JSON{"aud": "https://api.example"}) }, []time.Duration{time.Minute, 2 * time.Minute}},
-		{"too old", "TOKEN_EXPIRED", relayEnrolFailed, func(m *member) {
+		{"none", "PROOF_MISSING", hostdb.RelayEnrolFailed, func(m *member) { m.opts.TokenFile = ""; m.reopen() }, []time.Duration{time.Minute, 2 * time.Minute}},
+		{"of another relay", "TOKEN_AUDIENCE", hostdb.RelayEnrolFailed, func(m *member) { m.issueToken(jwkstest.JSON{"aud": "https://api.example"}) }, []time.Duration{time.Minute, 2 * time.Minute}},
+		{"too old", "TOKEN_EXPIRED", hostdb.RelayEnrolFailed, func(m *member) {
 			m.issueToken(jwkstest.JSON{"iat": t0.Add(-time.Hour).Unix(), "exp": t0.Add(-50 * time.Minute).Unix()})
 		}, []time.Duration{time.Minute, 2 * time.Minute}},
-		{"of another cloud key", "TOKEN_BINDING", relayEnrolFailed, func(m *member) { m.cloud = must(wire.GenerateKey()); m.issueToken(nil) }, []time.Duration{time.Minute, 2 * time.Minute}},
-		{"no keys", "KEYS_UNAVAILABLE", relayKeyless, func(m *member) { m.hosted.issuer.Serve(jwkstest.Status(500)) }, []time.Duration{time.Minute, time.Minute, time.Minute}},
-		{"denied", "", relayDenied, func(m *member) { deny(m) }, []time.Duration{time.Minute, 2 * time.Minute}},
+		{"of another cloud key", "TOKEN_BINDING", hostdb.RelayEnrolFailed, func(m *member) { m.cloud = must(wire.GenerateKey()); m.issueToken(nil) }, []time.Duration{time.Minute, 2 * time.Minute}},
+		{"no keys", "KEYS_UNAVAILABLE", hostdb.RelayKeysUnavailable, func(m *member) { m.hosted.issuer.Serve(jwkstest.Status(500)) }, []time.Duration{time.Minute, time.Minute, time.Minute}},
+		{"denied", "", hostdb.RelayDenied, func(m *member) { deny(m) }, []time.Duration{time.Minute, 2 * time.Minute}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			w := newHosted(t)
@@ -195,8 +196,8 @@ func TestRefusedTokens(t *testing.T) {
 				r := alpha.tick().Relay
 				same(t, fmt.Sprint(i, ": state"), r.State, tt.state)
 				hasPart(t, "detail", r.Detail, tt.reason)
-				same(t, "reason", alpha.sessionRow().reason, tt.reason)
-				same(t, "left alone for", time.UnixMilli(alpha.relayRow().holdUntil).Sub(before), wait)
+				same(t, "reason", alpha.sessionRow().Reason, tt.reason)
+				same(t, "left alone for", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(before), wait)
 				w.advance(wait)
 			}
 		})
@@ -222,11 +223,11 @@ func TestDeniedWhileInUse(t *testing.T) {
 	deny(alpha)
 	var report RelayReport
 	_, err := s.receiveMail(context.Background(), 0, &report)
-	if failure, is := err.(*relayError); !is || failure.state != relayDenied || !failure.hold || !strings.Contains(failure.detail, "left the company") {
+	if failure, is := err.(*relayError); !is || failure.state != hostdb.RelayDenied || !failure.hold || !strings.Contains(failure.detail, "left the company") {
 		t.Errorf("got %v; want denied with the reason, and a hold", err)
 	}
 	r := alpha.tick()
-	same(t, "state", r.Relay.State, relayDenied)
+	same(t, "state", r.Relay.State, hostdb.RelayDenied)
 	hasPart(t, "detail", r.Relay.Detail, "left the company")
 	alpha.send(beta.testHost, "hello")
 	same(t, "over the LAN", alpha.tick().LAN.Sent, 1)
@@ -245,21 +246,21 @@ func TestTokenSourceFails(t *testing.T) {
 	beta.issueToken(nil)
 	beta.sendByRelay(alpha.testHost, "hello")
 	r := alpha.tick().Relay
-	same(t, "state", r.State, relayOK)
+	same(t, "state", r.State, hostdb.RelayOK)
 	same(t, "received", r.Received, 1)
-	hasPart(t, "why", alpha.sessionRow().trouble, "MBX_ACCOUNT_TOKEN_FILE: ")
+	hasPart(t, "why", alpha.sessionRow().RenewError, "MBX_ACCOUNT_TOKEN_FILE: ")
 
 	w.advance(2 * time.Minute)
 	calls := w.relay.listen(nil)
 	r = alpha.tick().Relay
-	same(t, "state", r.State, relayNoToken)
-	same(t, "left alone for", time.UnixMilli(alpha.relayRow().holdUntil).Sub(w.clock()), 30*time.Second)
+	same(t, "state", r.State, hostdb.RelayNoToken)
+	same(t, "left alone for", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(w.clock()), 30*time.Second)
 	alpha.tick()
 	same(t, "calls meanwhile", calls.count("GET /v2/relay/info"), 1)
 	same(t, "enrolments", calls.count("POST /v1/relay/enrol"), 0)
 	alpha.issueToken(nil)
 	w.advance(30 * time.Second)
-	same(t, "state", alpha.tick().Relay.State, relayOK)
+	same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
 }
 
 // The old token of a session that is over is not shown again.
@@ -270,7 +271,7 @@ func TestExpiredTokenIsNotSentAgain(t *testing.T) {
 	w.advance(11 * time.Minute)
 	calls := w.relay.listen(nil)
 	r := alpha.tick().Relay
-	same(t, "state", r.State, relayNoToken)
+	same(t, "state", r.State, hostdb.RelayNoToken)
 	hasPart(t, "detail", r.Detail, "still returns the token that expired at 2026-10-02T12:10:00.000Z")
 	same(t, "enrolments", calls.count("POST /v1/relay/enrol"), 0)
 }
@@ -288,8 +289,8 @@ func TestSessionExpiresRightAfterEnrolling(t *testing.T) {
 		}
 		relay.ServeHTTP(out, in)
 	})
-	same(t, "state", alpha.tick().Relay.State, relayRefused)
-	same(t, "left alone for", time.UnixMilli(alpha.relayRow().holdUntil).Sub(w.clock()), time.Minute)
+	same(t, "state", alpha.tick().Relay.State, hostdb.RelayRefused)
+	same(t, "left alone for", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(w.clock()), time.Minute)
 }
 
 // A relay that takes host keys gets no token, and no session is kept for it.
@@ -305,7 +306,7 @@ func TestNoTokenForAHostKeyRelay(t *testing.T) {
 		}
 		relay.ServeHTTP(out, in)
 	})
-	same(t, "state", alpha.tick().Relay.State, relayOK)
+	same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
 	if len(enrolled) != 1 || strings.Contains(enrolled[0], "proof") {
 		t.Errorf("got %q; want one enrolment without a proof", enrolled)
 	}

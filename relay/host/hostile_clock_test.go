@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
@@ -46,8 +47,8 @@ func TestClocksApart(t *testing.T) {
 						w.advance(20 * time.Second)
 						wantNotLost(alpha, beta, msg)
 					}
-					if !overLAN && !states[relaySkew] {
-						t.Errorf("got the states %v; want one of them to be %s", states, relaySkew)
+					if !overLAN && !states[hostdb.RelaySkew] {
+						t.Errorf("got the states %v; want one of them to be %s", states, hostdb.RelaySkew)
 					}
 					if overLAN && who == "both hosts" {
 						same(t, "between hosts that agree", beta.copiesOf(msg), 1)
@@ -91,16 +92,16 @@ func TestRelayClockApart(t *testing.T) {
 			beta.setClockOffset(-skew)
 			for range 5 {
 				state := alpha.tick().Relay.State
-				wantStateIn(t, "state", state, relaySkew, relayUnavailable)
+				wantStateIn(t, "state", state, hostdb.RelaySkew, hostdb.RelayUnavailable)
 				w.advance(20 * time.Second)
 			}
-			hasPart(t, "what to do", alpha.relayRow().detail, "clock")
+			hasPart(t, "what to do", alpha.relayRow().Detail, "clock")
 			wantNotLost(alpha, beta, msgs...)
 			w.advance(-skew)
 			alpha.setClockOffset(0)
 			beta.setClockOffset(0)
 			wantArriveOnce(alpha, beta, msgs...)
-			same(t, "state", alpha.relayRow().state, relayOK)
+			same(t, "state", alpha.relayRow().State, hostdb.RelayOK)
 		})
 	}
 }
@@ -120,11 +121,11 @@ func TestRefusedAfterEnrolling(t *testing.T) {
 	}, tamperOn(callInfo, func(c *proxiedCall) { c.editJSON(func(m map[string]any) { delete(m, "you") }) }))
 	hold := int64(0)
 	for i := range 12 {
-		same(t, "state", alpha.tick().Relay.State, relayRefused)
+		same(t, "state", alpha.tick().Relay.State, hostdb.RelayRefused)
 		before := relay.count("")
-		same(t, "state while it is left alone", alpha.tick().Relay.State, relayRefused)
+		same(t, "state while it is left alone", alpha.tick().Relay.State, hostdb.RelayRefused)
 		same(t, "calls then", relay.count("")-before, 0)
-		next := alpha.relayRow().holdUntil - w.now.Load()
+		next := alpha.relayRow().HoldUntil - w.now.Load()
 		if next < hold || next > time.Hour.Milliseconds() {
 			t.Errorf("hold %d: got %d ms after %d; want it to grow to an hour", i, next, hold)
 		}
@@ -173,7 +174,7 @@ func TestClockSetBack(t *testing.T) {
 		alpha.tick()
 		w.advance(-year)
 		alpha.tick()
-		alpha.tickHourlyFor(outboxLife)
+		alpha.tickHourlyFor(hostdb.OutboxLife)
 		same(t, "given up before its time", alpha.tick().GivenUp, 0)
 		w.advance(time.Millisecond)
 		same(t, "given up", alpha.tick().GivenUp, 1)
@@ -195,7 +196,7 @@ func TestClockSetBack(t *testing.T) {
 		w.advance(-year)
 		alpha.tick()
 		same(t, "owed", alpha.count("receipts_out"), 1)
-		alpha.tickHourlyFor(outboxLife + time.Millisecond)
+		alpha.tickHourlyFor(hostdb.OutboxLife + time.Millisecond)
 		alpha.tick()
 		same(t, "owed after 72 hours", alpha.count("receipts_out"), 0)
 		same(t, "audited", alpha.auditCount("receipt.expired"), 1)
@@ -294,8 +295,8 @@ func TestClockSetBack(t *testing.T) {
 		same(t, "arrived", beta.copiesOf(msg), 1)
 		for _, h := range []*testHost{alpha, beta} {
 			same(t, "seen lately", queryValue[int64](h, "SELECT seen_at FROM peers"), w.now.Load())
-			same(t, "relay ok lately", h.relayRow().okAt, w.now.Load())
-			same(t, "sealing key published lately", h.relayRow().adAt, w.now.Load())
+			same(t, "relay ok lately", h.relayRow().OKAt, w.now.Load())
+			same(t, "sealing key published lately", h.relayRow().AdAt, w.now.Load())
 		}
 		same(t, "session", alpha.relay.isFresh(alpha.relay.currentSession()), true)
 	})

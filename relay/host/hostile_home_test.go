@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 )
 
 // copyHome copies a closed home's files.
@@ -75,7 +77,7 @@ func TestDamagedDatabase(t *testing.T) {
 	skipBulkTest(t)
 	w := newWorld(t)
 	home := usedHome(t, w)
-	whole := must(os.ReadFile(filepath.Join(home, dbFile)))
+	whole := must(os.ReadFile(filepath.Join(home, hostdb.FileName)))
 	other := filepath.Join(t.TempDir(), "other.db")
 	func() {
 		db := must(sql.Open("sqlite", other))
@@ -120,7 +122,7 @@ func TestDamagedDatabase(t *testing.T) {
 	} {
 		o := Options{Home: filepath.Join(t.TempDir(), "home"), Now: w.clock, RelayURL: w.relay.url}
 		copyHome(t, home, o.Home)
-		noError(t, os.WriteFile(filepath.Join(o.Home, dbFile), c.data, 0o600))
+		noError(t, os.WriteFile(filepath.Join(o.Home, hostdb.FileName), c.data, 0o600))
 		err := use(o)
 		switch {
 		case c.want != nil && !errors.Is(err, c.want):
@@ -132,14 +134,14 @@ func TestDamagedDatabase(t *testing.T) {
 			t.Errorf("%s: got %v", name, err)
 		}
 		if c.want != nil {
-			if after := must(os.ReadFile(filepath.Join(o.Home, dbFile))); string(after) != string(c.data) {
+			if after := must(os.ReadFile(filepath.Join(o.Home, hostdb.FileName))); string(after) != string(c.data) {
 				t.Errorf("%s: the file was changed", name)
 			}
 		}
-		for _, f := range []string{dbFile + "-wal", dbFile + "-shm"} {
+		for _, f := range []string{hostdb.FileName + "-wal", hostdb.FileName + "-shm"} {
 			_ = os.Remove(filepath.Join(o.Home, f))
 		}
-		noError(t, os.WriteFile(filepath.Join(o.Home, dbFile), whole, 0o600))
+		noError(t, os.WriteFile(filepath.Join(o.Home, hostdb.FileName), whole, 0o600))
 		if err := use(o); err != nil {
 			t.Errorf("%s: a copy put back: got %v", name, err)
 		}
@@ -152,7 +154,7 @@ func TestFlippedBytes(t *testing.T) {
 	skipBulkTest(t)
 	w := newWorld(t)
 	home := usedHome(t, w)
-	whole := must(os.ReadFile(filepath.Join(home, dbFile)))
+	whole := must(os.ReadFile(filepath.Join(home, hostdb.FileName)))
 	failed := 0
 	for seed := range uint64(22) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -162,7 +164,7 @@ func TestFlippedBytes(t *testing.T) {
 		}
 		o := Options{Home: filepath.Join(t.TempDir(), "home"), Now: w.clock, RelayURL: w.relay.url}
 		copyHome(t, home, o.Home)
-		noError(t, os.WriteFile(filepath.Join(o.Home, dbFile), data, 0o600))
+		noError(t, os.WriteFile(filepath.Join(o.Home, hostdb.FileName), data, 0o600))
 		if err := use(o); err != nil {
 			failed++
 		}
@@ -170,7 +172,7 @@ func TestFlippedBytes(t *testing.T) {
 		if err != nil {
 			continue
 		}
-		damaged := h.db.check(context.Background())
+		damaged := h.db.Check(context.Background())
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
 		if err := h.Daemon(ctx, DaemonOptions{}); damaged != nil && err == nil {
@@ -207,12 +209,12 @@ func TestFilesOfAHome(t *testing.T) {
 		"10 MB":              {func(path string) { noError(t, os.WriteFile(path, []byte(strings.Repeat("x", 10<<20)), 0o600)) }, ""},
 		"gone":               {func(path string) { noError(t, os.Remove(path)) }, ""},
 	}
-	for _, file := range []string{configFile, keysFile, dbFile} {
+	for _, file := range []string{hostdir.ConfigFile, hostdir.KeysFile, hostdb.FileName} {
 		for name, way := range ways {
 			o := Options{Home: filepath.Join(t.TempDir(), "home"), Now: w.clock, RelayURL: w.relay.url}
 			copyHome(t, home, o.Home)
 			path := filepath.Join(o.Home, file)
-			secret := string(must(os.ReadFile(filepath.Join(home, keysFile))))
+			secret := string(must(os.ReadFile(filepath.Join(home, hostdir.KeysFile))))
 			way.spoil(path)
 			ended := make(chan error, 1)
 			go func() { ended <- use(o) }()
@@ -223,7 +225,7 @@ func TestFilesOfAHome(t *testing.T) {
 					continue
 				}
 				hasPart(t, file+" "+name, err.Error(), way.part)
-				if file != configFile || name != "gone" { // a folder without one is no home
+				if file != hostdir.ConfigFile || name != "gone" { // a folder without one is no home
 					hasPart(t, file+" "+name, err.Error(), file)
 				}
 				for _, line := range strings.Split(secret, "\n") {
@@ -242,7 +244,7 @@ func TestFilesOfAHome(t *testing.T) {
 	copyHome(t, home, o.Home)
 	h := must(Open(context.Background(), o))
 	defer h.Close()
-	for _, file := range []string{configFile, keysFile} {
+	for _, file := range []string{hostdir.ConfigFile, hostdir.KeysFile} {
 		good := must(os.ReadFile(filepath.Join(o.Home, file)))
 		noError(t, homefile.Write(filepath.Join(o.Home, file), []byte("junk")))
 		if _, err := h.Tick(context.Background()); err == nil {
@@ -321,11 +323,8 @@ func TestTwoDaemonsOnOneHome(t *testing.T) {
 // diskFull lets a host's database grow no more; it returns what ends that.
 func (h *testHost) diskFull() (space func()) {
 	h.w.t.Helper()
-	pragma := func(s string) (n int64) {
-		h.db.writing.Lock()
-		defer h.db.writing.Unlock()
-		noError(h.w.t, h.db.writer.raw.QueryRowContext(context.Background(), s).Scan(&n))
-		return n
+	pragma := func(s string) int64 {
+		return must(hostdb.WriteValue(context.Background(), h.db, func(t *tx) (int64, error) { return hostdb.Value[int64](t, s) }))
 	}
 	pragma(fmt.Sprintf("PRAGMA max_page_count = %d", pragma("PRAGMA page_count")+2))
 	return func() { pragma("PRAGMA max_page_count = 4294967294") }

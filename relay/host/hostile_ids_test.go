@@ -88,7 +88,7 @@ func TestIDsOfOthersMail(t *testing.T) {
 			same(t, "mallory's own after that", mallory.sendEnvelopes(beta, squatted)[0], "duplicate")
 			again := queryValue[[]byte](alpha, "SELECT envelope FROM messages WHERE id = ?", s.ID)
 			resealed := must(wire.Seal(must(wire.ParseEnvelope(again)), side(beta).Enc.Public(), side(alpha).Key, "alpha"))
-			noError(t, beta.db.write(context.Background(), func(t2 *tx) error {
+			noError(t, beta.db.Write(context.Background(), func(t2 *tx) error {
 				_, result, err := beta.receiveEnvelope(t2, resealed, "alpha", false)
 				same(t, "alpha's after that", result, "duplicate")
 				return err

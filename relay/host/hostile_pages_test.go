@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
@@ -61,11 +62,11 @@ func TestPagesThatContradictThemselves(t *testing.T) {
 			relay.setHooks(nil, tamperOn(callPull, func(c *proxiedCall) { c.editPage(lie) }))
 			for range 3 {
 				r := beta.tick().Relay
-				same(t, "state", r.State, relayBadAnswer)
+				same(t, "state", r.State, hostdb.RelayBadResponse)
 				same(t, "received", r.Received+r.Duplicates+r.Quarantined, 0)
 				w.advance(time.Minute)
 			}
-			same(t, "position", beta.relayRow().position, int64(0))
+			same(t, "position", beta.relayRow().Position, int64(0))
 			same(t, "acks", relay.count(callAck), 0)
 			same(t, "quarantine", beta.count("quarantine"), 0)
 			same(t, "inbox", beta.inbox(), 0)
@@ -275,7 +276,7 @@ func TestQuarantineFlood(t *testing.T) {
 		case callInfo:
 			c.editJSON(func(m map[string]any) {
 				if you, is := m["you"].(map[string]any); is {
-					you["head_seq"], you["acked_through"] = 1_000_000, beta.relayRow().acked
+					you["head_seq"], you["acked_through"] = 1_000_000, beta.relayRow().Acked
 				}
 			})
 		case callPull:
@@ -290,29 +291,29 @@ func TestQuarantineFlood(t *testing.T) {
 		}
 	})
 	same(t, "quarantined in a tick", beta.tick().Relay.Quarantined, maxQuarantine)
-	position := beta.relayRow().position
+	position := beta.relayRow().Position
 	for range 3 {
 		before := relay.count(callPull)
 		r := beta.tick().Relay
-		same(t, "state", r.State, relayFull)
+		same(t, "state", r.State, hostdb.RelayQuarantineFull)
 		same(t, "quarantined", r.Quarantined, 0)
 		same(t, "pulls", relay.count(callPull)-before, 0)
 	}
-	same(t, "position", beta.relayRow().position, position)
+	same(t, "position", beta.relayRow().Position, position)
 	same(t, "kept", beta.count("quarantine"), maxQuarantine)
 	reply := beta.send(alpha, "sending goes on")
 	beta.lanFailedTwice()
 	same(t, "accepted while it is full", beta.tick().Relay.Accepted, 1)
 
 	relay.clearHooks()
-	same(t, "state", beta.tick().Relay.State, relayFull)
+	same(t, "state", beta.tick().Relay.State, hostdb.RelayQuarantineFull)
 	first := queryValue[int64](beta, "SELECT min(id) FROM quarantine")
 	noError(t, beta.DiscardQuarantined(context.Background(), first))
 	same(t, "audited", beta.auditCount("quarantine.discarded"), 1)
 	settle(alpha, beta)
 	same(t, "back", alpha.copiesOf(reply), 1)
 	wantArriveOnce(alpha, beta, msgs...)
-	same(t, "state", beta.relayRow().state, relayOK)
+	same(t, "state", beta.relayRow().State, hostdb.RelayOK)
 	same(t, "the rest is kept", beta.count("quarantine"), maxQuarantine-1)
 	relay.sawNoBody()
 }
@@ -326,7 +327,7 @@ func TestMalformedItems(t *testing.T) {
 	relay := w.newProxy()
 
 	at := func(h *testHost) *wiretest.Host {
-		return &wiretest.Host{Name: h.Name(), Key: h.self.keyring().key, Enc: h.self.keyring().enc}
+		return &wiretest.Host{Name: h.Name(), Key: h.self.Keyring().Key, Enc: h.self.Keyring().Enc}
 	}
 	a, b, mallory := at(alpha), at(beta), wiretest.NewHost("mallory")
 	draft := func(edit func(e *wire.Envelope)) (string, []byte) {
@@ -382,7 +383,7 @@ func TestMalformedItems(t *testing.T) {
 		})
 	}))
 	r := beta.tick().Relay
-	same(t, "state", r.State, relayOK)
+	same(t, "state", r.State, hostdb.RelayOK)
 	same(t, "received", r.Received, 2)
 	same(t, "quarantined", r.Quarantined, len(items)+1)
 	same(t, "inbox", beta.inbox(), 2)
@@ -435,7 +436,7 @@ func TestLargePages(t *testing.T) {
 	}
 	page(500)
 	r := beta.tick().Relay
-	same(t, "500 items of 350 KiB: state", r.State, relayBadAnswer)
+	same(t, "500 items of 350 KiB: state", r.State, hostdb.RelayBadResponse)
 	same(t, "500 items of 350 KiB: taken", r.Received+r.Quarantined, 0)
 	page(10)
 	r = beta.tick().Relay

@@ -53,7 +53,7 @@ func (w *world) rogue(name string, victims ...*testHost) *rogue {
 	w.t.Cleanup(srv.Close)
 	r.addr = srv.Listener.Addr().String()
 	for _, h := range victims {
-		noError(w.t, h.db.write(context.Background(), func(t *tx) error { return h.addPeer(t, name, r.Pub(), "", r.addr) }))
+		noError(w.t, h.db.Write(context.Background(), func(t *tx) error { return h.addPeer(t, name, r.Pub(), "", r.addr) }))
 	}
 	return r
 }
@@ -136,7 +136,7 @@ func (r *rogue) sendReceipts(to *testHost, receipts ...[]byte) []string {
 
 // side is a host of the test as somebody who makes mail by hand.
 func side(h *testHost) *wiretest.Host {
-	return &wiretest.Host{Name: h.Name(), Key: h.self.keyring().key, Enc: h.self.keyring().enc}
+	return &wiretest.Host{Name: h.Name(), Key: h.self.Keyring().Key, Enc: h.self.Keyring().Enc}
 }
 
 // receiptOf makes a receipt.
@@ -364,9 +364,9 @@ func TestReceiptsOfPeers(t *testing.T) {
 	same(t, "mallory's mail", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", sent.ID), "handed-over")
 	same(t, "its own receipt", mallory.sendReceipts(alpha, receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "read", 1<<52))[0], "accepted")
 	same(t, "again", mallory.sendReceipts(alpha, receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "read", 1<<52))[0], "duplicate")
-	noError(t, beta.db.write(context.Background(), func(t *tx) error { return t.exec("UPDATE peers SET addr = ?", alpha.addr) }))
-	noError(t, alpha.db.write(context.Background(), func(t *tx) error {
-		return t.exec("UPDATE peers SET addr = ?, lan_failures = 0 WHERE fold = 'beta'", beta.addr)
+	noError(t, beta.db.Write(context.Background(), func(t *tx) error { return t.Exec("UPDATE peers SET addr = ?", alpha.addr) }))
+	noError(t, alpha.db.Write(context.Background(), func(t *tx) error {
+		return t.Exec("UPDATE peers SET addr = ?, lan_failures = 0 WHERE fold = 'beta'", beta.addr)
 	}))
 	settle(alpha, beta)
 	same(t, "beta has its mail", beta.copiesOf(toBeta), 1)

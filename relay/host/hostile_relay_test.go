@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -71,9 +72,9 @@ func TestInvalidAccepts(t *testing.T) {
 			same(t, "accepted", r.Relay.Accepted, 0)
 			same(t, "failed", r.Relay.Failed, 1)
 			if l.bad {
-				same(t, "state", r.Relay.State, relayBadAnswer)
+				same(t, "state", r.Relay.State, hostdb.RelayBadResponse)
 			} else {
-				same(t, "state", r.Relay.State, relayOK)
+				same(t, "state", r.Relay.State, hostdb.RelayOK)
 				same(t, "audited", alpha.auditCount("relay.bad_accept"), 1)
 			}
 			same(t, "outbox", alpha.outbox(), 1)
@@ -234,7 +235,7 @@ func TestRelayWithAnotherKey(t *testing.T) {
 	})
 	before := relay.count("")
 	for range 3 {
-		same(t, "state", alpha.tick().Relay.State, relayMismatch)
+		same(t, "state", alpha.tick().Relay.State, hostdb.RelayMismatch)
 		w.advance(time.Hour)
 	}
 	same(t, "calls", relay.count("")-before, 3)
@@ -243,7 +244,7 @@ func TestRelayWithAnotherKey(t *testing.T) {
 	same(t, "sealed for it", alpha.count("wires"), 0)
 	relay.clearHooks()
 	wantArriveOnce(alpha, beta, msgs...)
-	same(t, "state", alpha.relayRow().state, relayOK)
+	same(t, "state", alpha.relayRow().State, hostdb.RelayOK)
 	relay.sawNoBody()
 }
 
@@ -253,7 +254,7 @@ func TestReplayedSealingKey(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, _ := twoOverRelay(w)
 	lost := must(wire.GenerateEncKey())
-	old, sig := wire.MakeEncAd(beta.self.keyring().key, "beta", lost.Public(), t0.Add(-time.Hour), t0.Add(20*24*time.Hour))
+	old, sig := wire.MakeEncAd(beta.self.Keyring().Key, "beta", lost.Public(), t0.Add(-time.Hour), t0.Add(20*24*time.Hour))
 	first := alpha.sendByRelay(beta, "first") // takes the newer one
 
 	relay := w.newProxy()
@@ -378,9 +379,9 @@ func TestSenderListNeverTaken(t *testing.T) {
 			return true
 		}, nil)
 		for range 40 { // 10 s further each time: beyond 5 minutes
-			same(t, "state", beta.tick().Relay.State, relayOK)
+			same(t, "state", beta.tick().Relay.State, hostdb.RelayOK)
 		}
-		if ahead := beta.relayRow().sendersIAT - w.now.Load(); ahead > 5*time.Minute.Milliseconds() {
+		if ahead := beta.relayRow().SendersIAT - w.now.Load(); ahead > 5*time.Minute.Milliseconds() {
 			t.Errorf("after 40 answers of %d lists are dated %d ms ahead; want less than 5 minutes", status, ahead)
 		}
 	}

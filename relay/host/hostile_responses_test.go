@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
@@ -111,7 +112,7 @@ func TestHugePage(t *testing.T) {
 		wrote <- n
 	})
 	r := beta.tick().Relay
-	same(t, "state", r.State, relayBadAnswer)
+	same(t, "state", r.State, hostdb.RelayBadResponse)
 	if n := <-wrote; n > 36<<20 {
 		t.Errorf("%d bytes of a page were read; want it given up at the bound", n)
 	}
@@ -161,7 +162,7 @@ func TestCallsThatHang(t *testing.T) {
 					hang(out, in)
 				})
 				for _, h := range []*testHost{alpha, beta} {
-					wantStateIn(t, call, h.tick().Relay.State, relayOK, relayDown, relayBadAnswer)
+					wantStateIn(t, call, h.tick().Relay.State, hostdb.RelayOK, hostdb.RelayDown, hostdb.RelayBadResponse)
 				}
 				w.advance(time.Minute)
 				wantNotLost(alpha, beta, msgs...)

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -356,7 +357,7 @@ func forgedItem(seq int64, kind, id string, sender wire.PublicKey, raw []byte) s
 }
 
 // relayStates are all that a pass may end in.
-var relayStates = []string{relayOK, relayV1, relayDown, relayBadAnswer, relayUnavailable, relayMismatch, relayEnrolFailed, relaySkew, relayRefused, relayFull, relayNoToken, relayOver, relayDenied, relayKeyless}
+var relayStates = []string{hostdb.RelayOK, hostdb.RelayV1, hostdb.RelayDown, hostdb.RelayBadResponse, hostdb.RelayUnavailable, hostdb.RelayMismatch, hostdb.RelayEnrolFailed, hostdb.RelaySkew, hostdb.RelayRefused, hostdb.RelayQuarantineFull, hostdb.RelayNoToken, hostdb.RelaySessionExpired, hostdb.RelayDenied, hostdb.RelayKeysUnavailable}
 
 // wantStateIn checks that a pass ended in one of some states.
 func wantStateIn(t testing.TB, what, got string, want ...string) {

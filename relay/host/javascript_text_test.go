@@ -15,12 +15,12 @@ import (
 
 // cutEnvelope returns mail whose subject and ref contain lone surrogates.
 func cutEnvelope(from, to *testHost) (id string, doc []byte) {
-	key := from.self.keyring().key
+	key := from.self.Keyring().Key
 	id = wire.NewID(from.now())
 	doc = must(wire.Seal(wire.Envelope{
 		ID: id, TS: wire.FormatTime(from.now()), From: "builder@" + from.Name(), To: []string{"reviewer@" + to.Name()},
 		Thread: id, Kind: "message", Subject: "done (high)", Refs: []string{"(low)"}, Body: "text",
-	}, to.self.keyring().enc.Public(), key, from.Name()))
+	}, to.self.Keyring().Enc.Public(), key, from.Name()))
 	stale := must(wire.ParseEnvelope(doc)).Sig.Value
 	doc = []byte(strings.NewReplacer("(high)", `\ud83d`, "(low)", `\ude00`).Replace(string(doc)))
 	return id, bytes.Replace(doc, []byte(stale), []byte(key.Sign(must(wire.SignedPayload(doc)))), 1)
@@ -30,7 +30,7 @@ func cutEnvelope(from, to *testHost) (id string, doc []byte) {
 func cutReceipt(from *testHost, msg string) (id string, doc []byte) {
 	rec := fmt.Appendf(nil, `{"at":%q,"msg":%q,"note":"ok \ud83d","recipient":"builder@%s","seq":1,"state":"acked","type":"receipt","v":1}`,
 		wire.FormatTime(from.now()), msg, from.Name())
-	doc = fmt.Appendf(nil, `{"rec":%s,"sig":%q}`, rec, from.self.keyring().key.Sign(rec))
+	doc = fmt.Appendf(nil, `{"rec":%s,"sig":%q}`, rec, from.self.Keyring().Key.Sign(rec))
 	return must(wire.CheckReceipt(doc)).ID(), doc
 }
 
@@ -79,7 +79,7 @@ func postRawBatch(t *testing.T, from, to *testHost, kind string, batch [][]byte)
 	route := map[string]string{wire.KindEnvelope: "/v2/envelopes", wire.KindReceipt: "/v1/receipts"}[kind]
 	body := fmt.Appendf(nil, `{"%ss":[%s]}`, kind, bytes.Join(batch, []byte(",")))
 	req := must(http.NewRequestWithContext(t.Context(), "POST", to.lanSrv.URL+route, bytes.NewReader(body)))
-	ts, sig := wire.SignLANHop(from.self.keyring().key, "POST", route, body, from.now())
+	ts, sig := wire.SignLANHop(from.self.Keyring().Key, "POST", route, body, from.now())
 	req.Header.Set(wire.HeaderHost, from.Name())
 	req.Header.Set(wire.HeaderTS, ts)
 	req.Header.Set(wire.HeaderSig, sig)
@@ -125,7 +125,7 @@ func TestLoneSurrogatesSurviveQuarantine(t *testing.T) {
 	alpha, beta := w.host("alpha"), w.host("beta")
 	id, doc := cutEnvelope(alpha, beta)
 	item := relayclient.PulledItem{Seq: 1, Kind: wire.KindEnvelope, ID: id, Sender: alpha.Key().String(), Wire: doc, WireOK: true}
-	noError(t, beta.db.write(t.Context(), func(t *tx) error {
+	noError(t, beta.db.Write(t.Context(), func(t *tx) error {
 		return beta.receiveItem(t, &session{url: w.relay.url}, item, &RelayReport{})
 	}))
 	q := must(beta.Quarantined(t.Context(), 1))

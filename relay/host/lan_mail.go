@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -38,7 +39,7 @@ var errLANOff = errors.New("the LAN is disabled by --no-lan")
 func (lt *lanTransport) signingCaller() lan.Caller {
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
-	return lan.Caller{Host: lt.self.name(), Key: lt.self.keyring().key, Port: lt.port}
+	return lan.Caller{Host: lt.self.Name(), Key: lt.self.Keyring().Key, Port: lt.port}
 }
 
 func (lt *lanTransport) isOff() bool {
@@ -102,15 +103,15 @@ type lanMessage struct {
 
 // sendMailTo gives one host its rows.
 func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []outboxRow) (report LANReport, err error) {
-	var p *peer
+	var p *hostdb.Peer
 	var messages []lanMessage
 	var unreadable []outboxRow
-	err = lt.db.read(ctx, func(t *tx) (err error) {
-		if p, err = findPeer(t, hostID); err != nil || p == nil {
+	err = lt.db.Read(ctx, func(t *tx) (err error) {
+		if p, err = hostdb.FindPeer(t, hostID); err != nil || p == nil {
 			return err
 		}
 		for _, r := range rows {
-			if still, err := inOutbox(t, r.msg, hostID); err != nil {
+			if still, err := hostdb.InOutbox(t, r.msg, hostID); err != nil {
 				return err
 			} else if !still {
 				continue
@@ -128,7 +129,7 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 		return nil
 	})
 	if err == nil && len(unreadable) > 0 {
-		err = lt.db.write(ctx, func(t *tx) error {
+		err = lt.db.Write(ctx, func(t *tx) error {
 			for _, r := range unreadable {
 				if err := postponeMail(t, r, errUnreadable); err != nil {
 					return err
@@ -153,7 +154,7 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 		report.Failed += len(messages) - len(sealed) - len(left)
 		if len(batch) > 0 {
 			var results []lan.Result
-			if results, cause = lt.client.Envelopes(ctx, lt.signingCaller(), p.addr, batch); cause != nil {
+			if results, cause = lt.client.Envelopes(ctx, lt.signingCaller(), p.Addr, batch); cause != nil {
 				messages = append(sealed, left...)
 				break
 			}
@@ -171,7 +172,7 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 	if cause == nil {
 		return report, lt.recordContact(ctx, p)
 	}
-	err = lt.db.write(ctx, func(t *tx) error {
+	err = lt.db.Write(ctx, func(t *tx) error {
 		for _, l := range messages {
 			if err := postponeMail(t, l.outboxRow, cause); err != nil {
 				return err
@@ -188,9 +189,9 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 func (lt *lanTransport) sealBatch(ctx context.Context, messages []lanMessage, enc wire.EncPublicKey) (batch [][]byte, sealed, left []lanMessage, err error) {
 	size := 0
 	for i, l := range messages {
-		sealedBytes, err := wire.Seal(l.env, enc, lt.self.keyring().key, lt.self.name())
+		sealedBytes, err := wire.Seal(l.env, enc, lt.self.Keyring().Key, lt.self.Name())
 		if err != nil {
-			if err := lt.db.write(ctx, func(t *tx) error { return postponeMail(t, l.outboxRow, sealError(err)) }); err != nil {
+			if err := lt.db.Write(ctx, func(t *tx) error { return postponeMail(t, l.outboxRow, sealError(err)) }); err != nil {
 				return nil, nil, nil, err
 			}
 			continue
@@ -210,11 +211,11 @@ func sealError(err error) error { return fmt.Errorf("%w: %w", errSeal, err) }
 
 // applyResults ends the rows that the host has decided about. A result that is
 // missing, or is none that the protocol knows, is a refusal: the sender hears.
-func (lt *lanTransport) applyResults(ctx context.Context, p *peer, messages []lanMessage, results []lan.Result) (report LANReport, err error) {
-	err = lt.db.write(ctx, func(t *tx) error {
+func (lt *lanTransport) applyResults(ctx context.Context, p *hostdb.Peer, messages []lanMessage, results []lan.Result) (report LANReport, err error) {
+	err = lt.db.Write(ctx, func(t *tx) error {
 		for i, l := range messages {
 			// A receipt may have overtaken this response.
-			waiting, err := inOutbox(t, l.msg, l.hostID)
+			waiting, err := hostdb.InOutbox(t, l.msg, l.hostID)
 			if err != nil {
 				return err
 			}
@@ -225,7 +226,7 @@ func (lt *lanTransport) applyResults(ctx context.Context, p *peer, messages []la
 			result := resultAt(results, i).Result
 			if result == resultAccepted || result == resultDuplicate {
 				report.Sent++
-				if err := handedOver(t, l.msg, l.hostID); err != nil {
+				if err := hostdb.MarkHandedOver(t, l.msg, l.hostID); err != nil {
 					return err
 				}
 				continue
@@ -254,14 +255,14 @@ func resultAt[T any](results []T, i int) (result T) {
 
 // ensureEncKey is the peer's pinned sealing key; when there is none, the peer is
 // asked for it.
-func (lt *lanTransport) ensureEncKey(ctx context.Context, p *peer) (wire.EncPublicKey, error) {
+func (lt *lanTransport) ensureEncKey(ctx context.Context, p *hostdb.Peer) (wire.EncPublicKey, error) {
 	switch {
 	case lt.isOff():
 		return wire.EncPublicKey{}, errLANOff
-	case p.addr == "":
+	case p.Addr == "":
 		return wire.EncPublicKey{}, fmt.Errorf("no address is known: %w", lan.ErrUnreachable)
-	case !p.enc.IsZero():
-		return p.enc, nil
+	case !p.EncKey.IsZero():
+		return p.EncKey, nil
 	}
 	return lt.fetchEncKey(ctx, p)
 }
@@ -279,25 +280,27 @@ func (h *Host) RefreshEncKey(ctx context.Context, name string) error {
 	return err
 }
 
-func (lt *lanTransport) fetchEncKey(ctx context.Context, p *peer) (wire.EncPublicKey, error) {
-	host, enc, sig, err := lt.client.EncKey(ctx, lt.signingCaller(), p.addr)
+func (lt *lanTransport) fetchEncKey(ctx context.Context, p *hostdb.Peer) (wire.EncPublicKey, error) {
+	host, enc, sig, err := lt.client.EncKey(ctx, lt.signingCaller(), p.Addr)
 	if err != nil {
 		return wire.EncPublicKey{}, err
 	}
-	if wire.FoldName(host) != p.hostID || !p.key.Verify(wire.EncKeyV1Payload(host, enc), sig) {
-		err := lt.db.write(ctx, func(t *tx) error { return audit(t, "enc_key.rejected", p.name+": "+errBadEncKey.Error()) })
+	if wire.FoldName(host) != p.HostID || !p.Key.Verify(wire.EncKeyV1Payload(host, enc), sig) {
+		err := lt.db.Write(ctx, func(t *tx) error {
+			return hostdb.Audit(t, "enc_key.rejected", p.Name+": "+errBadEncKey.Error())
+		})
 		return wire.EncPublicKey{}, errors.Join(errBadEncKey, err)
 	}
-	if enc == p.enc {
+	if enc == p.EncKey {
 		return enc, nil
 	}
-	return enc, lt.db.write(ctx, func(t *tx) error {
+	return enc, lt.db.Write(ctx, func(t *tx) error {
 		// Only for the key that was asked for: the peer may have rotated meanwhile.
-		n, err := t.execCount("UPDATE peers SET enc_key = ? WHERE fold = ? AND key = ?", enc[:], p.hostID, p.key[:])
+		n, err := t.ExecCount("UPDATE peers SET enc_key = ? WHERE fold = ? AND key = ?", enc[:], p.HostID, p.Key[:])
 		if err != nil || n == 0 {
 			return err
 		}
-		return audit(t, "enc_key.pinned", p.name)
+		return hostdb.Audit(t, "enc_key.pinned", p.Name)
 	})
 }
 
@@ -334,32 +337,32 @@ func (lt *lanTransport) isRecent(at int64) bool {
 }
 
 // recordContact notes that a peer answered.
-func (lt *lanTransport) recordContact(ctx context.Context, p *peer) error {
-	if p.lanFailures == 0 && !p.lanBad && lt.isRecent(p.seenAt) {
+func (lt *lanTransport) recordContact(ctx context.Context, p *hostdb.Peer) error {
+	if p.LANFailures == 0 && !p.LANFailed && lt.isRecent(p.SeenAt) {
 		return nil
 	}
-	return lt.db.write(ctx, func(t *tx) error {
-		return t.exec("UPDATE peers SET lan_failures = 0, lan_bad = 0, seen_at = ? WHERE fold = ?", t.now, p.hostID)
+	return lt.db.Write(ctx, func(t *tx) error {
+		return t.Exec("UPDATE peers SET lan_failures = 0, lan_bad = 0, seen_at = ? WHERE fold = ?", t.Now, p.HostID)
 	})
 }
 
 // recordLANFailure counts calls in a row that reached nobody or timed out, and lets
 // another address have its turn.
-func recordLANFailure(t *tx, p *peer, cause error) error {
+func recordLANFailure(t *tx, p *hostdb.Peer, cause error) error {
 	if errors.Is(cause, errLANOff) {
 		return nil
 	}
 	if lanStatus(cause) == http.StatusUnauthorized {
 		// The peer may have lost rotations that it once took, as after a restore.
-		if err := announceAgain(t, "fold = ?2", p.hostID); err != nil {
+		if err := hostdb.AnnounceAgain(t, "fold = ?2", p.HostID); err != nil {
 			return err
 		}
 	}
 	down := errors.Is(cause, lan.ErrUnreachable) || errors.Is(cause, context.DeadlineExceeded)
-	if err := t.exec("UPDATE peers SET lan_failures = lan_failures + ?, lan_bad = 1 WHERE fold = ?", down, p.hostID); err != nil {
+	if err := t.Exec("UPDATE peers SET lan_failures = lan_failures + ?, lan_bad = 1 WHERE fold = ?", down, p.HostID); err != nil {
 		return err
 	}
-	return tryOtherAddr(t, p.hostID)
+	return hostdb.TryOtherAddr(t, p.HostID)
 }
 
 // probePeers looks whether peers that could not be reached are back, so that their
@@ -368,21 +371,21 @@ func (lt *lanTransport) probePeers(ctx context.Context) error {
 	if lt.isOff() {
 		return nil
 	}
-	peers, err := readValue(ctx, lt.db, allPeers)
+	peers, err := hostdb.ReadValue(ctx, lt.db, hostdb.AllPeers)
 	if err != nil {
 		return err
 	}
-	return forEachPeer(peers, func(p *peer) error {
-		if p.addr == "" || p.lanFailures == 0 && !p.enc.IsZero() {
+	return forEachPeer(peers, func(p *hostdb.Peer) error {
+		if p.Addr == "" || p.LANFailures == 0 && !p.EncKey.IsZero() {
 			return nil
 		}
-		st, err := lt.client.Status(ctx, p.addr)
-		if err != nil || st.HostPubkey != p.key {
+		st, err := lt.client.Status(ctx, p.Addr)
+		if err != nil || st.HostPubkey != p.Key {
 			return ctx.Err()
 		}
-		if p.enc.IsZero() {
+		if p.EncKey.IsZero() {
 			if _, err := lt.fetchEncKey(ctx, p); err != nil {
-				lt.log.Info("cannot fetch the peer's encryption key", "peer", p.name, "err", err)
+				lt.log.Info("cannot fetch the peer's encryption key", "peer", p.Name, "err", err)
 			}
 		}
 		return lt.recordContact(ctx, p)

@@ -1,6 +1,10 @@
 package host
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+)
 
 // A row goes to the relay once its host's address is known to reach nobody
 // (seed 000 §10). On a host whose LAN is switched off that holds for every
@@ -53,6 +57,6 @@ func TestLANOffKeepsTheBackoff(t *testing.T) {
 	same(t, "failed attempts", alpha.tick().LAN.Failed, 1)
 	w.relay.start()
 	same(t, "accepted before its time", alpha.tick().Relay.Accepted, 0)
-	w.advance(firstBackoff)
+	w.advance(hostdb.FirstBackoff)
 	same(t, "accepted at its time", alpha.tick().Relay.Accepted, 1)
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 )
 
@@ -32,7 +33,7 @@ type pendingReceipt struct {
 
 // dueReceipts are the receipts of this tick.
 func dueReceipts(t *tx) (all []pendingReceipt, more bool, err error) {
-	more, err = receiptQueue.due(t, func(hostID string, scan func(...any) error) error {
+	more, err = hostdb.ReceiptQueue.EachDue(t, func(hostID string, scan func(...any) error) error {
 		o := pendingReceipt{hostID: hostID}
 		err := scan(&o.msg, &o.recipient, &o.seq, &o.wire, &o.overRelay, &o.attempts, &o.lastHour)
 		all = append(all, o)
@@ -42,21 +43,18 @@ func dueReceipts(t *tx) (all []pendingReceipt, more bool, err error) {
 }
 
 func (o pendingReceipt) deleteRow(t *tx) error {
-	return t.exec("DELETE FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", o.msg, o.recipient, o.seq)
+	return t.Exec("DELETE FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", o.msg, o.recipient, o.seq)
 }
-
-// receiptsUnknown is what a row for a peer that knows no receipts says.
-const receiptsUnknown = "an older peer: it takes no receipts"
 
 // postponeAfter notes a failed attempt; a peer that knows no receipts is left alone for an hour.
 func (o pendingReceipt) postponeAfter(t *tx, cause error) error {
-	wait := retryDelay(o.attempts)
+	wait := hostdb.RetryDelay(o.attempts)
 	f, reason := o.combinedFailure(cause)
 	if isUnsupported(cause) {
-		wait, reason = unsupportedReceiptDelay, receiptsUnknown
+		wait, reason = unsupportedReceiptDelay, hostdb.ReceiptsUnsupported
 	}
-	return t.exec("UPDATE receipts_out"+setFailure+"WHERE msg = ?4 AND recipient = ?5 AND seq = ?6",
-		t.now+wait.Milliseconds(), display.Line(reason), string(f), o.msg, o.recipient, o.seq)
+	return t.Exec("UPDATE receipts_out"+setFailure+"WHERE msg = ?4 AND recipient = ?5 AND seq = ?6",
+		t.Now+wait.Milliseconds(), display.Line(reason), string(f), o.msg, o.recipient, o.seq)
 }
 
 // sendReceipts brings receipts to their hosts over the LAN.
@@ -68,7 +66,7 @@ var errNoReceiptResult = errors.New("the host's response has no result for this 
 
 // sendReceiptsTo gives one host its receipts.
 func (lt *lanTransport) sendReceiptsTo(ctx context.Context, hostID string, all []pendingReceipt) (report ReceiptReport, err error) {
-	p, err := lookUp(ctx, lt.db, findPeer, hostID)
+	p, err := hostdb.Load(ctx, lt.db, hostdb.FindPeer, hostID)
 	if err != nil || p == nil {
 		return report, err
 	}
@@ -81,15 +79,15 @@ func (lt *lanTransport) sendReceiptsTo(ctx context.Context, hostID string, all [
 	switch {
 	case lt.isOff():
 		cause = errLANOff
-	case p.addr == "":
+	case p.Addr == "":
 		cause = lan.ErrUnreachable
 	default:
-		results, cause = lt.client.Receipts(ctx, lt.signingCaller(), p.addr, wires)
+		results, cause = lt.client.Receipts(ctx, lt.signingCaller(), p.Addr, wires)
 	}
 	if ctx.Err() != nil {
 		return report, ctx.Err()
 	}
-	err = lt.db.write(ctx, func(t *tx) error {
+	err = lt.db.Write(ctx, func(t *tx) error {
 		for i, o := range all {
 			result := resultAt(results, i)
 			switch after, rejected := strings.CutPrefix(result, "rejected:"); {
@@ -100,7 +98,7 @@ func (lt *lanTransport) sendReceiptsTo(ctx context.Context, hostID string, all [
 				}
 			case rejected:
 				report.Sent++
-				if err := errors.Join(o.deleteRow(t), audit(t, "receipt.rejected", p.name+": "+after)); err != nil {
+				if err := errors.Join(o.deleteRow(t), hostdb.Audit(t, "receipt.rejected", p.Name+": "+after)); err != nil {
 					return err
 				}
 			default:

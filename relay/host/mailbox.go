@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -59,8 +60,8 @@ type Message struct {
 // wants it; else mail for it came, which must not give it the mail of a bare
 // name: anybody who is paired could have sent that.
 func ensureMailbox(t *tx, name string, made bool) error {
-	return t.exec(`INSERT INTO mailboxes (name, created_at, made) VALUES (?1, ?2, ?3)
-		ON CONFLICT (name) DO UPDATE SET made = 1 WHERE ?3 AND NOT made`, name, t.now, made)
+	return t.Exec(`INSERT INTO mailboxes (name, created_at, made) VALUES (?1, ?2, ?3)
+		ON CONFLICT (name) DO UPDATE SET made = 1 WHERE ?3 AND NOT made`, name, t.Now, made)
 }
 
 // AddMailbox makes a mailbox, or gives one that is there these roles.
@@ -77,17 +78,17 @@ func (h *Host) AddMailbox(ctx context.Context, name string, roles []string) erro
 	if len(roles) > 0 {
 		list = " " + strings.Join(roles, " ") + " "
 	}
-	return h.db.write(ctx, func(t *tx) error {
-		return t.exec(`INSERT INTO mailboxes (name, roles, created_at, made) VALUES (?1, ?2, ?3, 1)
-			ON CONFLICT (name) DO UPDATE SET made = 1, roles = iif(?2 = '', roles, ?2)`, name, list, t.now)
+	return h.db.Write(ctx, func(t *tx) error {
+		return t.Exec(`INSERT INTO mailboxes (name, roles, created_at, made) VALUES (?1, ?2, ?3, 1)
+			ON CONFLICT (name) DO UPDATE SET made = 1, roles = iif(?2 = '', roles, ?2)`, name, list, t.Now)
 	})
 }
 
 // Mailboxes lists this host's mailboxes.
 func (h *Host) Mailboxes(ctx context.Context) (boxes []Mailbox, err error) {
 	boxes = []Mailbox{}
-	err = h.db.read(ctx, func(t *tx) error {
-		return t.each(`SELECT name, roles, (SELECT count(*) FROM deliveries d WHERE d.mailbox = m.name AND state <> 'acked')
+	err = h.db.Read(ctx, func(t *tx) error {
+		return t.Each(`SELECT name, roles, (SELECT count(*) FROM deliveries d WHERE d.mailbox = m.name AND state <> 'acked')
 			FROM mailboxes m ORDER BY name`, nil, func(scan func(...any) error) error {
 			var m Mailbox
 			var roles string
@@ -108,10 +109,10 @@ func (h *Host) Inbox(ctx context.Context, mailbox, after string, all bool, limit
 		return nil, fmt.Errorf("%q: %w", mailbox, ErrBadName)
 	}
 	msgs = []Message{}
-	err = h.db.read(ctx, func(t *tx) error {
+	err = h.db.Read(ctx, func(t *tx) error {
 		var from int64
 		if after != "" {
-			found, err := t.get("SELECT n FROM messages WHERE id = ?", []any{after}, &from)
+			found, err := t.Get("SELECT n FROM messages WHERE id = ?", []any{after}, &from)
 			if err == nil && !found {
 				err = fmt.Errorf("%s: %w", display.Line(after), ErrNoMessage)
 			}
@@ -123,13 +124,13 @@ func (h *Host) Inbox(ctx context.Context, mailbox, after string, all bool, limit
 		if all {
 			cond = ""
 		}
-		return t.each(`SELECT m.id, m.envelope, m.at, d.state, d.note, d.did FROM deliveries d JOIN messages m ON m.id = d.msg
+		return t.Each(`SELECT m.id, m.envelope, m.at, d.state, d.note, d.did FROM deliveries d JOIN messages m ON m.id = d.msg
 			WHERE d.mailbox = ? AND d.n > ? `+cond+` ORDER BY d.n LIMIT ?`, []any{mailbox, from, limit},
 			func(scan func(...any) error) error {
 				m := Message{Mailbox: mailbox}
 				var id string
 				var env []byte
-				if err := scan(&id, &env, scanMillis(&m.StoredAt), &m.State, &m.Note, &m.Did); err != nil {
+				if err := scan(&id, &env, hostdb.ScanMillis(&m.StoredAt), &m.State, &m.Note, &m.Did); err != nil {
 					return err
 				}
 				m.fillSummary(id, env)
@@ -195,7 +196,7 @@ func (h *Host) Ack(ctx context.Context, mailbox, id, note, did string) (m Messag
 // markDelivery commits a delivery's new state and wakes the daemon to send the receipt.
 func (h *Host) markDelivery(ctx context.Context, mailbox, id, state, note, did string) (Message, error) {
 	defer h.requestTick()
-	return writeValue(ctx, h.db, func(t *tx) (Message, error) { return h.advanceDelivery(t, mailbox, id, state, note, did) })
+	return hostdb.WriteValue(ctx, h.db, func(t *tx) (Message, error) { return h.advanceDelivery(t, mailbox, id, state, note, did) })
 }
 
 // advanceDelivery moves a delivery up to state, never down, and owes the sending host
@@ -204,8 +205,8 @@ func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, did string) (Mes
 	m := Message{Mailbox: mailbox}
 	var env []byte
 	var origin string
-	found, err := t.get(`SELECT m.envelope, m.at, m.origin, d.state, d.note, d.did FROM deliveries d JOIN messages m ON m.id = d.msg
-		WHERE d.msg = ? AND d.mailbox = ?`, []any{id, mailbox}, &env, scanMillis(&m.StoredAt), &origin, &m.State, &m.Note, &m.Did)
+	found, err := t.Get(`SELECT m.envelope, m.at, m.origin, d.state, d.note, d.did FROM deliveries d JOIN messages m ON m.id = d.msg
+		WHERE d.msg = ? AND d.mailbox = ?`, []any{id, mailbox}, &env, hostdb.ScanMillis(&m.StoredAt), &origin, &m.State, &m.Note, &m.Did)
 	if err != nil {
 		return Message{}, err
 	}
@@ -220,10 +221,10 @@ func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, did string) (Mes
 		return m, nil
 	}
 	m.State, m.Note, m.Did = state, note, did
-	err = t.exec("UPDATE deliveries SET state = ?, at = ?, note = ?, did = ? WHERE msg = ? AND mailbox = ?", state, t.now, note, did, id, mailbox)
+	err = t.Exec("UPDATE deliveries SET state = ?, at = ?, note = ?, did = ? WHERE msg = ? AND mailbox = ?", state, t.Now, note, did, id, mailbox)
 	if err == nil && origin != "" {
 		err = h.queueReceipt(t, id, origin, wire.Receipt{
-			Msg: wireID(id), Recipient: mailbox + "@" + h.Name(), State: state, At: time.UnixMilli(t.now), Note: note, Did: did,
+			Msg: wireID(id), Recipient: mailbox + "@" + h.Name(), State: state, At: time.UnixMilli(t.Now), Note: note, Did: did,
 		}, mailbox, false)
 	}
 	return m, err
@@ -238,8 +239,8 @@ func wireID(id string) string {
 // storeMessage stores an envelope under id with its body open and delivers it to
 // the mailboxes. Origin is the fold of the host it came from, "" for this one.
 func (h *Host) storeMessage(t *tx, id string, e wire.Envelope, opened []byte, origin string, mailboxes []string, overRelay bool) error {
-	err := t.exec("INSERT INTO messages (id, origin, sender, subject, kind, at, envelope) VALUES (?, ?, ?, ?, ?, ?, ?)",
-		id, origin, e.From, e.Subject, e.Kind, t.now, opened)
+	err := t.Exec("INSERT INTO messages (id, origin, sender, subject, kind, at, envelope) VALUES (?, ?, ?, ?, ?, ?, ?)",
+		id, origin, e.From, e.Subject, e.Kind, t.Now, opened)
 	if err != nil {
 		return err
 	}
@@ -247,14 +248,14 @@ func (h *Host) storeMessage(t *tx, id string, e wire.Envelope, opened []byte, or
 		if err := ensureMailbox(t, box, false); err != nil {
 			return err
 		}
-		if err := t.exec("INSERT INTO deliveries (msg, mailbox, n, state, at) VALUES (?1, ?2, (SELECT n FROM messages WHERE id = ?1), 'delivered', ?3)", id, box, t.now); err != nil {
+		if err := t.Exec("INSERT INTO deliveries (msg, mailbox, n, state, at) VALUES (?1, ?2, (SELECT n FROM messages WHERE id = ?1), 'delivered', ?3)", id, box, t.Now); err != nil {
 			return err
 		}
 		if origin == "" {
 			continue
 		}
 		err := h.queueReceipt(t, id, origin, wire.Receipt{
-			Msg: e.ID, Recipient: box + "@" + h.Name(), State: StateDelivered, At: time.UnixMilli(t.now),
+			Msg: e.ID, Recipient: box + "@" + h.Name(), State: StateDelivered, At: time.UnixMilli(t.Now),
 		}, box, overRelay)
 		if err != nil {
 			return err
@@ -267,7 +268,7 @@ func (h *Host) storeMessage(t *tx, id string, e wire.Envelope, opened []byte, or
 func (h *Host) storeAlert(t *tx, mailbox, subject, body string) error {
 	from := "agentmbx@" + h.Name()
 	e := wire.Envelope{
-		V: 3, ID: wire.NewID(time.UnixMilli(t.now)), TS: wire.FormatTime(time.UnixMilli(t.now)), From: from,
+		V: 3, ID: wire.NewID(time.UnixMilli(t.Now)), TS: wire.FormatTime(time.UnixMilli(t.Now)), From: from,
 		To: []string{mailbox + "@" + h.Name()}, Kind: "alert", Subject: truncateSubject(subject), Body: body,
 		Refs: []string{}, Meta: emptyMeta(),
 	}
@@ -294,7 +295,7 @@ func truncateSubject(s string) string {
 
 // MailboxesWith names the mailboxes here that have a message.
 func (h *Host) MailboxesWith(ctx context.Context, id string) (boxes []string, err error) {
-	return readValue(ctx, h.db, func(t *tx) ([]string, error) {
-		return column[string](t, "SELECT mailbox FROM deliveries WHERE msg = ? ORDER BY mailbox", id)
+	return hostdb.ReadValue(ctx, h.db, func(t *tx) ([]string, error) {
+		return hostdb.Column[string](t, "SELECT mailbox FROM deliveries WHERE msg = ? ORDER BY mailbox", id)
 	})
 }

@@ -9,12 +9,20 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/internal/migration"
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
+)
+
+// The released migrations, and the application ID that marks a host.db.
+var (
+	schemaFiles = os.DirFS("internal/hostdb")
+	hostSchema  = sqlitefile.Schema{ID: 0x4d425831, Foreign: ErrForeignDB}
 )
 
 // downgrade rebuilds host.db from the first version scripts, with the rows it has.
 func (h *testHost) downgrade(version int) {
-	t, path := h.w.t, filepath.Join(h.opts.Home, dbFile)
+	t, path := h.w.t, filepath.Join(h.opts.Home, hostdb.FileName)
 	noError(t, h.Close())
 	noError(t, os.Rename(path, path+".new"))
 	noError(t, os.WriteFile(path, nil, 0o600))
@@ -28,7 +36,7 @@ func (h *testHost) downgrade(version int) {
 		SELECT s.name, (SELECT group_concat(name) FROM pragma_table_info(s.name)) AS cols FROM sqlite_schema s
 		WHERE type = 'table' AND s.name NOT LIKE 'sqlite%')`).Scan(&copyRows))
 	must(old.Exec("ATTACH ? AS new", path+".new"))
-	must(old.Exec(fmt.Sprintf("%s; PRAGMA application_id = %d; PRAGMA user_version = %d", copyRows, applicationID, version)))
+	must(old.Exec(fmt.Sprintf("%s; PRAGMA application_id = %d; PRAGMA user_version = %d", copyRows, hostSchema.ID, version)))
 	noError(t, old.Close())
 	h.wantHealthy() // doctor reads it without migrating
 	h.Host = must(Open(t.Context(), h.opts))
@@ -39,10 +47,10 @@ func TestMigrationFromSchema1(t *testing.T) {
 	alpha := w.member("alpha")
 	alpha.tick()
 	alpha.downgrade(1)
-	same(t, "pinned", alpha.relayRow().key, w.relay.key.Public())
-	same(t, "ends", alpha.sessionRow().ends, 0)
-	same(t, "state", alpha.tick().Relay.State, relayOK)
-	same(t, "ends", alpha.sessionRow().ends, t0.Add(10*time.Minute).UnixMilli())
+	same(t, "pinned", alpha.relayRow().Key, w.relay.key.Public())
+	same(t, "ends", alpha.sessionRow().Ends, 0)
+	same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
+	same(t, "ends", alpha.sessionRow().Ends, t0.Add(10*time.Minute).UnixMilli())
 }
 
 func TestMigrationFromSchema2KeepsMailMoving(t *testing.T) {
@@ -65,10 +73,10 @@ func TestMigrationFromSchema2KeepsMailMoving(t *testing.T) {
 
 func TestNegativeSchemaVersionIsRefused(t *testing.T) {
 	home := t.TempDir()
-	d := must(openDB(t.Context(), home, true, time.Now))
-	must(d.pool.Exec("PRAGMA user_version = -1"))
-	noError(t, d.close())
-	if _, err := openDB(t.Context(), home, false, time.Now); !errors.Is(err, ErrForeignDB) {
+	d := must(hostdb.Open(t.Context(), home, true, time.Now))
+	must(d.File.Exec("PRAGMA user_version = -1"))
+	noError(t, d.Close())
+	if _, err := hostdb.Open(t.Context(), home, false, time.Now); !errors.Is(err, ErrForeignDB) {
 		t.Errorf("got %v; want %v", err, ErrForeignDB)
 	}
 }
@@ -93,13 +101,13 @@ func TestMigrationSavesACopy(t *testing.T) {
 
 func TestNoMigrationWithoutACopy(t *testing.T) {
 	home := t.TempDir()
-	path := filepath.Join(home, dbFile)
+	path := filepath.Join(home, hostdb.FileName)
 	noError(t, os.WriteFile(path, nil, 0o600))
 	old := must(sql.Open("sqlite", path))
 	defer old.Close()
 	must(old.Exec(must(migration.Load(schemaFiles))[0] + hostSchema.Stamp(1)))
 	noError(t, os.MkdirAll(filepath.Join(home, "before-upgrade-schema1-host.db", "in the way"), 0o700))
-	if _, err := openDB(t.Context(), home, false, time.Now); err == nil {
+	if _, err := hostdb.Open(t.Context(), home, false, time.Now); err == nil {
 		t.Error("got no error; want one about the copy")
 	}
 	same(t, "schema", must(hostSchema.Version(t.Context(), old.QueryRowContext)), 1)

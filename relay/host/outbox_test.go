@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -173,7 +174,7 @@ func TestPrunedIDsDoNotExpire(t *testing.T) {
 	pruned := w.clock()
 
 	again := func() (result string) {
-		noError(t, beta.db.write(context.Background(), func(t *tx) (err error) {
+		noError(t, beta.db.Write(context.Background(), func(t *tx) (err error) {
 			_, result, err = beta.receiveEnvelope(t, raw, "alpha", false)
 			return err
 		}))
@@ -264,7 +265,7 @@ func TestUnreadableMessageStopsNothingElse(t *testing.T) {
 	list, err := alpha.SentMails(context.Background(), 10)
 	noError(t, err)
 	same(t, "listed", len(list), 4)
-	alpha.tickHourlyFor(outboxLife + time.Second)
+	alpha.tickHourlyFor(hostdb.OutboxLife + time.Second)
 	must(alpha.Once(t.Context()))
 	same(t, "outbox in the end", alpha.outbox(), 0)
 	same(t, "alerts", len(alpha.alerts("builder")), 2)
@@ -280,8 +281,8 @@ func TestNoBytesAreKeptOfWhatWasConfirmedMeanwhile(t *testing.T) {
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	w.relay.on("GET", "/v2/relay/enc-key", func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
-		noError(t, alpha.db.write(context.Background(), func(tx *tx) error {
-			return end(tx, msg, "beta", "settled", "confirmed")
+		noError(t, alpha.db.Write(context.Background(), func(tx *tx) error {
+			return hostdb.EndRoute(tx, msg, "beta", "settled", "confirmed")
 		}))
 		relay.ServeHTTP(out, in)
 	})

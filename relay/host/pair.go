@@ -12,16 +12,16 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Lives of a pairing token (host.md §1).
 const (
-	TokenLife        = 10 * time.Minute
-	MaxTokenLife     = time.Hour
-	maxTokens        = 20 // open at once
-	maxTokenFailures = 5  // wrong answers burn a token
+	TokenLife    = 10 * time.Minute
+	MaxTokenLife = hostdb.MaxTokenLife
+	maxTokens    = 20 // open at once
 )
 
 // Errors of pairing.
@@ -49,25 +49,19 @@ func (h *Host) NewPairToken(ctx context.Context, life time.Duration) (token stri
 		return "", err
 	}
 	key := h.pairingKey(plain)
-	return token, h.db.write(ctx, func(t *tx) error {
-		if err := deleteExpiredTokens(t); err != nil {
+	return token, h.db.Write(ctx, func(t *tx) error {
+		if err := hostdb.DeleteExpiredTokens(t); err != nil {
 			return err
 		}
-		n, err := value[int](t, "SELECT count(*) FROM pair_tokens")
+		n, err := hostdb.Value[int](t, "SELECT count(*) FROM pair_tokens")
 		if err != nil {
 			return err
 		}
 		if n >= maxTokens {
 			return ErrTooManyOpen
 		}
-		return t.exec("INSERT INTO pair_tokens (key, expires_at) VALUES (?, ?)", key[:], t.now+life.Milliseconds())
+		return t.Exec("INSERT INTO pair_tokens (key, expires_at) VALUES (?, ?)", key[:], t.Now+life.Milliseconds())
 	})
-}
-
-// deleteExpiredTokens drops tokens that are over, also after the clock was set back by
-// more than a token's life.
-func deleteExpiredTokens(t *tx) error {
-	return t.exec("DELETE FROM pair_tokens WHERE expires_at <= ?1 OR expires_at > ?1 + ?2 OR failures >= ?3", t.now, MaxTokenLife.Milliseconds(), maxTokenFailures)
 }
 
 // Identity is part of lan.Node.
@@ -75,41 +69,41 @@ func (h *Host) Identity() lan.Identity { return lan.Identity{Host: h.Name(), Hos
 
 // Peer is part of lan.Node.
 func (h *Host) Peer(ctx context.Context, name string) (lan.Peer, error) {
-	p, err := lookUp(ctx, h.db, findPeer, wire.FoldName(name))
+	p, err := hostdb.Load(ctx, h.db, hostdb.FindPeer, wire.FoldName(name))
 	if err == nil && p == nil {
 		err = lan.ErrRefused
 	}
 	if err != nil {
 		return lan.Peer{}, err
 	}
-	return lan.Peer{Name: p.name, Key: p.key}, nil
+	return lan.Peer{Name: p.Name, Key: p.Key}, nil
 }
 
 // Seen is part of lan.Node. Where a call came from is not signed, so it is only
 // remembered: it takes the place of the known address when that one fails. A
 // call that is not newer than the last one may be a replay from anywhere.
 func (h *Host) Seen(ctx context.Context, from lan.Peer, addr string, at time.Time) {
-	p, err := lookUp(ctx, h.db, findPeer, wire.FoldName(from.Name))
-	if err != nil || p == nil || !h.lan.recordIfNewest(p.hostID, at) {
+	p, err := hostdb.Load(ctx, h.db, hostdb.FindPeer, wire.FoldName(from.Name))
+	if err != nil || p == nil || !h.lan.recordIfNewest(p.HostID, at) {
 		return
 	}
-	moved := addr != "" && addr != p.addr
-	if (!moved || addr == p.seenAddr && !p.lanBad && p.addr != "") && h.lan.isRecent(p.seenAt) {
+	moved := addr != "" && addr != p.Addr
+	if (!moved || addr == p.SeenAddr && !p.LANFailed && p.Addr != "") && h.lan.isRecent(p.SeenAt) {
 		return
 	}
-	err = h.db.write(ctx, func(t *tx) error {
+	err = h.db.Write(ctx, func(t *tx) error {
 		if moved {
-			if err := t.exec("UPDATE peers SET seen_addr = ? WHERE fold = ? AND key = ?", addr, p.hostID, from.Key[:]); err != nil {
+			if err := t.Exec("UPDATE peers SET seen_addr = ? WHERE fold = ? AND key = ?", addr, p.HostID, from.Key[:]); err != nil {
 				return err
 			}
-			if err := tryOtherAddr(t, p.hostID); err != nil {
+			if err := hostdb.TryOtherAddr(t, p.HostID); err != nil {
 				return err
 			}
 		}
-		return t.exec("UPDATE peers SET seen_at = ? WHERE fold = ?", t.now, p.hostID)
+		return t.Exec("UPDATE peers SET seen_at = ? WHERE fold = ?", t.Now, p.HostID)
 	})
 	if err != nil {
-		h.log.Warn("cannot save a peer's address: its previous address stays in use", "peer", p.name, "err", err)
+		h.log.Warn("cannot save a peer's address: its previous address stays in use", "peer", p.Name, "err", err)
 	}
 }
 
@@ -129,18 +123,11 @@ func (lt *lanTransport) recordIfNewest(hostID string, at time.Time) bool {
 	return true
 }
 
-// tryOtherAddr lets the address that a peer was seen at take the place of one
-// that fails, or of none.
-func tryOtherAddr(t *tx, hostID string) error {
-	return t.exec(`UPDATE peers SET addr = seen_addr, seen_addr = '', lan_failures = 0, lan_bad = 0
-		WHERE fold = ? AND (addr = '' OR lan_bad) AND seen_addr NOT IN ('', addr)`, hostID)
-}
-
 // Join is part of lan.Node: it pairs a host that knows a token of ours. The
 // token is used up in the transaction that pairs.
 func (h *Host) Join(ctx context.Context, j lan.Join) (mac string, err error) {
-	err = h.db.write(ctx, func(t *tx) error {
-		if err := deleteExpiredTokens(t); err != nil {
+	err = h.db.Write(ctx, func(t *tx) error {
+		if err := hostdb.DeleteExpiredTokens(t); err != nil {
 			return err
 		}
 		id, key, err := matchToken(t, j)
@@ -148,12 +135,12 @@ func (h *Host) Join(ctx context.Context, j lan.Join) (mac string, err error) {
 			return err
 		}
 		if id == 0 { // whose token was meant can't be told: each counts it
-			return t.exec("UPDATE pair_tokens SET failures = failures + 1")
+			return t.Exec("UPDATE pair_tokens SET failures = failures + 1")
 		}
 		if err := h.addPeer(t, j.Host, j.HostKey, j.OwnerKey, j.Addr); err != nil {
 			return err
 		}
-		if err := t.exec("DELETE FROM pair_tokens WHERE id = ?", id); err != nil {
+		if err := t.Exec("DELETE FROM pair_tokens WHERE id = ?", id); err != nil {
 			return err
 		}
 		mac = wire.PairingMAC(key, wire.PairAccept, j.Transcript)
@@ -172,10 +159,10 @@ func (h *Host) Join(ctx context.Context, j lan.Join) (mac string, err error) {
 }
 
 func matchToken(t *tx, j lan.Join) (id int64, key [32]byte, err error) {
-	err = t.each("SELECT id, key FROM pair_tokens ORDER BY id", nil, func(scan func(...any) error) error {
+	err = t.Each("SELECT id, key FROM pair_tokens ORDER BY id", nil, func(scan func(...any) error) error {
 		var n int64
 		var k [32]byte
-		if err := scan(&n, keyColumn(k[:])); err != nil {
+		if err := scan(&n, hostdb.KeyColumn(k[:])); err != nil {
 			return err
 		}
 		if wire.CheckPairingMAC(k, wire.PairJoin, j.Transcript, j.MAC) {
@@ -188,21 +175,21 @@ func matchToken(t *tx, j lan.Join) (id int64, key [32]byte, err error) {
 
 // EncKey is part of lan.Node.
 func (h *Host) EncKey(ctx context.Context) (wire.EncPublicKey, string, error) {
-	k := h.self.keyring()
+	k := h.self.Keyring()
 	// A rotation carries the sealing key, so a caller that asks for it may have
 	// lost one, and then cannot verify this response. Seen has just noted the caller.
-	if len(k.rotations) > 0 {
-		if err := h.db.write(ctx, func(t *tx) error { return announceAgain(t, "seen_at >= ?1 - 60000") }); err != nil {
+	if len(k.Rotations) > 0 {
+		if err := h.db.Write(ctx, func(t *tx) error { return hostdb.AnnounceAgain(t, "seen_at >= ?1 - 60000") }); err != nil {
 			return wire.EncPublicKey{}, "", err
 		}
 	}
-	return k.enc.Public(), k.key.Sign(wire.EncKeyV1Payload(h.Name(), k.enc.Public())), nil
+	return k.Enc.Public(), k.Key.Sign(wire.EncKeyV1Payload(h.Name(), k.Enc.Public())), nil
 }
 
 // Unpair is part of lan.Node: the peer has dropped this host.
 func (h *Host) Unpair(ctx context.Context, from lan.Peer) error {
-	return h.db.write(ctx, func(t *tx) error {
-		p, err := findPeer(t, wire.FoldName(from.Name))
+	return h.db.Write(ctx, func(t *tx) error {
+		p, err := hostdb.FindPeer(t, wire.FoldName(from.Name))
 		if err != nil || p == nil {
 			return err
 		}
@@ -232,7 +219,7 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 		return "", fmt.Errorf("%s: %w", addr, err)
 	}
 	// Before the token is used up, and the other host has a peer that is none here.
-	err = h.db.read(ctx, func(t *tx) error {
+	err = h.db.Read(ctx, func(t *tx) error {
 		_, err := h.checkPairable(t, wire.FoldName(hello.Host), hello.HostKey)
 		return err
 	})
@@ -262,7 +249,7 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 	if wire.FoldName(host) != wire.FoldName(hello.Host) || !wire.CheckPairingMAC(key, wire.PairAccept, transcript, mac) {
 		return "", ErrUnproven
 	}
-	err = h.db.write(ctx, func(t *tx) error { return h.addPeer(t, hello.Host, hello.HostKey, hello.OwnerKey, addr) })
+	err = h.db.Write(ctx, func(t *tx) error { return h.addPeer(t, hello.Host, hello.HostKey, hello.OwnerKey, addr) })
 	if err != nil {
 		return "", err
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -26,64 +27,6 @@ type Peer struct {
 	AdRefused   string         `json:"enc_ad_refused,omitempty"`
 }
 
-// peer is a row of peers.
-type peer struct {
-	hostID, name string
-	key          wire.PublicKey
-	addr         string
-	pairedAt     int64
-	seenAt       int64
-	lanFailures  int
-	lanBad       bool
-	seenAddr     string
-	enc          wire.EncPublicKey // zero for none
-	adKey        wire.EncPublicKey
-	adIAT        int64
-	adRefused    string
-	confirms     bool
-}
-
-// lanDown reports whether the peer's last address is known to reach nobody.
-func (p *peer) lanDown() bool { return p.addr == "" || p.lanFailures > 0 }
-
-const peerColumns = "fold, name, key, addr, paired_at, seen_at, lan_failures, lan_bad, seen_addr, enc_key, ad_key, ad_iat, ad_refused, confirms"
-
-func (p *peer) columns() []any {
-	return []any{&p.hostID, &p.name, keyColumn(p.key[:]), &p.addr, &p.pairedAt, &p.seenAt, &p.lanFailures, &p.lanBad, &p.seenAddr,
-		keyColumn(p.enc[:]), keyColumn(p.adKey[:]), &p.adIAT, &p.adRefused, &p.confirms}
-}
-
-// findPeer returns nil for a name that is not paired.
-func findPeer(t *tx, hostID string) (*peer, error) {
-	p := &peer{}
-	found, err := t.get("SELECT "+peerColumns+" FROM peers WHERE fold = ?", []any{hostID}, p.columns()...)
-	if err != nil || !found {
-		return nil, err
-	}
-	return p, nil
-}
-
-func allPeers(t *tx) (peers []*peer, err error) {
-	err = t.each("SELECT "+peerColumns+" FROM peers ORDER BY fold", nil, func(scan func(...any) error) error {
-		p := &peer{}
-		peers = append(peers, p)
-		return scan(p.columns()...)
-	})
-	return peers, err
-}
-
-// keysOf are the keys that a peer's signature may be of: its own, then those
-// it has rotated away from.
-func keysOf(t *tx, p *peer) ([]wire.PublicKey, error) {
-	retired, err := keyList(t, "SELECT key FROM retired_keys WHERE fold = ? ORDER BY retired_at DESC", p.hostID)
-	return append([]wire.PublicKey{p.key}, retired...), err
-}
-
-// keyList returns the results of a query for host keys.
-func keyList(t *tx, query string, args ...any) ([]wire.PublicKey, error) {
-	return collect(t, func(k *wire.PublicKey) []any { return []any{keyColumn(k[:])} }, query, args...)
-}
-
 // ErrTaken is returned when the name or the key of a host to pair is another's.
 var ErrTaken = errors.New("the host name or key is already in use")
 
@@ -96,35 +39,35 @@ func (h *Host) addPeer(t *tx, name string, key wire.PublicKey, ownerKey, addr st
 	case err != nil:
 		return err
 	case p != nil:
-		return t.exec("UPDATE peers SET name = ?, owner_key = ?, addr = ?, lan_failures = 0, lan_bad = 0, seen_addr = '' WHERE fold = ?", name, ownerKey, addr, hostID)
+		return t.Exec("UPDATE peers SET name = ?, owner_key = ?, addr = ?, lan_failures = 0, lan_bad = 0, seen_addr = '' WHERE fold = ?", name, ownerKey, addr, hostID)
 	}
-	err = t.exec("INSERT INTO peers (fold, name, key, owner_key, addr, paired_at) VALUES (?, ?, ?, ?, ?, ?)",
-		hostID, name, key[:], ownerKey, addr, t.now)
+	err = t.Exec("INSERT INTO peers (fold, name, key, owner_key, addr, paired_at) VALUES (?, ?, ?, ?, ?, ?)",
+		hostID, name, key[:], ownerKey, addr, t.Now)
 	if err != nil {
 		return err
 	}
 	// Keys that were rotated a moment ago, by another process perhaps, may not
 	// be the ones that this pairing was signed with: the new peer hears of it, too.
-	err = t.exec(`INSERT INTO rotation_peers (fold, new_key, next_at) SELECT ?1, new_key, ?2 FROM rotations
-		WHERE abs(at - ?2) < ?3 ORDER BY at DESC LIMIT 1`, hostID, t.now, time.Hour.Milliseconds())
+	err = t.Exec(`INSERT INTO rotation_peers (fold, new_key, next_at) SELECT ?1, new_key, ?2 FROM rotations
+		WHERE abs(at - ?2) < ?3 ORDER BY at DESC LIMIT 1`, hostID, t.Now, time.Hour.Milliseconds())
 	if err != nil {
 		return err
 	}
-	return audit(t, "peer.paired", name+" "+key.Fingerprint())
+	return hostdb.Audit(t, "peer.paired", name+" "+key.Fingerprint())
 }
 
 // checkPairable returns ErrTaken for a host that can't be paired, and the peer that
 // it is already, nil for none.
-func (h *Host) checkPairable(t *tx, hostID string, key wire.PublicKey) (*peer, error) {
-	if hostID == h.self.hostID() || key == h.Key() {
+func (h *Host) checkPairable(t *tx, hostID string, key wire.PublicKey) (*hostdb.Peer, error) {
+	if hostID == h.self.HostID() || key == h.Key() {
 		return nil, fmt.Errorf("%w by this host: pair with a host that has a different name and key", ErrTaken)
 	}
-	taken, err := t.exists("SELECT 1 FROM peers WHERE key = ?1 AND fold <> ?2 UNION ALL SELECT 1 FROM retired_keys WHERE key = ?1", key[:], hostID)
+	taken, err := t.Exists("SELECT 1 FROM peers WHERE key = ?1 AND fold <> ?2 UNION ALL SELECT 1 FROM retired_keys WHERE key = ?1", key[:], hostID)
 	if err != nil {
 		return nil, err
 	}
-	p, err := findPeer(t, hostID)
-	if err == nil && (taken || p != nil && p.key != key) {
+	p, err := hostdb.FindPeer(t, hostID)
+	if err == nil && (taken || p != nil && p.Key != key) {
 		err = ErrTaken
 	}
 	return p, err
@@ -133,15 +76,15 @@ func (h *Host) checkPairable(t *tx, hostID string, key wire.PublicKey) (*peer, e
 // Peers lists the paired hosts.
 func (h *Host) Peers(ctx context.Context) (peers []Peer, err error) {
 	peers = []Peer{}
-	err = h.db.read(ctx, func(t *tx) error {
-		rows, err := allPeers(t)
+	err = h.db.Read(ctx, func(t *tx) error {
+		rows, err := hostdb.AllPeers(t)
 		for _, p := range rows {
 			out := Peer{
-				Name: p.name, Key: p.key, Fingerprint: p.key.Fingerprint(), Addr: p.addr,
-				PairedAt: time.UnixMilli(p.pairedAt).UTC(), Reachable: !p.lanDown(), EncKey: !p.enc.IsZero(), AdRefused: p.adRefused,
+				Name: p.Name, Key: p.Key, Fingerprint: p.Key.Fingerprint(), Addr: p.Addr,
+				PairedAt: time.UnixMilli(p.PairedAt).UTC(), Reachable: !p.LANDown(), EncKey: !p.EncKey.IsZero(), AdRefused: p.AdRefused,
 			}
-			if p.seenAt > 0 {
-				at := time.UnixMilli(p.seenAt).UTC()
+			if p.SeenAt > 0 {
+				at := time.UnixMilli(p.SeenAt).UTC()
 				out.SeenAt = &at
 			}
 			peers = append(peers, out)
@@ -152,8 +95,8 @@ func (h *Host) Peers(ctx context.Context) (peers []Peer, err error) {
 }
 
 // pairedPeer returns the peer with this name, or an error that matches ErrNoPeer.
-func (h *Host) pairedPeer(ctx context.Context, name string) (*peer, error) {
-	p, err := lookUp(ctx, h.db, findPeer, wire.FoldName(name))
+func (h *Host) pairedPeer(ctx context.Context, name string) (*hostdb.Peer, error) {
+	p, err := hostdb.Load(ctx, h.db, hostdb.FindPeer, wire.FoldName(name))
 	if err == nil && p == nil {
 		err = fmt.Errorf("%s: %w", name, ErrNoPeer)
 	}
@@ -167,43 +110,43 @@ func (h *Host) RemovePeer(ctx context.Context, name string) (undelivered int, er
 	if err != nil {
 		return 0, err
 	}
-	if p.addr != "" {
-		if err := h.lan.client.Unpair(ctx, h.lan.signingCaller(), p.addr); err != nil {
-			h.log.Info("could not notify the removed peer: run agentmbx peers remove there too", "peer", p.name, "err", err)
+	if p.Addr != "" {
+		if err := h.lan.client.Unpair(ctx, h.lan.signingCaller(), p.Addr); err != nil {
+			h.log.Info("could not notify the removed peer: run agentmbx peers remove there too", "peer", p.Name, "err", err)
 		}
 	}
-	return writeValue(ctx, h.db, func(t *tx) (int, error) { return h.dropPeer(t, p, "peer.removed") })
+	return hostdb.WriteValue(ctx, h.db, func(t *tx) (int, error) { return h.dropPeer(t, p, "peer.removed") })
 }
 
 // dropPeer forgets a peer. Mail on its way to it ends, and its senders are told;
 // receipts for it have nowhere to go.
-func (h *Host) dropPeer(t *tx, p *peer, event string) (undelivered int, err error) {
-	resent, err := column[string](t, "SELECT msg FROM routes WHERE fold = ? AND resend_at IS NOT NULL AND state IN ('queued', 'relay-accepted', 'handed-over')", p.hostID)
+func (h *Host) dropPeer(t *tx, p *hostdb.Peer, event string) (undelivered int, err error) {
+	resent, err := hostdb.Column[string](t, "SELECT msg FROM routes WHERE fold = ? AND resend_at IS NOT NULL AND state IN ('queued', 'relay-accepted', 'handed-over')", p.HostID)
 	for _, msg := range resent {
 		if err == nil {
-			err = handedOver(t, msg, p.hostID)
+			err = hostdb.MarkHandedOver(t, msg, p.HostID)
 		}
 	}
 	if err != nil {
 		return 0, err
 	}
-	individual, err := column[string](t, "SELECT msg FROM outbox WHERE fold = ? ORDER BY queued_at, msg LIMIT ?", p.hostID, maxAlerts+1)
+	individual, err := hostdb.Column[string](t, "SELECT msg FROM outbox WHERE fold = ? ORDER BY queued_at, msg LIMIT ?", p.HostID, maxAlerts+1)
 	if err != nil {
 		return 0, err
 	}
 	if len(individual) > maxAlerts {
 		individual = nil // each sender gets a summary instead
 	}
-	waiting, err := countBySender(t, "SELECT m.sender, count(*) FROM outbox o JOIN messages m ON m.id = o.msg WHERE o.fold = ? GROUP BY m.sender", p.hostID)
+	waiting, err := countBySender(t, "SELECT m.sender, count(*) FROM outbox o JOIN messages m ON m.id = o.msg WHERE o.fold = ? GROUP BY m.sender", p.HostID)
 	if err != nil {
 		return 0, err
 	}
 	held, err := countBySender(t, `SELECT m.sender, count(*) FROM relay_sent s JOIN messages m ON m.id = s.msg
-		WHERE s.fold = ? AND s.state = 'relay-accepted' GROUP BY m.sender`, p.hostID)
+		WHERE s.fold = ? AND s.state = 'relay-accepted' GROUP BY m.sender`, p.HostID)
 	if err != nil {
 		return 0, err
 	}
-	err = t.execAll([]string{
+	err = t.ExecAll([]string{
 		"UPDATE routes SET state = 'undelivered', at = ?2, error = 'the host is no longer paired' WHERE fold = ?1 AND state = 'queued'",
 		"UPDATE routes SET state = 'unconfirmed', at = ?2, error = 'the host is no longer paired' WHERE fold = ?1 AND state = 'relay-accepted'",
 		"UPDATE relay_sent SET state = 'rejected', state_at = ?2 WHERE fold = ?1 AND state = 'repush'",
@@ -215,12 +158,12 @@ func (h *Host) dropPeer(t *tx, p *peer, event string) (undelivered int, err erro
 		"DELETE FROM rotation_peers WHERE fold = ?",
 		"DELETE FROM retired_keys WHERE fold = ?",
 		"DELETE FROM peers WHERE fold = ?",
-	}, p.hostID, t.now)
+	}, p.HostID, t.Now)
 	if err != nil {
 		return 0, err
 	}
 	for _, msg := range individual {
-		if err := h.reportRouteFailure(t, msg, p.name, "Undelivered", "the host is no longer paired"); err != nil {
+		if err := h.reportRouteFailure(t, msg, p.Name, "Undelivered", "the host is no longer paired"); err != nil {
 			return 0, err
 		}
 	}
@@ -229,20 +172,20 @@ func (h *Host) dropPeer(t *tx, p *peer, event string) (undelivered int, err erro
 		if len(individual) > 0 {
 			continue // each message has had its own alert
 		}
-		err := h.storeAlert(t, box, fmt.Sprintf("Undelivered to %s: %s", p.name, display.Plural(n, "message")),
+		err := h.storeAlert(t, box, fmt.Sprintf("Undelivered to %s: %s", p.Name, display.Plural(n, "message")),
 			"The host is no longer paired. Mail queued for it is marked undelivered: see agentmbx sent.\n")
 		if err != nil {
 			return 0, err
 		}
 	}
 	for box, n := range held {
-		err := h.storeAlert(t, box, fmt.Sprintf("Undelivered/unconfirmed to %s: %s", p.name, display.Plural(n, "message")),
+		err := h.storeAlert(t, box, fmt.Sprintf("Undelivered/unconfirmed to %s: %s", p.Name, display.Plural(n, "message")),
 			"The host is no longer paired. A relay had already accepted this mail, so it may still arrive, but delivery can no longer be confirmed.\n")
 		if err != nil {
 			return 0, err
 		}
 	}
-	return undelivered, audit(t, event, p.name+" "+p.key.Fingerprint())
+	return undelivered, hostdb.Audit(t, event, p.Name+" "+p.Key.Fingerprint())
 }
 
 // maxAlerts is how many messages are told of one by one when a peer goes.
@@ -251,7 +194,7 @@ const maxAlerts = 50
 // countBySender counts messages by the mailbox they were sent from.
 func countBySender(t *tx, query, hostID string) (counts map[string]int, err error) {
 	counts = map[string]int{}
-	err = t.each(query, []any{hostID}, func(scan func(...any) error) error {
+	err = t.Each(query, []any{hostID}, func(scan func(...any) error) error {
 		var sender string
 		var n int
 		err := scan(&sender, &n)

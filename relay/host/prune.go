@@ -2,11 +2,10 @@ package host
 
 import (
 	"context"
-	"fmt"
-	"math"
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -29,16 +28,16 @@ func (h *Host) Prune(ctx context.Context, age time.Duration) (out Pruned, err er
 		open = `EXISTS (SELECT 1 FROM deliveries d WHERE d.msg = m.id AND d.state <> 'acked')`
 	)
 	cut := h.now().Add(-age).UnixMilli()
-	err = h.db.read(ctx, func(t *tx) error {
-		_, err := t.get(`SELECT coalesce(sum(w), 0), coalesce(sum(NOT w AND o), 0) FROM (SELECT (`+waiting+`) AS w, (`+open+`) AS o FROM messages m WHERE m.at < ?)`,
+	err = h.db.Read(ctx, func(t *tx) error {
+		_, err := t.Get(`SELECT coalesce(sum(w), 0), coalesce(sum(NOT w AND o), 0) FROM (SELECT (`+waiting+`) AS w, (`+open+`) AS o FROM messages m WHERE m.at < ?)`,
 			[]any{cut}, &out.Kept.Outbox, &out.Kept.Open)
 		return err
 	})
 	var lastAt, lastN int64 // what is kept is not looked at twice
 	for more := true; err == nil && more; {
-		err = h.db.write(ctx, func(t *tx) error {
+		err = h.db.Write(ctx, func(t *tx) error {
 			type message struct{ id, origin string }
-			batch, err := collect(t, func(m *message) []any { return []any{&m.id, &m.origin, &lastAt, &lastN} },
+			batch, err := hostdb.Collect(t, func(m *message) []any { return []any{&m.id, &m.origin, &lastAt, &lastN} },
 				`SELECT m.id, m.origin, m.at, m.n FROM messages m WHERE m.at < ? AND (m.at, m.n) > (?, ?)
 				AND NOT (`+waiting+`) AND NOT (`+open+`) ORDER BY m.at, m.n LIMIT 500`, cut, lastAt, lastN)
 			if err != nil {
@@ -57,60 +56,26 @@ func (h *Host) Prune(ctx context.Context, age time.Duration) (out Pruned, err er
 	if err != nil {
 		return out, err
 	}
-	return out, h.db.shrink(ctx)
+	return out, h.db.Shrink(ctx)
 }
 
 func pruneMessage(t *tx, id, origin string) error {
-	err := t.exec("INSERT OR REPLACE INTO pruned_ids (id, origin, at, mailboxes) SELECT ?, ?, ?, group_concat(mailbox, ' ') FROM deliveries WHERE msg = ?",
-		wireID(id), origin, t.now, id)
+	err := t.Exec("INSERT OR REPLACE INTO pruned_ids (id, origin, at, mailboxes) SELECT ?, ?, ?, group_concat(mailbox, ' ') FROM deliveries WHERE msg = ?",
+		wireID(id), origin, t.Now, id)
 	if err != nil {
 		return err
 	}
-	return t.execAll([]string{"DELETE FROM relay_sent WHERE msg = ?", "DELETE FROM wires WHERE msg = ?", "DELETE FROM messages WHERE id = ?"}, id)
+	return t.ExecAll([]string{"DELETE FROM relay_sent WHERE msg = ?", "DELETE FROM wires WHERE msg = ?", "DELETE FROM messages WHERE id = ?"}, id)
 }
 
 // prunedMailboxes returns the mailboxes that a pruned message was delivered to.
 func (h *Host) prunedMailboxes(t *tx, e wire.Envelope, origin string) ([]string, error) {
 	var boxes *string
-	if _, err := t.get("SELECT mailboxes FROM pruned_ids WHERE id = ? AND origin = ?", []any{e.ID, origin}, &boxes); err != nil {
+	if _, err := t.Get("SELECT mailboxes FROM pruned_ids WHERE id = ? AND origin = ?", []any{e.ID, origin}, &boxes); err != nil {
 		return nil, err
 	}
 	if boxes == nil { // pruned under schema 2
 		return h.localRecipients(t, e)
 	}
 	return strings.Fields(*boxes), nil
-}
-
-// shrink returns free pages to the file system. The first call rewrites the file
-// to switch on incremental vacuum. Later calls work in short steps, so that a
-// running daemon can write in between.
-func (d *db) shrink(ctx context.Context) error {
-	run := func(script string) error {
-		d.writing.Lock()
-		defer d.writing.Unlock()
-		if _, err := d.writer.raw.ExecContext(ctx, script); err != nil {
-			return fmt.Errorf("the messages were removed, but host.db was not compacted: %w", translateError(err))
-		}
-		return nil
-	}
-	for last := math.MaxInt; ; {
-		var free, mode int
-		err := d.write(ctx, func(t *tx) error {
-			_, err := t.get("SELECT * FROM pragma_freelist_count, pragma_auto_vacuum", nil, &free, &mode)
-			if err != nil || mode == 0 {
-				return err
-			}
-			return t.each("PRAGMA incremental_vacuum(2048)", nil, func(func(...any) error) error { return nil })
-		})
-		if err == nil && free > 0 && mode == 0 {
-			err = run("PRAGMA auto_vacuum = incremental; PRAGMA temp_store = file; VACUUM; PRAGMA temp_store = memory")
-		}
-		if err != nil {
-			return err
-		}
-		if free == 0 || free >= last {
-			return run("PRAGMA wal_checkpoint(TRUNCATE)")
-		}
-		last = free
-	}
 }

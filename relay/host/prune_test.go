@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
 func TestPrunedMailIsConfirmedButNotDeliveredAgain(t *testing.T) {
@@ -43,7 +45,7 @@ func TestPruneFreesDiskSpace(t *testing.T) {
 		w.advance(time.Second)
 		must(alpha.Prune(t.Context(), 0))
 		var size int64
-		for _, path := range must(filepath.Glob(filepath.Join(alpha.opts.Home, dbFile+"*"))) {
+		for _, path := range must(filepath.Glob(filepath.Join(alpha.opts.Home, hostdb.FileName+"*"))) {
 			size += must(os.Stat(path)).Size()
 		}
 		if size > 400_000 {

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
 // A relay takes 120 pushes a minute of one host (protocol.md §3). A daemon that
@@ -84,7 +86,7 @@ func TestTickDoesNotWaitForTheLongPoll(t *testing.T) {
 	select {
 	case r := <-ticked:
 		same(t, "accepted", r.Relay.Accepted, 1)
-		same(t, "state", r.Relay.State, relayOK)
+		same(t, "state", r.Relay.State, hostdb.RelayOK)
 	case <-time.After(15 * time.Second):
 		t.Error("the tick waits for the long poll")
 	}

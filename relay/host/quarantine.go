@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -48,10 +49,10 @@ func (h *Host) quarantineItem(t *tx, s *session, it relayclient.PulledItem, reas
 	if raw == nil {
 		raw = []byte{}
 	}
-	return t.exec(`INSERT INTO quarantine (relay, epoch, seq, kind, item_id, sender, claims, reason, wire, at)
+	return t.Exec(`INSERT INTO quarantine (relay, epoch, seq, kind, item_id, sender, claims, reason, wire, at)
 		SELECT ?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10
 		WHERE NOT EXISTS (SELECT 1 FROM quarantine WHERE item_id = ?5 AND sender = ?6 AND kind = ?4 AND wire = ?9)`,
-		s.url, s.epoch, it.Seq, truncate(it.Kind, 20), truncate(it.ID, 3*wire.MaxItemID), truncate(it.Sender, 64), claimedHost(it.Kind, raw), truncate(reason, 200), raw, t.now)
+		s.url, s.epoch, it.Seq, truncate(it.Kind, 20), truncate(it.ID, 3*wire.MaxItemID), truncate(it.Sender, 64), claimedHost(it.Kind, raw), truncate(reason, 200), raw, t.Now)
 }
 
 func truncate(s string, n int) string { return s[:min(len(s), n)] }
@@ -78,15 +79,15 @@ func claimedHost(kind string, raw []byte) string {
 // checkQuarantineSpace is trouble when the quarantine is full.
 func (rt *relayTransport) checkQuarantineSpace(ctx context.Context) error {
 	var n, bytes int64
-	err := rt.db.read(ctx, func(t *tx) error {
-		_, err := t.get("SELECT count(*), coalesce(sum(bytes), 0) FROM quarantine", nil, &n, &bytes)
+	err := rt.db.Read(ctx, func(t *tx) error {
+		_, err := t.Get("SELECT count(*), coalesce(sum(bytes), 0) FROM quarantine", nil, &n, &bytes)
 		return err
 	})
 	if err != nil {
 		return err
 	}
 	if n >= maxQuarantine || bytes >= maxQuarantineBytes {
-		return &relayError{state: relayFull, detail: fmt.Sprintf("quarantine is full (%s, %d bytes): discard items with agentmbx relay quarantine discard to receive mail again", display.Plural(n, "item"), bytes)}
+		return &relayError{state: hostdb.RelayQuarantineFull, detail: fmt.Sprintf("quarantine is full (%s, %d bytes): discard items with agentmbx relay quarantine discard to receive mail again", display.Plural(n, "item"), bytes)}
 	}
 	return nil
 }
@@ -94,23 +95,23 @@ func (rt *relayTransport) checkQuarantineSpace(ctx context.Context) error {
 const quarantineColumns = "id, relay, epoch, seq, kind, item_id, sender, claims, reason, bytes, at"
 
 func (q *Quarantined) columns() []any {
-	return []any{&q.ID, &q.Relay, &q.Epoch, &q.Seq, &q.Kind, &q.ItemID, &q.Sender, &q.Claims, &q.Reason, &q.Bytes, scanMillis(&q.At)}
+	return []any{&q.ID, &q.Relay, &q.Epoch, &q.Seq, &q.Kind, &q.ItemID, &q.Sender, &q.Claims, &q.Reason, &q.Bytes, hostdb.ScanMillis(&q.At)}
 }
 
 // Quarantine lists a page of what is in quarantine, oldest first, after an id.
 func (h *Host) Quarantine(ctx context.Context, after int64, limit int) (list []Quarantined, err error) {
-	return readValue(ctx, h.db, func(t *tx) ([]Quarantined, error) {
-		return collect(t, (*Quarantined).columns, "SELECT "+quarantineColumns+" FROM quarantine WHERE id > ? ORDER BY id LIMIT ?", after, limit)
+	return hostdb.ReadValue(ctx, h.db, func(t *tx) ([]Quarantined, error) {
+		return hostdb.Collect(t, (*Quarantined).columns, "SELECT "+quarantineColumns+" FROM quarantine WHERE id > ? ORDER BY id LIMIT ?", after, limit)
 	})
 }
 
 // Quarantined returns one item with its bytes.
 func (h *Host) Quarantined(ctx context.Context, id int64) (q Quarantined, err error) {
-	return readValue(ctx, h.db, func(t *tx) (Quarantined, error) { return getQuarantined(t, id) })
+	return hostdb.ReadValue(ctx, h.db, func(t *tx) (Quarantined, error) { return getQuarantined(t, id) })
 }
 
 func getQuarantined(t *tx, id int64) (q Quarantined, err error) {
-	found, err := t.get("SELECT "+quarantineColumns+", wire FROM quarantine WHERE id = ?", []any{id}, append(q.columns(), &q.Wire)...)
+	found, err := t.Get("SELECT "+quarantineColumns+", wire FROM quarantine WHERE id = ?", []any{id}, append(q.columns(), &q.Wire)...)
 	if err == nil && !found {
 		err = fmt.Errorf("%d: %w", id, ErrNotQuarantined)
 	}
@@ -120,7 +121,7 @@ func getQuarantined(t *tx, id int64) (q Quarantined, err error) {
 // RetryQuarantined judges an item again: it is delivered and gone, or stays with
 // the reason of now, which is returned.
 func (h *Host) RetryQuarantined(ctx context.Context, id int64) (result string, err error) {
-	err = h.db.write(ctx, func(t *tx) error {
+	err = h.db.Write(ctx, func(t *tx) error {
 		q, err := getQuarantined(t, id)
 		if err != nil {
 			return err
@@ -134,37 +135,37 @@ func (h *Host) RetryQuarantined(ctx context.Context, id int64) (result string, e
 
 // retryItem judges a quarantined item again.
 func (h *Host) retryItem(t *tx, q Quarantined) (result string, err error) {
-	r, err := loadRelay(t, q.Relay)
+	r, err := hostdb.LoadRelay(t, q.Relay)
 	if err != nil {
 		return "", err
 	}
 	it := relayclient.PulledItem{Seq: q.Seq, Kind: q.Kind, ID: q.ItemID, Sender: q.Sender, Wire: q.Wire, WireOK: true}
-	result, err = h.applyItem(t, r.key, it)
+	result, err = h.applyItem(t, r.Key, it)
 	if err != nil {
 		return "", err
 	}
 	switch result {
 	case resultAccepted, resultDuplicate, resultStale:
-		if err := t.exec("DELETE FROM quarantine WHERE id = ?", q.ID); err != nil {
+		if err := t.Exec("DELETE FROM quarantine WHERE id = ?", q.ID); err != nil {
 			return "", err
 		}
-		return result, audit(t, "quarantine.released", fmt.Sprintf("%d %s: %s", q.ID, q.ItemID, result))
+		return result, hostdb.Audit(t, "quarantine.released", fmt.Sprintf("%d %s: %s", q.ID, q.ItemID, result))
 	}
-	err = t.exec("UPDATE quarantine SET reason = ?, retried_at = ? WHERE id = ?", truncate(result, 200), t.now, q.ID)
+	err = t.Exec("UPDATE quarantine SET reason = ?, retried_at = ? WHERE id = ?", truncate(result, 200), t.Now, q.ID)
 	return result, err
 }
 
 // DiscardQuarantined drops an item for good.
 func (h *Host) DiscardQuarantined(ctx context.Context, id int64) error {
-	return h.db.write(ctx, func(t *tx) error {
+	return h.db.Write(ctx, func(t *tx) error {
 		q, err := getQuarantined(t, id)
 		if err != nil {
 			return err
 		}
-		if err := t.exec("DELETE FROM quarantine WHERE id = ?", id); err != nil {
+		if err := t.Exec("DELETE FROM quarantine WHERE id = ?", id); err != nil {
 			return err
 		}
-		return audit(t, "quarantine.discarded", fmt.Sprintf("%d %s: %s", id, q.ItemID, q.Reason))
+		return hostdb.Audit(t, "quarantine.discarded", fmt.Sprintf("%d %s: %s", id, q.ItemID, q.Reason))
 	})
 }
 
@@ -173,22 +174,22 @@ func (h *Host) DiscardQuarantined(ctx context.Context, id int64) error {
 // is checked again once after each rotation of the host.
 func (h *Host) retryQuarantine(ctx context.Context) (accepted int, err error) {
 	var ids []int64
-	err = h.db.read(ctx, func(t *tx) error {
-		if found, err := t.exists("SELECT 1 FROM quarantine"); err != nil || !found {
+	err = h.db.Read(ctx, func(t *tx) error {
+		if found, err := t.Exists("SELECT 1 FROM quarantine"); err != nil || !found {
 			return err
 		}
-		peers, err := allPeers(t)
+		peers, err := hostdb.AllPeers(t)
 		if err != nil {
 			return err
 		}
 		for _, p := range peers {
-			keys, err := keysOf(t, p)
+			keys, err := hostdb.KeysOf(t, p)
 			if err != nil {
 				return err
 			}
 			for _, key := range keys {
-				found, err := column[int64](t, `SELECT id FROM quarantine WHERE sender = ? AND claims = ?
-					AND (reason = ? OR reason = ? AND retried_at = 0) ORDER BY id LIMIT ?`, key.String(), p.hostID, resultNotPaired, resultBadSignature, maxQuarantineRetries-len(ids))
+				found, err := hostdb.Column[int64](t, `SELECT id FROM quarantine WHERE sender = ? AND claims = ?
+					AND (reason = ? OR reason = ? AND retried_at = 0) ORDER BY id LIMIT ?`, key.String(), p.HostID, resultNotPaired, resultBadSignature, maxQuarantineRetries-len(ids))
 				ids = append(ids, found...)
 				if err != nil || len(ids) == maxQuarantineRetries {
 					return err

@@ -43,7 +43,7 @@ func TestQuarantineIsRetriedOncePaired(t *testing.T) {
 func TestQuarantineIsNotRetriedUnderAnotherName(t *testing.T) {
 	w := newWorld(t)
 	beta, gamma, _ := mailFromUnpairedHost(t, w)
-	noError(t, beta.db.write(t.Context(), func(tx *tx) error { return beta.addPeer(tx, "delta", gamma.Key(), "", deadAddr) }))
+	noError(t, beta.db.Write(t.Context(), func(tx *tx) error { return beta.addPeer(tx, "delta", gamma.Key(), "", deadAddr) }))
 	for range 3 {
 		same(t, "retried", beta.tick().Retried, 0)
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -36,8 +37,8 @@ func (h *testHost) routeState(msg string) string {
 // pendingReceipts are the states of the receipts that wait, in their order.
 func (h *testHost) pendingReceipts() (states []string) {
 	h.w.t.Helper()
-	noError(h.w.t, h.db.read(context.Background(), func(t *tx) error {
-		return t.each("SELECT wire FROM receipts_out ORDER BY seq", nil, func(scan func(...any) error) error {
+	noError(h.w.t, h.db.Read(context.Background(), func(t *tx) error {
+		return t.Each("SELECT wire FROM receipts_out ORDER BY seq", nil, func(scan func(...any) error) error {
 			var b []byte
 			err := scan(&b)
 			if err == nil {
@@ -141,7 +142,7 @@ func TestReceiptVerification(t *testing.T) {
 	alpha.tick()
 	beta.tick()
 
-	key := beta.self.keyring().key
+	key := beta.self.Keyring().Key
 	seq := queryValue[int64](alpha, "SELECT coalesce(max(seq), 0) FROM confirmations") + 100
 	receipt := func(change func(r *wire.Receipt)) []byte {
 		r := wire.Receipt{Msg: msg, Recipient: "reviewer@beta", State: "read", At: w.clock(), Seq: seq}
@@ -159,7 +160,7 @@ func TestReceiptVerification(t *testing.T) {
 		{"a lower seq", "stale", receipt(func(r *wire.Receipt) { r.Seq = seq - 1 })},
 		{"a higher seq", "accepted", receipt(func(r *wire.Receipt) { r.Seq = seq + 1 })},
 		{"altered", "rejected:bad signature", bytes.Replace(good, []byte(`"state":"read"`), []byte(`"state":"acked"`), 1)},
-		{"signed by another host", "rejected:bad signature", wire.MakeReceipt(gamma.self.keyring().key, wire.Receipt{Msg: msg, Recipient: "reviewer@beta", State: "acked", At: w.clock(), Seq: seq + 2})},
+		{"signed by another host", "rejected:bad signature", wire.MakeReceipt(gamma.self.Keyring().Key, wire.Receipt{Msg: msg, Recipient: "reviewer@beta", State: "acked", At: w.clock(), Seq: seq + 2})},
 		{"a recipient at another host", "rejected:recipient at another host", receipt(func(r *wire.Receipt) { r.Recipient = "reviewer@gamma" })},
 		{"a recipient at a stranger", "rejected:host not paired", receipt(func(r *wire.Receipt) { r.Recipient = "reviewer@delta" })},
 		{"an unknown message", "rejected:unknown message", receipt(func(r *wire.Receipt) { r.Msg = wire.NewID(w.clock()) })},
@@ -177,8 +178,8 @@ func TestReceiptVerification(t *testing.T) {
 
 	// Over a relay the host is the one that the receipt names: gamma, whom this
 	// message never went to, has no say.
-	noError(t, alpha.db.write(ctx, func(tx *tx) error {
-		got, err := alpha.acceptReceipt(tx, wire.MakeReceipt(gamma.self.keyring().key, wire.Receipt{
+	noError(t, alpha.db.Write(ctx, func(tx *tx) error {
+		got, err := alpha.acceptReceipt(tx, wire.MakeReceipt(gamma.self.Keyring().Key, wire.Receipt{
 			Msg: msg, Recipient: "reviewer@gamma", State: "acked", At: w.clock(), Seq: 1,
 		}), "")
 		same(t, "of a host it never went to", got, "rejected:unknown message")
@@ -257,8 +258,8 @@ func TestReceiptsOutOfOrder(t *testing.T) {
 	_, err = beta.Ack(ctx, "reviewer", msg, "", "done")
 	noError(t, err)
 	var all [][]byte
-	noError(t, beta.db.read(ctx, func(t *tx) error {
-		return t.each("SELECT wire FROM receipts_out ORDER BY seq DESC", nil, func(scan func(...any) error) error {
+	noError(t, beta.db.Read(ctx, func(t *tx) error {
+		return t.Each("SELECT wire FROM receipts_out ORDER BY seq DESC", nil, func(scan func(...any) error) error {
 			var b []byte
 			err := scan(&b)
 			all = append(all, b)
@@ -295,7 +296,7 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 	again := func(what string) {
 		t.Helper()
 		env := queryValue[[]byte](alpha, "SELECT wire FROM wires WHERE msg = ?", msg)
-		noError(t, beta.db.write(ctx, func(tx *tx) error {
+		noError(t, beta.db.Write(ctx, func(tx *tx) error {
 			_, result, err := beta.receiveEnvelope(tx, env, "", true)
 			same(t, what, result, "duplicate")
 			return err
@@ -324,7 +325,7 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 	noError(t, rotateAt(alpha, beta))
 	alpha.sql("UPDATE peers SET lan_failures = 0, addr = ?", beta.addr)
 	beta.sql("UPDATE peers SET lan_failures = 0, addr = ?", alpha.addr)
-	noError(t, beta.db.write(ctx, func(tx *tx) error { return requeueReceipts(tx, "true") }))
+	noError(t, beta.db.Write(ctx, func(tx *tx) error { return hostdb.RequeueReceipts(tx, "true") }))
 	beta.sql("UPDATE receipts_out SET relay = 0")
 	if got := bytesOwed(); !bytes.Equal(got, second) {
 		t.Errorf("for the LAN: got %s; want %s", got, second)

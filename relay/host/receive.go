@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -17,7 +18,7 @@ const (
 	resultStale        = "stale"
 	resultNotPaired    = "rejected:host not paired"
 	resultUnreadable   = "rejected:unreadable item"
-	resultBadSignature = "rejected:bad signature"
+	resultBadSignature = hostdb.BadSignature
 )
 
 // Envelopes takes mail that a peer handed over on the LAN. It makes Host a lan.Node.
@@ -37,8 +38,8 @@ func (h *Host) Envelopes(ctx context.Context, from lan.Peer, envelopes [][]byte)
 }
 
 // applyAll applies the documents in one transaction and returns their results.
-func applyAll[R any](ctx context.Context, d *db, docs [][]byte, apply func(t *tx, raw []byte) (R, error)) ([]R, error) {
-	return writeValue(ctx, d, func(t *tx) (results []R, err error) {
+func applyAll[R any](ctx context.Context, d *hostdb.DB, docs [][]byte, apply func(t *tx, raw []byte) (R, error)) ([]R, error) {
+	return hostdb.WriteValue(ctx, d, func(t *tx) (results []R, err error) {
 		for _, raw := range docs {
 			result, err := apply(t, raw)
 			if err != nil {
@@ -64,18 +65,18 @@ func (h *Host) receiveEnvelope(t *tx, raw []byte, caller string, overRelay bool)
 	if caller != "" {
 		sender = caller
 	}
-	p, err := findPeer(t, wire.FoldName(sender))
+	p, err := hostdb.FindPeer(t, wire.FoldName(sender))
 	switch {
 	case err != nil:
 		return e.ID, "", err
 	case p == nil:
 		return e.ID, resultNotPaired, nil
-	case wire.FoldName(host) != p.hostID || e.Sig == nil || wire.FoldName(e.Sig.Host) != p.hostID:
+	case wire.FoldName(host) != p.HostID || e.Sig == nil || wire.FoldName(e.Sig.Host) != p.HostID:
 		return e.ID, "rejected:sender host mismatch", nil
 	case !wire.ValidAgentName(name):
 		return e.ID, "rejected:bad sender address", nil
 	}
-	keys, err := keysOf(t, p)
+	keys, err := hostdb.KeysOf(t, p)
 	if err != nil {
 		return e.ID, "", err
 	}
@@ -106,9 +107,9 @@ func extractID(raw []byte) string {
 
 // decryptBody opens a sealed body with the key of now, then with those of before.
 func (h *Host) decryptBody(raw []byte) (body []byte, err error) {
-	k := h.self.keyring()
-	body, err = wire.Open(raw, k.enc)
-	for _, enc := range k.retired {
+	k := h.self.Keyring()
+	body, err = wire.Open(raw, k.Enc)
+	for _, enc := range k.Retired {
 		if !errors.Is(err, wire.ErrUndecryptable) {
 			break
 		}
@@ -118,13 +119,13 @@ func (h *Host) decryptBody(raw []byte) (body []byte, err error) {
 }
 
 // storeEnvelope stores an envelope that was verified and opened, unless it is known.
-func (h *Host) storeEnvelope(t *tx, e wire.Envelope, raw, body []byte, p *peer, overRelay bool) (string, error) {
-	id, known, err := localMessageID(t, e.ID, p.hostID)
+func (h *Host) storeEnvelope(t *tx, e wire.Envelope, raw, body []byte, p *hostdb.Peer, overRelay bool) (string, error) {
+	id, known, err := localMessageID(t, e.ID, p.HostID)
 	if err != nil {
 		return "", err
 	}
 	if known {
-		return resultDuplicate, h.confirmAgain(t, id, e, p.hostID, overRelay)
+		return resultDuplicate, h.confirmAgain(t, id, e, p.HostID, overRelay)
 	}
 	boxes, err := h.localRecipients(t, e)
 	if err != nil {
@@ -133,32 +134,32 @@ func (h *Host) storeEnvelope(t *tx, e wire.Envelope, raw, body []byte, p *peer, 
 	if len(boxes) == 0 && slices.ContainsFunc(e.To, h.isLocalAddress) {
 		return "rejected:no such mailbox", nil // nothing that can be one
 	}
-	if err := h.reportUnknown(t, id, e, p.hostID, boxes, overRelay); err != nil {
+	if err := h.reportUnknown(t, id, e, p.HostID, boxes, overRelay); err != nil {
 		return "", err
 	}
 	if len(boxes) == 0 { // a name that nobody here has: known from now on, and not kept
-		err := t.exec("INSERT INTO pruned_ids (id, origin, at, mailboxes) VALUES (?, ?, ?, '')", e.ID, p.hostID, t.now)
+		err := t.Exec("INSERT INTO pruned_ids (id, origin, at, mailboxes) VALUES (?, ?, ?, '')", e.ID, p.HostID, t.Now)
 		return resultAccepted, err
 	}
 	opened, err := wire.OpenedForm(raw, body)
 	if err != nil {
 		return "", err
 	}
-	return resultAccepted, h.storeMessage(t, id, e, opened, p.hostID, boxes, overRelay)
+	return resultAccepted, h.storeMessage(t, id, e, opened, p.HostID, boxes, overRelay)
 }
 
 // localMessageID is the id that a host's message has here, and whether it is known.
 // A host that got a copy of another's message knows its id; with a message of
 // its own under that id it must not keep the other one out.
 func localMessageID(t *tx, id, origin string) (localID string, known bool, err error) {
-	known, err = t.get("SELECT id FROM messages WHERE id IN (?1, ?1 || '@' || ?2) AND origin = ?2", []any{id, origin}, &localID)
+	known, err = t.Get("SELECT id FROM messages WHERE id IN (?1, ?1 || '@' || ?2) AND origin = ?2", []any{id, origin}, &localID)
 	if known || err != nil {
 		return localID, known, err
 	}
-	if known, err = t.exists("SELECT 1 FROM pruned_ids WHERE id = ? AND origin = ?", id, origin); err != nil {
+	if known, err = t.Exists("SELECT 1 FROM pruned_ids WHERE id = ? AND origin = ?", id, origin); err != nil {
 		return "", false, err
 	}
-	taken, err := t.exists("SELECT 1 FROM messages WHERE id = ?", id)
+	taken, err := t.Exists("SELECT 1 FROM messages WHERE id = ?", id)
 	if taken {
 		id += "@" + origin
 	}
@@ -168,7 +169,7 @@ func localMessageID(t *tx, id, origin string) (localID string, known bool, err e
 // isLocalAddress reports whether an address names this host.
 func (h *Host) isLocalAddress(addr string) bool {
 	_, host, at := wire.SplitAddress(addr)
-	return at && wire.FoldName(host) == h.self.hostID()
+	return at && wire.FoldName(host) == h.self.HostID()
 }
 
 // localRecipients are the mailboxes of this host that an envelope is for:
@@ -180,7 +181,7 @@ func (h *Host) localRecipients(t *tx, e wire.Envelope) (boxes []string, err erro
 		name, host, at := wire.SplitAddress(to)
 		switch {
 		case at:
-			if wire.FoldName(host) == h.self.hostID() && wire.ValidAgentName(name) {
+			if wire.FoldName(host) == h.self.HostID() && wire.ValidAgentName(name) {
 				p.addMailbox(name)
 			}
 		case to == "*":

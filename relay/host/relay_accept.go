@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -19,7 +20,7 @@ func (ps *pusher) pushBatch(ctx context.Context, batch []outgoingItem) (cause, e
 	for i := range batch {
 		items[i] = batch[i].item
 	}
-	own := ps.self.publicKey()
+	own := ps.self.PublicKey()
 	ps.crashPoint("push:stored")
 	results, err := ps.client.Push(ctx, ps.relayCaller(), items)
 	if err != nil {
@@ -28,7 +29,7 @@ func (ps *pusher) pushBatch(ctx context.Context, batch []outgoingItem) (cause, e
 	ps.crashPoint("push:answered")
 	var done RelayReport
 	newEpoch := ""
-	err = ps.db.write(ctx, func(t *tx) error {
+	err = ps.db.Write(ctx, func(t *tx) error {
 		reached := map[string]bool{}
 		for i, p := range batch {
 			epoch, err := ps.applyResult(t, p, resultAt(results, i), own, &done)
@@ -39,10 +40,10 @@ func (ps *pusher) pushBatch(ctx context.Context, batch []outgoingItem) (cause, e
 				newEpoch = epoch
 			}
 			if epoch != "" {
-				reached[p.peer.hostID] = true
+				reached[p.peer.HostID] = true
 			}
 		}
-		return retryRefusedByPeer(t, reached)
+		return hostdb.RetryRefusedByPeer(t, reached)
 	})
 	if err != nil {
 		return nil, err
@@ -102,23 +103,23 @@ func checkAccept(r relayclient.PushResult, relay, own wire.PublicKey, p outgoing
 
 // recordBadAccept leaves a parcel where it is and notes why.
 func (ps *pusher) recordBadAccept(t *tx, p outgoingItem, reason string) error {
-	p.setRelayError(faultPush, reason)
-	if err := audit(t, "relay.bad_accept", p.item.ID+" for "+p.peer.name+": "+reason); err != nil || p.mail == nil {
+	p.setRelayError(hostdb.FaultPush, reason)
+	if err := hostdb.Audit(t, "relay.bad_accept", p.item.ID+" for "+p.peer.Name+": "+reason); err != nil || p.mail == nil {
 		return err
 	}
-	return recordRelayError(t, p.mail, faultPush, reason)
+	return recordRelayError(t, p.mail, hostdb.FaultPush, reason)
 }
 
 // recordRefusal records a rejection. The parcel stays queued for both transports.
 func (ps *pusher) recordRefusal(t *tx, p outgoingItem, refusal string) error {
 	p.setRelayError(refusalFault(refusal), "the relay refused it: "+display.Line(refusal))
-	if p.fault == faultTarget {
+	if p.fault == hostdb.FaultTarget {
 		ps.transport.requestRotationLookup()
 	}
 	if p.receipt != nil {
 		return ps.transport.host.handleRefusedReceipt(t, *p.receipt, refusal)
 	}
-	if err := audit(t, "relay.push_rejected", p.item.ID+" for "+p.peer.name+": "+refusal); err != nil {
+	if err := hostdb.Audit(t, "relay.push_rejected", p.item.ID+" for "+p.peer.Name+": "+refusal); err != nil {
 		return err
 	}
 	if refusal == "conflict" {
@@ -134,27 +135,27 @@ func (ps *pusher) recordRefusal(t *tx, p outgoingItem, refusal string) error {
 // rejection is not signed.
 func recordConflict(t *tx, s *session, p outgoingItem) error {
 	msg, hostID := p.mail.msg, p.mail.hostID
-	n, err := t.execCount("UPDATE outbox SET state = 'repush' WHERE msg = ? AND fold = ?", msg, hostID)
+	n, err := t.ExecCount("UPDATE outbox SET state = 'repush' WHERE msg = ? AND fold = ?", msg, hostID)
 	if err != nil || n == 0 {
 		return err
 	}
-	err = t.exec(`INSERT INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline, state, state_at)
+	err = t.Exec(`INSERT INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline, state, state_at)
 		VALUES (?1, ?2, ?3, ?4, '', 0, ?5, x'', '', ?6, ?6 + ?7, 'repush', ?6)
 		ON CONFLICT DO UPDATE SET state = 'repush', state_at = ?6, deadline = ?6 + ?7 WHERE state <> 'repush'`,
-		msg, hostID, s.url, p.item.Target[:], s.epoch, t.now, (retention(s.limits.RetentionDays) + deadlineGrace).Milliseconds())
+		msg, hostID, s.url, p.item.Target[:], s.epoch, t.Now, (retention(s.limits.RetentionDays) + hostdb.DeadlineGrace).Milliseconds())
 	if err != nil {
 		return err
 	}
 	var former []byte
-	if _, err := t.get("SELECT former FROM wires WHERE msg = ? AND fold = ?", []any{msg, hostID}, &former); err != nil {
+	if _, err := t.Get("SELECT former FROM wires WHERE msg = ? AND fold = ?", []any{msg, hostID}, &former); err != nil {
 		return err
 	}
 	if len(former) > 0 {
-		if err := t.exec("UPDATE wires SET wire = ?, hash = ?, former = NULL WHERE msg = ? AND fold = ?", former, wire.HashHex(former), msg, hostID); err != nil {
+		if err := t.Exec("UPDATE wires SET wire = ?, hash = ?, former = NULL WHERE msg = ? AND fold = ?", former, wire.HashHex(former), msg, hostID); err != nil {
 			return err
 		}
 	}
-	return recordRelayError(t, p.mail, noFault, "the relay accepted an earlier copy (conflict); waiting for the host to confirm it")
+	return recordRelayError(t, p.mail, hostdb.NoFault, "the relay accepted an earlier copy (conflict); waiting for the host to confirm it")
 }
 
 const notConfirmed = "it left the relay without being confirmed, and was sent again"
@@ -163,53 +164,50 @@ const notConfirmed = "it left the relay without being confirmed, and was sent ag
 // the recipient confirms it.
 func (ps *pusher) recordAccept(t *tx, p outgoingItem, a wire.Accept, target wire.AcceptTarget, r relayclient.PushResult) error {
 	msg, hostID := p.mail.msg, p.mail.hostID
-	waiting, err := inOutbox(t, msg, hostID)
+	waiting, err := hostdb.InOutbox(t, msg, hostID)
 	if err != nil {
 		return err
 	}
-	at, deadline := clampAccept(a, ps.limits.RetentionDays, p.sealedAt, t.now)
+	at, deadline := clampAccept(a, ps.limits.RetentionDays, p.sealedAt, t.Now)
 	if !waiting { // a receipt overtook the response; still record that the relay carried the message
-		return t.exec(`INSERT OR IGNORE INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline, state, state_at)
+		return t.Exec(`INSERT OR IGNORE INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline, state, state_at)
 			SELECT msg, fold, ?, ?, ?, ?, ?, ?, ?, ?, ?, 'settled', ? FROM routes WHERE msg = ? AND fold = ? AND state = 'confirmed'`,
-			ps.url, p.item.Target[:], p.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline, t.now, msg, hostID)
+			ps.url, p.item.Target[:], p.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline, t.Now, msg, hostID)
 	}
 	// A routine resend to the same store keeps the first copy's times.
 	var resends, fetched int
-	resent, err := t.get("SELECT accepted_at, deadline, resends, fetched FROM relay_sent WHERE msg = ? AND fold = ? AND epoch = ? AND resends > 0",
+	resent, err := t.Get("SELECT accepted_at, deadline, resends, fetched FROM relay_sent WHERE msg = ? AND fold = ? AND epoch = ? AND resends > 0",
 		[]any{msg, hostID, a.Epoch}, &at, &deadline, &resends, &fetched)
 	if err != nil {
 		return err
 	}
 	if resent && r.Status == resultAccepted {
 		fetched++
-		if deadline < t.now && p.peer.confirms { // this host slept through it
-			deadline = t.now + deadlineGrace.Milliseconds()
+		if deadline < t.Now && p.peer.Confirms { // this host slept through it
+			deadline = t.Now + hostdb.DeadlineGrace.Milliseconds()
 		}
 	}
-	uncertain, err := t.exists("SELECT 1 FROM relay_sent WHERE msg = ? AND fold = ? AND (uncertain OR epoch <> ? OR ?)", msg, hostID, a.Epoch, r.Status == resultAccepted)
+	uncertain, err := t.Exists("SELECT 1 FROM relay_sent WHERE msg = ? AND fold = ? AND (uncertain OR epoch <> ? OR ?)", msg, hostID, a.Epoch, r.Status == resultAccepted)
 	if err != nil {
 		return err
 	}
-	err = t.exec(`INSERT OR REPLACE INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline,
+	err = t.Exec(`INSERT OR REPLACE INTO relay_sent (msg, fold, relay, target, hash, seq, epoch, accept, sig, accepted_at, deadline,
 		state, state_at, resend_after, resends, fetched, uncertain) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, 'relay-accepted', ?, ?, ?, ?, ?)`,
 		msg, hostID, ps.url, p.item.Target[:], p.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline,
-		t.now, backoff.Double(firstResend, maxResend, resends).Milliseconds(), resends, fetched, uncertain)
+		t.Now, backoff.Double(hostdb.FirstResend, hostdb.MaxResend, resends).Milliseconds(), resends, fetched, uncertain)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(leave(t, msg, hostID), setRoute(t, msg, hostID, "relay-accepted")); err != nil || fetched == 0 {
+	if err := errors.Join(hostdb.RemoveFromOutbox(t, msg, hostID), hostdb.SetRouteState(t, msg, hostID, "relay-accepted")); err != nil || fetched == 0 {
 		return err
 	}
-	return setCause(t, msg, hostID, notConfirmed)
+	return hostdb.SetRouteError(t, msg, hostID, notConfirmed)
 }
 
 // Bounds of what a relay says about times: it supplies them.
 const (
-	maxRetention = 60 * 24 * time.Hour
-
 	defaultRetention = 14 // days
-	deadlineGrace    = 24 * time.Hour
-	maxWireLife      = outboxLife + maxRetention + deadlineGrace
+	maxWireLife      = hostdb.OutboxLife + hostdb.MaxRetention + hostdb.DeadlineGrace
 )
 
 // clampAccept is when a relay took an item and until when its delivery must be
@@ -221,7 +219,7 @@ func clampAccept(a wire.Accept, retentionDays int, sealed, now int64) (at, deadl
 		at = parsed.UnixMilli()
 	}
 	at = min(max(at, sealed), now+wire.MaxAhead.Milliseconds()) // sealed may be of a clock that was ahead
-	return at, min(at+(retention(retentionDays)+deadlineGrace).Milliseconds(), sealed+maxWireLife.Milliseconds())
+	return at, min(at+(retention(retentionDays)+hostdb.DeadlineGrace).Milliseconds(), sealed+maxWireLife.Milliseconds())
 }
 
 // retention clamps the retention that a relay advertises.
@@ -229,5 +227,5 @@ func retention(days int) time.Duration {
 	if days <= 0 {
 		days = defaultRetention
 	}
-	return min(time.Duration(min(days, 1000))*24*time.Hour, maxRetention)
+	return min(time.Duration(min(days, 1000))*24*time.Hour, hostdb.MaxRetention)
 }

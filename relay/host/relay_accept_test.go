@@ -126,7 +126,7 @@ func TestAcceptOfAnOlderEpoch(t *testing.T) {
 	same(t, "state after the lie", alpha.sentState(msg), "repush")
 	same(t, "outbox after the lie", alpha.outbox(), 1)
 	same(t, "accepted again", alpha.relayPassOnly().Accepted, 1)
-	same(t, "epoch", queryValue[string](alpha, "SELECT epoch FROM relay_sent"), alpha.relayRow().epoch)
+	same(t, "epoch", queryValue[string](alpha, "SELECT epoch FROM relay_sent"), alpha.relayRow().Epoch)
 	beta.tick()
 	beta.tick()
 	alpha.tick()

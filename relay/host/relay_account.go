@@ -11,8 +11,8 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/account"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -26,9 +26,6 @@ import (
 const (
 	codeSessionExpired = "SESSION_EXPIRED"
 	codeDenied         = "DENIED"
-
-	reasonKeysUnavailable = "KEYS_UNAVAILABLE"
-	reasonBinding         = "TOKEN_BINDING"
 )
 
 // timeReasons are the codes of tokens whose times are wrong, or the clock is.
@@ -48,34 +45,8 @@ type credential struct {
 	cloud wire.PrivateKey
 }
 
-// sessionRow is how this host stands with a hosted relay.
-type sessionRow struct {
-	source  account.Kind
-	ends    int64 // 0: not known
-	renewAt int64
-	trouble string // why there is no next token
-	reason  string // the relay's code of why it did not take one
-}
-
-// over reports whether the token has expired, by this clock or by the relay's state.
-func (r sessionRow) over(now int64, state string) bool {
-	return r.ends > 0 && (r.ends <= now || state == relayOver)
-}
-
-func loadSession(t *tx, url string) (r sessionRow, err error) {
-	_, err = t.get("SELECT source, ends, renew_at, trouble, reason FROM sessions WHERE url = ?", []any{url},
-		&r.source, &r.ends, &r.renewAt, &r.trouble, &r.reason)
-	return r, err
-}
-
-func (r sessionRow) store(t *tx, url string) error {
-	return t.exec(`INSERT INTO sessions (url, source, ends, renew_at, trouble, reason) VALUES (?1, ?2, ?3, ?4, ?5, ?6)
-		ON CONFLICT (url) DO UPDATE SET source = ?2, ends = ?3, renew_at = ?4, trouble = ?5, reason = ?6`,
-		url, string(r.source), r.ends, r.renewAt, display.Line(r.trouble), display.Line(r.reason))
-}
-
 // newSessionRow is the row of a host that the relay has taken, with a token or without.
-func newSessionRow(cred *credential, now time.Time) (r sessionRow) {
+func newSessionRow(cred *credential, now time.Time) (r hostdb.Session) {
 	if cred == nil {
 		return r
 	}
@@ -86,9 +57,9 @@ func newSessionRow(cred *credential, now time.Time) (r sessionRow) {
 	case !now.Before(renew): // nearly over when it was given: one of the clocks is wrong
 		renew = now.Add(account.AskEvery)
 	}
-	r.source, r.renewAt = cred.kind, renew.UnixMilli()
+	r.Source, r.RenewAt = cred.kind, renew.UnixMilli()
 	if !cred.token.Expires.IsZero() {
-		r.ends = cred.token.Expires.UnixMilli()
+		r.Ends = cred.token.Expires.UnixMilli()
 	}
 	return r
 }
@@ -146,21 +117,21 @@ func (s *session) answerChallenge(ctx context.Context, cred *credential) error {
 
 // enrolmentError is a relay that refuses to enrol this host.
 func (s *session) enrolmentError(status *relayclient.StatusError, cred *credential) *relayError {
-	failure := &relayError{state: relayEnrolFailed, hold: true, detail: status.Error(), cause: causeOf(status), reason: status.ReasonCode}
+	failure := &relayError{state: hostdb.RelayEnrolFailed, hold: true, detail: status.Error(), cause: causeOf(status), reason: status.ReasonCode}
 	switch {
 	case status.ReasonCode == wire.ReasonPending, status.ReasonCode == wire.ReasonBadInvite:
-		failure.state, failure.hold, failure.wait = relayPending, false, approvalRetry
+		failure.state, failure.hold, failure.wait = hostdb.RelayPending, false, approvalRetry
 	case status.Status == http.StatusTooManyRequests:
 		failure.rateLimited = true
-	case status.ReasonCode == reasonKeysUnavailable:
-		failure.state, failure.hold, failure.wait = relayKeyless, false, time.Minute
+	case status.ReasonCode == hostdb.ReasonKeysUnavailable:
+		failure.state, failure.hold, failure.wait = hostdb.RelayKeysUnavailable, false, time.Minute
 	case status.Status == http.StatusForbidden && status.Code == codeDenied && status.ReasonCode == "" && cred != nil:
-		failure.state = relayDenied
+		failure.state = hostdb.RelayDenied
 	}
 	if d := s.now().Sub(status.Date); timeReasons[status.ReasonCode] && !status.Date.IsZero() && d.Abs() > time.Minute {
 		failure.detail += fmt.Sprintf("; the relay's clock differs from this host's by %s", d.Abs().Round(time.Second))
 	}
-	if status.ReasonCode == reasonBinding && cred != nil {
+	if status.ReasonCode == hostdb.ReasonBinding && cred != nil {
 		if err := cred.token.CheckBinding(cred.cloud.Public()); err != nil {
 			failure.detail += "; " + err.Error()
 		}
@@ -170,33 +141,33 @@ func (s *session) enrolmentError(status *relayclient.StatusError, cred *credenti
 
 // enrolWithNewToken enrols a host that the relay does not know, or whose session is over.
 func (s *session) enrolWithNewToken(ctx context.Context) (over bool, cred *credential, err error) {
-	var stored sessionRow
+	var stored hostdb.Session
 	var state string
-	err = s.db.read(ctx, func(t *tx) (err error) {
-		if stored, err = loadSession(t, s.url); err != nil {
+	err = s.db.Read(ctx, func(t *tx) (err error) {
+		if stored, err = hostdb.LoadSession(t, s.url); err != nil {
 			return err
 		}
-		r, err := loadRelay(t, s.url)
-		state = r.state
+		r, err := hostdb.LoadRelay(t, s.url)
+		state = r.State
 		return err
 	})
 	if err != nil {
 		return false, nil, err
 	}
 	now := s.now()
-	over = stored.over(now.UnixMilli(), state)
+	over = stored.Expired(now.UnixMilli(), state)
 	cred, err = s.transport.fetchCredential(ctx, s.url)
 	if err != nil && ctx.Err() != nil {
 		return over, nil, ctx.Err()
 	}
-	if err == nil && cred != nil && stored.ends > 0 && cred.token.Expires.UnixMilli() <= stored.ends && !now.Before(cred.token.Expires) {
+	if err == nil && cred != nil && stored.Ends > 0 && cred.token.Expires.UnixMilli() <= stored.Ends && !now.Before(cred.token.Expires) {
 		err = fmt.Errorf("%s still returns the token that expired at %s", cred.kind, wire.FormatTime(cred.token.Expires))
 	}
 	var failure *relayError
 	if err == nil {
 		err = s.answerChallenge(ctx, cred)
 	} else {
-		failure = &relayError{state: relayNoToken, detail: err.Error()}
+		failure = &relayError{state: hostdb.RelayNoToken, detail: err.Error()}
 		if !errors.Is(err, account.ErrWaiting) {
 			failure.wait = account.AskEvery
 		}
@@ -205,12 +176,12 @@ func (s *session) enrolWithNewToken(ctx context.Context) (over bool, cred *crede
 	if !errors.As(err, &failure) {
 		return over, cred, err
 	}
-	if failure.rateLimited && state == relayPending {
+	if failure.rateLimited && state == hostdb.RelayPending {
 		// Waiting hosts behind one address share its rate limit. They back off and still wait.
-		failure.state = relayPending
+		failure.state = hostdb.RelayPending
 	}
-	stored.source, stored.reason, stored.trouble = s.transport.tokens.For(s.url), failure.reason, ""
-	return over, nil, cmp.Or(s.db.write(ctx, func(t *tx) error { return stored.store(t, s.url) }), err)
+	stored.Source, stored.Reason, stored.RenewError = s.transport.tokens.For(s.url), failure.reason, ""
+	return over, nil, cmp.Or(s.db.Write(ctx, func(t *tx) error { return stored.Save(t, s.url) }), err)
 }
 
 // renewToken shows the relay the next token when the one that it has is nearly over.
@@ -219,12 +190,12 @@ func (s *session) renewToken(ctx context.Context) error {
 	if s.transport.tokens.For(s.url) == account.ByNone {
 		return nil
 	}
-	row, err := lookUp(ctx, s.db, loadSession, s.url)
+	row, err := hostdb.Load(ctx, s.db, hostdb.LoadSession, s.url)
 	if err != nil {
 		return err
 	}
 	now := s.now()
-	s.renewAt = time.UnixMilli(row.renewAt)
+	s.renewAt = time.UnixMilli(row.RenewAt)
 	if now.Before(s.renewAt) {
 		return nil
 	}
@@ -237,11 +208,11 @@ func (s *session) renewToken(ctx context.Context) error {
 	case errors.Is(err, account.ErrWaiting):
 		return nil // the next pass takes it
 	case err != nil:
-		row.trouble, row.reason = err.Error(), ""
+		row.RenewError, row.Reason = err.Error(), ""
 	case cred == nil:
 		return nil
-	case row.ends > 0 && !cred.token.Expires.IsZero() && cred.token.Expires.UnixMilli() <= row.ends:
-		row.trouble, row.reason = fmt.Sprintf("%s still returns the token that expires at %s", cred.kind, wire.FormatTime(cred.token.Expires)), ""
+	case row.Ends > 0 && !cred.token.Expires.IsZero() && cred.token.Expires.UnixMilli() <= row.Ends:
+		row.RenewError, row.Reason = fmt.Sprintf("%s still returns the token that expires at %s", cred.kind, wire.FormatTime(cred.token.Expires)), ""
 	default:
 		err = s.answerChallenge(ctx, cred)
 		if err == nil {
@@ -251,20 +222,20 @@ func (s *session) renewToken(ctx context.Context) error {
 		if !errors.As(err, &failure) {
 			return err
 		}
-		row.trouble, row.reason, pause = failure.detail, failure.reason, renewPause
+		row.RenewError, row.Reason, pause = failure.detail, failure.reason, renewPause
 	}
-	if row.trouble != "" {
-		row.renewAt = now.Add(pause).UnixMilli()
-		s.log.Warn("cannot renew the relay session; will retry", "relay", s.url, "reason", row.trouble)
+	if row.RenewError != "" {
+		row.RenewAt = now.Add(pause).UnixMilli()
+		s.log.Warn("cannot renew the relay session; will retry", "relay", s.url, "reason", row.RenewError)
 	}
-	s.renewAt = time.UnixMilli(row.renewAt)
-	return s.db.write(ctx, func(t *tx) error { return row.store(t, s.url) })
+	s.renewAt = time.UnixMilli(row.RenewAt)
+	return s.db.Write(ctx, func(t *tx) error { return row.Save(t, s.url) })
 }
 
 // Login signs this host in at an accounts issuer; see account.Login.
 func (h *Host) Login(ctx context.Context, base string, show func(account.Prompt) error) (account.Record, error) {
 	r, err := account.Login(ctx, account.LoginOptions{
-		Home: h.opts.Home, Base: base, Host: h.Name(), Key: h.self.keyring().key, Show: show, Now: h.now,
+		Home: h.opts.Home, Base: base, Host: h.Name(), Key: h.self.Keyring().Key, Show: show, Now: h.now,
 		Noted: func(text string) {
 			h.log.Warn("sign-out failed: revoke this login's session in your account at the issuer", "reason", text)
 		},
@@ -272,12 +243,12 @@ func (h *Host) Login(ctx context.Context, base string, show func(account.Prompt)
 	if err != nil {
 		return r, err
 	}
-	return r, h.db.write(context.WithoutCancel(ctx), func(t *tx) error {
+	return r, h.db.Write(context.WithoutCancel(ctx), func(t *tx) error {
 		// A relay that wanted a token need not be left alone any longer.
 		return cmp.Or(
-			t.exec("UPDATE relays SET hold_until = 0, holds = 0 WHERE url = ?", r.Resources.Relay),
-			t.exec("UPDATE sessions SET renew_at = 0 WHERE url = ?", r.Resources.Relay),
-			audit(t, "account.login", r.Base+" "+r.ClientID),
+			t.Exec("UPDATE relays SET hold_until = 0, holds = 0 WHERE url = ?", r.Resources.Relay),
+			t.Exec("UPDATE sessions SET renew_at = 0 WHERE url = ?", r.Resources.Relay),
+			hostdb.Audit(t, "account.login", r.Base+" "+r.ClientID),
 		)
 	})
 }
@@ -288,7 +259,7 @@ func (h *Host) Logout(ctx context.Context) error {
 	if err := account.Remove(h.opts.Home); err != nil {
 		return err
 	}
-	return h.db.write(ctx, func(t *tx) error { return audit(t, "account.logout", "") })
+	return h.db.Write(ctx, func(t *tx) error { return hostdb.Audit(t, "account.logout", "") })
 }
 
 // AccountRelay is the relay that the sign-in names. It returns

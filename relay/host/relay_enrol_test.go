@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -49,7 +51,7 @@ func (r *testRelay) adV1(key wire.PublicKey) string {
 }
 
 // encPub is a host's own sealing key.
-func (h *testHost) encPub() string { return h.self.keyring().enc.Public().String() }
+func (h *testHost) encPub() string { return h.self.Keyring().Enc.Public().String() }
 
 func TestTheRelayLostEverything(t *testing.T) {
 	w := newWorld(t)
@@ -102,7 +104,7 @@ func TestEnrolmentLostAndKeyStale(t *testing.T) {
 	stale := must(wire.GenerateEncKey()).Public()
 	w.relay.change(func(tx store.Tx) error {
 		return tx.PutEncKey(beta.Key(), "beta", store.EncKey{
-			EncPub: stale.String(), Sig: beta.self.keyring().key.Sign(wire.EncKeyV1Payload("beta", stale)), At: w.clock(),
+			EncPub: stale.String(), Sig: beta.self.Keyring().Key.Sign(wire.EncKeyV1Payload("beta", stale)), At: w.clock(),
 		})
 	})
 
@@ -173,14 +175,14 @@ func TestPinningTheRelaysKey(t *testing.T) {
 			t.Errorf("%q: got %v; want a *KeyMismatchError", key, err)
 		}
 	}
-	same(t, "pinned by what was refused", alpha.relayRow().key.IsZero(), true)
-	same(t, "expected by what was refused", alpha.relayRow().expected, "")
-	same(t, "configured by what was refused", must(readConfig(alpha.opts.Home)).Relay, "")
+	same(t, "pinned by what was refused", alpha.relayRow().Key.IsZero(), true)
+	same(t, "expected by what was refused", alpha.relayRow().Expected, "")
+	same(t, "configured by what was refused", must(hostdir.ReadConfig(alpha.opts.Home)).Relay, "")
 
 	set, err := alpha.SetRelay(ctx, url, strings.ToUpper(strings.ReplaceAll(right, "-", "")))
 	noError(t, err)
 	same(t, "set", set, RelaySet{URL: url, Fingerprint: right, Pinned: true, Source: "owner", Reachable: true})
-	same(t, "pinned", alpha.relayRow().key, w.relay.key.Public())
+	same(t, "pinned", alpha.relayRow().Key, w.relay.key.Public())
 	same(t, "state", alpha.relayPassOnly().State, "ok")
 	same(t, "enrolments", alpha.auditCount("relay.enrolled"), 1)
 	hasCheck(t, alpha.doctor(), LevelOK, "relay", right, "pinned with --key")
@@ -198,7 +200,7 @@ func TestPinningTheRelaysKey(t *testing.T) {
 	}
 	same(t, "noticed", alpha.auditCount("relay.key_changed"), 1)
 	same(t, "calls but info", calls.count("")-calls.count("GET /v2/relay/info"), 0)
-	same(t, "pinned still", alpha.relayRow().key, old)
+	same(t, "pinned still", alpha.relayRow().Key, old)
 	confirm := "agentmbx relay set " + url + " --key " + w.relay.key.Public().Fingerprint()
 	hasCheck(t, alpha.doctor(), LevelFail, "relay", confirm)
 	if _, err := alpha.SetRelay(ctx, url, ""); err == nil {
@@ -206,7 +208,7 @@ func TestPinningTheRelaysKey(t *testing.T) {
 	} else {
 		hasPart(t, "bare set", err.Error(), confirm)
 	}
-	same(t, "pinned after the bare set", alpha.relayRow().key, old)
+	same(t, "pinned after the bare set", alpha.relayRow().Key, old)
 
 	set, err = alpha.SetRelay(ctx, url, w.relay.key.Public().String())
 	noError(t, err)
@@ -232,7 +234,7 @@ func TestTheOldKeyIsBack(t *testing.T) {
 	w.relay.key, w.relay.dir = key, dir
 	w.relay.start()
 	same(t, "state", alpha.relayPassOnly().State, "ok")
-	same(t, "the other key is forgotten", alpha.relayRow().served, "")
+	same(t, "the other key is forgotten", alpha.relayRow().Served, "")
 	same(t, "enrolments", alpha.auditCount("relay.enrolled"), 1)
 }
 
@@ -252,12 +254,12 @@ func TestExpectingAKeyUnseen(t *testing.T) {
 	for range 2 {
 		same(t, "alpha's state", alpha.relayPassOnly().State, "key-mismatch")
 	}
-	same(t, "alpha pinned", alpha.relayRow().key.IsZero(), true)
+	same(t, "alpha pinned", alpha.relayRow().Key.IsZero(), true)
 	same(t, "alpha enrolled", alpha.auditCount("relay.enrolled"), 0)
 	hasCheck(t, alpha.doctor(), LevelFail, "relay", wrong, right)
 	same(t, "beta's state", beta.relayPassOnly().State, "ok")
-	same(t, "beta's source", beta.relayRow().pinSource, "owner")
-	same(t, "beta expects", beta.relayRow().expected, "")
+	same(t, "beta's source", beta.relayRow().PinSource, "owner")
+	same(t, "beta expects", beta.relayRow().Expected, "")
 }
 
 // A refused enrolment is tried again after 60 s, twice that, and so on up to an
@@ -355,7 +357,7 @@ func TestRefusedAfterEnrol(t *testing.T) {
 		return false
 	})
 	same(t, "state", alpha.relayPassOnly().State, "refused-after-enrol")
-	same(t, "enrolment kept", alpha.relayRow().enrolled, "")
+	same(t, "enrolment kept", alpha.relayRow().Enrolled, "")
 	all := calls.count("")
 	w.advance(59 * time.Second)
 	alpha.relayPassOnly()
@@ -381,7 +383,7 @@ func TestA401ForgetsTheEnrolment(t *testing.T) {
 		return false
 	})
 	same(t, "state", alpha.relayPassOnly().State, "unavailable")
-	same(t, "enrolled", alpha.relayRow().enrolled, "")
+	same(t, "enrolled", alpha.relayRow().Enrolled, "")
 	calls := w.relay.listen(nil)
 	same(t, "state", alpha.relayPassOnly().State, "ok")
 	same(t, "a known host enrols", calls.count("POST /v1/relay/enrol"), 0)
@@ -444,7 +446,7 @@ func TestSenderListNewerThanOurs(t *testing.T) {
 	pair(alpha, beta, false)
 	beta.tick()
 	newer := w.clock().Add(time.Minute)
-	list, sig := wire.MakeSenderList(beta.self.keyring().key, nil, newer)
+	list, sig := wire.MakeSenderList(beta.self.Keyring().Key, nil, newer)
 	w.relay.change(func(tx store.Tx) error {
 		return tx.PutSenderList(store.SenderList{Target: beta.Key(), IAT: newer, Record: list, Sig: sig})
 	})
@@ -462,9 +464,9 @@ func TestRelaySetAppliesWhileASessionOpens(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
 	snapshot := alpha.relayRow()
-	noError(t, alpha.db.write(t.Context(), func(t *tx) error { _, err := ensureRelay(t, w.relay.url); return err }))
+	noError(t, alpha.db.Write(t.Context(), func(t *tx) error { _, err := hostdb.EnsureRelay(t, w.relay.url); return err }))
 	alpha.sql("UPDATE relays SET expected = '0000-0000-0000-0000'")
 	err := alpha.relay.checkRelayKey(t.Context(), snapshot, w.relay.key.Public())
-	hasPart(t, "the session", fmt.Sprint(err), relayMismatch)
+	hasPart(t, "the session", fmt.Sprint(err), hostdb.RelayMismatch)
 	same(t, "pinned", queryValue[int64](alpha, "SELECT count(*) FROM relays WHERE key IS NOT NULL"), 0)
 }

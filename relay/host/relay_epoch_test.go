@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -50,7 +51,7 @@ func TestRestoreIsDetectedByEveryCall(t *testing.T) {
 			beta.sendByRelay(alpha, "b2")
 			alpha.send(beta, "m2")
 			alpha.lanFailedTwice()
-			epoch := alpha.relayRow().epoch
+			epoch := alpha.relayRow().Epoch
 
 			done := false
 			act := c.act(w)
@@ -72,11 +73,11 @@ func TestRestoreIsDetectedByEveryCall(t *testing.T) {
 			if c.rewind {
 				changed, rewound = 0, 1
 			} else {
-				same(t, "position", alpha.relayRow().position, 0)
+				same(t, "position", alpha.relayRow().Position, 0)
 			}
 			same(t, "epoch changes", alpha.auditCount("relay.epoch_changed"), changed)
 			same(t, "rewinds", alpha.auditCount("relay.rewind"), rewound)
-			same(t, "another epoch", alpha.relayRow().epoch != epoch, !c.rewind)
+			same(t, "another epoch", alpha.relayRow().Epoch != epoch, !c.rewind)
 
 			hold(alpha, w.now.Load())
 			hold(beta, w.now.Load())
@@ -86,7 +87,7 @@ func TestRestoreIsDetectedByEveryCall(t *testing.T) {
 			}
 			same(t, "alpha's inbox", alpha.inbox(), 2)
 			same(t, "beta's inbox", beta.inbox(), 2)
-			same(t, "alpha's position", alpha.relayRow().position >= 2, true)
+			same(t, "alpha's position", alpha.relayRow().Position >= 2, true)
 			same(t, "settled", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state = 'settled'"), 2)
 			same(t, "outbox", alpha.outbox(), 0)
 			same(t, "relay holds", w.relay.queued(alpha)+w.relay.queued(beta), 0)
@@ -114,13 +115,13 @@ func TestOwnRotationStartsTheQueueOver(t *testing.T) {
 	alpha.sendByRelay(beta, "one")
 	alpha.sendByRelay(beta, "two")
 	same(t, "received before", beta.relayPassOnly().Received, 2)
-	same(t, "position before", beta.relayRow().position, 2)
+	same(t, "position before", beta.relayRow().Position, 2)
 	alpha.sendByRelay(beta, "three")
 
 	must(beta.RotateKey(context.Background()))
 	r := beta.relayPassOnly()
 	same(t, "received after", r.Received, 1)
-	same(t, "position after", beta.relayRow().position, 1)
+	same(t, "position after", beta.relayRow().Position, 1)
 	same(t, "audit", beta.auditCount("relay.rotated"), 1)
 	same(t, "taken for a rewind", beta.auditCount("relay.rewind")+beta.auditCount("relay.epoch_changed"), 0)
 	same(t, "inbox", beta.inbox(), 3)
@@ -184,7 +185,7 @@ func TestPullContinuesWhenPushesAreRefused(t *testing.T) {
 			r := alpha.relayPassOnly()
 			same(t, "accepted", r.Accepted, 0)
 			same(t, "failed", r.Failed, 1)
-			same(t, "state", r.State, relayUnavailable)
+			same(t, "state", r.State, hostdb.RelayUnavailable)
 			same(t, "received", r.Received, 1)
 			same(t, "relay holds", w.relay.queued(alpha), 0)
 			same(t, "outbox", alpha.outbox(), 1)

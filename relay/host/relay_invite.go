@@ -12,6 +12,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -44,7 +45,7 @@ func (h *Host) UseInvite(ctx context.Context, url string, invite wire.Invite) (e
 	if err := homefile.Write(filepath.Join(h.opts.Home, inviteFile), data); err != nil {
 		return false, fmt.Errorf("save the invite: %w", err)
 	}
-	err = h.db.exec(ctx, "UPDATE relays SET hold_until = 0, holds = 0 WHERE url = ?", url)
+	err = h.db.Exec(ctx, "UPDATE relays SET hold_until = 0, holds = 0 WHERE url = ?", url)
 	if err != nil || url != h.relayURL() {
 		return false, err
 	}
@@ -53,11 +54,11 @@ func (h *Host) UseInvite(ctx context.Context, url string, invite wire.Invite) (e
 	switch {
 	case err == nil:
 		h.relay.dropInvite(url)
-		return true, h.relay.recordState(ctx, url, relayOK, nil)
+		return true, h.relay.recordState(ctx, url, hostdb.RelayOK, nil)
 	case !ok:
 		return false, err
 	}
-	if err := h.relay.recordState(ctx, url, failure.state, failure); err != nil || !refusesUs(failure.state) {
+	if err := h.relay.recordState(ctx, url, failure.state, failure); err != nil || !hostdb.IsRefusal(failure.state) {
 		return false, err
 	}
 	return false, fmt.Errorf("%w: %s", ErrNotEnrolled, failure.detail)
@@ -104,21 +105,4 @@ func (rt *relayTransport) dropInvite(url string) {
 	if err := os.Remove(filepath.Join(rt.opts.Home, inviteFile)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		rt.log.Warn("cannot delete the used invite: remove invite.json from the host's folder", "err", err)
 	}
-}
-
-// describePendingApproval reports a host that is in the relay's pending list.
-func (e *checker) describePendingApproval(r *relayRow, reason string) (text, fix string) {
-	fp := "FINGERPRINT"
-	if e.keys != nil {
-		fp = e.keys.key.Public().Fingerprint()
-	}
-	text = fmt.Sprintf("waiting for approval at %s %s; this host's fingerprint is %s", r.url, e.forDuration(r.stateAt), fp)
-	if reason == wire.ReasonBadInvite {
-		text += "; its invite was refused: " + r.detail
-	}
-	fix = "ask the relay's operator for an invite, or to run: agentmbx relay admin enrolments approve " + fp
-	if !e.daemonRunning {
-		fix += "; then run agentmbx daemon here"
-	}
-	return text, fix
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -44,20 +45,20 @@ func TestHostWaitsForApproval(t *testing.T) {
 	w := newApprovalWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	for range 5 { // the delay does not grow
-		same(t, "state", alpha.tick().Relay.State, relayPending)
+		same(t, "state", alpha.tick().Relay.State, hostdb.RelayPending)
 		w.advance(approvalRetry)
 	}
 	fp := alpha.Key().Fingerprint()
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay", "waiting for approval", fp)
 	same(t, "fix", strings.Contains(checksOf(alpha.doctor(), LevelWarn, "relay")[0].Fix, "agentmbx relay admin enrolments approve "+fp), true)
 	w.relay.approve(alpha)
-	same(t, "state", alpha.tick().Relay.State, relayOK)
+	same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
 
-	same(t, "state", beta.tick().Relay.State, relayPending)
+	same(t, "state", beta.tick().Relay.State, hostdb.RelayPending)
 	w.relay.approve(beta)
-	same(t, "state before the next retry", beta.tick().Relay.State, relayPending)
+	same(t, "state before the next retry", beta.tick().Relay.State, hostdb.RelayPending)
 	beta.reopen()
-	same(t, "state in a new process", beta.tick().Relay.State, relayOK)
+	same(t, "state in a new process", beta.tick().Relay.State, hostdb.RelayOK)
 }
 
 // A host that uses only the v1 routes gets in after approval, too.
@@ -71,10 +72,10 @@ func TestV1HostWaitsForApproval(t *testing.T) {
 		next.ServeHTTP(out, in)
 	})
 	alpha := w.host("alpha")
-	same(t, "state", alpha.tick().Relay.State, relayPending)
+	same(t, "state", alpha.tick().Relay.State, hostdb.RelayPending)
 	w.relay.approve(alpha)
 	w.advance(approvalRetry)
-	same(t, "state", alpha.tick().Relay.State, relayV1)
+	same(t, "state", alpha.tick().Relay.State, hostdb.RelayV1)
 }
 
 func TestRateLimitedHostStillWaits(t *testing.T) {
@@ -114,9 +115,9 @@ func TestInviteSurvivesAnOutageAndALostResponse(t *testing.T) {
 		next.ServeHTTP(out, in)
 	})
 	alpha.reopen()
-	same(t, "state", alpha.tick().Relay.State, relayBadAnswer)
+	same(t, "state", alpha.tick().Relay.State, hostdb.RelayBadResponse)
 	same(t, "invite kept", alpha.hasInvite(), true)
-	same(t, "state", alpha.tick().Relay.State, relayOK)
+	same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
 	same(t, "invite kept", alpha.hasInvite(), false)
 }
 
@@ -130,5 +131,5 @@ func TestInviteIsSentToItsRelayOnly(t *testing.T) {
 		next.ServeHTTP(out, in)
 	})
 	same(t, "enrolled", must(alpha.UseInvite(t.Context(), w.relay.url+"/other", invite)), false)
-	same(t, "state", alpha.tick().Relay.State, relayPending)
+	same(t, "state", alpha.tick().Relay.State, hostdb.RelayPending)
 }

@@ -4,7 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
 // RelayReport is what one pass over the relay did. State is one of the relay
@@ -45,9 +46,9 @@ func (rt *relayTransport) runPass(ctx context.Context, rows []outboxRow, receipt
 		return report, false, nil
 	}
 	s, err := rt.openSession(ctx, url)
-	kind := faultSession
+	kind := hostdb.FaultSession
 	if err == nil {
-		kind = faultPush
+		kind = hostdb.FaultPush
 		rt.setSession(s)
 		more, err = s.exchangeMail(ctx, rows, receipts, pull, &report)
 	}
@@ -59,13 +60,13 @@ func (rt *relayTransport) runPass(ctx context.Context, rows []outboxRow, receipt
 	var failure *relayError
 	switch {
 	case err == nil && s.v1:
-		report.State = relayV1
+		report.State = hostdb.RelayV1
 	case err == nil:
-		report.State = relayOK
+		report.State = hostdb.RelayOK
 	case errors.As(err, &failure):
 		rt.setSession(nil)
 		report.State, report.Detail = failure.state, failure.detail
-		if kind == faultSession || s.v1 {
+		if kind == hostdb.FaultSession || s.v1 {
 			if err := rt.recordBehind(ctx, url, true, ""); err != nil {
 				return report, false, err
 			}
@@ -82,9 +83,9 @@ func (rt *relayTransport) runPass(ctx context.Context, rows []outboxRow, receipt
 
 // recordPassFailure makes a failed pass the cause for everything that was meant for the relay
 // and has no cause of its own.
-func (rt *relayTransport) recordPassFailure(ctx context.Context, rows []outboxRow, receipts []pendingReceipt, kind fault, cause error) error {
+func (rt *relayTransport) recordPassFailure(ctx context.Context, rows []outboxRow, receipts []pendingReceipt, kind hostdb.Fault, cause error) error {
 	reason := "relay " + cause.Error()
-	if failure, ok := errors.AsType[*relayError](cause); ok && failure.state == relayDown {
+	if failure, ok := errors.AsType[*relayError](cause); ok && failure.state == hostdb.RelayDown {
 		reason = failure.detail // it names the state already
 	}
 	items, err := rt.selectItems(ctx, rows, receipts)
@@ -99,7 +100,7 @@ func (rt *relayTransport) recordPassFailure(ctx context.Context, rows []outboxRo
 func (s *session) exchangeMail(ctx context.Context, rows []outboxRow, receipts []pendingReceipt, pull bool, report *RelayReport) (more bool, err error) {
 	if s.v1 {
 		for i := range receipts {
-			receipts[i].setRelayError(noFault, "a v1 relay does not support receipts")
+			receipts[i].setRelayError(hostdb.NoFault, "a v1 relay does not support receipts")
 		}
 		if err := s.exchangeV1(ctx, rows, report); err != nil {
 			return false, err
@@ -108,7 +109,7 @@ func (s *session) exchangeMail(ctx context.Context, rows []outboxRow, receipts [
 	}
 	pushErr := s.pushMail(ctx, rows, receipts, report)
 	var failure *relayError
-	if pushErr != nil && (!errors.As(pushErr, &failure) || failure.state != relayUnavailable && !failure.pushOnly) || !pull {
+	if pushErr != nil && (!errors.As(pushErr, &failure) || failure.state != hostdb.RelayUnavailable && !failure.pushOnly) || !pull {
 		return false, pushErr
 	}
 	// A relay that takes nothing now (its disk is full) may still give: what is
@@ -133,8 +134,6 @@ func (rt *relayTransport) currentSession() *session {
 
 // isFresh reports whether a session needs no new look at the relay yet.
 func (rt *relayTransport) isFresh(s *session) bool {
-	return s != nil && !s.v1 && s.url == rt.relayURL() && s.hostKey == rt.self.publicKey() && rt.now().Sub(s.opened) < sessionCheckInterval && !rt.now().Before(s.opened) &&
+	return s != nil && !s.v1 && s.url == rt.relayURL() && s.hostKey == rt.self.PublicKey() && rt.now().Sub(s.opened) < hostdb.SessionCheckInterval && !rt.now().Before(s.opened) &&
 		(s.renewAt.IsZero() || rt.now().Before(s.renewAt))
 }
-
-const sessionCheckInterval = 10 * time.Second

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -61,15 +62,15 @@ func (s *session) readQueue(ctx context.Context, wait time.Duration, report *Rel
 		if s.now().Sub(started) > wait+maxPassDuration {
 			return true, nil
 		}
-		r, err := lookUp(ctx, s.db, loadRelay, s.url)
+		r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
 		if err != nil {
 			return false, err
 		}
-		if r.epoch != s.epoch {
+		if r.Epoch != s.epoch {
 			return false, errRestarted
 		}
-		if r.acked < r.position { // an ack that was lost
-			restored, err := s.ackThrough(ctx, r.position)
+		if r.Acked < r.Position { // an ack that was lost
+			restored, err := s.ackThrough(ctx, r.Position)
 			if err != nil || restored && rewound { // once a pass: it could go on for ever
 				return false, cmp.Or(err, errRestarted)
 			}
@@ -81,7 +82,7 @@ func (s *session) readQueue(ctx context.Context, wait time.Duration, report *Rel
 		if err := s.transport.checkQuarantineSpace(ctx); err != nil {
 			return false, err
 		}
-		page, err = s.pullPage(ctx, r.position, wait, page.Items)
+		page, err = s.pullPage(ctx, r.Position, wait, page.Items)
 		if err != nil {
 			return false, cmp.Or(s.handlePullError(ctx, err), errRestarted)
 		}
@@ -89,21 +90,21 @@ func (s *session) readQueue(ctx context.Context, wait time.Duration, report *Rel
 		if page.Epoch != s.epoch {
 			return false, cmp.Or(s.recoverFromRestore(ctx, page.Epoch, ""), errRestarted)
 		}
-		if page.HeadSeq < r.position {
-			err := s.recoverFromRestore(ctx, s.epoch, fmt.Sprintf("the relay's last sequence number is %d, but this host already received %d", page.HeadSeq, r.position))
+		if page.HeadSeq < r.Position {
+			err := s.recoverFromRestore(ctx, s.epoch, fmt.Sprintf("the relay's last sequence number is %d, but this host already received %d", page.HeadSeq, r.Position))
 			if err != nil || rewound {
 				return false, cmp.Or(err, errRestarted)
 			}
 			rewound = true
 			continue
 		}
-		if err := checkPage(page, r.position); err != nil {
+		if err := checkPage(page, r.Position); err != nil {
 			return false, err
 		}
 		if len(page.Items) == 0 {
 			return false, nil
 		}
-		err = s.storePage(ctx, page, r.position, report)
+		err = s.storePage(ctx, page, r.Position, report)
 		if errors.Is(err, errCursorMoved) {
 			return true, nil
 		}
@@ -125,12 +126,12 @@ func (s *session) readQueue(ctx context.Context, wait time.Duration, report *Rel
 // asks again without the long poll, which some proxies cut, and then for ever
 // smaller pages, down to one item.
 func (s *session) pullPage(ctx context.Context, after int64, wait time.Duration, previous []relayclient.PulledItem) (relayclient.Page, error) {
-	l, err := lookUp(ctx, s.db, loadLink, s.url)
+	l, err := hostdb.Load(ctx, s.db, hostdb.LoadLink, s.url)
 	if err != nil {
 		return relayclient.Page{}, err
 	}
-	q := relayclient.PageQuery{After: after, Limit: s.limits.MaxPull, MaxBytes: l.pull.current(s.now(), maxPageBytes), Epoch: s.epoch, Wait: wait}
-	if l.older() { // it ignores MaxBytes: start small, then go by the previous page
+	q := relayclient.PageQuery{After: after, Limit: s.limits.MaxPull, MaxBytes: currentSize(l.Pull, s.now(), maxPageBytes), Epoch: s.epoch, Wait: wait}
+	if l.IsOlderRelay() { // it ignores MaxBytes: start small, then go by the previous page
 		largest := 1
 		for _, it := range previous {
 			largest = max(largest, len(it.Wire))
@@ -144,7 +145,7 @@ func (s *session) pullPage(ctx context.Context, after int64, wait time.Duration,
 		page, err := s.client.PullPage(ctx, s.relayCaller(), q)
 		switch {
 		case err == nil && q.MaxBytes < first && page.More:
-			return page, s.transport.updateLink(ctx, s.url, func(l *link) { l.pull = sizeLimit{q.MaxBytes, s.now().UnixMilli()} })
+			return page, s.transport.updateLink(ctx, s.url, func(l *hostdb.Link) { l.Pull = hostdb.SizeLimit{Bytes: q.MaxBytes, At: s.now().UnixMilli()} })
 		case err == nil, q.Wait == 0 && q.Limit == 1, !s.smallerMayWork(ctx, err):
 			return page, err
 		case q.Wait > 0:
@@ -161,17 +162,17 @@ func checkPage(p relayclient.Page, after int64) error {
 	last := after
 	for _, it := range p.Items {
 		if it.Seq <= last {
-			return &relayError{state: relayBadAnswer, detail: fmt.Sprintf("pull after item %d: item %d is out of order after %d", after, it.Seq, last)}
+			return &relayError{state: hostdb.RelayBadResponse, detail: fmt.Sprintf("pull after item %d: item %d is out of order after %d", after, it.Seq, last)}
 		}
 		last = it.Seq
 	}
 	switch {
 	case p.LastSeq != last:
-		return &relayError{state: relayBadAnswer, detail: fmt.Sprintf("pull: last_seq is %d, but the page ends at %d", p.LastSeq, last)}
+		return &relayError{state: hostdb.RelayBadResponse, detail: fmt.Sprintf("pull: last_seq is %d, but the page ends at %d", p.LastSeq, last)}
 	case p.HeadSeq < last:
-		return &relayError{state: relayBadAnswer, detail: fmt.Sprintf("pull: item %d is beyond head_seq %d", last, p.HeadSeq)}
+		return &relayError{state: hostdb.RelayBadResponse, detail: fmt.Sprintf("pull: item %d is beyond head_seq %d", last, p.HeadSeq)}
 	case p.More && len(p.Items) == 0:
-		return &relayError{state: relayBadAnswer, detail: "pull: more is set on an empty page"}
+		return &relayError{state: hostdb.RelayBadResponse, detail: "pull: more is set on an empty page"}
 	}
 	return nil
 }
@@ -199,7 +200,7 @@ func (s *session) storePage(ctx context.Context, page relayclient.Page, after in
 	for group := range slices.Chunk(page.Items, s.transport.host.itemsPerTx) {
 		left -= len(group)
 		var done RelayReport
-		err := s.db.write(ctx, func(t *tx) error {
+		err := s.db.Write(ctx, func(t *tx) error {
 			for _, it := range group {
 				if err := s.transport.host.receiveItem(t, s, it, &done); err != nil {
 					return err
@@ -208,7 +209,7 @@ func (s *session) storePage(ctx context.Context, page relayclient.Page, after in
 			if left > 0 {
 				return nil
 			}
-			n, err := t.execCount("UPDATE relays SET position = ? WHERE url = ? AND position = ? AND epoch = ?", page.LastSeq, s.url, after, s.epoch)
+			n, err := t.ExecCount("UPDATE relays SET position = ? WHERE url = ? AND position = ? AND epoch = ?", page.LastSeq, s.url, after, s.epoch)
 			if err == nil && n == 0 {
 				err = errCursorMoved
 			}
@@ -253,7 +254,7 @@ func (h *Host) receiveItem(t *tx, s *session, it relayclient.PulledItem, report 
 // applyItem verifies and applies an item from the relay that has this key. An item that
 // violates a constraint is undone and rejected, because it would block the queue for ever.
 func (h *Host) applyItem(t *tx, relay wire.PublicKey, it relayclient.PulledItem) (result string, err error) {
-	err = t.savepoint(func() (err error) {
+	err = t.Savepoint(func() (err error) {
 		switch {
 		case !it.WireOK:
 			result = resultUnreadable
@@ -268,7 +269,7 @@ func (h *Host) applyItem(t *tx, relay wire.PublicKey, it relayclient.PulledItem)
 		}
 		return err
 	})
-	if isConstraint(err) {
+	if hostdb.IsConstraint(err) {
 		return resultUnreadable, nil
 	}
 	return result, err
@@ -289,5 +290,5 @@ func (s *session) ackThrough(ctx context.Context, through int64) (restored bool,
 		return false, s.translateError(err)
 	}
 	s.crashPoint("receive:acked") // unless it is noted below it is sent again, which changes nothing
-	return false, s.db.exec(ctx, "UPDATE relays SET acked = ? WHERE url = ? AND epoch = ? AND position >= ?", through, s.url, s.epoch, through)
+	return false, s.db.Exec(ctx, "UPDATE relays SET acked = ? WHERE url = ? AND epoch = ? AND position >= ?", through, s.url, s.epoch, through)
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -22,7 +23,7 @@ type outgoingItem struct {
 	*attempt // of mail or of receipt
 	mail     *outboxRow
 	receipt  *pendingReceipt
-	peer     *peer
+	peer     *hostdb.Peer
 	item     relayclient.Item
 	hash     string
 	sealedAt int64 // when the bytes were made, which is before they were first pushed
@@ -50,12 +51,12 @@ func (s *session) pushMail(ctx context.Context, rows []outboxRow, receipts []pen
 	if err != nil || len(items) == 0 {
 		return err
 	}
-	l, err := lookUp(ctx, s.db, loadLink, s.url)
+	l, err := hostdb.Load(ctx, s.db, hostdb.LoadLink, s.url)
 	if err != nil {
 		return err
 	}
 	p := &pusher{session: s, report: report, encKeys: map[string]encKeyLookup{}, until: s.now().Add(maxPassDuration),
-		limit: l.push.current(s.now(), maxPushBytes)}
+		limit: currentSize(l.Push, s.now(), maxPushBytes)}
 	orderFairly(items)
 	var failures []error
 	for len(items) > 0 && s.now().Before(p.until) && len(failures) < maxItemFailures {
@@ -85,10 +86,10 @@ func (s *session) pushMail(ctx context.Context, rows []outboxRow, receipts []pen
 			items, p.limit = append(batch, rest...), size/2
 			if !s.now().Before(p.until) { // it hung: count that as an attempt
 				for _, item := range batch {
-					item.setRelayError(faultPush, cause.Error())
+					item.setRelayError(hostdb.FaultPush, cause.Error())
 				}
 			}
-			if err := s.transport.updateLink(ctx, s.url, func(l *link) { l.push = sizeLimit{p.limit, s.now().UnixMilli()} }); err != nil {
+			if err := s.transport.updateLink(ctx, s.url, func(l *hostdb.Link) { l.Push = hostdb.SizeLimit{Bytes: p.limit, At: s.now().UnixMilli()} }); err != nil {
 				return err
 			}
 		default:
@@ -118,10 +119,10 @@ func (s *session) translatePushError(cause error) error {
 // the likely cause, larger items are not tried in this pass.
 func (ps *pusher) recordSingleFailure(ctx context.Context, p outgoingItem, rest []outgoingItem, cause error) error {
 	ps.report.Failed++
-	p.setRelayError(faultPush, fmt.Sprintf("a request of %d bytes failed while the relay was up: %v", p.jsonSize(), cause))
+	p.setRelayError(hostdb.FaultPush, fmt.Sprintf("a request of %d bytes failed while the relay was up: %v", p.jsonSize(), cause))
 	switch statusOf(cause) {
 	case http.StatusRequestEntityTooLarge:
-		p.setRelayError(faultProxySize, fmt.Sprintf("a proxy in front of the relay refuses requests of %d bytes as too large (HTTP 413)", p.jsonSize()))
+		p.setRelayError(hostdb.FaultProxySize, fmt.Sprintf("a proxy in front of the relay refuses requests of %d bytes as too large (HTTP 413)", p.jsonSize()))
 		fallthrough
 	case 0:
 		for _, other := range rest {
@@ -143,7 +144,7 @@ func (ps *pusher) recordSingleFailure(ctx context.Context, p outgoingItem, rest 
 // markUntried keeps the parcels that a pass did not get to from counting as failed.
 func (rt *relayTransport) markUntried(items []outgoingItem) {
 	for _, p := range items {
-		p.untried = p.relayError == "" && (rt.host.lan.isOff() || p.peer.lanDown())
+		p.untried = p.relayError == "" && (rt.host.lan.isOff() || p.peer.LANDown())
 	}
 }
 
@@ -152,18 +153,18 @@ func (rt *relayTransport) markUntried(items []outgoingItem) {
 // the LAN is switched off no address reaches anybody, and nothing is.
 func (rt *relayTransport) selectItems(ctx context.Context, rows []outboxRow, receipts []pendingReceipt) (items []outgoingItem, err error) {
 	lanOff := rt.host.lan.isOff()
-	err = rt.db.read(ctx, func(t *tx) error {
-		peers := map[string]*peer{}
-		forRelay := func(hostID string, attempts int, skipLAN bool) (*peer, error) {
+	err = rt.db.Read(ctx, func(t *tx) error {
+		peers := map[string]*hostdb.Peer{}
+		forRelay := func(hostID string, attempts int, skipLAN bool) (*hostdb.Peer, error) {
 			p, ok := peers[hostID]
 			if !ok {
 				var err error
-				if p, err = findPeer(t, hostID); err != nil {
+				if p, err = hostdb.FindPeer(t, hostID); err != nil {
 					return nil, err
 				}
 				peers[hostID] = p
 			}
-			if p == nil || attempts < relayAfterAttempts && !skipLAN && !p.lanDown() && !lanOff {
+			if p == nil || attempts < hostdb.RelayAfterAttempts && !skipLAN && !p.LANDown() && !lanOff {
 				return nil, nil
 			}
 			return p, nil
@@ -186,7 +187,7 @@ func (rt *relayTransport) selectItems(ctx context.Context, rows []outboxRow, rec
 			if p != nil {
 				id := fmt.Sprintf("receipt:%s:%s:%d", o.msg, o.recipient, o.seq)
 				items = append(items, outgoingItem{attempt: &o.attempt, receipt: o, peer: p, hash: wire.HashHex(o.wire),
-					item: relayclient.Item{Kind: wire.KindReceipt, ID: id, Target: p.key, Wire: o.wire}})
+					item: relayclient.Item{Kind: wire.KindReceipt, ID: id, Target: p.Key, Wire: o.wire}})
 			}
 		}
 		return nil
@@ -198,10 +199,10 @@ func (rt *relayTransport) selectItems(ctx context.Context, rows []outboxRow, rec
 // receipts first, then one message for each peer in turn. Large messages that
 // have failed before go last, smallest first, since each may hang for minutes.
 func orderFairly(items []outgoingItem) {
-	turn, next := map[*outboxRow]int64{}, map[*peer]int64{}
+	turn, next := map[*outboxRow]int64{}, map[*hostdb.Peer]int64{}
 	for _, p := range items {
 		if p.mail != nil && p.mail.pushFailed && p.mail.size > smallRequest {
-			turn[p.mail] = maxDue + p.mail.size
+			turn[p.mail] = hostdb.MaxDue + p.mail.size
 		} else if p.mail != nil {
 			next[p.peer]++
 			turn[p.mail] = next[p.peer]
@@ -230,7 +231,7 @@ func (ps *pusher) nextBatch(ctx context.Context, items []outgoingItem) (batch []
 			}
 		}
 		if n := len(p.item.Wire); p.relayError == "" && int64(n) > ps.limits.MaxItemBytes {
-			p.setRelayError(faultItemSize, describeOversize(n, ps.limits.MaxItemBytes))
+			p.setRelayError(hostdb.FaultItemSize, describeOversize(n, ps.limits.MaxItemBytes))
 		}
 		if p.relayError != "" {
 			ps.report.Failed++
@@ -248,7 +249,7 @@ func (ps *pusher) nextBatch(ctx context.Context, items []outgoingItem) (batch []
 	if len(fresh)+len(failed) == 0 {
 		return batch, size, rest, nil
 	}
-	return batch, size, rest, ps.db.write(ctx, func(t *tx) error {
+	return batch, size, rest, ps.db.Write(ctx, func(t *tx) error {
 		for _, r := range failed {
 			if err := recordRelayError(t, r, r.fault, r.relayError); err != nil {
 				return err
@@ -256,10 +257,10 @@ func (ps *pusher) nextBatch(ctx context.Context, items []outgoingItem) (batch []
 		}
 		for _, p := range fresh {
 			// Not for a row that was confirmed meanwhile: nobody would take its bytes away.
-			err := t.exec(`INSERT INTO wires (msg, fold, target, wire, hash, sealed_at, former)
+			err := t.Exec(`INSERT INTO wires (msg, fold, target, wire, hash, sealed_at, former)
 				SELECT ?1, ?2, ?3, ?4, ?5, ?6, ?7 WHERE EXISTS (SELECT 1 FROM outbox WHERE msg = ?1 AND fold = ?2)
 				ON CONFLICT (msg, fold) DO UPDATE SET target = ?3, wire = ?4, hash = ?5, sealed_at = ?6, former = ?7`,
-				p.mail.msg, p.mail.hostID, p.peer.key[:], p.item.Wire, p.hash, p.sealedAt, former[p.mail])
+				p.mail.msg, p.mail.hostID, p.peer.Key[:], p.item.Wire, p.hash, p.sealedAt, former[p.mail])
 			if err != nil {
 				return err
 			}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
@@ -70,7 +71,7 @@ func (h *testHost) wantHealthy() {
 
 // snapshot copies host.db and returns a function that puts the copy back.
 func (h *testHost) snapshot() (restore func()) {
-	path := filepath.Join(h.opts.Home, dbFile)
+	path := filepath.Join(h.opts.Home, hostdb.FileName)
 	whileStopped := func(fn func()) {
 		port, off := h.lan.port, h.lan.off
 		noError(h.w.t, h.Close())

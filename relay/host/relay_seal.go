@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -17,8 +18,8 @@ import (
 func (ps *pusher) sealItem(ctx context.Context, p *outgoingItem) (old []byte, err error) {
 	var target, sealedBytes []byte
 	var env wire.Envelope
-	err = ps.db.read(ctx, func(t *tx) (err error) {
-		if _, err = t.get("SELECT target, wire, hash, sealed_at FROM wires WHERE msg = ? AND fold = ?", []any{p.mail.msg, p.mail.hostID},
+	err = ps.db.Read(ctx, func(t *tx) (err error) {
+		if _, err = t.Get("SELECT target, wire, hash, sealed_at FROM wires WHERE msg = ? AND fold = ?", []any{p.mail.msg, p.mail.hostID},
 			&target, &sealedBytes, &p.hash, &p.sealedAt); err != nil {
 			return err
 		}
@@ -26,38 +27,38 @@ func (ps *pusher) sealItem(ctx context.Context, p *outgoingItem) (old []byte, er
 		return err
 	})
 	if errors.Is(err, errUnreadable) {
-		p.setRelayError(faultMessage, err.Error())
+		p.setRelayError(hostdb.FaultMessage, err.Error())
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	p.item = relayclient.Item{Kind: wire.KindEnvelope, ID: p.mail.msg, Target: p.peer.key, Wire: sealedBytes}
+	p.item = relayclient.Item{Kind: wire.KindEnvelope, ID: p.mail.msg, Target: p.peer.Key, Wire: sealedBytes}
 	if sent, err := wire.ParseTime(env.TS); err == nil && p.mail.repush && ps.features.Redeliver {
-		p.item.Redeliver = ps.now().Sub(sent) < redeliverFor
+		p.item.Redeliver = ps.now().Sub(sent) < hostdb.RedeliverFor
 	}
-	if bytes.Equal(target, p.peer.key[:]) {
+	if bytes.Equal(target, p.peer.Key[:]) {
 		return nil, nil
 	}
 	p.sealedAt = 0
-	enc := p.peer.enc
+	enc := p.peer.EncKey
 	if enc.IsZero() {
-		lookup, cached := ps.encKeys[p.peer.hostID]
+		lookup, cached := ps.encKeys[p.peer.HostID]
 		if !cached {
 			if lookup, err = ps.fetchEncKey(ctx, p.peer); err != nil {
 				return nil, err
 			}
-			ps.encKeys[p.peer.hostID] = lookup
+			ps.encKeys[p.peer.HostID] = lookup
 		}
 		if lookup.refused != "" {
 			ps.transport.requestRotationLookup()
-			p.setRelayError(faultTarget, "no encryption key for the peer: "+lookup.refused)
+			p.setRelayError(hostdb.FaultTarget, "no encryption key for the peer: "+lookup.refused)
 			return nil, nil
 		}
 		enc = lookup.enc
 	}
-	if p.item.Wire, err = wire.Seal(env, enc, ps.self.keyring().key, ps.self.name()); err != nil {
-		p.setRelayError(faultMessage, sealError(err).Error())
+	if p.item.Wire, err = wire.Seal(env, enc, ps.self.Keyring().Key, ps.self.Name()); err != nil {
+		p.setRelayError(hostdb.FaultMessage, sealError(err).Error())
 		return nil, nil
 	}
 	p.hash = wire.HashHex(p.item.Wire)
@@ -75,8 +76,8 @@ const adReplay = "replay of an old key"
 // fetchEncKey asks the relay for a peer's sealing key. Only a record that the
 // pinned host key signed counts, and one with another key must be newer than
 // the newest taken.
-func (ps *pusher) fetchEncKey(ctx context.Context, p *peer) (encKeyLookup, error) {
-	got, err := ps.client.EncKey(ctx, ps.relayCaller(), p.key)
+func (ps *pusher) fetchEncKey(ctx context.Context, p *hostdb.Peer) (encKeyLookup, error) {
+	got, err := ps.client.EncKey(ctx, ps.relayCaller(), p.Key)
 	if statusOf(err) == http.StatusNotFound {
 		return encKeyLookup{refused: "none is published at the relay"}, nil
 	}
@@ -87,18 +88,18 @@ func (ps *pusher) fetchEncKey(ctx context.Context, p *peer) (encKeyLookup, error
 		return encKeyLookup{}, ps.translateError(err)
 	}
 	ad, refused := checkAd(got, p, ps.now())
-	if refused == p.adRefused && (refused != "" || ad.EncPub == p.adKey && ad.IAT.UnixMilli() <= p.adIAT) {
+	if refused == p.AdRefused && (refused != "" || ad.EncPub == p.AdKey && ad.IAT.UnixMilli() <= p.AdIAT) {
 		return encKeyLookup{ad.EncPub, refused}, nil // nothing new
 	}
-	return encKeyLookup{ad.EncPub, refused}, ps.db.write(ctx, func(t *tx) error {
+	return encKeyLookup{ad.EncPub, refused}, ps.db.Write(ctx, func(t *tx) error {
 		if refused != "" {
-			if err := audit(t, "enc_ad.refused", p.name+": "+refused); err != nil {
+			if err := hostdb.Audit(t, "enc_ad.refused", p.Name+": "+refused); err != nil {
 				return err
 			}
-			return t.exec("UPDATE peers SET ad_refused = ? WHERE fold = ? AND key = ?", refused, p.hostID, p.key[:])
+			return t.Exec("UPDATE peers SET ad_refused = ? WHERE fold = ? AND key = ?", refused, p.HostID, p.Key[:])
 		}
-		return t.exec("UPDATE peers SET ad_refused = '', ad_key = ?, ad_iat = max(ad_iat, ?) WHERE fold = ? AND key = ?",
-			ad.EncPub[:], ad.IAT.UnixMilli(), p.hostID, p.key[:])
+		return t.Exec("UPDATE peers SET ad_refused = '', ad_key = ?, ad_iat = max(ad_iat, ?) WHERE fold = ? AND key = ?",
+			ad.EncPub[:], ad.IAT.UnixMilli(), p.HostID, p.Key[:])
 	})
 }
 
@@ -116,15 +117,15 @@ func isPeerSpecific(err error) bool {
 
 // checkAd checks a relay's answer about a peer's sealing key and says why it
 // is refused, "" for not.
-func checkAd(got relayclient.EncKey, p *peer, now time.Time) (ad wire.EncAd, refused string) {
-	ad, err := wire.ParseEncAd(got.Ad, got.AdSig, p.name, p.key, now)
+func checkAd(got relayclient.EncKey, p *hostdb.Peer, now time.Time) (ad wire.EncAd, refused string) {
+	ad, err := wire.ParseEncAd(got.Ad, got.AdSig, p.Name, p.Key, now)
 	var bad *wire.AdError
 	switch {
 	case errors.As(err, &bad) && bad.Reason == wire.AdUnsigned && got.EncPub != "" && len(got.Ad) == 0:
 		return ad, wire.AdUnsigned + ": a v1 key only"
 	case errors.As(err, &bad):
 		return ad, bad.Reason
-	case p.adIAT > 0 && ad.EncPub != p.adKey && ad.IAT.UnixMilli() <= p.adIAT:
+	case p.AdIAT > 0 && ad.EncPub != p.AdKey && ad.IAT.UnixMilli() <= p.AdIAT:
 		return ad, adReplay
 	}
 	return ad, ""

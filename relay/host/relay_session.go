@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -15,7 +16,7 @@ import (
 // state to show and why. With hold the relay is left alone for a while.
 type relayError struct {
 	state, detail string
-	cause         cause
+	cause         hostdb.Cause
 	hold          bool
 	wait          time.Duration // left alone for so long, however often
 	reason        string        // the relay's code of a refused token
@@ -56,32 +57,32 @@ const (
 func (rt *relayTransport) openSession(ctx context.Context, url string) (*session, error) {
 	c, err := rt.clientFor(url)
 	if err != nil { // somebody wrote it into config.json
-		return nil, &relayError{state: relayUnavailable, detail: err.Error()}
+		return nil, &relayError{state: hostdb.RelayUnavailable, detail: err.Error()}
 	}
-	r, err := lookUp(ctx, rt.db, loadRelay, url)
+	r, err := hostdb.Load(ctx, rt.db, hostdb.LoadRelay, url)
 	if err != nil {
 		return nil, err
 	}
 	// A new process asks for approval at once, so that daemon --once works right after it.
-	if first := !rt.triedRelay.Swap(true); first && r.state == relayPending {
-		r.holdUntil = 0
+	if first := !rt.triedRelay.Swap(true); first && r.State == hostdb.RelayPending {
+		r.HoldUntil = 0
 	}
 	// More than the whole wait is left when a wrong clock was set right since.
-	if left := r.holdUntil - rt.now().UnixMilli(); left > 0 && left <= refusalBackoff(max(r.holds, 1)).Milliseconds() {
-		return nil, &relayError{state: r.state, detail: r.detail, cause: r.cause, backingOff: true}
+	if left := r.HoldUntil - rt.now().UnixMilli(); left > 0 && left <= refusalBackoff(max(r.Holds, 1)).Milliseconds() {
+		return nil, &relayError{state: r.State, detail: r.Detail, cause: r.Cause, backingOff: true}
 	}
-	s := &session{env: rt.env, transport: rt, url: url, client: c, hostKey: rt.self.publicKey(), opened: rt.now()}
+	s := &session{env: rt.env, transport: rt, url: url, client: c, hostKey: rt.self.PublicKey(), opened: rt.now()}
 	caller := rt.relayCaller()
 	// The LAN has its turn after the relay: one that hangs may not cost each tick
 	// as long as the first.
 	timeout := infoTimeout
-	if r.state == relayDown {
+	if r.State == hostdb.RelayDown {
 		timeout = infoTimeoutAfterOutage
 	}
 	infoCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	info, err := c.Info(infoCtx, &caller)
-	if statusOf(err) == http.StatusNotFound && r.key.IsZero() && r.expected == "" {
+	if statusOf(err) == http.StatusNotFound && r.Key.IsZero() && r.Expected == "" {
 		s.v1 = true
 		return s, s.openV1(ctx, r)
 	}
@@ -95,7 +96,7 @@ func (rt *relayTransport) openSession(ctx context.Context, url string) (*session
 	if err := s.detectRestore(ctx, r, info); err != nil {
 		return nil, err
 	}
-	if info.You, err = s.ensureRotated(ctx, r.state, info.You); err != nil {
+	if info.You, err = s.ensureRotated(ctx, r.State, info.You); err != nil {
 		return nil, err
 	}
 	if err := s.ensureEnrolled(ctx, info.You); err != nil {
@@ -104,20 +105,20 @@ func (rt *relayTransport) openSession(ctx context.Context, url string) (*session
 	if err := s.publishEncKey(ctx, info.You); err != nil {
 		return nil, err
 	}
-	if err := s.lookUpRotations(ctx, r.epoch != s.epoch || s.enrolled); err != nil {
+	if err := s.lookUpRotations(ctx, r.Epoch != s.epoch || s.enrolled); err != nil {
 		return nil, err
 	}
 	if err := s.publishSenderList(ctx); err != nil {
 		return nil, err
 	}
-	if !worked(r.state) && r.state != "" {
-		if err := rt.db.write(ctx, func(t *tx) error { return afterOutage(t, url) }); err != nil {
+	if !hostdb.IsWorking(r.State) && r.State != "" {
+		if err := rt.db.Write(ctx, func(t *tx) error { return hostdb.RetryAfterOutage(t, url) }); err != nil {
 			return nil, err
 		}
 	}
-	return s, rt.updateLink(ctx, url, func(l *link) {
-		l.setLimits(info)
-		l.enrolled = true
+	return s, rt.updateLink(ctx, url, func(l *hostdb.Link) {
+		setLimits(l, info)
+		l.Enrolled = true
 	})
 }
 
@@ -130,69 +131,64 @@ func (s *session) translateError(err error) error {
 	case errors.Is(err, context.Canceled):
 		return err
 	case errors.As(err, &status) && status.Status == http.StatusUnauthorized:
-		if err := s.db.write(context.Background(), func(t *tx) error { return forgetEnrolment(t, s.url) }); err != nil {
+		if err := s.db.Write(context.Background(), func(t *tx) error { return hostdb.ForgetEnrolment(t, s.url) }); err != nil {
 			return err
 		}
 		switch {
 		case status.Code == codeDenied:
-			return &relayError{state: relayDenied, hold: true, detail: status.Error()}
+			return &relayError{state: hostdb.RelayDenied, hold: true, detail: status.Error()}
 		case status.Code == codeSessionExpired && !s.enrolled:
-			return &relayError{state: relayOver, detail: "the account token for this session has expired"}
+			return &relayError{state: hostdb.RelaySessionExpired, detail: "the account token for this session has expired"}
 		case !s.enrolled:
-			return &relayError{state: relayUnavailable, detail: "a signed request was rejected: " + status.Error(), cause: causeOf(err)}
+			return &relayError{state: hostdb.RelayUnavailable, detail: "a signed request was rejected: " + status.Error(), cause: causeOf(err)}
 		}
 		if d := s.now().Sub(status.Date); !status.Date.IsZero() && (d > wire.HopSkew || d < -wire.HopSkew) {
-			return &relayError{state: relaySkew, hold: true,
+			return &relayError{state: hostdb.RelaySkew, hold: true,
 				detail: fmt.Sprintf("the relay's clock differs from this host's by %s: correct the clock that is wrong", d.Abs().Round(time.Second))}
 		}
-		return &relayError{state: relayRefused, hold: true, detail: "a signed request was rejected right after enrolment: " + status.Error(), cause: causeOf(err)}
+		return &relayError{state: hostdb.RelayRefused, hold: true, detail: "a signed request was rejected right after enrolment: " + status.Error(), cause: causeOf(err)}
 	case errors.As(err, &status):
-		return &relayError{state: relayUnavailable, detail: status.Error(), cause: causeOf(err)}
+		return &relayError{state: hostdb.RelayUnavailable, detail: status.Error(), cause: causeOf(err)}
 	case errors.Is(err, relayclient.ErrUnreachable):
-		return &relayError{state: relayDown, detail: err.Error(), cause: causeOf(err)}
+		return &relayError{state: hostdb.RelayDown, detail: err.Error(), cause: causeOf(err)}
 	case errors.Is(err, relayclient.ErrBadAnswer):
-		return &relayError{state: relayBadAnswer, detail: err.Error()}
+		return &relayError{state: hostdb.RelayBadResponse, detail: err.Error()}
 	}
 	return err
-}
-
-// forgetEnrolment makes the next session enrol and publish its records again.
-func forgetEnrolment(t *tx, url string) error {
-	return t.exec("UPDATE relays SET enrolled = '', ad_for = '', senders_for = '' WHERE url = ?", url)
 }
 
 // checkRelayKey compares the key that a relay shows with the one it must have.
 // One that is not known yet is pinned. What the owner said meanwhile counts: r
 // is only good enough to see that nothing has to be done.
-func (rt *relayTransport) checkRelayKey(ctx context.Context, r *relayRow, served wire.PublicKey) error {
-	if r.expected == "" && r.served == "" && served == r.key {
+func (rt *relayTransport) checkRelayKey(ctx context.Context, r *hostdb.Relay, served wire.PublicKey) error {
+	if r.Expected == "" && r.Served == "" && served == r.Key {
 		return nil
 	}
 	fp, mismatch := served.Fingerprint(), ""
-	err := rt.db.write(ctx, func(t *tx) error {
-		r, err := ensureRelay(t, r.url)
+	err := rt.db.Write(ctx, func(t *tx) error {
+		r, err := hostdb.EnsureRelay(t, r.URL)
 		if err != nil {
 			return err
 		}
-		want := r.expected
-		if want == "" && !r.key.IsZero() {
-			want = r.key.Fingerprint()
+		want := r.Expected
+		if want == "" && !r.Key.IsZero() {
+			want = r.Key.Fingerprint()
 		}
 		if want == "" || want == fp {
-			_, err := pinRelay(t, r, served, r.expected != "")
+			_, err := hostdb.PinRelay(t, r, served, r.Expected != "")
 			return err
 		}
 		mismatch = fmt.Sprintf("the relay presents the key %s, not %s", fp, want)
-		if r.served == fp {
+		if r.Served == fp {
 			return nil
 		}
-		if err := t.exec("UPDATE relays SET served = ? WHERE url = ?", fp, r.url); err != nil {
+		if err := t.Exec("UPDATE relays SET served = ? WHERE url = ?", fp, r.URL); err != nil {
 			return err
 		}
-		return audit(t, "relay.key_changed", fmt.Sprintf("%s presents the key %s, not %s", r.url, fp, want))
+		return hostdb.Audit(t, "relay.key_changed", fmt.Sprintf("%s presents the key %s, not %s", r.URL, fp, want))
 	})
 	if err == nil && mismatch != "" {
-		err = &relayError{state: relayMismatch, detail: mismatch}
+		err = &relayError{state: hostdb.RelayMismatch, detail: mismatch}
 	}
 	return err
 }
@@ -216,14 +212,14 @@ func (s *session) ensureRotated(ctx context.Context, state string, you *relaycli
 	if you != nil {
 		return you, nil
 	}
-	restored, err := readValue(ctx, s.db, func(t *tx) (bool, error) {
-		l, err := loadLink(t, s.url)
+	restored, err := hostdb.ReadValue(ctx, s.db, func(t *tx) (bool, error) {
+		l, err := hostdb.LoadLink(t, s.url)
 		if err != nil {
 			return false, err
 		}
 		// An expired token explains it too, unless enrolling with a new one has failed.
-		token, err := loadSession(t, s.url)
-		return l.enrolled && (!token.over(t.now, state) || state == relayEnrolFailed), err
+		token, err := hostdb.LoadSession(t, s.url)
+		return l.Enrolled && (!token.Expired(t.Now, state) || state == hostdb.RelayEnrolFailed), err
 	})
 	if err != nil || !restored {
 		return nil, err
@@ -236,20 +232,20 @@ func (s *session) ensureRotated(ctx context.Context, state string, you *relaycli
 
 // enrolmentID names what an enrolment holds for.
 func (s *session) enrolmentID() string {
-	return s.relayKey.String() + " " + s.epoch + " " + s.self.publicKey().String()
+	return s.relayKey.String() + " " + s.epoch + " " + s.self.PublicKey().String()
 }
 
 // ensureEnrolled enrols this host unless the relay knows it under this name and key.
 func (s *session) ensureEnrolled(ctx context.Context, you *relayclient.You) error {
-	r, err := lookUp(ctx, s.db, loadRelay, s.url)
+	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
 	if err != nil {
 		return err
 	}
 	want := s.enrolmentID()
-	if you != nil && you.Key == s.self.publicKey() && wire.FoldName(you.Host) == s.self.hostID() {
-		if r.enrolled != want {
+	if you != nil && you.Key == s.self.PublicKey() && wire.FoldName(you.Host) == s.self.HostID() {
+		if r.Enrolled != want {
 			s.transport.dropInvite(s.url) // the response to the enrolment may have been lost
-			if err := s.db.exec(ctx, "UPDATE relays SET enrolled = ? WHERE url = ?", want, s.url); err != nil {
+			if err := s.db.Exec(ctx, "UPDATE relays SET enrolled = ? WHERE url = ?", want, s.url); err != nil {
 				return err
 			}
 		}
@@ -260,23 +256,23 @@ func (s *session) ensureEnrolled(ctx context.Context, you *relayclient.You) erro
 		return err
 	}
 	s.enrolled = true
-	return s.db.write(ctx, func(t *tx) error {
+	return s.db.Write(ctx, func(t *tx) error {
 		row := newSessionRow(cred, s.now())
-		if err := row.store(t, s.url); err != nil {
+		if err := row.Save(t, s.url); err != nil {
 			return err
 		}
 		if cred != nil {
-			s.renewAt = time.UnixMilli(row.renewAt)
+			s.renewAt = time.UnixMilli(row.RenewAt)
 		}
-		if r.enrolled == want && !over {
-			if err := audit(t, "relay.enrolment_lost", s.url); err != nil {
+		if r.Enrolled == want && !over {
+			if err := hostdb.Audit(t, "relay.enrolment_lost", s.url); err != nil {
 				return err
 			}
 		}
 		// A relay that did not know this host has lost its key and its list, too.
-		if err := t.exec("UPDATE relays SET enrolled = ?, ad_for = '', senders_for = '' WHERE url = ?", want, s.url); err != nil || over {
+		if err := t.Exec("UPDATE relays SET enrolled = ?, ad_for = '', senders_for = '' WHERE url = ?", want, s.url); err != nil || over {
 			return err
 		}
-		return audit(t, "relay.enrolled", s.url)
+		return hostdb.Audit(t, "relay.enrolled", s.url)
 	})
 }

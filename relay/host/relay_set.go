@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/outbound"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -65,43 +67,43 @@ func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) 
 	if proxyErr := outbound.Failure(err); proxyErr != nil {
 		out.Fix = proxyErr.Error()
 	} else if err != nil {
-		out.Fix = connectionFixes[causeOf(err)]
+		out.Fix = doctor.ConnectionFixes[causeOf(err)]
 	}
-	err = h.db.write(ctx, func(t *tx) error {
-		r, err := ensureRelay(t, url)
+	err = h.db.Write(ctx, func(t *tx) error {
+		r, err := hostdb.EnsureRelay(t, url)
 		if err != nil {
 			return err
 		}
 		if !out.Reachable {
 			if want == "" {
-				if !r.key.IsZero() {
-					out.Fingerprint, out.Pinned, out.Source = r.key.Fingerprint(), true, r.pinSource
+				if !r.Key.IsZero() {
+					out.Fingerprint, out.Pinned, out.Source = r.Key.Fingerprint(), true, r.PinSource
 				}
 				return nil
 			}
-			return t.exec("UPDATE relays SET expected = ? WHERE url = ?", want, url)
+			return t.Exec("UPDATE relays SET expected = ? WHERE url = ?", want, url)
 		}
 		served := info.RelayKey.Fingerprint()
 		if want != "" && served != want {
 			return &KeyMismatchError{URL: url, Served: served, Want: want}
 		}
-		if want == "" && !r.key.IsZero() && r.key != info.RelayKey {
-			return &KeyMismatchError{URL: url, Served: served, Want: r.key.Fingerprint()}
+		if want == "" && !r.Key.IsZero() && r.Key != info.RelayKey {
+			return &KeyMismatchError{URL: url, Served: served, Want: r.Key.Fingerprint()}
 		}
-		if err := changeLink(t, url, func(l *link) { l.setLimits(info) }); err != nil {
+		if err := hostdb.ChangeLink(t, url, func(l *hostdb.Link) { setLimits(l, info) }); err != nil {
 			return err
 		}
-		if err := retryNow(t, "fault <> ?2", string(noFault)); err != nil {
+		if err := hostdb.RetryNow(t, "fault <> ?2", string(hostdb.NoFault)); err != nil {
 			return err
 		}
 		out.Pinned, out.Fingerprint = true, served
-		out.Source, err = pinRelay(t, r, info.RelayKey, want != "")
+		out.Source, err = hostdb.PinRelay(t, r, info.RelayKey, want != "")
 		return err
 	})
 	if err != nil {
 		return RelaySet{}, err
 	}
-	return out, h.self.setRelay(url)
+	return out, h.self.SetRelay(url)
 }
 
 // relayFingerprint reads what --key may be.
@@ -116,32 +118,5 @@ func relayFingerprint(key string) (string, error) {
 	return k.Fingerprint(), nil
 }
 
-// pinRelay pins a relay's key. Its epoch stays: a relay that has another key
-// has another epoch, and that sends again whatever the old one may have lost.
-func pinRelay(t *tx, r *relayRow, key wire.PublicKey, byOwner bool) (source string, err error) {
-	source = r.pinSource
-	if byOwner {
-		source = "owner"
-	} else if source == "" {
-		source = "first-use"
-	}
-	changed := !r.key.IsZero() && r.key != key
-	event := "relay.pinned"
-	switch {
-	case changed:
-		event = "relay.key_confirmed"
-		err = forgetEnrolment(t, r.url)
-	case r.key == key && source == r.pinSource:
-		event = ""
-	}
-	if err == nil {
-		err = t.exec("UPDATE relays SET key = ?, pin_source = ?, expected = '', served = '', hold_until = 0, holds = 0 WHERE url = ?", key[:], source, r.url)
-	}
-	if err == nil && event != "" {
-		err = audit(t, event, r.url+" "+key.Fingerprint())
-	}
-	return source, err
-}
-
 // UnsetRelay stops using a relay. What is known of it, its key first of all, is kept.
-func (h *Host) UnsetRelay() error { return h.self.setRelay("") }
+func (h *Host) UnsetRelay() error { return h.self.SetRelay("") }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
 // Several recipients on one host are one item with one target, and one delivery each.
@@ -161,7 +162,7 @@ func rotate(t *testing.T, h, peer *testHost) {
 	t.Helper()
 	must(h.RotateKey(context.Background()))
 	h.tick()
-	results := must(peer.Rotate(context.Background(), h.self.keyring().rotations))
+	results := must(peer.Rotate(context.Background(), h.self.Keyring().Rotations))
 	same(t, "rotation at the peer", strings.Join(results, " "), "rotated")
 }
 
@@ -187,7 +188,7 @@ func TestMailOverTheRelaysLimitWaitsForTheLAN(t *testing.T) {
 	hasPart(t, "reason", reason, "cannot be reached on the LAN")
 
 	alpha.sql("UPDATE peers SET addr = ?", beta.addr)
-	w.advance(maxBackoff)
+	w.advance(hostdb.MaxBackoff)
 	same(t, "sent over the LAN", alpha.tick().LAN.Sent, 1)
 	beta.tick()
 	same(t, "inbox", beta.inbox(), 2)

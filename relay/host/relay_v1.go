@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -14,30 +15,30 @@ import (
 // when info answers exactly 404 and no relay key was ever pinned.
 
 // openV1 enrols this host and publishes its sealing key, once for each key.
-func (s *session) openV1(ctx context.Context, r *relayRow) error {
-	want := "v1 " + s.self.publicKey().String()
-	if r.enrolled == want {
+func (s *session) openV1(ctx context.Context, r *hostdb.Relay) error {
+	want := "v1 " + s.self.PublicKey().String()
+	if r.Enrolled == want {
 		return nil
 	}
-	if _, err := writeValue(ctx, s.db, func(t *tx) (*relayRow, error) { return ensureRelay(t, s.url) }); err != nil {
+	if _, err := hostdb.WriteValue(ctx, s.db, func(t *tx) (*hostdb.Relay, error) { return hostdb.EnsureRelay(t, s.url) }); err != nil {
 		return err
 	}
 	if err := s.answerChallenge(ctx, nil); err != nil {
 		return err
 	}
 	s.enrolled = true
-	k, caller := s.self.keyring(), s.relayCaller()
-	enc := k.enc.Public()
-	if err := s.client.PublishEncKeyV1(ctx, caller, enc, k.key.Sign(wire.EncKeyV1Payload(caller.Host, enc))); err != nil {
+	k, caller := s.self.Keyring(), s.relayCaller()
+	enc := k.Enc.Public()
+	if err := s.client.PublishEncKeyV1(ctx, caller, enc, k.Key.Sign(wire.EncKeyV1Payload(caller.Host, enc))); err != nil {
 		return s.translateError(err)
 	}
-	return s.db.write(ctx, func(t *tx) error {
+	return s.db.Write(ctx, func(t *tx) error {
 		// A relay that did not know this host may count from 1 again: what is above
 		// an old cursor would be acked unread.
-		if err := t.exec("UPDATE relays SET enrolled = ?, v1_cursor = 0 WHERE url = ?", want, s.url); err != nil {
+		if err := t.Exec("UPDATE relays SET enrolled = ?, v1_cursor = 0 WHERE url = ?", want, s.url); err != nil {
 			return err
 		}
-		return audit(t, "relay.enrolled", s.url+" (v1)")
+		return hostdb.Audit(t, "relay.enrolled", s.url+" (v1)")
 	})
 }
 
@@ -58,7 +59,7 @@ func (s *session) exchangeV1(ctx context.Context, rows []outboxRow, report *Rela
 		}
 	}
 	var failure *relayError
-	if pushErr != nil && (!errors.As(pushErr, &failure) || failure.state != relayUnavailable) {
+	if pushErr != nil && (!errors.As(pushErr, &failure) || failure.state != hostdb.RelayUnavailable) {
 		return pushErr
 	}
 	return cmp.Or(s.pullV1(ctx, report), pushErr)
@@ -66,61 +67,61 @@ func (s *session) exchangeV1(ctx context.Context, rows []outboxRow, report *Rela
 
 // pushV1 ends a row on the relay's unsigned word: it is all that v1 has.
 func (s *session) pushV1(ctx context.Context, p outgoingItem, report *RelayReport) error {
-	held := func(f fault, reason string) error {
+	held := func(f hostdb.Fault, reason string) error {
 		report.Failed++
-		return s.db.write(ctx, func(t *tx) error { return recordRelayError(t, p.mail, f, reason) })
+		return s.db.Write(ctx, func(t *tx) error { return recordRelayError(t, p.mail, f, reason) })
 	}
-	enc := p.peer.enc
+	enc := p.peer.EncKey
 	if enc.IsZero() {
-		got, err := s.client.V1EncKey(ctx, s.relayCaller(), p.peer.name)
+		got, err := s.client.V1EncKey(ctx, s.relayCaller(), p.peer.Name)
 		switch {
 		case statusOf(err) == http.StatusNotFound:
-			return held(faultTarget, "no encryption key for the peer: none is published at the relay")
+			return held(hostdb.FaultTarget, "no encryption key for the peer: none is published at the relay")
 		case err != nil:
 			return s.translateError(err)
 		}
 		enc, err = wire.ParseEncPublicKey(got.EncPub)
-		if err != nil || !p.peer.key.Verify(wire.EncKeyV1Payload(p.peer.name, enc), got.Sig) {
-			return held(faultTarget, "no encryption key for the peer: the one at the relay is not signed by its paired key")
+		if err != nil || !p.peer.Key.Verify(wire.EncKeyV1Payload(p.peer.Name, enc), got.Sig) {
+			return held(hostdb.FaultTarget, "no encryption key for the peer: the one at the relay is not signed by its paired key")
 		}
 	}
 	var env wire.Envelope
 	var recipients []byte
-	err := s.db.read(ctx, func(t *tx) (err error) {
+	err := s.db.Read(ctx, func(t *tx) (err error) {
 		if env, err = loadEnvelope(t, p.mail.msg); err != nil {
 			return err
 		}
-		_, err = t.get("SELECT recipients FROM routes WHERE msg = ? AND fold = ?", []any{p.mail.msg, p.mail.hostID}, &recipients)
+		_, err = t.Get("SELECT recipients FROM routes WHERE msg = ? AND fold = ?", []any{p.mail.msg, p.mail.hostID}, &recipients)
 		return err
 	})
 	if errors.Is(err, errUnreadable) {
-		return held(faultMessage, err.Error())
+		return held(hostdb.FaultMessage, err.Error())
 	}
 	if err != nil {
 		return err
 	}
-	env.To = recipientsAt(env.To, p.peer.name)        // v1 routes by the recipients' hosts
+	env.To = recipientsAt(env.To, p.peer.Name)        // v1 routes by the recipients' hosts
 	if len(env.To) == 0 || !allHaveHost(recipients) { // the others would be left out without a word
-		return held(faultPush, "a v1 relay accepts only name@host recipients")
+		return held(hostdb.FaultPush, "a v1 relay accepts only name@host recipients")
 	}
-	sealedBytes, err := wire.Seal(env, enc, s.self.keyring().key, s.self.name())
+	sealedBytes, err := wire.Seal(env, enc, s.self.Keyring().Key, s.self.Name())
 	if err != nil {
-		return held(faultMessage, sealError(err).Error())
+		return held(hostdb.FaultMessage, sealError(err).Error())
 	}
 	stored, reason, err := s.client.V1Push(ctx, s.relayCaller(), [][]byte{sealedBytes})
 	if statusOf(err) == http.StatusRequestEntityTooLarge {
-		return held(faultProxySize, err.Error())
+		return held(hostdb.FaultProxySize, err.Error())
 	}
 	if err != nil {
 		report.Failed++
 		return s.translateError(err)
 	}
 	if stored < 1 {
-		return held(faultPush, "the relay refused it: "+reason)
+		return held(hostdb.FaultPush, "the relay refused it: "+reason)
 	}
 	report.Accepted++
-	return s.db.write(ctx, func(t *tx) error {
-		return cmp.Or(leave(t, p.mail.msg, p.mail.hostID), setRoute(t, p.mail.msg, p.mail.hostID, "handed-over"))
+	return s.db.Write(ctx, func(t *tx) error {
+		return cmp.Or(hostdb.RemoveFromOutbox(t, p.mail.msg, p.mail.hostID), hostdb.SetRouteState(t, p.mail.msg, p.mail.hostID, "handed-over"))
 	})
 }
 
@@ -139,25 +140,25 @@ func recipientsAt(to []string, host string) (kept []string) {
 func (s *session) pullV1(ctx context.Context, report *RelayReport) error {
 	s.transport.receiveMu.Lock()
 	defer s.transport.receiveMu.Unlock()
-	r, err := lookUp(ctx, s.db, loadRelay, s.url)
+	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
 	if err != nil {
 		return err
 	}
 	if err := s.transport.checkQuarantineSpace(ctx); err != nil {
 		return err
 	}
-	items, cursor, err := s.client.V1Pull(ctx, s.relayCaller(), r.v1Cursor)
+	items, cursor, err := s.client.V1Pull(ctx, s.relayCaller(), r.V1Cursor)
 	if err != nil {
 		return s.translateError(err)
 	}
-	if cursor < r.v1Cursor { // an in-memory relay that was started again
+	if cursor < r.V1Cursor { // an in-memory relay that was started again
 		cursor = 0
 	}
-	if len(items) == 0 && cursor == r.v1Cursor {
+	if len(items) == 0 && cursor == r.V1Cursor {
 		return nil
 	}
 	var done RelayReport
-	err = s.db.write(ctx, func(t *tx) error {
+	err = s.db.Write(ctx, func(t *tx) error {
 		for _, it := range items {
 			head, _ := wire.CheckEnvelope(it.Envelope)
 			item := relayclient.PulledItem{Seq: it.Seq, Kind: wire.KindEnvelope, ID: head.ID, Wire: it.Envelope, WireOK: true}
@@ -165,7 +166,7 @@ func (s *session) pullV1(ctx context.Context, report *RelayReport) error {
 				return err
 			}
 		}
-		return t.exec("UPDATE relays SET v1_cursor = ? WHERE url = ?", cursor, s.url)
+		return t.Exec("UPDATE relays SET v1_cursor = ? WHERE url = ?", cursor, s.url)
 	})
 	if err != nil {
 		return err

@@ -59,7 +59,7 @@ func (r *testRelay) change(fn func(t store.Tx) error) {
 
 // opens reports whether a host can open a sealed envelope.
 func (h *testHost) opens(sealedBytes []byte) bool {
-	_, err := wire.Open(sealedBytes, h.self.keyring().enc)
+	_, err := wire.Open(sealedBytes, h.self.Keyring().Enc)
 	return err == nil
 }
 
@@ -81,7 +81,7 @@ func TestMailOverAV1Relay(t *testing.T) {
 	for _, h := range []*testHost{alpha, beta} {
 		noError(t, w.relay.store.View(t.Context(), func(v store.Reader) error {
 			k, err := v.EncKey(h.Key())
-			same(t, h.Name()+"'s published key", k.EncPub, h.self.keyring().enc.Public().String())
+			same(t, h.Name()+"'s published key", k.EncPub, h.self.Keyring().Enc.Public().String())
 			return err
 		}))
 	}
@@ -147,10 +147,10 @@ func TestASquatterOpensNothing(t *testing.T) {
 			if !tc.lie { // a second holder of the name makes it ambiguous
 				same(t, "mallory enrols as beta", mallory.relayPassOnly().State, "ok-v1")
 			}
-			hers := mallory.self.keyring().enc.Public()
-			sig := beta.self.keyring().key.Sign(wire.EncKeyV1Payload("beta", beta.self.keyring().enc.Public()))
+			hers := mallory.self.Keyring().Enc.Public()
+			sig := beta.self.Keyring().Key.Sign(wire.EncKeyV1Payload("beta", beta.self.Keyring().Enc.Public()))
 			if tc.signed {
-				sig = mallory.self.keyring().key.Sign(wire.EncKeyV1Payload("beta", hers))
+				sig = mallory.self.Keyring().Key.Sign(wire.EncKeyV1Payload("beta", hers))
 			}
 			w.relay.change(func(tx store.Tx) error {
 				return tx.PutEncKey(beta.Key(), "beta", store.EncKey{EncPub: hers.String(), Sig: sig, At: w.clock()})
@@ -395,7 +395,7 @@ func TestV1RelayBecomesV2(t *testing.T) {
 	w.relay.intercept(nil)
 	same(t, "beta's state", beta.relayPassOnly().State, "ok")
 	same(t, "inbox", beta.inbox(), 1)
-	same(t, "pin", beta.relayRow().pinSource, "first-use")
+	same(t, "pin", beta.relayRow().PinSource, "first-use")
 	alpha.send(beta, "after")
 	alpha.lanFailedTwice()
 	same(t, "pushed over v2", alpha.relayPassOnly().Accepted, 1)

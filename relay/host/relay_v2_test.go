@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -101,7 +102,7 @@ func TestAnotherRelayKeyIsPinned(t *testing.T) {
 	alpha.lanFailedTwice()
 
 	for range 2 {
-		same(t, "state", alpha.relayPassOnly().State, relayMismatch)
+		same(t, "state", alpha.relayPassOnly().State, hostdb.RelayMismatch)
 		same(t, "a session", alpha.relay.currentSession() != nil, false)
 	}
 	same(t, "audit, once", alpha.auditCount("relay.key_changed"), 1)
@@ -148,14 +149,14 @@ func TestBadItemAndLostAck(t *testing.T) {
 	same(t, "(a) quarantined", r.Quarantined, 1)
 	same(t, "(a) quarantine", beta.count("quarantine"), 1)
 	same(t, "(a) reason", beta.quarantineReason(), "rejected:undecryptable body")
-	same(t, "(b) position", beta.relayRow().position, 2)
+	same(t, "(b) position", beta.relayRow().Position, 2)
 	same(t, "(c) relay holds", w.relay.queued(beta), 2)
 
 	w.relay.intercept(nil)
 	r = beta.relayPassOnly()
 	same(t, "(d) relay holds", w.relay.queued(beta), 0)
 	same(t, "(d) received", r.Received+r.Duplicates+r.Quarantined, 0)
-	same(t, "(d) acked", beta.relayRow().acked, 2)
+	same(t, "(d) acked", beta.relayRow().Acked, 2)
 	same(t, "(d) inbox", beta.inbox(), 1)
 }
 
@@ -202,14 +203,14 @@ func TestPositionAboveTheHead(t *testing.T) {
 	alpha.sendByRelay(beta, "one")
 	alpha.sendByRelay(beta, "two")
 	same(t, "received", beta.relayPassOnly().Received, 2)
-	head := beta.relayRow().position
+	head := beta.relayRow().Position
 	beta.sql("UPDATE relays SET position = ?", head+50)
 
 	alpha.sendByRelay(beta, "three")
 	same(t, "the new item", beta.relayPassOnly().Received, 1)
 	same(t, "messages", beta.inbox(), 3)
 	same(t, "rewinds", beta.auditCount("relay.rewind"), 1)
-	same(t, "position", beta.relayRow().position, head+1)
+	same(t, "position", beta.relayRow().Position, head+1)
 	same(t, "relay holds", w.relay.queued(beta), 0)
 }
 
@@ -277,14 +278,14 @@ func TestRelayWithoutV2(t *testing.T) {
 	fresh := w.host("fresh")
 
 	w.relay.on("GET", infoPath, refusing(404, `{"error":"not found"}`))
-	same(t, "a pinned relay: state", alpha.relayPassOnly().State, relayUnavailable)
+	same(t, "a pinned relay: state", alpha.relayPassOnly().State, hostdb.RelayUnavailable)
 	same(t, "a pinned relay: a session", alpha.relay.currentSession() != nil, false)
 	same(t, "a pinned relay: outbox", alpha.outbox(), 1)
 	same(t, "a pinned relay: holds", w.relay.queued(beta), 0)
 
-	same(t, "an unknown relay: state", fresh.relayPassOnly().State, relayV1)
+	same(t, "an unknown relay: state", fresh.relayPassOnly().State, hostdb.RelayV1)
 	same(t, "an unknown relay: v1", fresh.relay.currentSession().v1, true)
-	same(t, "an unknown relay: pinned", fresh.relayRow().key.IsZero(), true)
+	same(t, "an unknown relay: pinned", fresh.relayRow().Key.IsZero(), true)
 }
 
 func TestSenderList(t *testing.T) {
@@ -304,7 +305,7 @@ func TestSenderList(t *testing.T) {
 	msg := gamma.send(beta, "from a stranger")
 	gamma.lanFailedTwice()
 	r := gamma.relayPassOnly()
-	same(t, "enrolled", r.State, relayOK)
+	same(t, "enrolled", r.State, hostdb.RelayOK)
 	same(t, "rejected", r.Rejected, 1)
 	hasPart(t, "reason", gamma.rowError(msg), "sender not accepted by target")
 	same(t, "outbox", gamma.outbox(), 1)

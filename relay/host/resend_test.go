@@ -5,11 +5,13 @@ import (
 	"net/http/httptest"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
 func TestMailLostWithoutANewEpochIsSentAgain(t *testing.T) {
 	for name, sign := range map[string]func(w *world, alpha, beta *testHost){
-		"an hour passes":                      func(w *world, _, _ *testHost) { w.advance(firstResend) },
+		"an hour passes":                      func(w *world, _, _ *testHost) { w.advance(hostdb.FirstResend) },
 		"later mail is confirmed":             func(_ *world, alpha, beta *testHost) { alpha.send(beta, "later") },
 		"the sender sleeps past the deadline": func(w *world, _, _ *testHost) { w.advance(16 * 24 * time.Hour) },
 		"an outage ends":                      func(w *world, alpha, _ *testHost) { runWithoutRelay(alpha) },
@@ -54,7 +56,7 @@ func TestReceiptsLostAtTheRelayAreSentAgain(t *testing.T) {
 	for name, sign := range map[string]func(w *world, beta *testHost){
 		"an outage ends": func(_ *world, beta *testHost) { runWithoutRelay(beta) },
 		"a new epoch":    func(w *world, _ *testHost) { w.relay.newEpoch() },
-		"an hour passes": func(w *world, _ *testHost) { w.advance(firstResend) },
+		"an hour passes": func(w *world, _ *testHost) { w.advance(hostdb.FirstResend) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
@@ -114,7 +116,7 @@ func TestRestoredReceiverGetsUnconfirmedMailAgain(t *testing.T) {
 	msg := alpha.sendByRelay(beta, "hello")
 	same(t, "received", beta.tick().Relay.Received, 1)
 	restore()
-	w.advance(firstResend)
+	w.advance(hostdb.FirstResend)
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, msg)
 }
@@ -131,7 +133,7 @@ func TestHandedOverMailIsSentAgainUntilConfirmed(t *testing.T) {
 		return msg
 	}
 	msg := lose() // beta has never sent a receipt
-	w.advance(firstResend)
+	w.advance(hostdb.FirstResend)
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, msg)
 
@@ -141,7 +143,7 @@ func TestHandedOverMailIsSentAgainUntilConfirmed(t *testing.T) {
 	same(t, "state while the peer is away", alpha.routeState(msg), "handed-over")
 	sameList(t, "alerts", alpha.alerts("builder"))
 	beta.lanUp.Store(true)
-	w.advance(maxResend)
+	w.advance(hostdb.MaxResend)
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, msg)
 }
@@ -181,9 +183,9 @@ func TestOnlyTheNewestReceiptsAreReplayed(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
 	alpha.sql(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)
-		INSERT INTO receipts_sent SELECT i, 'owner@alpha', iif(i = 1, 'gamma', 'beta'), i, x'00', 0, NULL FROM n`, maxReplayed+10)
-	noError(t, alpha.db.write(t.Context(), func(t *tx) error { return startOver(t, w.relay.url) }))
-	same(t, "queued", alpha.count("receipts_out"), maxReplayed+1)
+		INSERT INTO receipts_sent SELECT i, 'owner@alpha', iif(i = 1, 'gamma', 'beta'), i, x'00', 0, NULL FROM n`, hostdb.MaxReplayed+10)
+	noError(t, alpha.db.Write(t.Context(), func(t *tx) error { return hostdb.StartOver(t, w.relay.url) }))
+	same(t, "queued", alpha.count("receipts_out"), hostdb.MaxReplayed+1)
 	same(t, "oldest for beta", queryValue[int](alpha, "SELECT min(seq) FROM receipts_out WHERE fold = 'beta'"), 11)
 }
 
@@ -191,8 +193,8 @@ func TestConflictAfterAHandoverHasADeadline(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := relayOnlyPair(w)
 	msg := alpha.sendByRelay(beta, "hello")
-	noError(t, alpha.db.write(t.Context(), func(t *tx) error { return handedOver(t, msg, "beta") }))
-	w.advance(firstResend)
+	noError(t, alpha.db.Write(t.Context(), func(t *tx) error { return hostdb.MarkHandedOver(t, msg, "beta") }))
+	w.advance(hostdb.FirstResend)
 	runRounds(alpha)
 	hasPart(t, "cause", alpha.firstRoute(msg).Error, "conflict")
 	w.advance(22 * 24 * time.Hour)

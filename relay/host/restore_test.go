@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
@@ -220,7 +221,7 @@ func TestRestoreDrill(t *testing.T) {
 	w.relay.start()
 	same(t, "(e) epoch", w.relay.epoch(), r.To)
 	same(t, "(e) gamma", w.relay.live(gamma.Key()), false)
-	same(t, "(e) gamma's pass", gamma.relayPassOnly().State, relayEnrolFailed)
+	same(t, "(e) gamma's pass", gamma.relayPassOnly().State, hostdb.RelayEnrolFailed)
 	if _, named := w.relay.accepts(beta, delta); !named {
 		t.Error("(e) delta is not in beta's list")
 	}
@@ -356,7 +357,7 @@ func TestRecoveryStory(t *testing.T) {
 		same(t, when+": the old key", w.relay.live(old), false)
 		same(t, when+": the new key", w.relay.live(beta.Key()), true)
 		same(t, when+": gamma", w.relay.live(gamma.Key()), false)
-		same(t, when+": gamma's pass", gamma.relayPassOnly().State, relayEnrolFailed)
+		same(t, when+": gamma's pass", gamma.relayPassOnly().State, hostdb.RelayEnrolFailed)
 		if _, named := w.relay.accepts(beta, delta); !named {
 			t.Errorf("%s: delta is not in beta's list", when)
 		}

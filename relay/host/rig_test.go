@@ -20,6 +20,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -201,10 +202,10 @@ type testHost struct {
 var migratedDB = sync.OnceValue(func() []byte {
 	dir := must(os.MkdirTemp("", "agentmbx-template-"))
 	defer os.RemoveAll(dir)
-	if err := must(openDB(context.Background(), dir, true, time.Now)).close(); err != nil {
+	if err := must(hostdb.Open(context.Background(), dir, true, time.Now)).Close(); err != nil {
 		panic(err)
 	}
-	return must(os.ReadFile(filepath.Join(dir, dbFile)))
+	return must(os.ReadFile(filepath.Join(dir, hostdb.FileName)))
 })
 
 // host makes a host that uses the world's relay.
@@ -218,7 +219,7 @@ func (w *world) host(name string) *testHost {
 		h.opts.RelayURL = w.relay.url
 	}
 	noError(w.t, os.MkdirAll(h.opts.Home, 0o700))
-	noError(w.t, os.WriteFile(filepath.Join(h.opts.Home, dbFile), migratedDB(), 0o600))
+	noError(w.t, os.WriteFile(filepath.Join(h.opts.Home, hostdb.FileName), migratedDB(), 0o600))
 	noError(w.t, Init(context.Background(), h.opts, name))
 	h.open()
 	h.lanUp.Store(true)
@@ -236,7 +237,7 @@ func (w *world) host(name string) *testHost {
 	h.setPort(port)
 	w.t.Cleanup(func() {
 		h.lanSrv.Close()
-		noError(w.t, h.db.check(context.Background()))
+		noError(w.t, h.db.Check(context.Background()))
 		noError(w.t, h.Close())
 	})
 	return h
@@ -274,7 +275,7 @@ func pair(a, b *testHost, overLAN bool) {
 		if overLAN {
 			addr = other.addr
 		}
-		noError(own.w.t, own.db.write(context.Background(), func(t *tx) error {
+		noError(own.w.t, own.db.Write(context.Background(), func(t *tx) error {
 			return own.addPeer(t, other.Name(), other.Key(), "", addr)
 		}))
 	}
@@ -285,8 +286,8 @@ func pair(a, b *testHost, overLAN bool) {
 func (h *testHost) sql(query string, args ...any) int64 {
 	h.w.t.Helper()
 	var n int64
-	noError(h.w.t, h.db.write(context.Background(), func(t *tx) (err error) {
-		n, err = t.execCount(query, args...)
+	noError(h.w.t, h.db.Write(context.Background(), func(t *tx) (err error) {
+		n, err = t.ExecCount(query, args...)
 		return err
 	}))
 	return n
@@ -296,8 +297,8 @@ func (h *testHost) sql(query string, args ...any) int64 {
 func queryValue[T any](h *testHost, query string, args ...any) T {
 	h.w.t.Helper()
 	var v T
-	noError(h.w.t, h.db.read(context.Background(), func(t *tx) error {
-		_, err := t.get(query, args, &v)
+	noError(h.w.t, h.db.Read(context.Background(), func(t *tx) error {
+		_, err := t.Get(query, args, &v)
 		return err
 	}))
 	return v
@@ -330,7 +331,7 @@ func (h *testHost) relayPassOnly() RelayReport {
 	h.w.t.Helper()
 	var rows []outboxRow
 	var receipts []pendingReceipt
-	noError(h.w.t, h.db.read(context.Background(), func(t *tx) (err error) {
+	noError(h.w.t, h.db.Read(context.Background(), func(t *tx) (err error) {
 		if rows, _, err = dueMail(t); err != nil {
 			return err
 		}
@@ -373,10 +374,10 @@ func (h *testHost) auditCount(event string) int {
 	return int(queryValue[int64](h, "SELECT count(*) FROM audit WHERE event = ?", event))
 }
 
-// relayRow is what the host knows of the relay.
-func (h *testHost) relayRow() *relayRow {
+// hostdb.Relay is what the host knows of the relay.
+func (h *testHost) relayRow() *hostdb.Relay {
 	h.w.t.Helper()
-	r, err := lookUp(context.Background(), h.db, loadRelay, h.relayURL())
+	r, err := hostdb.Load(context.Background(), h.db, hostdb.LoadRelay, h.relayURL())
 	noError(h.w.t, err)
 	return r
 }

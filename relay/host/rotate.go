@@ -13,6 +13,8 @@ import (
 	"github.com/gofrs/flock"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -36,12 +38,12 @@ func (h *Host) RotateKey(ctx context.Context) (Rotated, error) {
 	defer h.tickMu.Unlock()
 	// One at a time, in whichever process: two would rotate away from the same
 	// key, and the peers would follow the one that was lost.
-	lock := flock.New(filepath.Join(h.opts.Home, keysLock), flock.SetPermissions(0o600))
+	lock := flock.New(filepath.Join(h.opts.Home, hostdir.KeysLockFile), flock.SetPermissions(0o600))
 	if _, err := lock.TryLockContext(ctx, 50*time.Millisecond); err != nil {
 		return Rotated{}, err
 	}
 	defer lock.Unlock()
-	k, resumed, err := rotateKeys(h.opts.Home, h.Name(), h.now(), h.crashPoint)
+	k, resumed, err := hostdir.RotateKeys(h.opts.Home, h.Name(), h.now(), h.crashPoint)
 	if err != nil {
 		return Rotated{}, err
 	}
@@ -49,10 +51,10 @@ func (h *Host) RotateKey(ctx context.Context) (Rotated, error) {
 	if err := h.reloadFiles(ctx); err != nil {
 		return Rotated{}, err
 	}
-	out := Rotated{Fingerprint: k.key.Public().Fingerprint(), Resumed: resumed}
-	err = h.db.read(ctx, func(t *tx) error {
-		pub := k.key.Public()
-		_, err := t.get("SELECT count(*) FROM rotation_peers WHERE new_key = ?", []any{pub[:]}, &out.Peers)
+	out := Rotated{Fingerprint: k.Key.Public().Fingerprint(), Resumed: resumed}
+	err = h.db.Read(ctx, func(t *tx) error {
+		pub := k.Key.Public()
+		_, err := t.Get("SELECT count(*) FROM rotation_peers WHERE new_key = ?", []any{pub[:]}, &out.Peers)
 		if err == nil {
 			out.Warning, err = rotationWarning(t, h.relayURL())
 		}
@@ -63,34 +65,29 @@ func (h *Host) RotateKey(ctx context.Context) (Rotated, error) {
 }
 
 func rotationWarning(t *tx, url string) (string, error) {
-	l, err := loadLink(t, url)
-	if l.older() {
+	l, err := hostdb.LoadLink(t, url)
+	if l.IsOlderRelay() {
 		return "the relay is too old to pass on the new key: mail with each peer waits until you share a LAN once or the relay is upgraded", err
 	}
-	if err != nil || l.rotationsPerDay <= 0 {
+	if err != nil || l.RotationsPerDay <= 0 {
 		return "", err
 	}
 	var n int64
-	if _, err := t.get("SELECT count(*) FROM rotations WHERE at > ?", []any{t.now - (24 * time.Hour).Milliseconds()}, &n); err != nil || n < l.rotationsPerDay {
+	if _, err := t.Get("SELECT count(*) FROM rotations WHERE at > ?", []any{t.Now - (24 * time.Hour).Milliseconds()}, &n); err != nil || n < l.RotationsPerDay {
 		return "", err
 	}
-	return fmt.Sprintf("this is rotation %d in 24 hours, and the relay allows %d: past the limit, mail over the relay waits until it accepts the new key", n, l.rotationsPerDay), nil
-}
-
-// hasRotation reports whether this host's rotation to key is queued in the database.
-func hasRotation(t *tx, key wire.PublicKey) (bool, error) {
-	return t.exists("SELECT 1 FROM rotations WHERE new_key = ?", key[:])
+	return fmt.Sprintf("this is rotation %d in 24 hours, and the relay allows %d: past the limit, mail over the relay waits until it accepts the new key", n, l.RotationsPerDay), nil
 }
 
 // queueRotations queues the rotations that keys.json has and the database has
 // not: a crash between the two is made good by the next start.
 func (h *Host) queueRotations(ctx context.Context) error {
-	for _, record := range h.self.keyring().rotations {
+	for _, record := range h.self.Keyring().Rotations {
 		r, err := wire.ParseRotation(record)
 		if err != nil {
 			return err
 		}
-		known, err := readValue(ctx, h.db, func(t *tx) (bool, error) { return hasRotation(t, r.NewPub) })
+		known, err := hostdb.ReadValue(ctx, h.db, func(t *tx) (bool, error) { return hostdb.HasRotation(t, r.NewPub) })
 		if err != nil {
 			return err
 		}
@@ -102,17 +99,17 @@ func (h *Host) queueRotations(ctx context.Context) error {
 		if err := homefile.SyncDir(h.opts.Home); err != nil {
 			return err
 		}
-		err = h.db.write(ctx, func(t *tx) error {
+		err = h.db.Write(ctx, func(t *tx) error {
 			// They follow one another, also when the clock went back between them.
-			n, err := t.execCount(`INSERT INTO rotations (new_key, at, record) VALUES (?, max(?, (SELECT coalesce(max(at), 0) + 1 FROM rotations)), ?)
+			n, err := t.ExecCount(`INSERT INTO rotations (new_key, at, record) VALUES (?, max(?, (SELECT coalesce(max(at), 0) + 1 FROM rotations)), ?)
 				ON CONFLICT DO NOTHING`, r.NewPub[:], r.IAT.UnixMilli(), record)
 			if err != nil || n == 0 {
 				return err
 			}
-			if err := t.exec("INSERT INTO rotation_peers (fold, new_key, next_at) SELECT fold, ?, ? FROM peers", r.NewPub[:], t.now); err != nil {
+			if err := t.Exec("INSERT INTO rotation_peers (fold, new_key, next_at) SELECT fold, ?, ? FROM peers", r.NewPub[:], t.Now); err != nil {
 				return err
 			}
-			return audit(t, "keys.rotated", r.OldPub.Fingerprint()+" to "+r.NewPub.Fingerprint())
+			return hostdb.Audit(t, "keys.rotated", r.OldPub.Fingerprint()+" to "+r.NewPub.Fingerprint())
 		})
 		if err != nil {
 			return err
@@ -125,8 +122,8 @@ func (h *Host) queueRotations(ctx context.Context) error {
 // that never knew the old key has nothing to move.
 func (s *session) sendRotations(ctx context.Context) (rotated bool, err error) {
 	type pending struct{ key, record []byte }
-	all, err := readValue(ctx, s.db, func(t *tx) ([]pending, error) {
-		return collect(t, func(p *pending) []any { return []any{&p.key, &p.record} },
+	all, err := hostdb.ReadValue(ctx, s.db, func(t *tx) ([]pending, error) {
+		return hostdb.Collect(t, func(p *pending) []any { return []any{&p.key, &p.record} },
 			"SELECT new_key, record FROM rotations WHERE relay <> ? ORDER BY at, new_key", s.url)
 	})
 	for _, p := range all {
@@ -137,32 +134,32 @@ func (s *session) sendRotations(ctx context.Context) (rotated bool, err error) {
 		var status *relayclient.StatusError
 		gone := errors.As(callErr, &status) && status.Status == http.StatusNotFound
 		if status != nil && status.Code == "ROTATION_LIMIT" {
-			return rotated, &relayError{state: relayRotationLimit, detail: status.Error(), wait: time.Minute}
+			return rotated, &relayError{state: hostdb.RelayRotationLimit, detail: status.Error(), wait: time.Minute}
 		}
 		if callErr != nil && !gone {
 			if status == nil || status.Status != http.StatusConflict && status.Status != http.StatusBadRequest {
 				return rotated, s.translateError(callErr)
 			}
-			err = s.db.write(ctx, func(t *tx) error {
-				n, err := t.execCount("UPDATE rotations SET refused = ?1 WHERE new_key = ?2 AND refused <> ?1", status.Error(), p.key)
+			err = s.db.Write(ctx, func(t *tx) error {
+				n, err := t.ExecCount("UPDATE rotations SET refused = ?1 WHERE new_key = ?2 AND refused <> ?1", status.Error(), p.key)
 				if err != nil || n == 0 {
 					return err
 				}
-				return audit(t, "relay.rotation_refused", s.url+": "+status.Error())
+				return hostdb.Audit(t, "relay.rotation_refused", s.url+": "+status.Error())
 			})
 			continue
 		}
 		rotated = rotated || callErr == nil
-		err = s.db.write(ctx, func(t *tx) error {
-			if err := t.exec("UPDATE rotations SET relay = ?, refused = '' WHERE new_key = ?", s.url, p.key); err != nil {
+		err = s.db.Write(ctx, func(t *tx) error {
+			if err := t.Exec("UPDATE rotations SET relay = ?, refused = '' WHERE new_key = ?", s.url, p.key); err != nil {
 				return err
 			}
 			// The items have new sequence numbers under the new key; also when a
 			// first answer was lost and the relay says 404 to the second call.
-			if err := t.exec("UPDATE relays SET position = 0, acked = 0 WHERE url = ?", s.url); err != nil || gone {
+			if err := t.Exec("UPDATE relays SET position = 0, acked = 0 WHERE url = ?", s.url); err != nil || gone {
 				return err
 			}
-			return audit(t, "relay.rotated", s.url)
+			return hostdb.Audit(t, "relay.rotated", s.url)
 		})
 	}
 	return rotated, err
@@ -171,7 +168,7 @@ func (s *session) sendRotations(ctx context.Context) (rotated bool, err error) {
 // publishRotations lets peers fetch this host's chain from a relay that never
 // knew its earlier keys.
 func (s *session) publishRotations(ctx context.Context) error {
-	records := s.self.keyring().rotations
+	records := s.self.Keyring().Rotations
 	for s.features.Rotations && len(records) > 0 {
 		err := s.client.PublishRotations(ctx, s.relayCaller(), records)
 		switch status := statusOf(err); {
@@ -186,20 +183,13 @@ func (s *session) publishRotations(ctx context.Context) error {
 	return nil
 }
 
-// announceAgain queues all of this host's rotations for the peers that match
-// where. ?1 is the current time, and args start at ?2.
-func announceAgain(t *tx, where string, args ...any) error {
-	return t.exec("INSERT OR IGNORE INTO rotation_peers (fold, new_key, next_at) SELECT fold, new_key, ?1 FROM peers, rotations WHERE "+where,
-		append([]any{t.now}, args...)...)
-}
-
 // announceRotations tells peers over the LAN.
 func (lt *lanTransport) announceRotations(ctx context.Context) error {
 	if lt.isOff() {
 		return nil
 	}
-	hostIDs, err := readValue(ctx, lt.db, func(t *tx) ([]string, error) {
-		return column[string](t, "SELECT DISTINCT fold FROM rotation_peers WHERE next_at <= ?1 OR next_at > ?1 + ?2 LIMIT 100", t.now, maxBackoff.Milliseconds())
+	hostIDs, err := hostdb.ReadValue(ctx, lt.db, func(t *tx) ([]string, error) {
+		return hostdb.Column[string](t, "SELECT DISTINCT fold FROM rotation_peers WHERE next_at <= ?1 OR next_at > ?1 + ?2 LIMIT 100", t.Now, hostdb.MaxBackoff.Milliseconds())
 	})
 	if err != nil {
 		return err
@@ -208,14 +198,14 @@ func (lt *lanTransport) announceRotations(ctx context.Context) error {
 }
 
 func (lt *lanTransport) announceTo(ctx context.Context, hostID string) error {
-	var p *peer
+	var p *hostdb.Peer
 	var keys, records [][]byte
 	attempts := 0
-	err := lt.db.read(ctx, func(t *tx) (err error) {
-		if p, err = findPeer(t, hostID); err != nil {
+	err := lt.db.Read(ctx, func(t *tx) (err error) {
+		if p, err = hostdb.FindPeer(t, hostID); err != nil {
 			return err
 		}
-		return t.each(`SELECT r.new_key, r.record, q.attempts FROM rotation_peers q JOIN rotations r ON r.new_key = q.new_key
+		return t.Each(`SELECT r.new_key, r.record, q.attempts FROM rotation_peers q JOIN rotations r ON r.new_key = q.new_key
 			WHERE q.fold = ? ORDER BY r.at, r.new_key`, []any{hostID}, func(scan func(...any) error) error {
 			var k, r []byte
 			err := scan(&k, &r, &attempts)
@@ -228,10 +218,10 @@ func (lt *lanTransport) announceTo(ctx context.Context, hostID string) error {
 	}
 	var results []string
 	for chunk := range slices.Chunk(records, lan.MaxRotations) {
-		if p.addr == "" {
+		if p.Addr == "" {
 			break
 		}
-		got, err := lt.client.Rotate(ctx, p.addr, chunk)
+		got, err := lt.client.Rotate(ctx, p.Addr, chunk)
 		results = append(results, got...)
 		if err != nil || len(got) != len(chunk) {
 			break
@@ -240,7 +230,7 @@ func (lt *lanTransport) announceTo(ctx context.Context, hostID string) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return lt.db.write(ctx, func(t *tx) error {
+	return lt.db.Write(ctx, func(t *tx) error {
 		for i, k := range keys {
 			result := resultAt(results, i)
 			if i < len(results) && slices.Contains(results[i:], "rotated") {
@@ -256,21 +246,21 @@ func (lt *lanTransport) announceTo(ctx context.Context, hostID string) error {
 
 // recordAnnouncement stores a peer's result for the rotation to key. A peer that refuses
 // it may have been paired with other keys. It is asked again later, and doctor reports it.
-func recordAnnouncement(t *tx, p *peer, key []byte, result string, attempts int) error {
+func recordAnnouncement(t *tx, p *hostdb.Peer, key []byte, result string, attempts int) error {
 	const where = " WHERE fold = ?1 AND new_key = ?2"
 	if result == "rotated" {
-		return t.exec("DELETE FROM rotation_peers"+where, p.hostID, key)
+		return t.Exec("DELETE FROM rotation_peers"+where, p.HostID, key)
 	}
 	reason, refused := strings.CutPrefix(result, "rejected:")
 	if !refused {
-		return t.exec("UPDATE rotation_peers SET attempts = attempts + 1, next_at = ?3"+where, p.hostID, key, t.now+retryDelay(attempts).Milliseconds())
+		return t.Exec("UPDATE rotation_peers SET attempts = attempts + 1, next_at = ?3"+where, p.HostID, key, t.Now+hostdb.RetryDelay(attempts).Milliseconds())
 	}
-	if err := t.exec("UPDATE rotation_peers SET next_at = ?3"+where, p.hostID, key, t.now+maxBackoff.Milliseconds()); err != nil {
+	if err := t.Exec("UPDATE rotation_peers SET next_at = ?3"+where, p.HostID, key, t.Now+hostdb.MaxBackoff.Milliseconds()); err != nil {
 		return err
 	}
-	n, err := t.execCount("UPDATE rotation_peers SET refused = ?3, attempts = attempts + 1"+where+" AND refused <> ?3", p.hostID, key, truncate(reason, 200))
+	n, err := t.ExecCount("UPDATE rotation_peers SET refused = ?3, attempts = attempts + 1"+where+" AND refused <> ?3", p.HostID, key, truncate(reason, 200))
 	if err != nil || n == 0 {
 		return err
 	}
-	return audit(t, "rotation.refused", p.name+": "+reason)
+	return hostdb.Audit(t, "rotation.refused", p.Name+": "+reason)
 }

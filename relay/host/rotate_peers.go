@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -30,8 +31,8 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 		return nil
 	}
 	for offset, tries := 0, 0; ; {
-		keys, err := readValue(ctx, s.db, func(t *tx) ([]wire.PublicKey, error) {
-			return keyList(t, "SELECT key FROM peers ORDER BY fold LIMIT ? OFFSET ?", relayclient.MaxRotationKeys, offset)
+		keys, err := hostdb.ReadValue(ctx, s.db, func(t *tx) ([]wire.PublicKey, error) {
+			return hostdb.KeyList(t, "SELECT key FROM peers ORDER BY fold LIMIT ? OFFSET ?", relayclient.MaxRotationKeys, offset)
 		})
 		if err != nil || len(keys) == 0 {
 			return err
@@ -80,23 +81,23 @@ func (h *Host) applyRotations(ctx context.Context, records [][]byte) ([]string, 
 func (h *Host) rotatePeer(t *tx, record []byte) (string, error) {
 	r, err := wire.ParseRotation(record)
 	if errors.Is(err, wire.ErrBadSignature) {
-		return "rejected:bad signature", nil
+		return resultBadSignature, nil
 	}
 	if err != nil {
 		return "rejected:malformed", nil
 	}
-	p, err := findPeer(t, wire.FoldName(r.Host))
+	p, err := hostdb.FindPeer(t, wire.FoldName(r.Host))
 	switch {
 	case err != nil:
 		return "", err
 	case p == nil:
 		return resultNotPaired, nil
-	case p.key == r.NewPub:
+	case p.Key == r.NewPub:
 		return "rotated", nil
-	case p.key != r.OldPub:
+	case p.Key != r.OldPub:
 		return "rejected:not the paired key", nil
 	}
-	taken, err := t.exists("SELECT 1 FROM peers WHERE key = ?1 UNION ALL SELECT 1 FROM retired_keys WHERE key = ?1", r.NewPub[:])
+	taken, err := t.Exists("SELECT 1 FROM peers WHERE key = ?1 UNION ALL SELECT 1 FROM retired_keys WHERE key = ?1", r.NewPub[:])
 	if err != nil {
 		return "", err
 	}
@@ -104,12 +105,12 @@ func (h *Host) rotatePeer(t *tx, record []byte) (string, error) {
 		return "rejected:the new key is known already", nil
 	}
 	return "rotated", cmp.Or(
-		t.exec("INSERT INTO retired_keys (key, fold, retired_at) VALUES (?, ?, ?)", p.key[:], p.hostID, t.now),
-		t.exec("UPDATE peers SET key = ?, enc_key = ?, ad_key = NULL, ad_iat = 0, ad_refused = '' WHERE fold = ?", r.NewPub[:], r.NewEncPub[:], p.hostID),
+		t.Exec("INSERT INTO retired_keys (key, fold, retired_at) VALUES (?, ?, ?)", p.Key[:], p.HostID, t.Now),
+		t.Exec("UPDATE peers SET key = ?, enc_key = ?, ad_key = NULL, ad_iat = 0, ad_refused = '' WHERE fold = ?", r.NewPub[:], r.NewEncPub[:], p.HostID),
 		// Retry the outgoing mail that waited for the new key, and the quarantined
 		// mail that arrived before this record.
-		retryNow(t, "fold = ?2", p.hostID),
-		t.exec("UPDATE quarantine SET retried_at = 0 WHERE claims = ? AND retried_at > 0", p.hostID),
-		audit(t, "peer.rotated", fmt.Sprintf("%s: %s to %s", p.name, p.key.Fingerprint(), r.NewPub.Fingerprint())),
+		hostdb.RetryNow(t, "fold = ?2", p.HostID),
+		t.Exec("UPDATE quarantine SET retried_at = 0 WHERE claims = ? AND retried_at > 0", p.HostID),
+		hostdb.Audit(t, "peer.rotated", fmt.Sprintf("%s: %s to %s", p.Name, p.Key.Fingerprint(), r.NewPub.Fingerprint())),
 	)
 }

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -70,9 +72,9 @@ func TestQuarantineIsReleasedWhenTheChainArrives(t *testing.T) {
 func TestRelayCannotForgeARotation(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := relayOnlyPair(w)
-	old, next := must(newKeyring()), must(newKeyring())
-	other := wire.MakeRotation(old.key, next.key, "beta", next.enc.Public(), w.clock())
-	forged := bytes.ReplaceAll(other, []byte(old.key.Public().String()), []byte(beta.Key().String()))
+	old, next := must(hostdir.NewKeyring()), must(hostdir.NewKeyring())
+	other := wire.MakeRotation(old.Key, next.Key, "beta", next.Enc.Public(), w.clock())
+	forged := bytes.ReplaceAll(other, []byte(old.Key.Public().String()), []byte(beta.Key().String()))
 	var requests atomic.Int64
 	w.relay.listen(func(out http.ResponseWriter, in *http.Request) bool {
 		if !strings.Contains(in.URL.Path, "rotations") {
@@ -144,7 +146,7 @@ func TestRelayCopiedBackFromBeforeARotation(t *testing.T) {
 			w.advance(away)
 			alpha.issueToken(nil)
 			runRounds(alpha.testHost)
-			same(t, "state", alpha.tick().Relay.State, relayOK)
+			same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
 			same(t, "the old key is live", w.relay.live(old), false)
 		})
 	}

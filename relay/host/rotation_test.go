@@ -12,12 +12,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // records are a host's signed rotations, oldest first.
-func (h *testHost) records() [][]byte { return h.self.keyring().rotations }
+func (h *testHost) records() [][]byte { return h.self.Keyring().Rotations }
 
 // rotateAt gives a host the rotations of another as the LAN does.
 func rotateAt(at, of *testHost) error {
@@ -122,11 +123,11 @@ func TestARotationReleasesItsOwnMailOnly(t *testing.T) {
 	for _, sender := range []wire.PublicKey{mallory.Key(), alpha.Key()} {
 		msg := mallory.send(beta, "as alpha")
 		var env wire.Envelope
-		noError(t, mallory.db.read(ctx, func(t *tx) (err error) {
+		noError(t, mallory.db.Read(ctx, func(t *tx) (err error) {
 			env, err = loadEnvelope(t, msg)
 			return err
 		}))
-		forged := must(wire.Seal(env, beta.self.keyring().enc.Public(), mallory.self.keyring().key, "alpha"))
+		forged := must(wire.Seal(env, beta.self.Keyring().Enc.Public(), mallory.self.Keyring().Key, "alpha"))
 		w.relay.plant(beta, wire.KindEnvelope, msg, sender, forged)
 	}
 	same(t, "quarantined", beta.relayPassOnly().Quarantined, 2)
@@ -169,7 +170,7 @@ func rotateCutShort(t *testing.T, point string, overLAN bool) {
 	staged := point == "rotate:staged"
 	if staged {
 		same(t, "the old key until the rename", next, old)
-		next = must(readKeys(filepath.Join(alpha.opts.Home, nextKeys))).key.Public()
+		next = must(hostdir.ReadKeys(filepath.Join(alpha.opts.Home, hostdir.NextKeysFile))).Key.Public()
 		r, err := alpha.RotateKey(ctx)
 		noError(t, err)
 		same(t, "rotated", r, Rotated{Fingerprint: next.Fingerprint(), Resumed: true, Peers: 1})
@@ -177,8 +178,8 @@ func rotateCutShort(t *testing.T, point string, overLAN bool) {
 	same(t, "the new key", alpha.Key(), next)
 	same(t, "another than the old one", next != old, true)
 	same(t, "rotations", len(alpha.records()), 1)
-	if _, err := os.Stat(filepath.Join(alpha.opts.Home, nextKeys)); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("%s: got %v; want it gone", nextKeys, err)
+	if _, err := os.Stat(filepath.Join(alpha.opts.Home, hostdir.NextKeysFile)); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("%s: got %v; want it gone", hostdir.NextKeysFile, err)
 	}
 	same(t, "peers to tell", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 1)
 	same(t, "audited", alpha.auditCount("keys.rotated"), 1)
@@ -210,8 +211,8 @@ func TestStagedKeysOfAnotherRotation(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
 	before := alpha.Key()
-	path := filepath.Join(alpha.opts.Home, nextKeys)
-	noError(t, must(newKeyring()).write(path))
+	path := filepath.Join(alpha.opts.Home, hostdir.NextKeysFile)
+	noError(t, must(hostdir.NewKeyring()).Write(path))
 	_, err := alpha.RotateKey(t.Context())
 	if err == nil {
 		t.Fatal("got no error; want it refused")
@@ -270,7 +271,7 @@ func TestPeerRotationVerification(t *testing.T) {
 	alpha, beta, gamma := w.host("alpha"), w.host("beta"), w.host("gamma")
 	pair(alpha, beta, false)
 	pair(alpha, gamma, false)
-	k0 := beta.self.keyring().key
+	k0 := beta.self.Keyring().Key
 	fresh := func() wire.PrivateKey { return must(wire.GenerateKey()) }
 	enc := must(wire.GenerateEncKey()).Public()
 	record := func(from, to wire.PrivateKey, host string) []byte {
@@ -289,8 +290,8 @@ func TestPeerRotationVerification(t *testing.T) {
 		{"out of order", "rejected:not the paired key", second},
 		{"of a stranger", "rejected:host not paired", record(k0, k1, "delta")},
 		{"under another peer's name", "rejected:not the paired key", record(k0, k1, "gamma")},
-		{"to another peer's key", "rejected:the new key is known already", record(k0, gamma.self.keyring().key, "beta")},
-		{"to this host's own key", "rejected:the new key is known already", record(k0, alpha.self.keyring().key, "beta")},
+		{"to another peer's key", "rejected:the new key is known already", record(k0, gamma.self.Keyring().Key, "beta")},
+		{"to this host's own key", "rejected:the new key is known already", record(k0, alpha.self.Keyring().Key, "beta")},
 		{"altered", "rejected:bad signature", altered},
 		{"signed by the new key only", "rejected:bad signature", must(json.Marshal(half))},
 		{"not JSON", "rejected:malformed", []byte(`{"rec"`)},
@@ -323,12 +324,12 @@ func TestMailInFlightAtARotation(t *testing.T) {
 	signedBefore := alpha.sendByRelay(beta, "signed with the old key")
 	sealedBefore := beta.sendByRelay(alpha, "sealed for the old key")
 	w.relay.intercept(nil)
-	old := alpha.self.keyring()
+	old := alpha.self.Keyring()
 
 	must(alpha.RotateKey(ctx))
 	noError(t, rotateAt(beta, alpha))
 	held := w.relay.held(beta)
-	if len(held) != 1 || wire.VerifyEnvelope(held[0].Wire, old.key.Public()) != nil {
+	if len(held) != 1 || wire.VerifyEnvelope(held[0].Wire, old.Key.Public()) != nil {
 		t.Errorf("the relay holds %v; want one signed with the old key", held)
 	}
 	same(t, "beta receives", beta.relayPassOnly().Received, 1)
@@ -355,7 +356,7 @@ func TestRotationResponseLost(t *testing.T) {
 		beta.sendByRelay(alpha, subject)
 		alpha.relayPassOnly()
 	}
-	same(t, "position", alpha.relayRow().position, 2)
+	same(t, "position", alpha.relayRow().Position, 2)
 	w.relay.on(http.MethodPost, "/v2/relay/rotate", responseLost)
 	must(alpha.RotateKey(t.Context()))
 	same(t, "state", alpha.relayPassOnly().State, "unreachable")
@@ -553,6 +554,6 @@ func TestRotationsDoNotFork(t *testing.T) {
 		noError(t, <-done)
 	}
 	alpha.tick()
-	same(t, "rotations", len(alpha.self.keyring().rotations), 6)
+	same(t, "rotations", len(alpha.self.Keyring().Rotations), 6)
 	same(t, "the key beta knows", must(beta.Peer(context.Background(), "alpha")).Key, alpha.Key())
 }

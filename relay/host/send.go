@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -54,7 +55,7 @@ func (h *Host) Send(ctx context.Context, d Draft) (s Sent, err error) {
 	if len(d.Body) > wire.MaxPlainBody {
 		return Sent{}, fmt.Errorf("%w: %w", ErrBadMail, wire.ErrBodyTooLarge)
 	}
-	s, err = writeValue(ctx, h.db, func(t *tx) (Sent, error) { return h.queueMessage(t, d) })
+	s, err = hostdb.WriteValue(ctx, h.db, func(t *tx) (Sent, error) { return h.queueMessage(t, d) })
 	if err == nil {
 		h.requestTick()
 	}
@@ -73,7 +74,7 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 		}
 	}
 	// Signing checks the whole shape; the copy that is kept has its body open.
-	opened, err := wire.SignEnvelope(e, h.self.keyring().key, h.Name())
+	opened, err := wire.SignEnvelope(e, h.self.Keyring().Key, h.Name())
 	var shape *wire.ShapeError
 	if errors.As(err, &shape) {
 		return Sent{}, fmt.Errorf("%w: its %s is too large or malformed", ErrBadMail, shape.What)
@@ -89,40 +90,40 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 	}
 	s := Sent{ID: e.ID, Local: plan.local, Hosts: []string{}}
 	for _, p := range plan.hosts {
-		to, err := json.Marshal(plan.recipients[p.hostID])
+		to, err := json.Marshal(plan.recipients[p.HostID])
 		if err != nil {
 			return Sent{}, err
 		}
-		if err := t.exec("INSERT INTO routes (msg, fold, recipients, state, at) VALUES (?, ?, ?, 'queued', ?)", e.ID, p.hostID, string(to), t.now); err != nil {
+		if err := t.Exec("INSERT INTO routes (msg, fold, recipients, state, at) VALUES (?, ?, ?, 'queued', ?)", e.ID, p.HostID, string(to), t.Now); err != nil {
 			return Sent{}, err
 		}
-		if err := t.exec("INSERT INTO outbox (msg, fold, queued_at, next_at) VALUES (?, ?, ?, ?)", e.ID, p.hostID, t.now, t.now); err != nil {
+		if err := t.Exec("INSERT INTO outbox (msg, fold, queued_at, next_at) VALUES (?, ?, ?, ?)", e.ID, p.HostID, t.Now, t.Now); err != nil {
 			return Sent{}, err
 		}
-		s.Hosts = append(s.Hosts, p.name)
+		s.Hosts = append(s.Hosts, p.Name)
 	}
 	for _, name := range plan.unmatched {
 		if len(plan.hosts) == 0 {
 			s.Warnings = append(s.Warnings, "no mailbox here matches "+name+", and no host is paired")
-		} else if err := t.exec("INSERT OR IGNORE INTO name_checks (msg, name, next_at) VALUES (?, ?, ?)", e.ID, name, t.now+nameWait.Milliseconds()); err != nil {
+		} else if err := t.Exec("INSERT OR IGNORE INTO name_checks (msg, name, next_at) VALUES (?, ?, ?)", e.ID, name, t.Now+hostdb.NameWait.Milliseconds()); err != nil {
 			return Sent{}, err
 		}
 	}
-	l, err := loadLink(t, h.relayURL())
+	l, err := hostdb.LoadLink(t, h.relayURL())
 	// Sealing stores the body twice in base64: skip it for mail far below the limit.
-	if err != nil || len(plan.hosts) == 0 || l.maxItemBytes == 0 || int64(3*len(opened)+512) <= l.maxItemBytes {
+	if err != nil || len(plan.hosts) == 0 || l.MaxItemBytes == 0 || int64(3*len(opened)+512) <= l.MaxItemBytes {
 		return s, err
 	}
-	k := h.self.keyring()
-	sealed, err := wire.Seal(e, k.enc.Public(), k.key, h.Name())
-	if int64(len(sealed)) > l.maxItemBytes {
-		s.Warnings = append(s.Warnings, describeOversize(len(sealed), l.maxItemBytes))
+	k := h.self.Keyring()
+	sealed, err := wire.Seal(e, k.Enc.Public(), k.Key, h.Name())
+	if int64(len(sealed)) > l.MaxItemBytes {
+		s.Warnings = append(s.Warnings, describeOversize(len(sealed), l.MaxItemBytes))
 	}
 	return s, err
 }
 
 func (h *Host) composeEnvelope(t *tx, d Draft, plan routePlan) wire.Envelope {
-	now := time.UnixMilli(t.now)
+	now := time.UnixMilli(t.Now)
 	e := wire.Envelope{
 		V: 3, ID: wire.NewID(now), TS: wire.FormatTime(now), From: d.From + "@" + h.Name(), To: d.To,
 		Thread: d.Thread, Kind: cmp.Or(d.Kind, "message"), Subject: d.Subject, Body: d.Body, NeedsReply: d.NeedsReply,
@@ -148,7 +149,7 @@ func (h *Host) composeEnvelope(t *tx, d Draft, plan routePlan) wire.Envelope {
 // threadOf is the thread of the message that is answered, else a new one.
 func threadOf(t *tx, replyTo, id string) (string, error) {
 	var env []byte
-	found, err := t.get("SELECT envelope FROM messages WHERE id = ?", []any{replyTo}, &env)
+	found, err := t.Get("SELECT envelope FROM messages WHERE id = ?", []any{replyTo}, &env)
 	if err != nil || !found {
 		return id, err
 	}
@@ -166,7 +167,7 @@ type routePlan struct {
 	localNames  []string // bare names that were meant for this host
 	unmatched   []string // bare names and roles that match nothing here
 	toEveryPeer bool
-	hosts       []*peer
+	hosts       []*hostdb.Peer
 	recipients  map[string][]string
 }
 
@@ -174,12 +175,12 @@ type routePlan struct {
 // relay is never asked to.
 func (h *Host) resolveRecipients(t *tx, d Draft) (routePlan, error) {
 	p := routePlan{local: []string{}, recipients: map[string][]string{}}
-	var peers []*peer
+	var peers []*hostdb.Peer
 	everyPeer := func(to string) error {
 		p.toEveryPeer = true
 		if peers == nil {
 			var err error
-			if peers, err = allPeers(t); err != nil {
+			if peers, err = hostdb.AllPeers(t); err != nil {
 				return err
 			}
 		}
@@ -234,11 +235,11 @@ func (h *Host) resolveAddress(t *tx, p *routePlan, to, name, host string) error 
 	if !wire.ValidAgentName(name) || !wire.ValidHostName(host) {
 		return fmt.Errorf("%w: %q is not an address: use name@host", ErrBadMail, display.Line(to))
 	}
-	if wire.FoldName(host) == h.self.hostID() {
+	if wire.FoldName(host) == h.self.HostID() {
 		p.addMailbox(name)
 		return nil
 	}
-	peer, err := findPeer(t, wire.FoldName(host))
+	peer, err := hostdb.FindPeer(t, wire.FoldName(host))
 	if err != nil {
 		return err
 	}
@@ -249,16 +250,16 @@ func (h *Host) resolveAddress(t *tx, p *routePlan, to, name, host string) error 
 	return nil
 }
 
-func (p *routePlan) addHost(peer *peer, to string) {
-	if p.recipients[peer.hostID] == nil {
+func (p *routePlan) addHost(peer *hostdb.Peer, to string) {
+	if p.recipients[peer.HostID] == nil {
 		p.hosts = append(p.hosts, peer)
 	}
-	p.recipients[peer.hostID] = append(p.recipients[peer.hostID], to)
+	p.recipients[peer.HostID] = append(p.recipients[peer.HostID], to)
 }
 
 func (p *routePlan) addRole(t *tx, role string) error {
 	const query = "SELECT name FROM mailboxes WHERE made AND instr(roles, ?) ORDER BY name"
-	found, err := t.exists(query, " "+role+" ")
+	found, err := t.Exists(query, " "+role+" ")
 	if err != nil || !found {
 		p.unmatched = append(p.unmatched, "role:"+role)
 		return err
@@ -267,7 +268,7 @@ func (p *routePlan) addRole(t *tx, role string) error {
 }
 
 func (p *routePlan) addLocal(t *tx, query, arg string) error {
-	names, err := column[string](t, query, arg)
+	names, err := hostdb.Column[string](t, query, arg)
 	for _, name := range names {
 		p.addMailbox(name)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -42,9 +43,9 @@ type Confirmation struct {
 
 // SentMail returns a message that was sent from here.
 func (h *Host) SentMail(ctx context.Context, id string) (m SentMessage, err error) {
-	err = h.db.read(ctx, func(t *tx) error {
+	err = h.db.Read(ctx, func(t *tx) error {
 		var env []byte
-		found, err := t.get("SELECT envelope, at FROM messages WHERE id = ? AND origin = ''", []any{id}, &env, scanMillis(&m.StoredAt))
+		found, err := t.Get("SELECT envelope, at FROM messages WHERE id = ? AND origin = ''", []any{id}, &env, hostdb.ScanMillis(&m.StoredAt))
 		if err != nil {
 			return err
 		}
@@ -62,13 +63,13 @@ func (h *Host) SentMail(ctx context.Context, id string) (m SentMessage, err erro
 // SentMails returns the newest mail that went to other hosts, newest first, without bodies.
 func (h *Host) SentMails(ctx context.Context, limit int) (ms []SentMessage, err error) {
 	ms = []SentMessage{}
-	err = h.db.read(ctx, func(t *tx) error {
-		err := t.each(`SELECT id, envelope, at FROM messages m WHERE origin = '' AND EXISTS (SELECT 1 FROM routes WHERE msg = m.id)
+	err = h.db.Read(ctx, func(t *tx) error {
+		err := t.Each(`SELECT id, envelope, at FROM messages m WHERE origin = '' AND EXISTS (SELECT 1 FROM routes WHERE msg = m.id)
 			ORDER BY n DESC LIMIT ?`, []any{limit}, func(scan func(...any) error) error {
 			var m SentMessage
 			var id string
 			var env []byte
-			if err := scan(&id, &env, scanMillis(&m.StoredAt)); err != nil {
+			if err := scan(&id, &env, hostdb.ScanMillis(&m.StoredAt)); err != nil {
 				return err
 			}
 			m.fillSummary(id, env)
@@ -87,13 +88,13 @@ func (h *Host) SentMails(ctx context.Context, limit int) (ms []SentMessage, err 
 
 func routesOf(t *tx, id string) (routes []Route, err error) {
 	routes = []Route{}
-	err = t.each(`SELECT coalesce(p.name, r.fold), r.recipients, r.state, r.at, coalesce(s.state, ''), coalesce(o.attempts, 0),
+	err = t.Each(`SELECT coalesce(p.name, r.fold), r.recipients, r.state, r.at, coalesce(s.state, ''), coalesce(o.attempts, 0),
 		coalesce(nullif(o.error, ''), nullif(r.error, ''), iif(r.unknown = '', '', 'the host has no mailbox for ' || r.unknown))
 		FROM routes r LEFT JOIN peers p ON p.fold = r.fold LEFT JOIN relay_sent s ON s.msg = r.msg AND s.fold = r.fold
 		LEFT JOIN outbox o ON o.msg = r.msg AND o.fold = r.fold WHERE r.msg = ? ORDER BY r.fold`, []any{id}, func(scan func(...any) error) error {
 		var r Route
 		var to []byte
-		if err := scan(&r.Host, &to, &r.State, scanMillis(&r.At), &r.Relay, &r.Attempts, &r.Error); err != nil {
+		if err := scan(&r.Host, &to, &r.State, hostdb.ScanMillis(&r.At), &r.Relay, &r.Attempts, &r.Error); err != nil {
 			return err
 		}
 		routes = append(routes, r)
@@ -107,7 +108,9 @@ func (m *SentMessage) loadProgress(t *tx, id string) (err error) {
 	if m.Routes, err = routesOf(t, id); err != nil {
 		return err
 	}
-	m.Confirmations, err = collect(t, func(c *Confirmation) []any { return []any{&c.Recipient, &c.State, scanMillis(&c.At), &c.Note, &c.Did} },
+	m.Confirmations, err = hostdb.Collect(t, func(c *Confirmation) []any {
+		return []any{&c.Recipient, &c.State, hostdb.ScanMillis(&c.At), &c.Note, &c.Did}
+	},
 		"SELECT recipient, state, at, note, did FROM confirmations WHERE msg = ? ORDER BY recipient", id)
 	return err
 }

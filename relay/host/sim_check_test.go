@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
 // simMail is what the simulation knows about a message.
@@ -25,8 +27,8 @@ func (m *simMail) String() string {
 // checkArrivals fails when a host stores a message that it has had before.
 func (s *sim) checkArrivals() {
 	for _, h := range s.hosts {
-		noError(s.t, h.db.read(s.t.Context(), func(t *tx) error {
-			return t.each("SELECT msg, n FROM deliveries WHERE mailbox = 'reviewer'", nil, func(scan func(...any) error) error {
+		noError(s.t, h.db.Read(s.t.Context(), func(t *tx) error {
+			return t.Each("SELECT msg, n FROM deliveries WHERE mailbox = 'reviewer'", nil, func(scan func(...any) error) error {
 				var id string
 				var n int64
 				err := scan(&id, &n)
@@ -79,7 +81,7 @@ func (s *sim) mayFail(m *simMail, state string) bool {
 		// A sleeping sender learns of an expiry when it wakes.
 		return s.steps <= max(faultEnds, m.from.asleep)+1 || m.senderRestored.Sub(m.at) > 13*simDay
 	}
-	return state == "undelivered" && age >= outboxLife && s.steps <= faultEnds
+	return state == "undelivered" && age >= hostdb.OutboxLife && s.steps <= faultEnds
 }
 
 // outcome checks a message in the healed world. It returns "confirmed" or the
@@ -97,7 +99,7 @@ func (s *sim) outcome(m *simMail) string {
 		return "pruned-after-handover"
 	case m.state == "undelivered", m.state == "unconfirmed": // checkVerdicts allowed it
 		return "reported-" + m.state
-	case (m.erased || arrived && (!m.senderRestored.IsZero() || m.state == "handed-over")) && s.clock().Sub(m.at) > redeliverFor:
+	case (m.erased || arrived && (!m.senderRestored.IsZero() || m.state == "handed-over")) && s.clock().Sub(m.at) > hostdb.RedeliverFor:
 		return "too-old-for-redelivery"
 	}
 	s.t.Errorf("%s is still %s (arrived: %t): %+v", m, m.state, arrived, must(m.from.SentMail(s.t.Context(), m.id)).Routes)

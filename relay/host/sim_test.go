@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
 // TestSimulation runs a real relay and three real hosts through random weeks of
@@ -190,7 +191,7 @@ func (s *sim) tick(h *simHost) {
 		must(h.SetRelay(s.t.Context(), s.url, ""))
 	}
 	r := must(h.Once(s.t.Context()))
-	if r != (Report{Relay: RelayReport{State: relayOK}}) {
+	if r != (Report{Relay: RelayReport{State: hostdb.RelayOK}}) {
 		s.logf("  %s ticks: %v", h.Name(), r)
 	}
 	s.checkArrivals()

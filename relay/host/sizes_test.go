@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -95,7 +96,7 @@ func TestPagesShrinkUntilTheyArrive(t *testing.T) {
 	runRounds(alpha, beta)
 	wantConfirmedOnce(alpha, beta, big)
 	beta.wantHealthy()
-	same(t, "page size an hour later", must(lookUp(t.Context(), beta.db, loadLink, w.relay.url)).pull.current(w.clock().Add(time.Hour), maxPageBytes), maxPageBytes)
+	same(t, "page size an hour later", currentSize(must(hostdb.Load(t.Context(), beta.db, hostdb.LoadLink, w.relay.url)).Pull, w.clock().Add(time.Hour), maxPageBytes), maxPageBytes)
 }
 
 func TestProxyThatCutsLongPolls(t *testing.T) {
@@ -218,8 +219,8 @@ func TestRelayTakesOverAfterALANTimeout(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	pair(alpha, beta, true)
-	noError(t, alpha.db.write(t.Context(), func(tx *tx) error {
-		return recordLANFailure(tx, must(findPeer(tx, "beta")), context.DeadlineExceeded)
+	noError(t, alpha.db.Write(t.Context(), func(tx *tx) error {
+		return recordLANFailure(tx, must(hostdb.FindPeer(tx, "beta")), context.DeadlineExceeded)
 	}))
 	same(t, "new messages offered to the relay", len(must(alpha.relay.selectItems(t.Context(), []outboxRow{{hostID: "beta"}}, nil))), 1)
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
 // Report is what one tick did.
@@ -31,13 +33,13 @@ func (h *Host) runTick(ctx context.Context, polled bool) (report Report, err err
 		return report, err
 	}
 	started := h.now().UnixMilli()
-	if err := errors.Join(h.relay.handleRelayChange(ctx), h.extendOverdue(ctx)); err != nil {
+	if err := errors.Join(h.relay.handleRelayChange(ctx), h.db.ExtendOverdue(ctx)); err != nil {
 		return report, err
 	}
 	var rows []outboxRow
 	var receipts []pendingReceipt
 	var moreRows, moreReceipts, moreItems bool
-	err = h.db.read(ctx, func(t *tx) (err error) {
+	err = h.db.Read(ctx, func(t *tx) (err error) {
 		if rows, moreRows, err = dueMail(t); err != nil {
 			return err
 		}
@@ -78,9 +80,9 @@ func (h *Host) stillPending(ctx context.Context, receipts []pendingReceipt) (lef
 	if len(receipts) == 0 {
 		return nil, nil
 	}
-	err = h.db.read(ctx, func(t *tx) error {
+	err = h.db.Read(ctx, func(t *tx) error {
 		for _, o := range receipts {
-			pending, err := t.exists("SELECT 1 FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", o.msg, o.recipient, o.seq)
+			pending, err := t.Exists("SELECT 1 FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", o.msg, o.recipient, o.seq)
 			if err != nil {
 				return err
 			}
@@ -95,9 +97,9 @@ func (h *Host) stillPending(ctx context.Context, receipts []pendingReceipt) (lef
 
 // anyDue reports whether a message or a receipt is due.
 func (h *Host) anyDue(ctx context.Context) (due bool, err error) {
-	err = h.db.read(ctx, func(t *tx) error {
-		for _, q := range queues {
-			hostIDs, err := q.hosts(t)
+	err = h.db.Read(ctx, func(t *tx) error {
+		for _, q := range hostdb.Queues {
+			hostIDs, err := q.DueHosts(t)
 			due = len(hostIDs) > 0
 			if due || err != nil {
 				return err

@@ -1,6 +1,9 @@
 package host
 
-import "github.com/agentmbx/agentmbx/relay/wire"
+import (
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
 
 // expireUnconfirmed ends mail that a relay accepted and that was not confirmed by its
 // deadline. It does not rely on the relay, which cannot report mail it has lost.
@@ -10,11 +13,11 @@ func (h *Host) expireUnconfirmed(t *tx, through int64) (n int, err error) {
 		msg, hostID string
 		recipients  []byte
 	}
-	rows, err := collect(t, func(l *late) []any { return []any{&l.msg, &l.hostID, &l.recipients} },
+	rows, err := hostdb.Collect(t, func(l *late) []any { return []any{&l.msg, &l.hostID, &l.recipients} },
 		`SELECT s.msg, s.fold, r.recipients FROM relay_sent s JOIN routes r ON r.msg = s.msg AND r.fold = s.fold
 		WHERE s.state IN ('relay-accepted', 'repush') AND s.deadline < ? AND NOT EXISTS (
 			SELECT 1 FROM outbox o JOIN wires w USING (msg, fold) WHERE o.msg = s.msg AND o.fold = s.fold AND o.attempts = 0 AND w.sealed_at > ?)
-		ORDER BY s.deadline LIMIT ?`, through, t.now-maxWireLife.Milliseconds(), maxDue)
+		ORDER BY s.deadline LIMIT ?`, through, t.Now-maxWireLife.Milliseconds(), hostdb.MaxDue)
 	if err != nil {
 		return 0, err
 	}
@@ -28,27 +31,27 @@ func (h *Host) expireUnconfirmed(t *tx, through int64) (n int, err error) {
 }
 
 func (h *Host) markUnconfirmed(t *tx, msg, hostID string, recipients []byte) error {
-	if kept, err := keepHandedOver(t, msg, hostID); err != nil || kept {
+	if kept, err := hostdb.KeepHandedOver(t, msg, hostID); err != nil || kept {
 		return err
 	}
-	if err := end(t, msg, hostID, "unconfirmed", "unconfirmed"); err != nil {
+	if err := hostdb.EndRoute(t, msg, hostID, "unconfirmed", "unconfirmed"); err != nil {
 		return err
 	}
 	if !anyHasHost(recipients) {
 		// A name or a role that another host turned out to have: nobody waits for this one.
-		if confirmed, err := t.exists("SELECT 1 FROM confirmations WHERE msg = ?", msg); err != nil || confirmed {
+		if confirmed, err := t.Exists("SELECT 1 FROM confirmations WHERE msg = ?", msg); err != nil || confirmed {
 			return err
 		}
 	}
-	p, err := peerOrGone(t, hostID)
+	p, err := hostdb.PeerOrGone(t, hostID)
 	if err != nil {
 		return err
 	}
-	if p.confirms {
-		return h.reportRouteFailure(t, msg, p.name, "Undelivered/unconfirmed",
+	if p.Confirms {
+		return h.reportRouteFailure(t, msg, p.Name, "Undelivered/unconfirmed",
 			"the relay accepted it, but the host never confirmed it; it may be lost")
 	}
-	return h.reportRouteFailure(t, msg, p.name, "Undelivered/unconfirmed",
+	return h.reportRouteFailure(t, msg, p.Name, "Undelivered/unconfirmed",
 		"there is no delivery confirmation, but this peer has never sent a receipt: it may be older than 0.5.3, and the message may have arrived")
 }
 
@@ -60,9 +63,9 @@ func (h *Host) applyExpiryNotice(t *tx, relay wire.PublicKey, itemID string, raw
 		return "rejected:bad expiry notice", nil
 	}
 	const open = "SELECT fold FROM relay_sent s WHERE msg = ? AND state IN ('relay-accepted', 'repush') AND "
-	hostIDs, err := column[string](t, open+"target = ?", n.ItemID, n.Target[:])
+	hostIDs, err := hostdb.Column[string](t, open+"target = ?", n.ItemID, n.Target[:])
 	if err == nil && len(hostIDs) == 0 { // the relay may have moved the item to the peer's new key
-		hostIDs, err = column[string](t, open+"fold IN (SELECT fold FROM peers WHERE key = ?)", n.ItemID, n.Target[:])
+		hostIDs, err = hostdb.Column[string](t, open+"fold IN (SELECT fold FROM peers WHERE key = ?)", n.ItemID, n.Target[:])
 	}
 	if err != nil {
 		return "", err
@@ -76,19 +79,19 @@ func (h *Host) applyExpiryNotice(t *tx, relay wire.PublicKey, itemID string, raw
 }
 
 func (h *Host) markExpired(t *tx, msg, hostID string) error {
-	p, err := peerOrGone(t, hostID)
+	p, err := hostdb.PeerOrGone(t, hostID)
 	if err != nil {
 		return err
 	}
-	uncertain, err := t.exists("SELECT 1 FROM relay_sent WHERE msg = ? AND fold = ? AND uncertain", msg, hostID)
+	uncertain, err := t.Exists("SELECT 1 FROM relay_sent WHERE msg = ? AND fold = ? AND uncertain", msg, hostID)
 	if err != nil || uncertain { // an earlier copy may have arrived: the deadline decides
 		return err
 	}
-	if kept, err := keepHandedOver(t, msg, hostID); err != nil || kept {
+	if kept, err := hostdb.KeepHandedOver(t, msg, hostID); err != nil || kept {
 		return err
 	}
-	if err := end(t, msg, hostID, "expired", "undelivered"); err != nil {
+	if err := hostdb.EndRoute(t, msg, hostID, "expired", "undelivered"); err != nil {
 		return err
 	}
-	return h.reportRouteFailure(t, msg, p.name, "Undelivered", "it expired at the relay before the host fetched it")
+	return h.reportRouteFailure(t, msg, p.Name, "Undelivered", "it expired at the relay before the host fetched it")
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -14,11 +16,10 @@ import (
 // mailbox. To notice a name that nobody has, the sender sets meta.report_unknown.
 // A receiver then responds with a receipt from unknownMailbox whose note lists the
 // positions in "to" that matched nothing. Older senders never ask, and older
-// receivers stay silent, which counts as a report after nameWait.
+// receivers stay silent, which counts as a report after hostdb.NameWait.
 const (
 	unknownMailbox = "unknown-recipients"
 	unknownNote    = "unknown:"
-	nameWait       = 10 * time.Minute
 )
 
 // reportUnknown queues the report for a message that was delivered to boxes.
@@ -42,7 +43,7 @@ func (h *Host) reportUnknown(t *tx, id string, e wire.Envelope, origin string, b
 	if note == unknownNote {
 		return nil
 	}
-	return h.ensureReceiptQueued(t, id, origin, wire.Receipt{State: StateDelivered, At: time.UnixMilli(t.now), Note: note}, unknownMailbox, overRelay)
+	return h.ensureReceiptQueued(t, id, origin, wire.Receipt{State: StateDelivered, At: time.UnixMilli(t.Now), Note: note}, unknownMailbox, overRelay)
 }
 
 func isUnknownReport(r wire.Receipt) bool {
@@ -50,7 +51,7 @@ func isUnknownReport(r wire.Receipt) bool {
 }
 
 // applyUnknownReport applies a peer's verified report.
-func (h *Host) applyUnknownReport(t *tx, r wire.Receipt, p *peer) (result string, err error) {
+func (h *Host) applyUnknownReport(t *tx, r wire.Receipt, p *hostdb.Peer) (result string, err error) {
 	e, err := loadEnvelope(t, r.Msg)
 	if errors.Is(err, errUnreadable) {
 		return resultStale, nil
@@ -65,14 +66,14 @@ func (h *Host) applyUnknownReport(t *tx, r wire.Receipt, p *peer) (result string
 			names = append(names, to)
 		}
 	}
-	n, err := t.execCount("UPDATE routes SET unknown = ? WHERE msg = ? AND fold = ? AND unknown = ''", strings.Join(names, " "), r.Msg, p.hostID)
+	n, err := t.ExecCount("UPDATE routes SET unknown = ? WHERE msg = ? AND fold = ? AND unknown = ''", strings.Join(names, " "), r.Msg, p.HostID)
 	if err != nil || n == 0 {
 		return resultDuplicate, err
 	}
 	// If no recipient is left at that host, no other receipt will come.
-	all, err := t.exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ? AND state IN ('queued', 'relay-accepted', 'handed-over') AND json_array_length(recipients) = ?", r.Msg, p.hostID, len(names))
+	all, err := t.Exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ? AND state IN ('queued', 'relay-accepted', 'handed-over') AND json_array_length(recipients) = ?", r.Msg, p.HostID, len(names))
 	if err == nil && all {
-		err = errors.Join(end(t, r.Msg, p.hostID, "settled", "handed-over"), setCause(t, r.Msg, p.hostID, "the host has no mailbox for "+few(names)))
+		err = errors.Join(hostdb.EndRoute(t, r.Msg, p.HostID, "settled", "handed-over"), hostdb.SetRouteError(t, r.Msg, p.HostID, "the host has no mailbox for "+doctor.JoinNames(names)))
 	}
 	if err != nil {
 		return "", err
@@ -81,7 +82,7 @@ func (h *Host) applyUnknownReport(t *tx, r wire.Receipt, p *peer) (result string
 }
 
 func (h *Host) checkNamesDue(t *tx, through int64) error {
-	msgs, err := column[string](t, "SELECT msg FROM name_checks WHERE next_at <= ? LIMIT ?", through, maxDue)
+	msgs, err := hostdb.Column[string](t, "SELECT msg FROM name_checks WHERE next_at <= ? LIMIT ?", through, hostdb.MaxDue)
 	for _, msg := range slices.Compact(msgs) {
 		if err == nil {
 			err = h.checkNames(t, msg, through)
@@ -93,20 +94,20 @@ func (h *Host) checkNamesDue(t *tx, through int64) error {
 // checkNames decides the open names of a message where it can, and schedules
 // another check for the rest. through is the result of receiptsThrough.
 func (h *Host) checkNames(t *tx, msg string, through int64) error {
-	names, err := column[string](t, "SELECT name FROM name_checks WHERE msg = ?", msg)
+	names, err := hostdb.Column[string](t, "SELECT name FROM name_checks WHERE msg = ?", msg)
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
 		decided, err := h.checkName(t, msg, name, through)
 		if err == nil && decided {
-			err = t.exec("DELETE FROM name_checks WHERE msg = ? AND name = ?", msg, name)
+			err = t.Exec("DELETE FROM name_checks WHERE msg = ? AND name = ?", msg, name)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return t.exec("UPDATE name_checks SET next_at = ? WHERE msg = ?", t.now+nameWait.Milliseconds(), msg)
+	return t.Exec("UPDATE name_checks SET next_at = ? WHERE msg = ?", t.Now+hostdb.NameWait.Milliseconds(), msg)
 }
 
 // checkName alerts the sender if every host has seen the message and none has
@@ -114,7 +115,7 @@ func (h *Host) checkNames(t *tx, msg string, through int64) error {
 func (h *Host) checkName(t *tx, msg, name string, through int64) (decided bool, err error) {
 	// A receipt does not say which role it is for, so any receipt counts for a
 	// role unless its host reports that role as unknown.
-	outcomes, err := column[string](t, `SELECT CASE
+	outcomes, err := hostdb.Column[string](t, `SELECT CASE
 			WHEN instr(' ' || r.unknown || ' ', ' ' || ?2 || ' ') THEN 'unknown'
 			WHEN r.unknown <> '' THEN 'found'
 			WHEN r.state IN ('undelivered', 'unconfirmed') THEN 'failed'
@@ -122,7 +123,7 @@ func (h *Host) checkName(t *tx, msg, name string, through int64) (decided bool, 
 			WHEN EXISTS (SELECT 1 FROM confirmations c WHERE c.msg = r.msg AND c.fold = r.fold
 				AND (?2 GLOB 'role:*' OR instr(c.recipient, ?2 || '@') = 1)) THEN 'found'
 			ELSE 'silent' END
-		FROM routes r LEFT JOIN relay_sent s USING (msg, fold) WHERE r.msg = ?1`, msg, name, through-nameWait.Milliseconds(), repeated)
+		FROM routes r LEFT JOIN relay_sent s USING (msg, fold) WHERE r.msg = ?1`, msg, name, through-hostdb.NameWait.Milliseconds(), hostdb.RepeatedFailures)
 	has := func(outcome string) bool { return slices.Contains(outcomes, outcome) }
 	state, what, reason := "undelivered", "Undelivered", "no paired host has a mailbox for "+name
 	switch {
@@ -136,8 +137,8 @@ func (h *Host) checkName(t *tx, msg, name string, through int64) (decided bool, 
 		state, what, reason = "unconfirmed", "Undelivered/unconfirmed", "no paired host has confirmed a mailbox for "+name
 	}
 	reason += "; check the spelling"
-	err = t.exec(`UPDATE routes SET state = ?2, at = ?3, error = ?4 WHERE msg = ?1 AND state = 'handed-over'
-		AND (unknown <> '' AND error <> '' OR json_array_length(recipients) = 1)`, msg, state, t.now, reason)
+	err = t.Exec(`UPDATE routes SET state = ?2, at = ?3, error = ?4 WHERE msg = ?1 AND state = 'handed-over'
+		AND (unknown <> '' AND error <> '' OR json_array_length(recipients) = 1)`, msg, state, t.Now, reason)
 	if err != nil {
 		return false, err
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
@@ -49,7 +50,7 @@ func TestUnknownNameAtAHostThatSendsNoReport(t *testing.T) {
 	msg := alpha.sendBytes(1, "reveiwer").ID
 	runRounds(alpha)
 	sameList(t, "early alerts", alpha.alerts("builder"))
-	w.advance(2 * nameWait)
+	w.advance(2 * hostdb.NameWait)
 	alpha.tick()
 	same(t, "state", alpha.routeState(msg), "unconfirmed")
 	beta.tick()

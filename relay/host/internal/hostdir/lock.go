@@ -1,4 +1,4 @@
-package host
+package hostdir
 
 import (
 	"context"
@@ -12,10 +12,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 )
 
-// lockDaemon makes this process the home's only daemon. The operating system holds
+// LockDaemon makes this process the home's only daemon. The operating system holds
 // it, so that it ends with the process.
-func (h *Host) lockDaemon() (*flock.Flock, error) {
-	l := flock.New(filepath.Join(h.opts.Home, lockFile), flock.SetPermissions(0o600))
+func LockDaemon(home string) (*flock.Flock, error) {
+	l := flock.New(filepath.Join(home, LockFile), flock.SetPermissions(0o600))
 	// A command that looks whether a daemon runs holds it for a moment.
 	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
 	defer cancel()
@@ -32,19 +32,9 @@ func (h *Host) lockDaemon() (*flock.Flock, error) {
 // ErrDaemonRuns is returned when another process is the home's daemon.
 var ErrDaemonRuns = errors.New("a daemon is already running for this host: stop it before starting another")
 
-// DaemonRuns says whether a daemon has this home, and where the last one served
-// the LAN: "" when it did not, or when none has run yet.
-func (h *Host) DaemonRuns(ctx context.Context) (runs bool, addr string, err error) {
-	if runs, err = daemonRuns(h.opts.Home); err != nil {
-		return false, "", err
-	}
-	addr, err = h.lan.savedListenAddr(ctx)
-	return runs, addr, err
-}
-
-// daemonRuns reports whether a process is the home's daemon. It makes no file.
-func daemonRuns(home string) (bool, error) {
-	path := filepath.Join(home, lockFile)
+// DaemonRuns reports whether a process is the home's daemon. It makes no file.
+func DaemonRuns(home string) (bool, error) {
+	path := filepath.Join(home, LockFile)
 	if err := homefile.Check(path); errors.Is(err, os.ErrNotExist) {
 		return false, nil
 	} else if err != nil {

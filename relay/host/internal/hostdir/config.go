@@ -1,4 +1,5 @@
-package host
+// Package hostdir reads and writes a host's configuration, keys and daemon lock.
+package hostdir
 
 import (
 	"bytes"
@@ -18,22 +19,15 @@ import (
 
 // Files of a home.
 const (
-	configFile = "config.json"
-	keysFile   = "keys.json"
-	nextKeys   = "keys.next.json" // a rotation that was begun
-	keysLock   = "keys.lock"      // held while keys.json is replaced
-	lockFile   = "daemon.lock"
+	ConfigFile   = "config.json"
+	KeysFile     = "keys.json"
+	NextKeysFile = "keys.next.json" // a rotation that was begun
+	KeysLockFile = "keys.lock"      // held while keys.json is replaced
+	LockFile     = "daemon.lock"
 )
 
 // ErrNoHome is returned for a folder that Init has not made a home of.
 var ErrNoHome = errors.New("no host here: run agentmbx init, or set MBX_HOME")
-
-// ErrUnsafe matches the error for a home, or a file in it, that others may have
-// placed, or may read.
-var ErrUnsafe = homefile.ErrUnsafe
-
-// ErrExists is returned by Init for a folder that is a home already.
-var ErrExists = errors.New("a host already exists in this folder")
 
 // Config is what config.json says.
 type Config struct {
@@ -42,8 +36,8 @@ type Config struct {
 	Relay string `json:"relay,omitempty"`
 }
 
-// checkHome refuses a home that others can look into.
-func checkHome(dir string) error {
+// Check refuses a home that others can look into.
+func Check(dir string) error {
 	fi, err := os.Stat(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return ErrNoHome
@@ -60,8 +54,9 @@ func checkHome(dir string) error {
 	return nil
 }
 
-func readConfig(home string) (Config, error) {
-	data, err := homefile.Read(filepath.Join(home, configFile))
+// ReadConfig reads config.json. It returns ErrNoHome if the file does not exist.
+func ReadConfig(home string) (Config, error) {
+	data, err := homefile.Read(filepath.Join(home, ConfigFile))
 	if errors.Is(err, os.ErrNotExist) {
 		return Config{}, ErrNoHome
 	}
@@ -71,26 +66,27 @@ func readConfig(home string) (Config, error) {
 	data = input.Text(data)
 	if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(data, new(any))); ok {
 		line := 1 + bytes.Count(data[:max(syntax.Offset-1, 0)], []byte("\n"))
-		return Config{}, fmt.Errorf("%s has invalid JSON on line %d: correct it or restore it from a backup", configFile, line)
+		return Config{}, fmt.Errorf("%s has invalid JSON on line %d: correct it or restore it from a backup", ConfigFile, line)
 	}
 	var c Config
 	if err := wire.Decode(data, &c); err != nil || c.V != 1 || !wire.ValidHostName(c.Host) {
-		return Config{}, fmt.Errorf("%s is not a valid host configuration: restore it from a backup", configFile)
+		return Config{}, fmt.Errorf("%s is not a valid host configuration: restore it from a backup", ConfigFile)
 	}
 	return c, nil
 }
 
-func writeConfig(home string, c Config) error {
+// WriteConfig replaces config.json durably.
+func WriteConfig(home string, c Config) error {
 	data, err := json.MarshalIndent(c, "", "  ")
 	if err != nil {
 		return err
 	}
-	return homefile.Write(filepath.Join(home, configFile), append(data, '\n'))
+	return homefile.Write(filepath.Join(home, ConfigFile), append(data, '\n'))
 }
 
-// relayURL returns override, or the configured relay if override is empty. It normalises
+// RelayURL returns override, or the configured relay if override is empty. It normalises
 // a valid URL, because a pinned key must not depend on a trailing slash.
-func (c Config) relayURL(override string) string {
+func (c Config) RelayURL(override string) string {
 	raw := cmp.Or(override, c.Relay)
 	if url, err := relayclient.ParseURL(raw); err == nil {
 		return url

@@ -1,0 +1,164 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
+)
+
+// Room on the home's device.
+const (
+	diskFull = 1 << 20
+	diskLow  = 128 << 20
+)
+
+// writeAccess asks without opening: to close a file drops this process's locks on
+// it, SQLite's among them.
+func writeAccess(path string) error { return unix.Access(path, unix.W_OK) }
+
+// hostdir.Check reports whether there is a home to look into.
+func (c *checker) checkHome() bool {
+	dir := c.opts.Home
+	switch err := hostdir.Check(dir); {
+	case errors.Is(err, hostdir.ErrNoHome):
+		c.fail("home", dir+" does not exist", "run agentmbx init, or set MBX_HOME to the folder of an existing host")
+		return false
+	case err != nil && isPathError(err):
+		c.fail("home", oneLine(err), "run agentmbx as the user who owns the host's folder")
+		return false
+	case err != nil:
+		c.failWithError("home", err, "set MBX_HOME to the folder of a host")
+		return false
+	}
+	if _, err := os.Lstat(filepath.Join(dir, hostdir.ConfigFile)); errors.Is(err, os.ErrNotExist) {
+		if !c.hasHostData() {
+			c.fail("home", dir+" has no host", "run agentmbx init, or set MBX_HOME to the folder of an existing host")
+			return false
+		}
+		c.fail("home", dir+" has no "+hostdir.ConfigFile, "restore it from a backup, or run agentmbx init --name with this host's name, which keeps the existing keys and mail")
+		return true
+	}
+	if c.checkWritable("home", dir) {
+		c.ok("home", dir)
+	}
+	return true
+}
+
+// hasHostData reports whether a home without a configuration has anything else.
+func (c *checker) hasHostData() bool {
+	for _, f := range []string{hostdir.KeysFile, hostdb.FileName} {
+		if _, err := os.Lstat(filepath.Join(c.opts.Home, f)); err == nil {
+			return true
+		}
+	}
+	return false
+}
+
+func (c *checker) checkWritable(name, path string) bool {
+	switch err := c.opts.Writable(path); {
+	case err == nil:
+		return true
+	case errors.Is(err, unix.EROFS):
+		c.fail(name, path+" is on a read-only file system", "remount it read-write")
+	default:
+		c.fail(name, fmt.Sprintf("%s is not writable by uid %d", path, os.Getuid()),
+			"run agentmbx as the user who owns the host's folder, or change its owner: chown -R "+fmt.Sprint(os.Getuid())+" "+c.opts.Home)
+	}
+	return false
+}
+
+// isPathError tells an error of the operating system, which says nothing about what to do.
+func isPathError(err error) bool {
+	var p *fs.PathError
+	return errors.As(err, &p)
+}
+
+func (c *checker) failWithFileError(name string, err error) {
+	if isPathError(err) {
+		c.fail(name, oneLine(err), "check the owner and permissions of the files in the host's folder")
+		return
+	}
+	c.failWithError(name, err, "move the file away and restore it from a backup")
+}
+
+func (c *checker) checkConfig() {
+	config, err := hostdir.ReadConfig(c.opts.Home)
+	if errors.Is(err, hostdir.ErrNoHome) {
+		return // hostdir.Check said so
+	}
+	if err != nil {
+		c.failWithFileError("config", err)
+		return
+	}
+	c.config = config
+	c.ok("config", "host "+config.Host)
+}
+
+func (c *checker) checkKeys() {
+	k, err := hostdir.ReadKeys(filepath.Join(c.opts.Home, hostdir.KeysFile))
+	if errors.Is(err, os.ErrNotExist) {
+		err = hostdir.ErrNoKeys
+	}
+	if err != nil {
+		c.failWithFileError("keys", err)
+		return
+	}
+	c.keys = k
+	c.ok("keys", "host key "+k.Key.Public().Fingerprint())
+}
+
+func (c *checker) checkDisk() {
+	free, err := c.opts.FreeBytes(c.opts.Home)
+	switch {
+	case err != nil:
+		c.warn("disk", "cannot measure free disk space: "+oneLine(err), "check it with df")
+	case free < diskFull:
+		c.fail("disk", "the disk is full: nothing can be stored", "free up space on the disk that holds "+c.opts.Home)
+	case free < diskLow:
+		c.warn("disk", fmt.Sprintf("only %d MiB free", free>>20), "free up space on the disk that holds "+c.opts.Home)
+	}
+}
+
+func (c *checker) checkLock() {
+	running, err := hostdir.DaemonRuns(c.opts.Home)
+	if err != nil {
+		text, _, _ := strings.Cut(oneLine(err), ": ")
+		c.fail("daemon", text, "remove "+hostdir.LockFile+" while the daemon is stopped")
+	}
+	c.daemonRunning, c.lockUnknown = running, err != nil
+}
+
+// checkDatabase looks at host.db itself, then at what is in it.
+func (c *checker) checkDatabase(ctx context.Context) {
+	path := filepath.Join(c.opts.Home, hostdb.FileName)
+	before := c.checks
+	err := hostdb.Inspect(ctx, c.opts.Home, c.now, func(d *hostdb.DB) error {
+		c.checks = before[:len(before):len(before)] // it may be called again
+		if err := d.Check(ctx); err != nil {
+			return err
+		}
+		if c.checkWritable("database", path) {
+			c.ok("database", hostdb.FileName+" passed the integrity check")
+		}
+		return d.Read(ctx, c.checkContents)
+	})
+	if err == nil {
+		return
+	}
+	c.checks = before
+	for _, known := range []error{hostdb.ErrForeignDB, hostdb.ErrNewerDB, hostdb.ErrDamagedDB} {
+		if errors.Is(err, known) {
+			err = known // without what SQLite adds
+		}
+	}
+	c.failWithFileError("database", err)
+}

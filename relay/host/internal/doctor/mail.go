@@ -1,0 +1,244 @@
+package doctor
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// checkClock looks for what this host stored at a time that has not come yet:
+// its clock was ahead then, or is behind now.
+func (c *checker) checkClock(t *hostdb.Tx) error {
+	latest, err := hostdb.Value[int64](t, `SELECT max((SELECT coalesce(max(at), 0) FROM messages), (SELECT coalesce(max(at), 0) FROM audit),
+		(SELECT coalesce(max(queued_at), 0) FROM outbox), (SELECT coalesce(max(max(seen_at, paired_at)), 0) FROM peers),
+		(SELECT coalesce(max(max(state_at, ok_at)), 0) FROM relays), (SELECT coalesce(max(state_at), 0) FROM relay_sent))`)
+	if ahead := time.UnixMilli(latest).Sub(c.now); err == nil && ahead > wire.MaxAhead {
+		c.warn("clock", "the clock has moved backwards: host.db has entries dated "+display.Approx(ahead)+" in the future",
+			fmt.Sprintf("check the clock, which reads %s; if it is correct, queued mail resumes by %s", wire.FormatTime(c.now), wire.FormatTime(time.UnixMilli(latest))))
+	}
+	return err
+}
+
+// checkDaemon says whether mail moves at all. A host that has nobody to write
+// to does not need a daemon yet.
+func (c *checker) checkDaemon(t *hostdb.Tx) error {
+	needed, err := hostdb.Value[bool](t, "SELECT EXISTS (SELECT 1 FROM peers) OR EXISTS (SELECT 1 FROM pair_tokens WHERE expires_at > ?)", t.Now)
+	if err != nil || c.lockUnknown {
+		return err
+	}
+	switch {
+	case c.daemonRunning:
+		c.ok("daemon", "running")
+	case needed:
+		c.warn("daemon", "not running: mail is not sent or received", runDaemon)
+	default:
+		c.info("daemon", "not running", runDaemon)
+	}
+	return nil
+}
+
+// maxPeerLines is how many peers with trouble get a line of their own.
+const maxPeerLines = 10
+
+// checkPeers looks at the paired hosts and at whether mail for them can be sealed.
+func (c *checker) checkPeers(t *hostdb.Tx) error {
+	peers, err := hostdb.AllPeers(t)
+	if err != nil {
+		return err
+	}
+	if len(peers) == 0 {
+		c.info("peers", "no host is paired", "run agentmbx pair here, then agentmbx join on the other machine")
+		return nil
+	}
+	c.ok("peers", display.Plural(len(peers), "host")+" paired")
+	if len(peers) > wire.MaxSenders && c.config.RelayURL(c.opts.RelayURL) != "" {
+		c.warn("peers", fmt.Sprintf("over %d hosts are paired: no sender list is published, so any host enrolled at the relay can send mail to this one", wire.MaxSenders),
+			"remove unused peers: agentmbx peers remove NAME")
+	}
+	var idle []string
+	var warnings []Check
+	for _, p := range peers {
+		if p.AdRefused != "" {
+			warnings = append(warnings, Check{
+				Text: fmt.Sprintf("rejected the encryption key that the relay has for %s: %s", p.Name, p.AdRefused),
+				Fix:  "mail for " + p.Name + " stays queued until its daemon publishes a valid key or connects over the LAN",
+			})
+			continue
+		}
+		if !p.EncKey.IsZero() || !p.AdKey.IsZero() {
+			continue
+		}
+		n, err := hostdb.Value[int64](t, "SELECT count(*) FROM outbox WHERE fold = ? AND error <> ''", p.HostID)
+		if err != nil {
+			return err
+		}
+		if n == 0 {
+			idle = append(idle, p.Name)
+			continue
+		}
+		warnings = append(warnings, Check{
+			Text: fmt.Sprintf("%s for %s, whose encryption key is not known yet", describeQueued(n, "message"), p.Name),
+			Fix:  "start the daemon on that host; it must be on the same LAN or use the same relay",
+		})
+	}
+	for _, w := range warnings[:min(len(warnings), maxPeerLines)] {
+		c.warn("sealing-key", w.Text, w.Fix)
+	}
+	if more := len(warnings) - maxPeerLines; more > 0 {
+		c.warn("sealing-key", "no usable encryption key for "+display.Plural(more, "more peer"), "run agentmbx peers --json and check enc_key and enc_ad_refused")
+	}
+	if len(idle) > 0 {
+		c.info("sealing-key", "no encryption key yet for "+JoinNames(idle)+": it is fetched when mail is first sent", "")
+	}
+	return nil
+}
+
+func describeQueued(n int64, what string) string {
+	if n == 1 {
+		return "1 " + what + " is queued"
+	}
+	return display.Plural(n, what) + " are queued"
+}
+
+func (c *checker) checkTokens(t *hostdb.Tx) error {
+	var n, last int64
+	_, err := t.Get("SELECT count(*), coalesce(max(expires_at), 0) FROM pair_tokens WHERE expires_at > ?1 AND expires_at <= ?1 + ?2 AND failures < ?3",
+		[]any{t.Now, hostdb.MaxTokenLife.Milliseconds(), hostdb.MaxTokenFailures}, &n, &last)
+	if err == nil && n > 0 {
+		c.info("pairing", fmt.Sprintf("%s; the last expires in %s", display.Plural(n, "unused token"), display.Approx(time.UnixMilli(last).Sub(c.now))), "")
+	}
+	return err
+}
+
+func (c *checker) checkOutbox(t *hostdb.Tx) error {
+	var n, again int64
+	if _, err := t.Get("SELECT count(*), coalesce(sum(state = 'repush'), 0) FROM outbox", nil, &n, &again); err != nil {
+		return err
+	}
+	if n == 0 {
+		c.ok("outbox", "empty")
+		return nil
+	}
+	var queued int64
+	var reason, hostID string
+	_, err := t.Get("SELECT queued_at, error, fold FROM outbox ORDER BY queued_at, msg, fold LIMIT 1", nil, &queued, &reason, &hostID)
+	if err != nil {
+		return err
+	}
+	text := describeQueued(n, "message")
+	if again > 0 {
+		text += fmt.Sprintf(" (%d to be resent to the relay)", again)
+	}
+	text += ", the oldest " + c.forDuration(queued)
+	if reason != "" {
+		text += "; last error for " + hostID + ": " + reason
+	}
+	c.info("outbox", text, "")
+	return nil
+}
+
+func (c *checker) checkReceipts(t *hostdb.Tx) error {
+	var n, old int64
+	var hosts []string
+	err := t.Each("SELECT fold, count(*), coalesce(sum(error = ?), 0) FROM receipts_out GROUP BY fold ORDER BY fold", []any{hostdb.ReceiptsUnsupported}, func(scan func(...any) error) error {
+		var hostID string
+		var all, tooOld int64
+		err := scan(&hostID, &all, &tooOld)
+		n, old = n+all, old+tooOld
+		if tooOld > 0 {
+			hosts = append(hosts, hostID)
+		}
+		return err
+	})
+	if err == nil && n-old > 0 {
+		c.info("receipts", display.Plural(n-old, "receipt")+" waiting to be sent to other hosts", "")
+	}
+	if err == nil && old > 0 {
+		c.info("receipts", fmt.Sprintf("%s for hosts whose version does not support receipts: %s", display.Plural(old, "receipt"), JoinNames(hosts)), "upgrade agentmbx on those hosts; unsent receipts are dropped after 72 hours")
+	}
+	return err
+}
+
+// checkRotations looks for a change of this host's keys that is not complete,
+// or that others have not heard of.
+func (c *checker) checkRotations(t *hostdb.Tx) error {
+	c.checkStagedKeys()
+	if c.keys != nil {
+		for _, record := range c.keys.Rotations {
+			r, err := wire.ParseRotation(record)
+			if err != nil {
+				return err
+			}
+			known, err := hostdb.HasRotation(t, r.NewPub)
+			if err != nil {
+				return err
+			}
+			if !known {
+				c.warn("rotation", "this host's key was rotated, but the new key has not been announced yet", c.nextSyncFix())
+			}
+		}
+	}
+	if url := c.config.RelayURL(c.opts.RelayURL); url != "" {
+		var n int64
+		var refused string
+		_, err := t.Get("SELECT count(*), coalesce(max(refused), '') FROM rotations WHERE relay <> ?1 AND NOT EXISTS (SELECT 1 FROM relays WHERE url = ?1 AND state = ?2)",
+			[]any{url, hostdb.RelayRotationLimit}, &n, &refused)
+		switch {
+		case err != nil:
+			return err
+		case refused != "":
+			c.warn("rotation", "the relay rejected this host's new key: "+refused, "contact the relay's operator; if the new key itself is the cause, rotate again: agentmbx rotate-key")
+		case n > 0:
+			c.warn("rotation", "the relay has not accepted this host's new key yet", c.nextSyncFix())
+		}
+	}
+	refusing, err := hostdb.Column[string](t, `SELECT coalesce(p.name, q.fold) || ' (' || q.refused || ')' FROM rotation_peers q LEFT JOIN peers p ON p.fold = q.fold
+		WHERE q.refused <> '' GROUP BY q.fold ORDER BY q.fold`)
+	if err != nil {
+		return err
+	}
+	if len(refusing) > 0 {
+		c.warn("rotation", "this host's new key was rejected by "+JoinNames(refusing), "pair again: remove the peer on both sides with agentmbx peers remove, then agentmbx pair and join")
+	}
+	var names []string
+	var oldest int64
+	err = t.Each(`SELECT coalesce(p.name, q.fold), min(r.at) FROM rotation_peers q JOIN rotations r ON r.new_key = q.new_key LEFT JOIN peers p ON p.fold = q.fold
+		WHERE q.refused = '' GROUP BY q.fold ORDER BY q.fold`, nil, func(scan func(...any) error) error {
+		var name string
+		var at int64
+		err := scan(&name, &at)
+		names = append(names, name)
+		if oldest == 0 || at < oldest {
+			oldest = at
+		}
+		return err
+	})
+	if err != nil || len(names) == 0 {
+		return err
+	}
+	text := "this host's new key is not confirmed yet by " + JoinNames(names) + " (rotated " + c.timeAgo(oldest) + ")"
+	fix := "peers learn it from the relay or over the LAN (older versions only over the LAN); send each a message to check"
+	if c.now.Sub(time.UnixMilli(oldest)) > 24*time.Hour {
+		c.warn("rotation", text, fix)
+	} else {
+		c.info("rotation", text, fix)
+	}
+	return nil
+}
+
+// checkStagedKeys looks for a rotation that was begun.
+func (c *checker) checkStagedKeys() {
+	staged, err := hostdir.ReadKeys(filepath.Join(c.opts.Home, hostdir.NextKeysFile))
+	if err == nil && (c.keys == nil || staged.Follows(c.keys)) {
+		c.warn("rotation", "a key rotation was interrupted", "run agentmbx rotate-key to finish it")
+	} else if !errors.Is(err, os.ErrNotExist) {
+		c.warn("rotation", hostdir.NextKeysFile+" is not a valid rotation of "+hostdir.KeysFile, "move "+hostdir.NextKeysFile+" away, then run agentmbx rotate-key")
+	}
+}

@@ -1,0 +1,273 @@
+// Package hostdb opens and migrates host.db, runs its transactions, and holds the rows
+// and statements that do not depend on the host's keys or the network.
+//
+// A write that returns nil is durable. Other processes may use the file at the same time.
+// Times are stored as Unix milliseconds. A hostID is a host name normalised by
+// wire.FoldName; its column is named fold.
+package hostdb
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"embed"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	sqlite3 "modernc.org/sqlite/lib"
+
+	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/internal/migration"
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
+	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
+)
+
+//go:embed schema/*.sql
+var schemaFiles embed.FS
+
+const (
+	applicationID = 0x4d425831 // "MBX1": another program's database is not ours
+	schemaVersion = 3
+	FileName      = "host.db"
+)
+
+// Errors about host.db, each with what to do.
+var (
+	ErrForeignDB = errors.New("host.db is not an agentmbx host database: move it away, or set MBX_HOME to the right folder")
+	ErrNewerDB   = errors.New("host.db was written by a newer agentmbx: use that version")
+	ErrNoDB      = errors.New("host.db is missing: restore it from a backup; to start over without its mail and peers, move config.json away and run agentmbx init")
+	ErrDamagedDB = errors.New("host.db is damaged: move host.db, host.db-wal and host.db-shm away together and restore them from a backup")
+)
+
+// DB is host.db: one connection that writes and two that read, with their
+// prepared statements. Other processes may write at the same time; each waits
+// up to ten seconds for its turn. Safe for concurrent use.
+type DB struct {
+	File    *sqlitefile.DB
+	writer  *conn
+	writing sync.Mutex
+	readers *sqlitefile.Pool[*conn]
+	now     func() time.Time
+}
+
+const readerConns = 2
+
+// Open opens host.db in home. With create it makes one that is not there.
+func Open(ctx context.Context, home string, create bool, now func() time.Time) (*DB, error) {
+	path := filepath.Join(home, FileName)
+	switch err := homefile.Check(path); {
+	case errors.Is(err, os.ErrNotExist) && !create:
+		return nil, ErrNoDB
+	case err != nil && !errors.Is(err, os.ErrNotExist):
+		return nil, err
+	}
+	if _, err := sqlitefile.Create(path); err != nil {
+		return nil, err
+	}
+	pool, err := sqlitefile.Open(path, "rw", "cache_size(-8192)")
+	if err != nil {
+		return nil, err
+	}
+	d := &DB{File: pool, readers: sqlitefile.NewPool[*conn](readerConns), now: now}
+	if err := d.openConns(ctx, create); err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return d, nil
+}
+
+func (d *DB) openConns(ctx context.Context, create bool) error {
+	err := d.migrate(ctx, create)
+	if err != nil {
+		return translateError(err)
+	}
+	if d.writer, err = d.newConn(ctx); err != nil {
+		return err
+	}
+	for range readerConns {
+		c, err := d.newConn(ctx)
+		if err != nil {
+			return err
+		}
+		d.readers.Put(c)
+	}
+	return nil
+}
+
+func (d *DB) newConn(ctx context.Context) (*conn, error) {
+	c, err := d.File.Conn(ctx)
+	if err != nil {
+		return nil, translateError(err)
+	}
+	return &conn{raw: c, stmts: map[string]*sql.Stmt{}}, nil
+}
+
+// SchemaVersion is the version of the database's schema, 0 for an empty one. It
+// returns ErrForeignDB or ErrNewerDB for one that is not for us.
+func SchemaVersion(t *Tx) (int, error) {
+	version, err := hostSchema.Version(context.Background(), t.conn.raw.QueryRowContext)
+	if err == nil && version > schemaVersion {
+		err = ErrNewerDB
+	}
+	return version, err
+}
+
+var hostSchema = sqlitefile.Schema{ID: applicationID, Foreign: ErrForeignDB}
+
+// migrate checks whose database this is and brings its schema up to date, in
+// one transaction. An empty one is filled only when it was to be made: in a
+// home that has a host it is all that is left of its mail.
+func (d *DB) migrate(ctx context.Context, create bool) error {
+	return hostSchema.Migrate(ctx, d.File, func(version int) (string, error) {
+		switch {
+		case version == schemaVersion:
+			return "", nil
+		case version > schemaVersion:
+			return "", ErrNewerDB
+		case version == 0 && !create:
+			return "", ErrDamagedDB
+		}
+		steps, err := migration.Load(schemaFiles)
+		if err != nil {
+			return "", err
+		}
+		return strings.Join(steps[version:], "\n") + hostSchema.Stamp(schemaVersion), nil
+	})
+}
+
+// Close closes every connection and its statements. The pool alone would leave
+// those that are taken out of it open, and with them the log beside the database.
+func (d *DB) Close() error {
+	var errs []error
+	if d.writer != nil {
+		errs = append(errs, d.writer.close())
+	}
+	for {
+		select {
+		case <-d.readers.Ready():
+			errs = append(errs, d.readers.Take().close())
+			continue
+		default:
+		}
+		return errors.Join(append(errs, d.File.Close())...)
+	}
+}
+
+// Write runs fn in a transaction of its own and returns after its commit. After an
+// error nothing of fn is stored, except that a commit whose sync failed may be recovered
+// whole. Cancelling ctx does not interrupt the transaction.
+func (d *DB) Write(ctx context.Context, fn func(t *Tx) error) error {
+	if err := cmp.Or(ctx.Err(), d.File.Guard.Err()); err != nil {
+		return err
+	}
+	d.writing.Lock()
+	defer d.writing.Unlock()
+	return translateError(d.File.Guard.Explain(d.writer.runTx("BEGIN IMMEDIATE", d.now(), fn)))
+}
+
+// Read runs fn over one snapshot.
+func (d *DB) Read(ctx context.Context, fn func(t *Tx) error) error {
+	select {
+	case <-d.readers.Ready():
+		c := d.readers.Take()
+		defer d.readers.Put(c)
+		return translateError(c.runTx("BEGIN", d.now(), fn))
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// DataVersion is a number that moves when another process has committed. Asking
+// costs microseconds.
+func (d *DB) DataVersion() (n int64, err error) {
+	d.writing.Lock()
+	defer d.writing.Unlock()
+	st, err := d.writer.prepare("PRAGMA data_version")
+	if err == nil {
+		err = st.QueryRow().Scan(&n)
+	}
+	return n, translateError(err)
+}
+
+// Exec runs one statement in a write transaction of its own.
+func (d *DB) Exec(ctx context.Context, query string, args ...any) error {
+	return d.Write(ctx, func(t *Tx) error { return t.Exec(query, args...) })
+}
+
+// WriteIf runs fn as write does, but only if needed reports work for it. An idle
+// host then takes no write lock.
+func (d *DB) WriteIf(ctx context.Context, needed func(t *Tx) (bool, error), fn func(t *Tx) error) error {
+	work, err := ReadValue(ctx, d, needed)
+	if err != nil || !work {
+		return err
+	}
+	return d.Write(ctx, fn)
+}
+
+// Check looks for damage.
+func (d *DB) Check(ctx context.Context) error {
+	return d.Read(ctx, func(t *Tx) error {
+		failedReads := sqliteos.FailedReads()
+		word, err := Value[string](t, "PRAGMA quick_check(1)")
+		if err != nil || word == "ok" {
+			return err
+		}
+		if sqliteos.FailedReads() != failedReads {
+			return errors.New("host.db could not be checked: I/O error, check the disk")
+		}
+		return ErrDamagedDB
+	})
+}
+
+// translateError puts what SQLite says into plain words.
+func translateError(err error) error {
+	switch sqlitefile.Code(err) {
+	case sqlite3.SQLITE_CORRUPT:
+		return fmt.Errorf("%w: %w", ErrDamagedDB, err)
+	case sqlite3.SQLITE_NOTADB:
+		return fmt.Errorf("%w: %w", ErrForeignDB, err)
+	}
+	return sqlitefile.Explain(FileName, err)
+}
+
+// IsConstraint reports an error that the data itself caused.
+func IsConstraint(err error) bool { return sqlitefile.Code(err) == sqlite3.SQLITE_CONSTRAINT }
+
+// Shrink returns free pages to the file system. The first call rewrites the file
+// to switch on incremental vacuum. Later calls work in short steps, so that a
+// running daemon can write in between.
+func (d *DB) Shrink(ctx context.Context) error {
+	run := func(script string) error {
+		d.writing.Lock()
+		defer d.writing.Unlock()
+		if _, err := d.writer.raw.ExecContext(ctx, script); err != nil {
+			return fmt.Errorf("the messages were removed, but host.db was not compacted: %w", translateError(err))
+		}
+		return nil
+	}
+	for last := math.MaxInt; ; {
+		var free, mode int
+		err := d.Write(ctx, func(t *Tx) error {
+			_, err := t.Get("SELECT * FROM pragma_freelist_count, pragma_auto_vacuum", nil, &free, &mode)
+			if err != nil || mode == 0 {
+				return err
+			}
+			return t.Each("PRAGMA incremental_vacuum(2048)", nil, func(func(...any) error) error { return nil })
+		})
+		if err == nil && free > 0 && mode == 0 {
+			err = run("PRAGMA auto_vacuum = incremental; PRAGMA temp_store = file; VACUUM; PRAGMA temp_store = memory")
+		}
+		if err != nil {
+			return err
+		}
+		if free == 0 || free >= last {
+			return run("PRAGMA wal_checkpoint(TRUNCATE)")
+		}
+		last = free
+	}
+}

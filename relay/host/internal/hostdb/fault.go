@@ -1,0 +1,51 @@
+package hostdb
+
+// A Fault is a kind of cause that stops mail, other than a peer being offline.
+// It is stored with the row, and doctor chooses its advice by it.
+type Fault string
+
+// The kinds of fault.
+const (
+	NoFault        Fault = ""
+	FaultSession   Fault = "session"    // no session with the relay
+	FaultPush      Fault = "push"       // the push failed, or its response was invalid
+	FaultProxySize Fault = "proxy-size" // 413 for a single item
+	FaultItemSize  Fault = "item-size"  // over the relay's max_item_bytes
+	FaultQuota     Fault = "quota"
+	FaultRate      Fault = "rate"
+	FaultTarget    Fault = "target"   // the relay does not know the peer
+	FaultSender    Fault = "sender"   // the peer does not accept this host's key
+	FaultMessage   Fault = "message"  // the message cannot be read or sealed
+	FaultNoRoute   Fault = "no-route" // the LAN is off and no relay is set
+)
+
+// RepeatedFailures is the number of failures in a row that doctor reports.
+const RepeatedFailures = 2
+
+// ReceiptsUnsupported is what a row for a peer that knows no receipts says.
+const ReceiptsUnsupported = "an older peer: it takes no receipts"
+
+// RetryNow ends the backoff of the queued messages and receipts that match a
+// condition with one parameter, ?2.
+func RetryNow(t *Tx, where, arg string) error {
+	for _, q := range Queues {
+		if err := t.Exec("UPDATE "+q.Table+" SET next_at = ?1 WHERE next_at > ?1 AND "+where, t.Now, arg); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// RetryRefusedByPeer ends the backoff of what the relay refused because of a peer, now
+// that it has accepted an item for that peer.
+func RetryRefusedByPeer(t *Tx, hostIDs map[string]bool) error {
+	for hostID := range hostIDs {
+		if err := RetryNow(t, "fault IN ('target', 'sender') AND fold = ?2", hostID); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// BadSignature is the reason stored with a quarantined item whose signature did not verify.
+const BadSignature = "rejected:bad signature"

@@ -1,0 +1,73 @@
+package hostdb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
+)
+
+// Inspect calls fn with the home's host.db open for reading only. It does not migrate the
+// schema. If no other process has the file open, SQLite treats it as immutable and creates
+// no files. If the file then changes, fn is called again.
+func Inspect(ctx context.Context, home string, now time.Time, fn func(*DB) error) error {
+	path := filepath.Join(home, FileName)
+	if err := homefile.Check(path); errors.Is(err, os.ErrNotExist) {
+		return ErrNoDB
+	} else if err != nil {
+		return err
+	}
+	for try := 0; ; try++ {
+		quiet, before := fileStamp(path)
+		err := openReading(ctx, path, quiet && try < 3, now, fn)
+		_, after := fileStamp(path)
+		if !quiet || before == after || try == 3 {
+			return err
+		}
+	}
+}
+
+// fileStamp is how host.db looks from outside; quiet without a log beside it, which
+// is there as long as a process has the database open.
+func fileStamp(path string) (quiet bool, s string) {
+	if _, err := os.Lstat(path + "-wal"); errors.Is(err, os.ErrNotExist) {
+		quiet = true
+	}
+	fi, err := os.Lstat(path)
+	if err != nil {
+		return quiet, err.Error()
+	}
+	return quiet, fmt.Sprint(quiet, fi.Size(), fi.ModTime())
+}
+
+func openReading(ctx context.Context, path string, immutable bool, now time.Time, fn func(*DB) error) (err error) {
+	q := url.Values{"mode": {"ro"}, "_pragma": {"busy_timeout(10000)", "query_only(on)", "trusted_schema(off)", "temp_store(memory)"}}
+	if immutable {
+		q.Set("immutable", "1")
+	}
+	pool, err := sqlitefile.OpenURI(path, q)
+	if err != nil {
+		return err
+	}
+	d := &DB{File: pool, readers: sqlitefile.NewPool[*conn](1), now: func() time.Time { return now }}
+	defer func() { err = errors.Join(err, d.Close()) }()
+	c, err := d.newConn(ctx)
+	if err != nil {
+		return err
+	}
+	d.readers.Put(c)
+	version, err := ReadValue(ctx, d, SchemaVersion)
+	if err != nil {
+		return err
+	}
+	if version == 0 {
+		return ErrDamagedDB // an empty file, in a home that has a host
+	}
+	return fn(d)
+}

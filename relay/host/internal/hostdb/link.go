@@ -1,0 +1,45 @@
+package hostdb
+
+// Link is what the host has learned about its connection to a relay. It is
+// stored because send, doctor and daemon --once run in processes of their own.
+type Link struct {
+	MaxItemBytes    int64 // the relay's limits; 0 if unknown
+	RotationsPerDay int64
+	Push, Pull      SizeLimit
+	Enrolled        bool   // the relay's current store has known this host
+	BehindSince     int64  // first pass that did not read the queue to its end; 0 if the last one did
+	BehindAt        int64  // the last pass that counted as a step
+	BehindSteps     int    // such passes at least behindStep apart, up to maxBehindSteps
+	Failures        int    // passes in a row that could not read the queue, up to repeated
+	PullError       string // set if the session opened and the pull or ack failed
+}
+
+// SizeLimit is a request size that was lowered after a failure.
+type SizeLimit struct{ Bytes, At int64 }
+
+// IsOlderRelay reports whether the relay is known to predate 0.7.0, which added rotation
+// lookups, the rotation limit and max_bytes together.
+func (l Link) IsOlderRelay() bool { return l.MaxItemBytes > 0 && l.RotationsPerDay == 0 }
+
+const linkColumns = "max_item_bytes, rotations_per_day, push_bytes, push_at, pull_bytes, pull_at, enrolled, behind_since, behind_at, behind_steps, failures, pull_error"
+
+func (l *Link) columns() []any {
+	return []any{&l.MaxItemBytes, &l.RotationsPerDay, &l.Push.Bytes, &l.Push.At, &l.Pull.Bytes, &l.Pull.At, &l.Enrolled,
+		&l.BehindSince, &l.BehindAt, &l.BehindSteps, &l.Failures, &l.PullError}
+}
+
+// LoadLink returns the link to a relay, or the zero value if none is stored.
+func LoadLink(t *Tx, url string) (l Link, err error) {
+	_, err = t.Get("SELECT "+linkColumns+" FROM links WHERE url = ?", []any{url}, l.columns()...)
+	return l, err
+}
+
+// ChangeLink applies change to the link to a relay and stores the result.
+func ChangeLink(t *Tx, url string, change func(*Link)) error {
+	l, err := LoadLink(t, url)
+	if err != nil {
+		return err
+	}
+	change(&l)
+	return t.Exec("INSERT OR REPLACE INTO links ("+linkColumns+", url) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", append(l.columns(), url)...)
+}

@@ -1,0 +1,104 @@
+package hostdb
+
+import (
+	"errors"
+	"time"
+)
+
+// A relay's accept is not the end of a message: the relay or either host may be
+// restored from an older copy. So a host sends unconfirmed mail again on any sign
+// of loss, and on a slow backoff without one. Receivers drop the duplicates.
+const (
+	FirstResend = time.Hour // the index relay_sent_waiting repeats this value
+	MaxResend   = 24 * time.Hour
+
+	// RedeliverFor is how long older hosts remember a pruned ID. Mail older than
+	// that is not forced past the relay's dedup.
+	RedeliverFor = 21 * 24 * time.Hour
+
+	// MaxReplayed is how many receipts a peer gets again after a restore: half a
+	// default sender share, which leaves space for mail while the peer is offline.
+	MaxReplayed = 1000
+)
+
+// Requeue puts the relay-accepted mail that matches where back into the outbox,
+// due now, and sets its resend count to the SQL expression resends. ?1 is the
+// current time, and args start at ?2.
+func Requeue(t *Tx, where, resends string, args ...any) (int64, error) {
+	where = " WHERE state = 'relay-accepted' AND " + where
+	args = append([]any{t.Now}, args...)
+	err := t.ExecAll([]string{
+		"INSERT INTO outbox (msg, fold, state, queued_at, next_at) SELECT msg, fold, 'repush', ?1, ?1 FROM relay_sent" + where +
+			" AND +fold IN (SELECT fold FROM peers) ON CONFLICT DO NOTHING",
+		"UPDATE routes SET state = 'queued', at = ?1 WHERE (msg, fold) IN (SELECT msg, fold FROM relay_sent" + where + ")",
+	}, args...)
+	if err != nil {
+		return 0, err
+	}
+	return t.ExecCount("UPDATE relay_sent SET state = 'repush', state_at = ?1, resends = "+resends+where, args...)
+}
+
+// RequeueReceipts queues the relayed receipts that match where again. Its
+// parameters are those of requeue.
+func RequeueReceipts(t *Tx, where string, args ...any) error {
+	return t.Exec(`INSERT INTO receipts_out (msg, recipient, seq, fold, wire, queued_at, next_at, relay)
+		SELECT msg, recipient, seq, fold, wire, ?1, ?1, 1 FROM receipts_sent WHERE `+where+` ON CONFLICT DO NOTHING`, append([]any{t.Now}, args...)...)
+}
+
+// ResendDue queues the mail and receipts whose resend time has come.
+func ResendDue(t *Tx, through int64) error {
+	_, err := Requeue(t, "state_at + resend_after <= ?2 AND (deadline >= ?2 OR (SELECT at FROM messages WHERE id = msg) > ?1 - ?3)",
+		"resends + 1", through, RedeliverFor.Milliseconds())
+	if err != nil {
+		return err
+	}
+	if err := RequeueReceipts(t, "resend_at <= ?2", through); err != nil {
+		return err
+	}
+	return t.Exec("UPDATE receipts_sent SET resend_at = NULL WHERE resend_at <= ?", through)
+}
+
+// resendEarlier brings forward the resend of mail that left for a host before
+// msg, which that host has just confirmed. Mail that is never confirmed must not
+// be resent with every later message, so the wait still doubles: 0, 1, 3, 7,
+// 15 and 31 minutes.
+func resendEarlier(t *Tx, msg, hostID string) error {
+	return t.Exec(`UPDATE relay_sent SET resend_after = 60000 * ((1 << resends) - 1)
+		WHERE fold = ?2 AND state = 'relay-accepted' AND resend_after >= 3600000 AND resends < 6
+		AND state_at < (SELECT at FROM routes WHERE msg = ?1 AND fold = ?2 AND state IN ('relay-accepted', 'handed-over'))`, msg, hostID)
+}
+
+// unnoticedRestore is the age up to which a relay that starts on an older copy of
+// its store cannot tell, and keeps its epoch.
+const unnoticedRestore = 10 * time.Minute
+
+// RetryAfterOutage retries what waited for the relay. The outage may have been a
+// restore, so what the relay accepted just before it is sent again, too.
+func RetryAfterOutage(t *Tx, url string) error {
+	if err := RetryNow(t, "fault = ?2", string(FaultSession)); err != nil {
+		return err
+	}
+	l, err := LoadLink(t, url)
+	if err != nil || l.Failures == 0 || l.Failures == RepeatedFailures && l.PullError != "" { // only pushes or only pulls fail
+		return err
+	}
+	from, to := l.BehindSince+(FirstResend-unnoticedRestore).Milliseconds(), l.BehindSince+FirstResend.Milliseconds()
+	err = t.Exec("UPDATE relay_sent SET resend_after = 0 WHERE state = 'relay-accepted' AND resends = 0 AND state_at + resend_after BETWEEN ? AND ?", from, to)
+	return errors.Join(err, RequeueReceipts(t, "resend_at BETWEEN ?2 AND ?3", from, to))
+}
+
+// StartOver assumes that a relay has lost whatever this host gave it, apart from
+// mail: its rotations, published records and receipts are sent again.
+func StartOver(t *Tx, url string) error {
+	err := t.ExecAll([]string{
+		"UPDATE relays SET position = 0, acked = 0, ad_for = '', senders_for = '' WHERE url = ?",
+		"UPDATE links SET enrolled = 0 WHERE url = ?",
+		"UPDATE rotations SET relay = '' WHERE relay = ?",
+	}, url)
+	if err != nil {
+		return err
+	}
+	const newest = `(msg, recipient, fold) IN (SELECT msg, recipient, fold FROM (
+		SELECT msg, recipient, fold, row_number() OVER (PARTITION BY fold ORDER BY seq DESC) AS n FROM receipts_sent) WHERE n <= ?2)`
+	return errors.Join(RequeueReceipts(t, newest, MaxReplayed), RetryNow(t, "fault <> ?2", string(NoFault)))
+}

@@ -1,0 +1,45 @@
+package hostdb
+
+import (
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/account"
+)
+
+// SessionCheckInterval is how often an idle daemon contacts the relay while its long poll is open.
+const SessionCheckInterval = 10 * time.Second
+
+// Values of Session.Reason that the host acts on.
+const (
+	ReasonKeysUnavailable = "KEYS_UNAVAILABLE"
+	ReasonBinding         = "TOKEN_BINDING"
+)
+
+// Session is how this host stands with a hosted relay.
+type Session struct {
+	Source     account.Kind
+	Ends       int64 // 0: not known
+	RenewAt    int64
+	RenewError string // why there is no next token
+	Reason     string // the relay's code of why it did not take one
+}
+
+// Expired reports whether the token has expired, by this clock or by the relay's state.
+func (r Session) Expired(now int64, state string) bool {
+	return r.Ends > 0 && (r.Ends <= now || state == RelaySessionExpired)
+}
+
+// LoadSession returns the session with a relay, or the zero value if there is none.
+func LoadSession(t *Tx, url string) (r Session, err error) {
+	_, err = t.Get("SELECT source, ends, renew_at, trouble, reason FROM sessions WHERE url = ?", []any{url},
+		&r.Source, &r.Ends, &r.RenewAt, &r.RenewError, &r.Reason)
+	return r, err
+}
+
+// Save stores r as the session with the relay at url.
+func (r Session) Save(t *Tx, url string) error {
+	return t.Exec(`INSERT INTO sessions (url, source, ends, renew_at, trouble, reason) VALUES (?1, ?2, ?3, ?4, ?5, ?6)
+		ON CONFLICT (url) DO UPDATE SET source = ?2, ends = ?3, renew_at = ?4, trouble = ?5, reason = ?6`,
+		url, string(r.Source), r.Ends, r.RenewAt, display.Line(r.RenewError), display.Line(r.Reason))
+}

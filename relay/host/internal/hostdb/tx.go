@@ -1,0 +1,174 @@
+package hostdb
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"time"
+)
+
+// conn is one connection. Statements are prepared once.
+type conn struct {
+	raw   *sql.Conn
+	stmts map[string]*sql.Stmt
+}
+
+func (c *conn) runTx(begin string, now time.Time, fn func(t *Tx) error) (err error) {
+	ctx := context.Background()
+	if _, err := c.raw.ExecContext(ctx, begin); err != nil {
+		return err
+	}
+	done := false
+	defer func() {
+		if !done { // fn failed, panicked, or the commit did: SQLite may have rolled back itself
+			_, _ = c.raw.ExecContext(ctx, "ROLLBACK")
+		}
+	}()
+	t := &Tx{conn: c, Now: now.UnixMilli()}
+	if err := fn(t); err != nil {
+		return err
+	}
+	if t.failed != nil {
+		return t.failed
+	}
+	if _, err := c.raw.ExecContext(ctx, "COMMIT"); err != nil {
+		return err
+	}
+	done = true
+	return nil
+}
+
+func (c *conn) close() error {
+	var errs []error
+	for _, st := range c.stmts {
+		errs = append(errs, st.Close())
+	}
+	return errors.Join(append(errs, c.raw.Close())...)
+}
+
+func (c *conn) prepare(query string) (*sql.Stmt, error) {
+	if st := c.stmts[query]; st != nil {
+		return st, nil
+	}
+	st, err := c.raw.PrepareContext(context.Background(), query)
+	if err == nil {
+		c.stmts[query] = st
+	}
+	return st, err
+}
+
+// Tx is a transaction. After a statement has failed every other one fails the
+// same way: SQLite may have rolled the whole of it back (a full disk does it),
+// and what follows would commit alone. It is therefore safe to pass several
+// statements to cmp.Or or errors.Join.
+type Tx struct {
+	conn   *conn
+	Now    int64 // milliseconds
+	failed error
+}
+
+// prepare returns the prepared statement, or the error of an earlier one.
+func (t *Tx) prepare(query string) (*sql.Stmt, error) {
+	if t.failed != nil {
+		return nil, t.failed
+	}
+	st, err := t.conn.prepare(query)
+	return st, t.recordError(err)
+}
+
+// recordError remembers the first error.
+func (t *Tx) recordError(err error) error {
+	t.failed = err
+	return err
+}
+
+// Exec runs a statement.
+func (t *Tx) Exec(query string, args ...any) error {
+	_, err := t.ExecCount(query, args...)
+	return err
+}
+
+// ExecAll runs the statements in order, each with the same arguments.
+func (t *Tx) ExecAll(queries []string, args ...any) error {
+	for _, query := range queries {
+		if err := t.Exec(query, args...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ExecCount runs a statement and returns the number of rows that it changed.
+func (t *Tx) ExecCount(query string, args ...any) (int64, error) {
+	st, err := t.prepare(query)
+	if err != nil {
+		return 0, err
+	}
+	r, err := st.Exec(args...)
+	if err != nil {
+		return 0, t.recordError(err)
+	}
+	return r.RowsAffected()
+}
+
+// Get reads the first row of a query into dest and says whether there was one.
+func (t *Tx) Get(query string, args []any, dest ...any) (bool, error) {
+	st, err := t.prepare(query)
+	if err != nil {
+		return false, err
+	}
+	err = st.QueryRow(args...).Scan(dest...)
+	if errors.Is(err, sql.ErrNoRows) {
+		return false, nil
+	}
+	return err == nil, t.recordError(err)
+}
+
+// Each calls fn for every row of a query.
+func (t *Tx) Each(query string, args []any, fn func(scan func(dest ...any) error) error) (err error) {
+	st, err := t.prepare(query)
+	if err != nil {
+		return err
+	}
+	rows, err := st.Query(args...)
+	if err != nil {
+		return t.recordError(err)
+	}
+	defer func() {
+		if err2 := errors.Join(rows.Err(), rows.Close()); err == nil && err2 != nil {
+			err = t.recordError(err2)
+		}
+	}()
+	for rows.Next() {
+		if err := fn(rows.Scan); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Exists reports whether a query returns a row.
+func (t *Tx) Exists(query string, args ...any) (bool, error) {
+	return Value[bool](t, "SELECT EXISTS ("+query+")", args...)
+}
+
+// Savepoint runs fn so that its failure undoes its own work only. An error
+// that SQLite answered by rolling back everything stays the transaction's.
+func (t *Tx) Savepoint(fn func() error) error {
+	if err := t.Exec("SAVEPOINT item"); err != nil {
+		return err
+	}
+	err := fn()
+	err = cmp.Or(err, t.failed)
+	if err == nil {
+		return t.Exec("RELEASE item")
+	}
+	failed := t.failed
+	t.failed = nil
+	if rollback := t.Exec("ROLLBACK TO item"); rollback != nil {
+		t.failed = errors.Join(failed, rollback)
+		return t.failed
+	}
+	return errors.Join(err, t.Exec("RELEASE item"))
+}

@@ -1,0 +1,157 @@
+package hostdir
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/homefile"
+	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Keyring is what keys.json holds: the keys of now, the sealing keys of before
+// (mail sealed to them is still on its way) and the rotations between them.
+type Keyring struct {
+	Key       wire.PrivateKey
+	Enc       wire.EncPrivateKey
+	Retired   []wire.EncPrivateKey
+	Rotations [][]byte // signed records, oldest first
+}
+
+// keysDoc is its form on disk.
+type keysDoc struct {
+	V         int      `json:"v"`
+	HostKey   string   `json:"host_key"`
+	EncKey    string   `json:"enc_key"`
+	Retired   []string `json:"retired_enc_keys"`
+	Rotations []string `json:"rotations"`
+}
+
+// ErrBadKeys is returned for a key file that cannot be parsed.
+var ErrBadKeys = errors.New("keys.json is not a valid key file: restore it from a backup; with a new key, every peer would reject this host")
+
+// ErrNoKeys is returned for a home without keys.json.
+var ErrNoKeys = errors.New("keys.json is missing: restore it from a backup; with a new key, every peer would reject this host")
+
+// NewKeyring makes fresh keys.
+func NewKeyring() (*Keyring, error) {
+	key, err := wire.GenerateKey()
+	if err != nil {
+		return nil, err
+	}
+	enc, err := wire.GenerateEncKey()
+	if err != nil {
+		return nil, err
+	}
+	return &Keyring{Key: key, Enc: enc}, nil
+}
+
+// ReadKeys reads a key file.
+func ReadKeys(path string) (*Keyring, error) {
+	data, err := homefile.Read(path)
+	if err != nil {
+		return nil, err
+	}
+	var d keysDoc
+	if err := wire.Decode(input.Text(data), &d); err != nil || d.V != 1 {
+		return nil, ErrBadKeys
+	}
+	k := &Keyring{}
+	if k.Key, err = wire.ParsePrivateKey(d.HostKey); err != nil {
+		return nil, ErrBadKeys
+	}
+	if k.Enc, err = wire.ParseEncPrivateKey(d.EncKey); err != nil {
+		return nil, ErrBadKeys
+	}
+	for _, s := range d.Retired {
+		enc, err := wire.ParseEncPrivateKey(s)
+		if err != nil {
+			return nil, ErrBadKeys
+		}
+		k.Retired = append(k.Retired, enc)
+	}
+	for _, s := range d.Rotations {
+		if _, err := wire.ParseRotation([]byte(s)); err != nil {
+			return nil, ErrBadKeys
+		}
+		k.Rotations = append(k.Rotations, []byte(s))
+	}
+	return k, nil
+}
+
+// Write stores the keys durably at path.
+func (k *Keyring) Write(path string) error {
+	d := keysDoc{V: 1, HostKey: k.Key.Seed(), EncKey: k.Enc.Seed(), Retired: []string{}, Rotations: []string{}}
+	for _, enc := range k.Retired {
+		d.Retired = append(d.Retired, enc.Seed())
+	}
+	for _, r := range k.Rotations {
+		d.Rotations = append(d.Rotations, string(r))
+	}
+	data, err := json.MarshalIndent(d, "", "  ")
+	if err != nil {
+		return err
+	}
+	return homefile.Write(path, append(data, '\n'))
+}
+
+// Next is the keyring after a rotation.
+func (k *Keyring) Next(host string, now time.Time) (*Keyring, error) {
+	n, err := NewKeyring()
+	if err != nil {
+		return nil, err
+	}
+	record := wire.MakeRotation(k.Key, n.Key, host, n.Enc.Public(), now)
+	n.Retired = append([]wire.EncPrivateKey{k.Enc}, k.Retired...)
+	n.Rotations = append(append([][]byte{}, k.Rotations...), record)
+	return n, nil
+}
+
+// Follows reports whether k is prev after one rotation.
+func (k *Keyring) Follows(prev *Keyring) bool {
+	if len(k.Rotations) != len(prev.Rotations)+1 {
+		return false
+	}
+	r, err := wire.ParseRotation(k.Rotations[len(k.Rotations)-1])
+	return err == nil && r.OldPub == prev.Key.Public() && r.NewPub == k.Key.Public()
+}
+
+// RotateKeys replaces keys.json in two steps: the next keyring is stored whole
+// under a name of its own, then takes the place of the old one. A crash between
+// them leaves a rotation that the next call completes with the same new key.
+func RotateKeys(home, host string, now time.Time, at func(string)) (k *Keyring, resumed bool, err error) {
+	cur, err := ReadKeys(filepath.Join(home, KeysFile))
+	if err != nil {
+		return nil, false, err
+	}
+	// A mounted secret would bring the retired key back at the next start.
+	if err := homefile.Check(filepath.Join(home, KeysFile)); err != nil {
+		return nil, false, err
+	}
+	staged := filepath.Join(home, NextKeysFile)
+	k, err = ReadKeys(staged)
+	switch {
+	case err == nil && k.Follows(cur):
+		resumed = true
+	case err == nil || errors.Is(err, ErrBadKeys):
+		return nil, false, fmt.Errorf("%[1]s is not a valid rotation of %[2]s: move %[1]s away and run agentmbx rotate-key again", NextKeysFile, KeysFile)
+	case errors.Is(err, os.ErrNotExist):
+		if k, err = cur.Next(host, now); err != nil {
+			return nil, false, err
+		}
+		if err := k.Write(staged); err != nil {
+			return nil, false, err
+		}
+	default:
+		return nil, false, err
+	}
+	at("rotate:staged")
+	if err := os.Rename(staged, filepath.Join(home, KeysFile)); err != nil {
+		return nil, false, err
+	}
+	return k, resumed, homefile.SyncDir(home)
+}
