@@ -93,12 +93,12 @@ func (c childTask) run() error {
 func (h *testHost) child(c childTask, out any) {
 	h.w.t.Helper()
 	c.Home, c.Relay, c.Now = h.opts.Home, h.opts.RelayURL, h.opts.Now().UnixMilli()
-	port := h.lan.port
+	port := h.lan.port.Load()
 	noError(h.w.t, h.Close())
 	defer func() {
 		h.w.t.Helper()
 		h.Host = must(Open(context.Background(), h.opts))
-		h.lan.port = port
+		h.lan.port.Store(port)
 		noError(h.w.t, h.db.Check(context.Background()))
 	}()
 	cmd := exec.Command(os.Args[0])

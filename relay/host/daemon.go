@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strconv"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -57,7 +56,7 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 			return fmt.Errorf("listen on the LAN: %w: stop any other daemon, or change --lan-port or --lan-bind", err)
 		}
 		addr = l.Addr().String()
-		h.lan.setListenAddr(l.Addr())
+		h.lan.port.Store(int64(l.Addr().(*net.TCPAddr).Port))
 		srv := lan.NewServer(lan.Options{Node: h, Version: h.opts.Version, Now: h.now})
 		g.Go(func() error { return srv.Serve(ctx, l) })
 	}
@@ -82,7 +81,7 @@ func (h *Host) Once(ctx context.Context) (total Report, err error) {
 		return Report{}, err
 	}
 	defer lock.Unlock()
-	h.relay.waitForTokens()
+	h.relay.waitForToken.Store(true)
 	idle := 0
 	for range 1000 {
 		r, err := h.Tick(ctx)
@@ -118,24 +117,7 @@ func (r Report) plus(n Report) Report {
 
 // SwitchLANOff makes this host call nobody over the LAN: its mail goes over the
 // relay. Daemon does it by itself when it is not told to listen.
-func (h *Host) SwitchLANOff() { h.lan.switchOff() }
-
-func (lt *lanTransport) switchOff() {
-	lt.mu.Lock()
-	lt.off = true
-	lt.mu.Unlock()
-}
-
-func (lt *lanTransport) setListenAddr(addr net.Addr) {
-	_, port, err := net.SplitHostPort(addr.String())
-	n, convErr := strconv.Atoi(port)
-	if err != nil || convErr != nil {
-		return
-	}
-	lt.mu.Lock()
-	lt.port = n
-	lt.mu.Unlock()
-}
+func (h *Host) SwitchLANOff() { h.lan.off.Store(true) }
 
 // tickLoop ticks every two seconds, and at once when there is something new:
 // from this process, or from a command that wrote to the home. What is new soon
@@ -173,7 +155,7 @@ func (h *Host) tickLoop(ctx context.Context) error {
 			h.relay.markSessionStale()
 			changed = false
 		}
-		report, err := h.runTick(ctx, h.relay.usesLongPoll())
+		report, err := h.runTick(ctx, h.relay.currentSession().usesLongPoll())
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -209,21 +191,15 @@ func (rt *relayTransport) markSessionStale() {
 	}
 }
 
-// usesLongPoll reports whether the long poll takes in what the relay has.
-func (rt *relayTransport) usesLongPoll() bool {
-	s := rt.currentSession()
-	return s != nil && !s.v1 && s.limits.MaxWaitS > 0
-}
+// usesLongPoll reports whether the long poll receives this session's mail. s may be nil.
+func (s *session) usesLongPoll() bool { return s != nil && !s.v1 && s.limits.MaxWaitS > 0 }
 
 // pollLoop waits at the relay, so that mail arrives when it is there.
 func (rt *relayTransport) pollLoop(ctx context.Context) error {
 	for ctx.Err() == nil {
-		if !rt.usesLongPoll() {
-			_ = backoff.Sleep(ctx, changeCheckInterval)
-			continue
-		}
 		s := rt.currentSession()
-		if s == nil {
+		if !s.usesLongPoll() {
+			_ = backoff.Sleep(ctx, changeCheckInterval)
 			continue
 		}
 		var report RelayReport
@@ -265,11 +241,7 @@ func (rt *relayTransport) dropSession(s *session) {
 }
 
 func (lt *lanTransport) probeLoop(ctx context.Context) error {
-	for ctx.Err() == nil {
-		_ = backoff.Sleep(ctx, probeInterval)
-		if ctx.Err() != nil {
-			return nil
-		}
+	for backoff.Sleep(ctx, probeInterval) == nil {
 		if err := lt.probePeers(ctx); err != nil && ctx.Err() == nil {
 			lt.log.Warn("checking peers on the LAN failed; will retry", "err", err)
 		}

@@ -10,7 +10,7 @@ import (
 func TestSleepIsNotAFailure(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := relayOnlyPair(w)
-	alpha.lan.off = false
+	alpha.lan.off.Store(false)
 	got := beta.send(alpha, "task")
 	runRounds(beta, alpha)
 	must(alpha.Ack(t.Context(), "reviewer", got, "", "merged"))

@@ -43,13 +43,13 @@ var accountStates = []struct {
 	{"token-command-fails", func(w *hosted, alpha *member) {
 		alpha.opts.TokenCommand = "echo secret >&2; exit 4"
 		alpha.reopen()
-		alpha.relay.tokenTimeout = time.Minute
+		alpha.relay.waitForToken.Store(true)
 		alpha.tick()
 	}},
 	{"token-file-missing", func(w *hosted, alpha *member) {
 		alpha.opts.TokenFile = filepath.Join(alpha.opts.Home, "no-token")
 		alpha.reopen()
-		alpha.relay.tokenTimeout = time.Minute
+		alpha.relay.waitForToken.Store(true)
 		alpha.tick()
 	}},
 	{"token-of-another-relay", func(w *hosted, alpha *member) {

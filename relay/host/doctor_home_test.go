@@ -261,7 +261,7 @@ func TestDoctorReadsAgainWhenTheDatabaseMoved(t *testing.T) {
 	t.Parallel()
 	e := newChecker(closedHome(t))
 	calls := 0
-	noError(t, hostdb.Inspect(context.Background(), e.opts.Home, t0, func(d *hostdb.DB) error {
+	noError(t, hostdb.Inspect(context.Background(), e.opts.Home, t0, func(*hostdb.DB, int) error {
 		calls++
 		if calls == 1 {
 			h := must(Open(context.Background(), e.opts))

@@ -3,7 +3,6 @@ package host
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
 	"net/http"
@@ -212,8 +211,7 @@ func TestDoctorWarnsAboutARejectedRePush(t *testing.T) {
 	msg := leaveAtRelay(w, alpha, "hello")
 	alpha.sql("UPDATE relay_sent SET state = 'repush' WHERE msg = ?", msg)
 	noError(t, alpha.db.Write(context.Background(), func(t *tx) error {
-		p, err := hostdb.FindPeer(t, "beta")
-		return errors.Join(err, alpha.markUndelivered(t, msg, p, "the host refused it"))
+		return alpha.markUndelivered(t, msg, "beta", "rejected", "the host refused it")
 	}))
 	same(t, "state", alpha.sentState(msg), "rejected")
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay-mail", "1 resent message rejected")

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority/jwks"
@@ -53,7 +52,7 @@ func (w *hosted) member(name string) *member {
 	noError(w.t, homefile.Write(filepath.Join(m.opts.Home, account.KeyFile), wire.FormatKeyFile(m.cloud)))
 	m.opts.TokenFile = filepath.Join(w.t.TempDir(), "token")
 	m.reopen()
-	m.relay.tokenTimeout = time.Minute
+	m.relay.waitForToken.Store(true)
 	m.issueToken(nil)
 	return m
 }

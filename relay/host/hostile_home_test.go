@@ -414,7 +414,7 @@ func TestTwoProcessesOnOneHome(t *testing.T) {
 	pair(alpha, beta, true)
 	cli := must(Open(context.Background(), alpha.opts)) // a database handle of its own, as another process has
 	defer cli.Close()
-	cli.lan.setListenAddr(alpha.lanSrv.Listener.Addr())
+	cli.lan.port.Store(alpha.lan.port.Load())
 	ctx := context.Background()
 	var wg sync.WaitGroup
 	var mu sync.Mutex

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,17 +36,9 @@ const (
 
 var errLANOff = errors.New("the LAN is disabled by --no-lan")
 
-// signingCaller is who signs this host's LAN calls.
+// signingCaller returns the identity that signs this host's LAN requests.
 func (lt *lanTransport) signingCaller() lan.Caller {
-	lt.mu.Lock()
-	defer lt.mu.Unlock()
-	return lan.Caller{Host: lt.self.Name(), Key: lt.self.Keyring().Key, Port: lt.port}
-}
-
-func (lt *lanTransport) isOff() bool {
-	lt.mu.Lock()
-	defer lt.mu.Unlock()
-	return lt.off
+	return lan.Caller{Host: lt.self.Name(), Key: lt.self.Keyring().Key, Port: int(lt.port.Load())}
 }
 
 // sendMail offers rows to their hosts. Those that the relay pass has taken are
@@ -105,7 +98,7 @@ type lanMessage struct {
 func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []outboxRow) (report LANReport, err error) {
 	var p *hostdb.Peer
 	var messages []lanMessage
-	var unreadable []outboxRow
+	var unreadable []lanMessage
 	err = lt.db.Read(ctx, func(t *tx) (err error) {
 		if p, err = hostdb.FindPeer(t, hostID); err != nil || p == nil {
 			return err
@@ -118,7 +111,7 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 			}
 			env, err := loadEnvelope(t, r.msg)
 			if errors.Is(err, errUnreadable) {
-				unreadable = append(unreadable, r)
+				unreadable = append(unreadable, lanMessage{outboxRow: r})
 				continue
 			}
 			if err != nil {
@@ -129,14 +122,7 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 		return nil
 	})
 	if err == nil && len(unreadable) > 0 {
-		err = lt.db.Write(ctx, func(t *tx) error {
-			for _, r := range unreadable {
-				if err := postponeMail(t, r, errUnreadable); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
+		err = lt.db.Write(ctx, func(t *tx) error { return postponeMail(t, errUnreadable, unreadable...) })
 	}
 	if err != nil || len(messages) == 0 || p == nil {
 		return report, err
@@ -173,12 +159,7 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 		return report, lt.recordContact(ctx, p)
 	}
 	err = lt.db.Write(ctx, func(t *tx) error {
-		for _, l := range messages {
-			if err := postponeMail(t, l.outboxRow, cause); err != nil {
-				return err
-			}
-		}
-		return recordLANFailure(t, p, cause)
+		return cmp.Or(postponeMail(t, cause, messages...), recordLANFailure(t, p, cause))
 	})
 	report.Failed += len(messages)
 	return report, err
@@ -191,7 +172,7 @@ func (lt *lanTransport) sealBatch(ctx context.Context, messages []lanMessage, en
 	for i, l := range messages {
 		sealedBytes, err := wire.Seal(l.env, enc, lt.self.Keyring().Key, lt.self.Name())
 		if err != nil {
-			if err := lt.db.Write(ctx, func(t *tx) error { return postponeMail(t, l.outboxRow, sealError(err)) }); err != nil {
+			if err := lt.db.Write(ctx, func(t *tx) error { return postponeMail(t, sealError(err), l) }); err != nil {
 				return nil, nil, nil, err
 			}
 			continue
@@ -236,7 +217,7 @@ func (lt *lanTransport) applyResults(ctx context.Context, p *hostdb.Peer, messag
 			if after, ok := strings.CutPrefix(result, "rejected:"); ok {
 				reason = "the host refused it: " + display.Line(after)
 			}
-			if err := lt.host.markUndelivered(t, l.msg, p, reason); err != nil {
+			if err := lt.host.markUndelivered(t, l.msg, p.HostID, "rejected", reason); err != nil {
 				return err
 			}
 		}
@@ -257,7 +238,7 @@ func resultAt[T any](results []T, i int) (result T) {
 // asked for it.
 func (lt *lanTransport) ensureEncKey(ctx context.Context, p *hostdb.Peer) (wire.EncPublicKey, error) {
 	switch {
-	case lt.isOff():
+	case lt.off.Load():
 		return wire.EncPublicKey{}, errLANOff
 	case p.Addr == "":
 		return wire.EncPublicKey{}, fmt.Errorf("no address is known: %w", lan.ErrUnreachable)
@@ -359,16 +340,16 @@ func recordLANFailure(t *tx, p *hostdb.Peer, cause error) error {
 		}
 	}
 	down := errors.Is(cause, lan.ErrUnreachable) || errors.Is(cause, context.DeadlineExceeded)
-	if err := t.Exec("UPDATE peers SET lan_failures = lan_failures + ?, lan_bad = 1 WHERE fold = ?", down, p.HostID); err != nil {
-		return err
-	}
-	return hostdb.TryOtherAddr(t, p.HostID)
+	return cmp.Or(
+		t.Exec("UPDATE peers SET lan_failures = lan_failures + ?, lan_bad = 1 WHERE fold = ?", down, p.HostID),
+		hostdb.TryOtherAddr(t, p.HostID),
+	)
 }
 
 // probePeers looks whether peers that could not be reached are back, so that their
 // mail goes over the LAN again, and learns sealing keys not yet known.
 func (lt *lanTransport) probePeers(ctx context.Context) error {
-	if lt.isOff() {
+	if lt.off.Load() {
 		return nil
 	}
 	peers, err := hostdb.ReadValue(ctx, lt.db, hostdb.AllPeers)

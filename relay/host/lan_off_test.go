@@ -30,9 +30,9 @@ func TestLANOffGivesMailToTheRelayAtOnce(t *testing.T) {
 	same(t, "state", alpha.sentState(msg), "settled")
 
 	// The receipt of mail that came over the LAN, before it was switched off.
-	alpha.lan.off = false
+	alpha.lan.off.Store(false)
 	msg = alpha.send(beta, "over the LAN")
-	beta.lan.off = false
+	beta.lan.off.Store(false)
 	same(t, "handed over", alpha.tick().LAN.Sent, 1)
 	beta.SwitchLANOff()
 	alpha.SwitchLANOff()

@@ -65,9 +65,19 @@ func (lt *lanTransport) sendReceipts(ctx context.Context, all []pendingReceipt) 
 var errNoReceiptResult = errors.New("the host's response has no result for this receipt")
 
 // sendReceiptsTo gives one host its receipts.
-func (lt *lanTransport) sendReceiptsTo(ctx context.Context, hostID string, all []pendingReceipt) (report ReceiptReport, err error) {
-	p, err := hostdb.Load(ctx, lt.db, hostdb.FindPeer, hostID)
-	if err != nil || p == nil {
+func (lt *lanTransport) sendReceiptsTo(ctx context.Context, hostID string, due []pendingReceipt) (report ReceiptReport, err error) {
+	var all []pendingReceipt // those that the relay has not taken in this tick
+	p, err := hostdb.ReadValue(ctx, lt.db, func(t *tx) (*hostdb.Peer, error) {
+		for _, o := range due {
+			if queued, err := t.Exists("SELECT 1 FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", o.msg, o.recipient, o.seq); err != nil {
+				return nil, err
+			} else if queued {
+				all = append(all, o)
+			}
+		}
+		return hostdb.FindPeer(t, hostID)
+	})
+	if err != nil || p == nil || len(all) == 0 {
 		return report, err
 	}
 	wires := make([][]byte, len(all))
@@ -77,7 +87,7 @@ func (lt *lanTransport) sendReceiptsTo(ctx context.Context, hostID string, all [
 	var results []string
 	var cause error
 	switch {
-	case lt.isOff():
+	case lt.off.Load():
 		cause = errLANOff
 	case p.Addr == "":
 		cause = lan.ErrUnreachable

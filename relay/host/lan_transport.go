@@ -2,6 +2,7 @@ package host
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/lan"
@@ -15,9 +16,10 @@ type lanTransport struct {
 	client *lan.Client
 	start  time.Time // when the home was opened
 
-	mu          sync.Mutex // guards the fields below
-	port        int        // 0 if this host does not listen
-	off         bool
+	port atomic.Int64 // 0 if this host does not listen
+	off  atomic.Bool
+
+	mu          sync.Mutex           // guards lastRequest
 	lastRequest map[string]time.Time // the time of each peer's newest signed request
 }
 

@@ -29,11 +29,17 @@ func dueMail(t *tx) (rows []outboxRow, more bool, err error) {
 	return rows, more, err
 }
 
-// postponeMail records that neither the relay nor the LAN took a row.
-func postponeMail(t *tx, r outboxRow, cause error) error {
-	f, reason := r.combinedFailure(cause)
-	return t.Exec("UPDATE outbox"+setFailure+"WHERE msg = ?4 AND fold = ?5",
-		t.Now+hostdb.RetryDelay(r.attempts).Milliseconds(), display.Line(reason), string(f), r.msg, r.hostID)
+// postponeMail records that neither the relay nor the LAN took the messages.
+func postponeMail(t *tx, cause error, messages ...lanMessage) error {
+	for _, m := range messages {
+		f, reason := m.combinedFailure(cause)
+		err := t.Exec("UPDATE outbox"+setFailure+"WHERE msg = ?4 AND fold = ?5",
+			t.Now+hostdb.RetryDelay(m.attempts).Milliseconds(), display.Line(reason), string(f), m.msg, m.hostID)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // recordRelayError records why the relay did not take a row.
@@ -42,12 +48,17 @@ func recordRelayError(t *tx, r *outboxRow, f hostdb.Fault, reason string) error 
 	return t.Exec("UPDATE outbox SET error = ? WHERE msg = ? AND fold = ?", display.Line(reason), r.msg, r.hostID)
 }
 
-// markUndelivered ends a row for good and tells the local sender.
-func (h *Host) markUndelivered(t *tx, msg string, p *hostdb.Peer, reason string) error {
-	if kept, err := hostdb.KeepHandedOver(t, msg, p.HostID); err != nil || kept {
+// markUndelivered ends a route as undelivered and alerts the sender. relayState is the
+// final state of the relay's copy, if there is one.
+func (h *Host) markUndelivered(t *tx, msg, hostID, relayState, reason string) error {
+	if kept, err := hostdb.KeepHandedOver(t, msg, hostID); err != nil || kept {
 		return err
 	}
-	if err := hostdb.EndRoute(t, msg, p.HostID, "rejected", "undelivered"); err != nil {
+	p, err := hostdb.PeerOrGone(t, hostID)
+	if err != nil {
+		return err
+	}
+	if err := hostdb.EndRoute(t, msg, hostID, relayState, "undelivered"); err != nil {
 		return err
 	}
 	return h.reportRouteFailure(t, msg, p.Name, "Undelivered", reason)
@@ -89,11 +100,7 @@ func (h *Host) expireOutbox(t *tx, started int64) (n int, err error) {
 		return 0, err
 	}
 	for _, r := range rows {
-		p, err := hostdb.PeerOrGone(t, r.hostID)
-		if err == nil {
-			err = h.markUndelivered(t, r.msg, p, "it could not be delivered for 72 hours: "+r.reason)
-		}
-		if err != nil {
+		if err := h.markUndelivered(t, r.msg, r.hostID, "rejected", "it could not be delivered for 72 hours: "+r.reason); err != nil {
 			return 0, err
 		}
 	}

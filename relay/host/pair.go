@@ -227,9 +227,7 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 		return "", err
 	}
 	nonce := make([]byte, 16)
-	if _, err := rand.Read(nonce); err != nil {
-		return "", err
-	}
+	rand.Read(nonce) // never fails
 	me := wire.PairSide{Host: h.Name(), HostKey: h.Key(), Nonce: base64.RawURLEncoding.EncodeToString(nonce), Addr: own}
 	transcript := wire.Transcript(wire.PairSide{Host: hello.Host, HostKey: hello.HostKey, OwnerKey: hello.OwnerKey, Nonce: hello.Nonce}, me)
 	key := h.pairingKey(plain)

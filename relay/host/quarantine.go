@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -121,20 +122,16 @@ func getQuarantined(t *tx, id int64) (q Quarantined, err error) {
 // RetryQuarantined judges an item again: it is delivered and gone, or stays with
 // the reason of now, which is returned.
 func (h *Host) RetryQuarantined(ctx context.Context, id int64) (result string, err error) {
-	err = h.db.Write(ctx, func(t *tx) error {
-		q, err := getQuarantined(t, id)
-		if err != nil {
-			return err
-		}
-		result, err = h.retryItem(t, q)
-		return err
-	})
-	h.requestTick()
-	return result, err
+	defer h.requestTick()
+	return hostdb.WriteValue(ctx, h.db, func(t *tx) (string, error) { return h.retryItem(t, id) })
 }
 
 // retryItem judges a quarantined item again.
-func (h *Host) retryItem(t *tx, q Quarantined) (result string, err error) {
+func (h *Host) retryItem(t *tx, id int64) (result string, err error) {
+	q, err := getQuarantined(t, id)
+	if err != nil {
+		return "", err
+	}
 	r, err := hostdb.LoadRelay(t, q.Relay)
 	if err != nil {
 		return "", err
@@ -146,10 +143,7 @@ func (h *Host) retryItem(t *tx, q Quarantined) (result string, err error) {
 	}
 	switch result {
 	case resultAccepted, resultDuplicate, resultStale:
-		if err := t.Exec("DELETE FROM quarantine WHERE id = ?", q.ID); err != nil {
-			return "", err
-		}
-		return result, hostdb.Audit(t, "quarantine.released", fmt.Sprintf("%d %s: %s", q.ID, q.ItemID, result))
+		return result, removeQuarantined(t, q, "quarantine.released", result)
 	}
 	err = t.Exec("UPDATE quarantine SET reason = ?, retried_at = ? WHERE id = ?", truncate(result, 200), t.Now, q.ID)
 	return result, err
@@ -162,11 +156,13 @@ func (h *Host) DiscardQuarantined(ctx context.Context, id int64) error {
 		if err != nil {
 			return err
 		}
-		if err := t.Exec("DELETE FROM quarantine WHERE id = ?", id); err != nil {
-			return err
-		}
-		return hostdb.Audit(t, "quarantine.discarded", fmt.Sprintf("%d %s: %s", id, q.ItemID, q.Reason))
+		return removeQuarantined(t, q, "quarantine.discarded", q.Reason)
 	})
+}
+
+// removeQuarantined deletes an item and records the event in the audit log.
+func removeQuarantined(t *tx, q Quarantined, event, reason string) error {
+	return cmp.Or(t.Exec("DELETE FROM quarantine WHERE id = ?", q.ID), hostdb.Audit(t, event, fmt.Sprintf("%d %s: %s", q.ID, q.ItemID, reason)))
 }
 
 // retryQuarantine releases mail whose sender has become known: the host it names

@@ -70,21 +70,15 @@ func (rt *relayTransport) fetchCredential(ctx context.Context, url string) (*cre
 	if kind == account.ByNone {
 		return nil, nil
 	}
-	rt.mu.Lock()
-	timeout := rt.tokenTimeout
-	rt.mu.Unlock()
+	timeout := tokenTimeout
+	if rt.waitForToken.Load() {
+		timeout = onceTokenTimeout
+	}
 	token, cloud, err := rt.tokens.Token(ctx, url, timeout)
 	if err != nil {
 		return nil, err
 	}
 	return &credential{kind, token, cloud}, nil
-}
-
-// waitForTokens makes every pass wait for a token as long as it takes.
-func (rt *relayTransport) waitForTokens() {
-	rt.mu.Lock()
-	rt.tokenTimeout = onceTokenTimeout
-	rt.mu.Unlock()
 }
 
 // outageCodes mean that the relay could not decide about an enrolment. They cause no

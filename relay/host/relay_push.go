@@ -144,7 +144,7 @@ func (ps *pusher) recordSingleFailure(ctx context.Context, p outgoingItem, rest 
 // markUntried keeps the parcels that a pass did not get to from counting as failed.
 func (rt *relayTransport) markUntried(items []outgoingItem) {
 	for _, p := range items {
-		p.untried = p.relayError == "" && (rt.host.lan.isOff() || p.peer.LANDown())
+		p.untried = p.relayError == "" && (rt.host.lan.off.Load() || p.peer.LANDown())
 	}
 }
 
@@ -152,7 +152,7 @@ func (rt *relayTransport) markUntried(items []outgoingItem) {
 // before, or what answers mail that came over one, is not kept waiting; where
 // the LAN is switched off no address reaches anybody, and nothing is.
 func (rt *relayTransport) selectItems(ctx context.Context, rows []outboxRow, receipts []pendingReceipt) (items []outgoingItem, err error) {
-	lanOff := rt.host.lan.isOff()
+	lanOff := rt.host.lan.off.Load()
 	err = rt.db.Read(ctx, func(t *tx) error {
 		peers := map[string]*hostdb.Peer{}
 		forRelay := func(hostID string, attempts int, skipLAN bool) (*hostdb.Peer, error) {

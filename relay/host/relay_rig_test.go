@@ -73,11 +73,12 @@ func (h *testHost) wantHealthy() {
 func (h *testHost) snapshot() (restore func()) {
 	path := filepath.Join(h.opts.Home, hostdb.FileName)
 	whileStopped := func(fn func()) {
-		port, off := h.lan.port, h.lan.off
+		port, off := h.lan.port.Load(), h.lan.off.Load()
 		noError(h.w.t, h.Close())
 		fn()
 		h.Host = must(Open(h.w.t.Context(), h.opts))
-		h.lan.port, h.lan.off = port, off
+		h.lan.port.Store(port)
+		h.lan.off.Store(off)
 	}
 	var saved []byte
 	whileStopped(func() { saved = must(os.ReadFile(path)) })

@@ -16,22 +16,22 @@ type relayTransport struct {
 	host   *Host // stores what is received
 	tokens *account.Source
 
-	triedRelay atomic.Bool // this process has tried to open a session
-	receiveMu  sync.Mutex  // allows one reader of the relay's queue at a time
+	waitForToken atomic.Bool // use onceTokenTimeout
+	triedRelay   atomic.Bool // this process has tried to open a session
+	receiveMu    sync.Mutex  // allows one reader of the relay's queue at a time
 
-	mu           sync.Mutex // guards the fields below
-	client       *relayclient.Client
-	clientURL    string
-	tokenTimeout time.Duration // how long a pass waits for a token
-	session      *session      // the session that was opened last
-	republished  time.Time     // when the relay was last found without this host's encryption key
-	lookedUp     time.Time     // when the relay was last asked for peers' rotations
-	drained      time.Time     // when the relay's queue was last read to its end
+	mu          sync.Mutex // guards the fields below
+	client      *relayclient.Client
+	clientURL   string
+	session     *session  // the session that was opened last
+	republished time.Time // when the relay was last found without this host's encryption key
+	lookedUp    time.Time // when the relay was last asked for peers' rotations
+	drained     time.Time // when the relay's queue was last read to its end
 }
 
 func newRelayTransport(h *Host) *relayTransport {
 	tokens := account.NewSource(account.SourceOptions{Home: h.opts.Home, Command: h.opts.TokenCommand, File: h.opts.TokenFile, Now: h.now})
-	return &relayTransport{env: h.env, host: h, tokens: tokens, tokenTimeout: tokenTimeout}
+	return &relayTransport{env: h.env, host: h, tokens: tokens}
 }
 
 func (rt *relayTransport) close() {

@@ -22,7 +22,9 @@ func TestMailLostWithoutANewEpochIsSentAgain(t *testing.T) {
 		},
 		"the relay is unset, and the hosts share a LAN": func(_ *world, alpha, beta *testHost) {
 			pair(alpha, beta, true)
-			alpha.Host.opts.RelayURL, alpha.lan.off, beta.lan.off = "", false, false
+			alpha.Host.opts.RelayURL = ""
+			alpha.lan.off.Store(false)
+			beta.lan.off.Store(false)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -233,19 +233,13 @@ func (w *world) host(name string) *testHost {
 		lan.NewServer(lan.Options{Node: h.Host, Version: "test", Now: h.opts.Now}).Handler().ServeHTTP(out, in)
 	}))
 	h.addr = h.lanSrv.Listener.Addr().String()
-	_, port, _ := net.SplitHostPort(h.addr)
-	h.setPort(port)
+	h.lan.port.Store(int64(h.lanSrv.Listener.Addr().(*net.TCPAddr).Port))
 	w.t.Cleanup(func() {
 		h.lanSrv.Close()
 		noError(w.t, h.db.Check(context.Background()))
 		noError(w.t, h.Close())
 	})
 	return h
-}
-
-func (h *testHost) setPort(port string) {
-	l := must(net.ResolveTCPAddr("tcp", "127.0.0.1:"+port))
-	h.lan.setListenAddr(l)
 }
 
 // open opens the home. With -short, pairing tokens are hashed without scrypt.
@@ -259,10 +253,10 @@ func (h *testHost) open() {
 // reopen closes the home and opens it again, as a restart does.
 func (h *testHost) reopen() {
 	h.w.t.Helper()
-	port := h.lan.port
+	port := h.lan.port.Load()
 	noError(h.w.t, h.Close())
 	h.open()
-	h.lan.port = port
+	h.lan.port.Store(port)
 }
 
 // pair pins two hosts to each other. Without a LAN between them each knows only

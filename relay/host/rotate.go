@@ -185,7 +185,7 @@ func (s *session) publishRotations(ctx context.Context) error {
 
 // announceRotations tells peers over the LAN.
 func (lt *lanTransport) announceRotations(ctx context.Context) error {
-	if lt.isOff() {
+	if lt.off.Load() {
 		return nil
 	}
 	hostIDs, err := hostdb.ReadValue(ctx, lt.db, func(t *tx) ([]string, error) {

@@ -63,8 +63,6 @@ func (h *Host) runTick(ctx context.Context, polled bool) (report Report, err err
 	try(h.lan.announceRotations(ctx))
 	report.LAN, err = h.lan.sendMail(ctx, rows)
 	try(err)
-	receipts, err = h.stillPending(ctx, receipts)
-	try(err)
 	report.Receipts, err = h.lan.sendReceipts(ctx, receipts)
 	try(err)
 	report.Retried, err = h.retryQuarantine(ctx)
@@ -73,26 +71,6 @@ func (h *Host) runTick(ctx context.Context, polled bool) (report Report, err err
 	progress := report.LAN.Sent+report.LAN.Rejected+report.Relay.Accepted+report.Receipts.Sent+report.Relay.ReceiptsSent > 0
 	report.More = moreItems || (moreRows || moreReceipts) && progress
 	return report, errors.Join(errs...)
-}
-
-// stillPending leaves out the receipts that the relay has taken.
-func (h *Host) stillPending(ctx context.Context, receipts []pendingReceipt) (left []pendingReceipt, err error) {
-	if len(receipts) == 0 {
-		return nil, nil
-	}
-	err = h.db.Read(ctx, func(t *tx) error {
-		for _, o := range receipts {
-			pending, err := t.Exists("SELECT 1 FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", o.msg, o.recipient, o.seq)
-			if err != nil {
-				return err
-			}
-			if pending {
-				left = append(left, o)
-			}
-		}
-		return nil
-	})
-	return left, err
 }
 
 // anyDue reports whether a message or a receipt is due.

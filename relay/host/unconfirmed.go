@@ -79,19 +79,9 @@ func (h *Host) applyExpiryNotice(t *tx, relay wire.PublicKey, itemID string, raw
 }
 
 func (h *Host) markExpired(t *tx, msg, hostID string) error {
-	p, err := hostdb.PeerOrGone(t, hostID)
-	if err != nil {
-		return err
-	}
 	uncertain, err := t.Exists("SELECT 1 FROM relay_sent WHERE msg = ? AND fold = ? AND uncertain", msg, hostID)
-	if err != nil || uncertain { // an earlier copy may have arrived: the deadline decides
+	if err != nil || uncertain { // an earlier copy may have arrived, so the deadline decides
 		return err
 	}
-	if kept, err := hostdb.KeepHandedOver(t, msg, hostID); err != nil || kept {
-		return err
-	}
-	if err := hostdb.EndRoute(t, msg, hostID, "expired", "undelivered"); err != nil {
-		return err
-	}
-	return h.reportRouteFailure(t, msg, p.Name, "Undelivered", "it expired at the relay before the host fetched it")
+	return h.markUndelivered(t, msg, hostID, "expired", "it expired at the relay before the host fetched it")
 }

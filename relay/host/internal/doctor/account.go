@@ -34,7 +34,7 @@ func (c *checker) checkAccount() {
 		return
 	}
 	text := fmt.Sprintf("signed in at %s as client %s", r.Base, r.ClientID)
-	switch used := c.config.RelayURL(c.opts.RelayURL); {
+	switch used := c.relayURL(); {
 	case r.Resources.Relay == "":
 		c.ok("account", text+"; the issuer did not provide a relay")
 	case used != r.Resources.Relay:
@@ -54,7 +54,7 @@ func (c *checker) tokenSource(relay string) account.Kind {
 
 // checkSession tells until when a hosted relay serves this host.
 func (c *checker) checkSession(t *hostdb.Tx) error {
-	url := c.config.RelayURL(c.opts.RelayURL)
+	url := c.relayURL()
 	row, err := c.storedSession(t, url)
 	if err != nil || row.Ends == 0 {
 		return err
@@ -81,9 +81,8 @@ func (c *checker) checkSession(t *hostdb.Tx) error {
 
 // storedSession is what is stored of a session; nothing in a database of an earlier version.
 func (c *checker) storedSession(t *hostdb.Tx, url string) (hostdb.Session, error) {
-	version, err := hostdb.SchemaVersion(t)
-	if err != nil || version < 2 {
-		return hostdb.Session{}, err
+	if c.schemaVersion < 2 {
+		return hostdb.Session{}, nil
 	}
 	return hostdb.LoadSession(t, url)
 }

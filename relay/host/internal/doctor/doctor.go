@@ -64,6 +64,7 @@ type checker struct {
 
 	config        hostdir.Config
 	keys          *hostdir.Keyring // nil if they cannot be read
+	schemaVersion int              // of host.db, which the doctor does not migrate
 	daemonRunning bool
 	lockUnknown   bool // the daemon's lock cannot be read
 	badAccount    bool // the login or the cloud key is unusable
@@ -96,6 +97,8 @@ func Run(ctx context.Context, o Options) Diagnosis {
 	}
 	return d
 }
+
+func (c *checker) relayURL() string { return c.config.RelayURL(c.opts.RelayURL) }
 
 // checkContents looks at what is stored.
 func (c *checker) checkContents(t *hostdb.Tx) error {

@@ -141,7 +141,8 @@ func (c *checker) checkLock() {
 func (c *checker) checkDatabase(ctx context.Context) {
 	path := filepath.Join(c.opts.Home, hostdb.FileName)
 	before := c.checks
-	err := hostdb.Inspect(ctx, c.opts.Home, c.now, func(d *hostdb.DB) error {
+	err := hostdb.Inspect(ctx, c.opts.Home, c.now, func(d *hostdb.DB, version int) error {
+		c.schemaVersion = version
 		c.checks = before[:len(before):len(before)] // it may be called again
 		if err := d.Check(ctx); err != nil {
 			return err

@@ -58,7 +58,7 @@ func (c *checker) checkPeers(t *hostdb.Tx) error {
 		return nil
 	}
 	c.ok("peers", display.Plural(len(peers), "host")+" paired")
-	if len(peers) > wire.MaxSenders && c.config.RelayURL(c.opts.RelayURL) != "" {
+	if len(peers) > wire.MaxSenders && c.relayURL() != "" {
 		c.warn("peers", fmt.Sprintf("over %d hosts are paired: no sender list is published, so any host enrolled at the relay can send mail to this one", wire.MaxSenders),
 			"remove unused peers: agentmbx peers remove NAME")
 	}
@@ -185,7 +185,7 @@ func (c *checker) checkRotations(t *hostdb.Tx) error {
 			}
 		}
 	}
-	if url := c.config.RelayURL(c.opts.RelayURL); url != "" {
+	if url := c.relayURL(); url != "" {
 		var n int64
 		var refused string
 		_, err := t.Get("SELECT count(*), coalesce(max(refused), '') FROM rotations WHERE relay <> ?1 AND NOT EXISTS (SELECT 1 FROM relays WHERE url = ?1 AND state = ?2)",

@@ -21,7 +21,7 @@ const runDaemon = "run agentmbx daemon, or run agentmbx daemon --once regularly"
 
 // checkRelay tells how the relay and this host stand, as far as is stored.
 func (c *checker) checkRelay(t *hostdb.Tx) error {
-	url := c.config.RelayURL(c.opts.RelayURL)
+	url := c.relayURL()
 	if url == "" && c.config.V == 0 {
 		return nil // the configuration that would name it can't be read
 	}

@@ -31,8 +31,8 @@ var faultFixes = map[hostdb.Fault]string{
 // checkStuck reports mail that keeps failing, in either direction. A peer that is
 // only offline is not a failure.
 func (c *checker) checkStuck(t *hostdb.Tx) error {
-	if version, err := hostdb.SchemaVersion(t); err != nil || version < 3 { // doctor does not migrate
-		return err
+	if c.schemaVersion < 3 {
+		return nil
 	}
 	return errors.Join(c.checkFaults(t, hostdb.MailQueue, "message"), c.checkFaults(t, hostdb.ReceiptQueue, "receipt"),
 		c.checkReceiving(t), c.checkFetched(t), c.checkUnknownKeys(t), c.checkUndelivered(t))
@@ -43,7 +43,7 @@ func (c *checker) checkFaults(t *hostdb.Tx, q hostdb.Queue, noun string) error {
 	// One that it accepted mail for has been revoked, or has a key unknown here.
 	const wasEnrolled = "fold IN (SELECT s.fold FROM relay_sent s JOIN relays r ON r.url = ?2 AND r.epoch = s.epoch)"
 	return t.Each("SELECT fault, count(*), group_concat(DISTINCT fold), max(error), max("+wasEnrolled+") FROM "+q.Table+" WHERE faults >= ?1 GROUP BY fault ORDER BY fault",
-		[]any{hostdb.RepeatedFailures, c.config.RelayURL(c.opts.RelayURL)}, func(scan func(...any) error) error {
+		[]any{hostdb.RepeatedFailures, c.relayURL()}, func(scan func(...any) error) error {
 			var f hostdb.Fault
 			var n int64
 			var hosts, reason string
@@ -61,7 +61,7 @@ func (c *checker) checkFaults(t *hostdb.Tx, q hostdb.Queue, noun string) error {
 }
 
 func (c *checker) checkReceiving(t *hostdb.Tx) error {
-	l, err := hostdb.LoadLink(t, c.config.RelayURL(c.opts.RelayURL))
+	l, err := hostdb.LoadLink(t, c.relayURL())
 	if err != nil || l.Failures < hostdb.RepeatedFailures {
 		return err
 	}
@@ -99,7 +99,7 @@ func (c *checker) checkUnknownKeys(t *hostdb.Tx) error {
 		c.fail("receiving", "mail from "+JoinNames(from)+" is in quarantine because it is signed by an unknown key",
 			"if the peer ran rotate-key, "+fix+"; otherwise run agentmbx relay quarantine discard ID")
 	}
-	l, err := hostdb.LoadLink(t, c.config.RelayURL(c.opts.RelayURL))
+	l, err := hostdb.LoadLink(t, c.relayURL())
 	if err != nil || !l.IsOlderRelay() {
 		return err
 	}

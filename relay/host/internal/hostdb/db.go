@@ -107,16 +107,6 @@ func (d *DB) newConn(ctx context.Context) (*conn, error) {
 	return &conn{raw: c, stmts: map[string]*sql.Stmt{}}, nil
 }
 
-// SchemaVersion is the version of the database's schema, 0 for an empty one. It
-// returns ErrForeignDB or ErrNewerDB for one that is not for us.
-func SchemaVersion(t *Tx) (int, error) {
-	version, err := hostSchema.Version(context.Background(), t.conn.raw.QueryRowContext)
-	if err == nil && version > schemaVersion {
-		err = ErrNewerDB
-	}
-	return version, err
-}
-
 var hostSchema = sqlitefile.Schema{ID: applicationID, Foreign: ErrForeignDB}
 
 // migrate checks whose database this is and brings its schema up to date, in

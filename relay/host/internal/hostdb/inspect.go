@@ -13,10 +13,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 )
 
-// Inspect calls fn with the home's host.db open for reading only. It does not migrate the
-// schema. If no other process has the file open, SQLite treats it as immutable and creates
+// Inspect calls fn with the home's host.db open for reading only, and with its schema
+// version, which may be old. If no other process has the file open, SQLite treats it as immutable and creates
 // no files. If the file then changes, fn is called again.
-func Inspect(ctx context.Context, home string, now time.Time, fn func(*DB) error) error {
+func Inspect(ctx context.Context, home string, now time.Time, fn func(d *DB, version int) error) error {
 	path := filepath.Join(home, FileName)
 	if err := homefile.Check(path); errors.Is(err, os.ErrNotExist) {
 		return ErrNoDB
@@ -46,7 +46,7 @@ func fileStamp(path string) (quiet bool, s string) {
 	return quiet, fmt.Sprint(quiet, fi.Size(), fi.ModTime())
 }
 
-func openReading(ctx context.Context, path string, immutable bool, now time.Time, fn func(*DB) error) (err error) {
+func openReading(ctx context.Context, path string, immutable bool, now time.Time, fn func(d *DB, version int) error) (err error) {
 	q := url.Values{"mode": {"ro"}, "_pragma": {"busy_timeout(10000)", "query_only(on)", "trusted_schema(off)", "temp_store(memory)"}}
 	if immutable {
 		q.Set("immutable", "1")
@@ -62,12 +62,14 @@ func openReading(ctx context.Context, path string, immutable bool, now time.Time
 		return err
 	}
 	d.readers.Put(c)
-	version, err := ReadValue(ctx, d, SchemaVersion)
-	if err != nil {
+	version, err := ReadValue(ctx, d, func(t *Tx) (int, error) { return hostSchema.Version(ctx, t.conn.raw.QueryRowContext) })
+	switch {
+	case err != nil:
 		return err
-	}
-	if version == 0 {
+	case version > schemaVersion:
+		return ErrNewerDB
+	case version == 0:
 		return ErrDamagedDB // an empty file, in a home that has a host
 	}
-	return fn(d)
+	return fn(d, version)
 }

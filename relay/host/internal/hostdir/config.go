@@ -76,12 +76,14 @@ func ReadConfig(home string) (Config, error) {
 }
 
 // WriteConfig replaces config.json durably.
-func WriteConfig(home string, c Config) error {
-	data, err := json.MarshalIndent(c, "", "  ")
+func WriteConfig(home string, c Config) error { return writeJSON(filepath.Join(home, ConfigFile), c) }
+
+func writeJSON(path string, v any) error {
+	data, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
 		return err
 	}
-	return homefile.Write(filepath.Join(home, ConfigFile), append(data, '\n'))
+	return homefile.Write(path, append(data, '\n'))
 }
 
 // RelayURL returns override, or the configured relay if override is empty. It normalises

@@ -1,7 +1,6 @@
 package hostdir
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -60,25 +59,19 @@ func ReadKeys(path string) (*Keyring, error) {
 	if err := wire.Decode(input.Text(data), &d); err != nil || d.V != 1 {
 		return nil, ErrBadKeys
 	}
-	k := &Keyring{}
-	if k.Key, err = wire.ParsePrivateKey(d.HostKey); err != nil {
-		return nil, ErrBadKeys
-	}
-	if k.Enc, err = wire.ParseEncPrivateKey(d.EncKey); err != nil {
-		return nil, ErrBadKeys
-	}
+	key, keyErr := wire.ParsePrivateKey(d.HostKey)
+	enc, encErr := wire.ParseEncPrivateKey(d.EncKey)
+	k, errs := &Keyring{Key: key, Enc: enc}, []error{keyErr, encErr}
 	for _, s := range d.Retired {
 		enc, err := wire.ParseEncPrivateKey(s)
-		if err != nil {
-			return nil, ErrBadKeys
-		}
-		k.Retired = append(k.Retired, enc)
+		k.Retired, errs = append(k.Retired, enc), append(errs, err)
 	}
 	for _, s := range d.Rotations {
-		if _, err := wire.ParseRotation([]byte(s)); err != nil {
-			return nil, ErrBadKeys
-		}
-		k.Rotations = append(k.Rotations, []byte(s))
+		_, err := wire.ParseRotation([]byte(s))
+		k.Rotations, errs = append(k.Rotations, []byte(s)), append(errs, err)
+	}
+	if errors.Join(errs...) != nil {
+		return nil, ErrBadKeys // the parsers' errors could quote key material
 	}
 	return k, nil
 }
@@ -92,11 +85,7 @@ func (k *Keyring) Write(path string) error {
 	for _, r := range k.Rotations {
 		d.Rotations = append(d.Rotations, string(r))
 	}
-	data, err := json.MarshalIndent(d, "", "  ")
-	if err != nil {
-		return err
-	}
-	return homefile.Write(path, append(data, '\n'))
+	return writeJSON(path, d)
 }
 
 // Next is the keyring after a rotation.
