@@ -2,15 +2,12 @@ package host
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/agentmbx/agentmbx/relay/backoff"
-	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 )
@@ -178,89 +175,6 @@ func (h *Host) tickLoop(ctx context.Context) error {
 func (r Report) madeProgress() bool {
 	return r.Relay.Received+r.Relay.Receipts+r.Relay.Notices+r.Relay.Accepted+r.Relay.ReceiptsSent+
 		r.LAN.Sent+r.LAN.Rejected+r.Receipts.Sent > 0
-}
-
-// markSessionStale makes the next tick look at the relay anew.
-func (rt *relayTransport) markSessionStale() {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	if rt.session != nil {
-		s := *rt.session
-		s.opened = time.Time{}
-		rt.session = &s
-	}
-}
-
-// usesLongPoll reports whether the long poll receives this session's mail. s may be nil.
-func (s *session) usesLongPoll() bool { return s != nil && !s.v1 && s.limits.MaxWaitS > 0 }
-
-// pollLoop waits at the relay, so that mail arrives when it is there.
-func (rt *relayTransport) pollLoop(ctx context.Context) error {
-	for ctx.Err() == nil {
-		s := rt.currentSession()
-		if !s.usesLongPoll() {
-			_ = backoff.Sleep(ctx, changeCheckInterval)
-			continue
-		}
-		var report RelayReport
-		started := rt.now()
-		_, err := s.receiveMail(ctx, min(time.Duration(s.limits.MaxWaitS)*time.Second, maxPollGap), &report)
-		if report.Received+report.Duplicates+report.Receipts > 0 {
-			rt.requestTick() // receipts are owed
-		}
-		var failure *relayError
-		switch {
-		case ctx.Err() != nil:
-			return nil
-		case errors.As(err, &failure):
-			rt.dropSession(s)
-			if failure.state == hostdb.RelaySessionExpired {
-				rt.requestTick() // the next tick enrols again
-			}
-			if err := rt.recordState(ctx, s.url, failure.state, failure); err != nil && ctx.Err() == nil {
-				rt.log.Error("cannot save the relay's state: agentmbx doctor may be out of date", "err", err)
-			}
-			_ = backoff.Sleep(ctx, pollPause)
-		case err != nil:
-			rt.log.Error("receiving mail failed; will retry", "err", err)
-			_ = backoff.Sleep(ctx, pollPause)
-		case rt.now().Sub(started) < changeCheckInterval && report.Received == 0:
-			_ = backoff.Sleep(ctx, changeCheckInterval) // a relay that answers an empty queue at once
-		}
-	}
-	return nil
-}
-
-// dropSession forgets a session that went wrong, if it is still the one in use.
-func (rt *relayTransport) dropSession(s *session) {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	if rt.session != nil && rt.session.epoch == s.epoch && rt.session.url == s.url {
-		rt.session = nil
-	}
-}
-
-func (lt *lanTransport) probeLoop(ctx context.Context) error {
-	for backoff.Sleep(ctx, probeInterval) == nil {
-		if err := lt.probePeers(ctx); err != nil && ctx.Err() == nil {
-			lt.log.Warn("checking peers on the LAN failed; will retry", "err", err)
-		}
-	}
-	return nil
-}
-
-// saveListenAddr remembers where this home's daemon serves the LAN, for the
-// commands beside it.
-func (lt *lanTransport) saveListenAddr(ctx context.Context, addr string) error {
-	old, err := lt.savedListenAddr(ctx)
-	if err != nil || old == addr {
-		return err
-	}
-	return lt.db.Write(ctx, func(t *tx) error { return hostdb.SetFact(t, "lan_addr", addr) })
-}
-
-func (lt *lanTransport) savedListenAddr(ctx context.Context) (string, error) {
-	return hostdb.Load(ctx, lt.db, hostdb.Fact, "lan_addr")
 }
 
 // lanNetwork makes an IPv4 address mean IPv4: as "tcp" 0.0.0.0 would be every

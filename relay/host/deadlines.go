@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // receiptsThrough returns the time up to which a missing receipt was really not
@@ -41,4 +42,85 @@ func (h *Host) enforceDeadlines(ctx context.Context, started int64, report *Repo
 		}
 		return errors.Join(h.checkNamesDue(t, through), hostdb.ExpireReceipts(t, started), hostdb.DeleteExpiredTokens(t))
 	})
+}
+
+// expireUnconfirmed ends mail that a relay accepted and that was not confirmed by its
+// deadline. It does not rely on the relay, which cannot report mail it has lost.
+// Mail that was just queued again gets that attempt first.
+func (h *Host) expireUnconfirmed(t *tx, through int64) (n int, err error) {
+	type late struct {
+		msg, hostID string
+		recipients  []byte
+	}
+	rows, err := hostdb.Collect(t, func(l *late) []any { return []any{&l.msg, &l.hostID, &l.recipients} },
+		`SELECT s.msg, s.fold, r.recipients FROM relay_sent s JOIN routes r ON r.msg = s.msg AND r.fold = s.fold
+		WHERE s.state IN ('relay-accepted', 'repush') AND s.deadline < ? AND NOT EXISTS (
+			SELECT 1 FROM outbox o JOIN wires w USING (msg, fold) WHERE o.msg = s.msg AND o.fold = s.fold AND o.attempts = 0 AND w.sealed_at > ?)
+		ORDER BY s.deadline LIMIT ?`, through, t.Now-maxWireLife.Milliseconds(), hostdb.MaxDue)
+	if err != nil {
+		return 0, err
+	}
+	for _, l := range rows {
+		if err := h.markUnconfirmed(t, l.msg, l.hostID, l.recipients); err != nil {
+			return n, err
+		}
+		n++
+	}
+	return n, nil
+}
+
+func (h *Host) markUnconfirmed(t *tx, msg, hostID string, recipients []byte) error {
+	if kept, err := hostdb.KeepHandedOver(t, msg, hostID); err != nil || kept {
+		return err
+	}
+	if err := hostdb.EndRoute(t, msg, hostID, "unconfirmed", "unconfirmed"); err != nil {
+		return err
+	}
+	if !anyHasHost(recipients) {
+		// A name or a role that another host turned out to have: nobody waits for this one.
+		if confirmed, err := t.Exists("SELECT 1 FROM confirmations WHERE msg = ?", msg); err != nil || confirmed {
+			return err
+		}
+	}
+	p, err := hostdb.PeerOrGone(t, hostID)
+	if err != nil {
+		return err
+	}
+	if p.Confirms {
+		return h.reportRouteFailure(t, msg, p.Name, "Undelivered/unconfirmed",
+			"the relay accepted it, but the host never confirmed it; it may be lost")
+	}
+	return h.reportRouteFailure(t, msg, p.Name, "Undelivered/unconfirmed",
+		"there is no delivery confirmation, but this peer has never sent a receipt: it may be older than 0.5.3, and the message may have arrived")
+}
+
+// applyExpiryNotice ends a row that the relay says it dropped unread. Only the pinned
+// relay's word counts, and only for mail that it holds for this target.
+func (h *Host) applyExpiryNotice(t *tx, relay wire.PublicKey, itemID string, raw []byte) (result string, err error) {
+	n, err := wire.ParseExpiryNotice(raw, relay)
+	if err != nil || n.ID() != itemID {
+		return "rejected:bad expiry notice", nil
+	}
+	const open = "SELECT fold FROM relay_sent s WHERE msg = ? AND state IN ('relay-accepted', 'repush') AND "
+	hostIDs, err := hostdb.Column[string](t, open+"target = ?", n.ItemID, n.Target[:])
+	if err == nil && len(hostIDs) == 0 { // the relay may have moved the item to the peer's new key
+		hostIDs, err = hostdb.Column[string](t, open+"fold IN (SELECT fold FROM peers WHERE key = ?)", n.ItemID, n.Target[:])
+	}
+	if err != nil {
+		return "", err
+	}
+	for _, hostID := range hostIDs {
+		if err := h.markExpired(t, n.ItemID, hostID); err != nil {
+			return "", err
+		}
+	}
+	return resultAccepted, nil
+}
+
+func (h *Host) markExpired(t *tx, msg, hostID string) error {
+	uncertain, err := t.Exists("SELECT 1 FROM relay_sent WHERE msg = ? AND fold = ? AND uncertain", msg, hostID)
+	if err != nil || uncertain { // an earlier copy may have arrived, so the deadline decides
+		return err
+	}
+	return h.markUndelivered(t, msg, hostID, "expired", "it expired at the relay before the host fetched it")
 }

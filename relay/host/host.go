@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -195,4 +196,12 @@ func (e *env) requestTick() {
 	case e.tickRequests <- struct{}{}:
 	default:
 	}
+}
+
+// relayURL returns the URL of the relay in use, or "" if there is none.
+func (e *env) relayURL() string { return e.self.Config().RelayURL(e.opts.RelayURL) }
+
+// relayCaller is who signs this host's calls to a relay.
+func (e *env) relayCaller() relayclient.Caller {
+	return relayclient.Caller{Host: e.self.Name(), Key: e.self.Keyring().Key}
 }

@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -34,58 +32,10 @@ const (
 	probeInterval  = time.Minute
 )
 
-var errLANOff = errors.New("the LAN is disabled by --no-lan")
-
-// signingCaller returns the identity that signs this host's LAN requests.
-func (lt *lanTransport) signingCaller() lan.Caller {
-	return lan.Caller{Host: lt.self.Name(), Key: lt.self.Keyring().Key, Port: int(lt.port.Load())}
-}
-
 // sendMail offers rows to their hosts. Those that the relay pass has taken are
 // no longer in the outbox and are left alone.
 func (lt *lanTransport) sendMail(ctx context.Context, rows []outboxRow) (LANReport, error) {
 	return sendGrouped(ctx, rows, func(r outboxRow) string { return r.hostID }, lt.sendMailTo)
-}
-
-// sendGrouped groups items by their host, calls send for each host, and adds up the reports.
-func sendGrouped[T any, R interface{ plus(R) R }](ctx context.Context, items []T, hostOf func(T) string,
-	send func(ctx context.Context, hostID string, items []T) (R, error),
-) (total R, err error) {
-	groups := map[string][]T{}
-	var hostIDs []string
-	for _, item := range items {
-		hostID := hostOf(item)
-		if groups[hostID] == nil {
-			hostIDs = append(hostIDs, hostID)
-		}
-		groups[hostID] = append(groups[hostID], item)
-	}
-	var mu sync.Mutex
-	err = forEachPeer(hostIDs, func(hostID string) error {
-		report, err := send(ctx, hostID, groups[hostID])
-		mu.Lock()
-		defer mu.Unlock()
-		total = total.plus(report)
-		return err
-	})
-	return total, err
-}
-
-// forEachPeer calls fn for every host, a few at a time: one that hangs keeps the
-// others waiting only a little.
-func forEachPeer[T any](hosts []T, fn func(T) error) error {
-	var wg sync.WaitGroup
-	errs := make([]error, len(hosts))
-	slots := make(chan struct{}, maxLANCalls)
-	for i, host := range hosts {
-		slots <- struct{}{}
-		wg.Go(func() {
-			errs[i] = fn(host)
-			<-slots
-		})
-	}
-	wg.Wait()
-	return errors.Join(errs...)
 }
 
 // lanMessage is a row with what is needed to seal it.
@@ -285,90 +235,15 @@ func (lt *lanTransport) fetchEncKey(ctx context.Context, p *hostdb.Peer) (wire.E
 	})
 }
 
-// lanReason is what a row says about its last attempt.
-func lanReason(cause error) string {
-	switch {
-	case errors.Is(cause, lan.ErrUnreachable):
-		return "the host cannot be reached on the LAN"
-	case isUnsupported(cause):
-		return "the host's version does not support encrypted mail: upgrade agentmbx there"
-	}
-	return cause.Error()
-}
-
-// lanStatus returns the HTTP status of a peer's error response, or 0.
-func lanStatus(err error) int {
-	if status, ok := errors.AsType[*lan.StatusError](err); ok {
-		return status.Status
-	}
-	return 0
-}
-
-// isUnsupported reports whether a request failed because the peer's version lacks the route.
-func isUnsupported(err error) bool {
-	status := lanStatus(err)
-	return status == http.StatusNotFound || status == http.StatusMethodNotAllowed || status == http.StatusNotImplemented
-}
-
-// isRecent reports whether a time is of the last minute. One that is ahead of the
-// clock is not: the clock was set back since.
-func (lt *lanTransport) isRecent(at int64) bool {
-	age := lt.now().UnixMilli() - at
-	return 0 <= age && age < time.Minute.Milliseconds()
-}
-
-// recordContact notes that a peer answered.
-func (lt *lanTransport) recordContact(ctx context.Context, p *hostdb.Peer) error {
-	if p.LANFailures == 0 && !p.LANFailed && lt.isRecent(p.SeenAt) {
-		return nil
-	}
-	return lt.db.Write(ctx, func(t *tx) error {
-		return t.Exec("UPDATE peers SET lan_failures = 0, lan_bad = 0, seen_at = ? WHERE fold = ?", t.Now, p.HostID)
-	})
-}
-
-// recordLANFailure counts calls in a row that reached nobody or timed out, and lets
-// another address have its turn.
-func recordLANFailure(t *tx, p *hostdb.Peer, cause error) error {
-	if errors.Is(cause, errLANOff) {
-		return nil
-	}
-	if lanStatus(cause) == http.StatusUnauthorized {
-		// The peer may have lost rotations that it once took, as after a restore.
-		if err := hostdb.AnnounceAgain(t, "fold = ?2", p.HostID); err != nil {
+// postponeMail records that neither the relay nor the LAN took the messages.
+func postponeMail(t *tx, cause error, messages ...lanMessage) error {
+	for _, m := range messages {
+		f, reason := m.combinedFailure(cause)
+		err := t.Exec("UPDATE outbox"+setFailure+"WHERE msg = ?4 AND fold = ?5",
+			t.Now+hostdb.RetryDelay(m.attempts).Milliseconds(), display.Line(reason), string(f), m.msg, m.hostID)
+		if err != nil {
 			return err
 		}
 	}
-	down := errors.Is(cause, lan.ErrUnreachable) || errors.Is(cause, context.DeadlineExceeded)
-	return cmp.Or(
-		t.Exec("UPDATE peers SET lan_failures = lan_failures + ?, lan_bad = 1 WHERE fold = ?", down, p.HostID),
-		hostdb.TryOtherAddr(t, p.HostID),
-	)
-}
-
-// probePeers looks whether peers that could not be reached are back, so that their
-// mail goes over the LAN again, and learns sealing keys not yet known.
-func (lt *lanTransport) probePeers(ctx context.Context) error {
-	if lt.off.Load() {
-		return nil
-	}
-	peers, err := hostdb.ReadValue(ctx, lt.db, hostdb.AllPeers)
-	if err != nil {
-		return err
-	}
-	return forEachPeer(peers, func(p *hostdb.Peer) error {
-		if p.Addr == "" || p.LANFailures == 0 && !p.EncKey.IsZero() {
-			return nil
-		}
-		st, err := lt.client.Status(ctx, p.Addr)
-		if err != nil || st.HostPubkey != p.Key {
-			return ctx.Err()
-		}
-		if p.EncKey.IsZero() {
-			if _, err := lt.fetchEncKey(ctx, p); err != nil {
-				lt.log.Info("cannot fetch the peer's encryption key", "peer", p.Name, "err", err)
-			}
-		}
-		return lt.recordContact(ctx, p)
-	})
+	return nil
 }

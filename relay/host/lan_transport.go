@@ -1,10 +1,16 @@
 package host
 
 import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 )
 
@@ -25,4 +31,163 @@ type lanTransport struct {
 
 func newLANTransport(h *Host) *lanTransport {
 	return &lanTransport{env: h.env, host: h, client: lan.NewClient(h.now), start: h.now(), lastRequest: map[string]time.Time{}}
+}
+
+var errLANOff = errors.New("the LAN is disabled by --no-lan")
+
+// signingCaller returns the identity that signs this host's LAN requests.
+func (lt *lanTransport) signingCaller() lan.Caller {
+	return lan.Caller{Host: lt.self.Name(), Key: lt.self.Keyring().Key, Port: int(lt.port.Load())}
+}
+
+// saveListenAddr remembers where this home's daemon serves the LAN, for the
+// commands beside it.
+func (lt *lanTransport) saveListenAddr(ctx context.Context, addr string) error {
+	old, err := lt.savedListenAddr(ctx)
+	if err != nil || old == addr {
+		return err
+	}
+	return lt.db.Write(ctx, func(t *tx) error { return hostdb.SetFact(t, "lan_addr", addr) })
+}
+
+func (lt *lanTransport) savedListenAddr(ctx context.Context) (string, error) {
+	return hostdb.Load(ctx, lt.db, hostdb.Fact, "lan_addr")
+}
+
+// sendGrouped groups items by their host, calls send for each host, and adds up the reports.
+func sendGrouped[T any, R interface{ plus(R) R }](ctx context.Context, items []T, hostOf func(T) string,
+	send func(ctx context.Context, hostID string, items []T) (R, error),
+) (total R, err error) {
+	groups := map[string][]T{}
+	var hostIDs []string
+	for _, item := range items {
+		hostID := hostOf(item)
+		if groups[hostID] == nil {
+			hostIDs = append(hostIDs, hostID)
+		}
+		groups[hostID] = append(groups[hostID], item)
+	}
+	var mu sync.Mutex
+	err = forEachPeer(hostIDs, func(hostID string) error {
+		report, err := send(ctx, hostID, groups[hostID])
+		mu.Lock()
+		defer mu.Unlock()
+		total = total.plus(report)
+		return err
+	})
+	return total, err
+}
+
+// forEachPeer calls fn for every host, a few at a time: one that hangs keeps the
+// others waiting only a little.
+func forEachPeer[T any](hosts []T, fn func(T) error) error {
+	var wg sync.WaitGroup
+	errs := make([]error, len(hosts))
+	slots := make(chan struct{}, maxLANCalls)
+	for i, host := range hosts {
+		slots <- struct{}{}
+		wg.Go(func() {
+			errs[i] = fn(host)
+			<-slots
+		})
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+// lanReason is what a row says about its last attempt.
+func lanReason(cause error) string {
+	switch {
+	case errors.Is(cause, lan.ErrUnreachable):
+		return "the host cannot be reached on the LAN"
+	case isUnsupported(cause):
+		return "the host's version does not support encrypted mail: upgrade agentmbx there"
+	}
+	return cause.Error()
+}
+
+// lanStatus returns the HTTP status of a peer's error response, or 0.
+func lanStatus(err error) int {
+	if status, ok := errors.AsType[*lan.StatusError](err); ok {
+		return status.Status
+	}
+	return 0
+}
+
+// isUnsupported reports whether a request failed because the peer's version lacks the route.
+func isUnsupported(err error) bool {
+	status := lanStatus(err)
+	return status == http.StatusNotFound || status == http.StatusMethodNotAllowed || status == http.StatusNotImplemented
+}
+
+// isRecent reports whether a time is of the last minute. One that is ahead of the
+// clock is not: the clock was set back since.
+func (lt *lanTransport) isRecent(at int64) bool {
+	age := lt.now().UnixMilli() - at
+	return 0 <= age && age < time.Minute.Milliseconds()
+}
+
+// recordContact notes that a peer answered.
+func (lt *lanTransport) recordContact(ctx context.Context, p *hostdb.Peer) error {
+	if p.LANFailures == 0 && !p.LANFailed && lt.isRecent(p.SeenAt) {
+		return nil
+	}
+	return lt.db.Write(ctx, func(t *tx) error {
+		return t.Exec("UPDATE peers SET lan_failures = 0, lan_bad = 0, seen_at = ? WHERE fold = ?", t.Now, p.HostID)
+	})
+}
+
+// recordLANFailure counts calls in a row that reached nobody or timed out, and lets
+// another address have its turn.
+func recordLANFailure(t *tx, p *hostdb.Peer, cause error) error {
+	if errors.Is(cause, errLANOff) {
+		return nil
+	}
+	if lanStatus(cause) == http.StatusUnauthorized {
+		// The peer may have lost rotations that it once took, as after a restore.
+		if err := hostdb.AnnounceAgain(t, "fold = ?2", p.HostID); err != nil {
+			return err
+		}
+	}
+	down := errors.Is(cause, lan.ErrUnreachable) || errors.Is(cause, context.DeadlineExceeded)
+	return cmp.Or(
+		t.Exec("UPDATE peers SET lan_failures = lan_failures + ?, lan_bad = 1 WHERE fold = ?", down, p.HostID),
+		hostdb.TryOtherAddr(t, p.HostID),
+	)
+}
+
+func (lt *lanTransport) probeLoop(ctx context.Context) error {
+	for backoff.Sleep(ctx, probeInterval) == nil {
+		if err := lt.probePeers(ctx); err != nil && ctx.Err() == nil {
+			lt.log.Warn("checking peers on the LAN failed; will retry", "err", err)
+		}
+	}
+	return nil
+}
+
+// probePeers looks whether peers that could not be reached are back, so that their
+// mail goes over the LAN again, and learns sealing keys not yet known.
+func (lt *lanTransport) probePeers(ctx context.Context) error {
+	if lt.off.Load() {
+		return nil
+	}
+	peers, err := hostdb.ReadValue(ctx, lt.db, hostdb.AllPeers)
+	if err != nil {
+		return err
+	}
+	return forEachPeer(peers, func(p *hostdb.Peer) error {
+		if p.Addr == "" || p.LANFailures == 0 && !p.EncKey.IsZero() {
+			return nil
+		}
+		st, err := lt.client.Status(ctx, p.Addr)
+		if err != nil || st.HostPubkey != p.Key {
+			return ctx.Err()
+		}
+		if p.EncKey.IsZero() {
+			if _, err := lt.fetchEncKey(ctx, p); err != nil {
+				lt.log.Info("cannot fetch the peer's encryption key", "peer", p.Name, "err", err)
+			}
+		}
+		return lt.recordContact(ctx, p)
+	})
 }

@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"time"
 
@@ -88,12 +87,4 @@ func (s *session) smallerMayWork(ctx context.Context, err error) bool {
 	defer cancel()
 	_, err = s.client.Info(ctx, nil)
 	return err == nil
-}
-
-// statusOf returns the HTTP status of a relay's error response, or 0.
-func statusOf(err error) int {
-	if status, ok := errors.AsType[*relayclient.StatusError](err); ok {
-		return status.Status
-	}
-	return 0
 }

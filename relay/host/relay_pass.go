@@ -117,23 +117,3 @@ func (s *session) exchangeMail(ctx context.Context, rows []outboxRow, receipts [
 	more, err = s.receiveMail(ctx, 0, report)
 	return more, cmp.Or(err, pushErr)
 }
-
-// setSession keeps a session for the long poll.
-func (rt *relayTransport) setSession(s *session) {
-	rt.mu.Lock()
-	rt.session = s
-	rt.mu.Unlock()
-}
-
-// currentSession is the session that was opened last, nil for none.
-func (rt *relayTransport) currentSession() *session {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	return rt.session
-}
-
-// isFresh reports whether a session needs no new look at the relay yet.
-func (rt *relayTransport) isFresh(s *session) bool {
-	return s != nil && !s.v1 && s.url == rt.relayURL() && s.hostKey == rt.self.PublicKey() && rt.now().Sub(s.opened) < hostdb.SessionCheckInterval && !rt.now().Before(s.opened) &&
-		(s.renewAt.IsZero() || rt.now().Before(s.renewAt))
-}

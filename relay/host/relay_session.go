@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"time"
@@ -11,21 +10,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// relayError is a relay that can't be used in this pass, or not to the end: the
-// state to show and why. With hold the relay is left alone for a while.
-type relayError struct {
-	state, detail string
-	cause         hostdb.Cause
-	hold          bool
-	wait          time.Duration // left alone for so long, however often
-	reason        string        // the relay's code of a refused token
-	backingOff    bool          // still left alone for what went wrong before
-	pushOnly      bool          // the relay responds, and only pushes fail
-	rateLimited   bool          // an enrolment got 429
-}
-
-func (e *relayError) Error() string { return e.state + ": " + e.detail }
 
 // session is a relay in use: its pinned key is verified, this host is enrolled.
 type session struct {
@@ -120,41 +104,6 @@ func (rt *relayTransport) openSession(ctx context.Context, url string) (*session
 		setLimits(l, info)
 		l.Enrolled = true
 	})
-}
-
-// translateError turns a call's error into trouble. A relay that no longer knows this
-// host is asked again in the next pass; one that took it a moment ago and then
-// refused it is left alone for a while.
-func (s *session) translateError(err error) error {
-	var status *relayclient.StatusError
-	switch {
-	case errors.Is(err, context.Canceled):
-		return err
-	case errors.As(err, &status) && status.Status == http.StatusUnauthorized:
-		if err := s.db.Write(context.Background(), func(t *tx) error { return hostdb.ForgetEnrolment(t, s.url) }); err != nil {
-			return err
-		}
-		switch {
-		case status.Code == codeDenied:
-			return &relayError{state: hostdb.RelayDenied, hold: true, detail: status.Error()}
-		case status.Code == codeSessionExpired && !s.enrolled:
-			return &relayError{state: hostdb.RelaySessionExpired, detail: "the account token for this session has expired"}
-		case !s.enrolled:
-			return &relayError{state: hostdb.RelayUnavailable, detail: "a signed request was rejected: " + status.Error(), cause: causeOf(err)}
-		}
-		if d := s.now().Sub(status.Date); !status.Date.IsZero() && (d > wire.HopSkew || d < -wire.HopSkew) {
-			return &relayError{state: hostdb.RelaySkew, hold: true,
-				detail: fmt.Sprintf("the relay's clock differs from this host's by %s: correct the clock that is wrong", d.Abs().Round(time.Second))}
-		}
-		return &relayError{state: hostdb.RelayRefused, hold: true, detail: "a signed request was rejected right after enrolment: " + status.Error(), cause: causeOf(err)}
-	case errors.As(err, &status):
-		return &relayError{state: hostdb.RelayUnavailable, detail: status.Error(), cause: causeOf(err)}
-	case errors.Is(err, relayclient.ErrUnreachable):
-		return &relayError{state: hostdb.RelayDown, detail: err.Error(), cause: causeOf(err)}
-	case errors.Is(err, relayclient.ErrBadAnswer):
-		return &relayError{state: hostdb.RelayBadResponse, detail: err.Error()}
-	}
-	return err
 }
 
 // checkRelayKey compares the key that a relay shows with the one it must have.

@@ -120,3 +120,11 @@ func relayFingerprint(key string) (string, error) {
 
 // UnsetRelay stops using a relay. What is known of it, its key first of all, is kept.
 func (h *Host) UnsetRelay() error { return h.self.SetRelay("") }
+
+// ParseRelayURL checks a relay's URL and returns it in its one spelling. Its
+// error repeats nothing of s.
+func ParseRelayURL(s string) (string, error) { return relayclient.ParseURL(s) }
+
+// RelayURL is the relay in use, that of Options or else of the configuration;
+// "" for none.
+func (h *Host) RelayURL() string { return h.relayURL() }

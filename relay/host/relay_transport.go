@@ -1,11 +1,16 @@
 package host
 
 import (
+	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/account"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 )
 
@@ -41,4 +46,152 @@ func (rt *relayTransport) close() {
 	if rt.client != nil {
 		rt.client.Close()
 	}
+}
+
+// clientFor is the client for a relay, kept from call to call.
+func (rt *relayTransport) clientFor(url string) (*relayclient.Client, error) {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	if rt.client != nil && rt.clientURL == url {
+		return rt.client, nil
+	}
+	c, err := relayclient.New(url, relayclient.Options{Now: rt.now, Transport: rt.opts.Transport})
+	if err != nil {
+		return nil, err
+	}
+	if rt.client != nil {
+		rt.client.Close()
+	}
+	rt.client, rt.clientURL = c, url
+	return c, nil
+}
+
+// setSession keeps a session for the long poll.
+func (rt *relayTransport) setSession(s *session) {
+	rt.mu.Lock()
+	rt.session = s
+	rt.mu.Unlock()
+}
+
+// currentSession is the session that was opened last, nil for none.
+func (rt *relayTransport) currentSession() *session {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	return rt.session
+}
+
+// markSessionStale makes the next tick look at the relay anew.
+func (rt *relayTransport) markSessionStale() {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	if rt.session != nil {
+		s := *rt.session
+		s.opened = time.Time{}
+		rt.session = &s
+	}
+}
+
+// dropSession forgets a session that went wrong, if it is still the one in use.
+func (rt *relayTransport) dropSession(s *session) {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	if rt.session != nil && rt.session.epoch == s.epoch && rt.session.url == s.url {
+		rt.session = nil
+	}
+}
+
+// isFresh reports whether a session needs no new look at the relay yet.
+func (rt *relayTransport) isFresh(s *session) bool {
+	return s != nil && !s.v1 && s.url == rt.relayURL() && s.hostKey == rt.self.PublicKey() && rt.now().Sub(s.opened) < hostdb.SessionCheckInterval && !rt.now().Before(s.opened) &&
+		(s.renewAt.IsZero() || rt.now().Before(s.renewAt))
+}
+
+// usesLongPoll reports whether the long poll receives this session's mail. s may be nil.
+func (s *session) usesLongPoll() bool { return s != nil && !s.v1 && s.limits.MaxWaitS > 0 }
+
+// pollLoop waits at the relay, so that mail arrives when it is there.
+func (rt *relayTransport) pollLoop(ctx context.Context) error {
+	for ctx.Err() == nil {
+		s := rt.currentSession()
+		if !s.usesLongPoll() {
+			_ = backoff.Sleep(ctx, changeCheckInterval)
+			continue
+		}
+		var report RelayReport
+		started := rt.now()
+		_, err := s.receiveMail(ctx, min(time.Duration(s.limits.MaxWaitS)*time.Second, maxPollGap), &report)
+		if report.Received+report.Duplicates+report.Receipts > 0 {
+			rt.requestTick() // receipts are owed
+		}
+		var failure *relayError
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case errors.As(err, &failure):
+			rt.dropSession(s)
+			if failure.state == hostdb.RelaySessionExpired {
+				rt.requestTick() // the next tick enrols again
+			}
+			if err := rt.recordState(ctx, s.url, failure.state, failure); err != nil && ctx.Err() == nil {
+				rt.log.Error("cannot save the relay's state: agentmbx doctor may be out of date", "err", err)
+			}
+			_ = backoff.Sleep(ctx, pollPause)
+		case err != nil:
+			rt.log.Error("receiving mail failed; will retry", "err", err)
+			_ = backoff.Sleep(ctx, pollPause)
+		case rt.now().Sub(started) < changeCheckInterval && report.Received == 0:
+			_ = backoff.Sleep(ctx, changeCheckInterval) // a relay that answers an empty queue at once
+		}
+	}
+	return nil
+}
+
+// recordState records how the last pass went. A state that stays is written only
+// now and then: a pass every two seconds should not cost a write each.
+func (rt *relayTransport) recordState(ctx context.Context, url, state string, failure *relayError) error {
+	if failure == nil {
+		failure = &relayError{}
+	}
+	r, err := hostdb.Load(ctx, rt.db, hostdb.LoadRelay, url)
+	if err != nil {
+		return err
+	}
+	ok := hostdb.IsWorking(state)
+	now := rt.now()
+	if r.State == state && r.Detail == failure.detail && r.Cause == failure.cause && !failure.hold && failure.wait == 0 && r.HoldUntil == 0 && (!ok || r.Holds == 0 && 0 <= now.UnixMilli()-r.OKAt && now.UnixMilli()-r.OKAt < 30_000) {
+		return nil
+	}
+	return rt.db.Write(ctx, func(t *tx) error {
+		r, err := hostdb.EnsureRelay(t, url)
+		if err != nil {
+			return err
+		}
+		stateAt, okAt, until, holds := r.StateAt, r.OKAt, int64(0), r.Holds
+		if r.State != state {
+			stateAt = t.Now
+		}
+		if ok {
+			okAt, holds = t.Now, 0 // nothing else ends a row of refusals
+		}
+		if failure.wait > 0 {
+			until = t.Now + failure.wait.Milliseconds()
+		}
+		if failure.hold {
+			holds = r.Holds + 1
+			until = t.Now + refusalBackoff(holds).Milliseconds()
+		}
+		if r.Cause != failure.cause {
+			if err := hostdb.SetFact(t, "cause "+url, string(failure.cause)); err != nil {
+				return err
+			}
+		}
+		return t.Exec("UPDATE relays SET state = ?, detail = ?, state_at = ?, ok_at = ?, hold_until = ?, holds = ? WHERE url = ?",
+			state, display.Line(failure.detail), stateAt, okAt, until, holds, url)
+	})
+}
+
+// refusalBackoff is the wait after a relay has refused this host so many times: 60 s,
+// doubling to an hour.
+func refusalBackoff(times int64) time.Duration {
+	return backoff.Double(time.Minute, time.Hour, times-1)
 }

@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"fmt"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // Value returns the only column of a query's first row, or the zero value if there is no row.
@@ -92,4 +94,15 @@ func Fact(t *Tx, name string) (string, error) {
 // SetFact stores a value in the table facts.
 func SetFact(t *Tx, name string, value any) error {
 	return t.Exec("INSERT INTO facts (name, value) VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET value = ?2", name, value)
+}
+
+// maxAudit is how many entries are kept.
+const maxAudit = 10_000
+
+// Audit writes an entry and drops the oldest one over the limit.
+func Audit(t *Tx, event, detail string) error {
+	if err := t.Exec("INSERT INTO audit (at, event, detail) VALUES (?, ?, ?)", t.Now, event, display.Line(detail[:min(len(detail), 500)])); err != nil {
+		return err
+	}
+	return t.Exec("DELETE FROM audit WHERE id <= (SELECT max(id) FROM audit) - ?", maxAudit)
 }
