@@ -11,7 +11,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/account"
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -102,7 +101,7 @@ var accountStates = []struct {
 func TestDoctorWithAnAccount(t *testing.T) {
 	for _, tt := range accountStates {
 		t.Run(tt.name, func(t *testing.T) {
-			storetest.SampleIfShort(t)
+			quickCases(t, tt.name, "session", "session-not-renewed", "token-of-another-key", "denied", "account-damaged", "before-sessions")
 			w := newHosted(t)
 			alpha := w.member("alpha")
 			w.relay.listen(nil) // with the world's time

@@ -11,7 +11,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
-	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -260,7 +259,8 @@ var doctorStates = []struct {
 func TestDoctor(t *testing.T) {
 	for _, tt := range doctorStates {
 		t.Run(tt.name, func(t *testing.T) {
-			storetest.SampleIfShort(t)
+			quickCases(t, tt.name, "fresh", "enrolled", "key-mismatch", "unreachable", "enrol-failed-mail-waits", "quarantine",
+				"came-to-nothing", "rotation-refused-by-a-peer", "many-sealing-keys-refused", "receipts", "clock-back")
 			w := newWorld(t)
 			alpha := w.host("alpha")
 			if !tt.relay {

@@ -14,7 +14,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -81,7 +80,7 @@ func TestSessionEndsInMidCall(t *testing.T) {
 		"POST /v2/relay/items answered", "GET /v2/relay/items answered", "POST /v2/relay/ack answered",
 	} {
 		t.Run(call, func(t *testing.T) {
-			storetest.SampleIfShort(t)
+			quickCases(t, call, "GET /v2/relay/items", "POST /v2/relay/items answered")
 			w := newHosted(t)
 			alpha, beta := w.member("alpha"), w.member("beta")
 			pair(alpha.testHost, beta.testHost, false)

@@ -23,7 +23,7 @@ func TestClocksApart(t *testing.T) {
 		for _, who := range []string{"alpha", "beta", "both hosts"} {
 			for _, overLAN := range []bool{false, true} {
 				t.Run(fmt.Sprint(skew, " ", who, " LAN ", overLAN), func(t *testing.T) {
-					storetest.SampleIfShort(t)
+					storetest.SkipUnlessQuick(t, who == "alpha" && skew != -year)
 					w := newWorld(t)
 					relay := w.newProxy() // for its Date only
 					alpha, beta := w.host("alpha"), w.host("beta")
@@ -142,7 +142,6 @@ func TestRefusedAfterEnrolling(t *testing.T) {
 // kept for that year.
 func TestClockSetBack(t *testing.T) {
 	t.Run("what waits is due", func(t *testing.T) {
-		storetest.SampleIfShort(t)
 		w := newWorld(t)
 		alpha, beta := w.host("alpha"), w.host("beta")
 		pair(alpha, beta, true)

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -55,7 +54,7 @@ func TestPagesThatContradictThemselves(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			storetest.SampleIfShort(t)
+			quickCases(t, name, "reordered", "an end too high", "a head below its items", "empty with more")
 			w := newWorld(t)
 			alpha, beta, msgs := threeWaiting(w)
 			relay := w.newProxy()
@@ -104,7 +103,7 @@ func TestMisleadingPages(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			storetest.SampleIfShort(t)
+			quickCases(t, name, "the last item kept back", "an overlap")
 			w := newWorld(t)
 			alpha, beta, msgs := threeWaiting(w)
 			relay := w.newProxy()
@@ -177,7 +176,7 @@ func TestHeadsThatGoUpAndDown(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			storetest.SampleIfShort(t)
+			quickCases(t, name, "in the page", "for the ack")
 			w := newWorld(t)
 			alpha, beta, msgs := threeWaiting(w)
 			reply := beta.send(alpha, "back")

@@ -14,7 +14,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
-	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -213,7 +212,7 @@ func TestBadResponsesFromPeers(t *testing.T) {
 		"no answer":          {func(*rogue) http.HandlerFunc { return func(out http.ResponseWriter, _ *http.Request) { hangUp(out) } }, waits},
 	} {
 		t.Run(name, func(t *testing.T) {
-			storetest.SampleIfShort(t)
+			quickCases(t, name, "a short list", "another id", "accepted", "junk", "401", "no answer")
 			w := newWorld(t)
 			alpha, beta := w.host("alpha"), w.host("beta")
 			pair(alpha, beta, true)

@@ -62,7 +62,7 @@ func TestInvalidAccepts(t *testing.T) {
 		}, bad: true},
 	} {
 		t.Run(l.name, func(t *testing.T) {
-			storetest.SampleIfShort(t)
+			quickCases(t, l.name, "other bytes", "another target", "signed by another key", "a duplicate without an accept", "no results")
 			w := newWorld(t)
 			alpha, beta, msgs := twoOverRelay(w, "hello")
 			relay := w.newProxy()
@@ -112,7 +112,7 @@ func TestTimesOfAccepts(t *testing.T) {
 		{"", 0.5, 15 * day, 15 * day},
 	} {
 		t.Run(fmt.Sprint(c.at, " ", c.retention), func(t *testing.T) {
-			storetest.SampleIfShort(t)
+			storetest.SkipUnlessQuick(t, c.retention == 10_000 || c.at == "1970-01-01T00:00:00.000Z")
 			w := newWorld(t)
 			alpha, beta, msgs := twoOverRelay(w, "hello")
 			relay := w.newProxy()
@@ -323,7 +323,7 @@ func TestAbsurdLimits(t *testing.T) {
 	}
 	for name, edit := range edits {
 		t.Run(name, func(t *testing.T) {
-			storetest.SampleIfShort(t)
+			quickCases(t, name, "zeros", "huge")
 			w := newWorld(t)
 			alpha, beta, msgs := twoOverRelay(w, "one", "two", "three")
 			relay := w.newProxy()

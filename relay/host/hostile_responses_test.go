@@ -10,7 +10,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
-	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
 // everyCall are the calls that a host makes of a relay.
@@ -56,7 +55,7 @@ func TestMalformedResponses(t *testing.T) {
 	}
 	for name, lie := range answers {
 		t.Run(name, func(t *testing.T) {
-			storetest.SampleIfShort(t)
+			quickCases(t, name, "a web page", "a redirect", "401", "409", "no answer")
 			w := newWorld(t)
 			relay := w.newProxy()
 			alpha, beta := w.host("alpha"), w.host("beta")
@@ -148,7 +147,7 @@ func TestCallsThatHang(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			storetest.SampleIfShort(t)
+			quickCases(t, name, "half an answer")
 			w := newWorld(t)
 			alpha, beta, msgs := twoOverRelay(w, "one", "two")
 			for _, h := range []*testHost{alpha, beta} {

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -52,7 +51,7 @@ func TestAcceptMustBeAboutThisItem(t *testing.T) {
 		{"in a result of another item", func(_ *world, r *pushResult, _ wire.Accept) { r.ItemID = wire.NewID(t0) }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			storetest.SampleIfShort(t)
+			quickCases(t, c.name, "from another sender", "about another item", "not signed")
 			w := newWorld(t)
 			alpha, beta := w.host("alpha"), w.host("beta")
 			pair(alpha, beta, false)

@@ -12,6 +12,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -51,15 +52,11 @@ type world struct {
 func newWorld(t testing.TB, change ...func(l *relay.Limits)) *world {
 	t.Helper()
 	if t, is := t.(*testing.T); is {
-		if raceDetector && strings.Contains(t.Name(), "/") && !storetest.InSample(t) {
-			t.Skip("a case of a table: every fourth runs under the race detector, all of them without")
-		}
 		t.Parallel()
 	}
 	w := &world{t: t}
 	w.now.Store(t0.UnixMilli())
-	l := relay.DefaultLimits()
-	l.PushesPerMinute, l.EnrolPerMinute = 1e6, 1e6
+	l := openLimits()
 	for _, f := range change {
 		f(&l)
 	}
@@ -435,14 +432,14 @@ func openLimits() relay.Limits {
 // hexOf writes bytes as SQL's x'…' takes them.
 func hexOf(b []byte) string { return hex.EncodeToString(b) }
 
-// skipBulkTest skips a bulk test under -short, and under the race detector, where it
-// takes minutes and finds nothing.
+// skipBulkTest skips a test that moves a lot of data under -short.
 func skipBulkTest(t *testing.T) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("bulk test: see make test-full")
-	}
-	if raceDetector {
-		t.Skip("much work in few goroutines: it runs without the race detector")
-	}
+	storetest.SkipUnlessQuick(t, false)
+}
+
+// quickCases skips the table case with this name under -short, unless quick lists it.
+func quickCases(t *testing.T, name string, quick ...string) {
+	t.Helper()
+	storetest.SkipUnlessQuick(t, slices.Contains(quick, name))
 }

@@ -93,7 +93,7 @@ func TestRelayCannotForgeARotation(t *testing.T) {
 func TestRestoredPeerCatchesUpOverTheLAN(t *testing.T) {
 	for _, known := range []int{0, 2} {
 		t.Run(fmt.Sprint(known, " rotations known"), func(t *testing.T) {
-			storetest.SampleIfShort(t)
+			storetest.SkipUnlessQuick(t, known == 2)
 			w := newWorld(t)
 			w.relay = nil
 			alpha, beta := w.host("alpha"), w.host("beta")

@@ -22,7 +22,7 @@ func TestUnknownNamesAreReported(t *testing.T) {
 	} {
 		for _, overLAN := range []bool{true, false} {
 			t.Run(fmt.Sprint(c.to, " LAN=", overLAN), func(t *testing.T) {
-				storetest.SampleIfShort(t)
+				storetest.SkipUnlessQuick(t, c.to == "reveiwer" || !overLAN && (c.to == "reviewer" || c.to == "role:qs"))
 				w := newWorld(t)
 				alpha, beta, gamma := w.host("alpha"), w.host("beta"), w.host("gamma")
 				pair(alpha, beta, overLAN)
