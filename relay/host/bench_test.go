@@ -104,9 +104,7 @@ func BenchmarkHostPush(b *testing.B) {
 			for range b.N {
 				b.StopTimer()
 				w := newWorld(b, generousLimits, func(l *relay.Limits) { l.MaxBatch = v.batch })
-				alpha, beta := w.host("alpha"), w.host("beta")
-				pair(alpha, beta, false)
-				beta.tick()
+				alpha, beta := w.enrolledPair()
 				alpha.tick()
 				waiting(b, alpha, beta, v.rows)
 				alpha.lanFailedTwice()
@@ -133,9 +131,7 @@ func BenchmarkHostDrain(b *testing.B) {
 			for range b.N {
 				b.StopTimer()
 				w := newWorld(b, generousLimits)
-				alpha, beta := w.host("alpha"), w.host("beta")
-				pair(alpha, beta, false)
-				beta.tick()
+				alpha, beta := w.enrolledPair()
 				alpha.tick()
 				waiting(b, alpha, beta, v.rows)
 				alpha.lanFailedTwice()
@@ -172,8 +168,7 @@ func BenchmarkHostRow(b *testing.B) {
 	for _, depth := range []int{10, 100_000} {
 		b.Run(fmt.Sprintf("beside%d", depth), func(b *testing.B) {
 			w := newWorld(b)
-			alpha, beta := w.host("alpha"), w.host("beta")
-			pair(alpha, beta, false)
+			alpha, beta := w.pairedHosts(false)
 			waiting(b, alpha, beta, depth)
 			alpha.sql("UPDATE outbox SET next_at = ?", w.now.Load()+time.Hour.Milliseconds()/2)
 			noError(b, alpha.db.File.QueryRow("PRAGMA wal_checkpoint(TRUNCATE)").Err()) // what was just written is not the row's cost
@@ -190,7 +185,7 @@ func BenchmarkHostRow(b *testing.B) {
 					if err != nil {
 						return err
 					}
-					return postponeMail(t, rows[0], errLANOff)
+					return postponeMail(t, errLANOff, lanMessage{outboxRow: rows[0]})
 				})
 				if err != nil {
 					b.Fatal(err)
@@ -242,9 +237,7 @@ func BenchmarkHostMemory(b *testing.B) {
 				b.StopTimer()
 				w := newWorld(b, generousLimits)
 				w.now.Store(time.Now().UnixMilli()) // the process has a clock of its own
-				alpha, beta := w.host("alpha"), w.host("beta")
-				pair(alpha, beta, false)
-				beta.tick()
+				alpha, beta := w.enrolledPair()
 				alpha.tick()
 				waiting(b, alpha, beta, depth)
 				alpha.lanFailedTwice()

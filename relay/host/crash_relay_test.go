@@ -157,8 +157,7 @@ func (r *testRelay) epoch() (epoch string) {
 
 func TestCrashOfTheRelayAtEachBoundary(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
+	alpha, beta := w.pairedHosts(false)
 	alpha.tick()
 	beta.tick()
 	epoch := w.relay.epoch()

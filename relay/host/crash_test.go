@@ -157,9 +157,7 @@ func (r *testRelay) ackedBy(h *testHost) (through int64) {
 // boundary (d) is in the next test.
 func TestCrashOfHostsAtEachBoundary(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick() // enrols
+	alpha, beta := w.enrolledPair()
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 
@@ -208,9 +206,7 @@ func TestCrashOfHostsAtEachBoundary(t *testing.T) {
 // is a delivery whose checkpoint is not written.
 func TestCrashBetweenDeliveryAndCheckpoint(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	msgs := []string{alpha.send(beta, "first"), alpha.send(beta, "second")}
 	alpha.lanFailedTwice()
 	same(t, "accepted", alpha.restarted().Relay.Accepted, 2)
@@ -247,9 +243,7 @@ func TestCrashBetweenDeliveryAndCheckpoint(t *testing.T) {
 // same one again, and the sender applies it once.
 func TestCrashWhileReceiptsAreSent(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	alpha.restarted()
@@ -277,8 +271,7 @@ func TestCrashWhileReceiptsAreSent(t *testing.T) {
 // and mail that was sealed for the key before it still arrives once.
 func TestCrashWhileKeysRotate(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
+	alpha, beta := w.pairedHosts(false)
 	alpha.tick()
 	beta.tick()
 	beta.send(alpha, "for the key of before")

@@ -30,7 +30,7 @@ var doctorStates = []struct {
 		w.relay.start()
 	}},
 	{"relay-set-and-down", true, func(w *world, alpha *testHost) {
-		dropConnections(w)
+		w.relay.intercept(requestLost)
 		setRelay(alpha, w.relay.key.Public().Fingerprint())
 		alpha.tick()
 		w.advance(time.Hour)
@@ -68,11 +68,15 @@ var doctorStates = []struct {
 	{"unreachable", true, func(w *world, alpha *testHost) {
 		alpha.tick()
 		w.advance(time.Hour)
-		dropConnections(w)
+		w.relay.intercept(requestLost)
 		alpha.tick()
 		w.advance(2 * time.Hour)
 	}},
-	{"never-reached", true, func(w *world, alpha *testHost) { dropConnections(w); alpha.tick(); w.advance(50 * time.Hour) }},
+	{"never-reached", true, func(w *world, alpha *testHost) {
+		w.relay.intercept(requestLost)
+		alpha.tick()
+		w.advance(50 * time.Hour)
+	}},
 	{"unavailable", true, func(w *world, alpha *testHost) {
 		alpha.tick()
 		w.advance(time.Minute)
@@ -304,15 +308,6 @@ func replaceRelayKey(w *world) {
 	w.relay.stop()
 	w.relay.dir, w.relay.key = w.t.TempDir(), must(wire.GenerateKey())
 	w.relay.start()
-}
-
-// dropConnections makes the relay end every connection.
-func dropConnections(w *world) {
-	w.relay.intercept(func(out http.ResponseWriter, _ *http.Request, _ http.Handler) {
-		c, _, err := out.(http.Hijacker).Hijack()
-		noError(w.t, err)
-		c.Close()
-	})
 }
 
 // enrolAndRevoke makes the relay revoke a host that it knows.

@@ -60,8 +60,7 @@ func TestDoctorFailsWhenAPeerFetchesWithoutConfirming(t *testing.T) {
 
 func TestPeerThatNeverEnrolledMayBeOffline(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
+	alpha, beta := w.pairedHosts(false)
 	msg := alpha.send(beta, "hello")
 	alpha.tickHourlyFor(12*time.Hour + time.Second)
 	alpha.wantHealthy()

@@ -118,9 +118,7 @@ func TestDoctorOnAnEnrolledHost(t *testing.T) {
 
 func TestDoctorWarnsAboutARefusedSealingKey(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	msg := alpha.send(beta, "hello")
 	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		if in.URL.Path == "/v2/relay/enc-key" && in.Method == http.MethodGet {
@@ -145,8 +143,7 @@ func TestDoctorWarnsAboutARefusedSealingKey(t *testing.T) {
 
 func TestDoctorOnAHostThatTheRelayRevoked(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
+	alpha, beta := w.pairedHosts(false)
 	alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	enrolAndRevoke(w, alpha)

@@ -147,9 +147,7 @@ func TestARelayThatLiesAboutAKey(t *testing.T) {
 // must not lead back to a key that was given up.
 func TestAnOldAdIsNoReplacement(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	alpha.tick()
 	key := beta.self.Keyring().Key
 	first, second, third := must(wire.GenerateEncKey()).Public(), must(wire.GenerateEncKey()).Public(), must(wire.GenerateEncKey()).Public()
@@ -252,8 +250,7 @@ func TestANameSquatterGetsNoMail(t *testing.T) {
 
 func TestTheSealingKeyOverTheLAN(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 	pinned := func() string {
 		return queryValue[string](alpha, "SELECT coalesce(hex(enc_key), '') FROM peers")
 	}

@@ -10,8 +10,7 @@ import (
 
 func TestForgottenHostRecovers(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
+	alpha, beta := w.pairedHosts(false)
 	tick := func() {
 		for range 3 {
 			w.advance(time.Minute)

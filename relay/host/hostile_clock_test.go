@@ -26,8 +26,7 @@ func TestClocksApart(t *testing.T) {
 					storetest.SkipUnlessQuick(t, who == "alpha" && skew != -year)
 					w := newWorld(t)
 					relay := w.newProxy() // for its Date only
-					alpha, beta := w.host("alpha"), w.host("beta")
-					pair(alpha, beta, overLAN)
+					alpha, beta := w.pairedHosts(overLAN)
 					if overLAN {
 						alpha.opts.RelayURL, beta.opts.RelayURL = "", ""
 						alpha.reopen()
@@ -143,8 +142,7 @@ func TestRefusedAfterEnrolling(t *testing.T) {
 func TestClockSetBack(t *testing.T) {
 	t.Run("what waits is due", func(t *testing.T) {
 		w := newWorld(t)
-		alpha, beta := w.host("alpha"), w.host("beta")
-		pair(alpha, beta, true)
+		alpha, beta := w.pairedHosts(true)
 		w.advance(year)
 		got := beta.send(alpha, "to alpha") // alpha will owe receipts for it
 		beta.tick()
@@ -165,8 +163,7 @@ func TestClockSetBack(t *testing.T) {
 	})
 	t.Run("what nobody takes ends", func(t *testing.T) {
 		w := newWorld(t)
-		alpha, beta := w.host("alpha"), w.host("beta")
-		pair(alpha, beta, false)
+		alpha, beta := w.pairedHosts(false)
 		w.relay.intercept(refusing(503, ""))
 		w.advance(year)
 		msg := alpha.send(beta, "to nobody")
@@ -182,8 +179,7 @@ func TestClockSetBack(t *testing.T) {
 	})
 	t.Run("receipts that nobody takes end", func(t *testing.T) {
 		w := newWorld(t)
-		alpha, beta := w.host("alpha"), w.host("beta")
-		pair(alpha, beta, true)
+		alpha, beta := w.pairedHosts(true)
 		alpha.opts.RelayURL, beta.opts.RelayURL = "", ""
 		alpha.reopen()
 		beta.reopen()
@@ -202,8 +198,7 @@ func TestClockSetBack(t *testing.T) {
 	})
 	t.Run("a relay's copy ends", func(t *testing.T) {
 		w := newWorld(t)
-		alpha, beta := w.host("alpha"), w.host("beta")
-		pair(alpha, beta, false)
+		alpha, beta := w.pairedHosts(false)
 		w.advance(year)
 		beta.tick()
 		msg := alpha.sendByRelay(beta, "hello")
@@ -217,9 +212,7 @@ func TestClockSetBack(t *testing.T) {
 	})
 	t.Run("bytes sealed before it", func(t *testing.T) {
 		w := newWorld(t)
-		alpha, beta := w.host("alpha"), w.host("beta")
-		pair(alpha, beta, false)
-		beta.tick()
+		alpha, beta := w.enrolledPair()
 		alpha.tick()
 		relay := w.newProxy()
 		msg := alpha.send(beta, "hello")
@@ -250,8 +243,7 @@ func TestClockSetBack(t *testing.T) {
 	})
 	t.Run("receipts count on", func(t *testing.T) {
 		w := newWorld(t)
-		alpha, beta := w.host("alpha"), w.host("beta")
-		pair(alpha, beta, true)
+		alpha, beta := w.pairedHosts(true)
 		w.advance(year)
 		msg := alpha.send(beta, "hello")
 		alpha.tick()
@@ -265,8 +257,7 @@ func TestClockSetBack(t *testing.T) {
 	})
 	t.Run("rotations are told", func(t *testing.T) {
 		w := newWorld(t)
-		alpha, beta := w.host("alpha"), w.host("beta")
-		pair(alpha, beta, true)
+		alpha, beta := w.pairedHosts(true)
 		beta.lanUp.Store(false)
 		w.advance(year)
 		must(alpha.RotateKey(context.Background()))
@@ -280,8 +271,7 @@ func TestClockSetBack(t *testing.T) {
 	})
 	t.Run("seen and sessions", func(t *testing.T) {
 		w := newWorld(t)
-		alpha, beta := w.host("alpha"), w.host("beta")
-		pair(alpha, beta, true)
+		alpha, beta := w.pairedHosts(true)
 		w.advance(year)
 		alpha.send(beta, "one")
 		alpha.tick()

@@ -32,8 +32,7 @@ func copyHome(t testing.TB, from, to string) {
 // usedHome is a home with mail in it, closed.
 func usedHome(t testing.TB, w *world) (home string) {
 	t.Helper()
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
+	alpha, beta := w.pairedHosts(false)
 	for i := range 40 {
 		alpha.send(beta, fmt.Sprint("message ", i))
 	}
@@ -336,8 +335,7 @@ func TestFullDisk(t *testing.T) {
 	for _, overLAN := range []bool{false, true} {
 		t.Run(fmt.Sprint("LAN ", overLAN), func(t *testing.T) {
 			w := newWorld(t)
-			alpha, beta := w.host("alpha"), w.host("beta")
-			pair(alpha, beta, overLAN)
+			alpha, beta := w.pairedHosts(overLAN)
 			beta.tick()
 			alpha.tick()
 			large := strings.Repeat("x", 150_000)
@@ -410,8 +408,7 @@ func TestFullDiskAtTheSender(t *testing.T) {
 func TestTwoProcessesOnOneHome(t *testing.T) {
 	const each = 15
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 	cli := must(Open(context.Background(), alpha.opts)) // a database handle of its own, as another process has
 	defer cli.Close()
 	cli.lan.port.Store(alpha.lan.port.Load())

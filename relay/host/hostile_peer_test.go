@@ -214,8 +214,7 @@ func TestBadResponsesFromPeers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			quickCases(t, name, "a short list", "another id", "accepted", "junk", "401", "no answer")
 			w := newWorld(t)
-			alpha, beta := w.host("alpha"), w.host("beta")
-			pair(alpha, beta, true)
+			alpha, beta := w.pairedHosts(true)
 			mallory := w.rogue("aaa-mallory", alpha) // before beta
 			mallory.respondWith("/v2/envelopes", c.answer(mallory))
 			subject := strings.Repeat("s", 200)
@@ -322,8 +321,7 @@ func TestSealingKeysOfOthers(t *testing.T) {
 // TestReceiptsOfPeers: a peer confirms what was sent to it, and nothing else.
 func TestReceiptsOfPeers(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
+	alpha, beta := w.pairedHosts(false)
 	mallory := w.rogue("mallory", alpha)
 	stranger := wiretest.NewHost("stranger")
 	toBeta := alpha.send(beta, "for beta") // waits: beta can't be reached
@@ -444,8 +442,7 @@ func TestEnvelopesOfPeers(t *testing.T) {
 func TestLargeRequestsFromAPeer(t *testing.T) {
 	skipBulkTest(t)
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 	mallory := w.rogue("mallory", alpha)
 	a := side(alpha)
 	raw := func(n, size int) (list [][]byte) {

@@ -58,8 +58,7 @@ func TestMalformedResponses(t *testing.T) {
 			quickCases(t, name, "a web page", "a redirect", "401", "409", "no answer")
 			w := newWorld(t)
 			relay := w.newProxy()
-			alpha, beta := w.host("alpha"), w.host("beta")
-			pair(alpha, beta, false)
+			alpha, beta := w.pairedHosts(false)
 			near := w.host("near") // a third one, that is on the LAN
 			pair(alpha, near, true)
 			var msgs, nearby []string

@@ -314,9 +314,7 @@ func wantArriveOnce(from, to *testHost, msgs ...string) {
 // mail for beta that the relay may take.
 func twoOverRelay(w *world, subjects ...string) (alpha, beta *testHost, msgs []string) {
 	w.t.Helper()
-	alpha, beta = w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta = w.enrolledPair()
 	alpha.tick()
 	for _, s := range subjects {
 		msgs = append(msgs, alpha.send(beta, s))

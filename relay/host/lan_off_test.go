@@ -11,8 +11,7 @@ import (
 // address, so neither mail nor receipts wait for attempts that can't be made.
 func TestLANOffGivesMailToTheRelayAtOnce(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true) // each knows where the other is served
+	alpha, beta := w.pairedHosts(true) // each knows where the other is served
 	alpha.SwitchLANOff()
 	beta.SwitchLANOff()
 	beta.tick() // enrols
@@ -47,8 +46,7 @@ func TestLANOffGivesMailToTheRelayAtOnce(t *testing.T) {
 // backoff as any other, and goes when that is over.
 func TestLANOffKeepsTheBackoff(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 	alpha.SwitchLANOff()
 	beta.tick()
 

@@ -15,8 +15,7 @@ import (
 // After 72 hours a row that no relay has held ends, and its sender hears.
 func TestOutboxGivesUpAfter72Hours(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false) // beta is nowhere: not on the LAN, not at the relay
+	alpha, beta := w.pairedHosts(false) // beta is nowhere: not on the LAN, not at the relay
 	msg := alpha.send(beta, "hello")
 	alpha.tickHourlyFor(72 * time.Hour)
 	same(t, "at 72 h: given up", alpha.tick().GivenUp, 0)
@@ -37,8 +36,7 @@ func TestOutboxGivesUpAfter72Hours(t *testing.T) {
 // the LAN is one attempt.
 func TestBackoffTable(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
+	alpha, beta := w.pairedHosts(false)
 	alpha.send(beta, "hello")
 	want := []time.Duration{5, 10, 20, 40, 80, 160, 320, 640, 1280, 2560, 3600, 3600, 3600}
 	for i, wait := range want {
@@ -114,9 +112,7 @@ func backlog(h *testHost, first string, n int) {
 func TestPruneKeepsWhatIsNotDone(t *testing.T) {
 	ctx := context.Background()
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	local := func(subject string) string {
 		return must(alpha.Send(ctx, Draft{From: "builder", To: []string{"reviewer@alpha"}, Subject: subject})).ID
 	}
@@ -162,9 +158,7 @@ func TestPruneKeepsWhatIsNotDone(t *testing.T) {
 
 func TestPrunedIDsDoNotExpire(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	msg := alpha.sendByRelay(beta, "hello")
 	raw := queryValue[[]byte](alpha, "SELECT wire FROM wires")
 	beta.tick()
@@ -196,9 +190,7 @@ func TestPrunedIDsDoNotExpire(t *testing.T) {
 // sealing key is another one by now.
 func TestRetryPushesTheSameBytes(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	w.relay.on("POST", itemsPath, responseLost)
@@ -219,9 +211,7 @@ func TestRetryPushesTheSameBytes(t *testing.T) {
 // holds is left to it.
 func TestLANComesFirstAgainWhenItIsBack(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	alpha.send(beta, "one")
 	r := alpha.tick() // over the LAN first
 	same(t, "one, first tick", r.Relay.Accepted, 0)
@@ -275,9 +265,7 @@ func TestUnreadableMessageStopsNothingElse(t *testing.T) {
 // for a message that nothing will end any more.
 func TestNoBytesAreKeptOfWhatWasConfirmedMeanwhile(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	w.relay.on("GET", "/v2/relay/enc-key", func(out http.ResponseWriter, in *http.Request, relay http.Handler) {

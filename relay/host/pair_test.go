@@ -239,8 +239,7 @@ func changed(t *testing.T, body io.ReadCloser, change func(map[string]any)) io.R
 func TestUnpairing(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 	alpha.send(beta, "one")
 	alpha.tick()
 	alpha.send(beta, "two")
@@ -269,8 +268,7 @@ func TestUnpairing(t *testing.T) {
 // A peer that can't be told is dropped all the same, and finds out at its next call.
 func TestUnpairingOutOfReach(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 	beta.lanUp.Store(false)
 	must(alpha.RemovePeer(t.Context(), "beta"))
 	same(t, "alpha's peers", peersOf(alpha), "")
@@ -287,8 +285,7 @@ func TestUnpairingOutOfReach(t *testing.T) {
 // when that one fails, and never by a call that is not newer than the last.
 func TestAddressOfAPeer(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 	ctx := context.Background()
 	who := lan.Peer{Name: "beta", Key: beta.Key()}
 	addr := func() string { return queryValue[string](alpha, "SELECT addr FROM peers") }
@@ -316,8 +313,7 @@ func TestAddressOfAPeer(t *testing.T) {
 // a peer could take this host's mail with it.
 func TestPeersMakeNoMailboxesForBareNames(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 	ctx := context.Background()
 	noError(t, beta.AddMailbox(ctx, "builder", nil))
 	if _, err := beta.Send(ctx, Draft{To: []string{"builder@alpha", "helper@alpha"}, Subject: "hello"}); err != nil {

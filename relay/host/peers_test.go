@@ -9,9 +9,7 @@ import (
 // A peer that goes takes its mail off the way, and every sender hears of it.
 func TestRemovedPeerLeavesNothingWaiting(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	held := alpha.send(beta, "held")
 	alpha.lanFailedTwice()
 	same(t, "accepted", alpha.tick().Relay.Accepted, 1)

@@ -14,9 +14,7 @@ import (
 // is given mail without end pushes less often than that, and pushes it all.
 func TestSteadyMailStaysUnderTheRelaysRate(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick() // enrols
+	alpha, beta := w.enrolledPair()
 	var pushes atomic.Int64
 	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		if in.Method == http.MethodPost && in.URL.Path == "/v2/relay/items" {
@@ -57,8 +55,7 @@ func TestSteadyMailStaysUnderTheRelaysRate(t *testing.T) {
 // queue and sends what is due: at a daemon's start both begin at once.
 func TestTickDoesNotWaitForTheLongPoll(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
+	alpha, beta := w.pairedHosts(false)
 	alpha.SwitchLANOff()
 	beta.tick()
 	alpha.tick()

@@ -65,15 +65,13 @@ func (h *testHost) oldPeer(path string) {
 	}))
 	h.w.t.Cleanup(front.Close)
 	h.addr = front.Listener.Addr().String()
-	_, port, _ := net.SplitHostPort(h.addr)
-	h.setPort(port)
+	h.lan.port.Store(int64(front.Listener.Addr().(*net.TCPAddr).Port))
 }
 
 func TestReceiptsComeBack(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 
 	s, err := alpha.Send(ctx, Draft{From: "builder", To: []string{"reviewer@beta"}, Subject: "look", Body: "at this", Kind: "task"})
 	noError(t, err)
@@ -219,8 +217,7 @@ func TestAPeerWithoutReceipts(t *testing.T) {
 func TestEveryStateIsReportedOnce(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 	msg := alpha.send(beta, "hello")
 	alpha.tick()
 	beta.tick()
@@ -249,8 +246,7 @@ func TestEveryStateIsReportedOnce(t *testing.T) {
 func TestReceiptsOutOfOrder(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 	msg := alpha.send(beta, "hello")
 	alpha.tick()
 	_, err := beta.Read(ctx, "reviewer", msg)
@@ -278,9 +274,7 @@ func TestReceiptsOutOfOrder(t *testing.T) {
 func TestAReceiptKeepsItsBytes(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	alpha.tick()
 	msg := alpha.sendByRelay(beta, "hello")
 	beta.relayPassOnly()
@@ -338,9 +332,7 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 // asked, but what it owes is queued again when the relay brings it again.
 func TestARelayDuplicateQueuesNewReceipts(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	msg := alpha.sendByRelay(beta, "hello")
 	beta.receiveSilently() // its receipt is lost
 	w.relay.wipe()
@@ -358,9 +350,7 @@ func TestARelayDuplicateQueuesNewReceipts(t *testing.T) {
 // wrong then, and nothing belongs in quarantine.
 func TestReceiptForPrunedMailIsStale(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	alpha.tick()

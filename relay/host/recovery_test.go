@@ -13,9 +13,7 @@ const day = 24 * time.Hour
 
 func TestExpiryNotices(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	m1 := alpha.sendByRelay(beta, "m1")
 
 	// (a) The relay's own sweep.
@@ -93,9 +91,7 @@ func TestNoticeForAnotherTarget(t *testing.T) {
 
 func TestRepushRules(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	msg := alpha.sendByRelay(beta, "hello")
 
 	// (a) The relay may hold mail longer than a person keeps it.
@@ -145,9 +141,7 @@ func TestRepushRules(t *testing.T) {
 
 func TestRepushConfirmedByAReceipt(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	msg := alpha.sendByRelay(beta, "hello")
 	beta.relayPassOnly() // owes a receipt
 	w.relay.newEpoch()
@@ -165,9 +159,7 @@ func TestRepushConfirmedByAReceipt(t *testing.T) {
 
 func TestPrunedMailComesOnceMore(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	msg := alpha.sendByRelay(beta, "hello")
 	b := w.relay.backup("")
 
@@ -206,8 +198,7 @@ func TestPrunedMailComesOnceMore(t *testing.T) {
 
 func TestRepushRowsOnTheLAN(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 	beta.lanUp.Store(false)
 	beta.tick()
 	wrong := alpha.sendByRelay(beta, "wrong key")

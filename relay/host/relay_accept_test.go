@@ -53,9 +53,7 @@ func TestAcceptMustBeAboutThisItem(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			quickCases(t, c.name, "from another sender", "about another item", "not signed")
 			w := newWorld(t)
-			alpha, beta := w.host("alpha"), w.host("beta")
-			pair(alpha, beta, false)
-			beta.tick()
+			alpha, beta := w.enrolledPair()
 			msg := alpha.send(beta, "hello")
 			alpha.lanFailedTwice()
 
@@ -82,9 +80,7 @@ func TestPushResponseWithoutResults(t *testing.T) {
 	for _, body := range []string{`{"results":[]}`, `{}`, `{"results":null}`, `[]`, ``, `<html>`} {
 		t.Run(body, func(t *testing.T) {
 			w := newWorld(t)
-			alpha, beta := w.host("alpha"), w.host("beta")
-			pair(alpha, beta, false)
-			beta.tick()
+			alpha, beta := w.enrolledPair()
 			alpha.send(beta, "hello")
 			alpha.lanFailedTwice()
 			w.relay.on("POST", itemsPath, refusing(200, body))
@@ -101,9 +97,7 @@ func TestPushResponseWithoutResults(t *testing.T) {
 // none of it. The next look at its epoch brings the row back.
 func TestAcceptOfAnOlderEpoch(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	var old []byte
@@ -150,9 +144,7 @@ func TestAcceptTimesAreClamped(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newWorld(t)
-			alpha, beta := w.host("alpha"), w.host("beta")
-			pair(alpha, beta, false)
-			beta.tick()
+			alpha, beta := w.enrolledPair()
 			alpha.send(beta, "hello")
 			alpha.lanFailedTwice()
 			push := alteringResult(func(r *pushResult, a wire.Accept) {
@@ -189,8 +181,7 @@ func TestAcceptTimesAreClamped(t *testing.T) {
 // mail: then there is nothing left to wait for.
 func TestReceiptOvertakesThePushResponse(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 	beta.tick()
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()

@@ -55,9 +55,7 @@ func (h *testHost) encPub() string { return h.self.Keyring().Enc.Public().String
 
 func TestTheRelayLostEverything(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	msg := alpha.sendByRelay(beta, "hello")
 	w.relay.wipe()
 	calls := w.relay.listen(nil)
@@ -88,9 +86,7 @@ func TestTheRelayLostEverything(t *testing.T) {
 
 func TestEnrolmentLostAndKeyStale(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	alpha.tick()
 	key := alpha.Key()
 	epoch := w.relay.epoch()
@@ -132,9 +128,7 @@ func TestEnrolmentLostAndKeyStale(t *testing.T) {
 
 func TestOwnKeyRevoked(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	alpha.tick()
 	w.relay.change(func(tx store.Tx) error {
 		_, err := tx.Revoke(alpha.Key(), w.clock())
@@ -159,8 +153,7 @@ func TestOwnKeyRevoked(t *testing.T) {
 func TestPinningTheRelaysKey(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
+	alpha, beta := w.pairedHosts(false)
 	url, right := w.relay.url, w.relay.key.Public().Fingerprint()
 	wrong := must(wire.GenerateKey()).Public()
 
@@ -442,9 +435,7 @@ func TestSenderListFollowsThePeers(t *testing.T) {
 // past in a few passes.
 func TestSenderListNewerThanOurs(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	newer := w.clock().Add(time.Minute)
 	list, sig := wire.MakeSenderList(beta.self.Keyring().Key, nil, newer)
 	w.relay.change(func(tx store.Tx) error {

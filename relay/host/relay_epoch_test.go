@@ -33,9 +33,7 @@ func TestRestoreIsDetectedByEveryCall(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newWorld(t)
-			alpha, beta := w.host("alpha"), w.host("beta")
-			pair(alpha, beta, false)
-			beta.tick()
+			alpha, beta := w.enrolledPair()
 			alpha.tick()
 			m1 := alpha.sendByRelay(beta, "m1") // delivered, not confirmed
 			same(t, "m1 received", beta.relayPassOnly().Received, 1)
@@ -109,9 +107,7 @@ func rotatesFirst(w *world) func(http.ResponseWriter, *http.Request, http.Handle
 // its queue from the start.
 func TestOwnRotationStartsTheQueueOver(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	alpha.sendByRelay(beta, "one")
 	alpha.sendByRelay(beta, "two")
 	same(t, "received before", beta.relayPassOnly().Received, 2)
@@ -132,9 +128,7 @@ func TestOwnRotationStartsTheQueueOver(t *testing.T) {
 // another one may have its sequence number. Both stay in quarantine.
 func TestQuarantineOfTwoItemsWithOneSeq(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	wrong := must(wire.GenerateEncKey()).Public()
 	alpha.sql("UPDATE peers SET enc_key = ?", wrong[:])
 	alpha.sendByRelay(beta, "one")
@@ -153,9 +147,7 @@ func TestQuarantineOfTwoItemsWithOneSeq(t *testing.T) {
 // quarantine once.
 func TestQuarantineOfOneItemReadTwice(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	wrong := must(wire.GenerateEncKey()).Public()
 	alpha.sql("UPDATE peers SET enc_key = ?", wrong[:])
 	alpha.sendByRelay(beta, "one")
@@ -173,8 +165,7 @@ func TestPullContinuesWhenPushesAreRefused(t *testing.T) {
 	for _, status := range []int{503, 500, 413, 429} {
 		t.Run(http.StatusText(status), func(t *testing.T) {
 			w := newWorld(t)
-			alpha, beta := w.host("alpha"), w.host("beta")
-			pair(alpha, beta, false)
+			alpha, beta := w.pairedHosts(false)
 			alpha.tick()
 			beta.tick()
 			beta.sendByRelay(alpha, "for alpha")

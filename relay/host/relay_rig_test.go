@@ -14,8 +14,7 @@ import (
 // have exchanged a first message.
 func relayOnlyPair(w *world) (alpha, beta *testHost) {
 	w.t.Helper()
-	alpha, beta = w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
+	alpha, beta = w.pairedHosts(false)
 	alpha.SwitchLANOff()
 	beta.SwitchLANOff()
 	beta.tick()

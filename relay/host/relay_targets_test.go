@@ -13,9 +13,7 @@ import (
 // Several recipients on one host are one item with one target, and one delivery each.
 func TestOneItemForSeveralRecipientsOnAHost(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	to := []string{"reviewer@beta", "tester@beta", "reviewer@BETA", "reviewer@beta"}
 	s := must(alpha.Send(context.Background(), Draft{From: "builder", To: to, Subject: "both"}))
 	same(t, "outbox", alpha.outbox(), 1)
@@ -102,9 +100,7 @@ func TestRelayIsAskedForPinnedKeysOnly(t *testing.T) {
 // ones: the bytes never got to the relay, so they are made again.
 func TestPeerRotatesBeforeThePush(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	w.relay.on("POST", itemsPath, requestLost)
@@ -129,9 +125,7 @@ func TestPeerRotatesBeforeThePush(t *testing.T) {
 // bytes of before are pushed once more. One copy is delivered.
 func TestPeerRotatesDuringAPush(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	w.relay.on("POST", itemsPath, responseLost)
@@ -170,9 +164,7 @@ func rotate(t *testing.T, h, peer *testHost) {
 // says of the same tick.
 func TestMailOverTheRelaysLimitWaitsForTheLAN(t *testing.T) {
 	w := newWorld(t, func(l *relay.Limits) { l.MaxItemBytes = 2000 })
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	s := must(alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@beta"}, Subject: "large", Body: strings.Repeat("x", 2000)}))
 	small := alpha.send(beta, "small")
 	alpha.lanFailedTwice()

@@ -74,8 +74,7 @@ func (h *testHost) body(msg string) string {
 func TestMailOverAV1Relay(t *testing.T) {
 	w := newWorld(t)
 	w.relay.onlyV1()
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
+	alpha, beta := w.pairedHosts(false)
 	same(t, "alpha's state", alpha.relayPassOnly().State, "ok-v1")
 	same(t, "beta's state", beta.relayPassOnly().State, "ok-v1")
 	for _, h := range []*testHost{alpha, beta} {
@@ -112,8 +111,7 @@ func TestMailOverAV1Relay(t *testing.T) {
 func TestNoSealingKeyNoMail(t *testing.T) {
 	w := newWorld(t)
 	w.relay.onlyV1()
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
+	alpha, beta := w.pairedHosts(false)
 	alpha.relayPassOnly()
 	beta.relayPassOnly()
 	w.relay.sql("DELETE FROM enc_ads", "DELETE FROM enc_ad_records")
@@ -188,8 +186,7 @@ func TestASquatterOpensNothing(t *testing.T) {
 func TestAKeySignedByThePinnedHostIsEnough(t *testing.T) {
 	w := newWorld(t)
 	w.relay.onlyV1()
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
+	alpha, beta := w.pairedHosts(false)
 	beta.relayPassOnly()
 	same(t, "pinned sealing keys", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), 0)
 	msg := alpha.send(beta, "hello")
@@ -203,8 +200,7 @@ func TestAKeySignedByThePinnedHostIsEnough(t *testing.T) {
 // second message.
 func TestV1ResponseLost(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
+	alpha, beta := w.pairedHosts(false)
 	w.relay.onlyV1()
 	alpha.relayPassOnly()
 	beta.relayPassOnly()
@@ -246,8 +242,7 @@ func TestV1KeepsWhatWasNotStored(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
-			alpha, beta := w.host("alpha"), w.host("beta")
-			pair(alpha, beta, false)
+			alpha, beta := w.pairedHosts(false)
 			w.relay.onlyV1()
 			alpha.relayPassOnly()
 			beta.relayPassOnly()
@@ -342,8 +337,7 @@ func TestV1IsNotUsedOnceAKeyIsKnown(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			w := newWorld(t)
-			alpha, beta := w.host("alpha"), w.host("beta")
-			pair(alpha, beta, false)
+			alpha, beta := w.pairedHosts(false)
 			beta.relayPassOnly()
 			tc.known(t, alpha)
 			alpha.send(beta, "hello")
@@ -384,8 +378,7 @@ func TestV1IsUsedAfterA404Only(t *testing.T) {
 func TestV1RelayBecomesV2(t *testing.T) {
 	w := newWorld(t)
 	w.relay.onlyV1()
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
+	alpha, beta := w.pairedHosts(false)
 	alpha.relayPassOnly()
 	beta.relayPassOnly()
 	alpha.send(beta, "before")

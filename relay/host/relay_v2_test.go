@@ -14,9 +14,7 @@ import (
 
 func TestMailOverTheRelayEndToEnd(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick() // enrols
+	alpha, beta := w.enrolledPair()
 	msg := alpha.send(beta, "hello")
 
 	same(t, "(a) a fresh row stays: accepted", alpha.relayPassOnly().Accepted, 0)
@@ -44,9 +42,7 @@ func TestMailOverTheRelayEndToEnd(t *testing.T) {
 
 func TestPushResponseLostAfterTheCommit(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 
@@ -67,9 +63,7 @@ func TestPushResponseLostAfterTheCommit(t *testing.T) {
 
 func TestInvalidAcceptAndRefusal(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 
@@ -92,9 +86,7 @@ func TestInvalidAcceptAndRefusal(t *testing.T) {
 
 func TestAnotherRelayKeyIsPinned(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	alpha.tick()
 	other := must(wire.GenerateKey()).Public()
 	alpha.sql("UPDATE relays SET key = ?", other[:])
@@ -112,9 +104,7 @@ func TestAnotherRelayKeyIsPinned(t *testing.T) {
 
 func TestRowsThatAreNotForTheRelayYet(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	alpha.send(beta, "hello")
 	for _, c := range []struct {
 		name     string
@@ -135,9 +125,7 @@ func TestRowsThatAreNotForTheRelayYet(t *testing.T) {
 
 func TestBadItemAndLostAck(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	alpha.sendByRelay(beta, "good")
 	wrong := must(wire.GenerateEncKey()).Public()
 	alpha.sql("UPDATE peers SET enc_key = ?", wrong[:])
@@ -162,9 +150,7 @@ func TestBadItemAndLostAck(t *testing.T) {
 
 func TestRelayStoreEmptiedInANewEpoch(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	msg := alpha.sendByRelay(beta, "hello")
 	same(t, "delivered", beta.receiveSilently().Received, 1)
 	same(t, "acked", w.relay.queued(beta), 0)
@@ -197,9 +183,7 @@ func TestRelayStoreEmptiedInANewEpoch(t *testing.T) {
 
 func TestPositionAboveTheHead(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	alpha.sendByRelay(beta, "one")
 	alpha.sendByRelay(beta, "two")
 	same(t, "received", beta.relayPassOnly().Received, 2)
@@ -216,9 +200,7 @@ func TestPositionAboveTheHead(t *testing.T) {
 
 func TestDeadlineWithoutAnyNotice(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	sent := w.clock()
 	msg := alpha.sendByRelay(beta, "hello")
 	deadline := time.UnixMilli(queryValue[int64](alpha, "SELECT deadline FROM relay_sent"))
@@ -249,9 +231,7 @@ func TestDeadlineWithoutAnyNotice(t *testing.T) {
 // confirm may be lost, and the alert says so.
 func TestDeadlineOfAHostThatConfirms(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	alpha.sendByRelay(beta, "confirmed")
 	beta.tick()
 	beta.tick()
@@ -269,8 +249,7 @@ func TestDeadlineOfAHostThatConfirms(t *testing.T) {
 
 func TestRelayWithoutV2(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
+	alpha, beta := w.pairedHosts(false)
 	alpha.tick() // pins the relay's key
 	beta.tick()
 	alpha.send(beta, "hello")

@@ -126,8 +126,7 @@ func TestRestoredReceiverGetsUnconfirmedMailAgain(t *testing.T) {
 func TestHandedOverMailIsSentAgainUntilConfirmed(t *testing.T) {
 	w := newWorld(t)
 	w.relay = nil
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 	lose := func() string {
 		defer beta.snapshot()()
 		msg := alpha.send(beta, "hello")
@@ -152,8 +151,7 @@ func TestHandedOverMailIsSentAgainUntilConfirmed(t *testing.T) {
 
 func TestReceiptThatOvertakesTheLANResponse(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 	slow := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, in *http.Request) {
 		response := httptest.NewRecorder()
 		beta.lanSrv.Config.Handler.ServeHTTP(response, in)

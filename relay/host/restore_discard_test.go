@@ -15,8 +15,7 @@ import (
 // operator decides again.
 func TestRestoreDeliversNothingDiscarded(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
+	alpha, beta := w.pairedHosts(false)
 	for _, h := range []*testHost{alpha, beta} {
 		h.tick()
 	}

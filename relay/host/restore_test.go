@@ -275,9 +275,7 @@ func TestRestoreDrill(t *testing.T) {
 
 func TestRestoreAndEncAds(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	alpha.tick()
 	alpha.sendByRelay(beta, "m1")
 	b := w.relay.backup("")
@@ -403,9 +401,7 @@ func TestRecoveryStory(t *testing.T) {
 // the old key does not stay enrolled, and its queue follows.
 func TestRotationIsSentAgainAfterALostStore(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	alpha.sendByRelay(beta, "before")
 	b := w.relay.backup("")
 	old := beta.Key()

@@ -22,6 +22,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -101,9 +102,7 @@ func newTestRelay(w *world, l relay.Limits) *testRelay {
 		r.mu.Unlock()
 		switch {
 		case handler == nil: // as a process that was killed
-			if c, _, err := out.(http.Hijacker).Hijack(); err == nil {
-				c.Close()
-			}
+			hangUp(out)
 		case between != nil:
 			between(out, in, handler)
 		default:
@@ -195,11 +194,11 @@ type testHost struct {
 	lanSrv *httptest.Server
 }
 
-// migratedDB is an empty host.db. Copying it is much quicker than migrating a new one.
-var migratedDB = sync.OnceValue(func() []byte {
+// newDB is the host.db of a new home. Copying it is much quicker than calling Init.
+var newDB = sync.OnceValue(func() []byte {
 	dir := must(os.MkdirTemp("", "agentmbx-template-"))
 	defer os.RemoveAll(dir)
-	if err := must(hostdb.Open(context.Background(), dir, true, time.Now)).Close(); err != nil {
+	if err := Init(context.Background(), Options{Home: dir}, "template"); err != nil {
 		panic(err)
 	}
 	return must(os.ReadFile(filepath.Join(dir, hostdb.FileName)))
@@ -216,15 +215,14 @@ func (w *world) host(name string) *testHost {
 		h.opts.RelayURL = w.relay.url
 	}
 	noError(w.t, os.MkdirAll(h.opts.Home, 0o700))
-	noError(w.t, os.WriteFile(filepath.Join(h.opts.Home, hostdb.FileName), migratedDB(), 0o600))
-	noError(w.t, Init(context.Background(), h.opts, name))
+	noError(w.t, os.WriteFile(filepath.Join(h.opts.Home, hostdb.FileName), newDB(), 0o600))
+	noError(w.t, must(hostdir.NewKeyring()).Write(filepath.Join(h.opts.Home, hostdir.KeysFile)))
+	noError(w.t, hostdir.WriteConfig(h.opts.Home, Config{V: 1, Host: name}))
 	h.open()
 	h.lanUp.Store(true)
 	h.lanSrv = httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, in *http.Request) {
 		if !h.lanUp.Load() {
-			if c, _, err := out.(http.Hijacker).Hijack(); err == nil {
-				c.Close()
-			}
+			hangUp(out)
 			return
 		}
 		lan.NewServer(lan.Options{Node: h.Host, Version: "test", Now: h.opts.Now}).Handler().ServeHTTP(out, in)
@@ -260,16 +258,29 @@ func (h *testHost) reopen() {
 // a dead address of the other.
 func pair(a, b *testHost, overLAN bool) {
 	a.w.t.Helper()
-	for _, side := range [][2]*testHost{{a, b}, {b, a}} {
-		own, other := side[0], side[1]
-		addr := deadAddr
-		if overLAN {
-			addr = other.addr
-		}
-		noError(own.w.t, own.db.Write(context.Background(), func(t *tx) error {
-			return own.addPeer(t, other.Name(), other.Key(), "", addr)
-		}))
+	addrA, addrB := deadAddr, deadAddr
+	if overLAN {
+		addrA, addrB = a.addr, b.addr
 	}
+	a.pin(b, addrB)
+	b.pin(a, addrA)
+}
+
+// pairedHosts returns two new hosts that are paired as by pair.
+func (w *world) pairedHosts(overLAN bool) (alpha, beta *testHost) {
+	w.t.Helper()
+	alpha, beta = w.host("alpha"), w.host("beta")
+	pair(alpha, beta, overLAN)
+	return alpha, beta
+}
+
+// enrolledPair returns two paired hosts that cannot reach each other over the LAN.
+// Beta has enrolled at the relay, so alpha can send mail to it.
+func (w *world) enrolledPair() (alpha, beta *testHost) {
+	w.t.Helper()
+	alpha, beta = w.pairedHosts(false)
+	beta.tick()
+	return alpha, beta
 }
 
 // sql runs one statement on a host's database: for tests that put it into a

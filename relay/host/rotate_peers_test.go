@@ -96,8 +96,7 @@ func TestRestoredPeerCatchesUpOverTheLAN(t *testing.T) {
 			storetest.SkipUnlessQuick(t, known == 2)
 			w := newWorld(t)
 			w.relay = nil
-			alpha, beta := w.host("alpha"), w.host("beta")
-			pair(alpha, beta, true)
+			alpha, beta := w.pairedHosts(true)
 			for range known {
 				must(beta.RotateKey(t.Context()))
 			}

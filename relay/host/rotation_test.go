@@ -61,9 +61,7 @@ func (h *testHost) crashAt(point string, fn func()) {
 func TestOwnRotationWithMailQueued(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	alpha.tick()
 	old := alpha.Key()
 	alpha.send(beta, "hello")
@@ -90,9 +88,7 @@ func TestOwnRotationWithMailQueued(t *testing.T) {
 func TestMailAheadOfTheRotation(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	alpha.tick()
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
@@ -153,8 +149,7 @@ func TestRotateKeyCutShort(t *testing.T) {
 func rotateCutShort(t *testing.T, point string, overLAN bool) {
 	w := newWorld(t)
 	ctx := t.Context()
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, overLAN)
+	alpha, beta := w.pairedHosts(overLAN)
 	beta.tick()
 	alpha.tick()
 	old := alpha.Key()
@@ -229,8 +224,7 @@ func TestStagedKeysOfAnotherRotation(t *testing.T) {
 func TestSeveralRotationsAtOnce(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 	beta.tick()
 	alpha.tick()
 	beta.lanUp.Store(false)
@@ -316,9 +310,7 @@ func TestPeerRotationVerification(t *testing.T) {
 func TestMailInFlightAtARotation(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	alpha.tick()
 	w.relay.on(http.MethodGet, itemsPath, refusing(503, "")) // nobody receives yet
 	signedBefore := alpha.sendByRelay(beta, "signed with the old key")
@@ -348,8 +340,7 @@ func TestMailInFlightAtARotation(t *testing.T) {
 // and the receive position is one of before all the same.
 func TestRotationResponseLost(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
+	alpha, beta := w.pairedHosts(false)
 	alpha.tick()
 	beta.tick()
 	for _, subject := range []string{"one", "two"} { // seqs 1 and 2 of the old key
@@ -392,9 +383,7 @@ func TestRelayRefusesARotation(t *testing.T) {
 func TestPeerRotatesWhileMailWaits(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	alpha.tick()
 	held := alpha.sendByRelay(beta, "held by the relay")
 	// This one's push is lost before it gets there.
@@ -424,8 +413,7 @@ func TestPeerRotatesWhileMailWaits(t *testing.T) {
 // A running host takes over the keys that a command rotated beside it.
 func TestRotatedByAnotherProcess(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 	beta.tick()
 	alpha.tick()
 	other := must(Open(t.Context(), alpha.opts))
@@ -443,8 +431,7 @@ func TestRotatedByAnotherProcess(t *testing.T) {
 // A peer that can't be reached is told later, with the outbox's backoff.
 func TestRotationIsAnnouncedLater(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 	beta.tick()
 	alpha.tick()
 	beta.lanUp.Store(false)
@@ -469,9 +456,7 @@ func TestRotationIsAnnouncedLater(t *testing.T) {
 // receipt that the key of before signed. The receipt is signed again.
 func TestReceiptOfTheOldKeyAfterTheRelayLostTheRotation(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, false)
-	beta.tick()
+	alpha, beta := w.enrolledPair()
 	msg := alpha.send(beta, "hello")
 	alpha.lanFailedTwice()
 	alpha.tick()
@@ -538,8 +523,7 @@ func TestRelayThatDeniesTheAdIsNotFlooded(t *testing.T) {
 // Two calls at once rotate one after the other: no key that was told of is lost.
 func TestRotationsDoNotFork(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 	other := must(Open(context.Background(), alpha.opts)) // as another process does
 	defer other.Close()
 	done := make(chan error, 6)

@@ -217,8 +217,7 @@ func TestEscapedBodyIsJudgedByItsSealedSize(t *testing.T) {
 // A peer that accepts connections and never responds must not stall every batch.
 func TestRelayTakesOverAfterALANTimeout(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, _ := w.pairedHosts(true)
 	noError(t, alpha.db.Write(t.Context(), func(tx *tx) error {
 		return recordLANFailure(tx, must(hostdb.FindPeer(tx, "beta")), context.DeadlineExceeded)
 	}))

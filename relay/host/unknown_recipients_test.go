@@ -45,8 +45,7 @@ func TestUnknownNamesAreReported(t *testing.T) {
 
 func TestUnknownNameAtAHostThatSendsNoReport(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 	msg := alpha.sendBytes(1, "reveiwer").ID
 	runRounds(alpha)
 	sameList(t, "early alerts", alpha.alerts("builder"))
@@ -60,8 +59,7 @@ func TestUnknownNameAtAHostThatSendsNoReport(t *testing.T) {
 
 func TestOlderSenderGetsNoReport(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.host("alpha"), w.host("beta")
-	pair(alpha, beta, true)
+	alpha, beta := w.pairedHosts(true)
 	alpha.sendBytes(1, "reveiwer")
 	alpha.sql(`UPDATE messages SET envelope = CAST(json_remove(CAST(envelope AS TEXT), '$.meta.report_unknown') AS BLOB)`)
 	same(t, "handed over", alpha.tick().LAN.Sent, 1)
