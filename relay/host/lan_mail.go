@@ -47,8 +47,7 @@ type lanMessage struct {
 // sendMailTo gives one host its rows.
 func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []outboxRow) (report LANReport, err error) {
 	var p *hostdb.Peer
-	var messages []lanMessage
-	var unreadable []lanMessage
+	var messages, unreadable []lanMessage
 	err = lt.db.Read(ctx, func(t *tx) (err error) {
 		if p, err = hostdb.FindPeer(t, hostID); err != nil || p == nil {
 			return err
@@ -74,7 +73,7 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 	if err == nil && len(unreadable) > 0 {
 		err = lt.db.Write(ctx, func(t *tx) error { return postponeMail(t, errUnreadable, unreadable...) })
 	}
-	if err != nil || len(messages) == 0 || p == nil {
+	if err != nil || len(messages) == 0 {
 		return report, err
 	}
 	enc, cause := lt.ensureEncKey(ctx, p)

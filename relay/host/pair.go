@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
@@ -93,10 +94,8 @@ func (h *Host) Seen(ctx context.Context, from lan.Peer, addr string, at time.Tim
 	}
 	err = h.db.Write(ctx, func(t *tx) error {
 		if moved {
-			if err := t.Exec("UPDATE peers SET seen_addr = ? WHERE fold = ? AND key = ?", addr, p.HostID, from.Key[:]); err != nil {
-				return err
-			}
-			if err := hostdb.TryOtherAddr(t, p.HostID); err != nil {
+			err := t.Exec("UPDATE peers SET seen_addr = ? WHERE fold = ? AND key = ?", addr, p.HostID, from.Key[:])
+			if err := cmp.Or(err, hostdb.TryOtherAddr(t, p.HostID)); err != nil {
 				return err
 			}
 		}
@@ -140,11 +139,8 @@ func (h *Host) Join(ctx context.Context, j lan.Join) (mac string, err error) {
 		if err := h.addPeer(t, j.Host, j.HostKey, j.OwnerKey, j.Addr); err != nil {
 			return err
 		}
-		if err := t.Exec("DELETE FROM pair_tokens WHERE id = ?", id); err != nil {
-			return err
-		}
 		mac = wire.PairingMAC(key, wire.PairAccept, j.Transcript)
-		return nil
+		return t.Exec("DELETE FROM pair_tokens WHERE id = ?", id)
 	})
 	switch {
 	case errors.Is(err, ErrTaken):

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,19 +42,14 @@ func (h *Host) addPeer(t *tx, name string, key wire.PublicKey, ownerKey, addr st
 	case p != nil:
 		return t.Exec("UPDATE peers SET name = ?, owner_key = ?, addr = ?, lan_failures = 0, lan_bad = 0, seen_addr = '' WHERE fold = ?", name, ownerKey, addr, hostID)
 	}
-	err = t.Exec("INSERT INTO peers (fold, name, key, owner_key, addr, paired_at) VALUES (?, ?, ?, ?, ?, ?)",
-		hostID, name, key[:], ownerKey, addr, t.Now)
-	if err != nil {
-		return err
-	}
-	// Keys that were rotated a moment ago, by another process perhaps, may not
-	// be the ones that this pairing was signed with: the new peer hears of it, too.
-	err = t.Exec(`INSERT INTO rotation_peers (fold, new_key, next_at) SELECT ?1, new_key, ?2 FROM rotations
-		WHERE abs(at - ?2) < ?3 ORDER BY at DESC LIMIT 1`, hostID, t.Now, time.Hour.Milliseconds())
-	if err != nil {
-		return err
-	}
-	return hostdb.Audit(t, "peer.paired", name+" "+key.Fingerprint())
+	return cmp.Or(
+		t.Exec("INSERT INTO peers (fold, name, key, owner_key, addr, paired_at) VALUES (?, ?, ?, ?, ?, ?)", hostID, name, key[:], ownerKey, addr, t.Now),
+		// Another process may have just rotated the keys that signed this pairing, so
+		// announce a recent rotation to the new peer too.
+		t.Exec(`INSERT INTO rotation_peers (fold, new_key, next_at) SELECT ?1, new_key, ?2 FROM rotations
+			WHERE abs(at - ?2) < ?3 ORDER BY at DESC LIMIT 1`, hostID, t.Now, time.Hour.Milliseconds()),
+		hostdb.Audit(t, "peer.paired", name+" "+key.Fingerprint()),
+	)
 }
 
 // checkPairable returns ErrTaken for a host that can't be paired, and the peer that
@@ -84,8 +80,7 @@ func (h *Host) Peers(ctx context.Context) (peers []Peer, err error) {
 				PairedAt: time.UnixMilli(p.PairedAt).UTC(), Reachable: !p.LANDown(), EncKey: !p.EncKey.IsZero(), AdRefused: p.AdRefused,
 			}
 			if p.SeenAt > 0 {
-				at := time.UnixMilli(p.SeenAt).UTC()
-				out.SeenAt = &at
+				out.SeenAt = new(time.UnixMilli(p.SeenAt).UTC())
 			}
 			peers = append(peers, out)
 		}

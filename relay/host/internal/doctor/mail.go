@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
@@ -146,22 +147,14 @@ func (c *checker) checkOutbox(t *hostdb.Tx) error {
 
 func (c *checker) checkReceipts(t *hostdb.Tx) error {
 	var n, old int64
-	var hosts []string
-	err := t.Each("SELECT fold, count(*), coalesce(sum(error = ?), 0) FROM receipts_out GROUP BY fold ORDER BY fold", []any{hostdb.ReceiptsUnsupported}, func(scan func(...any) error) error {
-		var hostID string
-		var all, tooOld int64
-		err := scan(&hostID, &all, &tooOld)
-		n, old = n+all, old+tooOld
-		if tooOld > 0 {
-			hosts = append(hosts, hostID)
-		}
-		return err
-	})
+	var hosts string
+	_, err := t.Get(`SELECT count(*), coalesce(sum(error = ?1), 0), coalesce(group_concat(DISTINCT fold ORDER BY fold) FILTER (WHERE error = ?1), '')
+		FROM receipts_out`, []any{hostdb.ReceiptsUnsupported}, &n, &old, &hosts)
 	if err == nil && n-old > 0 {
 		c.info("receipts", display.Plural(n-old, "receipt")+" waiting to be sent to other hosts", "")
 	}
 	if err == nil && old > 0 {
-		c.info("receipts", fmt.Sprintf("%s for hosts whose version does not support receipts: %s", display.Plural(old, "receipt"), JoinNames(hosts)), "upgrade agentmbx on those hosts; unsent receipts are dropped after 72 hours")
+		c.info("receipts", fmt.Sprintf("%s for hosts whose version does not support receipts: %s", display.Plural(old, "receipt"), JoinNames(strings.Split(hosts, ","))), "upgrade agentmbx on those hosts; unsent receipts are dropped after 72 hours")
 	}
 	return err
 }
@@ -207,19 +200,10 @@ func (c *checker) checkRotations(t *hostdb.Tx) error {
 	if len(refusing) > 0 {
 		c.warn("rotation", "this host's new key was rejected by "+JoinNames(refusing), "pair again: remove the peer on both sides with agentmbx peers remove, then agentmbx pair and join")
 	}
-	var names []string
-	var oldest int64
-	err = t.Each(`SELECT coalesce(p.name, q.fold), min(r.at) FROM rotation_peers q JOIN rotations r ON r.new_key = q.new_key LEFT JOIN peers p ON p.fold = q.fold
-		WHERE q.refused = '' GROUP BY q.fold ORDER BY q.fold`, nil, func(scan func(...any) error) error {
-		var name string
-		var at int64
-		err := scan(&name, &at)
-		names = append(names, name)
-		if oldest == 0 || at < oldest {
-			oldest = at
-		}
-		return err
-	})
+	var oldest int64 // the same in every row
+	names, err := hostdb.Collect(t, func(name *string) []any { return []any{name, &oldest} },
+		`SELECT coalesce(p.name, q.fold), min(min(r.at)) OVER () FROM rotation_peers q JOIN rotations r ON r.new_key = q.new_key
+		LEFT JOIN peers p ON p.fold = q.fold WHERE q.refused = '' GROUP BY q.fold ORDER BY q.fold`)
 	if err != nil || len(names) == 0 {
 		return err
 	}

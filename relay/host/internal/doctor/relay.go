@@ -236,15 +236,8 @@ const failureReportWindow = 30 * 24 * time.Hour
 
 func (c *checker) checkQuarantine(t *hostdb.Tx) error {
 	var total int64
-	var reasons []string
-	err := t.Each("SELECT reason, count(*) FROM quarantine GROUP BY reason ORDER BY count(*) DESC, reason", nil, func(scan func(...any) error) error {
-		var reason string
-		var n int64
-		err := scan(&reason, &n)
-		total += n
-		reasons = append(reasons, fmt.Sprintf("%d %s", n, reason))
-		return err
-	})
+	reasons, err := hostdb.Collect(t, func(reason *string) []any { return []any{reason, &total} },
+		"SELECT count(*) || ' ' || reason, sum(count(*)) OVER () FROM quarantine GROUP BY reason ORDER BY count(*) DESC, reason")
 	if err == nil && total > 0 {
 		c.warn("quarantine", fmt.Sprintf("%s from the relay could not be accepted: %s", display.Plural(total, "item"), JoinNames(reasons)),
 			"list the items with agentmbx relay quarantine, then use its retry ID or discard ID command")

@@ -14,8 +14,8 @@ import (
 )
 
 // Inspect calls fn with the home's host.db open for reading only, and with its schema
-// version, which may be old. If no other process has the file open, SQLite treats it as immutable and creates
-// no files. If the file then changes, fn is called again.
+// version, which may be old. If no other process has the file open, SQLite treats it as
+// immutable and creates no files. If the file then changes, fn is called again.
 func Inspect(ctx context.Context, home string, now time.Time, fn func(d *DB, version int) error) error {
 	path := filepath.Join(home, FileName)
 	if err := homefile.Check(path); errors.Is(err, os.ErrNotExist) {
@@ -36,9 +36,8 @@ func Inspect(ctx context.Context, home string, now time.Time, fn func(d *DB, ver
 // fileStamp is how host.db looks from outside; quiet without a log beside it, which
 // is there as long as a process has the database open.
 func fileStamp(path string) (quiet bool, s string) {
-	if _, err := os.Lstat(path + "-wal"); errors.Is(err, os.ErrNotExist) {
-		quiet = true
-	}
+	_, err := os.Lstat(path + "-wal")
+	quiet = errors.Is(err, os.ErrNotExist)
 	fi, err := os.Lstat(path)
 	if err != nil {
 		return quiet, err.Error()
