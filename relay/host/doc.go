@@ -11,6 +11,11 @@
 // once however often it arrives. Relayed items that fail verification are kept in
 // quarantine. Message bodies leave the host only in sealed form.
 //
+// Host runs the transactions on mail, peers and receipts. relayTransport and
+// lanTransport move that mail, and a session holds the protocol state of one contact
+// with the relay. Package internal/hostdb stores the data, internal/hostdir holds the
+// configuration and keys, and internal/doctor diagnoses a home.
+//
 // # Sending
 //
 // Send stores the message with one outbox row for each destination host.
@@ -20,9 +25,9 @@
 // kept until the receipt arrives, because a restored relay may have lost its copy.
 // The sender enforces the deadline, since a relay cannot report mail that it lost.
 //
-// docs/delivery.md lists when mail is sent again, and resend.go implements those
-// rules. TestSimulation checks them against random faults; set MBX_SIM_SEED to repeat
-// a failing run.
+// docs/delivery.md lists when mail is sent again, and resend.go, here and in
+// internal/hostdb, implements those rules. TestSimulation checks them against random
+// faults; set MBX_SIM_SEED to repeat a failing run.
 //
 // # Receiving
 //

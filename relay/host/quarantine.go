@@ -77,7 +77,7 @@ func claimedHost(kind string, raw []byte) string {
 	return ""
 }
 
-// checkQuarantineSpace is trouble when the quarantine is full.
+// checkQuarantineSpace returns a *relayError if the quarantine is full.
 func (rt *relayTransport) checkQuarantineSpace(ctx context.Context) error {
 	var n, bytes int64
 	err := rt.db.Read(ctx, func(t *tx) error {

@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// pushBatch pushes parcels and stores the results. cause is the request's error,
+// pushBatch pushes items and stores the results. cause is the request's error,
 // and err is this host's own.
 func (ps *pusher) pushBatch(ctx context.Context, batch []outgoingItem) (cause, err error) {
 	items := make([]relayclient.Item, len(batch))
@@ -55,7 +55,7 @@ func (ps *pusher) pushBatch(ctx context.Context, batch []outgoingItem) (cause, e
 	return nil, nil
 }
 
-// applyResult acts on what the relay says of one parcel. Only its signed word
+// applyResult acts on what the relay says of one item. Only its signed word
 // about exactly these bytes, for this target, from this host, counts.
 func (ps *pusher) applyResult(t *tx, p outgoingItem, r relayclient.PushResult, own wire.PublicKey, report *RelayReport) (epoch string, err error) {
 	if refusal, rejected := strings.CutPrefix(r.Status, "rejected:"); rejected {
@@ -81,7 +81,7 @@ func (ps *pusher) applyResult(t *tx, p outgoingItem, r relayclient.PushResult, o
 	return a.Epoch, ps.recordAccept(t, p, a, target, r)
 }
 
-// checkAccept verifies an accept and that it is about this parcel.
+// checkAccept verifies an accept and that it is about this item.
 func checkAccept(r relayclient.PushResult, relay, own wire.PublicKey, p outgoingItem) (wire.Accept, wire.AcceptTarget, error) {
 	a, err := wire.VerifyAccept(r.Accept, r.Sig, relay)
 	if err != nil {
@@ -101,7 +101,7 @@ func checkAccept(r relayclient.PushResult, relay, own wire.PublicKey, p outgoing
 	return a, wire.AcceptTarget{}, errors.New("wrong target host")
 }
 
-// recordBadAccept leaves a parcel where it is and notes why.
+// recordBadAccept leaves an item where it is and notes why.
 func (ps *pusher) recordBadAccept(t *tx, p outgoingItem, reason string) error {
 	p.setRelayError(hostdb.FaultPush, reason)
 	if err := hostdb.Audit(t, "relay.bad_accept", p.item.ID+" for "+p.peer.Name+": "+reason); err != nil || p.mail == nil {
@@ -110,7 +110,7 @@ func (ps *pusher) recordBadAccept(t *tx, p outgoingItem, reason string) error {
 	return recordRelayError(t, p.mail, hostdb.FaultPush, reason)
 }
 
-// recordRefusal records a rejection. The parcel stays queued for both transports.
+// recordRefusal records a rejection. The item stays queued for both transports.
 func (ps *pusher) recordRefusal(t *tx, p outgoingItem, refusal string) error {
 	p.setRelayError(refusalFault(refusal), "the relay refused it: "+display.Line(refusal))
 	if p.fault == hostdb.FaultTarget {

@@ -29,7 +29,7 @@ type relayError struct {
 
 func (e *relayError) Error() string { return e.state + ": " + e.detail }
 
-// translateError turns a call's error into trouble. A relay that no longer knows this
+// translateError turns a call's error into a *relayError. A relay that no longer knows this
 // host is asked again in the next pass; one that took it a moment ago and then
 // refused it is left alone for a while.
 func (s *session) translateError(err error) error {

@@ -29,7 +29,7 @@ type outgoingItem struct {
 	sealedAt int64 // when the bytes were made, which is before they were first pushed
 }
 
-// jsonSize is an upper bound of the parcel's JSON in a push.
+// jsonSize is an upper bound of the item's JSON in a push.
 func (p outgoingItem) jsonSize() int64 {
 	return int64(base64.StdEncoding.EncodedLen(len(p.item.Wire)) + len(p.item.ID) + 170)
 }
@@ -141,7 +141,7 @@ func (ps *pusher) recordSingleFailure(ctx context.Context, p outgoingItem, rest 
 	return nil
 }
 
-// markUntried keeps the parcels that a pass did not get to from counting as failed.
+// markUntried keeps the items that a pass did not get to from counting as failed.
 func (rt *relayTransport) markUntried(items []outgoingItem) {
 	for _, p := range items {
 		p.untried = p.relayError == "" && (rt.host.lan.off.Load() || p.peer.LANDown())
@@ -195,7 +195,7 @@ func (rt *relayTransport) selectItems(ctx context.Context, rows []outboxRow, rec
 	return items, err
 }
 
-// orderFairly orders parcels so that no backlog delays the rest on a slow link:
+// orderFairly orders items so that no backlog delays the rest on a slow link:
 // receipts first, then one message for each peer in turn. Large messages that
 // have failed before go last, smallest first, since each may hang for minutes.
 func orderFairly(items []outgoingItem) {
@@ -211,8 +211,8 @@ func orderFairly(items []outgoingItem) {
 	slices.SortStableFunc(items, func(a, b outgoingItem) int { return cmp.Compare(turn[a.mail], turn[b.mail]) })
 }
 
-// nextBatch takes the next batch from parcels, and stores newly sealed bytes before
-// anything is sent. A parcel that cannot be pushed now is counted as failed.
+// nextBatch takes the next batch from items, and stores newly sealed bytes before
+// anything is sent. An item that cannot be pushed now is counted as failed.
 func (ps *pusher) nextBatch(ctx context.Context, items []outgoingItem) (batch []outgoingItem, size int64, rest []outgoingItem, err error) {
 	var fresh []outgoingItem
 	var failed []*outboxRow

@@ -12,9 +12,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// sealItem fills in a parcel's bytes: those of before, or new ones when there are
+// sealItem fills in an item's bytes: those of before, or new ones when there are
 // none or when the peer has another host key now. Then it returns the old ones.
-// A parcel that cannot be sealed is marked as failed.
+// An item that cannot be sealed is marked as failed.
 func (ps *pusher) sealItem(ctx context.Context, p *outgoingItem) (old []byte, err error) {
 	var target, sealedBytes []byte
 	var env wire.Envelope

@@ -36,7 +36,7 @@ const (
 )
 
 // openSession asks the relay who it is and whom it knows, and puts right what
-// is not: epoch, rotations, enrolment, sealing key, sender list. A *trouble
+// is not: epoch, rotations, enrolment, sealing key, sender list. A *relayError
 // says why there is no session.
 func (rt *relayTransport) openSession(ctx context.Context, url string) (*session, error) {
 	c, err := rt.clientFor(url)
@@ -176,7 +176,7 @@ func (s *session) ensureRotated(ctx context.Context, state string, you *relaycli
 	if err := s.recoverFromRestore(ctx, s.epoch, "the relay lost this host's enrolment"); err != nil {
 		return nil, err
 	}
-	return s.ensureRotated(ctx, state, nil) // once: recoverFromRestore has cleared link.enrolled
+	return s.ensureRotated(ctx, state, nil) // once: recoverFromRestore has cleared Link.Enrolled
 }
 
 // enrolmentID names what an enrolment holds for.

@@ -22,7 +22,8 @@ const (
 // RepeatedFailures is the number of failures in a row that doctor reports.
 const RepeatedFailures = 2
 
-// ReceiptsUnsupported is what a row for a peer that knows no receipts says.
+// ReceiptsUnsupported is stored as the error of a receipt whose peer is too old to accept it.
+// Doctor matches this stored value, so it must not be reworded.
 const ReceiptsUnsupported = "an older peer: it takes no receipts"
 
 // RetryNow ends the backoff of the queued messages and receipts that match a
