@@ -38,13 +38,13 @@ func Write(dir string, pages []Page) error {
 // Commands lists root and all below it that people may use, parents first.
 func Commands(root *cobra.Command) []*cobra.Command {
 	list := []*cobra.Command{root}
-	for _, c := range children(root) {
+	for _, c := range visibleChildren(root) {
 		list = append(list, Commands(c)...)
 	}
 	return list
 }
 
-func children(cmd *cobra.Command) (list []*cobra.Command) {
+func visibleChildren(cmd *cobra.Command) (list []*cobra.Command) {
 	for _, c := range cmd.Commands() {
 		if c.IsAvailableCommand() { // not hidden, not deprecated, not the help command
 			list = append(list, c)
@@ -59,18 +59,18 @@ func fileName(cmd *cobra.Command) string { return strings.ReplaceAll(cmd.Command
 
 // synopsis is how a command is called.
 func synopsis(cmd *cobra.Command) string {
-	if len(children(cmd)) > 0 && len(options(cmd)) == 0 {
+	if len(visibleChildren(cmd)) > 0 && len(listOptions(cmd)) == 0 {
 		return cmd.CommandPath() + " COMMAND"
 	}
 	line := cmd.CommandPath() + strings.TrimPrefix(cmd.Use, cmd.Name())
-	if len(options(cmd)) > 0 && !strings.Contains(line, "--") {
+	if len(listOptions(cmd)) > 0 && !strings.Contains(line, "--") {
 		line += " [options]"
 	}
 	return line
 }
 
-// options lists a command's flags by name. -h, which each has, is not among them.
-func options(cmd *cobra.Command) (list []option) {
+// listOptions lists a command's flags by name. -h, which each has, is not among them.
+func listOptions(cmd *cobra.Command) (list []option) {
 	cmd.NonInheritedFlags().VisitAll(func(f *pflag.Flag) {
 		if !f.Hidden && f.Deprecated == "" && f.Name != "help" {
 			list = append(list, readOption(f))
@@ -85,46 +85,46 @@ func options(cmd *cobra.Command) (list []option) {
 }
 
 type option struct {
-	names string // "-s, --sort"
-	value string // "ORDER", "" for a flag without one
-	join  string // " ", or "" where a value may be left away: [=MODE]
-	usage string
-	def   string // "" when there is nothing to say
-	typed bool   // the default is a value as one would type it
+	names     string // "-s, --sort"
+	value     string // "ORDER", "" for a flag without one
+	separator string // " ", or "" where a value may be left away: [=MODE]
+	usage     string
+	def       string // "" when there is nothing to say
+	typed     bool   // the default is a value as one would type it
 }
 
-// ownDefault is a default that the help text has to tell, since it is made later.
-var ownDefault = regexp.MustCompile(` \(default:? (.*)\)$`)
+// defaultInUsage is a default that the help text has to tell, since it is made later.
+var defaultInUsage = regexp.MustCompile(` \(default:? (.*)\)$`)
 
 // valueNames are what pflag calls a value that the help text gives no name.
 var valueNames = map[string]string{"string": "TEXT", "strings": "TEXT", "stringArray": "TEXT", "int": "NUMBER", "float": "NUMBER", "duration": "DURATION"}
 
 func readOption(f *pflag.Flag) option {
 	name, usage := pflag.UnquoteUsage(f)
-	o := option{names: "--" + f.Name, value: cmp.Or(valueNames[name], strings.ToUpper(name)), join: " ", usage: usage}
+	o := option{names: "--" + f.Name, value: cmp.Or(valueNames[name], strings.ToUpper(name)), separator: " ", usage: usage}
 	if f.Shorthand != "" {
 		o.names = "-" + f.Shorthand + ", " + o.names
 	}
 	if f.NoOptDefVal != "" && f.Value.Type() != "bool" { // the value is optional
-		o.value, o.join = "[="+o.value+"]", ""
+		o.value, o.separator = "[="+o.value+"]", ""
 		if name == "string" { // the usage does not name the value, so show only the flag
-			o.value, o.join = "", " "
+			o.value, o.separator = "", " "
 		}
 	}
-	if m := ownDefault.FindStringSubmatch(o.usage); m != nil {
+	if m := defaultInUsage.FindStringSubmatch(o.usage); m != nil {
 		o.usage, o.def = strings.TrimSuffix(o.usage, m[0]), m[1]
 		return o
 	}
 	switch f.DefValue {
 	case "", "false", "0", "0s", "[]":
 	default:
-		o.def, o.typed = homeless(f.DefValue), true
+		o.def, o.typed = abbreviateHome(f.DefValue), true
 	}
 	return o
 }
 
-// homeless is a default that may be a path, as everybody may read it.
-func homeless(def string) string {
+// abbreviateHome is a default that may be a path, as everybody may read it.
+func abbreviateHome(def string) string {
 	if home, err := os.UserHomeDir(); err == nil && home != "/" {
 		if def == home {
 			return "~"
@@ -142,8 +142,8 @@ type block struct {
 	text     string
 }
 
-// blocks takes a help text apart. Lines that are indented stand as they are.
-func blocks(text string) (list []block) {
+// splitBlocks takes a help text apart. Lines that are indented stand as they are.
+func splitBlocks(text string) (list []block) {
 	open := false // the block before goes on
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, " \n")
@@ -165,12 +165,12 @@ func blocks(text string) (list []block) {
 	return list
 }
 
-// describe is the whole of what a command's help says of it in prose.
-func describe(cmd *cobra.Command) []block {
+// descriptionBlocks is the whole of what a command's help says of it in prose.
+func descriptionBlocks(cmd *cobra.Command) []block {
 	if cmd.Long != "" {
-		return blocks(cmd.Long)
+		return splitBlocks(cmd.Long)
 	}
-	return blocks(cmd.Short + ".")
+	return splitBlocks(cmd.Short + ".")
 }
 
 // unindent takes the margin off examples.

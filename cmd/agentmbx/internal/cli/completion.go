@@ -68,7 +68,7 @@ var choices = map[string]map[string][]string{
 	"agentmbx relay admin jobs run":           {"": jobNames},
 	"agentmbx relay admin jobs runs":          {"": jobNames},
 	"agentmbx relay admin deliveries":         {"state": store.DeliveryStates},
-	"agentmbx relay admin deliveries resolve": {"as": admincmd.Verdicts},
+	"agentmbx relay admin deliveries resolve": {"as": admincmd.Resolutions},
 	"agentmbx relay admin enrolments":         {"state": {admin.StateAll, admin.StateLive, admin.StateRevoked, admin.StateBlocked}},
 	"agentmbx relay admin enrolments pending": {"state": {"pending", "approved", "rejected"}},
 	"agentmbx relay admin items":              {"kind": {"envelope", "receipt", "expired"}},
@@ -117,12 +117,12 @@ func addCompletions(cmd *cobra.Command) {
 // completeArgs completes the arguments that a command's usage names: FILE and FOLDER
 // by what is on the disk, any other by words, and none that there is no place for.
 func completeArgs(use string, words []string) cobra.CompletionFunc {
-	places := strings.Fields(use)[1:]
+	placeholders := strings.Fields(use)[1:]
 	return func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-		if len(args) >= len(places) {
+		if len(args) >= len(placeholders) {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		switch strings.Trim(places[len(args)], "[]") {
+		switch strings.Trim(placeholders[len(args)], "[]") {
 		case "FILE":
 			return nil, cobra.ShellCompDirectiveDefault
 		case "FOLDER":

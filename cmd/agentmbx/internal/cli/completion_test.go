@@ -66,8 +66,8 @@ func TestComplete(t *testing.T) {
 }
 
 // A command or an option that was renamed takes its words along.
-func TestChoicesAreOfCommandsThatAre(t *testing.T) {
-	root := plainRoot()
+func TestChoicesNameExistingCommands(t *testing.T) {
+	root := docsRoot()
 	for path, words := range choices {
 		cmd, rest, err := root.Find(strings.Fields(path)[min(1, len(strings.Fields(path))):])
 		if err != nil || len(rest) > 0 {

@@ -69,7 +69,7 @@ func TestEmptyFlagsAreRefused(t *testing.T) {
 }
 
 // A reason that is no UTF-8 would reach the log in other letters: it is refused.
-func TestReasonIsText(t *testing.T) {
+func TestReasonMustBeUTF8(t *testing.T) {
 	t.Parallel()
 	n := 0
 	everyCommand(t, []string{"relay"}, func(path []string, c *cobra.Command) {

@@ -57,16 +57,16 @@ func newGenerate(e cmdutil.Streams) *cobra.Command {
 	return cmd
 }
 
-// plainRoot is the tree of commands, to be read and not run.
-func plainRoot() *cobra.Command {
+// docsRoot is the tree of commands, to be read and not run.
+func docsRoot() *cobra.Command {
 	var in bytes.Buffer
 	return newRoot(cmdutil.Streams{In: &in, Out: &in, Err: &in})
 }
 
-func cliPages() []clidoc.Page { return clidoc.Markdown(plainRoot(), config.GeneratedMark) }
+func cliPages() []clidoc.Page { return clidoc.Markdown(docsRoot(), config.GeneratedMark) }
 
 func manPages() []clidoc.Page {
-	return clidoc.Man(plainRoot(), clidoc.About{
+	return clidoc.Man(docsRoot(), clidoc.About{
 		Source: "agentmbx " + cmdutil.Version, Manual: "agentmbx manual", Date: manDate, Exit: cmdutil.ExitCodes,
 	})
 }

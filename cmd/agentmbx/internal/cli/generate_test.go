@@ -35,18 +35,18 @@ func TestGeneratedDocsAreFresh(t *testing.T) {
 			t.Errorf("docs/%s shows a path of the machine that makes it", name)
 		}
 	}
-	there, err := filepath.Glob(filepath.Join(docs, "cli", "*"))
+	exists, err := filepath.Glob(filepath.Join(docs, "cli", "*"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, path := range there {
+	for _, path := range exists {
 		if _, ok := want[filepath.Join("cli", filepath.Base(path))]; !ok {
 			t.Errorf("%s is of no command: run make docs", path)
 		}
 	}
 }
 
-func TestEveryFlagSaysWhatItIsFor(t *testing.T) {
+func TestEveryFlagHasUsage(t *testing.T) {
 	eachCommand(t, func(t *testing.T, cmd *cobra.Command) {
 		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 			if strings.TrimSpace(f.Usage) == "" {

@@ -12,9 +12,9 @@ var listNouns = []string{"accounts hosts", "log", "mailbox", "peers", "sent", "r
 	"relay admin backups", "relay admin enrolments pending", "relay admin jobs", "relay admin jobs runs", "relay admin log",
 	"relay admin maintenance", "relay admin stats"}
 
-// addList makes "NOUN list" and "NOUN ls" work if cmd prints a list, and "maintenance
+// addListAlias makes "NOUN list" and "NOUN ls" work if cmd prints a list, and "maintenance
 // status". The new subcommand shares cmd's flags and hooks.
-func addList(cmd *cobra.Command) {
+func addListAlias(cmd *cobra.Command) {
 	if cmd.Name() == "list" {
 		cmd.Aliases = []string{"ls"}
 	}

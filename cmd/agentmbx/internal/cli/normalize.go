@@ -19,9 +19,9 @@ import (
 // config parses settings, and a producer's IDs may contain spaces and quotes.
 var exactFlags = []string{"config", "store-dir", "backup-dir", "trust-proxy", "session", "aggregate"}
 
-// normalize returns the clean form of a typed or pasted value. The placeholder that
+// normalizeValue returns the clean form of a typed or pasted value. The placeholder that
 // help shows for the value gives its type. Free text is returned unchanged.
-func normalize(placeholder, value string) (string, error) {
+func normalizeValue(placeholder, value string) (string, error) {
 	clean := cmp.Or(input.Trim(value), value) // a blank value must not become "not given"
 	switch strings.ToLower(placeholder) {
 	case "file", "folder", "directory":
@@ -58,7 +58,7 @@ func normalizeFlags(cmd *cobra.Command) error {
 		if f.Name == "client-id" {
 			placeholder = "name" // case-sensitive, even if it looks like a ULID
 		}
-		clean, err := normalize(placeholder, value)
+		clean, err := normalizeValue(placeholder, value)
 		if words := choicesOf(cmd)[f.Name]; words != nil && f.Name != "op" { // connect.LogOp checks --op
 			clean, err = input.Choice(value, words...)
 		}
@@ -83,7 +83,7 @@ func normalizeArgs(cmd *cobra.Command, args []string) error {
 	}
 	for i, value := range args {
 		placeholder := strings.Trim(placeholders[min(i, len(placeholders)-1)], "[]{}.")
-		clean, err := normalize(placeholder, value)
+		clean, err := normalizeValue(placeholder, value)
 		if url := input.Trim(value); placeholder == "FILE" && offsite.IsURL(url) {
 			clean, err = url, nil
 			if cmd.Annotations[cmdutil.AcceptsBucket] == "" {

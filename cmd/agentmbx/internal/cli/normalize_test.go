@@ -59,7 +59,7 @@ func TestEveryStringFlagHasAType(t *testing.T) {
 				return
 			}
 			placeholder, _ := pflag.UnquoteUsage(f)
-			if got, _ := normalize(placeholder, " x "); (got == " x ") != slices.Contains(freeText, f.Name) {
+			if got, _ := normalizeValue(placeholder, " x "); (got == " x ") != slices.Contains(freeText, f.Name) {
 				t.Errorf("%s --%s %s: got %q; want only free text unchanged", cmd.CommandPath(), f.Name, placeholder, got)
 			}
 		})

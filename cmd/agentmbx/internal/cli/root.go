@@ -44,7 +44,7 @@ func newRoot(e cmdutil.Streams) *cobra.Command {
 	root.SetOut(e.Out)
 	root.SetErr(e.Err)
 	addVersionFlag(e, root)
-	finish(root)
+	finishCommand(root)
 	return root
 }
 
@@ -94,11 +94,11 @@ func newHelp() *cobra.Command {
 	}
 }
 
-// finish makes every error that cobra itself finds, in arguments, flags and
+// finishCommand makes every error that cobra itself finds, in arguments, flags and
 // required flags alike, a usage error. A command that sets no Args takes none.
 // It also makes flags and arguments accept the forms that people ordinarily type.
-func finish(cmd *cobra.Command) {
-	addList(cmd)
+func finishCommand(cmd *cobra.Command) {
+	addListAlias(cmd)
 	cmd.Flags().VisitAll(wrapFlag)
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return cmdutil.Usage(fmt.Errorf("%w: see %s -h", err, cmd.CommandPath()))
@@ -128,6 +128,6 @@ func finish(cmd *cobra.Command) {
 		return cmdutil.Usage(err)
 	}
 	for _, c := range cmd.Commands() {
-		finish(c)
+		finishCommand(c)
 	}
 }

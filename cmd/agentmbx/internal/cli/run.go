@@ -28,7 +28,7 @@ import (
 // An interrupt or SIGTERM cancels the command's context; a second one ends
 // the process at once.
 func Main(args []string, in io.Reader, out, errw io.Writer) int {
-	ctx, stop := untilSignal()
+	ctx, stop := signalContext()
 	defer stop()
 
 	// net/http writes a word of its own to the standard logger when a server says
@@ -44,16 +44,16 @@ func Main(args []string, in io.Reader, out, errw io.Writer) int {
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err != nil {
-		say(errw, errorLine(cmd, err), errors.Is(err, tui.ErrLost))
+		printError(errw, errorLine(cmd, err), errors.Is(err, tui.ErrLost))
 	}
 	return cmdutil.ExitCode(err)
 }
 
-// sayWait is how long a terminal that may be gone has to take a line.
-const sayWait = 300 * time.Millisecond
+// lostTerminalTimeout is how long a terminal that may be gone has to take a line.
+const lostTerminalTimeout = 300 * time.Millisecond
 
-// say prints a line. One to a terminal that was lost may block for good.
-func say(w io.Writer, text string, lost bool) {
+// printError prints a line. One to a terminal that was lost may block for good.
+func printError(w io.Writer, text string, lost bool) {
 	if !lost {
 		fmt.Fprintln(w, text)
 		return
@@ -65,7 +65,7 @@ func say(w io.Writer, text string, lost bool) {
 	}()
 	select {
 	case <-done:
-	case <-time.After(sayWait):
+	case <-time.After(lostTerminalTimeout):
 	}
 }
 
@@ -73,7 +73,7 @@ func say(w io.Writer, text string, lost bool) {
 // command of the desk for JSON, as JSON.
 func errorLine(cmd *cobra.Command, err error) string {
 	if wantsJSON(cmd) {
-		doc, bad := json.Marshal(errorFacts{cmdutil.OneLine(err), cmdutil.ExitCode(err)})
+		doc, bad := json.Marshal(errorOutput{cmdutil.OneLine(err), cmdutil.ExitCode(err)})
 		if bad == nil {
 			return string(cmdutil.EscapeJSON(doc))
 		}
@@ -81,9 +81,9 @@ func errorLine(cmd *cobra.Command, err error) string {
 	return "agentmbx: " + cmdutil.Printable(cmdutil.OneLine(err))
 }
 
-// errorFacts is what a command of the desk prints on stderr when it fails, with
+// errorOutput is what a command of the desk prints on stderr when it fails, with
 // --json and --json-lines.
-type errorFacts struct {
+type errorOutput struct {
 	Error string `json:"error"`
 	Code  int    `json:"code"` // the exit code
 }
@@ -100,18 +100,18 @@ func wantsJSON(cmd *cobra.Command) bool {
 	return false
 }
 
-// untilSignal returns a context that an interrupt or SIGTERM ends. A second one
+// signalContext returns a context that an interrupt or SIGTERM ends. A second one
 // ends the process as if nobody listened, however soon it comes.
-func untilSignal() (ctx context.Context, stop func()) {
+func signalContext() (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-	over := make(chan struct{})
+	stopped := make(chan struct{})
 	go func() {
 		select {
 		case <-signals:
 			cancel()
-		case <-over:
+		case <-stopped:
 			return
 		}
 		select {
@@ -120,12 +120,12 @@ func untilSignal() (ctx context.Context, stop func()) {
 			if self, err := os.FindProcess(os.Getpid()); err != nil || self.Signal(s) != nil {
 				os.Exit(cmdutil.CodeFailed)
 			}
-		case <-over:
+		case <-stopped:
 		}
 	}()
 	return ctx, func() {
 		signal.Stop(signals)
-		close(over)
+		close(stopped)
 		cancel()
 	}
 }

@@ -46,7 +46,7 @@ func TestDocumentedCommands(t *testing.T) {
 		prose := documentedBlock.ReplaceAllStringFunc(string(b), func(block string) string {
 			for _, m := range documentedLine.FindAllStringSubmatch(block, -1) {
 				found++
-				if err := documented(m[1], true); err != nil {
+				if err := documentedCommands(m[1], true); err != nil {
 					t.Errorf("%s: agentmbx %s: %v", name, m[1], err)
 				}
 			}
@@ -54,7 +54,7 @@ func TestDocumentedCommands(t *testing.T) {
 		})
 		for _, m := range documentedInline.FindAllStringSubmatch(prose, -1) {
 			found++
-			if err := documented(m[1], false); err != nil {
+			if err := documentedCommands(m[1], false); err != nil {
 				t.Errorf("%s: `agentmbx %s`: %v", name, m[1], err)
 			}
 		}
@@ -64,8 +64,8 @@ func TestDocumentedCommands(t *testing.T) {
 	}
 }
 
-// documented looks a command line up in the tree.
-func documented(line string, whole bool) error {
+// documentedCommands looks a command line up in the tree.
+func documentedCommands(line string, whole bool) error {
 	line = quotedText.ReplaceAllString(strings.NewReplacer(`\|`, "|", "\n", " ", "…", "", " N", " 17").Replace(line), "17")
 	line = shellEnd.ReplaceAllString(line, "")
 	var args []string

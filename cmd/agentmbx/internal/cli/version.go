@@ -20,8 +20,8 @@ func SetVersion(linked string) {
 	cmdutil.Version = chooseVersion(linked, info)
 }
 
-// versionFacts is what `version --json` prints.
-type versionFacts struct {
+// versionOutput is what `version --json` prints.
+type versionOutput struct {
 	Version  string `json:"version"`
 	Revision string `json:"revision,omitempty"` // the commit it was built from, when Go knew it
 	Modified bool   `json:"modified"`           // built from files that differ from that commit
@@ -69,20 +69,20 @@ func runVersion(out io.Writer, asJSON bool) error {
 	return err
 }
 
-func readVersion() versionFacts {
+func readVersion() versionOutput {
 	info, _ := debug.ReadBuildInfo()
-	f := versionFacts{Version: cmdutil.Version, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
-	f.Revision, f.Modified = revision(info)
+	f := versionOutput{Version: cmdutil.Version, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
+	f.Revision, f.Modified = buildRevision(info)
 	return f
 }
 
 var (
-	// releaseForm is a version that was given a name: three numbers, and what makes
+	// releasePattern is a version that was given a name: three numbers, and what makes
 	// it one before a release. What stands behind a + says how it was built.
-	releaseForm = regexp.MustCompile(`^v?((?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)(?:-[0-9A-Za-z.-]+)?)(?:\+[0-9A-Za-z.-]+)?$`)
+	releasePattern = regexp.MustCompile(`^v?((?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)(?:-[0-9A-Za-z.-]+)?)(?:\+[0-9A-Za-z.-]+)?$`)
 
-	// pseudoForm is what Go makes up for a commit without a tag: its time and hash.
-	pseudoForm = regexp.MustCompile(`[.-][0-9]{14}-([0-9a-f]{12})(?:\+[0-9A-Za-z.-]+)?$`)
+	// pseudoVersionPattern is what Go makes up for a commit without a tag: its time and hash.
+	pseudoVersionPattern = regexp.MustCompile(`[.-][0-9]{14}-([0-9a-f]{12})(?:\+[0-9A-Za-z.-]+)?$`)
 )
 
 // chooseVersion returns the version that the linker set; else that of the module,
@@ -90,25 +90,25 @@ var (
 // development. It is always of the form 1.2.3 or 1.2.3-rc.1: hosts parse it, and a
 // pseudo-version, which would be 0.0.0-something there, is told as a revision.
 func chooseVersion(linked string, info *debug.BuildInfo) string {
-	if m := releaseForm.FindStringSubmatch(linked); m != nil {
+	if m := releasePattern.FindStringSubmatch(linked); m != nil {
 		return m[1]
 	}
-	if info == nil || pseudoForm.MatchString(info.Main.Version) {
+	if info == nil || pseudoVersionPattern.MatchString(info.Main.Version) {
 		return cmdutil.Development
 	}
-	if m := releaseForm.FindStringSubmatch(info.Main.Version); m != nil {
+	if m := releasePattern.FindStringSubmatch(info.Main.Version); m != nil {
 		return m[1]
 	}
 	return cmdutil.Development // (devel), or nothing
 }
 
-// revision returns the commit that the program was built from, and whether files
+// buildRevision returns the commit that the program was built from, and whether files
 // differed from it.
-func revision(info *debug.BuildInfo) (commit string, modified bool) {
+func buildRevision(info *debug.BuildInfo) (commit string, modified bool) {
 	if info == nil {
 		return "", false
 	}
-	if m := pseudoForm.FindStringSubmatch(info.Main.Version); m != nil {
+	if m := pseudoVersionPattern.FindStringSubmatch(info.Main.Version); m != nil {
 		commit = m[1] // of a module that was fetched nothing else is known
 	}
 	modified = strings.HasSuffix(info.Main.Version, "+dirty")

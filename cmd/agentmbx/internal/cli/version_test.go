@@ -44,7 +44,7 @@ func TestChooseVersion(t *testing.T) {
 			if got := chooseVersion(tt.linked, info); got != tt.want {
 				t.Errorf("version: got %q; want %q", got, tt.want)
 			}
-			if commit, modified := revision(info); commit != tt.revision || modified != tt.modified {
+			if commit, modified := buildRevision(info); commit != tt.revision || modified != tt.modified {
 				t.Errorf("revision: got %q, modified %v; want %q, %v", commit, modified, tt.revision, tt.modified)
 			}
 		})

@@ -21,18 +21,18 @@ type ActionFlags struct {
 	DryRun bool
 	JSON   bool
 
-	Untried bool // the command has no --dry-run
+	NoDryRun bool // the command has no --dry-run
 }
 
 // BindAction adds the flags of an admin action to a command.
-func BindAction(cmd *cobra.Command, wantsReason bool) *ActionFlags {
+func BindAction(cmd *cobra.Command, requireReason bool) *ActionFlags {
 	f := &ActionFlags{}
 	cmd.Flags().StringVar(&f.Reason, "reason", "", "`reason` to record in the relay log")
 	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "show what would change without changing it")
 	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON")
 	cmd.MarkFlagsMutuallyExclusive("yes", "dry-run")
-	if wantsReason {
+	if requireReason {
 		cmd.Flags().Lookup("reason").Usage += " (required)"
 		Require(cmd, "reason")
 	}
@@ -65,28 +65,28 @@ func CheckAction(a admin.Action) error {
 
 func (f *ActionFlags) Action() admin.Action { return admin.Action{Actor: Actor(), Reason: f.Reason} }
 
-// Because is the reason in a plan.
-func (f *ActionFlags) Because() string {
+// ReasonSuffix is the reason in a plan.
+func (f *ActionFlags) ReasonSuffix() string {
 	if f.Reason == "" {
 		return ""
 	}
 	return ", because: " + Printable(f.Reason)
 }
 
-// Confirm prints plan with the reason, and then asks like [ActionFlags.Agreed].
+// Confirm prints plan with the reason, and then asks like [ActionFlags.Ask].
 func (f *ActionFlags) Confirm(e Streams, plan string, words ...string) error {
-	fmt.Fprintln(e.Err, Printable(plan)+f.Because())
-	return f.Agreed(e, words...)
+	fmt.Fprintln(e.Err, Printable(plan)+f.ReasonSuffix())
+	return f.Ask(e, words...)
 }
 
-// Agreed returns nil when what a plan said is to be done: with --yes, and with
+// Ask returns nil when what a plan said is to be done: with --yes, and with
 // --dry-run, which does nothing. Else a person at a terminal is asked, and types
 // one of words, or y when there are none.
-func (f *ActionFlags) Agreed(e Streams, words ...string) error {
+func (f *ActionFlags) Ask(e Streams, words ...string) error {
 	if f.Yes || f.DryRun {
 		return nil
 	}
-	if !Interactive(e.In) && f.Untried {
+	if !Interactive(e.In) && f.NoDryRun {
 		return Usage(errors.New("nothing was done: add --yes to confirm"))
 	}
 	if !Interactive(e.In) {

@@ -103,13 +103,13 @@ func JSONFlag(cmd *cobra.Command) *bool {
 }
 
 // NArgs takes between least and most arguments; what names what is missing.
-func NArgs(least, most int, what string) cobra.PositionalArgs {
+func NArgs(minArgs, maxArgs int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
-		case len(args) < least:
+		case len(args) < minArgs:
 			return fmt.Errorf("%s is missing: see %s -h", what, cmd.CommandPath())
-		case most >= 0 && len(args) > most:
-			return fmt.Errorf("unexpected argument %q: see %s -h", args[most], cmd.CommandPath())
+		case maxArgs >= 0 && len(args) > maxArgs:
+			return fmt.Errorf("unexpected argument %q: see %s -h", args[maxArgs], cmd.CommandPath())
 		}
 		return nil
 	}
@@ -133,7 +133,7 @@ func NewGroup(cmd *cobra.Command, children ...*cobra.Command) *cobra.Command {
 			return nil
 		}
 		hint := fmt.Sprintf("see %s -h", cmd.CommandPath())
-		if s := suggestions(cmd, args[0]); len(s) > 0 {
+		if s := suggestCommands(cmd, args[0]); len(s) > 0 {
 			hint = "did you mean " + strings.Join(s, " or ") + "?"
 		}
 		return fmt.Errorf("unknown command %q for %q: %s", args[0], cmd.CommandPath(), hint)
@@ -143,9 +143,9 @@ func NewGroup(cmd *cobra.Command, children ...*cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// suggestions returns the commands that word may mean: similar subcommands of cmd or,
+// suggestCommands returns the commands that word may mean: similar subcommands of cmd or,
 // failing that, those of exactly that name one level further down.
-func suggestions(cmd *cobra.Command, word string) []string {
+func suggestCommands(cmd *cobra.Command, word string) []string {
 	names := cmd.SuggestionsFor(word)
 	if at := slices.Index(names, strings.ToLower(word)); at >= 0 {
 		return names[at : at+1]

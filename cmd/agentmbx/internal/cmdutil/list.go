@@ -18,12 +18,12 @@ import (
 
 // Listing is which part of a list is wanted, and in which form.
 type Listing struct {
-	Limit     int
-	All       bool
-	Cursor    string // how the flag is called that says where to begin: after or before
-	from      string
-	JSON      bool
-	JSONLines bool
+	Limit       int
+	All         bool
+	Cursor      string // how the flag is called that says where to begin: after or before
+	startCursor string
+	JSON        bool
+	JSONLines   bool
 }
 
 // BindListing adds the paging and format flags of an admin list to a command.
@@ -31,7 +31,7 @@ func BindListing(cmd *cobra.Command, cursor string) *Listing {
 	f := &Listing{Cursor: cursor}
 	cmd.Flags().IntVar(&f.Limit, "limit", 50, "maximum `number` of rows")
 	cmd.Flags().BoolVar(&f.All, "all", false, "list every row")
-	cmd.Flags().StringVar(&f.from, cursor, "", "continue from the `cursor` that the previous page printed")
+	cmd.Flags().StringVar(&f.startCursor, cursor, "", "continue from the `cursor` that the previous page printed")
 	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON")
 	cmd.Flags().BoolVar(&f.JSONLines, "json-lines", false, "print one JSON object per line")
 	cmd.MarkFlagsMutuallyExclusive("json", "json-lines")
@@ -66,7 +66,7 @@ func (l List[T]) printPages(e Streams, f *Listing) error { return PrintList(e, f
 // are as many as were asked for. A page may have few rows, or none, and go on.
 func PrintList[T any](e Streams, f *Listing, l List[T]) error {
 	out := Rows[T]{List: l, JSON: f.JSON, lines: f.JSONLines}
-	from := f.from
+	from := f.startCursor
 	for {
 		p := admin.Paging{After: from, Limit: admin.MaxPage}
 		if !f.All {
@@ -83,16 +83,16 @@ func PrintList[T any](e Streams, f *Listing, l List[T]) error {
 		if err := out.Add(page.Items); err != nil {
 			return err
 		}
-		out.looked += page.Looked
-		over := from == "" || !f.All && out.n >= f.Limit
-		if over {
+		out.scanned += page.Looked
+		done := from == "" || !f.All && out.n >= f.Limit
+		if done {
 			out.End(from)
 		}
 		if err := out.Flush(e.Out); err != nil {
 			return err
 		}
-		if over {
-			return out.tell(e.Err, f.Cursor, from)
+		if done {
+			return out.printSummary(e.Err, f.Cursor, from)
 		}
 	}
 }
@@ -103,7 +103,7 @@ type Rows[T any] struct {
 	JSON, lines bool
 	Bare        bool // the document is the list alone
 	n           int
-	looked      int64
+	scanned     int64
 	buf         bytes.Buffer
 }
 
@@ -114,12 +114,12 @@ func (r *Rows[T]) Add(items []T) error {
 	}
 	for _, it := range items {
 		if r.JSON {
-			r.buf.WriteString(r.before())
+			r.buf.WriteString(r.separator())
 		}
 		enc := json.NewEncoder(&r.buf)
 		enc.SetEscapeHTML(false)
 		if r.JSON {
-			enc.SetIndent(r.indent(), "  ")
+			enc.SetIndent(r.itemIndent(), "  ")
 		}
 		if err := enc.Encode(it); err != nil {
 			return err
@@ -132,18 +132,18 @@ func (r *Rows[T]) Add(items []T) error {
 	return nil
 }
 
-// before is what stands before the next element of the document.
-func (r *Rows[T]) before() string {
+// separator is what stands before the next element of the document.
+func (r *Rows[T]) separator() string {
 	switch {
 	case r.n > 0:
-		return ",\n" + r.indent()
+		return ",\n" + r.itemIndent()
 	case r.Bare:
-		return "[\n" + r.indent()
+		return "[\n" + r.itemIndent()
 	}
-	return "{\n  \"items\": [\n" + r.indent()
+	return "{\n  \"items\": [\n" + r.itemIndent()
 }
 
-func (r *Rows[T]) indent() string {
+func (r *Rows[T]) itemIndent() string {
 	if r.Bare {
 		return "  "
 	}
@@ -162,8 +162,8 @@ func (r *Rows[T]) addTable(items []T) {
 	r.n += len(items)
 }
 
-// Tabbed makes a line of a table. Whatever a cell holds, it stays in its place.
-func Tabbed(cells ...string) string {
+// TableRow makes a line of a table. Whatever a cell holds, it stays in its place.
+func TableRow(cells ...string) string {
 	for i, c := range cells {
 		cells[i] = Printable(c)
 	}
@@ -191,7 +191,7 @@ func (r *Rows[T]) End(next string) {
 		at, _ := json.Marshal(next) // a string
 		fmt.Fprintf(&r.buf, ",\n  \"next\": %s", at)
 	}
-	fmt.Fprintf(&r.buf, ",\n  \"looked\": %d\n}\n", r.looked)
+	fmt.Fprintf(&r.buf, ",\n  \"looked\": %d\n}\n", r.scanned)
 }
 
 func (r *Rows[T]) Flush(out io.Writer) error {
@@ -204,12 +204,12 @@ func (r *Rows[T]) Flush(out io.Writer) error {
 	return err
 }
 
-// tell says how many there were, and how to go on. A document says so itself.
-func (r *Rows[T]) tell(errw io.Writer, cursor, next string) error {
+// printSummary says how many there were, and how to go on. A document says so itself.
+func (r *Rows[T]) printSummary(errw io.Writer, cursor, next string) error {
 	if r.JSON {
 		return nil
 	}
-	text := r.count()
+	text := r.countText()
 	if next != "" {
 		text += fmt.Sprintf("; more with --%s %s", cursor, Printable(next))
 	}
@@ -217,25 +217,25 @@ func (r *Rows[T]) tell(errw io.Writer, cursor, next string) error {
 	return err
 }
 
-func (r *Rows[T]) count() string {
+func (r *Rows[T]) countText() string {
 	if r.n == 0 {
 		return "no " + r.Many
 	}
 	return display.PluralOf(r.n, r.One, r.Many)
 }
 
-// TimeOr is a time for people, "-" when there is none.
-func TimeOr(t time.Time) string {
+// TimeOrDash is a time for people, "-" when there is none.
+func TimeOrDash(t time.Time) string {
 	if t.IsZero() {
 		return "-"
 	}
 	return wire.FormatTime(t)
 }
 
-// Backwards makes pages of a list that is told by the ids of its rows, the newest
+// PageByID makes pages of a list that is told by the ids of its rows, the newest
 // first: a place in it is the last id that was seen. fetch tells whether there are
 // more rows than it found.
-func Backwards[T any](p admin.Paging, id func(T) int64, fetch func(before int64, limit int) (found []T, more bool, err error)) (page admin.Page[T], err error) {
+func PageByID[T any](p admin.Paging, id func(T) int64, fetch func(before int64, limit int) (found []T, more bool, err error)) (page admin.Page[T], err error) {
 	before, err := RowID(p.After, "--before")
 	if err != nil {
 		return page, err
@@ -251,7 +251,7 @@ func Backwards[T any](p admin.Paging, id func(T) int64, fetch func(before int64,
 	return page, nil
 }
 
-// Facts prints names and values, a line each.
-func Facts(out io.Writer, lines ...[2]string) error {
+// PrintFields prints names and values, a line each.
+func PrintFields(out io.Writer, lines ...[2]string) error {
 	return PrintTable(out, "", lines, func(l [2]string) []string { return l[:] })
 }

@@ -46,7 +46,7 @@ func TestPrintList(t *testing.T) {
 	if err != nil || out != "\"a\\u001b[2J\"\n\"b\"\n\"c\"\n" {
 		t.Errorf("as lines: got %q, %v; want one a row", out, err)
 	}
-	out, _, err = print(Listing{Limit: 1, from: "end", JSON: true})
+	out, _, err = print(Listing{Limit: 1, startCursor: "end", JSON: true})
 	if e := json.Unmarshal([]byte(out), &doc); e != nil || err != nil || !strings.Contains(out, `"items": []`) {
 		t.Errorf("nothing: got %q, %v, %v; want a document without items", out, err, e)
 	}

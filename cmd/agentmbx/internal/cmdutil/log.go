@@ -29,23 +29,25 @@ func NewLog(format string, out, errw io.Writer) *slog.Logger {
 	return slog.New(slog.NewTextHandler(errw, nil))
 }
 
-// muter is a handler that can be silenced: who tries the same thing over and over
+// muteHandler is a handler that can be silenced: who tries the same thing over and over
 // says the first time why it fails.
-type muter struct {
+type muteHandler struct {
 	slog.Handler
-	off *atomic.Bool
+	muted *atomic.Bool
 }
 
-func NewMuter(log *slog.Logger) (quiet *slog.Logger, off *atomic.Bool) {
+func NewMutableLog(log *slog.Logger) (quiet *slog.Logger, off *atomic.Bool) {
 	off = new(atomic.Bool)
-	return slog.New(muter{log.Handler(), off}), off
+	return slog.New(muteHandler{log.Handler(), off}), off
 }
 
-func (m muter) Enabled(ctx context.Context, l slog.Level) bool {
-	return !m.off.Load() && m.Handler.Enabled(ctx, l)
+func (m muteHandler) Enabled(ctx context.Context, l slog.Level) bool {
+	return !m.muted.Load() && m.Handler.Enabled(ctx, l)
 }
 
-func (m muter) WithAttrs(list []slog.Attr) slog.Handler {
-	return muter{m.Handler.WithAttrs(list), m.off}
+func (m muteHandler) WithAttrs(list []slog.Attr) slog.Handler {
+	return muteHandler{m.Handler.WithAttrs(list), m.muted}
 }
-func (m muter) WithGroup(name string) slog.Handler { return muter{m.Handler.WithGroup(name), m.off} }
+func (m muteHandler) WithGroup(name string) slog.Handler {
+	return muteHandler{m.Handler.WithGroup(name), m.muted}
+}

@@ -6,9 +6,9 @@ import (
 	"github.com/schollz/progressbar/v3"
 )
 
-// barAfter is how long work goes on before it shows a bar: what is done at once
+// barDelay is how long work goes on before it shows a bar: what is done at once
 // needs none.
-const barAfter = time.Second
+const barDelay = time.Second
 
 // ProgressBar shows how far a piece of work is, on a terminal; elsewhere it shows
 // nothing. finish takes the bar away and may be called twice.
@@ -20,7 +20,7 @@ func ProgressBar(e Streams, title string) (show func(stage string, done, total i
 	began := time.Now()
 	show = func(stage string, done, total int64) {
 		if bar == nil {
-			if time.Since(began) < barAfter {
+			if time.Since(began) < barDelay {
 				return
 			}
 			bar = progressbar.NewOptions64(total, progressbar.OptionSetWriter(e.Err), progressbar.OptionSetWidth(30),

@@ -77,7 +77,7 @@ func PrintTable[T any](out io.Writer, heading string, items []T, cells func(T) [
 		fmt.Fprintln(w, heading)
 	}
 	for _, item := range items {
-		fmt.Fprintln(w, Tabbed(cells(item)...))
+		fmt.Fprintln(w, TableRow(cells(item)...))
 	}
 	return w.Flush()
 }

@@ -53,9 +53,9 @@ func splitAudiences(s string) []string {
 // audiences refuses wildcards and pasted JSON, which would silently match nothing.
 func audiences(to *string) value {
 	const want = "audiences separated by commas, without quotation marks or wildcards"
-	return field[string]{to, form{want: want, list: true}, func(s string) (string, error) {
+	return field[string]{to, form{expected: want, list: true}, func(s string) (string, error) {
 		list := strings.Join(splitAudiences(s), ",")
-		return list, require(display.Printable(list) && !strings.ContainsAny(list, `*"'“”‘’`) && !strings.HasPrefix(list, "["))
+		return list, validIf(display.Printable(list) && !strings.ContainsAny(list, `*"'“”‘’`) && !strings.HasPrefix(list, "["))
 	}}
 }
 

@@ -97,7 +97,7 @@ func TestKeysURL(t *testing.T) {
 
 // What only together makes sense is refused by whoever serves a relay, with what is
 // to be set; other commands on the same store need none of it.
-func TestAccountSettingsTogether(t *testing.T) {
+func TestAccountSettingsAreConsistent(t *testing.T) {
 	whole := map[string]string{"MBX_RELAY_AUTHORITY": "jwks", "MBX_RELAY_ISSUER": "https://accounts.example", "MBX_RELAY_PUBLIC_URL": "https://relay.example"}
 	with := func(change map[string]string) map[string]string {
 		m := maps.Clone(whole)

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	wantHost = "an IP address or a host name, without a port"
-	wantURL  = "an http or https URL without a user, query or fragment"
+	hostFormat = "an IP address or a host name, without a port"
+	urlFormat  = "an http or https URL without a user, query or fragment"
 )
 
 // hostName requires a letter: digits and dots alone are a mistyped IP address.
@@ -31,7 +31,7 @@ func ParseHost(s string) (string, error) {
 		s = s[1 : len(s)-1]
 	}
 	if _, err := netip.ParseAddr(s); err != nil && (len(s) > 254 || !hostName.MatchString(s)) {
-		return "", errors.New("expected " + wantHost)
+		return "", errors.New("expected " + hostFormat)
 	}
 	return s, nil
 }
@@ -47,7 +47,7 @@ func ParseURL(s string) (string, error) {
 	s = input.Trim(s)
 	u, err := url.Parse(s)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || strings.ContainsAny(s, "?#") {
-		return "", errors.New("expected " + wantURL)
+		return "", errors.New("expected " + urlFormat)
 	}
 	return strings.TrimRight(s, "/"), nil
 }
@@ -60,7 +60,7 @@ func trustedURL(to *string, query bool) value {
 	}
 	return checked(to, want, func(s string) error {
 		u, err := url.Parse(s)
-		return require(err == nil && u.Hostname() != "" && u.User == nil && !strings.Contains(s, "#") && (query || !strings.Contains(s, "?")) &&
+		return validIf(err == nil && u.Hostname() != "" && u.User == nil && !strings.Contains(s, "#") && (query || !strings.Contains(s, "?")) &&
 			(u.Scheme == "https" || u.Scheme == "http" && loopback.Is(u.Hostname())))
 	})
 }
@@ -74,7 +74,7 @@ func listener(to *string) value {
 		host, port, splitErr := net.SplitHostPort(s)
 		host, hostErr := ParseHost(host)
 		n, portErr := ParsePort(port)
-		return net.JoinHostPort(host, strconv.Itoa(n)), require(cmp.Or(splitErr, hostErr, portErr) == nil)
+		return net.JoinHostPort(host, strconv.Itoa(n)), validIf(cmp.Or(splitErr, hostErr, portErr) == nil)
 	})
 }
 

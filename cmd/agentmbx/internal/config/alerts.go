@@ -30,13 +30,13 @@ func (a AlertSettings) Delivery() (delivery.Settings, error) {
 	}
 	var errs []error
 	for _, problem := range problems {
-		errs = append(errs, fmt.Errorf("%s: %w", a.locate(problem), problem))
+		errs = append(errs, fmt.Errorf("%s: %w", a.sourceOf(problem), problem))
 	}
 	return s, cmdutil.Usage(errors.Join(errs...))
 }
 
-// locate returns the position of the channel or rule that problem is about.
-func (a AlertSettings) locate(problem error) source {
+// sourceOf returns the position of the channel or rule that problem is about.
+func (a AlertSettings) sourceOf(problem error) source {
 	var parts struct{ Channels, Rules yaml.Node }
 	at := a.from
 	entry, ok := errors.AsType[*delivery.EntryError](problem)

@@ -88,7 +88,7 @@ func TestAlertSettingsRefused(t *testing.T) {
 }
 
 // A command that does not serve need not read the secrets.
-func TestAlertSecretsAreForTheRelay(t *testing.T) {
+func TestOnlyTheRelayReadsAlertSecrets(t *testing.T) {
 	s, _, err := settingsCase{file: "alerts: {channels: {ops: {type: slack, url_file: " + filepath.Join(t.TempDir(), "none") + "}}}"}.read(t)
 	if err != nil {
 		t.Fatal(err)

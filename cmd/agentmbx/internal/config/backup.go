@@ -42,7 +42,7 @@ func backupFolder(to *string) value {
 func backupSource(to *string) value {
 	f := optionalPath(to)
 	parsePath := f.parse
-	f.form.want = "a path or an s3:// URL"
+	f.form.expected = "a path or an s3:// URL"
 	f.parse = func(s string) (string, error) {
 		if s := input.Trim(s); offsite.IsURL(s) || strings.HasPrefix(s, "s3:/") {
 			at, err := offsite.ParseURL(s)
@@ -114,12 +114,12 @@ func (s Settings) CheckEncryption() error {
 	return cmdutil.Usage(errors.New("MBX_BACKUP_URL requires encryption: set MBX_BACKUP_AGE_RECIPIENT (see agentmbx relay keygen --age), or MBX_BACKUP_ALLOW_UNENCRYPTED=true"))
 }
 
-// onVolume names the settings that a restore needs and that the last read found in the
+// settingsOnVolume names the settings that a restore needs and that the last read found in the
 // store's folder.
-func (r *Reader) onVolume(s Settings) string {
+func (r *Reader) settingsOnVolume(s Settings) string {
 	inStore := func(path string) bool { return strings.HasPrefix(path, s.StoreDir+"/") }
 	var names []string
-	for _, st := range declared() {
+	for _, st := range declaredSettings() {
 		needed := strings.HasPrefix(st.Key, "s3.") || slices.Contains([]string{"backup.url", "restore_if_empty", "backup.age_identity_file"}, st.Key)
 		if needed && inStore(r.sources[st.Key].file) || st.Key == "backup.age_identity_file" && inStore(s.AgeIdentityFile) {
 			names = append(names, st.Key)

@@ -20,8 +20,8 @@ const EnvDatabaseURL = "MBX_RELAY_DATABASE_URL"
 var (
 	// urlParts captures the hosts, the database and the query. net/url cannot parse every
 	// list of hosts.
-	urlParts  = regexp.MustCompile(`^postgres(?:ql)?://(?:[^/?#@]*@)?([^/?#@]*)(?:/([^?#@]*))?(?:\?([^#]*))?$`)
-	reference = regexp.MustCompile(`\$\{|^\$\w+$`)
+	urlParts            = regexp.MustCompile(`^postgres(?:ql)?://(?:[^/?#@]*@)?([^/?#@]*)(?:/([^?#@]*))?(?:\?([^#]*))?$`)
+	unexpandedReference = regexp.MustCompile(`\$\{|^\$\w+$`)
 )
 
 // databaseURL requires a host and a database, because the driver would take missing
@@ -29,7 +29,7 @@ var (
 func databaseURL(to *string) value {
 	const want = "postgres://USER:PASSWORD@HOST:5432/DATABASE"
 	return text(to, want, func(s string) (string, error) {
-		if reference.MatchString(s) {
+		if unexpandedReference.MatchString(s) {
 			return "", errors.New("it contains an unresolved reference to a variable: check the service and variable names, as in ${{Postgres.DATABASE_URL}}")
 		}
 		parts := urlParts.FindStringSubmatch(s)

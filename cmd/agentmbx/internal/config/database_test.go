@@ -26,7 +26,7 @@ func TestDatabaseURLForms(t *testing.T) {
 	}
 }
 
-func TestOnlyOurVariableSelectsPostgreSQL(t *testing.T) {
+func TestOnlyRelayVariableSelectsPostgreSQL(t *testing.T) {
 	s, _, err := settingsCase{env: map[string]string{EnvDatabaseURL: "", "DATABASE_URL": testDatabaseURL, "PGHOST": "127.0.0.1", "PGDATABASE": "mail"}}.read(t)
 	if err != nil || s.DatabaseURL != "" || !strings.Contains(s.DatabaseWarning(), "is empty, so the relay uses SQLite") {
 		t.Errorf("got %q, %v, warning %q; want SQLite and a warning", s.DatabaseURL, err, s.DatabaseWarning())

@@ -20,7 +20,7 @@ var checkedPrefixes = []string{"MBX_RELAY_", "MBX_BACKUP_", "MBX_DRILL_", "MBX_A
 
 // CheckHostVariables refuses unknown relay and account variables.
 func CheckHostVariables() error {
-	return joinFaults(unknownVariables(declared(), append([]string{"MBX_ACCOUNT_"}, checkedPrefixes...)))
+	return joinFaults(unknownVariables(declaredSettings(), append([]string{"MBX_ACCOUNT_"}, checkedPrefixes...)))
 }
 
 // unknownVariables finds mistyped variables, which would otherwise be ignored.
@@ -28,7 +28,7 @@ func unknownVariables(table []Setting, prefixes []string) (faults []Fault) {
 	known := knownVariables(table)
 	for _, name := range variablesExcept(known) {
 		if hasPrefix(name, prefixes) {
-			meant, _ := suggest(input.Trim(name), known)
+			meant, _ := suggestName(input.Trim(name), known)
 			faults = append(faults, Fault{error: fmt.Errorf("%.100q is not a known setting: did you mean %s? See docs/settings.md, or unset it", name, meant)})
 		}
 	}
@@ -38,13 +38,13 @@ func unknownVariables(table []Setting, prefixes []string) (faults []Fault) {
 // VariableWarnings returns a warning for each unknown MBX_ variable that resembles a
 // relay's setting. It omits those that [Reader.Read] refuses.
 func VariableWarnings() (warnings []string) {
-	settings := settingVariables(declared())
-	for _, name := range variablesExcept(knownVariables(declared())) {
+	settings := settingVariables(declaredSettings())
+	for _, name := range variablesExcept(knownVariables(declaredSettings())) {
 		typed := strings.ToUpper(input.Trim(name))
 		if !strings.HasPrefix(typed, "MBX_") || hasPrefix(name, checkedPrefixes) {
 			continue
 		}
-		if meant, near := suggest(typed, settings); near {
+		if meant, near := suggestName(typed, settings); near {
 			warnings = append(warnings, fmt.Sprintf("%.100q is not a known setting and is ignored: did you mean %s?", name, meant))
 		}
 	}
@@ -53,7 +53,7 @@ func VariableWarnings() (warnings []string) {
 
 func settingVariables(table []Setting) (names []string) {
 	for _, st := range table {
-		names = append(names, st.variables()...)
+		names = append(names, st.variableNames()...)
 	}
 	return names
 }
@@ -69,7 +69,7 @@ func knownVariables(table []Setting) (names []string) {
 func variablesExcept(known []string) (names []string) {
 	for _, v := range os.Environ() {
 		name, text, _ := strings.Cut(v, "=")
-		if input.Trim(text) != "" && !slices.Contains(known, name) && !serviceLink(name, text) {
+		if input.Trim(text) != "" && !slices.Contains(known, name) && !isServiceLink(name, text) {
 			names = append(names, name)
 		}
 	}
@@ -81,30 +81,30 @@ func hasPrefix(name string, prefixes []string) bool {
 	return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(input.Trim(name), p) })
 }
 
-// suggest returns the known name that typed most likely means, and whether it resembles typed.
-func suggest(typed string, known []string) (meant string, near bool) {
+// suggestName returns the known name that typed most likely means, and whether it resembles typed.
+func suggestName(typed string, known []string) (meant string, near bool) {
 	similar := slices.DeleteFunc(slices.Clone(known), func(name string) bool { return !resembles(typed, name) })
 	if len(similar) == 0 {
-		return closest(typed, known), false
+		return closestName(typed, known), false
 	}
-	return closest(typed, similar), true
+	return closestName(typed, similar), true
 }
 
 // resembles reports whether two names differ only by RELAY_ and up to two adjacent
 // characters. Short names must be closer, or MBX_BIN would resemble MBX_RELAY_BIND.
 func resembles(typed, known string) bool {
 	bare := func(name string) string { return strings.TrimPrefix(strings.TrimPrefix(name, "MBX_"), "RELAY_") }
-	difference := func(a, b string) int { return max(len(a), len(b)) - sharedEnds(a, b) }
+	difference := func(a, b string) int { return max(len(a), len(b)) - commonAffixLen(a, b) }
 	return min(difference(typed, known), difference(bare(typed), bare(known))) <= min(2, len(bare(typed))/4)
 }
 
-// closest returns the known name that shares the longest prefix and suffix with name.
-func closest(name string, known []string) string {
-	return slices.MaxFunc(known, func(a, b string) int { return sharedEnds(name, a) - sharedEnds(name, b) })
+// closestName returns the known name that shares the longest prefix and suffix with name.
+func closestName(name string, known []string) string {
+	return slices.MaxFunc(known, func(a, b string) int { return commonAffixLen(name, a) - commonAffixLen(name, b) })
 }
 
-// sharedEnds returns the total length of the common prefix and suffix of a and b.
-func sharedEnds(a, b string) int {
+// commonAffixLen returns the total length of the common prefix and suffix of a and b.
+func commonAffixLen(a, b string) int {
 	n, prefix, suffix := min(len(a), len(b)), 0, 0
 	for prefix < n && a[prefix] == b[prefix] {
 		prefix++
@@ -115,10 +115,10 @@ func sharedEnds(a, b string) int {
 	return prefix + suffix
 }
 
-var serviceLinkForm = regexp.MustCompile(`^\w+_(SERVICE_(HOST|PORT(_\w+)?)=|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=|PORT=(tcp|udp|sctp)://)`)
+var serviceLinkPattern = regexp.MustCompile(`^\w+_(SERVICE_(HOST|PORT(_\w+)?)=|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=|PORT=(tcp|udp|sctp)://)`)
 
-// serviceLink reports whether Kubernetes set a variable for a Service such as mbx-relay.
-func serviceLink(name, text string) bool { return serviceLinkForm.MatchString(name + "=" + text) }
+// isServiceLink reports whether Kubernetes set a variable for a Service such as mbx-relay.
+func isServiceLink(name, text string) bool { return serviceLinkPattern.MatchString(name + "=" + text) }
 
 // readSecret reads a variable or the file that its _FILE form names. It removes the
 // variable from the environment, so that child processes and /proc do not show it.
@@ -165,7 +165,7 @@ func readSecretFile(file string) (string, error) {
 
 // fromEnvironment fills settings that have no flags and no file.
 func fromEnvironment(table ...Setting) []Fault {
-	return (&Reader{cmd: &cobra.Command{}, secrets: map[string]string{}}).fill(table)
+	return (&Reader{cmd: &cobra.Command{}, secrets: map[string]string{}}).parseValues(table)
 }
 
 // LogFormat returns the value of MBX_LOG_FORMAT.

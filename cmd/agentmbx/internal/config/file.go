@@ -29,8 +29,8 @@ func (r *Reader) readFile(storeDir string) (faults []Fault) {
 		name, err = input.Path(r.cmd.Flag("config").Value.String())
 	} else {
 		// A file that has vanished is an error, or a reload would reset every setting.
-		r.found = cmp.Or(r.findFile(storeDir), r.found)
-		if name = r.found; name == "" {
+		r.lastFile = cmp.Or(r.findFile(storeDir), r.lastFile)
+		if name = r.lastFile; name == "" {
 			return nil
 		}
 	}
@@ -63,7 +63,7 @@ func (r *Reader) findFile(dir string) (found string) {
 	for _, name := range []string{settingsFileYML, settingsFile} {
 		name = filepath.Join(dir, name)
 		// On a platform, the start-up checks explain an inaccessible volume better.
-		if _, err := os.Lstat(name); err == nil || !errors.Is(err, fs.ErrNotExist) && !outOfReach(err, r.platform) {
+		if _, err := os.Lstat(name); err == nil || !errors.Is(err, fs.ErrNotExist) && !isInaccessible(err, r.platform) {
 			found = name
 		}
 	}

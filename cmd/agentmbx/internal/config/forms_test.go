@@ -53,7 +53,7 @@ func TestOrdinaryForms(t *testing.T) {
 		{"drill.schedule", "never", "off"},
 		{"backup.dir", "~/b", "$HOME/b"},
 	} {
-		st, _ := lookup(func(st Setting) bool { return st.Key == tt.key })
+		st, _ := findSetting(func(st Setting) bool { return st.Key == tt.key })
 		for _, typed := range []string{tt.typed, tt.typed + " ", `"` + tt.typed + "\"\r"} {
 			cases := []settingsCase{{env: map[string]string{st.Env[0]: typed}}, {file: fmt.Sprintf("%s: %q", st.Key, typed)}}
 			if st.flag != "" {

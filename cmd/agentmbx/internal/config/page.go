@@ -55,7 +55,7 @@ func Page() []byte {
 		}
 	}
 	for _, g := range settingsGroups {
-		section(g.title, g.text, declared(), func(key string) bool { return settingsGroup(key) == g.title })
+		section(g.title, g.text, declaredSettings(), func(key string) bool { return settingsGroup(key) == g.title })
 	}
 	section("Evidence commands", "`agentmbx evidence` reads these and `MBX_LOG_FORMAT`. An unknown `IBEX_RELAY_` variable is an error.",
 		new(EvidenceSettings).Table(), func(key string) bool { return key != "log_format" })
@@ -79,20 +79,20 @@ func settingsGroup(key string) string {
 	return settingsGroups[0].title
 }
 
-// madeLater is a default that is made of other settings: the doc text has it.
-var madeLater = regexp.MustCompile(` \(default (.*)\)$`)
+// derivedDefault is a default that is made of other settings: the doc text has it.
+var derivedDefault = regexp.MustCompile(` \(default (.*)\)$`)
 
 // settingRow is a setting as a line: all its names, the defaults, what it takes.
 func settingRow(st Setting, platform string, served bool) string {
 	var names []string
-	for _, v := range slices.Compact(append([]string{st.name()}, st.variables()...)) {
+	for _, v := range slices.Compact(append([]string{st.name()}, st.variableNames()...)) {
 		names = append(names, "`"+v+"`")
 	}
 	if st.flag != "" {
 		names = append(names, "`--"+st.flag+"`")
 	}
 	def, doc := "none", strings.ReplaceAll(st.doc, "`", "")
-	switch m := madeLater.FindStringSubmatch(doc); {
+	switch m := derivedDefault.FindStringSubmatch(doc); {
 	case m != nil:
 		doc, def = strings.TrimSuffix(doc, m[0]), m[1]
 	case st.def != "":
@@ -111,7 +111,7 @@ func settingRow(st Setting, platform string, served bool) string {
 	if served {
 		doc += " (*served*)"
 	}
-	return fmt.Sprintf("| %s | %s | %s | %s |\n", strings.Join(names, "<br>"), tableText(def), tableText(st.value.syntax().want), doc)
+	return fmt.Sprintf("| %s | %s | %s | %s |\n", strings.Join(names, "<br>"), tableText(def), tableText(st.value.syntax().expected), doc)
 }
 
 func tableText(s string) string { return strings.ReplaceAll(s, "|", `\|`) }

@@ -11,13 +11,13 @@ import (
 
 // Every row of the table says what it is for and what it takes; every variable that
 // the program reads is on the page.
-func TestSettingsPageIsWhole(t *testing.T) {
+func TestSettingsPageIsComplete(t *testing.T) {
 	page := string(Page())
 	for _, st := range append(new(Settings).Table(), new(EvidenceSettings).Table()...) {
-		if st.doc == "" || st.value.syntax().want == "" || strings.ContainsAny(st.doc, "\n\r") {
-			t.Errorf("%s: got doc %q, want %q; want a line of each", st.Key, st.doc, st.value.syntax().want)
+		if st.doc == "" || st.value.syntax().expected == "" || strings.ContainsAny(st.doc, "\n\r") {
+			t.Errorf("%s: got doc %q, want %q; want a line of each", st.Key, st.doc, st.value.syntax().expected)
 		}
-		for _, name := range append([]string{st.name()}, st.variables()...) {
+		for _, name := range append([]string{st.name()}, st.variableNames()...) {
 			if n := strings.Count(page, "| `"+name+"`") + strings.Count(page, "<br>`"+name+"`"); n != 1 {
 				t.Errorf("%s: got %d rows of it; want one", name, n)
 			}

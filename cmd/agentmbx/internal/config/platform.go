@@ -14,8 +14,8 @@ type PlatformSettings struct {
 	Init bool
 }
 
-// outOfReach reports whether, on a platform, the store's folder is inaccessible.
-func outOfReach(err error, platform map[string]railway.Default) bool {
+// isInaccessible reports whether, on a platform, the store's folder is inaccessible.
+func isInaccessible(err error, platform map[string]railway.Default) bool {
 	var p *fs.PathError
 	return platform != nil && errors.As(err, &p) && p.Op == "lstat" && (errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR))
 }

@@ -22,9 +22,9 @@ import (
 
 // Reader reads the settings of one command. It is not safe for concurrent use.
 type Reader struct {
-	cmd     *cobra.Command
-	secrets map[string]string // variables removed from the environment, kept for a reload
-	found   string            // the settings file that was last found in the store
+	cmd      *cobra.Command
+	secrets  map[string]string // variables removed from the environment, kept for a reload
+	lastFile string            // the settings file that was last found in the store
 
 	// Set by each read.
 	platform map[string]railway.Default
@@ -72,17 +72,17 @@ func joinFaults(faults []Fault) error {
 func Bind(cmd *cobra.Command, names ...string) *Reader {
 	flags := cmd.Flags()
 	flags.String("config", "", "settings `file`, instead of "+settingsFile+" in the store's folder")
-	for _, st := range declared() {
+	for _, st := range declaredSettings() {
 		if slices.Contains(names, st.flag) {
 			flags.String(st.flag, st.def, st.doc)
-			flags.Lookup(st.flag).NoOptDefVal = st.value.syntax().bare
+			flags.Lookup(st.flag).NoOptDefVal = st.value.syntax().noOptValue
 		}
 	}
 	return &Reader{cmd: cmd, secrets: map[string]string{}}
 }
 
-// declared is the relay's table, for callers that do not set values.
-var declared = sync.OnceValue(new(Settings).Table)
+// declaredSettings is the relay's table, for callers that do not set values.
+var declaredSettings = sync.OnceValue(new(Settings).Table)
 
 // Read returns the settings, or a usage error that names the source of every invalid
 // one. Each call reads the files again.
@@ -109,9 +109,9 @@ func (r *Reader) ReadAll() (s Settings, faults []Fault) {
 	faults = unknownVariables(table, checkedPrefixes)
 	r.platform, r.file, r.fileText = platformDefaults(), nil, ""
 	r.replicaDefaults()
-	r.fill(table[:1]) // store_dir locates the file; the second pass reports its errors
+	r.parseValues(table[:1]) // store_dir locates the file; the second pass reports its errors
 	faults = append(faults, r.readFile(s.StoreDir)...)
-	faults = append(faults, r.fill(table)...)
+	faults = append(faults, r.parseValues(table)...)
 	if s.StoreDir == "" {
 		faults = append(faults, Fault{error: errors.New("the store's folder is not set: set --store-dir or MBX_RELAY_DIR")})
 	}
@@ -121,7 +121,7 @@ func (r *Reader) ReadAll() (s Settings, faults []Fault) {
 	if s.DatabaseDirectURL != "" && r.sources[EnvDatabaseURL].kind == "default" {
 		faults = append(faults, Fault{error: errors.New("MBX_RELAY_DATABASE_DIRECT_URL requires " + EnvDatabaseURL + ": set both, or only the latter")})
 	}
-	s.File, s.onVolume = r.fileText, r.onVolume(s)
+	s.File, s.onVolume = r.fileText, r.settingsOnVolume(s)
 	s.BackupDir = cmp.Or(s.BackupDir, filepath.Join(s.StoreDir, "backups"))
 	if s.Alerts.JSON != "" {
 		s.Alerts.from = r.sources["alerts"]
@@ -129,12 +129,12 @@ func (r *Reader) ReadAll() (s Settings, faults []Fault) {
 	return s, faults
 }
 
-// fill parses each setting's effective value into its field.
-func (r *Reader) fill(table []Setting) (faults []Fault) {
+// parseValues parses each setting's effective value into its field.
+func (r *Reader) parseValues(table []Setting) (faults []Fault) {
 	v := viper.New()
 	r.sources = map[string]source{}
 	for _, st := range table {
-		from, err := r.register(v, st)
+		from, err := r.registerSources(v, st)
 		if err != nil {
 			faults = append(faults, Fault{error: err})
 		}
@@ -147,14 +147,14 @@ func (r *Reader) fill(table []Setting) (faults []Fault) {
 		}
 		text := v.GetString(st.name())
 		if err := st.value.set(text); err != nil {
-			faults = append(faults, Fault{fmt.Errorf("%s is %s: %w", from, quote(st, entry{text, from}), err), from.kind == "flag"})
+			faults = append(faults, Fault{fmt.Errorf("%s is %s: %w", from, quoteValue(st, entry{text, from}), err), from.kind == "flag"})
 		}
 	}
 	return faults
 }
 
-// quote shows an invalid value, unless it may be a secret.
-func quote(st Setting, e entry) string {
+// quoteValue shows an invalid value, unless it may be a secret.
+func quoteValue(st Setting, e entry) string {
 	if st.secret {
 		return "refused (not shown, it may be a token)"
 	}
@@ -175,8 +175,8 @@ func (r *Reader) defaultOf(st Setting) string {
 	return cmp.Or(r.platform[st.Key].Value, st.def)
 }
 
-// register gives viper each source of a setting, and returns the one that takes precedence.
-func (r *Reader) register(v *viper.Viper, st Setting) (from source, err error) {
+// registerSources gives viper each source of a setting, and returns the one that takes precedence.
+func (r *Reader) registerSources(v *viper.Viper, st Setting) (from source, err error) {
 	key := st.name()
 	from = source{kind: "default"}
 	if d, ok := r.platform[key]; ok {
@@ -196,7 +196,7 @@ func (r *Reader) register(v *viper.Viper, st Setting) (from source, err error) {
 		return from, errors.Join(err, secretErr)
 	}
 	for _, name := range st.Env {
-		if text := os.Getenv(name); !blank(st, text) && !serviceLink(name, text) {
+		if text := os.Getenv(name); !isBlank(st, text) && !isServiceLink(name, text) {
 			from = source{kind: "env", name: name}
 			err = errors.Join(err, v.BindEnv(key, name))
 			break
@@ -209,8 +209,8 @@ func (r *Reader) register(v *viper.Viper, st Setting) (from source, err error) {
 	return from, err
 }
 
-// blank reports whether text leaves a setting unset.
-func blank(st Setting, text string) bool {
+// isBlank reports whether text leaves a setting unset.
+func isBlank(st Setting, text string) bool {
 	if input.Trim(text) != "" {
 		return false
 	}
@@ -228,7 +228,7 @@ func (r *Reader) Location() (Settings, error) {
 	if s.StoreDir == "" || r.cmd.Flags().Changed("config") && (kind == "default" || kind == "platform") {
 		return s, joinFaults(faults) // the invalid file may name another store
 	}
-	return s, joinFaults(r.fill(slices.DeleteFunc(new(Settings).Table(), func(st Setting) bool {
+	return s, joinFaults(r.parseValues(slices.DeleteFunc(new(Settings).Table(), func(st Setting) bool {
 		return st.Key != "store_dir" && st.Env[0] != EnvDatabaseURL
 	})))
 }

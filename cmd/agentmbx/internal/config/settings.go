@@ -41,14 +41,14 @@ type Settings struct {
 
 	// File is the contents of the configuration file that was read, if any.
 	File     string
-	onVolume string // see Reader.onVolume
+	onVolume string // see Reader.settingsOnVolume
 
 	Accounts AccountSettings
 	Admin    AdminSettings
 	Platform PlatformSettings
 	Metrics  MetricsSettings
 	Alerts   AlertSettings
-	Evidence OwnEvidence
+	Evidence RelayEvidence
 	Limits   relay.Limits
 }
 
@@ -67,8 +67,8 @@ type AdminSettings struct {
 	TLSCert, TLSKey      string
 }
 
-// Idle returns the variables that are set but have no effect without Listen.
-func (a AdminSettings) Idle() (names []string) {
+// UnusedVariables returns the variables that are set but have no effect without Listen.
+func (a AdminSettings) UnusedVariables() (names []string) {
 	a.Listen = ""
 	for _, st := range (&Settings{Admin: a}).Table() {
 		if strings.HasPrefix(st.Key, "admin.") && !st.value.isZero() {
@@ -91,8 +91,8 @@ const (
 	MetricsOff   = "off"
 )
 
-// OwnEvidence configures the evidence that a relay records about itself.
-type OwnEvidence struct {
+// RelayEvidence configures the evidence that a relay records about itself.
+type RelayEvidence struct {
 	On         bool
 	Sink       string
 	Keep       time.Duration // 0 keeps events forever
@@ -102,9 +102,9 @@ type OwnEvidence struct {
 // Reload returns s with the reloadable settings of next. It also returns the names of
 // the changed settings that it applied, and of those that need a restart.
 func (s Settings) Reload(next Settings) (merged Settings, applied, needRestart []string) {
-	theirs := next.Table()
+	nextTable := next.Table()
 	for i, st := range s.Table() {
-		other := theirs[i].value
+		other := nextTable[i].value
 		if st.value.equal(other) {
 			continue
 		}

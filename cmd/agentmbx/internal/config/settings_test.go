@@ -77,7 +77,7 @@ func TestSettingsDefaults(t *testing.T) {
 		BackupSchedule: "17 3 * * *",
 		BackupKeep:     7,
 		DrillSchedule:  "43 4 * * 0",
-		Evidence:       OwnEvidence{Sink: "sqlite", Keep: 90 * 24 * time.Hour},
+		Evidence:       RelayEvidence{Sink: "sqlite", Keep: 90 * 24 * time.Hour},
 		Limits:         relay.DefaultLimits(),
 	}
 	if err != nil || s != want {

@@ -57,17 +57,17 @@ func (r *Reader) Describe(s Settings) (list []Effective) {
 
 var variableName = regexp.MustCompile(`\bMBX_\w+`)
 
-// Locate adds to each line of err where its settings come from, if that is a file.
+// AddSources adds to each line of err where its settings come from, if that is a file.
 // A line names a setting by its variable, or by starting with its key. Only these
 // released names are matched, never the wording around them.
-func (r *Reader) Locate(err error) error {
+func (r *Reader) AddSources(err error) error {
 	if err == nil {
 		return nil
 	}
 	lines := strings.Split(err.Error(), "\n")
 	for i, line := range lines {
 		named := variableName.FindAllString(line, -1)
-		for _, st := range declared() {
+		for _, st := range declaredSettings() {
 			from := r.sources[st.name()]
 			if (slices.Contains(named, st.Env[0]) || strings.HasPrefix(line, st.Key+": ")) && (from.kind == "file" || from.name == st.Env[0]+"_FILE") {
 				lines[i] += fmt.Sprintf(" (see %s)", from)

@@ -28,8 +28,8 @@ type Setting struct {
 
 func (st Setting) name() string { return cmp.Or(st.Key, st.Env[0]) }
 
-// variables returns every variable of the setting, in order of precedence.
-func (st Setting) variables() []string {
+// variableNames returns every variable of the setting, in order of precedence.
+func (st Setting) variableNames() []string {
 	if st.secret && !st.noFile {
 		return []string{st.Env[0], st.Env[0] + "_FILE"}
 	}
@@ -45,7 +45,7 @@ func (s *Settings) Table() []Setting {
 			doc: "the relay's private key (default relay.key in the store's folder)"},
 		{Key: "port", Env: []string{"MBX_RELAY_PORT", "PORT"}, flag: "port", value: integer(&s.Port, 0, 65535), def: "7374",
 			doc: "TCP `port` to listen on, 0 for any free one"},
-		{Key: "bind", Env: []string{"MBX_RELAY_BIND"}, flag: "bind", value: text(&s.Bind, wantHost, ParseHost), def: "127.0.0.1",
+		{Key: "bind", Env: []string{"MBX_RELAY_BIND"}, flag: "bind", value: text(&s.Bind, hostFormat, ParseHost), def: "127.0.0.1",
 			doc: "`address` to listen on"},
 		{Key: "tls_cert", Env: []string{"MBX_RELAY_TLS_CERT"}, flag: "tls-cert", value: optionalPath(&s.TLSCert), protects: true,
 			doc: "PEM `file` with a certificate chain, to serve HTTPS; read again when it changes"},
@@ -53,7 +53,7 @@ func (s *Settings) Table() []Setting {
 			doc: "PEM `file` with the certificate's key"},
 		{Key: "trust_proxy", Env: []string{"MBX_RELAY_TRUST_PROXY"}, flag: "trust-proxy", value: proxyMode(&s.TrustProxy),
 			doc: "`mode` for reading the client's address from a proxy header: xff (the last entry of X-Forwarded-For), cloudflare or real-ip"},
-		{Key: "public_url", Env: []string{"MBX_RELAY_PUBLIC_URL"}, flag: "public-url", value: text(&s.PublicURL, wantURL, ParseURL),
+		{Key: "public_url", Env: []string{"MBX_RELAY_PUBLIC_URL"}, flag: "public-url", value: text(&s.PublicURL, urlFormat, ParseURL),
 			doc: "`URL` where hosts reach this relay"},
 		{Key: "init", Env: []string{"MBX_RELAY_INIT"}, flag: "init", value: boolean(&s.Platform.Init), def: "false",
 			doc: "create a store on an empty Railway volume, or despite the files or backups of an earlier one; no effect if there is a store, or a backup is being restored"},

@@ -33,12 +33,12 @@ type value interface {
 
 // form describes how a value is written.
 type form struct {
-	want    string // the accepted values, for errors and docs
-	zero    string // how the zero value is shown
-	bare    string // the value of a flag that is given without one
-	path    bool   // not trimmed before parsing: see input.Path
-	list    bool   // may be a YAML sequence
-	section bool   // a YAML mapping, or JSON in a variable
+	expected   string // the accepted values, for errors and docs
+	zero       string // how the zero value is shown
+	noOptValue string // the value of a flag that is given without one
+	path       bool   // not trimmed before parsing: see input.Path
+	list       bool   // may be a YAML sequence
+	section    bool   // a YAML mapping, or JSON in a variable
 }
 
 // errValue is a parse error that form.want explains. The text of any other parse error
@@ -57,7 +57,7 @@ func (f field[T]) set(text string) error {
 	}
 	v, err := f.parse(text)
 	if errors.Is(err, errValue) {
-		return errors.New("expected " + f.form.want)
+		return errors.New("expected " + f.form.expected)
 	}
 	if err == nil {
 		*f.to = v
@@ -77,7 +77,7 @@ func (f field[T]) isZero() bool           { return *f.to == *new(T) }
 func (f field[T]) equal(other value) bool { return *f.to == *other.(field[T]).to }
 func (f field[T]) assign(other value)     { *f.to = *other.(field[T]).to }
 
-func require(ok bool) error {
+func validIf(ok bool) error {
 	if !ok {
 		return errValue
 	}
@@ -90,12 +90,12 @@ func isOff(s string) bool {
 }
 
 func text(to *string, want string, parse func(string) (string, error)) value {
-	return field[string]{to, form{want: want}, parse}
+	return field[string]{to, form{expected: want}, parse}
 }
 
 // checked is a text that check, unless it is nil, accepts. The error of check is not shown.
 func checked(to *string, want string, check func(string) error) value {
-	return text(to, want, func(s string) (string, error) { return s, require(check == nil || check(s) == nil) })
+	return text(to, want, func(s string) (string, error) { return s, validIf(check == nil || check(s) == nil) })
 }
 
 // unquotedKey matches the contents of relay.key after a shell has removed their quotes, as
@@ -108,32 +108,32 @@ func requoteKey(s string) (string, error) {
 
 func word(to *string) value {
 	return checked(to, "a word of at most 64 characters", func(s string) error {
-		return require(len(s) <= 64 && !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }))
+		return validIf(len(s) <= 64 && !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }))
 	})
 }
 
 func boolean(to *bool) value {
-	return field[bool]{to, form{want: "true or false", bare: "true"}, input.Bool}
+	return field[bool]{to, form{expected: "true or false", noOptValue: "true"}, input.Bool}
 }
 
 // choice is one of some words. If "off" is among them, false means that, and true
 // means the first.
 func choice(to *string, words ...string) field[string] {
 	last := len(words) - 1
-	return field[string]{to, form{want: strings.Join(words[:last], ", ") + " or " + words[last]}, func(s string) (string, error) {
+	return field[string]{to, form{expected: strings.Join(words[:last], ", ") + " or " + words[last]}, func(s string) (string, error) {
 		if on, _ := input.Bool(s); on && slices.Contains(words, "off") {
 			s = words[0]
 		} else if isOff(s) {
 			s = "off"
 		}
 		s, err := input.Choice(s, words...)
-		return s, require(err == nil)
+		return s, validIf(err == nil)
 	}}
 }
 
 func proxyMode(to *string) value {
 	modes := choice(to, "xff", "cloudflare", "real-ip", "off")
-	return field[string]{to, form{want: modes.form.want, bare: "xff"}, func(s string) (string, error) {
+	return field[string]{to, form{expected: modes.form.expected, noOptValue: "xff"}, func(s string) (string, error) {
 		if isOff(s) {
 			return "", nil
 		}
@@ -142,12 +142,12 @@ func proxyMode(to *string) value {
 }
 
 func path(to *string) value {
-	return field[string]{to, form{want: "a path", path: true}, ParsePath}
+	return field[string]{to, form{expected: "a path", path: true}, ParsePath}
 }
 
 // optionalPath refuses words that look like an attempt to turn the setting off.
 func optionalPath(to *string) field[string] {
-	return field[string]{to, form{want: "a path", path: true}, func(s string) (string, error) {
+	return field[string]{to, form{expected: "a path", path: true}, func(s string) (string, error) {
 		if word, err := input.Choice(s, "off", "none", "null", "false", "disabled"); err == nil {
 			if _, err := os.Lstat(s); err != nil {
 				return "", fmt.Errorf("expected a path: unset it, or write ./%s if that is the name", word)
@@ -167,9 +167,9 @@ func ParsePath(s string) (string, error) {
 }
 
 func bounded[T int | int64](to *T, low, high T, suffix string, parse func(string) (int64, error)) value {
-	return field[T]{to, form{want: fmt.Sprintf("%d to %d%s", low, high, suffix)}, func(s string) (T, error) {
+	return field[T]{to, form{expected: fmt.Sprintf("%d to %d%s", low, high, suffix)}, func(s string) (T, error) {
 		n, err := parse(s)
-		return T(n), require(err == nil && int64(low) <= n && n <= int64(high))
+		return T(n), validIf(err == nil && int64(low) <= n && n <= int64(high))
 	}}
 }
 
@@ -189,25 +189,25 @@ func size[T int | int64](to *T, low, high T, unit int64, name string) value {
 func wholeUnits(to *int64, low, high int64, unit time.Duration, name string) value {
 	return bounded(to, low, high, " whole "+name, func(s string) (int64, error) {
 		d, err := input.Duration(s, unit)
-		return int64(d / unit), require(err == nil && d%unit == 0)
+		return int64(d / unit), validIf(err == nil && d%unit == 0)
 	})
 }
 
 func duration(to *time.Duration, low, high time.Duration) value {
-	return field[time.Duration]{to, form{want: display.Duration(low) + " to " + display.Duration(high)}, func(s string) (time.Duration, error) {
+	return field[time.Duration]{to, form{expected: display.Duration(low) + " to " + display.Duration(high)}, func(s string) (time.Duration, error) {
 		d, err := input.Duration(s, 0)
-		return d, require(err == nil && low <= d && d <= high)
+		return d, validIf(err == nil && low <= d && d <= high)
 	}}
 }
 
 // retention stores "off" as 0. It refuses "0" and "none", which could mean no time or no limit.
 func retention(to *time.Duration) value {
-	return field[time.Duration]{to, form{want: "days such as 90d, a duration such as 12h, or off", zero: "off"}, func(s string) (time.Duration, error) {
+	return field[time.Duration]{to, form{expected: "days such as 90d, a duration such as 12h, or off", zero: "off"}, func(s string) (time.Duration, error) {
 		if _, err := input.Choice(s, "off", "false", "forever"); err == nil {
 			return 0, nil
 		}
 		d, err := input.Duration(s, 0)
-		return d, require(err == nil && 0 < d && d <= 36_500*24*time.Hour)
+		return d, validIf(err == nil && 0 < d && d <= 36_500*24*time.Hour)
 	}}
 }
 
@@ -228,21 +228,21 @@ func schedule(to *string) value {
 }
 
 func recipients(to *string) value {
-	return field[string]{to, form{want: "age recipients (age1…), separated by commas", list: true}, func(s string) (string, error) {
+	return field[string]{to, form{expected: "age recipients (age1…), separated by commas", list: true}, func(s string) (string, error) {
 		_, err := backup.ParseRecipients(s)
-		return s, require(err == nil)
+		return s, validIf(err == nil)
 	}}
 }
 
 func tokenHash(to *api.TokenHash) value {
-	return field[api.TokenHash]{to, form{want: "the SHA-256 of a token, 64 hexadecimal digits (see agentmbx relay admin token)"}, func(s string) (api.TokenHash, error) {
+	return field[api.TokenHash]{to, form{expected: "the SHA-256 of a token, 64 hexadecimal digits (see agentmbx relay admin token)"}, func(s string) (api.TokenHash, error) {
 		hash, err := api.ParseTokenHash(strings.TrimSuffix(s, "  -")) // as sha256sum prints it
-		return hash, require(err == nil)
+		return hash, validIf(err == nil)
 	}}
 }
 
 func document(to *string) value {
-	return field[string]{to, form{want: "settings as key: value, or one JSON object", section: true}, func(s string) (string, error) {
+	return field[string]{to, form{expected: "settings as key: value, or one JSON object", section: true}, func(s string) (string, error) {
 		if strings.HasPrefix(s, "{") && json.Valid([]byte(s)) {
 			return s, nil
 		}

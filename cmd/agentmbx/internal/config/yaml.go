@@ -39,7 +39,7 @@ func parseFile(path string, b []byte) *parsedFile {
 	case len(docs) > 1:
 		f.errorf(docs[1], "the file has more than one YAML document: merge them")
 	case len(docs) == 1:
-		f.section(docs[0], "")
+		f.readSection(docs[0], "")
 	}
 	return f
 }
@@ -96,11 +96,11 @@ func (f *parsedFile) syntaxError(b []byte, err error) {
 	f.errorf(&yaml.Node{Line: i + 1}, "invalid YAML: %s", problem)
 }
 
-// section reads a mapping whose keys start with prefix.
-func (f *parsedFile) section(n *yaml.Node, prefix string) {
+// readSection reads a mapping whose keys start with prefix.
+func (f *parsedFile) readSection(n *yaml.Node, prefix string) {
 	if n.Kind != yaml.MappingNode {
 		if !isNull(n) {
-			example, _ := lookup(func(st Setting) bool { return strings.HasPrefix(st.Key, prefix) })
+			example, _ := findSetting(func(st Setting) bool { return strings.HasPrefix(st.Key, prefix) })
 			f.errorf(n, "expected settings as key: value, such as %q", example.Key+": "+cmp.Or(example.def, "VALUE"))
 		}
 		return
@@ -111,19 +111,19 @@ func (f *parsedFile) section(n *yaml.Node, prefix string) {
 		}
 		name, node := pair[0], pair[1]
 		key := prefix + strings.ReplaceAll(strings.ToLower(name.Value), "-", "_")
-		if st, ok := lookup(func(st Setting) bool { return st.Key == key }); ok {
-			f.setting(st, name, cmp.Or(node.Alias, node))
-		} else if _, ok := lookup(func(st Setting) bool { return strings.HasPrefix(st.Key, key+".") }); ok {
-			f.section(node, key+".")
+		if st, ok := findSetting(func(st Setting) bool { return st.Key == key }); ok {
+			f.readSetting(st, name, cmp.Or(node.Alias, node))
+		} else if _, ok := findSetting(func(st Setting) bool { return strings.HasPrefix(st.Key, key+".") }); ok {
+			f.readSection(node, key+".")
 		} else {
-			f.unknown(name, prefix)
+			f.reportUnknownKey(name, prefix)
 		}
 	}
 }
 
-// lookup returns the first matching setting that a file may have.
-func lookup(match func(Setting) bool) (Setting, bool) {
-	for _, st := range declared() {
+// findSetting returns the first matching setting that a file may have.
+func findSetting(match func(Setting) bool) (Setting, bool) {
+	for _, st := range declaredSettings() {
 		if st.Key != "" && match(st) {
 			return st, true
 		}
@@ -131,14 +131,14 @@ func lookup(match func(Setting) bool) (Setting, bool) {
 	return Setting{}, false
 }
 
-// unknown reports a key, with a hint if it is in the wrong section or form.
-func (f *parsedFile) unknown(name *yaml.Node, prefix string) {
+// reportUnknownKey reports a key, with a hint if it is in the wrong section or form.
+func (f *parsedFile) reportUnknownKey(name *yaml.Node, prefix string) {
 	typed := name.Value
 	if i := strings.IndexAny(typed, ":="); i >= 0 {
 		typed = typed[:i+1] // a value follows
 	}
 	hint := "see docs/settings.md"
-	if st, ok := lookup(func(st Setting) bool {
+	if st, ok := findSetting(func(st Setting) bool {
 		return strings.HasSuffix("."+st.Key, "."+typed) || strings.ReplaceAll(st.Key, ".", "_") == typed || slices.Contains(st.Env, typed)
 	}); ok {
 		hint = "did you mean " + st.Key + "?"
@@ -150,14 +150,14 @@ func (f *parsedFile) unknown(name *yaml.Node, prefix string) {
 	f.errorf(name, "unknown key %.100q: %s", prefix+typed, hint)
 }
 
-func (f *parsedFile) setting(st Setting, key, node *yaml.Node) {
+func (f *parsedFile) readSetting(st Setting, key, node *yaml.Node) {
 	text, err := nodeText(node, st.value.syntax())
 	switch first, twice := f.entries[st.Key]; {
 	case err != nil:
 		f.errorf(key, "%s: %v", st.Key, err)
 	case twice:
 		f.errorf(key, "%s is set twice, also on line %d", st.Key, first.key.Line)
-	case !blank(st, text):
+	case !isBlank(st, text):
 		f.entries[st.Key] = entry{text, source{"file", st.Key, f.path, key, node}}
 	case st.protects:
 		f.errorf(key, "%s is empty: set it, or remove the line", st.Key)
@@ -178,7 +178,7 @@ func nodeText(n *yaml.Node, form form) (string, error) {
 	case form.list && n.Kind == yaml.SequenceNode && n.Decode(&list) == nil:
 		return strings.Join(list, ","), nil
 	case n.Kind != yaml.ScalarNode:
-		return "", errors.New("expected " + form.want)
+		return "", errors.New("expected " + form.expected)
 	case !strings.HasPrefix(n.ShortTag(), "!!"):
 		return "", errors.New("YAML tags are not supported")
 	case !form.path && n.ShortTag() == "!!int" && strings.ContainsAny(n.Value, "xXoObB") && n.Decode(&number) == nil:

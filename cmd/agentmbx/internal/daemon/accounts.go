@@ -13,7 +13,7 @@ import (
 )
 
 // newAuthority makes what decides who may enrol; issuer is nil unless accounts do.
-func newAuthority(ctx context.Context, s config.Settings, st store.Store, log *slog.Logger) (who relay.EnrolmentAuthority, issuer admin.Issuer, err error) {
+func newAuthority(ctx context.Context, s config.Settings, st store.Store, log *slog.Logger) (enrolment relay.EnrolmentAuthority, issuer admin.Issuer, err error) {
 	a := s.Accounts
 	if !a.Hosted() {
 		return authority.HostKey{}, nil, nil

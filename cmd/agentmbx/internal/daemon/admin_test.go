@@ -7,7 +7,7 @@ import (
 )
 
 // Other ports and other addresses of one machine are no clash.
-func TestDeskBesideTheRelay(t *testing.T) {
+func TestAdminAddressClashes(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		bind string
@@ -31,7 +31,7 @@ func TestDeskBesideTheRelay(t *testing.T) {
 		{"no.such.host.invalid", 7374, "127.0.0.1:7374", false},
 	} {
 		s := config.Settings{Bind: tt.bind, Port: tt.port, Admin: config.AdminSettings{Listen: tt.desk}}
-		if got := clashes(s); got != tt.want {
+		if got := adminAddressClashes(s); got != tt.want {
 			t.Errorf("the relay on %s and port %d, the desk on %s: got %v; want %v", tt.bind, tt.port, tt.desk, got, tt.want)
 		}
 	}

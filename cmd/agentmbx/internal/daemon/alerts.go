@@ -15,8 +15,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// noteWait is how long a start, or a stop, waits for the store to take its note.
-const noteWait = 10 * time.Second
+// recordTimeout is how long a start, or a stop, waits for the store to take its note.
+const recordTimeout = 10 * time.Second
 
 // RelayName says in alerts which relay speaks: its URL, else the name of its machine and
 // the fingerprint of its key. A container has another name each time, and its key stays.
@@ -31,53 +31,53 @@ func RelayName(url string, key wire.PublicKey) string {
 	return fmt.Sprintf("%s (%s)", name, key.Fingerprint())
 }
 
-// noteStart notes in the store that the relay serves, and finds the alerts that the
+// recordStart notes in the store that the relay serves, and finds the alerts that the
 // process before this one had on their way. A store that does not take it keeps nobody
 // from being served.
-func (x *liveRelay) noteStart(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, noteWait)
+func (x *liveRelay) recordStart(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 	if err := x.admin.Started(ctx); err != nil {
 		x.log.Error("cannot record the start in the store; a crash of this run will not raise an alert", "err", err)
 	}
-	if _, err := x.courier.Recover(ctx); err != nil {
+	if _, err := x.dispatcher.Recover(ctx); err != nil {
 		x.log.Error("cannot recover interrupted alert deliveries; will retry before sending alerts", "err", err)
 	}
-	var told []string
+	var channels []string
 	for _, c := range x.alerts.Channels {
-		told = append(told, fmt.Sprintf("%s (%s)", c.Name(), c.To()))
+		channels = append(channels, fmt.Sprintf("%s (%s)", c.Name(), c.To()))
 	}
-	if len(told) > 0 {
-		x.log.Info("alerts are enabled", "channels", strings.Join(told, ", "))
+	if len(channels) > 0 {
+		x.log.Info("alerts are enabled", "channels", strings.Join(channels, ", "))
 	}
 }
 
-// noteStop notes that the relay ended as it was told to. Without that the next start
+// recordStop notes that the relay ended as it was told to. Without that the next start
 // takes it for a crash.
-func (x *liveRelay) noteStop() {
-	ctx, cancel := context.WithTimeout(context.Background(), noteWait)
+func (x *liveRelay) recordStop() {
+	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
 	defer cancel()
 	if err := x.admin.Stopped(ctx); err != nil {
 		x.log.Error("cannot record the shutdown in the store; the next start will report a crash", "err", err)
 	}
 }
 
-// tellOtherKey leaves word of a start with another key than the store's in that store,
+// reportKeyMismatch leaves word of a start with another key than the store's in that store,
 // for whoever runs the relay that it belongs to.
-func (b *starter) tellOtherKey(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, noteWait)
+func (b *starter) reportKeyMismatch(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 	if exists, err := storage.Available(ctx, b.s); err == nil && !exists {
 		return // the other key is a backup's
 	}
-	if err := b.leaveWord(ctx); err != nil {
+	if err := b.storeKeyMismatchAlert(ctx); err != nil {
 		b.log.Warn("cannot store a key-mismatch alert", "err", err)
 		return
 	}
 	b.log.Info("a key-mismatch alert will be sent when the relay starts with the correct key")
 }
 
-func (b *starter) leaveWord(ctx context.Context) error {
+func (b *starter) storeKeyMismatchAlert(ctx context.Context) error {
 	key, _, err := relay.LoadKey(b.s.StoreDir, b.s.Key, true)
 	if err != nil {
 		return err

@@ -25,7 +25,7 @@ import (
 // Check validates the settings that depend on each other or on secret files. It
 // returns every error, one per line.
 func Check(s config.Settings) error {
-	_, adminErr := adminListener(s, slog.New(slog.DiscardHandler))
+	_, adminErr := newTCPServer(s, slog.New(slog.DiscardHandler))
 	_, alertsErr := s.Alerts.Delivery()
 	_, tlsErr := loadCertificate(s, slog.New(slog.DiscardHandler))
 	return errors.Join(s.CheckDatabase(), s.CheckAccounts(), s.CheckBackups(), tlsErr, adminErr, alertsErr)
@@ -64,9 +64,9 @@ func CheckMachine(ctx context.Context, s config.Settings) error {
 		_, err := backup.ReadIdentities(s.AgeIdentityFile)
 		check("backup.age_identity_file", err)
 	}
-	check("bind", checkLocal(s.Bind))
+	check("bind", checkLocalAddress(s.Bind))
 	if host, _, err := net.SplitHostPort(s.Admin.Listen); err == nil {
-		check("admin.listen", checkLocal(host))
+		check("admin.listen", checkLocalAddress(host))
 	}
 	return errors.Join(errs...)
 }
@@ -97,8 +97,8 @@ func checkWritable(dir string) error {
 	return nil
 }
 
-// checkLocal reports whether host is an address of this machine.
-func checkLocal(host string) error {
+// checkLocalAddress reports whether host is an address of this machine.
+func checkLocalAddress(host string) error {
 	if net.ParseIP(host).IsUnspecified() {
 		return nil
 	}

@@ -24,8 +24,8 @@ import (
 // evidenceFile is the SQLite sink in the store's folder.
 const evidenceFile = "evidence.db"
 
-// openOwnSink opens the sink in the store's folder, or elsewhere.
-func openOwnSink(o config.OwnEvidence, dir string) func(ctx context.Context) (evidence.Sink, error) {
+// sinkOpener opens the sink in the store's folder, or elsewhere.
+func sinkOpener(o config.RelayEvidence, dir string) func(ctx context.Context) (evidence.Sink, error) {
 	return func(ctx context.Context) (evidence.Sink, error) {
 		switch o.Sink {
 		case config.ToClickHouse:
@@ -69,7 +69,7 @@ func newProjector(s config.Settings, st store.Store, log *slog.Logger) *embedded
 		return nil
 	}
 	o := s.Evidence
-	return embedded.NewProjector(embedded.Options{Store: st, Open: openOwnSink(o, s.StoreDir), Inside: o.Sink != config.ToClickHouse, Keep: o.Keep, Log: log})
+	return embedded.NewProjector(embedded.Options{Store: st, Open: sinkOpener(o, s.StoreDir), Inside: o.Sink != config.ToClickHouse, Keep: o.Keep, Log: log})
 }
 
 // evidenceFileProblem returns the function for admin.Options.EvidenceProblem.

@@ -11,7 +11,7 @@ func (x *liveRelay) checkLeftOpen(ctx context.Context) {
 	if x.reader.AuthorityIsSet() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, noteWait)
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 	switch private, err := x.relay.HasApprovals(ctx); {
 	case err != nil:

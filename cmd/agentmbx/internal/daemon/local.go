@@ -63,7 +63,7 @@ func openLocal(ctx context.Context, e cmdutil.Streams, s config.Settings) (_ *ad
 	// died, and a person decides. What the store does not take now, the next start does.
 	_, _ = delivery.New(delivery.Options{Store: st, Log: log}).Recover(ctx)
 	r := relay.Detached(relay.Options{Store: st, Key: key, Version: cmdutil.Version, Limits: s.Limits, Observers: observers(setting), Log: log})
-	local, err := newLocal(s, st, r, in.RelayKey, key, setting, serving{}, log)
+	local, err := newLocal(s, st, r, in.RelayKey, key, setting, servingOptions{}, log)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -86,22 +86,22 @@ func flushRevocations(l *admin.Local) error {
 	return l.FlushRevocations(ctx)
 }
 
-// serving is what a desk has only in the process that serves the relay. See
+// servingOptions is what a desk has only in the process that serves the relay. See
 // admin.Options.
-type serving struct {
-	issuer  admin.Issuer // nil without accounts
-	courier admin.Courier
-	project admin.Projector // nil without evidence
-	ended   func(jobs.Run)
-	reload  func() (applied, needRestart []string, err error)
+type servingOptions struct {
+	issuer     admin.Issuer // nil without accounts
+	dispatcher admin.Courier
+	projector  admin.Projector // nil without evidence
+	jobEnded   func(jobs.Run)
+	reload     func() (applied, needRestart []string, err error)
 
-	certificate func() string // nil without TLS
-	enrolment   func() string
-	name        string // in the list of replicas
+	certificateProblem func() string // nil without TLS
+	enrolmentProblem   func() string
+	replicaName        string // in the list of replicas
 }
 
 // newLocal makes the desk of a store that this process has.
-func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.PublicKey, key wire.PrivateKey, setting embedded.Setting, with serving, log *slog.Logger) (*admin.Local, error) {
+func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.PublicKey, key wire.PrivateKey, setting embedded.Setting, serve servingOptions, log *slog.Logger) (*admin.Local, error) {
 	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: pub, Keep: s.BackupKeep, Version: cmdutil.Version, Log: log, Now: time.Now, Config: []byte(s.File)}
 	var err error
 	if s.AgeRecipient != "" {
@@ -109,10 +109,10 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 			return nil, cmdutil.Usage(fmt.Errorf("MBX_BACKUP_AGE_RECIPIENT: %w", err))
 		}
 	}
-	o := admin.Options{Relay: r, Store: st, Backups: folder, Key: key, Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Issuer: with.issuer, Courier: with.courier, Evidence: setting.On, Projector: with.project,
-		BackupSchedule: schedule(s.BackupSchedule), DrillSchedule: schedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile, Ended: with.ended, Reload: with.reload}
-	o.AllowUnencrypted, o.CertificateProblem, o.ReplicaName = s.AllowUnencrypted, with.certificate, with.name
-	o.EvidenceProblem, o.EnrolmentProblem = evidenceFileProblem(setting, st, s.StoreDir), with.enrolment
+	o := admin.Options{Relay: r, Store: st, Backups: folder, Key: key, Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Issuer: serve.issuer, Courier: serve.dispatcher, Evidence: setting.On, Projector: serve.projector,
+		BackupSchedule: adminSchedule(s.BackupSchedule), DrillSchedule: adminSchedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile, Ended: serve.jobEnded, Reload: serve.reload}
+	o.AllowUnencrypted, o.CertificateProblem, o.ReplicaName = s.AllowUnencrypted, serve.certificateProblem, serve.replicaName
+	o.EvidenceProblem, o.EnrolmentProblem = evidenceFileProblem(setting, st, s.StoreDir), serve.enrolmentProblem
 	if s.AgeIdentityFile == "" { // a file is read when it is needed
 		if o.Identities, err = s.Identities(""); err != nil {
 			return nil, err
@@ -126,8 +126,8 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 	return admin.NewLocal(o)
 }
 
-// schedule is a schedule as the desk takes it: "" is none.
-func schedule(s string) string {
+// adminSchedule is a schedule as the desk takes it: "" is none.
+func adminSchedule(s string) string {
 	if s == "off" {
 		return ""
 	}
@@ -173,8 +173,8 @@ func WithStore(ctx context.Context, e cmdutil.Streams, s config.Settings, fn fun
 func sameDatabase(ctx context.Context, c *api.Client, local *admin.Local) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	ours, _ := local.Replicas(ctx) // after an error, the command uses local and reports its own
-	theirs, _ := c.Replicas(ctx)
-	self := slices.IndexFunc(theirs, func(r admin.Replica) bool { return r.Self })
-	return self >= 0 && slices.ContainsFunc(ours, func(r admin.Replica) bool { return r.ID == theirs[self].ID })
+	stored, _ := local.Replicas(ctx) // after an error, the command uses local and reports its own
+	served, _ := c.Replicas(ctx)
+	self := slices.IndexFunc(served, func(r admin.Replica) bool { return r.Self })
+	return self >= 0 && slices.ContainsFunc(stored, func(r admin.Replica) bool { return r.ID == served[self].ID })
 }

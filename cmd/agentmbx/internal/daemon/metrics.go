@@ -17,33 +17,33 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// watching counts what a relay does and tells it to whoever may know. Where metrics
+// metricsHooks counts what a relay does and tells it to whoever may know. Where metrics
 // are off nothing is counted: all it hands out is nil.
-type watching struct {
-	m *metrics.Metrics // nil: off
-	s config.MetricsSettings
+type metricsHooks struct {
+	metrics  *metrics.Metrics // nil: off
+	settings config.MetricsSettings
 
 	token *atomic.Pointer[api.TokenHash] // required on the relay's port; holds nil for none
 }
 
-func newWatching(s config.Settings, log *slog.Logger) watching {
-	w := watching{s: s.Metrics, token: new(atomic.Pointer[api.TokenHash])}
-	if w.s.Serve != config.MetricsOpen && w.s.Token != (api.TokenHash{}) {
-		log.Warn("MBX_METRICS_TOKEN_SHA256 has no effect: metrics are not served on the relay's port; set MBX_METRICS=open, or unset the token", "MBX_METRICS", w.s.Serve)
+func newMetricsHooks(s config.Settings, log *slog.Logger) metricsHooks {
+	w := metricsHooks{settings: s.Metrics, token: new(atomic.Pointer[api.TokenHash])}
+	if w.settings.Serve != config.MetricsOpen && w.settings.Token != (api.TokenHash{}) {
+		log.Warn("MBX_METRICS_TOKEN_SHA256 has no effect: metrics are not served on the relay's port; set MBX_METRICS=open, or unset the token", "MBX_METRICS", w.settings.Serve)
 	}
-	if w.s.Serve != config.MetricsOff {
-		w.m = metrics.New(metrics.Options{Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Log: log})
+	if w.settings.Serve != config.MetricsOff {
+		w.metrics = metrics.New(metrics.Options{Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Log: log})
 	}
-	w.apply(s)
+	w.applySettings(s)
 	return w
 }
 
-// apply sets the reloadable settings.
-func (w watching) apply(s config.Settings) {
-	if w.m == nil {
+// applySettings sets the reloadable settings.
+func (w metricsHooks) applySettings(s config.Settings) {
+	if w.metrics == nil {
 		return
 	}
-	w.m.SetRetention(time.Duration(s.Limits.RetentionDays) * 24 * time.Hour)
+	w.metrics.SetRetention(time.Duration(s.Limits.RetentionDays) * 24 * time.Hour)
 	switch token := s.Metrics.Token; {
 	case token != api.TokenHash{}:
 		w.token.Store(&token)
@@ -56,44 +56,44 @@ func (w watching) apply(s config.Settings) {
 	}
 }
 
-// committed is for sqlite.Options.
-func (w watching) committed() func(sqlite.Commit) {
-	if w.m == nil {
+// commitHook is for sqlite.Options.
+func (w metricsHooks) commitHook() func(sqlite.Commit) {
+	if w.metrics == nil {
 		return nil
 	}
-	return func(c sqlite.Commit) { w.m.Committed(c.Calls, c.Took, c.Sync, c.Err) }
+	return func(c sqlite.Commit) { w.metrics.Committed(c.Calls, c.Took, c.Sync, c.Err) }
 }
 
-// answered is for server.Options.
-func (w watching) answered() func(server.Answer) {
-	if w.m == nil {
+// responseHook is for server.Options.
+func (w metricsHooks) responseHook() func(server.Answer) {
+	if w.metrics == nil {
 		return nil
 	}
-	return w.m.Answered
+	return w.metrics.Answered
 }
 
-// ended is for admin.Options.
-func (w watching) ended() func(jobs.Run) {
-	if w.m == nil {
+// jobHook is for admin.Options.
+func (w metricsHooks) jobHook() func(jobs.Run) {
+	if w.metrics == nil {
 		return nil
 	}
-	return w.m.Ended
+	return w.metrics.Ended
 }
 
-// attach has scrapes ask a relay that serves.
-func (w watching) attach(desk *admin.Local, r *relay.Relay) {
-	if w.m != nil {
-		w.m.Attach(desk, r.Counts)
+// attachRelay has scrapes ask a relay that serves.
+func (w metricsHooks) attachRelay(adminAddr *admin.Local, r *relay.Relay) {
+	if w.metrics != nil {
+		w.metrics.Attach(adminAddr, r.Counts)
 	}
 }
 
-// onPort answers scrapes on the relay's own port; nil for none.
-func (w watching) onPort() http.Handler {
-	if w.s.Serve != config.MetricsOpen {
+// publicHandler answers scrapes on the relay's own port; nil for none.
+func (w metricsHooks) publicHandler() http.Handler {
+	if w.settings.Serve != config.MetricsOpen {
 		return nil
 	}
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
-		var h http.Handler = w.m
+		var h http.Handler = w.metrics
 		if token := w.token.Load(); token != nil {
 			h = metrics.Guarded(h, *token)
 		}
@@ -101,10 +101,10 @@ func (w watching) onPort() http.Handler {
 	})
 }
 
-// onDesk answers scrapes on the desk, where whoever may read may scrape; nil for none.
-func (w watching) onDesk() http.Handler {
-	if w.m == nil {
+// adminHandler answers scrapes on the desk, where whoever may read may scrape; nil for none.
+func (w metricsHooks) adminHandler() http.Handler {
+	if w.metrics == nil {
 		return nil
 	}
-	return w.m
+	return w.metrics
 }

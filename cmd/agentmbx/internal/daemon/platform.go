@@ -40,7 +40,7 @@ func checkPlatform(s config.Settings, log *slog.Logger) error {
 		exists = false // out of reach, which Refuse has words for
 	}
 	start := railway.Start{
-		StoreDir: s.StoreDir, Exists: exists, CutOff: !exists && storage.CutOff(s.StoreDir),
+		StoreDir: s.StoreDir, Exists: exists, CutOff: !exists && storage.WasInterrupted(s.StoreDir),
 		Init: s.Platform.Init, Restore: s.RestoreFrom != "" || s.RestoreIfEmpty, Files: storage.Files(s.StoreDir, s.Key),
 	}
 	if err := p.Refuse(start); err != nil {

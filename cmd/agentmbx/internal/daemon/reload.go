@@ -16,7 +16,7 @@ func (x *liveRelay) reload() (applied, needRestart []string, err error) {
 		return nil, nil, err
 	}
 	if err := Check(next); err != nil {
-		return nil, nil, x.reader.Locate(err)
+		return nil, nil, x.reader.AddSources(err)
 	}
 	s, applied, needRestart := x.current.Reload(next)
 	// Channels are always rebuilt, because the files with their secrets may have changed.
@@ -24,14 +24,14 @@ func (x *liveRelay) reload() (applied, needRestart []string, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := x.admin.SetBackupPolicy(schedule(s.BackupSchedule), schedule(s.DrillSchedule), s.BackupKeep); err != nil {
+	if err := x.admin.SetBackupPolicy(adminSchedule(s.BackupSchedule), adminSchedule(s.DrillSchedule), s.BackupKeep); err != nil {
 		return nil, nil, err
 	}
 	x.admin.SetConfigFile([]byte(s.File))
 	x.relay.SetLimits(s.Limits)
-	x.courier.SetSettings(alerts)
-	x.door.setTokens(s.Admin)
-	x.watching.apply(next)
+	x.dispatcher.SetSettings(alerts)
+	x.adminServer.setTokens(s.Admin)
+	x.hooks.applySettings(next)
 	if x.reader.AuthorityIsSet() && next.Accounts.Authority == s.Accounts.Authority {
 		x.leftOpen.Store(false) // host-key is confirmed; another authority needs a restart
 	}

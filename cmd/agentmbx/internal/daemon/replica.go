@@ -81,17 +81,17 @@ func needsTemporaryBackups(s config.Settings) bool {
 // sharedSocket is the admin socket of a folder that several replicas may use. The replica
 // that has locked the folder itself serves it, and another takes over when that one ends.
 type sharedSocket struct {
-	dir  string
-	lock *flock.Flock
-	l    net.Listener // nil while another process has the socket
+	dir      string
+	lock     *flock.Flock
+	listener net.Listener // nil while another process has the socket
 }
 
 func newSharedSocket(dir string) *sharedSocket {
 	return &sharedSocket{dir: dir, lock: flock.New(dir, flock.SetFlag(os.O_RDONLY))}
 }
 
-// take listens on the socket, unless another process does.
-func (s *sharedSocket) take(ctx context.Context) error {
+// tryListen listens on the socket, unless another process does.
+func (s *sharedSocket) tryListen(ctx context.Context) error {
 	if locked, err := s.lock.TryLock(); !locked {
 		return err
 	}
@@ -103,30 +103,30 @@ func (s *sharedSocket) take(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(err, s.lock.Unlock())
 	}
-	s.l = l
+	s.listener = l
 	return nil
 }
 
-// wait returns the listener once this replica has the socket, or nil when ctx ends.
-func (s *sharedSocket) wait(ctx context.Context, log *slog.Logger) net.Listener {
-	for warned := false; s.l == nil; {
+// waitForListener returns the listener once this replica has the socket, or nil when ctx ends.
+func (s *sharedSocket) waitForListener(ctx context.Context, log *slog.Logger) net.Listener {
+	for warned := false; s.listener == nil; {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-time.After(socketPoll):
 		}
-		if err := s.take(ctx); err != nil && !warned {
+		if err := s.tryListen(ctx); err != nil && !warned {
 			log.Warn("cannot create the admin socket; admin commands work with "+config.EnvDatabaseURL+" or MBX_ADMIN_URL", "err", err)
 			warned = true
 		}
 	}
-	return s.l
+	return s.listener
 }
 
 // Close removes the socket and releases the folder.
 func (s *sharedSocket) Close() error {
-	if s.l != nil {
-		_ = s.l.Close() // api.Serve has usually closed it
+	if s.listener != nil {
+		_ = s.listener.Close() // api.Serve has usually closed it
 	}
 	return s.lock.Close()
 }
@@ -135,8 +135,8 @@ func (s *sharedSocket) Close() error {
 // interrupted backups, unless they may be the files of another replica's running job.
 func (x *liveRelay) listenAsReplica(ctx context.Context) {
 	x.shared = newSharedSocket(x.s.StoreDir)
-	_ = x.shared.take(ctx) // wait tries again, and logs the error
-	if x.shared.l == nil {
+	_ = x.shared.tryListen(ctx) // wait tries again, and logs the error
+	if x.shared.listener == nil {
 		return
 	}
 	fileJobs := []string{admin.JobBackup, admin.JobBackupFile, admin.JobDrill, admin.JobDrillFile, admin.JobVerify}

@@ -60,7 +60,7 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 		return err
 	}
 	if err := Check(s); err != nil {
-		return reader.Locate(err)
+		return reader.AddSources(err)
 	}
 	// Who reads the log may go away: mail does not depend on it.
 	signal.Ignore(syscall.SIGPIPE)
@@ -72,7 +72,7 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	if err := checkPlatform(s, log); err != nil {
 		return err
 	}
-	door, err := newAdminServer(s, log)
+	tcp, err := newAdminServer(s, log)
 	if err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 		log.Warn("the relay cannot recover automatically if its volume is lost", "why", warning)
 	}
 	options := server.FrontOptions{PathPrefix: pathPrefix(s.PublicURL), Trust: server.TrustMode(s.TrustProxy), Log: log}
-	st := &starter{env: e, s: s, read: s, reader: reader, hangups: hangups, alerts: alerts, log: log, door: door, cert: cert, watching: newWatching(s, log)}
+	st := &starter{streams: e, s: s, configured: s, reader: reader, hangups: hangups, alerts: alerts, log: log, adminServer: tcp, cert: cert, hooks: newMetricsHooks(s, log)}
 	var startWait <-chan struct{}
 	if s.DatabaseURL != "" {
 		var remove func()
@@ -106,7 +106,7 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 		options.Linger, startWait, st.endStartWait = replicaLinger, waiting.Done(), end
 	}
 	st.front = server.NewFront(options)
-	door.metrics(st.watching.onDesk())
+	tcp.setMetricsHandler(st.hooks.adminHandler())
 	l, err := listenEarly(s)
 	if err != nil {
 		return err
@@ -126,7 +126,7 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	}
 	g.Go(func() (err error) {
 		stop := cmdutil.WarnOnHangup(log, "reload deferred until the store is open")
-		up, err = st.untilServing(ctx)
+		up, err = st.startWithRetries(ctx)
 		stop()
 		if err != nil || up == nil {
 			st.acceptConnections()
@@ -140,7 +140,7 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	err = g.Wait()
 	if up != nil { // after the last request was answered
 		if err == nil {
-			up.noteStop()
+			up.recordStop()
 		}
 		if err := flushRevocations(up.admin); err != nil {
 			log.Error("cannot upload revocations to the bucket; the relay will retry at its next start", "err", err)
@@ -193,10 +193,10 @@ func listen(s config.Settings) (net.Listener, error) {
 	return l, nil
 }
 
-// announce prints the addresses, the store and the key. A failed write, as to a full
+// printStartup prints the addresses, the store and the key. A failed write, as to a full
 // disk, does not stop the relay.
-func (x *liveRelay) announce(addr net.Addr) {
-	s, in, log, source, adminURL := x.s, x.info, x.log, x.key, x.door.place()
+func (x *liveRelay) printStartup(addr net.Addr) {
+	s, in, log, source, adminURL := x.s, x.info, x.log, x.keySource, x.adminServer.addressText()
 	where := s.StoreName()
 	if s.DatabaseURL != "" {
 		where += ", replica " + replicaName(x.address)
@@ -219,7 +219,7 @@ func (x *liveRelay) announce(addr net.Addr) {
 	if s.Accounts.Hosted() {
 		accounts = fmt.Sprintf("accounts     issuer %s, audience %s\n", s.Accounts.Issuer, s.PublicURL)
 	}
-	if _, err := fmt.Fprintf(x.env.Out, "agentmbx relay %s\nlistening on %s://%s\n%sstore        %s\nepoch        %s\nrelay key    %s (from %s)\n%s",
+	if _, err := fmt.Fprintf(x.streams.Out, "agentmbx relay %s\nlistening on %s://%s\n%sstore        %s\nepoch        %s\nrelay key    %s (from %s)\n%s",
 		cmdutil.Version, s.Scheme(), addr, adminURL, where, in.Epoch, in.Key.Fingerprint(), source, accounts); err != nil {
 		log.Warn("cannot print the start-up lines to stdout; the relay is serving anyway", "address", addr.String(), "err", err)
 	}

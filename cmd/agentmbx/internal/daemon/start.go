@@ -34,24 +34,24 @@ import (
 )
 
 const (
-	// holdPause is how long a start that cannot go on waits before it looks again, and
-	// mostPause at most after a restore, which has read all of a large backup.
-	holdPause = 2 * time.Second
-	mostPause = 5 * time.Minute
+	// retryDelay is how long a start that cannot go on waits before it looks again, and
+	// maxRetryDelay at most after a restore, which has read all of a large backup.
+	retryDelay    = 2 * time.Second
+	maxRetryDelay = 5 * time.Minute
 )
 
 // starter brings a relay up behind a front that has the port already.
 type starter struct {
-	env    cmdutil.Streams
-	s      config.Settings
-	read   config.Settings // s before replicaFolder changed it
-	alerts delivery.Settings
-	log    *slog.Logger
-	door   *adminServer
-	front  *server.Front
-	cert   *certfile.Pair // nil for plain HTTP
+	streams     cmdutil.Streams
+	s           config.Settings
+	configured  config.Settings // s before replicaFolder changed it
+	alerts      delivery.Settings
+	log         *slog.Logger
+	adminServer *adminServer
+	front       *server.Front
+	cert        *certfile.Pair // nil for plain HTTP
 
-	watching watching
+	hooks metricsHooks
 
 	reader  *config.Reader
 	hangups chan os.Signal // holds a SIGHUP until the relay can reload
@@ -64,17 +64,17 @@ type starter struct {
 // liveRelay is a relay with its admin service, ready to serve.
 type liveRelay struct {
 	*starter
-	store   storage.Store
-	relay   *relay.Relay
-	admin   *admin.Local
-	courier *delivery.Courier
-	sock    net.Listener  // nil for a replica
-	shared  *sharedSocket // nil for SQLite
+	store      storage.Store
+	relay      *relay.Relay
+	admin      *admin.Local
+	dispatcher *delivery.Courier
+	sock       net.Listener  // nil for a replica
+	shared     *sharedSocket // nil for SQLite
 
 	projector *embedded.Projector // nil without evidence
 
-	key  string     // where the relay's key is from
-	info relay.Info // at the start
+	keySource string     // where the relay's key is from
+	info      relay.Info // at the start
 
 	leftOpen atomic.Bool // see checkLeftOpen
 
@@ -82,17 +82,17 @@ type liveRelay struct {
 	current   config.Settings // read, with the reloads applied
 }
 
-// untilServing brings the relay up, and tries again for as long as the start holds:
+// startWithRetries brings the relay up, and tries again for as long as the start holds:
 // the store's lock is free meanwhile, so that an operator's commands can mend what
 // stands in the way. It answers nil when ctx ended first.
-func (b *starter) untilServing(ctx context.Context) (*liveRelay, error) {
-	said := ""
-	log, off := cmdutil.NewMuter(b.log) // of what is tried: the first time tells all
+func (b *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
+	lastError := ""
+	log, muted := cmdutil.NewMutableLog(b.log) // of what is tried: the first time tells all
 	for {
-		up, err := b.bringUp(ctx, log)
+		up, err := b.startOnce(ctx, log)
 		if err == nil {
-			off.Store(false)
-			if said != "" {
+			muted.Store(false)
+			if lastError != "" {
 				log.Info("the start-up error is resolved")
 			}
 			return up, nil
@@ -102,40 +102,40 @@ func (b *starter) untilServing(ctx context.Context) (*liveRelay, error) {
 			return nil, nil
 		}
 		text := cmdutil.OneLine(err)
-		news := butForNumbers(text) != said
-		if news && errors.Is(err, sqlite.ErrOtherKey) {
-			b.tellOtherKey(ctx)
+		isNew := withoutDigits(text) != lastError
+		if isNew && errors.Is(err, sqlite.ErrOtherKey) {
+			b.reportKeyMismatch(ctx)
 		}
 		if b.s.DatabaseURL != "" && errors.Is(err, store.ErrUnknownOutcome) { // the connection broke
 			err = store.ErrUnavailable
 		}
-		why, hold := holds(err, onPlatform())
-		if !hold {
+		why, retry := shouldRetryStart(err, onPlatform())
+		if !retry {
 			return nil, err
 		}
 		b.front.Say(why)
 		b.acceptConnections()
-		off.Store(true)
-		pause := holdPause
+		muted.Store(true)
+		delay := retryDelay
 		if r := (storage.RestoreError{}); errors.As(err, &r) {
-			pause = min(max(holdPause, 4*r.Took), mostPause)
+			delay = min(max(retryDelay, 4*r.Took), maxRetryDelay)
 		}
-		if news {
-			said = butForNumbers(text)
-			b.log.Error("the relay cannot start; it keeps retrying, and serves only health checks until the error is fixed", "err", text, "every", pause.Round(time.Second).String(), "address", b.address)
+		if isNew {
+			lastError = withoutDigits(text)
+			b.log.Error("the relay cannot start; it keeps retrying, and serves only health checks until the error is fixed", "err", text, "every", delay.Round(time.Second).String(), "address", b.address)
 		}
 		select {
 		case <-ctx.Done():
 			b.log.Info("stopped during start-up")
 			return nil, nil
-		case <-time.After(pause):
+		case <-time.After(delay):
 		}
 	}
 }
 
-// butForNumbers is a text without its numbers: how much room there is, or the name of
+// withoutDigits is a text without its numbers: how much room there is, or the name of
 // a file that was tried, is another one each time, and no news.
-func butForNumbers(text string) string {
+func withoutDigits(text string) string {
 	return strings.Map(func(r rune) rune {
 		if '0' <= r && r <= '9' {
 			return -1
@@ -144,14 +144,14 @@ func butForNumbers(text string) string {
 	}, text)
 }
 
-// holds reports whether a start waits for what err tells of to be mended, and what
+// shouldRetryStart reports whether a start waits for what err tells of to be mended, and what
 // anyone may hear of it. A full disk is waited for everywhere: room comes back. What
 // only a person can mend is waited for on a platform, which gives up a service after
 // a few ends of it, and shows its health; elsewhere the command ends and says it.
 //
 // So with a restore that was asked for and cannot be: to serve the store of before
 // instead would take mail that the restore, once it can be, leaves behind.
-func holds(err error, platform bool) (why string, hold bool) {
+func shouldRetryStart(err error, platform bool) (why string, retry bool) {
 	if errors.Is(err, store.ErrFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return "the disk is full: free some space so that the store can be opened", true
 	}
@@ -208,15 +208,15 @@ func holds(err error, platform bool) (why string, hold bool) {
 	return "", false
 }
 
-// bringUp opens the store and makes all that serves it. What it began is undone
+// startOnce opens the store and makes all that serves it. What it began is undone
 // when it fails.
-func (b *starter) bringUp(ctx context.Context, log *slog.Logger) (_ *liveRelay, err error) {
-	if b.s.DatabaseURL != "" && b.s.StoreDir != b.read.StoreDir {
-		if err := storage.CheckUnwritableFolder(ctx, b.read); err != nil {
+func (b *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay, err error) {
+	if b.s.DatabaseURL != "" && b.s.StoreDir != b.configured.StoreDir {
+		if err := storage.CheckUnwritableFolder(ctx, b.configured); err != nil {
 			return nil, err
 		}
 	}
-	st, key, source, err := storage.Open(ctx, b.env, b.s, b.front.Say, b.watching.committed(), log)
+	st, key, source, err := storage.Open(ctx, b.streams, b.s, b.front.Say, b.hooks.commitHook(), log)
 	if err != nil {
 		return nil, err
 	}
@@ -228,7 +228,7 @@ func (b *starter) bringUp(ctx context.Context, log *slog.Logger) (_ *liveRelay, 
 	if _, err := api.Dial(ctx, b.s.StoreDir); err == nil && b.s.DatabaseURL == "" {
 		return nil, cmdutil.Refused(fmt.Errorf("a relay is still running on %s, although its lock file was removed: stop that relay first", b.s.StoreDir))
 	}
-	who, issuer, err := newAuthority(ctx, b.s, st, log)
+	enrolment, issuer, err := newAuthority(ctx, b.s, st, log)
 	if err != nil {
 		return nil, err
 	}
@@ -236,7 +236,7 @@ func (b *starter) bringUp(ctx context.Context, log *slog.Logger) (_ *liveRelay, 
 	if err := embedded.SaveSetting(ctx, st, setting, time.Now()); err != nil {
 		return nil, err
 	}
-	r, err := relay.New(ctx, relay.Options{Store: st, Key: key, Version: cmdutil.Version, Limits: b.s.Limits, Authority: who, RequireApproval: b.s.Accounts.Approval(),
+	r, err := relay.New(ctx, relay.Options{Store: st, Key: key, Version: cmdutil.Version, Limits: b.s.Limits, Authority: enrolment, RequireApproval: b.s.Accounts.Approval(),
 		Observers: observers(setting), Log: log})
 	if err != nil {
 		return nil, err
@@ -245,22 +245,22 @@ func (b *starter) bringUp(ctx context.Context, log *slog.Logger) (_ *liveRelay, 
 	if err != nil {
 		return nil, err
 	}
-	courier := delivery.New(delivery.Options{Store: st, Settings: b.alerts, Relay: RelayName(b.s.PublicURL, key.Public()), Log: log})
-	x := &liveRelay{starter: b, store: st, relay: r, courier: courier, key: source, info: info, current: b.read}
-	with := serving{issuer: issuer, courier: courier, ended: b.watching.ended(), reload: x.reload, enrolment: x.enrolmentProblem, name: replicaName(b.address)}
+	dispatcher := delivery.New(delivery.Options{Store: st, Settings: b.alerts, Relay: RelayName(b.s.PublicURL, key.Public()), Log: log})
+	x := &liveRelay{starter: b, store: st, relay: r, dispatcher: dispatcher, keySource: source, info: info, current: b.configured}
+	serve := servingOptions{issuer: issuer, dispatcher: dispatcher, jobEnded: b.hooks.jobHook(), reload: x.reload, enrolmentProblem: x.enrolmentProblem, replicaName: replicaName(b.address)}
 	if b.cert != nil {
-		with.certificate = b.cert.Problem
+		serve.certificateProblem = b.cert.Problem
 	}
 	projector := newProjector(b.s, st, log)
 	if projector != nil {
-		with.project = projector
+		serve.projector = projector
 	}
-	local, err := newLocal(b.s, st, r, key.Public(), key, setting, with, log)
+	local, err := newLocal(b.s, st, r, key.Public(), key, setting, serve, log)
 	if err != nil {
 		return nil, err
 	}
 	x.admin, x.projector = local, projector
-	if err := b.door.listen(local); err != nil {
+	if err := b.adminServer.listen(local); err != nil {
 		return nil, err
 	}
 	if b.s.DatabaseURL != "" {
@@ -269,7 +269,7 @@ func (b *starter) bringUp(ctx context.Context, log *slog.Logger) (_ *liveRelay, 
 	}
 	local.Begin()
 	if x.sock, err = api.Listen(b.s.StoreDir); err != nil {
-		return nil, errors.Join(err, b.door.close())
+		return nil, errors.Join(err, b.adminServer.close())
 	}
 	return x, nil
 }
@@ -279,11 +279,11 @@ func (x *liveRelay) serveSocket(ctx context.Context) error {
 	l := x.sock
 	if x.shared != nil {
 		defer x.shared.Close()
-		if l = x.shared.wait(ctx, x.log); l == nil {
+		if l = x.shared.waitForListener(ctx, x.log); l == nil {
 			return nil
 		}
 	}
-	return api.Serve(ctx, l, x.admin, x.watching.onDesk(), x.log)
+	return api.Serve(ctx, l, x.admin, x.hooks.adminHandler(), x.log)
 }
 
 // run serves until ctx ends, and leaves the store to be closed. l is the front's listener, nil when its port was not
@@ -292,10 +292,10 @@ func (x *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
 	late := l == nil
 	if late {
 		if l, err = listen(x.s); err != nil {
-			return errors.Join(err, x.door.close(), x.sock.Close())
+			return errors.Join(err, x.adminServer.close(), x.sock.Close())
 		}
 	}
-	x.noteStart(ctx)
+	x.recordStart(ctx)
 	x.checkLeftOpen(ctx)
 	select {
 	case <-x.hangups: // before serving, so that a removed token is never accepted
@@ -304,16 +304,16 @@ func (x *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
 	}
 	x.front.Open(server.New(server.Options{Relay: x.relay, Trust: server.TrustMode(x.s.TrustProxy), Log: x.log, Problems: x.admin.Problems,
 		PathPrefix: pathPrefix(x.s.PublicURL),
-		Metrics:    x.watching.onPort(), Answered: x.watching.answered()}))
-	x.watching.attach(x.admin, x.relay)
+		Metrics:    x.hooks.publicHandler(), Answered: x.hooks.responseHook()}))
+	x.hooks.attachRelay(x.admin, x.relay)
 	x.acceptConnections()
-	x.announce(l.Addr())
+	x.printStartup(l.Addr())
 	g, ctx := errgroup.WithContext(ctx)
 	if late {
 		g.Go(func() error { return x.serveFront(ctx, l) })
 	}
 	g.Go(func() error { return x.serveSocket(ctx) })
-	g.Go(func() error { return x.door.serve(ctx) })
+	g.Go(func() error { return x.adminServer.serve(ctx) })
 	g.Go(func() error { return x.admin.RunJobs(ctx) })
 	x.reloadOnHangup(ctx)
 	return g.Wait()

@@ -28,7 +28,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func TestHolds(t *testing.T) {
+func TestShouldRetryStart(t *testing.T) {
 	tests := []struct {
 		err            error
 		box, platform  bool
@@ -63,10 +63,10 @@ func TestHolds(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.err.Error(), func(t *testing.T) {
-			if _, got := holds(tt.err, false); got != tt.box {
+			if _, got := shouldRetryStart(tt.err, false); got != tt.box {
 				t.Errorf("on a box: got %v; want %v", got, tt.box)
 			}
-			why, got := holds(tt.err, true)
+			why, got := shouldRetryStart(tt.err, true)
 			if got != tt.platform || !strings.Contains(why, tt.why) {
 				t.Errorf("on a platform: got %v, %q; want %v and %q", got, why, tt.platform, tt.why)
 			}
@@ -86,10 +86,10 @@ func TestFirstStartOnAFullVolume(t *testing.T) {
 		var out bytes.Buffer
 		log := slog.New(slog.NewTextHandler(&out, nil))
 		front := server.NewFront(server.FrontOptions{Log: log})
-		b := &starter{s: config.Settings{StoreDir: dir}, log: log, door: &adminServer{}, front: front}
+		b := &starter{s: config.Settings{StoreDir: dir}, log: log, adminServer: &adminServer{}, front: front}
 		ctx, stop := context.WithTimeout(t.Context(), time.Hour)
 		defer stop()
-		if up, err := b.untilServing(ctx); up != nil || err != nil {
+		if up, err := b.startWithRetries(ctx); up != nil || err != nil {
 			t.Fatalf("got %v, %v; want it to hold until it is stopped", up, err)
 		}
 		if n := strings.Count(out.String(), "cannot start"); n != 1 || !strings.Contains(out.String(), "relay.key") {
@@ -100,7 +100,7 @@ func TestFirstStartOnAFullVolume(t *testing.T) {
 
 // A start with another key is told to the store once, however often it is tried: each
 // time the store would be opened for writing.
-func TestOtherKeyIsToldOnce(t *testing.T) {
+func TestKeyMismatchIsRecordedOnce(t *testing.T) {
 	dir := t.TempDir()
 	created, _, _, err := storage.Open(t.Context(), cmdutil.Streams{}, config.Settings{StoreDir: dir}, func(string) {}, nil, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -119,10 +119,10 @@ func TestOtherKeyIsToldOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		log := slog.New(slog.NewTextHandler(&out, nil))
-		b := &starter{s: config.Settings{StoreDir: dir, Key: other.Seed()}, log: log, door: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
+		b := &starter{s: config.Settings{StoreDir: dir, Key: other.Seed()}, log: log, adminServer: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
 		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 		defer stop()
-		if up, err := b.untilServing(ctx); up != nil || err != nil {
+		if up, err := b.startWithRetries(ctx); up != nil || err != nil {
 			t.Fatalf("got %v, %v; want it to hold until it is stopped", up, err)
 		}
 		if n := strings.Count(out.String(), "a key-mismatch alert will be sent"); n != 1 {
@@ -145,9 +145,9 @@ func TestTemporaryFolderDoesNotHideAStore(t *testing.T) {
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte("mail"), 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		b := &starter{s: read, read: read, log: log, door: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
+		b := &starter{s: read, configured: read, log: log, adminServer: &adminServer{}, front: server.NewFront(server.FrontOptions{Log: log})}
 		b.s.StoreDir = t.TempDir()
-		if _, err := b.bringUp(t.Context(), log); cmdutil.ExitCode(err) != cmdutil.CodeRefused || !strings.Contains(err.Error(), want) {
+		if _, err := b.startOnce(t.Context(), log); cmdutil.ExitCode(err) != cmdutil.CodeRefused || !strings.Contains(err.Error(), want) {
 			t.Errorf("with %s: got %v; want a refusal with %q", file, err, want)
 		}
 	}

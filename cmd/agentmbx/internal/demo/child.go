@@ -25,10 +25,10 @@ type child struct {
 	done chan struct{} // closed when it has ended
 }
 
-// start runs a command of this program and waits until it has printed a line
+// startChild runs a command of this program and waits until it has printed a line
 // that begins with ready. It returns the child and all it has printed so far.
 // What it prints goes to NAME.log in the demo's folder.
-func (d *demo) start(ctx context.Context, name, ready string, args ...string) (*child, string, error) {
+func (d *demo) startChild(ctx context.Context, name, ready string, args ...string) (*child, string, error) {
 	f, err := os.OpenFile(filepath.Join(d.dir, name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, "", err
@@ -40,7 +40,7 @@ func (d *demo) start(ctx context.Context, name, ready string, args ...string) (*
 	}
 	c.cmd.Dir, c.cmd.Env = d.dir, d.childEnv()
 	c.cmd.Stdout, c.cmd.Stderr = c.log, c.log
-	tie(c.cmd)
+	killWithParent(c.cmd)
 	if err := c.cmd.Start(); err != nil {
 		return nil, "", errors.Join(fmt.Errorf("start %s: %w", name, err), f.Close())
 	}
@@ -53,7 +53,7 @@ func (d *demo) start(ctx context.Context, name, ready string, args ...string) (*
 	case text := <-seen:
 		return c, text, nil
 	case <-c.done:
-		return nil, "", c.ended()
+		return nil, "", c.exitError()
 	case <-ctx.Done():
 		c.kill()
 		return nil, "", ctx.Err()
@@ -72,19 +72,19 @@ func (d *demo) childEnv() []string {
 	return env
 }
 
-// ended says how a child ended that should not have.
-func (c *child) ended() error {
-	return fmt.Errorf("the %s process exited unexpectedly (%s): %s", c.name, c.cmd.ProcessState, c.log.last())
+// exitError says how a child ended that should not have.
+func (c *child) exitError() error {
+	return fmt.Errorf("the %s process exited unexpectedly (%s): %s", c.name, c.cmd.ProcessState, c.log.lastLine())
 }
 
-// check returns an error when the child has ended. A nil child is none.
-func (c *child) check() error {
+// checkAlive returns an error when the child has ended. A nil child is none.
+func (c *child) checkAlive() error {
 	if c == nil {
 		return nil
 	}
 	select {
 	case <-c.done:
-		return c.ended()
+		return c.exitError()
 	default:
 		return nil
 	}
@@ -104,7 +104,7 @@ func (c *child) stop() error {
 	if c == nil {
 		return nil
 	}
-	if err := c.check(); err != nil {
+	if err := c.checkAlive(); err != nil {
 		return err
 	}
 	if err := c.cmd.Process.Signal(syscall.SIGTERM); err != nil {
@@ -143,8 +143,8 @@ func (l *childLog) Write(p []byte) (int, error) {
 	return l.file.Write(p)
 }
 
-// last is the last line.
-func (l *childLog) last() string {
+// lastLine is the last line.
+func (l *childLog) lastLine() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	text := strings.TrimSpace(string(l.text))
@@ -164,9 +164,9 @@ func freePort() (int, error) {
 	return 0, errors.New("no free port between 20000 and 30000 on 127.0.0.1")
 }
 
-// until asks often whether something is so, while the children live. It
+// waitFor asks often whether something is so, while the children live. It
 // returns what was waited for as an error when the time is over.
-func (d *demo) until(ctx context.Context, limit time.Duration, what string, is func() (bool, error)) error {
+func (d *demo) waitFor(ctx context.Context, limit time.Duration, what string, is func() (bool, error)) error {
 	deadline := time.After(limit)
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -175,7 +175,7 @@ func (d *demo) until(ctx context.Context, limit time.Duration, what string, is f
 			return err
 		}
 		for _, c := range []*child{d.relay.proc, d.home.proc, d.work.proc} {
-			if err := c.check(); err != nil {
+			if err := c.checkAlive(); err != nil {
 				return err
 			}
 		}
@@ -183,11 +183,11 @@ func (d *demo) until(ctx context.Context, limit time.Duration, what string, is f
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-deadline:
-			return fmt.Errorf("%w: waited %s for %s: %s", errSlow, limit, what, d.why(ctx))
+			return fmt.Errorf("%w: waited %s for %s: %s", errTimeout, limit, what, d.diagnoseTimeout(ctx))
 		case <-tick.C:
 		}
 	}
 }
 
-// errSlow is returned by until when the time is over.
-var errSlow = errors.New("timed out")
+// errTimeout is returned by until when the time is over.
+var errTimeout = errors.New("timed out")

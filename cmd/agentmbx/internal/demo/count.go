@@ -9,9 +9,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
-// letter is a message that a host has taken to be sent: what must arrive, once.
+// testMessage is a message that a host has taken to be sent: what must arrive, once.
 // Its subject is given to no other one.
-type letter struct {
+type testMessage struct {
 	id, subject string
 	from, to    string // hosts
 }
@@ -37,22 +37,22 @@ type Counts struct {
 	Confirmed  int `json:"confirmed"` // their sender knows, by a signed receipt
 }
 
-// ledgers is what two hosts' databases say, by host.
-type ledgers struct {
+// mailSnapshot is what two hosts' databases say, by host.
+type mailSnapshot struct {
 	inbox map[string][]host.Message
 	sent  map[string][]host.SentMessage
 }
 
-// tally compares what was sent with what the databases hold. A copy is found
+// countMessages compares what was sent with what the databases hold. A copy is found
 // by its id or by its subject, so that one under another id counts as one.
-func tally(letters []letter, l ledgers) (c Counts) {
-	type place struct{ host, word string }
-	ids, subjects := map[place]int{}, map[place]int{}
-	confirmed := map[place]bool{}
+func countMessages(messages []testMessage, l mailSnapshot) (c Counts) {
+	type mailKey struct{ host, word string }
+	ids, subjects := map[mailKey]int{}, map[mailKey]int{}
+	confirmed := map[mailKey]bool{}
 	for name, msgs := range l.inbox {
 		for _, m := range msgs {
-			ids[place{name, m.ID}]++
-			subjects[place{name, m.Subject}]++
+			ids[mailKey{name, m.ID}]++
+			subjects[mailKey{name, m.Subject}]++
 		}
 	}
 	for name, msgs := range l.sent {
@@ -61,30 +61,30 @@ func tally(letters []letter, l ledgers) (c Counts) {
 			for _, r := range m.Routes {
 				ok = ok && r.State == "confirmed"
 			}
-			confirmed[place{name, m.ID}] = ok
+			confirmed[mailKey{name, m.ID}] = ok
 		}
 	}
-	for _, w := range letters {
+	for _, w := range messages {
 		c.Sent++
-		if ids[place{w.to, w.id}] > 0 {
+		if ids[mailKey{w.to, w.id}] > 0 {
 			c.Delivered++
 		} else {
 			c.Lost++
 		}
-		c.Duplicated += max(0, max(ids[place{w.to, w.id}], subjects[place{w.to, w.subject}])-1)
-		if confirmed[place{w.from, w.id}] {
+		c.Duplicated += max(0, max(ids[mailKey{w.to, w.id}], subjects[mailKey{w.to, w.subject}])-1)
+		if confirmed[mailKey{w.from, w.id}] {
 			c.Confirmed++
 		}
 	}
 	return c
 }
 
-// settled reports that nothing is on its way any more.
-func (c Counts) settled() bool { return c.Delivered == c.Sent && c.Confirmed == c.Sent }
+// allConfirmed reports that nothing is on its way any more.
+func (c Counts) allConfirmed() bool { return c.Delivered == c.Sent && c.Confirmed == c.Sent }
 
-// err is nil when every letter arrived once and its sender knows.
-func (c Counts) err() error {
-	if c.Lost == 0 && c.Duplicated == 0 && c.settled() {
+// checkDelivery is nil when every letter arrived once and its sender knows.
+func (c Counts) checkDelivery() error {
+	if c.Lost == 0 && c.Duplicated == 0 && c.allConfirmed() {
 		return nil
 	}
 	return cmdutil.Unhealthy(fmt.Errorf("of %d messages, %d were lost, %d duplicated and %d not confirmed: run agentmbx demo --keep and read the logs in its folder",
@@ -101,10 +101,10 @@ func (f Result) String() string {
 
 The relay was killed %s, a host %s, one host changed its keys, and the relay's
 store was lost and restored from a backup. The demo took %.0f seconds.
-`, f.Sent, f.Delivered, f.Confirmed, f.Lost, f.Duplicated, times(f.RelayKills), times(f.HostKills), f.Seconds)
+`, f.Sent, f.Delivered, f.Confirmed, f.Lost, f.Duplicated, timesText(f.RelayKills), timesText(f.HostKills), f.Seconds)
 }
 
-func times(n int) string {
+func timesText(n int) string {
 	switch n {
 	case 1:
 		return "once"
@@ -114,11 +114,11 @@ func times(n int) string {
 	return fmt.Sprintf("%d times", n)
 }
 
-// read reads both hosts' mailboxes and what they know of the mail they sent.
-func (d *demo) read(ctx context.Context) (l ledgers, err error) {
-	l = ledgers{map[string][]host.Message{}, map[string][]host.SentMessage{}}
-	for _, s := range []*site{d.home, d.work} {
-		if l.inbox[s.name], err = wholeInbox(ctx, s.host); err != nil {
+// readMail reads both hosts' mailboxes and what they know of the mail they sent.
+func (d *demo) readMail(ctx context.Context) (l mailSnapshot, err error) {
+	l = mailSnapshot{map[string][]host.Message{}, map[string][]host.SentMessage{}}
+	for _, s := range []*demoHost{d.home, d.work} {
+		if l.inbox[s.name], err = readInbox(ctx, s.host); err != nil {
 			return l, err
 		}
 		if l.sent[s.name], err = s.host.SentMails(ctx, len(d.sent)+1); err != nil {
@@ -128,9 +128,9 @@ func (d *demo) read(ctx context.Context) (l ledgers, err error) {
 	return l, nil
 }
 
-func wholeInbox(ctx context.Context, h *host.Host) (all []host.Message, err error) {
+func readInbox(ctx context.Context, h *host.Host) (all []host.Message, err error) {
 	for after := ""; ; {
-		page, err := h.Inbox(ctx, demoBox, after, true, 500)
+		page, err := h.Inbox(ctx, demoMailbox, after, true, 500)
 		if err != nil || len(page) == 0 {
 			return all, err
 		}
@@ -139,11 +139,11 @@ func wholeInbox(ctx context.Context, h *host.Host) (all []host.Message, err erro
 	}
 }
 
-// why says how the relay stands at both hosts, and how the oldest message that
+// diagnoseTimeout says how the relay stands at both hosts, and how the oldest message that
 // is not confirmed: for whoever waited in vain.
-func (d *demo) why(ctx context.Context) string {
+func (d *demo) diagnoseTimeout(ctx context.Context) string {
 	var parts []string
-	for _, s := range []*site{d.home, d.work} {
+	for _, s := range []*demoHost{d.home, d.work} {
 		for _, c := range host.Doctor(ctx, host.Options{Home: s.dir, Version: cmdutil.Version}).Checks {
 			if strings.HasPrefix(c.Name, "relay") {
 				parts = append(parts, fmt.Sprintf("%s: %s %s", s.name, c.Name, c.Text))
@@ -174,8 +174,8 @@ func (d *demo) why(ctx context.Context) string {
 	return strings.Join(parts, "; ")
 }
 
-// tallyNow counts what stands in the databases now.
-func (d *demo) tallyNow(ctx context.Context) (Counts, error) {
-	l, err := d.read(ctx)
-	return tally(d.sent, l), err
+// currentCounts counts what stands in the databases now.
+func (d *demo) currentCounts(ctx context.Context) (Counts, error) {
+	l, err := d.readMail(ctx)
+	return countMessages(d.sent, l), err
 }

@@ -28,8 +28,8 @@ const (
 	demoDefault = 200
 )
 
-// demoLimit ends a demo that hangs.
-const demoLimit = 3 * time.Minute
+// demoTimeout ends a demo that hangs.
+const demoTimeout = 3 * time.Minute
 
 type demoOptions struct {
 	messages int
@@ -70,16 +70,16 @@ confirmed, and 1 if the demo could not finish.`,
 type demo struct {
 	cmdutil.Streams
 	demoOptions
-	exe     string // this program, which is the relay and the daemons
-	dir     string
-	began   time.Time
-	relay   *demoRelay
-	home    *site
-	work    *site
-	sent    []letter // what Send has promised to deliver
-	facts   Result
-	showing bool                    // a progress word stands on the terminal
-	cut     context.CancelCauseFunc // ends the story when it can't be told
+	exe           string // this program, which is the relay and the daemons
+	dir           string
+	began         time.Time
+	relay         *demoRelay
+	home          *demoHost
+	work          *demoHost
+	sent          []testMessage // what Send has promised to deliver
+	result        Result
+	progressShown bool                    // a progress word stands on the terminal
+	cancel        context.CancelCauseFunc // ends the story when it can't be told
 }
 
 // demoStep is a chapter of the story.
@@ -91,12 +91,12 @@ type demoStep struct {
 var demoSteps = []demoStep{
 	{"A relay starts.", (*demo).startRelay},
 	{"Two hosts, home and work, pair on the local network.", (*demo).pairHosts},
-	{"The hosts leave that network. All mail now goes through the relay.", (*demo).partHosts},
-	{"Both hosts send mail while the relay and a host are killed.", (*demo).breakThings},
+	{"The hosts leave that network. All mail now goes through the relay.", (*demo).leaveLAN},
+	{"Both hosts send mail while the relay and a host are killed.", (*demo).injectFailures},
 	{"home rotates its keys.", (*demo).rotateKeys},
 	{"The operator backs up the running relay.", (*demo).takeBackup},
 	{"The relay's store is lost. The backup is restored.", (*demo).loseStore},
-	{"The results, read from both hosts' databases.", (*demo).count},
+	{"The results, read from both hosts' databases.", (*demo).countResults},
 }
 
 func runDemo(ctx context.Context, e cmdutil.Streams, o demoOptions) (err error) {
@@ -118,33 +118,33 @@ func runDemo(ctx context.Context, e cmdutil.Streams, o demoOptions) (err error) 
 		return err
 	}
 	d := &demo{Streams: e, demoOptions: o, exe: exe, dir: dir, began: time.Now()}
-	defer func() { err = errors.Join(err, d.end()) }()
-	if err := d.tell(ctx); err != nil {
+	defer func() { err = errors.Join(err, d.cleanUp()) }()
+	if err := d.runSteps(ctx); err != nil {
 		return err
 	}
-	return d.verdict()
+	return d.printResult()
 }
 
-// tell runs the steps in their order.
-func (d *demo) tell(ctx context.Context) error {
-	ctx, stop := context.WithTimeout(ctx, demoLimit)
+// runSteps runs the steps in their order.
+func (d *demo) runSteps(ctx context.Context) error {
+	ctx, stop := context.WithTimeout(ctx, demoTimeout)
 	defer stop()
-	ctx, d.cut = context.WithCancelCause(ctx)
-	defer d.cut(nil)
-	d.say("A relay and two hosts run as separate processes in %s.", d.dir)
-	d.say("Nothing outside this folder is used; everything stays on this machine.")
+	ctx, d.cancel = context.WithCancelCause(ctx)
+	defer d.cancel(nil)
+	d.printLine("A relay and two hosts run as separate processes in %s.", d.dir)
+	d.printLine("Nothing outside this folder is used; everything stays on this machine.")
 	for i, s := range demoSteps {
-		d.say("\n%d. %s", i+1, s.title)
+		d.printLine("\n%d. %s", i+1, s.title)
 		err := s.run(d, ctx)
-		if unheard := (*unheardError)(nil); errors.As(context.Cause(ctx), &unheard) {
-			return unheard
+		if outErr := (*outputError)(nil); errors.As(context.Cause(ctx), &outErr) {
+			return outErr
 		}
 		if err != nil {
 			switch {
 			case errors.Is(ctx.Err(), context.Canceled):
 				return errors.New("interrupted: nothing is left running")
 			case errors.Is(ctx.Err(), context.DeadlineExceeded):
-				err = fmt.Errorf("timed out after %s: the machine may be busy; try fewer --messages", demoLimit)
+				err = fmt.Errorf("timed out after %s: the machine may be busy; try fewer --messages", demoTimeout)
 			}
 			return fmt.Errorf("demo step %d: %w", i+1, err)
 		}
@@ -152,9 +152,9 @@ func (d *demo) tell(ctx context.Context) error {
 	return nil
 }
 
-// end ends what the demo has started and removes its folder.
-func (d *demo) end() (err error) {
-	d.unshow()
+// cleanUp ends what the demo has started and removes its folder.
+func (d *demo) cleanUp() (err error) {
+	d.clearProgress()
 	if d.relay != nil {
 		d.relay.proc.kill()
 		// If the store's path is long, its socket is outside d.dir. Listen removes a stale one.
@@ -162,13 +162,13 @@ func (d *demo) end() (err error) {
 			err = l.Close()
 		}
 	}
-	for _, s := range []*site{d.home, d.work} {
+	for _, s := range []*demoHost{d.home, d.work} {
 		if s != nil {
 			err = errors.Join(err, s.close())
 		}
 	}
 	if d.keep {
-		d.say("\nKept in %s: the relay's store, both hosts' folders and three logs.\nRead the mail with: agentmbx inbox --all --home %s", d.dir, filepath.Join(d.dir, "work"))
+		d.printLine("\nKept in %s: the relay's store, both hosts' folders and three logs.\nRead the mail with: agentmbx inbox --all --home %s", d.dir, filepath.Join(d.dir, "work"))
 		if d.json {
 			fmt.Fprintln(d.Err, "kept in", d.dir) // the facts name it, too, if it came to them
 		}
@@ -177,60 +177,60 @@ func (d *demo) end() (err error) {
 	return errors.Join(err, os.RemoveAll(d.dir))
 }
 
-// verdict prints the facts and is an error when they are not as promised.
-func (d *demo) verdict() error {
-	d.unshow()
-	d.facts.Seconds = float64(time.Since(d.began).Milliseconds()) / 1000
+// printResult prints the facts and is an error when they are not as promised.
+func (d *demo) printResult() error {
+	d.clearProgress()
+	d.result.Seconds = float64(time.Since(d.began).Milliseconds()) / 1000
 	if d.keep {
-		d.facts.Folder = d.dir
+		d.result.Folder = d.dir
 	}
 	if d.json {
-		if err := json.NewEncoder(d.Out).Encode(d.facts); err != nil {
+		if err := json.NewEncoder(d.Out).Encode(d.result); err != nil {
 			return err
 		}
-	} else if _, err := io.WriteString(d.Out, d.facts.String()); err != nil {
+	} else if _, err := io.WriteString(d.Out, d.result.String()); err != nil {
 		return err
 	}
-	return d.facts.err()
+	return d.result.checkDelivery()
 }
 
-// say tells a piece of the story.
-func (d *demo) say(format string, args ...any) {
+// printLine tells a piece of the story.
+func (d *demo) printLine(format string, args ...any) {
 	if d.json {
 		return
 	}
-	d.unshow()
-	if _, err := fmt.Fprintf(d.Out, format+"\n", args...); err != nil && d.cut != nil {
-		d.cut(&unheardError{err})
+	d.clearProgress()
+	if _, err := fmt.Fprintf(d.Out, format+"\n", args...); err != nil && d.cancel != nil {
+		d.cancel(&outputError{err})
 	}
 }
 
-// unheardError ends a demo whose story nobody reads.
-type unheardError struct{ err error }
+// outputError ends a demo whose story nobody reads.
+type outputError struct{ err error }
 
-func (e *unheardError) Error() string {
+func (e *outputError) Error() string {
 	return "print the demo's output: " + e.err.Error() + "; nothing is left running"
 }
-func (e *unheardError) Unwrap() error { return e.err }
+func (e *outputError) Unwrap() error { return e.err }
 
-// note tells a detail, indented under its step.
-func (d *demo) note(format string, args ...any) {
-	d.say("   %s", strings.ReplaceAll(fmt.Sprintf(format, args...), "\n", "\n   "))
+// printDetail tells a detail, indented under its step.
+func (d *demo) printDetail(format string, args ...any) {
+	d.printLine("   %s", strings.ReplaceAll(fmt.Sprintf(format, args...), "\n", "\n   "))
 }
 
-// show puts a progress word on the terminal, if there is one and the story, when
+// showProgress puts a progress word on the terminal, if there is one and the story, when
 // it is told, goes there, too.
-func (d *demo) show(format string, args ...any) {
+func (d *demo) showProgress(format string, args ...any) {
 	if !cmdutil.IsTerminal(d.Err) || !d.json && !cmdutil.IsTerminal(d.Out) {
 		return
 	}
 	fmt.Fprintf(d.Err, "\r   %-60s", fmt.Sprintf(format, args...))
-	d.showing = true
+	d.progressShown = true
 }
 
-func (d *demo) unshow() {
-	if d.showing {
+func (d *demo) clearProgress() {
+	if d.progressShown {
 		fmt.Fprintf(d.Err, "\r%63s\r", "")
-		d.showing = false
+		d.progressShown = false
 	}
 }

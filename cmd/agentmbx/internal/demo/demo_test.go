@@ -28,14 +28,14 @@ func TestDemoFolder(t *testing.T) {
 		want      string
 	}{
 		{"missing", filepath.Join(tmp, "none"), 1 << 40, "no such file or directory): set TMPDIR to a writable folder"},
-		{"small", tmp, demoRoom - 1, "has 199 MB free, but the demo needs 200 MB: free some space, or set TMPDIR"},
+		{"small", tmp, requiredSpace - 1, "has 199 MB free, but the demo needs 200 MB: free some space, or set TMPDIR"},
 	} {
 		if dir, err := makeDemoDir(tt.tmp, free(tt.free)); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: got %q, %v; want %q", tt.name, dir, err, tt.want)
 		}
 	}
 	clitest.WantEmptyDir(t, tmp)
-	dir, err := makeDemoDir(tmp, free(demoRoom))
+	dir, err := makeDemoDir(tmp, free(requiredSpace))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,19 +45,19 @@ func TestDemoFolder(t *testing.T) {
 }
 
 // Who waits in vain reads how the relay stands at each host.
-func TestDemoSaysWhy(t *testing.T) {
+func TestDemoDiagnosesTimeout(t *testing.T) {
 	t.Parallel()
 	d := &demo{dir: t.TempDir(), relay: &demoRelay{}}
-	for name, to := range map[string]**site{"home": &d.home, "work": &d.work} {
-		s, err := d.newSite(t.Context(), name)
+	for name, to := range map[string]**demoHost{"home": &d.home, "work": &d.work} {
+		s, err := d.newHost(t.Context(), name)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer s.close()
 		*to = s
 	}
-	err := d.until(t.Context(), time.Millisecond, "the condition", func() (bool, error) { return false, nil })
-	if !errors.Is(err, errSlow) || !strings.Contains(err.Error(), "for the condition: home: relay not set") || !strings.Contains(err.Error(), "work: relay not set") {
+	err := d.waitFor(t.Context(), time.Millisecond, "the condition", func() (bool, error) { return false, nil })
+	if !errors.Is(err, errTimeout) || !strings.Contains(err.Error(), "for the condition: home: relay not set") || !strings.Contains(err.Error(), "work: relay not set") {
 		t.Errorf("got %v; want that it was too slow, and each host's word of the relay", err)
 	}
 }
@@ -65,8 +65,8 @@ func TestDemoSaysWhy(t *testing.T) {
 // A progress word is cleared before the count, and a dumb terminal gets none.
 func TestDemoProgress(t *testing.T) {
 	var both bytes.Buffer
-	d := &demo{Streams: cmdutil.Streams{Out: &both, Err: &both}, showing: true}
-	if err := d.verdict(); err != nil {
+	d := &demo{Streams: cmdutil.Streams{Out: &both, Err: &both}, progressShown: true}
+	if err := d.printResult(); err != nil {
 		t.Fatal(err)
 	}
 	if got := both.String(); !strings.HasPrefix(got, "\r"+strings.Repeat(" ", 63)+"\r   sent ") {
@@ -80,34 +80,34 @@ func TestDemoProgress(t *testing.T) {
 	for term, want := range map[string]bool{"xterm": true, "dumb": false} {
 		t.Setenv("TERM", term)
 		d := &demo{Streams: cmdutil.Streams{Out: f, Err: f}}
-		d.show("word")
-		if d.showing != want {
-			t.Errorf("TERM=%s: got shown %v; want %v", term, d.showing, want)
+		d.showProgress("word")
+		if d.progressShown != want {
+			t.Errorf("TERM=%s: got shown %v; want %v", term, d.progressShown, want)
 		}
 		d = &demo{Streams: cmdutil.Streams{Out: &both, Err: f}}
-		d.show("word")
-		if d.showing {
+		d.showProgress("word")
+		if d.progressShown {
 			t.Errorf("TERM=%s: shown beside a story that goes elsewhere", term)
 		}
 	}
 }
 
-// here is what two hosts hold when everything went well.
-func here() ([]letter, ledgers) {
-	letters := []letter{
+// deliveredMail is what two hosts hold when everything went well.
+func deliveredMail() ([]testMessage, mailSnapshot) {
+	messages := []testMessage{
 		{"id1", "one", "home", "work"},
 		{"id2", "two", "work", "home"},
 		{"id3", "three", "home", "work"},
 	}
-	l := ledgers{map[string][]host.Message{}, map[string][]host.SentMessage{}}
-	for _, w := range letters {
+	l := mailSnapshot{map[string][]host.Message{}, map[string][]host.SentMessage{}}
+	for _, w := range messages {
 		m := host.Message{ID: w.id, Subject: w.subject}
 		l.inbox[w.to] = append(l.inbox[w.to], m)
 		l.sent[w.from] = append(l.sent[w.from], host.SentMessage{Message: m,
 			Routes:        []host.Route{{Host: w.to, State: "confirmed"}},
 			Confirmations: []host.Confirmation{{Recipient: "owner@" + w.to, State: host.StateDelivered}}})
 	}
-	return letters, l
+	return messages, l
 }
 
 // What is lost, doubled or unconfirmed is counted, said and exit code 5.
@@ -115,41 +115,43 @@ func TestDemoCounts(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
 		name   string
-		change func(l ledgers)
+		change func(l mailSnapshot)
 		want   Counts
 		says   string
 	}{
-		{"all well", func(ledgers) {}, Counts{3, 3, 0, 0, 3}, ""},
-		{"other mail does not count", func(l ledgers) {
+		{"all well", func(mailSnapshot) {}, Counts{3, 3, 0, 0, 3}, ""},
+		{"other mail does not count", func(l mailSnapshot) {
 			l.inbox["work"] = append(l.inbox["work"], host.Message{ID: "id9", Subject: "Undelivered to home: x"})
 		}, Counts{3, 3, 0, 0, 3}, ""},
-		{"lost", func(l ledgers) { l.inbox["work"] = l.inbox["work"][1:] }, Counts{3, 2, 1, 0, 3}, "1 were lost"},
-		{"at the wrong host", func(l ledgers) {
+		{"lost", func(l mailSnapshot) { l.inbox["work"] = l.inbox["work"][1:] }, Counts{3, 2, 1, 0, 3}, "1 were lost"},
+		{"at the wrong host", func(l mailSnapshot) {
 			l.inbox["home"] = append(l.inbox["home"], l.inbox["work"][0])
 			l.inbox["work"] = l.inbox["work"][1:]
 		}, Counts{3, 2, 1, 0, 3}, "1 were lost"},
-		{"twice", func(l ledgers) { l.inbox["work"] = append(l.inbox["work"], l.inbox["work"][0]) }, Counts{3, 3, 0, 1, 3}, "1 duplicated"},
-		{"three times", func(l ledgers) { l.inbox["home"] = append(l.inbox["home"], l.inbox["home"][0], l.inbox["home"][0]) }, Counts{3, 3, 0, 2, 3}, "2 duplicated"},
-		{"twice, under another id", func(l ledgers) {
+		{"twice", func(l mailSnapshot) { l.inbox["work"] = append(l.inbox["work"], l.inbox["work"][0]) }, Counts{3, 3, 0, 1, 3}, "1 duplicated"},
+		{"three times", func(l mailSnapshot) {
+			l.inbox["home"] = append(l.inbox["home"], l.inbox["home"][0], l.inbox["home"][0])
+		}, Counts{3, 3, 0, 2, 3}, "2 duplicated"},
+		{"twice, under another id", func(l mailSnapshot) {
 			l.inbox["work"] = append(l.inbox["work"], host.Message{ID: "id8", Subject: "one"})
 		}, Counts{3, 3, 0, 1, 3}, "1 duplicated"},
-		{"one lost, one twice", func(l ledgers) { l.inbox["work"][0] = l.inbox["work"][1] }, Counts{3, 2, 1, 1, 3}, "1 were lost, 1 duplicated"},
-		{"no receipt", func(l ledgers) { l.sent["home"][0].Confirmations = nil }, Counts{3, 3, 0, 0, 2}, "1 not confirmed"},
-		{"still on its way", func(l ledgers) { l.sent["home"][0].Routes[0].State = "relay-accepted" }, Counts{3, 3, 0, 0, 2}, "1 not confirmed"},
-		{"its sender does not know of it", func(l ledgers) { l.sent["work"] = nil }, Counts{3, 3, 0, 0, 2}, "1 not confirmed"},
-		{"nothing there", func(l ledgers) { clear(l.inbox); clear(l.sent) }, Counts{3, 0, 3, 0, 0}, "3 were lost"},
+		{"one lost, one twice", func(l mailSnapshot) { l.inbox["work"][0] = l.inbox["work"][1] }, Counts{3, 2, 1, 1, 3}, "1 were lost, 1 duplicated"},
+		{"no receipt", func(l mailSnapshot) { l.sent["home"][0].Confirmations = nil }, Counts{3, 3, 0, 0, 2}, "1 not confirmed"},
+		{"still on its way", func(l mailSnapshot) { l.sent["home"][0].Routes[0].State = "relay-accepted" }, Counts{3, 3, 0, 0, 2}, "1 not confirmed"},
+		{"its sender does not know of it", func(l mailSnapshot) { l.sent["work"] = nil }, Counts{3, 3, 0, 0, 2}, "1 not confirmed"},
+		{"nothing there", func(l mailSnapshot) { clear(l.inbox); clear(l.sent) }, Counts{3, 0, 3, 0, 0}, "3 were lost"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			letters, l := here()
+			messages, l := deliveredMail()
 			tt.change(l)
-			c := tally(letters, l)
+			c := countMessages(messages, l)
 			if c != tt.want {
 				t.Errorf("got %+v; want %+v", c, tt.want)
 			}
 			var out bytes.Buffer
-			d := &demo{Streams: cmdutil.Streams{Out: &out}, facts: Result{Counts: c}}
-			err := d.verdict()
+			d := &demo{Streams: cmdutil.Streams{Out: &out}, result: Result{Counts: c}}
+			err := d.printResult()
 			want := 0
 			if tt.says != "" {
 				want = 5

@@ -7,9 +7,9 @@ import (
 	"os"
 )
 
-// demoRoom is what a demo wants to be free: two homes, a store and their logs,
+// requiredSpace is what a demo wants to be free: two homes, a store and their logs,
 // and what a relay keeps clear of.
-const demoRoom = 200 << 20
+const requiredSpace = 200 << 20
 
 // makeDemoDir makes the demo's folder in tmp, for this user only. free says how
 // many bytes a folder has room for.
@@ -20,10 +20,10 @@ func makeDemoDir(tmp string, free func(dir string) (int64, error)) (string, erro
 		if errors.As(err, &cause) {
 			err = cause.Err
 		}
-		return "", fmt.Errorf("cannot create a folder in %s (%w): set TMPDIR to a writable folder with %d MB free", tmp, err, demoRoom>>20)
+		return "", fmt.Errorf("cannot create a folder in %s (%w): set TMPDIR to a writable folder with %d MB free", tmp, err, requiredSpace>>20)
 	}
-	if n, err := free(dir); err == nil && n < demoRoom {
-		err = fmt.Errorf("%s has %d MB free, but the demo needs %d MB: free some space, or set TMPDIR to another folder", tmp, n>>20, demoRoom>>20)
+	if n, err := free(dir); err == nil && n < requiredSpace {
+		err = fmt.Errorf("%s has %d MB free, but the demo needs %d MB: free some space, or set TMPDIR to another folder", tmp, n>>20, requiredSpace>>20)
 		return "", errors.Join(err, os.Remove(dir))
 	}
 	return dir, nil

@@ -16,14 +16,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
-// demoCommandLimit ends a command of the demo that hangs.
-const demoCommandLimit = time.Minute
+// commandTimeout ends a command of the demo that hangs.
+const commandTimeout = time.Minute
 
 // takeBackup takes a backup from the serving relay, with a message waiting in it,
 // and lets mail go on that the backup knows nothing of.
 func (d *demo) takeBackup(ctx context.Context) error {
 	// What was pulled a moment ago may not be acknowledged yet, and would be in it, too.
-	if err := d.until(ctx, quick, "the relay's queues to empty", func() (bool, error) {
+	if err := d.waitFor(ctx, deliveryTimeout, "the relay's queues to empty", func() (bool, error) {
 		c, err := api.Dial(ctx, d.relay.dir)
 		if err != nil {
 			return false, err
@@ -36,84 +36,84 @@ func (d *demo) takeBackup(ctx context.Context) error {
 	if err := d.work.stop(); err != nil {
 		return err
 	}
-	id, err := d.send(ctx, d.home, d.work, "a message that is in the backup")
+	id, err := d.sendMessage(ctx, d.home, d.work, "a message that is in the backup")
 	if err != nil {
 		return err
 	}
-	if err := d.reaches(ctx, d.home, id, "relay-accepted"); err != nil {
+	if err := d.waitForState(ctx, d.home, id, "relay-accepted"); err != nil {
 		return err
 	}
 	var r backup.Receipt
-	if err := d.command(ctx, &r, "relay", "backup", "--store-dir", d.relay.dir, "--json"); err != nil {
+	if err := d.runCommand(ctx, &r, "relay", "backup", "--store-dir", d.relay.dir, "--json"); err != nil {
 		return err
 	}
 	d.relay.backup = r.File
-	d.facts.Backups++
-	d.note("agentmbx relay backup      taken online and verified; it contains a queued message\n%s", filepath.Base(r.File))
+	d.result.Backups++
+	d.printDetail("agentmbx relay backup      taken online and verified; it contains a queued message\n%s", filepath.Base(r.File))
 	if r.Items == 0 { // it may also hold receipts that hosts repeat after an outage
 		return errors.New("the backup does not contain the queued message")
 	}
-	if err := d.daemon(ctx, d.work, false); err != nil {
+	if err := d.startDaemon(ctx, d.work, false); err != nil {
 		return err
 	}
-	if err := d.reaches(ctx, d.home, id, host.StateDelivered); err != nil {
+	if err := d.waitForState(ctx, d.home, id, host.StateDelivered); err != nil {
 		return err
 	}
-	if id, err = d.send(ctx, d.work, d.home, "a message delivered after the backup"); err != nil {
+	if id, err = d.sendMessage(ctx, d.work, d.home, "a message delivered after the backup"); err != nil {
 		return err
 	}
-	if err := d.reaches(ctx, d.work, id, host.StateDelivered); err != nil {
+	if err := d.waitForState(ctx, d.work, id, host.StateDelivered); err != nil {
 		return err
 	}
 	if err := d.work.stop(); err != nil {
 		return err
 	}
-	if id, err = d.send(ctx, d.home, d.work, "a message that only the lost store has"); err != nil {
+	if id, err = d.sendMessage(ctx, d.home, d.work, "a message that only the lost store has"); err != nil {
 		return err
 	}
-	if err := d.reaches(ctx, d.home, id, "relay-accepted"); err != nil {
+	if err := d.waitForState(ctx, d.home, id, "relay-accepted"); err != nil {
 		return err
 	}
-	d.note("After the backup, one more message is delivered and another is queued at the relay.")
+	d.printDetail("After the backup, one more message is delivered and another is queued at the relay.")
 	return nil
 }
 
 // loseStore kills the relay, deletes its store and restores the backup.
 func (d *demo) loseStore(ctx context.Context) error {
 	d.relay.kill()
-	d.facts.RelayKills++
+	d.result.RelayKills++
 	for _, name := range []string{"relay.db", "relay.db-wal", "relay.db-shm"} {
 		if err := os.Remove(filepath.Join(d.relay.dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
 	}
-	d.note("kill -9 of the relay; rm relay.db relay.db-wal relay.db-shm")
+	d.printDetail("kill -9 of the relay; rm relay.db relay.db-wal relay.db-shm")
 	var r backup.RestoreReceipt
-	if err := d.command(ctx, &r, "relay", "restore", "--store-dir", d.relay.dir, "--json", d.relay.backup); err != nil {
+	if err := d.runCommand(ctx, &r, "relay", "restore", "--store-dir", d.relay.dir, "--json", d.relay.backup); err != nil {
 		return err
 	}
-	d.facts.Restores++
-	d.note("agentmbx relay restore     starts a new epoch. Senders resend unconfirmed mail.\nReceivers pull from the start and skip the message IDs they already have.")
-	if err := d.serve(ctx); err != nil {
+	d.result.Restores++
+	d.printDetail("agentmbx relay restore     starts a new epoch. Senders resend unconfirmed mail.\nReceivers pull from the start and skip the message IDs they already have.")
+	if err := d.startRelayProcess(ctx); err != nil {
 		return err
 	}
-	if err := d.daemon(ctx, d.work, false); err != nil {
+	if err := d.startDaemon(ctx, d.work, false); err != nil {
 		return err
 	}
-	_, err := d.send(ctx, d.work, d.home, "the first message after the restore")
+	_, err := d.sendMessage(ctx, d.work, d.home, "the first message after the restore")
 	return err
 }
 
-// command runs a command of this program to its end and reads what it prints as
+// runCommand runs a command of this program to its end and reads what it prints as
 // JSON into facts.
-func (d *demo) command(ctx context.Context, facts any, args ...string) error {
-	ctx, stop := context.WithTimeout(ctx, demoCommandLimit)
+func (d *demo) runCommand(ctx context.Context, result any, args ...string) error {
+	ctx, stop := context.WithTimeout(ctx, commandTimeout)
 	defer stop()
 	cmd := exec.CommandContext(ctx, d.exe, args...)
 	cmd.Dir, cmd.Env = d.dir, d.childEnv()
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = 5 * time.Second
-	tie(cmd)
+	killWithParent(cmd)
 	out, err := cmd.Output()
 	if err != nil {
 		var exit *exec.ExitError
@@ -122,5 +122,5 @@ func (d *demo) command(ctx context.Context, facts any, args ...string) error {
 		}
 		return err
 	}
-	return json.Unmarshal(out, facts)
+	return json.Unmarshal(out, result)
 }

@@ -13,12 +13,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
-// demoBox is the mailbox that all mail of the demo is for.
-const demoBox = "owner"
+// demoMailbox is the mailbox that all mail of the demo is for.
+const demoMailbox = "owner"
 
-// site is one of the two hosts: its home, its daemon, and this process beside
+// demoHost is one of the two hosts: its home, its daemon, and this process beside
 // it, as any agentmbx command is.
-type site struct {
+type demoHost struct {
 	name string
 	dir  string
 	port int // of its LAN server
@@ -26,11 +26,11 @@ type site struct {
 	proc *child // the daemon; nil when none runs
 }
 
-func (s *site) addr() string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(s.port)) }
+func (s *demoHost) addr() string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(s.port)) }
 
-// newSite makes a host.
-func (d *demo) newSite(ctx context.Context, name string) (*site, error) {
-	s := &site{name: name, dir: filepath.Join(d.dir, name)}
+// newHost makes a host.
+func (d *demo) newHost(ctx context.Context, name string) (*demoHost, error) {
+	s := &demoHost{name: name, dir: filepath.Join(d.dir, name)}
 	o := host.Options{Home: s.dir, Version: cmdutil.Version}
 	var err error
 	if s.port, err = freePort(); err != nil {
@@ -43,43 +43,43 @@ func (d *demo) newSite(ctx context.Context, name string) (*site, error) {
 	return s, err
 }
 
-// daemon starts the host's daemon, on the LAN or off it.
-func (d *demo) daemon(ctx context.Context, s *site, lan bool) (err error) {
+// startDaemon starts the host's daemon, on the LAN or off it.
+func (d *demo) startDaemon(ctx context.Context, s *demoHost, lan bool) (err error) {
 	args := []string{"daemon", "--home", s.dir, "--no-lan"}
 	if lan {
 		args = []string{"daemon", "--home", s.dir, "--lan-bind", "127.0.0.1", "--lan-port", strconv.Itoa(s.port)}
 	}
-	s.proc, _, err = d.start(ctx, s.name, "ready:", args...)
+	s.proc, _, err = d.startChild(ctx, s.name, "ready:", args...)
 	return err
 }
 
-// daemons starts both daemons again, on the LAN or off it.
-func (d *demo) daemons(ctx context.Context, lan bool) error {
-	for _, s := range []*site{d.home, d.work} {
+// restartDaemons starts both daemons again, on the LAN or off it.
+func (d *demo) restartDaemons(ctx context.Context, lan bool) error {
+	for _, s := range []*demoHost{d.home, d.work} {
 		if err := s.stop(); err != nil {
 			return err
 		}
 	}
-	for _, s := range []*site{d.home, d.work} {
-		if err := d.daemon(ctx, s, lan); err != nil {
+	for _, s := range []*demoHost{d.home, d.work} {
+		if err := d.startDaemon(ctx, s, lan); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *site) stop() error {
+func (s *demoHost) stop() error {
 	p := s.proc
 	s.proc = nil
 	return p.stop()
 }
 
-func (s *site) kill() {
+func (s *demoHost) kill() {
 	s.proc.kill()
 	s.proc = nil
 }
 
-func (s *site) close() error {
+func (s *demoHost) close() error {
 	s.kill()
 	if s.host == nil {
 		return nil
@@ -87,14 +87,14 @@ func (s *site) close() error {
 	return s.host.Close()
 }
 
-// send sends a message to the other host's owner. When it returns, the message
+// sendMessage sends a message to the other host's owner. When it returns, the message
 // is on this host's disk and in the books.
-func (d *demo) send(ctx context.Context, from, to *site, subject string) (id string, err error) {
-	m, err := from.host.Send(ctx, host.Draft{To: []string{demoBox + "@" + to.name}, Subject: subject, Body: "This is " + subject + ".\n"})
+func (d *demo) sendMessage(ctx context.Context, from, to *demoHost, subject string) (id string, err error) {
+	m, err := from.host.Send(ctx, host.Draft{To: []string{demoMailbox + "@" + to.name}, Subject: subject, Body: "This is " + subject + ".\n"})
 	if err != nil {
 		return "", err
 	}
-	d.sent = append(d.sent, letter{id: m.ID, subject: subject, from: from.name, to: to.name})
+	d.sent = append(d.sent, testMessage{id: m.ID, subject: subject, from: from.name, to: to.name})
 	return m.ID, nil
 }
 
@@ -108,18 +108,18 @@ type demoRelay struct {
 	proc   *child // nil when none runs
 }
 
-var demoServing = regexp.MustCompile(`listening on (http://\S+)(?s:.*)relay key +(\S+)`)
+var startupPattern = regexp.MustCompile(`listening on (http://\S+)(?s:.*)relay key +(\S+)`)
 
-// serve starts the relay, each time on the same store and port.
-func (d *demo) serve(ctx context.Context) error {
+// startRelayProcess starts the relay, each time on the same store and port.
+func (d *demo) startRelayProcess(ctx context.Context) error {
 	r := d.relay
-	p, text, err := d.start(ctx, "relay", "relay key",
+	p, text, err := d.startChild(ctx, "relay", "relay key",
 		"relay", "serve", "--store-dir", r.dir, "--bind", "127.0.0.1", "--port", strconv.Itoa(r.port))
 	if err != nil {
 		return err
 	}
 	r.proc = p
-	m := demoServing.FindStringSubmatch(text)
+	m := startupPattern.FindStringSubmatch(text)
 	if m == nil {
 		return errors.New("the relay did not print its address")
 	}

@@ -120,7 +120,7 @@ func decode[T any](t *testing.T, got commandResult) (v T) {
 
 func (r *bucketRelay) status() *admin.Status {
 	r.t.Helper()
-	return decode[relaycmd.StatusFacts](r.t, r.run("status", "--json")).Relay
+	return decode[relaycmd.StatusOutput](r.t, r.run("status", "--json")).Relay
 }
 
 // push sends beta one item.

@@ -189,7 +189,7 @@ func TestOperatorCommands(t *testing.T) {
 	}
 	p := serve(t, dir)
 	code, out, errw := command(t, nil, "relay", "status", "--json", "--store-dir", dir)
-	var facts relaycmd.StatusFacts
+	var facts relaycmd.StatusOutput
 	if err := json.Unmarshal([]byte(out), &facts); err != nil || code != 0 || !facts.Running || !facts.Healthy || facts.Relay.Epoch != p.epoch {
 		t.Errorf("status: got code %d, %q, %q, %v; want 0 and the epoch %s", code, out, errw, err, p.epoch)
 	}

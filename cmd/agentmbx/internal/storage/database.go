@@ -55,15 +55,15 @@ func inDatabase(ctx context.Context, s config.Settings, fn func(*database) error
 	return err
 }
 
-// file is the path of the copy in the scratch folder.
-func (db *database) file() string { return filepath.Join(db.scratch, sqlite.FileName) }
+// copyPath is the path of the copy in the scratch folder.
+func (db *database) copyPath() string { return filepath.Join(db.scratch, sqlite.FileName) }
 
-// export writes the store to db.file.
-func (db *database) export(ctx context.Context, show showProgress) error {
-	if err := os.Remove(db.file()); err != nil && !isMissing(err) {
+// exportCopy writes the store to db.file.
+func (db *database) exportCopy(ctx context.Context, show progressFunc) error {
+	if err := os.Remove(db.copyPath()); err != nil && !isMissing(err) {
 		return err
 	}
-	return db.Export(ctx, db.file(), show.stage("export"))
+	return db.Export(ctx, db.copyPath(), show.forStage("export"))
 }
 
 // editCopy runs fn on the copy in the scratch folder.
@@ -76,12 +76,12 @@ func (db *database) editCopy(ctx context.Context, fn func(*sqlite.Store) error) 
 	if err := errors.Join(fn(st), st.Close()); err != nil {
 		return err
 	}
-	return sqlite.Fold(db.file())
+	return sqlite.Fold(db.copyPath())
 }
 
-// replace loads a store that has a new epoch, which the next start must keep.
-func (db *database) replace(ctx context.Context, path string, show showProgress) error {
-	if err := db.Load(ctx, path, show.stage("load")); err != nil {
+// replaceStore loads a store that has a new epoch, which the next start must keep.
+func (db *database) replaceStore(ctx context.Context, path string, show progressFunc) error {
+	if err := db.Load(ctx, path, show.forStage("load")); err != nil {
 		return err
 	}
 	return db.Beat(ctx)
@@ -95,7 +95,7 @@ func (db *database) prepareRestore(ctx context.Context, o *backup.RestoreOptions
 			err = checkKey(in.RelayKey, o.Key)
 		}
 		if err == nil {
-			err = db.export(ctx, o.Progress)
+			err = db.exportCopy(ctx, o.Progress)
 		}
 		if sqlite.Damaged(err) {
 			return cmdutil.Refused(fmt.Errorf("the store in PostgreSQL cannot be read, so nothing was restored: %w; to restore without merging from it, set MBX_RELAY_DATABASE_URL to a new, empty database", err))
@@ -104,7 +104,7 @@ func (db *database) prepareRestore(ctx context.Context, o *backup.RestoreOptions
 		}
 	}
 	o.Lock, o.HadLock = db.lock, true
-	o.Remote = &backup.Remote{Dir: db.scratch, Load: func(ctx context.Context, path string) error { return db.replace(ctx, path, o.Progress) }}
+	o.Remote = &backup.Remote{Dir: db.scratch, Load: func(ctx context.Context, path string) error { return db.replaceStore(ctx, path, o.Progress) }}
 	return nil
 }
 
@@ -115,17 +115,17 @@ func checkKey(bound, key wire.PublicKey) error {
 	return nil
 }
 
-// showProgress updates a progress bar.
-type showProgress func(stage string, done, total int64)
+// progressFunc updates a progress bar.
+type progressFunc func(stage string, done, total int64)
 
-func (show showProgress) stage(name string) func(done, total int64) {
+func (show progressFunc) forStage(name string) func(done, total int64) {
 	return func(done, total int64) { show(name, done, total) }
 }
 
 // prepareDatabase does the restore that the settings ask for, or refuses to replace a
 // lost store with an empty one. Of several concurrent starts, only one restores. It
 // reports whether the caller may create a store.
-func prepareDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, key wire.PrivateKey, say func(string), log *slog.Logger) (create bool, err error) {
+func prepareDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, key wire.PrivateKey, reportProgress func(string), log *slog.Logger) (create bool, err error) {
 	// The lock below has no time limit, so a start that has nothing to do must not take it.
 	if ready, err := isPrepared(ctx, s, log); ready || err != nil {
 		return false, err
@@ -139,7 +139,7 @@ func prepareDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, 
 				return err
 			}
 		}
-		_, err = startup{e: e, s: s, key: key, db: db, say: say, log: log}.prepare(ctx, db.Exists())
+		_, err = startup{e: e, s: s, key: key, db: db, reportProgress: reportProgress, log: log}.prepareStore(ctx, db.Exists())
 		create = !db.Exists()
 		return err
 	})
@@ -172,8 +172,8 @@ func viewDatabase(ctx context.Context, s config.Settings, fn func(*postgres.Stor
 	return errors.Join(fn(st), st.Close())
 }
 
-// optionalWait limits a query of the database that a command can do without.
-const optionalWait = 5 * time.Second
+// optionalTimeout limits a query of the database that a command can do without.
+const optionalTimeout = 5 * time.Second
 
 // Available reports whether there is a store for the backup commands to use. They must
 // work after a database is lost, so one that cannot be reached counts as none.
@@ -185,7 +185,7 @@ func Available(ctx context.Context, s config.Settings) (bool, error) {
 		_, err := api.Dial(ctx, s.StoreDir) // a replica's folder has no store
 		return err == nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, optionalWait)
+	ctx, cancel := context.WithTimeout(ctx, optionalTimeout)
 	defer cancel()
 	exists, err := postgres.Exists(ctx, s.DatabaseURL)
 	return exists && err == nil, nil
@@ -196,7 +196,7 @@ func FormerKeys(ctx context.Context, s config.Settings, key wire.PublicKey) (lis
 	if s.DatabaseURL == "" {
 		return sqlite.FormerKeys(ctx, s.StoreDir, key)
 	}
-	ctx, cancel := context.WithTimeout(ctx, optionalWait)
+	ctx, cancel := context.WithTimeout(ctx, optionalTimeout)
 	defer cancel()
 	st, err := postgres.Open(ctx, postgres.Options{URL: s.DatabaseURL, Key: key})
 	if err != nil {

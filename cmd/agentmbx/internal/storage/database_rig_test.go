@@ -89,7 +89,7 @@ func (r *fixtureRelay) startSQLite() error {
 	r.check(err)
 	s := config.Settings{StoreDir: r.s.StoreDir}
 	s.Platform.Init = true
-	_, err = startup{s: s, key: r.key}.prepare(r.t.Context(), exists)
+	_, err = startup{s: s, key: r.key}.prepareStore(r.t.Context(), exists)
 	return err
 }
 

@@ -67,23 +67,23 @@ func Import(ctx context.Context, e cmdutil.Streams, s config.Settings, o ImportO
 
 // importUnderLock imports under the store's lock. A folder that it made, and that
 // has no store after all, goes again.
-func importUnderLock(ctx context.Context, o sqlite.ImportOptions) (did sqlite.Imported, err error) {
+func importUnderLock(ctx context.Context, o sqlite.ImportOptions) (outcome sqlite.Imported, err error) {
 	undo, err := makeFolder(o.Dir)
 	if err != nil {
-		return did, err
+		return outcome, err
 	}
 	if o.Lock, err = sqlite.AcquireLock(ctx, o.Dir, time.Second, nil); err != nil {
-		return did, err
+		return outcome, err
 	}
-	if did, err = sqlite.Import(ctx, o); err == nil || errors.Is(err, sqlite.ErrDoubt) {
-		return did, errors.Join(err, o.Lock.Release())
+	if outcome, err = sqlite.Import(ctx, o); err == nil || errors.Is(err, sqlite.ErrDoubt) {
+		return outcome, errors.Join(err, o.Lock.Release())
 	}
-	return did, errors.Join(err, o.Lock.Undo(), undo())
+	return outcome, errors.Join(err, o.Lock.Undo(), undo())
 }
 
 // importKey finds the relay's key, and says where.
 func importKey(dir, secret string, o ImportOptions) (key wire.PrivateKey, source string, err error) {
-	here := filepath.Join(dir, relay.KeyFile)
+	ownPath := filepath.Join(dir, relay.KeyFile)
 	if o.KeyFile != "" {
 		if key, err = readKeyFlag(o.KeyFile); err != nil {
 			return key, "", err
@@ -101,21 +101,21 @@ func importKey(dir, secret string, o ImportOptions) (key wire.PrivateKey, source
 			return key, "", cmdutil.Usage(errors.New("MBX_RELAY_KEY and --key differ, and the relay would use MBX_RELAY_KEY: unset one of them"))
 		}
 	}
-	for _, path := range []string{here, filepath.Join(filepath.Dir(o.File), relay.KeyFile)} {
-		there, err := relay.ReadKey(path)
+	for _, path := range []string{ownPath, filepath.Join(filepath.Dir(o.File), relay.KeyFile)} {
+		found, err := relay.ReadKey(path)
 		if isMissing(err) {
 			continue
 		}
 		switch {
-		case source != "" && path != here:
+		case source != "" && path != ownPath:
 			return key, source, nil
 		case err != nil:
 			return key, "", cmdutil.Refused(fmt.Errorf("%w; move it away, or pass the relay's key file with --key", err))
 		case source == "":
-			return there, path, nil
-		case there.Public() != key.Public():
-			return key, "", cmdutil.Refused(fmt.Errorf("%s: %w: it is %s, not %s; move it away", here, relay.ErrKeyThere,
-				there.Public().Fingerprint(), key.Public().Fingerprint()))
+			return found, path, nil
+		case found.Public() != key.Public():
+			return key, "", cmdutil.Refused(fmt.Errorf("%s: %w: it is %s, not %s; move it away", ownPath, relay.ErrKeyThere,
+				found.Public().Fingerprint(), key.Public().Fingerprint()))
 		}
 	}
 	if source == "" {

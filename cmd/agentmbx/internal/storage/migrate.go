@@ -53,10 +53,10 @@ type MigrateResult struct {
 // migration is one run of Migrate. It holds the lock of the store's folder.
 type migration struct {
 	MigrateOptions
-	s      config.Settings
-	key    wire.PublicKey
-	show   showProgress
-	result MigrateResult
+	s        config.Settings
+	key      wire.PublicKey
+	progress progressFunc
+	result   MigrateResult
 }
 
 // Migrate moves a stopped relay's store between SQLite and PostgreSQL, and sets the source
@@ -72,13 +72,13 @@ func Migrate(ctx context.Context, e cmdutil.Streams, s config.Settings, o Migrat
 	if err != nil {
 		return MigrateResult{}, err
 	}
-	lock, err := restoreLock(ctx, s.StoreDir)
+	lock, err := lockStoppedStore(ctx, s.StoreDir)
 	if err != nil {
 		return MigrateResult{}, errors.Join(err, removeFolder())
 	}
 	show, finish := cmdutil.ProgressBar(e, "migrate")
 	defer finish()
-	m := &migration{MigrateOptions: o, s: s, show: show, result: MigrateResult{To: o.To, DryRun: o.DryRun, Dir: s.StoreDir}}
+	m := &migration{MigrateOptions: o, s: s, progress: show, result: MigrateResult{To: o.To, DryRun: o.DryRun, Dir: s.StoreDir}}
 	if err = m.run(ctx); err == nil && !o.DryRun {
 		return m.result, lock.Release()
 	}
@@ -94,7 +94,7 @@ func (m *migration) run(ctx context.Context) error {
 	}
 	key, source, err := relay.LoadKey(m.s.StoreDir, m.s.Key, true)
 	if err != nil {
-		return BadSecret(m.s.Key, err)
+		return WithKeyExitCode(m.s.Key, err)
 	}
 	m.key, m.result.Fingerprint, m.result.KeySource = key.Public(), key.Public().Fingerprint(), source
 	if m.To == ToSQLite {
@@ -103,9 +103,9 @@ func (m *migration) run(ctx context.Context) error {
 	return m.toPostgres(ctx)
 }
 
-// verify refuses a store file that has another key or is damaged. name describes it.
-func (m *migration) verify(ctx context.Context, path, name string) (store.Info, error) {
-	report, err := backup.Verify(ctx, path, backup.Want{Progress: func(stage string, done, total int64) { m.show("verify: "+stage, done, total) }})
+// verifySource refuses a store file that has another key or is damaged. name describes it.
+func (m *migration) verifySource(ctx context.Context, path, name string) (store.Info, error) {
+	report, err := backup.Verify(ctx, path, backup.Want{Progress: func(stage string, done, total int64) { m.progress("verify: "+stage, done, total) }})
 	if err != nil {
 		return store.Info{}, err
 	}
@@ -123,14 +123,14 @@ func damagedSource(name, fault string) error {
 
 func (m *migration) path(name string) string { return filepath.Join(m.s.StoreDir, name) }
 
-func (m *migration) has(name string) bool { return present(m.path(name)) }
+func (m *migration) hasFile(name string) bool { return mayExist(m.path(name)) }
 
-// present treats a file that cannot be examined as present.
-func present(path string) bool {
+// mayExist treats a file that cannot be examined as present.
+func mayExist(path string) bool {
 	_, err := os.Lstat(path)
 	return !isMissing(err)
 }
 
-func (m *migration) warn(format string, args ...any) {
+func (m *migration) addWarning(format string, args ...any) {
 	m.result.Warnings = append(m.result.Warnings, fmt.Sprintf(format, args...))
 }

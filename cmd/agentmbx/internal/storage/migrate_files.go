@@ -33,7 +33,7 @@ const (
 // one to the given backend.
 func checkInterrupted(dir, except string) error {
 	for to, name := range map[string]string{ToPostgres: outgoingFile, ToSQLite: incomingFile} {
-		if path := filepath.Join(dir, name); to != except && present(path) {
+		if path := filepath.Join(dir, name); to != except && mayExist(path) {
 			return cmdutil.Refused(fmt.Errorf("a migration was interrupted and left %s: set %s and run agentmbx relay migrate --to %s again", path, config.EnvDatabaseURL, to))
 		}
 	}
@@ -42,7 +42,7 @@ func checkInterrupted(dir, except string) error {
 
 // checkMigrated refuses to create an SQLite store in a folder whose store was migrated.
 func checkMigrated(dir string) error {
-	if path := filepath.Join(dir, migratedFile); present(path) {
+	if path := filepath.Join(dir, migratedFile); mayExist(path) {
 		return cmdutil.Refused(fmt.Errorf("the store in %s was migrated to PostgreSQL: set %s, or bring it back with agentmbx relay migrate --to sqlite; to start another relay here, move %s away",
 			dir, config.EnvDatabaseURL, path))
 	}
@@ -120,7 +120,7 @@ func checkFirstStart(s config.Settings) error {
 		return nil
 	}
 	const next = "check " + config.EnvDatabaseURL + " or restore a backup"
-	if present(filepath.Join(s.StoreDir, migratedFile)) {
+	if mayExist(filepath.Join(s.StoreDir, migratedFile)) {
 		return refuseEmpty(s, "the store in "+s.StoreDir+" was migrated to a database", next)
 	}
 	if _, onPlatform := config.Platform(); onPlatform {
@@ -129,9 +129,9 @@ func checkFirstStart(s config.Settings) error {
 	return nil
 }
 
-// rename durably moves a file within the store's folder. It syncs first too, so that a
+// renameDurably durably moves a file within the store's folder. It syncs first too, so that a
 // power cut can neither take a new target folder nor bring back another store's WAL.
-func (m *migration) rename(from, to string) error {
+func (m *migration) renameDurably(from, to string) error {
 	if err := safefile.Sync(m.s.StoreDir); err != nil {
 		return err
 	}
@@ -143,13 +143,13 @@ func (m *migration) rename(from, to string) error {
 
 // archiveMigrated moves the source of an earlier migration to the rollback folder.
 func (m *migration) archiveMigrated() error {
-	if !m.has(migratedFile) {
+	if !m.hasFile(migratedFile) {
 		return nil
 	}
 	if err := owner.Mkdir(m.path("rollback"), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	to := filepath.Join(m.path("rollback"), "migrated-"+time.Now().UTC().Format("20060102T150405.000Z")+".db")
-	m.warn("the source of an earlier migration is now %s: delete it when you no longer need it", to)
-	return m.rename(m.path(migratedFile), to)
+	m.addWarning("the source of an earlier migration is now %s: delete it when you no longer need it", to)
+	return m.renameDurably(m.path(migratedFile), to)
 }

@@ -23,11 +23,11 @@ func (m *migration) toPostgres(ctx context.Context) error {
 		return err
 	}
 	began := time.Now()
-	if err := inDatabase(ctx, m.s, func(db *database) error { return m.load(ctx, db, source, began) }); err != nil {
+	if err := inDatabase(ctx, m.s, func(db *database) error { return m.loadDatabase(ctx, db, source, began) }); err != nil {
 		return err
 	}
-	if m.has(backup.ConfigFile) {
-		m.warn("the settings in %s are not in the database: give them to every replica", m.path(backup.ConfigFile))
+	if m.hasFile(backup.ConfigFile) {
+		m.addWarning("the settings in %s are not in the database: give them to every replica", m.path(backup.ConfigFile))
 	}
 	if m.DryRun {
 		return nil
@@ -36,7 +36,7 @@ func (m *migration) toPostgres(ctx context.Context) error {
 		return err
 	}
 	m.result.SetAside = m.path(migratedFile)
-	return m.rename(m.path(outgoingFile), m.result.SetAside)
+	return m.renameDurably(m.path(outgoingFile), m.result.SetAside)
 }
 
 // findSource returns the path of the store, which an interrupted run may have renamed.
@@ -49,11 +49,11 @@ func (m *migration) findSource() (string, error) {
 	switch {
 	case err != nil:
 		return "", err
-	case exists && m.has(outgoingFile):
+	case exists && m.hasFile(outgoingFile):
 		return "", cmdutil.Refused(fmt.Errorf("%s has a store, and an interrupted migration left another in %s: move one of them away", dir, outgoingFile))
-	case m.has(outgoingFile):
+	case m.hasFile(outgoingFile):
 		return m.path(outgoingFile), nil
-	case !exists && m.has(migratedFile):
+	case !exists && m.hasFile(migratedFile):
 		return "", cmdutil.Refused(fmt.Errorf("the store in %s was already migrated to PostgreSQL: start the relay with %s", dir, config.EnvDatabaseURL))
 	case !exists:
 		return "", fmt.Errorf("%s: %w: check --store-dir", dir, sqlite.ErrNoStore)
@@ -63,18 +63,18 @@ func (m *migration) findSource() (string, error) {
 	return m.path(sqlite.FileName), backup.SweepRestore(dir)
 }
 
-// load copies source into the database and renames it. The caller commits.
-func (m *migration) load(ctx context.Context, db *database, source string, began time.Time) error {
+// loadDatabase copies source into the database and renames it. The caller commits.
+func (m *migration) loadDatabase(ctx context.Context, db *database, source string, began time.Time) error {
 	if db.Exists() && source != m.path(outgoingFile) {
 		return cmdutil.Refused(fmt.Errorf("the PostgreSQL database already has a store: to migrate %s, set %s to an empty database; a replica creates a store when it starts, so migrate first", source, config.EnvDatabaseURL))
 	}
-	path, err := m.readable(db, source)
+	path, err := m.readableSource(db, source)
 	if sqlite.Damaged(err) {
 		return damagedSource(source, err.Error())
 	} else if err != nil {
 		return err
 	}
-	in, err := m.verify(ctx, path, source)
+	in, err := m.verifySource(ctx, path, source)
 	if err != nil {
 		return err
 	}
@@ -87,13 +87,13 @@ func (m *migration) load(ctx context.Context, db *database, source string, began
 		m.result.Resumed, m.result.KeepsEpoch = true, relay.KeepsEpoch(loaded.Heartbeat, began)
 		return err
 	}
-	if err := db.Load(ctx, path, m.show.stage("load")); err != nil {
+	if err := db.Load(ctx, path, m.progress.forStage("load")); err != nil {
 		return err
 	}
 	if err := m.Step("copied"); err != nil {
 		return err
 	}
-	if m.result.Rows, err = db.Compare(ctx, path, m.show.stage("compare")); err != nil {
+	if m.result.Rows, err = db.Compare(ctx, path, m.progress.forStage("compare")); err != nil {
 		return err
 	}
 	if m.result.KeepsEpoch = relay.KeepsEpoch(in.Heartbeat, began); m.result.KeepsEpoch {
@@ -105,35 +105,35 @@ func (m *migration) load(ctx context.Context, db *database, source string, began
 		db.Discard()
 		return nil
 	}
-	if err := m.rename(source, m.path(outgoingFile)); err != nil {
+	if err := m.renameDurably(source, m.path(outgoingFile)); err != nil {
 		return err
 	}
 	return m.Step("renamed")
 }
 
-// readable returns a file of the newest schema, without a WAL, that has the rows of
+// readableSource returns a file of the newest schema, without a WAL, that has the rows of
 // source. That is a temporary copy if source would have to change for it, except that a
 // real run checkpoints the WAL in place.
-func (m *migration) readable(db *database, source string) (string, error) {
-	beside, err := sqlite.Sidecars(source)
-	if err == nil && len(beside) > 0 && !m.DryRun {
-		beside, err = nil, sqlite.Fold(source)
+func (m *migration) readableSource(db *database, source string) (string, error) {
+	sidecars, err := sqlite.Sidecars(source)
+	if err == nil && len(sidecars) > 0 && !m.DryRun {
+		sidecars, err = nil, sqlite.Fold(source)
 	}
 	if err != nil {
 		return "", err
 	}
-	if len(beside) == 0 {
+	if len(sidecars) == 0 {
 		if newest, err := hasNewestSchema(source); newest || err != nil {
 			return source, err
 		}
 	}
-	m.show("upgrade a copy", 0, 0)
+	m.progress("upgrade a copy", 0, 0)
 	for _, suffix := range []string{"", "-wal", "-journal"} {
-		if err := copyFile(source+suffix, db.file()+suffix); err != nil && !isMissing(err) {
+		if err := copyFile(source+suffix, db.copyPath()+suffix); err != nil && !isMissing(err) {
 			return "", fmt.Errorf("make a temporary copy of the store: %w", err)
 		}
 	}
-	return db.file(), sqlite.Upgrade(db.file())
+	return db.copyPath(), sqlite.Upgrade(db.copyPath())
 }
 
 func hasNewestSchema(path string) (bool, error) {

@@ -27,12 +27,12 @@ func (m *migration) toSQLite(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if exists || present(target+"-wal") || present(target+"-journal") { // SQLite would apply those to the new file
+	if exists || mayExist(target+"-wal") || mayExist(target+"-journal") { // SQLite would apply those to the new file
 		return cmdutil.Refused(fmt.Errorf("%s already has an SQLite store or its log: move %s* away, or choose another --store-dir", m.s.StoreDir, sqlite.FileName))
 	}
 	if err := inDatabase(ctx, m.s, func(db *database) error {
 		if db.Exists() {
-			return m.export(ctx, db)
+			return m.exportDatabase(ctx, db)
 		}
 		return m.resumeExport(ctx, db)
 	}); err != nil || m.DryRun {
@@ -41,14 +41,14 @@ func (m *migration) toSQLite(ctx context.Context) error {
 	if err := m.archiveMigrated(); err != nil {
 		return err
 	}
-	if err := m.rename(m.path(incomingFile), target); err != nil {
+	if err := m.renameDurably(m.path(incomingFile), target); err != nil {
 		return err
 	}
 	return os.Remove(m.path(incomingSource))
 }
 
-// export copies the store to incomingFile and sets it aside. The caller commits.
-func (m *migration) export(ctx context.Context, db *database) error {
+// exportDatabase copies the store to incomingFile and sets it aside. The caller commits.
+func (m *migration) exportDatabase(ctx context.Context, db *database) error {
 	if rewound, err := db.Rewound(ctx); err != nil {
 		return err
 	} else if rewound {
@@ -65,7 +65,7 @@ func (m *migration) export(ctx context.Context, db *database) error {
 	if err != nil {
 		return err
 	}
-	if err := db.export(ctx, m.show); sqlite.Damaged(err) {
+	if err := db.exportCopy(ctx, m.progress); sqlite.Damaged(err) {
 		return damagedSource(storeInDatabase, err.Error())
 	} else if err != nil {
 		return err
@@ -73,10 +73,10 @@ func (m *migration) export(ctx context.Context, db *database) error {
 	if err := m.Step("copied"); err != nil {
 		return err
 	}
-	if _, err := m.verify(ctx, db.file(), storeInDatabase); err != nil {
+	if _, err := m.verifySource(ctx, db.copyPath(), storeInDatabase); err != nil {
 		return err
 	}
-	if m.result.Rows, err = db.Compare(ctx, db.file(), m.show.stage("compare")); err != nil {
+	if m.result.Rows, err = db.Compare(ctx, db.copyPath(), m.progress.forStage("compare")); err != nil {
 		return err
 	}
 	m.result.KeepsEpoch = relay.KeepsEpoch(in.Heartbeat, began)
@@ -93,7 +93,7 @@ func (m *migration) export(ctx context.Context, db *database) error {
 			return err
 		}
 	}
-	if err := m.rename(db.file(), m.path(incomingFile)); err != nil {
+	if err := m.renameDurably(db.copyPath(), m.path(incomingFile)); err != nil {
 		return err
 	}
 	source, err := owner.CreateTemp(db.scratch, "source")
@@ -118,10 +118,10 @@ func (m *migration) resumeExport(ctx context.Context, db *database) (err error) 
 	if err != nil && !isMissing(err) {
 		return err
 	}
-	if !m.has(incomingFile) || string(source) != m.result.SetAside {
+	if !m.hasFile(incomingFile) || string(source) != m.result.SetAside {
 		return cmdutil.Refused(fmt.Errorf("%s was already migrated to SQLite, into another folder: serve that folder", storeInDatabase))
 	}
-	in, err := m.verify(ctx, m.path(incomingFile), m.path(incomingFile))
+	in, err := m.verifySource(ctx, m.path(incomingFile), m.path(incomingFile))
 	m.result.Resumed, m.result.KeepsEpoch = true, relay.KeepsEpoch(in.Heartbeat, time.Now())
 	return err
 }

@@ -20,11 +20,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// lostStoreWait limits each search for the backups of a lost store.
-const lostStoreWait = 3 * time.Second
+// lostStoreTimeout limits each search for the backups of a lost store.
+const lostStoreTimeout = 3 * time.Second
 
-// location names the place of the store in a message.
-func location(s config.Settings) string {
+// storeLocation names the place of the store in a message.
+func storeLocation(s config.Settings) string {
 	if s.DatabaseURL != "" {
 		return "the PostgreSQL database"
 	}
@@ -32,14 +32,14 @@ func location(s config.Settings) string {
 }
 
 func refuseEmpty(s config.Settings, why, next string) error {
-	return cmdutil.Refused(fmt.Errorf("there is no store in %s, but %s; an empty relay would admit revoked hosts again: %s, or set MBX_RELAY_INIT=true to start empty, %s", location(s), why, next, lostIfEmpty))
+	return cmdutil.Refused(fmt.Errorf("there is no store in %s, but %s; an empty relay would admit revoked hosts again: %s, or set MBX_RELAY_INIT=true to start empty, %s", storeLocation(s), why, next, emptyStartWarning))
 }
 
-const lostIfEmpty = "without the earlier revocations, approvals and queued mail"
+const emptyStartWarning = "without the earlier revocations, approvals and queued mail"
 
-// startEmpty tells how to give up the restore of a lost store. MBX_RELAY_INIT alone does
+// startEmptyHint tells how to give up the restore of a lost store. MBX_RELAY_INIT alone does
 // not: it may be left over from the first start.
-func startEmpty(s config.Settings) string {
+func startEmptyHint(s config.Settings) string {
 	var set []string
 	if s.RestoreIfEmpty {
 		set = append(set, "MBX_RELAY_RESTORE_IF_EMPTY")
@@ -47,11 +47,11 @@ func startEmpty(s config.Settings) string {
 	if s.RestoreFrom != "" {
 		set = append(set, "MBX_RELAY_RESTORE_FROM")
 	}
-	return "unset " + strings.Join(set, " and ") + " and set MBX_RELAY_INIT=true to start empty, " + lostIfEmpty
+	return "unset " + strings.Join(set, " and ") + " and set MBX_RELAY_INIT=true to start empty, " + emptyStartWarning
 }
 
-// ifKeyLost tells how to recover from source without its relay key.
-func ifKeyLost(source string) string {
+// keyLostHint tells how to recover from source without its relay key.
+func keyLostHint(source string) string {
 	return "if that key is lost, run agentmbx relay restore " + source + " --key-lost, then agentmbx relay rekey"
 }
 
@@ -67,16 +67,16 @@ func refuseOtherKeys(at offsite.Location, key wire.PublicKey, others []*offsite.
 	if !key.IsZero() {
 		what = "the relay key " + key.Fingerprint() + " has no backups"
 	}
-	whose, source := "the key "+others[0].Fingerprint(), others[0].URL()
+	owners, source := "the key "+others[0].Fingerprint(), others[0].URL()
 	if len(others) > 1 { // a rekey leaves the folder of each earlier key
 		var list []string
 		for _, f := range others {
 			list = append(list, f.Fingerprint())
 		}
-		whose, source = "the keys "+strings.Join(list, ", ")+" (agentmbx relay backups shows which is the latest)", at.String()+"/FINGERPRINT"
+		owners, source = "the keys "+strings.Join(list, ", ")+" (agentmbx relay backups shows which is the latest)", at.String()+"/FINGERPRINT"
 	}
 	return cmdutil.Refused(noKeyError(fmt.Sprintf("%s, and %s has backups for %s: set MBX_RELAY_KEY to that key; %s; or set MBX_RELAY_INIT=true to start a new relay, %s",
-		what, at, whose, ifKeyLost(source), lostIfEmpty)))
+		what, at, owners, keyLostHint(source), emptyStartWarning)))
 }
 
 // checkLostStore refuses to create a store where files show that there was one. The
@@ -96,7 +96,7 @@ func checkLostStore(ctx context.Context, s config.Settings, key wire.PublicKey) 
 			}
 		}
 	}
-	list, err := safefile.Within(lostStoreWait, func() ([]backup.Entry, error) { return (&backup.Folder{Dir: s.BackupDir, Key: key}).List(ctx) })
+	list, err := safefile.Within(lostStoreTimeout, func() ([]backup.Entry, error) { return (&backup.Folder{Dir: s.BackupDir, Key: key}).List(ctx) })
 	if errors.Is(err, safefile.ErrNotResponding) { // status reports any other error of the folder
 		return refuseEmpty(s, "the backup folder "+s.BackupDir+" does not respond and may have its backups", "check the folder and restore one")
 	}
@@ -118,18 +118,18 @@ func checkBucket(ctx context.Context, s config.Settings, key wire.PublicKey, log
 	if !ok || s.Platform.Init {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, lostStoreWait)
+	ctx, cancel := context.WithTimeout(ctx, lostStoreTimeout)
 	defer cancel()
 	folders, err := offsite.NewClient(s.S3).Folders(ctx, at)
 	for _, f := range folders {
-		ours := !key.IsZero() && f.Fingerprint() == key.Fingerprint()
+		isOwn := !key.IsZero() && f.Fingerprint() == key.Fingerprint()
 		if key.IsZero() {
 			list, listErr := f.List(ctx)
-			ours, err = len(list) > 0 && list[0].Receipt.TakenFrom(s.StoreDir), errors.Join(err, listErr)
+			isOwn, err = len(list) > 0 && list[0].Receipt.TakenFrom(s.StoreDir), errors.Join(err, listErr)
 		}
-		if ours && key.IsZero() {
-			return refuseEmpty(s, f.URL()+" has its backups", "the relay key is missing, so set MBX_RELAY_KEY to it and MBX_RELAY_RESTORE_IF_EMPTY=true; "+ifKeyLost(f.URL()))
-		} else if ours {
+		if isOwn && key.IsZero() {
+			return refuseEmpty(s, f.URL()+" has its backups", "the relay key is missing, so set MBX_RELAY_KEY to it and MBX_RELAY_RESTORE_IF_EMPTY=true; "+keyLostHint(f.URL()))
+		} else if isOwn {
 			return refuseEmpty(s, f.URL()+" has its backups or revocations", "restore them with MBX_RELAY_RESTORE_IF_EMPTY=true and the same MBX_RELAY_KEY")
 		}
 	}
@@ -189,7 +189,7 @@ func (r *restorer) restoreNewerLocal(ctx context.Context, remote []offsite.Backu
 		if slices.ContainsFunc(remote, func(b offsite.Backup) bool { return !b.Receipt.At.Before(e.Receipt.At) }) {
 			continue
 		}
-		if receipt, err = r.restoreFile(ctx, e.Path, e.Path); !r.skipped(e.Path, err) {
+		if receipt, err = r.restoreFile(ctx, e.Path, e.Path); !r.skipIfDamaged(e.Path, err) {
 			return receipt, true, err
 		}
 	}

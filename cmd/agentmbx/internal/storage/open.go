@@ -36,32 +36,32 @@ type Store interface {
 // Open restores a backup if the settings ask for it, and opens or creates the store with
 // the relay's key. It calls say with what the start is waiting for, and committed, unless
 // it is nil, after each commit.
-func Open(ctx context.Context, e cmdutil.Streams, s config.Settings, say func(string), committed func(sqlite.Commit), log *slog.Logger) (st Store, key wire.PrivateKey, source string, err error) {
+func Open(ctx context.Context, e cmdutil.Streams, s config.Settings, reportProgress func(string), committed func(sqlite.Commit), log *slog.Logger) (st Store, key wire.PrivateKey, source string, err error) {
 	if s.DatabaseURL != "" {
-		return openPostgres(ctx, e, s, say, committed, log)
+		return openPostgres(ctx, e, s, reportProgress, committed, log)
 	}
-	return openSQLite(ctx, e, s, say, committed, log)
+	return openSQLite(ctx, e, s, reportProgress, committed, log)
 }
 
 // openSQLite takes the store's lock, and generates the key of a new relay that has none.
-func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, say func(string), committed func(sqlite.Commit), log *slog.Logger) (_ Store, key wire.PrivateKey, source string, err error) {
+func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, reportProgress func(string), committed func(sqlite.Commit), log *slog.Logger) (_ Store, key wire.PrivateKey, source string, err error) {
 	if err := sqlite.MakeFolder(s.StoreDir); err != nil {
 		return nil, key, "", err
 	}
 	o := sqlite.Options{Dir: s.StoreDir, LockWait: lockWait, Log: log, Waiting: func(h sqlite.Holder) {
-		say("another process has the store locked; waiting for it to exit")
-		waiting(log, s.StoreDir, h)
+		reportProgress("another process has the store locked; waiting for it to exit")
+		logLockWait(log, s.StoreDir, h)
 	}}
 	if o.Lock, err = lockStore(ctx, o, s.RestoreFrom == "" && !s.RestoreIfEmpty); err != nil {
 		return nil, key, "", WithExitCode(err)
 	}
 	defer func() {
 		if o.Lock != nil {
-			err = errors.Join(err, giveBack(o.Lock, err))
+			err = errors.Join(err, releaseLock(o.Lock, err))
 		}
 	}()
-	say("the store is being opened")
-	if err := settleKey(s.StoreDir, log); err != nil {
+	reportProgress("the store is being opened")
+	if err := finishInterruptedRekey(s.StoreDir, log); err != nil {
 		return nil, key, "", err
 	}
 	exists, err := sqlite.Exists(s.StoreDir)
@@ -75,7 +75,7 @@ func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, say f
 	} else if err != nil && !lost {
 		return nil, key, "", WithExitCode(err)
 	}
-	restored, err := startup{e: e, s: s, key: key, lock: o.Lock, say: say, log: log}.prepare(ctx, exists)
+	restored, err := startup{e: e, s: s, key: key, lock: o.Lock, reportProgress: reportProgress, log: log}.prepareStore(ctx, exists)
 	if err == nil {
 		err = s.CheckEncryption()
 	}
@@ -86,7 +86,7 @@ func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, say f
 		return nil, key, "", WithExitCode(err)
 	}
 	with := o
-	with.Key, with.Committed, with.Migrating = key.Public(), committed, migrating(say, log)
+	with.Key, with.Committed, with.Migrating = key.Public(), committed, migrationReporter(reportProgress, log)
 	if with.Upgrade, err = upgradeOptions(s); err != nil {
 		return nil, key, "", err
 	}
@@ -102,9 +102,9 @@ func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, say f
 	return st, key, source, nil
 }
 
-func migrating(say func(string), log *slog.Logger) func(from, to int) {
+func migrationReporter(reportProgress func(string), log *slog.Logger) func(from, to int) {
 	return func(from, to int) {
-		say("the store is being migrated")
+		reportProgress("the store is being migrated")
 		log.Info("migrating the store", "from_schema", from, "to_schema", to)
 	}
 }
@@ -115,7 +115,7 @@ func OpenForCommand(ctx context.Context, s config.Settings) (Store, error) {
 	if s.DatabaseURL != "" {
 		st, err := postgres.Open(ctx, postgres.Options{URL: s.DatabaseURL})
 		if errors.Is(err, sqlite.ErrNoStore) {
-			err = fmt.Errorf("%w; %s", err, ifStoreLost)
+			err = fmt.Errorf("%w; %s", err, storeLostHint)
 		}
 		if err != nil {
 			return nil, databaseError(err)
@@ -147,19 +147,19 @@ func OpenExisting(ctx context.Context, s config.Settings) (*sqlite.Store, error)
 	}
 	st, err := sqlite.Open(ctx, o)
 	if errors.Is(err, sqlite.ErrNoStore) {
-		err = fmt.Errorf("%s: %w; %s; for a new relay, run: agentmbx relay serve --store-dir %s", dir, sqlite.ErrNoStore, ifStoreLost, dir)
+		err = fmt.Errorf("%s: %w; %s; for a new relay, run: agentmbx relay serve --store-dir %s", dir, sqlite.ErrNoStore, storeLostHint, dir)
 	}
 	return st, WithExitCode(err)
 }
 
-const ifStoreLost = "if it was lost, set the relay's variables, such as MBX_BACKUP_URL, and run agentmbx relay restore"
+const storeLostHint = "if it was lost, set the relay's variables, such as MBX_BACKUP_URL, and run agentmbx relay restore"
 
 // lockStore takes the lock of the store in o.Dir, and ends what a crash left of a
 // restore, before anybody opens the store. Where there is no store yet and a
 // restore or an import of one was cut off, that is to be done again: an empty store
 // in its place would serve hosts who know another. idle says that no restore is
 // about to be.
-func lockStore(ctx context.Context, o sqlite.Options, idle bool) (_ *sqlite.Lock, err error) {
+func lockStore(ctx context.Context, o sqlite.Options, noRestorePending bool) (_ *sqlite.Lock, err error) {
 	lock, err := sqlite.AcquireLock(ctx, o.Dir, o.LockWait, o.Waiting)
 	if err != nil {
 		return nil, err
@@ -169,7 +169,7 @@ func lockStore(ctx context.Context, o sqlite.Options, idle bool) (_ *sqlite.Lock
 		// Without a store, the traces stay until a restore succeeds.
 		if err = backup.CutRestore(o.Dir); err == nil {
 			err = errors.Join(backup.SweepRestore(o.Dir), os.RemoveAll(filepath.Join(o.Dir, downloadFolder)))
-		} else if !idle && errors.Is(err, sqlite.ErrCutOff) {
+		} else if !noRestorePending && errors.Is(err, sqlite.ErrCutOff) {
 			err = nil
 		}
 	}
@@ -179,9 +179,9 @@ func lockStore(ctx context.Context, o sqlite.Options, idle bool) (_ *sqlite.Lock
 	return lock, nil
 }
 
-// settleKey finishes a rekey that a crash cut off. The caller has the store's
+// finishInterruptedRekey finishes a rekey that a crash cut off. The caller has the store's
 // lock, and loads the key after it.
-func settleKey(dir string, log *slog.Logger) error {
+func finishInterruptedRekey(dir string, log *slog.Logger) error {
 	if !relay.KeyStaged(dir) {
 		return nil
 	}
@@ -202,7 +202,7 @@ func settleKey(dir string, log *slog.Logger) error {
 	return err
 }
 
-func waiting(log *slog.Logger, dir string, h sqlite.Holder) {
+func logLockWait(log *slog.Logger, dir string, h sqlite.Holder) {
 	log.Warn("another process has the store locked; waiting for it to exit", "store", dir,
 		"pid", h.PID, "host", h.Host, "deployment", h.DeploymentID, "wait", lockWait.String())
 }
@@ -236,8 +236,8 @@ func Files(dir, secret string) (list []railway.File) {
 	return list
 }
 
-// CutOff reports whether an import or a restore of a store was cut off: opening the
+// WasInterrupted reports whether an import or a restore of a store was cut off: opening the
 // store says what is to be done.
-func CutOff(dir string) bool {
+func WasInterrupted(dir string) bool {
 	return errors.Is(errors.Join(sqlite.CutImport(dir), backup.CutRestore(dir)), sqlite.ErrCutOff)
 }

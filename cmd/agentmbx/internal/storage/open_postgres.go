@@ -16,11 +16,11 @@ import (
 )
 
 // openPostgres is Open for a replica. It takes no lock and never generates a key.
-func openPostgres(ctx context.Context, e cmdutil.Streams, s config.Settings, say func(string), committed func(sqlite.Commit), log *slog.Logger) (_ Store, key wire.PrivateKey, source string, err error) {
+func openPostgres(ctx context.Context, e cmdutil.Streams, s config.Settings, reportProgress func(string), committed func(sqlite.Commit), log *slog.Logger) (_ Store, key wire.PrivateKey, source string, err error) {
 	if key, source, err = relay.LoadKey(s.StoreDir, s.Key, true); err != nil {
 		return nil, key, "", WithExitCode(err)
 	}
-	create, err := prepareDatabase(ctx, e, s, key, say, log)
+	create, err := prepareDatabase(ctx, e, s, key, reportProgress, log)
 	if errors.Is(err, postgres.ErrRejected) {
 		return nil, key, "", databaseError(err)
 	} else if err != nil {
@@ -30,7 +30,7 @@ func openPostgres(ctx context.Context, e cmdutil.Streams, s config.Settings, say
 		return nil, key, "", err
 	}
 	st, err := postgres.Open(ctx, postgres.Options{URL: s.DatabaseURL, DirectURL: s.DatabaseDirectURL, Key: key.Public(), Create: create,
-		Migrating: migrating(say, log), UpgradeLog: cmdutil.NewLog(s.LogFormat, e.Out, e.Err), Committed: committed, Log: log})
+		Migrating: migrationReporter(reportProgress, log), UpgradeLog: cmdutil.NewLog(s.LogFormat, e.Out, e.Err), Committed: committed, Log: log})
 	if err != nil {
 		return nil, key, "", databaseError(err)
 	}

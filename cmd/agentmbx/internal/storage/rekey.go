@@ -57,21 +57,21 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 		return f, err
 	}
 	defer func() { err = errors.Join(err, st.Close()) }()
-	present, err := BoundTo(ctx, st)
+	current, err := BoundTo(ctx, st)
 	if err != nil {
 		return f, err
 	}
-	if f.Recovered, _, err = relay.FinishRekey(s.StoreDir, present); err != nil {
+	if f.Recovered, _, err = relay.FinishRekey(s.StoreDir, current); err != nil {
 		return f, err
 	}
 	if f.Recovered {
-		fmt.Fprintf(e.Err, "finished an interrupted rekey: the store's key is %s\n", present.Fingerprint())
+		fmt.Fprintf(e.Err, "finished an interrupted rekey: the store's key is %s\n", current.Fingerprint())
 	}
-	next, source, err := nextKey(s, o.KeyFile, present)
+	next, source, err := nextKey(s, o.KeyFile, current)
 	if err != nil {
 		return f, err
 	}
-	if err := o.Confirm(present.Fingerprint()); err != nil {
+	if err := o.Confirm(current.Fingerprint()); err != nil {
 		return f, err
 	}
 	f.KeySource = source
@@ -82,11 +82,11 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 		}
 		o.Step("staged")
 	}
-	if f.Rekeyed, err = st.RekeyThen(ctx, present, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(s)); errors.Is(err, store.ErrUnknownOutcome) {
+	if f.Rekeyed, err = st.RekeyThen(ctx, current, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(s)); errors.Is(err, store.ErrUnknownOutcome) {
 		// The open store still shows the old key, but recovery may find the commit in the WAL.
 		return f, fmt.Errorf("%w; keep both keys: the next agentmbx relay serve or rekey shows which one the store has", err)
 	} else if err != nil {
-		return f, errors.Join(err, afterFailedRekey(st, s.StoreDir))
+		return f, errors.Join(err, undoStagedKey(st, s.StoreDir))
 	}
 	o.Step("bound")
 	if f.OldKey, err = relay.KeepOldKey(s.StoreDir, next.Public()); err != nil {
@@ -109,7 +109,7 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 	if have, err := st.Access(ctx); err != nil {
 		f.Warnings = []string{"cannot read the store's revocations, so it may be damaged: " + cmdutil.OneLine(err)}
 	} else {
-		f.Warnings = checkOldRecord(ctx, s, present, have)
+		f.Warnings = checkOldRecord(ctx, s, current, have)
 	}
 	return f, nil
 }
@@ -121,11 +121,11 @@ func confirmCommand(s config.Settings, fingerprint string) string {
 
 // recordRekey records the new epoch of a rekey as evidence, if that is on.
 func recordRekey(s config.Settings) func(store.Tx, sqlite.Rekeyed) error {
-	return func(tx store.Tx, did sqlite.Rekeyed) error {
+	return func(tx store.Tx, outcome sqlite.Rekeyed) error {
 		if setting, _, err := embedded.ReadSetting(tx); err != nil || !setting.On && !s.Evidence.On {
 			return err
 		}
-		return embedded.Producer{}.Observe(tx, relay.Effect{Kind: relay.EpochRotated, At: did.At, Epoch: did.Epoch, Actor: did.Actor})
+		return embedded.Producer{}.Observe(tx, relay.Effect{Kind: relay.EpochRotated, At: outcome.At, Epoch: outcome.Epoch, Actor: outcome.Actor})
 	}
 }
 
@@ -138,8 +138,8 @@ func BoundTo(ctx context.Context, st *sqlite.Store) (key wire.PublicKey, err err
 	return key, err
 }
 
-// afterFailedRekey takes back what was staged, unless the store took it after all.
-func afterFailedRekey(st *sqlite.Store, dir string) error {
+// undoStagedKey takes back what was staged, unless the store took it after all.
+func undoStagedKey(st *sqlite.Store, dir string) error {
 	bound, err := BoundTo(context.Background(), st)
 	if err != nil {
 		return err
@@ -148,9 +148,9 @@ func afterFailedRekey(st *sqlite.Store, dir string) error {
 	return err
 }
 
-// sameSecret is the error for an MBX_RELAY_KEY that the store has. Either the operator has
+// sameKeyError is the error for an MBX_RELAY_KEY that the store has. Either the operator has
 // not set the new key yet, or is repeating a rekey that succeeded.
-func sameSecret(s config.Settings, key wire.PublicKey) error {
+func sameKeyError(s config.Settings, key wire.PublicKey) error {
 	generate := ", or unset it to generate a new relay.key"
 	if s.DatabaseURL != "" {
 		generate = ""
@@ -160,7 +160,7 @@ func sameSecret(s config.Settings, key wire.PublicKey) error {
 }
 
 // nextKey finds the key to change to, and says where it is.
-func nextKey(s config.Settings, file string, present wire.PublicKey) (key wire.PrivateKey, source string, err error) {
+func nextKey(s config.Settings, file string, current wire.PublicKey) (key wire.PrivateKey, source string, err error) {
 	dir, secret := s.StoreDir, s.Key
 	var inEnv wire.PrivateKey
 	if secret != "" {
@@ -183,8 +183,8 @@ func nextKey(s config.Settings, file string, present wire.PublicKey) (key wire.P
 		}
 	case secret != "":
 		key, source = inEnv, "MBX_RELAY_KEY"
-		if key.Public() == present {
-			return key, "", sameSecret(s, present)
+		if key.Public() == current {
+			return key, "", sameKeyError(s, current)
 		}
 	default:
 		if key, err = wire.GenerateKey(); err != nil {
@@ -192,8 +192,8 @@ func nextKey(s config.Settings, file string, present wire.PublicKey) (key wire.P
 		}
 		return key, path, nil
 	}
-	if key.Public() == present {
-		return key, "", cmdutil.Refused(fmt.Errorf("--key is already the store's key, %s: nothing was changed", present.Fingerprint()))
+	if key.Public() == current {
+		return key, "", cmdutil.Refused(fmt.Errorf("--key is already the store's key, %s: nothing was changed", current.Fingerprint()))
 	}
 	return key, source, nil
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// recordWait limits how long a failing bucket delays the result of a rekey.
-const recordWait = 30 * time.Second
+// recordTimeout limits how long a failing bucket delays the result of a rekey.
+const recordTimeout = 30 * time.Second
 
 // checkOldRecord returns warnings if the bucket's revocation record for the old key has
 // entries that the store lacks, as a copy put in place by hand does. The relay will not
@@ -27,7 +27,7 @@ func checkOldRecord(ctx context.Context, s config.Settings, old wire.PublicKey, 
 	if folder == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, recordWait)
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 	ids, identityErr := s.Identities("")
 	records, warnings, err := folder.Records(ctx, have.StoreCreated, ids)

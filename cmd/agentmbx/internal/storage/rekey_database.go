@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-var errEmptyDatabase = fmt.Errorf("the PostgreSQL database: %w: check %s; %s", sqlite.ErrNoStore, config.EnvDatabaseURL, ifStoreLost)
+var errEmptyDatabase = fmt.Errorf("the PostgreSQL database: %w: check %s; %s", sqlite.ErrNoStore, config.EnvDatabaseURL, storeLostHint)
 
 // rekeyDatabase is Rekey for PostgreSQL. It never generates the key: this machine's disk
 // may be temporary, and every replica needs the key.
@@ -47,7 +47,7 @@ func rekeyDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, o 
 		}
 		show, finish := cmdutil.ProgressBar(e, "rekey")
 		defer finish()
-		if err := db.export(ctx, show); err != nil {
+		if err := db.exportCopy(ctx, show); err != nil {
 			return err
 		}
 		if err := db.editCopy(ctx, func(st *sqlite.Store) (err error) {
@@ -60,7 +60,7 @@ func rekeyDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, o 
 		}); err != nil {
 			return err
 		}
-		return db.replace(ctx, db.file(), show)
+		return db.replaceStore(ctx, db.copyPath(), show)
 	})
 	if err == nil {
 		f.Confirm, f.Warnings = confirmCommand(s, f.To), checkOldRecord(ctx, s, old, have)

@@ -36,7 +36,7 @@ type RestoreOptions struct {
 func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source string, o RestoreOptions, report func(backup.RestoreReceipt) error) (err error) {
 	var key wire.PrivateKey
 	if !o.KeyLost {
-		if key, err = restoreKey(s.StoreDir, s.Key); err != nil {
+		if key, err = loadRestoreKey(s.StoreDir, s.Key); err != nil {
 			return err
 		}
 	}
@@ -45,7 +45,7 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 		return err
 	}
 	r.dryRun, r.o.Force, r.o.KeyLost = o.DryRun, o.Force, o.KeyLost
-	made, err := makeFolder(s.StoreDir)
+	created, err := makeFolder(s.StoreDir)
 	if err != nil {
 		return err
 	}
@@ -62,14 +62,14 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 				return err
 			}
 		}
-		receipt, err = r.restore(ctx, source)
+		receipt, err = r.restoreSource(ctx, source)
 		return err
 	}
 	var lock *sqlite.Lock
 	if s.DatabaseURL != "" {
 		err = inDatabase(ctx, s, restore)
-	} else if lock, err = restoreLock(ctx, s.StoreDir); err != nil {
-		return errors.Join(err, made())
+	} else if lock, err = lockStoppedStore(ctx, s.StoreDir); err != nil {
+		return errors.Join(err, created())
 	} else {
 		r.o.Lock, r.o.HadLock = lock, !lock.Made()
 		err = restore(nil)
@@ -78,9 +78,9 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 	if err != nil || o.DryRun {
 		var unlockErr error
 		if lock != nil { // a folder that had no lock file must not have one next time
-			unlockErr = giveBack(lock, err)
+			unlockErr = releaseLock(lock, err)
 		}
-		if err = errors.Join(restoreExit(err, "--identity FILE"), unlockErr, made()); err != nil {
+		if err = errors.Join(withRestoreExitCode(err, "--identity FILE"), unlockErr, created()); err != nil {
 			return err
 		}
 		return report(receipt)
@@ -92,23 +92,23 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 		err = lock.Release()
 	}
 	if err := errors.Join(err, report(receipt)); err != nil {
-		return didRestore(receipt, err)
+		return restoredError(receipt, err)
 	}
 	return nil
 }
 
-// giveBack lets the lock go after err: as if it had never been taken, unless the
+// releaseLock lets the lock go after err: as if it had never been taken, unless the
 // store was replaced all the same. Then the command that goes back, which err
 // tells, has to find a lock file.
-func giveBack(lock *sqlite.Lock, err error) error {
+func releaseLock(lock *sqlite.Lock, err error) error {
 	if errors.Is(err, backup.ErrRestored) || errors.Is(err, ErrConfigRestored) {
 		return lock.Release()
 	}
 	return lock.Undo()
 }
 
-// didRestore says in an error of what came after a restore that it is done.
-func didRestore(r backup.RestoreReceipt, err error) error {
+// restoredError says in an error of what came after a restore that it is done.
+func restoredError(r backup.RestoreReceipt, err error) error {
 	err = fmt.Errorf("%s was restored with the new epoch %s, but a later step failed: %w", r.Source, r.To, err)
 	if r.Undo != "" {
 		err = fmt.Errorf("%w; to go back: %s", err, r.Undo)
@@ -116,27 +116,27 @@ func didRestore(r backup.RestoreReceipt, err error) error {
 	return err
 }
 
-// restoreKey is the relay's key; zero when it is nowhere, so that the current
+// loadRestoreKey is the relay's key; zero when it is nowhere, so that the current
 // store must say whose it is.
-func restoreKey(dir, secret string) (wire.PrivateKey, error) {
+func loadRestoreKey(dir, secret string) (wire.PrivateKey, error) {
 	key, _, err := relay.LoadKey(dir, secret, true)
 	if errors.Is(err, relay.ErrKeyLost) {
 		return wire.PrivateKey{}, nil
 	}
-	return key, BadSecret(secret, WithExitCode(err))
+	return key, WithKeyExitCode(secret, WithExitCode(err))
 }
 
-// BadSecret is the exit code of a setting for a key in the environment that is
+// WithKeyExitCode is the exit code of a setting for a key in the environment that is
 // none; its text has nothing of it.
-func BadSecret(secret string, err error) error {
+func WithKeyExitCode(secret string, err error) error {
 	if secret != "" && errors.Is(err, relay.ErrKeyFile) {
 		return cmdutil.Usage(err)
 	}
 	return err
 }
 
-// restoreLock takes the lock of a store that no relay has.
-func restoreLock(ctx context.Context, dir string) (*sqlite.Lock, error) {
+// lockStoppedStore takes the lock of a store that no relay has.
+func lockStoppedStore(ctx context.Context, dir string) (*sqlite.Lock, error) {
 	lock, err := sqlite.AcquireLock(ctx, dir, time.Second, nil)
 	var locked *sqlite.LockedError
 	if errors.As(err, &locked) {
@@ -157,15 +157,15 @@ func restoreLock(ctx context.Context, dir string) (*sqlite.Lock, error) {
 // makeFolder makes a folder that is not there, and answers what takes away again
 // what of it is still empty.
 func makeFolder(dir string) (undo func() error, err error) {
-	var made []string
+	var created []string
 	for d := dir; ; d = filepath.Dir(d) {
 		if _, err := os.Lstat(d); !errors.Is(err, fs.ErrNotExist) {
 			break
 		}
-		made = append(made, d)
+		created = append(created, d)
 	}
 	return func() error {
-		for _, d := range made {
+		for _, d := range created {
 			if os.Remove(d) != nil { // something stands in it
 				break
 			}
@@ -174,9 +174,9 @@ func makeFolder(dir string) (undo func() error, err error) {
 	}, sqlite.MakeFolder(dir)
 }
 
-// restoreExit gives an error of a restore its exit code. identity is how an
+// withRestoreExitCode gives an error of a restore its exit code. identity is how an
 // identity is given.
-func restoreExit(err error, identity string) error {
+func withRestoreExitCode(err error, identity string) error {
 	switch {
 	case errors.Is(err, backup.ErrEncrypted):
 		return cmdutil.Usage(fmt.Errorf("%w with %s", err, identity))

@@ -14,7 +14,7 @@ import (
 // An error after the store was replaced leaves the lock file that was made: else
 // the command that goes back would be refused, for a heartbeat without a lock. Any
 // other error leaves the folder as it was.
-func TestLockAfterARestoreThatIsDone(t *testing.T) {
+func TestLockAfterCompletedRestore(t *testing.T) {
 	for _, tt := range []struct {
 		err  error
 		left bool
@@ -28,11 +28,11 @@ func TestLockAfterARestoreThatIsDone(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		told := tt.err
-		if told != nil {
-			told = restoreExit(fmt.Errorf("MBX_RELAY_RESTORE_FROM: %w", told), "X")
+		reported := tt.err
+		if reported != nil {
+			reported = withRestoreExitCode(fmt.Errorf("MBX_RELAY_RESTORE_FROM: %w", reported), "X")
 		}
-		if err := giveBack(lock, told); err != nil {
+		if err := releaseLock(lock, reported); err != nil {
 			t.Error(err)
 		}
 		if _, err := os.Lstat(filepath.Join(dir, "relay.lock")); (err == nil) != tt.left {

@@ -50,8 +50,8 @@ func newRestorer(s config.Settings, key wire.PrivateKey, identityFile, actor str
 	return r, err
 }
 
-// restore restores source, an absolute path or an s3:// URL.
-func (r *restorer) restore(ctx context.Context, source string) (_ backup.RestoreReceipt, err error) {
+// restoreSource restores source, an absolute path or an s3:// URL.
+func (r *restorer) restoreSource(ctx context.Context, source string) (_ backup.RestoreReceipt, err error) {
 	if r.db != nil {
 		r.hadStore = r.db.Exists()
 	} else if r.hadStore, err = sqlite.Exists(r.s.StoreDir); err != nil {
@@ -107,15 +107,15 @@ func (r *restorer) restoreNewest(ctx context.Context, folder *offsite.Folder) (b
 		return backup.RestoreReceipt{}, fmt.Errorf("no backups in %s: %w; agentmbx relay backups shows those of other relay keys if the store is lost", folder.URL(), fs.ErrNotExist)
 	}
 	for _, b := range list {
-		if receipt, err := r.restoreObject(ctx, folder, b); !r.skipped(b.Path, err) {
+		if receipt, err := r.restoreObject(ctx, folder, b); !r.skipIfDamaged(b.Path, err) {
 			return receipt, err
 		}
 	}
 	return backup.RestoreReceipt{}, fmt.Errorf("%s: %w: all %d backups in it are damaged; nothing was restored: run agentmbx relay verify on each for details", folder.URL(), backup.ErrBad, len(list))
 }
 
-// skipped reports whether err says that a backup is damaged, and if so warns about it.
-func (r *restorer) skipped(path string, err error) bool {
+// skipIfDamaged reports whether err says that a backup is damaged, and if so warns about it.
+func (r *restorer) skipIfDamaged(path string, err error) bool {
 	if !backup.Damaged(err) {
 		return false
 	}
@@ -128,7 +128,7 @@ func (r *restorer) skipped(path string, err error) bool {
 // those with a failure mark, which may be wrong: a restore checks the file itself.
 func (r *restorer) localBackups(ctx context.Context) []backup.Entry {
 	folder := &backup.Folder{Dir: r.s.BackupDir, StoreDir: r.s.StoreDir, Key: r.o.Key}
-	list, err := safefile.Within(lostStoreWait, func() ([]backup.Entry, error) { return folder.List(ctx) })
+	list, err := safefile.Within(lostStoreTimeout, func() ([]backup.Entry, error) { return folder.List(ctx) })
 	if err != nil {
 		r.o.Log.Warn("cannot list the backup folder; ignoring local backups", "err", err)
 	}
@@ -202,11 +202,11 @@ func (r *restorer) restoreTemporary(ctx context.Context, source string, write fu
 func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ backup.RestoreReceipt, err error) {
 	defer func() {
 		if !r.hadStore && (errors.Is(err, backup.ErrNoKey) || errors.Is(err, sqlite.ErrOtherKey)) {
-			err = fmt.Errorf("%w; %s", err, ifKeyLost(source))
+			err = fmt.Errorf("%w; %s", err, keyLostHint(source))
 		}
 	}()
 	o := r.o
-	o.File, o.Source, o.Access, o.Warnings = path, source, r.access, func() []string { return r.warnings }
+	o.File, o.Source, o.Access, o.Warnings = path, source, r.readRevocations, func() []string { return r.warnings }
 	if o.Consume {
 		o.Source = r.s.RestoreFrom // not the backup that a prefix led to
 	}
@@ -242,9 +242,9 @@ func (r *restorer) backupFits() bool {
 	return err != nil || spaceErr != nil || filepath.Dir(r.s.BackupDir) != r.s.StoreDir || free >= info.Size()+store.LeastFree(disk)
 }
 
-// access reads the revocation records. They are required only if no store is being
+// readRevocations reads the revocation records. They are required only if no store is being
 // replaced: an outage of the bucket must not block the restore of a local backup.
-func (r *restorer) access(ctx context.Context, in store.Info) (list []sqlite.Access, err error) {
+func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []sqlite.Access, err error) {
 	folders := slices.Clone(r.folders)
 	key := r.o.Key
 	if key.IsZero() {

@@ -35,20 +35,20 @@ func (r RestoreError) Error() string { return r.Err.Error() }
 
 // startup decides what a relay starts on, while it holds the store's lock.
 type startup struct {
-	e    cmdutil.Streams
-	s    config.Settings
-	key  wire.PrivateKey // zero if there is none yet
-	lock *sqlite.Lock    // for SQLite
-	db   *database       // for PostgreSQL
-	say  func(string)
-	log  *slog.Logger
+	e              cmdutil.Streams
+	s              config.Settings
+	key            wire.PrivateKey // zero if there is none yet
+	lock           *sqlite.Lock    // for SQLite
+	db             *database       // for PostgreSQL
+	reportProgress func(string)
+	log            *slog.Logger
 
 	ownStore bool // this start restored the store, so no other relay serves it
 }
 
-// prepare does the restore that the settings ask for, or refuses to replace a lost store
+// prepareStore does the restore that the settings ask for, or refuses to replace a lost store
 // with an empty one.
-func (u startup) prepare(ctx context.Context, exists bool) (restored bool, err error) {
+func (u startup) prepareStore(ctx context.Context, exists bool) (restored bool, err error) {
 	if !exists && u.db == nil {
 		if err := checkMigrated(u.s.StoreDir); err != nil {
 			return false, err
@@ -58,7 +58,7 @@ func (u startup) prepare(ctx context.Context, exists bool) (restored bool, err e
 	case u.s.RestoreFrom != "":
 		// Only the newest backup knows whether the setting is left over from an earlier restore.
 		if !exists && u.s.RestoreIfEmpty {
-			restored, err = u.restore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*restorer).restoreIfEmpty)
+			restored, err = u.runRestore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*restorer).restoreIfEmpty)
 			if errors.Is(err, ErrConfigRestored) || errors.Is(err, offsite.ErrUnavailable) || errors.Is(err, backup.ErrUnchecked) || ctx.Err() != nil {
 				return restored, cmp.Or(err, ctx.Err())
 			} else if err != nil {
@@ -66,7 +66,7 @@ func (u startup) prepare(ctx context.Context, exists bool) (restored bool, err e
 			}
 			u.ownStore = restored
 		}
-		again, err := u.restore(ctx, "MBX_RELAY_RESTORE_FROM", (*restorer).restoreOnce)
+		again, err := u.runRestore(ctx, "MBX_RELAY_RESTORE_FROM", (*restorer).restoreOnce)
 		return restored || again, err
 	case exists:
 		return false, nil
@@ -76,7 +76,7 @@ func (u startup) prepare(ctx context.Context, exists bool) (restored bool, err e
 		}
 		return false, checkBucket(ctx, u.s, u.key.Public(), u.log)
 	}
-	if restored, err := u.restore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*restorer).restoreIfEmpty); restored || err != nil {
+	if restored, err := u.runRestore(ctx, "MBX_RELAY_RESTORE_IF_EMPTY", (*restorer).restoreIfEmpty); restored || err != nil {
 		return restored, err
 	}
 	if err := backup.CutRestore(u.s.StoreDir); err != nil {
@@ -84,7 +84,7 @@ func (u startup) prepare(ctx context.Context, exists bool) (restored bool, err e
 	}
 	if _, onPlatform := config.Platform(); onPlatform && !u.s.Platform.Init {
 		return false, cmdutil.Refused(fmt.Errorf("there is no store in %s and nothing to restore in %s: if this is the first start, set MBX_RELAY_INIT=1; if not, correct MBX_BACKUP_URL",
-			location(u.s), u.s.BackupURL))
+			storeLocation(u.s), u.s.BackupURL))
 	}
 	if err := checkLostStore(ctx, u.s, u.key.Public()); err != nil {
 		return false, err
@@ -93,10 +93,10 @@ func (u startup) prepare(ctx context.Context, exists bool) (restored bool, err e
 	return false, nil
 }
 
-// restore runs the restore that the named setting asks for, and logs the result.
-func (u startup) restore(ctx context.Context, setting string, do func(*restorer, context.Context) (backup.RestoreReceipt, bool, error)) (bool, error) {
+// runRestore runs the restore that the named setting asks for, and logs the result.
+func (u startup) runRestore(ctx context.Context, setting string, do func(*restorer, context.Context) (backup.RestoreReceipt, bool, error)) (bool, error) {
 	began := time.Now()
-	u.say("a backup is being restored")
+	u.reportProgress("a backup is being restored")
 	r, identityErr := newRestorer(u.s, u.key, "", setting, u.log)
 	show, finish := cmdutil.ProgressBar(u.e, "restore")
 	r.db, r.o.Progress = u.db, show
@@ -107,9 +107,9 @@ func (u startup) restore(ctx context.Context, setting string, do func(*restorer,
 	finish()
 	switch {
 	case errors.Is(err, backup.ErrEncrypted) && identityErr != nil:
-		return false, RestoreError{r.withWayOut(fmt.Errorf("%w: %w", ErrIdentity, identityErr)), time.Since(began)}
+		return false, RestoreError{r.withFallbackHint(fmt.Errorf("%w: %w", ErrIdentity, identityErr)), time.Since(began)}
 	case err != nil:
-		return false, RestoreError{r.withWayOut(restoreExit(fmt.Errorf("%s: %w", setting, err), "MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_IDENTITY_FILE")), time.Since(began)}
+		return false, RestoreError{r.withFallbackHint(withRestoreExitCode(fmt.Errorf("%s: %w", setting, err), "MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_IDENTITY_FILE")), time.Since(began)}
 	case !restored:
 		return false, nil
 	}
@@ -124,8 +124,8 @@ func (u startup) restore(ctx context.Context, setting string, do func(*restorer,
 	return true, nil
 }
 
-// withWayOut adds how to start without the restore, if err may be beyond repair.
-func (r *restorer) withWayOut(err error) error {
+// withFallbackHint adds how to start without the restore, if err may be beyond repair.
+func (r *restorer) withFallbackHint(err error) error {
 	var when string
 	switch {
 	case errors.Is(err, ErrIdentity), errors.Is(err, backup.ErrEncrypted), errors.Is(err, backup.ErrOtherIdentity):
@@ -138,7 +138,7 @@ func (r *restorer) withWayOut(err error) error {
 	if r.hadStore {
 		return fmt.Errorf("%w; %s unset MBX_RELAY_RESTORE_FROM to keep the current store", err, when)
 	}
-	return fmt.Errorf("%w; %s %s", err, when, startEmpty(r.s))
+	return fmt.Errorf("%w; %s %s", err, when, startEmptyHint(r.s))
 }
 
 // restoreOnce restores what MBX_RELAY_RESTORE_FROM names, once for each value: a service
@@ -159,7 +159,7 @@ func (r *restorer) restoreOnce(ctx context.Context) (receipt backup.RestoreRecei
 		return receipt, false, fmt.Errorf("check whether the backup was already restored: %w", err)
 	}
 	r.o.Consume = true
-	receipt, err = r.restore(ctx, r.s.RestoreFrom)
+	receipt, err = r.restoreSource(ctx, r.s.RestoreFrom)
 	return receipt, true, err
 }
 

@@ -100,7 +100,7 @@ type hostList struct {
 
 func printHosts(e cmdutil.Streams, l hostList) error {
 	return cmdutil.PrintTable(e.Out, "HOST\tFINGERPRINT\tACCOUNT\tCLIENT\tENROLLED\tREVOKED\tREASON", l.Hosts, func(h devissuer.Host) []string {
-		return []string{h.Name, h.HostFP, h.Account, h.ClientID, cmdutil.TimeOr(h.EnrolledAt), cmdutil.TimeOr(h.RevokedAt), cmp.Or(h.Reason, "-")}
+		return []string{h.Name, h.HostFP, h.Account, h.ClientID, cmdutil.TimeOrDash(h.EnrolledAt), cmdutil.TimeOrDash(h.RevokedAt), cmp.Or(h.Reason, "-")}
 	})
 }
 

@@ -59,7 +59,7 @@ URL, and MBX_RELAY_PUBLIC_URL set to the same URL as --relay.`,
 	cmd.MarkFlagsMutuallyExclusive("push-deny", "no-push-deny")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		f.options.NoPush = f.noPush || !f.push
-		if err := f.check(); err != nil {
+		if err := f.validate(); err != nil {
 			return cmdutil.Usage(err)
 		}
 		return runAccountsDev(cmd.Context(), e, f)
@@ -67,8 +67,8 @@ URL, and MBX_RELAY_PUBLIC_URL set to the same URL as --relay.`,
 	return cmd
 }
 
-// check refuses what can be seen before anything is taken.
-func (f *issuerFlags) check() (err error) {
+// validate refuses what can be seen before anything is taken.
+func (f *issuerFlags) validate() (err error) {
 	if f.logFormat, err = config.LogFormat(); err != nil {
 		return err
 	}

@@ -36,7 +36,7 @@ func listAccounts(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			One: "account", Many: "accounts",
 			Heading: "ACCOUNT\tSTATE\tHOSTS\tITEMS\tBYTES\tLAST SEEN",
 			Cells: func(a admin.Account) []string {
-				return []string{a.Name, a.State, fmt.Sprint(a.Hosts), fmt.Sprint(a.Items), fmt.Sprint(a.Bytes), cmdutil.TimeOr(a.LastSeen)}
+				return []string{a.Name, a.State, fmt.Sprint(a.Hosts), fmt.Sprint(a.Items), fmt.Sprint(a.Bytes), cmdutil.TimeOrDash(a.LastSeen)}
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Account], error) {
 				f.Paging = p
@@ -70,7 +70,7 @@ To list its hosts, run "agentmbx relay admin enrolments --account ACCOUNT".`,
 }
 
 func printAccount(e cmdutil.Streams, a admin.Account) error {
-	if err := cmdutil.Facts(e.Out, a.Facts(cmdutil.TimeOr)...); err != nil {
+	if err := cmdutil.PrintFields(e.Out, a.Facts(cmdutil.TimeOrDash)...); err != nil {
 		return err
 	}
 	return cmdutil.PrintLines(e.Out, a.Remains.Lines()...)

@@ -10,14 +10,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// oneHost is a desk that knows one host, or fails.
-type oneHost struct {
+// singleHostService is a desk that knows one host, or fails.
+type singleHostService struct {
 	admin.Service
 	e   admin.Enrolment
 	err error
 }
 
-func (o oneHost) Enrolment(context.Context, wire.PublicKey) (admin.Enrolment, error) {
+func (o singleHostService) Enrolment(context.Context, wire.PublicKey) (admin.Enrolment, error) {
 	return o.e, o.err
 }
 
@@ -27,17 +27,17 @@ func TestClientDenial(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		host admin.Host
-		desk oneHost
+		desk singleHostService
 		want int64 // the denial's number, 0 for none
 		fail bool
 	}{
-		{"of the credential", h, oneHost{e: admin.Enrolment{Denial: &admin.Denial{ID: 7, ClientID: "c"}}}, 7, false},
-		{"of the host", h, oneHost{e: admin.Enrolment{Denial: &admin.Denial{ID: 7, HostFP: "f"}}}, 0, false},
-		{"of both", h, oneHost{e: admin.Enrolment{Denial: &admin.Denial{ID: 7, HostFP: "f", ClientID: "c"}}}, 0, false},
-		{"none", h, oneHost{}, 0, false},
-		{"a host that has gone", h, oneHost{err: admin.ErrNotFound}, 0, false},
-		{"a host that has not come", admin.Host{Fingerprint: "f"}, oneHost{err: errors.New("not asked")}, 0, false},
-		{"no answer", h, oneHost{err: errors.New("no answer")}, 0, true},
+		{"of the credential", h, singleHostService{e: admin.Enrolment{Denial: &admin.Denial{ID: 7, ClientID: "c"}}}, 7, false},
+		{"of the host", h, singleHostService{e: admin.Enrolment{Denial: &admin.Denial{ID: 7, HostFP: "f"}}}, 0, false},
+		{"of both", h, singleHostService{e: admin.Enrolment{Denial: &admin.Denial{ID: 7, HostFP: "f", ClientID: "c"}}}, 0, false},
+		{"none", h, singleHostService{}, 0, false},
+		{"a host that has gone", h, singleHostService{err: admin.ErrNotFound}, 0, false},
+		{"a host that has not come", admin.Host{Fingerprint: "f"}, singleHostService{err: errors.New("not asked")}, 0, false},
+		{"no answer", h, singleHostService{err: errors.New("no answer")}, 0, true},
 	} {
 		d, err := clientDenial(t.Context(), tt.desk, tt.host)
 		if (err != nil) != tt.fail || (d != nil) != (tt.want != 0) || d != nil && d.ID != tt.want {

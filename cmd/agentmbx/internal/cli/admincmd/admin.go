@@ -76,7 +76,7 @@ wherever the replicas run.`,
   agentmbx relay admin --once > snapshot.txt
   agentmbx relay admin queues --sort oldest --json`,
 	}, adminCommands(e)...)
-	cmd.PersistentPreRunE = noEmptyFlags
+	cmd.PersistentPreRunE = rejectEmptyFlags
 	at := connect.Bind(cmd)
 	cmd.Flags().BoolVar(&o.readOnly, "read-only", false, "disable all admin actions in the TUI")
 	cmd.Flags().BoolVar(&o.once, "once", false, "print every screen once as text and exit")
@@ -86,16 +86,16 @@ wherever the replicas run.`,
 			return cmdutil.Usage(fmt.Errorf("--refresh is %s: must be from %s to %s", o.refresh, tui.MinRefresh, tui.MaxRefresh))
 		}
 		if o.once {
-			return o.snapshot(cmd.Context(), e, at)
+			return o.printSnapshot(cmd.Context(), e, at)
 		}
-		return o.screens(cmd.Context(), e, at)
+		return o.runTUI(cmd.Context(), e, at)
 	}
 	return cmd
 }
 
-// noEmptyFlags refuses a flag that was given without a value: a script whose variable
+// rejectEmptyFlags refuses a flag that was given without a value: a script whose variable
 // is not set must not list, hold or block more than was meant.
-func noEmptyFlags(cmd *cobra.Command, _ []string) (err error) {
+func rejectEmptyFlags(cmd *cobra.Command, _ []string) (err error) {
 	cmd.Flags().Visit(func(f *pflag.Flag) { // those that were given
 		if err == nil && strings.TrimSpace(f.Value.String()) == "" {
 			err = cmdutil.Usage(fmt.Errorf("--%s is empty: give it a value or omit it; see %s -h", f.Name, cmd.CommandPath()))

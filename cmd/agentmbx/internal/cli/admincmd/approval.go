@@ -39,7 +39,7 @@ enrolled yet.`,
 			One: f.State + " host", Many: f.State + " hosts",
 			Heading: "HOST\tFINGERPRINT\tDECIDED\tBY\tREASON",
 			Cells: func(j relay.JoinRequest) []string {
-				return []string{cmp.Or(j.Name, "-"), j.Fingerprint, cmdutil.TimeOr(j.Since), j.Actor, cmp.Or(j.Reason, "-")}
+				return []string{cmp.Or(j.Name, "-"), j.Fingerprint, cmdutil.TimeOrDash(j.Since), j.Actor, cmp.Or(j.Reason, "-")}
 			},
 			Page: func(p admin.Paging) (admin.Page[relay.JoinRequest], error) {
 				f.Paging = p
@@ -121,18 +121,18 @@ func bindDecision(e cmdutil.Streams, cmd *cobra.Command, verb, state string,
 			a.Hosts, a.DryRun = nil, false
 			for _, h := range r.Hosts {
 				a.Hosts = append(a.Hosts, h.Key.String())
-				fmt.Fprintf(e.Err, "%s %s%s\n", verb, applicantName(h), f.Because())
+				fmt.Fprintf(e.Err, "%s %s%s\n", verb, applicantLabel(h), f.ReasonSuffix())
 			}
-			if err := f.Agreed(e); err != nil {
+			if err := f.Ask(e); err != nil {
 				return nil, err
 			}
 			r, err = decide(w, ctx, a)
 		}
 		var lines []string
 		for _, h := range r.Hosts {
-			text := f.Would(state, verb) + " " + applicantName(h)
+			text := f.Would(state, verb) + " " + applicantLabel(h)
 			if !h.Changed {
-				text = applicantName(h) + " is already " + h.State
+				text = applicantLabel(h) + " is already " + h.State
 			}
 			lines = append(lines, text)
 		}
@@ -155,8 +155,8 @@ func explainPending(ctx context.Context, svc admin.Service, host string, err err
 	return err
 }
 
-func applicantName(h relay.Decision) string {
-	return cmdutil.Printable(named(admin.Host{Name: h.Name, Fingerprint: h.Fingerprint}))
+func applicantLabel(h relay.Decision) string {
+	return cmdutil.Printable(hostLabel(admin.Host{Name: h.Name, Fingerprint: h.Fingerprint}))
 }
 
 // approvalWriter returns svc's admin.ApprovalWriter, and warns if approval is not required.

@@ -23,8 +23,8 @@ To restore one, stop the relay: see agentmbx relay restore -h.`,
 	}, newAdminBackupsRun(e), newAdminBackupsVerify(e), newAdminBackupsDownload(e))
 	at := connect.Bind(cmd, "backup-dir")
 	return at.Builder(e).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
-		backupcmd.OwnSettings(e, svc, at.Settings.Given("backup.dir"))
-		return backupcmd.ShowBackups(ctx, svc)
+		backupcmd.NoteIgnoredSettings(e, svc, at.Settings.Given("backup.dir"))
+		return backupcmd.ListBackups(ctx, svc)
 	})
 }
 
@@ -38,7 +38,7 @@ does.`,
 	}
 	at := connect.Bind(cmd, "backup-dir")
 	return at.Builder(e).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
-		backupcmd.OwnSettings(e, svc, at.Settings.Given("backup.dir", "backup.age_recipient"))
+		backupcmd.NoteIgnoredSettings(e, svc, at.Settings.Given("backup.dir", "backup.age_recipient"))
 		return backupcmd.BackupNow(ctx, e, svc)
 	})
 }

@@ -36,14 +36,14 @@ func refArgs(cmd *cobra.Command, args []string) error {
 		return fmt.Errorf("SEQ is missing after %q: pass TARGET SEQ pairs, or - alone; see %s -h", args[len(args)-1], cmd.CommandPath())
 	}
 	for i := 1; i < len(args); i += 2 {
-		if _, err := seqArg(args[i]); err != nil {
+		if _, err := parseSeq(args[i]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func seqArg(text string) (int64, error) {
+func parseSeq(text string) (int64, error) {
 	seq, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || seq < 1 {
 		return 0, cmdutil.Usage(fmt.Errorf("SEQ is %s: must be a positive integer; see agentmbx relay admin items", cmdutil.QuoteValue(text)))
@@ -51,9 +51,9 @@ func seqArg(text string) (int64, error) {
 	return seq, nil
 }
 
-// refsOf finds the items that arguments name, and pins each by its id. Those that
+// resolveRefs finds the items that arguments name, and pins each by its id. Those that
 // are not there are gone.
-func refsOf(ctx context.Context, svc admin.Service, args []string) (refs []relay.ItemRef, gone []relay.Outcome, err error) {
+func resolveRefs(ctx context.Context, svc admin.Service, args []string) (refs []relay.ItemRef, gone []relay.Outcome, err error) {
 	keys := map[string]wire.PublicKey{}
 	for i := 0; i+1 < len(args); i += 2 {
 		key, known := keys[args[i]]
@@ -63,7 +63,7 @@ func refsOf(ctx context.Context, svc admin.Service, args []string) (refs []relay
 			}
 			keys[args[i]] = key
 		}
-		seq, err := seqArg(args[i+1])
+		seq, err := parseSeq(args[i+1])
 		if err != nil {
 			return nil, nil, err
 		}
@@ -112,17 +112,17 @@ func readRefs(in io.Reader) (refs []relay.ItemRef, err error) {
 		if err != nil {
 			return nil, cmdutil.Usage(fmt.Errorf("line %d on stdin %w; nothing was done", n, err))
 		}
-		place := store.ItemMark{Target: ref.Target, Seq: ref.Seq}
-		switch id, again := seen[place]; {
-		case again && id != ref.ID:
+		position := store.ItemMark{Target: ref.Target, Seq: ref.Seq}
+		switch id, repeated := seen[position]; {
+		case repeated && id != ref.ID:
 			return nil, cmdutil.Usage(fmt.Errorf("line %d on stdin repeats an earlier target and seq with a different id: list the items again; nothing was done", n))
-		case again:
+		case repeated:
 			continue
 		}
 		if len(refs) == maxRefs {
 			return nil, cmdutil.Usage(fmt.Errorf("stdin has more than %d items: pass fewer at a time; nothing was done", maxRefs))
 		}
-		seen[place] = ref.ID
+		seen[position] = ref.ID
 		refs = append(refs, ref)
 	}
 	if errors.Is(sc.Err(), bufio.ErrTooLong) {

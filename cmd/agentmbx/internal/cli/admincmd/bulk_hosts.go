@@ -75,14 +75,14 @@ func parseHosts(b []byte) (list hostList, err error) {
 	}
 	seen := map[string]bool{}
 	list.hosts = slices.DeleteFunc(list.hosts, func(h string) bool {
-		again := seen[h]
+		repeated := seen[h]
 		seen[h] = true
-		return again
+		return repeated
 	})
 	return list, err
 }
 
-func (l *hostList) add(text string) error {
+func (l *hostList) addHost(text string) error {
 	if _, err := wire.ParsePublicKey(text); err != nil && !isFingerprint(text) && !wire.ValidHostName(text) {
 		return fmt.Errorf("%s is not a host name, fingerprint or key", cmdutil.QuoteValue(text))
 	}
@@ -101,7 +101,7 @@ func (l *hostList) addLines(text string) error {
 		if line == "" || line[0] == '#' {
 			continue
 		}
-		if err := l.add(line); err != nil {
+		if err := l.addHost(line); err != nil {
 			return fmt.Errorf("line %d: %w: pass one host per line, or list with --json", n, err)
 		}
 	}
@@ -132,7 +132,7 @@ func (l *hostList) addJSON(text []byte) error {
 			if json.Unmarshal(item, &host.Key) != nil && json.Unmarshal(item, &host) != nil || host.Key == "" {
 				return fmt.Errorf(`JSON entry %d has no "key": pass the output of enrolments list --json`, len(l.hosts)+1)
 			}
-			if err := l.add(input.Trim(host.Key)); err != nil {
+			if err := l.addHost(input.Trim(host.Key)); err != nil {
 				return fmt.Errorf("JSON entry %d: %w", len(l.hosts)+1, err)
 			}
 		}
@@ -164,20 +164,20 @@ func oneByOne(call func(wire.PublicKey) (admin.HostResult, error)) func([]admin.
 // run finds all hosts before it changes any.
 func (a hostsAction) run(ctx context.Context, e cmdutil.Streams, svc admin.Service, f *cmdutil.ActionFlags, texts []string) (*cmdutil.Result, error) {
 	result := admin.HostsResult{DryRun: f.DryRun}
-	hosts, err := a.resolve(ctx, e, svc, texts, &result)
+	hosts, err := a.resolveHosts(ctx, e, svc, texts, &result)
 	if err != nil {
 		return nil, err
 	}
 	total := len(hosts) + result.Failed
 	if len(hosts) > 0 {
-		if err := a.confirm(e, f, hosts); err != nil {
+		if err := a.confirmHosts(e, f, hosts); err != nil {
 			return nil, err
 		}
 		if err = a.applyAll(e, hosts, &result); err != nil && result.Done == 0 {
 			return nil, err
 		}
 	}
-	out := cmdutil.Render(result, func(e cmdutil.Streams, r admin.HostsResult) error { return a.print(e, f, r, total) })
+	out := cmdutil.Render(result, func(e cmdutil.Streams, r admin.HostsResult) error { return a.printOutcomes(e, f, r, total) })
 	refused := slices.IndexFunc(result.Outcomes, func(o relay.HostOutcome) bool { return !o.Done && o.Problem != relay.ProblemNotEnrolled })
 	switch {
 	case err != nil:
@@ -194,8 +194,8 @@ func (a hostsAction) run(ctx context.Context, e cmdutil.Streams, svc admin.Servi
 	return out.FailWith(err), nil
 }
 
-// resolve returns each host once and adds the unknown ones to result.
-func (a hostsAction) resolve(ctx context.Context, e cmdutil.Streams, svc admin.Service, texts []string, result *admin.HostsResult) (hosts []admin.Host, err error) {
+// resolveHosts returns each host once and adds the unknown ones to result.
+func (a hostsAction) resolveHosts(ctx context.Context, e cmdutil.Streams, svc admin.Service, texts []string, result *admin.HostsResult) (hosts []admin.Host, err error) {
 	show, finish := cmdutil.ProgressBar(e, a.verb)
 	defer finish()
 	seen := map[wire.PublicKey]bool{}
@@ -214,18 +214,18 @@ func (a hostsAction) resolve(ctx context.Context, e cmdutil.Streams, svc admin.S
 	return hosts, nil
 }
 
-func (a hostsAction) confirm(e cmdutil.Streams, f *cmdutil.ActionFlags, hosts []admin.Host) error {
+func (a hostsAction) confirmHosts(e cmdutil.Streams, f *cmdutil.ActionFlags, hosts []admin.Host) error {
 	const shown = 10
-	fmt.Fprintf(e.Err, "%s %s%s\n", a.verb, display.Plural(len(hosts), "host"), f.Because())
+	fmt.Fprintf(e.Err, "%s %s%s\n", a.verb, display.Plural(len(hosts), "host"), f.ReasonSuffix())
 	if !f.Yes && !f.DryRun { // otherwise the result lists them
 		for _, h := range hosts[:min(len(hosts), shown)] {
-			fmt.Fprintln(e.Err, "  "+cmdutil.Printable(named(h)))
+			fmt.Fprintln(e.Err, "  "+cmdutil.Printable(hostLabel(h)))
 		}
 		if more := len(hosts) - shown; more > 0 {
 			fmt.Fprintf(e.Err, "  and %d more\n", more)
 		}
 	}
-	return f.Agreed(e)
+	return f.Ask(e)
 }
 
 func (a hostsAction) applyAll(e cmdutil.Streams, hosts []admin.Host, result *admin.HostsResult) error {
@@ -244,7 +244,7 @@ func (a hostsAction) applyAll(e cmdutil.Streams, hosts []admin.Host, result *adm
 	return nil
 }
 
-func (a hostsAction) print(e cmdutil.Streams, f *cmdutil.ActionFlags, r admin.HostsResult, total int) error {
+func (a hostsAction) printOutcomes(e cmdutil.Streams, f *cmdutil.ActionFlags, r admin.HostsResult, total int) error {
 	w := cmdutil.NewTable(e.Out)
 	for _, o := range r.Outcomes {
 		fp, text := "-", f.Would(a.past, a.verb)
@@ -254,8 +254,8 @@ func (a hostsAction) print(e cmdutil.Streams, f *cmdutil.ActionFlags, r admin.Ho
 		if !o.Done {
 			text = "skipped: " + o.Problem
 		}
-		if !o.Done || f.DryRun || total <= manyOutcomes {
-			fmt.Fprintln(w, cmdutil.Tabbed(cmp.Or(o.Name, "-"), fp, text))
+		if !o.Done || f.DryRun || total <= maxListedOutcomes {
+			fmt.Fprintln(w, cmdutil.TableRow(cmp.Or(o.Name, "-"), fp, text))
 		}
 	}
 	if err := w.Flush(); err != nil {

@@ -44,9 +44,9 @@ func FuzzParseHosts(f *testing.F) {
 		if err != nil {
 			return
 		}
-		again, err := parseHosts([]byte(strings.Join(list.hosts, "\n")))
-		if err != nil || !slices.Equal(again.hosts, list.hosts) {
-			t.Errorf("got %q, %v; want %q again", again.hosts, err, list.hosts)
+		repeated, err := parseHosts([]byte(strings.Join(list.hosts, "\n")))
+		if err != nil || !slices.Equal(repeated.hosts, list.hosts) {
+			t.Errorf("got %q, %v; want %q again", repeated.hosts, err, list.hosts)
 		}
 	})
 }

@@ -19,16 +19,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// deskStub is a desk that answers what a test says.
-type deskStub struct {
+// serviceStub is a desk that answers what a test says.
+type serviceStub struct {
 	admin.Service // anything else panics
 	resolve       []admin.Enrolment
 	hold          func(admin.ItemAction) (admin.ItemResult, error)
 }
 
-func (d deskStub) Resolve(context.Context, string) ([]admin.Enrolment, error) { return d.resolve, nil }
+func (d serviceStub) Resolve(context.Context, string) ([]admin.Enrolment, error) {
+	return d.resolve, nil
+}
 
-func (d deskStub) Hold(_ context.Context, a admin.ItemAction) (admin.ItemResult, error) {
+func (d serviceStub) Hold(_ context.Context, a admin.ItemAction) (admin.ItemResult, error) {
 	return d.hold(a)
 }
 
@@ -131,13 +133,13 @@ func FuzzReadRefs(f *testing.F) {
 			}
 			return
 		}
-		again, err := readRefs(strings.NewReader(refLines(refs)))
-		if err != nil || len(again) != len(refs) {
-			t.Fatalf("read again: got %d items, %v; want %d", len(again), err, len(refs))
+		repeated, err := readRefs(strings.NewReader(refLines(refs)))
+		if err != nil || len(repeated) != len(refs) {
+			t.Fatalf("read again: got %d items, %v; want %d", len(repeated), err, len(refs))
 		}
 		for i, r := range refs {
-			if r.Seq < 1 || !wire.ValidItemID(r.ID) || again[i] != r {
-				t.Errorf("got %v, then %v; want an item, the same twice", r, again[i])
+			if r.Seq < 1 || !wire.ValidItemID(r.ID) || repeated[i] != r {
+				t.Errorf("got %v, then %v; want an item, the same twice", r, repeated[i])
 			}
 		}
 	})
@@ -145,13 +147,13 @@ func FuzzReadRefs(f *testing.F) {
 
 // Many items are done as many at a time as one call takes, and all are counted; when
 // a call fails what came before it is told.
-func TestItemDeedInChunks(t *testing.T) {
+func TestItemActionInBatches(t *testing.T) {
 	refs := someRefs(2*relay.MaxItems + 7)
 	slices.SortFunc(refs, relay.ItemRef.Compare)
 	refs[3].ID = "gone"
 	var sizes []int
 	fail := false
-	svc := deskStub{hold: func(a admin.ItemAction) (r admin.ItemResult, err error) {
+	svc := serviceStub{hold: func(a admin.ItemAction) (r admin.ItemResult, err error) {
 		sizes = append(sizes, len(a.Items))
 		if fail && len(sizes) == 2 {
 			return r, fmt.Errorf("%w: read-only", admin.ErrRefused)
@@ -171,7 +173,7 @@ func TestItemDeedInChunks(t *testing.T) {
 	run := func() (string, error) {
 		var out, errw bytes.Buffer
 		sizes = nil
-		err := runItemDeed(t.Context(), cmdutil.Streams{In: strings.NewReader(""), Out: &out, Err: &errw}, svc, deedHold, &cmdutil.ActionFlags{Yes: true, Reason: "x"}, refs, nil)
+		err := runItemAction(t.Context(), cmdutil.Streams{In: strings.NewReader(""), Out: &out, Err: &errw}, svc, holdAction, &cmdutil.ActionFlags{Yes: true, Reason: "x"}, refs, nil)
 		return out.String(), err
 	}
 	out, err := run()
@@ -185,20 +187,20 @@ func TestItemDeedInChunks(t *testing.T) {
 	}
 }
 
-// bulk holds refs with a desk that do stands for.
-func bulk(t *testing.T, f cmdutil.ActionFlags, refs []relay.ItemRef, do func(call int, a admin.ItemAction) (admin.ItemResult, error)) (out, errw string, err error) {
+// runHold holds refs with a desk that do stands for.
+func runHold(t *testing.T, f cmdutil.ActionFlags, refs []relay.ItemRef, do func(call int, a admin.ItemAction) (admin.ItemResult, error)) (out, errw string, err error) {
 	t.Helper()
 	var o, w bytes.Buffer
 	calls := 0
-	svc := deskStub{hold: func(a admin.ItemAction) (admin.ItemResult, error) { calls++; return do(calls, a) }}
+	svc := serviceStub{hold: func(a admin.ItemAction) (admin.ItemResult, error) { calls++; return do(calls, a) }}
 	f.Reason = "x"
-	err = runItemDeed(t.Context(), cmdutil.Streams{In: strings.NewReader(""), Out: &o, Err: &w}, svc, deedHold, &f, refs, nil)
+	err = runItemAction(t.Context(), cmdutil.Streams{In: strings.NewReader(""), Out: &o, Err: &w}, svc, holdAction, &f, refs, nil)
 	return o.String(), w.String(), err
 }
 
-// did answers that the first n items of a call were done, the others being left for
+// doneOutcomes answers that the first n items of a call were done, the others being left for
 // another one.
-func did(a admin.ItemAction, n int) (r admin.ItemResult) {
+func doneOutcomes(a admin.ItemAction, n int) (r admin.ItemResult) {
 	for i, ref := range a.Items {
 		o := relay.Outcome{ItemRef: ref, Done: i < n}
 		if !o.Done {
@@ -212,27 +214,27 @@ func did(a admin.ItemAction, n int) (r admin.ItemResult) {
 
 // Items are done in the order of their queues, whatever the order they came in, and
 // what a call leaves is done by the next one.
-func TestItemDeedKeepsTheOrder(t *testing.T) {
+func TestItemActionKeepsOrder(t *testing.T) {
 	refs := someRefs(relay.MaxItems + 20)
 	rand.Shuffle(len(refs), func(i, j int) { refs[i], refs[j] = refs[j], refs[i] })
 	var done []relay.ItemRef
-	out, _, err := bulk(t, cmdutil.ActionFlags{Yes: true}, refs, func(_ int, a admin.ItemAction) (admin.ItemResult, error) {
+	out, _, err := runHold(t, cmdutil.ActionFlags{Yes: true}, refs, func(_ int, a admin.ItemAction) (admin.ItemResult, error) {
 		n := min(len(a.Items), 300)
 		done = append(done, a.Items[:n]...)
-		return did(a, n), nil
+		return doneOutcomes(a, n), nil
 	})
 	if err != nil || out != "held 520 of 520 items\n" || len(done) != 520 || !slices.IsSortedFunc(done, relay.ItemRef.Compare) {
 		t.Errorf("got %v, %q, %d items, sorted %v; want all of them once, by target and seq", err, out, len(done), slices.IsSortedFunc(done, relay.ItemRef.Compare))
 	}
-	if _, _, err := bulk(t, cmdutil.ActionFlags{Yes: true}, refs, func(_ int, a admin.ItemAction) (admin.ItemResult, error) { return did(a, 0), nil }); err == nil {
+	if _, _, err := runHold(t, cmdutil.ActionFlags{Yes: true}, refs, func(_ int, a admin.ItemAction) (admin.ItemResult, error) { return doneOutcomes(a, 0), nil }); err == nil {
 		t.Error("a desk that does nothing: got no error; want one")
 	}
 }
 
 // A dry run in parts says that it was one.
-func TestDryRunInParts(t *testing.T) {
+func TestDryRunInBatches(t *testing.T) {
 	for n, want := range map[int]bool{relay.MaxItems: false, relay.MaxItems + 1: true} {
-		_, errw, err := bulk(t, cmdutil.ActionFlags{DryRun: true}, someRefs(n), func(_ int, a admin.ItemAction) (admin.ItemResult, error) { return did(a, len(a.Items)), nil })
+		_, errw, err := runHold(t, cmdutil.ActionFlags{DryRun: true}, someRefs(n), func(_ int, a admin.ItemAction) (admin.ItemResult, error) { return doneOutcomes(a, len(a.Items)), nil })
 		if got := strings.Contains(errw, "the dry run used 2 batches of at most 500 items and 8 MiB, each rolled back before the next: later batches may differ in a real run\n"); err != nil || got != want {
 			t.Errorf("%d items: got %q, %v; want it told %v", n, errw, err, want)
 		}
@@ -240,7 +242,7 @@ func TestDryRunInParts(t *testing.T) {
 }
 
 // When a later part fails, what is known, what is not and what was not tried add up.
-func TestItemDeedFailsMidway(t *testing.T) {
+func TestItemActionFailsMidway(t *testing.T) {
 	refs := someRefs(2*relay.MaxItems + 7)
 	for _, tt := range []struct {
 		name              string
@@ -257,13 +259,13 @@ func TestItemDeedFailsMidway(t *testing.T) {
 				if call == 2 {
 					return admin.ItemResult{}, tt.fails
 				}
-				return did(a, len(a.Items)), nil
+				return doneOutcomes(a, len(a.Items)), nil
 			}
-			out, _, err := bulk(t, cmdutil.ActionFlags{Yes: true}, refs, do)
+			out, _, err := runHold(t, cmdutil.ActionFlags{Yes: true}, refs, do)
 			if cmdutil.ExitCode(err) != tt.code || out != tt.last {
 				t.Errorf("got %v, %q; want code %d, %q", err, out, tt.code, tt.last)
 			}
-			out, _, err = bulk(t, cmdutil.ActionFlags{Yes: true, JSON: true}, refs, do)
+			out, _, err = runHold(t, cmdutil.ActionFlags{Yes: true, JSON: true}, refs, do)
 			var doc struct {
 				Done, Failed, Unknown *int
 				NotTried              *int `json:"not_tried"`
@@ -277,10 +279,10 @@ func TestItemDeedFailsMidway(t *testing.T) {
 }
 
 // Without --yes and without a terminal nothing is done.
-func TestDeedIsNotAgreed(t *testing.T) {
+func TestItemActionNotConfirmed(t *testing.T) {
 	var out, errw bytes.Buffer
-	svc := deskStub{hold: func(admin.ItemAction) (r admin.ItemResult, err error) { return r, errors.New("it was done") }}
-	err := runItemDeed(t.Context(), cmdutil.Streams{In: strings.NewReader("y\n"), Out: &out, Err: &errw}, svc, deedHold, &cmdutil.ActionFlags{Reason: "x"}, someRefs(12), nil)
+	svc := serviceStub{hold: func(admin.ItemAction) (r admin.ItemResult, err error) { return r, errors.New("it was done") }}
+	err := runItemAction(t.Context(), cmdutil.Streams{In: strings.NewReader("y\n"), Out: &out, Err: &errw}, svc, holdAction, &cmdutil.ActionFlags{Reason: "x"}, someRefs(12), nil)
 	if cmdutil.ExitCode(err) != cmdutil.CodeUsage || out.Len() > 0 || !strings.HasPrefix(errw.String(), "hold 12 items in 2 queues, because: x\n") || !strings.HasSuffix(errw.String(), "  and 2 more\n") {
 		t.Errorf("got %v, %q, %q; want code 2 and what would be done", err, out.String(), errw.String())
 	}
@@ -312,7 +314,7 @@ func TestFindHost(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got, err := findHost(t.Context(), deskStub{resolve: tt.found}, tt.text)
+			got, err := findHost(t.Context(), serviceStub{resolve: tt.found}, tt.text)
 			if cmdutil.ExitCode(err) != tt.code || err == nil && got.Key != tt.found[0].Key {
 				t.Fatalf("got %v, %v; want code %d, or the first", got, err, tt.code)
 			}
@@ -326,7 +328,7 @@ func TestFindHost(t *testing.T) {
 }
 
 func TestOutcomesAreReworded(t *testing.T) {
-	discard := itemDeed{verb: "discard", past: "discarded"}
+	discard := itemAction{verb: "discard", past: "discarded"}
 	full := relay.Outcome{Problem: relay.ProblemSenderFull}
 	for got, want := range map[string]string{
 		outcomeText(discard, &cmdutil.ActionFlags{}, full):                                                  "not discarded: the expiry notice does not fit",

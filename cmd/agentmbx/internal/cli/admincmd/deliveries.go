@@ -19,7 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-var Verdicts = []string{string(delivery.AsDelivered), string(delivery.AsResend), string(delivery.AsDiscard)}
+var Resolutions = []string{string(delivery.AsDelivered), string(delivery.AsResend), string(delivery.AsDiscard)}
 
 func newAdminDeliveries(e cmdutil.Streams) *cobra.Command {
 	list := listDeliveries(e, &cobra.Command{
@@ -50,7 +50,7 @@ func listDeliveries(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			One: "delivery", Many: "deliveries",
 			Heading: "ID\tSTATE\tCHANNEL\tKIND\tPARTS\tTRIED\tTO\tERROR\tTEXT",
 			Cells: func(d admin.Delivery) []string {
-				return []string{d.ID, d.State, d.Channel, d.Kind, partsText(d), cmdutil.TimeOr(d.StartedAt), wire.Cut(d.To, 30), cmp.Or(wire.Cut(d.Error, 60), "-"), d.Text}
+				return []string{d.ID, d.State, d.Channel, d.Kind, partsText(d), cmdutil.TimeOrDash(d.StartedAt), wire.Cut(d.To, 30), cmp.Or(wire.Cut(d.Error, 60), "-"), d.Text}
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Delivery], error) {
 				f.Paging = p
@@ -87,35 +87,35 @@ check whether the recipient received it at about the time of the last attempt.`,
 func printDelivery(e cmdutil.Streams, d admin.Delivery) error {
 	state := d.State
 	if !d.EndedAt.IsZero() {
-		state += fmt.Sprintf(" since %s (%s)", cmdutil.TimeOr(d.EndedAt), display.Age(time.Since(d.EndedAt)))
+		state += fmt.Sprintf(" since %s (%s)", cmdutil.TimeOrDash(d.EndedAt), display.Age(time.Since(d.EndedAt)))
 	}
 	lines := [][2]string{
 		{"id", d.ID}, {"state", state}, {"channel", d.Channel}, {"to", d.To}, {"kind", strings.TrimSpace(d.Kind + " " + d.Subject)},
-		{"alerts", fmt.Sprint(d.Alerts)}, {"created", cmdutil.TimeOr(d.CreatedAt)}, {"tried", fmt.Sprintf("%s, %s", cmdutil.TimeOr(d.StartedAt), display.Plural(d.Attempts, "attempt"))},
-		{"next", cmdutil.TimeOr(d.NextAt)}, {"confirmed", partsText(d)}, {"error", cmp.Or(d.Error, "-")},
+		{"alerts", fmt.Sprint(d.Alerts)}, {"created", cmdutil.TimeOrDash(d.CreatedAt)}, {"tried", fmt.Sprintf("%s, %s", cmdutil.TimeOrDash(d.StartedAt), display.Plural(d.Attempts, "attempt"))},
+		{"next", cmdutil.TimeOrDash(d.NextAt)}, {"confirmed", partsText(d)}, {"error", cmp.Or(d.Error, "-")},
 	}
 	for line := range strings.Lines(d.Text) {
 		lines = append(lines, [2]string{"text", strings.TrimRight(line, "\n")})
 	}
-	if err := cmdutil.Facts(e.Out, lines...); err != nil {
+	if err := cmdutil.PrintFields(e.Out, lines...); err != nil {
 		return err
 	}
 	if d.State != store.DeliveryReview && d.State != store.DeliveryFailed {
 		return nil
 	}
-	look := "the alert did not arrive; fix the cause"
+	advice := "the alert did not arrive; fix the cause"
 	switch {
 	case d.State == store.DeliveryReview:
-		look = fmt.Sprintf("check whether %s received it at about %s", cmdutil.Printable(d.To), cmdutil.TimeOr(d.StartedAt))
+		advice = fmt.Sprintf("check whether %s received it at about %s", cmdutil.Printable(d.To), cmdutil.TimeOrDash(d.StartedAt))
 	case len(d.Confirmed) > 0:
-		look = partsText(d) + " parts arrived; fix the cause"
+		advice = partsText(d) + " parts arrived; fix the cause"
 	}
-	_, err := fmt.Fprintf(e.Err, "%s, then: agentmbx relay admin deliveries resolve %s --as %s\n", look, cmdutil.Printable(d.ID), strings.Join(Verdicts, "|"))
+	_, err := fmt.Fprintf(e.Err, "%s, then: agentmbx relay admin deliveries resolve %s --as %s\n", advice, cmdutil.Printable(d.ID), strings.Join(Resolutions, "|"))
 	return err
 }
 
-// resolved is what `relay admin deliveries resolve --json` prints.
-type resolved struct {
+// resolveOutput is what `relay admin deliveries resolve --json` prints.
+type resolveOutput struct {
 	Deliveries []admin.Delivery `json:"deliveries"`
 	DryRun     bool             `json:"dry_run,omitempty"`
 }
@@ -138,9 +138,9 @@ keeps the changes made before it.`,
 		Args: cmdutil.NArgs(1, -1, "the ID of a delivery"),
 	}
 	f := cmdutil.BindAction(cmd, false)
-	cmd.Flags().StringVar(&as, "as", "", "the `resolution`, one of: "+strings.Join(Verdicts, ", "))
+	cmd.Flags().StringVar(&as, "as", "", "the `resolution`, one of: "+strings.Join(Resolutions, ", "))
 	cmdutil.Check(cmd, func([]string) error {
-		if !slices.Contains(Verdicts, as) {
+		if !slices.Contains(Resolutions, as) {
 			return cmdutil.Usage(fmt.Errorf("--as is %s: use delivered, resend or discard", cmdutil.QuoteValue(as)))
 		}
 		return nil
@@ -160,13 +160,13 @@ keeps the changes made before it.`,
 		for _, d := range done {
 			lines = append(lines, fmt.Sprintf("%s %s, %s", f.Would("resolved", "resolve"), d.ID, d.State))
 		}
-		return cmdutil.Lines(resolved{done, f.DryRun}, lines...).StoppedBy(err), nil
+		return cmdutil.Lines(resolveOutput{done, f.DryRun}, lines...).StoppedBy(err), nil
 	})
 }
 
-// testWait is how long a test waits for what becomes of it: a look of the scheduler,
+// channelTestTimeout is how long a test waits for what becomes of it: a look of the scheduler,
 // and an attempt.
-const testWait = 30 * time.Second
+const channelTestTimeout = 30 * time.Second
 
 func newAdminDeliveriesTest(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
@@ -193,15 +193,15 @@ The exit code is 5 unless the channel accepted the test for every recipient.`,
 
 // followDelivery waits until a delivery was tried.
 func followDelivery(ctx context.Context, svc admin.Service, d admin.Delivery) (admin.Delivery, error) {
-	patience := time.NewTimer(testWait)
-	defer patience.Stop()
-	tick := time.NewTicker(connect.FollowEvery)
+	timeout := time.NewTimer(channelTestTimeout)
+	defer timeout.Stop()
+	tick := time.NewTicker(connect.PollInterval)
 	defer tick.Stop()
 	for d.State == store.DeliverySending || d.State == store.DeliveryPending && d.Attempts == 0 {
 		select {
 		case <-ctx.Done():
 			return d, fmt.Errorf("interrupted: the relay will still send the test; see: agentmbx relay admin deliveries show %s", d.ID)
-		case <-patience.C:
+		case <-timeout.C:
 			return d, nil
 		case <-tick.C:
 		}

@@ -12,7 +12,7 @@ import (
 )
 
 // What is said of a delivery is no more than what is known.
-func TestWhatIsSaidOfADelivery(t *testing.T) {
+func TestDeliveryOutput(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name string
@@ -35,12 +35,12 @@ func TestWhatIsSaidOfADelivery(t *testing.T) {
 		}
 		out.Reset()
 		err := channelTestResult(admin.DeliveryResult{Delivery: tt.d}).Write(e, false)
-		said := out.String()
+		output := out.String()
 		if err != nil {
-			said += fmt.Sprint(err)
+			output += fmt.Sprint(err)
 		}
-		if code := cmdutil.ExitCode(err); code != tt.code || !strings.HasPrefix(said, tt.test) {
-			t.Errorf("%s: a test says %q with code %d; want %q with %d", tt.name, said, code, tt.test, tt.code)
+		if code := cmdutil.ExitCode(err); code != tt.code || !strings.HasPrefix(output, tt.test) {
+			t.Errorf("%s: a test says %q with code %d; want %q with %d", tt.name, output, code, tt.test, tt.code)
 		}
 	}
 }

@@ -40,7 +40,7 @@ func listDenials(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringVar(&f.ClientID, "client-id", "", "only denials of this exact client `ID` (an account's credential)")
 	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (cmdutil.Pager, error) {
 		if host != "" {
-			h, err := findRefused(ctx, svc, host)
+			h, err := findDenialHost(ctx, svc, host)
 			if err != nil {
 				return nil, err
 			}
@@ -51,7 +51,7 @@ func listDenials(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			Heading: "ID\tHOST\tCLIENT\tBY\tADDED\tUNTIL\tIN FORCE\tREASON",
 			Cells: func(d admin.Denial) []string {
 				return []string{fmt.Sprint(d.ID), cmp.Or(d.HostFP, "any"), cmp.Or(d.ClientID, "any"), d.Source,
-					cmdutil.TimeOr(d.AddedAt), cmdutil.TimeOr(d.Until), cmdutil.YesNo(d.InForce), d.Reason}
+					cmdutil.TimeOrDash(d.AddedAt), cmdutil.TimeOrDash(d.Until), cmdutil.YesNo(d.InForce), d.Reason}
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Denial], error) {
 				f.Paging = p
@@ -91,11 +91,11 @@ a key; use one of the last two for a host that has not enrolled yet.`,
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, _ []string) (_ *cmdutil.Result, err error) {
 		var h admin.Host
 		if host != "" {
-			if h, err = findRefused(ctx, svc, host); err != nil {
+			if h, err = findDenialHost(ctx, svc, host); err != nil {
 				return nil, err
 			}
 		}
-		subject := refusedWho(h, clientID)
+		subject := denialSubject(h, clientID)
 		if err := f.Confirm(e, "deny "+subject+" "+untilText(*end, "removed")); err != nil {
 			return nil, err
 		}
@@ -108,15 +108,15 @@ a key; use one of the last two for a host that has not enrolled yet.`,
 	})
 }
 
-// refusedWho names who a denial refuses; h is nobody where it names no host.
-func refusedWho(h admin.Host, clientID string) string {
+// denialSubject names who a denial refuses; h is nobody where it names no host.
+func denialSubject(h admin.Host, clientID string) string {
 	switch {
 	case h.Fingerprint == "":
 		return "client " + clientID
 	case clientID != "":
-		return named(h) + " as client " + clientID
+		return hostLabel(h) + " as client " + clientID
 	}
-	return named(h)
+	return hostLabel(h)
 }
 
 func newAdminDenyRemove(e cmdutil.Streams) *cobra.Command {
@@ -148,5 +148,5 @@ func removeDenials(ctx context.Context, svc admin.Service, f *cmdutil.ActionFlag
 	for _, d := range done {
 		lines = append(lines, fmt.Sprintf("%s denial %d of %s", f.Would("removed", "remove"), d.ID, cmp.Or(d.HostFP, d.ClientID, "any")))
 	}
-	return cmdutil.Lines(unblocked{done, f.DryRun}, lines...).StoppedBy(err), nil
+	return cmdutil.Lines(unblockOutput{done, f.DryRun}, lines...).StoppedBy(err), nil
 }

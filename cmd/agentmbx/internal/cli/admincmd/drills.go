@@ -33,8 +33,8 @@ backup's age (RPO) and the time the restore took (RTO). --json includes every ch
 	}, list, newAdminDrillsRun(e)))
 }
 
-// drilled is a drill in the relay log.
-type drilled struct {
+// drillEntry is a drill in the relay log.
+type drillEntry struct {
 	ID      int64         `json:"id"` // of its line in the log
 	At      time.Time     `json:"at"`
 	Receipt drill.Receipt `json:"receipt"`
@@ -42,35 +42,35 @@ type drilled struct {
 
 func listDrills(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	return onRelay(e, cmd).List("before", func(ctx context.Context, svc admin.Service, _ []string) (cmdutil.Pager, error) {
-		return cmdutil.List[drilled]{
+		return cmdutil.List[drillEntry]{
 			One: "drill", Many: "drills",
 			Heading: "ID\tAT\tRESULT\tRPO\tRTO\tBACKUP\tFAULT",
-			Cells: func(d drilled) []string {
+			Cells: func(d drillEntry) []string {
 				r := d.Receipt
 				result, fault := "passed", ""
 				if !r.Passed {
 					result, fault = "FAILED", r.FirstFault()
 				}
-				return []string{fmt.Sprint(d.ID), cmdutil.TimeOr(d.At), result, drill.Span(r.RPO), drill.Span(r.RTO),
+				return []string{fmt.Sprint(d.ID), cmdutil.TimeOrDash(d.At), result, drill.Span(r.RPO), drill.Span(r.RTO),
 					cmp.Or(filepath.Base(r.File), "-"), fault}
 			},
-			Page: func(p admin.Paging) (admin.Page[drilled], error) {
-				return cmdutil.Backwards(p, func(d drilled) int64 { return d.ID }, func(before int64, limit int) ([]drilled, bool, error) {
-					return drillsOf(ctx, svc, before, limit)
+			Page: func(p admin.Paging) (admin.Page[drillEntry], error) {
+				return cmdutil.PageByID(p, func(d drillEntry) int64 { return d.ID }, func(before int64, limit int) ([]drillEntry, bool, error) {
+					return fetchDrills(ctx, svc, before, limit)
 				})
 			},
 		}, nil
 	})
 }
 
-func drillsOf(ctx context.Context, svc admin.Service, before int64, limit int) (found []drilled, more bool, err error) {
+func fetchDrills(ctx context.Context, svc admin.Service, before int64, limit int) (found []drillEntry, more bool, err error) {
 	lines, more, err := admin.LogPage(ctx, svc, admin.LogFilter{Op: admin.JobDrill, Before: before, Limit: limit})
 	if err != nil {
 		return nil, false, err
 	}
-	found = make([]drilled, len(lines))
+	found = make([]drillEntry, len(lines))
 	for i, l := range lines {
-		found[i] = drilled{ID: l.ID, At: l.At}
+		found[i] = drillEntry{ID: l.ID, At: l.At}
 		if err := json.Unmarshal(l.Receipt, &found[i].Receipt); err != nil {
 			return nil, false, fmt.Errorf("parse the drill report in relay log entry %d: %w", l.ID, err)
 		}

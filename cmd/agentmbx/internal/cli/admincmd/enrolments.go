@@ -46,8 +46,8 @@ func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			One: "host", Many: "hosts",
 			Heading: "HOST\tFINGERPRINT\tSTATE\tACCOUNT\tENROLLED\tLAST SEEN\tSENDERS\tITEMS\tBYTES",
 			Cells: func(h admin.Enrolment) []string {
-				return []string{cmp.Or(h.Name, "-"), h.Fingerprint, enrolmentState(h), cmp.Or(h.Account, "-"), cmdutil.TimeOr(h.EnrolledAt),
-					cmdutil.TimeOr(h.LastSeen), sendersText(h.Senders), fmt.Sprint(h.Items), fmt.Sprint(h.Bytes)}
+				return []string{cmp.Or(h.Name, "-"), h.Fingerprint, enrolmentState(h), cmp.Or(h.Account, "-"), cmdutil.TimeOrDash(h.EnrolledAt),
+					cmdutil.TimeOrDash(h.LastSeen), sendersText(h.Senders), fmt.Sprint(h.Items), fmt.Sprint(h.Bytes)}
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Enrolment], error) {
 				f.Paging = p
@@ -81,9 +81,9 @@ func newAdminEnrolmentsShow(e cmdutil.Streams) *cobra.Command {
 
 func printEnrolment(e cmdutil.Streams, h admin.Enrolment) error {
 	lines := [][2]string{
-		{"host", named(h.Host)}, {"key", h.Key.String()}, {"state", enrolmentState(h)}, {"owner (claim)", cmp.Or(h.OwnerFP, "-")},
+		{"host", hostLabel(h.Host)}, {"key", h.Key.String()}, {"state", enrolmentState(h)}, {"owner (claim)", cmp.Or(h.OwnerFP, "-")},
 		{"account", cmp.Or(h.Account, "-")}, {"organisation", cmp.Or(h.Org, "-")}, {"client id", cmp.Or(h.ClientID, "-")},
-		{"authorized by", h.AuthorizedBy}, {"enrolled", cmdutil.TimeOr(h.EnrolledAt)}, {"session", sessionText(h, time.Now())}, {"revoked", cmdutil.TimeOr(h.RevokedAt)}, {"last seen", cmdutil.TimeOr(h.LastSeen)},
+		{"authorized by", h.AuthorizedBy}, {"enrolled", cmdutil.TimeOrDash(h.EnrolledAt)}, {"session", sessionText(h, time.Now())}, {"revoked", cmdutil.TimeOrDash(h.RevokedAt)}, {"last seen", cmdutil.TimeOrDash(h.LastSeen)},
 		{"allowed senders", sendersText(h.Senders)}, {"queue", fmt.Sprintf("%s, %d bytes", display.Plural(h.Items, "item"), h.Bytes)},
 	}
 	if d := h.Denial; d != nil {
@@ -92,7 +92,7 @@ func printEnrolment(e cmdutil.Streams, h admin.Enrolment) error {
 	if h.AccountBlocked {
 		lines = append(lines, [2]string{"blocked", "with its account: see agentmbx relay admin accounts"})
 	}
-	return cmdutil.Facts(e.Out, lines...)
+	return cmdutil.PrintFields(e.Out, lines...)
 }
 
 // sessionText says how long a host may go on before it must enrol again.
@@ -103,20 +103,20 @@ func sessionText(h admin.Enrolment, now time.Time) string {
 	case h.SessionOver && h.SessionEnds.IsZero():
 		return "none: the host must enrol with an account token"
 	case h.SessionOver:
-		return fmt.Sprintf("expired at %s: the host must enrol again", cmdutil.TimeOr(h.SessionEnds))
+		return fmt.Sprintf("expired at %s: the host must enrol again", cmdutil.TimeOrDash(h.SessionEnds))
 	case h.SessionEnds.IsZero():
 		return "does not expire"
 	}
-	return fmt.Sprintf("expires at %s, in %s", cmdutil.TimeOr(h.SessionEnds), h.SessionEnds.Sub(now).Round(time.Second))
+	return fmt.Sprintf("expires at %s, in %s", cmdutil.TimeOrDash(h.SessionEnds), h.SessionEnds.Sub(now).Round(time.Second))
 }
 
 // denialText is a denial in a line.
 func denialText(d admin.Denial) string {
-	whom := ""
+	client := ""
 	if d.ClientID != "" {
-		whom = " of client " + d.ClientID
+		client = " of client " + d.ClientID
 	}
-	return fmt.Sprintf("%s, by %s: %s (denial %d%s)", untilText(d.Until, "removed"), d.Source, cmp.Or(d.Reason, "-"), d.ID, whom)
+	return fmt.Sprintf("%s, by %s: %s (denial %d%s)", untilText(d.Until, "removed"), d.Source, cmp.Or(d.Reason, "-"), d.ID, client)
 }
 
 func newAdminRevoke(e cmdutil.Streams) *cobra.Command {
@@ -145,7 +145,7 @@ To confirm, type the host's name or pass --yes.` + bulkHostsHelp,
 		if err != nil {
 			return nil, explainPending(ctx, svc, args[0], err)
 		}
-		plan := fmt.Sprintf("revoke %s permanently, with %s in its queue", named(h.Host), display.Plural(h.Items, "item"))
+		plan := fmt.Sprintf("revoke %s permanently, with %s in its queue", hostLabel(h.Host), display.Plural(h.Items, "item"))
 		if err := f.Confirm(e, plan, cmp.Or(h.Name, h.Fingerprint), h.Fingerprint); err != nil {
 			return nil, err
 		}
@@ -155,10 +155,10 @@ To confirm, type the host's name or pass --yes.` + bulkHostsHelp,
 }
 
 func hostResult(f *cmdutil.ActionFlags, r admin.HostResult, past, verb string) *cmdutil.Result {
-	text := fmt.Sprintf("%s %s", f.Would(past, verb), named(r.Enrolment.Host))
+	text := fmt.Sprintf("%s %s", f.Would(past, verb), hostLabel(r.Enrolment.Host))
 	switch d := r.Enrolment.Denial; {
 	case !r.Changed:
-		text = fmt.Sprintf("%s is already %s", named(r.Enrolment.Host), past)
+		text = fmt.Sprintf("%s is already %s", hostLabel(r.Enrolment.Host), past)
 	case verb == "block" && d != nil:
 		text += ", " + denialText(*d)
 	}
@@ -186,13 +186,13 @@ enrolled yet, give its key.` + bulkHostsHelp,
 			return svc.Block(ctx, admin.BlockAction{HostAction: admin.HostAction{Action: f.Action(), Key: key, DryRun: f.DryRun}, Until: *end})
 		}
 		if *piped != nil {
-			return hostsAction{verb: "block", past: "blocked", batch: 1, find: hostToBlock, apply: oneByOne(block)}.run(ctx, e, svc, f, *piped)
+			return hostsAction{verb: "block", past: "blocked", batch: 1, find: findHostToBlock, apply: oneByOne(block)}.run(ctx, e, svc, f, *piped)
 		}
-		h, err := hostToBlock(ctx, svc, args[0])
+		h, err := findHostToBlock(ctx, svc, args[0])
 		if err != nil {
 			return nil, explainPending(ctx, svc, args[0], err)
 		}
-		if err := f.Confirm(e, "block "+named(h.Host)+" "+untilText(*end, "unblocked")); err != nil {
+		if err := f.Confirm(e, "block "+hostLabel(h.Host)+" "+untilText(*end, "unblocked")); err != nil {
 			return nil, err
 		}
 		r, err := block(h.Key)
@@ -200,9 +200,9 @@ enrolled yet, give its key.` + bulkHostsHelp,
 	})
 }
 
-// hostToBlock finds a host, or takes a key as it is: one may be blocked before it
+// findHostToBlock finds a host, or takes a key as it is: one may be blocked before it
 // comes.
-func hostToBlock(ctx context.Context, svc admin.Service, text string) (admin.Enrolment, error) {
+func findHostToBlock(ctx context.Context, svc admin.Service, text string) (admin.Enrolment, error) {
 	h, err := findHost(ctx, svc, text)
 	if key, bad := wire.ParsePublicKey(text); bad == nil && cmdutil.ExitCode(err) == cmdutil.CodeNotFound {
 		return admin.Enrolment{Host: admin.Host{Key: key, Fingerprint: key.Fingerprint()}}, nil
@@ -244,12 +244,12 @@ func untilText(end time.Time, lifted string) string {
 	if end.IsZero() {
 		return "until it is " + lifted
 	}
-	return "until " + cmdutil.TimeOr(end)
+	return "until " + cmdutil.TimeOrDash(end)
 }
 
-// unblocked is what `relay admin enrolments unblock --json` and `deny remove
+// unblockOutput is what `relay admin enrolments unblock --json` and `deny remove
 // --json` print.
-type unblocked struct {
+type unblockOutput struct {
 	Removed []admin.Denial `json:"removed"`
 	DryRun  bool           `json:"dry_run,omitempty"`
 }
@@ -268,7 +268,7 @@ but not removed. Remove it with "agentmbx relay admin deny remove".`,
 	}
 	f := cmdutil.BindAction(cmd, false)
 	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.Service, args []string) error {
-		h, err := findRefused(ctx, svc, args[0])
+		h, err := findDenialHost(ctx, svc, args[0])
 		if err != nil {
 			return err
 		}
@@ -279,7 +279,7 @@ but not removed. Remove it with "agentmbx relay admin deny remove".`,
 		if len(page.Items) == 0 {
 			return notBlockedError(ctx, svc, h)
 		}
-		if err := f.Confirm(e, "unblock "+named(h)); err != nil {
+		if err := f.Confirm(e, "unblock "+hostLabel(h)); err != nil {
 			return err
 		}
 		r, err := removeDenials(ctx, svc, f, page.Items)
@@ -288,7 +288,7 @@ but not removed. Remove it with "agentmbx relay admin deny remove".`,
 		}
 		d, err := clientDenial(ctx, svc, h)
 		if err == nil && d != nil {
-			_, err = fmt.Fprintf(e.Err, "%s is still denied as client %s: to allow every host with that client ID, run agentmbx relay admin deny remove %d\n", cmdutil.Printable(named(h)), cmdutil.Printable(d.ClientID), d.ID)
+			_, err = fmt.Fprintf(e.Err, "%s is still denied as client %s: to allow every host with that client ID, run agentmbx relay admin deny remove %d\n", cmdutil.Printable(hostLabel(h)), cmdutil.Printable(d.ClientID), d.ID)
 		}
 		return err
 	})
@@ -301,12 +301,12 @@ func notBlockedError(ctx context.Context, svc admin.Service, h admin.Host) error
 		return err
 	}
 	if d != nil {
-		return cmdutil.NotFound(fmt.Errorf("%s is denied as client %s: to allow every host with that client ID, run agentmbx relay admin deny remove %d", named(h), cmdutil.QuoteValue(d.ClientID), d.ID))
+		return cmdutil.NotFound(fmt.Errorf("%s is denied as client %s: to allow every host with that client ID, run agentmbx relay admin deny remove %d", hostLabel(h), cmdutil.QuoteValue(d.ClientID), d.ID))
 	}
 	if host, err := svc.Enrolment(ctx, h.Key); err == nil && host.AccountBlocked {
-		return cmdutil.NotFound(fmt.Errorf("%s is blocked with its account %s: see agentmbx relay admin accounts unblock -h", named(h), cmdutil.QuoteValue(host.Account)))
+		return cmdutil.NotFound(fmt.Errorf("%s is blocked with its account %s: see agentmbx relay admin accounts unblock -h", hostLabel(h), cmdutil.QuoteValue(host.Account)))
 	}
-	return cmdutil.NotFound(fmt.Errorf("%s is not blocked", named(h)))
+	return cmdutil.NotFound(fmt.Errorf("%s is not blocked", hostLabel(h)))
 }
 
 // clientDenial is the denial of a host's credential alone that refuses it, nil when

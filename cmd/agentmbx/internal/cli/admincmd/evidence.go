@@ -13,12 +13,12 @@ import (
 )
 
 func newAdminEvidence(e cmdutil.Streams) *cobra.Command {
-	list := listAdminEvidence(e, &cobra.Command{
+	list := listEvidence(e, &cobra.Command{
 		Use:     "list",
 		Short:   "List poison events, newest first",
 		Example: `  agentmbx relay admin evidence list --all --json-lines`,
 	})
-	return listAdminEvidence(e, cmdutil.NewGroup(&cobra.Command{
+	return listEvidence(e, cmdutil.NewGroup(&cobra.Command{
 		Use:   "evidence",
 		Short: "List, requeue or discard poison events, and rebuild the evidence sink",
 		Long: `List the relay's poison events: those that the sink rejected, or that failed every
@@ -32,13 +32,13 @@ attempt. They stay in the store until you requeue or discard them.`,
 		newRebuildEvidence(e)))
 }
 
-func listAdminEvidence(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
+func listEvidence(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (cmdutil.Pager, error) {
 		return cmdutil.List[evidence.Row]{
 			One: "event", Many: "events",
 			Heading: "ID\tTYPE\tABOUT\tAT\tATTEMPTS\tREASON",
 			Cells: func(r evidence.Row) []string {
-				return []string{fmt.Sprint(r.ID), r.Event.Type, r.Event.Aggregate, cmdutil.TimeOr(r.Event.At), fmt.Sprint(r.Attempts), r.Reason}
+				return []string{fmt.Sprint(r.ID), r.Event.Type, r.Event.Aggregate, cmdutil.TimeOrDash(r.Event.At), fmt.Sprint(r.Attempts), r.Reason}
 			},
 			Page: func(p admin.Paging) (admin.Page[evidence.Row], error) { return svc.Evidence(ctx, p) },
 		}, nil
@@ -68,8 +68,8 @@ the relay and put it back first.`,
 	})
 }
 
-// settledEvidence is what `relay admin evidence requeue|discard --json` prints.
-type settledEvidence struct {
+// resolveEvidenceOutput is what `relay admin evidence requeue|discard --json` prints.
+type resolveEvidenceOutput struct {
 	Events []evidence.Row `json:"events"` // as they were
 	DryRun bool           `json:"dry_run,omitempty"`
 }
@@ -89,7 +89,7 @@ changes stay.`,
 	ids := cmdutil.IDsOrAll(cmd, "an event: see agentmbx relay admin evidence list", "event IDs", "select every poison event")
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, _ []string) (_ *cmdutil.Result, err error) {
 		if len(*ids) == 0 {
-			if *ids, err = allEvents(ctx, svc); err != nil {
+			if *ids, err = poisonEventIDs(ctx, svc); err != nil {
 				return nil, err
 			}
 		}
@@ -104,12 +104,12 @@ changes stay.`,
 			return nil, err
 		}
 		past := map[string]string{admin.EvidenceRequeue: "requeued", admin.EvidenceDiscard: "discarded"}[as]
-		return cmdutil.Lines(settledEvidence{done, f.DryRun}, f.Would(past, as)+" "+display.Plural(len(done), "event")).StoppedBy(err), nil
+		return cmdutil.Lines(resolveEvidenceOutput{done, f.DryRun}, f.Would(past, as)+" "+display.Plural(len(done), "event")).StoppedBy(err), nil
 	})
 }
 
-// allEvents are those that wait for a person now.
-func allEvents(ctx context.Context, svc admin.Service) (ids []int64, err error) {
+// poisonEventIDs are those that wait for a person now.
+func poisonEventIDs(ctx context.Context, svc admin.Service) (ids []int64, err error) {
 	for p := (admin.Paging{Limit: admin.MaxPage}); ; {
 		page, err := svc.Evidence(ctx, p)
 		if err != nil {

@@ -59,9 +59,9 @@ func findKey(ctx context.Context, svc admin.Service, text string) (wire.PublicKe
 	return h.Key, err
 }
 
-// findRefused finds who a person means among those that are refused. A key and a
+// findDenialHost finds who a person means among those that are refused. A key and a
 // fingerprint need not be any host's: one may be blocked before it comes.
-func findRefused(ctx context.Context, svc admin.Service, text string) (admin.Host, error) {
+func findDenialHost(ctx context.Context, svc admin.Service, text string) (admin.Host, error) {
 	fp, err := wire.ParseFingerprint(text)
 	if key, bad := wire.ParsePublicKey(text); bad == nil {
 		fp, err = key.Fingerprint(), nil
@@ -93,7 +93,7 @@ func enrolmentState(h admin.Enrolment) string {
 	return admin.StateLive
 }
 
-// named is a host for people.
-func named(h admin.Host) string {
+// hostLabel is a host for people.
+func hostLabel(h admin.Host) string {
 	return fmt.Sprintf("%s (%s)", cmp.Or(h.Name, "-"), h.Fingerprint)
 }

@@ -40,7 +40,7 @@ func listInvites(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			One: "invite", Many: "invites",
 			Heading: "ID\tSTATE\tUSES\tEXPIRES\tREASON",
 			Cells: func(i relay.Invite) []string {
-				return []string{i.ID, i.State, fmt.Sprintf("%d/%d", i.Uses, i.MaxUses), cmdutil.TimeOr(i.ExpiresAt), cmp.Or(i.Reason, "-")}
+				return []string{i.ID, i.State, fmt.Sprintf("%d/%d", i.Uses, i.MaxUses), cmdutil.TimeOrDash(i.ExpiresAt), cmp.Or(i.Reason, "-")}
 			},
 			Page: func(p admin.Paging) (admin.Page[relay.Invite], error) { return reader.Invites(ctx, p) },
 		}, nil
@@ -84,7 +84,7 @@ spent, expires or is revoked.`,
 		if err != nil {
 			return nil, err
 		}
-		terms := fmt.Sprintf("for %s, until %s", display.Plural(r.Invite.MaxUses, "host"), cmdutil.TimeOr(r.Invite.ExpiresAt))
+		terms := fmt.Sprintf("for %s, until %s", display.Plural(r.Invite.MaxUses, "host"), cmdutil.TimeOrDash(r.Invite.ExpiresAt))
 		if f.DryRun {
 			return cmdutil.Lines(r, "would create an invite "+terms), nil
 		}

@@ -16,36 +16,36 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
-// itemDeed is something that is done to items.
-type itemDeed struct {
+// itemAction is something that is done to items.
+type itemAction struct {
 	verb, past  string
 	short, long string
-	word        string // what to type before it, "" where y will do
-	reason      bool   // has to be given
-	do          func(admin.Service, context.Context, admin.ItemAction) (admin.ItemResult, error)
+	confirmWord string // what to type before it, "" where y will do
+	needsReason bool   // has to be given
+	apply       func(admin.Service, context.Context, admin.ItemAction) (admin.ItemResult, error)
 }
 
 var (
-	deedHold = itemDeed{
-		verb: "hold", past: "held", reason: true,
+	holdAction = itemAction{
+		verb: "hold", past: "held", needsReason: true,
 		short: "Move queued items to the quarantine",
 		long: `Move queued items to the quarantine. Held items are not delivered until you release
 them. They still count against the quota and still expire.`,
-		do: admin.Service.Hold,
+		apply: admin.Service.Hold,
 	}
-	deedRelease = itemDeed{
+	releaseAction = itemAction{
 		verb: "release", past: "released",
 		short: "Return held items to the end of their queues",
 		long: `Return held items to the end of their queues. Each item gets a new SEQ, which is
 printed.`,
-		do: admin.Service.Release,
+		apply: admin.Service.Release,
 	}
-	deedDiscard = itemDeed{
-		verb: "discard", past: "discarded", word: "discard", reason: true,
+	discardAction = itemAction{
+		verb: "discard", past: "discarded", confirmWord: "discard", needsReason: true,
 		short: "Delete held items permanently and notify their senders",
 		long: `Delete held items permanently. The sender of each message receives a signed expiry
 notice. Only held items can be discarded.`,
-		do: admin.Service.Discard,
+		apply: admin.Service.Discard,
 	}
 )
 
@@ -60,10 +60,10 @@ Exit codes:
   3  nothing was changed, because the relay refused
   4  nothing was changed, because none of them exists`
 
-func newItemDeed(e cmdutil.Streams, parent string, d itemDeed) *cobra.Command {
+func newItemAction(e cmdutil.Streams, parent string, d itemAction) *cobra.Command {
 	line := fmt.Sprintf("  agentmbx relay admin %s %s", parent, d.verb)
 	source := "quarantine list --kind held"
-	if d.verb == deedHold.verb {
+	if d.verb == holdAction.verb {
 		source = "items list --sender desktop"
 	}
 	cmd := &cobra.Command{
@@ -84,7 +84,7 @@ result in a real run.
   agentmbx relay admin ` + source + ` --json-lines | ` + line[2:] + ` - --reason "mail loop" --yes`,
 		Args: refArgs,
 	}
-	f := cmdutil.BindAction(cmd, d.reason)
+	f := cmdutil.BindAction(cmd, d.needsReason)
 	var refs []relay.ItemRef
 	cmdutil.Check(cmd, func(args []string) (err error) {
 		if args[0] != "-" {
@@ -99,52 +99,52 @@ result in a real run.
 	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.Service, args []string) (err error) {
 		var gone []relay.Outcome
 		if args[0] != "-" {
-			if refs, gone, err = refsOf(ctx, svc, args); err != nil {
+			if refs, gone, err = resolveRefs(ctx, svc, args); err != nil {
 				return err
 			}
 		}
-		return runItemDeed(ctx, e, svc, d, f, refs, gone)
+		return runItemAction(ctx, e, svc, d, f, refs, gone)
 	})
 }
 
-// itemsDone is what the commands on items print with --json.
-type itemsDone struct {
+// itemsOutput is what the commands on items print with --json.
+type itemsOutput struct {
 	admin.ItemResult
 	Unknown  int `json:"unknown"`   // of a call that failed: they may be done or not
 	NotTried int `json:"not_tried"` // of the calls after it, and of one that was refused as a whole
-	parts    int
+	batches  int
 }
 
-func runItemDeed(ctx context.Context, e cmdutil.Streams, svc admin.Service, d itemDeed, f *cmdutil.ActionFlags, refs []relay.ItemRef, gone []relay.Outcome) error {
-	result := itemsDone{ItemResult: admin.ItemResult{Outcomes: append([]relay.Outcome{}, gone...), Failed: len(gone), DryRun: f.DryRun}}
+func runItemAction(ctx context.Context, e cmdutil.Streams, svc admin.Service, d itemAction, f *cmdutil.ActionFlags, refs []relay.ItemRef, gone []relay.Outcome) error {
+	result := itemsOutput{ItemResult: admin.ItemResult{Outcomes: append([]relay.Outcome{}, gone...), Failed: len(gone), DryRun: f.DryRun}}
 	slices.SortFunc(refs, relay.ItemRef.Compare) // mail keeps its order, part after part
 	var failed error
 	if len(refs) > 0 {
-		planItems(e, d, f, refs)
-		if err := f.Agreed(e, strings.Fields(d.word)...); err != nil {
+		printItemPlan(e, d, f, refs)
+		if err := f.Ask(e, strings.Fields(d.confirmWord)...); err != nil {
 			return err
 		}
-		failed = doItems(ctx, e, svc, d, f, refs, &result)
+		failed = applyInBatches(ctx, e, svc, d, f, refs, &result)
 	}
-	if f.DryRun && result.parts > 1 {
+	if f.DryRun && result.batches > 1 {
 		fmt.Fprintf(e.Err, "the dry run used %d batches of at most %d items and %d MiB, each rolled back before the next: later batches may differ in a real run\n",
-			result.parts, relay.MaxItems, relay.MaxDeedBytes>>20)
+			result.batches, relay.MaxItems, relay.MaxDeedBytes>>20)
 	}
 	total := len(refs) + len(gone)
 	if failed != nil && len(result.Outcomes) == 0 {
 		return failed
 	}
-	return cmp.Or(printItemResult(e, d, f, result, total), failed, judge(result.ItemResult, d.past))
+	return cmp.Or(printItemResult(e, d, f, result, total), failed, itemResultError(result.ItemResult, d.past))
 }
 
-// planItems says what is about to be done: how many items, and the first of them.
-func planItems(e cmdutil.Streams, d itemDeed, f *cmdutil.ActionFlags, refs []relay.ItemRef) {
+// printItemPlan says what is about to be done: how many items, and the first of them.
+func printItemPlan(e cmdutil.Streams, d itemAction, f *cmdutil.ActionFlags, refs []relay.ItemRef) {
 	const shown = 10
 	targets := map[any]bool{}
 	for _, r := range refs {
 		targets[r.Target] = true
 	}
-	fmt.Fprintf(e.Err, "%s %s in %s%s\n", d.verb, display.Plural(len(refs), "item"), display.Plural(len(targets), "queue"), f.Because())
+	fmt.Fprintf(e.Err, "%s %s in %s%s\n", d.verb, display.Plural(len(refs), "item"), display.Plural(len(targets), "queue"), f.ReasonSuffix())
 	_ = cmdutil.PrintTable(e.Err, "", refs[:min(len(refs), shown)], func(r relay.ItemRef) []string { // like all messages on stderr, it may fail
 		return []string{"  " + r.Target.Fingerprint(), fmt.Sprint(r.Seq), r.ID}
 	})
@@ -153,18 +153,18 @@ func planItems(e cmdutil.Streams, d itemDeed, f *cmdutil.ActionFlags, refs []rel
 	}
 }
 
-// doItems does it, as many at a time as one call takes.
-func doItems(ctx context.Context, e cmdutil.Streams, svc admin.Service, d itemDeed, f *cmdutil.ActionFlags, refs []relay.ItemRef, result *itemsDone) error {
+// applyInBatches does it, as many at a time as one call takes.
+func applyInBatches(ctx context.Context, e cmdutil.Streams, svc admin.Service, d itemAction, f *cmdutil.ActionFlags, refs []relay.ItemRef, result *itemsOutput) error {
 	show, finish := cmdutil.ProgressBar(e, d.verb)
 	defer finish()
 	total := len(refs)
 	for len(refs) > 0 {
 		show("items", int64(total-len(refs)), int64(total))
 		part := refs[:min(len(refs), relay.MaxItems)]
-		r, err := d.do(svc, ctx, admin.ItemAction{Action: f.Action(), Items: part, DryRun: f.DryRun})
+		r, err := d.apply(svc, ctx, admin.ItemAction{Action: f.Action(), Items: part, DryRun: f.DryRun})
 		seen := 0
 		if err == nil {
-			if seen = result.add(r.Outcomes); seen == 0 {
+			if seen = result.addOutcomes(r.Outcomes); seen == 0 {
 				err = errors.New("the relay deferred all of the items")
 			}
 		}
@@ -179,15 +179,15 @@ func doItems(ctx context.Context, e cmdutil.Streams, svc admin.Service, d itemDe
 			}
 			return err
 		}
-		result.parts++
+		result.batches++
 		refs = refs[seen:]
 	}
 	return nil
 }
 
-// add counts what became of items, without those that were left for another call,
+// addOutcomes counts what became of items, without those that were left for another call,
 // which are the last of them. It answers how many it counted.
-func (r *itemsDone) add(outcomes []relay.Outcome) (n int) {
+func (r *itemsOutput) addOutcomes(outcomes []relay.Outcome) (n int) {
 	for _, o := range outcomes {
 		switch {
 		case o.Problem == relay.ProblemLater:
@@ -203,24 +203,24 @@ func (r *itemsDone) add(outcomes []relay.Outcome) (n int) {
 	return n
 }
 
-// manyOutcomes is from how many on only those that were not done are listed.
-const manyOutcomes = 50
+// maxListedOutcomes is from how many on only those that were not done are listed.
+const maxListedOutcomes = 50
 
-func printItemResult(e cmdutil.Streams, d itemDeed, f *cmdutil.ActionFlags, r itemsDone, total int) error {
+func printItemResult(e cmdutil.Streams, d itemAction, f *cmdutil.ActionFlags, r itemsOutput, total int) error {
 	if f.JSON {
 		return cmdutil.PrintJSON(e.Out, r)
 	}
 	w := cmdutil.NewTable(e.Out)
 	for _, o := range r.Outcomes {
-		if !o.Done || total <= manyOutcomes {
-			fmt.Fprintln(w, cmdutil.Tabbed(o.Target.Fingerprint(), fmt.Sprint(o.Seq), o.ID, outcomeText(d, f, o)))
+		if !o.Done || total <= maxListedOutcomes {
+			fmt.Fprintln(w, cmdutil.TableRow(o.Target.Fingerprint(), fmt.Sprint(o.Seq), o.ID, outcomeText(d, f, o)))
 		}
 	}
 	if err := w.Flush(); err != nil {
 		return err
 	}
 	text := fmt.Sprintf("%s %d of %s", f.Would(d.past, d.verb), r.Done, display.Plural(total, "item"))
-	gone := goneOf(r.ItemResult)
+	gone := countGone(r.ItemResult)
 	for _, c := range []struct {
 		n    int
 		what string
@@ -234,7 +234,7 @@ func printItemResult(e cmdutil.Streams, d itemDeed, f *cmdutil.ActionFlags, r it
 }
 
 // outcomeText describes the result for one item.
-func outcomeText(d itemDeed, f *cmdutil.ActionFlags, o relay.Outcome) string {
+func outcomeText(d itemAction, f *cmdutil.ActionFlags, o relay.Outcome) string {
 	switch {
 	case !o.Done:
 		return "not " + d.past + ": " + admin.OutcomeText(o.Problem)
@@ -246,7 +246,7 @@ func outcomeText(d itemDeed, f *cmdutil.ActionFlags, o relay.Outcome) string {
 	return f.Would(d.past, d.verb)
 }
 
-func goneOf(r admin.ItemResult) (n int) {
+func countGone(r admin.ItemResult) (n int) {
 	for _, o := range r.Outcomes {
 		if !o.Done && o.Problem == relay.ProblemGone {
 			n++
@@ -255,9 +255,9 @@ func goneOf(r admin.ItemResult) (n int) {
 	return n
 }
 
-// judge turns what was not done into an error with its exit code (see bulkExitHelp).
-func judge(r admin.ItemResult, past string) error {
-	gone := goneOf(r)
+// itemResultError turns what was not done into an error with its exit code (see bulkExitHelp).
+func itemResultError(r admin.ItemResult, past string) error {
+	gone := countGone(r)
 	switch {
 	case r.Failed == 0:
 		return nil

@@ -32,7 +32,7 @@ You can pipe the output of --json-lines into "items hold -".`,
 are encrypted and are not shown. The subcommands identify an item by its TARGET and SEQ.`,
 		Example: `  agentmbx relay admin items --target laptop
   agentmbx relay admin items list --sender desktop --json-lines | agentmbx relay admin items hold - --reason "mail loop" --yes`,
-	}, list, newAdminItemsShow(e), newItemDeed(e, parent, deedHold), newItemDeed(e, parent, deedRelease), newItemDeed(e, parent, deedDiscard)))
+	}, list, newAdminItemsShow(e), newItemAction(e, parent, holdAction), newItemAction(e, parent, releaseAction), newItemAction(e, parent, discardAction)))
 }
 
 func listItems(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
@@ -69,7 +69,7 @@ func listItems(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			Heading: "HOST\tTARGET\tSEQ\tKIND\tID\tSENDER\tBYTES\tACCEPTED\tEXPIRES",
 			Cells: func(i admin.Item) []string {
 				return []string{cmp.Or(i.TargetHost.Name, "-"), i.TargetHost.Fingerprint, fmt.Sprint(i.Seq), i.Kind, i.ID,
-					itemSender(i), fmt.Sprint(i.Bytes), cmdutil.TimeOr(i.AcceptedAt), cmdutil.TimeOr(i.ExpiresAt)}
+					itemSender(i), fmt.Sprint(i.Bytes), cmdutil.TimeOrDash(i.AcceptedAt), cmdutil.TimeOrDash(i.ExpiresAt)}
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Item], error) {
 				filter.Paging = p
@@ -94,11 +94,11 @@ func newAdminItemsShow(e cmdutil.Streams) *cobra.Command {
 The exit code is 4 if the item does not exist.`,
 		Example: `  agentmbx relay admin items show laptop 17
   agentmbx relay admin items show 1f3a-09bc-77d0-e214 17 --json`,
-		Args: refPair,
+		Args: refPairArgs,
 	}
 	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
 		key, keyErr := findKey(ctx, svc, args[0])
-		seq, err := seqArg(args[1])
+		seq, err := parseSeq(args[1])
 		if err := cmp.Or(keyErr, err); err != nil {
 			return nil, err
 		}
@@ -107,26 +107,26 @@ The exit code is 4 if the item does not exist.`,
 	})
 }
 
-// refPair takes one TARGET and its SEQ.
-func refPair(cmd *cobra.Command, args []string) error {
+// refPairArgs takes one TARGET and its SEQ.
+func refPairArgs(cmd *cobra.Command, args []string) error {
 	if len(args) == 1 {
 		return fmt.Errorf("SEQ is missing after %q: see %s -h", args[0], cmd.CommandPath())
 	}
 	if err := cmdutil.NArgs(2, 2, "TARGET")(cmd, args); err != nil {
 		return err
 	}
-	_, err := seqArg(args[1])
+	_, err := parseSeq(args[1])
 	return err
 }
 
 func printItem(e cmdutil.Streams, i admin.Item) error {
 	lines := [][2]string{
-		{"target", named(i.TargetHost)}, {"seq", fmt.Sprint(i.Seq)}, {"id", i.ID}, {"kind", i.Kind},
-		{"sender", named(i.Sender)}, {"sent as", i.SenderHost}, {"sha256", i.Hash}, {"bytes", fmt.Sprint(i.Bytes)},
-		{"accepted", cmdutil.TimeOr(i.AcceptedAt)}, {"expires", cmdutil.TimeOr(i.ExpiresAt)},
+		{"target", hostLabel(i.TargetHost)}, {"seq", fmt.Sprint(i.Seq)}, {"id", i.ID}, {"kind", i.Kind},
+		{"sender", hostLabel(i.Sender)}, {"sent as", i.SenderHost}, {"sha256", i.Hash}, {"bytes", fmt.Sprint(i.Bytes)},
+		{"accepted", cmdutil.TimeOrDash(i.AcceptedAt)}, {"expires", cmdutil.TimeOrDash(i.ExpiresAt)},
 	}
 	if h := i.Held; h != nil {
-		lines = append(lines, [2]string{"held", fmt.Sprintf("%s by %s: %s", cmdutil.TimeOr(h.At), h.Actor, cmp.Or(h.Reason, "-"))})
+		lines = append(lines, [2]string{"held", fmt.Sprintf("%s by %s: %s", cmdutil.TimeOrDash(h.At), h.Actor, cmp.Or(h.Reason, "-"))})
 	}
-	return cmdutil.Facts(e.Out, lines...)
+	return cmdutil.PrintFields(e.Out, lines...)
 }

@@ -45,7 +45,7 @@ func printJobs(ctx context.Context, out io.Writer, svc admin.Service, list []job
 	return cmdutil.PrintTable(out, "JOB\tSCHEDULE\tNEXT\tLAST\tENDED\tDETAIL", list, func(j jobs.State) []string {
 		last, ended, detail := "-", "-", ""
 		if r := j.Last; r != nil {
-			last, ended, detail = r.Outcome, cmdutil.TimeOr(r.FinishedAt), r.Detail
+			last, ended, detail = r.Outcome, cmdutil.TimeOrDash(r.FinishedAt), r.Detail
 		}
 		if j.Wanted != "" {
 			detail = fmt.Sprintf("requested after %s; %s", j.Wanted, detail)
@@ -113,10 +113,10 @@ func newAdminJobsRuns(e cmdutil.Streams) *cobra.Command {
 			One: "run", Many: "runs",
 			Heading: "ID\tJOB\tSTARTED\tENDED\tOUTCOME\tASKED BY\tDETAIL",
 			Cells: func(r jobs.Run) []string {
-				return []string{fmt.Sprint(r.ID), r.Job, cmdutil.TimeOr(r.StartedAt), cmdutil.TimeOr(r.FinishedAt), cmp.Or(r.Outcome, "running"), r.AskedBy, r.Detail}
+				return []string{fmt.Sprint(r.ID), r.Job, cmdutil.TimeOrDash(r.StartedAt), cmdutil.TimeOrDash(r.FinishedAt), cmp.Or(r.Outcome, "running"), r.AskedBy, r.Detail}
 			},
 			Page: func(p admin.Paging) (admin.Page[jobs.Run], error) {
-				return cmdutil.Backwards(p, func(r jobs.Run) int64 { return r.ID }, func(before int64, limit int) ([]jobs.Run, bool, error) {
+				return cmdutil.PageByID(p, func(r jobs.Run) int64 { return r.ID }, func(before int64, limit int) ([]jobs.Run, bool, error) {
 					runs, err := svc.Runs(ctx, admin.RunFilter{Job: job, Before: before, Limit: limit + 1}) // one more tells whether there are more
 					return runs[:min(len(runs), limit)], len(runs) > limit, err
 				})

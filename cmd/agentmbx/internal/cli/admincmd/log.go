@@ -58,10 +58,10 @@ func logList(ctx context.Context, svc admin.Service, f admin.LogFilter) cmdutil.
 		One: "line", Many: "lines",
 		Heading: "ID\tAT\tOP\tRECEIPT",
 		Cells: func(l admin.LogEntry) []string {
-			return []string{fmt.Sprint(l.ID), cmdutil.TimeOr(l.At), l.Op, string(l.Receipt)}
+			return []string{fmt.Sprint(l.ID), cmdutil.TimeOrDash(l.At), l.Op, string(l.Receipt)}
 		},
 		Page: func(p admin.Paging) (admin.Page[admin.LogEntry], error) {
-			return cmdutil.Backwards(p, func(l admin.LogEntry) int64 { return l.ID }, func(before int64, limit int) ([]admin.LogEntry, bool, error) {
+			return cmdutil.PageByID(p, func(l admin.LogEntry) int64 { return l.ID }, func(before int64, limit int) ([]admin.LogEntry, bool, error) {
 				f.Before, f.Limit = before, limit
 				return admin.LogPage(ctx, svc, f)
 			})

@@ -11,8 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
-// maintenanceFacts is the output of "maintenance --json".
-type maintenanceFacts struct {
+// maintenanceOutput is the output of "maintenance --json".
+type maintenanceOutput struct {
 	Maintenance *relay.Maintenance `json:"maintenance"` // null if it is off
 	Queued      int64              `json:"queued"`      // items that hosts have yet to ack
 }
@@ -40,16 +40,16 @@ with 5. The mode stays on across restarts and restores until you turn it off.`,
 	}))
 	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
 		s, err := svc.Status(ctx)
-		return cmdutil.Render(maintenanceFacts{s.Maintenance, s.Totals.Items - s.Totals.Held}, printMaintenance), err
+		return cmdutil.Render(maintenanceOutput{s.Maintenance, s.Totals.Items - s.Totals.Held}, printMaintenance), err
 	})
 }
 
-func printMaintenance(e cmdutil.Streams, f maintenanceFacts) error {
+func printMaintenance(e cmdutil.Streams, f maintenanceOutput) error {
 	state := "off"
 	if f.Maintenance != nil {
 		state = f.Maintenance.String()
 	}
-	return cmdutil.Facts(e.Out, [2]string{"maintenance", state}, [2]string{"queued", display.Plural(f.Queued, "item")})
+	return cmdutil.PrintFields(e.Out, [2]string{"maintenance", state}, [2]string{"queued", display.Plural(f.Queued, "item")})
 }
 
 // newSetMaintenance completes cmd, which is named "on" or "off".

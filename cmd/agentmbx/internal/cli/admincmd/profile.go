@@ -47,8 +47,8 @@ contain function names but no mail. An existing file is never overwritten.`,
 		if err := cmdutil.CheckOutputFile(file, "name a file for the profile"); err != nil {
 			return err
 		}
-		if most := int(api.MaxProfile / time.Second); seconds < 1 || seconds > most {
-			return cmdutil.Usage(fmt.Errorf("--seconds is %d: must be from 1 to %d", seconds, most))
+		if maxSeconds := int(api.MaxProfile / time.Second); seconds < 1 || seconds > maxSeconds {
+			return cmdutil.Usage(fmt.Errorf("--seconds is %d: must be from 1 to %d", seconds, maxSeconds))
 		}
 		s, err := r.Read()
 		if err != nil {

@@ -15,12 +15,12 @@ import (
 
 func newAdminQuarantine(e cmdutil.Streams) *cobra.Command {
 	const parent = "quarantine"
-	list := listAdminQuarantine(e, &cobra.Command{
+	list := listQuarantine(e, &cobra.Command{
 		Use:     "list",
 		Short:   "List held items, most recently held first, then refused pushes",
 		Example: `  agentmbx relay admin quarantine list --kind held --target laptop --json-lines`,
 	})
-	return listAdminQuarantine(e, cmdutil.NewGroup(&cobra.Command{
+	return listQuarantine(e, cmdutil.NewGroup(&cobra.Command{
 		Use:   parent,
 		Short: "List and resolve held items and refused pushes",
 		Long: `List held items and refused pushes.
@@ -33,10 +33,10 @@ different item. "dismiss" removes them from the list.`,
 		Example: `  agentmbx relay admin quarantine --store-dir ./data
   agentmbx relay admin quarantine --kind refused --sender laptop
   agentmbx relay admin quarantine list --kind held --json-lines | agentmbx relay admin quarantine release - --reason "resolved" --yes`,
-	}, list, newItemDeed(e, parent, deedRelease), newItemDeed(e, parent, deedDiscard), newAdminDismiss(e)))
+	}, list, newItemAction(e, parent, releaseAction), newItemAction(e, parent, discardAction), newAdminDismiss(e)))
 }
 
-func listAdminQuarantine(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
+func listQuarantine(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var f admin.QuarantineFilter
 	var target, sender string
 	cmd.Flags().StringVar(&f.Kind, "kind", "", "only entries of this `kind`: held or refused")
@@ -71,17 +71,17 @@ func quarantineCells(q admin.Quarantined) []string {
 			held = *i.Held
 		}
 		return []string{q.Kind, cmp.Or(i.TargetHost.Name, "-"), i.TargetHost.Fingerprint, fmt.Sprint(i.Seq), i.ID, itemSender(i),
-			cmdutil.TimeOr(held.At), cmp.Or(held.Actor, "-"), held.Reason}
+			cmdutil.TimeOrDash(held.At), cmp.Or(held.Actor, "-"), held.Reason}
 	case q.Refusal != nil:
 		r := q.Refusal
 		return []string{q.Kind, "-", "-", fmt.Sprint(r.ID), cmp.Or(r.ItemID, "-"), fmt.Sprintf("%s (%s)", cmp.Or(r.Name, "-"), r.Sender.Fingerprint()),
-			cmdutil.TimeOr(r.At), "-", fmt.Sprintf("%s (%s)", r.Reason, display.PluralOf(r.Count, "push", "pushes"))}
+			cmdutil.TimeOrDash(r.At), "-", fmt.Sprintf("%s (%s)", r.Reason, display.PluralOf(r.Count, "push", "pushes"))}
 	}
 	return []string{q.Kind, "-", "-", "-", "-", "-", "-", "-", ""}
 }
 
-// dismissed is what `relay admin quarantine dismiss --json` prints.
-type dismissed struct {
+// dismissOutput is what `relay admin quarantine dismiss --json` prints.
+type dismissOutput struct {
 	admin.DismissResult
 	Asked int `json:"asked,omitempty"` // how many were named
 }
@@ -100,21 +100,21 @@ func newAdminDismiss(e cmdutil.Streams) *cobra.Command {
 	f := cmdutil.BindAction(cmd, false)
 	ids := cmdutil.IDsOrAll(cmd, "a refused push: see agentmbx relay admin quarantine", "the IDs of refused pushes", "dismiss every refused push")
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
-		asked := len(*ids)
+		requested := len(*ids)
 		what, of := "all refused pushes", ""
-		if asked > 0 {
-			what, of = display.PluralOf(asked, "refused push", "refused pushes"), fmt.Sprintf(" of %d", asked)
+		if requested > 0 {
+			what, of = display.PluralOf(requested, "refused push", "refused pushes"), fmt.Sprintf(" of %d", requested)
 		}
 		if err := f.Confirm(e, "dismiss "+what); err != nil {
 			return nil, err
 		}
 		r, err := svc.Dismiss(ctx, admin.DismissAction{Action: f.Action(), IDs: *ids, DryRun: f.DryRun})
-		out := cmdutil.Textf(dismissed{r, asked}, "%s %d%s\n", f.Would("dismissed", "dismiss"), r.Dismissed, of)
-		switch gone := asked - r.Dismissed; {
+		out := cmdutil.Textf(dismissOutput{r, requested}, "%s %d%s\n", f.Would("dismissed", "dismiss"), r.Dismissed, of)
+		switch gone := requested - r.Dismissed; {
 		case gone > 0 && r.Dismissed == 0:
 			out.FailWith(cmdutil.NotFound(errors.New("no such refused push: see agentmbx relay admin quarantine")))
 		case gone > 0:
-			out.FailWith(fmt.Errorf("%d of %d refused pushes were not found", gone, asked))
+			out.FailWith(fmt.Errorf("%d of %d refused pushes were not found", gone, requested))
 		}
 		return out, err
 	})

@@ -46,7 +46,7 @@ func listQueues(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			Heading: "HOST\tFINGERPRINT\tSTATE\tITEMS\tBYTES\tHELD\tOLDEST\tACCOUNT",
 			Cells: func(q admin.Queue) []string {
 				return []string{cmp.Or(q.Target.Name, "-"), q.Target.Fingerprint, queueState(q), fmt.Sprint(q.Items), fmt.Sprint(q.Bytes),
-					fmt.Sprint(q.HeldItems), cmdutil.TimeOr(q.Oldest), cmp.Or(q.Account, "-")}
+					fmt.Sprint(q.HeldItems), cmdutil.TimeOrDash(q.Oldest), cmp.Or(q.Account, "-")}
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Queue], error) {
 				f.Paging = p
@@ -63,8 +63,8 @@ func queueState(q admin.Queue) string {
 	return "gone" // revoked, or never enrolled here
 }
 
-// queueFacts is what `relay admin queues show --json` prints.
-type queueFacts struct {
+// queueOutput is what `relay admin queues show --json` prints.
+type queueOutput struct {
 	Queue   admin.Queue   `json:"queue"`
 	Senders []admin.Share `json:"senders"`
 	Next    string        `json:"next,omitempty"` // there are more senders
@@ -80,11 +80,11 @@ func newAdminQueuesShow(e cmdutil.Streams) *cobra.Command {
 	}
 	limit := cmdutil.LimitFlag(cmd, 50, "maximum `number` of senders to list")
 	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
-		q, err := oneQueue(ctx, svc, args[0])
+		q, err := findQueue(ctx, svc, args[0])
 		if err != nil {
 			return nil, err
 		}
-		f := queueFacts{Queue: q, Senders: []admin.Share{}}
+		f := queueOutput{Queue: q, Senders: []admin.Share{}}
 		for len(f.Senders) < *limit {
 			page, err := svc.Shares(ctx, admin.ShareFilter{Paging: admin.Paging{After: f.Next, Limit: *limit - len(f.Senders)}, Target: q.Target.Key})
 			if err != nil {
@@ -99,8 +99,8 @@ func newAdminQueuesShow(e cmdutil.Streams) *cobra.Command {
 	})
 }
 
-// oneQueue finds the queue of a host; one that holds nothing is no error.
-func oneQueue(ctx context.Context, svc admin.Service, text string) (q admin.Queue, err error) {
+// findQueue finds the queue of a host; one that holds nothing is no error.
+func findQueue(ctx context.Context, svc admin.Service, text string) (q admin.Queue, err error) {
 	key, err := findKey(ctx, svc, text)
 	if err != nil {
 		return q, err
@@ -123,11 +123,11 @@ func queueQuota(q admin.Queue) string {
 	return fmt.Sprintf("%s, %d%% used", admin.QuotaText(q.Limit), q.Percent)
 }
 
-func printQueue(e cmdutil.Streams, f queueFacts) error {
+func printQueue(e cmdutil.Streams, f queueOutput) error {
 	q := f.Queue
-	err := cmdutil.Facts(e.Out, [2]string{"host", named(q.Target)}, [2]string{"key", q.Target.Key.String()}, [2]string{"state", queueState(q)},
+	err := cmdutil.PrintFields(e.Out, [2]string{"host", hostLabel(q.Target)}, [2]string{"key", q.Target.Key.String()}, [2]string{"state", queueState(q)},
 		[2]string{"account", cmp.Or(q.Account, "-")}, [2]string{"items", fmt.Sprintf("%d, %d bytes", q.Items, q.Bytes)},
-		[2]string{"held", fmt.Sprintf("%d of them, %d bytes", q.HeldItems, q.HeldBytes)}, [2]string{"oldest", cmdutil.TimeOr(q.Oldest)},
+		[2]string{"held", fmt.Sprintf("%d of them, %d bytes", q.HeldItems, q.HeldBytes)}, [2]string{"oldest", cmdutil.TimeOrDash(q.Oldest)},
 		[2]string{"head", fmt.Sprint(q.Head)}, [2]string{"acked", fmt.Sprint(q.Acked)}, [2]string{"quota", queueQuota(q)})
 	if err != nil || len(f.Senders) == 0 {
 		return err

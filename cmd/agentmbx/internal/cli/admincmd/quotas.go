@@ -79,7 +79,7 @@ func listQuotas(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 }
 
 func printQuotas(e cmdutil.Streams, q admin.Quotas) error {
-	err := cmdutil.Facts(e.Out, [2]string{"default per host", admin.QuotaText(q.Defaults.Host)},
+	err := cmdutil.PrintFields(e.Out, [2]string{"default per host", admin.QuotaText(q.Defaults.Host)},
 		[2]string{"  from one sender", admin.QuotaText(q.Defaults.Sender)}, [2]string{"default per account", admin.QuotaText(q.Defaults.Account)})
 	if err != nil {
 		return err
@@ -100,8 +100,8 @@ func printQuotas(e cmdutil.Streams, q admin.Quotas) error {
 		case !u.Host.Live:
 			name += " (gone)"
 		}
-		fmt.Fprintln(w, cmdutil.Tabbed(u.Kind, name, cmp.Or(u.Host.Fingerprint, "-"),
-			usedOf(display.Count, u.Items, u.Limit.Items, u.Custom.Items), usedOf(display.Size, u.Bytes, u.Limit.Bytes, u.Custom.Bytes), percentText(u)))
+		fmt.Fprintln(w, cmdutil.TableRow(u.Kind, name, cmp.Or(u.Host.Fingerprint, "-"),
+			usageText(display.Count, u.Items, u.Limit.Items, u.Custom.Items), usageText(display.Size, u.Bytes, u.Limit.Bytes, u.Custom.Bytes), percentText(u)))
 	}
 	if err := w.Flush(); err != nil {
 		return err
@@ -110,7 +110,7 @@ func printQuotas(e cmdutil.Streams, q admin.Quotas) error {
 	return err
 }
 
-func usedOf(format func(int64) string, used, limit, custom int64) string {
+func usageText(format func(int64) string, used, limit, custom int64) string {
 	text := format(used) + "/" + format(limit)
 	if custom != 0 {
 		text += "*"
@@ -145,16 +145,16 @@ must fit both the host's quota and its account's.`,
 		if items == "" && size == "" {
 			return q, cmdutil.Usage(errors.New("no limit was given: add --items, --bytes or both"))
 		}
-		if q.Items, err = limitFlag("--items", items, input.Int); err != nil {
+		if q.Items, err = parseLimit("--items", items, input.Int); err != nil {
 			return q, err
 		}
-		q.Bytes, err = limitFlag("--bytes", size, func(s string) (int64, error) { return input.Bytes(s, 1) })
+		q.Bytes, err = parseLimit("--bytes", size, func(s string) (int64, error) { return input.Bytes(s, 1) })
 		return q, err
 	})
 }
 
-// limitFlag returns 0 for a flag that was omitted.
-func limitFlag(flag, value string, parse func(string) (int64, error)) (int64, error) {
+// parseLimit returns 0 for a flag that was omitted.
+func parseLimit(flag, value string, parse func(string) (int64, error)) (int64, error) {
 	if value == "" {
 		return 0, nil
 	}
@@ -234,14 +234,14 @@ func printQuotaResult(e cmdutil.Streams, verb string, r admin.QuotaResult) error
 	if _, err := fmt.Fprintln(e.Out, cmdutil.Printable(headline)); err != nil {
 		return err
 	}
-	facts := [][2]string{{"limit", admin.QuotaText(u.Limit)}}
+	fields := [][2]string{{"limit", admin.QuotaText(u.Limit)}}
 	if u.Custom == (relay.Quota{}) {
-		facts[0][1] += " (default)"
+		fields[0][1] += " (default)"
 	}
 	if u.Kind == relay.QuotaOfHost {
-		facts = append(facts, [2]string{"from one sender", admin.QuotaText(u.SenderLimit)})
+		fields = append(fields, [2]string{"from one sender", admin.QuotaText(u.SenderLimit)})
 	}
-	err := cmdutil.Facts(e.Out, append(facts, [2]string{"used", fmt.Sprintf("%s (%d%%)", admin.QuotaText(relay.Quota{Items: u.Items, Bytes: u.Bytes}), u.Percent)})...)
+	err := cmdutil.PrintFields(e.Out, append(fields, [2]string{"used", fmt.Sprintf("%s (%d%%)", admin.QuotaText(relay.Quota{Items: u.Items, Bytes: u.Bytes}), u.Percent)})...)
 	for _, warning := range r.Warnings {
 		fmt.Fprintln(e.Err, "warning:", cmdutil.Printable(warning))
 	}

@@ -33,7 +33,7 @@ func listSenders(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			One: "sender list", Many: "sender lists",
 			Heading: "HOST\tFINGERPRINT\tSENDERS\tISSUED",
 			Cells: func(s admin.SenderList) []string {
-				return []string{cmp.Or(s.Target.Name, "-"), s.Target.Fingerprint, fmt.Sprint(s.Count), cmdutil.TimeOr(s.IAT)}
+				return []string{cmp.Or(s.Target.Name, "-"), s.Target.Fingerprint, fmt.Sprint(s.Count), cmdutil.TimeOrDash(s.IAT)}
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.SenderList], error) { return svc.SenderLists(ctx, p) },
 		}, nil
@@ -60,7 +60,7 @@ published a sender list.`,
 }
 
 func printSenders(e cmdutil.Streams, s admin.SenderList) error {
-	err := cmdutil.Facts(e.Out, [2]string{"host", named(s.Target)}, [2]string{"issued", cmdutil.TimeOr(s.IAT)}, [2]string{"senders", fmt.Sprint(s.Count)})
+	err := cmdutil.PrintFields(e.Out, [2]string{"host", hostLabel(s.Target)}, [2]string{"issued", cmdutil.TimeOrDash(s.IAT)}, [2]string{"senders", fmt.Sprint(s.Count)})
 	if err != nil || len(s.Senders) == 0 {
 		return err
 	}

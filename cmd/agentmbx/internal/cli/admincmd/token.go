@@ -15,8 +15,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
-// tokenUses are the settings that take the hash of a token.
-var tokenUses = []string{"MBX_ADMIN_TOKEN_SHA256", "MBX_ADMIN_READONLY_TOKEN_SHA256", "MBX_METRICS_TOKEN_SHA256"}
+// tokenSettings are the settings that take the hash of a token.
+var tokenSettings = []string{"MBX_ADMIN_TOKEN_SHA256", "MBX_ADMIN_READONLY_TOKEN_SHA256", "MBX_METRICS_TOKEN_SHA256"}
 
 func newAdminToken(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
@@ -41,7 +41,7 @@ and the file to the operator or to Prometheus. An existing file is never overwri
 			return cmdutil.PrintJSON(e.Out, map[string]string{"file": args[0], "sha256": hash})
 		}
 		fmt.Fprintf(e.Err, "the token is in %s; give the relay its hash in one of these settings:\n", args[0])
-		for _, use := range tokenUses {
+		for _, use := range tokenSettings {
 			fmt.Fprintf(e.Err, "  %s=%s\n", use, hash)
 		}
 		_, err = fmt.Fprintln(e.Out, hash)

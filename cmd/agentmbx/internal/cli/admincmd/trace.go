@@ -48,16 +48,16 @@ The relay remembers a message for the retention plus 7 days, and about the last
 // printTrace prints a block for each copy and receipt: a table would not fit 80 columns.
 func printTrace(e cmdutil.Streams, t admin.Trace) error {
 	w := cmdutil.NewTable(e.Out)
-	line := func(label, text string) { fmt.Fprintln(w, cmdutil.Tabbed(label, text)) }
+	line := func(label, text string) { fmt.Fprintln(w, cmdutil.TableRow(label, text)) }
 	for _, it := range append(t.Targets, t.Receipts...) {
 		if it.Recipient != "" {
 			line("receipt", fmt.Sprintf("for %s, from %s to %s", it.Recipient, it.From(), it.To()))
 		} else {
-			line("target", targetOf(it.Route))
-			line("sender", named(it.Sender))
+			line("target", targetLabel(it.Route))
+			line("sender", hostLabel(it.Sender))
 		}
 		if !it.AcceptedAt.IsZero() {
-			line("accepted", cmdutil.TimeOr(it.AcceptedAt))
+			line("accepted", cmdutil.TimeOrDash(it.AcceptedAt))
 		}
 		line("state", strings.TrimSuffix(it.State+": "+it.Detail, ": "))
 		if it.Seq != 0 {
@@ -72,11 +72,11 @@ func printTrace(e cmdutil.Streams, t admin.Trace) error {
 	return w.Flush()
 }
 
-func targetOf(r admin.Route) string {
+func targetLabel(r admin.Route) string {
 	if r.Target.Key.IsZero() {
 		return r.To()
 	}
-	return named(r.Target)
+	return hostLabel(r.Target)
 }
 
 func newAdminRejections(e cmdutil.Streams) *cobra.Command {
@@ -120,7 +120,7 @@ func listRejections(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			One: "rejection", Many: "rejections",
 			Heading: "SENDER\tTARGET\tCOUNT\tLAST\tLAST ID\tREASON",
 			Cells: func(r admin.Rejection) []string {
-				return []string{named(r.Sender), targetOf(r.Route), fmt.Sprint(r.Count), cmdutil.TimeOr(r.LastAt), cmp.Or(r.LastID, "-"), r.Reason}
+				return []string{hostLabel(r.Sender), targetLabel(r.Route), fmt.Sprint(r.Count), cmdutil.TimeOrDash(r.LastAt), cmp.Or(r.LastID, "-"), r.Reason}
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Rejection], error) {
 				f.Paging = p

@@ -25,8 +25,8 @@ type tuiOptions struct {
 	refresh        time.Duration
 }
 
-// options are those of the screens, over a desk.
-func (o tuiOptions) options(svc admin.Service) tui.Options {
+// forService are those of the screens, over a desk.
+func (o tuiOptions) forService(svc admin.Service) tui.Options {
 	if o.readOnly {
 		svc = admin.ReadOnly(svc)
 	}
@@ -34,14 +34,14 @@ func (o tuiOptions) options(svc admin.Service) tui.Options {
 		Gone: func(err error) bool { return errors.Is(err, api.ErrNotRunning) }, Unsent: api.Unsent}
 }
 
-// snapshot prints every screen once.
-func (o tuiOptions) snapshot(ctx context.Context, e cmdutil.Streams, at *connect.Target) error {
-	where, err := at.Where()
+// printSnapshot prints every screen once.
+func (o tuiOptions) printSnapshot(ctx context.Context, e cmdutil.Streams, at *connect.Target) error {
+	where, err := at.Location()
 	if err != nil {
 		return err
 	}
 	return at.With(ctx, e, func(svc admin.Service) error {
-		t := o.options(svc)
+		t := o.forService(svc)
 		t.Where = where
 		_, t.ASCII = tui.Terminal(os.Getenv)
 		text, err := tui.Once(ctx, t, onceWidth)
@@ -53,21 +53,21 @@ func (o tuiOptions) snapshot(ctx context.Context, e cmdutil.Streams, at *connect
 	})
 }
 
-// screens opens the terminal screens.
-func (o tuiOptions) screens(ctx context.Context, e cmdutil.Streams, at *connect.Target) error {
-	if why := noScreens(e); why != "" {
+// runTUI opens the terminal screens.
+func (o tuiOptions) runTUI(ctx context.Context, e cmdutil.Streams, at *connect.Target) error {
+	if why := terminalProblem(e); why != "" {
 		return cmdutil.Usage(fmt.Errorf("cannot open the TUI because %s: run agentmbx relay admin overview for a summary, or agentmbx relay admin --once to print every screen as text", why))
 	}
 	return at.Session(ctx, e, func(d connect.Relay) error {
-		t := o.options(d.Service)
+		t := o.forService(d.Service)
 		t.Where, t.StoreDir, t.In, t.Out = d.Where, d.StoreDir, e.In, e.Out
 		t.Colour, t.ASCII = tui.Terminal(os.Getenv)
 		return tui.Run(ctx, t)
 	})
 }
 
-// noScreens says why there is no terminal to draw screens on, "" when there is one.
-func noScreens(e cmdutil.Streams) string {
+// terminalProblem says why there is no terminal to draw screens on, "" when there is one.
+func terminalProblem(e cmdutil.Streams) string {
 	switch {
 	case os.Getenv("TERM") == "dumb":
 		return "TERM is dumb"

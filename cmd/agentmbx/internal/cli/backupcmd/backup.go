@@ -69,12 +69,12 @@ backup that you share.`,
 			return cmdutil.Usage(errors.New("--new-folder applies to the backup folder: omit FILE"))
 		}
 		if len(args) == 1 {
-			if a.File, err = destination(args[0]); err != nil {
+			if a.File, err = resolveDestination(args[0]); err != nil {
 				return err
 			}
 		}
 		return daemon.WithService(ctx, e, s, func(svc admin.Service) (err error) {
-			OwnSettings(e, svc, r.Given("backup.dir", "backup.age_recipient"))
+			NoteIgnoredSettings(e, svc, r.Given("backup.dir", "backup.age_recipient"))
 			var m backup.Receipt
 			if c, ok := connect.Socket(svc); ok && a.File != "" {
 				m, err = backupToFile(ctx, e, s, c, a)
@@ -84,13 +84,13 @@ backup that you share.`,
 			if err != nil {
 				return cmdutil.AdminError(err)
 			}
-			return cmdutil.Render(m, printReceipt).Write(e, *asJSON)
+			return cmdutil.Render(m, printManifest).Write(e, *asJSON)
 		})
 	})
 }
 
-// destination returns FILE as an absolute path, which ends in a slash for a directory.
-func destination(file string) (string, error) {
+// resolveDestination returns FILE as an absolute path, which ends in a slash for a directory.
+func resolveDestination(file string) (string, error) {
 	if file == "" {
 		return "", cmdutil.Usage(errors.New("FILE is empty"))
 	}
@@ -107,7 +107,7 @@ func destination(file string) (string, error) {
 // BackupNow takes a backup into the backup folder and returns its manifest.
 func BackupNow(ctx context.Context, e cmdutil.Streams, svc admin.Service) (*cmdutil.Result, error) {
 	m, err := takeBackup(ctx, e, svc, admin.BackupArgs{}, false)
-	return cmdutil.Render(m, printReceipt), err
+	return cmdutil.Render(m, printManifest), err
 }
 
 // takeBackup runs a backup job. a.File is a path as svc sees it.
@@ -128,7 +128,7 @@ func takeBackup(ctx context.Context, e cmdutil.Streams, svc admin.Service, a adm
 	return r, err
 }
 
-func printReceipt(e cmdutil.Streams, r backup.Receipt) error {
+func printManifest(e cmdutil.Streams, r backup.Receipt) error {
 	w := cmdutil.NewTable(e.Out)
 	fmt.Fprintf(w, "backup\t%s\n", cmdutil.Printable(r.File))
 	if r.Offsite != "" {

@@ -44,8 +44,8 @@ or the relay key is lost.`,
 			}
 		}
 		return daemon.WithService(ctx, e, s, func(svc admin.Service) error {
-			OwnSettings(e, svc, r.Given("backup.dir"))
-			result, err := ShowBackups(ctx, svc)
+			NoteIgnoredSettings(e, svc, r.Given("backup.dir"))
+			result, err := ListBackups(ctx, svc)
 			if err != nil {
 				return err
 			}
@@ -54,8 +54,8 @@ or the relay key is lost.`,
 	})
 }
 
-// ShowBackups returns the list of svc's backups.
-func ShowBackups(ctx context.Context, svc admin.Service) (*cmdutil.Result, error) {
+// ListBackups returns the list of svc's backups.
+func ListBackups(ctx context.Context, svc admin.Service) (*cmdutil.Result, error) {
 	list, err := svc.Backups(ctx)
 	return backupListResult(list), cmdutil.AdminError(err)
 }
@@ -72,8 +72,8 @@ func backupListResult(list []backup.Entry) *cmdutil.Result {
 	return r
 }
 
-// OwnSettings notes that the given settings do not apply, if a running relay does the work.
-func OwnSettings(e cmdutil.Streams, svc admin.Service, given []string) {
+// NoteIgnoredSettings notes that the given settings do not apply, if a running relay does the work.
+func NoteIgnoredSettings(e cmdutil.Streams, svc admin.Service, given []string) {
 	if connect.Running(svc) && len(given) > 0 {
 		fmt.Fprintf(e.Err, "note: the running relay uses its own settings, not this command's %s\n", strings.Join(given, " and "))
 	}
@@ -118,8 +118,8 @@ func numbersDiffer(list []backup.Entry) bool {
 	return false
 }
 
-// pruned is what `relay backups prune --json` prints.
-type pruned struct {
+// pruneOutput is what `relay backups prune --json` prints.
+type pruneOutput struct {
 	DryRun    bool              `json:"dry_run"`
 	Kept      int               `json:"kept"`
 	Removed   int               `json:"removed"`
@@ -141,9 +141,9 @@ this relay's backups are removed, and never the newest verified one.`,
 	dryRun := cmd.Flags().Bool("dry-run", false, "show what would be removed without removing it")
 	action := cmdutil.BindReason(cmd, "reason to record in the relay log")
 	return at.Builder(e).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
-		OwnSettings(e, svc, at.Settings.Given("backup.dir", "backup.keep"))
+		NoteIgnoredSettings(e, svc, at.Settings.Given("backup.dir", "backup.keep"))
 		list, err := svc.PruneBackups(ctx, *dryRun, *action)
-		p := pruned{DryRun: *dryRun, Decisions: append([]backup.Decision{}, list...)}
+		p := pruneOutput{DryRun: *dryRun, Decisions: append([]backup.Decision{}, list...)}
 		for _, d := range list {
 			if d.Remove {
 				p.Removed++
@@ -151,11 +151,11 @@ this relay's backups are removed, and never the newest verified one.`,
 				p.Kept++
 			}
 		}
-		return cmdutil.Render(p, printPruned), err
+		return cmdutil.Render(p, printPruneOutput), err
 	})
 }
 
-func printPruned(e cmdutil.Streams, p pruned) error {
+func printPruneOutput(e cmdutil.Streams, p pruneOutput) error {
 	verb, sum := "removed", "%d removed, %d kept\n"
 	if p.DryRun {
 		verb, sum = "remove", "%d would be removed, %d kept\n"

@@ -18,8 +18,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// locate returns a backup argument as an absolute path or an s3:// URL.
-func locate(arg string) (string, error) {
+// resolveBackupArg returns a backup argument as an absolute path or an s3:// URL.
+func resolveBackupArg(arg string) (string, error) {
 	switch {
 	case arg == "":
 		return "", cmdutil.Usage(errors.New("FILE is empty"))
@@ -59,7 +59,7 @@ type remoteBackup struct {
 
 func findRemote(ctx context.Context, s config.Settings, url string) (b remoteBackup, err error) {
 	if b.key, _, err = relay.LoadKey(s.StoreDir, s.Key, true); err != nil && !errors.Is(err, relay.ErrKeyLost) {
-		return b, storage.BadSecret(s.Key, err)
+		return b, storage.WithKeyExitCode(s.Key, err)
 	}
 	folder, name, err := storage.Resolve(ctx, s, url, b.key.Public())
 	b.folder = folder
@@ -69,14 +69,14 @@ func findRemote(ctx context.Context, s config.Settings, url string) (b remoteBac
 	return b, cmdutil.AdminError(err)
 }
 
-// record stores the result of a verification in the bucket, or prints why it could not.
-func (b remoteBackup) record(ctx context.Context, e cmdutil.Streams, r backup.Report, verifyErr error) {
+// recordVerification stores the result of a verification in the bucket, or prints why it could not.
+func (b remoteBackup) recordVerification(ctx context.Context, e cmdutil.Streams, r backup.Report, verifyErr error) {
 	if err := b.folder.Mark(ctx, b.key, b.Backup, r, verifyErr); err != nil {
 		fmt.Fprintf(e.Err, "agentmbx: warning: the result was not recorded: %s\n", cmdutil.Printable(err.Error()))
 	}
 }
 
-func (b remoteBackup) scratch(s config.Settings) string {
+func (b remoteBackup) scratchFolder(s config.Settings) string {
 	return (&backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}).Scratch(2 * b.Receipt.Bytes)
 }
 
@@ -85,9 +85,9 @@ func verifyRemote(ctx context.Context, e cmdutil.Streams, s config.Settings, url
 	if err != nil {
 		return backup.Report{}, err
 	}
-	want.Scratch = b.scratch(s)
+	want.Scratch = b.scratchFolder(s)
 	report, err := b.folder.Verify(ctx, b.Backup, want)
-	b.record(ctx, e, report, err)
+	b.recordVerification(ctx, e, report, err)
 	report.MarkCleared = report.Good && b.folder.Cleared(ctx, b.Backup)
 	if report.Good && !b.Verified && b.key.IsZero() {
 		fmt.Fprintln(e.Err, "agentmbx: warning: the backup stays marked as failed: set MBX_RELAY_KEY and verify it again")
@@ -100,8 +100,8 @@ func drillRemote(ctx context.Context, e cmdutil.Streams, s config.Settings, o dr
 	if err != nil {
 		return drill.Receipt{}, err
 	}
-	o.File, o.Scratch = "", b.scratch(s)
-	o.Record = func(r backup.Report, err error) error { b.record(ctx, e, r, err); return nil }
+	o.File, o.Scratch = "", b.scratchFolder(s)
+	o.Record = func(r backup.Report, err error) error { b.recordVerification(ctx, e, r, err); return nil }
 	return b.folder.Drill(ctx, b.Backup, o)
 }
 

@@ -54,7 +54,7 @@ fails.`,
 	return r.Builder(e).Run(func(ctx context.Context, s config.Settings, args []string) (err error) {
 		a := admin.DrillArgs{Identity: identity}
 		if len(args) > 0 && args[0] != "" { // absolute, because the relay runs in another directory
-			a.File, err = locate(args[0])
+			a.File, err = resolveBackupArg(args[0])
 		}
 		if err == nil && a.Identity != "" {
 			a.Identity, err = filepath.Abs(a.Identity)
@@ -87,15 +87,15 @@ func runDrill(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin
 		a.File = cmp.Or(a.File, s.BackupURL)
 	}
 	if _, owned := owningRelay(ctx, s, a.File); !exists && a.File != "" || offsite.IsURL(a.File) && !owned {
-		return drillAlone(ctx, e, s, a, asJSON)
+		return drillWithoutStore(ctx, e, s, a, asJSON)
 	}
 	return daemon.WithService(ctx, e, s, func(svc admin.Service) error {
 		return DrillFile(ctx, e, func() (config.Settings, error) { return s, nil }, svc, a, asJSON)
 	})
 }
 
-// drillNow has a backup drilled and prints how it went.
-func drillNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.DrillArgs, asJSON bool) error {
+// drillViaService has a backup drilled and prints how it went.
+func drillViaService(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.DrillArgs, asJSON bool) error {
 	job := admin.JobDrill
 	if a.File != "" {
 		job = admin.JobDrillFile
@@ -103,8 +103,8 @@ func drillNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin
 	return runReportingJob(ctx, e, svc, job, a, "drill", printDrill, asJSON)
 }
 
-// drillAlone drills a backup without the store. It requires only the relay's key.
-func drillAlone(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin.DrillArgs, asJSON bool) error {
+// drillWithoutStore drills a backup without the store. It requires only the relay's key.
+func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin.DrillArgs, asJSON bool) error {
 	key, _, err := relay.LoadKey(s.StoreDir, s.Key, true)
 	if errors.Is(err, relay.ErrKeyLost) {
 		return cmdutil.Refused(errors.New("a drill requires the relay's key: set MBX_RELAY_KEY, or set --store-dir to the folder that contains relay.key"))
@@ -122,7 +122,7 @@ func drillAlone(ctx context.Context, e cmdutil.Streams, s config.Settings, a adm
 	if offsite.IsURL(a.File) {
 		receipt, err = drillRemote(ctx, e, s, o)
 	} else {
-		o.Scratch, o.Record = scratch(s, a.File), recorder(e, s)
+		o.Scratch, o.Record = scratchFolder(s, a.File), verificationRecorder(e, s)
 		receipt, err = drill.Run(ctx, o)
 	}
 	finish()

@@ -15,7 +15,7 @@ func VerifyFile(ctx context.Context, e cmdutil.Streams, settings func() (config.
 	if ok, err := connect.CanRead(ctx, svc, a.File); err != nil {
 		return err
 	} else if ok {
-		return VerifyNow(ctx, e, svc, a, asJSON)
+		return verifyViaService(ctx, e, svc, a, asJSON)
 	}
 	s, err := settings()
 	if err != nil {
@@ -29,11 +29,11 @@ func DrillFile(ctx context.Context, e cmdutil.Streams, settings func() (config.S
 	if ok, err := connect.CanRead(ctx, svc, a.File); err != nil {
 		return err
 	} else if ok {
-		return drillNow(ctx, e, svc, a, asJSON)
+		return drillViaService(ctx, e, svc, a, asJSON)
 	}
 	s, err := settings()
 	if err != nil {
 		return err
 	}
-	return drillAlone(ctx, e, s, a, asJSON)
+	return drillWithoutStore(ctx, e, s, a, asJSON)
 }

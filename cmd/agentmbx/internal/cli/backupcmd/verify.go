@@ -57,7 +57,7 @@ without its identity, and 1 if an error kept it from being checked.`,
 	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
 	return r.Builder(e).Run(func(ctx context.Context, s config.Settings, args []string) error {
-		path, err := locate(args[0])
+		path, err := resolveBackupArg(args[0])
 		if err == nil && identity != "" {
 			identity, err = filepath.Abs(identity)
 		}
@@ -68,15 +68,15 @@ without its identity, and 1 if an error kept it from being checked.`,
 			if _, err := os.Stat(s.AgeIdentityFile); err == nil { // otherwise the relay uses its own setting
 				identity = cmp.Or(identity, s.AgeIdentityFile)
 			}
-			return VerifyNow(ctx, e, c, admin.VerifyArgs{File: path, Identity: identity}, *asJSON)
+			return verifyViaService(ctx, e, c, admin.VerifyArgs{File: path, Identity: identity}, *asJSON)
 		}
 		return runVerify(ctx, e, s, path, identity, *asJSON)
 	})
 }
 
-// VerifyNow has a backup verified and prints what was found.
-func VerifyNow(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.VerifyArgs, asJSON bool) error {
-	return runReportingJob(ctx, e, svc, admin.JobVerify, a, "verification", PrintReport, asJSON)
+// verifyViaService has a backup verified and prints what was found.
+func verifyViaService(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.VerifyArgs, asJSON bool) error {
+	return runReportingJob(ctx, e, svc, admin.JobVerify, a, "verification", printReport, asJSON)
 }
 
 // runReportingJob runs a job with args, and prints its report even if the job failed. noun
@@ -110,7 +110,7 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, 
 		want.Scratch = os.TempDir()
 		// The relay's folders are swept by key, so without one they are the second choice.
 		if !want.Key.IsZero() || unix.Access(want.Scratch, unix.W_OK) != nil {
-			want.Scratch = scratch(s, path)
+			want.Scratch = scratchFolder(s, path)
 		}
 	}
 	show, finish := cmdutil.ProgressBar(e, "verify")
@@ -121,7 +121,7 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, 
 		report, err = verifyRemote(ctx, e, s, path, want)
 	} else {
 		report, err = backup.Verify(ctx, path, want)
-		report.MarkCleared = record(e, s, report, err)
+		report.MarkCleared = recordVerification(e, s, report, err)
 	}
 	finish()
 	switch {
@@ -130,7 +130,7 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, 
 	case err != nil && !errors.Is(err, backup.ErrEncrypted):
 		return err
 	}
-	err = errors.Join(err, cmdutil.Render(report, PrintReport).Write(e, asJSON))
+	err = errors.Join(err, cmdutil.Render(report, printReport).Write(e, asJSON))
 	switch {
 	case err == nil:
 		return cmdutil.Unhealthy(report.Err())
@@ -142,8 +142,8 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, 
 	return err
 }
 
-// scratch returns the folder in which to decrypt or drill the backup at path.
-func scratch(s config.Settings, path string) string {
+// scratchFolder returns the folder in which to decrypt or drill the backup at path.
+func scratchFolder(s config.Settings, path string) string {
 	var size int64
 	if st, err := os.Stat(path); err == nil {
 		size = st.Size()
@@ -151,15 +151,15 @@ func scratch(s config.Settings, path string) string {
 	return (&backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}).Scratch(size)
 }
 
-// recorder returns record as a drill's callback.
-func recorder(e cmdutil.Streams, s config.Settings) func(backup.Report, error) error {
-	return func(r backup.Report, verifyErr error) error { record(e, s, r, verifyErr); return nil }
+// verificationRecorder returns record as a drill's callback.
+func verificationRecorder(e cmdutil.Streams, s config.Settings) func(backup.Report, error) error {
+	return func(r backup.Report, verifyErr error) error { recordVerification(e, s, r, verifyErr); return nil }
 }
 
-// record records the result of a verification, and reports whether that cleared a mark.
+// recordVerification records the result of a verification, and reports whether that cleared a mark.
 // If it fails, as on read-only media, it prints a warning and leaves the exit code to
 // the result.
-func record(e cmdutil.Streams, s config.Settings, r backup.Report, verifyErr error) bool {
+func recordVerification(e cmdutil.Streams, s config.Settings, r backup.Report, verifyErr error) bool {
 	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir}
 	cleared, err := safefile.Within(10*time.Second, func() (bool, error) {
 		err := folder.RecordVerification(&r, verifyErr)
@@ -181,7 +181,7 @@ func expectedKey(ctx context.Context, e cmdutil.Streams, s config.Settings) (pub
 	if _, err := os.Stat(filepath.Join(s.StoreDir, relay.KeyFile)); err == nil || secret != "" {
 		key, _, err := relay.LoadKey(s.StoreDir, secret, true)
 		if err != nil {
-			return pub, storage.BadSecret(secret, fmt.Errorf("load the relay key: %w", err))
+			return pub, storage.WithKeyExitCode(secret, fmt.Errorf("load the relay key: %w", err))
 		}
 		return key.Public(), nil
 	}
@@ -222,7 +222,7 @@ func keyOfStore(ctx context.Context, dir string) (pub wire.PublicKey, err error)
 	return in.RelayKey, errors.Join(err, lock.Undo())
 }
 
-func PrintReport(e cmdutil.Streams, r backup.Report) error {
+func printReport(e cmdutil.Streams, r backup.Report) error {
 	if err := cmdutil.PrintTable(e.Out, "", r.Checks, checkCells); err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ const maxTokenFile = 4 << 10
 type Target struct {
 	Settings       *config.Reader
 	cmd            *cobra.Command
-	local          []string // flags that name a store here
+	localFlags     []string // flags that name a store here
 	url, tokenFile string
 }
 
@@ -42,7 +42,7 @@ func BindLocal(cmd *cobra.Command, names ...string) *Target {
 // and --url with --token-file for a relay elsewhere.
 func Bind(cmd *cobra.Command, names ...string) *Target {
 	d := BindLocal(cmd, names...)
-	d.local = slices.Concat([]string{"store-dir"}, names, []string{"config"})
+	d.localFlags = slices.Concat([]string{"store-dir"}, names, []string{"config"})
 	cmd.Flags().StringVar(&d.url, "url", "", "admin API `URL` of a remote relay, instead of a local store (or set "+config.EnvAdminURL+")")
 	cmd.Flags().StringVar(&d.tokenFile, "token-file", "", "`file` with the admin token for --url (or set "+config.EnvAdminTokenFile+")")
 	return d
@@ -51,7 +51,7 @@ func Bind(cmd *cobra.Command, names ...string) *Target {
 // With runs fn with the admin service of the running relay or, if none is running, with
 // one that holds the store's lock.
 func (d *Target) With(ctx context.Context, e cmdutil.Streams, fn func(admin.Service) error) error {
-	c, err := d.remote()
+	c, err := d.remoteClient()
 	if err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ type Relay struct {
 // Session runs fn with a connection that may stay open for long, so it never locks an
 // SQLite store.
 func (d *Target) Session(ctx context.Context, e cmdutil.Streams, fn func(Relay) error) error {
-	c, err := d.remote()
+	c, err := d.remoteClient()
 	if err != nil {
 		return err
 	}
@@ -112,9 +112,9 @@ func (d *Target) Session(ctx context.Context, e cmdutil.Streams, fn func(Relay) 
 	return daemon.WithService(ctx, e, s, func(svc admin.Service) error { return fn(Relay{svc, s.StoreName(), s.StoreDir}) })
 }
 
-// Where names the relay's URL or its store.
-func (d *Target) Where() (string, error) {
-	if c, err := d.remote(); err != nil {
+// Location names the relay's URL or its store.
+func (d *Target) Location() (string, error) {
+	if c, err := d.remoteClient(); err != nil {
 		return "", err
 	} else if c != nil {
 		return c.Place(), nil
@@ -126,28 +126,28 @@ func (d *Target) Where() (string, error) {
 // Client returns the client of a running relay. Unlike Session, it works while the
 // settings file is invalid.
 func (d *Target) Client() (*api.Client, error) {
-	if c, err := d.remote(); c != nil || err != nil {
+	if c, err := d.remoteClient(); c != nil || err != nil {
 		return c, err
 	}
 	s, err := d.Settings.Location()
 	return api.At(s.StoreDir), err
 }
 
-// remote is the client of a relay elsewhere, nil when a store here is meant. A
+// remoteClient is the client of a relay elsewhere, nil when a store here is meant. A
 // flag that names a store wins over an environment that names a URL.
-func (d *Target) remote() (*api.Client, error) {
+func (d *Target) remoteClient() (*api.Client, error) {
 	flags := d.cmd.Flags()
 	if flags.Lookup("url") == nil {
 		return nil, nil
 	}
 	url, tokenFile, from := d.url, d.tokenFile, "--url"
-	here := slices.ContainsFunc(d.local, flags.Changed)
+	isLocal := slices.ContainsFunc(d.localFlags, flags.Changed)
 	switch {
-	case url != "" && here:
-		return nil, cmdutil.Usage(fmt.Errorf("--url cannot be combined with --%s: choose a remote relay or a local store", strings.Join(d.local, " or --")))
+	case url != "" && isLocal:
+		return nil, cmdutil.Usage(fmt.Errorf("--url cannot be combined with --%s: choose a remote relay or a local store", strings.Join(d.localFlags, " or --")))
 	case url == "" && flags.Changed("url"):
 		return nil, cmdutil.Usage(errors.New("--url is empty: use http://HOST:PORT or https://HOST:PORT"))
-	case url == "" && !here:
+	case url == "" && !isLocal:
 		url, from = input.Trim(os.Getenv(config.EnvAdminURL)), config.EnvAdminURL
 	}
 	if url == "" {

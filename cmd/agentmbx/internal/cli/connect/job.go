@@ -12,8 +12,8 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
-// FollowEvery is how often a run is looked at.
-const FollowEvery = 100 * time.Millisecond
+// PollInterval is how often a run is looked at.
+const PollInterval = 100 * time.Millisecond
 
 // FollowJob has a job run and waits for its end, with a bar that shows how far it
 // is. A run that failed is an error with the exit code of its kind. When ctx ends
@@ -29,7 +29,7 @@ func FollowJob(ctx context.Context, e cmdutil.Streams, svc admin.Service, q jobs
 	}
 	show, finish := cmdutil.ProgressBar(e, strings.TrimSuffix(q.Job, "-file"))
 	defer finish()
-	tick := time.NewTicker(FollowEvery)
+	tick := time.NewTicker(PollInterval)
 	defer tick.Stop()
 	for run.Outcome == "" {
 		if p := run.Progress; p != nil {

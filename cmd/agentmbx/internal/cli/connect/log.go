@@ -56,7 +56,7 @@ func (f *LogFlags) Parse(now time.Time) (err error) {
 		return err
 	}
 	if !f.Until.IsZero() && !f.Since.Before(f.Until) {
-		return cmdutil.Usage(fmt.Errorf("--since (%s) must be earlier than --until (%s)", cmdutil.TimeOr(f.Since), cmdutil.TimeOr(f.Until)))
+		return cmdutil.Usage(fmt.Errorf("--since (%s) must be earlier than --until (%s)", cmdutil.TimeOrDash(f.Since), cmdutil.TimeOrDash(f.Until)))
 	}
 	return nil
 }

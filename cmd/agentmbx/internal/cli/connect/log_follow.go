@@ -21,12 +21,12 @@ const logPollInterval = 500 * time.Millisecond
 
 // FollowLog follows the log of the target; see [FollowLocalLog].
 func (d *Target) FollowLog(ctx context.Context, e cmdutil.Streams, f admin.LogFilter, asJSON bool) error {
-	c, err := d.remote()
+	c, err := d.remoteClient()
 	if err != nil {
 		return err
 	}
 	if c != nil {
-		return follow(ctx, e, Relay{Service: c, Where: c.Place()}, f, asJSON)
+		return followLog(ctx, e, Relay{Service: c, Where: c.Place()}, f, asJSON)
 	}
 	s, err := d.Settings.Location()
 	if err != nil {
@@ -39,18 +39,18 @@ func (d *Target) FollowLog(ctx context.Context, e cmdutil.Streams, f admin.LogFi
 // ends. It waits for a relay that is not running, and never locks the store.
 func FollowLocalLog(ctx context.Context, e cmdutil.Streams, s config.Settings, f admin.LogFilter, asJSON bool) error {
 	if s.DatabaseURL == "" {
-		return follow(ctx, e, Relay{Service: api.At(s.StoreDir), Where: s.StoreDir}, f, asJSON)
+		return followLog(ctx, e, Relay{Service: api.At(s.StoreDir), Where: s.StoreDir}, f, asJSON)
 	}
 	// The database outlives any replica.
-	return daemon.WithStore(ctx, e, s, func(local *admin.Local) error { return follow(ctx, e, Relay{Service: local}, f, asJSON) })
+	return daemon.WithStore(ctx, e, s, func(local *admin.Local) error { return followLog(ctx, e, Relay{Service: local}, f, asJSON) })
 }
 
-func follow(ctx context.Context, e cmdutil.Streams, r Relay, f admin.LogFilter, asJSON bool) error {
+func followLog(ctx context.Context, e cmdutil.Streams, r Relay, f admin.LogFilter, asJSON bool) error {
 	tail := logTail{svc: r.Service, filter: f}
 	tick := time.NewTicker(logPollInterval)
 	defer tick.Stop()
 	for waiting := false; ; {
-		entries, err := tail.next(ctx)
+		entries, err := tail.nextEntries(ctx)
 		noDatabase := errors.Is(err, store.ErrUnavailable)
 		stopped := noDatabase || errors.Is(err, api.ErrNotRunning)
 		switch {
@@ -79,7 +79,7 @@ func follow(ctx context.Context, e cmdutil.Streams, r Relay, f admin.LogFilter, 
 
 func printLogEntry(out io.Writer, l admin.LogEntry, asJSON bool) error {
 	if !asJSON {
-		_, err := fmt.Fprintf(out, "%s  %s  %s\n", cmdutil.TimeOr(l.At), cmdutil.Printable(l.Op), cmdutil.EscapeJSON(l.Receipt))
+		_, err := fmt.Fprintf(out, "%s  %s  %s\n", cmdutil.TimeOrDash(l.At), cmdutil.Printable(l.Op), cmdutil.EscapeJSON(l.Receipt))
 		return err
 	}
 	doc, err := json.Marshal(l)
@@ -97,10 +97,10 @@ type logTail struct {
 	last    admin.LogEntry // the newest at the previous call, whether or not it matched
 }
 
-// next returns the matching entries since its last successful call, oldest first.
-func (t *logTail) next(ctx context.Context) (entries []admin.LogEntry, err error) {
+// nextEntries returns the matching entries since its last successful call, oldest first.
+func (t *logTail) nextEntries(ctx context.Context) (entries []admin.LogEntry, err error) {
 	f := t.filter
-	newest, err := t.before(ctx, 0)
+	newest, err := t.entryBefore(ctx, 0)
 	if err != nil || t.started && sameEntry(newest, t.last) {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func (t *logTail) next(ctx context.Context) (entries []admin.LogEntry, err error
 			return nil, err
 		}
 		t.filter.Op = f.Op
-	} else if err := t.resume(ctx, &f); err != nil {
+	} else if err := t.resumeFilter(ctx, &f); err != nil {
 		return nil, err
 	}
 	f.Before = newest.ID + 1
@@ -131,10 +131,10 @@ func (t *logTail) next(ctx context.Context) (entries []admin.LogEntry, err error
 	return entries, nil
 }
 
-// resume limits f to the entries after t.last: by ID, or by time if a restore has
+// resumeFilter limits f to the entries after t.last: by ID, or by time if a restore has
 // renumbered the log.
-func (t *logTail) resume(ctx context.Context, f *admin.LogFilter) error {
-	found, err := t.before(ctx, t.last.ID+1)
+func (t *logTail) resumeFilter(ctx context.Context, f *admin.LogFilter) error {
+	found, err := t.entryBefore(ctx, t.last.ID+1)
 	f.Limit = admin.MaxLog
 	if sameEntry(found, t.last) {
 		f.After = t.last.ID
@@ -144,8 +144,8 @@ func (t *logTail) resume(ctx context.Context, f *admin.LogFilter) error {
 	return err
 }
 
-// before returns the newest entry with an ID below id, or the zero entry. An id of 0 is no limit.
-func (t *logTail) before(ctx context.Context, id int64) (admin.LogEntry, error) {
+// entryBefore returns the newest entry with an ID below id, or the zero entry. An id of 0 is no limit.
+func (t *logTail) entryBefore(ctx context.Context, id int64) (admin.LogEntry, error) {
 	list, err := t.svc.Log(ctx, admin.LogFilter{Before: id, Limit: 1})
 	if len(list) == 0 {
 		return admin.LogEntry{}, err

@@ -9,13 +9,13 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// listedLog serves a log two entries at a time, as a relay does with large entries.
-type listedLog struct {
+// logStub serves a log two entries at a time, as a relay does with large entries.
+type logStub struct {
 	admin.Service
 	entries []admin.LogEntry // oldest first
 }
 
-func (l *listedLog) Log(_ context.Context, f admin.LogFilter) (page []admin.LogEntry, _ error) {
+func (l *logStub) Log(_ context.Context, f admin.LogFilter) (page []admin.LogEntry, _ error) {
 	for _, e := range slices.Backward(l.entries) {
 		if (f.Before == 0 || e.ID < f.Before) && e.ID > f.After && !e.At.Before(f.Since) && len(page) < min(2, f.Limit) {
 			page = append(page, e)
@@ -25,7 +25,7 @@ func (l *listedLog) Log(_ context.Context, f admin.LogFilter) (page []admin.LogE
 }
 
 func TestLogTail(t *testing.T) {
-	log := &listedLog{}
+	log := &logStub{}
 	tail := logTail{svc: log, filter: admin.LogFilter{Limit: 3}}
 	for _, step := range []struct {
 		name    string
@@ -43,7 +43,7 @@ func TestLogTail(t *testing.T) {
 		for i, at := range step.times {
 			log.entries = append(log.entries, admin.LogEntry{ID: step.firstID + int64(i), At: time.Unix(at, 0), Op: "hold"})
 		}
-		entries, err := tail.next(t.Context())
+		entries, err := tail.nextEntries(t.Context())
 		var got []int64
 		for _, e := range entries {
 			got = append(got, e.At.Unix())

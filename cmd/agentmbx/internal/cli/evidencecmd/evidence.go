@@ -31,17 +31,17 @@ with IBEX_RELAY_SOURCE and IBEX_RELAY_SINK; see docs/evidence.md.`,
 	}, newEvidenceRelay(e), newEvidencePut(e), newEvidenceSession(e), newEvidenceStatus(e), newEvidenceQuery(e), newEvidencePoison(e), newEvidenceReplay(e), newEvidencePrune(e), newEvidenceMigrate(e))
 }
 
-// outboxAt is an outbox as the environment or --file names it.
-type outboxAt struct{ file string }
+// outboxFlags is an outbox as the environment or --file names it.
+type outboxFlags struct{ file string }
 
-func bindOutbox(cmd *cobra.Command) *outboxAt {
-	at := &outboxAt{}
+func bindOutbox(cmd *cobra.Command) *outboxFlags {
+	at := &outboxFlags{}
 	cmd.Flags().StringVar(&at.file, "file", "", "SQLite outbox `file`; overrides IBEX_RELAY_SOURCE")
 	return at
 }
 
-// settings are those of the environment, with the file that was named.
-func (at *outboxAt) settings() (config.EvidenceSettings, error) {
+// readSettings are those of the environment, with the file that was named.
+func (at *outboxFlags) readSettings() (config.EvidenceSettings, error) {
 	s, err := config.ReadEvidence()
 	if err == nil && at.file != "" {
 		s.Source = config.InSQLite
@@ -72,8 +72,8 @@ func openOutbox(ctx context.Context, s config.EvidenceSettings) (outbox, error) 
 
 // withOutbox calls fn with the outbox, as those have it who look after it: they make
 // none.
-func (at *outboxAt) withOutbox(ctx context.Context, fn func(config.EvidenceSettings, outbox) error) error {
-	s, err := at.settings()
+func (at *outboxFlags) withOutbox(ctx context.Context, fn func(config.EvidenceSettings, outbox) error) error {
+	s, err := at.readSettings()
 	if err != nil {
 		return err
 	}
@@ -98,8 +98,8 @@ func onOutbox(e cmdutil.Streams, cmd *cobra.Command) cmdutil.Builder[outbox] {
 }
 
 // withProducer calls fn with the outbox, as producers have it.
-func (at *outboxAt) withProducer(ctx context.Context, fn func(evidence.Producer) error) error {
-	s, err := at.settings()
+func (at *outboxFlags) withProducer(ctx context.Context, fn func(evidence.Producer) error) error {
+	s, err := at.readSettings()
 	if err != nil {
 		return err
 	}

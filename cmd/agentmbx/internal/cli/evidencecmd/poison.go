@@ -27,9 +27,9 @@ in the outbox until you requeue or discard it.`,
 	}, newPoisonList(e), newPoisonAction(e, poisonRequeue), newPoisonAction(e, poisonDiscard))
 }
 
-// poisoned is an event as `evidence poison list` shows it: without its payload, which may
+// poisonEvent is an event as `evidence poison list` shows it: without its payload, which may
 // hold what is not to be shown.
-type poisoned struct {
+type poisonEvent struct {
 	ID       int64          `json:"id"`
 	EventID  uuid.UUID      `json:"event_id"`
 	OrgID    uuid.UUID      `json:"org_id"`
@@ -50,16 +50,16 @@ func newPoisonList(e cmdutil.Streams) *cobra.Command {
   agentmbx evidence poison list --all --json-lines`,
 	}
 	return onOutbox(e, cmd).List("before", func(ctx context.Context, o outbox, _ []string) (cmdutil.Pager, error) {
-		return cmdutil.List[poisoned]{
+		return cmdutil.List[poisonEvent]{
 			One: "event", Many: "events", Heading: "ID\tHAPPENED\tTYPE\tAGGREGATE\tSESSION\tATTEMPTS\tREASON",
-			Cells: func(p poisoned) []string {
-				return []string{fmt.Sprint(p.ID), cmdutil.TimeOr(p.At), p.Type, p.About, p.Fence.ID, fmt.Sprint(p.Attempts), p.Reason}
+			Cells: func(p poisonEvent) []string {
+				return []string{fmt.Sprint(p.ID), cmdutil.TimeOrDash(p.At), p.Type, p.About, p.Fence.ID, fmt.Sprint(p.Attempts), p.Reason}
 			},
-			Page: func(p admin.Paging) (admin.Page[poisoned], error) {
-				return cmdutil.Backwards(p, func(p poisoned) int64 { return p.ID }, func(before int64, limit int) (found []poisoned, more bool, err error) {
+			Page: func(p admin.Paging) (admin.Page[poisonEvent], error) {
+				return cmdutil.PageByID(p, func(p poisonEvent) int64 { return p.ID }, func(before int64, limit int) (found []poisonEvent, more bool, err error) {
 					rows, err := o.Poisoned(ctx, before, limit)
 					for _, r := range rows {
-						found = append(found, poisoned{r.ID, r.Event.ID, r.Event.OrgID, r.Event.Type, r.Event.At, r.Event.Aggregate, r.Event.Class, r.Event.Fence, r.Attempts, r.Reason})
+						found = append(found, poisonEvent{r.ID, r.Event.ID, r.Event.OrgID, r.Event.Type, r.Event.At, r.Event.Aggregate, r.Event.Class, r.Event.Fence, r.Attempts, r.Reason})
 					}
 					return found, len(rows) == limit, err
 				})
@@ -72,7 +72,7 @@ func newPoisonList(e cmdutil.Streams) *cobra.Command {
 type poisonAction struct {
 	verb, past, short, long string
 
-	do func(ctx context.Context, o outbox, id int64) error
+	apply func(ctx context.Context, o outbox, id int64) error
 }
 
 var (
@@ -96,7 +96,7 @@ func newPoisonAction(e cmdutil.Streams, d poisonAction) *cobra.Command {
 	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "count the events without changing them")
 	cmd.MarkFlagsMutuallyExclusive("yes", "dry-run")
 	return onOutbox(e, cmd).Report(func(ctx context.Context, o outbox, args []string) (*cmdutil.Result, error) {
-		found, err := thosePoisoned(ctx, o, *ids)
+		found, err := filterPoisoned(ctx, o, *ids)
 		if err != nil {
 			return nil, err
 		}
@@ -106,7 +106,7 @@ func newPoisonAction(e cmdutil.Streams, d poisonAction) *cobra.Command {
 		n := 0
 		for _, id := range found {
 			if !f.DryRun {
-				err = d.do(ctx, o, id)
+				err = d.apply(ctx, o, id)
 			}
 			switch {
 			case err == nil:
@@ -123,8 +123,8 @@ func newPoisonAction(e cmdutil.Streams, d poisonAction) *cobra.Command {
 	})
 }
 
-// thosePoisoned are those of ids that are poison; without any, all that are.
-func thosePoisoned(ctx context.Context, o outbox, ids []int64) (found []int64, err error) {
+// filterPoisoned are those of ids that are poison; without any, all that are.
+func filterPoisoned(ctx context.Context, o outbox, ids []int64) (found []int64, err error) {
 	for _, id := range ids {
 		rows, err := o.Poisoned(ctx, id+1, 1)
 		if err != nil {

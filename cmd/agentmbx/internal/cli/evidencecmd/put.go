@@ -18,8 +18,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/input"
 )
 
-// putAtOnce is how many events are written in one transaction.
-const putAtOnce = 500
+// putBatchSize is how many events are written in one transaction.
+const putBatchSize = 500
 
 func newEvidencePut(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
@@ -40,44 +40,44 @@ a duplicate.`,
 	dryRun := cmd.Flags().Bool("dry-run", false, "validate the input without opening the outbox")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		p := putting{errw: e.Err, DryRun: *dryRun}
+		p := putRun{errw: e.Err, DryRun: *dryRun}
 		var err error
 		if *dryRun {
-			err = p.read(cmd.Context(), e.In, nil)
+			err = p.readEvents(cmd.Context(), e.In, nil)
 		} else {
-			err = at.withProducer(cmd.Context(), func(to evidence.Producer) error { return p.read(cmd.Context(), e.In, to) })
+			err = at.withProducer(cmd.Context(), func(to evidence.Producer) error { return p.readEvents(cmd.Context(), e.In, to) })
 		}
 		if err != nil {
-			return errors.Join(err, p.sofar())
+			return errors.Join(err, p.partialWriteError())
 		}
-		return p.report(e, *asJSON)
+		return p.printSummary(e, *asJSON)
 	}
 	return cmd
 }
 
-// putting counts what became of lines. It is what `evidence put --json` prints.
-type putting struct {
+// putRun counts what became of lines. It is what `evidence put --json` prints.
+type putRun struct {
 	Lines   int  `json:"lines"`
 	Written int  `json:"written"`
 	Known   int  `json:"known"` // there already
 	Refused int  `json:"refused"`
 	DryRun  bool `json:"dry_run,omitempty"`
 
-	errw    io.Writer
-	waiting []evidence.Event
-	numbers []int // of their lines
+	errw        io.Writer
+	batch       []evidence.Event
+	lineNumbers []int // of their lines
 }
 
-// read takes lines until there are no more. What has come is written before it waits
+// readEvents takes lines until there are no more. What has come is written before it waits
 // for what comes next.
-func (p *putting) read(ctx context.Context, in io.Reader, to evidence.Producer) error {
+func (p *putRun) readEvents(ctx context.Context, in io.Reader, to evidence.Producer) error {
 	lines := bufio.NewReaderSize(input.NewReader(in), evidence.MaxLine+2)
 	for number := 1; ; number++ {
 		line, long, err := nextLine(lines)
 		switch {
 		case long:
 			p.Lines++
-			p.refuse(number, &evidence.RefusedError{Code: evidence.CodeBadEvent, Text: fmt.Sprintf("the line is longer than %d bytes: shorten the payload", evidence.MaxLine)})
+			p.rejectLine(number, &evidence.RefusedError{Code: evidence.CodeBadEvent, Text: fmt.Sprintf("the line is longer than %d bytes: shorten the payload", evidence.MaxLine)})
 		case len(bytes.TrimSpace(line)) > 0:
 			p.Lines++
 			event, refusal := evidence.Parse(line)
@@ -85,13 +85,13 @@ func (p *putting) read(ctx context.Context, in io.Reader, to evidence.Producer) 
 				event, refusal = evidence.Check(event, time.Now())
 			}
 			if refusal != nil {
-				p.refuse(number, refusal)
+				p.rejectLine(number, refusal)
 			} else {
-				p.waiting, p.numbers = append(p.waiting, event), append(p.numbers, number)
+				p.batch, p.lineNumbers = append(p.batch, event), append(p.lineNumbers, number)
 			}
 		}
-		if err != nil || len(p.waiting) == putAtOnce || lines.Buffered() == 0 {
-			if err := p.write(ctx, to); err != nil {
+		if err != nil || len(p.batch) == putBatchSize || lines.Buffered() == 0 {
+			if err := p.writeBatch(ctx, to); err != nil {
 				return err
 			}
 		}
@@ -114,11 +114,11 @@ func nextLine(r *bufio.Reader) (line []byte, long bool, err error) {
 	return bytes.TrimPrefix(line, []byte("\ufeff")), long, err // concatenated files each have a byte order mark
 }
 
-// write writes what waits, all at once. Where one of them is refused by what is in the
+// writeBatch writes what waits, all at once. Where one of them is refused by what is in the
 // outbox, each is tried alone.
-func (p *putting) write(ctx context.Context, to evidence.Producer) error {
-	events, numbers := p.waiting, p.numbers
-	p.waiting, p.numbers = nil, nil
+func (p *putRun) writeBatch(ctx context.Context, to evidence.Producer) error {
+	events, numbers := p.batch, p.lineNumbers
+	p.batch, p.lineNumbers = nil, nil
 	if to == nil || len(events) == 0 {
 		return nil
 	}
@@ -134,7 +134,7 @@ func (p *putting) write(ctx context.Context, to evidence.Producer) error {
 		refusal := (*evidence.RefusedError)(nil)
 		switch {
 		case errors.As(err, &refusal):
-			p.refuse(numbers[i], refusal)
+			p.rejectLine(numbers[i], refusal)
 		case err != nil:
 			return err
 		default:
@@ -144,7 +144,7 @@ func (p *putting) write(ctx context.Context, to evidence.Producer) error {
 	return nil
 }
 
-func (p *putting) refuse(line int, err error) {
+func (p *putRun) rejectLine(line int, err error) {
 	p.Refused++
 	code := "-"
 	if refusal := (*evidence.RefusedError)(nil); errors.As(err, &refusal) {
@@ -153,15 +153,15 @@ func (p *putting) refuse(line int, err error) {
 	fmt.Fprintf(p.errw, "line %d: %s: %s\n", line, code, cmdutil.Printable(err.Error()))
 }
 
-// sofar says what was written before an error ended it.
-func (p *putting) sofar() error {
+// partialWriteError says what was written before an error ended it.
+func (p *putRun) partialWriteError() error {
 	if p.Written == 0 {
 		return nil
 	}
 	return fmt.Errorf("%s before the error: run put again with the same input; only events without an event_id will be duplicated", display.PluralOf(p.Written, "event was written", "events were written"))
 }
 
-func (p *putting) report(e cmdutil.Streams, asJSON bool) error {
+func (p *putRun) printSummary(e cmdutil.Streams, asJSON bool) error {
 	text := fmt.Sprintf("wrote %s; skipped %d already stored", display.Plural(p.Written, "event"), p.Known)
 	if p.DryRun {
 		text = "would write " + display.Plural(p.Lines-p.Refused, "event")
@@ -210,7 +210,7 @@ relay next processes an event of this session, the sink also hides the ones it a
 		Args:    cmdutil.NArgs(1, 1, "the session ID"),
 	}
 	org := bindOrg(cmd)
-	f := &cmdutil.ActionFlags{Untried: true}
+	f := &cmdutil.ActionFlags{NoDryRun: true}
 	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do not ask for confirmation")
 	cmdutil.Check(cmd, func(args []string) error {
 		return f.Confirm(e, fmt.Sprintf("delete the session %s of %s", args[0], *org), args[0])

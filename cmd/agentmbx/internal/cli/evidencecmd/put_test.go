@@ -16,9 +16,9 @@ func TestPutRefusesLongLines(t *testing.T) {
 		for _, end := range []string{" ", "x"} {
 			long := good + strings.Repeat(end, size-len(good))
 			for _, in := range []string{good + "\n" + long + "\n\n" + good + "\n", good + "\n" + good + "\n" + long} {
-				var said strings.Builder
-				p := putting{errw: &said, DryRun: true}
-				if err := p.read(t.Context(), strings.NewReader(in), nil); err != nil || p.Lines != 3 || p.Refused != 1 || !strings.Contains(said.String(), evidence.CodeBadEvent) {
+				var reported strings.Builder
+				p := putRun{errw: &reported, DryRun: true}
+				if err := p.readEvents(t.Context(), strings.NewReader(in), nil); err != nil || p.Lines != 3 || p.Refused != 1 || !strings.Contains(reported.String(), evidence.CodeBadEvent) {
 					t.Errorf("%d bytes that end in %q: got %+v, %v; want one of three lines refused", size, end, p, err)
 				}
 			}

@@ -46,7 +46,7 @@ IBEX_RELAY_SQLITE_PATH. Only the JSON output includes payloads.`,
 		if f.Until, err = cmdutil.PastTime("--until", until, time.Now()); err != nil {
 			return err
 		}
-		s, err := (&outboxAt{file}).settings()
+		s, err := (&outboxFlags{file}).readSettings()
 		if err != nil {
 			return err
 		}
@@ -60,16 +60,16 @@ IBEX_RELAY_SQLITE_PATH. Only the JSON output includes payloads.`,
 		if err != nil {
 			return err
 		}
-		if f.Type, err = eventType(cmd.Context(), from, f.Type); err != nil {
+		if f.Type, err = resolveEventType(cmd.Context(), from, f.Type); err != nil {
 			return errors.Join(err, from.Close())
 		}
 		err = cmdutil.PrintList(e, l, cmdutil.List[sink.Projected]{
 			One: "event", Many: "events", Heading: "ID\tHAPPENED\tTYPE\tAGGREGATE\tSEQ\tSESSION\tEVENT",
 			Cells: func(p sink.Projected) []string {
-				return []string{fmt.Sprint(p.ID), cmdutil.TimeOr(p.At), p.Type, p.Aggregate, fmt.Sprint(p.AggregateSeq), p.Fence.ID, p.Event.ID.String()}
+				return []string{fmt.Sprint(p.ID), cmdutil.TimeOrDash(p.At), p.Type, p.Aggregate, fmt.Sprint(p.AggregateSeq), p.Fence.ID, p.Event.ID.String()}
 			},
 			Page: func(p admin.Paging) (admin.Page[sink.Projected], error) {
-				return cmdutil.Backwards(p, func(p sink.Projected) int64 { return p.ID }, func(before int64, limit int) ([]sink.Projected, bool, error) {
+				return cmdutil.PageByID(p, func(p sink.Projected) int64 { return p.ID }, func(before int64, limit int) ([]sink.Projected, bool, error) {
 					f.Before = before
 					found, err := from.Query(cmd.Context(), f, limit)
 					return found, len(found) == limit, err
@@ -81,8 +81,8 @@ IBEX_RELAY_SQLITE_PATH. Only the JSON output includes payloads.`,
 	return cmd
 }
 
-// eventType returns the type or family of types that the value of --type selects.
-func eventType(ctx context.Context, from *sink.SQLite, value string) (string, error) {
+// resolveEventType returns the type or family of types that the value of --type selects.
+func resolveEventType(ctx context.Context, from *sink.SQLite, value string) (string, error) {
 	known := slices.Clone(evidence.Types)
 	for _, t := range evidence.Types {
 		for i, c := range t {

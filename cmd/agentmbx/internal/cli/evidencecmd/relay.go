@@ -81,11 +81,11 @@ func runEvidenceRelay(ctx context.Context, e cmdutil.Streams, s config.EvidenceS
 	if longest := s.Relay.OperationTimeout + evidence.AfterTimeout; s.Relay.RecoverAfter < longest {
 		log.Warn("IBEX_RELAY_RECOVER_AFTER is shorter than the longest batch: another relay may deliver the same events again", "recover_after", display.Duration(s.Relay.RecoverAfter), "batch", display.Duration(longest))
 	}
-	surface := watch.New(watch.Options{Ready: p.ready, Counts: p.from.Counts, RecoverAfter: s.Relay.RecoverAfter, Log: log})
+	monitor := watch.New(watch.Options{Ready: p.checkReady, Counts: p.source.Counts, RecoverAfter: s.Relay.RecoverAfter, Log: log})
 	o := s.Relay
-	o.Outbox, o.Sink, o.Watch, o.Log = p.from, p.to, surface, log
-	o.ShutdownTimeout = max(o.ShutdownTimeout-closing, o.ShutdownTimeout/2)
-	if err := announceEvidence(e, s, l, log); err != nil {
+	o.Outbox, o.Sink, o.Watch, o.Log = p.source, p.sink, monitor, log
+	o.ShutdownTimeout = max(o.ShutdownTimeout-closeReserve, o.ShutdownTimeout/2)
+	if err := printStartup(e, s, l, log); err != nil {
 		return err
 	}
 	// The port answers until the last batch has ended.
@@ -97,7 +97,7 @@ func runEvidenceRelay(ctx context.Context, e cmdutil.Streams, s config.EvidenceS
 		return evidence.New(o).Run(ctx)
 	})
 	if l != nil {
-		g.Go(func() error { return surface.Serve(open, l) })
+		g.Go(func() error { return monitor.Serve(open, l) })
 	}
 	if err := g.Wait(); err != nil {
 		return err
@@ -108,8 +108,8 @@ func runEvidenceRelay(ctx context.Context, e cmdutil.Streams, s config.EvidenceS
 
 // projection is an outbox with the sink that its events go to.
 type projection struct {
-	from outbox
-	to   evidence.Sink
+	source outbox
+	sink   evidence.Sink
 }
 
 // openProjection opens both and sees to it that they can be worked with.
@@ -117,32 +117,32 @@ func openProjection(ctx context.Context, s config.EvidenceSettings) (p *projecti
 	ctx, cancel := context.WithTimeout(ctx, s.Relay.OperationTimeout)
 	defer cancel()
 	p = &projection{}
-	if p.from, err = openOutbox(ctx, s); err != nil {
+	if p.source, err = openOutbox(ctx, s); err != nil {
 		return nil, fmt.Errorf("the outbox: %w", outboxError(err))
 	}
-	if p.to, err = openSink(ctx, s); err != nil {
-		return nil, errors.Join(fmt.Errorf("the sink: %w", err), p.from.Close())
+	if p.sink, err = openSink(ctx, s); err != nil {
+		return nil, errors.Join(fmt.Errorf("the sink: %w", err), p.source.Close())
 	}
-	if err := p.ready(ctx); err != nil {
+	if err := p.checkReady(ctx); err != nil {
 		return nil, errors.Join(err, p.close())
 	}
 	return p, nil
 }
 
-func (p *projection) ready(ctx context.Context) error {
-	if err := p.from.Ready(ctx); err != nil {
+func (p *projection) checkReady(ctx context.Context) error {
+	if err := p.source.Ready(ctx); err != nil {
 		return fmt.Errorf("the outbox: %w", err)
 	}
-	if err := p.to.Ready(ctx); err != nil {
+	if err := p.sink.Ready(ctx); err != nil {
 		return fmt.Errorf("the sink: %w", err)
 	}
 	return nil
 }
 
-func (p *projection) close() error { return errors.Join(p.to.Close(), p.from.Close()) }
+func (p *projection) close() error { return errors.Join(p.sink.Close(), p.source.Close()) }
 
-// announceEvidence says what works on what, and where it can be asked.
-func announceEvidence(e cmdutil.Streams, s config.EvidenceSettings, l net.Listener, log *slog.Logger) error {
+// printStartup says what works on what, and where it can be asked.
+func printStartup(e cmdutil.Streams, s config.EvidenceSettings, l net.Listener, log *slog.Logger) error {
 	at := "nowhere"
 	if l != nil {
 		at = "http://" + l.Addr().String()
@@ -155,8 +155,8 @@ func announceEvidence(e cmdutil.Streams, s config.EvidenceSettings, l net.Listen
 	return err
 }
 
-// closing is what a stop keeps of its time for the port and the connections.
-const closing = 2 * time.Second
+// closeReserve is what a stop keeps of its time for the port and the connections.
+const closeReserve = 2 * time.Second
 
 // openSink opens the sink that the settings name. One in the outbox's own file looks at
 // fences itself.

@@ -23,7 +23,7 @@ or has a new version.`,
 		Example: `  agentmbx evidence replay --file evidence.db
   agentmbx evidence replay --since 2026-12-01T09:30:00Z --yes`,
 	}
-	f := &cmdutil.ActionFlags{Untried: true}
+	f := &cmdutil.ActionFlags{NoDryRun: true}
 	since := cmd.Flags().String("since", "", "only events delivered since this `time` (UTC unless it has an offset) or age, such as 7d")
 	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do not ask for confirmation")
 	var from time.Time
@@ -43,15 +43,15 @@ func runEvidenceReplay(ctx context.Context, e cmdutil.Streams, o outbox, f *cmdu
 	}
 	which := display.Plural(c.ByState[evidence.Delivered], "delivered event")
 	if !since.IsZero() {
-		which = fmt.Sprintf("up to %s: those delivered since %s", which, cmdutil.TimeOr(since))
+		which = fmt.Sprintf("up to %s: those delivered since %s", which, cmdutil.TimeOrDash(since))
 	}
 	if err := f.Confirm(e, "replay "+which); err != nil {
 		return nil, err
 	}
-	const atOnce = 1000            // a transaction that others wait for
+	const batchSize = 1000         // a transaction that others wait for
 	now, replayed := time.Now(), 0 // one time for all: what a relay delivers meanwhile stays
-	for n := atOnce; n == atOnce; {
-		if n, err = o.Replay(ctx, since, now, atOnce); err != nil {
+	for n := batchSize; n == batchSize; {
+		if n, err = o.Replay(ctx, since, now, batchSize); err != nil {
 			return nil, fmt.Errorf("replay failed after %s: %w", display.Plural(replayed, "event"), err)
 		}
 		replayed += n

@@ -34,7 +34,7 @@ events are waiting and no relay is ready.`,
 	at := bindOutbox(cmd)
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		ctx, cancel := context.WithTimeoutCause(cmd.Context(), statusTime, errors.New("the outbox did not respond within 15 seconds: check its address and its server"))
+		ctx, cancel := context.WithTimeoutCause(cmd.Context(), statusTimeout, errors.New("the outbox did not respond within 15 seconds: check its address and its server"))
 		defer cancel()
 		err := at.withOutbox(ctx, func(s config.EvidenceSettings, o outbox) error {
 			return runEvidenceStatus(ctx, e, s, o, *asJSON)
@@ -50,8 +50,8 @@ events are waiting and no relay is ready.`,
 	return cmd
 }
 
-// statusTime is how long `evidence status` waits for an outbox, and for the relay.
-const statusTime = 15 * time.Second
+// statusTimeout is how long `evidence status` waits for an outbox, and for the relay.
+const statusTimeout = 15 * time.Second
 
 // evidenceStatus is what `evidence status --json` prints.
 type evidenceStatus struct {
@@ -73,21 +73,21 @@ func runEvidenceStatus(ctx context.Context, e cmdutil.Streams, s config.Evidence
 	}
 	st.Relay = "not asked"
 	if s.Listen != "" {
-		var said []string
-		st.Relay, said = evidenceReady(ctx, s.Listen)
-		for _, p := range said {
+		var reported []string
+		st.Relay, reported = queryReadiness(ctx, s.Listen)
+		for _, p := range reported {
 			problem("the relay reports: %s", p)
 		}
 	}
 	waiting := st.ByState[evidence.Pending] + st.ByState[evidence.Failed] + st.ByState[evidence.InFlight]
-	if st.Relay == noAnswer && waiting > 0 {
+	if st.Relay == noResponse && waiting > 0 {
 		problem("%s, and no relay responds at %s: start agentmbx evidence relay", display.PluralOf(waiting, "event is waiting", "events are waiting"), s.Listen)
 	}
 	if n := st.ByState[evidence.Poison]; n > 0 {
 		problem("%s poison: see agentmbx evidence poison list", display.PluralOf(n, "event is", "events are"))
 	}
 	if c := st.Claimed; !c.IsZero() && time.Since(c) > 3*s.Relay.RecoverAfter {
-		problem("a claim from %s was never recovered: start agentmbx evidence relay on this outbox", cmdutil.TimeOr(c))
+		problem("a claim from %s was never recovered: start agentmbx evidence relay on this outbox", cmdutil.TimeOrDash(c))
 	}
 	st.OK = len(st.Problems) == 0
 	r := cmdutil.Render(st, printEvidenceStatus)
@@ -102,33 +102,33 @@ func printEvidenceStatus(e cmdutil.Streams, st evidenceStatus) error {
 	for _, state := range []evidence.State{evidence.Pending, evidence.Failed, evidence.InFlight, evidence.Delivered, evidence.Poison} {
 		lines = append(lines, [2]string{string(state), fmt.Sprint(st.ByState[state])})
 	}
-	return cmdutil.Facts(e.Out, append(lines, [2]string{"waits since", cmdutil.TimeOr(st.Oldest)}, [2]string{"relay", st.Relay})...)
+	return cmdutil.PrintFields(e.Out, append(lines, [2]string{"waits since", cmdutil.TimeOrDash(st.Oldest)}, [2]string{"relay", st.Relay})...)
 }
 
-const noAnswer = "no answer"
+const noResponse = "no answer"
 
-// evidenceReady asks the relay that serves here whether it can work.
-func evidenceReady(ctx context.Context, address string) (state string, problems []string) {
+// queryReadiness asks the relay that serves here whether it can work.
+func queryReadiness(ctx context.Context, address string) (state string, problems []string) {
 	ctx, cancel := context.WithTimeout(ctx, 6*time.Second) // it asks outbox and sink
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/ready", nil)
 	if err != nil {
-		return noAnswer, nil
+		return noResponse, nil
 	}
 	resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(req)
 	if err != nil {
-		return noAnswer, nil
+		return noResponse, nil
 	}
 	defer resp.Body.Close()
-	var said struct {
+	var reported struct {
 		OK       bool
 		Problems []string
 	}
-	if json.NewDecoder(io.LimitReader(resp.Body, 64<<10)).Decode(&said) != nil {
-		return noAnswer, nil // somebody else
+	if json.NewDecoder(io.LimitReader(resp.Body, 64<<10)).Decode(&reported) != nil {
+		return noResponse, nil // somebody else
 	}
-	if !said.OK {
-		return "not ready", said.Problems
+	if !reported.OK {
+		return "not ready", reported.Problems
 	}
 	return "ready", nil
 }
@@ -143,10 +143,10 @@ func newEvidencePrune(e cmdutil.Streams) *cobra.Command {
 	}
 	age := cmdutil.AgeFlag(cmd, "minimum `age` since delivery, such as 30d or 12h")
 	return onOutbox(e, cmd).Report(func(ctx context.Context, o outbox, _ []string) (_ *cmdutil.Result, err error) {
-		const atOnce = 1000 // small, because other writers wait for the transaction
+		const batchSize = 1000 // small, because other writers wait for the transaction
 		before, removed := time.Now().Add(-*age), 0
-		for n := atOnce; n >= atOnce && err == nil; removed += n {
-			n, err = o.Prune(ctx, before, atOnce)
+		for n := batchSize; n >= batchSize && err == nil; removed += n {
+			n, err = o.Prune(ctx, before, batchSize)
 		}
 		return cmdutil.Lines(map[string]int{"removed": removed}, "removed "+display.Plural(removed, "event")), err
 	})

@@ -65,41 +65,41 @@ The exit code is 0 even if the relay or a peer is unreachable, so check the outp
 		if !once {
 			defer cmdutil.WarnOnHangup(log, "SIGHUP ignored: stop the daemon with SIGTERM")()
 		}
-		return at.withLog(cmd.Context(), log, func(here *host.Host, dir string) error {
+		return at.withHost(cmd.Context(), log, func(h *host.Host, dir string) error {
 			if once {
 				if noLAN {
-					here.SwitchLANOff()
+					h.SwitchLANOff()
 				}
-				return runOnce(cmd.Context(), e, here, *asJSON)
+				return runOnce(cmd.Context(), e, h, *asJSON)
 			}
-			return here.Daemon(cmd.Context(), host.DaemonOptions{Listen: listen, Ready: func(served string) {
+			return h.Daemon(cmd.Context(), host.DaemonOptions{Listen: listen, Ready: func(served string) {
 				if format == "json" {
-					log.Info("ready", "host", here.Name(), "home", dir, "lan", served, "relay", here.RelayURL(), "version", cmdutil.Version)
+					log.Info("ready", "host", h.Name(), "home", dir, "lan", served, "relay", h.RelayURL(), "version", cmdutil.Version)
 					return
 				}
-				fmt.Fprintf(e.Err, "ready: %s %s, LAN %s, relay %s\n", here.Name(), dir, cmp.Or(served, "off"), cmp.Or(here.RelayURL(), "none"))
+				fmt.Fprintf(e.Err, "ready: %s %s, LAN %s, relay %s\n", h.Name(), dir, cmp.Or(served, "off"), cmp.Or(h.RelayURL(), "none"))
 			}})
 		})
 	}
 	return cmd
 }
 
-// onceFacts is what `daemon --once --json` prints.
-type onceFacts struct {
+// onceOutput is what `daemon --once --json` prints.
+type onceOutput struct {
 	Host     string  `json:"host"`
 	RelayURL *string `json:"relay_url"` // null for none
 	host.Report
 }
 
-func runOnce(ctx context.Context, e cmdutil.Streams, here *host.Host, asJSON bool) error {
-	report, err := here.Once(ctx)
+func runOnce(ctx context.Context, e cmdutil.Streams, h *host.Host, asJSON bool) error {
+	report, err := h.Once(ctx)
 	if errors.Is(err, host.ErrDaemonRuns) {
 		return cmdutil.Refused(errors.New("a daemon is already running for this host: it sends and receives mail, so --once is not needed"))
 	}
 	if err != nil {
 		return err
 	}
-	return cmdutil.Render(onceFacts{Host: here.Name(), RelayURL: orNull(here.RelayURL()), Report: report}, printOnce).Write(e, asJSON)
+	return cmdutil.Render(onceOutput{Host: h.Name(), RelayURL: orNull(h.RelayURL()), Report: report}, printOnce).Write(e, asJSON)
 }
 
 // orNull is nil for "": null in JSON.
@@ -110,7 +110,7 @@ func orNull(s string) *string {
 	return &s
 }
 
-func printOnce(e cmdutil.Streams, f onceFacts) error {
+func printOnce(e cmdutil.Streams, f onceOutput) error {
 	w := cmdutil.NewTable(e.Out)
 	if f.RelayURL == nil {
 		fmt.Fprintln(w, "relay\tnone")

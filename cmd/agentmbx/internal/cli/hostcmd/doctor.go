@@ -25,7 +25,7 @@ cause on this host or its relay. A peer that is only offline is not a failure.`,
 	}
 	h, asJSON := bindHome(cmd), cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		o, err := h.options()
+		o, err := h.hostOptions()
 		if err != nil {
 			return err
 		}

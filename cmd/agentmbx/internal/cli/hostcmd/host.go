@@ -20,29 +20,29 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// home is the folder a host's command works on.
-type home struct {
+// homeFlag is the folder a host's command works on.
+type homeFlag struct {
 	dir string
 	cmd *cobra.Command
 }
 
 // bindHome gives a command the flag --home.
-func bindHome(cmd *cobra.Command) *home {
-	h := &home{cmd: cmd}
-	cmd.Flags().StringVar(&h.dir, "home", "", "`folder` of the host (default MBX_HOME, else ~/.agentmbx)")
-	return h
+func bindHome(cmd *cobra.Command) *homeFlag {
+	f := &homeFlag{cmd: cmd}
+	cmd.Flags().StringVar(&f.dir, "home", "", "`folder` of the host (default MBX_HOME, else ~/.agentmbx)")
+	return f
 }
 
-// options says how to open the home, from flag and environment. Every error is
+// hostOptions says how to open the home, from flag and environment. Every error is
 // a usage error that names where the bad value came from.
-func (h *home) options() (host.Options, error) {
+func (f *homeFlag) hostOptions() (host.Options, error) {
 	if err := config.CheckHostVariables(); err != nil {
 		return host.Options{}, cmdutil.Usage(err)
 	}
 	o := host.Options{Version: cmdutil.Version}
-	dir := h.dir
+	dir := f.dir
 	var err error
-	if h.cmd.Flags().Changed("home") {
+	if f.cmd.Flags().Changed("home") {
 		if dir == "" {
 			return o, cmdutil.Usage(errors.New("--home is empty: expected a folder"))
 		}
@@ -77,24 +77,24 @@ func onHost(e cmdutil.Streams, cmd *cobra.Command) cmdutil.Builder[*host.Host] {
 
 // onLoggingHost is like onHost, but the host logs to log.
 func onLoggingHost(e cmdutil.Streams, cmd *cobra.Command, log *slog.Logger) cmdutil.Builder[*host.Host] {
-	h := bindHome(cmd)
+	home := bindHome(cmd)
 	return cmdutil.Builder[*host.Host]{Streams: e, Cmd: cmd, Open: func(ctx context.Context, fn func(*host.Host) error) error {
-		return h.withLog(ctx, log, func(here *host.Host, _ string) error { return fn(here) })
+		return home.withHost(ctx, log, func(h *host.Host, _ string) error { return fn(h) })
 	}}
 }
 
-// withLog runs fn with the open host, which logs to log, and the name of its folder.
-func (h *home) withLog(ctx context.Context, log *slog.Logger, fn func(here *host.Host, dir string) error) error {
-	o, err := h.options()
+// withHost runs fn with the open host, which logs to log, and the name of its folder.
+func (f *homeFlag) withHost(ctx context.Context, log *slog.Logger, fn func(h *host.Host, dir string) error) error {
+	o, err := f.hostOptions()
 	if err != nil {
 		return err
 	}
 	o.Log = log
-	here, err := host.Open(ctx, o)
+	h, err := host.Open(ctx, o)
 	if err != nil {
 		return hostError(fmt.Errorf("%s: %w", o.Home, err))
 	}
-	return hostError(errors.Join(fn(here, o.Home), here.Close()))
+	return hostError(errors.Join(fn(h, o.Home), h.Close()))
 }
 
 // hostError gives a host's error its exit code.

@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func TestHostNameOf(t *testing.T) {
+func TestDeriveHostName(t *testing.T) {
 	for in, want := range map[string]string{
 		"studio":                       "studio",
 		"Toms-MacBook.local":           "Toms-MacBook",
@@ -24,18 +24,18 @@ func TestHostNameOf(t *testing.T) {
 		strings.Repeat("a", 70):        strings.Repeat("a", 63),
 		strings.Repeat("a", 62) + "-b": strings.Repeat("a", 62),
 	} {
-		if got := hostNameOf(in); got != want || got != "" && !wire.ValidHostName(got) {
+		if got := deriveHostName(in); got != want || got != "" && !wire.ValidHostName(got) {
 			t.Errorf("%q: got %q; want %q", in, got, want)
 		}
 	}
 }
 
-func TestOwnAddrs(t *testing.T) {
-	if got := ownAddrs("192.168.1.5:8000"); len(got) != 1 || got[0] != "192.168.1.5:8000" {
+func TestLocalAddrs(t *testing.T) {
+	if got := localAddrs("192.168.1.5:8000"); len(got) != 1 || got[0] != "192.168.1.5:8000" {
 		t.Errorf("got %v; want the one address that is served", got)
 	}
 	for served, port := range map[string]string{"": ":7373", "0.0.0.0:8000": ":8000", "[::]:8000": ":8000"} {
-		for _, addr := range ownAddrs(served) {
+		for _, addr := range localAddrs(served) {
 			if !strings.HasSuffix(addr, port) || strings.HasPrefix(addr, "127.") || strings.HasPrefix(addr, "0.") {
 				t.Errorf("%q: got %s; want an address of this machine with port %s", served, addr, port)
 			}

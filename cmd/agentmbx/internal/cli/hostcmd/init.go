@@ -13,8 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// hostFacts is what `init --json` prints.
-type hostFacts struct {
+// initOutput is what `init --json` prints.
+type initOutput struct {
 	Host        string         `json:"host"`
 	Fingerprint string         `json:"fingerprint"`
 	Key         wire.PublicKey `json:"host_pubkey"`
@@ -35,13 +35,13 @@ must pair with every host again.`,
 	name := cmd.Flags().String("name", "", "`name` of the host (default this machine's hostname)")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		o, err := at.options()
+		o, err := at.hostOptions()
 		if err != nil {
 			return err
 		}
 		if *name == "" && !cmd.Flags().Changed("name") {
 			machine, err := os.Hostname()
-			if *name = hostNameOf(machine); err != nil || *name == "" {
+			if *name = deriveHostName(machine); err != nil || *name == "" {
 				return cmdutil.Usage(errors.New("cannot derive a host name from this machine's hostname: set --name"))
 			}
 		}
@@ -55,17 +55,17 @@ must pair with every host again.`,
 		if err != nil {
 			return hostError(err)
 		}
-		return at.withLog(cmd.Context(), nil, func(here *host.Host, _ string) error {
-			f := hostFacts{Host: here.Name(), Fingerprint: here.Key().Fingerprint(), Key: here.Key(), Home: o.Home}
+		return at.withHost(cmd.Context(), nil, func(h *host.Host, _ string) error {
+			f := initOutput{Host: h.Name(), Fingerprint: h.Key().Fingerprint(), Key: h.Key(), Home: o.Home}
 			return cmdutil.Textf(f, "host         %s\nfingerprint  %s\nhome         %s\n", f.Host, f.Fingerprint, f.Home).Write(e, *asJSON)
 		})
 	}
 	return cmd
 }
 
-// hostNameOf brings a machine's name to the form of a host's: its first label,
+// deriveHostName brings a machine's name to the form of a host's: its first label,
 // with what is not allowed replaced. It returns "" when nothing is left.
-func hostNameOf(machine string) string {
+func deriveHostName(machine string) string {
 	label, _, _ := strings.Cut(machine, ".")
 	name := strings.Map(func(r rune) rune {
 		switch {

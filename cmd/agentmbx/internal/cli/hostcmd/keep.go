@@ -19,8 +19,8 @@ hosts learn the new key from the relay or over the LAN; older versions learn it
 only over the LAN. Back up keys.json afterwards: earlier copies stop working.`,
 		Example: `  agentmbx rotate-key`,
 	}
-	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
-		r, err := here.RotateKey(ctx)
+	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
+		r, err := h.RotateKey(ctx)
 		if err == nil && r.Warning != "" {
 			fmt.Fprintln(e.Err, "warning:", r.Warning)
 		}
@@ -46,8 +46,8 @@ rewrites host.db and requires free space of up to twice the remaining mail.`,
 		Example: `  agentmbx prune --older-than 30d`,
 	}
 	age := cmdutil.AgeFlag(cmd, "remove mail older than this `age`, such as 30d or 12h")
-	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
-		p, err := here.Prune(ctx, *age)
+	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
+		p, err := h.Prune(ctx, *age)
 		return cmdutil.Textf(p, "removed %d; kept %d in transit, %d not acked\n", p.Removed, p.Kept.Outbox, p.Kept.Open), err
 	})
 }

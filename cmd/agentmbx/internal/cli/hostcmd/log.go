@@ -38,15 +38,15 @@ The newest 10,000 entries are kept.`,
 	}
 	event := cmd.Flags().String("event", "", "show only entries of this `kind`")
 	limit := cmdutil.LimitFlag(cmd, 20, "maximum number of entries to show")
-	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
+	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
 		kind, err := cmdutil.Filter("--event", *event, logEvents, func() (bool, error) {
-			found, err := here.Audit(ctx, *event, 1)
+			found, err := h.Audit(ctx, *event, 1)
 			return len(found) > 0, err
 		})
 		if err != nil {
 			return nil, err
 		}
-		events, err := here.Audit(ctx, kind, *limit+1)
+		events, err := h.Audit(ctx, kind, *limit+1)
 		return cmdutil.Render(eventList{events[:min(len(events), *limit)], len(events) > *limit}, printEvents), err
 	})
 }

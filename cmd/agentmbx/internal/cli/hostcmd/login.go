@@ -14,16 +14,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/account"
 )
 
-// promptFacts is what `login --json` prints first, while it waits.
-type promptFacts struct {
+// promptOutput is what `login --json` prints first, while it waits.
+type promptOutput struct {
 	Page     string    `json:"verification_uri"`
 	Complete string    `json:"verification_uri_complete,omitempty"`
 	Code     string    `json:"user_code"`
 	Expires  time.Time `json:"expires_at"`
 }
 
-// loginFacts is what `login --json` prints when it is done.
-type loginFacts struct {
+// loginOutput is what `login --json` prints when it is done.
+type loginOutput struct {
 	Base     string  `json:"base"`
 	HostID   string  `json:"host_id"`
 	ClientID string  `json:"client_id"`
@@ -56,15 +56,15 @@ the issuer, and warns if it cannot.`,
 		return nil
 	})
 	log := slog.New(slog.NewTextHandler(e.Err, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	return onLoggingHost(e, cmd, log).Run(func(ctx context.Context, here *host.Host, _ []string) error {
-		r, err := here.Login(ctx, *base, func(p account.Prompt) error { return showPrompt(e, p, *asJSON) })
+	return onLoggingHost(e, cmd, log).Run(func(ctx context.Context, h *host.Host, _ []string) error {
+		r, err := h.Login(ctx, *base, func(p account.Prompt) error { return showPrompt(e, p, *asJSON) })
 		switch {
 		case errors.Is(err, context.Canceled):
 			return errors.New("the sign-in was interrupted: run agentmbx login again")
 		case err != nil:
 			return err
 		}
-		used, relay := here.RelayURL(), r.Resources.Relay
+		used, relay := h.RelayURL(), r.Resources.Relay
 		lines := []string{"signed in  " + r.Base, "client     " + r.ClientID}
 		switch relay {
 		case "":
@@ -74,14 +74,14 @@ the issuer, and warns if it cannot.`,
 		default:
 			lines = append(lines, "relay      "+relay, "next       agentmbx relay set "+relay)
 		}
-		return cmdutil.Lines(loginFacts{r.Base, r.HostID, r.ClientID, orNull(relay), orNull(used)}, lines...).Write(e, *asJSON)
+		return cmdutil.Lines(loginOutput{r.Base, r.HostID, r.ClientID, orNull(relay), orNull(used)}, lines...).Write(e, *asJSON)
 	})
 }
 
 // showPrompt says what to do. With --json it is a document of its own.
 func showPrompt(e cmdutil.Streams, p account.Prompt, asJSON bool) error {
 	if asJSON {
-		return cmdutil.PrintJSON(e.Out, promptFacts{p.Page, p.Complete, p.Code, p.Expires.UTC().Truncate(time.Second)})
+		return cmdutil.PrintJSON(e.Out, promptOutput{p.Page, p.Complete, p.Code, p.Expires.UTC().Truncate(time.Second)})
 	}
 	_, err := fmt.Fprintf(e.Out, "open       %s\ncode       %s\n", cmdutil.Printable(p.Page), cmdutil.Printable(p.Code))
 	if err == nil && p.Complete != "" {
@@ -100,11 +100,11 @@ current relay session lasts until the token expires. cloud.key is kept, so the i
 recognises the host at the next login.`,
 		Example: `  agentmbx logout`,
 	}
-	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
+	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
 		files := struct {
 			Removed string `json:"removed"`
 			Kept    string `json:"kept"`
 		}{account.File, account.KeyFile}
-		return cmdutil.Lines(files, "removed  "+files.Removed, "kept     "+files.Kept), here.Logout(ctx)
+		return cmdutil.Lines(files, "removed  "+files.Removed, "kept     "+files.Kept), h.Logout(ctx)
 	})
 }

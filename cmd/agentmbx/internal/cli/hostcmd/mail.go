@@ -38,17 +38,17 @@ without bodies. --notify marks them as notified, which their senders can see.`,
 	limit := cmdutil.LimitFlag(cmd, 50, "maximum number of messages to list")
 	f.BoolVar(&notify, "notify", false, "mark the listed messages as notified")
 	asJSON := cmdutil.JSONFlag(cmd)
-	return onHost(e, cmd).Run(func(ctx context.Context, here *host.Host, args []string) error {
+	return onHost(e, cmd).Run(func(ctx context.Context, h *host.Host, args []string) error {
 		page := inboxPage{Mailbox: "owner"}
 		if len(args) == 1 {
 			page.Mailbox = args[0]
 		}
-		if (page.Mailbox == "list" || page.Mailbox == "ls") && cmdutil.ExitCode(mustHaveMailbox(ctx, here, page.Mailbox)) == cmdutil.CodeNotFound {
+		if (page.Mailbox == "list" || page.Mailbox == "ls") && cmdutil.ExitCode(checkMailboxExists(ctx, h, page.Mailbox)) == cmdutil.CodeNotFound {
 			page.Mailbox = "owner" // "inbox list", unless a mailbox has that name
 		}
-		msgs, err := here.Inbox(ctx, page.Mailbox, after, all, *limit+1)
+		msgs, err := h.Inbox(ctx, page.Mailbox, after, all, *limit+1)
 		if err == nil && len(msgs) == 0 {
-			err = mustHaveMailbox(ctx, here, page.Mailbox)
+			err = checkMailboxExists(ctx, h, page.Mailbox)
 		}
 		if err != nil {
 			return err
@@ -57,16 +57,16 @@ without bodies. --notify marks them as notified, which their senders can see.`,
 		err = cmdutil.Render(page, printInbox).Write(e, *asJSON)
 		for _, m := range page.Messages {
 			if err == nil && notify && m.State == host.StateDelivered { // it has been shown now
-				err = here.Notify(ctx, page.Mailbox, m.ID)
+				err = h.Notify(ctx, page.Mailbox, m.ID)
 			}
 		}
 		return err
 	})
 }
 
-// mustHaveMailbox is an error when this host has no such mailbox.
-func mustHaveMailbox(ctx context.Context, here *host.Host, name string) error {
-	boxes, err := here.Mailboxes(ctx)
+// checkMailboxExists is an error when this host has no such mailbox.
+func checkMailboxExists(ctx context.Context, h *host.Host, name string) error {
+	boxes, err := h.Mailboxes(ctx)
 	if err != nil {
 		return err
 	}
@@ -101,18 +101,18 @@ func NewRead(e cmdutil.Streams) *cobra.Command {
 		Args: cmdutil.NArgs(1, 1, "the ID of a message"),
 	}
 	mailbox := mailboxFlag(cmd)
-	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, args []string) (*cmdutil.Result, error) {
-		box, err := whoseMail(ctx, here, args[0], *mailbox)
+	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, args []string) (*cmdutil.Result, error) {
+		box, err := resolveMailbox(ctx, h, args[0], *mailbox)
 		if err != nil {
 			return nil, err
 		}
-		m, err := here.Read(ctx, box, args[0])
+		m, err := h.Read(ctx, box, args[0])
 		return cmdutil.Render(m, printMessage), err
 	})
 }
 
-// ackFacts is what `ack --json` prints.
-type ackFacts struct {
+// ackOutput is what `ack --json` prints.
+type ackOutput struct {
 	ID      string `json:"id"`
 	Mailbox string `json:"mailbox"`
 	State   string `json:"state"`
@@ -133,16 +133,16 @@ A message can be acked only once: a second ack changes nothing.`,
 	mailbox := mailboxFlag(cmd)
 	note := cmd.Flags().String("note", "", "a note for the sender, up to 500 characters")
 	did := cmd.Flags().String("did", "", "summary of what you did, up to 200 characters")
-	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, args []string) (*cmdutil.Result, error) {
-		box, err := whoseMail(ctx, here, args[0], *mailbox)
+	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, args []string) (*cmdutil.Result, error) {
+		box, err := resolveMailbox(ctx, h, args[0], *mailbox)
 		if err != nil {
 			return nil, err
 		}
-		m, err := here.Ack(ctx, box, args[0], *note, *did)
+		m, err := h.Ack(ctx, box, args[0], *note, *did)
 		if err == nil && (m.Note != *note || m.Did != *did) {
 			fmt.Fprintln(e.Err, "the message was already acked: nothing was changed")
 		}
-		return cmdutil.Textf(ackFacts{m.ID, m.Mailbox, m.State, m.Note, m.Did}, "%s  %s by %s\n", m.ID, m.State, m.Mailbox), err
+		return cmdutil.Textf(ackOutput{m.ID, m.Mailbox, m.State, m.Note, m.Did}, "%s  %s by %s\n", m.ID, m.State, m.Mailbox), err
 	})
 }
 
@@ -150,12 +150,12 @@ func mailboxFlag(cmd *cobra.Command) *string {
 	return cmd.Flags().String("mailbox", "", "the `mailbox` to use (default owner, else the only one that has the message)")
 }
 
-// whoseMail finds the mailbox whose copy of a message is meant.
-func whoseMail(ctx context.Context, here *host.Host, id, mailbox string) (string, error) {
+// resolveMailbox finds the mailbox whose copy of a message is meant.
+func resolveMailbox(ctx context.Context, h *host.Host, id, mailbox string) (string, error) {
 	if mailbox != "" {
 		return mailbox, nil
 	}
-	boxes, err := here.MailboxesWith(ctx, id)
+	boxes, err := h.MailboxesWith(ctx, id)
 	switch {
 	case err != nil:
 		return "", err

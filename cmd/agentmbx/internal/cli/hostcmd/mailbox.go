@@ -24,8 +24,8 @@ func NewMailbox(e cmdutil.Streams) *cobra.Command {
 		Example: `  agentmbx mailbox
   agentmbx mailbox add reviewer --role review`,
 	}, newMailboxAdd(e))
-	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
-		boxes, err := here.Mailboxes(ctx)
+	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
+		boxes, err := h.Mailboxes(ctx)
 		return cmdutil.Render(mailboxList{boxes}, printMailboxes), err
 	})
 }
@@ -50,11 +50,11 @@ remove the last role.`,
 		Args:    cmdutil.NArgs(1, 1, "the name of a mailbox"),
 	}
 	roles := cmd.Flags().StringArray("role", nil, "role to give the mailbox; may be repeated")
-	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, args []string) (*cmdutil.Result, error) {
-		if err := here.AddMailbox(ctx, args[0], *roles); err != nil {
+	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, args []string) (*cmdutil.Result, error) {
+		if err := h.AddMailbox(ctx, args[0], *roles); err != nil {
 			return nil, err
 		}
-		boxes, err := here.Mailboxes(ctx)
+		boxes, err := h.Mailboxes(ctx)
 		i := slices.IndexFunc(boxes, func(b host.Mailbox) bool { return b.Name == args[0] })
 		if err != nil || i < 0 {
 			return nil, err

@@ -22,8 +22,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// pairFacts is what `pair --json` prints.
-type pairFacts struct {
+// pairOutput is what `pair --json` prints.
+type pairOutput struct {
 	Token   string    `json:"token"`
 	Expires time.Time `json:"expires_at"`
 	Addrs   []string  `json:"addrs"` // of this machine, the likeliest first
@@ -42,16 +42,16 @@ other machine connects to it.`,
   agentmbx pair --ttl 1h --json`,
 	}
 	ttl := cmd.Flags().Duration("ttl", host.TokenLife, "how long the token is valid, from 1s to 1h")
-	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
-		runs, served, err := here.DaemonRuns(ctx)
+	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
+		runs, served, err := h.DaemonRuns(ctx)
 		if err != nil {
 			return nil, err
 		}
-		token, err := here.NewPairToken(ctx, *ttl)
+		token, err := h.NewPairToken(ctx, *ttl)
 		if err != nil {
 			return nil, err
 		}
-		f := pairFacts{Token: token, Expires: time.Now().Add(*ttl).UTC().Truncate(time.Second), Addrs: ownAddrs(served), Daemon: runs}
+		f := pairOutput{Token: token, Expires: time.Now().Add(*ttl).UTC().Truncate(time.Second), Addrs: localAddrs(served), Daemon: runs}
 		f.Command = "agentmbx join ADDRESS-OF-THIS-MACHINE"
 		if len(f.Addrs) > 0 {
 			f.Command = "agentmbx join " + f.Addrs[0]
@@ -70,9 +70,9 @@ other machine connects to it.`,
 	})
 }
 
-// ownAddrs are the addresses at which other machines may reach what this one
+// localAddrs are the addresses at which other machines may reach what this one
 // serves at served ("" for nothing yet): the one on the way to anywhere first.
-func ownAddrs(served string) []string {
+func localAddrs(served string) []string {
 	port := strconv.Itoa(lan.DefaultPort)
 	if ip, p, err := net.SplitHostPort(served); err == nil {
 		if a, err := netip.ParseAddr(ip); err != nil || !a.IsUnspecified() {
@@ -105,8 +105,8 @@ func ownAddrs(served string) []string {
 	return addrs
 }
 
-// joinFacts is what `join --json` prints.
-type joinFacts struct {
+// joinOutput is what `join --json` prints.
+type joinOutput struct {
 	Host        string `json:"host"`
 	Fingerprint string `json:"fingerprint"`
 	Addr        string `json:"addr"`
@@ -136,19 +136,19 @@ this daemon's port. Use --addr to give it a different address.`,
 		}
 		return nil
 	})
-	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, args []string) (_ *cmdutil.Result, err error) {
+	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, args []string) (_ *cmdutil.Result, err error) {
 		token := args[len(args)-1]
 		if len(args) == 1 || token == "" || token == "-" {
 			if token, err = readToken(e); err != nil {
 				return nil, err
 			}
 		}
-		name, err := here.JoinPeer(ctx, args[0], token, *own)
+		name, err := h.JoinPeer(ctx, args[0], token, *own)
 		if err != nil {
 			return nil, joinError(args[0], err)
 		}
-		peers, err := here.Peers(ctx)
-		f := joinFacts{Host: name}
+		peers, err := h.Peers(ctx)
+		f := joinOutput{Host: name}
 		for _, p := range peers {
 			if p.Name == name {
 				f.Fingerprint, f.Addr = p.Fingerprint, p.Addr
@@ -199,8 +199,8 @@ func NewPeers(e cmdutil.Streams) *cobra.Command {
 		Example: `  agentmbx peers
   agentmbx peers remove studio`,
 	}, newPeersRemove(e))
-	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
-		peers, err := here.Peers(ctx)
+	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
+		peers, err := h.Peers(ctx)
 		return cmdutil.Render(peerList{peers}, printPeers), err
 	})
 }
@@ -221,8 +221,8 @@ func printPeers(e cmdutil.Streams, l peerList) error {
 	})
 }
 
-// removedFacts is what `peers remove --json` prints.
-type removedFacts struct {
+// removePeerOutput is what `peers remove --json` prints.
+type removePeerOutput struct {
 	Removed     string `json:"removed"`
 	Undelivered int    `json:"undelivered"` // mail that waited for it and came back
 }
@@ -237,8 +237,8 @@ undelivered, and the sending mailboxes get an alert.`,
 		Args:    cmdutil.NArgs(1, 1, "the name of a host"),
 	}
 	log := cmdutil.NewLog("text", e.Err, e.Err) // reports a host that could not be notified
-	return onLoggingHost(e, cmd, log).Report(func(ctx context.Context, here *host.Host, args []string) (*cmdutil.Result, error) {
-		n, err := here.RemovePeer(ctx, args[0])
-		return cmdutil.Textf(removedFacts{args[0], n}, "removed %s; undelivered mail: %d\n", args[0], n), err
+	return onLoggingHost(e, cmd, log).Report(func(ctx context.Context, h *host.Host, args []string) (*cmdutil.Result, error) {
+		n, err := h.RemovePeer(ctx, args[0])
+		return cmdutil.Textf(removePeerOutput{args[0], n}, "removed %s; undelivered mail: %d\n", args[0], n), err
 	})
 }

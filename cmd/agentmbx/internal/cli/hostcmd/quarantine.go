@@ -42,8 +42,8 @@ type quarantinePage struct {
 func listQuarantine(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	after := cmd.Flags().Int64("after", 0, "start after the item with this `number`")
 	limit := cmdutil.LimitFlag(cmd, 50, "maximum number of items to list")
-	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
-		items, err := here.Quarantine(ctx, *after, *limit+1)
+	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
+		items, err := h.Quarantine(ctx, *after, *limit+1)
 		return cmdutil.Render(quarantinePage{items[:min(len(items), *limit)], len(items) > *limit}, printQuarantine), err
 	})
 }
@@ -72,8 +72,8 @@ func newQuarantineShow(e cmdutil.Streams) *cobra.Command {
 	}
 	raw := cmd.Flags().Bool("raw", false, "write only the item's bytes, exactly as received")
 	ids := cmdutil.IDArgs(cmd, quarantinedItem)
-	onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
-		q, err := here.Quarantined(ctx, (*ids)[0])
+	onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
+		q, err := h.Quarantined(ctx, (*ids)[0])
 		if *raw {
 			return cmdutil.Textf(q, "%s", q.Wire), err
 		}
@@ -84,7 +84,7 @@ func newQuarantineShow(e cmdutil.Streams) *cobra.Command {
 }
 
 func printQuarantined(e cmdutil.Streams, q host.Quarantined) error {
-	return cmdutil.Facts(e.Out, [][2]string{
+	return cmdutil.PrintFields(e.Out, [][2]string{
 		{"number", fmt.Sprint(q.ID)}, {"since", wire.FormatTime(q.At)}, {"reason", q.Reason},
 		{"kind", q.Kind}, {"item", q.ItemID}, {"claims from", q.Claims}, {"pushed by", q.Sender},
 		{"relay", q.Relay}, {"epoch", q.Epoch}, {"seq", fmt.Sprint(q.Seq)},
@@ -92,8 +92,8 @@ func printQuarantined(e cmdutil.Streams, q host.Quarantined) error {
 	}...)
 }
 
-// retryFacts is what `relay quarantine retry --json` prints.
-type retryFacts struct {
+// retryOutput is what `relay quarantine retry --json` prints.
+type retryOutput struct {
 	ID     int64  `json:"id"`
 	Result string `json:"result"`
 	Gone   bool   `json:"released"` // from quarantine
@@ -109,10 +109,10 @@ Otherwise it stays, its reason is updated, and the exit code is 1.`,
 		Args:    cmdutil.NArgs(1, 1, "the number of an item"),
 	}
 	ids := cmdutil.IDArgs(cmd, quarantinedItem)
-	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
+	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
 		id := (*ids)[0]
-		result, err := here.RetryQuarantined(ctx, id)
-		f := retryFacts{id, result, !strings.HasPrefix(result, "rejected:")} // a result code, not a message
+		result, err := h.RetryQuarantined(ctx, id)
+		f := retryOutput{id, result, !strings.HasPrefix(result, "rejected:")} // a result code, not a message
 		if !f.Gone {
 			return cmdutil.Lines(f).FailWith(fmt.Errorf("item %d stays in quarantine: %s", id, result)), err
 		}
@@ -120,8 +120,8 @@ Otherwise it stays, its reason is updated, and the exit code is 1.`,
 	})
 }
 
-// discardedFacts is what `relay quarantine discard --json` prints.
-type discardedFacts struct {
+// discardOutput is what `relay quarantine discard --json` prints.
+type discardOutput struct {
 	Discarded []int64 `json:"discarded"`
 }
 
@@ -133,17 +133,17 @@ func newQuarantineDiscard(e cmdutil.Streams) *cobra.Command {
 		Args:    cmdutil.NArgs(1, -1, "the number of an item"),
 	}
 	ids := cmdutil.IDArgs(cmd, quarantinedItem)
-	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, args []string) (*cmdutil.Result, error) {
+	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, args []string) (*cmdutil.Result, error) {
 		for _, id := range *ids { // all of them, or none
-			if _, err := here.Quarantined(ctx, id); err != nil {
+			if _, err := h.Quarantined(ctx, id); err != nil {
 				return nil, err
 			}
 		}
 		for _, id := range *ids {
-			if err := here.DiscardQuarantined(ctx, id); err != nil {
+			if err := h.DiscardQuarantined(ctx, id); err != nil {
 				return nil, err
 			}
 		}
-		return cmdutil.Lines(discardedFacts{*ids}, "discarded "+strings.Join(args, ", ")), nil
+		return cmdutil.Lines(discardOutput{*ids}, "discarded "+strings.Join(args, ", ")), nil
 	})
 }

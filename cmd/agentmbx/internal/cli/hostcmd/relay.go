@@ -65,9 +65,9 @@ Without URL, the command uses the relay that the issuer provided at agentmbx log
 		}
 		return err
 	})
-	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, args []string) (_ *cmdutil.Result, err error) {
+	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, args []string) (_ *cmdutil.Result, err error) {
 		if len(args) == 0 {
-			url, err = here.AccountRelay()
+			url, err = h.AccountRelay()
 			if errors.Is(err, account.ErrNoRecord) {
 				return nil, cmdutil.Usage(errors.New("missing the relay's URL: run agentmbx relay set URL, or sign in first with agentmbx login"))
 			}
@@ -75,23 +75,23 @@ Without URL, the command uses the relay that the issuer provided at agentmbx log
 				return nil, err
 			}
 		}
-		s, err := here.SetRelay(ctx, url, *key)
+		s, err := h.SetRelay(ctx, url, *key)
 		if err != nil {
 			return nil, err
 		}
-		if used := here.RelayURL(); used != s.URL {
+		if used := h.RelayURL(); used != s.URL {
 			fmt.Fprintf(e.Err, "MBX_RELAY_URL overrides this setting: the relay in use is %s\n", used)
 		}
 		if s.Fix != "" {
 			fmt.Fprintln(e.Err, "warning: "+s.Fix)
 		}
-		text := fmt.Sprintf("relay  %s\nkey    %s\n", s.URL, pinned(s))
+		text := fmt.Sprintf("relay  %s\nkey    %s\n", s.URL, pinnedKeyText(s))
 		if cmd.Flags().Changed("invite") {
-			if s.Enrolled, err = here.UseInvite(ctx, s.URL, invite); err != nil {
+			if s.Enrolled, err = h.UseInvite(ctx, s.URL, invite); err != nil {
 				return nil, fmt.Errorf("the relay is set, but %w", err)
 			}
 			if s.Enrolled {
-				text += fmt.Sprintf("host   enrolled as %s (%s)\n", here.Name(), here.Key().Fingerprint())
+				text += fmt.Sprintf("host   enrolled as %s (%s)\n", h.Name(), h.Key().Fingerprint())
 			} else {
 				text += "host   not enrolled yet: the invite is saved, and agentmbx daemon will use it\n"
 			}
@@ -129,27 +129,27 @@ func readInvite(e cmdutil.Streams, token string) (wire.Invite, error) {
 	return invite, nil
 }
 
-// pinned says which key of a relay is trusted, and on whose word.
-func pinned(s host.RelaySet) string {
-	words := ""
+// pinnedKeyText says which key of a relay is trusted, and on whose word.
+func pinnedKeyText(s host.RelaySet) string {
+	text := ""
 	switch {
 	case s.Pinned && s.Source == "owner":
-		words = s.Fingerprint + " (pinned with --key)"
+		text = s.Fingerprint + " (pinned with --key)"
 	case s.Pinned:
-		words = s.Fingerprint + " (pinned on first use: confirm it with the relay's operator)"
+		text = s.Fingerprint + " (pinned on first use: confirm it with the relay's operator)"
 	case s.Fingerprint != "":
-		words = s.Fingerprint + " (expected: no other key will be accepted)"
+		text = s.Fingerprint + " (expected: no other key will be accepted)"
 	default:
-		words = "not known yet: the first key that the relay presents will be pinned"
+		text = "not known yet: the first key that the relay presents will be pinned"
 	}
 	if !s.Reachable {
-		words += "; the relay is unreachable"
+		text += "; the relay is unreachable"
 	}
-	return words
+	return text
 }
 
-// relayURLFacts is what `relay unset --json` prints.
-type relayURLFacts struct {
+// relayUnsetOutput is what `relay unset --json` prints.
+type relayUnsetOutput struct {
 	RelayURL *string `json:"relay_url"` // in use now; null for none
 }
 
@@ -161,14 +161,14 @@ func NewRelayUnset(e cmdutil.Streams) *cobra.Command {
 key, so a different key is still refused if you set the same relay again.`,
 		Example: `  agentmbx relay unset`,
 	}
-	return onHost(e, cmd).Report(func(_ context.Context, here *host.Host, _ []string) (*cmdutil.Result, error) {
-		if err := here.UnsetRelay(); err != nil {
+	return onHost(e, cmd).Report(func(_ context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
+		if err := h.UnsetRelay(); err != nil {
 			return nil, err
 		}
-		used := here.RelayURL()
+		used := h.RelayURL()
 		if used != "" {
 			fmt.Fprintf(e.Err, "MBX_RELAY_URL overrides this setting: the relay in use is %s\n", used)
 		}
-		return cmdutil.Lines(relayURLFacts{orNull(used)}, "relay  "+cmp.Or(used, "none")), nil
+		return cmdutil.Lines(relayUnsetOutput{orNull(used)}, "relay  "+cmp.Or(used, "none")), nil
 	})
 }

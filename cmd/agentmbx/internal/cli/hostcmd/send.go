@@ -49,7 +49,7 @@ has the name, the sending mailbox gets an alert.`,
 	f.StringArrayVar(&d.Tags, "tag", nil, "tag to add to the message; may be repeated")
 	cmdutil.Require(cmd, "subject")
 	cmd.MarkFlagsMutuallyExclusive("body", "body-file")
-	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, args []string) (_ *cmdutil.Result, err error) {
+	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, args []string) (_ *cmdutil.Result, err error) {
 		d.To = args
 		if !f.Changed("body") {
 			if d.Body, err = readBody(e, bodyFile); err != nil {
@@ -59,14 +59,14 @@ has the name, the sending mailbox gets an alert.`,
 		if !utf8.ValidString(d.Subject) || !utf8.ValidString(d.Body) {
 			return nil, cmdutil.Usage(errors.New("subject and body must be UTF-8 text: share other data another way, and mention it with --ref"))
 		}
-		s, err := here.Send(ctx, d)
+		s, err := h.Send(ctx, d)
 		if err != nil {
 			return nil, sendError(d, err)
 		}
 		for _, w := range s.Warnings {
 			fmt.Fprintln(e.Err, "warning:", cmdutil.Printable(w))
 		}
-		return cmdutil.Lines(s, s.ID+"  "+whereTo(s)), nil
+		return cmdutil.Lines(s, s.ID+"  "+destinationText(s)), nil
 	})
 }
 
@@ -82,8 +82,8 @@ func sendError(d host.Draft, err error) error {
 
 const maxSubject = 200
 
-// whereTo says where mail goes.
-func whereTo(s host.Sent) string {
+// destinationText says where mail goes.
+func destinationText(s host.Sent) string {
 	var parts []string
 	if len(s.Hosts) > 0 {
 		parts = append(parts, "queued for "+strings.Join(s.Hosts, ", "))

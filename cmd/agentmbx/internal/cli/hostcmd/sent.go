@@ -34,12 +34,12 @@ no receipt arrived in time.`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}
 	limit := cmdutil.LimitFlag(cmd, 20, "maximum number of messages to list, newest first")
-	return onHost(e, cmd).Report(func(ctx context.Context, here *host.Host, args []string) (*cmdutil.Result, error) {
+	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, args []string) (*cmdutil.Result, error) {
 		if len(args) == 1 {
-			m, err := here.SentMail(ctx, args[0])
+			m, err := h.SentMail(ctx, args[0])
 			return cmdutil.Render(m, printSentMail), err
 		}
-		ms, err := here.SentMails(ctx, *limit+1)
+		ms, err := h.SentMails(ctx, *limit+1)
 		return cmdutil.Render(sentList{ms[:min(len(ms), *limit)], len(ms) > *limit}, printSentList), err
 	})
 }
@@ -52,7 +52,7 @@ func printSentList(e cmdutil.Streams, l sentList) error {
 		var where []string
 		cause := ""
 		for _, r := range m.Routes {
-			where = append(where, whereNow(r, m.Confirmations)...)
+			where = append(where, routeStates(r, m.Confirmations)...)
 			if r.Error != "" {
 				cause += " (" + r.Host + ": " + r.Error + ")"
 			}
@@ -65,9 +65,9 @@ func printSentList(e cmdutil.Streams, l sentList) error {
 	return cmdutil.NoteOlder(e, "messages")
 }
 
-// whereNow says what its recipients at one host did with a message, or else
+// routeStates says what its recipients at one host did with a message, or else
 // how far it is on its way there.
-func whereNow(r host.Route, cs []host.Confirmation) (where []string) {
+func routeStates(r host.Route, cs []host.Confirmation) (where []string) {
 	for _, c := range cs {
 		if _, at, _ := wire.SplitAddress(c.Recipient); wire.FoldName(at) == wire.FoldName(r.Host) {
 			where = append(where, c.Recipient+" "+c.State)
@@ -97,14 +97,14 @@ func printSentMail(e cmdutil.Streams, m host.SentMessage) error {
 		fmt.Fprintf(w, "%s\t%s\t%s%s\n", cmdutil.Printable(r.Host), r.State, wire.FormatTime(r.At), more)
 	}
 	for _, c := range m.Confirmations {
-		var said []string
+		var details []string
 		if c.Did != "" {
-			said = append(said, "did: "+cmdutil.Printable(c.Did))
+			details = append(details, "did: "+cmdutil.Printable(c.Did))
 		}
 		if c.Note != "" {
-			said = append(said, "note: "+cmdutil.Printable(c.Note))
+			details = append(details, "note: "+cmdutil.Printable(c.Note))
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", cmdutil.Printable(c.Recipient), c.State, wire.FormatTime(c.At), strings.Join(said, ", "))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", cmdutil.Printable(c.Recipient), c.State, wire.FormatTime(c.At), strings.Join(details, ", "))
 	}
 	return w.Flush()
 }

@@ -71,7 +71,7 @@ func runRailwayCheck(ctx context.Context, e cmdutil.Streams, s config.Settings, 
 	_, _ = rand.Read(id[:]) // never fails
 	now := time.Now()
 	facts := gatherFacts(ctx, e, s, now)
-	facts.Settings.Faults = refusals(s, faults)
+	facts.Settings.Faults = settingsErrors(s, faults)
 	report := railway.NewReport(hex.EncodeToString(id[:]), now, railway.Check(facts))
 	r := cmdutil.Textf(report, "%s", display.Lines(report.String()))
 	if !report.Healthy {
@@ -80,9 +80,9 @@ func runRailwayCheck(ctx context.Context, e cmdutil.Streams, s config.Settings, 
 	return r.Write(e, asJSON)
 }
 
-// refusals are what a start says of its settings before it ends. What only together
+// settingsErrors are what a start says of its settings before it ends. What only together
 // makes sense is looked at when each for itself does.
-func refusals(s config.Settings, faults []config.Fault) (list []string) {
+func settingsErrors(s config.Settings, faults []config.Fault) (list []string) {
 	for _, f := range faults {
 		list = append(list, f.Error())
 	}
@@ -110,7 +110,7 @@ func gatherFacts(ctx context.Context, e cmdutil.Streams, s config.Settings, now 
 	if !f.On {
 		return f
 	}
-	f.Ready = askReady(ctx, s)
+	f.Ready = probeReadiness(ctx, s)
 	if s.DatabaseURL != "" {
 		readDatabase(ctx, e, s, &f)
 		return f
@@ -127,15 +127,15 @@ func gatherFacts(ctx context.Context, e cmdutil.Streams, s config.Settings, now 
 	}
 	f.Lock.Err = err
 	if held {
-		f.Lock = heldBy(h)
+		f.Lock = lockFacts(h)
 	}
 	switch c, err := api.Dial(ctx, s.StoreDir); {
 	case err == nil:
-		askRelay(ctx, c, &f)
+		readRelayStatus(ctx, c, &f)
 	case held && !errors.Is(err, api.ErrNotRunning):
 		f.Relay.Err = err
 	case f.Store.Exists && len(f.Store.Closed) == 0:
-		readAtRest(ctx, s, &f)
+		readStoppedStore(ctx, s, &f)
 	}
 	return f
 }
@@ -155,7 +155,7 @@ func smtpChannels(alerts config.AlertSettings) (names []string) {
 	return names
 }
 
-func heldBy(h sqlite.Holder) railway.LockFacts {
+func lockFacts(h sqlite.Holder) railway.LockFacts {
 	return railway.LockFacts{Held: true, Holder: h.String(), Deployment: h.DeploymentID}
 }
 
@@ -165,7 +165,7 @@ func storeFacts(s config.Settings, volume, secret string) (f railway.StoreFacts)
 	f.Backups, f.BackupsErr = railway.Inside(s.BackupDir, volume)
 	f.Folder = railway.LookAt(railway.Nearest(s.StoreDir))
 	f.Exists, f.ExistsErr = sqlite.Exists(s.StoreDir)
-	f.CutOff = !f.Exists && storage.CutOff(s.StoreDir)
+	f.CutOff = !f.Exists && storage.WasInterrupted(s.StoreDir)
 	uid := f.Folder.Uid
 	if uid == 0 && f.Folder.Owner > 0 { // railway ssh is root, the relay is not
 		uid = int(f.Folder.Owner)
@@ -205,7 +205,7 @@ func keyFacts(s config.Settings, secret string) (k railway.KeyFacts) {
 // readDatabase takes the facts from this replica or, if it is not serving, from the database.
 func readDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, f *railway.Facts) {
 	err := daemon.WithService(ctx, e, s, func(svc admin.Service) error {
-		askRelay(ctx, svc, f)
+		readRelayStatus(ctx, svc, f)
 		return nil
 	})
 	f.Relay.Running, f.Store.Exists = f.Relay.Replicas > 0, err == nil
@@ -214,8 +214,8 @@ func readDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, f *
 	}
 }
 
-// askRelay takes the facts from the relay's status.
-func askRelay(ctx context.Context, c admin.Service, f *railway.Facts) {
+// readRelayStatus takes the facts from the relay's status.
+func readRelayStatus(ctx context.Context, c admin.Service, f *railway.Facts) {
 	st, err := c.Status(ctx)
 	if err != nil {
 		f.Relay.Err = err
@@ -241,14 +241,14 @@ func askRelay(ctx context.Context, c admin.Service, f *railway.Facts) {
 	}
 }
 
-// readAtRest takes the facts from a store that nobody has, and holds its lock for
+// readStoppedStore takes the facts from a store that nobody has, and holds its lock for
 // that moment. A relay that starts meanwhile waits for it. Who has the lock for longer
 // than a moment has the store: then that is the fact.
-func readAtRest(ctx context.Context, s config.Settings, f *railway.Facts) {
+func readStoppedStore(ctx context.Context, s config.Settings, f *railway.Facts) {
 	lock, err := sqlite.AcquireLock(ctx, s.StoreDir, time.Second, nil)
 	var locked *sqlite.LockedError
 	if errors.As(err, &locked) {
-		f.Lock = heldBy(locked.Holder)
+		f.Lock = lockFacts(locked.Holder)
 		return
 	}
 	f.Lock = railway.LockFacts{Err: f.Lock.Err}
@@ -276,8 +276,8 @@ func readAtRest(ctx context.Context, s config.Settings, f *railway.Facts) {
 	}
 }
 
-// askReady asks the relay on this machine whether it is ready, as the platform does.
-func askReady(ctx context.Context, s config.Settings) (r railway.ReadyFacts) {
+// probeReadiness asks the relay on this machine whether it is ready, as the platform does.
+func probeReadiness(ctx context.Context, s config.Settings) (r railway.ReadyFacts) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	host := s.Bind
@@ -296,11 +296,11 @@ func askReady(ctx context.Context, s config.Settings) (r railway.ReadyFacts) {
 	defer resp.Body.Close()
 	r.Status = resp.StatusCode
 	b, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
-	var answer struct {
+	var response struct {
 		Problems []string `json:"problems"`
 	}
-	if err == nil && json.Unmarshal(b, &answer) == nil {
-		r.Problems = answer.Problems
+	if err == nil && json.Unmarshal(b, &response) == nil {
+		r.Problems = response.Problems
 	}
 	return r
 }

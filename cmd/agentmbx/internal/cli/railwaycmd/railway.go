@@ -48,7 +48,7 @@ before a restore, and pass it to agentmbx railway compare afterwards.`,
 		Example: `  agentmbx railway snapshot https://relay.example > before.json`,
 		Args:    cmdutil.NArgs(1, 1, "the relay's URL"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := relayURL(args[0]); err != nil {
+			if err := checkRelayURL(args[0]); err != nil {
 				return err
 			}
 			s, err := railway.Take(cmd.Context(), args[0], time.Now())
@@ -83,7 +83,7 @@ the key has changed.`,
 		if wait < 0 || wait > 24*time.Hour {
 			return cmdutil.Usage(fmt.Errorf("--wait is %s: must be from 0 to 24h", wait))
 		}
-		if err := relayURL(args[1]); err != nil {
+		if err := checkRelayURL(args[1]); err != nil {
 			return err
 		}
 		before, err := readSnapshot(args[0])
@@ -95,8 +95,8 @@ the key has changed.`,
 	return cmd
 }
 
-// relayURL refuses what is no relay's URL, without repeating it.
-func relayURL(url string) error { return cmdutil.Usage(railway.CheckURL(url)) }
+// checkRelayURL refuses what is no relay's URL, without repeating it.
+func checkRelayURL(url string) error { return cmdutil.Usage(railway.CheckURL(url)) }
 
 func readSnapshot(file string) (railway.Snapshot, error) {
 	b, err := safefile.Read(file, railway.MaxSnapshot)
@@ -120,8 +120,8 @@ func runCompare(ctx context.Context, e cmdutil.Streams, before railway.Snapshot,
 			fmt.Fprintf(e.Err, "%s %s\n", time.Now().Format(time.TimeOnly), cmdutil.Printable(text))
 		}
 	}
-	ask := func(ctx context.Context) (railway.Snapshot, error) { return railway.Take(ctx, url, time.Now()) }
-	c, err := railway.Compare(ctx, before, wait, ask, progress)
+	takeSnapshot := func(ctx context.Context) (railway.Snapshot, error) { return railway.Take(ctx, url, time.Now()) }
+	c, err := railway.Compare(ctx, before, wait, takeSnapshot, progress)
 	if err != nil {
 		return errors.New("interrupted before the restore was confirmed: run the command again")
 	}
@@ -207,11 +207,11 @@ func validName(name string) bool { return name != "" && !strings.ContainsAny(nam
 func checkSecretFiles(o railway.VarOptions) error {
 	const unusable = "%s cannot be passed to the Railway CLI: save it as UTF-8 without a byte order mark or quotes"
 	if _, err := relay.ReadKey(o.KeyFile); err != nil {
-		return noKey(o.KeyFile, err)
+		return keyFileError(o.KeyFile, err)
 	}
 	key, err := os.ReadFile(o.KeyFile)
 	if err != nil {
-		return noKey(o.KeyFile, err)
+		return keyFileError(o.KeyFile, err)
 	}
 	if _, err := wire.ParseKeyFile(key); err != nil {
 		return cmdutil.Usage(fmt.Errorf(unusable, o.KeyFile))
@@ -241,8 +241,8 @@ func recipientOf(file string) (string, error) {
 	return "", cmdutil.Usage(fmt.Errorf("%s has an unsupported kind of age identity: generate one with agentmbx relay keygen --age", file))
 }
 
-// noKey returns the error for a missing or invalid key file.
-func noKey(file string, err error) error {
+// keyFileError returns the error for a missing or invalid key file.
+func keyFileError(file string, err error) error {
 	why := "does not contain a relay key"
 	var at *fs.PathError
 	if errors.As(err, &at) {

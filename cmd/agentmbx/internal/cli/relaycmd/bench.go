@@ -68,10 +68,10 @@ limited.`,
 }
 
 func runBench(ctx context.Context, e cmdutil.Streams, f benchFlags) error {
-	line := newBenchLine(e.Err)
-	f.Say, f.Show, f.Interval = line.say, line.show, line.every
+	line := newBenchDisplay(e.Err)
+	f.Say, f.Show, f.Interval = line.printLine, line.showProgress, line.interval
 	p, err := load.Run(ctx, f.Config)
-	line.end()
+	line.finish()
 	if err != nil {
 		return benchError(f.Config, err)
 	}
@@ -94,22 +94,22 @@ func runBench(ctx context.Context, e cmdutil.Streams, f benchFlags) error {
 // benchError assigns an exit code to an error from load.Run. If no relay is running,
 // it adds the command that starts one.
 func benchError(c load.Config, err error) error {
-	var asked *load.AskError
+	var configErr *load.AskError
 	var refusal *load.RefusedError
 	var none *load.NoRelayError
 	switch {
-	case errors.As(err, &asked):
+	case errors.As(err, &configErr):
 		return cmdutil.Usage(err)
 	case errors.As(err, &refusal):
 		return cmdutil.Refused(err)
 	case errors.As(err, &none) && !c.Remote:
-		return fmt.Errorf("%w: start one for this load with: %s", err, benchServe(none))
+		return fmt.Errorf("%w: start one for this load with: %s", err, benchServeCommand(none))
 	}
 	return err
 }
 
-// benchServe is a command line that starts a relay for a load.
-func benchServe(e *load.NoRelayError) string {
+// benchServeCommand is a command line that starts a relay for a load.
+func benchServeCommand(e *load.NoRelayError) string {
 	line := strings.Join(e.Settings, " ") + " agentmbx relay serve --store-dir ./bench-store"
 	if u, err := url.Parse(e.URL); err == nil && e.URL != load.DefaultURL {
 		line += " --port " + cmp.Or(u.Port(), "80")

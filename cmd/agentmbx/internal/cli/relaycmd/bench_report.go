@@ -15,39 +15,39 @@ import (
 	"github.com/agentmbx/agentmbx/relay/load"
 )
 
-// benchLine tells how far a load is: a line that is written over on a terminal,
+// benchDisplay tells how far a load is: a line that is written over on a terminal,
 // and lines, fewer of them, elsewhere.
-type benchLine struct {
-	w     io.Writer
-	over  bool
-	every time.Duration
+type benchDisplay struct {
+	w         io.Writer
+	overwrite bool
+	interval  time.Duration
 
 	mu    sync.Mutex
 	width int // of the line that stands there
 }
 
-func newBenchLine(w io.Writer) *benchLine {
-	l := &benchLine{w: w, over: cmdutil.IsTerminal(w), every: 5 * time.Second}
-	if l.over {
-		l.every = time.Second
+func newBenchDisplay(w io.Writer) *benchDisplay {
+	l := &benchDisplay{w: w, overwrite: cmdutil.IsTerminal(w), interval: 5 * time.Second}
+	if l.overwrite {
+		l.interval = time.Second
 	}
 	return l
 }
 
-// say prints a line that stays.
-func (l *benchLine) say(text string) {
+// printLine prints a line that stays.
+func (l *benchDisplay) printLine(text string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.clear()
+	l.clearProgress()
 	fmt.Fprintln(l.w, cmdutil.Printable(text))
 }
 
-func (l *benchLine) show(p load.Progress) {
+func (l *benchDisplay) showProgress(p load.Progress) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	text := benchProgress(p)
+	text := benchProgressText(p)
 	switch {
-	case l.over:
+	case l.overwrite:
 		fmt.Fprintf(l.w, "\r%-*s", l.width, text)
 		l.width = len(text)
 	case p.Phase != "enrol" || p.Hosts == p.Of: // not a line for each host
@@ -55,20 +55,20 @@ func (l *benchLine) show(p load.Progress) {
 	}
 }
 
-func (l *benchLine) clear() {
+func (l *benchDisplay) clearProgress() {
 	if l.width > 0 {
 		fmt.Fprintf(l.w, "\r%*s\r", l.width, "")
 		l.width = 0
 	}
 }
 
-func (l *benchLine) end() {
+func (l *benchDisplay) finish() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.clear()
+	l.clearProgress()
 }
 
-func benchProgress(p load.Progress) string {
+func benchProgressText(p load.Progress) string {
 	if p.Phase == "enrol" {
 		return fmt.Sprintf("enrolled %d of %d hosts", p.Hosts, p.Of)
 	}
@@ -92,7 +92,7 @@ func printBench(out io.Writer, p load.Report) error {
 	fmt.Fprintf(&b, "%s\n\n", p.Headline)
 	fmt.Fprintf(&b, "relay     %s, key %s\n", p.Relay.URL, p.Relay.Fingerprint)
 	fmt.Fprintf(&b, "load      %d senders, %d targets, %d-byte bodies (%d sealed), %d per push, %s\n",
-		l.Senders, l.Targets, l.Size, l.WireSize, l.Batch, benchLoop(l))
+		l.Senders, l.Targets, l.Size, l.WireSize, l.Batch, benchLoopText(l))
 	fmt.Fprintf(&b, "measured  %.1f s: %.1f items/s, %.2f MB/s, %.1f requests/s, %.1f pulled/s\n\n", m.Seconds, m.ItemsPerS, m.MBPerS, m.RequestsPerS, m.PulledPerS)
 
 	w := tabwriter.NewWriter(&b, 0, 8, 2, ' ', tabwriter.AlignRight)
@@ -143,7 +143,7 @@ func printBench(out io.Writer, p load.Report) error {
 	return err
 }
 
-func benchLoop(l load.Load) string {
+func benchLoopText(l load.Load) string {
 	if l.Rate > 0 {
 		return fmt.Sprintf("scheduled at %g items/s (open loop)", l.Rate)
 	}

@@ -80,7 +80,7 @@ it can run beside the relay.`,
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		s, err := r.Read()
 		result, text := checkResult{OK: true, Errors: []string{}}, "the settings are valid"
-		if err = errors.Join(err, r.Locate(daemon.Check(s)), r.Locate(daemon.CheckMachine(cmd.Context(), s))); err != nil {
+		if err = errors.Join(err, r.AddSources(daemon.Check(s)), r.AddSources(daemon.CheckMachine(cmd.Context(), s))); err != nil {
 			text = err.Error()
 			result = checkResult{Errors: strings.Split(text, "\n")}
 			err = cmdutil.Usage(fmt.Errorf("the settings have %s", display.Plural(len(result.Errors), "error")))

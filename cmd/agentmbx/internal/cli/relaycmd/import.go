@@ -47,11 +47,11 @@ the error names its table and row, and nothing is left behind.`,
 
 func printImport(e cmdutil.Streams, f storage.ImportResult) error {
 	w := cmdutil.NewTable(e.Out)
-	did := "imported"
+	verb := "imported"
 	if f.DryRun {
-		did = "would import"
+		verb = "would import"
 	}
-	fmt.Fprintf(w, "%s\t%s (schema %d) into %s\n", did, f.Source, f.Schema, f.Dir)
+	fmt.Fprintf(w, "%s\t%s (schema %d) into %s\n", verb, f.Source, f.Schema, f.Dir)
 	fmt.Fprintf(w, "relay key\t%s (from %s)\n", f.Fingerprint, f.KeySource)
 	fmt.Fprintf(w, "epoch\t%s, unchanged\n", f.Epoch)
 	fmt.Fprintf(w, "hosts\t%d, %d of them revoked\n", f.Enrolments, f.Revoked)

@@ -36,19 +36,19 @@ func (l longLog) Log(_ context.Context, f admin.LogFilter) (list []admin.LogEntr
 	return list, nil
 }
 
-// pieces remembers what was printed, and the largest piece of it.
-type pieces struct {
+// chunkWriter remembers what was printed, and the largest piece of it.
+type chunkWriter struct {
 	bytes.Buffer
-	most int
+	largest int
 }
 
-func (p *pieces) Write(b []byte) (int, error) {
-	p.most = max(p.most, len(b))
+func (p *chunkWriter) Write(b []byte) (int, error) {
+	p.largest = max(p.largest, len(b))
 	return p.Buffer.Write(b)
 }
 
 // A log of long receipts is printed whole, an answer of the desk at a time.
-func TestLogsOfLongReceipts(t *testing.T) {
+func TestLogWithLongEntries(t *testing.T) {
 	t.Parallel()
 	var l longLog
 	for i := range 100 {
@@ -57,7 +57,7 @@ func TestLogsOfLongReceipts(t *testing.T) {
 	list := cmdutil.List[admin.LogEntry]{One: "line", Many: "lines", Heading: "ID\tRECEIPT",
 		Cells: func(l admin.LogEntry) []string { return []string{fmt.Sprint(l.ID), string(l.Receipt)} },
 		Page: func(p admin.Paging) (admin.Page[admin.LogEntry], error) {
-			return cmdutil.Backwards(p, func(l admin.LogEntry) int64 { return l.ID }, func(before int64, limit int) ([]admin.LogEntry, bool, error) {
+			return cmdutil.PageByID(p, func(l admin.LogEntry) int64 { return l.ID }, func(before int64, limit int) ([]admin.LogEntry, bool, error) {
 				return admin.LogPage(t.Context(), l, admin.LogFilter{Before: before, Limit: limit})
 			})
 		}}
@@ -89,15 +89,15 @@ func TestLogsOfLongReceipts(t *testing.T) {
 			return cmdutil.PrintList(cmdutil.Streams{Out: out, Err: io.Discard}, &cmdutil.Listing{Limit: 57, Cursor: "before"}, list)
 		}, 57, false},
 	} {
-		var out pieces
+		var out chunkWriter
 		if err := tt.print(&out); err != nil {
 			t.Errorf("%s: %v", tt.name, err)
 		}
 		if n := strings.Count(out.String(), strings.Repeat("x", 111_000)); n != tt.lines {
 			t.Errorf("%s: got %d lines; want %d", tt.name, n, tt.lines)
 		}
-		if out.most > 2*admin.MaxLogBytes {
-			t.Errorf("%s: got %d bytes printed at once; want an answer of the desk", tt.name, out.most)
+		if out.largest > 2*admin.MaxLogBytes {
+			t.Errorf("%s: got %d bytes printed at once; want an answer of the desk", tt.name, out.largest)
 		}
 		if tt.doc {
 			var got []admin.LogEntry
@@ -109,23 +109,23 @@ func TestLogsOfLongReceipts(t *testing.T) {
 }
 
 // A list says whether there is more, also where it ends just there.
-func TestLogSaysWhetherThereIsMore(t *testing.T) {
+func TestLogReportsMoreEntries(t *testing.T) {
 	t.Parallel()
 	var l longLog
 	for i := range 3 {
 		l.entries = append(l.entries, admin.LogEntry{ID: int64(3 - i), Op: "hold", Receipt: []byte(`{}`)})
 	}
 	for limit, want := range map[int]string{2: "2 lines; more with --before 2\n", 3: "3 lines\n", 4: "3 lines\n"} {
-		var told bytes.Buffer
-		err := cmdutil.PrintList(cmdutil.Streams{Out: io.Discard, Err: &told}, &cmdutil.Listing{Limit: limit, Cursor: "before"}, cmdutil.List[admin.LogEntry]{One: "line", Many: "lines",
+		var stderr bytes.Buffer
+		err := cmdutil.PrintList(cmdutil.Streams{Out: io.Discard, Err: &stderr}, &cmdutil.Listing{Limit: limit, Cursor: "before"}, cmdutil.List[admin.LogEntry]{One: "line", Many: "lines",
 			Cells: func(admin.LogEntry) []string { return nil },
 			Page: func(p admin.Paging) (admin.Page[admin.LogEntry], error) {
-				return cmdutil.Backwards(p, func(l admin.LogEntry) int64 { return l.ID }, func(before int64, limit int) ([]admin.LogEntry, bool, error) {
+				return cmdutil.PageByID(p, func(l admin.LogEntry) int64 { return l.ID }, func(before int64, limit int) ([]admin.LogEntry, bool, error) {
 					return admin.LogPage(t.Context(), l, admin.LogFilter{Before: before, Limit: limit})
 				})
 			}})
-		if err != nil || told.String() != want {
-			t.Errorf("limit %d: got %q, %v; want %q", limit, told.String(), err, want)
+		if err != nil || stderr.String() != want {
+			t.Errorf("limit %d: got %q, %v; want %q", limit, stderr.String(), err, want)
 		}
 	}
 }

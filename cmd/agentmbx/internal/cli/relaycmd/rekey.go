@@ -44,7 +44,7 @@ The next start takes a new backup.`,
 	cmd.Flags().StringVar(&o.KeyFile, "key", "", "`file` with the new key")
 	confirm := cmd.Flags().String("confirm", "", "the store's current `fingerprint`; skips the confirmation prompt")
 	action := cmdutil.BindReason(cmd, "reason to record in the relay log")
-	o.Confirm = func(present string) error { return confirmRekey(e, *confirm, present) }
+	o.Confirm = func(current string) error { return confirmRekey(e, *confirm, current) }
 	return config.Bind(cmd, "store-dir").Builder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
 		o.Reason = action.Reason
 		r, err := storage.Rekey(ctx, e, s, o)
@@ -56,14 +56,14 @@ The next start takes a new backup.`,
 }
 
 // confirmRekey has the operator name the key that goes.
-func confirmRekey(e cmdutil.Streams, given, present string) error {
+func confirmRekey(e cmdutil.Streams, given, current string) error {
 	where := "--confirm"
 	if given == "" {
 		where = "the fingerprint you typed"
 		if !cmdutil.Interactive(e.In) {
-			return cmdutil.Usage(fmt.Errorf("a rekey requires confirmation: run it in a terminal, or pass the store's current fingerprint with --confirm %s", present))
+			return cmdutil.Usage(fmt.Errorf("a rekey requires confirmation: run it in a terminal, or pass the store's current fingerprint with --confirm %s", current))
 		}
-		fmt.Fprintf(e.Err, "Every host stops using this relay until its owner confirms the new key.\nThe store's current fingerprint is %s. Type it to continue: ", present)
+		fmt.Fprintf(e.Err, "Every host stops using this relay until its owner confirms the new key.\nThe store's current fingerprint is %s. Type it to continue: ", current)
 		line, err := bufio.NewReader(io.LimitReader(e.In, 200)).ReadString('\n')
 		if given = input.Trim(line); given == "" {
 			fmt.Fprintln(e.Err)
@@ -74,8 +74,8 @@ func confirmRekey(e cmdutil.Streams, given, present string) error {
 	if err != nil {
 		return cmdutil.Usage(fmt.Errorf("%s: %w; nothing was changed", where, err))
 	}
-	if fp != present {
-		return cmdutil.Refused(fmt.Errorf("%s is %s, but the store's current fingerprint is %s: nothing was changed", where, fp, present))
+	if fp != current {
+		return cmdutil.Refused(fmt.Errorf("%s is %s, but the store's current fingerprint is %s: nothing was changed", where, fp, current))
 	}
 	return nil
 }

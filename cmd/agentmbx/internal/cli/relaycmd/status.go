@@ -43,8 +43,8 @@ command reports on all replicas, wherever they run.`,
 	})
 }
 
-// StatusFacts is what `relay status --json` prints.
-type StatusFacts struct {
+// StatusOutput is what `relay status --json` prints.
+type StatusOutput struct {
 	Running bool          `json:"running"`
 	Healthy bool          `json:"healthy"`
 	Dir     string        `json:"store_dir"`
@@ -55,8 +55,8 @@ type StatusFacts struct {
 	noStore bool
 }
 
-// read fills f from a running relay or from a database.
-func (f *StatusFacts) read(ctx context.Context, svc admin.Service) error {
+// readFrom fills f from a running relay or from a database.
+func (f *StatusOutput) readFrom(ctx context.Context, svc admin.Service) error {
 	st, err := svc.Status(ctx)
 	shared := st.Backend == admin.BackendPostgreSQL
 	if err == nil && shared {
@@ -72,12 +72,12 @@ func (f *StatusFacts) read(ctx context.Context, svc admin.Service) error {
 }
 
 // readStatus leaves Running false, without an error, if no relay runs.
-func readStatus(ctx context.Context, e cmdutil.Streams, s config.Settings) (f StatusFacts, err error) {
+func readStatus(ctx context.Context, e cmdutil.Streams, s config.Settings) (f StatusOutput, err error) {
 	f.Dir = s.StoreDir
 	if s.DatabaseURL != "" {
-		err = daemon.WithService(ctx, e, s, func(svc admin.Service) error { return f.read(ctx, svc) })
+		err = daemon.WithService(ctx, e, s, func(svc admin.Service) error { return f.readFrom(ctx, svc) })
 	} else if c, dialErr := api.Dial(ctx, s.StoreDir); dialErr == nil {
-		err = f.read(ctx, c)
+		err = f.readFrom(ctx, c)
 	} else if !errors.Is(dialErr, api.ErrNotRunning) {
 		err = dialErr
 	}
@@ -92,7 +92,7 @@ func readStatus(ctx context.Context, e cmdutil.Streams, s config.Settings) (f St
 }
 
 // statusProblem returns why the relay is not healthy, or nil.
-func statusProblem(s config.Settings, f StatusFacts) error {
+func statusProblem(s config.Settings, f StatusOutput) error {
 	switch {
 	case f.noStore && s.DatabaseURL != "":
 		return errors.New("no replica is running on this database, and it has no store: check " + config.EnvDatabaseURL +
@@ -113,7 +113,7 @@ func statusProblem(s config.Settings, f StatusFacts) error {
 	return nil
 }
 
-func printStatus(e cmdutil.Streams, f StatusFacts) error {
+func printStatus(e cmdutil.Streams, f StatusOutput) error {
 	if !f.Running {
 		return nil
 	}
@@ -146,7 +146,7 @@ func printStatus(e cmdutil.Streams, f StatusFacts) error {
 		fmt.Fprintf(w, "maintenance\t%s\n", cmdutil.Printable(st.Maintenance.String()))
 	}
 	PrintIssuer(w, st.Issuer)
-	PrintWork(w, st)
+	PrintBackupJobs(w, st)
 	printAlerts(w, st.Deliveries)
 	for _, p := range st.Problems {
 		fmt.Fprintf(w, "PROBLEM\t%s\n", cmdutil.Printable(p))
@@ -191,8 +191,8 @@ func PrintIssuer(w io.Writer, st *relay.IssuerState) {
 	fmt.Fprintf(w, "issuer\t%s, %s\n", cmdutil.Printable(st.Issuer), cmdutil.Printable(keys))
 }
 
-// PrintWork tells of the last backup and drill and of the next ones.
-func PrintWork(w io.Writer, st *admin.Status) {
+// PrintBackupJobs tells of the last backup and drill and of the next ones.
+func PrintBackupJobs(w io.Writer, st *admin.Status) {
 	for _, name := range []string{admin.JobBackup, admin.JobDrill} {
 		j := st.Job(name)
 		if j == nil {
