@@ -10,10 +10,10 @@ import (
 func TestAdminAddressClashes(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
-		bind string
-		port int
-		desk string
-		want bool
+		bind  string
+		port  int
+		admin string
+		want  bool
 	}{
 		{"127.0.0.1", 7374, "127.0.0.1:7374", true},
 		{"127.0.0.1", 7374, "127.0.0.1:7375", false},
@@ -30,9 +30,9 @@ func TestAdminAddressClashes(t *testing.T) {
 		{"::ffff:127.0.0.1", 7374, "127.0.0.1:7374", true},
 		{"no.such.host.invalid", 7374, "127.0.0.1:7374", false},
 	} {
-		s := config.Settings{Bind: tt.bind, Port: tt.port, Admin: config.AdminSettings{Listen: tt.desk}}
+		s := config.Settings{Bind: tt.bind, Port: tt.port, Admin: config.AdminSettings{Listen: tt.admin}}
 		if got := adminAddressClashes(s); got != tt.want {
-			t.Errorf("the relay on %s and port %d, the desk on %s: got %v; want %v", tt.bind, tt.port, tt.desk, got, tt.want)
+			t.Errorf("the relay on %s and port %d, the admin API on %s: got %v; want %v", tt.bind, tt.port, tt.admin, got, tt.want)
 		}
 	}
 }

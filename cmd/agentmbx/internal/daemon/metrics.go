@@ -81,9 +81,9 @@ func (w metricsHooks) jobHook() func(jobs.Run) {
 }
 
 // attachRelay has scrapes ask a relay that serves.
-func (w metricsHooks) attachRelay(adminAddr *admin.Local, r *relay.Relay) {
+func (w metricsHooks) attachRelay(local *admin.Local, r *relay.Relay) {
 	if w.metrics != nil {
-		w.metrics.Attach(adminAddr, r.Counts)
+		w.metrics.Attach(local, r.Counts)
 	}
 }
 

@@ -114,10 +114,10 @@ func deliveredMail() ([]testMessage, mailSnapshot) {
 func TestDemoCounts(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
-		name   string
-		change func(l mailSnapshot)
-		want   Counts
-		says   string
+		name    string
+		change  func(l mailSnapshot)
+		want    Counts
+		message string
 	}{
 		{"all well", func(mailSnapshot) {}, Counts{3, 3, 0, 0, 3}, ""},
 		{"other mail does not count", func(l mailSnapshot) {
@@ -153,14 +153,14 @@ func TestDemoCounts(t *testing.T) {
 			d := &demo{Streams: cmdutil.Streams{Out: &out}, result: Result{Counts: c}}
 			err := d.printResult()
 			want := 0
-			if tt.says != "" {
+			if tt.message != "" {
 				want = 5
 			}
 			if code := cmdutil.ExitCode(err); code != want {
 				t.Errorf("got exit code %d (%v); want %d", code, err, want)
 			}
-			if err != nil && !strings.Contains(err.Error(), tt.says) {
-				t.Errorf("got %q; want %q in it", err, tt.says)
+			if err != nil && !strings.Contains(err.Error(), tt.message) {
+				t.Errorf("got %q; want %q in it", err, tt.message)
 			}
 			if !strings.Contains(out.String(), "lost") {
 				t.Errorf("got %q; want the counts, also when they are bad", out.String())

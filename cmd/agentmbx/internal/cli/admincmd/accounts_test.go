@@ -27,7 +27,7 @@ func TestClientDenial(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		host admin.Host
-		desk singleHostService
+		svc  singleHostService
 		want int64 // the denial's number, 0 for none
 		fail bool
 	}{
@@ -39,7 +39,7 @@ func TestClientDenial(t *testing.T) {
 		{"a host that has not come", admin.Host{Fingerprint: "f"}, singleHostService{err: errors.New("not asked")}, 0, false},
 		{"no answer", h, singleHostService{err: errors.New("no answer")}, 0, true},
 	} {
-		d, err := clientDenial(t.Context(), tt.desk, tt.host)
+		d, err := clientDenial(t.Context(), tt.svc, tt.host)
 		if (err != nil) != tt.fail || (d != nil) != (tt.want != 0) || d != nil && d.ID != tt.want {
 			t.Errorf("%s: got %+v, %v; want denial %d, failed %v", tt.name, d, err, tt.want, tt.fail)
 		}

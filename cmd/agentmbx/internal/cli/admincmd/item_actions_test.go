@@ -227,7 +227,7 @@ func TestItemActionKeepsOrder(t *testing.T) {
 		t.Errorf("got %v, %q, %d items, sorted %v; want all of them once, by target and seq", err, out, len(done), slices.IsSortedFunc(done, relay.ItemRef.Compare))
 	}
 	if _, _, err := runHold(t, cmdutil.ActionFlags{Yes: true}, refs, func(_ int, a admin.ItemAction) (admin.ItemResult, error) { return doneOutcomes(a, 0), nil }); err == nil {
-		t.Error("a desk that does nothing: got no error; want one")
+		t.Error("a service that does nothing: got no error; want one")
 	}
 }
 
