@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/internal/capability"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -181,4 +182,37 @@ func (rs *replicaSet) addToStatus(r store.Reader, s *Status) (problems []string,
 		return nil, err
 	}
 	return []string{"no replica is the leader, so backups, sweeps and alerts are not running"}, nil
+}
+
+// ListReplicas calls the [ReplicaLister] of s.
+func ListReplicas(ctx context.Context, s Service) ([]Replica, error) {
+	lister, err := Reading[ReplicaLister](s)
+	if err != nil {
+		return nil, err
+	}
+	return lister.Replicas(ctx)
+}
+
+// Role returns "leader", "follower", or "silent" for a replica that is not live.
+func (r Replica) Role() string {
+	switch {
+	case !r.Live:
+		return "silent"
+	case r.Leader:
+		return "leader"
+	}
+	return "follower"
+}
+
+// ReplicaSummary describes the live replicas of a relay on PostgreSQL in a few words.
+func (s Status) ReplicaSummary() string {
+	count := display.Plural(s.Replicas, "replica")
+	switch {
+	case s.Replicas == 0:
+		return "no replica is running"
+	case s.Leader == nil:
+		return count + ", no leader"
+	default:
+		return count + ", leader " + display.Line(s.Leader.Name)
+	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -218,4 +219,15 @@ func (g gauges) offsite(s admin.OffsiteStatus) {
 	if s.Backup != nil {
 		g.at(descOffsiteBackup, s.Backup.Receipt.At)
 	}
+}
+
+// evidence tells where the relay's own events stand, where there are any.
+func (g gauges) evidence(c *evidence.Counts) {
+	if c == nil {
+		return
+	}
+	for _, state := range store.EvidenceStates {
+		g.is(descEvidence, float64(c.ByState[evidence.State(state)]), state)
+	}
+	g.at(descEvidenceOldest, c.Oldest)
 }

@@ -51,6 +51,9 @@ var (
 
 	descDeliveries = desc("deliveries", "Alert deliveries by state. Delivered and discarded ones are removed after 30 days.", "state")
 
+	descEvidence       = desc("evidence_events", "Evidence events by state. Delivered events are removed after a week.", "state")
+	descEvidenceOldest = desc("evidence_oldest_waiting_timestamp_seconds", "Time of the oldest event that is waiting to be projected.")
+
 	descJobScheduled = desc("job_scheduled", "1 if the job runs on a schedule or at an interval; 0 if it runs only on request.", "job_name")
 	descJobRunning   = desc("job_running", "1 while the job runs.", "job_name")
 	descJobFailed    = desc("job_last_failed", "1 if the job's last run failed or crashed.", "job_name")

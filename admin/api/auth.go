@@ -126,8 +126,8 @@ func addressKey(remote string) string {
 	if a.Is4() {
 		return a.String()
 	}
-	net, _ := a.Prefix(64) // fails for a longer one only
-	return net.String()
+	prefix, _ := a.Prefix(64) // fails for a longer one only
+	return prefix.String()
 }
 
 // caller says where a call came from. The token tells that somebody may, not who:
