@@ -27,9 +27,7 @@ func (r *rig) enrolIn(account string, labels ...string) {
 func (r *rig) change(do func(context.Context, admin.AccountAction) (admin.AccountResult, error), account string) admin.AccountResult {
 	r.t.Helper()
 	result, err := do(r.t.Context(), admin.AccountAction{Action: admin.Action{Actor: "ann", Reason: "a test"}, Account: account})
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	noErrors(r.t, err)
 	return result
 }
 

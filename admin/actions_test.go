@@ -36,9 +36,7 @@ func (r *rig) everything() string {
 func (r *rig) json(v any, err error) []byte {
 	r.t.Helper()
 	b, err2 := json.Marshal(v)
-	if err := errors.Join(err, err2); err != nil {
-		r.t.Fatal(err)
-	}
+	noErrors(r.t, errors.Join(err, err2))
 	return b
 }
 

@@ -67,9 +67,7 @@ func BenchmarkDesk(b *testing.B) {
 			for range max(b.N, 100) {
 				for i, l := range []*admin.Local{small, large} { // in turn: what else the machine does meets both
 					began := time.Now()
-					if err := call.ask(b.Context(), l); err != nil {
-						b.Fatal(err)
-					}
+					noErrors(b, call.ask(b.Context(), l))
 					of[i] = append(of[i], time.Since(began))
 				}
 			}
@@ -105,26 +103,16 @@ func benchDesk(b *testing.B, hosts, items int) *admin.Local {
 	b.Helper()
 	dir := b.TempDir()
 	key, err := wire.GenerateKey()
-	if err != nil {
-		b.Fatal(err)
-	}
+	noErrors(b, err)
 	s, err := sqlite.Open(b.Context(), sqlite.Options{Dir: dir, Key: key.Public()})
-	if err != nil {
-		b.Fatal(err)
-	}
-	if err := fillStore(b.Context(), s, hosts, items); err != nil {
-		b.Fatal(err)
-	}
+	noErrors(b, err)
+	noErrors(b, fillStore(b.Context(), s, hosts, items))
 	r, err := relay.New(b.Context(), relay.Options{Store: s, Key: key, Version: "bench", Limits: relay.DefaultLimits(), Authority: authority.HostKey{}})
-	if err != nil {
-		b.Fatal(err)
-	}
+	noErrors(b, err)
 	log := slog.New(slog.DiscardHandler)
 	l, err := admin.NewLocal(admin.Options{Relay: r, Store: s, Key: key, Version: "bench", BackupSchedule: "17 3 * * *", DrillSchedule: "43 4 * * 0",
 		Backups: &backup.Folder{Dir: filepath.Join(dir, "backups"), StoreDir: dir, Key: key.Public(), Keep: 7, Version: "bench", Log: log, Now: time.Now}})
-	if err != nil {
-		b.Fatal(err)
-	}
+	noErrors(b, err)
 	b.Cleanup(func() {
 		if err := errors.Join(l.Close(), s.Close()); err != nil {
 			b.Error(err)

@@ -22,9 +22,7 @@ func (r *rig) clock() time.Time { return time.UnixMilli(r.now.Load()).UTC() }
 
 func (r *rig) write(fn func(tx store.Tx) error) {
 	r.t.Helper()
-	if err := r.store.Update(r.t.Context(), fn); err != nil {
-		r.t.Fatal(err)
-	}
+	noErrors(r.t, r.store.Update(r.t.Context(), fn))
 }
 
 // enrol enrols hosts called as their keys are labelled.

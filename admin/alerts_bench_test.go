@@ -40,9 +40,7 @@ func BenchmarkPushBesideDeadChannels(b *testing.B) {
 	b.Cleanup(func() { close(hanging) })
 	hook := fmt.Sprintf(`{"type":"webhook","url":%q}`, dead.URL)
 	alerts, err := delivery.ParseSettings([]byte(fmt.Sprintf(`{"channels":{"a":%s,"b":%s,"c":%s}}`, hook, hook, hook)), delivery.ChannelOptions{Timeout: time.Hour})
-	if err != nil {
-		b.Fatal(err)
-	}
+	noErrors(b, err)
 	relays := [2]*pushed{newPushed(b, alerts), newPushed(b, delivery.Settings{})}
 	for range alerts.Channels {
 		<-reached
@@ -72,9 +70,7 @@ func newPushed(b *testing.B, alerts delivery.Settings) *pushed {
 	b.Helper()
 	dir, log := b.TempDir(), slog.New(slog.DiscardHandler)
 	key, err := wire.GenerateKey()
-	if err != nil {
-		b.Fatal(err)
-	}
+	noErrors(b, err)
 	p := &pushed{to: wiretest.NewHost("to")}
 	if p.store, err = sqlite.Open(b.Context(), sqlite.Options{Dir: dir, Key: key.Public()}); err != nil {
 		b.Fatal(err)
@@ -99,15 +95,11 @@ func newPushed(b *testing.B, alerts delivery.Settings) *pushed {
 		}
 		return tx.AddAlert(store.Alert{At: time.Now(), Kind: "crashed", Text: "the first"})
 	})
-	if err != nil {
-		b.Fatal(err)
-	}
+	noErrors(b, err)
 	l, err := admin.NewLocal(admin.Options{Relay: p.relay, Store: p.store, Key: key, Version: "bench",
 		Courier: delivery.New(delivery.Options{Store: p.store, Settings: alerts}),
 		Backups: &backup.Folder{Dir: filepath.Join(dir, "backups"), StoreDir: dir, Key: key.Public(), Keep: 7, Version: "bench", Log: log, Now: time.Now}})
-	if err != nil {
-		b.Fatal(err)
-	}
+	noErrors(b, err)
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error)
 	go func() { ended <- l.RunJobs(ctx) }()

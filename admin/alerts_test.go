@@ -69,9 +69,7 @@ func TestAlertsOfJobs(t *testing.T) {
 	r.later(time.Hour)
 	r.run(admin.JobBackup, nil)
 	r.heard(t, "a day later", failed)
-	if err := os.Remove(folder); err != nil {
-		t.Fatal(err)
-	}
+	noErrors(t, os.Remove(folder))
 	r.run(admin.JobBackup, nil)
 	r.heard(t, "once it goes well")
 	r.run(admin.JobBackup, map[string]int{"n": 1})
@@ -92,9 +90,7 @@ func TestAlertsOfJobs(t *testing.T) {
 	if err != nil || len(list) != 1 {
 		t.Fatalf("got %v, %v; want a backup", list, err)
 	}
-	if err := os.WriteFile(list[0].Path, make([]byte, list[0].Receipt.Bytes), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	noErrors(t, os.WriteFile(list[0].Path, make([]byte, list[0].Receipt.Bytes), 0o600))
 	r.run(admin.JobDrill, admin.DrillArgs{})
 	r.heard(t, "a drill", "drill-failed drill: the drill failed")
 }
@@ -112,17 +108,13 @@ func TestAlertsOfRunsThatWereCut(t *testing.T) {
 	go func() { ended <- r.RunJobs(ctx) }()
 	for tick := time.NewTicker(time.Millisecond); ; <-tick.C {
 		s, err := r.Status(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+		noErrors(t, err)
 		if s.Job(admin.JobSweep).LastOK != nil { // the first look is over
 			break
 		}
 	}
 	stop()
-	if err := <-ended; err != nil {
-		t.Fatal(err)
-	}
+	noErrors(t, <-ended)
 	r.heard(t, "after a crash", "backup-failed backup: the backup failed: the process exited before the job finished; recent data may not be backed up; for details, see run 1: agentmbx relay admin jobs runs backup")
 }
 
@@ -138,9 +130,7 @@ func TestAlertOfAHeldSweep(t *testing.T) {
 		return nil
 	})
 	r.later(40 * 24 * time.Hour)
-	if err := r.relay.SuspectClock(t.Context(), "a test"); err != nil {
-		t.Fatal(err)
-	}
+	noErrors(t, r.relay.SuspectClock(t.Context(), "a test"))
 	r.run(admin.JobSweep, nil)
 	r.run(admin.JobSweep, nil)
 	r.heard(t, "held", "sweep-stopped sweep: 150 of 150 items would expire after a clock jump: the sweep is held until")
@@ -256,13 +246,9 @@ func TestAlertOfAnOverdueJobAfterStarts(t *testing.T) {
 	look := func() { t.Helper(); r.run(admin.JobAlerts, nil) }
 	restart := func() {
 		t.Helper()
-		if err := r.Close(); err != nil {
-			t.Fatal(err)
-		}
+		noErrors(t, r.Close())
 		l, err := admin.NewLocal(o)
-		if err != nil {
-			t.Fatal(err)
-		}
+		noErrors(t, err)
 		r.Local = l
 		look()
 	}
@@ -374,15 +360,11 @@ func TestAlertOfACrash(t *testing.T) {
 	r := newRig(t)
 	start := func() {
 		t.Helper()
-		if err := r.Started(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		noErrors(t, r.Started(t.Context()))
 	}
 	start()
 	r.heard(t, "the first start")
-	if err := r.Stopped(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	noErrors(t, r.Stopped(t.Context()))
 	start()
 	r.heard(t, "after a stop")
 	r.later(time.Minute)

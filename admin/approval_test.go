@@ -24,9 +24,7 @@ func newApprovalRig(t *testing.T) *rig {
 		var err error
 		rl, err = relay.New(t.Context(), relay.Options{Store: o.Store.(store.Store), Key: o.Key, Limits: relay.DefaultLimits(),
 			Authority: authority.HostKey{}, RequireApproval: true, Now: o.Now})
-		if err != nil {
-			t.Fatal(err)
-		}
+		noErrors(t, err)
 		o.Relay, o.BackupSchedule, o.DrillSchedule = rl, "", ""
 	})
 	r.relay = rl
@@ -95,9 +93,7 @@ func TestJoinRequestsInPages(t *testing.T) {
 		f := admin.JoinFilter{Paging: admin.Paging{Limit: c.limit}, State: c.state}
 		for more := true; more; more = f.After != "" {
 			page, err := r.JoinRequests(t.Context(), f)
-			if err != nil {
-				t.Fatal(err)
-			}
+			noErrors(t, err)
 			for _, j := range page.Items {
 				keys = append(keys, j.Key.String())
 			}

@@ -56,10 +56,10 @@ func TestStatusReportsBackupWarnings(t *testing.T) {
 		t.Helper()
 		o := options
 		o.Store = editedRuns{r.store, detail}
-		check(t, r.Close())
+		noErrors(t, r.Close())
 		var err error
 		r.Local, err = admin.NewLocal(o)
-		check(t, err)
+		noErrors(t, err)
 	}
 
 	fail.Store(true)

@@ -58,9 +58,7 @@ func TestWhichDenialIsShown(t *testing.T) {
 		var list []string
 		for _, h := range []string{"a", "b", "c", "plain"} {
 			e, err := r.Enrolment(t.Context(), key(h))
-			if err != nil {
-				t.Fatal(err)
-			}
+			noErrors(t, err)
 			if e.Denial != nil {
 				list = append(list, h+" "+e.Denial.Reason)
 			}
@@ -123,9 +121,7 @@ func TestFiltersByClientID(t *testing.T) {
 		var got []string
 		for more := true; more; {
 			p, err := r.Denials(t.Context(), tt.f)
-			if err != nil {
-				t.Fatal(err)
-			}
+			noErrors(t, err)
 			for _, d := range p.Items {
 				got = append(got, d.Reason)
 			}

@@ -20,9 +20,7 @@ import (
 // the relay that serves has for settings counts.
 func TestPlainBackupOfAnEncryptedStore(t *testing.T) {
 	identity, err := age.GenerateX25519Identity()
-	if err != nil {
-		t.Fatal(err)
-	}
+	noErrors(t, err)
 	var o admin.Options
 	r := newRig(t, func(x *admin.Options) { o = *x })
 	command := r.Local
@@ -33,18 +31,14 @@ func TestPlainBackupOfAnEncryptedStore(t *testing.T) {
 		folder.Recipients, folder.Log = to, slog.New(slog.NewTextHandler(&said, &slog.HandlerOptions{Level: slog.LevelWarn}))
 		mine.Backups, mine.BackupSchedule, mine.DrillSchedule = &folder, "", ""
 		l, err := admin.NewLocal(mine)
-		if err != nil {
-			t.Fatal(err)
-		}
+		noErrors(t, err)
 		return l
 	}
 	// serve is a relay that serves for as long as its backup takes.
 	serve := func(to ...age.Recipient) jobs.Run {
 		t.Helper()
 		r.Local = desk(to...)
-		if err := r.Started(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		noErrors(t, r.Started(t.Context()))
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- r.RunJobs(ctx) }()
@@ -104,17 +98,12 @@ func TestPlainBackupOfAnEncryptedStore(t *testing.T) {
 	ask(admin.JobBackup, admin.BackupArgs{}, "plain")
 }
 
-// unwritable is a store that refuses every write.
-type unwritable struct{ admin.Store }
-
-func (unwritable) Update(context.Context, func(store.Tx) error) error { return store.ErrFull }
-
 // The relay reports the end of encrypted backups only once it has stored that decision.
 func TestEndOfEncryptionIsLoggedOnlyOnceStored(t *testing.T) {
 	t.Parallel()
 	var logged bytes.Buffer
 	r := newRig(t, func(o *admin.Options) {
-		o.Store, o.AllowUnencrypted = unwritable{o.Store}, true
+		o.Store, o.AllowUnencrypted = fullDisk{o.Store}, true
 		o.Backups.Log = slog.New(slog.NewTextHandler(&logged, nil))
 	})
 	r.write(func(tx store.Tx) error { return tx.SetState(store.StateBackupsEncrypted, []byte("true")) })

@@ -22,9 +22,7 @@ import (
 func (r *rig) problems() string {
 	r.t.Helper()
 	s, err := r.Status(r.t.Context())
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	noErrors(r.t, err)
 	var list []string
 	for _, p := range s.Problems {
 		if strings.Contains(p, "backup") {
@@ -32,29 +30,6 @@ func (r *rig) problems() string {
 		}
 	}
 	return strings.Join(list, "\n")
-}
-
-func (r *rig) mustRun(job string, args any) jobs.Run {
-	r.t.Helper()
-	run := r.run(job, args)
-	if run.Outcome != "ok" {
-		r.t.Fatalf("got %+v; want it to succeed", run)
-	}
-	return run
-}
-
-func noErrors(t *testing.T, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// eventually polls until done, or the test times out.
-func eventually(done func() bool) {
-	for tick := time.Tick(5 * time.Millisecond); !done(); {
-		<-tick
-	}
 }
 
 func TestUnmountedFolder(t *testing.T) {
@@ -174,7 +149,7 @@ func TestRetentionShortfall(t *testing.T) {
 	stopped := make(chan error)
 	go func() { stopped <- r.RunJobs(ctx) }()
 	defer func() { stop(); noErrors(t, <-stopped) }()
-	eventually(func() bool { return len(r.logged("backup-prune")) > 0 })
+	waitUntil(t, "a backup is pruned", func() bool { return len(r.logged("backup-prune")) > 0 })
 
 	const want = "there is disk space for only 1 of 2 backups"
 	var result backup.Receipt
@@ -190,7 +165,7 @@ func TestRetentionShortfall(t *testing.T) {
 	}
 	r.heard(t, "short of space", "backup-space: "+want)
 	free.Store(1 << 30)
-	eventually(func() bool { return r.problems() == "" })
+	waitUntil(t, "the problems clear", func() bool { return r.problems() == "" })
 }
 
 func TestDrillSkipsAFailedBackup(t *testing.T) {

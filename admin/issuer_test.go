@@ -60,9 +60,7 @@ func hostedRig(t *testing.T) (*rig, *fakeIssuer) {
 	r := newRig(t, func(o *admin.Options) {
 		var err error
 		o.Relay, err = relay.New(t.Context(), relay.Options{Store: o.Store.(store.Store), Key: o.Key, Version: "test", Limits: relay.DefaultLimits(), Authority: f, Now: o.Now})
-		if err != nil {
-			t.Fatal(err)
-		}
+		noErrors(t, err)
 		o.Hosted, o.Issuer = true, f
 	})
 	f.r = r

@@ -1,16 +1,13 @@
 package admin_test
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,96 +15,9 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
-	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/store/testdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// rig is the desk of a real store, with a clock of its own.
-type rig struct {
-	*admin.Local
-	t     *testing.T
-	now   atomic.Int64
-	relay *relay.Relay
-	store *sqlite.Store
-	dir   string
-	refs  map[string]relay.ItemRef // what put has queued, by id
-}
-
-func newRig(t *testing.T, change ...func(o *admin.Options)) *rig {
-	t.Helper()
-	r := &rig{t: t, dir: t.TempDir(), refs: map[string]relay.ItemRef{}}
-	r.now.Store(time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC).UnixMilli())
-	clock := func() time.Time { return time.UnixMilli(r.now.Load()).UTC() }
-	key, err := wire.GenerateKey()
-	if err != nil {
-		t.Fatal(err)
-	}
-	free := func(string) (int64, int64, error) { return 40 << 20, 40 << 20, nil }
-	if r.store, err = testdb.Open(t.Context(), sqlite.Options{Dir: r.dir, Key: key.Public(), Now: clock, Free: free}); err != nil {
-		t.Fatal(err)
-	}
-	rl, err := relay.New(t.Context(), relay.Options{Store: r.store, Key: key, Version: "test", Limits: relay.DefaultLimits(),
-		Authority: authority.HostKey{}, Observers: []relay.Observer{admin.Alarm{}}, Now: clock})
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.relay = rl
-	log := slog.New(slog.DiscardHandler)
-	o := admin.Options{Relay: rl, Store: r.store, Key: key, Version: "test", Now: clock, BackupSchedule: "17 3 * * *", DrillSchedule: "43 4 * * 0",
-		Backups: &backup.Folder{Dir: filepath.Join(r.dir, "backups"), StoreDir: r.dir, Key: key.Public(), Keep: 2, Version: "test", Log: log, Now: clock}}
-	for _, f := range change {
-		f(&o)
-	}
-	if r.Local, err = admin.NewLocal(o); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := errors.Join(r.Close(), r.store.Check(context.Background()), r.store.Close()); err != nil {
-			t.Error(err)
-		}
-	})
-	return r
-}
-
-// run has a job run and waits for its end.
-func (r *rig) run(job string, args any) jobs.Run {
-	r.t.Helper()
-	b, err := json.Marshal(args)
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	run, err := r.StartJob(r.t.Context(), jobs.Request{Job: job, By: "test", Args: b})
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	return r.await(run)
-}
-
-// await waits for the end of a run.
-func (r *rig) await(run jobs.Run) jobs.Run {
-	r.t.Helper()
-	var err error
-	for tick := time.NewTicker(5 * time.Millisecond); run.Outcome == ""; <-tick.C {
-		if run, err = r.Run(r.t.Context(), run.ID); err != nil {
-			r.t.Fatal(err)
-		}
-	}
-	return run
-}
-
-// logged lists the relay log, newest first.
-func (r *rig) logged(op string) []admin.LogEntry {
-	r.t.Helper()
-	list, err := r.Log(r.t.Context(), admin.LogFilter{Op: op, Limit: 100})
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	return list
-}
 
 // A backup is verified, logged, listed, counted in the status and pruned after
 // the next ones; a drill of it is logged with its checks.
@@ -156,9 +66,7 @@ func TestBackupAndDrillJobs(t *testing.T) {
 func TestJobsThatFail(t *testing.T) {
 	r := newRig(t)
 	there := filepath.Join(r.dir, "there.db")
-	if err := os.WriteFile(there, []byte("mine"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	noErrors(t, os.WriteFile(there, []byte("mine"), 0o600))
 	for _, tt := range []struct {
 		name, job string
 		args      any
@@ -220,9 +128,7 @@ func TestOverdueBackup(t *testing.T) {
 			}
 			r.now.Add(tt.age.Milliseconds())
 			s, err := r.Status(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
+			noErrors(t, err)
 			got := ""
 			for _, p := range s.Problems {
 				if strings.Contains(p, "successful backup") || strings.Contains(p, "no backup has succeeded") {
@@ -254,9 +160,7 @@ func TestHeldSweep(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.now.Add((40 * 24 * time.Hour).Milliseconds())
-	if err := r.relay.SuspectClock(t.Context(), "a test"); err != nil {
-		t.Fatal(err)
-	}
+	noErrors(t, r.relay.SuspectClock(t.Context(), "a test"))
 	run := r.run(admin.JobSweep, nil)
 	if run.Outcome != "failed" || run.Code != "REFUSED" || !strings.Contains(run.Detail, "150 of 150") {
 		t.Errorf("got %+v; want the sweep held", run)
@@ -308,9 +212,7 @@ func TestJobNames(t *testing.T) {
 			}
 		})
 		s, err := r.Status(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+		noErrors(t, err)
 		var got []string
 		for _, j := range s.Jobs {
 			got = append(got, j.Name)

@@ -7,10 +7,8 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-func unscheduled(o *admin.Options) { o.BackupSchedule, o.DrillSchedule = "", "" }
-
 func TestMaintenanceAlertsAfterAnHour(t *testing.T) {
-	r := newRig(t, watched, unscheduled)
+	r := newRig(t, watched, withoutSchedules)
 	if _, err := r.SetMaintenance(t.Context(), admin.MaintenanceAction{Action: byAnn, On: true}); err != nil {
 		t.Fatal(err)
 	}
@@ -23,7 +21,7 @@ func TestMaintenanceAlertsAfterAnHour(t *testing.T) {
 }
 
 func TestCertificateProblemAlertsOnce(t *testing.T) {
-	r := newRig(t, watched, unscheduled, func(o *admin.Options) { o.CertificateProblem = func() string { return "it expires" } })
+	r := newRig(t, watched, withoutSchedules, func(o *admin.Options) { o.CertificateProblem = func() string { return "it expires" } })
 	r.run(admin.JobAlerts, nil)
 	r.run(admin.JobAlerts, nil)
 	r.heard(t, "two checks", "certificate: it expires")

@@ -41,9 +41,7 @@ func TestListsThatMove(t *testing.T) {
 	n := 0
 	for _, l := range r.listers() {
 		before, _, _, err := l.page(t.Context(), admin.Paging{Limit: admin.MaxPage})
-		if err != nil {
-			t.Fatal(err)
-		}
+		noErrors(t, err)
 		want := stable(before)
 		if len(want) < 9 {
 			t.Fatalf("%s: got %d stable rows; want some", l.name, len(want))
@@ -141,9 +139,7 @@ func (r *rig) placesOfOthers() {
 	for _, of := range lists {
 		for i, limit := range []int{1, 20} { // the quarantine has 18 held
 			_, after, _, err := of.page(r.t.Context(), admin.Paging{Limit: limit})
-			if err != nil {
-				r.t.Fatal(err)
-			}
+			noErrors(r.t, err)
 			order := orders[of.name][min(i, len(orders[of.name])-1)]
 			for _, l := range lists {
 				if after == "" || slices.Contains(orders[l.name], order) {

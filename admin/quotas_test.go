@@ -16,14 +16,9 @@ func (r *rig) setQuota(s relay.QuotaSubject, items int64) admin.QuotaResult {
 	r.t.Helper()
 	a := admin.QuotaAction{Action: admin.Action{Actor: "ann", Reason: "a test"}, QuotaSubject: s}
 	result, err := r.SetQuota(r.t.Context(), admin.SetQuotaAction{QuotaAction: a, Quota: relay.Quota{Items: items}})
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	noErrors(r.t, err)
 	return result
 }
-
-// withoutSchedules leaves a relay with no other ongoing problem.
-func withoutSchedules(o *admin.Options) { o.BackupSchedule, o.DrillSchedule = "", "" }
 
 func TestQueueFullAlert(t *testing.T) {
 	t.Parallel()
@@ -121,9 +116,7 @@ func TestHeartbeatAndShutdownRecordStats(t *testing.T) {
 	r.run(admin.JobHeartbeat, nil)
 	r.later(time.Minute)
 	r.refusedPush("a", "no such kind")
-	if err := r.Stopped(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	noErrors(t, r.Stopped(t.Context()))
 	stopped := relay.Detached(relay.Options{Store: r.store, Now: r.clock})
 	report, err := stopped.Stats(t.Context(), r.clock().Add(-time.Hour), 0)
 	if total := report.Total; err != nil || total.UpMinutes != 2 || total.Values.Rejected != 2 {

@@ -24,9 +24,7 @@ func TestOverdueAlertFollowsBackupPolicy(t *testing.T) {
 		{"reloaded unchanged", "@daily", "", 20 * time.Minute, []string{"backup-overdue"}},
 		{"drills only", "", "@weekly", 48 * time.Hour, []string{"drill-overdue"}},
 	} {
-		if err := r.SetBackupPolicy(step.backup, step.drill, 2); err != nil {
-			t.Fatal(err)
-		}
+		noErrors(t, r.SetBackupPolicy(step.backup, step.drill, 2))
 		r.later(step.wait)
 		r.run(admin.JobAlerts, nil)
 		r.heard(t, step.name, step.alerts...)
@@ -36,9 +34,7 @@ func TestOverdueAlertFollowsBackupPolicy(t *testing.T) {
 func TestPruneFollowsBackupPolicy(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	if err := r.SetBackupPolicy("", "", 1); err != nil {
-		t.Fatal(err)
-	}
+	noErrors(t, r.SetBackupPolicy("", "", 1))
 	if r.SetBackupPolicy("@daily", "never", 5) == nil {
 		t.Error("an invalid schedule: got no error")
 	}

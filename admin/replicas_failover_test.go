@@ -18,7 +18,7 @@ func TestReplicasAfterLostCommits(t *testing.T) {
 	t.Parallel()
 	primary := postgrestest.Start(t)
 	_, url, err := primary.OwnedDatabase(t.Context())
-	check(t, err)
+	noErrors(t, err)
 	forwarder := primary.Forward(t)
 	c, issuer := newCluster(t, forwarder.Via(url)), &fakeIssuer{r: &rig{}}
 	issuer.r.now.Store(time.Now().UnixMilli())
@@ -26,7 +26,7 @@ func TestReplicasAfterLostCommits(t *testing.T) {
 	c.change = func(o *admin.Options) {
 		useBucket(o)
 		o.Relay, err = relay.New(t.Context(), relay.Options{Store: o.Store.(store.Store), Key: o.Key, Limits: relay.DefaultLimits(), Authority: issuer})
-		check(t, err)
+		noErrors(t, err)
 		o.LeaseTime, o.Hosted, o.Issuer = jobs.MaxLeaseTime, true, issuer
 	}
 	a := c.start("a")

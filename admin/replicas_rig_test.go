@@ -34,7 +34,7 @@ type cluster struct {
 
 func newCluster(t *testing.T, url string) *cluster {
 	key, err := wire.GenerateKey()
-	check(t, err)
+	noErrors(t, err)
 	return &cluster{t: t, url: url, key: key}
 }
 
@@ -45,13 +45,6 @@ func (c *cluster) bucket() (*s3test.Server, func(*admin.Options)) {
 	return s3, func(o *admin.Options) {
 		o.AllowUnencrypted = true
 		o.Offsite = &admin.Offsite{Folder: client.Folder(offsite.Location{Bucket: s3test.Bucket, Key: "relay"}, c.key.Public())}
-	}
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }
 
@@ -78,15 +71,15 @@ func (c *cluster) open(name string) *replica {
 	t, dir := c.t, c.t.TempDir()
 	st := &suspendable{Store: pgtest.Open(t, postgres.Options{URL: c.url, Key: c.key.Public()})}
 	rl, err := relay.New(t.Context(), relay.Options{Store: st, Key: c.key, Limits: relay.DefaultLimits(), Authority: authority.HostKey{}})
-	check(t, err)
+	noErrors(t, err)
 	o := admin.Options{Relay: rl, Store: st, Key: c.key, Version: "test", ReplicaName: name, LeaseTime: testLease,
 		Backups: &backup.Folder{Dir: filepath.Join(dir, "backups"), StoreDir: dir, Key: c.key.Public(), Keep: 2, Log: slog.New(slog.DiscardHandler), Now: time.Now}}
 	if c.change != nil {
 		c.change(&o)
 	}
 	l, err := admin.NewLocal(o)
-	check(t, err)
-	t.Cleanup(func() { check(t, l.Close()) })
+	noErrors(t, err)
+	t.Cleanup(func() { noErrors(t, l.Close()) })
 	return &replica{rig: &rig{Local: l, t: t, relay: rl}, shared: st}
 }
 
@@ -99,7 +92,7 @@ func (c *cluster) start(name string) *replica {
 	go func() { done <- r.RunJobs(ctx) }()
 	r.stop = sync.OnceFunc(func() {
 		cancel()
-		check(c.t, <-done)
+		noErrors(c.t, <-done)
 		waitUntil(c.t, name+" stops", func() bool { return r.Stopped(context.Background()) == nil })
 	})
 	c.t.Cleanup(r.stop)
@@ -111,19 +104,6 @@ func (r *replica) suspend() (resume func()) {
 	resume = sync.OnceFunc(r.shared.gate.Unlock)
 	r.t.Cleanup(resume)
 	return resume
-}
-
-func waitUntil(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	tick, timeout := time.NewTicker(20*time.Millisecond), time.After(time.Minute)
-	defer tick.Stop()
-	for !done() {
-		select {
-		case <-tick.C:
-		case <-timeout:
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
 }
 
 // awaitReplicas waits for a list of live replicas such as "a* b", where * marks the leader.
@@ -158,12 +138,12 @@ func (r *replica) awaitRenewals(d time.Duration) {
 // alerts returns the stored alerts. No dispatcher removes them.
 func (r *replica) alerts() (list []store.Alert) {
 	r.t.Helper()
-	check(r.t, r.shared.View(r.t.Context(), func(v store.Reader) (err error) { list, err = v.Alerts(100); return err }))
+	noErrors(r.t, r.shared.View(r.t.Context(), func(v store.Reader) (err error) { list, err = v.Alerts(100); return err }))
 	return list
 }
 
 func (r *replica) lease() (lease store.Lease) {
 	r.t.Helper()
-	check(r.t, r.shared.View(r.t.Context(), func(v store.Reader) (err error) { lease, err = v.(store.SharedReader).Lease(); return err }))
+	noErrors(r.t, r.shared.View(r.t.Context(), func(v store.Reader) (err error) { lease, err = v.(store.SharedReader).Lease(); return err }))
 	return lease
 }

@@ -22,9 +22,9 @@ func TestReplicasOnSQLite(t *testing.T) {
 	if list, err := r.Replicas(t.Context()); err != nil || len(list) != 0 {
 		t.Errorf("stopped: got %+v, %v; want none", list, err)
 	}
-	check(t, r.Started(t.Context()))
+	noErrors(t, r.Started(t.Context()))
 	lister, err := admin.Reading[admin.ReplicaLister](admin.ReadOnly(r.Local))
-	check(t, err)
+	noErrors(t, err)
 	if list, err := lister.Replicas(t.Context()); err != nil || len(list) != 1 || list[0].Name != "only" || !list[0].Leader || !list[0].Self {
 		t.Errorf("serving: got %+v, %v; want itself", list, err)
 	}
@@ -80,7 +80,7 @@ func TestReplicasReplaceSuspendedLeader(t *testing.T) {
 
 	// A failover rolls the lease back.
 	last := b.lease().Term
-	check(t, b.shared.Update(t.Context(), func(tx store.Tx) error { return tx.(store.SharedTx).SetLease(store.Lease{Term: old}) }))
+	noErrors(t, b.shared.Update(t.Context(), func(tx store.Tx) error { return tx.(store.SharedTx).SetLease(store.Lease{Term: old}) }))
 	waitUntil(t, "a replica leads", func() bool { return b.lease().Holder != "" })
 	if term := b.lease().Term; term <= last {
 		t.Errorf("got term %d after a rollback; want one above %d", term, last)
@@ -91,7 +91,7 @@ func TestReplicasSurviveDatabaseOutage(t *testing.T) {
 	t.Parallel()
 	server := postgrestest.Start(t)
 	_, url, err := server.OwnedDatabase(t.Context())
-	check(t, err)
+	noErrors(t, err)
 	c := newCluster(t, url)
 	a, b := c.start("a"), c.start("b")
 	a.awaitReplicas("a* b", "a b*")
@@ -122,7 +122,7 @@ func TestReplicasSurviveDatabaseOutage(t *testing.T) {
 func TestReplicasReportMissingLeader(t *testing.T) {
 	t.Parallel()
 	r := newCluster(t, pgtest.URL(t)).open("a")
-	check(t, r.Started(t.Context())) // without RunJobs it takes no lease
+	noErrors(t, r.Started(t.Context())) // without RunJobs it takes no lease
 	waitUntil(t, "the problem is reported", func() bool {
 		return slices.ContainsFunc(r.Problems(t.Context()), func(p string) bool { return strings.Contains(p, "no replica is the leader") })
 	})
@@ -134,7 +134,7 @@ func TestReplicasShareBackups(t *testing.T) {
 	c.change = func(o *admin.Options) { o.LeaseTime = 0 }
 	a, b, command := c.start("a"), c.start("b"), c.open("command")
 	run, err := command.StartJob(t.Context(), jobs.Request{Job: admin.JobBackup, By: "op"})
-	check(t, err)
+	noErrors(t, err)
 	if run = a.await(run); run.Outcome != "ok" || len(run.Result) == 0 {
 		t.Fatalf("got %+v; want a backup with its manifest", run)
 	}
@@ -154,8 +154,8 @@ func TestReplicasShareBucket(t *testing.T) {
 	command := c.open("command")
 	block := func(host string) {
 		_, err := command.Block(t.Context(), admin.BlockAction{HostAction: admin.HostAction{Action: admin.Action{Actor: "op", Reason: "test"}, Key: key(host)}})
-		check(t, err)
-		check(t, command.FlushRevocations(t.Context()))
+		noErrors(t, err)
+		noErrors(t, command.FlushRevocations(t.Context()))
 	}
 	block("first")
 	if keys, lease := s3.Keys(), command.lease(); len(keys) != 2 || lease.Holder != "" {

@@ -34,7 +34,7 @@ func share(t *testing.T, disk string, options ...string) (string, *os.Process) {
 	noErrors(t, server.Start())
 	exited := make(chan error, 1)
 	go func() { exited <- server.Wait() }()
-	eventually(func() bool {
+	waitUntil(t, "the share is mounted", func() bool {
 		mounts, _ := os.ReadFile("/proc/self/mounts")
 		return len(exited) > 0 || bytes.Contains(mounts, []byte(filepath.Base(filepath.Dir(dir))+"/"+filepath.Base(dir)+" "))
 	})
@@ -56,7 +56,7 @@ func TestHungShare(t *testing.T) {
 	r.mustRun(admin.JobBackup, nil)
 	noErrors(t, server.Signal(syscall.SIGSTOP))
 	defer server.Signal(syscall.SIGCONT)
-	eventually(func() bool { return strings.Contains(r.problems(), "is not responding") })
+	waitUntil(t, "the hang is reported", func() bool { return strings.Contains(r.problems(), "is not responding") })
 
 	r.Begin()
 	before := runtime.NumGoroutine()
@@ -79,9 +79,9 @@ func TestHungShare(t *testing.T) {
 	}
 
 	noErrors(t, server.Signal(syscall.SIGCONT))
-	eventually(func() bool { return !strings.HasPrefix(r.problems(), "the backup folder") })
+	waitUntil(t, "the folder responds", func() bool { return !strings.HasPrefix(r.problems(), "the backup folder") })
 	r.mustRun(admin.JobBackup, nil)
-	eventually(func() bool { return r.problems() == "" })
+	waitUntil(t, "the problems clear", func() bool { return r.problems() == "" })
 }
 
 func TestShareWithFixedModes(t *testing.T) {

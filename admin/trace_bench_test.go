@@ -73,9 +73,7 @@ type traceBench struct {
 func newTraceBench(b *testing.B, hosts int, newID func(time.Time) string, alter string) *traceBench {
 	check := func(err error) {
 		b.Helper()
-		if err != nil {
-			b.Fatal(err)
-		}
+		noErrors(b, err)
 	}
 	t := &traceBench{newID: newID}
 	relayKey := wiretest.NewHost("relay").Key
@@ -160,9 +158,7 @@ func comparePushes(b *testing.B, now, before *traceBench, batch int) {
 	for round := range 2 * rounds {
 		i := (round + round/2) % 2
 		began, used := time.Now(), cpuTime(b)
-		if err := []*traceBench{now, before}[i].push(b, requests, batch); err != nil {
-			b.Fatal(err)
-		}
+		noErrors(b, []*traceBench{now, before}[i].push(b, requests, batch))
 		wall[i], cpu[i] = wall[i]+time.Since(began), cpu[i]+cpuTime(b)-used
 	}
 	b.ReportMetric(0, "ns/op")
@@ -173,9 +169,7 @@ func comparePushes(b *testing.B, now, before *traceBench, batch int) {
 
 func cpuTime(b *testing.B) time.Duration {
 	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		b.Fatal(err)
-	}
+	noErrors(b, syscall.Getrusage(syscall.RUSAGE_SELF, &u))
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 

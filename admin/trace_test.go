@@ -33,9 +33,7 @@ func newTraceRig(t *testing.T) *traceRig {
 
 func (r *traceRig) check(err error) {
 	r.t.Helper()
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	noErrors(r.t, err)
 }
 
 func (r *traceRig) host(name string) *wiretest.Host {

@@ -20,9 +20,7 @@ import (
 func TestVerifyJob(t *testing.T) {
 	t.Parallel()
 	identity, err := age.GenerateX25519Identity()
-	if err != nil {
-		t.Fatal(err)
-	}
+	noErrors(t, err)
 	sealed := false
 	var folder *backup.Folder
 	r := newRig(t, func(o *admin.Options) { folder = o.Backups })
@@ -45,19 +43,13 @@ func TestVerifyJob(t *testing.T) {
 	good := take()
 	bad := filepath.Join(r.dir, "bad.db")
 	b, err := os.ReadFile(good)
-	if err != nil {
-		t.Fatal(err)
-	}
+	noErrors(t, err)
 	b[len(b)/2] ^= 1
-	if err := os.WriteFile(bad, b, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	noErrors(t, os.WriteFile(bad, b, 0o600))
 	sealed = true
 	encrypted := take()
 	ids := filepath.Join(r.dir, "identity.txt")
-	if err := os.WriteFile(ids, []byte(identity.String()+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	noErrors(t, os.WriteFile(ids, []byte(identity.String()+"\n"), 0o600))
 	for _, tt := range []struct {
 		name string
 		args any
@@ -114,15 +106,11 @@ func TestBadVerdictIsRemembered(t *testing.T) {
 	e, _, _ := newest()
 	name := filepath.Base(e.Path)
 	b, err := os.ReadFile(e.Path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	noErrors(t, err)
 	rot := func(where int) {
 		t.Helper()
 		b[where] ^= 1
-		if err := os.WriteFile(e.Path, b, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		noErrors(t, os.WriteFile(e.Path, b, 0o600))
 	}
 	rot(len(b) / 2)
 	if _, alarms, _ := newest(); strings.Contains(alarms, name) {
@@ -145,9 +133,7 @@ func TestBadVerdictIsRemembered(t *testing.T) {
 	rot(len(b) / 2)
 	r.run(admin.JobVerify, admin.VerifyArgs{File: name})
 	for _, f := range []string{e.Path, e.Path + ".json"} {
-		if err := os.Remove(f); err != nil {
-			t.Fatal(err)
-		}
+		noErrors(t, os.Remove(f))
 	}
 	if _, alarms, _ := newest(); strings.Contains(alarms, name) {
 		t.Errorf("gone: got alarms %q", alarms)
@@ -160,9 +146,7 @@ func TestAskedRunsAreLogged(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	run, err := r.StartJob(t.Context(), jobs.Request{Job: admin.JobBackup, By: "cli:ann"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	noErrors(t, err)
 	lines, err := r.Log(t.Context(), admin.LogFilter{Op: "run-job", Limit: 5})
 	if err != nil || len(lines) != 1 {
 		t.Fatalf("got %+v, %v; want one line", lines, err)
