@@ -20,7 +20,7 @@ func TestEveryCallHasAnAccess(t *testing.T) {
 	for method := range reflect.TypeFor[*Local]().Methods() {
 		want := Reads
 		for in := range method.Type.Ins() {
-			if in == reflect.TypeFor[jobs.Request]() || in.Implements(reflect.TypeFor[interface{ forRelay(bool) relay.Deed }]()) {
+			if in == reflect.TypeFor[jobs.Request]() || in.Implements(reflect.TypeFor[interface{ toRelayAction(bool) relay.Deed }]()) {
 				want = Writes
 			}
 		}
@@ -94,12 +94,12 @@ func TestReadingYieldsOnlyReads(t *testing.T) {
 
 // A read-only desk lets exactly the reads through: what is refused never reaches
 // the desk behind it, which here is nil and would panic.
-func TestReadOnlyLetsTheReadsThrough(t *testing.T) {
-	desk := reflect.ValueOf(ReadOnly(nil))
+func TestReadOnlyForwardsOnlyReads(t *testing.T) {
+	wrapper := reflect.ValueOf(ReadOnly(nil))
 	service := reflect.TypeFor[Service]()
 	for i := range service.NumMethod() {
 		name := service.Method(i).Name
-		err, reached := callWithNothing(desk.MethodByName(name))
+		err, reached := callWithZeroArgs(wrapper.MethodByName(name))
 		switch AccessOf(name) {
 		case Reads:
 			if !reached {
@@ -113,9 +113,9 @@ func TestReadOnlyLetsTheReadsThrough(t *testing.T) {
 	}
 }
 
-// callWithNothing calls a method with zero arguments. reached tells that it was
+// callWithZeroArgs calls a method with zero arguments. reached tells that it was
 // handed on to the nil behind.
-func callWithNothing(method reflect.Value) (err error, reached bool) {
+func callWithZeroArgs(method reflect.Value) (err error, reached bool) {
 	defer func() { reached = recover() != nil }()
 	in := []reflect.Value{reflect.ValueOf(context.Background())}
 	for i := 1; i < method.Type().NumIn(); i++ {

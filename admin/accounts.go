@@ -115,9 +115,9 @@ func (l *Local) Accounts(ctx context.Context, f AccountFilter) (page Page[Accoun
 	if err := checkText("text", f.Text); err != nil {
 		return page, err
 	}
-	text := newNeedle(f.Text)
-	return readList(ctx, l, f.Paging, listAccounts, func(v *look) rows[string, Account] {
-		return rows[string, Account]{
+	text := newSearchText(f.Text)
+	return readList(ctx, l, f.Paging, listAccounts, func(v *snapshot) rowSource[string, Account] {
+		return rowSource[string, Account]{
 			read: func(after cursor, each func(string) bool) (err error) {
 				for name := after.Name; ; {
 					if name, err = relay.NextAccount(v.Reader, name); err != nil || name == "" || !each(name) {
@@ -125,18 +125,18 @@ func (l *Local) Accounts(ctx context.Context, f AccountFilter) (page Page[Accoun
 					}
 				}
 			},
-			show: func(name string) (a Account, ok bool, err error) {
-				if ok = text.in("", name); ok {
-					a, err = v.account(name)
+			render: func(name string) (a Account, ok bool, err error) {
+				if ok = text.matchesAny("", name); ok {
+					a, err = v.readAccount(name)
 				}
 				return a, ok, err
 			},
-			mark: func(name string) cursor { return cursor{List: listAccounts, Name: name} },
+			cursorOf: func(name string) cursor { return cursor{List: listAccounts, Name: name} },
 		}
 	})
 }
 
-func (v *look) account(name string) (a Account, err error) {
+func (v *snapshot) readAccount(name string) (a Account, err error) {
 	a.Name = name
 	if err := relay.AccountEnrolments(v.Reader, name, func(e store.Enrolment) error {
 		if !e.Live() {
@@ -174,8 +174,8 @@ func (v *look) account(name string) (a Account, err error) {
 	return a, err
 }
 
-// known reports whether the account would be listed.
-func (a Account) known() bool {
+// isListed reports whether the account would be listed.
+func (a Account) isListed() bool {
 	return a.Hosts+a.Revoked > 0 || a.AccountState != (relay.AccountState{})
 }
 
@@ -183,7 +183,7 @@ func (l *Local) readAccount(ctx context.Context, name string) (a Account, err er
 	if err := relay.CheckAccount(name); err != nil {
 		return a, err
 	}
-	err = l.look(ctx, func(v *look) (err error) { a, err = v.account(name); return err })
+	err = l.view(ctx, func(v *snapshot) (err error) { a, err = v.readAccount(name); return err })
 	return a, err
 }
 
@@ -191,10 +191,10 @@ func (l *Local) readAccount(ctx context.Context, name string) (a Account, err er
 func (l *Local) Account(ctx context.Context, name string) (Account, error) {
 	a, err := l.readAccount(ctx, name)
 	switch {
-	case err == nil && !a.known():
+	case err == nil && !a.isListed():
 		_, err = l.planPurge(ctx, a) // it may have forgotten hosts
 	case err == nil && a.Purge != nil && a.Progress == nil:
-		a.Remains = l.remains(ctx, a.Purge.FinishedAt)
+		a.Remains = l.listRemains(ctx, a.Purge.FinishedAt)
 	}
 	return a, err
 }
@@ -210,12 +210,12 @@ func (l *Local) UnblockAccount(ctx context.Context, a AccountAction) (AccountRes
 }
 
 func (l *Local) changeAccount(ctx context.Context, a AccountAction, needsReason bool, change func(context.Context, string, relay.Deed) (bool, error)) (r AccountResult, err error) {
-	if err := a.checkWith(needsReason); err != nil {
+	if err := a.validate(needsReason); err != nil {
 		return r, err
 	}
 	r.DryRun = a.DryRun
-	if r.Changed, err = change(ctx, a.Account, a.forRelay(a.DryRun)); err != nil {
-		return r, actionError(err)
+	if r.Changed, err = change(ctx, a.Account, a.toRelayAction(a.DryRun)); err != nil {
+		return r, translateError(err)
 	}
 	r.Account, err = l.readAccount(context.WithoutCancel(ctx), a.Account)
 	return r, err
@@ -223,11 +223,11 @@ func (l *Local) changeAccount(ctx context.Context, a AccountAction, needsReason 
 
 // Forget implements Forgetter.
 func (l *Local) Forget(ctx context.Context, a ForgetAction) (r HostsResult, err error) {
-	if err := a.checkWith(reasonRequired); err != nil {
+	if err := a.validate(reasonRequired); err != nil {
 		return r, err
 	}
-	outcomes, err := l.o.Relay.ForgetHosts(ctx, a.Keys, a.NotSeenSince, a.forRelay(a.DryRun))
+	outcomes, err := l.o.Relay.ForgetHosts(ctx, a.Keys, a.NotSeenSince, a.toRelayAction(a.DryRun))
 	r.DryRun = a.DryRun
 	r.Add(outcomes...)
-	return r, actionError(err)
+	return r, translateError(err)
 }

@@ -35,7 +35,7 @@ func (r *rig) change(do func(context.Context, admin.AccountAction) (admin.Accoun
 func wantPages(t *testing.T, l lister, want ...string) {
 	t.Helper()
 	for limit := 1; limit <= len(want)+1; limit++ {
-		if got := l.whole(t, limit, func(int) {}); !slices.Equal(got, want) {
+		if got := l.readAll(t, limit, func(int) {}); !slices.Equal(got, want) {
 			t.Errorf("%s by %d: got %q; want %q", l.name, limit, got, want)
 		}
 	}

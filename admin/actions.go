@@ -15,12 +15,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// checkWith validates an action. One that takes something from a host needs a reason.
-func (a Action) checkWith(needsReason bool) error {
+// validate validates an action. One that takes something from a host needs a reason.
+func (a Action) validate(needsReason bool) error {
 	switch {
 	case strings.TrimSpace(a.Actor) == "" || len(a.Actor) > 200 || len(a.Reason) > 1000 || !utf8.ValidString(a.Actor+a.Reason):
 		return fmt.Errorf("%w: the actor must be 1 to 200 bytes and the reason at most 1000 bytes of UTF-8", ErrBadRequest)
-	case strings.ContainsFunc(a.Actor+a.Reason, control):
+	case strings.ContainsFunc(a.Actor+a.Reason, isControlChar):
 		return fmt.Errorf("%w: the actor and the reason must each be one line, without control characters", ErrBadRequest)
 	case needsReason && strings.TrimSpace(a.Reason) == "":
 		return fmt.Errorf("%w: this action requires a reason", ErrBadRequest)
@@ -28,24 +28,24 @@ func (a Action) checkWith(needsReason bool) error {
 	return nil
 }
 
-// Arguments of Action.checkWith.
+// Arguments of Action.validate.
 const (
 	reasonOptional = false
 	reasonRequired = true
 )
 
-// control finds what the log, and those it is told to, could take for more than
+// isControlChar finds what the log, and those it is told to, could take for more than
 // text: control characters, separators of lines, and marks of direction.
-func control(r rune) bool {
+func isControlChar(r rune) bool {
 	return unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp, unicode.Bidi_Control)
 }
 
-func (a Action) forRelay(dry bool) relay.Deed {
+func (a Action) toRelayAction(dry bool) relay.Deed {
 	return relay.Deed{Actor: a.Actor, Reason: a.Reason, Dry: dry}
 }
 
-// actionError gives an error of the relay its kind, and keeps its text.
-func actionError(err error) error {
+// translateError gives an error of the relay its kind, and keeps its text.
+func translateError(err error) error {
 	var refusal *relay.Error
 	switch {
 	case errors.Is(err, relay.ErrBadDeed): // a Client returns it as ErrBadRequest
@@ -78,27 +78,27 @@ func translateNotFound(err, notFound error) error {
 
 // Hold implements [Service].
 func (l *Local) Hold(ctx context.Context, a ItemAction) (ItemResult, error) {
-	return a.do(ctx, reasonRequired, l.o.Relay.Hold)
+	return a.applyToItems(ctx, reasonRequired, l.o.Relay.Hold)
 }
 
 // Release implements [Service].
 func (l *Local) Release(ctx context.Context, a ItemAction) (ItemResult, error) {
-	return a.do(ctx, reasonOptional, l.o.Relay.Release)
+	return a.applyToItems(ctx, reasonOptional, l.o.Relay.Release)
 }
 
 // Discard implements [Service].
 func (l *Local) Discard(ctx context.Context, a ItemAction) (ItemResult, error) {
-	return a.do(ctx, reasonRequired, l.o.Relay.Discard)
+	return a.applyToItems(ctx, reasonRequired, l.o.Relay.Discard)
 }
 
-// do does something to the items, which the relay looks at, and counts.
-func (a ItemAction) do(ctx context.Context, needsReason bool, what func(context.Context, []relay.ItemRef, relay.Deed) ([]relay.Outcome, error)) (r ItemResult, err error) {
-	if err := a.checkWith(needsReason); err != nil {
+// applyToItems does something to the items, which the relay looks at, and counts.
+func (a ItemAction) applyToItems(ctx context.Context, needsReason bool, what func(context.Context, []relay.ItemRef, relay.Deed) ([]relay.Outcome, error)) (r ItemResult, err error) {
+	if err := a.validate(needsReason); err != nil {
 		return r, err
 	}
-	list, err := what(ctx, a.Items, a.forRelay(a.DryRun))
+	list, err := what(ctx, a.Items, a.toRelayAction(a.DryRun))
 	if err != nil {
-		return r, actionError(err)
+		return r, translateError(err)
 	}
 	r = ItemResult{Outcomes: list, DryRun: a.DryRun}
 	for _, o := range list {
@@ -116,46 +116,46 @@ func (a ItemAction) do(ctx context.Context, needsReason bool, what func(context.
 
 // Dismiss implements [Service].
 func (l *Local) Dismiss(ctx context.Context, a DismissAction) (r DismissResult, err error) {
-	if err := a.checkWith(reasonOptional); err != nil {
+	if err := a.validate(reasonOptional); err != nil {
 		return r, err
 	}
-	n, err := l.o.Relay.Dismiss(ctx, a.IDs, a.forRelay(a.DryRun))
+	n, err := l.o.Relay.Dismiss(ctx, a.IDs, a.toRelayAction(a.DryRun))
 	if err != nil {
-		return r, actionError(err)
+		return r, translateError(err)
 	}
 	return DismissResult{Dismissed: n, DryRun: a.DryRun}, nil
 }
 
 // Revoke implements [Service].
 func (l *Local) Revoke(ctx context.Context, a HostAction) (r HostResult, err error) {
-	if err := cmp.Or(a.checkWith(reasonRequired), checkKey("key", a.Key)); err != nil {
+	if err := cmp.Or(a.validate(reasonRequired), checkKey("key", a.Key)); err != nil {
 		return r, err
 	}
-	was, err := l.o.Relay.RevokeHost(ctx, a.Key, a.forRelay(a.DryRun))
+	was, err := l.o.Relay.RevokeHost(ctx, a.Key, a.toRelayAction(a.DryRun))
 	if err != nil {
-		return r, actionError(translateNotFound(err, noHost(a.Key)))
+		return r, translateError(translateNotFound(err, hostNotFound(a.Key)))
 	}
 	return l.hostResult(ctx, a, was)
 }
 
 // Block implements [Service].
 func (l *Local) Block(ctx context.Context, a BlockAction) (r HostResult, err error) {
-	if err := cmp.Or(a.checkWith(reasonRequired), checkKey("key", a.Key)); err != nil {
+	if err := cmp.Or(a.validate(reasonRequired), checkKey("key", a.Key)); err != nil {
 		return r, err
 	}
-	if err := l.checkEnd(a.Until, "block the host until you unblock it"); err != nil {
+	if err := l.checkUntil(a.Until, "block the host until you unblock it"); err != nil {
 		return r, err
 	}
-	changed, err := l.o.Relay.Block(ctx, a.Key, a.Until, a.forRelay(a.DryRun))
+	changed, err := l.o.Relay.Block(ctx, a.Key, a.Until, a.toRelayAction(a.DryRun))
 	if err != nil {
-		return r, actionError(err)
+		return r, translateError(err)
 	}
 	return l.hostResult(ctx, a.HostAction, changed)
 }
 
 // Deny implements [Service].
 func (l *Local) Deny(ctx context.Context, a DenyAction) (r DenyResult, err error) {
-	if err := a.checkWith(reasonRequired); err != nil {
+	if err := a.validate(reasonRequired); err != nil {
 		return r, err
 	}
 	if a.HostFP == "" && a.ClientID == "" {
@@ -164,19 +164,19 @@ func (l *Local) Deny(ctx context.Context, a DenyAction) (r DenyResult, err error
 	if a.HostFP, err = parseDenialSubject(a.HostFP, a.ClientID); err != nil {
 		return r, err
 	}
-	if err := l.checkEnd(a.Until, "keep the denial until you remove it"); err != nil {
+	if err := l.checkUntil(a.Until, "keep the denial until you remove it"); err != nil {
 		return r, err
 	}
-	d, changed, err := l.o.Relay.AddDenial(ctx, relay.DenialSpec{HostFP: a.HostFP, ClientID: a.ClientID, Until: a.Until}, a.forRelay(a.DryRun))
+	d, changed, err := l.o.Relay.AddDenial(ctx, relay.DenialSpec{HostFP: a.HostFP, ClientID: a.ClientID, Until: a.Until}, a.toRelayAction(a.DryRun))
 	if err != nil {
-		return r, actionError(err)
+		return r, translateError(err)
 	}
-	return DenyResult{Denial: denialAt(d, true), Changed: changed, DryRun: a.DryRun}, nil
+	return DenyResult{Denial: newDenial(d, true), Changed: changed, DryRun: a.DryRun}, nil
 }
 
-// checkEnd requires until to be zero or in the future.
-func (l *Local) checkEnd(until time.Time, orNone string) error {
-	if now := l.o.Now(); !until.IsZero() && (!until.After(now) || until.UnixMilli() > lastTime) {
+// checkUntil requires until to be zero or in the future.
+func (l *Local) checkUntil(until time.Time, orNone string) error {
+	if now := l.o.Now(); !until.IsZero() && (!until.After(now) || until.UnixMilli() > maxUnixMilli) {
 		return fmt.Errorf("%w: until must be in the future (it is now %s); omit it to %s", ErrBadRequest, wire.FormatTime(now), orNone)
 	}
 	return nil
@@ -203,32 +203,32 @@ func (l *Local) hostResult(ctx context.Context, a HostAction, changed bool) (r H
 	r = HostResult{Changed: changed, DryRun: a.DryRun}
 	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer stop()
-	err = l.look(ctx, func(v *look) error {
-		e, err := v.enrolment(a.Key)
+	err = l.view(ctx, func(v *snapshot) error {
+		e, err := v.findEnrolment(a.Key)
 		if err != nil {
 			return err
 		}
 		if e == nil {
 			e = &store.Enrolment{Key: a.Key}
 		}
-		r.Enrolment, err = v.shown(*e)
+		r.Enrolment, err = v.enrolmentView(*e)
 		return err
 	})
 	if err != nil && !a.DryRun {
 		l.log.Warn("the action succeeded, but the host's details cannot be read", "host", a.Key.Fingerprint(), "err", err)
-		r.Enrolment, err = Enrolment{Host: hostOf(a.Key, nil)}, nil
+		r.Enrolment, err = Enrolment{Host: newHost(a.Key, nil)}, nil
 	}
 	return r, err
 }
 
 // Unblock implements [Service].
 func (l *Local) Unblock(ctx context.Context, a UnblockAction) (d Denial, err error) {
-	if err := a.checkWith(reasonOptional); err != nil {
+	if err := a.validate(reasonOptional); err != nil {
 		return d, err
 	}
-	was, err := l.o.Relay.Unblock(ctx, relay.DenialRef{ID: a.ID, HostFP: a.HostFP, AddedAt: a.AddedAt}, a.forRelay(a.DryRun))
+	was, err := l.o.Relay.Unblock(ctx, relay.DenialRef{ID: a.ID, HostFP: a.HostFP, AddedAt: a.AddedAt}, a.toRelayAction(a.DryRun))
 	if err != nil {
-		return d, actionError(translateNotFound(err, fmt.Errorf("%w: there is no denial %d: see agentmbx relay admin deny", ErrNotFound, a.ID)))
+		return d, translateError(translateNotFound(err, fmt.Errorf("%w: there is no denial %d: see agentmbx relay admin deny", ErrNotFound, a.ID)))
 	}
-	return denialAt(was, a.DryRun && (was.Until.IsZero() || was.Until.After(l.o.Now()))), nil
+	return newDenial(was, a.DryRun && (was.Until.IsZero() || was.Until.After(l.o.Now()))), nil
 }

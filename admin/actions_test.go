@@ -17,12 +17,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// everything is all that the lists show, and how long the relay log is.
-func (r *rig) everything() string {
+// dumpStore is all that the lists show, and how long the relay log is.
+func (r *rig) dumpStore() string {
 	r.t.Helper()
 	var b strings.Builder
 	for _, l := range r.listers() {
-		fmt.Fprintln(&b, l.name, l.whole(r.t, admin.MaxPage, func(int) {}))
+		fmt.Fprintln(&b, l.name, l.readAll(r.t, admin.MaxPage, func(int) {}))
 	}
 	for _, q := range [][]byte{r.json(r.Denials(r.t.Context(), admin.DenialFilter{Paging: firstPage, All: true})),
 		r.json(r.Enrolments(r.t.Context(), admin.EnrolmentFilter{Paging: firstPage})),
@@ -42,8 +42,8 @@ func (r *rig) json(v any, err error) []byte {
 
 var why = admin.Action{Actor: "cli:ops", Reason: "it floods \"the others\""}
 
-// itemDeed does something to items, and says what became of each.
-func itemDeed(do func(r *rig) func(admin.ItemAction) (admin.ItemResult, error), ids ...string) func(*rig, bool) (string, error) {
+// itemAction does something to items, and says what became of each.
+func itemAction(do func(r *rig) func(admin.ItemAction) (admin.ItemResult, error), ids ...string) func(*rig, bool) (string, error) {
 	return func(r *rig, dry bool) (string, error) {
 		a := admin.ItemAction{Action: why, DryRun: dry}
 		for _, id := range ids {
@@ -86,11 +86,11 @@ func hold(r *rig) func(admin.ItemAction) (admin.ItemResult, error)    { return r
 func release(r *rig) func(admin.ItemAction) (admin.ItemResult, error) { return r.release }
 func discard(r *rig) func(admin.ItemAction) (admin.ItemResult, error) { return r.discard }
 
-// must does a deed that comes before the one that is looked at.
-func must(deed func(*rig, bool) (string, error)) func(*rig) {
+// mustApply does a deed that comes before the one that is looked at.
+func mustApply(action func(*rig, bool) (string, error)) func(*rig) {
 	return func(r *rig) {
 		r.t.Helper()
-		if got, err := deed(r, false); err != nil || strings.Contains(got, "false") {
+		if got, err := action(r, false); err != nil || strings.Contains(got, "false") {
 			r.t.Fatalf("got %s, %v; want it done", got, err)
 		}
 		r.now.Add(time.Second.Milliseconds())
@@ -170,7 +170,7 @@ func dismiss(all bool) func(*rig, bool) (string, error) {
 // Each deed answers the same dry and in earnest. Dry it changes nothing and is in no
 // log; in earnest its line in the log says who and why, and a deed that had nothing
 // to do is no news.
-func TestDeeds(t *testing.T) {
+func TestActions(t *testing.T) {
 	t.Parallel()
 	refuse := func(hosts ...string) func(*rig) {
 		return func(r *rig) {
@@ -186,56 +186,56 @@ func TestDeeds(t *testing.T) {
 		want   string
 		op     string // "" for nothing done
 	}{
-		{"hold", nil, itemDeed(hold, "b1"), "1 done 0 failed, b1 true", "hold"},
-		{"hold what is there of some", nil, itemDeed(hold, "b1", "gone", "g0"), "2 done 1 failed, b1 true, gone false, g0 true", "hold"},
-		{"hold what is held", []func(*rig){must(itemDeed(hold, "b1"))}, itemDeed(hold, "b1"), "0 done 1 failed, b1 false", ""},
-		{"release", []func(*rig){must(itemDeed(hold, "b1"))}, itemDeed(release, "b1"), "1 done 0 failed, b1 true at the tail", "release"},
-		{"release to nobody", []func(*rig){must(itemDeed(hold, "b1")), must(revoke("beta"))}, itemDeed(release, "b1"), "0 done 1 failed, b1 false", ""},
-		{"discard", []func(*rig){must(itemDeed(hold, "b1"))}, itemDeed(discard, "b1"), "1 done 0 failed, b1 true queued", "discard"},
-		{"discard a stranger's", []func(*rig){must(itemDeed(hold, "g2"))}, itemDeed(discard, "g2"), "1 done 0 failed, g2 true not enrolled", "discard"},
-		{"discard what is queued", nil, itemDeed(discard, "b1"), "0 done 1 failed, b1 false", ""},
+		{"hold", nil, itemAction(hold, "b1"), "1 done 0 failed, b1 true", "hold"},
+		{"hold what is there of some", nil, itemAction(hold, "b1", "gone", "g0"), "2 done 1 failed, b1 true, gone false, g0 true", "hold"},
+		{"hold what is held", []func(*rig){mustApply(itemAction(hold, "b1"))}, itemAction(hold, "b1"), "0 done 1 failed, b1 false", ""},
+		{"release", []func(*rig){mustApply(itemAction(hold, "b1"))}, itemAction(release, "b1"), "1 done 0 failed, b1 true at the tail", "release"},
+		{"release to nobody", []func(*rig){mustApply(itemAction(hold, "b1")), mustApply(revoke("beta"))}, itemAction(release, "b1"), "0 done 1 failed, b1 false", ""},
+		{"discard", []func(*rig){mustApply(itemAction(hold, "b1"))}, itemAction(discard, "b1"), "1 done 0 failed, b1 true queued", "discard"},
+		{"discard a stranger's", []func(*rig){mustApply(itemAction(hold, "g2"))}, itemAction(discard, "g2"), "1 done 0 failed, g2 true not enrolled", "discard"},
+		{"discard what is queued", nil, itemAction(discard, "b1"), "0 done 1 failed, b1 false", ""},
 		{"revoke", nil, revoke("beta"), "beta changed true", "revoke"},
-		{"revoke again", []func(*rig){must(revoke("beta"))}, revoke("beta"), "beta changed false", ""},
+		{"revoke again", []func(*rig){mustApply(revoke("beta"))}, revoke("beta"), "beta changed false", ""},
 		{"block", nil, block("beta", 0), "beta changed true", "block"},
-		{"block until", []func(*rig){must(block("beta", 0))}, block("beta", time.Hour), "beta changed true", "block"},
-		{"block again", []func(*rig){must(block("beta", time.Hour))}, block("beta", time.Hour), "beta changed false", ""},
+		{"block until", []func(*rig){mustApply(block("beta", 0))}, block("beta", time.Hour), "beta changed true", "block"},
+		{"block again", []func(*rig){mustApply(block("beta", time.Hour))}, block("beta", time.Hour), "beta changed false", ""},
 		{"block who has yet to come", nil, block("nobody", 0), " changed true", "block"},
-		{"unblock", []func(*rig){must(block("beta", 0))}, unblock("beta"), "of true", "unblock"},
+		{"unblock", []func(*rig){mustApply(block("beta", 0))}, unblock("beta"), "of true", "unblock"},
 		{"deny a host", nil, deny("beta", "", 0), "changed true", "deny"},
 		{"deny a credential", nil, deny("", "laptop-7", time.Hour), "changed true", "deny"},
-		{"deny a host with a credential", []func(*rig){must(deny("beta", "", 0))}, deny("beta", "laptop-7", 0), "changed true", "deny"},
-		{"deny who is blocked until then", []func(*rig){must(block("beta", time.Hour))}, deny("beta", "", time.Hour), "changed false", ""},
-		{"deny longer", []func(*rig){must(deny("", "laptop-7", time.Hour))}, deny("", "laptop-7", 0), "changed true", "deny"},
-		{"deny again", []func(*rig){must(deny("", "laptop-7", 0))}, deny("", "laptop-7", 0), "changed false", ""},
+		{"deny a host with a credential", []func(*rig){mustApply(deny("beta", "", 0))}, deny("beta", "laptop-7", 0), "changed true", "deny"},
+		{"deny who is blocked until then", []func(*rig){mustApply(block("beta", time.Hour))}, deny("beta", "", time.Hour), "changed false", ""},
+		{"deny longer", []func(*rig){mustApply(deny("", "laptop-7", time.Hour))}, deny("", "laptop-7", 0), "changed true", "deny"},
+		{"deny again", []func(*rig){mustApply(deny("", "laptop-7", 0))}, deny("", "laptop-7", 0), "changed false", ""},
 		{"dismiss one", []func(*rig){refuse("Alpha", "beta")}, dismiss(false), "1", "dismiss-refused"},
 		{"dismiss all", []func(*rig){refuse("Alpha", "beta")}, dismiss(true), "2", "dismiss-refused"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			r := site(t)
+			r := newPopulatedRig(t)
 			for _, do := range tt.before {
 				do(r)
 			}
-			before, lines := r.everything(), r.logged("")
+			before, lines := r.dumpStore(), r.logged("")
 			if got, err := tt.deed(r, true); err != nil || got != tt.want {
 				t.Errorf("dry: got %q, %v; want %q", got, err, tt.want)
 			}
-			if after := r.everything(); after != before {
+			if after := r.dumpStore(); after != before {
 				t.Errorf("dry: got\n%s\nwant it as before:\n%s", after, before)
 			}
 			if got, err := tt.deed(r, false); err != nil || got != tt.want {
 				t.Errorf("got %q, %v; want %q", got, err, tt.want)
 			}
-			if after := r.everything(); (after != before) != (tt.op != "") {
+			if after := r.dumpStore(); (after != before) != (tt.op != "") {
 				t.Errorf("got\n%s\nwant it changed: %v; it was:\n%s", after, tt.op != "", before)
 			}
-			r.wantLine(lines, tt.op)
+			r.wantLogEntry(lines, tt.op)
 		})
 	}
 }
 
-// wantLine wants one more line of a kind in the log, or none for "".
-func (r *rig) wantLine(before []admin.LogEntry, op string) {
+// wantLogEntry wants one more line of a kind in the log, or none for "".
+func (r *rig) wantLogEntry(before []admin.LogEntry, op string) {
 	r.t.Helper()
 	now := r.logged("")
 	if op == "" {
@@ -258,16 +258,16 @@ func (r *rig) wantLine(before []admin.LogEntry, op string) {
 
 // The sender of a discarded item finds the notice in its queue, and the released
 // item stands behind all others.
-func TestWhatDeedsLeave(t *testing.T) {
+func TestQueuesAfterDiscardAndRelease(t *testing.T) {
 	t.Parallel()
-	r := site(t)
-	must(itemDeed(hold, "b0", "b1"))(r)
+	r := newPopulatedRig(t)
+	mustApply(itemAction(hold, "b0", "b1"))(r)
 	s, err := r.Status(t.Context())
 	if err != nil || s.Totals.Held != 2 || s.Totals.Items != 7 {
 		t.Errorf("got %+v, %v; want two of seven held", s.Totals, err)
 	}
-	must(itemDeed(discard, "b0"))(r)
-	must(itemDeed(release, "b1"))(r)
+	mustApply(itemAction(discard, "b0"))(r)
+	mustApply(itemAction(release, "b1"))(r)
 	of, err := r.Items(t.Context(), admin.ItemFilter{Paging: firstPage, Target: key("Alpha")})
 	if err != nil || len(of.Items) != 1 || of.Items[0].Kind != store.KindExpired {
 		t.Errorf("got %+v, %v; want the notice", of.Items, err)
@@ -287,9 +287,9 @@ func TestWhatDeedsLeave(t *testing.T) {
 }
 
 // What cannot be done is refused with its kind, in one line, and nothing changes.
-func TestBadDeeds(t *testing.T) {
+func TestInvalidActions(t *testing.T) {
 	t.Parallel()
-	r := site(t)
+	r := newPopulatedRig(t)
 	ctx := t.Context()
 	refs := func(n int) (list []relay.ItemRef) {
 		for i := range n {
@@ -306,7 +306,7 @@ func TestBadDeeds(t *testing.T) {
 	if blockForever != nil {
 		t.Fatal(blockForever)
 	}
-	before := r.everything()
+	before := r.dumpStore()
 	type outcome struct {
 		name string
 		kind string
@@ -403,14 +403,14 @@ func TestBadDeeds(t *testing.T) {
 			t.Errorf("%s: got %v, kind %q; want %s in one line", o.name, o.err, admin.Kind(o.err), o.kind)
 		}
 	}
-	if after := r.everything(); after != before {
+	if after := r.dumpStore(); after != before {
 		t.Errorf("got\n%s\nwant it as before:\n%s", after, before)
 	}
 }
 
 // While no relay runs, the desk of a store discards only with the relay's key: the
 // notices are signed. All else it can do without.
-func TestDeedsOffline(t *testing.T) {
+func TestActionsOffline(t *testing.T) {
 	t.Parallel()
 	for _, withKey := range []bool{false, true} {
 		r := newRig(t, func(o *admin.Options) {
@@ -423,40 +423,40 @@ func TestDeedsOffline(t *testing.T) {
 		r.enrol("Alpha", "beta")
 		r.put("beta", "b0", "Alpha")
 		r.put("beta", "b1", "Alpha")
-		must(itemDeed(hold, "b0", "b1"))(r)
-		got, err := itemDeed(discard, "b0")(r, false)
+		mustApply(itemAction(hold, "b0", "b1"))(r)
+		got, err := itemAction(discard, "b0")(r, false)
 		if withKey && (err != nil || got != "1 done 0 failed, b0 true queued") {
 			t.Errorf("with the key: got %q, %v; want it discarded", got, err)
 		}
 		if !withKey && (admin.Kind(err) != "REFUSED" || !errors.Is(err, relay.ErrDetached)) {
 			t.Errorf("without the key: got %q, %v; want it refused", got, err)
 		}
-		must(itemDeed(release, "b1"))(r)
-		must(block("beta", 0))(r)
-		must(revoke("beta"))(r)
+		mustApply(itemAction(release, "b1"))(r)
+		mustApply(block("beta", 0))(r)
+		mustApply(revoke("beta"))(r)
 	}
 }
 
-// blindStore is a store that cannot be read from once something was written.
-type blindStore struct {
+// unreadableStore is a store that cannot be read from once something was written.
+type unreadableStore struct {
 	admin.Store
-	blind atomic.Bool
+	unreadable atomic.Bool
 }
 
-var errBlind = errors.New("the disk does not answer")
+var errUnreadable = errors.New("the disk does not answer")
 
-func (b *blindStore) View(ctx context.Context, fn func(store.Reader) error) error {
-	if b.blind.Load() {
-		return errBlind
+func (b *unreadableStore) View(ctx context.Context, fn func(store.Reader) error) error {
+	if b.unreadable.Load() {
+		return errUnreadable
 	}
 	return b.Store.View(ctx, fn)
 }
 
 // What was done to a host was done, also when the look at it afterwards fails: it is
 // answered with what is known. A dry run that cannot look has nothing to say.
-func TestHostDeedWithoutALookAfterwards(t *testing.T) {
+func TestHostActionSucceedsIfTheHostCannotBeRead(t *testing.T) {
 	t.Parallel()
-	blind := &blindStore{}
+	blind := &unreadableStore{}
 	r := newRig(t, func(o *admin.Options) {
 		blind.Store = o.Store
 		o.Store = blind
@@ -471,15 +471,15 @@ func TestHostDeedWithoutALookAfterwards(t *testing.T) {
 			return r.Block(t.Context(), admin.BlockAction{HostAction: a})
 		}},
 	} {
-		blind.blind.Store(true)
-		if _, err := tt.do(admin.HostAction{Action: why, Key: key(tt.host), DryRun: true}); !errors.Is(err, errBlind) {
+		blind.unreadable.Store(true)
+		if _, err := tt.do(admin.HostAction{Action: why, Key: key(tt.host), DryRun: true}); !errors.Is(err, errUnreadable) {
 			t.Errorf("%s, dry: got %v; want the error", tt.name, err)
 		}
 		got, err := tt.do(admin.HostAction{Action: why, Key: key(tt.host)})
 		if err != nil || !got.Changed || got.Enrolment.Key != key(tt.host) || got.Enrolment.Fingerprint != key(tt.host).Fingerprint() {
 			t.Errorf("%s: got %+v, %v; want it done to the host", tt.name, got, err)
 		}
-		blind.blind.Store(false)
+		blind.unreadable.Store(false)
 		e, err := r.Enrolment(t.Context(), key(tt.host))
 		if err != nil || e.RevokedAt.IsZero() && e.Denial == nil {
 			t.Errorf("%s: got %+v, %v; want it done", tt.name, e, err)

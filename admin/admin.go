@@ -170,7 +170,7 @@ var (
 // NOT_FOUND, UNHEALTHY, or UNAVAILABLE for store.ErrUnavailable, which is worth a retry. It
 // returns "" for any other error.
 func Kind(err error) string {
-	for _, k := range kinds {
+	for _, k := range errorKinds {
 		for _, is := range k.errs {
 			if errors.Is(err, is) {
 				return k.word
@@ -183,7 +183,7 @@ func Kind(err error) string {
 // OfKind is the inverse of [Kind]. It returns an error with the given text that matches
 // the kind that word names.
 func OfKind(word, text string) error {
-	for _, k := range kinds {
+	for _, k := range errorKinds {
 		if k.word == word {
 			return &kindError{k.errs[0], text}
 		}
@@ -191,7 +191,7 @@ func OfKind(word, text string) error {
 	return errors.New(text)
 }
 
-var kinds = []struct {
+var errorKinds = []struct {
 	word string
 	errs []error // the first is the kind itself
 }{

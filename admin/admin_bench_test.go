@@ -20,12 +20,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// BenchmarkDesk asks for what each screen shows first: of a store with 1,000
+// BenchmarkAdminLists asks for what each screen shows first: of a store with 1,000
 // items in 100 queues, and of one with a million in 100,000. The times are
 // medians; "x" is how many times the small store's the large one's is.
-func BenchmarkDesk(b *testing.B) {
-	small := benchDesk(b, 100, 1000)
-	large := benchDesk(b, 100_000, 1_000_000)
+func BenchmarkAdminLists(b *testing.B) {
+	small := newBenchService(b, 100, 1000)
+	large := newBenchService(b, 100_000, 1_000_000)
 	page := admin.Paging{Limit: 50}
 	for _, call := range []struct {
 		name string
@@ -98,8 +98,8 @@ func first[T any](ask func(context.Context, *admin.Local) (admin.Page[T], error)
 	}
 }
 
-// benchDesk is the desk of a store with these many hosts and items.
-func benchDesk(b *testing.B, hosts, items int) *admin.Local {
+// newBenchService is the desk of a store with these many hosts and items.
+func newBenchService(b *testing.B, hosts, items int) *admin.Local {
 	b.Helper()
 	dir := b.TempDir()
 	key, err := wire.GenerateKey()

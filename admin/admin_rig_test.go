@@ -62,11 +62,11 @@ func putLarge(tx store.Tx, target, id, sender string, at time.Time, more int) (r
 // lister is one of the lists, as one text a row.
 type lister struct {
 	name string
-	page func(ctx context.Context, p admin.Paging) (rows []string, next string, looked int64, err error)
+	page func(ctx context.Context, p admin.Paging) (rows []string, next string, examined int64, err error)
 }
 
 func listerOf[T any](name string, page func(context.Context, admin.Paging) (admin.Page[T], error), text func(T) string) lister {
-	return lister{name, func(ctx context.Context, p admin.Paging) (rows []string, next string, looked int64, err error) {
+	return lister{name, func(ctx context.Context, p admin.Paging) (rows []string, next string, examined int64, err error) {
 		got, err := page(ctx, p)
 		for _, v := range got.Items {
 			rows = append(rows, text(v))
@@ -127,17 +127,17 @@ func deliveryText(d admin.Delivery) string { return d.ID + " " + d.State }
 func queueText(q admin.Queue) string { return fmt.Sprintf("%s %d %d", q.Target.Name, q.Items, q.Bytes) }
 func itemText(it admin.Item) string  { return fmt.Sprintf("%s at %d", it.ID, it.Seq) }
 
-// whole pages through a list, and has between do something after each page.
-func (l lister) whole(t *testing.T, limit int, between func(n int)) (rows []string) {
+// readAll pages through a list, and has between do something after each page.
+func (l lister) readAll(t *testing.T, limit int, between func(n int)) (rows []string) {
 	t.Helper()
 	after := ""
 	for n := range 1000 {
-		page, next, looked, err := l.page(t.Context(), admin.Paging{After: after, Limit: limit})
+		page, next, examined, err := l.page(t.Context(), admin.Paging{After: after, Limit: limit})
 		if err != nil {
 			t.Fatalf("%s: page %d: %v", l.name, n, err)
 		}
-		if len(page) > limit || looked > admin.MaxLook {
-			t.Fatalf("%s: got a page of %d, of %d looked at; want at most %d", l.name, len(page), looked, limit)
+		if len(page) > limit || examined > admin.MaxLook {
+			t.Fatalf("%s: got a page of %d, of %d looked at; want at most %d", l.name, len(page), examined, limit)
 		}
 		rows = append(rows, page...)
 		if after = next; after == "" {
@@ -149,8 +149,8 @@ func (l lister) whole(t *testing.T, limit int, between func(n int)) (rows []stri
 	return nil
 }
 
-// furnish fills the store with stable rows and with moving ones.
-func (r *rig) furnish() {
+// populate fills the store with stable rows and with moving ones.
+func (r *rig) populate() {
 	r.t.Helper()
 	r.enrol("sender", "hub")
 	for i := range 9 {
@@ -211,8 +211,8 @@ func (r *rig) refusedPush(host, kind string) {
 	}
 }
 
-// move makes the moving rows come, go and change places.
-func (r *rig) move(n int) {
+// changeRows makes the moving rows come, go and change places.
+func (r *rig) changeRows(n int) {
 	r.t.Helper()
 	r.now.Add(time.Second.Milliseconds())
 	grows, shrinks := fmt.Sprintf("moving-%02d", n%9), fmt.Sprintf("moving-%02d", (n+4)%9)

@@ -57,7 +57,7 @@ func (c *alertChecker) alertOnFailedRun(tx store.Tx, r jobs.Run, err error) erro
 	default:
 		return nil
 	}
-	if c.interrupted(r, err) || errors.Is(err, ErrBadRequest) || r.AskedBy != jobs.BySchedule && notBegun(err) {
+	if c.wasInterrupted(r, err) || errors.Is(err, ErrBadRequest) || r.AskedBy != jobs.BySchedule && wasRefused(err) {
 		return nil
 	}
 	if r.Outcome != store.OutcomeOK {
@@ -66,16 +66,16 @@ func (c *alertChecker) alertOnFailedRun(tx store.Tx, r jobs.Run, err error) erro
 	return alerting.RaiseIn(tx, r.FinishedAt, alerting.Known(t))
 }
 
-// interrupted reports whether a run ended for a reason that says nothing about its job.
-func (c *alertChecker) interrupted(r jobs.Run, err error) bool {
+// wasInterrupted reports whether a run ended for a reason that says nothing about its job.
+func (c *alertChecker) wasInterrupted(r jobs.Run, err error) bool {
 	refusal, _ := errors.AsType[*relay.Error](err)
 	outage := c.store.Shared != nil && (errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrUnknownOutcome) || refusal != nil && refusal.Code == "UNKNOWN_OUTCOME")
 	return errors.Is(err, jobs.ErrStopped) || errors.Is(err, store.ErrNotLeader) || r.Job == JobSweep && outage
 }
 
-// notBegun reports whether a run was refused: who asked for it knows, and nothing is
+// wasRefused reports whether a run was refused: who asked for it knows, and nothing is
 // wrong with the relay. A sweep that is held is refused, too, and something is.
-func notBegun(err error) bool {
+func wasRefused(err error) bool {
 	return !errors.As(err, new(*relay.HeldSweepError)) &&
 		(errors.Is(err, relay.ErrDetached) || errors.Is(err, ErrRefused) || errors.Is(err, ErrNotFound))
 }
@@ -99,49 +99,51 @@ func failureText(r jobs.Run, err error) string {
 	case errors.Is(err, backup.ErrBad), errors.Is(err, ErrUnhealthy):
 		why = ": a check did not pass"
 	}
-	return fmt.Sprintf("the %s failed%s; %s; for details, see run %d: agentmbx relay admin jobs runs %s", r.Job, why, consequences[r.Job], r.ID, r.Job)
+	return fmt.Sprintf("the %s failed%s; %s; for details, see run %d: agentmbx relay admin jobs runs %s", r.Job, why, jobRisks[r.Job], r.ID, r.Job)
 }
 
-// consequences says, for alerts, what is at risk while a job fails or is overdue.
-var consequences = map[string]string{
+// jobRisks says, for alerts, what is at risk while a job fails or is overdue.
+var jobRisks = map[string]string{
 	JobBackup: "recent data may not be backed up",
 	JobDrill:  "backups may not be restorable",
 	JobSweep:  "expired mail is not being removed",
 }
 
-// diskLow reports whether less than a tenth of the disk is free, or less than twice the
+// isDiskLow reports whether less than a tenth of the disk is free, or less than twice the
 // space at which the store refuses new mail.
-func diskLow(z store.Size) bool { return z.Free < max(z.Disk/10, 2*store.LeastFree(z.Disk)) }
+func isDiskLow(size store.Size) bool {
+	return size.Free < max(size.Disk/10, 2*store.LeastFree(size.Disk))
+}
 
 // checkDisk alerts when the disk is nearly full, and when new mail is refused.
-func (c *alertChecker) checkDisk(ctx context.Context, z store.Size) error {
+func (c *alertChecker) checkDisk(ctx context.Context, size store.Size) error {
 	return alerting.Raise(ctx, c.store, storeio.Time(c.o.Now()), func(_ store.Reader, s *alerting.State) ([]alerting.Condition, error) {
-		return diskTroubles(z, s.Active(alerting.Condition{Kind: alertDiskLow})), nil
+		return diskConditions(size, s.Active(alerting.Condition{Kind: alertDiskLow})), nil
 	})
 }
 
-// diskTroubles are what is wrong with the room on a disk. One that was told to be low
+// diskConditions are what is wrong with the room on a disk. One that was told to be low
 // is so until there is a quarter more: room that comes and goes is told once.
-func diskTroubles(z store.Size, toldLow bool) []alerting.Condition {
-	left := fmt.Sprintf("%d of %d MiB are free", z.Free>>20, z.Disk>>20)
+func diskConditions(size store.Size, wasLow bool) []alerting.Condition {
+	left := fmt.Sprintf("%d of %d MiB are free", size.Free>>20, size.Disk>>20)
 	full, low := alerting.Condition{Kind: alertStoreFull}, alerting.Condition{Kind: alertDiskLow}
-	if z.Low { // that says it all
+	if size.Low { // that says it all
 		full.Text = "the disk is full: new mail and new hosts are refused until you free disk space; " + left
 		return []alerting.Condition{full}
 	}
-	z.Free += z.Reusable
-	if toldLow {
-		z.Free -= z.Free / 5
+	size.Free += size.Reusable
+	if wasLow {
+		size.Free -= size.Free / 5
 	}
-	if z.Disk > 0 && diskLow(z) { // 0 means unknown
+	if size.Disk > 0 && isDiskLow(size) { // 0 means unknown
 		low.Text = "the disk is nearly full: free some space or enlarge the disk before new mail is refused; " + left
 	}
 	return []alerting.Condition{full, low}
 }
 
-// settling is how long a schedule is in force before an overdue job raises an alert. A
+// overdueGracePeriod is how long a schedule is in force before an overdue job raises an alert. A
 // run that was missed before the start or reload has begun by then.
-const settling = 30 * time.Minute
+const overdueGracePeriod = 30 * time.Minute
 
 // ongoingProblems checks for damage, overdue jobs, a growing quarantine, alerts that need a
 // review, and nearly full queues. It reads counters and a bounded number of rows.
@@ -163,9 +165,9 @@ func (c *alertChecker) ongoingProblems(now time.Time) alerting.Check {
 		backups, backupsErr := c.checkOverdue(r, alertBackupOverdue, JobBackup, policy.Backup, now)
 		drills, drillsErr := c.checkOverdue(r, alertDrillOverdue, JobDrill, policy.Drill, now)
 		backlog, backlogErr := checkBacklog(r, s, counts[store.DeliveryReview], now)
-		pending, pendingErr := c.pendingTrouble(r)
-		paused, pausedErr := maintenanceTrouble(r, now)
-		reminder, reminderErr := summary(r, counts, now)
+		pending, pendingErr := c.checkPendingHosts(r)
+		paused, pausedErr := checkMaintenance(r, now)
+		reminder, reminderErr := checkDailySummary(r, counts, now)
 		certificate := alerting.Condition{Kind: alertCertificate, Text: c.o.CertificateProblem()}
 		queues, queuesErr := c.checkQuotas(r, s, now)
 		return slices.Concat(backups, drills, []alerting.Condition{backlog, pending, paused, reminder, certificate}, queues),
@@ -191,7 +193,7 @@ func checkBacklog(r store.Reader, s *alerting.State, toReview int64, now time.Ti
 // checkOverdue returns the condition that a job is overdue. It returns none while the
 // schedule is new, unless the last run failed: a relay that keeps restarting must still alert.
 func (c *alertChecker) checkOverdue(r store.Reader, kind, job string, schedule backupjobs.Schedule, now time.Time) ([]alerting.Condition, error) {
-	if schedule.Spec != "" && now.Sub(schedule.Since) < settling {
+	if schedule.Spec != "" && now.Sub(schedule.Since) < overdueGracePeriod {
 		runs, err := r.Runs(job, 0, 1)
 		if err != nil || len(runs) == 0 || runs[0].Outcome == "" || runs[0].Outcome == store.OutcomeOK {
 			return nil, err
@@ -207,7 +209,7 @@ func (c *alertChecker) checkOverdue(r store.Reader, kind, job string, schedule b
 	in, err := r.Info()
 	t := alerting.Condition{Kind: kind, Subject: job}
 	if text := overdueText(s, in.CreatedAt, c.o.Now()); text != "" {
-		t.Text = fmt.Sprintf("%s; %s; run: agentmbx relay %s", text, consequences[job], job)
+		t.Text = fmt.Sprintf("%s; %s; run: agentmbx relay %s", text, jobRisks[job], job)
 	}
 	return []alerting.Condition{t}, err
 }
@@ -215,23 +217,23 @@ func (c *alertChecker) checkOverdue(r store.Reader, kind, job string, schedule b
 // summaryAt is when the daily summary goes out, in UTC.
 const summaryAt = 8 * time.Hour
 
-// summary reminds of alerts that wait for a person. It comes once a day, and not for
+// checkDailySummary reminds of alerts that wait for a person. It comes once a day, and not for
 // what came up since its time.
-func summary(r store.Reader, counts map[string]int64, now time.Time) (alerting.Condition, error) {
+func checkDailySummary(r store.Reader, counts map[string]int64, now time.Time) (alerting.Condition, error) {
 	t := alerting.Condition{Kind: alertSummary, RepeatAt: now.Truncate(24 * time.Hour).Add(summaryAt)}
 	if t.RepeatAt.After(now) {
 		t.RepeatAt = t.RepeatAt.Add(-24 * time.Hour)
 	}
-	oldest, err := longestWaiting(r)
+	oldest, err := oldestUnresolved(r)
 	if err != nil || oldest == nil || !oldest.EndedAt.Before(t.RepeatAt) {
 		return t, err
 	}
-	t.Text = waitingText(counts, oldest.EndedAt)
+	t.Text = describeUnresolved(counts, oldest.EndedAt)
 	return t, nil
 }
 
-// pendingTrouble lasts while any host waits, so strangers can cause one alert a day.
-func (c *alertChecker) pendingTrouble(v store.Reader) (alerting.Condition, error) {
+// checkPendingHosts lasts while any host waits, so strangers can cause one alert a day.
+func (c *alertChecker) checkPendingHosts(v store.Reader) (alerting.Condition, error) {
 	t := alerting.Condition{Kind: alertPending}
 	waiting, err := c.o.Relay.AnyPending(v)
 	if waiting {
@@ -240,8 +242,8 @@ func (c *alertChecker) pendingTrouble(v store.Reader) (alerting.Condition, error
 	return t, err
 }
 
-// maintenanceTrouble reports maintenance mode that may have been left on by mistake.
-func maintenanceTrouble(v store.Reader, now time.Time) (alerting.Condition, error) {
+// checkMaintenance reports maintenance mode that may have been left on by mistake.
+func checkMaintenance(v store.Reader, now time.Time) (alerting.Condition, error) {
 	t := alerting.Condition{Kind: alertMaintenance}
 	m, err := relay.ReadMaintenance(v)
 	if m != nil && now.Sub(m.Since) >= time.Hour {

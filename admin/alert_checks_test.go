@@ -15,10 +15,10 @@ func TestDiskIsLowBeforeItIsFull(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int64{20 << 20, 300 << 20, 5 << 30, 2 << 40} {
 		refusedAt := freeSpaceAtRefusal(t, size)
-		if !diskLow(store.Size{Free: 2 * refusedAt, Disk: size}) {
+		if !isDiskLow(store.Size{Free: 2 * refusedAt, Disk: size}) {
 			t.Errorf("a disk of %d MiB refuses mail at %d MiB: got no alert at twice that", size>>20, refusedAt>>20)
 		}
-		if diskLow(store.Size{Free: size / 4, Disk: size}) {
+		if isDiskLow(store.Size{Free: size / 4, Disk: size}) {
 			t.Errorf("a quarter of %d MiB: got low", size>>20)
 		}
 	}
@@ -45,11 +45,11 @@ func freeSpaceAtRefusal(t *testing.T, size int64) int64 {
 		if err := st.Update(t.Context(), func(store.Tx) error { return nil }); err != nil {
 			t.Fatal(err)
 		}
-		z, err := st.Size(t.Context())
+		size, err := st.Size(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if z.Low {
+		if size.Low {
 			return left - step
 		}
 	}

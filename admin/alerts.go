@@ -43,7 +43,7 @@ const (
 	alertQueueFull     = "queue-full"
 	alertStoreDamaged  = "store-damaged"
 	alertItemDamaged   = "item-damaged"
-	alertOtherKey      = "key-mismatch"
+	alertKeyMismatch   = "key-mismatch"
 	alertEpoch         = "epoch-rotated"
 	alertDenyList      = "deny-list"
 	alertQuarantine    = "quarantine-growing"
@@ -89,8 +89,8 @@ func (Alarm) Observe(tx store.Tx, e relay.Effect) error {
 // servingState is the name of the row that stands while a relay serves the store.
 const servingState = "serving"
 
-// serving is that row.
-type serving struct {
+// servingRecord is that row.
+type servingRecord struct {
 	Since   time.Time `json:"since"`
 	Version string    `json:"version"`
 }
@@ -109,7 +109,7 @@ func (l *Local) Started(ctx context.Context) error {
 	}
 	now := l.storeTime()
 	return l.store.Update(ctx, func(tx store.Tx) error {
-		text, err := crashText(tx)
+		text, err := describeCrash(tx)
 		if err != nil {
 			return err
 		}
@@ -118,7 +118,7 @@ func (l *Local) Started(ctx context.Context) error {
 				return err
 			}
 		}
-		return storeio.SetStateJSON(tx, servingState, serving{Since: now, Version: l.o.Version})
+		return storeio.SetStateJSON(tx, servingState, servingRecord{Since: now, Version: l.o.Version})
 	})
 }
 
@@ -136,16 +136,16 @@ func (l *Local) Stopped(ctx context.Context) error {
 func TellOtherKey(ctx context.Context, st jobs.Store, given, own wire.PublicKey, now time.Time) error {
 	now = storeio.Time(now)
 	return st.Update(ctx, func(tx store.Tx) error {
-		return alerting.RaiseIn(tx, now, alerting.Known(alerting.Condition{Kind: alertOtherKey, Subject: given.Fingerprint(),
+		return alerting.RaiseIn(tx, now, alerting.Known(alerting.Condition{Kind: alertKeyMismatch, Subject: given.Fingerprint(),
 			Text: fmt.Sprintf("a start at %s was refused: it used the relay key %s, but the store belongs to %s; the relay is now running with the correct key",
 				wire.FormatTime(now), given.Fingerprint(), own.Fingerprint())}))
 	})
 }
 
-// crashText says of the relay before this one that it did not end as it should, "" when
+// describeCrash says of the relay before this one that it did not end as it should, "" when
 // it did.
-func crashText(r store.Reader) (string, error) {
-	was, err := storeio.StateJSON[*serving](r, servingState)
+func describeCrash(r store.Reader) (string, error) {
+	was, err := storeio.StateJSON[*servingRecord](r, servingState)
 	if was == nil {
 		return "", err
 	}

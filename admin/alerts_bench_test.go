@@ -41,7 +41,7 @@ func BenchmarkPushBesideDeadChannels(b *testing.B) {
 	hook := fmt.Sprintf(`{"type":"webhook","url":%q}`, dead.URL)
 	alerts, err := delivery.ParseSettings([]byte(fmt.Sprintf(`{"channels":{"a":%s,"b":%s,"c":%s}}`, hook, hook, hook)), delivery.ChannelOptions{Timeout: time.Hour})
 	noErrors(b, err)
-	relays := [2]*pushed{newPushed(b, alerts), newPushed(b, delivery.Settings{})}
+	relays := [2]*pushBench{newPushBench(b, alerts), newPushBench(b, delivery.Settings{})}
 	for range alerts.Channels {
 		<-reached
 	}
@@ -49,7 +49,7 @@ func BenchmarkPushBesideDeadChannels(b *testing.B) {
 	for n := 0; b.Loop(); n++ {
 		for turn := range relays {
 			i := (n + turn) % 2
-			took[i] = append(took[i], relays[i].turn(b))
+			took[i] = append(took[i], relays[i].pushRound(b))
 		}
 	}
 	with, without := median(took[0]), median(took[1])
@@ -58,20 +58,20 @@ func BenchmarkPushBesideDeadChannels(b *testing.B) {
 	b.ReportMetric(float64(without)/float64(with), "of-one-without")
 }
 
-// pushed is a relay with its jobs, and who pushes to it.
-type pushed struct {
+// pushBench is a relay with its jobs, and who pushes to it.
+type pushBench struct {
 	store *sqlite.Store
 	relay *relay.Relay
 	from  []*wiretest.Host
 	to    *wiretest.Host
 }
 
-func newPushed(b *testing.B, alerts delivery.Settings) *pushed {
+func newPushBench(b *testing.B, alerts delivery.Settings) *pushBench {
 	b.Helper()
 	dir, log := b.TempDir(), slog.New(slog.DiscardHandler)
 	key, err := wire.GenerateKey()
 	noErrors(b, err)
-	p := &pushed{to: wiretest.NewHost("to")}
+	p := &pushBench{to: wiretest.NewHost("to")}
 	if p.store, err = sqlite.Open(b.Context(), sqlite.Options{Dir: dir, Key: key.Public()}); err != nil {
 		b.Fatal(err)
 	}
@@ -112,9 +112,9 @@ func newPushed(b *testing.B, alerts delivery.Settings) *pushed {
 	return p
 }
 
-// turn has every host push its items, one after the other, while an alert is stored,
+// pushRound has every host push its items, one after the other, while an alert is stored,
 // and tells how long that took.
-func (p *pushed) turn(b *testing.B) time.Duration {
+func (p *pushBench) pushRound(b *testing.B) time.Duration {
 	b.Helper()
 	mail := make([][]wire.PushItem, pushers)
 	for i, h := range p.from {

@@ -17,14 +17,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// idle is a courier that never has anything to do.
-type idle struct{ *delivery.Courier }
+// idleDispatcher is a courier that never has anything to do.
+type idleDispatcher struct{ *delivery.Courier }
 
-func (idle) Due(store.Reader, time.Time) (bool, error) { return false, nil }
-func (idle) Pass(context.Context) (string, error)      { return "", nil }
-func watched(o *admin.Options)                         { o.Courier = idle{} }
-func (r *rig) later(d time.Duration)                   { r.now.Add(d.Milliseconds()) }
-func (r *rig) heard(t *testing.T, what string, want ...string) {
+func (idleDispatcher) Due(store.Reader, time.Time) (bool, error) { return false, nil }
+func (idleDispatcher) Pass(context.Context) (string, error)      { return "", nil }
+func withIdleDispatcher(o *admin.Options)                        { o.Courier = idleDispatcher{} }
+func (r *rig) advance(d time.Duration)                           { r.now.Add(d.Milliseconds()) }
+func (r *rig) wantAlerts(t *testing.T, what string, want ...string) {
 	t.Helper()
 	var got []string
 	r.write(func(tx store.Tx) error {
@@ -62,20 +62,20 @@ func TestAlertsOfJobs(t *testing.T) {
 	}
 	const failed = "backup-failed backup: the backup failed; recent data may not be backed up; for details, see run "
 	r.run(admin.JobBackup, nil)
-	r.heard(t, "a backup", failed)
-	r.later(23 * time.Hour)
+	r.wantAlerts(t, "a backup", failed)
+	r.advance(23 * time.Hour)
 	r.run(admin.JobBackup, nil)
-	r.heard(t, "again the same day")
-	r.later(time.Hour)
+	r.wantAlerts(t, "again the same day")
+	r.advance(time.Hour)
 	r.run(admin.JobBackup, nil)
-	r.heard(t, "a day later", failed)
+	r.wantAlerts(t, "a day later", failed)
 	noErrors(t, os.Remove(folder))
 	r.run(admin.JobBackup, nil)
-	r.heard(t, "once it goes well")
+	r.wantAlerts(t, "once it goes well")
 	r.run(admin.JobBackup, map[string]int{"n": 1})
-	r.heard(t, "a request that makes no sense")
+	r.wantAlerts(t, "a request that makes no sense")
 	r.run(admin.JobBackupFile, admin.BackupArgs{File: folder})
-	r.heard(t, "a file of somebody's own")
+	r.wantAlerts(t, "a file of somebody's own")
 	for _, job := range []string{admin.JobDrill, admin.JobSweep} {
 		refusing := newRig(t, func(o *admin.Options) {
 			o.Relay = relay.Detached(relay.Options{Store: o.Store.(store.Store), Version: "test", Limits: relay.DefaultLimits(), Now: o.Now})
@@ -83,7 +83,7 @@ func TestAlertsOfJobs(t *testing.T) {
 		if run := refusing.run(job, nil); run.Outcome != store.OutcomeFailed {
 			t.Errorf("a %s without a backup or a relay: got %+v; want it refused", job, run)
 		}
-		refusing.heard(t, "a refused "+job)
+		refusing.wantAlerts(t, "a refused "+job)
 	}
 
 	list, err := r.Backups(t.Context())
@@ -92,11 +92,11 @@ func TestAlertsOfJobs(t *testing.T) {
 	}
 	noErrors(t, os.WriteFile(list[0].Path, make([]byte, list[0].Receipt.Bytes), 0o600))
 	r.run(admin.JobDrill, admin.DrillArgs{})
-	r.heard(t, "a drill", "drill-failed drill: the drill failed")
+	r.wantAlerts(t, "a drill", "drill-failed drill: the drill failed")
 }
 
 // A crash left a backup, and the stop of the relay another one: the first is told.
-func TestAlertsOfRunsThatWereCut(t *testing.T) {
+func TestAlertsOfInterruptedRuns(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.write(func(tx store.Tx) error {
@@ -115,7 +115,7 @@ func TestAlertsOfRunsThatWereCut(t *testing.T) {
 	}
 	stop()
 	noErrors(t, <-ended)
-	r.heard(t, "after a crash", "backup-failed backup: the backup failed: the process exited before the job finished; recent data may not be backed up; for details, see run 1: agentmbx relay admin jobs runs backup")
+	r.wantAlerts(t, "after a crash", "backup-failed backup: the backup failed: the process exited before the job finished; recent data may not be backed up; for details, see run 1: agentmbx relay admin jobs runs backup")
 }
 
 func TestAlertOfAHeldSweep(t *testing.T) {
@@ -129,11 +129,11 @@ func TestAlertOfAHeldSweep(t *testing.T) {
 		}
 		return nil
 	})
-	r.later(40 * 24 * time.Hour)
+	r.advance(40 * 24 * time.Hour)
 	noErrors(t, r.relay.SuspectClock(t.Context(), "a test"))
 	r.run(admin.JobSweep, nil)
 	r.run(admin.JobSweep, nil)
-	r.heard(t, "held", "sweep-stopped sweep: 150 of 150 items would expire after a clock jump: the sweep is held until")
+	r.wantAlerts(t, "held", "sweep-stopped sweep: 150 of 150 items would expire after a clock jump: the sweep is held until")
 }
 
 func TestAlertsOfEffects(t *testing.T) {
@@ -147,66 +147,66 @@ func TestAlertsOfEffects(t *testing.T) {
 			admin.Alarm{}.Observe(tx, relay.Effect{Kind: relay.DenyListed, At: r.clock(), Actor: relay.SourceIssuerList, Count: 3}),
 			admin.Alarm{}.Observe(tx, relay.Effect{Kind: relay.Accepted, At: r.clock()}))
 	})
-	r.heard(t, "effects", "epoch-rotated: the store has a new epoch", "deny-list issuer-list: the accounts issuer's deny list was applied (pulled): 3 entries are new")
+	r.wantAlerts(t, "effects", "epoch-rotated: the store has a new epoch", "deny-list issuer-list: the accounts issuer's deny list was applied (pulled): 3 entries are new")
 }
 
-// device is a store on a device of another size.
-type device struct {
+// sizedStore is a store on a device of another size.
+type sizedStore struct {
 	admin.Store
 	z store.Size
 }
 
-func (d *device) Size(context.Context) (store.Size, error) { return d.z, nil }
+func (d *sizedStore) Size(context.Context) (store.Size, error) { return d.z, nil }
 
 func TestAlertsOfTheDisk(t *testing.T) {
 	t.Parallel()
-	var d *device
-	r := newRig(t, func(o *admin.Options) { d = &device{Store: o.Store}; o.Store = d })
+	var d *sizedStore
+	r := newRig(t, func(o *admin.Options) { d = &sizedStore{Store: o.Store}; o.Store = d })
 	look := func(free int64, low bool) {
 		t.Helper()
 		d.z = store.Size{Free: free << 20, Disk: 1000 << 20, Low: low}
 		r.run(admin.JobDisk, nil)
 	}
 	look(101, false)
-	r.heard(t, "room")
+	r.wantAlerts(t, "room")
 	look(99, false)
 	look(98, false)
-	r.heard(t, "a tenth", "disk-low: the disk is nearly full: free some space or enlarge the disk before new mail is refused; 99 of 1000 MiB are free")
+	r.wantAlerts(t, "a tenth", "disk-low: the disk is nearly full: free some space or enlarge the disk before new mail is refused; 99 of 1000 MiB are free")
 	look(120, false)
 	look(90, false)
-	r.heard(t, "room that comes and goes")
+	r.wantAlerts(t, "room that comes and goes")
 	look(20, true)
 	look(19, true)
-	r.heard(t, "refused", "store-full: the disk is full: new mail and new hosts are refused until you free disk space; 20 of 1000 MiB are free")
-	r.later(24 * time.Hour)
+	r.wantAlerts(t, "refused", "store-full: the disk is full: new mail and new hosts are refused until you free disk space; 20 of 1000 MiB are free")
+	r.advance(24 * time.Hour)
 	look(19, true)
-	r.heard(t, "a day later", "store-full")
+	r.wantAlerts(t, "a day later", "store-full")
 	look(200, false)
-	r.heard(t, "room again")
+	r.wantAlerts(t, "room again")
 	look(50, false)
-	r.heard(t, "and less", "disk-low")
+	r.wantAlerts(t, "and less", "disk-low")
 }
 
 // What lasts is found by looking: it is told once, and again a day later.
-func TestAlertsOfALook(t *testing.T) {
+func TestAlertsOfOngoingProblems(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, watched)
+	r := newRig(t, withIdleDispatcher)
 	look := func() { t.Helper(); r.run(admin.JobAlerts, nil) }
 	look()
-	r.heard(t, "a new store")
-	r.later(27 * time.Hour)
+	r.wantAlerts(t, "a new store")
+	r.advance(27 * time.Hour)
 	look()
 	look()
-	r.heard(t, "overdue", "backup-overdue backup: no backup has succeeded yet, and the store is 27h0m0s old")
+	r.wantAlerts(t, "overdue", "backup-overdue backup: no backup has succeeded yet, and the store is 27h0m0s old")
 	r.run(admin.JobBackup, nil)
 	look()
-	r.later(9 * 24 * time.Hour)
+	r.advance(9 * 24 * time.Hour)
 	look()
-	r.heard(t, "both", "backup-overdue backup: the last successful backup was 216h0m0s ago", "drill-overdue drill: no drill has succeeded yet")
+	r.wantAlerts(t, "both", "backup-overdue backup: the last successful backup was 216h0m0s ago", "drill-overdue drill: no drill has succeeded yet")
 	r.run(admin.JobBackup, nil)
 	r.run(admin.JobDrill, nil)
 	look()
-	r.heard(t, "neither")
+	r.wantAlerts(t, "neither")
 
 	// The summary comes at 08:00 for what waited before it, and once a day.
 	r.now.Store(time.Date(2026, 11, 1, 7, 0, 0, 0, time.UTC).UnixMilli())
@@ -214,26 +214,26 @@ func TestAlertsOfALook(t *testing.T) {
 	r.run(admin.JobDrill, nil)
 	r.write(func(tx store.Tx) error { return tx.PutDelivery(inReview("a", r.clock())) })
 	look()
-	r.heard(t, "at seven")
-	r.later(time.Hour)
+	r.wantAlerts(t, "at seven")
+	r.advance(time.Hour)
 	look()
 	look()
 	const summary = "summary: unresolved alert deliveries: 1 to review, the oldest since 2026-11-01T07:00:00"
-	r.heard(t, "at eight", summary)
-	r.later(23*time.Hour + 59*time.Minute)
+	r.wantAlerts(t, "at eight", summary)
+	r.advance(23*time.Hour + 59*time.Minute)
 	look()
-	r.heard(t, "a minute before eight")
-	r.later(2 * time.Minute)
+	r.wantAlerts(t, "a minute before eight")
+	r.advance(2 * time.Minute)
 	look()
-	r.heard(t, "the next day", summary)
+	r.wantAlerts(t, "the next day", summary)
 	if _, err := r.ResolveDelivery(t.Context(), admin.DeliveryAction{Action: admin.Action{Actor: "me"}, ID: "a", As: "delivered"}); err != nil {
 		t.Fatal(err)
 	}
 	r.run(admin.JobBackup, nil)
-	r.later(time.Hour)
+	r.advance(time.Hour)
 	r.write(func(tx store.Tx) error { return tx.PutDelivery(inReview("b", r.clock())) })
 	look()
-	r.heard(t, "one of today")
+	r.wantAlerts(t, "one of today")
 }
 
 // A job that is overdue is told once a day, however often the relay starts: before it
@@ -242,7 +242,7 @@ func TestAlertsOfALook(t *testing.T) {
 func TestAlertOfAnOverdueJobAfterStarts(t *testing.T) {
 	t.Parallel()
 	var o admin.Options
-	r := newRig(t, watched, func(x *admin.Options) { o = *x })
+	r := newRig(t, withIdleDispatcher, func(x *admin.Options) { o = *x })
 	look := func() { t.Helper(); r.run(admin.JobAlerts, nil) }
 	restart := func() {
 		t.Helper()
@@ -252,17 +252,17 @@ func TestAlertOfAnOverdueJobAfterStarts(t *testing.T) {
 		r.Local = l
 		look()
 	}
-	r.later(27 * time.Hour)
+	r.advance(27 * time.Hour)
 	restart()
-	r.heard(t, "a start after a day away")
-	r.later(31 * time.Minute)
+	r.wantAlerts(t, "a start after a day away")
+	r.advance(31 * time.Minute)
 	look()
-	r.heard(t, "half an hour later", "backup-overdue")
+	r.wantAlerts(t, "half an hour later", "backup-overdue")
 	for range 3 {
 		restart()
-		r.later(31 * time.Minute)
+		r.advance(31 * time.Minute)
 		look()
-		r.heard(t, "half an hour after another start")
+		r.wantAlerts(t, "half an hour after another start")
 	}
 	r.write(func(tx store.Tx) error {
 		run := store.Run{Job: admin.JobBackup, AskedBy: jobs.BySchedule, Holder: "another process", StartedAt: r.clock()}
@@ -271,18 +271,18 @@ func TestAlertOfAnOverdueJobAfterStarts(t *testing.T) {
 		return errors.Join(err, tx.FinishRun(run, 9))
 	})
 	for n := range 150 { // a day and a bit, ten minutes each
-		r.later(10 * time.Minute)
+		r.advance(10 * time.Minute)
 		restart()
 		if n == 0 {
-			r.heard(t, "the same day")
+			r.wantAlerts(t, "the same day")
 		}
 	}
-	r.heard(t, "a relay that never settles", "backup-overdue")
+	r.wantAlerts(t, "a relay that never settles", "backup-overdue")
 }
 
 // What waits for a person is told in the order in which it began to wait, whenever it
 // was made.
-func TestSummaryGoesByTheLongestWait(t *testing.T) {
+func TestSummaryUsesTheOldestUnresolvedDelivery(t *testing.T) {
 	t.Parallel()
 	on := func(day, hour, minute int) time.Time { return time.Date(2026, 11, day, hour, minute, 0, 0, time.UTC) }
 	failed := func(id string, made, ended time.Time) func(store.Tx) error {
@@ -291,37 +291,37 @@ func TestSummaryGoesByTheLongestWait(t *testing.T) {
 		return func(tx store.Tx) error { return tx.PutDelivery(d) }
 	}
 	const summary = "summary: unresolved alert deliveries: 2 failed, the oldest since 2026-11-01T09:00:00"
-	for _, lookedAtEight := range []bool{false, true} {
-		r := newRig(t, watched)
+	for _, examinedEight := range []bool{false, true} {
+		r := newRig(t, withIdleDispatcher)
 		look := func() { t.Helper(); r.run(admin.JobAlerts, nil) }
 		r.now.Store(on(2, 7, 0).UnixMilli())
 		r.run(admin.JobBackup, nil)
 		r.run(admin.JobDrill, nil)
 		r.write(failed("b", on(1, 9, 0), on(1, 9, 0)))
-		if lookedAtEight {
+		if examinedEight {
 			r.now.Store(on(2, 8, 1).UnixMilli())
 			look()
-			r.heard(t, "at eight", "summary: unresolved alert deliveries: 1 failed, the oldest since 2026-11-01T09:00:00")
+			r.wantAlerts(t, "at eight", "summary: unresolved alert deliveries: 1 failed, the oldest since 2026-11-01T09:00:00")
 		}
 		r.now.Store(on(2, 8, 30).UnixMilli())
 		r.write(failed("a", on(1, 8, 15), on(2, 8, 20))) // made first, and given up last
 		look()
-		if lookedAtEight {
-			r.heard(t, "the same day")
+		if examinedEight {
+			r.wantAlerts(t, "the same day")
 		} else {
-			r.heard(t, "half past eight", summary)
+			r.wantAlerts(t, "half past eight", summary)
 		}
 		if _, err := r.resolve("a", "discard", false); err != nil {
 			t.Fatal(err)
 		}
 		look()
-		r.heard(t, "after one was resolved")
+		r.wantAlerts(t, "after one was resolved")
 	}
 }
 
 func TestAlertOfAQuarantineThatGrows(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, watched)
+	r := newRig(t, withIdleDispatcher)
 	n := 0
 	hold := func(more int) {
 		t.Helper()
@@ -341,16 +341,16 @@ func TestAlertOfAQuarantineThatGrows(t *testing.T) {
 		r.run(admin.JobAlerts, nil)
 	}
 	hold(19)
-	r.heard(t, "a few")
+	r.wantAlerts(t, "a few")
 	hold(1)
 	hold(1)
-	r.heard(t, "twenty of none", "quarantine-growing: 20 entries need review: 20 held items, 0 alerts")
+	r.wantAlerts(t, "twenty of none", "quarantine-growing: 20 entries need review: 20 held items, 0 alerts")
 	r.write(func(tx store.Tx) error { return tx.SetState("alarm", []byte(fmt.Sprintf(`{"crowd":{"n":%d}}`, n))) })
-	r.later(10 * time.Minute)
+	r.advance(10 * time.Minute)
 	hold(20)
-	r.heard(t, "41 of 21")
+	r.wantAlerts(t, "41 of 21")
 	hold(1)
-	r.heard(t, "42 of 21", "quarantine-growing")
+	r.wantAlerts(t, "42 of 21", "quarantine-growing")
 }
 
 // A start after a stop tells nothing, one after a crash does, and one on a restored
@@ -363,17 +363,17 @@ func TestAlertOfACrash(t *testing.T) {
 		noErrors(t, r.Started(t.Context()))
 	}
 	start()
-	r.heard(t, "the first start")
+	r.wantAlerts(t, "the first start")
 	noErrors(t, r.Stopped(t.Context()))
 	start()
-	r.heard(t, "after a stop")
-	r.later(time.Minute)
+	r.wantAlerts(t, "after a stop")
+	r.advance(time.Minute)
 	r.run(admin.JobHeartbeat, nil)
-	r.later(time.Hour)
+	r.advance(time.Hour)
 	start()
-	r.heard(t, "after a crash", "crashed: the relay that started at 2026-10-02T12:00:00.000Z (test) did not stop cleanly: it crashed, failed or was killed at 2026-10-02T12:01:00.000Z or soon after")
-	r.later(time.Hour)
+	r.wantAlerts(t, "after a crash", "crashed: the relay that started at 2026-10-02T12:00:00.000Z (test) did not stop cleanly: it crashed, failed or was killed at 2026-10-02T12:01:00.000Z or soon after")
+	r.advance(time.Hour)
 	r.write(func(tx store.Tx) error { return tx.AppendLog(r.clock(), "restore", []byte("{}")) })
 	start()
-	r.heard(t, "on a restored store")
+	r.wantAlerts(t, "on a restored store")
 }

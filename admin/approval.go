@@ -63,21 +63,21 @@ func (l *Local) JoinRequests(ctx context.Context, f JoinFilter) (page Page[relay
 	if err := checkText("text", f.Text); err != nil {
 		return page, err
 	}
-	text := newNeedle(f.Text)
-	return readList(ctx, l, f.Paging, f.State, func(v *look) rows[relay.JoinRequest, relay.JoinRequest] {
-		return rows[relay.JoinRequest, relay.JoinRequest]{
+	text := newSearchText(f.Text)
+	return readList(ctx, l, f.Paging, f.State, func(v *snapshot) rowSource[relay.JoinRequest, relay.JoinRequest] {
+		return rowSource[relay.JoinRequest, relay.JoinRequest]{
 			read: func(after cursor, each func(relay.JoinRequest) bool) error {
 				if f.State != relay.StatePending {
 					return v.relay.Decisions(v.Reader, after.Key, each)
 				}
 				list, err := v.relay.Pending(v.Reader)
-				eachAfter(list, resumeAfter(after, relay.JoinRequest{Key: after.Key, Since: after.time()}), relay.JoinRequest.Compare, each)
+				eachAfter(list, resumeAfter(after, relay.JoinRequest{Key: after.Key, Since: after.timestamp()}), relay.JoinRequest.Compare, each)
 				return err
 			},
-			show: func(j relay.JoinRequest) (relay.JoinRequest, bool, error) {
-				return j, j.State == f.State && text.in(j.Fingerprint, j.Name, j.Fingerprint, j.Address), nil
+			render: func(j relay.JoinRequest) (relay.JoinRequest, bool, error) {
+				return j, j.State == f.State && text.matchesAny(j.Fingerprint, j.Name, j.Fingerprint, j.Address), nil
 			},
-			mark: func(j relay.JoinRequest) cursor { return cursor{List: f.State, Key: j.Key, At: j.Since.UnixMilli()} },
+			cursorOf: func(j relay.JoinRequest) cursor { return cursor{List: f.State, Key: j.Key, At: j.Since.UnixMilli()} },
 		}
 	})
 }
@@ -95,7 +95,7 @@ func (l *Local) Reject(ctx context.Context, a ApprovalAction) (ApprovalResult, e
 func (l *Local) decideAdmission(ctx context.Context, a ApprovalAction, needsReason bool,
 	decide func(context.Context, []wire.PublicKey, relay.Deed) ([]relay.Decision, error),
 ) (ApprovalResult, error) {
-	if err := a.checkWith(needsReason); err != nil {
+	if err := a.validate(needsReason); err != nil {
 		return ApprovalResult{}, err
 	}
 	if len(a.Hosts) == 0 || len(a.Hosts) > relay.MaxItems {
@@ -107,9 +107,9 @@ func (l *Local) decideAdmission(ctx context.Context, a ApprovalAction, needsReas
 		if err != nil {
 			return err
 		}
-		finder := applicantFinder{v: v, relay: l.o.Relay, pending: pending}
+		finder := applicantFinder{reader: v, relay: l.o.Relay, pending: pending}
 		for _, text := range a.Hosts {
-			key, err := finder.find(strings.TrimSpace(text))
+			key, err := finder.findKey(strings.TrimSpace(text))
 			if err != nil {
 				return err
 			}
@@ -122,13 +122,13 @@ func (l *Local) decideAdmission(ctx context.Context, a ApprovalAction, needsReas
 	if err != nil {
 		return ApprovalResult{}, err
 	}
-	hosts, err := decide(ctx, keys, a.forRelay(a.DryRun))
-	return ApprovalResult{hosts, a.DryRun}, actionError(err)
+	hosts, err := decide(ctx, keys, a.toRelayAction(a.DryRun))
+	return ApprovalResult{hosts, a.DryRun}, translateError(err)
 }
 
 // applicantFinder resolves the hosts of an ApprovalAction in one snapshot.
 type applicantFinder struct {
-	v       store.Reader
+	reader  store.Reader
 	relay   *relay.Relay
 	pending []relay.JoinRequest
 	decided map[string][]wire.PublicKey // by fingerprint; read when first needed
@@ -136,13 +136,13 @@ type applicantFinder struct {
 
 const seePending = "see agentmbx relay admin enrolments pending"
 
-// find never matches a key or fingerprint against names, which hosts choose freely.
-func (f *applicantFinder) find(text string) (wire.PublicKey, error) {
+// findKey never matches a key or fingerprint against names, which hosts choose freely.
+func (f *applicantFinder) findKey(text string) (wire.PublicKey, error) {
 	if key, err := wire.ParsePublicKey(text); err == nil {
 		return key, nil
 	}
 	if fp, err := wire.ParseFingerprint(text); err == nil {
-		return f.byFingerprint(fp)
+		return f.findByFingerprint(fp)
 	}
 	if !wire.ValidHostName(text) || strings.HasPrefix(text, wire.InvitePrefix) {
 		return wire.PublicKey{}, fmt.Errorf("%w: a host must be given by its name, fingerprint or key", ErrBadRequest)
@@ -159,14 +159,14 @@ func (f *applicantFinder) find(text string) (wire.PublicKey, error) {
 	return wire.PublicKey{}, &kindError{ErrNotFound, fmt.Sprintf("no pending host is called %s: %s", text, seePending)}
 }
 
-func (f *applicantFinder) byFingerprint(fp string) (wire.PublicKey, error) {
+func (f *applicantFinder) findByFingerprint(fp string) (wire.PublicKey, error) {
 	var keys []wire.PublicKey
 	for _, j := range f.pending {
 		if j.Fingerprint == fp {
 			keys = append(keys, j.Key)
 		}
 	}
-	enrolled, err := f.v.ByFingerprint(fp, 2)
+	enrolled, err := f.reader.ByFingerprint(fp, 2)
 	for _, e := range enrolled {
 		keys = append(keys, e.Key)
 	}
@@ -189,7 +189,7 @@ func (f *applicantFinder) byFingerprint(fp string) (wire.PublicKey, error) {
 func (f *applicantFinder) decidedKeys(fp string) (keys []wire.PublicKey, err error) {
 	if f.decided == nil {
 		f.decided = map[string][]wire.PublicKey{}
-		err = f.relay.Decisions(f.v, wire.PublicKey{}, func(j relay.JoinRequest) bool {
+		err = f.relay.Decisions(f.reader, wire.PublicKey{}, func(j relay.JoinRequest) bool {
 			f.decided[j.Fingerprint] = append(f.decided[j.Fingerprint], j.Key)
 			return true
 		})

@@ -20,7 +20,7 @@ var byAnn = admin.Action{Actor: "ann", Reason: "a test"}
 
 func newApprovalRig(t *testing.T) *rig {
 	var rl *relay.Relay
-	r := newRig(t, watched, func(o *admin.Options) {
+	r := newRig(t, withIdleDispatcher, func(o *admin.Options) {
 		var err error
 		rl, err = relay.New(t.Context(), relay.Options{Store: o.Store.(store.Store), Key: o.Key, Limits: relay.DefaultLimits(),
 			Authority: authority.HostKey{}, RequireApproval: true, Now: o.Now})
@@ -48,10 +48,10 @@ func (r *rig) apply(name string) wire.PublicKey {
 func TestApproveResolvesHosts(t *testing.T) {
 	r := newApprovalRig(t)
 	r.enrol("server")
-	laptop, stranger := r.apply("Laptop"), key("stranger")
+	laptop, unknownHost := r.apply("Laptop"), key("stranger")
 	r.apply("server")
 	r.apply(laptop.Fingerprint())
-	r.apply(stranger.Fingerprint())
+	r.apply(unknownHost.Fingerprint())
 	for _, c := range []struct {
 		host string
 		want wire.PublicKey
@@ -59,8 +59,8 @@ func TestApproveResolvesHosts(t *testing.T) {
 	}{
 		{"laptop", laptop, nil},
 		{laptop.Fingerprint(), laptop, nil},
-		{stranger.String(), stranger, nil},
-		{stranger.Fingerprint(), wire.PublicKey{}, admin.ErrNotFound},
+		{unknownHost.String(), unknownHost, nil},
+		{unknownHost.Fingerprint(), wire.PublicKey{}, admin.ErrNotFound},
 		{"server", wire.PublicKey{}, admin.ErrBadRequest},
 		{"\x1b[2J", wire.PublicKey{}, admin.ErrBadRequest},
 	} {
@@ -118,11 +118,11 @@ func TestPendingHostsAlertOnce(t *testing.T) {
 	r := newApprovalRig(t)
 	r.apply("first")
 	r.run(admin.JobAlerts, nil)
-	r.heard(t, "the first host", "enrolment-pending: a host is waiting for approval")
-	r.later(time.Hour)
+	r.wantAlerts(t, "the first host", "enrolment-pending: a host is waiting for approval")
+	r.advance(time.Hour)
 	r.apply("second")
 	r.run(admin.JobAlerts, nil)
-	r.heard(t, "the second host")
+	r.wantAlerts(t, "the second host")
 	if s, err := r.Status(t.Context()); err != nil || s.Pending != 2 {
 		t.Errorf("status: got %d pending hosts, %v; want 2", s.Pending, err)
 	}

@@ -55,7 +55,7 @@ func (l *Local) Backups(ctx context.Context) ([]backup.Entry, error) { return l.
 
 // PruneBackups implements [Service].
 func (l *Local) PruneBackups(ctx context.Context, dryRun bool, a Action) ([]backup.Decision, error) {
-	if err := a.checkWith(reasonOptional); err != nil && !dryRun {
+	if err := a.validate(reasonOptional); err != nil && !dryRun {
 		return nil, err
 	}
 	return l.backups.Prune(ctx, dryRun, a.Actor, a.Reason)

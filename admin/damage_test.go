@@ -19,7 +19,7 @@ func (r *rig) queueMail(id string) store.Item {
 	return it
 }
 
-func TestBackupsGoOnWithDamagedItems(t *testing.T) {
+func TestBackupsContinueWithDamagedItems(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.enrol("a", "b")
@@ -33,7 +33,7 @@ func TestBackupsGoOnWithDamagedItems(t *testing.T) {
 			t.Fatalf("%s: got %s; want it to pass", job, run.Detail)
 		}
 	}
-	r.heard(t, "each item once", "item-damaged: item", "item-damaged: item")
+	r.wantAlerts(t, "each item once", "item-damaged: item", "item-damaged: item")
 	if s, err := r.Status(t.Context()); err != nil || s.Totals.Held != 2 || len(s.Problems) != 0 {
 		t.Errorf("got %+v, %v, %v; want 2 held items and no problem", s.Totals, s.Problems, err)
 	}
@@ -42,7 +42,7 @@ func TestBackupsGoOnWithDamagedItems(t *testing.T) {
 // No request reads the damaged page here: the failed backup leads to it.
 func TestDamagedPageShowsInStatusAndAlerts(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, watched)
+	r := newRig(t, withIdleDispatcher)
 	r.write(func(tx store.Tx) error {
 		return tx.PutEncKey(key("a"), "a", store.EncKey{EncPub: "on the damaged page", At: r.clock()})
 	})
@@ -57,7 +57,7 @@ func TestDamagedPageShowsInStatusAndAlerts(t *testing.T) {
 	r.run(admin.JobBackup, nil)
 	r.run(admin.JobAlerts, nil)
 	r.run(admin.JobAlerts, nil)
-	r.heard(t, "damage", "backup-failed", "store-damaged: "+relay.DamageProblem)
+	r.wantAlerts(t, "damage", "backup-failed", "store-damaged: "+relay.DamageProblem)
 	s, err := r.Status(t.Context())
 	if err != nil || !slices.Contains(s.Problems, relay.DamageProblem) || !slices.Contains(s.ForAnyone(), relay.DamageProblem) {
 		t.Errorf("got %q, %v; want the damage listed", s.Problems, err)

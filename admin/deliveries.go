@@ -26,45 +26,45 @@ func (l *Local) Deliveries(ctx context.Context, f DeliveryFilter) (page Page[Del
 	if err := checkText("channel", f.Channel); err != nil {
 		return page, err
 	}
-	return readList(ctx, l, f.Paging, listDeliveries, func(v *look) rows[store.Delivery, Delivery] {
-		return rows[store.Delivery, Delivery]{
+	return readList(ctx, l, f.Paging, listDeliveries, func(v *snapshot) rowSource[store.Delivery, Delivery] {
+		return rowSource[store.Delivery, Delivery]{
 			read: func(after cursor, each func(store.Delivery) bool) error {
-				return v.Reader.Deliveries(f.State, resumeAfter(after, store.Delivery{ID: after.Name, CreatedAt: after.time()}), each)
+				return v.Reader.Deliveries(f.State, resumeAfter(after, store.Delivery{ID: after.Name, CreatedAt: after.timestamp()}), each)
 			},
-			show: func(d store.Delivery) (Delivery, bool, error) {
-				return listed(d), f.Channel == "" || f.Channel == d.Channel, nil
+			render: func(d store.Delivery) (Delivery, bool, error) {
+				return deliverySummary(d), f.Channel == "" || f.Channel == d.Channel, nil
 			},
-			mark: func(d store.Delivery) cursor {
+			cursorOf: func(d store.Delivery) cursor {
 				return cursor{List: listDeliveries, Name: d.ID, At: d.CreatedAt.UnixMilli()}
 			},
 		}
 	})
 }
 
-// maxListed is how much a list shows of the text of each delivery.
-const maxListed = 200
+// maxListedText is how much a list shows of the text of each delivery.
+const maxListedText = 200
 
-// listed is a delivery with the beginning of its text.
-func listed(d store.Delivery) Delivery {
+// deliverySummary is a delivery with the beginning of its text.
+func deliverySummary(d store.Delivery) Delivery {
 	line, _, _ := strings.Cut(d.Text, "\n")
-	d.Text = wire.Cut(line, maxListed)
-	return deliveryOf(d)
+	d.Text = wire.Cut(line, maxListedText)
+	return deliveryView(d)
 }
 
 // Delivery implements [Service].
 func (l *Local) Delivery(ctx context.Context, id string) (Delivery, error) {
 	d, err := storeio.Read(ctx, l.store, func(r store.Reader) (store.Delivery, error) { return r.Delivery(id) })
 	if err != nil {
-		return Delivery{}, translateNotFound(err, noDelivery(id))
+		return Delivery{}, translateNotFound(err, deliveryNotFound(id))
 	}
-	return deliveryOf(d), nil
+	return deliveryView(d), nil
 }
 
-func noDelivery(id string) error {
+func deliveryNotFound(id string) error {
 	return fmt.Errorf("%w: there is no alert delivery %.80q: see agentmbx relay admin deliveries", ErrNotFound, id)
 }
 
-func deliveryOf(d store.Delivery) Delivery {
+func deliveryView(d store.Delivery) Delivery {
 	v := Delivery{
 		ID: d.ID, Channel: d.Channel, To: d.To, Kind: d.Kind, Subject: d.Subject, Text: d.Text, Alerts: d.Alerts, State: d.State,
 		CreatedAt: d.CreatedAt, NextAt: d.NextAt, StartedAt: d.StartedAt, EndedAt: d.EndedAt,
@@ -78,8 +78,8 @@ func deliveryOf(d store.Delivery) Delivery {
 	return v
 }
 
-// deliveryLine is what the relay log says of what a person did about an alert.
-type deliveryLine struct {
+// deliveryLogEntry is what the relay log says of what a person did about an alert.
+type deliveryLogEntry struct {
 	logHeader
 	ID      string `json:"id"`
 	Channel string `json:"channel"`
@@ -90,7 +90,7 @@ type deliveryLine struct {
 
 // ResolveDelivery implements [Service].
 func (l *Local) ResolveDelivery(ctx context.Context, a DeliveryAction) (r DeliveryResult, err error) {
-	if err := a.checkWith(reasonOptional); err != nil {
+	if err := a.validate(reasonOptional); err != nil {
 		return r, err
 	}
 	var d store.Delivery
@@ -105,17 +105,17 @@ func (l *Local) ResolveDelivery(ctx context.Context, a DeliveryAction) (r Delive
 			}
 		}
 		d, err = delivery.Resolve(tx, a.ID, delivery.Verdict(a.As), now)
-		return deliveryLine{h, d.ID, d.Channel, d.Kind, a.As, was.State}, err
+		return deliveryLogEntry{h, d.ID, d.Channel, d.Kind, a.As, was.State}, err
 	})
 	if err != nil {
-		return r, translateNotFound(err, noDelivery(a.ID))
+		return r, translateNotFound(err, deliveryNotFound(a.ID))
 	}
-	return DeliveryResult{deliveryOf(d), a.DryRun}, nil
+	return DeliveryResult{deliveryView(d), a.DryRun}, nil
 }
 
 // TestChannel implements [Service].
 func (l *Local) TestChannel(ctx context.Context, a ChannelAction) (DeliveryResult, error) {
-	if err := a.checkWith(reasonOptional); err != nil {
+	if err := a.validate(reasonOptional); err != nil {
 		return DeliveryResult{}, err
 	}
 	if l.o.Courier == nil {
@@ -124,17 +124,17 @@ func (l *Local) TestChannel(ctx context.Context, a ChannelAction) (DeliveryResul
 	var d store.Delivery
 	err := l.applyLogged(ctx, "test-channel", a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (_ any, err error) {
 		d, err = l.o.Courier.AddTest(capability.BackendTx(tx), a.Channel, a.Actor)
-		return deliveryLine{logHeader: h, ID: d.ID, Channel: d.Channel, Kind: d.Kind}, err
+		return deliveryLogEntry{logHeader: h, ID: d.ID, Channel: d.Channel, Kind: d.Kind}, err
 	})
 	if err != nil {
 		return DeliveryResult{}, err
 	}
-	return DeliveryResult{deliveryOf(d), a.DryRun}, nil
+	return DeliveryResult{deliveryView(d), a.DryRun}, nil
 }
 
-// longestWaiting is the delivery that has waited longest for a person, nil when none
+// oldestUnresolved is the delivery that has waited longest for a person, nil when none
 // does.
-func longestWaiting(r store.Reader) (*store.Delivery, error) {
+func oldestUnresolved(r store.Reader) (*store.Delivery, error) {
 	d, err := r.WaitingDelivery()
 	if errors.Is(err, store.ErrNotFound) {
 		return nil, nil
@@ -142,8 +142,8 @@ func longestWaiting(r store.Reader) (*store.Delivery, error) {
 	return &d, err
 }
 
-// waitingText describes the deliveries that need review or have failed.
-func waitingText(counts map[string]int64, since time.Time) string {
+// describeUnresolved describes the deliveries that need review or have failed.
+func describeUnresolved(counts map[string]int64, since time.Time) string {
 	var what []string
 	if n := counts[store.DeliveryReview]; n > 0 {
 		what = append(what, fmt.Sprintf("%d to review", n))

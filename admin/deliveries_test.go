@@ -25,8 +25,8 @@ func (channel) Name() string { return "ops" }
 func (channel) To() string   { return "somebody" }
 func (channel) Mark() string { return "" }
 
-// couriered gives the desk a courier with one channel.
-func couriered(o *admin.Options) {
+// withDispatcher gives the desk a courier with one channel.
+func withDispatcher(o *admin.Options) {
 	o.Courier = delivery.New(delivery.Options{Settings: delivery.Settings{Channels: []delivery.Channel{channel{}}}, Now: o.Now})
 }
 
@@ -144,7 +144,7 @@ func TestResendToAChannelThatIsGone(t *testing.T) {
 	} {
 		r := newRig(t)
 		if tt.relay {
-			r = newRig(t, couriered)
+			r = newRig(t, withDispatcher)
 		}
 		d := inReview("a", r.clock())
 		d.Channel, d.State = tt.channel, store.DeliveryFailed
@@ -160,9 +160,9 @@ func TestResendToAChannelThatIsGone(t *testing.T) {
 	}
 }
 
-func TestTestOfAChannel(t *testing.T) {
+func TestChannelTestIsQueued(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, couriered)
+	r := newRig(t, withDispatcher)
 	a := admin.ChannelAction{Action: admin.Action{Actor: "anna"}, Channel: "ops", DryRun: true}
 	for _, dry := range []bool{true, false} {
 		a.DryRun = dry
@@ -188,7 +188,7 @@ func TestTestOfAChannel(t *testing.T) {
 
 // A person who gives the store a new epoch says that it is a copy: what was to be sent
 // waits for them. At a start the relay can't know, and sends it.
-func TestRotationByAPersonKeepsAlertsFromBeingSentTwice(t *testing.T) {
+func TestManualRotationPreventsDuplicateAlerts(t *testing.T) {
 	t.Parallel()
 	for actor, want := range map[string]string{"anna": store.DeliveryReview, relay.ActorStart: store.DeliveryFailed} { // by a channel that can't send
 		r := newRig(t)

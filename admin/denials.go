@@ -14,36 +14,36 @@ func (l *Local) Denials(ctx context.Context, f DenialFilter) (page Page[Denial],
 	if f.HostFP, err = parseDenialSubject(f.HostFP, f.ClientID); err != nil {
 		return page, err
 	}
-	return readList(ctx, l, f.Paging, listDenials, func(v *look) rows[store.Denial, Denial] {
-		return rows[store.Denial, Denial]{
+	return readList(ctx, l, f.Paging, listDenials, func(v *snapshot) rowSource[store.Denial, Denial] {
+		return rowSource[store.Denial, Denial]{
 			read: func(after cursor, each func(store.Denial) bool) error {
 				if !after.atStart() && after.N == 0 { // no ID is lower, but the store takes 0 as the start
 					return nil
 				}
 				return v.Denials(f.HostFP, after.N, each)
 			},
-			show: func(d store.Denial) (Denial, bool, error) {
-				shown := v.deny(d)
-				return shown, (f.All || shown.InForce) && (f.ClientID == "" || f.ClientID == d.ClientID), nil
+			render: func(d store.Denial) (Denial, bool, error) {
+				view := v.denialView(d)
+				return view, (f.All || view.InForce) && (f.ClientID == "" || f.ClientID == d.ClientID), nil
 			},
-			mark: func(d store.Denial) cursor { return cursor{List: listDenials, N: d.ID} },
+			cursorOf: func(d store.Denial) cursor { return cursor{List: listDenials, N: d.ID} },
 		}
 	})
 }
 
-// inForce reports whether a denial still refuses somebody.
-func (v *look) inForce(d store.Denial) bool { return d.Until.IsZero() || d.Until.After(v.now) }
+// isInForce reports whether a denial still refuses somebody.
+func (v *snapshot) isInForce(d store.Denial) bool { return d.Until.IsZero() || d.Until.After(v.now) }
 
-// deny shows a denial.
-func (v *look) deny(d store.Denial) Denial { return denialAt(d, v.inForce(d)) }
+// denialView shows a denial.
+func (v *snapshot) denialView(d store.Denial) Denial { return newDenial(d, v.isInForce(d)) }
 
-func denialAt(d store.Denial, inForce bool) Denial {
+func newDenial(d store.Denial, inForce bool) Denial {
 	return Denial{ID: d.ID, HostFP: d.HostFP, ClientID: d.ClientID, Reason: d.Reason, Source: d.Source, AddedAt: d.AddedAt, Until: d.Until, InForce: inForce}
 }
 
-// denial is the last one in force that refuses a host: it names the host, its
+// activeDenial is the last one in force that refuses a host: it names the host, its
 // credential, or both. nil when there is none.
-func (v *look) denial(fp, clientID string) (last *Denial, err error) {
+func (v *snapshot) activeDenial(fp, clientID string) (last *Denial, err error) {
 	// Most hosts are refused by nobody, and that one read tells.
 	if _, err := v.Denied(fp, clientID, v.now); errors.Is(err, store.ErrNotFound) {
 		return nil, nil
@@ -55,16 +55,16 @@ func (v *look) denial(fp, clientID string) (last *Denial, err error) {
 		names = append(names, [2]string{fp, clientID}, [2]string{"", clientID})
 	}
 	for _, n := range names {
-		looked := 0
+		examined := 0
 		err := v.DenialsNaming(n[0], n[1], func(d store.Denial) bool {
 			newer := last == nil || d.ID > last.ID
-			if newer && v.inForce(d) {
-				shown := v.deny(d)
-				last = &shown
+			if newer && v.isInForce(d) {
+				view := v.denialView(d)
+				last = &view
 				return false
 			}
-			looked++
-			return newer && looked < MaxLook
+			examined++
+			return newer && examined < MaxLook
 		})
 		if err != nil {
 			return nil, err

@@ -54,7 +54,7 @@ func TestWhichDenialIsShown(t *testing.T) {
 	r := newRig(t)
 	r.accounts("a=c1", "b=c1", "c=c2", "plain")
 	fp := func(host string) string { return key(host).Fingerprint() }
-	shown := func() string {
+	view := func() string {
 		var list []string
 		for _, h := range []string{"a", "b", "c", "plain"} {
 			e, err := r.Enrolment(t.Context(), key(h))
@@ -83,7 +83,7 @@ func TestWhichDenialIsShown(t *testing.T) {
 			d.Until = r.clock().Add(tt.life)
 		}
 		r.write(func(tx store.Tx) error { return tx.AddDenial(d) })
-		if got := shown(); got != tt.want {
+		if got := view(); got != tt.want {
 			t.Errorf("after %s: got %q; want %q", tt.reason, got, tt.want)
 		}
 	}
@@ -92,7 +92,7 @@ func TestWhichDenialIsShown(t *testing.T) {
 		t.Errorf("blocked: got %q, %v; want all four, last denied first", got, err)
 	}
 	r.now.Add(time.Minute.Milliseconds())
-	if got, want := shown(), "a host, b credential, plain plain"; got != want {
+	if got, want := view(), "a host, b credential, plain plain"; got != want {
 		t.Errorf("a minute later: got %q; want %q", got, want)
 	}
 }
@@ -178,7 +178,7 @@ func TestSessions(t *testing.T) {
 
 // Any spelling of a fingerprint is that host's, and who has not come yet can be
 // denied, too.
-func TestDenyWhoIsNotThere(t *testing.T) {
+func TestDenyAHostThatIsNotEnrolled(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	fp := key("nobody").Fingerprint()

@@ -23,8 +23,8 @@ type DownloadAction struct {
 	Name string `json:"name"` // see FindBackup
 }
 
-// downloadLine is the relay log entry of a download.
-type downloadLine struct {
+// downloadLogEntry is the relay log entry of a download.
+type downloadLogEntry struct {
 	logHeader
 	File string `json:"file"`
 }
@@ -45,7 +45,7 @@ func FindBackup(list []backup.Entry, name string) (found backup.Entry, err error
 
 // DownloadBackup implements Downloader, and logs the download before it begins.
 func (l *Local) DownloadBackup(ctx context.Context, a DownloadAction, w io.Writer) error {
-	if err := a.checkWith(reasonOptional); err != nil {
+	if err := a.validate(reasonOptional); err != nil {
 		return err
 	}
 	list, err := l.Backups(ctx)
@@ -56,7 +56,7 @@ func (l *Local) DownloadBackup(ctx context.Context, a DownloadAction, w io.Write
 	if err != nil {
 		return err
 	}
-	if err := l.appendLog(ctx, "backup-download", downloadLine{newLogHeader("backup-download", l.storeTime(), a.Action), e.Path}); err != nil {
+	if err := l.appendLog(ctx, "backup-download", downloadLogEntry{newLogHeader("backup-download", l.storeTime(), a.Action), e.Path}); err != nil {
 		// A full or damaged store is a reason to download a backup.
 		l.log.Error("cannot record the download in the relay log; downloading anyway", "actor", a.Actor, "file", e.Path, "err", err)
 	}

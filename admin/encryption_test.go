@@ -18,17 +18,17 @@ import (
 
 // What a relay encrypts no command writes down in the clear, unless it is told to. What
 // the relay that serves has for settings counts.
-func TestPlainBackupOfAnEncryptedStore(t *testing.T) {
+func TestUnencryptedBackupOfAnEncryptedStore(t *testing.T) {
 	identity, err := age.GenerateX25519Identity()
 	noErrors(t, err)
 	var o admin.Options
 	r := newRig(t, func(x *admin.Options) { o = *x })
 	command := r.Local
-	var said bytes.Buffer
-	desk := func(to ...age.Recipient) *admin.Local {
+	var logged bytes.Buffer
+	service := func(to ...age.Recipient) *admin.Local {
 		t.Helper()
 		mine, folder := o, *o.Backups
-		folder.Recipients, folder.Log = to, slog.New(slog.NewTextHandler(&said, &slog.HandlerOptions{Level: slog.LevelWarn}))
+		folder.Recipients, folder.Log = to, slog.New(slog.NewTextHandler(&logged, &slog.HandlerOptions{Level: slog.LevelWarn}))
 		mine.Backups, mine.BackupSchedule, mine.DrillSchedule = &folder, "", ""
 		l, err := admin.NewLocal(mine)
 		noErrors(t, err)
@@ -37,7 +37,7 @@ func TestPlainBackupOfAnEncryptedStore(t *testing.T) {
 	// serve is a relay that serves for as long as its backup takes.
 	serve := func(to ...age.Recipient) jobs.Run {
 		t.Helper()
-		r.Local = desk(to...)
+		r.Local = service(to...)
 		noErrors(t, r.Started(t.Context()))
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
@@ -79,12 +79,12 @@ func TestPlainBackupOfAnEncryptedStore(t *testing.T) {
 	ask(admin.JobBackupFile, admin.BackupArgs{File: file("a.db")}, "refused")
 	ask(admin.JobBackup, admin.BackupArgs{Plain: true}, "plain")
 	ask(admin.JobBackupFile, admin.BackupArgs{File: file("b.db"), Plain: true}, "plain")
-	r.Local = desk(identity.Recipient())
+	r.Local = service(identity.Recipient())
 	ask(admin.JobBackup, admin.BackupArgs{}, "encrypted")
 	ask(admin.JobBackup, admin.BackupArgs{Plain: true}, "plain")
 	r.Local = command
-	if said.Len() > 0 {
-		t.Errorf("got %s; want no warning", &said)
+	if logged.Len() > 0 {
+		t.Errorf("got %s; want no warning", &logged)
 	}
 	r.now.Add(1000)
 	if got := how(serve()); got != "refused" {
@@ -92,8 +92,8 @@ func TestPlainBackupOfAnEncryptedStore(t *testing.T) {
 	}
 	ask(admin.JobBackup, admin.BackupArgs{}, "refused")
 	o.AllowUnencrypted = true
-	if got := how(serve()); got != "plain" || strings.Count(said.String(), "no longer encrypted") != 1 {
-		t.Errorf("a relay that allows unencrypted backups: got %s, %s; want plain, and a warning", got, &said)
+	if got := how(serve()); got != "plain" || strings.Count(logged.String(), "no longer encrypted") != 1 {
+		t.Errorf("a relay that allows unencrypted backups: got %s, %s; want plain, and a warning", got, &logged)
 	}
 	ask(admin.JobBackup, admin.BackupArgs{}, "plain")
 }

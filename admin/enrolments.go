@@ -31,60 +31,60 @@ func (l *Local) Enrolments(ctx context.Context, f EnrolmentFilter) (page Page[En
 	if err := cmp.Or(checkText("text", f.Text), checkText("account", f.Account)); err != nil {
 		return page, err
 	}
-	return readLists(ctx, l, f.Paging, lists, func(v *look, p *pager[Enrolment], at cursor) error {
+	return readLists(ctx, l, f.Paging, lists, func(v *snapshot, p *pager[Enrolment], at cursor) error {
 		if f.State != StateBlocked {
-			return v.enrolments(p, f, at, listEnrolments)
+			return v.listEnrolments(p, f, at, listEnrolments)
 		}
 		byAccount, err := relay.HasAccountStates(v.Reader)
 		if err == nil && at.List != listByAccount {
-			err, at = v.blocked(p, f, at), cursor{}
+			err, at = v.listBlocked(p, f, at), cursor{}
 		}
 		switch {
 		case err != nil || !byAccount || p.page.Next != "":
 			return err
-		case p.over():
+		case p.isFull():
 			p.page.Next = cursor{List: listByAccount}.String()
 			return nil
 		}
-		return v.enrolments(p, f, at, listByAccount)
+		return v.listEnrolments(p, f, at, listByAccount)
 	})
 }
 
-// enrolments lists hosts by name. In listByAccount, they are those that only the block
+// listEnrolments lists hosts by name. In listByAccount, they are those that only the block
 // of their account refuses.
-func (v *look) enrolments(p *pager[Enrolment], f EnrolmentFilter, at cursor, list string) error {
-	text := newNeedle(f.Text)
-	return fill(p, at, rows[store.Enrolment, Enrolment]{
+func (v *snapshot) listEnrolments(p *pager[Enrolment], f EnrolmentFilter, at cursor, list string) error {
+	text := newSearchText(f.Text)
+	return fillPage(p, at, rowSource[store.Enrolment, Enrolment]{
 		read: func(after cursor, each func(store.Enrolment) bool) error {
 			return v.Enrolments(resumeAfter(after, store.Enrolment{Key: after.Key, Name: after.Name}), each)
 		},
-		show: func(e store.Enrolment) (shown Enrolment, ok bool, err error) {
-			shown, ok, err = v.selected(f, e, text)
-			return shown, ok && (list != listByAccount || shown.AccountBlocked && shown.Denial == nil), err
+		render: func(e store.Enrolment) (view Enrolment, ok bool, err error) {
+			view, ok, err = v.matchEnrolment(f, e, text)
+			return view, ok && (list != listByAccount || view.AccountBlocked && view.Denial == nil), err
 		},
-		mark: func(e store.Enrolment) cursor { return cursor{List: list, Key: e.Key, Name: e.Name} },
+		cursorOf: func(e store.Enrolment) cursor { return cursor{List: list, Key: e.Key, Name: e.Name} },
 	})
 }
 
-// selected returns the view of a host that matches the filter.
-func (v *look) selected(f EnrolmentFilter, e store.Enrolment, text needle) (shown Enrolment, ok bool, err error) {
-	if ok = f.has(e, text); ok && !f.NotSeenSince.IsZero() {
+// matchEnrolment returns the view of a host that matches the filter.
+func (v *snapshot) matchEnrolment(f EnrolmentFilter, e store.Enrolment, text searchText) (view Enrolment, ok bool, err error) {
+	if ok = f.matchesHost(e, text); ok && !f.NotSeenSince.IsZero() {
 		ok, err = v.relay.IdleSince(v.Reader, e, f.NotSeenSince)
 		ok = ok && (e.Live() || f.State == StateRevoked)
 	}
 	if ok {
-		shown, err = v.shown(e)
+		view, err = v.enrolmentView(e)
 	}
-	return shown, ok, err
+	return view, ok, err
 }
 
-// has reports whether a host is one of those asked for.
-func (f EnrolmentFilter) has(e store.Enrolment, text needle) bool {
+// matchesHost reports whether a host is one of those asked for.
+func (f EnrolmentFilter) matchesHost(e store.Enrolment, text searchText) bool {
 	switch {
 	case f.Account != "" && e.Account != f.Account, f.State == StateLive && !e.Live(), f.State == StateRevoked && e.Live():
 		return false
 	}
-	return f.Text == "" || text.in(e.Key.Fingerprint(), e.Name, e.Account, e.Org, e.ClientID)
+	return f.Text == "" || text.matchesAny(e.Key.Fingerprint(), e.Name, e.Account, e.Org, e.ClientID)
 }
 
 // blockedHost is a host, and the denial that it is listed for.
@@ -93,12 +93,12 @@ type blockedHost struct {
 	denial int64
 }
 
-// blocked lists the hosts that are named by a denial in force, last denied first.
-func (v *look) blocked(p *pager[Enrolment], f EnrolmentFilter, at cursor) error {
-	text := newNeedle(f.Text)
-	show := rows[blockedHost, Enrolment]{
-		show: func(b blockedHost) (Enrolment, bool, error) { return v.selected(f, b.Enrolment, text) },
-		mark: func(b blockedHost) cursor { return cursor{List: listBlocked, Key: b.Key, N: b.denial} },
+// listBlocked lists the hosts that are named by a denial in force, last denied first.
+func (v *snapshot) listBlocked(p *pager[Enrolment], f EnrolmentFilter, at cursor) error {
+	text := newSearchText(f.Text)
+	show := rowSource[blockedHost, Enrolment]{
+		render:   func(b blockedHost) (Enrolment, bool, error) { return v.matchEnrolment(f, b.Enrolment, text) },
+		cursorOf: func(b blockedHost) cursor { return cursor{List: listBlocked, Key: b.Key, N: b.denial} },
 	}
 	before := int64(0)
 	if !at.atStart() { // the denial at hand again, from the next host that it names
@@ -107,17 +107,17 @@ func (v *look) blocked(p *pager[Enrolment], f EnrolmentFilter, at cursor) error 
 		}
 	}
 	for {
-		denials, more, err := take(lookAhead, func(each func(store.Denial) bool) error { return v.Denials("", before, each) })
+		denials, more, err := readBatch(rowBatch, func(each func(store.Denial) bool) error { return v.Denials("", before, each) })
 		if err != nil {
 			return err
 		}
 		for i, d := range denials {
 			p.page.Looked++
-			if p.over() {
-				p.page.Next = cursor{List: listBlocked, Key: lastKey, N: d.ID + 1}.String() // it is yet to be looked at
+			if p.isFull() {
+				p.page.Next = cursor{List: listBlocked, Key: maxKey, N: d.ID + 1}.String() // it is yet to be looked at
 				return nil
 			}
-			hosts, err := v.namedBy(d)
+			hosts, err := v.hostsBlockedBy(d)
 			if err != nil {
 				return err
 			}
@@ -131,7 +131,7 @@ func (v *look) blocked(p *pager[Enrolment], f EnrolmentFilter, at cursor) error 
 				return nil
 			}
 			show.more = more || i+1 < len(denials)
-			if err := fill(p, at, show); err != nil || p.over() {
+			if err := fillPage(p, at, show); err != nil || p.isFull() {
 				return err
 			}
 		}
@@ -142,13 +142,13 @@ func (v *look) blocked(p *pager[Enrolment], f EnrolmentFilter, at cursor) error 
 	}
 }
 
-// lastKey is the last one in the order of keys.
-var lastKey = wire.PublicKey(slices.Repeat([]byte{0xff}, 32))
+// maxKey is the last one in the order of keys.
+var maxKey = wire.PublicKey(slices.Repeat([]byte{0xff}, 32))
 
-// namedBy lists the hosts that are blocked by a denial, in the order of their keys:
+// hostsBlockedBy lists the hosts that are blocked by a denial, in the order of their keys:
 // none when it is over, and none when a later one blocks them, too.
-func (v *look) namedBy(d store.Denial) ([]store.Enrolment, error) {
-	if !v.inForce(d) {
+func (v *snapshot) hostsBlockedBy(d store.Denial) ([]store.Enrolment, error) {
+	if !v.isInForce(d) {
 		return nil, nil
 	}
 	var named []store.Enrolment
@@ -163,7 +163,7 @@ func (v *look) namedBy(d store.Denial) ([]store.Enrolment, error) {
 		if d.ClientID != "" && d.ClientID != e.ClientID {
 			continue
 		}
-		last, err := v.denial(e.Key.Fingerprint(), e.ClientID)
+		last, err := v.activeDenial(e.Key.Fingerprint(), e.ClientID)
 		if err != nil {
 			return nil, err
 		}
@@ -175,10 +175,10 @@ func (v *look) namedBy(d store.Denial) ([]store.Enrolment, error) {
 	return hosts, err
 }
 
-// shown is a host with all that is told of it.
-func (v *look) shown(e store.Enrolment) (Enrolment, error) {
+// enrolmentView is a host with all that is told of it.
+func (v *snapshot) enrolmentView(e store.Enrolment) (Enrolment, error) {
 	out := Enrolment{
-		Host: hostOf(e.Key, &e), OwnerFP: e.OwnerFP, Account: e.Account, Org: e.Org, AuthorizedBy: e.AuthorizedBy,
+		Host: newHost(e.Key, &e), OwnerFP: e.OwnerFP, Account: e.Account, Org: e.Org, AuthorizedBy: e.AuthorizedBy,
 		ClientID: e.ClientID, EnrolledAt: e.EnrolledAt, RevokedAt: e.RevokedAt,
 	}
 	if v.hosted && e.Live() {
@@ -188,7 +188,7 @@ func (v *look) shown(e store.Enrolment) (Enrolment, error) {
 	if out.LastSeen, err = v.relay.LastSeen(v.Reader, e.Key); err != nil {
 		return out, err
 	}
-	if out.Denial, err = v.denial(out.Fingerprint, e.ClientID); err != nil {
+	if out.Denial, err = v.activeDenial(out.Fingerprint, e.ClientID); err != nil {
 		return out, err
 	}
 	account, err := relay.ReadAccountState(v.Reader, e.Account)
@@ -213,17 +213,17 @@ func (l *Local) Enrolment(ctx context.Context, key wire.PublicKey) (e Enrolment,
 	if err := checkKey("key", key); err != nil {
 		return e, err
 	}
-	err = l.look(ctx, func(v *look) error {
+	err = l.view(ctx, func(v *snapshot) error {
 		row, err := v.Reader.Enrolment(key)
 		if err != nil {
-			return translateNotFound(err, noHost(key))
+			return translateNotFound(err, hostNotFound(key))
 		}
-		e, err = v.shown(row)
+		e, err = v.enrolmentView(row)
 		return err
 	})
 	return e, err
 }
 
-func noHost(key wire.PublicKey) error {
+func hostNotFound(key wire.PublicKey) error {
 	return fmt.Errorf("%w: no host is enrolled with the key %s", ErrNotFound, key)
 }

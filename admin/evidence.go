@@ -28,7 +28,7 @@ type Projector interface {
 	Pass(ctx context.Context) (detail string, err error)
 }
 
-func (l *Local) project(ctx context.Context, _ *jobs.Task) (string, error) {
+func (l *Local) runProjection(ctx context.Context, _ *jobs.Task) (string, error) {
 	return l.o.Projector.Pass(ctx)
 }
 
@@ -36,22 +36,22 @@ const listEvidence = "evidence-poison"
 
 // Evidence implements [Service].
 func (l *Local) Evidence(ctx context.Context, f Paging) (page Page[evidence.Row], err error) {
-	return readList(ctx, l, f, listEvidence, func(v *look) rows[store.Evidence, evidence.Row] {
-		return rows[store.Evidence, evidence.Row]{
+	return readList(ctx, l, f, listEvidence, func(v *snapshot) rowSource[store.Evidence, evidence.Row] {
+		return rowSource[store.Evidence, evidence.Row]{
 			read: func(after cursor, each func(store.Evidence) bool) error {
-				list, err := v.PoisonEvidence(after.N, min(f.Limit, lookAhead)+1)
+				list, err := v.PoisonEvidence(after.N, min(f.Limit, rowBatch)+1)
 				eachAfter(list, nil, nil, each)
 				return err
 			},
-			show: func(e store.Evidence) (evidence.Row, bool, error) { return shownEvent(e), true, nil },
-			mark: func(e store.Evidence) cursor { return cursor{List: listEvidence, N: e.ID} },
+			render:   func(e store.Evidence) (evidence.Row, bool, error) { return eventView(e), true, nil },
+			cursorOf: func(e store.Evidence) cursor { return cursor{List: listEvidence, N: e.ID} },
 		}
 	})
 }
 
-// shownEvent is an event as a person may see it: nobody vouches for what is in the
+// eventView is an event as a person may see it: nobody vouches for what is in the
 // payload of another class.
-func shownEvent(e store.Evidence) evidence.Row {
+func eventView(e store.Evidence) evidence.Row {
 	row := embedded.RowOf(e)
 	if row.Event.Class != evidence.Metadata {
 		row.Event.Payload = json.RawMessage("null")
@@ -79,8 +79,8 @@ type EvidenceResult struct {
 	DryRun bool         `json:"dry_run,omitempty"`
 }
 
-// evidenceLine is what the relay log says of what a person did about an event.
-type evidenceLine struct {
+// evidenceLogEntry is what the relay log says of what a person did about an event.
+type evidenceLogEntry struct {
 	logHeader
 	ID    int64  `json:"id"`
 	Event string `json:"event_id"`
@@ -90,7 +90,7 @@ type evidenceLine struct {
 
 // ResolveEvidence implements [Service].
 func (l *Local) ResolveEvidence(ctx context.Context, a EvidenceAction) (EvidenceResult, error) {
-	if err := a.checkWith(a.As == EvidenceDiscard); err != nil {
+	if err := a.validate(a.As == EvidenceDiscard); err != nil {
 		return EvidenceResult{}, err
 	}
 	if a.As != EvidenceRequeue && a.As != EvidenceDiscard {
@@ -106,7 +106,7 @@ func (l *Local) ResolveEvidence(ctx context.Context, a EvidenceAction) (Evidence
 		if err != nil {
 			return nil, err
 		}
-		return evidenceLine{h, a.ID, embedded.RowOf(was).Event.ID.String(), was.Type, a.As}, nil
+		return evidenceLogEntry{h, a.ID, embedded.RowOf(was).Event.ID.String(), was.Type, a.As}, nil
 	})
 	switch {
 	case errors.Is(err, evidence.ErrNoEvent):
@@ -114,7 +114,7 @@ func (l *Local) ResolveEvidence(ctx context.Context, a EvidenceAction) (Evidence
 	case err != nil:
 		return EvidenceResult{}, err
 	}
-	return EvidenceResult{Event: shownEvent(was), DryRun: a.DryRun}, nil
+	return EvidenceResult{Event: eventView(was), DryRun: a.DryRun}, nil
 }
 
 // evidenceCounts says how many events stand where, nil for a store that never had any

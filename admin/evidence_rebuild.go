@@ -29,15 +29,15 @@ type RebuildResult struct {
 	DryRun   bool  `json:"dry_run,omitempty"`
 }
 
-// rebuildLine is the relay log entry of a rebuild.
-type rebuildLine struct {
+// rebuildLogEntry is the relay log entry of a rebuild.
+type rebuildLogEntry struct {
 	logHeader
 	Replayed int64 `json:"replayed"`
 }
 
 // RebuildEvidence implements EvidenceRebuilder.
 func (l *Local) RebuildEvidence(ctx context.Context, a RebuildAction) (RebuildResult, error) {
-	if err := a.checkWith(reasonOptional); err != nil {
+	if err := a.validate(reasonOptional); err != nil {
 		return RebuildResult{}, err
 	}
 	if !l.o.Evidence {
@@ -50,7 +50,7 @@ func (l *Local) RebuildEvidence(ctx context.Context, a RebuildAction) (RebuildRe
 				return err
 			}
 		}
-		return storeio.AppendLog(tx, now, "rebuild-evidence", rebuildLine{newLogHeader("rebuild-evidence", now, a.Action), replayed})
+		return storeio.AppendLog(tx, now, "rebuild-evidence", rebuildLogEntry{newLogHeader("rebuild-evidence", now, a.Action), replayed})
 	})
 	if err != nil {
 		return RebuildResult{}, err

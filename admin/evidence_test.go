@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-func evidenced(o *admin.Options) { o.Evidence = true }
+func withEvidence(o *admin.Options) { o.Evidence = true }
 
 // events are those that nobody has projected, as type and payload.
 func (r *rig) events() (list []string) {
@@ -38,7 +38,7 @@ func (r *rig) events() (list []string) {
 // A backup and a drill are events, each stored with its line in the log.
 func TestBackupAndDrillAreEvents(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, evidenced)
+	r := newRig(t, withEvidence)
 	r.run(admin.JobBackup, nil)
 	r.run(admin.JobDrill, admin.DrillArgs{})
 	got := r.events()
@@ -85,12 +85,12 @@ func (r *rig) poison(n int) (ids []int64) {
 // by a person, with a line in the log; a dry run changes nothing.
 func TestPoisonedEvidence(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, evidenced)
+	r := newRig(t, withEvidence)
 	ids := r.poison(5)
 	l := listerOf("evidence", func(ctx context.Context, p admin.Paging) (admin.Page[evidence.Row], error) { return r.Evidence(ctx, p) },
 		func(e evidence.Row) string { return e.Event.Aggregate + ": " + e.Reason })
 	for limit := range 6 {
-		if got := strings.Join(l.whole(t, limit+1, func(int) {}), ", "); got != "host 5: the sink failed, host 4: the sink failed, host 3: the sink failed, host 2: the sink failed, host 1: the sink failed" {
+		if got := strings.Join(l.readAll(t, limit+1, func(int) {}), ", "); got != "host 5: the sink failed, host 4: the sink failed, host 3: the sink failed, host 2: the sink failed, host 1: the sink failed" {
 			t.Errorf("pages of %d: got %s; want all five, the last first", limit+1, got)
 		}
 	}
@@ -132,10 +132,10 @@ func TestPoisonedEvidence(t *testing.T) {
 	}
 }
 
-// passing is a projector that has work until it has passed.
-type passing struct{ done chan struct{} }
+// fakeProjector is a projector that has work until it has passed.
+type fakeProjector struct{ done chan struct{} }
 
-func (p passing) Due(store.Reader, time.Time) (bool, error) {
+func (p fakeProjector) Due(store.Reader, time.Time) (bool, error) {
 	select {
 	case <-p.done:
 		return false, nil
@@ -144,13 +144,16 @@ func (p passing) Due(store.Reader, time.Time) (bool, error) {
 	}
 }
 
-func (p passing) Pass(context.Context) (string, error) { close(p.done); return "1 delivered", nil }
+func (p fakeProjector) Pass(context.Context) (string, error) {
+	close(p.done)
+	return "1 delivered", nil
+}
 
 // The scheduler has the projector pass when there is work.
 func TestEvidenceJob(t *testing.T) {
 	t.Parallel()
-	p := passing{make(chan struct{})}
-	r := newRig(t, evidenced, func(o *admin.Options) { o.Projector = p; o.BackupSchedule, o.DrillSchedule = "", "" })
+	p := fakeProjector{make(chan struct{})}
+	r := newRig(t, withEvidence, func(o *admin.Options) { o.Projector = p; o.BackupSchedule, o.DrillSchedule = "", "" })
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- r.RunJobs(ctx) }()
@@ -161,16 +164,16 @@ func TestEvidenceJob(t *testing.T) {
 	}
 }
 
-// failing is a projector whose sink is unavailable.
-type failing struct{ passing }
+// failingProjector is a projector whose sink is unavailable.
+type failingProjector struct{ fakeProjector }
 
-func (failing) Pass(context.Context) (string, error) {
+func (failingProjector) Pass(context.Context) (string, error) {
 	return "", errors.New("the sink is unavailable")
 }
 
 func TestFailingSinkIsAProblemWhileEventsWait(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, evidenced, func(o *admin.Options) { o.Projector = failing{} })
+	r := newRig(t, withEvidence, func(o *admin.Options) { o.Projector = failingProjector{} })
 	r.run(admin.JobEvidence, nil)
 	for _, want := range []bool{false, true} {
 		s, err := r.Status(t.Context())

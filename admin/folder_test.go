@@ -48,7 +48,7 @@ func TestUnmountedFolder(t *testing.T) {
 		}
 		r.mustRun(admin.JobBackupFile, admin.BackupArgs{File: filepath.Join(t.TempDir(), "elsewhere.db")})
 		r.run(admin.JobDisk, nil)
-		r.heard(t, "unmounted", "backup-failed", "drill-failed", "backup-folder: the backup folder is not the one")
+		r.wantAlerts(t, "unmounted", "backup-failed", "drill-failed", "backup-folder: the backup folder is not the one")
 		if left, _ := os.ReadDir(mount); len(left) > 0 || !strings.Contains(r.problems(), "mount its disk") {
 			t.Errorf("got %v under the mount point, problems %q; want nothing there and a problem", left, r.problems())
 		}
@@ -128,9 +128,9 @@ type smallDevice struct {
 }
 
 func (d smallDevice) Size(ctx context.Context) (store.Size, error) {
-	z, err := d.Store.Size(ctx)
-	z.Free, z.Disk = d.free.Load(), 1<<30
-	return z, err
+	size, err := d.Store.Size(ctx)
+	size.Free, size.Disk = d.free.Load(), 1<<30
+	return size, err
 }
 
 func TestRetentionShortfall(t *testing.T) {
@@ -163,7 +163,7 @@ func TestRetentionShortfall(t *testing.T) {
 			t.Errorf("%s: got %q; want %q", where, got, want)
 		}
 	}
-	r.heard(t, "short of space", "backup-space: "+want)
+	r.wantAlerts(t, "short of space", "backup-space: "+want)
 	free.Store(1 << 30)
 	waitUntil(t, "the problems clear", func() bool { return r.problems() == "" })
 }
@@ -181,14 +181,14 @@ func TestDrillSkipsAFailedBackup(t *testing.T) {
 	if run := r.mustRun(admin.JobDrill, nil); !strings.HasPrefix(run.Detail, filepath.Base(list[1].Path)) || !strings.Contains(r.problems(), "failed a verification or drill") {
 		t.Errorf("got %q, problems %q; want the older backup drilled, and a problem", run.Detail, r.problems())
 	}
-	r.later(time.Minute)
+	r.advance(time.Minute)
 	r.mustRun(admin.JobBackup, nil)
 	if got := r.problems(); got != "" {
 		t.Errorf("after a new backup: got %q; want no problem", got)
 	}
 }
 
-func TestVerdictsOfEarlierVersionsAreKept(t *testing.T) {
+func TestFailuresOfEarlierVersionsAreKept(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, func(o *admin.Options) { o.FolderTimeout = time.Minute })
 	r.mustRun(admin.JobBackup, nil)

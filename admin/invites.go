@@ -41,41 +41,41 @@ const listInvites = "invites"
 // Invites implements ApprovalReader.
 func (l *Local) Invites(ctx context.Context, paging Paging) (page Page[relay.Invite], err error) {
 	newestFirst := func(a, b relay.Invite) int { return cmp.Or(b.CreatedAt.Compare(a.CreatedAt), cmp.Compare(a.ID, b.ID)) }
-	return readList(ctx, l, paging, listInvites, func(v *look) rows[relay.Invite, relay.Invite] {
-		return rows[relay.Invite, relay.Invite]{
+	return readList(ctx, l, paging, listInvites, func(v *snapshot) rowSource[relay.Invite, relay.Invite] {
+		return rowSource[relay.Invite, relay.Invite]{
 			read: func(after cursor, each func(relay.Invite) bool) error {
 				list, err := v.relay.Invites(v.Reader)
 				slices.SortFunc(list, newestFirst)
-				eachAfter(list, resumeAfter(after, relay.Invite{ID: after.Name, CreatedAt: after.time()}), newestFirst, each)
+				eachAfter(list, resumeAfter(after, relay.Invite{ID: after.Name, CreatedAt: after.timestamp()}), newestFirst, each)
 				return err
 			},
-			show: func(i relay.Invite) (relay.Invite, bool, error) { return i, true, nil },
-			mark: func(i relay.Invite) cursor { return cursor{List: listInvites, Name: i.ID, At: i.CreatedAt.UnixMilli()} },
+			render:   func(i relay.Invite) (relay.Invite, bool, error) { return i, true, nil },
+			cursorOf: func(i relay.Invite) cursor { return cursor{List: listInvites, Name: i.ID, At: i.CreatedAt.UnixMilli()} },
 		}
 	})
 }
 
 // CreateInvite implements ApprovalWriter.
 func (l *Local) CreateInvite(ctx context.Context, a CreateInviteAction) (InviteResult, error) {
-	if err := a.checkWith(reasonOptional); err != nil {
+	if err := a.validate(reasonOptional); err != nil {
 		return InviteResult{}, err
 	}
 	life := clampedSeconds(a.ExpiresIn)
-	invite, token, err := l.o.Relay.CreateInvite(ctx, cmp.Or(a.Uses, 1), cmp.Or(life, defaultInviteLife), a.forRelay(a.DryRun))
+	invite, token, err := l.o.Relay.CreateInvite(ctx, cmp.Or(a.Uses, 1), cmp.Or(life, defaultInviteLife), a.toRelayAction(a.DryRun))
 	if err != nil {
-		return InviteResult{}, actionError(err)
+		return InviteResult{}, translateError(err)
 	}
 	return InviteResult{invite, token, true, a.DryRun}, nil
 }
 
 // RevokeInvite implements ApprovalWriter.
 func (l *Local) RevokeInvite(ctx context.Context, a RevokeInviteAction) (InviteResult, error) {
-	if err := cmp.Or(a.checkWith(reasonRequired), checkText("id", a.ID)); err != nil {
+	if err := cmp.Or(a.validate(reasonRequired), checkText("id", a.ID)); err != nil {
 		return InviteResult{}, err
 	}
-	invite, changed, err := l.o.Relay.RevokeInvite(ctx, strings.ToLower(a.ID), a.forRelay(a.DryRun))
+	invite, changed, err := l.o.Relay.RevokeInvite(ctx, strings.ToLower(a.ID), a.toRelayAction(a.DryRun))
 	if err != nil {
-		return InviteResult{}, actionError(err)
+		return InviteResult{}, translateError(err)
 	}
 	return InviteResult{Invite: invite, Changed: changed, DryRun: a.DryRun}, nil
 }

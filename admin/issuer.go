@@ -29,9 +29,9 @@ type Issuer interface {
 	State() relay.IssuerState
 }
 
-// denyAge is how old the last successful fetch of the deny list may be before it is
+// maxDenyListAge is how old the last successful fetch of the deny list may be before it is
 // reported as a problem.
-const denyAge = 10 * time.Minute
+const maxDenyListAge = 10 * time.Minute
 
 // issuerSync fetches the keys and the deny list of the accounts issuer, and reports on them.
 type issuerSync struct {
@@ -105,7 +105,7 @@ func (i *issuerSync) keyState() *relay.IssuerState {
 
 // listProblems says what is wrong with the accounts issuer: whole for the
 // operator, short for anyone.
-func (i *issuerSync) listProblems(s Status) (whole, short []string) {
+func (i *issuerSync) listProblems(s Status) (detailed, short []string) {
 	st := s.Issuer
 	if st == nil {
 		return nil, nil
@@ -127,20 +127,20 @@ func (i *issuerSync) listProblems(s Status) (whole, short []string) {
 		text := "new hosts are refused: the keys of the accounts issuer " + what
 		// st.URL is only where a fetch starts. An issuer with discovery never serves it,
 		// so it is no advice once there is a cause.
-		whole = append(whole, text+"; "+cmp.Or(bad, "check that the relay can reach "+st.URL))
+		detailed = append(detailed, text+"; "+cmp.Or(bad, "check that the relay can reach "+st.URL))
 		short = append(short, "new hosts are refused: the keys of the accounts issuer are too old")
 	case bad != "":
-		whole = append(whole, fmt.Sprintf("cannot fetch the keys of the accounts issuer since %s: %s", wire.FormatTime(st.TroubleAt), st.Trouble))
+		detailed = append(detailed, fmt.Sprintf("cannot fetch the keys of the accounts issuer since %s: %s", wire.FormatTime(st.TroubleAt), st.Trouble))
 		short = append(short, "the last fetch of the accounts issuer's keys failed")
 	}
-	if age, why := i.denyListAge(s); age > denyAge {
+	if age, why := i.denyListAge(s); age > maxDenyListAge {
 		text := fmt.Sprintf("the deny list has not been fetched for %s", age.Round(time.Minute))
 		if why != "" {
 			text += ": " + why
 		}
-		whole, short = append(whole, text), append(short, "the deny list has not been fetched for over 10 minutes")
+		detailed, short = append(detailed, text), append(short, "the deny list has not been fetched for over 10 minutes")
 	}
-	return whole, short
+	return detailed, short
 }
 
 // denyListAge is how long ago the deny list was looked at with success, counted from

@@ -98,7 +98,7 @@ func TestDenyJob(t *testing.T) {
 	}
 	// An issuer that is away keeps nothing that is over.
 	aDayLater := func(r *rig) {
-		r.later(26 * time.Hour)
+		r.advance(26 * time.Hour)
 		r.run(admin.JobHeartbeat, nil) // the scheduler sees a clock jump
 		if _, err := r.relay.SweepConfirmed(t.Context()); err != nil {
 			t.Fatal(err)

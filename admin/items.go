@@ -25,10 +25,10 @@ func (l *Local) Items(ctx context.Context, f ItemFilter) (page Page[Item], err e
 	if f.ID != "" && !wire.ValidItemID(f.ID) {
 		return page, fmt.Errorf("%w: id must be a complete item ID of 1 to %d characters", ErrBadRequest, wire.MaxItemID)
 	}
-	return readLists(ctx, l, f.Paging, []string{listItems}, func(v *look, p *pager[Item], at cursor) error { return v.itemsAfter(p, f, at) })
+	return readLists(ctx, l, f.Paging, []string{listItems}, func(v *snapshot, p *pager[Item], at cursor) error { return v.listItems(p, f, at) })
 }
 
-func (v *look) itemsAfter(p *pager[Item], f ItemFilter, at cursor) error {
+func (v *snapshot) listItems(p *pager[Item], f ItemFilter, at cursor) error {
 	after := store.ItemMark{Target: at.Key, Seq: at.N}
 	if at.atStart() {
 		after.Target = f.Target
@@ -37,34 +37,34 @@ func (v *look) itemsAfter(p *pager[Item], f ItemFilter, at cursor) error {
 	case !f.Target.IsZero() && after.Target != f.Target:
 		return fmt.Errorf("%w: after is a cursor for another target's queue", ErrBadRequest)
 	case f.Sender.IsZero():
-		return v.items(p, f, after, false)
+		return v.scanItems(p, f, after, false)
 	}
-	return v.itemsOf(p, f, after)
+	return v.listSenderItems(p, f, after)
 }
 
-// items goes on with the items after a mark, of one target where f names one; more
+// scanItems goes on with the items after a mark, of one target where f names one; more
 // says that others may follow.
-func (v *look) items(p *pager[Item], f ItemFilter, after store.ItemMark, more bool) error {
-	return fill(p, cursor{List: listItems, Key: after.Target, N: after.Seq}, rows[store.Item, Item]{
+func (v *snapshot) scanItems(p *pager[Item], f ItemFilter, after store.ItemMark, more bool) error {
+	return fillPage(p, cursor{List: listItems, Key: after.Target, N: after.Seq}, rowSource[store.Item, Item]{
 		read: func(after cursor, each func(store.Item) bool) error {
 			return v.Items(store.ItemMark{Target: after.Key, Seq: after.N}, func(it store.Item) bool {
 				return (f.Target.IsZero() || it.Target == f.Target) && each(it)
 			})
 		},
-		show: func(it store.Item) (shown Item, ok bool, err error) {
-			if !f.has(it) {
-				return shown, false, nil
+		render: func(it store.Item) (view Item, ok bool, err error) {
+			if !f.matchesItem(it) {
+				return view, false, nil
 			}
-			shown, err = v.item(it)
-			return shown, true, err
+			view, err = v.itemView(it)
+			return view, true, err
 		},
-		mark: func(it store.Item) cursor { return cursor{List: listItems, Key: it.Target, N: it.Seq} },
-		more: more,
+		cursorOf: func(it store.Item) cursor { return cursor{List: listItems, Key: it.Target, N: it.Seq} },
+		more:     more,
 	})
 }
 
-// has reports whether an item is one of those asked for.
-func (f ItemFilter) has(it store.Item) bool {
+// matchesItem reports whether an item is one of those asked for.
+func (f ItemFilter) matchesItem(it store.Item) bool {
 	return (f.Target.IsZero() || it.Target == f.Target) &&
 		(f.Sender.IsZero() || it.Sender == f.Sender) &&
 		(f.Kind == "" || it.Kind == f.Kind) &&
@@ -72,25 +72,25 @@ func (f ItemFilter) has(it store.Item) bool {
 		(f.OlderThan.IsZero() || it.AcceptedAt.Before(f.OlderThan))
 }
 
-// itemsOf goes on with the items of a sender, queue by queue of those that hold
+// listSenderItems goes on with the items of a sender, queue by queue of those that hold
 // some.
-func (v *look) itemsOf(p *pager[Item], f ItemFilter, after store.ItemMark) error {
+func (v *snapshot) listSenderItems(p *pager[Item], f ItemFilter, after store.ItemMark) error {
 	one := !f.Target.IsZero()
 	if !after.Target.IsZero() { // where the page before ended, or the only one
-		if err := v.itemsOfIn(p, f, after, !one); err != nil || one || p.over() {
+		if err := v.listSenderItemsInQueue(p, f, after, !one); err != nil || one || p.isFull() {
 			return err
 		}
 	}
 	for {
-		queues, more, err := take(lookAhead, func(each func(share) bool) error {
-			return shares(v.SharesOf, f.Sender)(cursor{Key: after.Target}, each)
+		queues, more, err := readBatch(rowBatch, func(each func(share) bool) error {
+			return shareReader(v.SharesOf, f.Sender)(cursor{Key: after.Target}, each)
 		})
 		if err != nil {
 			return err
 		}
 		for i, s := range queues {
 			after = store.ItemMark{Target: s.key}
-			if err := v.itemsOfIn(p, f, after, more || i+1 < len(queues)); err != nil || p.over() {
+			if err := v.listSenderItemsInQueue(p, f, after, more || i+1 < len(queues)); err != nil || p.isFull() {
 				return err
 			}
 		}
@@ -100,16 +100,16 @@ func (v *look) itemsOf(p *pager[Item], f ItemFilter, after store.ItemMark) error
 	}
 }
 
-// itemsOfIn goes on with the items that a sender has in one queue, after a mark;
+// listSenderItemsInQueue goes on with the items that a sender has in one queue, after a mark;
 // more says that other queues may hold some, too.
-func (v *look) itemsOfIn(p *pager[Item], f ItemFilter, after store.ItemMark, more bool) error {
+func (v *snapshot) listSenderItemsInQueue(p *pager[Item], f ItemFilter, after store.ItemMark, more bool) error {
 	f.Target = after.Target
 	u, err := v.ShareUsage(f.Target, f.Sender)
 	if err != nil {
 		return err
 	}
 	p.page.Looked++
-	if p.over() {
+	if p.isFull() {
 		p.page.Next = cursor{List: listItems, Key: after.Target, N: after.Seq}.String()
 		return p.ctx.Err()
 	}
@@ -117,20 +117,20 @@ func (v *look) itemsOfIn(p *pager[Item], f ItemFilter, after store.ItemMark, mor
 		return p.ctx.Err()
 	}
 	if f.ID != "" {
-		if sure, err := v.knownItem(p, f, after); sure || err != nil {
-			if p.over() && more {
+		if sure, err := v.findByDedup(p, f, after); sure || err != nil {
+			if p.isFull() && more {
 				p.page.Next = cursor{List: listItems, Key: after.Target, N: math.MaxInt64}.String()
 			}
 			return err
 		}
 	}
-	return v.items(p, f, after, more)
+	return v.scanItems(p, f, after, more)
 }
 
-// knownItem looks for an item by its id in the memory of what was accepted. It is
+// findByDedup looks for an item by its id in the memory of what was accepted. It is
 // not sure where queues became one: an item may stand there that the memory of
 // another took the place of.
-func (v *look) knownItem(p *pager[Item], f ItemFilter, after store.ItemMark) (sure bool, err error) {
+func (v *snapshot) findByDedup(p *pager[Item], f ItemFilter, after store.ItemMark) (sure bool, err error) {
 	if former, err := v.RotatedFrom(f.Target, 1); err != nil || len(former) > 0 {
 		return false, err
 	}
@@ -142,26 +142,26 @@ func (v *look) knownItem(p *pager[Item], f ItemFilter, after store.ItemMark) (su
 		return false, err
 	}
 	it, err := v.Reader.Item(f.Target, d.Seq)
-	if errors.Is(err, store.ErrNotFound) || err == nil && (it.Seq <= after.Seq || !f.has(it)) {
+	if errors.Is(err, store.ErrNotFound) || err == nil && (it.Seq <= after.Seq || !f.matchesItem(it)) {
 		return true, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	shown, err := v.item(it)
+	view, err := v.itemView(it)
 	if err == nil {
-		p.page.Items = append(p.page.Items, shown)
+		p.page.Items = append(p.page.Items, view)
 	}
 	return true, err
 }
 
-// item shows an item.
-func (v *look) item(it store.Item) (Item, error) {
-	target, err := v.host(it.Target)
+// itemView shows an item.
+func (v *snapshot) itemView(it store.Item) (Item, error) {
+	target, err := v.hostView(it.Target)
 	if err != nil {
 		return Item{}, err
 	}
-	sender, err := v.host(it.Sender)
+	sender, err := v.hostView(it.Sender)
 	if err != nil {
 		return Item{}, err
 	}
@@ -171,9 +171,9 @@ func (v *look) item(it store.Item) (Item, error) {
 	}, nil
 }
 
-// heldItem shows an item that stands in the quarantine.
-func (v *look) heldItem(h store.HeldItem) (Item, error) {
-	it, err := v.item(h.Item)
+// heldItemView shows an item that stands in the quarantine.
+func (v *snapshot) heldItemView(h store.HeldItem) (Item, error) {
+	it, err := v.itemView(h.Item)
 	it.Held = &Hold{At: h.HeldAt, Actor: h.Actor, Reason: h.Reason}
 	return it, err
 }
@@ -186,24 +186,24 @@ func (l *Local) Item(ctx context.Context, ref relay.ItemRef) (it Item, err error
 	if ref.Seq < 1 {
 		return it, fmt.Errorf("%w: seq must be at least 1", ErrBadRequest)
 	}
-	err = l.look(ctx, func(v *look) error {
-		it, err = v.standing(ref)
+	err = l.view(ctx, func(v *snapshot) error {
+		it, err = v.findItem(ref)
 		return err
 	})
 	return it, err
 }
 
-func (v *look) standing(ref relay.ItemRef) (Item, error) {
+func (v *snapshot) findItem(ref relay.ItemRef) (Item, error) {
 	q, err := v.Reader.Item(ref.Target, ref.Seq)
 	if err == nil && (ref.ID == "" || q.ID == ref.ID) {
-		return v.item(q)
+		return v.itemView(q)
 	}
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return Item{}, err
 	}
 	h, err := v.HeldItem(ref.Target, ref.Seq)
 	if err == nil && (ref.ID == "" || h.ID == ref.ID) {
-		return v.heldItem(h)
+		return v.heldItemView(h)
 	}
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return Item{}, err

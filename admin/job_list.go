@@ -30,20 +30,20 @@ const (
 	JobAlerts     = "alerts" // only in a running relay
 )
 
-// work lists the jobs of a store.
-func (l *Local) work() []jobs.Job {
+// jobList lists the jobs of a store.
+func (l *Local) jobList() []jobs.Job {
 	list := []jobs.Job{
-		{Name: JobHeartbeat, Every: relay.BeatEvery, EachReplica: true, Timeout: time.Minute, Do: l.heartbeat},
-		{Name: JobSweep, Every: relay.SweepEvery, AtStart: true, Do: l.sweep},
+		{Name: JobHeartbeat, Every: relay.BeatEvery, EachReplica: true, Timeout: time.Minute, Do: l.runHeartbeat},
+		{Name: JobSweep, Every: relay.SweepEvery, AtStart: true, Do: l.runSweep},
 		{Name: JobBackup, Cron: l.o.BackupSchedule, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.backups.Backup)},
 		{Name: JobDrill, Cron: l.o.DrillSchedule, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.backups.Drill)},
 		{Name: JobBackupFile, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.backups.BackupFile)},
 		{Name: JobDrillFile, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.backups.DrillFile)},
 		{Name: JobVerify, Timeout: 6 * time.Hour, Do: backupjobs.Job(l.backups.Verify)},
-		{Name: JobCheckpoint, Every: 5 * time.Minute, EachReplica: true, Timeout: 10 * time.Minute, Do: l.checkpoint},
-		{Name: JobDisk, Every: time.Minute, Timeout: time.Minute, Do: l.disk},
+		{Name: JobCheckpoint, Every: 5 * time.Minute, EachReplica: true, Timeout: 10 * time.Minute, Do: l.runCheckpoint},
+		{Name: JobDisk, Every: time.Minute, Timeout: time.Minute, Do: l.runDiskCheck},
 		{Name: JobDeny, Every: time.Minute, Timeout: time.Minute, Do: l.issuer.updateDenials},
-		{Name: JobPurge, Due: purgeDue, Timeout: 6 * time.Hour, Do: l.purge},
+		{Name: JobPurge, Due: purgeDue, Timeout: 6 * time.Hour, Do: l.runPurges},
 	}
 	if l.o.Issuer != nil {
 		list = append(list, jobs.Job{Name: JobJWKS, Every: 10 * time.Minute, AtStart: true, EachReplica: true, Timeout: time.Minute, Do: l.issuer.refreshKeys})
@@ -52,7 +52,7 @@ func (l *Local) work() []jobs.Job {
 		list = append(list, jobs.Job{Name: JobAlerts, Due: l.alerts.hasWork, Timeout: 10 * time.Minute, Do: l.alerts.checkAndSend})
 	}
 	if l.o.Projector != nil {
-		list = append(list, jobs.Job{Name: JobEvidence, Due: l.o.Projector.Due, Timeout: 10 * time.Minute, Do: l.project})
+		list = append(list, jobs.Job{Name: JobEvidence, Due: l.o.Projector.Due, Timeout: 10 * time.Minute, Do: l.runProjection})
 	}
 	return list
 }
@@ -60,7 +60,7 @@ func (l *Local) work() []jobs.Job {
 // JobNames returns the names of a running relay's jobs. It includes [JobJWKS] if hosted
 // is true.
 func JobNames(hosted bool) (names []string) {
-	for _, j := range new(Local).work() {
+	for _, j := range new(Local).jobList() {
 		names = append(names, j.Name)
 	}
 	names = append(names, JobAlerts, JobEvidence)
@@ -70,15 +70,15 @@ func JobNames(hosted bool) (names []string) {
 	return names
 }
 
-func (l *Local) heartbeat(ctx context.Context, _ *jobs.Task) (string, error) {
+func (l *Local) runHeartbeat(ctx context.Context, _ *jobs.Task) (string, error) {
 	// The stats are sampled even if the heartbeat fails, so that the period is no gap.
 	beat := l.o.Relay.Beat(ctx)
 	return "", cmp.Or(beat, l.o.Relay.RecordStats(ctx))
 }
 
-// sweep expires what is over. One that a clock jump holds has failed until
+// runSweep expires what is over. One that a clock jump holds has failed until
 // somebody confirms it, or its hour is over.
-func (l *Local) sweep(ctx context.Context, t *jobs.Task) (string, error) {
+func (l *Local) runSweep(ctx context.Context, t *jobs.Task) (string, error) {
 	do := l.o.Relay.Sweep
 	if t.Confirm {
 		do = l.o.Relay.SweepConfirmed
@@ -95,24 +95,24 @@ func (l *Local) sweep(ctx context.Context, t *jobs.Task) (string, error) {
 	return fmt.Sprintf("%d expired, %d notices, %d dedup rows pruned", r.Expired.Envelopes+r.Expired.Receipts+r.Expired.Notices, r.Notices, r.Pruned), nil
 }
 
-func (l *Local) checkpoint(ctx context.Context, _ *jobs.Task) (string, error) {
+func (l *Local) runCheckpoint(ctx context.Context, _ *jobs.Task) (string, error) {
 	return "", l.o.Store.Maintain(ctx)
 }
 
-// disk looks at the room that is left. The store refuses new mail by itself when
+// runDiskCheck looks at the room that is left. The store refuses new mail by itself when
 // it is scarce; this is what says so while nobody pushes.
-func (l *Local) disk(ctx context.Context, _ *jobs.Task) (string, error) {
-	z, err := l.o.Store.Size(ctx)
+func (l *Local) runDiskCheck(ctx context.Context, _ *jobs.Task) (string, error) {
+	size, err := l.o.Store.Size(ctx)
 	if err != nil {
 		return "", err
 	}
-	untold := errors.Join(l.alerts.checkDisk(ctx, z), l.backups.CheckFolder(ctx))
-	detail := fmt.Sprintf("%d bytes free, %d of data, %d of write-ahead log", z.Free, z.Data, z.Log)
-	if z.Disk == 0 {
-		detail = fmt.Sprintf("%d bytes of data; free space is unknown", z.Data)
+	alertErr := errors.Join(l.alerts.checkDisk(ctx, size), l.backups.CheckFolder(ctx))
+	detail := fmt.Sprintf("%d bytes free, %d of data, %d of write-ahead log", size.Free, size.Data, size.Log)
+	if size.Disk == 0 {
+		detail = fmt.Sprintf("%d bytes of data; free space is unknown", size.Data)
 	}
-	if z.Low {
-		return "", errors.Join(fmt.Errorf("%w: the disk is nearly full: new mail is refused: %s", ErrUnhealthy, detail), untold)
+	if size.Low {
+		return "", errors.Join(fmt.Errorf("%w: the disk is nearly full: new mail is refused: %s", ErrUnhealthy, detail), alertErr)
 	}
-	return detail, untold
+	return detail, alertErr
 }

@@ -129,7 +129,7 @@ func NewLocal(o Options) (l *Local, err error) {
 	l.alerts = &alertChecker{o: o, store: l.store, policy: l.backups.Policy}
 	l.issuer = &issuerSync{o: o, store: l.store, started: l.started}
 	l.jobs, err = jobs.New(jobs.Options{
-		Store: o.Store, Code: Kind, Asked: logAsked, Ended: o.Ended, Now: o.Now, Since: o.Since, Log: o.Log, LeaseTime: o.LeaseTime,
+		Store: o.Store, Code: Kind, Asked: logJobRequest, Ended: o.Ended, Now: o.Now, Since: o.Since, Log: o.Log, LeaseTime: o.LeaseTime,
 		Recorded: func(tx store.Tx, run jobs.Run, err error) error {
 			return errors.Join(l.backups.RecordWarnings(tx, run), l.alerts.alertOnFailedRun(tx, run, err))
 		},
@@ -137,7 +137,7 @@ func NewLocal(o Options) (l *Local, err error) {
 			// SuspectClock logs its own failure, and the next jump or start detects the gap again.
 			_ = o.Relay.SuspectClock(ctx, fmt.Sprintf("the clock jumped by %s while the relay was running", by.Round(time.Second)))
 		},
-		Jobs: l.work(),
+		Jobs: l.jobList(),
 	})
 	return l, err
 }
@@ -206,7 +206,7 @@ func checkLimit(n int) error {
 
 // RotateEpoch implements [Service].
 func (l *Local) RotateEpoch(ctx context.Context, a Action) (string, error) {
-	if err := a.checkWith(reasonOptional); err != nil {
+	if err := a.validate(reasonOptional); err != nil {
 		return "", err
 	}
 	return l.o.Relay.RotateEpoch(ctx, a.Actor, a.Reason)
@@ -225,7 +225,7 @@ func (l *Local) Runs(ctx context.Context, f RunFilter) ([]jobs.Run, error) {
 
 // StartJob implements [Service].
 func (l *Local) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) {
-	if err := (Action{Actor: q.By}).checkWith(reasonOptional); err != nil {
+	if err := (Action{Actor: q.By}).validate(reasonOptional); err != nil {
 		return jobs.Run{}, err
 	}
 	if q.By == jobs.BySchedule {

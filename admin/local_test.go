@@ -205,8 +205,8 @@ func TestRequestsAreChecked(t *testing.T) {
 func TestJobNames(t *testing.T) {
 	t.Parallel()
 	for _, hosted := range []bool{false, true} {
-		r := newRig(t, watched, func(o *admin.Options) {
-			o.Projector = passing{}
+		r := newRig(t, withIdleDispatcher, func(o *admin.Options) {
+			o.Projector = fakeProjector{}
 			if hosted {
 				o.Issuer = new(fakeIssuer)
 			}

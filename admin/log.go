@@ -18,9 +18,9 @@ import (
 // MaxLogBytes is the total size of receipts after which [Service.Log] stops early.
 const MaxLogBytes = 2 << 20
 
-// logAhead is how many lines are read from the store at a time: a receipt of 500
+// logBatch is how many lines are read from the store at a time: a receipt of 500
 // items is no short line.
-const logAhead = 50
+const logBatch = 50
 
 // Log implements [Service].
 func (l *Local) Log(ctx context.Context, f LogFilter) ([]LogEntry, error) {
@@ -31,8 +31,8 @@ func (l *Local) Log(ctx context.Context, f LogFilter) ([]LogEntry, error) {
 	text := []byte(strings.ToLower(f.Text))
 	err := l.store.View(ctx, func(r store.Reader) error {
 		size := 0
-		for looked := 0; looked < MaxLook; {
-			n := min(logAhead, MaxLook-looked)
+		for examined := 0; examined < MaxLook; {
+			n := min(logBatch, MaxLook-examined)
 			if f.Text == "" && f.Since.IsZero() && f.Until.IsZero() {
 				n = min(n, f.Limit-len(entries))
 			}
@@ -48,7 +48,7 @@ func (l *Local) Log(ctx context.Context, f LogFilter) ([]LogEntry, error) {
 				if o.At.Before(f.Since) || !f.Until.IsZero() && !o.At.Before(f.Until) {
 					continue
 				}
-				looked++
+				examined++
 				if !bytes.Contains([]byte(o.Op), text) && !bytes.Contains(bytes.ToLower(o.Receipt), text) {
 					continue
 				}
@@ -121,8 +121,8 @@ func (l *Local) appendLog(ctx context.Context, op string, entry any) error {
 	return storeio.Record(ctx, l.store, func(tx store.Tx) error { return storeio.AppendLog(tx, at, op, entry) })
 }
 
-// askedLine is what the relay log says of a run that a person asked for.
-type askedLine struct {
+// jobRequestLogEntry is what the relay log says of a run that a person asked for.
+type jobRequestLogEntry struct {
 	V       int             `json:"v"`
 	Type    string          `json:"type"`
 	At      string          `json:"at"`
@@ -133,8 +133,8 @@ type askedLine struct {
 	Confirm bool            `json:"confirm,omitempty"`
 }
 
-// logAsked records in the relay log that the operator started a job.
-func logAsked(tx store.Tx, r jobs.Run, q jobs.Request) error {
+// logJobRequest records in the relay log that the operator started a job.
+func logJobRequest(tx store.Tx, r jobs.Run, q jobs.Request) error {
 	return storeio.AppendLog(tx, r.StartedAt.UTC(), "run-job",
-		askedLine{V: 1, Type: "relay-run-job", At: wire.FormatTime(r.StartedAt), Actor: q.By, Job: q.Job, Run: r.ID, Confirm: q.Confirm, Args: q.Args})
+		jobRequestLogEntry{V: 1, Type: "relay-run-job", At: wire.FormatTime(r.StartedAt), Actor: q.By, Job: q.Job, Run: r.ID, Confirm: q.Confirm, Args: q.Args})
 }

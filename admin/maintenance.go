@@ -29,12 +29,12 @@ type MaintenanceResult struct {
 
 // SetMaintenance implements MaintenanceSetter.
 func (l *Local) SetMaintenance(ctx context.Context, a MaintenanceAction) (MaintenanceResult, error) {
-	if err := a.checkWith(a.On); err != nil {
+	if err := a.validate(a.On); err != nil {
 		return MaintenanceResult{}, err
 	}
-	m, changed, err := l.o.Relay.SetMaintenance(ctx, a.On, a.forRelay(a.DryRun))
+	m, changed, err := l.o.Relay.SetMaintenance(ctx, a.On, a.toRelayAction(a.DryRun))
 	if err != nil {
-		return MaintenanceResult{}, actionError(err)
+		return MaintenanceResult{}, translateError(err)
 	}
 	return MaintenanceResult{m, changed, a.DryRun}, nil
 }

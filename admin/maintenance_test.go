@@ -8,21 +8,21 @@ import (
 )
 
 func TestMaintenanceAlertsAfterAnHour(t *testing.T) {
-	r := newRig(t, watched, withoutSchedules)
+	r := newRig(t, withIdleDispatcher, withoutSchedules)
 	if _, err := r.SetMaintenance(t.Context(), admin.MaintenanceAction{Action: byAnn, On: true}); err != nil {
 		t.Fatal(err)
 	}
-	r.later(59 * time.Minute)
+	r.advance(59 * time.Minute)
 	r.run(admin.JobAlerts, nil)
-	r.heard(t, "within the hour")
-	r.later(time.Minute)
+	r.wantAlerts(t, "within the hour")
+	r.advance(time.Minute)
 	r.run(admin.JobAlerts, nil)
-	r.heard(t, "after an hour", "maintenance: maintenance mode has refused new mail for over an hour")
+	r.wantAlerts(t, "after an hour", "maintenance: maintenance mode has refused new mail for over an hour")
 }
 
 func TestCertificateProblemAlertsOnce(t *testing.T) {
-	r := newRig(t, watched, withoutSchedules, func(o *admin.Options) { o.CertificateProblem = func() string { return "it expires" } })
+	r := newRig(t, withIdleDispatcher, withoutSchedules, func(o *admin.Options) { o.CertificateProblem = func() string { return "it expires" } })
 	r.run(admin.JobAlerts, nil)
 	r.run(admin.JobAlerts, nil)
-	r.heard(t, "two checks", "certificate: it expires")
+	r.wantAlerts(t, "two checks", "certificate: it expires")
 }

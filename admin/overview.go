@@ -28,13 +28,13 @@ func (l *Local) Overview(ctx context.Context) (o Overview, err error) {
 	for _, x := range rejections { // newest first
 		o.Rejected = RejectionSummary{o.Rejected.Count + x.Count, rejections[0].LastAt}
 	}
-	err = l.look(ctx, func(v *look) error {
+	err = l.view(ctx, func(v *snapshot) error {
 		for _, top := range []struct {
 			list *[]Queue
 			by   store.QueueOrder
 		}{{&o.Deepest, store.ByDepth}, {&o.Longest, store.ByOldest}} {
 			p := newPager[Queue](ctx, Paging{Limit: topQueues})
-			if err := v.queues(p, QueueFilter{Sort: top.by}, cursor{}); err != nil {
+			if err := v.listQueues(p, QueueFilter{Sort: top.by}, cursor{}); err != nil {
 				return err
 			}
 			*top.list = p.page.Items
@@ -50,7 +50,7 @@ func (l *Local) Overview(ctx context.Context) (o Overview, err error) {
 
 // lastDrill is the receipt of the last drill, nil when the log has none that can be
 // read.
-func (v *look) lastDrill() (*drill.Receipt, error) {
+func (v *snapshot) lastDrill() (*drill.Receipt, error) {
 	lines, err := v.Log("drill", 0, 1)
 	if err != nil || len(lines) == 0 {
 		return nil, err

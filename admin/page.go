@@ -27,8 +27,8 @@ type cursor struct {
 // maxCursor is longer than any that we give.
 const maxCursor = 2048
 
-// lastTime is the last millisecond of the year 9999.
-const lastTime = 253402300799999
+// maxUnixMilli is the last millisecond of the year 9999.
+const maxUnixMilli = 253402300799999
 
 // String is the cursor as it travels.
 func (c cursor) String() string {
@@ -50,7 +50,7 @@ func parseCursor(text string, lists ...string) (c cursor, err error) {
 	}
 	b, err := base64.RawURLEncoding.DecodeString(text)
 	if err != nil || json.Unmarshal(b, &c) != nil || c.String() != text ||
-		c.N < 0 || c.At < 0 || c.At > lastTime || !slices.Contains(lists, c.List) {
+		c.N < 0 || c.At < 0 || c.At > maxUnixMilli || !slices.Contains(lists, c.List) {
 		return cursor{}, errBadCursor
 	}
 	return c, nil
@@ -61,7 +61,7 @@ var errBadCursor = fmt.Errorf("%w: after must be the cursor from an earlier page
 // atStart reports whether c is the zero cursor, which precedes every row.
 func (c cursor) atStart() bool { return c.List == "" }
 
-func (c cursor) time() time.Time { return time.UnixMilli(c.At).UTC() }
+func (c cursor) timestamp() time.Time { return time.UnixMilli(c.At).UTC() }
 
 // resumeAfter returns row, which has the sort keys from c, or nil if c is at the start.
 func resumeAfter[R any](c cursor, row R) *R {
@@ -73,7 +73,7 @@ func resumeAfter[R any](c cursor, row R) *R {
 
 // readLists validates paging, whose cursor must belong to one of lists, and lets read fill
 // the page from one snapshot.
-func readLists[T any](ctx context.Context, l *Local, paging Paging, lists []string, read func(v *look, p *pager[T], at cursor) error) (Page[T], error) {
+func readLists[T any](ctx context.Context, l *Local, paging Paging, lists []string, read func(v *snapshot, p *pager[T], at cursor) error) (Page[T], error) {
 	if paging.Limit < 1 || paging.Limit > MaxPage {
 		return Page[T]{}, fmt.Errorf("%w: limit must be 1 to %d", ErrBadRequest, MaxPage)
 	}
@@ -82,13 +82,13 @@ func readLists[T any](ctx context.Context, l *Local, paging Paging, lists []stri
 		return Page[T]{}, err
 	}
 	p := newPager[T](ctx, paging)
-	err = l.look(ctx, func(v *look) error { return read(v, p, at) })
+	err = l.view(ctx, func(v *snapshot) error { return read(v, p, at) })
 	return p.page, err
 }
 
 // readList is readLists for a page that comes from a single list.
-func readList[R, T any](ctx context.Context, l *Local, paging Paging, list string, source func(v *look) rows[R, T]) (Page[T], error) {
-	return readLists(ctx, l, paging, []string{list}, func(v *look, p *pager[T], at cursor) error { return fill(p, at, source(v)) })
+func readList[R, T any](ctx context.Context, l *Local, paging Paging, list string, source func(v *snapshot) rowSource[R, T]) (Page[T], error) {
+	return readLists(ctx, l, paging, []string{list}, func(v *snapshot, p *pager[T], at cursor) error { return fillPage(p, at, source(v)) })
 }
 
 // maxText is the longest text to search for, in bytes.
@@ -102,12 +102,12 @@ func checkText(what, text string) error {
 	return nil
 }
 
-// needle is a text that is searched for without case, and in fingerprints also
+// searchText is a text that is searched for without case, and in fingerprints also
 // without what people put between the digits.
-type needle struct{ text, digits string }
+type searchText struct{ text, digits string }
 
-func newNeedle(text string) needle {
-	n := needle{text: strings.ToLower(text)}
+func newSearchText(text string) searchText {
+	n := searchText{text: strings.ToLower(text)}
 	digits := strings.NewReplacer("-", "", ":", "", " ", "").Replace(n.text)
 	if digits != "" && strings.Trim(digits, "0123456789abcdef") == "" {
 		n.digits = digits
@@ -115,9 +115,9 @@ func newNeedle(text string) needle {
 	return n
 }
 
-// in reports whether the text is part of one of these, or of a fingerprint; "" is
+// matchesAny reports whether the text is part of one of these, or of a fingerprint; "" is
 // part of everything.
-func (n needle) in(fp string, texts ...string) bool {
+func (n searchText) matchesAny(fp string, texts ...string) bool {
 	if n.text == "" {
 		return true
 	}
@@ -132,51 +132,53 @@ func (n needle) in(fp string, texts ...string) bool {
 // pager fills one page, from one list of the store or from several that follow
 // each other.
 type pager[T any] struct {
-	ctx   context.Context
-	limit int
-	most  int64 // rows to look at
-	page  Page[T]
+	ctx         context.Context
+	limit       int
+	maxExamined int64 // rows to look at
+	page        Page[T]
 }
 
 func newPager[T any](ctx context.Context, p Paging) *pager[T] {
-	return &pager[T]{ctx: ctx, limit: p.Limit, most: MaxLook, page: Page[T]{Items: []T{}}}
+	return &pager[T]{ctx: ctx, limit: p.Limit, maxExamined: MaxLook, page: Page[T]{Items: []T{}}}
 }
 
-// over reports whether no more rows are to be looked at.
-func (p *pager[T]) over() bool { return len(p.page.Items) >= p.limit || p.page.Looked >= p.most }
+// isFull reports whether no more rows are to be looked at.
+func (p *pager[T]) isFull() bool {
+	return len(p.page.Items) >= p.limit || p.page.Looked >= p.maxExamined
+}
 
-// lookAhead is the most rows that are read from the store at a time.
-const lookAhead = 500
+// rowBatch is the most rows that are read from the store at a time.
+const rowBatch = 500
 
-// rows is a list of the store, and how its rows are shown.
-type rows[R, T any] struct {
+// rowSource is a list of the store, and how its rows are shown.
+type rowSource[R, T any] struct {
 	// read calls each for the rows after a cursor.
 	read func(after cursor, each func(R) bool) error
-	// show makes of a row what is shown. ok is false for one that was not asked for.
-	show func(R) (v T, ok bool, err error)
-	mark func(R) cursor
-	more bool // something follows this list
+	// render makes of a row what is shown. ok is false for one that was not asked for.
+	render   func(R) (v T, ok bool, err error)
+	cursorOf func(R) cursor
+	more     bool // something follows this list
 }
 
-// fill goes on with the page, from the row after one, until it is over or the list
+// fillPage goes on with the page, from the row after one, until it is over or the list
 // ends. Rows are read first and shown then: no statement runs while another one
 // is read from.
-func fill[R, T any](p *pager[T], after cursor, l rows[R, T]) error {
+func fillPage[R, T any](p *pager[T], after cursor, l rowSource[R, T]) error {
 	for {
 		if err := p.ctx.Err(); err != nil {
 			return err
 		}
-		n := lookAhead
+		n := rowBatch
 		if p.page.Looked == 0 {
 			n = min(n, p.limit) // without a filter that is all
 		}
-		n = int(min(int64(n), p.most-p.page.Looked))
-		read, more, err := take(n, func(each func(R) bool) error { return l.read(after, each) })
+		n = int(min(int64(n), p.maxExamined-p.page.Looked))
+		read, more, err := readBatch(n, func(each func(R) bool) error { return l.read(after, each) })
 		if err != nil {
 			return err
 		}
 		for i, r := range read {
-			v, ok, err := l.show(r)
+			v, ok, err := l.render(r)
 			if err != nil {
 				return err
 			}
@@ -184,9 +186,9 @@ func fill[R, T any](p *pager[T], after cursor, l rows[R, T]) error {
 			if ok {
 				p.page.Items = append(p.page.Items, v)
 			}
-			if p.over() {
+			if p.isFull() {
 				if more || l.more || i+1 < len(read) {
-					p.page.Next = l.mark(r).String()
+					p.page.Next = l.cursorOf(r).String()
 				}
 				return nil
 			}
@@ -194,12 +196,12 @@ func fill[R, T any](p *pager[T], after cursor, l rows[R, T]) error {
 		if !more {
 			return nil
 		}
-		after = l.mark(read[len(read)-1])
+		after = l.cursorOf(read[len(read)-1])
 	}
 }
 
-// take reads up to n rows of a list, and tells whether there are more.
-func take[R any](n int, read func(each func(R) bool) error) (list []R, more bool, err error) {
+// readBatch reads up to n rows of a list, and tells whether there are more.
+func readBatch[R any](n int, read func(each func(R) bool) error) (list []R, more bool, err error) {
 	err = read(func(r R) bool {
 		if len(list) == n {
 			more = true

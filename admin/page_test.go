@@ -13,12 +13,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func TestCursorsComeBack(t *testing.T) {
+func TestCursorRoundTrip(t *testing.T) {
 	for _, c := range []cursor{
 		{List: "a"},
-		{List: "queues-depth", Key: lastKey, N: math.MaxInt64},
+		{List: "queues-depth", Key: maxKey, N: math.MaxInt64},
 		{List: "enrolments", Key: wire.PublicKey{1}, Name: "näme <&>\u2028"},
-		{List: "quarantine-held", Key: wire.PublicKey{31: 1}, N: 7, At: lastTime},
+		{List: "quarantine-held", Key: wire.PublicKey{31: 1}, N: 7, At: maxUnixMilli},
 	} {
 		got, err := parseCursor(c.String(), "other", c.List)
 		if err != nil || got != c {
@@ -69,7 +69,7 @@ func TestHostileCursors(t *testing.T) {
 
 // What is taken is what we wrote, byte for byte.
 func FuzzParseCursor(f *testing.F) {
-	f.Add(cursor{List: "items", Key: lastKey, N: 7}.String())
+	f.Add(cursor{List: "items", Key: maxKey, N: 7}.String())
 	f.Add(cursor{List: "enrolments", Key: wire.PublicKey{1}, Name: "Host"}.String())
 	f.Add(base64.RawURLEncoding.EncodeToString([]byte(`{"l":"items","n":-1}`)))
 	f.Add("e30")
@@ -80,13 +80,13 @@ func FuzzParseCursor(f *testing.F) {
 			t.Errorf("got %+v, %v; want a bad request and no cursor", c, err)
 		case err == nil && c.atStart() && text != "":
 			t.Errorf("%q was taken for nothing", text)
-		case c != (cursor{}) && (c.String() != text || c.N < 0 || c.At < 0 || c.At > lastTime):
+		case c != (cursor{}) && (c.String() != text || c.N < 0 || c.At < 0 || c.At > maxUnixMilli):
 			t.Errorf("%q was taken as %+v, %q", text, c, c.String())
 		}
 	})
 }
 
-func TestNeedle(t *testing.T) {
+func TestSearchText(t *testing.T) {
 	const fp = "ab12-cd34-ef56-0789"
 	for _, tt := range []struct {
 		text string
@@ -95,7 +95,7 @@ func TestNeedle(t *testing.T) {
 		{"", true}, {"host", true}, {"HOST-0", true}, {"ab12", true}, {"AB12-CD34", true}, {"12cd34", true}, {"2c:d3", true}, {"ab12 cd34 ef56 0789", true},
 		{"acme", true}, {"0790", false}, {"hosts", false}, {"-", true}, {"g", false}, {"ab12--cd", true},
 	} {
-		if got := newNeedle(tt.text).in(fp, "Host-01", "Acme"); got != tt.want {
+		if got := newSearchText(tt.text).matchesAny(fp, "Host-01", "Acme"); got != tt.want {
 			t.Errorf("%q: got %v; want %v", tt.text, got, tt.want)
 		}
 	}
@@ -106,10 +106,10 @@ func TestNeedle(t *testing.T) {
 func TestPagesGiveEachRowOnce(t *testing.T) {
 	for _, n := range []int{0, 1, 7, 30} {
 		for _, limit := range []int{1, 2, 3, 7, 10, 100} {
-			for _, most := range []int64{1, 2, 5, 7, 100} {
+			for _, maxExamined := range []int64{1, 2, 5, 7, 100} {
 				for _, keep := range []int{1, 3, 100} { // every how manyth
 					for _, lists := range []int{1, 2} {
-						got := pageThrough(t, n, limit, most, keep, lists)
+						got := pageThrough(t, n, limit, maxExamined, keep, lists)
 						var want []int
 						for i := range n * lists {
 							if i%n%keep == keep-1 {
@@ -117,7 +117,7 @@ func TestPagesGiveEachRowOnce(t *testing.T) {
 							}
 						}
 						if !slices.Equal(got, want) {
-							t.Errorf("n %d limit %d most %d keep %d lists %d: got %v; want %v", n, limit, most, keep, lists, got, want)
+							t.Errorf("n %d limit %d most %d keep %d lists %d: got %v; want %v", n, limit, maxExamined, keep, lists, got, want)
 						}
 					}
 				}
@@ -127,7 +127,7 @@ func TestPagesGiveEachRowOnce(t *testing.T) {
 }
 
 // pageThrough pages through lists of n numbers each, of which every keep-th is shown.
-func pageThrough(t *testing.T, n, limit int, most int64, keep, lists int) (all []int) {
+func pageThrough(t *testing.T, n, limit int, maxExamined int64, keep, lists int) (all []int) {
 	t.Helper()
 	after := ""
 	for range 1000 {
@@ -136,7 +136,7 @@ func pageThrough(t *testing.T, n, limit int, most int64, keep, lists int) (all [
 			t.Fatal(err)
 		}
 		p := newPager[int](t.Context(), Paging{Limit: limit})
-		p.most = most
+		p.maxExamined = maxExamined
 		for i := range lists {
 			list := fmt.Sprint(i)
 			if at.List < list {
@@ -145,7 +145,7 @@ func pageThrough(t *testing.T, n, limit int, most int64, keep, lists int) (all [
 			if at.List > list {
 				continue
 			}
-			if err := fill(p, at, rows[int, int]{
+			if err := fillPage(p, at, rowSource[int, int]{
 				read: func(after cursor, each func(int) bool) error {
 					first := i * n
 					if !after.atStart() {
@@ -155,18 +155,18 @@ func pageThrough(t *testing.T, n, limit int, most int64, keep, lists int) (all [
 					}
 					return nil
 				},
-				show: func(v int) (int, bool, error) { return v, v%n%keep == keep-1, nil },
-				mark: func(v int) cursor { return cursor{List: list, N: int64(v)} },
-				more: i+1 < lists,
+				render:   func(v int) (int, bool, error) { return v, v%n%keep == keep-1, nil },
+				cursorOf: func(v int) cursor { return cursor{List: list, N: int64(v)} },
+				more:     i+1 < lists,
 			}); err != nil {
 				t.Fatal(err)
 			}
-			if p.over() {
+			if p.isFull() {
 				break
 			}
 		}
-		if len(p.page.Items) > limit || p.page.Looked > most {
-			t.Fatalf("got a page of %d, of %d looked at; want at most %d and %d", len(p.page.Items), p.page.Looked, limit, most)
+		if len(p.page.Items) > limit || p.page.Looked > maxExamined {
+			t.Fatalf("got a page of %d, of %d looked at; want at most %d and %d", len(p.page.Items), p.page.Looked, limit, maxExamined)
 		}
 		if keep == 1 && p.page.Looked != int64(len(p.page.Items)) {
 			t.Errorf("looked at %d rows for %d; want no more than those", p.page.Looked, len(p.page.Items))
@@ -181,11 +181,11 @@ func pageThrough(t *testing.T, n, limit int, most int64, keep, lists int) (all [
 }
 
 // A caller that has gone is not worked for.
-func TestPageOfNobody(t *testing.T) {
+func TestPageStopsWhenCancelled(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
 	p := newPager[int](ctx, Paging{Limit: 1})
-	if err := fill(p, cursor{}, rows[int, int]{}); !errors.Is(err, context.Canceled) {
+	if err := fillPage(p, cursor{}, rowSource[int, int]{}); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v; want it ended", err)
 	}
 }

@@ -15,17 +15,17 @@ import (
 func TestListsInPages(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.furnish()
+	r.populate()
 	for _, l := range r.listers() {
-		want, next, looked, err := l.page(t.Context(), admin.Paging{Limit: admin.MaxPage})
+		want, next, examined, err := l.page(t.Context(), admin.Paging{Limit: admin.MaxPage})
 		if err != nil || len(want) < 18 || next != "" {
 			t.Fatalf("%s: got %d rows, next %q, %v; want all", l.name, len(want), next, err)
 		}
-		if most := 2*len(want) + 20; looked > int64(most) { // of shares and denials, and of what they lead to
-			t.Errorf("%s: looked at %d rows; want at most %d", l.name, looked, most)
+		if maxExamined := 2*len(want) + 20; examined > int64(maxExamined) { // of shares and denials, and of what they lead to
+			t.Errorf("%s: looked at %d rows; want at most %d", l.name, examined, maxExamined)
 		}
 		for _, limit := range []int{1, 5, 18} {
-			if got := l.whole(t, limit, func(int) {}); !slices.Equal(got, want) {
+			if got := l.readAll(t, limit, func(int) {}); !slices.Equal(got, want) {
 				t.Errorf("%s, pages of %d:\ngot  %q\nwant %q", l.name, limit, got, want)
 			}
 		}
@@ -34,10 +34,10 @@ func TestListsInPages(t *testing.T) {
 
 // While other rows come, go and change places between the pages, each row that
 // stays where it is stands in exactly one of them.
-func TestListsThatMove(t *testing.T) {
+func TestPagingWhileRowsChange(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.furnish()
+	r.populate()
 	n := 0
 	for _, l := range r.listers() {
 		before, _, _, err := l.page(t.Context(), admin.Paging{Limit: admin.MaxPage})
@@ -46,9 +46,9 @@ func TestListsThatMove(t *testing.T) {
 		if len(want) < 9 {
 			t.Fatalf("%s: got %d stable rows; want some", l.name, len(want))
 		}
-		got := stable(l.whole(t, 4, func(page int) {
+		got := stable(l.readAll(t, 4, func(page int) {
 			if page < 5 { // a list that grows at its end as fast as it is read has none
-				r.move(n)
+				r.changeRows(n)
 				n++
 			}
 		}))
@@ -63,26 +63,26 @@ func TestListsThatMove(t *testing.T) {
 func TestCostOfAFirstPage(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.furnish()
+	r.populate()
 	for round := range 2 {
 		for _, l := range r.listers() {
-			rows, next, looked, err := l.page(t.Context(), admin.Paging{Limit: 5})
+			rows, next, examined, err := l.page(t.Context(), admin.Paging{Limit: 5})
 			if err != nil || len(rows) != 5 || next == "" {
 				t.Fatalf("%s: got %q, next %q, %v; want five rows and more", l.name, rows, next, err)
 			}
-			most := int64(5)
+			maxExamined := int64(5)
 			switch l.name {
 			case "items of a sender": // and the shares that lead to them
-				most = 15
+				maxExamined = 15
 			case "blocked enrolments": // and the denials that do
-				most = 30
+				maxExamined = 30
 			}
-			if looked > most {
-				t.Errorf("%s: looked at %d rows; want at most %d", l.name, looked, most)
+			if examined > maxExamined {
+				t.Errorf("%s: looked at %d rows; want at most %d", l.name, examined, maxExamined)
 			}
 		}
 		for n := range 8 {
-			r.move(8*round + n)
+			r.changeRows(8*round + n)
 		}
 	}
 }
@@ -91,7 +91,7 @@ func TestCostOfAFirstPage(t *testing.T) {
 func TestBadPaging(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.furnish()
+	r.populate()
 	for _, l := range r.listers() {
 		for _, p := range []admin.Paging{
 			{}, {Limit: -1}, {Limit: admin.MaxPage + 1}, {Limit: 1, After: "x"}, {Limit: 1, After: "%"}, {Limit: 1, After: strings.Repeat("A", 5000)},
@@ -102,12 +102,12 @@ func TestBadPaging(t *testing.T) {
 			}
 		}
 	}
-	r.placesOfOthers()
+	r.foreignCursors()
 }
 
-// placesOfOthers wants a place in one list to be none in any other: each list
+// foreignCursors wants a place in one list to be none in any other: each list
 // refuses the cursors of all that stand in another order.
-func (r *rig) placesOfOthers() {
+func (r *rig) foreignCursors() {
 	r.t.Helper()
 	quarantine := func(name, kind, target string) lister {
 		return listerOf(name, func(ctx context.Context, p admin.Paging) (admin.Page[admin.Quarantined], error) {

@@ -46,34 +46,34 @@ func (b RemainingBackup) Expiry() string {
 
 // PurgeAccount implements AccountWriter.
 func (l *Local) PurgeAccount(ctx context.Context, a AccountAction) (r AccountResult, err error) {
-	if err := a.checkWith(reasonRequired); err != nil {
+	if err := a.validate(reasonRequired); err != nil {
 		return r, err
 	}
 	r.DryRun = a.DryRun
 	if r.Account, err = l.readAccount(ctx, a.Account); err != nil {
 		return r, err
 	}
-	if !r.Account.purgingAll() || a.DryRun {
+	if !r.Account.isFullPurgeRunning() || a.DryRun {
 		if err := l.startPurge(ctx, a, &r); err != nil {
 			return r, err
 		}
 	}
 	if a.DryRun && (r.Changed || r.Account.Progress != nil) {
-		r.Account.Remains = l.remains(ctx, l.storeTime())
+		r.Account.Remains = l.listRemains(ctx, l.storeTime())
 		return r, nil
 	}
 	if !a.DryRun {
 		if _, err := l.o.Relay.ContinuePurge(ctx, a.Account); err != nil {
-			return r, actionError(err)
+			return r, translateError(err)
 		}
 	}
 	r.Account, err = l.Account(ctx, a.Account)
 	return r, err
 }
 
-// purgingAll reports whether a purge is under way that covers all hosts of the account.
+// isFullPurgeRunning reports whether a purge is under way that covers all hosts of the account.
 // One that repeats after a restore spares the hosts that enrolled after an unblock.
-func (a Account) purgingAll() bool {
+func (a Account) isFullPurgeRunning() bool {
 	return a.Progress != nil && a.Purge != nil && (a.Purge.FinishedAt.IsZero() || a.Block != nil && a.Hosts == 0)
 }
 
@@ -89,14 +89,14 @@ func (l *Local) startPurge(ctx context.Context, a AccountAction, r *AccountResul
 	if plan.Keys == 0 && r.Account.State == AccountPurged {
 		return nil
 	}
-	r.Changed, err = l.o.Relay.StartPurge(ctx, a.Account, a.forRelay(a.DryRun))
-	return actionError(err)
+	r.Changed, err = l.o.Relay.StartPurge(ctx, a.Account, a.toRelayAction(a.DryRun))
+	return translateError(err)
 }
 
 // planPurge returns ErrNotFound if the store has nothing of the account.
 func (l *Local) planPurge(ctx context.Context, a Account) (plan relay.PurgeCounts, err error) {
 	err = l.store.View(ctx, func(v store.Reader) (err error) { plan, err = relay.PlanPurge(v, a.Name); return err })
-	if err == nil && plan.Keys == 0 && !a.known() {
+	if err == nil && plan.Keys == 0 && !a.isListed() {
 		err = fmt.Errorf("%w: there is no account %q: names are case-sensitive; see agentmbx relay admin accounts", ErrNotFound, a.Name)
 	}
 	return plan, err
@@ -119,8 +119,8 @@ func purgeProblems(r store.Reader, j *jobs.State) ([]string, error) {
 	return []string{"an account's purge is unfinished, and the last attempt failed: " + j.Last.Detail}, nil
 }
 
-// purge is the job. Its detail names no account.
-func (l *Local) purge(ctx context.Context, t *jobs.Task) (string, error) {
+// runPurges is the job. Its detail names no account.
+func (l *Local) runPurges(ctx context.Context, t *jobs.Task) (string, error) {
 	for purged := 0; ; {
 		var account string
 		var progress *relay.PurgeProgress
@@ -144,8 +144,8 @@ func (l *Local) purge(ctx context.Context, t *jobs.Task) (string, error) {
 	}
 }
 
-// remains describes what a purge that finished at a time has not removed.
-func (l *Local) remains(ctx context.Context, finished time.Time) *Remains {
+// listRemains describes what a purge that finished at a time has not removed.
+func (l *Local) listRemains(ctx context.Context, finished time.Time) *Remains {
 	r := &Remains{Backups: []RemainingBackup{}, Other: []string{
 		"the account's name and block, and its public keys as revoked",
 		"denials of its hosts and client IDs",

@@ -35,54 +35,54 @@ func (l *Local) Quarantine(ctx context.Context, f QuarantineFilter) (page Page[Q
 		if refused, err = l.o.Relay.Refusals(ctx); err != nil {
 			return page, err
 		}
-		refused = slices.SortedFunc(slices.Values(refused), byLast)
+		refused = slices.SortedFunc(slices.Values(refused), compareRefusals)
 	}
-	return readLists(ctx, l, f.Paging, lists, func(v *look, p *pager[Quarantined], at cursor) error {
+	return readLists(ctx, l, f.Paging, lists, func(v *snapshot, p *pager[Quarantined], at cursor) error {
 		if f.Kind != QuarantineRefused && at.List != listRefused {
-			if err := v.heldItems(p, f, at, len(refused) > 0); err != nil || p.over() {
+			if err := v.listHeldItems(p, f, at, len(refused) > 0); err != nil || p.isFull() {
 				return err
 			}
 			at = cursor{}
 		}
-		return refusals(p, f, at, refused)
+		return listRefusals(p, f, at, refused)
 	})
 }
 
-// heldItems lists the items in quarantine, last held first.
-func (v *look) heldItems(p *pager[Quarantined], f QuarantineFilter, at cursor, more bool) error {
-	return fill(p, at, rows[store.HeldItem, Quarantined]{
+// listHeldItems lists the items in quarantine, last held first.
+func (v *snapshot) listHeldItems(p *pager[Quarantined], f QuarantineFilter, at cursor, more bool) error {
+	return fillPage(p, at, rowSource[store.HeldItem, Quarantined]{
 		read: func(after cursor, each func(store.HeldItem) bool) error {
-			return v.Quarantine(resumeAfter(after, store.HeldItem{Item: store.Item{Target: after.Key, Seq: after.N}, HeldAt: after.time()}), each)
+			return v.Quarantine(resumeAfter(after, store.HeldItem{Item: store.Item{Target: after.Key, Seq: after.N}, HeldAt: after.timestamp()}), each)
 		},
-		show: func(h store.HeldItem) (q Quarantined, ok bool, err error) {
+		render: func(h store.HeldItem) (q Quarantined, ok bool, err error) {
 			if !f.Target.IsZero() && h.Target != f.Target || !f.Sender.IsZero() && h.Sender != f.Sender {
 				return q, false, nil
 			}
-			it, err := v.heldItem(h)
+			it, err := v.heldItemView(h)
 			return Quarantined{Kind: QuarantineHeld, Item: &it}, true, err
 		},
-		mark: func(h store.HeldItem) cursor {
+		cursorOf: func(h store.HeldItem) cursor {
 			return cursor{List: listHeld, Key: h.Target, N: h.Seq, At: h.HeldAt.UnixMilli()}
 		},
 		more: more,
 	})
 }
 
-// byLast orders refusals: newest first.
-func byLast(a, b relay.Refusal) int {
+// compareRefusals orders refusals: newest first.
+func compareRefusals(a, b relay.Refusal) int {
 	return cmp.Or(cmp.Compare(b.At.UnixMilli(), a.At.UnixMilli()), cmp.Compare(b.ID, a.ID))
 }
 
-// refusals lists refused pushes, from where a cursor stands.
-func refusals(p *pager[Quarantined], f QuarantineFilter, at cursor, list []relay.Refusal) error {
-	return fill(p, at, rows[relay.Refusal, Quarantined]{
+// listRefusals lists refused pushes, from where a cursor stands.
+func listRefusals(p *pager[Quarantined], f QuarantineFilter, at cursor, list []relay.Refusal) error {
+	return fillPage(p, at, rowSource[relay.Refusal, Quarantined]{
 		read: func(after cursor, each func(relay.Refusal) bool) error {
-			eachAfter(list, resumeAfter(after, relay.Refusal{ID: after.N, At: after.time()}), byLast, each)
+			eachAfter(list, resumeAfter(after, relay.Refusal{ID: after.N, At: after.timestamp()}), compareRefusals, each)
 			return nil
 		},
-		show: func(r relay.Refusal) (Quarantined, bool, error) {
+		render: func(r relay.Refusal) (Quarantined, bool, error) {
 			return Quarantined{Kind: QuarantineRefused, Refusal: &r}, f.Sender.IsZero() || r.Sender == f.Sender, nil
 		},
-		mark: func(r relay.Refusal) cursor { return cursor{List: listRefused, N: r.ID, At: r.At.UnixMilli()} },
+		cursorOf: func(r relay.Refusal) cursor { return cursor{List: listRefused, N: r.ID, At: r.At.UnixMilli()} },
 	})
 }

@@ -18,8 +18,8 @@ import (
 
 var firstPage = admin.Paging{Limit: 100}
 
-// site is a store with a few hosts that the filters tell apart.
-func site(t *testing.T) *rig {
+// newPopulatedRig is a store with a few hosts that the filters tell apart.
+func newPopulatedRig(t *testing.T) *rig {
 	r := newRig(t)
 	r.write(func(tx store.Tx) error {
 		for _, e := range []store.Enrolment{
@@ -56,7 +56,7 @@ func queueNames(p admin.Page[admin.Queue]) (names []string) {
 
 func TestQueueFilters(t *testing.T) {
 	t.Parallel()
-	r := site(t)
+	r := newPopulatedRig(t)
 	for _, tt := range []struct {
 		name string
 		f    admin.QueueFilter
@@ -110,7 +110,7 @@ func TestQueueFilters(t *testing.T) {
 
 func TestItemFilters(t *testing.T) {
 	t.Parallel()
-	r := site(t)
+	r := newPopulatedRig(t)
 	held := admin.ItemAction{Action: admin.Action{Actor: "test", Reason: "test"}, Items: []relay.ItemRef{r.refs["b1"]}}
 	if res, err := r.Hold(t.Context(), held); err != nil || res.Done != 1 {
 		t.Fatalf("hold: got %+v, %v", res, err)
@@ -172,7 +172,7 @@ func enrolmentNames(p admin.Page[admin.Enrolment]) (names []string) {
 
 func TestEnrolmentFilters(t *testing.T) {
 	t.Parallel()
-	r := site(t)
+	r := newPopulatedRig(t)
 	why := admin.Action{Actor: "test", Reason: "noisy"}
 	for host, until := range map[string]time.Time{"beta": {}, "delta": r.clock().Add(time.Hour), "gamma": r.clock().Add(time.Minute)} {
 		if _, err := r.Block(t.Context(), admin.BlockAction{HostAction: admin.HostAction{Action: why, Key: key(host)}, Until: until}); err != nil {
@@ -268,7 +268,7 @@ func TestEnrolmentFilters(t *testing.T) {
 // name in any case; who is live comes first.
 func TestResolve(t *testing.T) {
 	t.Parallel()
-	r := site(t)
+	r := newPopulatedRig(t)
 	fp := key("beta").Fingerprint()
 	for _, tt := range []struct {
 		text string
@@ -325,7 +325,7 @@ func TestResolve(t *testing.T) {
 // the other live, revoked or blocked, and however the text is spelled.
 func TestResolveIsNotFooledByNames(t *testing.T) {
 	t.Parallel()
-	r := site(t)
+	r := newPopulatedRig(t)
 	spellings := func(k wire.PublicKey) []string {
 		fp := k.Fingerprint()
 		plain := strings.ReplaceAll(fp, "-", "")
@@ -357,7 +357,7 @@ func TestResolveIsNotFooledByNames(t *testing.T) {
 
 func TestQuarantineFilters(t *testing.T) {
 	t.Parallel()
-	r := site(t)
+	r := newPopulatedRig(t)
 	hold := func(id string) {
 		t.Helper()
 		a := admin.ItemAction{Action: admin.Action{Actor: "test", Reason: "why " + id}, Items: []relay.ItemRef{r.refs[id]}}
@@ -412,9 +412,9 @@ func TestQuarantineFilters(t *testing.T) {
 }
 
 // What cannot be asked is refused in one line.
-func TestBadQuestions(t *testing.T) {
+func TestInvalidQueries(t *testing.T) {
 	t.Parallel()
-	r := site(t)
+	r := newPopulatedRig(t)
 	ctx := t.Context()
 	long, notText := strings.Repeat("x", 201), "\xff"
 	for name, ask := range map[string]func() error{
@@ -478,7 +478,7 @@ func TestBadQuestions(t *testing.T) {
 // An overview has what stands out, and the log is searched without case.
 func TestOverviewAndLog(t *testing.T) {
 	t.Parallel()
-	r := site(t)
+	r := newPopulatedRig(t)
 	for i := range 10 {
 		r.enrol(fmt.Sprint("more-", i))
 		r.put(fmt.Sprint("more-", i), "m", "Alpha")
@@ -553,7 +553,7 @@ func TestLogOfLongReceipts(t *testing.T) {
 		}
 		return tx.AppendLog(r.clock(), "discard", []byte(`{"v":1,"x":"`+strings.Repeat("y", 3<<20)+`"}`))
 	})
-	l := &narrow{Service: r.Local}
+	l := &limitedLog{Service: r.Local}
 	for _, tt := range []struct {
 		f     admin.LogFilter
 		lines int
@@ -577,23 +577,23 @@ func TestLogOfLongReceipts(t *testing.T) {
 			t.Errorf("%+v: got %d lines, newest first %v; want %d", tt.f, len(ids), ids, tt.lines)
 		}
 	}
-	if bound := admin.MaxLogBytes + 3<<20 + 100; l.most > bound {
-		t.Errorf("got %d bytes of receipts in one answer; want %d at most", l.most, bound)
+	if bound := admin.MaxLogBytes + 3<<20 + 100; l.limit > bound {
+		t.Errorf("got %d bytes of receipts in one answer; want %d at most", l.limit, bound)
 	}
 }
 
-// narrow measures what answers of the log hold.
-type narrow struct {
+// limitedLog measures what answers of the log hold.
+type limitedLog struct {
 	admin.Service
-	most int
+	limit int
 }
 
-func (s *narrow) Log(ctx context.Context, f admin.LogFilter) ([]admin.LogEntry, error) {
+func (s *limitedLog) Log(ctx context.Context, f admin.LogFilter) ([]admin.LogEntry, error) {
 	list, err := s.Service.Log(ctx, f)
 	size := 0
 	for _, e := range list {
 		size += len(e.Receipt)
 	}
-	s.most = max(s.most, size)
+	s.limit = max(s.limit, size)
 	return list, err
 }

@@ -11,9 +11,9 @@ import (
 
 // Names of lists, in cursors.
 const (
-	listQueues   = "queues-" // and the order
-	listQueuesOf = "queues-of-a-sender"
-	listShares   = "shares"
+	listQueues       = "queues-" // and the order
+	listSenderQueues = "queues-of-a-sender"
+	listShares       = "shares"
 )
 
 // share is what a queue holds of a sender, as the store lists it.
@@ -22,8 +22,8 @@ type share struct {
 	store.Usage
 }
 
-// shares lists with one of Shares and SharesOf.
-func shares(list func(key, after wire.PublicKey, each func(wire.PublicKey, store.Usage) bool) error, key wire.PublicKey) func(cursor, func(share) bool) error {
+// shareReader lists with one of Shares and SharesOf.
+func shareReader(list func(key, after wire.PublicKey, each func(wire.PublicKey, store.Usage) bool) error, key wire.PublicKey) func(cursor, func(share) bool) error {
 	return func(after cursor, each func(share) bool) error {
 		return list(key, after.Key, func(k wire.PublicKey, u store.Usage) bool { return each(share{k, u}) })
 	}
@@ -40,31 +40,31 @@ func (l *Local) Queues(ctx context.Context, f QueueFilter) (page Page[Queue], er
 	}
 	list := listQueues + string(f.Sort)
 	if !f.Sender.IsZero() {
-		list = listQueuesOf
+		list = listSenderQueues
 	}
 	if err := checkText("text", f.Text); err != nil {
 		return page, err
 	}
-	return readLists(ctx, l, f.Paging, []string{list}, func(v *look, p *pager[Queue], at cursor) error {
+	return readLists(ctx, l, f.Paging, []string{list}, func(v *snapshot, p *pager[Queue], at cursor) error {
 		switch {
 		case !f.Target.IsZero():
-			return v.oneQueue(p, f)
+			return v.listOneQueue(p, f)
 		case !f.Sender.IsZero():
-			return v.queuesOf(p, f, at)
+			return v.listSenderQueues(p, f, at)
 		}
-		return v.queues(p, f, at)
+		return v.listQueues(p, f, at)
 	})
 }
 
-// queues lists all queues, in the order asked for.
-func (v *look) queues(p *pager[Queue], f QueueFilter, at cursor) error {
-	text := newNeedle(f.Text)
-	return fill(p, at, rows[store.Queue, Queue]{
+// listQueues lists all queues, in the order asked for.
+func (v *snapshot) listQueues(p *pager[Queue], f QueueFilter, at cursor) error {
+	text := newSearchText(f.Text)
+	return fillPage(p, at, rowSource[store.Queue, Queue]{
 		read: func(after cursor, each func(store.Queue) bool) error { // the store uses only the field that it sorts by
-			return v.Queues(f.Sort, resumeAfter(after, store.Queue{Target: after.Key, Usage: store.Usage{Items: after.N, Bytes: after.N}, Oldest: after.time()}), each)
+			return v.Queues(f.Sort, resumeAfter(after, store.Queue{Target: after.Key, Usage: store.Usage{Items: after.N, Bytes: after.N}, Oldest: after.timestamp()}), each)
 		},
-		show: func(q store.Queue) (Queue, bool, error) { return v.queue(q, text) },
-		mark: func(q store.Queue) cursor {
+		render: func(q store.Queue) (Queue, bool, error) { return v.matchQueue(q, text) },
+		cursorOf: func(q store.Queue) cursor {
 			c := cursor{List: listQueues + string(f.Sort), Key: q.Target}
 			switch f.Sort {
 			case store.ByBytes:
@@ -79,25 +79,25 @@ func (v *look) queues(p *pager[Queue], f QueueFilter, at cursor) error {
 	})
 }
 
-// queuesOf lists the queues that hold items of a sender, in the order of their keys.
-func (v *look) queuesOf(p *pager[Queue], f QueueFilter, at cursor) error {
-	text := newNeedle(f.Text)
-	return fill(p, at, rows[share, Queue]{
-		read: shares(v.SharesOf, f.Sender),
-		show: func(s share) (q Queue, ok bool, err error) {
+// listSenderQueues lists the queues that hold items of a sender, in the order of their keys.
+func (v *snapshot) listSenderQueues(p *pager[Queue], f QueueFilter, at cursor) error {
+	text := newSearchText(f.Text)
+	return fillPage(p, at, rowSource[share, Queue]{
+		read: shareReader(v.SharesOf, f.Sender),
+		render: func(s share) (q Queue, ok bool, err error) {
 			row, err := v.Queue(s.key)
 			if err != nil {
 				return q, false, err
 			}
-			return v.queue(row, text)
+			return v.matchQueue(row, text)
 		},
-		mark: func(s share) cursor { return cursor{List: listQueuesOf, Key: s.key} },
+		cursorOf: func(s share) cursor { return cursor{List: listSenderQueues, Key: s.key} },
 	})
 }
 
-// oneQueue is the page of one target: its queue, also when that is empty, if it
+// listOneQueue is the page of one target: its queue, also when that is empty, if it
 // has ever held anything or its host is enrolled.
-func (v *look) oneQueue(p *pager[Queue], f QueueFilter) error {
+func (v *snapshot) listOneQueue(p *pager[Queue], f QueueFilter) error {
 	if f.After != "" { // there is nothing after it
 		return nil
 	}
@@ -111,37 +111,37 @@ func (v *look) oneQueue(p *pager[Queue], f QueueFilter) error {
 	if err != nil {
 		return err
 	}
-	e, err := v.enrolment(f.Target)
+	e, err := v.findEnrolment(f.Target)
 	if err != nil || e == nil && row.Head == 0 {
 		return err
 	}
 	row.Target = f.Target
-	q, ok, err := v.queue(row, newNeedle(f.Text))
+	q, ok, err := v.matchQueue(row, newSearchText(f.Text))
 	if ok {
 		p.page.Items = append(p.page.Items, q)
 	}
 	return err
 }
 
-// queue shows a queue, if its target goes by the text.
-func (v *look) queue(q store.Queue, text needle) (shown Queue, ok bool, err error) {
-	e, err := v.enrolment(q.Target)
+// matchQueue shows a queue, if its target goes by the text.
+func (v *snapshot) matchQueue(q store.Queue, text searchText) (view Queue, ok bool, err error) {
+	e, err := v.findEnrolment(q.Target)
 	if err != nil {
-		return shown, false, err
+		return view, false, err
 	}
-	shown = Queue{
-		Target: hostOf(q.Target, e), Items: q.Items, Bytes: q.Bytes, HeldItems: q.Held.Items, HeldBytes: q.Held.Bytes,
+	view = Queue{
+		Target: newHost(q.Target, e), Items: q.Items, Bytes: q.Bytes, HeldItems: q.Held.Items, HeldBytes: q.Held.Bytes,
 		Oldest: q.Oldest, Head: q.Head, Acked: q.Acked,
 	}
 	if e != nil {
-		shown.Live, shown.Account = e.Live(), e.Account
+		view.Live, view.Account = e.Live(), e.Account
 	}
-	if !text.in(shown.Target.Fingerprint, shown.Target.Name, shown.Account) {
-		return shown, false, nil
+	if !text.matchesAny(view.Target.Fingerprint, view.Target.Name, view.Account) {
+		return view, false, nil
 	}
 	u, err := v.relay.QuotaUsage(v.Reader, relay.QuotaSubject{Host: q.Target})
-	shown.Limit, shown.Percent = u.Limit, u.Percent
-	return shown, err == nil, err
+	view.Limit, view.Percent = u.Limit, u.Percent
+	return view, err == nil, err
 }
 
 // Shares implements [Service].
@@ -149,14 +149,14 @@ func (l *Local) Shares(ctx context.Context, f ShareFilter) (page Page[Share], er
 	if err := checkKey("target", f.Target); err != nil {
 		return page, err
 	}
-	return readList(ctx, l, f.Paging, listShares, func(v *look) rows[share, Share] {
-		return rows[share, Share]{
-			read: shares(v.Shares, f.Target),
-			show: func(s share) (Share, bool, error) {
-				h, err := v.host(s.key)
+	return readList(ctx, l, f.Paging, listShares, func(v *snapshot) rowSource[share, Share] {
+		return rowSource[share, Share]{
+			read: shareReader(v.Shares, f.Target),
+			render: func(s share) (Share, bool, error) {
+				h, err := v.hostView(s.key)
 				return Share{Sender: h, Items: s.Items, Bytes: s.Bytes}, true, err
 			},
-			mark: func(s share) cursor { return cursor{List: listShares, Key: s.key} },
+			cursorOf: func(s share) cursor { return cursor{List: listShares, Key: s.key} },
 		}
 	})
 }

@@ -73,42 +73,42 @@ func (l *Local) Quotas(ctx context.Context, s relay.QuotaSubject) (Quotas, error
 		}
 		return err
 	})
-	return q, actionError(err)
+	return q, translateError(err)
 }
 
 // SetQuota implements QuotaSetter.
 func (l *Local) SetQuota(ctx context.Context, a SetQuotaAction) (QuotaResult, error) {
-	if err := a.checkWith(reasonRequired); err != nil {
+	if err := a.validate(reasonRequired); err != nil {
 		return QuotaResult{}, err
 	}
-	u, changed, err := l.o.Relay.SetQuota(ctx, a.QuotaSubject, a.Quota, a.forRelay(a.DryRun))
+	u, changed, err := l.o.Relay.SetQuota(ctx, a.QuotaSubject, a.Quota, a.toRelayAction(a.DryRun))
 	if err != nil {
-		return QuotaResult{}, actionError(err)
+		return QuotaResult{}, translateError(err)
 	}
-	return QuotaResult{u, changed, append(overQuota(u), l.otherLimits(ctx, u)...), a.DryRun}, nil
+	return QuotaResult{u, changed, append(overQuotaWarnings(u), l.lowerLimitWarnings(ctx, u)...), a.DryRun}, nil
 }
 
 // UnsetQuota implements QuotaSetter.
 func (l *Local) UnsetQuota(ctx context.Context, a QuotaAction) (QuotaResult, error) {
-	if err := a.checkWith(reasonOptional); err != nil {
+	if err := a.validate(reasonOptional); err != nil {
 		return QuotaResult{}, err
 	}
-	u, changed, err := l.o.Relay.UnsetQuota(ctx, a.QuotaSubject, a.forRelay(a.DryRun))
+	u, changed, err := l.o.Relay.UnsetQuota(ctx, a.QuotaSubject, a.toRelayAction(a.DryRun))
 	if err != nil {
-		return QuotaResult{}, actionError(err)
+		return QuotaResult{}, translateError(err)
 	}
-	return QuotaResult{u, changed, overQuota(u), a.DryRun}, nil
+	return QuotaResult{u, changed, overQuotaWarnings(u), a.DryRun}, nil
 }
 
-func overQuota(u relay.QuotaUsage) []string {
+func overQuotaWarnings(u relay.QuotaUsage) []string {
 	if u.Percent < 100 {
 		return nil
 	}
 	return []string{"usage is at or above the limit: queued mail is kept, and new mail is rejected until it drains"}
 }
 
-// otherLimits warns of limits that are reached before the quota that was just set.
-func (l *Local) otherLimits(ctx context.Context, u relay.QuotaUsage) []string {
+// lowerLimitWarnings warns of limits that are reached before the quota that was just set.
+func (l *Local) lowerLimitWarnings(ctx context.Context, u relay.QuotaUsage) []string {
 	below := func(other relay.Quota) bool { return other.Items < u.Custom.Items || other.Bytes < u.Custom.Bytes }
 	if u.Kind == relay.QuotaOfAccount {
 		if host := l.o.Relay.QuotaDefaults().Host; below(host) {
@@ -135,8 +135,8 @@ func QuotaText(q relay.Quota) string {
 	return display.Count(q.Items) + noun + humanize.IBytes(uint64(q.Bytes))
 }
 
-// fullQueuesNamed is how many queues a status line or an alert names.
-const fullQueuesNamed = 3
+// maxNamedQueues is how many queues a status line or an alert names.
+const maxNamedQueues = 3
 
 // fullQueuesText describes the queues of list that are nearly full, or returns "".
 func fullQueuesText(list []relay.QuotaUsage) string {
@@ -146,7 +146,7 @@ func fullQueuesText(list []relay.QuotaUsage) string {
 		if !u.NearlyFull() {
 			continue
 		}
-		if len(named) == fullQueuesNamed {
+		if len(named) == maxNamedQueues {
 			more++
 			continue
 		}

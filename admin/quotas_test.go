@@ -22,14 +22,14 @@ func (r *rig) setQuota(s relay.QuotaSubject, items int64) admin.QuotaResult {
 
 func TestQueueFullAlert(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, watched, withoutSchedules)
+	r := newRig(t, withIdleDispatcher, withoutSchedules)
 	// Each host has 8 items, and its quota sets how full that is.
 	limit := func(host string, items int64) { r.setQuota(relay.QuotaSubject{Host: key(host)}, items) }
 	check := func(what string, problem bool, alerts ...string) {
 		t.Helper()
-		r.later(time.Second)
+		r.advance(time.Second)
 		r.run(admin.JobAlerts, nil)
-		r.heard(t, what, alerts...)
+		r.wantAlerts(t, what, alerts...)
 		s, err := r.Status(t.Context())
 		if got := strings.Contains(strings.Join(s.Problems, " "), "admin quotas"); err != nil || got != problem {
 			t.Errorf("%s: got problems %q, %v; want a full queue: %t", what, s.Problems, err, problem)
@@ -55,7 +55,7 @@ func TestQueueFullAlert(t *testing.T) {
 	check("just below the threshold", false)
 	limit("h0", 10)
 	check("just above it again", true)
-	r.later(24 * time.Hour)
+	r.advance(24 * time.Hour)
 	check("a day later", true, first)
 	limit("h0", 12)
 	check("drained", false)
@@ -114,7 +114,7 @@ func TestHeartbeatAndShutdownRecordStats(t *testing.T) {
 	r.enrol("a")
 	r.refusedPush("a", "no such kind")
 	r.run(admin.JobHeartbeat, nil)
-	r.later(time.Minute)
+	r.advance(time.Minute)
 	r.refusedPush("a", "no such kind")
 	noErrors(t, r.Stopped(t.Context()))
 	stopped := relay.Detached(relay.Options{Store: r.store, Now: r.clock})

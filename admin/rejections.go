@@ -72,21 +72,21 @@ func (l *Local) Rejections(ctx context.Context, f RejectionFilter) (page Page[Re
 		list[i] = rejectionRow{x, cursor{List: listRejections, At: max(x.LastAt.UnixMilli(), 0), Name: name}}
 	}
 	slices.SortFunc(list, rejectionRow.compare)
-	return readList(ctx, l, f.Paging, listRejections, func(v *look) rows[rejectionRow, Rejection] {
-		return rows[rejectionRow, Rejection]{
+	return readList(ctx, l, f.Paging, listRejections, func(v *snapshot) rowSource[rejectionRow, Rejection] {
+		return rowSource[rejectionRow, Rejection]{
 			read: func(after cursor, each func(rejectionRow) bool) error {
 				eachAfter(list, resumeAfter(after, rejectionRow{cursor: after}), rejectionRow.compare, each)
 				return nil
 			},
-			show: func(r rejectionRow) (Rejection, bool, error) { return v.filteredRejection(r.Rejection, f) },
-			mark: func(r rejectionRow) cursor { return r.cursor },
+			render:   func(r rejectionRow) (Rejection, bool, error) { return v.matchRejection(r.Rejection, f) },
+			cursorOf: func(r rejectionRow) cursor { return r.cursor },
 		}
 	})
 }
 
-func (v *look) filteredRejection(x relay.Rejection, f RejectionFilter) (shown Rejection, ok bool, err error) {
-	if shown, err = v.rejection(x); err != nil || f.Kind != "" && shown.Kind != f.Kind {
-		return shown, false, err
+func (v *snapshot) matchRejection(x relay.Rejection, f RejectionFilter) (view Rejection, ok bool, err error) {
+	if view, err = v.rejectionView(x); err != nil || f.Kind != "" && view.Kind != f.Kind {
+		return view, false, err
 	}
 	for _, side := range []struct {
 		filter, key wire.PublicKey
@@ -98,25 +98,25 @@ func (v *look) filteredRejection(x relay.Rejection, f RejectionFilter) (shown Re
 		wanted, err1 := v.currentHost(side.filter)
 		host, err2 := v.currentHost(side.key)
 		if err := cmp.Or(err1, err2); err != nil || host != wanted && (side.name == "" || !strings.EqualFold(side.name, wanted.Name)) {
-			return shown, false, err
+			return view, false, err
 		}
 	}
-	return shown, true, nil
+	return view, true, nil
 }
 
-func (v *look) rejection(x relay.Rejection) (r Rejection, err error) {
+func (v *snapshot) rejectionView(x relay.Rejection) (r Rejection, err error) {
 	r = Rejection{Route: Route{TargetName: x.TargetName}, Kind: x.Kind(), Reason: x.Reason, Count: x.Count, FirstAt: x.FirstAt, LastAt: x.LastAt, LastID: x.LastID}
 	if r.Sender, err = v.currentHost(x.Sender); err != nil {
 		return r, err
 	}
 	if !x.Target.IsZero() {
-		if r.Target, err = v.host(x.Target); err != nil {
+		if r.Target, err = v.hostView(x.Target); err != nil {
 			return r, err
 		}
 	}
 	if !x.Cause.IsZero() {
 		r.Cause = &Host{}
-		*r.Cause, err = v.host(x.Cause)
+		*r.Cause, err = v.hostView(x.Cause)
 	}
 	return r, err
 }

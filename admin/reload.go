@@ -25,9 +25,9 @@ type ReloadResult struct {
 	Warning string `json:"warning,omitempty"`
 }
 
-// reloadLine is the relay log entry of a reload. It omits the error of a failed one,
+// reloadLogEntry is the relay log entry of a reload. It omits the error of a failed one,
 // which may quote the configuration: read-only tokens can read this log.
-type reloadLine struct {
+type reloadLogEntry struct {
 	logHeader
 	OK          bool     `json:"ok"`
 	Applied     []string `json:"applied,omitempty"`
@@ -36,7 +36,7 @@ type reloadLine struct {
 
 // Reload calls Options.Reload and logs the outcome.
 func (l *Local) Reload(ctx context.Context, a Action) (ReloadResult, error) {
-	if err := a.checkWith(reasonOptional); err != nil {
+	if err := a.validate(reasonOptional); err != nil {
 		return ReloadResult{}, err
 	}
 	if l.o.Reload == nil {
@@ -47,7 +47,7 @@ func (l *Local) Reload(ctx context.Context, a Action) (ReloadResult, error) {
 	res := ReloadResult{Applied: append([]string{}, applied...), NeedRestart: append([]string{}, needRestart...)}
 
 	// The entry is written last, so that a full disk cannot prevent revoking a token.
-	line := reloadLine{logHeader: newLogHeader("config-reload", l.storeTime(), a), OK: err == nil, Applied: applied, NeedRestart: needRestart}
+	line := reloadLogEntry{logHeader: newLogHeader("config-reload", l.storeTime(), a), OK: err == nil, Applied: applied, NeedRestart: needRestart}
 	if err := l.appendLog(ctx, "config-reload", line); err != nil {
 		log.Error("cannot record the reload in the relay log", "err", err)
 		res.Warning = fmt.Sprintf("the reload was not recorded in the relay log: %v", err)

@@ -13,7 +13,7 @@ import (
 
 func TestOverdueAlertFollowsBackupPolicy(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, watched)
+	r := newRig(t, withIdleDispatcher)
 	for _, step := range []struct {
 		name, backup, drill string
 		wait                time.Duration
@@ -25,9 +25,9 @@ func TestOverdueAlertFollowsBackupPolicy(t *testing.T) {
 		{"drills only", "", "@weekly", 48 * time.Hour, []string{"drill-overdue"}},
 	} {
 		noErrors(t, r.SetBackupPolicy(step.backup, step.drill, 2))
-		r.later(step.wait)
+		r.advance(step.wait)
 		r.run(admin.JobAlerts, nil)
-		r.heard(t, step.name, step.alerts...)
+		r.wantAlerts(t, step.name, step.alerts...)
 	}
 }
 
@@ -39,7 +39,7 @@ func TestPruneFollowsBackupPolicy(t *testing.T) {
 		t.Error("an invalid schedule: got no error")
 	}
 	for range 2 {
-		r.later(time.Minute)
+		r.advance(time.Minute)
 		r.run(admin.JobBackup, nil)
 	}
 	if list, err := r.Backups(t.Context()); err != nil || len(list) != 1 {

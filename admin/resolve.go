@@ -20,28 +20,28 @@ func (l *Local) Resolve(ctx context.Context, text string) (list []Enrolment, err
 		return nil, err
 	}
 	list = []Enrolment{}
-	err = l.look(ctx, func(v *look) error {
-		found, err := v.meant(text)
+	err = l.view(ctx, func(v *snapshot) error {
+		found, err := v.resolveHosts(text)
 		if err != nil {
 			return err
 		}
 		for _, e := range found {
-			shown, err := v.shown(e)
+			view, err := v.enrolmentView(e)
 			if err != nil {
 				return err
 			}
-			list = append(list, shown)
+			list = append(list, view)
 		}
 		return nil
 	})
 	return list, err
 }
 
-// meant finds hosts by key, fingerprint or name; live ones first. Whoever has the
+// resolveHosts finds hosts by key, fingerprint or name; live ones first. Whoever has the
 // key or the fingerprint is meant and nobody else: a host takes what name it likes.
-func (v *look) meant(text string) (found []store.Enrolment, err error) {
+func (v *snapshot) resolveHosts(text string) (found []store.Enrolment, err error) {
 	if key, err := wire.ParsePublicKey(text); err == nil {
-		e, err := v.enrolment(key)
+		e, err := v.findEnrolment(key)
 		if e == nil {
 			return nil, err
 		}
@@ -54,34 +54,34 @@ func (v *look) meant(text string) (found []store.Enrolment, err error) {
 	}
 	if len(found) == 0 && wire.ValidHostName(text) {
 		live, liveErr := v.LiveByName(text, MaxResolved)
-		past, pastErr := v.pastByName(text)
+		past, pastErr := v.revokedByName(text)
 		found, err = slices.Concat(live, past), cmp.Or(liveErr, pastErr)
 	}
-	slices.SortStableFunc(found, func(a, b store.Enrolment) int { return cmp.Compare(revoked(a), revoked(b)) })
+	slices.SortStableFunc(found, func(a, b store.Enrolment) int { return cmp.Compare(revokedRank(a), revokedRank(b)) })
 	return found[:min(len(found), MaxResolved)], err
 }
 
-func revoked(e store.Enrolment) int {
+func revokedRank(e store.Enrolment) int {
 	if e.Live() {
 		return 0
 	}
 	return 1
 }
 
-// pastByName lists hosts of a name that are not live any more: in the list of all,
+// revokedByName lists hosts of a name that are not live any more: in the list of all,
 // they stand together.
-func (v *look) pastByName(name string) (past []store.Enrolment, err error) {
+func (v *snapshot) revokedByName(name string) (past []store.Enrolment, err error) {
 	name = wire.FoldName(name)
-	looked := 0
+	examined := 0
 	err = v.Enrolments(&store.Enrolment{Name: name}, func(e store.Enrolment) bool {
-		looked++
+		examined++
 		if wire.FoldName(e.Name) != name {
 			return false
 		}
 		if !e.Live() {
 			past = append(past, e)
 		}
-		return len(past) < MaxResolved && looked < MaxLook
+		return len(past) < MaxResolved && examined < MaxLook
 	})
 	return past, err
 }

@@ -12,14 +12,14 @@ const listSenders = "sender-lists"
 
 // SenderLists implements [Service].
 func (l *Local) SenderLists(ctx context.Context, paging Paging) (page Page[SenderList], err error) {
-	return readList(ctx, l, paging, listSenders, func(v *look) rows[store.SenderList, SenderList] {
-		return rows[store.SenderList, SenderList]{
+	return readList(ctx, l, paging, listSenders, func(v *snapshot) rowSource[store.SenderList, SenderList] {
+		return rowSource[store.SenderList, SenderList]{
 			read: func(after cursor, each func(store.SenderList) bool) error { return v.SenderLists(after.Key, each) },
-			show: func(s store.SenderList) (SenderList, bool, error) {
-				h, err := v.host(s.Target)
+			render: func(s store.SenderList) (SenderList, bool, error) {
+				h, err := v.hostView(s.Target)
 				return SenderList{Target: h, Count: len(s.Senders), IAT: s.IAT}, true, err
 			},
-			mark: func(s store.SenderList) cursor { return cursor{List: listSenders, Key: s.Target} },
+			cursorOf: func(s store.SenderList) cursor { return cursor{List: listSenders, Key: s.Target} },
 		}
 	})
 }
@@ -29,17 +29,17 @@ func (l *Local) SenderList(ctx context.Context, key wire.PublicKey) (list Sender
 	if err := checkKey("key", key); err != nil {
 		return list, err
 	}
-	err = l.look(ctx, func(v *look) error {
+	err = l.view(ctx, func(v *snapshot) error {
 		s, err := v.SenderList(key)
 		if err != nil {
 			return translateNotFound(err, fmt.Errorf("%w: %s has not published a sender list", ErrNotFound, key.Fingerprint()))
 		}
 		list = SenderList{Count: len(s.Senders), IAT: s.IAT, Senders: make([]Host, len(s.Senders))}
-		if list.Target, err = v.host(key); err != nil {
+		if list.Target, err = v.hostView(key); err != nil {
 			return err
 		}
 		for i, k := range s.Senders {
-			if list.Senders[i], err = v.host(k); err != nil {
+			if list.Senders[i], err = v.hostView(k); err != nil {
 				return err
 			}
 		}

@@ -73,7 +73,7 @@ func TestHungShare(t *testing.T) {
 	}
 	r.mustRun(admin.JobBackupFile, admin.BackupArgs{File: filepath.Join(t.TempDir(), "elsewhere.db")})
 	r.run(admin.JobDisk, nil)
-	r.heard(t, "hung", "backup-failed", "backup-folder: the backup folder is not responding")
+	r.wantAlerts(t, "hung", "backup-failed", "backup-folder: the backup folder is not responding")
 	if after := runtime.NumGoroutine(); after > before+10 {
 		t.Errorf("got %d goroutines; want about %d", after, before)
 	}

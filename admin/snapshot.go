@@ -11,8 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// look is one snapshot of the store, and what is known of the hosts in it.
-type look struct {
+// snapshot is one snapshot of the store, and what is known of the hosts in it.
+type snapshot struct {
 	store.Reader
 	relay  *relay.Relay
 	now    time.Time
@@ -20,15 +20,15 @@ type look struct {
 	hosts  map[wire.PublicKey]*store.Enrolment // nil for a key that nobody is enrolled under
 }
 
-// look runs fn over one snapshot. It is short: nothing but the store is waited for.
-func (l *Local) look(ctx context.Context, fn func(v *look) error) error {
+// view runs fn over one snapshot. It is short: nothing but the store is waited for.
+func (l *Local) view(ctx context.Context, fn func(v *snapshot) error) error {
 	return l.store.View(ctx, func(r store.Reader) error {
-		return fn(&look{Reader: r, relay: l.o.Relay, now: l.o.Now().UTC(), hosted: l.o.Hosted, hosts: map[wire.PublicKey]*store.Enrolment{}})
+		return fn(&snapshot{Reader: r, relay: l.o.Relay, now: l.o.Now().UTC(), hosted: l.o.Hosted, hosts: map[wire.PublicKey]*store.Enrolment{}})
 	})
 }
 
-// enrolment finds a host, nil when nobody is enrolled under the key.
-func (v *look) enrolment(key wire.PublicKey) (*store.Enrolment, error) {
+// findEnrolment finds a host, nil when nobody is enrolled under the key.
+func (v *snapshot) findEnrolment(key wire.PublicKey) (*store.Enrolment, error) {
 	if e, known := v.hosts[key]; known {
 		return e, nil
 	}
@@ -44,13 +44,13 @@ func (v *look) enrolment(key wire.PublicKey) (*store.Enrolment, error) {
 	return &e, nil
 }
 
-// host names a host.
-func (v *look) host(key wire.PublicKey) (Host, error) {
-	e, err := v.enrolment(key)
-	return hostOf(key, e), err
+// hostView names a host.
+func (v *snapshot) hostView(key wire.PublicKey) (Host, error) {
+	e, err := v.findEnrolment(key)
+	return newHost(key, e), err
 }
 
-func hostOf(key wire.PublicKey, e *store.Enrolment) Host {
+func newHost(key wire.PublicKey, e *store.Enrolment) Host {
 	h := Host{Key: key, Fingerprint: key.Fingerprint()}
 	if e != nil {
 		h.Name = e.Name

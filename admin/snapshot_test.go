@@ -143,13 +143,13 @@ func (f *fakeStore) Dedup(sender wire.PublicKey, id string, target wire.PublicKe
 	return store.Dedup{}, store.ErrNotFound
 }
 
-func (f *fakeStore) look() *look {
-	return &look{Reader: f, relay: relay.Detached(relay.Options{Limits: relay.DefaultLimits()}), now: time.UnixMilli(1000).UTC(),
+func (f *fakeStore) snapshot() *snapshot {
+	return &snapshot{Reader: f, relay: relay.Detached(relay.Options{Limits: relay.DefaultLimits()}), now: time.UnixMilli(1000).UTC(),
 		hosts: map[wire.PublicKey]*store.Enrolment{}}
 }
 
 // paged walks a list to its end with pages of a size and a budget.
-func paged[T any](t *testing.T, limit int, most int64, list func(p *pager[T], at cursor) error) (all []T) {
+func paged[T any](t *testing.T, limit int, maxExamined int64, list func(p *pager[T], at cursor) error) (all []T) {
 	t.Helper()
 	after := ""
 	for range 10_000 {
@@ -158,12 +158,12 @@ func paged[T any](t *testing.T, limit int, most int64, list func(p *pager[T], at
 			t.Fatal(err)
 		}
 		p := newPager[T](t.Context(), Paging{Limit: limit})
-		p.most = most
+		p.maxExamined = maxExamined
 		if err := list(p, at); err != nil {
 			t.Fatal(err)
 		}
-		if len(p.page.Items) > limit || p.page.Looked > most {
-			t.Fatalf("got a page of %d, of %d looked at; want at most %d and %d", len(p.page.Items), p.page.Looked, limit, most)
+		if len(p.page.Items) > limit || p.page.Looked > maxExamined {
+			t.Fatalf("got a page of %d, of %d looked at; want at most %d and %d", len(p.page.Items), p.page.Looked, limit, maxExamined)
 		}
 		all = append(all, p.page.Items...)
 		if p.page.Next == "" {
@@ -204,17 +204,17 @@ func TestItemsOfASearch(t *testing.T) {
 		} {
 			var want []relay.ItemRef
 			for _, it := range f.items {
-				if !it.Held && filter.has(it) {
+				if !it.Held && filter.matchesItem(it) {
 					want = append(want, relay.ItemRef{Target: it.Target, Seq: it.Seq, ID: it.ID})
 				}
 			}
-			limit, most := rnd.IntN(5)+1, int64(rnd.IntN(9)+2)
+			limit, maxExamined := rnd.IntN(5)+1, int64(rnd.IntN(9)+2)
 			var got []relay.ItemRef
-			for _, it := range paged(t, limit, most, func(p *pager[Item], at cursor) error { return f.look().itemsAfter(p, filter, at) }) {
+			for _, it := range paged(t, limit, maxExamined, func(p *pager[Item], at cursor) error { return f.snapshot().listItems(p, filter, at) }) {
 				got = append(got, it.ItemRef)
 			}
 			if !slices.Equal(got, want) {
-				t.Fatalf("seed %d round %d filter %+v limit %d most %d: got %v; want %v", seed, round, filter, limit, most, got, want)
+				t.Fatalf("seed %d round %d filter %+v limit %d most %d: got %v; want %v", seed, round, filter, limit, maxExamined, got, want)
 			}
 		}
 	}
@@ -249,19 +249,19 @@ func TestBlockedHosts(t *testing.T) {
 		seen := map[wire.PublicKey]bool{}
 		for _, d := range slices.Backward(f.denials) {
 			for _, h := range f.hosts {
-				if f.look().inForce(d) && refuses(d, h.Key.Fingerprint(), h.ClientID) && !seen[h.Key] {
+				if f.snapshot().isInForce(d) && refuses(d, h.Key.Fingerprint(), h.ClientID) && !seen[h.Key] {
 					seen[h.Key] = true
 					want = append(want, h.Key)
 				}
 			}
 		}
-		limit, most := rnd.IntN(5)+1, int64(rnd.IntN(9)+2)
+		limit, maxExamined := rnd.IntN(5)+1, int64(rnd.IntN(9)+2)
 		var got []wire.PublicKey
-		for _, e := range paged(t, limit, most, func(p *pager[Enrolment], at cursor) error { return f.look().blocked(p, EnrolmentFilter{}, at) }) {
+		for _, e := range paged(t, limit, maxExamined, func(p *pager[Enrolment], at cursor) error { return f.snapshot().listBlocked(p, EnrolmentFilter{}, at) }) {
 			got = append(got, e.Key)
 		}
 		if !slices.Equal(got, want) {
-			t.Fatalf("seed %d round %d limit %d most %d: got %v; want %v", seed, round, limit, most, got, want)
+			t.Fatalf("seed %d round %d limit %d most %d: got %v; want %v", seed, round, limit, maxExamined, got, want)
 		}
 	}
 }
@@ -270,7 +270,7 @@ func TestBlockedHosts(t *testing.T) {
 func TestFailingStore(t *testing.T) {
 	broken := errors.New("broken")
 	p := newPager[int](t.Context(), Paging{Limit: 1})
-	if err := fill(p, cursor{}, rows[int, int]{read: func(cursor, func(int) bool) error { return broken }}); err != broken {
+	if err := fillPage(p, cursor{}, rowSource[int, int]{read: func(cursor, func(int) bool) error { return broken }}); err != broken {
 		t.Errorf("got %v; want it", err)
 	}
 }

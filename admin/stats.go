@@ -28,7 +28,7 @@ func (l *Local) Stats(ctx context.Context, f StatsFilter) (relay.StatsReport, er
 		f.Since = l.storeTime().Add(-cmp.Or(clampedSeconds(f.LastSeconds), 24*time.Hour))
 	}
 	report, err := l.o.Relay.Stats(ctx, f.Since, clampedSeconds(f.StepSeconds))
-	return report, actionError(err)
+	return report, translateError(err)
 }
 
 // clampedSeconds converts n without overflowing.

@@ -70,7 +70,7 @@ const (
 // Status implements [Service]. It reads counters, each job's last runs and the backup
 // manifests.
 func (l *Local) Status(ctx context.Context) (s Status, err error) {
-	defer l.statusDespiteDamage(&s, &err)
+	defer l.reportDamageAsProblem(&s, &err)
 	if s.Status, err = l.o.Relay.Status(ctx); err != nil {
 		return s, err
 	}
@@ -109,12 +109,12 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 		if s.Deliveries, err = r.DeliveryCounts(); err != nil {
 			return err
 		}
-		if d, err := longestWaiting(r); err != nil {
+		if d, err := oldestUnresolved(r); err != nil {
 			return err
 		} else if d != nil {
-			waiting := listed(*d)
+			waiting := deliverySummary(*d)
 			s.Waiting = &waiting
-			s.Problems = append(s.Problems, waitingText(s.Deliveries, d.EndedAt))
+			s.Problems = append(s.Problems, describeUnresolved(s.Deliveries, d.EndedAt))
 		}
 		if s.Evidence, err = l.evidenceCounts(r); err != nil {
 			return err
@@ -162,7 +162,7 @@ func (l *Local) jobProblems(s Status, listed, warned bool) (list []string) {
 	if warned {
 		list = append(list, "the last backup: "+s.Job(JobBackup).LastOK.Detail)
 	}
-	if b := s.Job(JobBackup); b != nil && b.LastOK != nil && s.Backup == nil && listed && !l.restoredDuring(*b) {
+	if b := s.Job(JobBackup); b != nil && b.LastOK != nil && s.Backup == nil && listed && !l.wasCutByRestore(*b) {
 		list = append(list, fmt.Sprintf("no verified backup is left in %s; run: agentmbx relay backup", l.o.Backups.Dir))
 	}
 	for _, name := range []string{JobBackup, JobDrill} {
@@ -245,15 +245,15 @@ func problemList(problem string) []string {
 	return []string{problem}
 }
 
-// restoredDuring reports whether a job's last run only looks crashed because the store was
+// wasCutByRestore reports whether a job's last run only looks crashed because the store was
 // restored from the backup that it was taking, and the next run is pending.
-func (l *Local) restoredDuring(j jobs.State) bool {
+func (l *Local) wasCutByRestore(j jobs.State) bool {
 	return j.Wanted != "" && j.Last != nil && j.Last.Outcome == store.OutcomeCrashed && j.Last.FinishedAt.Before(l.started.Truncate(time.Millisecond))
 }
 
-// statusDespiteDamage turns the error of a status that hit damage into a problem, so
+// reportDamageAsProblem turns the error of a status that hit damage into a problem, so
 // that the operator sees the cause and the next step. The status is then incomplete.
-func (l *Local) statusDespiteDamage(s *Status, err *error) {
+func (l *Local) reportDamageAsProblem(s *Status, err *error) {
 	if *err == nil || !l.o.Relay.Damaged() {
 		return
 	}
@@ -268,5 +268,5 @@ func (l *Local) statusDespiteDamage(s *Status, err *error) {
 // status already covers a held sweep, a full disk and an old heartbeat.
 func (l *Local) reportsFailure(j jobs.State) bool {
 	monitored := j.Name == JobBackup || j.Name == JobDrill || j.Name == JobCheckpoint
-	return monitored && j.Last != nil && j.Last.Outcome != store.OutcomeOK && !l.restoredDuring(j)
+	return monitored && j.Last != nil && j.Last.Outcome != store.OutcomeOK && !l.wasCutByRestore(j)
 }

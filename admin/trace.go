@@ -99,7 +99,7 @@ func (l *Local) Trace(ctx context.Context, q TraceQuery) (t Trace, err error) {
 	if err != nil {
 		return t, err
 	}
-	err = l.look(ctx, func(v *look) error { return v.trace(&t, rejections) })
+	err = l.view(ctx, func(v *snapshot) error { return v.fillTrace(&t, rejections) })
 	return t, err
 }
 
@@ -115,7 +115,7 @@ func recipientOf(id, msg string) string {
 	return ""
 }
 
-func (v *look) trace(t *Trace, rejections []relay.Rejection) error {
+func (v *snapshot) fillTrace(t *Trace, rejections []relay.Rejection) error {
 	reader, err := capability.Optional[store.TraceReader](v.Reader)
 	if reader == nil {
 		return cmp.Or(err, errUnsupported)
@@ -151,7 +151,7 @@ func (v *look) trace(t *Trace, rejections []relay.Rejection) error {
 	})
 	t.Targets, t.Receipts = []TracedItem{}, []TracedItem{}
 	for _, it := range items {
-		it.Detail = it.detail(v.now)
+		it.Detail = it.describeState(v.now)
 		if it.ID == t.ID {
 			t.Targets = append(t.Targets, it)
 		} else if it.Recipient = recipientOf(it.ID, t.ID); it.Recipient != "" {
@@ -159,7 +159,7 @@ func (v *look) trace(t *Trace, rejections []relay.Rejection) error {
 		}
 	}
 	if len(t.Targets) > 0 {
-		t.Diagnosis = t.diagnose(v.now)
+		t.Diagnosis = t.diagnoseWorstCopy(v.now)
 	} else {
 		t.Diagnosis, err = v.diagnoseMissing(*t, notices)
 	}
@@ -167,7 +167,7 @@ func (v *look) trace(t *Trace, rejections []relay.Rejection) error {
 }
 
 // currentHost names the host that has or had a key. The zero key is the zero Host.
-func (v *look) currentHost(key wire.PublicKey) (_ Host, err error) {
+func (v *snapshot) currentHost(key wire.PublicKey) (_ Host, err error) {
 	if key.IsZero() {
 		return Host{}, nil
 	}
@@ -178,11 +178,11 @@ func (v *look) currentHost(key wire.PublicKey) (_ Host, err error) {
 	if err != nil {
 		return Host{}, err
 	}
-	return v.host(key)
+	return v.hostView(key)
 }
 
 // tracedItem fills in the hosts of an item and the state of its target.
-func (v *look) tracedItem(id string, sender, target wire.PublicKey) (it TracedItem, err error) {
+func (v *snapshot) tracedItem(id string, sender, target wire.PublicKey) (it TracedItem, err error) {
 	it.ID = id
 	if it.Sender, err = v.currentHost(sender); err != nil || target.IsZero() {
 		return it, err
@@ -191,11 +191,11 @@ func (v *look) tracedItem(id string, sender, target wire.PublicKey) (it TracedIt
 		return it, err
 	}
 	it.TargetState = targetNotEnrolled
-	e, err := v.enrolment(it.Target.Key)
+	e, err := v.findEnrolment(it.Target.Key)
 	if e == nil {
 		return it, err
 	}
-	host, err := v.shown(*e)
+	host, err := v.enrolmentView(*e)
 	it.TargetLastSeen = host.LastSeen
 	switch {
 	case !e.Live():
@@ -216,14 +216,14 @@ const (
 	targetSignedOut   = "signed out"
 )
 
-func (v *look) tracedCopy(c store.Copy, notices []store.Copy) (TracedItem, error) {
+func (v *snapshot) tracedCopy(c store.Copy, notices []store.Copy) (TracedItem, error) {
 	it, err := v.tracedItem(c.ItemID, c.Sender, c.Target)
 	if err != nil {
 		return it, err
 	}
 	it.State, it.AcceptedAt, it.Dropped, it.DroppedAt = c.State, c.AcceptedAt, c.Dropped, c.DroppedAt
 	if c.State == store.CopyQueued || c.State == store.CopyHeld {
-		stored, err := v.standing(relay.ItemRef{Target: c.Target, Seq: c.Seq})
+		stored, err := v.findItem(relay.ItemRef{Target: c.Target, Seq: c.Seq})
 		if err != nil {
 			return it, err
 		}
@@ -250,17 +250,17 @@ func (v *look) tracedCopy(c store.Copy, notices []store.Copy) (TracedItem, error
 
 // addRejection attaches a rejection to the items that it is about, or adds one.
 // Rejections must be added newest first.
-func (v *look) addRejection(items []TracedItem, x relay.Rejection) ([]TracedItem, error) {
+func (v *snapshot) addRejection(items []TracedItem, x relay.Rejection) ([]TracedItem, error) {
 	it, err1 := v.tracedItem(x.ItemID, x.Sender, x.Target)
-	shown, err2 := v.rejection(x)
+	view, err2 := v.rejectionView(x)
 	if err := cmp.Or(err1, err2); err != nil {
 		return nil, err
 	}
-	it.State, it.TargetName, it.Rejection = StateRejected, x.TargetName, &shown
+	it.State, it.TargetName, it.Rejection = StateRejected, x.TargetName, &view
 	attached := false
 	for i := range items {
-		if other := &items[i]; other.Sender == it.Sender && other.ID == it.ID && it.covers(other.Route) {
-			other.Rejection, attached = cmp.Or(other.Rejection, &shown), true
+		if other := &items[i]; other.Sender == it.Sender && other.ID == it.ID && it.mayHaveTargetOf(other.Route) {
+			other.Rejection, attached = cmp.Or(other.Rejection, &view), true
 		}
 	}
 	if attached {
@@ -269,9 +269,9 @@ func (v *look) addRejection(items []TracedItem, x relay.Rejection) ([]TracedItem
 	return append(items, it), nil
 }
 
-// covers reports whether r's target, which a rejected push may have named only in part,
+// mayHaveTargetOf reports whether r's target, which a rejected push may have named only in part,
 // can be that of other.
-func (r Route) covers(other Route) bool {
+func (r Route) mayHaveTargetOf(other Route) bool {
 	if !r.Target.Key.IsZero() {
 		return r.Target == other.Target
 	}
@@ -279,7 +279,7 @@ func (r Route) covers(other Route) bool {
 }
 
 // addPositions divides maxPosition among the queued items.
-func (v *look) addPositions(reader store.TraceReader, items []TracedItem) error {
+func (v *snapshot) addPositions(reader store.TraceReader, items []TracedItem) error {
 	var queued []*TracedItem
 	for i := range items {
 		if items[i].State == store.CopyQueued {

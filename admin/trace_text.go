@@ -12,12 +12,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// detail describes the state of an item in a few words.
-func (it TracedItem) detail(now time.Time) string {
+// describeState describes the state of an item in a few words.
+func (it TracedItem) describeState(now time.Time) string {
 	var parts []string
 	switch it.State {
 	case store.CopyQueued:
-		parts = append(parts, it.position(), "target "+it.lastSeen(now))
+		parts = append(parts, it.positionText(), "target "+it.lastSeenText(now))
 	case store.CopyHeld:
 		parts = append(parts, strings.TrimSuffix(fmt.Sprintf("by %s at %s: %s", it.Held.Actor, wire.FormatTime(it.Held.At), it.Held.Reason), ": "))
 	case store.CopyExpired, store.CopyDiscarded:
@@ -44,14 +44,14 @@ func (it TracedItem) detail(now time.Time) string {
 	return strings.Join(parts, ", ")
 }
 
-func (it TracedItem) position() string {
+func (it TracedItem) positionText() string {
 	if it.PositionCapped {
 		return fmt.Sprintf("position %d or later", it.Position)
 	}
 	return fmt.Sprintf("position %d", it.Position)
 }
 
-func (it TracedItem) lastSeen(now time.Time) string {
+func (it TracedItem) lastSeenText(now time.Time) string {
 	if it.TargetLastSeen.IsZero() {
 		return "never seen"
 	}
@@ -63,8 +63,8 @@ func (x Rejection) causeName() string { return Route{Target: *x.Cause}.To() }
 // byUrgency orders states by how much they need the operator.
 var byUrgency = []string{StateRejected, store.CopyHeld, store.CopyExpired, store.CopyDiscarded, store.CopyQueued, store.CopyUnknown, store.CopyAcked}
 
-// diagnose returns one sentence about the copy that most needs attention.
-func (t Trace) diagnose(now time.Time) string {
+// diagnoseWorstCopy returns one sentence about the copy that most needs attention.
+func (t Trace) diagnoseWorstCopy(now time.Time) string {
 	// A copy that was pushed again replaces the earlier one, which sorts before it.
 	var latest []TracedItem
 	senders := map[Host]bool{}
@@ -81,7 +81,7 @@ func (t Trace) diagnose(now time.Time) string {
 		receipt := t.receiptFor(it)
 		rank := 2 * slices.Index(byUrgency, it.State)
 		switch {
-		case it.arrived(receipt):
+		case it.provenDelivered(receipt):
 			rank = 2 * len(byUrgency)
 			if receipt.State == store.CopyAcked {
 				rank++
@@ -96,7 +96,7 @@ func (t Trace) diagnose(now time.Time) string {
 			acked++
 		}
 	}
-	text := worst.diagnosis(worstReceipt, now)
+	text := worst.diagnoseCopy(worstReceipt, now)
 	switch {
 	case len(senders) > 1:
 		return fmt.Sprintf("%d senders used this ID; from %s, the message %s.", len(senders), worst.From(), text)
@@ -117,15 +117,15 @@ func (t Trace) receiptFor(it TracedItem) (best *TracedItem) {
 	return best
 }
 
-// arrived reports whether a receipt proves the delivery of an item that has left the relay.
-func (it TracedItem) arrived(receipt *TracedItem) bool {
+// provenDelivered reports whether a receipt proves the delivery of an item that has left the relay.
+func (it TracedItem) provenDelivered(receipt *TracedItem) bool {
 	return receipt != nil && receipt.State != StateRejected && it.State != store.CopyQueued && it.State != store.CopyHeld
 }
 
-// diagnosis completes the sentence "The message".
-func (it TracedItem) diagnosis(receipt *TracedItem, now time.Time) string {
+// diagnoseCopy completes the sentence "The message".
+func (it TracedItem) diagnoseCopy(receipt *TracedItem, now time.Time) string {
 	from, to := it.From(), it.To()
-	if it.arrived(receipt) {
+	if it.provenDelivered(receipt) {
 		if receipt.State == store.CopyAcked {
 			return fmt.Sprintf("arrived at %s, and %s has fetched the receipt", to, from)
 		}
@@ -133,7 +133,7 @@ func (it TracedItem) diagnosis(receipt *TracedItem, now time.Time) string {
 	}
 	switch it.State {
 	case StateRejected:
-		return it.rejectedBecause()
+		return it.explainRejection()
 	case store.CopyHeld:
 		if it.Held.Actor == store.ActorIntegrity {
 			return fmt.Sprintf("for %s was damaged on disk and is held: discard it, and have %s send it again", to, from)
@@ -143,7 +143,7 @@ func (it TracedItem) diagnosis(receipt *TracedItem, now time.Time) string {
 		if it.TargetState != StateLive {
 			return fmt.Sprintf("is queued for %s, which is %s and cannot fetch it", to, it.TargetState)
 		}
-		return fmt.Sprintf("is queued at %s for %s (%s): if it stays there, run agentmbx doctor on %s", it.position(), to, it.lastSeen(now), to)
+		return fmt.Sprintf("is queued at %s for %s (%s): if it stays there, run agentmbx doctor on %s", it.positionText(), to, it.lastSeenText(now), to)
 	case store.CopyExpired:
 		return fmt.Sprintf("expired before %s acked it: %s must send it again", to, from)
 	case store.CopyDiscarded:
@@ -156,15 +156,15 @@ func (it TracedItem) diagnosis(receipt *TracedItem, now time.Time) string {
 	}
 	switch {
 	case receipt != nil:
-		return fmt.Sprintf("was acked by %s, but its receipt %s", to, receipt.rejectedBecause())
+		return fmt.Sprintf("was acked by %s, but its receipt %s", to, receipt.explainRejection())
 	case !wire.ValidID(it.ID): // receipts and notices are not confirmed
 		return "was acked by " + to
 	}
 	return fmt.Sprintf("was acked by %s, which has sent no receipt through the relay: if it is missing there, run agentmbx doctor on %[1]s", to)
 }
 
-// rejectedBecause explains the rejection of an item and names the next step.
-func (it TracedItem) rejectedBecause() string {
+// explainRejection explains the rejection of an item and names the next step.
+func (it TracedItem) explainRejection() string {
 	from, to, x := it.From(), it.To(), it.Rejection
 	switch kind := x.Kind; {
 	case x.Cause != nil:
@@ -188,7 +188,7 @@ func (it TracedItem) rejectedBecause() string {
 }
 
 // diagnoseMissing is the diagnosis of a message without copies.
-func (v *look) diagnoseMissing(t Trace, notices []store.Copy) (string, error) {
+func (v *snapshot) diagnoseMissing(t Trace, notices []store.Copy) (string, error) {
 	horizon := v.relay.DedupHorizon()
 	text := fmt.Sprintf("The relay has no record of this ID in the last %d days", horizon/(24*time.Hour))
 	if len(t.Receipts) > 0 {

@@ -73,7 +73,7 @@ func TestVerifyJob(t *testing.T) {
 			t.Errorf("%s: got %+v; want kind %q and %q", tt.name, run, tt.code, tt.part)
 		}
 		var report backup.Report
-		if looked := tt.code == "" || tt.code == "UNHEALTHY"; looked && (json.Unmarshal(run.Result, &report) != nil || len(report.Checks) < 2 || report.Good != (tt.code == "")) {
+		if examined := tt.code == "" || tt.code == "UNHEALTHY"; examined && (json.Unmarshal(run.Result, &report) != nil || len(report.Checks) < 2 || report.Good != (tt.code == "")) {
 			t.Errorf("%s: got %s; want the report", tt.name, run.Result)
 		}
 	}
@@ -84,7 +84,7 @@ func TestVerifyJob(t *testing.T) {
 
 // A backup that a verification found bad is shown as bad, is an alarm and is not
 // taken for the newest good one, until it verifies well again or goes.
-func TestBadVerdictIsRemembered(t *testing.T) {
+func TestFailedVerificationIsRemembered(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.enrol("Alpha", "beta")
@@ -142,7 +142,7 @@ func TestBadVerdictIsRemembered(t *testing.T) {
 
 // Whoever has a job run stands in the relay log, and so does whoever had a backup
 // taken.
-func TestAskedRunsAreLogged(t *testing.T) {
+func TestRequestedRunsAreLogged(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	run, err := r.StartJob(t.Context(), jobs.Request{Job: admin.JobBackup, By: "cli:ann"})

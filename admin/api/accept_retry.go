@@ -11,26 +11,26 @@ import (
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 )
 
-// patient goes on when a connection cannot be taken, for want of files or memory:
+// retryListener goes on when a connection cannot be taken, for want of files or memory:
 // the relay does not end for that. It says so once a minute.
-type patient struct {
+type retryListener struct {
 	net.Listener
-	done  <-chan struct{}
-	log   *slog.Logger
-	lines *ratelimit.Limiter
+	done     <-chan struct{}
+	log      *slog.Logger
+	logLimit *ratelimit.Limiter
 }
 
-func newPatient(l net.Listener, done <-chan struct{}, log *slog.Logger) *patient {
-	return &patient{l, done, log, ratelimit.New(1, 1)}
+func newRetryListener(l net.Listener, done <-chan struct{}, log *slog.Logger) *retryListener {
+	return &retryListener{l, done, log, ratelimit.New(1, 1)}
 }
 
-func (p *patient) Accept() (net.Conn, error) {
+func (p *retryListener) Accept() (net.Conn, error) {
 	for failures := 0; ; failures++ {
 		c, err := p.Listener.Accept()
 		if err == nil || errors.Is(err, net.ErrClosed) {
 			return c, err
 		}
-		if p.lines.Allow("", time.Now()) {
+		if p.logLimit.Allow("", time.Now()) {
 			p.log.Warn("the admin API cannot accept a connection; retrying", "at", p.Addr().String(), "err", err)
 		}
 		select {

@@ -19,23 +19,23 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// desk is a Service that says what it was asked.
-type desk struct {
+// fakeService is a Service that says what it was asked.
+type fakeService struct {
 	admin.Service
 	action admin.Action
 	filter admin.LogFilter
 }
 
-func (d *desk) Status(context.Context) (admin.Status, error) {
+func (d *fakeService) Status(context.Context) (admin.Status, error) {
 	return admin.Status{Status: relay.Status{Epoch: "e1"}, Jobs: []jobs.State{{Name: "sweep"}}}, nil
 }
 
-func (d *desk) Log(_ context.Context, f admin.LogFilter) ([]admin.LogEntry, error) {
+func (d *fakeService) Log(_ context.Context, f admin.LogFilter) ([]admin.LogEntry, error) {
 	d.filter = f
 	return []admin.LogEntry{{ID: 1, At: time.UnixMilli(5).UTC(), Op: "sweep", Receipt: json.RawMessage(`{"n":1}`)}}, nil
 }
 
-func (d *desk) RotateEpoch(_ context.Context, a admin.Action) (string, error) {
+func (d *fakeService) RotateEpoch(_ context.Context, a admin.Action) (string, error) {
 	d.action = a
 	if a.Reason == "fail" {
 		return "", errors.New("no")
@@ -44,7 +44,7 @@ func (d *desk) RotateEpoch(_ context.Context, a admin.Action) (string, error) {
 }
 
 // serve runs a desk in dir until the test ends.
-func serve(t *testing.T, dir string) *desk {
+func serve(t *testing.T, dir string) *fakeService {
 	t.Helper()
 	d, stop := start(t, dir)
 	t.Cleanup(stop)
@@ -52,14 +52,14 @@ func serve(t *testing.T, dir string) *desk {
 }
 
 // start runs a desk in dir until stop.
-func start(t *testing.T, dir string) (d *desk, stop func()) {
+func start(t *testing.T, dir string) (d *fakeService, stop func()) {
 	t.Helper()
 	l, err := api.Listen(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	d = &desk{}
+	d = &fakeService{}
 	done := make(chan error, 1)
 	go func() { done <- api.Serve(ctx, l, d, nil, slog.New(slog.DiscardHandler)) }()
 	return d, func() {
@@ -82,7 +82,7 @@ func dial(t *testing.T, dir string) *api.Client {
 	return c
 }
 
-func TestCallsCrossTheSocket(t *testing.T) {
+func TestCallsOverTheSocket(t *testing.T) {
 	for _, tt := range []struct{ name, dir string }{
 		{"in the folder", t.TempDir()},
 		{"in a folder too deep for a socket", filepath.Join(t.TempDir(), strings.Repeat("d", 120))},
@@ -221,9 +221,9 @@ func TestBadCalls(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer resp.Body.Close()
-			var said struct{ Error string }
-			if err := json.NewDecoder(resp.Body).Decode(&said); err != nil || said.Error == "" || resp.StatusCode != tt.want {
-				t.Errorf("got %d, %+v, %v; want %d and a problem", resp.StatusCode, said, err, tt.want)
+			var logged struct{ Error string }
+			if err := json.NewDecoder(resp.Body).Decode(&logged); err != nil || logged.Error == "" || resp.StatusCode != tt.want {
+				t.Errorf("got %d, %+v, %v; want %d and a problem", resp.StatusCode, logged, err, tt.want)
 			}
 			if got := resp.Header.Get("Cache-Control"); got != "no-store" {
 				t.Errorf("Cache-Control: got %q; want no-store", got)

@@ -17,48 +17,48 @@ import (
 const (
 	maxFailures  = 10   // failed tries a minute, by address
 	maxAddresses = 4096 // that are counted at once
-	maxLines     = 10   // of log a minute about failed tries, from all addresses
+	maxLogLines  = 10   // of log a minute about failed tries, from all addresses
 )
 
-// guard lets a request through to the desk that its token opens. It looks at
+// authenticator lets a request through to the desk that its token opens. It looks at
 // nothing else of a request before that.
-type guard struct {
-	full, reading   *handler
-	tokens          func() tokens
-	log             *slog.Logger
-	now             func() time.Time
-	failures, lines *ratelimit.Limiter
+type authenticator struct {
+	full, readOnly     *handler
+	tokens             func() tokenHashes
+	log                *slog.Logger
+	now                func() time.Time
+	failures, logLimit *ratelimit.Limiter
 }
 
-func (g *guard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (g *authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	at := addressKey(r.RemoteAddr)
-	limited, inURL := g.failures.Spent(at, g.now()), exposed(r)
-	if h := g.open(r.Header["Authorization"]); h != nil && !limited && !inURL {
-		proven(r)
+	limited, inURL := g.failures.Spent(at, g.now()), hasTokenInURL(r)
+	if h := g.handlerForToken(r.Header["Authorization"]); h != nil && !limited && !inURL {
+		markAuthenticated(r)
 		h.ServeHTTP(w, r)
 		return
 	}
 	// Nobody without a token keeps a place, whatever is to come yet of the body.
 	w.Header().Set("Connection", "close")
-	end, conn := time.Now().Add(g.full.times.refused), http.NewResponseController(w)
+	end, conn := time.Now().Add(g.full.timeouts.refused), http.NewResponseController(w)
 	_, _ = conn.SetReadDeadline(end), conn.SetWriteDeadline(end) // only tests have a w without
 	switch {
 	case limited:
 		w.Header().Set("Retry-After", "60")
-		send(w, http.StatusTooManyRequests, problem{"too many failed attempts from this address: wait a minute", "REFUSED"})
+		writeJSON(w, http.StatusTooManyRequests, errorResponse{"too many failed attempts from this address: wait a minute", "REFUSED"})
 	case inURL:
-		g.failed(at, "token in the URL")
-		send(w, http.StatusBadRequest, problem{"tokens in URLs are not accepted, because URLs get logged: replace that token, and send the new one as a bearer token", "BAD_REQUEST"})
+		g.recordFailure(at, "token in the URL")
+		writeJSON(w, http.StatusBadRequest, errorResponse{"tokens in URLs are not accepted, because URLs get logged: replace that token, and send the new one as a bearer token", "BAD_REQUEST"})
 	default:
-		g.failed(at, "missing or wrong token")
+		g.recordFailure(at, "missing or wrong token")
 		w.Header().Set("WWW-Authenticate", "Bearer")
-		send(w, http.StatusUnauthorized, problem{"missing or wrong admin token: its hash must match MBX_ADMIN_TOKEN_SHA256 or MBX_ADMIN_READONLY_TOKEN_SHA256 on the relay", "REFUSED"})
+		writeJSON(w, http.StatusUnauthorized, errorResponse{"missing or wrong admin token: its hash must match MBX_ADMIN_TOKEN_SHA256 or MBX_ADMIN_READONLY_TOKEN_SHA256 on the relay", "REFUSED"})
 	}
 }
 
-// open is the handler that the token opens, nil when none. Both hashes are
+// handlerForToken is the handler that the token opens, nil when none. Both hashes are
 // compared whatever the first says.
-func (g *guard) open(lines []string) *handler {
+func (g *authenticator) handlerForToken(lines []string) *handler {
 	if len(lines) != 1 {
 		return nil
 	}
@@ -73,28 +73,28 @@ func (g *guard) open(lines []string) *handler {
 	case full == 1:
 		return g.full
 	case reading == 1:
-		return g.reading
+		return g.readOnly
 	}
 	return nil
 }
 
-// failed counts a failed try. Nothing of the token gets into the log.
-func (g *guard) failed(at, what string) {
+// recordFailure counts a failed try. Nothing of the token gets into the log.
+func (g *authenticator) recordFailure(at, what string) {
 	now := g.now()
 	g.failures.Allow(at, now)
-	if g.lines.Allow("", now) {
+	if g.logLimit.Allow("", now) {
 		g.log.Warn("admin API request refused", "from", at, "why", what)
 	}
 }
 
-// ourToken is a token of our making, or much of one.
-var ourToken = regexp.MustCompile(TokenPrefix + "[0-9a-f]{16}")
+// tokenPattern is a token of our making, or much of one.
+var tokenPattern = regexp.MustCompile(TokenPrefix + "[0-9a-f]{16}")
 
-// exposed reports whether a token came in the URL: as a parameter, or as the user
+// hasTokenInURL reports whether a token came in the URL: as a parameter, or as the user
 // in front of the host, which clients send as Basic authorization; one of ours
 // anywhere.
-func exposed(r *http.Request) bool {
-	if r.URL.User != nil || strings.Contains(r.Host, "@") || ourToken.MatchString(r.RequestURI) {
+func hasTokenInURL(r *http.Request) bool {
+	if r.URL.User != nil || strings.Contains(r.Host, "@") || tokenPattern.MatchString(r.RequestURI) {
 		return true
 	}
 	for _, line := range r.Header["Authorization"] {
@@ -130,9 +130,9 @@ func addressKey(remote string) string {
 	return prefix.String()
 }
 
-// caller says where a call came from. The token tells that somebody may, not who:
+// actorPrefix says where a call came from. The token tells that somebody may, not who:
 // the actor that follows is the caller's own word.
-func caller(r *http.Request) string {
+func actorPrefix(r *http.Request) string {
 	at := r.RemoteAddr
 	if p, err := netip.ParseAddrPort(at); err == nil {
 		at = p.Addr().Unmap().String()

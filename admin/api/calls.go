@@ -14,252 +14,252 @@ import (
 // This file implements admin.Service and the optional interfaces for Client.
 
 func (c *Client) Status(ctx context.Context) (admin.Status, error) {
-	return ask(ctx, c, status, none{})
+	return invoke(ctx, c, status, noArgs{})
 }
 
 func (c *Client) Overview(ctx context.Context) (admin.Overview, error) {
-	return ask(ctx, c, overview, none{})
+	return invoke(ctx, c, overview, noArgs{})
 }
 
 func (c *Client) Log(ctx context.Context, f admin.LogFilter) ([]admin.LogEntry, error) {
-	return ask(ctx, c, log, f)
+	return invoke(ctx, c, log, f)
 }
 
 func (c *Client) RotateEpoch(ctx context.Context, a admin.Action) (string, error) {
-	e, err := ask(ctx, c, rotateEpoch, a)
+	e, err := invoke(ctx, c, rotateEpoch, a)
 	return e.Epoch, err
 }
 
 func (c *Client) Queues(ctx context.Context, f admin.QueueFilter) (admin.Page[admin.Queue], error) {
-	return ask(ctx, c, queues, f)
+	return invoke(ctx, c, queues, f)
 }
 
 func (c *Client) Shares(ctx context.Context, f admin.ShareFilter) (admin.Page[admin.Share], error) {
-	return ask(ctx, c, shares, f)
+	return invoke(ctx, c, shares, f)
 }
 
 func (c *Client) Items(ctx context.Context, f admin.ItemFilter) (admin.Page[admin.Item], error) {
-	return ask(ctx, c, items, f)
+	return invoke(ctx, c, items, f)
 }
 
 func (c *Client) Item(ctx context.Context, ref relay.ItemRef) (admin.Item, error) {
-	return ask(ctx, c, item, ref)
+	return invoke(ctx, c, item, ref)
 }
 
 func (c *Client) Enrolments(ctx context.Context, f admin.EnrolmentFilter) (admin.Page[admin.Enrolment], error) {
-	return ask(ctx, c, enrolments, f)
+	return invoke(ctx, c, enrolments, f)
 }
 
 func (c *Client) Enrolment(ctx context.Context, key wire.PublicKey) (admin.Enrolment, error) {
-	return ask(ctx, c, enrolment, keyQuery{key})
+	return invoke(ctx, c, enrolment, keyQuery{key})
 }
 
 func (c *Client) Resolve(ctx context.Context, text string) ([]admin.Enrolment, error) {
-	return ask(ctx, c, resolve, textQuery{text})
+	return invoke(ctx, c, resolve, textQuery{text})
 }
 
 func (c *Client) SenderLists(ctx context.Context, p admin.Paging) (admin.Page[admin.SenderList], error) {
-	return ask(ctx, c, senderLists, p)
+	return invoke(ctx, c, senderLists, p)
 }
 
 func (c *Client) SenderList(ctx context.Context, key wire.PublicKey) (admin.SenderList, error) {
-	return ask(ctx, c, senderList, keyQuery{key})
+	return invoke(ctx, c, senderList, keyQuery{key})
 }
 
 func (c *Client) Denials(ctx context.Context, f admin.DenialFilter) (admin.Page[admin.Denial], error) {
-	return ask(ctx, c, denials, f)
+	return invoke(ctx, c, denials, f)
 }
 
 func (c *Client) Quarantine(ctx context.Context, f admin.QuarantineFilter) (admin.Page[admin.Quarantined], error) {
-	return ask(ctx, c, quarantine, f)
+	return invoke(ctx, c, quarantine, f)
 }
 
 func (c *Client) Deliveries(ctx context.Context, f admin.DeliveryFilter) (admin.Page[admin.Delivery], error) {
-	return ask(ctx, c, deliveries, f)
+	return invoke(ctx, c, deliveries, f)
 }
 
 func (c *Client) Delivery(ctx context.Context, id string) (admin.Delivery, error) {
-	return ask(ctx, c, deliveryByID, deliveryQuery{id})
+	return invoke(ctx, c, deliveryByID, deliveryQuery{id})
 }
 
 func (c *Client) Hold(ctx context.Context, a admin.ItemAction) (admin.ItemResult, error) {
-	return ask(ctx, c, hold, a)
+	return invoke(ctx, c, hold, a)
 }
 
 func (c *Client) Release(ctx context.Context, a admin.ItemAction) (admin.ItemResult, error) {
-	return ask(ctx, c, release, a)
+	return invoke(ctx, c, release, a)
 }
 
 func (c *Client) Discard(ctx context.Context, a admin.ItemAction) (admin.ItemResult, error) {
-	return ask(ctx, c, discard, a)
+	return invoke(ctx, c, discard, a)
 }
 
 func (c *Client) Dismiss(ctx context.Context, a admin.DismissAction) (admin.DismissResult, error) {
-	return ask(ctx, c, dismiss, a)
+	return invoke(ctx, c, dismiss, a)
 }
 
 func (c *Client) Revoke(ctx context.Context, a admin.HostAction) (admin.HostResult, error) {
-	return ask(ctx, c, revoke, a)
+	return invoke(ctx, c, revoke, a)
 }
 
 func (c *Client) Block(ctx context.Context, a admin.BlockAction) (admin.HostResult, error) {
-	return ask(ctx, c, block, a)
+	return invoke(ctx, c, block, a)
 }
 
 func (c *Client) Deny(ctx context.Context, a admin.DenyAction) (admin.DenyResult, error) {
-	return ask(ctx, c, deny, a)
+	return invoke(ctx, c, deny, a)
 }
 
 func (c *Client) Unblock(ctx context.Context, a admin.UnblockAction) (admin.Denial, error) {
-	return ask(ctx, c, unblock, a)
+	return invoke(ctx, c, unblock, a)
 }
 
 func (c *Client) ResolveDelivery(ctx context.Context, a admin.DeliveryAction) (admin.DeliveryResult, error) {
-	return ask(ctx, c, resolveDelivery, a)
+	return invoke(ctx, c, resolveDelivery, a)
 }
 
 func (c *Client) TestChannel(ctx context.Context, a admin.ChannelAction) (admin.DeliveryResult, error) {
-	return ask(ctx, c, testChannel, a)
+	return invoke(ctx, c, testChannel, a)
 }
 
 func (c *Client) Jobs(ctx context.Context) ([]jobs.State, error) {
-	return ask(ctx, c, jobStates, none{})
+	return invoke(ctx, c, jobStates, noArgs{})
 }
 
 func (c *Client) Runs(ctx context.Context, f admin.RunFilter) ([]jobs.Run, error) {
-	return ask(ctx, c, runs, f)
+	return invoke(ctx, c, runs, f)
 }
 
 func (c *Client) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) {
-	return ask(ctx, c, startJob, q)
+	return invoke(ctx, c, startJob, q)
 }
 
 func (c *Client) Run(ctx context.Context, id int64) (jobs.Run, error) {
-	return ask(ctx, c, run, runQuery{id})
+	return invoke(ctx, c, run, runQuery{id})
 }
 
 func (c *Client) Backups(ctx context.Context) ([]backup.Entry, error) {
-	return ask(ctx, c, backups, none{})
+	return invoke(ctx, c, backups, noArgs{})
 }
 
 func (c *Client) PruneBackups(ctx context.Context, dryRun bool, a admin.Action) ([]backup.Decision, error) {
-	return ask(ctx, c, pruneBackups, pruneRequest{a, dryRun})
+	return invoke(ctx, c, pruneBackups, pruneRequest{a, dryRun})
 }
 
 func (c *Client) Evidence(ctx context.Context, p admin.Paging) (admin.Page[evidence.Row], error) {
-	return ask(ctx, c, poison, p)
+	return invoke(ctx, c, poisonEvidence, p)
 }
 
 func (c *Client) ResolveEvidence(ctx context.Context, a admin.EvidenceAction) (admin.EvidenceResult, error) {
-	return ask(ctx, c, resolveEvidence, a)
+	return invoke(ctx, c, resolveEvidence, a)
 }
 
 // RebuildEvidence implements admin.EvidenceRebuilder.
 func (c *Client) RebuildEvidence(ctx context.Context, a admin.RebuildAction) (admin.RebuildResult, error) {
-	return ask(ctx, c, rebuildEvidence, a)
+	return invoke(ctx, c, rebuildEvidence, a)
 }
 
 // Reload implements admin.Reloader.
 func (c *Client) Reload(ctx context.Context, a admin.Action) (admin.ReloadResult, error) {
-	return ask(ctx, c, reload, a)
+	return invoke(ctx, c, reload, a)
 }
 
 // SetMaintenance implements admin.MaintenanceSetter.
 func (c *Client) SetMaintenance(ctx context.Context, a admin.MaintenanceAction) (admin.MaintenanceResult, error) {
-	return ask(ctx, c, setMaintenance, a)
+	return invoke(ctx, c, setMaintenance, a)
 }
 
 // Accounts implements admin.AccountReader.
 func (c *Client) Accounts(ctx context.Context, f admin.AccountFilter) (admin.Page[admin.Account], error) {
-	return ask(ctx, c, accounts, f)
+	return invoke(ctx, c, accounts, f)
 }
 
 // Account implements admin.AccountReader.
 func (c *Client) Account(ctx context.Context, name string) (admin.Account, error) {
-	return ask(ctx, c, account, accountQuery{name})
+	return invoke(ctx, c, account, accountQuery{name})
 }
 
 // BlockAccount implements admin.AccountWriter.
 func (c *Client) BlockAccount(ctx context.Context, a admin.AccountAction) (admin.AccountResult, error) {
-	return ask(ctx, c, blockAccount, a)
+	return invoke(ctx, c, blockAccount, a)
 }
 
 // UnblockAccount implements admin.AccountWriter.
 func (c *Client) UnblockAccount(ctx context.Context, a admin.AccountAction) (admin.AccountResult, error) {
-	return ask(ctx, c, unblockAccount, a)
+	return invoke(ctx, c, unblockAccount, a)
 }
 
 // PurgeAccount implements admin.AccountWriter.
 func (c *Client) PurgeAccount(ctx context.Context, a admin.AccountAction) (admin.AccountResult, error) {
-	return ask(ctx, c, purgeAccount, a)
+	return invoke(ctx, c, purgeAccount, a)
 }
 
 // Forget implements admin.Forgetter.
 func (c *Client) Forget(ctx context.Context, a admin.ForgetAction) (admin.HostsResult, error) {
-	return ask(ctx, c, forget, a)
+	return invoke(ctx, c, forget, a)
 }
 
 // JoinRequests implements admin.ApprovalReader.
 func (c *Client) JoinRequests(ctx context.Context, f admin.JoinFilter) (admin.Page[relay.JoinRequest], error) {
-	return ask(ctx, c, joinRequests, f)
+	return invoke(ctx, c, joinRequests, f)
 }
 
 // Invites implements admin.ApprovalReader.
 func (c *Client) Invites(ctx context.Context, p admin.Paging) (admin.Page[relay.Invite], error) {
-	return ask(ctx, c, invites, p)
+	return invoke(ctx, c, invites, p)
 }
 
 // Approve implements admin.ApprovalWriter.
 func (c *Client) Approve(ctx context.Context, a admin.ApprovalAction) (admin.ApprovalResult, error) {
-	return ask(ctx, c, approve, a)
+	return invoke(ctx, c, approve, a)
 }
 
 // Reject implements admin.ApprovalWriter.
 func (c *Client) Reject(ctx context.Context, a admin.ApprovalAction) (admin.ApprovalResult, error) {
-	return ask(ctx, c, reject, a)
+	return invoke(ctx, c, reject, a)
 }
 
 // CreateInvite implements admin.ApprovalWriter.
 func (c *Client) CreateInvite(ctx context.Context, a admin.CreateInviteAction) (admin.InviteResult, error) {
-	return ask(ctx, c, createInvite, a)
+	return invoke(ctx, c, createInvite, a)
 }
 
 // RevokeInvite implements admin.ApprovalWriter.
 func (c *Client) RevokeInvite(ctx context.Context, a admin.RevokeInviteAction) (admin.InviteResult, error) {
-	return ask(ctx, c, revokeInvite, a)
+	return invoke(ctx, c, revokeInvite, a)
 }
 
 // Quotas implements admin.QuotaLister.
 func (c *Client) Quotas(ctx context.Context, s relay.QuotaSubject) (admin.Quotas, error) {
-	return ask(ctx, c, quotas, s)
+	return invoke(ctx, c, quotas, s)
 }
 
 // SetQuota implements admin.QuotaSetter.
 func (c *Client) SetQuota(ctx context.Context, a admin.SetQuotaAction) (admin.QuotaResult, error) {
-	return ask(ctx, c, setQuota, a)
+	return invoke(ctx, c, setQuota, a)
 }
 
 // UnsetQuota implements admin.QuotaSetter.
 func (c *Client) UnsetQuota(ctx context.Context, a admin.QuotaAction) (admin.QuotaResult, error) {
-	return ask(ctx, c, unsetQuota, a)
+	return invoke(ctx, c, unsetQuota, a)
 }
 
 // Stats implements admin.StatsReader.
 func (c *Client) Stats(ctx context.Context, f admin.StatsFilter) (relay.StatsReport, error) {
-	return ask(ctx, c, stats, f)
+	return invoke(ctx, c, stats, f)
 }
 
 // Trace implements admin.Tracer.
 func (c *Client) Trace(ctx context.Context, q admin.TraceQuery) (admin.Trace, error) {
-	return ask(ctx, c, traceRoute, q)
+	return invoke(ctx, c, traceRoute, q)
 }
 
 // Rejections implements admin.RejectionLister.
 func (c *Client) Rejections(ctx context.Context, f admin.RejectionFilter) (admin.Page[admin.Rejection], error) {
-	return ask(ctx, c, rejections, f)
+	return invoke(ctx, c, rejections, f)
 }
 
 // Replicas implements admin.ReplicaLister.
 func (c *Client) Replicas(ctx context.Context) ([]admin.Replica, error) {
-	return ask(ctx, c, replicas, none{})
+	return invoke(ctx, c, replicas, noArgs{})
 }

@@ -18,10 +18,10 @@ func (c *Client) trust(pool *x509.CertPool) *Client {
 	return c
 }
 
-func TestDoorWithTLS(t *testing.T) {
+func TestListenerWithTLS(t *testing.T) {
 	t.Parallel()
 	files := certtest.New(t)
-	_, address := open(t, func(d *Door) { d.CertFile, d.KeyFile = files.Cert, files.Key })
+	_, address := startListener(t, func(d *Door) { d.CertFile, d.KeyFile = files.Cert, files.Key })
 	if _, err := remote(t, "https://"+address, fullToken).trust(files.Pool(t)).Status(t.Context()); err != nil {
 		t.Errorf("with trust: got %v; want nil", err)
 	}
@@ -43,7 +43,7 @@ func TestDoorWithTLS(t *testing.T) {
 func TestCertificateIsRenewed(t *testing.T) {
 	t.Parallel()
 	files := certtest.New(t)
-	_, address := open(t, func(d *Door) { d.CertFile, d.KeyFile = files.Cert, files.Key })
+	_, address := startListener(t, func(d *Door) { d.CertFile, d.KeyFile = files.Cert, files.Key })
 	serial := func() int64 {
 		c, err := tls.Dial("tcp", address, &tls.Config{InsecureSkipVerify: true})
 		if err != nil {

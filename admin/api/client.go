@@ -25,35 +25,35 @@ var ErrNotRunning = errors.New("no relay is running on this store")
 
 // Unsent reports whether err says that a call reached no relay: nothing was done.
 func Unsent(err error) bool {
-	var away *gone
-	return errors.Is(err, ErrNotRunning) && !errors.As(err, &away)
+	var unreachable *unreachableError
+	return errors.Is(err, ErrNotRunning) && !errors.As(err, &unreachable)
 }
 
 // Client is the Service of a running relay. It outlives the relay: once another
 // runs, calls reach that. Safe for concurrent use.
 type Client struct {
-	http  http.Client
-	base  string // what a path is put behind
-	token string
-	place string
+	http     http.Client
+	base     string // what a path is put behind
+	token    string
+	location string
 }
 
 var _ admin.Service = (*Client)(nil)
 
 // At is the client of whatever relay runs on the store in dir when it is called.
 func At(dir string) *Client {
-	return &Client{base: "http://relay", place: dir, http: http.Client{
+	return &Client{base: "http://relay", location: dir, http: http.Client{
 		Transport: &http.Transport{
 			// Each call finds the socket anew: a relay that starts again may have another.
 			DisableKeepAlives: true,
-			DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return connect(ctx, dir) },
+			DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return dialSocket(ctx, dir) },
 		},
 	}}
 }
 
 // Dial finds the relay that runs on the store in dir, or ErrNotRunning.
 func Dial(ctx context.Context, dir string) (*Client, error) {
-	c, err := connect(ctx, dir)
+	c, err := dialSocket(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -62,15 +62,15 @@ func Dial(ctx context.Context, dir string) (*Client, error) {
 }
 
 // Place is the store's folder or the relay's URL, for people.
-func (c *Client) Place() string { return c.place }
+func (c *Client) Place() string { return c.location }
 
 const (
-	maxAnswer  = 64 << 20
-	callAnswer = 30 * time.Second
+	maxResponse = 64 << 20
+	callTimeout = 30 * time.Second
 )
 
-// ask sends one call to the relay and returns its response.
-func ask[Q, A any](ctx context.Context, c *Client, rt *route[Q, A], q Q) (a A, err error) {
+// invoke sends one call to the relay and returns its response.
+func invoke[Q, A any](ctx context.Context, c *Client, rt *route[Q, A], q Q) (a A, err error) {
 	path, body, err := rt.encodeRequest(q)
 	if err != nil {
 		return a, err
@@ -78,40 +78,40 @@ func ask[Q, A any](ctx context.Context, c *Client, rt *route[Q, A], q Q) (a A, e
 	bounded := ctx
 	if !rt.noTimeout {
 		var stop context.CancelFunc
-		bounded, stop = context.WithTimeout(ctx, callAnswer)
+		bounded, stop = context.WithTimeout(ctx, callTimeout)
 		defer stop()
 	}
-	err = c.call(bounded, ctx, rt.method, path, body, &a)
+	err = c.fetchJSON(bounded, ctx, rt.method, path, body, &a)
 	return a, err
 }
 
-// call asks within ctx; the caller's own context says whether it was the caller
+// fetchJSON asks within ctx; the caller's own context says whether it was the caller
 // who gave up.
-func (c *Client) call(ctx, caller context.Context, method, path string, body []byte, out any) error {
-	resp, err := c.send(ctx, method, path, body)
+func (c *Client) fetchJSON(ctx, caller context.Context, method, path string, body []byte, out any) error {
+	resp, err := c.sendRequest(ctx, method, path, body)
 	if err != nil {
-		return c.failed(caller, err)
+		return c.transportError(caller, err)
 	}
 	defer resp.Body.Close()
-	b, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
+	b, err := io.ReadAll(io.LimitReader(resp.Body, maxResponse+1))
 	if err != nil {
-		return c.failed(caller, err)
+		return c.transportError(caller, err)
 	}
-	if len(b) > maxAnswer {
+	if len(b) > maxResponse {
 		return fmt.Errorf("%w: the response is too large: use a lower limit", admin.ErrBadRequest)
 	}
 	if resp.StatusCode == http.StatusOK {
 		if json.Unmarshal(b, out) != nil {
-			return fmt.Errorf("%s is not a relay's admin API, or runs an incompatible version of agentmbx", c.place)
+			return fmt.Errorf("%s is not a relay's admin API, or runs an incompatible version of agentmbx", c.location)
 		}
 		return nil
 	}
-	return c.refusal(resp, b)
+	return c.responseError(resp, b)
 }
 
-// send returns io.ErrUnexpectedEOF if the connection closes before the response begins.
+// sendRequest returns io.ErrUnexpectedEOF if the connection closes before the response begins.
 // net/http reports some of those cases with unexported errors, so a trace detects them.
-func (c *Client) send(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
+func (c *Client) sendRequest(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
 	var waiting atomic.Bool // connected, and no byte of the response has arrived
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn:              func(string) { waiting.Store(false) },
@@ -132,35 +132,35 @@ func (c *Client) send(ctx context.Context, method, path string, body []byte) (*h
 	return resp, err
 }
 
-// refusal is the error that an answer tells of.
-func (c *Client) refusal(resp *http.Response, body []byte) error {
-	var p problem
+// responseError is the error that an answer tells of.
+func (c *Client) responseError(resp *http.Response, body []byte) error {
+	var p errorResponse
 	if json.Unmarshal(body, &p) != nil || p.Error == "" {
-		return fmt.Errorf("%s is not a relay's admin API: it responded with %d %s", c.place, resp.StatusCode, http.StatusText(resp.StatusCode))
+		return fmt.Errorf("%s is not a relay's admin API: it responded with %d %s", c.location, resp.StatusCode, http.StatusText(resp.StatusCode))
 	}
 	// The mail listener rejects an unsigned request without a code, and an unknown path with
 	// one. The admin API does the opposite.
 	unsigned := resp.StatusCode == http.StatusUnauthorized && p.Code == ""
 	unknown := resp.StatusCode == http.StatusNotFound && p.Code == "NOT_FOUND"
 	if (unsigned || unknown) && resp.Header.Get("X-Request-Id") != "" {
-		return fmt.Errorf("%s is the relay's mail port, not its admin API: use the address in MBX_ADMIN_LISTEN", c.place)
+		return fmt.Errorf("%s is the relay's mail port, not its admin API: use the address in MBX_ADMIN_LISTEN", c.location)
 	}
 	return admin.OfKind(p.Code, p.Error)
 }
 
-// gone is an error of a relay that is not there, or not any more.
-type gone struct{ text string }
+// unreachableError is an error of a relay that is not there, or not any more.
+type unreachableError struct{ text string }
 
-func (g *gone) Error() string { return g.text }
-func (g *gone) Unwrap() error { return ErrNotRunning }
+func (g *unreachableError) Error() string { return g.text }
+func (g *unreachableError) Unwrap() error { return ErrNotRunning }
 
-// hungUp reports whether the other end closed the connection.
-func hungUp(err error) bool {
+// isConnectionClosed reports whether the other end closed the connection.
+func isConnectionClosed(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
-// failed describes why a request got no response.
-func (c *Client) failed(caller context.Context, err error) error {
+// transportError describes why a request got no response.
+func (c *Client) transportError(caller context.Context, err error) error {
 	var wrapped *url.Error
 	if errors.As(err, &wrapped) {
 		err = wrapped.Err // which call it was is known to who asked
@@ -170,20 +170,20 @@ func (c *Client) failed(caller context.Context, err error) error {
 	case caller.Err() != nil:
 		return caller.Err()
 	case proxyErr != nil:
-		return &gone{fmt.Sprintf("cannot reach the relay at %s: %s", c.place, proxyErr)}
+		return &unreachableError{fmt.Sprintf("cannot reach the relay at %s: %s", c.location, proxyErr)}
 	case errors.Is(err, ErrNotRunning), admin.Kind(err) != "":
 		return err
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Errorf("the relay did not respond within %s", callAnswer)
-	case hungUp(err) && c.token == "":
-		return &gone{"the relay closed the connection before responding: check whether the request took effect before you retry"}
-	case hungUp(err):
+		return fmt.Errorf("the relay did not respond within %s", callTimeout)
+	case isConnectionClosed(err) && c.token == "":
+		return &unreachableError{"the relay closed the connection before responding: check whether the request took effect before you retry"}
+	case isConnectionClosed(err):
 		// Over TCP a relay that is there hangs up, too; whether one is, the next call shows.
-		return fmt.Errorf("%s closed the connection early: check whether the request took effect before you retry (the relay limits concurrent connections, and blocks an address for a minute after repeated wrong tokens)", c.place)
+		return fmt.Errorf("%s closed the connection early: check whether the request took effect before you retry (the relay limits concurrent connections, and blocks an address for a minute after repeated wrong tokens)", c.location)
 	}
 	var cert *tls.CertificateVerificationError
 	if errors.As(err, &cert) {
-		return fmt.Errorf("%s: the TLS certificate is not trusted: %w (for a private CA, set SSL_CERT_FILE)", c.place, cert.Err)
+		return fmt.Errorf("%s: the TLS certificate is not trusted: %w (for a private CA, set SSL_CERT_FILE)", c.location, cert.Err)
 	}
-	return fmt.Errorf("%s: %w", c.place, err)
+	return fmt.Errorf("%s: %w", c.location, err)
 }

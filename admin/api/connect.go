@@ -13,11 +13,11 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// connect reaches the socket of the relay that runs on the store in dir.
+// dialSocket reaches the socket of the relay that runs on the store in dir.
 // ErrNotRunning when nobody listens; refused when it is not the store's own.
-func connect(ctx context.Context, dir string) (net.Conn, error) {
+func dialSocket(ctx context.Context, dir string) (net.Conn, error) {
 	path := filepath.Join(dir, socketName)
-	if other, err := address(filepath.Join(dir, addressName)); err == nil {
+	if other, err := readAddressFile(filepath.Join(dir, addressName)); err == nil {
 		path = other
 	}
 	target := path
@@ -43,15 +43,15 @@ func connect(ctx context.Context, dir string) (net.Conn, error) {
 
 // checkOwners refuses the socket of a stranger before a byte is said to it.
 func checkOwners(c net.Conn, dir, path string) error {
-	store, err := owner(os.Stat, dir)
+	store, err := fileOwner(os.Stat, dir)
 	if err != nil {
 		return err
 	}
-	folder, err := owner(os.Stat, filepath.Dir(path))
+	folder, err := fileOwner(os.Stat, filepath.Dir(path))
 	if err != nil {
 		return err
 	}
-	socket, err := owner(os.Lstat, path)
+	socket, err := fileOwner(os.Lstat, path)
 	if err != nil {
 		return err
 	}
@@ -63,22 +63,22 @@ func checkOwners(c net.Conn, dir, path string) error {
 		what string
 		uid  int
 	}{{dir, store}, {filepath.Dir(path), folder}, {path, socket}, {"the process listening on " + path, peer}} {
-		if !trusted(f.uid, os.Getuid(), store) {
+		if !isTrustedUser(f.uid, os.Getuid(), store) {
 			return admin.OfKind("REFUSED", fmt.Sprintf("%s belongs to uid %d, not to you or root, so the admin socket is not trusted: if that user runs the relay, run this command as that user", f.what, f.uid))
 		}
 	}
 	return nil
 }
 
-// trusted reports whether a client of user me may talk to what belongs to uid:
+// isTrustedUser reports whether a client of user me may talk to what belongs to uid:
 // its own or root's. Root looks after the stores of others, too, and then trusts
 // the owner of the store.
-func trusted(uid, me, store int) bool {
+func isTrustedUser(uid, me, store int) bool {
 	return uid == 0 || uid == me || me == 0 && uid == store
 }
 
-// owner answers for a path that is gone meanwhile as for one that never was.
-func owner(stat func(string) (os.FileInfo, error), path string) (uid int, err error) {
+// fileOwner answers for a path that is gone meanwhile as for one that never was.
+func fileOwner(stat func(string) (os.FileInfo, error), path string) (uid int, err error) {
 	st, err := stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, ErrNotRunning

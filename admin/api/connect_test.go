@@ -25,7 +25,7 @@ func TestTrusted(t *testing.T) {
 		{"a stranger's, for root", 1001, 0, 1000, false},
 		{"a stranger's in root's store, for root", 1001, 0, 0, false},
 	} {
-		if got := trusted(tt.uid, tt.me, tt.store); got != tt.want {
+		if got := isTrustedUser(tt.uid, tt.me, tt.store); got != tt.want {
 			t.Errorf("%s: got %v; want %v", tt.name, got, tt.want)
 		}
 	}

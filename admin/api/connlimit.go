@@ -12,85 +12,85 @@ import (
 // up the relay's files, and how many of one address that have shown no token yet,
 // so that nobody without one keeps others out.
 const (
-	maxConns     = 128
-	maxConnsEach = 8
+	maxConns          = 128
+	maxAnonymousConns = 8
 )
 
-// places closes what comes while its places are taken, or from an address that is
+// connLimiter closes what comes while its places are taken, or from an address that is
 // shut out.
-type places struct {
+type connLimiter struct {
 	net.Listener
-	all, each int
-	shut      func(at string) bool // nobody from there is listened to now
+	maxTotal, maxAnonymous int
+	blocked                func(at string) bool // nobody from there is listened to now
 
 	mu        sync.Mutex
-	taken     int
-	strangers map[string]int // by address: those that have shown no token
+	open      int
+	anonymous map[string]int // by address: those that have shown no token
 }
 
-func newPlaces(l net.Listener, all, each int, shut func(at string) bool) *places {
-	return &places{Listener: l, all: all, each: each, shut: shut, strangers: map[string]int{}}
+func newConnLimiter(l net.Listener, all, each int, blocked func(at string) bool) *connLimiter {
+	return &connLimiter{Listener: l, maxTotal: all, maxAnonymous: each, blocked: blocked, anonymous: map[string]int{}}
 }
 
-func (p *places) Accept() (net.Conn, error) {
+func (p *connLimiter) Accept() (net.Conn, error) {
 	for {
 		c, err := p.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
 		at := addressKey(c.RemoteAddr().String())
-		if !p.shut(at) && p.take(at) {
-			return &placedConn{Conn: c, places: p, at: at}, nil
+		if !p.blocked(at) && p.acquireSlot(at) {
+			return &limitedConn{Conn: c, limiter: p, address: at}, nil
 		}
 		_ = c.Close()
 	}
 }
 
-func (p *places) take(at string) bool {
+func (p *connLimiter) acquireSlot(at string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.taken >= p.all || p.strangers[at] >= p.each {
+	if p.open >= p.maxTotal || p.anonymous[at] >= p.maxAnonymous {
 		return false
 	}
-	p.taken++
-	p.strangers[at]++
+	p.open++
+	p.anonymous[at]++
 	return true
 }
 
-// placedConn has a place, and gives it back when it is closed.
-type placedConn struct {
+// limitedConn has a place, and gives it back when it is closed.
+type limitedConn struct {
 	net.Conn
-	places *places
-	at     string
-	proven bool // it has shown a token
-	gone   bool
+	limiter       *connLimiter
+	address       string
+	authenticated bool // it has shown a token
+	closed        bool
 }
 
-// known takes the connection from those of its address: it has shown a token.
-func (c *placedConn) known() {
-	c.places.mu.Lock()
-	defer c.places.mu.Unlock()
-	c.settle()
+// markAuthenticated takes the connection from those of its address: it has shown a token.
+func (c *limitedConn) markAuthenticated() {
+	c.limiter.mu.Lock()
+	defer c.limiter.mu.Unlock()
+	c.releaseAnonymousSlot()
 }
 
-func (c *placedConn) settle() {
-	if c.proven {
+func (c *limitedConn) releaseAnonymousSlot() {
+	if c.authenticated {
 		return
 	}
-	c.proven = true
-	if c.places.strangers[c.at]--; c.places.strangers[c.at] == 0 {
-		delete(c.places.strangers, c.at)
+	c.authenticated = true
+	if c.limiter.anonymous[c.address]--; c.limiter.anonymous[c.address] == 0 {
+		delete(c.limiter.anonymous, c.address)
 	}
 }
 
-func (c *placedConn) Close() error {
-	c.places.mu.Lock()
-	c.settle()
-	if !c.gone {
-		c.gone = true
-		c.places.taken--
+func (c *limitedConn) Close() error {
+	c.limiter.mu.Lock()
+	c.releaseAnonymousSlot()
+	if !c.closed {
+		c.closed = true
+		c.limiter.open--
 	}
-	c.places.mu.Unlock()
+	c.limiter.mu.Unlock()
 	return c.Conn.Close()
 }
 
@@ -106,9 +106,9 @@ func withConn(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
 }
 
-// proven says that a request's connection has shown a token.
-func proven(r *http.Request) {
-	if c, ok := r.Context().Value(connKey{}).(*placedConn); ok {
-		c.known()
+// markAuthenticated says that a request's connection has shown a token.
+func markAuthenticated(r *http.Request) {
+	if c, ok := r.Context().Value(connKey{}).(*limitedConn); ok {
+		c.markAuthenticated()
 	}
 }

@@ -17,26 +17,26 @@ import (
 	"time"
 )
 
-// queue is a listener of connections that the test makes; nil ends an Accept.
-type queue struct{ conns chan net.Conn }
+// queuedListener is a listener of connections that the test makes; nil ends an Accept.
+type queuedListener struct{ conns chan net.Conn }
 
-func (q *queue) Accept() (net.Conn, error) {
+func (q *queuedListener) Accept() (net.Conn, error) {
 	if c := <-q.conns; c != nil {
 		return c, nil
 	}
 	return nil, net.ErrClosed
 }
 
-func (q *queue) Close() error   { return nil }
-func (q *queue) Addr() net.Addr { return &net.TCPAddr{} }
+func (q *queuedListener) Close() error   { return nil }
+func (q *queuedListener) Addr() net.Addr { return &net.TCPAddr{} }
 
-// from is one end of a pipe that says it comes from an address.
-type from struct {
+// connFrom is one end of a pipe that says it comes from an address.
+type connFrom struct {
 	net.Conn
 	at string
 }
 
-func (f from) RemoteAddr() net.Addr {
+func (f connFrom) RemoteAddr() net.Addr {
 	a, err := net.ResolveTCPAddr("tcp", f.at)
 	if err != nil {
 		panic(err)
@@ -44,22 +44,22 @@ func (f from) RemoteAddr() net.Addr {
 	return a
 }
 
-// hall is places to sit in, and connections that come to it.
-type hall struct {
-	*places
+// limiterRig is places to sit in, and connections that come to it.
+type limiterRig struct {
+	*connLimiter
 	t *testing.T
 }
 
-func newHall(t *testing.T, all, each int, shut func(string) bool) hall {
-	return hall{newPlaces(&queue{make(chan net.Conn, 1)}, all, each, shut), t}
+func newLimiterRig(t *testing.T, all, each int, blocked func(string) bool) limiterRig {
+	return limiterRig{newConnLimiter(&queuedListener{make(chan net.Conn, 1)}, all, each, blocked), t}
 }
 
-// comes reports whether a connection from an address is let in.
-func (h hall) comes(at string) (c *placedConn, in bool) {
+// connect reports whether a connection from an address is let in.
+func (h limiterRig) connect(at string) (c *limitedConn, in bool) {
 	h.t.Helper()
 	ours, theirs := net.Pipe()
-	q := h.Listener.(*queue)
-	q.conns <- from{ours, at}
+	q := h.Listener.(*queuedListener)
+	q.conns <- connFrom{ours, at}
 	let := make(chan net.Conn, 1)
 	go func() {
 		c, _ := h.Accept()
@@ -72,7 +72,7 @@ func (h hall) comes(at string) (c *placedConn, in bool) {
 	}()
 	select {
 	case c := <-let:
-		return c.(*placedConn), true
+		return c.(*limitedConn), true
 	case <-hungUp:
 		q.conns <- nil
 		<-let
@@ -82,12 +82,12 @@ func (h hall) comes(at string) (c *placedConn, in bool) {
 
 // Each address has few places and all together some more. Who has shown a token
 // takes none of its address's, and places come back.
-func TestPlaces(t *testing.T) {
+func TestConnLimiter(t *testing.T) {
 	t.Parallel()
-	h := newHall(t, 5, 2, func(at string) bool { return at == "198.51.100.1" })
-	want := func(at string, want bool) *placedConn {
+	h := newLimiterRig(t, 5, 2, func(at string) bool { return at == "198.51.100.1" })
+	want := func(at string, want bool) *limitedConn {
 		t.Helper()
-		c, got := h.comes(at)
+		c, got := h.connect(at)
 		if got != want {
 			t.Fatalf("%s: let in %v; want %v", at, got, want)
 		}
@@ -98,8 +98,8 @@ func TestPlaces(t *testing.T) {
 	want("192.0.2.1:3", false)
 	want("[::ffff:192.0.2.1]:4", false)
 	want("198.51.100.1:1", false)
-	first.known()
-	first.known()
+	first.markAuthenticated()
+	first.markAuthenticated()
 	want("192.0.2.1:5", true)
 	want("192.0.2.1:6", false)
 	for range 2 {
@@ -118,18 +118,18 @@ func TestPlaces(t *testing.T) {
 }
 
 // One address without a token cannot keep others from the desk.
-func TestDoorStaysOpen(t *testing.T) {
+func TestOneAddressCannotExhaustConnections(t *testing.T) {
 	t.Parallel()
-	_, address := open(t, nil)
+	_, address := startListener(t, nil)
 	var client *Client
-	for range maxConnsEach + 2 { // each keeps its connection, which counts no more
+	for range maxAnonymousConns + 2 { // each keeps its connection, which counts no more
 		client = remote(t, "http://"+address, fullToken)
 		if _, err := client.Status(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
 	var held []net.Conn
-	for range maxConns + maxConnsEach {
+	for range maxConns + maxAnonymousConns {
 		c, err := net.Dial("tcp", address)
 		if err != nil {
 			t.Fatal(err)
@@ -141,17 +141,17 @@ func TestDoorStaysOpen(t *testing.T) {
 			c.Close()
 		}
 	}()
-	shut := 0
-	for _, c := range held[maxConnsEach:] { // those beyond the address's places are closed at once
+	blocked := 0
+	for _, c := range held[maxAnonymousConns:] { // those beyond the address's places are closed at once
 		if err := c.SetReadDeadline(time.Now().Add(4 * time.Second)); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := c.Read(make([]byte, 1)); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-			shut++
+			blocked++
 		}
 	}
-	if shut != maxConns {
-		t.Errorf("got %d connections closed at once; want %d", shut, maxConns)
+	if blocked != maxConns {
+		t.Errorf("got %d connections closed at once; want %d", blocked, maxConns)
 	}
 	if _, err := client.Status(t.Context()); err != nil {
 		t.Errorf("with a connection of its own: got %v; want nil", err)
@@ -160,10 +160,10 @@ func TestDoorStaysOpen(t *testing.T) {
 
 // Whose failed tries are spent is not even listened to, and is again after the
 // minute.
-func TestSpentAddressIsShutOut(t *testing.T) {
+func TestRateLimitedAddressIsDisconnected(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
-	_, address := open(t, func(d *Door) { d.Now = func() time.Time { return now } })
+	_, address := startListener(t, func(d *Door) { d.Now = func() time.Time { return now } })
 	for i := range maxFailures {
 		_, err := remote(t, "http://"+address, "a-guess-that-is-wrong").Status(t.Context())
 		if err == nil || !strings.Contains(err.Error(), "missing or wrong admin token") {
@@ -184,14 +184,14 @@ func TestSpentAddressIsShutOut(t *testing.T) {
 	}
 }
 
-// failing is a listener whose Accept fails for a while.
-type failing struct {
+// failingListener is a listener whose Accept fails for a while.
+type failingListener struct {
 	*pipeListener
 	left int
 	err  error
 }
 
-func (f *failing) Accept() (net.Conn, error) {
+func (f *failingListener) Accept() (net.Conn, error) {
 	if f.left > 0 {
 		f.left--
 		return nil, &net.OpError{Op: "accept", Net: "tcp", Err: f.err}
@@ -208,14 +208,14 @@ func TestAcceptThatFails(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var lines bytes.Buffer
 				log := slog.New(slog.NewTextHandler(&lines, &slog.HandlerOptions{Level: slog.LevelWarn}))
-				l := &failing{&pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}, 150, e}
+				l := &failingListener{&pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}, 150, e}
 				if stays {
 					l.left = 1 << 30
 				}
 				ctx, cancel := context.WithCancel(t.Context())
 				done := make(chan error, 1)
 				go func() {
-					done <- serve(ctx, l, newHandler(&fake{}, log, usualTimes), log, slog.LevelDebug, usualTimes)
+					done <- serve(ctx, l, newHandler(&fake{}, log, defaultTimeouts), log, slog.LevelDebug, defaultTimeouts)
 				}()
 				time.Sleep(150*time.Second + time.Millisecond) // of the bubble's clock
 				synctest.Wait()

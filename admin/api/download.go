@@ -13,38 +13,38 @@ import (
 // downloadPath is not among the routes, because its response is not JSON.
 const downloadPath = "/v1/backups/download"
 
-func (h *handler) download(w http.ResponseWriter, r *http.Request) {
+func (h *handler) serveDownload(w http.ResponseWriter, r *http.Request) {
 	var a admin.DownloadAction
 	if err := decodeBody(w, r, maxBody, &a); err != nil {
-		h.reply(w, nil, err)
+		h.writeResult(w, nil, err)
 		return
 	}
 	d, ok := h.service.(admin.Downloader)
 	if !ok {
-		h.reply(w, nil, fmt.Errorf("%w: this relay does not support backup downloads", admin.ErrRefused))
+		h.writeResult(w, nil, fmt.Errorf("%w: this relay does not support backup downloads", admin.ErrRefused))
 		return
 	}
-	prefixActor(&a, h.from(r))
+	prefixActor(&a, h.actorPrefix(r))
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // it would cancel a long download
-	out := &download{w: w, timeout: h.times.answer}
+	out := &downloadWriter{w: w, timeout: h.timeouts.response}
 	err := d.DownloadBackup(r.Context(), a, out)
 	if err != nil && out.began {
 		h.log.Warn("backup download failed; the client must download it again", "err", err)
 		panic(http.ErrAbortHandler) // so that the client does not accept a partial file
 	}
 	if err != nil {
-		h.reply(w, nil, err)
+		h.writeResult(w, nil, err)
 	}
 }
 
-// download is a response that may take any time, as long as it makes progress.
-type download struct {
+// downloadWriter is a response that may take any time, as long as it makes progress.
+type downloadWriter struct {
 	w       http.ResponseWriter
 	timeout time.Duration
 	began   bool
 }
 
-func (d *download) Write(p []byte) (int, error) {
+func (d *downloadWriter) Write(p []byte) (int, error) {
 	if !d.began {
 		d.began = true
 		d.w.Header().Set("Content-Type", "application/octet-stream")
@@ -57,29 +57,29 @@ func (d *download) Write(p []byte) (int, error) {
 
 // DownloadBackup implements admin.Downloader.
 func (c *Client) DownloadBackup(ctx context.Context, a admin.DownloadAction, w io.Writer) error {
-	body, err := encode(a)
+	body, err := encodeJSON(a)
 	if err != nil {
 		return err
 	}
-	return c.stream(ctx, http.MethodPost, downloadPath, body, w)
+	return c.copyResponse(ctx, http.MethodPost, downloadPath, body, w)
 }
 
-// stream copies the response to a request to w.
-func (c *Client) stream(ctx context.Context, method, path string, body []byte, w io.Writer) error {
-	resp, err := c.send(ctx, method, path, body)
+// copyResponse copies the response to a request to w.
+func (c *Client) copyResponse(ctx context.Context, method, path string, body []byte, w io.Writer) error {
+	resp, err := c.sendRequest(ctx, method, path, body)
 	if err != nil {
-		return c.failed(ctx, err)
+		return c.transportError(ctx, err)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		b, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+		b, err := io.ReadAll(io.LimitReader(resp.Body, maxResponse))
 		if err != nil {
-			return c.failed(ctx, err)
+			return c.transportError(ctx, err)
 		}
-		return c.refusal(resp, b)
+		return c.responseError(resp, b)
 	}
 	if _, err := io.Copy(w, resp.Body); err != nil {
-		return c.failed(ctx, err)
+		return c.transportError(ctx, err)
 	}
 	return nil
 }

@@ -25,8 +25,8 @@ type fake struct {
 	hook func(ctx context.Context) // runs inside each call
 }
 
-// asked takes what the last call was.
-func (f *fake) asked() (call string, args []any) {
+// lastCall takes what the last call was.
+func (f *fake) lastCall() (call string, args []any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	call, args = f.call, f.args
@@ -40,7 +40,7 @@ func (f *fake) failWith(err error) {
 	f.err = err
 }
 
-func said[A any](ctx context.Context, f *fake, call string, args ...any) (a A, err error) {
+func respond[A any](ctx context.Context, f *fake, call string, args ...any) (a A, err error) {
 	f.mu.Lock()
 	f.call, f.args, err = call, args, f.err
 	f.mu.Unlock()
@@ -54,135 +54,135 @@ func said[A any](ctx context.Context, f *fake, call string, args ...any) (a A, e
 }
 
 func (f *fake) Status(ctx context.Context) (admin.Status, error) {
-	return said[admin.Status](ctx, f, "Status")
+	return respond[admin.Status](ctx, f, "Status")
 }
 
 func (f *fake) Overview(ctx context.Context) (admin.Overview, error) {
-	return said[admin.Overview](ctx, f, "Overview")
+	return respond[admin.Overview](ctx, f, "Overview")
 }
 
 func (f *fake) Log(ctx context.Context, q admin.LogFilter) ([]admin.LogEntry, error) {
-	return said[[]admin.LogEntry](ctx, f, "Log", q)
+	return respond[[]admin.LogEntry](ctx, f, "Log", q)
 }
 
 func (f *fake) RotateEpoch(ctx context.Context, a admin.Action) (string, error) {
-	return said[string](ctx, f, "RotateEpoch", a)
+	return respond[string](ctx, f, "RotateEpoch", a)
 }
 
 func (f *fake) Queues(ctx context.Context, q admin.QueueFilter) (admin.Page[admin.Queue], error) {
-	return said[admin.Page[admin.Queue]](ctx, f, "Queues", q)
+	return respond[admin.Page[admin.Queue]](ctx, f, "Queues", q)
 }
 
 func (f *fake) Shares(ctx context.Context, q admin.ShareFilter) (admin.Page[admin.Share], error) {
-	return said[admin.Page[admin.Share]](ctx, f, "Shares", q)
+	return respond[admin.Page[admin.Share]](ctx, f, "Shares", q)
 }
 
 func (f *fake) Items(ctx context.Context, q admin.ItemFilter) (admin.Page[admin.Item], error) {
-	return said[admin.Page[admin.Item]](ctx, f, "Items", q)
+	return respond[admin.Page[admin.Item]](ctx, f, "Items", q)
 }
 
 func (f *fake) Item(ctx context.Context, ref relay.ItemRef) (admin.Item, error) {
-	return said[admin.Item](ctx, f, "Item", ref)
+	return respond[admin.Item](ctx, f, "Item", ref)
 }
 
 func (f *fake) Enrolments(ctx context.Context, q admin.EnrolmentFilter) (admin.Page[admin.Enrolment], error) {
-	return said[admin.Page[admin.Enrolment]](ctx, f, "Enrolments", q)
+	return respond[admin.Page[admin.Enrolment]](ctx, f, "Enrolments", q)
 }
 
 func (f *fake) Enrolment(ctx context.Context, key wire.PublicKey) (admin.Enrolment, error) {
-	return said[admin.Enrolment](ctx, f, "Enrolment", key)
+	return respond[admin.Enrolment](ctx, f, "Enrolment", key)
 }
 
 func (f *fake) Resolve(ctx context.Context, text string) ([]admin.Enrolment, error) {
-	return said[[]admin.Enrolment](ctx, f, "Resolve", text)
+	return respond[[]admin.Enrolment](ctx, f, "Resolve", text)
 }
 
 func (f *fake) SenderLists(ctx context.Context, p admin.Paging) (admin.Page[admin.SenderList], error) {
-	return said[admin.Page[admin.SenderList]](ctx, f, "SenderLists", p)
+	return respond[admin.Page[admin.SenderList]](ctx, f, "SenderLists", p)
 }
 
 func (f *fake) SenderList(ctx context.Context, key wire.PublicKey) (admin.SenderList, error) {
-	return said[admin.SenderList](ctx, f, "SenderList", key)
+	return respond[admin.SenderList](ctx, f, "SenderList", key)
 }
 
 func (f *fake) Denials(ctx context.Context, q admin.DenialFilter) (admin.Page[admin.Denial], error) {
-	return said[admin.Page[admin.Denial]](ctx, f, "Denials", q)
+	return respond[admin.Page[admin.Denial]](ctx, f, "Denials", q)
 }
 
 func (f *fake) Quarantine(ctx context.Context, q admin.QuarantineFilter) (admin.Page[admin.Quarantined], error) {
-	return said[admin.Page[admin.Quarantined]](ctx, f, "Quarantine", q)
+	return respond[admin.Page[admin.Quarantined]](ctx, f, "Quarantine", q)
 }
 
 func (f *fake) Deliveries(ctx context.Context, q admin.DeliveryFilter) (admin.Page[admin.Delivery], error) {
-	return said[admin.Page[admin.Delivery]](ctx, f, "Deliveries", q)
+	return respond[admin.Page[admin.Delivery]](ctx, f, "Deliveries", q)
 }
 
 func (f *fake) Delivery(ctx context.Context, id string) (admin.Delivery, error) {
-	return said[admin.Delivery](ctx, f, "Delivery", id)
+	return respond[admin.Delivery](ctx, f, "Delivery", id)
 }
 
 func (f *fake) Hold(ctx context.Context, a admin.ItemAction) (admin.ItemResult, error) {
-	return said[admin.ItemResult](ctx, f, "Hold", a)
+	return respond[admin.ItemResult](ctx, f, "Hold", a)
 }
 
 func (f *fake) Release(ctx context.Context, a admin.ItemAction) (admin.ItemResult, error) {
-	return said[admin.ItemResult](ctx, f, "Release", a)
+	return respond[admin.ItemResult](ctx, f, "Release", a)
 }
 
 func (f *fake) Discard(ctx context.Context, a admin.ItemAction) (admin.ItemResult, error) {
-	return said[admin.ItemResult](ctx, f, "Discard", a)
+	return respond[admin.ItemResult](ctx, f, "Discard", a)
 }
 
 func (f *fake) Dismiss(ctx context.Context, a admin.DismissAction) (admin.DismissResult, error) {
-	return said[admin.DismissResult](ctx, f, "Dismiss", a)
+	return respond[admin.DismissResult](ctx, f, "Dismiss", a)
 }
 
 func (f *fake) Revoke(ctx context.Context, a admin.HostAction) (admin.HostResult, error) {
-	return said[admin.HostResult](ctx, f, "Revoke", a)
+	return respond[admin.HostResult](ctx, f, "Revoke", a)
 }
 
 func (f *fake) Block(ctx context.Context, a admin.BlockAction) (admin.HostResult, error) {
-	return said[admin.HostResult](ctx, f, "Block", a)
+	return respond[admin.HostResult](ctx, f, "Block", a)
 }
 
 func (f *fake) Deny(ctx context.Context, a admin.DenyAction) (admin.DenyResult, error) {
-	return said[admin.DenyResult](ctx, f, "Deny", a)
+	return respond[admin.DenyResult](ctx, f, "Deny", a)
 }
 
 func (f *fake) Unblock(ctx context.Context, a admin.UnblockAction) (admin.Denial, error) {
-	return said[admin.Denial](ctx, f, "Unblock", a)
+	return respond[admin.Denial](ctx, f, "Unblock", a)
 }
 
 func (f *fake) ResolveDelivery(ctx context.Context, a admin.DeliveryAction) (admin.DeliveryResult, error) {
-	return said[admin.DeliveryResult](ctx, f, "ResolveDelivery", a)
+	return respond[admin.DeliveryResult](ctx, f, "ResolveDelivery", a)
 }
 
 func (f *fake) TestChannel(ctx context.Context, a admin.ChannelAction) (admin.DeliveryResult, error) {
-	return said[admin.DeliveryResult](ctx, f, "TestChannel", a)
+	return respond[admin.DeliveryResult](ctx, f, "TestChannel", a)
 }
 
 func (f *fake) Jobs(ctx context.Context) ([]jobs.State, error) {
-	return said[[]jobs.State](ctx, f, "Jobs")
+	return respond[[]jobs.State](ctx, f, "Jobs")
 }
 
 func (f *fake) Runs(ctx context.Context, q admin.RunFilter) ([]jobs.Run, error) {
-	return said[[]jobs.Run](ctx, f, "Runs", q)
+	return respond[[]jobs.Run](ctx, f, "Runs", q)
 }
 
 func (f *fake) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) {
-	return said[jobs.Run](ctx, f, "StartJob", q)
+	return respond[jobs.Run](ctx, f, "StartJob", q)
 }
 
 func (f *fake) Run(ctx context.Context, id int64) (jobs.Run, error) {
-	return said[jobs.Run](ctx, f, "Run", id)
+	return respond[jobs.Run](ctx, f, "Run", id)
 }
 
 func (f *fake) Backups(ctx context.Context) ([]backup.Entry, error) {
-	return said[[]backup.Entry](ctx, f, "Backups")
+	return respond[[]backup.Entry](ctx, f, "Backups")
 }
 
 func (f *fake) PruneBackups(ctx context.Context, dryRun bool, a admin.Action) ([]backup.Decision, error) {
-	return said[[]backup.Decision](ctx, f, "PruneBackups", dryRun, a)
+	return respond[[]backup.Decision](ctx, f, "PruneBackups", dryRun, a)
 }
 
 // filled is a value of a type in which everything that JSON carries is set.
@@ -233,13 +233,13 @@ func filled(t reflect.Type) reflect.Value {
 }
 
 func (f *fake) Reload(ctx context.Context, a admin.Action) (admin.ReloadResult, error) {
-	return said[admin.ReloadResult](ctx, f, "Reload", a)
+	return respond[admin.ReloadResult](ctx, f, "Reload", a)
 }
 
 func (f *fake) Evidence(ctx context.Context, p admin.Paging) (admin.Page[evidence.Row], error) {
-	return said[admin.Page[evidence.Row]](ctx, f, "Evidence", p)
+	return respond[admin.Page[evidence.Row]](ctx, f, "Evidence", p)
 }
 
 func (f *fake) ResolveEvidence(ctx context.Context, a admin.EvidenceAction) (admin.EvidenceResult, error) {
-	return said[admin.EvidenceResult](ctx, f, "ResolveEvidence", a)
+	return respond[admin.EvidenceResult](ctx, f, "ResolveEvidence", a)
 }

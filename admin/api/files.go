@@ -30,14 +30,14 @@ func fileID(info fs.FileInfo) string {
 	return fmt.Sprintf("%d:%d", st.Dev, st.Ino)
 }
 
-func (h *handler) sameFile(w http.ResponseWriter, r *http.Request) {
+func (h *handler) serveSameFile(w http.ResponseWriter, r *http.Request) {
 	var q fileQuery
 	if err := decodeBody(w, r, maxBody, &q); err != nil {
-		h.reply(w, nil, err)
+		h.writeResult(w, nil, err)
 		return
 	}
 	info, err := os.Stat(q.Path)
-	h.reply(w, err == nil && fileID(info) == q.ID && unix.Access(q.Path, q.Access) == nil, nil)
+	h.writeResult(w, err == nil && fileID(info) == q.ID && unix.Access(q.Path, q.Access) == nil, nil)
 }
 
 // OverSocket reports whether c uses the admin socket, and not TCP.
@@ -56,15 +56,15 @@ func (c *Client) SharesPath(ctx context.Context, path string) (shared bool, err 
 	if info.IsDir() {
 		q.Access |= unix.W_OK | unix.X_OK
 	}
-	body, err := encode(q)
+	body, err := encodeJSON(q)
 	if err != nil {
 		return false, err
 	}
-	bounded, stop := context.WithTimeout(ctx, callAnswer)
+	bounded, stop := context.WithTimeout(ctx, callTimeout)
 	defer stop()
-	resp, err := c.send(bounded, http.MethodPost, sameFilePath, body)
+	resp, err := c.sendRequest(bounded, http.MethodPost, sameFilePath, body)
 	if err != nil {
-		return false, c.failed(ctx, err)
+		return false, c.transportError(ctx, err)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
@@ -77,10 +77,10 @@ func (c *Client) SharesPath(ctx context.Context, path string) (shared bool, err 
 // RelayFolder returns the path by which the relay on the socket knows the store's
 // folder. In a container it may differ from [Client.Place].
 func (c *Client) RelayFolder(ctx context.Context) (string, error) {
-	if _, err := address(filepath.Join(c.place, addressName)); err == nil { // the socket is elsewhere
-		return c.place, nil
+	if _, err := readAddressFile(filepath.Join(c.location, addressName)); err == nil { // the socket is elsewhere
+		return c.location, nil
 	}
-	conn, err := connect(ctx, c.place)
+	conn, err := dialSocket(ctx, c.location)
 	if err != nil {
 		return "", err
 	}

@@ -15,9 +15,9 @@ func peerUID(c net.Conn) (uid int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	var asked error
-	if err := raw.Control(func(fd uintptr) { uid, asked = peerOf(int(fd)) }); err != nil {
+	var peerErr error
+	if err := raw.Control(func(fd uintptr) { uid, peerErr = peerOf(int(fd)) }); err != nil {
 		return 0, err
 	}
-	return uid, asked
+	return uid, peerErr
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// asStranger runs fn on a thread of another user. The thread ends with it.
-func asStranger(t *testing.T, fn func() error) error {
+// asOtherUser runs fn on a thread of another user. The thread ends with it.
+func asOtherUser(t *testing.T, fn func() error) error {
 	t.Helper()
 	done := make(chan error)
 	go func() {
@@ -34,7 +34,7 @@ func asStranger(t *testing.T, fn func() error) error {
 
 // The kernel says who is at the other end: a stranger's call gets no answer, and
 // a stranger's listener no call, whoever owns the files.
-func TestStrangerAtTheSocket(t *testing.T) {
+func TestOtherUserAtTheSocket(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {
 		t.Skip("only root can be another user")
@@ -58,7 +58,7 @@ func TestStrangerAtTheSocket(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- Serve(ctx, l, &fake{}, nil, slog.New(slog.DiscardHandler)) }()
-	err = asStranger(t, func() error {
+	err = asOtherUser(t, func() error {
 		c, err := net.Dial("unix", socket)
 		if err != nil {
 			return err
@@ -79,7 +79,7 @@ func TestStrangerAtTheSocket(t *testing.T) {
 	}
 
 	var theirs net.Listener
-	err = asStranger(t, func() (err error) { theirs, err = net.Listen("unix", socket); return err })
+	err = asOtherUser(t, func() (err error) { theirs, err = net.Listen("unix", socket); return err })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -31,30 +31,30 @@ const (
 	MaxProfile     = 5 * time.Minute
 )
 
-// serveMore answers what is no call of the Service, where it is on.
-func (h *handler) serveMore(w http.ResponseWriter, r *http.Request) bool {
+// serveNonJSON answers what is no call of the Service, where it is on.
+func (h *handler) serveNonJSON(w http.ResponseWriter, r *http.Request) bool {
 	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
 	kind, profile := strings.CutPrefix(r.URL.Path, profilesPath)
 	switch {
 	case reads && r.URL.Path == metricsPath && h.metrics != nil:
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(h.times.answer))
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(h.timeouts.response))
 		h.metrics.ServeHTTP(w, r)
 	case reads && r.URL.Path == metricsPath:
-		send(w, http.StatusNotFound, problem{Error: "metrics are off: set MBX_METRICS to admin or open", Code: "NOT_FOUND"})
+		writeJSON(w, http.StatusNotFound, errorResponse{Error: "metrics are off: set MBX_METRICS to admin or open", Code: "NOT_FOUND"})
 	case r.Method == http.MethodPost && r.URL.Path == downloadPath:
-		h.download(w, r)
+		h.serveDownload(w, r)
 	case r.Method == http.MethodPost && r.URL.Path == sameFilePath && h.onSocket:
-		h.sameFile(w, r)
+		h.serveSameFile(w, r)
 	case r.Method == http.MethodGet && profile && h.onSocket:
-		h.profile(w, r, kind)
+		h.serveProfile(w, r, kind)
 	default:
 		return false
 	}
 	return true
 }
 
-// profile takes a profile, at the paths that go tool pprof knows.
-func (h *handler) profile(w http.ResponseWriter, r *http.Request, kind string) {
+// serveProfile takes a profile, at the paths that go tool pprof knows.
+func (h *handler) serveProfile(w http.ResponseWriter, r *http.Request, kind string) {
 	if kind == "profile" { // as net/http/pprof calls it
 		kind = "cpu"
 	}
@@ -62,20 +62,20 @@ func (h *handler) profile(w http.ResponseWriter, r *http.Request, kind string) {
 	if s := r.URL.Query().Get("seconds"); s != "" {
 		n, err := strconv.ParseUint(s, 10, 16)
 		if length = time.Duration(n) * time.Second; err != nil || length == 0 || length > MaxProfile {
-			h.reply(w, nil, fmt.Errorf("%w: seconds must be 1 to %d", admin.ErrBadRequest, MaxProfile/time.Second))
+			h.writeResult(w, nil, fmt.Errorf("%w: seconds must be 1 to %d", admin.ErrBadRequest, MaxProfile/time.Second))
 			return
 		}
 	}
 	// A profile takes longer than any call.
 	conn := http.NewResponseController(w)
-	_, _ = conn.SetReadDeadline(time.Time{}), conn.SetWriteDeadline(time.Now().Add(length+h.times.answer))
+	_, _ = conn.SetReadDeadline(time.Time{}), conn.SetWriteDeadline(time.Now().Add(length+h.timeouts.response))
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("Content-Type", "application/octet-stream")
 	switch kind {
 	case "cpu":
-		h.watch(w, r, length, pprof.StartCPUProfile, pprof.StopCPUProfile)
+		h.recordProfile(w, r, length, pprof.StartCPUProfile, pprof.StopCPUProfile)
 	case "trace":
-		h.watch(w, r, length, trace.Start, trace.Stop)
+		h.recordProfile(w, r, length, trace.Start, trace.Stop)
 	case "stacks":
 		_ = pprof.Lookup("goroutine").WriteTo(w, 2) // the caller has gone: nobody is left to tell
 	case "heap":
@@ -84,15 +84,15 @@ func (h *handler) profile(w http.ResponseWriter, r *http.Request, kind string) {
 	case "allocs", "goroutine", "threadcreate":
 		_ = pprof.Lookup(kind).WriteTo(w, 0)
 	default:
-		h.reply(w, nil, fmt.Errorf("%w: unknown profile: use one of %s", admin.ErrBadRequest, strings.Join(ProfileKinds, ", ")))
+		h.writeResult(w, nil, fmt.Errorf("%w: unknown profile: use one of %s", admin.ErrBadRequest, strings.Join(ProfileKinds, ", ")))
 	}
 }
 
-// watch profiles the process for a while, or until the caller goes away. Only one
+// recordProfile profiles the process for a while, or until the caller goes away. Only one
 // may at a time.
-func (h *handler) watch(w http.ResponseWriter, r *http.Request, length time.Duration, start func(io.Writer) error, stop func()) {
+func (h *handler) recordProfile(w http.ResponseWriter, r *http.Request, length time.Duration, start func(io.Writer) error, stop func()) {
 	if err := start(w); err != nil {
-		h.reply(w, nil, fmt.Errorf("%w: a profile of this kind is already running: try again when it has finished", admin.ErrRefused))
+		h.writeResult(w, nil, fmt.Errorf("%w: a profile of this kind is already running: try again when it has finished", admin.ErrRefused))
 		return
 	}
 	defer stop()
@@ -106,5 +106,5 @@ func (h *handler) watch(w http.ResponseWriter, r *http.Request, length time.Dura
 // w. length is for cpu and trace.
 func (c *Client) Profile(ctx context.Context, kind string, length time.Duration, w io.Writer) error {
 	q := url.Values{"seconds": {strconv.Itoa(int(length / time.Second))}}
-	return c.stream(ctx, http.MethodGet, profilesPath+url.PathEscape(kind)+"?"+q.Encode(), nil, w)
+	return c.copyResponse(ctx, http.MethodGet, profilesPath+url.PathEscape(kind)+"?"+q.Encode(), nil, w)
 }

@@ -18,7 +18,7 @@ import (
 var page = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("agentmbx_up 1\n")) })
 
 // overSocket serves a fake on a socket until the test ends, and asks it.
-func overSocket(t *testing.T, metrics http.Handler) (dir string, ask func(method, path string) (int, string)) {
+func overSocket(t *testing.T, metrics http.Handler) (dir string, call func(method, path string) (int, string)) {
 	t.Helper()
 	dir = t.TempDir()
 	l, err := Listen(dir)
@@ -35,11 +35,11 @@ func overSocket(t *testing.T, metrics http.Handler) (dir string, ask func(method
 		}
 	})
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true,
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return connect(ctx, dir) }}}
-	return dir, func(method, path string) (int, string) { return askFor(t, client, method, "http://relay"+path, "") }
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return dialSocket(ctx, dir) }}}
+	return dir, func(method, path string) (int, string) { return request(t, client, method, "http://relay"+path, "") }
 }
 
-func askFor(t *testing.T, c *http.Client, method, url, token string) (int, string) {
+func request(t *testing.T, c *http.Client, method, url, token string) (int, string) {
 	t.Helper()
 	q, err := http.NewRequest(method, url, nil)
 	if err != nil {
@@ -61,33 +61,33 @@ func askFor(t *testing.T, c *http.Client, method, url, token string) (int, strin
 }
 
 // Whoever may read the desk may scrape it; where metrics are off it says so.
-func TestMetricsOfTheDesk(t *testing.T) {
+func TestMetricsOverTheAdminAPI(t *testing.T) {
 	t.Parallel()
-	_, ask := overSocket(t, page)
-	if status, body := ask("GET", "/metrics"); status != 200 || body != "agentmbx_up 1\n" {
+	_, call := overSocket(t, page)
+	if status, body := call("GET", "/metrics"); status != 200 || body != "agentmbx_up 1\n" {
 		t.Errorf("socket: got %d %s; want the page", status, body)
 	}
-	if status, body := ask("HEAD", "/metrics"); status != 200 || body != "" {
+	if status, body := call("HEAD", "/metrics"); status != 200 || body != "" {
 		t.Errorf("HEAD: got %d %q; want 200", status, body)
 	}
-	if status, _ := ask("POST", "/metrics"); status != 404 {
+	if status, _ := call("POST", "/metrics"); status != 404 {
 		t.Errorf("POST: got %d; want 404", status)
 	}
 	_, off := overSocket(t, nil)
 	if status, body := off("GET", "/metrics"); status != 404 || !strings.Contains(body, "metrics are off") {
 		t.Errorf("off: got %d %s; want 404 and why", status, body)
 	}
-	_, address := open(t, func(d *Door) { d.Metrics = page })
+	_, address := startListener(t, func(d *Door) { d.Metrics = page })
 	for _, tt := range []struct {
 		token  string
 		status int
-	}{{fullToken, 200}, {readingToken, 200}, {"", 401}, {"a-token-of-another-relay", 401}} {
-		if status, body := askFor(t, http.DefaultClient, "GET", "http://"+address+"/metrics", tt.token); status != tt.status || strings.Contains(body, "agentmbx_up") != (status == 200) {
+	}{{fullToken, 200}, {readOnlyToken, 200}, {"", 401}, {"a-token-of-another-relay", 401}} {
+		if status, body := request(t, http.DefaultClient, "GET", "http://"+address+"/metrics", tt.token); status != tt.status || strings.Contains(body, "agentmbx_up") != (status == 200) {
 			t.Errorf("over TCP with %q: got %d %s; want %d", tt.token, status, body, tt.status)
 		}
 	}
-	_, address = open(t, nil)
-	if status, body := askFor(t, http.DefaultClient, "GET", "http://"+address+"/metrics", readingToken); status != 404 || !strings.Contains(body, "metrics are off") {
+	_, address = startListener(t, nil)
+	if status, body := request(t, http.DefaultClient, "GET", "http://"+address+"/metrics", readOnlyToken); status != 404 || !strings.Contains(body, "metrics are off") {
 		t.Errorf("off, over TCP: got %d %s; want 404 and why", status, body)
 	}
 }
@@ -95,7 +95,7 @@ func TestMetricsOfTheDesk(t *testing.T) {
 // Each profile is to be had over the socket.
 func TestProfiles(t *testing.T) {
 	t.Parallel()
-	dir, ask := overSocket(t, nil)
+	dir, call := overSocket(t, nil)
 	for _, kind := range ProfileKinds {
 		var b bytes.Buffer
 		err := At(dir).Profile(t.Context(), kind, time.Second, &b)
@@ -114,18 +114,18 @@ func TestProfiles(t *testing.T) {
 		"/debug/pprof/profile?seconds=0": 400, "/debug/pprof/cpu?seconds=301": 400, "/debug/pprof/cpu?seconds=x": 400, "/debug/pprof/trace?seconds=-1": 400,
 		"/debug/pprof/": 400, "/debug/pprof/cmdline": 400, "/debug/pprof/../v1/status": 301, "/debug/pprof": 404,
 	} {
-		if got, body := ask("GET", path); got != status && !(status == 301 && got >= 400) {
+		if got, body := call("GET", path); got != status && !(status == 301 && got >= 400) {
 			t.Errorf("%s: got %d %.100s; want %d", path, got, body, status)
 		}
 	}
-	if status, _ := ask("POST", "/debug/pprof/heap"); status != 404 {
+	if status, _ := call("POST", "/debug/pprof/heap"); status != 404 {
 		t.Errorf("POST: got %d; want 404", status)
 	}
 }
 
 // One watches at a time, and who goes away ends it.
 func TestOneProfileAtATime(t *testing.T) {
-	dir, ask := overSocket(t, nil)
+	dir, call := overSocket(t, nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	first := make(chan error, 1)
 	go func() { first <- At(dir).Profile(ctx, "trace", MaxProfile, io.Discard) }()
@@ -137,7 +137,7 @@ func TestOneProfileAtATime(t *testing.T) {
 		}
 	}
 	until(true)
-	if status, body := ask("GET", "/debug/pprof/trace?seconds=1"); status != 409 || !strings.Contains(body, "REFUSED") {
+	if status, body := call("GET", "/debug/pprof/trace?seconds=1"); status != 409 || !strings.Contains(body, "REFUSED") {
 		t.Errorf("a second: got %d %.100s; want 409", status, body)
 	}
 	cancel()
@@ -150,9 +150,9 @@ func TestOneProfileAtATime(t *testing.T) {
 // No port has profiles, whatever token is shown.
 func TestNoProfilesOverTCP(t *testing.T) {
 	t.Parallel()
-	_, address := open(t, func(d *Door) { d.Metrics = page })
+	_, address := startListener(t, func(d *Door) { d.Metrics = page })
 	for _, path := range []string{"/debug/pprof/", "/debug/pprof/heap", "/debug/pprof/profile?seconds=1", "/debug/pprof/cpu", "/debug/pprof/trace", "/debug/pprof/cmdline", "/debug/pprof/stacks"} {
-		if status, body := askFor(t, http.DefaultClient, "GET", "http://"+address+path, fullToken); status != 404 || strings.Contains(body, "\x1f\x8b") {
+		if status, body := request(t, http.DefaultClient, "GET", "http://"+address+path, fullToken); status != 404 || strings.Contains(body, "\x1f\x8b") {
 			t.Errorf("%s: got %d %.20q; want 404", path, status, body)
 		}
 	}

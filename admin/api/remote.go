@@ -36,7 +36,7 @@ func Remote(at, token string) (*Client, error) {
 	}
 	base := strings.TrimRight(u.String(), "/")
 	d := net.Dialer{Timeout: 10 * time.Second}
-	return &Client{base: base, token: token, place: base, http: http.Client{
+	return &Client{base: base, token: token, location: base, http: http.Client{
 		// Whoever answers elsewhere would get the token.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: outbound.Transport(&http.Transport{
@@ -45,7 +45,7 @@ func Remote(at, token string) (*Client, error) {
 			DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 				c, err := d.DialContext(ctx, network, address)
 				if err != nil && ctx.Err() == nil {
-					err = &gone{fmt.Sprintf("cannot reach the relay at %s: %v", base, err)}
+					err = &unreachableError{fmt.Sprintf("cannot reach the relay at %s: %v", base, err)}
 				}
 				return c, err
 			},

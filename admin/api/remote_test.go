@@ -53,7 +53,7 @@ func TestRemoteURL(t *testing.T) {
 
 // What answers elsewhere may be anything: no call takes it for a relay, follows
 // it somewhere, or shows it the token twice.
-func TestRemoteIsNoDesk(t *testing.T) {
+func TestRemoteIsNotAnAdminAPI(t *testing.T) {
 	t.Parallel()
 	var shown int
 	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { shown++ }))
@@ -111,11 +111,11 @@ func TestRemoteHangsUpAtOnce(t *testing.T) {
 	for _, scheme := range []string{"http", "https"} {
 		for range 30 { // it may be closed before the request, in the middle of it, or after it
 			c := remote(t, scheme+"://"+l.Addr().String(), fullToken)
-			for _, ask := range []func() error{
+			for _, call := range []func() error{
 				func() error { _, err := c.Status(t.Context()); return err },
 				func() error { _, err := c.RotateEpoch(t.Context(), admin.Action{Actor: "me"}); return err },
 			} {
-				if err := ask(); err == nil || errors.Is(err, ErrNotRunning) || !strings.Contains(err.Error(), "closed the connection early") {
+				if err := call(); err == nil || errors.Is(err, ErrNotRunning) || !strings.Contains(err.Error(), "closed the connection early") {
 					t.Fatalf("%s: got %v; want that it hung up", scheme, err)
 				}
 			}
@@ -138,7 +138,7 @@ func TestRemoteIsGone(t *testing.T) {
 
 func TestWrongTokenOverTCP(t *testing.T) {
 	t.Parallel()
-	_, address := open(t, nil)
+	_, address := startListener(t, nil)
 	_, err := remote(t, "http://"+address, "a-guess-that-is-wrong").Status(t.Context())
 	if !errors.Is(err, admin.ErrRefused) || errors.Is(err, ErrNotRunning) {
 		t.Errorf("got %v; want a refusal", err)
@@ -187,7 +187,7 @@ func TestMailPortIsRecognised(t *testing.T) {
 		{http.StatusConflict, "NOT_FOUND", false},
 	} {
 		resp := &http.Response{StatusCode: tt.status, Header: http.Header{"X-Request-Id": {"1"}}}
-		err := At("nowhere").refusal(resp, fmt.Appendf(nil, `{"error":"any text","code":%q}`, tt.code))
+		err := At("nowhere").responseError(resp, fmt.Appendf(nil, `{"error":"any text","code":%q}`, tt.code))
 		if strings.Contains(err.Error(), "mail port") != tt.mailPort {
 			t.Errorf("%d %q: got %v; want mail port %v", tt.status, tt.code, err, tt.mailPort)
 		}

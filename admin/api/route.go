@@ -24,9 +24,9 @@ type route[Q, A any] struct {
 
 // endpoint is the server's side of a route of any type.
 type endpoint interface {
-	name() string
-	// handle decodes a request, prefixes its actor with from, and calls s.
-	handle(w http.ResponseWriter, r *http.Request, s admin.Service, from string) (any, error)
+	callName() string
+	// handleRequest decodes a request, prefixes its actor with from, and calls s.
+	handleRequest(w http.ResponseWriter, r *http.Request, s admin.Service, from string) (any, error)
 }
 
 // endpoints holds every route by "METHOD path". It does not change after initialisation.
@@ -69,14 +69,14 @@ func (rt *route[Q, A]) withoutTimeout() *route[Q, A] {
 	return rt
 }
 
-// bare adapts a method that has no arguments to newRoute.
-func bare[S, A any](serve func(S, context.Context) (A, error)) func(S, context.Context, none) (A, error) {
-	return func(s S, ctx context.Context, _ none) (A, error) { return serve(s, ctx) }
+// withoutArgs adapts a method that has no arguments to newRoute.
+func withoutArgs[S, A any](serve func(S, context.Context) (A, error)) func(S, context.Context, noArgs) (A, error) {
+	return func(s S, ctx context.Context, _ noArgs) (A, error) { return serve(s, ctx) }
 }
 
-func (rt *route[Q, A]) name() string { return rt.call }
+func (rt *route[Q, A]) callName() string { return rt.call }
 
-func (rt *route[Q, A]) handle(w http.ResponseWriter, r *http.Request, s admin.Service, from string) (any, error) {
+func (rt *route[Q, A]) handleRequest(w http.ResponseWriter, r *http.Request, s admin.Service, from string) (any, error) {
 	var q Q
 	if rt.method == http.MethodGet {
 		if err := decodeQuery(r.URL.RawQuery, &q); err != nil {
@@ -114,7 +114,7 @@ func (rt *route[Q, A]) encodeRequest(q Q) (path string, body []byte, err error) 
 		query, err := encodeQuery(q)
 		return strings.TrimSuffix(rt.path+"?"+query, "?"), nil, err
 	}
-	body, err = encode(q)
+	body, err = encodeJSON(q)
 	if err == nil && int64(len(body)) > rt.bodyLimit {
 		err = fmt.Errorf("%w: the request is too large: split it into smaller ones", admin.ErrBadRequest)
 	}

@@ -12,7 +12,7 @@ import (
 
 // Requests and responses of the calls that have no struct in package admin.
 type (
-	none     struct{}
+	noArgs   struct{}
 	keyQuery struct {
 		Key wire.PublicKey `json:"key"`
 	}
@@ -32,29 +32,29 @@ type (
 		admin.Action
 		DryRun bool `json:"dry_run"`
 	}
-	epochAnswer struct {
+	epochResponse struct {
 		Epoch string `json:"epoch"`
 	}
 )
 
 // The routes of admin.Service.
 var (
-	status      = newRoute("Status", "/v1/status", bare(admin.ServiceReader.Status))
-	overview    = newRoute("Overview", "/v1/overview", bare(admin.ServiceReader.Overview))
-	log         = newRoute("Log", "/v1/log", admin.ServiceReader.Log)
-	queues      = newRoute("Queues", "/v1/queues", admin.ServiceReader.Queues)
-	shares      = newRoute("Shares", "/v1/shares", admin.ServiceReader.Shares)
-	items       = newRoute("Items", "/v1/items", admin.ServiceReader.Items)
-	item        = newRoute("Item", "/v1/item", admin.ServiceReader.Item)
-	enrolments  = newRoute("Enrolments", "/v1/enrolments", admin.ServiceReader.Enrolments)
-	senderLists = newRoute("SenderLists", "/v1/sender-lists", admin.ServiceReader.SenderLists)
-	denials     = newRoute("Denials", "/v1/denials", admin.ServiceReader.Denials)
-	quarantine  = newRoute("Quarantine", "/v1/quarantine", admin.ServiceReader.Quarantine)
-	deliveries  = newRoute("Deliveries", "/v1/deliveries", admin.ServiceReader.Deliveries)
-	poison      = newRoute("Evidence", "/v1/evidence", admin.ServiceReader.Evidence)
-	jobStates   = newRoute("Jobs", "/v1/jobs", bare(admin.ServiceReader.Jobs))
-	runs        = newRoute("Runs", "/v1/runs", admin.ServiceReader.Runs)
-	backups     = newRoute("Backups", "/v1/backups", bare(admin.ServiceReader.Backups))
+	status         = newRoute("Status", "/v1/status", withoutArgs(admin.ServiceReader.Status))
+	overview       = newRoute("Overview", "/v1/overview", withoutArgs(admin.ServiceReader.Overview))
+	log            = newRoute("Log", "/v1/log", admin.ServiceReader.Log)
+	queues         = newRoute("Queues", "/v1/queues", admin.ServiceReader.Queues)
+	shares         = newRoute("Shares", "/v1/shares", admin.ServiceReader.Shares)
+	items          = newRoute("Items", "/v1/items", admin.ServiceReader.Items)
+	item           = newRoute("Item", "/v1/item", admin.ServiceReader.Item)
+	enrolments     = newRoute("Enrolments", "/v1/enrolments", admin.ServiceReader.Enrolments)
+	senderLists    = newRoute("SenderLists", "/v1/sender-lists", admin.ServiceReader.SenderLists)
+	denials        = newRoute("Denials", "/v1/denials", admin.ServiceReader.Denials)
+	quarantine     = newRoute("Quarantine", "/v1/quarantine", admin.ServiceReader.Quarantine)
+	deliveries     = newRoute("Deliveries", "/v1/deliveries", admin.ServiceReader.Deliveries)
+	poisonEvidence = newRoute("Evidence", "/v1/evidence", admin.ServiceReader.Evidence)
+	jobStates      = newRoute("Jobs", "/v1/jobs", withoutArgs(admin.ServiceReader.Jobs))
+	runs           = newRoute("Runs", "/v1/runs", admin.ServiceReader.Runs)
+	backups        = newRoute("Backups", "/v1/backups", withoutArgs(admin.ServiceReader.Backups))
 
 	enrolment = newRoute("Enrolment", "/v1/enrolment", func(s admin.ServiceReader, ctx context.Context, q keyQuery) (admin.Enrolment, error) {
 		return s.Enrolment(ctx, q.Key)
@@ -85,9 +85,9 @@ var (
 	resolveEvidence = newRoute("ResolveEvidence", "/v1/evidence/resolve", admin.ServiceWriter.ResolveEvidence)
 	startJob        = newRoute("StartJob", "/v1/runs", admin.ServiceWriter.StartJob)
 
-	rotateEpoch = newRoute("RotateEpoch", "/v1/rotate-epoch", func(s admin.ServiceWriter, ctx context.Context, a admin.Action) (epochAnswer, error) {
+	rotateEpoch = newRoute("RotateEpoch", "/v1/rotate-epoch", func(s admin.ServiceWriter, ctx context.Context, a admin.Action) (epochResponse, error) {
 		epoch, err := s.RotateEpoch(ctx, a)
-		return epochAnswer{epoch}, err
+		return epochResponse{epoch}, err
 	})
 	pruneBackups = newRoute("PruneBackups", "/v1/backups/prune", func(s admin.ServiceWriter, ctx context.Context, q pruneRequest) ([]backup.Decision, error) {
 		return s.PruneBackups(ctx, q.DryRun, q.Action)
@@ -105,7 +105,7 @@ var (
 	})
 	setMaintenance  = newRoute("SetMaintenance", "/v1/maintenance", admin.MaintenanceSetter.SetMaintenance)
 	rebuildEvidence = newRoute("RebuildEvidence", "/v1/evidence/rebuild", admin.EvidenceRebuilder.RebuildEvidence)
-	replicas        = newRoute("Replicas", "/v1/replicas", bare(admin.ReplicaLister.Replicas))
+	replicas        = newRoute("Replicas", "/v1/replicas", withoutArgs(admin.ReplicaLister.Replicas))
 	traceRoute      = newRoute("Trace", "/v1/trace", admin.Tracer.Trace)
 	rejections      = newRoute("Rejections", "/v1/rejections", admin.RejectionLister.Rejections)
 	stats           = newRoute("Stats", "/v1/stats", admin.StatsReader.Stats)

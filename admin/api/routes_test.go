@@ -15,9 +15,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// over is a client of s without a listener in between.
-func over(s admin.Service) *Client {
-	h := newHandler(s, slog.New(slog.DiscardHandler), usualTimes)
+// inProcessClient is a client of s without a listener in between.
+func inProcessClient(s admin.Service) *Client {
+	h := newHandler(s, slog.New(slog.DiscardHandler), defaultTimeouts)
 	c := At("nowhere")
 	c.http.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
 		w := httptest.NewRecorder()
@@ -37,7 +37,7 @@ type fullService interface {
 }
 
 // eachCall makes every call of the Service with all its arguments set.
-func eachCall(t *testing.T, s admin.Service, check func(call string, args []any, answer any, err error)) {
+func eachCall(t *testing.T, s admin.Service, check func(call string, args []any, response any, err error)) {
 	t.Helper()
 	service := reflect.TypeFor[fullService]()
 	for i := range service.NumMethod() {
@@ -56,32 +56,32 @@ func eachCall(t *testing.T, s admin.Service, check func(call string, args []any,
 }
 
 // Every call, every argument and every field of every answer crosses.
-func TestEveryCallCrosses(t *testing.T) {
+func TestEveryCallRoundTrips(t *testing.T) {
 	t.Parallel()
 	f := &fake{}
-	eachCall(t, over(f), func(call string, args []any, answer any, err error) {
-		got, gotArgs := f.asked()
+	eachCall(t, inProcessClient(f), func(call string, args []any, response any, err error) {
+		got, gotArgs := f.lastCall()
 		if err != nil || got != call || !reflect.DeepEqual(gotArgs, args) {
 			t.Errorf("%s: got %v, asked %s with %+v; want %+v", call, err, got, gotArgs, args)
 		}
-		if want := filled(reflect.TypeOf(answer)).Interface(); !reflect.DeepEqual(answer, want) {
-			t.Errorf("%s: got %+v; want %+v", call, answer, want)
+		if want := filled(reflect.TypeOf(response)).Interface(); !reflect.DeepEqual(response, want) {
+			t.Errorf("%s: got %+v; want %+v", call, response, want)
 		}
 	})
 }
 
 // An error keeps its text and its kind on the way.
-func TestErrorsCross(t *testing.T) {
+func TestErrorsRoundTrip(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []error{admin.ErrBadRequest, admin.ErrRefused, admin.ErrNotFound, admin.ErrUnhealthy, errors.New("a failure")} {
 		f := &fake{}
 		f.failWith(fmt.Errorf("%w: because", kind))
-		eachCall(t, over(f), func(call string, _ []any, answer any, err error) {
+		eachCall(t, inProcessClient(f), func(call string, _ []any, response any, err error) {
 			if err == nil || err.Error() != kind.Error()+": because" || admin.Kind(err) != admin.Kind(kind) {
 				t.Errorf("%s: got %v of kind %q; want %v", call, err, admin.Kind(err), kind)
 			}
-			if !reflect.ValueOf(answer).IsZero() {
-				t.Errorf("%s: got %+v beside an error; want nothing", call, answer)
+			if !reflect.ValueOf(response).IsZero() {
+				t.Errorf("%s: got %+v beside an error; want nothing", call, response)
 			}
 		})
 	}
@@ -91,7 +91,7 @@ func TestErrorsCross(t *testing.T) {
 // method that its access requires. A read-only service refuses exactly the writes.
 func TestRoutesFollowAccess(t *testing.T) {
 	t.Parallel()
-	c := over(admin.ReadOnly(&fake{}))
+	c := inProcessClient(admin.ReadOnly(&fake{}))
 	server, requested := c.http.Transport, ""
 	c.http.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
 		requested = r.Method + " " + r.URL.Path
@@ -109,7 +109,7 @@ func TestRoutesFollowAccess(t *testing.T) {
 			in = append(in, filled(call.Type().In(i)))
 		}
 		err, _ := call.Call(in)[1].Interface().(error)
-		if rt := endpoints[requested]; rt == nil || rt.name() != method.Name || strings.HasPrefix(requested, "POST ") != (access == admin.Writes) {
+		if rt := endpoints[requested]; rt == nil || rt.callName() != method.Name || strings.HasPrefix(requested, "POST ") != (access == admin.Writes) {
 			t.Errorf("%s: got %s; want its own route for a %s", method.Name, requested, access)
 		}
 		want := "" // the fake implements no optional interface
@@ -128,11 +128,11 @@ func TestRoutesFollowAccess(t *testing.T) {
 	}
 }
 
-func TestReadOnlyDeskOverHTTP(t *testing.T) {
+func TestReadOnlyServiceOverHTTP(t *testing.T) {
 	t.Parallel()
 	f := &fake{}
-	eachCall(t, over(admin.ReadOnly(f)), func(call string, _ []any, _ any, err error) {
-		got, _ := f.asked()
+	eachCall(t, inProcessClient(admin.ReadOnly(f)), func(call string, _ []any, _ any, err error) {
+		got, _ := f.lastCall()
 		if writes := admin.AccessOf(call) == admin.Writes; writes && (!errors.Is(err, admin.ErrRefused) || got != "") || !writes && err != nil {
 			t.Errorf("%s: got %v and %q of the service; want reads only", call, err, got)
 		}
@@ -140,7 +140,7 @@ func TestReadOnlyDeskOverHTTP(t *testing.T) {
 }
 
 // As many items as a call takes fit, with the longest ids there can be.
-func TestManyItemsCross(t *testing.T) {
+func TestLargestItemActionFits(t *testing.T) {
 	t.Parallel()
 	f := &fake{}
 	a := admin.ItemAction{Action: admin.Action{Actor: strings.Repeat("\x01", 200), Reason: strings.Repeat("<", 1000)}}
@@ -148,23 +148,23 @@ func TestManyItemsCross(t *testing.T) {
 	for i := range relay.MaxItems {
 		a.Items = append(a.Items, relay.ItemRef{Target: wire.PublicKey{1}, Seq: 1<<62 + int64(i), ID: id})
 	}
-	if _, err := over(f).Hold(t.Context(), a); err != nil {
+	if _, err := inProcessClient(f).Hold(t.Context(), a); err != nil {
 		t.Fatalf("Hold: got %v; want nil", err)
 	}
-	if _, args := f.asked(); !reflect.DeepEqual(args, []any{a}) {
+	if _, args := f.lastCall(); !reflect.DeepEqual(args, []any{a}) {
 		t.Error("the items did not arrive as they were")
 	}
 	a.Items = append(a.Items, a.Items...)
 	a.Items = append(a.Items, a.Items...)
-	if _, err := over(f).Hold(t.Context(), a); !errors.Is(err, admin.ErrBadRequest) {
+	if _, err := inProcessClient(f).Hold(t.Context(), a); !errors.Is(err, admin.ErrBadRequest) {
 		t.Errorf("four times as many: got %v; want a bad request", err)
 	}
 }
 
 // A call that panics is answered, and the relay goes on.
-func TestPanicIsAnswered(t *testing.T) {
+func TestPanicReturnsAnError(t *testing.T) {
 	t.Parallel()
-	c := over(&panics{})
+	c := inProcessClient(&panics{})
 	if _, err := c.Status(t.Context()); err == nil || !strings.Contains(err.Error(), "see the relay's log") {
 		t.Errorf("got %v; want an error that tells where to look", err)
 	}
@@ -175,7 +175,7 @@ type panics struct{ admin.Service }
 func TestTooLongAFilter(t *testing.T) {
 	t.Parallel()
 	f := &fake{}
-	if _, err := over(f).Queues(t.Context(), admin.QueueFilter{Text: strings.Repeat("x", maxQuery)}); !errors.Is(err, admin.ErrBadRequest) {
+	if _, err := inProcessClient(f).Queues(t.Context(), admin.QueueFilter{Text: strings.Repeat("x", maxQuery)}); !errors.Is(err, admin.ErrBadRequest) {
 		t.Errorf("got %v; want a bad request", err)
 	}
 }

@@ -22,17 +22,17 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// times bounds how long a client may take; how long the Service takes is its own
+// timeouts bounds how long a client may take; how long the Service takes is its own
 // matter.
-type times struct {
-	header, body, answer, idle, stop time.Duration
+type timeouts struct {
+	header, body, response, idle, stop time.Duration
 	// refused is how long the rest of a call is waited for that the guard refused:
 	// long enough for what is on its way, so that its sender reads why.
 	refused time.Duration
 }
 
-var usualTimes = times{
-	header: 5 * time.Second, body: 30 * time.Second, answer: 30 * time.Second, idle: 2 * time.Minute, stop: 2 * time.Second,
+var defaultTimeouts = timeouts{
+	header: 5 * time.Second, body: 30 * time.Second, response: 30 * time.Second, idle: 2 * time.Minute, stop: 2 * time.Second,
 	refused: 500 * time.Millisecond,
 }
 
@@ -42,12 +42,12 @@ const maxHeaderBytes = 16 << 10
 // finish, for a moment, and closes l. metrics answers scrapes; nil for none. Whoever
 // may use the socket may take profiles of the process, too.
 func Serve(ctx context.Context, l net.Listener, s admin.Service, metrics http.Handler, log *slog.Logger) error {
-	h := newHandler(s, log, usualTimes)
+	h := newHandler(s, log, defaultTimeouts)
 	h.metrics, h.onSocket = metrics, true
-	return serve(ctx, l, h, log, slog.LevelWarn, usualTimes)
+	return serve(ctx, l, h, log, slog.LevelWarn, defaultTimeouts)
 }
 
-func serve(ctx context.Context, l net.Listener, h http.Handler, log *slog.Logger, noise slog.Level, t times) error {
+func serve(ctx context.Context, l net.Listener, h http.Handler, log *slog.Logger, errorLevel slog.Level, t timeouts) error {
 	srv := &http.Server{
 		Handler:           h,
 		ReadHeaderTimeout: t.header,
@@ -55,68 +55,68 @@ func serve(ctx context.Context, l net.Listener, h http.Handler, log *slog.Logger
 		IdleTimeout:       t.idle,
 		MaxHeaderBytes:    maxHeaderBytes,
 		ConnContext:       withConn,
-		ErrorLog:          slog.NewLogLogger(log.Handler(), noise),
+		ErrorLog:          slog.NewLogLogger(log.Handler(), errorLevel),
 
 		DisableGeneralOptionsHandler: true, // OPTIONS * is a path like any other
 	}
-	return httpserve.Run(ctx, srv, newPatient(l, ctx.Done(), log), t.stop, log)
+	return httpserve.Run(ctx, srv, newRetryListener(l, ctx.Done(), log), t.stop, log)
 }
 
 // handler serves a Service.
 type handler struct {
-	service admin.Service
-	log     *slog.Logger
-	times   times
-	// from says where a call came from, to be put before the actor that it names.
-	from func(*http.Request) string
+	service  admin.Service
+	log      *slog.Logger
+	timeouts timeouts
+	// actorPrefix says where a call came from, to be put before the actor that it names.
+	actorPrefix func(*http.Request) string
 
 	metrics  http.Handler // nil: none
 	onSocket bool         // also serve profiles, and compare files with the caller
 }
 
-func newHandler(s admin.Service, log *slog.Logger, t times) *handler {
-	return &handler{service: s, log: log, times: t, from: func(*http.Request) string { return "" }}
+func newHandler(s admin.Service, log *slog.Logger, t timeouts) *handler {
+	return &handler{service: s, log: log, timeouts: t, actorPrefix: func(*http.Request) string { return "" }}
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rt, known := endpoints[r.Method+" "+r.URL.Path]
-	if !known && h.serveMore(w, r) {
+	if !known && h.serveNonJSON(w, r) {
 		return
 	}
 	if !known {
-		refuseCall(w, r)
+		rejectUnknownRoute(w, r)
 		return
 	}
 	defer func() {
 		if p := recover(); p != nil {
-			h.log.Error("admin API request panicked", "call", rt.name(), "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-			h.reply(w, nil, errors.New("internal error: see the relay's log"))
+			h.log.Error("admin API request panicked", "call", rt.callName(), "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+			h.writeResult(w, nil, errors.New("internal error: see the relay's log"))
 		}
 	}()
-	v, err := rt.handle(w, r, h.service, h.from(r))
-	h.reply(w, v, err)
+	v, err := rt.handleRequest(w, r, h.service, h.actorPrefix(r))
+	h.writeResult(w, v, err)
 }
 
-// refuseCall answers a request that is none of the routes.
-func refuseCall(w http.ResponseWriter, r *http.Request) {
+// rejectUnknownRoute answers a request that is none of the routes.
+func rejectUnknownRoute(w http.ResponseWriter, r *http.Request) {
 	for _, method := range []string{http.MethodGet, http.MethodPost} {
 		if _, known := endpoints[method+" "+r.URL.Path]; known {
 			w.Header().Set("Allow", method)
-			send(w, http.StatusMethodNotAllowed, problem{Error: "this endpoint requires " + method})
+			writeJSON(w, http.StatusMethodNotAllowed, errorResponse{Error: "this endpoint requires " + method})
 			return
 		}
 	}
-	send(w, http.StatusNotFound, problem{Error: "this relay has no such admin API endpoint: run the same version of agentmbx on both sides"})
+	writeJSON(w, http.StatusNotFound, errorResponse{Error: "this relay has no such admin API endpoint: run the same version of agentmbx on both sides"})
 }
 
 // decodeBody takes over a call's body: one JSON object, strictly, with no member
 // that is none of to's.
-func decodeBody(w http.ResponseWriter, r *http.Request, most int64, to any) error {
-	b, err := io.ReadAll(http.MaxBytesReader(w, r.Body, most))
+func decodeBody(w http.ResponseWriter, r *http.Request, limit int64, to any) error {
+	b, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	var large *http.MaxBytesError
 	switch {
 	case errors.As(err, &large):
-		return fmt.Errorf("%w: the request body exceeds %d bytes", admin.ErrBadRequest, most)
+		return fmt.Errorf("%w: the request body exceeds %d bytes", admin.ErrBadRequest, limit)
 	case err != nil:
 		return fmt.Errorf("%w: the request body is incomplete", admin.ErrBadRequest)
 	}
@@ -130,24 +130,24 @@ func decodeBody(w http.ResponseWriter, r *http.Request, most int64, to any) erro
 	return nil
 }
 
-// problem is how an error travels.
-type problem struct {
+// errorResponse is how an error travels.
+type errorResponse struct {
 	Error string `json:"error"`
 	Code  string `json:"code,omitempty"`
 }
 
-func (h *handler) reply(w http.ResponseWriter, v any, err error) {
+func (h *handler) writeResult(w http.ResponseWriter, v any, err error) {
 	status := http.StatusOK
 	if err != nil {
-		p := problem{Error: err.Error(), Code: admin.Kind(err)}
+		p := errorResponse{Error: err.Error(), Code: admin.Kind(err)}
 		var refusal *relay.Error
 		if errors.As(err, &refusal) && p.Code == "" {
 			p.Code = refusal.Code
 		}
 		v, status = p, statusOf(err, p.Code)
 	}
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(h.times.answer))
-	send(w, status, v)
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(h.timeouts.response))
+	writeJSON(w, status, v)
 }
 
 func statusOf(err error, code string) int {
@@ -162,9 +162,9 @@ func statusOf(err error, code string) int {
 	return http.StatusInternalServerError
 }
 
-// encode writes v as it is: what json.Marshal does for web pages makes texts
+// encodeJSON writes v as it is: what json.Marshal does for web pages makes texts
 // longer.
-func encode(v any) ([]byte, error) {
+func encodeJSON(v any) ([]byte, error) {
 	var doc bytes.Buffer
 	enc := json.NewEncoder(&doc)
 	enc.SetEscapeHTML(false)
@@ -172,12 +172,12 @@ func encode(v any) ([]byte, error) {
 	return doc.Bytes(), err
 }
 
-func send(w http.ResponseWriter, status int, v any) {
-	doc, err := encode(v)
+func writeJSON(w http.ResponseWriter, status int, v any) {
+	doc, err := encodeJSON(v)
 	if err != nil {
 		doc, status = []byte(`{"error":"cannot encode the response as JSON"}`), http.StatusInternalServerError
 	}
-	if len(doc) > maxAnswer {
+	if len(doc) > maxResponse {
 		doc, status = []byte(`{"error":"the response is too large: use a lower limit","code":"BAD_REQUEST"}`), http.StatusBadRequest
 	}
 	w.Header().Set("Content-Type", "application/json")

@@ -17,7 +17,7 @@ import (
 // pipes serves a fake over pipes, whose deadlines follow the clock of the bubble.
 func pipes(t *testing.T, f *fake) (dial func() net.Conn) {
 	t.Helper()
-	return pipesTo(t, newHandler(f, slog.New(slog.DiscardHandler), usualTimes))
+	return pipesTo(t, newHandler(f, slog.New(slog.DiscardHandler), defaultTimeouts))
 }
 
 func pipesTo(t *testing.T, h http.Handler) (dial func() net.Conn) {
@@ -26,7 +26,7 @@ func pipesTo(t *testing.T, h http.Handler) (dial func() net.Conn) {
 	l := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 	done := make(chan error, 1)
 	quiet := slog.New(slog.DiscardHandler)
-	go func() { done <- serve(ctx, l, h, quiet, slog.LevelDebug, usualTimes) }()
+	go func() { done <- serve(ctx, l, h, quiet, slog.LevelDebug, defaultTimeouts) }()
 	t.Cleanup(func() {
 		cancel()
 		if err := <-done; err != nil {
@@ -84,9 +84,9 @@ func TestSlowClients(t *testing.T) {
 		name, says string
 		within     time.Duration
 	}{
-		{"nothing", "", usualTimes.header},
-		{"half a header", "GET /v1/status HTTP/1.1\r\nHost: x\r\nX-Slow: ", usualTimes.header},
-		{"half a body", "POST /v1/revoke HTTP/1.1\r\nHost: x\r\nContent-Length: 60000\r\n\r\n", usualTimes.body},
+		{"nothing", "", defaultTimeouts.header},
+		{"half a header", "GET /v1/status HTTP/1.1\r\nHost: x\r\nX-Slow: ", defaultTimeouts.header},
+		{"half a body", "POST /v1/revoke HTTP/1.1\r\nHost: x\r\nContent-Length: 60000\r\n\r\n", defaultTimeouts.body},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -104,7 +104,7 @@ func TestSlowClients(t *testing.T) {
 }
 
 // Whoever the guard refuses is let go at once, whatever it says that it will send.
-func TestSlowStrangers(t *testing.T) {
+func TestSlowUnauthenticatedClients(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []struct {
 		name, target, header string
@@ -120,15 +120,15 @@ func TestSlowStrangers(t *testing.T) {
 			t.Run(kind.name+", "+body, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					now := time.Now()
-					g := newGuard(&fake{}, &now)
+					g := newAuthenticator(&fake{}, &now)
 					for kind.spent && !g.failures.Spent("pipe", now) {
 						g.failures.Allow("pipe", now)
 					}
 					c := pipesTo(t, g)()
-					answer := make(chan string, 1)
+					response := make(chan string, 1)
 					go func() {
 						b, _ := io.ReadAll(c)
-						answer <- string(b)
+						response <- string(b)
 					}()
 					if _, err := fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: x\r\n%s%s\r\n\r\n", kind.target, kind.header, body); err != nil {
 						t.Fatal(err)
@@ -136,7 +136,7 @@ func TestSlowStrangers(t *testing.T) {
 					if took := drip(c); took > 3*time.Second {
 						t.Errorf("held for %s; want it gone at once", took)
 					}
-					if got := <-answer; !strings.HasPrefix(got, "HTTP/1.1 "+kind.want) {
+					if got := <-response; !strings.HasPrefix(got, "HTTP/1.1 "+kind.want) {
 						t.Errorf("got %q; want %s", got, kind.want)
 					}
 				})
@@ -146,14 +146,14 @@ func TestSlowStrangers(t *testing.T) {
 }
 
 // A client that does not read its answer is let go.
-func TestAnswerThatNobodyReads(t *testing.T) {
+func TestUnreadResponseTimesOut(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := pipes(t, &fake{})()
 		if _, err := io.WriteString(c, "GET /v1/status HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(usualTimes.answer + time.Second) // of the bubble's clock
+		time.Sleep(defaultTimeouts.response + time.Second) // of the bubble's clock
 		synctest.Wait()
 		if b, err := io.ReadAll(c); err != nil || len(b) > 0 {
 			t.Errorf("got %q, %v; want the connection closed", b, err)
@@ -163,7 +163,7 @@ func TestAnswerThatNobodyReads(t *testing.T) {
 
 // What the Service does may take longer than a client may take to ask: the call
 // is neither cancelled nor its answer lost.
-func TestLongWorkIsAnswered(t *testing.T) {
+func TestSlowCallGetsItsResponse(t *testing.T) {
 	t.Parallel()
 	for _, body := range []string{"", `{"actor":"me"}`} {
 		synctest.Test(t, func(t *testing.T) {
@@ -175,11 +175,11 @@ func TestLongWorkIsAnswered(t *testing.T) {
 				}
 			}}
 			c := pipes(t, f)()
-			ask := "GET /v1/backups HTTP/1.1\r\nHost: x\r\n\r\n"
+			call := "GET /v1/backups HTTP/1.1\r\nHost: x\r\n\r\n"
 			if body != "" {
-				ask = fmt.Sprintf("POST /v1/backups/prune HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
+				call = fmt.Sprintf("POST /v1/backups/prune HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
 			}
-			go func() { _, _ = io.WriteString(c, ask) }()
+			go func() { _, _ = io.WriteString(c, call) }()
 			resp, err := http.ReadResponse(bufio.NewReader(c), nil)
 			if err != nil {
 				t.Fatal(err)

@@ -22,7 +22,7 @@ const (
 // listener removes the socket.
 func Listen(dir string) (net.Listener, error) {
 	path, addrFile := filepath.Join(dir, socketName), filepath.Join(dir, addressName)
-	if err := clear(path, addrFile); err != nil {
+	if err := removeStaleSocket(path, addrFile); err != nil {
 		return nil, err
 	}
 	private := ""
@@ -50,7 +50,7 @@ func Listen(dir string) (net.Listener, error) {
 	if err := os.Chmod(path, 0o600); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
-	return &listener{Listener: l, addrFile: addrFile, private: private}, nil
+	return &socketListener{Listener: l, addrFile: addrFile, private: private}, nil
 }
 
 // listenInPlace makes the socket in a folder whose path is too long for an address.
@@ -63,7 +63,7 @@ func listenInPlace(dir string) (net.Listener, error) {
 	if err != nil {
 		return nil, errors.Join(err, folder.Close())
 	}
-	own := &listener{Listener: l, folder: folder}
+	own := &socketListener{Listener: l, folder: folder}
 	if err := os.Chmod(shortAddress(folder), 0o600); err != nil {
 		return nil, errors.Join(err, own.Close())
 	}
@@ -75,9 +75,9 @@ func shortAddress(folder *os.File) string {
 	return fmt.Sprintf("/proc/self/fd/%d/%s", folder.Fd(), socketName)
 }
 
-// clear removes what an earlier process left.
-func clear(path, addrFile string) error {
-	if old, err := address(addrFile); err == nil {
+// removeStaleSocket removes what an earlier process left.
+func removeStaleSocket(path, addrFile string) error {
+	if old, err := readAddressFile(addrFile); err == nil {
 		if base := filepath.Dir(old); strings.HasPrefix(filepath.Base(base), "agentmbx-") {
 			_ = os.Remove(old)
 			_ = os.Remove(base) // only if it is empty; nothing of value is in it
@@ -91,7 +91,7 @@ func clear(path, addrFile string) error {
 	return nil
 }
 
-func address(addrFile string) (string, error) {
+func readAddressFile(addrFile string) (string, error) {
 	b, err := os.ReadFile(addrFile)
 	if err != nil {
 		return "", err
@@ -99,14 +99,14 @@ func address(addrFile string) (string, error) {
 	return strings.TrimSpace(string(b)), nil
 }
 
-// listener hands over only connections of this user or root.
-type listener struct {
+// socketListener hands over only connections of this user or root.
+type socketListener struct {
 	net.Listener
 	addrFile, private string
 	folder            *os.File // see listenInPlace
 }
 
-func (l *listener) Accept() (net.Conn, error) {
+func (l *socketListener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
 		if err != nil {
@@ -120,7 +120,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-func (l *listener) Close() error {
+func (l *socketListener) Close() error {
 	err := l.Listener.Close()
 	if l.folder != nil {
 		_ = l.folder.Close() // it was only read

@@ -17,7 +17,7 @@ func TestLongPathNeedsNoTemporaryFolder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := connect(t.Context(), dir)
+	c, err := dialSocket(t.Context(), dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +28,7 @@ func TestLongPathNeedsNoTemporaryFolder(t *testing.T) {
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("got %v, %v; want an empty folder", left, err)
 	}
-	if _, err := connect(t.Context(), dir); err != ErrNotRunning {
+	if _, err := dialSocket(t.Context(), dir); err != ErrNotRunning {
 		t.Errorf("got %v; want ErrNotRunning", err)
 	}
 }

@@ -33,24 +33,24 @@ type Door struct {
 	Log               *slog.Logger
 	Now               func() time.Time // nil means time.Now
 
-	times    times
-	failures *ratelimit.Limiter // of tries to come in, by address
-	replaced atomic.Value       // the tokens from SetTokens
+	timeouts       timeouts
+	failures       *ratelimit.Limiter // of tries to come in, by address
+	reloadedTokens atomic.Value       // the tokens from SetTokens
 }
 
-type tokens struct{ full, readOnly TokenHash }
+type tokenHashes struct{ full, readOnly TokenHash }
 
 // SetTokens overrides Token and ReadOnlyToken from the next request on, also on open
 // connections. A zero hash matches no token. It is safe to call during Serve.
 func (d *Door) SetTokens(token, readOnlyToken TokenHash) {
-	d.replaced.Store(tokens{token, readOnlyToken})
+	d.reloadedTokens.Store(tokenHashes{token, readOnlyToken})
 }
 
-func (d *Door) tokens() tokens {
-	if t, ok := d.replaced.Load().(tokens); ok {
+func (d *Door) currentTokens() tokenHashes {
+	if t, ok := d.reloadedTokens.Load().(tokenHashes); ok {
 		return t
 	}
-	return tokens{d.Token, d.ReadOnlyToken}
+	return tokenHashes{d.Token, d.ReadOnlyToken}
 }
 
 func (d *Door) now() time.Time {
@@ -67,15 +67,15 @@ type TokenHash [32]byte
 // hash, which is of hexadecimal digits too, and is seen where it should not be.
 const TokenPrefix = "mbxa_"
 
-// noHashes are no token's: what comes of a variable that was not set, or of a file
+// emptyTokenHashes are no token's: what comes of a variable that was not set, or of a file
 // that was empty.
-var noHashes = []TokenHash{{}, sha256.Sum256(nil), sha256.Sum256([]byte("\n"))}
+var emptyTokenHashes = []TokenHash{{}, sha256.Sum256(nil), sha256.Sum256([]byte("\n"))}
 
 // ParseTokenHash reads 64 hexadecimal digits. Its error does not repeat them: a
 // token may stand where its hash should.
 func ParseTokenHash(s string) (h TokenHash, err error) {
 	b, err := hex.DecodeString(s)
-	if err != nil || len(b) != len(h) || slices.Contains(noHashes, TokenHash(b)) {
+	if err != nil || len(b) != len(h) || slices.Contains(emptyTokenHashes, TokenHash(b)) {
 		return h, errors.New("must be the SHA-256 of a token, as 64 hexadecimal digits")
 	}
 	return TokenHash(b), nil
@@ -83,12 +83,12 @@ func ParseTokenHash(s string) (h TokenHash, err error) {
 
 // Check reports what is wrong with the door, before it is opened.
 func (d *Door) Check() error {
-	_, _, err := d.prepare()
+	_, _, err := d.loadConfig()
 	return err
 }
 
-// prepare resolves the address and reads the certificate, nil for plain HTTP.
-func (d *Door) prepare() (at *net.TCPAddr, c *certfile.Pair, err error) {
+// loadConfig resolves the address and reads the certificate, nil for plain HTTP.
+func (d *Door) loadConfig() (at *net.TCPAddr, c *certfile.Pair, err error) {
 	switch {
 	case d.Token == TokenHash{} && d.ReadOnlyToken == TokenHash{}:
 		err = errors.New("the admin API requires a token: create one with agentmbx relay admin token FILE, and set MBX_ADMIN_TOKEN_SHA256 or MBX_ADMIN_READONLY_TOKEN_SHA256 to its hash")
@@ -113,7 +113,7 @@ func (d *Door) prepare() (at *net.TCPAddr, c *certfile.Pair, err error) {
 
 // Listen takes the address.
 func (d *Door) Listen() (net.Listener, error) {
-	at, c, err := d.prepare()
+	at, c, err := d.loadConfig()
 	if err != nil {
 		return nil, err
 	}
@@ -126,8 +126,8 @@ func (d *Door) Listen() (net.Listener, error) {
 		return nil, err
 	}
 	d.failures = ratelimit.New(maxFailures, maxAddresses)
-	shut := func(at string) bool { return d.failures.Spent(at, d.now()) }
-	var bounded net.Listener = newPlaces(l, maxConns, maxConnsEach, shut)
+	blocked := func(at string) bool { return d.failures.Spent(at, d.now()) }
+	var bounded net.Listener = newConnLimiter(l, maxConns, maxAnonymousConns, blocked)
 	if c != nil {
 		bounded = tls.NewListener(bounded, c.Config())
 	}
@@ -136,13 +136,13 @@ func (d *Door) Listen() (net.Listener, error) {
 
 // Serve answers calls on l, which Listen made, until ctx ends. It closes l.
 func (d *Door) Serve(ctx context.Context, l net.Listener) error {
-	t := cmp.Or(d.times, usualTimes)
+	t := cmp.Or(d.timeouts, defaultTimeouts)
 	handlerFor := func(s admin.Service) *handler {
-		return &handler{service: s, log: d.Log, times: t, from: caller, metrics: d.Metrics}
+		return &handler{service: s, log: d.Log, timeouts: t, actorPrefix: actorPrefix, metrics: d.Metrics}
 	}
-	g := &guard{
-		full: handlerFor(d.Service), reading: handlerFor(admin.ReadOnly(d.Service)),
-		tokens: d.tokens, log: d.Log, now: d.now, failures: d.failures, lines: ratelimit.New(maxLines, 1),
+	g := &authenticator{
+		full: handlerFor(d.Service), readOnly: handlerFor(admin.ReadOnly(d.Service)),
+		tokens: d.currentTokens, log: d.Log, now: d.now, failures: d.failures, logLimit: ratelimit.New(maxLogLines, 1),
 	}
 	return serve(ctx, l, g, d.Log, slog.LevelDebug, t)
 }

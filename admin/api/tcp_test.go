@@ -23,19 +23,19 @@ import (
 )
 
 const (
-	fullToken    = "the-full-token-of-this-test"
-	readingToken = "the-reading-token-of-this-test"
+	fullToken     = "the-full-token-of-this-test"
+	readOnlyToken = "the-reading-token-of-this-test"
 )
 
 func hashOf(token string) TokenHash { return sha256.Sum256([]byte(token)) }
 
-// open serves a fake through a door on loopback until the test ends. Whatever is
+// startListener serves a fake through a door on loopback until the test ends. Whatever is
 // logged must hold nothing of a token.
-func open(t *testing.T, change func(*Door)) (f *fake, address string) {
+func startListener(t *testing.T, change func(*Door)) (f *fake, address string) {
 	t.Helper()
 	f = &fake{}
 	var lines bytes.Buffer
-	d := &Door{Address: "127.0.0.1:0", Service: f, Token: hashOf(fullToken), ReadOnlyToken: hashOf(readingToken),
+	d := &Door{Address: "127.0.0.1:0", Service: f, Token: hashOf(fullToken), ReadOnlyToken: hashOf(readOnlyToken),
 		Log: slog.New(slog.NewTextHandler(&lines, &slog.HandlerOptions{Level: slog.LevelDebug}))}
 	if change != nil {
 		change(d)
@@ -52,7 +52,7 @@ func open(t *testing.T, change func(*Door)) (f *fake, address string) {
 		if err := <-done; err != nil {
 			t.Errorf("Serve: got %v; want nil after a stop", err)
 		}
-		for _, secret := range []string{fullToken, readingToken, "guess", fmt.Sprintf("%x", hashOf(fullToken))[:8]} {
+		for _, secret := range []string{fullToken, readOnlyToken, "guess", fmt.Sprintf("%x", hashOf(fullToken))[:8]} {
 			if strings.Contains(lines.String(), secret) {
 				t.Errorf("the log holds %q:\n%s", secret, lines.String())
 			}
@@ -74,9 +74,9 @@ func remote(t *testing.T, url, token string) *Client {
 // Every call crosses over TCP; what changes something is recorded as from there.
 func TestEveryCallOverTCP(t *testing.T) {
 	t.Parallel()
-	f, address := open(t, nil)
+	f, address := startListener(t, nil)
 	eachCall(t, remote(t, "http://"+address, fullToken), func(call string, args []any, _ any, err error) {
-		got, gotArgs := f.asked()
+		got, gotArgs := f.lastCall()
 		if err != nil || got != call {
 			t.Errorf("%s: got %v, asked %q; want nil", call, err, got)
 		}
@@ -94,33 +94,33 @@ func TestEveryCallOverTCP(t *testing.T) {
 	if _, err := remote(t, "http://"+address, fullToken).StartJob(t.Context(), jobs.Request{Job: "sweep", By: " "}); err != nil {
 		t.Fatal(err)
 	}
-	if _, args := f.asked(); args[0].(jobs.Request).By != " " {
+	if _, args := f.lastCall(); args[0].(jobs.Request).By != " " {
 		t.Errorf("got %+v; want an actor that the Service refuses", args)
 	}
 }
 
 func TestReadOnlyTokenReadsOnly(t *testing.T) {
 	t.Parallel()
-	f, address := open(t, nil)
-	eachCall(t, remote(t, "http://"+address, readingToken), func(call string, _ []any, _ any, err error) {
-		got, _ := f.asked()
+	f, address := startListener(t, nil)
+	eachCall(t, remote(t, "http://"+address, readOnlyToken), func(call string, _ []any, _ any, err error) {
+		got, _ := f.lastCall()
 		if writes := admin.AccessOf(call) == admin.Writes; writes && (!errors.Is(err, admin.ErrRefused) || got != "") || !writes && err != nil {
 			t.Errorf("%s: got %v and %q of the service; want reads only", call, err, got)
 		}
 	})
 }
 
-// newGuard is a guard without a listener, whose clock is the caller's.
-func newGuard(f *fake, now *time.Time) *guard {
+// newAuthenticator is a guard without a listener, whose clock is the caller's.
+func newAuthenticator(f *fake, now *time.Time) *authenticator {
 	quiet := slog.New(slog.DiscardHandler)
-	return &guard{
-		full: newHandler(f, quiet, usualTimes), reading: newHandler(admin.ReadOnly(f), quiet, usualTimes),
-		tokens: func() tokens { return tokens{hashOf(fullToken), hashOf(readingToken)} }, log: quiet, now: func() time.Time { return *now },
-		failures: ratelimit.New(maxFailures, maxAddresses), lines: ratelimit.New(maxLines, 1),
+	return &authenticator{
+		full: newHandler(f, quiet, defaultTimeouts), readOnly: newHandler(admin.ReadOnly(f), quiet, defaultTimeouts),
+		tokens: func() tokenHashes { return tokenHashes{hashOf(fullToken), hashOf(readOnlyToken)} }, log: quiet, now: func() time.Time { return *now },
+		failures: ratelimit.New(maxFailures, maxAddresses), logLimit: ratelimit.New(maxLogLines, 1),
 	}
 }
 
-func try(g *guard, from, target string, header http.Header) *httptest.ResponseRecorder {
+func try(g *authenticator, from, target string, header http.Header) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(http.MethodGet, target, nil)
 	r.RemoteAddr = from
 	r.Header = header
@@ -131,7 +131,7 @@ func try(g *guard, from, target string, header http.Header) *httptest.ResponseRe
 
 func bearer(token string) http.Header { return http.Header{"Authorization": {"Bearer " + token}} }
 
-func TestGuard(t *testing.T) {
+func TestAuthentication(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1e9, 0)
 	for _, tt := range []struct {
@@ -141,7 +141,7 @@ func TestGuard(t *testing.T) {
 		want   int
 	}{
 		{"the full token", "/v1/status", bearer(fullToken), 200},
-		{"the reading token", "/v1/status", bearer(readingToken), 200},
+		{"the reading token", "/v1/status", bearer(readOnlyToken), 200},
 		{"a scheme in small letters", "/v1/status", http.Header{"Authorization": {"bearer " + fullToken}}, 200},
 		{"another host", "http://elsewhere.example/v1/status", bearer(fullToken), 200},
 		{"no token", "/v1/status", http.Header{}, 401},
@@ -163,7 +163,7 @@ func TestGuard(t *testing.T) {
 		{"before the host", "/v1/status", http.Header{"Authorization": {"Basic OnRva2Vu"}}, 400},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			w := try(newGuard(&fake{}, &now), "192.0.2.1:1000", tt.target, tt.header)
+			w := try(newAuthenticator(&fake{}, &now), "192.0.2.1:1000", tt.target, tt.header)
 			if w.Code != tt.want || w.Header().Get("Cache-Control") != "no-store" {
 				t.Errorf("got %d, %v; want %d, not to be stored", w.Code, w.Header(), tt.want)
 			}
@@ -185,10 +185,10 @@ func TestGuard(t *testing.T) {
 
 // Failed tries end at ten a minute from one address, with the right token too;
 // another address is not touched by that, and right tries are not counted.
-func TestFailedTriesAreLimited(t *testing.T) {
+func TestFailedAttemptsAreLimited(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1e9, 0)
-	g := newGuard(&fake{}, &now)
+	g := newAuthenticator(&fake{}, &now)
 	for i := range 50 {
 		if w := try(g, "192.0.2.1:1", "/v1/status", bearer(fullToken)); w.Code != 200 {
 			t.Fatalf("right try %d: got %d; want 200", i, w.Code)
@@ -218,7 +218,7 @@ func TestFailedTriesAreLimited(t *testing.T) {
 	}
 }
 
-func TestDoorRefusesToOpen(t *testing.T) {
+func TestListenerRejectsUnsafeSettings(t *testing.T) {
 	t.Parallel()
 	files := certtest.New(t)
 	for _, tt := range []struct {
@@ -269,9 +269,9 @@ func TestParseTokenHash(t *testing.T) {
 }
 
 // What is no HTTP gets no more than a word, and the door stays open.
-func TestGarbageAtTheDoor(t *testing.T) {
+func TestListenerSurvivesGarbage(t *testing.T) {
 	t.Parallel()
-	_, address := open(t, nil)
+	_, address := startListener(t, nil)
 	for _, garbage := range []string{
 		"\x00\xff\x16\x03\x01garbage\r\n\r\n",
 		"GET /v1/status HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer " + strings.Repeat("x", maxHeaderBytes+8192) + "\r\n\r\n",

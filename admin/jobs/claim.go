@@ -90,7 +90,7 @@ func (r *Runner) endClaim(tx store.Tx, j *job, run Run) error {
 	if err != nil {
 		return err
 	}
-	if j.short() && run.AskedBy == BySchedule {
+	if j.isFrequent() && run.AskedBy == BySchedule {
 		return shared.RemoveEntry(entryClaim, claimKey(run.ID))
 	}
 	now, err := shared.Now()
@@ -113,11 +113,11 @@ func (r *Runner) ownRow(rd store.Reader, run Run) (store.Run, error) {
 	return row, err
 }
 
-// renew extends the claim of a run. It cancels the run if the claim is lost.
-func (r *Runner) renew(ctx context.Context, l *live) error {
-	ctx, cancel := context.WithTimeout(ctx, finishWait)
+// renewClaim extends the claim of a run. It cancels the run if the claim is lost.
+func (r *Runner) renewClaim(ctx context.Context, l *localRun) error {
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
-	run := r.snapshot(l)
+	run := r.snapshotRun(l)
 	err := r.o.Store.Update(ctx, func(tx store.Tx) error {
 		if _, err := r.ownRow(tx, run); err != nil {
 			return err
@@ -131,7 +131,7 @@ func (r *Runner) renew(ctx context.Context, l *live) error {
 }
 
 // holdClaim renews a run's claim and publishes its progress until stop is called.
-func (r *Runner) holdClaim(l *live) (stop func()) {
+func (r *Runner) holdClaim(l *localRun) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background()) // a cancelled run still needs its claim
 	done := make(chan struct{})
 	go func() {
@@ -145,12 +145,12 @@ func (r *Runner) holdClaim(l *live) (stop func()) {
 				return
 			case <-tick.C:
 			}
-			progress := r.snapshot(l).Progress
+			progress := r.snapshotRun(l).Progress
 			if progress == published && time.Since(renewed) < r.o.LeaseTime/4 {
 				continue
 			}
 			began := time.Now()
-			if r.renew(ctx, l) == nil { // the next tick retries
+			if r.renewClaim(ctx, l) == nil { // the next tick retries
 				published, renewed = progress, began
 			}
 		}
@@ -160,7 +160,7 @@ func (r *Runner) holdClaim(l *live) (stop func()) {
 
 // finishShared records the end of a run if its row is still unfinished. The row is the
 // fence, so a leader can record a run after its term.
-func (r *Runner) finishShared(tx store.Tx, l *live, run Run, why error) (id int64, err error) {
+func (r *Runner) finishShared(tx store.Tx, l *localRun, run Run, why error) (id int64, err error) {
 	row, err := r.ownRow(tx, run)
 	if errors.Is(err, errClaimLost) {
 		return run.ID, nil
@@ -168,7 +168,7 @@ func (r *Runner) finishShared(tx store.Tx, l *live, run Run, why error) (id int6
 		return 0, err
 	}
 	run.ID, row.FinishedAt, row.Outcome, row.Detail = row.ID, run.FinishedAt, run.Outcome, run.Detail
-	if _, _, err := record(tx, row, l.want, l.job.keep()); err != nil {
+	if _, _, err := writeEnd(tx, row, l.requestID, l.job.rowsToKeep()); err != nil {
 		return 0, err
 	}
 	if err := r.endClaim(tx, l.job, run); err != nil || r.o.Recorded == nil {
@@ -181,7 +181,7 @@ func (r *Runner) finishShared(tx store.Tx, l *live, run Run, why error) (id int6
 // An expired claim means a crash only if no scheduler runs here: otherwise the leader
 // decides, since the database may just have been down.
 func (r *Runner) withClaim(rd store.Reader, row store.Run) (Run, error) {
-	run := r.shown(row)
+	run := r.runView(row)
 	if !r.shared || row.Holder == r.holder || row.Outcome == store.OutcomeCrashed {
 		return run, nil
 	}
@@ -190,7 +190,7 @@ func (r *Runner) withClaim(rd store.Reader, row store.Run) (Run, error) {
 		return run, err
 	}
 	r.mu.Lock()
-	scheduling := r.armed
+	scheduling := r.scheduling
 	r.mu.Unlock()
 	if row.Outcome == "" && (c.live || scheduling) {
 		run.Outcome, run.Detail = "", ""

@@ -71,15 +71,15 @@ func TestCrashLeavesALease(t *testing.T) {
 		_ = cmd.Wait() // it was killed
 
 		r.openStore()
-		var left store.Run
-		ok(t, "view", r.store.View(ctx, func(rd store.Reader) (err error) { left, err = rd.LastRun("backup", ""); return err }))
-		r.wall.Store(left.StartedAt.Add(time.Minute).UnixMilli())
+		var orphaned store.Run
+		ok(t, "view", r.store.View(ctx, func(rd store.Reader) (err error) { orphaned, err = rd.LastRun("backup", ""); return err }))
+		r.wall.Store(orphaned.StartedAt.Add(time.Minute).UnixMilli())
 		r.boot()
 		same(t, "before the first look", brief(r.stateOf("backup").Last), fmt.Sprintf("child crashed %q", crashedText))
-		r.see()
+		r.poll()
 		same(t, "a new store's schedule does not ask for it", w.times(), "")
-		r.want("backup", "the test")
-		r.see()
+		r.requestRun("backup", "the test")
+		r.poll()
 		same(t, "taken over", r.list("backup")[0].Outcome+" "+r.list("backup")[1].Outcome, "ok crashed")
 		same(t, "rows", len(r.list("backup")), 2*n+2)
 		w.times()

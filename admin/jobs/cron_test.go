@@ -79,10 +79,10 @@ func TestZonedJobAcrossDST(t *testing.T) {
 	autumn := time.Date(2026, 10, 23, 12, 0, 0, 0, time.UTC)
 	w := &worker{}
 	w.r = newRig(t, Job{Name: "backup", Cron: "CRON_TZ=Europe/Berlin 30 2 * * *", Do: w.do})
-	w.r.sit(3*day, 30*time.Minute)
+	w.r.advance(3*day, 30*time.Minute)
 	same(t, "spring", w.times(), "28T01:30 29T01:00 30T00:30")
 	w.r.restart(autumn.Sub(w.r.now()))
-	w.r.sit(3*day, 30*time.Minute)
+	w.r.advance(3*day, 30*time.Minute)
 	same(t, "a missed run, then autumn", w.times(), "23T12:30 24T00:30 25T00:30 26T01:30")
 
 	const hourly = "TZ=Europe/Berlin 30 * * * *"

@@ -12,11 +12,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// box is work that is there or not, kept in the store.
-const box = "box"
+// workQueue is work that is there or not, kept in the store.
+const workQueue = "box"
 
 func full(r store.Reader, _ time.Time) (bool, error) {
-	_, err := r.State(box)
+	_, err := r.State(workQueue)
 	if errors.Is(err, store.ErrNotFound) {
 		return false, nil
 	}
@@ -32,7 +32,7 @@ func TestAsNeeded(t *testing.T) {
 	w := &worker{}
 	r := newRigWith(t, Options{Store: f, Jobs: []Job{{Name: "empty", Due: full, Do: func(ctx context.Context, task *Task) (string, error) {
 		if w.fail == nil {
-			if err := f.Store.Update(ctx, func(tx store.Tx) error { return tx.SetState(box, nil) }); err != nil {
+			if err := f.Store.Update(ctx, func(tx store.Tx) error { return tx.SetState(workQueue, nil) }); err != nil {
 				return "", err
 			}
 		}
@@ -40,16 +40,16 @@ func TestAsNeeded(t *testing.T) {
 	}}}})
 	f.Store, w.r = r.store, r
 	fill := func() {
-		ok(t, "fill", r.store.Update(ctx, func(tx store.Tx) error { return tx.SetState(box, []byte("1")) }))
+		ok(t, "fill", r.store.Update(ctx, func(tx store.Tx) error { return tx.SetState(workQueue, []byte("1")) }))
 	}
-	r.sit(time.Hour, lookEvery)
+	r.advance(time.Hour, pollEvery)
 	same(t, "without work", fmt.Sprint(w.times(), len(r.list("empty")), commits.Load()), "0 0")
 	same(t, "schedule", r.stateOf("empty").Schedule, "as needed")
 	same(t, "next", r.stateOf("empty").Next.IsZero(), true)
 
 	for n := range 3 {
 		fill()
-		r.sit(time.Minute, lookEvery)
+		r.advance(time.Minute, pollEvery)
 		same(t, "with work", strings.Count(w.times(), "T"), 1)
 		same(t, "commits", commits.Load(), int64(n+1))
 	}
@@ -57,7 +57,7 @@ func TestAsNeeded(t *testing.T) {
 
 	w.fail = errors.New("no room")
 	fill()
-	r.sit(5*time.Minute, lookEvery)
+	r.advance(5*time.Minute, pollEvery)
 	same(t, "one that fails is tried each minute", strings.Count(w.times(), "T"), 5)
 	w.fail = nil
 	r.started(Request{Job: "empty", By: "op"})
@@ -68,12 +68,12 @@ func TestAsNeeded(t *testing.T) {
 	w.times()
 	r.restart(time.Second)
 	fill()
-	r.see()
+	r.poll()
 	same(t, "after a failure and a restart", strings.Count(w.times(), "T"), 1)
 }
 
 // One that cannot tell whether there is work is told of, and keeps no other waiting.
-func TestAsNeededWithoutAnAnswer(t *testing.T) {
+func TestFailingDueBlocksNoOtherJob(t *testing.T) {
 	t.Parallel()
 	w, other := &worker{}, &worker{}
 	bad := errors.New("a row that can't be read")
@@ -81,12 +81,12 @@ func TestAsNeededWithoutAnAnswer(t *testing.T) {
 		Job{Name: "silent", Due: func(store.Reader, time.Time) (bool, error) { return true, bad }, Do: w.do},
 		Job{Name: "backup", AtStart: true, Do: other.do})
 	w.r, other.r = r, r
-	r.see()
+	r.poll()
 	same(t, "silent", w.times(), "")
 	same(t, "the other", other.times(), "27T12:00")
-	contains(t, "complaint", r.trouble, "check whether job silent is due: a row that can't be read")
-	r.want("silent", "a test")
-	r.see()
+	contains(t, "complaint", r.lastPollError, "check whether job silent is due: a row that can't be read")
+	r.requestRun("silent", "a test")
+	r.poll()
 	same(t, "silent, but wanted", w.times(), "27T12:00")
 }
 
@@ -113,7 +113,7 @@ func TestRecordedIsInTheTransaction(t *testing.T) {
 		},
 	})
 	f.Store = r.store
-	told := func() (list []string) {
+	notified := func() (list []string) {
 		t.Helper()
 		ok(t, "log", r.store.View(ctx, func(rd store.Reader) error {
 			lines, err := rd.Log("told", 0, 100)
@@ -128,16 +128,16 @@ func TestRecordedIsInTheTransaction(t *testing.T) {
 	r.started(Request{Job: "backup", By: "op"})
 	g.free <- bad
 	r.started(Request{Job: "short", By: "op"})
-	same(t, "told", strings.Join(told(), ", "), "short failed true no room, backup ok true <nil>")
+	same(t, "told", strings.Join(notified(), ", "), "short failed true no room, backup ok true <nil>")
 
 	refuse.Store(true)
 	g.free <- nil
 	r.started(Request{Job: "backup", By: "op"})
 	same(t, "refused: the end is not recorded", r.outcomes("backup"), "ok ok") // as this process knows it
-	same(t, "nor told", len(told()), 2)
+	same(t, "nor told", len(notified()), 2)
 	refuse.Store(false)
-	r.see()
-	same(t, "once it is taken", len(told()), 3)
+	r.poll()
+	same(t, "once it is taken", len(notified()), 3)
 
 	run, err := r.Start(ctx, Request{Job: "backup", By: "op"})
 	ok(t, "start", err)
@@ -145,24 +145,24 @@ func TestRecordedIsInTheTransaction(t *testing.T) {
 	g.free <- nil
 	_, err = r.Wait(ctx, run.ID, nil)
 	ok(t, "wait", err)
-	r.see()
-	same(t, "an end of unknown outcome is told once", len(told()), 4)
+	r.poll()
+	same(t, "an end of unknown outcome is told once", len(notified()), 4)
 
 	ok(t, "a run that a crash leaves", r.store.Update(ctx, func(tx store.Tx) error {
 		_, err := tx.StartRun(store.Run{Job: "backup", AskedBy: "op", Holder: "another process", StartedAt: t0})
 		return err
 	}))
 	r.restart(time.Minute)
-	r.see()
-	same(t, "of a crash", told()[0], "backup crashed true the process exited before the job finished")
+	r.poll()
+	same(t, "of a crash", notified()[0], "backup crashed true the process exited before the job finished")
 }
 
 // A crash is told of though the store does not take it at once, and the job runs again
 // before it does.
-func TestCrashIsToldWhenTheStoreTakesIt(t *testing.T) {
+func TestCrashIsReportedOnceRecorded(t *testing.T) {
 	t.Parallel()
 	var refusals atomic.Int64
-	var told atomic.Int64
+	var notified atomic.Int64
 	bad := errors.New("the disk does not answer")
 	f := &flaky{fail: func() error {
 		if refusals.Add(-1) >= 0 {
@@ -174,14 +174,14 @@ func TestCrashIsToldWhenTheStoreTakesIt(t *testing.T) {
 		Store: f, Jobs: []Job{{Name: "backup", Do: func(context.Context, *Task) (string, error) { return "", nil }}},
 		Recorded: func(_ store.Tx, run Run, err error) error {
 			if run.Outcome == store.OutcomeCrashed && errors.Is(err, ErrCrashed) {
-				told.Add(1)
+				notified.Add(1)
 			}
 			return nil
 		},
 	})
 	f.Store = r.store
 	for _, n := range []int64{1, 3} {
-		told.Store(0)
+		notified.Store(0)
 		ok(t, "a run that a crash leaves", r.store.Update(ctx, func(tx store.Tx) error {
 			_, err := tx.StartRun(store.Run{Job: "backup", AskedBy: "op", Holder: fmt.Sprint("another process ", n), StartedAt: r.now()})
 			return err
@@ -189,13 +189,13 @@ func TestCrashIsToldWhenTheStoreTakesIt(t *testing.T) {
 		r.restart(time.Minute)
 		refusals.Store(n)
 		for range n {
-			r.see()
-			contains(t, "complaint", r.trouble, "record job runs interrupted by a crash: the disk does not answer")
+			r.poll()
+			contains(t, "complaint", r.lastPollError, "record job runs interrupted by a crash: the disk does not answer")
 		}
 		r.started(Request{Job: "backup", By: "op"})
-		r.see()
-		r.see()
-		same(t, fmt.Sprintf("told, after %d refusals", n), told.Load(), 1)
+		r.poll()
+		r.poll()
+		same(t, fmt.Sprintf("told, after %d refusals", n), notified.Load(), 1)
 	}
 }
 
@@ -217,6 +217,6 @@ func TestAsNeededWithUnreadableRuns(t *testing.T) {
 	always := func(store.Reader, time.Time) (bool, error) { return true, nil }
 	r := newRigWith(t, Options{Store: s, Jobs: []Job{{Name: "alerts", Due: always, Do: w.do}}})
 	s.Store, w.r = r.store, r
-	r.see()
+	r.poll()
 	same(t, "runs", strings.Count(w.times(), "T"), 1)
 }

@@ -11,13 +11,13 @@ import (
 )
 
 // Each end of a run is told of once, and after a crash those that it left.
-func TestEndedIsTold(t *testing.T) {
+func TestEndedIsCalled(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
-	var told []string
+	var notified []string
 	g := newGate()
 	r := newRigWith(t, Options{
-		Ended: func(r Run) { mu.Lock(); defer mu.Unlock(); told = append(told, r.Job+" "+r.Outcome) },
+		Ended: func(r Run) { mu.Lock(); defer mu.Unlock(); notified = append(notified, r.Job+" "+r.Outcome) },
 		Jobs: []Job{
 			{Name: "good", Do: func(context.Context, *Task) (string, error) { return "", nil }},
 			{Name: "bad", Do: func(context.Context, *Task) (string, error) { return "", errors.New("no") }},
@@ -30,15 +30,15 @@ func TestEndedIsTold(t *testing.T) {
 		_, err = r.Wait(ctx, run.ID, nil)
 		ok(t, "wait", err)
 	}
-	same(t, "ends", fmt.Sprint(told), "[good ok bad failed]")
+	same(t, "ends", fmt.Sprint(notified), "[good ok bad failed]")
 	ok(t, "a run that a crash leaves", r.store.Update(ctx, func(tx store.Tx) error {
 		_, err := tx.StartRun(store.Run{Job: "cut", AskedBy: "op", Holder: "another process", StartedAt: t0})
 		return err
 	}))
 	r.boot()
-	r.look(ctx)
-	r.look(ctx)
+	r.startDueJobs(ctx)
+	r.startDueJobs(ctx)
 	mu.Lock()
 	defer mu.Unlock()
-	same(t, "after the crash", fmt.Sprint(told), "[good ok bad failed cut crashed]")
+	same(t, "after the crash", fmt.Sprint(notified), "[good ok bad failed cut crashed]")
 }

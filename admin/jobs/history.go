@@ -11,19 +11,19 @@ import (
 
 // What ran before this process, and what a crash left of it.
 
-// bury records the end of the runs that a crash left. They read as crashed all
+// recordOrphanedRuns records the end of the runs that a crash left. They read as crashed all
 // the same, and the next run of each job would do it, but tell nobody.
-func (r *Runner) bury(ctx context.Context) error {
+func (r *Runner) recordOrphanedRuns(ctx context.Context) error {
 	r.mu.Lock()
-	left := r.left
-	r.left = nil
+	orphaned := r.orphanedRuns
+	r.orphanedRuns = nil
 	r.mu.Unlock()
-	if len(left) == 0 {
+	if len(orphaned) == 0 {
 		return nil
 	}
-	wall, _ := r.clocks.read()
+	wall, _ := r.clocks.readBoth()
 	err := r.o.Store.Update(ctx, func(tx store.Tx) error {
-		for _, l := range left {
+		for _, l := range orphaned {
 			if err := r.recordCrash(tx, l, wall); err != nil {
 				return err
 			}
@@ -33,11 +33,11 @@ func (r *Runner) bury(ctx context.Context) error {
 	if err != nil { // the next look does it
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.left = append(left, r.left...)
+		r.orphanedRuns = append(orphaned, r.orphanedRuns...)
 		return fmt.Errorf("record job runs interrupted by a crash: %w", err)
 	}
-	for _, l := range left {
-		r.notifyEnded(new(crashed(l, wall)))
+	for _, l := range orphaned {
+		r.notifyEnded(new(crashedRun(l, wall)))
 	}
 	return nil
 }
@@ -45,13 +45,13 @@ func (r *Runner) bury(ctx context.Context) error {
 // recordCrash ends the row of a run whose process is gone.
 func (r *Runner) recordCrash(tx store.Tx, row store.Run, at time.Time) error {
 	row.FinishedAt, row.Outcome, row.Detail = at, store.OutcomeCrashed, crashedText
-	if err := tx.FinishRun(row, r.job(row.Job).keep()); err != nil && !errors.Is(err, store.ErrNotFound) {
+	if err := tx.FinishRun(row, r.findJob(row.Job).rowsToKeep()); err != nil && !errors.Is(err, store.ErrNotFound) {
 		return err
 	}
 	if r.o.Recorded == nil {
 		return nil
 	}
-	return r.o.Recorded(tx, crashed(row, at), ErrCrashed)
+	return r.o.Recorded(tx, crashedRun(row, at), ErrCrashed)
 }
 
 // notifyEnded passes a run to Options.Ended, unless either is nil.
@@ -61,14 +61,14 @@ func (r *Runner) notifyEnded(run *Run) {
 	}
 }
 
-// crashed is a run that a crash left, as it ended.
-func crashed(l store.Run, at time.Time) Run {
+// crashedRun is a run that a crash left, as it ended.
+func crashedRun(l store.Run, at time.Time) Run {
 	return Run{ID: l.ID, Job: l.Job, AskedBy: l.AskedBy, StartedAt: l.StartedAt, FinishedAt: at, Outcome: store.OutcomeCrashed, Detail: crashedText}
 }
 
-// readPast returns a job's recent runs, newest first, and then its last success, which
+// readHistory returns a job's recent runs, newest first, and then its last success, which
 // the failures since may have pushed out of that list.
-func readPast(rd store.Reader, job string) ([]store.Run, error) {
+func readHistory(rd store.Reader, job string) ([]store.Run, error) {
 	rows, err := rd.Runs(job, 0, keepRuns)
 	if err != nil {
 		return nil, err
@@ -80,15 +80,15 @@ func readPast(rd store.Reader, job string) ([]store.Run, error) {
 	return append(rows, ok), err
 }
 
-// learn reads the runs of other processes: once, or at each change in a shared store.
-func (r *Runner) learn(rd store.Reader, mono time.Duration) error {
+// loadHistory reads the runs of other processes: once, or at each change in a shared store.
+func (r *Runner) loadHistory(rd store.Reader, mono time.Duration) error {
 	if r.shared {
-		_, err := r.refresh(rd)
+		_, err := r.refreshHistory(rd)
 		return err
 	}
-	wall, _ := r.clocks.read()
+	wall, _ := r.clocks.readBoth()
 	r.mu.Lock()
-	known := r.known
+	known := r.historyLoaded
 	r.mu.Unlock()
 	if known {
 		return nil
@@ -99,35 +99,35 @@ func (r *Runner) learn(rd store.Reader, mono time.Duration) error {
 	}
 	past := make([][]store.Run, len(r.jobs))
 	for i, j := range r.jobs {
-		if past[i], err = readPast(rd, j.Name); err != nil {
+		if past[i], err = readHistory(rd, j.Name); err != nil {
 			return err
 		}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.known { // two looked at once
+	if r.historyLoaded { // two looked at once
 		return nil
 	}
-	r.known, r.born = true, in.CreatedAt
+	r.historyLoaded, r.storeCreated = true, in.CreatedAt
 	for i, j := range r.jobs {
-		r.left = append(r.left, j.learn(past[i], r.holder, wall, mono)...)
+		r.orphanedRuns = append(r.orphanedRuns, j.applyHistory(past[i], r.holder, wall, mono)...)
 	}
 	return nil
 }
 
-// learn takes rows, the newest first, into what is known of a job.
-func (j *job) learn(rows []store.Run, holder string, wall time.Time, mono time.Duration) (left []store.Run) {
+// applyHistory takes rows, the newest first, into what is known of a job.
+func (j *job) applyHistory(rows []store.Run, holder string, wall time.Time, mono time.Duration) (orphaned []store.Run) {
 	fails, last := 0, time.Time{}
-	counting := len(j.oks) == 0 && j.fails == 0 // nothing ran here yet
+	counting := len(j.successTimes) == 0 && j.failures == 0 // nothing ran here yet
 	for _, row := range rows {
 		if row.Outcome == "" && row.Holder == holder {
 			continue
 		}
 		if row.Outcome == "" {
-			left = append(left, row)
+			orphaned = append(orphaned, row)
 		}
 		if row.Outcome == store.OutcomeOK {
-			j.oks, counting = append(j.oks, row.StartedAt), false
+			j.successTimes, counting = append(j.successTimes, row.StartedAt), false
 		}
 		if !counting {
 			continue
@@ -142,7 +142,7 @@ func (j *job) learn(rows []store.Run, holder string, wall time.Time, mono time.D
 	}
 	if fails > 0 && j.Due == nil { // the work that is there now is not what failed then
 		// A failure dated in the future counts as one of now: the wait is bounded.
-		j.fails, j.retry = fails, mono+j.patience(fails)-max(0, wall.Sub(last))
+		j.failures, j.retryAt = fails, mono+j.retryDelay(fails)-max(0, wall.Sub(last))
 	}
-	return left
+	return orphaned
 }

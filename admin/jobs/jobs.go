@@ -54,18 +54,18 @@ type Task struct {
 
 	Result any // what the run answers besides its detail; JSON
 
-	progress func(Progress)
-	renew    func(context.Context) error // nil unless the run has a claim
+	progress   func(Progress)
+	renewClaim func(context.Context) error // nil unless the run has a claim
 }
 
 // Check returns an error if this process may no longer run the job, as after it was
 // suspended. Call it right before an effect outside the store. It always returns nil
 // unless the store is shared.
 func (t *Task) Check(ctx context.Context) error {
-	if t.renew == nil {
+	if t.renewClaim == nil {
 		return nil
 	}
-	return t.renew(ctx)
+	return t.renewClaim(ctx)
 }
 
 // BySchedule is who asks for a run that nobody else asked for.

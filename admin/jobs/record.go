@@ -12,30 +12,30 @@ import (
 // How runs get into the store, and what is done when it does not take them.
 
 const (
-	crashedText = "the process exited before the job finished"
-	finishWait  = 10 * time.Second
+	crashedText   = "the process exited before the job finished"
+	recordTimeout = 10 * time.Second
 )
 
-// begin records the beginning of a run: its lease.
-func (r *Runner) begin(ctx context.Context, l *live) error {
+// recordStart records the beginning of a run: its lease.
+func (r *Runner) recordStart(ctx context.Context, l *localRun) error {
 	var id int64
 	var want string
 	var replaced *Run
-	row := r.row(l)
+	row := r.storedRow(l)
 	err := r.o.Store.Update(ctx, func(tx store.Tx) (err error) {
 		id, want = 0, ""
 		// A row of ours without an end is one whose end the store never took, or
 		// whose beginning we were not told of: the guard says that nothing runs.
-		left, err := tx.LastRun(l.job.Name, "")
-		if err == nil && left.Holder == r.holder {
-			left.FinishedAt, left.Outcome, left.Detail = row.StartedAt, store.OutcomeFailed, "the result of this run was not recorded"
-			err = tx.FinishRun(left, l.job.keep())
+		orphaned, err := tx.LastRun(l.job.Name, "")
+		if err == nil && orphaned.Holder == r.holder {
+			orphaned.FinishedAt, orphaned.Outcome, orphaned.Detail = row.StartedAt, store.OutcomeFailed, "the result of this run was not recorded"
+			err = tx.FinishRun(orphaned, l.job.rowsToKeep())
 		}
 		if err != nil && !errors.Is(err, store.ErrNotFound) {
 			return err
 		}
 		if r.shared {
-			if replaced, err = r.admit(tx, l); err != nil {
+			if replaced, err = r.admitRun(tx, l); err != nil {
 				return err
 			}
 		}
@@ -48,7 +48,7 @@ func (r *Runner) begin(ctx context.Context, l *live) error {
 				return err
 			}
 		}
-		if want, err = tryWanted(tx, l.job.Name); err != nil || r.o.Asked == nil || row.AskedBy == BySchedule {
+		if want, err = markRequestTried(tx, l.job.Name); err != nil || r.o.Asked == nil || row.AskedBy == BySchedule {
 			return err
 		}
 		return r.o.Asked(tx, run, Request{Job: row.Job, By: row.AskedBy, Args: l.task.Args, Confirm: l.task.Confirm})
@@ -57,13 +57,13 @@ func (r *Runner) begin(ctx context.Context, l *live) error {
 		return err
 	}
 	r.notifyEnded(replaced)
-	l.task.ID, l.want = id, want
-	r.change(l, func() { l.run.ID = id })
+	l.task.ID, l.requestID = id, want
+	r.updateRun(l, func() { l.run.ID = id })
 	return nil
 }
 
-// row is a run as the store keeps it.
-func (r *Runner) row(l *live) store.Run {
+// storedRow is a run as the store keeps it.
+func (r *Runner) storedRow(l *localRun) store.Run {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := store.Run{Job: l.run.Job, AskedBy: l.run.AskedBy, Holder: r.holder, StartedAt: l.run.StartedAt,
@@ -74,14 +74,14 @@ func (r *Runner) row(l *live) store.Run {
 	return s
 }
 
-// finish records the end of a run, also while the relay stops.
-func (r *Runner) finish(l *live) error {
+// recordEnd records the end of a run, also while the relay stops.
+func (r *Runner) recordEnd(l *localRun) error {
 	if l.unstored {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.base), finishWait)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.base), recordTimeout)
 	defer cancel()
-	row := r.row(l)
+	row := r.storedRow(l)
 	r.mu.Lock()
 	run, why := l.run, l.err
 	r.mu.Unlock()
@@ -92,22 +92,22 @@ func (r *Runner) finish(l *live) error {
 			return err
 		}
 		var first bool
-		if id, first, err = record(tx, row, l.want, l.job.keep()); err != nil || !first || r.o.Recorded == nil {
+		if id, first, err = writeEnd(tx, row, l.requestID, l.job.rowsToKeep()); err != nil || !first || r.o.Recorded == nil {
 			return err
 		}
 		run.ID = id
 		return r.o.Recorded(tx, run, why)
 	})
 	if err == nil {
-		r.change(l, func() { l.run.ID = id })
+		r.updateRun(l, func() { l.run.ID = id })
 	}
 	return err
 }
 
-// record writes the end of a run into its row, and makes the row when there is
+// writeEnd writes the end of a run into its row, and makes the row when there is
 // none. It may be called again when nobody knows whether it was stored: first tells
 // that it was not.
-func record(tx store.Tx, row store.Run, want string, keep int) (id int64, first bool, err error) {
+func writeEnd(tx store.Tx, row store.Run, want string, keep int) (id int64, first bool, err error) {
 	if row.ID == 0 {
 		for _, outcome := range []string{row.Outcome, ""} {
 			was, err := tx.LastRun(row.Job, outcome)
@@ -129,20 +129,20 @@ func record(tx store.Tx, row store.Run, want string, keep int) (id int64, first 
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return 0, false, err
 	}
-	return row.ID, err == nil, endWanted(tx, row.Job, want, row.Outcome == store.OutcomeOK)
+	return row.ID, err == nil, completeRequest(tx, row.Job, want, row.Outcome == store.OutcomeOK)
 }
 
-// settle tries again to record the ends that the store did not take.
-func (r *Runner) settle(ctx context.Context) {
+// retryUnrecorded tries again to record the ends that the store did not take.
+func (r *Runner) retryUnrecorded(ctx context.Context) {
 	r.mu.Lock()
-	owed := slices.Clone(r.owed)
+	unrecorded := slices.Clone(r.unrecorded)
 	r.mu.Unlock()
-	for _, l := range owed {
-		if ctx.Err() != nil || r.finish(l) != nil {
+	for _, l := range unrecorded {
+		if ctx.Err() != nil || r.recordEnd(l) != nil {
 			return // it was said when it happened
 		}
 		r.mu.Lock()
-		r.owed = slices.DeleteFunc(r.owed, func(o *live) bool { return o == l })
+		r.unrecorded = slices.DeleteFunc(r.unrecorded, func(o *localRun) bool { return o == l })
 		r.mu.Unlock()
 	}
 }

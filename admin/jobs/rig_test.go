@@ -88,18 +88,18 @@ func (r *rig) restart(away time.Duration) {
 	r.boot()
 }
 
-// sit looks every step until by is over.
-func (r *rig) sit(by, step time.Duration) {
+// advance looks every step until by is over.
+func (r *rig) advance(by, step time.Duration) {
 	for range by / step {
 		r.wall.Add(step.Milliseconds())
 		r.mono.Add(int64(step))
-		r.see()
+		r.poll()
 	}
 }
 
-// see looks once and waits for what that started.
-func (r *rig) see() {
-	r.look(context.Background())
+// poll looks once and waits for what that started.
+func (r *rig) poll() {
+	r.startDueJobs(context.Background())
 	r.runs.Wait()
 }
 
@@ -145,7 +145,7 @@ func (r *rig) started(q Request) Run {
 	return run
 }
 
-func (r *rig) want(job, why string) {
+func (r *rig) requestRun(job, why string) {
 	r.t.Helper()
 	ok(r.t, "want", r.store.Update(context.Background(), func(tx store.Tx) error { return Want(tx, job, why) }))
 }

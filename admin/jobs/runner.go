@@ -16,18 +16,18 @@ import (
 )
 
 const (
-	lookEvery = 5 * time.Second
-	lookSlack = lookEvery / 10 // a tick that comes a moment early is not a whole tick early
-	noTimeout = time.Hour
+	pollEvery      = 5 * time.Second
+	pollSlack      = pollEvery / 10 // a tick that comes a moment early is not a whole tick early
+	defaultTimeout = time.Hour
 
-	// neededRetry is how long a job that runs as needed waits at most after a failure:
+	// maxAsNeededRetry is how long a job that runs as needed waits at most after a failure:
 	// its work does not come again by itself.
-	neededRetry = time.Minute
+	maxAsNeededRetry = time.Minute
 
-	// A job more often than shortEvery, or as needed, keeps its last run only and
+	// A job more often than frequentEvery, or as needed, keeps its last run only and
 	// writes it once, at the end: the guard in this process is its lease.
-	shortEvery = 5 * time.Minute
-	keepRuns   = 200
+	frequentEvery = 5 * time.Minute
+	keepRuns      = 200
 )
 
 // Runner runs jobs. Safe for concurrent use.
@@ -44,17 +44,17 @@ type Runner struct {
 	stop context.CancelCauseFunc
 	runs sync.WaitGroup
 
-	mu      sync.Mutex
-	stopped bool
-	lead    *leadership // nil unless this process is the leader of a shared store
-	armed   bool        // the scheduler has looked once
-	known   bool        // what ran before this process was read
-	born    time.Time   // when the store was made, once that is known
-	lives   []*live     // the runs of this process, the last ones
-	owed    []*live     // finished runs that the store has not taken
-	left    []store.Run // runs of another process, to be recorded as crashed
-	locals  int64       // the last id given to a run without a row
-	trouble string      // what the last look could not read
+	mu            sync.Mutex
+	stopped       bool
+	lead          *leadership // nil unless this process is the leader of a shared store
+	scheduling    bool        // the scheduler has looked once
+	historyLoaded bool        // what ran before this process was read
+	storeCreated  time.Time   // when the store was made, once that is known
+	localRuns     []*localRun // the runs of this process, the last ones
+	unrecorded    []*localRun // finished runs that the store has not taken
+	orphanedRuns  []store.Run // runs of another process, to be recorded as crashed
+	lastLocalID   int64       // the last id given to a run without a row
+	lastPollError string      // what the last look could not read
 }
 
 // job is a job with what is known of its runs, guarded by Runner.mu.
@@ -62,22 +62,22 @@ type job struct {
 	Job
 	cron cron.Schedule
 
-	running *live
-	oks     []time.Time   // when its successes began, the newest run first
-	fails   int           // failures since the last success
-	retry   time.Duration // when it may be tried again after them, by the monotonic clock
-	next    time.Duration // when it is due by its interval, by the monotonic clock
-	atStart bool          // it has yet to run at the start
-	tried   string        // the wish that its last run was for
+	running      *localRun
+	successTimes []time.Time   // when its successes began, the newest run first
+	failures     int           // failures since the last success
+	retryAt      time.Duration // when it may be tried again after them, by the monotonic clock
+	nextAt       time.Duration // when it is due by its interval, by the monotonic clock
+	atStart      bool          // it has yet to run at the start
+	triedRequest string        // the wish that its last run was for
 
 	seen         newestRun // the rows of a shared store that the fields above reflect
 	last, lastOK *Run      // of this process, for an EachReplica job
 }
 
-func (j *job) short() bool { return j.Every > 0 && j.Every < shortEvery || j.Due != nil }
+func (j *job) isFrequent() bool { return j.Every > 0 && j.Every < frequentEvery || j.Due != nil }
 
-func (j *job) keep() int {
-	if j.short() {
+func (j *job) rowsToKeep() int {
+	if j.isFrequent() {
 		return 1
 	}
 	return keepRuns
@@ -96,7 +96,7 @@ func New(o Options) (*Runner, error) {
 		switch {
 		case j.Name == "" || j.Do == nil:
 			return nil, fmt.Errorf("job %q: Name and Do are required", j.Name)
-		case r.job(j.Name) != nil:
+		case r.findJob(j.Name) != nil:
 			return nil, fmt.Errorf("job %q: duplicate name", j.Name)
 		case j.Cron != "" && j.Every != 0 || j.Due != nil && (j.Cron != "" || j.Every != 0) || j.Every < 0:
 			return nil, fmt.Errorf("job %q: set at most one of Cron, Every and Due; Every must not be negative", j.Name)
@@ -112,7 +112,7 @@ func New(o Options) (*Runner, error) {
 	return r, nil
 }
 
-func (r *Runner) job(name string) *job {
+func (r *Runner) findJob(name string) *job {
 	for _, j := range r.jobs {
 		if j.Name == name {
 			return j
@@ -124,14 +124,14 @@ func (r *Runner) job(name string) *job {
 // Run starts what is due until ctx ends, then cancels what still runs and waits
 // for it.
 func (r *Runner) Run(ctx context.Context) error {
-	every := lookEvery
+	every := pollEvery
 	if r.shared {
 		every = min(every, r.o.LeaseTime/2)
 	}
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	for ctx.Err() == nil && r.base.Err() == nil {
-		r.look(ctx)
+		r.startDueJobs(ctx)
 		select {
 		case <-ctx.Done():
 		case <-r.base.Done():
@@ -152,34 +152,34 @@ func (r *Runner) Close() error {
 	return nil
 }
 
-// look starts what is due. It waits for no run.
-func (r *Runner) look(ctx context.Context) {
-	wall, mono := r.watch(ctx)
-	r.settle(ctx)
-	found, err := r.read(ctx, wall, mono)
+// startDueJobs starts what is due. It waits for no run.
+func (r *Runner) startDueJobs(ctx context.Context) {
+	wall, mono := r.checkClock(ctx)
+	r.retryUnrecorded(ctx)
+	found, err := r.pollStore(ctx, wall, mono)
 	if ctx.Err() != nil { // shutting down
 		return
 	}
-	r.complain(err)
-	var due []*live
+	r.logPollError(err)
+	var due []*localRun
 	r.mu.Lock()
-	r.arm(mono)
+	r.startIntervals(mono)
 	for _, j := range r.jobs {
 		a := found[j.Name]
-		if j.running != nil || r.forLeader(j) && !r.mayLead(j, a) || !r.isDue(j, wall, mono, a) {
+		if j.running != nil || r.isLeaderOnly(j) && !r.mayLead(j, a) || !r.isDue(j, wall, mono, a) {
 			continue
 		}
 		var lead *leadership
-		if r.forLeader(j) {
+		if r.isLeaderOnly(j) {
 			lead = r.lead
 		}
-		l, err := r.take(j, Request{By: BySchedule}, wall, lead)
+		l, err := r.reserveRun(j, Request{By: BySchedule}, wall, lead)
 		if err != nil { // stopped
 			break
 		}
-		l.want, l.after, l.unstored = a.ID, a.newest, r.shared && j.EachReplica
+		l.requestID, l.dueRows, l.unstored = a.ID, a.newest, r.shared && j.EachReplica
 		j.atStart = false
-		j.passed(mono)
+		j.advanceInterval(mono)
 		due = append(due, l)
 	}
 	r.mu.Unlock()
@@ -189,108 +189,108 @@ func (r *Runner) look(ctx context.Context) {
 			continue
 		}
 		go func() {
-			if !l.job.short() && !l.unstored {
-				if err := r.begin(r.base, l); err != nil && r.base.Err() == nil {
+			if !l.job.isFrequent() && !l.unstored {
+				if err := r.recordStart(r.base, l); err != nil && r.base.Err() == nil {
 					r.log.Error("cannot record the start of a job; running it anyway", "job", l.job.Name, "err", err)
 				}
 			}
-			r.execute(l)
+			r.executeRun(l)
 		}()
 	}
 }
 
-// arm notes when the scheduler first looked: intervals count from there.
-func (r *Runner) arm(mono time.Duration) {
-	if r.armed {
+// startIntervals notes when the scheduler first looked: intervals count from there.
+func (r *Runner) startIntervals(mono time.Duration) {
+	if r.scheduling {
 		return
 	}
-	r.armed = true
+	r.scheduling = true
 	for _, j := range r.jobs {
-		if !r.forLeader(j) { // else relearn sets them
-			j.atStart, j.next = j.AtStart, mono+j.Every
+		if !r.isLeaderOnly(j) { // otherwise replaceHistory sets them
+			j.atStart, j.nextAt = j.AtStart, mono+j.Every
 		}
 	}
 }
 
-// passed moves the next time of an interval on, and keeps its beat unless a whole
+// advanceInterval moves the next time of an interval on, and keeps its beat unless a whole
 // one was missed.
-func (j *job) passed(mono time.Duration) {
-	if j.Every == 0 || j.next > mono+lookSlack {
+func (j *job) advanceInterval(mono time.Duration) {
+	if j.Every == 0 || j.nextAt > mono+pollSlack {
 		return
 	}
-	if j.next += j.Every; j.next <= mono {
-		j.next = mono + j.Every
+	if j.nextAt += j.Every; j.nextAt <= mono {
+		j.nextAt = mono + j.Every
 	}
 }
 
 // isDue decides from what is known whether a job is to run now.
-func (r *Runner) isDue(j *job, wall time.Time, mono time.Duration, a asked) bool {
-	retry := j.fails == 0 || mono >= j.retry
+func (r *Runner) isDue(j *job, wall time.Time, mono time.Duration, a pollResult) bool {
+	retry := j.failures == 0 || mono >= j.retryAt
 	switch {
-	case j.atStart, a.ID != "" && (retry || !a.Tried && a.ID != j.tried):
+	case j.atStart, a.ID != "" && (retry || !a.Tried && a.ID != j.triedRequest):
 		return true
 	case j.Due != nil:
-		return a.work && retry
+		return a.hasWork && retry
 	case j.Every > 0:
-		return mono+lookSlack >= j.next
-	case j.cron == nil || !r.known || !retry:
+		return mono+pollSlack >= j.nextAt
+	case j.cron == nil || !r.historyLoaded || !retry:
 		return false
 	}
-	at := dueAt(j.cron, wall, j.oks, r.born)
+	at := dueAt(j.cron, wall, j.successTimes, r.storeCreated)
 	return !at.IsZero() && !at.After(wall)
 }
 
-// complain logs a scheduler error, unless it repeats the previous one.
-func (r *Runner) complain(err error) {
+// logPollError logs a scheduler error, unless it repeats the previous one.
+func (r *Runner) logPollError(err error) {
 	text := ""
 	if err != nil {
 		text = err.Error()
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if text != r.trouble && text != "" {
+	if text != r.lastPollError && text != "" {
 		r.log.Error("the scheduler cannot read or write the store; will retry", "err", err)
 	}
-	r.trouble = text
+	r.lastPollError = text
 }
 
-// asked is what the store says of a job at a look: the wish for a run, and whether
+// pollResult is what the store says of a job at a look: the wish for a run, and whether
 // there is work for it.
-type asked struct {
-	wanted
-	work   bool
-	newest newestRun // only in a shared store
+type pollResult struct {
+	runRequest
+	hasWork bool
+	newest  newestRun // only in a shared store
 }
 
-// read asks the store what is to be done. The first time it also learns what ran
+// pollStore asks the store what is to be done. The first time it also learns what ran
 // before. A job that cannot tell whether there is work keeps no other from running.
-func (r *Runner) read(ctx context.Context, wall time.Time, mono time.Duration) (map[string]asked, error) {
+func (r *Runner) pollStore(ctx context.Context, wall time.Time, mono time.Duration) (map[string]pollResult, error) {
 	if r.shared {
-		return r.readShared(ctx, wall)
+		return r.pollSharedStore(ctx, wall)
 	}
-	var found map[string]asked
-	var silent error
+	var found map[string]pollResult
+	var dueErr error
 	err := r.o.Store.View(ctx, func(rd store.Reader) (err error) {
-		if found, silent, err = r.readWork(rd, wall); err != nil {
+		if found, dueErr, err = r.readWork(rd, wall); err != nil {
 			return err
 		}
-		return r.learn(rd, mono) // last, so that alerts go out even if past runs are unreadable
+		return r.loadHistory(rd, mono) // last, so that alerts go out even if past runs are unreadable
 	})
 	if err == nil {
-		err = r.bury(ctx)
+		err = r.recordOrphanedRuns(ctx)
 	}
-	return found, cmp.Or(err, silent)
+	return found, cmp.Or(err, dueErr)
 }
 
 // readWork reads which jobs are wanted or have work. dueErr is the failure of a job's Due.
-func (r *Runner) readWork(rd store.Reader, wall time.Time) (found map[string]asked, dueErr, err error) {
-	found = map[string]asked{}
+func (r *Runner) readWork(rd store.Reader, wall time.Time) (found map[string]pollResult, dueErr, err error) {
+	found = map[string]pollResult{}
 	for _, j := range r.jobs {
-		w, err := readWanted(rd, j.Name)
+		w, err := readRequest(rd, j.Name)
 		if err != nil {
 			return found, nil, err
 		}
-		found[j.Name] = asked{wanted: w}
+		found[j.Name] = pollResult{runRequest: w}
 	}
 	for _, j := range r.jobs {
 		if j.Due == nil {
@@ -300,7 +300,7 @@ func (r *Runner) readWork(rd store.Reader, wall time.Time) (found map[string]ask
 		if err != nil {
 			dueErr = fmt.Errorf("check whether job %s is due: %w", j.Name, err)
 		}
-		found[j.Name] = asked{wanted: found[j.Name].wanted, work: work && err == nil}
+		found[j.Name] = pollResult{runRequest: found[j.Name].runRequest, hasWork: work && err == nil}
 	}
 	return found, dueErr, nil
 }

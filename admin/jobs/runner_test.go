@@ -30,28 +30,28 @@ func TestIntervals(t *testing.T) {
 		Job{Name: "sweep", Every: 10 * time.Minute, AtStart: true, Do: sweep.do},
 		Job{Name: "by hand", Do: beat.do})
 	beat.r, sweep.r = r, r
-	r.see()
+	r.poll()
 	same(t, "at the start", fmt.Sprint(len(beat.at), len(sweep.at)), "0 1")
 	same(t, "next", r.stateOf("sweep").Next, t0.Add(10*time.Minute))
 	same(t, "next of one on request", r.stateOf("by hand").Next.IsZero(), true)
-	r.sit(10*time.Minute, lookEvery)
+	r.advance(10*time.Minute, pollEvery)
 	same(t, "after ten minutes", fmt.Sprint(len(beat.at), len(sweep.at)), "20 2")
 	for i, by := range []time.Duration{40 * day, -80 * day} {
 		r.jump(by)
-		r.see()
+		r.poll()
 		same(t, "a jump starts nothing", fmt.Sprint(len(beat.at), len(sweep.at)), fmt.Sprint(20*(i+1), i+2))
-		r.sit(10*time.Minute, lookEvery)
+		r.advance(10*time.Minute, pollEvery)
 		same(t, "and stops nothing", fmt.Sprint(len(beat.at), len(sweep.at)), fmt.Sprint(20*(i+2), i+3))
 	}
 	r.mono.Add(int64(time.Hour)) // a look that came late
-	r.see()
-	r.see()
+	r.poll()
+	r.poll()
 	same(t, "an hour's beats are not made up for", fmt.Sprint(len(beat.at), len(sweep.at)), "61 5")
 	same(t, "schedules", r.stateOf("beat").Schedule+", "+r.stateOf("sweep").Schedule+", "+r.stateOf("by hand").Schedule, "every 30s, every 10m, ")
 }
 
 // Run looks by itself: at once, then every few seconds, and ends with its context.
-func TestRunInABubble(t *testing.T) {
+func TestRunPollsUntilCancelled(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var beats, sweeps, stopped atomic.Int64
@@ -99,13 +99,13 @@ func TestTwoOfOneJobNeverRun(t *testing.T) {
 	_, err = r.Start(ctx, Request{Job: "backup", By: "another"})
 	is(t, "a second request", err, store.ErrRunning)
 	r.jump(day) // its schedule comes
-	r.look(ctx)
+	r.startDueJobs(ctx)
 	same(t, "rows while it runs", len(r.list("backup")), 1)
 	same(t, "running", brief(r.stateOf("backup").Running), `op  ""`)
 	_, err = r.Start(ctx, Request{Job: "no such", By: "op"})
 	is(t, "an unknown job", err, ErrNoJob)
 	r.mono.Add(int64(10 * time.Minute))
-	r.look(ctx) // the other job is not kept from running
+	r.startDueJobs(ctx) // the other job is not kept from running
 	<-g.began
 	_, err = r.Start(ctx, Request{Job: "sweep", By: "op"})
 	is(t, "a request while the schedule's runs", err, store.ErrRunning)
@@ -176,10 +176,10 @@ func TestAPanicIsAFailedRun(t *testing.T) {
 	}
 	contains(t, "the log has the stack", log.String(), "runner_test.go")
 	how = func() { panic("by schedule") }
-	r.sit(time.Hour, time.Minute)
+	r.advance(time.Hour, time.Minute)
 	same(t, "tried again", r.outcomes("job"), "failed failed failed failed")
 	how = func() {}
-	r.sit(2*time.Hour, time.Minute)
+	r.advance(2*time.Hour, time.Minute)
 	contains(t, "the guard is not stuck", r.outcomes("job"), "failed ok ok ok")
 }
 
@@ -188,15 +188,15 @@ func TestAnotherHolderTakesOver(t *testing.T) {
 	t.Parallel()
 	g := newGate()
 	r := newRig(t, Job{Name: "backup", Cron: "17 3 * * *", Do: g.do}, Job{Name: "drill", Do: g.do})
-	var left int64
+	var orphaned int64
 	ok(t, "a run of another process", r.store.Update(ctx, func(tx store.Tx) (err error) {
 		if _, err = tx.StartRun(store.Run{Job: "drill", AskedBy: "op", Holder: "another", StartedAt: t0}); err != nil {
 			return err
 		}
-		left, err = tx.StartRun(store.Run{Job: "backup", AskedBy: "op", Holder: "another", StartedAt: t0})
+		orphaned, err = tx.StartRun(store.Run{Job: "backup", AskedBy: "op", Holder: "another", StartedAt: t0})
 		return err
 	}))
-	run, err := r.Find(ctx, left)
+	run, err := r.Find(ctx, orphaned)
 	ok(t, "find", err)
 	same(t, "shown", brief(&run), `op crashed "the process exited before the job finished"`)
 	same(t, "last", brief(r.stateOf("backup").Last), brief(&run))
@@ -208,7 +208,7 @@ func TestAnotherHolderTakesOver(t *testing.T) {
 	_, err = r.Wait(ctx, next.ID, nil)
 	ok(t, "wait", err)
 	same(t, "rows", r.outcomes("backup"), "crashed ok")
-	r.see()
+	r.poll()
 	var row store.Run
 	ok(t, "view", r.store.View(ctx, func(rd store.Reader) (err error) { row, err = rd.LastRun("drill", store.OutcomeCrashed); return err }))
 	same(t, "what nobody took over is recorded by the scheduler", row.AskedBy, "op")
@@ -219,25 +219,25 @@ func TestAnotherHolderTakesOver(t *testing.T) {
 func TestWant(t *testing.T) {
 	t.Parallel()
 	r, w := daily(t)
-	r.see()
-	r.want("backup", "a restore")
+	r.poll()
+	r.requestRun("backup", "a restore")
 	same(t, "shown", r.stateOf("backup").Wanted, "a restore")
 	same(t, "next", r.stateOf("backup").Next, t0)
-	r.see()
+	r.poll()
 	same(t, "ran", w.times(), "27T12:00")
 	same(t, "cleared", r.stateOf("backup").Wanted, "")
-	r.see()
+	r.poll()
 	same(t, "once", w.times(), "")
 
 	w.fail = errors.New("no room")
-	r.want("backup", "another")
-	r.sit(4*time.Hour, time.Minute)
+	r.requestRun("backup", "another")
+	r.advance(4*time.Hour, time.Minute)
 	same(t, "tried again with patience", w.times(), "27T12:01 27T12:06 27T12:21 27T13:21 27T14:21 27T15:21")
 	r.restart(time.Minute)
-	r.see()
+	r.poll()
 	same(t, "after a restart too", w.times(), "")
-	r.want("backup", "a newer wish")
-	r.see()
+	r.requestRun("backup", "a newer wish")
+	r.poll()
 	same(t, "a newer wish does not wait", w.times(), "27T16:01")
 	w.fail = nil
 	r.started(Request{Job: "backup", By: "op"})
@@ -245,25 +245,25 @@ func TestWant(t *testing.T) {
 
 	ok(t, "foreign words", r.store.Update(ctx, func(tx store.Tx) error { return tx.SetState("job-wanted:backup", []byte(`"?"`)) }))
 	w.times()
-	r.see()
+	r.poll()
 	same(t, "ran", w.times(), "27T16:01")
 	same(t, "cleared", r.stateOf("backup").Wanted, "")
 }
 
-func TestAWishDuringARunIsForTheNext(t *testing.T) {
+func TestRequestDuringARunAppliesToTheNext(t *testing.T) {
 	t.Parallel()
 	for name, job := range map[string]Job{"with a lease": {Name: "job"}, "short": {Name: "job", Every: time.Minute}} {
 		g := newGate()
 		job.Do = g.do
 		r := newRig(t, job)
-		r.want("job", "first")
-		r.look(ctx)
+		r.requestRun("job", "first")
+		r.startDueJobs(ctx)
 		<-g.began
-		r.want("job", "second")
+		r.requestRun("job", "second")
 		g.free <- nil
 		r.runs.Wait()
 		same(t, name+": still wanted", r.stateOf("job").Wanted, "second")
-		r.look(ctx)
+		r.startDueJobs(ctx)
 		<-g.began
 		g.free <- nil
 		r.runs.Wait()
@@ -280,12 +280,12 @@ func TestRowsThatAreKept(t *testing.T) {
 	f := &flaky{fail: func() error { commits.Add(1); return nil }, lose: func() error { return nil }}
 	r := newRigWith(t, Options{Store: f, Jobs: []Job{{Name: "short", Every: time.Minute, Do: do}, {Name: "long", Every: 5 * time.Minute, Do: do}}})
 	f.Store = r.store
-	r.see()
+	r.poll()
 	same(t, "commits at first", commits.Load(), 0)
-	r.sit(4*time.Minute, 5*time.Second)
+	r.advance(4*time.Minute, 5*time.Second)
 	same(t, "commits of four short runs", commits.Load(), 4)
 	same(t, "rows", r.outcomes("short"), "ok")
-	r.sit(20*time.Hour, time.Minute)
+	r.advance(20*time.Hour, time.Minute)
 	same(t, "rows of the short", len(r.list("short")), 1)
 	same(t, "rows of the long", len(r.list("long")), 200)
 	last := r.stateOf("short").Last
@@ -307,16 +307,16 @@ func TestAFullStoreStopsNoRun(t *testing.T) {
 	r := newRigWith(t, Options{Store: f, Jobs: []Job{{Name: "sweep", Every: 10 * time.Minute, AtStart: true, Do: w.do}}})
 	f.Store, w.r = r.store, r
 	full.Store(true)
-	r.see()
+	r.poll()
 	same(t, "ran", w.times(), "27T12:00")
 	same(t, "rows", len(r.list("sweep")), 0)
-	r.sit(9*time.Minute, time.Minute)
+	r.advance(9*time.Minute, time.Minute)
 	same(t, "not again before its time", w.times(), "")
 	run := r.started(Request{Job: "sweep", By: "op"})
 	same(t, "a request runs too", brief(&run), `op ok "done"`)
 	same(t, "under an id of this process", run.ID < 0, true)
 	full.Store(false)
-	r.look(ctx)
+	r.startDueJobs(ctx)
 	same(t, "rows once there is room", r.outcomes("sweep"), "ok ok")
 	found, err := r.Find(ctx, run.ID)
 	ok(t, "find under the first id", err)
@@ -328,7 +328,7 @@ func TestAFullStoreStopsNoRun(t *testing.T) {
 func TestUnknownOutcomes(t *testing.T) {
 	t.Parallel()
 	for _, at := range []int64{1, 2} {
-		for _, ask := range []bool{false, true} {
+		for _, request := range []bool{false, true} {
 			var n atomic.Int64
 			f := &flaky{fail: func() error { return nil }, lose: func() error {
 				if n.Add(1) == at {
@@ -337,21 +337,21 @@ func TestUnknownOutcomes(t *testing.T) {
 				return nil
 			}}
 			w := &worker{}
-			r := newRigWith(t, Options{Store: f, Jobs: []Job{{Name: "job", Every: time.Hour, AtStart: !ask, Do: w.do}}})
+			r := newRigWith(t, Options{Store: f, Jobs: []Job{{Name: "job", Every: time.Hour, AtStart: !request, Do: w.do}}})
 			f.Store, w.r = r.store, r
-			name := fmt.Sprintf("commit %d, on request %v", at, ask)
-			if ask {
+			name := fmt.Sprintf("commit %d, on request %v", at, request)
+			if request {
 				_, err := r.Start(ctx, Request{Job: "job", By: "op"})
 				if at == 1 {
 					is(t, name, err, store.ErrUnknownOutcome)
 				}
 			} else {
-				r.look(ctx)
+				r.startDueJobs(ctx)
 			}
 			r.runs.Wait()
-			r.see()
+			r.poll()
 			want := "ok"
-			if ask && at == 1 {
+			if request && at == 1 {
 				want = "" // it did not run: its row is ended by the next
 			}
 			same(t, name, r.outcomes("job"), want)
@@ -428,13 +428,13 @@ func TestATask(t *testing.T) {
 	is(t, "runs of no job", err, ErrNoJob)
 
 	// What is remembered besides the row is bounded.
-	for range maxLives {
+	for range maxFinishedRuns {
 		r.started(Request{Job: "job", By: "op", Args: json.RawMessage("0")})
 	}
 	found, err := r.Find(ctx, run.ID)
 	ok(t, "find an old run", err)
 	same(t, "an old run", brief(&found)+string(found.Result), `op ok "all; copied"`)
-	same(t, "remembered", len(r.lives), maxLives)
+	same(t, "remembered", len(r.localRuns), maxFinishedRuns)
 }
 
 func TestTimeoutsAndStops(t *testing.T) {
@@ -452,20 +452,20 @@ func TestTimeoutsAndStops(t *testing.T) {
 	ok(t, "find", err)
 	same(t, "stopped", brief(&run), `op failed "the relay stopped"`)
 	same(t, "its row", r.outcomes("patient"), "failed")
-	r.look(ctx) // starts nothing any more
+	r.startDueJobs(ctx) // starts nothing any more
 	ok(t, "close again", r.Close())
 }
 
 func TestDetailsAreBounded(t *testing.T) {
 	t.Parallel()
 	for _, s := range []string{"", "short", "a\n\nb\r\nc\x00d", strings.Repeat("é", 3000), "x" + strings.Repeat("é", 3000), "bad \xff bytes"} {
-		got := bounded(s)
+		got := truncateDetail(s)
 		if len(got) > maxDetail || !utf8.ValidString(got) || strings.ContainsAny(got, "\n\r\x00") {
 			t.Errorf("%.20q: got %.40q of %d bytes; want one valid line of at most %d", s, got, len(got), maxDetail)
 		}
 	}
-	same(t, "lines", bounded("a\n\nb\r\nc"), "a; b; c")
-	same(t, "a short one", bounded("short"), "short")
+	same(t, "lines", truncateDetail("a\n\nb\r\nc"), "a; b; c")
+	same(t, "a short one", truncateDetail("short"), "short")
 }
 
 // States reads a few rows of each job and no more.
@@ -511,7 +511,7 @@ func TestShutdownDuringACheckLogsNothing(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for range 32 { // View picks at random between a free reader and the cancellation
-		r.look(ctx)
+		r.startDueJobs(ctx)
 	}
 	if logged.Len() > 0 {
 		t.Errorf("got %q; want no log lines", &logged)

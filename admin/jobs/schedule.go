@@ -29,31 +29,31 @@ func NextAfter(spec string, at time.Time) time.Time {
 // dueAt is when a job is due by its schedule, zero for never. oks are the times
 // of its successes, the newest run first, which need not be the latest time: the
 // clock may have been set back. born is when the store was made.
-func dueAt(s cron.Schedule, now time.Time, oks []time.Time, born time.Time) time.Time {
-	if len(oks) > 0 && oks[0].After(now) {
+func dueAt(s cron.Schedule, now time.Time, successTimes []time.Time, storeCreated time.Time) time.Time {
+	if len(successTimes) > 0 && successTimes[0].After(now) {
 		// A clock set back by less than a period: the run of this period took
 		// place, and waiting for the next one is a wait that ends.
-		next := s.Next(oks[0])
+		next := s.Next(successTimes[0])
 		if after := s.Next(s.Next(now)); !next.After(after) {
 			return next
 		}
 	}
-	for _, at := range oks {
+	for _, at := range successTimes {
 		if !at.After(now) {
 			return s.Next(at)
 		}
 	}
-	if !born.After(now) && len(oks) == 0 {
-		return s.Next(born)
+	if !storeCreated.After(now) && len(successTimes) == 0 {
+		return s.Next(storeCreated)
 	}
 	return now // all that is known lies in the future: begin again here
 }
 
-// patience is how long the job waits after its nth failure in a row.
-func (j *job) patience(n int) time.Duration {
+// retryDelay is how long the job waits after its nth failure in a row.
+func (j *job) retryDelay(n int) time.Duration {
 	delay := backoff.Step(n, 0, 5*time.Minute, 15*time.Minute, time.Hour)
 	if j.Due != nil {
-		return min(delay, neededRetry)
+		return min(delay, maxAsNeededRetry)
 	}
 	return delay
 }
@@ -63,7 +63,7 @@ func (j *job) patience(n int) time.Duration {
 func (r *Runner) SetSchedules(specs map[string]string) (err error) {
 	parsed := map[string]cron.Schedule{}
 	for name, spec := range specs {
-		switch j := r.job(name); {
+		switch j := r.findJob(name); {
 		case j == nil:
 			return fmt.Errorf("%w: %.80q", ErrNoJob, name)
 		case j.Every != 0 || j.Due != nil:
@@ -77,7 +77,7 @@ func (r *Runner) SetSchedules(specs map[string]string) (err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for name, spec := range specs {
-		j := r.job(name)
+		j := r.findJob(name)
 		j.Cron, j.cron = spec, parsed[name]
 	}
 	return nil

@@ -58,8 +58,8 @@ func FuzzSchedule(f *testing.F) {
 			}
 			return
 		}
-		const most = 4_000_000_000 // 2096: the calendar looks five years ahead
-		now, last := time.Unix(at%most, 0).UTC(), time.Unix(was%most, 0).UTC()
+		const limit = 4_000_000_000 // 2096: the calendar looks five years ahead
+		now, last := time.Unix(at%limit, 0).UTC(), time.Unix(was%limit, 0).UTC()
 		due := dueAt(s, now, []time.Time{last}, last)
 		if !last.After(now) && !due.After(last) {
 			t.Errorf("%q: due at %s after a success at %s; want it later", spec, due, last)
@@ -87,7 +87,7 @@ func TestOneRunADayAcrossDST(t *testing.T) {
 			w.r.boot()
 			w.r.started(Request{Job: "backup", By: "test"})
 			w.times()
-			w.r.sit(7*day, 15*time.Minute)
+			w.r.advance(7*day, 15*time.Minute)
 			var want []string
 			for d := range 7 {
 				want = append(want, start.AddDate(0, 0, d+1).Format("02")+"T03:30")
@@ -104,15 +104,15 @@ func TestRestartsEverySixHours(t *testing.T) {
 	r, w := daily(t)
 	r.restart(3*time.Hour + 5*time.Minute) // 15:05, so that the gaps are at 02:35, 08:35 and so on
 	for range 12 {
-		r.see()
-		r.sit(5*time.Hour+30*time.Minute, 5*time.Minute)
+		r.poll()
+		r.advance(5*time.Hour+30*time.Minute, 5*time.Minute)
 		r.restart(30 * time.Minute)
 	}
 	same(t, "runs", w.times(), "28T03:20 29T03:20 30T03:20")
 	r.restart(25 * time.Minute) // 15:30: a gap is from 03:00 to 03:30
 	for range 12 {
-		r.see()
-		r.sit(5*time.Hour+30*time.Minute, 5*time.Minute)
+		r.poll()
+		r.advance(5*time.Hour+30*time.Minute, 5*time.Minute)
 		r.restart(30 * time.Minute)
 	}
 	same(t, "runs with gaps over the time", w.times(), "31T03:30 01T03:30 02T03:30")
@@ -123,19 +123,19 @@ func TestRestartsEverySixHours(t *testing.T) {
 func TestAMissedRunIsCaughtUpAtStart(t *testing.T) {
 	t.Parallel()
 	r, w := daily(t)
-	r.see()
+	r.poll()
 	same(t, "a new store has no day to catch up", w.times(), "")
 	r.restart(20 * time.Hour) // 08:00
 	same(t, "next, as one sees it", r.stateOf("backup").Next, time.Date(2026, 3, 28, 3, 17, 0, 0, time.UTC))
-	r.see()
+	r.poll()
 	same(t, "caught up", w.times(), "28T08:00")
-	r.sit(2*time.Hour, 5*time.Minute)
+	r.advance(2*time.Hour, 5*time.Minute)
 	r.restart(0)
-	r.see()
+	r.poll()
 	same(t, "once", w.times(), "")
 	r.restart(5 * day)
-	r.see()
-	r.sit(day, 10*time.Minute)
+	r.poll()
+	r.advance(day, 10*time.Minute)
 	same(t, "five days missed are one run", w.times(), "02T10:00 03T03:20")
 }
 
@@ -143,15 +143,15 @@ func TestAMissedRunIsCaughtUpAtStart(t *testing.T) {
 func TestAManualRunCounts(t *testing.T) {
 	t.Parallel()
 	r, w := daily(t)
-	r.sit(15*time.Hour+20*time.Minute, 10*time.Minute) // 03:20
+	r.advance(15*time.Hour+20*time.Minute, 10*time.Minute) // 03:20
 	same(t, "scheduled", w.times(), "28T03:20")
 	r.restart(23 * time.Hour) // 02:20
 	r.started(Request{Job: "backup", By: "op"})
-	r.sit(20*time.Hour, 10*time.Minute)
+	r.advance(20*time.Hour, 10*time.Minute)
 	same(t, "before its time, it does not count for it", w.times(), "29T02:20 29T03:20")
 	r.restart(5 * time.Hour) // 03:20 passed while it was away
 	r.started(Request{Job: "backup", By: "op"})
-	r.sit(20*time.Hour, 10*time.Minute)
+	r.advance(20*time.Hour, 10*time.Minute)
 	same(t, "after its time, it does", w.times(), "30T03:20")
 }
 
@@ -163,8 +163,8 @@ func TestClockJumps(t *testing.T) {
 			Jobs:   []Job{{Name: "backup", Cron: "17 3 * * *", Do: w.do}},
 			Jumped: func(_ context.Context, by time.Duration) { *seen = append(*seen, by) },
 		})
-		w.r.see()
-		w.r.sit(16*time.Hour, time.Minute) // 28T04:00
+		w.r.poll()
+		w.r.advance(16*time.Hour, time.Minute) // 28T04:00
 		same(t, "the day's run", w.times(), "28T03:17")
 		return w.r, w, seen
 	}
@@ -172,13 +172,13 @@ func TestClockJumps(t *testing.T) {
 		t.Parallel()
 		r, w, seen := prepare(t)
 		r.jump(40 * day)
-		r.see()
-		r.sit(time.Hour, time.Minute)
+		r.poll()
+		r.advance(time.Hour, time.Minute)
 		same(t, "forward: one run, at once", w.times(), "07T04:00")
 		r.jump(-40 * day)
-		r.see()
+		r.poll()
 		same(t, "next is the coming morning", r.stateOf("backup").Next, time.Date(2026, 3, 29, 3, 17, 0, 0, time.UTC))
-		r.sit(3*day, time.Minute)
+		r.advance(3*day, time.Minute)
 		same(t, "back: one a day", w.times(), "29T03:17 30T03:17 31T03:17")
 		same(t, "jumps seen", len(*seen), 2)
 		same(t, "the first", (*seen)[0], 40*day)
@@ -188,40 +188,40 @@ func TestClockJumps(t *testing.T) {
 		t.Parallel()
 		r, w, _ := prepare(t)
 		r.jump(40 * day)
-		r.see()
+		r.poll()
 		w.times()
 		r.restart(-40 * day)
-		r.see()
-		r.sit(2*day, time.Minute)
+		r.poll()
+		r.advance(2*day, time.Minute)
 		same(t, "one a day", w.times(), "29T03:17 30T03:17")
 	})
 	t.Run("-2 h after the day's run", func(t *testing.T) {
 		t.Parallel()
 		r, w, seen := prepare(t)
 		r.jump(-2 * time.Hour) // 28T02:00
-		r.see()
-		r.sit(day+12*time.Hour, time.Minute) // 29T14:00
+		r.poll()
+		r.advance(day+12*time.Hour, time.Minute) // 29T14:00
 		same(t, "not twice that day, and not one lost", w.times(), "29T03:17")
 		same(t, "jumps seen", len(*seen), 1)
 	})
 	t.Run("-2 h before it", func(t *testing.T) {
 		t.Parallel()
 		r, w, _ := prepare(t)
-		r.sit(23*time.Hour, time.Minute) // 29T03:00
+		r.advance(23*time.Hour, time.Minute) // 29T03:00
 		r.jump(-2 * time.Hour)
-		r.see()
-		r.sit(day, time.Minute)
+		r.poll()
+		r.advance(day, time.Minute)
 		same(t, "runs", w.times(), "29T03:17")
 	})
 	t.Run("+2 h over its time", func(t *testing.T) {
 		t.Parallel()
 		r, w, _ := prepare(t)
-		r.sit(22*time.Hour, time.Minute) // 29T02:00
+		r.advance(22*time.Hour, time.Minute) // 29T02:00
 		r.jump(2 * time.Hour)
-		r.see()
+		r.poll()
 		r.jump(-2 * time.Hour)
-		r.see()
-		r.sit(day, time.Minute)
+		r.poll()
+		r.advance(day, time.Minute)
 		same(t, "once", w.times(), "29T04:00")
 	})
 	t.Run("ten minutes are no jump", func(t *testing.T) {
@@ -229,7 +229,7 @@ func TestClockJumps(t *testing.T) {
 		r, _, seen := prepare(t)
 		for _, by := range []time.Duration{JumpOver, -JumpOver} {
 			r.jump(by)
-			r.see()
+			r.poll()
 		}
 		same(t, "jumps seen", len(*seen), 0)
 		r.jump(JumpOver + time.Millisecond)
@@ -242,9 +242,9 @@ func TestClockJumps(t *testing.T) {
 		t.Parallel()
 		r, w, _ := prepare(t)
 		r.restart(-100 * day)
-		r.see()
+		r.poll()
 		same(t, "runs", w.times(), "18T04:00")
-		r.sit(day, time.Minute)
+		r.advance(day, time.Minute)
 		same(t, "and goes on", w.times(), "19T03:17")
 	})
 }
@@ -254,24 +254,24 @@ func TestAFailingJobBacksOff(t *testing.T) {
 	t.Parallel()
 	r, w := daily(t)
 	w.fail = context.DeadlineExceeded
-	r.sit(15*time.Hour+17*time.Minute, time.Minute)
+	r.advance(15*time.Hour+17*time.Minute, time.Minute)
 	same(t, "at its time", w.times(), "28T03:17")
 	same(t, "next", r.stateOf("backup").Next, time.Date(2026, 3, 28, 3, 22, 0, 0, time.UTC))
-	r.sit(4*time.Hour, time.Minute)
+	r.advance(4*time.Hour, time.Minute)
 	same(t, "again", w.times(), "28T03:22 28T03:37 28T04:37 28T05:37 28T06:37")
 	r.restart(5 * time.Minute) // 07:22
-	r.see()
-	r.sit(20*time.Minute, time.Minute)
+	r.poll()
+	r.advance(20*time.Minute, time.Minute)
 	same(t, "after a restart", w.times(), "28T07:37")
 	r.restart(-40 * day) // a failure in the future waits as if it were one of now
-	r.see()
+	r.poll()
 	same(t, "after a jump", w.times(), "")
-	r.sit(70*time.Minute, time.Minute)
+	r.advance(70*time.Minute, time.Minute)
 	same(t, "an hour later", w.times(), "16T08:42")
 	r.jump(40*day - time.Hour)
-	r.see()
+	r.poll()
 	w.fail = nil
-	r.sit(2*day, time.Minute)
+	r.advance(2*day, time.Minute)
 	same(t, "well again", w.times(), "28T08:42 29T03:17 30T03:17")
 }
 
@@ -285,7 +285,7 @@ func TestSetSchedules(t *testing.T) {
 	} {
 		ok(t, step.spec, r.SetSchedules(map[string]string{"backup": step.spec}))
 		is(t, "an unknown job", r.SetSchedules(map[string]string{"backup": "@hourly", "other": ""}), ErrNoJob)
-		r.sit(day, time.Hour)
+		r.advance(day, time.Hour)
 		same(t, "runs of "+step.spec, w.times(), step.runs)
 		same(t, "schedule", r.stateOf("backup").Schedule, step.spec)
 	}

@@ -50,8 +50,8 @@ func (r *Runner) setLead(lead *leadership) {
 	r.lead = lead
 }
 
-// forLeader reports whether only the leader starts j on its schedule.
-func (r *Runner) forLeader(j *job) bool { return r.shared && !j.EachReplica }
+// isLeaderOnly reports whether only the leader starts j on its schedule.
+func (r *Runner) isLeaderOnly(j *job) bool { return r.shared && !j.EachReplica }
 
 // newestRun identifies the state of a job's rows. It changes when a run starts or ends.
 type newestRun struct {
@@ -68,15 +68,15 @@ func readNewest(rd store.Reader, job string) (newestRun, error) {
 	return newestRun{true, rows[0].ID, rows[0].Outcome == ""}, nil
 }
 
-// refresh reads the history of each job whose rows have changed, and returns the state
+// refreshHistory reads the history of each job whose rows have changed, and returns the state
 // of every leader job's rows in this snapshot.
-func (r *Runner) refresh(rd store.Reader) (map[string]newestRun, error) {
+func (r *Runner) refreshHistory(rd store.Reader) (map[string]newestRun, error) {
 	in, err := rd.Info()
 	if err != nil {
 		return nil, err
 	}
 	r.mu.Lock()
-	r.known, r.born = true, in.CreatedAt
+	r.historyLoaded, r.storeCreated = true, in.CreatedAt
 	r.mu.Unlock()
 	found := map[string]newestRun{}
 	for _, j := range r.jobs {
@@ -94,58 +94,58 @@ func (r *Runner) refresh(rd store.Reader) (map[string]newestRun, error) {
 		if current {
 			continue
 		}
-		rows, err := readPast(rd, j.Name)
+		rows, err := readHistory(rd, j.Name)
 		if err != nil {
 			return nil, err
 		}
-		wall, mono := r.clocks.read()
+		wall, mono := r.clocks.readBoth()
 		r.mu.Lock()
 		j.seen = newest
-		j.relearn(rows, in.CreatedAt, wall, mono)
+		j.replaceHistory(rows, in.CreatedAt, wall, mono)
 		r.mu.Unlock()
 	}
 	return found, nil
 }
 
-// relearn replaces the job's history with rows, newest first. An interval counts from the
+// replaceHistory replaces the job's history with rows, newest first. An interval counts from the
 // last run of any process, so a new leader neither repeats nor skips it.
-func (j *job) relearn(rows []store.Run, born, wall time.Time, mono time.Duration) {
+func (j *job) replaceHistory(rows []store.Run, storeCreated, wall time.Time, mono time.Duration) {
 	if j.Due != nil { // its work does not depend on past runs
 		return
 	}
-	since := born
+	since := storeCreated
 	if len(rows) > 0 {
 		since = rows[0].StartedAt
 	}
-	j.next = mono + j.Every - min(max(0, wall.Sub(since)), j.Every)
+	j.nextAt = mono + j.Every - min(max(0, wall.Sub(since)), j.Every)
 	j.atStart = j.AtStart && (len(rows) == 0 || rows[0].Outcome == store.OutcomeCrashed)
-	j.oks, j.fails = nil, 0
-	j.learn(slices.DeleteFunc(rows, func(row store.Run) bool { return row.Outcome == "" }), "", wall, mono)
+	j.successTimes, j.failures = nil, 0
+	j.applyHistory(slices.DeleteFunc(rows, func(row store.Run) bool { return row.Outcome == "" }), "", wall, mono)
 }
 
-// readShared is the part of read for a shared store. A follower has nothing to read.
-func (r *Runner) readShared(ctx context.Context, wall time.Time) (map[string]asked, error) {
+// pollSharedStore is pollStore for a shared store. A follower has nothing to read.
+func (r *Runner) pollSharedStore(ctx context.Context, wall time.Time) (map[string]pollResult, error) {
 	r.mu.Lock()
 	lead := r.lead
 	r.mu.Unlock()
 	if lead == nil {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(store.WithTerm(ctx, store.Term(lead.ctx)), finishWait)
+	ctx, cancel := context.WithTimeout(store.WithTerm(ctx, store.Term(lead.ctx)), recordTimeout)
 	defer cancel()
-	var found map[string]asked
+	var found map[string]pollResult
 	var newest map[string]newestRun
 	var abandoned []*job
-	var silent error
+	var dueErr error
 	steady := lead.steady()
 	err := r.o.Store.View(ctx, func(rd store.Reader) (err error) {
-		if found, silent, err = r.readWork(rd, wall); err != nil {
+		if found, dueErr, err = r.readWork(rd, wall); err != nil {
 			return err
 		}
-		if newest, err = r.refresh(rd); err != nil {
+		if newest, err = r.refreshHistory(rd); err != nil {
 			return err
 		}
-		abandoned, err = r.abandoned(rd, newest, steady)
+		abandoned, err = r.findAbandoned(rd, newest, steady)
 		return err
 	})
 	if err != nil {
@@ -158,11 +158,11 @@ func (r *Runner) readShared(ctx context.Context, wall time.Time) (map[string]ask
 			delete(found, name)
 		}
 	}
-	return found, errors.Join(r.recordAbandoned(ctx, abandoned, wall), silent)
+	return found, errors.Join(r.recordAbandoned(ctx, abandoned, wall), dueErr)
 }
 
-// abandoned returns the jobs whose unfinished run has lost its process.
-func (r *Runner) abandoned(rd store.Reader, newest map[string]newestRun, steady bool) (list []*job, err error) {
+// findAbandoned returns the jobs whose unfinished run has lost its process.
+func (r *Runner) findAbandoned(rd store.Reader, newest map[string]newestRun, steady bool) (list []*job, err error) {
 	for _, j := range r.jobs {
 		if !j.EachReplica && !newest[j.Name].running {
 			continue
@@ -201,27 +201,27 @@ func (r *Runner) takeOver(tx store.Tx, j *job, wall time.Time) (*Run, error) {
 	if c.live {
 		return nil, runningError(j.Name, row.StartedAt)
 	}
-	run := crashed(*row, wall)
+	run := crashedRun(*row, wall)
 	return &run, r.recordCrash(tx, *row, wall)
 }
 
 // mayLead reports whether the leader may start j on what a check has read. The caller
 // holds r.mu.
-func (r *Runner) mayLead(j *job, a asked) bool {
+func (r *Runner) mayLead(j *job, a pollResult) bool {
 	return r.lead != nil && a.newest.read && a.newest == j.seen && !a.newest.running
 }
 
 // errOutdated means that a job's rows changed after the scheduler found it due.
 var errOutdated = errors.New("another process has run the job")
 
-// admit is the first step of recording a run in a shared store. It returns the run that
+// admitRun is the first step of recording a run in a shared store. It returns the run that
 // it recorded as crashed, if any.
-func (r *Runner) admit(tx store.Tx, l *live) (*Run, error) {
+func (r *Runner) admitRun(tx store.Tx, l *localRun) (*Run, error) {
 	if l.lead == nil {
 		return r.takeOver(tx, l.job, l.task.Started)
 	}
 	newest, err := readNewest(tx, l.job.Name)
-	if err == nil && newest != l.after {
+	if err == nil && newest != l.dueRows {
 		err = errOutdated
 	}
 	return nil, err
@@ -229,15 +229,15 @@ func (r *Runner) admit(tx store.Tx, l *live) (*Run, error) {
 
 // runScheduled executes a leader's run, unless its start cannot be recorded: without a
 // row, another process could run the job too.
-func (r *Runner) runScheduled(l *live) {
+func (r *Runner) runScheduled(l *localRun) {
 	defer l.lead.runs.Done()
-	err := r.begin(l.ctx, l)
+	err := r.recordStart(l.ctx, l)
 	if err == nil {
-		r.execute(l)
+		r.executeRun(l)
 		return
 	}
 	if l.ctx.Err() == nil && !errors.Is(err, errOutdated) && !errors.Is(err, store.ErrNotLeader) {
 		r.log.Warn("job postponed: its start could not be recorded", "job", l.job.Name, "err", err)
 	}
-	r.drop(l, err)
+	r.discardRun(l, err)
 }

@@ -86,8 +86,8 @@ func TestSharedJobsRunOnceAcrossLeaders(t *testing.T) {
 	a, b := g.join(g.shared, list...), g.join(g.shared, list...)
 	for i := range 5 { // the leader changes every 30 seconds
 		g.elect([]*rig{a, b}[i%2], true)
-		a.see()
-		b.see()
+		a.poll()
+		b.poll()
 		g.advance(30 * time.Second)
 	}
 	same(t, "cron job", daily.times(), "27T12:01")
@@ -99,7 +99,7 @@ func TestSharedJobsRunOnceAcrossLeaders(t *testing.T) {
 
 	g.advance(day)
 	b.started(Request{Job: "backup", By: "op"})
-	a.see()
+	a.poll()
 	same(t, "a follower's run satisfies the schedule", daily.times(), "28T12:02")
 }
 
@@ -116,7 +116,7 @@ func TestSharedRunIsVisibleToPeers(t *testing.T) {
 	ok(t, "check", task.Check(t.Context()))
 
 	g.advance(time.Hour)
-	leader.see()
+	leader.poll()
 	for _, peer := range []*rig{leader, command} {
 		_, err := peer.Start(t.Context(), Request{Job: "disk", By: "other"})
 		is(t, "a second run", err, store.ErrRunning)
@@ -148,19 +148,19 @@ func TestSharedRunOfDeadLeaderCrashesOnce(t *testing.T) {
 	a, b := g.join(g.shared, job), g.join(g.shared, job)
 	g.elect(a, true)
 	g.advance(time.Minute)
-	a.look(t.Context())
+	a.startDueJobs(t.Context())
 	task := <-gate.began
 
 	resign := g.elect(b, false)
 	is(t, "check in an old term", task.Check(store.WithTerm(t.Context(), 1)), store.ErrNotLeader)
 	g.expireClaim(task.ID)
-	b.see()
+	b.poll()
 	same(t, "after a database outage", brief(b.stateOf("backup").Running), `schedule  ""`)
 	resign()
 
 	g.elect(b, true)
-	b.see()
-	b.see()
+	b.poll()
+	b.poll()
 	is(t, "check after the takeover", task.Check(t.Context()), ErrStopped)
 	a.runs.Wait()
 	same(t, "runs", a.outcomes("backup"), "crashed")
@@ -168,8 +168,8 @@ func TestSharedRunOfDeadLeaderCrashesOnce(t *testing.T) {
 
 	g.advance(5 * time.Minute)
 	gate.free <- nil
-	a.see()
-	b.see()
+	a.poll()
+	b.poll()
 	same(t, "runs after the retry", b.outcomes("backup"), "crashed ok")
 }
 
@@ -205,8 +205,8 @@ func TestSharedStartOfUnknownOutcomeIsNoCrash(t *testing.T) {
 	w := &worker{r: g.rig}
 	r := g.join(&lossy{Shared: g.shared}, Job{Name: "sweep", Every: time.Hour, AtStart: true, Do: w.do})
 	g.elect(r, true)
-	r.see()
-	r.see()
+	r.poll()
+	r.poll()
 	same(t, "runs", r.outcomes("sweep"), "failed")
 	same(t, "executions", w.times(), "")
 }

@@ -19,7 +19,7 @@ func BenchmarkScrape(b *testing.B) {
 			fill(b, r.store, items)
 			r.scrape()
 			for b.Loop() {
-				r.later(time.Second)
+				r.advance(time.Second)
 				if status, text := get(r.metrics); status != 200 || len(text) < 1000 {
 					b.Fatalf("got %d", status)
 				}

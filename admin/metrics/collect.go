@@ -16,14 +16,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// within is how long a scrape waits for the Status of a relay.
-const within = 5 * time.Second
+// statusTimeout is how long a scrape waits for the Status of a relay.
+const statusTimeout = 5 * time.Second
 
-// sampling asks for one Status at a time: a store that hangs holds one goroutine,
+// statusSampler asks for one Status at a time: a store that hangs holds one goroutine,
 // however many ask.
-type sampling struct {
-	mu  sync.Mutex
-	now *sample // that is being taken
+type statusSampler struct {
+	mu      sync.Mutex
+	current *sample // that is being taken
 }
 
 type sample struct {
@@ -32,28 +32,28 @@ type sample struct {
 	err    error
 }
 
-var errNone = errors.New("the relay is not serving yet")
+var errNotServing = errors.New("the relay is not serving yet")
 
-// status asks the relay, and waits for an answer for a bounded time.
-func (m *Metrics) status(a *attached) (admin.Status, error) {
+// readStatus asks the relay, and waits for an answer for a bounded time.
+func (m *Metrics) readStatus(a *attachedRelay) (admin.Status, error) {
 	if a == nil {
-		return admin.Status{}, errNone
+		return admin.Status{}, errNotServing
 	}
-	x := &m.sampling
+	x := &m.sampler
 	x.mu.Lock()
-	s := x.now
+	s := x.current
 	if s == nil {
 		s = &sample{done: make(chan struct{})}
-		x.now = s
+		x.current = s
 		go func() {
-			ctx, cancel := context.WithTimeout(context.Background(), within)
+			ctx, cancel := context.WithTimeout(context.Background(), statusTimeout)
 			defer cancel()
 			defer func() {
 				if p := recover(); p != nil {
 					s.err = fmt.Errorf("panic: %v", p)
 				}
 				x.mu.Lock()
-				x.now = nil
+				x.current = nil
 				x.mu.Unlock()
 				close(s.done)
 			}()
@@ -61,12 +61,12 @@ func (m *Metrics) status(a *attached) (admin.Status, error) {
 		}()
 	}
 	x.mu.Unlock()
-	patience := time.NewTimer(within)
-	defer patience.Stop()
+	timeout := time.NewTimer(statusTimeout)
+	defer timeout.Stop()
 	select {
 	case <-s.done:
 		return s.status, s.err
-	case <-patience.C:
+	case <-timeout.C:
 		return admin.Status{}, errors.New("timed out reading the relay's status")
 	}
 }
@@ -83,151 +83,151 @@ func (c *collector) Describe(out chan<- *prometheus.Desc) {
 
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	a := c.m.source.Load()
-	st, err := c.m.status(a)
-	out := gauges{ch}
-	out.flag(descUp, err == nil)
-	out.is(descRetention, time.Duration(c.m.retention.Load()).Seconds())
+	st, err := c.m.readStatus(a)
+	out := emitter{ch}
+	out.emitBool(descUp, err == nil)
+	out.emitGauge(descRetention, time.Duration(c.m.retention.Load()).Seconds())
 	if a != nil {
-		out.counts(a.counts())
+		out.emitCounts(a.counts())
 	}
 	if err != nil {
-		if !errors.Is(err, errNone) {
+		if !errors.Is(err, errNotServing) {
 			c.m.o.Log.Warn("cannot read the relay's status; the scrape reports agentmbx_up 0", "err", err)
 		}
-		out.flag(descReady, false)
+		out.emitBool(descReady, false)
 		return
 	}
-	out.status(st)
+	out.emitStatus(st)
 	for _, j := range st.Jobs {
-		out.job(j)
+		out.emitJob(j)
 	}
 	if st.Issuer != nil {
-		out.issuer(*st.Issuer)
+		out.emitIssuer(*st.Issuer)
 	}
 	if st.Offsite != nil {
-		out.offsite(*st.Offsite)
+		out.emitOffsite(*st.Offsite)
 	}
 }
 
-// gauges sends values of now.
-type gauges struct{ ch chan<- prometheus.Metric }
+// emitter sends values of now.
+type emitter struct{ ch chan<- prometheus.Metric }
 
-func (g gauges) is(d *prometheus.Desc, v float64, labels ...string) {
+func (g emitter) emitGauge(d *prometheus.Desc, v float64, labels ...string) {
 	g.ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 }
 
-func (g gauges) flag(d *prometheus.Desc, on bool, labels ...string) {
+func (g emitter) emitBool(d *prometheus.Desc, on bool, labels ...string) {
 	v := 0.0
 	if on {
 		v = 1
 	}
-	g.is(d, v, labels...)
+	g.emitGauge(d, v, labels...)
 }
 
-// at sends a time. One that never was is left out: 0 would be a date, too.
-func (g gauges) at(d *prometheus.Desc, t time.Time, labels ...string) {
+// emitTime sends a time. One that never was is left out: 0 would be a date, too.
+func (g emitter) emitTime(d *prometheus.Desc, t time.Time, labels ...string) {
 	if !t.IsZero() {
-		g.is(d, float64(t.UnixMilli())/1000, labels...)
+		g.emitGauge(d, float64(t.UnixMilli())/1000, labels...)
 	}
 }
 
-func (g gauges) total(d *prometheus.Desc, n int64, labels ...string) {
+func (g emitter) emitCounter(d *prometheus.Desc, n int64, labels ...string) {
 	g.ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), labels...)
 }
 
-func (g gauges) counts(c relay.Counts) {
-	g.total(descAccepted, c.Accepted)
-	g.total(descDuplicates, c.Duplicates)
-	g.total(descPulled, c.Pulled)
-	g.total(descAcked, c.Acked)
-	g.total(descExpired, c.Expired)
-	g.total(descDiscarded, c.Discarded)
+func (g emitter) emitCounts(c relay.Counts) {
+	g.emitCounter(descAccepted, c.Accepted)
+	g.emitCounter(descDuplicates, c.Duplicates)
+	g.emitCounter(descPulled, c.Pulled)
+	g.emitCounter(descAcked, c.Acked)
+	g.emitCounter(descExpired, c.Expired)
+	g.emitCounter(descDiscarded, c.Discarded)
 	for _, why := range relay.RefusedReasons {
-		g.total(descRefused, c.Refused[why], why)
+		g.emitCounter(descRefused, c.Refused[why], why)
 	}
 }
 
-func (g gauges) status(st admin.Status) {
-	g.flag(descReady, st.Ready)
-	g.is(descProblems, float64(len(st.Problems)))
-	g.at(descStart, st.StartedAt)
-	g.at(descCreated, st.CreatedAt)
-	g.at(descHeartbeat, st.Heartbeat)
-	g.replicas(st)
+func (g emitter) emitStatus(st admin.Status) {
+	g.emitBool(descReady, st.Ready)
+	g.emitGauge(descProblems, float64(len(st.Problems)))
+	g.emitTime(descStart, st.StartedAt)
+	g.emitTime(descCreated, st.CreatedAt)
+	g.emitTime(descHeartbeat, st.Heartbeat)
+	g.emitReplicas(st)
 	t := st.Totals
-	g.is(descItems, float64(t.Items-t.Held), "queued")
-	g.is(descItems, float64(t.Held), "held")
-	g.is(descBytes, float64(t.Bytes))
-	g.at(descOldest, st.Oldest)
-	g.is(descEnrolments, float64(t.Enrolments))
-	g.is(descPolls, float64(st.LongPolls))
-	g.is(descDenials, float64(st.Denials))
+	g.emitGauge(descItems, float64(t.Items-t.Held), "queued")
+	g.emitGauge(descItems, float64(t.Held), "held")
+	g.emitGauge(descBytes, float64(t.Bytes))
+	g.emitTime(descOldest, st.Oldest)
+	g.emitGauge(descEnrolments, float64(t.Enrolments))
+	g.emitGauge(descPolls, float64(st.LongPolls))
+	g.emitGauge(descDenials, float64(st.Denials))
 	z := st.Store
-	g.is(descData, float64(z.Data))
-	g.is(descWAL, float64(z.Log))
+	g.emitGauge(descData, float64(z.Data))
+	g.emitGauge(descWAL, float64(z.Log))
 	if z.Disk > 0 { // else it is unknown
-		g.is(descFree, float64(z.Free))
-		g.is(descDisk, float64(z.Disk))
+		g.emitGauge(descFree, float64(z.Free))
+		g.emitGauge(descDisk, float64(z.Disk))
 	}
-	g.flag(descLow, z.Low)
-	g.flag(descClock, st.Clock != nil)
-	g.flag(descSweep, st.Clock != nil && !st.Clock.HeldUntil.IsZero())
+	g.emitBool(descLow, z.Low)
+	g.emitBool(descClock, st.Clock != nil)
+	g.emitBool(descSweep, st.Clock != nil && !st.Clock.HeldUntil.IsZero())
 	for _, state := range store.DeliveryStates {
-		g.is(descDeliveries, float64(st.Deliveries[state]), state)
+		g.emitGauge(descDeliveries, float64(st.Deliveries[state]), state)
 	}
-	g.evidence(st.Evidence)
+	g.emitEvidence(st.Evidence)
 	if b := st.Backup; b != nil {
-		g.at(descBackup, b.Receipt.At)
-		g.is(descBackupBytes, float64(b.Receipt.Bytes))
+		g.emitTime(descBackup, b.Receipt.At)
+		g.emitGauge(descBackupBytes, float64(b.Receipt.Bytes))
 	}
 }
 
-func (g gauges) replicas(st admin.Status) {
+func (g emitter) emitReplicas(st admin.Status) {
 	if st.Backend != admin.BackendPostgreSQL {
 		st.Replicas, st.Leader = 1, &admin.Replica{Self: true}
 	}
-	g.flag(descLeader, st.Leader != nil && st.Leader.Self)
-	g.is(descReplicas, float64(st.Replicas))
+	g.emitBool(descLeader, st.Leader != nil && st.Leader.Self)
+	g.emitGauge(descReplicas, float64(st.Replicas))
 }
 
-func (g gauges) job(j jobs.State) {
-	g.flag(descJobScheduled, j.Schedule != "", j.Name)
-	g.flag(descJobRunning, j.Running != nil, j.Name)
+func (g emitter) emitJob(j jobs.State) {
+	g.emitBool(descJobScheduled, j.Schedule != "", j.Name)
+	g.emitBool(descJobRunning, j.Running != nil, j.Name)
 	if r := j.Last; r != nil {
-		g.flag(descJobFailed, r.Outcome != store.OutcomeOK, j.Name)
-		g.at(descJobLast, r.StartedAt, j.Name)
-		g.is(descJobTime, r.FinishedAt.Sub(r.StartedAt).Seconds(), j.Name)
+		g.emitBool(descJobFailed, r.Outcome != store.OutcomeOK, j.Name)
+		g.emitTime(descJobLast, r.StartedAt, j.Name)
+		g.emitGauge(descJobTime, r.FinishedAt.Sub(r.StartedAt).Seconds(), j.Name)
 	}
 	if r := j.LastOK; r != nil {
-		g.at(descJobOK, r.StartedAt, j.Name)
+		g.emitTime(descJobOK, r.StartedAt, j.Name)
 	}
 }
 
-func (g gauges) issuer(s relay.IssuerState) {
-	g.is(descKeys, float64(len(s.Keys)))
-	g.at(descKeysAt, s.FetchedAt)
-	g.flag(descKeysUsable, s.Usable)
-	g.flag(descKeysBad, s.Trouble != "")
+func (g emitter) emitIssuer(s relay.IssuerState) {
+	g.emitGauge(descKeys, float64(len(s.Keys)))
+	g.emitTime(descKeysAt, s.FetchedAt)
+	g.emitBool(descKeysUsable, s.Usable)
+	g.emitBool(descKeysBad, s.Trouble != "")
 }
 
-func (g gauges) offsite(s admin.OffsiteStatus) {
-	g.is(descOffsiteLag, s.Lag)
-	g.flag(descOffsiteFailing, s.Error != "")
+func (g emitter) emitOffsite(s admin.OffsiteStatus) {
+	g.emitGauge(descOffsiteLag, s.Lag)
+	g.emitBool(descOffsiteFailing, s.Error != "")
 	if !s.CheckedAt.IsZero() {
-		g.is(descOffsiteBackups, float64(s.Backups))
+		g.emitGauge(descOffsiteBackups, float64(s.Backups))
 	}
 	if s.Backup != nil {
-		g.at(descOffsiteBackup, s.Backup.Receipt.At)
+		g.emitTime(descOffsiteBackup, s.Backup.Receipt.At)
 	}
 }
 
-// evidence tells where the relay's own events stand, where there are any.
-func (g gauges) evidence(c *evidence.Counts) {
+// emitEvidence tells where the relay's own events stand, where there are any.
+func (g emitter) emitEvidence(c *evidence.Counts) {
 	if c == nil {
 		return
 	}
 	for _, state := range store.EvidenceStates {
-		g.is(descEvidence, float64(c.ByState[evidence.State(state)]), state)
+		g.emitGauge(descEvidence, float64(c.ByState[evidence.State(state)]), state)
 	}
-	g.at(descEvidenceOldest, c.Oldest)
+	g.emitTime(descEvidenceOldest, c.Oldest)
 }

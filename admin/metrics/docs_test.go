@@ -45,7 +45,7 @@ func (s scraped) has(series string) bool {
 func full(t *testing.T) scraped {
 	t.Helper()
 	r := newRig(t)
-	r.furnish()
+	r.populate()
 	r.scrape()
 	return r.scrape()
 }

@@ -39,7 +39,7 @@ func TestScrapeOfAFullDisk(t *testing.T) {
 // counted.
 func TestScrapeWithoutAStore(t *testing.T) {
 	r := newRig(t)
-	r.furnish()
+	r.populate()
 	if err := r.store.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -52,16 +52,16 @@ func TestScrapeWithoutAStore(t *testing.T) {
 
 // source answers as a test wants.
 type source struct {
-	asked  atomic.Int64
+	calls  atomic.Int64
 	status func(ctx context.Context) (admin.Status, error)
 }
 
 func (s *source) Status(ctx context.Context) (admin.Status, error) {
-	s.asked.Add(1)
+	s.calls.Add(1)
 	return s.status(ctx)
 }
 
-func attached(s *source) *metrics.Metrics {
+func attachedRelay(s *source) *metrics.Metrics {
 	m := metrics.New(metrics.Options{})
 	m.Attach(s, func() relay.Counts { return relay.Counts{} })
 	return m
@@ -86,7 +86,7 @@ func TestScrapeOfARelayThatFails(t *testing.T) {
 		},
 		"a panic": func(context.Context) (admin.Status, error) { panic("a bug") },
 	} {
-		if status, text := get(attached(&source{status: fail})); status != 200 || !strings.Contains(text, "\nagentmbx_up 0\n") {
+		if status, text := get(attachedRelay(&source{status: fail})); status != 200 || !strings.Contains(text, "\nagentmbx_up 0\n") {
 			t.Errorf("%s: got %d; want 200 and a relay that is not up", name, status)
 		}
 	}
@@ -98,7 +98,7 @@ func TestScrapeOfARelayThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hang := make(chan struct{})
 		s := &source{status: func(context.Context) (admin.Status, error) { <-hang; return admin.Status{}, nil }}
-		m := attached(s)
+		m := attachedRelay(s)
 		for range 3 {
 			began := time.Now()
 			var all sync.WaitGroup
@@ -115,7 +115,7 @@ func TestScrapeOfARelayThatHangs(t *testing.T) {
 			}
 			time.Sleep(2 * time.Second) // of the bubble's clock
 		}
-		if n := s.asked.Load(); n != 1 {
+		if n := s.calls.Load(); n != 1 {
 			t.Errorf("the relay was asked %d times; want once", n)
 		}
 		close(hang)
@@ -127,13 +127,13 @@ func TestScrapeOfARelayThatHangs(t *testing.T) {
 }
 
 // However many scrape within a second, the relay is asked once.
-func TestScrapesAtOnceAreOne(t *testing.T) {
+func TestConcurrentScrapesShareOneStatus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &source{status: func(context.Context) (admin.Status, error) {
 			time.Sleep(100 * time.Millisecond) // of the bubble's clock
 			return admin.Status{}, nil
 		}}
-		m := attached(s)
+		m := attachedRelay(s)
 		var all sync.WaitGroup
 		for range 100 {
 			all.Go(func() {
@@ -145,12 +145,12 @@ func TestScrapesAtOnceAreOne(t *testing.T) {
 		all.Wait()
 		time.Sleep(999 * time.Millisecond) // of the same clock
 		get(m)
-		if n := s.asked.Load(); n != 1 {
+		if n := s.calls.Load(); n != 1 {
 			t.Errorf("asked %d times; want once", n)
 		}
 		time.Sleep(time.Millisecond) // and again
 		get(m)
-		if n := s.asked.Load(); n != 2 {
+		if n := s.calls.Load(); n != 2 {
 			t.Errorf("a second later: asked %d times; want twice", n)
 		}
 	})
@@ -160,7 +160,7 @@ func TestScrapesAtOnceAreOne(t *testing.T) {
 func TestScrapesThatWaitAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &source{status: func(ctx context.Context) (admin.Status, error) { <-ctx.Done(); return admin.Status{}, ctx.Err() }}
-		m := attached(s)
+		m := attachedRelay(s)
 		var all sync.WaitGroup
 		var busy atomic.Int64
 		for range 1000 {
@@ -193,7 +193,7 @@ func TestAHundredScrapes(t *testing.T) {
 	})
 	for range 100 {
 		all.Go(func() {
-			r.later(time.Second)
+			r.advance(time.Second)
 			if status, _, text := r.do(nil, "GET", "/metrics", ""); status != 200 || !strings.Contains(text, "\nagentmbx_up 1\n") {
 				t.Errorf("got %d %.100s; want 200 and all of it", status, text)
 			}

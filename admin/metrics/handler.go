@@ -18,29 +18,29 @@ import (
 )
 
 const (
-	// fresh is how long one page serves all who ask.
-	fresh = time.Second
+	// pageLifetime is how long one page serves all who ask.
+	pageLifetime = time.Second
 	// maxWaiting is how many may wait for a page that is being made. Whoever comes
 	// on top is told to come back.
 	maxWaiting = 256
 )
 
-// page is the text that scrapes get. It is made for the first who asks and served
+// pageCache is the text that scrapes get. It is made for the first who asks and served
 // to all others for a moment, so that a flood of scrapes costs no more than one.
-type page struct {
-	turn    chan struct{} // held by who makes the page
-	waiting atomic.Int64
+type pageCache struct {
+	rendering chan struct{} // held by who makes the page
+	waiting   atomic.Int64
 
-	mu   sync.Mutex
-	text []byte
-	made time.Time
+	mu         sync.Mutex
+	text       []byte
+	renderedAt time.Time
 }
 
-func (p *page) read(now time.Time) (text []byte, ok bool) {
+func (p *pageCache) freshText(now time.Time) (text []byte, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	age := now.Sub(p.made)
-	return p.text, p.text != nil && age >= 0 && age < fresh
+	age := now.Sub(p.renderedAt)
+	return p.text, p.text != nil && age >= 0 && age < pageLifetime
 }
 
 // ServeHTTP answers a scrape in the text format, whatever it asks for. It answers
@@ -49,18 +49,18 @@ func (m *Metrics) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Content-Type-Options", "nosniff")
-	text, ok := m.page.read(m.o.Now())
+	text, ok := m.page.freshText(m.o.Now())
 	if !ok {
 		if m.page.waiting.Add(1) > maxWaiting {
 			m.page.waiting.Add(-1)
 			h.Set("Retry-After", "1")
-			refuse(w, http.StatusServiceUnavailable, "BUSY", "too many concurrent scrapes; try again")
+			writeError(w, http.StatusServiceUnavailable, "BUSY", "too many concurrent scrapes; try again")
 			return
 		}
-		text, ok = m.render(r)
+		text, ok = m.renderPage(r)
 		m.page.waiting.Add(-1)
 		if !ok { // gone: the status is for the log
-			refuse(w, http.StatusServiceUnavailable, "CLOSED", "the connection was closed")
+			writeError(w, http.StatusServiceUnavailable, "CLOSED", "the connection was closed")
 			return
 		}
 	}
@@ -72,16 +72,16 @@ func (m *Metrics) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// render makes the page, unless somebody else has done it meanwhile. It answers
+// renderPage makes the page, unless somebody else has done it meanwhile. It answers
 // false when the caller went away first.
-func (m *Metrics) render(r *http.Request) (text []byte, ok bool) {
+func (m *Metrics) renderPage(r *http.Request) (text []byte, ok bool) {
 	select {
-	case m.page.turn <- struct{}{}:
-		defer func() { <-m.page.turn }()
+	case m.page.rendering <- struct{}{}:
+		defer func() { <-m.page.rendering }()
 	case <-r.Context().Done():
 		return nil, false
 	}
-	if text, ok = m.page.read(m.o.Now()); ok {
+	if text, ok = m.page.freshText(m.o.Now()); ok {
 		return text, true
 	}
 	// All clients share the page, so request the default: uncompressed text.
@@ -91,7 +91,7 @@ func (m *Metrics) render(r *http.Request) (text []byte, ok bool) {
 	}).ServeHTTP(&b, &http.Request{URL: &url.URL{}})
 	m.page.mu.Lock()
 	defer m.page.mu.Unlock()
-	m.page.text, m.page.made = b.Bytes(), m.o.Now()
+	m.page.text, m.page.renderedAt = b.Bytes(), m.o.Now()
 	return m.page.text, true
 }
 
@@ -115,15 +115,15 @@ func Guarded(h http.Handler, token [sha256.Size]byte) http.Handler {
 			w.Header().Set("WWW-Authenticate", "Bearer")
 			w.Header().Set("Cache-Control", "no-store")
 			w.Header().Set("X-Content-Type-Options", "nosniff")
-			refuse(w, http.StatusUnauthorized, "REFUSED", "missing or wrong metrics token: send it as a bearer token")
+			writeError(w, http.StatusUnauthorized, "REFUSED", "missing or wrong metrics token: send it as a bearer token")
 			return
 		}
 		h.ServeHTTP(w, r)
 	})
 }
 
-// refuse answers an error as the relay does.
-func refuse(w http.ResponseWriter, status int, code, text string) {
+// writeError answers an error as the relay does.
+func writeError(w http.ResponseWriter, status int, code, text string) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
 	_, _ = w.Write([]byte(`{"error":"` + text + `","code":"` + code + `"}`))

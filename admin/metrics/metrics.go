@@ -47,9 +47,9 @@ type Options struct {
 type Metrics struct {
 	o        Options
 	registry *prometheus.Registry
-	source   atomic.Pointer[attached]
-	sampling sampling
-	page     page
+	source   atomic.Pointer[attachedRelay]
+	sampler  statusSampler
+	page     pageCache
 
 	retention atomic.Int64 // a time.Duration
 
@@ -57,15 +57,15 @@ type Metrics struct {
 	durations *prometheus.HistogramVec
 	waits     prometheus.Histogram
 	refusals  *prometheus.CounterVec
-	codes     codes
+	codes     codeLabels
 	runs      *prometheus.CounterVec
 
 	groupCalls, groupTime, syncTime prometheus.Histogram
 	groupErrors                     prometheus.Counter
 }
 
-// attached is a relay that serves.
-type attached struct {
+// attachedRelay is a relay that serves.
+type attachedRelay struct {
 	source Source
 	counts func() relay.Counts
 }
@@ -80,7 +80,7 @@ func New(o Options) *Metrics {
 		o.Now = time.Now
 	}
 	m := &Metrics{
-		o: o, registry: prometheus.NewRegistry(), page: page{turn: make(chan struct{}, 1)},
+		o: o, registry: prometheus.NewRegistry(), page: pageCache{rendering: make(chan struct{}, 1)},
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "agentmbx_http_requests_total",
 			Help: "Completed HTTP requests. Unknown endpoints are labelled other."}, []string{"method", "route", "code"}),
 		durations: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "agentmbx_http_request_duration_seconds",
@@ -106,8 +106,8 @@ func New(o Options) *Metrics {
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), buildInfo(o.Version),
 		m.requests, m.durations, m.waits, m.refusals, m.runs, m.groupCalls, m.groupTime, m.syncTime, m.groupErrors, &collector{m},
 	)
-	for _, code := range watchedCodes {
-		m.refusals.WithLabelValues(m.codes.label(code))
+	for _, code := range alertedCodes {
+		m.refusals.WithLabelValues(m.codes.labelFor(code))
 	}
 	for _, job := range admin.JobNames(o.Hosted) {
 		for _, outcome := range []string{store.OutcomeOK, store.OutcomeFailed, store.OutcomeCrashed} {
@@ -117,9 +117,9 @@ func New(o Options) *Metrics {
 	return m
 }
 
-// watchedCodes are the refusals that alerts look for. They begin at 0, as runs of jobs
+// alertedCodes are the refusals that alerts look for. They begin at 0, as runs of jobs
 // do: a counter that appears with its first 1 has not grown, as Prometheus sees it.
-var watchedCodes = []string{"STORE_FULL", "STORE_GONE", "UNKNOWN_OUTCOME", "BUSY", "INTERNAL"}
+var alertedCodes = []string{"STORE_FULL", "STORE_GONE", "UNKNOWN_OUTCOME", "BUSY", "INTERNAL"}
 
 var commitTimes = []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5}
 
@@ -140,7 +140,9 @@ func buildInfo(version string) prometheus.Collector {
 }
 
 // Attach has scrapes ask a relay that serves.
-func (m *Metrics) Attach(s Source, counts func() relay.Counts) { m.source.Store(&attached{s, counts}) }
+func (m *Metrics) Attach(s Source, counts func() relay.Counts) {
+	m.source.Store(&attachedRelay{s, counts})
+}
 
 // SetRetention replaces Options.Retention.
 func (m *Metrics) SetRetention(d time.Duration) { m.retention.Store(int64(d)) }
@@ -149,7 +151,7 @@ func (m *Metrics) SetRetention(d time.Duration) { m.retention.Store(int64(d)) }
 func (m *Metrics) Answered(a server.Answer) {
 	m.requests.WithLabelValues(a.Method, a.Route, strconv.Itoa(a.Status)).Inc()
 	if a.Status >= 400 && !a.Gone {
-		m.refusals.WithLabelValues(m.codes.label(a.Code)).Inc()
+		m.refusals.WithLabelValues(m.codes.labelFor(a.Code)).Inc()
 	}
 	if a.Gone {
 		return // how long it would have taken nobody knows
@@ -176,16 +178,16 @@ func (m *Metrics) Committed(calls int, took, sync time.Duration, failed bool) {
 // Ended counts a run of a job. It is admin.Options.Ended.
 func (m *Metrics) Ended(r jobs.Run) { m.runs.WithLabelValues(r.Job, r.Outcome).Inc() }
 
-// codes are the codes that were seen. They are the program's own; should one ever
+// codeLabels are the codes that were seen. They are the program's own; should one ever
 // carry what a client sent, the list does not grow for ever.
-type codes struct {
+type codeLabels struct {
 	mu   sync.Mutex
 	seen []string
 }
 
 const maxCodes = 64
 
-func (c *codes) label(code string) string {
+func (c *codeLabels) labelFor(code string) string {
 	if code == "" {
 		return "none"
 	}

@@ -20,9 +20,9 @@ import (
 )
 
 // What happened is counted once, and what stands is told as it stands.
-func TestScrapeTellsOfTheRelay(t *testing.T) {
+func TestScrapeDescribesTheRelay(t *testing.T) {
 	r := newRig(t)
-	r.furnish()
+	r.populate()
 	s := r.scrape()
 	s.is(
 		"agentmbx_up", "1", "agentmbx_ready", "1", "agentmbx_enrolments", "2", "agentmbx_retention_seconds", "1.2096e+06",
@@ -59,7 +59,7 @@ func TestDurationLeavesOutTheWait(t *testing.T) {
 
 func TestExpositionIsClean(t *testing.T) {
 	r := newRig(t)
-	r.furnish()
+	r.populate()
 	problems, err := promlint.New(strings.NewReader(r.scrape().text)).Lint()
 	if err != nil {
 		t.Fatal(err)
@@ -75,7 +75,7 @@ func TestFloodMakesNoSeries(t *testing.T) {
 		t.Skip("bulk test: see make test-full")
 	}
 	r := newRig(t)
-	r.furnish()
+	r.populate()
 	alpha := r.enrol("gamma")
 	r.do(nil, "GET", "/x", "")
 	r.do(alpha, "GET", "/x", "")
@@ -84,16 +84,16 @@ func TestFloodMakesNoSeries(t *testing.T) {
 	r.scrape() // which is a request, too
 	before := r.scrape().series()
 	random := rand.New(rand.NewPCG(7, 7))
-	word := func(of string, most int) string {
-		b := make([]byte, 1+random.IntN(most))
+	word := func(of string, limit int) string {
+		b := make([]byte, 1+random.IntN(limit))
 		for i := range b {
 			b[i] = of[random.IntN(len(of))]
 		}
 		return string(b)
 	}
-	const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
+	const messages = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
 	for i := range 10_000 {
-		method, target := word(letters, 12), "/"+word("abc/%2Fé-._~01", 60)
+		method, target := word(messages, 12), "/"+word("abc/%2Fé-._~01", 60)
 		switch i % 4 {
 		case 1:
 			method = "GET"
@@ -109,9 +109,9 @@ func TestFloodMakesNoSeries(t *testing.T) {
 			continue
 		}
 		q.URL.Opaque = strings.TrimPrefix(r.url, "http:") + strings.ReplaceAll(target, "%", "%25")
-		q.Header.Set("X-Mbx-Host", word(letters, 30))
-		q.Header.Set("User-Agent", word(letters, 30))
-		q.Header.Set("X-Mbx-Key", word(letters, 50))
+		q.Header.Set("X-Mbx-Host", word(messages, 30))
+		q.Header.Set("User-Agent", word(messages, 30))
+		q.Header.Set("X-Mbx-Key", word(messages, 50))
 		if status, _, text := r.send(q); status != 401 {
 			t.Fatalf("%s %q: got %d %s; want 401", method, target, status, text)
 		}
@@ -139,7 +139,7 @@ func TestCodesAreBounded(t *testing.T) {
 // A queue more is no series more, and neither is an item.
 func TestQueuesMakeNoSeries(t *testing.T) {
 	r := newRig(t)
-	r.furnish()
+	r.populate()
 	r.scrape() // which is a request, too
 	before := r.scrape().series()
 	fill(t, r.store, 2000)

@@ -43,7 +43,7 @@ type rig struct {
 	metrics *metrics.Metrics
 	relay   *relay.Relay
 	store   *sqlite.Store
-	desk    *admin.Local
+	service *admin.Local
 	url     string
 	client  *http.Client
 }
@@ -91,11 +91,11 @@ func newRig(t testing.TB, change ...func(*server.Options)) *rig {
 	who := issuer{state: relay.IssuerState{Issuer: "https://accounts.example", Keys: []string{"a", "b"}, FetchedAt: r.clock(), Usable: true}}
 	r.relay = must(relay.New(t.Context(), relay.Options{Store: r.store, Key: key, Version: "test", Limits: limits, Authority: authority.HostKey{}, Now: r.clock}))
 	bucket := offsite.NewClient(offsite.Config{Endpoint: s3test.Start(t).URL, Region: s3test.Region, AccessKeyID: s3test.AccessKeyID, SecretAccessKey: s3test.SecretAccessKey}).Folder(offsite.Location{Bucket: s3test.Bucket}, key.Public())
-	r.desk = must(admin.NewLocal(admin.Options{Relay: r.relay, Store: r.store, Key: key, Version: "test", Now: r.clock,
+	r.service = must(admin.NewLocal(admin.Options{Relay: r.relay, Store: r.store, Key: key, Version: "test", Now: r.clock,
 		BackupSchedule: "17 3 * * *", DrillSchedule: "43 4 * * 0", Issuer: who, Ended: r.metrics.Ended,
 		Offsite: &admin.Offsite{Folder: bucket}, AllowUnencrypted: true,
 		Backups: &backup.Folder{Dir: filepath.Join(dir, "backups"), StoreDir: dir, Key: key.Public(), Keep: 2, Version: "test", Log: log, Now: r.clock}}))
-	r.metrics.Attach(r.desk, r.relay.Counts)
+	r.metrics.Attach(r.service, r.relay.Counts)
 	o := server.Options{Relay: r.relay, Metrics: r.metrics, Answered: r.metrics.Answered}
 	for _, f := range change {
 		f(&o)
@@ -108,7 +108,7 @@ func newRig(t testing.TB, change ...func(*server.Options)) *rig {
 	t.Cleanup(func() {
 		r.client.CloseIdleConnections()
 		stop()
-		err := errors.Join(<-served, r.desk.Close())
+		err := errors.Join(<-served, r.service.Close())
 		if failed := r.store.Close(); !errors.Is(failed, store.ErrClosed) {
 			err = errors.Join(err, failed)
 		}
@@ -121,11 +121,11 @@ func newRig(t testing.TB, change ...func(*server.Options)) *rig {
 
 func (r *rig) clock() time.Time { return time.UnixMilli(r.now.Load()).UTC() }
 
-// later lets time pass, so that the next scrape is a new one.
-func (r *rig) later(d time.Duration) { r.now.Add(d.Milliseconds()) }
+// advance lets time pass, so that the next scrape is a new one.
+func (r *rig) advance(d time.Duration) { r.now.Add(d.Milliseconds()) }
 
 // do makes a request, signed by from unless that is nil, and answers its status.
-func (r *rig) do(from *wiretest.Host, method, target, body string) (status int, header http.Header, answer string) {
+func (r *rig) do(from *wiretest.Host, method, target, body string) (status int, header http.Header, response string) {
 	r.t.Helper()
 	q := must(http.NewRequest(method, r.url+target, strings.NewReader(body)))
 	if from != nil {
@@ -136,7 +136,7 @@ func (r *rig) do(from *wiretest.Host, method, target, body string) (status int, 
 	return r.send(q)
 }
 
-func (r *rig) send(q *http.Request) (status int, header http.Header, answer string) {
+func (r *rig) send(q *http.Request) (status int, header http.Header, response string) {
 	r.t.Helper()
 	res, err := r.client.Do(q)
 	if err != nil {
@@ -149,7 +149,7 @@ func (r *rig) send(q *http.Request) (status int, header http.Header, answer stri
 // scrape is a new scrape, which must be answered 200.
 func (r *rig) scrape() scraped {
 	r.t.Helper()
-	r.later(time.Second)
+	r.advance(time.Second)
 	status, _, text := r.do(nil, "GET", "/metrics", "")
 	if status != 200 {
 		r.t.Fatalf("scrape: got %d %s; want 200", status, text)
@@ -190,17 +190,17 @@ func (r *rig) push(from *wiretest.Host, body string) (int, string) {
 // ran runs a job to its end.
 func (r *rig) ran(job string) {
 	r.t.Helper()
-	run := must(r.desk.StartJob(r.t.Context(), jobs.Request{Job: job, By: "test"}))
+	run := must(r.service.StartJob(r.t.Context(), jobs.Request{Job: job, By: "test"}))
 	for tick := time.NewTicker(time.Millisecond); run.Outcome == ""; <-tick.C {
-		run = must(r.desk.Run(r.t.Context(), run.ID))
+		run = must(r.service.Run(r.t.Context(), run.ID))
 	}
 	if run.Outcome != "ok" {
 		r.t.Fatalf("%s: got %+v", job, run)
 	}
 }
 
-// furnish has everything happen that a metric tells of.
-func (r *rig) furnish() {
+// populate has everything happen that a metric tells of.
+func (r *rig) populate() {
 	r.t.Helper()
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	for range 3 {

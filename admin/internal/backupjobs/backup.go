@@ -83,7 +83,7 @@ func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs
 	if err != nil {
 		return o, err
 	}
-	m.folder.markInUse()
+	m.folder.markAsKnown()
 	o.detail = filepath.Base(r.File) + ": " + o.detail
 	o.addWarning("other replicas cannot list this backup", m.publishBackup(ctx, r))
 	done, err := m.currentFolder().PruneAfter(ctx, r)
@@ -134,7 +134,7 @@ func (m *Manager) createBackup(ctx context.Context, t *jobs.Task, a BackupArgs, 
 		return r, o, fmt.Errorf("the backup is in %s, but was not recorded: %w", r.File, err)
 	}
 	o = Outcome{result: r, detail: fmt.Sprintf("%d items, %d hosts, %d bytes", r.Items, r.Enrolments, r.Bytes)}
-	o.addWarning("not recorded in the relay log", m.appendLog(ctx, "backup", backupLine{r, t.AskedBy}))
+	o.addWarning("not recorded in the relay log", m.appendLog(ctx, "backup", backupLogEntry{r, t.AskedBy}))
 	return r, o, nil
 }
 

@@ -252,7 +252,7 @@ func (b *bucket) noteSync(ctx context.Context, err error) (failures int) {
 		noteErr = errors.Join(noteErr, b.requestBackup(ctx, "the bucket is available again"))
 	}
 	if noteErr == nil && failures != 1 { // one failure is not worth an alert
-		noteErr = b.raiseAlerts(ctx, v.alerts())
+		noteErr = b.raiseAlerts(ctx, v.alertConditions())
 	}
 	if noteErr != nil && ctx.Err() == nil {
 		b.Log.Error("cannot record the state of the bucket; status and alerts may be out of date", "err", noteErr)

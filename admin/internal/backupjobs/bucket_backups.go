@@ -110,7 +110,7 @@ func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, r backup.Receip
 	}
 	r.Offsite = sent.Path
 	o.result, o.detail = r, o.detail+"; uploaded and checked"
-	o.addWarning("the upload was not recorded in the relay log", b.appendLog(ctx, "backup-upload", backupLine{sent.Receipt, t.AskedBy}))
+	o.addWarning("the upload was not recorded in the relay log", b.appendLog(ctx, "backup-upload", backupLogEntry{sent.Receipt, t.AskedBy}))
 	var done []backup.Decision
 	if err = t.Check(ctx); err == nil {
 		done, err = b.Bucket.Prune(ctx, offsite.Retention{Keep: b.Policy().Keep, StoreCreated: created, Checked: sent.Name})

@@ -75,7 +75,7 @@ func (m bucketMember) RecentBackups(ctx context.Context) (sums []string, err err
 	err = m.store.View(ctx, func(r store.Reader) error {
 		entries, err := r.Log("backup", 0, recentBackups)
 		for _, e := range entries {
-			var line backupLine
+			var line backupLogEntry
 			if json.Unmarshal(e.Receipt, &line) == nil { // an imported entry may have another form
 				sums = append(sums, line.SHA256)
 			}

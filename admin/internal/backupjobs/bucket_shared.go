@@ -39,7 +39,7 @@ type bucketSync struct {
 	Error    string    `json:"error"`
 }
 
-func summarize(list []offsite.Backup, storeCreated time.Time) (c bucketContents) {
+func summariseBackups(list []offsite.Backup, storeCreated time.Time) (c bucketContents) {
 	for _, b := range list {
 		if b.Foreign {
 			continue
@@ -89,7 +89,7 @@ func (b *bucket) readBucket(r store.Reader, storeCreated time.Time) (listing buc
 	sync = b.lastSync()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return bucketListing{Contents: summarize(b.list, storeCreated), At: b.listedAt}, sync, nil
+	return bucketListing{Contents: summariseBackups(b.list, storeCreated), At: b.listedAt}, sync, nil
 }
 
 // publishListing stores a listing of the bucket. Only the leader stores an unchanged one.
@@ -101,7 +101,7 @@ func (b *bucket) publishListing(ctx context.Context, list []offsite.Backup) erro
 	if err != nil {
 		return err
 	}
-	listing := bucketListing{summarize(list, created), b.storeTime(), b.Leader.ID}
+	listing := bucketListing{summariseBackups(list, created), b.storeTime(), b.Leader.ID}
 	if !b.isLeader(ctx) {
 		if old, err := loadEntry[bucketListing](ctx, b, entryListing); err != nil || old.By != "" && old.Contents.equal(listing.Contents) {
 			return err

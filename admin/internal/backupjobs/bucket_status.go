@@ -65,9 +65,9 @@ func (b *bucket) readView(ctx context.Context) (v bucketView, err error) {
 
 const earlierStoreText = "this store started empty, but the bucket has backups of an earlier one: restore the newest, or run agentmbx relay backup to keep this store"
 
-// conditions returns one entry for each kind of problem, with an empty text if it is
+// listConditions returns one entry for each kind of problem, with an empty text if it is
 // absent. The texts contain no addresses, so they are fit for alerts and /readyz.
-func (v bucketView) conditions() []alerting.Condition {
+func (v bucketView) listConditions() []alerting.Condition {
 	when := func(present bool, subject, text string) alerting.Condition {
 		if !present {
 			text = ""
@@ -85,9 +85,9 @@ func (v bucketView) conditions() []alerting.Condition {
 	}
 }
 
-// alerts is conditions, with a next step added to the problems whose cause is in the status.
-func (v bucketView) alerts() []alerting.Condition {
-	list := v.conditions()
+// alertConditions is conditions, with a next step added to the problems whose cause is in the status.
+func (v bucketView) alertConditions() []alerting.Condition {
+	list := v.listConditions()
 	for i, t := range list {
 		if t.Text != "" && (t.Subject == "bucket" || t.Subject == "lag") {
 			list[i].Text += "; see: agentmbx relay status"
@@ -105,7 +105,7 @@ func (m *Manager) BucketStatus(ctx context.Context, backupJob *jobs.State) (stat
 	if err != nil {
 		return nil, []string{"cannot read the state of the bucket: " + err.Error()}, nil
 	}
-	for _, t := range v.conditions() {
+	for _, t := range v.listConditions() {
 		if t.Text == "" {
 			continue
 		}

@@ -81,7 +81,7 @@ func (m *Manager) runDrill(ctx context.Context, t *jobs.Task, a DrillArgs) (o Ou
 		return o, err
 	}
 	o.result = r
-	if err := m.appendLog(ctx, "drill", drillLine{r, t.AskedBy}); err != nil {
+	if err := m.appendLog(ctx, "drill", drillLogEntry{r, t.AskedBy}); err != nil {
 		return o, err
 	}
 	if !r.Passed {

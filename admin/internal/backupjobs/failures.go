@@ -11,9 +11,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// failedProblems reports the backups that have failed a verification or a drill since
+// failedBackupProblems reports the backups that have failed a verification or a drill since
 // the newest good one was taken.
-func failedProblems(list []backup.Entry) (problems []string) {
+func failedBackupProblems(list []backup.Entry) (problems []string) {
 	good := NewestVerified(list)
 	for _, e := range list {
 		if !e.FailedAt.IsZero() && (good == nil || !good.Receipt.At.After(e.FailedAt)) {

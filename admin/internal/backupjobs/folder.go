@@ -187,7 +187,7 @@ func (f *folder) cleanUp() {
 	f.testWrite()
 	list, _ := f.Folder.List(ctx) // the scan reports the error
 	if slices.ContainsFunc(list, func(e backup.Entry) bool { return e.Ours && e.Receipt.N > 0 }) {
-		f.markInUse()
+		f.markAsKnown()
 	}
 	if err := f.migrateFailures(ctx, list); err != nil {
 		f.Log.Warn("cannot migrate earlier verification results; failed backups may be listed as verified", "err", err)
@@ -217,8 +217,8 @@ func (f *folder) retestWrite() {
 	}
 }
 
-// markInUse records that the folder holds backups. The caller holds inUse.
-func (f *folder) markInUse() {
+// markAsKnown records that the folder holds backups. The caller holds inUse.
+func (f *folder) markAsKnown() {
 	if err := f.Folder.Remember(); err != nil {
 		f.Log.Warn("cannot mark the backup folder; an unmounted disk will not be detected", "err", err)
 	}

@@ -21,7 +21,7 @@ type FolderStatus struct {
 // FolderStatus scans the backup folder. It returns within about FolderTimeout.
 func (m *Manager) FolderStatus(ctx context.Context) FolderStatus {
 	v := m.folder.scanNow(ctx, m.FolderTimeout)
-	s := FolderStatus{v.list, v.listed, failedProblems(v.list)}
+	s := FolderStatus{v.list, v.listed, failedBackupProblems(v.list)}
 	if err := cmp.Or(v.err, v.unwritable); err != nil {
 		s.Problems = slices.Insert(s.Problems, 0, err.Error())
 	} else if p := m.folder.shortfallProblem(v.shortfall); p != "" {

@@ -15,11 +15,11 @@ import (
 
 // The relay log entries of a backup and of a drill.
 type (
-	backupLine struct {
+	backupLogEntry struct {
 		backup.Receipt
 		AskedBy string `json:"asked_by"`
 	}
-	drillLine struct {
+	drillLogEntry struct {
 		drill.Receipt
 		AskedBy string `json:"asked_by"`
 	}
@@ -41,10 +41,10 @@ func (e *env) addEvidence(tx store.Tx, at time.Time, line any) error {
 	var kind string
 	var facts map[string]any
 	switch r := line.(type) {
-	case backupLine:
+	case backupLogEntry:
 		kind = evidence.RelayBackup
 		facts = map[string]any{"sha256": r.SHA256, "bytes": r.Bytes, "items": r.Items, "enrolments": r.Enrolments, "epoch": r.Epoch, "encrypted": r.Encrypted, "asked_by": r.AskedBy}
-	case drillLine:
+	case drillLogEntry:
 		kind = evidence.RelayDrill
 		facts = map[string]any{"passed": r.Passed, "checks": len(r.Checks), "source": r.Source, "asked_by": r.AskedBy}
 	default:

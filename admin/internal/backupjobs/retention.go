@@ -37,19 +37,19 @@ func (f *folder) logEviction(ctx context.Context, done []backup.Decision, err er
 	}
 }
 
-// fastestMail is an upper estimate, in bytes a second, of how fast mail fills a disk.
-const fastestMail = 100 << 20
+// maxMailRate is an upper estimate, in bytes a second, of how fast mail fills a disk.
+const maxMailRate = 100 << 20
 
 // guardSpace removes old backups from the store's device before mail would be refused.
 // It checks more often as free space shrinks, and returns when ctx ends.
 func (f *folder) guardSpace(ctx context.Context) {
 	for {
 		pause := 5 * time.Second
-		z, err := f.Source.Size(ctx)
-		if spare := z.Free + z.Reusable - backup.MailSpace(z.Disk); err == nil && spare >= 0 {
-			pause = min(pause, time.Second/10+time.Duration(spare/(fastestMail/1000))*time.Millisecond)
+		size, err := f.Source.Size(ctx)
+		if spare := size.Free + size.Reusable - backup.MailSpace(size.Disk); err == nil && spare >= 0 {
+			pause = min(pause, time.Second/10+time.Duration(spare/(maxMailRate/1000))*time.Millisecond)
 		} else if err == nil {
-			if f.freeForMail(ctx, z.Reusable) {
+			if f.freeForMail(ctx, size.Reusable) {
 				continue
 			}
 			pause = time.Second

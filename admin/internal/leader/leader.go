@@ -170,10 +170,10 @@ func (e *Elector) renewOnce(ctx context.Context) error {
 	if e.term != nil {
 		had = e.term.n
 	}
-	wanted := e.term == nil && e.candidate || e.term != nil && e.term.ctx.Err() == nil
+	wantsLease := e.term == nil && e.candidate || e.term != nil && e.term.ctx.Err() == nil
 	began, steady := time.Now(), e.Steady()
 	err := e.Update(ctx, func(tx store.Tx, shared store.SharedTx) (err error) {
-		if err := e.Register(shared); err != nil || !wanted {
+		if err := e.Register(shared); err != nil || !wantsLease {
 			return err
 		}
 		if has, err = e.holdLease(shared, had); err != nil || has == 0 || !steady {
