@@ -133,7 +133,7 @@ bench-backup: ## measure backup, verify, drill, restore and a bucket round trip 
 bench-desk: bench-admin # the released name of this target
 
 bench-admin: ## measure admin lists with a million items, and the time to draw a TUI screen
-	$(GO) test -run '^$$' -bench Desk -benchtime 100x -timeout 30m ./admin
+	$(GO) test -run '^$$' -bench AdminLists -benchtime 100x -timeout 30m ./admin
 	$(GO) test -run '^$$' -bench View ./tui
 
 bench-trace: ## measure a trace among a million dedup rows, and what tracing costs a push
