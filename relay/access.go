@@ -49,8 +49,8 @@ func (r *Relay) AccessCopied(ctx context.Context, copied AccessChange, at time.T
 	})
 }
 
-// accessChanged counts the write that returned err, if it succeeded.
-func (c *change) accessChanged(err error) error {
+// countAccessChange counts the write that returned err, if it succeeded.
+func (c *txn) countAccessChange(err error) error {
 	if err != nil {
 		return err
 	}
@@ -66,21 +66,21 @@ func (c *change) accessChanged(err error) error {
 
 // These methods shadow those of store.Tx, so that no rule can bypass the count.
 
-func (c *change) Revoke(key wire.PublicKey, at time.Time) (bool, error) {
+func (c *txn) Revoke(key wire.PublicKey, at time.Time) (bool, error) {
 	wasLive, err := c.Tx.Revoke(key, at)
 	if !wasLive {
 		return false, err
 	}
-	return true, c.accessChanged(err)
+	return true, c.countAccessChange(err)
 }
 
-func (c *change) Rotate(r store.Rotation) (int64, error) {
+func (c *txn) Rotate(r store.Rotation) (int64, error) {
 	moved, err := c.Tx.Rotate(r)
 	if err == nil {
 		err = c.movePolicies(r.Old, r.New)
 	}
-	return moved, c.accessChanged(err)
+	return moved, c.countAccessChange(err)
 }
 
-func (c *change) AddDenial(d store.Denial) error { return c.accessChanged(c.Tx.AddDenial(d)) }
-func (c *change) RemoveDenial(id int64) error    { return c.accessChanged(c.Tx.RemoveDenial(id)) }
+func (c *txn) AddDenial(d store.Denial) error { return c.countAccessChange(c.Tx.AddDenial(d)) }
+func (c *txn) RemoveDenial(id int64) error    { return c.countAccessChange(c.Tx.RemoveDenial(id)) }

@@ -35,8 +35,8 @@ type AccountBlock struct {
 	Reason string    `json:"reason"` // sent to the account's hosts
 }
 
-// accountLine is the log entry of a change to an account.
-type accountLine struct {
+// accountEntry is the log entry of a change to an account.
+type accountEntry struct {
 	Account string `json:"account"`
 	PurgeCounts
 }
@@ -64,7 +64,7 @@ func HasAccountStates(v store.Reader) (found bool, err error) {
 	return found, err
 }
 
-func (c *change) setAccountState(account string, s AccountState) error {
+func (c *txn) setAccountState(account string, s AccountState) error {
 	if s == (AccountState{}) {
 		return c.removePolicy(policyAccount, accountPrefix+account)
 	}
@@ -78,7 +78,7 @@ func NextAccount(v store.Reader, after string) (next string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if next, err = accounts.NextAccount(after); present(err) != nil {
+	if next, err = accounts.NextAccount(after); ignoreNotFound(err) != nil {
 		return "", err
 	}
 	err = listPolicies(v, policyAccount, accountPrefix+after, func(subject string, _ AccountState) bool {
@@ -108,15 +108,15 @@ func AccountEnrolments(v store.Reader, account string, each func(store.Enrolment
 	}
 }
 
-// refuseBlocked returns a refusal if one of the accounts is blocked.
-func refuseBlocked(v store.Reader, kind Kind, accounts ...string) error {
+// checkNotBlocked returns a refusal if one of the accounts is blocked.
+func checkNotBlocked(v store.Reader, kind Kind, accounts ...string) error {
 	for _, account := range accounts {
 		s, err := ReadAccountState(v, account)
 		if err != nil {
 			return err
 		}
 		if s.Block != nil {
-			return deny(kind, "this host's account is blocked: "+s.Block.Reason)
+			return deniedError(kind, "this host's account is blocked: "+s.Block.Reason)
 		}
 	}
 	return nil
@@ -124,12 +124,12 @@ func refuseBlocked(v store.Reader, kind Kind, accounts ...string) error {
 
 // admitKey prepares a key to be enrolled for an account, directly or by a rotation. It
 // refuses the key if that account or the key's previous one is blocked.
-func (c *change) admitKey(key wire.PublicKey, account string, kind Kind) error {
+func (c *txn) admitKey(key wire.PublicKey, account string, kind Kind) error {
 	previous, forgotten, err := accountOfKey(c, key)
 	if err != nil {
 		return err
 	}
-	if err := refuseBlocked(c, kind, previous, account); err != nil || !forgotten {
+	if err := checkNotBlocked(c, kind, previous, account); err != nil || !forgotten {
 		return err
 	}
 	return c.removePolicy(store.PolicyForgotten, key.String())
@@ -138,7 +138,7 @@ func (c *change) admitKey(key wire.PublicKey, account string, kind Kind) error {
 // accountOfKey returns the account of an enrolled or forgotten key.
 func accountOfKey(v store.Reader, key wire.PublicKey) (account string, forgotten bool, err error) {
 	e, err := v.Enrolment(key)
-	if present(err) != nil {
+	if ignoreNotFound(err) != nil {
 		return "", false, err
 	}
 	enrolled := err == nil
@@ -152,20 +152,20 @@ func accountOfKey(v store.Reader, key wire.PublicKey) (account string, forgotten
 // BlockAccount refuses every request and enrolment of an account's hosts, and ends
 // their long polls. Their mail stays queued. The account need not have a host yet.
 func (r *Relay) BlockAccount(ctx context.Context, account string, d Deed) (changed bool, err error) {
-	return r.changeAccount(ctx, "block-account", account, d, func(c *change, s *AccountState, line *actionLine) (bool, error) {
+	return r.changeAccount(ctx, "block-account", account, d, func(c *txn, s *AccountState, entry *actionEntry) (bool, error) {
 		if s.Block != nil && s.Block.Reason == d.Reason {
 			return false, nil
 		}
-		s.Block = &AccountBlock{Since: line.at, Actor: d.Actor, Reason: d.Reason}
+		s.Block = &AccountBlock{Since: entry.at, Actor: d.Actor, Reason: d.Reason}
 		return true, c.reportBlocked(account)
 	})
 }
 
 // UnblockAccount ends a block. The keys of a purged account stay revoked.
 func (r *Relay) UnblockAccount(ctx context.Context, account string, d Deed) (changed bool, err error) {
-	return r.changeAccount(ctx, "unblock-account", account, d, func(_ *change, s *AccountState, _ *actionLine) (bool, error) {
+	return r.changeAccount(ctx, "unblock-account", account, d, func(_ *txn, s *AccountState, _ *actionEntry) (bool, error) {
 		if s.Purge != nil && s.Purge.FinishedAt.IsZero() {
-			return false, refuse(Conflict, "PURGING", "the account is being purged: unblock it when the purge has finished")
+			return false, newError(Conflict, "PURGING", "the account is being purged: unblock it when the purge has finished")
 		}
 		blocked := s.Block != nil
 		s.Block = nil
@@ -174,37 +174,37 @@ func (r *Relay) UnblockAccount(ctx context.Context, account string, d Deed) (cha
 }
 
 // changeAccount is an admin action that stores the state if edit reports a change.
-func (r *Relay) changeAccount(ctx context.Context, op, account string, d Deed, edit func(*change, *AccountState, *actionLine) (bool, error)) (changed bool, err error) {
+func (r *Relay) changeAccount(ctx context.Context, op, account string, d Deed, edit func(*txn, *AccountState, *actionEntry) (bool, error)) (changed bool, err error) {
 	if err := CheckAccount(account); err != nil {
 		return false, err
 	}
-	err = r.adminAction(ctx, op, d, func(c *change, line *actionLine) (bool, error) {
+	err = r.runAdminAction(ctx, op, d, func(c *txn, entry *actionEntry) (bool, error) {
 		s, err := ReadAccountState(c, account)
 		if err != nil {
 			return false, err
 		}
-		if changed, err = edit(c, &s, line); err != nil || !changed {
+		if changed, err = edit(c, &s, entry); err != nil || !changed {
 			return false, err
 		}
-		line.Change = accountLine{Account: account}
+		entry.Change = accountEntry{Account: account}
 		return true, c.setAccountState(account, s)
 	})
 	return changed && err == nil, err
 }
 
 // reportBlocked notifies the observers and long polls of an account's hosts.
-func (c *change) reportBlocked(account string) error {
+func (c *txn) reportBlocked(account string) error {
 	accounts, err := capability.Require[store.AccountReader](c)
 	if err != nil {
 		return err
 	}
-	list, err := accounts.AccountEnrolments(account, wire.PublicKey{}, deniedHosts+1)
-	if len(list) > deniedHosts {
-		return c.did(Effect{Kind: Denied, Count: deniedHosts})
+	list, err := accounts.AccountEnrolments(account, wire.PublicKey{}, maxDeniedEffects+1)
+	if len(list) > maxDeniedEffects {
+		return c.emitEffect(Effect{Kind: Denied, Count: maxDeniedEffects})
 	}
 	for _, e := range list {
 		if err == nil && e.Live() {
-			err = c.did(Effect{Kind: Denied, Host: e.Key})
+			err = c.emitEffect(Effect{Kind: Denied, Host: e.Key})
 		}
 	}
 	return err

@@ -28,7 +28,7 @@ func TestBlockAccount(t *testing.T) {
 		ann, bob := r.enrol("ann", "acme"), r.enrol("bob", "other")
 		waiting, verified := r.poll(t.Context(), ann, relay.PullQuery{}), r.caller(ann)
 		r.blockAccount("acme")
-		_, err := waiting.answer("long poll", 0)
+		_, err := waiting.wantResult("long poll", 0)
 		contains(t, "reason", refused(t, "long poll", err, relay.Unauthorized, "DENIED").Text, operator.Reason)
 		_, err = r.relay.Push(t.Context(), verified, []wire.PushItem{mail(ann, bob)})
 		refused(t, "push that was verified earlier", err, relay.Unauthorized, "DENIED")
@@ -53,7 +53,7 @@ func TestAccountNamedLikeAKey(t *testing.T) {
 	ann := r.enrol("ann", decoy.Pub().String())
 	r.blockAccount(decoy.Pub().String())
 	r.rotated(decoy)
-	_, err := r.hop(ann)
+	_, err := r.authenticate(ann)
 	refused(t, "request", err, relay.Unauthorized, "DENIED")
 }
 

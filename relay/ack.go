@@ -21,14 +21,14 @@ type AckResult struct {
 // number. It returns an [*Error] with the queue's [Position] if epoch is not current,
 // or if through is not an integer from 0 to the queue's head. A seq beyond the head
 // suggests that the store was rolled back.
-func (r *Relay) Ack(ctx context.Context, who Caller, epoch string, through float64) (a AckResult, err error) {
-	ctx = r.withPrefetch(ctx, who, r.now(), func(p prefetcher) { p.readForAck(through) })
-	return r.ackQueue(ctx, who, func(c *change) (int64, int64, error) {
+func (r *Relay) Ack(ctx context.Context, caller Caller, epoch string, through float64) (a AckResult, err error) {
+	ctx = r.withPrefetch(ctx, caller, r.now(), func(p prefetcher) { p.readForAck(through) })
+	return r.ackQueue(ctx, caller, func(c *txn) (int64, int64, error) {
 		in, err := c.Info()
 		if err != nil {
 			return 0, 0, err
 		}
-		head, err := c.Head(who.Key)
+		head, err := c.Head(caller.Key)
 		if err != nil {
 			return 0, 0, err
 		}
@@ -45,24 +45,24 @@ func (r *Relay) Ack(ctx context.Context, who Caller, epoch string, through float
 
 // ackQueue acknowledges the caller's items through the seq that check returns. It
 // uses one transaction, or several if the disk is too full for that.
-func (r *Relay) ackQueue(ctx context.Context, who Caller, check func(*change) (through, head int64, err error)) (AckResult, error) {
+func (r *Relay) ackQueue(ctx context.Context, caller Caller, check func(*txn) (through, head int64, err error)) (AckResult, error) {
 	var deleted int64
 	for full := false; ; {
 		var a AckResult
 		var partial bool
-		err := r.updateAs(ctx, who, func(c *change) error {
+		err := r.updateAs(ctx, caller, func(c *txn) error {
 			through, head, err := check(c)
 			if err != nil {
 				return err
 			}
 			end := through
 			if full || !c.Room() {
-				if end, err = c.batchEnd(who.Key, through); err != nil {
+				if end, err = c.batchEnd(caller.Key, through); err != nil {
 					return err
 				}
 			}
 			partial = end < through
-			a, err = c.ack(who.Key, end, head)
+			a, err = c.ackItems(caller.Key, end, head)
 			return err
 		})
 		switch {
@@ -80,7 +80,7 @@ func (r *Relay) ackQueue(ctx context.Context, who Caller, check func(*change) (t
 }
 
 // batchEnd is through, or the seq of the queue's lowSpaceBatch-th item if that is lower.
-func (c *change) batchEnd(target wire.PublicKey, through int64) (int64, error) {
+func (c *txn) batchEnd(target wire.PublicKey, through int64) (int64, error) {
 	n := 0
 	err := c.Items(store.ItemMark{Target: target}, func(it store.Item) bool {
 		if it.Target != target || it.Seq >= through {
@@ -94,7 +94,7 @@ func (c *change) batchEnd(target wire.PublicKey, through int64) (int64, error) {
 	return through, err
 }
 
-func (c *change) ack(target wire.PublicKey, through, head int64) (AckResult, error) {
+func (c *txn) ackItems(target wire.PublicKey, through, head int64) (AckResult, error) {
 	deleted, err := c.AckThrough(target, through)
 	if err != nil {
 		return AckResult{}, err
@@ -103,5 +103,5 @@ func (c *change) ack(target wire.PublicKey, through, head int64) (AckResult, err
 	if err != nil {
 		return AckResult{}, err
 	}
-	return AckResult{acked, deleted, head}, c.did(Effect{Kind: Acked, Host: target, Seq: through, Count: deleted})
+	return AckResult{acked, deleted, head}, c.emitEffect(Effect{Kind: Acked, Host: target, Seq: through, Count: deleted})
 }

@@ -64,45 +64,45 @@ const MaxDeedBytes = 8 << 20
 // ErrBadDeed means that the arguments of an admin action are invalid.
 var ErrBadDeed = errors.New("bad request")
 
-// errDry rolls back a dry run.
-var errDry = errors.New("dry run")
+// errDryRun rolls back a dry run.
+var errDryRun = errors.New("dry run")
 
-// actionLine is the relay log entry of an admin action.
-type actionLine struct {
+// actionEntry is the relay log entry of an admin action.
+type actionEntry struct {
 	V      int    `json:"v"`
 	Type   string `json:"type"`
 	At     string `json:"at"`
 	Actor  string `json:"actor"`
 	Reason string `json:"reason"`
 
-	Items    int           `json:"items,omitempty"` // how many
-	Groups   []*itemsOf    `json:"groups,omitempty"`
-	Host     *hostLine     `json:"host,omitempty"`
-	Denial   *denialLine   `json:"denial,omitempty"`
-	Added    int64         `json:"added,omitempty"`    // denials of an issuer's list
-	Denials  []*denialLine `json:"denials,omitempty"`  // the first of them
-	Replaced []int64       `json:"replaced,omitempty"` // ids of denials
-	Refusals []Refusal     `json:"refusals,omitempty"`
-	Change   any           `json:"change,omitempty"` // details that depend on the action
+	Items    int            `json:"items,omitempty"` // how many
+	Groups   []*itemGroup   `json:"groups,omitempty"`
+	Host     *hostEntry     `json:"host,omitempty"`
+	Denial   *denialEntry   `json:"denial,omitempty"`
+	Added    int64          `json:"added,omitempty"`    // denials of an issuer's list
+	Denials  []*denialEntry `json:"denials,omitempty"`  // the first of them
+	Replaced []int64        `json:"replaced,omitempty"` // ids of denials
+	Refusals []Refusal      `json:"refusals,omitempty"`
+	Change   any            `json:"change,omitempty"` // details that depend on the action
 
 	op     string
 	at     time.Time
-	groups map[itemKind]*itemsOf
+	groups map[itemKind]*itemGroup
 }
 
-func newActionLine(op, actor, reason string, at time.Time) actionLine {
-	return actionLine{V: 1, Type: "relay-" + op, At: wire.FormatTime(at), Actor: actor, Reason: reason, op: op, at: at}
+func newActionEntry(op, actor, reason string, at time.Time) actionEntry {
+	return actionEntry{V: 1, Type: "relay-" + op, At: wire.FormatTime(at), Actor: actor, Reason: reason, op: op, at: at}
 }
 
-// maxDenialLines is how many denials of a list a line of the log names.
-const maxDenialLines = 50
+// maxLoggedDenials is how many denials of a list a line of the log names.
+const maxLoggedDenials = 50
 
-// itemsOf are the items of a deed that are alike: a line of 500 says of each only
+// itemGroup are the items of a deed that are alike: a line of 500 says of each only
 // what is its own.
-type itemsOf struct {
+type itemGroup struct {
 	itemKind
-	Bytes int64      `json:"bytes"` // together
-	Items []itemLine `json:"items"`
+	Bytes int64       `json:"bytes"` // together
+	Items []itemEntry `json:"items"`
 }
 
 type itemKind struct {
@@ -112,44 +112,44 @@ type itemKind struct {
 	Notice string         `json:"notice,omitempty"`
 }
 
-type itemLine struct {
+type itemEntry struct {
 	Seq    int64  `json:"seq"`
 	ID     string `json:"id"`
 	NewSeq int64  `json:"new_seq,omitempty"`
 }
 
-// add notes an item that something was done to.
-func (l *actionLine) add(it store.Item, o Outcome) {
+// addItem notes an item that something was done to.
+func (l *actionEntry) addItem(it store.Item, o Outcome) {
 	l.Items++
 	kind := itemKind{o.Target, it.Sender, it.Kind, o.Notice}
 	g, ok := l.groups[kind]
 	if !ok {
-		g = &itemsOf{itemKind: kind}
+		g = &itemGroup{itemKind: kind}
 		if l.groups == nil {
-			l.groups = map[itemKind]*itemsOf{}
+			l.groups = map[itemKind]*itemGroup{}
 		}
 		l.groups[kind], l.Groups = g, append(l.Groups, g)
 	}
 	g.Bytes += it.Size
-	g.Items = append(g.Items, itemLine{o.Seq, o.ID, o.NewSeq})
+	g.Items = append(g.Items, itemEntry{o.Seq, o.ID, o.NewSeq})
 }
 
-// adminAction runs fn in one transaction. fn fills in the log entry, which is written
+// runAdminAction runs fn in one transaction. fn fills in the log entry, which is written
 // if fn returns true.
-func (r *Relay) adminAction(ctx context.Context, op string, d Deed, fn func(c *change, line *actionLine) (done bool, err error)) error {
+func (r *Relay) runAdminAction(ctx context.Context, op string, d Deed, fn func(c *txn, entry *actionEntry) (done bool, err error)) error {
 	now := r.now()
 	var done bool
-	err := r.update(ctx, func(c *change) (err error) {
-		line := newActionLine(op, d.Actor, d.Reason, now)
-		if done, err = fn(c, &line); err == nil && done {
-			err = c.logAction(line)
+	err := r.update(ctx, func(c *txn) (err error) {
+		entry := newActionEntry(op, d.Actor, d.Reason, now)
+		if done, err = fn(c, &entry); err == nil && done {
+			err = c.logAction(entry)
 		}
 		if err == nil && d.Dry {
-			err = errDry
+			err = errDryRun
 		}
 		return err
 	})
-	if errors.Is(err, errDry) {
+	if errors.Is(err, errDryRun) {
 		return nil
 	}
 	if err == nil && done {
@@ -158,8 +158,8 @@ func (r *Relay) adminAction(ctx context.Context, op string, d Deed, fn func(c *c
 	return err
 }
 
-func (c *change) logAction(line actionLine) error {
-	return rows.AppendLog(c, line.at, line.op, line)
+func (c *txn) logAction(entry actionEntry) error {
+	return rows.AppendLog(c, entry.at, entry.op, entry)
 }
 
 // itemAction is something that is done to items. find answers an item as it is, and do
@@ -167,34 +167,34 @@ func (c *change) logAction(line actionLine) error {
 type itemAction struct {
 	op    string
 	moves bool // whole items, from one table to another
-	find  func(c *change, o *Outcome) (store.Item, error)
-	do    func(c *change, now time.Time, o *Outcome, it store.Item) error
+	find  func(c *txn, o *Outcome) (store.Item, error)
+	apply func(c *txn, now time.Time, o *Outcome, it store.Item) error
 }
 
-// items does something to each of the items in one transaction, in the order of
+// applyToItems does something to each of the items in one transaction, in the order of
 // target and seq: mail keeps its order, however it was named. Outcomes come in the
 // order of refs.
-func (r *Relay) items(ctx context.Context, refs []ItemRef, d Deed, what itemAction) ([]Outcome, error) {
+func (r *Relay) applyToItems(ctx context.Context, refs []ItemRef, d Deed, what itemAction) ([]Outcome, error) {
 	if err := checkRefs(refs); err != nil {
 		return nil, err
 	}
 	var list []Outcome
-	err := r.adminAction(ctx, what.op, d, func(c *change, line *actionLine) (bool, error) {
+	err := r.runAdminAction(ctx, what.op, d, func(c *txn, entry *actionEntry) (bool, error) {
 		list = make([]Outcome, len(refs))
 		moved := int64(0)
-		places := inOrder(refs)
-		for n, i := range places {
+		indexes := sortedIndexes(refs)
+		for n, i := range indexes {
 			o := &list[i]
 			o.ItemRef = refs[i]
 			it, err := what.find(c, o)
 			if err == nil && o.Problem == "" {
 				if what.moves && moved > 0 && moved+it.Size > MaxDeedBytes {
-					for _, i := range places[n:] {
+					for _, i := range indexes[n:] {
 						list[i] = Outcome{ItemRef: refs[i], Problem: ProblemLater}
 					}
 					break
 				}
-				err = what.do(c, line.at, o, it)
+				err = what.apply(c, entry.at, o, it)
 			}
 			if err != nil {
 				return false, fmt.Errorf("%s, item %d of %d: %w", what.op, i+1, len(refs), err)
@@ -204,9 +204,9 @@ func (r *Relay) items(ctx context.Context, refs []ItemRef, d Deed, what itemActi
 			}
 			o.Done = true
 			moved += it.Size
-			line.add(it, *o)
+			entry.addItem(it, *o)
 		}
-		return line.Items > 0, nil
+		return entry.Items > 0, nil
 	})
 	if err != nil {
 		return nil, err
@@ -219,14 +219,14 @@ func (r ItemRef) Compare(other ItemRef) int {
 	return cmp.Or(bytes.Compare(r.Target[:], other.Target[:]), cmp.Compare(r.Seq, other.Seq))
 }
 
-// inOrder lists the places of refs, by target and seq.
-func inOrder(refs []ItemRef) []int {
-	places := make([]int, len(refs))
+// sortedIndexes lists the places of refs, by target and seq.
+func sortedIndexes(refs []ItemRef) []int {
+	indexes := make([]int, len(refs))
 	for i := range refs {
-		places[i] = i
+		indexes[i] = i
 	}
-	slices.SortFunc(places, func(a, b int) int { return refs[a].Compare(refs[b]) })
-	return places
+	slices.SortFunc(indexes, func(a, b int) int { return refs[a].Compare(refs[b]) })
+	return indexes
 }
 
 func checkRefs(refs []ItemRef) error {
@@ -250,8 +250,8 @@ func checkRefs(refs []ItemRef) error {
 	return nil
 }
 
-// queuedItem is the queued item that o names; without it o says why.
-func (c *change) queuedItem(o *Outcome) (store.Item, error) {
+// findQueuedItem is the queued item that o names; without it o says why.
+func (c *txn) findQueuedItem(o *Outcome) (store.Item, error) {
 	it, err := c.Item(o.Target, o.Seq)
 	if err == nil && it.ID == o.ID {
 		return it, nil
@@ -259,13 +259,13 @@ func (c *change) queuedItem(o *Outcome) (store.Item, error) {
 	if err == nil || errors.Is(err, store.ErrNotFound) {
 		var held store.HeldItem
 		held, err = c.HeldItem(o.Target, o.Seq)
-		o.missing(held.ID, ProblemHeld)
+		o.setMissing(held.ID, ProblemHeld)
 	}
-	return it, present(err)
+	return it, ignoreNotFound(err)
 }
 
-// heldItem is the held item that o names; without it o says why.
-func (c *change) heldItem(o *Outcome) (store.Item, error) {
+// findHeldItem is the held item that o names; without it o says why.
+func (c *txn) findHeldItem(o *Outcome) (store.Item, error) {
 	held, err := c.HeldItem(o.Target, o.Seq)
 	if err == nil && held.ID == o.ID {
 		return held.Item, nil
@@ -273,22 +273,22 @@ func (c *change) heldItem(o *Outcome) (store.Item, error) {
 	if err == nil || errors.Is(err, store.ErrNotFound) {
 		var it store.Item
 		it, err = c.Item(o.Target, o.Seq)
-		o.missing(it.ID, ProblemNotHeld)
+		o.setMissing(it.ID, ProblemNotHeld)
 	}
-	return held.Item, present(err)
+	return held.Item, ignoreNotFound(err)
 }
 
-// missing says why an item is not where it was looked for: elsewhere is the id of
+// setMissing says why an item is not where it was looked for: elsewhere is the id of
 // what stands under its number in the other place.
-func (o *Outcome) missing(elsewhere, there string) {
+func (o *Outcome) setMissing(elsewhere, exists string) {
 	o.Problem = ProblemGone
 	if elsewhere == o.ID {
-		o.Problem = there
+		o.Problem = exists
 	}
 }
 
-// present makes a row that is not there no error.
-func present(err error) error {
+// ignoreNotFound makes a row that is not there no error.
+func ignoreNotFound(err error) error {
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
 	}

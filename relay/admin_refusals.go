@@ -28,9 +28,9 @@ func (r *Relay) Dismiss(ctx context.Context, ids []int64, d Deed) (int, error) {
 	defer r.saving.Unlock()
 	chosen := func(x Refusal) bool { return len(ids) == 0 || slices.Contains(ids, x.ID) }
 	return r.refusals.Remove(chosen, d.Dry, func(remove func(store.Tx) ([]Refusal, error)) error {
-		return r.adminAction(ctx, "dismiss-refused", d, func(c *change, line *actionLine) (done bool, err error) {
-			line.Refusals, err = remove(c)
-			return len(line.Refusals) > 0, err
+		return r.runAdminAction(ctx, "dismiss-refused", d, func(c *txn, entry *actionEntry) (done bool, err error) {
+			entry.Refusals, err = remove(c)
+			return len(entry.Refusals) > 0, err
 		})
 	})
 }
@@ -56,7 +56,7 @@ func (r *Relay) forgetRejections(ctx context.Context, hosts map[wire.PublicKey]b
 	r.saving.Lock()
 	defer r.saving.Unlock()
 	_, err = r.refusals.Remove(func(x Refusal) bool { return hosts[x.Sender] }, false, func(remove func(store.Tx) ([]Refusal, error)) error {
-		return r.update(ctx, func(c *change) error { _, err := remove(c); return err })
+		return r.update(ctx, func(c *txn) error { _, err := remove(c); return err })
 	})
 	return err
 }

@@ -61,7 +61,7 @@ type JoinRequest struct {
 	Reason string `json:"reason,omitempty"`
 }
 
-func (a admission) request(key wire.PublicKey) JoinRequest {
+func (a admission) joinRequest(key wire.PublicKey) JoinRequest {
 	return JoinRequest{Key: key, Fingerprint: key.Fingerprint(), Name: a.Name, State: a.State, Since: a.At, Actor: a.Actor, Reason: a.Reason}
 }
 
@@ -105,20 +105,20 @@ func (r *Relay) enrolIfApproved(ctx context.Context, q EnrolRequest, key wire.Pu
 		return err
 	})
 	if err == nil {
-		err = r.update(ctx, func(c *change) error { return c.admit(q, key, g) })
+		err = r.update(ctx, func(c *txn) error { return c.enrolAdmitted(q, key, g) })
 	}
 	if refusal, ok := errors.AsType[*Error](err); ok && (refusal.Reason == wire.ReasonPending || refusal.Reason == wire.ReasonBadInvite) {
-		r.pending.note(key, q.Host, q.Addr, r.now())
-		r.pending.savePending(ctx)
+		r.pending.recordRequest(key, q.Host, q.Addr, r.now())
+		r.pending.saveChanges(ctx)
 	} else if err == nil {
-		r.pending.remove(key)
+		r.pending.removeHosts(key)
 	}
 	return storeError(err)
 }
 
-// admit enrols a host and counts the use of its invite, if it needs one.
-func (c *change) admit(q EnrolRequest, key wire.PublicKey, g Grant) (err error) {
-	if err := c.r.mayEnrol(c, key); err != nil {
+// enrolAdmitted enrols a host and counts the use of its invite, if it needs one.
+func (c *txn) enrolAdmitted(q EnrolRequest, key wire.PublicKey, g Grant) (err error) {
+	if err := c.r.checkMayEnrol(c, key); err != nil {
 		return err
 	}
 	if g.By, err = admittedBy(c, key); err != nil {
@@ -137,22 +137,22 @@ func (c *change) admit(q EnrolRequest, key wire.PublicKey, g Grant) (err error) 
 		}
 		g.By = admission{Invite: id}.authorizedBy()
 	}
-	return c.enrol(q, key, g)
+	return c.enrolHost(q, key, g)
 }
 
 // enrolForRotation enrols the old key of a rotation if it was approved but has not
 // enrolled, so that the approval passes to the new key and the old key is retired.
 // It returns store.ErrNotFound for any other key.
-func (c *change) enrolForRotation(rot wire.Rotation) (store.Enrolment, error) {
+func (c *txn) enrolForRotation(rot wire.Rotation) (store.Enrolment, error) {
 	a, err := readAdmission(c, rot.OldPub)
-	if err != nil || a.State != StateApproved || !c.r.approval {
+	if err != nil || a.State != StateApproved || !c.r.requireApproval {
 		return store.Enrolment{}, cmp.Or(err, store.ErrNotFound)
 	}
 	// A rotation reports a denial with another status than an enrolment does.
-	if err := c.r.denied(c, rot.OldPub, "", BadRequest); err != nil {
+	if err := c.r.checkNotDenied(c, rot.OldPub, "", BadRequest); err != nil {
 		return store.Enrolment{}, err
 	}
-	if err := c.enrol(EnrolRequest{Host: rot.Host}, rot.OldPub, Grant{By: a.authorizedBy()}); err != nil {
+	if err := c.enrolHost(EnrolRequest{Host: rot.Host}, rot.OldPub, Grant{By: a.authorizedBy()}); err != nil {
 		return store.Enrolment{}, err
 	}
 	return c.Enrolment(rot.OldPub)
@@ -172,7 +172,7 @@ func (r *Relay) Decisions(v store.Reader, after wire.PublicKey, each func(JoinRe
 		err := listPolicies(v, store.PolicyAdmission, start, func(subject string, a admission) bool {
 			cursor = subject
 			if key, err := wire.ParsePublicKey(subject); err == nil {
-				batch = append(batch, a.request(key))
+				batch = append(batch, a.joinRequest(key))
 			}
 			return len(batch) < MaxItems
 		})
@@ -181,7 +181,7 @@ func (r *Relay) Decisions(v store.Reader, after wire.PublicKey, each func(JoinRe
 		}
 		for _, j := range batch {
 			_, err := v.Enrolment(j.Key)
-			if present(err) != nil {
+			if ignoreNotFound(err) != nil {
 				return err
 			}
 			if err != nil && !each(j) {
@@ -197,58 +197,58 @@ type Decision struct {
 	Changed bool `json:"changed"` // false if the host was already in that state
 }
 
-// decisionLine is the hosts in a log entry.
-type decisionLine struct {
-	Hosts []hostLine `json:"hosts"`
+// hostsEntry is the hosts in a log entry.
+type hostsEntry struct {
+	Hosts []hostEntry `json:"hosts"`
 }
 
 // Approve lets up to MaxItems keys enrol, whether or not they have asked to, and undoes
 // their rejection. If one of them is revoked, it changes nothing.
 func (r *Relay) Approve(ctx context.Context, keys []wire.PublicKey, d Deed) ([]Decision, error) {
-	return r.decide(ctx, "approve", StateApproved, keys, d)
+	return r.decideHosts(ctx, "approve", StateApproved, keys, d)
 }
 
 // Reject refuses up to MaxItems keys until they are approved. If one of them is enrolled
 // or revoked, it changes nothing.
 func (r *Relay) Reject(ctx context.Context, keys []wire.PublicKey, d Deed) ([]Decision, error) {
-	return r.decide(ctx, "reject", StateRejected, keys, d)
+	return r.decideHosts(ctx, "reject", StateRejected, keys, d)
 }
 
-func (r *Relay) decide(ctx context.Context, op, state string, keys []wire.PublicKey, d Deed) (list []Decision, err error) {
+func (r *Relay) decideHosts(ctx context.Context, op, state string, keys []wire.PublicKey, d Deed) (list []Decision, err error) {
 	if len(keys) == 0 || len(keys) > MaxItems || slices.ContainsFunc(keys, wire.PublicKey.IsZero) {
 		return nil, fmt.Errorf("%w: specify 1 to %d hosts", ErrBadDeed, MaxItems)
 	}
-	waiting, err := r.pending.pendingNames(ctx)
+	waiting, err := r.pending.waitingNames(ctx)
 	if err != nil {
 		return nil, storeError(err)
 	}
-	err = r.adminAction(ctx, op, d, func(c *change, line *actionLine) (bool, error) {
+	err = r.runAdminAction(ctx, op, d, func(c *txn, entry *actionEntry) (bool, error) {
 		list = nil
-		var changed decisionLine
+		var changed hostsEntry
 		for _, key := range keys {
-			one, err := c.decideOne(key, admission{State: state, Name: waiting[key], Actor: d.Actor, Reason: d.Reason, At: line.at})
+			one, err := c.decideHost(key, admission{State: state, Name: waiting[key], Actor: d.Actor, Reason: d.Reason, At: entry.at})
 			if err != nil {
 				return false, err
 			}
 			list = append(list, one)
 			if one.Changed {
-				changed.Hosts = append(changed.Hosts, hostLine{key, one.Fingerprint, one.Name})
+				changed.Hosts = append(changed.Hosts, hostEntry{key, one.Fingerprint, one.Name})
 			}
 		}
-		line.Change = changed
+		entry.Change = changed
 		return len(changed.Hosts) > 0, c.removePending(keys...)
 	})
 	if err != nil {
 		return nil, err
 	}
 	if !d.Dry {
-		r.pending.remove(keys...)
-		r.pending.savePending(ctx)
+		r.pending.removeHosts(keys...)
+		r.pending.saveChanges(ctx)
 	}
 	return list, nil
 }
 
-func (c *change) decideOne(key wire.PublicKey, a admission) (Decision, error) {
+func (c *txn) decideHost(key wire.PublicKey, a admission) (Decision, error) {
 	fp := key.Fingerprint()
 	was, err := readAdmission(c, key)
 	if err != nil {
@@ -257,19 +257,19 @@ func (c *change) decideOne(key wire.PublicKey, a admission) (Decision, error) {
 	e, err := c.Enrolment(key)
 	enrolled := err == nil
 	switch {
-	case present(err) != nil:
+	case ignoreNotFound(err) != nil:
 		return Decision{}, err
 	case !e.Live():
-		return Decision{}, refuse(Conflict, "REVOKED", fmt.Sprintf("%s (%s) is revoked, which is permanent: the host needs a new key", e.Name, fp))
+		return Decision{}, newError(Conflict, "REVOKED", fmt.Sprintf("%s (%s) is revoked, which is permanent: the host needs a new key", e.Name, fp))
 	case enrolled && a.State == StateRejected:
-		return Decision{}, refuse(Conflict, "ENROLLED", fmt.Sprintf("%s (%s) is enrolled: block or revoke it instead", e.Name, fp))
+		return Decision{}, newError(Conflict, "ENROLLED", fmt.Sprintf("%s (%s) is enrolled: block or revoke it instead", e.Name, fp))
 	case enrolled:
 		return Decision{JoinRequest: JoinRequest{Key: key, Fingerprint: fp, Name: e.Name, State: StateEnrolled, Since: e.EnrolledAt}}, nil
 	case was.State == a.State:
-		return Decision{JoinRequest: was.request(key)}, nil
+		return Decision{JoinRequest: was.joinRequest(key)}, nil
 	}
 	a.Name = cmp.Or(a.Name, was.Name)
-	return Decision{a.request(key), true}, c.setPolicy(store.PolicyAdmission, key.String(), a)
+	return Decision{a.joinRequest(key), true}, c.setPolicy(store.PolicyAdmission, key.String(), a)
 }
 
 // approveEnrolled stores an approval for each enrolled host that has none. Such hosts
@@ -296,21 +296,21 @@ func (r *Relay) approveEnrolled(ctx context.Context) error {
 		if len(missing) == 0 {
 			continue
 		}
-		err = r.adminAction(ctx, "approve", d, func(c *change, line *actionLine) (bool, error) {
-			var approved decisionLine
+		err = r.runAdminAction(ctx, "approve", d, func(c *txn, entry *actionEntry) (bool, error) {
+			var approved hostsEntry
 			for _, e := range missing {
 				if a, err := readAdmission(c, e.Key); err != nil {
 					return false, err
 				} else if a.State != "" { // another replica was first
 					continue
 				}
-				approved.Hosts = append(approved.Hosts, hostLine{e.Key, e.Key.Fingerprint(), e.Name})
-				a := admission{State: StateApproved, Name: e.Name, Actor: d.Actor, Reason: d.Reason, At: line.at}
+				approved.Hosts = append(approved.Hosts, hostEntry{e.Key, e.Key.Fingerprint(), e.Name})
+				a := admission{State: StateApproved, Name: e.Name, Actor: d.Actor, Reason: d.Reason, At: entry.at}
 				if err := c.setPolicy(store.PolicyAdmission, e.Key.String(), a); err != nil {
 					return false, err
 				}
 			}
-			line.Change = approved
+			entry.Change = approved
 			return len(approved.Hosts) > 0, nil
 		})
 		if err != nil {
@@ -323,10 +323,10 @@ func (r *Relay) approveEnrolled(ctx context.Context) error {
 // startApproval prepares a relay that requires approval. Errors are only logged:
 // enrolled hosts stay in and pending hosts ask again, so mail need not wait for a fix.
 func (r *Relay) startApproval(ctx context.Context) {
-	if !r.approval {
+	if !r.requireApproval {
 		return
 	}
-	if err := r.store.View(ctx, r.pending.loadPending); err != nil {
+	if err := r.store.View(ctx, r.pending.loadStored); err != nil {
 		r.log.Warn("cannot read the pending hosts; each is listed again when it retries", "err", err)
 	}
 	if err := r.approveEnrolled(ctx); err != nil {
@@ -363,9 +363,9 @@ const (
 // enrolmentMode returns "" for a stopped relay, whose settings are unknown.
 func (r *Relay) enrolmentMode() string {
 	switch {
-	case r.detached():
+	case r.isDetached():
 		return ""
-	case r.approval:
+	case r.requireApproval:
 		return EnrolByApproval
 	case r.issuer != nil:
 		return EnrolByAccount

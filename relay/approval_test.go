@@ -35,12 +35,12 @@ func (r *rig) join(h *wiretest.Host, addr, token string) error {
 	return r.relay.Enrol(context.Background(), q)
 }
 
-// turnedAway checks that h gets 403 DENIED with the given reason, and returns the text.
-func (r *rig) turnedAway(h *wiretest.Host, token, reason string) string {
+// wantRefusedJoin checks that h gets 403 DENIED with the given reason, and returns the text.
+func (r *rig) wantRefusedJoin(h *wiretest.Host, token, reason string) string {
 	r.t.Helper()
 	e := refused(r.t, "enrol "+h.Name, r.join(h, "192.0.2.1", token), relay.Forbidden, "DENIED")
 	same(r.t, "reason for "+h.Name, e.Reason, reason)
-	if _, err := r.hop(h); err == nil {
+	if _, err := r.authenticate(h); err == nil {
 		r.t.Errorf("%s was refused, but its signed request is accepted", h.Name)
 	}
 	return e.Text
@@ -67,7 +67,7 @@ func (r *rig) pendingHosts() (list []relay.JoinRequest) {
 func TestUnknownHostWaitsForApproval(t *testing.T) {
 	r := newRig(t, withApproval)
 	h := wiretest.NewHost("laptop")
-	contains(t, "refusal", r.turnedAway(h, "", wire.ReasonPending), "enrolments approve "+h.Pub().Fingerprint())
+	contains(t, "refusal", r.wantRefusedJoin(h, "", wire.ReasonPending), "enrolments approve "+h.Pub().Fingerprint())
 	r.restart()
 	same(t, "pending after a restart", r.pendingHosts()[0], relay.JoinRequest{Key: h.Pub(), Fingerprint: h.Pub().Fingerprint(),
 		Name: "laptop", State: relay.StatePending, Since: t0, LastSeen: t0, Address: "192.0.2.1"})
@@ -75,7 +75,7 @@ func TestUnknownHostWaitsForApproval(t *testing.T) {
 	dry := must(r.relay.Approve(t.Context(), []wire.PublicKey{h.Pub()}, relay.Deed{Actor: "ann", Dry: true}))
 	same(t, "dry run", dry[0].Changed, true)
 	same(t, "pending after a dry run", len(r.pendingHosts()), 1)
-	r.turnedAway(h, "", wire.ReasonPending)
+	r.wantRefusedJoin(h, "", wire.ReasonPending)
 
 	r.approve(h)
 	same(t, "pending after approval", len(r.pendingHosts()), 0)
@@ -86,13 +86,13 @@ func TestUnknownHostWaitsForApproval(t *testing.T) {
 func TestRejectionLastsUntilApproval(t *testing.T) {
 	r := newRig(t, withApproval)
 	h, other := wiretest.NewHost("laptop"), wiretest.NewHost("other")
-	r.turnedAway(h, "", wire.ReasonPending)
+	r.wantRefusedJoin(h, "", wire.ReasonPending)
 	r.reject(h)
-	r.turnedAway(h, r.invite(1), wire.ReasonRejected)
+	r.wantRefusedJoin(h, r.invite(1), wire.ReasonRejected)
 	same(t, "pending", len(r.pendingHosts()), 0)
 	same(t, "invite", r.onlyInvite().Uses, 0)
 	r.requireApproval(false)
-	r.turnedAway(h, "", wire.ReasonRejected)
+	r.wantRefusedJoin(h, "", wire.ReasonRejected)
 	r.requireApproval(true)
 	r.approve(h)
 	ok(t, "enrol", r.join(h, "", ""))
@@ -104,7 +104,7 @@ func TestRejectionLastsUntilApproval(t *testing.T) {
 	_, err = r.relay.Approve(t.Context(), both, operator)
 	refused(t, "approve a revoked host", err, relay.Conflict, "REVOKED")
 	refused(t, "enrol a revoked host", r.join(h, "", r.invite(1)), relay.Forbidden, "REVOKED")
-	r.turnedAway(other, "", wire.ReasonPending) // neither failed call changed it
+	r.wantRefusedJoin(other, "", wire.ReasonPending) // neither failed call changed it
 }
 
 func TestApprovalFollowsRotation(t *testing.T) {
@@ -121,19 +121,19 @@ func TestApprovalFollowsRotation(t *testing.T) {
 	refused(t, "rotate to a rejected key", err, relay.BadRequest, "DENIED")
 }
 
-func TestRotationAdmitsNoStranger(t *testing.T) {
+func TestRotationAdmitsNoUnapprovedHost(t *testing.T) {
 	r := newRig(t, withApproval)
-	member, stranger, next := wiretest.NewHost("laptop"), wiretest.NewHost("laptop"), wiretest.NewHost("laptop")
+	member, unknown, next := wiretest.NewHost("laptop"), wiretest.NewHost("laptop"), wiretest.NewHost("laptop")
 	r.approve(member)
 	ok(t, "enrol", r.join(member, "", ""))
-	r.turnedAway(stranger, "", wire.ReasonPending)
+	r.wantRefusedJoin(unknown, "", wire.ReasonPending)
 	same(t, "name in use", r.pendingHosts()[0].NameInUse, true)
-	_, err := r.rotate(stranger, next)
+	_, err := r.rotate(unknown, next)
 	refused(t, "rotate a pending key", err, relay.NotFound, "NOT_ENROLLED")
-	record := wire.MakeRotation(stranger.Key, member.Key, member.Name, member.Enc.Public(), r.clock.Now())
+	record := wire.MakeRotation(unknown.Key, member.Key, member.Name, member.Enc.Public(), r.clock.Now())
 	ok(t, "publish", r.relay.PublishRotations(t.Context(), r.caller(member), [][]byte{record}))
-	r.turnedAway(stranger, "", wire.ReasonPending)
-	r.turnedAway(next, "", wire.ReasonPending)
+	r.wantRefusedJoin(unknown, "", wire.ReasonPending)
+	r.wantRefusedJoin(next, "", wire.ReasonPending)
 }
 
 func TestAdmittedHostsReturnAfterRestore(t *testing.T) {
@@ -158,7 +158,7 @@ func TestAdmittedHostsReturnAfterRestore(t *testing.T) {
 			for _, h := range []*wiretest.Host{revoked, invited} {
 				refused(t, "enrol "+h.Name, r.join(h, "", ""), relay.Forbidden, "REVOKED")
 			}
-			r.turnedAway(rejected, "", wire.ReasonRejected)
+			r.wantRefusedJoin(rejected, "", wire.ReasonRejected)
 		})
 	}
 }
@@ -180,11 +180,11 @@ func TestPendingListIsBounded(t *testing.T) {
 		s.Wrap = func(st store.Store) store.Store { return updateCounter{st, &updates} }
 	})
 	mine := wiretest.NewHost("mine")
-	r.turnedAway(mine, "", wire.ReasonPending)
+	r.wantRefusedJoin(mine, "", wire.ReasonPending)
 	updates.Store(0)
 	for range 20 {
 		r.clock.Add(time.Minute)
-		r.turnedAway(mine, "", wire.ReasonPending)
+		r.wantRefusedJoin(mine, "", wire.ReasonPending)
 	}
 	same(t, "transactions for retries", updates.Load(), 0)
 
@@ -197,7 +197,7 @@ func TestPendingListIsBounded(t *testing.T) {
 	same(t, "oldest", list[0].Key, mine.Pub())
 
 	r.clock.Add(23 * time.Hour)
-	r.turnedAway(mine, "", wire.ReasonPending)
+	r.wantRefusedJoin(mine, "", wire.ReasonPending)
 	r.clock.Add(time.Hour)
 	same(t, "pending after a day", len(r.pendingHosts()), 1)
 	r.restart()
@@ -209,7 +209,7 @@ func TestApprovalOnAFullDisk(t *testing.T) {
 	token, h := r.invite(1), wiretest.NewHost("laptop")
 	r.full.Store(true)
 	r.restart()
-	r.turnedAway(h, "", wire.ReasonPending)
+	r.wantRefusedJoin(h, "", wire.ReasonPending)
 	same(t, "pending", len(r.pendingHosts()), 1)
 	refused(t, "enrol", r.join(h, "", token), relay.Unavailable, "STORE_FULL")
 	same(t, "uses", r.onlyInvite().Uses, 0)

@@ -16,9 +16,9 @@ import (
 // BeatEvery is the interval between heartbeats. The heartbeat distinguishes a restart
 // from a restored copy of the store; see [New].
 const (
-	BeatEvery = 30 * time.Second
-	beatStale = 10 * time.Minute
-	beatAhead = time.Minute // clocks that agree to the minute are not "from the future"
+	BeatEvery         = 30 * time.Second
+	heartbeatMaxAge   = 10 * time.Minute
+	heartbeatMaxAhead = time.Minute // clocks that agree to the minute are not "from the future"
 )
 
 // ActorStart is the actor of changes that the relay makes at start-up, such as an epoch
@@ -29,8 +29,8 @@ const ActorStart = "start"
 // its database may have lost commits.
 const actorDatabase = "database"
 
-// beatResult is what a checked heartbeat did.
-type beatResult struct {
+// heartbeatResult is what a checked heartbeat did.
+type heartbeatResult struct {
 	at        time.Time // on the store's clock
 	epoch     string    // set if it rotated the epoch
 	reason    string    // of the rotation
@@ -42,9 +42,9 @@ func staleReason(last, now time.Time) string {
 	switch age := now.Sub(last); {
 	case last.IsZero():
 		return "the store has no heartbeat"
-	case age > beatStale:
+	case age > heartbeatMaxAge:
 		return fmt.Sprintf("the last heartbeat is %s old", age.Round(time.Second))
-	case age < -beatAhead:
+	case age < -heartbeatMaxAhead:
 		return fmt.Sprintf("the last heartbeat is %s ahead of the clock", (-age).Round(time.Second))
 	}
 	return ""
@@ -54,9 +54,9 @@ func staleReason(last, now time.Time) string {
 // this last heartbeat.
 func KeepsEpoch(heartbeat, now time.Time) bool { return staleReason(heartbeat, now) == "" }
 
-// beat writes a heartbeat. It rotates the epoch if reason is set or the last heartbeat
+// writeHeartbeat writes a heartbeat. It rotates the epoch if reason is set or the last heartbeat
 // is stale, and records a clock jump that the new heartbeat would hide.
-func (c *change) beat(actor, reason string) (b beatResult, err error) {
+func (c *txn) writeHeartbeat(actor, reason string) (b heartbeatResult, err error) {
 	in, err := c.Info()
 	if err != nil {
 		return b, err
@@ -74,13 +74,13 @@ func (c *change) beat(actor, reason string) (b beatResult, err error) {
 	return b, err
 }
 
-// checkedBeat runs beat in its own transaction and returns the store's time.
-func (r *Relay) checkedBeat(ctx context.Context, actor string) (time.Time, error) {
-	var b beatResult
+// writeCheckedHeartbeat runs beat in its own transaction and returns the store's time.
+func (r *Relay) writeCheckedHeartbeat(ctx context.Context, actor string) (time.Time, error) {
+	var b heartbeatResult
 	var local time.Time
-	err := r.update(ctx, func(c *change) (err error) {
+	err := r.update(ctx, func(c *txn) (err error) {
 		local = r.now()
-		b, err = c.beat(actor, "")
+		b, err = c.writeHeartbeat(actor, "")
 		return err
 	})
 	if err != nil {
@@ -91,10 +91,10 @@ func (r *Relay) checkedBeat(ctx context.Context, actor string) (time.Time, error
 		r.skew.Store(int64(local.Sub(b.at)))
 	}
 	if b.clockJump != "" {
-		r.watch.logClockJump(b.clockJump)
+		r.clockWatch.logClockJump(b.clockJump)
 	}
 	if b.epoch != "" {
-		r.logRotation(b.epoch, actor, b.reason)
+		r.logEpochRotation(b.epoch, actor, b.reason)
 	}
 	return b.at, nil
 }
@@ -106,31 +106,31 @@ func (r *Relay) checkedBeat(ctx context.Context, actor string) (time.Time, error
 // Every replica of a shared store calls Beat. There it also checks the last heartbeat as
 // [New] does, because the database may have been restored meanwhile.
 func (r *Relay) Beat(ctx context.Context) error {
-	if r.detached() {
+	if r.isDetached() {
 		return fmt.Errorf("heartbeat: %w", ErrDetached)
 	}
 	r.saving.Lock()
 	defer r.saving.Unlock()
 	if r.Shared() {
-		return r.beatShared(ctx)
+		return r.writeReplicaHeartbeat(ctx)
 	}
 	now := r.now()
 	refusals, sightings := r.refusals.Snapshot(), r.lastSeen.Due()
-	var room bool
-	var jump *suspicion
-	err := r.update(ctx, func(c *change) (err error) {
-		if jump, err = r.watch.suspicion(c); err != nil {
+	var hasSpace bool
+	var jump *clockJump
+	err := r.update(ctx, func(c *txn) (err error) {
+		if jump, err = r.clockWatch.currentJump(c); err != nil {
 			return err
 		}
-		if unsaved := r.watch.unsaved.Load(); unsaved != nil { // the heartbeat would hide it from the next start
-			if err := c.putSuspicion(unsaved, now, "", ""); err != nil {
+		if unsaved := r.clockWatch.unsaved.Load(); unsaved != nil { // the heartbeat would hide it from the next start
+			if err := c.putClockJump(unsaved, now, "", ""); err != nil {
 				return err
 			}
 		}
 		if err := c.SetHeartbeat(now); err != nil {
 			return err
 		}
-		if room = c.Room(); !room { // the last free space is reserved for heartbeats and acks
+		if hasSpace = c.Room(); !hasSpace { // the last free space is reserved for heartbeats and acks
 			return nil
 		}
 		if err := refusals.Save(c); err != nil {
@@ -142,7 +142,7 @@ func (r *Relay) Beat(ctx context.Context) error {
 		return fmt.Errorf("heartbeat: %w", err)
 	}
 	r.heartbeat.Store(now.UnixMilli())
-	if !room {
+	if !hasSpace {
 		return nil
 	}
 	r.refusals.MarkSaved(refusals)
@@ -156,17 +156,17 @@ func (r *Relay) Beat(ctx context.Context) error {
 	return nil
 }
 
-// beatShared writes a checked heartbeat and adds what this replica has in memory to
+// writeReplicaHeartbeat writes a checked heartbeat and adds what this replica has in memory to
 // the store.
-func (r *Relay) beatShared(ctx context.Context) error {
-	if _, err := r.checkedBeat(ctx, actorDatabase); err != nil {
+func (r *Relay) writeReplicaHeartbeat(ctx context.Context) error {
+	if _, err := r.writeCheckedHeartbeat(ctx, actorDatabase); err != nil {
 		if errors.Is(err, store.ErrUnavailable) && r.StoreProblem() != nil {
 			r.outage.Store(r.now().UnixMilli())
 		}
 		return err
 	}
 	for _, save := range []func(context.Context) error{
-		r.pending.mergePending, r.refusals.Merge, r.rejections.Merge, r.fullQueues.mergeFullQueues,
+		r.pending.mergeIntoStore, r.refusals.Merge, r.rejections.Merge, r.fullQueues.mergeIntoStore,
 		func(ctx context.Context) error { return r.lastSeen.Merge(ctx, r.env, sharedBatch) },
 		func(ctx context.Context) error { return r.traffic.Publish(ctx, r.env, r.clock()) },
 	} {
@@ -185,16 +185,16 @@ func (r *Relay) beatShared(ctx context.Context) error {
 // [Relay.StoreProblem]. After such a problem it does not wait for the next heartbeat.
 func (r *Relay) Fresh() bool {
 	last := time.UnixMilli(max(r.heartbeat.Load(), r.outage.Load()))
-	return !r.lost.Load() && r.StoreProblem() == nil && r.now().Sub(last) < 3*BeatEvery
+	return !r.storeLost.Load() && r.StoreProblem() == nil && r.now().Sub(last) < 3*BeatEvery
 }
 
 // RotateEpoch gives the store a new epoch and returns it. Senders then push their
 // unconfirmed mail again, and receivers pull from the start. Call it after restoring a
 // store by any means other than this program's restore.
 func (r *Relay) RotateEpoch(ctx context.Context, actor, reason string) (epoch string, err error) {
-	err = r.update(ctx, func(c *change) error {
+	err = r.update(ctx, func(c *txn) error {
 		now, err := r.storeTime(c)
-		if err == nil && (r.detached() || r.Shared()) { // otherwise the scheduler detects a jump
+		if err == nil && (r.isDetached() || r.Shared()) { // otherwise the scheduler detects a jump
 			err = store.AdvanceHeartbeat(c, now)
 		}
 		if err == nil {
@@ -206,12 +206,12 @@ func (r *Relay) RotateEpoch(ctx context.Context, actor, reason string) (epoch st
 		return "", fmt.Errorf("rotate the epoch: %w", err)
 	}
 	r.heartbeat.Store(r.now().UnixMilli())
-	r.logRotation(epoch, actor, reason)
+	r.logEpochRotation(epoch, actor, reason)
 	return epoch, nil
 }
 
 // rotateEpoch stores a new epoch with a heartbeat and a log entry.
-func (c *change) rotateEpoch(now time.Time, actor, reason string) (epoch string, err error) {
+func (c *txn) rotateEpoch(now time.Time, actor, reason string) (epoch string, err error) {
 	in, err := c.Info()
 	if err != nil {
 		return "", err
@@ -227,9 +227,9 @@ func (c *change) rotateEpoch(now time.Time, actor, reason string) (epoch string,
 	if err := rows.AppendLog(c, now, "rotate-epoch", entry); err != nil {
 		return "", err
 	}
-	return epoch, c.did(Effect{Kind: EpochRotated, At: now, Epoch: epoch, Actor: actor, Reason: reason})
+	return epoch, c.emitEffect(Effect{Kind: EpochRotated, At: now, Epoch: epoch, Actor: actor, Reason: reason})
 }
 
-func (r *Relay) logRotation(epoch, actor, reason string) {
+func (r *Relay) logEpochRotation(epoch, actor, reason string) {
 	r.log.Warn("epoch rotated", "epoch", epoch, "actor", actor, "reason", reason)
 }

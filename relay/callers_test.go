@@ -61,7 +61,7 @@ func (r *cacheRig) warm() {
 	same(r.t, "reads with a warm cache", r.watched.views.Load()-views, 0)
 }
 
-// byName authenticates a request that names its host but not its key.
+// resolveName authenticates a request that names its host but not its key.
 func (r *cacheRig) byName(h *wiretest.Host) (relay.Caller, error) {
 	headers := relay.Hop{Host: h.Name}
 	headers.TS, headers.Sig = wire.SignHop(h.Key, "GET", "/", nil, r.clock.Now())
@@ -89,7 +89,7 @@ func refusalOf(err error) string {
 // wantAuth checks the refusal of ann's next request by key and by name.
 func (r *cacheRig) wantAuth(want string) {
 	r.t.Helper()
-	_, err := r.hop(r.ann)
+	_, err := r.authenticate(r.ann)
 	same(r.t, "request by key", refusalOf(err), want)
 	_, err = r.byName(r.ann)
 	same(r.t, "request by name", refusalOf(err), want)
@@ -97,8 +97,8 @@ func (r *cacheRig) wantAuth(want string) {
 
 // pushAs pushes from ann to bob as a caller that was verified earlier, so that only the
 // transaction can refuse it. It returns the refusal or the item's status.
-func (r *cacheRig) pushAs(who relay.Caller) string {
-	results, err := r.relay.Push(r.t.Context(), who, []wire.PushItem{mail(r.ann, r.bob)})
+func (r *cacheRig) pushAs(caller relay.Caller) string {
+	results, err := r.relay.Push(r.t.Context(), caller, []wire.PushItem{mail(r.ann, r.bob)})
 	if err != nil {
 		return refusalOf(err)
 	}
@@ -156,13 +156,13 @@ func TestAdminActionAppliesToTheNextRequest(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			r := newCacheRig(t)
-			who := r.caller(r.ann)
+			caller := r.caller(r.ann)
 			ok(t, "dry run", tt.do(r, relay.Deed{Actor: "ann", Reason: "a test", Dry: true}))
 			r.warm() // fails if the dry run shows
 			ok(t, tt.name, tt.do(r, operator))
 			for range 2 { // the first round refills the caches
 				r.wantAuth(tt.auth)
-				same(t, "push", r.pushAs(who), tt.push)
+				same(t, "push", r.pushAs(caller), tt.push)
 			}
 		})
 	}
@@ -193,11 +193,11 @@ func TestHostChangeAppliesToTheNextRequest(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			r := newCacheRig(t)
-			who := r.caller(r.ann)
+			caller := r.caller(r.ann)
 			tt.do(r)
 			for range 2 {
 				r.wantAuth(tt.auth)
-				same(t, "push", r.pushAs(who), tt.push)
+				same(t, "push", r.pushAs(caller), tt.push)
 			}
 		})
 	}
@@ -210,7 +210,7 @@ func TestUncommittedRevocationDoesNotShow(t *testing.T) {
 	var during error
 	err := r.store.Update(t.Context(), func(tx store.Tx) error {
 		_, err := tx.Revoke(r.ann.Pub(), t0)
-		_, during = r.hop(r.ann)
+		_, during = r.authenticate(r.ann)
 		return errors.Join(err, errOf(tx.Enrolment(r.ann.Pub())), undo)
 	})
 	same(t, "update", refusalOf(err), undo.Error())
@@ -225,12 +225,12 @@ func TestReadThatOverlapsARevocationIsNotCached(t *testing.T) {
 		r := newCacheRig(t)
 		r.watched.afterView = func() { r.revoke(r.bob) }
 		r.caller(r.bob)
-		same(t, "next request", refusalOf(errOf(r.hop(r.bob))), unknownHost)
+		same(t, "next request", refusalOf(errOf(r.authenticate(r.bob))), unknownHost)
 	})
 	t.Run("write first", func(t *testing.T) {
 		r := newCacheRig(t)
 		ok(t, "revoke", r.store.Update(t.Context(), func(tx store.Tx) error {
-			return errors.Join(errOf(tx.Revoke(r.ann.Pub(), t0)), errOf(r.hop(r.ann)))
+			return errors.Join(errOf(tx.Revoke(r.ann.Pub(), t0)), errOf(r.authenticate(r.ann)))
 		}))
 		r.wantAuth(unknownHost)
 	})
@@ -241,18 +241,18 @@ func TestEndedDenialAppliesWhenTheClockGoesBack(t *testing.T) {
 	until := t0.Add(time.Minute)
 	blocked := func(t *testing.T) (*cacheRig, relay.Caller) {
 		r := newCacheRig(t)
-		who := r.caller(r.ann)
+		caller := r.caller(r.ann)
 		ok(t, "block", errOf(r.relay.Block(t.Context(), r.ann.Pub(), until, operator)))
 		r.clock.Set(until)
-		return r, who
+		return r, caller
 	}
 	back := until.Add(-time.Millisecond)
 	t.Run("between requests", func(t *testing.T) {
-		r, who := blocked(t)
+		r, caller := blocked(t)
 		r.warm()
 		r.clock.Set(back)
 		r.wantAuth("DENIED")
-		same(t, "push", r.pushAs(who), "DENIED")
+		same(t, "push", r.pushAs(caller), "DENIED")
 	})
 	t.Run("during a request", func(t *testing.T) {
 		r, _ := blocked(t)
@@ -262,7 +262,7 @@ func TestEndedDenialAppliesWhenTheClockGoesBack(t *testing.T) {
 	})
 }
 
-func TestCrowdedNameIsRefusedAtOnce(t *testing.T) {
+func TestNameOverTheHostLimitIsRefusedAtOnce(t *testing.T) {
 	t.Parallel()
 	r := newCacheRig(t)
 	setPerName := func(n int64) {
@@ -282,5 +282,5 @@ func TestCrowdedNameIsRefusedAtOnce(t *testing.T) {
 
 	r.enrol("ANN", session{Account: "third", For: day}.proof())
 	same(t, "after a third host enrolled", refusalOf(errOf(r.byName(r.ann))), unknownHost)
-	ok(t, "by key", errOf(r.hop(r.ann)))
+	ok(t, "by key", errOf(r.authenticate(r.ann)))
 }

@@ -35,7 +35,7 @@ func TestStoreWithoutOptionalInterfaces(t *testing.T) {
 	_, _, err := r.relay.Rotations(t.Context(), []wire.PublicKey{a.Pub()})
 	refused(t, "lookup", err, relay.NotFound, "NOT_FOUND")
 	refused(t, "publish", r.relay.PublishRotations(t.Context(), r.caller(b), chain(a, b)), relay.NotFound, "NOT_FOUND")
-	it := flagged(mail(b, b))
+	it := withRedeliver(mail(b, b))
 	r.pushed(b, it, "accepted")
 	r.ack(b, 1)
 	r.pushed(b, it, "duplicate")
@@ -68,7 +68,7 @@ func TestStoreWithAnySubsetOfCapabilities(t *testing.T) {
 			canBlock := set&hasPolicies != 0 && set&hasAccounts != 0
 			_, err = r.relay.BlockAccount(t.Context(), "acme", operator)
 			wantErrorIf(t, "block", err, !canBlock, errors.ErrUnsupported)
-			_, err = r.hop(host)
+			_, err = r.authenticate(host)
 			same(t, "refused after the block", err != nil, canBlock)
 		})
 	}
@@ -96,7 +96,7 @@ func TestTransactionThatLosesACapabilityFails(t *testing.T) {
 		check("block", err, hasAccounts)
 		check("record stats", r.relay.RecordStats(t.Context()), hasRecords)
 
-		_, errHop := r.hop(blocked)
+		_, errHop := r.authenticate(blocked)
 		_, errPush := r.relay.Push(t.Context(), blockedCaller, []wire.PushItem{mail(blocked, host)})
 		if errHop == nil || errPush == nil {
 			t.Errorf("blocked host with %04b: got %v and %v; want two errors", set, errHop, errPush)
@@ -127,7 +127,7 @@ func TestWrapperCannotHideStoredPolicies(t *testing.T) {
 	direct := relay.Detached(relay.Options{Store: r.store, Now: r.clock.Now})
 	must(direct.BlockAccount(t.Context(), "acme", operator))
 
-	_, err := r.hop(host)
+	_, err := r.authenticate(host)
 	wantErrorIf(t, "request", err, true, capability.ErrHidden)
 	_, err = r.relay.Status(t.Context())
 	wantErrorIf(t, "status", err, true, capability.ErrHidden)

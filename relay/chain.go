@@ -20,7 +20,7 @@ const (
 	maxPublishedRecord = 1024 // bytes; a record without unknown members has about 500
 )
 
-var errNoChains = refuse(NotFound, "NOT_FOUND", "this relay does not serve rotation chains")
+var errNoChains = newError(NotFound, "NOT_FOUND", "this relay does not serve rotation chains")
 
 // chainCursor is the progress of a lookup from one key.
 type chainCursor struct {
@@ -33,7 +33,7 @@ type chainCursor struct {
 // again with the last keys returned.
 func (r *Relay) Rotations(ctx context.Context, keys []wire.PublicKey) (records [][]byte, more bool, err error) {
 	if len(keys) > MaxRotationKeys {
-		return nil, false, refuse(BadRequest, "BAD_BATCH", fmt.Sprintf("more than %d keys", MaxRotationKeys))
+		return nil, false, newError(BadRequest, "BAD_BATCH", fmt.Sprintf("more than %d keys", MaxRotationKeys))
 	}
 	var chains []*chainCursor
 	for i, key := range keys {
@@ -57,7 +57,7 @@ func (r *Relay) followChains(v store.Reader, chains []*chainCursor) (more bool, 
 	for queue := slices.Clone(chains); len(queue) > 0; queue = queue[1:] {
 		c := queue[0]
 		link, err := r.nextLink(v, c.keys[len(c.keys)-1])
-		if present(err) != nil {
+		if ignoreNotFound(err) != nil {
 			return false, err
 		}
 		if err != nil || slices.Contains(c.keys, link.New) { // the end of the chain, or a cycle
@@ -101,7 +101,7 @@ func (r *Relay) knowsKey(v store.Reader, key wire.PublicKey) (bool, error) {
 	if errors.Is(err, store.ErrNotFound) {
 		_, err = v.Denied(key.Fingerprint(), "", r.now())
 	}
-	return err == nil, present(err)
+	return err == nil, ignoreNotFound(err)
 }
 
 // PublishRotations verifies the caller's rotation chain, given oldest first, and stores
@@ -109,16 +109,16 @@ func (r *Relay) knowsKey(v store.Reader, key wire.PublicKey) (bool, error) {
 // but they grant no access. A call counts against the push rate limit.
 func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]byte) error {
 	if len(records) == 0 || len(records) > store.MaxPublishedRotations {
-		return refuse(BadRequest, "BAD_BATCH", fmt.Sprintf("a chain has 1 to %d rotations", store.MaxPublishedRotations))
+		return newError(BadRequest, "BAD_BATCH", fmt.Sprintf("a chain has 1 to %d rotations", store.MaxPublishedRotations))
 	}
-	if !r.pushes.Allow(string(from.Key[:]), r.now()) {
-		return refuse(TooMany, "RATE", "too many requests from this host; try again in a minute")
+	if !r.pushRate.Allow(string(from.Key[:]), r.now()) {
+		return newError(TooMany, "RATE", "too many requests from this host; try again in a minute")
 	}
 	chain, err := parseChain(records, from.Key)
 	if err != nil {
-		return refuse(BadRequest, "BAD_ROTATION", err.Error())
+		return newError(BadRequest, "BAD_ROTATION", err.Error())
 	}
-	return r.updateAs(ctx, from, func(c *change) error {
+	return r.updateAs(ctx, from, func(c *txn) error {
 		tx, err := capability.Optional[store.RotationTx](c)
 		if tx == nil {
 			return cmp.Or[error](err, errNoChains)
@@ -136,7 +136,7 @@ func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]b
 		if len(links) == 0 {
 			return nil
 		}
-		return c.accessChanged(tx.PublishRotations(from.Key, links))
+		return c.countAccessChange(tx.PublishRotations(from.Key, links))
 	})
 }
 

@@ -23,17 +23,17 @@ func (r *Relay) QuarantineDamaged(ctx context.Context) error {
 	if r.store.Scanner == nil {
 		return nil
 	}
-	return r.store.Scanner.ScanItems(ctx, func(it store.Item) error { return r.quarantine(ctx, []store.Item{it}) })
+	return r.store.Scanner.ScanItems(ctx, func(it store.Item) error { return r.quarantineItems(ctx, []store.Item{it}) })
 }
 
-// quarantine sets aside items that a read found damaged, in one transaction.
-func (r *Relay) quarantine(ctx context.Context, items []store.Item) error {
-	err := r.update(ctx, func(c *change) error {
+// quarantineItems sets aside items that a read found damaged, in one transaction.
+func (r *Relay) quarantineItems(ctx context.Context, items []store.Item) error {
+	err := r.update(ctx, func(c *txn) error {
 		now := r.now()
-		line := newActionLine("hold", store.ActorIntegrity, "damaged on disk", now)
+		entry := newActionEntry("hold", store.ActorIntegrity, "damaged on disk", now)
 		for _, it := range items {
 			damaged, err := c.quarantineIfDamaged(it, now)
-			if err := present(err); err != nil {
+			if err := ignoreNotFound(err); err != nil {
 				return err
 			}
 			if !damaged {
@@ -45,12 +45,12 @@ func (r *Relay) quarantine(ctx context.Context, items []store.Item) error {
 					return err
 				}
 			}
-			line.add(it, o)
+			entry.addItem(it, o)
 		}
-		if line.Items == 0 {
+		if entry.Items == 0 {
 			return nil
 		}
-		return c.logAction(line)
+		return c.logAction(entry)
 	})
 	if err != nil {
 		return fmt.Errorf("quarantine damaged items: %w", err)
@@ -62,7 +62,7 @@ func (r *Relay) quarantine(ctx context.Context, items []store.Item) error {
 
 // quarantineIfDamaged checks the stored copy of an item and reports whether it has
 // just been quarantined as damaged.
-func (c *change) quarantineIfDamaged(it store.Item, now time.Time) (bool, error) {
+func (c *txn) quarantineIfDamaged(it store.Item, now time.Time) (bool, error) {
 	tx, err := capability.Optional[store.DamageTx](c)
 	if tx == nil {
 		return false, err
@@ -71,24 +71,24 @@ func (c *change) quarantineIfDamaged(it store.Item, now time.Time) (bool, error)
 		return false, err
 	}
 	it.Held = true
-	return true, c.did(Effect{Kind: Damaged, At: now, Host: it.Target, Item: it, Seq: it.Seq})
+	return true, c.emitEffect(Effect{Kind: Damaged, At: now, Host: it.Target, Item: it, Seq: it.Seq})
 }
 
 // returnToSender lets the sender push a damaged item again, and sends it the signed
 // expiry notice, because 0.5.x hosts never resend accepted mail on their own. It
 // returns one of the Notice constants, or "" if the notice has to wait until the item
 // is discarded or expires.
-func (c *change) returnToSender(it store.Item, now time.Time) (string, error) {
+func (c *txn) returnToSender(it store.Item, now time.Time) (string, error) {
 	tx, err := capability.Optional[store.DamageTx](c)
 	if tx != nil {
 		err = tx.ForgetItem(it)
 	}
-	if err != nil || c.r.keyless() {
+	if err != nil || c.r.lacksKey() {
 		return "", err
 	}
 	it.Held = true
-	notice, result, err := c.notice(it, now, now)
-	if err != nil || result == noticeOverCap {
+	notice, result, err := c.makeNotice(it, now, now)
+	if err != nil || result == noticeOverQuota {
 		return "", err
 	}
 	if result == NoticeQueued {
@@ -99,7 +99,7 @@ func (c *change) returnToSender(it store.Item, now time.Time) (string, error) {
 
 // refuseDamaged sets o.Problem if a held item is damaged and so cannot be released.
 // The operator wants it delivered, so it goes back to its sender.
-func (c *change) refuseDamaged(o *Outcome, it store.Item, now time.Time) error {
+func (c *txn) refuseDamaged(o *Outcome, it store.Item, now time.Time) error {
 	if _, err := c.quarantineIfDamaged(it, now); err != nil {
 		return err
 	}

@@ -21,27 +21,27 @@ const (
 )
 
 const (
-	// denialLife is the least that an entry of the issuer's lasts: no token that was
+	// minDenialLife is the least that an entry of the issuer's lasts: no token that was
 	// given out before it is good for longer.
-	denialLife = LongestSession + tokenLeeway
+	minDenialLife = LongestSession + tokenLeeway
 	// tokenLeeway is what clocks may differ by where tokens are checked.
 	tokenLeeway = time.Minute
-	// denialShown is how long a denial that is over can still be seen.
-	denialShown = 24 * time.Hour
-	// listRemembered is how long a list is remembered at most. An older one is
+	// expiredDenialRetention is how long a denial that is over can still be seen.
+	expiredDenialRetention = 24 * time.Hour
+	// denyListRetention is how long a list is remembered at most. An older one is
 	// refused by its iat.
-	listRemembered = 7 * 24 * time.Hour
-	// denyChunk is how many entries one transaction takes: nobody else can write
+	denyListRetention = 7 * 24 * time.Hour
+	// denyBatch is how many entries one transaction takes: nobody else can write
 	// meanwhile.
-	denyChunk = 500
-	// deniedHosts is how many keys of one entry are told one by one; older keys of
+	denyBatch = 500
+	// maxDeniedEffects is how many keys of one entry are told one by one; older keys of
 	// hosts that have rotated count, too.
-	deniedHosts = 100
+	maxDeniedEffects = 100
 )
 
 var (
-	errListSeen  = refuse(Conflict, "SEEN", "this deny list was taken before")
-	errListOlder = refuse(Conflict, "OLDER", "a newer deny list was taken before")
+	errListSeen  = newError(Conflict, "SEEN", "this deny list was taken before")
+	errListOlder = newError(Conflict, "OLDER", "a newer deny list was taken before")
 )
 
 // DenyResult is the result of [Relay.Deny].
@@ -61,17 +61,17 @@ func (r *Relay) Hosted() bool { return r.issuer != nil }
 // are never added twice, so a failed call can be repeated.
 func (r *Relay) Deny(ctx context.Context, source, token string) (res DenyResult, err error) {
 	if r.issuer == nil {
-		return res, refuse(NotFound, "NOT_FOUND", "this relay has no accounts issuer")
+		return res, newError(NotFound, "NOT_FOUND", "this relay has no accounts issuer")
 	}
 	list, err := r.issuer.VerifyDenials(ctx, token)
 	if err != nil {
 		return res, err
 	}
 	for rest := list.Deny; ; {
-		n := min(r.batchSize(denyChunk), len(rest))
+		n := min(r.batchSize(denyBatch), len(rest))
 		added, known := int64(0), false
-		err := r.update(ctx, func(c *change) (err error) {
-			added, known, err = c.takeDenials(source, list, rest[:n], n == len(rest))
+		err := r.update(ctx, func(c *txn) (err error) {
+			added, known, err = c.applyDenyEntries(source, list, rest[:n], n == len(rest))
 			return err
 		})
 		if err != nil {
@@ -83,36 +83,36 @@ func (r *Relay) Deny(ctx context.Context, source, token string) (res DenyResult,
 		}
 	}
 	if res.Added > 0 {
-		r.log.Info("the accounts issuer denied hosts", "source", source, "list", quoted(list.ID), "added", res.Added)
+		r.log.Info("the accounts issuer denied hosts", "source", source, "list", quoteForLog(list.ID), "added", res.Added)
 	}
 	return res, nil
 }
 
-// takeDenials adds entries of a list, and remembers the list with its last ones.
-func (c *change) takeDenials(source string, list DenyList, entries []DenyEntry, last bool) (added int64, known bool, err error) {
-	if err := c.mayTake(source, list); errors.Is(err, errListSeen) && source == SourceIssuerList {
+// applyDenyEntries adds entries of a list, and remembers the list with its last ones.
+func (c *txn) applyDenyEntries(source string, list DenyList, entries []DenyEntry, last bool) (added int64, known bool, err error) {
+	if err := c.checkDenyList(source, list); errors.Is(err, errListSeen) && source == SourceIssuerList {
 		return 0, true, nil
 	} else if err != nil {
 		return 0, false, err
 	}
-	line := newActionLine("deny", source, "deny list "+quoted(list.ID), c.r.now())
+	entry := newActionEntry("deny", source, "deny list "+quoteForLog(list.ID), c.r.now())
 	for _, e := range entries {
 		d := store.Denial{
 			HostFP: e.HostFP, ClientID: e.ClientID, Reason: cmp.Or(wire.Cut(e.Reason, 200), "denied by the accounts issuer"),
-			Source: source, AddedAt: line.at, Until: storedTime(e.Until),
+			Source: source, AddedAt: entry.at, Until: storedTime(e.Until),
 		}
-		n, err := c.addIssuerDenial(d, &line)
+		n, err := c.addIssuerDenial(d, &entry)
 		if err != nil {
 			return 0, false, err
 		}
 		added += n
 	}
 	if added > 0 {
-		line.Added = added
-		if err := c.logAction(line); err != nil {
+		entry.Added = added
+		if err := c.logAction(entry); err != nil {
 			return 0, false, err
 		}
-		if err := c.did(Effect{Kind: DenyListed, At: line.at, Count: added, Actor: source}); err != nil {
+		if err := c.emitEffect(Effect{Kind: DenyListed, At: entry.at, Count: added, Actor: source}); err != nil {
 			return 0, false, err
 		}
 	}
@@ -120,14 +120,14 @@ func (c *change) takeDenials(source string, list DenyList, entries []DenyEntry, 
 		return added, false, nil
 	}
 	expires := list.Expires.Add(tokenLeeway)
-	if most := line.at.Add(listRemembered); expires.After(most) {
-		expires = most
+	if limit := entry.at.Add(denyListRetention); expires.After(limit) {
+		expires = limit
 	}
 	return added, false, c.PutDenyList(store.DenyList{ID: list.ID, Source: source, IAT: list.IAT, Expires: storedTime(expires)})
 }
 
-// mayTake refuses a list that was taken, or that is older than one that was.
-func (c *change) mayTake(source string, list DenyList) error {
+// checkDenyList refuses a list that was taken, or that is older than one that was.
+func (c *txn) checkDenyList(source string, list DenyList) error {
 	_, err := c.DenyList(list.ID)
 	if err == nil {
 		return errListSeen
@@ -139,61 +139,61 @@ func (c *change) mayTake(source string, list DenyList) error {
 	if err == nil && list.IAT.Before(newest.IAT) {
 		return errListOlder
 	}
-	return present(err)
+	return ignoreNotFound(err)
 }
 
 // addIssuerDenial adds an entry of the issuer's, and one for the key that a host it
 // names has rotated to: a host does not shake a denial off by a new key.
-func (c *change) addIssuerDenial(d store.Denial, line *actionLine) (added int64, err error) {
+func (c *txn) addIssuerDenial(d store.Denial, entry *actionEntry) (added int64, err error) {
 	fps, err := c.withSuccessors(d.HostFP)
 	if err != nil {
 		return 0, err
 	}
 	for _, fp := range fps {
 		d.HostFP = fp
-		there, err := c.standsAsLong(d)
+		exists, err := c.hasLongerDenial(d)
 		if err != nil {
 			return added, err
 		}
-		if there {
+		if exists {
 			continue
 		}
 		put := d
-		if least := d.AddedAt.Add(denialLife); !put.Until.IsZero() && put.Until.Before(least) {
+		if least := d.AddedAt.Add(minDenialLife); !put.Until.IsZero() && put.Until.Before(least) {
 			put.Until = least
 		}
 		if err := c.AddDenial(put); err != nil {
 			return added, err
 		}
 		added++
-		if len(line.Denials) < maxDenialLines {
-			line.Denials = append(line.Denials, lineOf(put))
+		if len(entry.Denials) < maxLoggedDenials {
+			entry.Denials = append(entry.Denials, newDenialEntry(put))
 		}
-		if err := c.tellDenied(put); err != nil {
+		if err := c.reportDenied(put); err != nil {
 			return added, err
 		}
 	}
 	return added, nil
 }
 
-// standsAsLong reports whether a denial like d was added that lasts as long, or was
+// hasLongerDenial reports whether a denial like d was added that lasts as long, or was
 // to. A list that is pulled again and again must not add its old entries anew.
-func (c *change) standsAsLong(d store.Denial) (there bool, err error) {
+func (c *txn) hasLongerDenial(d store.Denial) (exists bool, err error) {
 	err = c.DenialsNaming(d.HostFP, d.ClientID, func(o store.Denial) bool {
-		there = o.Source == d.Source && (o.Until.IsZero() || !d.Until.IsZero() && !o.Until.Before(d.Until))
-		return !there
+		exists = o.Source == d.Source && (o.Until.IsZero() || !d.Until.IsZero() && !o.Until.Before(d.Until))
+		return !exists
 	})
-	return there, err
+	return exists, err
 }
 
 // withSuccessors is a fingerprint, and those of the keys that hosts of it have now.
 // "", for any host, is itself alone.
-func (c *change) withSuccessors(fp string) (list []string, err error) {
+func (c *txn) withSuccessors(fp string) (list []string, err error) {
 	list = []string{fp}
 	if fp == "" {
 		return list, nil
 	}
-	hosts, err := c.ByFingerprint(fp, deniedHosts)
+	hosts, err := c.ByFingerprint(fp, maxDeniedEffects)
 	if err != nil {
 		return nil, err
 	}
@@ -209,27 +209,27 @@ func (c *change) withSuccessors(fp string) (list []string, err error) {
 	return list, nil
 }
 
-// tellDenied tells the observers, and then the long polls, of the hosts that a new
+// reportDenied tells the observers, and then the long polls, of the hosts that a new
 // denial is about. One that is about very many is told as one about all.
-func (c *change) tellDenied(d store.Denial) error {
-	hosts, more, err := c.namedBy(d, deniedHosts)
+func (c *txn) reportDenied(d store.Denial) error {
+	hosts, more, err := c.hostsDeniedBy(d, maxDeniedEffects)
 	if err != nil {
 		return err
 	}
 	if more {
-		return c.did(Effect{Kind: Denied, At: d.AddedAt, Count: deniedHosts})
+		return c.emitEffect(Effect{Kind: Denied, At: d.AddedAt, Count: maxDeniedEffects})
 	}
 	for _, e := range hosts {
-		if err := c.did(Effect{Kind: Denied, At: d.AddedAt, Host: e.Key}); err != nil {
+		if err := c.emitEffect(Effect{Kind: Denied, At: d.AddedAt, Host: e.Key}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// namedBy lists the live hosts that a denial is about, of the first limit keys that
+// hostsDeniedBy lists the live hosts that a denial is about, of the first limit keys that
 // it names. more: it names others, too.
-func (c *change) namedBy(d store.Denial, limit int) (hosts []store.Enrolment, more bool, err error) {
+func (c *txn) hostsDeniedBy(d store.Denial, limit int) (hosts []store.Enrolment, more bool, err error) {
 	var all []store.Enrolment
 	if d.HostFP != "" {
 		all, err = c.ByFingerprint(d.HostFP, limit+1)
@@ -257,22 +257,22 @@ func (r *Relay) PruneDenials(ctx context.Context) (pruned int64, err error) {
 	}
 	for {
 		var n int64
-		err := r.update(ctx, func(c *change) (err error) {
-			if jump, err := r.watch.suspicion(c); jump != nil || err != nil {
+		err := r.update(ctx, func(c *txn) (err error) {
+			if jump, err := r.clockWatch.currentJump(c); jump != nil || err != nil {
 				return err
 			}
-			if n, err = c.PruneDenials(now.Add(-denialShown), now.Add(-denialLife), denyChunk); err != nil {
+			if n, err = c.PruneDenials(now.Add(-expiredDenialRetention), now.Add(-minDenialLife), denyBatch); err != nil {
 				return err
 			}
 			_, err = c.ForgetDenyLists(now)
 			return err
 		})
 		pruned += n
-		if err != nil || n < denyChunk {
+		if err != nil || n < denyBatch {
 			return pruned, err
 		}
 	}
 }
 
-// quoted is text from outside as a log may have it.
-func quoted(s string) string { return fmt.Sprintf("%.100q", s) }
+// quoteForLog is text from outside as a log may have it.
+func quoteForLog(s string) string { return fmt.Sprintf("%.100q", s) }

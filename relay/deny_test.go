@@ -28,8 +28,8 @@ func (r *rig) deny(source, token string) relay.DenyResult {
 	return res
 }
 
-// all lists every denial, last added first.
-func (r *rig) all() (list []store.Denial) {
+// allDenials lists every denial, last added first.
+func (r *rig) allDenials() (list []store.Denial) {
 	r.t.Helper()
 	r.view(func(v store.Reader) error {
 		return v.Denials("", 0, func(d store.Denial) bool { list = append(list, d); return true })
@@ -65,14 +65,14 @@ func TestDenialsOfTheIssuer(t *testing.T) {
 			p, other := r.poll(t.Context(), beta, relay.PullQuery{}), r.poll(t.Context(), alpha, relay.PullQuery{})
 			same(t, "added", r.deny(relay.SourceIssuer, list("l-1", 0, e)).Added, 1)
 			r.caller(alpha)
-			other.waits("another host's poll")
+			other.wantWaiting("another host's poll")
 			if !tt.hit {
-				p.waits("poll")
+				p.wantWaiting("poll")
 				r.caller(beta)
 			} else {
-				_, err := p.answer("poll", 0)
+				_, err := p.wantResult("poll", 0)
 				refused(t, "poll", err, relay.Unauthorized, "DENIED")
-				_, err = r.hop(beta)
+				_, err = r.authenticate(beta)
 				same(t, "what it is told", refused(t, "hop", err, relay.Unauthorized, "DENIED").Text, "stolen")
 				refused(t, "enrol", r.tryEnrol(beta, "", quarter.proof()), relay.Forbidden, "DENIED")
 				r.pushed(alpha, mail(alpha, beta), "accepted") // its mail waits for it
@@ -81,7 +81,7 @@ func TestDenialsOfTheIssuer(t *testing.T) {
 			if tt.hit {
 				return
 			}
-			_, err := p.answer("poll", wait)
+			_, err := p.wantResult("poll", wait)
 			ok(t, "poll", err)
 		})
 	}
@@ -104,7 +104,7 @@ func TestDeniedCredentialIsReplaced(t *testing.T) {
 
 // Lists come once, and in the order in which they were made; of a pulled one that
 // is the same as before nothing is new.
-func TestDenyListsComeOnce(t *testing.T) {
+func TestDenyListIsAppliedOnce(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, hosted)
 	h := wiretest.NewHost("mallory")
@@ -175,8 +175,8 @@ func TestDenialsEnd(t *testing.T) {
 	prune(1)
 	r.clock.Add(day)
 	prune(1)
-	same(t, "left", len(r.all()), 1)
-	_, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: r.all()[0].ID}, operator)
+	same(t, "left", len(r.allDenials()), 1)
+	_, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: r.allDenials()[0].ID}, operator)
 	ok(t, "remove", err)
 	denied(3*day, false, false, false)
 }
@@ -188,7 +188,7 @@ func TestDenialsFollowRotations(t *testing.T) {
 	first := r.enrol("beta", quarter.proof())
 	last := r.rotated(r.rotated(first))
 	same(t, "added", r.deny(relay.SourceIssuer, list("l-1", 0, byKey(first))).Added, 2)
-	_, err := r.hop(last)
+	_, err := r.authenticate(last)
 	refused(t, "hop", err, relay.Unauthorized, "DENIED")
 	_, err = r.rotate(last, wiretest.NewHost("beta"))
 	refused(t, "rotate", err, relay.BadRequest, "DENIED")
@@ -223,11 +223,11 @@ func TestOperatorDenialsFollowRotations(t *testing.T) {
 			changed, err := tt.deny(r, first)
 			ok(t, "deny", err)
 			same(t, "changed", changed, true)
-			_, err = p.answer("poll", 0)
+			_, err = p.wantResult("poll", 0)
 			refused(t, "poll", err, relay.Unauthorized, "DENIED")
-			_, err = r.hop(last)
+			_, err = r.authenticate(last)
 			same(t, "what it is told", refused(t, "hop", err, relay.Unauthorized, "DENIED").Text, "lost")
-			same(t, "of the old key and of the last", len(r.all()), 2)
+			same(t, "of the old key and of the last", len(r.allDenials()), 2)
 			before := r.dump()
 			changed, err = tt.deny(r, first)
 			ok(t, "again", err)
@@ -250,18 +250,18 @@ func TestLongDenyList(t *testing.T) {
 		return tx.AddDenial(store.Denial{ClientID: "c-7", Reason: "closed", Source: relay.SourceIssuer, AddedAt: t0})
 	}))
 	same(t, "added", r.deny(relay.SourceIssuer, list("l-1", 0, entries...)).Added, 1200)
-	same(t, "denials", len(r.all()), 1201)
+	same(t, "denials", len(r.allDenials()), 1201)
 	added := 0
 	for _, o := range r.log("deny") {
-		var line struct {
+		var entry struct {
 			Actor   string
 			Added   int
 			Denials []any
 		}
-		ok(t, "the log's line", json.Unmarshal(o.Receipt, &line))
-		same(t, "actor", line.Actor, "issuer")
-		same(t, "named", len(line.Denials), 50)
-		added += line.Added
+		ok(t, "the log's line", json.Unmarshal(o.Receipt, &entry))
+		same(t, "actor", entry.Actor, "issuer")
+		same(t, "named", len(entry.Denials), 50)
+		added += entry.Added
 	}
 	same(t, "added by the log", added, 1200)
 }
@@ -281,7 +281,7 @@ func TestDenialOfManyHosts(t *testing.T) {
 		}
 		r.deny(relay.SourceIssuer, list("l-1", 0, relay.DenyEntry{ClientID: "c-1"}))
 		for _, p := range polls {
-			_, err := p.answer("poll", 0)
+			_, err := p.wantResult("poll", 0)
 			refused(t, "poll", err, relay.Unauthorized, "DENIED")
 		}
 	})
@@ -300,7 +300,7 @@ func TestDenialOfManyKeys(t *testing.T) {
 		last := r.rotatedBehind(h)
 		p := r.poll(t.Context(), last, relay.PullQuery{})
 		r.deny(relay.SourceIssuer, list("l-1", 0, relay.DenyEntry{ClientID: "c-1"}))
-		_, err := p.answer("poll", 0)
+		_, err := p.wantResult("poll", 0)
 		refused(t, "poll", err, relay.Unauthorized, "DENIED")
 	})
 }
@@ -320,7 +320,7 @@ func (r *rig) rotatedBehind(h *wiretest.Host) *wiretest.Host {
 
 // A dry run of a denial wakes nobody, and one of a credential that is removed lets
 // its hosts in again.
-func TestDryDenialWakesNobody(t *testing.T) {
+func TestDryDenialWakesNoPoll(t *testing.T) {
 	t.Parallel()
 	bubble(t, "dry", func(t *testing.T) {
 		r := newRig(t, hosted)
@@ -331,15 +331,15 @@ func TestDryDenialWakesNobody(t *testing.T) {
 		_, changed, err := r.relay.AddDenial(t.Context(), relay.DenialSpec{ClientID: "c-1"}, dry)
 		ok(t, "dry run", err)
 		same(t, "changed", changed, true)
-		p.waits("after a dry run")
+		p.wantWaiting("after a dry run")
 		d, _, err := r.relay.AddDenial(t.Context(), relay.DenialSpec{ClientID: "c-1"}, because("lost"))
 		ok(t, "deny", err)
-		_, err = p.answer("poll", 0)
+		_, err = p.wantResult("poll", 0)
 		refused(t, "poll", err, relay.Unauthorized, "DENIED")
 		_, err = r.relay.Unblock(t.Context(), relay.DenialRef{ID: d.ID}, operator)
 		ok(t, "remove", err)
-		line := r.receiptOf("unblock")
-		same(t, "whom", line.Host.Name+" "+line.Host.Fingerprint, "beta "+beta.Pub().Fingerprint())
+		entry := r.lastLogEntry("unblock")
+		same(t, "whom", entry.Host.Name+" "+entry.Host.Fingerprint, "beta "+beta.Pub().Fingerprint())
 		r.caller(beta)
 	})
 }
@@ -358,14 +358,14 @@ func TestOperatorDenies(t *testing.T) {
 	d, changed := add(relay.DenialSpec{ClientID: "c-1"})
 	same(t, "changed", changed, true)
 	same(t, "client", d.ClientID, "c-1")
-	_, err := r.hop(beta)
+	_, err := r.authenticate(beta)
 	same(t, "what it is told", refused(t, "hop", err, relay.Unauthorized, "DENIED").Text, "lost")
 	again, changed := add(relay.DenialSpec{ClientID: "c-1"})
 	same(t, "changed", changed, false)
 	same(t, "id", again.ID, d.ID)
 	longer, changed := add(relay.DenialSpec{ClientID: "c-1", Until: t0.Add(time.Hour)})
 	same(t, "changed", changed, true)
-	same(t, "denials", len(r.all()), 1)
+	same(t, "denials", len(r.allDenials()), 1)
 	was, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: longer.ID}, operator)
 	ok(t, "remove", err)
 	same(t, "removed", was.ClientID, "c-1")

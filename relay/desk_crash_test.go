@@ -27,7 +27,7 @@ const crashChild = "MBX_DESK_CRASH_CHILD" // the folder of the store
 
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(crashChild); dir != "" {
-		fmt.Fprintln(os.Stderr, deskForEver(dir))
+		fmt.Fprintln(os.Stderr, runCrashWorker(dir))
 		os.Exit(1)
 	}
 	os.Exit(m.Run())
@@ -49,16 +49,16 @@ func openCrashed(dir string) (*sqlite.Store, error) {
 	})
 }
 
-// desk is the child: a relay under load, with an operator who holds, releases and
+// crashWorker is the child: a relay under load, with an operator who holds, releases and
 // discards what comes in. It says each thing once it was answered, and what it
 // pulled before it acks that.
-type desk struct {
+type crashWorker struct {
 	*relay.Relay
 	beta *wiretest.Host
 	mu   sync.Mutex
 }
 
-func (d *desk) say(format string, args ...any) {
+func (d *crashWorker) printLine(format string, args ...any) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if _, err := fmt.Printf(format+" .\n", args...); err != nil {
@@ -66,7 +66,7 @@ func (d *desk) say(format string, args ...any) {
 	}
 }
 
-func deskForEver(dir string) error {
+func runCrashWorker(dir string) error {
 	st, err := openCrashed(dir)
 	if err != nil {
 		return err
@@ -78,7 +78,7 @@ func deskForEver(dir string) error {
 	if err != nil {
 		return err
 	}
-	d := &desk{Relay: r, beta: wiretest.NewHost(crashTarget)}
+	d := &crashWorker{Relay: r, beta: wiretest.NewHost(crashTarget)}
 	d.beta.Key = crashKey(dir, crashTarget)
 	// List these before the senders start, which release the items that they hold.
 	var left []relay.ItemRef
@@ -96,10 +96,10 @@ func deskForEver(dir string) error {
 	for _, name := range crashSenders {
 		h := wiretest.NewHost(name)
 		h.Key = crashKey(dir, name)
-		begin(func() error { return d.pushAndJudge(h) })
+		begin(func() error { return d.pushAndModerate(h) })
 	}
 	begin(d.pullAndAck)
-	begin(func() error { return d.judgeTheHeld(left) })
+	begin(func() error { return d.moderateHeld(left) })
 	for {
 		if err := <-failed; err != nil {
 			return err
@@ -111,19 +111,19 @@ func callerOf(h *wiretest.Host) relay.Caller {
 	return relay.Caller{Enrolment: store.Enrolment{Key: h.Pub(), Name: h.Name}}
 }
 
-// pushAndJudge pushes, and of every four items lets one pass, holds one, releases
+// pushAndModerate pushes, and of every four items lets one pass, holds one, releases
 // one and discards one; then it retries an older push, which must be known.
-func (d *desk) pushAndJudge(h *wiretest.Host) error {
+func (d *crashWorker) pushAndModerate(h *wiretest.Host) error {
 	for i := 0; ; i++ {
 		it := mail(h, d.beta)
 		res, err := d.Push(context.Background(), callerOf(h), []wire.PushItem{it})
 		if err != nil || res[0].Status != "accepted" {
 			return fmt.Errorf("push: %v, %v", res, err)
 		}
-		d.say("put %s %s", it.ID, h.Name)
+		d.printLine("put %s %s", it.ID, h.Name)
 		at := ref(d.beta, res[0].Targets[0].Seq, it)
 		if i%4 > 0 {
-			if err := d.judge(at, i%4); err != nil {
+			if err := d.moderateItem(at, i%4); err != nil {
 				return err
 			}
 		}
@@ -134,53 +134,53 @@ func (d *desk) pushAndJudge(h *wiretest.Host) error {
 	}
 }
 
-// judge holds an item unless it was acked already, and then: 1 leaves it there, 2
+// moderateItem holds an item unless it was acked already, and then: 1 leaves it there, 2
 // releases and 3 discards it.
-func (d *desk) judge(at relay.ItemRef, how int) error {
+func (d *crashWorker) moderateItem(at relay.ItemRef, how int) error {
 	list, err := d.Hold(context.Background(), []relay.ItemRef{at}, operator)
 	if err != nil || !list[0].Done {
 		return err
 	}
-	d.say("held %s %d", at.ID, at.Seq)
-	return d.end(at, how)
+	d.printLine("held %s %d", at.ID, at.Seq)
+	return d.releaseOrDiscard(at, how)
 }
 
-func (d *desk) end(at relay.ItemRef, how int) error {
+func (d *crashWorker) releaseOrDiscard(at relay.ItemRef, how int) error {
 	switch how {
 	case 2:
 		list, err := d.Release(context.Background(), []relay.ItemRef{at}, operator)
 		if err != nil || !list[0].Done {
 			return errors.Join(err, fmt.Errorf("release: %+v", list))
 		}
-		d.say("released %s %d", at.ID, list[0].NewSeq)
+		d.printLine("released %s %d", at.ID, list[0].NewSeq)
 	case 3:
 		list, err := d.Discard(context.Background(), []relay.ItemRef{at}, operator)
 		if err != nil || !list[0].Done {
 			return errors.Join(err, fmt.Errorf("discard: %+v", list))
 		}
-		d.say("discarded %s", at.ID)
+		d.printLine("discarded %s", at.ID)
 	}
 	return nil
 }
 
-// judgeTheHeld ends two of three that the runs before left in quarantine.
-func (d *desk) judgeTheHeld(left []relay.ItemRef) (err error) {
+// moderateHeld ends two of three that the runs before left in quarantine.
+func (d *crashWorker) moderateHeld(left []relay.ItemRef) (err error) {
 	for i, at := range left {
 		if err == nil {
-			err = d.end(at, 1+i%3)
+			err = d.releaseOrDiscard(at, 1+i%3)
 		}
 	}
 	return err
 }
 
-func (d *desk) pullAndAck() error {
+func (d *crashWorker) pullAndAck() error {
 	for after := int64(0); ; {
 		p, err := d.Pull(context.Background(), callerOf(d.beta), relay.PullQuery{After: after, Limit: 8, Wait: time.Second})
 		if err != nil {
 			return err
 		}
 		for _, it := range p.Items {
-			d.say("got %s %d", it.ID, it.Seq)
+			d.printLine("got %s %d", it.ID, it.Seq)
 		}
 		after = p.LastSeq
 		if len(p.Items) > 0 {
@@ -200,7 +200,7 @@ type crashLog struct {
 	over      map[string]bool // it was found delivered or discarded, and never comes back
 }
 
-func (c *crashLog) read(line string) {
+func (c *crashLog) parseLine(line string) {
 	f := strings.Fields(line)
 	if len(f) == 0 || f[len(f)-1] != "." {
 		return // cut off by the kill: not said
@@ -220,11 +220,11 @@ func (c *crashLog) read(line string) {
 	}
 }
 
-// TestCrashDesk kills a relay whose operator holds, releases and discards under
+// TestCrashDuringAdminActions kills a relay whose operator holds, releases and discards under
 // load, again and again on one store: whatever was accepted is in exactly one
 // place, queued, held, discarded with its notice queued, or pulled and acked.
 // MBX_TORTURE_ROUNDS says how often.
-func TestCrashDesk(t *testing.T) {
+func TestCrashDuringAdminActions(t *testing.T) {
 	t.Parallel()
 	rounds := 3
 	if raceDetector { // which a kill tells nothing
@@ -250,20 +250,20 @@ func TestCrashDesk(t *testing.T) {
 		return nil
 	}))
 	ok(t, "close", st.Close())
-	said := &crashLog{map[string]string{}, map[string]int64{}, map[string]bool{}, map[string]bool{}, map[string]bool{}}
+	output := &crashLog{map[string]string{}, map[string]int64{}, map[string]bool{}, map[string]bool{}, map[string]bool{}}
 	for round := range rounds {
 		stopAt := 1 + rnd.IntN(500)
-		killedAfter(t, dir, stopAt, said)
-		said.verify(t, dir)
+		killedAfter(t, dir, stopAt, output)
+		output.verify(t, dir)
 		if t.Failed() {
 			t.Fatalf("round %d of %d, killed after %d lines", round+1, rounds, stopAt)
 		}
 	}
-	t.Logf("%d rounds, %d items, %d discarded, %d held, %d over", rounds, len(said.sender), len(said.discarded), len(said.held), len(said.over))
+	t.Logf("%d rounds, %d items, %d discarded, %d held, %d over", rounds, len(output.sender), len(output.discarded), len(output.held), len(output.over))
 }
 
 // killedAfter runs a child until it has said n lines, and reads all that it said.
-func killedAfter(t *testing.T, dir string, n int, said *crashLog) {
+func killedAfter(t *testing.T, dir string, n int, output *crashLog) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -276,7 +276,7 @@ func killedAfter(t *testing.T, dir string, n int, said *crashLog) {
 	ok(t, "start", child.Start())
 	lines := 0
 	for sc := bufio.NewScanner(out); sc.Scan(); { // to its end: what was said before the kill counts
-		said.read(sc.Text())
+		output.parseLine(sc.Text())
 		if lines++; lines == n {
 			ok(t, "kill", child.Process.Kill()) // SIGKILL: no defers, no Close
 		}
@@ -297,19 +297,19 @@ func (c *crashLog) verify(t *testing.T, dir string) {
 		ok(t, "close", st.Close())
 	}()
 	beta := crashKey(dir, crashTarget).Public()
-	places := map[string][]string{} // of each item
+	indexes := map[string][]string{} // of each item
 	ok(t, "look", st.View(t.Context(), func(v store.Reader) error {
-		if err := v.Page(beta, 0, 1<<30, func(it store.Item) bool { places[it.ID] = append(places[it.ID], "queued"); return true }); err != nil {
+		if err := v.Page(beta, 0, 1<<30, func(it store.Item) bool { indexes[it.ID] = append(indexes[it.ID], "queued"); return true }); err != nil {
 			return err
 		}
-		if err := v.Held(func(it store.HeldItem) bool { places[it.ID] = append(places[it.ID], "held"); return true }); err != nil {
+		if err := v.Held(func(it store.HeldItem) bool { indexes[it.ID] = append(indexes[it.ID], "held"); return true }); err != nil {
 			return err
 		}
 		for _, name := range crashSenders {
 			err := v.Page(crashKey(dir, name).Public(), 0, 1<<30, func(it store.Item) bool {
 				n, err := wire.ParseExpiryNotice(it.Wire, crashKey(dir, "relay").Public())
 				ok(t, "notice", err)
-				places[n.ItemID] = append(places[n.ItemID], "discarded")
+				indexes[n.ItemID] = append(indexes[n.ItemID], "discarded")
 				return true
 			})
 			if err != nil {
@@ -321,20 +321,20 @@ func (c *crashLog) verify(t *testing.T, dir string) {
 			if err != nil {
 				return fmt.Errorf("dedup of %s: %w", id, err)
 			}
-			c.judge(t, id, d.Seq, places[id])
+			c.verifyItem(t, id, d.Seq, indexes[id])
 		}
 		return nil
 	}))
-	for id, at := range places { // those that nobody was told of, too
+	for id, at := range indexes { // those that nobody was told of, too
 		if len(at) > 1 {
 			t.Errorf("%s is in %v; want it in one place", id, at)
 		}
 	}
 }
 
-// judge looks at one item that was accepted, by where it is and the seq that the
+// verifyItem looks at one item that was accepted, by where it is and the seq that the
 // relay remembers of it.
-func (c *crashLog) judge(t *testing.T, id string, seq int64, at []string) {
+func (c *crashLog) verifyItem(t *testing.T, id string, seq int64, at []string) {
 	t.Helper()
 	place := strings.Join(at, " and ")
 	heldAs, held := c.held[id]

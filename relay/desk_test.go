@@ -20,15 +20,15 @@ import (
 
 // What the tests of an operator's deeds share.
 
-// deedOf is one of Hold, Release and Discard.
-type deedOf func(context.Context, []relay.ItemRef, relay.Deed) ([]relay.Outcome, error)
+// itemActionFunc is one of Hold, Release and Discard.
+type itemActionFunc func(context.Context, []relay.ItemRef, relay.Deed) ([]relay.Outcome, error)
 
 func ref(h *wiretest.Host, seq int64, it wire.PushItem) relay.ItemRef {
 	return relay.ItemRef{Target: h.Pub(), Seq: seq, ID: it.ID}
 }
 
-// done does something to items, and to all of them.
-func (r *rig) done(do deedOf, refs ...relay.ItemRef) []relay.Outcome {
+// mustApply does something to items, and to all of them.
+func (r *rig) mustApply(do itemActionFunc, refs ...relay.ItemRef) []relay.Outcome {
 	r.t.Helper()
 	list := r.outcomes(do, refs...)
 	for _, o := range list {
@@ -39,7 +39,7 @@ func (r *rig) done(do deedOf, refs ...relay.ItemRef) []relay.Outcome {
 	return list
 }
 
-func (r *rig) outcomes(do deedOf, refs ...relay.ItemRef) []relay.Outcome {
+func (r *rig) outcomes(do itemActionFunc, refs ...relay.ItemRef) []relay.Outcome {
 	r.t.Helper()
 	list, err := do(context.Background(), refs, operator)
 	if err != nil || len(list) != len(refs) {
@@ -51,8 +51,8 @@ func (r *rig) outcomes(do deedOf, refs ...relay.ItemRef) []relay.Outcome {
 	return list
 }
 
-// undone expects nothing to be done to an item, nor anything to change.
-func (r *rig) undone(what string, do deedOf, ref relay.ItemRef, problem string) {
+// wantSkipped expects nothing to be done to an item, nor anything to change.
+func (r *rig) wantSkipped(what string, do itemActionFunc, ref relay.ItemRef, problem string) {
 	r.t.Helper()
 	before := r.dump()
 	o := r.outcomes(do, ref)[0]
@@ -60,8 +60,8 @@ func (r *rig) undone(what string, do deedOf, ref relay.ItemRef, problem string) 
 	same(r.t, what+": the store", r.dump(), before)
 }
 
-// quarantine names what is held: "1:id 2:id".
-func (r *rig) quarantine() string {
+// heldItems names what is held: "1:id 2:id".
+func (r *rig) heldItems() string {
 	r.t.Helper()
 	var items []store.Item
 	r.view(func(v store.Reader) error {
@@ -70,8 +70,8 @@ func (r *rig) quarantine() string {
 	return seqs(items)
 }
 
-// receiptOf is the last line of the log of a kind.
-func (r *rig) receiptOf(op string) (line struct {
+// lastLogEntry is the last line of the log of a kind.
+func (r *rig) lastLogEntry(op string) (entry struct {
 	V             int
 	Type, At      string
 	Actor, Reason string
@@ -97,14 +97,14 @@ func (r *rig) receiptOf(op string) (line struct {
 		r.t.Fatalf("log: got no line of %s", op)
 	}
 	last := ops[len(ops)-1]
-	ok(r.t, "decode", json.Unmarshal(last.Receipt, &line))
-	same(r.t, op+": head of the receipt", fmt.Sprint(line.V, line.Type, line.At, line.Actor, line.Reason),
+	ok(r.t, "decode", json.Unmarshal(last.Receipt, &entry))
+	same(r.t, op+": head of the receipt", fmt.Sprint(entry.V, entry.Type, entry.At, entry.Actor, entry.Reason),
 		fmt.Sprint(1, "relay-"+op, wire.FormatTime(last.At), operator.Actor, operator.Reason))
-	return line
+	return entry
 }
 
-// notice is the only item that waits for a host, which must be a notice of expiry.
-func (r *rig) notice(h *wiretest.Host) wire.ExpiryNotice {
+// onlyNotice is the only item that waits for a host, which must be a notice of expiry.
+func (r *rig) onlyNotice(h *wiretest.Host) wire.ExpiryNotice {
 	r.t.Helper()
 	page := r.pull(h, relay.PullQuery{})
 	if len(page.Items) != 1 || page.Items[0].Kind != store.KindExpired {
@@ -124,7 +124,7 @@ func (r *rig) dump() string {
 	defer db.Close()
 	db.SetMaxOpenConns(1)
 	var tables []string
-	for _, row := range rows(r.t, db, "SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name") {
+	for _, row := range queryRows(r.t, db, "SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name") {
 		tables = append(tables, strings.Trim(row, "[]"))
 	}
 	if len(tables) < 10 {
@@ -132,12 +132,12 @@ func (r *rig) dump() string {
 	}
 	var b strings.Builder
 	for _, name := range tables {
-		fmt.Fprintln(&b, name, strings.Join(rows(r.t, db, "SELECT * FROM "+name), "\n"))
+		fmt.Fprintln(&b, name, strings.Join(queryRows(r.t, db, "SELECT * FROM "+name), "\n"))
 	}
 	return b.String()
 }
 
-func rows(t testing.TB, db *sql.DB, query string) (list []string) {
+func queryRows(t testing.TB, db *sql.DB, query string) (list []string) {
 	t.Helper()
 	found, err := db.Query(query)
 	ok(t, query, err)
@@ -159,7 +159,7 @@ func rows(t testing.TB, db *sql.DB, query string) (list []string) {
 }
 
 // A call about items that can't be meant changes nothing and says what is wrong.
-func TestDeedsCheckWhatTheyAreAsked(t *testing.T) {
+func TestAdminActionsValidateArguments(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
@@ -171,7 +171,7 @@ func TestDeedsCheckWhatTheyAreAsked(t *testing.T) {
 	}
 	good := ref(beta, 1, it)
 	before := r.dump()
-	for _, do := range []deedOf{r.relay.Hold, r.relay.Release, r.relay.Discard} {
+	for _, do := range []itemActionFunc{r.relay.Hold, r.relay.Release, r.relay.Discard} {
 		for _, tt := range []struct {
 			name string
 			refs []relay.ItemRef
@@ -207,13 +207,13 @@ func TestDryRunsChangeNothing(t *testing.T) {
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	one, two, held := mail(alpha, beta), mail(alpha, beta), mail(alpha, beta)
 	r.push(alpha, one, two, held)
-	r.done(r.relay.Hold, ref(beta, 3, held))
+	r.mustApply(r.relay.Hold, ref(beta, 3, held))
 	r.push(alpha, item("nonsense", "x")) // a refusal
 	ok(t, "beat", r.relay.Beat(t.Context()))
 	same(t, "block", r.block(alpha.Pub(), t0.Add(day), operator), true)
 	denial := r.denials(alpha)[0].ID
 	gone := relay.ItemRef{Target: beta.Pub(), Seq: 99, ID: "x"}
-	said := func(list any, err error) string {
+	output := func(list any, err error) string {
 		ok(t, "deed", err)
 		return fmt.Sprintf("%+v", list)
 	}
@@ -222,18 +222,18 @@ func TestDryRunsChangeNothing(t *testing.T) {
 		do func(relay.Deed) string
 	}{
 		{"hold", func(d relay.Deed) string {
-			return said(r.relay.Hold(t.Context(), []relay.ItemRef{ref(beta, 1, one), gone}, d))
+			return output(r.relay.Hold(t.Context(), []relay.ItemRef{ref(beta, 1, one), gone}, d))
 		}},
 		{"release", func(d relay.Deed) string {
-			return said(r.relay.Release(t.Context(), []relay.ItemRef{ref(beta, 1, one)}, d))
+			return output(r.relay.Release(t.Context(), []relay.ItemRef{ref(beta, 1, one)}, d))
 		}},
 		{"discard", func(d relay.Deed) string {
-			return said(r.relay.Discard(t.Context(), []relay.ItemRef{gone, ref(beta, 3, held)}, d))
+			return output(r.relay.Discard(t.Context(), []relay.ItemRef{gone, ref(beta, 3, held)}, d))
 		}},
-		{"dismiss-refused", func(d relay.Deed) string { return said(r.relay.Dismiss(t.Context(), nil, d)) }},
-		{"block", func(d relay.Deed) string { return said(r.relay.Block(t.Context(), beta.Pub(), t0.Add(day), d)) }},
-		{"unblock", func(d relay.Deed) string { return said(r.relay.Unblock(t.Context(), relay.DenialRef{ID: denial}, d)) }},
-		{"revoke", func(d relay.Deed) string { return said(r.relay.RevokeHost(t.Context(), alpha.Pub(), d)) }},
+		{"dismiss-refused", func(d relay.Deed) string { return output(r.relay.Dismiss(t.Context(), nil, d)) }},
+		{"block", func(d relay.Deed) string { return output(r.relay.Block(t.Context(), beta.Pub(), t0.Add(day), d)) }},
+		{"unblock", func(d relay.Deed) string { return output(r.relay.Unblock(t.Context(), relay.DenialRef{ID: denial}, d)) }},
+		{"revoke", func(d relay.Deed) string { return output(r.relay.RevokeHost(t.Context(), alpha.Pub(), d)) }},
 	} {
 		dry := operator
 		dry.Dry = true
@@ -243,14 +243,14 @@ func TestDryRunsChangeNothing(t *testing.T) {
 		same(t, tt.op+": the store after a dry run", r.dump(), before)
 		same(t, tt.op+": what was then done", tt.do(operator), first)
 		same(t, tt.op+": lines in the log", len(r.log(tt.op)), lines+1)
-		r.receiptOf(tt.op)
+		r.lastLogEntry(tt.op)
 	}
 	same(t, "refusals", len(must(r.relay.Refusals(t.Context()))), 0)
 }
 
 // A deed that fails half-way leaves nothing, and nothing of it reaches those whom
 // the store commits with it.
-func TestADeedIsWholeOrNotAtAll(t *testing.T) {
+func TestAdminActionIsAtomic(t *testing.T) {
 	t.Parallel()
 	fail := &failingObserver{kind: relay.Held, after: 1}
 	r := newRig(t, func(s *setup) { s.Observers = []relay.Observer{fail} })
@@ -265,7 +265,7 @@ func TestADeedIsWholeOrNotAtAll(t *testing.T) {
 	same(t, "the store", r.dump(), before)
 
 	fail.kind, fail.after = relay.Held, -1 // every one fails
-	who := r.caller(gamma)
+	caller := r.caller(gamma)
 	results := make(chan error)
 	const n = 20
 	items := make([]wire.PushItem, n)
@@ -282,7 +282,7 @@ func TestADeedIsWholeOrNotAtAll(t *testing.T) {
 			results <- nil
 		}()
 		go func() {
-			res, err := r.relay.Push(context.Background(), who, []wire.PushItem{items[i]})
+			res, err := r.relay.Push(context.Background(), caller, []wire.PushItem{items[i]})
 			if err == nil && res[0].Status != "accepted" {
 				err = errors.New(res[0].Status)
 			}
@@ -292,7 +292,7 @@ func TestADeedIsWholeOrNotAtAll(t *testing.T) {
 	for range 2 * n {
 		ok(t, "deed or push", <-results)
 	}
-	same(t, "held", r.quarantine(), "")
+	same(t, "held", r.heldItems(), "")
 	same(t, "queued", len(r.queue(beta)), 2+n)
 	same(t, "log", len(r.log("hold")), 0)
 }

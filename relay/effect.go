@@ -58,25 +58,25 @@ type Observer interface {
 	Observe(tx store.Tx, e Effect) error
 }
 
-// change is a transaction together with what it did.
-type change struct {
+// txn is a transaction together with what it did.
+type txn struct {
 	store.Tx
 	r       *Relay
 	effects []Effect
 }
 
 // UnwrapReader implements [capability.Wrapper].
-func (c *change) UnwrapReader() store.Reader { return c.Tx }
+func (c *txn) UnwrapReader() store.Reader { return c.Tx }
 
-// did reports an effect to the observers and to the long polls of other replicas.
-func (c *change) did(e Effect) error {
+// emitEffect reports an effect to the observers and to the long polls of other replicas.
+func (c *txn) emitEffect(e Effect) error {
 	if e.At.IsZero() {
 		e.At = c.r.now()
 	}
 	e.Item.Wire = nil
 	c.effects = append(c.effects, e)
 	if replicas := sharedTx(c); replicas != nil {
-		e.wake(replicas)
+		e.wakePolls(replicas)
 	}
 	for _, o := range c.r.observers {
 		if err := o.Observe(capability.BackendTx(c.Tx), e); err != nil {
@@ -93,29 +93,29 @@ func (r *Relay) view(ctx context.Context, fn func(store.Reader) error) error {
 
 // update runs fn in a transaction; after the commit it wakes whoever waits for
 // what it did. fn may run more than once and starts from nothing each time.
-func (r *Relay) update(ctx context.Context, fn func(c *change) error) error {
-	var c change
+func (r *Relay) update(ctx context.Context, fn func(c *txn) error) error {
+	var c txn
 	err := r.store.Update(ctx, func(tx store.Tx) error {
-		c = change{Tx: tx, r: r}
+		c = txn{Tx: tx, r: r}
 		return fn(&c)
 	})
 	if err == nil {
 		r.countEffects(c.effects)
 	}
 	if gone := errors.Is(err, store.ErrGone); gone || err == nil {
-		r.lost.Store(gone)
+		r.storeLost.Store(gone)
 	}
 	if err == nil || errors.Is(err, store.ErrUnknownOutcome) { // it may have been stored: look
-		r.wake(c.effects)
+		r.wakePolls(c.effects)
 	}
 	return storeError(err)
 }
 
-// wake ends the local long polls that effects concern.
-func (r *Relay) wake(effects []Effect) {
+// wakePolls ends the local long polls that effects concern.
+func (r *Relay) wakePolls(effects []Effect) {
 	for i := range effects {
 		e := &effects[i]
-		e.wake(r.polls)
+		e.wakePolls(r.polls)
 		if e.Kind == Forgotten || e.Kind == Purged {
 			r.lastSeen.Remove(e.Host)
 		}
@@ -128,8 +128,8 @@ type waker interface {
 	WakeAll()
 }
 
-// wake ends the long polls that e concerns.
-func (e *Effect) wake(polls waker) {
+// wakePolls ends the long polls that e concerns.
+func (e *Effect) wakePolls(polls waker) {
 	switch e.Kind {
 	case Accepted, Released:
 		polls.Wake(e.Item.Target)

@@ -112,12 +112,12 @@ func TestEffects(t *testing.T) {
 		{"ack", func() error { _, err := r.relay.Ack(t.Context(), r.caller(beta), r.epoch(), 1); return err },
 			[]string{"acked beta seq 1 count 1"}},
 		{"v1 ack", func() error { return r.relay.AckV1(t.Context(), r.caller(beta), 1) }, []string{"acked beta seq 1 count 0"}},
-		{"hold", func() error { r.done(r.relay.Hold, ref(beta, 2, second)); return nil }, []string{"held beta seq 2 count 0"}},
+		{"hold", func() error { r.mustApply(r.relay.Hold, ref(beta, 2, second)); return nil }, []string{"held beta seq 2 count 0"}},
 		{"hold again", func() error { r.outcomes(r.relay.Hold, ref(beta, 2, second)); return nil }, nil},
-		{"release", func() error { r.done(r.relay.Release, ref(beta, 2, second)); return nil }, []string{"released beta seq 4 count 0"}},
+		{"release", func() error { r.mustApply(r.relay.Release, ref(beta, 2, second)); return nil }, []string{"released beta seq 4 count 0"}},
 		{"discard", func() error {
-			r.done(r.relay.Hold, ref(beta, 4, second))
-			r.done(r.relay.Discard, ref(beta, 4, second))
+			r.mustApply(r.relay.Hold, ref(beta, 4, second))
+			r.mustApply(r.relay.Discard, ref(beta, 4, second))
 			return nil
 		}, []string{"accepted alpha seq 1 count 0", "discarded beta seq 4 count 0", "held beta seq 4 count 0"}},
 		{"block", func() error { _, err := r.relay.Block(t.Context(), beta.Pub(), time.Time{}, operator); return err },
@@ -189,12 +189,12 @@ func TestObserverUndoesTheEffect(t *testing.T) {
 		}},
 		{"ack", relay.Acked, func() error { _, err := r.relay.Ack(ctx, r.caller(beta), r.epoch(), 1); return err }},
 		{"publish", relay.Listed, func() error { return r.publish(beta, t0, alpha) }},
-		{"hold", relay.Held, func() error { return r.tryDeed(r.relay.Hold, beta) }},
-		{"release", relay.Released, func() error { return r.tryDeed(r.relay.Release, beta) }},
-		{"hold, to discard", relay.Held, func() error { return r.tryDeed(r.relay.Hold, beta) }},
-		{"discard", relay.Discarded, func() error { return r.tryDeed(r.relay.Discard, beta) }},
-		{"hold, to discard another", relay.Held, func() error { return r.tryDeed(r.relay.Hold, beta) }},
-		{"discard, its notice", relay.Accepted, func() error { return r.tryDeed(r.relay.Discard, beta) }},
+		{"hold", relay.Held, func() error { return r.tryItemAction(r.relay.Hold, beta) }},
+		{"release", relay.Released, func() error { return r.tryItemAction(r.relay.Release, beta) }},
+		{"hold, to discard", relay.Held, func() error { return r.tryItemAction(r.relay.Hold, beta) }},
+		{"discard", relay.Discarded, func() error { return r.tryItemAction(r.relay.Discard, beta) }},
+		{"hold, to discard another", relay.Held, func() error { return r.tryItemAction(r.relay.Hold, beta) }},
+		{"discard, its notice", relay.Accepted, func() error { return r.tryItemAction(r.relay.Discard, beta) }},
 		{"block", relay.Denied, func() error { _, err := r.relay.Block(ctx, gamma.Pub(), time.Time{}, operator); return err }},
 		{"unblock", relay.Undenied, func() error {
 			_, err := r.relay.Unblock(ctx, relay.DenialRef{ID: r.denials(gamma)[0].ID}, operator)
@@ -219,8 +219,8 @@ func TestObserverUndoesTheEffect(t *testing.T) {
 	}
 }
 
-// tryDeed does something to the first item of a host, wherever it stands.
-func (r *rig) tryDeed(do deedOf, h *wiretest.Host) error {
+// tryItemAction does something to the first item of a host, wherever it stands.
+func (r *rig) tryItemAction(do itemActionFunc, h *wiretest.Host) error {
 	r.t.Helper()
 	var it store.Item
 	if held := r.heldBy(h); len(held) > 0 {
@@ -234,7 +234,7 @@ func (r *rig) tryDeed(do deedOf, h *wiretest.Host) error {
 
 // state sums up what a store holds.
 func (r *rig) state(hosts ...*wiretest.Host) string {
-	s := []string{r.epoch(), fmt.Sprint(r.totals()), r.quarantine(), strings.Join(r.lines(), ";"), fmt.Sprint(len(r.log("")))}
+	s := []string{r.epoch(), fmt.Sprint(r.totals()), r.heldItems(), strings.Join(r.lines(), ";"), fmt.Sprint(len(r.log("")))}
 	for _, h := range hosts {
 		e, _ := r.enrolment(h)
 		s = append(s, fmt.Sprint(e), r.queued(h), fmt.Sprint(r.usage(h)))

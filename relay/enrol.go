@@ -22,19 +22,19 @@ type EnrolRequest struct {
 }
 
 var (
-	errBadName = refuse(BadRequest, "BAD_HOST", "bad host name")
-	errBadKey  = refuse(BadRequest, "BAD_KEY", "bad public key")
-	errNoSig   = refuse(BadRequest, "BAD_SIGNATURE", "the signature is missing")
-	errRate    = refuse(TooMany, "RATE", "too many calls from this address; try again in a minute")
-	errRevoked = refuse(Forbidden, "REVOKED", "this host key is revoked here")
-	errFull    = refuse(Unavailable, "FULL", "the relay takes no new hosts now")
+	errBadName          = newError(BadRequest, "BAD_HOST", "bad host name")
+	errBadKey           = newError(BadRequest, "BAD_KEY", "bad public key")
+	errMissingSignature = newError(BadRequest, "BAD_SIGNATURE", "the signature is missing")
+	errAddressRate      = newError(TooMany, "RATE", "too many calls from this address; try again in a minute")
+	errRevoked          = newError(Forbidden, "REVOKED", "this host key is revoked here")
+	errEnrolmentsFull   = newError(Unavailable, "FULL", "the relay takes no new hosts now")
 )
 
 // AllowAddress counts a challenge, enrol or rotate request against a client address. It
 // returns an [*Error] if the address exceeds Limits.EnrolPerMinute.
 func (r *Relay) AllowAddress(addr string) error {
-	if !r.enrols.Allow(addr, r.now()) {
-		return errRate
+	if !r.enrolRate.Allow(addr, r.now()) {
+		return errAddressRate
 	}
 	return nil
 }
@@ -48,21 +48,21 @@ func (r *Relay) Challenge(host, key string) (string, error) {
 // ChallengeContext is [Relay.Challenge] with a context, which limits the wait for a
 // shared store.
 func (r *Relay) ChallengeContext(ctx context.Context, host, key string) (string, error) {
-	k, err := applicant(host, key)
+	k, err := parseApplicant(host, key)
 	if err != nil {
 		return "", err
 	}
 	if r.Shared() {
 		return r.issueSharedChallenge(ctx, k)
 	}
-	text, ok := r.challenges.issue(k, r.now())
+	text, ok := r.challenges.issueFor(k, r.now())
 	if !ok {
 		return "", errChallengesFull
 	}
 	return text, nil
 }
 
-func applicant(host, key string) (wire.PublicKey, error) {
+func parseApplicant(host, key string) (wire.PublicKey, error) {
 	if !wire.ValidHostName(host) {
 		return wire.PublicKey{}, errBadName
 	}
@@ -77,15 +77,15 @@ func applicant(host, key string) (wire.PublicKey, error) {
 // host may enrol again. Doing so without an account does not remove an account that was
 // verified earlier.
 func (r *Relay) Enrol(ctx context.Context, q EnrolRequest) error {
-	key, err := applicant(q.Host, q.Key)
+	key, err := parseApplicant(q.Host, q.Key)
 	if err != nil {
 		return err
 	}
 	if !wire.ValidOwnerFP(q.OwnerFP) {
-		return refuse(BadRequest, "BAD_OWNER", "bad owner fingerprint")
+		return newError(BadRequest, "BAD_OWNER", "bad owner fingerprint")
 	}
 	if q.Sig == "" {
-		return errNoSig
+		return errMissingSignature
 	}
 	challenge, err := r.useChallenge(ctx, key, func(challenge string) bool {
 		return key.Verify(wire.EnrolPayload(challenge, q.Host, key, q.OwnerFP), q.Sig)
@@ -93,7 +93,7 @@ func (r *Relay) Enrol(ctx context.Context, q EnrolRequest) error {
 	if err != nil {
 		return err
 	}
-	if err := r.store.View(ctx, func(v store.Reader) error { return r.mayEnrol(v, key) }); err != nil {
+	if err := r.store.View(ctx, func(v store.Reader) error { return r.checkMayEnrol(v, key) }); err != nil {
 		return storeError(err)
 	}
 	grant, err := r.authority.Authorize(ctx, Applicant{Name: q.Host, Key: key, OwnerFP: q.OwnerFP, Challenge: challenge, Proof: q.Proof})
@@ -106,61 +106,61 @@ func (r *Relay) Enrol(ctx context.Context, q EnrolRequest) error {
 		if errors.As(err, &why) {
 			return &Error{Kind: Forbidden, Code: "DENIED", Text: wire.Cut(why.Text, 200), Reason: why.Reason}
 		}
-		return refuse(Forbidden, "DENIED", "the enrolment authority is unavailable")
+		return newError(Forbidden, "DENIED", "the enrolment authority is unavailable")
 	}
 	if !grant.OK {
-		return grant.refusal()
+		return grant.refusalError()
 	}
-	if r.approval {
+	if r.requireApproval {
 		return r.enrolIfApproved(ctx, q, key, grant)
 	}
-	return r.update(ctx, func(c *change) error { return c.enrol(q, key, grant) })
+	return r.update(ctx, func(c *txn) error { return c.enrolHost(q, key, grant) })
 }
 
-// refusal is what a host is told that an authority does not let enrol.
-func (g Grant) refusal() *Error {
+// refusalError is what a host is told that an authority does not let enrol.
+func (g Grant) refusalError() *Error {
 	reason := g.Reason
 	if g.Code != "" {
 		reason = g.Code + ": " + reason
 	}
-	e := deny(Forbidden, reason)
+	e := deniedError(Forbidden, reason)
 	e.Reason = g.Code
 	return e
 }
 
-// mayEnrol refuses a key that is revoked, rejected, or denied with any credential.
-func (r *Relay) mayEnrol(v store.Reader, key wire.PublicKey) error {
+// checkMayEnrol refuses a key that is revoked, rejected, or denied with any credential.
+func (r *Relay) checkMayEnrol(v store.Reader, key wire.PublicKey) error {
 	e, err := v.Enrolment(key)
-	if present(err) != nil {
+	if ignoreNotFound(err) != nil {
 		return err
 	}
 	if !e.Live() {
 		return errRevoked
 	}
-	return cmp.Or(r.denied(v, key, "", Forbidden), checkRejected(v, key, Forbidden))
+	return cmp.Or(r.checkNotDenied(v, key, "", Forbidden), checkRejected(v, key, Forbidden))
 }
 
-// denied refuses a host that a denial in force matches.
-func (r *Relay) denied(v store.Reader, key wire.PublicKey, clientID string, kind Kind) error {
-	return deniedAt(v, key, clientID, kind, r.now())
+// checkNotDenied refuses a host that a denial in force matches.
+func (r *Relay) checkNotDenied(v store.Reader, key wire.PublicKey, clientID string, kind Kind) error {
+	return checkNotDeniedAt(v, key, clientID, kind, r.now())
 }
 
-func deniedAt(v store.Reader, key wire.PublicKey, clientID string, kind Kind, now time.Time) error {
+func checkNotDeniedAt(v store.Reader, key wire.PublicKey, clientID string, kind Kind, now time.Time) error {
 	d, err := v.Denied(key.Fingerprint(), clientID, now)
 	if err != nil {
-		return present(err)
+		return ignoreNotFound(err)
 	}
-	return deny(kind, d.Reason)
+	return deniedError(kind, d.Reason)
 }
 
-func deny(kind Kind, reason string) *Error {
-	return refuse(kind, "DENIED", cmp.Or(wire.Cut(reason, 200), "denied"))
+func deniedError(kind Kind, reason string) *Error {
+	return newError(kind, "DENIED", cmp.Or(wire.Cut(reason, 200), "denied"))
 }
 
-func (c *change) enrol(q EnrolRequest, key wire.PublicKey, g Grant) error {
+func (c *txn) enrolHost(q EnrolRequest, key wire.PublicKey, g Grant) error {
 	was, err := c.Enrolment(key)
 	known := err == nil
-	if present(err) != nil {
+	if ignoreNotFound(err) != nil {
 		return err
 	}
 	if !was.Live() {
@@ -172,9 +172,9 @@ func (c *change) enrol(q EnrolRequest, key wire.PublicKey, g Grant) error {
 	}
 	if known {
 		e.EnrolledAt = was.EnrolledAt
-		keep(&e, was)
+		preserveEnrolment(&e, was)
 	}
-	if err := c.r.denied(c, key, e.ClientID, Forbidden); err != nil {
+	if err := c.r.checkNotDenied(c, key, e.ClientID, Forbidden); err != nil {
 		return err
 	}
 	if err := c.admitKey(key, e.Account, Forbidden); err != nil {
@@ -189,24 +189,24 @@ func (c *change) enrol(q EnrolRequest, key wire.PublicKey, g Grant) error {
 			return err
 		}
 		if totals.Enrolments >= c.r.limits.Load().Enrolments {
-			return errFull
+			return errEnrolmentsFull
 		}
 		if !c.Room() {
 			return store.ErrFull
 		}
 	}
 	if err := c.PutEnrolment(e); errors.Is(err, store.ErrNameTaken) {
-		return refuse(Conflict, "NAME_TAKEN", "another host of this account has that name")
+		return newError(Conflict, "NAME_TAKEN", "another host of this account has that name")
 	} else if err != nil {
 		return err
 	}
-	return c.did(Effect{Kind: Enrolled, Host: key})
+	return c.emitEffect(Effect{Kind: Enrolled, Host: key})
 }
 
-// keep keeps of an earlier enrolment what the new one must not take away: a weaker
+// preserveEnrolment keeps of an earlier enrolment what the new one must not take away: a weaker
 // authority's word never replaces a stronger one's, and a token that is older than
 // the last one of its credential does not shorten the session.
-func keep(e *store.Enrolment, was store.Enrolment) {
+func preserveEnrolment(e *store.Enrolment, was store.Enrolment) {
 	if was.Account != "" && e.Account == "" {
 		e.Account, e.Org, e.AuthorizedBy, e.ClientID = was.Account, was.Org, was.AuthorizedBy, was.ClientID
 	}

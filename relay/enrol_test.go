@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-func TestA6_EnrolmentNeedsItsChallenge(t *testing.T) {
+func TestEnrolmentNeedsItsChallenge(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, mallory, beta := wiretest.NewHost("alpha"), wiretest.NewHost("mallory"), r.enrol("beta")
@@ -22,11 +22,11 @@ func TestA6_EnrolmentNeedsItsChallenge(t *testing.T) {
 		t.Helper()
 		refused(t, what, err, relay.Unauthorized, "BAD_CHALLENGE")
 	}
-	none("no challenge was asked for", r.answer(alpha, "made-up", ""))
+	none("no challenge was asked for", r.submitChallenge(alpha, "made-up", ""))
 
 	challenge, err := r.relay.Challenge("alpha", alpha.Pub().String())
 	ok(t, "challenge", err)
-	none("another key answers it as itself", r.answer(mallory, challenge, ""))
+	none("another key answers it as itself", r.submitChallenge(mallory, challenge, ""))
 	q := relay.EnrolRequest{Host: "alpha", Key: alpha.Pub().String(), Sig: mallory.Key.Sign(wire.EnrolPayload(challenge, "alpha", alpha.Pub(), ""))}
 	none("another key answers it for alpha", r.relay.Enrol(t.Context(), q))
 	q.Sig = alpha.Key.Sign(wire.EnrolPayload(challenge, "alpha", alpha.Pub(), "mine"))
@@ -36,26 +36,26 @@ func TestA6_EnrolmentNeedsItsChallenge(t *testing.T) {
 
 	_, err = r.relay.Push(t.Context(), relay.Caller{Enrolment: store.Enrolment{Key: alpha.Pub(), Name: "alpha"}}, []wire.PushItem{mail(alpha, beta)})
 	refused(t, "push of a key that never enrolled", err, relay.Unauthorized, "")
-	_, err = r.hop(alpha)
+	_, err = r.authenticate(alpha)
 	refused(t, "hop of a key that never enrolled", err, relay.Unauthorized, "")
 
-	ok(t, "the holder answers", r.answer(alpha, challenge, "")) // bad answers did not use it up
-	none("a challenge is good once", r.answer(alpha, challenge, ""))
+	ok(t, "the holder answers", r.submitChallenge(alpha, challenge, "")) // bad answers did not use it up
+	none("a challenge is good once", r.submitChallenge(alpha, challenge, ""))
 	older, err := r.relay.Challenge("alpha", alpha.Pub().String())
 	ok(t, "challenge", err)
 	_, err = r.relay.Challenge("alpha", alpha.Pub().String())
 	ok(t, "challenge", err)
-	none("a new challenge replaces the older one", r.answer(alpha, older, ""))
+	none("a new challenge replaces the older one", r.submitChallenge(alpha, older, ""))
 	same(t, "items", r.totals().Items, 0)
 }
 
-func TestC7_NamesAndRevokedKeys(t *testing.T) {
+func TestNamesAndRevokedKeys(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts)
 	t.Run("a", func(t *testing.T) {
 		one, two := r.enrol("macbook"), r.enrol("MacBook")
 		for _, h := range []*wiretest.Host{one, two} {
-			if _, err := r.hop(h); err != nil {
+			if _, err := r.authenticate(h); err != nil {
 				t.Errorf("hop of %s: got %v; want it live", h.Name, err)
 			}
 		}
@@ -74,7 +74,7 @@ func TestC7_NamesAndRevokedKeys(t *testing.T) {
 		r.revoke(h)
 		refused(t, "enrol again", r.tryEnrol(h, ""), relay.Forbidden, "REVOKED")
 		refused(t, "enrol again, proven", r.tryEnrol(h, "", "acme"), relay.Forbidden, "REVOKED")
-		_, err := r.hop(h)
+		_, err := r.authenticate(h)
 		refused(t, "hop", err, relay.Unauthorized, "")
 		e, _ := r.enrolment(h)
 		same(t, "live", e.Live(), false)
@@ -106,7 +106,7 @@ func TestEnrolAgain(t *testing.T) {
 	same(t, "charge of the new account", r.accountUsage("globex"), charged)
 }
 
-func TestC10_BoundedEnrolment(t *testing.T) {
+func TestBoundedEnrolment(t *testing.T) {
 	t.Parallel()
 	key := wiretest.NewHost("x").Pub().String()
 	t.Run("a", func(t *testing.T) {
@@ -142,7 +142,7 @@ func TestC10_BoundedEnrolment(t *testing.T) {
 		_, err = r.relay.Challenge("three", three.Pub().String())
 		refused(t, "third, 1 ms early", err, relay.Unavailable, "FULL")
 		r.clock.Add(time.Millisecond)
-		refused(t, "enrol with an expired one", r.answer(one, first, ""), relay.Unauthorized, "BAD_CHALLENGE")
+		refused(t, "enrol with an expired one", r.submitChallenge(one, first, ""), relay.Unauthorized, "BAD_CHALLENGE")
 		ok(t, "third, after they expired", r.tryEnrol(three, ""))
 	})
 	t.Run("e", func(t *testing.T) {
@@ -177,7 +177,7 @@ func TestC10_BoundedEnrolment(t *testing.T) {
 
 // Many challenges of one key, and many keys over time, keep the table bounded
 // and correct.
-func TestChallengesAskedAgainAndAgain(t *testing.T) {
+func TestRepeatedChallengeRequests(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.OpenChallenges = 2 }))
 	one, two := wiretest.NewHost("one"), wiretest.NewHost("two")
@@ -194,7 +194,7 @@ func TestChallengesAskedAgainAndAgain(t *testing.T) {
 	_, err := r.relay.Challenge("two", two.Pub().String())
 	ok(t, "another key's", err)
 	r.clock.Add(5*time.Minute - 2*time.Second)
-	ok(t, "the newest one is open for five minutes", r.answer(one, last, ""))
+	ok(t, "the newest one is open for five minutes", r.submitChallenge(one, last, ""))
 }
 
 // authorityFunc is an authority of a test.
@@ -204,7 +204,7 @@ func (f authorityFunc) Authorize(_ context.Context, a relay.Applicant) (relay.Gr
 	return f(a)
 }
 
-func TestG8_Authority(t *testing.T) {
+func TestAuthority(t *testing.T) {
 	t.Parallel()
 	var grant relay.Grant
 	var thrown error
@@ -221,7 +221,7 @@ func TestG8_Authority(t *testing.T) {
 		if _, found := r.enrolment(h); found || r.totals().Enrolments != 0 {
 			t.Errorf("%s: got an enrolment; want nothing stored", what)
 		}
-		_, err := r.hop(h)
+		_, err := r.authenticate(h)
 		refused(t, "hop, "+what, err, relay.Unauthorized, "")
 	}
 
@@ -265,7 +265,7 @@ func TestG8_Authority(t *testing.T) {
 	same(t, "the rig's relay", r.relay, first)
 }
 
-func TestJ3_CrowdedName(t *testing.T) {
+func TestNameOverTheHostLimit(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts)
 	alpha := r.enrol("alpha")
@@ -277,9 +277,9 @@ func TestJ3_CrowdedName(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		who, err := r.relay.Verify(list, hop, "GET", "/v1/relay/messages", nil)
-		if err == nil && who.Key != h.Pub() {
-			t.Errorf("caller: got %s; want the key that signed", who.Key.Fingerprint())
+		caller, err := r.relay.Verify(list, hop, "GET", "/v1/relay/messages", nil)
+		if err == nil && caller.Key != h.Pub() {
+			t.Errorf("caller: got %s; want the key that signed", caller.Key.Fingerprint())
 		}
 		return err
 	}
@@ -309,7 +309,7 @@ func TestJ3_CrowdedName(t *testing.T) {
 	ok(t, "hop by a name of 16 again", byName(hosts[3]))
 }
 
-func TestHop(t *testing.T) {
+func TestSignedRequest(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
@@ -344,17 +344,17 @@ func TestHop(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			who, err := relay.Caller{}, error(nil)
+			caller, err := relay.Caller{}, error(nil)
 			list, err := r.relay.Candidates(t.Context(), tt.hop)
 			if err == nil {
-				who, err = r.relay.Verify(list, tt.hop, "GET", tt.path, []byte(tt.body))
+				caller, err = r.relay.Verify(list, tt.hop, "GET", tt.path, []byte(tt.body))
 			}
 			if !tt.good {
 				same(t, "text", refused(t, "hop", err, relay.Unauthorized, "").Text, "bad relay hop")
 				return
 			}
 			ok(t, "hop", err)
-			same(t, "caller", who.Key, alpha.Pub())
+			same(t, "caller", caller.Key, alpha.Pub())
 		})
 	}
 }
@@ -364,19 +364,19 @@ func TestDeniedHost(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	who := r.caller(alpha)
+	caller := r.caller(alpha)
 	ok(t, "deny", r.store.Update(t.Context(), func(tx store.Tx) error {
 		return tx.AddDenial(store.Denial{HostFP: alpha.Pub().Fingerprint(), Reason: "laptop stolen", Source: "issuer", AddedAt: t0, Until: t0.Add(time.Hour)})
 	}))
-	_, err := r.hop(alpha)
+	_, err := r.authenticate(alpha)
 	same(t, "reason", refused(t, "hop", err, relay.Unauthorized, "DENIED").Text, "laptop stolen")
-	_, err = r.relay.Pull(t.Context(), who, relay.PullQuery{})
+	_, err = r.relay.Pull(t.Context(), caller, relay.PullQuery{})
 	refused(t, "pull", err, relay.Unauthorized, "DENIED")
-	_, err = r.relay.Ack(t.Context(), who, r.epoch(), 0)
+	_, err = r.relay.Ack(t.Context(), caller, r.epoch(), 0)
 	refused(t, "ack", err, relay.Unauthorized, "DENIED")
-	_, err = r.relay.Push(t.Context(), who, []wire.PushItem{mail(alpha, beta)})
+	_, err = r.relay.Push(t.Context(), caller, []wire.PushItem{mail(alpha, beta)})
 	refused(t, "push", err, relay.Unauthorized, "DENIED")
-	_, err = r.relay.PushV1(t.Context(), who, [][]byte{wireOf(mail(alpha, beta))})
+	_, err = r.relay.PushV1(t.Context(), caller, [][]byte{wireOf(mail(alpha, beta))})
 	refused(t, "v1 push", err, relay.Unauthorized, "DENIED")
 	refused(t, "enrol", r.tryEnrol(alpha, ""), relay.Forbidden, "DENIED")
 	_, err = r.rotate(alpha, wiretest.NewHost("alpha"))

@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func TestC1_Restart(t *testing.T) {
+func TestRestart(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
@@ -74,10 +74,10 @@ func TestHeartbeatAtStart(t *testing.T) {
 		log := r.log("rotate-epoch")
 		same(t, tt.name+": line in the log", len(log) > before, tt.rotates)
 		if tt.rotates {
-			var line struct{ From, To, Actor, Reason string }
-			ok(t, "decode", json.Unmarshal(log[before].Receipt, &line))
-			if line.From != epoch || line.To != r.epoch() || line.Actor != "start" || line.Reason == "" {
-				t.Errorf("%s: got %+v in the log; want the two epochs and why", tt.name, line)
+			var entry struct{ From, To, Actor, Reason string }
+			ok(t, "decode", json.Unmarshal(log[before].Receipt, &entry))
+			if entry.From != epoch || entry.To != r.epoch() || entry.Actor != "start" || entry.Reason == "" {
+				t.Errorf("%s: got %+v in the log; want the two epochs and why", tt.name, entry)
 			}
 		}
 		r.view(func(v store.Reader) error {

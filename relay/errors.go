@@ -49,7 +49,7 @@ func (e *Error) Error() string { return e.Text }
 // Unwrap returns the store's error if e.Code is [CodeStoreUnavailable], and otherwise nil.
 func (e *Error) Unwrap() error { return e.cause }
 
-func refuse(k Kind, code, text string) *Error { return &Error{Kind: k, Code: code, Text: text} }
+func newError(k Kind, code, text string) *Error { return &Error{Kind: k, Code: code, Text: text} }
 
 const codeStoreFull = "STORE_FULL"
 
@@ -67,18 +67,18 @@ func isStoreFull(err error) bool {
 func storeError(err error) error {
 	switch {
 	case errors.Is(err, store.ErrFull):
-		return refuse(Unavailable, codeStoreFull, "the relay's disk is full; try again later")
+		return newError(Unavailable, codeStoreFull, "the relay's disk is full; try again later")
 	case errors.Is(err, store.ErrUnknownOutcome):
-		return refuse(Unavailable, "UNKNOWN_OUTCOME", "the relay cannot tell whether this was stored; send it again")
+		return newError(Unavailable, "UNKNOWN_OUTCOME", "the relay cannot tell whether this was stored; send it again")
 	case errors.Is(err, store.ErrUnavailable):
 		if _, converted := errors.AsType[*Error](err); converted {
 			return err
 		}
 		return &Error{Kind: Unavailable, Code: CodeStoreUnavailable, Text: err.Error() + "; try again later", RetryAfter: 2 * time.Second, cause: err}
 	case errors.Is(err, store.ErrGone):
-		return refuse(Unavailable, "STORE_GONE", "the relay has lost its store; try again later")
+		return newError(Unavailable, "STORE_GONE", "the relay has lost its store; try again later")
 	case errors.Is(err, store.ErrClosed):
-		return refuse(Unavailable, "STOPPING", "the relay is stopping; try again later")
+		return newError(Unavailable, "STOPPING", "the relay is stopping; try again later")
 	}
 	return err
 }

@@ -43,9 +43,9 @@ func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSinc
 	if len(keys) == 0 || len(keys) > MaxForget {
 		return nil, fmt.Errorf("%w: specify 1 to %d hosts per request, got %d", ErrBadDeed, MaxForget, len(keys))
 	}
-	err = r.adminAction(ctx, "forget", d, func(c *change, line *actionLine) (bool, error) {
+	err = r.runAdminAction(ctx, "forget", d, func(c *txn, entry *actionEntry) (bool, error) {
 		list = make([]HostOutcome, len(keys))
-		var logged decisionLine
+		var logged hostsEntry
 		for i, key := range keys {
 			o, err := c.forgetHost(key, idleSince)
 			if err != nil {
@@ -53,10 +53,10 @@ func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSinc
 			}
 			list[i] = o
 			if o.Done {
-				logged.Hosts = append(logged.Hosts, hostLine{key, key.Fingerprint(), o.Name})
+				logged.Hosts = append(logged.Hosts, hostEntry{key, key.Fingerprint(), o.Name})
 			}
 		}
-		line.Change = logged
+		entry.Change = logged
 		return len(logged.Hosts) > 0, nil
 	})
 	if err != nil {
@@ -65,7 +65,7 @@ func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSinc
 	return list, nil
 }
 
-func (c *change) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutcome, err error) {
+func (c *txn) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutcome, err error) {
 	tx, err := capability.Require[store.AccountTx](c)
 	if err != nil {
 		return o, err
@@ -79,7 +79,7 @@ func (c *change) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutc
 	if err != nil {
 		return o, err
 	}
-	if o.Problem, err = c.whyNotForget(e, idleSince); err != nil || o.Problem != "" {
+	if o.Problem, err = c.forgetProblem(e, idleSince); err != nil || o.Problem != "" {
 		return o, err
 	}
 	if err := tx.RemoveEnrolment(key); err != nil {
@@ -92,10 +92,10 @@ func (c *change) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutc
 		return o, err
 	}
 	o.Done = true
-	return o, c.did(Effect{Kind: Forgotten, Host: key})
+	return o, c.emitEffect(Effect{Kind: Forgotten, Host: key})
 }
 
-func (c *change) whyNotForget(e store.Enrolment, idleSince time.Time) (problem string, err error) {
+func (c *txn) forgetProblem(e store.Enrolment, idleSince time.Time) (problem string, err error) {
 	if !e.Live() {
 		return ProblemRevoked, nil
 	}
@@ -111,7 +111,7 @@ func (c *change) whyNotForget(e store.Enrolment, idleSince time.Time) (problem s
 }
 
 // removePolicies removes the policies of a host.
-func (c *change) removePolicies(key wire.PublicKey) error {
+func (c *txn) removePolicies(key wire.PublicKey) error {
 	tx, err := capability.Require[store.PolicyTx](c)
 	if err != nil {
 		return err

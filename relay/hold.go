@@ -15,19 +15,19 @@ const (
 	NoticeBefore      = "told before"  // the sender was already notified
 	NoticeNotEnrolled = "not enrolled" // the sender is no longer enrolled
 
-	noticeOverCap = "over cap" // there is no room for it
+	noticeOverQuota = "over cap" // there is no room for it
 )
 
 // Hold moves queued items into quarantine, where pulls and acks ignore them. Held items
 // keep their dedup rows and sequence numbers. They still count against quotas and still
 // expire.
 func (r *Relay) Hold(ctx context.Context, refs []ItemRef, d Deed) ([]Outcome, error) {
-	return r.items(ctx, refs, d, itemAction{"hold", true, (*change).queuedItem, func(c *change, now time.Time, _ *Outcome, it store.Item) error {
+	return r.applyToItems(ctx, refs, d, itemAction{"hold", true, (*txn).findQueuedItem, func(c *txn, now time.Time, _ *Outcome, it store.Item) error {
 		if err := c.Hold(it.Target, it.Seq, now, d.Actor, d.Reason); err != nil {
 			return err
 		}
 		it.Held = true
-		return c.did(Effect{Kind: Held, At: now, Host: it.Target, Item: it, Seq: it.Seq})
+		return c.emitEffect(Effect{Kind: Held, At: now, Host: it.Target, Item: it, Seq: it.Seq})
 	}})
 }
 
@@ -35,9 +35,9 @@ func (r *Relay) Hold(ctx context.Context, refs []ItemRef, d Deed) ([]Outcome, er
 // host may have acknowledged the old one. An item that has expired is removed by the
 // next sweep. A damaged item stays held.
 func (r *Relay) Release(ctx context.Context, refs []ItemRef, d Deed) ([]Outcome, error) {
-	return r.items(ctx, refs, d, itemAction{"release", true, (*change).heldItem, func(c *change, now time.Time, o *Outcome, it store.Item) error {
+	return r.applyToItems(ctx, refs, d, itemAction{"release", true, (*txn).findHeldItem, func(c *txn, now time.Time, o *Outcome, it store.Item) error {
 		e, err := c.Enrolment(it.Target)
-		if err := present(err); err != nil {
+		if err := ignoreNotFound(err); err != nil {
 			return err
 		}
 		if err != nil || !e.Live() {
@@ -51,7 +51,7 @@ func (r *Relay) Release(ctx context.Context, refs []ItemRef, d Deed) ([]Outcome,
 			return err
 		}
 		it.Held, it.Seq = false, o.NewSeq
-		return c.did(Effect{Kind: Released, At: now, Host: it.Target, Item: it, Seq: it.Seq})
+		return c.emitEffect(Effect{Kind: Released, At: now, Host: it.Target, Item: it, Seq: it.Seq})
 	}})
 }
 
@@ -60,23 +60,23 @@ func (r *Relay) Release(ctx context.Context, refs []ItemRef, d Deed) ([]Outcome,
 // the notice. Dedup rows are kept, so a retry is a duplicate. Discard returns
 // [ErrDetached] if the relay has no key.
 func (r *Relay) Discard(ctx context.Context, refs []ItemRef, d Deed) ([]Outcome, error) {
-	if r.keyless() { // it could not sign the notices
+	if r.lacksKey() { // it could not sign the notices
 		return nil, fmt.Errorf("discard: %w", ErrDetached)
 	}
-	return r.items(ctx, refs, d, itemAction{"discard", false, (*change).heldItem, func(c *change, now time.Time, o *Outcome, it store.Item) error {
+	return r.applyToItems(ctx, refs, d, itemAction{"discard", false, (*txn).findHeldItem, func(c *txn, now time.Time, o *Outcome, it store.Item) error {
 		it.Held = true
-		notice, fate, err := c.notice(it, now, now)
+		notice, noticeResult, err := c.makeNotice(it, now, now)
 		if err != nil {
 			return err
 		}
-		if fate == noticeOverCap {
+		if noticeResult == noticeOverQuota {
 			o.Problem = ProblemSenderFull
 			return nil
 		}
-		o.Notice = fate
-		if err := c.drop(it, store.CopyDiscarded, now, notice, fate); err != nil {
+		o.Notice = noticeResult
+		if err := c.dropItem(it, store.CopyDiscarded, now, notice, noticeResult); err != nil {
 			return err
 		}
-		return c.did(Effect{Kind: Discarded, At: now, Host: it.Target, Item: it, Seq: it.Seq})
+		return c.emitEffect(Effect{Kind: Discarded, At: now, Host: it.Target, Item: it, Seq: it.Seq})
 	}})
 }

@@ -21,47 +21,47 @@ type Caller struct{ store.Enrolment }
 // Candidate is a host that may have signed a request.
 type Candidate struct {
 	store.Enrolment
-	refused error // what it is to be told if it is the caller
+	refusal error // what it is to be told if it is the caller
 }
 
 var (
-	errHop     = refuse(Unauthorized, "", "bad relay hop")
-	errSession = refuse(Unauthorized, "SESSION_EXPIRED", "this host's session is over: enrol again with a fresh account token")
+	errUnauthenticated = newError(Unauthorized, "", "bad relay hop")
+	errSessionExpired  = newError(Unauthorized, "SESSION_EXPIRED", "this host's session is over: enrol again with a fresh account token")
 )
 
 // Candidates returns the hosts that may have signed a request: the host with the key in
 // h, or else every live host with the name in h. Call it before reading the request
 // body, so that the body of an unknown host is never read.
 func (r *Relay) Candidates(ctx context.Context, h Hop) ([]Candidate, error) {
-	return r.candidates(ctx, h, r.hostVersion)
+	return r.findCandidates(ctx, h, r.hostVersion)
 }
 
 // MailCandidates is [Relay.Candidates] for a push, pull or ack, which check their caller
 // again in their transaction. It may return a host that another replica has just revoked.
 func (r *Relay) MailCandidates(ctx context.Context, h Hop) ([]Candidate, error) {
 	if r.store.RecentVersions != nil && h.Key != "" { // a name may have gained a host
-		return r.candidates(ctx, h, r.store.RecentVersions.RecentHostVersion)
+		return r.findCandidates(ctx, h, r.store.RecentVersions.RecentHostVersion)
 	}
 	return r.Candidates(ctx, h)
 }
 
-func (r *Relay) candidates(ctx context.Context, h Hop, hostVersion func() (uint64, bool)) (list []Candidate, err error) {
+func (r *Relay) findCandidates(ctx context.Context, h Hop, hostVersion func() (uint64, bool)) (list []Candidate, err error) {
 	now := r.now()
 	if wire.CheckHopTime(h.TS, now) != nil || h.Sig == "" {
-		return nil, errHop
+		return nil, errUnauthenticated
 	}
 	version, stable := hostVersion()
-	if cached := r.callers.get(version, h.callerName(), now); stable && r.stillValid(h, cached, now) {
+	if cached := r.callers.get(version, h.callerName(), now); stable && r.cachedStillValid(h, cached, now) {
 		return slices.Clone(cached), nil
 	}
 	err = r.store.View(ctx, func(v store.Reader) error {
-		hosts, err := r.named(v, h)
+		hosts, err := r.hostsNamedBy(v, h)
 		if err != nil {
 			return err
 		}
 		list = make([]Candidate, len(hosts))
 		for i, e := range hosts {
-			err := r.welcomeAt(v, e, now)
+			err := r.checkAccess(v, e, now)
 			if _, refusal := err.(*Error); err != nil && !refusal {
 				return err
 			}
@@ -69,36 +69,36 @@ func (r *Relay) candidates(ctx context.Context, h Hop, hostVersion func() (uint6
 		}
 		return nil
 	})
-	if stable && err == nil && !slices.ContainsFunc(list, func(c Candidate) bool { return c.refused != nil }) {
+	if stable && err == nil && !slices.ContainsFunc(list, func(c Candidate) bool { return c.refusal != nil }) {
 		r.callers.put(version, h.callerName(), cachedCallers{slices.Clone(list), now})
 	}
 	return list, storeError(err)
 }
 
-// stillValid checks a cached list against what can change without a write to the store:
+// cachedStillValid checks a cached list against what can change without a write to the store:
 // the time and the limit of hosts per name.
-func (r *Relay) stillValid(h Hop, list []Candidate, now time.Time) bool {
+func (r *Relay) cachedStillValid(h Hop, list []Candidate, now time.Time) bool {
 	if len(list) == 0 || h.Key == "" && int64(len(list)) > r.limits.Load().PerName {
 		return false
 	}
-	return !slices.ContainsFunc(list, func(c Candidate) bool { return r.sessionOver(c.Enrolment, now) })
+	return !slices.ContainsFunc(list, func(c Candidate) bool { return r.sessionExpired(c.Enrolment, now) })
 }
 
-func (r *Relay) sessionOver(e store.Enrolment, now time.Time) bool {
+func (r *Relay) sessionExpired(e store.Enrolment, now time.Time) bool {
 	return r.issuer != nil && !e.SessionEnds.After(now)
 }
 
-// welcomeAt refuses a live host that is denied, whose account is blocked or whose session
+// checkAccess refuses a live host that is denied, whose account is blocked or whose session
 // is over. Only a hosted relay has sessions; a host that enrolled earlier has none.
-func (r *Relay) welcomeAt(v store.Reader, e store.Enrolment, now time.Time) error {
-	if err := deniedAt(v, e.Key, e.ClientID, Unauthorized, now); err != nil {
+func (r *Relay) checkAccess(v store.Reader, e store.Enrolment, now time.Time) error {
+	if err := checkNotDeniedAt(v, e.Key, e.ClientID, Unauthorized, now); err != nil {
 		return err
 	}
-	if err := refuseBlocked(v, Unauthorized, e.Account); err != nil {
+	if err := checkNotBlocked(v, Unauthorized, e.Account); err != nil {
 		return err
 	}
-	if r.sessionOver(e, now) {
-		return errSession
+	if r.sessionExpired(e, now) {
+		return errSessionExpired
 	}
 	return nil
 }
@@ -112,22 +112,22 @@ func liveEnrolment(v store.Reader, key wire.PublicKey, absent error) (store.Enro
 	return e, err
 }
 
-func (r *Relay) named(v store.Reader, h Hop) ([]store.Enrolment, error) {
+func (r *Relay) hostsNamedBy(v store.Reader, h Hop) ([]store.Enrolment, error) {
 	if h.Key != "" {
 		key, err := wire.ParsePublicKey(h.Key)
 		if err != nil {
-			return nil, errHop
+			return nil, errUnauthenticated
 		}
-		e, err := liveEnrolment(v, key, errHop)
+		e, err := liveEnrolment(v, key, errUnauthenticated)
 		return []store.Enrolment{e}, err
 	}
 	if !wire.ValidHostName(h.Host) {
-		return nil, errHop
+		return nil, errUnauthenticated
 	}
 	perName := int(r.limits.Load().PerName)
 	hosts, err := v.LiveByName(h.Host, perName+1)
 	if err == nil && (len(hosts) == 0 || len(hosts) > perName) { // nobody, or a crowded name
-		err = errHop
+		err = errUnauthenticated
 	}
 	return hosts, err
 }
@@ -140,37 +140,37 @@ func (r *Relay) Verify(candidates []Candidate, h Hop, method, path string, body 
 	for _, c := range candidates {
 		if c.Key.Verify(payload, h.Sig) {
 			r.lastSeen.Record(c.Key, r.now())
-			return Caller{c.Enrolment}, c.refused
+			return Caller{c.Enrolment}, c.refusal
 		}
 	}
-	return Caller{}, errHop
+	return Caller{}, errUnauthenticated
 }
 
-// cachedWelcome reports whether the caller cache shows that stillWelcome would pass.
+// isCallerCached reports whether the caller cache shows that recheckCaller would pass.
 // It is false on a shared store, where the version would take a second connection.
-func (r *Relay) cachedWelcome(key wire.PublicKey) bool {
+func (r *Relay) isCallerCached(key wire.PublicKey) bool {
 	if r.Shared() {
 		return false
 	}
 	version, stable := r.hostVersion()
 	h, now := Hop{Key: key.String()}, r.now()
-	return stable && r.stillValid(h, r.callers.get(version, h.callerName(), now), now)
+	return stable && r.cachedStillValid(h, r.callers.get(version, h.callerName(), now), now)
 }
 
-// stillWelcome checks a caller again inside a transaction. It may have been revoked,
+// recheckCaller checks a caller again inside a transaction. It may have been revoked,
 // denied or rotated since its request was verified.
-func (r *Relay) stillWelcome(v store.Reader, key wire.PublicKey, now time.Time) error {
-	e, err := liveEnrolment(v, key, errHop)
+func (r *Relay) recheckCaller(v store.Reader, key wire.PublicKey, now time.Time) error {
+	e, err := liveEnrolment(v, key, errUnauthenticated)
 	if err != nil { // a store error must not become a 401, which would make the host enrol again
 		return err
 	}
-	return r.welcomeAt(v, e, now)
+	return r.checkAccess(v, e, now)
 }
 
 // updateAs is update for a request of a host, which it checks again first.
-func (r *Relay) updateAs(ctx context.Context, who Caller, fn func(c *change) error) error {
-	return r.update(ctx, func(c *change) error {
-		if err := r.stillWelcome(c, who.Key, r.now()); err != nil {
+func (r *Relay) updateAs(ctx context.Context, caller Caller, fn func(c *txn) error) error {
+	return r.update(ctx, func(c *txn) error {
+		if err := r.recheckCaller(c, caller.Key, r.now()); err != nil {
 			return err
 		}
 		return fn(c)

@@ -46,9 +46,9 @@ func BenchmarkAccountsHop(b *testing.B) {
 	n := 0
 	for b.Loop() {
 		for i := range kinds {
-			began := time.Now()
+			start := time.Now()
 			kinds[i].hop()
-			kinds[i].took += time.Since(began)
+			kinds[i].took += time.Since(start)
 		}
 		n++
 	}

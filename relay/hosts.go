@@ -16,13 +16,13 @@ import (
 // SourceOperator is the source of the denials that Block and AddDenial add.
 const SourceOperator = "operator"
 
-type hostLine struct {
+type hostEntry struct {
 	Key         wire.PublicKey `json:"key"`
 	Fingerprint string         `json:"fingerprint"`
 	Name        string         `json:"name,omitempty"`
 }
 
-type denialLine struct {
+type denialEntry struct {
 	ID       int64     `json:"id,omitempty"`
 	HostFP   string    `json:"host_fp,omitempty"`
 	ClientID string    `json:"client_id,omitempty"`
@@ -31,24 +31,24 @@ type denialLine struct {
 	Until    time.Time `json:"until,omitzero"`
 }
 
-func lineOf(d store.Denial) *denialLine {
-	return &denialLine{d.ID, d.HostFP, d.ClientID, d.Reason, d.Source, d.Until}
+func newDenialEntry(d store.Denial) *denialEntry {
+	return &denialEntry{d.ID, d.HostFP, d.ClientID, d.Reason, d.Source, d.Until}
 }
 
 // RevokeHost ends a host's enrolment permanently and reports whether it was live. It
 // returns [store.ErrNotFound] if the key has no enrolment, live or revoked.
 func (r *Relay) RevokeHost(ctx context.Context, key wire.PublicKey, d Deed) (was bool, err error) {
-	err = r.adminAction(ctx, "revoke", d, func(c *change, line *actionLine) (bool, error) {
+	err = r.runAdminAction(ctx, "revoke", d, func(c *txn, entry *actionEntry) (bool, error) {
 		was = false
 		e, err := c.Enrolment(key)
 		if err != nil {
 			return false, fmt.Errorf("look up host %s: %w", key.Fingerprint(), err)
 		}
-		if was, err = c.Revoke(key, line.at); err != nil || !was {
+		if was, err = c.Revoke(key, entry.at); err != nil || !was {
 			return false, err
 		}
-		line.Host = &hostLine{key, key.Fingerprint(), e.Name}
-		return true, c.did(Effect{Kind: Revoked, At: line.at, Host: key})
+		entry.Host = &hostEntry{key, key.Fingerprint(), e.Name}
+		return true, c.emitEffect(Effect{Kind: Revoked, At: entry.at, Host: key})
 	})
 	return was && err == nil, err
 }
@@ -66,7 +66,7 @@ func (r *Relay) Block(ctx context.Context, key wire.PublicKey, until time.Time, 
 	if key.IsZero() {
 		return false, fmt.Errorf("%w: a host key is required", ErrBadDeed)
 	}
-	_, changed, err = r.refuseHosts(ctx, "block", DenialSpec{HostFP: key.Fingerprint(), Until: until}, key, d)
+	_, changed, err = r.denyHosts(ctx, "block", DenialSpec{HostFP: key.Fingerprint(), Until: until}, key, d)
 	return changed, err
 }
 
@@ -84,23 +84,23 @@ func (r *Relay) AddDenial(ctx context.Context, s DenialSpec, d Deed) (added stor
 	if !ValidClientID(s.ClientID) && s.ClientID != "" {
 		return added, false, fmt.Errorf("%w: a client ID must be 1 to %d printable characters", ErrBadDeed, MaxClientID)
 	}
-	return r.refuseHosts(ctx, "deny", s, wire.PublicKey{}, d)
+	return r.denyHosts(ctx, "deny", s, wire.PublicKey{}, d)
 }
 
-// refuseHosts adds an operator's denial. It takes the place of the operator's
+// denyHosts adds an operator's denial. It takes the place of the operator's
 // denials in force that name the same: one Unblock is enough, or two when the host
 // has rotated, whose new key is refused with it. The hosts are told the reason. key
 // is the host's where it is known.
-func (r *Relay) refuseHosts(ctx context.Context, op string, s DenialSpec, key wire.PublicKey, d Deed) (put store.Denial, changed bool, err error) {
+func (r *Relay) denyHosts(ctx context.Context, op string, s DenialSpec, key wire.PublicKey, d Deed) (put store.Denial, changed bool, err error) {
 	if !s.Until.IsZero() {
 		s.Until = storedTime(s.Until)
 		if !s.Until.After(r.now()) {
 			return put, false, fmt.Errorf("%w: a block must end in the future", ErrBadDeed)
 		}
 	}
-	err = r.adminAction(ctx, op, d, func(c *change, line *actionLine) (bool, error) {
+	err = r.runAdminAction(ctx, op, d, func(c *txn, entry *actionEntry) (bool, error) {
 		changed = false
-		want := store.Denial{HostFP: s.HostFP, ClientID: s.ClientID, Reason: d.Reason, Source: SourceOperator, AddedAt: line.at, Until: s.Until}
+		want := store.Denial{HostFP: s.HostFP, ClientID: s.ClientID, Reason: d.Reason, Source: SourceOperator, AddedAt: entry.at, Until: s.Until}
 		fps, err := c.withSuccessors(s.HostFP)
 		if err != nil {
 			return false, err
@@ -108,42 +108,42 @@ func (r *Relay) refuseHosts(ctx context.Context, op string, s DenialSpec, key wi
 		for i, fp := range fps {
 			w := want
 			w.HostFP = fp
-			stored, added, err := c.putOperatorDenial(w, line)
+			stored, added, err := c.putOperatorDenial(w, entry)
 			if err != nil {
 				return false, err
 			}
 			if i == 0 {
 				put = stored
 			} else if added {
-				line.Denials = append(line.Denials, lineOf(w))
+				entry.Denials = append(entry.Denials, newDenialEntry(w))
 			}
 			changed = changed || added
 		}
 		if !changed {
 			return false, nil
 		}
-		line.Denial = lineOf(want)
+		entry.Denial = newDenialEntry(want)
 		if key.IsZero() {
 			return true, nil
 		}
 		e, err := c.Enrolment(key)
-		told := err == nil && e.Live()
-		if err := present(err); err != nil {
+		reported := err == nil && e.Live()
+		if err := ignoreNotFound(err); err != nil {
 			return false, err
 		}
-		line.Host = &hostLine{key, want.HostFP, e.Name}
-		if told {
+		entry.Host = &hostEntry{key, want.HostFP, e.Name}
+		if reported {
 			return true, nil
 		}
-		return true, c.did(Effect{Kind: Denied, At: line.at, Host: key}) // a host may be blocked before it comes
+		return true, c.emitEffect(Effect{Kind: Denied, At: entry.at, Host: key}) // a host may be blocked before it comes
 	})
 	return put, changed && err == nil, err
 }
 
 // putOperatorDenial replaces the denials of the same host and credential, unless an
 // equal one exists. It returns the denial that is then in force.
-func (c *change) putOperatorDenial(want store.Denial, line *actionLine) (stored store.Denial, added bool, err error) {
-	older, err := c.operatorBlocks(want, line.at)
+func (c *txn) putOperatorDenial(want store.Denial, entry *actionEntry) (stored store.Denial, added bool, err error) {
+	older, err := c.operatorDenials(want, entry.at)
 	if err != nil {
 		return stored, false, err
 	}
@@ -154,7 +154,7 @@ func (c *change) putOperatorDenial(want store.Denial, line *actionLine) (stored 
 		if err := c.RemoveDenial(o.ID); err != nil {
 			return stored, false, err
 		}
-		line.Replaced = append(line.Replaced, o.ID)
+		entry.Replaced = append(entry.Replaced, o.ID)
 	}
 	if err := c.AddDenial(want); err != nil {
 		return stored, false, err
@@ -162,7 +162,7 @@ func (c *change) putOperatorDenial(want store.Denial, line *actionLine) (stored 
 	if err := c.DenialsNaming(want.HostFP, want.ClientID, func(o store.Denial) bool { stored = o; return false }); err != nil {
 		return stored, false, err
 	}
-	return stored, true, c.tellDenied(want)
+	return stored, true, c.reportDenied(want)
 }
 
 // MaxClientID is the maximum length of the ID of an account's credential.
@@ -174,8 +174,8 @@ func ValidClientID(s string) bool {
 	return s != "" && wire.UTF16Len(s) <= MaxClientID && display.Printable(s) && !strings.ContainsRune(s, unicode.ReplacementChar)
 }
 
-// operatorBlocks are the operator's denials in force that name what want does.
-func (c *change) operatorBlocks(want store.Denial, at time.Time) (list []store.Denial, err error) {
+// operatorDenials are the operator's denials in force that name what want does.
+func (c *txn) operatorDenials(want store.Denial, at time.Time) (list []store.Denial, err error) {
 	err = c.DenialsNaming(want.HostFP, want.ClientID, func(d store.Denial) bool {
 		if d.Source == SourceOperator && (d.Until.IsZero() || d.Until.After(at)) {
 			list = append(list, d)
@@ -193,7 +193,7 @@ type DenialRef struct {
 	AddedAt time.Time
 }
 
-func (ref DenialRef) is(d store.Denial) bool {
+func (ref DenialRef) matches(d store.Denial) bool {
 	return d.ID == ref.ID && (ref.HostFP == "" || ref.HostFP == d.HostFP) && (ref.AddedAt.IsZero() || ref.AddedAt.Equal(d.AddedAt))
 }
 
@@ -204,10 +204,10 @@ func (r *Relay) Unblock(ctx context.Context, ref DenialRef, d Deed) (was store.D
 	if id <= 0 || id == math.MaxInt64 {
 		return was, fmt.Errorf("denial %d: %w", id, store.ErrNotFound)
 	}
-	err = r.adminAction(ctx, "unblock", d, func(c *change, line *actionLine) (bool, error) {
+	err = r.runAdminAction(ctx, "unblock", d, func(c *txn, entry *actionEntry) (bool, error) {
 		was = store.Denial{}
 		err := c.Denials("", id+1, func(d store.Denial) bool { was = d; return false })
-		if err == nil && !ref.is(was) {
+		if err == nil && !ref.matches(was) {
 			err = store.ErrNotFound
 		}
 		if err == nil {
@@ -216,15 +216,15 @@ func (r *Relay) Unblock(ctx context.Context, ref DenialRef, d Deed) (was store.D
 		if err != nil {
 			return false, fmt.Errorf("denial %d: %w", id, err)
 		}
-		e := Effect{Kind: Undenied, At: line.at}
-		if hosts, _, err := c.namedBy(was, deniedHosts); err != nil {
+		e := Effect{Kind: Undenied, At: entry.at}
+		if hosts, _, err := c.hostsDeniedBy(was, maxDeniedEffects); err != nil {
 			return false, err
 		} else if len(hosts) > 0 {
 			e.Host = hosts[0].Key
-			line.Host = &hostLine{e.Host, e.Host.Fingerprint(), hosts[0].Name}
+			entry.Host = &hostEntry{e.Host, e.Host.Fingerprint(), hosts[0].Name}
 		}
-		line.Denial = lineOf(was)
-		return true, c.did(e)
+		entry.Denial = newDenialEntry(was)
+		return true, c.emitEffect(e)
 	})
 	if err != nil {
 		return store.Denial{}, err

@@ -38,9 +38,9 @@ func TestBlockAndUnblock(t *testing.T) {
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	same(t, "block", r.block(beta.Pub(), t0.Add(time.Hour), operator), true)
-	line := r.receiptOf("block")
-	same(t, "whom", line.Host.Name+line.Host.Fingerprint, "beta"+beta.Pub().Fingerprint())
-	_, err := r.hop(beta)
+	entry := r.lastLogEntry("block")
+	same(t, "whom", entry.Host.Name+entry.Host.Fingerprint, "beta"+beta.Pub().Fingerprint())
+	_, err := r.authenticate(beta)
 	same(t, "what it is told", refused(t, "hop", err, relay.Unauthorized, "DENIED").Text, operator.Reason)
 	refused(t, "enrol", r.tryEnrol(beta, ""), relay.Forbidden, "DENIED")
 	_, err = r.rotate(beta, wiretest.NewHost("beta"))
@@ -67,7 +67,7 @@ func TestBlockAndUnblock(t *testing.T) {
 		t.Fatalf("denials: got %+v; want the last, and the one that was over before", d)
 	}
 	r.clock.Add(1000 * day)
-	_, err = r.hop(beta)
+	_, err = r.authenticate(beta)
 	refused(t, "hop", err, relay.Unauthorized, "DENIED")
 	for what, other := range map[string]relay.DenialRef{
 		"of another host":         {ID: d[0].ID, HostFP: alpha.Pub().Fingerprint()},
@@ -81,7 +81,7 @@ func TestBlockAndUnblock(t *testing.T) {
 	was, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: d[0].ID, HostFP: d[0].HostFP, AddedAt: d[0].AddedAt}, operator)
 	ok(t, "unblock", err)
 	same(t, "what it was", was.Reason+was.HostFP, "two"+beta.Pub().Fingerprint())
-	same(t, "receipt", r.receiptOf("unblock").Denial.ID, d[0].ID)
+	same(t, "receipt", r.lastLogEntry("unblock").Denial.ID, d[0].ID)
 	r.caller(beta)
 	same(t, "its mail", len(r.pull(beta, relay.PullQuery{}).Items), 1)
 }
@@ -100,12 +100,12 @@ func TestBlocksAndOtherDenials(t *testing.T) {
 	same(t, "denials", len(d), 2)
 	_, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: d[0].ID}, operator)
 	ok(t, "unblock", err)
-	_, err = r.hop(beta)
+	_, err = r.authenticate(beta)
 	same(t, "what it is told", refused(t, "hop", err, relay.Unauthorized, "DENIED").Text, "stolen")
 }
 
 // A host may be blocked before it comes.
-func TestBlockOfAStranger(t *testing.T) {
+func TestBlockOfAnUnknownHost(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	h := wiretest.NewHost("mallory")
@@ -117,7 +117,7 @@ func TestBlockOfAStranger(t *testing.T) {
 }
 
 // What can't be meant, or is not there, changes nothing.
-func TestDeedsAboutHostsThatCannotBe(t *testing.T) {
+func TestInvalidHostActionsAreRefused(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha := r.enrol("alpha")
@@ -151,7 +151,7 @@ func TestDeedsAboutHostsThatCannotBe(t *testing.T) {
 	was, err := r.relay.RevokeHost(t.Context(), alpha.Pub(), operator)
 	same(t, "revoked", was, true)
 	ok(t, "revoke", err)
-	same(t, "whom", r.receiptOf("revoke").Host.Name, "alpha")
+	same(t, "whom", r.lastLogEntry("revoke").Host.Name, "alpha")
 	before = r.dump()
 	was, err = r.relay.RevokeHost(t.Context(), alpha.Pub(), operator)
 	ok(t, "revoke again", err)

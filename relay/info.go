@@ -45,7 +45,7 @@ type AdInfo struct {
 }
 
 // Info describes the relay, and also the caller if who is not nil.
-func (r *Relay) Info(ctx context.Context, who *Caller) (in Info, err error) {
+func (r *Relay) Info(ctx context.Context, caller *Caller) (in Info, err error) {
 	in = Info{Key: r.pub, Version: r.version, Limits: r.Limits()}
 	err = r.store.View(ctx, func(v store.Reader) error {
 		si, err := v.Info()
@@ -53,17 +53,17 @@ func (r *Relay) Info(ctx context.Context, who *Caller) (in Info, err error) {
 			return err
 		}
 		in.Epoch = si.Epoch
-		if in.Features, err = readFeatures(v); err != nil || who == nil {
+		if in.Features, err = readFeatures(v); err != nil || caller == nil {
 			return err
 		}
-		you := &You{Host: who.Name, Key: who.Key}
-		if you.HeadSeq, err = v.Head(who.Key); err != nil {
+		you := &You{Host: caller.Name, Key: caller.Key}
+		if you.HeadSeq, err = v.Head(caller.Key); err != nil {
 			return err
 		}
-		if you.AckedThrough, err = v.Acked(who.Key); err != nil {
+		if you.AckedThrough, err = v.Acked(caller.Key); err != nil {
 			return err
 		}
-		if you.Ad, err = adInfo(v, who.Enrolment, r.now()); err != nil {
+		if you.Ad, err = readAdInfo(v, caller.Enrolment, r.now()); err != nil {
 			return err
 		}
 		in.You = you
@@ -78,7 +78,7 @@ func readFeatures(v store.Reader) (Features, error) {
 	return Features{Rotations: rotations != nil, Redeliver: redelivery != nil}, errors.Join(errRotations, errRedelivery)
 }
 
-func adInfo(v store.Reader, e store.Enrolment, now time.Time) (*AdInfo, error) {
+func readAdInfo(v store.Reader, e store.Enrolment, now time.Time) (*AdInfo, error) {
 	v1, errV1 := currentEncKey(v, e)
 	ad, parsed, errAd := currentAd(v, e, now)
 	if err := cmp.Or(errV1, errAd); err != nil || ad == nil && v1.EncPub == "" {
@@ -112,16 +112,16 @@ type Status struct {
 
 // Status returns the relay's status. Its cost does not depend on the size of the store.
 func (r *Relay) Status(ctx context.Context) (s Status, err error) {
-	s = Status{Version: r.version, StartedAt: r.started, Key: r.pub.String(), Fingerprint: r.pub.Fingerprint(), LongPolls: r.polls.count(), Edge: r.proxy.Status()}
+	s = Status{Version: r.version, StartedAt: r.started, Key: r.pub.String(), Fingerprint: r.pub.Fingerprint(), LongPolls: r.polls.waiterCount(), Edge: r.proxy.Status()}
 	s.Enrolment = r.enrolmentMode()
-	var doubt *suspicion
+	var jump *clockJump
 	err = r.store.View(ctx, func(v store.Reader) error {
 		in, err := v.Info()
 		if err != nil {
 			return err
 		}
 		s.Epoch, s.Heartbeat, s.Schema = in.Epoch, in.Heartbeat, in.Schema
-		if r.detached() && r.Shared() { // the replicas write the heartbeat, on the database's clock
+		if r.isDetached() && r.Shared() { // the replicas write the heartbeat, on the database's clock
 			now, err := r.storeTime(v)
 			if err != nil {
 				return err
@@ -134,7 +134,7 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 		if s.Maintenance, err = ReadMaintenance(v); err != nil {
 			return err
 		}
-		doubt, err = r.watch.suspicion(v)
+		jump, err = r.clockWatch.currentJump(v)
 		return err
 	})
 	if err != nil {
@@ -145,7 +145,7 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 	if err != nil && !lost {
 		return s, storeError(err)
 	}
-	r.lost.Store(lost) // reads of a deleted file still succeed, so they cannot detect this
+	r.storeLost.Store(lost) // reads of a deleted file still succeed, so they cannot detect this
 	s.Problems = []string{}
 	if r.Damaged() {
 		s.Problems = append(s.Problems, DamageProblem)
@@ -167,10 +167,10 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 	if s.Maintenance != nil {
 		s.Problems = append(s.Problems, maintenanceProblem)
 	}
-	if doubt != nil {
-		s.Clock = doubt.status()
-		if !doubt.HeldSince.IsZero() {
-			s.Problems = append(s.Problems, doubt.held().Error())
+	if jump != nil {
+		s.Clock = jump.clockStatus()
+		if !jump.HeldSince.IsZero() {
+			s.Problems = append(s.Problems, jump.heldError().Error())
 		}
 	}
 	return s, nil

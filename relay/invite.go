@@ -36,8 +36,8 @@ func describeInvite(id string, i store.Invite, now time.Time) Invite {
 	return Invite{id, i.State(now), i.Uses, i.MaxUses, i.CreatedAt, i.ExpiresAt, i.Actor, i.Reason}
 }
 
-// inviteLine is the invite in a log entry.
-type inviteLine struct {
+// inviteEntry is the invite in a log entry.
+type inviteEntry struct {
 	ID        string    `json:"invite"`
 	Uses      int       `json:"uses"`
 	MaxUses   int       `json:"max_uses"`
@@ -45,8 +45,8 @@ type inviteLine struct {
 }
 
 // putInvite stores an invite and names it in the log entry.
-func (c *change) putInvite(id string, i store.Invite, line *actionLine) error {
-	line.Change = inviteLine{id, i.Uses, i.MaxUses, i.ExpiresAt}
+func (c *txn) putInvite(id string, i store.Invite, entry *actionEntry) error {
+	entry.Change = inviteEntry{id, i.Uses, i.MaxUses, i.ExpiresAt}
 	return c.setPolicy(store.PolicyInvite, id, i)
 }
 
@@ -70,13 +70,13 @@ func (r *Relay) CreateInvite(ctx context.Context, uses int, life time.Duration, 
 		return created, "", fmt.Errorf("%w: an invite must expire after 1 second to 365 days", ErrBadDeed)
 	}
 	secret := wire.NewInvite()
-	err = r.adminAction(ctx, "invite-create", d, func(c *change, line *actionLine) (bool, error) {
+	err = r.runAdminAction(ctx, "invite-create", d, func(c *txn, entry *actionEntry) (bool, error) {
 		if err := c.pruneInvites(); err != nil {
 			return false, err
 		}
-		i := store.Invite{Hash: secret.Hash(), MaxUses: uses, CreatedAt: line.at, ExpiresAt: line.at.Add(life), Actor: d.Actor, Reason: d.Reason}
-		created = describeInvite(secret.ID(), i, line.at)
-		return true, c.putInvite(secret.ID(), i, line)
+		i := store.Invite{Hash: secret.Hash(), MaxUses: uses, CreatedAt: entry.at, ExpiresAt: entry.at.Add(life), Actor: d.Actor, Reason: d.Reason}
+		created = describeInvite(secret.ID(), i, entry.at)
+		return true, c.putInvite(secret.ID(), i, entry)
 	})
 	if err != nil || d.Dry {
 		created.ID = ""
@@ -86,7 +86,7 @@ func (r *Relay) CreateInvite(ctx context.Context, uses int, life time.Duration, 
 }
 
 // pruneInvites removes old invites, and fails if no more may be open.
-func (c *change) pruneInvites() error {
+func (c *txn) pruneInvites() error {
 	now, err := c.r.storeTime(c)
 	if err != nil {
 		return err
@@ -106,7 +106,7 @@ func (c *change) pruneInvites() error {
 		}
 	}
 	if open >= maxOpenInvites {
-		return refuse(Conflict, "FULL", fmt.Sprintf("%d invites are open, which is the limit: revoke one first", open))
+		return newError(Conflict, "FULL", fmt.Sprintf("%d invites are open, which is the limit: revoke one first", open))
 	}
 	return nil
 }
@@ -114,7 +114,7 @@ func (c *change) pruneInvites() error {
 // RevokeInvite prevents further uses of an invite. Hosts that used it stay enrolled.
 // It returns store.ErrNotFound for an unknown ID.
 func (r *Relay) RevokeInvite(ctx context.Context, id string, d Deed) (revoked Invite, changed bool, err error) {
-	err = r.adminAction(ctx, "invite-revoke", d, func(c *change, line *actionLine) (bool, error) {
+	err = r.runAdminAction(ctx, "invite-revoke", d, func(c *txn, entry *actionEntry) (bool, error) {
 		i, ok, err := readPolicy[store.Invite](c, store.PolicyInvite, id)
 		if err != nil {
 			return false, err
@@ -123,11 +123,11 @@ func (r *Relay) RevokeInvite(ctx context.Context, id string, d Deed) (revoked In
 			return false, fmt.Errorf("invite %w: see agentmbx relay admin invites", store.ErrNotFound)
 		}
 		changed, i.Ended = i.Ended != store.InviteRevoked, store.InviteRevoked
-		revoked = describeInvite(id, i, line.at)
+		revoked = describeInvite(id, i, entry.at)
 		if !changed {
 			return false, nil
 		}
-		return true, c.putInvite(id, i, line)
+		return true, c.putInvite(id, i, entry)
 	})
 	return revoked, changed && err == nil, err
 }
@@ -156,17 +156,17 @@ func (r *Relay) presentedInvite(v store.Reader, key wire.PublicKey, proof json.R
 }
 
 // useInvite counts one use and approves the key, so that a retry costs no second use.
-func (c *change) useInvite(id string, i store.Invite, key wire.PublicKey, name string) error {
+func (c *txn) useInvite(id string, i store.Invite, key wire.PublicKey, name string) error {
 	now := c.r.now()
-	line := newActionLine("invite-use", "invite "+id, i.Reason, now)
-	line.Host = &hostLine{key, key.Fingerprint(), name}
+	entry := newActionEntry("invite-use", "invite "+id, i.Reason, now)
+	entry.Host = &hostEntry{key, key.Fingerprint(), name}
 	i.Uses++
-	if err := c.putInvite(id, i, &line); err != nil {
+	if err := c.putInvite(id, i, &entry); err != nil {
 		return err
 	}
-	a := admission{State: StateApproved, Name: name, Invite: id, Actor: line.Actor, Reason: i.Reason, At: now}
+	a := admission{State: StateApproved, Name: name, Invite: id, Actor: entry.Actor, Reason: i.Reason, At: now}
 	if err := c.setPolicy(store.PolicyAdmission, key.String(), a); err != nil {
 		return err
 	}
-	return c.logAction(line)
+	return c.logAction(entry)
 }

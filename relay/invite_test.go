@@ -74,7 +74,7 @@ func TestUnusableInvites(t *testing.T) {
 	revoked := r.invite(1)
 	r.revokeInvite(revoked)
 	for state, token := range map[string]string{"expired": expired, "revoked": revoked, "unknown": wire.NewInvite().Token(), "malformed": "mbxi_'"} {
-		prefix(t, "refusal", r.turnedAway(wiretest.NewHost(state), token, wire.ReasonBadInvite), "the invite is "+state)
+		prefix(t, "refusal", r.wantRefusedJoin(wiretest.NewHost(state), token, wire.ReasonBadInvite), "the invite is "+state)
 	}
 	r.clock.Add(32 * day)
 	r.invite(1)
@@ -113,15 +113,15 @@ func TestRestoreRevivesNoInvite(t *testing.T) {
 
 			warnings := r.restore(backup, source)
 			h := wiretest.NewHost("second")
-			r.turnedAway(h, spent, wire.ReasonBadInvite)
-			r.turnedAway(h, revoked, wire.ReasonBadInvite)
+			r.wantRefusedJoin(h, spent, wire.ReasonBadInvite)
+			r.wantRefusedJoin(h, revoked, wire.ReasonBadInvite)
 			if source == "store" {
 				same(t, "warnings", warnings, "")
 				ok(t, "an unused invite", r.join(h, "", unused))
 				return
 			}
 			contains(t, "warnings", warnings, "open invite")
-			prefix(t, "refusal", r.turnedAway(h, unused, wire.ReasonBadInvite), "the invite is closed")
+			prefix(t, "refusal", r.wantRefusedJoin(h, unused, wire.ReasonBadInvite), "the invite is closed")
 		})
 	}
 }

@@ -41,8 +41,8 @@ func LoadKey(dir, secret string, storeExists bool) (key wire.PrivateKey, source 
 		return key, "MBX_RELAY_KEY", nil
 	}
 	path := filepath.Join(dir, KeyFile)
-	sweepPartials(path)
-	switch data, err := readSmall(path, true); {
+	removePartialKeys(path)
+	switch data, err := readSmallFile(path, true); {
 	case err == nil:
 		if key, err = parseKey(data); err != nil {
 			return key, "", fmt.Errorf("%s: %w: %w", path, ErrKeyFile, err)
@@ -63,9 +63,9 @@ func LoadKey(dir, secret string, storeExists bool) (key wire.PrivateKey, source 
 	return key, path + NewKey, err
 }
 
-// sweepPartials removes what a crash left of a key that was being written. Those
+// removePartialKeys removes what a crash left of a key that was being written. Those
 // of the last minute may be another start's.
-func sweepPartials(path string) {
+func removePartialKeys(path string) {
 	left, _ := filepath.Glob(path + ".*.partial") // the pattern is well-formed
 	for _, p := range left {
 		if st, err := os.Lstat(p); err == nil && time.Since(st.ModTime()) > time.Minute {
@@ -74,9 +74,9 @@ func sweepPartials(path string) {
 	}
 }
 
-// readSmall reads a key file, which should be tiny; one of ours it takes from the
+// readSmallFile reads a key file, which should be tiny; one of ours it takes from the
 // eyes of others where it can.
-func readSmall(path string, ours bool) ([]byte, error) {
+func readSmallFile(path string, ours bool) ([]byte, error) {
 	st, err := os.Stat(path)
 	if err != nil {
 		return nil, err

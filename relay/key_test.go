@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func TestC12_LoadKey(t *testing.T) {
+func TestLoadKey(t *testing.T) {
 	t.Parallel()
 	key, other := must(wire.GenerateKey()), must(wire.GenerateKey())
 	jsonForm := string(wire.FormatKeyFile(key))

@@ -20,7 +20,7 @@ var ErrKeyThere = errors.New("the file holds another relay key")
 
 // ReadKey reads a key file without changing the file or its permissions.
 func ReadKey(path string) (key wire.PrivateKey, err error) {
-	data, err := readSmall(path, false)
+	data, err := readSmallFile(path, false)
 	if err != nil {
 		return key, err
 	}
@@ -38,12 +38,12 @@ func PutKey(dir string, key wire.PrivateKey) error {
 	if !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	there, err := ReadKey(path)
+	exists, err := ReadKey(path)
 	if err != nil {
 		return err
 	}
-	if there.Public() != key.Public() {
-		return fmt.Errorf("%s: %w: it is %s, not %s; move it away", path, ErrKeyThere, there.Public().Fingerprint(), key.Public().Fingerprint())
+	if exists.Public() != key.Public() {
+		return fmt.Errorf("%s: %w: it is %s, not %s; move it away", path, ErrKeyThere, exists.Public().Fingerprint(), key.Public().Fingerprint())
 	}
 	return nil
 }
@@ -60,7 +60,7 @@ func PutKey(dir string, key wire.PrivateKey) error {
 // point, the key that the store is bound to is still on disk.
 func StageKey(dir string, key wire.PrivateKey) error {
 	path := filepath.Join(dir, keyNext)
-	sweepPartials(filepath.Join(dir, KeyFile))
+	removePartialKeys(filepath.Join(dir, KeyFile))
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // of a change that never was
 		return err
 	}
@@ -83,7 +83,7 @@ func KeyStaged(dir string) bool {
 // kept is the path of the kept file, or "" if there is none.
 func FinishRekey(dir string, bound wire.PublicKey) (finished bool, kept string, err error) {
 	next, path := filepath.Join(dir, keyNext), filepath.Join(dir, KeyFile)
-	data, err := readSmall(next, true)
+	data, err := readSmallFile(next, true)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, "", nil
 	}
@@ -118,7 +118,7 @@ func FinishRekey(dir string, bound wire.PublicKey) (finished bool, kept string, 
 // hard links, KeyFile also stays in place.
 func KeepOldKey(dir string, now wire.PublicKey) (kept string, err error) {
 	path := filepath.Join(dir, KeyFile)
-	data, err := readSmall(path, true)
+	data, err := readSmallFile(path, true)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}
@@ -147,7 +147,7 @@ func keepAs(path, name, suffix string, data []byte) (kept string, err error) {
 		}
 		err := safefile.Link(path, kept)
 		if errors.Is(err, fs.ErrExist) {
-			if there, err := readSmall(kept, true); err == nil && bytes.Equal(there, data) {
+			if exists, err := readSmallFile(kept, true); err == nil && bytes.Equal(exists, data) {
 				return kept, safefile.Sync(dir)
 			}
 			continue

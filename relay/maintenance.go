@@ -41,8 +41,8 @@ func ReadMaintenance(v store.Reader) (*Maintenance, error) {
 	return &m, nil
 }
 
-// acceptsPushes returns errMaintenance in maintenance mode.
-func acceptsPushes(v store.Reader) error {
+// checkNotInMaintenance returns errMaintenance in maintenance mode.
+func checkNotInMaintenance(v store.Reader) error {
 	m, err := ReadMaintenance(v)
 	if m != nil {
 		return errMaintenance
@@ -54,32 +54,32 @@ func acceptsPushes(v store.Reader) error {
 // refuses does not count, so that retries leave the sender within its limit.
 func (r *Relay) allowPush(ctx context.Context, from Caller) (bool, error) {
 	if !r.accepting.Load() {
-		if err := r.store.View(ctx, acceptsPushes); err != nil {
+		if err := r.store.View(ctx, checkNotInMaintenance); err != nil {
 			return false, storeError(err)
 		}
 		r.accepting.Store(true)
 	}
-	return r.pushes.Allow(string(from.Key[:]), r.now()), nil
+	return r.pushRate.Allow(string(from.Key[:]), r.now()), nil
 }
 
 // SetMaintenance turns maintenance mode on or off. It returns the resulting state,
 // nil for off, and whether it changed. No push is accepted after it is turned on.
 func (r *Relay) SetMaintenance(ctx context.Context, on bool, d Deed) (m *Maintenance, changed bool, err error) {
-	err = r.adminAction(ctx, "maintenance", d, func(c *change, line *actionLine) (bool, error) {
+	err = r.runAdminAction(ctx, "maintenance", d, func(c *txn, entry *actionEntry) (bool, error) {
 		if m, err = ReadMaintenance(c); err != nil {
 			return false, err
 		}
 		if changed = on != (m != nil); !changed {
 			return false, nil
 		}
-		line.Change = struct {
+		entry.Change = struct {
 			On bool `json:"on"`
 		}{on}
 		if !on {
 			m = nil
 			return true, c.removePolicy(policyMaintenance, "")
 		}
-		m = &Maintenance{Since: line.at, Actor: d.Actor, Reason: d.Reason}
+		m = &Maintenance{Since: entry.at, Actor: d.Actor, Reason: d.Reason}
 		return true, c.setPolicy(policyMaintenance, "", m)
 	})
 	r.accepting.Store(false)

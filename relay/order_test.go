@@ -12,7 +12,7 @@ import (
 // However items are named, they keep the order of their queues: held one by one and
 // listed last first, they are released as they stood. Outcomes come as they were
 // asked for.
-func TestDeedsKeepTheOrderOfMail(t *testing.T) {
+func TestAdminActionsKeepTheOrderOfMail(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
@@ -22,13 +22,13 @@ func TestDeedsKeepTheOrderOfMail(t *testing.T) {
 		it, other := mail(alpha, beta), mail(alpha, gamma)
 		r.push(alpha, it, other)
 		seq := int64(i + 1)
-		r.done(r.relay.Hold, ref(gamma, seq, other))
-		r.done(r.relay.Hold, ref(beta, seq, it))
+		r.mustApply(r.relay.Hold, ref(gamma, seq, other))
+		r.mustApply(r.relay.Hold, ref(beta, seq, it))
 		want = append(want, it.ID)
 		refs = append(refs, ref(gamma, seq, other), ref(beta, seq, it))
 	}
 	slices.Reverse(refs)
-	for i, o := range r.done(r.relay.Release, refs...) {
+	for i, o := range r.mustApply(r.relay.Release, refs...) {
 		if o.ItemRef != refs[i] || o.NewSeq != refs[i].Seq+5 {
 			t.Errorf("outcome %d: got %+v; want that of %+v, whose number is five more now", i, o, refs[i])
 		}
@@ -43,11 +43,11 @@ func TestDeedsKeepTheOrderOfMail(t *testing.T) {
 	for i := range refs {
 		refs[i].Seq += 5
 	}
-	r.done(r.relay.Hold, refs...)
-	r.done(r.relay.Discard, refs...)
+	r.mustApply(r.relay.Hold, refs...)
+	r.mustApply(r.relay.Discard, refs...)
 	got, want = nil, nil
 	sorted := slices.SortedFunc(slices.Values(refs), relay.ItemRef.Compare)
-	for _, g := range r.receiptOf("discard").Groups {
+	for _, g := range r.lastLogEntry("discard").Groups {
 		for _, it := range g.Items {
 			got = append(got, fmt.Sprint(g.Target, it.Seq))
 		}

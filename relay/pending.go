@@ -35,8 +35,8 @@ type pendingHost struct {
 	LastSeen  time.Time      `json:"last_seen"`
 }
 
-// expired is also true for a time far in the future, which a clock error leaves.
-func (h pendingHost) expired(now time.Time) bool { return now.Sub(h.LastSeen).Abs() >= pendingLife }
+// isExpired is also true for a time far in the future, which a clock error leaves.
+func (h pendingHost) isExpired(now time.Time) bool { return now.Sub(h.LastSeen).Abs() >= pendingLife }
 
 // pendingList holds the hosts that are waiting for approval. The list in a shared store is
 // edited as a pendingList that has only hosts.
@@ -51,11 +51,11 @@ type pendingList struct {
 	savedAt time.Time
 }
 
-// note records a host's request.
-func (p *pendingList) note(key wire.PublicKey, name, address string, now time.Time) {
+// recordRequest records a host's request.
+func (p *pendingList) recordRequest(key wire.PublicKey, name, address string, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.hosts = slices.DeleteFunc(p.hosts, func(h pendingHost) bool { return h.expired(now) })
+	p.hosts = slices.DeleteFunc(p.hosts, func(h pendingHost) bool { return h.isExpired(now) })
 	h := pendingHost{Key: key, Name: name, Address: address, FirstSeen: now, LastSeen: now}
 	// A key keeps its first name, so that the list does not change under the operator.
 	if i := slices.IndexFunc(p.hosts, func(h pendingHost) bool { return h.Key == key }); i >= 0 {
@@ -66,23 +66,23 @@ func (p *pendingList) note(key wire.PublicKey, name, address string, now time.Ti
 		p.dirty = true
 	}
 	if p.hosts = append(p.hosts, h); len(p.hosts) > maxPending {
-		p.evict()
+		p.evictOne()
 	}
 }
 
-// evict drops the least recently seen host of the address that has the most entries,
+// evictOne drops the least recently seen host of the address that has the most entries,
 // so that a flood displaces its own keys first.
-func (p *pendingList) evict() {
-	entries, most := map[string]int{}, 0
+func (p *pendingList) evictOne() {
+	entries, limit := map[string]int{}, 0
 	for _, h := range p.hosts {
 		entries[h.Address]++
-		most = max(most, entries[h.Address])
+		limit = max(limit, entries[h.Address])
 	}
-	i := slices.IndexFunc(p.hosts, func(h pendingHost) bool { return entries[h.Address] == most })
+	i := slices.IndexFunc(p.hosts, func(h pendingHost) bool { return entries[h.Address] == limit })
 	p.hosts = slices.Delete(p.hosts, i, i+1)
 }
 
-func (p *pendingList) remove(keys ...wire.PublicKey) {
+func (p *pendingList) removeHosts(keys ...wire.PublicKey) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	before := len(p.hosts)
@@ -90,7 +90,7 @@ func (p *pendingList) remove(keys ...wire.PublicKey) {
 	p.dirty = p.dirty || len(p.hosts) < before
 }
 
-func (p *pendingList) snapshot() []pendingHost {
+func (p *pendingList) copyHosts() []pendingHost {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.hosts)
@@ -107,11 +107,11 @@ func (p *pendingList) takeUnsaved(now time.Time) ([]pendingHost, bool) {
 	return slices.Clone(p.hosts), true
 }
 
-// savePending copies the pending list to the store if it has changed. A failure is
+// saveChanges copies the pending list to the store if it has changed. A failure is
 // only logged, and the next request tries again.
-func (p *pendingList) savePending(ctx context.Context) {
+func (p *pendingList) saveChanges(ctx context.Context) {
 	if p.r.Shared() {
-		if err := p.mergePending(ctx); err != nil && !errors.Is(err, store.ErrUnavailable) {
+		if err := p.mergeIntoStore(ctx); err != nil && !errors.Is(err, store.ErrUnavailable) {
 			p.r.log.Warn("cannot save the pending hosts; the next enrolment request retries", "err", err)
 		}
 		return
@@ -139,16 +139,16 @@ func (p *pendingList) savePending(ctx context.Context) {
 	}
 }
 
-// storedPending reads the stored list. A malformed one counts as empty.
-func storedPending(v store.Reader) ([]pendingHost, error) {
+// readPending reads the stored list. A malformed one counts as empty.
+func readPending(v store.Reader) ([]pendingHost, error) {
 	return rows.ReadState[[]pendingHost](v, pendingStateRow)
 }
 
-func (p *pendingList) loadPending(v store.Reader) error {
+func (p *pendingList) loadStored(v store.Reader) error {
 	if !p.r.env.SoleWriter {
 		return nil
 	}
-	hosts, err := storedPending(v)
+	hosts, err := readPending(v)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.hosts = hosts
@@ -157,9 +157,9 @@ func (p *pendingList) loadPending(v store.Reader) error {
 
 // waitingHosts returns up to limit pending hosts that are still unknown to the store.
 func (p *pendingList) waitingHosts(v store.Reader, limit int) (waiting []pendingHost, err error) {
-	hosts := p.snapshot()
+	hosts := p.copyHosts()
 	if !p.r.env.SoleWriter {
-		if hosts, err = storedPending(v); err != nil {
+		if hosts, err = readPending(v); err != nil {
 			return nil, err
 		}
 	}
@@ -171,7 +171,7 @@ func (p *pendingList) waitingHosts(v store.Reader, limit int) (waiting []pending
 		if len(waiting) == limit {
 			break
 		}
-		if h.expired(now) {
+		if h.isExpired(now) {
 			continue
 		}
 		known, err := p.r.knowsKey(v, h.Key)
@@ -186,7 +186,7 @@ func (p *pendingList) waitingHosts(v store.Reader, limit int) (waiting []pending
 	return waiting, nil
 }
 
-func (p *pendingList) pendingNames(ctx context.Context) (map[wire.PublicKey]string, error) {
+func (p *pendingList) waitingNames(ctx context.Context) (map[wire.PublicKey]string, error) {
 	names := map[wire.PublicKey]string{}
 	err := p.r.store.View(ctx, func(v store.Reader) error {
 		hosts, err := p.waitingHosts(v, maxPending)
@@ -232,22 +232,22 @@ func (j JoinRequest) Compare(other JoinRequest) int {
 	return cmp.Or(j.Since.Compare(other.Since), bytes.Compare(j.Key[:], other.Key[:]))
 }
 
-// mergePending adds the requests in memory to the stored pending list.
-func (p *pendingList) mergePending(ctx context.Context) error {
+// mergeIntoStore adds the requests in memory to the stored pending list.
+func (p *pendingList) mergeIntoStore(ctx context.Context) error {
 	p.saving.Lock()
 	defer p.saving.Unlock()
-	hosts := p.snapshot()
+	hosts := p.copyHosts()
 	if len(hosts) == 0 || !p.saves.Allow("", p.r.now()) {
 		return nil
 	}
-	err := p.r.update(ctx, func(c *change) error {
+	err := p.r.update(ctx, func(c *txn) error {
 		now, err := p.r.storeTime(c)
 		if err != nil {
 			return err
 		}
 		return c.editPending(func(stored *pendingList) {
 			for _, h := range hosts {
-				stored.note(h.Key, h.Name, h.Address, now)
+				stored.recordRequest(h.Key, h.Name, h.Address, now)
 			}
 			stored.dirty = true
 		})
@@ -257,23 +257,23 @@ func (p *pendingList) mergePending(ctx context.Context) error {
 		for i, h := range hosts {
 			keys[i] = h.Key
 		}
-		p.remove(keys...)
+		p.removeHosts(keys...)
 	}
 	return err
 }
 
 // removePending removes hosts from the pending list of a shared store.
-func (c *change) removePending(keys ...wire.PublicKey) error {
+func (c *txn) removePending(keys ...wire.PublicKey) error {
 	if !c.r.Shared() {
 		return nil
 	}
-	return c.editPending(func(stored *pendingList) { stored.remove(keys...) })
+	return c.editPending(func(stored *pendingList) { stored.removeHosts(keys...) })
 }
 
 // editPending rewrites the stored pending list if edit leaves it dirty.
-func (c *change) editPending(edit func(*pendingList)) (err error) {
+func (c *txn) editPending(edit func(*pendingList)) (err error) {
 	var stored pendingList
-	if stored.hosts, err = storedPending(c); err != nil {
+	if stored.hosts, err = readPending(c); err != nil {
 		return err
 	}
 	edit(&stored)

@@ -18,7 +18,7 @@ func readPolicy[T any](v store.Reader, kind, subject string) (value T, ok bool, 
 	}
 	p, err := policies.Policy(kind, subject)
 	if err != nil {
-		return value, false, present(err)
+		return value, false, ignoreNotFound(err)
 	}
 	value, err = decodePolicy[T](p)
 	return value, err == nil, err
@@ -48,7 +48,7 @@ func decodePolicy[T any](p store.Policy) (value T, err error) {
 }
 
 // setPolicy stores value as JSON.
-func (c *change) setPolicy(kind, subject string, value any) error {
+func (c *txn) setPolicy(kind, subject string, value any) error {
 	b, err := json.Marshal(value)
 	if err != nil {
 		return err
@@ -56,19 +56,19 @@ func (c *change) setPolicy(kind, subject string, value any) error {
 	return c.putPolicy(kind, subject, b)
 }
 
-func (c *change) removePolicy(kind, subject string) error { return c.putPolicy(kind, subject, nil) }
+func (c *txn) removePolicy(kind, subject string) error { return c.putPolicy(kind, subject, nil) }
 
-func (c *change) putPolicy(kind, subject string, value []byte) error {
+func (c *txn) putPolicy(kind, subject string, value []byte) error {
 	tx, err := capability.Require[store.PolicyTx](c)
 	if err != nil {
 		return err
 	}
-	return c.accessChanged(tx.SetPolicy(store.Policy{Kind: kind, Subject: subject, Value: value, ChangedAt: c.r.now()}))
+	return c.countAccessChange(tx.SetPolicy(store.Policy{Kind: kind, Subject: subject, Value: value, ChangedAt: c.r.now()}))
 }
 
 // movePolicies gives a rotated host's policies to its new key. A policy that the new
 // key already has is kept.
-func (c *change) movePolicies(from, to wire.PublicKey) error {
+func (c *txn) movePolicies(from, to wire.PublicKey) error {
 	policies, err := capability.Policies(c)
 	if policies == nil {
 		return err

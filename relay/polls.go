@@ -7,41 +7,41 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// polls are the long polls that wait, by target. A waiter is woken by the
+// pollTable are the long polls that wait, by target. A waiter is woken by the
 // commit that brings it something, never by looking at the store; a poll that
 // waits costs nothing but its place here.
-type polls struct {
-	perKey, most int
-	mu           sync.Mutex
-	waiting      map[wire.PublicKey][]chan struct{}
-	total        int
-	closed       bool
+type pollTable struct {
+	perKey, limit int
+	mu            sync.Mutex
+	waiting       map[wire.PublicKey][]chan struct{}
+	total         int
+	closed        bool
 }
 
-func newPolls() *polls { return &polls{waiting: map[wire.PublicKey][]chan struct{}{}} }
+func newPollTable() *pollTable { return &pollTable{waiting: map[wire.PublicKey][]chan struct{}{}} }
 
-func (p *polls) setLimits(perKey, most int) {
+func (p *pollTable) setLimits(perKey, limit int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.perKey, p.most = perKey, most
+	p.perKey, p.limit = perKey, limit
 }
 
-// wait registers a waiter, whose channel is closed when there may be something
+// addWaiter registers a waiter, whose channel is closed when there may be something
 // for it. ok is false when too many wait already: then nobody waits. done must
 // be called once.
-func (p *polls) wait(key wire.PublicKey) (woken <-chan struct{}, done func(), ok bool) {
+func (p *pollTable) addWaiter(key wire.PublicKey) (woken <-chan struct{}, done func(), ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.closed || p.total >= p.most || len(p.waiting[key]) >= p.perKey {
+	if p.closed || p.total >= p.limit || len(p.waiting[key]) >= p.perKey {
 		return nil, nil, false
 	}
 	ch := make(chan struct{})
 	p.waiting[key] = append(p.waiting[key], ch)
 	p.total++
-	return ch, func() { p.leave(key, ch) }, true
+	return ch, func() { p.removeWaiter(key, ch) }, true
 }
 
-func (p *polls) leave(key wire.PublicKey, ch chan struct{}) {
+func (p *pollTable) removeWaiter(key wire.PublicKey, ch chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	i := slices.Index(p.waiting[key], ch)
@@ -56,13 +56,13 @@ func (p *polls) leave(key wire.PublicKey, ch chan struct{}) {
 }
 
 // Wake ends the waits of a target.
-func (p *polls) Wake(key wire.PublicKey) {
+func (p *pollTable) Wake(key wire.PublicKey) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.end(key)
+	p.wakeLocked(key)
 }
 
-func (p *polls) end(key wire.PublicKey) {
+func (p *pollTable) wakeLocked(key wire.PublicKey) {
 	for _, ch := range p.waiting[key] {
 		close(ch)
 		p.total--
@@ -71,23 +71,23 @@ func (p *polls) end(key wire.PublicKey) {
 }
 
 // WakeAll ends every wait.
-func (p *polls) WakeAll() {
+func (p *pollTable) WakeAll() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for key := range p.waiting {
-		p.end(key)
+		p.wakeLocked(key)
 	}
 }
 
 // close ends every wait and lets nobody wait again.
-func (p *polls) close() {
+func (p *pollTable) close() {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
 	p.WakeAll()
 }
 
-func (p *polls) count() int {
+func (p *pollTable) waiterCount() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.total

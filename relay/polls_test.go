@@ -35,10 +35,10 @@ type poll struct {
 func (r *rig) poll(ctx context.Context, h *wiretest.Host, q relay.PullQuery) *poll {
 	r.t.Helper()
 	p := &poll{r: r, began: time.Now(), done: make(chan struct{})}
-	who := r.caller(h)
+	caller := r.caller(h)
 	q.Wait = wait
 	go func() {
-		p.page, p.err = r.relay.Pull(ctx, who, q)
+		p.page, p.err = r.relay.Pull(ctx, caller, q)
 		p.took = time.Since(p.began)
 		close(p.done)
 	}()
@@ -46,7 +46,7 @@ func (r *rig) poll(ctx context.Context, h *wiretest.Host, q relay.PullQuery) *po
 	return p
 }
 
-func (p *poll) waits(what string) {
+func (p *poll) wantWaiting(what string) {
 	p.r.t.Helper()
 	select {
 	case <-p.done:
@@ -55,8 +55,8 @@ func (p *poll) waits(what string) {
 	}
 }
 
-// answer waits for the poll to end and checks how long it took.
-func (p *poll) answer(what string, after time.Duration) (relay.Page, error) {
+// wantResult waits for the poll to end and checks how long it took.
+func (p *poll) wantResult(what string, after time.Duration) (relay.Page, error) {
 	p.r.t.Helper()
 	<-p.done
 	if p.took != after {
@@ -93,13 +93,13 @@ func TestLongPollIsWokenByMail(t *testing.T) {
 		}, "envelope"},
 		{"a release", func(r *rig, alpha, beta *wiretest.Host) {
 			it := mail(alpha, beta)
-			r.held1(alpha, beta, it)
-			r.done(r.relay.Release, ref(beta, 1, it))
+			r.pushAndHold(alpha, beta, it)
+			r.mustApply(r.relay.Release, ref(beta, 1, it))
 		}, "envelope"},
 		{"the notice of a discarded item", func(r *rig, alpha, beta *wiretest.Host) {
 			it := mail(beta, alpha)
-			r.held1(beta, alpha, it)
-			r.done(r.relay.Discard, ref(alpha, 1, it))
+			r.pushAndHold(beta, alpha, it)
+			r.mustApply(r.relay.Discard, ref(alpha, 1, it))
 		}, "expired"},
 		{"an expiry notice", func(r *rig, alpha, beta *wiretest.Host) {
 			r.pushed(beta, mail(beta, alpha), "accepted")
@@ -111,9 +111,9 @@ func TestLongPollIsWokenByMail(t *testing.T) {
 			r := newRig(t)
 			alpha, beta := r.enrol("alpha"), r.enrol("beta")
 			p := r.poll(t.Context(), beta, relay.PullQuery{Epoch: r.epoch()})
-			p.waits("before")
+			p.wantWaiting("before")
 			tt.do(r, alpha, beta)
-			got, err := p.answer("poll", 0)
+			got, err := p.wantResult("poll", 0)
 			ok(t, "poll", err)
 			if len(got.Items) != 1 || got.Items[0].Kind != tt.want || got.LastSeq != got.Items[0].Seq || got.HeadSeq != got.LastSeq {
 				t.Errorf("poll: got %s; want one %s", page(got), tt.want)
@@ -145,9 +145,9 @@ func TestLongPollIsEnded(t *testing.T) {
 			r := newRig(t)
 			beta := r.enrol("beta")
 			p := r.poll(t.Context(), beta, relay.PullQuery{Epoch: r.epoch()})
-			p.waits("before")
+			p.wantWaiting("before")
 			tt.do(r, beta)
-			_, err := p.answer("poll", 0)
+			_, err := p.wantResult("poll", 0)
 			refused(t, "poll", err, tt.kind, tt.code)
 		})
 	}
@@ -157,11 +157,11 @@ func TestLongPollIsEnded(t *testing.T) {
 		p, q := r.poll(t.Context(), beta, relay.PullQuery{}), r.poll(t.Context(), alpha, relay.PullQuery{})
 		r.relay.StopPolls()
 		for _, p := range []*poll{p, q} {
-			got, err := p.answer("poll", 0)
+			got, err := p.wantResult("poll", 0)
 			ok(t, "poll", err)
 			same(t, "page", page(got), " last 0 more false head 0")
 		}
-		_, err := r.poll(t.Context(), beta, relay.PullQuery{}).answer("poll after the stop", 0)
+		_, err := r.poll(t.Context(), beta, relay.PullQuery{}).wantResult("poll after the stop", 0)
 		ok(t, "poll after the stop", err)
 		r.pushed(alpha, mail(alpha, beta), "accepted")
 	})
@@ -170,7 +170,7 @@ func TestLongPollIsEnded(t *testing.T) {
 		p := r.poll(t.Context(), r.enrol("beta"), relay.PullQuery{})
 		epoch, err := r.relay.RotateEpoch(t.Context(), "test", "no epoch was given")
 		ok(t, "rotate the epoch", err)
-		got, err := p.answer("poll", 0)
+		got, err := p.wantResult("poll", 0)
 		ok(t, "poll", err)
 		same(t, "page", page(got), " last 0 more false head 0")
 		same(t, "epoch", got.Epoch, epoch)
@@ -180,7 +180,7 @@ func TestLongPollIsEnded(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		p := r.poll(ctx, r.enrol("beta"), relay.PullQuery{})
 		cancel()
-		if _, err := p.answer("poll", 0); !errors.Is(err, context.Canceled) {
+		if _, err := p.wantResult("poll", 0); !errors.Is(err, context.Canceled) {
 			t.Errorf("poll: got %v; want the context's error", err)
 		}
 		s, err := r.relay.Status(t.Context())
@@ -189,9 +189,9 @@ func TestLongPollIsEnded(t *testing.T) {
 	})
 }
 
-// held1 pushes the first item of a host and has it held before any poll sees it:
+// pushAndHold pushes the first item of a host and has it held before any poll sees it:
 // the poll of the tests is woken by the push, finds nothing, and waits on.
-func (r *rig) held1(from, to *wiretest.Host, it wire.PushItem) {
+func (r *rig) pushAndHold(from, to *wiretest.Host, it wire.PushItem) {
 	r.t.Helper()
 	ok(r.t, "push and hold at once", r.store.Update(r.t.Context(), func(tx store.Tx) error {
 		w := it.Targets[0].Wire
@@ -205,13 +205,13 @@ func (r *rig) held1(from, to *wiretest.Host, it wire.PushItem) {
 }
 
 // A dry run wakes nobody.
-func TestDryRunsWakeNobody(t *testing.T) {
+func TestDryRunsWakeNoPoll(t *testing.T) {
 	t.Parallel()
 	bubble(t, "all of them", func(t *testing.T) {
 		r := newRig(t)
 		alpha, beta := r.enrol("alpha"), r.enrol("beta")
 		it := mail(alpha, beta)
-		r.held1(alpha, beta, it)
+		r.pushAndHold(alpha, beta, it)
 		dry := operator
 		dry.Dry = true
 		mine, hers := r.poll(t.Context(), alpha, relay.PullQuery{}), r.poll(t.Context(), beta, relay.PullQuery{})
@@ -222,11 +222,11 @@ func TestDryRunsWakeNobody(t *testing.T) {
 		_, revoked := r.relay.RevokeHost(ctx, beta.Pub(), dry)
 		ok(t, "dry runs", errors.Join(released, discarded, blocked, revoked))
 		for _, p := range []*poll{mine, hers} {
-			got, err := p.answer("poll", wait)
+			got, err := p.wantResult("poll", wait)
 			ok(t, "poll", err)
 			same(t, "items", len(got.Items), 0)
 		}
-		same(t, "held", r.quarantine(), "1:"+it.ID)
+		same(t, "held", r.heldItems(), "1:"+it.ID)
 	})
 }
 
@@ -244,8 +244,8 @@ func TestLongPollTimesOut(t *testing.T) {
 		r.pushed(beta, mail(beta, alpha), "accepted")
 		r.ack(beta, 1)
 		synctest.Wait()
-		p.waits("mail for others")
-		got, err := p.answer("poll", wait)
+		p.wantWaiting("mail for others")
+		got, err := p.wantResult("poll", wait)
 		ok(t, "poll", err)
 		same(t, "page", page(got), " last 1 more false head 1")
 		same(t, "epoch", got.Epoch, r.epoch())
@@ -255,12 +255,12 @@ func TestLongPollTimesOut(t *testing.T) {
 		alpha, beta := r.enrol("alpha"), r.enrol("beta")
 		it := mail(alpha, beta)
 		r.pushed(alpha, it, "accepted")
-		began := time.Now()
+		start := time.Now()
 		same(t, "mail is there", page(r.pull(beta, relay.PullQuery{Wait: wait})), "1:"+it.ID+" last 1 more false head 1")
 		same(t, "no wait asked", page(r.pull(beta, relay.PullQuery{After: 1})), " last 1 more false head 1")
 		_, err := r.relay.Pull(t.Context(), r.caller(beta), relay.PullQuery{After: 1, Epoch: "another", Wait: wait})
 		refused(t, "stale epoch", err, relay.Conflict, "EPOCH")
-		same(t, "time it took", time.Since(began), 0)
+		same(t, "time it took", time.Since(start), 0)
 	})
 }
 
@@ -279,37 +279,37 @@ func TestLongPollLimits(t *testing.T) {
 		for range 4 {
 			waiting = append(waiting, r.poll(t.Context(), beta, relay.PullQuery{}))
 		}
-		got, err := r.poll(t.Context(), beta, relay.PullQuery{}).answer("fifth", 0)
+		got, err := r.poll(t.Context(), beta, relay.PullQuery{}).wantResult("fifth", 0)
 		ok(t, "fifth", err)
 		same(t, "fifth", page(got), " last 0 more false head 0")
 		other := r.poll(t.Context(), alpha, relay.PullQuery{})
-		other.waits("another key")
+		other.wantWaiting("another key")
 		polls(t, r, 5)
 		r.pushed(alpha, mail(alpha, beta), "accepted")
 		for _, p := range waiting { // all are woken, not only one
-			got, err := p.answer("poll", 0)
+			got, err := p.wantResult("poll", 0)
 			if err != nil || len(got.Items) != 1 {
 				t.Errorf("poll: got %s, %v; want the item", page(got), err)
 			}
 		}
 		polls(t, r, 1)
 		again := r.poll(t.Context(), beta, relay.PullQuery{After: 1})
-		again.waits("there is room again")
-		_, _ = again.answer("poll", wait)
-		_, _ = other.answer("poll", wait)
+		again.wantWaiting("there is room again")
+		_, _ = again.wantResult("poll", wait)
+		_, _ = other.wantResult("poll", wait)
 		polls(t, r, 0)
 	})
 	bubble(t, "in all", func(t *testing.T) {
 		r := newRig(t, limits(func(l *relay.Limits) { l.Polls = 2 }))
 		alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
 		a, b := r.poll(t.Context(), alpha, relay.PullQuery{}), r.poll(t.Context(), beta, relay.PullQuery{})
-		_, err := r.poll(t.Context(), gamma, relay.PullQuery{}).answer("third", 0)
+		_, err := r.poll(t.Context(), gamma, relay.PullQuery{}).wantResult("third", 0)
 		ok(t, "third", err)
-		a.waits("first")
-		b.waits("second")
+		a.wantWaiting("first")
+		b.wantWaiting("second")
 		polls(t, r, 2)
-		_, _ = a.answer("first", wait)
-		_, _ = b.answer("second", wait)
+		_, _ = a.wantResult("first", wait)
+		_, _ = b.wantResult("second", wait)
 		polls(t, r, 0)
 	})
 }
@@ -322,7 +322,7 @@ func TestLongPollLosesNoWakeUp(t *testing.T) {
 	const senders, targets, each = 4, 3, 20
 	bubble(t, "many at once", func(t *testing.T) {
 		r := newRig(t, limits(func(l *relay.Limits) { l.PushesPerMinute = 1_000_000 }))
-		began := time.Now()
+		start := time.Now()
 		var hosts []*wiretest.Host
 		for i := range targets {
 			hosts = append(hosts, r.enrol(fmt.Sprint("target", i)))
@@ -330,11 +330,11 @@ func TestLongPollLosesNoWakeUp(t *testing.T) {
 		var all sync.WaitGroup
 		for i := range senders {
 			h := r.enrol(fmt.Sprint("sender", i))
-			who := r.caller(h)
+			caller := r.caller(h)
 			all.Go(func() {
 				for range each {
 					it := mail(h, hosts...)
-					res, err := r.relay.Push(t.Context(), who, []wire.PushItem{it})
+					res, err := r.relay.Push(t.Context(), caller, []wire.PushItem{it})
 					if err != nil || res[0].Status != "accepted" {
 						t.Errorf("push: got %v, %v; want accepted", res, err)
 						return
@@ -343,13 +343,13 @@ func TestLongPollLosesNoWakeUp(t *testing.T) {
 			})
 		}
 		for _, h := range hosts {
-			who := r.caller(h)
+			caller := r.caller(h)
 			all.Go(func() {
 				seen, after := map[string]bool{}, int64(0)
 				for len(seen) < senders*each {
-					p, err := r.relay.Pull(t.Context(), who, relay.PullQuery{After: after, Limit: 3, Wait: wait})
-					if err != nil || len(p.Items) == 0 || time.Since(began) > wait/2 { // a group of the store may wait a moment
-						t.Errorf("poll after %d: got %s, %v, after %s; want mail well before the end of the wait", after, page(p), err, time.Since(began))
+					p, err := r.relay.Pull(t.Context(), caller, relay.PullQuery{After: after, Limit: 3, Wait: wait})
+					if err != nil || len(p.Items) == 0 || time.Since(start) > wait/2 { // a group of the store may wait a moment
+						t.Errorf("poll after %d: got %s, %v, after %s; want mail well before the end of the wait", after, page(p), err, time.Since(start))
 						return
 					}
 					for _, it := range p.Items {
@@ -359,7 +359,7 @@ func TestLongPollLosesNoWakeUp(t *testing.T) {
 						seen[it.ID], after = true, it.Seq
 					}
 					if after%2 == 0 {
-						if _, err := r.relay.Ack(t.Context(), who, p.Epoch, float64(after)); err != nil {
+						if _, err := r.relay.Ack(t.Context(), caller, p.Epoch, float64(after)); err != nil {
 							t.Errorf("ack: %v", err)
 						}
 					}

@@ -18,21 +18,21 @@ type prefetcher struct {
 }
 
 // withPrefetch returns a context that prefetches the checks of a caller and then reads.
-func (r *Relay) withPrefetch(ctx context.Context, who Caller, now time.Time, reads func(prefetcher)) context.Context {
+func (r *Relay) withPrefetch(ctx context.Context, caller Caller, now time.Time, reads func(prefetcher)) context.Context {
 	if !r.Shared() {
 		return ctx
 	}
 	return store.WithPrefetch(ctx, func(v store.Reader) {
 		_, _ = v.Info()
-		_, _ = v.Enrolment(who.Key)
-		_ = deniedAt(v, who.Key, who.ClientID, Unauthorized, now)
-		_ = refuseBlocked(v, Unauthorized, who.Account)
-		reads(prefetcher{v, r, who})
+		_, _ = v.Enrolment(caller.Key)
+		_ = checkNotDeniedAt(v, caller.Key, caller.ClientID, Unauthorized, now)
+		_ = checkNotBlocked(v, Unauthorized, caller.Account)
+		reads(prefetcher{v, r, caller})
 	})
 }
 
-func (v prefetcher) readForPush(items []prepared) {
-	_ = acceptsPushes(v.Reader)
+func (v prefetcher) readForPush(items []preparedItem) {
+	_ = checkNotInMaintenance(v.Reader)
 	targets := map[wire.PublicKey]bool{}
 	for _, p := range items {
 		for _, t := range p.targets {

@@ -12,59 +12,59 @@ import (
 
 // PutSenders replaces the list of hosts that may push to the caller. The list must be
 // signed by the caller and newer than the stored one.
-func (r *Relay) PutSenders(ctx context.Context, who Caller, list json.RawMessage, sig string) error {
-	l, err := wire.ParseSenderList(list, sig, who.Key, r.now())
+func (r *Relay) PutSenders(ctx context.Context, caller Caller, list json.RawMessage, sig string) error {
+	l, err := wire.ParseSenderList(list, sig, caller.Key, r.now())
 	switch {
 	case errors.Is(err, wire.ErrBadSignature) && sig == "":
-		return errNoSig
+		return errMissingSignature
 	case errors.Is(err, wire.ErrBadSignature):
-		return refuse(Unauthorized, "BAD_SIGNATURE", "the list is not signed by the host it is for")
+		return newError(Unauthorized, "BAD_SIGNATURE", "the list is not signed by the host it is for")
 	case err != nil:
-		return refuse(BadRequest, "BAD_LIST", err.Error())
+		return newError(BadRequest, "BAD_LIST", err.Error())
 	}
-	return r.updateAs(ctx, who, func(c *change) error {
-		was, err := c.SenderList(who.Key)
-		if present(err) != nil {
+	return r.updateAs(ctx, caller, func(c *txn) error {
+		was, err := c.SenderList(caller.Key)
+		if ignoreNotFound(err) != nil {
 			return err
 		}
 		// The store keeps whole milliseconds: a finer iat must not be newer than itself.
 		if err == nil && !l.IAT.Truncate(time.Millisecond).After(was.IAT) {
-			return refuse(Conflict, "NOT_NEWER", "the stored list is as new or newer")
+			return newError(Conflict, "NOT_NEWER", "the stored list is as new or newer")
 		}
-		put := store.SenderList{Target: who.Key, Senders: l.Senders, IAT: l.IAT, Record: l.Canonical, Sig: sig}
+		put := store.SenderList{Target: caller.Key, Senders: l.Senders, IAT: l.IAT, Record: l.Canonical, Sig: sig}
 		if err := c.PutSenderList(put); err != nil {
 			return err
 		}
-		return c.did(Effect{Kind: Listed, Host: who.Key, Count: int64(len(l.Senders))})
+		return c.emitEffect(Effect{Kind: Listed, Host: caller.Key, Count: int64(len(l.Senders))})
 	})
 }
 
 // PutEncAd stores the caller's v2 encryption key advertisement.
-func (r *Relay) PutEncAd(ctx context.Context, who Caller, ad json.RawMessage, sig string) error {
-	a, err := wire.ParseEncAd(ad, sig, who.Name, who.Key, r.now())
+func (r *Relay) PutEncAd(ctx context.Context, caller Caller, ad json.RawMessage, sig string) error {
+	a, err := wire.ParseEncAd(ad, sig, caller.Name, caller.Key, r.now())
 	if err != nil {
-		return refuse(BadRequest, "BAD_AD", err.Error())
+		return newError(BadRequest, "BAD_AD", err.Error())
 	}
-	return r.updateAs(ctx, who, func(c *change) error {
-		return c.PutEncAd(who.Key, store.EncAd{Record: a.Canonical, Sig: sig, At: r.now()})
+	return r.updateAs(ctx, caller, func(c *txn) error {
+		return c.PutEncAd(caller.Key, store.EncAd{Record: a.Canonical, Sig: sig, At: r.now()})
 	})
 }
 
 // PutEncKey stores the caller's v1 encryption key. The signature must cover the name
 // under which the caller is enrolled.
-func (r *Relay) PutEncKey(ctx context.Context, who Caller, encPub, sig string) error {
+func (r *Relay) PutEncKey(ctx context.Context, caller Caller, encPub, sig string) error {
 	k, err := wire.ParseEncPublicKey(encPub)
 	if err != nil {
-		return refuse(BadRequest, "BAD_KEY", "bad encryption key")
+		return newError(BadRequest, "BAD_KEY", "bad encryption key")
 	}
 	if sig == "" {
-		return errNoSig
+		return errMissingSignature
 	}
-	if !who.Key.Verify(wire.EncKeyV1Payload(who.Name, k), sig) {
-		return refuse(Unauthorized, "BAD_SIGNATURE", "the key is not signed by the host it is for")
+	if !caller.Key.Verify(wire.EncKeyV1Payload(caller.Name, k), sig) {
+		return newError(Unauthorized, "BAD_SIGNATURE", "the key is not signed by the host it is for")
 	}
-	return r.updateAs(ctx, who, func(c *change) error {
-		return c.PutEncKey(who.Key, who.Name, store.EncKey{EncPub: encPub, Sig: sig, At: r.now()})
+	return r.updateAs(ctx, caller, func(c *txn) error {
+		return c.PutEncKey(caller.Key, caller.Name, store.EncKey{EncPub: encPub, Sig: sig, At: r.now()})
 	})
 }
 
@@ -77,13 +77,13 @@ type EncKeyAnswer struct {
 	AdKey   string       // the encryption key in Ad
 }
 
-var errNoEncKey = refuse(NotFound, "NOT_FOUND", "no encryption key known for that host")
+var errNoEncKey = newError(NotFound, "NOT_FOUND", "no encryption key known for that host")
 
 // EncKey returns a host's encryption keys. It finds the host by key or, if key is
 // empty, by a name that is unique on the relay or within the caller's account.
-func (r *Relay) EncKey(ctx context.Context, who Caller, key, host string) (a EncKeyAnswer, err error) {
+func (r *Relay) EncKey(ctx context.Context, caller Caller, key, host string) (a EncKeyAnswer, err error) {
 	err = r.store.View(ctx, func(v store.Reader) error {
-		e, err := r.lookup(v, who, key, host)
+		e, err := r.findHost(v, caller, key, host)
 		if err != nil {
 			return err
 		}
@@ -111,7 +111,7 @@ func (r *Relay) EncKey(ctx context.Context, who Caller, key, host string) (a Enc
 func currentEncKey(v store.Reader, e store.Enrolment) (store.EncKey, error) {
 	k, err := v.EncKey(e.Key)
 	if err != nil {
-		return store.EncKey{}, present(err)
+		return store.EncKey{}, ignoreNotFound(err)
 	}
 	pub, err := wire.ParseEncPublicKey(k.EncPub)
 	if err != nil || !e.Key.Verify(wire.EncKeyV1Payload(e.Name, pub), k.Sig) {
@@ -124,7 +124,7 @@ func currentEncKey(v store.Reader, e store.Enrolment) (store.EncKey, error) {
 func currentAd(v store.Reader, e store.Enrolment, now time.Time) (_ *store.EncAd, parsed wire.EncAd, err error) {
 	ad, err := v.EncAd(e.Key)
 	if err != nil {
-		return nil, parsed, present(err)
+		return nil, parsed, ignoreNotFound(err)
 	}
 	if parsed, err = wire.ParseEncAd(ad.Record, ad.Sig, e.Name, e.Key, now); err != nil {
 		return nil, parsed, nil
@@ -132,9 +132,9 @@ func currentAd(v store.Reader, e store.Enrolment, now time.Time) (_ *store.EncAd
 	return &ad, parsed, nil
 }
 
-func (r *Relay) lookup(v store.Reader, who Caller, key, host string) (store.Enrolment, error) {
+func (r *Relay) findHost(v store.Reader, caller Caller, key, host string) (store.Enrolment, error) {
 	if key == "" {
-		return r.byName(v, who, host, errNoEncKey, errNoEncKey)
+		return r.resolveName(v, caller, host, errNoEncKey, errNoEncKey)
 	}
 	k, err := wire.ParsePublicKey(key)
 	if err != nil {
@@ -143,10 +143,10 @@ func (r *Relay) lookup(v store.Reader, who Caller, key, host string) (store.Enro
 	return liveEnrolment(v, k, errNoEncKey)
 }
 
-// byName resolves a name as v1 does: to the only live host that carries it, or
+// resolveName resolves a name as v1 does: to the only live host that carries it, or
 // the only one inside the caller's own proven account. A crowded name resolves
 // to nobody.
-func (r *Relay) byName(v store.Reader, who Caller, name string, none, ambiguous error) (store.Enrolment, error) {
+func (r *Relay) resolveName(v store.Reader, caller Caller, name string, none, ambiguous error) (store.Enrolment, error) {
 	if !wire.ValidHostName(name) {
 		return store.Enrolment{}, none
 	}
@@ -160,10 +160,10 @@ func (r *Relay) byName(v store.Reader, who Caller, name string, none, ambiguous 
 		return store.Enrolment{}, none
 	case n == 1:
 		return list[0], nil
-	case n > perName, who.Account == "":
+	case n > perName, caller.Account == "":
 		return store.Enrolment{}, ambiguous
 	}
-	e, err := v.LiveInAccount(who.Account, name)
+	e, err := v.LiveInAccount(caller.Account, name)
 	if errors.Is(err, store.ErrNotFound) {
 		return e, ambiguous
 	}

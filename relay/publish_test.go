@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-func TestJ1_SenderList(t *testing.T) {
+func TestSenderList(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
@@ -65,7 +65,7 @@ func TestSenderListFinerThanAMillisecond(t *testing.T) {
 	refused(t, "the same list again", r.relay.PutSenders(t.Context(), r.caller(beta), list, sig), relay.Conflict, "NOT_NEWER")
 }
 
-func TestJ2_Allowlist(t *testing.T) {
+func TestAllowlist(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta, mallory := r.enrol("alpha"), r.enrol("beta"), r.enrol("mallory")
@@ -96,12 +96,12 @@ func TestJ2_Allowlist(t *testing.T) {
 }
 
 // D12, the relay's half: a list of exactly one key turns a stranger away.
-func TestD12_StrangerIsRefused(t *testing.T) {
+func TestUnlistedSenderIsRefused(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	alpha, beta, stranger := r.enrol("alpha"), r.enrol("beta"), r.enrol("stranger")
+	alpha, beta, unknown := r.enrol("alpha"), r.enrol("beta"), r.enrol("stranger")
 	ok(t, "publish", r.publish(beta, t0, alpha))
-	r.pushed(stranger, mail(stranger, beta), "rejected:sender not accepted by target")
+	r.pushed(unknown, mail(unknown, beta), "rejected:sender not accepted by target")
 	r.view(func(v store.Reader) error {
 		l, err := v.SenderList(beta.Pub())
 		same(t, "senders", fmt.Sprint(l.Senders), fmt.Sprint([]wire.PublicKey{alpha.Pub()}))
@@ -110,7 +110,7 @@ func TestD12_StrangerIsRefused(t *testing.T) {
 	})
 }
 
-func TestG2_EncAds(t *testing.T) {
+func TestEncAds(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
@@ -139,8 +139,8 @@ func TestG2_EncAds(t *testing.T) {
 		}
 	}
 	is("both")
-	who := r.caller(beta)
-	in, err := r.relay.Info(t.Context(), &who)
+	caller := r.caller(beta)
+	in, err := r.relay.Info(t.Context(), &caller)
 	ok(t, "info", err)
 	want := relay.AdInfo{EncPub: beta.Enc.Public().String(), Exp: t0.Add(wire.EncAdLifetime), V1: beta.Enc.Public().String()}
 	if in.You.Ad == nil || *in.You.Ad != want {
@@ -172,9 +172,9 @@ func TestG2_EncAds(t *testing.T) {
 	contains(t, "malformed", refused(t, "malformed", put([]byte(`{"v":2}`), sig), relay.BadRequest, "BAD_AD").Text, "malformed")
 	is("after all of them")
 
-	bad := r.relay.PutEncKey(t.Context(), who, other.String(), alpha.Key.Sign(wire.EncKeyV1Payload("beta", other)))
+	bad := r.relay.PutEncKey(t.Context(), caller, other.String(), alpha.Key.Sign(wire.EncKeyV1Payload("beta", other)))
 	refused(t, "v1 key signed by another", bad, relay.Unauthorized, "BAD_SIGNATURE")
-	refused(t, "v1 key that is none", r.relay.PutEncKey(t.Context(), who, "x", "y"), relay.BadRequest, "BAD_KEY")
+	refused(t, "v1 key that is none", r.relay.PutEncKey(t.Context(), caller, "x", "y"), relay.BadRequest, "BAD_KEY")
 	is("after bad v1 keys")
 
 	r.clock.Add(wire.EncAdLifetime - time.Millisecond)
@@ -183,7 +183,7 @@ func TestG2_EncAds(t *testing.T) {
 	if a := look(); a.Ad != nil || a.AdKey != "" || a.V1.EncPub == "" {
 		t.Errorf("expired: got %+v; want the v1 pair alone", a)
 	}
-	in, err = r.relay.Info(t.Context(), &who)
+	in, err = r.relay.Info(t.Context(), &caller)
 	ok(t, "info", err)
 	same(t, "info of an expired ad", *in.You.Ad, relay.AdInfo{V1: beta.Enc.Public().String()})
 }

@@ -31,8 +31,8 @@ type Page struct {
 // Pull returns the caller's queued items after q.After, including expired ones that
 // have not been swept. If there are none, it waits up to q.Wait for an item or a new
 // epoch. The wait also ends with the caller's session, or on [Relay.StopPolls].
-func (r *Relay) Pull(ctx context.Context, who Caller, q PullQuery) (Page, error) {
-	return r.PullWithin(ctx, who, q, unlimited{})
+func (r *Relay) Pull(ctx context.Context, caller Caller, q PullQuery) (Page, error) {
+	return r.PullWithin(ctx, caller, q, unlimitedBudget{})
 }
 
 // PageBudget limits the memory of one pull. Its methods must not block.
@@ -46,27 +46,27 @@ type PageBudget interface {
 // ErrPageBudget is returned when a [PageBudget] refuses an item.
 var ErrPageBudget = errors.New("the page exceeds its memory budget")
 
-type unlimited struct{}
+type unlimitedBudget struct{}
 
-func (unlimited) Reserve(int64) bool { return true }
-func (unlimited) Idle()              {}
+func (unlimitedBudget) Reserve(int64) bool { return true }
+func (unlimitedBudget) Idle()              {}
 
 // PullWithin is [Relay.Pull], but reserves memory for each item as it is read. It
 // returns the whole page or [ErrPageBudget].
-func (r *Relay) PullWithin(ctx context.Context, who Caller, q PullQuery, budget PageBudget) (Page, error) {
+func (r *Relay) PullWithin(ctx context.Context, caller Caller, q PullQuery, budget PageBudget) (Page, error) {
 	if q.Wait <= 0 {
-		return r.pageWithin(ctx, who, q, budget)
+		return r.readIntactPage(ctx, caller, q, budget)
 	}
 	// Wait first, look then: what is committed in between closes the channel.
-	woken, done, ok := r.polls.wait(who.Key)
+	woken, done, ok := r.polls.addWaiter(caller.Key)
 	if !ok {
-		return r.pageWithin(ctx, who, q, budget)
+		return r.readIntactPage(ctx, caller, q, budget)
 	}
 	defer func() { done() }()
-	timeout := time.NewTimer(r.untilSessionEnds(who, q.Wait))
+	timeout := time.NewTimer(r.untilSessionEnds(caller, q.Wait))
 	defer timeout.Stop()
 	for epoch := ""; ; {
-		p, err := r.pageWithin(ctx, who, q, budget)
+		p, err := r.readIntactPage(ctx, caller, q, budget)
 		if err != nil || len(p.Items) > 0 || epoch != "" && p.Epoch != epoch { // a new epoch is news, too
 			return p, err
 		}
@@ -75,12 +75,12 @@ func (r *Relay) PullWithin(ctx context.Context, who Caller, q PullQuery, budget 
 		select {
 		case <-woken:
 			done()
-			if woken, done, ok = r.polls.wait(who.Key); !ok {
+			if woken, done, ok = r.polls.addWaiter(caller.Key); !ok {
 				done = func() {}
-				return r.pageWithin(ctx, who, q, budget)
+				return r.readIntactPage(ctx, caller, q, budget)
 			}
 		case <-timeout.C:
-			return r.pageWithin(ctx, who, q, budget)
+			return r.readIntactPage(ctx, caller, q, budget)
 		case <-ctx.Done():
 			return Page{}, ctx.Err()
 		}
@@ -88,18 +88,18 @@ func (r *Relay) PullWithin(ctx context.Context, who Caller, q PullQuery, budget 
 }
 
 // untilSessionEnds is the wait, cut at the end of the caller's session.
-func (r *Relay) untilSessionEnds(who Caller, wait time.Duration) time.Duration {
+func (r *Relay) untilSessionEnds(caller Caller, wait time.Duration) time.Duration {
 	if r.issuer == nil {
 		return wait
 	}
-	return max(0, min(wait, who.SessionEnds.Sub(r.now())))
+	return max(0, min(wait, caller.SessionEnds.Sub(r.now())))
 }
 
 // Waiting returns the size in bytes of the caller's queued mail, excluding held items.
 // It bounds the size of a page before the page is read.
-func (r *Relay) Waiting(ctx context.Context, who Caller) (bytes int64, err error) {
+func (r *Relay) Waiting(ctx context.Context, caller Caller) (bytes int64, err error) {
 	err = r.store.View(ctx, func(v store.Reader) error {
-		q, err := v.Queue(who.Key)
+		q, err := v.Queue(caller.Key)
 		bytes = q.Bytes - q.Held.Bytes
 		return err
 	})
@@ -111,11 +111,11 @@ const maxRereads = 8
 
 var errDamagedPages = errors.New("read a page: the queue has more damaged items; the next pull continues")
 
-// pageWithin returns one page of intact items. It quarantines damaged ones before it
+// readIntactPage returns one page of intact items. It quarantines damaged ones before it
 // serves any later item: the ack of that item would drop them without notice.
-func (r *Relay) pageWithin(ctx context.Context, who Caller, q PullQuery, budget PageBudget) (Page, error) {
+func (r *Relay) readIntactPage(ctx context.Context, caller Caller, q PullQuery, budget PageBudget) (Page, error) {
 	for range maxRereads {
-		p, err := r.readPage(ctx, who, q, budget)
+		p, err := r.readPage(ctx, caller, q, budget)
 		if err != nil || len(p.Items) == 0 {
 			return p, err
 		}
@@ -129,7 +129,7 @@ func (r *Relay) pageWithin(ctx context.Context, who Caller, q PullQuery, budget 
 			r.traffic.Pulled.Add(r.clock(), int64(len(p.Items)))
 			return p, nil
 		}
-		if err := r.quarantine(ctx, damaged); err != nil {
+		if err := r.quarantineItems(ctx, damaged); err != nil {
 			return Page{}, err
 		}
 	}
@@ -138,7 +138,7 @@ func (r *Relay) pageWithin(ctx context.Context, who Caller, q PullQuery, budget 
 
 // readPage reads one page. The caller is looked at again: it may have been revoked,
 // denied or rotated away while it waited.
-func (r *Relay) readPage(ctx context.Context, who Caller, q PullQuery, budget PageBudget) (p Page, err error) {
+func (r *Relay) readPage(ctx context.Context, caller Caller, q PullQuery, budget PageBudget) (p Page, err error) {
 	limit := int(r.limits.Load().MaxPull)
 	if q.Limit > 0 && q.Limit < limit {
 		limit = q.Limit
@@ -148,27 +148,27 @@ func (r *Relay) readPage(ctx context.Context, who Caller, q PullQuery, budget Pa
 		maxBytes = min(maxBytes, q.MaxBytes)
 	}
 	overBudget, now := false, r.now()
-	ctx = r.withPrefetch(ctx, who, now, func(p prefetcher) { p.readForPull(q.After, limit+1) })
+	ctx = r.withPrefetch(ctx, caller, now, func(p prefetcher) { p.readForPull(q.After, limit+1) })
 	err = r.store.View(ctx, func(v store.Reader) error {
 		in, err := v.Info()
 		if err != nil {
 			return err
 		}
 		// The first read has fixed the snapshot, so a current cache entry also holds for it.
-		if !r.cachedWelcome(who.Key) {
-			if err := r.stillWelcome(v, who.Key, now); err != nil {
+		if !r.isCallerCached(caller.Key) {
+			if err := r.recheckCaller(v, caller.Key, now); err != nil {
 				return err
 			}
 		}
 		p = Page{Epoch: in.Epoch, LastSeq: q.After}
-		if p.HeadSeq, err = v.Head(who.Key); err != nil {
+		if p.HeadSeq, err = v.Head(caller.Key); err != nil {
 			return err
 		}
 		if q.Epoch != "" && q.Epoch != in.Epoch {
 			return &Error{Kind: Conflict, Code: "EPOCH", Text: "the epoch has changed", At: &Position{in.Epoch, p.HeadSeq}}
 		}
 		bytes := int64(0)
-		return v.Page(who.Key, q.After, limit+1, func(it store.Item) bool {
+		return v.Page(caller.Key, q.After, limit+1, func(it store.Item) bool {
 			bytes += it.Size
 			if len(p.Items) == limit || len(p.Items) > 0 && bytes > maxBytes {
 				p.More = true

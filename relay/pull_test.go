@@ -18,14 +18,14 @@ func page(p relay.Page) string {
 	return fmt.Sprintf("%s last %d more %t head %d", seqs(p.Items), p.LastSeq, p.More, p.HeadSeq)
 }
 
-func TestC5_PullAndAck(t *testing.T) {
+func TestPullAndAck(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxPull = 2 }))
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	a, b, c := mail(alpha, beta), mail(alpha, beta), mail(alpha, beta)
 	r.push(alpha, a, b, c)
 	epoch := r.epoch()
-	who := r.caller(beta)
+	caller := r.caller(beta)
 
 	p := r.pull(beta, relay.PullQuery{Epoch: epoch}) // (a)
 	same(t, "page 1", page(p), "1:"+a.ID+" 2:"+b.ID+" last 2 more true head 3")
@@ -39,21 +39,21 @@ func TestC5_PullAndAck(t *testing.T) {
 	same(t, "a larger limit", page(r.pull(beta, relay.PullQuery{Limit: 500})), "1:"+a.ID+" 2:"+b.ID+" last 2 more true head 3")
 	same(t, "the last two", page(r.pull(beta, relay.PullQuery{After: 1})), "2:"+b.ID+" 3:"+c.ID+" last 3 more false head 3")
 
-	_, err := r.relay.Pull(t.Context(), who, relay.PullQuery{Epoch: "another"}) // (c)
+	_, err := r.relay.Pull(t.Context(), caller, relay.PullQuery{Epoch: "another"}) // (c)
 	e := refused(t, "pull with a stale epoch", err, relay.Conflict, "EPOCH")
 	same(t, "position", *e.At, relay.Position{Epoch: epoch, Head: 3})
 
 	for _, bad := range []float64{4, -1, 0.5, 2.5, math.NaN(), math.Inf(1), 1e300} { // (d)
-		_, err := r.relay.Ack(t.Context(), who, epoch, bad)
+		_, err := r.relay.Ack(t.Context(), caller, epoch, bad)
 		e := refused(t, fmt.Sprint("ack ", bad), err, relay.BadRequest, "BAD_ACK")
 		same(t, "position", *e.At, relay.Position{Epoch: epoch, Head: 3})
 	}
-	_, err = r.relay.Ack(t.Context(), who, "another", 2) // (e)
+	_, err = r.relay.Ack(t.Context(), caller, "another", 2) // (e)
 	e = refused(t, "ack with an old epoch", err, relay.Conflict, "EPOCH")
 	same(t, "position", *e.At, relay.Position{Epoch: epoch, Head: 3})
-	_, err = r.relay.Ack(t.Context(), who, "another", 4)
+	_, err = r.relay.Ack(t.Context(), caller, "another", 4)
 	refused(t, "ack beyond the head of an old epoch", err, relay.Conflict, "EPOCH")
-	_, err = r.relay.Ack(t.Context(), who, "", 2)
+	_, err = r.relay.Ack(t.Context(), caller, "", 2)
 	refused(t, "ack without an epoch", err, relay.Conflict, "EPOCH")
 	same(t, "queue after refused acks", len(r.queue(beta)), 3)
 
@@ -65,13 +65,13 @@ func TestC5_PullAndAck(t *testing.T) {
 	same(t, "queue", r.queued(beta), "3:"+c.ID) // (g)
 	same(t, "ack of an empty queue", r.ack(alpha, 0), relay.AckResult{})
 
-	in, err := r.relay.Info(t.Context(), &who)
+	in, err := r.relay.Info(t.Context(), &caller)
 	ok(t, "info", err)
 	same(t, "you", fmt.Sprint(in.You.HeadSeq, in.You.AckedThrough), "3 2")
 	same(t, "seqs are never reused", r.pushed(alpha, mail(alpha, beta), "accepted").Targets[0].Seq, 4)
 }
 
-func TestC5h_ByteBudget(t *testing.T) {
+func TestByteBudget(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxPullBytes = 10 }))
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
@@ -84,7 +84,7 @@ func TestC5h_ByteBudget(t *testing.T) {
 	same(t, "v1 page", fmt.Sprint(seqs(p.Items), " ", p.Cursor), "1:"+a.ID+" 1")
 }
 
-func TestC5h_BudgetOfTwo(t *testing.T) {
+func TestBudgetOfTwo(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
@@ -102,20 +102,20 @@ func TestC5h_BudgetOfTwo(t *testing.T) {
 }
 
 // Pulls and acks of a host that is not, or no longer, enrolled are refused.
-func TestPullOfADeadKey(t *testing.T) {
+func TestPullWithARevokedKey(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	who := r.caller(beta)
+	caller := r.caller(beta)
 	r.pushed(alpha, mail(alpha, beta), "accepted")
 	r.revoke(beta)
-	_, err := r.relay.Pull(t.Context(), who, relay.PullQuery{})
+	_, err := r.relay.Pull(t.Context(), caller, relay.PullQuery{})
 	refused(t, "pull", err, relay.Unauthorized, "")
-	_, err = r.relay.Ack(t.Context(), who, r.epoch(), 1)
+	_, err = r.relay.Ack(t.Context(), caller, r.epoch(), 1)
 	refused(t, "ack", err, relay.Unauthorized, "")
-	_, err = r.relay.PullV1(t.Context(), who, 0)
+	_, err = r.relay.PullV1(t.Context(), caller, 0)
 	refused(t, "v1 pull", err, relay.Unauthorized, "")
-	refused(t, "v1 ack", r.relay.AckV1(t.Context(), who, 1), relay.Unauthorized, "")
+	refused(t, "v1 ack", r.relay.AckV1(t.Context(), caller, 1), relay.Unauthorized, "")
 	same(t, "queued", len(r.queue(beta)), 1)
 }
 
@@ -127,9 +127,9 @@ func TestPullOfAFailingStore(t *testing.T) {
 	failing := &brokenReads{}
 	r := newRig(t, func(s *setup) { s.Wrap = failing.wrap })
 	beta := r.enrol("beta")
-	who := r.caller(beta)
+	caller := r.caller(beta)
 	failing.err = broken
-	_, err := r.relay.Pull(t.Context(), who, relay.PullQuery{})
+	_, err := r.relay.Pull(t.Context(), caller, relay.PullQuery{})
 	var e *relay.Error
 	if errors.As(err, &e) || !errors.Is(err, broken) {
 		t.Errorf("pull: got %v; want the store's own error", err)
@@ -163,7 +163,7 @@ func (b brokenReader) Enrolment(k wire.PublicKey) (store.Enrolment, error) {
 
 // The info answer: limits and key for anyone, the queue and the published keys
 // for a caller.
-func TestC13_Info(t *testing.T) {
+func TestInfo(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	beta, namesake := r.enrol("beta"), r.enrol("beta")
@@ -173,8 +173,8 @@ func TestC13_Info(t *testing.T) {
 		t.Errorf("info for anyone: got %+v; want the relay's key, epoch, version, retention 14, no you", in)
 	}
 	r.encKey(namesake)
-	who := r.caller(beta)
-	in, err = r.relay.Info(t.Context(), &who)
+	caller := r.caller(beta)
+	in, err = r.relay.Info(t.Context(), &caller)
 	ok(t, "info", err)
 	if in.You == nil || *in.You != (relay.You{Host: "beta", Key: beta.Pub()}) {
 		t.Errorf("you: got %+v; want the signing key's, not the shared name's", in.You)

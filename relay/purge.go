@@ -24,8 +24,8 @@ const (
 	policyPurging = "purging"
 	// purgeState is followed by an account and names the state row of its purgeCursor.
 	purgeState = "purge:"
-	// purgeSlice is how many transactions one call of ContinuePurge runs.
-	purgeSlice = 20
+	// purgeBatchesPerCall is how many transactions one call of ContinuePurge runs.
+	purgeBatchesPerCall = 20
 )
 
 // Purge describes the purge of an account.
@@ -84,7 +84,7 @@ func readPurgeCursor(v store.Reader, account string) (cur purgeCursor, err error
 		return cur, err
 	}
 	b, err := v.State(purgeState + account)
-	if present(err) != nil {
+	if ignoreNotFound(err) != nil {
 		return cur, err
 	}
 	// Every stage can be repeated, so starting over is always safe.
@@ -133,7 +133,7 @@ func NextPurge(v store.Reader) (account string, ok bool, err error) {
 		return "", false, err
 	}
 	account, err = accounts.PurgingAccount()
-	return account, err == nil, present(err)
+	return account, err == nil, ignoreNotFound(err)
 }
 
 // PlanPurge counts the keys and items that a purge of an account would remove now.
@@ -170,15 +170,15 @@ func PlanPurge(v store.Reader, account string) (n PurgeCounts, err error) {
 // the work. It reports false if that purge has already started. It returns ErrDetached
 // without the relay's key, which signs the notices.
 func (r *Relay) StartPurge(ctx context.Context, account string, d Deed) (started bool, err error) {
-	if r.keyless() {
+	if r.lacksKey() {
 		return false, fmt.Errorf("purge: %w", ErrDetached)
 	}
-	return r.changeAccount(ctx, "purge-account", account, d, func(c *change, s *AccountState, line *actionLine) (bool, error) {
+	return r.changeAccount(ctx, "purge-account", account, d, func(c *txn, s *AccountState, entry *actionEntry) (bool, error) {
 		if _, unfinished, err := purgePending(c, account); err != nil || unfinished {
 			return false, err
 		}
-		s.Block = &AccountBlock{Since: line.at, Actor: d.Actor, Reason: "it was removed from this relay"}
-		s.Purge = &Purge{StartedAt: line.at, Actor: d.Actor, Reason: d.Reason}
+		s.Block = &AccountBlock{Since: entry.at, Actor: d.Actor, Reason: "it was removed from this relay"}
+		s.Purge = &Purge{StartedAt: entry.at, Actor: d.Actor, Reason: d.Reason}
 		if err := c.SetState(purgeState+account, nil); err != nil {
 			return false, err
 		}
@@ -192,15 +192,15 @@ func (r *Relay) StartPurge(ctx context.Context, account string, d Deed) (started
 // ContinuePurge runs a few short transactions of an account's purge and reports whether
 // the purge is finished. Calls may overlap.
 func (r *Relay) ContinuePurge(ctx context.Context, account string) (finished bool, err error) {
-	if r.keyless() {
+	if r.lacksKey() {
 		return false, fmt.Errorf("purge: %w", ErrDetached)
 	}
 	p := purger{account: account, limit: r.batchSize(accountBatch)}
-	for n := 0; n < purgeSlice && !finished; n++ {
-		err := r.update(ctx, func(c *change) (err error) { finished, err = p.batch(c); return err })
-		if err == nil && !finished && p.Stage == len(purgeStages)-1 && !p.rejectionsGone {
+	for n := 0; n < purgeBatchesPerCall && !finished; n++ {
+		err := r.update(ctx, func(c *txn) (err error) { finished, err = p.runBatch(c); return err })
+		if err == nil && !finished && p.Stage == len(purgeStages)-1 && !p.rejectionsRemoved {
 			err = r.forgetRejections(ctx, p.keys) // it has transactions of its own
-			p.rejectionsGone = err == nil
+			p.rejectionsRemoved = err == nil
 		}
 		if isStoreFull(err) && p.limit > 1 {
 			finished, p.limit = false, max(p.limit/4, 1)
@@ -211,8 +211,8 @@ func (r *Relay) ContinuePurge(ctx context.Context, account string) (finished boo
 	return finished, nil
 }
 
-// batch runs the next batch and stores the cursor.
-func (p *purger) batch(c *change) (finished bool, err error) {
+// runBatch runs the next batch and stores the cursor.
+func (p *purger) runBatch(c *txn) (finished bool, err error) {
 	var pending bool
 	if pending, p.unfinished, err = purgePending(c, p.account); err != nil || !pending {
 		return err == nil, err
@@ -223,7 +223,7 @@ func (p *purger) batch(c *change) (finished bool, err error) {
 	if p.purgeCursor, err = readPurgeCursor(c, p.account); err != nil {
 		return false, err
 	}
-	p.change = c
+	p.txn = c
 	if !c.Room() {
 		p.limit = min(p.limit, lowSpaceBatch)
 	}
@@ -236,27 +236,27 @@ func (p *purger) batch(c *change) (finished bool, err error) {
 		p.Stage, p.purgePosition = p.Stage+1, purgePosition{}
 	}
 	if p.Stage == len(purgeStages) {
-		return true, p.finish()
+		return true, p.recordResult()
 	}
 	return false, rows.PutState(c, purgeState+p.account, p.purgeCursor)
 }
 
-// finish records the result. It runs in the transaction that unmarks the last key.
-func (p *purger) finish() error {
+// recordResult records the result. It runs in the transaction that unmarks the last key.
+func (p *purger) recordResult() error {
 	if err := p.SetState(purgeState+p.account, nil); err != nil {
 		return err
 	}
-	s, err := ReadAccountState(p.change, p.account)
+	s, err := ReadAccountState(p.txn, p.account)
 	if err != nil || s.Purge == nil {
 		return err
 	}
 	now := p.r.now()
 	s.Purge.FinishedAt = now
-	line := newActionLine("account-purged", s.Purge.Actor, s.Purge.Reason, now)
-	line.Change = accountLine{p.account, p.Counts}
+	entry := newActionEntry("account-purged", s.Purge.Actor, s.Purge.Reason, now)
+	entry.Change = accountEntry{p.account, p.Counts}
 	if p.unfinished {
 		s.Purge.PurgeCounts = p.Counts
 		err = errors.Join(p.removePolicy(policyPurging, accountPrefix+p.account), p.removePolicy(policyAccountQuota, accountPrefix+p.account))
 	}
-	return errors.Join(err, p.setAccountState(p.account, s), p.logAction(line))
+	return errors.Join(err, p.setAccountState(p.account, s), p.logAction(entry))
 }

@@ -26,9 +26,9 @@ func BenchmarkPurge(b *testing.B) {
 		go func() { purged <- r.purge("acme") }()
 		var took []time.Duration
 		for len(purged) == 0 {
-			it, began := mail(bob, eve), time.Now()
+			it, start := mail(bob, eve), time.Now()
 			r.pushed(bob, it, "accepted")
-			took = append(took, time.Since(began))
+			took = append(took, time.Since(start))
 		}
 		slices.Sort(took)
 		b.ReportMetric(took[len(took)/2].Seconds()*1000, "median-push-ms")

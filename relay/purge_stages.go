@@ -29,13 +29,13 @@ const dedupPerItem = 10
 
 // purger is the state of one call of ContinuePurge.
 type purger struct {
-	account        string
-	limit          int                     // rows in one batch
-	keys           map[wire.PublicKey]bool // all marked keys; see readKeys
-	rejectionsGone bool
+	account           string
+	limit             int                     // rows in one batch
+	keys              map[wire.PublicKey]bool // all marked keys; see readKeys
+	rejectionsRemoved bool
 
 	// These are set again for each batch.
-	*change
+	*txn
 	purgeCursor
 	tx         store.AccountTx
 	unfinished bool // see purgePending
@@ -62,7 +62,7 @@ func (p *purger) markForgotten() (bool, error) {
 	if !p.unfinished {
 		return true, nil
 	}
-	keys, next, err := forgottenKeys(p.change, p.account, p.Subject, p.limit)
+	keys, next, err := forgottenKeys(p.txn, p.account, p.Subject, p.limit)
 	for _, key := range keys {
 		if err == nil {
 			err = p.markHost(key)
@@ -106,10 +106,10 @@ func keysToPurge(v store.Reader, account string, key wire.PublicKey) (keys []wir
 }
 
 func (p *purger) markHost(key wire.PublicKey) error {
-	keys, movedTo, err := keysToPurge(p.change, p.account, key)
+	keys, movedTo, err := keysToPurge(p.txn, p.account, key)
 	for _, k := range keys {
 		if err == nil {
-			err = p.mark(k)
+			err = p.markKey(k)
 		}
 	}
 	if err != nil || movedTo == "" {
@@ -117,23 +117,23 @@ func (p *purger) markHost(key wire.PublicKey) error {
 	}
 	e, err := p.Enrolment(key)
 	if err != nil || e.Account != p.account {
-		return present(err)
+		return ignoreNotFound(err)
 	}
 	e.Account, e.Org, e.ClientID = movedTo, "", "" // a former key of another account's host
 	return p.PutEnrolment(e)
 }
 
-func (p *purger) mark(key wire.PublicKey) error {
+func (p *purger) markKey(key wire.PublicKey) error {
 	e, err := p.Enrolment(key)
-	if present(err) != nil || e.Purged() {
+	if ignoreNotFound(err) != nil || e.Purged() {
 		return err
 	}
 	// Observers run first: evidence is filed under the account that the key has now.
-	if err := p.did(Effect{Kind: Purged, Host: key, Account: p.account}); err != nil {
+	if err := p.emitEffect(Effect{Kind: Purged, Host: key, Account: p.account}); err != nil {
 		return err
 	}
 	p.Counts.Keys++
-	return p.accessChanged(p.tx.MarkPurging(key, p.account, p.r.now()))
+	return p.countAccessChange(p.tx.MarkPurging(key, p.account, p.r.now()))
 }
 
 // eachKey calls work for the marked keys after the cursor until it has handled p.limit
@@ -209,7 +209,7 @@ func (p *purger) removeReceived() (bool, error) {
 // queue is full. It reports no effect for the item, since evidence would keep its metadata.
 func (p *purger) removeItem(it store.Item) error {
 	target, err := p.Enrolment(it.Target)
-	if present(err) != nil {
+	if ignoreNotFound(err) != nil {
 		return err
 	}
 	if target.Purged() {
@@ -218,17 +218,17 @@ func (p *purger) removeItem(it store.Item) error {
 		p.Counts.Sent++
 	}
 	now := p.r.now()
-	notice, fate, err := p.notice(it, now, now)
+	notice, noticeResult, err := p.makeNotice(it, now, now)
 	if err != nil {
 		return err
 	}
-	switch fate {
+	switch noticeResult {
 	case NoticeQueued:
 		p.Counts.Notices++
-	case noticeOverCap:
+	case noticeOverQuota:
 		p.Counts.SendersFull++
 	}
-	return p.drop(it, store.CopyDiscarded, now, notice, fate)
+	return p.dropItem(it, store.CopyDiscarded, now, notice, noticeResult)
 }
 
 // readKeys sets p.keys, once all keys are marked.
@@ -262,7 +262,7 @@ func (p *purger) removeDedup() (bool, error) {
 }
 
 func (p *purger) removeMetadata() (bool, error) {
-	if !p.rejectionsGone {
+	if !p.rejectionsRemoved {
 		return false, p.readKeys()
 	}
 	limit := max(p.limit/10, 1) // a key may have thousands of rows
@@ -276,7 +276,7 @@ func (p *purger) removeMetadata() (bool, error) {
 		if err := p.removePolicies(key); err != nil {
 			return false, err
 		}
-		if err := p.accessChanged(p.tx.FinishPurge(key)); err != nil {
+		if err := p.countAccessChange(p.tx.FinishPurge(key)); err != nil {
 			return false, err
 		}
 	}

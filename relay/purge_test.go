@@ -41,14 +41,14 @@ func (r *rig) purged(account string) (n relay.PurgeCounts) {
 	return n
 }
 
-// doomed is an account with one of everything. Its hosts' names contain "secret".
-type doomed struct {
+// purgeFixture is an account with one of everything. Its hosts' names contain "secret".
+type purgeFixture struct {
 	keys     []*wiretest.Host
 	outsider *wiretest.Host
 	unread   []string // IDs of the outsider's mail to it
 }
 
-func (r *rig) doomedAccount() (d doomed) {
+func (r *rig) accountToPurge() (d purgeFixture) {
 	d.outsider = r.enrol("outsider", "other")
 	first, idle := r.enrol("secret-1"), r.enrol("secret-2", "acme")
 	r.pushed(first, mail(first, d.outsider), "accepted")
@@ -65,8 +65,8 @@ func (r *rig) doomedAccount() (d doomed) {
 	ok(r.t, "publish", r.publish(third, t0, d.outsider, idle))
 	queued, held, sent := mail(d.outsider, third), mail(d.outsider, third), mail(third, d.outsider)
 	r.pushed(d.outsider, queued, "accepted")
-	r.held1(d.outsider, third, held)
-	r.held1(third, d.outsider, sent)
+	r.pushAndHold(d.outsider, third, held)
+	r.pushAndHold(third, d.outsider, sent)
 	r.push(third, item("envelope", "junk", to(d.outsider, []byte("junk"))))
 	ok(r.t, "heartbeat", r.relay.Beat(r.t.Context()))
 	same(r.t, "forget", r.forget(idle), "")
@@ -75,7 +75,7 @@ func (r *rig) doomedAccount() (d doomed) {
 }
 
 // wantGone checks that only the log, policies and revocations know the account.
-func (r *rig) wantGone(d doomed) {
+func (r *rig) wantGone(d purgeFixture) {
 	r.t.Helper()
 	ok(r.t, "heartbeat", r.relay.Beat(r.t.Context()))
 	var dump string
@@ -101,7 +101,7 @@ func (r *rig) wantGone(d doomed) {
 func TestPurge(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts)
-	d := r.doomedAccount()
+	d := r.accountToPurge()
 	before := r.dump()
 	must(r.relay.StartPurge(t.Context(), "acme", relay.Deed{Actor: "ann", Dry: true}))
 	same(t, "store after a dry run", r.dump(), before)
@@ -119,7 +119,7 @@ func TestPurgeSurvivesARestore(t *testing.T) {
 	for _, source := range restoreSources[:3] {
 		t.Run(source, func(t *testing.T) {
 			r := newRig(t, withAccounts)
-			d := r.doomedAccount()
+			d := r.accountToPurge()
 			before := r.snapshot()
 			r.purge("acme")
 			after := r.snapshot()
@@ -216,7 +216,7 @@ func TestRestoreDuringAPurge(t *testing.T) {
 			ann, bob := r.enrol("secret", "acme"), r.enrol("bob")
 			r.insertMany(ann, bob, 1400)
 			before := r.snapshot()
-			d := doomed{keys: []*wiretest.Host{ann, r.rotated(ann), r.enrol("secret-2", "acme")}, outsider: bob}
+			d := purgeFixture{keys: []*wiretest.Host{ann, r.rotated(ann), r.enrol("secret-2", "acme")}, outsider: bob}
 			r.full.Store(true)
 			must(r.relay.StartPurge(t.Context(), "acme", operator))
 			same(t, "finished", must(r.relay.ContinuePurge(t.Context(), "acme")), false)

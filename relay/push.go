@@ -19,7 +19,7 @@ import (
 const (
 	StatusAccepted  = "accepted"
 	StatusDuplicate = "duplicate"
-	rejected        = "rejected:"
+	rejectedPrefix  = "rejected:"
 )
 
 // PushResult is the result of pushing one item. Accept is the signed accept statement
@@ -32,8 +32,8 @@ type PushResult struct {
 	Sig     string
 }
 
-// prepared is an item with all that can be said of it without the store.
-type prepared struct {
+// preparedItem is an item with all that can be said of it without the store.
+type preparedItem struct {
 	id, kind  string
 	refusal   *itemError // of the item as a whole
 	targets   []preparedTarget
@@ -50,8 +50,8 @@ type preparedTarget struct {
 	refusal *itemError // of its wire; reported only after the checks of the target
 }
 
-// outcome is what a transaction made of an item.
-type outcome struct {
+// pushOutcome is what a transaction made of an item.
+type pushOutcome struct {
 	status  string
 	refusal *itemError     // nil unless the item was rejected
 	cause   wire.PublicKey // the target that it was rejected for; zero if it was none in particular
@@ -69,21 +69,21 @@ func (r *Relay) Push(ctx context.Context, from Caller, items []wire.PushItem) ([
 	if allowed, err := r.allowPush(ctx, from); err != nil {
 		return nil, err
 	} else if !allowed {
-		unchecked := make([]prepared, len(items))
+		unchecked := make([]preparedItem, len(items))
 		for i, it := range items {
-			results[i] = PushResult{ItemID: it.ID, Status: rejected + errItemRate.reason}
+			results[i] = PushResult{ItemID: it.ID, Status: rejectedPrefix + errItemRate.reason}
 			unchecked[i].id = it.ID
 			for _, t := range it.Targets {
 				unchecked[i].targets = append(unchecked[i].targets, preparedTarget{key: t.Key, keyOK: t.KeyOK})
 			}
 		}
-		r.noteRateLimited(from, unchecked)
+		r.recordRateLimited(from, unchecked)
 		return results, nil
 	}
-	ready := make([]prepared, len(items))
+	ready := make([]preparedItem, len(items))
 	for i, it := range items {
 		var err error
-		if ready[i], err = r.prepare(ctx, from.Key, it); err != nil {
+		if ready[i], err = r.prepareItem(ctx, from.Key, it); err != nil {
 			return nil, err
 		}
 	}
@@ -102,17 +102,17 @@ func (r *Relay) Push(ctx context.Context, from Caller, items []wire.PushItem) ([
 	return results, nil
 }
 
-// prepare does the checks of one item that need no transaction. The order in
+// prepareItem does the checks of one item that need no transaction. The order in
 // which refusals count is the protocol's; it is put together again in push.
-func (r *Relay) prepare(ctx context.Context, sender wire.PublicKey, it wire.PushItem) (prepared, error) {
-	p := prepared{id: it.ID, kind: it.Kind, redeliver: it.Redeliver}
+func (r *Relay) prepareItem(ctx context.Context, sender wire.PublicKey, it wire.PushItem) (preparedItem, error) {
+	p := preparedItem{id: it.ID, kind: it.Kind, redeliver: it.Redeliver}
 	switch {
 	case !it.IDOK || !wire.ValidItemID(it.ID):
-		p.refusal = malformed("bad item id")
+		p.refusal = malformedError("bad item id")
 	case it.Kind != wire.KindEnvelope && it.Kind != wire.KindReceipt:
-		p.refusal = malformed("bad kind")
+		p.refusal = malformedError("bad kind")
 	case !it.TargetsOK:
-		p.refusal = malformed("bad targets")
+		p.refusal = malformedError("bad targets")
 	}
 	if p.refusal != nil {
 		return p, nil
@@ -122,21 +122,21 @@ func (r *Relay) prepare(ctx context.Context, sender wire.PublicKey, it wire.Push
 		pt := preparedTarget{key: t.Key, keyOK: t.KeyOK, wire: t.Wire}
 		switch {
 		case !t.WireOK:
-			pt.refusal = malformed("bad wire")
+			pt.refusal = malformedError("bad wire")
 		case int64(len(t.Wire)) > r.limits.Load().MaxItemBytes:
 			pt.refusal = errItemSize
 		default:
 			receipt, problem := wire.CheckItem(it.Kind, it.ID, t.Wire, sender)
 			if problem != "" {
-				pt.refusal = malformed(problem)
+				pt.refusal = malformedError(problem)
 			}
 			if receipt != nil {
-				signed, err := r.signedBy(ctx, receipt, sender)
+				signed, err := r.isSignedBySender(ctx, receipt, sender)
 				if err != nil {
 					return p, err
 				}
 				if !signed {
-					pt.refusal = malformed("receipt is not signed by the sending host")
+					pt.refusal = malformedError("receipt is not signed by the sending host")
 				}
 			}
 			pt.hash = wire.Hash(t.Wire)
@@ -146,31 +146,31 @@ func (r *Relay) prepare(ctx context.Context, sender wire.PublicKey, it wire.Push
 	return p, nil
 }
 
-// olderKeys is how many rotations back a receipt may have been signed.
-const olderKeys = 8
+// maxReceiptKeyAge is how many rotations back a receipt may have been signed.
+const maxReceiptKeyAge = 8
 
-// signedBy reports whether a receipt is signed by the pushing key, or by an
+// isSignedBySender reports whether a receipt is signed by the pushing key, or by an
 // older key of that host by a rotation recorded here.
-func (r *Relay) signedBy(ctx context.Context, receipt *wire.Receipt, sender wire.PublicKey) (bool, error) {
+func (r *Relay) isSignedBySender(ctx context.Context, receipt *wire.Receipt, sender wire.PublicKey) (bool, error) {
 	if receipt.SignedBy(sender) {
 		return true, nil
 	}
 	var older []wire.PublicKey
-	err := r.store.View(ctx, func(v store.Reader) (err error) { older, err = v.RotatedFrom(sender, olderKeys); return err })
+	err := r.store.View(ctx, func(v store.Reader) (err error) { older, err = v.RotatedFrom(sender, maxReceiptKeyAge); return err })
 	return err == nil && slices.ContainsFunc(older, receipt.SignedBy), storeError(err)
 }
 
 // pushAll runs items in one transaction. In a v1 batch the first refusal ends it.
-func (r *Relay) pushAll(ctx context.Context, from Caller, items []prepared, v1 bool) (outcomes []outcome, err error) {
+func (r *Relay) pushAll(ctx context.Context, from Caller, items []preparedItem, v1 bool) (outcomes []pushOutcome, err error) {
 	ctx = r.withPrefetch(ctx, from, r.now(), func(p prefetcher) { p.readForPush(items) })
-	err = r.updateAs(ctx, from, func(c *change) error {
-		outcomes = make([]outcome, 0, len(items))
+	err = r.updateAs(ctx, from, func(c *txn) error {
+		outcomes = make([]pushOutcome, 0, len(items))
 		b, err := c.newBatch(from)
 		if err != nil {
 			return err
 		}
 		for i := range items {
-			o, err := b.push(&items[i])
+			o, err := b.pushItem(&items[i])
 			if err != nil {
 				return fmt.Errorf("push item %d of %d: %w", i+1, len(items), err)
 			}
@@ -184,47 +184,47 @@ func (r *Relay) pushAll(ctx context.Context, from Caller, items []prepared, v1 b
 	return outcomes, err
 }
 
-// batch is the part of a push that runs in the transaction. It remembers what
+// pushBatch is the part of a push that runs in the transaction. It remembers what
 // it learnt of each target, so that a batch to one host asks once.
-type batch struct {
-	*change
+type pushBatch struct {
+	*txn
 	from    store.Enrolment
 	epoch   string
 	now     time.Time
-	targets map[wire.PublicKey]*target
+	targets map[wire.PublicKey]*pushTarget
 }
 
-type target struct {
+type pushTarget struct {
 	store.Enrolment
 	refusal     *itemError
 	formerShare *store.Usage  // of the sender's former keys; nil until read
 	limits      *targetLimits // nil until read
 }
 
-func (c *change) newBatch(from Caller) (*batch, error) {
+func (c *txn) newBatch(from Caller) (*pushBatch, error) {
 	in, err := c.Info()
 	if err != nil {
 		return nil, err
 	}
-	if err := acceptsPushes(c); err != nil {
+	if err := checkNotInMaintenance(c); err != nil {
 		c.r.accepting.Store(false) // it was turned on after allowPush
 		return nil, err
 	}
 	sender, err := c.Enrolment(from.Key)
-	return &batch{change: c, from: sender, epoch: in.Epoch, now: c.r.now(), targets: map[wire.PublicKey]*target{}}, err
+	return &pushBatch{txn: c, from: sender, epoch: in.Epoch, now: c.r.now(), targets: map[wire.PublicKey]*pushTarget{}}, err
 }
 
-// target answers what is known of a target, and why it may not be pushed to.
-func (b *batch) target(key wire.PublicKey) (*target, error) {
+// lookUpTarget answers what is known of a target, and why it may not be pushed to.
+func (b *pushBatch) lookUpTarget(key wire.PublicKey) (*pushTarget, error) {
 	if t, ok := b.targets[key]; ok {
 		return t, nil
 	}
-	t := &target{}
+	t := &pushTarget{}
 	b.targets[key] = t
 	e, err := liveEnrolment(b, key, store.ErrNotFound)
 	if err != nil {
 		t.refusal = errTargetUnknown
-		return t, present(err)
+		return t, ignoreNotFound(err)
 	}
 	t.Enrolment = e
 	listed, named, err := b.Accepts(key, b.from.Key)
@@ -237,26 +237,26 @@ func (b *batch) target(key wire.PublicKey) (*target, error) {
 	return t, nil
 }
 
-// push decides about one item and stores it. All is checked before anything is
+// pushItem decides about one item and stores it. All is checked before anything is
 // written, so a refusal leaves nothing behind.
-func (b *batch) push(p *prepared) (outcome, error) {
+func (b *pushBatch) pushItem(p *preparedItem) (pushOutcome, error) {
 	if p.refusal != nil {
-		return reject(p.refusal, wire.PublicKey{}), nil
+		return rejectedOutcome(p.refusal, wire.PublicKey{}), nil
 	}
 	for i, pt := range p.targets {
 		refusal := errTargetUnknown
 		if pt.keyOK {
-			t, err := b.target(pt.key)
+			t, err := b.lookUpTarget(pt.key)
 			if err != nil {
-				return outcome{}, err
+				return pushOutcome{}, err
 			}
 			refusal = t.refusal
 		}
-		if refusal == nil && repeats(p.targets[:i], pt.key) {
-			refusal = malformed("duplicate target")
+		if refusal == nil && containsTarget(p.targets[:i], pt.key) {
+			refusal = malformedError("duplicate target")
 		}
 		if refusal = cmp.Or(refusal, pt.refusal); refusal != nil {
-			return reject(refusal, pt.key), nil
+			return rejectedOutcome(refusal, pt.key), nil
 		}
 	}
 	known := make([]store.Dedup, len(p.targets)) // Seq 0: not known
@@ -268,23 +268,23 @@ func (b *batch) push(p *prepared) (outcome, error) {
 			continue
 		}
 		if err != nil {
-			return outcome{}, err
+			return pushOutcome{}, err
 		}
 		if d.Hash != pt.hash && !p.v1 {
 			// A restored sender seals its mail again, so a redelivery may differ.
-			return reject(&itemError{class: telemetry.ClassConflict, reason: telemetry.ReasonConflict, invalid: !p.redeliver}, pt.key), nil
+			return rejectedOutcome(&itemError{class: telemetry.ClassConflict, reason: telemetry.ReasonConflict, invalid: !p.redeliver}, pt.key), nil
 		}
 		known[i] = d
 	}
-	if o, err := b.quota(p.targets, known); err != nil || o.refusal != nil {
+	if o, err := b.checkQuotas(p.targets, known); err != nil || o.refusal != nil {
 		return o, err
 	}
-	return b.store(p, known, fresh)
+	return b.storeCopies(p, known, fresh)
 }
 
 // earlierCopy returns the dedup row that keeps an item from being stored for a
 // target, or store.ErrNotFound.
-func (b *batch) earlierCopy(p *prepared, target wire.PublicKey) (store.Dedup, error) {
+func (b *pushBatch) earlierCopy(p *preparedItem, target wire.PublicKey) (store.Dedup, error) {
 	d, err := b.Dedup(b.from.Key, p.id, target)
 	if err != nil || !p.redeliver {
 		return d, err
@@ -303,8 +303,8 @@ func (b *batch) earlierCopy(p *prepared, target wire.PublicKey) (store.Dedup, er
 	return store.Dedup{}, store.ErrNotFound
 }
 
-// insert queues one copy. A redelivery replaces the dedup row of the acked copy.
-func (b *batch) insert(it store.Item, redeliver bool) (seq int64, err error) {
+// insertCopy queues one copy. A redelivery replaces the dedup row of the acked copy.
+func (b *pushBatch) insertCopy(it store.Item, redeliver bool) (seq int64, err error) {
 	if redeliver {
 		tx, err := capability.Optional[store.RedeliveryTx](b)
 		if tx != nil {
@@ -317,13 +317,13 @@ func (b *batch) insert(it store.Item, redeliver bool) (seq int64, err error) {
 	return b.Insert(it)
 }
 
-func repeats(before []preparedTarget, key wire.PublicKey) bool {
+func containsTarget(before []preparedTarget, key wire.PublicKey) bool {
 	return slices.ContainsFunc(before, func(t preparedTarget) bool { return t.keyOK && t.key == key })
 }
 
-// store writes the copies that are new and puts together what was accepted.
-func (b *batch) store(p *prepared, known []store.Dedup, fresh int) (outcome, error) {
-	o := outcome{status: StatusDuplicate, epoch: b.epoch, targets: make([]wire.AcceptTarget, len(p.targets))}
+// storeCopies writes the copies that are new and puts together what was accepted.
+func (b *pushBatch) storeCopies(p *preparedItem, known []store.Dedup, fresh int) (pushOutcome, error) {
+	o := pushOutcome{status: StatusDuplicate, epoch: b.epoch, targets: make([]wire.AcceptTarget, len(p.targets))}
 	if fresh > 0 {
 		o.status, o.at = StatusAccepted, b.now
 	}
@@ -335,15 +335,15 @@ func (b *batch) store(p *prepared, known []store.Dedup, fresh int) (outcome, err
 				Hash: pt.hash, Size: int64(len(pt.wire)), AcceptedAt: b.now, Wire: pt.wire,
 			}
 			if !p.v1 { // a v1 sender dropped its row on our 200: its mail never expires
-				it.ExpiresAt = b.now.Add(b.r.retention())
+				it.ExpiresAt = b.now.Add(b.r.retentionPeriod())
 			}
-			seq, err := b.insert(it, p.redeliver)
+			seq, err := b.insertCopy(it, p.redeliver)
 			if err != nil {
-				return outcome{}, err
+				return pushOutcome{}, err
 			}
 			it.Seq = seq
-			if err := b.did(Effect{Kind: Accepted, At: b.now, Host: pt.key, Item: it, Seq: seq}); err != nil {
-				return outcome{}, err
+			if err := b.emitEffect(Effect{Kind: Accepted, At: b.now, Host: pt.key, Item: it, Seq: seq}); err != nil {
+				return pushOutcome{}, err
 			}
 			d = store.Dedup{Hash: pt.hash, Seq: seq, AcceptedAt: b.now}
 		}

@@ -22,21 +22,21 @@ var (
 	errRecipientUnknown   = &itemError{class: telemetry.ClassTargetUnknown, reason: telemetry.ReasonRecipient + "not enrolled"}
 	errRecipientAmbiguous = &itemError{class: telemetry.ClassTargetUnknown, reason: telemetry.ReasonRecipient + "ambiguous"}
 	errSenderNotAccepted  = &itemError{class: telemetry.ClassSenderNotAccepted, reason: telemetry.ReasonSenderNotAccepted}
-	errItemSize           = malformed("item over size limit")
+	errItemSize           = malformedError("item over size limit")
 )
 
-func malformed(reason string) *itemError {
+func malformedError(reason string) *itemError {
 	return &itemError{class: telemetry.ClassMalformed, reason: reason, invalid: true}
 }
 
-// reject returns the outcome of a rejected item. cause is the target at fault, or zero.
-func reject(e *itemError, cause wire.PublicKey) outcome {
-	return outcome{status: rejected + e.reason, refusal: e, cause: cause}
+// rejectedOutcome returns the outcome of a rejected item. cause is the target at fault, or zero.
+func rejectedOutcome(e *itemError, cause wire.PublicKey) pushOutcome {
+	return pushOutcome{status: rejectedPrefix + e.reason, refusal: e, cause: cause}
 }
 
 // recordOutcomes counts the items of a request that were not accepted. The accepted ones
 // are counted as effects.
-func (r *Relay) recordOutcomes(from Caller, items []prepared, outcomes []outcome) {
+func (r *Relay) recordOutcomes(from Caller, items []preparedItem, outcomes []pushOutcome) {
 	for i, o := range outcomes {
 		if o.status == StatusDuplicate {
 			r.traffic.Duplicates.Add(1)
@@ -49,22 +49,22 @@ func (r *Relay) recordOutcomes(from Caller, items []prepared, outcomes []outcome
 			r.refusals.Add(from.Enrolment, items[i].id, o.refusal.reason, r.now())
 		}
 	}
-	r.noteRejections(from, items, outcomes)
+	r.recordRejections(from, items, outcomes)
 }
 
-func (r *Relay) noteRateLimited(from Caller, items []prepared) {
-	r.recordOutcomes(from, items, slices.Repeat([]outcome{reject(errItemRate, wire.PublicKey{})}, len(items)))
+func (r *Relay) recordRateLimited(from Caller, items []preparedItem) {
+	r.recordOutcomes(from, items, slices.Repeat([]pushOutcome{rejectedOutcome(errItemRate, wire.PublicKey{})}, len(items)))
 }
 
-// maxNotedTargets limits the targets that one request records. Further items count
+// maxRecordedTargets limits the targets that one request records. Further items count
 // without a target.
-const maxNotedTargets = 512
+const maxRecordedTargets = 512
 
-// noteRejections counts the rejected items of a request: once against each target at
+// recordRejections counts the rejected items of a request: once against each target at
 // fault, and by ID for every target.
-func (r *Relay) noteRejections(from Caller, items []prepared, outcomes []outcome) {
+func (r *Relay) recordRejections(from Caller, items []preparedItem, outcomes []pushOutcome) {
 	var list []Rejection
-	budget := maxNotedTargets
+	budget := maxRecordedTargets
 	for i, o := range outcomes {
 		if o.refusal == nil {
 			continue
@@ -79,7 +79,7 @@ func (r *Relay) noteRejections(from Caller, items []prepared, outcomes []outcome
 			targets = []preparedTarget{{}}
 		}
 		for n, t := range targets {
-			if n > 0 && t.keyOK && repeats(targets[:n], t.key) {
+			if n > 0 && t.keyOK && containsTarget(targets[:n], t.key) {
 				continue
 			}
 			x.Target, x.TargetName = t.key, t.name
@@ -90,7 +90,7 @@ func (r *Relay) noteRejections(from Caller, items []prepared, outcomes []outcome
 			} else {
 				item.Cause = o.cause
 			}
-			if id != "" && budget > -maxNotedTargets {
+			if id != "" && budget > -maxRecordedTargets {
 				list = append(list, item)
 			}
 		}

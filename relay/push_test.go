@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-func TestC2_AnswerLostAfterCommit(t *testing.T) {
+func TestResponseLostAfterCommit(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
@@ -28,7 +28,7 @@ func TestC2_AnswerLostAfterCommit(t *testing.T) {
 	same(t, "queue", r.queued(beta), "1:"+it.ID)
 }
 
-func TestC3_AcceptDuplicateConflict(t *testing.T) {
+func TestAcceptDuplicateConflict(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
@@ -66,11 +66,11 @@ func TestC3_AcceptDuplicateConflict(t *testing.T) {
 	}
 }
 
-func TestC4_MultiTargetAndWireChecks(t *testing.T) {
+func TestMultiTargetAndWireChecks(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxQueueItems = 1 }))
 	alpha, beta, gamma, mallory := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma"), r.enrol("mallory")
-	stranger := wiretest.NewHost("stranger")
+	unknown := wiretest.NewHost("stranger")
 	r.pushed(alpha, mail(alpha, gamma), "accepted") // gamma is full
 
 	rejected := func(t *testing.T, it wire.PushItem, want string) {
@@ -97,8 +97,8 @@ func TestC4_MultiTargetAndWireChecks(t *testing.T) {
 		rejected(t, item(wire.KindEnvelope, it.ID), "rejected:bad targets")
 	})
 	t.Run("f", func(t *testing.T) {
-		rejected(t, mail(alpha, stranger), "rejected:target not enrolled")
-		rejected(t, mail(alpha, beta, stranger), "rejected:target not enrolled")
+		rejected(t, mail(alpha, unknown), "rejected:target not enrolled")
+		rejected(t, mail(alpha, beta, unknown), "rejected:target not enrolled")
 	})
 	msg := mail(beta, alpha).ID
 	t.Run("h", func(t *testing.T) {
@@ -174,7 +174,7 @@ func TestPushCheckOrder(t *testing.T) {
 		l.MaxItemBytes, l.MaxQueueItems, l.MaxTargets = 4096, 3, 2
 	}))
 	alpha, mallory, beta, listed, full := r.enrol("alpha"), r.enrol("mallory"), r.enrol("beta"), r.enrol("listed"), r.enrol("full")
-	gone, stranger := r.enrol("gone"), wiretest.NewHost("stranger")
+	gone, unknown := r.enrol("gone"), wiretest.NewHost("stranger")
 	r.revoke(gone)
 	ok(t, "publish", r.publish(listed, t0, mallory))
 	known := mail(alpha, full)
@@ -208,13 +208,13 @@ func TestPushCheckOrder(t *testing.T) {
 		{"no targets", item(wire.KindEnvelope, good.ID), "bad targets"},
 		{"not a key, before its wire", item(wire.KindEnvelope, good.ID, wire.PushTarget{}), "target not enrolled"},
 		{"not a key, before a repeat", item(wire.KindEnvelope, good.ID, noKey, noKey), "target not enrolled"},
-		{"not enrolled, before its wire", item(wire.KindEnvelope, good.ID, to(stranger, nil)), "target not enrolled"},
+		{"not enrolled, before its wire", item(wire.KindEnvelope, good.ID, to(unknown, nil)), "target not enrolled"},
 		{"revoked", item(wire.KindEnvelope, good.ID, to(gone, big)), "target not enrolled"},
 		{"not accepted, before its wire", item(wire.KindEnvelope, good.ID, to(listed, nil)), "sender not accepted by target"},
 		{"repeated, before its wire", item(wire.KindEnvelope, good.ID, good.Targets[0], noWire), "duplicate target"},
 		{"repeated, not accepted", item(wire.KindEnvelope, good.ID, to(listed, junk), to(listed, junk)), "sender not accepted by target"},
 		{"no wire", item(wire.KindEnvelope, good.ID, noWire), "bad wire"},
-		{"the first target's wire before the second target", item(wire.KindEnvelope, good.ID, noWire, to(stranger, junk)), "bad wire"},
+		{"the first target's wire before the second target", item(wire.KindEnvelope, good.ID, noWire, to(unknown, junk)), "bad wire"},
 		{"the first target's shape before the second's repeat", item(wire.KindEnvelope, good.ID, to(beta, shapeless), to(beta, shapeless)), "bad envelope: "},
 		{"size before what is in it", item(wire.KindEnvelope, good.ID, to(beta, big)), "item over size limit"},
 		{"not JSON", item(wire.KindEnvelope, good.ID, to(beta, junk)), "bad wire"},
@@ -226,8 +226,8 @@ func TestPushCheckOrder(t *testing.T) {
 		{"a receipt as an envelope", item(wire.KindEnvelope, good.ID, to(beta, rcpt)), "bad envelope: "},
 		{"receipt id before its signature", item(wire.KindReceipt, "another", receipt(mallory, beta, good.ID, 1).Targets[0]), "item id is not the receipt id"},
 		{"the first target's seal before the second target",
-			item(wire.KindEnvelope, known.ID, to(full, unsealed(known.ID, full)), to(stranger, nil)), "envelope body is not sealed"},
-		{"enrolment before conflict", item(wire.KindEnvelope, known.ID, sealedAs(alpha, known.ID, full), to(stranger, nil)), "target not enrolled"},
+			item(wire.KindEnvelope, known.ID, to(full, unsealed(known.ID, full)), to(unknown, nil)), "envelope body is not sealed"},
+		{"enrolment before conflict", item(wire.KindEnvelope, known.ID, sealedAs(alpha, known.ID, full), to(unknown, nil)), "target not enrolled"},
 		{"conflict before quota", item(wire.KindEnvelope, known.ID, sealedAs(alpha, known.ID, beta), sealedAs(alpha, known.ID, full)), "conflict"},
 		{"quota of the second target", mail(alpha, beta, full), "quota:queue depth exceeded for full"},
 	}
@@ -344,7 +344,7 @@ func TestPushPartialDuplicate(t *testing.T) {
 
 // Enrolment is looked at inside the transaction that writes: a caller whose hop
 // was good a moment ago, and a target that was live, are looked at again.
-func TestPushAfterTheHopWasVerified(t *testing.T) {
+func TestPushRechecksItsCaller(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")

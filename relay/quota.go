@@ -21,15 +21,15 @@ type Quota struct {
 	Bytes int64 `json:"bytes"`
 }
 
-// or replaces the zero fields of q with those of other.
-func (q Quota) or(other Quota) Quota {
+// withDefaults replaces the zero fields of q with those of other.
+func (q Quota) withDefaults(other Quota) Quota {
 	return Quota{cmp.Or(q.Items, other.Items), cmp.Or(q.Bytes, other.Bytes)}
 }
 
 func (q Quota) allows(u store.Usage) bool { return u.Items <= q.Items && u.Bytes <= q.Bytes }
 
-// percent returns the larger of u's shares of the two limits, rounded down.
-func (q Quota) percent(u store.Usage) int {
+// percentUsed returns the larger of u's shares of the two limits, rounded down.
+func (q Quota) percentUsed(u store.Usage) int {
 	return int(max(100*u.Items/max(q.Items, 1), 100*u.Bytes/max(q.Bytes, 1)))
 }
 
@@ -73,22 +73,22 @@ type QuotaSubject struct {
 	Account string         `json:"account,omitempty"`
 }
 
-func (s QuotaSubject) policy() (kind, subject string) {
+func (s QuotaSubject) policyKey() (kind, subject string) {
 	if s.Account != "" {
 		return policyAccountQuota, accountPrefix + s.Account
 	}
 	return policyHostQuota, s.Host.String()
 }
 
-// limit returns the effective limit of s, and the quota that the operator set, whose
+// effectiveLimit returns the effective limit of s, and the quota that the operator set, whose
 // zero fields select the default.
-func (d QuotaDefaults) limit(v store.Reader, s QuotaSubject) (limit, custom Quota, err error) {
-	kind, subject := s.policy()
+func (d QuotaDefaults) effectiveLimit(v store.Reader, s QuotaSubject) (limit, custom Quota, err error) {
+	kind, subject := s.policyKey()
 	custom, _, err = readPolicy[Quota](v, kind, subject)
 	if s.Account != "" {
-		return custom.or(d.Account), custom, err
+		return custom.withDefaults(d.Account), custom, err
 	}
-	return custom.or(d.Host), custom, err
+	return custom.withDefaults(d.Host), custom, err
 }
 
 // targetLimits are the effective limits on pushes to one host.
@@ -96,39 +96,39 @@ type targetLimits struct{ queue, share, account Quota }
 
 func (r *Relay) limitsOf(v store.Reader, e store.Enrolment) (l targetLimits, err error) {
 	d := r.QuotaDefaults()
-	if l.queue, _, err = d.limit(v, QuotaSubject{Host: e.Key}); err != nil {
+	if l.queue, _, err = d.effectiveLimit(v, QuotaSubject{Host: e.Key}); err != nil {
 		return l, err
 	}
 	l.share = d.senderShare(l.queue)
 	if e.Account != "" {
-		l.account, _, err = d.limit(v, QuotaSubject{Account: e.Account})
+		l.account, _, err = d.effectiveLimit(v, QuotaSubject{Account: e.Account})
 	}
 	return l, err
 }
 
-// quota checks that every new copy of an item fits, and rejects it for the first limit that
+// checkQuotas checks that every new copy of an item fits, and rejects it for the first limit that
 // it exceeds. Usage is counted by what the relay can prove: the target's key, the sender's
 // share of its queue, and the target's proven account.
-func (b *batch) quota(targets []preparedTarget, known []store.Dedup) (outcome, error) {
+func (b *pushBatch) checkQuotas(targets []preparedTarget, known []store.Dedup) (pushOutcome, error) {
 	pending := map[string]store.Usage{} // by account: copies of this item
 	for i, pt := range targets {
 		if known[i].Seq != 0 {
 			continue
 		}
 		t := b.targets[pt.key]
-		which, err := b.exceeded(t, store.Usage{Items: 1, Bytes: int64(len(pt.wire))}, pending)
+		which, err := b.exceededLimit(t, store.Usage{Items: 1, Bytes: int64(len(pt.wire))}, pending)
 		if err != nil {
-			return outcome{}, err
+			return pushOutcome{}, err
 		}
 		if which != "" {
-			return reject(&itemError{class: telemetry.ClassQuota, reason: telemetry.ReasonQuota + which + " exceeded for " + t.Name}, t.Key), nil
+			return rejectedOutcome(&itemError{class: telemetry.ClassQuota, reason: telemetry.ReasonQuota + which + " exceeded for " + t.Name}, t.Key), nil
 		}
 	}
-	return outcome{}, nil
+	return pushOutcome{}, nil
 }
 
-// exceeded names the first limit of a target that one more copy would exceed.
-func (b *batch) exceeded(t *target, one store.Usage, pending map[string]store.Usage) (string, error) {
+// exceededLimit names the first limit of a target that one more copy would exceed.
+func (b *pushBatch) exceededLimit(t *pushTarget, one store.Usage, pending map[string]store.Usage) (string, error) {
 	if t.limits == nil {
 		l, err := b.r.limitsOf(b, t.Enrolment)
 		if err != nil {
@@ -139,11 +139,11 @@ func (b *batch) exceeded(t *target, one store.Usage, pending map[string]store.Us
 	fits := func(id queueID, limit Quota, used, more store.Usage) bool {
 		after := addUsage(used, more)
 		if !limit.allows(after) {
-			b.r.fullQueues.rejected(id, b.now, more)
+			b.r.fullQueues.recordRejection(id, b.now, more)
 			return false
 		}
-		if limit.percent(after) >= nearlyFullPercent {
-			b.r.fullQueues.watch(id, b.now)
+		if limit.percentUsed(after) >= nearlyFullPercent {
+			b.r.fullQueues.watchQueue(id, b.now)
 		}
 		return true
 	}
@@ -161,7 +161,7 @@ func (b *batch) exceeded(t *target, one store.Usage, pending map[string]store.Us
 	if !fits(queueID{QuotaSubject: host}, t.limits.queue, queue, one) {
 		return which(t.limits.queue, queue.Items+1), nil
 	}
-	share, err := b.share(t)
+	share, err := b.senderUsage(t)
 	if err != nil {
 		return "", err
 	}
@@ -183,8 +183,8 @@ func (b *batch) exceeded(t *target, one store.Usage, pending map[string]store.Us
 	return "", nil
 }
 
-// share returns what the sender has in a target's queue under all its keys.
-func (b *batch) share(t *target) (store.Usage, error) {
+// senderUsage returns what the sender has in a target's queue under all its keys.
+func (b *pushBatch) senderUsage(t *pushTarget) (store.Usage, error) {
 	if t.formerShare == nil {
 		former, err := formerShare(b, t.Key, b.from.Key)
 		if err != nil {
@@ -204,9 +204,9 @@ func formerShare(v store.Reader, target, sender wire.PublicKey) (store.Usage, er
 	return lineages.FormerShareUsage(target, sender)
 }
 
-// overCap reports whether one more item of a size would exceed the quota of a host or
+// exceedsQuota reports whether one more item of a size would exceed the quota of a host or
 // its account, once another item has left.
-func (c *change) overCap(e store.Enrolment, size int64, leaving store.Item) (bool, error) {
+func (c *txn) exceedsQuota(e store.Enrolment, size int64, leaving store.Item) (bool, error) {
 	l, err := c.r.limitsOf(c, e)
 	if err != nil {
 		return true, err
@@ -228,5 +228,5 @@ func (c *change) overCap(e store.Enrolment, size int64, leaving store.Item) (boo
 		return true, err
 	}
 	target, err := c.Enrolment(leaving.Target)
-	return !l.account.allows(after(u, target.Account == e.Account)), present(err)
+	return !l.account.allows(after(u, target.Account == e.Account)), ignoreNotFound(err)
 }

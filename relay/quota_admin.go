@@ -75,10 +75,10 @@ func (u QuotaUsage) Name() string {
 // NearlyFull reports whether u is full or has reached 80% of its limit. It is false for
 // a revoked host, which receives no mail.
 func (u QuotaUsage) NearlyFull() bool {
-	return u.receives() && (u.Full || u.Percent >= nearlyFullPercent)
+	return u.receivesMail() && (u.Full || u.Percent >= nearlyFullPercent)
 }
 
-func (u QuotaUsage) receives() bool {
+func (u QuotaUsage) receivesMail() bool {
 	return u.Kind == QuotaOfAccount || u.Host.Live && (u.Kind == QuotaOfHost || u.Sender.Live)
 }
 
@@ -99,12 +99,12 @@ func sortFullestFirst(list []QuotaUsage) {
 
 func quotaHost(v store.Reader, key wire.PublicKey) (h QuotaHost, account string, err error) {
 	e, err := v.Enrolment(key)
-	return QuotaHost{key, key.Fingerprint(), e.Name, err == nil && e.Live()}, e.Account, present(err)
+	return QuotaHost{key, key.Fingerprint(), e.Name, err == nil && e.Live()}, e.Account, ignoreNotFound(err)
 }
 
 // QuotaUsage returns the effective limit and the usage of a host or an account in v.
 func (r *Relay) QuotaUsage(v store.Reader, s QuotaSubject) (QuotaUsage, error) {
-	if err := r.fullQueues.readQueueHints(v); err != nil {
+	if err := r.fullQueues.readHints(v); err != nil {
 		return QuotaUsage{}, err
 	}
 	return r.usageOf(v, queueID{QuotaSubject: s})
@@ -112,7 +112,7 @@ func (r *Relay) QuotaUsage(v store.Reader, s QuotaSubject) (QuotaUsage, error) {
 
 func (r *Relay) usageOf(v store.Reader, id queueID) (u QuotaUsage, err error) {
 	d := r.QuotaDefaults()
-	if u.Limit, u.Custom, err = d.limit(v, id.QuotaSubject); err != nil {
+	if u.Limit, u.Custom, err = d.effectiveLimit(v, id.QuotaSubject); err != nil {
 		return u, err
 	}
 	if id.Account == "" {
@@ -138,7 +138,7 @@ func (r *Relay) usageOf(v store.Reader, id queueID) (u QuotaUsage, err error) {
 		former, errFormer := formerShare(v, id.Host, id.sender)
 		used, err = addUsage(current, former), cmp.Or(errCurrent, errFormer)
 	}
-	u.Items, u.Bytes, u.Percent = used.Items, used.Bytes, u.Limit.percent(used)
+	u.Items, u.Bytes, u.Percent = used.Items, used.Bytes, u.Limit.percentUsed(used)
 	u.Full = u.Percent >= 100 || !u.Limit.allows(addUsage(used, r.fullQueues.lastRejected(id, r.now())))
 	return u, err
 }
@@ -200,12 +200,12 @@ func (r *Relay) SetQuota(ctx context.Context, s QuotaSubject, q Quota, d Deed) (
 		return u, false, fmt.Errorf("%w: a quota requires 1 to %s items, 1 byte to %d GiB, or both",
 			ErrBadDeed, display.Count(maxQuotaItems), maxQuotaBytes/gib)
 	}
-	return r.changeQuota(ctx, "set-quota", s, d, func(c *change, was QuotaUsage) (Quota, error) {
-		if !was.receives() {
+	return r.changeQuota(ctx, "set-quota", s, d, func(c *txn, was QuotaUsage) (Quota, error) {
+		if !was.receivesMail() {
 			return q, fmt.Errorf("%w: %s is not enrolled, or was revoked or rotated: see agentmbx relay admin enrolments", store.ErrNotFound, was.Name())
 		}
 		if was.Custom != (Quota{}) {
-			return q.or(was.Custom), nil
+			return q.withDefaults(was.Custom), nil
 		}
 		hosts, accounts, err := customQuotas(c)
 		if s.Account == "" && len(hosts) >= maxQuotas || s.Account != "" && len(accounts) >= maxQuotas {
@@ -217,15 +217,15 @@ func (r *Relay) SetQuota(ctx context.Context, s QuotaSubject, q Quota, d Deed) (
 
 // UnsetQuota returns a host or an account to the default limits.
 func (r *Relay) UnsetQuota(ctx context.Context, s QuotaSubject, d Deed) (u QuotaUsage, changed bool, err error) {
-	return r.changeQuota(ctx, "unset-quota", s, d, func(*change, QuotaUsage) (Quota, error) { return Quota{}, nil })
+	return r.changeQuota(ctx, "unset-quota", s, d, func(*txn, QuotaUsage) (Quota, error) { return Quota{}, nil })
 }
 
 // changeQuota replaces the custom quota of s with what next returns.
-func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, d Deed, next func(*change, QuotaUsage) (Quota, error)) (u QuotaUsage, changed bool, err error) {
+func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, d Deed, next func(*txn, QuotaUsage) (Quota, error)) (u QuotaUsage, changed bool, err error) {
 	if err := s.Check(); err != nil {
 		return u, false, err
 	}
-	err = r.adminAction(ctx, op, d, func(c *change, line *actionLine) (_ bool, err error) {
+	err = r.runAdminAction(ctx, op, d, func(c *txn, entry *actionEntry) (_ bool, err error) {
 		if u, err = r.QuotaUsage(c, s); err != nil {
 			return false, err
 		}
@@ -234,7 +234,7 @@ func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, d De
 		if changed = err == nil && q != was.Custom; !changed {
 			return false, err
 		}
-		kind, subject := s.policy()
+		kind, subject := s.policyKey()
 		if q == (Quota{}) {
 			err = c.removePolicy(kind, subject)
 		} else {
@@ -244,7 +244,7 @@ func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, d De
 			return false, err
 		}
 		u, err = r.QuotaUsage(c, s)
-		line.Change = struct {
+		entry.Change = struct {
 			Host    QuotaHost `json:"host,omitzero"`
 			Account string    `json:"account,omitempty"`
 			From    Quota     `json:"from"`
@@ -253,7 +253,7 @@ func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, d De
 		return true, err
 	})
 	if changed && !d.Dry {
-		r.fullQueues.rescan()
+		r.fullQueues.requestScan()
 	}
 	return u, changed, err
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-func TestC9_SharesAndAccounts(t *testing.T) {
+func TestSharesAndAccounts(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts, limits(func(l *relay.Limits) { l.MaxSenderItems, l.MaxOwnerItems = 2, 3 }))
 	alpha, beta, h2 := r.enrol("alpha"), r.enrol("beta", "acme"), r.enrol("h2", "acme")

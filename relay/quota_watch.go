@@ -21,8 +21,8 @@ const (
 	maxWatched = 100
 	// scanEvery is how often the store is scanned for queues that no push has reported.
 	scanEvery = time.Minute
-	// rejectionLasts is how long a rejected item makes a queue full.
-	rejectionLasts = time.Hour
+	// fullAfterRejection is how long a rejected item makes a queue full.
+	fullAfterRejection = time.Hour
 )
 
 // queueID is anything with a limit: a host's queue, an account, or, with sender set,
@@ -54,9 +54,9 @@ type fullQueues struct {
 	lastHints []byte      // the stored hints that were last read
 }
 
-// entry finds or adds id. It evicts the entry that was noted longest ago, so a queue
+// findOrAdd finds or adds id. It evicts the entry that was noted longest ago, so a queue
 // that is rejecting mail is always watched. The caller holds f.mu.
-func (f *fullQueues) entry(id queueID, now time.Time) *watchedQueue {
+func (f *fullQueues) findOrAdd(id queueID, now time.Time) *watchedQueue {
 	w := f.watched[id]
 	if w == nil {
 		if len(f.watched) >= maxWatched {
@@ -74,17 +74,17 @@ func (f *fullQueues) entry(id queueID, now time.Time) *watchedQueue {
 	return w
 }
 
-func (f *fullQueues) watch(id queueID, now time.Time) {
+func (f *fullQueues) watchQueue(id queueID, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.entry(id, now)
+	f.findOrAdd(id, now)
 	f.noted.Store(true)
 }
 
-func (f *fullQueues) rejected(id queueID, now time.Time, item store.Usage) {
+func (f *fullQueues) recordRejection(id queueID, now time.Time, item store.Usage) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	w := f.entry(id, now)
+	w := f.findOrAdd(id, now)
 	w.rejectedAt, w.rejected = now, item
 	f.noted.Store(true)
 }
@@ -93,15 +93,15 @@ func (f *fullQueues) rejected(id queueID, now time.Time, item store.Usage) {
 func (f *fullQueues) lastRejected(id queueID, now time.Time) store.Usage {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if w := f.watched[id]; w != nil && now.Sub(w.rejectedAt).Abs() < rejectionLasts {
+	if w := f.watched[id]; w != nil && now.Sub(w.rejectedAt).Abs() < fullAfterRejection {
 		return w.rejected
 	}
 	return store.Usage{}
 }
 
-// forget drops a drained queue, unless it was noted so recently that the push may be
+// forgetQueue drops a drained queue, unless it was noted so recently that the push may be
 // missing from the caller's snapshot.
-func (f *fullQueues) forget(id queueID, now time.Time) {
+func (f *fullQueues) forgetQueue(id queueID, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if w := f.watched[id]; w != nil && now.Sub(w.notedAt).Abs() >= scanEvery {
@@ -109,8 +109,8 @@ func (f *fullQueues) forget(id queueID, now time.Time) {
 	}
 }
 
-// rescan makes the next check scan the store.
-func (f *fullQueues) rescan() {
+// requestScan makes the next check scan the store.
+func (f *fullQueues) requestScan() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.scannedAt = time.Time{}
@@ -121,7 +121,7 @@ func (f *fullQueues) rescan() {
 // number of queues. After a restart, an account or a share that is spread over small
 // queues or many senders may be missing until it receives a push.
 func (r *Relay) FullQueues(v store.Reader) ([]QuotaUsage, error) {
-	if err := r.fullQueues.readQueueHints(v); err != nil {
+	if err := r.fullQueues.readHints(v); err != nil {
 		return nil, err
 	}
 	f, now, defaults := &r.fullQueues, r.now(), r.QuotaDefaults()
@@ -139,12 +139,12 @@ func (r *Relay) FullQueues(v store.Reader) ([]QuotaUsage, error) {
 	list := []QuotaUsage{}
 	seen := map[queueID]bool{}
 	for _, noted := range ids {
-		id, err := noted.current(v)
+		id, err := noted.withCurrentKeys(v)
 		if err != nil {
 			return nil, err
 		}
 		if id != noted {
-			f.forget(noted, now)
+			f.forgetQueue(noted, now)
 		}
 		if seen[id] {
 			continue
@@ -154,10 +154,10 @@ func (r *Relay) FullQueues(v store.Reader) ([]QuotaUsage, error) {
 		if err != nil {
 			return nil, err
 		}
-		if u.receives() && (u.Full || u.Percent >= drainedPercent) {
+		if u.receivesMail() && (u.Full || u.Percent >= drainedPercent) {
 			list = append(list, u)
 		} else {
-			f.forget(id, now)
+			f.forgetQueue(id, now)
 		}
 	}
 	list = withoutRedundantShares(list)
@@ -167,7 +167,7 @@ func (r *Relay) FullQueues(v store.Reader) ([]QuotaUsage, error) {
 	defer f.mu.Unlock()
 	// The fullest get the latest times, so they are evicted last.
 	for i, u := range slices.Backward(list) {
-		f.entry(queueID{u.Subject(), u.Sender.Key}, now.Add(-time.Duration(i)*time.Millisecond))
+		f.findOrAdd(queueID{u.Subject(), u.Sender.Key}, now.Add(-time.Duration(i)*time.Millisecond))
 	}
 	if scan {
 		f.scannedAt, f.defaults = now, defaults
@@ -189,8 +189,8 @@ func withoutRedundantShares(list []QuotaUsage) []QuotaUsage {
 	})
 }
 
-// current follows the rotations of the keys in id.
-func (id queueID) current(v store.Reader) (_ queueID, err error) {
+// withCurrentKeys follows the rotations of the keys in id.
+func (id queueID) withCurrentKeys(v store.Reader) (_ queueID, err error) {
 	for _, key := range []*wire.PublicKey{&id.Host, &id.sender} {
 		if err == nil && !key.IsZero() {
 			*key, err = currentKey(v, *key)
@@ -224,12 +224,12 @@ func scanQueues(v store.Reader, d QuotaDefaults) (ids []queueID, err error) {
 		} else if account != "" {
 			ids = append(ids, queueID{QuotaSubject: QuotaSubject{Account: account}})
 		}
-		if d.Sender.percent(used) < drainedPercent {
+		if d.Sender.percentUsed(used) < drainedPercent {
 			continue
 		}
 		n := 0
 		if err := v.Shares(key, wire.PublicKey{}, func(sender wire.PublicKey, u store.Usage) bool {
-			if d.Sender.percent(u) >= drainedPercent {
+			if d.Sender.percentUsed(u) >= drainedPercent {
 				ids = append(ids, queueID{host, sender})
 			}
 			n++

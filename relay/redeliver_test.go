@@ -9,7 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func flagged(it wire.PushItem) wire.PushItem {
+func withRedeliver(it wire.PushItem) wire.PushItem {
 	it.Redeliver = true
 	return it
 }
@@ -22,35 +22,35 @@ func TestRedelivery(t *testing.T) {
 			alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
 			drafts := map[string]wire.Envelope{}
 			pushed := map[string]wire.PushItem{}
-			for _, fate := range []string{"expired", "held", "discarded", "acked", "queued"} {
-				drafts[fate] = alpha.Draft(beta, "hello", fate)
-				pushed[fate] = sealed(alpha, drafts[fate], beta)
-				r.pushed(alpha, flagged(pushed[fate]), "accepted")
-				if fate == "expired" {
+			for _, noticeResult := range []string{"expired", "held", "discarded", "acked", "queued"} {
+				drafts[noticeResult] = alpha.Draft(beta, "hello", noticeResult)
+				pushed[noticeResult] = sealed(alpha, drafts[noticeResult], beta)
+				r.pushed(alpha, withRedeliver(pushed[noticeResult]), "accepted")
+				if noticeResult == "expired" {
 					r.clock.Add(15 * day)
 					same(t, "expired", r.sweep().Expired.Envelopes, 1)
 				}
 			}
-			r.done(r.relay.Hold, ref(beta, 2, pushed["held"]), ref(beta, 3, pushed["discarded"]))
-			r.done(r.relay.Discard, ref(beta, 3, pushed["discarded"]))
+			r.mustApply(r.relay.Hold, ref(beta, 2, pushed["held"]), ref(beta, 3, pushed["discarded"]))
+			r.mustApply(r.relay.Discard, ref(beta, 3, pushed["discarded"]))
 			r.ack(beta, 4)
 			alpha, beta = r.rotatedTimes(alpha, n[0]), r.rotatedTimes(beta, n[1])
 			r.clock.Add(time.Minute)
 
-			for fate, it := range pushed {
+			for noticeResult, it := range pushed {
 				retry := item(it.Kind, it.ID, to(beta, wireOf(it)))
 				r.pushed(alpha, retry, "duplicate")
-				if fate != "acked" {
-					r.pushed(alpha, flagged(retry), "duplicate")
-					r.pushed(alpha, flagged(sealed(alpha, drafts[fate], beta)), "rejected:conflict")
+				if noticeResult != "acked" {
+					r.pushed(alpha, withRedeliver(retry), "duplicate")
+					r.pushed(alpha, withRedeliver(sealed(alpha, drafts[noticeResult], beta)), "rejected:conflict")
 				}
 			}
 			same(t, "sampled refusals", len(must(r.relay.Refusals(t.Context()))), 0)
 			again := sealed(alpha, drafts["acked"], beta)
 			r.pushed(alpha, again, "rejected:conflict")
-			a := r.accept(alpha, again, r.pushed(alpha, flagged(again), "accepted"))
+			a := r.accept(alpha, again, r.pushed(alpha, withRedeliver(again), "accepted"))
 			same(t, "accepted at", a.At, wire.FormatTime(r.clock.Now()))
-			r.pushed(alpha, flagged(again), "duplicate")
+			r.pushed(alpha, withRedeliver(again), "duplicate")
 			queue := r.queue(beta)
 			if len(queue) != 2 || queue[1].Hash != wire.Hash(wireOf(again)) || queue[1].Seq != a.Targets[0].Seq {
 				t.Errorf("queue: got %s; want the queued item and the redelivered one", seqs(queue))
@@ -71,9 +71,9 @@ func TestRedeliveryOverQuotaChangesNothing(t *testing.T) {
 	r.pushed(alpha, it, "accepted")
 	r.ack(beta, 1)
 	r.pushed(alpha, mail(alpha, beta), "accepted")
-	r.pushed(alpha, flagged(it), overShare)
+	r.pushed(alpha, withRedeliver(it), overShare)
 	r.pushed(alpha, it, "duplicate")
 	r.ack(beta, 2)
-	r.push(alpha, flagged(it), flagged(it))
+	r.push(alpha, withRedeliver(it), withRedeliver(it))
 	same(t, "queue", r.queued(beta), "3:"+it.ID)
 }

@@ -27,7 +27,7 @@ func (r *rig) refusals() string {
 
 // Pushes that no host should have sent are noted; those that anyone may run into
 // are not.
-func TestRefusedPushesAreNoted(t *testing.T) {
+func TestRefusedPushesAreRecorded(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxSenderItems = 3; l.MaxItemBytes = 4000 }))
 	alpha, beta, closed := r.enrol("alpha"), r.enrol("beta"), r.enrol("closed")
@@ -92,7 +92,7 @@ func draftOf(from *wiretest.Host, it wire.PushItem, h *wiretest.Host) wire.Envel
 
 // A refusal that repeats is counted; one host does not push out the others; the
 // sample is bounded, and so is each text of it.
-func TestTheSampleIsBounded(t *testing.T) {
+func TestRefusalLogIsBounded(t *testing.T) {
 	t.Parallel()
 	if raceDetector {
 		t.Skip("two hundred hosts from one goroutine: nothing to detect")
@@ -150,7 +150,7 @@ func TestTheSampleIsBounded(t *testing.T) {
 }
 
 // The sample is stored with the heartbeat, when it changed, and read from there.
-func TestTheSampleIsStoredWithTheHeartbeat(t *testing.T) {
+func TestRefusalLogIsSavedWithTheHeartbeat(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha := r.enrol("alpha")
@@ -195,7 +195,7 @@ func TestDismiss(t *testing.T) {
 	ok(t, "dismiss", err)
 	same(t, "dismissed", n, 2)
 	same(t, "left", r.refusals(), "beta: bad kind x1; alpha: bad item id x1")
-	same(t, "in the receipt", len(r.receiptOf("dismiss-refused").Refusals), 2)
+	same(t, "in the receipt", len(r.lastLogEntry("dismiss-refused").Refusals), 2)
 	r.restart() // without a heartbeat in between
 	same(t, "left after a restart", r.refusals(), "beta: bad kind x1; alpha: bad item id x1")
 

@@ -13,8 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// rejected sums the totals of a sender, and counts the items that can be traced.
-func rejected(rl *relay.Relay, sender *wiretest.Host) (sum int64, items int) {
+// rejectionTotals sums the totals of a sender, and counts the items that can be traced.
+func rejectionTotals(rl *relay.Relay, sender *wiretest.Host) (sum int64, items int) {
 	for _, x := range must(rl.Rejections(context.Background())) {
 		if x.Sender == sender.Pub() {
 			sum += x.Count
@@ -52,11 +52,11 @@ func TestRejectionsAreSavedWithTheHeartbeat(t *testing.T) {
 	same(t, "commits of a beat with nothing new", updates.Load(), 1)
 
 	r.restart()
-	same(t, "after a restart", fmt.Sprint(rejected(r.relay, alpha)), "5 1")
-	same(t, "detached", fmt.Sprint(rejected(relay.Detached(relay.Options{Store: r.store}), alpha)), "5 1")
+	same(t, "after a restart", fmt.Sprint(rejectionTotals(r.relay, alpha)), "5 1")
+	same(t, "detached", fmt.Sprint(rejectionTotals(relay.Detached(relay.Options{Store: r.store}), alpha)), "5 1")
 	r.clock.Add(22 * day)
 	ok(t, "beat", r.relay.Beat(t.Context()))
-	same(t, "past the horizon", fmt.Sprint(rejected(r.relay, alpha)), "0 0")
+	same(t, "past the horizon", fmt.Sprint(rejectionTotals(r.relay, alpha)), "0 0")
 }
 
 func TestOneSenderCannotDisplaceOtherRejections(t *testing.T) {
@@ -86,8 +86,8 @@ func TestOneSenderCannotDisplaceOtherRejections(t *testing.T) {
 			loud = next
 		}
 	}
-	same(t, "the quiet sender", fmt.Sprint(rejected(r.relay, quiet)), "2 2")
-	if sum, items := rejected(r.relay, loud); sum < 400 || items < 400 || int(sum)+items > 1280 {
+	same(t, "the quiet sender", fmt.Sprint(rejectionTotals(r.relay, quiet)), "2 2")
+	if sum, items := rejectionTotals(r.relay, loud); sum < 400 || items < 400 || int(sum)+items > 1280 {
 		t.Errorf("the loud sender: got %d totals and %d items; want its newest, at most 1,280 together", sum, items)
 	}
 }
@@ -102,7 +102,7 @@ func TestEveryRejectedItemIsCounted(t *testing.T) {
 		items[i] = item(wire.KindEnvelope, fmt.Sprint(i), to(beta, nil))
 	}
 	r.push(alpha, items...)
-	sum, _ := rejected(r.relay, alpha)
+	sum, _ := rejectionTotals(r.relay, alpha)
 	same(t, "counted", sum, 2000)
 }
 
@@ -119,8 +119,8 @@ func TestPurgeRemovesRejections(t *testing.T) {
 		}
 		r.purge("acme")
 		r.restart()
-		same(t, "alpha", fmt.Sprint(rejected(r.relay, alpha)), "1 1")
-		same(t, "purged", fmt.Sprint(rejected(r.relay, purged)), "0 0")
+		same(t, "alpha", fmt.Sprint(rejectionTotals(r.relay, alpha)), "1 1")
+		same(t, "purged", fmt.Sprint(rejectionTotals(r.relay, purged)), "0 0")
 		same(t, "refused pushes", r.refusals(), "alpha: bad wire x2")
 	}
 }

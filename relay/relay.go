@@ -35,27 +35,27 @@ type Options struct {
 
 // Relay applies the protocol's rules to one store. It is safe for concurrent use.
 type Relay struct {
-	store     *capability.Store // runs every transaction
-	backend   store.Store
-	key       wire.PrivateKey
-	pub       wire.PublicKey
-	runs      bool // it is a running relay, and no Detached one
-	version   string
-	limits    atomic.Pointer[Limits]
-	authority EnrolmentAuthority
-	issuer    Issuer // the authority, on a hosted relay; else nil
-	approval  bool
-	pending   *pendingList
-	observers []Observer
-	log       *slog.Logger
-	clock     func() time.Time
+	store           *capability.Store // runs every transaction
+	backend         store.Store
+	key             wire.PrivateKey
+	pub             wire.PublicKey
+	running         bool // it is a running relay, and no Detached one
+	version         string
+	limits          atomic.Pointer[Limits]
+	authority       EnrolmentAuthority
+	issuer          Issuer // the authority, on a hosted relay; else nil
+	requireApproval bool
+	pending         *pendingList
+	observers       []Observer
+	log             *slog.Logger
+	clock           func() time.Time
 
-	challenges *challenges
-	pushes     *ratelimit.Limiter // by sender key
-	enrols     *ratelimit.Limiter // by client address
-	polls      *polls
+	challenges *challengeTable
+	pushRate   *ratelimit.Limiter // by sender key
+	enrolRate  *ratelimit.Limiter // by client address
+	polls      *pollTable
 	callers    callerCache
-	watch      clockWatch
+	clockWatch clockWatch
 	fullQueues fullQueues
 
 	env        *telemetry.Env
@@ -72,7 +72,7 @@ type Relay struct {
 	skew      atomic.Int64 // how far the clock was ahead of a shared store's then, as a time.Duration
 	outage    atomic.Int64 // when a heartbeat last failed because of a StoreProblem, Unix milliseconds
 	accepting atomic.Bool  // maintenance mode was off when a push last checked; see allowPush
-	lost      atomic.Bool  // the store was moved away or replaced, when it was last looked at
+	storeLost atomic.Bool  // the store was moved away or replaced, when it was last looked at
 }
 
 // New returns a running relay and writes its first heartbeat. o.Store must be bound to
@@ -107,9 +107,9 @@ func New(ctx context.Context, o Options) (*Relay, error) {
 		return nil, fmt.Errorf("the store belongs to relay key %s, not %s", in.RelayKey.Fingerprint(), r.pub.Fingerprint())
 	}
 	if r.Shared() {
-		r.join()
+		r.joinReplicas()
 	}
-	if _, err := r.checkedBeat(ctx, ActorStart); err != nil {
+	if _, err := r.writeCheckedHeartbeat(ctx, ActorStart); err != nil {
 		return r, err
 	}
 	// The heartbeat was the first Update, which may have shown that the Views hide something.
@@ -157,33 +157,33 @@ func newRelay(o Options, running bool) *Relay {
 	}
 	issuer, _ := o.Authority.(Issuer)
 	r := &Relay{
-		key: o.Key, pub: pub, store: capability.Open(o.Store), backend: o.Store, runs: running, version: o.Version,
+		key: o.Key, pub: pub, store: capability.Open(o.Store), backend: o.Store, running: running, version: o.Version,
 		authority: o.Authority, issuer: issuer, observers: o.Observers, log: o.Log, clock: o.Now,
-		approval:   o.RequireApproval,
-		challenges: newChallenges(o.ChallengeLife),
-		pushes:     ratelimit.New(int(o.Limits.PushesPerMinute), int(o.Limits.RateKeys)),
-		enrols:     ratelimit.New(int(o.Limits.EnrolPerMinute), int(o.Limits.RateKeys)),
-		polls:      newPolls(),
-		started:    o.Now(),
+		requireApproval: o.RequireApproval,
+		challenges:      newChallengeTable(o.ChallengeLife),
+		pushRate:        ratelimit.New(int(o.Limits.PushesPerMinute), int(o.Limits.RateKeys)),
+		enrolRate:       ratelimit.New(int(o.Limits.EnrolPerMinute), int(o.Limits.RateKeys)),
+		polls:           newPollTable(),
+		started:         o.Now(),
 	}
 	r.pending = &pendingList{r: r, saves: ratelimit.New(pendingSaves, 1)}
-	r.watch.r, r.fullQueues.r = r, r
+	r.clockWatch.r, r.fullQueues.r = r, r
 	r.connectTelemetry()
 	r.SetLimits(o.Limits)
 	return r
 }
 
-func (r *Relay) detached() bool { return !r.runs }
+func (r *Relay) isDetached() bool { return !r.running }
 
-// keyless reports whether the relay cannot sign.
-func (r *Relay) keyless() bool { return r.pub == wire.PublicKey{} }
+// lacksKey reports whether the relay cannot sign.
+func (r *Relay) lacksKey() bool { return r.pub == wire.PublicKey{} }
 
 func (r *Relay) now() time.Time { return storedTime(r.clock()) }
 
 // storedTime returns t as the store keeps it. The zero time stays zero.
 func storedTime(t time.Time) time.Time { return t.UTC().Truncate(time.Millisecond) }
 
-func (r *Relay) retention() time.Duration {
+func (r *Relay) retentionPeriod() time.Duration {
 	return time.Duration(r.limits.Load().RetentionDays) * 24 * time.Hour
 }
 
@@ -197,8 +197,8 @@ func (r *Relay) SetLimits(l Limits) {
 		l.RotationsPerDay = DefaultLimits().RotationsPerDay
 	}
 	r.challenges.setLimit(int(l.OpenChallenges))
-	r.pushes.SetLimits(int(l.PushesPerMinute), int(l.RateKeys))
-	r.enrols.SetLimits(int(l.EnrolPerMinute), int(l.RateKeys))
+	r.pushRate.SetLimits(int(l.PushesPerMinute), int(l.RateKeys))
+	r.enrolRate.SetLimits(int(l.EnrolPerMinute), int(l.RateKeys))
 	r.polls.setLimits(int(l.PollsPerKey), int(l.Polls))
 	r.lastSeen.SetLimit(int(l.Enrolments))
 	r.limits.Store(&l)

@@ -97,14 +97,14 @@ func (f idleSignal) Idle()            { f() }
 // end, and fails the test if nothing woke it.
 func (r *rig) startPoll(h *wiretest.Host) (result func() (relay.Page, error)) {
 	r.t.Helper()
-	who, idle, done := r.caller(h), make(chan struct{}), make(chan struct{})
+	caller, idle, done := r.caller(h), make(chan struct{}), make(chan struct{})
 	ctx, cancel := context.WithTimeout(r.t.Context(), time.Minute)
 	var page relay.Page
 	var err error
 	go func() {
 		defer close(done)
 		defer cancel()
-		page, err = r.relay.PullWithin(ctx, who, relay.PullQuery{Wait: time.Hour}, idleSignal(sync.OnceFunc(func() { close(idle) })))
+		page, err = r.relay.PullWithin(ctx, caller, relay.PullQuery{Wait: time.Hour}, idleSignal(sync.OnceFunc(func() { close(idle) })))
 	}()
 	select {
 	case <-idle:

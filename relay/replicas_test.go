@@ -43,7 +43,7 @@ func TestReplicasWakeEachOther(t *testing.T) {
 		h := a.enrol(account, account)
 		result := b.startPoll(h) // this also caches the caller
 		tt.end(h)
-		_, err := b.hop(h)
+		_, err := b.authenticate(h)
 		refused(t, account+": the next request", err, relay.Unauthorized, tt.code)
 		_, err = result()
 		refused(t, account+": the long poll", err, relay.Unauthorized, tt.code)
@@ -54,12 +54,12 @@ func TestReplicasWakeEachOther(t *testing.T) {
 func TestReplicasRefuseARevokedCaller(t *testing.T) {
 	a, b := twoReplicas(t)
 	alpha, beta := a.enrol("alpha"), a.enrol("beta")
-	who, epoch := b.caller(alpha), b.pull(alpha, relay.PullQuery{}).Epoch
+	caller, epoch := b.caller(alpha), b.pull(alpha, relay.PullQuery{}).Epoch
 	a.revoke(alpha)
-	_, signed := b.hop(alpha)
-	_, push := b.relay.Push(t.Context(), who, []wire.PushItem{mail(alpha, beta)})
-	_, pull := b.relay.Pull(t.Context(), who, relay.PullQuery{})
-	_, ack := b.relay.Ack(t.Context(), who, epoch, 0)
+	_, signed := b.authenticate(alpha)
+	_, push := b.relay.Push(t.Context(), caller, []wire.PushItem{mail(alpha, beta)})
+	_, pull := b.relay.Pull(t.Context(), caller, relay.PullQuery{})
+	_, ack := b.relay.Ack(t.Context(), caller, epoch, 0)
 	for name, err := range map[string]error{"signed request": signed, "push": push, "pull": pull, "ack": ack} {
 		if e, ok := errors.AsType[*relay.Error](err); !ok || e.Kind != relay.Unauthorized {
 			t.Errorf("%s: got %v; want Unauthorized", name, err)
@@ -154,12 +154,12 @@ func TestReplicasHoldASweepAfterTheDatabaseClockJumps(t *testing.T) {
 	a, b := twoReplicas(t, func(s *setup) { s.Birth = time.Now().Add(-41 * day) })
 	must(a.relay.SweepConfirmed(t.Context())) // the start on an old store counted as a jump
 	a.clock.Add(-40 * day)
-	a.mailbag(a.enrol("alpha"), a.enrol("beta"), 101, 0)
+	a.queueMail(a.enrol("alpha"), a.enrol("beta"), 101, 0)
 	a.ageHeartbeat(40 * day)
 	a.clock.Add(40 * day)
 
-	until := a.held().Until // no heartbeat has noticed the jump yet
-	same(t, "held on the other replica until", b.held().Until, until)
+	until := a.wantHeldSweep().Until // no heartbeat has noticed the jump yet
+	same(t, "held on the other replica until", b.wantHeldSweep().Until, until)
 	same(t, "expired", must(b.relay.SweepConfirmed(t.Context())).Expired.Envelopes, 101)
 	same(t, "clock status", a.status().Clock, nil)
 }
@@ -172,17 +172,17 @@ func TestReplicasShareChallenges(t *testing.T) {
 	alpha, beta, gamma := wiretest.NewHost("alpha"), wiretest.NewHost("beta"), wiretest.NewHost("gamma")
 	issue := func(r *rig, h *wiretest.Host) string { return must(r.relay.Challenge(h.Name, h.Pub().String())) }
 
-	refused(t, "an expired challenge", a.answer(gamma, issue(expiring, gamma), ""), relay.Unauthorized, "BAD_CHALLENGE")
+	refused(t, "an expired challenge", a.submitChallenge(gamma, issue(expiring, gamma), ""), relay.Unauthorized, "BAD_CHALLENGE")
 	replaced := issue(a, alpha)
 	issue(a, beta)
 	_, err := b.relay.Challenge(gamma.Name, gamma.Pub().String())
 	refused(t, "a third challenge", err, relay.Unavailable, "FULL")
 	current := issue(b, alpha)
-	refused(t, "a replaced challenge", a.answer(alpha, replaced, ""), relay.Unauthorized, "BAD_CHALLENGE")
+	refused(t, "a replaced challenge", a.submitChallenge(alpha, replaced, ""), relay.Unauthorized, "BAD_CHALLENGE")
 
 	results := make(chan error)
 	for _, r := range []*rig{a, b} {
-		go func() { results <- r.answer(alpha, current, "") }()
+		go func() { results <- r.submitChallenge(alpha, current, "") }()
 	}
 	first, second := <-results, <-results
 	if first != nil {
@@ -190,15 +190,15 @@ func TestReplicasShareChallenges(t *testing.T) {
 	}
 	ok(t, "one use", first)
 	refused(t, "the other use", second, relay.Unauthorized, "BAD_CHALLENGE")
-	ok(t, "enrol through another replica", b.answer(gamma, issue(a, gamma), ""))
+	ok(t, "enrol through another replica", b.submitChallenge(gamma, issue(a, gamma), ""))
 }
 
 func TestReplicasSharePendingHosts(t *testing.T) {
 	a, b := twoReplicas(t, withApproval)
 	alpha, beta := wiretest.NewHost("alpha"), wiretest.NewHost("beta")
-	a.turnedAway(alpha, "", wire.ReasonPending)
-	b.turnedAway(beta, "", wire.ReasonPending)
-	b.turnedAway(alpha, "", wire.ReasonPending)
+	a.wantRefusedJoin(alpha, "", wire.ReasonPending)
+	b.wantRefusedJoin(beta, "", wire.ReasonPending)
+	b.wantRefusedJoin(alpha, "", wire.ReasonPending)
 	same(t, "pending on one", len(a.pendingHosts()), 2)
 	same(t, "pending on the other", len(b.pendingHosts()), 2)
 
@@ -213,7 +213,7 @@ func TestReplicasSharePendingHosts(t *testing.T) {
 
 	const flood = 35 // more than a replica saves in a minute
 	for range flood {
-		a.turnedAway(wiretest.NewHost("flood"), token, wire.ReasonBadInvite)
+		a.wantRefusedJoin(wiretest.NewHost("flood"), token, wire.ReasonBadInvite)
 	}
 	same(t, "writes are limited", len(b.pendingHosts()) < flood, true)
 	a.clock.Add(relay.BeatEvery * 2)

@@ -76,13 +76,13 @@ func TestRestoreKeepsForgottenHostsOut(t *testing.T) {
 			backup := r.snapshot()
 			next := r.rotated(old)
 			same(t, "forget", r.forget(early)+r.forget(next)+r.forget(back), "")
-			r.turnedAway(back, "", wire.ReasonPending)
+			r.wantRefusedJoin(back, "", wire.ReasonPending)
 			r.approve(back)
 			ok(t, "enrol again", r.join(back, "", ""))
 
 			r.restore(backup, source)
-			r.turnedAway(early, "", wire.ReasonPending)
-			r.turnedAway(next, "", wire.ReasonPending)
+			r.wantRefusedJoin(early, "", wire.ReasonPending)
+			r.wantRefusedJoin(next, "", wire.ReasonPending)
 			refused(t, "the former key", r.join(old, "", ""), relay.Forbidden, "REVOKED")
 			_, err := r.rotate(old, next)
 			refused(t, "the replayed rotation", err, relay.NotFound, "NOT_ENROLLED")
@@ -97,14 +97,14 @@ func TestRestoreKeepsRejectedHostsOut(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	empty := r.snapshot()
-	stranger := r.enrol("stranger")
+	unknown := r.enrol("stranger")
 	backup := r.snapshot()
 	r.setup.RequireApproval = true
 	r.restore(empty, withNothing)
-	r.reject(stranger)
+	r.reject(unknown)
 
 	r.restore(backup, withOldStore)
-	r.turnedAway(stranger, "", wire.ReasonRejected)
+	r.wantRefusedJoin(unknown, "", wire.ReasonRejected)
 }
 
 // A key is revoked, the store is rolled back, and the key's holder rotates it.
@@ -120,5 +120,5 @@ func TestRevocationAlsoEndsTheApprovalThatARotationMoved(t *testing.T) {
 	next := r.rotated(r.rotated(stolen))
 
 	r.restore(backup, withOldStore, record)
-	r.turnedAway(next, "", wire.ReasonPending)
+	r.wantRefusedJoin(next, "", wire.ReasonPending)
 }

@@ -141,11 +141,11 @@ func (r *rig) tryEnrol(h *wiretest.Host, ownerFP string, proof ...string) error 
 	if err != nil {
 		return err
 	}
-	return r.answer(h, challenge, ownerFP, proof...)
+	return r.submitChallenge(h, challenge, ownerFP, proof...)
 }
 
-// answer is the second half of an enrolment.
-func (r *rig) answer(h *wiretest.Host, challenge, ownerFP string, proof ...string) error {
+// submitChallenge is the second half of an enrolment.
+func (r *rig) submitChallenge(h *wiretest.Host, challenge, ownerFP string, proof ...string) error {
 	q := relay.EnrolRequest{
 		Host: h.Name, Key: h.Pub().String(), OwnerFP: ownerFP,
 		Sig: h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ownerFP)),
@@ -171,8 +171,8 @@ func (accounts) Authorize(ctx context.Context, a relay.Applicant) (relay.Grant, 
 
 func withAccounts(s *setup) { s.Authority = accounts{} }
 
-// hop signs a v2 request and has the relay verify it.
-func (r *rig) hop(h *wiretest.Host) (relay.Caller, error) {
+// authenticate signs a v2 request and has the relay verify it.
+func (r *rig) authenticate(h *wiretest.Host) (relay.Caller, error) {
 	hop := relay.Hop{Host: h.Name, Key: h.Pub().String()}
 	const path = "/v2/relay/items?after=0"
 	hop.TS, hop.Sig = wire.SignHop(h.Key, "GET", path, nil, r.clock.Now())
@@ -185,7 +185,7 @@ func (r *rig) hop(h *wiretest.Host) (relay.Caller, error) {
 
 func (r *rig) caller(h *wiretest.Host) relay.Caller {
 	r.t.Helper()
-	c, err := r.hop(h)
+	c, err := r.authenticate(h)
 	if err != nil {
 		r.t.Fatalf("hop of %s: %v", h.Name, err)
 	}

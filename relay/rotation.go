@@ -19,20 +19,20 @@ import (
 func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, err error) {
 	rot, err := wire.ParseRotation(doc)
 	if err != nil {
-		return 0, refuse(BadRequest, "BAD_ROTATION", err.Error())
+		return 0, newError(BadRequest, "BAD_ROTATION", err.Error())
 	}
-	err = r.update(ctx, func(c *change) error {
+	err = r.update(ctx, func(c *txn) error {
 		old, err := c.Enrolment(rot.OldPub)
 		if errors.Is(err, store.ErrNotFound) {
 			old, err = c.enrolForRotation(rot)
 		}
 		if errors.Is(err, store.ErrNotFound) || err == nil && !old.Live() {
-			return refuse(NotFound, "NOT_ENROLLED", "the old key is not enrolled here")
+			return newError(NotFound, "NOT_ENROLLED", "the old key is not enrolled here")
 		}
 		if err != nil {
 			return err
 		}
-		if err := r.mayRotate(c, old, rot); err != nil {
+		if err := r.checkMayRotate(c, old, rot); err != nil {
 			return err
 		}
 		if err := c.admitKey(rot.NewPub, old.Account, BadRequest); err != nil {
@@ -43,7 +43,7 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 		}
 		moved, err = c.Rotate(store.Rotation{Old: rot.OldPub, New: rot.NewPub, Name: old.Name, Record: rot.Doc, At: r.now()})
 		if errors.Is(err, store.ErrNameTaken) {
-			return refuse(BadRequest, "NAME_TAKEN", "another host of the new key's account has that name")
+			return newError(BadRequest, "NAME_TAKEN", "another host of the new key's account has that name")
 		}
 		if err != nil {
 			return err
@@ -56,33 +56,33 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 				return err
 			}
 		}
-		return c.did(Effect{Kind: Rotated, Host: rot.OldPub, Other: rot.NewPub, Count: moved})
+		return c.emitEffect(Effect{Kind: Rotated, Host: rot.OldPub, Other: rot.NewPub, Count: moved})
 	})
 	if err == nil {
-		r.pushes.Move(string(rot.OldPub[:]), string(rot.NewPub[:]), r.now())
+		r.pushRate.Move(string(rot.OldPub[:]), string(rot.NewPub[:]), r.now())
 		r.refusals.Move(rot.OldPub, rot.NewPub)
 		r.rejections.Move(rot.OldPub, rot.NewPub)
 	}
 	return moved, err
 }
 
-// mayRotate refuses what would bring back a revoked key, take another's name,
+// checkMayRotate refuses what would bring back a revoked key, take another's name,
 // or shake off a denial or rejection.
-func (r *Relay) mayRotate(v store.Reader, old store.Enrolment, rot wire.Rotation) error {
+func (r *Relay) checkMayRotate(v store.Reader, old store.Enrolment, rot wire.Rotation) error {
 	if wire.FoldName(old.Name) != wire.FoldName(rot.Host) {
-		return refuse(BadRequest, "BAD_ROTATION", "the old key is enrolled under another name")
+		return newError(BadRequest, "BAD_ROTATION", "the old key is enrolled under another name")
 	}
 	next, err := v.Enrolment(rot.NewPub)
-	if present(err) != nil {
+	if ignoreNotFound(err) != nil {
 		return err
 	}
 	if !next.Live() {
-		return refuse(Conflict, "REVOKED", "the new key is revoked here")
+		return newError(Conflict, "REVOKED", "the new key is revoked here")
 	}
-	if err := r.denied(v, rot.OldPub, old.ClientID, BadRequest); err != nil {
+	if err := r.checkNotDenied(v, rot.OldPub, old.ClientID, BadRequest); err != nil {
 		return err
 	}
-	return cmp.Or(r.denied(v, rot.NewPub, next.ClientID, BadRequest), checkRejected(v, rot.NewPub, BadRequest))
+	return cmp.Or(r.checkNotDenied(v, rot.NewPub, next.ClientID, BadRequest), checkRejected(v, rot.NewPub, BadRequest))
 }
 
 // checkRotationLimit refuses a host that has used up its rotations of the last
@@ -98,7 +98,7 @@ func (r *Relay) checkRotationLimit(v store.Reader, rot wire.Rotation) error {
 		}
 		for _, k := range former {
 			e, err := v.Enrolment(k)
-			if err := present(err); err != nil {
+			if err := ignoreNotFound(err); err != nil {
 				return err
 			}
 			// A rotation revokes its old key. Ignore a time far in the future,

@@ -55,7 +55,7 @@ func TestPushRateFollowsRotations(t *testing.T) {
 	r.pushed(other, mail(other, beta), "accepted")
 }
 
-func TestRefusalSampleFollowsRotations(t *testing.T) {
+func TestRefusalLogFollowsRotations(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha := r.enrol("alpha")
@@ -77,7 +77,7 @@ func TestExpiryNoticeFollowsRotations(t *testing.T) {
 	alpha, beta = r.rotatedTimes(alpha, 20), r.rotatedTimes(beta, 20)
 	r.clock.Add(15 * day)
 	same(t, "notices", r.sweep().Notices, 1)
-	n := r.notice(alpha)
+	n := r.onlyNotice(alpha)
 	same(t, "item", n.ItemID, it.ID)
 	same(t, "target", n.Target, beta.Pub())
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-func TestC8_Rotation(t *testing.T) {
+func TestRotation(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta", "acme")
@@ -46,7 +46,7 @@ func TestC8_Rotation(t *testing.T) {
 	moved, err := r.relay.Rotate(t.Context(), doc) // (c)
 	ok(t, "rotate", err)
 	same(t, "moved", moved, 2)
-	_, err = r.hop(beta)
+	_, err = r.authenticate(beta)
 	refused(t, "hop of the old key", err, relay.Unauthorized, "")
 	got, _ := r.enrolment(next)
 	if got.Name != "beta" || got.Account != "acme" || got.AuthorizedBy != "accounts" || !got.Live() {
@@ -69,7 +69,7 @@ func TestC8_Rotation(t *testing.T) {
 	same(t, "new queue", r.queued(next), "1:"+a.ID+" 2:"+b.ID)
 }
 
-func TestJ10_RotationToAKeyWithAQueue(t *testing.T) {
+func TestRotationToAKeyWithAQueue(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
@@ -108,7 +108,7 @@ func TestJ10_RotationToAKeyWithAQueue(t *testing.T) {
 	r.revoke(dead)
 	_, err = r.rotate(next, &wiretest.Host{Name: "beta", Key: dead.Key, Enc: dead.Enc})
 	refused(t, "rotate to a revoked key", err, relay.Conflict, "REVOKED")
-	_, err = r.hop(next)
+	_, err = r.authenticate(next)
 	ok(t, "the key that stays", err)
 }
 
@@ -266,12 +266,12 @@ func TestRotationUnderConcurrentPushes(t *testing.T) {
 	for range n {
 		items = append(items, mail(alpha, beta))
 	}
-	who := r.caller(alpha)
+	caller := r.caller(alpha)
 	results := make(chan relay.PushResult, n)
 	errs := make(chan error, n)
 	for _, it := range items {
 		go func() {
-			res, err := r.relay.Push(t.Context(), who, []wire.PushItem{it})
+			res, err := r.relay.Push(t.Context(), caller, []wire.PushItem{it})
 			if err == nil {
 				results <- res[0]
 			}

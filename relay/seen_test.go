@@ -56,7 +56,7 @@ func TestLastSeen(t *testing.T) {
 		{"its heartbeat", time.Hour, func() {}, "1h0m0s", "1h0m0s"},
 		{"blocked, and there", 3 * time.Hour, func() {
 			same(t, "block", r.block(beta.Pub(), time.Time{}, operator), true)
-			_, err := r.hop(beta)
+			_, err := r.authenticate(beta)
 			refused(t, "hop", err, relay.Unauthorized, "DENIED")
 		}, "3h0m0s", "1h0m0s"},
 		{"a forged hop", 4 * time.Hour, func() {

@@ -62,31 +62,31 @@ func TestSessionEnds(t *testing.T) {
 	r.pushed(alpha, mail(alpha, beta), "accepted")
 
 	r.clock.Add(15*time.Minute - time.Millisecond)
-	who := r.caller(beta)
+	caller := r.caller(beta)
 	same(t, "mail in the last millisecond", len(r.pull(beta, relay.PullQuery{}).Items), 1)
 	r.clock.Add(time.Millisecond)
 	over := func(what string, err error) {
 		t.Helper()
 		refused(t, what, err, relay.Unauthorized, "SESSION_EXPIRED")
 	}
-	_, err := r.hop(beta)
+	_, err := r.authenticate(beta)
 	over("hop", err)
 	// Also of a hop that was verified before.
-	_, err = r.relay.Pull(t.Context(), who, relay.PullQuery{})
+	_, err = r.relay.Pull(t.Context(), caller, relay.PullQuery{})
 	over("pull", err)
-	_, err = r.relay.PullV1(t.Context(), who, 0)
+	_, err = r.relay.PullV1(t.Context(), caller, 0)
 	over("v1 pull", err)
-	_, err = r.relay.Push(t.Context(), who, []wire.PushItem{mail(beta, alpha)})
+	_, err = r.relay.Push(t.Context(), caller, []wire.PushItem{mail(beta, alpha)})
 	over("push", err)
-	_, err = r.relay.Ack(t.Context(), who, r.epoch(), 1)
+	_, err = r.relay.Ack(t.Context(), caller, r.epoch(), 1)
 	over("ack", err)
-	over("v1 ack", r.relay.AckV1(t.Context(), who, 1))
+	over("v1 ack", r.relay.AckV1(t.Context(), caller, 1))
 	list, sig := wire.MakeSenderList(beta.Key, nil, r.clock.Now())
-	over("sender list", r.relay.PutSenders(t.Context(), who, list, sig))
+	over("sender list", r.relay.PutSenders(t.Context(), caller, list, sig))
 	ad, adSig := wire.MakeEncAd(beta.Key, "beta", beta.Enc.Public(), r.clock.Now(), r.clock.Now().Add(time.Hour))
-	over("sealing key", r.relay.PutEncAd(t.Context(), who, ad, adSig))
-	over("v1 sealing key", r.relay.PutEncKey(t.Context(), who, beta.Enc.Public().String(), beta.Key.Sign(wire.EncKeyV1Payload("beta", beta.Enc.Public()))))
-	_, err = r.relay.PushV1(t.Context(), who, [][]byte{wireOf(mail(beta, alpha))})
+	over("sealing key", r.relay.PutEncAd(t.Context(), caller, ad, adSig))
+	over("v1 sealing key", r.relay.PutEncKey(t.Context(), caller, beta.Enc.Public().String(), beta.Key.Sign(wire.EncKeyV1Payload("beta", beta.Enc.Public()))))
+	_, err = r.relay.PushV1(t.Context(), caller, [][]byte{wireOf(mail(beta, alpha))})
 	over("v1 push", err)
 
 	// Others still reach it, and nothing of its mail is lost.
@@ -115,7 +115,7 @@ func TestSessionsAreRenewed(t *testing.T) {
 			e, _ := r.enrolment(beta)
 			same(t, "session end", e.SessionEnds, t0.Add(tt.want))
 			same(t, "client", e.ClientID, tt.next.Client)
-			_, err := r.hop(beta)
+			_, err := r.authenticate(beta)
 			same(t, "served", err == nil, tt.want > 0)
 		})
 	}
@@ -131,7 +131,7 @@ func TestAuthorityChanges(t *testing.T) {
 
 	hosted(&r.setup)
 	r.restart()
-	_, err := r.hop(beta)
+	_, err := r.authenticate(beta)
 	refused(t, "a host without an account", err, relay.Unauthorized, "SESSION_EXPIRED")
 	e := refused(t, "enrol without a token", r.tryEnrol(beta, ""), relay.Forbidden, "DENIED")
 	same(t, "reason", e.Reason, "PROOF_MISSING")
@@ -186,7 +186,7 @@ func TestAccountsOfAHostedRelay(t *testing.T) {
 
 // G8 with what a token grants: nothing of a refused host is stored, and its reason
 // is a stable code.
-func TestG8_HostedRefusals(t *testing.T) {
+func TestHostedRefusals(t *testing.T) {
 	t.Parallel()
 	var grant relay.Grant
 	var thrown error
@@ -241,7 +241,7 @@ func TestSessionIsRotated(t *testing.T) {
 	same(t, "session end", e.SessionEnds, t0.Add(15*time.Minute))
 	r.caller(beta)
 	r.clock.Add(15 * time.Minute)
-	_, err := r.hop(beta)
+	_, err := r.authenticate(beta)
 	refused(t, "hop", err, relay.Unauthorized, "SESSION_EXPIRED")
 }
 
@@ -258,12 +258,12 @@ func TestLongPollEndsWithItsSession(t *testing.T) {
 			r.clock.Set(time.Now())
 			beta := r.enrol("beta", session{Account: "acme", Client: "c-1", For: 7 * time.Second}.proof())
 			p := r.poll(t.Context(), beta, relay.PullQuery{})
-			p.waits("before")
+			p.wantWaiting("before")
 			if tt.renew {
 				ok(t, "enrol", r.tryEnrol(beta, "", quarter.proof()))
-				p.waits("enrolled again")
+				p.wantWaiting("enrolled again")
 			}
-			_, err := p.answer("poll", 7*time.Second)
+			_, err := p.wantResult("poll", 7*time.Second)
 			if tt.renew {
 				ok(t, "poll", err)
 			} else {

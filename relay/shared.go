@@ -13,9 +13,9 @@ import (
 // statement may cost a round trip while all replicas wait.
 const sharedBatch = 32
 
-// join makes the relay a replica of its shared store.
-func (r *Relay) join() {
-	r.store.Shared.Join(store.Member{Rewound: r.rewound, Wake: func(hosts []wire.PublicKey) {
+// joinReplicas makes the relay a replica of its shared store.
+func (r *Relay) joinReplicas() {
+	r.store.Shared.Join(store.Member{Rewound: r.handleRewind, Wake: func(hosts []wire.PublicKey) {
 		if hosts == nil {
 			r.polls.WakeAll()
 		}
@@ -25,10 +25,10 @@ func (r *Relay) join() {
 	}})
 }
 
-// rewound rotates the epoch of a database that may have lost commits.
-func (r *Relay) rewound(tx store.Tx, reason string) error {
+// handleRewind rotates the epoch of a database that may have lost commits.
+func (r *Relay) handleRewind(tx store.Tx, reason string) error {
 	err := r.store.Run(tx, func(tx store.Tx) error {
-		_, err := (&change{Tx: tx, r: r}).beat(actorDatabase, reason)
+		_, err := (&txn{Tx: tx, r: r}).writeHeartbeat(actorDatabase, reason)
 		return err
 	})
 	if err != nil {
@@ -66,7 +66,7 @@ func (r *Relay) storeTime(v store.Reader) (time.Time, error) {
 // skewProblem reports a clock that differed from the database's at the last heartbeat.
 func (r *Relay) skewProblem() string {
 	skew := time.Duration(r.skew.Load()).Abs()
-	if skew <= beatAhead {
+	if skew <= heartbeatMaxAhead {
 		return ""
 	}
 	return fmt.Sprintf("this replica's clock differs from the database's by %s: correct the wrong clock", skew.Round(time.Second))

@@ -17,7 +17,7 @@ const entryChallenge = "challenge"
 func (r *Relay) issueSharedChallenge(ctx context.Context, key wire.PublicKey) (string, error) {
 	text, limit := newChallengeText(), int(r.limits.Load().OpenChallenges)
 	var full bool
-	err := r.update(ctx, func(c *change) error {
+	err := r.update(ctx, func(c *txn) error {
 		tx := sharedTx(c)
 		now, err := tx.Now()
 		if err != nil {
@@ -34,7 +34,7 @@ func (r *Relay) issueSharedChallenge(ctx context.Context, key wire.PublicKey) (s
 		if full = open >= limit; full || err != nil {
 			return err
 		}
-		return tx.PutEntry(store.Entry{Kind: entryChallenge, Key: key.String(), Value: []byte(text), Expires: now.Add(r.challenges.life)})
+		return tx.PutEntry(store.Entry{Kind: entryChallenge, Key: key.String(), Value: []byte(text), Expires: now.Add(r.challenges.lifetime)})
 	})
 	if err == nil && full {
 		err = errChallengesFull
@@ -58,7 +58,7 @@ func (r *Relay) useSharedChallenge(ctx context.Context, key wire.PublicKey, sign
 	if !signed(text) {
 		return "", errBadChallenge
 	}
-	return text, r.update(ctx, func(c *change) error {
+	return text, r.update(ctx, func(c *txn) error {
 		current, err := openChallenge(c, key)
 		if err != nil {
 			return err

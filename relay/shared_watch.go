@@ -25,8 +25,8 @@ type queueHint struct {
 	Rejected   store.Usage    `json:"rejected,omitzero"`
 }
 
-// hints lists the watched queues. The caller holds f.mu.
-func (f *fullQueues) hints() (list []queueHint) {
+// listHints lists the watched queues. The caller holds f.mu.
+func (f *fullQueues) listHints() (list []queueHint) {
 	for id, w := range f.watched {
 		list = append(list, queueHint{id.QuotaSubject, id.sender, w.notedAt, w.rejectedAt, w.rejected})
 	}
@@ -35,24 +35,24 @@ func (f *fullQueues) hints() (list []queueHint) {
 
 // addHints merges hints, keeping the most recently noted queues. The caller holds f.mu.
 func (f *fullQueues) addHints(list []queueHint) {
-	list = append(f.hints(), list...)
+	list = append(f.listHints(), list...)
 	slices.SortFunc(list, func(a, b queueHint) int { return a.NotedAt.Compare(b.NotedAt) })
 	for _, h := range list {
-		if w := f.entry(queueID{h.QuotaSubject, h.Sender}, h.NotedAt); h.RejectedAt.After(w.rejectedAt) {
+		if w := f.findOrAdd(queueID{h.QuotaSubject, h.Sender}, h.NotedAt); h.RejectedAt.After(w.rejectedAt) {
 			w.rejectedAt, w.rejected = h.RejectedAt, h.Rejected
 		}
 	}
 }
 
-// readQueueHints adds the other replicas' hints to the watched queues.
-func (f *fullQueues) readQueueHints(v store.Reader) error {
+// readHints adds the other replicas' hints to the watched queues.
+func (f *fullQueues) readHints(v store.Reader) error {
 	shared, err := f.r.sharedReader(v)
 	if shared == nil {
 		return err
 	}
 	e, err := shared.Entry(entryFullQueues, entryFullQueues)
 	if err != nil {
-		return present(err)
+		return ignoreNotFound(err)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -65,20 +65,20 @@ func (f *fullQueues) readQueueHints(v store.Reader) error {
 	return nil
 }
 
-// mergeFullQueues stores the watched queues, if a push has noted one since the last call.
-func (f *fullQueues) mergeFullQueues(ctx context.Context) error {
+// mergeIntoStore stores the watched queues, if a push has noted one since the last call.
+func (f *fullQueues) mergeIntoStore(ctx context.Context) error {
 	if !f.noted.Swap(false) {
 		return nil
 	}
-	err := f.r.update(ctx, func(c *change) error {
-		if err := f.readQueueHints(c); err != nil {
+	err := f.r.update(ctx, func(c *txn) error {
+		if err := f.readHints(c); err != nil {
 			return err
 		}
 		now := f.r.now()
 		f.mu.Lock()
-		list := slices.DeleteFunc(f.hints(), func(h queueHint) bool { return now.Sub(h.NotedAt) >= rejectionLasts })
+		list := slices.DeleteFunc(f.listHints(), func(h queueHint) bool { return now.Sub(h.NotedAt) >= fullAfterRejection })
 		f.mu.Unlock()
-		return rows.PutEntry(c, entryFullQueues, entryFullQueues, list, rejectionLasts)
+		return rows.PutEntry(c, entryFullQueues, entryFullQueues, list, fullAfterRejection)
 	})
 	if err != nil {
 		f.noted.Store(true)

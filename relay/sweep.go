@@ -53,28 +53,28 @@ type SkippedNotices struct {
 // [ErrDetached] on a detached relay.
 func (r *Relay) Sweep(ctx context.Context) (SweepReceipt, error) {
 	now, err := r.sweepTime(ctx)
-	var sure bool
+	var clockTrusted bool
 	if err == nil {
-		sure, err = r.watch.mayExpire(ctx, now)
+		clockTrusted, err = r.clockWatch.mayExpire(ctx, now)
 	}
 	if err != nil {
 		return SweepReceipt{At: wire.FormatTime(now)}, err
 	}
-	return r.sweep(ctx, now, sure)
+	return r.runSweep(ctx, now, clockTrusted)
 }
 
 // sweepTime returns the time at which a sweep expires items. On a shared store it is the
 // database's, taken from a heartbeat so that a jump of that clock is recorded first.
 func (r *Relay) sweepTime(ctx context.Context) (time.Time, error) {
-	if !r.Shared() || r.detached() {
+	if !r.Shared() || r.isDetached() {
 		return r.now(), nil
 	}
-	return r.checkedBeat(ctx, actorDatabase)
+	return r.writeCheckedHeartbeat(ctx, actorDatabase)
 }
 
-// sweep forgets no dedup row while the clock is not sure.
-func (r *Relay) sweep(ctx context.Context, now time.Time, sure bool) (SweepReceipt, error) {
-	if r.detached() { // it could not sign the notices
+// runSweep forgets no dedup row while the clock is not sure.
+func (r *Relay) runSweep(ctx context.Context, now time.Time, clockTrusted bool) (SweepReceipt, error) {
+	if r.isDetached() { // it could not sign the notices
 		return SweepReceipt{At: wire.FormatTime(now)}, fmt.Errorf("sweep: %w", ErrDetached)
 	}
 	total := SweepReceipt{At: wire.FormatTime(now)}
@@ -94,12 +94,12 @@ func (r *Relay) sweep(ctx context.Context, now time.Time, sure bool) (SweepRecei
 		}
 		n, more = n+found, found == limit
 	}
-	if sure {
-		if err := r.prune(ctx, now, &total); err != nil {
+	if clockTrusted {
+		if err := r.pruneDedup(ctx, now, &total); err != nil {
 			return total, fmt.Errorf("prune dedup rows: %w", err)
 		}
 	}
-	if sure && r.Shared() {
+	if clockTrusted && r.Shared() {
 		if err := r.rejections.RemoveStored(ctx, r.pastHorizon(now)); err != nil {
 			return total, fmt.Errorf("prune rejections: %w", err)
 		}
@@ -107,20 +107,20 @@ func (r *Relay) sweep(ctx context.Context, now time.Time, sure bool) (SweepRecei
 	if total == (SweepReceipt{At: total.At}) {
 		return total, nil
 	}
-	return total, r.update(ctx, func(c *change) error {
+	return total, r.update(ctx, func(c *txn) error {
 		if err := rows.AppendLog(c, now, "sweep", total); err != nil {
 			return err
 		}
-		return c.did(Effect{Kind: Swept, At: now})
+		return c.emitEffect(Effect{Kind: Swept, At: now})
 	})
 }
 
 // sweepBatch expires up to limit items in one transaction and adds what it
 // did to total once that is committed.
 func (r *Relay) sweepBatch(ctx context.Context, now time.Time, limit int, total *SweepReceipt) (found int, err error) {
-	var did SweepReceipt
-	err = r.update(ctx, func(c *change) error {
-		did = *total
+	var counts SweepReceipt
+	err = r.update(ctx, func(c *txn) error {
+		counts = *total
 		in, err := c.Info()
 		if err != nil {
 			return err
@@ -131,7 +131,7 @@ func (r *Relay) sweepBatch(ctx context.Context, now time.Time, limit int, total 
 		}
 		found = len(list)
 		for _, it := range list {
-			if err := c.expire(it, now, &did); err != nil {
+			if err := c.expireItem(it, now, &counts); err != nil {
 				return err
 			}
 		}
@@ -140,44 +140,44 @@ func (r *Relay) sweepBatch(ctx context.Context, now time.Time, limit int, total 
 	if err != nil {
 		return 0, err
 	}
-	*total = did
+	*total = counts
 	return found, nil
 }
 
-// expire drops one item. Its dedup row stays as a tombstone, so that a late
+// expireItem drops one item. Its dedup row stays as a tombstone, so that a late
 // retry is a duplicate and no delivery.
-func (c *change) expire(it store.Item, now time.Time, did *SweepReceipt) error {
-	notice, fate, err := c.notice(it, now, it.ExpiresAt)
+func (c *txn) expireItem(it store.Item, now time.Time, counts *SweepReceipt) error {
+	notice, noticeResult, err := c.makeNotice(it, now, it.ExpiresAt)
 	if err != nil {
 		return err
 	}
 	switch it.Kind {
 	case store.KindReceipt: // advisory: dropped without notice
-		did.Expired.Receipts++
+		counts.Expired.Receipts++
 	case store.KindExpired:
-		did.Expired.Notices++
+		counts.Expired.Notices++
 	default:
-		did.Expired.Envelopes++
+		counts.Expired.Envelopes++
 	}
-	switch fate {
+	switch noticeResult {
 	case NoticeQueued:
-		did.Notices++
+		counts.Notices++
 	case NoticeNotEnrolled:
-		did.Skipped.NotEnrolled++
+		counts.Skipped.NotEnrolled++
 	case NoticeBefore:
-		did.Skipped.Duplicate++
-	case noticeOverCap:
-		did.Skipped.OverCap++
+		counts.Skipped.Duplicate++
+	case noticeOverQuota:
+		counts.Skipped.OverCap++
 	}
-	if err := c.drop(it, store.CopyExpired, now, notice, fate); err != nil {
+	if err := c.dropItem(it, store.CopyExpired, now, notice, noticeResult); err != nil {
 		return err
 	}
-	return c.did(Effect{Kind: Expired, At: now, Host: it.Target, Item: it, Seq: it.Seq})
+	return c.emitEffect(Effect{Kind: Expired, At: now, Host: it.Target, Item: it, Seq: it.Seq})
 }
 
-// notice makes the signed notice for the sender of an envelope that is to be
+// makeNotice makes the signed notice for the sender of an envelope that is to be
 // dropped unread, and says what becomes of it. end is when the item's time was over.
-func (c *change) notice(it store.Item, now, end time.Time) (n store.Item, fate string, err error) {
+func (c *txn) makeNotice(it store.Item, now, end time.Time) (n store.Item, noticeResult string, err error) {
 	if it.Kind != store.KindEnvelope {
 		return n, NoticeNone, nil
 	}
@@ -198,47 +198,47 @@ func (c *change) notice(it store.Item, now, end time.Time) (n store.Item, fate s
 	} else if !errors.Is(err, store.ErrNotFound) {
 		return n, "", err
 	}
-	full, err := c.overCap(sender, int64(len(body)), it)
+	full, err := c.exceedsQuota(sender, int64(len(body)), it)
 	if err != nil {
 		return n, "", err
 	}
 	if full {
-		return n, noticeOverCap, nil
+		return n, noticeOverQuota, nil
 	}
 	return store.Item{
 		Target: key, Kind: store.KindExpired, ID: id, Sender: c.r.pub, SenderHost: "",
-		Hash: wire.Hash(body), Size: int64(len(body)), AcceptedAt: now, ExpiresAt: now.Add(c.r.retention()), Wire: body,
+		Hash: wire.Hash(body), Size: int64(len(body)), AcceptedAt: now, ExpiresAt: now.Add(c.r.retentionPeriod()), Wire: body,
 	}, NoticeQueued, nil
 }
 
-// drop removes an item as expired or discarded, and queues its notice if there is one.
-func (c *change) drop(it store.Item, state string, now time.Time, notice store.Item, fate string) (err error) {
+// dropItem removes an item as expired or discarded, and queues its notice if there is one.
+func (c *txn) dropItem(it store.Item, state string, now time.Time, notice store.Item, noticeResult string) (err error) {
 	tx, err := capability.Optional[store.TraceTx](c)
 	if tx != nil {
 		err = tx.DropAs(it, state, now)
 	} else if err == nil {
 		err = c.Drop(it)
 	}
-	if err != nil || fate != NoticeQueued {
+	if err != nil || noticeResult != NoticeQueued {
 		return err
 	}
 	return c.queueNotice(notice)
 }
 
-func (c *change) queueNotice(notice store.Item) (err error) {
+func (c *txn) queueNotice(notice store.Item) (err error) {
 	if notice.Seq, err = c.Insert(notice); err != nil {
 		return err
 	}
-	return c.did(Effect{Kind: Accepted, At: notice.AcceptedAt, Host: notice.Target, Item: notice, Seq: notice.Seq})
+	return c.emitEffect(Effect{Kind: Accepted, At: notice.AcceptedAt, Host: notice.Target, Item: notice, Seq: notice.Seq})
 }
 
 // DedupHorizon returns how long after acceptance the relay recognises a repeated item:
 // the retention period plus seven days. A sender stops retrying before then.
-func (r *Relay) DedupHorizon() time.Duration { return r.retention() + dedupGrace }
+func (r *Relay) DedupHorizon() time.Duration { return r.retentionPeriod() + dedupGrace }
 
-// prune forgets dedup rows past the horizon, counted from the acceptance. The
+// pruneDedup forgets dedup rows past the horizon, counted from the acceptance. The
 // rows are looked for outside the writer.
-func (r *Relay) prune(ctx context.Context, now time.Time, total *SweepReceipt) error {
+func (r *Relay) pruneDedup(ctx context.Context, now time.Time, total *SweepReceipt) error {
 	before := now.Add(-r.DedupHorizon())
 	var keys []store.DedupKey
 	err := r.store.View(ctx, func(v store.Reader) (err error) {
@@ -253,7 +253,7 @@ func (r *Relay) prune(ctx context.Context, now time.Time, total *SweepReceipt) e
 	}
 	for batch := range slices.Chunk(keys, r.batchSize(sweepBatch)) {
 		var pruned int64
-		if err := r.update(ctx, func(c *change) (err error) { pruned, err = c.Forget(batch, before); return err }); err != nil {
+		if err := r.update(ctx, func(c *txn) (err error) { pruned, err = c.Forget(batch, before); return err }); err != nil {
 			return err
 		}
 		total.Pruned += pruned

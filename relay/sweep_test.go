@@ -28,7 +28,7 @@ func (r *rig) dedup(from *wiretest.Host, it wire.PushItem) (known bool) {
 	return known
 }
 
-func TestE3_Sweep(t *testing.T) {
+func TestSweep(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxQueueItems = 3 }))
 	alpha, beta, mallory := r.enrol("alpha"), r.enrol("beta"), r.enrol("mallory")
@@ -206,9 +206,9 @@ func TestNoticeSkipped(t *testing.T) {
 			s := r.sweep()
 			same(t, "expired", s.Expired, relay.ExpiredCounts{Envelopes: 1})
 			same(t, "skipped", s.Skipped, tt.want)
-			told := 1 - int(tt.want.NotEnrolled+tt.want.OverCap)
-			same(t, "notices", s.Notices, int64(told))
-			same(t, "queue of the sender", len(r.queue(alpha)), held+told)
+			reported := 1 - int(tt.want.NotEnrolled+tt.want.OverCap)
+			same(t, "notices", s.Notices, int64(reported))
+			same(t, "queue of the sender", len(r.queue(alpha)), held+reported)
 		})
 	}
 }

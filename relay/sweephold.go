@@ -15,18 +15,18 @@ import (
 )
 
 // A clock that is ahead makes a sweep expire mail early, and nothing brings it back. So
-// a clock jump is stored, and nothing is deleted because of its age for holdFor. If a sweep
-// would expire any item in that time, it is held for holdFor or until the operator confirms.
+// a clock jump is stored, and nothing is deleted because of its age for sweepHoldDuration. If a sweep
+// would expire any item in that time, it is held for sweepHoldDuration or until the operator confirms.
 const (
-	holdFor    = time.Hour
-	clockStale = 7 * 24 * time.Hour // a start on an older heartbeat is a jump; see clockJumped
-	clockAhead = 10 * time.Minute   // and so is one on a heartbeat this far ahead
+	sweepHoldDuration = time.Hour
+	clockJumpAge      = 7 * 24 * time.Hour // a start on an older heartbeat is a jump; see clockJumped
+	clockJumpAhead    = 10 * time.Minute   // and so is one on a heartbeat this far ahead
 )
 
 // Kinds of lines in the relay log.
 const (
 	opClockJump    = "clock-jump"
-	opClockSettled = "clock-settled"
+	opClockCleared = "clock-settled"
 	opSweepHeld    = "sweep-held"
 	opConfirmed    = "sweep-confirmed"
 )
@@ -55,8 +55,8 @@ type ClockStatus struct {
 	Of        int64     `json:"of_items,omitempty"`
 }
 
-// suspicion is what the store remembers of a jump.
-type suspicion struct {
+// clockJump is what the store remembers of a jump.
+type clockJump struct {
 	Why       string    `json:"why"`
 	Since     time.Time `json:"since"`
 	HeldSince time.Time `json:"held_since,omitzero"`
@@ -66,14 +66,14 @@ type suspicion struct {
 	unreadable bool // the state row is malformed and must be replaced
 }
 
-func (s *suspicion) held() *HeldSweepError {
-	return &HeldSweepError{Until: s.HeldSince.Add(holdFor), Expire: s.Expire, Of: s.Of, Why: s.Why}
+func (s *clockJump) heldError() *HeldSweepError {
+	return &HeldSweepError{Until: s.HeldSince.Add(sweepHoldDuration), Expire: s.Expire, Of: s.Of, Why: s.Why}
 }
 
-func (s *suspicion) status() *ClockStatus {
+func (s *clockJump) clockStatus() *ClockStatus {
 	c := &ClockStatus{Why: s.Why, Since: s.Since, Expire: s.Expire, Of: s.Of}
 	if !s.HeldSince.IsZero() {
-		c.HeldUntil = s.HeldSince.Add(holdFor)
+		c.HeldUntil = s.HeldSince.Add(sweepHoldDuration)
 	}
 	return c
 }
@@ -82,36 +82,36 @@ func (s *suspicion) status() *ClockStatus {
 type clockWatch struct {
 	r        *Relay
 	deciding sync.Mutex
-	unsaved  atomic.Pointer[suspicion] // a jump that could not be stored; never modified
+	unsaved  atomic.Pointer[clockJump] // a jump that could not be stored; never modified
 }
 
-// suspicion answers what is remembered of a jump, nil for nothing.
-func (w *clockWatch) suspicion(v store.Reader) (*suspicion, error) {
+// currentJump answers what is remembered of a jump, nil for nothing.
+func (w *clockWatch) currentJump(v store.Reader) (*clockJump, error) {
 	if s := w.unsaved.Load(); s != nil {
 		return new(*s), nil
 	}
 	value, err := v.State(store.StateClockJump)
 	if err != nil {
-		return nil, present(err)
+		return nil, ignoreNotFound(err)
 	}
-	var s suspicion
+	var s clockJump
 	if err := json.Unmarshal(value, &s); err != nil {
-		return &suspicion{Why: "the stored clock-jump state is unreadable", Since: w.r.now(), unreadable: true}, nil
+		return &clockJump{Why: "the stored clock-jump state is unreadable", Since: w.r.now(), unreadable: true}, nil
 	}
 	return &s, nil
 }
 
 // clockJumped reports whether the age of a heartbeat suggests that the store's clock is
 // or was wrong. A running relay knows how much time has passed since its own heartbeat.
-// With a short retention period, a jump of less than clockStale can expire all mail.
+// With a short retention period, a jump of less than clockJumpAge can expire all mail.
 func (w *clockWatch) clockJumped(age time.Duration) bool {
 	own := w.r.heartbeat.Load()
-	return age > min(clockStale, w.r.retention()/2) || age < -clockAhead || own != 0 && age > beatStale+w.r.now().Sub(time.UnixMilli(own)).Abs()
+	return age > min(clockJumpAge, w.r.retentionPeriod()/2) || age < -clockJumpAhead || own != 0 && age > heartbeatMaxAge+w.r.now().Sub(time.UnixMilli(own)).Abs()
 }
 
 // checkClock compares now with the time at which the store was last served. If the clock
 // may have jumped, it records that and returns the reason.
-func (c *change) checkClock(in store.Info, now time.Time) (why string, err error) {
+func (c *txn) checkClock(in store.Info, now time.Time) (why string, err error) {
 	last, err := store.LastServed(c, in)
 	if err != nil {
 		return "", err
@@ -126,10 +126,10 @@ func (c *change) checkClock(in store.Info, now time.Time) (why string, err error
 	}
 	// Downtime does not count towards a hold, because no alert could reach the operator.
 	suspected, err := store.ClockSuspected(c)
-	if err != nil || !suspected && !c.r.watch.clockJumped(now.Sub(last)) {
+	if err != nil || !suspected && !c.r.clockWatch.clockJumped(now.Sub(last)) {
 		return "", err
 	}
-	return why, c.putSuspicion(&suspicion{Why: why, Since: now}, now, opClockJump, why)
+	return why, c.putClockJump(&clockJump{Why: why, Since: now}, now, opClockJump, why)
 }
 
 // SuspectClock records a clock jump. For an hour, nothing is deleted because of its age.
@@ -141,17 +141,17 @@ func (c *change) checkClock(in store.Info, now time.Time) (why string, err error
 // If the record cannot be stored, SuspectClock logs and returns the error, and the jump
 // still applies until the process ends, unless the store is shared.
 func (r *Relay) SuspectClock(ctx context.Context, why string) error {
-	r.watch.deciding.Lock()
-	defer r.watch.deciding.Unlock()
-	r.watch.logClockJump(why)
-	s := &suspicion{Why: why, Since: r.now()}
-	err := r.update(ctx, func(c *change) (err error) {
+	r.clockWatch.deciding.Lock()
+	defer r.clockWatch.deciding.Unlock()
+	r.clockWatch.logClockJump(why)
+	s := &clockJump{Why: why, Since: r.now()}
+	err := r.update(ctx, func(c *txn) (err error) {
 		if s.Since, err = r.storeTime(c); err != nil {
 			return err
 		}
-		return c.putSuspicion(s, s.Since, opClockJump, why)
+		return c.putClockJump(s, s.Since, opClockJump, why)
 	})
-	r.watch.keepUnsaved(s, err)
+	r.clockWatch.keepUnsaved(s, err)
 	if err != nil {
 		return fmt.Errorf("record a clock jump: %w", err)
 	}
@@ -162,17 +162,17 @@ func (w *clockWatch) logClockJump(why string) {
 	w.r.log.Warn("clock jump detected; expiry is postponed", "why", why)
 }
 
-// putSuspicion stores a suspicion, with a log entry unless op is "".
-func (c *change) putSuspicion(s *suspicion, now time.Time, op, reason string) error {
+// putClockJump stores a suspicion, with a log entry unless op is "".
+func (c *txn) putClockJump(s *clockJump, now time.Time, op, reason string) error {
 	if err := rows.PutState(c, store.StateClockJump, s); err != nil || op == "" {
 		return err
 	}
-	return c.logClock(now, op, s, reason)
+	return c.logClockEntry(now, op, s, reason)
 }
 
 // keepUnsaved keeps a suspicion in memory if storing it returned an error. A replica
 // does not: no other could clear it, and its own clock expires nothing.
-func (w *clockWatch) keepUnsaved(s *suspicion, err error) {
+func (w *clockWatch) keepUnsaved(s *clockJump, err error) {
 	switch {
 	case err == nil:
 		w.unsaved.Store(nil)
@@ -184,12 +184,12 @@ func (w *clockWatch) keepUnsaved(s *suspicion, err error) {
 	}
 }
 
-// updateSuspicion runs fn in a transaction, unless s was cleared or replaced in a shared
+// updateIfCurrent runs fn in a transaction, unless s was cleared or replaced in a shared
 // store since it was read.
-func (w *clockWatch) updateSuspicion(ctx context.Context, s *suspicion, fn func(*change) error) error {
-	return w.r.update(ctx, func(c *change) error {
+func (w *clockWatch) updateIfCurrent(ctx context.Context, s *clockJump, fn func(*txn) error) error {
+	return w.r.update(ctx, func(c *txn) error {
 		if w.r.Shared() && !s.unreadable {
-			if stored, err := w.suspicion(c); err != nil || stored == nil || !stored.Since.Equal(s.Since) {
+			if stored, err := w.currentJump(c); err != nil || stored == nil || !stored.Since.Equal(s.Since) {
 				return err
 			}
 		}
@@ -197,15 +197,15 @@ func (w *clockWatch) updateSuspicion(ctx context.Context, s *suspicion, fn func(
 	})
 }
 
-// settle ends a suspicion. A store that does not take that must not keep the
+// clearJump ends a suspicion. A store that does not take that must not keep the
 // sweep from making room in it.
-func (w *clockWatch) settle(ctx context.Context, s *suspicion, now time.Time, op, reason string) {
+func (w *clockWatch) clearJump(ctx context.Context, s *clockJump, now time.Time, op, reason string) {
 	w.unsaved.Store(nil)
-	err := w.updateSuspicion(ctx, s, func(c *change) error {
+	err := w.updateIfCurrent(ctx, s, func(c *txn) error {
 		if err := c.SetState(store.StateClockJump, nil); err != nil {
 			return err
 		}
-		return c.logClock(now, op, s, reason)
+		return c.logClockEntry(now, op, s, reason)
 	})
 	if err != nil {
 		w.r.log.Error("cannot clear the stored clock-jump state; a later sweep may be held", "err", err)
@@ -213,28 +213,28 @@ func (w *clockWatch) settle(ctx context.Context, s *suspicion, now time.Time, op
 	w.r.log.Warn("clock jump cleared; sweeps run normally", "why", s.Why, "reason", reason)
 }
 
-func (c *change) logClock(now time.Time, op string, s *suspicion, reason string) error {
+func (c *txn) logClockEntry(now time.Time, op string, s *clockJump, reason string) error {
 	return rows.AppendLog(c, now, op, struct {
-		*suspicion
+		*clockJump
 		Reason string `json:"reason,omitempty"`
 	}{s, reason})
 }
 
 // mayExpire returns a *HeldSweepError while a sweep must not run, and reports whether
 // the clock is trusted. Having nothing to expire does not show that the clock is right.
-func (w *clockWatch) mayExpire(ctx context.Context, now time.Time) (sure bool, err error) {
-	if w.r.detached() {
+func (w *clockWatch) mayExpire(ctx context.Context, now time.Time) (clockTrusted bool, err error) {
+	if w.r.isDetached() {
 		return true, nil
 	}
 	w.deciding.Lock()
 	defer w.deciding.Unlock()
-	var s *suspicion
+	var s *clockJump
 	var expire, of int64
 	err = w.r.store.View(ctx, func(v store.Reader) (err error) {
-		if s, err = w.suspicion(v); s == nil || err != nil {
+		if s, err = w.currentJump(v); s == nil || err != nil {
 			return err
 		}
-		expire, of, err = wouldExpire(v, now)
+		expire, of, err = countExpiring(v, now)
 		return err
 	})
 	if err != nil {
@@ -244,8 +244,8 @@ func (w *clockWatch) mayExpire(ctx context.Context, now time.Time) (sure bool, e
 		return true, nil
 	}
 	// Since is in the future in a backup that was taken while the clock was ahead.
-	if now.Sub(cmp.Or(s.HeldSince, s.Since)).Abs() >= holdFor && !s.HeldSince.After(now) {
-		w.settle(ctx, s, now, opClockSettled, fmt.Sprintf("the hold on the sweep ended after %s", holdFor))
+	if now.Sub(cmp.Or(s.HeldSince, s.Since)).Abs() >= sweepHoldDuration && !s.HeldSince.After(now) {
+		w.clearJump(ctx, s, now, opClockCleared, fmt.Sprintf("the hold on the sweep ended after %s", sweepHoldDuration))
 		return true, nil
 	}
 	before := *s
@@ -259,18 +259,18 @@ func (w *clockWatch) mayExpire(ctx context.Context, now time.Time) (sure bool, e
 	}
 	if *s != before || w.unsaved.Load() != nil || s.unreadable {
 		// The sweep is held even if this fails.
-		w.keepUnsaved(s, w.updateSuspicion(ctx, s, func(c *change) error { return c.putSuspicion(s, now, op, "") }))
+		w.keepUnsaved(s, w.updateIfCurrent(ctx, s, func(c *txn) error { return c.putClockJump(s, now, op, "") }))
 	}
 	if expire == 0 {
 		return false, nil
 	}
-	held := s.held()
+	held := s.heldError()
 	w.r.log.Error("the sweep is held", "would_expire", expire, "of", of, "until", held.Until.Format(time.RFC3339), "why", s.Why,
 		"check", "the clock, then run: agentmbx relay admin jobs run sweep --confirm")
 	return false, held
 }
 
-func wouldExpire(v store.Reader, now time.Time) (expire, of int64, err error) {
+func countExpiring(v store.Reader, now time.Time) (expire, of int64, err error) {
 	in, err := v.Info()
 	if err != nil {
 		return 0, 0, err
@@ -287,24 +287,24 @@ func wouldExpire(v store.Reader, now time.Time) (expire, of int64, err error) {
 func (r *Relay) SweepConfirmed(ctx context.Context) (SweepReceipt, error) {
 	now, err := r.sweepTime(ctx)
 	if err == nil {
-		err = r.watch.confirm(ctx, now)
+		err = r.clockWatch.confirmSweep(ctx, now)
 	}
 	if err != nil {
 		return SweepReceipt{At: wire.FormatTime(now)}, fmt.Errorf("sweep: %w", storeError(err))
 	}
-	return r.sweep(ctx, now, true)
+	return r.runSweep(ctx, now, true)
 }
 
-func (w *clockWatch) confirm(ctx context.Context, now time.Time) error {
-	if w.r.detached() {
+func (w *clockWatch) confirmSweep(ctx context.Context, now time.Time) error {
+	if w.r.isDetached() {
 		return ErrDetached
 	}
 	w.deciding.Lock()
 	defer w.deciding.Unlock()
-	var s *suspicion
-	err := w.r.store.View(ctx, func(v store.Reader) (err error) { s, err = w.suspicion(v); return err })
+	var s *clockJump
+	err := w.r.store.View(ctx, func(v store.Reader) (err error) { s, err = w.currentJump(v); return err })
 	if err == nil && s != nil {
-		w.settle(ctx, s, now, opConfirmed, "the operator confirmed the sweep")
+		w.clearJump(ctx, s, now, opConfirmed, "the operator confirmed the sweep")
 	}
 	return err
 }

@@ -48,7 +48,7 @@ var afterJump = []struct {
 	name string
 	do   func(*rig)
 }{
-	{"running relay", (*rig).suspect},
+	{"running relay", (*rig).recordClockJump},
 	{"start", (*rig).restart},
 	{"restore", func(r *rig) { r.restoreInPlace(true) }},
 	{"restore of a lost store", func(r *rig) { r.restoreInPlace(false) }},
@@ -86,7 +86,7 @@ func TestClockJumpsPostponeDeletion(t *testing.T) {
 			delivered := mail(alpha, gamma)
 			r.pushed(alpha, delivered, "accepted")
 			r.ack(gamma, 1)
-			r.mailbag(alpha, beta, expiring, lasting)
+			r.queueMail(alpha, beta, expiring, lasting)
 			if hold && expiring > 0 {
 				ok(t, "hold", r.store.Update(t.Context(), func(tx store.Tx) error {
 					return tx.Hold(beta.Pub(), 1, r.clock.Now(), "ann", "a test")
@@ -138,7 +138,7 @@ func TestCorrectClockExpiresMailOnTime(t *testing.T) {
 			t.Parallel()
 			r := newRig(t)
 			alpha, beta := r.enrol("alpha"), r.enrol("beta")
-			r.mailbag(alpha, beta, 1, 0)
+			r.queueMail(alpha, beta, 1, 0)
 			r.clock.Add(10 * day)
 			ok(t, "beat", r.relay.Beat(t.Context()))
 			r.clock.Add(4 * day)
@@ -152,14 +152,14 @@ func TestHeartbeatSavesAnUnsavedClockJump(t *testing.T) {
 	t.Parallel()
 	hook := &hookStore{}
 	r := newRig(t, func(s *setup) { s.Wrap = hook.wrap })
-	r.mailbag(r.enrol("alpha"), r.enrol("beta"), 1, 0)
+	r.queueMail(r.enrol("alpha"), r.enrol("beta"), 1, 0)
 	r.clock.Add(40 * day)
 	hook.failing.Store(true)
 	same(t, "stored", r.relay.SuspectClock(t.Context(), "it moved") == nil, false)
 	hook.failing.Store(false)
 	ok(t, "beat", r.relay.Beat(t.Context()))
 	r.restart()
-	r.held()
+	r.wantHeldSweep()
 }
 
 func TestReplicasKeepMailAndDenialsAfterAClockJump(t *testing.T) {
@@ -167,7 +167,7 @@ func TestReplicasKeepMailAndDenialsAfterAClockJump(t *testing.T) {
 	must(a.relay.SweepConfirmed(t.Context())) // the start on an old store counted as a jump
 	a.clock.Add(-40 * day)
 	then, beta := a.clock.Now(), a.enrol("beta")
-	a.mailbag(a.enrol("alpha"), beta, 1, 0)
+	a.queueMail(a.enrol("alpha"), beta, 1, 0)
 	ok(t, "deny", a.shared.Update(t.Context(), func(tx store.Tx) error {
 		return tx.AddDenial(store.Denial{HostFP: beta.Pub().Fingerprint(), Reason: "a test", Source: "operator", AddedAt: then, Until: then.Add(day)})
 	}))
@@ -175,7 +175,7 @@ func TestReplicasKeepMailAndDenialsAfterAClockJump(t *testing.T) {
 	a.clock.Add(40 * day)
 
 	same(t, "denials pruned before a heartbeat", must(b.relay.PruneDenials(t.Context())), 0)
-	same(t, "held until", b.held().Until, a.held().Until)
+	same(t, "held until", b.wantHeldSweep().Until, a.wantHeldSweep().Until)
 	same(t, "expired", must(a.relay.SweepConfirmed(t.Context())).Expired.Envelopes, 1)
 	same(t, "denials pruned after confirmation", must(b.relay.PruneDenials(t.Context())), 1)
 }
@@ -183,10 +183,10 @@ func TestReplicasKeepMailAndDenialsAfterAClockJump(t *testing.T) {
 // A scheduled backup is due right after a jump, so it has a heartbeat from the wrong clock.
 func TestBackupTakenDuringAHoldIsStillHeld(t *testing.T) {
 	t.Parallel()
-	r, _ := bigHold(t)
+	r, _ := newHeldSweepRig(t)
 	r.clock.Add(2 * time.Hour)
 	r.restoreInPlace(false)
-	r.held()
+	r.wantHeldSweep()
 
 	r.clock.Set(t0)
 	r.restoreInPlace(false)

@@ -14,8 +14,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// mailbag queues items for a host: some that expire, some that never do.
-func (r *rig) mailbag(from, to *wiretest.Host, expiring, lasting int) {
+// queueMail queues items for a host: some that expire, some that never do.
+func (r *rig) queueMail(from, to *wiretest.Host, expiring, lasting int) {
 	r.t.Helper()
 	for at := 0; at < expiring; at += 200 {
 		var items []wire.PushItem
@@ -35,8 +35,8 @@ func (r *rig) mailbag(from, to *wiretest.Host, expiring, lasting int) {
 	}
 }
 
-// held sweeps and expects to be held.
-func (r *rig) held() *relay.HeldSweepError {
+// wantHeldSweep sweeps and expects to be held.
+func (r *rig) wantHeldSweep() *relay.HeldSweepError {
 	r.t.Helper()
 	before := r.totals()
 	s, err := r.relay.Sweep(r.t.Context())
@@ -49,7 +49,7 @@ func (r *rig) held() *relay.HeldSweepError {
 	return held
 }
 
-func (r *rig) suspect() {
+func (r *rig) recordClockJump() {
 	r.t.Helper()
 	ok(r.t, "suspect the clock", r.relay.SuspectClock(r.t.Context(), "it moved by 960h"))
 }
@@ -95,11 +95,11 @@ func TestASweepAfterAClockJumpIsHeld(t *testing.T) {
 			t.Parallel()
 			r := newRig(t)
 			alpha, beta := r.enrol("alpha"), r.enrol("beta")
-			r.mailbag(alpha, beta, tt.expiring, tt.lasting)
+			r.queueMail(alpha, beta, tt.expiring, tt.lasting)
 			r.clock.Add(40 * day)
 			ok(t, "beat", r.relay.Beat(t.Context()))
 			if tt.suspect {
-				r.suspect()
+				r.recordClockJump()
 				same(t, "shown", r.status().Clock.Why, "it moved by 960h")
 				same(t, "problems of a suspicion alone", len(r.status().Problems), 0)
 			}
@@ -111,13 +111,13 @@ func TestASweepAfterAClockJumpIsHeld(t *testing.T) {
 					r.sweep()
 				}
 				same(t, "suspected after", r.status().Clock != nil, false)
-				r.mailbag(alpha, beta, 150, 0)
+				r.queueMail(alpha, beta, 150, 0)
 				r.clock.Add(15 * day)
 				r.sweep() // the suspicion is over, however big this one is
 				same(t, "left", len(r.queue(beta)), tt.lasting)
 				return
 			}
-			held := r.held()
+			held := r.wantHeldSweep()
 			same(t, "count", fmt.Sprint(held.Expire, " of ", held.Of), fmt.Sprint(tt.expiring, " of ", tt.expiring+tt.lasting))
 			same(t, "until", held.Until, r.clock.Now().Add(time.Hour))
 			s := r.status()
@@ -130,27 +130,27 @@ func TestASweepAfterAClockJumpIsHeld(t *testing.T) {
 	}
 }
 
-// bigHold is a rig with 150 items that a jump of 40 days has a sweep held over.
-func bigHold(t *testing.T) (*rig, *wiretest.Host) {
+// newHeldSweepRig is a rig with 150 items that a jump of 40 days has a sweep held over.
+func newHeldSweepRig(t *testing.T) (*rig, *wiretest.Host) {
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	r.mailbag(alpha, beta, 150, 20)
+	r.queueMail(alpha, beta, 150, 20)
 	r.clock.Add(40 * day)
 	ok(t, "beat", r.relay.Beat(t.Context()))
-	r.suspect()
-	r.held()
+	r.recordClockJump()
+	r.wantHeldSweep()
 	return r, beta
 }
 
 func TestAHeldSweepRunsAfterAnHour(t *testing.T) {
 	t.Parallel()
-	r, beta := bigHold(t)
+	r, beta := newHeldSweepRig(t)
 	for range 5 {
 		r.clock.Add(10 * time.Minute)
-		r.held()
+		r.wantHeldSweep()
 	}
 	r.clock.Add(10*time.Minute - time.Millisecond)
-	r.held()
+	r.wantHeldSweep()
 	r.clock.Add(time.Millisecond)
 	same(t, "expired", r.sweep().Expired.Envelopes, 150)
 	same(t, "left", len(r.queue(beta)), 20)
@@ -160,7 +160,7 @@ func TestAHeldSweepRunsAfterAnHour(t *testing.T) {
 
 func TestAHeldSweepRunsWhenConfirmed(t *testing.T) {
 	t.Parallel()
-	r, beta := bigHold(t)
+	r, beta := newHeldSweepRig(t)
 	s, err := r.relay.SweepConfirmed(t.Context())
 	ok(t, "confirm", err)
 	same(t, "expired", s.Expired.Envelopes, 150)
@@ -175,9 +175,9 @@ func TestAHeldSweepRunsWhenConfirmed(t *testing.T) {
 // A clock that is set right again costs nothing: the mail is all there.
 func TestAHeldSweepIsHarmlessAfterTheClockIsSetBack(t *testing.T) {
 	t.Parallel()
-	r, beta := bigHold(t)
+	r, beta := newHeldSweepRig(t)
 	r.clock.Add(-40 * day)
-	r.suspect()
+	r.recordClockJump()
 	same(t, "sweep", r.sweep().Expired, relay.ExpiredCounts{})
 	same(t, "left", len(r.queue(beta)), 170)
 	same(t, "problems", len(r.status().Problems), 0)
@@ -190,29 +190,29 @@ func TestAHeldSweepIsHarmlessAfterTheClockIsSetBack(t *testing.T) {
 // The hour goes on through a restart, and through a sweep that would prune.
 func TestAHoldSurvivesARestart(t *testing.T) {
 	t.Parallel()
-	r, beta := bigHold(t)
-	first := r.held()
+	r, beta := newHeldSweepRig(t)
+	first := r.wantHeldSweep()
 	r.clock.Add(5 * time.Minute)
 	r.restart()
 	same(t, "shown at once", r.status().Clock.HeldUntil, first.Until)
-	same(t, "until", r.held().Until, first.Until)
+	same(t, "until", r.wantHeldSweep().Until, first.Until)
 	r.clock.Set(first.Until)
 	same(t, "expired", r.sweep().Expired.Envelopes, 150)
 	same(t, "left", len(r.queue(beta)), 20)
 }
 
 // A hold is counted in an hour of a clock that may jump again.
-func TestAHoldBeginsAnewWhereItsTimeMakesNoSense(t *testing.T) {
+func TestHoldRestartsIfItsTimeIsInvalid(t *testing.T) {
 	t.Parallel()
-	r, _ := bigHold(t)
+	r, _ := newHeldSweepRig(t)
 	r.clock.Add(-9 * time.Minute) // too little for a jump
 	ok(t, "beat", r.relay.Beat(t.Context()))
-	same(t, "held since a time to come", r.held().Until, r.clock.Now().Add(time.Hour))
+	same(t, "held since a time to come", r.wantHeldSweep().Until, r.clock.Now().Add(time.Hour))
 	r.clock.Add(day)
-	r.suspect()
-	same(t, "after another jump", r.held().Until, r.clock.Now().Add(time.Hour))
+	r.recordClockJump()
+	same(t, "after another jump", r.wantHeldSweep().Until, r.clock.Now().Add(time.Hour))
 	ok(t, "spoil the record", r.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState("clock", []byte(`["?"]`)) }))
-	held := r.held()
+	held := r.wantHeldSweep()
 	same(t, "a record that can't be read", held.Until, r.clock.Now().Add(time.Hour))
 	contains(t, "why", held.Why, "is unreadable")
 }
@@ -226,10 +226,10 @@ func TestAHeldSweepKeepsDedupRows(t *testing.T) {
 	it := mail(alpha, beta)
 	r.pushed(alpha, it, "accepted")
 	r.ack(beta, 1)
-	r.mailbag(alpha, beta, 101, 0)
+	r.queueMail(alpha, beta, 101, 0)
 	r.clock.Add(40 * day)
-	r.suspect()
-	r.held()
+	r.recordClockJump()
+	r.wantHeldSweep()
 	same(t, "known while held", r.dedup(alpha, it), true)
 	_, err := r.relay.SweepConfirmed(t.Context())
 	ok(t, "confirm", err)
@@ -238,7 +238,7 @@ func TestAHeldSweepKeepsDedupRows(t *testing.T) {
 
 // A start on a heartbeat far away is a jump too, and it is stored before a new
 // heartbeat hides it.
-func TestAStartOnAFarHeartbeatSuspectsTheClock(t *testing.T) {
+func TestStartWithADistantHeartbeatRecordsAClockJump(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name    string
@@ -268,43 +268,43 @@ func TestAStartOnAFarHeartbeatSuspectsTheClock(t *testing.T) {
 	}
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	r.mailbag(alpha, beta, 150, 0)
+	r.queueMail(alpha, beta, 150, 0)
 	r.clock.Add(40 * day)
 	r.restart()
-	held := r.held()
+	held := r.wantHeldSweep()
 	contains(t, "why", held.Why, "heartbeat is 960h")
-	var line struct {
+	var entry struct {
 		Why       string
 		Expire    int64     `json:"would_expire"`
 		HeldSince time.Time `json:"held_since"`
 	}
-	ok(t, "decode", json.Unmarshal(r.log("sweep-held")[0].Receipt, &line))
-	if line.Why != held.Why || line.Expire != 150 || !line.HeldSince.Equal(r.clock.Now()) {
-		t.Errorf("line in the log: got %+v; want why, how many and since when", line)
+	ok(t, "decode", json.Unmarshal(r.log("sweep-held")[0].Receipt, &entry))
+	if entry.Why != held.Why || entry.Expire != 150 || !entry.HeldSince.Equal(r.clock.Now()) {
+		t.Errorf("line in the log: got %+v; want why, how many and since when", entry)
 	}
 }
 
 // What the store does not take holds in this process, and the hold is stored as
 // soon as it does.
-func TestASuspicionHoldsWhileTheStoreFails(t *testing.T) {
+func TestClockJumpAppliesWhileTheStoreFails(t *testing.T) {
 	t.Parallel()
 	hook := &hookStore{}
 	r := newRig(t, func(s *setup) { s.Wrap = hook.wrap })
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	r.mailbag(alpha, beta, 150, 0)
+	r.queueMail(alpha, beta, 150, 0)
 	r.clock.Add(40 * day)
 	hook.failing.Store(true)
 	if err := r.relay.SuspectClock(t.Context(), "it moved"); err == nil {
 		t.Error("suspect on a failing store: got nil; want its error")
 	}
-	until := r.held().Until
+	until := r.wantHeldSweep().Until
 	same(t, "shown", r.status().Clock.HeldUntil, until)
 	r.clock.Add(10 * time.Minute)
 	hook.failing.Store(false)
-	same(t, "until", r.held().Until, until)
+	same(t, "until", r.wantHeldSweep().Until, until)
 	ok(t, "beat", r.relay.Beat(t.Context()))
 	r.restart()
-	same(t, "until, after a restart", r.held().Until, until)
+	same(t, "until, after a restart", r.wantHeldSweep().Until, until)
 }
 
 // Without the key there are no notices, and no heartbeat that hides an old copy.
@@ -328,7 +328,7 @@ func TestADetachedRelayNeitherSweepsNorBeats(t *testing.T) {
 // An empty queue says nothing of the clock: what the relay remembers of mail that
 // was fetched is not forgotten by a clock that may be wrong, so that a late retry
 // stays a duplicate.
-func TestASuspectedClockForgetsNoDedupRow(t *testing.T) {
+func TestClockJumpKeepsDedupRows(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
@@ -337,7 +337,7 @@ func TestASuspectedClockForgetsNoDedupRow(t *testing.T) {
 	r.ack(beta, 1)
 	r.clock.Add(40 * day)
 	ok(t, "beat", r.relay.Beat(t.Context()))
-	r.suspect()
+	r.recordClockJump()
 	same(t, "pruned", r.sweep().Pruned, int64(0))
 	same(t, "known", r.dedup(alpha, it), true)
 	r.clock.Add(time.Hour)

@@ -45,9 +45,9 @@ var RefusedReasons = telemetry.ClassNames[:]
 // connectTelemetry gives the telemetry types access to the store.
 func (r *Relay) connectTelemetry() {
 	r.env = &telemetry.Env{
-		View: r.view, CurrentKey: currentKey, Process: uuid.NewString(), Shared: r.Shared(), SoleWriter: r.runs && !r.Shared(),
+		View: r.view, CurrentKey: currentKey, Process: uuid.NewString(), Shared: r.Shared(), SoleWriter: r.running && !r.Shared(),
 		Update: func(ctx context.Context, fn func(store.Tx) error) error {
-			return r.update(ctx, func(c *change) error { return fn(c) })
+			return r.update(ctx, func(c *txn) error { return fn(c) })
 		},
 	}
 	r.refusals.Env, r.rejections.Env = r.env, r.env
@@ -93,7 +93,7 @@ func (r *Relay) TotalActivity(v store.Reader) (Activity, error) {
 }
 
 // LongPolls returns the number of pulls that are waiting for mail.
-func (r *Relay) LongPolls() int { return r.polls.count() }
+func (r *Relay) LongPolls() int { return r.polls.waiterCount() }
 
 // Came counts an authenticated request for [EdgeStatus]. cloudflare is true if the
 // request had Cloudflare's client address header.
@@ -147,7 +147,7 @@ func (r *Relay) pastHorizon(now time.Time) func(Rejection) bool {
 // cannot be stored, because of an error or a full disk, are kept for the next call. It
 // does nothing on a detached relay.
 func (r *Relay) RecordStats(ctx context.Context) error {
-	if r.detached() {
+	if r.isDetached() {
 		return nil
 	}
 	return r.history.Record(ctx)
@@ -158,7 +158,7 @@ func (r *Relay) RecordStats(ctx context.Context) error {
 // that gives at most about 30 buckets. It returns [ErrBadDeed] for an invalid range or
 // step.
 func (r *Relay) Stats(ctx context.Context, since time.Time, step time.Duration) (StatsReport, error) {
-	report, err := r.history.Report(ctx, since, step, r.runs)
+	report, err := r.history.Report(ctx, since, step, r.running)
 	if _, invalid := errors.AsType[telemetry.RangeError](err); invalid {
 		err = fmt.Errorf("%w: %w", ErrBadDeed, err)
 	}

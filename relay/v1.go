@@ -33,10 +33,10 @@ func (r *Relay) PushV1(ctx context.Context, from Caller, wires [][]byte) (V1Resu
 	if allowed, err := r.allowPush(ctx, from); err != nil {
 		return V1Result{}, err
 	} else if !allowed {
-		r.noteRateLimited(from, r.uncheckedV1(wires))
+		r.recordRateLimited(from, r.skimV1(wires))
 		return V1Result{Error: "rate limit exceeded"}, nil
 	}
-	ready := make([]prepared, 0, len(wires))
+	ready := make([]preparedItem, 0, len(wires))
 	for _, w := range wires {
 		p, err := r.prepareV1(ctx, from, w)
 		if err != nil {
@@ -63,10 +63,10 @@ func (r *Relay) PushV1(ctx context.Context, from Caller, wires [][]byte) (V1Resu
 	return res, nil
 }
 
-// uncheckedV1 reads the IDs and host names of a push that is over the rate limit. It
+// skimV1 reads the IDs and host names of a push that is over the rate limit. It
 // reads no more than one item's worth of bytes, and nothing from the store.
-func (r *Relay) uncheckedV1(wires [][]byte) []prepared {
-	items := make([]prepared, len(wires))
+func (r *Relay) skimV1(wires [][]byte) []preparedItem {
+	items := make([]preparedItem, len(wires))
 	budget := r.limits.Load().MaxItemBytes
 	for i, w := range wires {
 		if budget -= int64(len(w)); budget < 0 {
@@ -98,8 +98,8 @@ func namedTarget(addr string) preparedTarget {
 
 // prepareV1 checks an envelope and resolves the hosts it is addressed to: one
 // item per host, all hosts or none.
-func (r *Relay) prepareV1(ctx context.Context, from Caller, w []byte) (p prepared, err error) {
-	p = prepared{kind: wire.KindEnvelope, v1: true}
+func (r *Relay) prepareV1(ctx context.Context, from Caller, w []byte) (p preparedItem, err error) {
+	p = preparedItem{kind: wire.KindEnvelope, v1: true}
 	if int64(len(w)) > r.limits.Load().MaxItemBytes {
 		p.refusal = errItemSize
 		return p, nil
@@ -108,9 +108,9 @@ func (r *Relay) prepareV1(ctx context.Context, from Caller, w []byte) (p prepare
 	p.id = head.ID
 	switch {
 	case err != nil:
-		p.refusal = malformed(err.Error())
+		p.refusal = malformedError(err.Error())
 	case !head.Sealed:
-		p.refusal = malformed("envelope body is not sealed")
+		p.refusal = malformedError("envelope body is not sealed")
 	}
 	if p.refusal != nil {
 		return p, nil
@@ -119,12 +119,12 @@ func (r *Relay) prepareV1(ctx context.Context, from Caller, w []byte) (p prepare
 	err = r.store.View(ctx, func(v store.Reader) error {
 		for _, addr := range head.To {
 			_, host, _ := wire.SplitAddress(addr)
-			e, err := r.byName(v, from, host, errRecipientUnknown, errRecipientAmbiguous)
+			e, err := r.resolveName(v, from, host, errRecipientUnknown, errRecipientAmbiguous)
 			if err != nil {
 				p.targets = []preparedTarget{namedTarget(addr)}
 				return err
 			}
-			if !repeats(p.targets, e.Key) { // several addresses on one host are one item
+			if !containsTarget(p.targets, e.Key) { // several addresses on one host are one item
 				p.targets = append(p.targets, preparedTarget{key: e.Key, keyOK: true, wire: w, hash: hash})
 			}
 		}
@@ -135,7 +135,7 @@ func (r *Relay) prepareV1(ctx context.Context, from Caller, w []byte) (p prepare
 		return p, nil
 	}
 	if len(p.targets) > int(r.limits.Load().MaxTargets) {
-		p.refusal = malformed("too many recipient hosts")
+		p.refusal = malformedError("too many recipient hosts")
 	}
 	return p, storeError(err)
 }
@@ -147,8 +147,8 @@ type V1Page struct {
 }
 
 // PullV1 returns a page of the caller's envelopes after a cursor.
-func (r *Relay) PullV1(ctx context.Context, who Caller, after int64) (V1Page, error) {
-	p, err := r.Pull(ctx, who, PullQuery{After: after})
+func (r *Relay) PullV1(ctx context.Context, caller Caller, after int64) (V1Page, error) {
+	p, err := r.Pull(ctx, caller, PullQuery{After: after})
 	if err != nil {
 		return V1Page{}, err
 	}
@@ -166,13 +166,13 @@ func (r *Relay) PullV1(ctx context.Context, who Caller, after int64) (V1Page, er
 
 // AckV1 removes the caller's items up to and including cursor. A cursor beyond the
 // queue's head is treated as the head.
-func (r *Relay) AckV1(ctx context.Context, who Caller, cursor float64) error {
+func (r *Relay) AckV1(ctx context.Context, caller Caller, cursor float64) error {
 	if !(cursor >= 0) {
-		return refuse(BadRequest, "BAD_ACK", "bad cursor")
+		return newError(BadRequest, "BAD_ACK", "bad cursor")
 	}
-	ctx = r.withPrefetch(ctx, who, r.now(), func(p prefetcher) { p.readForAck(cursor) })
-	_, err := r.ackQueue(ctx, who, func(c *change) (int64, int64, error) {
-		head, err := c.Head(who.Key)
+	ctx = r.withPrefetch(ctx, caller, r.now(), func(p prefetcher) { p.readForAck(cursor) })
+	_, err := r.ackQueue(ctx, caller, func(c *txn) (int64, int64, error) {
+		head, err := c.Head(caller.Key)
 		return int64(min(cursor, float64(head))), head, err
 	})
 	return err

@@ -27,7 +27,7 @@ func (r *rig) encKey(h *wiretest.Host) {
 	ok(r.t, "publish the v1 key of "+h.Name, r.relay.PutEncKey(context.Background(), r.caller(h), h.Enc.Public().String(), sig))
 }
 
-func TestA1_SealedEnvelopeIsStored(t *testing.T) {
+func TestSealedEnvelopeIsStored(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
@@ -54,7 +54,7 @@ func TestA1_SealedEnvelopeIsStored(t *testing.T) {
 	}
 }
 
-func TestA2_RetargetedCopy(t *testing.T) {
+func TestRetargetedCopy(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
@@ -70,7 +70,7 @@ func TestA2_RetargetedCopy(t *testing.T) {
 	}
 }
 
-func TestA3_SameEnvelopeTwice(t *testing.T) {
+func TestSameEnvelopeTwice(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
@@ -83,7 +83,7 @@ func TestA3_SameEnvelopeTwice(t *testing.T) {
 	same(t, "pulled", seqs(p.Items), "1:"+it.ID)
 }
 
-func TestA4_DepthAndSize(t *testing.T) {
+func TestDepthAndSize(t *testing.T) {
 	t.Parallel()
 	t.Run("a", func(t *testing.T) {
 		r := newRig(t, limits(func(l *relay.Limits) { l.MaxQueueItems = 2 }))
@@ -104,7 +104,7 @@ func TestA4_DepthAndSize(t *testing.T) {
 	})
 }
 
-func TestA5_PushPullAck(t *testing.T) {
+func TestPushPullAck(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
@@ -125,7 +125,7 @@ func TestA5_PushPullAck(t *testing.T) {
 	same(t, "queue", r.queued(beta), "")
 }
 
-func TestA7_UnprovenOwnerIsNotCharged(t *testing.T) {
+func TestUnprovenOwnerHasNoQuota(t *testing.T) {
 	t.Parallel()
 	quota := limits(func(l *relay.Limits) { l.MaxQueueItems, l.MaxOwnerItems = 2, 1 })
 	t.Run("a", func(t *testing.T) {
@@ -160,7 +160,7 @@ func TestA7_UnprovenOwnerIsNotCharged(t *testing.T) {
 	})
 }
 
-func TestJ4_AmbiguousName(t *testing.T) {
+func TestAmbiguousName(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts)
 	alpha, one, two := r.enrol("alpha"), r.enrol("beta"), r.enrol("Beta")
@@ -245,13 +245,13 @@ func TestV1DedupByID(t *testing.T) {
 func TestV1BatchStopsAtTheFirstFailure(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxQueueItems = 2 }))
-	alpha, beta, gamma, stranger := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma"), wiretest.NewHost("stranger")
+	alpha, beta, gamma, unknown := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma"), wiretest.NewHost("stranger")
 	_, plain := alpha.PlainEnvelope(beta, "hello", "open")
 	for _, tt := range []struct {
 		name, want string
 		bad        []byte
 	}{
-		{"host not enrolled", "recipient host not enrolled", wireOf(mail(alpha, stranger))},
+		{"host not enrolled", "recipient host not enrolled", wireOf(mail(alpha, unknown))},
 		{"not sealed", "envelope body is not sealed", plain},
 		{"shape", "bad envelope", []byte(`{"v":3}`)},
 		{"not an object", "bad envelope", []byte(`null`)},
@@ -333,7 +333,7 @@ func TestV1TargetRotatedInBetween(t *testing.T) {
 	hook := &hookStore{}
 	r := newRig(t, func(s *setup) { s.Wrap = hook.wrap })
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	who, other := r.caller(alpha), must(relay.New(t.Context(), relay.Options{Store: r.store, Key: r.key, Limits: relay.DefaultLimits(), Now: r.clock.Now}))
+	caller, other := r.caller(alpha), must(relay.New(t.Context(), relay.Options{Store: r.store, Key: r.key, Limits: relay.DefaultLimits(), Now: r.clock.Now}))
 	next := wiretest.NewHost("beta")
 	hook.beforeUpdate = func() {
 		hook.beforeUpdate = nil
@@ -341,7 +341,7 @@ func TestV1TargetRotatedInBetween(t *testing.T) {
 		ok(t, "rotate", err)
 	}
 	it := mail(alpha, beta)
-	res, err := r.relay.PushV1(t.Context(), who, [][]byte{wireOf(it)})
+	res, err := r.relay.PushV1(t.Context(), caller, [][]byte{wireOf(it)})
 	ok(t, "push", err)
 	same(t, "answer", res, relay.V1Result{Error: "target not enrolled"})
 	same(t, "items", r.totals().Items, 0)

@@ -23,20 +23,20 @@ const (
 // missing, repeated where it must not be, or malformed counts as none: then it
 // is the socket's address.
 func clientAddr(r *http.Request, trust TrustMode) string {
-	var said string
+	var claimed string
 	switch trust {
 	case TrustXFF:
 		// Each proxy appends; only the last entry is our own proxy's word.
 		if lines := r.Header["X-Forwarded-For"]; len(lines) > 0 {
-			said = lines[len(lines)-1]
-			said = said[strings.LastIndexByte(said, ',')+1:]
+			claimed = lines[len(lines)-1]
+			claimed = claimed[strings.LastIndexByte(claimed, ',')+1:]
 		}
 	case TrustCloudflare:
-		said = only(r.Header["Cf-Connecting-Ip"])
+		claimed = singleHeader(r.Header["Cf-Connecting-Ip"])
 	case TrustRealIP:
-		said = only(r.Header["X-Real-Ip"])
+		claimed = singleHeader(r.Header["X-Real-Ip"])
 	}
-	if a, ok := parseAddr(said); ok {
+	if a, ok := parseAddr(claimed); ok {
 		return rateKey(a)
 	}
 	if a, ok := parseAddr(r.RemoteAddr); ok {
@@ -45,7 +45,7 @@ func clientAddr(r *http.Request, trust TrustMode) string {
 	return r.RemoteAddr // a Unix socket's
 }
 
-func only(lines []string) string {
+func singleHeader(lines []string) string {
 	if len(lines) != 1 {
 		return ""
 	}

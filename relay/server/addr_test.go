@@ -81,11 +81,11 @@ func FuzzQuery(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, query string) {
 		c := &call{query: query}
-		got, err := c.parameters("after", "epoch")
+		got, err := c.queryParams("after", "epoch")
 		if err != nil {
 			return
 		}
-		n, err := integer(got, "after")
+		n, err := integerParam(got, "after")
 		if err != nil {
 			return
 		}
@@ -94,10 +94,10 @@ func FuzzQuery(f *testing.F) {
 		}
 		again := &call{query: query + "&after=1"}
 		if _, had := got["after"]; had {
-			if _, err := again.parameters("after"); err == nil {
+			if _, err := again.queryParams("after"); err == nil {
 				t.Errorf("%q and another after: got no error", query)
 			}
-		} else if q, err := again.parameters("after"); err != nil || q["after"] != "1" {
+		} else if q, err := again.queryParams("after"); err != nil || q["after"] != "1" {
 			t.Errorf("%q and an after: got %q, %v", query, q, err)
 		}
 		if len(got) == 0 && strings.HasPrefix(query, "after=") {
@@ -106,7 +106,7 @@ func FuzzQuery(f *testing.F) {
 	})
 }
 
-func FuzzHopHeaders(f *testing.F) {
+func FuzzAuthHeaders(f *testing.F) {
 	f.Add("alpha", "key", "1", "sig", uint8(0))
 	f.Add("", "", "", "", uint8(15))
 	f.Fuzz(func(t *testing.T, host, key, ts, sig string, twice uint8) {
@@ -116,7 +116,7 @@ func FuzzHopHeaders(f *testing.F) {
 				h[name] = append(h[name], h[name]...)
 			}
 		}
-		hop, ok := hopHeaders(h)
+		hop, ok := parseAuthHeaders(h)
 		if ok != (twice&15 == 0) {
 			t.Fatalf("twice %b: got ok %v", twice, ok)
 		}

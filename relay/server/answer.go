@@ -20,22 +20,22 @@ type httpError struct {
 func (e *httpError) Error() string { return e.text }
 
 var (
-	errHop      = &httpError{http.StatusUnauthorized, "", "bad relay hop"}
-	errPath     = &httpError{http.StatusNotFound, "NOT_FOUND", "not found"}
-	errTooLarge = &httpError{http.StatusRequestEntityTooLarge, "TOO_LARGE", "the body is too large"}
-	errBusy     = &httpError{http.StatusServiceUnavailable, "BUSY", "the relay is busy; try again"}
-	errSlow     = &httpError{http.StatusRequestTimeout, "TIMEOUT", "the body took too long"}
-	errBody     = &httpError{http.StatusBadRequest, "BAD_BODY", "the body could not be read"}
-	errJSON     = &httpError{http.StatusBadRequest, "BAD_JSON", "bad json"}
-	errBatch    = &httpError{http.StatusBadRequest, "BAD_BATCH", "bad batch"}
-	errQuery    = &httpError{http.StatusBadRequest, "BAD_QUERY", "bad query"}
-	errSigType  = &httpError{http.StatusBadRequest, "BAD_SIGNATURE", "the signature is not a string"}
-	errNoToken  = &httpError{http.StatusBadRequest, "BAD_TOKEN", "the token is not a string"}
-	errOwner    = &httpError{http.StatusBadRequest, "BAD_OWNER", "bad owner fingerprint"}
-	errGone     = &httpError{http.StatusServiceUnavailable, "CLOSED", "the connection was closed"}
+	errUnauthenticated = &httpError{http.StatusUnauthorized, "", "bad relay hop"}
+	errPath            = &httpError{http.StatusNotFound, "NOT_FOUND", "not found"}
+	errTooLarge        = &httpError{http.StatusRequestEntityTooLarge, "TOO_LARGE", "the body is too large"}
+	errBusy            = &httpError{http.StatusServiceUnavailable, "BUSY", "the relay is busy; try again"}
+	errBodyTimeout     = &httpError{http.StatusRequestTimeout, "TIMEOUT", "the body took too long"}
+	errBody            = &httpError{http.StatusBadRequest, "BAD_BODY", "the body could not be read"}
+	errJSON            = &httpError{http.StatusBadRequest, "BAD_JSON", "bad json"}
+	errBatch           = &httpError{http.StatusBadRequest, "BAD_BATCH", "bad batch"}
+	errQuery           = &httpError{http.StatusBadRequest, "BAD_QUERY", "bad query"}
+	errSigType         = &httpError{http.StatusBadRequest, "BAD_SIGNATURE", "the signature is not a string"}
+	errNoToken         = &httpError{http.StatusBadRequest, "BAD_TOKEN", "the token is not a string"}
+	errOwner           = &httpError{http.StatusBadRequest, "BAD_OWNER", "bad owner fingerprint"}
+	errClientClosed    = &httpError{http.StatusServiceUnavailable, "CLOSED", "the connection was closed"}
 )
 
-var statuses = map[relay.Kind]int{
+var statusOfKind = map[relay.Kind]int{
 	relay.BadRequest:   http.StatusBadRequest,
 	relay.Unauthorized: http.StatusUnauthorized,
 	relay.Forbidden:    http.StatusForbidden,
@@ -45,13 +45,13 @@ var statuses = map[relay.Kind]int{
 	relay.Unavailable:  http.StatusServiceUnavailable,
 }
 
-// fail answers with an error.
-func (c *call) fail(err error) {
-	var ours *httpError
+// sendFailure answers with an error.
+func (c *call) sendFailure(err error) {
+	var httpErr *httpError
 	var refusal *relay.Error
 	switch {
-	case errors.As(err, &ours):
-		c.answerError(ours.status, ours.code, "", ours.text, nil)
+	case errors.As(err, &httpErr):
+		c.sendError(httpErr.status, httpErr.code, "", httpErr.text, nil)
 	case errors.As(err, &refusal):
 		if refusal.Code == relay.CodeStoreUnavailable {
 			c.logOutage(err)
@@ -60,18 +60,18 @@ func (c *call) fail(err error) {
 			seconds := (refusal.RetryAfter + time.Second - 1) / time.Second
 			c.w.Header().Set("Retry-After", strconv.FormatInt(int64(seconds), 10))
 		}
-		c.answerError(statuses[refusal.Kind], refusal.Code, refusal.Reason, refusal.Text, refusal.At)
+		c.sendError(statusOfKind[refusal.Kind], refusal.Code, refusal.Reason, refusal.Text, refusal.At)
 	case errors.Is(err, context.Canceled) && c.ctx.Err() != nil:
 		// Seen by nobody, save for a client that closed only its sending half.
-		c.gone = true
-		c.answerError(errGone.status, errGone.code, "", errGone.text, nil)
+		c.clientClosed = true
+		c.sendError(errClientClosed.status, errClientClosed.code, "", errClientClosed.text, nil)
 	default:
 		c.log.Error("request failed", "id", c.id, "method", c.r.Method, "path", c.logPath(), "err", err)
-		c.answerError(http.StatusInternalServerError, "INTERNAL", "", "internal error, request "+c.id, nil)
+		c.sendError(http.StatusInternalServerError, "INTERNAL", "", "internal error, request "+c.id, nil)
 	}
 }
 
-func (c *call) answerError(status int, code, reason, text string, at *relay.Position) {
+func (c *call) sendError(status int, code, reason, text string, at *relay.Position) {
 	c.code = code
 	b := append(make([]byte, 0, 160), `{"error":`...)
 	b = wire.AppendString(b, text)
@@ -85,19 +85,19 @@ func (c *call) answerError(status int, code, reason, text string, at *relay.Posi
 		b = wire.AppendString(append(b, `,"epoch":`...), at.Epoch)
 		b = appendInt(append(b, `,"head_seq":`...), at.Head)
 	}
-	c.answer(status, append(b, '}'))
+	c.sendResponse(status, append(b, '}'))
 }
 
 // The values of headers that are always the same; net/http only reads them.
 var (
-	typeJSON = []string{"application/json"}
-	noStore  = []string{"no-store"}
-	noSniff  = []string{"nosniff"}
-	closing  = []string{"close"}
+	typeJSON        = []string{"application/json"}
+	noStore         = []string{"no-store"}
+	noSniff         = []string{"nosniff"}
+	connectionClose = []string{"close"}
 )
 
-// header begins the answer. length is -1 when it is not known yet.
-func (c *call) header(status, length int) {
+// writeHeader begins the answer. length is -1 when it is not known yet.
+func (c *call) writeHeader(status, length int) {
 	h := c.w.Header()
 	h["Content-Type"] = typeJSON
 	h["Cache-Control"] = noStore
@@ -106,29 +106,29 @@ func (c *call) header(status, length int) {
 	if length >= 0 {
 		h["Content-Length"] = []string{strconv.Itoa(length)}
 	}
-	if c.unread {
+	if c.bodyUnread {
 		// What is left of the body would be taken for the next request. This
 		// also stops net/http from reading it before it answers.
-		h["Connection"] = closing
+		h["Connection"] = connectionClose
 	}
 	c.status = status
 	c.w.WriteHeader(status)
 }
 
-// answerOK sends {"ok":true}, unless the request failed with err.
-func (c *call) answerOK(err error) error {
+// sendOK sends {"ok":true}, unless the request failed with err.
+func (c *call) sendOK(err error) error {
 	if err == nil {
-		c.answer(http.StatusOK, okAnswer)
+		c.sendResponse(http.StatusOK, okBody)
 	}
 	return err
 }
 
-var okAnswer = []byte(`{"ok":true}`)
+var okBody = []byte(`{"ok":true}`)
 
-// answer sends a whole answer.
-func (c *call) answer(status int, b []byte) {
-	out := c.bodies.share.slow.Response(c.w, c.times.Write, c.times.Answer, c.bodyMemory())
+// sendResponse sends a whole answer.
+func (c *call) sendResponse(status int, b []byte) {
+	out := c.bodies.memory.slow.Response(c.w, c.times.Write, c.times.Answer, c.bodyMemory())
 	defer out.Release()
-	c.header(status, len(b))
+	c.writeHeader(status, len(b))
 	_, _ = out.Write(b) // the client detects a short body by its Content-Length
 }

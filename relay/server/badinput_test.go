@@ -71,8 +71,8 @@ func badInputRig(t testing.TB, change ...func(*setup)) (*rig, []*wiretest.Host, 
 
 var absent = new(int)
 
-// wrongs are what a field is replaced by.
-func wrongs() []any {
+// invalidValues are what a field is replaced by.
+func invalidValues() []any {
 	deep := func(n int) json.RawMessage {
 		return json.RawMessage(strings.Repeat("[", n) + strings.Repeat("]", n))
 	}
@@ -133,9 +133,9 @@ func replace(v any, path []string, with any) any {
 	return v
 }
 
-// refusedRightly checks that an answer is a refusal with a stable code, or a
+// refusalFault checks that an answer is a refusal with a stable code, or a
 // success that changed nothing.
-func refusedRightly(e endpoint, field string, p *reply) (fault string) {
+func refusalFault(e endpoint, field string, p *reply) (fault string) {
 	switch {
 	case p.status == 200 && e.name == "push":
 		for _, res := range p.results() {
@@ -173,7 +173,7 @@ func TestBadInput(t *testing.T) {
 			if e.name == "v1 push" && (len(path) > 3 || len(path) == 3 && !slices.Contains([]string{"v", "id", "from", "to", "kind", "enc"}, path[2])) {
 				continue // a sealed envelope's other members may hold what their hosts like (§5 has its own tests)
 			}
-			for _, wrong := range wrongs() {
+			for _, wrong := range invalidValues() {
 				body := encode(replace(good, path, wrong))
 				if string(body) == string(encode(good)) {
 					continue
@@ -181,7 +181,7 @@ func TestBadInput(t *testing.T) {
 				tried++
 				name := strings.Join(path, ".")
 				p := r.call(e.from, "POST", e.target, body)
-				fault := refusedRightly(e, path[0], p)
+				fault := refusalFault(e, path[0], p)
 				if fault == "" {
 					// Enrolling and acking are done with some changes; look what became of it.
 					if p.status == 200 && (e.name == "enrol" || e.name == "ack" || e.name == "v1 ack") {
@@ -254,7 +254,7 @@ func TestBadDocuments(t *testing.T) {
 		body := e.good()
 		body["HOST"], body["Sig"], body["ITEMS"], body["x"] = 1, 2, 3, m{"y": nil, "z": json.RawMessage(`"\ud800"`)}
 		if e.from != hosts[0] { // who was rotated away on the way
-			r.call(e.from, "POST", e.target, body).is(200)
+			r.call(e.from, "POST", e.target, body).wantStatus(200)
 		}
 	}
 }

@@ -23,21 +23,21 @@ const (
 	drainBytes = 16 << 20 // of a refused body that are read and thrown away
 )
 
-// share is a number of bytes that requests divide between them.
-type share struct {
+// memoryPool is a number of bytes that requests divide between them.
+type memoryPool struct {
 	*semaphore.Weighted
 	total int64
 	wait  time.Duration
 	slow  *progress.Pool // the part that slow transfers may hold
 }
 
-func newShare(total int64, wait time.Duration) *share {
-	return &share{semaphore.NewWeighted(total), total, wait, progress.NewPool(total)}
+func newMemoryPool(total int64, wait time.Duration) *memoryPool {
+	return &memoryPool{semaphore.NewWeighted(total), total, wait, progress.NewPool(total)}
 }
 
-// take gets n bytes of the share, or errBusy after a wait. More than there is
+// acquireBytes gets n bytes of the share, or errBusy after a wait. More than there is
 // in all is as much as there is in all; it answers what to give back.
-func (s *share) take(ctx context.Context, n int64) (int64, error) {
+func (s *memoryPool) acquireBytes(ctx context.Context, n int64) (int64, error) {
 	n = min(n, s.total)
 	if s.TryAcquire(n) {
 		return n, nil
@@ -50,81 +50,81 @@ func (s *share) take(ctx context.Context, n int64) (int64, error) {
 	return n, nil
 }
 
-// sizes of body buffers. A body moves to a larger one as its bytes arrive, so
+// bufferSizes of body buffers. A body moves to a larger one as its bytes arrive, so
 // that announcing much costs nothing.
-var sizes = [...]int{4 << 10, 64 << 10, 512 << 10, 1 << 20, 4 << 20, maxBody}
+var bufferSizes = [...]int{4 << 10, 64 << 10, 512 << 10, 1 << 20, 4 << 20, maxBody}
 
-// firstSize is the most that is given before anything arrived.
-const firstSize = 64 << 10
+// firstBufferSize is the most that is given before anything arrived.
+const firstBufferSize = 64 << 10
 
-type buffer struct {
+type bodyBuffer struct {
 	b     []byte
 	class int
 	held  int64 // of the share
 }
 
-// bodies lends buffers for request bodies.
-type bodies struct {
-	share *share
-	pools [len(sizes)]sync.Pool
+// bufferPool lends buffers for request bodies.
+type bufferPool struct {
+	memory *memoryPool
+	pools  [len(bufferSizes)]sync.Pool
 }
 
-func newBodies(s *share) *bodies {
-	b := &bodies{share: s}
-	for i := range sizes {
-		b.pools[i].New = func() any { return &buffer{b: make([]byte, 0, sizes[i]), class: i} }
+func newBufferPool(s *memoryPool) *bufferPool {
+	b := &bufferPool{memory: s}
+	for i := range bufferSizes {
+		b.pools[i].New = func() any { return &bodyBuffer{b: make([]byte, 0, bufferSizes[i]), class: i} }
 	}
 	return b
 }
 
-// take lends an empty buffer for at least n bytes, which is at most maxBody.
-func (p *bodies) take(ctx context.Context, n int) (*buffer, error) {
-	return p.grow(ctx, &buffer{class: -1}, n)
+// getBuffer lends an empty buffer for at least n bytes, which is at most maxBody.
+func (p *bufferPool) getBuffer(ctx context.Context, n int) (*bodyBuffer, error) {
+	return p.growBuffer(ctx, &bodyBuffer{class: -1}, n)
 }
 
-// grow lends a larger buffer in place of b. Only what is larger is asked of the
+// growBuffer lends a larger buffer in place of b. Only what is larger is asked of the
 // share: a body must not wait for what it holds itself.
-func (p *bodies) grow(ctx context.Context, b *buffer, n int) (*buffer, error) {
+func (p *bufferPool) growBuffer(ctx context.Context, b *bodyBuffer, n int) (*bodyBuffer, error) {
 	class := 0
-	for sizes[class] < n {
+	for bufferSizes[class] < n {
 		class++
 	}
-	more, err := p.share.take(ctx, min(int64(sizes[class]), p.share.total)-b.held)
+	more, err := p.memory.acquireBytes(ctx, min(int64(bufferSizes[class]), p.memory.total)-b.held)
 	if err != nil {
 		return nil, err
 	}
-	larger := p.pools[class].Get().(*buffer)
+	larger := p.pools[class].Get().(*bodyBuffer)
 	larger.b = append(larger.b, b.b...)
 	larger.held, b.held = b.held+more, 0
 	if b.class >= 0 {
-		p.giveBack(b)
+		p.putBuffer(b)
 	}
 	return larger, nil
 }
 
-func (p *bodies) giveBack(b *buffer) {
-	p.share.Release(b.held)
+func (p *bufferPool) putBuffer(b *bodyBuffer) {
+	p.memory.Release(b.held)
 	b.b, b.held = b.b[:0], 0
 	p.pools[b.class].Put(b)
 }
 
 // readBody reads the body of a request into c.body, where it stays until
 // releaseBody. It refuses one over most bytes as soon as that shows.
-func (c *call) readBody(most int) (err error) {
-	if !c.unread {
+func (c *call) readBody(limit int) (err error) {
+	if !c.bodyUnread {
 		return nil
 	}
 	length := c.r.ContentLength // -1: not announced
-	if length > int64(most) {
+	if length > int64(limit) {
 		return errTooLarge
 	}
-	body := c.bodies.share.slow.Body(c.rc, c.r.Body, c.times.Body, c.bodyMemory)
+	body := c.bodies.memory.slow.Body(c.rc, c.r.Body, c.times.Body, c.bodyMemory)
 	defer body.Release()
-	expect := most + 1 // the byte too many is how a body without length shows
+	expect := limit + 1 // the byte too many is how a body without length shows
 	if length >= 0 {
 		expect = int(length)
 	}
-	if c.buf, err = c.bodies.take(c.ctx, min(max(expect, 1), firstSize)); err != nil {
+	if c.buf, err = c.bodies.getBuffer(c.ctx, min(max(expect, 1), firstBufferSize)); err != nil {
 		return err
 	}
 	for {
@@ -132,15 +132,15 @@ func (c *call) readBody(most int) (err error) {
 		if err == errBusy {
 			return err
 		}
-		if n > most {
+		if n > limit {
 			return errTooLarge
 		}
 		switch {
 		case err == io.EOF:
-			c.body, c.unread = c.buf.b, false
+			c.body, c.bodyUnread = c.buf.b, false
 			return nil
 		case errors.Is(err, os.ErrDeadlineExceeded):
-			return errSlow
+			return errBodyTimeout
 		case err != nil:
 			return errBody
 		}
@@ -156,7 +156,7 @@ func (c *call) readSome(body io.Reader, expect int) (n int, err error) {
 			n, err := body.Read(one[:])
 			return len(b.b) + n, err
 		}
-		larger, err := c.bodies.grow(c.ctx, b, min(expect, 8*cap(b.b), maxBody))
+		larger, err := c.bodies.growBuffer(c.ctx, b, min(expect, 8*cap(b.b), maxBody))
 		if err != nil {
 			return len(b.b), err
 		}
@@ -178,7 +178,7 @@ func (c *call) bodyMemory() int64 {
 // releaseBody gives the body's memory to the next request.
 func (c *call) releaseBody() {
 	if c.buf != nil {
-		c.bodies.giveBack(c.buf)
+		c.bodies.putBuffer(c.buf)
 		c.buf, c.body = nil, nil
 	}
 }
@@ -187,7 +187,7 @@ func (c *call) releaseBody() {
 // panicked may still hold.
 func (c *call) abandonBody() {
 	if c.buf != nil {
-		c.bodies.share.Release(c.buf.held)
+		c.bodies.memory.Release(c.buf.held)
 		c.buf, c.body = nil, nil
 	}
 }

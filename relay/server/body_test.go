@@ -36,22 +36,22 @@ func TestBodyCaps(t *testing.T) {
 	r := newRig(t, noRates, limits(func(l *relay.Limits) { l.BodyBytesInFlight = cap8 }))
 	alpha := r.enrol("alpha")
 	for _, n := range []int{12, 4095, 4096, 4097, 64 << 10, 64<<10 + 1, 512<<10 + 1, cap8} {
-		r.do(r.request(alpha, "POST", "/v2/relay/items", padded(n))).is(200).says(`{"results":[]}`)
-		r.do(unannounced(r.request(alpha, "POST", "/v2/relay/items", padded(n)))).is(200).says(`{"results":[]}`)
+		r.do(r.request(alpha, "POST", "/v2/relay/items", padded(n))).wantStatus(200).wantBody(`{"results":[]}`)
+		r.do(unannounced(r.request(alpha, "POST", "/v2/relay/items", padded(n)))).wantStatus(200).wantBody(`{"results":[]}`)
 	}
 	long := r.request(alpha, "POST", "/v2/relay/items", nil) // what it signs does not matter: it is not read
 	long.Body, long.ContentLength = io.NopCloser(io.LimitReader(zeros{}, cap8+1)), cap8+1
-	r.do(long).is(413).says(`{"error":"the body is too large","code":"TOO_LARGE"}`)
+	r.do(long).wantStatus(413).wantBody(`{"error":"the body is too large","code":"TOO_LARGE"}`)
 	long = r.request(alpha, "POST", "/v2/relay/items", nil)
 	long.Body, long.ContentLength = io.NopCloser(io.LimitReader(zeros{}, cap8+1)), -1
-	r.do(long).is(413, "TOO_LARGE")
+	r.do(long).wantStatus(413, "TOO_LARGE")
 	small := func(n int) []byte {
 		return []byte(`{"host":"a","x":"` + strings.Repeat("x", n-19) + `"}`)
 	}
-	r.do(r.request(nil, "POST", "/v1/relay/challenge", small(8<<10))).is(400, "BAD_KEY")
-	r.do(unannounced(r.request(nil, "POST", "/v1/relay/challenge", small(8<<10)))).is(400, "BAD_KEY")
-	r.do(r.request(nil, "POST", "/v1/relay/challenge", small(8<<10+1))).is(413, "TOO_LARGE")
-	r.do(unannounced(r.request(nil, "POST", "/v1/relay/challenge", small(8<<10+1)))).is(413, "TOO_LARGE")
+	r.do(r.request(nil, "POST", "/v1/relay/challenge", small(8<<10))).wantStatus(400, "BAD_KEY")
+	r.do(unannounced(r.request(nil, "POST", "/v1/relay/challenge", small(8<<10)))).wantStatus(400, "BAD_KEY")
+	r.do(r.request(nil, "POST", "/v1/relay/challenge", small(8<<10+1))).wantStatus(413, "TOO_LARGE")
+	r.do(unannounced(r.request(nil, "POST", "/v1/relay/challenge", small(8<<10+1)))).wantStatus(413, "TOO_LARGE")
 }
 
 // TestRefusedWhileStreaming has a client that announces too much, and goes on
@@ -70,8 +70,8 @@ func TestRefusedWhileStreaming(t *testing.T) {
 	} {
 		c := r.dial()
 		must(io.WriteString(c, x.head))
-		answer := bufio.NewReader(c)
-		res := must(http.ReadResponse(answer, nil)) // before any of the body was sent
+		response := bufio.NewReader(c)
+		res := must(http.ReadResponse(response, nil)) // before any of the body was sent
 		same(t, name+": status", res.StatusCode, x.status)
 		same(t, name+": close", res.Close, true)
 		must(io.ReadAll(res.Body))
@@ -79,7 +79,7 @@ func TestRefusedWhileStreaming(t *testing.T) {
 		if err != nil || sent != 9000000 {
 			t.Errorf("%s: sent %d bytes, then %v; want all of them read", name, sent, err)
 		}
-		if n, err := answer.Read(make([]byte, 1)); n != 0 || err != io.EOF {
+		if n, err := response.Read(make([]byte, 1)); n != 0 || err != io.EOF {
 			t.Errorf("%s: after the body: got %d, %v; want the end of the connection", name, n, err)
 		}
 	}
@@ -145,19 +145,19 @@ func TestBodiesShareABudget(t *testing.T) {
 	body := padded(60 << 10)
 	slow := r.dial()
 	must(io.WriteString(slow, r.rawHead(alpha, "POST", "/v2/relay/items", body, fmt.Sprintf("Content-Length: %d", len(body)), "Expect: 100-continue")))
-	answer := bufio.NewReader(slow)
-	res := must(http.ReadResponse(answer, nil)) // it has its share, and is asked for the rest
+	response := bufio.NewReader(slow)
+	res := must(http.ReadResponse(response, nil)) // it has its share, and is asked for the rest
 	same(t, "the slow one", res.StatusCode, 100)
 
-	r.call(alpha, "POST", "/v2/relay/items", body).is(503).says(`{"error":"the relay is busy; try again","code":"BUSY"}`)
-	r.call(alpha, "POST", "/v2/relay/items", padded(100)).is(200)
-	r.call(nil, "GET", "/healthz", nil).is(200)
+	r.call(alpha, "POST", "/v2/relay/items", body).wantStatus(503).wantBody(`{"error":"the relay is busy; try again","code":"BUSY"}`)
+	r.call(alpha, "POST", "/v2/relay/items", padded(100)).wantStatus(200)
+	r.call(nil, "GET", "/healthz", nil).wantStatus(200)
 
 	must(slow.Write(body))
-	res = must(http.ReadResponse(answer, nil))
+	res = must(http.ReadResponse(response, nil))
 	same(t, "the slow one", res.StatusCode, 200)
 	must(io.ReadAll(res.Body))
-	r.call(alpha, "POST", "/v2/relay/items", body).is(200)
+	r.call(alpha, "POST", "/v2/relay/items", body).wantStatus(200)
 	slow.Close()
 	for range 5 { // each of these gives its share back
 		gone := r.dial()
@@ -169,10 +169,10 @@ func TestBodiesShareABudget(t *testing.T) {
 	})
 }
 
-// small makes the system hold little of what a client does not read.
-type small struct{ net.Listener }
+// smallBufferListener makes the system hold little of what a client does not read.
+type smallBufferListener struct{ net.Listener }
 
-func (l small) Accept() (net.Conn, error) {
+func (l smallBufferListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err == nil {
 		err = c.(*net.TCPConn).SetWriteBuffer(4096)
@@ -183,7 +183,7 @@ func (l small) Accept() (net.Conn, error) {
 func TestClientThatNeverReads(t *testing.T) {
 	r := newRig(t, times(server.Times{Write: 200 * time.Millisecond, Share: 20 * time.Millisecond}),
 		func(s *setup) {
-			s.Listener = func(l net.Listener) net.Listener { return small{l} }
+			s.Listener = func(l net.Listener) net.Listener { return smallBufferListener{l} }
 			s.Limits.BodyBytesInFlight = cap8
 		})
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
@@ -202,15 +202,15 @@ func TestClientThatNeverReads(t *testing.T) {
 		}
 	}
 	// Its memory is free: this asks for all there is.
-	r.call(beta, "GET", "/v2/relay/items?after=0&limit=1", nil).is(200)
+	r.call(beta, "GET", "/v2/relay/items?after=0&limit=1", nil).wantStatus(200)
 }
 
 // One host that pulls again and again and never reads holds its own few pages,
 // and nobody else's.
-func TestPullsThatNobodyReads(t *testing.T) {
+func TestUnreadPullsAreBounded(t *testing.T) {
 	r := newRig(t, times(server.Times{Write: 5 * time.Second, Share: 20 * time.Millisecond}), noRates,
 		func(s *setup) {
-			s.Listener = func(l net.Listener) net.Listener { return small{l} }
+			s.Listener = func(l net.Listener) net.Listener { return smallBufferListener{l} }
 			s.Limits.BodyBytesInFlight = 5 * cap8
 		})
 	alpha, beta, gamma, delta := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma"), r.enrol("delta")
@@ -224,10 +224,10 @@ func TestPullsThatNobodyReads(t *testing.T) {
 	r.eventually("all but four were refused", func() bool {
 		return len(r.logs.find(map[string]string{"msg": "request", "method": "GET", "status": "503"})) == 36
 	})
-	r.call(beta, "GET", "/v2/relay/items?after=0", nil).is(503, "BUSY")
+	r.call(beta, "GET", "/v2/relay/items?after=0", nil).wantStatus(503, "BUSY")
 	for _, target := range []string{"/v2/relay/items?after=0", "/v1/relay/messages?after=0"} {
-		r.call(gamma, "GET", target, nil).is(200)
-		r.call(delta, "GET", target, nil).is(200)
+		r.call(gamma, "GET", target, nil).wantStatus(200)
+		r.call(delta, "GET", target, nil).wantStatus(200)
 	}
 }
 

@@ -18,7 +18,7 @@ func TestBudgetFollowsSetLimits(t *testing.T) {
 	}
 	l.BodyBytesInFlight = maxBody
 	r.SetLimits(l)
-	if b := s.currentBudget(); b.bodies.share.total != maxBody || b.pageShare.total != maxBody {
-		t.Errorf("got %d for bodies, %d for pages; want %d", b.bodies.share.total, b.pageShare.total, maxBody)
+	if b := s.currentBudget(); b.bodies.memory.total != maxBody || b.pageMemory.total != maxBody {
+		t.Errorf("got %d for bodies, %d for pages; want %d", b.bodies.memory.total, b.pageMemory.total, maxBody)
 	}
 }

@@ -19,7 +19,7 @@ import (
 // call is one request on its way to its answer.
 type call struct {
 	*Server
-	*budget
+	*memoryBudget
 	w   http.ResponseWriter
 	r   *http.Request
 	ctx context.Context
@@ -30,65 +30,65 @@ type call struct {
 	path   string // of target
 	query  string // of target
 
-	who   relay.Caller // once known is true
-	known bool
+	caller        relay.Caller // once known is true
+	authenticated bool
 
-	body   []byte // once read
-	buf    *buffer
-	unread bool // there is a body and its end was not reached
+	body       []byte // once read
+	buf        *bodyBuffer
+	bodyUnread bool // there is a body and its end was not reached
 
-	status int           // of the answer, 0 before it
-	code   string        // of a refusal
-	waited time.Duration // in a long poll
-	cut    bool          // the answer could not be sent to its end
-	gone   bool          // the client went away: no news for the log
-	outage bool          // it failed because the database is unavailable; see logOutage
+	status       int           // of the answer, 0 before it
+	code         string        // of a refusal
+	waited       time.Duration // in a long poll
+	truncated    bool          // the answer could not be sent to its end
+	clientClosed bool          // the client went away: no news for the log
+	outage       bool          // it failed because the database is unavailable; see logOutage
 }
 
 // serveHTTP runs a request through its endpoint, and sees to it that there is
 // one answer, one log line, and nothing left behind.
 func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
-	c := &call{Server: s, budget: s.currentBudget(), w: w, r: r, ctx: r.Context(), rc: http.NewResponseController(w), id: s.ids.next()}
+	c := &call{Server: s, memoryBudget: s.currentBudget(), w: w, r: r, ctx: r.Context(), rc: http.NewResponseController(w), id: s.ids.next()}
 	c.target = requestTarget(r, s.prefix)
 	c.path, c.query, _ = strings.Cut(c.target, "?")
-	c.unread = r.Body != nil && r.Body != http.NoBody && r.ContentLength != 0
-	began := s.now()
+	c.bodyUnread = r.Body != nil && r.Body != http.NoBody && r.ContentLength != 0
+	start := s.now()
 	defer func() {
 		if p := recover(); p != nil {
 			c.abandonBody()
-			c.panicked(p)
+			c.handlePanic(p)
 		}
 		c.releaseBody()
-		took := s.now().Sub(began)
-		c.tell(took)
-		c.logLine(took)
-		if c.cut {
+		took := s.now().Sub(start)
+		c.reportResponse(took)
+		c.logRequest(took)
+		if c.truncated {
 			panic(http.ErrAbortHandler) // half an answer must not look whole
 		}
 	}()
-	if err := c.endpoint()(c); err != nil {
-		c.fail(err)
+	if err := c.findHandler()(c); err != nil {
+		c.sendFailure(err)
 	}
-	if c.unread {
+	if c.bodyUnread {
 		c.releaseBody()
 		drainBody(c.rc, r.Body, s.times.Drain)
 	}
 }
 
-// panicked answers for a bug.
-func (c *call) panicked(p any) {
+// handlePanic answers for a bug.
+func (c *call) handlePanic(p any) {
 	c.log.Error("request panicked", "id", c.id, "method", c.r.Method, "path", c.logPath(), "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 	if c.status != 0 {
-		c.cut = true
+		c.truncated = true
 		return
 	}
-	c.answerError(http.StatusInternalServerError, "INTERNAL", "", "internal error, request "+c.id, nil)
+	c.sendError(http.StatusInternalServerError, "INTERNAL", "", "internal error, request "+c.id, nil)
 }
 
-// logLine tells of the request: never its query, body, signature or whole key.
-func (c *call) logLine(took time.Duration) {
+// logRequest tells of the request: never its query, body, signature or whole key.
+func (c *call) logRequest(took time.Duration) {
 	level := slog.LevelDebug
-	if c.status >= 500 && !c.gone && !c.outage {
+	if c.status >= 500 && !c.clientClosed && !c.outage {
 		level = slog.LevelInfo
 	}
 	if !c.log.Enabled(c.ctx, level) {
@@ -98,8 +98,8 @@ func (c *call) logLine(took time.Duration) {
 		slog.String("id", c.id), slog.String("method", c.r.Method), slog.String("path", c.logPath()),
 		slog.Int("status", c.status), slog.Duration("took", took),
 	}
-	if c.known {
-		attrs = append(attrs, slog.String("key", c.who.Key.Fingerprint()))
+	if c.authenticated {
+		attrs = append(attrs, slog.String("key", c.caller.Key.Fingerprint()))
 	}
 	c.log.LogAttrs(c.ctx, level, "request", attrs...)
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// decode reads the body, which must be an object, strictly into a struct of
+// decodeBody reads the body, which must be an object, strictly into a struct of
 // members.
-func (c *call) decode(v any) error {
+func (c *call) decodeBody(v any) error {
 	b := bytes.TrimLeft(c.body, " \t\r\n")
 	if len(b) == 0 || b[0] != '{' || wire.Decode(b, v) != nil {
 		return errJSON
@@ -19,12 +19,12 @@ func (c *call) decode(v any) error {
 	return nil
 }
 
-// member is a member of a body as it stands there: nil when it is absent. It is
+// jsonField is a member of a body as it stands there: nil when it is absent. It is
 // read by what it should be, so that one of another type is refused by name.
-type member = json.RawMessage
+type jsonField = json.RawMessage
 
-// text reads a string. One that is absent is empty; null is of another type.
-func text(m member) (s string, ok bool) {
+// stringField reads a string. One that is absent is empty; null is of another type.
+func stringField(m jsonField) (s string, ok bool) {
 	if m == nil {
 		return "", true
 	}
@@ -34,14 +34,14 @@ func text(m member) (s string, ok bool) {
 	return s, true
 }
 
-// textOrEmpty reads a string and answers "" for anything else.
-func textOrEmpty(m member) string {
-	s, _ := text(m)
+// stringOrEmpty reads a string and answers "" for anything else.
+func stringOrEmpty(m jsonField) string {
+	s, _ := stringField(m)
 	return s
 }
 
-// number reads a number and answers NaN for anything else.
-func number(m member) float64 {
+// numberField reads a number and answers NaN for anything else.
+func numberField(m jsonField) float64 {
 	f, err := strconv.ParseFloat(string(m), 64)
 	if err != nil || m[0] != '-' && (m[0] < '0' || m[0] > '9') {
 		return math.NaN()

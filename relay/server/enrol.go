@@ -7,87 +7,87 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// fromAnyone counts a call of a client address, then reads its body, which is
+// readUnsignedBody counts a call of a client address, then reads its body, which is
 // small.
-func (c *call) fromAnyone(most int, into any) error {
+func (c *call) readUnsignedBody(limit int, into any) error {
 	if err := c.relay.AllowAddress(clientAddr(c.r, c.trust)); err != nil {
 		return err
 	}
-	if err := c.readBody(most); err != nil {
+	if err := c.readBody(limit); err != nil {
 		return err
 	}
-	return c.decode(into)
+	return c.decodeBody(into)
 }
 
-func (c *call) challenge() error {
+func (c *call) handleChallenge() error {
 	var q struct {
-		Host   member `json:"host"`
-		Pubkey member `json:"pubkey"`
+		Host   jsonField `json:"host"`
+		Pubkey jsonField `json:"pubkey"`
 	}
-	if err := c.fromAnyone(smallBody, &q); err != nil {
+	if err := c.readUnsignedBody(smallBody, &q); err != nil {
 		return err
 	}
-	ch, err := c.relay.ChallengeContext(c.ctx, textOrEmpty(q.Host), textOrEmpty(q.Pubkey))
+	ch, err := c.relay.ChallengeContext(c.ctx, stringOrEmpty(q.Host), stringOrEmpty(q.Pubkey))
 	if err != nil {
 		return err
 	}
 	b := wire.AppendString(append(make([]byte, 0, 64), `{"challenge":`...), ch)
-	c.answer(http.StatusOK, append(b, '}'))
+	c.sendResponse(http.StatusOK, append(b, '}'))
 	return nil
 }
 
-func (c *call) enrol() error {
+func (c *call) handleEnrol() error {
 	var q struct {
-		Host    member `json:"host"`
-		Pubkey  member `json:"pubkey"`
-		OwnerFP member `json:"owner_fp"`
-		Sig     member `json:"sig"`
-		Proof   member `json:"proof"`
+		Host    jsonField `json:"host"`
+		Pubkey  jsonField `json:"pubkey"`
+		OwnerFP jsonField `json:"owner_fp"`
+		Sig     jsonField `json:"sig"`
+		Proof   jsonField `json:"proof"`
 	}
-	if err := c.fromAnyone(smallBody, &q); err != nil {
+	if err := c.readUnsignedBody(smallBody, &q); err != nil {
 		return err
 	}
-	owner, ok := text(q.OwnerFP) // absent is "", and "" is what is signed then
+	owner, ok := stringField(q.OwnerFP) // absent is "", and "" is what is signed then
 	if !ok {
 		return errOwner
 	}
-	sig, ok := text(q.Sig)
+	sig, ok := stringField(q.Sig)
 	if !ok {
 		return errSigType
 	}
-	return c.answerOK(c.relay.Enrol(c.ctx, relay.EnrolRequest{
-		Host: textOrEmpty(q.Host), Key: textOrEmpty(q.Pubkey), OwnerFP: owner, Sig: sig, Proof: q.Proof, Addr: clientAddr(c.r, c.trust),
+	return c.sendOK(c.relay.Enrol(c.ctx, relay.EnrolRequest{
+		Host: stringOrEmpty(q.Host), Key: stringOrEmpty(q.Pubkey), OwnerFP: owner, Sig: sig, Proof: q.Proof, Addr: clientAddr(c.r, c.trust),
 	}))
 }
 
-func (c *call) rotate() error {
+func (c *call) handleRotate() error {
 	var q struct {
-		Rotation member `json:"rotation"`
+		Rotation jsonField `json:"rotation"`
 	}
-	if err := c.fromAnyone(smallBody, &q); err != nil {
+	if err := c.readUnsignedBody(smallBody, &q); err != nil {
 		return err
 	}
 	moved, err := c.relay.Rotate(c.ctx, q.Rotation)
 	if err != nil {
 		return err
 	}
-	c.answer(http.StatusOK, append(appendInt([]byte(`{"moved":`), moved), '}'))
+	c.sendResponse(http.StatusOK, append(appendInt([]byte(`{"moved":`), moved), '}'))
 	return nil
 }
 
-// deny takes a deny list of the accounts issuer. On a relay without one it is no
+// handleDeny takes a deny list of the accounts issuer. On a relay without one it is no
 // endpoint.
-func (c *call) deny() error {
+func (c *call) handleDeny() error {
 	if !c.relay.Hosted() {
-		return anyOther(c)
+		return handleUnknownPath(c)
 	}
 	var q struct {
-		Token member `json:"token"`
+		Token jsonField `json:"token"`
 	}
-	if err := c.fromAnyone(denyBody, &q); err != nil {
+	if err := c.readUnsignedBody(denyBody, &q); err != nil {
 		return err
 	}
-	token, ok := text(q.Token)
+	token, ok := stringField(q.Token)
 	if !ok || token == "" {
 		return errNoToken
 	}
@@ -95,6 +95,6 @@ func (c *call) deny() error {
 	if err != nil {
 		return err
 	}
-	c.answer(http.StatusOK, append(appendInt([]byte(`{"added":`), res.Added), '}'))
+	c.sendResponse(http.StatusOK, append(appendInt([]byte(`{"added":`), res.Added), '}'))
 	return nil
 }

@@ -61,7 +61,7 @@ func (f *Front) Open(s *Server) { f.server.Store(s) }
 func (f *Front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch s := f.server.Load(); {
 	case s == nil:
-		f.hold(w, r)
+		f.serveNotReady(w, r)
 	case f.stopping.Load():
 		f.serveStopping(w, r)
 	default:
@@ -69,10 +69,10 @@ func (f *Front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// hold answers for a relay that does not serve yet. No request is looked at beyond
+// serveNotReady answers for a relay that does not serve yet. No request is looked at beyond
 // its first line: what it carries is for a relay to judge, and its sender comes
 // back with it.
-func (f *Front) hold(w http.ResponseWriter, r *http.Request) {
+func (f *Front) serveNotReady(w http.ResponseWriter, r *http.Request) {
 	rc := http.NewResponseController(w)
 	_ = rc.SetWriteDeadline(time.Now().Add(f.times.Write)) // the system's time, as deadlines are
 	why := *f.reason.Load()
@@ -120,7 +120,7 @@ func (f *Front) Serve(ctx context.Context, l net.Listener) error {
 		}
 	})
 	if f.linger > 0 {
-		ctx, l = f.lingering(ctx, l)
+		ctx, l = f.delayStop(ctx, l)
 	}
 	return httpserve.Run(ctx, hs, l, f.times.Stop, f.log)
 }

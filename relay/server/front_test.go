@@ -44,7 +44,7 @@ func newFrontWith(t *testing.T, o server.FrontOptions) *frontRig {
 	return f
 }
 
-func (f *frontRig) ask(method, path string, body io.Reader) (status int, h http.Header, text string) {
+func (f *frontRig) sendRequest(method, path string, body io.Reader) (status int, h http.Header, text string) {
 	f.t.Helper()
 	resp := must(http.DefaultClient.Do(must(http.NewRequest(method, "http://"+f.addr+path, body))))
 	defer resp.Body.Close()
@@ -53,7 +53,7 @@ func (f *frontRig) ask(method, path string, body io.Reader) (status int, h http.
 
 // A process whose relay cannot serve yet is up, is not ready, says why, and sends
 // everybody else away to come back.
-func TestFrontHolds(t *testing.T) {
+func TestFrontRespondsBeforeItOpens(t *testing.T) {
 	t.Parallel()
 	f := newFront(t, server.Times{})
 	const hostile = "why \"\\\n<b> \x1b[31m" // what is said is ours, but stays JSON whatever it is
@@ -79,7 +79,7 @@ func TestFrontHolds(t *testing.T) {
 			{"GET", "/metrics", "", 503, `"code":"STARTING"`},
 			{"PROPFIND", "/%00/../../etc", "", 503, `"code":"STARTING"`},
 		} {
-			status, h, text := f.ask(tt.method, tt.path, strings.NewReader(tt.body))
+			status, h, text := f.sendRequest(tt.method, tt.path, strings.NewReader(tt.body))
 			if status != tt.status || !strings.Contains(text, tt.has) {
 				t.Errorf("%s %s: got %d, %q; want %d and %s", tt.method, tt.path, status, text, tt.status, tt.has)
 			}
@@ -106,14 +106,14 @@ func TestFrontHolds(t *testing.T) {
 func TestFrontOpens(t *testing.T) {
 	r := newRig(t)
 	f := newFront(t, server.Times{})
-	if status, _, _ := f.ask("GET", "/readyz", nil); status != 503 {
+	if status, _, _ := f.sendRequest("GET", "/readyz", nil); status != 503 {
 		t.Fatalf("before: got %d; want 503", status)
 	}
 	f.front.Open(r.server)
-	if status, _, text := f.ask("GET", "/readyz", nil); status != 200 || text != `{"ok":true,"problems":[]}` {
+	if status, _, text := f.sendRequest("GET", "/readyz", nil); status != 200 || text != `{"ok":true,"problems":[]}` {
 		t.Errorf("after: got %d, %q; want a relay that is ready", status, text)
 	}
-	if status, _, text := f.ask("GET", "/v2/relay/items", nil); status != 401 {
+	if status, _, text := f.sendRequest("GET", "/v2/relay/items", nil); status != 401 {
 		t.Errorf("after: got %d, %q; want 401, as of a relay", status, text)
 	}
 }
@@ -123,7 +123,7 @@ func TestStoppingFrontIsNotReadyButServes(t *testing.T) {
 	f.front.Open(r.server)
 	f.stop()
 	r.eventually("/readyz fails", func() bool {
-		status, _, text := f.ask("GET", "/readyz", nil)
+		status, _, text := f.sendRequest("GET", "/readyz", nil)
 		return status == 503 && strings.Contains(text, "the replica is stopping")
 	})
 	resp := must(http.Get("http://" + f.addr + "/v2/relay/info"))

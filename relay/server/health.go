@@ -15,19 +15,19 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// healthz reports that the process is up. It does not depend on the database, which a
+// handleHealthz reports that the process is up. It does not depend on the database, which a
 // restart of the relay would not repair.
-func (c *call) healthz() error { return c.answerOK(nil) }
+func (c *call) handleHealthz() error { return c.sendOK(nil) }
 
-// readyz reports whether the store accepts writes; see [relay.Relay.Fresh]. A nearly full
+// handleReadyz reports whether the store accepts writes; see [relay.Relay.Fresh]. A nearly full
 // disk is listed but leaves the relay ready, because pulls and acks free space.
-func (c *call) readyz() error {
-	problems, ready := c.readiness()
+func (c *call) handleReadyz() error {
+	problems, ready := c.checkReadiness()
 	status := http.StatusOK
 	if !ready {
 		status = http.StatusServiceUnavailable
 	}
-	c.answer(status, healthBody(ready, problems...))
+	c.sendResponse(status, healthBody(ready, problems...))
 	return nil
 }
 
@@ -39,7 +39,7 @@ func healthBody(ok bool, problems ...string) []byte {
 	return append(b, `]}`...)
 }
 
-func (c *call) readiness() (problems []string, ready bool) {
+func (c *call) checkReadiness() (problems []string, ready bool) {
 	var h health
 	if !c.relay.Shared() {
 		c.readHealth(c.ctx, func(result health) { h = result })

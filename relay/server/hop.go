@@ -8,9 +8,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// hopHeaders reads who a request says it is from. A header that is there twice
+// parseAuthHeaders reads who a request says it is from. A header that is there twice
 // could be read one way by a proxy and another way here: not ok.
-func hopHeaders(h http.Header) (hop relay.Hop, ok bool) {
+func parseAuthHeaders(h http.Header) (hop relay.Hop, ok bool) {
 	for _, f := range [...]struct {
 		name string
 		to   *string
@@ -35,12 +35,12 @@ func (c *call) signedPath() string {
 	return c.target
 }
 
-// hop finds out who is calling. The key and the time are checked before the
+// authenticate finds out who is calling. The key and the time are checked before the
 // body is read, the signature after.
-func (c *call) hop(find findCandidates) error {
-	hop, ok := hopHeaders(c.r.Header)
+func (c *call) authenticate(find findCandidates) error {
+	hop, ok := parseAuthHeaders(c.r.Header)
 	if !ok {
-		return errHop
+		return errUnauthenticated
 	}
 	candidates, err := find(c.relay, c.ctx, hop)
 	if err != nil {
@@ -51,15 +51,15 @@ func (c *call) hop(find findCandidates) error {
 	}
 	// What is signed is made anew from the body, escapes and all, and may be six
 	// times its size: it has a share of its own.
-	held, err := c.payloads.take(c.ctx, int64(wire.HopPayloadSize(c.r.Method, c.signedPath(), hop.TS, c.body)))
+	held, err := c.payloads.acquireBytes(c.ctx, int64(wire.HopPayloadSize(c.r.Method, c.signedPath(), hop.TS, c.body)))
 	if err != nil {
 		return err
 	}
 	defer c.payloads.Release(held)
-	who, err := c.relay.Verify(candidates, hop, c.r.Method, c.signedPath(), c.body)
+	caller, err := c.relay.Verify(candidates, hop, c.r.Method, c.signedPath(), c.body)
 	if err != nil {
 		return err
 	}
-	c.who, c.known = who, true
+	c.caller, c.authenticated = caller, true
 	return nil
 }

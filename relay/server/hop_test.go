@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func TestForgedHops(t *testing.T) {
+func TestForgedSignatures(t *testing.T) {
 	r := newRig(t)
 	alpha, beta, gone := r.enrol("alpha"), r.enrol("beta"), r.enrol("gone")
 	must(r.relay.RevokeHost(t.Context(), gone.Pub(), relay.Deed{Actor: "test"}))
@@ -82,10 +82,10 @@ func TestForgedHops(t *testing.T) {
 	q := r.request(alpha, "POST", path, body)
 	q.Header.Set(wire.HeaderHost, "whoever") // a label: the key is the caller
 	same(t, "unspoilt", r.do(q).results()[0].Status, "accepted")
-	r.do(r.request(alpha, "POST", path, body)).is(200) // a replay: harmless
+	r.do(r.request(alpha, "POST", path, body)).wantStatus(200) // a replay: harmless
 }
 
-func TestWhatIsSignedIsTheTargetAsSent(t *testing.T) {
+func TestSignatureCoversTheTargetAsSent(t *testing.T) {
 	r := newRig(t)
 	alpha := r.enrol("alpha")
 	for _, target := range []string{
@@ -93,19 +93,19 @@ func TestWhatIsSignedIsTheTargetAsSent(t *testing.T) {
 	} {
 		c := r.dial()
 		must(io.WriteString(c, r.rawHead(alpha, "GET", target, nil, "Connection: close")))
-		answer := string(must(io.ReadAll(c)))
-		if !strings.HasPrefix(answer, "HTTP/1.1 200 OK\r\n") {
-			t.Errorf("%s: got %q; want 200", target, answer)
+		response := string(must(io.ReadAll(c)))
+		if !strings.HasPrefix(response, "HTTP/1.1 200 OK\r\n") {
+			t.Errorf("%s: got %q; want 200", target, response)
 		}
 	}
 	// v1 signs the bare path: its query may change on the way.
 	q := r.request(alpha, "GET", "/v1/relay/messages?after=0", nil)
 	q.URL.RawQuery = "after=1"
-	r.do(q).is(200).says(`{"items":[],"cursor":0}`)
+	r.do(q).wantStatus(200).wantBody(`{"items":[],"cursor":0}`)
 	// The body of a GET is signed like any other.
-	r.call(alpha, "GET", "/v2/relay/items?after=0", "hello").is(200)
+	r.call(alpha, "GET", "/v2/relay/items?after=0", "hello").wantStatus(200)
 	// What is not UTF-8 is signed as a JavaScript text decoder reads it.
-	r.call(alpha, "POST", "/v2/relay/ack", []byte("{\"epoch\":\"\xff\xc3\"}")).is(400, "BAD_JSON")
+	r.call(alpha, "POST", "/v2/relay/ack", []byte("{\"epoch\":\"\xff\xc3\"}")).wantStatus(400, "BAD_JSON")
 }
 
 func TestUnknownPaths(t *testing.T) {
@@ -117,15 +117,15 @@ func TestUnknownPaths(t *testing.T) {
 		{"POST", "/healthz"}, {"GET", "/debug/pprof/"}, {"GET", "/debug/pprof/heap"}, {"GET", "/v2/relay/ack?x=1"}, {"get", "/v2/relay/info"}, {"GET", "/v1/nothing?x=1"},
 	} {
 		q := r.request(nil, x.method, x.target, nil)
-		r.do(q).is(401).says(`{"error":"bad relay hop"}`)
-		r.call(alpha, x.method, x.target, nil).is(404).says(`{"error":"not found","code":"NOT_FOUND"}`)
+		r.do(q).wantStatus(401).wantBody(`{"error":"bad relay hop"}`)
+		r.call(alpha, x.method, x.target, nil).wantStatus(404).wantBody(`{"error":"not found","code":"NOT_FOUND"}`)
 	}
 }
 
-func TestAnswerHeadersAndLog(t *testing.T) {
+func TestResponseHeadersAndLog(t *testing.T) {
 	r := newRig(t)
 	alpha := r.enrol("alpha")
-	p := r.call(alpha, "GET", "/v2/relay/items?after=0&epoch=secret-query", nil).is(409)
+	p := r.call(alpha, "GET", "/v2/relay/items?after=0&epoch=secret-query", nil).wantStatus(409)
 	for name, want := range map[string]string{
 		"Content-Type": "application/json", "Cache-Control": "no-store", "X-Content-Type-Options": "nosniff",
 	} {
@@ -146,7 +146,7 @@ func TestAnswerHeadersAndLog(t *testing.T) {
 			t.Errorf("the log has %q", secret)
 		}
 	}
-	other := r.call(alpha, "GET", "/healthz", nil).is(200).says(`{"ok":true}`)
+	other := r.call(alpha, "GET", "/healthz", nil).wantStatus(200).wantBody(`{"ok":true}`)
 	if other.header.Get("X-Request-Id") == id {
 		t.Error("two requests have one id")
 	}

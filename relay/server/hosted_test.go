@@ -51,64 +51,64 @@ func (r *rig) tryEnrolWith(h *wiretest.Host, proof any) *reply {
 func TestSessionsOverHTTP(t *testing.T) {
 	r := newRig(t, hosted)
 	alpha := wiretest.NewHost("alpha")
-	r.tryEnrolWith(alpha, "none").is(403).says(`{"error":"TOKEN_AUDIENCE: the token is for another relay","code":"DENIED","reason":"TOKEN_AUDIENCE"}`)
-	r.tryEnrolWith(alpha, t0.Add(time.Minute).UnixMilli()).is(200)
+	r.tryEnrolWith(alpha, "none").wantStatus(403).wantBody(`{"error":"TOKEN_AUDIENCE: the token is for another relay","code":"DENIED","reason":"TOKEN_AUDIENCE"}`)
+	r.tryEnrolWith(alpha, t0.Add(time.Minute).UnixMilli()).wantStatus(200)
 	calls := func(status int, code string) {
 		t.Helper()
 		for _, c := range [][2]string{{"GET", "/v2/relay/items?after=0"}, {"GET", "/v1/relay/messages?after=0"}, {"GET", "/v2/relay/nothing"}} {
 			p := r.call(alpha, c[0], c[1], nil)
 			if c[1] == "/v2/relay/nothing" && status == 200 {
-				p.is(404)
+				p.wantStatus(404)
 			} else if code == "" {
-				p.is(status)
+				p.wantStatus(status)
 			} else {
-				p.is(status, code)
+				p.wantStatus(status, code)
 			}
 		}
 	}
 	calls(200, "")
 	r.now.Add(time.Minute.Milliseconds())
 	calls(401, "SESSION_EXPIRED")
-	if p := r.call(alpha, "GET", "/v2/relay/info", nil).is(200); strings.Contains(string(p.body), `"you"`) {
+	if p := r.call(alpha, "GET", "/v2/relay/info", nil).wantStatus(200); strings.Contains(string(p.body), `"you"`) {
 		t.Errorf("info: got %s; want what anyone gets", p.body)
 	}
-	r.tryEnrolWith(alpha, t0.Add(time.Hour).UnixMilli()).is(200)
+	r.tryEnrolWith(alpha, t0.Add(time.Hour).UnixMilli()).wantStatus(200)
 	calls(200, "")
-	r.deny(denyList("l-1", t0, relay.DenyEntry{HostFP: alpha.Pub().Fingerprint(), Reason: "gone"})).is(200).says(`{"added":1}`)
+	r.deny(denyList("l-1", t0, relay.DenyEntry{HostFP: alpha.Pub().Fingerprint(), Reason: "gone"})).wantStatus(200).wantBody(`{"added":1}`)
 	r.now.Add((2 * time.Hour).Milliseconds())
 	calls(401, "DENIED") // of the two, what does not end
 }
 
 func TestDenyOverHTTP(t *testing.T) {
 	r := newRig(t, hosted, noRates)
-	r.deny(denyList("l-1", t0, relay.DenyEntry{ClientID: "c-9"})).is(200).says(`{"added":1}`)
-	r.deny(denyList("l-1", t0, relay.DenyEntry{ClientID: "c-9"})).is(409, "SEEN")
-	r.deny(denyList("l-0", t0.Add(-time.Second))).is(409, "OLDER")
-	r.deny("TOKEN_SIGNATURE").is(401, "TOKEN_SIGNATURE")
-	r.deny("TOKEN_CLAIMS").is(400, "TOKEN_CLAIMS")
-	r.deny("KEYS_UNAVAILABLE").is(503, "KEYS_UNAVAILABLE")
+	r.deny(denyList("l-1", t0, relay.DenyEntry{ClientID: "c-9"})).wantStatus(200).wantBody(`{"added":1}`)
+	r.deny(denyList("l-1", t0, relay.DenyEntry{ClientID: "c-9"})).wantStatus(409, "SEEN")
+	r.deny(denyList("l-0", t0.Add(-time.Second))).wantStatus(409, "OLDER")
+	r.deny("TOKEN_SIGNATURE").wantStatus(401, "TOKEN_SIGNATURE")
+	r.deny("TOKEN_CLAIMS").wantStatus(400, "TOKEN_CLAIMS")
+	r.deny("KEYS_UNAVAILABLE").wantStatus(503, "KEYS_UNAVAILABLE")
 	for _, bad := range []any{"", nil, 1, []string{"x"}} {
-		r.deny(bad).is(400, "BAD_TOKEN")
+		r.deny(bad).wantStatus(400, "BAD_TOKEN")
 	}
-	r.call(nil, "POST", "/v2/relay/deny", `{"token":"a","token":"b"}`).is(400, "BAD_JSON")
-	r.call(nil, "POST", "/v2/relay/deny", `{`).is(400, "BAD_JSON")
-	r.deny(strings.Repeat("x", 64<<10)).is(413, "TOO_LARGE")
-	r.call(nil, "GET", "/v2/relay/deny", nil).is(401)
+	r.call(nil, "POST", "/v2/relay/deny", `{"token":"a","token":"b"}`).wantStatus(400, "BAD_JSON")
+	r.call(nil, "POST", "/v2/relay/deny", `{`).wantStatus(400, "BAD_JSON")
+	r.deny(strings.Repeat("x", 64<<10)).wantStatus(413, "TOO_LARGE")
+	r.call(nil, "GET", "/v2/relay/deny", nil).wantStatus(401)
 }
 
-func TestDenyIsRated(t *testing.T) {
+func TestDenyIsRateLimited(t *testing.T) {
 	r := newRig(t, hosted, limits(func(l *relay.Limits) { l.EnrolPerMinute = 2 }))
-	r.deny("TOKEN_CLAIMS").is(400)
-	r.deny("TOKEN_CLAIMS").is(400)
-	r.deny(denyList("l-1", t0)).is(429, "RATE")
+	r.deny("TOKEN_CLAIMS").wantStatus(400)
+	r.deny("TOKEN_CLAIMS").wantStatus(400)
+	r.deny(denyList("l-1", t0)).wantStatus(429, "RATE")
 }
 
 // Without an issuer it is any other path.
 func TestDenyWithoutIssuer(t *testing.T) {
 	r := newRig(t)
 	alpha := r.enrol("alpha")
-	r.deny(denyList("l-1", t0)).is(401)
-	r.call(alpha, "POST", "/v2/relay/deny", m{"token": denyList("l-1", t0)}).is(404, "NOT_FOUND")
+	r.deny(denyList("l-1", t0)).wantStatus(401)
+	r.call(alpha, "POST", "/v2/relay/deny", m{"token": denyList("l-1", t0)}).wantStatus(404, "NOT_FOUND")
 }
 
 // oneList is an issuer of one deny list.

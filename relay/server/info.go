@@ -9,31 +9,31 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// info answers anyone; a host with a valid hop also learns where it stands. A
+// handleInfo answers anyone; a host with a valid hop also learns where it stands. A
 // hop that is not valid, for whatever reason, is a hop of anyone.
-func (c *call) info() error {
-	var who *relay.Caller
+func (c *call) handleInfo() error {
+	var caller *relay.Caller
 	if len(c.r.Header["X-Mbx-Sig"]) > 0 {
-		switch err := c.hop((*relay.Relay).Candidates); {
+		switch err := c.authenticate((*relay.Relay).Candidates); {
 		case err == nil:
-			who = &c.who
+			caller = &c.caller
 		case !isRefusal(err):
 			return err
 		}
 	}
-	in, err := c.relay.Info(c.ctx, who)
+	in, err := c.relay.Info(c.ctx, caller)
 	if err != nil {
 		return err
 	}
-	c.answer(http.StatusOK, appendInfo(make([]byte, 0, 1024), in))
+	c.sendResponse(http.StatusOK, appendInfo(make([]byte, 0, 1024), in))
 	return nil
 }
 
 // isRefusal tells what a client can do wrong from what the relay can't do now.
 func isRefusal(err error) bool {
-	var ours *httpError
-	if errors.As(err, &ours) {
-		return ours.status < 500
+	var httpErr *httpError
+	if errors.As(err, &httpErr) {
+		return httpErr.status < 500
 	}
 	var e *relay.Error
 	return errors.As(err, &e) && e.Kind != relay.Unavailable

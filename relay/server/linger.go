@@ -12,10 +12,10 @@ import (
 // safely repeat a POST that it has sent.
 const lastRequestWait = 100 * time.Millisecond
 
-// lingering delays the end of ctx, so that a proxy can move to other replicas without a
+// delayStop delays the end of ctx, so that a proxy can move to other replicas without a
 // failed request. For the linger time, /readyz fails and each response closes its
 // connection. Then l refuses new connections, and shortly afterwards the returned context ends.
-func (f *Front) lingering(ctx context.Context, l net.Listener) (context.Context, net.Listener) {
+func (f *Front) delayStop(ctx context.Context, l net.Listener) (context.Context, net.Listener) {
 	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	context.AfterFunc(ctx, func() {
 		defer cancel()
@@ -48,7 +48,7 @@ func (l lingerListener) Accept() (net.Conn, error) {
 // serveStopping handles a request while the front lingers.
 func (f *Front) serveStopping(w http.ResponseWriter, r *http.Request) {
 	if requestTarget(r, f.prefix) == "/readyz" {
-		f.hold(w, r)
+		f.serveNotReady(w, r)
 		return
 	}
 	w.Header().Set("Connection", "close")

@@ -40,7 +40,7 @@ func TestDatabaseOutage(t *testing.T) {
 	}
 	retryable := func(from *wiretest.Host, method, target string, body any) {
 		t.Helper()
-		p := r.call(from, method, target, body).is(503, "STORE_UNAVAILABLE")
+		p := r.call(from, method, target, body).wantStatus(503, "STORE_UNAVAILABLE")
 		same(t, p.what+": Retry-After", p.header.Get("Retry-After"), "2")
 		same(t, p.what+" names the database", strings.Contains(string(p.body), name), false)
 	}
@@ -53,7 +53,7 @@ func TestDatabaseOutage(t *testing.T) {
 		retryable(beta, "POST", "/v1/relay/ack", m{"cursor": 0})
 		ready(503)
 		same(t, "readyz gives a reason", strings.Contains(string(r.call(nil, "GET", "/readyz", nil).body), "database"), true)
-		r.call(nil, "GET", "/healthz", nil).is(200)
+		r.call(nil, "GET", "/healthz", nil).wantStatus(200)
 	}
 
 	database.Stop(t)
@@ -75,5 +75,5 @@ func TestDatabaseOutage(t *testing.T) {
 	writesFail()
 	database.Set(t, "default_transaction_read_only", "off")
 	ready(200)
-	r.call(nil, "POST", "/v1/relay/enrol", enrolment).is(200)
+	r.call(nil, "POST", "/v1/relay/enrol", enrolment).wantStatus(200)
 }

@@ -20,36 +20,36 @@ func appendComma(b []byte, i int) []byte {
 	return b
 }
 
-// page is a large answer on its way: it is encoded into one buffer of fixed
+// pageWriter is a large answer on its way: it is encoded into one buffer of fixed
 // size, which is sent each time it is full. A page that fits is sent whole,
 // with its length.
-type page struct {
+type pageWriter struct {
 	c   *call
-	b   []byte // at most chunk is kept unsent; its capacity is pageBuffer
+	b   []byte // at most pageChunk bytes are kept unsent; its capacity is pageBufferSize
 	out *progress.Response
 	err error // of the first write that failed; nothing is sent after it
 }
 
-// chunk is how much of a page is encoded before it is sent.
-const chunk = 64 << 10
+// pageChunk is how much of a page is encoded before it is sent.
+const pageChunk = 64 << 10
 
-// pageBuffer leaves room to append what is small without looking.
-const pageBuffer = chunk + 8<<10
+// pageBufferSize leaves room to append what is small without looking.
+const pageBufferSize = pageChunk + 8<<10
 
-var pageBuffers = sync.Pool{New: func() any { b := make([]byte, 0, pageBuffer); return &b }}
+var pageBuffers = sync.Pool{New: func() any { b := make([]byte, 0, pageBufferSize); return &b }}
 
 // sendPage sends what encode appends. items are in memory until it returns.
-func (c *call) sendPage(items []store.Item, encode func(p *page)) {
+func (c *call) sendPage(items []store.Item, encode func(p *pageWriter)) {
 	buf := pageBuffers.Get().(*[]byte)
-	p := &page{c: c, b: (*buf)[:0], out: c.pageShare.slow.Response(c.w, c.times.Write, c.times.Answer, wireBytes(items))}
+	p := &pageWriter{c: c, b: (*buf)[:0], out: c.pageMemory.slow.Response(c.w, c.times.Write, c.times.Answer, wireBytes(items))}
 	defer p.out.Release()
 	encode(p)
 	if c.status == 0 {
-		c.answer(http.StatusOK, p.b)
+		c.sendResponse(http.StatusOK, p.b)
 	} else {
-		p.send()
+		p.flushBuffer()
 	}
-	c.cut = p.err != nil
+	c.truncated = p.err != nil
 	*buf = p.b[:0]
 	pageBuffers.Put(buf)
 }
@@ -61,39 +61,39 @@ func wireBytes(items []store.Item) (n int64) {
 	return n
 }
 
-// full sends the buffer once a chunk is in it.
-func (p *page) full() {
-	if len(p.b) >= chunk {
-		p.send()
+// flushIfFull sends the buffer once a chunk is in it.
+func (p *pageWriter) flushIfFull() {
+	if len(p.b) >= pageChunk {
+		p.flushBuffer()
 	}
 }
 
-func (p *page) send() {
+func (p *pageWriter) flushBuffer() {
 	if p.err == nil {
 		if p.c.status == 0 {
-			p.c.header(http.StatusOK, -1)
+			p.c.writeHeader(http.StatusOK, -1)
 		}
 		_, p.err = p.out.Write(p.b)
 	}
 	p.b = p.b[:0]
 }
 
-// bytes appends b as it is.
-func (p *page) bytes(b []byte) {
+// appendRaw appends b as it is.
+func (p *pageWriter) appendRaw(b []byte) {
 	for len(b) > 0 {
 		n := min(len(b), cap(p.b)-len(p.b))
 		p.b = append(p.b, b[:n]...)
 		b = b[n:]
-		p.full()
+		p.flushIfFull()
 	}
 }
 
-// base64 appends b in base64.
-func (p *page) base64(b []byte) {
+// appendBase64 appends b in base64.
+func (p *pageWriter) appendBase64(b []byte) {
 	for len(b) > 0 {
 		n := min(len(b), (cap(p.b)-len(p.b))/4*3) // whole groups: only the last piece is padded
 		p.b = base64.StdEncoding.AppendEncode(p.b, b[:n])
 		b = b[n:]
-		p.full()
+		p.flushIfFull()
 	}
 }

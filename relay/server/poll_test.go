@@ -29,21 +29,21 @@ func TestLongPollIsWokenByAPush(t *testing.T) {
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	done := r.poll(beta, "/v2/relay/items?after=0&wait=9000") // as long as there is
-	r.waits(1)
+	r.wantLongPolls(1)
 	r.pushed(alpha, mail(alpha, beta))
 	same(t, "items", len((<-done).page().Items), 1)
 	same(t, "with mail there", len(r.call(beta, "GET", wait25, nil).page().Items), 1)
-	r.waits(0)
+	r.wantLongPolls(0)
 }
 
 func TestLongPollsOfAKeyAreBounded(t *testing.T) {
 	r := newRig(t, limits(func(l *relay.Limits) { l.PollsPerKey = 2 }))
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	one, two := r.poll(beta, wait25), r.poll(beta, wait25)
-	r.waits(2)
+	r.wantLongPolls(2)
 	same(t, "a third", len(r.call(beta, "GET", wait25, nil).page().Items), 0)
 	other := r.poll(alpha, wait25)
-	r.waits(3)
+	r.wantLongPolls(3)
 	r.pushed(alpha, mail(alpha, beta))
 	same(t, "one", len((<-one).page().Items), 1)
 	same(t, "two", len((<-two).page().Items), 1)
@@ -55,13 +55,13 @@ func TestLongPollsEndAtAStop(t *testing.T) {
 	r := newRig(t)
 	beta := r.enrol("beta")
 	done := r.poll(beta, wait25)
-	r.waits(1)
-	began := time.Now()
+	r.wantLongPolls(1)
+	start := time.Now()
 	r.stop()
 	same(t, "items", len((<-done).page().Items), 0)
 	err := <-r.served
 	r.served <- err // for close
-	if took := time.Since(began); err != nil || took > 4*time.Second {
+	if took := time.Since(start); err != nil || took > 4*time.Second {
 		t.Errorf("stop: got %v after %v; want nil before requests are cut off", err, took)
 	}
 }
@@ -77,12 +77,12 @@ func TestClientThatGoesAwayFreesItsPoll(t *testing.T) {
 			_, err := r.client.Do(q)
 			done <- err
 		}()
-		r.waits(1)
+		r.wantLongPolls(1)
 		leave()
 		if err := <-done; err == nil {
 			t.Error("the poll was answered")
 		}
-		r.waits(0)
+		r.wantLongPolls(0)
 	}
 	r.pushed(alpha, mail(alpha, beta))
 }
@@ -91,29 +91,29 @@ func TestRevokedWhileItPolls(t *testing.T) {
 	r := newRig(t)
 	beta := r.enrol("beta")
 	done := r.poll(beta, wait25)
-	r.waits(1)
+	r.wantLongPolls(1)
 	must(r.relay.RevokeHost(t.Context(), beta.Pub(), relay.Deed{Actor: "test"}))
-	(<-done).is(401)
+	(<-done).wantStatus(401)
 }
 
 func TestBlockedWhileItPolls(t *testing.T) {
 	r := newRig(t)
 	beta := r.enrol("beta")
 	done := r.poll(beta, wait25)
-	r.waits(1)
+	r.wantLongPolls(1)
 	if _, err := r.relay.Block(t.Context(), beta.Pub(), time.Time{}, relay.Deed{Actor: "test", Reason: "it floods the others"}); err != nil {
 		t.Fatal(err)
 	}
-	(<-done).is(401).says(`{"error":"it floods the others","code":"DENIED"}`)
+	(<-done).wantStatus(401).wantBody(`{"error":"it floods the others","code":"DENIED"}`)
 }
 
 func TestEpochChangesWhileItPolls(t *testing.T) {
 	r := newRig(t)
 	beta := r.enrol("beta")
 	done := r.poll(beta, wait25+"&epoch="+r.epoch())
-	r.waits(1)
+	r.wantLongPolls(1)
 	epoch := must(r.relay.RotateEpoch(t.Context(), "test", "test"))
-	(<-done).is(409).says(`{"error":"the epoch has changed","epoch":"%s"}`, epoch)
+	(<-done).wantStatus(409).wantBody(`{"error":"the epoch has changed","epoch":"%s"}`, epoch)
 }
 
 // A pull that waited would also get an empty page, so the test checks the time waited.
@@ -127,7 +127,7 @@ func TestPullDoesNotWaitIfMaxWaitIsZero(t *testing.T) {
 			}
 		}
 	})
-	page := r.call(r.enrol("beta"), "GET", "/v2/relay/items?after=0&wait=1", nil).is(200).page()
+	page := r.call(r.enrol("beta"), "GET", "/v2/relay/items?after=0&wait=1", nil).wantStatus(200).page()
 	same(t, "items", len(page.Items), 0)
 	same(t, "time waited", <-waited, 0)
 }
@@ -136,14 +136,14 @@ func TestPullDoesNotWaitIfMaxWaitIsZero(t *testing.T) {
 func TestLongPollWakesWithoutMemory(t *testing.T) {
 	r := newRig(t, times(server.Times{Write: 5 * time.Second, Share: 20 * time.Millisecond}), noRates,
 		func(s *setup) {
-			s.Listener = func(l net.Listener) net.Listener { return small{l} }
+			s.Listener = func(l net.Listener) net.Listener { return smallBufferListener{l} }
 			s.Limits.BodyBytesInFlight = 5 * cap8
 		})
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	fill(r, alpha, beta, 5)
 	head := r.call(beta, "GET", wait25, nil).page().Items[4].Seq
 	done := r.poll(beta, fmt.Sprintf("/v2/relay/items?after=%d&wait=25", head))
-	r.waits(1)
+	r.wantLongPolls(1)
 	for range 4 { // all the pages that one host may hold
 		c := r.dial()
 		must(0, c.(*net.TCPConn).SetReadBuffer(4096))
@@ -152,5 +152,5 @@ func TestLongPollWakesWithoutMemory(t *testing.T) {
 		defer c.Close()
 	}
 	r.pushed(alpha, mail(alpha, beta))
-	(<-done).is(503, "BUSY")
+	(<-done).wantStatus(503, "BUSY")
 }

@@ -15,7 +15,7 @@ func TestPathPrefix(t *testing.T) {
 			for sent, want := range map[string]int{"": 200, prefix: 200, prefix + "x": 401, "/other": 401} {
 				r.url = root + sent
 				for _, target := range []string{"/healthz", "/v2/relay/items?after=0", "/v1/relay/messages?after=0"} {
-					r.call(alpha, "GET", target, nil).is(want)
+					r.call(alpha, "GET", target, nil).wantStatus(want)
 				}
 			}
 			w := httptest.NewRecorder()

@@ -8,58 +8,58 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func (c *call) senders() error {
+func (c *call) handlePutSenders() error {
 	var q struct {
-		List member `json:"list"`
-		Sig  member `json:"sig"`
+		List jsonField `json:"list"`
+		Sig  jsonField `json:"sig"`
 	}
-	if err := c.decode(&q); err != nil {
+	if err := c.decodeBody(&q); err != nil {
 		return err
 	}
-	sig, ok := text(q.Sig)
+	sig, ok := stringField(q.Sig)
 	if !ok {
 		return errSigType
 	}
-	return c.answerOK(c.relay.PutSenders(c.ctx, c.who, q.List, sig))
+	return c.sendOK(c.relay.PutSenders(c.ctx, c.caller, q.List, sig))
 }
 
-func (c *call) putEncAd() error {
+func (c *call) handlePutEncAd() error {
 	var q struct {
-		Ad  member `json:"ad"`
-		Sig member `json:"sig"`
+		Ad  jsonField `json:"ad"`
+		Sig jsonField `json:"sig"`
 	}
-	if err := c.decode(&q); err != nil {
+	if err := c.decodeBody(&q); err != nil {
 		return err
 	}
-	return c.answerOK(c.relay.PutEncAd(c.ctx, c.who, q.Ad, textOrEmpty(q.Sig)))
+	return c.sendOK(c.relay.PutEncAd(c.ctx, c.caller, q.Ad, stringOrEmpty(q.Sig)))
 }
 
-func (c *call) putEncKey() error {
+func (c *call) handlePutEncKey() error {
 	var q struct {
-		EncPub member `json:"enc_pub"`
-		Sig    member `json:"sig"`
+		EncPub jsonField `json:"enc_pub"`
+		Sig    jsonField `json:"sig"`
 	}
-	if err := c.decode(&q); err != nil {
+	if err := c.decodeBody(&q); err != nil {
 		return err
 	}
-	sig, ok := text(q.Sig)
+	sig, ok := stringField(q.Sig)
 	if !ok {
 		return errSigType
 	}
-	return c.answerOK(c.relay.PutEncKey(c.ctx, c.who, textOrEmpty(q.EncPub), sig))
+	return c.sendOK(c.relay.PutEncKey(c.ctx, c.caller, stringOrEmpty(q.EncPub), sig))
 }
 
-// encKey looks up a host's sealing keys by its key, or else by its name.
-func (c *call) encKey() error {
-	q, err := c.parameters("pubkey", "host")
+// handleGetEncKey looks up a host's sealing keys by its key, or else by its name.
+func (c *call) handleGetEncKey() error {
+	q, err := c.queryParams("pubkey", "host")
 	if err != nil {
 		return err
 	}
-	a, err := c.relay.EncKey(c.ctx, c.who, q["pubkey"], q["host"])
+	a, err := c.relay.EncKey(c.ctx, c.caller, q["pubkey"], q["host"])
 	if err != nil {
 		return err
 	}
-	c.answer(http.StatusOK, appendEncKey(nil, a))
+	c.sendResponse(http.StatusOK, appendEncKey(nil, a))
 	return nil
 }
 

@@ -10,9 +10,9 @@ import (
 // maxInteger is the largest integer that every JSON reader reads exactly.
 const maxInteger = 1<<53 - 1
 
-// parameters reads the parameters of these names. A name that stands twice, or an
+// queryParams reads the parameters of these names. A name that stands twice, or an
 // escape that is none, is refused; other names are not looked at.
-func (c *call) parameters(names ...string) (map[string]string, error) {
+func (c *call) queryParams(names ...string) (map[string]string, error) {
 	got := make(map[string]string, len(names))
 	for part := range strings.SplitSeq(c.query, "&") {
 		rawName, rawValue, _ := strings.Cut(part, "=")
@@ -31,8 +31,8 @@ func (c *call) parameters(names ...string) (map[string]string, error) {
 	return got, nil
 }
 
-// integer reads a parameter that is a plain decimal, 0 when it is not given.
-func integer(q map[string]string, name string) (int64, error) {
+// integerParam reads a parameter that is a plain decimal, 0 when it is not given.
+func integerParam(q map[string]string, name string) (int64, error) {
 	s, given := q[name]
 	if !given {
 		return 0, nil

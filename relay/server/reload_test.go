@@ -16,15 +16,15 @@ func TestSetLimits(t *testing.T) {
 	r := newRig(t)
 	a, b := r.enrol("a"), r.enrol("b")
 	push := func(items ...m) *reply { return r.call(a, "POST", "/v2/relay/items", m{"items": items}) }
-	push(mail(a, b), mail(a, b)).is(200)
+	push(mail(a, b), mail(a, b)).wantStatus(200)
 
 	r.setLimits(func(l *relay.Limits) { l.PushesPerMinute, l.EnrolPerMinute = 1, 1 })
 	same(t, "the earlier push still counts", push(mail(a, b)).results()[0].Status, "rejected:rate")
-	r.call(nil, "POST", "/v1/relay/challenge", m{}).is(429)
+	r.call(nil, "POST", "/v1/relay/challenge", m{}).wantStatus(429)
 
 	r.setLimits(func(l *relay.Limits) { l.MaxBatch, l.MaxPull, l.MaxQueueItems = 1, 1, 1 })
-	push(mail(a, b), mail(a, b)).is(400, "BAD_BATCH")
-	push(mail(a, b)).is(200)
+	push(mail(a, b), mail(a, b)).wantStatus(400, "BAD_BATCH")
+	push(mail(a, b)).wantStatus(200)
 	same(t, "page", len(r.call(b, "GET", "/v2/relay/items", nil).page().Items), 1)
 	same(t, "info", r.call(nil, "GET", "/v2/relay/info", nil).json()["limits"].(map[string]any)["max_batch"], any(1.0))
 
@@ -38,10 +38,10 @@ func TestSetLimitsKeepsWaitingPolls(t *testing.T) {
 	replies := make(chan *reply, 2)
 	poll := func() { replies <- r.call(b, "GET", "/v2/relay/items?wait=25", nil) }
 	go poll()
-	r.waits(1)
+	r.wantLongPolls(1)
 	r.setLimits(func(l *relay.Limits) { l.PollsPerKey, l.BodyBytesInFlight = 2, 8<<20 })
 	go poll()
-	r.waits(2)
+	r.wantLongPolls(2)
 	r.setLimits(func(l *relay.Limits) { l.Polls = 1 })
 	r.pushed(a, mail(a, b))
 	for range 2 {

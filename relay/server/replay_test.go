@@ -41,10 +41,10 @@ func TestReplayedRequests(t *testing.T) {
 
 	page := r.call(beta, "GET", "/v2/relay/items?after=0", nil).page()
 	ack := call("POST", "/v2/relay/ack", m{"epoch": epoch, "through": page.Items[0].Seq})
-	ack().is(200)
-	r.call(beta, "POST", "/v2/relay/ack", m{"epoch": epoch, "through": page.Items[1].Seq}).is(200)
+	ack().wantStatus(200)
+	r.call(beta, "POST", "/v2/relay/ack", m{"epoch": epoch, "through": page.Items[1].Seq}).wantStatus(200)
 	before = r.snapshot(alpha, beta)
-	ack().is(200) // below what was acknowledged since
+	ack().wantStatus(200) // below what was acknowledged since
 	same(t, "a push of what was acknowledged", push().results()[0].Status, "duplicate")
 	same(t, "the store", r.snapshot(alpha, beta), before)
 
@@ -53,13 +53,13 @@ func TestReplayedRequests(t *testing.T) {
 		return call("POST", "/v2/relay/senders", m{"list": json.RawMessage(l), "sig": sig})
 	}
 	wide := list(beta.Pub(), wire.PublicKey{1})
-	wide().is(200)
+	wide().wantStatus(200)
 	r.now.Add(time.Second.Milliseconds())
-	list(beta.Pub())().is(200)
+	list(beta.Pub())().wantStatus(200)
 	before = r.snapshot(alpha, beta)
-	wide().is(409, "NOT_NEWER")
+	wide().wantStatus(409, "NOT_NEWER")
 	same(t, "the sender list", r.snapshot(alpha, beta), before)
 
 	r.now.Add((5*time.Minute + time.Second).Milliseconds())
-	push().is(401).says(`{"error":"bad relay hop"}`)
+	push().wantStatus(401).wantBody(`{"error":"bad relay hop"}`)
 }

@@ -201,8 +201,8 @@ func (r *rig) call(from *wiretest.Host, method, target string, body any) *reply 
 	return r.do(r.request(from, method, target, body))
 }
 
-// is checks the status and, where it is given, the code.
-func (p *reply) is(status int, code ...string) *reply {
+// wantStatus checks the status and, where it is given, the code.
+func (p *reply) wantStatus(status int, code ...string) *reply {
 	p.t.Helper()
 	if p.status != status {
 		p.t.Errorf("%s: got %d %.300s; want %d", p.what, p.status, p.body, status)
@@ -213,8 +213,8 @@ func (p *reply) is(status int, code ...string) *reply {
 	return p
 }
 
-// says checks the whole body.
-func (p *reply) says(format string, args ...any) *reply {
+// wantBody checks the whole body.
+func (p *reply) wantBody(format string, args ...any) *reply {
 	p.t.Helper()
 	if want := fmt.Sprintf(format, args...); string(p.body) != want {
 		p.t.Errorf("%s: got %s; want %s", p.what, p.body, want)
@@ -235,11 +235,11 @@ func (p *reply) error() string {
 func (p *reply) json() map[string]any {
 	p.t.Helper()
 	var m map[string]any
-	p.into(&m)
+	p.decodeInto(&m)
 	return m
 }
 
-func (p *reply) into(v any) {
+func (p *reply) decodeInto(v any) {
 	p.t.Helper()
 	if err := json.Unmarshal(p.body, v); err != nil {
 		p.t.Fatalf("%s: the answer is no JSON: %v: %.300q", p.what, err, p.body)
@@ -254,7 +254,7 @@ func (r *rig) tryEnrol(h *wiretest.Host) *reply {
 
 func (r *rig) challenge(h *wiretest.Host) string {
 	r.t.Helper()
-	c := r.call(nil, "POST", "/v1/relay/challenge", m{"host": h.Name, "pubkey": h.Pub()}).is(200)
+	c := r.call(nil, "POST", "/v1/relay/challenge", m{"host": h.Name, "pubkey": h.Pub()}).wantStatus(200)
 	return c.json()["challenge"].(string)
 }
 
@@ -267,7 +267,7 @@ func enrolBody(h *wiretest.Host, challenge string) m {
 func (r *rig) enrol(name string) *wiretest.Host {
 	r.t.Helper()
 	h := wiretest.NewHost(name)
-	r.tryEnrol(h).is(200).says(`{"ok":true}`)
+	r.tryEnrol(h).wantStatus(200).wantBody(`{"ok":true}`)
 	return h
 }
 
@@ -301,7 +301,7 @@ func (p *reply) results() []result {
 	var a struct {
 		Results []result `json:"results"`
 	}
-	p.is(200).into(&a)
+	p.wantStatus(200).decodeInto(&a)
 	return a.Results
 }
 
@@ -334,7 +334,7 @@ type pulled struct {
 
 func (p *reply) page() (pg pulled) {
 	p.t.Helper()
-	p.is(200).into(&pg)
+	p.wantStatus(200).decodeInto(&pg)
 	return pg
 }
 
@@ -384,8 +384,8 @@ func (r *rig) snapshot(hosts ...*wiretest.Host) string {
 	return b.String()
 }
 
-// waits waits until so many long polls are waiting.
-func (r *rig) waits(polls int) {
+// wantLongPolls waits until so many long polls are waiting.
+func (r *rig) wantLongPolls(polls int) {
 	r.t.Helper()
 	r.eventually(fmt.Sprintf("%d long polls wait", polls), func() bool {
 		return must(r.relay.Status(context.Background())).LongPolls == polls

@@ -12,20 +12,20 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func (c *call) lookUpRotations() error {
+func (c *call) handleLookUpRotations() error {
 	var q struct {
-		Keys member `json:"keys"`
+		Keys jsonField `json:"keys"`
 	}
-	if err := c.decode(&q); err != nil {
+	if err := c.decodeBody(&q); err != nil {
 		return err
 	}
-	list, err := elements(q.Keys, relay.MaxRotationKeys)
+	list, err := arrayElements(q.Keys, relay.MaxRotationKeys)
 	if err != nil {
 		return err
 	}
 	keys := make([]wire.PublicKey, len(list))
 	for i, m := range list {
-		if keys[i], err = wire.ParsePublicKey(textOrEmpty(m)); err != nil {
+		if keys[i], err = wire.ParsePublicKey(stringOrEmpty(m)); err != nil {
 			return &httpError{http.StatusBadRequest, "BAD_KEY", "bad public key"}
 		}
 	}
@@ -35,27 +35,27 @@ func (c *call) lookUpRotations() error {
 	}
 	b := append([]byte(`{"rotations":[`), bytes.Join(records, []byte{','})...)
 	b = strconv.AppendBool(append(b, `],"more":`...), more)
-	c.answer(http.StatusOK, append(b, '}'))
+	c.sendResponse(http.StatusOK, append(b, '}'))
 	return nil
 }
 
-func (c *call) publishRotations() error {
+func (c *call) handlePublishRotations() error {
 	var q struct {
-		Rotations member `json:"rotations"`
+		Rotations jsonField `json:"rotations"`
 	}
-	if err := c.decode(&q); err != nil {
+	if err := c.decodeBody(&q); err != nil {
 		return err
 	}
-	records, err := elements(q.Rotations, store.MaxPublishedRotations)
+	records, err := arrayElements(q.Rotations, store.MaxPublishedRotations)
 	if err != nil {
 		return err
 	}
-	return c.answerOK(c.relay.PublishRotations(c.ctx, c.who, records))
+	return c.sendOK(c.relay.PublishRotations(c.ctx, c.caller, records))
 }
 
-// elements splits an array. It returns errBatch for any other value, and as
+// arrayElements splits an array. It returns errBatch for any other value, and as
 // soon as it finds more than limit elements.
-func elements(array member, limit int) (list [][]byte, err error) {
+func arrayElements(array jsonField, limit int) (list [][]byte, err error) {
 	dec := jsontext.NewDecoder(bytes.NewBuffer(array))
 	if tok, err := dec.ReadToken(); err != nil || tok.Kind() != '[' {
 		return nil, errBatch

@@ -17,16 +17,16 @@ func TestRotationRoutes(t *testing.T) {
 		return wire.MakeRotation(from.Key, to.Key, "alpha", to.Enc.Public(), r.clock())
 	}
 	first := link(a, b)
-	r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": first}).is(200)
+	r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": first}).wantStatus(200)
 	r.now.Add(1500)
-	res := r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": link(b, c)}).is(429, "ROTATION_LIMIT")
+	res := r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": link(b, c)}).wantStatus(429, "ROTATION_LIMIT")
 	same(t, "Retry-After", res.header.Get("Retry-After"), "86399")
 
 	const lookup, publish = "/v2/relay/rotations/lookup", "/v2/relay/rotations"
 	keys := slices.Repeat([]string{a.Pub().String()}, 101)
-	r.call(b, "POST", lookup, m{"keys": keys[:100]}).is(200).says(`{"rotations":[%s],"more":false}`, first)
-	r.call(b, "POST", lookup, m{"keys": keys}).is(400, "BAD_BATCH")
-	r.call(nil, "POST", lookup, m{"keys": keys[:1]}).is(401)
-	r.call(b, "POST", publish, m{"rotations": make([]int, 1001)}).is(400, "BAD_BATCH")
-	r.call(c, "POST", publish, m{"rotations": []any{link(b, c)}}).is(401)
+	r.call(b, "POST", lookup, m{"keys": keys[:100]}).wantStatus(200).wantBody(`{"rotations":[%s],"more":false}`, first)
+	r.call(b, "POST", lookup, m{"keys": keys}).wantStatus(400, "BAD_BATCH")
+	r.call(nil, "POST", lookup, m{"keys": keys[:1]}).wantStatus(401)
+	r.call(b, "POST", publish, m{"rotations": make([]int, 1001)}).wantStatus(400, "BAD_BATCH")
+	r.call(c, "POST", publish, m{"rotations": []any{link(b, c)}}).wantStatus(401)
 }

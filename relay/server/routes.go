@@ -11,55 +11,59 @@ import (
 // is asked with another method, is any other path: 401 without a valid hop,
 // 404 with one.
 var routes = map[string]func(*call) error{
-	"GET /healthz": (*call).healthz, "HEAD /healthz": (*call).healthz,
-	"GET /readyz": (*call).readyz, "HEAD /readyz": (*call).readyz,
+	"GET /healthz": (*call).handleHealthz, "HEAD /healthz": (*call).handleHealthz,
+	"GET /readyz": (*call).handleReadyz, "HEAD /readyz": (*call).handleReadyz,
 
-	"GET /v2/relay/info":       (*call).info,
-	"POST /v1/relay/challenge": (*call).challenge,
-	"POST /v1/relay/enrol":     (*call).enrol,
-	"POST /v2/relay/rotate":    (*call).rotate,
-	"POST /v2/relay/deny":      (*call).deny,
+	"GET /v2/relay/info":       (*call).handleInfo,
+	"POST /v1/relay/challenge": (*call).handleChallenge,
+	"POST /v1/relay/enrol":     (*call).handleEnrol,
+	"POST /v2/relay/rotate":    (*call).handleRotate,
+	"POST /v2/relay/deny":      (*call).handleDeny,
 
-	"POST /v2/relay/items":    mail((*call).push),
-	"GET /v2/relay/items":     mail((*call).pull),
-	"POST /v2/relay/ack":      mail((*call).ack),
-	"POST /v2/relay/senders":  signed((*call).senders),
-	"POST /v2/relay/enc-key":  signed((*call).putEncAd),
-	"GET /v2/relay/enc-key":   signed((*call).encKey),
-	"POST /v1/relay/enc-key":  signed((*call).putEncKey),
-	"GET /v1/relay/enc-key":   signed((*call).encKey),
-	"POST /v1/relay/messages": signed((*call).pushV1),
-	"GET /v1/relay/messages":  signed((*call).pullV1),
-	"POST /v1/relay/ack":      signed((*call).ackV1),
+	"POST /v2/relay/items":    requireMailSignature((*call).handlePush),
+	"GET /v2/relay/items":     requireMailSignature((*call).handlePull),
+	"POST /v2/relay/ack":      requireMailSignature((*call).handleAck),
+	"POST /v2/relay/senders":  requireSignature((*call).handlePutSenders),
+	"POST /v2/relay/enc-key":  requireSignature((*call).handlePutEncAd),
+	"GET /v2/relay/enc-key":   requireSignature((*call).handleGetEncKey),
+	"POST /v1/relay/enc-key":  requireSignature((*call).handlePutEncKey),
+	"GET /v1/relay/enc-key":   requireSignature((*call).handleGetEncKey),
+	"POST /v1/relay/messages": requireSignature((*call).handlePushV1),
+	"GET /v1/relay/messages":  requireSignature((*call).handlePullV1),
+	"POST /v1/relay/ack":      requireSignature((*call).handleAckV1),
 
-	"POST /v2/relay/rotations":        signed((*call).publishRotations),
-	"POST /v2/relay/rotations/lookup": signed((*call).lookUpRotations),
+	"POST /v2/relay/rotations":        requireSignature((*call).handlePublishRotations),
+	"POST /v2/relay/rotations/lookup": requireSignature((*call).handleLookUpRotations),
 }
 
-var anyOther = signed(func(*call) error { return errPath })
+var handleUnknownPath = requireSignature(func(*call) error { return errPath })
 
-func (c *call) endpoint() func(*call) error {
+func (c *call) findHandler() func(*call) error {
 	if c.metrics != nil && c.path == "/metrics" && (c.r.Method == http.MethodGet || c.r.Method == http.MethodHead) {
-		return (*call).scrape
+		return (*call).handleMetrics
 	}
 	if e, ok := routes[c.r.Method+" "+c.path]; ok {
 		return e
 	}
-	return anyOther
+	return handleUnknownPath
 }
 
 // findCandidates is relay.Relay.Candidates or MailCandidates.
 type findCandidates func(*relay.Relay, context.Context, relay.Hop) ([]relay.Candidate, error)
 
-// signed wraps an endpoint that requires a signed request.
-func signed(e func(*call) error) func(*call) error { return signedBy((*relay.Relay).Candidates, e) }
+// requireSignature wraps an endpoint that requires a signed request.
+func requireSignature(e func(*call) error) func(*call) error {
+	return withAuthentication((*relay.Relay).Candidates, e)
+}
 
-// mail is signed for an endpoint that checks its caller again.
-func mail(e func(*call) error) func(*call) error { return signedBy((*relay.Relay).MailCandidates, e) }
+// requireMailSignature is signed for an endpoint that checks its caller again.
+func requireMailSignature(e func(*call) error) func(*call) error {
+	return withAuthentication((*relay.Relay).MailCandidates, e)
+}
 
-func signedBy(find findCandidates, e func(*call) error) func(*call) error {
+func withAuthentication(find findCandidates, e func(*call) error) func(*call) error {
 	return func(c *call) error {
-		if err := c.hop(find); err != nil {
+		if err := c.authenticate(find); err != nil {
 			return err
 		}
 		c.relay.Came(len(c.r.Header["Cf-Connecting-Ip"]) > 0)

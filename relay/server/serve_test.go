@@ -29,7 +29,7 @@ func TestStopIsBounded(t *testing.T) {
 	io.Copy(io.Discard, c) // cut off
 }
 
-func TestUnaskedEndIsAnError(t *testing.T) {
+func TestUnexpectedEndOfServingIsAnError(t *testing.T) {
 	r := newRig(t)
 	l := must(net.Listen("tcp", "127.0.0.1:0"))
 	l.Close()
@@ -48,7 +48,7 @@ func (faulty) Observe(_ store.Tx, e relay.Effect) error {
 	return nil
 }
 
-func TestBugsAreAnsweredAndLogged(t *testing.T) {
+func TestPanicsReturn500AndAreLogged(t *testing.T) {
 	r := newRig(t, func(s *setup) {
 		s.Observers = []relay.Observer{faulty{}}
 		s.Limits.BodyBytesInFlight = 8 << 10 // two small bodies
@@ -65,34 +65,34 @@ func TestBugsAreAnsweredAndLogged(t *testing.T) {
 		"request failed":   r.call(alpha, "POST", "/v2/relay/items", m{"items": []any{mail(alpha, beta)}}),
 	} {
 		id := p.header.Get("X-Request-Id")
-		p.is(500).says(`{"error":"internal error, request %s","code":"INTERNAL"}`, id)
+		p.wantStatus(500).wantBody(`{"error":"internal error, request %s","code":"INTERNAL"}`, id)
 		same(t, msg, len(r.logs.find(map[string]string{"msg": msg, "level": "ERROR", "id": id})), 1)
 	}
 	for range 4 { // a bug keeps nothing of the memory for bodies
-		r.tryEnrol(wiretest.NewHost("bug")).is(500)
+		r.tryEnrol(wiretest.NewHost("bug")).wantStatus(500)
 	}
 	same(t, "items", must(r.relay.Status(t.Context())).Totals.Items, 0)
 }
 
 func TestHealth(t *testing.T) {
 	r := newRig(t)
-	r.call(nil, "GET", "/healthz", nil).is(200).says(`{"ok":true}`)
-	r.call(nil, "HEAD", "/healthz", nil).is(200).says(``)
-	r.call(nil, "GET", "/readyz", nil).is(200).says(`{"ok":true,"problems":[]}`)
+	r.call(nil, "GET", "/healthz", nil).wantStatus(200).wantBody(`{"ok":true}`)
+	r.call(nil, "HEAD", "/healthz", nil).wantStatus(200).wantBody(``)
+	r.call(nil, "GET", "/readyz", nil).wantStatus(200).wantBody(`{"ok":true,"problems":[]}`)
 	r.now.Add((3 * relay.BeatEvery).Milliseconds())
-	r.call(nil, "GET", "/readyz", nil).is(503).says(`{"ok":false,"problems":["no recent heartbeat was written to the store: check the relay's log and the disk"]}`)
-	r.call(nil, "GET", "/healthz", nil).is(200)
+	r.call(nil, "GET", "/readyz", nil).wantStatus(503).wantBody(`{"ok":false,"problems":["no recent heartbeat was written to the store: check the relay's log and the disk"]}`)
+	r.call(nil, "GET", "/healthz", nil).wantStatus(200)
 	must(0, r.relay.Beat(t.Context()))
-	r.call(nil, "GET", "/readyz?x=1", nil).is(200)
+	r.call(nil, "GET", "/readyz?x=1", nil).wantStatus(200)
 }
 
 func TestClosedStore(t *testing.T) {
 	r := newRig(t)
 	alpha := r.enrol("alpha")
 	must(0, r.store.Close())
-	r.call(nil, "GET", "/readyz", nil).is(503).says(`{"ok":false,"problems":["the store cannot be read: check the relay's log"]}`)
-	r.call(nil, "GET", "/healthz", nil).is(200)
-	r.call(alpha, "GET", "/v2/relay/items?after=0", nil).is(503, "STOPPING")
-	r.call(nil, "GET", "/v2/relay/info", nil).is(503, "STOPPING")
+	r.call(nil, "GET", "/readyz", nil).wantStatus(503).wantBody(`{"ok":false,"problems":["the store cannot be read: check the relay's log"]}`)
+	r.call(nil, "GET", "/healthz", nil).wantStatus(200)
+	r.call(alpha, "GET", "/v2/relay/items?after=0", nil).wantStatus(503, "STOPPING")
+	r.call(nil, "GET", "/v2/relay/info", nil).wantStatus(503, "STOPPING")
 	r.reopen()
 }

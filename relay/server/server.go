@@ -70,22 +70,22 @@ func (t Times) withDefaults(trust TrustMode) Times {
 
 // Server answers hosts over HTTP. Safe for concurrent use.
 type Server struct {
-	relay    *relay.Relay
-	trust    TrustMode
-	prefix   string
-	log      *slog.Logger
-	problems func(ctx context.Context) []string
-	metrics  http.Handler
-	answered func(Answer)
-	now      func() time.Time
-	times    Times
-	ids      requestIDs
-	pages    *pages
-	outages  outageLog
-	checks   readyChecks
+	relay      *relay.Relay
+	trust      TrustMode
+	prefix     string
+	log        *slog.Logger
+	problems   func(ctx context.Context) []string
+	metrics    http.Handler
+	onResponse func(Answer)
+	now        func() time.Time
+	times      Times
+	ids        requestIDs
+	pages      *pageLimiter
+	outages    outageLog
+	checks     readyChecks
 
-	lastBudget atomic.Pointer[budget]
-	payloads   *share // of hops being verified
+	lastBudget atomic.Pointer[memoryBudget]
+	payloads   *memoryPool // of hops being verified
 }
 
 // New makes a server.
@@ -98,12 +98,12 @@ func New(o Options) *Server {
 	}
 	times := o.Times.withDefaults(o.Trust)
 	return &Server{
-		relay: o.Relay, trust: o.Trust, log: o.Log, problems: o.Problems, metrics: o.Metrics, answered: o.Answered, now: o.Now, times: times,
+		relay: o.Relay, trust: o.Trust, log: o.Log, problems: o.Problems, metrics: o.Metrics, onResponse: o.Answered, now: o.Now, times: times,
 		prefix: o.PathPrefix,
 		ids:    newRequestIDs(),
-		pages:  newPages(),
+		pages:  newPageLimiter(),
 
-		payloads: newShare(maxPayloads, times.Share),
+		payloads: newMemoryPool(maxPayloads, times.Share),
 	}
 }
 

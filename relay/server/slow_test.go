@@ -95,7 +95,7 @@ func TestSlowClientsLeaveMemoryForOthers(t *testing.T) {
 					time.Sleep(time.Second)
 				}
 				time.Sleep(90 * time.Second)
-				r.call(beta, tc.method, "/v2/relay/items", tc.body).is(200)
+				r.call(beta, tc.method, "/v2/relay/items", tc.body).wantStatus(200)
 				got := map[string]int{}
 				for range 4 {
 					got[<-outcomes]++

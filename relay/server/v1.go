@@ -8,7 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func (c *call) pushV1() error {
+func (c *call) handlePushV1() error {
 	wires, err := wire.ParseV1Push(c.body, int(c.relay.Limits().MaxBatch))
 	var res relay.V1Result
 	switch {
@@ -19,7 +19,7 @@ func (c *call) pushV1() error {
 	case err != nil:
 		return errJSON
 	default:
-		if res, err = c.relay.PushV1(c.ctx, c.who, wires); err != nil {
+		if res, err = c.relay.PushV1(c.ctx, c.caller, wires); err != nil {
 			return err
 		}
 	}
@@ -31,56 +31,56 @@ func (c *call) pushV1() error {
 			status = http.StatusRequestEntityTooLarge
 		}
 	}
-	c.answer(status, append(b, '}'))
+	c.sendResponse(status, append(b, '}'))
 	return nil
 }
 
-func (c *call) pullV1() error {
-	got, err := c.parameters("after")
+func (c *call) handlePullV1() error {
+	got, err := c.queryParams("after")
 	if err != nil {
 		return err
 	}
-	after, err := integer(got, "after")
+	after, err := integerParam(got, "after")
 	if err != nil {
 		return err
 	}
 	c.releaseBody()
-	held, err := c.holdPage()
+	held, err := c.reservePage()
 	if err != nil {
 		return err
 	}
 	defer held.release()
-	p, err := c.relay.PullV1(c.ctx, c.who, after)
+	p, err := c.relay.PullV1(c.ctx, c.caller, after)
 	if err != nil {
 		return err
 	}
-	held.fit(p.Items)
-	c.sendPage(p.Items, func(out *page) { out.envelopes(p) })
+	held.shrinkTo(p.Items)
+	c.sendPage(p.Items, func(out *pageWriter) { out.appendV1Page(p) })
 	return nil
 }
 
-func (p *page) envelopes(v1 relay.V1Page) {
+func (p *pageWriter) appendV1Page(v1 relay.V1Page) {
 	p.b = append(p.b, `{"items":[`...)
 	for i := range v1.Items {
 		it := &v1.Items[i]
 		p.b = appendComma(p.b, i)
 		p.b = appendInt(append(p.b, `{"seq":`...), it.Seq)
 		p.b = append(p.b, `,"envelope":`...)
-		p.bytes(it.Wire) // the JSON that was pushed
+		p.appendRaw(it.Wire) // the JSON that was pushed
 		p.b = wire.AppendString(append(p.b, `,"from":`...), it.SenderHost)
 		p.b = append(p.b, '}')
-		p.full()
+		p.flushIfFull()
 	}
 	p.b = appendInt(append(p.b, `],"cursor":`...), v1.Cursor)
 	p.b = append(p.b, '}')
 }
 
-func (c *call) ackV1() error {
+func (c *call) handleAckV1() error {
 	var q struct {
-		Cursor member `json:"cursor"`
+		Cursor jsonField `json:"cursor"`
 	}
-	if err := c.decode(&q); err != nil {
+	if err := c.decodeBody(&q); err != nil {
 		return err
 	}
-	return c.answerOK(c.relay.AckV1(c.ctx, c.who, number(q.Cursor)))
+	return c.sendOK(c.relay.AckV1(c.ctx, c.caller, numberField(q.Cursor)))
 }

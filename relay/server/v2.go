@@ -10,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-func (c *call) push() error {
+func (c *call) handlePush() error {
 	limits := c.relay.Limits()
 	items, err := wire.ParsePush(c.body, int(limits.MaxBatch), int(limits.MaxTargets))
 	switch {
@@ -19,7 +19,7 @@ func (c *call) push() error {
 	case err != nil:
 		return errJSON
 	}
-	results, err := c.relay.Push(c.ctx, c.who, items)
+	results, err := c.relay.Push(c.ctx, c.caller, items)
 	if err != nil {
 		return err
 	}
@@ -27,7 +27,7 @@ func (c *call) push() error {
 	for i := range results {
 		size += 128 + len(results[i].ItemID) + len(results[i].Accept) + 128*len(results[i].Targets)
 	}
-	c.answer(http.StatusOK, appendResults(make([]byte, 0, size), results))
+	c.sendResponse(http.StatusOK, appendResults(make([]byte, 0, size), results))
 	return nil
 }
 
@@ -54,8 +54,8 @@ func appendResults(b []byte, results []relay.PushResult) []byte {
 	return append(b, `]}`...)
 }
 
-func (c *call) pull() error {
-	q, err := c.pullQuery()
+func (c *call) handlePull() error {
+	q, err := c.parsePullQuery()
 	if err != nil {
 		return err
 	}
@@ -65,18 +65,18 @@ func (c *call) pull() error {
 	if e, ok := errors.AsType[*relay.Error](err); ok && e.Kind == relay.Conflict && e.At != nil {
 		b := wire.AppendString([]byte(`{"error":`), e.Text)
 		b = wire.AppendString(append(b, `,"epoch":`...), e.At.Epoch)
-		c.answer(http.StatusConflict, append(b, '}'))
+		c.sendResponse(http.StatusConflict, append(b, '}'))
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	c.sendPage(p.Items, func(out *page) { out.items(p) })
+	c.sendPage(p.Items, func(out *pageWriter) { out.appendPage(p) })
 	return nil
 }
 
-func (c *call) pullQuery() (q relay.PullQuery, err error) {
-	got, err := c.parameters("after", "limit", "max_bytes", "epoch", "wait")
+func (c *call) parsePullQuery() (q relay.PullQuery, err error) {
+	got, err := c.queryParams("after", "limit", "max_bytes", "epoch", "wait")
 	if err != nil {
 		return q, err
 	}
@@ -85,7 +85,7 @@ func (c *call) pullQuery() (q relay.PullQuery, err error) {
 		name string
 		to   *int64
 	}{{"after", &q.After}, {"limit", &limit}, {"max_bytes", &q.MaxBytes}, {"wait", &wait}} {
-		if *p.to, err = integer(got, p.name); err != nil {
+		if *p.to, err = integerParam(got, p.name); err != nil {
 			return q, err
 		}
 	}
@@ -100,11 +100,11 @@ func (c *call) pullQuery() (q relay.PullQuery, err error) {
 // budget until done is called, which is also required after an error.
 func (c *call) readPage(q relay.PullQuery) (p relay.Page, done func(), err error) {
 	if c.pageFits() {
-		budget := &growingPage{heldPage: heldPage{from: c.pages, share: c.pageShare, key: c.who.Key}, now: c.now}
-		p, err = c.relay.PullWithin(c.ctx, c.who, q, budget)
-		c.waited = budget.waited()
+		budget := &growingReservation{pageReservation: pageReservation{limiter: c.pages, memory: c.pageMemory, key: c.caller.Key}, now: c.now}
+		p, err = c.relay.PullWithin(c.ctx, c.caller, q, budget)
+		c.waited = budget.timeWaited()
 		if !errors.Is(err, relay.ErrPageBudget) {
-			return p, budget.fit(p.Items), err
+			return p, budget.shrinkTo(p.Items), err
 		}
 		budget.release()
 		q.Wait = 0 // there are items
@@ -115,30 +115,30 @@ func (c *call) readPage(q relay.PullQuery) (p relay.Page, done func(), err error
 // queueForPage is readPage when memory is short. It waits for the memory before it
 // reads the page, which takes more store reads.
 func (c *call) queueForPage(q relay.PullQuery) (p relay.Page, done func(), err error) {
-	held, err := c.holdPage()
+	held, err := c.reservePage()
 	if err != nil {
 		return p, func() {}, err
 	}
 	now := q
 	now.Wait = 0
-	p, err = c.relay.Pull(c.ctx, c.who, now)
+	p, err = c.relay.Pull(c.ctx, c.caller, now)
 	if err != nil || len(p.Items) > 0 || q.Wait == 0 {
-		return p, held.fit(p.Items), err
+		return p, held.shrinkTo(p.Items), err
 	}
 	held.release() // a poll must not hold a share while it waits
 	since := c.now()
-	p, err = c.relay.Pull(c.ctx, c.who, q)
+	p, err = c.relay.Pull(c.ctx, c.caller, q)
 	c.waited = c.now().Sub(since)
 	if err != nil || len(p.Items) == 0 {
 		return p, func() {}, err
 	}
-	if held, err = c.holdPage(); err != nil {
+	if held, err = c.reservePage(); err != nil {
 		return p, func() {}, err
 	}
-	return p, held.fit(p.Items), nil
+	return p, held.shrinkTo(p.Items), nil
 }
 
-func (p *page) items(pg relay.Page) {
+func (p *pageWriter) appendPage(pg relay.Page) {
 	p.b = wire.AppendString(append(p.b, `{"epoch":`...), pg.Epoch)
 	p.b = appendInt(append(p.b, `,"head_seq":`...), pg.HeadSeq)
 	p.b = append(p.b, `,"items":[`...)
@@ -150,31 +150,31 @@ func (p *page) items(pg relay.Page) {
 		p.b = wire.AppendString(append(p.b, `,"item_id":`...), it.ID)
 		p.b = wire.AppendString(append(p.b, `,"sender_pubkey":`...), it.Sender.String())
 		p.b = append(p.b, `,"wire_b64":"`...)
-		p.base64(it.Wire)
+		p.appendBase64(it.Wire)
 		p.b = append(p.b, `"}`...)
-		p.full()
+		p.flushIfFull()
 	}
 	p.b = appendInt(append(p.b, `],"last_seq":`...), pg.LastSeq)
 	p.b = strconv.AppendBool(append(p.b, `,"more":`...), pg.More)
 	p.b = append(p.b, '}')
 }
 
-func (c *call) ack() error {
+func (c *call) handleAck() error {
 	var q struct {
-		Epoch   member `json:"epoch"`
-		Through member `json:"through"`
+		Epoch   jsonField `json:"epoch"`
+		Through jsonField `json:"through"`
 	}
-	if err := c.decode(&q); err != nil {
+	if err := c.decodeBody(&q); err != nil {
 		return err
 	}
 	// An epoch that is no string is not the current one.
-	a, err := c.relay.Ack(c.ctx, c.who, textOrEmpty(q.Epoch), number(q.Through))
+	a, err := c.relay.Ack(c.ctx, c.caller, stringOrEmpty(q.Epoch), numberField(q.Through))
 	if err != nil {
 		return err
 	}
 	b := appendInt([]byte(`{"acked_through":`), a.AckedThrough)
 	b = appendInt(append(b, `,"deleted":`...), a.Deleted)
 	b = appendInt(append(b, `,"head_seq":`...), a.HeadSeq)
-	c.answer(http.StatusOK, append(b, '}'))
+	c.sendResponse(http.StatusOK, append(b, '}'))
 	return nil
 }

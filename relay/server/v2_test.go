@@ -16,15 +16,15 @@ import (
 
 func escape(k wire.PublicKey) string { return url.QueryEscape(k.String()) }
 
-func TestC13_TwoHostsNamedBeta(t *testing.T) {
+func TestTwoHostsNamedBeta(t *testing.T) {
 	r := newRig(t)
 	alpha, beta, other := r.enrol("alpha"), r.enrol("beta"), r.enrol("beta")
 	r.pushed(alpha, mail(alpha, beta))
 
 	_, w := alpha.Envelope(beta, "hello", "hi") // a
-	r.call(alpha, "POST", "/v1/relay/messages", envelopes(w)).is(413).says(`{"stored":0,"error":"recipient host ambiguous"}`)
+	r.call(alpha, "POST", "/v1/relay/messages", envelopes(w)).wantStatus(413).wantBody(`{"stored":0,"error":"recipient host ambiguous"}`)
 
-	info := r.call(nil, "GET", "/v2/relay/info", nil).is(200).json() // b
+	info := r.call(nil, "GET", "/v2/relay/info", nil).wantStatus(200).json() // b
 	same(t, "b: relay key", info["relay_pubkey"].(string), r.relay.Key().String())
 	same(t, "b: retention", info["limits"].(m)["retention_days"].(float64), 14)
 	if _, has := info["you"]; has {
@@ -32,7 +32,7 @@ func TestC13_TwoHostsNamedBeta(t *testing.T) {
 	}
 
 	for _, h := range []*wiretest.Host{beta, other} { // c
-		you := r.call(h, "GET", "/v2/relay/info", nil).is(200).json()["you"].(m)
+		you := r.call(h, "GET", "/v2/relay/info", nil).wantStatus(200).json()["you"].(m)
 		same(t, "c: pubkey", you["pubkey"].(string), h.Pub().String())
 		same(t, "c: host", you["host"].(string), "beta")
 	}
@@ -41,7 +41,7 @@ func TestC13_TwoHostsNamedBeta(t *testing.T) {
 		q := r.request(h, "GET", "/v1/relay/messages?after=0", nil)
 		q.Header.Del(wire.HeaderKey)
 		var p v1Page
-		r.do(q).is(200).into(&p)
+		r.do(q).wantStatus(200).decodeInto(&p)
 		same(t, "d: items", len(p.Items), want)
 	}
 
@@ -51,31 +51,31 @@ func TestC13_TwoHostsNamedBeta(t *testing.T) {
 
 	q := r.request(beta, "GET", target, nil) // f
 	q.URL.RawQuery = strings.Replace(q.URL.RawQuery, "after=0", "after=1", 1)
-	r.do(q).is(401).says(`{"error":"bad relay hop"}`)
+	r.do(q).wantStatus(401).wantBody(`{"error":"bad relay hop"}`)
 
-	r.call(beta, "GET", "/v2/relay/items?after=0&epoch=stale", nil).is(409). // g
-											says(`{"error":"the epoch has changed","epoch":"%s"}`, epoch)
+	r.call(beta, "GET", "/v2/relay/items?after=0&epoch=stale", nil).wantStatus(409). // g
+												wantBody(`{"error":"the epoch has changed","epoch":"%s"}`, epoch)
 
 	q = r.request(beta, "GET", target, nil) // h
 	q.Header.Set(wire.HeaderTS, "NaN")
-	r.do(q).is(401).says(`{"error":"bad relay hop"}`)
+	r.do(q).wantStatus(401).wantBody(`{"error":"bad relay hop"}`)
 
 	next := wiretest.NewHost("beta") // i
 	doc := wire.MakeRotation(beta.Key, next.Key, "beta", next.Enc.Public(), r.clock())
-	r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": json.RawMessage(doc)}).is(200).says(`{"moved":1}`)
+	r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": json.RawMessage(doc)}).wantStatus(200).wantBody(`{"moved":1}`)
 
 	same(t, "j: items of the new key", len(r.call(next, "GET", target, nil).page().Items), 1) // j
-	r.call(beta, "GET", target, nil).is(401).says(`{"error":"bad relay hop"}`)
-	r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": json.RawMessage(doc)}).is(404, "NOT_ENROLLED")
+	r.call(beta, "GET", target, nil).wantStatus(401).wantBody(`{"error":"bad relay hop"}`)
+	r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": json.RawMessage(doc)}).wantStatus(404, "NOT_ENROLLED")
 }
 
-func TestPushAnswers(t *testing.T) {
+func TestPushResponses(t *testing.T) {
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxBatch, l.PushesPerMinute = 3, 4 }))
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	id, w := alpha.Envelope(beta, "hello", "hi")
 	bad := m{"kind": "letter", "item_id": "x\"\u2028", "targets": []any{}}
 	good := item("envelope", id, w, beta)
-	p := r.call(alpha, "POST", "/v2/relay/items", m{"items": []any{bad, good, m{"item_id": 7}}, "extra": 1}).is(200)
+	p := r.call(alpha, "POST", "/v2/relay/items", m{"items": []any{bad, good, m{"item_id": 7}}, "extra": 1}).wantStatus(200)
 	res := p.results()
 	same(t, "results", len(res), 3)
 	same(t, "first", res[0].ItemID+" "+res[0].Status, "x\"\u2028 rejected:bad kind")
@@ -93,14 +93,14 @@ func TestPushAnswers(t *testing.T) {
 	same(t, "again", r.push(alpha, good)[0].Status, "duplicate")
 
 	for _, body := range []string{`{}`, `[]`, `{"items":{}}`, `{"items":null}`, `{"items":[1,2,3,4]}`, `null`} {
-		r.call(alpha, "POST", "/v2/relay/items", body).is(400, "BAD_BATCH")
+		r.call(alpha, "POST", "/v2/relay/items", body).wantStatus(400, "BAD_BATCH")
 	}
-	r.call(alpha, "POST", "/v2/relay/items", `{"items":[]}`).is(200).says(`{"results":[]}`)
+	r.call(alpha, "POST", "/v2/relay/items", `{"items":[]}`).wantStatus(200).wantBody(`{"results":[]}`)
 	r.push(alpha, good)
 	same(t, "over the rate", r.push(alpha, good)[0].Status, "rejected:rate")
 }
 
-func TestC5_PagesAndAcks(t *testing.T) {
+func TestPagesAndAcks(t *testing.T) {
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxPull = 2 }))
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	for range 3 {
@@ -121,7 +121,7 @@ func TestC5_PagesAndAcks(t *testing.T) {
 
 	for _, q := range []string{"after=-1", "after=", "after=1.5", "after=+1", "after=%2B1", "after=1e3", "after=0x1", "after=9007199254740992",
 		"after=99999999999999999999", "after=1&after=1", "after=0&%61fter=0", "limit=-1", "limit=x", "wait=-1", "wait=1&wait=1", "epoch=a&epoch=a", "epoch=%zz", "%zz=1"} {
-		r.call(beta, "GET", "/v2/relay/items?"+q, nil).is(400, "BAD_QUERY")
+		r.call(beta, "GET", "/v2/relay/items?"+q, nil).wantStatus(400, "BAD_QUERY")
 	}
 	same(t, "unknown parameters", len(pull("x=1&x=2&after=0&AFTER=9&after%20=7").Items), 2)
 
@@ -130,12 +130,12 @@ func TestC5_PagesAndAcks(t *testing.T) {
 		return r.call(beta, "POST", "/v2/relay/ack", m{"epoch": e, "through": through})
 	}
 	for _, through := range []any{4, -1, 1.5, "2", nil, true, []int{1}, 1e300} {
-		ack(epoch, through).is(400).says(`{"error":"through is no sequence number of this queue","code":"BAD_ACK",%s`, at)
+		ack(epoch, through).wantStatus(400).wantBody(`{"error":"through is no sequence number of this queue","code":"BAD_ACK",%s`, at)
 	}
-	r.call(beta, "POST", "/v2/relay/ack", m{"epoch": epoch}).is(400, "BAD_ACK")
-	ack("stale", 2).is(409).says(`{"error":"the epoch has changed","code":"EPOCH",%s`, at)
-	r.call(beta, "POST", "/v2/relay/ack", m{"epoch": 7, "through": 2}).is(409, "EPOCH")
-	ack(epoch, json.RawMessage(`2e0`)).is(200).says(`{"acked_through":2,"deleted":2,"head_seq":3}`)
+	r.call(beta, "POST", "/v2/relay/ack", m{"epoch": epoch}).wantStatus(400, "BAD_ACK")
+	ack("stale", 2).wantStatus(409).wantBody(`{"error":"the epoch has changed","code":"EPOCH",%s`, at)
+	r.call(beta, "POST", "/v2/relay/ack", m{"epoch": 7, "through": 2}).wantStatus(409, "EPOCH")
+	ack(epoch, json.RawMessage(`2e0`)).wantStatus(200).wantBody(`{"acked_through":2,"deleted":2,"head_seq":3}`)
 	p = pull("after=0")
 	same(t, "left", fmt.Sprint(len(p.Items), p.Items[0].Seq), "1 3")
 }
@@ -157,9 +157,9 @@ func TestPullServesTheExactBytes(t *testing.T) {
 		same(t, "bytes", string(p.Items[i].Wire), string(w))
 	}
 	same(t, "the receipt", p.Items[6].Kind+" "+p.Items[6].ItemID+" "+p.Items[6].Sender, "receipt "+rid+" "+alpha.Pub().String())
-	v1 := r.call(beta, "GET", "/v1/relay/messages?after=0", nil).is(200)
+	v1 := r.call(beta, "GET", "/v1/relay/messages?after=0", nil).wantStatus(200)
 	var pg v1Page
-	v1.into(&pg)
+	v1.decodeInto(&pg)
 	same(t, "v1 items", len(pg.Items), 6)
 	same(t, "v1 cursor", pg.Cursor, 7)
 	for i, w := range want {
@@ -170,7 +170,7 @@ func TestPullServesTheExactBytes(t *testing.T) {
 	same(t, "its wire", strings.Contains(string(small.body), `"wire_b64":"`+base64.StdEncoding.EncodeToString(rw)+`"`), true)
 }
 
-func TestJ1_SenderList(t *testing.T) {
+func TestSenderList(t *testing.T) {
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	put := func(list []byte, sig string) *reply {
@@ -183,18 +183,18 @@ func TestJ1_SenderList(t *testing.T) {
 		}
 		return put(wire.MakeSenderList(by.Key, list, iat))
 	}
-	made(beta, 1, r.clock().Add(6*time.Minute)).is(400, "BAD_LIST")
-	made(beta, 1025, r.clock()).is(400, "BAD_LIST")
-	made(alpha, 1, r.clock()).is(400, "BAD_LIST") // for another host
+	made(beta, 1, r.clock().Add(6*time.Minute)).wantStatus(400, "BAD_LIST")
+	made(beta, 1025, r.clock()).wantStatus(400, "BAD_LIST")
+	made(alpha, 1, r.clock()).wantStatus(400, "BAD_LIST") // for another host
 	list, _ := wire.MakeSenderList(beta.Key, nil, r.clock())
-	put(list, alpha.Key.Sign(list)).is(401, "BAD_SIGNATURE")
-	made(beta, 1024, r.clock()).is(200)
-	made(beta, 2, r.clock()).is(409, "NOT_NEWER")
-	made(beta, 2, r.clock().Add(-time.Second)).is(409, "NOT_NEWER")
-	made(beta, 2, r.clock().Add(time.Second)).is(200)
+	put(list, alpha.Key.Sign(list)).wantStatus(401, "BAD_SIGNATURE")
+	made(beta, 1024, r.clock()).wantStatus(200)
+	made(beta, 2, r.clock()).wantStatus(409, "NOT_NEWER")
+	made(beta, 2, r.clock().Add(-time.Second)).wantStatus(409, "NOT_NEWER")
+	made(beta, 2, r.clock().Add(time.Second)).wantStatus(200)
 }
 
-func TestJ11_InfoWithABadHop(t *testing.T) {
+func TestInfoWithABadSignature(t *testing.T) {
 	r := newRig(t)
 	alpha := r.enrol("alpha")
 	for name, spoil := range map[string]func(h map[string][]string){
@@ -206,14 +206,14 @@ func TestJ11_InfoWithABadHop(t *testing.T) {
 	} {
 		q := r.request(alpha, "GET", "/v2/relay/info", nil)
 		spoil(q.Header)
-		if _, has := r.do(q).is(200).json()["you"]; has {
+		if _, has := r.do(q).wantStatus(200).json()["you"]; has {
 			t.Errorf("%s: got a you; want none", name)
 		}
 	}
 	// A body that nobody signed, and one that is too large to look at.
 	q := r.request(alpha, "GET", "/v2/relay/info", nil)
 	q.Body, q.ContentLength = r.request(nil, "GET", "/", strings.Repeat("x", 100)).Body, 100
-	if _, has := r.do(q).is(200).json()["you"]; has {
+	if _, has := r.do(q).wantStatus(200).json()["you"]; has {
 		t.Error("unsigned body: got a you; want none")
 	}
 }
@@ -221,7 +221,7 @@ func TestJ11_InfoWithABadHop(t *testing.T) {
 func TestInfo(t *testing.T) {
 	r := newRig(t)
 	alpha := r.enrol("alpha")
-	info := r.call(nil, "GET", "/v2/relay/info", nil).is(200).json()
+	info := r.call(nil, "GET", "/v2/relay/info", nil).wantStatus(200).json()
 	same(t, "v", info["v"].(float64), 2)
 	same(t, "version", info["version"].(string), "test")
 	got := info["limits"].(m)
@@ -239,12 +239,12 @@ func TestInfo(t *testing.T) {
 	}
 	same(t, "no ad", you(), `null`)
 	sig := alpha.Key.Sign(wire.EncKeyV1Payload("alpha", alpha.Enc.Public()))
-	r.call(alpha, "POST", "/v1/relay/enc-key", m{"enc_pub": alpha.Enc.Public(), "sig": sig}).is(200)
+	r.call(alpha, "POST", "/v1/relay/enc-key", m{"enc_pub": alpha.Enc.Public(), "sig": sig}).wantStatus(200)
 	enc := alpha.Enc.Public()
 	same(t, "v1 alone", you(), fmt.Sprintf(`{"enc_pub":null,"exp":null,"v1":"%s"}`, enc))
 	exp := r.clock().Add(wire.EncAdLifetime)
 	ad, adSig := wire.MakeEncAd(alpha.Key, "alpha", enc, r.clock(), exp)
-	r.call(alpha, "POST", "/v2/relay/enc-key", m{"ad": json.RawMessage(ad), "sig": adSig}).is(200)
+	r.call(alpha, "POST", "/v2/relay/enc-key", m{"ad": json.RawMessage(ad), "sig": adSig}).wantStatus(200)
 	same(t, "both", you(), fmt.Sprintf(`{"enc_pub":"%s","exp":"%s","v1":"%s"}`, enc, wire.FormatTime(exp), enc))
 }
 
@@ -253,18 +253,18 @@ func TestEncKey(t *testing.T) {
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	enc := beta.Enc.Public()
 	ad, sig := wire.MakeEncAd(beta.Key, "beta", enc, r.clock(), r.clock().Add(time.Hour))
-	r.call(beta, "POST", "/v2/relay/enc-key", m{"ad": json.RawMessage(ad), "sig": alpha.Key.Sign(ad)}).is(400, "BAD_AD")
-	r.call(beta, "POST", "/v2/relay/enc-key", m{"ad": json.RawMessage(ad)}).is(400, "BAD_AD")
-	r.call(beta, "POST", "/v2/relay/enc-key", m{"ad": json.RawMessage(ad), "sig": sig}).is(200).says(`{"ok":true}`)
+	r.call(beta, "POST", "/v2/relay/enc-key", m{"ad": json.RawMessage(ad), "sig": alpha.Key.Sign(ad)}).wantStatus(400, "BAD_AD")
+	r.call(beta, "POST", "/v2/relay/enc-key", m{"ad": json.RawMessage(ad)}).wantStatus(400, "BAD_AD")
+	r.call(beta, "POST", "/v2/relay/enc-key", m{"ad": json.RawMessage(ad), "sig": sig}).wantStatus(200).wantBody(`{"ok":true}`)
 	get := "/v2/relay/enc-key?host=beta"
-	r.call(alpha, "GET", get, nil).is(200).says(`{"host":"beta","host_pubkey":"%s","enc_pub":"%s","ad":%s,"ad_sig":"%s"}`, beta.Pub(), enc, ad, sig)
-	r.call(alpha, "GET", get+"&host=beta", nil).is(400, "BAD_QUERY")
+	r.call(alpha, "GET", get, nil).wantStatus(200).wantBody(`{"host":"beta","host_pubkey":"%s","enc_pub":"%s","ad":%s,"ad_sig":"%s"}`, beta.Pub(), enc, ad, sig)
+	r.call(alpha, "GET", get+"&host=beta", nil).wantStatus(400, "BAD_QUERY")
 
 	other := wiretest.NewHost("x").Enc.Public()
-	r.call(beta, "POST", "/v1/relay/enc-key", m{"enc_pub": other, "sig": sig}).is(401, "BAD_SIGNATURE")
+	r.call(beta, "POST", "/v1/relay/enc-key", m{"enc_pub": other, "sig": sig}).wantStatus(401, "BAD_SIGNATURE")
 	v1Sig := beta.Key.Sign(wire.EncKeyV1Payload("beta", other))
-	r.call(beta, "POST", "/v1/relay/enc-key", m{"enc_pub": other, "sig": v1Sig}).is(200)
-	r.call(alpha, "GET", get, nil).is(200).says(`{"host":"beta","host_pubkey":"%s","enc_pub":"%s","sig":"%s","ad":%s,"ad_sig":"%s"}`, beta.Pub(), other, v1Sig, ad, sig)
+	r.call(beta, "POST", "/v1/relay/enc-key", m{"enc_pub": other, "sig": v1Sig}).wantStatus(200)
+	r.call(alpha, "GET", get, nil).wantStatus(200).wantBody(`{"host":"beta","host_pubkey":"%s","enc_pub":"%s","sig":"%s","ad":%s,"ad_sig":"%s"}`, beta.Pub(), other, v1Sig, ad, sig)
 	r.now.Add(time.Hour.Milliseconds())
-	r.call(alpha, "GET", get, nil).is(200).says(`{"host":"beta","host_pubkey":"%s","enc_pub":"%s","sig":"%s"}`, beta.Pub(), other, v1Sig)
+	r.call(alpha, "GET", get, nil).wantStatus(200).wantBody(`{"host":"beta","host_pubkey":"%s","enc_pub":"%s","sig":"%s"}`, beta.Pub(), other, v1Sig)
 }

@@ -25,34 +25,34 @@ const OtherRoute = "other"
 // endpointNames are the methods and routes of the endpoints, by what is asked.
 var endpointNames = func() map[string][2]string {
 	names := map[string][2]string{"GET /metrics": {"GET", "/metrics"}, "HEAD /metrics": {"GET", "/metrics"}}
-	for asked := range routes {
-		method, route, _ := strings.Cut(asked, " ")
+	for pattern := range routes {
+		method, route, _ := strings.Cut(pattern, " ")
 		if method == http.MethodHead {
 			method = http.MethodGet
 		}
-		names[asked] = [2]string{method, route}
+		names[pattern] = [2]string{method, route}
 	}
 	return names
 }()
 
-// tell tells of the request.
-func (c *call) tell(took time.Duration) {
-	if c.answered == nil {
+// reportResponse tells of the request.
+func (c *call) reportResponse(took time.Duration) {
+	if c.onResponse == nil {
 		return
 	}
 	name, ok := endpointNames[c.r.Method+" "+c.path]
 	if !ok || c.metrics == nil && name[1] == "/metrics" {
 		name = [2]string{OtherRoute, OtherRoute}
 	}
-	c.answered(Answer{Method: name[0], Route: name[1], Status: c.status, Code: c.code, Took: took - c.waited, Waited: c.waited, Gone: c.gone})
+	c.onResponse(Answer{Method: name[0], Route: name[1], Status: c.status, Code: c.code, Took: took - c.waited, Waited: c.waited, Gone: c.clientClosed})
 }
 
-// scrape has the handler of the metrics answer.
-func (c *call) scrape() error {
+// handleMetrics has the handler of the metrics answer.
+func (c *call) handleMetrics() error {
 	_ = c.rc.SetWriteDeadline(time.Now().Add(min(c.times.Write, c.times.Answer)))
 	c.w.Header()["X-Request-Id"] = []string{c.id}
-	if c.unread {
-		c.w.Header()["Connection"] = closing
+	if c.bodyUnread {
+		c.w.Header()["Connection"] = connectionClose
 	}
 	c.metrics.ServeHTTP(&statusWriter{c.w, c}, c.r)
 	return nil

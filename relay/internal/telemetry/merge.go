@@ -47,24 +47,24 @@ type mergeQueue[T any] struct {
 
 // mergeSteps describes one series of counts.
 type mergeSteps[T any] struct {
-	series string
-	take   func() [][]T                        // removes the new batches from memory
-	update func(*hostKeys, T) (_ T, keep bool) // applies rotations and purges
-	merge  func(store.Tx, []T) error
+	series      string
+	takeBatches func() [][]T                        // removes the new batches from memory
+	update      func(*hostKeys, T) (_ T, keep bool) // applies rotations and purges
+	merge       func(store.Tx, []T) error
 }
 
 // flush merges the queued batches and then the new ones, each in one transaction.
 func (q *mergeQueue[T]) flush(ctx context.Context, env *Env, steps mergeSteps[T]) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if err := q.drain(ctx, env, steps); err != nil {
+	if err := q.mergeQueued(ctx, env, steps); err != nil {
 		return err // New counts stay in memory, where their size is limited.
 	}
-	q.batches = steps.take()
-	return q.drain(ctx, env, steps)
+	q.batches = steps.takeBatches()
+	return q.mergeQueued(ctx, env, steps)
 }
 
-func (q *mergeQueue[T]) drain(ctx context.Context, env *Env, steps mergeSteps[T]) error {
+func (q *mergeQueue[T]) mergeQueued(ctx context.Context, env *Env, steps mergeSteps[T]) error {
 	for ; len(q.batches) > 0; q.batches, q.merged = q.batches[1:], q.merged+1 {
 		var batch []T
 		err := env.View(ctx, func(v store.Reader) error {

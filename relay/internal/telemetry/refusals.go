@@ -49,9 +49,9 @@ func readRefusals(v store.Reader) (refusalList, error) {
 	return s, err
 }
 
-// add makes n the newest refusal. It assigns the ID, and adds the count of an earlier
+// addOne makes n the newest refusal. It assigns the ID, and adds the count of an earlier
 // refusal with the same sender and reason.
-func (s *refusalList) add(n Refusal) {
+func (s *refusalList) addOne(n Refusal) {
 	n.ID = 0
 	list := s.List
 	first, ofSender := -1, 0 // of the same sender
@@ -81,14 +81,14 @@ func (s *refusalList) add(n Refusal) {
 	s.List = append(list, n)
 }
 
-// merge adds refusals that may be older than those in s.
-func (s *refusalList) merge(list []Refusal) {
+// mergeList adds refusals that may be older than those in s.
+func (s *refusalList) mergeList(list []Refusal) {
 	for _, x := range list {
 		i := slices.IndexFunc(s.List, func(old Refusal) bool { return old.Sender == x.Sender && old.Reason == x.Reason })
 		if i >= 0 && s.List[i].At.After(x.At) {
 			s.List[i].Count += x.Count
 		} else {
-			s.add(x)
+			s.addOne(x)
 		}
 	}
 	slices.SortStableFunc(s.List, func(a, b Refusal) int { return a.At.Compare(b.At) })
@@ -128,7 +128,7 @@ func (l *RefusalLog) Add(from store.Enrolment, itemID, reason string, now time.T
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.version++
-	l.list.add(n)
+	l.list.addOne(n)
 }
 
 // Move lists a host's refusals in memory under its new key, so that a rotation does not
@@ -236,8 +236,8 @@ func (l *RefusalLog) removeFromMemory(removed []Refusal, version int64) {
 // Merge moves the refusals in memory into a shared store.
 func (l *RefusalLog) Merge(ctx context.Context) error {
 	return l.queue.flush(ctx, l.Env, mergeSteps[Refusal]{
-		series: "refusals",
-		take:   l.takeBatches,
+		series:      "refusals",
+		takeBatches: l.takeBatches,
 		update: func(keys *hostKeys, x Refusal) (_ Refusal, keep bool) {
 			x.Sender, keep = keys.currentKey(x.Sender)
 			return x, keep
@@ -247,7 +247,7 @@ func (l *RefusalLog) Merge(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			s.merge(list)
+			s.mergeList(list)
 			return rows.PutState(tx, refusalsState, s)
 		},
 	})

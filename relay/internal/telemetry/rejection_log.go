@@ -40,7 +40,7 @@ func (l *RejectionLog) Add(list []Rejection) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, x := range list {
-		l.shards[shardOf(x.Sender)].add(x)
+		l.shards[shardOf(x.Sender)].addOne(x)
 	}
 }
 
@@ -79,7 +79,7 @@ func (l *RejectionLog) Find(ctx context.Context, match func(Rejection) bool) ([]
 		}
 		// Memory is read last, so that a concurrent merge cannot count an entry twice.
 		for _, x := range l.findInMemory(func(Rejection) bool { return true }, false) {
-			complete.shards[shardOf(x.Sender)].merge([]Rejection{x})
+			complete.shards[shardOf(x.Sender)].mergeList([]Rejection{x})
 		}
 	}
 	list := complete.findInMemory(match, false)
@@ -121,7 +121,7 @@ func (l *RejectionLog) Save(ctx context.Context) error {
 			l.mu.Unlock()
 			continue
 		}
-		list := s.list()
+		list := s.listEntries()
 		s.dirty = false
 		l.mu.Unlock()
 
@@ -166,8 +166,8 @@ func (l *RejectionLog) RemoveStored(ctx context.Context, match func(Rejection) b
 // Merge moves the rejections in memory into a shared store.
 func (l *RejectionLog) Merge(ctx context.Context) error {
 	return l.queue.flush(ctx, l.Env, mergeSteps[Rejection]{
-		series: "rejections",
-		take:   l.takeBatches,
+		series:      "rejections",
+		takeBatches: l.takeBatches,
 		update: func(keys *hostKeys, x Rejection) (_ Rejection, keep bool) {
 			x.Sender, keep = keys.currentKey(x.Sender)
 			return x, keep && !keys.isPurged(x.Target) && !keys.isPurged(x.Cause)
@@ -182,7 +182,7 @@ func (l *RejectionLog) takeBatches() (batches [][]Rejection) {
 	defer l.mu.Unlock()
 	for i := range l.shards {
 		if s := &l.shards[i]; len(s.entries) > 0 {
-			batches = append(batches, s.list())
+			batches = append(batches, s.listEntries())
 			*s = rejectionShard{}
 		}
 	}

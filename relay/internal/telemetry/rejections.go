@@ -46,7 +46,7 @@ type rejectionKey struct {
 	targetName, itemID, reason string
 }
 
-func (x Rejection) key() rejectionKey {
+func (x Rejection) entryKey() rejectionKey {
 	k := rejectionKey{x.Sender, x.Target, x.TargetName, x.ItemID, ""}
 	if x.ItemID == "" {
 		k.reason = x.Reason
@@ -59,25 +59,25 @@ type rejectionShard struct {
 	dirty   bool // it differs from its state row
 }
 
-func (s *rejectionShard) add(x Rejection) {
+func (s *rejectionShard) addOne(x Rejection) {
 	if s.entries == nil {
 		s.entries = map[rejectionKey]Rejection{}
 	}
-	k := x.key()
+	k := x.entryKey()
 	if old, ok := s.entries[k]; ok {
 		x.Count, x.FirstAt = x.Count+old.Count, old.FirstAt
 	}
 	s.entries[k], s.dirty = x, true
 	if len(s.entries) > shardLimit {
-		s.trim()
+		s.trimEntries()
 	}
 }
 
-func (s *rejectionShard) list() []Rejection { return slices.Collect(maps.Values(s.entries)) }
+func (s *rejectionShard) listEntries() []Rejection { return slices.Collect(maps.Values(s.entries)) }
 
-// trim keeps every sender's newest total and newest item, then the second newest, and
+// trimEntries keeps every sender's newest total and newest item, then the second newest, and
 // so on, so that the senders with the most entries are the ones to lose some.
-func (s *rejectionShard) trim() {
+func (s *rejectionShard) trimEntries() {
 	type series struct {
 		sender wire.PublicKey
 		totals bool
@@ -91,7 +91,7 @@ func (s *rejectionShard) trim() {
 	for _, x := range slices.SortedFunc(maps.Values(s.entries), newestRejectionFirst) {
 		of := series{x.Sender, x.ItemID == ""}
 		seen[of]++
-		order = append(order, ranked{seen[of], x.key()})
+		order = append(order, ranked{seen[of], x.entryKey()})
 	}
 	slices.SortStableFunc(order, func(a, b ranked) int { return cmp.Compare(a.rank, b.rank) })
 	for _, r := range order[shardKeep:] {
@@ -101,12 +101,12 @@ func (s *rejectionShard) trim() {
 
 func newestRejectionFirst(a, b Rejection) int { return b.LastAt.Compare(a.LastAt) }
 
-// merge adds rejections that may be older than those in s.
-func (s *rejectionShard) merge(list []Rejection) {
+// mergeList adds rejections that may be older than those in s.
+func (s *rejectionShard) mergeList(list []Rejection) {
 	for _, x := range list {
-		old, ok := s.entries[x.key()]
+		old, ok := s.entries[x.entryKey()]
 		if !ok {
-			s.add(x)
+			s.addOne(x)
 			continue
 		}
 		if old.LastAt.After(x.LastAt) {
@@ -116,7 +116,7 @@ func (s *rejectionShard) merge(list []Rejection) {
 		if old.FirstAt.Before(x.FirstAt) {
 			x.FirstAt = old.FirstAt
 		}
-		s.entries[x.key()] = x
+		s.entries[x.entryKey()] = x
 	}
 }
 
@@ -142,9 +142,9 @@ func mergeIntoShards(tx store.Tx, list []Rejection) error {
 			return err
 		}
 		var s rejectionShard
-		s.merge(stored)
-		s.merge(byShard[i])
-		if err := rows.PutState(tx, shardName(i), s.list()); err != nil {
+		s.mergeList(stored)
+		s.mergeList(byShard[i])
+		if err := rows.PutState(tx, shardName(i), s.listEntries()); err != nil {
 			return err
 		}
 	}

@@ -33,7 +33,7 @@ type statsSample struct {
 	store.Stats
 }
 
-func (s statsSample) rollup(step time.Duration) store.Rollup {
+func (s statsSample) asRollup(step time.Duration) store.Rollup {
 	return store.Rollup{Step: step, At: s.at.Truncate(step), Minutes: 1 << s.at.Minute(), Stats: s.Stats}
 }
 
@@ -134,7 +134,7 @@ func (h *History) Record(ctx context.Context) error {
 		}
 		for _, s := range unstored {
 			for _, step := range []time.Duration{time.Minute, time.Hour} {
-				if err := rollups.AddRollup(s.rollup(step)); err != nil {
+				if err := rollups.AddRollup(s.asRollup(step)); err != nil {
 					return err
 				}
 			}

@@ -83,7 +83,7 @@ func (h *History) Report(ctx context.Context, since time.Time, step time.Duratio
 		}
 		rollups, err = history.Rollups(source, since, end)
 		for _, s := range samplesAfter(cursor, samples) {
-			rollups = append(rollups, s.rollup(source))
+			rollups = append(rollups, s.asRollup(source))
 		}
 		return err
 	})

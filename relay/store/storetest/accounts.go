@@ -13,40 +13,40 @@ import (
 var accountTests = []subtest{
 	{"an enrolment keeps its credential and its session until it is replaced", func(h *Harness) {
 		a, b := Key("a"), Key("b")
-		e := session(a, "alpha", "client-1", time.Hour+123*time.Millisecond)
-		h.enrol(e)
-		want(h, "first", h.enrolment(a), e)
-		e = session(a, "alpha", "client-2", 2*time.Hour)
-		h.enrol(e)
-		want(h, "replaced", h.enrolment(a), e)
-		h.enrol(session(b, "beta", "client-2", time.Hour))
+		e := sessionEnrolment(a, "alpha", "client-1", time.Hour+123*time.Millisecond)
+		h.putEnrolment(e)
+		want(h, "first", h.readEnrolment(a), e)
+		e = sessionEnrolment(a, "alpha", "client-2", 2*time.Hour)
+		h.putEnrolment(e)
+		want(h, "replaced", h.readEnrolment(a), e)
+		h.putEnrolment(sessionEnrolment(b, "beta", "client-2", time.Hour))
 		h.Write(func(tx store.Tx) error { _, err := tx.Revoke(a, epoch0); return err })
 		e.RevokedAt = epoch0
-		want(h, "revoked", h.enrolment(a), e)
+		want(h, "revoked", h.readEnrolment(a), e)
 		h.Reopen()
-		want(h, "reopened", h.enrolment(a), e)
-		e = host(a, "alpha", "")
-		h.enrol(e)
+		want(h, "reopened", h.readEnrolment(a), e)
+		e = liveEnrolment(a, "alpha", "")
+		h.putEnrolment(e)
 		e.RevokedAt = epoch0
-		want(h, "without either", h.enrolment(a), e)
+		want(h, "without either", h.readEnrolment(a), e)
 		list := get(h, func(r store.Reader) (all []store.Enrolment, err error) {
 			err = r.Enrolments(nil, func(e store.Enrolment) bool { all = append(all, e); return true })
 			return all, err
 		})
-		want(h, "in the list", list, []store.Enrolment{e, h.enrolment(b)})
+		want(h, "in the list", list, []store.Enrolment{e, h.readEnrolment(b)})
 		want(h, "by name", get(h, func(r store.Reader) ([]store.Enrolment, error) { return r.LiveByName("beta", 2) }), list[1:])
 		want(h, "by fingerprint", get(h, func(r store.Reader) ([]store.Enrolment, error) { return r.ByFingerprint(b.Fingerprint(), 2) }), list[1:])
 		want(h, "in its account", get(h, func(r store.Reader) (store.Enrolment, error) { return r.LiveInAccount("acme", "beta") }), list[1])
 	}},
 	{"hosts of a credential are listed by key, revoked ones too", func(h *Harness) {
-		keys := sorted("1", "2", "3", "4")
+		keys := sortedKeys("1", "2", "3", "4")
 		for i, k := range keys {
-			h.enrol(session(k, fmt.Sprint("host-", i), "client", time.Hour))
+			h.putEnrolment(sessionEnrolment(k, fmt.Sprint("host-", i), "client", time.Hour))
 		}
-		h.enrol(session(Key("5"), "other", "client-2", time.Hour))
-		h.enrol(host(Key("6"), "none", ""))
+		h.putEnrolment(sessionEnrolment(Key("5"), "other", "client-2", time.Hour))
+		h.putEnrolment(liveEnrolment(Key("6"), "none", ""))
 		h.Write(func(tx store.Tx) error { _, err := tx.Revoke(keys[1], epoch0); return err })
-		h.enrol(session(keys[2], "host-2", "client-2", time.Hour)) // another one now
+		h.putEnrolment(sessionEnrolment(keys[2], "host-2", "client-2", time.Hour)) // another one now
 		for _, tt := range []struct {
 			client string
 			limit  int
@@ -61,7 +61,7 @@ var accountTests = []subtest{
 		} {
 			var got []wire.PublicKey
 			for _, e := range get(h, func(r store.Reader) ([]store.Enrolment, error) { return r.ByClientID(tt.client, tt.limit) }) {
-				want(h, "listed", e, h.enrolment(e.Key))
+				want(h, "listed", e, h.readEnrolment(e.Key))
 				got = append(got, e.Key)
 			}
 			want(h, fmt.Sprintf("%q up to %d", tt.client, tt.limit), got, tt.want)
@@ -74,22 +74,22 @@ var accountTests = []subtest{
 			client   string
 			hours    int
 		}{
-			{"to a key that is not enrolled", session(Key("o1"), "n1", "client-o", time.Hour), store.Enrolment{}, "client-o", 1},
-			{"to a key without an account", session(Key("o2"), "n2", "client-o", time.Hour), host(Key("w2"), "x2", ""), "client-o", 1},
-			{"to a key with an account of its own", session(Key("o3"), "n3", "client-o", time.Hour), session(Key("w3"), "x3", "client-w", 2*time.Hour), "client-o", 1},
-			{"from a key without an account", host(Key("o4"), "n4", ""), session(Key("w4"), "x4", "client-w", 2*time.Hour), "client-w", 2},
+			{"to a key that is not enrolled", sessionEnrolment(Key("o1"), "n1", "client-o", time.Hour), store.Enrolment{}, "client-o", 1},
+			{"to a key without an account", sessionEnrolment(Key("o2"), "n2", "client-o", time.Hour), liveEnrolment(Key("w2"), "x2", ""), "client-o", 1},
+			{"to a key with an account of its own", sessionEnrolment(Key("o3"), "n3", "client-o", time.Hour), sessionEnrolment(Key("w3"), "x3", "client-w", 2*time.Hour), "client-o", 1},
+			{"from a key without an account", liveEnrolment(Key("o4"), "n4", ""), sessionEnrolment(Key("w4"), "x4", "client-w", 2*time.Hour), "client-w", 2},
 		} {
-			h.enrol(tt.old)
+			h.putEnrolment(tt.old)
 			to := Key("new of " + tt.name)
 			if tt.own.Name != "" {
 				to = tt.own.Key
-				h.enrol(tt.own)
+				h.putEnrolment(tt.own)
 			}
 			h.rotateKeys(tt.old.Key, to, tt.old.Name)
-			e := h.enrolment(to)
+			e := h.readEnrolment(to)
 			want(h, tt.name+": credential", e.ClientID, tt.client)
 			want(h, tt.name+": session", e.SessionEnds, epoch0.Add(time.Duration(tt.hours)*time.Hour))
-			was := h.enrolment(tt.old.Key)
+			was := h.readEnrolment(tt.old.Key)
 			want(h, tt.name+": the old key's credential", was.ClientID, tt.old.ClientID)
 			found := get(h, func(r store.Reader) ([]store.Enrolment, error) { return r.ByClientID(tt.client, 100) })
 			if !slices.ContainsFunc(found, func(f store.Enrolment) bool { return f.Key == to }) {
@@ -99,10 +99,10 @@ var accountTests = []subtest{
 	}},
 	{"the keys after are listed, the nearest first, up to a limit, round a cycle", func(h *Harness) {
 		labels := []string{"k0", "k1", "k2", "k3", "k4"}
-		h.enrol(host(Key("k0"), "alpha", ""))
+		h.putEnrolment(liveEnrolment(Key("k0"), "alpha", ""))
 		for i := range 4 {
 			h.now.Add(1000)
-			h.rotate(labels[i], labels[i+1], "alpha")
+			h.rotateLabels(labels[i], labels[i+1], "alpha")
 		}
 		to := func(label string, limit int) (got []string) {
 			for _, k := range get(h, func(r store.Reader) ([]wire.PublicKey, error) { return r.RotatedTo(Key(label), limit) }) {
@@ -116,16 +116,16 @@ var accountTests = []subtest{
 		want(h, "of one between", to("k2", 10), []string{"k3", "k4"})
 		want(h, "of the last", to("k4", 10), []string(nil))
 		want(h, "of a stranger", to("k9", 10), []string(nil))
-		h.rotate("k4", "k1", "alpha") // a cycle: no caller does it, and it ends
+		h.rotateLabels("k4", "k1", "alpha") // a cycle: no caller does it, and it ends
 		want(h, "into a cycle", to("k0", 100), []string{"k1", "k2", "k3", "k4"})
 		want(h, "in a cycle", to("k2", 100), []string{"k3", "k4", "k1"})
-		h.rotate("k4", "k0", "alpha") // another successor, in place of the first
+		h.rotateLabels("k4", "k0", "alpha") // another successor, in place of the first
 		want(h, "replaced", to("k3", 100), []string{"k4", "k0", "k1", "k2"})
 		h.Reopen()
 		want(h, "reopened", to("k3", 1), []string{"k4"})
 	}},
 	{"denials that name exactly a host and a credential are listed, the last first", func(h *Harness) {
-		h.deny(
+		h.addDenials(
 			store.Denial{HostFP: "fp", Reason: "1"}, store.Denial{ClientID: "client", Reason: "2"},
 			store.Denial{HostFP: "fp", ClientID: "client", Reason: "3"}, store.Denial{HostFP: "fp", Reason: "4", Until: epoch0.Add(-time.Hour)},
 			store.Denial{HostFP: "fp", ClientID: "client-2", Reason: "5"}, store.Denial{HostFP: "fp-2", ClientID: "client", Reason: "6"},
@@ -163,7 +163,7 @@ var accountTests = []subtest{
 		for _, force := range []store.Denial{{HostFP: "fp"}, {ClientID: "client"}, {HostFP: "fp", ClientID: "client"}} {
 			for _, until := range []time.Time{{}, later} {
 				for range 20 {
-					h.deny(store.Denial{HostFP: "fp", Until: over}, store.Denial{ClientID: "client", Until: over}, store.Denial{HostFP: "fp", ClientID: "client", Until: over},
+					h.addDenials(store.Denial{HostFP: "fp", Until: over}, store.Denial{ClientID: "client", Until: over}, store.Denial{HostFP: "fp", ClientID: "client", Until: over},
 						store.Denial{HostFP: "fp", ClientID: "client-2"}, store.Denial{HostFP: "fp-2", ClientID: "client"}, store.Denial{HostFP: "fp-3"})
 				}
 				h.Read(func(r store.Reader) error {
@@ -172,9 +172,9 @@ var accountTests = []subtest{
 					return nil
 				})
 				force.Until, force.Reason = until, "in force"
-				h.deny(force)
+				h.addDenials(force)
 				d := get(h, func(r store.Reader) (store.Denial, error) { return r.Denied("fp", "client", epoch0) })
-				want(h, "denied until "+stamp(until), []any{d.Reason, d.HostFP, d.ClientID, d.Until}, []any{"in force", force.HostFP, force.ClientID, until})
+				want(h, "denied until "+formatTime(until), []any{d.Reason, d.HostFP, d.ClientID, d.Until}, []any{"in force", force.HostFP, force.ClientID, until})
 				h.Write(func(tx store.Tx) error { return tx.RemoveDenial(d.ID) })
 			}
 		}
@@ -184,7 +184,7 @@ var accountTests = []subtest{
 		add := func(name string, added int, until time.Time) store.Denial {
 			return store.Denial{HostFP: name, AddedAt: at(added), Until: until}
 		}
-		h.deny(add("b", 0, at(20)), add("for ever", 0, time.Time{}), add("a", 0, at(10)), add("late", 30, at(10)), add("d", 0, at(40)), add("c", 1, at(30)))
+		h.addDenials(add("b", 0, at(20)), add("for ever", 0, time.Time{}), add("a", 0, at(10)), add("late", 30, at(10)), add("d", 0, at(40)), add("c", 1, at(30)))
 		left := func() (names []string) {
 			h.Read(func(r store.Reader) error {
 				names = nil
@@ -216,7 +216,7 @@ var accountTests = []subtest{
 			want(h, tt.name+": left", left(), tt.left)
 		}
 		h.Reopen()
-		h.deny(store.Denial{HostFP: "new"})
+		h.addDenials(store.Denial{HostFP: "new"})
 		h.Read(func(r store.Reader) error {
 			return r.Denials("", 0, func(d store.Denial) bool {
 				if d.ID <= 6 {
@@ -226,11 +226,11 @@ var accountTests = []subtest{
 			})
 		})
 	}},
-	{"deny lists are remembered by their jti, and forgotten but for the newest", denyLists},
+	{"deny lists are remembered by their jti, and forgotten but for the newest", testDenyLists},
 	{"a closure sees its own denials and lists, a view those that stood before it", func(h *Harness) {
 		l := store.DenyList{ID: "one", Source: "issuer", IAT: epoch0, Expires: epoch0}
 		wantErr(h, "update", h.Update(h.Context(), func(tx store.Tx) error {
-			err := errors.Join(tx.PutEnrolment(session(Key("a"), "alpha", "client", time.Hour)), tx.PutDenyList(l), tx.AddDenial(store.Denial{ClientID: "client", AddedAt: epoch0}))
+			err := errors.Join(tx.PutEnrolment(sessionEnrolment(Key("a"), "alpha", "client", time.Hour)), tx.PutDenyList(l), tx.AddDenial(store.Denial{ClientID: "client", AddedAt: epoch0}))
 			list, err2 := tx.ByClientID("client", 9)
 			got, err3 := tx.NewestDenyList("issuer")
 			_, err4 := tx.Denied("x", "client", epoch0)
@@ -250,7 +250,7 @@ var accountTests = []subtest{
 					return err
 				}
 				h.Write(func(tx store.Tx) error {
-					return errors.Join(tx.PutEnrolment(session(Key("a"), "alpha", "client", time.Hour)), tx.PutDenyList(l), tx.AddDenial(store.Denial{ClientID: "client", AddedAt: epoch0}))
+					return errors.Join(tx.PutEnrolment(sessionEnrolment(Key("a"), "alpha", "client", time.Hour)), tx.PutDenyList(l), tx.AddDenial(store.Denial{ClientID: "client", AddedAt: epoch0}))
 				})
 			}
 			return nil
@@ -258,7 +258,7 @@ var accountTests = []subtest{
 	}},
 }
 
-func denyLists(h *Harness) {
+func testDenyLists(h *Harness) {
 	at := func(m int) time.Time { return epoch0.Add(time.Duration(m) * time.Minute) }
 	put := func(id, source string, iat, expires int) store.DenyList {
 		l := store.DenyList{ID: id, Source: source, IAT: at(iat), Expires: at(expires).Add(time.Millisecond)}
@@ -316,15 +316,15 @@ func denyLists(h *Harness) {
 	want(h, "of another source now", state(), "c x pull:x other:c ")
 }
 
-// session is a live enrolment that an account's token granted.
-func session(key wire.PublicKey, name, client string, lasts time.Duration) store.Enrolment {
-	e := host(key, name, "acme")
+// sessionEnrolment is a live enrolment that an account's token granted.
+func sessionEnrolment(key wire.PublicKey, name, client string, lasts time.Duration) store.Enrolment {
+	e := liveEnrolment(key, name, "acme")
 	e.ClientID, e.SessionEnds = client, epoch0.Add(lasts)
 	return e
 }
 
-// deny adds denials, each in a write of its own.
-func (h *Harness) deny(list ...store.Denial) {
+// addDenials adds denials, each in a write of its own.
+func (h *Harness) addDenials(list ...store.Denial) {
 	h.Helper()
 	for _, d := range list {
 		if d.AddedAt.IsZero() {

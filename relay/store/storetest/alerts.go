@@ -59,7 +59,7 @@ var alertTests = []subtest{
 			{"discarded before it was ever sent", func() { d.State, d.NextAt, d.EndedAt = store.DeliveryDiscarded, time.Time{}, epoch0 }},
 		} {
 			step.change()
-			h.deliver(d)
+			h.putDeliveries(d)
 			want(h, step.name, get(h, func(r store.Reader) (store.Delivery, error) { return r.Delivery("01") }), d)
 		}
 		h.Reopen()
@@ -93,7 +93,7 @@ var alertTests = []subtest{
 			{"a part confirmed that there is not", func(d *store.Delivery) { d.Parts, d.Confirmed = 2, 4 }},
 			{"a part confirmed of none", func(d *store.Delivery) { d.Parts, d.Confirmed = 0, 1 }},
 		} {
-			d := ended("01", store.DeliveryFailed, 0)
+			d := endedDelivery("01", store.DeliveryFailed, 0)
 			tt.change(&d)
 			if err := h.Update(h.Context(), func(tx store.Tx) error { return tx.PutDelivery(d) }); err == nil {
 				h.Errorf("%s: got nil; want an error", tt.name)
@@ -102,7 +102,7 @@ var alertTests = []subtest{
 		h.wantCounts("after refusals", map[string]int64{})
 	}},
 	{"deliveries are due by channel, the first due first", func(h *Harness) {
-		h.deliver(pending("d", "ops", 3), pending("b", "ops", 1), pending("a", "ops", 3), pending("c", "mail", 2), pending("e", "ops", 9), ended("f", store.DeliveryFailed, 0))
+		h.putDeliveries(pendingDelivery("d", "ops", 3), pendingDelivery("b", "ops", 1), pendingDelivery("a", "ops", 3), pendingDelivery("c", "mail", 2), pendingDelivery("e", "ops", 9), endedDelivery("f", store.DeliveryFailed, 0))
 		for _, tt := range []struct {
 			channel   string
 			at, limit int
@@ -116,22 +116,22 @@ var alertTests = []subtest{
 			})
 			want(h, fmt.Sprintf("%q at %d, up to %d", tt.channel, tt.at, tt.limit), idsOf(list), tt.want)
 		}
-		next := func() string { return stamp(get(h, store.Reader.NextDelivery)) }
-		want(h, "the first of all", next(), stamp(minute(1)))
+		next := func() string { return formatTime(get(h, store.Reader.NextDelivery)) }
+		want(h, "the first of all", next(), formatTime(minute(1)))
 		for _, id := range []string{"b", "c", "a", "d", "e"} {
-			h.deliver(ended(id, store.DeliveryDelivered, 5))
+			h.putDeliveries(endedDelivery(id, store.DeliveryDelivered, 5))
 		}
 		want(h, "none is pending", next(), "never")
 	}},
 	{"deliveries that a person wants sent now are found among all others", func(h *Harness) {
 		asked := func(id, channel string, at, attempts int) store.Delivery {
-			d := pending(id, channel, at)
+			d := pendingDelivery(id, channel, at)
 			d.Attempts, d.Asked = attempts, true
 			return d
 		}
-		done := ended("h", store.DeliveryDelivered, 2)
+		done := endedDelivery("h", store.DeliveryDelivered, 2)
 		done.Attempts, done.Asked = 0, true
-		h.deliver(asked("d", "ops", 3, 0), asked("b", "ops", 1, 0), asked("a", "ops", 3, 0), asked("c", "mail", 2, 0), asked("e", "ops", 2, 1), pending("f", "ops", 2), done)
+		h.putDeliveries(asked("d", "ops", 3, 0), asked("b", "ops", 1, 0), asked("a", "ops", 3, 0), asked("c", "mail", 2, 0), asked("e", "ops", 2, 1), pendingDelivery("f", "ops", 2), done)
 		for _, tt := range []struct {
 			channel          string
 			after, at, limit int
@@ -162,7 +162,7 @@ var alertTests = []subtest{
 			})
 		}
 		waits("none", "")
-		h.deliver(pending("a", "ops", 0), ended("b", store.DeliveryDelivered, 1), ended("c", store.DeliveryDiscarded, 1))
+		h.putDeliveries(pendingDelivery("a", "ops", 0), endedDelivery("b", store.DeliveryDelivered, 1), endedDelivery("c", store.DeliveryDiscarded, 1))
 		waits("none for a person", "")
 		for _, step := range []struct {
 			id, state   string
@@ -172,24 +172,24 @@ var alertTests = []subtest{
 			{"d", store.DeliveryFailed, 5, 20, "d"}, {"e", store.DeliveryReview, 9, 10, "e"}, {"f", store.DeliveryFailed, 1, 15, "e"}, {"g", store.DeliveryReview, 0, 30, "e"},
 			{"e", store.DeliveryDelivered, 9, 40, "f"},
 		} {
-			d := ended(step.id, step.state, step.ended)
+			d := endedDelivery(step.id, step.state, step.ended)
 			d.CreatedAt = minute(step.made)
-			h.deliver(d)
+			h.putDeliveries(d)
 			waits(step.id+" is "+step.state, step.want)
 		}
 	}},
 	{"the last delivery of a kind and subject is the newest", func(h *Harness) {
 		for i, d := range []store.Delivery{{ID: "b", Subject: "s"}, {ID: "a", Subject: "s"}, {ID: "c", Subject: "other"}, {ID: "d"}, {ID: "e", Subject: "s", Kind: "other"}} {
-			full := ended(d.ID, store.DeliveryStates[2+i%4], 9)
+			full := endedDelivery(d.ID, store.DeliveryStates[2+i%4], 9)
 			full.Subject, full.CreatedAt = d.Subject, minute(4)
 			if d.Kind != "" {
 				full.Kind = d.Kind
 			}
-			h.deliver(full)
+			h.putDeliveries(full)
 		}
-		older := pending("z", "ops", 9)
+		older := pendingDelivery("z", "ops", 9)
 		older.Subject, older.CreatedAt = "s", minute(3)
-		h.deliver(older)
+		h.putDeliveries(older)
 		for _, tt := range []struct{ channel, kind, subject, want string }{
 			{"ops", "kind", "s", "b"}, {"ops", "kind", "other", "c"}, {"ops", "kind", "", "d"}, {"ops", "other", "s", "e"}, {"mail", "kind", "s", ""}, {"ops", "kind", "S", ""},
 		} {
@@ -206,9 +206,9 @@ var alertTests = []subtest{
 	}},
 	{"deliveries are listed by state, the newest first", func(h *Harness) {
 		for i, id := range []string{"a", "b", "c", "d", "e", "f", "g"} {
-			d := ended(id, []string{store.DeliveryFailed, store.DeliveryReview}[i%2], 50)
+			d := endedDelivery(id, []string{store.DeliveryFailed, store.DeliveryReview}[i%2], 50)
 			d.CreatedAt = minute(i / 3)
-			h.deliver(d)
+			h.putDeliveries(d)
 		}
 		list := func(page int, state string, after *store.Delivery) (all []store.Delivery) {
 			h.Read(func(r store.Reader) error {
@@ -217,7 +217,7 @@ var alertTests = []subtest{
 				if after != nil {
 					from = *after
 				}
-				return walk(page, from, first(func(after *store.Delivery, each func(store.Delivery) bool) error {
+				return readAllPages(page, from, withPointerCursor(func(after *store.Delivery, each func(store.Delivery) bool) error {
 					return r.Deliveries(state, after, each)
 				},
 					func(d store.Delivery) bool { return d.ID == "" }), func(d store.Delivery) { all = append(all, d) })
@@ -230,12 +230,12 @@ var alertTests = []subtest{
 			want(h, fmt.Sprint("delivered in pages of ", page), idsOf(list(page, store.DeliveryDelivered, nil)), "")
 		}
 		e := list(0, "", nil)[2]
-		h.deliver(ended("e", store.DeliveryDiscarded, 60)) // by a person, who had it on a screen
+		h.putDeliveries(endedDelivery("e", store.DeliveryDiscarded, 60)) // by a person, who had it on a screen
 		want(h, "from one that is in another state meanwhile", idsOf(list(1, store.DeliveryFailed, &e)), "c a")
 	}},
 	{"deliveries that were delivered or discarded are pruned in the order in which they ended", func(h *Harness) {
-		h.deliver(ended("a", store.DeliveryDelivered, 3), ended("b", store.DeliveryDiscarded, 1), ended("c", store.DeliveryFailed, 1), ended("d", store.DeliveryReview, 1),
-			ended("e", store.DeliveryDelivered, 2), ended("f", store.DeliveryDiscarded, 9), pending("g", "ops", 0))
+		h.putDeliveries(endedDelivery("a", store.DeliveryDelivered, 3), endedDelivery("b", store.DeliveryDiscarded, 1), endedDelivery("c", store.DeliveryFailed, 1), endedDelivery("d", store.DeliveryReview, 1),
+			endedDelivery("e", store.DeliveryDelivered, 2), endedDelivery("f", store.DeliveryDiscarded, 9), pendingDelivery("g", "ops", 0))
 		for _, tt := range []struct {
 			name          string
 			before, limit int
@@ -266,11 +266,11 @@ var alertTests = []subtest{
 		h.wantCounts("left", map[string]int64{store.DeliveryFailed: 1, store.DeliveryReview: 1, store.DeliveryPending: 1})
 	}},
 	{"a closure sees its own alerts and deliveries, and leaves none when it fails", func(h *Harness) {
-		h.deliver(ended("a", store.DeliveryReview, 1))
+		h.putDeliveries(endedDelivery("a", store.DeliveryReview, 1))
 		h.Write(func(tx store.Tx) error { return tx.AddAlert(store.Alert{At: epoch0, Kind: "kind", Text: "stays"}) })
 		for range 2 {
 			wantErr(h, "update", h.Update(h.Context(), func(tx store.Tx) error {
-				err := errors.Join(tx.PutDelivery(pending("b", "ops", 1)), tx.PutDelivery(ended("a", store.DeliveryDelivered, 2)),
+				err := errors.Join(tx.PutDelivery(pendingDelivery("b", "ops", 1)), tx.PutDelivery(endedDelivery("a", store.DeliveryDelivered, 2)),
 					tx.AddAlert(store.Alert{At: epoch0, Kind: "kind", Text: "goes"}))
 				alerts, err2 := tx.Alerts(9)
 				counts, err3 := tx.DeliveryCounts()
@@ -289,15 +289,15 @@ var alertTests = []subtest{
 
 func minute(n int) time.Time { return epoch0.Add(time.Duration(n) * time.Minute) }
 
-// pending is a delivery that is due so many minutes after the start of the clock,
+// pendingDelivery is a delivery that is due so many minutes after the start of the clock,
 // ended one to "ops" that ended then.
-func pending(id, channel string, at int) store.Delivery {
+func pendingDelivery(id, channel string, at int) store.Delivery {
 	return store.Delivery{ID: id, Channel: channel, To: "to " + channel, Kind: "kind", Text: "text of " + id, Alerts: 1, State: store.DeliveryPending,
 		CreatedAt: epoch0, NextAt: minute(at)}
 }
 
-func ended(id, state string, at int) store.Delivery {
-	d := pending(id, "ops", 0)
+func endedDelivery(id, state string, at int) store.Delivery {
+	d := pendingDelivery(id, "ops", 0)
 	d.State, d.NextAt, d.StartedAt, d.EndedAt, d.Attempts = state, time.Time{}, epoch0, minute(at), 1
 	return d
 }
@@ -310,8 +310,8 @@ func idsOf(list []store.Delivery) string {
 	return strings.Join(ids, " ")
 }
 
-// deliver puts deliveries, each in a write of its own.
-func (h *Harness) deliver(list ...store.Delivery) {
+// putDeliveries puts deliveries, each in a write of its own.
+func (h *Harness) putDeliveries(list ...store.Delivery) {
 	h.Helper()
 	for _, d := range list {
 		h.Write(func(tx store.Tx) error { return tx.PutDelivery(d) })

@@ -7,14 +7,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// alerts are the facts of alerts and deliveries: of those to the channels of the
+// writeAlerts are the facts of alerts and deliveries: of those to the channels of the
 // scope, and of the alerts with one for their subject.
-func (f *facts) alerts(sc Scope) {
+func (f *factWriter) writeAlerts(sc Scope) {
 	alerts, err := f.r.Alerts(1000)
 	last := int64(0)
 	for _, a := range alerts {
 		if slices.Contains(sc.Channels, a.Subject) {
-			f.line(nil, "alert %s %q %q %q, in order %v", stamp(a.At), a.Kind, a.Subject, a.Text, a.ID > last)
+			f.writeLine(nil, "alert %s %q %q %q, in order %v", formatTime(a.At), a.Kind, a.Subject, a.Text, a.ID > last)
 		}
 		last = a.ID
 	}
@@ -22,37 +22,37 @@ func (f *facts) alerts(sc Scope) {
 	for _, c := range sc.Channels {
 		due, err := f.r.DueDeliveries(c, epoch0.AddDate(1, 0, 0), 1000)
 		for _, d := range due {
-			f.line(nil, "due: %s", delivery(d))
+			f.writeLine(nil, "due: %s", formatDelivery(d))
 		}
 		asked, err2 := f.r.AskedDeliveries(c, epoch0, epoch0.AddDate(1, 0, 0), 1000)
-		f.line(nil, "asked for: %s", idsOf(asked))
+		f.writeLine(nil, "asked for: %s", idsOf(asked))
 		f.errs = append(f.errs, err, err2)
 		alike, err := f.r.LastDelivery(c, "kind", c)
-		f.line(err, "the last one to %q is %s", c, delivery(alike))
+		f.writeLine(err, "the last one to %q is %s", c, formatDelivery(alike))
 	}
 	for _, state := range append([]string{""}, store.DeliveryStates...) {
 		list := func(after *store.Delivery, each func(store.Delivery) bool) error {
 			return f.r.Deliveries(state, after, each)
 		}
-		f.errs = append(f.errs, walk(sc.Page, store.Delivery{}, first(list, func(d store.Delivery) bool { return d.ID == "" }), func(d store.Delivery) {
+		f.errs = append(f.errs, readAllPages(sc.Page, store.Delivery{}, withPointerCursor(list, func(d store.Delivery) bool { return d.ID == "" }), func(d store.Delivery) {
 			if slices.Contains(sc.Channels, d.Channel) {
 				one, err := f.r.Delivery(d.ID)
-				f.line(err, "delivery in %q: %s, alone the same %v", state, delivery(d), one == d)
+				f.writeLine(err, "delivery in %q: %s, alone the same %v", state, formatDelivery(d), one == d)
 			}
 		}))
 	}
 	if sc.Global {
 		next, err := f.r.NextDelivery()
-		f.line(err, "the next delivery is due %s", stamp(next))
+		f.writeLine(err, "the next delivery is due %s", formatTime(next))
 		waits, err := f.r.WaitingDelivery()
-		f.line(err, "%q has waited longest for a person", waits.ID)
+		f.writeLine(err, "%q has waited longest for a person", waits.ID)
 		counts, err := f.r.DeliveryCounts()
-		f.line(err, "deliveries %v", counts)
+		f.writeLine(err, "deliveries %v", counts)
 	}
 }
 
-func delivery(d store.Delivery) string {
+func formatDelivery(d store.Delivery) string {
 	return fmt.Sprintf("%s to %s (%s): %q of %q, %d alerts, %s, created %s, next %s, started %s, ended %s, attempts %d, parts %d, confirmed %x, error %q, mark %q, asked %v, text %q",
-		d.ID, d.Channel, d.To, d.Kind, d.Subject, d.Alerts, d.State, stamp(d.CreatedAt), stamp(d.NextAt), stamp(d.StartedAt), stamp(d.EndedAt),
+		d.ID, d.Channel, d.To, d.Kind, d.Subject, d.Alerts, d.State, formatTime(d.CreatedAt), formatTime(d.NextAt), formatTime(d.StartedAt), formatTime(d.EndedAt),
 		d.Attempts, d.Parts, d.Confirmed, d.Error, d.Mark, d.Asked, d.Text)
 }

@@ -40,7 +40,7 @@ func nextAt(d store.Delivery) time.Time    { return d.NextAt }
 func createdAt(d store.Delivery) time.Time { return d.CreatedAt }
 func endedAt(d store.Delivery) time.Time   { return d.EndedAt }
 
-func (m *model) Delivery(id string) (store.Delivery, error) { return at(m.deliveries, id) }
+func (m *model) Delivery(id string) (store.Delivery, error) { return lookUp(m.deliveries, id) }
 
 func (m *model) DueDeliveries(channel string, at time.Time, limit int) ([]store.Delivery, error) {
 	list := m.deliveriesBy(func(d store.Delivery) bool {
@@ -73,7 +73,7 @@ func (m *model) LastDelivery(channel, kind, subject string) (store.Delivery, err
 }
 
 func (m *model) Deliveries(state string, after *store.Delivery, each func(store.Delivery) bool) error {
-	return give(m.deliveriesBy(func(d store.Delivery) bool { return state == "" || d.State == state }, createdAt),
+	return listAfter(m.deliveriesBy(func(d store.Delivery) bool { return state == "" || d.State == state }, createdAt),
 		func(a, b store.Delivery) int {
 			return cmp.Or(b.CreatedAt.Compare(a.CreatedAt), strings.Compare(b.ID, a.ID))
 		}, after, each)
@@ -122,7 +122,7 @@ func (m *model) PruneDeliveries(ended time.Time, limit int) (int64, error) {
 }
 
 // alertStep chooses a call that has to do with alerts.
-func (w *world) alertStep(now time.Time) step {
+func (w *generator) alertStep(now time.Time) step {
 	channel, n := pick(w, w.scope.Channels), w.rnd.IntN(4)
 	ok := func(err error) (string, error) { return "", err }
 	switch w.rnd.IntN(7) {
@@ -147,7 +147,7 @@ func (w *world) alertStep(now time.Time) step {
 			return fmt.Sprint(pruned, counts), errors.Join(err, err2)
 		}}
 	}
-	d := ended(fmt.Sprint("delivery-", w.rnd.IntN(12)), pick(w, store.DeliveryStates), 0)
+	d := endedDelivery(fmt.Sprint("delivery-", w.rnd.IntN(12)), pick(w, store.DeliveryStates), 0)
 	d.Channel, d.Subject, d.CreatedAt, d.StartedAt, d.EndedAt = channel, channel, now, now, now
 	d.Asked = n%2 == 1
 	d.Text, d.Parts, d.Confirmed = strings.Repeat("delivery ", 1+n*n*n*40), n, 1<<n-1

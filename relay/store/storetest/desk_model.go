@@ -15,7 +15,7 @@ import (
 
 func (m *model) Queue(target wire.PublicKey) (store.Queue, error) {
 	q := store.Queue{Target: target, Head: max(m.next[target]-1, 0), Acked: m.acked[target]}
-	for _, it := range m.queue(target) {
+	for _, it := range m.queueOf(target) {
 		q.Items, q.Bytes = q.Items+1, q.Bytes+it.Size
 		switch {
 		case it.Held:
@@ -27,8 +27,8 @@ func (m *model) Queue(target wire.PublicKey) (store.Queue, error) {
 	return q, nil
 }
 
-// give calls each for those of a list that come after one, in an order.
-func give[T any](list []T, order func(a, b T) int, after *T, each func(T) bool) error {
+// listAfter calls each for those of a list that come after one, in an order.
+func listAfter[T any](list []T, order func(a, b T) int, after *T, each func(T) bool) error {
 	slices.SortFunc(list, order)
 	for _, v := range list {
 		if (after == nil || order(v, *after) > 0) && !each(v) {
@@ -38,7 +38,7 @@ func give[T any](list []T, order func(a, b T) int, after *T, each func(T) bool) 
 	return nil
 }
 
-func byKey(a, b wire.PublicKey) int { return bytes.Compare(a[:], b[:]) }
+func compareKeys(a, b wire.PublicKey) int { return bytes.Compare(a[:], b[:]) }
 
 func (m *model) Queues(by store.QueueOrder, after *store.Queue, each func(store.Queue) bool) error {
 	var list []store.Queue
@@ -56,30 +56,30 @@ func (m *model) Queues(by store.QueueOrder, after *store.Queue, each func(store.
 	if order == nil {
 		return fmt.Errorf("there is no order %q", by)
 	}
-	return give(list, func(a, b store.Queue) int { return cmp.Or(order(a, b), byKey(a.Target, b.Target)) }, after, each)
+	return listAfter(list, func(a, b store.Queue) int { return cmp.Or(order(a, b), compareKeys(a.Target, b.Target)) }, after, each)
 }
 
-// shares sums up the items that of selects, by the key that of answers.
-func (m *model) shares(after wire.PublicKey, of func(*mailed) (wire.PublicKey, bool), each func(wire.PublicKey, store.Usage) bool) error {
+// sumShares sums up the items that of selects, by the key that of answers.
+func (m *model) sumShares(after wire.PublicKey, of func(*modelItem) (wire.PublicKey, bool), each func(wire.PublicKey, store.Usage) bool) error {
 	sums := map[wire.PublicKey]store.Usage{}
 	for _, it := range m.items {
 		if k, ok := of(it); ok {
 			sums[k] = store.Usage{Items: sums[k].Items + 1, Bytes: sums[k].Bytes + it.Size}
 		}
 	}
-	return give(slices.Collect(maps.Keys(sums)), byKey, &after, func(k wire.PublicKey) bool { return each(k, sums[k]) })
+	return listAfter(slices.Collect(maps.Keys(sums)), compareKeys, &after, func(k wire.PublicKey) bool { return each(k, sums[k]) })
 }
 
 func (m *model) Shares(target, after wire.PublicKey, each func(wire.PublicKey, store.Usage) bool) error {
-	return m.shares(after, func(it *mailed) (wire.PublicKey, bool) { return it.Sender, it.Target == target }, each)
+	return m.sumShares(after, func(it *modelItem) (wire.PublicKey, bool) { return it.Sender, it.Target == target }, each)
 }
 
 func (m *model) SharesOf(sender, after wire.PublicKey, each func(wire.PublicKey, store.Usage) bool) error {
-	return m.shares(after, func(it *mailed) (wire.PublicKey, bool) { return it.Target, it.Sender == sender }, each)
+	return m.sumShares(after, func(it *modelItem) (wire.PublicKey, bool) { return it.Target, it.Sender == sender }, each)
 }
 
-// find is an item without its wire, queued or held.
-func (m *model) find(target wire.PublicKey, seq int64, held bool) (h store.HeldItem, err error) {
+// findItem is an item without its wire, queued or held.
+func (m *model) findItem(target wire.PublicKey, seq int64, held bool) (h store.HeldItem, err error) {
 	for _, it := range m.items {
 		if it.Target == target && it.Seq == seq && it.Held == held {
 			h = store.HeldItem{Item: it.Item, HeldAt: it.heldAt, Actor: it.actor, Reason: it.reason}
@@ -90,10 +90,10 @@ func (m *model) find(target wire.PublicKey, seq int64, held bool) (h store.HeldI
 	return h, store.ErrNotFound
 }
 
-func (m *model) all(held bool) (list []store.HeldItem) {
+func (m *model) allItems(held bool) (list []store.HeldItem) {
 	for _, it := range m.items {
 		if it.Held == held {
-			h, _ := m.find(it.Target, it.Seq, held)
+			h, _ := m.findItem(it.Target, it.Seq, held)
 			list = append(list, h)
 		}
 	}
@@ -101,30 +101,30 @@ func (m *model) all(held bool) (list []store.HeldItem) {
 }
 
 func (m *model) Item(target wire.PublicKey, seq int64) (store.Item, error) {
-	h, err := m.find(target, seq, false)
+	h, err := m.findItem(target, seq, false)
 	return h.Item, err
 }
 
 func (m *model) HeldItem(target wire.PublicKey, seq int64) (store.HeldItem, error) {
-	return m.find(target, seq, true)
+	return m.findItem(target, seq, true)
 }
 
-func place(a, b store.HeldItem) int {
-	return cmp.Or(byKey(a.Target, b.Target), cmp.Compare(a.Seq, b.Seq))
+func compareItemPositions(a, b store.HeldItem) int {
+	return cmp.Or(compareKeys(a.Target, b.Target), cmp.Compare(a.Seq, b.Seq))
 }
 
 func (m *model) Items(after store.ItemMark, each func(store.Item) bool) error {
 	mark := store.HeldItem{Item: store.Item{Target: after.Target, Seq: after.Seq}}
-	return give(m.all(false), place, &mark, func(h store.HeldItem) bool { return each(h.Item) })
+	return listAfter(m.allItems(false), compareItemPositions, &mark, func(h store.HeldItem) bool { return each(h.Item) })
 }
 
 func (m *model) Quarantine(after *store.HeldItem, each func(store.HeldItem) bool) error {
-	return give(m.all(true), func(a, b store.HeldItem) int { return cmp.Or(b.HeldAt.Compare(a.HeldAt), place(a, b)) }, after, each)
+	return listAfter(m.allItems(true), func(a, b store.HeldItem) int { return cmp.Or(b.HeldAt.Compare(a.HeldAt), compareItemPositions(a, b)) }, after, each)
 }
 
 func (m *model) Enrolments(after *store.Enrolment, each func(store.Enrolment) bool) error {
-	return give(slices.Collect(maps.Values(m.enrol)), func(a, b store.Enrolment) int {
-		return cmp.Or(strings.Compare(strings.ToLower(a.Name), strings.ToLower(b.Name)), byKey(a.Key, b.Key))
+	return listAfter(slices.Collect(maps.Values(m.enrol)), func(a, b store.Enrolment) int {
+		return cmp.Or(strings.Compare(strings.ToLower(a.Name), strings.ToLower(b.Name)), compareKeys(a.Key, b.Key))
 	}, after, each)
 }
 
@@ -173,7 +173,7 @@ func (m *model) RemoveDenial(id int64) error {
 }
 
 func (m *model) SenderLists(after wire.PublicKey, each func(store.SenderList) bool) error {
-	return give(slices.Collect(maps.Values(m.lists)), func(a, b store.SenderList) int { return byKey(a.Target, b.Target) },
+	return listAfter(slices.Collect(maps.Values(m.lists)), func(a, b store.SenderList) int { return compareKeys(a.Target, b.Target) },
 		&store.SenderList{Target: after}, func(l store.SenderList) bool {
 			l.Record, l.Sig = nil, ""
 			return each(l)
@@ -181,7 +181,7 @@ func (m *model) SenderLists(after wire.PublicKey, each func(store.SenderList) bo
 }
 
 func (m *model) Release(target wire.PublicKey, seq int64) (int64, error) {
-	i := slices.IndexFunc(m.items, func(it *mailed) bool { return it.Target == target && it.Seq == seq && it.Held })
+	i := slices.IndexFunc(m.items, func(it *modelItem) bool { return it.Target == target && it.Seq == seq && it.Held })
 	if i < 0 {
 		return 0, store.ErrNotFound
 	}

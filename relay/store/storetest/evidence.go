@@ -10,21 +10,21 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// happens is an event as the relay writes its own: without an id.
-func happens(about string, at time.Time) store.Evidence {
+// newEvent is an event as the relay writes its own: without an id.
+func newEvent(about string, at time.Time) store.Evidence {
 	payload := fmt.Sprintf(`{"about":%q}`, about)
 	return store.Evidence{Org: [16]byte{1}, Aggregate: about, Type: "type", ResourceID: "host", At: at, Digest: sha256.Sum256([]byte(payload)), Payload: payload}
 }
 
-// given is an event with an id of its own, available at a time.
-func given(e store.Evidence, id byte, available time.Time) store.Evidence {
+// withEventID is an event with an id of its own, available at a time.
+func withEventID(e store.Evidence, id byte, available time.Time) store.Evidence {
 	e.EventID, e.AvailableAt = [16]byte{0: 0xff, 15: id}, available
 	e.AggregateSeq, e.Class, e.Resource, e.ResourceVersion = 7, "redacted", "session", 3
 	return e
 }
 
-// standing is an event that came to a state at a time.
-func standing(e store.Evidence, state string, at time.Time) store.Evidence {
+// withState is an event that came to a state at a time.
+func withState(e store.Evidence, state string, at time.Time) store.Evidence {
 	e.State, e.ClaimedAt, e.DeliveredAt = state, at, time.Time{}
 	e.Attempts++
 	switch state {
@@ -37,21 +37,21 @@ func standing(e store.Evidence, state string, at time.Time) store.Evidence {
 	return e
 }
 
-// happen adds events, each in a write of its own.
-func (h *Harness) happen(list ...store.Evidence) {
+// addEvents adds events, each in a write of its own.
+func (h *Harness) addEvents(list ...store.Evidence) {
 	h.Helper()
 	for _, e := range list {
 		h.Write(func(tx store.Tx) error { return tx.AddEvidence(e) })
 	}
 }
 
-// due tells what the events are about that wait at a minute.
-func (h *Harness) due(at, limit int) string {
+// dueEvents tells what the events are about that wait at a minute.
+func (h *Harness) dueEvents(at, limit int) string {
 	h.Helper()
-	return aboutOf(get(h, func(r store.Reader) ([]store.Evidence, error) { return r.DueEvidence(minute(at), limit) }))
+	return eventSubjects(get(h, func(r store.Reader) ([]store.Evidence, error) { return r.DueEvidence(minute(at), limit) }))
 }
 
-func aboutOf(list []store.Evidence) string {
+func eventSubjects(list []store.Evidence) string {
 	var about []string
 	for _, e := range list {
 		about = append(about, e.Aggregate)
@@ -59,8 +59,8 @@ func aboutOf(list []store.Evidence) string {
 	return strings.Join(about, " ")
 }
 
-// move brings an event to a state at a minute, by what it is about.
-func (h *Harness) move(about, state string, at int) {
+// moveEvent brings an event to a state at a minute, by what it is about.
+func (h *Harness) moveEvent(about, state string, at int) {
 	h.Helper()
 	h.Write(func(tx store.Tx) error {
 		due, err := tx.DueEvidence(minute(1000), 1000)
@@ -68,7 +68,7 @@ func (h *Harness) move(about, state string, at int) {
 		poison, err3 := tx.PoisonEvidence(0, 1000)
 		for _, e := range append(append(due, stale...), poison...) {
 			if e.Aggregate == about {
-				return tx.MoveEvidence(standing(e, state, minute(at)))
+				return tx.MoveEvidence(withState(e, state, minute(at)))
 			}
 		}
 		return errors.Join(errors.New("there is no event about "+about), err, err2, err3)
@@ -86,10 +86,10 @@ func (h *Harness) wantEvents(what string, some map[string]int64) {
 
 var evidenceTests = []subtest{
 	{"an event is kept as it was added, with what the store gives it", func(h *Harness) {
-		plain, other := happens("a", minute(1)), happens("b", minute(2))
+		plain, other := newEvent("a", minute(1)), newEvent("b", minute(2))
 		other.Aggregate, other.ResourceID, other.Payload = "host", "host", `{"é":"😀"}`
-		full := given(happens("c", minute(0)), 1, minute(3))
-		h.happen(plain, other, full)
+		full := withEventID(newEvent("c", minute(0)), 1, minute(3))
+		h.addEvents(plain, other, full)
 		h.Reopen()
 		list := get(h, func(r store.Reader) ([]store.Evidence, error) { return r.DueEvidence(minute(3), 9) })
 		if len(list) != 3 || list[0].EventID == list[1].EventID || list[0].EventID[6]>>4 != 7 || list[0].EventID[8]>>6 != 2 {
@@ -113,15 +113,15 @@ var evidenceTests = []subtest{
 		})
 	}},
 	{"numbers grow, and none is given twice", func(h *Harness) {
-		h.happen(happens("a", minute(1)), given(happens("b", minute(1)), 1, minute(1)))
+		h.addEvents(newEvent("a", minute(1)), withEventID(newEvent("b", minute(1)), 1, minute(1)))
 		h.Write(func(tx store.Tx) error { return errors.Join(tx.DropEvidence(1), tx.DropEvidence(2)) })
 		for _, id := range []int64{1, 2, 3, 0} {
 			wantErr(h, "drop again", h.Update(h.Context(), func(tx store.Tx) error { return tx.DropEvidence(id) }), store.ErrNotFound)
 		}
 		h.Reopen()
-		h.happen(happens("c", minute(1)))
+		h.addEvents(newEvent("c", minute(1)))
 		h.floor.Store(1000)
-		h.happen(happens("d", minute(1)), happens("e", minute(1)))
+		h.addEvents(newEvent("d", minute(1)), newEvent("e", minute(1)))
 		var ids []int64
 		for _, e := range get(h, func(r store.Reader) ([]store.Evidence, error) { return r.DueEvidence(minute(1), 9) }) {
 			ids = append(ids, e.ID)
@@ -130,12 +130,12 @@ var evidenceTests = []subtest{
 		h.wantEvents("counts", map[string]int64{store.EvidencePending: 3})
 	}},
 	{"what no event can be is refused", func(h *Harness) {
-		h.happen(given(happens("there", minute(1)), 1, minute(1)), happens("new", minute(1)))
+		h.addEvents(withEventID(newEvent("there", minute(1)), 1, minute(1)), newEvent("new", minute(1)))
 		add := func(e store.Evidence) func(tx store.Tx) error {
 			return func(tx store.Tx) error { return tx.AddEvidence(e) }
 		}
 		change := func(f func(e *store.Evidence)) store.Evidence {
-			e := given(happens("other", minute(1)), 2, minute(1))
+			e := withEventID(newEvent("other", minute(1)), 2, minute(1))
 			f(&e)
 			return e
 		}
@@ -147,9 +147,9 @@ var evidenceTests = []subtest{
 			}
 		}
 		for name, fn := range map[string]func(tx store.Tx) error{
-			"an id that another has":    add(given(happens("other", minute(1)), 1, minute(1))),
+			"an id that another has":    add(withEventID(newEvent("other", minute(1)), 1, minute(1))),
 			"nothing it is about":       add(change(func(e *store.Evidence) { e.Aggregate = "" })),
-			"nothing, and without id":   add(happens("", minute(1))),
+			"nothing, and without id":   add(newEvent("", minute(1))),
 			"no type":                   add(change(func(e *store.Evidence) { e.Type = "" })),
 			"a prohibited class":        add(change(func(e *store.Evidence) { e.Class = "prohibited" })),
 			"no fence":                  add(change(func(e *store.Evidence) { e.ResourceID = "" })),
@@ -169,37 +169,37 @@ var evidenceTests = []subtest{
 		h.wantEvents("after refusals", map[string]int64{store.EvidencePending: 2})
 	}},
 	{"events are due by their time, the relay's own at once", func(h *Harness) {
-		h.happen(given(happens("d", minute(0)), 1, minute(4)), happens("b", minute(2)), given(happens("a", minute(0)), 2, minute(1)), happens("c", minute(3)),
-			given(happens("e", minute(0)), 3, minute(4)), happens("f", minute(9)))
+		h.addEvents(withEventID(newEvent("d", minute(0)), 1, minute(4)), newEvent("b", minute(2)), withEventID(newEvent("a", minute(0)), 2, minute(1)), newEvent("c", minute(3)),
+			withEventID(newEvent("e", minute(0)), 3, minute(4)), newEvent("f", minute(9)))
 		for _, tt := range []struct {
 			at, limit int
 			want      string
 		}{{9, 9, "a b c d e f"}, {4, 9, "a b c d e f"}, {3, 9, "a b c f"}, {0, 9, "b c f"}, {9, 2, "a b"}, {9, 4, "a b c d"}, {0, 1, "b"}, {9, 0, ""}} {
-			want(h, fmt.Sprintf("at %d, up to %d", tt.at, tt.limit), h.due(tt.at, tt.limit), tt.want)
+			want(h, fmt.Sprintf("at %d, up to %d", tt.at, tt.limit), h.dueEvents(tt.at, tt.limit), tt.want)
 		}
-		h.move("b", store.EvidenceInFlight, 5)
-		h.move("a", store.EvidenceFailed, 6)
-		want(h, "one claimed, one failed", h.due(6, 9), "c d e f")
-		want(h, "a minute later", h.due(7, 9), "c d e a f")
-		h.move("b", store.EvidencePending, 4)
-		want(h, "the claim recovered", h.due(7, 9), "c d e b a f")
+		h.moveEvent("b", store.EvidenceInFlight, 5)
+		h.moveEvent("a", store.EvidenceFailed, 6)
+		want(h, "one claimed, one failed", h.dueEvents(6, 9), "c d e f")
+		want(h, "a minute later", h.dueEvents(7, 9), "c d e a f")
+		h.moveEvent("b", store.EvidencePending, 4)
+		want(h, "the claim recovered", h.dueEvents(7, 9), "c d e b a f")
 	}},
 	{"stale claims are listed first claimed first, poison last come first", func(h *Harness) {
 		for i, about := range []string{"a", "b", "c", "d"} {
-			h.happen(happens(about, minute(1)))
-			h.move(about, store.EvidenceInFlight, []int{3, 2, 3, 9}[i])
+			h.addEvents(newEvent(about, minute(1)))
+			h.moveEvent(about, store.EvidenceInFlight, []int{3, 2, 3, 9}[i])
 		}
 		stale := func(at, limit int) string {
-			return aboutOf(get(h, func(r store.Reader) ([]store.Evidence, error) { return r.StaleEvidence(minute(at), limit) }))
+			return eventSubjects(get(h, func(r store.Reader) ([]store.Evidence, error) { return r.StaleEvidence(minute(at), limit) }))
 		}
 		want(h, "before a time", stale(9, 9), "b a c")
 		want(h, "two", stale(10, 2), "b a")
 		want(h, "none", stale(2, 9), "")
 		for _, about := range []string{"c", "a", "d"} {
-			h.move(about, store.EvidencePoison, 10)
+			h.moveEvent(about, store.EvidencePoison, 10)
 		}
 		poison := func(before int64, limit int) string {
-			return aboutOf(get(h, func(r store.Reader) ([]store.Evidence, error) { return r.PoisonEvidence(before, limit) }))
+			return eventSubjects(get(h, func(r store.Reader) ([]store.Evidence, error) { return r.PoisonEvidence(before, limit) }))
 		}
 		want(h, "poison", poison(0, 9), "d c a")
 		want(h, "two of them", poison(0, 2), "d c")
@@ -207,22 +207,22 @@ var evidenceTests = []subtest{
 		want(h, "before the first", poison(1, 9), "")
 	}},
 	{"what was claimed or put off until after a time is ahead of it", func(h *Harness) {
-		h.happen(happens("a", minute(1)), happens("b", minute(1)), happens("c", minute(1)), given(happens("d", minute(1)), 1, minute(9)), happens("new", minute(9)))
-		h.move("a", store.EvidenceInFlight, 5)
-		h.move("b", store.EvidenceInFlight, 3)
-		h.move("c", store.EvidenceFailed, 6)
+		h.addEvents(newEvent("a", minute(1)), newEvent("b", minute(1)), newEvent("c", minute(1)), withEventID(newEvent("d", minute(1)), 1, minute(9)), newEvent("new", minute(9)))
+		h.moveEvent("a", store.EvidenceInFlight, 5)
+		h.moveEvent("b", store.EvidenceInFlight, 3)
+		h.moveEvent("c", store.EvidenceFailed, 6)
 		for _, tt := range []struct {
 			after, limit int
 			want         string
 		}{{2, 9, "b a c d"}, {3, 9, "a c d"}, {5, 9, "c d"}, {7, 9, "d"}, {9, 9, ""}, {2, 1, "b"}, {2, 3, "b a c"}, {2, 0, ""}} {
 			want(h, fmt.Sprintf("after %d, up to %d", tt.after, tt.limit),
-				aboutOf(get(h, func(r store.Reader) ([]store.Evidence, error) { return r.AheadEvidence(minute(tt.after), tt.limit) })), tt.want)
+				eventSubjects(get(h, func(r store.Reader) ([]store.Evidence, error) { return r.AheadEvidence(minute(tt.after), tt.limit) })), tt.want)
 		}
 	}},
 	{"counts and their times follow each event", func(h *Harness) {
 		times := func() string {
 			c := get(h, store.Reader.EvidenceCounts)
-			return strings.Join([]string{stamp(c.Oldest), stamp(c.Claimed), stamp(c.Delivered)}, " ")
+			return strings.Join([]string{formatTime(c.Oldest), formatTime(c.Claimed), formatTime(c.Delivered)}, " ")
 		}
 		at := func(minutes ...int) string {
 			var list []string
@@ -230,34 +230,34 @@ var evidenceTests = []subtest{
 				if m < 0 {
 					list = append(list, "never")
 				} else {
-					list = append(list, stamp(minute(m)))
+					list = append(list, formatTime(minute(m)))
 				}
 			}
 			return strings.Join(list, " ")
 		}
 		want(h, "of none", times(), at(-1, -1, -1))
-		h.happen(happens("a", minute(5)), happens("b", minute(6)))
+		h.addEvents(newEvent("a", minute(5)), newEvent("b", minute(6)))
 		want(h, "of two", times(), at(5, -1, -1))
-		h.happen(given(happens("c", minute(3)), 1, minute(8)))
+		h.addEvents(withEventID(newEvent("c", minute(3)), 1, minute(8)))
 		want(h, "of one that was written late", times(), at(3, -1, -1))
-		h.move("c", store.EvidenceInFlight, 9)
-		h.move("a", store.EvidenceInFlight, 10)
+		h.moveEvent("c", store.EvidenceInFlight, 9)
+		h.moveEvent("a", store.EvidenceInFlight, 10)
 		want(h, "two in flight", times(), at(6, 9, -1))
-		h.move("c", store.EvidenceFailed, 11)
+		h.moveEvent("c", store.EvidenceFailed, 11)
 		want(h, "one failed", times(), at(3, 10, -1))
-		h.move("c", store.EvidenceDelivered, 12)
-		h.move("a", store.EvidenceDelivered, 13)
-		h.move("b", store.EvidencePoison, 14)
+		h.moveEvent("c", store.EvidenceDelivered, 12)
+		h.moveEvent("a", store.EvidenceDelivered, 13)
+		h.moveEvent("b", store.EvidencePoison, 14)
 		want(h, "none waits", times(), at(-1, -1, 12))
 		h.wantEvents("in the end", map[string]int64{store.EvidenceDelivered: 2, store.EvidencePoison: 1})
 	}},
 	{"what was delivered is pruned in that order", func(h *Harness) {
 		for i, about := range []string{"a", "b", "c", "d"} {
-			h.happen(happens(about, minute(1)))
-			h.move(about, store.EvidenceDelivered, []int{3, 2, 3, 9}[i])
+			h.addEvents(newEvent(about, minute(1)))
+			h.moveEvent(about, store.EvidenceDelivered, []int{3, 2, 3, 9}[i])
 		}
-		h.happen(happens("e", minute(1)), happens("f", minute(1)))
-		h.move("f", store.EvidencePoison, 1)
+		h.addEvents(newEvent("e", minute(1)), newEvent("f", minute(1)))
+		h.moveEvent("f", store.EvidencePoison, 1)
 		for _, tt := range []struct {
 			name          string
 			before, limit int
@@ -273,18 +273,18 @@ var evidenceTests = []subtest{
 		}
 	}},
 	{"a closure sees its own events, and leaves none when it fails", func(h *Harness) {
-		h.happen(happens("a", minute(1)))
+		h.addEvents(newEvent("a", minute(1)))
 		for range 2 {
 			wantErr(h, "update", h.Update(h.Context(), func(tx store.Tx) error {
-				err := tx.AddEvidence(happens("b", minute(2)))
+				err := tx.AddEvidence(newEvent("b", minute(2)))
 				due, err2 := tx.DueEvidence(minute(2), 9)
-				want(h, "seen", aboutOf(due), "a b")
-				err3 := tx.MoveEvidence(standing(due[0], store.EvidencePoison, minute(2)))
+				want(h, "seen", eventSubjects(due), "a b")
+				err3 := tx.MoveEvidence(withState(due[0], store.EvidencePoison, minute(2)))
 				counts, err4 := tx.EvidenceCounts()
 				want(h, "counted", counts.ByState[store.EvidencePending]*10+counts.ByState[store.EvidencePoison], 11)
 				return errors.Join(errBoom, err, err2, err3, err4, tx.DropEvidence(due[1].ID))
 			}), errBoom)
-			want(h, "undone", h.due(9, 9), "a")
+			want(h, "undone", h.dueEvents(9, 9), "a")
 			h.wantEvents("undone", map[string]int64{store.EvidencePending: 1})
 		}
 	}},

@@ -7,9 +7,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// evidence are the facts of the events that are about one of the channels of the scope.
+// writeEvidence are the facts of the events that are about one of the channels of the scope.
 // What was delivered is only counted: nobody lists it.
-func (f *facts) evidence(sc Scope) {
+func (f *factWriter) writeEvidence(sc Scope) {
 	later := epoch0.AddDate(1, 0, 0)
 	due, err := f.r.DueEvidence(later, 100_000)
 	stale, err2 := f.r.StaleEvidence(later, 100_000)
@@ -19,19 +19,19 @@ func (f *facts) evidence(sc Scope) {
 		for _, e := range list {
 			if slices.Contains(sc.Channels, e.Aggregate) {
 				one, err := f.r.Evidence(e.ID)
-				f.line(err, "evidence %d: %s, alone the same %v", what, eventText(e), one == e)
+				f.writeLine(err, "evidence %d: %s, alone the same %v", what, eventText(e), one == e)
 			}
 		}
 	}
 	if sc.Global {
 		counts, err := f.r.EvidenceCounts()
-		f.line(err, "evidence %v, oldest %s, claimed %s, delivered %s", counts.ByState, stamp(counts.Oldest), stamp(counts.Claimed), stamp(counts.Delivered))
+		f.writeLine(err, "evidence %v, oldest %s, claimed %s, delivered %s", counts.ByState, formatTime(counts.Oldest), formatTime(counts.Claimed), formatTime(counts.Delivered))
 	}
 }
 
 // eventText tells an event without its numbers, which depend on others.
 func eventText(e store.Evidence) string {
 	return fmt.Sprintf("%s of %s of %x, %s fenced by %s %s %d at %s, %x %q: %s, attempts %d, available %s, claimed %s, delivered %s, reason %q",
-		e.Type, e.Aggregate, e.Org, e.Class, e.Resource, e.ResourceID, e.ResourceVersion, stamp(e.At), e.Digest[:2], e.Payload,
-		e.State, e.Attempts, stamp(e.AvailableAt), stamp(e.ClaimedAt), stamp(e.DeliveredAt), e.Reason)
+		e.Type, e.Aggregate, e.Org, e.Class, e.Resource, e.ResourceID, e.ResourceVersion, formatTime(e.At), e.Digest[:2], e.Payload,
+		e.State, e.Attempts, formatTime(e.AvailableAt), formatTime(e.ClaimedAt), formatTime(e.DeliveredAt), e.Reason)
 }

@@ -11,13 +11,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// happened is an event of evidence. New ones had no id, and nobody has claimed them.
-type happened struct {
+// modelEvent is an event of evidence. New ones had no id, and nobody has claimed them.
+type modelEvent struct {
 	store.Evidence
 	isNew bool
 }
 
-func (m *model) events(of func(happened) bool) (list []happened) {
+func (m *model) findEvents(of func(modelEvent) bool) (list []modelEvent) {
 	for _, e := range m.evidence {
 		if of(e) {
 			list = append(list, e)
@@ -26,7 +26,7 @@ func (m *model) events(of func(happened) bool) (list []happened) {
 	return list
 }
 
-func plainEvents(list []happened, limit int) (events []store.Evidence) {
+func plainEvents(list []modelEvent, limit int) (events []store.Evidence) {
 	for _, e := range list[:min(limit, len(list))] {
 		events = append(events, e.Evidence)
 	}
@@ -51,32 +51,32 @@ func (m *model) EvidenceOf(event [16]byte) (store.Evidence, error) {
 	return store.Evidence{}, store.ErrNotFound
 }
 
-func waits(e happened) bool {
+func isWaiting(e modelEvent) bool {
 	return e.State == store.EvidencePending || e.State == store.EvidenceFailed
 }
 
 func (m *model) DueEvidence(at time.Time, limit int) ([]store.Evidence, error) {
-	list := m.events(func(e happened) bool { return waits(e) && (e.isNew || !e.AvailableAt.After(at)) })
-	slices.SortStableFunc(list, func(a, b happened) int { return a.AvailableAt.Compare(b.AvailableAt) })
+	list := m.findEvents(func(e modelEvent) bool { return isWaiting(e) && (e.isNew || !e.AvailableAt.After(at)) })
+	slices.SortStableFunc(list, func(a, b modelEvent) int { return a.AvailableAt.Compare(b.AvailableAt) })
 	return plainEvents(list, limit), nil
 }
 
 func (m *model) StaleEvidence(claimed time.Time, limit int) ([]store.Evidence, error) {
-	list := m.events(func(e happened) bool { return e.State == store.EvidenceInFlight && e.ClaimedAt.Before(claimed) })
-	slices.SortStableFunc(list, func(a, b happened) int { return a.ClaimedAt.Compare(b.ClaimedAt) })
+	list := m.findEvents(func(e modelEvent) bool { return e.State == store.EvidenceInFlight && e.ClaimedAt.Before(claimed) })
+	slices.SortStableFunc(list, func(a, b modelEvent) int { return a.ClaimedAt.Compare(b.ClaimedAt) })
 	return plainEvents(list, limit), nil
 }
 
 func (m *model) AheadEvidence(at time.Time, limit int) ([]store.Evidence, error) {
-	claimed := m.events(func(e happened) bool { return e.State == store.EvidenceInFlight && e.ClaimedAt.After(at) })
-	slices.SortStableFunc(claimed, func(a, b happened) int { return a.ClaimedAt.Compare(b.ClaimedAt) })
-	waiting := m.events(func(e happened) bool { return waits(e) && !e.isNew && e.AvailableAt.After(at) })
-	slices.SortStableFunc(waiting, func(a, b happened) int { return a.AvailableAt.Compare(b.AvailableAt) })
+	claimed := m.findEvents(func(e modelEvent) bool { return e.State == store.EvidenceInFlight && e.ClaimedAt.After(at) })
+	slices.SortStableFunc(claimed, func(a, b modelEvent) int { return a.ClaimedAt.Compare(b.ClaimedAt) })
+	waiting := m.findEvents(func(e modelEvent) bool { return isWaiting(e) && !e.isNew && e.AvailableAt.After(at) })
+	slices.SortStableFunc(waiting, func(a, b modelEvent) int { return a.AvailableAt.Compare(b.AvailableAt) })
 	return plainEvents(append(claimed, waiting...), limit), nil
 }
 
 func (m *model) PoisonEvidence(before int64, limit int) ([]store.Evidence, error) {
-	list := m.events(func(e happened) bool {
+	list := m.findEvents(func(e modelEvent) bool {
 		return e.State == store.EvidencePoison && (before == 0 || e.ID < before)
 	})
 	slices.Reverse(list)
@@ -95,7 +95,7 @@ func (m *model) EvidenceCounts() (store.EvidenceCounts, error) {
 	}
 	for _, e := range m.evidence {
 		c.ByState[e.State]++
-		first(&c.Oldest, waits(e), e.At)
+		first(&c.Oldest, isWaiting(e), e.At)
 		first(&c.Claimed, e.State == store.EvidenceInFlight, e.ClaimedAt)
 		first(&c.Delivered, e.State == store.EvidenceDelivered, e.DeliveredAt)
 	}
@@ -113,7 +113,7 @@ func (m *model) AddEvidence(e store.Evidence) error {
 		e.EventID = [16]byte{1, 15: byte(e.ID)} // no id that a test gives, and never none
 		e.Class, e.Resource, e.ResourceVersion, e.AggregateSeq, e.AvailableAt = "metadata", "session", 1, e.ID, e.At
 	}
-	m.evidence = append(m.evidence, happened{e, isNew})
+	m.evidence = append(m.evidence, modelEvent{e, isNew})
 	return nil
 }
 
@@ -130,7 +130,7 @@ func (m *model) MoveEvidence(e store.Evidence) error {
 
 func (m *model) DropEvidence(id int64) error {
 	n := len(m.evidence)
-	m.evidence = slices.DeleteFunc(m.evidence, func(e happened) bool { return e.ID == id })
+	m.evidence = slices.DeleteFunc(m.evidence, func(e modelEvent) bool { return e.ID == id })
 	if len(m.evidence) == n {
 		return store.ErrNotFound
 	}
@@ -138,8 +138,10 @@ func (m *model) DropEvidence(id int64) error {
 }
 
 func (m *model) PruneEvidence(delivered time.Time, limit int) (int64, error) {
-	list := m.events(func(e happened) bool { return e.State == store.EvidenceDelivered && e.DeliveredAt.Before(delivered) })
-	slices.SortFunc(list, func(a, b happened) int { return cmp.Or(a.DeliveredAt.Compare(b.DeliveredAt), cmp.Compare(a.ID, b.ID)) })
+	list := m.findEvents(func(e modelEvent) bool { return e.State == store.EvidenceDelivered && e.DeliveredAt.Before(delivered) })
+	slices.SortFunc(list, func(a, b modelEvent) int {
+		return cmp.Or(a.DeliveredAt.Compare(b.DeliveredAt), cmp.Compare(a.ID, b.ID))
+	})
 	list = list[:min(limit, len(list))]
 	for _, e := range list {
 		_ = m.DropEvidence(e.ID)
@@ -148,14 +150,14 @@ func (m *model) PruneEvidence(delivered time.Time, limit int) (int64, error) {
 }
 
 // evidenceStep chooses a call that has to do with evidence.
-func (w *world) evidenceStep(now time.Time) step {
+func (w *generator) evidenceStep(now time.Time) step {
 	about, n := pick(w, w.scope.Channels), w.rnd.IntN(4)
 	switch w.rnd.IntN(6) {
 	case 0, 1:
-		e := happens(about, now)
+		e := newEvent(about, now)
 		e.Payload = strings.Repeat("{}", 1+n*n*n*100)
 		if n == 0 {
-			e = given(e, byte(w.rnd.IntN(256)), now.Add(time.Duration(w.rnd.IntN(9))*time.Second))
+			e = withEventID(e, byte(w.rnd.IntN(256)), now.Add(time.Duration(w.rnd.IntN(9))*time.Second))
 		}
 		return step{"evidence", func(tx store.Tx) (string, error) {
 			if _, err := tx.EvidenceOf(e.EventID); err == nil {
@@ -185,7 +187,7 @@ func (w *world) evidenceStep(now time.Time) step {
 		stale, err2 := tx.StaleEvidence(now, n)
 		ahead, err3 := tx.AheadEvidence(now, n)
 		for _, e := range append(due, stale...) {
-			err = errors.Join(err, tx.MoveEvidence(standing(e, state, now)))
+			err = errors.Join(err, tx.MoveEvidence(withState(e, state, now)))
 		}
 		return fmt.Sprint(len(due), len(stale), len(ahead)), errors.Join(err, err2, err3)
 	}}

@@ -14,38 +14,38 @@ import (
 var heldTests = []subtest{
 	{"a held item leaves its queue and keeps all else", func(h *Harness) {
 		a, s := Key("a"), Key("s")
-		h.enrol(host(a, "alpha", "acme"))
-		h.queue(a, s, "1")
+		h.putEnrolment(liveEnrolment(a, "alpha", "acme"))
+		h.queueItems(a, s, "1")
 		it := Mail(a, s, "2", 3000)
 		it.AcceptedAt, it.ExpiresAt = epoch0.Add(7*time.Millisecond), epoch0.Add(day)
 		h.Write(func(tx store.Tx) (err error) { it.Seq, err = tx.Insert(it); return err })
-		h.queue(a, s, "3")
-		charged := []charge{{"queue a", 3, 3200}, {"share a s", 3, 3200}, {"account acme", 3, 3200}, {"total", 3, 3200}}
+		h.queueItems(a, s, "3")
+		charged := []usageCase{{"queue a", 3, 3200}, {"share a s", 3, 3200}, {"account acme", 3, 3200}, {"total", 3, 3200}}
 		at := epoch0.Add(time.Hour)
-		h.hold(a, 2, at, "operator", "looks like spam")
+		h.holdItem(a, 2, at, "operator", "looks like spam")
 		it.Held = true
 		whole := []store.HeldItem{{Item: it, HeldAt: at, Actor: "operator", Reason: "looks like spam"}}
 		for _, when := range []string{"held", "reopened"} {
-			want(h, when+": queue", h.ids(a), []string{"1", "3"})
-			want(h, when+": quarantine", h.held(), whole)
-			want(h, when+": head", h.head("a"), 3)
-			d, err := h.dedup(s, "2", a)
+			want(h, when+": queue", h.queuedIDs(a), []string{"1", "3"})
+			want(h, when+": quarantine", h.heldItems(), whole)
+			want(h, when+": head", h.readHead("a"), 3)
+			d, err := h.readDedup(s, "2", a)
 			want(h, when+": dedup", d, store.Dedup{Hash: it.Hash, Seq: 2, AcceptedAt: it.AcceptedAt})
 			wantErr(h, when+": dedup", err, nil)
 			h.wantUsage(when, charged)
 			h.Reopen()
 		}
-		want(h, "deleted by an ack past it", h.ack(a, 3), 2)
-		want(h, "deleted by the same again", h.ack(a, 3), 0)
-		want(h, "quarantine after an ack", h.held(), whole)
-		h.wantUsage("after an ack", []charge{{"queue a", 1, 3000}, {"share a s", 1, 3000}, {"account acme", 1, 3000}, {"total", 1, 3000}})
-		want(h, "next", h.queue(a, s, "4"), []int64{4})
+		want(h, "deleted by an ack past it", h.ackThrough(a, 3), 2)
+		want(h, "deleted by the same again", h.ackThrough(a, 3), 0)
+		want(h, "quarantine after an ack", h.heldItems(), whole)
+		h.wantUsage("after an ack", []usageCase{{"queue a", 1, 3000}, {"share a s", 1, 3000}, {"account acme", 1, 3000}, {"total", 1, 3000}})
+		want(h, "next", h.queueItems(a, s, "4"), []int64{4})
 	}},
 	{"a page goes over held items as over none", func(h *Harness) {
 		a := Key("a")
-		h.queue(a, Key("s"), "1", "2", "3", "4", "5")
-		h.hold(a, 1, epoch0, "op", "")
-		h.hold(a, 3, epoch0, "op", "")
+		h.queueItems(a, Key("s"), "1", "2", "3", "4", "5")
+		h.holdItem(a, 1, epoch0, "op", "")
+		h.holdItem(a, 3, epoch0, "op", "")
 		page := func(after int64, limit int) (got []string) {
 			h.Read(func(r store.Reader) error {
 				got = nil
@@ -65,10 +65,10 @@ var heldTests = []subtest{
 	}},
 	{"only what is queued can be held, and once", func(h *Harness) {
 		a, s := Key("a"), Key("s")
-		h.queue(a, s, "acked", "dropped", "held", "queued")
-		h.ack(a, 1)
+		h.queueItems(a, s, "acked", "dropped", "held", "queued")
+		h.ackThrough(a, 1)
 		h.Write(func(tx store.Tx) error { return tx.Drop(store.Item{Target: a, Seq: 2}) })
-		h.hold(a, 3, epoch0, "first", "reason")
+		h.holdItem(a, 3, epoch0, "first", "reason")
 		for _, tt := range []struct {
 			name   string
 			target string
@@ -79,28 +79,28 @@ var heldTests = []subtest{
 		} {
 			wantErr(h, tt.name, h.tryHold(Key(tt.target), tt.seq, epoch0.Add(time.Hour), "second", "other"), store.ErrNotFound)
 		}
-		want(h, "queue", h.ids(a), []string{"queued"})
-		held := h.held()
+		want(h, "queue", h.queuedIDs(a), []string{"queued"})
+		held := h.heldItems()
 		if len(held) != 1 || held[0].ID != "held" || held[0].Actor != "first" || !held[0].HeldAt.Equal(epoch0) {
 			h.Errorf("quarantine: got %+v; want the first hold as it was", held)
 		}
-		h.wantUsage("after", []charge{{"queue a", 2, 200}, {"share a s", 2, 200}, {"total", 2, 200}})
+		h.wantUsage("after", []usageCase{{"queue a", 2, 200}, {"share a s", 2, 200}, {"total", 2, 200}})
 	}},
 	{"a hold that fails leaves the item in its queue", func(h *Harness) {
 		a := Key("a")
-		h.queue(a, Key("s"), "1", "2")
+		h.queueItems(a, Key("s"), "1", "2")
 		wantErr(h, "update", h.Update(h.Context(), func(tx store.Tx) error {
 			if err := tx.Hold(a, 1, epoch0, "op", ""); err != nil {
 				return err
 			}
-			list, err := ids(tx, a)
+			list, err := queuedIDs(tx, a)
 			want(h, "queue, seen by the transaction", list, []string{"2"})
 			held, err2 := heldIn(tx)
 			want(h, "held, seen by the transaction", len(held), 1)
 			return errors.Join(errBoom, err, err2)
 		}), errBoom)
-		want(h, "queue", h.ids(a), []string{"1", "2"})
-		want(h, "held", len(h.held()), 0)
+		want(h, "queue", h.queuedIDs(a), []string{"1", "2"})
+		want(h, "held", len(h.heldItems()), 0)
 	}},
 	{"held items are listed by target and seq, until told to stop", func(h *Harness) {
 		targets := []wire.PublicKey{Key("a"), Key("b"), Key("c"), Key("d")}
@@ -110,11 +110,11 @@ var heldTests = []subtest{
 			for seq := range 3 {
 				all = append(all, fmt.Sprint(i, "-", seq+1))
 			}
-			h.queue(t, Key("s"), all[3*i:]...)
+			h.queueItems(t, Key("s"), all[3*i:]...)
 		}
 		for _, t := range slices.Backward(targets) {
 			for _, seq := range []int64{2, 3, 1} {
-				h.hold(t, seq, epoch0, "op", "")
+				h.holdItem(t, seq, epoch0, "op", "")
 			}
 		}
 		for _, stop := range []int{1, 5, len(all), len(all) + 1} {
@@ -131,33 +131,33 @@ var heldTests = []subtest{
 	}},
 	{"a dropped item gives its charge back from where it stands", func(h *Harness) {
 		a, s := Key("a"), Key("s")
-		h.enrol(host(a, "alpha", "acme"))
-		h.queue(a, s, "held", "queued")
-		h.hold(a, 1, epoch0, "op", "")
+		h.putEnrolment(liveEnrolment(a, "alpha", "acme"))
+		h.queueItems(a, s, "held", "queued")
+		h.holdItem(a, 1, epoch0, "op", "")
 		drop := func(seq int64, held bool) error {
 			return h.Update(h.Context(), func(tx store.Tx) error { return tx.Drop(store.Item{Target: a, Seq: seq, Held: held}) })
 		}
 		wantErr(h, "a held one from the queue", drop(1, false), store.ErrNotFound)
 		wantErr(h, "a queued one from the quarantine", drop(2, true), store.ErrNotFound)
-		h.wantUsage("nothing dropped", []charge{{"queue a", 2, 200}, {"account acme", 2, 200}, {"total", 2, 200}})
+		h.wantUsage("nothing dropped", []usageCase{{"queue a", 2, 200}, {"account acme", 2, 200}, {"total", 2, 200}})
 		wantErr(h, "a held one", drop(1, true), nil)
 		wantErr(h, "a held one again", drop(1, true), store.ErrNotFound)
-		want(h, "held", len(h.held()), 0)
-		want(h, "queue", h.ids(a), []string{"queued"})
-		h.wantUsage("dropped", []charge{{"queue a", 1, 100}, {"share a s", 1, 100}, {"account acme", 1, 100}, {"total", 1, 100}})
-		d, err := h.dedup(s, "held", a)
+		want(h, "held", len(h.heldItems()), 0)
+		want(h, "queue", h.queuedIDs(a), []string{"queued"})
+		h.wantUsage("dropped", []usageCase{{"queue a", 1, 100}, {"share a s", 1, 100}, {"account acme", 1, 100}, {"total", 1, 100}})
+		d, err := h.readDedup(s, "held", a)
 		if err != nil || d.Seq != 1 {
 			h.Errorf("dedup: got %+v, %v; want the row of seq 1", d, err)
 		}
 		h.Write(func(tx store.Tx) error { return tx.Drop(store.Item{Target: a, Seq: 2}) })
-		h.wantUsage("all dropped", []charge{{"queue a", 0, 0}, {"share a s", 0, 0}, {"account acme", 0, 0}, {"total", 0, 0}})
+		h.wantUsage("all dropped", []usageCase{{"queue a", 0, 0}, {"share a s", 0, 0}, {"account acme", 0, 0}, {"total", 0, 0}})
 	}},
 	{"a retry of a held item is known for as long as it is held", func(h *Harness) {
 		a, s := Key("a"), Key("s")
-		h.enrol(host(s, "sender", ""))
-		h.queue(a, s, "held", "acked")
-		h.hold(a, 1, epoch0, "op", "")
-		h.ack(a, 2)
+		h.putEnrolment(liveEnrolment(s, "sender", ""))
+		h.queueItems(a, s, "held", "acked")
+		h.holdItem(a, 1, epoch0, "op", "")
+		h.ackThrough(a, 2)
 		before := epoch0.Add(1000 * day)
 		rows := func() []store.DedupKey {
 			return get(h, func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(before, 10) })
@@ -171,9 +171,9 @@ var heldTests = []subtest{
 		}
 		want(h, "prunable", keyNames(rows()), []string{"acked"})
 		want(h, "forgotten", forget(), 1)
-		h.rotate("s", "s2", "sender")
+		h.rotateLabels("s", "s2", "sender")
 		for _, sender := range []string{"s", "s2"} {
-			d, err := h.dedup(Key(sender), "held", a)
+			d, err := h.readDedup(Key(sender), "held", a)
 			if err != nil || d.Seq != 1 || d.Hash != Mail(a, s, "held", 100).Hash {
 				h.Errorf("a retry of %s: got %+v, %v; want the row of seq 1", sender, d, err)
 			}
@@ -184,21 +184,21 @@ var heldTests = []subtest{
 	}},
 	{"held items follow a rotation of their target, in order, and stay held", func(h *Harness) {
 		old, s := Key("old"), Key("s")
-		h.enrol(host(old, "alpha", "acme"))
-		h.queue(old, s, "1", "2", "3", "4", "5")
-		h.hold(old, 2, epoch0.Add(time.Minute), "op", "why")
-		h.hold(old, 5, epoch0.Add(time.Hour), "op 2", "why not")
-		h.ack(old, 1)
+		h.putEnrolment(liveEnrolment(old, "alpha", "acme"))
+		h.queueItems(old, s, "1", "2", "3", "4", "5")
+		h.holdItem(old, 2, epoch0.Add(time.Minute), "op", "why")
+		h.holdItem(old, 5, epoch0.Add(time.Hour), "op 2", "why not")
+		h.ackThrough(old, 1)
 		h.floor.Store(70)
-		want(h, "moved", h.rotate("old", "new", "alpha"), 4)
+		want(h, "moved", h.rotateLabels("old", "new", "alpha"), 4)
 		for _, label := range []string{"new", "newer"} {
 			k, first := Key(label), int64(70)
 			if label == "newer" {
 				h.floor.Store(0)
-				want(h, "moved again", h.rotate("new", "newer", "alpha"), 4)
+				want(h, "moved again", h.rotateLabels("new", "newer", "alpha"), 4)
 				first = 1
 			}
-			want(h, label+": queue", h.ids(k), []string{"3", "4"})
+			want(h, label+": queue", h.queuedIDs(k), []string{"3", "4"})
 			var held []store.HeldItem
 			for _, w := range []store.HeldItem{
 				{Item: Mail(old, s, "2", 100), HeldAt: epoch0.Add(time.Minute), Actor: "op", Reason: "why"},
@@ -207,21 +207,21 @@ var heldTests = []subtest{
 				w.Target, w.Seq, w.Item.Held = k, first+3*int64(len(held)), true
 				held = append(held, w)
 			}
-			want(h, label+": held", h.held(), held)
-			want(h, label+": head", h.head(label), first+3)
+			want(h, label+": held", h.heldItems(), held)
+			want(h, label+": head", h.readHead(label), first+3)
 			for i, id := range []string{"2", "3", "4", "5"} {
-				d, err := h.dedup(s, id, k)
+				d, err := h.readDedup(s, id, k)
 				if err != nil || d.Seq != first+int64(i) || d.Hash != Mail(old, s, id, 100).Hash {
 					h.Errorf("%s: dedup of %s: got %+v, %v; want its new seq %d and its hash", label, id, d, err, first+int64(i))
 				}
 			}
-			h.wantUsage(label, []charge{{"queue old", 0, 0}, {"share old s", 0, 0}, {"queue " + label, 4, 400}, {"share " + label + " s", 4, 400},
+			h.wantUsage(label, []usageCase{{"queue old", 0, 0}, {"share old s", 0, 0}, {"queue " + label, 4, 400}, {"share " + label + " s", 4, 400},
 				{"account acme", 4, 400}, {"total", 4, 400}})
 			rows := get(h, func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(epoch0.Add(1000*day), 10) })
 			want(h, label+": prunable", keyNames(rows), []string{"1"})
 		}
-		want(h, "acked", h.ack(Key("newer"), 4), 2)
-		want(h, "held after the ack", len(h.held()), 2)
+		want(h, "acked", h.ackThrough(Key("newer"), 4), 2)
+		want(h, "held after the ack", len(h.heldItems()), 2)
 	}},
 	{"an item that both keys of a rotation have, held or not", func(h *Harness) {
 		for _, tt := range []struct {
@@ -239,14 +239,14 @@ var heldTests = []subtest{
 			{"other bytes, both held", true, true, "old", 1, nil, []string{"new", "old"}},
 		} {
 			from, to, s := Key("old "+tt.name), Key("new "+tt.name), Key("s "+tt.name)
-			h.enrol(host(from, "alpha", ""))
-			h.same(from, s, "both", tt.oldText)
-			h.same(to, s, "both", "new")
+			h.putEnrolment(liveEnrolment(from, "alpha", ""))
+			h.queueBytes(from, s, "both", tt.oldText)
+			h.queueBytes(to, s, "both", "new")
 			if tt.oldHeld {
-				h.hold(from, 1, epoch0, "op", "old")
+				h.holdItem(from, 1, epoch0, "op", "old")
 			}
 			if tt.newHeld {
-				h.hold(to, 1, epoch0, "op", "new")
+				h.holdItem(to, 1, epoch0, "op", "new")
 			}
 			want(h, tt.name+": moved", h.rotateKeys(from, to, "alpha"), tt.moved)
 			var queue, held []string
@@ -272,7 +272,7 @@ var heldTests = []subtest{
 			})
 			want(h, tt.name+": queue", queue, tt.queue)
 			want(h, tt.name+": held", held, tt.held)
-			d, err := h.dedup(s, "both", to)
+			d, err := h.readDedup(s, "both", to)
 			if err != nil || d.Seq != 1 {
 				h.Errorf("%s: dedup: got %+v, %v; want the new key's own row, seq 1", tt.name, d, err)
 			}
@@ -297,36 +297,36 @@ var heldTests = []subtest{
 	}},
 	{"what only the new key holds stays held by whom it was, through rotations of both ends", func(h *Harness) {
 		old, next, s := Key("old"), Key("new"), Key("s")
-		h.enrol(host(old, "alpha", "acme"))
-		h.enrol(host(s, "sender", ""))
-		h.same(old, s, "both", "bytes")
-		h.rotate("s", "s2", "sender")
-		h.same(next, Key("s2"), "both", "bytes") // sent again, by the sender's new key
-		h.queue(next, Key("s2"), "other")
-		h.hold(old, 1, epoch0.Add(time.Hour), "op", "why")
-		h.rotate("old", "new", "alpha")
-		want(h, "queue", h.ids(next), []string{"other"})
-		held := h.held()
+		h.putEnrolment(liveEnrolment(old, "alpha", "acme"))
+		h.putEnrolment(liveEnrolment(s, "sender", ""))
+		h.queueBytes(old, s, "both", "bytes")
+		h.rotateLabels("s", "s2", "sender")
+		h.queueBytes(next, Key("s2"), "both", "bytes") // sent again, by the sender's new key
+		h.queueItems(next, Key("s2"), "other")
+		h.holdItem(old, 1, epoch0.Add(time.Hour), "op", "why")
+		h.rotateLabels("old", "new", "alpha")
+		want(h, "queue", h.queuedIDs(next), []string{"other"})
+		held := h.heldItems()
 		if len(held) != 1 || held[0].Target != next || held[0].Seq != 1 || held[0].Actor != "op" || !held[0].HeldAt.Equal(epoch0.Add(time.Hour)) {
 			h.Errorf("held: got %+v; want the new key's own, held as the old key's was", held)
 		}
-		h.wantUsage("after", []charge{{"queue old", 0, 0}, {"queue new", 2, 105}, {"account acme", 2, 105}, {"total", 2, 105}})
+		h.wantUsage("after", []usageCase{{"queue old", 0, 0}, {"queue new", 2, 105}, {"account acme", 2, 105}, {"total", 2, 105}})
 		h.Write(func(tx store.Tx) error { _, err := tx.Release(next, 1); return err })
-		want(h, "released", h.ids(next), []string{"other", "both"})
+		want(h, "released", h.queuedIDs(next), []string{"other", "both"})
 	}},
 	{"what the new key of a rotation had already does not come again, held or not", func(h *Harness) {
-		h.enrol(host(Key("old"), "alpha", "acme"))
-		h.same(Key("old"), Key("s"), "both", "bytes")
-		h.same(Key("new"), Key("s"), "both", "bytes")
-		h.hold(Key("old"), 1, epoch0, "op", "")
-		h.ack(Key("new"), 1)
-		want(h, "moved", h.rotate("old", "new", "alpha"), 0)
-		want(h, "held", len(h.held()), 0)
-		h.wantUsage("after", []charge{{"queue old", 0, 0}, {"queue new", 0, 0}, {"account acme", 0, 0}, {"total", 0, 0}})
+		h.putEnrolment(liveEnrolment(Key("old"), "alpha", "acme"))
+		h.queueBytes(Key("old"), Key("s"), "both", "bytes")
+		h.queueBytes(Key("new"), Key("s"), "both", "bytes")
+		h.holdItem(Key("old"), 1, epoch0, "op", "")
+		h.ackThrough(Key("new"), 1)
+		want(h, "moved", h.rotateLabels("old", "new", "alpha"), 0)
+		want(h, "held", len(h.heldItems()), 0)
+		h.wantUsage("after", []usageCase{{"queue old", 0, 0}, {"queue new", 0, 0}, {"account acme", 0, 0}, {"total", 0, 0}})
 	}},
 	{"a held item expires like any other", func(h *Harness) {
 		a, s := Key("a"), Key("s")
-		h.enrol(host(a, "alpha", "acme"))
+		h.putEnrolment(liveEnrolment(a, "alpha", "acme"))
 		for _, id := range []string{"queued", "held", "held for ever"} {
 			it := Mail(a, s, id, 50)
 			if id != "held for ever" {
@@ -334,8 +334,8 @@ var heldTests = []subtest{
 			}
 			h.Write(func(tx store.Tx) error { _, err := tx.Insert(it); return err })
 		}
-		h.hold(a, 2, epoch0, "op", "")
-		h.hold(a, 3, epoch0, "op", "")
+		h.holdItem(a, 2, epoch0, "op", "")
+		h.holdItem(a, 3, epoch0, "op", "")
 		expired := func(now time.Time) []store.Item {
 			list := get(h, func(r store.Reader) ([]store.Item, error) { return r.Expired(epoch0, now, 10) })
 			slices.SortFunc(list, func(x, y store.Item) int { return int(x.Seq - y.Seq) })
@@ -359,26 +359,26 @@ var heldTests = []subtest{
 			return nil
 		})
 		want(h, "expired once dropped", len(expired(epoch0.Add(1000*day))), 0)
-		want(h, "held", len(h.held()), 1)
-		h.wantUsage("swept", []charge{{"queue a", 1, 50}, {"share a s", 1, 50}, {"account acme", 1, 50}, {"total", 1, 50}})
-		_, err := h.dedup(s, "held", a)
+		want(h, "held", len(h.heldItems()), 1)
+		h.wantUsage("swept", []usageCase{{"queue a", 1, 50}, {"share a s", 1, 50}, {"account acme", 1, 50}, {"total", 1, 50}})
+		_, err := h.readDedup(s, "held", a)
 		wantErr(h, "dedup", err, nil)
 	}},
 	{"held items of a queue whose host is gone, or never was", func(h *Harness) {
 		gone, s := Key("gone"), Key("s")
-		h.enrol(host(gone, "alpha", "acme"))
+		h.putEnrolment(liveEnrolment(gone, "alpha", "acme"))
 		for _, label := range []string{"gone", "nobody"} {
-			h.queue(Key(label), s, "1", "2")
-			h.hold(Key(label), 1, epoch0, "op", "before")
+			h.queueItems(Key(label), s, "1", "2")
+			h.holdItem(Key(label), 1, epoch0, "op", "before")
 		}
 		h.Write(func(tx store.Tx) error { _, err := tx.Revoke(gone, epoch0); return err })
 		for _, label := range []string{"gone", "nobody"} {
-			h.hold(Key(label), 2, epoch0, "op", "after")
-			want(h, label+": queue", h.ids(Key(label)), []string(nil))
-			h.wantUsage(label, []charge{{"queue " + label, 2, 200}, {"share " + label + " s", 2, 200}})
+			h.holdItem(Key(label), 2, epoch0, "op", "after")
+			want(h, label+": queue", h.queuedIDs(Key(label)), []string(nil))
+			h.wantUsage(label, []usageCase{{"queue " + label, 2, 200}, {"share " + label + " s", 2, 200}})
 		}
-		want(h, "held", len(h.held()), 4)
-		h.wantUsage("held", []charge{{"account acme", 2, 200}, {"total", 4, 400}})
+		want(h, "held", len(h.heldItems()), 4)
+		h.wantUsage("held", []usageCase{{"account acme", 2, 200}, {"total", 4, 400}})
 		h.Write(func(tx store.Tx) error {
 			list, err := heldIn(tx)
 			for _, it := range list {
@@ -386,24 +386,24 @@ var heldTests = []subtest{
 			}
 			return err
 		})
-		h.wantUsage("dropped", []charge{{"queue gone", 0, 0}, {"queue nobody", 0, 0}, {"account acme", 0, 0}, {"total", 0, 0}})
+		h.wantUsage("dropped", []usageCase{{"queue gone", 0, 0}, {"queue nobody", 0, 0}, {"account acme", 0, 0}, {"total", 0, 0}})
 	}},
 	{"what is held is charged to the account that its host comes to", func(h *Harness) {
 		a := Key("a")
-		h.queue(a, Key("s"), "1", "2")
-		h.hold(a, 1, epoch0, "op", "")
+		h.queueItems(a, Key("s"), "1", "2")
+		h.holdItem(a, 1, epoch0, "op", "")
 		for _, account := range []string{"acme", "zeta", "", "acme"} {
-			h.enrol(host(a, "alpha", account))
+			h.putEnrolment(liveEnrolment(a, "alpha", account))
 			for _, other := range []string{"acme", "zeta"} {
-				c := charge{"account " + other, 0, 0}
+				c := usageCase{"account " + other, 0, 0}
 				if other == account {
 					c.items, c.bytes = 2, 200
 				}
-				h.wantUsage("in "+account, []charge{c})
+				h.wantUsage("in "+account, []usageCase{c})
 			}
 		}
-		h.ack(a, 2)
-		h.wantUsage("acked", []charge{{"account acme", 1, 100}})
+		h.ackThrough(a, 2)
+		h.wantUsage("acked", []usageCase{{"account acme", 1, 100}})
 	}},
 }
 
@@ -412,7 +412,7 @@ func (h *Harness) tryHold(target wire.PublicKey, seq int64, at time.Time, actor,
 	return h.Update(h.Context(), func(tx store.Tx) error { return tx.Hold(target, seq, at, actor, reason) })
 }
 
-func (h *Harness) hold(target wire.PublicKey, seq int64, at time.Time, actor, reason string) {
+func (h *Harness) holdItem(target wire.PublicKey, seq int64, at time.Time, actor, reason string) {
 	h.Helper()
 	if err := h.tryHold(target, seq, at, actor, reason); err != nil {
 		h.Fatalf("hold %d: %v", seq, err)
@@ -427,7 +427,7 @@ func heldIn(r store.Reader) (list []store.HeldItem, err error) {
 	return list, err
 }
 
-func (h *Harness) held() []store.HeldItem {
+func (h *Harness) heldItems() []store.HeldItem {
 	h.Helper()
 	return get(h, heldIn)
 }

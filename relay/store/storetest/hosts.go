@@ -53,16 +53,16 @@ var hostTests = []subtest{
 		a := Key("a")
 		e := store.Enrolment{Key: a, Name: "Alpha-1", OwnerFP: "own", Account: "acme", Org: "org", AuthorizedBy: "jwks",
 			EnrolledAt: epoch0.Add(123 * time.Millisecond)}
-		h.enrol(e)
-		want(h, "enrolment", h.enrolment(a), e)
+		h.putEnrolment(e)
+		want(h, "enrolment", h.readEnrolment(a), e)
 		e = store.Enrolment{Key: a, Name: "other", AuthorizedBy: "host-key", EnrolledAt: epoch0.Add(time.Hour)}
-		h.enrol(e)
-		want(h, "replaced", h.enrolment(a), e)
-		want(h, "live", h.totals().Enrolments, 1)
+		h.putEnrolment(e)
+		want(h, "replaced", h.readEnrolment(a), e)
+		want(h, "live", h.readTotals().Enrolments, 1)
 	}},
 	{"a revoked enrolment stays revoked", func(h *Harness) {
 		a, at := Key("a"), epoch0.Add(time.Minute)
-		h.enrol(host(a, "alpha", "acme"))
+		h.putEnrolment(liveEnrolment(a, "alpha", "acme"))
 		revoke := func(key wire.PublicKey, at time.Time) (was bool) {
 			h.Write(func(tx store.Tx) (err error) { was, err = tx.Revoke(key, at); return err })
 			return was
@@ -70,11 +70,11 @@ var hostTests = []subtest{
 		want(h, "revoked a stranger", revoke(Key("nobody"), at), false)
 		want(h, "revoked", revoke(a, at), true)
 		want(h, "revoked again", revoke(a, at.Add(time.Hour)), false)
-		h.enrol(host(a, "alpha", "acme"))
-		e := h.enrolment(a)
+		h.putEnrolment(liveEnrolment(a, "alpha", "acme"))
+		e := h.readEnrolment(a)
 		want(h, "live after a new enrolment", e.Live(), false)
 		want(h, "revoked at", e.RevokedAt, at)
-		want(h, "live", h.totals().Enrolments, 0)
+		want(h, "live", h.readTotals().Enrolments, 0)
 		h.Read(func(r store.Reader) error {
 			_, err := r.LiveInAccount("acme", "alpha")
 			wantErr(h, "live in account", err, store.ErrNotFound)
@@ -82,11 +82,11 @@ var hostTests = []subtest{
 			want(h, "live by name", len(list), 0)
 			return err
 		})
-		h.enrol(host(Key("b"), "ALPHA", "acme")) // the name is free again
-		before := h.enrolment(Key("b"))
-		h.enrol(host(a, "alpha", "acme")) // the revoked key asks for it still
-		want(h, "the name's new holder", h.enrolment(Key("b")), before)
-		want(h, "the revoked key", h.enrolment(a).RevokedAt, at)
+		h.putEnrolment(liveEnrolment(Key("b"), "ALPHA", "acme")) // the name is free again
+		before := h.readEnrolment(Key("b"))
+		h.putEnrolment(liveEnrolment(a, "alpha", "acme")) // the revoked key asks for it still
+		want(h, "the name's new holder", h.readEnrolment(Key("b")), before)
+		want(h, "the revoked key", h.readEnrolment(a).RevokedAt, at)
 	}},
 	{"a name is taken only inside a proven account, whatever its case", func(h *Harness) {
 		tests := []struct {
@@ -99,27 +99,29 @@ var hostTests = []subtest{
 			{"mac", "", nil},
 			{"mac-2", "acme", nil},
 		}
-		h.enrol(host(Key("first"), "Mac", "acme"))
+		h.putEnrolment(liveEnrolment(Key("first"), "Mac", "acme"))
 		for i, tt := range tests {
-			err := h.Update(h.Context(), func(tx store.Tx) error { return tx.PutEnrolment(host(Key(fmt.Sprint(i)), tt.name, tt.account)) })
+			err := h.Update(h.Context(), func(tx store.Tx) error {
+				return tx.PutEnrolment(liveEnrolment(Key(fmt.Sprint(i)), tt.name, tt.account))
+			})
 			wantErr(h, fmt.Sprintf("%s in account %q", tt.name, tt.account), err, tt.want)
 		}
-		h.enrol(host(Key("first"), "MAC", "acme")) // its own name
+		h.putEnrolment(liveEnrolment(Key("first"), "MAC", "acme")) // its own name
 		wantErr(h, "move into the account", h.Update(h.Context(), func(tx store.Tx) error {
-			return tx.PutEnrolment(host(Key("3"), "mac", "acme"))
+			return tx.PutEnrolment(liveEnrolment(Key("3"), "mac", "acme"))
 		}), store.ErrNameTaken)
 		e := get(h, func(r store.Reader) (store.Enrolment, error) { return r.LiveInAccount("acme", "mAc") })
 		want(h, "live in account", e.Key, Key("first"))
-		want(h, "live", h.totals().Enrolments, 4)
+		want(h, "live", h.readTotals().Enrolments, 4)
 		// ErrNameTaken is an answer, not a failure: the closure may go on.
 		h.Write(func(tx store.Tx) error {
-			wantErr(h, "inside a closure", tx.PutEnrolment(host(Key("9"), "mac", "acme")), store.ErrNameTaken)
-			return tx.PutEnrolment(host(Key("9"), "mac-9", "acme"))
+			wantErr(h, "inside a closure", tx.PutEnrolment(liveEnrolment(Key("9"), "mac", "acme")), store.ErrNameTaken)
+			return tx.PutEnrolment(liveEnrolment(Key("9"), "mac-9", "acme"))
 		})
 	}},
 	{"hosts of a name are listed without case and up to a limit", func(h *Harness) {
 		for i, name := range []string{"box", "Box", "BOX", "box", "boxer", "bo_x"} {
-			h.enrol(host(Key(fmt.Sprint(i)), name, ""))
+			h.putEnrolment(liveEnrolment(Key(fmt.Sprint(i)), name, ""))
 		}
 		h.Write(func(tx store.Tx) error { _, err := tx.Revoke(Key("3"), epoch0); return err })
 		for _, tt := range []struct {
@@ -130,8 +132,8 @@ var hostTests = []subtest{
 			want(h, fmt.Sprintf("live by name %s up to %d", tt.name, tt.limit), len(list), tt.want)
 		}
 	}},
-	{"a denial matches a host when all it names match", denials},
-	{"a sender list is kept, replaced and asked", senderLists},
+	{"a denial matches a host when all it names match", testDenials},
+	{"a sender list is kept, replaced and asked", testSenderLists},
 	{"encryption keys are kept and replaced", func(h *Harness) {
 		a, at := Key("a"), epoch0.Add(time.Minute)
 		for i := range 2 {
@@ -145,17 +147,17 @@ var hostTests = []subtest{
 	}},
 }
 
-func (h *Harness) enrolment(k wire.PublicKey) store.Enrolment {
+func (h *Harness) readEnrolment(k wire.PublicKey) store.Enrolment {
 	h.Helper()
 	return get(h, func(r store.Reader) (store.Enrolment, error) { return r.Enrolment(k) })
 }
 
-func (h *Harness) totals() store.Totals {
+func (h *Harness) readTotals() store.Totals {
 	h.Helper()
 	return get(h, func(r store.Reader) (store.Totals, error) { return r.Totals() })
 }
 
-func denials(h *Harness) {
+func testDenials(h *Harness) {
 	soon := epoch0.Add(time.Hour)
 	for _, d := range []store.Denial{
 		{HostFP: "fp-for-ever", Reason: "host", Source: "operator"},
@@ -204,7 +206,7 @@ func denials(h *Harness) {
 	}
 }
 
-func senderLists(h *Harness) {
+func testSenderLists(h *Harness) {
 	target := Key("target")
 	put := func(senders ...wire.PublicKey) store.SenderList {
 		l := store.SenderList{Target: target, Senders: senders, IAT: epoch0.Add(time.Duration(len(senders)) * time.Second),
@@ -216,7 +218,7 @@ func senderLists(h *Harness) {
 		h.Read(func(r store.Reader) (err error) { a.listed, a.named, err = r.Accepts(target, sender); return err })
 		return a
 	}
-	type answer = struct{ listed, named bool }
+	type result = struct{ listed, named bool }
 	compare := func(l store.SenderList) {
 		h.Helper()
 		got := get(h, func(r store.Reader) (store.SenderList, error) { return r.SenderList(target) })
@@ -225,11 +227,11 @@ func senderLists(h *Harness) {
 		slices.SortFunc(l.Senders, order)
 		want(h, "sender list", got, l)
 	}
-	want(h, "without a list", accepts(target, Key("s")), answer{})
+	want(h, "without a list", accepts(target, Key("s")), result{})
 	compare(put(Key("s"), Key("t")))
-	want(h, "a sender on the list", accepts(target, Key("s")), answer{true, true})
-	want(h, "a sender not on it", accepts(target, Key("u")), answer{true, false})
-	want(h, "the list is the target's alone", accepts(Key("s"), target), answer{})
+	want(h, "a sender on the list", accepts(target, Key("s")), result{true, true})
+	want(h, "a sender not on it", accepts(target, Key("u")), result{true, false})
+	want(h, "the list is the target's alone", accepts(Key("s"), target), result{})
 
 	many := make([]wire.PublicKey, 1024)
 	for i := range many {
@@ -237,10 +239,10 @@ func senderLists(h *Harness) {
 	}
 	compare(put(many...))
 	for _, i := range []int{0, 1, 511, 512, 1023} {
-		want(h, fmt.Sprintf("sender %d of 1024", i), accepts(target, many[i]), answer{true, true})
+		want(h, fmt.Sprintf("sender %d of 1024", i), accepts(target, many[i]), result{true, true})
 	}
-	want(h, "a sender of the list before", accepts(target, Key("s")), answer{true, false})
+	want(h, "a sender of the list before", accepts(target, Key("s")), result{true, false})
 	h.Reopen()
 	compare(put()) // an empty list accepts nobody
-	want(h, "an empty list", accepts(target, many[0]), answer{true, false})
+	want(h, "an empty list", accepts(target, many[0]), result{true, false})
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-var lifeTests = []subtest{
+var lifecycleTests = []subtest{
 	{"a closed store says so", func(h *Harness) {
 		s := h.Store
 		h.checkedClose()
@@ -22,7 +22,7 @@ var lifeTests = []subtest{
 	}},
 	{"many closes at once close it once", func(h *Harness) {
 		s := h.Store
-		h.gone = true
+		h.closed = true
 		const n = 8
 		var wg sync.WaitGroup
 		errs := make([]error, n)
@@ -76,7 +76,7 @@ var lifeTests = []subtest{
 			wg.Go(func() {
 				for {
 					err := h.View(h.Context(), func(r store.Reader) error {
-						_, err := ids(r, Key("a"))
+						_, err := queuedIDs(r, Key("a"))
 						return err
 					})
 					if errors.Is(err, store.ErrClosed) {
@@ -92,12 +92,12 @@ var lifeTests = []subtest{
 		for range 20 {
 			<-some
 		}
-		h.gone = true
+		h.closed = true
 		wantErr(h, "close", h.Close(), nil)
 		wg.Wait()
 		h.mustOpen()
 		held := map[string]bool{}
-		for _, id := range h.ids(Key("a")) {
+		for _, id := range h.queuedIDs(Key("a")) {
 			held[id] = true
 		}
 		n := 0
@@ -112,11 +112,11 @@ var lifeTests = []subtest{
 		want(h, "items", len(held), n)
 	}},
 	{"a close waits for a view that runs", func(h *Harness) {
-		h.queue(Key("a"), Key("b"), "one")
+		h.queueItems(Key("a"), Key("b"), "one")
 		closeDuring(h, func(s store.Store, inside func()) error {
 			return s.View(h.Context(), func(r store.Reader) error {
 				inside()
-				list, err := ids(r, Key("a"))
+				list, err := queuedIDs(r, Key("a"))
 				want(h, "queue", list, []string{"one"})
 				return err
 			})
@@ -130,21 +130,21 @@ var lifeTests = []subtest{
 				return err
 			})
 		})
-		want(h, "queue", h.ids(Key("a")), []string{"one"})
+		want(h, "queue", h.queuedIDs(Key("a")), []string{"one"})
 	}},
-	{"a view is one snapshot while writes go on", snapshots},
+	{"a view is one snapshot while writes go on", testSnapshots},
 	{"a long view does not hold up writers, nor see them", func(h *Harness) {
-		h.queue(Key("a"), Key("b"), "one")
+		h.queueItems(Key("a"), Key("b"), "one")
 		h.Read(func(r store.Reader) error {
-			first, err := ids(r, Key("a"))
+			first, err := queuedIDs(r, Key("a"))
 			if err != nil {
 				return err
 			}
 			for i := range 5 { // would wait for ever if the view held them up
-				h.queue(Key("a"), Key("b"), fmt.Sprint("later-", i))
+				h.queueItems(Key("a"), Key("b"), fmt.Sprint("later-", i))
 			}
-			want(h, "another view", len(h.ids(Key("a"))), 6)
-			again, err := ids(r, Key("a"))
+			want(h, "another view", len(h.queuedIDs(Key("a"))), 6)
+			again, err := queuedIDs(r, Key("a"))
 			want(h, "the same view", again, first)
 			return err
 		})
@@ -155,8 +155,8 @@ var lifeTests = []subtest{
 			wg.Go(func() {
 				for i := range 15 {
 					id := fmt.Sprintf("%d-%d", w, i)
-					h.queue(Key("a"), Key("b"), id)
-					if _, missing := h.dedup(Key("b"), id, Key("a")); missing != nil {
+					h.queueItems(Key("a"), Key("b"), id)
+					if _, missing := h.readDedup(Key("b"), id, Key("a")); missing != nil {
 						h.Errorf("item %s: got %v right after the answer; want it seen", id, missing)
 					}
 				}
@@ -182,7 +182,7 @@ var lifeTests = []subtest{
 		}
 	}},
 	{"the size is told", func(h *Harness) {
-		h.queue(Key("a"), Key("b"), "one")
+		h.queueItems(Key("a"), Key("b"), "one")
 		z, err := h.Size(h.Context())
 		if err != nil || z.Data+z.Log <= 0 || z.Free < 0 || z.Low {
 			h.Errorf("size: got %+v, %v; want bytes in use and room left", z, err)
@@ -204,7 +204,7 @@ func closeDuring(h *Harness, run func(s store.Store, inside func()) error) {
 		})
 	}()
 	<-running
-	h.gone = true
+	h.closed = true
 	go func() { closed <- s.Close() }()
 	select {
 	case err := <-closed:
@@ -218,12 +218,12 @@ func closeDuring(h *Harness, run func(s store.Store, inside func()) error) {
 	h.mustOpen()
 }
 
-// snapshots moves an item back and forth between two hosts in every write: a
+// testSnapshots moves an item back and forth between two hosts in every write: a
 // view that sees none or two of it, or totals of another moment, is torn.
-func snapshots(h *Harness) {
+func testSnapshots(h *Harness) {
 	a, b := Key("a"), Key("b")
 	const rounds = 40
-	h.queue(a, b, "0")
+	h.queueItems(a, b, "0")
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -257,9 +257,9 @@ func snapshots(h *Harness) {
 				default:
 				}
 				err := h.View(h.Context(), func(r store.Reader) error {
-					x, err1 := ids(r, a)
+					x, err1 := queuedIDs(r, a)
 					ub, err2 := r.QueueUsage(b)
-					y, err3 := ids(r, b)
+					y, err3 := queuedIDs(r, b)
 					ua, err4 := r.QueueUsage(a)
 					tot, err5 := r.Totals()
 					if len(x)+len(y) != 1 || int(ua.Items) != len(x) || int(ub.Items) != len(y) || tot.Items != 1 {

@@ -13,7 +13,7 @@ import (
 
 var listTests = []subtest{
 	{"queues by depth, size and age, the equal ones by key", func(h *Harness) {
-		keys := sorted("a", "b", "c", "d", "e", "f")
+		keys := sortedKeys("a", "b", "c", "d", "e", "f")
 		const mib = 1 << 20
 		sizes := [][]int{{mib + 10}, {mib - 1}, {mib - 10, 10}, {2 * mib}, {10, 10}, {mib + 20}} // by key: items of so many bytes
 		minutes := []int{3, 3, 1, 2, 3, 9}
@@ -24,9 +24,9 @@ var listTests = []subtest{
 				h.Write(func(tx store.Tx) error { _, err := tx.Insert(it); return err })
 			}
 		}
-		h.queue(Key("emptied"), Key("s"), "1")
-		h.ack(Key("emptied"), 1)
-		h.hold(keys[5], 1, epoch0, "op", "") // nothing of it waits
+		h.queueItems(Key("emptied"), Key("s"), "1")
+		h.ackThrough(Key("emptied"), 1)
+		h.holdItem(keys[5], 1, epoch0, "op", "") // nothing of it waits
 		for by, order := range map[store.QueueOrder][]int{
 			store.ByDepth: {2, 4, 0, 1, 3, 5}, store.ByBytes: {3, 0, 2, 5}, store.ByOldest: {2, 3, 0, 1, 4},
 		} {
@@ -35,7 +35,7 @@ var listTests = []subtest{
 				h.Read(func(r store.Reader) error {
 					got = nil
 					list := func(after *store.Queue, each func(store.Queue) bool) error { return r.Queues(by, after, each) }
-					return walk(page, store.Queue{}, first(list, func(q store.Queue) bool { return q.Items == 0 }), func(q store.Queue) {
+					return readAllPages(page, store.Queue{}, withPointerCursor(list, func(q store.Queue) bool { return q.Items == 0 }), func(q store.Queue) {
 						got = append(got, slices.Index(keys, q.Target))
 						whole, err := r.Queue(q.Target)
 						if err != nil || whole != q {
@@ -81,7 +81,7 @@ var listTests = []subtest{
 			}, nil},
 		} {
 			if step.name == "rotated" {
-				h.enrol(host(a, "a", ""))
+				h.putEnrolment(liveEnrolment(a, "a", ""))
 			}
 			h.Write(step.do)
 			var got []wire.PublicKey
@@ -93,11 +93,11 @@ var listTests = []subtest{
 		}
 	}},
 	{"a list goes on from a row that is gone meanwhile", func(h *Harness) {
-		keys := sorted("a", "b", "c", "d")
+		keys := sortedKeys("a", "b", "c", "d")
 		for _, k := range keys {
-			h.queue(k, Key("s"), "1", "2")
-			h.hold(k, 2, epoch0, "op", "")
-			h.enrol(host(k, "same", ""))
+			h.queueItems(k, Key("s"), "1", "2")
+			h.holdItem(k, 2, epoch0, "op", "")
+			h.putEnrolment(liveEnrolment(k, "same", ""))
 			h.Write(func(tx store.Tx) error {
 				return errors.Join(tx.PutSenderList(store.SenderList{Target: k, IAT: epoch0, Record: []byte("{}")}),
 					tx.AddDenial(store.Denial{HostFP: "fp", AddedAt: epoch0}))
@@ -117,7 +117,7 @@ var listTests = []subtest{
 				r.Denials("", 0, func(d store.Denial) bool { gone.denial = d; return second() }))
 		})
 		want(h, "the second", []wire.PublicKey{gone.queue.Target, gone.held.Target}, []wire.PublicKey{keys[1], keys[1]})
-		h.ack(keys[1], 1)
+		h.ackThrough(keys[1], 1)
 		h.Write(func(tx store.Tx) error {
 			return errors.Join(tx.Drop(store.Item{Target: keys[1], Seq: 2, Held: true}), tx.RemoveDenial(gone.denial.ID))
 		})
@@ -140,9 +140,9 @@ var listTests = []subtest{
 	}},
 	{"what is listed is the caller's to keep, without its bytes", func(h *Harness) {
 		a, s := Key("a"), Key("s")
-		h.queue(a, s, "1", "2", "3", "4")
-		h.hold(a, 3, epoch0, "first", "one")
-		h.hold(a, 4, epoch0.Add(time.Minute), "second", "two")
+		h.queueItems(a, s, "1", "2", "3", "4")
+		h.holdItem(a, 3, epoch0, "first", "one")
+		h.holdItem(a, 4, epoch0.Add(time.Minute), "second", "two")
 		item := func(id string, seq int64) store.Item {
 			it := Mail(a, s, id, 100)
 			it.Seq, it.Held, it.Wire = seq, seq > 2, nil
@@ -171,17 +171,17 @@ var listTests = []subtest{
 		})
 	}},
 	{"enrolments are listed by name without case, revoked ones too, and found by fingerprint", func(h *Harness) {
-		keys := sorted("1", "2", "3", "4", "5")
+		keys := sortedKeys("1", "2", "3", "4", "5")
 		for i, name := range []string{"beta", "Alpha", "BETA", "alpha-2", "beta"} {
-			e := host(keys[i], name, "")
-			h.enrol(e)
+			e := liveEnrolment(keys[i], name, "")
+			h.putEnrolment(e)
 		}
 		h.Write(func(tx store.Tx) error { _, err := tx.Revoke(keys[2], epoch0); return err })
 		for page := range 7 {
 			var got []string
 			h.Read(func(r store.Reader) error {
 				got = nil
-				return walk(page, store.Enrolment{}, first(r.Enrolments, func(e store.Enrolment) bool { return e.Key.IsZero() }), func(e store.Enrolment) {
+				return readAllPages(page, store.Enrolment{}, withPointerCursor(r.Enrolments, func(e store.Enrolment) bool { return e.Key.IsZero() }), func(e store.Enrolment) {
 					got = append(got, fmt.Sprint(slices.Index(keys, e.Key), " ", e.Name, " ", e.Live()))
 				})
 			})
@@ -257,16 +257,16 @@ var listTests = []subtest{
 		want(h, "reopened", seen(), epoch0.Add(10*time.Minute))
 	}},
 	{"sender lists and shares are listed in the order of keys", func(h *Harness) {
-		keys := sorted("a", "b", "c")
+		keys := sortedKeys("a", "b", "c")
 		for i, k := range keys {
 			h.Write(func(tx store.Tx) error {
 				return tx.PutSenderList(store.SenderList{Target: k, Senders: keys[:i], IAT: epoch0.Add(time.Duration(i)), Record: []byte("{}"), Sig: "sig"})
 			})
 			for _, s := range slices.Backward(keys[i:]) {
-				h.queue(k, s, "1")
+				h.queueItems(k, s, "1")
 			}
 		}
-		h.hold(keys[0], 1, epoch0, "op", "") // held ones count
+		h.holdItem(keys[0], 1, epoch0, "op", "") // held ones count
 		for page := range 5 {
 			sc := Scope{Hosts: map[string]wire.PublicKey{}, Global: true, Page: page}
 			for i, k := range keys {
@@ -287,7 +287,7 @@ var listTests = []subtest{
 	}},
 	{"a transaction that failed after it listed leaves the lists as they were", func(h *Harness) {
 		a, s := Key("a"), Key("s")
-		h.queue(a, s, "1", "2")
+		h.queueItems(a, s, "1", "2")
 		for range 2 {
 			wantErr(h, "update", h.Update(h.Context(), func(tx store.Tx) error {
 				list := func(want int64) error {
@@ -306,6 +306,6 @@ var listTests = []subtest{
 			}), errBoom)
 			h.wantQueue("failed", store.Queue{Target: a, Usage: store.Usage{Items: 2, Bytes: 200}, Oldest: epoch0, Head: 2})
 		}
-		want(h, "next", h.queue(a, s, "3"), []int64{3})
+		want(h, "next", h.queueItems(a, s, "3"), []int64{3})
 	}},
 }

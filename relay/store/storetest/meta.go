@@ -9,7 +9,7 @@ import (
 
 var metaTests = []subtest{
 	{"a new store knows its key, has an epoch and the time it began", func(h *Harness) {
-		in := h.info()
+		in := h.readInfo()
 		want(h, "key", in.RelayKey, RelayKey)
 		if in.Epoch == "" || in.Schema < 1 {
 			h.Errorf("got epoch %q, schema %d; want one of each", in.Epoch, in.Schema)
@@ -17,17 +17,17 @@ var metaTests = []subtest{
 		want(h, "created", in.CreatedAt, epoch0)
 		want(h, "expiry from", in.ExpiryFrom, epoch0)
 		want(h, "heartbeat", in.Heartbeat, epoch0)
-		want(h, "totals", h.totals(), store.Totals{})
+		want(h, "totals", h.readTotals(), store.Totals{})
 		h.now.Add(int64(time.Hour / time.Millisecond))
 		h.Reopen()
-		want(h, "info after a reopen", h.info(), in)
+		want(h, "info after a reopen", h.readInfo(), in)
 	}},
 	{"epoch and heartbeat persist", func(h *Harness) {
 		at := epoch0.Add(90 * time.Second)
 		h.Write(func(tx store.Tx) error { return tx.SetEpoch("epoch-2") })
 		h.Write(func(tx store.Tx) error { return tx.SetHeartbeat(at) })
 		for range 2 {
-			in := h.info()
+			in := h.readInfo()
 			want(h, "epoch", in.Epoch, "epoch-2")
 			want(h, "heartbeat", in.Heartbeat, at)
 			want(h, "created", in.CreatedAt, epoch0)
@@ -100,7 +100,7 @@ var metaTests = []subtest{
 	}},
 }
 
-func (h *Harness) info() store.Info {
+func (h *Harness) readInfo() store.Info {
 	h.Helper()
 	return get(h, func(r store.Reader) (store.Info, error) { return r.Info() })
 }

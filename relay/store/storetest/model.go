@@ -24,8 +24,8 @@ type model struct {
 	lists     map[wire.PublicKey]store.SenderList
 	encKeys   map[wire.PublicKey]store.EncKey
 	encAds    map[wire.PublicKey]store.EncAd
-	items     []*mailed // in no order
-	dedups    map[store.DedupKey]memory
+	items     []*modelItem // in no order
+	dedups    map[store.DedupKey]modelDedup
 	next      map[wire.PublicKey]int64
 	acked     map[wire.PublicKey]int64
 	rotations []store.Rotation
@@ -39,21 +39,21 @@ type model struct {
 	deliveries            map[string]store.Delivery
 	lastDenial, lastAlert int64 // the last ids given
 
-	evidence     []happened
+	evidence     []modelEvent
 	lastEvidence int64
 }
 
-// mailed is an item, in its queue or held.
-type mailed struct {
+// modelItem is an item, in its queue or held.
+type modelItem struct {
 	store.Item
 	heldAt        time.Time
 	actor, reason string
 }
 
-// memory is a dedup row and the item it is of, which need not be queued.
-type memory struct {
+// modelDedup is a dedup row and the item it is of, which need not be queued.
+type modelDedup struct {
 	store.Dedup
-	of *mailed
+	of *modelItem
 }
 
 var _ store.Tx = (*model)(nil)
@@ -63,7 +63,7 @@ func newModel(in store.Info, floor func() int64) *model {
 		info: in, floor: floor,
 		enrol: map[wire.PublicKey]store.Enrolment{}, lists: map[wire.PublicKey]store.SenderList{},
 		encKeys: map[wire.PublicKey]store.EncKey{}, encAds: map[wire.PublicKey]store.EncAd{},
-		dedups: map[store.DedupKey]memory{}, next: map[wire.PublicKey]int64{}, acked: map[wire.PublicKey]int64{},
+		dedups: map[store.DedupKey]modelDedup{}, next: map[wire.PublicKey]int64{}, acked: map[wire.PublicKey]int64{},
 		state: map[string][]byte{}, seen: map[wire.PublicKey]time.Time{}, denyLists: map[string]store.DenyList{},
 		deliveries: map[string]store.Delivery{},
 	}
@@ -78,14 +78,14 @@ func (m *model) clone() *model {
 	c.denials, c.rotations, c.ops = slices.Clone(m.denials), slices.Clone(m.rotations), slices.Clone(m.ops)
 	c.runs, c.state, c.seen = slices.Clone(m.runs), maps.Clone(m.state), maps.Clone(m.seen)
 	c.alerts, c.deliveries, c.evidence = slices.Clone(m.alerts), maps.Clone(m.deliveries), slices.Clone(m.evidence)
-	copies := map[*mailed]*mailed{}
+	copies := map[*modelItem]*modelItem{}
 	c.items = nil
 	for _, it := range m.items {
 		n := *it
 		copies[it] = &n
 		c.items = append(c.items, &n)
 	}
-	c.dedups = map[store.DedupKey]memory{}
+	c.dedups = map[store.DedupKey]modelDedup{}
 	for k, d := range m.dedups {
 		d.of = copies[d.of]
 		c.dedups[k] = d
@@ -93,14 +93,17 @@ func (m *model) clone() *model {
 	return &c
 }
 
-func one[T any](v T, ok bool) (T, error) {
+func valueOrNotFound[T any](v T, ok bool) (T, error) {
 	if !ok {
 		return v, store.ErrNotFound
 	}
 	return v, nil
 }
 
-func at[K comparable, T any](m map[K]T, k K) (T, error) { v, ok := m[k]; return one(v, ok) }
+func lookUp[K comparable, T any](m map[K]T, k K) (T, error) {
+	v, ok := m[k]
+	return valueOrNotFound(v, ok)
+}
 
 func (m *model) Info() (store.Info, error) { return m.info, nil }
 
@@ -115,12 +118,12 @@ func (m *model) Totals() (t store.Totals, _ error) {
 			t.Held++
 		}
 	}
-	u, _ := m.usage(func(*mailed) bool { return true })
+	u, _ := m.sumUsage(func(*modelItem) bool { return true })
 	t.Items, t.Bytes = u.Items, u.Bytes
 	return t, nil
 }
 
-func (m *model) usage(of func(*mailed) bool) (u store.Usage, _ error) {
+func (m *model) sumUsage(of func(*modelItem) bool) (u store.Usage, _ error) {
 	for _, it := range m.items {
 		if of(it) {
 			u.Items++
@@ -131,21 +134,21 @@ func (m *model) usage(of func(*mailed) bool) (u store.Usage, _ error) {
 }
 
 func (m *model) QueueUsage(t wire.PublicKey) (store.Usage, error) {
-	return m.usage(func(it *mailed) bool { return it.Target == t })
+	return m.sumUsage(func(it *modelItem) bool { return it.Target == t })
 }
 
 func (m *model) ShareUsage(t, s wire.PublicKey) (store.Usage, error) {
-	return m.usage(func(it *mailed) bool { return it.Target == t && it.Sender == s })
+	return m.sumUsage(func(it *modelItem) bool { return it.Target == t && it.Sender == s })
 }
 
 func (m *model) AccountUsage(a string) (store.Usage, error) {
-	return m.usage(func(it *mailed) bool { return a != "" && m.enrol[it.Target].Account == a })
+	return m.sumUsage(func(it *modelItem) bool { return a != "" && m.enrol[it.Target].Account == a })
 }
 
-func (m *model) Enrolment(k wire.PublicKey) (store.Enrolment, error)   { return at(m.enrol, k) }
-func (m *model) SenderList(t wire.PublicKey) (store.SenderList, error) { return at(m.lists, t) }
-func (m *model) EncKey(k wire.PublicKey) (store.EncKey, error)         { return at(m.encKeys, k) }
-func (m *model) EncAd(k wire.PublicKey) (store.EncAd, error)           { return at(m.encAds, k) }
+func (m *model) Enrolment(k wire.PublicKey) (store.Enrolment, error)   { return lookUp(m.enrol, k) }
+func (m *model) SenderList(t wire.PublicKey) (store.SenderList, error) { return lookUp(m.lists, t) }
+func (m *model) EncKey(k wire.PublicKey) (store.EncKey, error)         { return lookUp(m.encKeys, k) }
+func (m *model) EncAd(k wire.PublicKey) (store.EncAd, error)           { return lookUp(m.encAds, k) }
 func (m *model) Head(t wire.PublicKey) (int64, error)                  { return max(m.next[t]-1, 0), nil }
 func (m *model) Acked(t wire.PublicKey) (int64, error)                 { return m.acked[t], nil }
 func (m *model) SetEpoch(e string) error                               { m.info.Epoch = e; return nil }
@@ -194,27 +197,27 @@ func (m *model) SenderCount(t wire.PublicKey) (n int, listed bool, _ error) {
 }
 
 func (m *model) Dedup(s wire.PublicKey, id string, t wire.PublicKey) (store.Dedup, error) {
-	for _, t := range m.formerly(t) {
-		if d, ok := m.dedupOf(m.formerly(s), id, t); ok {
+	for _, t := range m.withFormerKeys(t) {
+		if d, ok := m.dedupOf(m.withFormerKeys(s), id, t); ok {
 			return d.Dedup, nil
 		}
 	}
 	return store.Dedup{}, store.ErrNotFound
 }
 
-// queue is what a target has, in order, held items too.
-func (m *model) queue(t wire.PublicKey) (q []*mailed) {
+// queueOf is what a target has, in order, held items too.
+func (m *model) queueOf(t wire.PublicKey) (q []*modelItem) {
 	for _, it := range m.items {
 		if it.Target == t {
 			q = append(q, it)
 		}
 	}
-	slices.SortFunc(q, func(a, b *mailed) int { return cmp.Compare(a.Seq, b.Seq) })
+	slices.SortFunc(q, func(a, b *modelItem) int { return cmp.Compare(a.Seq, b.Seq) })
 	return q
 }
 
 func (m *model) Page(t wire.PublicKey, after int64, limit int, each func(store.Item) bool) error {
-	for _, it := range m.queue(t) {
+	for _, it := range m.queueOf(t) {
 		if it.Seq <= after || it.Held {
 			continue
 		}
@@ -242,13 +245,13 @@ func (m *model) CountExpired(from, now time.Time) (int64, error) {
 }
 
 func (m *model) Held(each func(store.HeldItem) bool) error {
-	var list []*mailed
+	var list []*modelItem
 	for _, it := range m.items {
 		if it.Held {
 			list = append(list, it)
 		}
 	}
-	slices.SortFunc(list, func(a, b *mailed) int {
+	slices.SortFunc(list, func(a, b *modelItem) int {
 		return cmp.Or(bytes.Compare(a.Target[:], b.Target[:]), cmp.Compare(a.Seq, b.Seq))
 	})
 	for _, it := range list {
@@ -259,13 +262,13 @@ func (m *model) Held(each func(store.HeldItem) bool) error {
 	return nil
 }
 
-func (m *model) prunable(d memory, before time.Time) bool {
+func (m *model) isPrunable(d modelDedup, before time.Time) bool {
 	return d.AcceptedAt.Before(before) && !slices.Contains(m.items, d.of)
 }
 
 func (m *model) Prunable(before time.Time, limit int) (list []store.DedupKey, _ error) {
 	for k, d := range m.dedups {
-		if m.prunable(d, before) && len(list) < limit {
+		if m.isPrunable(d, before) && len(list) < limit {
 			list = append(list, k)
 		}
 	}
@@ -325,14 +328,14 @@ func (m *model) takeSeq(t wire.PublicKey) int64 {
 
 func (m *model) Insert(it store.Item) (int64, error) {
 	it.Seq = m.takeSeq(it.Target)
-	n := &mailed{Item: it}
+	n := &modelItem{Item: it}
 	m.items = append(m.items, n)
-	m.dedups[store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: it.Target}] = memory{store.Dedup{Hash: it.Hash, Seq: it.Seq, AcceptedAt: it.AcceptedAt}, n}
+	m.dedups[store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: it.Target}] = modelDedup{store.Dedup{Hash: it.Hash, Seq: it.Seq, AcceptedAt: it.AcceptedAt}, n}
 	return it.Seq, nil
 }
 
-func (m *model) remove(gone func(*mailed) bool) (n int64) {
-	m.items = slices.DeleteFunc(m.items, func(it *mailed) bool {
+func (m *model) removeItems(gone func(*modelItem) bool) (n int64) {
+	m.items = slices.DeleteFunc(m.items, func(it *modelItem) bool {
 		g := gone(it)
 		if g {
 			n++
@@ -344,11 +347,11 @@ func (m *model) remove(gone func(*mailed) bool) (n int64) {
 
 func (m *model) AckThrough(t wire.PublicKey, seq int64) (int64, error) {
 	m.acked[t] = max(m.acked[t], seq)
-	return m.remove(func(it *mailed) bool { return it.Target == t && it.Seq <= seq && !it.Held }), nil
+	return m.removeItems(func(it *modelItem) bool { return it.Target == t && it.Seq <= seq && !it.Held }), nil
 }
 
 func (m *model) Drop(d store.Item) error {
-	if m.remove(func(it *mailed) bool { return it.Target == d.Target && it.Seq == d.Seq && it.Held == d.Held }) == 0 {
+	if m.removeItems(func(it *modelItem) bool { return it.Target == d.Target && it.Seq == d.Seq && it.Held == d.Held }) == 0 {
 		return store.ErrNotFound
 	}
 	return nil
@@ -366,7 +369,7 @@ func (m *model) Hold(t wire.PublicKey, seq int64, at time.Time, actor, reason st
 
 func (m *model) Forget(rows []store.DedupKey, before time.Time) (n int64, _ error) {
 	for _, k := range rows {
-		if d, ok := m.dedups[k]; ok && m.prunable(d, before) {
+		if d, ok := m.dedups[k]; ok && m.isPrunable(d, before) {
 			delete(m.dedups, k)
 			n++
 		}
@@ -441,7 +444,7 @@ func (m *model) FinishRun(r store.Run, keep int) error {
 	return nil
 }
 
-func (m *model) State(name string) ([]byte, error) { return at(m.state, name) }
+func (m *model) State(name string) ([]byte, error) { return lookUp(m.state, name) }
 
 func (m *model) SetState(name string, value []byte) error {
 	switch {
@@ -474,11 +477,11 @@ func (m *model) Rotate(r store.Rotation) (moved int64, _ error) {
 	if err := m.PutEnrolment(next); err != nil {
 		return 0, err
 	}
-	for _, it := range m.queue(r.Old) {
+	for _, it := range m.queueOf(r.Old) {
 		key := store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: r.New}
 		mine := store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: r.Old}
 		remembered := m.dedups[mine].of == it
-		theirs, both := m.dedupOf(m.everyKey(it.Sender), it.ID, r.New)
+		theirs, both := m.dedupOf(m.allKeysOfHost(it.Sender), it.ID, r.New)
 		if both && remembered {
 			delete(m.dedups, mine)
 		}
@@ -486,7 +489,7 @@ func (m *model) Rotate(r store.Rotation) (moved int64, _ error) {
 			if t := theirs.of; it.Held && slices.Contains(m.items, t) && !t.Held { // a hold outlives a rotation
 				t.Held, t.heldAt, t.actor, t.reason = true, it.heldAt, it.actor, it.reason
 			}
-			m.remove(func(x *mailed) bool { return x == it })
+			m.removeItems(func(x *modelItem) bool { return x == it })
 			continue
 		}
 		it.Target, it.Seq = r.New, m.takeSeq(r.New)
@@ -527,14 +530,14 @@ func (m *model) Rotate(r store.Rotation) (moved int64, _ error) {
 	return moved, nil
 }
 
-// formerly lists a key and those it was rotated from.
-func (m *model) formerly(key wire.PublicKey) []wire.PublicKey {
+// withFormerKeys lists a key and those it was rotated from.
+func (m *model) withFormerKeys(key wire.PublicKey) []wire.PublicKey {
 	keys, _ := m.RotatedFrom(key, 16)
 	return append([]wire.PublicKey{key}, keys...)
 }
 
-// everyKey is formerly of the key that a host has now.
-func (m *model) everyKey(key wire.PublicKey) []wire.PublicKey {
+// allKeysOfHost is formerly of the key that a host has now.
+func (m *model) allKeysOfHost(key wire.PublicKey) []wire.PublicKey {
 	for range 16 {
 		i := slices.IndexFunc(m.rotations, func(r store.Rotation) bool { return r.Old == key })
 		if i < 0 {
@@ -542,14 +545,14 @@ func (m *model) everyKey(key wire.PublicKey) []wire.PublicKey {
 		}
 		key = m.rotations[i].New
 	}
-	return m.formerly(key)
+	return m.withFormerKeys(key)
 }
 
-func (m *model) dedupOf(senders []wire.PublicKey, id string, target wire.PublicKey) (memory, bool) {
+func (m *model) dedupOf(senders []wire.PublicKey, id string, target wire.PublicKey) (modelDedup, bool) {
 	for _, s := range senders {
 		if d, ok := m.dedups[store.DedupKey{Sender: s, ItemID: id, Target: target}]; ok {
 			return d, true
 		}
 	}
-	return memory{}, false
+	return modelDedup{}, false
 }

@@ -10,8 +10,8 @@ import (
 var purgeTests = []subtest{
 	{"a removed enrolment keeps its queue and numbers", func(h *Harness) {
 		a := Key("a")
-		h.enrol(host(a, "a", "acme"))
-		h.queue(a, Key("s"), "1")
+		h.putEnrolment(liveEnrolment(a, "a", "acme"))
+		h.queueItems(a, Key("s"), "1")
 		h.withAccounts(func(tx store.Tx, accounts store.AccountTx) error {
 			err := accounts.RemoveEnrolment(a)
 			wantErr(h, "removing it again", accounts.RemoveEnrolment(a), store.ErrNotFound)
@@ -23,7 +23,7 @@ var purgeTests = []subtest{
 		})
 	}},
 	{"a revoked enrolment cannot be removed", func(h *Harness) {
-		h.enrol(host(Key("a"), "a", ""))
+		h.putEnrolment(liveEnrolment(Key("a"), "a", ""))
 		h.withAccounts(func(tx store.Tx, accounts store.AccountTx) error {
 			_, err := tx.Revoke(Key("a"), epoch0)
 			wantErr(h, "removal", accounts.RemoveEnrolment(Key("a")), store.ErrNotFound)
@@ -32,9 +32,9 @@ var purgeTests = []subtest{
 	}},
 	{"a purge leaves a revoked key", func(h *Harness) {
 		a, none := Key("a"), wire.PublicKey{}
-		h.enrol(host(a, "a", "acme"))
-		h.enrol(host(Key("b"), "b", "other"))
-		h.queue(a, Key("s"), "1", "2")
+		h.putEnrolment(liveEnrolment(a, "a", "acme"))
+		h.putEnrolment(liveEnrolment(Key("b"), "b", "other"))
+		h.queueItems(a, Key("s"), "1", "2")
 		h.withAccounts(func(tx store.Tx, accounts store.AccountTx) error {
 			err := errors.Join(tx.Hold(a, 1, epoch0, "ann", "why"), accounts.MarkPurging(a, "acme", epoch0))
 			account, accountErr := accounts.PurgingAccount()
@@ -53,7 +53,7 @@ var purgeTests = []subtest{
 			wantErr(h, "purging account", missing, store.ErrNotFound)
 			account, accountErr := accounts.NextAccount("")
 			list, listErr := accounts.AccountEnrolments(account, none, 9)
-			want(h, "enrolments left", list, []store.Enrolment{host(Key("b"), "b", "other")})
+			want(h, "enrolments left", list, []store.Enrolment{liveEnrolment(Key("b"), "b", "other")})
 			return errors.Join(err, accountErr, listErr)
 		})
 	}},

@@ -17,7 +17,7 @@ import (
 )
 
 var modelTests = []subtest{
-	{"hundreds of random writes leave what a plain model has", randomWrites},
+	{"hundreds of random writes leave what a plain model has", testRandomWrites},
 }
 
 // SeedVariable names the environment variable that repeats a random test.
@@ -33,9 +33,9 @@ func Seed(h interface{ Logf(string, ...any) }) uint64 {
 	return seed
 }
 
-// world is where random writes come from: few hosts, ids and accounts, so that
+// generator is where random writes come from: few hosts, ids and accounts, so that
 // they meet often.
-type world struct {
+type generator struct {
 	rnd   *rand.Rand
 	floor *atomic.Int64
 	keys  []wire.PublicKey
@@ -44,9 +44,9 @@ type world struct {
 	log   []string // what was done
 }
 
-func randomWrites(h *Harness) {
+func testRandomWrites(h *Harness) {
 	seed := Seed(h)
-	w := &world{rnd: rand.New(rand.NewPCG(seed, 1)), floor: &h.floor, clock: epoch0}
+	w := &generator{rnd: rand.New(rand.NewPCG(seed, 1)), floor: &h.floor, clock: epoch0}
 	w.scope = Scope{Hosts: map[string]wire.PublicKey{}, Accounts: []string{"acme", "zeta"}, Names: []string{"alpha", "beta", "gamma"},
 		Ops: []string{"", "restore", "sweep"}, Jobs: []string{"", "sweep", "backup"}, States: []string{"s1", "s2"}, Denied: []string{"fp-0", "fp-1", "fp-2"},
 		Clients: []string{"client-0", "client-1", "client-2"}, DenyLists: []string{"list-0", "list-1", "list-2", "list-3"}, Sources: []string{"issuer", "issuer-list"}, Channels: []string{"ops", "mail"}, Global: true}
@@ -58,7 +58,7 @@ func randomWrites(h *Harness) {
 	for i := range 12 {
 		w.scope.Items = append(w.scope.Items, fmt.Sprint("id-", i))
 	}
-	m := newModel(h.info(), h.floor.Load)
+	m := newModel(h.readInfo(), h.floor.Load)
 	writes := 400
 	if RaceDetector || testing.Short() {
 		writes = 100
@@ -67,22 +67,22 @@ func randomWrites(h *Harness) {
 		w.clock = w.clock.Add(time.Duration(w.rnd.IntN(5000)) * time.Millisecond)
 		var steps []step
 		for range 1 + w.rnd.IntN(5) {
-			steps = append(steps, w.step(m))
+			steps = append(steps, w.nextStep(m))
 		}
 		fails := w.rnd.IntN(4) == 0
 		panics := fails && w.rnd.IntN(3) == 0
-		run := func(tx store.Tx) (answers []string, err error) {
+		run := func(tx store.Tx) (results []string, err error) {
 			for _, s := range steps {
 				a, err := s.do(tx)
-				answers = append(answers, s.what+" -> "+a)
+				results = append(results, s.what+" -> "+a)
 				if err != nil {
-					return answers, err
+					return results, err
 				}
 			}
 			if fails {
-				return answers, errBoom
+				return results, errBoom
 			}
-			return answers, nil
+			return results, nil
 		}
 		next := m.clone()
 		expected, expectedErr := run(next)
@@ -99,23 +99,23 @@ func randomWrites(h *Harness) {
 			m = next
 		}
 		if !slices.Equal(got, expected) || (err == nil) != (expectedErr == nil) || err != nil && !panics && !errors.Is(err, expectedErr) {
-			h.Fatalf("write %d: got %q, %v; want %q, %v\n%s", i, got, err, expected, expectedErr, w.history())
+			h.Fatalf("write %d: got %q, %v; want %q, %v\n%s", i, got, err, expected, expectedErr, w.recentSteps())
 		}
 		if i%100 == 57 {
 			h.Reopen()
 		}
 		if i%20 == 19 {
-			w.compare(h, m, i)
+			w.compareWithModel(h, m, i)
 		}
 	}
-	w.compare(h, m, writes)
+	w.compareWithModel(h, m, writes)
 	h.Reopen()
-	w.compare(h, m, writes)
+	w.compareWithModel(h, m, writes)
 }
 
-func (w *world) history() string { return strings.Join(w.log[max(0, len(w.log)-60):], "\n") }
+func (w *generator) recentSteps() string { return strings.Join(w.log[max(0, len(w.log)-60):], "\n") }
 
-func (w *world) compare(h *Harness, m *model, i int) {
+func (w *generator) compareWithModel(h *Harness, m *model, i int) {
 	h.Helper()
 	expected, err := Facts(m, w.scope)
 	if err != nil {
@@ -124,16 +124,16 @@ func (w *world) compare(h *Harness, m *model, i int) {
 	paged := w.scope
 	paged.Page = w.rnd.IntN(4) // the model reads all at once
 	if d := FirstDifference(h.Facts(paged), expected); d != "" {
-		h.Fatalf("after write %d, pages of %d: %s\n%s", i, paged.Page, d, w.history())
+		h.Fatalf("after write %d, pages of %d: %s\n%s", i, paged.Page, d, w.recentSteps())
 	}
-	expected, _ = w.lists(m)
-	if d := FirstDifference(get(h, w.lists), expected); d != "" {
-		h.Fatalf("after write %d: %s\n%s", i, d, w.history())
+	expected, _ = w.unorderedLists(m)
+	if d := FirstDifference(get(h, w.unorderedLists), expected); d != "" {
+		h.Fatalf("after write %d: %s\n%s", i, d, w.recentSteps())
 	}
 }
 
-// lists are the answers that stand in no order.
-func (w *world) lists(r store.Reader) (string, error) {
+// unorderedLists are the answers that stand in no order.
+func (w *generator) unorderedLists(r store.Reader) (string, error) {
 	expired, err1 := r.Expired(epoch0.Add(time.Minute), w.clock, 1000)
 	prunable, err2 := r.Prunable(w.clock, 1000)
 	n, err3 := r.CountExpired(epoch0.Add(time.Minute), w.clock)
@@ -157,14 +157,14 @@ func (w *world) lists(r store.Reader) (string, error) {
 // step is one call that answers the same of a store and of the model.
 type step struct {
 	what string
-	do   func(tx store.Tx) (answer string, err error)
+	do   func(tx store.Tx) (result string, err error)
 }
 
-func pick[T any](w *world, list []T) T { return list[w.rnd.IntN(len(list))] }
+func pick[T any](w *generator, list []T) T { return list[w.rnd.IntN(len(list))] }
 
-// step chooses a call. It may look at the model, which is where the store is
+// nextStep chooses a call. It may look at the model, which is where the store is
 // before the transaction at hand.
-func (w *world) step(m *model) step {
+func (w *generator) nextStep(m *model) step {
 	a, b := pick(w, w.keys), pick(w, w.keys)
 	id, name := pick(w, w.scope.Items), pick(w, w.scope.Names)
 	account := pick(w, []string{"", "acme", "zeta"})
@@ -216,9 +216,9 @@ func (w *world) step(m *model) step {
 			return fmt.Sprint(gone), err
 		}}
 	case n < 60:
-		q := m.queue(a)
+		q := m.queueOf(a)
 		if len(q) == 0 {
-			return w.step(m)
+			return w.nextStep(m)
 		}
 		it := pick(w, q).Item
 		it.Wire = nil
@@ -230,7 +230,7 @@ func (w *world) step(m *model) step {
 			return ok(err)
 		}}
 	case n < 70:
-		e := host(a, name, account)
+		e := liveEnrolment(a, name, account)
 		e.EnrolledAt = now
 		if w.rnd.IntN(2) == 0 {
 			e.ClientID, e.SessionEnds = pick(w, w.scope.Clients), now.Add(time.Minute)
@@ -249,7 +249,7 @@ func (w *world) step(m *model) step {
 		}}
 	case n < 76:
 		if a == b {
-			return w.step(m)
+			return w.nextStep(m)
 		}
 		return step{say("rotate %v to %v", a, b), func(tx store.Tx) (string, error) {
 			if _, err := tx.Enrolment(a); errors.Is(err, store.ErrNotFound) {
@@ -307,9 +307,9 @@ func (w *world) step(m *model) step {
 		}
 		return step{say("deny %s %s", d.HostFP, d.ClientID), func(tx store.Tx) (string, error) { return ok(tx.AddDenial(d)) }}
 	case n < 102:
-		q := m.queue(a)
+		q := m.queueOf(a)
 		if len(q) == 0 {
-			return w.step(m)
+			return w.nextStep(m)
 		}
 		seq := pick(w, q).Seq // it may be held already
 		return step{say("hold %d of %v", seq, a), func(tx store.Tx) (string, error) {
@@ -350,9 +350,9 @@ func (w *world) step(m *model) step {
 		which := pick(w, w.scope.States)
 		return step{say("state %s %s", which, value), func(tx store.Tx) (string, error) { return ok(tx.SetState(which, value)) }}
 	case n < 118:
-		q := slices.DeleteFunc(m.queue(a), func(it *mailed) bool { return !it.Held })
+		q := slices.DeleteFunc(m.queueOf(a), func(it *modelItem) bool { return !it.Held })
 		if len(q) == 0 {
-			return w.step(m)
+			return w.nextStep(m)
 		}
 		seq := pick(w, q).Seq
 		return step{say("release %d of %v", seq, a), func(tx store.Tx) (string, error) {
@@ -380,15 +380,15 @@ func (w *world) step(m *model) step {
 		return step{say("see %v", a), func(tx store.Tx) (string, error) { return ok(tx.SetSeen(a, at)) }}
 	case n < 127: // lists of what was written so far, in the midst of it
 		by, size := pick(w, []store.QueueOrder{store.ByDepth, store.ByBytes, store.ByOldest}), w.rnd.IntN(3)
-		return step{say("queues by %s", by), func(tx store.Tx) (answer string, err error) {
+		return step{say("queues by %s", by), func(tx store.Tx) (result string, err error) {
 			list := func(after *store.Queue, each func(store.Queue) bool) error { return tx.Queues(by, after, each) }
-			err = walk(size, store.Queue{}, first(list, func(q store.Queue) bool { return q.Items == 0 }), func(q store.Queue) {
-				answer += fmt.Sprint(q, " ")
+			err = readAllPages(size, store.Queue{}, withPointerCursor(list, func(q store.Queue) bool { return q.Items == 0 }), func(q store.Queue) {
+				result += fmt.Sprint(q, " ")
 			})
 			q, err2 := tx.Queue(a)
-			err3 := tx.Shares(a, wire.PublicKey{}, func(k wire.PublicKey, u store.Usage) bool { answer += fmt.Sprint(k, u, " "); return true })
-			err4 := tx.SharesOf(a, wire.PublicKey{}, func(k wire.PublicKey, u store.Usage) bool { answer += fmt.Sprint(k, u, " "); return true })
-			return answer + fmt.Sprint(q), errors.Join(err, err2, err3, err4)
+			err3 := tx.Shares(a, wire.PublicKey{}, func(k wire.PublicKey, u store.Usage) bool { result += fmt.Sprint(k, u, " "); return true })
+			err4 := tx.SharesOf(a, wire.PublicKey{}, func(k wire.PublicKey, u store.Usage) bool { result += fmt.Sprint(k, u, " "); return true })
+			return result + fmt.Sprint(q), errors.Join(err, err2, err3, err4)
 		}}
 	case n < 132:
 		ended, added, limit := now.Add(-time.Duration(w.rnd.IntN(30))*time.Second), now.Add(-time.Duration(w.rnd.IntN(30))*time.Second), w.rnd.IntN(4)

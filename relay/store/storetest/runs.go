@@ -11,19 +11,19 @@ import (
 var runTests = []subtest{
 	{"a run is kept whole, running and finished", func(h *Harness) {
 		r := store.Run{Job: "sweep", AskedBy: "schedule", Holder: "p1", StartedAt: epoch0.Add(7 * time.Millisecond), Detail: "begun"}
-		r.ID = h.start(r)
+		r.ID = h.startRun(r)
 		for _, when := range []string{"running", "running and reopened"} {
-			want(h, when, h.run(r.ID), r)
+			want(h, when, h.readRun(r.ID), r)
 			want(h, when+": the one that runs", h.lastRun("sweep", ""), r)
-			want(h, when+": list", h.runs("sweep", 10), []store.Run{r})
+			want(h, when+": list", h.listRuns("sweep", 10), []store.Run{r})
 			h.Reopen()
 		}
 		r.FinishedAt, r.Outcome, r.Detail = epoch0.Add(time.Second), store.OutcomeFailed, "no room"
-		h.finish(r, 10)
+		h.finishRun(r, 10)
 		for _, when := range []string{"finished", "finished and reopened"} {
-			want(h, when, h.run(r.ID), r)
+			want(h, when, h.readRun(r.ID), r)
 			want(h, when+": the last that failed", h.lastRun("sweep", store.OutcomeFailed), r)
-			want(h, when+": all jobs", h.runs("", 10), []store.Run{r})
+			want(h, when+": all jobs", h.listRuns("", 10), []store.Run{r})
 			for _, outcome := range []string{"", store.OutcomeOK, store.OutcomeCrashed} {
 				_, err := h.tryLastRun("sweep", outcome)
 				wantErr(h, when+": last with outcome "+outcome, err, store.ErrNotFound)
@@ -35,28 +35,28 @@ var runTests = []subtest{
 	}},
 	{"the end is what is told of the run, not of its beginning", func(h *Harness) {
 		r := store.Run{Job: "sweep", AskedBy: "schedule", Holder: "p1", StartedAt: epoch0}
-		r.ID = h.start(r)
-		other := h.begin("backup", "p1", 0)
-		h.end(other, store.OutcomeFailed, 10)
+		r.ID = h.startRun(r)
+		other := h.startRunAfter("backup", "p1", 0)
+		h.finishRunWith(other, store.OutcomeFailed, 10)
 		// The id names the run: what else is in the record does not change it,
 		// nor whose runs may go.
-		h.finish(store.Run{ID: r.ID, Job: "backup", AskedBy: "x", Holder: "x", StartedAt: epoch0.Add(day), FinishedAt: epoch0.Add(time.Second),
+		h.finishRun(store.Run{ID: r.ID, Job: "backup", AskedBy: "x", Holder: "x", StartedAt: epoch0.Add(day), FinishedAt: epoch0.Add(time.Second),
 			Outcome: store.OutcomeOK, Detail: "3 items"}, 0)
 		r.FinishedAt, r.Outcome, r.Detail = epoch0.Add(time.Second), store.OutcomeOK, "3 items"
-		want(h, "run", h.run(r.ID), r)
-		want(h, "runs of another job", len(h.runs("backup", 10)), 1)
+		want(h, "run", h.readRun(r.ID), r)
+		want(h, "runs of another job", len(h.listRuns("backup", 10)), 1)
 	}},
 	{"a job runs once at a time", func(h *Harness) {
-		first := h.begin("sweep", "p1", 0)
+		first := h.startRunAfter("sweep", "p1", 0)
 		_, err := h.tryStart(store.Run{Job: "sweep", Holder: "p1", StartedAt: epoch0.Add(time.Hour)})
 		wantErr(h, "a second start", err, store.ErrRunning)
-		want(h, "runs", h.runs("sweep", 10), []store.Run{first})
+		want(h, "runs", h.listRuns("sweep", 10), []store.Run{first})
 		h.Reopen()
 		_, err = h.tryStart(store.Run{Job: "sweep", Holder: "p1", StartedAt: epoch0.Add(time.Hour)})
 		wantErr(h, "a second start after a reopen", err, store.ErrRunning)
-		h.end(first, store.OutcomeOK, 10)
-		second := h.begin("sweep", "p1", 2)
-		want(h, "after its end", h.runs("sweep", 10), []store.Run{second, h.run(first.ID)})
+		h.finishRunWith(first, store.OutcomeOK, 10)
+		second := h.startRunAfter("sweep", "p1", 2)
+		want(h, "after its end", h.listRuns("sweep", 10), []store.Run{second, h.readRun(first.ID)})
 		wantErr(h, "twice in one transaction", h.Update(h.Context(), func(tx store.Tx) error {
 			if _, err := tx.StartRun(store.Run{Job: "other", Holder: "p1", StartedAt: epoch0}); err != nil {
 				return err
@@ -64,42 +64,42 @@ var runTests = []subtest{
 			_, err := tx.StartRun(store.Run{Job: "other", Holder: "p1", StartedAt: epoch0})
 			return err
 		}), store.ErrRunning)
-		want(h, "runs of the other", len(h.runs("other", 10)), 0)
+		want(h, "runs of the other", len(h.listRuns("other", 10)), 0)
 	}},
 	{"another process takes over what a crash left", func(h *Harness) {
-		left := h.begin("sweep", "p1", 0)
-		h.begin("backup", "p1", 1)
+		left := h.startRunAfter("sweep", "p1", 0)
+		h.startRunAfter("backup", "p1", 1)
 		h.Reopen()
-		next := h.begin("sweep", "p2", 60)
+		next := h.startRunAfter("sweep", "p2", 60)
 		if next.ID <= left.ID {
 			h.Errorf("id: got %d; want above %d", next.ID, left.ID)
 		}
-		was := h.run(left.ID)
+		was := h.readRun(left.ID)
 		if was.Outcome != store.OutcomeCrashed || !was.FinishedAt.Equal(next.StartedAt) || was.Holder != "p1" || !was.StartedAt.Equal(left.StartedAt) {
 			h.Errorf("the run that was left: got %+v; want it crashed, over when the next began", was)
 		}
 		want(h, "the last that crashed", h.lastRun("sweep", store.OutcomeCrashed), was)
 		want(h, "the one that runs", h.lastRun("sweep", ""), next)
-		want(h, "runs", h.runs("sweep", 10), []store.Run{next, was})
+		want(h, "runs", h.listRuns("sweep", 10), []store.Run{next, was})
 		want(h, "another job's run", h.lastRun("backup", "").Holder, "p1")
 		// The first process may have been slow and not dead: its end is not taken.
 		left.FinishedAt, left.Outcome = epoch0.Add(time.Hour), store.OutcomeOK
 		wantErr(h, "an end after the crash", h.tryFinish(left, 10), store.ErrNotFound)
-		want(h, "the run that was left, still", h.run(left.ID), was)
+		want(h, "the run that was left, still", h.readRun(left.ID), was)
 		_, err := h.tryStart(store.Run{Job: "sweep", Holder: "p2", StartedAt: epoch0})
 		wantErr(h, "a second start by the one that took over", err, store.ErrRunning)
-		h.end(next, store.OutcomeOK, 10)
+		h.finishRunWith(next, store.OutcomeOK, 10)
 	}},
 	{"only a run that is not finished ends", func(h *Harness) {
-		r := h.begin("sweep", "p1", 0)
+		r := h.startRunAfter("sweep", "p1", 0)
 		wantErr(h, "an unknown run", h.tryFinish(store.Run{ID: r.ID + 1, Job: "sweep", FinishedAt: epoch0, Outcome: store.OutcomeOK}, 10), store.ErrNotFound)
 		wantErr(h, "none at all", h.tryFinish(store.Run{Job: "sweep", FinishedAt: epoch0, Outcome: store.OutcomeOK}, 10), store.ErrNotFound)
 		want(h, "the one that runs", h.lastRun("sweep", ""), r)
-		h.end(r, store.OutcomeOK, 10)
-		was := h.run(r.ID)
+		h.finishRunWith(r, store.OutcomeOK, 10)
+		was := h.readRun(r.ID)
 		r.FinishedAt, r.Outcome = epoch0.Add(time.Hour), store.OutcomeFailed
 		wantErr(h, "a finished run", h.tryFinish(r, 0), store.ErrNotFound)
-		want(h, "the run", h.run(r.ID), was)
+		want(h, "the run", h.readRun(r.ID), was)
 		var err error
 		h.Read(func(rd store.Reader) error { _, err = rd.Run(r.ID + 1); return nil })
 		wantErr(h, "an unknown id", err, store.ErrNotFound)
@@ -107,16 +107,16 @@ var runTests = []subtest{
 	{"runs are listed the newest first, of one job or all, up to a limit", func(h *Harness) {
 		var all []store.Run
 		for i, job := range []string{"sweep", "backup", "sweep", "drill", "sweep"} {
-			r := h.begin(job, "p1", i)
-			h.end(r, store.OutcomeOK, 10)
-			all = append([]store.Run{h.run(r.ID)}, all...)
+			r := h.startRunAfter(job, "p1", i)
+			h.finishRunWith(r, store.OutcomeOK, 10)
+			all = append([]store.Run{h.readRun(r.ID)}, all...)
 		}
 		sweeps := []store.Run{all[0], all[2], all[4]}
-		want(h, "all", h.runs("", 10), all)
-		want(h, "some", h.runs("", 2), all[:2])
-		want(h, "a job", h.runs("sweep", 10), sweeps)
-		want(h, "the last of a job", h.runs("sweep", 1), sweeps[:1])
-		want(h, "no such job", len(h.runs("prune", 10)), 0)
+		want(h, "all", h.listRuns("", 10), all)
+		want(h, "some", h.listRuns("", 2), all[:2])
+		want(h, "a job", h.listRuns("sweep", 10), sweeps)
+		want(h, "the last of a job", h.listRuns("sweep", 1), sweeps[:1])
+		want(h, "no such job", len(h.listRuns("prune", 10)), 0)
 		for i := range all[1:] {
 			if all[i].ID <= all[i+1].ID {
 				h.Errorf("ids: got %d before %d; want them going down", all[i].ID, all[i+1].ID)
@@ -125,12 +125,12 @@ var runTests = []subtest{
 	}},
 	{"of a job the last runs stay, and the last that went well", func(h *Harness) {
 		do := func(job, outcome string, keep int) int64 {
-			r := h.begin(job, "p1", 0)
-			h.end(r, outcome, keep)
+			r := h.startRunAfter(job, "p1", 0)
+			h.finishRunWith(r, outcome, keep)
 			return r.ID
 		}
 		outcomes := func(job string) (list []string) {
-			for _, r := range h.runs(job, 100) {
+			for _, r := range h.listRuns(job, 100) {
 				list = append(list, r.Outcome)
 			}
 			return list
@@ -139,7 +139,7 @@ var runTests = []subtest{
 		for range 3 {
 			do("other", failed, 10)
 		}
-		running := h.begin("third", "p1", 0)
+		running := h.startRunAfter("third", "p1", 0)
 		do("sweep", ok, 3)
 		good := do("sweep", ok, 3)
 		do("sweep", failed, 3)
@@ -165,22 +165,22 @@ var runTests = []subtest{
 		}
 		want(h, "one to stay", outcomes("sweep"), []string{failed, ok})
 		want(h, "another job", outcomes("other"), []string{ok, failed, failed, failed})
-		want(h, "a job that runs", h.runs("third", 10), []store.Run{running})
+		want(h, "a job that runs", h.listRuns("third", 10), []store.Run{running})
 	}},
 	{"crashed runs count among those that stay", func(h *Harness) {
 		for i := range 5 {
-			h.begin("sweep", fmt.Sprint("p", i), i)
+			h.startRunAfter("sweep", fmt.Sprint("p", i), i)
 		}
-		want(h, "runs", len(h.runs("sweep", 100)), 5)
-		h.end(h.lastRun("sweep", ""), store.OutcomeFailed, 2)
+		want(h, "runs", len(h.listRuns("sweep", 100)), 5)
+		h.finishRunWith(h.lastRun("sweep", ""), store.OutcomeFailed, 2)
 		var list []string
-		for _, r := range h.runs("sweep", 100) {
+		for _, r := range h.listRuns("sweep", 100) {
 			list = append(list, r.Outcome)
 		}
 		want(h, "after an end", list, []string{store.OutcomeFailed, store.OutcomeCrashed})
 	}},
 	{"a failing update leaves no run", func(h *Harness) {
-		left := h.begin("sweep", "p1", 0)
+		left := h.startRunAfter("sweep", "p1", 0)
 		wantErr(h, "start and take over", h.Update(h.Context(), func(tx store.Tx) error {
 			if _, err := tx.StartRun(store.Run{Job: "sweep", Holder: "p2", StartedAt: epoch0}); err != nil {
 				return err
@@ -190,7 +190,7 @@ var runTests = []subtest{
 			}
 			return errBoom
 		}), errBoom)
-		want(h, "runs", h.runs("", 10), []store.Run{left})
+		want(h, "runs", h.listRuns("", 10), []store.Run{left})
 		wantErr(h, "finish", h.Update(h.Context(), func(tx store.Tx) error {
 			r := left
 			r.FinishedAt, r.Outcome = epoch0, store.OutcomeOK
@@ -199,11 +199,11 @@ var runTests = []subtest{
 			}
 			return errBoom
 		}), errBoom)
-		want(h, "runs", h.runs("", 10), []store.Run{left})
-		h.end(left, store.OutcomeOK, 10)
+		want(h, "runs", h.listRuns("", 10), []store.Run{left})
+		h.finishRunWith(left, store.OutcomeOK, 10)
 	}},
 	{"a run without an outcome does not end", func(h *Harness) {
-		r := h.begin("sweep", "p1", 0)
+		r := h.startRunAfter("sweep", "p1", 0)
 		for _, outcome := range []string{"", "fine"} {
 			end := r
 			end.FinishedAt, end.Outcome = epoch0, outcome
@@ -229,7 +229,7 @@ var runTests = []subtest{
 	{"state is remembered by its name", func(h *Harness) {
 		wantState := func(when, name, value string) {
 			h.Helper()
-			got, err := h.state(name)
+			got, err := h.readState(name)
 			if value == "" {
 				wantErr(h, when+": "+name, err, store.ErrNotFound)
 				return
@@ -271,7 +271,7 @@ var runTests = []subtest{
 				h.Errorf("%q: got nil; want an error", bad)
 			}
 		}
-		got, err := h.state("a")
+		got, err := h.readState("a")
 		want(h, "state", string(got), "1")
 		wantErr(h, "state", err, nil)
 	}},
@@ -283,10 +283,10 @@ var runTests = []subtest{
 			want(h, "seen by the transaction", string(got), "2")
 			return errors.Join(errBoom, err, err2)
 		}), errBoom)
-		got, err := h.state("a")
+		got, err := h.readState("a")
 		want(h, "state", string(got), "1")
 		wantErr(h, "state", err, nil)
-		_, err = h.state("b")
+		_, err = h.readState("b")
 		wantErr(h, "the other", err, store.ErrNotFound)
 	}},
 }
@@ -297,7 +297,7 @@ func (h *Harness) tryStart(r store.Run) (id int64, err error) {
 	return id, err
 }
 
-func (h *Harness) start(r store.Run) int64 {
+func (h *Harness) startRun(r store.Run) int64 {
 	h.Helper()
 	id, err := h.tryStart(r)
 	if err != nil {
@@ -306,11 +306,11 @@ func (h *Harness) start(r store.Run) int64 {
 	return id
 }
 
-// begin starts a run some seconds after the start of the clock.
-func (h *Harness) begin(job, holder string, after int) store.Run {
+// startRunAfter starts a run some seconds after the start of the clock.
+func (h *Harness) startRunAfter(job, holder string, after int) store.Run {
 	h.Helper()
 	r := store.Run{Job: job, AskedBy: "schedule", Holder: holder, StartedAt: epoch0.Add(time.Duration(after) * time.Second)}
-	r.ID = h.start(r)
+	r.ID = h.startRun(r)
 	return r
 }
 
@@ -319,26 +319,26 @@ func (h *Harness) tryFinish(r store.Run, keep int) error {
 	return h.Update(h.Context(), func(tx store.Tx) error { return tx.FinishRun(r, keep) })
 }
 
-func (h *Harness) finish(r store.Run, keep int) {
+func (h *Harness) finishRun(r store.Run, keep int) {
 	h.Helper()
 	if err := h.tryFinish(r, keep); err != nil {
 		h.Fatalf("finish %s: %v", r.Job, err)
 	}
 }
 
-// end finishes a run a second after it began.
-func (h *Harness) end(r store.Run, outcome string, keep int) {
+// finishRunWith finishes a run a second after it began.
+func (h *Harness) finishRunWith(r store.Run, outcome string, keep int) {
 	h.Helper()
 	r.FinishedAt, r.Outcome, r.Detail = r.StartedAt.Add(time.Second), outcome, "it "+outcome
-	h.finish(r, keep)
+	h.finishRun(r, keep)
 }
 
-func (h *Harness) run(id int64) store.Run {
+func (h *Harness) readRun(id int64) store.Run {
 	h.Helper()
 	return get(h, func(r store.Reader) (store.Run, error) { return r.Run(id) })
 }
 
-func (h *Harness) runs(job string, limit int) []store.Run {
+func (h *Harness) listRuns(job string, limit int) []store.Run {
 	h.Helper()
 	return get(h, func(r store.Reader) ([]store.Run, error) { return r.Runs(job, 0, limit) })
 }
@@ -354,7 +354,7 @@ func (h *Harness) lastRun(job, outcome string) store.Run {
 	return get(h, func(r store.Reader) (store.Run, error) { return r.LastRun(job, outcome) })
 }
 
-func (h *Harness) state(name string) (value []byte, miss error) {
+func (h *Harness) readState(name string) (value []byte, miss error) {
 	h.Helper()
 	h.Read(func(r store.Reader) error { value, miss = r.State(name); return nil })
 	return value, miss

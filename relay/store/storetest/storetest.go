@@ -34,7 +34,7 @@ func Run(t *testing.T, open Opener) {
 		tests []subtest
 	}{
 		{"updates", updateTests},
-		{"life", lifeTests},
+		{"life", lifecycleTests},
 		{"hosts", hostTests},
 		{"accounts", accountTests},
 		{"purge", purgeTests},
@@ -81,10 +81,10 @@ var RelayKey = Key("relay")
 type Harness struct {
 	*testing.T
 	store.Store
-	open  func() (store.Store, error)
-	now   atomic.Int64 // ms
-	floor atomic.Int64
-	gone  bool
+	open   func() (store.Store, error)
+	now    atomic.Int64 // ms
+	floor  atomic.Int64
+	closed bool
 }
 
 // Start opens a fresh store whose clock stands still and whose sequence floor
@@ -96,7 +96,7 @@ func Start(t *testing.T, open Opener) *Harness {
 	h.open = open(t, Config{Key: RelayKey, Now: h.Now, SeqFloor: h.floor.Load})
 	h.mustOpen()
 	t.Cleanup(func() {
-		if !h.gone {
+		if !h.closed {
 			h.checkedClose()
 		}
 	})
@@ -112,14 +112,14 @@ func (h *Harness) mustOpen() {
 	if err != nil {
 		h.Fatalf("open: %v", err)
 	}
-	h.Store, h.gone = s, false
+	h.Store, h.closed = s, false
 }
 
 // checkedClose closes the store, and fails the test unless its integrity, its
 // references and its counters are right.
 func (h *Harness) checkedClose() {
 	h.Helper()
-	h.gone = true
+	h.closed = true
 	if err := h.Check(context.Background()); err != nil {
 		h.Errorf("check before close: got %v; want a store that agrees with itself", err)
 	}
@@ -199,8 +199,8 @@ func insert(tx store.Tx, target, sender wire.PublicKey, id string) (int64, error
 	return tx.Insert(Mail(target, sender, id, 100))
 }
 
-// queue inserts items, one transaction for all.
-func (h *Harness) queue(target, sender wire.PublicKey, ids ...string) (seqs []int64) {
+// queueItems inserts items, one transaction for all.
+func (h *Harness) queueItems(target, sender wire.PublicKey, ids ...string) (seqs []int64) {
 	h.Helper()
 	h.Write(func(tx store.Tx) error {
 		seqs = nil
@@ -216,7 +216,7 @@ func (h *Harness) queue(target, sender wire.PublicKey, ids ...string) (seqs []in
 	return seqs
 }
 
-func (h *Harness) ack(target wire.PublicKey, through int64) (deleted int64) {
+func (h *Harness) ackThrough(target wire.PublicKey, through int64) (deleted int64) {
 	h.Helper()
 	h.Write(func(tx store.Tx) (err error) {
 		deleted, err = tx.AckThrough(target, through)
@@ -225,8 +225,8 @@ func (h *Harness) ack(target wire.PublicKey, through int64) (deleted int64) {
 	return deleted
 }
 
-// host is a live enrolment.
-func host(key wire.PublicKey, name, account string) store.Enrolment {
+// liveEnrolment is a live enrolment.
+func liveEnrolment(key wire.PublicKey, name, account string) store.Enrolment {
 	e := store.Enrolment{Key: key, Name: name, OwnerFP: "own-" + name, AuthorizedBy: "host-key", EnrolledAt: epoch0}
 	if account != "" {
 		e.Account, e.Org, e.AuthorizedBy = account, "org-"+account, "jwks"
@@ -234,13 +234,13 @@ func host(key wire.PublicKey, name, account string) store.Enrolment {
 	return e
 }
 
-func (h *Harness) enrol(e store.Enrolment) {
+func (h *Harness) putEnrolment(e store.Enrolment) {
 	h.Helper()
 	h.Write(func(tx store.Tx) error { return tx.PutEnrolment(e) })
 }
 
-// ids lists what a queue holds, in the order of Page.
-func ids(r store.Reader, target wire.PublicKey) (list []string, err error) {
+// queuedIDs lists what a queue holds, in the order of Page.
+func queuedIDs(r store.Reader, target wire.PublicKey) (list []string, err error) {
 	err = r.Page(target, 0, 1<<30, func(it store.Item) bool {
 		list = append(list, it.ID)
 		return true
@@ -248,12 +248,12 @@ func ids(r store.Reader, target wire.PublicKey) (list []string, err error) {
 	return list, err
 }
 
-func (h *Harness) ids(target wire.PublicKey) []string {
+func (h *Harness) queuedIDs(target wire.PublicKey) []string {
 	h.Helper()
-	return get(h, func(r store.Reader) ([]string, error) { return ids(r, target) })
+	return get(h, func(r store.Reader) ([]string, error) { return queuedIDs(r, target) })
 }
 
-func (h *Harness) dedup(sender wire.PublicKey, id string, target wire.PublicKey) (store.Dedup, error) {
+func (h *Harness) readDedup(sender wire.PublicKey, id string, target wire.PublicKey) (store.Dedup, error) {
 	h.Helper()
 	var d store.Dedup
 	var miss error

@@ -53,8 +53,8 @@ var sweepTests = []subtest{
 		for _, it := range get(h, func(r store.Reader) ([]store.Item, error) { return r.Expired(from, epoch0.Add(100*day), 10) }) {
 			h.Write(func(tx store.Tx) error { return tx.Drop(it) })
 		}
-		want(h, "left", h.ids(Key("a")), []string{"never", "from an older store"})
-		h.wantUsage("swept", []charge{{"queue a", 2, 100}, {"share a s", 2, 100}, {"total", 2, 100}})
+		want(h, "left", h.queuedIDs(Key("a")), []string{"never", "from an older store"})
+		h.wantUsage("swept", []usageCase{{"queue a", 2, 100}, {"share a s", 2, 100}, {"total", 2, 100}})
 	}},
 	{"what has expired is counted as it is listed", func(h *Harness) {
 		const hours = 6
@@ -77,7 +77,7 @@ var sweepTests = []subtest{
 				n++
 			}
 		}
-		var most, held int64
+		var limit, held int64
 		for from := -1; from <= hours; from++ {
 			for now := range hours + 4 {
 				for _, ms := range []time.Duration{-time.Millisecond, 0, time.Millisecond} { // about each bound
@@ -92,7 +92,7 @@ var sweepTests = []subtest{
 						return err
 					})
 					want(h, fmt.Sprint("from ", from, " at ", now), count, int64(len(list)))
-					most = max(most, count)
+					limit = max(limit, count)
 					for _, it := range list {
 						if it.Held {
 							held++
@@ -104,7 +104,7 @@ var sweepTests = []subtest{
 				}
 			}
 		}
-		want(h, "at most", most, 3*hours)
+		want(h, "at most", limit, 3*hours)
 		if held == 0 {
 			h.Error("got none that was held; want some")
 		}
@@ -119,7 +119,7 @@ var sweepTests = []subtest{
 			}
 			h.Write(func(tx store.Tx) error { _, err := tx.Insert(it); return err })
 		}
-		h.ack(a, 1)
+		h.ackThrough(a, 1)
 		h.Write(func(tx store.Tx) error {
 			return tx.Drop(store.Item{Target: a, Seq: 2, Sender: s, ID: "dropped", Size: 50})
 		})
@@ -147,21 +147,21 @@ var sweepTests = []subtest{
 		want(h, "forgotten", forget(before), 2)
 		want(h, "forgotten again", forget(before), 0)
 		for id, there := range map[string]bool{"acked": false, "dropped": false, "queued": true, "young": true} {
-			_, err := h.dedup(s, id, a)
+			_, err := h.readDedup(s, id, a)
 			want(h, "dedup row of "+id+" is kept", err == nil, there)
 		}
 		// Its sender may push it once more: it is mail again.
-		want(h, "seq", h.queue(a, s, "acked"), []int64{5})
+		want(h, "seq", h.queueItems(a, s, "acked"), []int64{5})
 	}},
 	{"an item that was queued again keeps its row from a list made before", func(h *Harness) {
 		a, s := Key("a"), Key("s")
-		h.queue(a, s, "1")
-		h.ack(a, 1)
+		h.queueItems(a, s, "1")
+		h.ackThrough(a, 1)
 		before := epoch0.Add(21 * day)
 		rows := get(h, func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(before, 10) })
 		want(h, "prunable", keyNames(rows), []string{"1"})
 		h.Write(func(tx store.Tx) error { _, err := tx.Forget(rows, before); return err })
-		h.queue(a, s, "1")
+		h.queueItems(a, s, "1")
 		var n int64
 		h.Write(func(tx store.Tx) (err error) { n, err = tx.Forget(rows, before); return err })
 		want(h, "forgotten", n, 0)
@@ -170,11 +170,11 @@ var sweepTests = []subtest{
 		// A tombstone that a rotation brings along has a seq of another queue:
 		// an item that happens to have the same seq here is not its item.
 		old, a, s := Key("old"), Key("a"), Key("s")
-		h.enrol(host(old, "alpha", ""))
-		h.queue(old, s, "gone")
-		h.ack(old, 1)
-		h.queue(a, s, "other")
-		h.rotate("old", "a", "alpha")
+		h.putEnrolment(liveEnrolment(old, "alpha", ""))
+		h.queueItems(old, s, "gone")
+		h.ackThrough(old, 1)
+		h.queueItems(a, s, "other")
+		h.rotateLabels("old", "a", "alpha")
 		rows := get(h, func(r store.Reader) ([]store.DedupKey, error) { return r.Prunable(epoch0.Add(21*day), 10) })
 		want(h, "prunable", keyNames(rows), []string{"gone"})
 	}},
@@ -185,8 +185,8 @@ var sweepTests = []subtest{
 		for i := range n {
 			list = append(list, fmt.Sprint("item-", i))
 		}
-		h.queue(a, s, list...)
-		h.ack(a, n)
+		h.queueItems(a, s, list...)
+		h.ackThrough(a, n)
 		before := epoch0.Add(21 * day)
 		var rounds, pruned int64
 		for ; rounds < 100; rounds++ {
@@ -213,8 +213,8 @@ func keyNames(rows []store.DedupKey) (list []string) {
 	return list
 }
 
-// rotate makes one labelled key the successor of another.
-func (h *Harness) rotate(from, to, name string) (moved int64) {
+// rotateLabels makes one labelled key the successor of another.
+func (h *Harness) rotateLabels(from, to, name string) (moved int64) {
 	h.Helper()
 	return h.rotateKeys(Key(from), Key(to), name)
 }

@@ -13,7 +13,7 @@ import (
 var traceTests = []subtest{
 	{"a copy keeps its state when a later ack passes it", func(h *Harness) {
 		a, s := Key("a"), Key("s")
-		h.queue(a, s, "m:acked", "m:expired", "m:discarded", "m:dropped", "m:held", "m:released", "m:queued", "n")
+		h.queueItems(a, s, "m:acked", "m:expired", "m:discarded", "m:dropped", "m:held", "m:released", "m:queued", "n")
 		h.withTrace(func(tx store.Tx, t traceTx) error {
 			err := errors.Join(t.DropAs(store.Item{Target: a, Seq: 2}, store.CopyExpired, epoch0.Add(time.Hour)),
 				tx.Hold(a, 3, epoch0, "ann", "why"), t.DropAs(store.Item{Target: a, Seq: 3, Held: true}, store.CopyDiscarded, epoch0),
@@ -41,9 +41,9 @@ var traceTests = []subtest{
 	}},
 	{"a purge removes the rows of its hosts in batches", func(h *Harness) {
 		a, b, purged := Key("a"), Key("b"), Key("purged")
-		h.queue(a, b, "1", "4")
-		h.queue(a, purged, "1", "2")
-		h.queue(purged, b, "1", "3", "5")
+		h.queueItems(a, b, "1", "4")
+		h.queueItems(a, purged, "1", "2")
+		h.queueItems(purged, b, "1", "3", "5")
 		var after store.DedupKey
 		var deleted, batches int64
 		for ; batches == 0 || after != (store.DedupKey{}); batches++ {

@@ -16,11 +16,11 @@ var errBoom = errors.New("boom")
 var updateTests = []subtest{
 	{"an update is seen by the next view and after a reopen", func(h *Harness) {
 		a, b := Key("a"), Key("b")
-		h.enrol(host(a, "alpha", "acme"))
-		h.queue(a, b, "one", "two")
+		h.putEnrolment(liveEnrolment(a, "alpha", "acme"))
+		h.queueItems(a, b, "one", "two")
 		sc := Scope{Hosts: map[string]wire.PublicKey{"a": a, "b": b}, Accounts: []string{"acme"}, Items: []string{"one", "two"},
 			Names: []string{"alpha"}, Global: true}
-		want(h, "queue", h.ids(a), []string{"one", "two"})
+		want(h, "queue", h.queuedIDs(a), []string{"one", "two"})
 		before := h.Facts(sc)
 		h.Reopen()
 		if d := FirstDifference(h.Facts(sc), before); d != "" {
@@ -30,7 +30,7 @@ var updateTests = []subtest{
 	{"a transaction sees its own writes", func(h *Harness) {
 		a, b := Key("a"), Key("b")
 		h.Write(func(tx store.Tx) error {
-			if err := tx.PutEnrolment(host(a, "alpha", "acme")); err != nil {
+			if err := tx.PutEnrolment(liveEnrolment(a, "alpha", "acme")); err != nil {
 				return err
 			}
 			seq, err := insert(tx, a, b, "one")
@@ -44,7 +44,7 @@ var updateTests = []subtest{
 			tot, err5 := tx.Totals()
 			d, err6 := tx.Dedup(b, "one", a)
 			e, err7 := tx.LiveInAccount("acme", "ALPHA")
-			list, err8 := ids(tx, a)
+			list, err8 := queuedIDs(tx, a)
 			if err := errors.Join(err1, err2, err3, err4, err5, err6, err7, err8); err != nil {
 				return err
 			}
@@ -61,7 +61,7 @@ var updateTests = []subtest{
 		})
 	}},
 	{"a failing closure stores nothing", func(h *Harness) {
-		sc, before := everything(h)
+		sc, before := writeAndDescribeAll(h)
 		err := h.Update(h.Context(), func(tx store.Tx) error {
 			if err := writeEverything(tx, "2"); err != nil {
 				return err
@@ -74,7 +74,7 @@ var updateTests = []subtest{
 		}
 	}},
 	{"a panicking closure is an error and stores nothing", func(h *Harness) {
-		sc, before := everything(h)
+		sc, before := writeAndDescribeAll(h)
 		err := h.Update(h.Context(), func(tx store.Tx) error {
 			if err := writeEverything(tx, "2"); err != nil {
 				return err
@@ -87,11 +87,11 @@ var updateTests = []subtest{
 		if d := FirstDifference(h.Facts(sc), before); d != "" {
 			h.Errorf("after a panic: %s", d)
 		}
-		h.queue(Key("a"), Key("b"), "next") // the store goes on
+		h.queueItems(Key("a"), Key("b"), "next") // the store goes on
 	}},
 	{"a write that the store refuses fails its closure, looked at or not", func(h *Harness) {
 		a, b := Key("a"), Key("b")
-		h.queue(a, b, "one")
+		h.queueItems(a, b, "one")
 		err := h.Update(h.Context(), func(tx store.Tx) error {
 			_, _ = insert(tx, a, b, "two")
 			_, _ = insert(tx, a, b, "one") // it has a dedup row
@@ -100,9 +100,9 @@ var updateTests = []subtest{
 		if err == nil {
 			h.Error("an item inserted twice: got nil; want an error")
 		}
-		want(h, "queue", h.ids(a), []string{"one"})
+		want(h, "queue", h.queuedIDs(a), []string{"one"})
 	}},
-	{"failing closures undo only their own work", groupMates},
+	{"failing closures undo only their own work", testConcurrentFailures},
 	{"callers of one queue get seqs of their own", func(h *Harness) {
 		a := Key("a")
 		const callers, each = 16, 8
@@ -131,7 +131,7 @@ var updateTests = []subtest{
 			}
 			seen[s] = true
 		}
-		want(h, "items", len(h.ids(a)), callers*each)
+		want(h, "items", len(h.queuedIDs(a)), callers*each)
 	}},
 	{"a context that ended before its turn runs nothing", func(h *Harness) {
 		running, release := make(chan struct{}), make(chan struct{})
@@ -166,18 +166,18 @@ var updateTests = []subtest{
 		}
 		close(release)
 		wantErr(h, "first update", <-first, nil)
-		want(h, "items", len(h.ids(Key("a"))), stored)
+		want(h, "items", len(h.queuedIDs(Key("a"))), stored)
 	}},
 }
 
-// groupMates has many callers at once, of which some fail after writes to rows
+// testConcurrentFailures has many callers at once, of which some fail after writes to rows
 // that the others write too.
-func groupMates(h *Harness) {
+func testConcurrentFailures(h *Harness) {
 	const callers = 60
 	queues := []wire.PublicKey{Key("q0"), Key("q1"), Key("q2")}
 	h.Write(func(tx store.Tx) error {
 		for i, q := range queues {
-			if err := tx.PutEnrolment(host(q, fmt.Sprint("host-", i), "acme")); err != nil {
+			if err := tx.PutEnrolment(liveEnrolment(q, fmt.Sprint("host-", i), "acme")); err != nil {
 				return err
 			}
 		}
@@ -222,7 +222,7 @@ func groupMates(h *Harness) {
 	close(gate)
 	wg.Wait()
 	for i, err := range errs {
-		_, missing := h.dedup(Key("s"), fmt.Sprint("item-", i), queues[i%3])
+		_, missing := h.readDedup(Key("s"), fmt.Sprint("item-", i), queues[i%3])
 		if fails := i%6 >= 1 && i%6 <= 4; fails != (err != nil) || fails != (missing != nil) {
 			h.Errorf("caller %d: got answer %v, stored %v; want a failure to be %v", i, err, missing == nil, fails)
 		}
@@ -234,8 +234,8 @@ func groupMates(h *Harness) {
 		store.Usage{Items: callers / 3, Bytes: 100 * callers / 3})
 }
 
-// everything writes a row of each kind and tells the facts of it.
-func everything(h *Harness) (Scope, string) {
+// writeAndDescribeAll writes a row of each kind and tells the facts of it.
+func writeAndDescribeAll(h *Harness) (Scope, string) {
 	h.Write(func(tx store.Tx) error { return writeEverything(tx, "1") })
 	sc := Scope{
 		Hosts:    map[string]wire.PublicKey{"a": Key("a"), "b": Key("b"), "c1": Key("c1"), "d1": Key("d1"), "c2": Key("c2"), "d2": Key("d2")},
@@ -251,9 +251,11 @@ func everything(h *Harness) (Scope, string) {
 func writeEverything(tx store.Tx, n string) error {
 	a, b, c, d := Key("a"), Key("b"), Key("c"+n), Key("d"+n)
 	for _, f := range []func() error{
-		func() error { return tx.PutEnrolment(host(a, "alpha", "acme")) },
-		func() error { return tx.PutEnrolment(host(b, "beta"+n, "")) },
-		func() error { return tx.PutEnrolment(session(c, "gamma"+n, "client", time.Duration(len(n))*time.Hour)) },
+		func() error { return tx.PutEnrolment(liveEnrolment(a, "alpha", "acme")) },
+		func() error { return tx.PutEnrolment(liveEnrolment(b, "beta"+n, "")) },
+		func() error {
+			return tx.PutEnrolment(sessionEnrolment(c, "gamma"+n, "client", time.Duration(len(n))*time.Hour))
+		},
 		func() error { _, err := insert(tx, a, b, "one"+n); return err },
 		func() error { return insertHeld(tx, a, c, "held"+n) },
 		func() error { _, err := insert(tx, a, c, "two"+n); return err },
@@ -289,7 +291,7 @@ func writeEverything(tx store.Tx, n string) error {
 				return err
 			}
 			_, err = tx.PruneDeliveries(minute(9), 1)
-			return errors.Join(err, tx.DropAlerts([]int64{alerts[0].ID}), tx.PutDelivery(ended("told "+n, store.DeliveryDelivered, 1)), tx.PutDelivery(pending("due", "ops", len(n))))
+			return errors.Join(err, tx.DropAlerts([]int64{alerts[0].ID}), tx.PutDelivery(endedDelivery("told "+n, store.DeliveryDelivered, 1)), tx.PutDelivery(pendingDelivery("due", "ops", len(n))))
 		},
 		func() error { return tx.SetEpoch("epoch-" + n) },
 		func() error { return tx.AppendLog(epoch0, "sweep", []byte(`{"n":`+n+`}`)) },
