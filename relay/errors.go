@@ -82,3 +82,11 @@ func storeError(err error) error {
 	}
 	return err
 }
+
+// ignoreNotFound makes a row that is not there no error.
+func ignoreNotFound(err error) error {
+	if errors.Is(err, store.ErrNotFound) {
+		return nil
+	}
+	return err
+}

@@ -1,95 +1,13 @@
 package relay
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// Info is the public description of a relay. You is set for an authenticated caller.
-type Info struct {
-	Key      wire.PublicKey
-	Epoch    string
-	Version  string
-	Limits   Limits
-	You      *You
-	Features Features
-}
-
-// Features are the optional parts of the protocol that the relay's store supports.
-type Features struct {
-	Rotations bool // lookup and publication of rotation chains
-	Redeliver bool // the redeliver member of a push item
-}
-
-// You is the relay's state for the calling host.
-type You struct {
-	Host         string
-	Key          wire.PublicKey
-	HeadSeq      int64
-	AckedThrough int64
-	Ad           *AdInfo // nil if the host has no valid encryption key
-}
-
-// AdInfo describes the encryption keys that a host has published.
-type AdInfo struct {
-	EncPub string // the v2 key, or ""
-	Exp    time.Time
-	V1     string // the v1 key, or ""
-}
-
-// Info describes the relay, and also the caller if who is not nil.
-func (r *Relay) Info(ctx context.Context, caller *Caller) (in Info, err error) {
-	in = Info{Key: r.pub, Version: r.version, Limits: r.Limits()}
-	err = r.store.View(ctx, func(v store.Reader) error {
-		si, err := v.Info()
-		if err != nil {
-			return err
-		}
-		in.Epoch = si.Epoch
-		if in.Features, err = readFeatures(v); err != nil || caller == nil {
-			return err
-		}
-		you := &You{Host: caller.Name, Key: caller.Key}
-		if you.HeadSeq, err = v.Head(caller.Key); err != nil {
-			return err
-		}
-		if you.AckedThrough, err = v.Acked(caller.Key); err != nil {
-			return err
-		}
-		if you.Ad, err = readAdInfo(v, caller.Enrolment, r.now()); err != nil {
-			return err
-		}
-		in.You = you
-		return nil
-	})
-	return in, storeError(err)
-}
-
-func readFeatures(v store.Reader) (Features, error) {
-	rotations, errRotations := capability.Optional[store.RotationReader](v)
-	redelivery, errRedelivery := capability.Optional[store.RedeliveryReader](v)
-	return Features{Rotations: rotations != nil, Redeliver: redelivery != nil}, errors.Join(errRotations, errRedelivery)
-}
-
-func readAdInfo(v store.Reader, e store.Enrolment, now time.Time) (*AdInfo, error) {
-	v1, errV1 := currentEncKey(v, e)
-	ad, parsed, errAd := currentAd(v, e, now)
-	if err := cmp.Or(errV1, errAd); err != nil || ad == nil && v1.EncPub == "" {
-		return nil, err
-	}
-	a := &AdInfo{V1: v1.EncPub}
-	if ad != nil {
-		a.EncPub, a.Exp = parsed.EncPub.String(), parsed.Exp
-	}
-	return a, nil
-}
 
 // Status is the state of a relay, for its operator.
 type Status struct {

@@ -1,0 +1,138 @@
+package relay
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// itemAction is something that is done to items. find answers an item as it is, and do
+// does it; either sets o.Problem instead where it can't be done.
+type itemAction struct {
+	op    string
+	moves bool // whole items, from one table to another
+	find  func(c *txn, o *Outcome) (store.Item, error)
+	apply func(c *txn, now time.Time, o *Outcome, it store.Item) error
+}
+
+// applyToItems does something to each of the items in one transaction, in the order of
+// target and seq: mail keeps its order, however it was named. Outcomes come in the
+// order of refs.
+func (r *Relay) applyToItems(ctx context.Context, refs []ItemRef, d Deed, what itemAction) ([]Outcome, error) {
+	if err := checkRefs(refs); err != nil {
+		return nil, err
+	}
+	var list []Outcome
+	err := r.runAdminAction(ctx, what.op, d, func(c *txn, entry *actionEntry) (bool, error) {
+		list = make([]Outcome, len(refs))
+		moved := int64(0)
+		indexes := sortedIndexes(refs)
+		for n, i := range indexes {
+			o := &list[i]
+			o.ItemRef = refs[i]
+			it, err := what.find(c, o)
+			if err == nil && o.Problem == "" {
+				if what.moves && moved > 0 && moved+it.Size > MaxDeedBytes {
+					for _, i := range indexes[n:] {
+						list[i] = Outcome{ItemRef: refs[i], Problem: ProblemLater}
+					}
+					break
+				}
+				err = what.apply(c, entry.at, o, it)
+			}
+			if err != nil {
+				return false, fmt.Errorf("%s, item %d of %d: %w", what.op, i+1, len(refs), err)
+			}
+			if o.Problem != "" {
+				continue
+			}
+			o.Done = true
+			moved += it.Size
+			entry.addItem(it, *o)
+		}
+		return entry.Items > 0, nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return list, nil
+}
+
+// Compare orders items by target and then by seq.
+func (r ItemRef) Compare(other ItemRef) int {
+	return cmp.Or(bytes.Compare(r.Target[:], other.Target[:]), cmp.Compare(r.Seq, other.Seq))
+}
+
+// sortedIndexes lists the places of refs, by target and seq.
+func sortedIndexes(refs []ItemRef) []int {
+	indexes := make([]int, len(refs))
+	for i := range refs {
+		indexes[i] = i
+	}
+	slices.SortFunc(indexes, func(a, b int) int { return refs[a].Compare(refs[b]) })
+	return indexes
+}
+
+func checkRefs(refs []ItemRef) error {
+	switch {
+	case len(refs) == 0:
+		return fmt.Errorf("%w: no items given", ErrBadDeed)
+	case len(refs) > MaxItems:
+		return fmt.Errorf("%w: too many items: the limit is %d per request, got %d", ErrBadDeed, MaxItems, len(refs))
+	}
+	seen := make(map[store.ItemMark]bool, len(refs))
+	for _, ref := range refs {
+		at := store.ItemMark{Target: ref.Target, Seq: ref.Seq}
+		switch {
+		case ref.Target.IsZero() || ref.Seq <= 0 || ref.ID == "":
+			return fmt.Errorf("%w: each item requires a target, seq and id", ErrBadDeed)
+		case seen[at]:
+			return fmt.Errorf("%w: item %d of %s is listed twice", ErrBadDeed, ref.Seq, ref.Target.Fingerprint())
+		}
+		seen[at] = true
+	}
+	return nil
+}
+
+// findQueuedItem is the queued item that o names; without it o says why.
+func (c *txn) findQueuedItem(o *Outcome) (store.Item, error) {
+	it, err := c.Item(o.Target, o.Seq)
+	if err == nil && it.ID == o.ID {
+		return it, nil
+	}
+	if err == nil || errors.Is(err, store.ErrNotFound) {
+		var held store.HeldItem
+		held, err = c.HeldItem(o.Target, o.Seq)
+		o.setMissing(held.ID, ProblemHeld)
+	}
+	return it, ignoreNotFound(err)
+}
+
+// findHeldItem is the held item that o names; without it o says why.
+func (c *txn) findHeldItem(o *Outcome) (store.Item, error) {
+	held, err := c.HeldItem(o.Target, o.Seq)
+	if err == nil && held.ID == o.ID {
+		return held.Item, nil
+	}
+	if err == nil || errors.Is(err, store.ErrNotFound) {
+		var it store.Item
+		it, err = c.Item(o.Target, o.Seq)
+		o.setMissing(it.ID, ProblemNotHeld)
+	}
+	return held.Item, ignoreNotFound(err)
+}
+
+// setMissing says why an item is not where it was looked for: elsewhere is the id of
+// what stands under its number in the other place.
+func (o *Outcome) setMissing(elsewhere, exists string) {
+	o.Problem = ProblemGone
+	if elsewhere == o.ID {
+		o.Problem = exists
+	}
+}
