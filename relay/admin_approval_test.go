@@ -163,21 +163,10 @@ func TestAdmittedHostsReturnAfterRestore(t *testing.T) {
 	}
 }
 
-// updateCounter counts a relay's transactions.
-type updateCounter struct {
-	store.Store
-	n *atomic.Int64
-}
-
-func (s updateCounter) Update(ctx context.Context, fn func(store.Tx) error) error {
-	s.n.Add(1)
-	return s.Store.Update(ctx, fn)
-}
-
 func TestPendingListIsBounded(t *testing.T) {
 	var updates atomic.Int64
 	r := newRig(t, withApproval, func(s *setup) {
-		s.Wrap = func(st store.Store) store.Store { return updateCounter{st, &updates} }
+		s.Wrap = (&hookStore{beforeUpdate: func() { updates.Add(1) }}).wrap
 	})
 	mine := wiretest.NewHost("mine")
 	r.wantRefusedJoin(mine, "", wire.ReasonPending)

@@ -19,6 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/authority"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -227,7 +228,7 @@ func (c *crashLog) parseLine(line string) {
 func TestCrashDuringAdminActions(t *testing.T) {
 	t.Parallel()
 	rounds := 3
-	if raceDetector { // which a kill tells nothing
+	if storetest.RaceDetector { // which a kill tells nothing
 		rounds = 1
 	}
 	if n, err := strconv.Atoi(os.Getenv("MBX_TORTURE_ROUNDS")); err == nil && n > 0 {

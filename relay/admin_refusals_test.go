@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -94,7 +95,7 @@ func draftOf(from *wiretest.Host, it wire.PushItem, h *wiretest.Host) wire.Envel
 // sample is bounded, and so is each text of it.
 func TestRefusalLogIsBounded(t *testing.T) {
 	t.Parallel()
-	if raceDetector {
+	if storetest.RaceDetector {
 		t.Skip("two hundred hosts from one goroutine: nothing to detect")
 	}
 	r := newRig(t, limits(func(l *relay.Limits) { l.PushesPerMinute = 1_000_000 }))

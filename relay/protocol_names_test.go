@@ -6,6 +6,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -15,7 +16,7 @@ import (
 // that there is no room, a known one enrols again.
 func TestHundredThousandOfOneName(t *testing.T) {
 	t.Parallel()
-	if raceDetector {
+	if storetest.RaceDetector {
 		t.Skip("100,000 rows from one goroutine: half a minute of nothing to detect")
 	}
 	r := newRig(t, limits(func(l *relay.Limits) {

@@ -1,7 +1,6 @@
 package relay_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -9,7 +8,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
@@ -134,31 +132,6 @@ func TestPullOfAFailingStore(t *testing.T) {
 	if errors.As(err, &e) || !errors.Is(err, broken) {
 		t.Errorf("pull: got %v; want the store's own error", err)
 	}
-}
-
-// brokenReads fails every look-up of an enrolment.
-type brokenReads struct {
-	store.Store
-	err error
-}
-
-func (b *brokenReads) wrap(s store.Store) store.Store { b.Store = s; return b }
-
-func (b *brokenReads) View(ctx context.Context, fn func(store.Reader) error) error {
-	return b.Store.View(ctx, func(v store.Reader) error { return fn(brokenReader{v, v.(store.PolicyReader), b.err}) })
-}
-
-type brokenReader struct {
-	store.Reader
-	store.PolicyReader
-	err error
-}
-
-func (b brokenReader) Enrolment(k wire.PublicKey) (store.Enrolment, error) {
-	if b.err != nil {
-		return store.Enrolment{}, b.err
-	}
-	return b.Reader.Enrolment(k)
 }
 
 // The info answer: limits and key for anyone, the queue and the published keys

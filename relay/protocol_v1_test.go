@@ -4,10 +4,8 @@ import (
 	"bytes"
 	"context"
 	"encoding/base64"
-	"errors"
 	"fmt"
 	"math"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -347,23 +345,4 @@ func TestV1TargetRotatedInBetween(t *testing.T) {
 	same(t, "items", r.totals().Items, 0)
 	same(t, "retry", r.pushV1(alpha, wireOf(it)), relay.V1Result{Stored: 1})
 	same(t, "queue of the new key", r.queued(next), "1:"+it.ID)
-}
-
-// hookStore runs a function of the test before a transaction, or fails it.
-type hookStore struct {
-	store.Store
-	beforeUpdate func()
-	failing      atomic.Bool
-}
-
-func (h *hookStore) wrap(s store.Store) store.Store { h.Store = s; return h }
-
-func (h *hookStore) Update(ctx context.Context, fn func(store.Tx) error) error {
-	if h.beforeUpdate != nil {
-		h.beforeUpdate()
-	}
-	if h.failing.Load() {
-		return errors.New("disk I/O error")
-	}
-	return h.Store.Update(ctx, fn)
 }

@@ -17,9 +17,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// The tests of this package are named by the situation of scenarios.md that
-// they prove. They run a relay over a real store with a clock of their own;
-// sequence numbers run 1, 2, 3 ("clock 0").
+// The tests of this package run a relay on a real store with a clock that they control.
+// Sequence numbers start at 1.
 
 var t0 = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 

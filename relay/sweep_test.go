@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -238,7 +239,7 @@ func TestExpiryFrom(t *testing.T) {
 // A run is 20 batches of 500, each a transaction; the rest is the next run's.
 func TestSweepBounds(t *testing.T) {
 	t.Parallel()
-	if raceDetector {
+	if storetest.RaceDetector {
 		t.Skip("20,000 rows from one goroutine: a minute of nothing to detect")
 	}
 	hook := &hookStore{}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storetest"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -84,7 +85,7 @@ func TestLastSeen(t *testing.T) {
 // A heartbeat stores a bounded number of hosts; the next ones store the rest.
 func TestLastSeenIsStoredInBatches(t *testing.T) {
 	t.Parallel()
-	if raceDetector {
+	if storetest.RaceDetector {
 		t.Skip("a thousand signatures from one goroutine: nothing to detect")
 	}
 	r := newRig(t)

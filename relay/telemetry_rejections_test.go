@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -32,7 +31,7 @@ func TestRejectionsAreSavedWithTheHeartbeat(t *testing.T) {
 	t.Parallel()
 	var updates atomic.Int64
 	r := newRig(t, limits(func(l *relay.Limits) { l.PushesPerMinute = 1 }), func(s *setup) {
-		s.Wrap = func(st store.Store) store.Store { return updateCounter{st, &updates} }
+		s.Wrap = (&hookStore{beforeUpdate: func() { updates.Add(1) }}).wrap
 	})
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	it := mail(alpha, beta)

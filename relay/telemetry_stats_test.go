@@ -1,7 +1,6 @@
 package relay_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -64,21 +63,6 @@ func TestStatsShowTrafficAndGaps(t *testing.T) {
 	same(t, "by the day", history(t, r.relay, t0, 0), "3/1/1/0/2"+strings.Repeat(" -", 14)+" 2/0/0/2/2")
 	total := must(r.relay.Stats(t.Context(), t0, 0)).Total
 	same(t, "total", fmt.Sprint(total.Values.Accepted, total.UpMinutes, total.Minutes, total.Values.DiskUsed > 0), fmt.Sprint(5, 4, 15*24*60+1, true))
-}
-
-// unreliableStore fails the next update, before or after its commit.
-type unreliableStore struct {
-	store.Store
-	fail error
-}
-
-func (s *unreliableStore) Update(ctx context.Context, fn func(store.Tx) error) error {
-	fail := s.fail
-	s.fail = nil
-	if fail != nil && fail != store.ErrUnknownOutcome {
-		return fail
-	}
-	return errors.Join(s.Store.Update(ctx, fn), fail)
 }
 
 func TestStatsCountOnceAfterAFailedWrite(t *testing.T) {

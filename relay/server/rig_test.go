@@ -28,9 +28,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// The tests of this package speak HTTP to a served relay over a real store.
-// The relay's clock is the test's and sequence numbers run 1, 2, 3. Those that
-// prove a situation of scenarios.md are named after it.
+// The tests of this package send HTTP requests to a relay on a real store. They control
+// the relay's clock, and sequence numbers start at 1.
 
 var t0 = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 
