@@ -173,3 +173,17 @@ func TestStartRefusesAPartlySharedStore(t *testing.T) {
 		wantErrorIf(t, fmt.Sprintf("%T", st), err, true, capability.ErrHidden)
 	}
 }
+
+func TestWrappedReaderOfASharedStoreCannotHideMaintenance(t *testing.T) {
+	r, _ := twoReplicas(t)
+	read := func() error {
+		return basicStore{r.shared}.View(t.Context(), func(v store.Reader) error {
+			_, err := relay.ReadMaintenance(v)
+			return err
+		})
+	}
+	ok(t, "read without policies", read())
+	_, _, err := r.relay.SetMaintenance(t.Context(), true, operator)
+	ok(t, "turn maintenance on", err)
+	wantErrorIf(t, "read in maintenance", read(), true, capability.ErrHidden)
+}
