@@ -29,10 +29,7 @@ var accountTests = []subtest{
 		h.putEnrolment(e)
 		e.RevokedAt = epoch0
 		want(h, "without either", h.readEnrolment(a), e)
-		list := get(h, func(r store.Reader) (all []store.Enrolment, err error) {
-			err = r.Enrolments(nil, func(e store.Enrolment) bool { all = append(all, e); return true })
-			return all, err
-		})
+		list := collect(h, func(r store.Reader, each func(store.Enrolment) bool) error { return r.Enrolments(nil, each) })
 		want(h, "in the list", list, []store.Enrolment{e, h.readEnrolment(b)})
 		want(h, "by name", get(h, func(r store.Reader) ([]store.Enrolment, error) { return r.LiveByName("beta", 2) }), list[1:])
 		want(h, "by fingerprint", get(h, func(r store.Reader) ([]store.Enrolment, error) { return r.ByFingerprint(b.Fingerprint(), 2) }), list[1:])

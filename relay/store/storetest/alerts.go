@@ -255,11 +255,7 @@ var alertTests = []subtest{
 				return err
 			})
 			want(h, tt.name, pruned, tt.pruned)
-			var left []store.Delivery
-			h.Read(func(r store.Reader) error {
-				left = nil
-				return r.Deliveries("", nil, func(d store.Delivery) bool { left = append(left, d); return true })
-			})
+			left := collect(h, func(r store.Reader, each func(store.Delivery) bool) error { return r.Deliveries("", nil, each) })
 			slices.Reverse(left)
 			want(h, tt.name+": left", idsOf(left), tt.left)
 		}

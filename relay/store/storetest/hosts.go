@@ -154,7 +154,7 @@ func (h *Harness) readEnrolment(k wire.PublicKey) store.Enrolment {
 
 func (h *Harness) readTotals() store.Totals {
 	h.Helper()
-	return get(h, func(r store.Reader) (store.Totals, error) { return r.Totals() })
+	return get(h, store.Reader.Totals)
 }
 
 func testDenials(h *Harness) {

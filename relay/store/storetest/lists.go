@@ -206,12 +206,8 @@ var listTests = []subtest{
 				return tx.AddDenial(store.Denial{HostFP: fp, ClientID: client, Reason: "of " + fp + client, Source: "operator", AddedAt: epoch0, Until: epoch0.Add(time.Second)})
 			})
 		}
-		list := func(fp string) (all []store.Denial) {
-			h.Read(func(r store.Reader) error {
-				all = nil
-				return r.Denials(fp, 0, func(d store.Denial) bool { all = append(all, d); return true })
-			})
-			return all
+		list := func(fp string) []store.Denial {
+			return collect(h, func(r store.Reader, each func(store.Denial) bool) error { return r.Denials(fp, 0, each) })
 		}
 		remove := func(id int64) error {
 			return h.Update(h.Context(), func(tx store.Tx) error { return tx.RemoveDenial(id) })

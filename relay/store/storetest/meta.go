@@ -102,5 +102,5 @@ var metaTests = []subtest{
 
 func (h *Harness) readInfo() store.Info {
 	h.Helper()
-	return get(h, func(r store.Reader) (store.Info, error) { return r.Info() })
+	return get(h, store.Reader.Info)
 }

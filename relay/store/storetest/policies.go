@@ -9,7 +9,7 @@ import (
 
 var policyTests = []subtest{
 	{"policies are listed by kind and by subject until they are removed", func(h *Harness) {
-		h.withPolicies(func(tx store.PolicyTx) error {
+		withOptional(h, func(_ store.Tx, tx store.PolicyTx) error {
 			for _, p := range []store.Policy{
 				{Kind: "quota", Subject: "c", Value: []byte("3")},
 				{Kind: "quota", Subject: "a", Value: []byte("1")},
@@ -26,7 +26,7 @@ var policyTests = []subtest{
 			return nil
 		})
 		h.Reopen()
-		h.withPolicies(func(tx store.PolicyTx) error {
+		withOptional(h, func(_ store.Tx, tx store.PolicyTx) error {
 			values := ""
 			if err := tx.Policies("quota", "a", func(p store.Policy) bool { values += string(p.Value); return true }); err != nil {
 				return err
@@ -43,7 +43,7 @@ var policyTests = []subtest{
 		})
 	}},
 	{"the time of a change increases when the clock goes back", func(h *Harness) {
-		h.withPolicies(func(tx store.PolicyTx) error {
+		withOptional(h, func(_ store.Tx, tx store.PolicyTx) error {
 			earlier := epoch0.Add(-time.Hour)
 			err := errors.Join(
 				tx.SetPolicy(store.Policy{Kind: "k", Value: []byte("1"), ChangedAt: epoch0}),
@@ -54,15 +54,4 @@ var policyTests = []subtest{
 			return errors.Join(err, readErr)
 		})
 	}},
-}
-
-// withPolicies runs fn in a transaction, if the backend has policies.
-func (h *Harness) withPolicies(fn func(store.PolicyTx) error) {
-	h.Helper()
-	h.Write(func(tx store.Tx) error {
-		if policies, ok := tx.(store.PolicyTx); ok {
-			return fn(policies)
-		}
-		return nil
-	})
 }

@@ -12,7 +12,7 @@ var purgeTests = []subtest{
 		a := Key("a")
 		h.putEnrolment(liveEnrolment(a, "a", "acme"))
 		h.queueItems(a, Key("s"), "1")
-		h.withAccounts(func(tx store.Tx, accounts store.AccountTx) error {
+		withOptional(h, func(tx store.Tx, accounts store.AccountTx) error {
 			err := accounts.RemoveEnrolment(a)
 			wantErr(h, "removing it again", accounts.RemoveEnrolment(a), store.ErrNotFound)
 			_, missing := accounts.NextAccount("")
@@ -24,7 +24,7 @@ var purgeTests = []subtest{
 	}},
 	{"a revoked enrolment cannot be removed", func(h *Harness) {
 		h.putEnrolment(liveEnrolment(Key("a"), "a", ""))
-		h.withAccounts(func(tx store.Tx, accounts store.AccountTx) error {
+		withOptional(h, func(tx store.Tx, accounts store.AccountTx) error {
 			_, err := tx.Revoke(Key("a"), epoch0)
 			wantErr(h, "removal", accounts.RemoveEnrolment(Key("a")), store.ErrNotFound)
 			return err
@@ -35,7 +35,7 @@ var purgeTests = []subtest{
 		h.putEnrolment(liveEnrolment(a, "a", "acme"))
 		h.putEnrolment(liveEnrolment(Key("b"), "b", "other"))
 		h.queueItems(a, Key("s"), "1", "2")
-		h.withAccounts(func(tx store.Tx, accounts store.AccountTx) error {
+		withOptional(h, func(tx store.Tx, accounts store.AccountTx) error {
 			err := errors.Join(tx.Hold(a, 1, epoch0, "ann", "why"), accounts.MarkPurging(a, "acme", epoch0))
 			account, accountErr := accounts.PurgingAccount()
 			keys, keysErr := accounts.PurgingKeys(account, none, 9)
@@ -46,7 +46,7 @@ var purgeTests = []subtest{
 			return errors.Join(err, accountErr, keysErr, itemsErr, tx.Drop(items[0]), tx.Drop(items[1]), accounts.FinishPurge(a))
 		})
 		h.Reopen()
-		h.withAccounts(func(tx store.Tx, accounts store.AccountTx) error {
+		withOptional(h, func(tx store.Tx, accounts store.AccountTx) error {
 			e, err := tx.Enrolment(a)
 			want(h, "enrolment", e, store.Enrolment{Key: a, AuthorizedBy: store.AuthorizedPurged, EnrolledAt: epoch0, RevokedAt: epoch0})
 			_, missing := accounts.PurgingAccount()
@@ -57,15 +57,4 @@ var purgeTests = []subtest{
 			return errors.Join(err, accountErr, listErr)
 		})
 	}},
-}
-
-// withAccounts runs fn in a transaction, if the backend has store.AccountTx.
-func (h *Harness) withAccounts(fn func(store.Tx, store.AccountTx) error) {
-	h.Helper()
-	h.Write(func(tx store.Tx) error {
-		if accounts, ok := tx.(store.AccountTx); ok {
-			return fn(tx, accounts)
-		}
-		return nil
-	})
 }

@@ -18,11 +18,7 @@ var queueTests = []subtest{
 			}
 			it.Hash = sha256.Sum256(it.Wire)
 			h.Write(func(tx store.Tx) (err error) { it.Seq, err = tx.Insert(it); return err })
-			var got []store.Item
-			h.Read(func(r store.Reader) error {
-				got = nil
-				return r.Page(Key("a"), it.Seq-1, 10, func(it store.Item) bool { got = append(got, it); return true })
-			})
+			got := collect(h, func(r store.Reader, each func(store.Item) bool) error { return r.Page(Key("a"), it.Seq-1, 10, each) })
 			want(h, "item", got, []store.Item{it})
 			d, _ := h.readDedup(Key("b"), it.ID, Key("a"))
 			want(h, "dedup", d, store.Dedup{Hash: it.Hash, Seq: it.Seq, AcceptedAt: it.AcceptedAt})

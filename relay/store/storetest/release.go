@@ -23,10 +23,7 @@ var releaseTests = []subtest{
 		want(h, "new seq", h.releaseItem(a, 1), 50)
 		it.Seq = 50
 		for _, when := range []string{"released", "reopened"} {
-			page := get(h, func(r store.Reader) (list []store.Item, err error) {
-				err = r.Page(a, 3, 10, func(it store.Item) bool { list = append(list, it); return true })
-				return list, err
-			})
+			page := collect(h, func(r store.Reader, each func(store.Item) bool) error { return r.Page(a, 3, 10, each) })
 			want(h, when+": queue", page, []store.Item{it})
 			want(h, when+": held", len(h.heldItems()), 0)
 			want(h, when+": head", h.readHead("a"), 50)

@@ -162,6 +162,27 @@ func get[T any](h *Harness, read func(r store.Reader) (T, error)) T {
 	return v
 }
 
+// collect returns all the rows of a listing.
+func collect[T any](h *Harness, list func(r store.Reader, each func(T) bool) error) (rows []T) {
+	h.Helper()
+	h.Read(func(r store.Reader) error {
+		rows = nil
+		return list(r, func(row T) bool { rows = append(rows, row); return true })
+	})
+	return rows
+}
+
+// withOptional runs fn in an Update, if the backend has the optional interface T.
+func withOptional[T any](h *Harness, fn func(store.Tx, T) error) {
+	h.Helper()
+	h.Write(func(tx store.Tx) error {
+		if optional, ok := tx.(T); ok {
+			return fn(tx, optional)
+		}
+		return nil
+	})
+}
+
 // want compares two values that print as they are.
 func want[T any](t testing.TB, what string, got, want T) {
 	t.Helper()

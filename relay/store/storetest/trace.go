@@ -14,7 +14,7 @@ var traceTests = []subtest{
 	{"a copy keeps its state when a later ack passes it", func(h *Harness) {
 		a, s := Key("a"), Key("s")
 		h.queueItems(a, s, "m:acked", "m:expired", "m:discarded", "m:dropped", "m:held", "m:released", "m:queued", "n")
-		h.withTrace(func(tx store.Tx, t traceTx) error {
+		withOptional(h, func(tx store.Tx, t traceTx) error {
 			err := errors.Join(t.DropAs(store.Item{Target: a, Seq: 2}, store.CopyExpired, epoch0.Add(time.Hour)),
 				tx.Hold(a, 3, epoch0, "ann", "why"), t.DropAs(store.Item{Target: a, Seq: 3, Held: true}, store.CopyDiscarded, epoch0),
 				tx.Drop(store.Item{Target: a, Seq: 4}), tx.Hold(a, 5, epoch0, "ann", "why"), tx.Hold(a, 6, epoch0, "ann", "why"))
@@ -23,7 +23,7 @@ var traceTests = []subtest{
 			return errors.Join(err, err2, err3)
 		})
 		h.Reopen()
-		h.withTrace(func(_ store.Tx, t traceTx) error {
+		withOptional(h, func(_ store.Tx, t traceTx) error {
 			all, err := t.CopiesWithPrefix("m:", 99)
 			want(h, "states", copyStates(all), []string{"m:acked 1 acked", "m:discarded 3 discarded", "m:dropped 4 unknown",
 				"m:expired 2 expired", "m:held 5 held", "m:queued 7 queued", "m:released 9 queued"})
@@ -49,14 +49,14 @@ var traceTests = []subtest{
 		for ; batches == 0 || after != (store.DedupKey{}); batches++ {
 			var n int64
 			var next store.DedupKey
-			h.withTrace(func(_ store.Tx, t traceTx) (err error) {
+			withOptional(h, func(_ store.Tx, t traceTx) (err error) {
 				n, next, err = t.PurgeDedup(map[wire.PublicKey]bool{purged: true}, after, 2)
 				return err
 			})
 			deleted, after = deleted+n, next
 		}
 		want(h, "rows deleted, and batches", []int64{deleted, batches}, []int64{5, 4})
-		h.withTrace(func(_ store.Tx, t traceTx) error {
+		withOptional(h, func(_ store.Tx, t traceTx) error {
 			left, err := t.CopiesWithPrefix("", 99)
 			want(h, "left", copyStates(left), []string{"1 1 queued", "4 2 queued"})
 			return err
@@ -67,17 +67,6 @@ var traceTests = []subtest{
 type traceTx interface {
 	store.TraceReader
 	store.TraceTx
-}
-
-// withTrace runs fn in a transaction, if the backend supports tracing.
-func (h *Harness) withTrace(fn func(store.Tx, traceTx) error) {
-	h.Helper()
-	h.Write(func(tx store.Tx) error {
-		if t, ok := tx.(traceTx); ok {
-			return fn(tx, t)
-		}
-		return nil
-	})
 }
 
 func copyStates(copies []store.Copy) (list []string) {
