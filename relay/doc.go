@@ -45,7 +45,8 @@
 // Rejections, refusals, statistics, last-seen times and pending hosts are kept in
 // memory and saved at a bounded rate, so that a flood of rejected requests adds few
 // writes. A crash loses about 30 seconds of them, or up to an hour of last-seen
-// times. [Activity] and [Counts] are never saved.
+// times. [Activity] and [Counts] are never saved. Package relay/internal/telemetry
+// implements all of these except the pending hosts.
 //
 // # Replicas
 //

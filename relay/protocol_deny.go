@@ -12,7 +12,7 @@ import (
 )
 
 // The deny list is one table for all that is refused and need not be for ever:
-// what an operator adds (hosts.go), and what the issuer of a hosted relay says.
+// what an operator adds (admin_hosts.go), and what the issuer of a hosted relay says.
 
 // Sources of the denials that come from an issuer.
 const (
