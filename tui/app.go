@@ -17,6 +17,7 @@ import (
 // frame around the one that is shown.
 type app struct {
 	env
+	relay             relayState // as last sent to the screens
 	options           Options
 	tabs              []tab // the numbered tabs, then the stack of screens opened over them
 	current           int   // index in tabs
@@ -30,7 +31,7 @@ type app struct {
 	now               time.Time
 	paused            bool
 	showingHelp       bool
-	disconnectedAt    time.Time // since when the relay is, zero while it is there
+	disconnectedAt    time.Time // when the connection was last lost
 	status            admin.Status
 	hasStatus         bool // status was answered
 	statusInFlight    bool // for the status
@@ -82,11 +83,11 @@ const frameLines = 4
 
 func newApp(o Options) app {
 	o = o.withDefaults()
-	d := env{svc: o.Service, actor: o.Actor, storeDir: o.StoreDir, readOnly: o.ReadOnly, schedule: o.schedule}
+	d := env{svc: o.Service, actor: o.Actor, storeDir: o.StoreDir, schedule: o.schedule}
 	if o.Colour {
 		d.theme = &widget.Theme{}
 	}
-	m := app{env: d, options: o, now: o.Now()}
+	m := app{env: d, relay: relayState{readOnly: o.ReadOnly}, options: o, now: o.Now()}
 	for id, open := range []func(pane) screen{newOverview, newQueues, newEnrolments, newQuarantine, newBackups, newJobs, newLog} {
 		m.tabs = append(m.tabs, tab{screen: open(m.newPane()), id: id})
 	}
@@ -98,8 +99,7 @@ func newApp(o Options) app {
 func (m app) tickInterval() time.Duration { return min(time.Second, m.options.Refresh) }
 
 func (m app) scheduleTick() tea.Cmd {
-	now := m.options.Now
-	return tea.Tick(m.tickInterval(), func(time.Time) tea.Msg { return tickMsg(now()) })
+	return tea.Tick(m.tickInterval(), func(time.Time) tea.Msg { return tickMsg(m.options.Now()) })
 }
 
 // Init begins the first load.
@@ -202,7 +202,7 @@ func (m app) handleTick(msg tickMsg) (app, tea.Cmd) {
 // refreshDue reports whether what is shown is to be asked anew: paused or not while the
 // relay is gone, so that its return is seen.
 func (m app) refreshDue() bool {
-	return (!m.paused || !m.disconnectedAt.IsZero()) && m.now.Sub(m.tabs[m.current].requestedAt) > m.options.Refresh-m.tickInterval()/2
+	return (!m.paused || m.relay.disconnected) && m.now.Sub(m.tabs[m.current].requestedAt) > m.options.Refresh-m.tickInterval()/2
 }
 
 // loadTab asks for what a tab shows, and for the health of the relay; never twice at
@@ -237,8 +237,7 @@ func loadsStatus(s screen) bool {
 }
 
 func (m app) requestStatus() tea.Cmd {
-	now := m.options.Now
-	return request(m.svc.Status, func(s admin.Status, err error) tea.Msg { return statusMsg{now(), s, err} })
+	return request(m.svc.Status, func(s admin.Status, err error) tea.Msg { return statusMsg{m.options.Now(), s, err} })
 }
 
 // handleLoad takes the answer to a load.
@@ -263,8 +262,8 @@ func (m app) handleLoad(msg loadMsg) (app, tea.Cmd) {
 		switch v := msg.msg.(type) {
 		case detailMsg[admin.Overview]:
 			m, known = m.recordStatus(v.value.Status)
-		case jobsMsg:
-			m, known = m.recordStatus(v.status)
+		case response[jobsData]:
+			m, known = m.recordStatus(v.value.status)
 		}
 	}
 	if msg.msg != nil && !m.isDisconnected(err) {
@@ -317,7 +316,7 @@ func (m app) handleTabMsg(msg tabMsg) (app, tea.Cmd) {
 // reportOutcome displays the outcome of a write.
 func (m app) reportOutcome(done doneMsg, at time.Time) app {
 	if done.err != nil {
-		return m.setStatus("", done.err).trackConnection(errorMsg{done.err}, at)
+		return m.setStatus("", done.err).trackConnection(response[result]{err: done.err}, at)
 	}
 	if len(done.lines) > 0 || done.value != "" {
 		m.results, m.top = append(slices.Clip(m.results), done.result), 0
@@ -345,31 +344,24 @@ func (m app) setStatus(text string, err error) app {
 	return m
 }
 
-// trackConnection learns from an answer whether the relay is there.
+// trackConnection records whether a request that ended at the given time reached the relay.
 func (m app) trackConnection(msg tea.Msg, at time.Time) app {
-	f, fallible := msg.(fallibleMsg)
-	if !fallible {
+	f, ok := msg.(fallibleMsg)
+	if !ok {
 		return m
 	}
-	switch {
-	case m.isDisconnected(f.responseErr()):
-		if m.disconnectedAt.IsZero() {
-			m.disconnectedAt = at
-			m = m.broadcastConnection()
-		}
-	case f.responseErr() == nil && !m.disconnectedAt.IsZero():
-		m.disconnectedAt = time.Time{}
+	switch err := f.responseErr(); {
+	case !m.relay.disconnected && m.isDisconnected(err):
+		m.relay.disconnected, m.disconnectedAt = true, at
+	case m.relay.disconnected && err == nil:
+		m.relay.disconnected = false
 		if m.statusIsOffline {
 			m = m.setStatus("", nil)
 		}
-		m = m.broadcastConnection()
+	default:
+		return m
 	}
-	return m
-}
-
-// broadcastConnection tells every screen whether the relay is there.
-func (m app) broadcastConnection() app {
-	m, _ = m.broadcast(disconnectedMsg(!m.disconnectedAt.IsZero()))
+	m, _ = m.broadcast(m.relay) // only a change of hasEvidence makes a screen return a command
 	return m
 }
 
@@ -552,7 +544,7 @@ func (m app) pushScreen(s screen) (app, tea.Cmd) {
 
 // newPane returns the state that a new screen starts with.
 func (m app) newPane() pane {
-	return pane{env: m.env, now: m.now, w: m.w, h: max(0, m.h-frameLines), disconnected: !m.disconnectedAt.IsZero()}
+	return pane{env: m.env, now: m.now, w: m.w, h: max(0, m.h-frameLines), relayState: m.relay}
 }
 
 func (m app) isTooSmall() bool { return m.w < minWidth || m.h < minHeight }

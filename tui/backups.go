@@ -34,15 +34,12 @@ type backupsScreen struct {
 	filter    filter
 }
 
-// backupsMsg is what a load brings.
-type backupsMsg struct {
+// backupsData is what the screen loads.
+type backupsData struct {
 	rows    []backup.Entry
-	drill   *drill.Receipt
-	running *jobs.Run // one of these jobs, whoever started it
-	err     error
+	drill   *drill.Receipt // the latest in the log, or nil
+	running *jobs.Run      // an unfinished run of one of backupJobs, or nil
 }
-
-func (m backupsMsg) responseErr() error { return m.err }
 
 func newBackups(p pane) screen {
 	return backupsScreen{pane: p, table: widget.Table{Theme: p.theme, MinFlexWidth: backupNameWidth, Columns: []widget.Column{
@@ -63,30 +60,25 @@ const backupNameWidth = len("relay-20260304T031700Z-000070.db")
 var backupJobs = []string{admin.JobBackup, admin.JobBackupFile, admin.JobVerify, admin.JobDrill, admin.JobDrillFile}
 
 func (m backupsScreen) load() tea.Cmd {
-	svc := m.svc
-	return func() tea.Msg {
-		ctx, stop := context.WithTimeout(context.Background(), callTimeout)
-		defer stop()
-		rows, err := svc.Backups(ctx)
-		if err != nil {
-			return backupsMsg{err: err}
+	return request(func(ctx context.Context) (v backupsData, err error) {
+		if v.rows, err = m.svc.Backups(ctx); err != nil {
+			return v, err
 		}
-		last, err := svc.Log(ctx, admin.LogFilter{Op: "drill", Limit: 1})
+		last, err := m.svc.Log(ctx, admin.LogFilter{Op: "drill", Limit: 1})
 		if err != nil {
-			return backupsMsg{err: err}
+			return v, err
 		}
-		states, err := svc.Jobs(ctx)
-		msg := backupsMsg{rows: rows, err: err}
 		if len(last) > 0 {
-			msg.drill = parseDrill(last[0].Receipt)
+			v.drill = parseDrill(last[0].Receipt)
 		}
+		states, err := m.svc.Jobs(ctx)
 		for _, s := range states {
 			if s.Running != nil && slices.Contains(backupJobs, s.Name) {
-				msg.running = s.Running
+				v.running = s.Running
 			}
 		}
-		return msg
-	}
+		return v, err
+	}, asResponse)
 }
 
 // parseDrill reads a drill's receipt, nil where it is none.
@@ -98,14 +90,15 @@ func parseDrill(b []byte) *drill.Receipt {
 	return &r
 }
 
-func (m backupsScreen) update(msg tea.Msg) (screen, tea.Cmd) {
+func (m backupsScreen) update(msg tea.Msg) (_ screen, cmd tea.Cmd) {
 	m.pane = m.applyCommonMsg(msg)
-	var cmd tea.Cmd
 	switch msg := msg.(type) {
-	case backupsMsg:
-		return m.applyLoad(msg)
+	case response[backupsData]:
+		if msg.err == nil {
+			return m.applyLoad(msg.value)
+		}
 	case tea.WindowSizeMsg:
-		msg.Height-- // as in inner
+		msg.Height-- // as in childPane
 		m.pane, cmd = m.updateChild(msg)
 		return m, cmd
 	case runMsg:
@@ -126,15 +119,12 @@ func (m backupsScreen) childPane() pane {
 	return p
 }
 
-func (m backupsScreen) applyLoad(msg backupsMsg) (screen, tea.Cmd) {
-	if msg.err != nil {
-		return m, nil
-	}
-	m.rows, m.lastDrill, m.loaded = msg.rows, msg.drill, true
+func (m backupsScreen) applyLoad(v backupsData) (screen, tea.Cmd) {
+	m.rows, m.lastDrill, m.loaded = v.rows, v.drill, true
 	m = m.rebuildTable()
-	if msg.running != nil && !m.tracker.isRunning() {
-		m.tracker = runTracker{run: *msg.running}
-		return m, m.pollRun(msg.running.ID)
+	if v.running != nil && !m.tracker.isRunning() {
+		m.tracker = runTracker{run: *v.running}
+		return m, m.pollRun(v.running.ID)
 	}
 	return m, nil
 }
@@ -151,9 +141,8 @@ func (m backupsScreen) rebuildTable() backupsScreen {
 
 // applyRunUpdate takes how a run stands. What a drill or a verification found is opened when
 // it ends, unless something else is open.
-func (m backupsScreen) applyRunUpdate(msg runMsg) (screen, tea.Cmd) {
+func (m backupsScreen) applyRunUpdate(msg runMsg) (_ screen, cmd tea.Cmd) {
 	was := m.tracker.isRunning()
-	var cmd tea.Cmd
 	m.tracker, cmd = m.tracker.applyUpdate(m.env, msg)
 	ended := (was || msg.started) && !m.tracker.isRunning()
 	if ended && !m.isBusy() {
@@ -188,8 +177,7 @@ func (m backupsScreen) checklistOf(r jobs.Run) screen {
 	return nil
 }
 
-func (m backupsScreen) handleKey(msg tea.KeyMsg) (screen, tea.Cmd) {
-	var cmd tea.Cmd
+func (m backupsScreen) handleKey(msg tea.KeyMsg) (_ screen, cmd tea.Cmd) {
 	if m.dialog != nil {
 		m.pane, cmd, _ = m.updateDialog(msg)
 		return m, cmd
@@ -281,11 +269,8 @@ func (m backupsScreen) isTyping() bool { return m.pane.isTyping() || m.filter.op
 func (m backupsScreen) title() string { return m.titleWithChild("Backups & drills") }
 
 func (m backupsScreen) keyBindings() []key.Binding {
-	if now := m.modalKeys(); now != nil {
-		return now
-	}
-	if m.filter.open {
-		return filterKeys()
+	if modal := m.modalKeys(m.filter); modal != nil {
+		return modal
 	}
 	b := []key.Binding{keys.Open, m.disableIfReadOnly(keys.Backup), m.disableIfReadOnly(keys.Verify), m.disableIfReadOnly(keys.Drill), keys.Restore, keys.Receipt, keys.Filter, keys.Copy}
 	return append(b, widget.MovementKeys()...)

@@ -99,16 +99,15 @@ func (m app) runCommandLine(text string) (app, tea.Cmd) {
 		return next, cmd
 	}
 	m.pendingSearch = text
-	svc, now := m.svc, m.options.Now
 	return m.setStatus("searching for "+text, nil), request(
 		func(ctx context.Context) (found searchMsg, err error) {
-			if found.hosts, err = findHosts(ctx, svc, text); err == nil && !hasHostNamed(text, found.hosts) {
-				found.pending = findPending(ctx, svc, text, len(found.hosts) == 0)
+			if found.hosts, err = findHosts(ctx, m.svc, text); err == nil && !hasHostNamed(text, found.hosts) {
+				found.pending = findPending(ctx, m.svc, text, len(found.hosts) == 0)
 			}
 			return found, err
 		},
 		func(found searchMsg, err error) tea.Msg {
-			found.text, found.at, found.err = text, now(), err
+			found.text, found.at, found.err = text, m.options.Now(), err
 			return found
 		})
 }

@@ -184,7 +184,7 @@ func (m detailScreen[T]) goBack() (_ screen, closed bool) {
 }
 
 func (m detailScreen[T]) keyBindings() []key.Binding {
-	switch modal := m.modalKeys(); {
+	switch modal := m.modalKeys(filter{}); {
 	case modal != nil:
 		return modal
 	case m.spec.footer != nil:

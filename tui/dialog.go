@@ -154,9 +154,6 @@ func (d dialog) confirm() (dialog, tea.Cmd, bool) {
 			return d, nil, false
 		}
 	}
-	if d.onConfirm == nil {
-		return d, nil, true
-	}
 	return d, d.onConfirm(d), true
 }
 

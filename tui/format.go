@@ -83,3 +83,24 @@ func nonEmpty(list ...string) []string {
 }
 
 func joinNonEmpty(sep string, list ...string) string { return strings.Join(nonEmpty(list...), sep) }
+
+// formatTimeAndAge is a time, and how long ago that is.
+func formatTimeAndAge(now, at time.Time) string {
+	if at.IsZero() {
+		return "never"
+	}
+	return formatTime(at) + "  (" + formatAgo(now, at) + ")"
+}
+
+// formatTimeLeft is how long there is until a time.
+func formatTimeLeft(now, at time.Time) string {
+	switch {
+	case at.IsZero():
+		return "never"
+	case now.IsZero():
+		return "-"
+	case !at.After(now):
+		return "now"
+	}
+	return formatDuration(at.Sub(now))
+}

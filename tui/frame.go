@@ -126,7 +126,7 @@ func (m app) drawBody(w, h int) string {
 		return widget.ScrolledView(m.theme, m.resultLines(w), m.top, w, h)
 	case m.showingHelp:
 		return widget.ScrolledView(m.theme, m.helpLines(w), m.top, w, h)
-	case t.loadedAt.IsZero() && !m.disconnectedAt.IsZero():
+	case t.loadedAt.IsZero() && m.relay.disconnected:
 		lines := []string{"", "  Waiting for a relay to respond at", "  " + m.options.Where}
 		if m.storeDir != "" {
 			lines = append(lines, "", "  Start one with:", "  agentmbx relay serve --store-dir "+m.storeDir)
@@ -144,7 +144,7 @@ func (m app) drawBody(w, h int) string {
 		t.screen = o
 	}
 	view := clipView(t.view(w, h), w, h)
-	if !m.disconnectedAt.IsZero() {
+	if m.relay.disconnected {
 		return m.theme.GreyOut(view)
 	}
 	return view
@@ -162,7 +162,7 @@ func (m app) statusLines() []string {
 	switch {
 	case m.command.open:
 		text = m.commandHint()
-	case !m.disconnectedAt.IsZero():
+	case m.relay.disconnected:
 		text, paint = fmt.Sprintf("disconnected since %s, retrying", m.disconnectedAt.UTC().Format("15:04:05Z")), m.theme.Alarm
 		if m.statusText != "" {
 			text += " · " + m.statusText

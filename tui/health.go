@@ -18,7 +18,7 @@ const slowResponse = 3 * time.Second
 func (m app) staleReason() string {
 	slow := func(since time.Time) bool { return m.now.Sub(since) >= slowResponse }
 	switch err := m.tabs[m.current].err; {
-	case !m.disconnectedAt.IsZero():
+	case m.relay.disconnected:
 		return "disconnected"
 	case m.statusRequestErr != nil, err != nil && !isFilterError(err):
 		return "request failed"
@@ -47,7 +47,7 @@ func (m app) statusBadges() (list []string) {
 	if m.status.Maintenance != nil {
 		list = append(list, m.theme.Warn("MAINTENANCE"))
 	}
-	if m.readOnly {
+	if m.relay.readOnly {
 		list = append(list, m.theme.Warn("read-only"))
 	}
 	if m.paused {
@@ -58,14 +58,11 @@ func (m app) statusBadges() (list []string) {
 
 // recordStatus records the relay's status and notifies the screens of changes that affect them.
 func (m app) recordStatus(s admin.Status) (app, tea.Cmd) {
-	had, has := m.status.Evidence != nil, s.Evidence != nil
+	before := m.relay
 	m.status, m.hasStatus, m.statusRequestErr = s, true, nil
-	if readOnly := m.options.ReadOnly || s.ReadOnly; readOnly != m.readOnly {
-		m.readOnly = readOnly
-		m, _ = m.broadcast(readOnlyMsg(readOnly))
-	}
-	if had == has {
+	m.relay.readOnly, m.relay.hasEvidence = m.options.ReadOnly || s.ReadOnly, s.Evidence != nil
+	if m.relay == before {
 		return m, nil
 	}
-	return m.broadcast(evidenceMsg(has))
+	return m.broadcast(m.relay)
 }

@@ -319,7 +319,7 @@ func TestBackupsTracksRunStartedElsewhere(t *testing.T) {
 	m := newBackups(pane{env: env{svc: newFullService()}})
 	run := jobs.Run{ID: 7, Job: admin.JobBackup, StartedAt: clock.Add(-time.Minute), Progress: &jobs.Progress{Stage: "copy", Done: 1, Total: 2}}
 	m, _ = m.update(tickMsg(clock))
-	m, cmd := m.update(backupsMsg{running: &run})
+	m, cmd := m.update(response[backupsData]{value: backupsData{running: &run}})
 	if cmd == nil || !strings.Contains(m.view(80, 20), "backup: run 7 for 1m00s") || !strings.Contains(m.view(80, 20), "50% copy") {
 		t.Errorf("got\n%s\nwant the run at work", m.view(80, 20))
 	}

@@ -218,16 +218,3 @@ func (m itemsScreen) headerLines(w int) []string {
 	}
 	return []string{m.theme.Strong(widget.Truncate(a, w)), widget.Truncate(b, w)}
 }
-
-// formatTimeLeft is how long there is until a time.
-func formatTimeLeft(now, at time.Time) string {
-	switch {
-	case at.IsZero():
-		return "never"
-	case now.IsZero():
-		return "-"
-	case !at.After(now):
-		return "now"
-	}
-	return formatDuration(at.Sub(now))
-}

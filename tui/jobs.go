@@ -39,15 +39,12 @@ type jobsScreen struct {
 	filter   filter   // of the jobs or, if one is open, of its runs
 }
 
-// jobsMsg is the answer to a load: the jobs and, where one is open, its runs.
-type jobsMsg struct {
+// jobsData holds the relay's status, which lists the jobs, and the runs of the open job.
+type jobsData struct {
 	status admin.Status
 	job    string
 	runs   []jobs.Run
-	err    error
 }
-
-func (m jobsMsg) responseErr() error { return m.err }
 
 func newJobs(p pane) screen {
 	return jobsScreen{pane: p, table: widget.Table{Theme: p.theme, Columns: jobColumns}, runTable: widget.Table{Theme: p.theme, Columns: []widget.Column{
@@ -102,32 +99,28 @@ func jobRow(p pane, j jobs.State) widget.Row {
 const maxRuns = 200
 
 func (m jobsScreen) load() tea.Cmd {
-	job := m.openJob
-	return request(func(ctx context.Context) (v jobsMsg, err error) {
-		v.job = job
-		if v.status, err = m.svc.Status(ctx); err != nil || job == "" {
+	return request(func(ctx context.Context) (v jobsData, err error) {
+		v.job = m.openJob
+		if v.status, err = m.svc.Status(ctx); err != nil || v.job == "" {
 			return v, err
 		}
-		v.runs, err = m.svc.Runs(ctx, admin.RunFilter{Job: job, Limit: maxRuns})
+		v.runs, err = m.svc.Runs(ctx, admin.RunFilter{Job: v.job, Limit: maxRuns})
 		return v, err
-	}, func(v jobsMsg, err error) tea.Msg {
-		v.err = err
-		return v
-	})
+	}, asResponse)
 }
 
-func (m jobsScreen) update(msg tea.Msg) (screen, tea.Cmd) {
+func (m jobsScreen) update(msg tea.Msg) (_ screen, cmd tea.Cmd) {
 	m.pane = m.applyCommonMsg(msg)
 	switch msg := msg.(type) {
-	case jobsMsg:
+	case response[jobsData]:
+		v := msg.value
 		if msg.err == nil {
-			m.states, m.clock, m.loaded = msg.status.Jobs, msg.status.Clock, true
-		}
-		if msg.err == nil && msg.job == m.openJob && msg.job != "" {
-			m.runs, m.runsFor = msg.runs, msg.job
+			m.states, m.clock, m.loaded = v.status.Jobs, v.status.Clock, true
+			if v.job == m.openJob {
+				m.runs, m.runsFor = v.runs, v.job
+			}
 		}
 	case runMsg:
-		var cmd tea.Cmd
 		m.tracker, cmd = m.tracker.applyUpdate(m.env, msg)
 		return m, cmd
 	case tea.KeyMsg:
@@ -274,7 +267,7 @@ func (m jobsScreen) title() string {
 	return "Jobs"
 }
 
-func (m jobsScreen) isTyping() bool { return m.dialog != nil || m.filter.open }
+func (m jobsScreen) isTyping() bool { return m.pane.isTyping() || m.filter.open }
 
 func (m jobsScreen) goBack() (screen, bool) {
 	switch {
@@ -293,11 +286,8 @@ func (m jobsScreen) goBack() (screen, bool) {
 }
 
 func (m jobsScreen) keyBindings() []key.Binding {
-	if m.dialog != nil {
-		return m.dialog.keyBindings()
-	}
-	if m.filter.open {
-		return filterKeys()
+	if modal := m.modalKeys(m.filter); modal != nil {
+		return modal
 	}
 	list := []key.Binding{keys.Open, m.disableIfReadOnly(keys.RunNow), keys.Filter, keys.Copy}
 	if m.openRun != 0 {

@@ -79,14 +79,14 @@ func globalKeys() []key.Binding {
 }
 
 // disableIfReadOnly disables a key that writes when the connection is read-only.
-func (d env) disableIfReadOnly(b key.Binding) key.Binding {
-	b.SetEnabled(!d.readOnly)
+func (p pane) disableIfReadOnly(b key.Binding) key.Binding {
+	b.SetEnabled(!p.readOnly)
 	return b
 }
 
-func (d env) disableAllIfReadOnly(list ...key.Binding) []key.Binding {
+func (p pane) disableAllIfReadOnly(list ...key.Binding) []key.Binding {
 	for i, b := range list {
-		list[i] = d.disableIfReadOnly(b)
+		list[i] = p.disableIfReadOnly(b)
 	}
 	return list
 }

@@ -179,8 +179,3 @@ func (l list[T]) view(w, h int, caption, emptyText string, row func(T) widget.Ro
 	}
 	return head + "\n" + t.View(w, h-1, l.emptyText(l.filter.emptyText(true, emptyText)))
 }
-
-// filterKeys returns the keys that work while a filter is being typed.
-func filterKeys() []key.Binding {
-	return []key.Binding{widget.Bind("apply", "enter"), widget.Bind("cancel", "esc")}
-}

@@ -93,8 +93,10 @@ func (m listScreen[T]) update(msg tea.Msg) (screen, tea.Cmd) { return m.updateLi
 
 // updateList is update with a concrete result, for screens that embed a listScreen.
 func (m listScreen[T]) updateList(msg tea.Msg) (_ listScreen[T], cmd tea.Cmd) {
+	hadEvidence := m.hasEvidence
 	m.pane = m.applyCommonMsg(msg)
-	if _, ok := msg.(evidenceMsg); ok && m.spec.onEvidence != nil {
+	if m.hasEvidence != hadEvidence && m.spec.onEvidence != nil {
+		m.pane, _ = m.updateChild(msg) // no child has onEvidence, so there is no command
 		return m.withSpec(m.spec.onEvidence(m.pane))
 	}
 	if done, ok := msg.(doneMsg); ok {
@@ -217,11 +219,9 @@ func (m listScreen[T]) title() string {
 }
 
 func (m listScreen[T]) keyBindings() (list []key.Binding) {
-	switch modal := m.modalKeys(); {
+	switch modal := m.modalKeys(m.list.filter); {
 	case modal != nil:
 		return modal
-	case m.list.filter.open:
-		return filterKeys()
 	case m.spec.footer != nil:
 		return append(m.spec.footer(m), widget.MovementKeys()...)
 	}

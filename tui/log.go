@@ -228,11 +228,8 @@ func (m logScreen) goBack() (_ screen, closed bool) {
 }
 
 func (m logScreen) keyBindings() []key.Binding {
-	if m.filter.open {
-		return filterKeys()
-	}
-	if m.child != nil {
-		return m.child.keyBindings()
+	if modal := m.modalKeys(m.filter); modal != nil {
+		return modal
 	}
 	return append([]key.Binding{keys.Open, keys.Filter, keys.Op, keys.Copy}, widget.MovementKeys()...)
 }

@@ -14,13 +14,12 @@ import (
 // dialog or child screen.
 type pane struct {
 	env
-	now          time.Time
-	w, h         int
-	disconnected bool   // the relay is unreachable
-	hasEvidence  bool   // the relay records evidence
-	staleReason  string // why the relay's status may be out of date; set only for the overview
-	dialog       *dialog
-	child        screen // what was opened, and stands in the place of the screen
+	relayState
+	now         time.Time
+	w, h        int
+	staleReason string // why the relay's status may be out of date; set only for the overview
+	dialog      *dialog
+	child       screen // what was opened, and stands in the place of the screen
 }
 
 // applyCommonMsg takes what every screen is told.
@@ -30,13 +29,10 @@ func (p pane) applyCommonMsg(msg tea.Msg) pane {
 		p.now = time.Time(msg)
 	case tea.WindowSizeMsg:
 		p.w, p.h = msg.Width, msg.Height
-	case readOnlyMsg:
-		p.readOnly = bool(msg)
-	case evidenceMsg:
-		p.hasEvidence = bool(msg)
-	case disconnectedMsg:
-		p.disconnected = bool(msg)
-		if p.dialog != nil {
+	case relayState:
+		connectionChanged := p.disconnected != msg.disconnected
+		p.relayState = msg
+		if p.dialog != nil && connectionChanged {
 			d := *p.dialog
 			d.warning = ""
 			p.dialog = &d
@@ -84,13 +80,16 @@ func (p pane) isTyping() bool {
 	return p.dialog != nil
 }
 
-// modalKeys are the keys of what is open, or of the dialog; nil when neither is.
-func (p pane) modalKeys() []key.Binding {
+// modalKeys returns the keys of the child screen, the dialog or the filter, or nil if
+// none of them is open.
+func (p pane) modalKeys(f filter) []key.Binding {
 	switch {
 	case p.child != nil:
 		return p.child.keyBindings()
 	case p.dialog != nil:
 		return p.dialog.keyBindings()
+	case f.open:
+		return []key.Binding{widget.Bind("apply", "enter"), widget.Bind("cancel", "esc")}
 	}
 	return nil
 }
@@ -163,12 +162,4 @@ func drawDetailRows(l *widget.Theme, list []detailRow, w int) (lines []string) {
 		lines = append(lines, widget.HangingIndent(l.Faint(widget.Fit(f.label, detailLabelWidth)), rows)...)
 	}
 	return lines
-}
-
-// formatTimeAndAge is a time, and how long ago that is.
-func formatTimeAndAge(now, at time.Time) string {
-	if at.IsZero() {
-		return "never"
-	}
-	return formatTime(at) + "  (" + formatAgo(now, at) + ")"
 }

@@ -15,8 +15,8 @@ import (
 // after a message, and the one before it stays what it was.
 //
 // The root sends each screen the size of its body (tea.WindowSizeMsg), the time
-// (tickMsg), keys while it is shown, and what its own commands answer. It looks
-// into the answers: see failing.
+// (tickMsg), keys while it is shown, and what its own commands answer. It also
+// reports the error of any fallibleMsg.
 type screen interface {
 	// update takes a message. It asks nothing and looks at no clock.
 	update(msg tea.Msg) (screen, tea.Cmd)
@@ -42,7 +42,6 @@ type env struct {
 	svc      admin.Service
 	actor    string
 	storeDir string
-	readOnly bool
 	theme    *widget.Theme // nil draws without colour
 	// schedule makes a message a while later; nil means tea.Tick.
 	schedule func(time.Duration, func(time.Time) tea.Msg) tea.Cmd
@@ -54,16 +53,25 @@ type tickMsg time.Time
 // callTimeout bounds what a screen asks.
 const callTimeout = 10 * time.Second
 
-// request makes a command of a call to the Service; then makes a message of its
-// answer, which is failing when it may hold an error.
-func request[T any](call func(ctx context.Context) (T, error), then func(T, error) tea.Msg) tea.Cmd {
+// request returns a command that calls the service with a deadline and passes the
+// outcome to toMsg. A message that can hold an error must be a fallibleMsg.
+func request[T any](call func(ctx context.Context) (T, error), toMsg func(T, error) tea.Msg) tea.Cmd {
 	return func() tea.Msg {
 		ctx, stop := context.WithTimeout(context.Background(), callTimeout)
 		defer stop()
-		v, err := call(ctx)
-		return then(v, err)
+		return toMsg(call(ctx))
 	}
 }
+
+// response is the outcome of a request that needs no message type of its own.
+type response[T any] struct {
+	value T
+	err   error
+}
+
+func asResponse[T any](v T, err error) tea.Msg { return response[T]{v, err} }
+
+func (m response[T]) responseErr() error { return m.err }
 
 // fallibleMsg is an answer that may be an error: nil when it is none. The root draws
 // the error into the frame, so that a screen need not: it goes on to show what it
@@ -71,19 +79,12 @@ func request[T any](call func(ctx context.Context) (T, error), then func(T, erro
 // of a load at all, and that of anything else as it is.
 type fallibleMsg interface{ responseErr() error }
 
-// errorMsg is an answer that is an error and no more.
-type errorMsg struct{ err error }
-
-func (m errorMsg) responseErr() error { return m.err }
-
-// disconnectedMsg tells every screen that the relay is gone, or that it is back.
-type disconnectedMsg bool
-
-// readOnlyMsg notifies every screen whether the connection is read-only.
-type readOnlyMsg bool
-
-// evidenceMsg tells every screen whether the relay has evidence.
-type evidenceMsg bool
+// relayState is what every screen knows about the relay. The root sends it whenever it changes.
+type relayState struct {
+	disconnected bool
+	readOnly     bool
+	hasEvidence  bool
+}
 
 // doneMsg says how an action went; the root shows it in the status line until
 // the next key, an error until the next action, and has the screen load anew. The
