@@ -41,11 +41,11 @@ func TestViewsOfAlerts(t *testing.T) {
 		{"pending ones", asIs, atQuarantine, []string{"e", "o", "o", "o"}},
 		{"test", asIs, atQuarantine, []string{"e", "t"}},
 	} {
-		looks(t, tt.name, func() *fakeService {
+		compareViews(t, tt.name, bothSizes, func() *fakeService {
 			f := newFullService()
 			tt.change(f)
 			return f
-		}, tt.at, tt.press...)
+		}, func(s *driver) { s.showTab(tt.at).press(tt.press...) })
 	}
 }
 
@@ -112,7 +112,7 @@ func TestResolveMarkedAlerts(t *testing.T) {
 	s.assertCalls("resend "+alertIDs+"8996 1 by cli:test: ", "resend "+alertIDs+"8995 1 by cli:test: ")
 
 	s = newDriver(t, newFullService(), func(o *Options) { o.Unsent = isDisconnected }).showTab(atQuarantine).press(" ", " ", "a")
-	s.app.svc.(*fakeService).fail(errDisconnected)
+	s.fake().fail(errDisconnected)
 	s.press("y").sees("disconnected since").assertCalls()
 }
 

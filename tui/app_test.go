@@ -78,7 +78,7 @@ func TestGlobalKeys(t *testing.T) {
 	}
 	s.press("x", "y")
 	s.resize(80, 24)
-	if got := s.app.svc.(*fakeService).recordedCalls(); len(got) != 0 {
+	if got := s.fake().recordedCalls(); len(got) != 0 {
 		t.Errorf("keys in a window too small to see anything: got %q done; want nothing", got)
 	}
 }

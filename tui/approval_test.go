@@ -17,12 +17,7 @@ func newApprovalRelay(t *testing.T) *realRelay {
 
 // tryEnrol reports whether the relay lets h enrol.
 func (r *realRelay) tryEnrol(h *wiretest.Host) bool {
-	challenge, err := r.relay.Challenge(h.Name, h.Pub().String())
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	return r.relay.Enrol(r.t.Context(), relay.EnrolRequest{Host: h.Name, Key: h.Pub().String(), Addr: "192.0.2.1",
-		Sig: h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ""))}) == nil
+	return r.requestEnrolment(h, "192.0.2.1") == nil
 }
 
 func TestPendingScreen(t *testing.T) {

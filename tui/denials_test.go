@@ -23,27 +23,28 @@ func TestViewsOfAccounts(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		name   string
+		sizes  [][2]int
 		change func(f *fakeService)
 		at     int
 		press  []string
 	}{
-		{"overview", func(*fakeService) {}, atOverview, nil},
-		{"overview, issuer away", func(f *fakeService) { f.overview.Issuer.Trouble = "timeout" }, atOverview, nil},
-		{"overview, keys too old", down, atOverview, nil},
-		{"overview, no keys yet", func(f *fakeService) { f.overview.Issuer = &relay.IssuerState{Issuer: "https://accounts.example"} }, atOverview, nil},
-		{"host", func(*fakeService) {}, atEnrolments, []string{"enter"}},
-		{"host, session over", func(*fakeService) {}, atEnrolments, []string{"j", "enter"}},
-		{"host, no session", func(*fakeService) {}, atEnrolments, []string{"j", "j", "enter"}},
-		{"host, denied by credential", func(*fakeService) {}, atEnrolments, []string{"j", "j", "j", "j", "j", "enter"}},
-		{"deny list", func(*fakeService) {}, atEnrolments, []string{"d"}},
-		{"deny list, add", func(*fakeService) {}, atEnrolments, []string{"d", "a"}},
-		{"deny list, remove", func(*fakeService) {}, atEnrolments, []string{"d", "u"}},
+		{"overview", bothSizes, func(*fakeService) {}, atOverview, nil},
+		{"overview, issuer away", bothSizes, func(f *fakeService) { f.overview.Issuer.Trouble = "timeout" }, atOverview, nil},
+		{"overview, keys too old", bothSizes, down, atOverview, nil},
+		{"overview, no keys yet", bothSizes, func(f *fakeService) { f.overview.Issuer = &relay.IssuerState{Issuer: "https://accounts.example"} }, atOverview, nil},
+		{"host", narrowOnly, func(*fakeService) {}, atEnrolments, []string{"enter"}},
+		{"host, session over", bothSizes, func(*fakeService) {}, atEnrolments, []string{"j", "enter"}},
+		{"host, no session", narrowOnly, func(*fakeService) {}, atEnrolments, []string{"j", "j", "enter"}},
+		{"host, denied by credential", bothSizes, func(*fakeService) {}, atEnrolments, []string{"j", "j", "j", "j", "j", "enter"}},
+		{"deny list", bothSizes, func(*fakeService) {}, atEnrolments, []string{"d"}},
+		{"deny list, add", bothSizes, func(*fakeService) {}, atEnrolments, []string{"d", "a"}},
+		{"deny list, remove", bothSizes, func(*fakeService) {}, atEnrolments, []string{"d", "u"}},
 	} {
-		looks(t, tt.name, func() *fakeService {
+		compareViews(t, tt.name, tt.sizes, func() *fakeService {
 			f := newHostedService()
 			tt.change(f)
 			return f
-		}, tt.at, tt.press...)
+		}, func(s *driver) { s.showTab(tt.at).press(tt.press...) })
 	}
 }
 
@@ -120,7 +121,7 @@ func TestFindAndRemoveClientDenial(t *testing.T) {
 	s := newDriver(t, newHostedService()).showTab(atEnrolments).press("d", "/").types("client client-6").press("enter").sees("client client-6").lacks("floods archive")
 	s.press("u").sees("Every host with this client ID").press("y").assertCalls("unblock 1 by cli:test: ").sees("unblocked client client-6")
 	got := ""
-	newDriver(t, newHostedService(), func(o *Options) { o.copyToClipboard = func(s string) { got = s } }).showTab(atEnrolments).press("d", "y")
+	newDriver(t, newHostedService(), copyTo(&got)).showTab(atEnrolments).press("d", "y")
 	if got != "client-6" {
 		t.Errorf("copied %q; want the client id", got)
 	}

@@ -74,7 +74,7 @@ var docsViews = []struct {
 	{"4 Quarantine", "Unconfirmed and failed alerts, held items, and refused pushes.", func(s *driver) { s.showTab(atQuarantine) }},
 	{"One alert", "An unconfirmed alert is never resent automatically. Check whether it arrived, then\nmark it delivered or resend it.", func(s *driver) { s.showTab(atQuarantine).press("enter") }},
 	{"One event", "With `MBX_EVIDENCE`, Quarantine also lists events that cannot be projected.", func(s *driver) {
-		withPoisonEvents(s.app.svc.(*fakeService))
+		withPoisonEvents(s.fake())
 		s.showTab(atQuarantine).press("o", "o", "enter")
 	}},
 	{"All alerts", "Every alert delivery, with its channel and state.", func(s *driver) { s.showTab(atQuarantine).press("e") }},
@@ -83,7 +83,7 @@ var docsViews = []struct {
 	{"7 Log", "The relay log. Open a row for the full entry. The filter accepts `since:12h` and\n`until:2027-01-05T06:00`.", func(s *driver) { s.showTab(atLog) }},
 	{"Disconnected", "", func(s *driver) {
 		s.showTab(atJobs)
-		s.app.svc.(*fakeService).fail(errDisconnected)
+		s.fake().fail(errDisconnected)
 		s.advance(9 * time.Second)
 	}},
 	{"Help", "", func(s *driver) { s.showTab(atOverview).press("?") }},

@@ -3,6 +3,7 @@ package tui
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -20,16 +21,19 @@ type driver struct {
 	t   testing.TB
 	app app
 	now time.Time
-	// what is to be looked at a while later, by look
+	// commands that wait for pollRuns
 	scheduled []tea.Cmd
 }
 
-// Places of the screens.
+// The indexes of the numbered tabs.
 const (
-	atQueues = 1 + iota
+	atOverview = iota
+	atQueues
 	atEnrolments
 	atQuarantine
 	atBackups
+	atJobs
+	atLog
 )
 
 // showHeldKeys are the keys that leave only held items in the quarantine's list.
@@ -185,14 +189,53 @@ func mustJSON(v any) []byte {
 	return b
 }
 
-// looks compares what a service shows after some keys with its golden files, at two sizes.
-func looks(t *testing.T, name string, service func() *fakeService, at int, press ...string) {
-	for _, size := range [][2]int{{80, 24}, {140, 45}} {
+// The window sizes of a golden test. Use narrowOnly if a wide window changes only the
+// padding, or repeats the layout of another case.
+var (
+	narrowOnly = [][2]int{{80, 24}}
+	bothSizes  = [][2]int{{80, 24}, {140, 45}}
+)
+
+// compareViews runs play on a new service at each size, and compares the view with its golden file.
+func compareViews(t *testing.T, name string, sizes [][2]int, service func() *fakeService, play func(s *driver), change ...func(*Options)) {
+	for _, size := range sizes {
 		t.Run(fmt.Sprintf("%s/%dx%d", name, size[0], size[1]), func(t *testing.T) {
 			t.Parallel()
-			s := newDriver(t, service())
+			s := newDriver(t, service(), change...)
 			s.resize(size[0], size[1])
-			golden.RequireEqual(t, s.showTab(at).press(press...).view())
+			play(s)
+			golden.RequireEqual(t, s.view())
 		})
 	}
+}
+
+// readOnlyIfNamed returns the read-only option for a case whose name ends in "read-only".
+func readOnlyIfNamed(name string) func(*Options) {
+	return func(o *Options) { o.ReadOnly = strings.HasSuffix(name, "read-only") }
+}
+
+// copyTo returns an option that stores the text for the clipboard in dst.
+func copyTo(dst *string) func(*Options) {
+	return func(o *Options) { o.copyToClipboard = func(s string) { *dst = s } }
+}
+
+// fake returns the service, which must be a fakeService.
+func (s *driver) fake() *fakeService { return s.app.svc.(*fakeService) }
+
+// assertCalls fails the test unless exactly these calls were made.
+func (s *driver) assertCalls(want ...string) *driver {
+	s.t.Helper()
+	if got := s.fake().recordedCalls(); !slices.Equal(got, want) {
+		s.t.Errorf("got %q; want %q", got, want)
+	}
+	return s
+}
+
+// inOrder fails the test unless the screen shows the texts in this order.
+func (s *driver) inOrder(texts ...string) *driver {
+	s.t.Helper()
+	if !pattern(texts).occursIn(s.view()) {
+		s.t.Fatalf("got\n%s\nwant %q in this order", s.view(), texts)
+	}
+	return s
 }

@@ -11,15 +11,6 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// inOrder fails the test unless the screen shows the texts in this order.
-func (s *driver) inOrder(texts ...string) *driver {
-	s.t.Helper()
-	if !pattern(texts).occursIn(s.view()) {
-		s.t.Fatalf("got\n%s\nwant %q in this order", s.view(), texts)
-	}
-	return s
-}
-
 func TestEnrolmentsSort(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)

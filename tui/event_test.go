@@ -53,7 +53,7 @@ func TestViewsOfEvents(t *testing.T) {
 		{"resend", atQuarantine, []string{"o", "o", " ", " ", "s"}},
 		{"discard", atQuarantine, []string{"o", "o", "x"}},
 	} {
-		looks(t, tt.name, func() *fakeService { return withPoisonEvents(newFullService()) }, tt.at, tt.press...)
+		compareViews(t, tt.name, bothSizes, func() *fakeService { return withPoisonEvents(newFullService()) }, func(s *driver) { s.showTab(tt.at).press(tt.press...) })
 	}
 }
 
@@ -129,7 +129,7 @@ func TestHostileEvents(t *testing.T) {
 			s := newDriver(t, withPoisonEvents(newFullService(), hostile[i])).showTab(atQuarantine).press("o", "o").press(keys...)
 			for _, size := range [][2]int{{80, 24}, {5, 5}, {200, 60}} {
 				s.resize(size[0], size[1])
-				checkDrawn(t, fmt.Sprintf("%q after %q", hostile[i], keys), s.view(), size[0], size[1])
+				assertFitsPlain(t, fmt.Sprintf("%q after %q", hostile[i], keys), s.view(), size[0], size[1])
 			}
 		}
 	}

@@ -33,7 +33,7 @@ func isDisconnected(err error) bool { return errors.Is(err, errDisconnected) }
 type fakeService struct {
 	mu        sync.Mutex
 	err       error    // every call answers it
-	calls     []string // actionKeys, as "hold 2 by cli:test: why"
+	calls     []string // the writes, as "hold 2 by cli:test: why"
 	callCount int      // calls of any kind
 	nextID    int64
 

@@ -9,21 +9,13 @@ import (
 	"github.com/charmbracelet/x/exp/golden"
 )
 
-// Places of the other screens.
-const (
-	atOverview = 0
-	atJobs     = 5
-	atLog      = 6
-)
-
-// Overview, Jobs and Log at two sizes: loading, empty, full, error, relay gone,
-// read-only, and with a dialog open.
+// Overview, Jobs and Log match their golden files in each state.
 func TestViews(t *testing.T) {
 	t.Parallel()
 	fails := func(err error) func(s *driver, at int) {
 		return func(s *driver, at int) {
 			s.showTab(at)
-			s.app.svc.(*fakeService).fail(err)
+			s.fake().fail(err)
 			s.advance(3 * time.Second)
 		}
 	}
@@ -53,57 +45,46 @@ func TestViews(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		name    string
+		sizes   [][2]int
 		at      int
 		service func() *fakeService
 		play    func(s *driver, at int)
 	}{
-		{"overview loading", atOverview, plenty, func(s *driver, at int) { s.app.current = at }},
-		{"overview empty", atOverview, newEmptyService, shows},
-		{"overview full", atOverview, plenty, shows},
-		{"overview many alarms", atOverview, alarming, shows},
-		{"overview error at first", atOverview, broken, shows},
-		{"overview error", atOverview, plenty, fails(errors.New("the disk does not answer"))},
-		{"overview no relay", atOverview, noRelay, shows},
-		{"overview gone", atOverview, plenty, fails(errDisconnected)},
-		{"overview read-only", atOverview, plenty, shows},
-		{"overview paused", atOverview, plenty, presses("p")},
-		{"overview help", atOverview, plenty, presses("?")},
-		{"jobs loading", atJobs, plenty, func(s *driver, at int) { s.app.current = at }},
-		{"jobs empty", atJobs, newEmptyService, shows},
-		{"jobs full", atJobs, plenty, shows},
-		{"jobs error", atJobs, plenty, fails(errors.New("the disk does not answer"))},
-		{"jobs gone", atJobs, plenty, fails(errDisconnected)},
-		{"jobs read-only", atJobs, plenty, shows},
-		{"jobs dialog", atJobs, plenty, presses("j", "j", "x")},
-		{"jobs dialog held", atJobs, held, presses("j", "x")},
-		{"jobs running", atJobs, plenty, presses("j", "j", "x", "y")},
-		{"jobs runs", atJobs, plenty, presses("j", "enter")},
-		{"jobs one run", atJobs, plenty, presses("j", "enter", "enter")},
-		{"jobs help", atJobs, plenty, presses("?")},
-		{"log loading", atLog, plenty, func(s *driver, at int) { s.app.current = at }},
-		{"log empty", atLog, newEmptyService, shows},
-		{"log full", atLog, plenty, shows},
-		{"log error", atLog, plenty, fails(errors.New("the disk does not answer"))},
-		{"log gone", atLog, plenty, fails(errDisconnected)},
-		{"log read-only", atLog, plenty, shows},
-		{"log filter open", atLog, plenty, func(s *driver, at int) { s.showTab(at).press("/").types("hold") }},
-		{"log filtered", atLog, plenty, func(s *driver, at int) { s.showTab(at).press("/").types("hold").press("enter") }},
-		{"log one kind", atLog, plenty, presses("o")},
-		{"log one line", atLog, plenty, presses("j", "enter")},
+		{"overview loading", narrowOnly, atOverview, plenty, func(s *driver, at int) { s.app.current = at }},
+		{"overview empty", narrowOnly, atOverview, newEmptyService, shows},
+		{"overview full", bothSizes, atOverview, plenty, shows},
+		{"overview many alarms", bothSizes, atOverview, alarming, shows},
+		{"overview error at first", narrowOnly, atOverview, broken, shows},
+		{"overview error", narrowOnly, atOverview, plenty, fails(errors.New("the disk does not answer"))},
+		{"overview no relay", narrowOnly, atOverview, noRelay, shows},
+		{"overview gone", narrowOnly, atOverview, plenty, fails(errDisconnected)},
+		{"overview read-only", narrowOnly, atOverview, plenty, shows},
+		{"overview paused", narrowOnly, atOverview, plenty, presses("p")},
+		{"overview help", bothSizes, atOverview, plenty, presses("?")},
+		{"jobs loading", narrowOnly, atJobs, plenty, func(s *driver, at int) { s.app.current = at }},
+		{"jobs empty", narrowOnly, atJobs, newEmptyService, shows},
+		{"jobs full", bothSizes, atJobs, plenty, shows},
+		{"jobs error", narrowOnly, atJobs, plenty, fails(errors.New("the disk does not answer"))},
+		{"jobs gone", narrowOnly, atJobs, plenty, fails(errDisconnected)},
+		{"jobs read-only", narrowOnly, atJobs, plenty, shows},
+		{"jobs dialog", bothSizes, atJobs, plenty, presses("j", "j", "x")},
+		{"jobs dialog held", bothSizes, atJobs, held, presses("j", "x")},
+		{"jobs running", bothSizes, atJobs, plenty, presses("j", "j", "x", "y")},
+		{"jobs runs", bothSizes, atJobs, plenty, presses("j", "enter")},
+		{"jobs one run", narrowOnly, atJobs, plenty, presses("j", "enter", "enter")},
+		{"jobs help", bothSizes, atJobs, plenty, presses("?")},
+		{"log loading", narrowOnly, atLog, plenty, func(s *driver, at int) { s.app.current = at }},
+		{"log empty", narrowOnly, atLog, newEmptyService, shows},
+		{"log full", bothSizes, atLog, plenty, shows},
+		{"log error", narrowOnly, atLog, plenty, fails(errors.New("the disk does not answer"))},
+		{"log gone", narrowOnly, atLog, plenty, fails(errDisconnected)},
+		{"log read-only", narrowOnly, atLog, plenty, shows},
+		{"log filter open", bothSizes, atLog, plenty, func(s *driver, at int) { s.showTab(at).press("/").types("hold") }},
+		{"log filtered", bothSizes, atLog, plenty, func(s *driver, at int) { s.showTab(at).press("/").types("hold").press("enter") }},
+		{"log one kind", bothSizes, atLog, plenty, presses("o")},
+		{"log one line", bothSizes, atLog, plenty, presses("j", "enter")},
 	} {
-		for _, size := range [][2]int{{80, 24}, {140, 45}} {
-			t.Run(fmt.Sprintf("%s/%dx%d", tt.name, size[0], size[1]), func(t *testing.T) {
-				t.Parallel()
-				var change []func(*Options)
-				if len(tt.name) > 9 && tt.name[len(tt.name)-9:] == "read-only" {
-					change = append(change, readOnly)
-				}
-				s := newDriver(t, tt.service(), change...)
-				s.resize(size[0], size[1])
-				tt.play(s, tt.at)
-				golden.RequireEqual(t, s.view())
-			})
-		}
+		compareViews(t, tt.name, tt.sizes, tt.service, func(s *driver) { tt.play(s, tt.at) }, readOnlyIfNamed(tt.name))
 	}
 }
 

@@ -14,15 +14,6 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// assertCalls fails the test unless exactly these actionKeys were done.
-func (s *driver) assertCalls(want ...string) *driver {
-	s.t.Helper()
-	if got := s.app.svc.(*fakeService).recordedCalls(); !slices.Equal(got, want) {
-		s.t.Errorf("got %q; want %q", got, want)
-	}
-	return s
-}
-
 // Nothing is done by a single key, and no is the default of every dialog.
 func TestEveryWriteNeedsConfirmation(t *testing.T) {
 	t.Parallel()
@@ -108,7 +99,7 @@ func TestHoldMany(t *testing.T) {
 	s := newDriver(t, newFullService()).showTab(atQueues).press("enter", " ", " ", " ", "h").sees("Hold 3 items?", itemIDs+"0000", itemIDs+"0002")
 	s.press("enter", "y").sees("enter a reason").types("loops").press("enter", "y")
 	s.assertCalls("hold 3 by cli:test: loops").sees("held 3 items").lacks("marked")
-	if n := len(s.app.svc.(*fakeService).quarantine); n != 9 {
+	if n := len(s.fake().quarantine); n != 9 {
 		t.Errorf("got %d in quarantine; want the three and the six before", n)
 	}
 }
@@ -275,7 +266,7 @@ func TestCopyOnListsAndDetails(t *testing.T) {
 		{"a bad one", atBackups, []string{"G", "k", "t"}, "/data/backups/" + backupNamed(65)},
 	} {
 		got := ""
-		newDriver(t, newFullService(), func(o *Options) { o.copyToClipboard = func(s string) { got = s } }).showTab(tt.at).press(tt.keys...).press("y")
+		newDriver(t, newFullService(), copyTo(&got)).showTab(tt.at).press(tt.keys...).press("y")
 		if got != tt.want {
 			t.Errorf("%s: got %q; want %q", tt.name, got, tt.want)
 		}

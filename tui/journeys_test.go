@@ -21,7 +21,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/testdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
-	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
 // realRelay is a real relay on a real store, its service, and the screens over it. One
@@ -86,14 +85,20 @@ func newRealRelayWith(t testing.TB, changeRelay func(*relay.Options), change ...
 func (r *realRelay) enrol(name string) *wiretest.Host {
 	r.t.Helper()
 	h := wiretest.NewHost(name)
-	challenge, err := r.relay.Challenge(h.Name, h.Pub().String())
-	if err == nil {
-		err = r.relay.Enrol(r.t.Context(), relay.EnrolRequest{Host: h.Name, Key: h.Pub().String(), Sig: h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ""))})
-	}
-	if err != nil {
+	if err := r.requestEnrolment(h, ""); err != nil {
 		r.t.Fatalf("enrol %q: %v", name, err)
 	}
 	return h
+}
+
+// requestEnrolment asks the relay to enrol h from the address addr, which may be empty.
+func (r *realRelay) requestEnrolment(h *wiretest.Host, addr string) error {
+	r.t.Helper()
+	challenge, err := r.relay.Challenge(h.Name, h.Pub().String())
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return r.relay.Enrol(r.t.Context(), relay.EnrolRequest{Host: h.Name, Key: h.Pub().String(), Addr: addr, Sig: h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ""))})
 }
 
 func (r *realRelay) authenticate(h *wiretest.Host) (relay.Caller, error) {
@@ -300,7 +305,7 @@ func TestHostileNames(t *testing.T) {
 				s.showTab(at)
 				for n := range len(hostile) { // each of them is selected once, where it is opened
 					s.press(keys...)
-					checkDrawn(t, fmt.Sprintf("screen %d after %q at %v", at, keys, size), s.view(), size[0], size[1])
+					assertFitsPlain(t, fmt.Sprintf("screen %d after %q at %v", at, keys, size), s.view(), size[0], size[1])
 					if keys == nil || n > 2 && at > atEnrolments {
 						break
 					}
@@ -311,34 +316,16 @@ func TestHostileNames(t *testing.T) {
 	}
 }
 
-// checkDrawn fails the test unless a view is safe for a terminal and has its size.
-func checkDrawn(t *testing.T, what, view string, w, h int) {
-	t.Helper()
-	lines := strings.Split(view, "\n")
-	if len(lines) > h {
-		t.Fatalf("%s: got %d lines; want %d", what, len(lines), h)
-	}
-	for _, l := range lines {
-		if widget.Width(l) > w {
-			t.Fatalf("%s: got %q of %d cells; want %d at most", what, l, widget.Width(l), w)
-		}
-		if c := widget.Sanitise(l); c != l {
-			t.Fatalf("%s: got %q; want %q", what, l, c)
-		}
-	}
-}
-
 // What is open is drawn into any room without a line too many.
 func TestOpenViewsAtAnySize(t *testing.T) {
 	t.Parallel()
-	f := newFullService()
-	f.entries = append([]admin.LogEntry{{ID: 500, At: clock, Op: "drill", Receipt: mustJSON(drillFixture(false))}}, f.entries...)
+	f := withFailedDrill()
 	for at := atQueues; at <= atBackups; at++ {
 		for _, keys := range [][]string{nil, {"enter"}, {"enter", "enter"}, {"enter", "h"}, {"enter", "o"}, {"x"}, {"b"}, {"d"}, {"l"}, {"e"}, {"a"}, {"/"}, {"G", "enter"}} {
 			s := newDriver(t, f).showTab(at).press(keys...)
 			for _, size := range [][2]int{{0, 0}, {1, 1}, {1, 30}, {30, 1}, {2, 2}, {7, 3}, {19, 5}, {79, 23}, {81, 2}, {200, 60}, {400, 100}} {
 				w, h := size[0], size[1]
-				checkDrawn(t, fmt.Sprintf("screen %d after %q at %v", at, keys, size), clipView(s.screen().view(w, h), w, h), w, max(1, h))
+				assertFitsPlain(t, fmt.Sprintf("screen %d after %q at %v", at, keys, size), clipView(s.screen().view(w, h), w, h), w, max(1, h))
 				if lines := strings.Split(s.screen().view(w, h), "\n"); len(lines) > max(1, h) {
 					t.Errorf("screen %d after %q at %v: got %d lines", at, keys, size, len(lines))
 				}

@@ -2,11 +2,8 @@ package tui
 
 import (
 	"errors"
-	"fmt"
 	"testing"
 	"time"
-
-	"github.com/charmbracelet/x/exp/golden"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
@@ -23,8 +20,7 @@ func drillFixture(passed bool) drill.Receipt {
 	return r
 }
 
-// Every screen of lists at two sizes: loading, empty, full, error, relay gone,
-// read-only, and with a dialog open.
+// The list tabs match their golden files in each state.
 func TestViewsOfLists(t *testing.T) {
 	t.Parallel()
 	screens := []struct {
@@ -37,42 +33,30 @@ func TestViewsOfLists(t *testing.T) {
 		{"quarantine", atQuarantine, append(showHeldKeys, "x")},
 		{"backups", atBackups, []string{"d"}},
 	}
-	states := []struct {
-		name    string
-		play    func(s *driver, at int, dialog []string)
-		service func() *fakeService
-	}{
-		{"loading", func(s *driver, at int, _ []string) { s.app.current = at }, func() *fakeService { return newFullService() }},
-		{"empty", func(s *driver, at int, _ []string) { s.showTab(at) }, newEmptyService},
-		{"full", func(s *driver, at int, _ []string) { s.showTab(at) }, func() *fakeService { return newFullService() }},
-		{"error", func(s *driver, at int, _ []string) {
-			s.showTab(at)
-			s.app.svc.(*fakeService).fail(errors.New("the disk does not answer"))
-			s.advance(3 * time.Second)
-		}, func() *fakeService { return newFullService() }},
-		{"gone", func(s *driver, at int, _ []string) {
-			s.showTab(at)
-			s.app.svc.(*fakeService).fail(errDisconnected)
-			s.advance(3 * time.Second)
-		}, func() *fakeService { return newFullService() }},
-		{"read-only", func(s *driver, at int, _ []string) { s.showTab(at) }, func() *fakeService { return newFullService() }},
-		{"dialog", func(s *driver, at int, dialog []string) { s.showTab(at).press(dialog...) }, func() *fakeService { return newFullService() }},
-	}
+	full := func() *fakeService { return newFullService() }
 	for _, sc := range screens {
-		for _, st := range states {
-			for _, size := range [][2]int{{80, 24}, {140, 45}} {
-				t.Run(fmt.Sprintf("%s/%s/%dx%d", sc.name, st.name, size[0], size[1]), func(t *testing.T) {
-					t.Parallel()
-					var change []func(*Options)
-					if st.name == "read-only" {
-						change = append(change, readOnly)
-					}
-					s := newDriver(t, st.service(), change...)
-					s.resize(size[0], size[1])
-					st.play(s, sc.at, sc.dialog)
-					golden.RequireEqual(t, s.view())
-				})
+		show := func(s *driver) { s.showTab(sc.at) }
+		failWith := func(err error) func(s *driver) {
+			return func(s *driver) {
+				s.showTab(sc.at).fake().fail(err)
+				s.advance(3 * time.Second)
 			}
+		}
+		for _, tt := range []struct {
+			name    string
+			sizes   [][2]int
+			service func() *fakeService
+			play    func(s *driver)
+		}{
+			{"loading", bothSizes, full, func(s *driver) { s.app.current = sc.at }},
+			{"empty", bothSizes, newEmptyService, show},
+			{"full", bothSizes, full, show},
+			{"error", narrowOnly, full, failWith(errors.New("the disk does not answer"))},
+			{"gone", narrowOnly, full, failWith(errDisconnected)},
+			{"read-only", narrowOnly, full, show},
+			{"dialog", bothSizes, full, func(s *driver) { s.showTab(sc.at).press(sc.dialog...) }},
+		} {
+			compareViews(t, sc.name+"/"+tt.name, tt.sizes, tt.service, tt.play, readOnlyIfNamed(tt.name))
 		}
 	}
 }
@@ -81,45 +65,42 @@ func TestViewsOfLists(t *testing.T) {
 func TestViewsOfDetails(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
-		name string
-		at   int
-		play func(s *driver)
+		name  string
+		sizes [][2]int
+		at    int
+		play  func(s *driver)
 	}{
-		{"items", atQueues, func(s *driver) { s.press("enter") }},
-		{"items marked", atQueues, func(s *driver) { s.press("enter", " ", "j", " ", " ") }},
-		{"items by sender", atQueues, func(s *driver) { s.press("enter", "o") }},
-		{"items of one sender", atQueues, func(s *driver) { s.press("enter", "o", "enter") }},
-		{"items filtered", atQueues, func(s *driver) { s.press("enter", "/").types("receipt").press("enter") }},
-		{"one item", atQueues, func(s *driver) { s.press("enter", "j", "enter") }},
-		{"hold many", atQueues, func(s *driver) { s.press("enter").types("        ").press("h") }},
-		{"queues filter open", atQueues, func(s *driver) { s.press("/").types("stu") }},
-		{"queues filtered", atQueues, func(s *driver) { s.press("/").types("stu").press("enter") }},
-		{"queues by age", atQueues, func(s *driver) { s.press("s", "s") }},
-		{"host", atEnrolments, func(s *driver) { s.press("enter") }},
-		{"host revoked", atEnrolments, func(s *driver) { s.press("j", "j", "j", "enter") }},
-		{"host blocked", atEnrolments, func(s *driver) { s.press("j", "j", "j", "j", "enter") }},
-		{"host block", atEnrolments, func(s *driver) { s.press("enter", "b") }},
-		{"deny list", atEnrolments, func(s *driver) { s.press("d") }},
-		{"unblock", atEnrolments, func(s *driver) { s.press("d", "u") }},
-		{"held item", atQuarantine, func(s *driver) { s.press(showHeldKeys...).press("enter") }},
-		{"refused push", atQuarantine, func(s *driver) { s.press("G", "enter") }},
-		{"dismiss", atQuarantine, func(s *driver) { s.press("G", "d") }},
-		{"release", atQuarantine, func(s *driver) { s.press(showHeldKeys...).press("l") }},
-		{"how to restore", atBackups, func(s *driver) { s.press("t") }},
-		{"bad backup", atBackups, func(s *driver) { s.press("G", "k", "enter") }},
-		{"drill failed", atBackups, func(s *driver) { s.press("l") }},
+		{"items", bothSizes, atQueues, func(s *driver) { s.press("enter") }},
+		{"items marked", bothSizes, atQueues, func(s *driver) { s.press("enter", " ", "j", " ", " ") }},
+		{"items by sender", narrowOnly, atQueues, func(s *driver) { s.press("enter", "o") }},
+		{"items of one sender", bothSizes, atQueues, func(s *driver) { s.press("enter", "o", "enter") }},
+		{"items filtered", bothSizes, atQueues, func(s *driver) { s.press("enter", "/").types("receipt").press("enter") }},
+		{"one item", narrowOnly, atQueues, func(s *driver) { s.press("enter", "j", "enter") }},
+		{"hold many", bothSizes, atQueues, func(s *driver) { s.press("enter").types("        ").press("h") }},
+		{"queues filter open", bothSizes, atQueues, func(s *driver) { s.press("/").types("stu") }},
+		{"queues filtered", bothSizes, atQueues, func(s *driver) { s.press("/").types("stu").press("enter") }},
+		{"queues by age", bothSizes, atQueues, func(s *driver) { s.press("s", "s") }},
+		{"host", narrowOnly, atEnrolments, func(s *driver) { s.press("enter") }},
+		{"host revoked", narrowOnly, atEnrolments, func(s *driver) { s.press("j", "j", "j", "enter") }},
+		{"host blocked", narrowOnly, atEnrolments, func(s *driver) { s.press("j", "j", "j", "j", "enter") }},
+		{"host block", bothSizes, atEnrolments, func(s *driver) { s.press("enter", "b") }},
+		{"deny list", narrowOnly, atEnrolments, func(s *driver) { s.press("d") }},
+		{"unblock", narrowOnly, atEnrolments, func(s *driver) { s.press("d", "u") }},
+		{"held item", narrowOnly, atQuarantine, func(s *driver) { s.press(showHeldKeys...).press("enter") }},
+		{"refused push", bothSizes, atQuarantine, func(s *driver) { s.press("G", "enter") }},
+		{"dismiss", bothSizes, atQuarantine, func(s *driver) { s.press("G", "d") }},
+		{"release", bothSizes, atQuarantine, func(s *driver) { s.press(showHeldKeys...).press("l") }},
+		{"how to restore", bothSizes, atBackups, func(s *driver) { s.press("t") }},
+		{"bad backup", narrowOnly, atBackups, func(s *driver) { s.press("G", "k", "enter") }},
+		{"drill failed", bothSizes, atBackups, func(s *driver) { s.press("l") }},
 	} {
-		for _, size := range [][2]int{{80, 24}, {140, 45}} {
-			t.Run(fmt.Sprintf("%s/%dx%d", tt.name, size[0], size[1]), func(t *testing.T) {
-				t.Parallel()
-				f := newFullService()
-				f.entries = append([]admin.LogEntry{{ID: 500, At: clock, Op: "drill", Receipt: mustJSON(drillFixture(false))}}, f.entries...)
-				s := newDriver(t, f)
-				s.resize(size[0], size[1])
-				s.showTab(tt.at)
-				tt.play(s)
-				golden.RequireEqual(t, s.view())
-			})
-		}
+		compareViews(t, tt.name, tt.sizes, withFailedDrill, func(s *driver) { tt.play(s.showTab(tt.at)) })
 	}
+}
+
+// withFailedDrill returns a full service whose newest log entry is a failed drill.
+func withFailedDrill() *fakeService {
+	f := newFullService()
+	f.entries = append([]admin.LogEntry{{ID: 500, At: clock, Op: "drill", Receipt: mustJSON(drillFixture(false))}}, f.entries...)
+	return f
 }

@@ -3,6 +3,7 @@ package tui
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
@@ -28,9 +29,34 @@ func assertFits(t testing.TB, what, view string, w, h int) {
 	}
 }
 
-// keySequences lead to what can be open in a screen.
-var keySequences = [][]string{
-	{}, {"enter"}, {"enter", "enter"}, {"x"}, {"b"}, {"h"}, {"d"}, {"t"}, {"v"}, {"enter", "h"}, {"enter", "x"}, {"G", "enter"}, {"/", "a"}, {"?"}, {"enter", "o"}, {"o", "l"}, {"d", "a"}, {"e"}, {"e", "t"}, {"e", "enter", "G"}, {"a"}, {"j", "enter", "enter", "G"},
+// keySequences open dialogs, filters and child screens. Each is tried on every tab, or
+// with -short only on its quickTabs.
+var keySequences = []struct {
+	keys      []string
+	quickTabs []int
+}{
+	{nil, []int{atOverview, atQueues, atEnrolments, atQuarantine, atBackups, atJobs, atLog}},
+	{[]string{"enter"}, []int{atQueues, atEnrolments, atQuarantine, atBackups, atJobs, atLog}},
+	{[]string{"enter", "enter"}, []int{atQueues, atJobs}},
+	{[]string{"x"}, []int{atEnrolments, atQuarantine, atJobs}},
+	{[]string{"b"}, []int{atEnrolments, atBackups}},
+	{[]string{"h"}, nil},
+	{[]string{"d"}, []int{atEnrolments, atBackups}},
+	{[]string{"t"}, []int{atBackups}},
+	{[]string{"v"}, []int{atBackups}},
+	{[]string{"enter", "h"}, []int{atQueues}},
+	{[]string{"enter", "x"}, []int{atEnrolments}},
+	{[]string{"G", "enter"}, []int{atQuarantine}},
+	{[]string{"/", "a"}, []int{atQueues, atLog}},
+	{[]string{"?"}, []int{atOverview}},
+	{[]string{"enter", "o"}, []int{atQueues}},
+	{[]string{"o", "l"}, []int{atBackups}},
+	{[]string{"d", "a"}, []int{atEnrolments}},
+	{[]string{"e"}, []int{atQuarantine}},
+	{[]string{"e", "t"}, []int{atQuarantine}},
+	{[]string{"e", "enter", "G"}, []int{atQuarantine}},
+	{[]string{"a"}, []int{atQuarantine}},
+	{[]string{"j", "enter", "enter", "G"}, []int{atQueues}},
 }
 
 // Every screen, whatever is open in it, keeps to every size, with names that try
@@ -39,12 +65,12 @@ func TestScreensFitAnySize(t *testing.T) {
 	t.Parallel()
 	sizes := [][2]int{{1, 1}, {2, 2}, {3, 40}, {40, 1}, {5, 5}, {20, 4}, {59, 24}, {80, 15}, {81, 25}, {200, 60}, {400, 100}}
 	for at := range 7 {
-		for _, way := range keySequences {
-			t.Run(fmt.Sprintf("%d %s", at+1, strings.Join(way, " ")), func(t *testing.T) {
-				storetest.SampleIfShort(t)
+		for _, tc := range keySequences {
+			t.Run(fmt.Sprintf("%d %s", at+1, strings.Join(tc.keys, " ")), func(t *testing.T) {
+				storetest.SkipUnlessQuick(t, slices.Contains(tc.quickTabs, at))
 				t.Parallel()
 				s := newDriver(t, newFullService(hostile...), func(o *Options) { o.Colour, o.Where = true, hostile[0] })
-				s.showTab(at).press(way...).fits()
+				s.showTab(at).press(tc.keys...).fits()
 				for _, sz := range sizes {
 					w, h := sz[0], sz[1]
 					assertFits(t, "screen", s.screen().view(w, h), w, h)
@@ -170,5 +196,16 @@ func TestLongFormFollowsTheFocus(t *testing.T) {
 			t.Fatalf("got\n%s\nwant the cursor in %s", view, f.label)
 		}
 		d, _, _ = d.update(keyNamed("tab"))
+	}
+}
+
+// assertFitsPlain is assertFits for a view without colour, which must be fully sanitised.
+func assertFitsPlain(t testing.TB, what, view string, w, h int) {
+	t.Helper()
+	assertFits(t, what, view, w, h)
+	for l := range strings.SplitSeq(view, "\n") {
+		if c := widget.Sanitise(l); c != l {
+			t.Fatalf("%s: got %q; want %q", what, l, c)
+		}
 	}
 }
