@@ -1,0 +1,167 @@
+package tui
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"path/filepath"
+	"testing"
+	"time"
+
+	tea "github.com/charmbracelet/bubbletea"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/authority"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/testdb"
+	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+)
+
+// realRelay is a real relay on a real store, its service, and the screens over it. One
+// clock is that of all of them.
+type realRelay struct {
+	*driver
+	store *sqlite.Store
+	relay *relay.Relay
+	local *admin.Local
+	dir   string
+}
+
+func newRealRelay(t testing.TB, change ...func(*admin.Options)) *realRelay {
+	t.Helper()
+	return newRealRelayWith(t, func(*relay.Options) {}, change...)
+}
+
+// newRealRelayWith is newRealRelay with changed relay options.
+func newRealRelayWith(t testing.TB, changeRelay func(*relay.Options), change ...func(*admin.Options)) *realRelay {
+	t.Helper()
+	r := &realRelay{dir: t.TempDir()}
+	now := func() time.Time {
+		if r.driver == nil {
+			return clock
+		}
+		return r.driver.now
+	}
+	key, err := wire.GenerateKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	free := func(string) (int64, int64, error) { return 40 << 20, 40 << 20, nil }
+	if r.store, err = testdb.Open(t.Context(), sqlite.Options{Dir: r.dir, Key: key.Public(), Now: now, Free: free}); err != nil {
+		t.Fatal(err)
+	}
+	ro := relay.Options{Store: r.store, Key: key, Version: "test", Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, Now: now}
+	changeRelay(&ro)
+	r.relay, err = relay.New(t.Context(), ro)
+	if err != nil {
+		t.Fatal(err)
+	}
+	o := admin.Options{Relay: r.relay, Store: r.store, Key: key, Version: "test", Now: now,
+		Backups: &backup.Folder{Dir: filepath.Join(r.dir, "backups"), StoreDir: r.dir, Key: key.Public(), Keep: 7, Version: "test", Log: slog.New(slog.DiscardHandler), Now: now}}
+	for _, f := range change {
+		f(&o)
+	}
+	if r.local, err = admin.NewLocal(o); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := errors.Join(r.local.Close(), r.store.Check(context.Background()), r.store.Close()); err != nil {
+			t.Error(err)
+		}
+	})
+	r.driver = newDriver(t, r.local, func(o *Options) {
+		o.StoreDir = r.dir
+		o.schedule = func(_ time.Duration, then func(time.Time) tea.Msg) tea.Cmd { return tea.Tick(5*time.Millisecond, then) }
+	})
+	return r
+}
+
+func (r *realRelay) enrol(name string) *wiretest.Host {
+	r.t.Helper()
+	h := wiretest.NewHost(name)
+	if err := r.requestEnrolment(h, ""); err != nil {
+		r.t.Fatalf("enrol %q: %v", name, err)
+	}
+	return h
+}
+
+// requestEnrolment asks the relay to enrol h from the address addr, which may be empty.
+func (r *realRelay) requestEnrolment(h *wiretest.Host, addr string) error {
+	r.t.Helper()
+	challenge, err := r.relay.Challenge(h.Name, h.Pub().String())
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return r.relay.Enrol(r.t.Context(), relay.EnrolRequest{Host: h.Name, Key: h.Pub().String(), Addr: addr, Sig: h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ""))})
+}
+
+func (r *realRelay) authenticate(h *wiretest.Host) (relay.Caller, error) {
+	hop := relay.Hop{Host: h.Name, Key: h.Pub().String()}
+	const path = "/v2/relay/items?after=0"
+	hop.TS, hop.Sig = wire.SignHop(h.Key, "GET", path, nil, r.now)
+	list, err := r.relay.Candidates(r.t.Context(), hop)
+	if err != nil {
+		return relay.Caller{}, err
+	}
+	return r.relay.Verify(list, hop, "GET", path, nil)
+}
+
+func (r *realRelay) sendMessage(from, to *wiretest.Host) (id string) {
+	r.t.Helper()
+	id, sealed := from.Envelope(to, "subject", "body")
+	subject, err := r.authenticate(from)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	res, err := r.relay.Push(r.t.Context(), subject, []wire.PushItem{{ID: id, IDOK: true, Kind: "envelope", TargetsOK: true,
+		Targets: []wire.PushTarget{{Key: to.Pub(), KeyOK: true, Wire: sealed, WireOK: true}}}})
+	if err != nil || res[0].Status != "accepted" {
+		r.t.Fatalf("push: got %+v, %v", res, err)
+	}
+	return id
+}
+
+// pull is what a host gets after a seq, and the last seq of it.
+func (r *realRelay) pull(h *wiretest.Host, after int64) (ids []string, last int64) {
+	r.t.Helper()
+	subject, err := r.authenticate(h)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	p, err := r.relay.Pull(r.t.Context(), subject, relay.PullQuery{After: after})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	for _, it := range p.Items {
+		ids = append(ids, it.ID)
+	}
+	return ids, p.LastSeq
+}
+
+func (r *realRelay) ack(h *wiretest.Host, through int64) {
+	r.t.Helper()
+	subject, err := r.authenticate(h)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	in, err := r.relay.Info(r.t.Context(), nil)
+	if err == nil {
+		_, err = r.relay.Ack(r.t.Context(), subject, in.Epoch, float64(through))
+	}
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// lastLogEntry is the newest receipt of a kind in the relay log.
+func (r *realRelay) lastLogEntry(op string) string {
+	r.t.Helper()
+	list, err := r.local.Log(r.t.Context(), admin.LogFilter{Op: op, Limit: 1})
+	if err != nil || len(list) != 1 {
+		r.t.Fatalf("log of %s: got %v, %v; want a line", op, list, err)
+	}
+	return string(list[0].Receipt)
+}
