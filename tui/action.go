@@ -15,13 +15,13 @@ import (
 
 // rowAction is a key of a listScreen or detailScreen. Set either dialog or run.
 type rowAction[T any] struct {
-	key     key.Binding  // made with bind; the root keeps q, r, p, ?, : and the digits
+	key     key.Binding  // made with widget.Bind; the root keeps q, r, p, ?, : and the digits
 	noRow   bool         // needs no row, like "create"; rows is then nil
 	many    bool         // applies to all marked rows, and enables marking with space
 	applies func(T) bool // nil means every row
 	// dialog confirms a write. It is not offered on a read-only connection.
 	dialog func(p pane, rows []T) dialog
-	// run does something that changes nothing, such as jump or copyText.
+	// run does something that changes nothing, such as jumpTo or copyText.
 	run func(row T) tea.Cmd
 }
 
@@ -91,7 +91,7 @@ type result struct {
 // writeTimeout limits a write. Writes that work in batches take longer than reads.
 const writeTimeout = time.Minute
 
-// submitWrite returns a dialog's do function. write runs in the background with the operator
+// submitWrite returns a dialog's onConfirm function. write runs in the background with the operator
 // and the reason in a; the screen is reloaded afterwards.
 func (d env) submitWrite(write func(ctx context.Context, a admin.Action, g dialog) (result, error)) func(dialog) tea.Cmd {
 	return func(g dialog) tea.Cmd {

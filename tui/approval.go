@@ -170,7 +170,7 @@ func createInviteDialog(p pane, _ []relay.Invite) dialog {
 		fields:   []formField{{label: "uses", hint: "default 1"}, {label: "expires", hint: "default 24h"}},
 		validate: func(d dialog) error { _, err := parseInviteForm(d); return err },
 		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
-			create, _ := parseInviteForm(d) // check has accepted it
+			create, _ := parseInviteForm(d) // validate has accepted it
 			create.Action = a
 			r, err := callWriter(ctx, p.svc, admin.ApprovalWriter.CreateInvite, create)
 			if err != nil {

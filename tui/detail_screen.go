@@ -26,7 +26,7 @@ type detailSpec[T any] struct {
 	// or, if there is no fetch, once a write has succeeded. Further writes are not offered.
 	removable bool
 	// lines draws m.value for a window of w×h cells; further lines scroll. It must
-	// sanitise text, with facts, cut, fit or wrap.
+	// sanitise text, for example with drawDetailRows or widget.Wrap.
 	lines   func(m detailScreen[T], w, h int) []string
 	actions []rowAction[T] // they get the value as their one row
 	// onKey handles the keys that are not actions. It may be nil.

@@ -14,7 +14,7 @@ import (
 
 // dialog asks before something is done. It is pinned to what it was opened for:
 // rows may move below it. The default is no. Nothing that cannot be undone is done
-// by a single key: word is what must be typed for it.
+// by a single key: the operator must type confirmWord.
 type dialog struct {
 	theme       *widget.Theme
 	title       string

@@ -28,7 +28,7 @@ func (f *fakeService) Runs(_ context.Context, q admin.RunFilter) ([]jobs.Run, er
 	return slices.Clone(list[:min(q.Limit, len(list))]), err
 }
 
-// StartJob begins a run that stays unfinished until finish.
+// StartJob begins a run that stays unfinished until finishRun.
 func (f *fakeService) StartJob(_ context.Context, q jobs.Request) (r jobs.Run, err error) {
 	err = f.beginCall()
 	defer f.mu.Unlock()

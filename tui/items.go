@@ -167,7 +167,7 @@ func (m itemsScreen) goBack() (_ screen, closed bool) {
 		return m, closed
 	}
 	m.sender = nil
-	m.listScreen, _ = m.withSpec(itemsSpec(m.queue.Target.Key, wire.PublicKey{})) // the root reloads after back
+	m.listScreen, _ = m.withSpec(itemsSpec(m.queue.Target.Key, wire.PublicKey{})) // the root reloads after goBack
 	return m, true
 }
 

@@ -16,7 +16,7 @@ type listSpec[T any] struct {
 	title        string          // "Invites"
 	caption      string          // the line above the table
 	empty        string          // displayed when there are no rows
-	columns      []widget.Column // mark host names with name, and optional columns with drop
+	columns      []widget.Column // mark host names with IsName, and optional columns with Drop
 	minFlexWidth int             // overrides the minimum width of the column that has no fixed width
 	id           func(T) string
 	row          func(now time.Time, v T) widget.Row
@@ -195,7 +195,7 @@ func (m listScreen[T]) handleTableKey(msg tea.KeyMsg) (_ listScreen[T], cmd tea.
 
 func (m listScreen[T]) goBack() (screen, bool) { return m.closeInnermost() }
 
-// closeInnermost is back with a concrete result, for screens that embed a listScreen.
+// closeInnermost is goBack with a concrete result, for screens that embed a listScreen.
 func (m listScreen[T]) closeInnermost() (_ listScreen[T], closed bool) {
 	if m.pane, closed = m.closeChildOrDialog(); closed {
 		return m, true

@@ -57,7 +57,7 @@ func filterByText[T any](f fetchFunc[T], text string, texts func(T) []string) fe
 
 // searchHosts filters a list of hosts with the admin API's substring search. A key is
 // searched for as its fingerprint. For a shortened text, the API searches for the longest
-// fragment and matching does the rest.
+// fragment and filterByText does the rest.
 func searchHosts[T any](text string, search func(ctx context.Context, text string, p admin.Paging) (admin.Page[T], error), texts func(T) []string) fetchFunc[T] {
 	if key, err := wire.ParsePublicKey(text); err == nil {
 		text = key.Fingerprint()

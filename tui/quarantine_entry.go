@@ -38,7 +38,7 @@ func (q quarantineEntry) rowID() string {
 	case q.event != nil:
 		return "event " + eventID(*q.event)
 	case q.Item != nil:
-		return refID(q.Item.ItemRef) // the form that result.left uses
+		return refID(q.Item.ItemRef) // the form that result.remaining uses
 	case q.Refusal != nil:
 		return fmt.Sprintf("refused %d", q.Refusal.ID)
 	}

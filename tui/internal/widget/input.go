@@ -12,7 +12,7 @@ import (
 // changes its buffer in place; screens are values, so only its state is kept here.
 type LineInput struct {
 	Text             string
-	RunesAfterCursor int // runes after the cursor
+	RunesAfterCursor int
 }
 
 // Edit applies a key or a paste. The text stays within limit bytes, on one line, and

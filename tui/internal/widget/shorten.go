@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// maxShortened is the longest name that shorten compares with others, in bytes. Host
+// maxShortened is the longest name that Shorten compares with others, in bytes. Host
 // names are shorter.
 const maxShortened = 256
 

@@ -2,6 +2,7 @@ package widget
 
 import "strings"
 
+// Bars holds the block characters of a chart, lowest first.
 const Bars = "▁▂▃▄▅▆▇█"
 
 // Sparkline draws the last w of values as columns, the highest as high as it goes. A

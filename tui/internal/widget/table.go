@@ -13,8 +13,8 @@ import (
 // Column is one column of a table.
 type Column struct {
 	Title      string
-	Width      int  // in cells; 0 takes what is left, of one column only
-	AlignRight bool // aligned to the right
+	Width      int // in cells; 0 takes what is left, of one column only
+	AlignRight bool
 	IsName     bool // holds names: long ones are shortened so that they stay distinct
 	KeepEnd    bool // cut at its beginning: its end tells it from others
 	Drop       int  // in a narrow window the highest drop goes first; 0 is narrowed instead
@@ -67,7 +67,7 @@ func (t Table) SelectedIndex() int {
 	return slices.IndexFunc(t.Rows, func(r Row) bool { return r.ID == t.Selected })
 }
 
-// PageRows is how many rows a table of h lines surely shows: the page of move.
+// PageRows returns how many rows a table of h lines always shows. Move takes it as its page.
 func PageRows(h int) int { return max(1, h-2) }
 
 // Move handles the keys that move the selection. page is the number of visible rows.

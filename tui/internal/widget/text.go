@@ -86,7 +86,7 @@ func Fit(s string, w int) string {
 	return s + strings.Repeat(" ", max(0, w-Width(s)))
 }
 
-// FitRight is fit for what is aligned to the right.
+// FitRight is like Fit but pads on the left.
 func FitRight(s string, w int) string {
 	s = Truncate(s, w)
 	return strings.Repeat(" ", max(0, w-Width(s))) + s
@@ -158,7 +158,7 @@ func Wrap(s string, w, h int) []string {
 	return lines
 }
 
-// WrapStyled is wrap for a sanitised text that has one style or none.
+// WrapStyled is like Wrap for sanitised text with at most one style.
 func WrapStyled(s string, w, h int) []string {
 	if Width(s) <= w || s == "" {
 		return []string{s}

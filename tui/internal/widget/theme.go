@@ -14,15 +14,32 @@ func (l *Theme) applyStyle(code, s string) string {
 	return "\x1b[" + code + "m" + s + "\x1b[0m"
 }
 
-func (l *Theme) Strong(s string) string   { return l.applyStyle("1", s) }
-func (l *Theme) Faint(s string) string    { return l.applyStyle("2", s) }
-func (l *Theme) Alarm(s string) string    { return l.applyStyle("1;31", s) }
-func (l *Theme) Warn(s string) string     { return l.applyStyle("33", s) }
-func (l *Theme) Good(s string) string     { return l.applyStyle("32", s) }
-func (l *Theme) Key(s string) string      { return l.applyStyle("1;36", s) }
-func (l *Theme) Heading(s string) string  { return l.applyStyle("1;4", s) }
+// Strong makes s bold.
+func (l *Theme) Strong(s string) string { return l.applyStyle("1", s) }
+
+// Faint makes s dim.
+func (l *Theme) Faint(s string) string { return l.applyStyle("2", s) }
+
+// Alarm makes s bold red.
+func (l *Theme) Alarm(s string) string { return l.applyStyle("1;31", s) }
+
+// Warn makes s yellow.
+func (l *Theme) Warn(s string) string { return l.applyStyle("33", s) }
+
+// Good makes s green.
+func (l *Theme) Good(s string) string { return l.applyStyle("32", s) }
+
+// Key makes s bold cyan.
+func (l *Theme) Key(s string) string { return l.applyStyle("1;36", s) }
+
+// Heading makes s bold and underlined.
+func (l *Theme) Heading(s string) string { return l.applyStyle("1;4", s) }
+
+// Selected draws s in reverse video.
 func (l *Theme) Selected(s string) string { return l.applyStyle("7", s) }
-func (l *Theme) Chart(s string) string    { return l.applyStyle("36", s) }
+
+// Chart makes s cyan.
+func (l *Theme) Chart(s string) string { return l.applyStyle("36", s) }
 
 // GreyOut draws all of a view anew as something old.
 func (l *Theme) GreyOut(view string) string {
