@@ -462,8 +462,8 @@ func (m app) handleGlobalKey(msg tea.KeyMsg) (app, tea.Cmd) {
 	n := len(tabNames)
 	switch {
 	case key.Matches(msg, keys.Quit):
-		m, cmd, was := m.goBack()
-		if !was {
+		m, cmd, closed := m.goBack()
+		if !closed {
 			return m, tea.Quit
 		}
 		return m, cmd
@@ -503,12 +503,12 @@ func (m app) handleResultKey(msg tea.KeyMsg) (app, tea.Cmd) {
 
 // goBack closes what is open in the current screen or, if nothing is, a stacked screen.
 func (m app) goBack() (app, tea.Cmd, bool) {
-	next, was := m.tabs[m.current].goBack()
+	next, closed := m.tabs[m.current].goBack()
 	m = m.withTab(m.current, func(t *tab) { t.screen = next })
-	if !was && !m.isStacked() {
+	if !closed && !m.isStacked() {
 		return m, nil, false
 	}
-	if !was {
+	if !closed {
 		m.tabs = m.tabs[:m.current]
 		m.current--
 		if !m.isStacked() {

@@ -142,9 +142,9 @@ func (m backupsScreen) rebuildTable() backupsScreen {
 // applyRunUpdate takes how a run stands. What a drill or a verification found is opened when
 // it ends, unless something else is open.
 func (m backupsScreen) applyRunUpdate(msg runMsg) (_ screen, cmd tea.Cmd) {
-	was := m.tracker.isRunning()
+	wasRunning := m.tracker.isRunning()
 	m.tracker, cmd = m.tracker.applyUpdate(m.env, msg)
-	ended := (was || msg.started) && !m.tracker.isRunning()
+	ended := (wasRunning || msg.started) && !m.tracker.isRunning()
 	if ended && !m.isBusy() {
 		if list := m.checklistOf(m.tracker.run); list != nil {
 			m.child = list
@@ -256,12 +256,12 @@ func (m backupsScreen) drillDialog(e backup.Entry, ok bool) dialog {
 	}
 }
 
-func (m backupsScreen) goBack() (_ screen, was bool) {
-	m.pane, was = m.closeChildOrDialog()
-	if !was {
-		m.filter, was = m.filter.goBack()
+func (m backupsScreen) goBack() (_ screen, closed bool) {
+	m.pane, closed = m.closeChildOrDialog()
+	if !closed {
+		m.filter, closed = m.filter.goBack()
 	}
-	return m.rebuildTable(), was
+	return m.rebuildTable(), closed
 }
 
 func (m backupsScreen) isTyping() bool { return m.pane.isTyping() || m.filter.open }

@@ -143,8 +143,8 @@ func (m app) openByName(name, arg string) (next app, cmd tea.Cmd, ok bool) {
 // showFiltered shows a tab's top level and types text into its filter, if it has one.
 func (m app) showFiltered(at int, text string) (app, tea.Cmd) {
 	s := m.tabs[at].screen
-	for was := true; was; {
-		s, was = s.goBack()
+	for closed := true; closed; {
+		s, closed = s.goBack()
 	}
 	var cmd tea.Cmd
 	if text != "" && slices.ContainsFunc(s.keyBindings(), func(b key.Binding) bool { return b.Help() == keys.Filter.Help() }) {

@@ -481,11 +481,11 @@ func (f *fakeService) applyToHost(what string, a admin.HostAction, do func(e *ad
 
 func (f *fakeService) Revoke(_ context.Context, a admin.HostAction) (admin.HostResult, error) {
 	return f.applyToHost("revoke", a, func(e *admin.Enrolment) bool {
-		was := e.RevokedAt.IsZero()
-		if was {
+		closed := e.RevokedAt.IsZero()
+		if closed {
 			e.RevokedAt = clock
 		}
-		return was
+		return closed
 	})
 }
 

@@ -63,7 +63,7 @@ func (f filter) handleKey(msg tea.KeyMsg) (next filter, changed bool) {
 }
 
 // goBack closes an open filter or clears an applied one. It reports whether there was either.
-func (f filter) goBack() (next filter, was bool) {
+func (f filter) goBack() (next filter, closed bool) {
 	if f.open {
 		return f.undoEdit(), true
 	}

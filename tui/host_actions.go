@@ -161,9 +161,9 @@ func denialSubject(n admin.Denial) string {
 }
 
 // hostOutcomeText says what became of a host.
-func hostOutcomeText(r admin.HostResult, verb, was string) string {
+func hostOutcomeText(r admin.HostResult, verb, unchanged string) string {
 	if !r.Changed {
-		verb = was
+		verb = unchanged
 	}
 	return hostName(r.Enrolment.Host) + " " + r.Enrolment.Fingerprint + " " + verb
 }

@@ -88,7 +88,7 @@ func (l list[T]) handleKey(msg tea.KeyMsg, page int) (next list[T], cmd tea.Cmd,
 
 // goBack does the first of these that applies: close the filter, stop a search, clear the
 // marks, clear the filter. It reports whether any did.
-func (l list[T]) goBack() (next list[T], was bool) {
+func (l list[T]) goBack() (next list[T], closed bool) {
 	if l.filter.open {
 		l.filter, _ = l.filter.goBack()
 		return l, true
@@ -101,10 +101,10 @@ func (l list[T]) goBack() (next list[T], was bool) {
 		l.marks = nil
 		return l, true
 	}
-	if l.filter, was = l.filter.goBack(); was {
+	if l.filter, closed = l.filter.goBack(); closed {
 		l, _ = l.restart()
 	}
-	return l, was
+	return l, closed
 }
 
 // selectedRow is the selected row.

@@ -57,11 +57,11 @@ func (p pane) updateChild(msg tea.Msg) (pane, tea.Cmd) {
 	return p, cmd
 }
 
-// closeChildOrDialog leaves what is open, or the dialog; was is false when neither is.
-func (p pane) closeChildOrDialog() (left pane, was bool) {
+// closeChildOrDialog closes the innermost open part and reports whether there was one.
+func (p pane) closeChildOrDialog() (left pane, closed bool) {
 	switch {
 	case p.child != nil:
-		if p.child, was = p.child.goBack(); !was {
+		if p.child, closed = p.child.goBack(); !closed {
 			p.child = nil
 		}
 		return p, true
