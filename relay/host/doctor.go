@@ -2,33 +2,93 @@ package host
 
 import (
 	"context"
+	"fmt"
+	"strings"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
 )
 
-// The results of [Doctor].
-type (
-	// Diagnosis is the result of all checks. Its String method formats it for the operator.
-	Diagnosis = doctor.Diagnosis
-	// Check is the result of one check. A warning or a failure has a fix.
-	Check = doctor.Check
-	// Level is the severity of a check.
-	Level = doctor.Level
-)
+// Level is the severity of a check.
+type Level string
 
 // The levels, from good to bad. A warning will need the operator's attention. A failure
 // means that mail does not flow or that the home is unusable.
 const (
-	LevelOK   = doctor.LevelOK
-	LevelInfo = doctor.LevelInfo
-	LevelWarn = doctor.LevelWarn
-	LevelFail = doctor.LevelFail
+	LevelOK   Level = doctor.LevelOK
+	LevelInfo Level = doctor.LevelInfo
+	LevelWarn Level = doctor.LevelWarn
+	LevelFail Level = doctor.LevelFail
 )
+
+// Check is one thing that Doctor looked at. What is a warning or a failure has a fix.
+type Check struct {
+	Level Level  `json:"level"`
+	Name  string `json:"name"`
+	Text  string `json:"text"`
+	Fix   string `json:"fix,omitempty"`
+}
+
+// Diagnosis is what Doctor found. Host and Fingerprint are empty when the home
+// does not say them.
+type Diagnosis struct {
+	Home        string  `json:"home"`
+	Host        string  `json:"host"`
+	Fingerprint string  `json:"fingerprint"`
+	Key         string  `json:"host_pubkey,omitempty"`
+	Healthy     bool    `json:"healthy"` // no check failed
+	Checks      []Check `json:"checks"`
+}
 
 // Doctor checks a home, even one that cannot be opened. It contacts nothing and changes
 // nothing. For the relay, it reports the stored result of the last sync.
-func Doctor(ctx context.Context, o Options) Diagnosis { return doctor.Run(ctx, o.doctorOptions()) }
+func Doctor(ctx context.Context, o Options) Diagnosis { return diagnose(ctx, o.doctorOptions()) }
+
+func diagnose(ctx context.Context, o doctor.Options) Diagnosis {
+	result := doctor.Run(ctx, o)
+	d := Diagnosis{Home: o.Home, Host: result.Host, Healthy: true}
+	if !result.Key.IsZero() {
+		d.Fingerprint, d.Key = result.Key.Fingerprint(), result.Key.String()
+	}
+	for _, c := range result.Checks {
+		d.Checks = append(d.Checks, Check{Level(c.Level), c.Name, c.Text, c.Fix})
+		d.Healthy = d.Healthy && c.Level != doctor.LevelFail
+	}
+	return d
+}
 
 func (o Options) doctorOptions() doctor.Options {
 	return doctor.Options{Home: o.Home, RelayURL: o.RelayURL, TokenCommand: o.TokenCommand, TokenFile: o.TokenFile, Now: o.nowFunc()()}
+}
+
+// String is the diagnosis for people: a line a check, its fix below it, and the
+// sum at the end.
+func (d Diagnosis) String() string {
+	width := 0
+	for _, check := range d.Checks {
+		width = max(width, len(check.Name))
+	}
+	var b strings.Builder
+	var fails, warns int64
+	for _, check := range d.Checks {
+		switch check.Level {
+		case LevelFail:
+			fails++
+		case LevelWarn:
+			warns++
+		}
+		fmt.Fprintf(&b, "%-4s  %-*s  %s\n", check.Level, width, check.Name, check.Text)
+		if check.Fix != "" {
+			fmt.Fprintf(&b, "      %*s  fix: %s\n", width, "", check.Fix)
+		}
+	}
+	switch {
+	case fails > 0:
+		fmt.Fprintf(&b, "\n%s, %s\n", display.Plural(fails, "failure"), display.Plural(warns, "warning"))
+	case warns > 0:
+		fmt.Fprintf(&b, "\nhealthy, %s\n", display.Plural(warns, "warning"))
+	default:
+		b.WriteString("\nhealthy\n")
+	}
+	return b.String()
 }

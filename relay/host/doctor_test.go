@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -37,7 +36,7 @@ func newChecker(o Options) *checker {
 func (c *checker) run(ctx context.Context) Diagnosis {
 	o := c.opts.doctorOptions()
 	o.FreeBytes, o.Writable = c.free, c.writable
-	return doctor.Run(ctx, o)
+	return diagnose(ctx, o)
 }
 
 // checksOf are the checks of one level and name.

@@ -37,7 +37,7 @@ var (
 )
 
 // Config is the content of config.json: its version V, the name Host and the URL Relay.
-type Config = hostdir.Config
+type Config hostdir.Config
 
 // tx is a transaction on host.db.
 type tx = hostdb.Tx
@@ -141,7 +141,7 @@ func Init(ctx context.Context, o Options, name string) error {
 	if err := errors.Join(err, d.Close()); err != nil {
 		return err
 	}
-	return hostdir.WriteConfig(o.Home, Config{V: 1, Host: name})
+	return hostdir.WriteConfig(o.Home, hostdir.Config{V: 1, Host: name})
 }
 
 // Open opens a home. It returns ErrNoHome when there is none.

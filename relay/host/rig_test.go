@@ -217,7 +217,7 @@ func (w *world) host(name string) *testHost {
 	noError(w.t, os.MkdirAll(h.opts.Home, 0o700))
 	noError(w.t, os.WriteFile(filepath.Join(h.opts.Home, hostdb.FileName), newDB(), 0o600))
 	noError(w.t, must(hostdir.NewKeyring()).Write(filepath.Join(h.opts.Home, hostdir.KeysFile)))
-	noError(w.t, hostdir.WriteConfig(h.opts.Home, Config{V: 1, Host: name}))
+	noError(w.t, hostdir.WriteConfig(h.opts.Home, hostdir.Config{V: 1, Host: name}))
 	h.open()
 	h.lanUp.Store(true)
 	h.lanSrv = httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, in *http.Request) {

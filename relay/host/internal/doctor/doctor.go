@@ -12,37 +12,25 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Level is how much a check matters.
-type Level string
-
-// The levels, from good to bad. A warning asks for a person sooner or later; a
-// failure is mail that does not flow, or a home that can't be used.
+// The levels of a check, from good to bad.
 const (
-	LevelOK   Level = "ok"
-	LevelInfo Level = "info"
-	LevelWarn Level = "warn"
-	LevelFail Level = "fail"
+	LevelOK   = "ok"
+	LevelInfo = "info"
+	LevelWarn = "warn"
+	LevelFail = "fail"
 )
 
-// Check is one thing that Doctor looked at. What is a warning or a failure has a fix.
-type Check struct {
-	Level Level  `json:"level"`
-	Name  string `json:"name"`
-	Text  string `json:"text"`
-	Fix   string `json:"fix,omitempty"`
-}
+// Check is the result of one check. A warning or a failure has a fix.
+type Check struct{ Level, Name, Text, Fix string }
 
-// Diagnosis is what Doctor found. Host and Fingerprint are empty when the home
-// does not say them.
-type Diagnosis struct {
-	Home        string  `json:"home"`
-	Host        string  `json:"host"`
-	Fingerprint string  `json:"fingerprint"`
-	Key         string  `json:"host_pubkey,omitempty"`
-	Healthy     bool    `json:"healthy"` // no check failed
-	Checks      []Check `json:"checks"`
+// Result is what Run found. Host and Key are zero if they cannot be read.
+type Result struct {
+	Host   string
+	Key    wire.PublicKey
+	Checks []Check
 }
 
 // Options names the home to check and the settings that its daemon would use.
@@ -72,7 +60,7 @@ type checker struct {
 }
 
 // Run checks a home, even one that cannot be opened.
-func Run(ctx context.Context, o Options) Diagnosis {
+func Run(ctx context.Context, o Options) Result {
 	if o.FreeBytes == nil {
 		o.FreeBytes = safefile.Free
 	}
@@ -88,14 +76,11 @@ func Run(ctx context.Context, o Options) Diagnosis {
 		c.checkLock()
 		c.checkDatabase(ctx)
 	}
-	d := Diagnosis{Home: c.opts.Home, Host: c.config.Host, Checks: c.checks, Healthy: true}
+	result := Result{Host: c.config.Host, Checks: c.checks}
 	if c.keys != nil {
-		d.Fingerprint, d.Key = c.keys.Key.Public().Fingerprint(), c.keys.Key.Public().String()
+		result.Key = c.keys.Key.Public()
 	}
-	for _, check := range d.Checks {
-		d.Healthy = d.Healthy && check.Level != LevelFail
-	}
-	return d
+	return result
 }
 
 func (c *checker) relayURL() string { return c.config.RelayURL(c.opts.RelayURL) }
@@ -118,7 +103,7 @@ func (c *checker) info(name, text, fix string) { c.add(LevelInfo, name, text, fi
 func (c *checker) warn(name, text, fix string) { c.add(LevelWarn, name, text, fix) }
 func (c *checker) fail(name, text, fix string) { c.add(LevelFail, name, text, fix) }
 
-func (c *checker) add(level Level, name, text, fix string) {
+func (c *checker) add(level, name, text, fix string) {
 	c.checks = append(c.checks, Check{level, name, display.Line(text), display.Line(fix)})
 }
 
@@ -132,38 +117,6 @@ func (c *checker) failWithError(name string, err error, otherwise string) {
 }
 
 func oneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }
-
-// String is the diagnosis for people: a line a check, its fix below it, and the
-// sum at the end.
-func (d Diagnosis) String() string {
-	width := 0
-	for _, check := range d.Checks {
-		width = max(width, len(check.Name))
-	}
-	var b strings.Builder
-	var fails, warns int64
-	for _, check := range d.Checks {
-		switch check.Level {
-		case LevelFail:
-			fails++
-		case LevelWarn:
-			warns++
-		}
-		fmt.Fprintf(&b, "%-4s  %-*s  %s\n", check.Level, width, check.Name, check.Text)
-		if check.Fix != "" {
-			fmt.Fprintf(&b, "      %*s  fix: %s\n", width, "", check.Fix)
-		}
-	}
-	switch {
-	case fails > 0:
-		fmt.Fprintf(&b, "\n%s, %s\n", display.Plural(fails, "failure"), display.Plural(warns, "warning"))
-	case warns > 0:
-		fmt.Fprintf(&b, "\nhealthy, %s\n", display.Plural(warns, "warning"))
-	default:
-		b.WriteString("\nhealthy\n")
-	}
-	return b.String()
-}
 
 // timeAgo says how long something is past.
 func (c *checker) timeAgo(ms int64) string {
