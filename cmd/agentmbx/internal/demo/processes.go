@@ -108,6 +108,7 @@ type demoRelay struct {
 	proc   *child // nil when none runs
 }
 
+// startupPattern reads the address and the key from the start-up lines of "relay serve".
 var startupPattern = regexp.MustCompile(`listening on (http://\S+)(?s:.*)relay key +(\S+)`)
 
 // startRelayProcess starts the relay, each time on the same store and port.
