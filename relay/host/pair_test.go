@@ -152,7 +152,7 @@ func TestPairingConflicts(t *testing.T) {
 
 	// The same key under another name.
 	token = alpha.token(TokenLife)
-	noError(t, hostdir.WriteConfig(beta.opts.Home, Config{V: 1, Host: "renamed"}))
+	noError(t, hostdir.WriteConfig(beta.opts.Home, hostdir.Config{V: 1, Host: "renamed"}))
 	beta.reopen()
 	isError(t, "the key under another name", beta.join(at, token), ErrTaken)
 	same(t, "alpha's peers", peersOf(alpha), "beta")
