@@ -120,5 +120,7 @@ func waitUntil(t *testing.T, what string, done func() bool) {
 // noErrors ends the test if any of errs is not nil.
 func noErrors(t testing.TB, errs ...error) {
 	t.Helper()
-	noErrors(t, errors.Join(errs...))
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
 }
