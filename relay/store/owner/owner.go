@@ -14,13 +14,13 @@ import (
 	"syscall"
 )
 
-// chownToFolderOwner gives a file or a folder that this process has made, and has open, to the
-// owner of the folder it stands in. Only root can. Where even root may not, it stays
-// root's: whoever cannot open it is told so.
+// chownToFolderOwner gives f, a file or folder that this process created, to the owner of
+// its parent folder. It does nothing unless the process is root. If chown fails, f stays
+// root's, and a user who cannot open it gets an error that explains why.
 //
-// The owner of that folder may be hostile, and may have put something else in the
-// place of what was made. So nothing is given away but what root has, under one name,
-// and that name in the very folder whose owner gets it.
+// The folder's owner may be hostile and may have replaced the file. f is therefore changed
+// only if root owns it, it has no other hard link, and its name is in the same folder whose
+// owner receives it.
 func chownToFolderOwner(f *os.File) {
 	if os.Geteuid() != 0 {
 		return
@@ -54,7 +54,8 @@ func sysStat(st fs.FileInfo) *syscall.Stat_t {
 	return s
 }
 
-// OpenFile is os.OpenFile. What it makes, or finds as root's, is the folder's owner's.
+// OpenFile is like os.OpenFile. Under root, it gives a new or root-owned file to the
+// folder's owner.
 func OpenFile(path string, flag int, perm fs.FileMode) (*os.File, error) {
 	f, err := os.OpenFile(path, flag, perm)
 	if err == nil {
@@ -63,7 +64,7 @@ func OpenFile(path string, flag int, perm fs.FileMode) (*os.File, error) {
 	return f, err
 }
 
-// CreateTemp is os.CreateTemp, for the folder's owner.
+// CreateTemp is like os.CreateTemp. Under root, it gives the file to dir's owner.
 func CreateTemp(dir, pattern string) (*os.File, error) {
 	f, err := os.CreateTemp(dir, pattern)
 	if err == nil {
@@ -72,7 +73,7 @@ func CreateTemp(dir, pattern string) (*os.File, error) {
 	return f, err
 }
 
-// Mkdir is os.Mkdir, for the owner of the folder above.
+// Mkdir is like os.Mkdir. Under root, it gives the folder to its parent's owner.
 func Mkdir(path string, perm fs.FileMode) error {
 	if err := os.Mkdir(path, perm); err != nil {
 		return err
@@ -81,7 +82,7 @@ func Mkdir(path string, perm fs.FileMode) error {
 	return nil
 }
 
-// MkdirAll is os.MkdirAll: each folder that it makes is for the owner of the one above.
+// MkdirAll is like os.MkdirAll. Under root, it gives each new folder to its parent's owner.
 func MkdirAll(path string, perm fs.FileMode) error {
 	if st, err := os.Stat(path); err == nil && st.IsDir() {
 		return nil
@@ -92,13 +93,13 @@ func MkdirAll(path string, perm fs.FileMode) error {
 		}
 	}
 	err := Mkdir(path, perm)
-	if errors.Is(err, fs.ErrExist) { // somebody was quicker, or it is no folder
+	if errors.Is(err, fs.ErrExist) { // created concurrently, or not a folder
 		return os.MkdirAll(path, perm)
 	}
 	return err
 }
 
-// MkdirTemp is os.MkdirTemp, for the owner of dir.
+// MkdirTemp is like os.MkdirTemp. Under root, it gives the folder to dir's owner.
 func MkdirTemp(dir, pattern string) (string, error) {
 	path, err := os.MkdirTemp(dir, pattern)
 	if err == nil {
@@ -119,8 +120,9 @@ func chownFolder(path string) {
 	_ = f.Close() // nothing was written
 }
 
-// Ours reports whether the file at path, of which st is known, is one that this
-// process could have made there: its own or, for root, the folder's owner's.
+// Ours reports whether this process could have created the file at path, which st
+// describes. The file must belong to the current user or, under root, to the folder's
+// owner.
 func Ours(path string, st fs.FileInfo) bool {
 	s := sysStat(st)
 	if s == nil {
@@ -146,8 +148,8 @@ func Links(st fs.FileInfo) int {
 	return 1
 }
 
-// Whose tells the mode and the owner of a file, or of the nearest folder above it that
-// can be looked at, and who asks: words to put behind an error.
+// Whose returns a suffix for an error message. It gives the current user ID, and the mode
+// and owner of path or of its nearest accessible parent.
 func Whose(path string) string {
 	p, st := nearestExisting(path)
 	if st == nil {
@@ -165,8 +167,8 @@ func nearestExisting(path string) (string, fs.FileInfo) {
 	return path, nil
 }
 
-// Explain adds to an error of a file that is not ours to open whose it is, and what to
-// do. Any other error stays as it is.
+// Explain adds the file's owner and a suggested fix to a permission error. It returns other
+// errors unchanged.
 func Explain(err error) error {
 	var at *fs.PathError
 	if !errors.Is(err, fs.ErrPermission) || !errors.As(err, &at) {

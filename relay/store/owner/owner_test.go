@@ -16,7 +16,7 @@ import (
 
 const otherUID = 10001
 
-// otherUsersFolder is a folder of somebody else, for a test that runs as root.
+// otherUsersFolder returns a folder that another user owns. It skips the test unless run as root.
 func otherUsersFolder(t *testing.T) string {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -38,7 +38,8 @@ func uid(t *testing.T, path string) uint32 {
 	return st.Sys().(*syscall.Stat_t).Uid
 }
 
-// Whatever root makes in somebody's folder is theirs; in its own it stays root's.
+// Files that root creates in another user's folder belong to that user. In root's own
+// folder they stay root's.
 func TestRootCreatesFilesForTheFolderOwner(t *testing.T) {
 	dir := otherUsersFolder(t)
 	makes := map[string]func(dir string) (string, error){
@@ -84,7 +85,7 @@ func TestRootCreatesFilesForTheFolderOwner(t *testing.T) {
 	}
 }
 
-// The folder's owner gets nothing by putting a link in the place of what root makes.
+// The folder's owner cannot gain a file by planting a link where root will create one.
 func TestNothingElseIsGivenAway(t *testing.T) {
 	dir, root := otherUsersFolder(t), t.TempDir()
 	secret := filepath.Join(root, "secret")
@@ -142,11 +143,11 @@ func TestExplain(t *testing.T) {
 	}
 }
 
-// What writes into a store's folder makes nothing by package os, which would leave
-// root's files there.
+// Code that writes to a store's folder must not create files with package os, which would
+// leave root-owned files there.
 func TestStoresAreWrittenByOwner(t *testing.T) {
 	makes := regexp.MustCompile(`os\.(Create|CreateTemp|WriteFile|Mkdir|MkdirAll|MkdirTemp)\(|os\.OpenFile\(.*O_CREATE`)
-	allowed := map[string]string{"sqlite/import.go": `os.MkdirTemp("", `} // a preview, which writes elsewhere
+	allowed := map[string]string{"sqlite/import.go": `os.MkdirTemp("", `} // a preview, which is outside the store's folder
 	seen := 0
 	for _, dir := range []string{"../..", "../sqlite", "../sqlite/internal/*", "../../../backup", "../../../backup/drill"} {
 		files, err := filepath.Glob(filepath.Join(dir, "*.go"))

@@ -8,16 +8,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// Check compares the store with itself over one snapshot: SQLite's integrity
-// and foreign keys, every counter with a full count, sender lists with their
-// index. It reads everything.
+// Check verifies the store's consistency in one snapshot. It runs SQLite's integrity and
+// foreign key checks, recounts every counter and compares the sender lists with their
+// index. It reads the whole database.
 func (s *Store) Check(ctx context.Context) error {
 	return s.readAll(ctx, func(c *conn) error { return dbfile.Check(c, 0) })
 }
 
 // readAll runs fn over one snapshot, on a connection that sorts on disk.
 func (s *Store) readAll(ctx context.Context, fn func(*conn) error) error {
-	return s.View(ctx, func(store.Reader) (err error) { // a reader's place, so that Close waits
+	return s.View(ctx, func(store.Reader) (err error) { // hold a reader slot, so that Close waits
 		c, err := dbfile.Open(s.path, "ro", checkPragmas)
 		if err != nil {
 			return err
@@ -30,6 +30,6 @@ func (s *Store) readAll(ctx context.Context, fn func(*conn) error) error {
 	})
 }
 
-// checkPragmas are for a connection of its own: what has to be sorted grows with
-// the store, and goes to disk.
+// checkPragmas configure the separate connection that readAll opens. Sorting uses temporary
+// files, because the data to sort grows with the store.
 var checkPragmas = []string{"query_only(on)", "busy_timeout(5000)", "trusted_schema(off)", "temp_store(file)", "cache_size(-4096)"}

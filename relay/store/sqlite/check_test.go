@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Check is what every other test trusts, so it is shown to find each fault.
+// Other tests rely on Check, so it must detect each kind of fault.
 func TestCheckFindsFaults(t *testing.T) {
 	t.Parallel()
 	tests := []struct{ name, sql, want string }{

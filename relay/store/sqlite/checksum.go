@@ -8,24 +8,23 @@ import (
 	"os"
 )
 
-// A copy carries a checksum of itself, so that a file that lies somewhere alone,
-// without its receipt, still tells when a byte of it changed: SQLite's own check
-// sees neither what stands in free space nor a changed letter in a text. Its
-// place is the four bytes of the header that SQLite leaves to applications, its
-// user version. A store that is opened for writing loses it.
+// checksumOffset is the position of a copy's checksum: the four header bytes of SQLite's
+// user_version. The checksum detects a changed byte even without the backup's manifest.
+// SQLite's own check misses changes in free space and in text values. Opening a store for
+// writing clears the checksum.
 const checksumOffset = 60
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// A Seal finds out, of a file that is written to it from the first byte to the
-// last, whether the file still is what Copy made.
+// A Seal verifies the checksum that Copy stored in a file. Write the whole file to it in
+// order, then call Whole.
 type Seal struct {
 	sum    uint32
 	offset int64 // bytes seen
 	stored [4]byte
 }
 
-// Write takes the next bytes of the file; it never fails.
+// Write adds the next bytes of the file to the checksum. It never fails.
 func (s *Seal) Write(p []byte) (int, error) {
 	n := len(p)
 	for i := s.offset; i < checksumOffset+4 && len(p) > 0; i++ {
@@ -41,16 +40,16 @@ func (s *Seal) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// Whole reports whether the file carries a checksum, and whether it is right.
+// Whole reports whether the file has a checksum, and whether it matches.
 func (s *Seal) Whole() (sealed, whole bool) {
 	has := binary.BigEndian.Uint32(s.stored[:])
 	return has != 0, has == s.expectedSum()
 }
 
-// expectedSum is never 0, which is what a file without a checksum has.
+// expectedSum never returns 0, because 0 marks a file without a checksum.
 func (s *Seal) expectedSum() uint32 { return max(s.sum, 1) }
 
-// writeChecksum puts the checksum into a finished copy.
+// writeChecksum stores the checksum in a finished copy.
 func writeChecksum(ctx context.Context, f *os.File) error {
 	if _, err := f.WriteAt(make([]byte, 4), checksumOffset); err != nil {
 		return err

@@ -9,11 +9,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// Each group is told of once, before its callers are answered, with how many they
-// are; one whose COMMIT fails is told of as failed.
+// Committed is called once per group, with the number of calls, before those calls return.
+// A failed COMMIT is reported as failed.
 func TestCommitted(t *testing.T) {
 	t.Parallel()
-	var reported []Commit // by the writer, read after its answer
+	var reported []Commit // written by the writer; read after Update returns
 	var fail atomic.Bool
 	o := testOptions(t.TempDir())
 	o.Committed = func(c Commit) { reported = append(reported, c) }

@@ -14,72 +14,72 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Contents sums up the rows of a store part by part, so that two stores can be
-// compared and neither has to be held in memory. What a store derives from its
-// rows (counters) and what belongs to one copy of it alone (epoch, heartbeat, log,
-// runs, state, when hosts were seen, alerts on no way yet) is left out.
+// Contents summarises a store's rows as one digest per part, so that two stores can be
+// compared without holding either in memory. It omits counters, which derive from the rows,
+// and data that is specific to one copy: the epoch, heartbeat, log, job runs, state,
+// last-seen times and alerts that have not been routed yet.
 type Contents struct {
 	Parts         map[string]Part
 	Live, Revoked int64 // enrolments
-	Head          int64 // the highest seq that any queue gave out
-	// Queues are some of those that gave one out: the first there are, by key.
+	Head          int64 // the highest seq assigned in any queue
+	// Queues lists up to 100 queues that have assigned a seq, in key order.
 	Queues []wire.PublicKey
-	// BadWires counts the items whose wire bytes are not those of their hash,
-	// where they were read; BadWire says which the first one is.
+	// BadWires counts the items whose wire bytes do not match their hash, if Look.Wires is
+	// set. BadWire describes the first one.
 	BadWires int64
 	BadWire  string
-	// BadTimes counts the times out of range; BadTime is the part of the first one.
+	// BadTimes counts out-of-range timestamps. BadTime names the part with the first one.
 	BadTimes int64
 	BadTime  string
 }
 
-// Part is the rows of one kind, in the order of their keys.
+// Part holds the count and digest of one kind of row, hashed in key order.
 type Part struct {
 	Rows   int64
 	Digest [sha256.Size]byte
 }
 
-// Parts of Contents.
+// Keys of Contents.Parts.
 const (
 	PartItems       = "items"        // by queue and seq, without their wire bytes
-	PartHeld        = "held"         // the same in quarantine
+	PartHeld        = "held"         // likewise, for held items
 	PartDedup       = "dedup"        //
 	PartEnrolments  = "enrolments"   // live and revoked
 	PartDenials     = "denials"      //
-	PartDenyLists   = "deny lists"   // left out where there are none
+	PartDenyLists   = "deny lists"   // omitted if empty
 	PartSenderLists = "sender lists" //
 	PartEncKeys     = "v1 sealing keys"
 	PartEncAds      = "v2 sealing keys"
-	PartHeads       = "heads" // of every queue
-	PartAcks        = "acks"  // of every queue
+	PartHeads       = "heads" // one row per queue
+	PartAcks        = "acks"  // one row per queue
 	PartRotations   = "rotations"
-	PartDeliveries  = "deliveries" // left out where there are none
-	PartEvidence    = "evidence"   // likewise
+	PartDeliveries  = "deliveries" // omitted if empty
+	PartEvidence    = "evidence"   // omitted if empty
 	PartNewEvidence = "new evidence"
 
-	PartPublishedRotations = "published rotations" // left out where there are none
+	PartPublishedRotations = "published rotations" // omitted if empty
 )
 
-// A Look says how Contents looks.
+// Look holds the options of the Contents methods.
 type Look struct {
-	Wires    bool             // read the wire bytes too and compare them with their hash
-	Except   []wire.PublicKey // leave out the rows that name one of these keys
-	Progress func(rows int64) // told now and then; may be nil
+	Wires    bool             // also check the wire bytes against their hash
+	Except   []wire.PublicKey // omit rows that contain one of these keys
+	Progress func(rows int64) // called periodically; may be nil
 }
 
-const maxQueues = 100 // that Contents names
+const maxQueues = 100 // the limit on Contents.Queues
 
-// partQueries lists how each part is read. keys are the columns that hold a host's key,
+// partQueries lists how each part is read. keys are the columns that hold a host key, and
 // since is the first schema that has the table.
 var partQueries = []struct {
 	name          string
 	columns, from string
 	order         string
 	keys          []int
-	times         []int // columns
+	times         []int // columns that hold a timestamp
 	since         int
 	wires         bool
-	later         int // columns at its end that came later
+	later         int // number of trailing columns that later schemas added
 }{
 	{PartItems, tables.ItemColumns, "items", "target_pubkey, seq", []int{0, 4}, []int{8, 9}, 1, true, 0},
 	{PartHeld, tables.ItemColumns + ", held_at, actor, reason", "quarantine", "target_pubkey, seq", []int{0, 4}, []int{8, 9, 10}, 2, true, 0},
@@ -100,19 +100,19 @@ var partQueries = []struct {
 	{PartNewEvidence, "id, event_id, org_id, aggregate_id, event_type, resource_id, occurred_at, payload_sha256, payload", "evidence_new", "id", nil, []int{6}, 6, false, 0},
 }
 
-// Contents reads the file in full.
+// Contents reads the whole file and summarises it.
 func (f *File) Contents(ctx context.Context, l Look) (c Contents, err error) {
 	err = f.db.Read(ctx, func() error { c, err = readContents(ctx, f.db.Conn, f.db.Info.Schema, l); return err })
 	return c, err
 }
 
-// Contents reads the store in full, over one snapshot.
+// Contents reads the whole store in one snapshot and summarises it.
 func (s *Store) Contents(ctx context.Context, l Look) (c Contents, err error) {
 	err = s.readAll(ctx, func(conn *conn) error { c, err = readContents(ctx, conn, 0, l); return err })
 	return c, err
 }
 
-// readContents reads what c sees; schema is 0 for the newest.
+// readContents summarises the database of c. A schema of 0 means the newest.
 func readContents(ctx context.Context, c *conn, schema int, l Look) (Contents, error) {
 	out := Contents{Parts: map[string]Part{}}
 	except := map[wire.PublicKey]bool{}
@@ -159,15 +159,15 @@ func readContents(ctx context.Context, c *conn, schema int, l Look) (Contents, e
 	return out, nil
 }
 
-// addPart notes the sum of a part. A store that has nothing of what came since schema 4
-// sums up as it did before: receipts of then are compared with it.
+// addPart records a part's digest. It omits empty parts that were added in schema 4 or
+// later, so that the result still matches the manifests of older backups.
 func (c *Contents) addPart(name string, since int, sum partHasher) {
 	if since < 4 || sum.rows > 0 {
 		c.Parts[name] = sum.toPart()
 	}
 }
 
-// checkWire compares the last column of an item's row with its hash.
+// checkWire compares the wire bytes in a row's last column with the item's hash and size.
 func (c *Contents) checkWire(r row) {
 	if w := r.Bytes(len(r) - 1); sha256.Sum256(w) == r.Hash(6) && int64(len(w)) == r.Int(7) {
 		return
@@ -191,8 +191,8 @@ func (c *Contents) checkTimes(part string, r row, columns []int) {
 	}
 }
 
-// BadTimes counts the times out of range in what Contents leaves out: the log,
-// the runs, the alerts and when hosts were seen. table is one that has some.
+// BadTimes counts out-of-range timestamps in the tables that Contents omits: the log, job
+// runs, alerts and last-seen times. It also returns a table that has some.
 func (f *File) BadTimes(ctx context.Context) (n int64, table string, err error) {
 	err = f.db.Read(ctx, func() error {
 		for _, check := range []struct {
@@ -220,7 +220,7 @@ func (f *File) BadTimes(ctx context.Context) (n int64, table string, err error) 
 	return n, table, err
 }
 
-// countRow takes from a row what is told besides its part.
+// countRow updates Live, Revoked, Head and Queues from a row.
 func (c *Contents) countRow(part string, r row) {
 	switch {
 	case part == PartEnrolments && r[7] == nil:
@@ -235,10 +235,10 @@ func (c *Contents) countRow(part string, r row) {
 	}
 }
 
-// partHasher hashes rows, each value after its type and its length, so that no two
-// different lists of rows read the same. The columns that came later are left out
-// of a row that has nothing in any of them; such a row is followed by a key, and
-// no column of them holds one.
+// partHasher hashes rows. It prefixes each value with its type and length, so that
+// different rows never encode to the same bytes. It omits a row's optional columns if all
+// are NULL. That is unambiguous, because the next row starts with a key and no optional
+// column holds one.
 type partHasher struct {
 	h               hash.Hash
 	rows            int64

@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// fullStore is a store with something in every part.
+// fullStore returns a store with rows in every part of Contents.
 func fullStore(t *testing.T) *Store {
 	t.Helper()
 	s := mustOpen(t, testOptions(t.TempDir()))
@@ -55,7 +55,7 @@ func mustContents(t *testing.T, s *Store, l Look) Contents {
 	return c
 }
 
-// differing lists the parts of two contents that are not the same.
+// differing lists the parts in which a and b differ.
 func differing(a, b Contents) (names []string) {
 	for _, p := range partQueries {
 		if a.Parts[p.name] != b.Parts[p.name] {
@@ -65,7 +65,7 @@ func differing(a, b Contents) (names []string) {
 	return names
 }
 
-// What a copy holds is what its store holds, whatever is read of it.
+// A copy has the same contents as its store, with or without Look.Wires.
 func TestContentsOfACopy(t *testing.T) {
 	t.Parallel()
 	s := fullStore(t)
@@ -87,12 +87,12 @@ func TestContentsOfACopy(t *testing.T) {
 	if want.Live != 3 || want.Revoked != 2 || want.Head != 10 || want.BadWires != 0 || len(want.Queues) != 2 {
 		t.Errorf("got %+v", want)
 	}
-	if reported != 0 { // fewer rows than it takes to tell
+	if reported != 0 { // too few rows to report progress
 		t.Errorf("got told of %d rows", reported)
 	}
 }
 
-// disableConstraints has the writer take what no constraint allows.
+// disableConstraints turns off CHECK constraints on the writer's connection.
 func disableConstraints(t *testing.T, s *Store) {
 	t.Helper()
 	if err := s.submitCall(t.Context(), &call{direct: func(c *conn) error { _, err := c.Exec("PRAGMA ignore_check_constraints = on"); return err }}); err != nil {
@@ -100,7 +100,7 @@ func disableConstraints(t *testing.T, s *Store) {
 	}
 }
 
-// A change of any value, or a row less, changes its part and no other.
+// Changing any value or deleting a row changes that part's digest and no other.
 func TestContentsNoticeEveryValue(t *testing.T) {
 	t.Parallel()
 	for _, p := range partQueries {
@@ -162,7 +162,7 @@ func TestContentsNoticeAFlippedByte(t *testing.T) {
 	}
 }
 
-// What names an excepted key is as if it were not there.
+// Rows that contain a key in Look.Except are ignored.
 func TestContentsExcept(t *testing.T) {
 	t.Parallel()
 	s := fullStore(t)
@@ -186,7 +186,7 @@ func TestContentsExcept(t *testing.T) {
 	}
 }
 
-// A read of everything ends with its context, and the store goes on.
+// Cancelling the context stops a full read and leaves the store usable.
 func TestLongReadsEndWithTheirContext(t *testing.T) {
 	t.Parallel()
 	s := fullStore(t)
@@ -203,7 +203,7 @@ func TestLongReadsEndWithTheirContext(t *testing.T) {
 	if err := f.Check(t.Context()); err != nil {
 		t.Errorf("the file, looked at again: %v", err)
 	}
-	if err := s.submitCall(t.Context(), &call{direct: func(c *conn) error { // one statement that takes for ever
+	if err := s.submitCall(t.Context(), &call{direct: func(c *conn) error { // a statement that never ends
 		ctx, stop := context.WithCancel(t.Context())
 		time.AfterFunc(time.Millisecond, stop)
 		err := c.During(ctx, func() error {

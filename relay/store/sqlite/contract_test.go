@@ -15,5 +15,5 @@ func TestContract(t *testing.T) {
 	})
 }
 
-// ampleDisk is a device with room for all, and so small that its reserve is too.
+// ampleDisk reports plenty of free space, but a small total size to keep the reserve small.
 func ampleDisk(string) (free, size int64, err error) { return 1 << 40, 1 << 20, nil }

@@ -14,18 +14,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// A copy goes in steps of copyStepPages pages, 2 MiB. Each is made durable before the
-// next, and then the disk belongs to others for as long as the step took: whoever
-// leaves a gigabyte to be flushed at the end keeps every commit waiting for it.
+// A copy proceeds in steps of copyStepPages pages (2 MiB). After each step it syncs the
+// file, then pauses for as long as the step took so that others can use the disk. Flushing
+// a gigabyte at the end would block every commit until it finished.
 const (
 	copyStepPages = 256
 	maxStepPause  = 100 * time.Millisecond // between two steps
 )
 
-// CopyOptions say what is copied. The zero value of each field is usable.
+// CopyOptions configure Copy. The zero value of each field is usable.
 type CopyOptions struct {
-	// Redact leaves out every alert and every delivery, and not only what nobody
-	// needs back.
+	// Redact omits all alert deliveries, including those that a restore would keep. Alerts
+	// are always omitted.
 	Redact bool
 	// Config is a file to store in the copy; see TakeConfig.
 	Config   []byte
@@ -84,9 +84,9 @@ func writeWithChecksum(ctx context.Context, path string, write func(*os.File) er
 	return err
 }
 
-// copyStore copies from a connection of its own, inside one read transaction:
-// without it every commit in between would begin the copy anew. What redactCopy puts
-// back comes from the same moment.
+// copyStore copies the database on a separate connection, inside one read transaction.
+// Without the transaction, every commit would restart the copy. The rows that redactCopy
+// reinserts come from the same snapshot.
 func (s *Store) copyStore(ctx context.Context, path string, f *os.File, o CopyOptions) (err error) {
 	c, err := dbfile.Open(s.path, "ro", dbfile.ReaderPragmas())
 	if err != nil {
@@ -103,9 +103,9 @@ func (s *Store) copyStore(ctx context.Context, path string, f *os.File, o CopyOp
 	if err := s.copyPages(ctx, c, path, f, o.Progress); err != nil {
 		return err
 	}
-	// The copy says of itself whose database it is: it is nobody's before all that is
-	// left out of it has gone. And it says, at bytes 18 and 19, that it has a
-	// write-ahead log: whoever only reads it would make one beside it.
+	// Clear the application ID, so that the copy is not accepted as a store until it has
+	// been redacted. Also turn off WAL mode at bytes 18 and 19, or even a reader would
+	// create a WAL beside the copy.
 	if _, err := f.WriteAt(make([]byte, 4), applicationIDOffset); err != nil {
 		return err
 	}
@@ -115,8 +115,8 @@ func (s *Store) copyStore(ctx context.Context, path string, f *os.File, o CopyOp
 	return c.During(ctx, func() error { return redactCopy(c, path, o) })
 }
 
-// copyPages copies every page of what c sees. Only the last step's word that
-// nothing remains makes it a copy; Finish is content with less.
+// copyPages copies every page of c's snapshot. The copy is complete only when Step reports
+// that nothing remains, because Finish also succeeds on a partial copy.
 func (s *Store) copyPages(ctx context.Context, c *conn, path string, f *os.File, progress func(done, total int64)) (err error) {
 	to, err := dbfile.URI(path, "rw", []string{"journal_mode(off)", "synchronous(off)"}) // f.Sync makes it durable
 	if err != nil {
@@ -139,7 +139,7 @@ func (s *Store) copyPages(ctx context.Context, c *conn, path string, f *os.File,
 			total := int64(b.PageCount()) * s.space.pageSize
 			progress(total-int64(b.Remaining())*s.space.pageSize, total)
 		}
-		if !more { // it looks like a store now, and is none yet: no time to lose
+		if !more { // don't pause: the file now looks like a store but is not redacted yet
 			return nil
 		}
 		if err := f.Sync(); err != nil {

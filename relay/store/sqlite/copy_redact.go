@@ -8,14 +8,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// applicationIDOffset is where a file's header says whose database it is.
+// applicationIDOffset is the position of the application ID in an SQLite header.
 const applicationIDOffset = 68
 
-// redactCopy takes out of the copy at path what is not to be in it. Tables are
-// emptied whole, which writes over all of their pages: after the deletion of single
-// rows there are scraps of what SQLite had moved from page to page. What stays is
-// read again from the store that was copied. Evidence that nobody has claimed has a
-// table of its own, which stays as it is.
+// redactCopy removes the alerts, alert deliveries and evidence that the copy at path must
+// not contain. It empties whole tables, which overwrites all their pages. Deleting single
+// rows would leave fragments of rows that SQLite had moved between pages. It then reinserts
+// the rows to keep from the source store. Unclaimed evidence is in a separate table, which
+// is left unchanged.
 func redactCopy(from *conn, path string, o CopyOptions) (err error) {
 	c, err := dbfile.Open(path, "rw", []string{"journal_mode(off)", "synchronous(off)", "trusted_schema(off)", "secure_delete(on)"})
 	if err != nil {
@@ -48,8 +48,8 @@ func redactCopy(from *conn, path string, o CopyOptions) (err error) {
 	return c.Run("COMMIT")
 }
 
-// keepEvidence puts back what was not delivered. A store that is lost may have
-// projected some of it since: a sink knows an event that comes again.
+// keepEvidence reinserts the undelivered events. The store may project some of them before
+// it is lost, but that is safe because sinks recognise duplicates.
 func keepEvidence(from *conn, t *tx) error {
 	for _, undelivered := range []string{tables.EvidenceWaits, "state = 'in_flight'", "state = 'poison'"} {
 		if err := from.Query(func(r row) error { return t.InsertEvidence(tables.EvidenceOf(r)) }, tables.SelectEvidence+undelivered); err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
-// mustCopy copies a store and answers where.
+// mustCopy copies a store and returns the copy's path.
 func mustCopy(t *testing.T, s *Store, o CopyOptions) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "copy.db")
@@ -24,8 +24,8 @@ func mustCopy(t *testing.T, s *Store, o CopyOptions) string {
 	return path
 }
 
-// A copy keeps the deliveries whose outcome nobody knows or a person has a say in;
-// a redacted one keeps none. Neither keeps an alert, and both agree with themselves.
+// A copy keeps the deliveries whose outcome is unknown or that wait for the operator. A
+// redacted copy keeps none. Neither keeps alerts, and both pass Check.
 func TestCopyOmitsAlerts(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(t.TempDir()))
@@ -81,7 +81,7 @@ func deliveries(t *testing.T, s *Store) (counts map[string]int64) {
 	return counts
 }
 
-// Before all that is to be left out has gone, a copy is no store to anybody.
+// OpenFile rejects a copy until it is finished, because it may not be redacted yet.
 func TestHalfMadeCopyIsRefused(t *testing.T) {
 	t.Parallel()
 	s := fullStore(t)
@@ -99,14 +99,14 @@ func TestHalfMadeCopyIsRefused(t *testing.T) {
 	}
 }
 
-// Words of which every text of an alert or a delivery is made, by what becomes of it.
+// Marker words that fill the text of alerts and deliveries, named for the row's fate.
 const (
 	wordGone = "this-is-gone-in-the-end"
 	wordKept = "this-is-kept"
 	wordUndo = "this-never-was"
 )
 
-// countRemnants counts the words in the bytes of a file.
+// countRemnants counts the marker words in a file's raw bytes.
 func countRemnants(t *testing.T, path string) map[string]int {
 	t.Helper()
 	b, counts := readFile(t, path), map[string]int{}
@@ -116,14 +116,14 @@ func countRemnants(t *testing.T, path string) map[string]int {
 	return counts
 }
 
-// churn is a store's life in short: thousands of alerts and deliveries that grow,
-// change their state and go, while mail comes and takes over the pages.
+// churn simulates long use of a store. Thousands of alerts and deliveries grow, change
+// state and are deleted, while new mail reuses their pages.
 type churn struct {
 	rnd *rand.Rand
 	n   int // deliveries so far
 }
 
-// text is a few words long, or many pages.
+// text repeats word, usually a few times but sometimes enough to fill many pages.
 func (c *churn) text(word string) string {
 	n := 1 + c.rnd.IntN(40)
 	if c.rnd.IntN(10) == 0 {
@@ -132,7 +132,7 @@ func (c *churn) text(word string) string {
 	return strings.Repeat(word+" ", n)
 }
 
-// delivery is the i-th one: each fifth is kept.
+// delivery returns the i-th delivery. Every fifth ends in a state that a copy keeps.
 func (c *churn) delivery(i int, done bool) store.Delivery {
 	word, state := wordGone, store.DeliveryPending
 	switch {
@@ -174,9 +174,8 @@ func (c *churn) round(tx store.Tx) error {
 	return errors.Join(append(errs, err, err2, err3)...)
 }
 
-// What is left out of a copy leaves no byte in it, whatever SQLite did with its
-// pages before; and what was deleted from a store leaves none in its free pages, or in
-// those that mail took over.
+// Rows that a copy omits leave no bytes in it, however SQLite moved them. Rows deleted from
+// a store leave none in its free pages or in pages that mail reused.
 func TestDeletedAlertsAreErased(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(memDir(t)))
@@ -188,7 +187,7 @@ func TestDeletedAlertsAreErased(t *testing.T) {
 	}
 	for i := range rounds {
 		applyChanges(t, s, c.round)
-		if i%7 == 0 { // a dry run, say
+		if i%7 == 0 { // roll back, as a dry run does
 			if err := s.Update(t.Context(), func(tx store.Tx) error {
 				return errors.Join(errOwn, tx.AddAlert(store.Alert{At: faultTime, Kind: "kind", Text: c.text(wordUndo)}))
 			}); !errors.Is(err, errOwn) {
@@ -217,12 +216,12 @@ func TestDeletedAlertsAreErased(t *testing.T) {
 	if got := countRemnants(t, mustCopy(t, s, CopyOptions{Redact: true})); got[wordGone]+got[wordUndo]+got[wordKept] != 0 {
 		t.Errorf("a redacted copy: got %v; want nothing", got)
 	}
-	applyChanges(t, s, func(tx store.Tx) error { // whole, so that no page is left in which they were moved about
+	applyChanges(t, s, func(tx store.Tx) error { // empty the tables, so that no page keeps fragments of moved rows
 		x := tx.(*rawTx)
 		_, err := x.DropDeliveries("true")
 		return errors.Join(err, x.Erasing(func() error { return errors.Join(x.sql("DELETE FROM alerts"), x.sql("DELETE FROM deliveries")) }))
 	})
-	checkedClose(t, s) // which folds the log
+	checkedClose(t, s) // checkpoints the WAL
 	if got := countRemnants(t, s.path); got[wordGone]+got[wordUndo]+got[wordKept] != 0 {
 		t.Errorf("the store that they were deleted from: got %v; want nothing", got)
 	}
@@ -240,7 +239,7 @@ func TestRolledBackAlertsAreErased(t *testing.T) {
 		return errors.Join(errOwn, tx.AddAlert(store.Alert{At: faultTime, Kind: "kind", Text: strings.Repeat(wordUndo+" ", 20000)}))
 	}
 	s.serveAll(mail("1", 1<<20))
-	s.serveAll(func(tx store.Tx) error { _, err := tx.AckThrough(key("a"), 1); return err }) // its pages are free
+	s.serveAll(func(tx store.Tx) error { _, err := tx.AckThrough(key("a"), 1); return err }) // frees the item's pages
 	for _, c := range []struct {
 		name  string
 		calls []func(store.Tx) error

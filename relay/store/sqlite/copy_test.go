@@ -13,8 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// A copy that is made while others write holds one moment of the store, whole,
-// and ends though the writers never do.
+// A copy made during continuous writes finishes, and holds one consistent snapshot.
 func TestCopyWhileOthersWrite(t *testing.T) {
 	s := mustOpen(t, testOptions(t.TempDir()))
 	put := func(from, to int) error {
@@ -71,7 +70,7 @@ func TestCopyWhileOthersWrite(t *testing.T) {
 	}
 }
 
-// Ended early, a copy leaves nothing.
+// A cancelled copy leaves no file, and Copy never overwrites one.
 func TestCopyEndedEarly(t *testing.T) {
 	s := mustOpen(t, testOptions(t.TempDir()))
 	ctx, stop := context.WithCancel(t.Context())

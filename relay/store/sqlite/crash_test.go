@@ -20,7 +20,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
-const crashChild = "MBX_CRASH_CHILD" // the folder of the store, then a word that is new each round
+const crashChild = "MBX_CRASH_CHILD" // the store's folder, "|", and a label for the round
 
 func TestMain(m *testing.M) {
 	if v := os.Getenv(crashChild); v != "" {
@@ -33,8 +33,8 @@ func TestMain(m *testing.M) {
 
 var crashQueues = []string{"q0", "q1", "q2"}
 
-// writeForever pushes, acks and denies until it is killed. It prints a line for each
-// write once that was answered nil, and only then.
+// writeForever pushes, acks and denies until it is killed. It prints a line for each write
+// only after that write succeeded.
 func writeForever(dir, round string) error {
 	o := testOptions(dir)
 	o.LockWait = 10 * time.Second
@@ -73,7 +73,7 @@ func writeForever(dir, round string) error {
 	for _, q := range crashQueues {
 		go func() {
 			for {
-				// The last of a page is left, so that there is always something.
+				// Leave the page's last item unacked, so that the queue never empties.
 				var through, before int64
 				err := s.Update(context.Background(), func(tx store.Tx) error {
 					through, before = 0, 0
@@ -112,8 +112,8 @@ func writeForever(dir, round string) error {
 	return <-failed
 }
 
-// applyDenyList takes a deny list with an entry for a host and one for a credential, and
-// tells of it.
+// applyDenyList stores a deny list with one host entry and one credential entry, and an
+// alert delivery about it.
 func applyDenyList(tx store.Tx, id string) error {
 	at := faultTime
 	if last, err := tx.NewestDenyList("issuer"); err == nil {
@@ -125,12 +125,12 @@ func applyDenyList(tx store.Tx, id string) error {
 		tx.PutDelivery(store.Delivery{ID: id, Channel: "ops", Kind: "deny", Text: strings.Repeat(id, 50), Alerts: 1, State: store.DeliveryPending, CreatedAt: at, NextAt: at}))
 }
 
-// verifyDenials looks for the lists that a killed process was told are stored. None
-// is there in part.
+// verifyDenials checks that every deny list confirmed before the kill is stored, and that
+// none is stored in part.
 func verifyDenials(t *testing.T, r store.Reader, when string, lists []string) {
 	t.Helper()
 	if newest, err := r.NewestDenyList("issuer"); err == nil {
-		lists = append(slices.Clone(lists), newest.ID) // it need not have been told
+		lists = append(slices.Clone(lists), newest.ID) // it may have been committed but not printed
 	} else if len(lists) > 0 {
 		t.Errorf("%s: newest deny list: %v; want one", when, err)
 	}
@@ -143,7 +143,7 @@ func verifyDenials(t *testing.T, r store.Reader, when string, lists []string) {
 			t.Errorf("%s: deny list %s: %v; want it known, with its two entries and its delivery", when, id, err)
 		}
 	}
-	if err := r.Denials("", 0, func(d store.Denial) bool { // and no entry without its list
+	if err := r.Denials("", 0, func(d store.Denial) bool { // every entry must have its list
 		if _, err := r.DenyList(d.HostFP + d.ClientID); err != nil {
 			t.Errorf("%s: %+v: %v; want its list", when, d, err)
 		}
@@ -153,14 +153,14 @@ func verifyDenials(t *testing.T, r store.Reader, when string, lists []string) {
 	}
 }
 
-// stored is an item that a killed process was told is stored.
+// stored is an item whose push succeeded before the kill.
 type stored struct {
 	queue, id, sender string
 	seq               int64
 }
 
-// TestCrashKill kills a process that pushes, acks and denies, again and again on one
-// store. MBX_TORTURE_ROUNDS says how often.
+// TestCrashKill repeatedly kills a process that pushes, acks and denies on one store.
+// MBX_TORTURE_ROUNDS sets the number of rounds.
 func TestCrashKill(t *testing.T) {
 	t.Parallel()
 	rounds := 3
@@ -170,7 +170,7 @@ func TestCrashKill(t *testing.T) {
 	seed := storetest.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 2))
 	dir := t.TempDir()
-	heads := map[string]int64{} // the highest seq there was, by queue
+	heads := map[string]int64{} // the highest seq so far, by queue
 	var puts []stored
 	var lists []string
 	for round := range rounds {
@@ -179,7 +179,7 @@ func TestCrashKill(t *testing.T) {
 		for _, line := range killedAfter(t, dir, fmt.Sprint("r", round), stopAt) {
 			f := strings.Fields(line)
 			if len(f) == 0 || f[len(f)-1] != "." {
-				continue // cut off by the kill: not said
+				continue // the kill truncated this line
 			}
 			switch f[0] {
 			case "put":
@@ -214,8 +214,7 @@ func atoi(t *testing.T, s string) int64 {
 	return n
 }
 
-// killedAfter is all that a child said, which is killed once it has said n
-// lines.
+// killedAfter runs a child, kills it after n lines of output, and returns all its output.
 func killedAfter(t *testing.T, dir, round string, n int) (lines []string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -231,7 +230,7 @@ func killedAfter(t *testing.T, dir, round string, n int) (lines []string) {
 	if err := child.Start(); err != nil {
 		t.Fatal(err)
 	}
-	for sc := bufio.NewScanner(out); sc.Scan(); { // to its end: what was said before the kill counts
+	for sc := bufio.NewScanner(out); sc.Scan(); { // read to the end: every line printed before the kill counts
 		if lines = append(lines, sc.Text()); len(lines) == n {
 			if err := child.Process.Kill(); err != nil { // SIGKILL: no defers, no Close
 				t.Error(err)
@@ -245,9 +244,8 @@ func killedAfter(t *testing.T, dir, round string, n int) (lines []string) {
 	return lines
 }
 
-// verifyCrashed opens what a killed process left: what it was told is stored
-// is there once, what it was told is acked is gone, and the store agrees with
-// itself. It notes the new heads.
+// verifyCrashed opens the store of a killed process. Each confirmed item must be stored
+// once, acked items must be gone, and Check must pass. It updates heads.
 func verifyCrashed(t *testing.T, dir, when string, puts []stored, lists []string, acked, heads map[string]int64) {
 	t.Helper()
 	s, err := Open(t.Context(), testOptions(dir))
@@ -300,8 +298,7 @@ func verifyCrashed(t *testing.T, dir, when string, puts []stored, lists []string
 	}
 }
 
-// A store that was killed while it was being made, or closed uncleanly, is a
-// store still: the log is read back.
+// A killed writer leaves its WAL, from which Open recovers the store.
 func TestKilledWriterLeavesItsWAL(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -10,9 +10,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
-// BenchmarkDenied asks whether a host is denied, which every call of it does, with
-// few and with many denials: of others, and of the host and its credential itself
-// that are over.
+// BenchmarkDenied measures the denial check that every request makes. It uses few and many
+// denials of other hosts, and many expired denials of the host and its credential.
 func BenchmarkDenied(b *testing.B) {
 	fp, now := storetest.Key("host").Fingerprint(), time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 	for _, many := range []struct {

@@ -5,7 +5,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// Errors of opening a store that a command may test for.
+// Errors from opening a store. Test for them with errors.Is.
 var (
 	ErrOtherKey    = dbfile.ErrOtherKey
 	ErrNewerSchema = dbfile.ErrNewerSchema

@@ -8,8 +8,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
 
-// BenchmarkClaimEvidence claims 32 events where few and where many wait, of those that
-// nobody has claimed and of those that are tried again. Each costs the same.
+// BenchmarkClaimEvidence claims 32 new or failed events from a small and a large backlog.
+// The cost should be the same.
 func BenchmarkClaimEvidence(b *testing.B) {
 	const numbers = "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ?) "
 	for _, of := range []struct{ kind, query string }{
@@ -34,7 +34,7 @@ func BenchmarkClaimEvidence(b *testing.B) {
 				}}); err != nil {
 					b.Fatal(err)
 				}
-				if err := s.Maintain(b.Context()); err != nil { // what was written is in the log
+				if err := s.Maintain(b.Context()); err != nil { // checkpoint the rows out of the WAL
 					b.Fatal(err)
 				}
 				for b.Loop() {

@@ -7,12 +7,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// event is one as the relay writes its own.
+// event returns an event like those that the relay itself records.
 func event(about string, at time.Time) store.Evidence {
 	return store.Evidence{Org: [16]byte{1}, Aggregate: about, Type: "type", ResourceID: "host", At: at, Digest: sha256.Sum256([]byte("{}")), Payload: "{}"}
 }
 
-// eventOf is one with an id of its own.
+// eventOf returns an event whose EventID derives from id.
 func eventOf(id string, at time.Time) store.Evidence {
 	e := event("about "+id, at)
 	sum := sha256.Sum256([]byte(id))
@@ -21,7 +21,7 @@ func eventOf(id string, at time.Time) store.Evidence {
 	return e
 }
 
-// withState is an event that came to a state at a time.
+// withState returns e after an attempt at the given time that left it in state.
 func withState(e store.Evidence, state string, at time.Time) store.Evidence {
 	e.State, e.ClaimedAt, e.DeliveredAt = state, at, time.Time{}
 	e.Attempts++

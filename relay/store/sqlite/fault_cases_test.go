@@ -14,8 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// faultCase is one run of an operation on keys of its own, so that one store
-// serves many.
+// faultCase is one run of an operation. Each has its own keys, so that many can share a store.
 type faultCase struct{ n int }
 
 func (c faultCase) key(label string) wire.PublicKey { return storetest.Key(c.tag(label)) }
@@ -46,8 +45,8 @@ func (c faultCase) delivery(id, state string) store.Delivery {
 	return d
 }
 
-// seed is what stands before an operation: a host with mail, some of it held,
-// and a list; a run of another process and some state.
+// seed writes the state before an operation: a host with queued and held mail and a sender
+// list, another process's job run and a state row.
 func (c faultCase) seed(tx store.Tx) error {
 	if err := errors.Join(tx.PutEnrolment(c.host("t", c.tag("acme"))), tx.PutEnrolment(c.host("s", ""))); err != nil {
 		return err
@@ -57,7 +56,7 @@ func (c faultCase) seed(tx store.Tx) error {
 			return err
 		}
 	}
-	if _, err := tx.Insert(c.item("n", "s", "seed-2")); err != nil { // the next key has one of them too
+	if _, err := tx.Insert(c.item("n", "s", "seed-2")); err != nil { // the key to rotate to already has this item
 		return err
 	}
 	seq, err := tx.Insert(c.item("t", "s", "seed-4"))
@@ -70,7 +69,7 @@ func (c faultCase) seed(tx store.Tx) error {
 		IAT: faultTime, Record: []byte("{}")}))
 }
 
-// otherCaller is a push into the queue that the operation works on, wherever that is.
+// otherCaller returns a push to the operation's queue, following a rotation if there was one.
 func (c faultCase) otherCaller(id string) func(store.Tx) error {
 	return func(tx store.Tx) error {
 		e, err := tx.Enrolment(c.key("t"))
@@ -84,7 +83,7 @@ func (c faultCase) otherCaller(id string) func(store.Tx) error {
 	}
 }
 
-// describeStore tells the state of a case in words that are the same for every case.
+// describeStore describes the case's rows without its tags, so that cases can be compared.
 func (c faultCase) describeStore(t *testing.T, s *Store) string {
 	t.Helper()
 	sc := storetest.Scope{Hosts: map[string]wire.PublicKey{}, Accounts: []string{c.tag("acme"), c.tag("zeta")},
@@ -235,7 +234,7 @@ var faultOps = []struct {
 	{"tell what happened, claim it and what happened before", func(c faultCase, tx store.Tx) error {
 		e := eventOf(c.tag("op-1"), faultTime)
 		e.Aggregate = c.tag("ops")
-		if _, err := tx.EvidenceOf(e.EventID); err == nil { // it was stored after all
+		if _, err := tx.EvidenceOf(e.EventID); err == nil { // the first attempt was committed
 			return nil
 		}
 		if err := errors.Join(tx.AddEvidence(event(c.tag("ops"), faultTime)), tx.AddEvidence(e)); err != nil {
@@ -275,7 +274,7 @@ var faultOps = []struct {
 	}, false},
 	{"start a run where one was left", func(c faultCase, tx store.Tx) error {
 		_, err := tx.StartRun(store.Run{Job: c.tag("job"), Holder: "after", StartedAt: faultTime.Add(time.Second)})
-		if errors.Is(err, store.ErrRunning) { // it was stored after all
+		if errors.Is(err, store.ErrRunning) { // the first attempt was committed
 			return nil
 		}
 		return err
@@ -309,7 +308,7 @@ var faultOps = []struct {
 	}, true},
 }
 
-// ignoreNotFound looks away from what a first try has taken away already.
+// ignoreNotFound ignores ErrNotFound, which a retry gets if the first attempt removed the row.
 func ignoreNotFound(err error) error {
 	if errors.Is(err, store.ErrNotFound) {
 		return nil

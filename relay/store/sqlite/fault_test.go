@@ -14,8 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
-// memDir is a folder in memory where there is one: for tests that are about
-// order, not about disks.
+// memDir returns a temporary folder, in memory if possible, for tests that need no real disk.
 func memDir(t *testing.T) string {
 	dir, err := os.MkdirTemp("/dev/shm", "mbx-test-")
 	if err != nil {
@@ -25,15 +24,15 @@ func memDir(t *testing.T) string {
 	return dir
 }
 
-// openWithoutWriter opens a store whose writer does not run: the test itself serves
-// groups of its own making, on its own goroutine.
+// openWithoutWriter opens a store and stops its writer, so that the test can form groups
+// and serve them on its own goroutine.
 func openWithoutWriter(t *testing.T, o Options) *Store {
 	t.Helper()
 	s, err := Open(context.Background(), o)
 	if err != nil {
 		t.Fatalf("open: %v", err)
 	}
-	s.closed.Store(true) // only the writer is stopped, nothing is closed
+	s.closed.Store(true) // stops the writer without closing anything
 	close(s.closing)
 	<-s.writerDone
 	still := &Store{
@@ -47,7 +46,7 @@ func openWithoutWriter(t *testing.T, o Options) *Store {
 	return still
 }
 
-// serveAll serves calls that wait together, and answers what each was told.
+// serveAll queues all the calls, then serves them and returns their errors.
 func (s *Store) serveAll(fns ...func(store.Tx) error) (errs []error) {
 	var calls []*call
 	for _, fn := range fns {
@@ -67,17 +66,17 @@ func (s *Store) serveAll(fns ...func(store.Tx) error) (errs []error) {
 
 var errInjected = errors.New("injected fault")
 
-// injector fails statements of the writer.
+// injector makes the writer's statements fail.
 type injector struct {
 	armed   bool
 	record  []string // the statements since it was armed
-	at      int      // the one to fail
-	applied bool     // whether it takes place before it fails
-	also    string   // a further statement to fail, by its beginning
+	at      int      // index of the statement to fail
+	applied bool     // whether the statement runs before it fails
+	also    string   // prefix of a second statement to fail
 	fired   bool
 	current int
 
-	caller  int   // the one that ran last
+	caller  int   // the caller that ran last
 	callers []int // caller at each recorded statement
 }
 
@@ -101,10 +100,9 @@ func (f *injector) arm(at int, applied bool, also string) {
 	*f = injector{armed: true, at: at, applied: applied, also: also}
 }
 
-// TestFaults fails every statement of every kind of write, once so that it
-// does not take place and once so that it does and is reported failed, with
-// other callers in the same transaction. What was answered nil is stored, what
-// was answered an error is not, and nothing ever is half stored.
+// TestFaults fails every statement of every kind of write, with other callers in the same
+// transaction. Each statement fails once before it runs and once after. Calls that succeed
+// must be stored, calls that fail must not, and none may be stored in part.
 func TestFaults(t *testing.T) {
 	t.Parallel()
 	for i, op := range faultOps {
@@ -124,13 +122,13 @@ type faultTable struct {
 	s        *Store
 	f        *injector
 	op       func(c faultCase, tx store.Tx) error
-	fails    bool // the operation itself answers errOwn
+	fails    bool // the operation itself returns errOwn
 	cases    int
-	offset   int               // which statements are taken where not all are
-	expected map[string]string // what a clean run of some of the callers leaves
+	offset   int               // selects the statements of a sampled run
+	expected map[string]string // state after a fault-free run, by set of callers
 }
 
-// prepare is the next case, seeded, and its three callers.
+// prepare seeds the next case and returns it with its three callers.
 func (x *faultTable) prepare() (c faultCase, callers []func(store.Tx) error) {
 	x.t.Helper()
 	x.cases++
@@ -146,7 +144,7 @@ func (x *faultTable) prepare() (c faultCase, callers []func(store.Tx) error) {
 	return c, callers
 }
 
-// clean is the state after some of the callers alone, without a fault.
+// clean returns the state after running only the selected callers, without a fault.
 func (x *faultTable) clean(returned []bool) string {
 	x.t.Helper()
 	k := fmt.Sprint(returned)
@@ -189,8 +187,8 @@ func (x *faultTable) statements() (queries []string, callers []int) {
 	return x.f.record, x.f.callers
 }
 
-// run fails each statement; of the callers before and after the operation only
-// when all is true.
+// run fails each statement in turn. It includes those of the other two callers only if all
+// is true.
 func (x *faultTable) run(all bool) {
 	list, callers := x.statements()
 	failed := 0
@@ -203,7 +201,7 @@ func (x *faultTable) run(all bool) {
 		}
 		for _, applied := range []bool{false, true} {
 			if applied && strings.HasPrefix(query, "SELECT") {
-				continue // a read takes no place
+				continue // a read has no effect to apply
 			}
 			if x.injectFault(at, query, applied, callers[at], "") {
 				failed++
@@ -233,8 +231,8 @@ func isTxControl(query string) bool {
 	return false
 }
 
-// injectFault fails one statement of one group, in the closure of caller `inside` if
-// in any.
+// injectFault runs one group and fails one statement. inside is the caller whose closure
+// runs that statement, if any.
 func (x *faultTable) injectFault(at int, query string, applied bool, inside int, also string) bool {
 	t := x.t
 	t.Helper()
@@ -265,7 +263,7 @@ func (x *faultTable) injectFault(at int, query string, applied bool, inside int,
 	}
 	x.checkOutcome(what, query, applied, inside, errs, after)
 
-	// Those who were told an error try again, and the store goes on.
+	// Failed calls are retried, and the store must keep working.
 	again := []func(store.Tx) error{c.otherCaller("later")}
 	for i, err := range errs {
 		if err != nil && !(i == 1 && x.fails) {
@@ -289,7 +287,7 @@ func (x *faultTable) injectFault(at int, query string, applied bool, inside int,
 	return true
 }
 
-// checkOutcome compares what the callers were told with what is stored.
+// checkOutcome compares the callers' errors with the stored state.
 func (x *faultTable) checkOutcome(what, query string, applied bool, inside int, errs []error, after string) {
 	t := x.t
 	t.Helper()
@@ -332,7 +330,7 @@ func (x *faultTable) checkOutcome(what, query string, applied bool, inside int, 
 	if isTxControl(query) || insertsItems(query) { // these may serve several callers
 		return
 	}
-	for i, ok := range returned { // a closure fails alone
+	for i, ok := range returned { // a failing closure must not fail the others
 		if !ok && i != inside && !(i == 1 && x.fails) {
 			t.Errorf("%s: caller %d got %v; want only caller %d to fail", what, i, errs[i], inside)
 		}

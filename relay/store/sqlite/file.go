@@ -10,18 +10,17 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// A File is a store at rest: one finished file that nobody writes to, such as a
-// backup. It is opened for reading only and leaves nothing beside it. Not safe
-// for concurrent use.
+// A File is a complete, single-file store that no process writes to, such as a backup. It
+// is opened read-only and creates no other files. It is not safe for concurrent use.
 type File struct {
 	db      *dbfile.File
 	scratch string
 }
 
-// OpenFile opens the store file at path. It refuses, and names, what is none:
-// ErrNotAStore for another program's database, an empty file or a copy that was
-// abandoned, ErrNewerSchema, and a file that has a write-ahead log beside it,
-// which is a live store or a part of one.
+// OpenFile opens the store file at path. It returns ErrNotAStore for another program's
+// database, an empty file or an unfinished copy, and ErrNewerSchema for a schema that it
+// does not know. It also rejects a file with a WAL beside it, because that is a live store
+// or part of one.
 func OpenFile(path string) (*File, error) { return OpenFileWithScratch(path, "") }
 
 // OpenFileWithScratch is like [OpenFile], but prefers the folder scratch to the file's
@@ -34,17 +33,17 @@ func OpenFileWithScratch(path, scratch string) (*File, error) {
 	return &File{db, scratch}, nil
 }
 
-// Info is what the file knows of itself.
+// Info returns the store's metadata.
 func (f *File) Info() store.Info { return f.db.Info }
 
-// View runs fn over the file's content. A file of an older schema has no tables
-// for what came later: fn must ask only for what Info().Schema has.
+// View runs fn on the file's contents. Older schemas lack some tables, so fn must read only
+// those that Info().Schema has.
 func (f *File) View(fn func(store.Reader) error) error {
 	f.db.Conn.Failed = nil
 	return dbfile.TranslateError(fn(reader{Conn: f.db.Conn}), f.db.Path)
 }
 
-// Check is Store.Check for a file at rest.
+// Check runs the checks of Store.Check on the file.
 func (f *File) Check(ctx context.Context) error {
 	f.db.Conn.Failed = nil
 	return f.explainCheckError(f.db.Conn.During(ctx, func() error { return dbfile.Check(f.db.Conn, f.db.Info.Schema) }))
@@ -112,5 +111,5 @@ func (f *File) Signed(ctx context.Context, each func(Signed) error) error {
 	return f.db.EachSigned(ctx, func(s dbfile.Signed) error { return each(Signed(s)) })
 }
 
-// Close lets the file go.
+// Close closes the file.
 func (f *File) Close() error { return f.db.Conn.Close() }

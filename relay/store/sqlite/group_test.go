@@ -36,8 +36,8 @@ func TestCallsThatWaitShareACommit(t *testing.T) {
 	}
 }
 
-// A group keeps rows in memory while it runs. What a failing closure left
-// there must not reach those that share its transaction.
+// A group caches rows in memory. A failed closure's changes to them must not reach the
+// other calls in its transaction.
 func TestFailedClosureLeavesNothingInMemory(t *testing.T) {
 	t.Parallel()
 	boom := func(fns ...func(store.Tx) error) func(store.Tx) error {
@@ -84,10 +84,10 @@ func TestFailedClosureLeavesNothingInMemory(t *testing.T) {
 	releasing := func(target string, seq int64) func(store.Tx) error {
 		return func(tx store.Tx) error { _, err := tx.Release(storetest.Key(target), seq); return err }
 	}
-	queues := func(tx store.Tx) error { // they are written where they are listed
+	queues := func(tx store.Tx) error { // listing queues flushes their counters
 		return tx.Queues(store.ByDepth, nil, func(store.Queue) bool { return true })
 	}
-	mib := func(tx store.Tx) error { // it is pushed, and the queue listed by size
+	mib := func(tx store.Tx) error { // pushes 1 MiB, then lists queues by size
 		err := push(tx, storetest.Mail(storetest.Key("a"), storetest.Key("s"), "large", 1<<20))
 		return errors.Join(err, tx.Queues(store.ByBytes, nil, func(store.Queue) bool { return true }))
 	}
@@ -103,8 +103,8 @@ func TestFailedClosureLeavesNothingInMemory(t *testing.T) {
 	tests := []struct {
 		name   string
 		group  []func(store.Tx) error
-		items  []string // of queue a
-		charge int64    // items of account acme
+		items  []string // expected in queue a
+		charge int64    // items counted against account acme
 	}{
 		{"counters, read midway", []func(store.Tx) error{inserting("a", "1"), boom(inserting("a", "2"), totals)}, []string{"1"}, 1},
 		{"counters, read midway alone", []func(store.Tx) error{inserting("a", "1"), boom(totals)}, []string{"1"}, 1},
@@ -149,8 +149,7 @@ func TestFailedClosureLeavesNothingInMemory(t *testing.T) {
 	}
 }
 
-// When the outcome of a commit is unknown and the database cannot even be
-// opened again, callers are told so until it can.
+// If a commit's outcome is unknown and the database cannot be reopened, calls fail until it can.
 func TestStoreThatCannotBeReopened(t *testing.T) {
 	t.Parallel()
 	o := testOptions(memDir(t))
@@ -213,11 +212,11 @@ func TestPanicInAViewReachesItsCaller(t *testing.T) {
 	}
 }
 
-// The room that a group may take is not used up by closures that failed.
+// Failed closures do not use up the group's allowance of disk space.
 func TestFailedClosureReleasesItsSpace(t *testing.T) {
 	t.Parallel()
 	o := testOptions(memDir(t))
-	o.Free = func(string) (free, size int64, err error) { return 150 << 10, 1 << 20, nil } // 98 KiB for new mail, its log included
+	o.Free = func(string) (free, size int64, err error) { return 150 << 10, 1 << 20, nil } // 98 KiB for new mail, including the WAL
 	s := openWithoutWriter(t, o)
 	mail := func(id string, err error) func(store.Tx) error {
 		return func(tx store.Tx) error {

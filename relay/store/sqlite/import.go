@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Errors of Import that a command may test for.
+// Errors from Import. Test for them with errors.Is.
 var (
 	ErrStoreThere = errors.New("a store already exists")
 	ErrInUse      = tsimport.ErrInUse
@@ -25,33 +25,33 @@ var (
 	ErrDoubt = errors.New("the store was imported but may not survive a power cut")
 )
 
-// What an import that was cut off leaves in the store folder: the store being
-// built, and a private copy of the source with its log.
+// Names that an interrupted import or preview can leave in the store folder: the store
+// being built, a private copy of the source with its WAL, and the preview's folder.
 const (
 	importPartialName = FileName + ".import.partial"
 	importSourceName  = FileName + ".import.source.partial"
 	importPreviewName = FileName + ".import.preview.partial"
 )
 
-// ImportOptions say what is imported, and where to.
+// ImportOptions configure Import and PreviewImport.
 type ImportOptions struct {
-	File string // the relay.db of a TypeScript relay that was stopped
+	File string // the relay.db of a stopped TypeScript relay
 	Dir  string // the folder of the new store
-	// Lock is the store's lock, which the caller holds and keeps. PreviewImport
-	// needs none.
+	// Lock is the store's lock. The caller holds it and remains its owner. PreviewImport
+	// does not need it.
 	Lock *Lock
-	Key  wire.PublicKey // of the relay: a store of another key is refused
-	// Force goes on over a heartbeat so young that the relay may still run.
+	Key  wire.PublicKey // the relay's key, which the source must match
+	// Force imports even if a recent heartbeat suggests that the relay is still running.
 	Force    bool
 	Actor    string
 	Now      func() time.Time                         // nil means time.Now
-	Free     func(string) (free, size int64, _ error) // nil asks the system
+	Free     func(string) (free, size int64, _ error) // nil queries the file system
 	Progress func(stage string, done, total int64)
-	// Before, which may be nil, runs once the new store is whole and before it
-	// gets its name; its error ends the import.
+	// Before, if set, runs when the new store is complete but not yet renamed into place. An
+	// error aborts the import.
 	Before func() error
 
-	step  func(name string)                   // for tests: what was just done
+	step  func(name string)                   // for tests: reports each finished step
 	fault func(query string, done bool) error // for tests: fails a statement
 }
 
@@ -59,15 +59,14 @@ type ImportOptions struct {
 // describes its fields.
 type Imported tsimport.Result
 
-// Import makes a new store in o.Dir out of a TypeScript relay's: the same relay
-// key, epoch and sequence numbers, every queued item byte for byte, so that no
-// host notices. It is all or nothing: until one rename there is no store, after
-// it the whole one. The source is only read.
+// Import creates a store in o.Dir from a TypeScript relay's store. It preserves the relay
+// key, the epoch, the sequence numbers and every queued item byte for byte, so hosts notice
+// no change. The import is atomic, because one rename puts the complete store in place. The
+// source is not modified.
 //
-// It refuses, and leaves nothing: ErrStoreThere, ErrInUse for a source that a
-// relay has open or had open a moment ago, ErrOtherKey, ErrForeign for what is no
-// such store or is damaged (it names table and row), ErrNewerSchema,
-// store.ErrFull.
+// Import leaves nothing behind when it refuses with ErrStoreThere, ErrInUse (a relay has
+// the source open, or recently had), ErrOtherKey, ErrForeign (the source is damaged or is
+// not such a store; the error names the table and row), ErrNewerSchema or store.ErrFull.
 func Import(ctx context.Context, o ImportOptions) (_ Imported, err error) {
 	if o.Lock == nil {
 		return Imported{}, errors.New("import: the caller must hold the store's lock")
@@ -114,8 +113,8 @@ func Import(ctx context.Context, o ImportOptions) (_ Imported, err error) {
 	return imported, nil
 }
 
-// PreviewImport does all that Import does, but in a folder of its own that is
-// gone afterwards: it says what would come over, or why nothing would.
+// PreviewImport runs an import in a temporary folder, which it then removes. It returns
+// what Import would import, or the error that Import would return.
 func PreviewImport(ctx context.Context, o ImportOptions) (_ Imported, err error) {
 	if err := checkNoStore(o.Dir); err != nil {
 		return Imported{}, err
@@ -160,8 +159,8 @@ func (o ImportOptions) newJob() *tsimport.Job {
 	return job
 }
 
-// checkNoStore refuses a folder that has a store, or parts of one: an old log
-// beside a new database would be played into it.
+// checkNoStore rejects a folder that contains a store or any of its files. SQLite would
+// replay an old WAL into the new database.
 func checkNoStore(dir string) error {
 	st, err := os.Lstat(filepath.Join(dir, FileName))
 	switch {
@@ -181,8 +180,8 @@ func checkNoStore(dir string) error {
 // ErrCutOff means that an import or restore was interrupted before it created the store.
 var ErrCutOff = errors.New("it was interrupted")
 
-// CutImport refuses a folder where an import was cut off: a new, empty store in
-// its place would serve under its address.
+// CutImport returns ErrCutOff if dir holds an interrupted import and no store. Otherwise
+// the relay would create an empty store and serve it at the old relay's address.
 func CutImport(dir string) error {
 	exists, err := Exists(dir)
 	if err != nil || exists {
@@ -197,8 +196,7 @@ func CutImport(dir string) error {
 	return fmt.Errorf("unfinished import into %s: %w; run agentmbx relay import again, or remove %s to start with an empty store", dir, ErrCutOff, path)
 }
 
-// removeImportFiles removes what an import that was cut off left. The store's lock is
-// held.
+// removeImportFiles removes the files of an interrupted import. The caller holds the store's lock.
 func removeImportFiles(dir string) error {
 	if err := os.Remove(filepath.Join(dir, importPartialName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// TestImportFaults fails each statement that writes the new store, not applied and
-// applied but reported failed: there is no store, and nothing is left.
+// TestImportFaults fails each statement that writes the new store, before and after it
+// runs. The import must leave no files.
 func TestImportFaults(t *testing.T) {
 	t.Parallel()
 	dir, at, applied := memDir(t), 0, false
@@ -34,7 +34,7 @@ func TestImportFaults(t *testing.T) {
 		for _, applied = range []bool{false, true} {
 			n = 0
 			_, err := Import(t.Context(), o)
-			if n < at { // it has no more statements
+			if n < at { // past the last statement
 				if err != nil || at < 60 {
 					t.Errorf("after %d statements: got %v; want it imported", n, err)
 				}
@@ -48,8 +48,8 @@ func TestImportFaults(t *testing.T) {
 	}
 }
 
-// TestImportSetsTheHeartbeatLast: however long an import takes, a start soon after it
-// finds a fresh heartbeat, and keeps the epoch.
+// However long an import takes, a start soon afterwards sees a fresh heartbeat and keeps
+// the epoch.
 func TestImportSetsTheHeartbeatLast(t *testing.T) {
 	t.Parallel()
 	o, now := importOptions(t, newTSStore(t), t.TempDir()), fixtureNow
@@ -69,7 +69,7 @@ func TestImportSetsTheHeartbeatLast(t *testing.T) {
 	}
 }
 
-// TestImportEndsWithItsContext wherever it is, and leaves nothing.
+// Cancelling an import at any step leaves no files.
 func TestImportEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	for _, at := range []string{"begun", "first item", "rows copied", "committed"} {
@@ -89,8 +89,7 @@ func TestImportEndsWithItsContext(t *testing.T) {
 	}
 }
 
-// TestImportInDoubt: when the device fails after the rename, the error says that
-// the store stands.
+// If the disk fails after the rename, the error says that the store is in place.
 func TestImportInDoubt(t *testing.T) {
 	t.Parallel()
 	o := importOptions(t, newTSStore(t), filepath.Join(t.TempDir(), "data"))

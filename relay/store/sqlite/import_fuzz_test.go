@@ -10,9 +10,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// FuzzImportRow puts anything into a column of a row of a foreign store: it is
-// refused with a name, or what comes out agrees with itself. It never panics, and
-// a refusal leaves nothing.
+// FuzzImportRow puts an arbitrary value into one column of a source row. The import must
+// either fail with a known error and leave no files, or produce a store that passes Check.
 func FuzzImportRow(f *testing.F) {
 	c, err := dbfile.OpenImmutable(filepath.Join(fixtureDir, "relay.db"))
 	if err != nil {
@@ -50,7 +49,7 @@ func FuzzImportRow(f *testing.F) {
 		}
 		_, err = db.Exec("UPDATE "+at[0]+" SET "+at[1]+" = ? WHERE rowid = (SELECT max(rowid) FROM "+at[0]+")", value)
 		if e := db.Close(); err != nil || e != nil {
-			return // it would break a rule of its own tables
+			return // the source's own constraints reject the value
 		}
 		_, err = importInto(t, importOptions(t, file, dir))
 		if err != nil {

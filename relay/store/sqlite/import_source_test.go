@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	tsChild  = "MBX_TS_CHILD"     // a TypeScript relay's store to hold open
+	tsChild  = "MBX_TS_CHILD"     // path of a TypeScript relay's store to hold open
 	impChild = "MBX_IMPORT_CHILD" // file|dir|step to be killed at
 )
 
-// TestTypeScriptRelayChild is no test: it is a relay that has its store open, and
-// has written to its log, until it is killed.
+// TestTypeScriptRelayChild is a helper process that imitates a running relay. It writes to
+// its WAL and keeps the store open until it is killed.
 func TestTypeScriptRelayChild(t *testing.T) {
 	file := os.Getenv(tsChild)
 	if file == "" {
@@ -37,10 +37,10 @@ func TestTypeScriptRelayChild(t *testing.T) {
 		t.Fatal(err)
 	}
 	fmt.Println("open")
-	time.Sleep(time.Hour) // until killed; an empty select would be a deadlock, which ends a process
+	time.Sleep(time.Hour) // wait to be killed; select{} would exit with a deadlock
 }
 
-// startChild runs one of the tests above in a process of its own until it says a line.
+// startChild runs a helper test in a child process and waits until it prints line.
 func startChild(t *testing.T, test, env, line string) (kill func()) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run", "^"+test+"$")
@@ -70,9 +70,8 @@ func startChild(t *testing.T, test, env, line string) (kill func()) {
 	return nil
 }
 
-// TestImportWithAWAL: the store of a relay that runs is refused, whatever --force
-// says; one that was killed is read together with the log that it left, and
-// nothing of it is changed.
+// A running relay's store is refused even with --force. A killed relay's store is read with
+// its WAL, and none of its files change.
 func TestImportWithAWAL(t *testing.T) {
 	t.Parallel()
 	file, dir := newTSStore(t), t.TempDir()
@@ -99,7 +98,7 @@ func TestImportWithAWAL(t *testing.T) {
 	if err := os.Symlink(file, link); err != nil {
 		t.Fatal(err)
 	}
-	o.File = link // SQLite's log stands beside the file, not the link
+	o.File = link // the WAL is beside the file, not the link
 	result, err := importInto(t, o)
 	if err != nil || result.Items != 5 {
 		t.Fatalf("got %d items, %v; want 5", result.Items, err)
@@ -116,8 +115,7 @@ func TestImportWithAWAL(t *testing.T) {
 	}
 }
 
-// TestImportOfAStoreThatWasClosed: a store in the form with a log, which its
-// relay folded when it stopped, is read where it lies.
+// A WAL-mode store that was closed cleanly is read in place, without creating files beside it.
 func TestImportOfAStoreThatWasClosed(t *testing.T) {
 	t.Parallel()
 	file, dir := newTSStore(t, "PRAGMA journal_mode = wal", "DELETE FROM items WHERE seq = 1795161602000"), t.TempDir()
@@ -131,8 +129,7 @@ func TestImportOfAStoreThatWasClosed(t *testing.T) {
 // importSteps are the steps at which an import is killed.
 var importSteps = []string{"source copied", "begun", "first item", "rows copied", "committed", "checked", "synced", "before rename", "renamed"}
 
-// TestImportChild is no test: it imports and says each step, waiting at one of
-// them to be killed.
+// TestImportChild is a helper process that imports and waits at a given step to be killed.
 func TestImportChild(t *testing.T) {
 	file, rest, ok := strings.Cut(os.Getenv(impChild), "|")
 	if !ok {
@@ -143,16 +140,15 @@ func TestImportChild(t *testing.T) {
 	o.step = func(name string) {
 		if name == stop {
 			fmt.Println("at the step")
-			time.Sleep(time.Hour) // until killed; an empty select would be a deadlock, which ends a process
+			time.Sleep(time.Hour) // wait to be killed; select{} would exit with a deadlock
 		}
 	}
 	_, err := importInto(t, o)
 	fmt.Println("ended", err)
 }
 
-// TestCrashImport kills an import at each of its steps: there is no store or the
-// whole one, the source is untouched, and the next import takes away what is
-// left; a start waits for it.
+// TestCrashImport kills an import at each step. The store must be absent or complete, and
+// the next import must remove the leftovers. Until then, Open must refuse the folder.
 func TestCrashImport(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long kill run: see make torture")
@@ -160,7 +156,7 @@ func TestCrashImport(t *testing.T) {
 	t.Parallel()
 	for range tortureRounds(t) {
 		file := newTSStore(t)
-		kill := startChild(t, "TestTypeScriptRelayChild", tsChild+"="+file, "open") // so that a log has to be copied, too
+		kill := startChild(t, "TestTypeScriptRelayChild", tsChild+"="+file, "open") // leaves a WAL, which must be copied too
 		kill()
 		for _, step := range importSteps {
 			dir := t.TempDir()
@@ -190,7 +186,7 @@ func TestCrashImport(t *testing.T) {
 			checkedClose(t, s)
 			wantOnly(t, dir, "relay.db", "relay.lock", "reserve")
 		}
-		// A start makes no empty store in its place, and leaves what tells of it.
+		// Open must neither create an empty store nor remove the interrupted import's files.
 		dir := t.TempDir()
 		startChild(t, "TestImportChild", impChild+"="+file+"|"+dir+"|rows copied", "at the step")()
 		if s, err := Open(t.Context(), testOptions(dir)); !errors.Is(err, ErrCutOff) {
@@ -200,7 +196,7 @@ func TestCrashImport(t *testing.T) {
 	}
 }
 
-// tortureRounds is how often a process is killed at each step.
+// tortureRounds returns how many times to kill a process at each step.
 func tortureRounds(t *testing.T) int {
 	n := 2
 	if v := os.Getenv("MBX_TORTURE_ROUNDS"); v != "" {

@@ -34,7 +34,7 @@ func fixtureKey(t *testing.T) wire.PublicKey {
 	return k.Public()
 }
 
-// newTSStore is a copy of the fixture, changed by statements.
+// newTSStore copies the fixture and runs statements on the copy.
 func newTSStore(t *testing.T, statements ...string) (file string) {
 	t.Helper()
 	file = filepath.Join(t.TempDir(), "relay.db")
@@ -59,7 +59,7 @@ func importOptions(t *testing.T, file, dir string) ImportOptions {
 	return ImportOptions{File: file, Dir: dir, Key: fixtureKey(t), Actor: "test", Now: func() time.Time { return fixtureNow }, Free: ampleDisk}
 }
 
-// importInto imports into dir and answers what Import did.
+// importInto runs Import while holding the lock of o.Dir.
 func importInto(t *testing.T, o ImportOptions) (Imported, error) {
 	t.Helper()
 	o.Lock = mustLock(t, o.Dir)
@@ -95,8 +95,8 @@ func expected(t *testing.T) (e expectedStore) {
 	return e
 }
 
-// TestImportOfTheFixture compares the new store with expected.json, and with what
-// else the TypeScript relay's store holds.
+// TestImportOfTheFixture compares the new store with expected.json and with the fixture's
+// other known contents.
 func TestImportOfTheFixture(t *testing.T) {
 	t.Parallel()
 	dir, want := t.TempDir(), expected(t)
@@ -195,7 +195,7 @@ func TestImportOfTheFixture(t *testing.T) {
 	wantOnly(t, dir, "relay.db", "relay.db-shm", "relay.db-wal", "relay.lock", "reserve")
 }
 
-// wantOnly fails when something else stands in a folder.
+// wantOnly fails the test unless dir contains exactly names.
 func wantOnly(t *testing.T, dir string, names ...string) {
 	t.Helper()
 	if got := dirEntries(t, dir); strings.Join(got, " ") != strings.Join(names, " ") {
@@ -203,7 +203,7 @@ func wantOnly(t *testing.T, dir string, names ...string) {
 	}
 }
 
-// schema1 are the statements that make the fixture a store of schema 1.
+// schema1 holds the statements that downgrade the fixture to schema 1.
 var schema1 = []string{
 	"UPDATE meta SET v = '1' WHERE k = 'schema_version'",
 	"DELETE FROM meta WHERE k IN ('heartbeat', 'expiry_from', 'restored_paths')",
@@ -212,7 +212,6 @@ var schema1 = []string{
 	"ALTER TABLE enc_ads DROP COLUMN host_name",
 }
 
-// TestImportOfSchema1 takes over a store that lacks what schema 2 brought.
 func TestImportOfSchema1(t *testing.T) {
 	t.Parallel()
 	dir, want := t.TempDir(), expected(t)
@@ -243,8 +242,8 @@ func TestImportOfSchema1(t *testing.T) {
 	}
 }
 
-// TestImportOddities tells of what stays behind, adds what only
-// makes a retry a duplicate, and takes over what rotations at the old relay left.
+// An import warns about data that it skips, adds missing dedup rows, and accepts sender
+// lists that the old relay's rotations moved.
 func TestImportOddities(t *testing.T) {
 	t.Parallel()
 	stranger, home := "G3flv64QxS6VsmLG8M7/JF3yU72xBnLhrlePh3fFASo=", "GRSk+RixrMyVG2FtIphVfZFE9hSj/TODWe1qALH5PK8="
@@ -253,7 +252,7 @@ func TestImportOddities(t *testing.T) {
 		"DELETE FROM dedup WHERE item_id LIKE '%B003'",
 		"UPDATE enc_ads SET sig = replace(sig, 'U', 'V')",
 		"UPDATE items SET accepted_at = '2026-11-20T08:00:03.0009Z' WHERE item_id LIKE '%B003'",
-		// home rotated to the stranger's key, which took its list
+		// home rotated to another key, which took over its sender list
 		"UPDATE enrolments SET account = 'acme', revoked_at = CASE host_pubkey WHEN '"+home+"' THEN '2026-11-20T08:00:20.000Z' END",
 		"UPDATE sender_lists SET target_pubkey = '"+stranger+"'",
 	)
@@ -273,7 +272,7 @@ func TestImportOddities(t *testing.T) {
 		if r.What != SignedSenders {
 			return nil
 		}
-		for _, k := range r.Signers { // or no backup of this store would verify
+		for _, k := range r.Signers { // without a valid signer, this store's backups would fail verification
 			if _, err := wire.ParseSenderList(r.Record, r.Sig, k, r.At); err == nil {
 				return nil
 			}
@@ -318,8 +317,7 @@ func TestImportOddities(t *testing.T) {
 	}
 }
 
-// TestImportRefuses has every kind of file that cannot be taken over: each named
-// for what it is, and nothing left behind.
+// Each kind of invalid source gets a specific error and leaves no files.
 func TestImportRefuses(t *testing.T) {
 	t.Parallel()
 	const items = "not a relay store that can be imported: table items, row "
@@ -400,7 +398,7 @@ func TestImportRefuses(t *testing.T) {
 	}
 }
 
-// TestImportRefusesFiles has what is no database, or not whole.
+// TestImportRefusesFiles covers files that are damaged or are not databases.
 func TestImportRefusesFiles(t *testing.T) {
 	t.Parallel()
 	whole := readFile(t, filepath.Join(fixtureDir, "relay.db"))
@@ -438,7 +436,7 @@ func TestImportRefusesFiles(t *testing.T) {
 	}
 }
 
-// TestImportOverwritesNothing: a folder with a store, or with parts of one.
+// An import refuses a folder that has a store or any of its files.
 func TestImportOverwritesNothing(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{FileName, FileName + "-wal", FileName + "-shm"} {
@@ -454,7 +452,7 @@ func TestImportOverwritesNothing(t *testing.T) {
 	}
 }
 
-// TestImportWithoutDiskSpace says so before it begins.
+// An import reports a lack of disk space before it writes anything.
 func TestImportWithoutDiskSpace(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -466,7 +464,7 @@ func TestImportWithoutDiskSpace(t *testing.T) {
 	wantOnly(t, dir, "relay.lock")
 }
 
-// TestImportFails undoes everything when the last word is no.
+// An error from Before, or a cancellation, undoes the whole import.
 func TestImportFails(t *testing.T) {
 	t.Parallel()
 	dir, no := t.TempDir(), errors.New("no")
@@ -490,7 +488,7 @@ func TestImportFails(t *testing.T) {
 	wantOnly(t, dir, "relay.lock")
 }
 
-// TestPreviewImportChangesNothing, not even a folder that is not there.
+// A preview does not even create a missing store folder.
 func TestPreviewImportChangesNothing(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "new")

@@ -22,26 +22,26 @@ import (
 const (
 	lockName       = "relay.lock"
 	lockPoll       = 100 * time.Millisecond // how often a waiter tries again
-	maxHolderBytes = 4 << 10                // bytes read of what a holder wrote
+	maxHolderBytes = 4 << 10                // the most that is read from the lock file
 )
 
-// A Holder says who holds a store's lock. It is information for people: the
-// operating system's lock decides, never this.
+// A Holder describes the process that holds a store's lock. It is only for display: the
+// operating system's lock decides who has the store.
 type Holder struct {
 	PID          int       `json:"pid"`
 	Host         string    `json:"host"`
-	DeploymentID string    `json:"deployment_id,omitempty"` // Railway's; "" elsewhere
+	DeploymentID string    `json:"deployment_id,omitempty"` // set only on Railway
 	Since        time.Time `json:"since"`                   // when the lock was taken
 }
 
 // ThisProcess describes the calling process. Since is left zero: it is filled
 // in when the lock is taken.
 func ThisProcess() Holder {
-	host, _ := os.Hostname() // a nameless host is still described by the rest
+	host, _ := os.Hostname() // the other fields are enough if this fails
 	return Holder{PID: os.Getpid(), Host: host, DeploymentID: os.Getenv("RAILWAY_DEPLOYMENT_ID")}
 }
 
-// String names the holder in a few words, for a line of text.
+// String describes the holder in a few words.
 func (h Holder) String() string {
 	if h.PID == 0 {
 		return "an unknown process"
@@ -60,13 +60,13 @@ func (h Holder) String() string {
 	return b.String()
 }
 
-// LockedError reports that a store's lock was not had in time.
+// LockedError reports that a store's lock could not be acquired in time.
 type LockedError struct {
 	Path   string // the lock file
-	Holder Holder // who has it, as far as is known
+	Holder Holder // zero if unknown
 }
 
-// Error is one line: who holds the store, and what to do next.
+// Error returns one line that names the holder and says what to do.
 func (e *LockedError) Error() string {
 	next := "stop that process"
 	switch {
@@ -78,21 +78,19 @@ func (e *LockedError) Error() string {
 	return fmt.Sprintf("%s is held by %s: %s, then try again", e.Path, e.Holder, next)
 }
 
-// A Lock is the right to write to one store. The operating system keeps it
-// with the open file, so it ends with the process, however that ends. The
-// file stays behind on purpose: removing it would let two processes lock two
-// files of one name.
+// A Lock grants exclusive write access to a store. The operating system releases it when
+// the process ends, even after a crash. The lock file is kept on purpose: removing it would
+// let two processes lock different files with the same name.
 type Lock struct {
 	path        string
 	file        *flock.Flock
 	createdFile bool // there was no lock file before
 }
 
-// AcquireLock takes the lock of the store in dir, waiting up to wait for its
-// holder to let go, and then writes this process into the lock file. When it has to
-// wait, it calls notify (which may be nil) once with the present holder, zero
-// when that is not readable. It returns a *LockedError when the time is up,
-// and ctx's cause when ctx ends first.
+// AcquireLock takes the lock of the store in dir and records this process in the lock file.
+// If the lock is held, it waits up to wait, and calls notify (if set) once with the holder,
+// which is zero if unknown. It returns a *LockedError on timeout, or ctx's cause if ctx
+// ends first.
 func AcquireLock(ctx context.Context, dir string, wait time.Duration, notify func(Holder)) (*Lock, error) {
 	path := filepath.Join(dir, lockName)
 	tick := time.NewTicker(lockPoll)
@@ -124,12 +122,12 @@ func AcquireLock(ctx context.Context, dir string, wait time.Duration, notify fun
 	}
 }
 
-// Made reports whether there was no lock file before this lock: no agentmbx has
-// had the folder's store open yet.
+// Made reports whether taking this lock created the lock file, which means that agentmbx
+// has never opened a store in the folder.
 func (l *Lock) Made() bool { return l.createdFile }
 
-// Undo gives the lock back as if it had never been taken: a lock file that it
-// made goes, too. Who waits for the lock finds that out and makes another.
+// Undo releases the lock, and removes the lock file if taking the lock created it. A
+// waiting process detects the removal and creates a new file.
 func (l *Lock) Undo() error {
 	var err error
 	if l.createdFile {
@@ -138,7 +136,7 @@ func (l *Lock) Undo() error {
 	return errors.Join(err, l.Release())
 }
 
-// Release lets the next process have the store.
+// Release releases the lock.
 func (l *Lock) Release() error {
 	if err := l.file.Close(); err != nil {
 		return fmt.Errorf("release %s: %w", l.path, err)
@@ -146,11 +144,10 @@ func (l *Lock) Release() error {
 	return nil
 }
 
-// ReadHolder reports whether the lock of the store in dir is held right now,
-// and by whom; the Holder is zero when nobody holds it, or when the holder
-// left nothing readable. It asks with a shared lock that it drops at once,
-// which a holder never notices; a process that starts in that very moment
-// tries again at its next turn.
+// ReadHolder reports whether the lock of the store in dir is held, and by which process.
+// The Holder is zero if the lock is free or the lock file is unreadable. ReadHolder briefly
+// takes a shared lock, which does not affect a holder. A process that tries to lock at that
+// moment retries at its next poll.
 func ReadHolder(dir string) (h Holder, held bool, err error) {
 	path := filepath.Join(dir, lockName)
 	if err := checkLockFile(path); err != nil {
@@ -169,7 +166,7 @@ func ReadHolder(dir string) (h Holder, held bool, err error) {
 	return Holder{}, false, f.Close()
 }
 
-// tryLock takes the lock at path, or returns nil when another has it.
+// tryLock takes the lock at path, or returns nil if another process holds it.
 func tryLock(path string) (*Lock, error) {
 	if err := checkLockFile(path); err != nil {
 		return nil, err
@@ -181,13 +178,13 @@ func tryLock(path string) (*Lock, error) {
 		flock.SetPermissions(0o600))
 	ok, err := f.TryLock()
 	if err != nil {
-		return nil, fmt.Errorf("lock the store: %w", owner.Explain(err)) // which names the path
+		return nil, fmt.Errorf("lock the store: %w", owner.Explain(err)) // err already names the path
 	}
 	if !ok {
 		return nil, f.Close()
 	}
-	// Somebody may have replaced the file between our open and our lock: then
-	// the lock we have is on a file that no other process will ever look at.
+	// The file may have been replaced between opening and locking it. The lock would then be
+	// on a file that no other process opens.
 	locked, err := f.Stat()
 	if err == nil {
 		var now fs.FileInfo
@@ -201,8 +198,8 @@ func tryLock(path string) (*Lock, error) {
 	return nil, f.Close()
 }
 
-// checkLockFile refuses what is not a plain file of its own: behind a link,
-// two stores could share one lock, or a lock could overwrite another file.
+// checkLockFile rejects anything but a regular file. With a symbolic link, two stores could
+// share one lock, or locking could overwrite another file.
 func checkLockFile(path string) error {
 	fi, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -217,10 +214,9 @@ func checkLockFile(path string) error {
 	return nil
 }
 
-// writeHolder writes h into the lock file, in place. Nothing depends on it, and the
-// disk may be full, so a failure leaves a lock without a name, not no lock.
-// Opening the file a second time is harmless: a flock belongs to the one open
-// file that took it.
+// writeHolder writes h into the lock file, in place. It ignores errors, because the disk
+// may be full and the lock works without a recorded holder. Opening the file a second time
+// is harmless, because a flock belongs to the open file that took it.
 func (l *Lock) writeHolder(h Holder) {
 	if h.Since.IsZero() {
 		h.Since = time.Now().UTC()
@@ -238,8 +234,8 @@ func (l *Lock) writeHolder(h Holder) {
 	_, _ = f.Write(append(b, '\n'))
 }
 
-// readHolder returns what the lock file says, or a zero Holder when it says
-// nothing that is fit to be shown.
+// readHolder returns the holder in the lock file, or a zero Holder if the contents are
+// invalid or unprintable.
 func readHolder(path string) Holder {
 	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {
@@ -257,7 +253,7 @@ func readHolder(path string) Holder {
 	return h
 }
 
-// isPrintable reports whether s can be printed on a line: no control codes, not long.
+// isPrintable reports whether s is short and free of control characters.
 func isPrintable(s string) bool {
 	return len(s) <= 256 && display.Printable(s)
 }

@@ -15,9 +15,8 @@ import (
 	"time"
 )
 
-// TestLockChild is not a test but the other process of the tests below: it
-// takes the lock of the folder it is given, says so, and holds it until its
-// stdin ends or it is killed.
+// TestLockChild is a helper process. It locks the given folder, prints "locked", and holds
+// the lock until its stdin closes or it is killed.
 func TestLockChild(t *testing.T) {
 	dir := os.Getenv("MBX_LOCK_CHILD_DIR")
 	if dir == "" {
@@ -34,13 +33,13 @@ func TestLockChild(t *testing.T) {
 	}
 }
 
-// lockChild starts a process that holds the lock of dir, and returns once it
-// has it. It is killed, and waited for, by kill or at the end of the test.
+// lockChild starts a process and waits until it holds the lock of dir. Calling kill, or the
+// end of the test, kills the process and waits for it.
 func lockChild(t *testing.T, dir string) (pid int, kill func()) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^TestLockChild$")
 	cmd.Env = append(os.Environ(), "MBX_LOCK_CHILD_DIR="+dir, "RAILWAY_DEPLOYMENT_ID=dep-1")
-	if _, err := cmd.StdinPipe(); err != nil { // kept open: the child waits for its end
+	if _, err := cmd.StdinPipe(); err != nil { // kept open, because the child exits on EOF
 		t.Fatal(err)
 	}
 	out, err := cmd.StdoutPipe()
@@ -91,7 +90,7 @@ func TestLockTakenOverFromKilledProcess(t *testing.T) {
 	l, err := AcquireLock(t.Context(), dir, 30*time.Second, func(h Holder) {
 		reported = append(reported, h)
 		killed = time.Now()
-		kill() // SIGKILL, only now that somebody waits
+		kill() // SIGKILL, now that AcquireLock is waiting
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -220,8 +219,8 @@ func TestLockRefusesNonRegularFiles(t *testing.T) {
 	}
 }
 
-// A lock file that was removed and made again under a waiter's feet must not
-// leave two holders that each lock a file of their own.
+// If the lock file is removed and created again, releasing the old lock must not affect the
+// new one.
 func TestLockFileReplaced(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, lockName)
@@ -234,7 +233,7 @@ func TestLockFileReplaced(t *testing.T) {
 	}
 	l := mustLock(t, dir)
 	defer mustRelease(t, l)
-	mustRelease(t, old) // its file is gone: this must not free the new one
+	mustRelease(t, old) // must not release the lock on the new file
 	if l, err := tryLock(path); l != nil || err != nil {
 		t.Errorf("got %v, %v; want the lock still held", l, err)
 	}

@@ -16,7 +16,7 @@ func addAlert(text string) storeChange {
 	return func(tx store.Tx) error { return tx.AddAlert(store.Alert{At: early, Kind: "kind", Text: text}) }
 }
 
-// putDelivery is a delivery in a state, since a time.
+// putDelivery stores a delivery that entered state at the given time.
 func putDelivery(id, state string, at time.Time) storeChange {
 	d := store.Delivery{ID: id, Channel: "ops", Kind: "kind", Text: "text of " + id, Alerts: 1, State: state, CreatedAt: early}
 	switch state {
@@ -41,8 +41,8 @@ func pruneDeliveries(ids ...string) storeChange {
 	}
 }
 
-// wantAlerts compares what is to be told: the texts of the alerts, and of each delivery
-// its id, its state and the minutes since when.
+// wantAlerts checks the alerts' texts, and each delivery's ID, state and time in minutes
+// after early.
 func wantAlerts(t *testing.T, s *Store, alerts string, want ...string) {
 	t.Helper()
 	var texts, got []string
@@ -69,8 +69,8 @@ func wantAlerts(t *testing.T, s *Store, alerts string, want ...string) {
 	}
 }
 
-// What a person has to look at is what it was before the restore: nothing of it is
-// lost with the backup, and nothing that was settled comes back.
+// A restore loses no alert or delivery that needs attention, and brings back none that was
+// settled.
 func TestMergeAlerts(t *testing.T) {
 	t.Parallel()
 	const pending, sending, sent, failed, review, discarded = store.DeliveryPending, store.DeliverySending, store.DeliveryDelivered, store.DeliveryFailed, store.DeliveryReview, store.DeliveryDiscarded
@@ -79,7 +79,7 @@ func TestMergeAlerts(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		after   storeChange
-		current func(t *testing.T, current string) string // nil: the store that went on
+		current func(t *testing.T, current string) string // nil uses the store that the backup came from
 		alerts  string
 		want    []string
 		carried [2]int // alerts, deliveries
@@ -115,7 +115,7 @@ func TestMergeAlerts(t *testing.T) {
 	}
 }
 
-// A backup of an earlier schema has nothing of them, and takes over all there is.
+// A backup whose schema has no alerts gets all those of the replaced store.
 func TestMergeAlertsIntoAnOlderBackup(t *testing.T) {
 	t.Parallel()
 	current := unrelatedStore(t, late, inSequence(addAlert("new"), putDelivery("a", store.DeliveryReview, late)))
@@ -125,8 +125,8 @@ func TestMergeAlertsIntoAnOlderBackup(t *testing.T) {
 	}
 }
 
-// The store that a restore replaced can be restored itself: what it had to send was
-// sent since, or stands in the store that took it over.
+// Restoring the store that an earlier restore replaced must not send its alerts again. They
+// were either sent since, or are merged from the current store.
 func TestMergeAlertsOnRollback(t *testing.T) {
 	t.Parallel()
 	before := inSequence(enrolThreeHosts, appendLog("backup", "{}", early))
@@ -145,7 +145,7 @@ func TestMergeAlertsOnRollback(t *testing.T) {
 			current = ""
 		}
 		back, _ := mustRenew(t, path, current, Renewal{Epoch: "back"})
-		if lost { // nobody knows what was sent
+		if lost { // it is unknown which were sent
 			wantAlerts(t, back, "", "c needs-review 60")
 			continue
 		}

@@ -10,8 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
-// putDenyList is a deny list of the issuer's that was taken, with an entry for a host
-// and one for a credential.
+// putDenyList stores an issuer's deny list with one host entry and one credential entry.
 func putDenyList(id string, iat time.Time) storeChange {
 	return func(tx store.Tx) error {
 		return errors.Join(
@@ -34,8 +33,8 @@ func wantDenyList(t *testing.T, r store.Reader, id string, iat time.Time) {
 	}
 }
 
-// Whom the replaced store denies stays denied, and no list that it took is taken
-// again, however old the backup is.
+// However old the backup is, the replaced store's denials remain, and its deny lists are
+// not applied a second time.
 func TestMergeDenyLists(t *testing.T) {
 	t.Parallel()
 	again := func(id string, iat, expires time.Time) storeChange {
@@ -46,7 +45,7 @@ func TestMergeDenyLists(t *testing.T) {
 	for _, tt := range []struct {
 		name          string
 		before, after storeChange
-		other         storeChange // of a store that did not go on from the backup
+		other         storeChange // builds an unrelated replaced store
 		carried       int
 		newest        string
 	}{
@@ -89,8 +88,7 @@ func TestMergeDenyLists(t *testing.T) {
 	}
 }
 
-// The replaced store may be of a schema before deny lists: whom it denies stays
-// denied, whom it revoked stays revoked.
+// Denials and revocations are merged even from a store whose schema predates deny lists.
 func TestMergeDenialsOfSchema3(t *testing.T) {
 	t.Parallel()
 	const dump = "testdata/schema_003.sql"
@@ -129,8 +127,8 @@ func TestMergeDenialsOfSchema3(t *testing.T) {
 	}
 }
 
-// A host that was denied since the backup stays so under the key that it had then
-// and under those that it was rotated to.
+// A host that was denied after the backup stays denied under its old key and under the keys
+// that it rotated to.
 func TestMergeDenialOfARotatedHost(t *testing.T) {
 	t.Parallel()
 	session := func(label, client string) storeChange {
@@ -161,7 +159,7 @@ func TestMergeDenialOfARotatedHost(t *testing.T) {
 	})
 }
 
-// The issuer's keys are those of the replaced store: one that left them since the
+// The issuer's keys come from the replaced store, so a key that was withdrawn after the
 // backup does not come back.
 func TestMergeIssuerKeys(t *testing.T) {
 	t.Parallel()

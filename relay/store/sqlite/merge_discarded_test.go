@@ -9,13 +9,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// itemsReceipt is what the log says of an item that was discarded or released.
+// itemsReceipt returns the log entry for a discarded or released item.
 func itemsReceipt(op, target, sender, id string) string {
 	return fmt.Sprintf(`{"v":1,"type":"relay-%s","at":"x","actor":"ops","reason":"why not","items":1,"groups":[{"target":"%s","sender":"%s","kind":"envelope","bytes":300,"items":[{"seq":1,"id":"%s"}]}]}`,
 		op, key(target), key(sender), id)
 }
 
-// discard drops a queued item as an operator does, by way of the quarantine.
+// discard holds a queued item and then drops it, as an operator's discard does.
 func discard(target, sender, id string) storeChange {
 	return inSequence(holdItem(target, id, late, "ops"), discardHeld(target, sender, id))
 }
@@ -36,14 +36,14 @@ func discardHeld(target, sender, id string) storeChange {
 	}
 }
 
-// What an operator discarded after the backup does not come back into a queue.
+// An item that was discarded after the backup is not queued again.
 func TestMergeDiscarded(t *testing.T) {
 	t.Parallel()
 	mailed := inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), pushItem("beta", "alpha", "m2"), pushItem("beta", "gamma", "m3"), appendLog("backup", "{}", early))
 	for _, c := range []struct {
 		name           string
 		before, after  storeChange
-		again, held    int // discarded, held
+		again, held    int // expected Discarded and Held
 		warns          int
 		target         string
 		queued, inHeld []string

@@ -12,8 +12,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// putEvent is an event of the relay's own about something, brought to a state; of no
-// state it is one that nobody has claimed.
+// putEvent adds an event if it is missing, and moves it to state. An empty state leaves it
+// unclaimed.
 func putEvent(about, state string, at time.Time) storeChange {
 	return func(tx store.Tx) error {
 		list, err := eventsIn(tx)
@@ -31,7 +31,7 @@ func putEvent(about, state string, at time.Time) storeChange {
 	}
 }
 
-// eventsIn lists all that is not delivered.
+// eventsIn lists the undelivered events.
 func eventsIn(r store.Reader) ([]store.Evidence, error) {
 	due, err := r.DueEvidence(restoreTime, 1000)
 	stale, err2 := r.StaleEvidence(restoreTime.Add(time.Hour), 1000)
@@ -39,7 +39,7 @@ func eventsIn(r store.Reader) ([]store.Evidence, error) {
 	return slices.Concat(due, stale, poison), errors.Join(err, err2, err3)
 }
 
-// wantEvents compares what is not delivered, and how many events are.
+// wantEvents checks the undelivered events and the number of delivered ones.
 func wantEvents(t *testing.T, s *Store, delivered int64, want ...string) {
 	t.Helper()
 	var got []string
@@ -62,8 +62,8 @@ func wantEvents(t *testing.T, s *Store, delivered int64, want ...string) {
 	}
 }
 
-// A copy keeps what was not delivered, as it stands, also one without alerts. Nothing
-// changes in the store that is copied.
+// A copy, even a redacted one, keeps undelivered events in their current state. The source
+// store does not change.
 func TestCopyOmitsDeliveredEvidence(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(t.TempDir()))
@@ -81,8 +81,8 @@ func TestCopyOmitsDeliveredEvidence(t *testing.T) {
 	wantEvents(t, s, 1, left...)
 }
 
-// What was delivered is not projected again after a restore, and what waited for a
-// person still does.
+// After a restore, delivered events are not projected again, and poison events still wait
+// for the operator.
 func TestMergeEvidence(t *testing.T) {
 	t.Parallel()
 	const failed, poison, delivered = store.EvidenceFailed, store.EvidencePoison, store.EvidenceDelivered
@@ -91,7 +91,7 @@ func TestMergeEvidence(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		after   storeChange
-		current func(t *testing.T, current string) string // nil: the store that went on
+		current func(t *testing.T, current string) string // nil uses the store that the backup came from
 		want    []string
 		carried int
 	}{
@@ -122,8 +122,9 @@ func TestMergeEvidence(t *testing.T) {
 	}
 }
 
-// What is about a host that only the replaced store knew is the relay's from then on: it
-// would be taken for deleted until the host enrols again. What was deleted stays so.
+// Events about a host that only the replaced store knew are fenced by the relay's key.
+// Otherwise the host would count as deleted until it enrols again. Revoked hosts stay
+// deleted.
 func TestMergeEvidenceOfUnknownHosts(t *testing.T) {
 	t.Parallel()
 	about := func(labels ...string) storeChange {
@@ -164,7 +165,7 @@ func TestMergeEvidenceOfUnknownHosts(t *testing.T) {
 	})
 }
 
-// A backup of an earlier schema has none, and takes over all there is.
+// A backup whose schema has no evidence gets all that of the replaced store.
 func TestMergeEvidenceIntoAnOlderBackup(t *testing.T) {
 	t.Parallel()
 	current := unrelatedStore(t, late, inSequence(putEvent("a", "", late), putEvent("b", store.EvidencePoison, late)))
@@ -174,8 +175,8 @@ func TestMergeEvidenceIntoAnOlderBackup(t *testing.T) {
 	}
 }
 
-// The store that a restore replaced can be restored itself: what it had to project was
-// projected since, or stands in the store that took it over. The restore is an event.
+// Restoring the store that an earlier restore replaced takes each event's state from the
+// current store, including the event that records the first restore.
 func TestMergeEvidenceOnRollback(t *testing.T) {
 	t.Parallel()
 	copied, old := backupAndStore(t, inSequence(enrolThreeHosts, appendLog("backup", "{}", early)), inSequence(putEvent("a", "", late), putEvent("b", "", late), putEvent("c", store.EvidenceDelivered, late)))
@@ -192,7 +193,7 @@ func TestMergeEvidenceOnRollback(t *testing.T) {
 			current = ""
 		}
 		back, _ := mustRenew(t, path, current, Renewal{Epoch: "back"})
-		if lost { // nobody knows what was projected: the sink does
+		if lost { // it is unknown which were projected, but sinks recognise duplicates
 			wantEvents(t, back, 0, "a pending 0", "b pending 0")
 			continue
 		}

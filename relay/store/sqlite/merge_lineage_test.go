@@ -13,8 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// The log goes on: with the old ids where the replaced store is a continuation of
-// the backup, in the order of time where it is not.
+// The merged log keeps its IDs if the replaced store descends from the backup. Otherwise it
+// is sorted by time.
 func TestMergeLog(t *testing.T) {
 	t.Parallel()
 	texts := func(t *testing.T, s *Store) (list []string) {
@@ -78,8 +78,7 @@ func TestMergeLog(t *testing.T) {
 	})
 }
 
-// What a store denies that did not go on from the backup adds to what the backup
-// denies, and so do its held items and its runs.
+// The denials, held items and job runs of an unrelated store are added to the backup's.
 func TestMergeFromAnotherStore(t *testing.T) {
 	t.Parallel()
 	copied, _ := backupAndStore(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), addDenial("aa", "op", "one"), addDenial("bb", "op", "two"), appendLog("one", "{}", early),
@@ -98,7 +97,7 @@ func TestMergeFromAnotherStore(t *testing.T) {
 			}
 		}
 		wantQueue(t, r, "beta", "m1")
-		wantHeld(t, r, "astray gamma2 op", "new beta op") // the latter under another number: m1 has the one it had
+		wantHeld(t, r, "astray gamma2 op", "new beta op") // "new" gets another seq, because m1 has its old one
 		for _, job := range []string{"backup", "drill"} {
 			if _, err := r.LastRun(job, store.OutcomeOK); err != nil {
 				t.Errorf("%s: %v; want the history of both", job, err)
@@ -114,8 +113,8 @@ func TestMergeFromAnotherStore(t *testing.T) {
 	})
 }
 
-// A number that was ever given to a denial names that one or none after a restore:
-// who has it on a screen, or in a script, unblocks no other host.
+// A restore never gives a denial's ID to another denial, so that an ID on a screen or in a
+// script cannot unblock the wrong host.
 func TestMergeKeepsDenialIDs(t *testing.T) {
 	t.Parallel()
 	gone := func(ids ...int64) storeChange {
@@ -141,7 +140,7 @@ func TestMergeKeepsDenialIDs(t *testing.T) {
 	for _, tt := range []struct {
 		name          string
 		before, after storeChange
-		other         storeChange // of a store that did not go on from the backup
+		other         storeChange // builds an unrelated replaced store
 		want          string
 		next          int64
 	}{
@@ -174,8 +173,7 @@ func TestMergeKeepsDenialIDs(t *testing.T) {
 	}
 }
 
-// Of two denials of one subject, in stores that did not go on from each other,
-// the one that lasts longer decides until when.
+// If unrelated stores deny the same subject, the later end time wins.
 func TestMergeKeepsTheLaterEndOfADenial(t *testing.T) {
 	t.Parallel()
 	until := func(ends ...time.Time) storeChange {
@@ -208,8 +206,8 @@ func TestMergeKeepsTheLaterEndOfADenial(t *testing.T) {
 	}
 }
 
-// A store that was restored from an older backup since is of the same birth as a
-// newer backup, and does not know what that denies: its silence lifts nothing.
+// A store that was restored from an older backup has the same creation time as a newer
+// backup, but lacks its denials. That must not count as lifting them.
 func TestMergeKeepsDenialsUnknownToTheReplacedStore(t *testing.T) {
 	t.Parallel()
 	o := testOptions(t.TempDir())
@@ -232,8 +230,8 @@ func TestMergeKeepsDenialsUnknownToTheReplacedStore(t *testing.T) {
 	})
 }
 
-// Restoring the replaced store brings it back as it was, and nothing that was
-// taken away in between comes back with it.
+// Restoring the replaced store brings it back as it was, without bringing back access that
+// was revoked.
 func TestRollbackMergesNothingTwice(t *testing.T) {
 	t.Parallel()
 	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), putSenderList("beta", early, "alpha")),
@@ -263,8 +261,8 @@ func TestRollbackMergesNothingTwice(t *testing.T) {
 	})
 }
 
-// Between stores that did not go on from each other the signed time of an ad
-// tells which is newer, and when it was received only where none is told.
+// Between unrelated stores, the signed time decides which advertisement is newer. The time
+// of receipt decides only if the signed times are missing or equal.
 func TestMergeEncKeysOfAnotherStore(t *testing.T) {
 	t.Parallel()
 	signed := func(iat time.Time, more string) string {

@@ -17,14 +17,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Times of the stories here: the backup is taken between the first two.
+// Times used by the merge tests. The backup is taken between early and late.
 var (
 	early       = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 	late        = early.Add(time.Hour)
 	restoreTime = early.Add(48 * time.Hour)
 )
 
-// storeChange is a write in a story; it may run more than once.
+// storeChange is a write in a test. It may run more than once.
 type storeChange func(tx store.Tx) error
 
 func inSequence(parts ...storeChange) storeChange {
@@ -90,7 +90,7 @@ func appendLog(op, receipt string, at time.Time) storeChange {
 	return func(tx store.Tx) error { return tx.AppendLog(at, op, []byte(receipt)) }
 }
 
-// holdItem holds an item of a queue by its id.
+// holdItem holds the queued item with the given ID.
 func holdItem(target, id string, at time.Time, actor string) storeChange {
 	return func(tx store.Tx) error {
 		seq := int64(0)
@@ -127,7 +127,7 @@ func finishedRun(job string, at time.Time) storeChange {
 	}
 }
 
-// rawTx is a transaction that reaches below the contract.
+// rawTx gives tests access to more than store.Tx offers, such as raw SQL.
 type rawTx struct{ *tx }
 
 func (t *rawTx) sql(q string, args ...any) error { _, err := t.Conn.Exec(q, args...); return err }
@@ -144,8 +144,8 @@ func applyChanges(t *testing.T, s *Store, stories ...storeChange) {
 	}
 }
 
-// backupAndStore tells a story with a backup in its middle, and answers the backup and
-// the store that went on, both at rest.
+// backupAndStore applies before, takes a backup and applies after. It returns the paths of
+// the backup and of the closed store.
 func backupAndStore(t *testing.T, before, after storeChange) (copied, current string) {
 	t.Helper()
 	o := testOptions(t.TempDir())
@@ -166,7 +166,7 @@ func checkpointedFile(t *testing.T, dir string) string {
 	return path
 }
 
-// unrelatedStore is a store of its own, as one that was begun anew after a loss.
+// unrelatedStore returns the path of a separate store, like one created after data loss.
 func unrelatedStore(t *testing.T, at time.Time, parts storeChange) string {
 	t.Helper()
 	o := testOptions(t.TempDir())
@@ -177,7 +177,7 @@ func unrelatedStore(t *testing.T, at time.Time, parts storeChange) string {
 	return checkpointedFile(t, o.Dir)
 }
 
-// mustRenew renews the copy and opens what it became.
+// mustRenew calls Renew on the copy and opens the result.
 func mustRenew(t *testing.T, copied, current string, r Renewal) (*Store, Carried) {
 	t.Helper()
 	if r.Epoch == "" {
@@ -219,7 +219,6 @@ func mustRenew(t *testing.T, copied, current string, r Renewal) (*Store, Carried
 	return mustOpen(t, testOptions(dir)), done
 }
 
-// mustView runs fn over a store.
 func mustView(t *testing.T, s *Store, fn func(r store.Reader) error) {
 	t.Helper()
 	if err := s.View(context.Background(), fn); err != nil {
@@ -246,7 +245,7 @@ func wantQueue(t *testing.T, r store.Reader, target string, want ...string) {
 	}
 }
 
-// wantHeld compares what is held: id, target and actor of each.
+// wantHeld checks the ID, target and actor of each held item.
 func wantHeld(t *testing.T, r store.Reader, want ...string) {
 	t.Helper()
 	var got []string

@@ -32,7 +32,7 @@ func TestMerge(t *testing.T) {
 		{name: "E1 a revocation, a longer list, two more messages",
 			before: inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), putSenderList("beta", early, "alpha"), putEncKeys("beta", "one", early)),
 			after: inSequence(pushItem("beta", "alpha", "m4"), pushItem("beta", "alpha", "m5"), revokeHost("gamma", late),
-				putSenderList("beta", late, "alpha", "delta"), putEncKeys("beta", "one", late)), // published again as it was
+				putSenderList("beta", late, "alpha", "delta"), putEncKeys("beta", "one", late)), // published again unchanged
 			want: Carried{Revocations: 1, SenderLists: 1, SeqFloors: 1, NewerMail: 2},
 			check: func(t *testing.T, r store.Reader) {
 				e, err := r.Enrolment(key("gamma"))
@@ -136,7 +136,7 @@ func TestMerge(t *testing.T) {
 			}},
 		{name: "a rotation whose name is taken in the backup", warns: 1,
 			before: inSequence(enrolAs("beta", "mac", ""), enrolAs("beta2", "other", "acct"), enrolAs("gamma", "mac", "acct"), pushItem("beta", "alpha", "m1")),
-			after:  inSequence(enrolAs("gamma", "renamed", "acct"), rotateKey("beta", "beta2", late)), // gamma's new name is an enrolment, which is not carried
+			after:  inSequence(enrolAs("gamma", "renamed", "acct"), rotateKey("beta", "beta2", late)), // renaming gamma is an enrolment, which is not merged
 			want:   Carried{Rotations: 1, SeqFloors: 1},
 			check: func(t *testing.T, r store.Reader) {
 				wantLive(t, r, "beta", false)
@@ -234,8 +234,8 @@ func TestMerge(t *testing.T) {
 	}
 }
 
-// When hosts were seen is the backup's own; a key that only the replaced store
-// knew is found by its fingerprint, and what is held is counted.
+// Last-seen times come from the backup. A key that only the replaced store knew can be
+// found by fingerprint, and held items are counted.
 func TestMergeKeepsAdminData(t *testing.T) {
 	t.Parallel()
 	seen := func(label string, at time.Time) storeChange {

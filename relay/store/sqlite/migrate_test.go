@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
-// releasedSchemas are dumps of stores as binaries of each schema wrote them.
+// releasedSchemas returns the paths of SQL dumps written by the binary of each older schema.
 func releasedSchemas(t *testing.T) []string {
 	t.Helper()
 	dumps, err := filepath.Glob("testdata/schema_*.sql")
@@ -26,7 +26,7 @@ func releasedSchemas(t *testing.T) []string {
 	return dumps
 }
 
-// restoreDump makes the store of a dump in a folder of its own.
+// restoreDump creates a store from a dump, in a new folder.
 func restoreDump(t *testing.T, dump string) (dir string) {
 	t.Helper()
 	dir = memDir(t)
@@ -48,14 +48,14 @@ func restoreDump(t *testing.T, dump string) (dir string) {
 	return dir
 }
 
-// rowsOf are the rows of a table by the columns that were asked for.
+// rowsOf holds selected columns of a table's rows.
 type rowsOf struct {
 	columns []string
 	rows    []string
 }
 
-// content lists the rows of all tables, save for the number of the schema; of a
-// table that is in before, its columns of then.
+// content lists the rows of all tables, except the schema version. For a table that is in
+// before, it reads the same columns.
 func content(t *testing.T, c *conn, before map[string]rowsOf) map[string]rowsOf {
 	t.Helper()
 	read := func(query string, args ...any) (list []string) {
@@ -88,8 +88,8 @@ func contentAt(t *testing.T, dir string, before map[string]rowsOf) map[string]ro
 	return content(t, c, before)
 }
 
-// sameRows fails the test unless all that stood before stands there now. Totals
-// and sequences may have become more.
+// sameRows fails the test unless the tables in before have the same rows in after. Only
+// totals and sqlite_sequence may gain rows.
 func sameRows(t *testing.T, when string, before, after map[string]rowsOf) {
 	t.Helper()
 	for _, table := range slices.Sorted(maps.Keys(before)) {
@@ -103,8 +103,7 @@ func sameRows(t *testing.T, when string, before, after map[string]rowsOf) {
 	}
 }
 
-// A store of any earlier schema is brought to the newest with all it holds, and
-// goes on as one that was made with it.
+// A store of any older schema is migrated with all its data, and then works like a new one.
 func TestReleasedSchemasAreMigrated(t *testing.T) {
 	t.Parallel()
 	newest, err := NewestSchema()
@@ -142,7 +141,7 @@ func TestReleasedSchemasAreMigrated(t *testing.T) {
 	}
 }
 
-// checkStillUsable does with a dumped store what came with later schemas.
+// checkStillUsable exercises the features of later schemas on a store made from a dump.
 func checkStillUsable(t *testing.T, s *Store) {
 	t.Helper()
 	alpha, beta := storetest.Key("alpha"), storetest.Key("beta")
@@ -180,7 +179,7 @@ func checkStillUsable(t *testing.T, s *Store) {
 				t.Errorf("fingerprint of %s: got %+v, %v; want it found", label, list, err)
 			}
 		}
-		first := at.AddDate(0, 0, -1) // of all that the dumps hold
+		first := at.AddDate(0, 0, -1) // the earliest time in the dumps
 		for what, want := range map[[2]string]string{{"fp", ""}: "blocked", {"x", "client"}: "listed", {"x", ""}: ""} {
 			if d, err := r.Denied(what[0], what[1], first); ignoreNotFound(err) != nil || d.Reason != want {
 				t.Errorf("denial of %q: got %+v, %v; want reason %q", what, d, err, want)
@@ -197,7 +196,7 @@ func checkStillUsable(t *testing.T, s *Store) {
 	})
 }
 
-// What schema 2 held is counted as held, and can be released.
+// Items held under schema 2 are counted as held, and can be released.
 func TestHeldItemsOfSchema2(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(restoreDump(t, "testdata/schema_002.sql")))
@@ -229,8 +228,7 @@ func TestHeldItemsOfSchema2(t *testing.T) {
 	}
 }
 
-// What schema 3 denied is denied, and a number that it gave to a denial that was
-// removed is given to no other.
+// Denials from schema 3 still apply, and the IDs of removed ones are not reused.
 func TestDenialsOfSchema3(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(restoreDump(t, "testdata/schema_003.sql")))
@@ -294,7 +292,7 @@ func TestMigrationFailsWhole(t *testing.T) {
 					continue
 				}
 				if applied && (strings.HasPrefix(query, "SELECT") || strings.HasPrefix(query, "PRAGMA")) {
-					continue // a read takes no place
+					continue // a read has no effect to apply
 				}
 				what := fmt.Sprintf("%s: statement %d (applied %v) %.30q", filepath.Base(dump), at, applied, query)
 				f, dir, err := try(at, applied)
@@ -330,7 +328,7 @@ func TestMigrationFailsWhole(t *testing.T) {
 				}
 			}
 		}
-		if writes < 4 && !runsSample() { // begin, the schema, its number, commit
+		if writes < 4 && !runsSample() { // BEGIN, the schema, its version, COMMIT
 			t.Errorf("%s: got %d writes of a migration; want more", dump, writes)
 		}
 	}

@@ -14,10 +14,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// Fold makes the database at path, which no process has open, one finished file:
-// what its log or journal holds goes into it, and nothing stands beside it.
-// A crash leaves the same store, folded or not, and so does an error that is
-// Unwritable.
+// Fold checkpoints the WAL or recovers the journal of the database at path, leaving a
+// single file. No process may have it open. After a crash, or an error for which Unwritable
+// is true, the store's contents are intact, whether or not it was checkpointed.
 func Fold(path string) (err error) {
 	if _, err := dbfile.CheckFormat(path); err != nil {
 		return err
@@ -46,9 +45,9 @@ func removeWAL(c *conn) error {
 	return nil
 }
 
-// RestoredPaths are the paths that MBX_RELAY_RESTORE_FROM restored into the
-// store in dir, and when. The caller holds the store's lock, and nobody has the
-// store open. Where there is no store there are none.
+// RestoredPaths returns the paths that MBX_RELAY_RESTORE_FROM restored into the store in
+// dir, with their times, or nil if there is no store. The caller must hold the store's
+// lock, and the store must be closed.
 func RestoredPaths(dir string) (paths map[string]time.Time, err error) {
 	exists, err := Exists(dir)
 	if err != nil || !exists {
@@ -65,15 +64,15 @@ func RestoredPaths(dir string) (paths map[string]time.Time, err error) {
 	return paths, err
 }
 
-// InfoAtRest is what the store in dir knows of itself, whatever its key and its
-// schema. The caller holds the store's lock, and nobody has the store open.
+// InfoAtRest returns the metadata of the store in dir, whatever its key and schema. The
+// caller must hold the store's lock, and the store must be closed.
 func InfoAtRest(dir string) (in store.Info, err error) {
 	err = readOffline(dir, func(r reader) (err error) { in, err = r.Info(); return err })
 	return in, err
 }
 
-// LookAtRest is InfoAtRest of a store that this version is to serve: it answers
-// ErrNewerSchema for one that it cannot.
+// LookAtRest is like InfoAtRest, but returns ErrNewerSchema if this version cannot serve
+// the store.
 func LookAtRest(dir string) (store.Info, error) {
 	in, err := InfoAtRest(dir)
 	if err != nil {
@@ -82,7 +81,7 @@ func LookAtRest(dir string) (store.Info, error) {
 	return in, dbfile.TranslateError(dbfile.CheckSchema(in.Schema), filepath.Join(dir, FileName))
 }
 
-// readOffline reads a store that nobody has open, with what its log holds.
+// readOffline reads a closed store, including the commits in its WAL.
 func readOffline(dir string, fn func(reader) error) (err error) {
 	path := filepath.Join(dir, FileName)
 	if err := dbfile.CheckHeader(path); err != nil {
@@ -106,7 +105,7 @@ func MakeFolder(dir string) error {
 	return safefile.SyncParents(dir)
 }
 
-// Sidecars are the files that may stand beside a database and belong to it.
+// Sidecars returns the WAL, WAL index and journal files that exist beside the database at path.
 func Sidecars(path string) (list []string, err error) {
 	for _, suffix := range []string{"-wal", "-shm", "-journal"} {
 		switch _, err := os.Lstat(path + suffix); {

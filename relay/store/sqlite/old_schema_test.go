@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
-// modifiedDump is a dumped store that a statement has changed, at rest.
+// modifiedDump creates a store from a dump, runs queries on it and returns its path.
 func modifiedDump(t *testing.T, dump string, queries ...string) string {
 	t.Helper()
 	dir := restoreDump(t, dump)
@@ -35,8 +35,8 @@ func openFile(t *testing.T, path string) *File {
 	return f
 }
 
-// A file of an earlier schema sums up to what the binaries of that schema said,
-// whose receipts are beside the backups, and to what it has once it is migrated.
+// A file of an older schema has the digests that older binaries wrote into backup
+// manifests. Migration does not change them.
 func TestContentsOfOlderSchemas(t *testing.T) {
 	t.Parallel()
 	sums := map[string]string{
@@ -67,8 +67,8 @@ func TestContentsOfOlderSchemas(t *testing.T) {
 	}
 }
 
-// A file of an earlier schema is read as it is: its hosts, and who signed a list
-// that a rotation moved before it was imported.
+// A file of an older schema can be read without migration, including its hosts and the
+// signer of a sender list that a rotation moved before an import.
 func TestFilesOfOlderSchemas(t *testing.T) {
 	t.Parallel()
 	mallory := storetest.Key("mallory")

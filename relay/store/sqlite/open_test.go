@@ -22,14 +22,13 @@ import (
 
 var relayKey = storetest.Key("relay")
 
-// testOptions are those of a store whose clock stands still and whose seqs
-// begin at 1.
+// testOptions returns options with a fixed clock and seqs that start at 1.
 func testOptions(dir string) Options {
 	now := time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 	return Options{Dir: dir, Key: relayKey, Now: func() time.Time { return now }, SeqNow: func() int64 { return 0 }, Free: ampleDisk}
 }
 
-// mustOpen opens a store; the test's end checks and closes it.
+// mustOpen opens a store, which is checked and closed when the test ends.
 func mustOpen(t *testing.T, o Options) *Store {
 	t.Helper()
 	s, err := openQuickly(t, o)
@@ -225,7 +224,7 @@ func TestRefusals(t *testing.T) {
 	checkedClose(t, s)
 	ownBytes := readFile(t, filepath.Join(own, FileName))
 
-	// change makes a store's file over by SQL, in the rollback form that other
+	// made runs SQL on a file and returns its bytes, in the rollback journal mode that other
 	// programs use.
 	made := func(path string, sql ...string) []byte {
 		c, err := dbfile.Open(path, "rwc", nil)
@@ -291,7 +290,7 @@ func TestRefusals(t *testing.T) {
 					}
 				}
 			}
-			// Nothing holds the folder any more.
+			// The failed Open must have released the lock.
 			_, held, err := ReadHolder(dir)
 			if held || err != nil {
 				t.Errorf("lock: got held %v, %v; want it free", held, err)
@@ -348,7 +347,7 @@ func TestOpenWithoutKeyCreatesNothing(t *testing.T) {
 	}
 }
 
-// A crash may leave any of these of a store that was just being made.
+// A crash while a store is being created can leave any of these files.
 func TestHalfMadeStoreIsCompleted(t *testing.T) {
 	t.Parallel()
 	header := filepath.Join(t.TempDir(), "h")
@@ -389,13 +388,13 @@ func TestHalfMadeStoreIsCompleted(t *testing.T) {
 	}
 }
 
-// The first commit of a store may stand in its log alone when it is killed:
-// the file's own header then names no program.
+// After a kill, a store's first commit may be only in its WAL. The file's header then has
+// no application ID.
 func TestStoreOnlyInItsWALIsRecognised(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(t.TempDir()))
 	mustInsert(t, s, "a", "1")
-	dir := t.TempDir() // what a kill at this moment leaves
+	dir := t.TempDir() // gets the files that a kill would leave now
 	for _, suffix := range []string{"", "-wal"} {
 		writeFile(t, filepath.Join(dir, FileName+suffix), readFile(t, s.path+suffix))
 	}
@@ -438,7 +437,7 @@ func TestSecondOpenWaitsForTheFirst(t *testing.T) {
 	if !errors.As(err, &locked) || locked.Holder.PID != os.Getpid() {
 		t.Errorf("without waiting: got %v; want a *LockedError that names this process", err)
 	}
-	mustInsert(t, s, "a", "1") // and it did no harm
+	mustInsert(t, s, "a", "1") // the first store still works
 	o.LockWait = time.Minute
 	reported := 0
 	o.Waiting = func(h Holder) {
@@ -466,7 +465,7 @@ func TestVersions(t *testing.T) {
 	}
 }
 
-// Opening a store writes nothing to it: a start on a full disk has no room to.
+// Opening a store must not write to it, because the disk may be full.
 func TestOpenWritesNothing(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testOptions(t.TempDir()))

@@ -12,8 +12,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// What runs while others wait finds its rows by an index and never sorts: each
-// call's statements are caught as they are sent and explained.
+// Statements that run while other callers wait must use an index and never sort. The test
+// records each call's statements and checks their query plans.
 func TestPlans(t *testing.T) {
 	t.Parallel()
 	var sent []string
@@ -46,8 +46,8 @@ func TestPlans(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		call  func(tx store.Tx) error
-		uses  []string // in the plans of its statements
-		scans bool     // all of a table is what it is for
+		uses  []string // expected in its query plans
+		scans bool     // a scan is expected
 	}{
 		{"expired", func(tx store.Tx) error { _, err := tx.Expired(at, at, 10); return err }, []string{"items_expiry (expires_at<", "quarantine_expiry (expires_at<"}, false},
 		{"count expired", func(tx store.Tx) error { _, err := tx.CountExpired(at, at); return err }, []string{"items_expiry (expires_at<", "quarantine_expiry (expires_at<"}, false},
@@ -134,7 +134,7 @@ func TestPlans(t *testing.T) {
 			[]string{"deny_lists_expires (expires<?)", "deny_lists_newest (source=?)"}, false},
 		{"hosts of a credential", func(tx store.Tx) error { _, err := tx.ByClientID("client", 9); return err },
 			[]string{"enrolments_client (client_id=?)"}, false},
-		{"alerts", func(tx store.Tx) error { _, err := tx.Alerts(9); return err }, []string{"SCAN alerts"}, true}, // by their ids, as far as the limit
+		{"alerts", func(tx store.Tx) error { _, err := tx.Alerts(9); return err }, []string{"SCAN alerts"}, true}, // in ID order, up to the limit
 		{"drop an alert", func(tx store.Tx) error { return tx.DropAlerts([]int64{1}) }, []string{"INTEGER PRIMARY KEY (rowid=?)"}, false},
 		{"put a delivery", func(tx store.Tx) error { return tx.PutDelivery(faultCase{}.delivery("01", store.DeliveryFailed)) },
 			[]string{"sqlite_autoindex_deliveries_1 (id=?)"}, false},
@@ -160,18 +160,18 @@ func TestPlans(t *testing.T) {
 		{"deliveries in a state, further", func(tx store.Tx) error {
 			return tx.Deliveries(store.DeliveryReview, &store.Delivery{ID: "01", CreatedAt: at}, func(store.Delivery) bool { return true })
 		}, []string{"deliveries_state (state=? AND created_at=? AND id<?)", "deliveries_state (state=? AND created_at<?)"}, false},
-		{"the delivery that waits longest", func(tx store.Tx) error { _, err := tx.WaitingDelivery(); return ignoreNotFound(err) }, []string{"SCAN deliveries USING INDEX deliveries_waiting"}, true}, // the first of it
+		{"the delivery that waits longest", func(tx store.Tx) error { _, err := tx.WaitingDelivery(); return ignoreNotFound(err) }, []string{"SCAN deliveries USING INDEX deliveries_waiting"}, true}, // reads only the first row
 		{"counts of deliveries", func(tx store.Tx) error { _, err := txImpl(tx).Reader.DeliveryCounts(); return err }, []string{"totals USING PRIMARY KEY (name=?)"}, false},
 		{"prune deliveries", func(tx store.Tx) error { _, err := tx.PruneDeliveries(at, 9); return err },
 			[]string{"INDEX deliveries_ended (ended_at<?)", "sqlite_autoindex_deliveries_1 (id=?)"}, false},
 		{"an event", func(tx store.Tx) error { _, err := tx.Evidence(1); return ignoreNotFound(err) }, []string{"INTEGER PRIMARY KEY (rowid=?)"}, false},
 		{"an event by its id", func(tx store.Tx) error { _, err := tx.EvidenceOf([16]byte{}); return ignoreNotFound(err) }, []string{"sqlite_autoindex_evidence_outbox_1 (event_id=?)"}, false},
-		{"due evidence", func(tx store.Tx) error { _, err := tx.DueEvidence(at, 9); return err }, []string{"evidence_due (available_at<?)", "SCAN evidence_new"}, true}, // by their ids, as far as the limit
+		{"due evidence", func(tx store.Tx) error { _, err := tx.DueEvidence(at, 9); return err }, []string{"evidence_due (available_at<?)", "SCAN evidence_new"}, true}, // in ID order, up to the limit
 		{"stale evidence", func(tx store.Tx) error { _, err := tx.StaleEvidence(at, 9); return err }, []string{"evidence_claimed (claimed_at<?)"}, false},
 		{"evidence ahead", func(tx store.Tx) error { _, err := tx.AheadEvidence(at, 9); return err }, []string{"evidence_claimed (claimed_at>?)", "evidence_due (available_at>?)"}, false},
 		{"poisoned evidence", func(tx store.Tx) error { _, err := tx.PoisonEvidence(0, 9); return err }, []string{"evidence_poison (id<?)"}, false},
 		{"counts of evidence", func(tx store.Tx) error { _, err := txImpl(tx).Reader.EvidenceCounts(); return err },
-			[]string{"totals USING PRIMARY KEY (name=?)", "INDEX evidence_since", "INDEX evidence_due", "SCAN evidence_new", "COVERING INDEX evidence_claimed", "COVERING INDEX evidence_delivered"}, true}, // the first of each
+			[]string{"totals USING PRIMARY KEY (name=?)", "INDEX evidence_since", "INDEX evidence_due", "SCAN evidence_new", "COVERING INDEX evidence_claimed", "COVERING INDEX evidence_delivered"}, true}, // reads only the first row of each
 		{"add and claim an event", func(tx store.Tx) error {
 			err := tx.AddEvidence(event("a", at))
 			due, err2 := tx.DueEvidence(at, 1)
@@ -190,7 +190,7 @@ func TestPlans(t *testing.T) {
 		{"purge dedup", func(tx store.Tx) error { _, _, err := txImpl(tx).PurgeDedup(nil, store.DedupKey{}, 9); return err },
 			[]string{"PRIMARY KEY ((item_id,sender_pubkey,target_pubkey)>(?,?,?))"}, false},
 		{"share of former keys", func(tx store.Tx) error { _, err := txImpl(tx).Reader.FormerShareUsage(a, sender); return err },
-			[]string{"former_keys_lineage (lineage=? AND sent=?)", "shares USING PRIMARY KEY (target_pubkey=? AND sender_pubkey=?)"}, true}, // likewise
+			[]string{"former_keys_lineage (lineage=? AND sent=?)", "shares USING PRIMARY KEY (target_pubkey=? AND sender_pubkey=?)"}, true}, // scans its bounded subqueries
 		{"was acked", func(tx store.Tx) error {
 			_, err := txImpl(tx).WasAcked(store.DedupKey{Sender: sender, ItemID: "1", Target: a})
 			return err
@@ -268,9 +268,8 @@ func explain(t *testing.T, s *Store, query string) (plan []string) {
 	return plan
 }
 
-// Whether a host is denied costs the same however many denials there are, of others or
-// of itself that are over: each way to be denied is one step into an index that has
-// all that it asks for in its order.
+// The denial check costs the same however many unrelated or expired denials exist, because
+// each kind of match is a single index lookup.
 func TestDeniedUsesOneLookupPerMatchKind(t *testing.T) {
 	t.Parallel()
 	var sent string
@@ -294,8 +293,8 @@ func TestDeniedUsesOneLookupPerMatchKind(t *testing.T) {
 	}
 }
 
-// The order by size is written only where a queue has a MiB more or less: the
-// bytecode of any other push does not open its index.
+// A push opens the seqs_mib index only if it changes the queue's size in whole MiB. The
+// test checks the statement's bytecode.
 func TestPushLeavesTheOrderBySizeAlone(t *testing.T) {
 	t.Parallel()
 	var update string
@@ -316,7 +315,7 @@ func TestPushLeavesTheOrderBySizeAlone(t *testing.T) {
 		if err := s.Update(t.Context(), bigMail("a", tt.name, tt.size)); err != nil {
 			t.Fatal(err)
 		}
-		if tt.name == "first" { // it makes the row
+		if tt.name == "first" { // the first push inserts the row
 			continue
 		}
 		opened := map[string]bool{}

@@ -21,12 +21,13 @@ import (
 // describes its fields.
 type Rekeyed rekey.Receipt
 
-// Rekey binds the store to a new key, in one transaction: the key, a new epoch
-// (for the hosts it is another relay until their owners confirm it), the log, an
-// alert, and every notice of expiry that still waits, since hosts verify those by the key
-// that they have pinned. It does not need the old private key. Nobody else uses
-// the store: no relay runs on it. ErrOtherKey when it belongs to another key than
-// from.
+// Rekey binds the store to a new key. In one transaction it sets the key and a new epoch,
+// adds a log entry and an alert, and signs every waiting expiry notice again, because hosts
+// verify notices with the key that they pinned. Hosts treat the relay as a different one
+// until their owners confirm the key.
+//
+// The old private key is not needed. No relay may be running on the store. Rekey returns
+// ErrOtherKey if the store's key is not from.
 func (s *Store) Rekey(ctx context.Context, from wire.PublicKey, to wire.PrivateKey, at time.Time, actor, reason string) (result Rekeyed, err error) {
 	return s.RekeyThen(ctx, from, to, at, actor, reason, func(store.Tx, Rekeyed) error { return nil })
 }
@@ -34,10 +35,10 @@ func (s *Store) Rekey(ctx context.Context, from wire.PublicKey, to wire.PrivateK
 // RekeyThen is like Rekey, and calls then at the end of its transaction.
 func (s *Store) RekeyThen(ctx context.Context, from wire.PublicKey, to wire.PrivateKey, at time.Time, actor, reason string, then func(store.Tx, Rekeyed) error) (result Rekeyed, err error) {
 	at = at.UTC().Truncate(time.Millisecond)
-	if err := s.setTempStore(ctx, "file"); err != nil { // what it sets aside grows with the store
+	if err := s.setTempStore(ctx, "file"); err != nil { // the temporary data grows with the store
 		return result, err
 	}
-	defer func() { _ = s.setTempStore(context.WithoutCancel(ctx), "memory") }() // else it is only slower
+	defer func() { _ = s.setTempStore(context.WithoutCancel(ctx), "memory") }() // a failure only costs speed
 	err = s.Update(ctx, func(tx store.Tx) error {
 		t := tx.(*tables.Tx)
 		in, err := t.Info()
@@ -53,7 +54,7 @@ func (s *Store) RekeyThen(ctx context.Context, from wire.PublicKey, to wire.Priv
 			func() error { return rekey.Bind(t, from, to, (*rekey.Receipt)(&result)) },
 			func() error { return t.SetEpoch(result.Epoch) },
 			func() error { return store.AdvanceHeartbeat(t, at) },
-			func() error { return t.SetJSON(dbfile.StateJobRequest+"backup", "a rekey") }, // older ones are of the old key
+			func() error { return t.SetJSON(dbfile.StateJobRequest+"backup", "a rekey") }, // existing backups have the old key
 		); err != nil {
 			return err
 		}
@@ -66,7 +67,7 @@ func (s *Store) RekeyThen(ctx context.Context, from wire.PublicKey, to wire.Priv
 	return result, err
 }
 
-// newAlert tells the operator, since hosts stop at once.
+// newAlert returns an alert for the operator, because hosts stop using the relay at once.
 func (result Rekeyed) newAlert() store.Alert {
 	why := ""
 	if result.Reason != "" {
@@ -76,7 +77,7 @@ func (result Rekeyed) newAlert() store.Alert {
 		Text: fmt.Sprintf("the relay key was changed to %s, with new epoch %s, by %s%s; each host stops using the relay until its owner confirms the key", result.To, result.Epoch, result.Actor, why)}
 }
 
-// setTempStore says where the writer puts what it sets aside.
+// setTempStore sets where the writer's connection keeps temporary data.
 func (s *Store) setTempStore(ctx context.Context, where string) error {
 	return s.submitCall(ctx, &call{direct: func(c *conn) error {
 		return dbfile.TranslateError(c.Run("PRAGMA temp_store = "+where), s.path)

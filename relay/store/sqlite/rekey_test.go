@@ -22,9 +22,8 @@ func mustKey(t *testing.T) wire.PrivateKey {
 	return k
 }
 
-// TestRekey binds a store to a new key: its mail, numbers and hosts stay, every
-// notice that waits, in a queue or held, verifies by the new key alone, and what
-// a sender was told before is not told again.
+// A rekey preserves mail, seqs and hosts. Every queued or held notice verifies with only
+// the new key, and no sender gets a notice twice.
 func TestRekey(t *testing.T) {
 	t.Parallel()
 	old, next := mustKey(t), mustKey(t)
@@ -132,7 +131,7 @@ func TestRekey(t *testing.T) {
 	}
 }
 
-// TestRekeyOfManyNotices signs more of them than it has in memory at once.
+// TestRekeyOfManyNotices signs more notices than fit in one batch.
 func TestRekeyOfManyNotices(t *testing.T) {
 	t.Parallel()
 	old, next := mustKey(t), mustKey(t)

@@ -12,12 +12,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Renewal says how a backup's file becomes the next store.
+// Renewal holds the options of Renew.
 type Renewal struct {
-	Epoch string    // the new one
-	At    time.Time // of the restore
-	// Now tells the time of the heartbeat, read when all is done: a start soon
-	// after finds it fresh however long the restore took. Nil stands for At.
+	Epoch string    // the new epoch
+	At    time.Time // the time of the restore
+	// Now returns the time for the heartbeat. It is called last, so that the next start sees
+	// a fresh heartbeat however long the restore took. If nil, At is used.
 	Now     func() time.Time
 	Consume string // a path restored through MBX_RELAY_RESTORE_FROM, or ""
 	// Access are records to merge as well as the current store, oldest first. Each
@@ -28,12 +28,11 @@ type Renewal struct {
 	// Key, if set, becomes the key of a backup that has another. The caller has
 	// established that the backup's key is an earlier key of the same relay.
 	Key wire.PrivateKey
-	// Finish is asked, inside the transaction, for the receipt to log under
-	// "restore"; nil logs none.
+	// Finish, if set, is called inside the transaction and returns the "restore" log entry.
 	Finish func(Carried) ([]byte, error)
-	// Alert is asked after it for what the operator is told; nil tells nothing.
+	// Alert, if set, is called after Finish and returns the alert for the operator.
 	Alert func(Carried) store.Alert
-	// Evidence is asked for the event of the restore of a relay's store; nil writes none.
+	// Evidence, if set, returns the evidence event that records the restore.
 	Evidence func(wire.PublicKey, Carried) (store.Evidence, error)
 	// EvidenceIfOn writes that event only if the merged store records evidence.
 	EvidenceIfOn bool

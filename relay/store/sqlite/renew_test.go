@@ -15,8 +15,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// An error of the store that is replaced is known from one of what is made of the
-// backup, and a damaged store from one that was only not reached.
+// Renew's errors distinguish the replaced store from the backup, and a damaged store from
+// an inaccessible one.
 func TestRenewAttributesErrorsToTheRightStore(t *testing.T) {
 	t.Parallel()
 	undecodable := func(tx store.Tx) error {
@@ -56,7 +56,7 @@ func TestRenewAttributesErrorsToTheRightStore(t *testing.T) {
 	}
 }
 
-// What SQLite itself answers counts as what it is.
+// Damaged and Unwritable classify real SQLite and system errors correctly.
 func TestDamagedAndUnwritable(t *testing.T) {
 	t.Parallel()
 	fresh := func(t *testing.T) string { return unrelatedStore(t, early, enrolThreeHosts) }
@@ -115,7 +115,7 @@ func TestDamagedAndUnwritable(t *testing.T) {
 	}
 }
 
-// Backups and replaced stores of any earlier schema.
+// Either the backup or the replaced store may have any older schema.
 func TestMergeOlderSchemas(t *testing.T) {
 	t.Parallel()
 	for _, dump := range releasedSchemas(t) {
@@ -141,7 +141,7 @@ func TestMergeOlderSchemas(t *testing.T) {
 	}
 }
 
-// Whatever statement fails, the copy is what it was, and the error is told.
+// Whichever step fails, Renew returns the error and leaves the copy unchanged.
 func TestRenewAllOrNothing(t *testing.T) {
 	t.Parallel()
 	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1")), inSequence(rotateKey("beta", "beta2", late), revokeHost("gamma", late)))
@@ -246,7 +246,7 @@ func TestRenewSetsTheHeartbeatLast(t *testing.T) {
 	})
 }
 
-// An end of the context is told as that, and not as a fault of either store.
+// Cancellation is reported as such, not as a fault in either store.
 func TestRenewEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	copied, current := backupAndStore(t, inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1")), inSequence(revokeHost("gamma", late), pushItem("beta", "alpha", "m2")))
@@ -266,8 +266,7 @@ func TestRenewEndsWithItsContext(t *testing.T) {
 	}
 }
 
-// What is made of a file ends with the context in the middle of its rows, and so
-// does a long write.
+// Cancellation interrupts both a query that is returning rows and a long write.
 func TestStatementsEndWithTheContext(t *testing.T) {
 	t.Parallel()
 	c, err := dbfile.Open(unrelatedStore(t, early, enrolThreeHosts), "rw", dbfile.PrivatePragmas)
@@ -293,7 +292,7 @@ func TestStatementsEndWithTheContext(t *testing.T) {
 	}
 }
 
-// A store's folder is made with the way to it, for its owner alone.
+// MakeFolder creates the folder with mode 0700, and any missing parents.
 func TestMakeFolder(t *testing.T) {
 	t.Parallel()
 	base := t.TempDir()

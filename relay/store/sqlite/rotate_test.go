@@ -9,8 +9,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
-// A rotation writes no more rows for a host with a history than for one
-// without: what the host once sent and got stays where it is.
+// A rotation writes no more rows for a host with past mail than for one without, because
+// the dedup rows stay under the old key.
 func TestRotationCostsNoHistory(t *testing.T) {
 	t.Parallel()
 	writes := 0
@@ -29,7 +29,7 @@ func TestRotationCostsNoHistory(t *testing.T) {
 			if err := tx.PutEnrolment(store.Enrolment{Key: from, Name: name, AuthorizedBy: "test", EnrolledAt: faultTime}); err != nil {
 				return err
 			}
-			for i := range history { // to itself: both its ends are in the row
+			for i := range history { // mail to itself, so that the key is both sender and target
 				if _, err := tx.Insert(storetest.Mail(from, from, fmt.Sprint(i), 10)); err != nil {
 					return err
 				}

@@ -15,10 +15,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// diskSpace watches the room on the device. New mail is refused before the disk is
-// full, so that pulls and acks, which need room too, go on; and a small
-// reserve file is given back when it fills up all the same, since a database
-// with a write-ahead log cannot even be opened without room.
+// diskSpace monitors free disk space. New mail is refused before the disk is full, so that
+// pulls and acks, which also need space, keep working. If the disk fills up anyway, a small
+// reserve file is deleted, because a database in WAL mode cannot even be opened on a full
+// disk.
 type diskSpace struct {
 	reservePath string
 	dir         string
@@ -31,16 +31,16 @@ type diskSpace struct {
 	// In bytes, as last measured.
 	reusable atomic.Int64 // free pages in the database
 	pending  atomic.Int64 // what checkpointing an oversized WAL will add to the database file
-	lastFree atomic.Int64 // free on the device
+	lastFree atomic.Int64 // free disk space
 	walLimit atomic.Int64 // a longer WAL is oversized
 }
 
-const maxReserve = 16 << 20 // the reserve file, or a twentieth of a small device
+const maxReserve = 16 << 20 // the reserve file's size; a small disk reserves a twentieth instead
 
 func reserveSize(size int64) int64 { return min(maxReserve, size/20) }
 
-// walPages is how long the log may grow before it is folded into the database:
-// half the reserve, so that the reserve is room enough to fold it.
+// walPages returns how many pages the WAL may reach before a checkpoint. That is half the
+// reserve, so that deleting the reserve frees enough space for the checkpoint.
 func (s *diskSpace) walPages() int64 {
 	_, size, err := s.measure(s.dir)
 	if err != nil {
@@ -58,13 +58,13 @@ func newDiskSpace(dir string, measure func(string) (int64, int64, error), log *s
 	return &diskSpace{reservePath: filepath.Join(dir, reserveName), dir: dir, measure: measure, log: log}
 }
 
-// mailHeadroom is how much new mail one group may take, 0 when it is refused: no
-// more than leaves half of what is kept. It costs one system call; the writer
-// asks once a group.
+// mailHeadroom returns how many bytes of new mail one group may store, or 0 if new mail is
+// refused. The limit leaves half of store.LeastFree unused. It costs a system call, so the
+// writer calls it once per group.
 func (s *diskSpace) mailHeadroom() int64 {
 	free, size, err := s.measure(s.dir)
 	if err != nil {
-		return math.MaxInt64 // the write itself will tell
+		return math.MaxInt64 // a full disk will fail the write instead
 	}
 	s.lastFree.Store(free)
 	s.walLimit.Store(walLimit(walPagesFor(size)))
@@ -77,7 +77,7 @@ func (s *diskSpace) mailHeadroom() int64 {
 	case !low && usable < kept:
 		s.low.Store(true)
 		s.log.Error("disk nearly full: new mail is refused until space is freed", "dir", s.dir, "free_bytes", free, "needed_bytes", kept)
-	case low && usable >= kept+kept/4+s.reserveShortfall(size): // and room for the reserve, which is written after the group
+	case low && usable >= kept+kept/4+s.reserveShortfall(size): // the reserve is rewritten after the group
 		s.low.Store(false)
 		s.log.Info("disk space is available again: accepting new mail", "dir", s.dir, "free_bytes", free)
 	}
@@ -87,7 +87,7 @@ func (s *diskSpace) mailHeadroom() int64 {
 	return free - s.reserveShortfall(size) - kept/2
 }
 
-// reserveShortfall is what the reserve file lacks.
+// reserveShortfall returns how many bytes the reserve file is missing.
 func (s *diskSpace) reserveShortfall(size int64) int64 {
 	st, err := os.Lstat(s.reservePath)
 	if err != nil {
@@ -96,11 +96,12 @@ func (s *diskSpace) reserveShortfall(size int64) int64 {
 	return max(reserveSize(size)-st.Size(), 0)
 }
 
-// hasFreeSpace reports whether there is any for new mail.
+// hasFreeSpace reports whether there is space for new mail.
 func (s *diskSpace) hasFreeSpace() bool { return s.mailHeadroom() > 0 }
 
-// handleDiskFull is called when a write met a full disk. It reports whether things
-// changed, so that the same acks may find room now.
+// handleDiskFull refuses new mail and deletes the reserve after a write failed on a full
+// disk. It reports whether that changed anything, in which case a retry of acks may
+// succeed.
 func (s *diskSpace) handleDiskFull() (again bool) {
 	if again = !s.low.Swap(true); again {
 		s.log.Error("disk full: new mail is refused until space is freed; deleting the reserve file so that acks still work", "dir", s.dir)
@@ -108,7 +109,7 @@ func (s *diskSpace) handleDiskFull() (again bool) {
 	return s.releaseReserve() || again
 }
 
-// beforeOpen makes the room that opening needs.
+// beforeOpen deletes the reserve if space is low, so that the database can be opened.
 func (s *diskSpace) beforeOpen() {
 	if !s.hasFreeSpace() {
 		s.releaseReserve()
@@ -116,7 +117,7 @@ func (s *diskSpace) beforeOpen() {
 }
 
 func (s *diskSpace) afterOpen() {
-	_ = s.hasFreeSpace() // look, for restoreReserve
+	_ = s.hasFreeSpace() // updates s.low for restoreReserve
 	s.restoreReserve()
 }
 
@@ -128,8 +129,8 @@ func (s *diskSpace) releaseReserve() (gave bool) {
 	return err == nil
 }
 
-// restoreReserve writes the reserve file anew, unless room is scarce. It holds real blocks: a file with
-// holes would give nothing back.
+// restoreReserve rewrites the reserve file, unless space is low. The file holds real
+// blocks, because deleting a sparse file would free nothing.
 func (s *diskSpace) restoreReserve() {
 	_, size, err := s.measure(s.dir)
 	if err != nil || s.low.Load() || s.reserveShortfall(size) == 0 {

@@ -8,8 +8,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
 )
 
-// On a full device a store that is opened for each drop, as by one command after
-// another, goes on to drop: what one of them wrote to the log is room for the next.
+// On a full disk, a series of commands that each open the store and drop an item must keep
+// working. Each must reuse the WAL space that the previous one took.
 func TestFullDeviceOpenedAgainAndAgain(t *testing.T) {
 	t.Parallel()
 	dir := smallDisk(t, 16)

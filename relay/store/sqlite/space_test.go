@@ -79,21 +79,21 @@ func TestNewMailIsRefusedBeforeTheDiskIsFull(t *testing.T) {
 		}
 		for what, fn := range map[string]func(store.Tx) error{
 			"ack": acking("a", 1),
-			"notice": func(tx store.Tx) error { // takes the place of a larger item
+			"notice": func(tx store.Tx) error { // allowed, because it replaces a larger item
 				it := storetest.Mail(storetest.Key("s"), relayKey, step.name, 200)
 				it.Kind = store.KindExpired
 				return push(tx, it)
 			},
 			"epoch":  func(tx store.Tx) error { return tx.SetEpoch(step.name) },
 			"revoke": func(tx store.Tx) error { _, err := tx.Revoke(storetest.Key("a"), faultTime); return err },
-			"alert": func(tx store.Tx) error { // that the disk is full, above all
+			"alert": func(tx store.Tx) error { // needed above all to report the full disk
 				list, err := tx.Alerts(9)
 				for _, a := range list {
 					err = errors.Join(err, tx.DropAlerts([]int64{a.ID}))
 				}
 				return errors.Join(err, tx.AddAlert(store.Alert{At: faultTime, Kind: "kind", Text: step.name}), tx.PutDelivery(faultCase{i}.delivery("01", store.DeliveryPending)))
 			},
-			"evidence": func(tx store.Tx) error { return tx.AddEvidence(event("a", faultTime)) }, // an ack has some
+			"evidence": func(tx store.Tx) error { return tx.AddEvidence(event("a", faultTime)) }, // an ack records evidence
 			"room": func(tx store.Tx) error {
 				if tx.Room() == step.low {
 					return fmt.Errorf("room is %v", tx.Room())
@@ -108,8 +108,7 @@ func TestNewMailIsRefusedBeforeTheDiskIsFull(t *testing.T) {
 	}
 }
 
-// setPages bounds the database as a full disk would, and answers how many
-// pages it has.
+// setPages simulates a full disk by limiting the database to its current size plus more pages.
 func setPages(t *testing.T, s *Store, more int64) {
 	t.Helper()
 	direct := &call{done: make(chan struct{}), direct: func(c *conn) error {
@@ -147,7 +146,7 @@ func TestFullDiskDropsNoMoreThanNewMail(t *testing.T) {
 		fullToo := func(tx store.Tx) error {
 			err := bigMail("a", "too much", 100_000)(tx)
 			if err != nil && !errors.Is(err, store.ErrFull) {
-				free.Store(0) // the system says so too, from now on
+				free.Store(0) // from now on, Free reports a full disk too
 			}
 			return err
 		}
@@ -168,7 +167,7 @@ func TestFullDiskDropsNoMoreThanNewMail(t *testing.T) {
 		}
 	})
 	t.Run("a closure that looks away commits nothing after it", func(t *testing.T) {
-		free.Store(1 << 40) // nothing but SQLite knows that it is full
+		free.Store(1 << 40) // only SQLite sees that the disk is full
 		var seen error
 		looksAway := func(tx store.Tx) error {
 			_ = bigMail("a", "too much", 100_000)(tx)
@@ -215,7 +214,7 @@ func TestFullDiskDropsNoMoreThanNewMail(t *testing.T) {
 	}
 }
 
-// smallDisk is a file system of its own.
+// smallDisk mounts a file system of the given size and returns its path.
 func smallDisk(t *testing.T, mib int) string {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -233,7 +232,7 @@ func smallDisk(t *testing.T, mib int) string {
 	return dir
 }
 
-// fill writes a file until not one byte more goes in.
+// fill appends to a file until the disk is completely full.
 func fill(path string) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -261,8 +260,8 @@ func freeBytes(t *testing.T, dir string) int64 {
 	return free
 }
 
-// TestFullDevice fills a real device to its last byte between a transaction's
-// last statement and its COMMIT, while many push and ack.
+// TestFullDevice fills a real disk between a transaction's last statement and its COMMIT,
+// during concurrent writes.
 func TestFullDevice(t *testing.T) {
 	t.Parallel()
 	for _, fillAfter := range []int{3, 40} {
@@ -274,7 +273,7 @@ func fullDevice(t *testing.T, fillAfter int) {
 	disk := smallDisk(t, 32)
 	ballast := filepath.Join(disk, "ballast")
 	o := testOptions(filepath.Join(disk, "store"))
-	o.Free = nil // the system's own answer
+	o.Free = nil // measure the real disk
 	commits := 0
 	isFull := make(chan struct{})
 	o.fault = func(query string, done bool) error {
@@ -297,8 +296,8 @@ func fullDevice(t *testing.T, fillAfter int) {
 		}
 	})
 
-	// Pushers go on until they are refused; one acks all the while, each ack a
-	// seq of its own queue that nobody pushes to.
+	// The pushers run until they are refused. Meanwhile another goroutine makes writes that
+	// are not mail, which must all succeed.
 	const pushers = 6
 	var wg sync.WaitGroup
 	stored := make([][]string, pushers)
@@ -336,7 +335,7 @@ func fullDevice(t *testing.T, fillAfter int) {
 	wg.Wait()
 	<-isFull
 	_, err = os.Stat(filepath.Join(s.dir, reserveName))
-	t.Logf("the reserve was needed: %v", errors.Is(err, os.ErrNotExist)) // not while the log writes over itself
+	t.Logf("the reserve was needed: %v", errors.Is(err, os.ErrNotExist)) // not needed while the WAL reuses its own space
 	intact := func(when string, gone map[string]bool) {
 		t.Helper()
 		held := map[string]int{}
@@ -361,7 +360,7 @@ func fullDevice(t *testing.T, fillAfter int) {
 	}
 	intact("full", nil)
 
-	// Acks and views go on, more than a handful.
+	// Acks and reads keep working.
 	gone := map[string]bool{}
 	acked := func(n int) {
 		t.Helper()
@@ -386,7 +385,7 @@ func fullDevice(t *testing.T, fillAfter int) {
 		t.Errorf("push on a full disk: got %v; want ErrFull", err)
 	}
 
-	// A start on the disk as it is.
+	// Restart on the full disk.
 	checkedClose(t, s)
 	if s, err = Open(t.Context(), o); err != nil {
 		t.Fatalf("open on a full disk, %d bytes free: %v", freeBytes(t, disk), err)
@@ -397,7 +396,7 @@ func fullDevice(t *testing.T, fillAfter int) {
 	}
 	acked(1)
 
-	// And with room again.
+	// Free the space again.
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
@@ -410,15 +409,15 @@ func fullDevice(t *testing.T, fillAfter int) {
 	if z, err := s.Size(t.Context()); err != nil || z.Low {
 		t.Errorf("size: got %+v, %v; want it not low", z, err)
 	}
-	if err := s.Update(t.Context(), func(store.Tx) error { return nil }); err != nil { // what the group before left to do is done
+	if err := s.Update(t.Context(), func(store.Tx) error { return nil }); err != nil { // waits for the previous group's follow-up work
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(filepath.Join(s.dir, reserveName)); err != nil {
 		t.Errorf("reserve: got %v; want it kept again", err)
 	}
 
-	// The disk fills to the last byte while nothing runs: the reserve, kept
-	// again, makes the room that opening needs.
+	// Fill the disk while the store is closed. Deleting the rewritten reserve must free
+	// enough space to open it.
 	checkedClose(t, s)
 	if err := fill(ballast); err != nil {
 		t.Fatal(err)
@@ -431,7 +430,7 @@ func fullDevice(t *testing.T, fillAfter int) {
 	checkedClose(t, s)
 }
 
-// Without the reserve a full disk is told in words.
+// Without the reserve, opening on a full disk fails with one line that names the file.
 func TestOpenReportsAFullDisk(t *testing.T) {
 	t.Parallel()
 	disk := smallDisk(t, 8)
@@ -450,7 +449,7 @@ func TestOpenReportsAFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s, err := Open(t.Context(), o); err == nil {
-		checkedClose(t, s) // some kernels find the room
+		checkedClose(t, s) // Open succeeds on some kernels
 	} else if !strings.Contains(err.Error(), filepath.Join(o.Dir, FileName)) || strings.Contains(err.Error(), "\n") {
 		t.Errorf("got %q; want one line that names the file", err)
 	}
@@ -461,15 +460,15 @@ func TestOpenReportsAFullDisk(t *testing.T) {
 	if got := queued(t, s, "a"); !slices.Equal(got, []string{"1"}) {
 		t.Errorf("got %v; want the item", got)
 	}
-	checkedClose(t, s) // before the disk goes
+	checkedClose(t, s) // before the disk is unmounted
 }
 
-// Any write is enough to see that the disk has filled or has room, and room
-// that the reserve file takes is none.
+// Every write detects that the disk has filled up or has space again. Space that the
+// reserve file needs does not count as free.
 func TestEveryWriteMeasuresFreeSpace(t *testing.T) {
 	t.Parallel()
 	const size, kept, reserve = 100 << 20, 10 << 20, 5 << 20
-	var free atomic.Int64 // of the device, were there no reserve file
+	var free atomic.Int64 // free space, not counting the reserve file
 	free.Store(size)
 	o := testOptions(t.TempDir())
 	path := filepath.Join(o.Dir, reserveName)
@@ -496,7 +495,7 @@ func TestEveryWriteMeasuresFreeSpace(t *testing.T) {
 		{"enough but for the reserve", kept + kept/4 + reserve - 1, true},
 		{"room", kept + kept/4 + 2*reserve, false},
 	} {
-		if step.name == "still scarce" { // the reserve went
+		if step.name == "still scarce" { // the reserve was deleted
 			if err := os.Remove(path); err != nil {
 				t.Fatal(err)
 			}
@@ -507,7 +506,7 @@ func TestEveryWriteMeasuresFreeSpace(t *testing.T) {
 			t.Errorf("%s: got %+v, %v; want low %v", step.name, z, err, step.low)
 		}
 	}
-	beat() // what the group before left to do is done
+	beat() // waits for the previous group's follow-up work
 	if st, err := os.Stat(path); err != nil || st.Size() != reserve {
 		t.Errorf("reserve: got %v, %v; want it written anew", st, err)
 	}
@@ -518,8 +517,8 @@ func TestEveryWriteMeasuresFreeSpace(t *testing.T) {
 	}
 }
 
-// To hold an item or to release it writes it a second time: without room it stays
-// where it is, and what makes room goes on.
+// Holding or releasing an item writes a second copy, so both fail on a full disk. Writes
+// that free space still work.
 func TestHoldAndReleaseNeedDiskSpace(t *testing.T) {
 	t.Parallel()
 	const size, kept = 100 << 20, 10 << 20

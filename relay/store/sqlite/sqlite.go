@@ -22,7 +22,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Names of what stands in a store folder.
+// Names of files in a store folder.
 const (
 	FileName    = "relay.db"
 	reserveName = "reserve"
@@ -36,35 +36,35 @@ type (
 	tx     = tables.Tx
 )
 
-// Options say how a store is opened. The zero value of each field is usable.
+// Options configure Open. The zero value of each field is usable.
 type Options struct {
 	Dir string
-	// Key is the relay's public key. A new store is bound to it, another
-	// store's key is refused. The zero key opens an existing store whatever
-	// its key is, and never creates one.
+	// Key is the relay's public key. A new store is bound to it, and a store with another
+	// key is refused. The zero key opens an existing store with any key, and never creates
+	// one.
 	Key wire.PublicKey
-	// LockWait is how long to wait for the process that has the store; Waiting
-	// is called once with what the lock file says of it.
+	// LockWait is how long to wait for the store's lock. If it is held, Waiting is called
+	// once with its holder.
 	LockWait time.Duration
 	Waiting  func(Holder)
-	// Lock is the store's lock when the caller has it already. It is Open's
-	// from then on, whatever Open answers.
+	// Lock is the store's lock, if the caller already holds it. Open takes ownership of it,
+	// even if Open fails.
 	Lock *Lock
 
-	// Migrating is called before an older schema is brought to the newest.
+	// Migrating is called before an older schema is migrated.
 	Migrating func(from, to int)
 	// Upgrade configures the copy that is saved before that.
 	Upgrade UpgradeOptions
 
-	// Committed is called by the writer after each group, before its callers are
-	// answered. It must not wait for anything.
+	// Committed is called by the writer after each group, before the group's Update calls
+	// return. It must not block.
 	Committed func(Commit)
 
 	Log *slog.Logger
 	Now func() time.Time
-	// SeqNow is the floor of new sequence numbers in milliseconds; nil means Now.
+	// SeqNow returns the floor for new sequence numbers, in milliseconds. If nil, Now is used.
 	SeqNow func() int64
-	// Free tells the bytes left on the device and its size; nil asks the system.
+	// Free returns the disk's free and total bytes. If nil, the file system is queried.
 	Free func(dir string) (free, size int64, err error)
 
 	fault func(query string, done bool) error // for tests: fails a statement
@@ -73,7 +73,7 @@ type Options struct {
 // Store is the SQLite backend of store.Store.
 type Store struct {
 	dir, path string
-	file      os.FileInfo // of the database as it was opened
+	file      os.FileInfo // identifies the database file that was opened
 	guard     *walvfs.Guard
 	lock      *Lock
 	log       *slog.Logger
@@ -86,19 +86,18 @@ type Store struct {
 	calls      chan *call
 	closing    chan struct{}
 	closed     atomic.Bool
-	callers    atomic.Int64  // how many are in send
-	writerDone chan struct{} // closed when the writer has ended
+	callers    atomic.Int64  // goroutines in submitCall
+	writerDone chan struct{} // closed when the writer exits
 
 	readers     *sqlitefile.Pool[*viewer]
-	openReaders int // how many readers there are, in use or not
+	openReaders int // open readers, busy or idle
 }
 
 var _ store.Store = (*Store)(nil)
 
 const readerConns = 4
 
-// Open opens the store in o.Dir and creates it when there is none. It holds
-// the store's lock until Close.
+// Open opens the store in o.Dir, creating it if necessary. It holds the store's lock until Close.
 func Open(ctx context.Context, o Options) (_ *Store, err error) {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
@@ -118,8 +117,8 @@ func Open(ctx context.Context, o Options) (_ *Store, err error) {
 	if err := prepareDir(o.Dir, o.Key != wire.PublicKey{}); err != nil {
 		return nil, err
 	}
-	// fdatasync makes a commit as durable as fsync does and leaves out the time
-	// stamp. Where a system has none, fsync stays in force.
+	// fdatasync makes a commit as durable as fsync does, without writing the file's
+	// timestamps. Systems that lack it keep using fsync.
 	_, _ = driverpkg.Fdatasync(true)
 	if l == nil {
 		if l, err = AcquireLock(ctx, o.Dir, o.LockWait, o.Waiting); err != nil {
@@ -134,7 +133,7 @@ func Open(ctx context.Context, o Options) (_ *Store, err error) {
 	}
 	s.writer = &writer{store: s, path: s.path, space: s.space, seqNow: o.SeqNow, fault: o.fault, committed: o.Committed,
 		groupTime: groupTime, callTimer: time.NewTimer(time.Hour)}
-	l = nil // it is s's
+	l = nil // s owns the lock now
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.closeAll())
@@ -207,14 +206,14 @@ func (s *Store) openDatabase(ctx context.Context, o Options) (err error) {
 	}
 	s.writer.measureFiles()
 	s.space.afterOpen()
-	// Whoever opens a log does not know that it was folded, and would write behind
-	// what is in it: command after command would take what acks need.
+	// A new process cannot see that the WAL was already checkpointed, and would append to
+	// it. On a nearly full disk, repeated commands would use up the space that acks need.
 	s.writer.checkpointWhenLow()
 	return nil
 }
 
-// Files are those that whoever opens the store in dir has to be able to write, as far
-// as they are there.
+// Files returns the files that a process must be able to write, if they exist, to open the
+// store in dir.
 func Files(dir string) []string {
 	path := filepath.Join(dir, FileName)
 	return []string{filepath.Join(dir, lockName), path, path + "-wal", path + "-shm"}
@@ -241,17 +240,17 @@ func noStoreError(dir string) error {
 	return fmt.Errorf("%s: %w; start one with: agentmbx relay serve --store-dir %s", dir, ErrNoStore, dir)
 }
 
-// createFile makes a private file for a new store, so that SQLite never creates
-// one that others may read (-wal and -shm take over its mode), and settles what
-// can only be settled before the first page is written.
+// createFile creates a new store's file with mode 0600, so that SQLite never creates one
+// that others can read (-wal and -shm inherit the mode). It also applies the settings that
+// must precede the first page write.
 func (s *Store) createFile(o Options) error {
 	exists, err := Exists(s.dir)
 	if err != nil {
 		return err
 	}
 	if exists {
-		for _, suffix := range []string{"", "-wal", "-shm"} { // copied back by hand, perhaps
-			_ = os.Chmod(s.path+suffix, 0o600) // someone else's file will say so when it is opened
+		for _, suffix := range []string{"", "-wal", "-shm"} { // they may have been copied here by hand
+			_ = os.Chmod(s.path+suffix, 0o600) // opening another user's file reports the error
 		}
 		return nil
 	}
@@ -273,12 +272,12 @@ func isForeignEntry(e os.DirEntry) bool {
 	return !slices.Contains([]string{"relay.key", "relay.lock", "agentmbx.yaml", "lost+found"}, e.Name())
 }
 
-// prepareDir makes the folder, or tightens one that is ours to tighten: one
-// that holds a store, or nothing that is not ours.
+// prepareDir creates the store folder. It restricts an existing folder to mode 0700 only if
+// it holds a store or has no unrelated files.
 func prepareDir(dir string, create bool) error {
 	hasStore, err := Exists(dir)
 	if err == nil && !hasStore && !create {
-		return noStoreError(dir) // before anything, such as a lock file, is made in it
+		return noStoreError(dir) // before creating anything, such as a lock file
 	}
 	st, err := os.Stat(dir)
 	if errors.Is(err, os.ErrNotExist) {
@@ -295,12 +294,12 @@ func prepareDir(dir string, create bool) error {
 		return err
 	}
 	if (hasStore || !slices.ContainsFunc(entries, isForeignEntry)) && st.Mode().Perm()&0o077 != 0 {
-		_ = os.Chmod(dir, 0o700) // a folder of someone else's stays as it is; the files in it are 0600
+		_ = os.Chmod(dir, 0o700) // fails on another user's folder; the files are still 0600
 	}
 	return nil
 }
 
-// Size tells what the store takes and what is left.
+// Size returns the store's disk usage and the free space.
 func (s *Store) Size(context.Context) (z store.Size, err error) {
 	// os.Stat opens nothing, so it cannot disturb SQLite's locks.
 	for path, n := range map[string]*int64{s.path: &z.Data, s.path + "-wal": &z.Log} {
@@ -320,13 +319,13 @@ func (s *Store) Size(context.Context) (z store.Size, err error) {
 	return z, err
 }
 
-// fileReplaced reports whether the database is no longer the file that was opened.
+// fileReplaced reports whether the database file was deleted or replaced since it was opened.
 func (s *Store) fileReplaced() bool {
 	now, err := os.Stat(s.path)
 	return err != nil || !os.SameFile(now, s.file)
 }
 
-// Dir is the store's folder.
+// Dir returns the store's folder.
 func (s *Store) Dir() string { return s.dir }
 
 // WaitForFailure returns an error as soon as the disk fails a sync, or nil when ctx ends.
@@ -344,10 +343,10 @@ func (s *Store) Close() error {
 	return s.closeAll()
 }
 
-// closeAll closes what is open: readers first, so that the writer is the last
-// connection and folds the log into the database. On a full disk that would
-// use up the room that the next start needs: then the readers, which may not
-// fold, are the last, and the log stays.
+// closeAll closes the readers first, so that the writer is the last connection and
+// checkpoints the WAL. On a nearly full disk, that would use up the space that the next
+// start needs. The writer then closes first, and the WAL remains because readers cannot
+// checkpoint.
 func (s *Store) closeAll() error {
 	errs := []error{s.writer.checkpointer.close()}
 	if s.writer.conn != nil && !s.space.hasFreeSpace() {
@@ -368,8 +367,8 @@ func (s *Store) closeAll() error {
 	return errors.Join(append(errs, s.lock.Release())...)
 }
 
-// minVersion is the oldest SQLite this store was tried with; older ones have a
-// fault in the reset of the write-ahead log that loses commits.
+// minVersion is the oldest SQLite that this store was tested with. Older versions have a
+// bug in resetting the WAL that loses commits.
 const minVersion = "3.51.3"
 
 func checkVersion(c *conn) error {

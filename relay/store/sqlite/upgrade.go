@@ -207,7 +207,7 @@ func copyWithChecksum(from, to string, recipients []age.Recipient) (err error) {
 	return nil
 }
 
-// NewestSchema is the schema that a store has once this version opened it.
+// NewestSchema returns the schema to which this version migrates a store.
 func NewestSchema() (int, error) { return len(dbfile.Migrations), nil }
 
 // dedupRewriteBytes is the disk space that schema 8 requires for each dedup row: the

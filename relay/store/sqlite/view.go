@@ -7,9 +7,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// viewer is a read-only connection with a goroutine of its own. SQLite needs
-// a deep stack, and a goroutine keeps the stack it once grew to: were views run
-// by their callers, each host that waits in a long poll would hold 32 KiB of it.
+// viewer is a read-only connection with its own goroutine. SQLite needs a deep stack, and a
+// goroutine keeps a stack that has grown. If views ran on their callers' goroutines, each
+// host waiting in a long poll would hold 32 KiB of stack.
 type viewer struct {
 	c    *conn
 	jobs chan func()
@@ -30,7 +30,8 @@ func (v *viewer) close() error {
 	return v.c.Close()
 }
 
-// runJob runs fn on the viewer's goroutine and waits for it. A panic is the caller's.
+// runJob runs fn on the viewer's goroutine and waits for it. A panic is raised again in the
+// caller.
 func (v *viewer) runJob(fn func() error) (err error) {
 	done := make(chan any)
 	v.jobs <- func() {

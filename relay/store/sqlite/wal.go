@@ -127,15 +127,15 @@ func checkpoint(c *conn, mode string) (result checkpointResult, err error) {
 	return result, err
 }
 
-// checkpointWhenLow folds the log into the database when room becomes scarce, while
-// there is still enough for it: at once the log's own space serves what comes,
-// acks above all. Without enough room half a fold would take what acks need,
-// so that commits are kept from trying.
+// checkpointWhenLow checkpoints the WAL when disk space becomes low, so that later writes,
+// especially acks, can reuse the WAL's space. If there is too little space to finish, it
+// turns automatic checkpoints off instead, because a partial checkpoint would use up the
+// space that acks need.
 func (w *writer) checkpointWhenLow() {
 	if w.conn == nil || !w.space.low.Load() && !w.checkpointedWhileLow && !w.autoCheckpointOff {
 		return
 	}
-	if !w.space.low.Load() { // there is room again
+	if !w.space.low.Load() { // space is available again
 		w.checkpointedWhileLow = false
 		w.space.restoreReserve()
 	} else if !w.checkpointedWhileLow && w.checkpointShortfall() <= 0 {

@@ -41,29 +41,29 @@ type writer struct {
 	blockedAt            int64         // 1 + the WAL frame at which a reader blocked the last reset, or 0
 }
 
-// call is one caller's wait for the writer.
+// A call is one request to the writer.
 type call struct {
 	fn     func(store.Tx) error
-	direct func(*conn) error // runs outside a transaction, alone
+	direct func(*conn) error // if set, runs alone, outside a transaction
 	err    error
 	done   chan struct{}
 }
 
 const (
-	groupCalls = 256                   // most calls in one commit
-	groupTime  = 20 * time.Millisecond // a group that has worked so long takes no more
-	groupWait  = 2 * time.Millisecond  // how long after its beginning a group waits for one more
+	groupCalls = 256                   // the most calls in one commit
+	groupTime  = 20 * time.Millisecond // a group takes no more calls after this long
+	groupWait  = 2 * time.Millisecond  // a group waits for more calls until this long after its start
 )
 
 // Commit describes one group commit.
 type Commit struct {
-	Calls int           // callers that shared it
-	Took  time.Duration // from its first statement to its end
+	Calls int           // calls that shared the commit
+	Took  time.Duration // from the first statement to the end of the commit
 	Sync  time.Duration // the part spent in COMMIT; 0 if there was none
 	Err   bool          // it failed, or its outcome is unknown
 }
 
-// Update hands fn to the writer and returns after the commit that carries it.
+// Update passes fn to the writer and returns after its changes are committed.
 func (s *Store) Update(ctx context.Context, fn func(store.Tx) error) error {
 	return s.submitCall(ctx, &call{fn: fn})
 }
@@ -112,7 +112,7 @@ func (w *writer) writeLoop() {
 				reclaim = time.After(next)
 			}
 		case <-w.store.closing:
-			for { // whoever got in before the close is served
+			for { // serve calls that arrived before Close
 				select {
 				case c := <-w.store.calls:
 					w.serveGroup(c)
@@ -147,8 +147,8 @@ func (w *writer) serveGroup(first *call) {
 	w.commitTime = 0
 	group, alone, err := w.runGroup(first, began)
 	if dbfile.IsFull(err) && !errors.Is(err, store.ErrUnknownOutcome) && w.space.handleDiskFull() {
-		// The disk filled up under us and SQLite dropped the transaction. With
-		// the reserve given back, acks have room; new mail is now refused.
+		// The disk filled up and SQLite dropped the transaction. Retry, now that deleting the
+		// reserve has freed space for acks and new mail is refused.
 		w.rollback()
 		err = w.rerunCalls(group)
 	}
@@ -175,8 +175,8 @@ func (w *writer) serveGroup(first *call) {
 	}
 }
 
-// runGroup runs first, and whoever joins meanwhile, in one transaction. The error
-// is that of the whole group. alone is a call that cannot share it.
+// runGroup runs first, and any calls that arrive meanwhile, in one transaction. err applies
+// to the whole group. alone is a call that arrived but must run separately.
 func (w *writer) runGroup(first *call, began time.Time) (group []*call, alone *call, err error) {
 	group = []*call{first}
 	if err = w.beginGroup(); err != nil {
@@ -222,7 +222,7 @@ func (w *writer) restartGroup(ran, rest []*call) error {
 	return w.rerunCalls(calls)
 }
 
-// takeWaitingCall takes a caller that waits already, or nil.
+// takeWaitingCall returns a call that is already waiting, or nil.
 func (w *writer) takeWaitingCall() *call {
 	select {
 	case c := <-w.store.calls:
@@ -245,7 +245,7 @@ func (w *writer) awaitCall(wait time.Duration) *call {
 	case c := <-w.store.calls:
 		return c
 	case <-w.callTimer.C:
-		w.expectedCalls = 0 // they do not come back that fast
+		w.expectedCalls = 0 // callers are too slow to be worth waiting for
 		return nil
 	}
 }
@@ -268,7 +268,6 @@ func (w *writer) rerunCalls(calls []*call) error {
 	return w.commitGroup()
 }
 
-// beginGroup opens a group's transaction.
 func (w *writer) beginGroup() error {
 	w.conn.Failed = nil
 	w.tx.Begin()
@@ -295,11 +294,10 @@ func culpritUnknown(err error) bool {
 	return Damaged(err) || errors.Is(err, tables.ErrBufferedInsert) && !dbfile.IsFull(err)
 }
 
-// commitGroup ends the group's transaction. A file that was deleted or replaced takes
-// writes as if nothing were, and loses them: that is looked at here, after the
-// last call has joined. When COMMIT fails nobody can say what the disk holds: the
-// connection is opened anew, which rolls back whatever is not whole, before anyone
-// is answered.
+// commitGroup commits the group's transaction. Writes to a deleted or replaced file succeed
+// but are lost, so it checks the file here, after the last call has joined. If COMMIT
+// fails, the state on disk is unknown. The connection is then reopened, which rolls back an
+// incomplete transaction, before any call returns.
 func (w *writer) commitGroup() error {
 	if w.store.fileReplaced() {
 		return store.ErrGone
@@ -319,7 +317,7 @@ func (w *writer) commitGroup() error {
 	w.commitTime = time.Since(began)
 	if err != nil {
 		if dbfile.IsFull(err) {
-			return err // its last frame found no room, so SQLite has dropped it: that much is known
+			return err // the last frame was not written, so the transaction is known to be lost
 		}
 		return errors.Join(store.ErrUnknownOutcome, err, w.reopenConn())
 	}
@@ -327,8 +325,7 @@ func (w *writer) commitGroup() error {
 	return nil
 }
 
-// rollback leaves no transaction open. When even that fails the connection is
-// given up.
+// rollback rolls back any open transaction. If that fails, it replaces the connection.
 func (w *writer) rollback() {
 	if w.conn == nil {
 		return
@@ -336,14 +333,14 @@ func (w *writer) rollback() {
 	w.conn.Failed = nil
 	w.conn.DiscardInserts()
 	if err := w.conn.Run("ROLLBACK"); err != nil && sqlitefile.Code(err) != sqlite3.SQLITE_ERROR { // "no transaction is active"
-		_ = w.reopenConn() // its error comes back with the next call
+		_ = w.reopenConn() // the next call retries and reports the error
 	}
 }
 
 // reopenConn replaces the writer's connection.
 func (w *writer) reopenConn() error {
 	if w.conn != nil {
-		_ = w.conn.Close() // it is being given up; what it holds is rolled back
+		_ = w.conn.Close() // closing rolls back any open transaction
 		w.conn = nil
 	}
 	c, err := openWriter(w.path, w.space.walPages())
@@ -384,8 +381,8 @@ func (w *writer) runSeparately(group []*call) {
 	w.rollback()
 }
 
-// Connection pragmas go into the address: one sent later would reach only the
-// connection it was sent on.
+// writerPragmas returns the pragmas for the writer's URI. They go in the URI because a
+// PRAGMA statement affects only the connection that runs it.
 func writerPragmas(walPages int64) []string {
 	return []string{
 		"journal_mode(wal)", "synchronous(full)", "busy_timeout(5000)",

@@ -78,7 +78,7 @@ func (r Reader) WaitingDelivery() (store.Delivery, error) {
 		"SELECT "+DeliveryColumns+" FROM deliveries INDEXED BY deliveries_waiting WHERE state IN ('failed', 'needs-review') ORDER BY ended_at, id LIMIT 1")
 }
 
-// deliveryTotalName is the name of the total that counts the deliveries in a state.
+// deliveryTotalName returns the name of the total that counts the deliveries in a state.
 func deliveryTotalName(state string) string { return state + " deliveries" }
 
 func (r Reader) DeliveryCounts() (map[string]int64, error) {

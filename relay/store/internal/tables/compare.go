@@ -81,7 +81,7 @@ var comparisons = []comparison{
 		SELECT hex(target_pubkey), oldest, first FROM (SELECT target_pubkey, oldest,
 			(SELECT accepted_at FROM items i WHERE i.target_pubkey = s.target_pubkey ORDER BY seq LIMIT 1) AS first FROM seqs s) t
 		WHERE oldest IS DISTINCT FROM first`, 3},
-	// SQLite leaves CHECK constraints out of an integrity check that is read-only.
+	// SQLite's integrity check skips CHECK constraints on a read-only database.
 	{"queue's size in MiB does not match its size in bytes", `SELECT hex(target_pubkey), bytes, mib FROM seqs WHERE mib <> bytes / 1048576`, 3},
 	{"total of held items does not match the quarantine", `
 		SELECT value, n FROM (SELECT 'held' AS name, count(*) n FROM quarantine) t LEFT JOIN totals USING (name) WHERE value IS DISTINCT FROM n`, 3},
@@ -184,9 +184,8 @@ func checkFingerprints(c *Conn) (faults []error, err error) {
 	return faults, err
 }
 
-// checkSenderLists compares sender_lists with listed_senders, row by row: there may be
-// millions. When every entry of a list is indexed and the index has no more rows
-// than that, it has no others.
+// checkSenderLists compares sender_lists with its index, listed_senders. It works row by
+// row, because there may be millions. It finds extra index rows by comparing counts.
 func checkSenderLists(c *Conn) (faults []error, err error) {
 	var entries, missing, rows int64
 	if err := c.queryUnbounded(func(r Row) error {

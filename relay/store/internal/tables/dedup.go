@@ -101,7 +101,7 @@ func (r Reader) DedupByLineage(k store.DedupKey) (d dedupEntry, complete bool, e
 	return d, !more, requireFound(false, err)
 }
 
-// findDedupOfAny looks for an item of any of these senders.
+// findDedupOfAny returns the item's dedup row for the first of senders that has one.
 func (r Reader) findDedupOfAny(senders []wire.PublicKey, itemID string, target wire.PublicKey) (d dedupEntry, err error) {
 	for _, s := range senders {
 		if d, err = r.DedupRow(s, itemID, target); !errors.Is(err, store.ErrNotFound) {

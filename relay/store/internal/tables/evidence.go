@@ -146,7 +146,7 @@ func (r Reader) RecordsEvidence() (on bool, err error) {
 // TotalEvidenceIDs names the total that holds the last event ID.
 const TotalEvidenceIDs = "evidence numbers"
 
-// evidenceTotalName is the name of the total that counts the events in a state.
+// evidenceTotalName returns the name of the total that counts the events in a state.
 func evidenceTotalName(state string) string { return state + " evidence" }
 
 func (r Reader) EvidenceCounts() (store.EvidenceCounts, error) { return r.evidenceCounts(r.readTotal) }
@@ -224,7 +224,7 @@ func newEventID(at time.Time) (id [16]byte) {
 }
 
 func (t *Tx) insertNewEvidence(e store.Evidence) error {
-	var fence any // NULL: the aggregate
+	var fence any // NULL if it equals the aggregate
 	if e.ResourceID != e.Aggregate {
 		fence = e.ResourceID
 	}

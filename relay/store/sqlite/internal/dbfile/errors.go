@@ -26,16 +26,16 @@ var (
 	ErrBusy        = errors.New("another program has locked it for writing")
 )
 
-// IsFull reports whether a write found no room: in the database or its log, or
-// in the log's index, which SQLite calls an I/O error.
+// IsFull reports whether a write failed because the disk is full. That includes growing the
+// WAL index, which SQLite reports as an I/O error.
 func IsFull(err error) bool {
 	var e *driverpkg.Error
 	return sqlitefile.Code(err) == sqlite3.SQLITE_FULL || errors.Is(err, syscall.ENOSPC) ||
 		errors.As(err, &e) && e.Code() == sqlite3.SQLITE_IOERR_SHMSIZE
 }
 
-// TranslateError turns a driver error into words that name the file, its owner and what
-// to look at. SQLite's own text for a missing folder is "out of memory".
+// TranslateError rewrites a driver error to name the file, its owner and what to check.
+// SQLite's own messages can mislead: for a missing folder it says "out of memory".
 func TranslateError(err error, path string) error {
 	if err == nil {
 		return nil

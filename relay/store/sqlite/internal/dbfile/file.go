@@ -93,9 +93,9 @@ func OpenFile(path, scratch string) (_ *File, err error) {
 	return f, nil
 }
 
-// checkSchemaObjects compares the tables, indexes and views of a file with those that
-// the migrations make. A view or a trigger of somebody else's making would run
-// whenever the file is read.
+// checkSchemaObjects compares a file's tables, indexes and views with those that the
+// migrations create. An unknown view or trigger could run its own SQL when the file is
+// used.
 func checkSchemaObjects(c *tables.Conn, version int) error {
 	want, err := expectedSchema(version)
 	if err != nil {
@@ -137,13 +137,13 @@ func readSchema(c *tables.Conn) (map[string]string, error) {
 	return schema, err
 }
 
-// ApplicationID stands in the header of every store of ours: "MBXR".
+// ApplicationID, "MBXR", identifies a store in its SQLite header.
 const ApplicationID = 0x4d425852
 
-// CheckHeader refuses what is not a database, or is another program's, by
-// the header alone: to open it for writing would turn it to a write-ahead log.
-// A header without our id may still be ours: that of a store whose first
-// commit stands in its log only. Migrate checks what SQLite sees.
+// CheckHeader rejects a file that is not a database or belongs to another program. It reads
+// only the header, because opening the file for writing would switch it to WAL mode. It
+// accepts a blank header without ApplicationID, because a new store's first commit may be
+// only in the WAL. Migrate repeats the check through SQLite.
 func CheckHeader(path string) error {
 	_, err := readHeader(path)
 	return err
@@ -151,14 +151,14 @@ func CheckHeader(path string) error {
 
 // readHeader returns the header of a file that passes CheckHeader. It is zero for an empty file.
 func readHeader(path string) (h [100]byte, err error) {
-	f, err := os.Open(path) // the lock is ours and no connection is open yet
+	f, err := os.Open(path) // safe: the caller holds the lock, and no connection is open yet
 	if err != nil {
 		return h, owner.Explain(err)
 	}
 	defer f.Close()
 	n, err := io.ReadFull(f, h[:])
 	switch {
-	case err == io.EOF: // empty: a store that never began
+	case err == io.EOF: // an empty file is a store that was never initialised
 		return h, nil
 	case err != nil && err != io.ErrUnexpectedEOF:
 		return h, err
@@ -198,7 +198,7 @@ func checkNotTruncated(path string, size int64) error {
 	return nil
 }
 
-// ClearChecksum takes the checksum out of a store that is about to change.
+// ClearChecksum removes the checksum from a store that is about to change.
 func ClearChecksum(c *tables.Conn) error {
 	v, err := ReadPragma(tables.Reader{Conn: c}, "user_version")
 	if err != nil || v == 0 {

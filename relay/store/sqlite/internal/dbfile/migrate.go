@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// The schema is a row of numbered files, each a step from the one before it.
+// schemaFiles holds the migrations, which are numbered in the order in which they run.
 //
 //go:embed schema/*.sql
 var schemaFiles embed.FS
@@ -27,7 +27,7 @@ var Migrations = migration.MustLoad(schemaFiles)
 // schema. It returns the store's Info, which is zero for a new one.
 func CheckStore(c *tables.Conn, key wire.PublicKey) (in store.Info, err error) {
 	r := tables.Reader{Conn: c}
-	cookie, err := ReadPragma(r, "schema_version") // SQLite's own: 0 while nothing was ever created
+	cookie, err := ReadPragma(r, "schema_version") // SQLite's counter: 0 until a table is created
 	if err != nil {
 		return in, err
 	}
@@ -161,8 +161,8 @@ func buildLineages(t *tables.Tx) error {
 	return t.Conn.Run(tables.ClearIdleSenders)
 }
 
-// fillFingerprints fills in those of the keys that were enrolled before schema 3. They
-// are hashes, which SQLite does not make.
+// fillFingerprints sets the fingerprints of keys that were enrolled before schema 3. The
+// SQL migration cannot, because SQLite does not compute hashes.
 func fillFingerprints(t *tables.Tx) error {
 	keys, err := tables.Collect(t.Conn, tables.KeyOf, "SELECT host_pubkey FROM enrolments")
 	if err != nil {

@@ -32,8 +32,8 @@ func ReaderPragmas() []string {
 	return []string{"query_only(on)", "busy_timeout(5000)", "trusted_schema(off)", "temp_store(memory)", "cache_size(-4096)"}
 }
 
-// URI is the file URI of a database. Only a URI can be opened read-only:
-// with a plain path the driver ignores mode=ro and creates the file.
+// URI returns the file URI of a database. Only a URI can be opened read-only: with a plain
+// path the driver ignores mode=ro and creates the file.
 func URI(path, mode string, pragmas []string) (string, error) {
 	abs, err := filepath.Abs(path)
 	if err != nil {

@@ -11,14 +11,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Names of what the state table keeps for a restore.
+// Names of the state rows that a restore uses.
 const (
 	StateRestoredPaths = "restored_paths" // path -> time
-	StateIssuerKeys    = "jwks"           // the issuer's keys: one that has left them stays away
-	StateJobRequest    = "job-wanted:"    // then a job: it is due, whatever its schedule says
+	StateIssuerKeys    = "jwks"           // the issuer's keys; a restore must not bring back a withdrawn one
+	StateJobRequest    = "job-wanted:"    // followed by a job name: run it regardless of its schedule
 )
 
-// RestoredPaths are the paths that MBX_RELAY_RESTORE_FROM restored, and when.
+// RestoredPaths returns the paths that MBX_RELAY_RESTORE_FROM restored, with their times.
 func RestoredPaths(r tables.Reader) (map[string]time.Time, error) {
 	value, err := r.State(StateRestoredPaths)
 	if errors.Is(err, store.ErrNotFound) {
@@ -38,26 +38,26 @@ func DecodeRestoredPaths(value []byte) (paths map[string]time.Time, err error) {
 	return paths, nil
 }
 
-// KeptDeliveryStates are those of the deliveries that a copy keeps: nobody knows what
-// became of them, or a person has a say in it.
+// KeptDeliveryStates lists the states of the alert deliveries that a copy keeps: those
+// whose outcome is unknown or that wait for the operator's decision.
 const KeptDeliveryStates = "('sending', 'failed', 'needs-review')"
 
 // MaxDenialID leaves ids for new denials: SQLite refuses inserts after the largest one.
 const MaxDenialID = 1 << 53
 
-// MaxTime is the last millisecond of the year 9999: no record can name a later one.
+// MaxTime is the last millisecond of the year 9999, the latest time that a record can hold.
 const MaxTime = 253402300799999
 
 // TimeInRange reports whether a time in Unix milliseconds is between 1970 and 9999.
 func TimeInRange(ms int64) bool { return 0 <= ms && ms <= MaxTime }
 
-// ItemsReceipt is what the log says of items that an operator discarded or released.
+// ItemsReceipt is the log entry for items that an operator discarded or released.
 type ItemsReceipt struct {
 	V      int    `json:"v"`
 	Type   string `json:"type"`
 	Actor  string `json:"actor"`
 	Reason string `json:"reason"`
-	Items  int    `json:"items"` // how many
+	Items  int    `json:"items"` // total count
 	Groups []struct {
 		Target wire.PublicKey `json:"target"`
 		Sender wire.PublicKey `json:"sender"`

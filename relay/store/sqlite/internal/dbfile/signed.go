@@ -8,16 +8,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Signed is a signed record in a store at rest.
+// Signed is a signed record read from a store file.
 type Signed struct {
-	What    string           // SignedSenders and the others
-	Host    wire.PublicKey   // whose it is
-	Signers []wire.PublicKey // who may have signed it: the host, or a key it had before
-	Name    string           // the host's, where the record has no place for it
-	Record  []byte           // of SignedEncKey: the sealing key
+	What    string           // one of the Signed constants
+	Host    wire.PublicKey   // the host that it belongs to
+	Signers []wire.PublicKey // possible signers: the host's key and its former keys
+	Name    string           // the host's name, if the record does not contain it
+	Record  []byte           // for SignedEncKey, the encryption key
 	Sig     string
 	At      time.Time
-	New     wire.PublicKey // of SignedRotation: the key that Host became
+	New     wire.PublicKey // for SignedRotation, the key that replaced Host
 }
 
 // Kinds of signed record.
@@ -28,7 +28,7 @@ const (
 	SignedRotation = "key rotation"
 )
 
-// maxFormerKeys bounds the search for who signed a list that rotations moved.
+// maxFormerKeys limits how many rotations are followed to find a sender list's signer.
 const maxFormerKeys = 1000
 
 // EachSigned calls each for every signed record, and stops at its first error.
@@ -67,9 +67,9 @@ func (f *File) EachSigned(ctx context.Context, each func(Signed) error) error {
 	})
 }
 
-// revokedSigner is the key that a sender list names as its host's, when that is a
-// revoked one: a store that was imported has lists that rotations moved, but not
-// those rotations, which its relay did not keep.
+// revokedSigner returns the host key named in a sender list, if that key is revoked. An
+// imported store has lists that rotations moved, but lacks the rotations themselves,
+// because the TypeScript relay did not keep them.
 func (f *File) revokedSigner(list []byte) []wire.PublicKey {
 	var by struct {
 		Key wire.PublicKey `json:"host_pubkey"`
@@ -78,7 +78,7 @@ func (f *File) revokedSigner(list []byte) []wire.PublicKey {
 		return nil
 	}
 	if e, err := (tables.Reader{Conn: f.Conn}).Enrolment(by.Key); err != nil || e.Live() {
-		return nil // what cannot be read, the other checks find
+		return nil // other checks report unreadable rows
 	}
 	return []wire.PublicKey{by.Key}
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// dropStaleRows takes out of the backup what no copy has. One that was not made by Copy, such
-// as the store that an earlier restore kept, says of alerts that they are to be sent
-// which were sent since, and has evidence that was delivered.
+// dropStaleRows removes the rows that Copy would have omitted. A backup that Copy did not
+// make, such as the store that an earlier restore set aside, can contain pending alerts
+// that have since been sent, and delivered evidence.
 func (m *merger) dropStaleRows() error {
 	if err := m.tx.Erasing(func() error { return m.tx.Conn.Run("DELETE FROM alerts") }); err != nil {
 		return err
@@ -22,7 +22,7 @@ func (m *merger) dropStaleRows() error {
 	return err
 }
 
-// mergeAlerts takes over those that nobody has made deliveries of.
+// mergeAlerts copies the alerts that have not been routed to deliveries yet.
 func (m *merger) mergeAlerts() error {
 	return m.replaced.Conn.Query(func(r tables.Row) error {
 		m.result.Alerts++
@@ -30,9 +30,9 @@ func (m *merger) mergeAlerts() error {
 	}, "SELECT "+tables.AlertColumns+" FROM alerts ORDER BY id")
 }
 
-// mergeDeliveries takes over what became of each alert: the replaced store's word is the
-// newer one. When that store went on from the backup, what it no longer has was
-// settled since.
+// mergeDeliveries copies the alert deliveries of the replaced store, whose state is the
+// newer. If that store descends from the backup, deliveries that it lacks have since been
+// settled, and are dropped.
 func (m *merger) mergeDeliveries() error {
 	if m.replacedSupersedes("deliveries") {
 		inBackup, err := tables.Collect(m.tx.Conn, tables.TextOf, "SELECT id FROM deliveries")

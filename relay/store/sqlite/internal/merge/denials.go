@@ -128,7 +128,7 @@ func unionDenials(inBackup, inReplaced []store.Denial) (list []store.Denial) {
 	return list
 }
 
-// laterEnd is the end that comes later; the zero time stands for none.
+// laterEnd returns the later of two end times. The zero time means no end.
 func laterEnd(a, b time.Time) time.Time {
 	if a.IsZero() || !b.IsZero() && a.After(b) {
 		return a

@@ -10,20 +10,19 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// discardedReasonPrefix begins the reason of an item that is held because it was
-// discarded after the backup.
+// discardedReasonPrefix starts the hold reason of an item that was discarded after the backup.
 const discardedReasonPrefix = "discarded before the restore: "
 
-// itemKey is an item wherever it stands, by the newest keys of both hosts.
+// itemKey identifies an item across rotations, using the newest keys of both hosts.
 type itemKey struct {
 	target, sender wire.PublicKey
 	id             string
 }
 
-// holdDiscardedItems keeps from its host what an operator discarded after the backup, which
-// has it still: it is held, and a person discards it again or releases it.
+// holdDiscardedItems holds the items in the backup that an operator later discarded, so
+// that they are not delivered. The operator can discard them again or release them.
 func (m *merger) holdDiscardedItems() error {
-	if !m.descends { // nobody can tell what came first
+	if !m.descends { // the order of the backup and the discards is unknown
 		return nil
 	}
 	keys, queue := m.tx.EveryKeyOnce(math.MaxInt), tables.Memoize(m.itemPositions)
@@ -62,9 +61,9 @@ func (m *merger) holdDiscarded(target wire.PublicKey, s itemPosition, action *db
 	return m.updateHold(target, s.seq, action.At, action.Actor, reason)
 }
 
-// discardedSinceBackup are the items that the replaced store's log says were discarded since the
-// backup, each with the last deed. One that a restore brought back and an operator
-// released then is none.
+// discardedSinceBackup returns the items that the replaced store's log shows as discarded
+// since the backup, each with its latest log entry. It omits an item that a restore brought
+// back and an operator then released.
 func (m *merger) discardedSinceBackup(keys func(wire.PublicKey) ([]wire.PublicKey, error)) (map[itemKey]*dbfile.ItemsReceipt, error) {
 	inBackup, err := m.tx.WholeLog()
 	if err != nil {

@@ -9,10 +9,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// mergeEvidence takes over where each event stands: the replaced store's word is the newer
-// one. What it has delivered is not projected again, and what is poison there waits
-// for a person here. When that store went on from the backup, what it no longer has was
-// settled since.
+// mergeEvidence copies the state of each event from the replaced store, which is the newer.
+// Delivered events are not projected again, and poison events still wait for the operator.
+// If that store descends from the backup, events that it lacks have since been settled, and
+// are dropped.
 func (m *merger) mergeEvidence() error {
 	last, err := m.replaced.Conn.Int("SELECT value FROM totals WHERE name = ?", tables.TotalEvidenceIDs)
 	if err != nil {
@@ -21,7 +21,7 @@ func (m *merger) mergeEvidence() error {
 	if err := m.tx.RaiseLastEvidenceID(last); err != nil {
 		return err
 	}
-	// Those that nobody has claimed are found by their ids only among the others.
+	// Move unclaimed events to evidence_outbox, the only table that is searched by event ID.
 	if _, err := m.tx.Conn.ExecLong("INSERT INTO evidence_outbox (" + tables.EvidenceColumns + ") " + tables.SelectNewEvidence); err != nil {
 		return err
 	}
@@ -41,7 +41,7 @@ func (m *merger) mergeEvidence() error {
 	return nil
 }
 
-// mergeEvent takes over one that the replaced store has.
+// mergeEvent merges one event of the replaced store.
 func (m *merger) mergeEvent(e store.Evidence) error {
 	if _, err := m.tx.DropEvidenceWhere("event_id = ?", e.EventID[:]); err != nil || e.State == store.EvidenceDelivered {
 		return err
@@ -50,7 +50,7 @@ func (m *merger) mergeEvent(e store.Evidence) error {
 	if err != nil {
 		return err
 	}
-	if taken { // by an event of the backup's that this store never had
+	if taken { // by an event that only the backup has
 		if e.ID, err = m.tx.TakeEvidenceID(1); err != nil {
 			return err
 		}
@@ -62,12 +62,12 @@ func (m *merger) mergeEvent(e store.Evidence) error {
 	return m.tx.InsertEvidence(e)
 }
 
-// fenceResource is what an event is fenced by from now on. A host that enrolled after the backup is
-// unknown here until it does so again: what is about it is the relay's, which nobody takes
-// for deleted.
+// fenceResource returns the resource ID that fences e in the restored store. A host that
+// enrolled after the backup is unknown until it enrols again, and would count as deleted.
+// Its events therefore use the relay's key, which never does.
 func (m *merger) fenceResource(e store.Evidence) (string, error) {
 	key, err := wire.ParsePublicKey(e.ResourceID)
-	if err != nil { // no host's
+	if err != nil { // not a host key
 		return e.ResourceID, nil
 	}
 	next, err := m.tx.RotatedTo(key, math.MaxInt)

@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// itemPosition is where an item stands in the restored store.
+// itemPosition locates an item in the restored store.
 type itemPosition struct {
 	seq    int64
 	held   bool
@@ -19,9 +19,9 @@ type itemPosition struct {
 	hash   [32]byte
 }
 
-// mergeHeldItems keeps in quarantine what an operator held: an item that the backup still
-// has queued is taken out of its queue again, one that it does not know is
-// brought along. What the backup holds stays held, whatever became of it since.
+// mergeHeldItems preserves the replaced store's quarantine. It holds items that the backup
+// still has queued, and inserts those that the backup lacks. Items that are held in the
+// backup stay held, whatever happened to them later.
 func (m *merger) mergeHeldItems() error {
 	keys, queue := m.tx.EveryKeyOnce(math.MaxInt), tables.Memoize(m.itemPositions)
 	m.stillHeld = map[store.ItemMark]bool{}
@@ -37,7 +37,7 @@ func (m *merger) mergeHeldItems() error {
 			if err != nil {
 				return err
 			}
-			h.Target = targets[0] // where a rotation has brought the rest of its queue
+			h.Target = targets[0] // the newest key, to which rotations moved the queue
 			positions, err := queue(h.Target)
 			if err != nil {
 				return err
@@ -83,7 +83,7 @@ func (m *merger) updateHold(target wire.PublicKey, seq int64, at time.Time, acto
 	return m.tx.Conn.Run("UPDATE quarantine SET held_at = ?, actor = ?, reason = ? WHERE target_pubkey = ? AND seq = ?", at, actor, reason, target, seq)
 }
 
-// itemPositions lists what is queued and held for a target, by id.
+// itemPositions returns a target's queued and held items, by ID.
 func (m *merger) itemPositions(target wire.PublicKey) (map[string][]itemPosition, error) {
 	list := map[string][]itemPosition{}
 	err := m.tx.Conn.Query(func(r tables.Row) error {
@@ -94,8 +94,9 @@ func (m *merger) itemPositions(target wire.PublicKey) (map[string][]itemPosition
 	return list, err
 }
 
-// insertHeld brings a held item along, under its own number unless another has
-// it here, with its dedup row and its charge. It answers the number.
+// insertHeld inserts a held item with its dedup row, and counts it against the quotas. The
+// item keeps its seq unless that is taken or beyond the queue's head. insertHeld returns
+// the seq used.
 func (m *merger) insertHeld(h store.HeldItem) (seq int64, err error) {
 	taken, err := m.tx.Conn.Exists("SELECT 1 FROM charged WHERE target_pubkey = ? AND seq = ?", h.Target, h.Seq)
 	if err != nil {
@@ -119,8 +120,8 @@ func (m *merger) insertHeld(h store.HeldItem) (seq int64, err error) {
 	if err := m.tx.Conn.Run("UPDATE former_keys SET sent = 1 WHERE host_pubkey = ?", h.Sender); err != nil {
 		return 0, err
 	}
-	// A row that the backup has of an item long gone from its queue now names
-	// this one; one of other bytes stands.
+	// If the backup has a dedup row for an earlier copy of this item, point it at this one.
+	// A row with a different hash is left unchanged.
 	if err := m.tx.Conn.Run(`INSERT INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at) VALUES (?, ?, ?, ?, ?, ?)
 		ON CONFLICT DO UPDATE SET seq = excluded.seq, dropped = 0, outcome = NULL, dropped_at = NULL WHERE wire_hash = excluded.wire_hash`,
 		h.Sender, h.ID, h.Target, h.Hash, h.Seq, h.AcceptedAt); err != nil {

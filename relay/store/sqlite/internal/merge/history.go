@@ -10,11 +10,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// descendsFromBackup reports whether the replaced store went on from what the backup
-// holds: it is the same store by its birth, and its log has the newest line of
-// the backup's that it need not have dropped. A store that was restored from an
-// older backup since is of the same birth, and did not; nor did one of an older
-// schema.
+// descendsFromBackup reports whether the replaced store is a continuation of the backup. It
+// must have the same creation time and key, and its log must contain the backup's newest
+// entry, ignoring entries that it may have pruned. A store that was since restored from an
+// older backup has the same creation time but is not a continuation. Neither is a store
+// with an older schema.
 func (m *merger) descendsFromBackup() (bool, error) {
 	inBackup, err := m.tx.Info()
 	if err != nil {
@@ -52,9 +52,8 @@ func sameLogEntry(a, b store.Op) bool {
 	return a.At.Equal(b.At) && a.Op == b.Op && string(a.Receipt) == string(b.Receipt)
 }
 
-// mergeLog goes on: the replaced store's lines, and of the backup's those that it
-// does not have. Where the two are no continuation of each other they are put in
-// order of time, under new ids.
+// mergeLog combines the log entries of both stores, without duplicates. If the replaced
+// store does not descend from the backup, the entries are sorted by time and get new IDs.
 func (m *merger) mergeLog() error {
 	inBackup, err := m.tx.WholeLog()
 	if err != nil {
@@ -101,8 +100,8 @@ func allRuns(r tables.Reader) ([]store.Run, error) {
 	return tables.Collect(r.Conn, tables.RunOf, "SELECT "+tables.RunColumns+" FROM job_runs ORDER BY id")
 }
 
-// mergeRuns goes on with the history of jobs: that of the replaced store, and when it
-// did not go on from the backup, of both in the order of time.
+// mergeRuns keeps the replaced store's job history. If that store does not descend from the
+// backup, it combines both histories in time order.
 func (m *merger) mergeRuns() error {
 	all, err := allRuns(m.replaced)
 	if err != nil {
@@ -144,22 +143,22 @@ func (m *merger) mergeRuns() error {
 
 const crashedDetail = "the process exited before the job finished"
 
-// markCrashed ends a run that nobody runs any more.
+// markCrashed marks an unfinished run as crashed.
 func (m *merger) markCrashed(r *store.Run) {
 	if r.FinishedAt.IsZero() {
 		r.FinishedAt, r.Outcome, r.Detail = m.opts.At, store.OutcomeCrashed, crashedDetail
 	}
 }
 
-// endOpenRuns ends those that the backup found running.
+// endOpenRuns marks the runs that were in progress during the backup as crashed.
 func (m *merger) endOpenRuns() error {
 	return m.tx.Conn.Run("UPDATE job_runs SET finished_at = ?, outcome = ?, detail = ? WHERE finished_at IS NULL",
 		m.opts.At, store.OutcomeCrashed, crashedDetail)
 }
 
-// mergeState takes over what the program remembers between its runs: the replaced
-// store's word is newer. What a process suspected, wanted or trusted when the backup
-// was taken goes; the consumed paths of both stay consumed.
+// mergeState copies the replaced store's state rows, which are the newer. It drops the
+// backup's clock-jump state, job requests and issuer keys. It keeps the restored paths of
+// both stores, so that none is restored twice.
 func (m *merger) mergeState() error {
 	inBackup, err := dbfile.RestoredPaths(m.tx.Reader)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// mergeSenderLists takes over what targets said since of who may push to them.
+// mergeSenderLists copies the sender lists that are newer than the backup's.
 func (m *merger) mergeSenderLists() error {
 	return m.replaced.Conn.Query(func(r tables.Row) error {
 		l := store.SenderList{Target: r.Key(0), Senders: tables.UnpackKeys(r.Bytes(1)), IAT: r.Time(2), Record: r.Bytes(3), Sig: r.Text(4)}
@@ -30,8 +30,8 @@ func (m *merger) mergeSenderLists() error {
 	}, "SELECT target_pubkey, senders, iat, record, sig FROM sender_lists")
 }
 
-// mergeEncKeys takes over newer v1 keys, which tell no time of their own: when they
-// were received has to do. The same key published again is no news.
+// mergeEncKeys copies newer v1 encryption keys, skipping any that was merely published
+// again. The keys have no signed time, so they are ordered by when they were received.
 func (m *merger) mergeEncKeys() error {
 	return m.replaced.Conn.Query(func(r tables.Row) error {
 		host, k := r.Key(0), store.EncKey{EncPub: r.Text(2), Sig: r.Text(3), At: r.Time(4)}
@@ -50,8 +50,9 @@ func (m *merger) mergeEncKeys() error {
 	}, "SELECT host_pubkey, host_name, enc_pub, sig, at FROM enc_ads")
 }
 
-// mergeEncAds takes over newer v2 advertisements. A store that went on from the backup
-// has the newer one whatever its clock said; between others the signed times tell.
+// mergeEncAds copies newer v2 advertisements. If the replaced store descends from the
+// backup, its advertisement wins regardless of its clock. Otherwise the signed times
+// decide.
 func (m *merger) mergeEncAds() error {
 	return m.replaced.Conn.Query(func(r tables.Row) error {
 		host, ad := r.Key(0), store.EncAd{Record: r.Bytes(1), Sig: r.Text(2), At: r.Time(3)}
@@ -70,8 +71,8 @@ func (m *merger) mergeEncAds() error {
 	}, "SELECT host_pubkey, record, sig, at FROM enc_ad_records")
 }
 
-// signedAfter reports whether a is newer than b by what their host signed. When
-// they were received has to do where one of them does not tell, or both the same.
+// signedAfter reports whether a has a later signed time than b. If either time is missing
+// or they are equal, it compares when they were received.
 func signedAfter(a, b store.EncAd) bool {
 	signedA, okA := signedAt(a)
 	signedB, okB := signedAt(b)
@@ -81,7 +82,7 @@ func signedAfter(a, b store.EncAd) bool {
 	return a.At.After(b.At)
 }
 
-// signedAt is the iat of an advertisement, which was checked when it came.
+// signedAt returns an advertisement's iat, which was verified when it was received.
 func signedAt(ad store.EncAd) (time.Time, bool) {
 	var doc struct {
 		IAT string `json:"iat"`

@@ -46,23 +46,23 @@ type Result struct {
 	SeqFloors     int `json:"seq_floors"`
 	Rotations     int `json:"rotations"`
 	Held          int `json:"held"`
-	Discarded     int `json:"discarded"` // after the backup, which has them: held
+	Discarded     int `json:"discarded"` // items held because they were discarded after the backup
 	LogLines      int `json:"log_lines"`
 	RestoredPaths int `json:"restored_paths"`
-	Alerts        int `json:"alerts"`     // that nobody has been told yet
-	Deliveries    int `json:"deliveries"` // of alerts, whatever became of them
-	Evidence      int `json:"evidence"`   // events that were not delivered
+	Alerts        int `json:"alerts"`     // not routed yet
+	Deliveries    int `json:"deliveries"` // alert deliveries in any state
+	Evidence      int `json:"evidence"`   // undelivered events
 
-	After     store.Totals `json:"-"` // of the renewed store
-	NewerMail int64        `json:"-"` // queued in the replaced store, unknown to the backup
-	HeldAgain int          `json:"-"` // held in the backup, no longer in the replaced store
+	After     store.Totals `json:"-"` // totals of the restored store
+	NewerMail int64        `json:"-"` // queued in the replaced store but not in the backup
+	HeldAgain int          `json:"-"` // held in the backup but not in the replaced store
 	Warnings  []string     `json:"-"`
 }
 
 // ErrReplaced marks an error that comes from the replaced store.
 var ErrReplaced = errors.New("error in the replaced store")
 
-// errBackup marks an error of what the backup holds.
+// errBackup marks an error caused by the backup's contents.
 var errBackup = errors.New("error in the backup")
 
 // Run merges the store in the file current into the backup at path, as sqlite.Renew describes.
@@ -165,13 +165,13 @@ func (m *merger) finishAfterCheck(ctx context.Context, checkErr error) error {
 
 // merger is the work of one Run.
 type merger struct {
-	tx                *tables.Tx              // on the copy of the backup
-	replaced          tables.Reader           // of the replaced store
-	replacedSchema    int                     // of the replaced store, 0 when there is none
-	backupSchema      int                     // schema of the backup, as it was taken
-	descends          bool                    // the replaced store went on from what the backup holds
-	stillHeld         map[store.ItemMark]bool // of the restored store: what the replaced one holds too
-	replacedAccess    *Access                 // of the replaced store, nil when there is none
+	tx                *tables.Tx              // writes to the copy of the backup
+	replaced          tables.Reader           // reads the replaced store
+	replacedSchema    int                     // 0 if there is no replaced store
+	backupSchema      int                     // the backup's schema before migration
+	descends          bool                    // the replaced store is a continuation of the backup
+	stillHeld         map[store.ItemMark]bool // restored items that the replaced store also holds
+	replacedAccess    *Access                 // nil if there is no replaced store
 	records           []Access
 	retired           map[wire.PublicKey]store.Enrolment // keys that a rotation in a source revoked
 	revokedSuccessors []wire.PublicKey                   // keys that one source rotated to from a key that another revoked
@@ -224,7 +224,7 @@ var mergeSteps = []struct {
 	{"rekeys", 0, (*merger).logMissingRekeys},
 }
 
-// withContext runs fn, whose queries of either store end with ctx.
+// withContext runs fn, interrupting its queries on both stores when ctx ends.
 func (m *merger) withContext(ctx context.Context, fn func() error) error {
 	if m.replacedSchema == 0 {
 		return m.tx.Conn.During(ctx, fn)
@@ -307,7 +307,7 @@ func (m *merger) attributeError(err error) error {
 	return tables.Tag(tables.Tag(err, tables.ErrDamaged), ErrReplaced)
 }
 
-// setInitialState leaves the state a restored store starts with.
+// setInitialState writes the state rows that a restored store starts with.
 func (m *merger) setInitialState() error {
 	if m.opts.Consume != "" {
 		paths, err := dbfile.RestoredPaths(m.tx.Reader)
@@ -335,7 +335,7 @@ func (m *merger) reportRestore() (err error) {
 	return m.opts.Report(m.tx, m.result)
 }
 
-// raiseSeqFloors keeps every sequence number above what either store handed out.
+// raiseSeqFloors keeps new sequence numbers above any that either store assigned.
 func (m *merger) raiseSeqFloors() error {
 	return m.replaced.Conn.Query(func(r tables.Row) error {
 		raised, err := m.tx.RaiseNextSeq(r.Key(0), r.Int(1))
@@ -370,7 +370,7 @@ func (m *merger) countNewerMail() error {
 	return m.replaced.Conn.Query(count, "SELECT sender_pubkey, item_id, target_pubkey, accepted_at FROM items WHERE kind <> ?", store.KindExpired)
 }
 
-// inSavepoint undoes what fn did when it fails.
+// inSavepoint runs fn and rolls back its changes if it fails.
 func (m *merger) inSavepoint(fn func() error) error {
 	if err := m.tx.Conn.Run("SAVEPOINT attempt"); err != nil {
 		return err

@@ -79,12 +79,12 @@ func (m *merger) mergeRotations() error {
 		return err
 	}
 	todo = append(todo, published...)
-	leading := map[wire.PublicKey]int{} // how many of them still lead to a key
+	leading := map[wire.PublicKey]int{} // number of pending rotations to each key
 	for _, r := range todo {
 		leading[r.New]++
 	}
 	for len(todo) > 0 {
-		// A circle cannot be: a key that was rotated away is revoked.
+		// Apply each chain in order. There are no cycles, because a rotated key is revoked.
 		i := max(slices.IndexFunc(todo, func(r store.Rotation) bool { return leading[r.Old] == 0 }), 0)
 		r := todo[i]
 		todo = slices.Delete(todo, i, i+1)
@@ -97,9 +97,8 @@ func (m *merger) mergeRotations() error {
 	return nil
 }
 
-// applyRotation brings one rotation into the restored store, as far as that knows the
-// host. The new key is enrolled only in place of an old key that was live: no
-// enrolment is carried.
+// applyRotation applies one rotation to the restored store. It enrols the new key only if
+// the old key is live there, because a restore does not merge enrolments.
 func (m *merger) applyRotation(r store.Rotation) error {
 	was, err := m.tx.Enrolment(r.Old)
 	switch {
@@ -111,13 +110,13 @@ func (m *merger) applyRotation(r store.Rotation) error {
 		if err := m.putRevoked(retired); err != nil {
 			return err
 		}
-		if err := m.tx.MoveLists(r.Old, r.New); err != nil { // others may have named it
+		if err := m.tx.MoveLists(r.Old, r.New); err != nil { // other hosts' sender lists may name it
 			return err
 		}
 		return m.tx.RecordRotation(r)
 	case err != nil:
 		return err
-	case !was.Live(): // it ended in another way
+	case !was.Live(): // the old key was revoked, not rotated
 		m.revokedSuccessors = append(m.revokedSuccessors, r.New)
 		return m.tx.RecordRotation(r)
 	}
@@ -150,7 +149,7 @@ func (m *merger) removeInheritedApprovals() error {
 	return nil
 }
 
-// rotateWithoutEnrolling is a rotation that leaves the new key's enrolment as it is.
+// rotateWithoutEnrolling applies a rotation but leaves the new key's enrolment unchanged.
 func (m *merger) rotateWithoutEnrolling(r store.Rotation, was store.Enrolment) error {
 	account, err := m.tx.AccountOf(r.New)
 	if err != nil {
@@ -222,7 +221,7 @@ func (m *merger) publishedFromLiveKeys(recorded []store.Rotation) (links []store
 	return links, nil
 }
 
-// hasSuccessor reports whether a key has a successor.
+// hasSuccessor reports whether key has been rotated.
 func (m *merger) hasSuccessor(key wire.PublicKey) (bool, error) {
 	return m.tx.Conn.Exists("SELECT 1 FROM rotations WHERE old_pubkey = ?", key)
 }

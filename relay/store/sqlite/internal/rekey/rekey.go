@@ -28,9 +28,9 @@ type Receipt struct {
 	ToKey     string    `json:"relay_pubkey"`
 	FromEpoch string    `json:"from_epoch"`
 	Epoch     string    `json:"epoch"`
-	// Notices of expiry that waited in queues, signed again with the new key;
-	// NoticesLeft could not be read and stay as they are: their hosts put them
-	// into quarantine.
+	// Notices counts the waiting expiry notices that were signed again with the new key.
+	// NoticesLeft counts unreadable ones, which are left unchanged and which their hosts
+	// will quarantine.
 	Notices     int64 `json:"notices_signed_again"`
 	NoticesLeft int64 `json:"notices_left,omitempty"`
 }
@@ -62,8 +62,7 @@ func Bind(t *tables.Tx, from wire.PublicKey, to wire.PrivateKey, result *Receipt
 // BatchSize is the number of notices that Bind holds in memory.
 const BatchSize = 500
 
-// noticesAfter are the next notices that a key signed, in the order of their
-// queues and numbers.
+// noticesAfter returns the next batch of notices signed by from, ordered by queue and seq.
 func noticesAfter(t *tables.Tx, last store.Item, held bool, from wire.PublicKey) ([]store.Item, error) {
 	return tables.Collect(t.Conn, tables.ItemWithWireOf, "SELECT "+tables.ItemColumns+", wire FROM "+tables.ItemTable(held)+` WHERE kind = ? AND sender_pubkey = ? AND (target_pubkey, seq) > (?, ?)
 		ORDER BY target_pubkey, seq LIMIT ?`, store.KindExpired, from, last.Target, last.Seq, BatchSize)

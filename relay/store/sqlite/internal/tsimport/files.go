@@ -16,8 +16,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// checkFreeSpace looks whether there is room for the new store, and for a copy of the
-// source where one is needed, before anything is begun.
+// checkFreeSpace checks in advance that there is disk space for the new store and, if one
+// is needed, for a copy of the source.
 func (o *Job) checkFreeSpace() error {
 	st, err := os.Stat(o.File)
 	if err != nil {
@@ -35,7 +35,7 @@ func (o *Job) checkFreeSpace() error {
 	}
 	free, size, err := o.Free(o.Dir)
 	if err != nil {
-		return nil // the writes will tell
+		return nil // a full disk will fail the writes instead
 	}
 	if need += store.LeastFree(size); free < need {
 		return fmt.Errorf("%s: %w: %d bytes are free, the import needs about %d", o.Dir, store.ErrFull, free, need)
@@ -78,7 +78,7 @@ func (o *Job) Open(scratch string) (err error) {
 // Close closes the source and removes its copy, if there is one.
 func (o *Job) Close() error { return errors.Join(o.source.conn.Close(), os.RemoveAll(o.scratch)) }
 
-// logSuffixes lists the endings of the logs with content beside the source.
+// logSuffixes returns the suffixes of the source's WAL and journal, if they are not empty.
 func (o *Job) logSuffixes() (list []string, err error) {
 	for _, suffix := range []string{"-wal", "-journal"} {
 		st, err := os.Lstat(o.realPath + suffix)
@@ -98,8 +98,8 @@ func (o *Job) logSuffixes() (list []string, err error) {
 	return list, nil
 }
 
-// copySource copies a database and its logs to a folder of its own and has
-// SQLite bring them together there.
+// copySource copies a database with its WAL or journal into dir, and recovers the copy into
+// a single file.
 func copySource(file, dir string, logs []string) (path string, err error) {
 	if err := owner.Mkdir(dir, 0o700); err != nil {
 		return "", err
@@ -132,8 +132,8 @@ func copyFile(from, to string) (err error) {
 	return errors.Join(err, w.Close())
 }
 
-// checkNotInUse refuses a source that another process has open. In WAL mode SQLite
-// holds a shared lock on the database for as long as it is open.
+// checkNotInUse rejects a source that another process has open. In WAL mode SQLite holds a
+// shared lock on the database for as long as it is open.
 func (o *Job) checkNotInUse() error {
 	st, err := os.Stat(o.File)
 	if err != nil {
@@ -147,15 +147,15 @@ func (o *Job) checkNotInUse() error {
 		return err
 	}
 	defer f.Close()
-	const sharedFirst, sharedSize = 0x40000002, 510 // of SQLite's file format
+	const sharedFirst, sharedSize = 0x40000002, 510 // the byte range of SQLite's shared lock
 	lock := unix.Flock_t{Type: unix.F_WRLCK, Whence: io.SeekStart, Start: sharedFirst, Len: sharedSize}
 	if err := unix.FcntlFlock(f.Fd(), unix.F_GETLK, &lock); err != nil || lock.Type == unix.F_UNLCK {
-		return nil // a file system without locks: the heartbeat has to do
+		return nil // if locks are unsupported, rely on the heartbeat check
 	}
 	return fmt.Errorf("%s: %w: process %d has it open; stop that relay first", o.File, ErrInUse, lock.Pid)
 }
 
-// checkUnchanged refuses a source that a relay was started on in the meantime.
+// checkUnchanged rejects the source if a relay opened or changed it during the import.
 func (o *Job) checkUnchanged() error {
 	if err := o.checkNotInUse(); err != nil {
 		return fmt.Errorf("recheck the source: %w", err)

@@ -17,9 +17,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// importer copies the rows of a foreign store into a new one, in one transaction.
+// importer copies the rows of a TypeScript store into a new store, in one transaction.
 type importer struct {
-	ctx      context.Context // of the one call that it serves
+	ctx      context.Context // an importer serves a single call
 	source   *tsStore
 	tx       *tables.Tx
 	result   *Result
@@ -27,10 +27,10 @@ type importer struct {
 	step     func(string)
 	progress func(done int64)
 
-	rowsRead int64 // rows read
+	rowsRead int64
 	names    map[wire.PublicKey]string
 	revoked  map[wire.PublicKey]bool
-	seqs     map[wire.PublicKey]int64 // the next one
+	seqs     map[wire.PublicKey]int64 // each queue's next seq
 	acked    map[wire.PublicKey]int64
 }
 
@@ -45,7 +45,7 @@ func (i *importer) copyAll(m tsMeta) error {
 		return err
 	}
 	i.step("rows copied")
-	if m.expiryFrom.IsZero() { // as that relay's own step to schema 2 does
+	if m.expiryFrom.IsZero() { // matches the TypeScript relay's migration to schema 2
 		m.expiryFrom = i.now
 	}
 	for k, v := range map[string]any{"epoch": m.epoch, "heartbeat": cmp.Or(m.heartbeat, i.now), "expiry_from": m.expiryFrom, "created_at": oldest} {
@@ -61,8 +61,8 @@ func (i *importer) copyAll(m tsMeta) error {
 	return i.tx.SetJSON(dbfile.StateJobRequest+"backup", "an import")
 }
 
-// copyTable copies the rows of a table; a row that the new store's own rules refuse
-// is the foreign store's fault.
+// copyTable copies the rows of a table. It reports a constraint violation in the new store
+// as an invalid source row.
 func (i *importer) copyTable(table string, n *int64, copy func(r *tsRow) error) error {
 	return i.source.eachRow(i.ctx, table, func(r *tsRow) error {
 		if i.rowsRead++; i.rowsRead%1000 == 0 {
@@ -112,8 +112,8 @@ func (i *importer) copyEnrolments(oldest *time.Time) error {
 	return i.tx.Conn.Run("UPDATE totals SET value = ? WHERE name = ?", i.result.Enrolments-i.result.Revoked, tables.TotalEnrolments)
 }
 
-// copyEncKeys copies the v1 sealing keys. One that its host did not sign stays behind:
-// hosts publish theirs again, and a backup with it would be a bad one.
+// copyEncKeys copies the v1 encryption keys. It skips any that its host did not sign,
+// because it would make backups fail verification. Hosts publish their keys again.
 func (i *importer) copyEncKeys() error {
 	return i.copyTable("enc_ads", &i.result.EncAds, func(r *tsRow) error {
 		host, name := r.keyColumn("host_pubkey"), r.optionalText("host_name")
@@ -150,7 +150,7 @@ func (i *importer) copyEncAds() error {
 		}
 		err := wire.Decode(ad.Record, &claims)
 		iat, bad := wire.ParseTime(claims.IAT)
-		if err == nil && bad == nil { // as of its own time: it may be over
+		if err == nil && bad == nil { // verify as of its issue time, since it may have expired
 			_, err = wire.ParseEncAd(ad.Record, ad.Sig, claims.Host, host, iat)
 		}
 		if err != nil || bad != nil {
@@ -168,9 +168,9 @@ func (i *importer) skipUnsigned() error {
 	return errSkipRow
 }
 
-// copySenderLists copies who may push to whom. What holds now stands in senders,
-// which a rotation may have changed since the record was signed; and a list that
-// a rotation moved was signed with the key before.
+// copySenderLists copies the sender lists. It takes the keys from the senders column, which
+// a rotation may have updated since the record was signed. A list that a rotation moved is
+// signed by its host's former key.
 func (i *importer) copySenderLists() error {
 	return i.copyTable("sender_lists", &i.result.SenderLists, func(r *tsRow) error {
 		l := store.SenderList{Target: r.keyColumn("target_pubkey"), IAT: r.timeColumn("iat"), Record: r.jsonColumn("record"), Sig: r.signatureColumn("sig")}
@@ -248,14 +248,14 @@ func (i *importer) copyDedup() error {
 	})
 }
 
-// validItemID takes the id of a notice, too: an id with a word before and a key
-// after it.
+// validItemID also accepts the longer ID of a notice, which is an item ID with a word
+// before it and a key after it.
 func validItemID(id string) bool {
 	return id != "" && len(id) <= 4*wire.MaxItemID
 }
 
-// addMissingDedup remembers the queued items that have no dedup row, so that a
-// retry of one is a duplicate here.
+// addMissingDedup adds dedup rows for queued items that lack one, so that a retry is
+// recognised as a duplicate.
 func (i *importer) addMissingDedup() (err error) {
 	i.result.DedupAdded, err = i.tx.Conn.ExecLong(`INSERT OR IGNORE INTO dedup (sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at)
 		SELECT sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at FROM items`)

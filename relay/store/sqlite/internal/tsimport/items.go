@@ -46,7 +46,7 @@ func (i *importer) parseItem(r *tsRow) store.Item {
 	if r.err != nil {
 		return it
 	}
-	if it.SenderHost == "" && it.Kind != store.KindExpired { // a store of schema 1 does not tell
+	if it.SenderHost == "" && it.Kind != store.KindExpired { // schema 1 does not record it
 		it.SenderHost = i.names[it.Sender]
 	}
 	switch {

@@ -11,12 +11,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// tsMeta is what a TypeScript relay's store knows of itself.
+// tsMeta is the metadata of a TypeScript relay's store.
 type tsMeta struct {
 	key        wire.PublicKey
 	epoch      string
-	heartbeat  time.Time            // zero: none
-	expiryFrom time.Time            // zero: none
+	heartbeat  time.Time            // zero if absent
+	expiryFrom time.Time            // zero if absent
 	paths      map[string]time.Time // restored through MBX_RELAY_RESTORE_FROM, and when
 	unknown    []string
 }
@@ -49,7 +49,7 @@ func (f *tsStore) readMeta(ctx context.Context) (m tsMeta, err error) {
 	return m, err
 }
 
-// millisOrTime is a time in milliseconds, or an ISO time.
+// millisOrTime reads a time in Unix milliseconds or ISO format.
 func (r *tsRow) millisOrTime(column string) time.Time {
 	s, isText := r.columnValue(column).(string)
 	if !isText {
@@ -65,7 +65,7 @@ func (r *tsRow) millisOrTime(column string) time.Time {
 	return r.timeColumn(column)
 }
 
-// pathsColumn are the files that MBX_RELAY_RESTORE_FROM named, and when.
+// pathsColumn reads the paths that MBX_RELAY_RESTORE_FROM restored, with their times.
 func (r *tsRow) pathsColumn(column string) map[string]time.Time {
 	b := r.jsonColumn(column)
 	var texts map[string]string
@@ -84,7 +84,7 @@ func (r *tsRow) pathsColumn(column string) map[string]time.Time {
 	return paths
 }
 
-// listWarnings are what the operator should know though the import goes on.
+// listWarnings returns the problems that do not stop the import.
 func (m tsMeta) listWarnings(f *tsStore, now time.Time) (list []string) {
 	if age := now.Sub(m.heartbeat); !m.heartbeat.IsZero() && age > 10*time.Minute {
 		list = append(list, fmt.Sprintf("the source's last heartbeat is %s old: if a relay has served a newer copy of this store, "+

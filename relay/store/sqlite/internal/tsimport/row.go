@@ -13,22 +13,22 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// A tsRow is one row of a foreign table. Its accessors note the first value that
-// is not what it should be and answer zero from then on.
+// A tsRow is one row of a source table. Its accessors validate each value and record the
+// first error in err.
 type tsRow struct {
 	source *tsStore
 	table  *tsTable
-	index  int64 // of the row, from 1
+	index  int64 // row number, from 1
 	values tables.Row
 	err    error
 }
 
-// reject notes that a column's value is not what it should be.
+// reject records that a column's value is invalid, and returns the row's first error.
 func (r *tsRow) reject(column, what string) error {
 	if r.err == nil {
 		where := fmt.Sprintf("%s: %v: table %s, row %d", r.source.path, ErrForeign, r.table.name, r.index)
 		var names []string
-		for i, c := range r.table.columns { // the short texts of its key, to find it by
+		for i, c := range r.table.columns { // identify the row by its primary key
 			if s, ok := r.values[i].(string); ok && len(names) < 3 && strings.Contains(","+r.table.key+",", ","+c.name+",") {
 				names = append(names, fmt.Sprintf("%s %.60q", c.name, s))
 			} else if n, ok := r.values[i].(int64); ok && c.name == "seq" {
@@ -58,7 +58,7 @@ func (r *tsRow) columnValue(column string) driver.Value {
 	return nil
 }
 
-// textColumn is a column that must hold text.
+// textColumn reads a column that must hold text.
 func (r *tsRow) textColumn(column string) string {
 	s, ok := r.columnValue(column).(string)
 	switch {
@@ -72,7 +72,7 @@ func (r *tsRow) textColumn(column string) string {
 	return ""
 }
 
-// optionalText is a column that may be missing, NULL or empty.
+// optionalText reads text that may be missing, NULL or empty.
 func (r *tsRow) optionalText(column string) string {
 	if r.columnValue(column) == nil {
 		return ""
@@ -80,7 +80,7 @@ func (r *tsRow) optionalText(column string) string {
 	return r.textColumn(column)
 }
 
-// labelColumn is an optional short text of one line.
+// labelColumn reads an optional, short, single line of text.
 func (r *tsRow) labelColumn(column string) string {
 	s := r.optionalText(column)
 	if len(s) > 256 || !display.Printable(s) {
@@ -89,7 +89,7 @@ func (r *tsRow) labelColumn(column string) string {
 	return s
 }
 
-// blobColumn is a column of bytes, as SQLite's blob or text.
+// blobColumn reads bytes that are stored as a blob or as text.
 func (r *tsRow) blobColumn(column string) []byte {
 	switch v := r.columnValue(column).(type) {
 	case []byte:
@@ -101,7 +101,7 @@ func (r *tsRow) blobColumn(column string) []byte {
 	return nil
 }
 
-// intColumn is a whole number that JavaScript can hold.
+// intColumn reads an integer that JavaScript can represent exactly.
 func (r *tsRow) intColumn(column string, minimum int64) int64 {
 	n, ok := r.columnValue(column).(int64)
 	switch {
@@ -115,7 +115,7 @@ func (r *tsRow) intColumn(column string, minimum int64) int64 {
 	return 0
 }
 
-// keyColumn is a public key in base64.
+// keyColumn reads a public key in base64.
 func (r *tsRow) keyColumn(column string) wire.PublicKey {
 	k, err := wire.ParsePublicKey(r.textColumn(column))
 	if err != nil {
@@ -124,7 +124,7 @@ func (r *tsRow) keyColumn(column string) wire.PublicKey {
 	return k
 }
 
-// hashColumn is a SHA-256 in lowercase hex.
+// hashColumn reads a SHA-256 hash in lowercase hex.
 func (r *tsRow) hashColumn(column string) (h [32]byte) {
 	s := r.textColumn(column)
 	b, err := hex.DecodeString(s)
@@ -135,7 +135,7 @@ func (r *tsRow) hashColumn(column string) (h [32]byte) {
 	return [32]byte(b)
 }
 
-// signatureColumn is a signature in base64.
+// signatureColumn reads a signature in base64.
 func (r *tsRow) signatureColumn(column string) string {
 	s := r.textColumn(column)
 	if b, err := wire.DecodeBase64(s); err != nil || len(b) != 64 {
@@ -144,7 +144,7 @@ func (r *tsRow) signatureColumn(column string) string {
 	return s
 }
 
-// jsonColumn is a signed record: strict JSON, kept byte for byte.
+// jsonColumn reads strict JSON and keeps its exact bytes, which may be signed.
 func (r *tsRow) jsonColumn(column string) []byte {
 	b := r.blobColumn(column)
 	if r.err == nil && wire.CheckJSON(b) != nil {
@@ -153,7 +153,7 @@ func (r *tsRow) jsonColumn(column string) []byte {
 	return b
 }
 
-// timeColumn is an ISO time in UTC; what is finer than a millisecond is cut off.
+// timeColumn reads an ISO time in UTC, truncated to milliseconds.
 func (r *tsRow) timeColumn(column string) time.Time {
 	t, err := wire.ParseTime(r.textColumn(column))
 	if err == nil && t.UnixMilli() > 0 {
@@ -163,7 +163,7 @@ func (r *tsRow) timeColumn(column string) time.Time {
 	return time.Time{}
 }
 
-// optionalTime is a time or NULL.
+// optionalTime reads a time that may be NULL.
 func (r *tsRow) optionalTime(column string) time.Time {
 	if r.columnValue(column) == nil {
 		return time.Time{}

@@ -16,35 +16,34 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
-// newestTSSchema is the newest schema of a TypeScript relay that is known here.
+// newestTSSchema is the newest TypeScript relay schema that can be imported.
 const newestTSSchema = 2
 
-// tsStore is the store of a TypeScript relay, read row by row. Nothing in it is
-// trusted: its tables have no types that would hold, and any program may have
-// written them.
+// tsStore reads a TypeScript relay's store row by row. Its contents are untrusted, because
+// its tables do not enforce types and any program may have written them.
 type tsStore struct {
 	conn    *tables.Conn
-	path    string // as the operator named it
+	path    string // as the operator gave it
 	schema  int
 	columns map[string]map[string]bool // tables and their columns
 }
 
-// A tsColumn is a column of a foreign table.
+// A tsColumn is a column of a source table.
 type tsColumn struct {
 	name     string
-	maxBytes int64 // bytes it may have
-	since    int   // the schema that brought it: an older store may lack it
+	maxBytes int64
+	since    int // the first schema that has it
 }
 
-// Sizes that no relay's row exceeds. An item's is far above max_item_bytes.
+// Limits on the size of a value, which no valid row exceeds. maxWire is far above max_item_bytes.
 const (
 	maxShortValue = 1 << 12
 	maxLongValue  = 1 << 20
 	maxWire       = 64 << 20
 )
 
-// A tsTable is a table of a TypeScript relay's store: its columns in the order
-// in which they are read here, and its primary key, in whose order its rows come.
+// A tsTable describes a source table: its columns in the order in which they are read, and
+// its primary key, which orders the rows.
 type tsTable struct {
 	name    string
 	since   int
@@ -52,7 +51,6 @@ type tsTable struct {
 	key     string
 }
 
-// The tables, by name.
 var tsTables = map[string]tsTable{
 	"meta": {"meta", 1, []tsColumn{{"k", maxShortValue, 1}, {"v", maxLongValue, 1}}, "k"},
 	"enrolments": {"enrolments", 1, []tsColumn{{"host_pubkey", maxShortValue, 1}, {"host_name", maxShortValue, 1}, {"owner_fp", maxShortValue, 1},
@@ -72,8 +70,8 @@ var tsTables = map[string]tsTable{
 	"ops": {"ops", 2, []tsColumn{{"id", maxShortValue, 1}, {"at", maxShortValue, 1}, {"op", maxShortValue, 1}, {"receipt", maxLongValue, 1}}, "id"},
 }
 
-// openSource opens the store in the file at path, which nobody else writes to,
-// and looks whether it is one. name is what to call it.
+// openSource opens and validates the store at path, which no other process may write to.
+// Errors refer to it as name.
 func openSource(path, name string) (_ *tsStore, err error) {
 	st, err := os.Stat(path)
 	switch {
@@ -88,7 +86,7 @@ func openSource(path, name string) (_ *tsStore, err error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := dbfile.OpenURI(addr+"&immutable=1", path) // no lock, no log, no trace
+	c, err := dbfile.OpenURI(addr+"&immutable=1", path) // takes no locks and creates no files
 	if err != nil {
 		return nil, translateSourceError(name, err)
 	}
@@ -116,8 +114,8 @@ func notImportable(name, format string, args ...any) error {
 	return fmt.Errorf("%s: %w: %s", name, ErrForeign, fmt.Sprintf(format, args...))
 }
 
-// translateSourceError says what a driver's error means for a foreign store. One that
-// says it already stays as it is.
+// translateSourceError explains a driver error from the source. It leaves errors that are
+// already translated unchanged.
 func translateSourceError(name string, err error) error {
 	switch {
 	case err == nil, errors.Is(err, ErrForeign), errors.Is(err, dbfile.ErrNewerSchema):
@@ -132,7 +130,7 @@ func translateSourceError(name string, err error) error {
 	return fmt.Errorf("%s: %w: it is damaged: %w", name, ErrForeign, err)
 }
 
-// readSchema finds out which tables and columns there are, and the schema.
+// readSchema reads and validates the source's tables, columns and schema version.
 func (f *tsStore) readSchema() error {
 	f.columns = map[string]map[string]bool{}
 	keys := map[string][]string{}
@@ -182,7 +180,7 @@ func (f *tsStore) readSchema() error {
 	return nil
 }
 
-// unknownObjects lists what stays behind: tables and columns that are not known here.
+// unknownObjects lists the unknown tables and columns, which are not imported.
 func (f *tsStore) unknownObjects() (list []string) {
 	for table, columns := range f.columns {
 		t, ok := tsTables[table]
@@ -199,7 +197,7 @@ func (f *tsStore) unknownObjects() (list []string) {
 	return list
 }
 
-// checkIntegrity has SQLite look over the file.
+// checkIntegrity runs SQLite's integrity check.
 func (f *tsStore) checkIntegrity() error {
 	var faults []string
 	failedReads := sqliteos.FailedReads()
@@ -219,7 +217,7 @@ func (f *tsStore) checkIntegrity() error {
 	return nil
 }
 
-// countRows counts the rows of all that will be read.
+// countRows counts the rows of all tables that will be imported.
 func (f *tsStore) countRows() (total int64, err error) {
 	for name := range tsTables {
 		if f.columns[name] == nil {
@@ -232,9 +230,8 @@ func (f *tsStore) countRows() (total int64, err error) {
 	return total, nil
 }
 
-// eachRow calls each for the rows of a table, in the order of its primary key. A
-// value over its column's bound is never loaded. A table that is not there has
-// none.
+// eachRow calls each for every row of a table, in primary key order. It never loads a value
+// that exceeds its column's limit. A missing table counts as empty.
 func (f *tsStore) eachRow(ctx context.Context, table string, each func(r *tsRow) error) error {
 	t := tsTables[table]
 	if f.columns[table] == nil {
@@ -247,7 +244,7 @@ func (f *tsStore) eachRow(ctx context.Context, table string, each func(r *tsRow)
 			columns = append(columns, "NULL")
 			continue
 		}
-		// Beside the bound, it hides the declared type, by which the driver might convert.
+		// CASE also hides the column's declared type, so the driver does not convert the value.
 		columns = append(columns, fmt.Sprintf("CASE WHEN octet_length(%s) > %d THEN NULL ELSE %[1]s END", c.name, c.maxBytes))
 		tooLarge = append(tooLarge, fmt.Sprintf("WHEN octet_length(%s) > %d THEN '%[1]s'", c.name, c.maxBytes))
 	}

@@ -39,7 +39,7 @@ type Job struct {
 
 	source     *tsStore
 	scratch    string      // the folder with a copy of the source, if one was made
-	sourceInfo os.FileInfo // of real, when it was opened
+	sourceInfo os.FileInfo // realPath's state when it was opened
 	realPath   string      // File without symbolic links, because SQLite looks for the WAL there
 }
 
@@ -54,18 +54,18 @@ type Result struct {
 	RelayKey    string    `json:"relay_pubkey"`
 	Fingerprint string    `json:"relay_fingerprint"`
 	Epoch       string    `json:"epoch"`
-	// LastSign is the newest heartbeat of the source; zero when it had none.
+	// LastSign is the source's last heartbeat, or zero if it had none.
 	LastSign      time.Time `json:"last_sign,omitzero"`
 	Enrolments    int64     `json:"enrolments"`
-	Revoked       int64     `json:"revoked"` // of them
+	Revoked       int64     `json:"revoked"` // how many of the enrolments are revoked
 	SenderLists   int64     `json:"sender_lists"`
 	EncAds        int64     `json:"enc_ads"`            // v1
 	EncAdRecords  int64     `json:"enc_ad_records"`     // v2
-	Unsigned      int64     `json:"unsigned,omitempty"` // of both, left behind: their hosts did not sign them
+	Unsigned      int64     `json:"unsigned,omitempty"` // v1 and v2 keys skipped because their hosts did not sign them
 	Items         int64     `json:"items"`
 	ItemBytes     int64     `json:"item_bytes"`
 	Dedup         int64     `json:"dedup"`
-	DedupAdded    int64     `json:"dedup_added"` // for queued items that had none
+	DedupAdded    int64     `json:"dedup_added"` // rows added for queued items that had none
 	Queues        int64     `json:"queues"`
 	Acked         int64     `json:"acked"`
 	LogLines      int64     `json:"log_lines"`
@@ -73,8 +73,8 @@ type Result struct {
 	Warnings      []string  `json:"warnings,omitempty"`
 }
 
-// minHeartbeatAge is how old the last heartbeat is of a relay that has surely ended:
-// three times as old as its relay would let it become.
+// minHeartbeatAge is the heartbeat age at which the source's relay must have stopped. It is
+// three times that relay's heartbeat interval.
 const minHeartbeatAge = 90 * time.Second
 
 // Build writes the new store to path in one transaction, checks it and syncs it. It fails
@@ -86,7 +86,7 @@ func (o *Job) Build(ctx context.Context, path string) (result Result, err error)
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
 	o.Step("begun")
-	// Without a journal: what does not come to its end is thrown away whole.
+	// No journal is needed, because an unfinished file is discarded.
 	c, err := dbfile.Open(path, "rw", []string{"page_size(" + fmt.Sprint(dbfile.PageSize) + ")", "auto_vacuum(incremental)", "journal_mode(off)",
 		"synchronous(off)", "trusted_schema(off)", "temp_store(file)", "cache_size(-32768)", "locking_mode(exclusive)"})
 	if err != nil {
@@ -104,11 +104,12 @@ func (o *Job) Build(ctx context.Context, path string) (result Result, err error)
 			if err := dbfile.Check(c, 0); err != nil {
 				return fmt.Errorf("the imported store failed its integrity check: %w", err)
 			}
-			// Last, so that a start soon after finds it fresh and keeps the epoch.
+			// Do this last, so that a relay started soon afterwards sees a fresh heartbeat and
+			// keeps the epoch.
 			return store.AdvanceHeartbeat(tables.NewTx(c, nil, nil), o.Now().UTC().Truncate(time.Millisecond))
 		})
 	})
-	if sqlitefile.Code(err) != 0 && !errors.Is(err, ErrForeign) { // the new file's; the foreign one's says so itself
+	if sqlitefile.Code(err) != 0 && !errors.Is(err, ErrForeign) { // errors from the source are already translated
 		err = dbfile.TranslateError(err, path)
 	}
 	if err := errors.Join(err, c.Close()); err != nil {
@@ -123,7 +124,7 @@ func (o *Job) Build(ctx context.Context, path string) (result Result, err error)
 	return result, o.checkUnchanged()
 }
 
-// fillStore makes the schema and copies everything.
+// fillStore creates the schema and copies all rows.
 func (o *Job) fillStore(ctx context.Context, f *tsStore, c *tables.Conn) (result Result, err error) {
 	m, err := f.readMeta(ctx)
 	if err != nil {
@@ -134,7 +135,7 @@ func (o *Job) fillStore(ctx context.Context, f *tsStore, c *tables.Conn) (result
 		return result, fmt.Errorf("%s: %w: it belongs to %s, but the given key is %s", f.path, dbfile.ErrOtherKey, m.key.Fingerprint(), o.Key.Fingerprint())
 	}
 	if age := now.Sub(m.heartbeat); !m.heartbeat.IsZero() && age < minHeartbeatAge && !o.Force {
-		if age < 0 { // no wait makes it older
+		if age < 0 { // a short wait will not help
 			return result, fmt.Errorf("%s: %w: its last heartbeat is %s in the future; stop that relay and check both clocks, then use --force",
 				f.path, ErrInUse, (-age).Round(time.Second))
 		}
