@@ -38,7 +38,7 @@ func query(t *testing.T, q string, dirs ...string) (n int, err error) {
 	return n, errors.Join(err, db.Close())
 }
 
-// disks simulates a 1 GiB disk for each folder, with so many bytes to spare. It fails the
+// disks simulates a 1 GiB disk for each folder, with the given spare bytes. It fails the
 // test if temporary files take more, and returns the folders that were used.
 func disks(t *testing.T, spare map[string]int64) (used map[string]bool) {
 	used = map[string]bool{}

@@ -25,7 +25,7 @@ var schemaFiles embed.FS
 
 var migrations = migration.MustLoad(schemaFiles)
 
-// migrationLock is the advisory lock that serializes changes of the schema: "MBXR".
+// migrationLock is the advisory lock that serialises changes to the schema: "MBXR".
 const migrationLock = 0x4d425852
 
 const minServerVersion = 15

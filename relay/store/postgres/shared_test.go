@@ -43,7 +43,7 @@ func TestWakeupsReachOtherReplicas(t *testing.T) {
 	update(t, a, shared(func(tx store.SharedTx) error { tx.Wake(bob); tx.WakeAll(); return nil }))
 	eventually(t, "the wake-up of all", func() bool { _, all := b.wakeups(bob); return all == before+1 })
 
-	// A replica that is a whole ring behind cannot tell whom it missed.
+	// A replica that is a whole ring behind cannot know which hosts it missed.
 	update(t, a, func(x store.Tx) error { x.(*tx).state.commits += ringSize; return push("m")(x) })
 	eventually(t, "the wake-up after a gap", func() bool { _, all := b.wakeups(bob); return all == before+2 })
 }

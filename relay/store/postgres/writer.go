@@ -174,8 +174,8 @@ func (w *writer) runAndCommit(calls []*call) error {
 	return err
 }
 
-// runGroup runs calls until the group is full, a statement fails, or a call spoils the
-// transaction by failing after a write. A failed prefetch counts as having run them all.
+// runGroup runs calls until the group is full, a statement fails, or a call fails after a
+// write and forces a restart. A failed prefetch counts as having run them all.
 func (w *writer) runGroup(calls []*call) (ran int, mustRestart bool, err error) {
 	if err := w.prefetchReads(calls); err != nil {
 		return len(calls), false, err

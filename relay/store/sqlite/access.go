@@ -149,9 +149,9 @@ func convertAll[From, To any](list []From, convert func(From) To) (converted []T
 	return converted
 }
 
-// Lacks counts the hosts and credentials that old refuses at a time and a does not,
-// apart from denials that a lifted, and the policy changes that only old has. It is 0
-// if a continues old or has merged it.
+// Lacks counts what old has and a is missing: the hosts and credentials that are refused at
+// the given time, and policy changes. It ignores denials that a lifted. The result is 0 if
+// a descends from old or has merged it.
 func (a Access) Lacks(old Access, at time.Time) (n int) {
 	return a.forMerge().Lacks(old.forMerge(), at)
 }

@@ -32,22 +32,19 @@ type CopyOptions struct {
 	Progress func(done, total int64)
 }
 
-// Copy writes the store as it is at one moment to path, a file that must not
-// exist yet, and makes it durable there. Writers are not kept waiting. What it
-// leaves is one file in rollback form, which needs no log beside it. After an
-// error the file is gone again; a crash leaves a part of it, which OpenFile
-// refuses.
+// Copy writes a snapshot of the store to a new file at path, and syncs it. It does not
+// block writers. The copy is a single file in rollback journal mode. An error removes the
+// file, and a crash leaves a partial file that OpenFile rejects.
 //
-// Alerts that are on no way yet and deliveries that are pending or delivered are
-// left out: to send them after a restore would be to send them twice. Nothing of
-// them stands anywhere in the file.
+// The copy omits unrouted alerts and pending or delivered alert deliveries, because a
+// restore would send them twice. No trace of them remains in the file.
 //
-// The copy has no free pages. A store with many is vacuumed first, so that they
-// take no space while the copy is written either.
+// The copy has no free pages. A store with many is vacuumed first, so that they take no
+// space while the copy is written either.
 func (s *Store) Copy(ctx context.Context, path string, o CopyOptions) error {
 	return writeWithChecksum(ctx, path, func(f *os.File) error {
 		if s.space.reusable.Load() > copyStepPages*dbfile.PageSize {
-			if err := s.Maintain(ctx); err != nil && ctx.Err() == nil { // the copy only needs more space then
+			if err := s.Maintain(ctx); err != nil && ctx.Err() == nil { // a failed vacuum only makes the copy need more space
 				s.log.Warn("cannot vacuum the store before copying it", "err", err)
 			}
 		}

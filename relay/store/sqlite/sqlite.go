@@ -53,7 +53,7 @@ type Options struct {
 
 	// Migrating is called before an older schema is migrated.
 	Migrating func(from, to int)
-	// Upgrade configures the copy that is saved before that.
+	// Upgrade configures the copy that is saved before a migration.
 	Upgrade UpgradeOptions
 
 	// Committed is called by the writer after each group, before the group's Update calls

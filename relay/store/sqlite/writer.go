@@ -32,7 +32,7 @@ type writer struct {
 	checkpointer checkpointer
 
 	expectedCalls        int           // how many callers to expect in a group
-	groupTime            time.Duration // a field so that tests can keep a group whole
+	groupTime            time.Duration // a field so that tests can prevent a group from being split
 	callTimer            *time.Timer   // bounds the wait for another call
 	commitTime           time.Duration // how long the last COMMIT took
 	checkpointedWhileLow bool          // the WAL was checkpointed since disk space became low
@@ -206,8 +206,8 @@ func (w *writer) runGroup(first *call, began time.Time) (group []*call, alone *c
 	return group, alone, err
 }
 
-// restartGroup rolls back a spoiled transaction. It then runs ran without its last call,
-// which spoiled it, and rest in a new one.
+// restartGroup rolls back after the last call in ran failed part-way. It runs the other
+// calls in ran, followed by rest, in a new transaction.
 func (w *writer) restartGroup(ran, rest []*call) error {
 	w.rollback()
 	if w.conn == nil {
@@ -274,7 +274,7 @@ func (w *writer) beginGroup() error {
 	return w.conn.Run("BEGIN IMMEDIATE")
 }
 
-// runCall runs one call and stores its result in c.err. The transaction is spoiled if the
+// runCall runs one call and stores its result in c.err. The transaction must restart if the
 // call failed after a write or a failed statement. err fails the whole group.
 func (w *writer) runCall(c *call) (mustRestart bool, err error) {
 	writes := w.conn.Writes
@@ -289,7 +289,7 @@ func (w *writer) runCall(c *call) (mustRestart bool, err error) {
 	return c.err != nil && w.conn.Writes != writes, nil
 }
 
-// culpritUnknown reports whether any one call of a group may have caused err.
+// culpritUnknown reports whether err may have been caused by any single call in a group.
 func culpritUnknown(err error) bool {
 	return Damaged(err) || errors.Is(err, tables.ErrBufferedInsert) && !dbfile.IsFull(err)
 }
@@ -358,7 +358,7 @@ func (w *writer) setConn(c *conn) {
 	w.conn, w.tx = c, tables.NewTx(c, w.space.mailHeadroom, w.seqNow)
 }
 
-// wakeCallers wakes the callers, whose transaction is over.
+// wakeCallers wakes the callers after their transaction has ended.
 func (w *writer) wakeCallers(calls []*call, err error) {
 	w.store.hostVersion.End()
 	for _, c := range calls {

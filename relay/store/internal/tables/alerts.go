@@ -67,7 +67,7 @@ func (r Reader) Deliveries(state string, after *store.Delivery, each func(store.
 	if after == nil {
 		return r.scanRanges(yield, indexRange{head + "created_at < ?" + tail, append(args, int64(math.MaxInt64))})
 	}
-	args = slices.Clip(args) // both spans append to it
+	args = slices.Clip(args) // both ranges append to it
 	return r.scanRanges(yield,
 		indexRange{head + "created_at = ? AND id < ? ORDER BY id DESC", append(args, after.CreatedAt, after.ID)},
 		indexRange{head + "created_at < ?" + tail, append(args, after.CreatedAt)})

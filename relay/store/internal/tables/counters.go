@@ -120,7 +120,8 @@ func (c *counters) loadQueue(target wire.PublicKey) (*counter[queueRow], error) 
 	})
 }
 
-// loadFreshQueue is queue with an up-to-date oldest. One query serves any number of removals.
+// loadFreshQueue returns a queue's row with an up-to-date oldest. One query serves any
+// number of removals.
 func (c *counters) loadFreshQueue(target wire.PublicKey) (*counter[queueRow], error) {
 	q, err := c.loadQueue(target)
 	if err != nil {

@@ -20,7 +20,7 @@ const EvidenceColumns = "id, event_id, org_id, aggregate_id, aggregate_seq, even
 const newEvidenceColumns = "id, event_id, org_id, aggregate_id, id, event_type, 'metadata', 'session', coalesce(resource_id, aggregate_id), 1, occurred_at, payload_sha256, " +
 	"'pending', 0, occurred_at, NULL, NULL, '', payload"
 
-// The starts of queries for EvidenceOf, in the outbox and among the new events.
+// Query prefixes for EvidenceOf: one for the outbox and one for new events.
 const (
 	SelectEvidence    = "SELECT " + EvidenceColumns + " FROM evidence_outbox WHERE "
 	SelectNewEvidence = "SELECT " + newEvidenceColumns + " FROM evidence_new "

@@ -68,7 +68,7 @@ type memoEntry[V any] struct {
 	err   error
 }
 
-// memoSize bounds a memo. A full one starts again empty.
+// memoSize limits a memo's size. A full memo is cleared.
 const memoSize = 4096
 
 func (m *memo[K, V]) getOrRead(key K, read func() (V, error)) (V, error) {

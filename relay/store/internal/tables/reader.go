@@ -93,7 +93,7 @@ type indexRange struct {
 	args  []any
 }
 
-// scanRanges calls each for the rows of the spans, until it returns false.
+// scanRanges calls each for the rows of the ranges, until it returns false.
 func (r Reader) scanRanges(each func(Row) bool, spans ...indexRange) error {
 	for _, p := range spans {
 		err := r.Conn.queryUnbounded(func(row Row) error {

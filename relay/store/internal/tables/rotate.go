@@ -137,8 +137,8 @@ func (t *Tx) holdCopy(it store.Item, key wire.PublicKey, seq int64) error {
 	return t.moveToQuarantine(existing, h.HeldAt, h.Actor, h.Reason)
 }
 
-// MoveLists gives the old key's allowlist to the new key, unless that has a newer one, and
-// replaces the old key in other hosts' allowlists.
+// MoveLists gives the old key's sender list to the new key, unless that has a newer one,
+// and replaces the old key in other hosts' sender lists.
 func (t *Tx) MoveLists(from, to wire.PublicKey) error {
 	oldList, err := t.SenderList(from)
 	if err == nil {

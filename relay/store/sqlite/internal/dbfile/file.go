@@ -115,7 +115,8 @@ func checkSchemaObjects(c *tables.Conn, version int) error {
 // opening a file.
 var schemaByVersion sync.Map
 
-// expectedSchema returns readSchema a new database. Callers must not change the map.
+// expectedSchema returns the result of readSchema for a new database. Callers must not
+// change the map.
 func expectedSchema(version int) (map[string]string, error) {
 	if schema, ok := schemaByVersion.Load(version); ok {
 		return schema.(map[string]string), nil

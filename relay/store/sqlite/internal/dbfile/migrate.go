@@ -93,7 +93,8 @@ func CheckSchema(schema int) error {
 	return nil
 }
 
-// ApplyMigration runs one schema file and what belongs to its version, in the caller's transaction.
+// ApplyMigration runs one schema file and any Go code for its version, in the caller's
+// transaction.
 func ApplyMigration(c *tables.Conn, version int, o MigrateOptions) error {
 	if err := c.Run(Migrations[version-1]); err != nil {
 		return err
@@ -142,7 +143,7 @@ func markLoggedDiscards(t *tables.Tx) error {
 		}
 		for _, g := range action.Groups {
 			for _, it := range g.Items {
-				// Another seq is another copy, such as one released after a restore.
+				// A row with a different seq is another copy, such as one released after a restore.
 				if err := t.Conn.Run(`UPDATE dedup AS d SET dropped = 1, outcome = 'discarded', dropped_at = ?`+
 					tables.ByDedupKey+" AND seq = ? AND "+tables.ItemGone, r.Time(1), g.Sender, it.ID, g.Target, it.Seq); err != nil {
 					return err

@@ -16,9 +16,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 )
 
-// NewFilePragmas are the statements that set up a database before its first page is written; in
-// a connection's address they would come too late. Pages of 8 KiB hold two envelopes each
-// and halve the writes of a batch; the next size costs single items more than it saves.
+// NewFilePragmas set up a database before its first page is written. In a connection's URI
+// they would run too late. An 8 KiB page holds two envelopes and halves the writes of a
+// batch. Larger pages slow down single items more than they help batches.
 var NewFilePragmas = []string{fmt.Sprintf("PRAGMA page_size = %d", PageSize), "PRAGMA auto_vacuum = incremental"}
 
 // NewStorePragmas is NewFilePragmas for a store that is served.
@@ -108,14 +108,14 @@ func OpenImmutable(path string, scratch ...string) (*tables.Conn, error) {
 	return OpenURI(addr+"&immutable=1"+ScratchOption(scratch...), path)
 }
 
-// ScratchOption is the part of an address that prefers dirs for temporary files.
+// ScratchOption returns the URI parameters that prefer dirs for temporary files.
 func ScratchOption(dirs ...string) string {
 	return "&" + url.Values{sqliteos.ScratchParameter: dirs}.Encode()
 }
 
-// immutablePragmas are for a file that may be damaged or made to harm: pages are looked
-// over before they are used, and what has to be sorted goes to disk. Each sort of a query
-// takes as much memory as the cache.
+// immutablePragmas are for a file that may be damaged or malicious. Pages are validated
+// before use, and sorts spill to disk. Each sort in a query uses as much memory as the
+// cache.
 func immutablePragmas() []string {
 	return []string{"query_only(on)", "trusted_schema(off)", "cell_size_check(on)", "temp_store(file)", "cache_size(-4096)"}
 }

@@ -66,7 +66,7 @@ type ItemsReceipt struct {
 			Seq int64  `json:"seq"`
 		} `json:"items"`
 	} `json:"groups"`
-	At time.Time `json:"-"` // of the log entry; set by the caller
+	At time.Time `json:"-"` // the log entry's time; set by the caller
 }
 
 // ParseItemsReceipt parses and validates the receipt of a log entry of kind op.

@@ -136,7 +136,7 @@ func laterEnd(a, b time.Time) time.Time {
 	return b
 }
 
-// mergeDenyLists remembers every list that a source took, so that none is taken again.
+// mergeDenyLists records every deny list that any source applied, so that none is applied again.
 func (m *merger) mergeDenyLists() error {
 	for _, a := range m.accessSources() {
 		for _, l := range a.DenyLists {

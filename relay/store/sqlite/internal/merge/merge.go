@@ -105,7 +105,7 @@ func Run(ctx context.Context, path, current string, r Options) (result Result, e
 	if r.Salvage == nil || m.replacedAccess == nil || !errors.Is(err, ErrReplaced) || !dbfile.Damaged(err) {
 		return result, err
 	}
-	// A row that looked sound must not cost the revocations.
+	// A bad salvaged row must not cause the revocations to be lost.
 	accessOnly := newMerger(c, r, backup.Schema)
 	accessOnly.replacedAccess = m.replacedAccess
 	accessOnly.addWarning("only revocations, denials and rotations were merged from the replaced store, not its holds, sender lists or log: %.300s", err)
@@ -163,7 +163,7 @@ func (m *merger) finishAfterCheck(ctx context.Context, checkErr error) error {
 	return errors.Join(store.AdvanceHeartbeat(m.tx, now), ctx.Err())
 }
 
-// merger is the work of one Run.
+// merger holds the state of one Run.
 type merger struct {
 	tx                *tables.Tx              // writes to the copy of the backup
 	replaced          tables.Reader           // reads the replaced store
@@ -180,7 +180,7 @@ type merger struct {
 	result            Result
 }
 
-// accessSources are the access records and then that of the replaced store.
+// accessSources returns the access records, followed by the replaced store's.
 func (m *merger) accessSources() []Access {
 	if m.replacedAccess == nil {
 		return m.records
@@ -188,10 +188,10 @@ func (m *merger) accessSources() []Access {
 	return append(slices.Clone(m.records), *m.replacedAccess)
 }
 
-// mergeSteps take over one subject each, in an order that matters: no number is
-// handed out before the floors stand; a name is free again once its revoked host
-// gave it up; and what is told by key needs the rotations. since is the schema
-// that the replaced store needs for it, or 0 for what is merged from every source.
+// mergeSteps each merge one kind of data. Their order matters. The seq floors must be
+// raised before any seq is assigned, a host must be revoked before its name is reused, and
+// rotations must precede the steps that look data up by key. since is the schema that the
+// replaced store needs for a step, or 0 if the step merges from every source.
 var mergeSteps = []struct {
 	what  string
 	since int
@@ -242,7 +242,8 @@ func (m *merger) readReplacedAccess() (err error) {
 		return err
 	}
 	if m.opts.Salvage.Lost("deny") {
-		// A lost row may have replaced a lifted one, or come from a list that must be taken again.
+		// A lost denial may have replaced a lifted one, or come from a deny list that must be
+		// applied again.
 		a.Lifted, a.DenyLists = nil, nil
 	}
 	m.replacedAccess = &a

@@ -9,9 +9,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// mergeRevocations keeps every revoked key revoked. A key that was revoked by its
-// rotation is left to rotations, which moves its mail. If one source revoked a key
-// outright and another rotated it, the revocation wins.
+// mergeRevocations keeps every revoked key revoked. It leaves a key that a rotation revoked
+// to mergeRotations, which moves its mail. If one source revoked a key outright and another
+// rotated it, the revocation wins.
 func (m *merger) mergeRevocations() error {
 	rotatedAt := map[wire.PublicKey][]time.Time{}
 	for _, a := range m.accessSources() {
@@ -58,8 +58,9 @@ func (m *merger) putRevoked(e store.Enrolment) error {
 	return m.tx.PutRevoked(e)
 }
 
-// mergeRotations applies those that the backup does not know. The sources are taken
-// together, so that each chain is applied from its start whichever has its links.
+// mergeRotations applies the rotations that the backup lacks. It combines all sources
+// first, so that each chain is applied from its start even if its links come from different
+// sources.
 func (m *merger) mergeRotations() error {
 	var todo []store.Rotation
 	seen := map[wire.PublicKey]bool{}

@@ -20,11 +20,11 @@ import (
 // File is a database file with its WAL. It is not safe for concurrent use.
 type File struct {
 	db, wal   *os.File
-	pageSize  int64           // of a page
-	pageCount int64           // of pages
+	pageSize  int64 // in bytes
+	pageCount int64
 	inWAL     map[int64]int64 // offsets of the pages that the WAL has replaced
 	ctx       context.Context // ends every read
-	firstErr  error           // of ctx or the device; it is not damage
+	firstErr  error           // from ctx or the disk; it does not indicate damage
 }
 
 // Row is a row of a table or an entry of an index.

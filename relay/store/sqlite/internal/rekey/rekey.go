@@ -36,7 +36,7 @@ type Receipt struct {
 }
 
 // Bind replaces the store's key from with to. It signs the queued and held expiry notices
-// again, keeping their IDs and seqs, and counts them in did. All dedup rows of notices
+// again, keeping their IDs and seqs, and counts them in result. All dedup rows of notices
 // move to the new key, so that no sender gets a notice twice.
 func Bind(t *tables.Tx, from wire.PublicKey, to wire.PrivateKey, result *Receipt) error {
 	if err := t.Conn.Run("UPDATE OR REPLACE dedup SET sender_pubkey = ? WHERE sender_pubkey = ?", to.Public(), from); err != nil {

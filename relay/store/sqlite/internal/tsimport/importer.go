@@ -275,7 +275,8 @@ func (i *importer) copyLog() error {
 	})
 }
 
-// markUnknownOutcomes is for imported rows, which do not say how their items left.
+// markUnknownOutcomes sets the outcome of imported dedup rows to unknown, because the
+// source does not record how their items were removed.
 func markUnknownOutcomes(t *tables.Tx) error {
 	_, err := t.Conn.ExecLong("UPDATE dedup AS d SET outcome = 'unknown' WHERE " + tables.ItemGone)
 	return err
