@@ -165,16 +165,16 @@ func TestMalformedAccessChangesNothing(t *testing.T) {
 	was := readFile(t, backups[0])
 	good, _ := json.Marshal(records[1])
 	for name, change := range map[string]func(*Access){
-		"empty":                 func(a *Access) { *a = Access{} },
-		"a later version":       func(a *Access) { a.V++ },
-		"no revocation time":    func(a *Access) { a.Revoked[0].RevokedAt = a.Revoked[0].SessionEnds },
-		"no rotation record":    func(a *Access) { a.Rotations[0].Record = nil },
-		"a key rotated twice":   func(a *Access) { a.Rotations = append(a.Rotations, a.Rotations[0]) },
-		"no publisher":          func(a *Access) { a.Published = []PublishedLink{{AccessRotation: a.Rotations[0]}} },
-		"a denial of nobody":    func(a *Access) { a.Denials[0].HostFP = "" },
-		"a repeated denial id":  func(a *Access) { a.Denials[1].ID = a.Denials[0].ID },
-		"a low last denial id":  func(a *Access) { a.LastDenial = 1 },
-		"a list without its id": func(a *Access) { a.DenyLists[0].ID = "" },
+		"empty":                      func(a *Access) { *a = Access{} },
+		"a later version":            func(a *Access) { a.V++ },
+		"no revocation time":         func(a *Access) { a.Revoked[0].RevokedAt = a.Revoked[0].SessionEnds },
+		"no rotation record":         func(a *Access) { a.Rotations[0].Record = nil },
+		"a key rotated twice":        func(a *Access) { a.Rotations = append(a.Rotations, a.Rotations[0]) },
+		"no publisher":               func(a *Access) { a.Published = []PublishedLink{{AccessRotation: a.Rotations[0]}} },
+		"a denial without a subject": func(a *Access) { a.Denials[0].HostFP = "" },
+		"a repeated denial id":       func(a *Access) { a.Denials[1].ID = a.Denials[0].ID },
+		"a low last denial id":       func(a *Access) { a.LastDenial = 1 },
+		"a list without its id":      func(a *Access) { a.DenyLists[0].ID = "" },
 		"a cycle": func(a *Access) {
 			a.Rotations = append(a.Rotations, AccessRotation{Old: key("beta2"), New: key("beta"), Record: []byte("x"), At: late})
 		},

@@ -81,14 +81,14 @@ func TestContentsOfACopy(t *testing.T) {
 	}
 	for _, p := range partQueries {
 		if want.Parts[p.name].Rows == 0 {
-			t.Errorf("%s: got no rows; want some, or this shows nothing", p.name)
+			t.Errorf("%s: got no rows; the test needs some", p.name)
 		}
 	}
 	if want.Live != 3 || want.Revoked != 2 || want.Head != 10 || want.BadWires != 0 || len(want.Queues) != 2 {
 		t.Errorf("got %+v", want)
 	}
 	if reported != 0 { // too few rows to report progress
-		t.Errorf("got told of %d rows", reported)
+		t.Errorf("got progress for %d rows; want none", reported)
 	}
 }
 
@@ -178,7 +178,7 @@ func TestContentsExcept(t *testing.T) {
 		t.Fatal(err)
 	}
 	if d := differing(before, mustContents(t, s, Look{})); len(d) == 0 {
-		t.Error("got no difference without the exception; want some, or this shows nothing")
+		t.Error("got no difference without Except; the test needs one")
 	}
 	after := mustContents(t, s, Look{Except: []wire.PublicKey{guest}})
 	if d := differing(before, after); d != nil || after.Live != before.Live || after.Head != before.Head {
@@ -201,7 +201,7 @@ func TestLongReadsEndWithTheirContext(t *testing.T) {
 		}
 	}
 	if err := f.Check(t.Context()); err != nil {
-		t.Errorf("the file, looked at again: %v", err)
+		t.Errorf("check after the cancellation: %v", err)
 	}
 	if err := s.submitCall(t.Context(), &call{direct: func(c *conn) error { // a statement that never ends
 		ctx, stop := context.WithCancel(t.Context())

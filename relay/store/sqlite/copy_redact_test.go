@@ -208,7 +208,7 @@ func TestDeletedAlertsAreErased(t *testing.T) {
 	}
 	counts := deliveries(t, s)
 	if n := int64(rounds / 4); counts[store.DeliveryPending] < n || counts[store.DeliveryDelivered] < n {
-		t.Errorf("got %v to leave out; want many, or this shows little", counts)
+		t.Errorf("got %v to omit; the test needs more", counts)
 	}
 	if got := countRemnants(t, mustCopy(t, s, CopyOptions{})); got[wordGone] != 0 || got[wordUndo] != 0 || got[wordKept] < c.n/5 {
 		t.Errorf("a copy: got %v; want only what is kept", got)

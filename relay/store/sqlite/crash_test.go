@@ -196,12 +196,12 @@ func TestCrashKill(t *testing.T) {
 		}
 		verifyCrashed(t, dir, fmt.Sprint("round ", round), puts, lists, acked, heads)
 		if t.Failed() {
-			t.Fatalf("round %d of %d, killed after %d answers", round, rounds, stopAt)
+			t.Fatalf("round %d of %d, killed after %d writes", round, rounds, stopAt)
 		}
 	}
-	t.Logf("%d rounds, %d answered pushes, %d deny lists", rounds, len(puts), len(lists))
+	t.Logf("%d rounds, %d confirmed pushes, %d deny lists", rounds, len(puts), len(lists))
 	if len(lists) == 0 && len(puts) > 100 {
-		t.Error("no deny list was taken; want some, or this shows nothing of them")
+		t.Error("no deny list was stored; the test needs some")
 	}
 }
 
@@ -239,7 +239,7 @@ func killedAfter(t *testing.T, dir, round string, n int) (lines []string) {
 	}
 	_ = child.Wait() // "signal: killed"
 	if len(lines) < n {
-		t.Fatalf("the child said %d lines; want %d; stderr: %s", len(lines), n, stderr.String())
+		t.Fatalf("the child printed %d lines; want %d; stderr: %s", len(lines), n, stderr.String())
 	}
 	return lines
 }
@@ -284,7 +284,7 @@ func verifyCrashed(t *testing.T, dir, when string, puts []stored, lists []string
 					continue
 				}
 				if seq, ok := held[p.id]; ok != (p.seq > through) || ok && seq != p.seq {
-					t.Errorf("%s: %s: %s was answered as %d: got %d, queued %v; want it queued once unless acked through %d",
+					t.Errorf("%s: %s: %s was confirmed with seq %d: got %d, queued %v; want it queued once unless acked through %d",
 						when, q, p.id, p.seq, seq, ok, through)
 				}
 				if d, err := r.Dedup(storetest.Key(p.sender), p.id, key); err != nil || d.Seq != p.seq {
@@ -305,7 +305,7 @@ func TestKilledWriterLeavesItsWAL(t *testing.T) {
 	killedAfter(t, dir, "one", 1)
 	st, err := os.Stat(filepath.Join(dir, FileName+"-wal"))
 	if err != nil || st.Size() == 0 {
-		t.Fatalf("log: got %v, %v; want one with bytes, or this shows nothing", st, err)
+		t.Fatalf("WAL: got %v, %v; the test needs one that is not empty", st, err)
 	}
 	if _, err := Open(t.Context(), Options{Dir: dir, Key: storetest.Key("other relay")}); !errors.Is(err, ErrOtherKey) {
 		t.Errorf("open with another key: got %v; want ErrOtherKey", err)

@@ -21,7 +21,7 @@ func BenchmarkDenied(b *testing.B) {
 	}{
 		{"10 of others", 10, func(i int) store.Denial { return store.Denial{HostFP: fmt.Sprint("fp-", i)} }},
 		{"100000 of others", 100_000, func(i int) store.Denial { return store.Denial{HostFP: fmt.Sprint("fp-", i), ClientID: "client"} }},
-		{"100000 of it, over", 100_000, func(i int) store.Denial {
+		{"100000 of the host, expired", 100_000, func(i int) store.Denial {
 			return []store.Denial{
 				{HostFP: fp, Until: now.Add(-time.Minute)}, {ClientID: "client", Until: now.Add(-time.Minute)},
 				{HostFP: fp, ClientID: "client", Until: now.Add(-time.Minute)}, {HostFP: fp, ClientID: "another"},
@@ -50,7 +50,7 @@ func BenchmarkDenied(b *testing.B) {
 				if err := s.View(b.Context(), func(r store.Reader) error {
 					for b.Loop() {
 						if _, err := r.Denied(fp, client, now); err != store.ErrNotFound {
-							return fmt.Errorf("got %v; want it denied by nobody", err)
+							return fmt.Errorf("got %v; want no denial", err)
 						}
 					}
 					return nil

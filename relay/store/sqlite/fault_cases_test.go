@@ -153,7 +153,7 @@ var faultOps = []struct {
 			tx.PutEncKey(c.key("fresh"), c.tag("fresh"), store.EncKey{EncPub: "k", Sig: "s", At: faultTime}),
 			tx.PutEncAd(c.key("fresh"), store.EncAd{Record: []byte("{}"), Sig: "s", At: faultTime}))
 	}, false},
-	{"deny and beat", func(c faultCase, tx store.Tx) error {
+	{"deny and set the heartbeat", func(c faultCase, tx store.Tx) error {
 		return errors.Join(tx.AddDenial(store.Denial{HostFP: c.tag("fp"), Reason: "r", Source: "test", AddedAt: faultTime}),
 			tx.SetHeartbeat(faultTime.Add(time.Second)))
 	}, false},
@@ -183,7 +183,7 @@ var faultOps = []struct {
 		_, err4 := tx.Queue(c.key("t"))
 		return errors.Join(errOwn, ignoreNotFound(err), err2, err3, err4)
 	}, true},
-	{"see hosts and take a denial back", func(c faultCase, tx store.Tx) error {
+	{"set last-seen times and remove a denial", func(c faultCase, tx store.Tx) error {
 		last := int64(0)
 		err := errors.Join(tx.SetSeen(c.key("t"), faultTime), tx.SetSeen(c.key("s"), faultTime.Add(time.Hour)),
 			tx.AddDenial(store.Denial{HostFP: c.tag("fp"), Reason: "r", Source: "test", AddedAt: faultTime}),
@@ -191,7 +191,7 @@ var faultOps = []struct {
 			tx.Denials(c.tag("fp"), 0, func(d store.Denial) bool { last = d.ID; return false }))
 		return errors.Join(err, tx.RemoveDenial(last))
 	}, false},
-	{"take a deny list in place of one that is too old", func(c faultCase, tx store.Tx) error {
+	{"replace an expired deny list", func(c faultCase, tx store.Tx) error {
 		l := store.DenyList{ID: c.tag("jti"), Source: c.tag("issuer"), IAT: faultTime, Expires: faultTime}
 		err := tx.PutDenyList(l)
 		l.ID, l.IAT = c.tag("jti 2"), faultTime.Add(time.Second)
@@ -214,7 +214,7 @@ var faultOps = []struct {
 		_, err2 := tx.ByClientID(e.ClientID, 9)
 		return errors.Join(err, err2)
 	}, false},
-	{"tell of an alert and route the one before", func(c faultCase, tx store.Tx) error {
+	{"add an alert and route the previous one", func(c faultCase, tx store.Tx) error {
 		err := tx.AddAlert(store.Alert{At: faultTime, Kind: "kind", Subject: c.tag("ops"), Text: "new"})
 		list, err2 := tx.Alerts(1)
 		if err := errors.Join(err, err2); err != nil {
@@ -228,10 +228,10 @@ var faultOps = []struct {
 		_, err2 := tx.PruneDeliveries(faultTime.Add(time.Second), 1000)
 		return errors.Join(err, err2)
 	}, false},
-	{"a closure that fails after it told", func(c faultCase, tx store.Tx) error {
+	{"a closure that fails after adding an alert", func(c faultCase, tx store.Tx) error {
 		return errors.Join(errOwn, push(tx, c.item("t", "s", "op-1")), tx.AddAlert(store.Alert{At: faultTime, Kind: "kind", Subject: c.tag("ops"), Text: "new"}))
 	}, true},
-	{"tell what happened, claim it and what happened before", func(c faultCase, tx store.Tx) error {
+	{"add events and claim them with earlier ones", func(c faultCase, tx store.Tx) error {
 		e := eventOf(c.tag("op-1"), faultTime)
 		e.Aggregate = c.tag("ops")
 		if _, err := tx.EvidenceOf(e.EventID); err == nil { // the first attempt was committed
@@ -248,7 +248,7 @@ var faultOps = []struct {
 		}
 		return err
 	}, false},
-	{"deliver what happened and prune it, and poison the other", func(c faultCase, tx store.Tx) error {
+	{"deliver and prune one event, and poison another", func(c faultCase, tx store.Tx) error {
 		for _, state := range []string{store.EvidenceDelivered, store.EvidencePoison} {
 			if err := tx.AddEvidence(event(c.tag("ops"), faultTime)); err != nil {
 				return err
@@ -264,15 +264,15 @@ var faultOps = []struct {
 		_, err := tx.PruneEvidence(faultTime.Add(time.Second), 1000)
 		return err
 	}, false},
-	{"a closure that fails after it told what happened", func(c faultCase, tx store.Tx) error {
+	{"a closure that fails after adding an event", func(c faultCase, tx store.Tx) error {
 		return errors.Join(errOwn, push(tx, c.item("t", "s", "op-1")), tx.AddEvidence(event(c.tag("ops"), faultTime)))
 	}, true},
-	{"drop what is held", func(c faultCase, tx store.Tx) error {
+	{"drop a held item", func(c faultCase, tx store.Tx) error {
 		it := c.item("t", "s", "seed-4")
 		it.Seq, it.Held = 4, true
 		return ignoreNotFound(tx.Drop(it))
 	}, false},
-	{"start a run where one was left", func(c faultCase, tx store.Tx) error {
+	{"start a run after an unfinished one", func(c faultCase, tx store.Tx) error {
 		_, err := tx.StartRun(store.Run{Job: c.tag("job"), Holder: "after", StartedAt: faultTime.Add(time.Second)})
 		if errors.Is(err, store.ErrRunning) { // the first attempt was committed
 			return nil

@@ -259,7 +259,7 @@ func (x *faultTable) injectFault(at int, query string, applied bool, inside int,
 	}
 	after := c.describeStore(t, x.s)
 	if query == "COMMIT" && x.s.writer.conn == w {
-		t.Errorf("%s: the connection is the same; want it opened anew, whatever it still holds", what)
+		t.Errorf("%s: the connection is the same; want it reopened", what)
 	}
 	x.checkOutcome(what, query, applied, inside, errs, after)
 
@@ -320,12 +320,12 @@ func (x *faultTable) checkOutcome(what, query string, applied bool, inside int, 
 	case reported == 0 && (query == "ROLLBACK" || insertsItems(query)): // the store reopens its connection, or runs each call alone
 		want = x.clean(returned)
 	case unknown > 0 || reported == 0 && !(x.fails && inside == 1):
-		t.Errorf("%s: got %v; want the fault answered, and its outcome known", what, errs)
+		t.Errorf("%s: got %v; want the injected error, with a known outcome", what, errs)
 	default:
 		want = x.clean(returned)
 	}
 	if d := storetest.FirstDifference(after, want); d != "" {
-		t.Errorf("%s: answered %v: %s", what, errs, d)
+		t.Errorf("%s: returned %v: %s", what, errs, d)
 	}
 	if isTxControl(query) || insertsItems(query) { // these may serve several callers
 		return

@@ -66,7 +66,7 @@ func TestFailedClosureLeavesNothingInMemory(t *testing.T) {
 	}
 	noEpoch := func(tx store.Tx) error {
 		if in, err := tx.Info(); err != nil || in.Epoch == "stray" || !in.Heartbeat.Equal(faultTime) {
-			return fmt.Errorf("got %+v, %v; want what stood before", in, err)
+			return fmt.Errorf("got %+v, %v; want the previous values", in, err)
 		}
 		return nil
 	}
@@ -227,7 +227,7 @@ func TestFailedClosureReleasesItsSpace(t *testing.T) {
 		return errors.Join(mail("1", nil)(tx), mail("2", nil)(tx), mail("3", nil)(tx))
 	}
 	if err := s.serveAll(three)[0]; !errors.Is(err, store.ErrFull) {
-		t.Fatalf("three at once: got %v; want no room for them", err)
+		t.Fatalf("three at once: got %v; want ErrFull", err)
 	}
 	for i, err := range s.serveAll(mail("1", errOwn), mail("2", errOwn), mail("3", nil)) {
 		want := errOwn

@@ -66,7 +66,7 @@ func startChild(t *testing.T, test, env, line string) (kill func()) {
 			return kill
 		}
 	}
-	t.Fatalf("the child ended without saying %q", line)
+	t.Fatalf("the child ended without printing %q", line)
 	return nil
 }
 

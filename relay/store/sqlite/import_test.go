@@ -277,7 +277,7 @@ func TestImportOddities(t *testing.T) {
 				return nil
 			}
 		}
-		return fmt.Errorf("nobody of %v signed the list", r.Signers)
+		return fmt.Errorf("none of %v signed the list", r.Signers)
 	}), f.Close()); err != nil {
 		t.Error(err)
 	}

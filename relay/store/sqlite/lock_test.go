@@ -149,7 +149,7 @@ func TestReadHolderDoesNotDisturb(t *testing.T) {
 	dir := t.TempDir()
 	h, held, err := ReadHolder(dir)
 	if h != (Holder{}) || held || err != nil {
-		t.Errorf("without a file: got %+v, %v, %v; want nobody", h, held, err)
+		t.Errorf("without a file: got %+v, %v, %v; want no holder", h, held, err)
 	}
 	if _, err := os.Lstat(filepath.Join(dir, lockName)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("ReadHolder made the file: %v", err)
@@ -167,7 +167,7 @@ func TestReadHolderDoesNotDisturb(t *testing.T) {
 	mustRelease(t, l)
 
 	if h, held, err = ReadHolder(dir); held || err != nil || h != (Holder{}) {
-		t.Errorf("released: got %+v, %v, %v; want nobody", h, held, err)
+		t.Errorf("released: got %+v, %v, %v; want no holder", h, held, err)
 	}
 	mustRelease(t, mustLock(t, dir))
 }
@@ -279,7 +279,7 @@ func TestLockedErrorSaysWhatToDo(t *testing.T) {
 			"/s/relay.lock is held by pid 7 on host box, since 2026-10-02T12:00:00Z: stop that process, then try again"},
 		{"a deployment", Holder{PID: 7, Host: "box", DeploymentID: "d1", Since: since},
 			"/s/relay.lock is held by pid 7 on host box, deployment d1, since 2026-10-02T12:00:00Z: wait for that deployment to end, or remove it, then try again"},
-		{"nobody known", Holder{},
+		{"unknown holder", Holder{},
 			"/s/relay.lock is held by an unknown process: find it with `fuser /s/relay.lock` and stop it, then try again"},
 	}
 	for _, tt := range tests {

@@ -109,7 +109,7 @@ func TestMergeAlerts(t *testing.T) {
 			s, done := mustRenew(t, copied, current, Renewal{})
 			wantAlerts(t, s, c.alerts, c.want...)
 			if got := [2]int{done.Alerts, done.Deliveries}; got != c.carried {
-				t.Errorf("carried: got %v; want %v", got, c.carried)
+				t.Errorf("merged: got %v; want %v", got, c.carried)
 			}
 		})
 	}

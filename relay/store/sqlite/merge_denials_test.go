@@ -71,7 +71,7 @@ func TestMergeDenyLists(t *testing.T) {
 			}
 			s, done := mustRenew(t, copied, current, Renewal{})
 			if done.DenyLists != tt.carried {
-				t.Errorf("got %+v; want %d deny lists carried", done, tt.carried)
+				t.Errorf("got %+v; want %d deny lists merged", done, tt.carried)
 			}
 			mustView(t, s, func(r store.Reader) error {
 				wantDenyList(t, r, "two", late)

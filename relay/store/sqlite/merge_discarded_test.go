@@ -66,7 +66,7 @@ func TestMergeDiscarded(t *testing.T) {
 			after: inSequence(appendLog("discard", itemsReceipt("discard", "beta", "alpha", "m1"), late), appendLog("release", itemsReceipt("release", "beta", "alpha", "m1"), late)), target: "beta", queued: []string{"m1", "m2", "m3"}},
 		{name: "brought back by a restore, and held still", before: mailed, held: 1,
 			after: inSequence(appendLog("discard", itemsReceipt("discard", "beta", "alpha", "m1"), late), holdItem("beta", "m1", late, "second")), target: "beta", queued: []string{"m2", "m3"}, inHeld: []string{"m1 beta second"}},
-		{name: "lines that nobody can read", before: mailed, warns: 1, again: 1, after: inSequence(
+		{name: "unreadable log entries", before: mailed, warns: 1, again: 1, after: inSequence(
 			appendLog("discard", `{"v":1,"type":"relay-discard","items":1,"groups":[{"items":[{"id":"m2"}]}]}`, late),
 			appendLog("discard", `{"v":1,"type":"relay-discard","items":1}`, late),
 			appendLog("discard", `{"v":1,"type":"relay-discard","items":1,"groups":[{"target":"no key","sender":"none","items":[{"id":"m2"}]}]}`, late),
@@ -78,7 +78,7 @@ func TestMergeDiscarded(t *testing.T) {
 			copied, current := backupAndStore(t, c.before, c.after)
 			s, done := mustRenew(t, copied, current, Renewal{})
 			if done.Discarded != c.again || done.Held != c.held || done.HeldAgain != 0 || len(done.Warnings) != c.warns {
-				t.Errorf("carried: got %+v; want %d discarded, %d held, none held again, %d warnings", done, c.again, c.held, c.warns)
+				t.Errorf("merged: got %+v; want %d discarded, %d held, none held again, %d warnings", done, c.again, c.held, c.warns)
 			}
 			mustView(t, s, func(r store.Reader) error {
 				wantQueue(t, r, c.target, c.queued...)
@@ -92,7 +92,7 @@ func TestMergeDiscarded(t *testing.T) {
 			})
 		})
 	}
-	t.Run("a store that did not go on from the backup", func(t *testing.T) {
+	t.Run("a store that does not descend from the backup", func(t *testing.T) {
 		t.Parallel()
 		copied, _ := backupAndStore(t, mailed, nil)
 		s, done := mustRenew(t, copied, unrelatedStore(t, late, inSequence(mailed, discard("beta", "alpha", "m1"))), Renewal{})

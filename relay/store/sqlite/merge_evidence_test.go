@@ -116,7 +116,7 @@ func TestMergeEvidence(t *testing.T) {
 			s, done := mustRenew(t, copied, current, Renewal{})
 			wantEvents(t, s, 0, c.want...)
 			if done.Evidence != c.carried {
-				t.Errorf("carried: got %d; want %d", done.Evidence, c.carried)
+				t.Errorf("merged: got %d; want %d", done.Evidence, c.carried)
 			}
 		})
 	}

@@ -31,7 +31,7 @@ func TestMergeLog(t *testing.T) {
 		copied, current := backupAndStore(t, appendLog("one", "{}", early), inSequence(appendLog("two", "{}", late), appendLog("three", "{}", early))) // the clock went back
 		s, done := mustRenew(t, copied, current, Renewal{})
 		if got, want := texts(t, s), []string{"1 one", "2 two", "3 three", "4 restore"}; !slices.Equal(got, want) || done.LogLines != 2 {
-			t.Errorf("got %v, %d carried; want %v, 2", got, done.LogLines, want)
+			t.Errorf("got %v, %d merged; want %v, 2", got, done.LogLines, want)
 		}
 	})
 	t.Run("another store", func(t *testing.T) {
@@ -39,7 +39,7 @@ func TestMergeLog(t *testing.T) {
 		current := unrelatedStore(t, late, appendLog("begun", "{}", late))
 		s, done := mustRenew(t, copied, current, Renewal{})
 		if got, want := texts(t, s), []string{"3 one", "4 begun", "5 late", "6 restore"}; !slices.Equal(got, want) || done.LogLines != 1 {
-			t.Errorf("got %v, %d carried; want %v, 1", got, done.LogLines, want)
+			t.Errorf("got %v, %d merged; want %v, 1", got, done.LogLines, want)
 		}
 	})
 	t.Run("no store", func(t *testing.T) {
@@ -71,7 +71,7 @@ func TestMergeLog(t *testing.T) {
 				t.Errorf("rare: got %v, %v; want it kept", rare, err)
 			}
 			if _, err := r.Denied("aa", "", late); !errors.Is(err, store.ErrNotFound) {
-				t.Errorf("denial: got %v; want it gone: the store went on from the backup, whose newest lines it has dropped", err)
+				t.Errorf("denial: got %v; want it gone: the store descends from the backup, although it pruned the backup's newest log entries", err)
 			}
 			return nil
 		})
@@ -144,13 +144,13 @@ func TestMergeKeepsDenialIDs(t *testing.T) {
 		want          string
 		next          int64
 	}{
-		{"what was added and removed since", deny("aa", "bb"), inSequence(gone(1), deny("cc", "dd"), gone(4)), nil, "2bb 3cc", 5},
-		{"a number that only the backup has", deny("aa", "bb"), gone(1, 2), nil, "", 3},
-		{"the last ones given are gone from both", inSequence(deny("aa", "bb", "cc"), gone(3)), nil, nil, "1aa 2bb", 4},
-		{"the last ones given are gone from the backup", inSequence(deny("aa"), gone(1)), nil, deny(), "", 2},
+		{"added and removed after the backup", deny("aa", "bb"), inSequence(gone(1), deny("cc", "dd"), gone(4)), nil, "2bb 3cc", 5},
+		{"an ID that only the backup has", deny("aa", "bb"), gone(1, 2), nil, "", 3},
+		{"highest IDs removed from both", inSequence(deny("aa", "bb", "cc"), gone(3)), nil, nil, "1aa 2bb", 4},
+		{"highest IDs removed from the backup", inSequence(deny("aa"), gone(1)), nil, deny(), "", 2},
 		{"two stores", deny("aa", "bb", "cc"), nil, inSequence(deny("xx", "bb", "yy", "zz"), gone(4)), "5aa 6cc 7xx 8bb 9yy", 10},
 		{"two stores that deny the same", deny("aa", "bb"), nil, inSequence(deny("aa", "bb", "cc"), gone(3)), "1aa 2bb", 4},
-		{"two stores that deny the same under other numbers", deny("aa", "bb"), nil, inSequence(deny("aa", "cc", "bb"), gone(2)), "4aa 5bb", 6},
+		{"two stores with the same denials under different IDs", deny("aa", "bb"), nil, inSequence(deny("aa", "cc", "bb"), gone(2)), "4aa 5bb", 6},
 		{"two stores, only the backup denies", deny("aa"), nil, deny(), "2aa", 3},
 	} {
 		copied, current := backupAndStore(t, tt.before, tt.after)
@@ -244,7 +244,7 @@ func TestRollbackMergesNothingTwice(t *testing.T) {
 	checkedClose(t, first)
 	second, done := mustRenew(t, current, checkpointedFile(t, first.Dir()), Renewal{Epoch: "third", At: restoreTime.Add(time.Hour)})
 	if done.Revocations != 0 || done.SenderLists != 0 || done.NewerMail != 0 {
-		t.Errorf("rollback: got %+v; want nothing carried but the log", done)
+		t.Errorf("rollback: got %+v; want only the log merged", done)
 	}
 	mustView(t, second, func(r store.Reader) error {
 		wantQueue(t, r, "beta", "m1", "m2")

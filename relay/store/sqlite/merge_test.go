@@ -23,13 +23,13 @@ func TestMerge(t *testing.T) {
 		{name: "nothing happened since", before: enrolThreeHosts, check: func(t *testing.T, r store.Reader) {
 			in, err := r.Info()
 			if err != nil || in.Epoch != "new epoch" || !in.Heartbeat.Equal(restoreTime) || !in.CreatedAt.Equal(early) {
-				t.Errorf("got %+v, %v; want the new epoch, a heartbeat now, the birth it had", in, err)
+				t.Errorf("got %+v, %v; want the new epoch, a fresh heartbeat and the original creation time", in, err)
 			}
 			if v, err := r.State("job-wanted:backup"); err != nil || string(v) != `"a restore"` {
 				t.Errorf("wanted: got %s, %v; want a backup", v, err)
 			}
 		}},
-		{name: "E1 a revocation, a longer list, two more messages",
+		{name: "a revocation, a longer list, two more messages",
 			before: inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), putSenderList("beta", early, "alpha"), putEncKeys("beta", "one", early)),
 			after: inSequence(pushItem("beta", "alpha", "m4"), pushItem("beta", "alpha", "m5"), revokeHost("gamma", late),
 				putSenderList("beta", late, "alpha", "delta"), putEncKeys("beta", "one", late)), // published again unchanged
@@ -47,7 +47,7 @@ func TestMerge(t *testing.T) {
 					t.Errorf("head: got %d, %v; want 3, what the replaced store reached", head, err)
 				}
 			}},
-		{name: "G19 a newer enc ad", before: inSequence(enrolThreeHosts, putEncKeys("beta", "one", early)), after: putEncKeys("beta", "two", late),
+		{name: "a newer encryption key advertisement", before: inSequence(enrolThreeHosts, putEncKeys("beta", "one", early)), after: putEncKeys("beta", "two", late),
 			want: Carried{EncAds: 1, EncAdRecords: 1}, check: func(t *testing.T, r store.Reader) {
 				ad, err := r.EncAd(key("beta"))
 				k, err2 := r.EncKey(key("beta"))
@@ -55,7 +55,7 @@ func TestMerge(t *testing.T) {
 					t.Errorf("got %q, %q, %v; want the newer of both", ad.Record, k.EncPub, errors.Join(err, err2))
 				}
 			}},
-		{name: "an older list does not come over, an ad of a clock that was set back does",
+		{name: "after a clock goes back, the advertisement is merged but the older list is not",
 			before: inSequence(enrolThreeHosts, putSenderList("beta", late, "alpha"), putEncKeys("beta", "one", late)),
 			after:  inSequence(putSenderList("beta", early, "gamma"), putEncKeys("beta", "two", early)),
 			want:   Carried{EncAds: 1, EncAdRecords: 1},
@@ -71,7 +71,7 @@ func TestMerge(t *testing.T) {
 					t.Errorf("got %+v, %v; want it revoked, with what was known of it", e, err)
 				}
 			}},
-		{name: "a host that enrolled since is not carried", before: enrolThreeHosts, after: enrolHost("delta"), check: func(t *testing.T, r store.Reader) {
+		{name: "a host that enrolled after the backup is not merged", before: enrolThreeHosts, after: enrolHost("delta"), check: func(t *testing.T, r store.Reader) {
 			wantLive(t, r, "delta", false)
 		}},
 		{name: "a rotation", before: inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1"), pushItem("beta", "gamma", "m2"), putSenderList("beta", early, "alpha", "gamma"),
@@ -99,7 +99,7 @@ func TestMerge(t *testing.T) {
 					t.Errorf("head: got %d, %v; want it above all that was handed out", head, err)
 				}
 			}},
-		{name: "a chain of rotations on a clock that stood still, then revoked", before: inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1")),
+		{name: "a chain of rotations with equal times, then revoked", before: inSequence(enrolThreeHosts, pushItem("beta", "alpha", "m1")),
 			after: inSequence(rotateKey("beta", "z", late), rotateKey("z", "b", late), rotateKey("b", "a", late), revokeHost("a", late)),
 			want:  Carried{Rotations: 3, Revocations: 1, SeqFloors: 3}, check: func(t *testing.T, r store.Reader) {
 				for _, l := range []string{"beta", "z", "b", "a"} {
@@ -184,7 +184,7 @@ func TestMerge(t *testing.T) {
 				return tx.FinishRun(store.Run{ID: 2, FinishedAt: late, Outcome: store.OutcomeOK, Detail: "taken"}, 200)
 			}, startRun("sweep", "h", late)), check: func(t *testing.T, r store.Reader) {
 				if last, err := r.LastRun("backup", store.OutcomeOK); err != nil || last.ID != 2 || last.Detail != "taken" {
-					t.Errorf("backup: got %+v, %v; want the replaced store's word", last, err)
+					t.Errorf("backup: got %+v, %v; want the replaced store's run", last, err)
 				}
 				if last, err := r.LastRun("sweep", store.OutcomeCrashed); err != nil || !last.FinishedAt.Equal(restoreTime) {
 					t.Errorf("sweep: got %+v, %v; want it ended", last, err)
@@ -220,13 +220,13 @@ func TestMerge(t *testing.T) {
 			got := done
 			got.Warnings, got.After = nil, store.Totals{}
 			if !reflect.DeepEqual(got, c.want) {
-				t.Errorf("carried: got %+v; want %+v", got, c.want)
+				t.Errorf("merged: got %+v; want %+v", got, c.want)
 			}
 			mustView(t, s, func(r store.Reader) error {
 				c.check(t, r)
 				totals, err := r.Totals()
 				if totals != done.After {
-					t.Errorf("totals: got %+v; want %+v, as it was told", totals, done.After)
+					t.Errorf("totals: got %+v; want %+v, as reported", totals, done.After)
 				}
 				return err
 			})

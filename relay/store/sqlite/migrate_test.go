@@ -297,7 +297,7 @@ func TestMigrationFailsWhole(t *testing.T) {
 				what := fmt.Sprintf("%s: statement %d (applied %v) %.30q", filepath.Base(dump), at, applied, query)
 				f, dir, err := try(at, applied)
 				if !f.fired || !errors.Is(err, errInjected) {
-					t.Errorf("%s: got %v, fired %v; want the fault answered", what, err, f.fired)
+					t.Errorf("%s: got %v, fired %v; want the injected error", what, err, f.fired)
 				}
 				c, err := dbfile.Open(filepath.Join(dir, FileName), "rw", nil)
 				if err != nil {

@@ -47,7 +47,7 @@ func checkedClose(t *testing.T, s *Store) {
 		return
 	}
 	if err != nil {
-		t.Errorf("check before close: got %v; want a store that agrees with itself", err)
+		t.Errorf("check before close: got %v; want a consistent store", err)
 	}
 	if err := s.Close(); err != nil {
 		t.Errorf("close: %v", err)
@@ -449,7 +449,7 @@ func TestSecondOpenWaitsForTheFirst(t *testing.T) {
 	}
 	again := mustOpen(t, o)
 	if got := queued(t, again, "a"); reported != 1 || !slices.Equal(got, []string{"1"}) {
-		t.Errorf("got %v, told %d times; want the item, told once", got, reported)
+		t.Errorf("got %v, notified %d times; want the item, notified once", got, reported)
 	}
 }
 

@@ -72,9 +72,9 @@ func TestPlans(t *testing.T) {
 		{"queues by depth", queuesBy(store.ByDepth, nil), []string{"seqs_depth (items>?)"}, false},
 		{"queues by size", queuesBy(store.ByBytes, nil), []string{"seqs_mib (mib>?)"}, false},
 		{"queues by age", queuesBy(store.ByOldest, nil), []string{"seqs_oldest (oldest>?)"}, false},
-		{"queues by depth, further", queuesBy(store.ByDepth, &queue), []string{"seqs_depth (items=? AND target_pubkey>?)", "seqs_depth (items>? AND items<?)"}, false},
-		{"queues by size, further", queuesBy(store.ByBytes, &queue), []string{"seqs_mib (mib=? AND target_pubkey>?)", "seqs_mib (mib>? AND mib<?)"}, false},
-		{"queues by age, further", queuesBy(store.ByOldest, &queue), []string{"seqs_oldest (oldest=? AND target_pubkey>?)", "seqs_oldest (oldest>?)"}, false},
+		{"queues by depth, next page", queuesBy(store.ByDepth, &queue), []string{"seqs_depth (items=? AND target_pubkey>?)", "seqs_depth (items>? AND items<?)"}, false},
+		{"queues by size, next page", queuesBy(store.ByBytes, &queue), []string{"seqs_mib (mib=? AND target_pubkey>?)", "seqs_mib (mib>? AND mib<?)"}, false},
+		{"queues by age, next page", queuesBy(store.ByOldest, &queue), []string{"seqs_oldest (oldest=? AND target_pubkey>?)", "seqs_oldest (oldest>?)"}, false},
 		{"shares", func(tx store.Tx) error {
 			return tx.Shares(a, sender, func(wire.PublicKey, store.Usage) bool { return true })
 		}, []string{"PRIMARY KEY (target_pubkey=? AND sender_pubkey>?)"}, false},
@@ -88,13 +88,13 @@ func TestPlans(t *testing.T) {
 		{"a held item", func(tx store.Tx) error { _, err := tx.HeldItem(a, 3); return err }, []string{held + " (target_pubkey=? AND seq=?)"}, false},
 		{"quarantine", func(tx store.Tx) error { return tx.Quarantine(nil, func(store.HeldItem) bool { return true }) },
 			[]string{"quarantine_held (held_at<?)"}, false},
-		{"quarantine, further", func(tx store.Tx) error {
+		{"quarantine, next page", func(tx store.Tx) error {
 			return tx.Quarantine(&store.HeldItem{Item: store.Item{Target: a, Seq: 9}, HeldAt: at.Add(1)}, func(store.HeldItem) bool { return true })
 		}, []string{"quarantine_held (held_at=? AND target_pubkey=? AND seq>?)", "quarantine_held (held_at=? AND target_pubkey>?)",
 			"quarantine_held (held_at<?)"}, false},
 		{"enrolments", func(tx store.Tx) error { return tx.Enrolments(nil, func(store.Enrolment) bool { return true }) },
 			[]string{"enrolments_list (<expr>>?)"}, false},
-		{"enrolments, further", func(tx store.Tx) error {
+		{"enrolments, next page", func(tx store.Tx) error {
 			return tx.Enrolments(&store.Enrolment{Name: "0"}, func(store.Enrolment) bool { return true })
 		}, []string{"enrolments_list (<expr>=? AND host_pubkey>?)", "enrolments_list (<expr>>?)"}, false},
 		{"live by name", func(tx store.Tx) error { _, err := tx.LiveByName("a", 5); return err }, []string{"enrolments_name (<expr>=?)"}, false},
@@ -150,14 +150,14 @@ func TestPlans(t *testing.T) {
 			[]string{"deliveries_alike (channel=? AND kind=? AND subject=?)"}, false},
 		{"deliveries", func(tx store.Tx) error { return tx.Deliveries("", nil, func(store.Delivery) bool { return true }) },
 			[]string{"deliveries_list (created_at<?)"}, false},
-		{"deliveries, further", func(tx store.Tx) error {
+		{"deliveries, next page", func(tx store.Tx) error {
 			return tx.Deliveries("", &store.Delivery{ID: "01", CreatedAt: at}, func(store.Delivery) bool { return true })
 		}, []string{"deliveries_list (created_at=? AND id<?)", "deliveries_list (created_at<?)"}, false},
 		{"deliveries in a state", func(tx store.Tx) error {
 			return tx.Deliveries(store.DeliveryReview, nil, func(store.Delivery) bool { return true })
 		},
 			[]string{"deliveries_state (state=? AND created_at<?)"}, false},
-		{"deliveries in a state, further", func(tx store.Tx) error {
+		{"deliveries in a state, next page", func(tx store.Tx) error {
 			return tx.Deliveries(store.DeliveryReview, &store.Delivery{ID: "01", CreatedAt: at}, func(store.Delivery) bool { return true })
 		}, []string{"deliveries_state (state=? AND created_at=? AND id<?)", "deliveries_state (state=? AND created_at<?)"}, false},
 		{"the delivery that waits longest", func(tx store.Tx) error { _, err := tx.WaitingDelivery(); return ignoreNotFound(err) }, []string{"SCAN deliveries USING INDEX deliveries_waiting"}, true}, // reads only the first row

@@ -37,7 +37,7 @@ func TestRenewAttributesErrorsToTheRightStore(t *testing.T) {
 		{"a state that cannot be decoded", enrolThreeHosts, undecodable, nil, true, true},
 		{"the same in the backup", inSequence(enrolThreeHosts, undecodable), noDenials, nil, false, true},
 		{"the backup's copy is gone", enrolThreeHosts, nil, func(copied, _ *string, _ *Renewal) { *copied += ".none" }, false, false},
-		{"the device of the new one", enrolThreeHosts, nil, func(_, _ *string, r *Renewal) {
+		{"a disk error in the new store", enrolThreeHosts, nil, func(_, _ *string, r *Renewal) {
 			r.Finish = func(Carried) ([]byte, error) { return nil, syscall.EIO }
 		}, false, false},
 	} {
@@ -80,7 +80,7 @@ func TestDamagedAndUnwritable(t *testing.T) {
 		}, false, true},
 		{"no permission", func(*testing.T) error { return &os.PathError{Op: "open", Path: "x", Err: syscall.EACCES} }, false, true},
 		{"the device", func(*testing.T) error { return &os.PathError{Op: "read", Path: "x", Err: syscall.EIO} }, false, true},
-		{"a page of nothing", func(t *testing.T) error {
+		{"overwritten pages", func(t *testing.T) error {
 			path := fresh(t)
 			b := readFile(t, path)
 			for i := dbfile.PageSize; i < len(b); i++ {
@@ -104,7 +104,7 @@ func TestDamagedAndUnwritable(t *testing.T) {
 			}
 			return Fold(path)
 		}, true, false},
-		{"a stranger's error", func(*testing.T) error { return errors.New("disk I/O error: malformed") }, false, false},
+		{"an unrelated error", func(*testing.T) error { return errors.New("disk I/O error: malformed") }, false, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -160,11 +160,11 @@ func TestRenewAllOrNothing(t *testing.T) {
 			_, err := Renew(ctx, copied, current, Renewal{Epoch: "e", At: restoreTime, Finish: func(Carried) ([]byte, error) { stop(); return []byte("{}"), nil }})
 			return err
 		},
-		"a receipt that is none": func() error {
+		"an invalid receipt": func() error {
 			_, err := Renew(t.Context(), copied, current, Renewal{Epoch: "e", At: restoreTime, Finish: func(Carried) ([]byte, error) { return []byte("{"), nil }})
 			return err
 		},
-		"a current store that is none": func() error {
+		"a current file that is not a store": func() error {
 			junk := filepath.Join(t.TempDir(), "junk")
 			if err := os.WriteFile(junk, []byte(strings.Repeat("junk", 1000)), 0o600); err != nil {
 				t.Fatal(err)

@@ -31,7 +31,7 @@ func TestRestoreMergesRollups(t *testing.T) {
 		current func(t *testing.T, current string) string
 		want    string
 	}{
-		{"over the store that went on", func(_ *testing.T, current string) string { return current }, "0s:5 1h0m0s:7"},
+		{"over a store that descends from the backup", func(_ *testing.T, current string) string { return current }, "0s:5 1h0m0s:7"},
 		{"over another store", func(t *testing.T, _ string) string { return unrelatedStore(t, late, acceptedAt(late, 9)) }, "0s:2 1h0m0s:9"},
 		{"over no store", func(*testing.T, string) string { return "" }, "0s:2"},
 		{"over a store of schema 7", func(t *testing.T, _ string) string { return modifiedDump(t, "testdata/schema_007.sql") }, "0s:2"},

@@ -96,7 +96,7 @@ func TestNewMailIsRefusedBeforeTheDiskIsFull(t *testing.T) {
 			"evidence": func(tx store.Tx) error { return tx.AddEvidence(event("a", faultTime)) }, // an ack records evidence
 			"room": func(tx store.Tx) error {
 				if tx.Room() == step.low {
-					return fmt.Errorf("room is %v", tx.Room())
+					return fmt.Errorf("Room returned %v", tx.Room())
 				}
 				return nil
 			},
@@ -142,7 +142,7 @@ func TestFullDiskDropsNoMoreThanNewMail(t *testing.T) {
 	epoch := epochOf(t, s)
 	setPages(t, s, 0)
 
-	t.Run("with the device as full, acks of the same group are stored", func(t *testing.T) {
+	t.Run("acks of the same group are stored when the disk is full too", func(t *testing.T) {
 		fullToo := func(tx store.Tx) error {
 			err := bigMail("a", "too much", 100_000)(tx)
 			if err != nil && !errors.Is(err, store.ErrFull) {
@@ -163,10 +163,10 @@ func TestFullDiskDropsNoMoreThanNewMail(t *testing.T) {
 			t.Errorf("size: got %+v, %v; want it low", z, err)
 		}
 		if _, err := os.Stat(filepath.Join(s.dir, reserveName)); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("reserve: got %v; want it given back", err)
+			t.Errorf("reserve: got %v; want it deleted", err)
 		}
 	})
-	t.Run("a closure that looks away commits nothing after it", func(t *testing.T) {
+	t.Run("a closure that ignores the error commits nothing after it", func(t *testing.T) {
 		free.Store(1 << 40) // only SQLite sees that the disk is full
 		var seen error
 		looksAway := func(tx store.Tx) error {
@@ -194,7 +194,7 @@ func TestFullDiskDropsNoMoreThanNewMail(t *testing.T) {
 			t.Errorf("an ack alone: got %v; want nil", err)
 		}
 	})
-	t.Run("with room it goes on, without being opened again", func(t *testing.T) {
+	t.Run("recovers without reopening once there is space", func(t *testing.T) {
 		setPages(t, s, 1000)
 		w := s.writer.conn
 		for i, err := range s.serveAll(bigMail("a", "too much", 100_000), acking("a", 4)) {
@@ -322,7 +322,7 @@ func fullDevice(t *testing.T, fillAfter int) {
 		for i := 0; ; i++ {
 			err := s.Update(context.Background(), func(tx store.Tx) error { return tx.SetEpoch(fmt.Sprint("epoch-", i)) })
 			if err != nil {
-				t.Errorf("a write that is no mail: got %v; want nil, with the reserve given back", err)
+				t.Errorf("a write other than mail: got %v; want nil, using the reserve's space", err)
 				return
 			}
 			select {
@@ -350,12 +350,12 @@ func fullDevice(t *testing.T, fillAfter int) {
 				}
 				n++
 				if held[id] != 1 {
-					t.Errorf("%s: item %s was answered and is there %d times; want once", when, id, held[id])
+					t.Errorf("%s: item %s was accepted and is stored %d times; want once", when, id, held[id])
 				}
 			}
 		}
 		if n != len(held) {
-			t.Errorf("%s: got %d items; want the %d that were answered", when, len(held), n)
+			t.Errorf("%s: got %d items; want the %d that were accepted", when, len(held), n)
 		}
 	}
 	intact("full", nil)
@@ -401,11 +401,11 @@ func fullDevice(t *testing.T, fillAfter int) {
 		t.Fatal(err)
 	}
 	if err := s.Update(t.Context(), bigMail("a", "at last", 8000)); err != nil {
-		t.Errorf("push with room again: got %v; want nil", err)
+		t.Errorf("push after freeing space: got %v; want nil", err)
 	}
 	gone["at last"] = false
 	stored[0] = append(stored[0], "at last")
-	intact("room again", gone)
+	intact("space freed", gone)
 	if z, err := s.Size(t.Context()); err != nil || z.Low {
 		t.Errorf("size: got %+v, %v; want it not low", z, err)
 	}
@@ -508,7 +508,7 @@ func TestEveryWriteMeasuresFreeSpace(t *testing.T) {
 	}
 	beat() // waits for the previous group's follow-up work
 	if st, err := os.Stat(path); err != nil || st.Size() != reserve {
-		t.Errorf("reserve: got %v, %v; want it written anew", st, err)
+		t.Errorf("reserve: got %v, %v; want it rewritten", st, err)
 	}
 	for i := range 3 {
 		if err := s.Update(t.Context(), inserting("a", fmt.Sprint("back-", i))); err != nil {
@@ -543,7 +543,7 @@ func TestHoldAndReleaseNeedDiskSpace(t *testing.T) {
 	free.Store(kept - 1)
 	for what, err := range map[string]error{"hold": hold(3), "release": release(1)} {
 		if !errors.Is(err, store.ErrFull) {
-			t.Errorf("%s without room: got %v; want ErrFull", what, err)
+			t.Errorf("%s on a full disk: got %v; want ErrFull", what, err)
 		}
 	}
 	for what, err := range map[string]error{"hold": hold(9), "release": release(9)} {
@@ -562,7 +562,7 @@ func TestHoldAndReleaseNeedDiskSpace(t *testing.T) {
 	}
 	free.Store(size)
 	if err := errors.Join(release(1), hold(4)); err != nil {
-		t.Errorf("with room again: got %v; want nil", err)
+		t.Errorf("after freeing space: got %v; want nil", err)
 	}
 	if got := queued(t, s, "a"); !slices.Equal(got, []string{"1"}) {
 		t.Errorf("queue: got %v; want what was released", got)
