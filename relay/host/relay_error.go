@@ -2,10 +2,11 @@ package host
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
@@ -14,24 +15,23 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// relayError is a relay that can't be used in this pass, or not to the end: the
-// state to show and why. With hold the relay is left alone for a while.
+// relayError reports that the relay cannot be used for the rest of this pass.
 type relayError struct {
-	state, detail string
+	state, detail string // shown to the operator
 	cause         hostdb.Cause
-	hold          bool
-	wait          time.Duration // left alone for so long, however often
-	reason        string        // the relay's code of a refused token
-	backingOff    bool          // still left alone for what went wrong before
+	hold          bool          // back off before contacting the relay again
+	wait          time.Duration // a fixed delay that replaces the growing backoff
+	reason        string        // the relay's code for a refused token
+	backingOff    bool          // the backoff from an earlier failure has not ended
 	pushOnly      bool          // the relay responds, and only pushes fail
 	rateLimited   bool          // an enrolment got 429
 }
 
 func (e *relayError) Error() string { return e.state + ": " + e.detail }
 
-// translateError turns a call's error into a *relayError. A relay that no longer knows this
-// host is asked again in the next pass; one that took it a moment ago and then
-// refused it is left alone for a while.
+// translateError converts a request's error to a *relayError. If the relay no longer knows
+// this host, the host enrols again in the next pass. If the relay rejects it right after an
+// enrolment, the host backs off.
 func (s *session) translateError(err error) error {
 	var status *relayclient.StatusError
 	switch {
@@ -75,20 +75,21 @@ func statusOf(err error) int {
 // causeOf classifies the error of a request to the relay. It returns "" for most errors.
 func causeOf(err error) hostdb.Cause {
 	status, responded := errors.AsType[*relayclient.StatusError](err)
-	// relayclient keeps only the text of a TLS error and of its own hints.
-	has := func(s string) bool { return strings.Contains(err.Error(), s) }
+	_, notTLS := errors.AsType[tls.RecordHeaderError](err)
+	_, untrusted := errors.AsType[x509.UnknownAuthorityError](err)
+	_, invalid := errors.AsType[*tls.CertificateVerificationError](err)
 	switch {
 	case responded && status.Code == "REVOKED":
 		return hostdb.CauseRevoked
-	case outbound.Failure(err) != nil, has("_PROXY"):
+	case outbound.Failure(err) != nil, responded && status.MaybeProxy:
 		return hostdb.CauseProxy
-	case has("this port serves HTTPS"):
+	case responded && status.NeedsHTTPS:
 		return hostdb.CauseNeedsHTTPS
-	case has("HTTP response to HTTPS client"), has("does not look like a TLS handshake"):
+	case notTLS:
 		return hostdb.CauseNoHTTPS
-	case has("x509: certificate signed by unknown authority"):
+	case untrusted:
 		return hostdb.CauseUntrustedCert
-	case has("x509: "):
+	case invalid:
 		return hostdb.CauseInvalidCert
 	}
 	return ""

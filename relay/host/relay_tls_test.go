@@ -30,3 +30,15 @@ func TestTLSMistakesAreExplained(t *testing.T) {
 		hasCheck(t, h.doctor(), LevelWarn, "relay", fix)
 	}
 }
+
+// The relay chooses the text of its errors, so that text must not choose the host's advice.
+func TestRelayErrorTextGivesNoConnectionAdvice(t *testing.T) {
+	w := newWorld(t)
+	for _, text := range []string{"x509: certificate signed by unknown authority", "this port serves HTTPS", "check NO_PROXY"} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, `{"error":"`+text+`"}`, http.StatusBadRequest)
+		}))
+		defer server.Close()
+		same(t, text+": fix of relay set", must(w.host("alpha").SetRelay(t.Context(), server.URL, "")).Fix, "")
+	}
+}

@@ -141,6 +141,8 @@ type StatusError struct {
 	Epoch      string    // the epoch member, or ""
 	Head       int64     // the head_seq member
 	Date       time.Time // the Date header, or zero
+	NeedsHTTPS bool      // the server rejected plain HTTP on a port that serves HTTPS
+	MaybeProxy bool      // the response may be an outbound proxy's own error page
 }
 
 // Errors that callers can test for. Any other error also means that the relay cannot be

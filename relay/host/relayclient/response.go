@@ -3,6 +3,7 @@ package relayclient
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/http"
@@ -136,9 +137,9 @@ func (q *request) statusError(a response) error {
 			e.Head = n
 		}
 	} else if a.status == http.StatusBadRequest && bytes.Contains(a.body, []byte("HTTP request")) && bytes.Contains(a.body, []byte("HTTPS")) {
-		e.Reason = "this port serves HTTPS" // the page that Go and nginx send for plain HTTP
+		e.Reason, e.NeedsHTTPS = "this port serves HTTPS", true // the page that Go and nginx send for plain HTTP
 	} else {
-		e.Reason = a.hint
+		e.Reason, e.MaybeProxy = a.hint, a.hint != ""
 	}
 	return q.wrapError(e)
 }
@@ -181,9 +182,24 @@ func (q *request) unreachableError(ctx context.Context, err error) error {
 	if proxyErr := outbound.Failure(err); proxyErr != nil {
 		return fmt.Errorf("%s: %w: %w", q.operation, ErrUnreachable, proxyErr)
 	}
-	// Do not wrap err, because its message may quote any amount of the response.
-	return fmt.Errorf("%s: %w: %s", q.operation, ErrUnreachable, q.redactSecret(printable(err.Error())))
+	cause := &connectionError{text: q.redactSecret(printable(err.Error()))}
+	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		cause.tls = e
+	} else if e, ok := errors.AsType[tls.RecordHeaderError](err); ok {
+		cause.tls = e
+	}
+	return fmt.Errorf("%s: %w: %w", q.operation, ErrUnreachable, cause)
 }
+
+// connectionError replaces a transport's error, whose message may quote any amount of the
+// response. It keeps only a TLS error for callers to inspect.
+type connectionError struct {
+	text string
+	tls  error
+}
+
+func (e *connectionError) Error() string { return e.text }
+func (e *connectionError) Unwrap() error { return e.tls }
 
 // redactSecret returns s, or a placeholder if s contains part of the request's secret.
 func (q *request) redactSecret(s string) string {
