@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/internal/rows"
+	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -71,15 +72,15 @@ type actionEntry struct {
 	Actor  string `json:"actor"`
 	Reason string `json:"reason"`
 
-	Items    int            `json:"items,omitempty"` // how many
-	Groups   []*itemGroup   `json:"groups,omitempty"`
-	Host     *hostEntry     `json:"host,omitempty"`
-	Denial   *denialEntry   `json:"denial,omitempty"`
-	Added    int64          `json:"added,omitempty"`    // denials of an issuer's list
-	Denials  []*denialEntry `json:"denials,omitempty"`  // the first of them
-	Replaced []int64        `json:"replaced,omitempty"` // ids of denials
-	Refusals []Refusal      `json:"refusals,omitempty"`
-	Change   any            `json:"change,omitempty"` // details that depend on the action
+	Items    int                 `json:"items,omitempty"` // how many
+	Groups   []*itemGroup        `json:"groups,omitempty"`
+	Host     *hostEntry          `json:"host,omitempty"`
+	Denial   *denialEntry        `json:"denial,omitempty"`
+	Added    int64               `json:"added,omitempty"`    // denials of an issuer's list
+	Denials  []*denialEntry      `json:"denials,omitempty"`  // the first of them
+	Replaced []int64             `json:"replaced,omitempty"` // ids of denials
+	Refusals []telemetry.Refusal `json:"refusals,omitempty"`
+	Change   any                 `json:"change,omitempty"` // details that depend on the action
 
 	op     string
 	at     time.Time

@@ -5,13 +5,24 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Refusals returns the recorded refusals, newest first. Those of other replicas are
 // included up to their last heartbeat.
-func (r *Relay) Refusals(ctx context.Context) ([]Refusal, error) { return r.refusals.List(ctx) }
+func (r *Relay) Refusals(ctx context.Context) ([]Refusal, error) {
+	found, err := r.refusals.List(ctx)
+	if found == nil {
+		return nil, err
+	}
+	list := make([]Refusal, len(found))
+	for i, x := range found {
+		list[i] = Refusal(x)
+	}
+	return list, err
+}
 
 // Dismiss removes the refusals with the given IDs, or all of them if ids is empty. It
 // returns the number removed.
@@ -26,8 +37,8 @@ func (r *Relay) Dismiss(ctx context.Context, ids []int64, d Deed) (int, error) {
 	}
 	r.saving.Lock()
 	defer r.saving.Unlock()
-	chosen := func(x Refusal) bool { return len(ids) == 0 || slices.Contains(ids, x.ID) }
-	return r.refusals.Remove(chosen, d.Dry, func(remove func(store.Tx) ([]Refusal, error)) error {
+	chosen := func(x telemetry.Refusal) bool { return len(ids) == 0 || slices.Contains(ids, x.ID) }
+	return r.refusals.Remove(chosen, d.Dry, func(remove func(store.Tx) ([]telemetry.Refusal, error)) error {
 		return r.runAdminAction(ctx, "dismiss-refused", d, func(c *txn, entry *actionEntry) (done bool, err error) {
 			entry.Refusals, err = remove(c)
 			return len(entry.Refusals) > 0, err
@@ -49,13 +60,13 @@ func checkIDs(ids []int64) error {
 // forgetRejections removes the rejections and refusals that name any of the hosts, from
 // memory and from the store. It does not name the hosts in the relay log.
 func (r *Relay) forgetRejections(ctx context.Context, hosts map[wire.PublicKey]bool) error {
-	err := r.rejections.Remove(ctx, func(x Rejection) bool { return hosts[x.Sender] || hosts[x.Target] || hosts[x.Cause] })
+	err := r.rejections.Remove(ctx, func(x telemetry.Rejection) bool { return hosts[x.Sender] || hosts[x.Target] || hosts[x.Cause] })
 	if err != nil {
 		return err
 	}
 	r.saving.Lock()
 	defer r.saving.Unlock()
-	_, err = r.refusals.Remove(func(x Refusal) bool { return hosts[x.Sender] }, false, func(remove func(store.Tx) ([]Refusal, error)) error {
+	_, err = r.refusals.Remove(func(x telemetry.Refusal) bool { return hosts[x.Sender] }, false, func(remove func(store.Tx) ([]telemetry.Refusal, error)) error {
 		return r.update(ctx, func(c *txn) error { _, err := remove(c); return err })
 	})
 	return err

@@ -63,14 +63,14 @@ const maxRecordedTargets = 512
 // recordRejections counts the rejected items of a request: once against each target at
 // fault, and by ID for every target.
 func (r *Relay) recordRejections(from Caller, items []preparedItem, outcomes []pushOutcome) {
-	var list []Rejection
+	var list []telemetry.Rejection
 	budget := maxRecordedTargets
 	for i, o := range outcomes {
 		if o.refusal == nil {
 			continue
 		}
 		now := r.now()
-		x := Rejection{Sender: from.Key, Reason: wire.Cut(o.refusal.reason, telemetry.MaxText), Count: 1, FirstAt: now, LastAt: now}
+		x := telemetry.Rejection{Sender: from.Key, Reason: wire.Cut(o.refusal.reason, telemetry.MaxText), Count: 1, FirstAt: now, LastAt: now}
 		id, targets := items[i].id, items[i].targets
 		if !wire.ValidItemID(id) {
 			id = ""

@@ -2,8 +2,6 @@ package relay
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/google/uuid"
@@ -13,24 +11,24 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// These types describe what a relay has observed.
+// These types describe what a relay has observed. Package relay/internal/telemetry
+// documents their fields. They are not aliases, because their identity is released.
 type (
 	// Counts is the traffic since the process started. Accepted counts one copy per target,
 	// and includes the relay's own notices. Duplicates and Refused count each pushed item once.
-	Counts = telemetry.Counts
+	Counts telemetry.Counts
 	// Activity is a relay's recent traffic, in slots of [ActivitySlot], oldest first.
-	Activity = telemetry.Activity
+	Activity telemetry.Activity
 	// EdgeStatus counts the authenticated requests, and those that came through Cloudflare.
-	EdgeStatus = telemetry.EdgeStatus
+	EdgeStatus telemetry.EdgeStatus
 	// Refusal records a sender's pushes that were rejected as conflicting or malformed.
-	Refusal = telemetry.Refusal
+	Refusal telemetry.Refusal
 	// Rejection counts the rejected pushes of one sender to one target.
-	Rejection = telemetry.Rejection
-	// StatsReport is the history of a relay's traffic and size.
-	StatsReport = telemetry.StatsReport
-	// StatsBucket is one period of a [StatsReport].
-	StatsBucket = telemetry.StatsBucket
+	Rejection telemetry.Rejection
 )
+
+// Kind returns the entry of RefusedReasons that covers the reason.
+func (x Rejection) Kind() string { return RefusedReasons[telemetry.ParseClass(x.Reason)] }
 
 // The length and number of the slots in an [Activity].
 const (
@@ -77,10 +75,10 @@ func (r *Relay) countEffects(effects []Effect) {
 }
 
 // Counts returns the traffic counters. It does not read the store.
-func (r *Relay) Counts() Counts { return r.traffic.Counts() }
+func (r *Relay) Counts() Counts { return Counts(r.traffic.Counts()) }
 
 // Activity returns the recent traffic of this process. It does not read the store.
-func (r *Relay) Activity() Activity { return r.traffic.Activity(r.clock()) }
+func (r *Relay) Activity() Activity { return Activity(r.traffic.Activity(r.clock())) }
 
 // TotalActivity is [Relay.Activity] for all replicas of a shared store. It includes the
 // traffic of each other replica up to its last heartbeat, until 10 minutes after that.
@@ -89,7 +87,8 @@ func (r *Relay) TotalActivity(v store.Reader) (Activity, error) {
 	if shared == nil {
 		return r.Activity(), err
 	}
-	return r.traffic.TotalActivity(shared, r.env.Process, r.clock())
+	total, err := r.traffic.TotalActivity(shared, r.env.Process, r.clock())
+	return Activity(total), err
 }
 
 // LongPolls returns the number of pulls that are waiting for mail.
@@ -128,39 +127,25 @@ func (r *Relay) IdleSince(v store.Reader, e store.Enrolment, since time.Time) (b
 // kept for the dedup horizon after their last rejection. A crash loses those since the
 // last heartbeat. Those of other replicas are included up to their last heartbeat.
 func (r *Relay) Rejections(ctx context.Context) ([]Rejection, error) {
-	return r.rejections.Find(ctx, func(x Rejection) bool { return x.ItemID == "" })
+	return r.findRejections(ctx, func(x telemetry.Rejection) bool { return x.ItemID == "" })
 }
 
 // RejectedItems returns the rejections of the items whose IDs match, newest first. The
 // relay keeps at most about 1,000 for each sender.
 func (r *Relay) RejectedItems(ctx context.Context, match func(itemID string) bool) ([]Rejection, error) {
-	return r.rejections.Find(ctx, func(x Rejection) bool { return x.ItemID != "" && match(x.ItemID) })
+	return r.findRejections(ctx, func(x telemetry.Rejection) bool { return x.ItemID != "" && match(x.ItemID) })
+}
+
+func (r *Relay) findRejections(ctx context.Context, match func(telemetry.Rejection) bool) (list []Rejection, err error) {
+	found, err := r.rejections.Find(ctx, match)
+	for _, x := range found {
+		list = append(list, Rejection(x))
+	}
+	return list, err
 }
 
 // pastHorizon matches the rejections that are too old to keep.
-func (r *Relay) pastHorizon(now time.Time) func(Rejection) bool {
+func (r *Relay) pastHorizon(now time.Time) func(telemetry.Rejection) bool {
 	horizon := now.Add(-r.DedupHorizon())
-	return func(x Rejection) bool { return x.LastAt.Before(horizon) }
-}
-
-// RecordStats adds the traffic since its last call to the store's rollups. Samples that
-// cannot be stored, because of an error or a full disk, are kept for the next call. It
-// does nothing on a detached relay.
-func (r *Relay) RecordStats(ctx context.Context) error {
-	if r.isDetached() {
-		return nil
-	}
-	return r.history.Record(ctx)
-}
-
-// Stats returns the history from since until now in buckets of length step, including
-// samples that [Relay.RecordStats] has not stored yet. If step is 0, Stats picks one
-// that gives at most about 30 buckets. It returns [ErrBadDeed] for an invalid range or
-// step.
-func (r *Relay) Stats(ctx context.Context, since time.Time, step time.Duration) (StatsReport, error) {
-	report, err := r.history.Report(ctx, since, step, r.running)
-	if _, invalid := errors.AsType[telemetry.RangeError](err); invalid {
-		err = fmt.Errorf("%w: %w", ErrBadDeed, err)
-	}
-	return report, storeError(err)
+	return func(x telemetry.Rejection) bool { return x.LastAt.Before(horizon) }
 }

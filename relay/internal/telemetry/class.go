@@ -28,8 +28,8 @@ const (
 	ReasonConflict          = "conflict"
 )
 
-// parseClass returns the class of a stored rejection, which has only its reason.
-func parseClass(reason string) Class {
+// ParseClass returns the class of a stored rejection, which has only its reason.
+func ParseClass(reason string) Class {
 	switch {
 	case reason == ReasonRate:
 		return ClassRate

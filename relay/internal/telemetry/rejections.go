@@ -38,9 +38,6 @@ type Rejection struct {
 	LastAt  time.Time      `json:"last_at"`
 }
 
-// Kind returns the entry of relay.RefusedReasons that covers the reason.
-func (x Rejection) Kind() string { return ClassNames[parseClass(x.Reason)] }
-
 type rejectionKey struct {
 	sender, target             wire.PublicKey
 	targetName, itemID, reason string

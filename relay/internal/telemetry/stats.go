@@ -26,14 +26,14 @@ type statsCursor struct {
 	Sample  int64  `json:"sample"`
 }
 
-// statsSample holds the counts since the previous sample, and the gauges at its time.
-type statsSample struct {
+// Sample holds the counts since the previous sample, and the gauges at its time.
+type Sample struct {
 	n  int64
 	at time.Time
 	store.Stats
 }
 
-func (s statsSample) asRollup(step time.Duration) store.Rollup {
+func (s Sample) asRollup(step time.Duration) store.Rollup {
 	return store.Rollup{Step: step, At: s.at.Truncate(step), Minutes: 1 << s.at.Minute(), Stats: s.Stats}
 }
 
@@ -47,14 +47,14 @@ type History struct {
 	Now     func() time.Time
 
 	mu      sync.Mutex
-	last    int64         // the number of the newest sample
-	counted store.Stats   // the counters at that sample
-	pending []statsSample // not known to be stored
+	last    int64       // the number of the newest sample
+	counted store.Stats // the counters at that sample
+	pending []Sample    // not known to be stored
 }
 
 // unstoredSamples returns the pending samples, followed by a new one.
 // With keep, the new sample becomes pending too.
-func (h *History) unstoredSamples(ctx context.Context, keep bool) (list []statsSample, err error) {
+func (h *History) unstoredSamples(ctx context.Context, keep bool) (list []Sample, err error) {
 	size, err := h.Size(ctx)
 	if err != nil {
 		return nil, err
@@ -70,7 +70,7 @@ func (h *History) unstoredSamples(ctx context.Context, keep bool) (list []statsS
 	for _, n := range c.Refused {
 		counted.Rejected += n
 	}
-	list = append(slices.Clone(h.pending), statsSample{n: h.last + 1, at: h.Now(), Stats: store.Stats{
+	list = append(slices.Clone(h.pending), Sample{n: h.last + 1, at: h.Now(), Stats: store.Stats{
 		Accepted: counted.Accepted - h.counted.Accepted, Acked: counted.Acked - h.counted.Acked,
 		Rejected: counted.Rejected - h.counted.Rejected, Expired: counted.Expired - h.counted.Expired,
 		Depth: totals.Items, DiskUsed: size.Data + size.Log, DiskFree: size.Free,
@@ -83,7 +83,7 @@ func (h *History) unstoredSamples(ctx context.Context, keep bool) (list []statsS
 }
 
 // samplesAfter returns the samples whose number is greater than n.
-func samplesAfter(n int64, list []statsSample) []statsSample {
+func samplesAfter(n int64, list []Sample) []Sample {
 	for len(list) > 0 && list[0].n <= n {
 		list = list[1:]
 	}
@@ -150,4 +150,30 @@ func (h *History) Record(ctx context.Context) error {
 		h.pending = samplesAfter(newest, h.pending)
 	}
 	return nil
+}
+
+// Unstored returns the samples that Record has not stored yet, and one of the present.
+func (h *History) Unstored(ctx context.Context) ([]Sample, error) {
+	return h.unstoredSamples(ctx, false)
+}
+
+// Rollups returns the stored rollups of a step from since to end, followed by those of the
+// samples that the store still lacks. Get the samples from Unstored first.
+func (h *History) Rollups(ctx context.Context, samples []Sample, step time.Duration, since, end time.Time) (rollups []store.Rollup, err error) {
+	err = h.Store.View(ctx, func(v store.Reader) error {
+		history, err := capability.Require[store.RollupReader](v)
+		if err != nil {
+			return err
+		}
+		cursor, err := h.readCursor(v)
+		if err != nil {
+			return err
+		}
+		rollups, err = history.Rollups(step, since, end)
+		for _, s := range samplesAfter(cursor, samples) {
+			rollups = append(rollups, s.asRollup(step))
+		}
+		return err
+	})
+	return rollups, err
 }

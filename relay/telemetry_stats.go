@@ -1,13 +1,12 @@
-package telemetry
+package relay
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/bits"
 	"time"
 
-	"github.com/agentmbx/agentmbx/internal/capability"
+	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -51,44 +50,38 @@ func (b *StatsBucket) Add(next StatsBucket) {
 	b.Values = &sum
 }
 
-// RangeError means that the start or step of a report is invalid.
-type RangeError struct{ error }
+// RecordStats adds the traffic since its last call to the store's rollups. Samples that
+// cannot be stored, because of an error or a full disk, are kept for the next call. It
+// does nothing on a detached relay.
+func (r *Relay) RecordStats(ctx context.Context) error {
+	if r.isDetached() {
+		return nil
+	}
+	return r.history.Record(ctx)
+}
 
-// Report returns the history from since until now in buckets of length step. If running is
-// set, it includes the samples that Record has not stored yet.
-func (h *History) Report(ctx context.Context, since time.Time, step time.Duration, running bool) (StatsReport, error) {
+// Stats returns the history from since until now in buckets of length step, including
+// samples that [Relay.RecordStats] has not stored yet. If step is 0, Stats picks one
+// that gives at most about 30 buckets. It returns [ErrBadDeed] for an invalid range or
+// step.
+func (r *Relay) Stats(ctx context.Context, since time.Time, step time.Duration) (StatsReport, error) {
 	// Samples are copied before the snapshot, whose cursor then shows which of them it has.
-	var samples []statsSample
-	if running {
+	var samples []telemetry.Sample
+	if r.running {
 		var err error
-		if samples, err = h.unstoredSamples(ctx, false); err != nil {
-			return StatsReport{}, err
+		if samples, err = r.history.Unstored(ctx); err != nil {
+			return StatsReport{}, storeError(err)
 		}
 	}
-	now := h.Now()
+	now := r.now()
 	since, step, source, err := statsRange(since.UTC(), now, step)
 	if err != nil {
-		return StatsReport{}, RangeError{err}
+		return StatsReport{}, err
 	}
 	end := now.Truncate(time.Minute).Add(time.Minute)
-	var rollups []store.Rollup
-	err = h.Store.View(ctx, func(v store.Reader) error {
-		history, err := capability.Require[store.RollupReader](v)
-		if err != nil {
-			return err
-		}
-		cursor, err := h.readCursor(v)
-		if err != nil {
-			return err
-		}
-		rollups, err = history.Rollups(source, since, end)
-		for _, s := range samplesAfter(cursor, samples) {
-			rollups = append(rollups, s.asRollup(source))
-		}
-		return err
-	})
+	rollups, err := r.history.Rollups(ctx, samples, source, since, end)
 	if err != nil {
-		return StatsReport{}, err
+		return StatsReport{}, storeError(err)
 	}
 	report := StatsReport{Since: since, Until: now, StepSeconds: int64(step / time.Second), Total: StatsBucket{At: since}}
 	report.Buckets = statsBuckets(rollups, since, end, step)
@@ -117,14 +110,14 @@ func statsRange(since, now time.Time, step time.Duration) (_ time.Time, _, sourc
 		}
 	}
 	switch {
-	case span < -time.Minute: // allow for clocks that differ slightly
-		err = fmt.Errorf("since is in the future: the relay's time is %s", now.Format(time.RFC3339))
+	case span < -heartbeatMaxAhead:
+		err = fmt.Errorf("%w: since is in the future: the relay's time is %s", ErrBadDeed, now.Format(time.RFC3339))
 	case step < time.Minute || step > day || day%step != 0 || step%time.Minute != 0:
-		err = errors.New("the step must be whole minutes that divide a day, such as 5m, 1h or 1d")
+		err = fmt.Errorf("%w: the step must be whole minutes that divide a day, such as 5m, 1h or 1d", ErrBadDeed)
 	case step%source != 0:
-		err = errors.New("history older than 49 hours is kept by the hour: use a step of whole hours")
+		err = fmt.Errorf("%w: history older than 49 hours is kept by the hour: use a step of whole hours", ErrBadDeed)
 	case span/step >= maxStatsBuckets:
-		err = fmt.Errorf("the report would have more than %d rows: use a longer step or a later start", maxStatsBuckets)
+		err = fmt.Errorf("%w: the report would have more than %d rows: use a longer step or a later start", ErrBadDeed, maxStatsBuckets)
 	case span < 0:
 		since = now
 	}
