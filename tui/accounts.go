@@ -65,7 +65,7 @@ func accountActions() []rowAction[admin.Account] {
 	}
 }
 
-// accountDialog completes d, which confirms a call of change for an account.
+// accountDialog completes d so that confirming it calls change on account a.
 func accountDialog(p pane, a admin.Account, d dialog,
 	change func(admin.AccountWriter, context.Context, admin.AccountAction) (admin.AccountResult, error), report func(admin.Account) result,
 ) dialog {

@@ -15,13 +15,13 @@ import (
 
 // rowAction is a key of a listScreen or detailScreen. Set either dialog or run.
 type rowAction[T any] struct {
-	key     key.Binding  // made with widget.Bind; the root keeps q, r, p, ?, : and the digits
+	key     key.Binding  // made with widget.Bind; the app reserves q, r, p, ?, : and the digits
 	noRow   bool         // needs no row, like "create"; rows is then nil
 	many    bool         // applies to all marked rows, and enables marking with space
 	applies func(T) bool // nil means every row
 	// dialog confirms a write. It is not offered on a read-only connection.
 	dialog func(p pane, rows []T) dialog
-	// run does something that changes nothing, such as jumpTo or copyText.
+	// run performs a read-only action, such as jumpTo or copyText.
 	run func(row T) tea.Cmd
 }
 

@@ -38,7 +38,7 @@ func newAlert(p pane, d admin.Delivery) screen {
 
 func alertID(d admin.Delivery) string { return d.ID }
 
-// maxErrorLines is as much as the longest error takes in the narrowest window.
+// maxErrorLines fits the longest delivery error in the narrowest window.
 const maxErrorLines = 9
 
 func alertLines(m detailScreen[admin.Delivery], w, _ int) []string {
@@ -89,7 +89,7 @@ func alertStateRow(m detailScreen[admin.Delivery]) detailRow {
 	return detailRow{label: "state", text: m.value.State}
 }
 
-// partsText is how many parts of an alert arrived, and which.
+// partsText describes which parts of an alert are confirmed as delivered.
 func partsText(d admin.Delivery) string {
 	if d.Parts == 0 {
 		return "nothing was sent yet"

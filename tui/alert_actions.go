@@ -12,8 +12,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// alertActionKeys are the keys for what a person may say of an alert. That it arrived nobody
-// can say of one that was never sent.
+// alertActionKeys returns the action keys that apply to d. An alert that was never sent
+// cannot be marked as delivered.
 func alertActionKeys(d admin.Delivery) []key.Binding {
 	switch {
 	case d.State == store.DeliveryPending && d.Parts == 0:
@@ -67,8 +67,9 @@ func (d env) resolveAlertsDialog(msg tea.KeyMsg, list []admin.Delivery) dialog {
 	return g
 }
 
-// applyToEach does the same to all of a list, each by itself: one that somebody else
-// settled meanwhile keeps none of the others back. one is what each of them is called.
+// applyToEach calls do for each element of list. If the relay refuses one, for example
+// because another operator has already handled it, the rest are still tried. verb and the
+// singular noun one are used in the summary.
 func applyToEach[T any](list []T, verb, one string, do func(T) error) (result, error) {
 	done, why := 0, error(nil)
 	for _, v := range list {
@@ -78,7 +79,7 @@ func applyToEach[T any](list []T, verb, one string, do func(T) error) (result, e
 			continue
 		}
 		why = cmp.Or(why, err)
-		if admin.Kind(err) == "" { // no answer about this one: there is none about the next
+		if admin.Kind(err) == "" { // no verdict from the relay, so the remaining calls would fail too
 			break
 		}
 	}
@@ -92,7 +93,7 @@ func applyToEach[T any](list []T, verb, one string, do func(T) error) (result, e
 	return result{}, fmt.Errorf("%v: %s of %d", why, text, len(list))
 }
 
-// testChannelDialog asks whether a test is to be sent; channel is what is filled in.
+// testChannelDialog confirms sending a test alert. channel is the field's initial value.
 func (d env) testChannelDialog(channel string) dialog {
 	return dialog{
 		title:  "Send a test alert?",

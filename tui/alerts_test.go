@@ -15,7 +15,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// What is shown of alerts.
 func TestViewsOfAlerts(t *testing.T) {
 	t.Parallel()
 	asIs := func(*fakeService) {}
@@ -49,8 +48,8 @@ func TestViewsOfAlerts(t *testing.T) {
 	}
 }
 
-// What needs a person comes first: alerts in doubt, failed ones, held items, refused
-// pushes; each is found by its kind, and none is lost where one list ends.
+// The order is unconfirmed alerts, failed alerts, held items, refused pushes. No row may be
+// lost where one underlying list ends and the next begins.
 func TestQuarantineListsEveryKindInOrder(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -79,12 +78,11 @@ func TestQuarantineListsEveryKindInOrder(t *testing.T) {
 	s.press("/", "ctrl+u").types("from:" + hostNamed(2, "").Fingerprint).press("enter").lacks("needs-review")
 }
 
-// What a person says of an alert is done to that alert, with who and why.
 func TestResolveAlerts(t *testing.T) {
 	t.Parallel()
-	newDriver(t, newFullService()).showTab(atQuarantine).press("e", "j", "a").sees("Mark 1 alert as delivered?", alertIDs+"8999") // it was tried: somebody may have seen it
+	newDriver(t, newFullService()).showTab(atQuarantine).press("e", "j", "a").sees("Mark 1 alert as delivered?", alertIDs+"8999") // a send was attempted, so it may have arrived
 	f := newFullService()
-	f.deliveries[1].Parts = 0 // never tried
+	f.deliveries[1].Parts = 0 // never attempted
 	s := newDriver(t, f).showTab(atQuarantine).press("l").sees("keys for an alert: mark delivered (a), resend (s), discard (x)").assertCalls()
 	s.press("a").sees(alertIDs + "8998  quarantine-growing to ops").press("y").sees("confirmed 1 alert").lacks("quarantine-grow…")
 	s.press("s").sees("Send 1 alert again?", alertIDs+"8996").press("y").sees("queued again 1 alert")
@@ -99,8 +97,8 @@ func TestResolveAlerts(t *testing.T) {
 	}
 }
 
-// Many alerts are decided about at once. One that was settled meanwhile keeps none of
-// the others back, and what stays is said with its reason.
+// If one marked alert has been resolved in the meantime, the others are still processed and
+// the error is reported.
 func TestResolveMarkedAlerts(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -116,7 +114,7 @@ func TestResolveMarkedAlerts(t *testing.T) {
 	s.press("y").sees("disconnected since").assertCalls()
 }
 
-// The dialog stays with its alert while others come before it.
+// An open dialog keeps its alert when new alerts are inserted above it.
 func TestAlertsMoveUnderDialog(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -129,8 +127,7 @@ func TestAlertsMoveUnderDialog(t *testing.T) {
 	s.advance(3 * time.Second).sees(alertIDs + "8998  quarantine").press("y").assertCalls("resend " + alertIDs + "8998 1 by cli:test: ")
 }
 
-// An alert is shown whole: every part of a long text can be reached, and what it says
-// is text, whatever it is.
+// All of a long alert can be scrolled into view, and escape sequences in it are harmless.
 func TestAlertDetailShowsFullText(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -155,8 +152,8 @@ func TestAlertDetailShowsFullText(t *testing.T) {
 	s.press("enter").sees("the disk does not answer", "loading the rest")
 }
 
-// A test of a channel breaks off on its way: nobody knows whether it arrived. The
-// operator sees that, has it sent again, and it arrives once more and not again.
+// A test alert is interrupted, so its delivery is unconfirmed. It must be resent exactly
+// once, and only after the operator asks.
 func TestJourneyUnconfirmedAlert(t *testing.T) {
 	t.Parallel()
 	var current atomic.Int64
@@ -192,7 +189,7 @@ func TestJourneyUnconfirmedAlert(t *testing.T) {
 	if n := current.Load(); n != 1 {
 		t.Fatalf("got %d requests; want none without a person's word", n)
 	}
-	r.press("s", "y").sees("queued again 1 alert", "pending").advance(time.Minute) // the channel rests after a doubt
+	r.press("s", "y").sees("queued again 1 alert", "pending").advance(time.Minute) // wait out the channel's backoff
 	pass()
 	r.sees("delivered", "1 of 1 confirmed").press("esc").sees("nothing needs attention")
 	pass()

@@ -13,8 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// app is the root: it routes messages to the screens, has them load, and draws the
-// frame around the one that is shown.
+// app is the root model. It routes messages to the screens, schedules their loads and draws
+// the frame around the current one.
 type app struct {
 	env
 	relay             relayState // as last sent to the screens
@@ -33,37 +33,37 @@ type app struct {
 	showingHelp       bool
 	disconnectedAt    time.Time // when the connection was last lost
 	status            admin.Status
-	hasStatus         bool // status was answered
-	statusInFlight    bool // for the status
+	hasStatus         bool // a status has been received
+	statusInFlight    bool
 	statusRequestedAt time.Time
-	statusRequestErr  error // of the last request for the status
+	statusRequestErr  error // error from the last status request
 	statusText        string
-	statusIsError     bool // it is an error: it stays until esc, another screen, a dialog or what is said next
-	statusIsOffline   bool // it says that no relay was there: it goes when one is
+	statusIsError     bool // errors stay until esc, a change of screen, a dialog or a new message
+	statusIsOffline   bool // the text is a connection error, which is cleared on reconnection
 }
 
-// tab is a screen and how its loads stand.
+// tab is a screen and its loading state.
 type tab struct {
 	screen
-	id           int  // unique, so that responses for a closed screen are dropped
-	loading      bool // a load
-	reloadQueued bool // load once more when that one is back
+	id           int // unique, so that responses for a closed screen are dropped
+	loading      bool
+	reloadQueued bool // load again when the current load finishes
 	requestedAt  time.Time
-	loadedAt     time.Time // when the last good answer came
-	err          error     // of the last load, nil when it was good
+	loadedAt     time.Time // time of the last successful load
+	err          error     // error from the last load
 }
 
 // loadMsg is a tabMsg that carries the response to the screen's load.
 type loadMsg tabMsg
 
-// tabMsg is what a command of a tab's screen answered.
+// tabMsg wraps the result of a screen's command, so that it can be routed to that screen.
 type tabMsg struct {
-	tab int // its id
+	tab int // the tab's id, not its index
 	at  time.Time
 	msg tea.Msg
 }
 
-// statusMsg is the relay's health for the frame.
+// statusMsg holds the relay's status, which the frame displays.
 type statusMsg struct {
 	at     time.Time
 	status admin.Status
@@ -72,13 +72,13 @@ type statusMsg struct {
 
 func (m statusMsg) responseErr() error { return m.err }
 
-// The smallest window that the screens are drawn in.
+// The minimum window size.
 const (
 	minWidth  = 60
 	minHeight = 16
 )
 
-// frameLines is what the frame takes of the window's height.
+// frameLines is the height of the header, tab bar, status line and footer together.
 const frameLines = 4
 
 func newApp(o Options) app {
@@ -95,19 +95,18 @@ func newApp(o Options) app {
 	return m
 }
 
-// tickInterval is how often the time moves on.
 func (m app) tickInterval() time.Duration { return min(time.Second, m.options.Refresh) }
 
 func (m app) scheduleTick() tea.Cmd {
 	return tea.Tick(m.tickInterval(), func(time.Time) tea.Msg { return tickMsg(m.options.Now()) })
 }
 
-// Init begins the first load.
+// Init starts the clock ticks and the first load.
 func (m app) Init() tea.Cmd {
 	return tea.Batch(m.scheduleTick(), func() tea.Msg { return reloadMsg{} })
 }
 
-// Update takes a message.
+// Update implements tea.Model.
 func (m app) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	return m.handleMsg(msg)
 }
@@ -139,7 +138,7 @@ func (m app) handleMsg(msg tea.Msg) (app, tea.Cmd) {
 	return m, nil
 }
 
-// broadcast gives a message to every screen.
+// broadcast sends msg to every screen.
 func (m app) broadcast(msg tea.Msg) (app, tea.Cmd) {
 	var cmds []tea.Cmd
 	for i := range m.tabs {
@@ -150,7 +149,7 @@ func (m app) broadcast(msg tea.Msg) (app, tea.Cmd) {
 	return m, tea.Batch(cmds...)
 }
 
-// sendToTab gives a message to one screen. m.tabs of before stays as it was.
+// sendToTab sends msg to one screen. It copies m.tabs, so earlier values of m are unchanged.
 func (m app) sendToTab(i int, msg tea.Msg) (app, tea.Cmd) {
 	next, cmd := m.tabs[i].update(msg)
 	m = m.withTab(i, func(t *tab) { t.screen = next })
@@ -163,7 +162,7 @@ func (m app) withTab(i int, change func(t *tab)) app {
 	return m
 }
 
-// routeToTab has what a screen's command answers come back to that screen.
+// routeToTab wraps cmd so that its result is delivered to tab i.
 func (m app) routeToTab(i int, cmd tea.Cmd) tea.Cmd {
 	return routeToTabID(m.tabs[i].id, m.options.Now, cmd)
 }
@@ -187,7 +186,7 @@ func routeToTabID(id int, now func() time.Time, cmd tea.Cmd) tea.Cmd {
 	}
 }
 
-// handleTick moves the time on and refreshes what is due.
+// handleTick advances the clock and reloads the current tab if a refresh is due.
 func (m app) handleTick(msg tickMsg) (app, tea.Cmd) {
 	m.now = time.Time(msg)
 	m, cmd := m.broadcast(msg)
@@ -199,14 +198,14 @@ func (m app) handleTick(msg tickMsg) (app, tea.Cmd) {
 	return m, tea.Batch(cmds...)
 }
 
-// refreshDue reports whether what is shown is to be asked anew: paused or not while the
-// relay is gone, so that its return is seen.
+// refreshDue reports whether the current tab should be reloaded. Pausing has no effect
+// while the relay is unreachable, so that the TUI notices when it comes back.
 func (m app) refreshDue() bool {
 	return (!m.paused || m.relay.disconnected) && m.now.Sub(m.tabs[m.current].requestedAt) > m.options.Refresh-m.tickInterval()/2
 }
 
-// loadTab asks for what a tab shows, and for the health of the relay; never twice at
-// once.
+// loadTab requests a tab's data and the relay's status. If the tab is already loading, it
+// queues another load instead. At most one status request is in flight.
 func (m app) loadTab(i int) (app, tea.Cmd) {
 	var cmds []tea.Cmd
 	if m.tabs[i].loading {
@@ -226,8 +225,8 @@ func (m app) loadTab(i int) (app, tea.Cmd) {
 	return m, tea.Batch(cmds...)
 }
 
-// loadsStatus reports whether the answer to a screen's load holds the health of the
-// relay, so that it need not be asked for as well.
+// loadsStatus reports whether the screen's data includes the relay's status, which then
+// needs no separate request.
 func loadsStatus(s screen) bool {
 	switch s.(type) {
 	case detailScreen[admin.Overview], jobsScreen:
@@ -240,7 +239,6 @@ func (m app) requestStatus() tea.Cmd {
 	return request(m.svc.Status, func(s admin.Status, err error) tea.Msg { return statusMsg{m.options.Now(), s, err} })
 }
 
-// handleLoad takes the answer to a load.
 func (m app) handleLoad(msg loadMsg) (app, tea.Cmd) {
 	err := errorOf(msg.msg)
 	m = m.trackConnection(msg.msg, msg.at)
@@ -324,14 +322,13 @@ func (m app) reportOutcome(done doneMsg, at time.Time) app {
 	return m.setStatus(done.text, nil)
 }
 
-// isRunPoll reports whether an answer is about a run that goes on to be looked at.
+// isRunPoll reports whether msg is the result of polling a job run.
 func isRunPoll(msg tea.Msg) bool {
 	r, ok := msg.(runMsg)
 	return ok && r.id != 0
 }
 
-// setStatus puts something into the status line: a text, or an error and whether
-// anything was done.
+// setStatus displays text in the status line, or err if it is not nil.
 func (m app) setStatus(text string, err error) app {
 	m.statusText, m.statusIsError, m.statusIsOffline = widget.Sanitise(text), err != nil, m.isDisconnected(err)
 	if err == nil {
@@ -374,7 +371,6 @@ func errorOf(msg tea.Msg) error {
 	return nil
 }
 
-// copyToClipboard puts a text on the clipboard of the terminal.
 func (m app) copyToClipboard(s string) (app, tea.Cmd) {
 	put := m.options.copyToClipboard
 	switch {
@@ -387,11 +383,11 @@ func (m app) copyToClipboard(s string) (app, tea.Cmd) {
 	return m, func() tea.Msg { put(s); return nil }
 }
 
-// maxClipboardBytes is as much as terminals take for the clipboard.
+// maxClipboardBytes limits copied text to a size that terminals accept.
 const maxClipboardBytes = 64 << 10
 
-// handleKeyBurst takes a key. Keys that came in one go are taken one by one: an esc right
-// before another key comes as that key with alt.
+// handleKeyBurst splits keys that arrived in one read and handles them in order. Bubble Tea
+// reports esc followed immediately by another key as alt plus that key.
 func (m app) handleKeyBurst(msg tea.KeyMsg) (app, tea.Cmd) {
 	if msg.Type != tea.KeyRunes || msg.Paste || len(msg.Runes) == 1 && !msg.Alt {
 		return m.handleKey(msg)

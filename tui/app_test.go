@@ -14,8 +14,8 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// tab and digits switch, esc goes back and never leaves, q leaves at the top only,
-// ctrl+c always.
+// Tab and digits switch screens. Esc goes back but never quits, q quits only at the top
+// level, and ctrl+c always quits.
 func TestGlobalKeys(t *testing.T) {
 	t.Parallel()
 	quits := func(s *driver, k tea.KeyMsg) bool {
@@ -83,8 +83,8 @@ func TestGlobalKeys(t *testing.T) {
 	}
 }
 
-// Keys that come in one go are taken one by one, and nothing that is pasted is a
-// command or a yes.
+// Keys that arrive together are handled one at a time. Pasted text never acts as a command
+// or a confirmation.
 func TestKeyBurstsAndPastes(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -93,7 +93,7 @@ func TestKeyBurstsAndPastes(t *testing.T) {
 	s.sees("Run backup now?")
 	s.send(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune("y"), Paste: true})
 	s.sees("Run backup now?")
-	s.send(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune("1"), Alt: true}) // esc and 1 in one go
+	s.send(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune("1"), Alt: true}) // esc and 1 in one read
 	s.lacks("Run backup now?")
 	s.send(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune("6xy"), Paste: true})
 	if got := f.recordedCalls(); len(got) != 0 || s.app.current != atOverview {
@@ -101,8 +101,8 @@ func TestKeyBurstsAndPastes(t *testing.T) {
 	}
 }
 
-// A relay that goes away leaves the last data in sight and says since when; what
-// it answers when it is back clears that by itself, paused or not.
+// While the relay is unreachable, the last data stays visible with the time of the
+// disconnection. The TUI reconnects automatically, even when paused.
 func TestDisconnectAndReconnect(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -128,8 +128,8 @@ func TestDisconnectAndReconnect(t *testing.T) {
 	}
 }
 
-// An error that is none of a relay gone is said with the age of what is shown, and
-// goes when a refresh goes well.
+// An error other than a disconnection is displayed with the age of the data, until a
+// refresh succeeds.
 func TestErrorAndRecovery(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -144,7 +144,7 @@ func TestErrorAndRecovery(t *testing.T) {
 	s.advance(time.Second).lacks("cannot refresh")
 }
 
-// slowService answers the log when it is let.
+// slowService counts the calls to Log.
 type slowService struct {
 	*fakeService
 	mu   sync.Mutex
@@ -158,8 +158,8 @@ func (d *slowService) Log(context.Context, admin.LogFilter) ([]admin.LogEntry, e
 	return nil, nil
 }
 
-// However often a refresh is due, a screen has one load in flight; what was wanted
-// meanwhile is one more, after it.
+// A screen has at most one load in flight. Refreshes requested meanwhile are merged into
+// one further load.
 func TestLoadsDoNotPileUp(t *testing.T) {
 	t.Parallel()
 	d := &slowService{fakeService: newFullService()}
@@ -184,7 +184,6 @@ func TestLoadsDoNotPileUp(t *testing.T) {
 	}
 }
 
-// What a screen asked for comes back to it, even when another one is shown by then.
 func TestResponseReachesHiddenTab(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -202,7 +201,6 @@ func TestResponseReachesHiddenTab(t *testing.T) {
 	}
 }
 
-// A held sweep runs only when its name is typed, and is confirmed then.
 func TestSuspendedSweepRequiresTypedName(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -211,7 +209,7 @@ func TestSuspendedSweepRequiresTypedName(t *testing.T) {
 	s.showTab(atJobs).press("j", "x").sees("The sweep is suspended", "1,200", "To confirm, type sweep")
 	s.press("y", "enter").sees("type sweep to confirm")
 	s.press("ctrl+u").types("sweep")
-	f.mu.Lock() // rows move below the dialog
+	f.mu.Lock() // move the rows behind the dialog
 	f.overview.Jobs, f.jobs = f.jobs[2:], f.jobs[2:]
 	f.mu.Unlock()
 	s.advance(2 * time.Second).press("enter")
@@ -220,7 +218,6 @@ func TestSuspendedSweepRequiresTypedName(t *testing.T) {
 	}
 }
 
-// A service that only reads offers no run, and x does nothing.
 func TestReadOnlyRunsNothing(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -231,8 +228,8 @@ func TestReadOnlyRunsNothing(t *testing.T) {
 	}
 }
 
-// The log is read back page by page at its end, without a gap or a line twice, and
-// goes on growing at its head.
+// Reaching the end loads older entries without gaps or duplicates, even while new entries
+// are added.
 func TestLogLoadsOlderEntries(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -268,8 +265,8 @@ func TestLogLoadsOlderEntries(t *testing.T) {
 	s.press("G", "G", "G", "G", "G").sees("nothing found")
 }
 
-// The newest line alone is asked for while nothing is new, and receipts that are long
-// are held only up to a bound; a short answer is not taken for the end of the log.
+// A refresh fetches one entry if nothing is new, and memory for large entries is bounded. A
+// short page is not mistaken for the end of the log.
 func TestLogLimitsLargeEntries(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -313,7 +310,6 @@ func TestLogLimitsLargeEntries(t *testing.T) {
 	}
 }
 
-// y copies what is at hand, and says so.
 func TestCopy(t *testing.T) {
 	t.Parallel()
 	var got []string
@@ -326,8 +322,8 @@ func TestCopy(t *testing.T) {
 	}
 }
 
-// Every screen in one text, without colour, bounded, and the error of the first
-// that can't be loaded.
+// Once prints every screen without colour and within size limits. It fails if a screen
+// cannot be loaded.
 func TestOnce(t *testing.T) {
 	t.Parallel()
 	o := Options{Service: newFullService(hostile...), Actor: "cli:test", Colour: true, Now: func() time.Time { return clock }}

@@ -56,8 +56,8 @@ func pendingSpec(p pane, state, filter string) listSpec[relay.JoinRequest] {
 	}
 }
 
-// findPending returns a filter for the pending hosts that text names, or "". With inPart,
-// part of a name or fingerprint is enough. A relay that cannot list them has none.
+// findPending returns a filter for the pending hosts that match text. With inPart, part of
+// a name or fingerprint is enough. It returns "" if none match or the request fails.
 func findPending(ctx context.Context, svc admin.Service, text string, inPart bool) string {
 	if len(text) > maxFilterBytes || isMessageID(text) {
 		return ""
@@ -170,7 +170,7 @@ func createInviteDialog(p pane, _ []relay.Invite) dialog {
 		fields:   []formField{{label: "uses", hint: "default 1"}, {label: "expires", hint: "default 24h"}},
 		validate: func(d dialog) error { _, err := parseInviteForm(d); return err },
 		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
-			create, _ := parseInviteForm(d) // validate has accepted it
+			create, _ := parseInviteForm(d) // already checked by validate
 			create.Action = a
 			r, err := callWriter(ctx, p.svc, admin.ApprovalWriter.CreateInvite, create)
 			if err != nil {

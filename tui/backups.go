@@ -21,15 +21,14 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// backupsScreen lists the backups in the folder and how they were verified, takes new
-// ones and rehearses restores. A restore itself is only told of: the relay is
-// stopped for it.
+// backupsScreen lists backups and their verification state, and starts backups and drills.
+// For a real restore it only shows the command, because the relay must be stopped first.
 type backupsScreen struct {
 	pane
 	rows      []backup.Entry
 	loaded    bool
 	table     widget.Table
-	lastDrill *drill.Receipt // of the last one in the log
+	lastDrill *drill.Receipt // the latest drill in the relay log, or nil
 	tracker   runTracker
 	filter    filter
 }
@@ -53,10 +52,9 @@ func newBackups(p pane) screen {
 	}}}
 }
 
-// backupNameWidth is how long the name of a backup is.
 const backupNameWidth = len("relay-20260304T031700Z-000070.db")
 
-// backupJobs are the jobs that this screen shows at work.
+// backupJobs lists the jobs whose progress this screen displays.
 var backupJobs = []string{admin.JobBackup, admin.JobBackupFile, admin.JobVerify, admin.JobDrill, admin.JobDrillFile}
 
 func (m backupsScreen) load() tea.Cmd {
@@ -81,7 +79,7 @@ func (m backupsScreen) load() tea.Cmd {
 	}, asResponse)
 }
 
-// parseDrill reads a drill's receipt, nil where it is none.
+// parseDrill decodes a drill's report. It returns nil if b is not one.
 func parseDrill(b []byte) *drill.Receipt {
 	var r drill.Receipt
 	if json.Unmarshal(b, &r) != nil || len(r.Checks) == 0 {
@@ -98,7 +96,7 @@ func (m backupsScreen) update(msg tea.Msg) (_ screen, cmd tea.Cmd) {
 			return m.applyLoad(msg.value)
 		}
 	case tea.WindowSizeMsg:
-		msg.Height-- // as in childPane
+		msg.Height-- // reserve the progress line, as childPane does
 		m.pane, cmd = m.updateChild(msg)
 		return m, cmd
 	case runMsg:
@@ -112,7 +110,7 @@ func (m backupsScreen) update(msg tea.Msg) (_ screen, cmd tea.Cmd) {
 	return m, cmd
 }
 
-// childPane is the pane of what opens: the last line is for the run that is followed.
+// childPane returns the pane for a child screen. The last line is reserved for job progress.
 func (m backupsScreen) childPane() pane {
 	p := m.pane
 	p.h, p.child = p.h-1, nil
@@ -139,8 +137,8 @@ func (m backupsScreen) rebuildTable() backupsScreen {
 	return m
 }
 
-// applyRunUpdate takes how a run stands. What a drill or a verification found is opened when
-// it ends, unless something else is open.
+// applyRunUpdate records a run's progress. When a drill or verification ends, it opens the
+// results, unless the screen is busy.
 func (m backupsScreen) applyRunUpdate(msg runMsg) (_ screen, cmd tea.Cmd) {
 	wasRunning := m.tracker.isRunning()
 	m.tracker, cmd = m.tracker.applyUpdate(m.env, msg)
@@ -153,7 +151,8 @@ func (m backupsScreen) applyRunUpdate(msg runMsg) (_ screen, cmd tea.Cmd) {
 	return m, cmd
 }
 
-// isBusy reports whether something is open that must not be taken away.
+// isBusy reports whether the operator has a dialog, input or child screen open that must
+// not be replaced. A backup's details may be replaced.
 func (m backupsScreen) isBusy() bool {
 	if b, ok := m.child.(detailScreen[backup.Entry]); ok {
 		return b.dialog != nil
@@ -161,7 +160,7 @@ func (m backupsScreen) isBusy() bool {
 	return m.isTyping() || m.child != nil
 }
 
-// checklistOf is the checklist of what a run found, nil where it has none.
+// checklistOf returns a screen with the results of a drill or verification, or nil if r has none.
 func (m backupsScreen) checklistOf(r jobs.Run) screen {
 	switch r.Job {
 	case admin.JobDrill, admin.JobDrillFile:
@@ -214,7 +213,7 @@ func (m backupsScreen) handleKey(msg tea.KeyMsg) (_ screen, cmd tea.Cmd) {
 
 func backupID(e backup.Entry) string { return e.Path }
 
-// newestVerified is the backup that the drill of no file in particular takes.
+// newestVerified returns the backup that a drill uses when no file is named.
 func (m backupsScreen) newestVerified() (newest backup.Entry, ok bool) {
 	for _, e := range m.rows {
 		if e.Verified && (!ok || offsite.IsURL(e.Path) && !offsite.IsURL(newest.Path)) {
@@ -240,9 +239,8 @@ func (d env) verifyDialog(e backup.Entry) dialog {
 	}
 }
 
-// drillDialog asks for a drill of the selected backup. That of the newest one is
-// the drill of the schedule, too, and is named by no file: it may be another one
-// by then.
+// drillDialog confirms a drill of the selected backup. For the newest verified backup it
+// runs the scheduled drill job, which takes no file name and may find a newer backup.
 func (m backupsScreen) drillDialog(e backup.Entry, ok bool) dialog {
 	newest, hasNewest := m.newestVerified()
 	job, file := admin.JobDrill, ""
@@ -278,7 +276,7 @@ func (m backupsScreen) keyBindings() []key.Binding {
 
 func (m backupsScreen) view(w, h int) string {
 	foot := []string{m.tracker.view(m.theme, m.now, w)}
-	if e, ok := findByID(m.rows, m.table.Selected, backupID); ok && m.child == nil && e.Problem != "" && !m.tracker.isRunning() { // there is no room for it in its row
+	if e, ok := findByID(m.rows, m.table.Selected, backupID); ok && m.child == nil && e.Problem != "" && !m.tracker.isRunning() { // the problem does not fit in the table row
 		foot[0] = m.theme.Alarm(widget.Truncate("! "+e.Problem, w))
 	}
 	rest := max(0, h-len(foot))
@@ -286,13 +284,13 @@ func (m backupsScreen) view(w, h int) string {
 		return widget.Block(append(strings.Split(m.child.view(w, rest), "\n"), foot...), w, h)
 	}
 	empty := m.filter.emptyText(m.loaded, "no backups yet")
-	t := m.rebuildTable().table // with current ages
+	t := m.rebuildTable().table // update the ages
 	lines := append([]string{widget.TruncateStyled(m.drillLine(w), w)}, nonEmpty(m.filter.view(m.theme, w))...)
 	lines = append(lines, strings.Split(t.View(w, max(1, rest-len(lines)), empty), "\n")...)
 	return m.overlayDialog(widget.Block(append(lines[:min(len(lines), rest)], foot...), w, h), w, h)
 }
 
-// drillLine is how the last drill went.
+// drillLine summarises the last drill.
 func (m backupsScreen) drillLine(w int) string {
 	switch {
 	case !m.loaded:

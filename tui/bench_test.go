@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// newWideNameService is a service on which every list fills a window of 200×60.
+// newWideNameService returns a full service with long and double-width host names.
 func newWideNameService() *fakeService {
 	return newFullService("studio", "全角文字の名前", "reviewer-with-a-long-name.example", "e\u0301tude")
 }
 
-// viewLimit is what a view of 200×60 may take.
+// viewLimit is the time allowed for drawing a 200×60 view.
 const viewLimit = 5 * time.Millisecond
 
 func BenchmarkView(b *testing.B) {

@@ -28,7 +28,7 @@ func newChecklist(p pane, title string, c checklist) screen {
 	})
 }
 
-// newDrillChecklist is the receipt of a drill.
+// newDrillChecklist returns a screen that displays a drill's report.
 func newDrillChecklist(p pane, r drill.Receipt) screen {
 	served := drill.Span(r.RTO) + "; the drill took " + drill.Span(r.Took)
 	if r.Source == drill.FromOffsiteHash {
@@ -46,7 +46,7 @@ func newDrillChecklist(p pane, r drill.Receipt) screen {
 	}})
 }
 
-// newVerifyChecklist is what a verification found.
+// newVerifyChecklist returns a screen that displays the results of verifying a backup.
 func newVerifyChecklist(p pane, r backup.Report) screen {
 	verdict := fmt.Sprintf("%s: %d checks", r.Verdict(), len(r.Checks))
 	return newChecklist(p, "verify "+filepath.Base(r.File), checklist{good: r.Good, verdict: verdict, checks: r.Checks, details: func(time.Time) []detailRow {
@@ -59,7 +59,6 @@ func newVerifyChecklist(p pane, r backup.Report) screen {
 	}})
 }
 
-// maxCheckNameWidth is how many cells the names of checks take at most.
 const maxCheckNameWidth = 24
 
 func checklistLines(m detailScreen[checklist], w, _ int) []string {

@@ -188,7 +188,7 @@ type searchMsg struct {
 	text    string
 	at      time.Time
 	hosts   []admin.Enrolment
-	pending string // the filter that shows it on the Pending screen, if it is there
+	pending string // a filter for the Pending screen, if a pending host matched
 	err     error
 }
 
@@ -206,7 +206,7 @@ func (m app) handleSearchResult(msg searchMsg) (app, tea.Cmd) {
 	switch screens := m.completionsOf(msg.text); {
 	case msg.err != nil:
 		return m.setStatus("", fmt.Errorf("search for %s: %w", msg.text, msg.err)), nil
-	case isMessageID(msg.text): // before hosts: a host chooses its own name
+	case isMessageID(msg.text): // checked first, because a host could name itself after a message ID
 		name, arg = "trace", msg.text
 		if upper := strings.ToUpper(arg); wire.ValidID(upper) {
 			arg = upper

@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// What a hosted relay shows besides.
+// These views appear only on a hosted relay.
 func TestViewsOfAccounts(t *testing.T) {
 	t.Parallel()
 	down := func(f *fakeService) {
@@ -48,8 +48,8 @@ func TestViewsOfAccounts(t *testing.T) {
 	}
 }
 
-// A denial is added by a host's fingerprint or key, by a client id or by both; its
-// time counts from the yes.
+// A denial can name a fingerprint or key, a client ID, or both. Its duration starts at the
+// confirmation.
 func TestDeny(t *testing.T) {
 	t.Parallel()
 	h := hostNamed(500, "")
@@ -77,7 +77,7 @@ func TestDeny(t *testing.T) {
 	}
 }
 
-// What cannot be a denial is refused in the dialog, which stays.
+// Invalid input leaves the dialog open with an error.
 func TestDenyValidatesInput(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ host, client, life, why, want string }{
@@ -97,7 +97,6 @@ func TestDenyValidatesInput(t *testing.T) {
 	}
 }
 
-// That a denial stands already, or is refused by the relay, is said.
 func TestDenyReportsDuplicatesAndErrors(t *testing.T) {
 	t.Parallel()
 	add := func(s *driver) *driver {
@@ -115,7 +114,6 @@ func TestDenyReportsDuplicatesAndErrors(t *testing.T) {
 	}
 }
 
-// A denial of a credential is found as its row has it, and removed.
 func TestFindAndRemoveClientDenial(t *testing.T) {
 	t.Parallel()
 	s := newDriver(t, newHostedService()).showTab(atEnrolments).press("d", "/").types("client client-6").press("enter").sees("client client-6").lacks("floods archive")
@@ -127,7 +125,7 @@ func TestFindAndRemoveClientDenial(t *testing.T) {
 	}
 }
 
-// Text of the issuer and of accounts is shown, never obeyed.
+// Escape sequences in issuer and account fields must not reach the terminal.
 func TestHostileAccounts(t *testing.T) {
 	t.Parallel()
 	for _, text := range hostile {
@@ -146,8 +144,8 @@ func TestHostileAccounts(t *testing.T) {
 	}
 }
 
-// A credential is denied from the deny list: its host is refused at the next hop and
-// shown so, until the denial is removed.
+// After a client ID is denied, its host's requests are refused and the host is shown as
+// blocked, until the denial is removed.
 func TestJourneyDenyACredential(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)

@@ -28,7 +28,7 @@ type detailSpec[T any] struct {
 	// lines draws m.value for a window of w×h cells; further lines scroll. It must
 	// sanitise text, for example with drawDetailRows or widget.Wrap.
 	lines   func(m detailScreen[T], w, h int) []string
-	actions []rowAction[T] // they get the value as their one row
+	actions []rowAction[T] // each receives the value as its only row
 	// onKey handles the keys that are not actions. It may be nil.
 	onKey func(m detailScreen[T], msg tea.KeyMsg) (pane, tea.Cmd)
 	// footer replaces the default choice and order of the screen's keys. It may be nil.
@@ -44,7 +44,7 @@ type detailScreen[T any] struct {
 	loaded  bool  // value came from fetch
 	removed bool  // the value no longer exists on the relay
 	writing bool  // a confirmed write has not finished
-	err     error // of the last load
+	err     error // error from the last load
 	top     int   // first visible line
 }
 

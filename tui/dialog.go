@@ -12,24 +12,24 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// dialog asks before something is done. It is pinned to what it was opened for:
-// rows may move below it. The default is no. Nothing that cannot be undone is done
-// by a single key: the operator must type confirmWord.
+// dialog asks the operator to confirm an action. It keeps the rows that it was opened for,
+// even if the list behind it changes. The default is to cancel. An irreversible action must
+// set confirmWord, so that a single key cannot trigger it.
 type dialog struct {
 	theme       *widget.Theme
 	title       string
-	lines       []string             // what will be done, to how many, with ids; cleaned by the dialog
-	confirmWord string               // to be typed in full, "" when y is enough
-	needsReason bool                 // a reason is asked for, and must be given
-	reasonHint  string               // who reads the reason besides the relay log
-	fields      []formField          // further things to fill in
-	validate    func(d dialog) error // refuses what was filled in, or nil
+	lines       []string             // description of the action; the dialog sanitises it
+	confirmWord string               // must be typed in full; if empty, y confirms
+	needsReason bool                 // adds a required reason field
+	reasonHint  string               // appended to the hint "for the relay log"
+	fields      []formField          // additional inputs
+	validate    func(d dialog) error // checks the inputs; may be nil
 	onConfirm   func(d dialog) tea.Cmd
-	// what the operator typed
+	// The operator's input.
 	typedWord, reasonText string
-	disconnected          bool // the relay is: a yes would do nothing
-	focus                 int  // the line that takes the keys: the extra ones, the reason, the last question
-	runesAfterCursor      int  // runes after the cursor in that line
+	disconnected          bool // confirming is refused while the relay is unreachable
+	focus                 int  // index of the focused prompt: fields, then reason, then confirmation
+	runesAfterCursor      int  // cursor position in the focused prompt
 	warning               string
 	top                   int // first visible line of the text
 	// The pane sets the window size and the time before each key.
@@ -37,13 +37,13 @@ type dialog struct {
 	now  time.Time
 }
 
-// formField is one line to fill in. One that must be is refused while empty.
+// formField is a one-line input in a dialog.
 type formField struct {
 	label, value, hint string
 	required           bool
 }
 
-// fieldValue is what was filled in for a label.
+// fieldValue returns the trimmed value of the field with this label.
 func (d dialog) fieldValue(label string) string {
 	for _, f := range d.fields {
 		if f.label == label {
@@ -53,7 +53,7 @@ func (d dialog) fieldValue(label string) string {
 	return ""
 }
 
-// promptCount is how many lines are asked: the last one is the question itself.
+// promptCount returns the number of prompts, including the final confirmation.
 func (d dialog) promptCount() int {
 	n := len(d.fields) + 1
 	if d.needsReason {
@@ -62,7 +62,7 @@ func (d dialog) promptCount() int {
 	return n
 }
 
-// focusedText is the line that takes the keys, nil when it is the question y or n.
+// focusedText returns the text of the focused prompt, or nil for the y/n prompt.
 func (d *dialog) focusedText() *string {
 	switch {
 	case d.focus < len(d.fields):
@@ -75,8 +75,8 @@ func (d *dialog) focusedText() *string {
 	return nil
 }
 
-// update takes a key. closed is true when the dialog is over, by yes or by no;
-// cmd is what a yes does.
+// update handles a key. closed reports whether the dialog was confirmed or cancelled. If it
+// was confirmed, cmd performs the action.
 func (d dialog) update(msg tea.KeyMsg) (next dialog, cmd tea.Cmd, closed bool) {
 	if next, cmd, closed = d.handleKey(msg); next.focus != d.focus {
 		next.runesAfterCursor = 0
@@ -106,7 +106,7 @@ func (d dialog) handleKey(msg tea.KeyMsg) (next dialog, cmd tea.Cmd, closed bool
 			d.focus++
 			return d, nil, false
 		}
-		if d.confirmWord == "" { // the default is no
+		if d.confirmWord == "" { // enter at the y/n prompt cancels
 			return d, nil, true
 		}
 		return d.confirm()
@@ -128,7 +128,8 @@ func (d dialog) handleKey(msg tea.KeyMsg) (next dialog, cmd tea.Cmd, closed bool
 	return d, nil, false
 }
 
-// confirm does it, when all is filled in and there is a relay to do it.
+// confirm runs the action if the relay is connected and the inputs are valid. Otherwise it
+// sets a warning and leaves the dialog open.
 func (d dialog) confirm() (dialog, tea.Cmd, bool) {
 	if d.disconnected {
 		d.warning = "not connected, so nothing was changed; wait, or press esc"
@@ -157,7 +158,7 @@ func (d dialog) confirm() (dialog, tea.Cmd, bool) {
 	return d, d.onConfirm(d), true
 }
 
-// dialogWidth is how wide a dialog is where there is room.
+// dialogWidth is the maximum width of a dialog.
 const dialogWidth = 72
 
 // view draws the dialog as a box within w columns and h lines.
@@ -184,8 +185,8 @@ func (d dialog) view(w, h int) string {
 // minDialogText is how many lines a long form leaves for the text above it.
 const minDialogText = 2
 
-// layout returns the dialog's text, the visible part of its form, and the height that
-// is left for the text. Blank lines go first if the window is low.
+// layout returns the dialog's text, the visible part of its form, and the height that is
+// left for the text. In a short window, blank lines are dropped first.
 func (d dialog) layout(w, h int) (text, form []string, height int) {
 	w, h = min(w, dialogWidth)-4, h-2
 	text = widget.WrapLines(d.lines, w)

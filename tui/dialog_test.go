@@ -6,8 +6,8 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 )
 
-// A dialog does what it asks about after a clear yes only: enter, q, n, esc, an
-// unfinished word, and what is pasted are none.
+// Only an explicit confirmation runs the action. Enter, q, n, esc, an incomplete word and a
+// pasted y do not.
 func TestDialog(t *testing.T) {
 	t.Parallel()
 	press := func(names ...string) (msgs []tea.KeyMsg) {

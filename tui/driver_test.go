@@ -15,8 +15,8 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// driver plays the whole program by hand: keys go into the root, and what its
-// commands answer comes back at once, without a terminal and without a timer.
+// driver runs the app without a terminal or timers. It sends keys to the model and runs the
+// resulting commands synchronously.
 type driver struct {
 	t   testing.TB
 	app app
@@ -36,7 +36,7 @@ const (
 	atLog
 )
 
-// showHeldKeys are the keys that leave only held items in the quarantine's list.
+// showHeldKeys is the key sequence that limits the quarantine list to held items.
 var showHeldKeys = []string{"o", "o"}
 
 func newDriver(t testing.TB, svc admin.Service, change ...func(*Options)) *driver {
@@ -58,7 +58,7 @@ func newDriver(t testing.TB, svc admin.Service, change ...func(*Options)) *drive
 
 func readOnly(o *Options) { o.ReadOnly = true }
 
-// send gives the root a message and plays what follows.
+// send passes msg to the app and runs the resulting commands.
 func (s *driver) send(msg tea.Msg) {
 	s.t.Helper()
 	next, cmd := s.app.handleMsg(msg)
@@ -81,12 +81,12 @@ func (s *driver) runCmd(cmd tea.Cmd) {
 	}
 }
 
-// pollRuns looks once more at the runs that are followed.
+// pollRuns runs the pending polls of job runs.
 func (s *driver) pollRuns() *driver {
 	s.t.Helper()
 	waiting := s.scheduled
 	s.scheduled = nil
-	for _, cmd := range waiting { // of the screen that is shown
+	for _, cmd := range waiting { // assume that they belong to the current screen
 		s.runCmd(s.app.routeToTab(s.app.current, cmd))
 	}
 	return s
@@ -94,13 +94,12 @@ func (s *driver) pollRuns() *driver {
 
 func (s *driver) resize(w, h int) { s.send(tea.WindowSizeMsg{Width: w, Height: h}) }
 
-// showTab goes to a screen, which loads.
+// showTab switches to a tab and loads it.
 func (s *driver) showTab(at int) *driver {
 	s.press(string(rune('1' + at)))
 	return s
 }
 
-// press presses keys by their names.
 func (s *driver) press(names ...string) *driver {
 	s.t.Helper()
 	for _, n := range names {
@@ -123,7 +122,7 @@ func keyNamed(n string) tea.KeyMsg {
 	return tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune(n)}
 }
 
-// types types a text, character by character.
+// types enters text one character at a time.
 func (s *driver) types(text string) *driver {
 	s.t.Helper()
 	for _, r := range text {
@@ -138,7 +137,7 @@ func (s *driver) command(line string) *driver {
 	return s.press(":").types(line).press("enter")
 }
 
-// advance lets time pass, and refreshes.
+// advance moves the clock forward and reloads the current screen.
 func (s *driver) advance(d time.Duration) *driver {
 	s.now = s.now.Add(d)
 	next, _ := s.app.broadcast(tickMsg(s.now))
@@ -150,7 +149,7 @@ func (s *driver) advance(d time.Duration) *driver {
 
 func (s *driver) view() string { return s.app.View() }
 
-// sees fails the test when the screen does not show all of the texts.
+// sees fails the test unless the view contains all of texts.
 func (s *driver) sees(texts ...string) *driver {
 	s.t.Helper()
 	for _, text := range texts {
@@ -169,7 +168,7 @@ func (s *driver) lacks(text string) *driver {
 	return s
 }
 
-// offers reports whether the screen offers a key.
+// offers reports whether b is enabled on the current screen.
 func (s *driver) offers(b key.Binding) bool {
 	for _, o := range s.app.tabs[s.app.current].keyBindings() {
 		if o.Help() == b.Help() && o.Enabled() {

@@ -26,10 +26,10 @@ func newEvent(p pane, e evidence.Row) screen {
 	})
 }
 
-// eventID is what commands call an event.
+// eventID formats an event's ID as commands accept it.
 func eventID(e evidence.Row) string { return strconv.FormatInt(e.ID, 10) }
 
-// maxReasonLines is as much as the longest reason takes in the narrowest window.
+// maxReasonLines fits the longest reason in the narrowest window.
 const maxReasonLines = 20
 
 func eventLines(m detailScreen[evidence.Row], w, _ int) []string {
@@ -52,14 +52,14 @@ func eventLines(m detailScreen[evidence.Row], w, _ int) []string {
 		{label: "event ID", text: e.ID.String()},
 		{label: "outbox ID", text: eventID(m.value)},
 	}, w)
-	if len(e.Payload) == 0 || string(e.Payload) == "null" { // the admin API omits it
+	if len(e.Payload) == 0 || string(e.Payload) == "null" { // the admin API omitted the payload
 		return lines
 	}
 	lines = append(lines, "", m.theme.Heading(widget.Truncate("Payload", w)))
 	return append(lines, widget.WrapLines(prettyJSON(e.Payload), w)...)
 }
 
-// fenceText is what an event is deleted with.
+// fenceText describes an event's fence: the resource whose deletion stops the event's export.
 func fenceText(f evidence.Fence) string {
 	s := joinNonEmpty(" ", string(f.Resource), f.ID)
 	if f.Version != 0 {

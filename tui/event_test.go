@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// withPoisonEvents gives a service evidence, three events of which can't be projected.
+// withPoisonEvents turns on evidence in f and adds three events that cannot be projected.
 func withPoisonEvents(f *fakeService, names ...string) *fakeService {
 	for i, v := range []evidence.Row{
 		{Event: evidence.Event{Type: evidence.RelayAccepted, Class: evidence.Metadata, Payload: json.RawMessage(`{"bytes":300,"kind":"envelope"}`)}, Attempts: 8, Reason: "the sink failed: 503 Service Unavailable"},
@@ -37,7 +37,6 @@ func withPoisonEvents(f *fakeService, names ...string) *fakeService {
 	return f
 }
 
-// What is shown of events that can't be projected.
 func TestViewsOfEvents(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -57,8 +56,8 @@ func TestViewsOfEvents(t *testing.T) {
 	}
 }
 
-// Events stand between alerts and held items, and are found by their kind. Where the
-// relay has no evidence nothing is said or asked of them.
+// Events are listed between alerts and held items, and can be filtered by kind. They are
+// omitted if evidence is turned off.
 func TestQuarantineListsEvents(t *testing.T) {
 	t.Parallel()
 	kinds := func(s *driver) string {
@@ -121,7 +120,7 @@ func TestResolveEvents(t *testing.T) {
 	}
 }
 
-// Whatever an event says is text, and keeps to every size.
+// Hostile text in an event is escaped and fits every window size.
 func TestHostileEvents(t *testing.T) {
 	t.Parallel()
 	for i := range hostile {
@@ -135,8 +134,7 @@ func TestHostileEvents(t *testing.T) {
 	}
 }
 
-// An event that a relay could not project is seen, tried again by a person's word, and
-// waits for the projector.
+// The operator finds an event that could not be projected and queues it again.
 func TestJourneyPoisonedEvent(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t, func(o *admin.Options) { o.Evidence = true })

@@ -42,7 +42,6 @@ func (f *fakeService) StartJob(_ context.Context, q jobs.Request) (r jobs.Run, e
 	return r, nil
 }
 
-// finishRun ends a run.
 func (f *fakeService) finishRun(id int64, outcome, detail string, result any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

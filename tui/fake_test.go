@@ -19,22 +19,22 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// clock is when all tests of screens play.
+// clock is the fixed start time of the tests.
 var clock = time.Date(2026, 3, 4, 15, 6, 7, 0, time.UTC)
 
-// errDisconnected is what a fake relay that went away answers.
+// errDisconnected simulates an unreachable relay.
 var errDisconnected = errors.New("no relay is running on this store")
 
 func isDisconnected(err error) bool { return errors.Is(err, errDisconnected) }
 
-// fakeService is a Service without a relay behind it: what it is given it lists, and
-// what is done to it it remembers. Safe for concurrent use through its methods;
-// tests that reach into its fields while a program runs take mu.
+// fakeService is an in-memory admin.Service that serves its fields and records writes. Its
+// methods are safe for concurrent use. A test that changes fields while the program runs
+// must hold mu.
 type fakeService struct {
 	mu        sync.Mutex
-	err       error    // every call answers it
+	err       error    // returned by every call
 	calls     []string // the writes, as "hold 2 by cli:test: why"
-	callCount int      // calls of any kind
+	callCount int      // reads and writes
 	nextID    int64
 
 	overview       admin.Overview
@@ -51,21 +51,21 @@ type fakeService struct {
 	runs           []jobs.Run // newest first
 	backups        []backup.Entry
 	entries        []admin.LogEntry // newest first
-	logBytesServed int              // bytes of receipts that were asked for
-	batchLimit     int              // items that one hold or release does; 0: all
+	logBytesServed int              // total JSON size of the log entries returned
+	batchLimit     int              // maximum items per hold or release; 0 means no limit
 	startJobErr    error
 }
 
 var _ admin.Service = (*fakeService)(nil)
 
-// beginCall begins a call; the caller unlocks.
+// beginCall locks f.mu, counts the call and returns f.err. The caller must unlock.
 func (f *fakeService) beginCall() error {
 	f.mu.Lock()
 	f.callCount++
 	return f.err
 }
 
-// fail has every call answer err from now on, nil ends it.
+// fail makes every later call return err. Pass nil to recover.
 func (f *fakeService) fail(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -82,7 +82,7 @@ func (f *fakeService) recordCall(what string, n int, a admin.Action) {
 	f.calls = append(f.calls, fmt.Sprintf("%s %d by %s: %s", what, n, a.Actor, a.Reason))
 }
 
-// pageOf answers a part of a list; a cursor is the place in it.
+// pageOf returns one page of list. The cursor is an index.
 func pageOf[T any](list []T, p admin.Paging) (admin.Page[T], error) {
 	if p.Limit < 1 || p.Limit > admin.MaxPage {
 		return admin.Page[T]{}, fmt.Errorf("%w: limit %d", admin.ErrBadRequest, p.Limit)

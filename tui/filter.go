@@ -14,8 +14,8 @@ const maxFilterBytes = 200
 // filter is the text that a list is filtered by. It is displayed while it applies.
 type filter struct {
 	widget.LineInput
-	open     bool   // it has the keyboard
-	previous string // the text before it was opened
+	open     bool   // the filter is being edited
+	previous string // the text before editing began
 }
 
 // appliedText returns the text that applies now. Edits apply only after enter.
@@ -31,8 +31,8 @@ func newFilter(text string) filter { return filter{LineInput: widget.LineInput{T
 // undoEdit returns the filter as it was before the last edit.
 func (f filter) undoEdit() filter { return newFilter(f.previous) }
 
-// emptyText returns the text for an empty list. That is none once the list has loaded,
-// unless a filter applies.
+// emptyText returns the message for an empty list. It returns the given emptyText if the
+// list has loaded and no filter applies.
 func (f filter) emptyText(loaded bool, emptyText string) string {
 	switch {
 	case !loaded:

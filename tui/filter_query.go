@@ -35,8 +35,9 @@ var filterChoices = map[string][]string{
 	"state": {kindAlert, kindEvent, admin.QuarantineHeld, admin.QuarantineRefused},
 }
 
-// parseFilterQuery parses a filter. A word is NAME:VALUE for one of the names in may, a kind
-// by itself, or else a search term. IDs can contain colons, so other names are no error.
+// parseFilterQuery parses a filter. Each word is NAME:VALUE for one of names, a bare kind,
+// or a search term. An unknown NAME makes the word a search term, because IDs can contain
+// colons.
 func parseFilterQuery(text string, now time.Time, names ...string) (w filterQuery, err error) {
 	w.text = text
 	accepts := func(name string) bool { return slices.Contains(names, name) }

@@ -16,28 +16,28 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// hostNamed makes a host whose key follows from n.
+// hostNamed returns a host whose key is derived from n.
 func hostNamed(n int, name string) admin.Host {
 	key := wire.PublicKey{byte(n >> 8), byte(n), 7}
 	return admin.Host{Key: key, Fingerprint: key.Fingerprint(), Name: name}
 }
 
-// hostile are names that try something with the terminal or the layout.
+// hostile lists names that could control the terminal or break the layout.
 var hostile = []string{
 	"\x1b[31mred\x1b[0m", "\x1b]52;c;cm0gLXJm\x07", "\x1b[2J\x1b[H", "tab\tand\nnewline\r", "\xff\xfe\x80", "\u202egnp.exe", "שלום עולם", "مرحبا",
 	"全角文字の名前です全角文字の名前です全角文字の名前です", "e\u0301e\u0301e\u0301" + strings.Repeat("\u0301", 60), "👩\u200d👩\u200d👧 family 👍🏽 🇩🇪", "\u200b\u200b", strings.Repeat("w", 300),
 	"\u009b31m", "half\xf0\x9f", "", " ", "नमस्ते", "각각", strings.Repeat("ทำน้ำคำ", 9), strings.Repeat("ຄຳ", 30), strings.Repeat("हिन्दी की किताब ", 5), "\x7f\x00",
 }
 
-// firstSeq is where the first queue begins, itemIDs and alertIDs how ids of items and
-// of alerts begin: as long as a relay has them.
+// The first queue's starting sequence number, and the prefixes of item and alert IDs. They
+// have realistic lengths, so that the layout matches a real relay's.
 const (
 	firstSeq = 1772636000001
 	itemIDs  = "01J8ZQ6Y4KX3M9T2B7WD5R"
 	alertIDs = "01KJ8ZQ6Y4KX3M9T2B7WD5"
 )
 
-// newFullService makes a service with something in every list; names are those of hosts.
+// newFullService returns a service with rows in every list. names replaces the default host names.
 func newFullService(names ...string) *fakeService {
 	if len(names) == 0 {
 		names = []string{"studio", "reviewer", "build-box", "laptop-of-ann", "archive", "ci-7"}
@@ -99,7 +99,7 @@ func newFullService(names ...string) *fakeService {
 	return f
 }
 
-// logEntryFixture is a line of the log as a relay writes it.
+// logEntryFixture returns a realistic log entry. i selects its kind.
 func logEntryFixture(f *fakeService, i int, at time.Time, why string) (op string, receipt any) {
 	when := wire.FormatTime(at)
 	confirm := func(op string, more map[string]any) (string, any) {
@@ -126,8 +126,7 @@ func logEntryFixture(f *fakeService, i int, at time.Time, why string) (op string
 	return "run-job", map[string]any{"v": 1, "type": "relay-run-job", "at": when, "actor": "tui:ann", "job": "verify", "args": map[string]any{"file": f.backups[0].Path}, "run": 600 - i}
 }
 
-// fullDeliveries are alerts in every state, newest first: two may have arrived, one
-// could not be delivered.
+// fullDeliveries returns alerts in every state, newest first. Two are unconfirmed and one failed.
 func fullDeliveries(names []string) (list []admin.Delivery) {
 	for i, v := range []admin.Delivery{
 		{State: store.DeliverySending, Channel: "ops", Kind: "epoch-rotated", Text: "the store has a new epoch, requested by ", Attempts: 1, Parts: 1},
@@ -179,7 +178,7 @@ func fullJobs() []jobs.State {
 	return list
 }
 
-// backupNamed is the name of the n-th backup: the 70th is that of last night.
+// backupNamed returns the name of the nth daily backup. Number 70 is last night's.
 func backupNamed(n int) string {
 	at := clock.Add(-12*time.Hour - time.Duration(70-n)*24*time.Hour)
 	return fmt.Sprintf("relay-%s-%06d.db", at.Format("20060102T150405Z"), n)
@@ -222,9 +221,9 @@ func fullOverview(f *fakeService) admin.Overview {
 	return v
 }
 
-// newHostedService is full of a relay that accounts let hosts in: the first host's session goes
-// on, the second's is over, the third never had one, the fourth is revoked, the fifth
-// blocked, the sixth denied by its credential.
+// newHostedService extends newFullService to a hosted relay. Its first six hosts are, in
+// order: in a session, past their session, without a session, revoked, blocked, and denied
+// by client ID.
 func newHostedService() *fakeService {
 	f := newFullService()
 	for i := range f.enrolments {
@@ -243,7 +242,7 @@ func newHostedService() *fakeService {
 	return f
 }
 
-// newEmptyService makes a service of a new store: every list is empty.
+// newEmptyService returns a service whose lists are all empty, as on a new store.
 func newEmptyService() *fakeService {
 	f := &fakeService{}
 	f.overview.Status.Status = relay.Status{Version: "0.6.0", StartedAt: clock.Add(-time.Minute), Epoch: "3f0c7f2e-0000-4000-8000-000000000001", Fingerprint: hostNamed(999, "").Fingerprint,
@@ -252,7 +251,7 @@ func newEmptyService() *fakeService {
 	return f
 }
 
-// heldClock is a clock that has jumped.
+// heldClock returns the status of a relay whose sweep is suspended after a clock jump.
 func heldClock() *relay.ClockStatus {
 	return &relay.ClockStatus{Why: "the clock moved by 960h", Since: clock.Add(-time.Hour), HeldUntil: clock.Add(23 * time.Hour), Expire: 1200, Of: 1250}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
-// formatSize is a number of bytes for people.
+// formatSize formats a byte count in binary units, such as "1.5 MiB".
 func formatSize(n int64) string {
 	if n > -1024 && n < 1024 {
 		return fmt.Sprintf("%d B", n)
@@ -21,7 +21,7 @@ func formatSize(n int64) string {
 	return fmt.Sprintf("%.1f %ciB", f, "KMGTPE"[unit])
 }
 
-// countOf is a number of things: "1 item", "2 items", "2 pushes".
+// countOf formats n with the singular or plural of a noun: "1 item", "2 items", "2 pushes".
 func countOf[N int | int64](n N, one string) string {
 	switch {
 	case n == 1:
@@ -32,7 +32,7 @@ func countOf[N int | int64](n N, one string) string {
 	return display.Count(n) + " " + one + "s"
 }
 
-// formatDuration is a duration for people, of two units at most.
+// formatDuration formats d with at most two units, such as "3h05m".
 func formatDuration(d time.Duration) string {
 	if d < 0 {
 		return "-" + formatDuration(-d)
@@ -48,8 +48,8 @@ func formatDuration(d time.Duration) string {
 	return fmt.Sprintf("%dd%02dh", d/(24*time.Hour), d%(24*time.Hour)/time.Hour)
 }
 
-// formatAgo is how long before now something was, or how long after: "never" for a zero
-// time, "-" before the first tick.
+// formatAgo formats at relative to now, such as "5s ago" or "in 5s". It returns "never" if
+// at is zero, and "-" before the first tick has set now.
 func formatAgo(now, at time.Time) string {
 	switch {
 	case at.IsZero():
@@ -62,7 +62,7 @@ func formatAgo(now, at time.Time) string {
 	return formatDuration(max(0, now.Sub(at))) + " ago"
 }
 
-// formatAge is how old something is, "-" for what is not.
+// formatAge formats the time since at, or returns "-" if either time is zero.
 func formatAge(now, at time.Time) string {
 	if at.IsZero() || now.IsZero() {
 		return "-"
@@ -70,7 +70,7 @@ func formatAge(now, at time.Time) string {
 	return formatDuration(max(0, now.Sub(at)))
 }
 
-// formatTime is a time in UTC to the second, "-" for none.
+// formatTime formats at in UTC, or returns "-" if it is zero.
 func formatTime(at time.Time) string {
 	if at.IsZero() {
 		return "-"
@@ -84,7 +84,6 @@ func nonEmpty(list ...string) []string {
 
 func joinNonEmpty(sep string, list ...string) string { return strings.Join(nonEmpty(list...), sep) }
 
-// formatTimeAndAge is a time, and how long ago that is.
 func formatTimeAndAge(now, at time.Time) string {
 	if at.IsZero() {
 		return "never"
@@ -92,7 +91,6 @@ func formatTimeAndAge(now, at time.Time) string {
 	return formatTime(at) + "  (" + formatAgo(now, at) + ")"
 }
 
-// formatTimeLeft is how long there is until a time.
 func formatTimeLeft(now, at time.Time) string {
 	switch {
 	case at.IsZero():

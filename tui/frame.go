@@ -24,7 +24,7 @@ func (m app) View() string {
 	return m.encodeForTerminal(strings.Join([]string{m.headerLine(), m.tabLine(), body, strings.Join(status, "\n"), m.footerLine()}, "\n"))
 }
 
-// tooSmallText says which size is needed, in as many words as there is room for.
+// tooSmallText returns the longest message about the minimum size that fits the window.
 func (m app) tooSmallText() string {
 	need := fmt.Sprintf("%d×%d", minWidth, minHeight)
 	for _, s := range []string{
@@ -39,7 +39,7 @@ func (m app) tooSmallText() string {
 	return widget.Truncate(need, m.w)
 }
 
-// encodeForTerminal is what the terminal gets.
+// encodeForTerminal converts view to ASCII if the terminal does not support UTF-8.
 func (m app) encodeForTerminal(view string) string {
 	if m.options.ASCII {
 		return widget.ToASCII(view)
@@ -47,7 +47,7 @@ func (m app) encodeForTerminal(view string) string {
 	return view
 }
 
-// headerLine says which relay this is, how it is, and how old what is shown is.
+// headerLine shows the relay's address and health, and the age of the displayed data.
 func (m app) headerLine() string {
 	version, right := "", m.statusBadges()
 	if m.hasStatus {
@@ -112,13 +112,13 @@ func (m app) drawTabs(titles []string) string {
 	return b.String()
 }
 
-// tabName is a title without what is open in the screen.
+// tabName removes the names of child screens from a title.
 func tabName(title string) string {
 	name, _, _ := strings.Cut(title, " › ")
 	return name
 }
 
-// drawBody is the screen, or what stands in its place.
+// drawBody draws the current screen, or the result, help or error that replaces it.
 func (m app) drawBody(w, h int) string {
 	t := m.tabs[m.current]
 	switch {
@@ -150,13 +150,12 @@ func (m app) drawBody(w, h int) string {
 	return view
 }
 
-// clipView holds a view to its room, whatever a screen does.
+// clipView forces a view to w columns and h lines, in case a screen draws outside them.
 func clipView(view string, w, h int) string { return widget.Block(strings.Split(view, "\n"), w, h) }
 
-// maxStatusLines is how many lines what is said takes at most.
 const maxStatusLines = 2
 
-// statusLines say what happened last, on a rule.
+// statusLines draws the latest message or error on a horizontal rule.
 func (m app) statusLines() []string {
 	t, text, paint := m.tabs[m.current], "", m.theme.Strong
 	switch {
@@ -191,8 +190,7 @@ func (m app) statusLines() []string {
 	return lines
 }
 
-// footerLine shows the keys that do something here, as many as there is room for; help
-// and quit always.
+// footerLine shows as many of the available keys as fit. The help and quit keys take priority.
 func (m app) footerLine() string {
 	switch {
 	case len(m.results) > 0:
@@ -272,7 +270,7 @@ func (m app) resultLines(w int) []string {
 	return append(lines, widget.WrapLines(r.lines, w)...)
 }
 
-// keyTable lays keys out in columns.
+// keyTable lays out key bindings in columns.
 func (m app) keyTable(list []key.Binding, w int) (lines []string) {
 	const cell = 38
 	per := max(1, w/cell)

@@ -88,7 +88,7 @@ func TestViews(t *testing.T) {
 	}
 }
 
-// In ASCII nothing else is drawn, and the layout is the same.
+// ASCII mode draws only ASCII and keeps the layout.
 func TestViewInASCII(t *testing.T) {
 	t.Parallel()
 	s := newDriver(t, newFullService("全角", "studio"), func(o *Options) { o.ASCII = true })

@@ -63,11 +63,11 @@ func fetchHost(ctx context.Context, svc admin.Service, key wire.PublicKey) (v ho
 	return v, err
 }
 
-// hostDetails is a host as it is now.
+// hostDetails holds the data for a host's detail screen.
 type hostDetails struct {
 	enrolment admin.Enrolment
-	senders   *admin.SenderList // nil when it published none
-	queue     *admin.Queue      // nil when it holds nothing
+	senders   *admin.SenderList // nil if the host has published no sender list
+	queue     *admin.Queue      // nil if nothing is queued for the host
 }
 
 func hostDetailLines(m detailScreen[hostDetails], w, _ int) []string {
@@ -92,7 +92,7 @@ func hostDetailLines(m detailScreen[hostDetails], w, _ int) []string {
 		{label: "last seen", text: formatTimeAndAge(m.now, e.LastSeen)},
 		{label: "queue", text: queue},
 	}
-	if e.ClientID == "" { // most relays have none
+	if e.ClientID == "" { // most relays do not use client IDs
 		list = slices.DeleteFunc(list, func(f detailRow) bool { return f.label == "client ID" })
 	}
 	lines := append(drawDetailRows(m.theme, list, w), "")

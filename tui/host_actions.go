@@ -49,8 +49,8 @@ func (d env) revokeDialog(hosts []admin.Enrolment) dialog {
 	}
 }
 
-// confirmWordFor is what is typed to name a host: its name, where any keyboard has it and
-// it reads as what it is, or else its fingerprint.
+// confirmWordFor returns the word that the operator must type to confirm an action on h. It
+// is the host's name, or the fingerprint if the name would be hard to read or type.
 func confirmWordFor(h admin.Host) string {
 	if h.Name == "" || len(h.Name) > 50 || !widget.IsPlainASCII(h.Name) || strings.TrimSpace(h.Name) != h.Name {
 		return h.Fingerprint
@@ -103,7 +103,7 @@ const (
 	clientIDLabel    = "client ID"
 )
 
-// denyDialog asks who is to be refused: nobody need be there yet.
+// denyDialog adds an entry to the deny list. The host does not have to be enrolled.
 func (d env) denyDialog() dialog {
 	return dialog{
 		title:       "Add to the deny list?",
@@ -149,7 +149,7 @@ func parseDenial(g dialog) (a admin.DenyAction, err error) {
 	return a, err
 }
 
-// denialSubject names who a denial refuses.
+// denialSubject describes the host or client ID that a denial applies to.
 func denialSubject(n admin.Denial) string {
 	switch {
 	case n.HostFP == "":
@@ -160,7 +160,7 @@ func denialSubject(n admin.Denial) string {
 	return n.HostFP
 }
 
-// hostOutcomeText says what became of a host.
+// hostOutcomeText describes the outcome of an action on a host.
 func hostOutcomeText(r admin.HostResult, verb, unchanged string) string {
 	if !r.Changed {
 		verb = unchanged
@@ -168,7 +168,7 @@ func hostOutcomeText(r admin.HostResult, verb, unchanged string) string {
 	return hostName(r.Enrolment.Host) + " " + r.Enrolment.Fingerprint + " " + verb
 }
 
-// unblockDialog asks whether a denial is to be removed; who it names may be "".
+// unblockDialog confirms the removal of a denial. subject names the host and may be empty.
 func (d env) unblockDialog(n admin.Denial, subject string) dialog {
 	effect := "The host can connect again, unless another block applies."
 	if n.HostFP == "" {

@@ -66,5 +66,4 @@ func itemStateRow(m detailScreen[admin.Item]) detailRow {
 	return detailRow{label: "state", text: "queued"}
 }
 
-// hostText is a host by name and fingerprint.
 func hostText(h admin.Host) string { return hostName(h) + "  " + h.Fingerprint }

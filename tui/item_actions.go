@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
-// maxListedRows is how many of those that an action is for are named in its dialog.
+// maxListedRows limits how many of the affected rows a dialog lists.
 const maxListedRows = 6
 
 func (d env) holdDialog(list []admin.Item) dialog {
@@ -64,7 +64,8 @@ func dialogText[T any](list []T, line func(T) string, effect string) (lines []st
 	return append(lines, "", effect)
 }
 
-// submitItemAction does something to items that are pinned by where they stand.
+// submitItemAction returns an onConfirm function that applies call to the items in list. It
+// refers to them by ItemRef, so later changes to the displayed list do not matter.
 func (d env) submitItemAction(verb string, list []admin.Item, call func(context.Context, admin.ItemAction) (admin.ItemResult, error)) func(dialog) tea.Cmd {
 	refs := make([]relay.ItemRef, len(list))
 	names := map[relay.ItemRef]string{}
@@ -87,8 +88,8 @@ func (d env) submitItemAction(verb string, list []admin.Item, call func(context.
 	})
 }
 
-// describeItemResult says what became of items in one line; that not all of them were done is
-// an error, with the reason first: the line may be cut.
+// describeItemResult summarises an action on items in one line. If any item failed, it
+// returns an error that starts with the reason, because the line may be truncated.
 func describeItemResult(verb string, r admin.ItemResult, names map[relay.ItemRef]string) (string, error) {
 	text := verb + " " + countOf(r.Done, "item")
 	notified, notices := 0, map[string]int{}

@@ -14,13 +14,13 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// Nothing is done by a single key, and no is the default of every dialog.
+// No single key performs a write, and every dialog defaults to cancelling.
 func TestEveryWriteNeedsConfirmation(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name string
 		at   int
-		open []string // to the dialog
+		open []string // keys that open the dialog
 	}{
 		{"hold", atQueues, []string{"enter", "h"}},
 		{"hold one", atQueues, []string{"enter", "enter", "h"}},
@@ -46,7 +46,7 @@ func TestEveryWriteNeedsConfirmation(t *testing.T) {
 			}
 			s.press(no...).press("esc").assertCalls()
 		}
-		// q and digits are no commands while it is open.
+		// Digits do not switch tabs while a dialog is open.
 		s := newDriver(t, newFullService()).showTab(tt.at).press(tt.open...).press("1", "7")
 		if s.app.current != tt.at || !s.screen().isTyping() {
 			t.Errorf("%s: got another screen out of a dialog", tt.name)
@@ -54,7 +54,7 @@ func TestEveryWriteNeedsConfirmation(t *testing.T) {
 	}
 }
 
-// On a service that only reads the keys are off, and no dialog opens.
+// On a read-only connection, keys that write are disabled and open no dialog.
 func TestReadOnlyKeysAreOff(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -93,7 +93,7 @@ func TestReadOnlyKeysAreOff(t *testing.T) {
 	}
 }
 
-// Marked items are held at once; the dialog says how many and which first.
+// Marked items are held in one call, after a dialog that counts and lists them.
 func TestHoldMany(t *testing.T) {
 	t.Parallel()
 	s := newDriver(t, newFullService()).showTab(atQueues).press("enter", " ", " ", " ", "h").sees("Hold 3 items?", itemIDs+"0000", itemIDs+"0002")
@@ -104,7 +104,7 @@ func TestHoldMany(t *testing.T) {
 	}
 }
 
-// What one call leaves for another stays marked, and is done by the same key again.
+// Items beyond the relay's batch limit stay marked, so that repeating the key handles them.
 func TestRemainingItemsStayMarked(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -118,7 +118,7 @@ func TestRemainingItemsStayMarked(t *testing.T) {
 	s.assertCalls("hold 2 by cli:test: loops", "hold 1 by cli:test: loops", "release 1 by cli:test: ").sees("1 left: repeat the action for the rest", "1 marked")
 }
 
-// Marks are bounded by what one action takes, and esc takes them away first.
+// At most relay.MaxItems rows can be marked. Esc clears the marks before it goes back.
 func TestMarksAreBounded(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -130,26 +130,26 @@ func TestMarksAreBounded(t *testing.T) {
 	for range relay.MaxItems + 10 {
 		s.press(" ")
 		if s.app.tabs[atQueues].screen.(listScreen[admin.Queue]).child.(itemsScreen).list.table.WantsMore(keyNamed("down")) {
-			s.press("down") // the next page
+			s.press("down") // load the next page
 		}
 	}
 	s.sees("500 marked", "at most 500 rows")
 	s.press("esc").lacks("marked").sees("Queues › studio").press("esc").lacks("Queues › studio")
 }
 
-// Rows move while a dialog is open: what is done is done to what it was opened
-// for, or said to be gone.
+// If rows move while a dialog is open, the action still applies to the original row, or
+// reports that it is gone.
 func TestRowsMoveUnderDialog(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
 	s := newDriver(t, f).showTab(atQueues).press("enter", "h").types("why").sees(itemIDs + "0000  to studio, seq 1772636000001")
 	f.mu.Lock()
-	f.items = slices.Clone(f.items[1:]) // it was pulled and acknowledged
+	f.items = slices.Clone(f.items[1:]) // as if pulled and acknowledged
 	f.mu.Unlock()
 	s.advance(3*time.Second).sees(itemIDs+"0000  to studio, seq 1772636000001", "why").press("enter", "y")
 	s.assertCalls("hold 0 by cli:test: why").sees("✗ gone: held 0 items of 1 · not done: " + itemIDs + "0000")
 
-	// The selection stays on its row when others come before it.
+	// The selection stays on its row when a row is inserted above it.
 	f = newFullService()
 	s = newDriver(t, f).showTab(atEnrolments).press("j", "x").sees("To confirm, type reviewer")
 	f.mu.Lock()
@@ -159,8 +159,7 @@ func TestRowsMoveUnderDialog(t *testing.T) {
 	s.assertCalls("revoke reviewer 1 by cli:test: left the company").sees("▸  reviewer", "revoked")
 }
 
-// A revocation wants the host's name in full; a name that cannot be typed as it
-// reads is replaced by the fingerprint.
+// Revoking requires the host's full name, or its fingerprint if the name is hard to type.
 func TestRevokeRequiresTypedName(t *testing.T) {
 	t.Parallel()
 	s := newDriver(t, newFullService()).showTab(atEnrolments).press("x").types("gone").press("enter").types("studi").press("enter")
@@ -176,8 +175,7 @@ func TestRevokeRequiresTypedName(t *testing.T) {
 	}
 }
 
-// A block counts its time from the yes; a text that is no time is refused in the
-// dialog.
+// A block's duration starts at the confirmation. An invalid duration leaves the dialog open.
 func TestBlockDuration(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -203,7 +201,7 @@ func TestBlockDuration(t *testing.T) {
 	}
 }
 
-// The quarantine tells held items and refused pushes apart.
+// Held items and refused pushes offer different actions.
 func TestQuarantineActions(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -219,8 +217,6 @@ func TestQuarantineActions(t *testing.T) {
 	s.press("/").types(" nonsense").press("enter").sees("nothing found for held nonsense", "filter: held")
 }
 
-// An item that goes away while it is looked at is said to be gone, and nothing can
-// be done to it.
 func TestRemovedItemOffersNoActions(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -237,7 +233,7 @@ func TestRemovedItemOffersNoActions(t *testing.T) {
 	}
 }
 
-// The body of an item is nowhere, and what is shown comes from its metadata.
+// An item's details show its metadata but never its body.
 func TestItemDetail(t *testing.T) {
 	t.Parallel()
 	newDriver(t, newFullService()).showTab(atQueues).press("enter", "enter").
@@ -273,8 +269,7 @@ func TestCopyOnListsAndDetails(t *testing.T) {
 	}
 }
 
-// The way to restore names what a shell takes for one word, and where the relay is
-// elsewhere what its own receipt says.
+// The command quotes paths for the shell. For a remote relay it comes from the backup's manifest.
 func TestRestoreCommand(t *testing.T) {
 	t.Parallel()
 	e := fullBackups()[0]
@@ -296,7 +291,7 @@ func TestRestoreCommand(t *testing.T) {
 	}
 }
 
-// Another run of a job is refused, and said.
+// The relay's refusal to start a job that is already running is displayed.
 func TestRunIsRefused(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -304,7 +299,6 @@ func TestRunIsRefused(t *testing.T) {
 	newDriver(t, f).showTab(atBackups).press("b", "y").sees("✗ the job is running: backup")
 }
 
-// What somebody else started is shown at work, too.
 func TestBackupsTracksRunStartedElsewhere(t *testing.T) {
 	t.Parallel()
 	m := newBackups(pane{env: env{svc: newFullService()}})

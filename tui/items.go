@@ -30,8 +30,8 @@ type itemsScreen struct {
 // itemsMsg is the response to a load: a page of the displayed list, and the queue.
 type itemsMsg struct {
 	page  tea.Msg
-	queue *admin.Queue // nil if it is empty
-	err   error        // of either request
+	queue *admin.Queue // nil if the queue is empty
+	err   error        // error from either request
 }
 
 func (m itemsMsg) responseErr() error { return m.err }
@@ -167,7 +167,7 @@ func (m itemsScreen) goBack() (_ screen, closed bool) {
 		return m, closed
 	}
 	m.sender = nil
-	m.listScreen, _ = m.withSpec(itemsSpec(m.queue.Target.Key, wire.PublicKey{})) // the root reloads after goBack
+	m.listScreen, _ = m.withSpec(itemsSpec(m.queue.Target.Key, wire.PublicKey{})) // the app reloads after goBack
 	return m, true
 }
 
@@ -202,7 +202,7 @@ func itemTexts(it admin.Item) []string {
 
 func refID(r relay.ItemRef) string { return fmt.Sprintf("%s/%d/%s", r.Target, r.Seq, r.ID) }
 
-// headerLines is what there is to know of the queue, in two lines.
+// headerLines summarises the queue in two lines.
 func (m itemsScreen) headerLines(w int) []string {
 	q := m.queue
 	a := hostText(q.Target)

@@ -19,8 +19,8 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// jobsScreen lists the jobs; one opens to its last runs, and a run to all that is
-// known of it.
+// jobsScreen lists the jobs. Opening a job lists its recent runs, and opening a run shows
+// its details.
 type jobsScreen struct {
 	pane
 	states  []jobs.State
@@ -29,14 +29,14 @@ type jobsScreen struct {
 	table   widget.Table
 	tracker runTracker
 
-	openJob  string // whose runs are open, "" for none
+	openJob  string // the job whose runs are displayed, or ""
 	runs     []jobs.Run
-	runsFor  string // the job whose runs these are
+	runsFor  string // the job that runs was loaded for
 	runTable widget.Table
-	openRun  int64    // the run that is open, 0 for none
-	runLines []string // of the open run
-	top      int      // its first visible line
-	filter   filter   // of the jobs or, if one is open, of its runs
+	openRun  int64    // ID of the displayed run, or 0
+	runLines []string // details of the open run
+	top      int      // first visible line of runLines
+	filter   filter   // applies to the jobs, or to the runs of the open job
 }
 
 // jobsData holds the relay's status, which lists the jobs, and the runs of the open job.
@@ -66,7 +66,6 @@ var jobColumns = []widget.Column{
 	{Title: "DETAIL"},
 }
 
-// jobRow says how a job stands.
 func jobRow(p pane, j jobs.State) widget.Row {
 	r := widget.Row{ID: j.Name}
 	schedule, next, last, ended, detail := cmp.Or(j.Schedule, "on request"), "-", "-", "-", ""
@@ -95,7 +94,7 @@ func jobRow(p pane, j jobs.State) widget.Row {
 	return r
 }
 
-// maxRuns is how many runs of a job are asked for: as many as are kept.
+// maxRuns is the number of runs to request. It matches the number that the relay keeps.
 const maxRuns = 200
 
 func (m jobsScreen) load() tea.Cmd {
@@ -129,7 +128,7 @@ func (m jobsScreen) update(msg tea.Msg) (_ screen, cmd tea.Cmd) {
 	return m.rebuildTable(), nil
 }
 
-// rebuildTable makes the rows anew from what is known and the time.
+// rebuildTable rebuilds the rows from the loaded data and the current time.
 func (m jobsScreen) rebuildTable() jobsScreen {
 	var rows []widget.Row
 	for _, j := range m.states {
@@ -207,7 +206,6 @@ func (m jobsScreen) openSelected() (screen, tea.Cmd) {
 
 func runID(r jobs.Run) string { return strconv.FormatInt(r.ID, 10) }
 
-// runDetailLines is all that is known of a run.
 func runDetailLines(r jobs.Run) []string {
 	outcome := r.Outcome
 	if outcome == "" {
@@ -316,7 +314,7 @@ func (m jobsScreen) view(w, h int) string {
 	return m.overlayDialog(head+"\n"+base, w, h)
 }
 
-// captionText is the line above the list.
+// captionText returns the line above the list.
 func (m jobsScreen) captionText() string {
 	switch {
 	case m.openRun != 0:

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// The operator finds the queue whose mail waits longest, holds the item that is in
-// the way, and releases it later: its receiver gets it once.
+// The operator finds the longest-waiting queue, holds the item that blocks it and later
+// releases it. The recipient receives the item once.
 func TestJourneyStuckQueue(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)
@@ -47,7 +47,7 @@ func TestJourneyStuckQueue(t *testing.T) {
 	r.showTab(atQueues).press("esc").lacks("stuck-host")
 }
 
-// A discarded item leaves for good, and its sender hears.
+// A discarded item is never delivered, and its sender is notified.
 func TestJourneyDiscard(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)
@@ -63,7 +63,6 @@ func TestJourneyDiscard(t *testing.T) {
 	}
 }
 
-// A host is found by its name and revoked, by typing it.
 func TestJourneyRevoke(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)
@@ -80,7 +79,7 @@ func TestJourneyRevoke(t *testing.T) {
 	}
 }
 
-// A host is blocked for a time, and let in again from the deny list.
+// The operator blocks a host temporarily, then lifts the block from the deny list.
 func TestJourneyBlock(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)
@@ -96,7 +95,7 @@ func TestJourneyBlock(t *testing.T) {
 	r.press("esc").sees("live")
 }
 
-// A backup is taken, verified and drilled, down to the checklist.
+// The operator takes, verifies and drills a backup, and reads the results.
 func TestJourneyBackupAndDrill(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)
@@ -109,7 +108,7 @@ func TestJourneyBackupAndDrill(t *testing.T) {
 	r.press("esc").sees("last drill passed 0s ago").press("l").sees("ok    integrity").press("esc")
 	r.press("t").sees("agentmbx relay restore "+filepath.Join(r.dir, "backups")[:40], "--store-dir").press("esc")
 
-	// The file rots: whoever verified it is not the only one to see that.
+	// Corrupt the file. The failed verification must also appear on the other screens.
 	files, err := filepath.Glob(filepath.Join(r.dir, "backups", "relay-*.db"))
 	if err != nil || len(files) != 1 {
 		t.Fatalf("got %q, %v; want one backup", files, err)
@@ -129,8 +128,7 @@ func TestJourneyBackupAndDrill(t *testing.T) {
 	r.showTab(atLog).sees("run-job", "cli:test", "job=verify · relay-2026").press("enter").sees(`"job": "verify"`, `"file": "`)
 }
 
-// Names that try something with the terminal are shown as what they are, and hosts
-// of such names can be acted upon.
+// Names with escape sequences are displayed safely in every list, detail screen and dialog.
 func TestHostileNames(t *testing.T) {
 	t.Parallel()
 	f := newFullService(hostile...)
@@ -143,7 +141,7 @@ func TestHostileNames(t *testing.T) {
 				s := newDriver(t, f)
 				s.resize(size[0], size[1])
 				s.showTab(at)
-				for n := range len(hostile) { // each of them is selected once, where it is opened
+				for n := range len(hostile) { // open each hostile name in turn
 					s.press(keys...)
 					assertFitsPlain(t, fmt.Sprintf("screen %d after %q at %v", at, keys, size), s.view(), size[0], size[1])
 					if keys == nil || n > 2 && at > atEnrolments {
@@ -156,7 +154,7 @@ func TestHostileNames(t *testing.T) {
 	}
 }
 
-// What is open is drawn into any room without a line too many.
+// Detail screens and dialogs never exceed the size that they are given.
 func TestOpenViewsAtAnySize(t *testing.T) {
 	t.Parallel()
 	f := withFailedDrill()

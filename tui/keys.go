@@ -9,19 +9,19 @@ import (
 // keys holds the key bindings, apart from widget.MovementKeys. The footer, the help and
 // the docs are generated from them.
 var keys = struct {
-	// everywhere
+	// All screens.
 	ForceQuit, Quit, Back, Help, Command, Next, Prev, Screen, Refresh, Pause key.Binding
-	// in lists and texts
+	// Lists and text views.
 	Open, Filter, Sort, Reverse, Copy, Mark key.Binding
-	// queues, items and quarantine
+	// Queues, items and quarantine.
 	Hold, Release, Discard, Dismiss, Senders, Trace key.Binding
-	// alerts
+	// Alerts.
 	Delivered, Resend, Alerts, Test key.Binding
-	// enrolments
+	// Enrolments.
 	Revoke, Block, Unblock, Denials, Deny, State, Forget, NotSeen key.Binding
-	// backups and drills
+	// Backups and drills.
 	Backup, Verify, Drill, Restore, Receipt key.Binding
-	// jobs and log
+	// Jobs and the log.
 	RunNow, Op key.Binding
 }{
 	ForceQuit: widget.Bind("quit immediately", "ctrl+c"),
@@ -69,11 +69,11 @@ var keys = struct {
 	Restore: widget.Bind("how to restore", "t"),
 	Receipt: widget.Bind("last drill", "l"),
 
-	RunNow: key.NewBinding(key.WithKeys("n", "x"), key.WithHelp("n", "run now")), // x is the released key
+	RunNow: key.NewBinding(key.WithKeys("n", "x"), key.WithHelp("n", "run now")), // x is kept for compatibility
 	Op:     widget.Bind("kind", "o"),
 }
 
-// globalKeys are the keys of the frame.
+// globalKeys returns the keys that work on every screen.
 func globalKeys() []key.Binding {
 	return []key.Binding{keys.Command, keys.Screen, keys.Next, keys.Prev, keys.Refresh, keys.Pause, keys.Help, keys.Back, keys.Quit, keys.ForceQuit}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// list is a list of the Service's on a screen: its rows, the selection, the filter
-// and what is marked for one action on many.
+// list holds the state of a paged table: its rows, selection and filter, and the rows
+// marked for a bulk action.
 type list[T any] struct {
 	pager[T]
 	table  widget.Table
@@ -22,8 +22,8 @@ type list[T any] struct {
 	marks  []T // in the order in which they were marked
 }
 
-// applyPage takes what load brought; cmd asks on. A filter that is refused is undone,
-// and why is said.
+// applyPage adds a loaded page and returns a command if more rows are needed. If the relay
+// rejects the filter, it restores the previous filter and reports the error.
 func (l list[T]) applyPage(m pageMsg[T]) (list[T], tea.Cmd) {
 	if m.generation == l.generation && !l.loaded && l.filter.Text != "" && isFilterError(m.err) {
 		l.filter = l.filter.undoEdit()
@@ -51,12 +51,12 @@ func (l list[T]) applyPage(m pageMsg[T]) (list[T], tea.Cmd) {
 	return l, nil
 }
 
-// isFilterError reports whether a list can't be filtered as was asked.
+// isFilterError reports whether err could mean that the relay rejected the filter.
 func isFilterError(err error) bool {
 	return errors.Is(err, admin.ErrBadRequest) || errors.Is(err, admin.ErrNotFound)
 }
 
-// restart asks another question.
+// restart discards the rows and loads the list from the beginning.
 func (l list[T]) restart() (list[T], tea.Cmd) {
 	l.pager = l.pager.restart()
 	l.table = l.table.WithRows(nil)
@@ -64,7 +64,7 @@ func (l list[T]) restart() (list[T], tea.Cmd) {
 	return l, reload
 }
 
-// handleKey takes the keys of every list; page is how many rows are shown.
+// handleKey handles the keys common to all lists. page is the number of visible rows.
 func (l list[T]) handleKey(msg tea.KeyMsg, page int) (next list[T], cmd tea.Cmd, handled bool) {
 	if l.filter.open {
 		var changed bool
@@ -107,7 +107,6 @@ func (l list[T]) goBack() (next list[T], closed bool) {
 	return l, closed
 }
 
-// selectedRow is the selected row.
 func (l list[T]) selectedRow() (T, bool) { return findByID(l.rows, l.table.Selected, l.id) }
 
 // toggleMark marks or unmarks the selected row and selects the next one.
@@ -139,7 +138,7 @@ func (l list[T]) markRows(ids []string) list[T] {
 	return l
 }
 
-// chosenRows is what an action is for: what is marked, or else the selected row.
+// chosenRows returns the marked rows, or the selected row if none are marked.
 func (l list[T]) chosenRows() []T {
 	if len(l.marks) > 0 {
 		return l.marks
@@ -150,8 +149,7 @@ func (l list[T]) chosenRows() []T {
 	return nil
 }
 
-// view draws the list below a line that says what is shown. Only the rows that
-// are seen are made.
+// view draws the caption and the table. It formats only the rows that could be visible.
 func (l list[T]) view(w, h int, caption, emptyText string, row func(T) widget.Row) string {
 	if h < 1 || w < 1 {
 		return widget.Block(nil, w, h)

@@ -13,7 +13,7 @@ import (
 
 // listSpec describes a listScreen. All text is sanitised when it is drawn.
 type listSpec[T any] struct {
-	title        string          // "Invites"
+	title        string          // for example, "Invites"
 	caption      string          // the line above the table
 	empty        string          // displayed when there are no rows
 	columns      []widget.Column // mark host names with IsName, and optional columns with Drop
@@ -65,7 +65,7 @@ type listScreen[T any] struct {
 
 func newListScreen[T any](p pane, spec listSpec[T]) listScreen[T] {
 	l := list[T]{pager: newPager(spec.id), table: widget.Table{Theme: p.theme, MinFlexWidth: spec.minFlexWidth}, filter: newFilter(spec.filter)}
-	m, _ := listScreen[T]{pane: p, list: l}.withSpec(spec) // the root loads a new screen
+	m, _ := listScreen[T]{pane: p, list: l}.withSpec(spec) // the app loads every new screen
 	return m
 }
 

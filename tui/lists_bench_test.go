@@ -8,7 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// newLongListService makes a service whose lists are as long as a screen shows them.
+// newLongListService returns a service with at least maxRows rows in its main lists.
 func newLongListService() *fakeService {
 	f := newFullService()
 	q, it, e := f.queues[1], f.items[0], f.enrolments[0]
@@ -24,7 +24,7 @@ func newLongListService() *fakeService {
 	return f
 }
 
-// BenchmarkViewOfLists draws each list at 200×60 with all the rows it may show.
+// BenchmarkViewOfLists draws each list at 200×60 with maxRows rows loaded.
 func BenchmarkViewOfLists(b *testing.B) {
 	for _, bb := range []struct {
 		name string
@@ -44,7 +44,7 @@ func BenchmarkViewOfLists(b *testing.B) {
 			s := newDriver(b, newLongListService())
 			s.resize(200, 60)
 			s.showTab(bb.at).press(bb.open...)
-			for range maxRows / pageSize { // to the last row
+			for range maxRows / pageSize { // load every page
 				s.press("G")
 			}
 			for b.Loop() {

@@ -10,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/drill"
 )
 
-// drillFixture is the receipt of a drill in which one check failed.
+// drillFixture returns a drill's report. Unless passed is set, one check fails.
 func drillFixture(passed bool) drill.Receipt {
 	r := drill.Receipt{V: 1, Type: "relay-drill", At: clock.Add(-time.Minute), File: "/data/backups/" + backupNamed(70), Source: drill.FromBackup, Passed: passed,
 		TakenAt: clock.Add(-12 * time.Hour), RPO: 43140, RTO: 1.42, Took: 8.3, Items: 12345}
@@ -61,7 +61,6 @@ func TestViewsOfLists(t *testing.T) {
 	}
 }
 
-// What opens from a list.
 func TestViewsOfDetails(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

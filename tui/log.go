@@ -17,32 +17,31 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// logPageSize is how many lines of the log are asked for at once, maxLogEntries how many
-// are held, and maxLogBytes how much their receipts may come to.
+// The log is loaded logPageSize entries at a time. The screen keeps at most maxLogEntries
+// entries and about maxLogBytes of their JSON.
 const (
 	logPageSize   = 200
 	maxLogEntries = 10_000
 	maxLogBytes   = 32 << 20
 )
 
-// logScreen lists the relay log, newest first; a line opens to its receipt. The
-// filter is a text that is looked for in what was loaded, and in what is loaded
-// when the end of it is reached.
+// logScreen lists the relay log, newest first. Opening an entry shows its JSON. The filter
+// searches the loaded entries, and reaching the end of the list loads older ones.
 type logScreen struct {
 	pane
-	op            string   // only lines of this kind, "" for all
-	ops           []string // kinds seen
+	op            string   // the kind of entry to show, or "" for all
+	ops           []string // the kinds seen so far, sorted
 	entries       []admin.LogEntry
-	matching      []int // places in entries that the filter lets through
+	matching      []int // indexes of the entries that match the filter
 	loaded        bool
-	reachedOldest bool // there are no older ones
-	atLimit       bool // no older ones are held
-	wantOlder     bool // older ones are to be loaded next
+	reachedOldest bool // the log has no older entries
+	atLimit       bool // maxLogEntries or maxLogBytes has been reached
+	wantOlder     bool // the next load fetches older entries
 	table         widget.Table
 	filter        filter
 }
 
-// logMsg is part of the log: the newest lines, or those before an id.
+// logMsg holds a page of the log: the newest entries, or those older than the ID in before.
 type logMsg struct {
 	op        string
 	before    int64
@@ -58,8 +57,8 @@ func newLog(p pane) screen {
 	return logScreen{pane: p, table: widget.Table{Theme: p.theme, MinFlexWidth: 24}}
 }
 
-// load asks for the newest line alone, and for more only when it is a new one:
-// lines do not change, and receipts are long.
+// load fetches a page of entries. A refresh first fetches only the newest entry and stops
+// if it is already loaded, because entries never change and can be large.
 func (m logScreen) load() tea.Cmd {
 	f, newest := admin.LogFilter{Op: m.op, Limit: logPageSize}, int64(0)
 	if n := len(m.entries); n > 0 && m.wantOlder {
@@ -100,15 +99,15 @@ func (m logScreen) update(msg tea.Msg) (_ screen, cmd tea.Cmd) {
 	return m, cmd
 }
 
-// applyPage takes a part of the log: older lines go behind those that are held, the
-// newest before them, unless lines between them are missing.
+// applyPage appends a page of older entries or prepends a page of the newest. If the newest
+// page does not overlap the loaded entries, it replaces them to avoid a gap.
 func (m logScreen) applyPage(msg logMsg) logScreen {
 	m.loaded = true
 	switch {
 	case msg.before != 0:
 		m.wantOlder = false
 		if len(m.entries) == 0 || m.entries[len(m.entries)-1].ID != msg.before {
-			return m // of a list that is not shown any more
+			return m // the entries changed while the page was loading
 		}
 		m.entries = append(slices.Clip(m.entries), msg.entries...)
 		m.reachedOldest = !msg.more
@@ -131,7 +130,7 @@ func (m logScreen) applyPage(msg logMsg) logScreen {
 	return m
 }
 
-// trimToLimit lets go of the oldest lines where they are more than is held.
+// trimToLimit drops the oldest entries that exceed maxLogEntries or maxLogBytes.
 func (m logScreen) trimToLimit() logScreen {
 	n, size := 0, 0
 	for n < min(len(m.entries), maxLogEntries) && size <= maxLogBytes {
@@ -145,7 +144,7 @@ func (m logScreen) trimToLimit() logScreen {
 	return m
 }
 
-// rebuildTable finds what the filter lets through. The cells are made when they are drawn.
+// rebuildTable applies the filter. Cells are formatted later, when they are drawn.
 func (m logScreen) rebuildTable() logScreen {
 	m.matching = nil
 	var rows []widget.Row
@@ -298,7 +297,7 @@ func (m logScreen) captionText() string {
 		kind = "only " + m.op + " (esc: all)"
 	}
 	s := "newest first · " + kind
-	if m.atLimit && !m.reachedOldest { // before the rest: it may be cut
+	if m.atLimit && !m.reachedOldest { // put the hint early, because the line may be truncated
 		s = "newest first · older: agentmbx relay log · " + kind
 	}
 	if n := len(m.entries); n > 0 {
@@ -312,7 +311,7 @@ func (m logScreen) tableRow(e admin.LogEntry) widget.Row {
 	return widget.Row{ID: strconv.FormatInt(e.ID, 10), Cells: []string{strconv.FormatInt(e.ID, 10), formatTime(e.At), e.Op, by, text}}
 }
 
-// prettyJSON is a document in lines, its numbers and order as they came.
+// prettyJSON returns raw as indented lines, preserving its numbers and key order.
 func prettyJSON(raw json.RawMessage) []string {
 	var b bytes.Buffer
 	if err := json.Indent(&b, raw, "", "  "); err != nil {

@@ -15,7 +15,7 @@ const logFilterHint = "text, since:12h, until:2027-01-05T06:00 (UTC)"
 type logQuery struct {
 	text         string
 	since, until time.Time // zero for no bound
-	err          error     // of a bound that is ignored because it is malformed
+	err          error     // error from a malformed bound, which is ignored
 }
 
 // parseLogQuery separates the words since:TIME and until:TIME from the search text.

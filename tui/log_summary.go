@@ -202,6 +202,6 @@ func subjectOf(v json.RawMessage) string {
 		ClientID    string `json:"client_id"`
 		File        string `json:"file"`
 	}
-	_ = json.Unmarshal(v, &subject) // other values name nothing
+	_ = json.Unmarshal(v, &subject) // a value that is not an object leaves subject empty
 	return joinNonEmpty(" ", subject.Name, subject.Fingerprint, subject.HostFP, subject.ClientID, strings.TrimPrefix(path.Base(subject.File), "."))
 }

@@ -33,7 +33,7 @@ func TestSummary(t *testing.T) {
 	}
 }
 
-// A summary has a brace only if one of the entry's strings has.
+// A summary never contains raw JSON. Any brace must come from one of the entry's strings.
 func FuzzSummary(f *testing.F) {
 	f.Add(`{"change":{"a":[{"b":1}],"c":{"d":{"e":{"f":{"g":null}}}}}}`)
 	f.Add(`{"type":"relay-drill","checks":[{}],"":[[],[1]]}`)

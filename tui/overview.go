@@ -43,7 +43,7 @@ func newOverview(p pane) screen {
 	})
 }
 
-// drawLines fills a window of w×h cells. In a low window the lines scroll.
+// drawLines fills a window of w×h cells. In a short window the lines scroll.
 func (m overview) drawLines(w, h int) []string {
 	var known []string
 	for _, f := range m.statusRows(w) {
@@ -72,11 +72,10 @@ const (
 	maxOverviewLines   = 2
 )
 
-// maxAlarmLines is how many lines one alarm takes at most.
 const maxAlarmLines = 4
 
-// drawAlarms are what is wrong, whole as far as n lines hold them: they tell commands
-// to run.
+// drawAlarms draws the relay's problems in at most n lines. It wraps them instead of
+// truncating them, because they contain commands to run.
 func (m overview) drawAlarms(w, n int) (lines []string) {
 	if len(m.data.Problems) == 0 {
 		switch {
@@ -90,7 +89,7 @@ func (m overview) drawAlarms(w, n int) (lines []string) {
 	for i, p := range m.data.Problems {
 		left, free := len(m.data.Problems)-i, n-len(lines)
 		if left > 1 {
-			free-- // a line for the rest
+			free-- // reserve a line for "N more"
 		}
 		if free < 1 {
 			return append(lines, m.theme.Alarm(widget.Truncate(fmt.Sprintf("! %d more: run agentmbx relay status", left), w)))
@@ -106,7 +105,7 @@ func (m overview) statusRows(w int) []detailRow {
 	v, free := m.data, maxOverviewLines*(w-overviewLabelWidth)
 	line := func(label, text string) detailRow { return detailRow{label: label, text: widget.Truncate(text, free)} }
 	refused := ", " + countOf(v.Refused, "refused push")
-	if v.Refused == 0 && v.Rejected.Count > 0 { // it counts only malformed pushes, and would mislead
+	if v.Refused == 0 && v.Rejected.Count > 0 { // "0 refused" would mislead while pushes are being rejected
 		refused = ""
 	}
 	process := fmt.Sprintf("%s, up %s", v.Version, formatAge(m.now, v.StartedAt))
@@ -145,7 +144,7 @@ func (m overview) statusRows(w int) []detailRow {
 	return append(list, line("jobs", m.jobLine()))
 }
 
-// issuerText says how the keys of the accounts issuer stand.
+// issuerText describes the state of the accounts issuer's keys.
 func (m overview) issuerText(w int) string {
 	st := m.data.Issuer
 	keys := "no keys yet"
@@ -161,8 +160,8 @@ func (m overview) issuerText(w int) string {
 	return widget.Truncate(fmt.Sprintf("%s, from %s", keys, st.Issuer), w)
 }
 
-// alertsText says how many of them need a person, and since when, and how many are on
-// their way; "" when none is either.
+// alertsText counts the alerts that are waiting for the operator or have yet to be sent. It
+// returns "" if there are none.
 func (m overview) alertsText(w int) string {
 	n := m.data.Deliveries
 	sent := countIfAny(n[store.DeliveryPending]+n[store.DeliverySending], "to be sent")
@@ -174,8 +173,8 @@ func (m overview) alertsText(w int) string {
 	return m.theme.Alarm(widget.Truncate(joinNonEmpty("; ", wait, sent), w))
 }
 
-// evidenceText says how many events need a person, and how many are on their way; "" when
-// none is either.
+// evidenceText counts the events that are waiting for the operator or have yet to be
+// projected. It returns "" if there are none.
 func (m overview) evidenceText(w int) string {
 	if m.data.Evidence == nil {
 		return ""
@@ -189,7 +188,7 @@ func (m overview) evidenceText(w int) string {
 	return m.theme.Alarm(widget.Truncate(joinNonEmpty("; ", wait, due), w))
 }
 
-// countIfAny is how many there are of something, "" for none.
+// countIfAny formats n followed by what, or returns "" if n is zero.
 func countIfAny(n int64, what string) string {
 	if n == 0 {
 		return ""
@@ -197,20 +196,20 @@ func countIfAny(n int64, what string) string {
 	return display.Count(n) + " " + what
 }
 
-// activityText draws a sparkline and what it adds up to.
+// activityText draws a sparkline followed by its totals.
 func (m overview) activityText(slots []int64, total int64, w int) string {
 	recent := int64(0)
 	for _, n := range slots {
 		recent += n
 	}
-	const cells = relay.ActivitySlots / 2 // two slots a column
+	const cells = relay.ActivitySlots / 2 // two slots per column
 	const minutes = relay.ActivitySlots * relay.ActivitySlot / time.Minute
 	label := fmt.Sprintf("  %s in %dm, %s since start", display.Count(recent), minutes, display.Count(total))
 	n := max(0, min(cells, w-widget.Width(label))) // a narrow window shows only the latest slots
 	return m.theme.Chart(widget.Sparkline(sumPairs(slots), n)) + widget.Truncate(label, w-n)
 }
 
-// sumPairs adds up values two by two, from the last one on.
+// sumPairs sums adjacent pairs of values. If the count is odd, the first value is unpaired.
 func sumPairs(values []int64) (sums []int64) {
 	if len(values)%2 == 1 {
 		values = append([]int64{0}, values...)
@@ -248,7 +247,6 @@ func (m overview) drillText(w int) string {
 	return widget.Truncate(fmt.Sprintf("passed, %s, restored in %s%s", formatAgo(m.now, d.At), drill.Span(d.RTO), m.nextRunText(admin.JobDrill)), w)
 }
 
-// nextRunText says when a job runs next.
 func (m overview) nextRunText(job string) string {
 	j := m.data.Job(job)
 	switch {
@@ -274,7 +272,7 @@ func (m overview) diskText(w int) string {
 	return widget.Truncate(text, w)
 }
 
-// jobLine says which job runs next and which ran last, and what runs now.
+// jobLine names the next job, the last job and any running jobs.
 func (m overview) jobLine() string {
 	var next, last *jobs.State
 	var on []string
@@ -303,8 +301,7 @@ func (m overview) jobLine() string {
 	return strings.Join(parts, "; ")
 }
 
-// queueTables draws the deepest queues and those that wait longest side by side,
-// h lines high.
+// queueTables draws the deepest and the longest-waiting queues side by side in h lines.
 func (m overview) queueTables(w, h int) []string {
 	left := (w - 2) / 2
 	right := w - 2 - left
@@ -319,7 +316,7 @@ func (m overview) queueTables(w, h int) []string {
 	return lines
 }
 
-// queueTable lists queues. A narrow window omits the column with the index optional.
+// queueTable lists queues. optional is the index of the column to drop in a narrow window.
 func (m overview) queueTable(title string, list []admin.Queue, optional int) widget.Table {
 	t := widget.Table{Theme: m.theme, NoSelection: true, MinFlexWidth: len(title), Columns: []widget.Column{
 		{Title: title, IsName: true}, {Title: "ITEMS", Width: 7, AlignRight: true}, {Title: "OLDEST", Width: 7, AlignRight: true}}}

@@ -10,9 +10,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
-// A list loads pageSize rows at a time and shows up to maxRows. A refresh reads
-// the first maxRefreshRows rows anew with at most maxRefreshCalls calls: what stands below
-// them stays as it was, and what is gone of it says so when it is acted upon.
+// A list loads pageSize rows at a time, up to maxRows. A refresh rereads the first
+// maxRefreshRows rows in at most maxRefreshCalls calls. Later rows can become stale, and an
+// action on one that no longer exists reports that.
 const (
 	pageSize        = 100
 	maxRows         = 2000
@@ -20,22 +20,21 @@ const (
 	maxRefreshCalls = 2
 )
 
-// fetchFunc asks the Service for a part of a list.
+// fetchFunc fetches one page of a list from the admin service.
 type fetchFunc[T any] func(ctx context.Context, p admin.Paging) (admin.Page[T], error)
 
-// pager is a list that comes in pages, as a screen holds it. A search that finds
-// little goes on by itself until a page is full: each part of it is a load of the
-// screen's. An answer to an earlier question is dropped by its number.
+// pager accumulates the pages of a list. If a search returns too few rows, the pager keeps
+// requesting loads until it has enough or the list ends.
 type pager[T any] struct {
 	id             func(T) string
 	rows           []T
-	next           string // where the next page begins, "" at the end
-	scanned        int64  // rows that were looked at to find these
-	loaded         bool   // an answer came
-	stopped        bool   // the search was stopped
-	lastLoadFailed bool   // the last answer was an error
-	wanted         int    // how many rows are wanted
-	generation     int    // the number of the question
+	next           string // cursor for the next page, or "" at the end
+	scanned        int64  // number of rows that the relay scanned
+	loaded         bool   // a load has succeeded
+	stopped        bool   // the operator stopped the search
+	lastLoadFailed bool
+	wanted         int // number of rows to load
+	generation     int // incremented when the query changes, so that stale responses are dropped
 
 	// order, if set, sorts the list here instead of in the admin API. Every load then
 	// reads all pages, and the rows are replaced when the last page has arrived.
@@ -44,7 +43,7 @@ type pager[T any] struct {
 	capped bool          // a sorted list has more than maxRows rows
 }
 
-// pageMsg is part of a list: what follows after a place, or all of it anew.
+// pageMsg holds the next page of a list or, if refresh is set, its reread first rows.
 type pageMsg[T any] struct {
 	generation int
 	refresh    bool
@@ -56,7 +55,7 @@ func (m pageMsg[T]) responseErr() error { return m.err }
 
 func newPager[T any](id func(T) string) pager[T] { return pager[T]{id: id, wanted: pageSize} }
 
-// load asks for the part that is missing, or anew for what is there.
+// load fetches more rows if they are needed, and otherwise refreshes the loaded rows.
 func (l pager[T]) load(f fetchFunc[T]) tea.Cmd {
 	generation, fresh := l.generation, l.loaded && !l.needsMore()
 	after, want, calls := l.next, min(pageSize, l.wanted-len(l.rows)), 1
@@ -69,7 +68,7 @@ func (l pager[T]) load(f fetchFunc[T]) tea.Cmd {
 		func(p admin.Page[T], err error) tea.Msg { return pageMsg[T]{generation, fresh, p, err} })
 }
 
-// fetchRows reads on until there are want rows, or calls were made.
+// fetchRows calls f until it has want rows, the list ends or it has made calls requests.
 func fetchRows[T any](ctx context.Context, f fetchFunc[T], after string, want, calls int) (all admin.Page[T], err error) {
 	all.Next = after
 	for range calls {
@@ -85,15 +84,15 @@ func fetchRows[T any](ctx context.Context, f fetchFunc[T], after string, want, c
 	return all, nil
 }
 
-// restart asks another question: what was found for the last one goes.
+// restart discards the rows and invalidates any load in flight.
 func (l pager[T]) restart() pager[T] {
 	fresh := newPager(l.id)
 	fresh.generation, fresh.order = l.generation+1, l.order
 	return fresh
 }
 
-// requestMore wants the rows after the last one; false when there are none, or no more
-// are shown.
+// requestMore asks for another page. It returns false at the end of the list, at maxRows,
+// or if more rows have already been requested.
 func (l pager[T]) requestMore() (pager[T], bool) {
 	if l.next == "" || len(l.rows) >= maxRows || l.needsMore() {
 		return l, false
@@ -103,7 +102,7 @@ func (l pager[T]) requestMore() (pager[T], bool) {
 	return l, true
 }
 
-// stopSearch ends a search that goes on; false when none does.
+// stopSearch stops a running search and reports whether there was one.
 func (l pager[T]) stopSearch() (pager[T], bool) {
 	if !l.loaded || !l.needsMore() {
 		return l, false
@@ -113,10 +112,10 @@ func (l pager[T]) stopSearch() (pager[T], bool) {
 	return l, true
 }
 
-// needsMore reports whether there are fewer rows than wanted, and may be more.
+// needsMore reports whether another page should be fetched to reach the wanted row count.
 func (l pager[T]) needsMore() bool { return !l.stopped && l.next != "" && len(l.rows) < l.wanted }
 
-// applyPage takes an answer; again is true when it is not enough yet.
+// applyPage applies a response. again reports whether another load is needed.
 func (l pager[T]) applyPage(m pageMsg[T]) (taken pager[T], again bool) {
 	if m.generation != l.generation {
 		return l, false
@@ -150,15 +149,15 @@ func (l pager[T]) applySortedPage(p admin.Page[T]) (taken pager[T], again bool) 
 	return l, false
 }
 
-// applyRefresh puts rows that were read anew in the place of those they reach to. Where
-// they reach to nothing that was there, the rest is not to be relied on.
+// applyRefresh replaces the leading rows with the reread rows in p and keeps the rest. If p
+// does not overlap the old rows, there may be a gap, so it discards them all.
 func (l pager[T]) applyRefresh(p admin.Page[T]) pager[T] {
 	at := make(map[string]int, len(l.rows))
 	for i, r := range l.rows {
 		at[l.id(r)] = i
 	}
 	lastKept, known := -1, len(p.Items) == 0
-	for i := len(p.Items) - 1; i >= 0 && !known; i-- { // the last one that was there before
+	for i := len(p.Items) - 1; i >= 0 && !known; i-- { // find the last reread row that was already loaded
 		var index int
 		if index, known = at[l.id(p.Items[i])]; known {
 			lastKept = index
@@ -172,7 +171,7 @@ func (l pager[T]) applyRefresh(p admin.Page[T]) pager[T] {
 	return l
 }
 
-// concatUnique is a and then what b has besides, without touching either.
+// concatUnique returns a new slice of a followed by b, without duplicates and cut to maxRows.
 func (l pager[T]) concatUnique(a, b []T) []T {
 	seen := make(map[string]bool, len(a)+len(b))
 	all := make([]T, 0, len(a)+len(b))
@@ -197,7 +196,7 @@ func findByID[T any](rows []T, want string, id func(T) string) (row T, ok bool) 
 	return row, false
 }
 
-// progressText says how a search stands, "" when nothing is missing.
+// progressText describes an incomplete search or list. It returns "" otherwise.
 func (l pager[T]) progressText() string {
 	switch {
 	case !l.loaded && l.scan.Next != "":
@@ -214,7 +213,7 @@ func (l pager[T]) progressText() string {
 	return ""
 }
 
-// emptyText is what stands where there is no row.
+// emptyText returns the message for a list without rows.
 func (l pager[T]) emptyText(emptyText string) string {
 	switch {
 	case l.lastLoadFailed && !l.loaded:

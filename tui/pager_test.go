@@ -13,14 +13,13 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// sparseSource is a list of which a filter lets few through: a page looks at 10 rows at
-// most.
+// sparseSource is a filtered list with few matches. Each page scans at most 10 rows.
 type sparseSource struct {
-	n     int // rows
-	every int // of them, one in so many is found
+	n     int // total rows
+	every int // one row in this many matches
 	calls int
-	drop  map[string]bool // rows that are gone
-	head  []string        // rows that came before all others
+	drop  map[string]bool // deleted rows
+	head  []string        // rows inserted at the start
 }
 
 func (s *sparseSource) fetch(_ context.Context, p admin.Paging) (page admin.Page[string], err error) {
@@ -46,13 +45,12 @@ func (s *sparseSource) fetch(_ context.Context, p admin.Paging) (page admin.Page
 
 func newStringPager() pager[string] { return newPager(func(s string) string { return s }) }
 
-// loadOnce has a list load once.
 func (s *sparseSource) loadOnce(t *testing.T, l pager[string]) (pager[string], bool) {
 	t.Helper()
 	return l.applyPage(l.load(s.fetch)().(pageMsg[string]))
 }
 
-// A search that finds little goes on by itself, says how far it is, and ends.
+// A search with few matches continues automatically to the end and reports its progress.
 func TestSearchContinuesAcrossPages(t *testing.T) {
 	s := &sparseSource{n: 95, every: 30}
 	l := newStringPager()
@@ -70,15 +68,15 @@ func TestSearchContinuesAcrossPages(t *testing.T) {
 	if want := []string{"row 0", "row 30", "row 60", "row 90"}; !slices.Equal(l.rows, want) || turns != 10 || l.scanned != 95 || l.progressText() != "" {
 		t.Errorf("got %v after %d turns, %d rows looked at, %q; want %v after 10, 95 looked at", l.rows, turns, l.scanned, l.progressText(), want)
 	}
-	// A refresh looks at no more than its share again, and forgets nothing.
+	// A refresh makes at most maxRefreshCalls calls and keeps every row.
 	s.calls = 0
 	if l, again = s.loadOnce(t, l); again || len(l.rows) != 4 || s.calls != maxRefreshCalls {
 		t.Errorf("refreshed: got %v, again %v, %d calls; want the four rows with %d calls", l.rows, again, s.calls, maxRefreshCalls)
 	}
 }
 
-// A stopped search keeps what it found, drops what was in flight, and goes on when
-// more is asked for.
+// A stopped search keeps its rows, drops the response in flight, and resumes when more rows
+// are requested.
 func TestSearchStops(t *testing.T) {
 	s := &sparseSource{n: 1000, every: 30}
 	l, _ := s.loadOnce(t, newStringPager())
@@ -102,7 +100,6 @@ func TestSearchStops(t *testing.T) {
 	}
 }
 
-// An answer to an earlier question, another filter or sort, is dropped.
 func TestStaleResponsesAreDropped(t *testing.T) {
 	s := &sparseSource{n: 500, every: 1}
 	l := newStringPager()
@@ -113,8 +110,8 @@ func TestStaleResponsesAreDropped(t *testing.T) {
 	}
 }
 
-// The next page comes when it is asked for, and a refresh shows as many rows as
-// before, at most maxRefreshRows of them read anew.
+// Pages are loaded on request. A refresh keeps the row count but rereads at most
+// maxRefreshRows rows.
 func TestPagesAndRefresh(t *testing.T) {
 	s := &sparseSource{n: 9, every: 1}
 	big := func(_ context.Context, p admin.Paging) (page admin.Page[string], err error) {
@@ -153,8 +150,8 @@ func TestPagesAndRefresh(t *testing.T) {
 	}
 }
 
-// A refresh takes rows away that are gone as far as it reads, adds new ones, and
-// keeps those below without doubling one.
+// A refresh applies additions and deletions in the range that it rereads, and keeps later
+// rows without duplicates.
 func TestRefreshKeepsLaterRows(t *testing.T) {
 	s := &sparseSource{n: 60, every: 5}
 	l := newStringPager()
@@ -169,14 +166,14 @@ func TestRefreshKeepsLaterRows(t *testing.T) {
 	if l, _ = s.loadOnce(t, l); !slices.Equal(l.rows, want) {
 		t.Errorf("got %v; want %v", l.rows, want)
 	}
-	// All of it went, and others came.
+	// Replace almost all of the rows.
 	s.every, s.head, s.n = 100, []string{"a", "b"}, 1000
 	if l, _ = s.loadOnce(t, l); l.rows[0] != "a" || l.rows[1] != "b" {
 		t.Errorf("got %v; want the new rows first", l.rows)
 	}
 }
 
-// An error leaves what was there, and another page is not begun by it.
+// An error keeps the loaded rows and does not trigger another load.
 func TestErrorKeepsRows(t *testing.T) {
 	s := &sparseSource{n: 9, every: 1}
 	l, _ := s.loadOnce(t, newStringPager())
@@ -189,7 +186,7 @@ func TestErrorKeepsRows(t *testing.T) {
 	}
 }
 
-// endlessSearchService is a service whose queues are found slowly.
+// endlessSearchService is a service whose queue search finds nothing and never ends.
 type endlessSearchService struct {
 	*fakeService
 	at int64
@@ -200,8 +197,8 @@ func (d *endlessSearchService) Queues(context.Context, admin.QueueFilter) (p adm
 	return admin.Page[admin.Queue]{Next: "on", Looked: 10_000}, nil
 }
 
-// On the screen a search says how far it is; esc stops it, G has it go on, and a
-// second esc takes the filter away.
+// The screen shows a search's progress. Esc stops the search, G resumes it, and a second
+// esc clears the filter.
 func TestSearchOnScreen(t *testing.T) {
 	t.Parallel()
 	var m screen = newQueues(pane{env: env{svc: &endlessSearchService{fakeService: newEmptyService()}}})

@@ -19,10 +19,10 @@ type pane struct {
 	w, h        int
 	staleReason string // why the relay's status may be out of date; set only for the overview
 	dialog      *dialog
-	child       screen // what was opened, and stands in the place of the screen
+	child       screen // an opened screen that is displayed instead of this one
 }
 
-// applyCommonMsg takes what every screen is told.
+// applyCommonMsg handles the messages that are broadcast to every screen.
 func (p pane) applyCommonMsg(msg tea.Msg) pane {
 	switch msg := msg.(type) {
 	case tickMsg:
@@ -47,7 +47,7 @@ func (p pane) openChild(s screen) (pane, tea.Cmd) {
 	return p, reload
 }
 
-// updateChild gives a message to what is open.
+// updateChild forwards msg to the child screen, if there is one.
 func (p pane) updateChild(msg tea.Msg) (pane, tea.Cmd) {
 	if p.child == nil {
 		return p, nil
@@ -72,7 +72,7 @@ func (p pane) closeChildOrDialog() (left pane, closed bool) {
 	return p, false
 }
 
-// isTyping reports whether keys are text for what is open, or for the dialog.
+// isTyping reports whether a dialog, or an input in the child screen, is capturing keys.
 func (p pane) isTyping() bool {
 	if p.child != nil {
 		return p.child.isTyping()
@@ -94,7 +94,7 @@ func (p pane) modalKeys(f filter) []key.Binding {
 	return nil
 }
 
-// titleWithChild is the title of a screen, with what is open in it.
+// titleWithChild appends the child screen's title, if any, to name.
 func (p pane) titleWithChild(name string) string {
 	if p.child != nil {
 		name += " › " + p.child.title()
@@ -102,7 +102,7 @@ func (p pane) titleWithChild(name string) string {
 	return name
 }
 
-// pageRows is how many rows of a list with a line above it are surely shown.
+// pageRows returns the number of table rows that fit below a caption and a filter line.
 func (p pane) pageRows() int { return widget.PageRows(p.h - 2) }
 
 // openDialog opens a confirmation dialog unless the connection is read-only.
@@ -115,7 +115,7 @@ func (p pane) openDialog(d dialog) (pane, tea.Cmd) {
 	return p, nil
 }
 
-// updateDialog gives a key to the dialog; done is true when it is over with a yes.
+// updateDialog forwards a key to the dialog. done reports whether the operator confirmed it.
 func (p pane) updateDialog(msg tea.KeyMsg) (next pane, cmd tea.Cmd, done bool) {
 	current := *p.dialog
 	current.disconnected, current.now, current.w, current.h = p.disconnected, p.now, p.w, p.h
@@ -127,7 +127,7 @@ func (p pane) updateDialog(msg tea.KeyMsg) (next pane, cmd tea.Cmd, done bool) {
 	return p, cmd, closed && cmd != nil
 }
 
-// overlayDialog draws the dialog over what is below it.
+// overlayDialog draws the open dialog, if any, over base.
 func (p pane) overlayDialog(base string, w, h int) string {
 	if p.dialog == nil {
 		return base
@@ -135,20 +135,20 @@ func (p pane) overlayDialog(base string, w, h int) string {
 	return widget.Overlay(base, p.dialog.view(w, h), w, h)
 }
 
-// statusCmd says something in the status line.
+// statusCmd returns a command that displays text or err in the status line.
 func statusCmd(text string, err error) tea.Cmd {
 	return func() tea.Msg { return doneMsg{result: result{text: text}, err: err} }
 }
 
-// detailRow is one line about something: a label and what there is to say.
+// detailRow is a labelled value on a detail screen.
 type detailRow struct {
 	label, text string
 	alarm       bool
-	maxLines    int // it takes at most, 0 means maxDetailLines
+	maxLines    int // 0 means maxDetailLines
 }
 
 const (
-	detailLabelWidth = 16 // cells of a label
+	detailLabelWidth = 16 // in terminal cells
 	maxDetailLines   = 12
 )
 

@@ -16,16 +16,15 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// quarantineEntry is one thing that needs a person: an alert that may have arrived or could
-// not be delivered, an event of evidence that can't be projected, a held item, or a
-// refused push.
+// quarantineEntry is anything that needs the operator's decision: an unconfirmed or failed
+// alert, an evidence event that cannot be projected, a held item or a refused push.
 type quarantineEntry struct {
 	admin.Quarantined
 	alert *admin.Delivery
 	event *evidence.Row
 }
 
-// Kinds of what waits outside of the relay's quarantine.
+// Kinds of entry that this screen lists in addition to the relay's own quarantine.
 const (
 	kindAlert = "alert"
 	kindEvent = "event"
@@ -45,7 +44,7 @@ func (q quarantineEntry) rowID() string {
 	return q.Kind
 }
 
-// displayID is what names it elsewhere.
+// displayID returns the ID by which commands and other screens refer to the entry.
 func (q quarantineEntry) displayID() string {
 	switch {
 	case q.alert != nil:
@@ -60,7 +59,7 @@ func (q quarantineEntry) displayID() string {
 	return ""
 }
 
-// actionKeys are the keys that do something to it.
+// actionKeys returns the action keys that apply to the entry.
 func (q quarantineEntry) actionKeys() []key.Binding {
 	switch {
 	case q.alert != nil:
@@ -75,7 +74,7 @@ func (q quarantineEntry) actionKeys() []key.Binding {
 	return nil
 }
 
-// keysHint says which keys do something to it.
+// keysHint lists the action keys that apply to the entry.
 func (q quarantineEntry) keysHint() string {
 	switch {
 	case q.alert != nil:
@@ -127,12 +126,12 @@ func fetchQuarantine(m listScreen[quarantineEntry], kind string) fetchFunc[quara
 	}))
 }
 
-// concatFetches reads lists one after the other, as one. Where its next page begins is the
-// number of a list and the place in it.
+// concatFetches joins several paged lists into one. Its cursor is the index of a list, a
+// space and that list's own cursor.
 func concatFetches[T any](lists []fetchFunc[T]) fetchFunc[T] {
 	return func(ctx context.Context, p admin.Paging) (all admin.Page[T], err error) {
 		number, after, _ := strings.Cut(p.After, " ")
-		at, _ := strconv.Atoi(number) // "" is the first one
+		at, _ := strconv.Atoi(number) // an empty cursor gives index 0
 		for ; at < len(lists); at, after = at+1, "" {
 			if len(all.Items) == p.Limit {
 				all.Next = strconv.Itoa(at)
@@ -152,7 +151,7 @@ func concatFetches[T any](lists []fetchFunc[T]) fetchFunc[T] {
 	}
 }
 
-// mapPage is a page of the same things as something else.
+// mapPage converts the items of a page.
 func mapPage[A, B any](p admin.Page[A], as func(A) B) admin.Page[B] {
 	q := admin.Page[B]{Next: p.Next, Looked: p.Looked}
 	for _, v := range p.Items {

@@ -159,7 +159,8 @@ func parseQuotaForm(d dialog) (q relay.Quota, err error) {
 	return q, nil
 }
 
-// setQuotaDialog completes d, which identifies the subject.
+// setQuotaDialog adds the limit fields and the write to d, which already identifies the
+// quota's subject.
 func setQuotaDialog(p pane, d dialog, subject func(context.Context, dialog) (relay.QuotaSubject, error)) dialog {
 	d.fields = append(d.fields, formField{label: "items", hint: "such as 5000; empty keeps the limit"}, formField{label: "size", hint: "such as 200MB; empty keeps the limit"})
 	checkSubject := d.validate

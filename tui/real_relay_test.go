@@ -20,8 +20,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// realRelay is a real relay on a real store, its service, and the screens over it. One
-// clock is that of all of them.
+// realRelay runs the TUI against a real relay, store and admin service, which share one
+// fake clock.
 type realRelay struct {
 	*driver
 	store *sqlite.Store
@@ -124,7 +124,7 @@ func (r *realRelay) sendMessage(from, to *wiretest.Host) (id string) {
 	return id
 }
 
-// pull is what a host gets after a seq, and the last seq of it.
+// pull returns the IDs of h's items after a sequence number, and the last sequence number.
 func (r *realRelay) pull(h *wiretest.Host, after int64) (ids []string, last int64) {
 	r.t.Helper()
 	subject, err := r.authenticate(h)
@@ -156,7 +156,7 @@ func (r *realRelay) ack(h *wiretest.Host, through int64) {
 	}
 }
 
-// lastLogEntry is the newest receipt of a kind in the relay log.
+// lastLogEntry returns the JSON of the newest log entry of kind op.
 func (r *realRelay) lastLogEntry(op string) string {
 	r.t.Helper()
 	list, err := r.local.Log(r.t.Context(), admin.LogFilter{Op: op, Limit: 1})

@@ -28,7 +28,7 @@ func registeredScreens() []screenSpec {
 	}
 }
 
-// jumpMsg asks the root to run ":name arg".
+// jumpMsg asks the app to run ":name arg".
 type jumpMsg struct{ name, arg string }
 
 // jumpTo opens a screen by name. From a registered screen, esc returns to the caller.

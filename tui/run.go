@@ -17,36 +17,35 @@ import (
 	_ "github.com/agentmbx/agentmbx/tui/noquery"
 )
 
-// ErrLost: the terminal went away, as it does when an ssh connection ends.
+// ErrLost reports that the terminal was closed, for example because an SSH connection ended.
 var ErrLost = errors.New("the terminal was closed")
 
-// Terminal says from the environment how a terminal is drawn to: with colour
-// unless NO_COLOR holds anything, and in ASCII unless the locale has UTF-8.
+// Terminal reads the terminal's capabilities from the environment. Colour is on if NO_COLOR
+// is empty, and ASCII is used unless the locale is UTF-8.
 func Terminal(getenv func(string) string) (colour, ascii bool) {
 	locale := strings.ToLower(cmp.Or(getenv("LC_ALL"), getenv("LC_CTYPE"), getenv("LANG")))
 	return getenv("NO_COLOR") == "", !strings.Contains(locale, "utf-8") && !strings.Contains(locale, "utf8")
 }
 
-// IsTerminal reports whether keys can be read from v, or screens drawn on it.
+// IsTerminal reports whether v is an *os.File connected to a terminal.
 func IsTerminal(v any) bool {
 	f, ok := v.(*os.File)
 	return ok && term.IsTerminal(f.Fd())
 }
 
 const (
-	// fps is how often a second the screen is drawn at most.
+	// fps is the maximum number of redraws per second.
 	fps = 30
-	// shutdownTimeout is how long the end may take: a terminal that takes no more bytes
-	// must not keep the process.
+	// shutdownTimeout limits the wait for Bubble Tea to exit, so that a stalled terminal
+	// cannot keep the process alive.
 	shutdownTimeout = time.Second
-	// A line that a terminal takes for longer than it was counted must not go on in
-	// the next one, and scroll the screen away.
+	// Line wrapping is turned off because a terminal may draw a line wider than it was
+	// measured. Wrapping that line would scroll the screen.
 	noWrap, restoreWrap = "\x1b[?7l", "\x1b[?7h"
 )
 
-// Run shows the screens until the operator leaves or ctx ends, and answers nil
-// then. It answers ErrLost as soon as the terminal is gone: by SIGHUP, or when it
-// can't be read or written any more.
+// Run displays the TUI until the operator quits or ctx is done, and then returns nil. It
+// returns ErrLost on SIGHUP, or as soon as reading or writing the terminal fails.
 func Run(ctx context.Context, o Options) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
@@ -66,13 +65,13 @@ func Run(ctx context.Context, o Options) error {
 	in, out := w.wrapInput(o.In), w.wrapOutput(o.Out)
 	w.in = in
 	o.copyToClipboard = func(s string) {
-		_, _ = out.Write([]byte("\x1b]52;c;" + base64.StdEncoding.EncodeToString([]byte(s)) + "\a")) // a loss is seen by whoever watches
+		_, _ = out.Write([]byte("\x1b]52;c;" + base64.StdEncoding.EncodeToString([]byte(s)) + "\a")) // terminalConn reports write errors
 	}
 	p := tea.NewProgram(newApp(o), tea.WithContext(ctx), tea.WithInput(in), tea.WithOutput(out),
 		tea.WithAltScreen(), tea.WithoutSignalHandler(), tea.WithFPS(fps))
 	done := make(chan error, 1)
 	go func() {
-		_, _ = out.Write([]byte(noWrap)) // a loss is seen by whoever watches
+		_, _ = out.Write([]byte(noWrap)) // terminalConn reports write errors
 		_, err := p.Run()
 		_, _ = out.Write([]byte(restoreWrap))
 		done <- err

@@ -13,8 +13,8 @@ import (
 	"github.com/charmbracelet/x/exp/teatest"
 )
 
-// The program with its own loop: keys and sizes come from elsewhere while answers
-// come in, and the relay goes and comes back.
+// TestProgram runs the real Bubble Tea loop with concurrent keys, resizes, responses and
+// disconnections.
 func TestProgram(t *testing.T) {
 	t.Parallel()
 	f := newFullService(hostile...)
@@ -40,8 +40,8 @@ func TestProgram(t *testing.T) {
 		}
 	}
 	<-done
-	// Only lines that changed are drawn again, and what was drawn before is still
-	// unread: each look drops that and asks for a whole frame.
+	// Bubble Tea redraws only changed lines, and old output is still buffered. Discard that
+	// output and force a full redraw with a resize.
 	drawsWhole := func(text string) {
 		t.Helper()
 		if _, err := io.Copy(io.Discard, tm.Output()); err != nil {
@@ -66,7 +66,7 @@ func TestProgram(t *testing.T) {
 	assertFits(t, "at the end", final.View(), 100, 30)
 }
 
-// An input that ends is a terminal that is gone; an end that was asked for is none.
+// Run returns ErrLost if input ends or output fails, and nil after ctrl+c or cancellation.
 func TestRunEnds(t *testing.T) {
 	t.Parallel()
 	o := Options{Service: newEmptyService(), Actor: "cli:test", Out: io.Discard}
@@ -74,7 +74,7 @@ func TestRunEnds(t *testing.T) {
 	if err := Run(t.Context(), o); !errors.Is(err, ErrLost) {
 		t.Errorf("the input ended: got %v; want %v", err, ErrLost)
 	}
-	// A reader that is no terminal can't be called back: each run has its own.
+	// A pending read on a pipe cannot be cancelled, so each run needs a new pipe.
 	input := func() *io.PipeWriter {
 		r, w := io.Pipe()
 		t.Cleanup(func() { _ = w.Close() })
@@ -99,7 +99,7 @@ func TestRunEnds(t *testing.T) {
 	}
 }
 
-// Lines do not go on in the next one while the screens are shown, and do after it.
+// Line wrapping is off while the TUI runs and is restored afterwards.
 func TestRunTurnsWrapOff(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
@@ -114,8 +114,7 @@ func TestRunTurnsWrapOff(t *testing.T) {
 	}
 }
 
-// A terminal that is there and takes no bytes keeps nobody: ctrl+c ends the
-// screens, whatever was typed before it.
+// Ctrl+c exits even if the terminal accepts no output and other keys were typed first.
 func TestRunExitsOnStalledTerminal(t *testing.T) {
 	t.Parallel()
 	for _, typed := range []string{"\x03", "jjjjjjjjjj"} {
@@ -140,7 +139,7 @@ func TestRunExitsOnStalledTerminal(t *testing.T) {
 	}
 }
 
-// blockedWriter takes no bytes.
+// blockedWriter blocks every write until its channel is closed.
 type blockedWriter struct{ until chan struct{} }
 
 func (w *blockedWriter) Write([]byte) (int, error) {

@@ -16,25 +16,24 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// runTracker follows a run that was started from a screen until it has ended.
+// runTracker polls a job run that was started from a screen until the run ends.
 type runTracker struct {
-	run jobs.Run // ID 0: none
+	run jobs.Run // the ID is 0 if no run is tracked
 }
 
-// runMsg is how a run that a screen follows stands.
+// runMsg holds the result of starting or polling a job run.
 type runMsg struct {
 	run     jobs.Run
-	id      int64 // of the run that was asked for, 0 when it was to be started
+	id      int64 // the polled run, or 0 for a request to start one
 	err     error
-	started bool // it was started just now
+	started bool // the run has just been started
 }
 
 func (m runMsg) responseErr() error { return m.err }
 
-// kindNotFound is admin.Kind of what is not there, near and far.
+// kindNotFound identifies a not-found error from either a local or a remote service.
 var kindNotFound = admin.Kind(admin.ErrNotFound)
 
-// runPollInterval is how often a run is looked at.
 const runPollInterval = 400 * time.Millisecond
 
 // startJob starts a run, on a backup file unless file is empty. It responds with a runMsg.
@@ -50,7 +49,7 @@ func (d env) startJob(job, file string, confirm bool) tea.Cmd {
 	}, func(r jobs.Run, err error) tea.Msg { return runMsg{run: r, err: err, started: err == nil} })
 }
 
-// pollRun asks how a run stands, a moment later.
+// pollRun fetches the state of a run after runPollInterval.
 func (d env) pollRun(id int64) tea.Cmd {
 	after := d.schedule
 	if after == nil {
@@ -62,13 +61,13 @@ func (d env) pollRun(id int64) tea.Cmd {
 	})
 }
 
-// applyUpdate takes an answer: cmd looks again, or says how the run ended and has the
-// screen load anew.
+// applyUpdate records a run's state. The returned command polls again or, if the run has
+// ended, reports the outcome and reloads the screen.
 func (w runTracker) applyUpdate(d env, m runMsg) (runTracker, tea.Cmd) {
 	switch {
 	case m.started:
 		w = runTracker{run: m.run}
-	case m.id == 0 || m.id != w.run.ID: // it did not start, or another is followed now
+	case m.id == 0 || m.id != w.run.ID: // the run failed to start or is no longer tracked
 		return w, nil
 	case m.err != nil && admin.Kind(m.err) != kindNotFound: // the relay may come back
 		return w, d.pollRun(w.run.ID)
@@ -83,10 +82,10 @@ func (w runTracker) applyUpdate(d env, m runMsg) (runTracker, tea.Cmd) {
 	return w, statusCmd(runText(w.run), runError(w.run))
 }
 
-// isRunning reports whether a run is followed that has not ended.
+// isRunning reports whether a tracked run is still in progress.
 func (w runTracker) isRunning() bool { return w.run.ID != 0 && w.run.Outcome == "" }
 
-// view is the run in one line, "" when there is none.
+// view describes the tracked run in one line, or returns "" if there is none.
 func (w runTracker) view(l *widget.Theme, now time.Time, width int) string {
 	switch {
 	case w.run.ID == 0:
@@ -99,7 +98,7 @@ func (w runTracker) view(l *widget.Theme, now time.Time, width int) string {
 	return l.Good(widget.Truncate("✓ "+runText(w.run), width))
 }
 
-// runText says how a run ended.
+// runText describes the outcome of a run.
 func runText(r jobs.Run) string {
 	s := fmt.Sprintf("%s: run %d %s", r.Job, r.ID, r.Outcome)
 	if r.Outcome == store.OutcomeOK && r.Detail != "" {
@@ -115,7 +114,7 @@ func runError(r jobs.Run) error {
 	return fmt.Errorf("%s: run %d %s: %s", r.Job, r.ID, r.Outcome, r.Detail)
 }
 
-// progressText is how far a run is, with a bar where that is known.
+// progressText describes a run's progress, with a bar if the total is known.
 func progressText(p *jobs.Progress) string {
 	switch {
 	case p == nil:

@@ -11,29 +11,29 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// screen is a tab or a registered screen. Values, not pointers: update answers the screen
-// after a message, and the one before it stays what it was.
+// screen is a numbered tab or a registered screen. Screens are values: update returns a new
+// screen and leaves the receiver unchanged.
 //
-// The root sends each screen the size of its body (tea.WindowSizeMsg), the time
-// (tickMsg), keys while it is shown, and what its own commands answer. It also
-// reports the error of any fallibleMsg.
+// The app sends each screen its size (tea.WindowSizeMsg), the time (tickMsg), the results
+// of its own commands and, while it is displayed, key presses. The app also displays the
+// error of any fallibleMsg.
 type screen interface {
-	// update takes a message. It asks nothing and looks at no clock.
+	// update handles a message. It must not call the service or read the clock.
 	update(msg tea.Msg) (screen, tea.Cmd)
-	// view draws the screen into w columns and h lines, not one more.
+	// view draws the screen within w columns and h lines.
 	view(w, h int) string
-	// load asks the Service anew for what is shown now; its answer comes back as
-	// one message, never a batch. The root calls it when the screen is entered, on
-	// each refresh and after reload, never twice at once.
+	// load returns a command that fetches the screen's data. The command must return a
+	// single message, not a batch. The app calls load when the screen is opened, on each
+	// refresh and after a reloadMsg, but never while a load is in flight.
 	load() tea.Cmd
 	title() string
-	// keyBindings are the keys that do something here and now, for footer and help.
+	// keyBindings returns the currently available keys, for the footer and the help.
 	keyBindings() []key.Binding
-	// isTyping reports whether keys are text for a field of the screen's: then q,
-	// digits and tab are no commands.
+	// isTyping reports whether an input is capturing keys. If so, the app does not treat q,
+	// digits and tab as commands.
 	isTyping() bool
-	// goBack leaves what is open in the screen (a dialog, an item, a filter); false
-	// when nothing was.
+	// goBack closes the screen's open dialog, child or filter. It returns false if there was
+	// nothing to close.
 	goBack() (screen, bool)
 }
 
@@ -43,14 +43,14 @@ type env struct {
 	actor    string
 	storeDir string
 	theme    *widget.Theme // nil draws without colour
-	// schedule makes a message a while later; nil means tea.Tick.
+	// schedule delivers a message after a delay. If it is nil, tea.Tick is used.
 	schedule func(time.Duration, func(time.Time) tea.Msg) tea.Cmd
 }
 
-// tickMsg tells the time. Every screen gets it, each second.
+// tickMsg holds the current time. Every screen receives one at least once a second.
 type tickMsg time.Time
 
-// callTimeout bounds what a screen asks.
+// callTimeout is the time limit for a request to the admin service.
 const callTimeout = 10 * time.Second
 
 // request returns a command that calls the service with a deadline and passes the
@@ -73,35 +73,32 @@ func asResponse[T any](v T, err error) tea.Msg { return response[T]{v, err} }
 
 func (m response[T]) responseErr() error { return m.err }
 
-// fallibleMsg is an answer that may be an error: nil when it is none. The root draws
-// the error into the frame, so that a screen need not: it goes on to show what it
-// had. When the relay is gone the frame says that, and the screen gets no answer
-// of a load at all, and that of anything else as it is.
+// fallibleMsg is a response that may hold an error. The app displays the error in the
+// frame, so the screen can keep showing its old data. If a load fails because the relay is
+// unreachable, the screen does not receive the response. It receives all other responses.
 type fallibleMsg interface{ responseErr() error }
 
-// relayState is what every screen knows about the relay. The root sends it whenever it changes.
+// relayState is what every screen knows about the relay. The app broadcasts each change.
 type relayState struct {
 	disconnected bool
 	readOnly     bool
 	hasEvidence  bool
 }
 
-// doneMsg says how an action went; the root shows it in the status line until
-// the next key, an error until the next action, and has the screen load anew. The
-// screen gets it, too.
+// doneMsg holds the outcome of an action. The app displays it in the status line, forwards
+// it to the screen and reloads the screen.
 type doneMsg struct {
 	result
 	err error
 }
 
-// reloadMsg has the root load the screen anew: at once, or as soon as the load in
-// flight has come back. An answer to what is not asked any more is the screen's to
-// drop.
+// reloadMsg asks the app to reload the screen, after any load in flight has finished. The
+// screen must itself drop responses to outdated requests.
 type reloadMsg struct{}
 
 func reload() tea.Msg { return reloadMsg{} }
 
-// copyMsg is text for the clipboard of the operator's terminal.
+// copyMsg asks the app to copy text to the terminal's clipboard.
 type copyMsg string
 
 func copyText(s string) tea.Cmd { return func() tea.Msg { return copyMsg(s) } }

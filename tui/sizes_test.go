@@ -11,8 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// assertFits fails the test when a view is larger than its room or carries a code that
-// is none of our colours.
+// assertFits fails the test if view exceeds w×h or contains control characters outside
+// style sequences.
 func assertFits(t testing.TB, what, view string, w, h int) {
 	t.Helper()
 	lines := strings.Split(view, "\n")
@@ -59,8 +59,7 @@ var keySequences = []struct {
 	{[]string{"j", "enter", "enter", "G"}, []int{atQueues}},
 }
 
-// Every screen, whatever is open in it, keeps to every size, with names that try
-// to break out of it.
+// Every screen and dialog fits every window size, even with hostile names.
 func TestScreensFitAnySize(t *testing.T) {
 	t.Parallel()
 	sizes := [][2]int{{1, 1}, {2, 2}, {3, 40}, {40, 1}, {5, 5}, {20, 4}, {59, 24}, {80, 15}, {81, 25}, {200, 60}, {400, 100}}
@@ -124,7 +123,7 @@ func TestEveryScreenFits(t *testing.T) {
 	}
 }
 
-// Keys, sizes and losses of the relay in any order never break the screens.
+// Random keys, resizes and disconnections never cause a panic or an oversized view.
 func TestRandomInput(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(8) {
@@ -152,7 +151,7 @@ func TestRandomInput(t *testing.T) {
 	}
 }
 
-// FuzzResize is one screen at any size, with a name of any kind.
+// FuzzResize checks that a screen fits any window size with any host name.
 func FuzzResize(f *testing.F) {
 	for i, s := range hostile {
 		f.Add(uint8(i), uint16(80+i), uint16(24), s)
@@ -182,7 +181,7 @@ func TestSmallWindowScrolls(t *testing.T) {
 	}
 }
 
-// A form that is higher than the window follows the focus.
+// A form that is taller than the window scrolls to the focused field.
 func TestLongFormFollowsTheFocus(t *testing.T) {
 	t.Parallel()
 	d := dialog{title: "Set?", lines: []string{"about"}, needsReason: true}

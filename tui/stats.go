@@ -21,7 +21,7 @@ import (
 type statsPeriod struct {
 	name         string
 	length, step time.Duration
-	layout       string // of the times on the axis
+	layout       string // time format for the axis
 }
 
 var statsPeriods = []statsPeriod{
@@ -68,7 +68,7 @@ var statsSeries = []struct {
 	name   string
 	value  func(store.Stats) int64
 	format func(int64) string
-	gauge  bool // its figure is the peak, not the sum
+	gauge  bool // display the peak instead of the sum
 }{
 	{"accepted", func(s store.Stats) int64 { return s.Accepted }, shortCount, false},
 	{"acked", func(s store.Stats) int64 { return s.Acked }, shortCount, false},
@@ -179,7 +179,7 @@ func barChart(values []int64, height, repeat int) []string {
 
 // timeAxis draws a line that marks the columns with downtime, and the times below it.
 func timeAxis(columns []relay.StatsBucket, repeat int, layout string) []string {
-	const labelCells = 10 // from one label to the next, at least
+	const labelCells = 10 // minimum distance between labels
 	var axis, times string
 	for i, b := range columns {
 		mark := "─"

@@ -11,8 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// Why something was not done is in sight at 80×24, before ids and numbers, and
-// stays there while the operator looks around.
+// The reason for a failure comes before IDs and counts, so that it is visible at 80×24. It
+// stays while the operator moves the selection.
 func TestErrorStaysInStatusLine(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -28,8 +28,8 @@ func TestErrorStaysInStatusLine(t *testing.T) {
 	s.press("j").lacks("held 1 item")
 }
 
-// While the relay is gone nothing can be confirmed: the dialog says so and keeps
-// what was typed, and does it when the relay is back.
+// While the relay is unreachable, a dialog refuses confirmation but keeps its input. It can
+// be confirmed after reconnection.
 func TestDialogWaitsForTheRelay(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -57,8 +57,8 @@ func TestDialogWaitsForTheRelay(t *testing.T) {
 	}
 }
 
-// What failed because the relay went away is said to be not done where that is
-// known, and is not said any more when the relay is back.
+// A write that never reached the relay is reported as having changed nothing. The message
+// clears on reconnection.
 func TestDisconnectDuringWrite(t *testing.T) {
 	t.Parallel()
 	for _, way := range [][]string{{"2", "enter", "h", "o", "enter", "y"}, {"6", "j", "j", "x", "y"}} {
@@ -71,17 +71,17 @@ func TestDisconnectDuringWrite(t *testing.T) {
 	}
 }
 
-// A filter changes a list on enter, takes as much as the Service takes, says what
-// was not found, and one that is refused is undone.
+// A filter applies on enter and is limited to maxFilterBytes. An empty result names the
+// filter, and a rejected filter is undone.
 func TestFilters(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name     string
 		at       int
 		open     []string
-		good     string // a filter that finds something
-		none     string // one that finds nothing
-		bad, why string // one that is refused
+		good     string // a filter with matches
+		none     string // a filter without matches
+		bad, why string // a rejected filter and its error
 	}{
 		{"queues", atQueues, nil, "build", "no-such", "", ""},
 		{"items", atQueues, []string{"enter"}, "receipt", "no-such", "from:nobody", "no host matches nobody"},
@@ -96,7 +96,7 @@ func TestFilters(t *testing.T) {
 		s := newDriver(t, newFullService()).showTab(tt.at).press(tt.open...)
 		before := strings.Split(s.view(), "\n")
 		s.press("/").types(tt.good)
-		for i, l := range strings.Split(s.view(), "\n")[6:20] { // a line below the filter's
+		for i, l := range strings.Split(s.view(), "\n")[6:20] { // the filter line moves the rows down by one
 			if len(before) > i+5 && strings.TrimSpace(before[i+5]) != strings.TrimSpace(l) {
 				t.Errorf("%s: got %q while the filter is typed; want %q", tt.name, l, before[i+5])
 				break
@@ -136,7 +136,7 @@ func (m listScreen[T]) innermostFilter() string {
 	return m.list.filter.Text
 }
 
-// A name is a name, whatever it says of its host.
+// A host whose name contains "(gone)" must not be displayed as revoked.
 func TestHostNameDoesNotAffectState(t *testing.T) {
 	t.Parallel()
 	f := newFullService("(gone) alpha", "beta")
@@ -150,7 +150,7 @@ func TestHostNameDoesNotAffectState(t *testing.T) {
 	}
 }
 
-// Alarms are told whole, with the commands in them.
+// Long alarms are wrapped, so that the commands in them stay visible.
 func TestAlarmsAreNotTruncated(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -164,7 +164,7 @@ func TestAlarmsAreNotTruncated(t *testing.T) {
 	}
 }
 
-// A refusal that was dismissed is said to be.
+// A dismissed refusal is labelled as such and cannot be dismissed again.
 func TestDismissedRefusal(t *testing.T) {
 	t.Parallel()
 	s := newDriver(t, newFullService()).showTab(atQuarantine).press("G", "enter").sees("refused push").lacks("state")
@@ -174,7 +174,7 @@ func TestDismissedRefusal(t *testing.T) {
 	}
 }
 
-// A backup that was found bad shows it in the list, and no way to restore it.
+// An invalid backup is flagged in the list and has no restore command.
 func TestInvalidBackupIsFlagged(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
@@ -183,7 +183,7 @@ func TestInvalidBackupIsFlagged(t *testing.T) {
 	s.press("t").sees("INVALID: failed a check").lacks("agentmbx relay restore")
 }
 
-// Lists say what is empty about them.
+// Each empty list has its own message.
 func TestEmptyStates(t *testing.T) {
 	t.Parallel()
 	s := newDriver(t, newEmptyService())

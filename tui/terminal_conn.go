@@ -9,28 +9,27 @@ import (
 	"time"
 )
 
-// terminalConn is the way to a terminal and back. It says when the terminal is gone. One
-// that is there and takes no bytes keeps the program from reading keys: then the
-// line reads them itself, for ctrl+c, and drops the others: what is typed on a
-// screen that stands still is not done.
+// terminalConn wraps a terminal's input and output to detect when it closes or stalls. A
+// blocked write stops Bubble Tea from reading keys, so terminalConn then reads them itself
+// to catch ctrl+c. It drops other keys, so that typing at a frozen screen has no effect.
 type terminalConn struct {
-	onLost      func() // the terminal is gone
-	onInterrupt func() // ctrl+c was pressed on a terminal that takes no bytes
+	onLost      func() // called when a read or write fails
+	onInterrupt func() // called for ctrl+c while output is stalled
 	in          io.Reader
 
-	mu       sync.Mutex   // each write is a whole one, also beside others
-	writes   atomic.Int64 // that began
-	writing  atomic.Bool  // the last one has not ended
-	draining atomic.Bool  // keys are read here
+	mu       sync.Mutex   // serialises writes
+	writes   atomic.Int64 // number of writes started
+	writing  atomic.Bool  // a write is in progress
+	draining atomic.Bool  // drainInput is running
 }
 
-// stallTimeout is how long a write takes at least on a terminal that takes no bytes.
+// stallTimeout is how long a write must block before the terminal counts as stalled.
 const stallTimeout = 500 * time.Millisecond
 
-// ctrlC is the key in raw mode.
+// ctrlC is the byte that ctrl+c sends in raw mode.
 const ctrlC = '\x03'
 
-// read takes keys, for the program or here.
+// read reads from r, and watches for a closed terminal and for ctrl+c during a stall.
 func (l *terminalConn) read(r io.Reader, p []byte) (int, error) {
 	n, err := r.Read(p)
 	if err != nil {
@@ -56,7 +55,7 @@ func (l *terminalConn) write(w io.Writer, p []byte) (int, error) {
 	return n, err
 }
 
-// callIfStalled calls f when the write that is under way is so a while later, too.
+// callIfStalled calls f if the current write is still blocked after stallTimeout.
 func (l *terminalConn) callIfStalled(f func()) {
 	n := l.writes.Load()
 	time.AfterFunc(stallTimeout, func() {
@@ -66,7 +65,7 @@ func (l *terminalConn) callIfStalled(f func()) {
 	})
 }
 
-// drainInput waits for ctrl+c as long as the terminal takes no bytes.
+// drainInput discards input while a write is blocked, and calls onInterrupt on ctrl+c.
 func (l *terminalConn) drainInput() {
 	if !l.draining.CompareAndSwap(false, true) {
 		return
@@ -84,7 +83,8 @@ func (l *terminalConn) drainInput() {
 	}
 }
 
-// wrapInput is what keys come from. A terminal stays one for bubbletea.
+// wrapInput routes reads through l. A file keeps its descriptor, so that Bubble Tea still
+// recognises it as a terminal.
 func (l *terminalConn) wrapInput(r io.Reader) io.Reader {
 	if f, ok := r.(*os.File); ok {
 		return &terminalFile{f, l}

@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// What was cleaned is obeyed by no terminal, and cleaning it again changes nothing.
+// Sanitised text is printable, and sanitising it again changes nothing.
 func FuzzSanitise(f *testing.F) {
 	for _, s := range hostile {
 		f.Add(s, 10)
@@ -50,7 +50,7 @@ func FuzzSanitise(f *testing.F) {
 	})
 }
 
-// wcwidth is how many cells a text takes on a terminal that adds up its characters.
+// wcwidth returns the width of s on a terminal that adds up the widths of its runes.
 func wcwidth(s string) (n int) {
 	for _, r := range widget.StripStyles(s) {
 		if unicode.In(r, unicode.Mn, unicode.Me) {

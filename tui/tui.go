@@ -56,35 +56,35 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-// Options are what a terminal is made of.
+// Options configures Run and Once.
 type Options struct {
 	Service  admin.Service
-	Actor    string               // who acts, for the relay log
-	Where    string               // the store's folder or the relay's URL, shown
-	StoreDir string               // for the commands that a screen tells to run; "" for a relay elsewhere
-	ReadOnly bool                 // shown, and keys that change something are off; the Service enforces it
-	Refresh  time.Duration        // how often the screen asks anew; 0 means DefaultRefresh
-	Gone     func(err error) bool // err says that there is no relay to answer; nil: none does
-	Unsent   func(err error) bool // err says that a call reached no relay: nothing was done; nil: none does
-	Colour   bool                 // the terminal's own sixteen
-	ASCII    bool                 // the terminal shows no UTF-8
+	Actor    string               // the operator's name, for the relay log
+	Where    string               // the store's folder or the relay's URL, for display
+	StoreDir string               // used in suggested commands; "" for a remote relay
+	ReadOnly bool                 // disables keys that write; only the Service enforces access
+	Refresh  time.Duration        // reload interval; 0 means DefaultRefresh
+	Gone     func(err error) bool // reports whether err means that the relay is unreachable; may be nil
+	Unsent   func(err error) bool // reports whether the failed call never reached the relay; may be nil
+	Colour   bool                 // use the terminal's 16-colour palette
+	ASCII    bool                 // draw with ASCII characters only
 	In       io.Reader
 	Out      io.Writer
 	Now      func() time.Time // nil means time.Now
 
-	screens         []screenSpec   // nil means registeredScreens()
-	copyToClipboard func(s string) // puts a text on the terminal's clipboard
+	screens         []screenSpec // nil means registeredScreens()
+	copyToClipboard func(s string)
 	schedule        func(time.Duration, func(time.Time) tea.Msg) tea.Cmd
 }
 
-// How often the screens ask anew.
+// The default value and the limits of Options.Refresh.
 const (
 	DefaultRefresh = 2 * time.Second
 	MinRefresh     = 200 * time.Millisecond
 	MaxRefresh     = time.Hour
 )
 
-// withDefaults fills in what was left out.
+// withDefaults fills in unset options and clamps Refresh.
 func (o Options) withDefaults() Options {
 	if o.Now == nil {
 		o.Now = time.Now
@@ -102,8 +102,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// onceLines is how many lines a screen takes of a snapshot at most, onceLoads how
-// often it may ask for them.
+// Once draws at most onceLines lines and runs at most onceLoads loads for each screen.
 const (
 	onceLines = 40
 	onceLoads = 4
@@ -123,13 +122,13 @@ func Once(ctx context.Context, o Options, w int) (string, error) {
 		if err != nil {
 			return b.String(), fmt.Errorf("%s: %w", t.title(), err)
 		}
-		if first, ok := s.(detailScreen[admin.Overview]); ok { // the screens after it learn from it
+		if first, ok := s.(detailScreen[admin.Overview]); ok { // later screens depend on the status
 			m, _ = m.recordStatus(first.value.Status)
 		}
 		fmt.Fprintf(&b, "== %d %s ==\n", i+1, t.title())
 		lines := strings.Split(clipView(s.view(m.w, onceLines), m.w, onceLines), "\n")
 		for j := range lines {
-			if rest, chosen := strings.CutPrefix(lines[j], "▸"); chosen { // nobody chooses here
+			if rest, chosen := strings.CutPrefix(lines[j], "▸"); chosen { // a snapshot has no selection
 				lines[j] = " " + rest
 			}
 			lines[j] = strings.TrimRight(lines[j], " ")
@@ -139,7 +138,7 @@ func Once(ctx context.Context, o Options, w int) (string, error) {
 	return m.encodeForTerminal(strings.TrimRight(b.String(), "\n") + "\n"), nil
 }
 
-// loadOnce has a screen load until it asks for no more.
+// loadOnce loads a screen synchronously until it needs no more data, at most onceLoads times.
 func loadOnce(ctx context.Context, s screen) (screen, error) {
 	for range onceLoads {
 		if err := ctx.Err(); err != nil {

@@ -13,9 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// Screens that are left open under write load keep no reader that pins the
-// write-ahead log: over 500 refreshes it is folded back each time, and does not
-// grow.
+// Open screens must not keep a read transaction, which would stop checkpoints and let the
+// WAL grow under write load.
 func TestOpenScreensDoNotPinWAL(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)
@@ -25,7 +24,7 @@ func TestOpenScreensDoNotPinWAL(t *testing.T) {
 	}
 	d := pane{env: env{svc: r.local, actor: "cli:test", storeDir: r.dir}}
 	screens := []screen{newOverview(d), newQueues(d), newEnrolments(d), newQuarantine(d), newBackups(d), newJobs(d), newLog(d)}
-	// The items of a queue and one host are open, too.
+	// Also open a queue's items and a host's details.
 	for _, open := range []screen{newQueues(d), newEnrolments(d)} {
 		open, _ = open.update(open.load()())
 		open, _ = open.update(tea.KeyMsg{Type: tea.KeyEnter})
@@ -72,7 +71,7 @@ func TestOpenScreensDoNotPinWAL(t *testing.T) {
 		}
 		worst = max(worst, z.Log)
 	}
-	// A pinned log holds all that was written since.
+	// A pinned WAL would hold everything that was written.
 	t.Logf("at worst the log held %d of %d bytes written", worst, written.Load())
 	if all := written.Load(); worst > all/2 {
 		t.Errorf("the log grew to %d of %d bytes written: a reader pins it", worst, all)

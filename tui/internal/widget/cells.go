@@ -8,13 +8,14 @@ import (
 	"github.com/charmbracelet/x/ansi"
 )
 
-// Terminals do not agree on how many cells a text takes: some draw characters that
-// belong together as one, others add up what each of them takes alone. The larger
-// of both is counted, so that no line is longer than there is room for on either.
+// Terminals disagree about the width of text. Some draw a grapheme cluster as one
+// character, and others add up the widths of its runes. This file uses the larger result,
+// so that a line fits on both kinds.
 
-// Width is how many cells a cleaned or drawn text takes at most.
+// Width returns the maximum number of cells that s occupies. s must be sanitised and may
+// contain styles.
 func Width(s string) int {
-	if IsPlainASCII(s) { // nearly all that is drawn, and many times faster
+	if IsPlainASCII(s) { // fast path for the common case
 		return len(s)
 	}
 	n := 0
@@ -25,29 +26,28 @@ func Width(s string) int {
 	return n
 }
 
-// truncateCells is as much of a text as w cells hold, with all of its colours.
+// truncateCells cuts s to w cells but keeps all of its style sequences.
 func truncateCells(s string, w int) string {
 	var b strings.Builder
 	for s != "" {
 		c, n := firstCluster(s)
 		s = s[len(c):]
 		if n > w {
-			w = -1 // nothing that takes room comes after
+			w = -1 // keep only style sequences from here on
 		}
 		if w -= n; w >= 0 || c[0] == '\x1b' {
 			b.WriteString(c)
 		}
-		if w < 0 && strings.IndexByte(s, '\x1b') < 0 { // the rest of a long text
+		if w < 0 && strings.IndexByte(s, '\x1b') < 0 { // no style sequences remain
 			break
 		}
 	}
 	return b.String()
 }
 
-// firstCluster is what a cleaned or drawn text begins with, a colour or what belongs
-// together, and how many cells that takes at most.
+// firstCluster returns the first style sequence or grapheme cluster of s, and its maximum width.
 func firstCluster(s string) (string, int) {
-	if s[0] == '\x1b' { // a colour: there are no other codes
+	if s[0] == '\x1b' { // the only escape sequences in sanitised text are styles
 		if at := strings.IndexByte(s, 'm'); at > 0 {
 			return s[:at+1], 0
 		}
@@ -60,8 +60,8 @@ func firstCluster(s string) (string, int) {
 	return c, max(w, sumRuneWidths(c))
 }
 
-// sumRuneWidths is how many cells the characters of a text take when each is drawn by
-// itself. Only marks that stand over or under others take none.
+// sumRuneWidths returns the width of s if each rune is drawn separately. Only combining
+// marks have no width.
 func sumRuneWidths(s string) (n int) {
 	for _, r := range s {
 		if !unicode.In(r, unicode.Mn, unicode.Me) {

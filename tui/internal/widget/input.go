@@ -19,7 +19,7 @@ type LineInput struct {
 // free of control and invisible characters.
 func (in LineInput) Edit(msg tea.KeyMsg, limit int) LineInput {
 	m := textinput.New()
-	m.KeyMap.Paste.SetEnabled(false)             // runs xclip, pbpaste and similar programs
+	m.KeyMap.Paste.SetEnabled(false)             // would run xclip, pbpaste or a similar program
 	m.KeyMap.DeleteWordForward.SetEnabled(false) // panics before the last character in bubbles 1.0.0
 	m.Cursor.SetMode(cursor.CursorStatic)
 	m.Focus()

@@ -5,8 +5,8 @@ import "strings"
 // Bars holds the block characters of a chart, lowest first.
 const Bars = "▁▂▃▄▅▆▇█"
 
-// Sparkline draws the last w of values as columns, the highest as high as it goes. A
-// value above zero always shows.
+// Sparkline draws the last w values as bars, scaled to the largest. A positive value is
+// always visible.
 func Sparkline(values []int64, w int) string {
 	if w <= 0 {
 		return ""

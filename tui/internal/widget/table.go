@@ -13,43 +13,43 @@ import (
 // Column is one column of a table.
 type Column struct {
 	Title      string
-	Width      int // in cells; 0 takes what is left, of one column only
+	Width      int // in cells; at most one column may use 0 to fill the remaining width
 	AlignRight bool
 	IsName     bool // holds names: long ones are shortened so that they stay distinct
-	KeepEnd    bool // cut at its beginning: its end tells it from others
-	Drop       int  // in a narrow window the highest drop goes first; 0 is narrowed instead
+	KeepEnd    bool // truncate on the left, because values differ at the end
+	Drop       int  // the highest Drop is hidden first in a narrow window; 0 shrinks instead
 }
 
-// Row is one row. Its id, never its place, is what a selection means.
+// Row is one row of a table. The selection refers to its ID, not its position.
 type Row struct {
 	ID     string
-	Cells  []string // cleaned by the table
-	Alarm  bool     // drawn as an alarm, with a ! before it; the cells say why, too
+	Cells  []string // the table sanitises them
+	Alarm  bool     // adds the alarm style and a "!" prefix; a cell should give the reason
 	Faint  bool
-	Marked bool // with a * before it
+	Marked bool // adds a "*" prefix
 }
 
-// Table is a list with a selection that follows its row when rows move. When the
-// selected row is gone the one that took its place is selected.
+// Table is a list of rows whose selection follows the selected row when rows move. If that
+// row is removed, the row now at its position is selected.
 type Table struct {
 	Theme        *Theme
 	Columns      []Column
 	Rows         []Row
-	Selected     string // id
-	Top          int    // first row shown
-	HasMore      bool   // there are more rows than these: the last line says so
-	MinFlexWidth int    // the least cells of the column that takes what is left; 0 means minFlex
-	NoSelection  bool   // nothing is selected: it is only looked at
+	Selected     string // ID of the selected row
+	Top          int    // index of the first visible row
+	HasMore      bool   // more rows exist; the footer shows a "+"
+	MinFlexWidth int    // minimum width of the flexible column; 0 means minFlex
+	NoSelection  bool   // display only, without a selection
 }
 
 const (
 	tableGap  = 2  // cells between columns
-	tableMark = 3  // cells before the first: what is selected, marked, alarming
-	minName   = 18 // the same for a column of names
-	minFlex   = 8  // cells of the column that takes what is left, before others go
+	tableMark = 3  // cells for the selection, mark and alarm prefixes
+	minName   = 18 // minFlex for a column of names
+	minFlex   = 8  // columns are dropped to keep the flexible one this wide
 )
 
-// WithRows replaces the rows and keeps the selection on its id.
+// WithRows replaces the rows and keeps the same ID selected, if it still exists.
 func (t Table) WithRows(rows []Row) Table {
 	at := t.SelectedIndex()
 	t.Rows = rows
@@ -102,15 +102,14 @@ func (t Table) WantsMore(msg tea.KeyMsg) bool {
 	return key.Matches(msg, KeyDown, KeyPageDown, keyBottom) && t.SelectedIndex() == len(t.Rows)-1
 }
 
-// KeepVisible is the first of n rows that are shown, page of them, so that at is among
-// them: as near to top as may be.
+// KeepVisible returns the scroll offset closest to top that shows row at, given n rows of
+// which page are visible.
 func KeepVisible(top, at, n, page int) int {
 	top = min(top, at, n-page)
 	return max(0, top, at-page+1)
 }
 
-// View draws heading and rows into w columns and h lines; empty is said where
-// there is no row.
+// View draws the table in w columns and h lines. If there are no rows, it displays empty.
 func (t Table) View(w, h int, empty string) string {
 	columns, widths := t.layout(w)
 	cells := make([]string, len(t.Columns))
@@ -138,7 +137,7 @@ func (t Table) View(w, h int, empty string) string {
 	return Block(lines, w, h)
 }
 
-// VisibleRange is which rows a view of h lines shows, and whether a last line says so.
+// VisibleRange returns the range of rows that fit in h lines, and whether a footer is shown.
 func (t Table) VisibleRange(h int) (top, end int, foot bool) {
 	page := max(1, h-1)
 	if foot = (t.HasMore || len(t.Rows) > page) && !t.NoSelection; foot {
@@ -260,7 +259,7 @@ func (t Table) toNarrow(columns, widths []int) int {
 	return -1
 }
 
-// dropColumn leaves the column out that goes first.
+// dropColumn removes the column with the highest Drop. ok is false if none can be dropped.
 func (t Table) dropColumn(columns []int) (rest []int, ok bool) {
 	first := -1
 	for i, c := range columns {

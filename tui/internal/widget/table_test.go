@@ -21,8 +21,7 @@ func namedRows(ids ...string) (rows []Row) {
 	return rows
 }
 
-// The selection is an id: it follows its row, and goes to the one that took its
-// place when it is gone.
+// If the selected row is removed, the row now at its position is selected.
 func TestSelectionFollowsItsRow(t *testing.T) {
 	t.Parallel()
 	tab := tableOf("a", "b", "c")
@@ -62,7 +61,7 @@ func TestTableKeys(t *testing.T) {
 	if _, handled := tab.Move(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune("z")}, 10); handled {
 		t.Error("z: got it handled")
 	}
-	// Moving up goes up in the window before the window moves.
+	// The selection moves up within the visible rows before the table scrolls.
 	tab, _ = tab.Move(keyNamed("G"), 10)
 	tab, _ = tab.Move(keyNamed("k"), 10)
 	if view := tab.View(20, 12, ""); !strings.Contains(view, "row 99") {
@@ -70,8 +69,8 @@ func TestTableKeys(t *testing.T) {
 	}
 }
 
-// Columns go in the order of their drop when the width does not do; the one that
-// takes what is left, and those without a drop, stay.
+// A narrow table drops the column with the highest Drop first. Columns without a Drop are
+// kept as long as possible.
 func TestColumnsDrop(t *testing.T) {
 	t.Parallel()
 	tab := Table{Columns: []Column{{Title: "A", Width: 10}, {Title: "B"}, {Title: "C", Width: 10, Drop: 1}, {Title: "D", Width: 10, Drop: 2}}}

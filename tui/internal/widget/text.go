@@ -11,15 +11,15 @@ import (
 	"unicode/utf8"
 )
 
-// Sanitise makes text from outside safe to show on one line: escape codes, control
-// characters, marks of direction and bytes that are no text are shown as what
-// they are, not obeyed.
+// Sanitise makes untrusted text safe to display on one line. It replaces control
+// characters, bidirectional marks, invisible characters and invalid UTF-8 with visible
+// escapes.
 func Sanitise(s string) string {
 	if IsPlainASCII(s) {
 		return s
 	}
 	var b strings.Builder
-	marks := 0 // that stand on the character before
+	marks := 0 // consecutive combining marks so far
 	for i, n := 0, 0; i < len(s); i += n {
 		var r rune
 		r, n = utf8.DecodeRuneInString(s[i:])
@@ -41,11 +41,11 @@ func Sanitise(s string) string {
 	return b.String()
 }
 
-// maxMarks is how many marks may be stacked on one character: more are no
-// writing, and reach into the lines above and below.
+// maxMarks limits the combining marks on one character. Taller stacks are not real text,
+// and overlap the neighbouring lines.
 const maxMarks = 3
 
-// IsPlainASCII reports whether a text is printable ASCII, as most are.
+// IsPlainASCII reports whether s contains only printable ASCII.
 func IsPlainASCII(s string) bool {
 	for i := range len(s) {
 		if s[i] < ' ' || s[i] > '~' {
@@ -55,19 +55,19 @@ func IsPlainASCII(s string) bool {
 	return true
 }
 
-// isInvisible finds what counts as a letter or a mark and shows nothing, or joins
-// characters to one whose width terminals do not agree on.
+// isInvisible reports whether r counts as printable but draws nothing, or forms clusters
+// whose width differs between terminals.
 func isInvisible(r rune) bool {
 	switch r {
 	case 0x034f, 0x115f, 0x1160, 0x17b4, 0x17b5, 0x2800, 0x3164, 0xffa0, 0xfffd:
 		return true
 	}
-	switch { // letters that join what follows
+	switch { // letters that attach to the next character
 	case r == 0x0d4e, r == 0x111c2, r == 0x111c3, r == 0x1193f, r == 0x11941, r == 0x11a3a, 0x11a84 <= r && r <= 0x11a89, r == 0x11d46, r == 0x11f02:
 		return true
 	}
-	return 0xfe00 <= r && r <= 0xfe0f || 0xe0100 <= r && r <= 0xe01ef || // choosers of a variant
-		0x1f3fb <= r && r <= 0x1f3ff || 0x1f1e6 <= r && r <= 0x1f1ff // tones of skin, halves of flags
+	return 0xfe00 <= r && r <= 0xfe0f || 0xe0100 <= r && r <= 0xe01ef || // variation selectors
+		0x1f3fb <= r && r <= 0x1f3ff || 0x1f1e6 <= r && r <= 0x1f1ff // skin tones, regional indicators (flags)
 }
 
 func escapeRune(r rune) string {
@@ -80,7 +80,7 @@ func escapeRune(r rune) string {
 	return fmt.Sprintf(`\U%08x`, r)
 }
 
-// Fit cleans, cuts (with …) or pads s to w cells, wide characters counted as two.
+// Fit sanitises s and truncates or pads it to exactly w cells.
 func Fit(s string, w int) string {
 	s = Truncate(s, w)
 	return s + strings.Repeat(" ", max(0, w-Width(s)))
@@ -92,12 +92,12 @@ func FitRight(s string, w int) string {
 	return strings.Repeat(" ", max(0, w-Width(s))) + s
 }
 
-// Truncate cleans and cuts s (with …) to at most w cells.
+// Truncate sanitises s and cuts it to at most w cells, marking a cut with an ellipsis.
 func Truncate(s string, w int) string {
 	if w <= 0 {
 		return ""
 	}
-	if len(s) > 8*w+64 { // no more than can be shown is looked at; a cut in the middle of a character shows as …
+	if len(s) > 8*w+64 { // bound the work for long input; the ellipsis replaces a split character
 		s = s[:8*w+64]
 	}
 	if IsPlainASCII(s) {
@@ -113,7 +113,7 @@ func Truncate(s string, w int) string {
 	return truncateCells(s, w-1) + "…"
 }
 
-// truncateLeft cleans and cuts s at its beginning (with …) to at most w cells.
+// truncateLeft is like Truncate, but removes the start of s.
 func truncateLeft(s string, w int) string {
 	s = Sanitise(s)
 	if Width(s) <= w {
@@ -126,7 +126,7 @@ func truncateLeft(s string, w int) string {
 	return Truncate("…"+s, w)
 }
 
-// TruncateStyled cuts a line that was drawn, with its colours, to w cells.
+// TruncateStyled cuts an already styled line to w cells and preserves its styles.
 func TruncateStyled(s string, w int) string {
 	if Width(s) <= w {
 		return s
@@ -134,7 +134,7 @@ func TruncateStyled(s string, w int) string {
 	return truncateCells(s, max(0, w))
 }
 
-// Wrap cleans s and breaks it into lines of at most w cells, at most h of them.
+// Wrap sanitises s and breaks it into at most h lines of at most w cells.
 func Wrap(s string, w, h int) []string {
 	if w <= 0 || h <= 0 {
 		return nil
@@ -143,7 +143,7 @@ func Wrap(s string, w, h int) []string {
 	var lines []string
 	for s != "" && len(lines) < h {
 		line := truncateCells(s, w)
-		if line == "" { // a wide character in one column
+		if line == "" { // a wide character does not fit in w
 			return append(lines, "…")
 		}
 		if at := strings.LastIndexByte(line, ' '); at > w/2 && len(line) < len(s) && s[len(line)] != ' ' {
@@ -172,7 +172,7 @@ func WrapStyled(s string, w, h int) []string {
 	return lines
 }
 
-// Block makes lines exactly h lines of at most w cells.
+// Block pads or cuts lines to exactly h lines of at most w cells, and joins them.
 func Block(lines []string, w, h int) string {
 	if h <= 0 {
 		return ""
@@ -186,7 +186,7 @@ func Block(lines []string, w, h int) string {
 	return strings.Join(out, "\n")
 }
 
-// Overlay draws a box over the middle of what was drawn into w columns and h lines.
+// Overlay draws box centred over base, which is w columns wide and h lines high.
 func Overlay(base, box string, w, h int) string {
 	lines := strings.Split(base, "\n")
 	for len(lines) < h {
@@ -202,7 +202,7 @@ func Overlay(base, box string, w, h int) string {
 	return strings.Join(lines[:h], "\n")
 }
 
-// ToASCII replaces what a terminal without UTF-8 cannot show, cell by cell.
+// ToASCII replaces non-ASCII characters with ASCII of the same width.
 func ToASCII(s string) string {
 	if !strings.ContainsFunc(s, func(r rune) bool { return r > '~' }) {
 		return s

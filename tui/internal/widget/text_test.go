@@ -33,7 +33,7 @@ func TestSanitise(t *testing.T) {
 	}
 }
 
-// A text takes the most cells that a terminal may draw it in.
+// Width returns the largest width that any terminal might use.
 func TestWidth(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

@@ -2,9 +2,9 @@ package widget
 
 import "strings"
 
-// Theme says how things are drawn. A nil one draws plain text: what is drawn says
-// without colour all that it says with it. The colours are the terminal's own
-// sixteen, and nothing asks it for its background.
+// Theme styles text. A nil Theme produces plain text, so colour must never be the only way
+// to convey something. It uses the terminal's 16-colour palette and never queries the
+// background colour.
 type Theme struct{}
 
 func (l *Theme) applyStyle(code, s string) string {
@@ -41,7 +41,7 @@ func (l *Theme) Selected(s string) string { return l.applyStyle("7", s) }
 // Chart makes s cyan.
 func (l *Theme) Chart(s string) string { return l.applyStyle("36", s) }
 
-// GreyOut draws all of a view anew as something old.
+// GreyOut restyles a whole view as faint text, to show that it is out of date.
 func (l *Theme) GreyOut(view string) string {
 	lines := strings.Split(view, "\n")
 	for i, s := range lines {

@@ -44,7 +44,7 @@ func ScrolledView(l *Theme, lines []string, top, w, h int) string {
 	if len(lines) <= h || h < 2 {
 		return Block(lines, w, h)
 	}
-	v := NewViewport(lines, top, 0, h) // width 0: Block cuts the lines, with safer widths
+	v := NewViewport(lines, top, 0, h) // width 0 leaves truncation to Block, which measures more safely
 	visible := strings.Split(v.View(), "\n")
 	for i := range visible {
 		visible[i] = strings.TrimRight(visible[i], " ")
