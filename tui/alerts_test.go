@@ -93,7 +93,7 @@ func TestResolveAlerts(t *testing.T) {
 	s.press("j", "a").sees("it will be sent automatically").press("s").sees("Send 1 alert again?", alertIDs+"8999").press("esc")
 	s.press("j", "s").sees("it is delivered: no action is needed")
 	if s.offers(keys.Resend) || s.press("k").offers(keys.Delivered) || !s.offers(keys.Resend) {
-		t.Error("got keys that do nothing here offered; want those of the state")
+		t.Error("the offered keys do not match the alert's state")
 	}
 }
 
@@ -143,7 +143,7 @@ func TestAlertDetailShowsFullText(t *testing.T) {
 	f.mu.Unlock()
 	s.advance(3*time.Second).press("g").sees("REMOVED").press("s", "y").assertCalls()
 	if s.offers(keys.Resend) {
-		t.Error("got an alert that is gone to be sent again")
+		t.Error("resend is offered for a removed alert")
 	}
 
 	f = newFullService()
@@ -187,7 +187,7 @@ func TestJourneyUnconfirmedAlert(t *testing.T) {
 	r.showTab(atQuarantine).press("esc").sees("alert", "needs-review").press("enter").sees("0 of 1 confirmed", "requested by cli:test")
 	pass()
 	if n := current.Load(); n != 1 {
-		t.Fatalf("got %d requests; want none without a person's word", n)
+		t.Fatalf("got %d requests; want 1 until the operator resends", n)
 	}
 	r.press("s", "y").sees("queued again 1 alert", "pending").advance(time.Minute) // wait out the channel's backoff
 	pass()
@@ -197,6 +197,6 @@ func TestJourneyUnconfirmedAlert(t *testing.T) {
 		t.Errorf("got %d requests; want it sent again once", n)
 	}
 	if log := r.lastLogEntry("resolve-delivery"); !strings.Contains(log, "cli:test") || !strings.Contains(log, "resend") {
-		t.Errorf("got %s; want who had it sent again", log)
+		t.Errorf("got %s; want the actor and the action", log)
 	}
 }

@@ -43,38 +43,38 @@ func TestGlobalKeys(t *testing.T) {
 	}
 	s.press("6", "enter").sees("[6 Jobs]", "Jobs › heartbeat")
 	if quits(s, keyNamed("q")) {
-		t.Error("q in an opened job: got the end; want back")
+		t.Error("q in an opened job: quit instead of going back")
 	}
 	s.lacks("Jobs › ")
 	for range 3 {
 		if quits(s, keyNamed("esc")) {
-			t.Fatal("esc: got the end")
+			t.Fatal("esc quit the program")
 		}
 	}
 	s.press("?").sees("Everywhere", "shift+tab")
 	if quits(s, keyNamed("q")) {
-		t.Error("q in the help: got the end; want back")
+		t.Error("q in the help: quit instead of going back")
 	}
 	s.lacks("Everywhere")
 	s.press("x")
 	if quits(s, keyNamed("q")) || s.screen().isTyping() {
-		t.Error("q in a dialog: want it closed, and no more")
+		t.Error("q in a dialog: want it closed without quitting")
 	}
 	s.press("7", "/")
 	if quits(s, keyNamed("q")) {
-		t.Error("q in a filter: got the end; want a letter")
+		t.Error("q in a filter: quit instead of typing q")
 	}
 	s.sees("/ q▏")
 	if !quits(s, tea.KeyMsg{Type: tea.KeyCtrlC}) {
-		t.Error("ctrl+c: want the end, always")
+		t.Error("ctrl+c: did not quit")
 	}
 	s.press("esc")
 	if !quits(s, keyNamed("q")) {
-		t.Error("q at the top: want the end")
+		t.Error("q at the top level: did not quit")
 	}
 	s.resize(10, 3)
 	if !quits(s, keyNamed("q")) || !quits(s, tea.KeyMsg{Type: tea.KeyCtrlC}) {
-		t.Error("q and ctrl+c in a small window: want the end")
+		t.Error("q and ctrl+c in a small window: did not quit")
 	}
 	s.press("x", "y")
 	s.resize(80, 24)
@@ -115,16 +115,16 @@ func TestDisconnectAndReconnect(t *testing.T) {
 	f.fail(nil)
 	s.app.now = s.now.Add(time.Minute)
 	if !s.app.refreshDue() {
-		t.Error("paused while the relay is gone: want it asked for all the same")
+		t.Error("paused and disconnected: want a refresh")
 	}
 	s.advance(time.Minute).lacks("relay gone").sees("PAUSED", "heartbeat")
 	s.app.now = s.now.Add(time.Minute)
 	if s.app.refreshDue() {
-		t.Error("paused while the relay is there: want nothing asked")
+		t.Error("paused and connected: want no refresh")
 	}
 	s.press("p")
 	if !s.app.refreshDue() {
-		t.Error("not paused any more: want it asked")
+		t.Error("resumed: want a refresh")
 	}
 }
 
@@ -177,7 +177,7 @@ func TestLoadsDoNotPileUp(t *testing.T) {
 	s.app = m
 	s.runCmd(first)
 	if d.logs != 2 {
-		t.Errorf("got %d loads; want the first, and one for all that came while it was in flight", d.logs)
+		t.Errorf("got %d loads; want the first and one queued reload", d.logs)
 	}
 	if s.app.tabs[atLog].loading || s.app.statusInFlight {
 		t.Error("got a load in flight; want none")
@@ -287,7 +287,7 @@ func TestLogLimitsLargeEntries(t *testing.T) {
 		s.advance(2 * time.Second)
 	}
 	if n := served() - before; n > 10*len(long) {
-		t.Errorf("got %d bytes of receipts while nothing was new; want a line each time", n)
+		t.Errorf("got %d bytes while nothing was new; want one entry per refresh", n)
 	}
 	for range 40 {
 		s.press("G")
@@ -301,12 +301,12 @@ func TestLogLimitsLargeEntries(t *testing.T) {
 		}
 	}
 	if got.reachedOldest || size < maxLogBytes || size > maxLogBytes+len(long) {
-		t.Errorf("got %d bytes, at the end %v; want about %d, and not", size, got.reachedOldest, maxLogBytes)
+		t.Errorf("got %d bytes, reachedOldest %v; want about %d and false", size, got.reachedOldest, maxLogBytes)
 	}
 	before = served()
 	s.press("G")
 	if n := served() - before; n > len(long) {
-		t.Errorf("got %d bytes more at the bound; want none asked for", n)
+		t.Errorf("got %d more bytes at the limit; want no further requests", n)
 	}
 }
 
@@ -348,7 +348,7 @@ func TestOnce(t *testing.T) {
 	o.ASCII, o.Where = true, "/data"
 	text, err = Once(t.Context(), o, 120)
 	if err != nil || !strings.HasPrefix(text, "agentmbx relay . /data . 2026-03-04 15:06:07Z\n") || strings.ContainsFunc(text, func(r rune) bool { return r > '~' }) || strings.Contains(text, "\n>") {
-		t.Errorf("in ASCII: got\n%s, %v; want where and when at its head, and nothing selected", text, err)
+		t.Errorf("in ASCII: got\n%s, %v; want the location and time in the header, and nothing selected", text, err)
 	}
 	o.Service = &fakeService{err: errDisconnected}
 	if _, err := Once(t.Context(), o, 120); !errors.Is(err, errDisconnected) {

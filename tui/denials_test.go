@@ -161,14 +161,14 @@ func TestJourneyDenyACredential(t *testing.T) {
 	r.showTab(atEnrolments).press("d").sees("no active denials").press("a", "enter").types("laptop-7").press("enter", "enter").types("it was stolen").press("enter", "y")
 	r.sees("client laptop-7", "it was stolen", "1d00h")
 	if _, err := r.authenticate(h); err == nil {
-		t.Error("got a hop of a denied host verified")
+		t.Error("a denied host was authenticated")
 	}
 	r.press("esc").sees("blocked").press("enter").sees("blocked as client laptop-7 until 2026-03-05 15:06:07Z", "client ID       laptop-7")
 	r.press("u").sees("client laptop-7").press("y").sees("live")
 	if _, err := r.authenticate(h); err != nil {
-		t.Errorf("got %v; want the host let in again", err)
+		t.Errorf("got %v; want the host authenticated again", err)
 	}
 	if log := r.lastLogEntry("deny"); !strings.Contains(log, "it was stolen") || !strings.Contains(log, "laptop-7") {
-		t.Errorf("got %s; want whom and why", log)
+		t.Errorf("got %s; want the client ID and the reason", log)
 	}
 }

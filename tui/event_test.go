@@ -163,6 +163,6 @@ func TestJourneyPoisonedEvent(t *testing.T) {
 	r.showTab(atQuarantine).sees("event", "no such sink").press("enter").sees(`"bytes": 7`).press("s", "y").sees("queued again 1 event").press("esc").sees("nothing needs attention")
 	r.showTab(atOverview).sees("1 to be projected")
 	if log := r.lastLogEntry("resolve-evidence"); !strings.Contains(log, "cli:test") || !strings.Contains(log, "requeue") {
-		t.Errorf("got %s; want who had it sent again", log)
+		t.Errorf("got %s; want the actor and the action", log)
 	}
 }

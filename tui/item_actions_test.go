@@ -27,7 +27,7 @@ func TestEveryWriteNeedsConfirmation(t *testing.T) {
 		{"release", atQuarantine, append(showHeldKeys, "l")},
 		{"discard", atQuarantine, append(showHeldKeys, "x")},
 		{"dismiss", atQuarantine, []string{"G", "d"}},
-		{"settle an alert", atQuarantine, []string{"a"}},
+		{"mark an alert delivered", atQuarantine, []string{"a"}},
 		{"send an alert again", atQuarantine, []string{"enter", "s"}},
 		{"discard an alert", atQuarantine, []string{"e", "j", "x"}},
 		{"test a channel", atQuarantine, []string{"e", "t"}},
@@ -49,7 +49,7 @@ func TestEveryWriteNeedsConfirmation(t *testing.T) {
 		// Digits do not switch tabs while a dialog is open.
 		s := newDriver(t, newFullService()).showTab(tt.at).press(tt.open...).press("1", "7")
 		if s.app.current != tt.at || !s.screen().isTyping() {
-			t.Errorf("%s: got another screen out of a dialog", tt.name)
+			t.Errorf("%s: a digit closed the dialog or switched tabs", tt.name)
 		}
 	}
 }
@@ -100,7 +100,7 @@ func TestHoldMany(t *testing.T) {
 	s.press("enter", "y").sees("enter a reason").types("loops").press("enter", "y")
 	s.assertCalls("hold 3 by cli:test: loops").sees("held 3 items").lacks("marked")
 	if n := len(s.fake().quarantine); n != 9 {
-		t.Errorf("got %d in quarantine; want the three and the six before", n)
+		t.Errorf("got %d in quarantine; want 3 new and 6 existing", n)
 	}
 }
 
@@ -171,7 +171,7 @@ func TestRevokeRequiresTypedName(t *testing.T) {
 		}
 	}
 	if h := hostNamed(3, "ann’s"); confirmWordFor(h) != h.Fingerprint {
-		t.Error("got a name to type that not every keyboard has")
+		t.Error("a non-ASCII name is used as the confirmation word")
 	}
 }
 
@@ -222,14 +222,14 @@ func TestRemovedItemOffersNoActions(t *testing.T) {
 	f := newFullService()
 	s := newDriver(t, f).showTab(atQueues).press("enter", "enter").sees("state           queued")
 	if !s.offers(keys.Hold) {
-		t.Error("got no way to hold it")
+		t.Error("hold is not offered for a queued item")
 	}
 	f.mu.Lock()
 	f.items = nil
 	f.mu.Unlock()
 	s.advance(3 * time.Second).sees("REMOVED").press("h").assertCalls()
 	if s.offers(keys.Hold) || s.screen().isTyping() {
-		t.Error("got a gone item to hold")
+		t.Error("hold is offered for a removed item")
 	}
 }
 
@@ -254,12 +254,12 @@ func TestCopyOnListsAndDetails(t *testing.T) {
 		{"an item", atQueues, []string{"enter", "enter"}, itemIDs + "0000"},
 		{"a host", atEnrolments, []string{"enter"}, hostNamed(1, "").Key.String()},
 		{"a held item", atQuarantine, showHeldKeys, itemIDs + "0009"},
-		{"an alert in doubt", atQuarantine, nil, alertIDs + "8998"},
+		{"an unconfirmed alert", atQuarantine, nil, alertIDs + "8998"},
 		{"an alert", atQuarantine, []string{"enter"}, alertIDs + "8998"},
 		{"one of all alerts", atQuarantine, []string{"e"}, alertIDs + "9000"},
 		{"a backup", atBackups, nil, "/data/backups/" + backupNamed(70)},
-		{"the way to restore it", atBackups, []string{"t"}, "agentmbx relay restore /data/backups/" + backupNamed(70) + " --store-dir /data"},
-		{"a bad one", atBackups, []string{"G", "k", "t"}, "/data/backups/" + backupNamed(65)},
+		{"a restore command", atBackups, []string{"t"}, "agentmbx relay restore /data/backups/" + backupNamed(70) + " --store-dir /data"},
+		{"an invalid backup", atBackups, []string{"G", "k", "t"}, "/data/backups/" + backupNamed(65)},
 	} {
 		got := ""
 		newDriver(t, newFullService(), copyTo(&got)).showTab(tt.at).press(tt.keys...).press("y")
@@ -280,13 +280,13 @@ func TestRestoreCommand(t *testing.T) {
 	}
 	seen := env{}
 	if got := seen.restoreCommand(e); got != e.Receipt.Restore {
-		t.Errorf("elsewhere: got %s; want %s", got, e.Receipt.Restore)
+		t.Errorf("remote relay: got %s; want %s", got, e.Receipt.Restore)
 	}
 	foreign := e
 	foreign.Ours = false
 	for _, bad := range []backup.Entry{fullBackups()[5], foreign} {
 		if text := newBackup(pane{}, bad).view(80, 40); strings.Contains(text, "agentmbx relay restore") || !strings.Contains(text, "Do not restore") {
-			t.Errorf("got\n%s\nwant no way to restore it", text)
+			t.Errorf("got\n%s\nwant no restore command", text)
 		}
 	}
 }
@@ -306,7 +306,7 @@ func TestBackupsTracksRunStartedElsewhere(t *testing.T) {
 	m, _ = m.update(tickMsg(clock))
 	m, cmd := m.update(response[backupsData]{value: backupsData{running: &run}})
 	if cmd == nil || !strings.Contains(m.view(80, 20), "backup: run 7 for 1m00s") || !strings.Contains(m.view(80, 20), "50% copy") {
-		t.Errorf("got\n%s\nwant the run at work", m.view(80, 20))
+		t.Errorf("got\n%s\nwant the run's progress", m.view(80, 20))
 	}
 	run.Outcome, run.Job, run.Result = "failed", admin.JobDrill, mustJSON(drillFixture(false))
 	m, _ = m.update(runMsg{run: run, id: 7})

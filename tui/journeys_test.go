@@ -25,12 +25,12 @@ func TestJourneyStuckQueue(t *testing.T) {
 	r.press("g", "enter").sees("stuck-host", "2 items", "▸", poison)
 	r.press("h").sees("Hold 1 item?", poison).types("stops the host").press("enter", "y").sees("held 1 item", "1 held").lacks(poison)
 	if log := r.lastLogEntry("hold"); !strings.Contains(log, "cli:test") || !strings.Contains(log, "stops the host") || !strings.Contains(log, poison) {
-		t.Errorf("got %s; want who held what, and why", log)
+		t.Errorf("got %s; want the actor, the item and the reason", log)
 	}
 
 	ids, last := r.pull(stuck, 0)
 	if len(ids) != 1 || ids[0] != next {
-		t.Fatalf("got %v; want only what is not held", ids)
+		t.Fatalf("got %v; want only the item that is not held", ids)
 	}
 	r.ack(stuck, last)
 
@@ -72,10 +72,10 @@ func TestJourneyRevoke(t *testing.T) {
 	r.press("enter").sees("does not expire", "never", "Accepts mail from any host", h.Pub().String())
 	r.press("x").types("it was stolen").press("enter").types("stolen-laptop").press("enter").sees("stolen-laptop", "revoked", "session         ended")
 	if _, err := r.authenticate(h); err == nil {
-		t.Error("got a hop of a revoked host verified")
+		t.Error("a revoked host was authenticated")
 	}
 	if log := r.lastLogEntry("revoke"); !strings.Contains(log, "it was stolen") {
-		t.Errorf("got %s; want why", log)
+		t.Errorf("got %s; want the reason", log)
 	}
 }
 
@@ -86,11 +86,11 @@ func TestJourneyBlock(t *testing.T) {
 	h := r.enrol("noisy")
 	r.showTab(atEnrolments).press("b", "enter").types("floods us").press("enter", "y").sees("blocked", "until 2026-03-05 15:06:07Z")
 	if _, err := r.authenticate(h); err == nil {
-		t.Error("got a hop of a blocked host verified")
+		t.Error("a blocked host was authenticated")
 	}
 	r.press("d").sees("floods us", h.Pub().Fingerprint(), "1d00h").press("u", "y").sees("no active denials")
 	if _, err := r.authenticate(h); err != nil {
-		t.Errorf("got %v; want the host let in again", err)
+		t.Errorf("got %v; want the host authenticated again", err)
 	}
 	r.press("esc").sees("live")
 }

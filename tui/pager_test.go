@@ -62,11 +62,11 @@ func TestSearchContinuesAcrossPages(t *testing.T) {
 		l, again = s.loadOnce(t, l)
 		turns++
 		if again && !strings.Contains(l.progressText(), strconv.Itoa(10*turns)+" rows scanned (esc stops)") {
-			t.Errorf("after %d turns: got %q; want how far it is", turns, l.progressText())
+			t.Errorf("after %d loads: got %q; want the progress", turns, l.progressText())
 		}
 	}
 	if want := []string{"row 0", "row 30", "row 60", "row 90"}; !slices.Equal(l.rows, want) || turns != 10 || l.scanned != 95 || l.progressText() != "" {
-		t.Errorf("got %v after %d turns, %d rows looked at, %q; want %v after 10, 95 looked at", l.rows, turns, l.scanned, l.progressText(), want)
+		t.Errorf("got %v after %d loads, %d rows scanned, %q; want %v after 10, 95 scanned", l.rows, turns, l.scanned, l.progressText(), want)
 	}
 	// A refresh makes at most maxRefreshCalls calls and keeps every row.
 	s.calls = 0
@@ -86,17 +86,17 @@ func TestSearchStops(t *testing.T) {
 		t.Fatalf("got %v, %q; want it stopped", verb, l.progressText())
 	}
 	if after, again := l.applyPage(inFlight().(pageMsg[string])); again || len(after.rows) != 1 || after.scanned != 10 {
-		t.Errorf("an answer after the stop: got %v; want it dropped", after.rows)
+		t.Errorf("a response after the stop: got %v; want it dropped", after.rows)
 	}
 	if _, verb := l.stopSearch(); verb {
-		t.Error("got it stopped twice")
+		t.Error("stopSearch succeeded twice")
 	}
 	l, wanted := l.requestMore()
 	if !wanted || !l.needsMore() {
-		t.Fatal("got no more; want the search to go on")
+		t.Fatal("requestMore did not resume the search")
 	}
 	if l, _ = s.loadOnce(t, l); l.scanned != 20 {
-		t.Errorf("got %d rows looked at; want it to go on where it was", l.scanned)
+		t.Errorf("got %d rows scanned; want the search to resume at its cursor", l.scanned)
 	}
 }
 
@@ -106,7 +106,7 @@ func TestStaleResponsesAreDropped(t *testing.T) {
 	old := l.load(s.fetch)
 	l = l.restart()
 	if got, again := l.applyPage(old().(pageMsg[string])); again || got.loaded || len(got.rows) > 0 {
-		t.Errorf("got %v; want the answer dropped", got.rows)
+		t.Errorf("got %v; want the response dropped", got.rows)
 	}
 }
 
@@ -130,7 +130,7 @@ func TestPagesAndRefresh(t *testing.T) {
 	turn := func() {
 		var again bool
 		if l, again = l.applyPage(l.load(big)().(pageMsg[string])); again {
-			t.Error("got it to go on; want it to wait")
+			t.Error("the pager loaded another page without a request")
 		}
 	}
 	for want := pageSize; want <= maxRows; want += pageSize {
@@ -146,7 +146,7 @@ func TestPagesAndRefresh(t *testing.T) {
 	s.calls = 0
 	turn()
 	if len(l.rows) != maxRows || s.calls != 1 || l.next != strconv.Itoa(maxRows) {
-		t.Errorf("refreshed: got %d rows by %d calls, next %s; want all of them by one", len(l.rows), s.calls, l.next)
+		t.Errorf("refreshed: got %d rows in %d calls, next %s; want all rows in one call", len(l.rows), s.calls, l.next)
 	}
 }
 
@@ -182,7 +182,7 @@ func TestErrorKeepsRows(t *testing.T) {
 		t.Errorf("got %v, again %v; want the rows as they were", after.rows, again)
 	}
 	if emptyText, _ := newStringPager().applyPage(pageMsg[string]{err: errDisconnected}); emptyText.emptyText("none") != "could not be loaded" {
-		t.Errorf("got %q; want it said", emptyText.emptyText("none"))
+		t.Errorf("got %q; want a load error message", emptyText.emptyText("none"))
 	}
 }
 
@@ -208,7 +208,7 @@ func TestSearchOnScreen(t *testing.T) {
 	m, cmd := m.update(tea.KeyMsg{Type: tea.KeyEnter})
 	for n := range 3 {
 		if cmd == nil || cmd() != (reloadMsg{}) {
-			t.Fatalf("turn %d: got no wish to go on", n)
+			t.Fatalf("load %d: no reload was requested", n)
 		}
 		m, cmd = m.update(m.load()())
 	}
@@ -224,12 +224,12 @@ func TestSearchOnScreen(t *testing.T) {
 	see("stopped after 30,000 rows (G continues)")
 	m, cmd = m.update(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune("G")})
 	if cmd == nil {
-		t.Error("got G to do nothing; want the search to go on")
+		t.Error("G did not resume the search")
 	}
 	see("searching")
 	m, _ = m.goBack()
 	m, _ = m.goBack()
 	if strings.Contains(m.view(80, 20), "filter: x") {
-		t.Error("got the filter still in force")
+		t.Error("the filter was not cleared")
 	}
 }

@@ -85,8 +85,8 @@ func TestFilters(t *testing.T) {
 	}{
 		{"queues", atQueues, nil, "build", "no-such", "", ""},
 		{"items", atQueues, []string{"enter"}, "receipt", "no-such", "from:nobody", "no host matches nobody"},
-		{"items of a word", atQueues, []string{"enter"}, "receipt", "no-such", "kind:red", "kind: "},
-		{"items of many", atQueues, []string{"enter"}, "receipt", "no-such", "from:studio", "more than one host"},
+		{"items with an invalid kind", atQueues, []string{"enter"}, "receipt", "no-such", "kind:red", "kind: "},
+		{"items with an ambiguous host", atQueues, []string{"enter"}, "receipt", "no-such", "from:studio", "more than one host"},
 		{"enrolments", atEnrolments, nil, "build", "no-such", "", ""},
 		{"deny list", atEnrolments, []string{"d"}, "24d0-63", "nobody", "", ""},
 		{"quarantine", atQuarantine, nil, "alert", "no-such", "to:nobody", "no host matches nobody"},
@@ -146,7 +146,7 @@ func TestHostNameDoesNotAffectState(t *testing.T) {
 	s := newDriver(t, f).showTab(atQueues)
 	lines := strings.Split(s.view(), "\n")
 	if got, revoked := lines[4], lines[5]; strings.Contains(got, "REVOKED") || !strings.Contains(revoked, "beta") || !strings.Contains(revoked, "REVOKED") {
-		t.Errorf("got\n%s\n%s\nwant the second alone to be revoked", got, revoked)
+		t.Errorf("got\n%s\n%s\nwant only the second host revoked", got, revoked)
 	}
 }
 
@@ -170,7 +170,7 @@ func TestDismissedRefusal(t *testing.T) {
 	s := newDriver(t, newFullService()).showTab(atQuarantine).press("G", "enter").sees("refused push").lacks("state")
 	s.press("d", "y").sees("dismissed and removed from the list", "dismissed 1 of 1")
 	if s.offers(keys.Dismiss) || s.press("d").screen().isTyping() {
-		t.Error("got it offered again; want it over")
+		t.Error("dismiss is offered for a dismissed refusal")
 	}
 }
 
@@ -190,6 +190,6 @@ func TestEmptyStates(t *testing.T) {
 	s.showTab(atEnrolments).sees("no hosts are enrolled yet").press("o", "o").sees("no host is revoked").press("o").sees("no host is blocked").press("d").sees("no active denials")
 	s.showTab(atQuarantine).sees("nothing needs attention").press("o").sees("no alerts need attention").press("o").sees("no held items").press("o").sees("no refused pushes")
 	if isFilterError(errors.New("x")) || !isFilterError(admin.ErrNotFound) {
-		t.Error("want only what the Service refuses to undo a filter")
+		t.Error("isFilterError must match only the errors of a rejected filter")
 	}
 }

@@ -21,11 +21,11 @@ func FuzzSanitise(f *testing.F) {
 		w = w & 0xff
 		c := widget.Sanitise(s)
 		if !utf8.ValidString(c) || widget.Sanitise(c) != c {
-			t.Fatalf("clean(%q): got %q, cleaned again %q", s, c, widget.Sanitise(c))
+			t.Fatalf("Sanitise(%q): got %q, sanitised again %q", s, c, widget.Sanitise(c))
 		}
 		for _, r := range c {
 			if !unicode.IsPrint(r) {
-				t.Fatalf("clean(%q): got %q with %U", s, c, r)
+				t.Fatalf("Sanitise(%q): got %q with %U", s, c, r)
 			}
 		}
 		if byCluster, byRune := ansi.StringWidth(c), wcwidth(c); widget.Width(c) < max(byCluster, byRune) {
@@ -37,7 +37,7 @@ func FuzzSanitise(f *testing.F) {
 			}
 		}
 		if got := widget.Truncate(s, w); widget.Width(got) > w {
-			t.Fatalf("cut(%q, %d): got %q of %d cells", s, w, got, widget.Width(got))
+			t.Fatalf("Truncate(%q, %d): got %q of %d cells", s, w, got, widget.Width(got))
 		}
 		for _, l := range widget.Wrap(s, w, 5) {
 			if widget.Width(l) > max(1, w) {
@@ -45,7 +45,7 @@ func FuzzSanitise(f *testing.F) {
 			}
 		}
 		if got := widget.ToASCII(c); widget.Width(got) != widget.Width(c) || strings.ContainsFunc(got, func(r rune) bool { return r > '~' }) {
-			t.Fatalf("ascii(%q): got %q of %d cells; want %d", c, got, widget.Width(got), widget.Width(c))
+			t.Fatalf("ToASCII(%q): got %q of %d cells; want %d", c, got, widget.Width(got), widget.Width(c))
 		}
 	})
 }

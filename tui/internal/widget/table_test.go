@@ -55,7 +55,7 @@ func TestTableKeys(t *testing.T) {
 			t.Errorf("%s: got %q, handled %v; want %q", step.key, tab.Selected, handled, step.want)
 		}
 		if view := tab.View(20, 12, ""); !strings.Contains(view, "▸  row "+step.want) {
-			t.Errorf("%s: got\n%s\nwant the selection in sight", step.key, view)
+			t.Errorf("%s: got\n%s\nwant the selection visible", step.key, view)
 		}
 	}
 	if _, handled := tab.Move(tea.KeyMsg{Type: tea.KeyRunes, Runes: []rune("z")}, 10); handled {
@@ -65,7 +65,7 @@ func TestTableKeys(t *testing.T) {
 	tab, _ = tab.Move(keyNamed("G"), 10)
 	tab, _ = tab.Move(keyNamed("k"), 10)
 	if view := tab.View(20, 12, ""); !strings.Contains(view, "row 99") {
-		t.Errorf("up from the last: got\n%s\nwant it still in sight", view)
+		t.Errorf("up from the last: got\n%s\nwant the last row still visible", view)
 	}
 }
 
