@@ -18,10 +18,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// The benchmarks drive a host against a real relay in the same process, over
-// loopback and real files: both share the processor, as on a small machine.
-// Each has a naive variant beside it, so that a ratio can be read off one run.
-// None of them passes or fails by time; they fail when mail is lost or doubled.
+// The benchmarks run a host against a real relay in the same process, over loopback and
+// with real files, so both share the processor as on a small machine. Each has a baseline
+// variant, so that a single run gives a ratio. They fail if mail is lost or duplicated,
+// never because of timing.
 
 func BenchmarkHostSeal(b *testing.B) {
 	for _, size := range []int{2 << 10, 256 << 10} {
@@ -58,15 +58,15 @@ func BenchmarkHostOpen(b *testing.B) {
 
 func kib(n int) string { return fmt.Sprintf("%dKiB", n>>10) }
 
-// benchBody is the text of a message: sealed, encoded and signed it is 3 KiB.
+// benchBody is a message body that takes 3 KiB once sealed, encoded and signed.
 var benchBody = strings.Repeat("The build is green. ", 42)
 
-// waiting writes n messages for beta into alpha's outbox, ready for the relay.
+// waiting queues n messages for beta in alpha's outbox.
 func waiting(b *testing.B, alpha, beta *testHost, n int) {
 	b.Helper()
 	err := alpha.db.Write(context.Background(), func(t *tx) error {
 		for i := range n {
-			t.Now++ // ids begin with the time: mail of one moment would stand in random order
+			t.Now++ // IDs start with the time, so equal times would sort randomly
 			d := Draft{From: "builder", To: []string{"reviewer@" + beta.Name()}, Subject: fmt.Sprint("report ", i), Body: benchBody}
 			if _, err := alpha.Host.queueMessage(t, d); err != nil {
 				return err
@@ -85,7 +85,7 @@ func generousLimits(l *relay.Limits) {
 	l.MaxQueueBytes, l.MaxSenderBytes, l.MaxOwnerBytes = 1<<40, 1<<40, 1<<40
 }
 
-// untilDone ticks while there is more to do.
+// untilDone ticks until the host has no more work.
 func untilDone(h *testHost) {
 	for h.tick().More {
 	}
@@ -93,7 +93,8 @@ func untilDone(h *testHost) {
 
 const many = 10_000
 
-// BenchmarkHostPush gives a relay 10,000 waiting rows; naive is one a request.
+// BenchmarkHostPush pushes 10,000 outbox rows to a relay. The naive variant sends one row
+// per request.
 func BenchmarkHostPush(b *testing.B) {
 	for _, v := range []struct {
 		name  string
@@ -120,8 +121,8 @@ func BenchmarkHostPush(b *testing.B) {
 	}
 }
 
-// BenchmarkHostDrain takes in a queue of 10,000, one ack a page; naive is a
-// transaction an item.
+// BenchmarkHostDrain receives 10,000 queued items with one ack per page. The naive variant
+// uses one transaction per item.
 func BenchmarkHostDrain(b *testing.B) {
 	for _, v := range []struct {
 		name        string
@@ -162,8 +163,8 @@ func BenchmarkHostDrain(b *testing.B) {
 	}
 }
 
-// BenchmarkHostRow is what one row costs beside 10 and beside 100,000 others
-// that wait: to send it, to find it due, to postpone it.
+// BenchmarkHostRow measures sending, selecting and postponing one outbox row while 10 or
+// 100,000 other rows are waiting.
 func BenchmarkHostRow(b *testing.B) {
 	for _, depth := range []int{10, 100_000} {
 		b.Run(fmt.Sprintf("beside%d", depth), func(b *testing.B) {
@@ -171,7 +172,7 @@ func BenchmarkHostRow(b *testing.B) {
 			alpha, beta := w.pairedHosts(false)
 			waiting(b, alpha, beta, depth)
 			alpha.sql("UPDATE outbox SET next_at = ?", w.now.Load()+time.Hour.Milliseconds()/2)
-			noError(b, alpha.db.File.QueryRow("PRAGMA wal_checkpoint(TRUNCATE)").Err()) // what was just written is not the row's cost
+			noError(b, alpha.db.File.QueryRow("PRAGMA wal_checkpoint(TRUNCATE)").Err()) // keep the setup's writes out of the timing
 			b.ResetTimer()
 			before := processorTime()
 			for b.Loop() {
@@ -196,8 +197,8 @@ func BenchmarkHostRow(b *testing.B) {
 	}
 }
 
-// processorTime is what this process has used of the processor: beside the wait
-// for the disk, which is most of a small write, it shows what a row itself costs.
+// processorTime returns the CPU time that this process has used. It shows the cost of a row
+// without the wait for the disk, which dominates a small write.
 func processorTime() time.Duration {
 	var u syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {
@@ -206,8 +207,8 @@ func processorTime() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// peakMemory is the most memory that a process has used so far, 0 where the
-// system does not say. (What rusage says of a child begins with its parent's.)
+// peakMemory returns a process's peak resident memory, or 0 if the system does not report
+// it. It avoids rusage, where a child's peak starts at its parent's.
 func peakMemory(pid int) (bytes int64) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
@@ -222,9 +223,8 @@ func peakMemory(pid int) (bytes int64) {
 	return 0
 }
 
-// BenchmarkHostMemory is the most memory that a host's process has used after
-// it took in a queue of 1,000 and one of 10,000. The queue is pushed by another
-// host; the process is the real binary.
+// BenchmarkHostMemory measures the peak memory of the real binary as it receives 1,000 or
+// 10,000 items that another host has pushed.
 func BenchmarkHostMemory(b *testing.B) {
 	bin := filepath.Join(b.TempDir(), "agentmbx")
 	if out, err := exec.Command("go", "build", "-o", bin, "github.com/agentmbx/agentmbx/cmd/agentmbx").CombinedOutput(); err != nil {
@@ -236,7 +236,7 @@ func BenchmarkHostMemory(b *testing.B) {
 			for range b.N {
 				b.StopTimer()
 				w := newWorld(b, generousLimits)
-				w.now.Store(time.Now().UnixMilli()) // the process has a clock of its own
+				w.now.Store(time.Now().UnixMilli()) // the child process uses the real clock
 				alpha, beta := w.enrolledPair()
 				alpha.tick()
 				waiting(b, alpha, beta, depth)

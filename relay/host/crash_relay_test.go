@@ -28,23 +28,23 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Here it is the relay that is a child and is killed; the hosts live on.
+// In these tests the relay is the child process that is killed, and the hosts keep running.
 
-// relayTask is a relay that kills itself at a point: a call (push, pull, ack),
-// then committing (its changes are made and not committed), committed, or
-// answering. By narrows it to the calls of one host key.
+// relayTask describes a relay that kills itself at the point At. A point names a call
+// (push, pull or ack) and a stage: "committing" (just before the commit), "committed" or
+// "answering". By restricts it to the calls of one host key.
 type relayTask struct {
 	Dir, Key string
 	Now      int64
 	At, By   string
 }
 
-// crashTrigger is a store, and a handler over it, with the point built in. One host
-// calls at a time.
+// crashTrigger wraps a store and a handler to kill the process at the task's point. Only
+// one host may call at a time.
 type crashTrigger struct {
 	store.Store
 	relayTask
-	call atomic.Pointer[string] // in progress
+	call atomic.Pointer[string] // the call in progress
 }
 
 func (a *crashTrigger) Update(ctx context.Context, fn func(store.Tx) error) error {
@@ -77,8 +77,7 @@ func (a *crashTrigger) over(next http.Handler) http.Handler {
 	})
 }
 
-// run serves until it is killed, or its stdin ends with the test. It prints
-// where it listens.
+// run prints the relay's URL and serves until the process is killed or the test closes its stdin.
 func (c relayTask) run() error {
 	ctx := context.Background()
 	now := func() time.Time { return time.UnixMilli(c.Now).UTC() }
@@ -109,9 +108,9 @@ func (c relayTask) run() error {
 	return http.Serve(l, a.over(server.New(server.Options{Relay: r}).Handler()))
 }
 
-// killAt puts a child in the relay's place while during runs; it must have
-// been killed at the point. Then the relay runs in this process again, so that
-// it can be looked into.
+// killAt replaces the relay with a child process while during runs, and checks that the
+// child was killed at point. It then restarts the relay in this process, so that the test
+// can inspect it.
 func (r *testRelay) killAt(point string, by *testHost, during func()) {
 	r.w.t.Helper()
 	r.stop()

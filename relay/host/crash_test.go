@@ -18,23 +18,23 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// The crash drills: the process that works on a home is a child, this test
-// binary again, and kills itself with SIGKILL at a point of its work. Nobody
-// else has the home open meanwhile, so what is found afterwards is what a crash
-// leaves on the disk. The relay runs on in the test's own process.
+// The crash tests rerun the test binary as a child process, which works on a home and kills
+// itself with SIGKILL at a given point. No other process has the home open meanwhile, so
+// the test sees exactly what a crash leaves on disk. The relay keeps running in the test
+// process.
 
 const crashChildEnv = "MBX_CRASH_CHILD" // a childTask as JSON
 
-// childTask says what a child does.
+// childTask describes the work of a child process.
 type childTask struct {
 	Do    string // tick, rotate or relay
 	Home  string
 	Relay string // URL
-	Now   int64  // its clock, which stands still
-	At    string // where it kills itself, "" for nowhere
-	Group int    // of Host.group, 0 for the usual
+	Now   int64  // the child's fixed clock
+	At    string // crash point; "" for none
+	Group int    // overrides Host.itemsPerTx unless 0
 
-	Relayed relayTask // for relay
+	Relayed relayTask // used if Do is "relay"
 }
 
 func TestMain(m *testing.M) {
@@ -56,15 +56,15 @@ func TestMain(m *testing.M) {
 	os.Exit(0)
 }
 
-// die ends this process as a crash does: nothing is closed, nothing deferred runs.
+// die kills this process without closing files or running deferred calls.
 func die() {
 	if p, err := os.FindProcess(os.Getpid()); err == nil {
 		_ = p.Kill()
 	}
-	time.Sleep(time.Hour) // until killed; an empty select would be a deadlock, which ends a process
+	time.Sleep(time.Hour) // wait for the signal; select{} could exit with a deadlock error
 }
 
-// run works on the home and prints what came of it as JSON.
+// run performs the task on the home and prints the result as JSON.
 func (c childTask) run() error {
 	ctx := context.Background()
 	h, err := Open(ctx, Options{Home: c.Home, RelayURL: c.Relay, Now: func() time.Time { return time.UnixMilli(c.Now).UTC() }})
@@ -88,8 +88,8 @@ func (c childTask) run() error {
 	return errors.Join(err, json.NewEncoder(os.Stdout).Encode(out), h.Close())
 }
 
-// child lets a child work on the host's home, which is closed meanwhile, and
-// reads what it printed into out; with c.At it must have been killed.
+// child closes the host, runs c on its home in a child process, and reopens the host. If
+// c.At is set, the child must be killed. Otherwise its output is decoded into out.
 func (h *testHost) child(c childTask, out any) {
 	h.w.t.Helper()
 	c.Home, c.Relay, c.Now = h.opts.Home, h.opts.RelayURL, h.opts.Now().UnixMilli()
@@ -118,20 +118,20 @@ func (h *testHost) child(c childTask, out any) {
 	}
 }
 
-// killAt ticks in a child that is killed at a point.
+// killAt runs a tick in a child process that is killed at point.
 func (h *testHost) killAt(point string) {
 	h.w.t.Helper()
 	h.child(childTask{Do: "tick", At: point, Group: 1}, nil)
 }
 
-// restarted ticks in a child that lives on.
+// restarted runs a complete tick in a new child process.
 func (h *testHost) restarted() (r Report) {
 	h.w.t.Helper()
 	h.child(childTask{Do: "tick"}, &r)
 	return r
 }
 
-// held lists what waits at the relay for a host.
+// held returns the items queued for h at the relay.
 func (r *testRelay) held(h *testHost) (items []store.Item) {
 	r.w.t.Helper()
 	noError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
@@ -143,7 +143,7 @@ func (r *testRelay) held(h *testHost) (items []store.Item) {
 	return items
 }
 
-// ackedBy is how far a host has acked at the relay.
+// ackedBy returns the last sequence number that h has acked at the relay.
 func (r *testRelay) ackedBy(h *testHost) (through int64) {
 	r.w.t.Helper()
 	noError(r.w.t, r.store.View(context.Background(), func(v store.Reader) (err error) {
@@ -153,8 +153,8 @@ func (r *testRelay) ackedBy(h *testHost) (through int64) {
 	return through
 }
 
-// One message: its delivery and the position are one transaction, so that
-// boundary (d) is in the next test.
+// A single message is delivered in the same transaction that stores the queue position, so
+// the crash between those two is left to the next test.
 func TestCrashOfHostsAtEachBoundary(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -202,8 +202,8 @@ func TestCrashOfHostsAtEachBoundary(t *testing.T) {
 	same(t, "in quarantine", queryValue[int64](beta, "SELECT count(*) FROM quarantine"), 0)
 }
 
-// Two messages, each received in a transaction of its own: between them there
-// is a delivery whose checkpoint is not written.
+// Two messages are received in separate transactions. A crash between them leaves the first
+// delivered while the queue position is not yet stored.
 func TestCrashBetweenDeliveryAndCheckpoint(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -239,8 +239,8 @@ func TestCrashBetweenDeliveryAndCheckpoint(t *testing.T) {
 	}
 }
 
-// A receipt is pushed as mail is: a crash on either side of the push sends the
-// same one again, and the sender applies it once.
+// After a crash just before or after a push, the host pushes the same receipt again, and
+// the mail's sender applies it only once.
 func TestCrashWhileReceiptsAreSent(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -267,8 +267,8 @@ func TestCrashWhileReceiptsAreSent(t *testing.T) {
 	same(t, "at the relay at the end", w.relay.queued(alpha), 0)
 }
 
-// A rotation that a crash cut short is completed with the key that was made,
-// and mail that was sealed for the key before it still arrives once.
+// An interrupted rotation resumes with the key that it had already generated. Mail sealed
+// for the previous key still arrives exactly once.
 func TestCrashWhileKeysRotate(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(false)
@@ -301,7 +301,7 @@ func TestCrashWhileKeysRotate(t *testing.T) {
 	for key, live := range map[wire.PublicKey]bool{first: false, staged: false, last: true} {
 		noError(t, w.relay.store.View(context.Background(), func(v store.Reader) error {
 			e, err := v.Enrolment(key)
-			if errors.Is(err, store.ErrNotFound) { // it never met the relay
+			if errors.Is(err, store.ErrNotFound) { // this key never enrolled
 				return nil
 			}
 			same(t, "enrolment of "+key.Fingerprint()+" live", e.Live(), live)

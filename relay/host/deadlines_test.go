@@ -16,7 +16,7 @@ func TestSleepIsNotAFailure(t *testing.T) {
 	must(alpha.Ack(t.Context(), "reviewer", got, "", "merged"))
 	msg := alpha.send(beta, "friday")
 	w.advance(73 * time.Hour)
-	w.relay.intercept(requestLost) // it wakes before its network does
+	w.relay.intercept(requestLost) // the host wakes before its network is up
 	runRounds(alpha)
 	w.relay.intercept(nil)
 	runRounds(alpha, beta)

@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// accountStates are what a host of a hosted relay may be in.
+// accountStates lists the states that a host of a hosted relay can be in.
 var accountStates = []struct {
 	name  string
 	state func(w *hosted, alpha *member)
@@ -104,7 +104,7 @@ func TestDoctorWithAnAccount(t *testing.T) {
 			quickCases(t, tt.name, "session", "session-not-renewed", "token-of-another-key", "denied", "account-damaged", "before-sessions")
 			w := newHosted(t)
 			alpha := w.member("alpha")
-			w.relay.listen(nil) // with the world's time
+			w.relay.listen(nil) // makes responses carry the test clock's time
 			tt.state(w, alpha)
 			e := newChecker(alpha.opts)
 			d := e.run(context.Background())
@@ -117,7 +117,7 @@ func TestDoctorWithAnAccount(t *testing.T) {
 	}
 }
 
-// writeLogin leaves what a sign-in does.
+// writeLogin writes the account file that signing in would create.
 func writeLogin(m *member, relay string) {
 	m.w.t.Helper()
 	noError(m.w.t, homefile.Write(filepath.Join(m.opts.Home, account.File), []byte(`{"v":1,"base":"https://accounts.example","host_id":"host-1",

@@ -17,7 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 )
 
-// closedHome is a home that no process has open.
+// closedHome creates a home that no process has open.
 func closedHome(t *testing.T) Options {
 	t.Helper()
 	o := Options{Home: filepath.Join(t.TempDir(), "alpha"), Now: func() time.Time { return t0 }}
@@ -25,10 +25,10 @@ func closedHome(t *testing.T) Options {
 	return o
 }
 
-// In these states a home can't be opened; each names what is wrong and what to do.
+// brokenHomes lists ways to break a home. For each, Doctor must report the problem and its fix.
 var brokenHomes = []struct {
 	name  string
-	opens bool // Open looks less closely, or later
+	opens bool // Open succeeds despite the problem
 	spoil func(t *testing.T, e *checker)
 }{
 	{"no-home", false, func(t *testing.T, e *checker) { noError(t, os.RemoveAll(e.opts.Home)) }},
@@ -136,8 +136,8 @@ func TestDoctorOnAHomeThatCannotBeUsed(t *testing.T) {
 	}
 }
 
-// A running host's database is read beside it, with what is not yet in the
-// main file; nothing of it changes.
+// Doctor reads a running host's database, including commits that are only in the WAL, and
+// changes nothing.
 func TestDoctorChangesNothingOfAnOpenHome(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
@@ -151,7 +151,7 @@ func TestDoctorChangesNothingOfAnOpenHome(t *testing.T) {
 	same(t, "files", listFiles(t, alpha.opts.Home, false), names)
 }
 
-// dumpDatabase is all that host.db holds.
+// dumpDatabase returns the entire contents of host.db as text.
 func dumpDatabase(h *testHost) string {
 	var b strings.Builder
 	noError(h.w.t, h.db.Read(context.Background(), func(t *tx) error {
@@ -192,14 +192,14 @@ func dumpDatabase(h *testHost) string {
 	return b.String()
 }
 
-// listFiles is every file of a folder with its mode and time, and with contents
-// what is in it.
+// listFiles describes the name, mode, size and time of each file in dir, and its bytes if
+// contents is true.
 func listFiles(t *testing.T, dir string, contents bool) string {
 	t.Helper()
 	var b strings.Builder
 	for _, entry := range must(os.ReadDir(dir)) {
 		fi := must(entry.Info())
-		if strings.HasSuffix(entry.Name(), "-shm") { // the locks of who reads: memory, not data
+		if strings.HasSuffix(entry.Name(), "-shm") { // readers take locks here; it holds no data
 			continue
 		}
 		fmt.Fprintln(&b, entry.Name(), fi.Mode(), fi.Size(), fi.ModTime())
@@ -210,8 +210,8 @@ func listFiles(t *testing.T, dir string, contents bool) string {
 	return b.String()
 }
 
-// Of a home that nobody has open Doctor leaves every byte as it is, also after
-// a crash, when the newest commits are only in the log.
+// Doctor changes no byte of a closed home, even after a crash, when the newest commits are
+// only in the WAL.
 func TestDoctorChangesNoByte(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
@@ -219,7 +219,7 @@ func TestDoctorChangesNoByte(t *testing.T) {
 	copyHome := func(name string) Options {
 		o := alpha.opts
 		o.Home = filepath.Join(t.TempDir(), name)
-		// Another process: to close a file drops SQLite's locks of this one.
+		// Copy in another process, because closing a file here would drop SQLite's locks on it.
 		noError(t, exec.Command("cp", "-Rp", alpha.opts.Home, o.Home).Run())
 		return o
 	}
@@ -255,8 +255,7 @@ func TestDoctorChangesNoByte(t *testing.T) {
 	}
 }
 
-// What a daemon writes between two looks does not confuse a reader that took
-// the database for a quiet one.
+// Inspect reads again if another process wrote to a database that was closed when the read began.
 func TestDoctorReadsAgainWhenTheDatabaseMoved(t *testing.T) {
 	t.Parallel()
 	e := newChecker(closedHome(t))

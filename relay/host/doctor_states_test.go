@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// doctorStates are what a host that works may be in.
+// doctorStates lists the states that a host with an intact home can be in.
 var doctorStates = []struct {
 	name  string
 	relay bool
@@ -157,7 +157,7 @@ var doctorStates = []struct {
 	{"repush", true, func(w *world, alpha *testHost) {
 		leaveAtRelay(w, alpha, "one")
 		w.relay.wipe()
-		alpha.tick() // the row is due from the next one on
+		alpha.tick() // the row becomes due at the next tick
 		w.advance(time.Minute)
 	}},
 	{"came-to-nothing", true, func(w *world, alpha *testHost) {
@@ -218,7 +218,7 @@ var doctorStates = []struct {
 	{"rotation-refused-by-a-peer", true, func(w *world, alpha *testHost) {
 		beta := w.host("beta")
 		pair(alpha, beta, true)
-		beta.sql("UPDATE peers SET key = zeroblob(32)") // it knows other keys
+		beta.sql("UPDATE peers SET key = zeroblob(32)") // beta has another key on record for alpha
 		must(alpha.RotateKey(context.Background()))
 		alpha.tick()
 		w.advance(5 * time.Second)
@@ -230,7 +230,7 @@ var doctorStates = []struct {
 		alpha.tick()
 		alpha.send(beta, "one")
 		alpha.lanFailedTwice()
-		alpha.relayPassOnly() // asks the relay, where beta never was
+		alpha.relayPassOnly() // asks the relay, where beta has not enrolled
 		w.advance(time.Minute)
 		alpha.send(gamma, "two")
 		addPeerRow(alpha, "delta", adReplay)
@@ -290,7 +290,7 @@ func TestDoctor(t *testing.T) {
 	}
 }
 
-// SetRelay runs relay set.
+// setRelay does what "agentmbx relay set" does.
 func setRelay(h *testHost, key string) {
 	h.w.t.Helper()
 	_, err := h.SetRelay(context.Background(), h.w.relay.url, key)
@@ -303,14 +303,14 @@ func holdDaemonLock(h *testHost) {
 	h.w.t.Cleanup(func() { noError(h.w.t, l.Close()) })
 }
 
-// replaceRelayKey gives the relay a new store and another key.
+// replaceRelayKey restarts the relay with an empty store and a new key.
 func replaceRelayKey(w *world) {
 	w.relay.stop()
 	w.relay.dir, w.relay.key = w.t.TempDir(), must(wire.GenerateKey())
 	w.relay.start()
 }
 
-// enrolAndRevoke makes the relay revoke a host that it knows.
+// enrolAndRevoke enrols h and then revokes it, without sending its outbox.
 func enrolAndRevoke(w *world, h *testHost) {
 	if !h.relayRow().Key.IsZero() {
 		w.t.Fatal("enrolled already")
@@ -340,7 +340,7 @@ func addPeerRow(h *testHost, name, refused string) {
 	h.sql("UPDATE peers SET ad_refused = ? WHERE fold = ?", refused, name)
 }
 
-// leaveAtRelay leaves a message to beta at the relay.
+// leaveAtRelay sends beta a message that stays queued at the relay, and returns its ID.
 func leaveAtRelay(w *world, alpha *testHost, subject string) string {
 	w.t.Helper()
 	if queryValue[int64](alpha, "SELECT count(*) FROM peers") == 0 {

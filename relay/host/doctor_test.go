@@ -19,7 +19,7 @@ import (
 
 var update = flag.Bool("update", false, "write testdata/doctor/*.golden anew")
 
-// doctor examines the host's home with its clock.
+// doctor runs Doctor with the host's home and clock.
 func (h *testHost) doctor() Diagnosis { return Doctor(context.Background(), h.opts) }
 
 // checker runs the doctor with a fake file system state. The disk has plenty of space at first.
@@ -39,7 +39,7 @@ func (c *checker) run(ctx context.Context) Diagnosis {
 	return diagnose(ctx, o)
 }
 
-// checksOf are the checks of one level and name.
+// checksOf returns the checks with the given level and name.
 func checksOf(d Diagnosis, level Level, name string) (found []Check) {
 	for _, c := range d.Checks {
 		if c.Level == level && c.Name == name {
@@ -49,8 +49,8 @@ func checksOf(d Diagnosis, level Level, name string) (found []Check) {
 	return found
 }
 
-// hasCheck checks that a diagnosis has one check of this level and name that
-// says every part, in its text or its fix.
+// hasCheck fails the test unless d has a check with this level and name whose text or fix
+// contains all of parts.
 func hasCheck(t testing.TB, d Diagnosis, level Level, name string, parts ...string) {
 	t.Helper()
 	for _, c := range checksOf(d, level, name) {
@@ -73,8 +73,8 @@ func noCheck(t testing.TB, d Diagnosis, level Level, name string) {
 	}
 }
 
-// golden compares a diagnosis with its file, once every pair of a random text
-// and its stand-in is replaced.
+// golden compares d with its golden file. standIns holds pairs of a random string and the
+// placeholder that replaces it.
 func golden(t *testing.T, name string, d Diagnosis, standIns ...string) {
 	t.Helper()
 	for _, c := range d.Checks {
@@ -121,7 +121,7 @@ func TestDoctorWarnsAboutARefusedSealingKey(t *testing.T) {
 	msg := alpha.send(beta, "hello")
 	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		if in.URL.Path == "/v2/relay/enc-key" && in.Method == http.MethodGet {
-			// What an older host publishes: no record that ends.
+			// Serve only a v1 key, without an expiring advertisement, as an older host would publish.
 			k := beta.self.Keyring()
 			fmt.Fprintf(out, `{"host":"beta","host_pubkey":%q,"enc_pub":%q,"sig":%q}`, beta.Key(), k.Enc.Public(), k.Key.Sign(wire.EncKeyV1Payload("beta", k.Enc.Public())))
 			return
@@ -194,7 +194,7 @@ func TestDoctorAndAKeyExpectedUnseen(t *testing.T) {
 	hasCheck(t, alpha.doctor(), LevelFail, "relay", served, wrong, "agentmbx relay set "+w.relay.url+" --key "+served)
 
 	w.relay.stop()
-	setRelay(alpha, served) // the owner has looked again, while the relay is away
+	setRelay(alpha, served) // the owner corrects the key while the relay is down
 	noCheck(t, alpha.doctor(), LevelFail, "relay")
 	w.relay.start()
 	alpha.tick()
@@ -222,7 +222,7 @@ func TestDiagnosisAsJSON(t *testing.T) {
 		`{"level":"info","name":"relay","text":"not set"},{"level":"warn","name":"disk","text":"low","fix":"make room"}]}`)
 }
 
-// However the environment spells a relay's URL, it is the relay that was set.
+// Doctor finds the pinned relay even if the environment spells its URL differently.
 func TestDoctorFindsThePinnedRelay(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")

@@ -14,13 +14,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// adOf makes the relay's answer about a sealing key, as an honest relay gives it.
+// adOf builds an honest relay's response to a request for an encryption key.
 func adOf(key wire.PrivateKey, host string, enc wire.EncPublicKey, iat time.Time, life time.Duration) relayclient.EncKey {
 	ad, sig := wire.MakeEncAd(key, host, enc, iat, iat.Add(life))
 	return relayclient.EncKey{Host: host, HostKey: key.Public().String(), EncPub: enc.String(), Ad: ad, AdSig: sig}
 }
 
-// replaced is an ad with a piece of it changed after it was signed.
+// replaced returns k with part of its advertisement changed after signing.
 func replaced(k relayclient.EncKey, old, new string) relayclient.EncKey {
 	changed := bytes.Replace(k.Ad, []byte(old), []byte(new), 1)
 	if bytes.Equal(changed, k.Ad) {
@@ -74,7 +74,7 @@ func TestEncKeyAdvertisementVerification(t *testing.T) {
 	}
 }
 
-// serveAd has the relay answer k about any sealing key that a host asks for.
+// serveAd makes the relay return k for every encryption key request.
 func (r *testRelay) serveAd(k relayclient.EncKey) {
 	r.on(http.MethodGet, "/v2/relay/enc-key", func(out http.ResponseWriter, _ *http.Request, _ http.Handler) {
 		m := map[string]any{"host": k.Host, "host_pubkey": k.HostKey, "enc_pub": k.EncPub}
@@ -143,8 +143,8 @@ func TestARelayThatLiesAboutAKey(t *testing.T) {
 	}
 }
 
-// An ad that beta once signed and has replaced since is good by itself: it
-// must not lead back to a key that was given up.
+// A superseded advertisement still has a valid signature, but must not make the host go
+// back to the old key.
 func TestAnOldAdIsNoReplacement(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -177,8 +177,8 @@ func TestAnOldAdIsNoReplacement(t *testing.T) {
 	}
 }
 
-// The sealing key is published again once a day, both forms, and when the
-// relay's copy ends within a week.
+// The encryption key is republished in both forms once a day, and whenever the relay's copy
+// would expire within a week.
 func TestAdIsPublishedAgain(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
@@ -215,8 +215,8 @@ func TestAdIsPublishedAgain(t *testing.T) {
 	check("once", 3)
 }
 
-// A relay that has the v1 form no more is no reason to publish all the time;
-// nor is one that refuses it.
+// A relay that lacks or refuses the v1 form must not make the host republish its key on
+// every pass.
 func TestAdWithoutAV1Form(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
@@ -233,7 +233,8 @@ func TestAdWithoutAV1Form(t *testing.T) {
 	same(t, "published", calls.count("POST /v2/relay/enc-key"), 1)
 }
 
-// Whoever enrols a host's name gets none of its mail: a relay is told keys.
+// A host that enrols under another's name gets none of its mail, because senders address
+// items by key.
 func TestANameSquatterGetsNoMail(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, mallory := w.host("alpha"), w.host("beta"), w.host("beta")
@@ -274,7 +275,7 @@ func TestAnImpostorIsPinned(t *testing.T) {
 	}
 	same(t, "pinned", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), 0)
 	same(t, "audited", alpha.auditCount("enc_key.rejected"), 1)
-	// No mail either: it could be sealed for the wrong one.
+	// Mail is not sent either, since it could be sealed for the wrong host.
 	alpha.send(beta, "hello")
 	alpha.tick()
 	same(t, "outbox", alpha.outbox(), 1)

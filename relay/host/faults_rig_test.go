@@ -23,7 +23,7 @@ const (
 	infoPath  = "/v2/relay/info"
 )
 
-// on puts fn between the relay and its hosts for one call; all others pass.
+// on routes requests with this method and path through fn. All others go straight to the relay.
 func (r *testRelay) on(method, path string, fn func(out http.ResponseWriter, in *http.Request, relay http.Handler)) {
 	r.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		if in.Method == method && in.URL.Path == path {
@@ -34,23 +34,23 @@ func (r *testRelay) on(method, path string, fn func(out http.ResponseWriter, in 
 	})
 }
 
-// hangUp ends a call without an answer.
+// hangUp closes the connection without a response.
 func hangUp(out http.ResponseWriter) {
 	if c, _, err := out.(http.Hijacker).Hijack(); err == nil {
 		c.Close()
 	}
 }
 
-// requestLost is a call that never gets to the relay.
+// requestLost drops a request before it reaches the relay.
 func requestLost(out http.ResponseWriter, _ *http.Request, _ http.Handler) { hangUp(out) }
 
-// responseLost is a call whose effect is there and whose answer is not.
+// responseLost lets the relay handle a request, then drops the response.
 func responseLost(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 	relay.ServeHTTP(httptest.NewRecorder(), in)
 	hangUp(out)
 }
 
-// refusing answers with a status and a body.
+// refusing returns an interceptor that responds with status and body.
 func refusing(status int, body string) func(http.ResponseWriter, *http.Request, http.Handler) {
 	return func(out http.ResponseWriter, _ *http.Request, _ http.Handler) {
 		out.Header().Set("Content-Type", "application/json")
@@ -59,7 +59,8 @@ func refusing(status int, body string) func(http.ResponseWriter, *http.Request, 
 	}
 }
 
-// altering has the relay do its part and changes what it says.
+// altering returns an interceptor that lets the relay handle the request, then changes the
+// response body.
 func altering(change func(body []byte) []byte) func(http.ResponseWriter, *http.Request, http.Handler) {
 	return func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		rec := httptest.NewRecorder()
@@ -68,7 +69,6 @@ func altering(change func(body []byte) []byte) func(http.ResponseWriter, *http.R
 	}
 }
 
-// pushResponse is the body of an answer to a push.
 type pushResponse struct {
 	Results []pushResult `json:"results"`
 }
@@ -81,7 +81,8 @@ type pushResult struct {
 	Sig     string          `json:"sig,omitempty"`
 }
 
-// alteringResult changes a push's first result. The accept it is given is the honest one.
+// alteringResult returns an interceptor that changes the first result of a push. change
+// also receives the relay's original accept.
 func alteringResult(change func(r *pushResult, a wire.Accept)) func(http.ResponseWriter, *http.Request, http.Handler) {
 	return altering(func(body []byte) []byte {
 		var d pushResponse
@@ -94,7 +95,7 @@ func alteringResult(change func(r *pushResult, a wire.Accept)) func(http.Respons
 	})
 }
 
-// pushes records the targets of every item that is pushed, by item id.
+// pushes starts recording pushed items. The returned function reports their targets by item ID.
 func (r *testRelay) pushes() func() map[string][]string {
 	seen := make(chan map[string][]string, 1)
 	seen <- map[string][]string{}
@@ -128,10 +129,10 @@ func (r *testRelay) pushes() func() map[string][]string {
 	}
 }
 
-// newEpoch is what must follow a restore: the store stays as it is.
+// newEpoch rotates the epoch, as a restore does, but keeps the store's contents.
 func (r *testRelay) newEpoch() { must(r.relay.RotateEpoch(context.Background(), "test", "restored")) }
 
-// plant puts an item into a host's queue that no push would.
+// plant inserts an item directly into a host's queue, bypassing the checks of a push.
 func (r *testRelay) plant(to *testHost, kind, id string, sender wire.PublicKey, body []byte) {
 	r.w.t.Helper()
 	now := r.w.clock()
@@ -144,7 +145,7 @@ func (r *testRelay) plant(to *testHost, kind, id string, sender wire.PublicKey, 
 	}))
 }
 
-// plantNotice puts a notice that key signed into the queue of the mail's sender.
+// plantNotice queues an expiry notice for msg, signed with key, for the message's sender.
 func (r *testRelay) plantNotice(key wire.PrivateKey, sender *testHost, msg string, target wire.PublicKey) {
 	r.w.t.Helper()
 	now := r.w.clock()
@@ -152,7 +153,7 @@ func (r *testRelay) plantNotice(key wire.PrivateKey, sender *testHost, msg strin
 	r.plant(sender, wire.KindExpired, id, r.key.Public(), body)
 }
 
-// pin makes a host know another one, and not the other way round.
+// pin adds other as a peer of h, but not the reverse.
 func (h *testHost) pin(other *testHost, addr string) {
 	h.w.t.Helper()
 	noError(h.w.t, h.db.Write(context.Background(), func(t *tx) error {
@@ -160,7 +161,7 @@ func (h *testHost) pin(other *testHost, addr string) {
 	}))
 }
 
-// sendByRelay sends what the relay takes at once.
+// sendByRelay sends a message, checks that the relay accepts it at once, and returns its ID.
 func (h *testHost) sendByRelay(to *testHost, subject string) string {
 	h.w.t.Helper()
 	msg := h.send(to, subject)
@@ -171,7 +172,7 @@ func (h *testHost) sendByRelay(to *testHost, subject string) string {
 	return msg
 }
 
-// receiveSilently receives what the relay has and loses the receipts for it.
+// receiveSilently receives mail from the relay and discards the receipts for it.
 func (h *testHost) receiveSilently() RelayReport {
 	h.w.t.Helper()
 	r := h.relayPassOnly()
@@ -179,17 +180,16 @@ func (h *testHost) receiveSilently() RelayReport {
 	return r
 }
 
-// rowError is what a row of the outbox says about its last attempt.
+// rowError returns the error of the last attempt to send msg.
 func (h *testHost) rowError(msg string) string {
 	return queryValue[string](h, "SELECT error FROM outbox WHERE msg = ?", msg)
 }
 
-// count counts the rows of a table.
 func (h *testHost) count(table string) int {
 	return int(queryValue[int64](h, "SELECT count(*) FROM "+table))
 }
 
-// quarantineReason is why the only item in quarantine is there.
+// quarantineReason returns the reason recorded for the only quarantined item.
 func (h *testHost) quarantineReason() string {
 	h.w.t.Helper()
 	list := must(h.Quarantine(context.Background(), 0, 10))
@@ -200,7 +200,7 @@ func (h *testHost) quarantineReason() string {
 	return list[0].Reason
 }
 
-// alertText is the body of the newest alert in a mailbox.
+// alertText returns the body of the newest alert in a mailbox.
 func (h *testHost) alertText(mailbox string) (text string) {
 	h.w.t.Helper()
 	for _, m := range must(h.Inbox(context.Background(), mailbox, "", true, 1000)) {
@@ -211,7 +211,7 @@ func (h *testHost) alertText(mailbox string) (text string) {
 	return text
 }
 
-// prune prunes; an error ends the test.
+// prune calls Prune and fails the test on an error.
 func (h *testHost) prune(age time.Duration) Pruned {
 	h.w.t.Helper()
 	p, err := h.Prune(context.Background(), age)

@@ -18,8 +18,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// FuzzKeysFile: keys.json is read whole or refused by one error that repeats
-// nothing of it, and what was read is written back as the same keys.
+// FuzzKeysFile checks that keys.json is either read completely or rejected with ErrBadKeys,
+// and that keys survive being written and read again.
 func FuzzKeysFile(f *testing.F) {
 	dir := f.TempDir()
 	path, again := filepath.Join(dir, hostdir.KeysFile), filepath.Join(dir, "again.json")
@@ -53,7 +53,7 @@ func FuzzKeysFile(f *testing.F) {
 	})
 }
 
-// FuzzConfigFile: config.json names a host, or is refused.
+// FuzzConfigFile checks that config.json either has a valid host name or is rejected.
 func FuzzConfigFile(f *testing.F) {
 	home := f.TempDir()
 	for _, s := range []string{
@@ -77,10 +77,10 @@ func FuzzConfigFile(f *testing.F) {
 	})
 }
 
-// tables are those that mail from outside may change.
+// tables lists the tables that incoming mail can change.
 var tables = []string{"messages", "deliveries", "mailboxes", "receipts_out", "pruned_ids", "confirmations", "outbox", "relay_sent", "routes", "wires"}
 
-// contents are the numbers of rows in them.
+// contents returns the row count of each of those tables, as text.
 func contents(t *tx) (rows string, err error) {
 	var b strings.Builder
 	for _, table := range tables {
@@ -93,12 +93,12 @@ func contents(t *tx) (rows string, err error) {
 	return b.String(), nil
 }
 
-// errUndo ends a transaction of a fuzz test: each input meets the same database.
+// errUndo rolls back a fuzz transaction, so that every input sees the same database.
 var errUndo = errors.New("undo")
 
-// FuzzItem has a host judge arbitrary bytes as mail, as a receipt and as a
-// notice. Nothing panics, the result is a word of the protocol, and what is
-// refused leaves nothing behind.
+// FuzzItem gives a host arbitrary bytes as mail, a receipt and an expiry notice. The host
+// must not panic, must return a result that the protocol defines, and must store nothing
+// that it rejects.
 func FuzzItem(f *testing.F) {
 	ctx := context.Background()
 	o := Options{Home: filepath.Join(f.TempDir(), "beta"), Now: func() time.Time { return t0 }}
@@ -148,7 +148,7 @@ func FuzzItem(f *testing.F) {
 				if what == "notice" || what == "receipt" {
 					return errUndo
 				}
-				// The same once more changes nothing.
+				// Receiving it again must report a duplicate.
 				if result == resultAccepted {
 					second, err := fn(x)
 					noError(t, err)
@@ -165,7 +165,7 @@ func FuzzItem(f *testing.F) {
 			_, r, err := h.receiveEnvelope(x, raw, "alpha", false)
 			return r, err
 		})
-		// What has the shape of mail, signed as alpha would sign it, gets further.
+		// If the input parses as an envelope, sign it as alpha so that it reaches the later checks.
 		if e, err := wire.ParseEnvelope(raw); err == nil {
 			if sealed, err := wire.Seal(e, beta.Enc.Public(), alpha.Key, "alpha"); err == nil {
 				judge("envelope signed by a peer", func(x *tx) (string, error) {
@@ -193,9 +193,9 @@ func FuzzItem(f *testing.F) {
 	})
 }
 
-// FuzzCheckPage: a page that is let through holds rising places after the
-// position, ends where it says and within its head. So the position that is
-// stored with it never skips an item and never goes back.
+// FuzzCheckPage checks that checkPage accepts a page only if its sequence numbers rise from
+// the host's position, end at LastSeq and do not exceed HeadSeq. The stored position
+// therefore never skips an item or moves back.
 func FuzzCheckPage(f *testing.F) {
 	seed := func(after, head, last int64, more bool, seqs ...int64) {
 		f.Add(after, head, last, more, must(json.Marshal(seqs)))

@@ -17,8 +17,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// hosted is a world whose relay takes hosts by an account's token: the real
-// checks, over the keys of an issuer of the test's.
+// hosted is a world whose relay requires account tokens. The relay runs its real checks
+// against the keys of a test issuer.
 type hosted struct {
 	*world
 	issuer *jwkstest.Issuer
@@ -39,7 +39,7 @@ func newHosted(t testing.TB) *hosted {
 	return w
 }
 
-// member is a host whose tokens are in a file, with a cloud key.
+// member is a host that has a cloud key and reads its tokens from a file.
 type member struct {
 	*testHost
 	hosted *hosted
@@ -57,7 +57,8 @@ func (w *hosted) member(name string) *member {
 	return m
 }
 
-// issueToken puts a fresh token of ten minutes into the file, with other claims.
+// issueToken writes a new ten-minute token to the token file. The claims in change override
+// the defaults.
 func (m *member) issueToken(change jwkstest.JSON) {
 	m.w.t.Helper()
 	m.hosted.given++
@@ -72,7 +73,7 @@ func (m *member) writeToken(token string) {
 	noError(m.w.t, os.WriteFile(m.opts.TokenFile, []byte(token+"\n"), 0o600))
 }
 
-// hostdb.Session is what the host knows of its session.
+// sessionRow returns the session that the host has stored for its relay.
 func (m *member) sessionRow() (r hostdb.Session) {
 	m.w.t.Helper()
 	noError(m.w.t, m.db.Read(context.Background(), func(t *tx) (err error) {

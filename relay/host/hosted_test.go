@@ -17,8 +17,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// The session with a hosted relay is renewed before it ends: nothing is
-// published anew, and no call is refused on the way.
+// The session with a hosted relay is renewed before it expires, without republishing keys
+// or having a request refused.
 func TestSessionIsRenewedBeforeItsEnd(t *testing.T) {
 	w := newHosted(t)
 	alpha := w.member("alpha")
@@ -42,7 +42,7 @@ func TestSessionIsRenewedBeforeItsEnd(t *testing.T) {
 	row = alpha.sessionRow()
 	same(t, "ends", row.Ends, w.clock().Add(10*time.Minute).UnixMilli())
 	same(t, "trouble", row.RenewError, "")
-	w.advance(5 * time.Minute) // past the end of the first
+	w.advance(5 * time.Minute) // past the first session's expiry
 	same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
 	same(t, "sealing keys published", calls.count("POST /v2/relay/enc-key"), 1)
 	same(t, "noted", alpha.auditCount("relay.enrolled")+alpha.auditCount("relay.enrolment_lost"), 1)
@@ -53,7 +53,8 @@ func TestSessionIsRenewedBeforeItsEnd(t *testing.T) {
 	}
 }
 
-// A daemon's tick that would leave the relay alone looks when it is time.
+// A daemon tick that would otherwise skip the relay contacts it when the session is due for
+// renewal.
 func TestQuietTicksRenewTheSession(t *testing.T) {
 	w := newHosted(t)
 	alpha := w.member("alpha")
@@ -62,7 +63,7 @@ func TestQuietTicksRenewTheSession(t *testing.T) {
 	alpha.issueToken(jwkstest.JSON{"exp": w.clock().Add(20 * time.Second).Unix()})
 	w.advance(9*time.Minute + 50*time.Second)
 	alpha.issueToken(jwkstest.JSON{"exp": w.clock().Add(25 * time.Second).Unix()})
-	alpha.tick() // renews for 25 s: at 20 s the next one is due
+	alpha.tick() // this session lasts 25 s and is due for renewal after 20 s
 	w.advance(9 * time.Second)
 	same(t, "fresh before", alpha.relay.isFresh(alpha.relay.currentSession()), true)
 	alpha.tick()
@@ -72,8 +73,8 @@ func TestQuietTicksRenewTheSession(t *testing.T) {
 	same(t, "fresh when it is time", alpha.relay.isFresh(alpha.relay.currentSession()), false)
 }
 
-// The end of a session in the middle of anything loses nothing and doubles
-// nothing: the next pass enrols again, without a wait, and goes on.
+// If the session expires during any request, no mail is lost or duplicated. The next pass
+// enrols again without a backoff and continues.
 func TestSessionEndsInMidCall(t *testing.T) {
 	for _, call := range []string{
 		"GET /v2/relay/enc-key", "POST /v2/relay/items", "GET /v2/relay/items", "POST /v2/relay/ack",
@@ -87,7 +88,7 @@ func TestSessionEndsInMidCall(t *testing.T) {
 			beta.tick()
 			alpha.issueToken(jwkstest.JSON{"exp": w.clock().Add(time.Minute).Unix()})
 			alpha.tick()
-			// Something has been taken and acked before, so that a position matters.
+			// Receive and ack one message first, so that the queue position is not zero.
 			first := beta.sendByRelay(alpha.testHost, "earlier")
 			same(t, "received", alpha.tick().Relay.Received, 1)
 			in := beta.sendByRelay(alpha.testHost, "in")
@@ -104,7 +105,7 @@ func TestSessionEndsInMidCall(t *testing.T) {
 					w.advance(time.Minute)
 				}
 				relay.ServeHTTP(out, in)
-				if hit && answered { // the next call finds it over
+				if hit && answered { // expire the session before the next request
 					over = true
 					w.advance(time.Minute)
 				}
@@ -140,8 +141,7 @@ func TestSessionEndsInMidCall(t *testing.T) {
 	}
 }
 
-// A long poll that waits ends with the session, and what comes then is received
-// in the next one.
+// A waiting long poll ends when the session expires. Later mail is received in the next session.
 func TestSessionEndsWhileALongPollWaits(t *testing.T) {
 	w := newHosted(t)
 	alpha, beta := w.member("alpha"), w.member("beta")
@@ -150,7 +150,7 @@ func TestSessionEndsWhileALongPollWaits(t *testing.T) {
 	alpha.issueToken(jwkstest.JSON{"exp": w.clock().Add(time.Second).Unix()})
 	alpha.tick()
 	s := *alpha.relay.currentSession()
-	s.enrolled = false // a later pass than the one that enrolled
+	s.enrolled = false // as in a pass after the one that enrolled
 	ended := make(chan error)
 	go func() {
 		var report RelayReport
@@ -170,12 +170,12 @@ func TestSessionEndsWhileALongPollWaits(t *testing.T) {
 	same(t, "received", r.Received, 1)
 }
 
-// What a relay says of a token decides how soon it is asked again.
+// The relay's reason for refusing a token determines the host's backoff.
 func TestRefusedTokens(t *testing.T) {
 	for _, tt := range []struct {
 		name, reason, state string
 		prepare             func(m *member)
-		waits               []time.Duration // of one refusal after the other
+		waits               []time.Duration // backoff after each successive refusal
 	}{
 		{"none", "PROOF_MISSING", hostdb.RelayEnrolFailed, func(m *member) { m.opts.TokenFile = ""; m.reopen() }, []time.Duration{time.Minute, 2 * time.Minute}},
 		{"of another relay", "TOKEN_AUDIENCE", hostdb.RelayEnrolFailed, func(m *member) { m.issueToken(jwkstest.JSON{"aud": "https://api.example"}) }, []time.Duration{time.Minute, 2 * time.Minute}},
@@ -211,7 +211,7 @@ func deny(m *member) {
 	})
 }
 
-// A host that is denied while it is in use hears why, and the LAN goes on.
+// A host that is denied during a session reports the reason and still delivers over the LAN.
 func TestDeniedWhileInUse(t *testing.T) {
 	w := newHosted(t)
 	alpha, beta := w.member("alpha"), w.member("beta")
@@ -232,8 +232,8 @@ func TestDeniedWhileInUse(t *testing.T) {
 	same(t, "over the LAN", alpha.tick().LAN.Sent, 1)
 }
 
-// A source that fails costs the session nothing while it lasts, and afterwards
-// is asked every 30 seconds.
+// A failing token source does not affect the current session. Once that expires, the host
+// retries the source every 30 seconds.
 func TestTokenSourceFails(t *testing.T) {
 	w := newHosted(t)
 	alpha, beta := w.member("alpha"), w.member("beta")
@@ -262,7 +262,6 @@ func TestTokenSourceFails(t *testing.T) {
 	same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
 }
 
-// The old token of a session that is over is not shown again.
 func TestExpiredTokenIsNotSentAgain(t *testing.T) {
 	w := newHosted(t)
 	alpha := w.member("alpha")
@@ -275,7 +274,7 @@ func TestExpiredTokenIsNotSentAgain(t *testing.T) {
 	same(t, "enrolments", calls.count("POST /v1/relay/enrol"), 0)
 }
 
-// A session that was just made and is refused at once is left alone for a while.
+// If the relay refuses a session that it has just created, the host backs off.
 func TestSessionExpiresRightAfterEnrolling(t *testing.T) {
 	w := newHosted(t)
 	alpha := w.member("alpha")
@@ -292,7 +291,8 @@ func TestSessionExpiresRightAfterEnrolling(t *testing.T) {
 	same(t, "left alone for", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(w.clock()), time.Minute)
 }
 
-// A relay that takes host keys gets no token, and no session is kept for it.
+// The host sends no token to a relay that uses the host-key authority, and tracks no
+// session expiry for it.
 func TestNoTokenForAHostKeyRelay(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")

@@ -12,12 +12,12 @@ import (
 
 const year = 365 * 24 * time.Hour
 
-// setClockOffset puts a host's clock off by so much.
+// setClockOffset sets the host's clock d ahead of the world's.
 func (h *testHost) setClockOffset(d time.Duration) { h.ahead.Store(d.Milliseconds()) }
 
-// TestClocksApart: while clocks are too far apart nothing is delivered, nothing
-// is lost and it is said why. Once they agree, everything arrives, once, within
-// the longest backoff: nothing waits for the time that was wrong.
+// While clocks are too far apart, mail is neither delivered nor lost, and the host reports
+// the skew. Once they agree, all mail arrives exactly once within the longest backoff,
+// because no retry stays scheduled by the wrong clock.
 func TestClocksApart(t *testing.T) {
 	for _, skew := range []time.Duration{10 * time.Minute, -10 * time.Minute, year, -year} {
 		for _, who := range []string{"alpha", "beta", "both hosts"} {
@@ -25,7 +25,7 @@ func TestClocksApart(t *testing.T) {
 				t.Run(fmt.Sprint(skew, " ", who, " LAN ", overLAN), func(t *testing.T) {
 					storetest.SkipUnlessQuick(t, who == "alpha" && skew != -year)
 					w := newWorld(t)
-					relay := w.newProxy() // for its Date only
+					relay := w.newProxy() // only needed for its Date header
 					alpha, beta := w.pairedHosts(overLAN)
 					if overLAN {
 						alpha.opts.RelayURL, beta.opts.RelayURL = "", ""
@@ -58,7 +58,7 @@ func TestClocksApart(t *testing.T) {
 
 					alpha.setClockOffset(0)
 					beta.setClockOffset(0)
-					w.advance(61 * time.Minute) // the longest backoff, or hold
+					w.advance(61 * time.Minute) // past every backoff and hold
 					for range 12 {
 						alpha.tick()
 						beta.tick()
@@ -78,15 +78,15 @@ func TestClocksApart(t *testing.T) {
 	}
 }
 
-// TestRelayClockApart: a relay whose clock is wrong refuses every signed call.
-// The mail waits, and goes when the clock is right.
+// A relay with a wrong clock refuses every signed request. Mail waits and is sent once the
+// clock is corrected.
 func TestRelayClockApart(t *testing.T) {
 	for _, skew := range []time.Duration{10 * time.Minute, -10 * time.Minute, year, -year} {
 		t.Run(skew.String(), func(t *testing.T) {
 			w := newWorld(t)
 			w.newProxy()
 			alpha, beta, msgs := twoOverRelay(w, "hello")
-			w.advance(skew) // everybody's clock, and the hosts' back
+			w.advance(skew) // only the relay's clock moves: the offsets below undo it for the hosts
 			alpha.setClockOffset(-skew)
 			beta.setClockOffset(-skew)
 			for range 5 {
@@ -105,8 +105,8 @@ func TestRelayClockApart(t *testing.T) {
 	}
 }
 
-// TestRefusedAfterEnrolling: a relay that takes a host and then refuses it, with
-// a clock that is right, is left alone for an hour at most.
+// If a relay enrols a host and then refuses its requests although the clocks agree, the
+// host backs off for at most an hour.
 func TestRefusedAfterEnrolling(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, msgs := twoOverRelay(w, "hello")
@@ -137,14 +137,14 @@ func TestRefusedAfterEnrolling(t *testing.T) {
 	wantArriveOnce(alpha, beta, msgs...)
 }
 
-// TestClockSetBack: what was written while the clock was a year ahead is not
-// kept for that year.
+// Times stored while the clock was a year ahead must not delay anything by a year once the
+// clock is corrected.
 func TestClockSetBack(t *testing.T) {
 	t.Run("what waits is due", func(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.pairedHosts(true)
 		w.advance(year)
-		got := beta.send(alpha, "to alpha") // alpha will owe receipts for it
+		got := beta.send(alpha, "to alpha") // alpha will have to send receipts for it
 		beta.tick()
 		beta.lanUp.Store(false)
 		w.relay.intercept(refusing(503, ""))
@@ -217,9 +217,9 @@ func TestClockSetBack(t *testing.T) {
 		relay := w.newProxy()
 		msg := alpha.send(beta, "hello")
 		alpha.lanFailedTwice()
-		relay.setHooks(func(c *proxiedCall) bool { return c.call == callPush }, nil) // never arrives
+		relay.setHooks(func(c *proxiedCall) bool { return c.call == callPush }, nil) // drop the push
 		alpha.relayPassOnly()
-		alpha.sql("UPDATE wires SET sealed_at = sealed_at + ?", year.Milliseconds()) // as a clock a year ahead has it
+		alpha.sql("UPDATE wires SET sealed_at = sealed_at + ?", year.Milliseconds()) // as if the clock was a year ahead
 		relay.clearHooks()
 		alpha.lanFailedTwice()
 		same(t, "accepted", alpha.relayPassOnly().Accepted, 1)

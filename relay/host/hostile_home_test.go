@@ -29,7 +29,7 @@ func copyHome(t testing.TB, from, to string) {
 	}
 }
 
-// usedHome is a home with mail in it, closed.
+// usedHome returns a closed home that contains mail.
 func usedHome(t testing.TB, w *world) (home string) {
 	t.Helper()
 	alpha, beta := w.pairedHosts(false)
@@ -46,8 +46,7 @@ func usedHome(t testing.TB, w *world) (home string) {
 	return home
 }
 
-// use does what people do with a home. It must not panic; what it returns is the
-// first error.
+// use runs the common operations on a home and returns their errors. None of them may panic.
 func use(o Options) error {
 	ctx := context.Background()
 	h, err := Open(ctx, o)
@@ -70,8 +69,8 @@ func use(o Options) error {
 	return errors.Join(sendErr, tickErr, onceErr, inboxErr, sentErr, peersErr, listErr, pruneErr, tokenErr, h.Close())
 }
 
-// TestDamagedDatabase: host.db in any state gives an error that says what to do,
-// or works; it is never made anew over what was there, and a copy put back works.
+// A damaged host.db either still works or causes an error that says what to do. It is never
+// replaced with a new database, and restoring a copy repairs the home.
 func TestDamagedDatabase(t *testing.T) {
 	skipBulkTest(t)
 	w := newWorld(t)
@@ -101,7 +100,7 @@ func TestDamagedDatabase(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		data []byte
-		want error // nil for any
+		want error // nil if no particular error is required
 	}{
 		"empty":                  {[]byte{}, ErrDamagedDB},
 		"zeros":                  {make([]byte, len(whole)), ErrForeignDB},
@@ -147,8 +146,8 @@ func TestDamagedDatabase(t *testing.T) {
 	}
 }
 
-// TestFlippedBytes: whatever stands in host.db, nothing panics, and a database
-// that fails its check does not get a daemon.
+// Random corruption of host.db never causes a panic, and the daemon refuses to start on a
+// database that fails its check.
 func TestFlippedBytes(t *testing.T) {
 	skipBulkTest(t)
 	w := newWorld(t)
@@ -158,7 +157,7 @@ func TestFlippedBytes(t *testing.T) {
 	for seed := range uint64(22) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		data := append([]byte{}, whole...)
-		for range 1 << (seed % 11) { // one byte to a thousand
+		for range 1 << (seed % 11) { // 1 to 1,024 bytes
 			data[100+r.IntN(len(data)-100)] = byte(r.Uint32())
 		}
 		o := Options{Home: filepath.Join(t.TempDir(), "home"), Now: w.clock, RelayURL: w.relay.url}
@@ -184,15 +183,15 @@ func TestFlippedBytes(t *testing.T) {
 	}
 }
 
-// TestFilesOfAHome: each file must be a private file of its own kind; what is
-// wrong with it is said by name, and nothing is read from anywhere else.
+// Each file of a home must be a private regular file with valid contents. Errors name the
+// file, and symbolic links are not followed.
 func TestFilesOfAHome(t *testing.T) {
 	w := newWorld(t)
 	home := usedHome(t, w)
 	w.relay.intercept(refusing(503, ""))
 	ways := map[string]struct {
 		spoil func(path string)
-		part  string // of the error
+		part  string // expected in the error
 	}{
 		"a link": {func(path string) {
 			elsewhere := filepath.Join(t.TempDir(), "elsewhere")
@@ -224,7 +223,7 @@ func TestFilesOfAHome(t *testing.T) {
 					continue
 				}
 				hasPart(t, file+" "+name, err.Error(), way.part)
-				if file != hostdir.ConfigFile || name != "gone" { // a folder without one is no home
+				if file != hostdir.ConfigFile || name != "gone" { // without a config, the error is about the home
 					hasPart(t, file+" "+name, err.Error(), file)
 				}
 				for _, line := range strings.Split(secret, "\n") {
@@ -237,8 +236,7 @@ func TestFilesOfAHome(t *testing.T) {
 			}
 		}
 	}
-	// A file that goes bad while the host is open: ticks say so, and go on once it
-	// is good again.
+	// If a file is damaged while the host is open, ticks fail until it is repaired.
 	o := Options{Home: filepath.Join(t.TempDir(), "home"), Now: w.clock, RelayURL: w.relay.url}
 	copyHome(t, home, o.Home)
 	h := must(Open(context.Background(), o))
@@ -282,8 +280,7 @@ func TestHomesThatOthersCanEnter(t *testing.T) {
 	}
 }
 
-// TestTwoDaemonsOnOneHome: the second is refused, and takes over once the first
-// has ended.
+// A second daemon is refused while the first runs, and can start once the first has stopped.
 func TestTwoDaemonsOnOneHome(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
@@ -319,7 +316,7 @@ func TestTwoDaemonsOnOneHome(t *testing.T) {
 	same(t, "sent beside it", len(must(alpha.Inbox(context.Background(), "owner", "", true, 10))), 2)
 }
 
-// diskFull lets a host's database grow no more; it returns what ends that.
+// diskFull stops the host's database from growing. The returned function lifts the limit.
 func (h *testHost) diskFull() (space func()) {
 	h.w.t.Helper()
 	pragma := func(s string) int64 {
@@ -329,8 +326,8 @@ func (h *testHost) diskFull() (space func()) {
 	return func() { pragma("PRAGMA max_page_count = 4294967294") }
 }
 
-// TestFullDisk: what can't be stored is not taken. Nobody is told that it was,
-// and when there is room again it goes on.
+// A host with a full disk neither accepts nor acknowledges mail that it cannot store, and
+// recovers once space is free.
 func TestFullDisk(t *testing.T) {
 	for _, overLAN := range []bool{false, true} {
 		t.Run(fmt.Sprint("LAN ", overLAN), func(t *testing.T) {
@@ -387,14 +384,13 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// TestFullDiskAtTheSender: a sender whose disk is full loses nothing that it has
-// sent, whatever it could not note.
+// A sender with a full disk loses no mail, even if it cannot record that the mail was sent.
 func TestFullDiskAtTheSender(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, msgs := twoOverRelay(w, "one", "two", "three")
 	space := alpha.diskFull()
 	for range 5 {
-		_, _ = alpha.Tick(context.Background()) // may find room in a page that is free
+		_, _ = alpha.Tick(context.Background()) // may succeed by reusing a free page
 		_, _ = beta.Tick(context.Background())
 		wantNotLost(alpha, beta, msgs...)
 		w.advance(time.Minute)
@@ -403,13 +399,12 @@ func TestFullDiskAtTheSender(t *testing.T) {
 	wantArriveOnce(alpha, beta, msgs...)
 }
 
-// TestTwoProcessesOnOneHome: commands that write beside a daemon. Each write is
-// whole, and everything arrives once.
+// Commands can write while a daemon runs. Each write is atomic, and all mail arrives exactly once.
 func TestTwoProcessesOnOneHome(t *testing.T) {
 	const each = 15
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(true)
-	cli := must(Open(context.Background(), alpha.opts)) // a database handle of its own, as another process has
+	cli := must(Open(context.Background(), alpha.opts)) // a separate database handle, like another process
 	defer cli.Close()
 	cli.lan.port.Store(alpha.lan.port.Load())
 	ctx := context.Background()

@@ -8,15 +8,15 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// TestIDsOfOthersMail: a host that got a copy of another's message knows its id.
-// Whatever it sends under that id, before or after, the other's message is
-// delivered, confirmed and pruned as if it had not.
+// A host that receives a copy of a message learns its ID. If it sends its own mail under
+// that ID, earlier or later, the original must still be delivered, confirmed and pruned as
+// usual.
 func TestIDsOfOthersMail(t *testing.T) {
 	for name, c := range map[string]struct {
 		overRelay bool
-		first     bool   // the rogue is faster
-		to        string // whom its own message is for
-		kept      int    // how often that one is stored
+		first     bool   // the rogue's message arrives first
+		to        string // recipient of the rogue's message
+		kept      int    // stored copies of the rogue's message
 	}{
 		"faster, to the same mailbox": {false, true, "reviewer@beta", 1},
 		"faster, to nobody":           {false, true, "nobody-here", 0},
@@ -32,7 +32,7 @@ func TestIDsOfOthersMail(t *testing.T) {
 			mallory := w.rogue("mallory", alpha, beta)
 			beta.tick()
 			alpha.tick()
-			// To both: mallory has the id before beta has the message.
+			// Send to both, so that mallory knows the ID before beta has the message.
 			s, err := alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@beta", "reviewer@mallory"}, Subject: "real", Body: "the body of real"})
 			noError(t, err)
 			e := mallory.Draft(side(beta), "squatted", "squatted")
@@ -58,8 +58,8 @@ func TestIDsOfOthersMail(t *testing.T) {
 			same(t, "mallory's", int(queryValue[int64](beta, "SELECT count(*) FROM messages WHERE origin = 'mallory'")), c.kept)
 			same(t, "quarantine", beta.count("quarantine"), 0)
 
-			// Each can be read and acked by the id that the inbox shows, and the
-			// receipts name the message as its sender knows it.
+			// Each message can be read and acked by the ID that the inbox shows, while
+			// receipts use the sender's ID.
 			inbox := must(beta.Inbox(context.Background(), "reviewer", "", false, 10))
 			same(t, "inbox", len(inbox), 1+c.kept)
 			for _, m := range inbox {
@@ -81,9 +81,9 @@ func TestIDsOfOthersMail(t *testing.T) {
 			same(t, "alpha sees", queryValue[string](alpha, "SELECT state FROM confirmations WHERE msg = ? AND fold = 'beta'", s.ID), "acked")
 			same(t, "alerts", len(alpha.alerts("builder")), 0)
 
-			// Pruned, it is still known, to each host for its own.
+			// After pruning, each sender's message is still recognised as a duplicate.
 			w.advance(10 * 24 * time.Hour)
-			beta.sql("DELETE FROM outbox") // the answers: not the matter here
+			beta.sql("DELETE FROM outbox") // the replies are irrelevant here
 			same(t, "pruned", must(beta.Prune(context.Background(), 24*time.Hour)).Kept.Open, int64(0))
 			same(t, "mallory's own after that", mallory.sendEnvelopes(beta, squatted)[0], "duplicate")
 			again := queryValue[[]byte](alpha, "SELECT envelope FROM messages WHERE id = ?", s.ID)
@@ -97,8 +97,7 @@ func TestIDsOfOthersMail(t *testing.T) {
 	}
 }
 
-// TestOwnIDComesBack: a host that answers under the id of what it was sent takes
-// nothing away from it.
+// A peer that replies with the ID of the message that it received does not affect the original.
 func TestOwnIDComesBack(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")

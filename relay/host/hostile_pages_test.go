@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// threeWaiting has three messages for beta wait at the relay.
+// threeWaiting queues three messages for beta at the relay.
 func threeWaiting(w *world) (alpha, beta *testHost, msgs []string) {
 	w.t.Helper()
 	alpha, beta, msgs = twoOverRelay(w, "one", "two", "three")
@@ -23,8 +23,8 @@ func threeWaiting(w *world) (alpha, beta *testHost, msgs []string) {
 	return alpha, beta, msgs
 }
 
-// TestPagesThatContradictThemselves: of such a page nothing is processed, since
-// an item could be skipped for ever.
+// The host processes no part of an inconsistent page, because it might otherwise skip an
+// item permanently.
 func TestPagesThatContradictThemselves(t *testing.T) {
 	for name, lie := range map[string]func(p *servedPage){
 		"reordered":                 func(p *servedPage) { p.Items[0], p.Items[1] = p.Items[1], p.Items[0] },
@@ -78,8 +78,7 @@ func TestPagesThatContradictThemselves(t *testing.T) {
 	}
 }
 
-// TestMisleadingPages: what can't be told from an honest answer costs time,
-// never mail.
+// False pages that are indistinguishable from honest ones may delay mail, but never lose it.
 func TestMisleadingPages(t *testing.T) {
 	for name, lie := range map[string]func(after int64, p *servedPage){
 		"the last item kept back":   func(_ int64, p *servedPage) { p.Items = p.Items[:len(p.Items)-1]; fixPage(p) },
@@ -93,7 +92,7 @@ func TestMisleadingPages(t *testing.T) {
 				p.Items[i].ID, p.Items[i].Sender = "\x1b[2Jnobody", strings.Repeat("k", 5000)
 			}
 		},
-		"an overlap": func(after int64, p *servedPage) { // the first item again under the next place
+		"an overlap": func(after int64, p *servedPage) { // repeats the first item with the next sequence number
 			if after < 10 {
 				it := p.Items[0]
 				it.Seq = p.Last + 1
@@ -128,7 +127,7 @@ func TestMisleadingPages(t *testing.T) {
 	}
 }
 
-// fixPage makes a page's end that of its items.
+// fixPage sets p.Last to the sequence number of the last item, or to 0 if there is none.
 func fixPage(p *servedPage) {
 	p.Last = 0
 	if n := len(p.Items); n > 0 {
@@ -136,8 +135,8 @@ func fixPage(p *servedPage) {
 	}
 }
 
-// TestHeadsThatGoUpAndDown: a head below the position is a relay that went back
-// in time. One that says so for ever costs a little each time.
+// A queue head below the host's position means that the relay has lost data. A relay that
+// always reports such a head must cause only a few requests per tick.
 func TestHeadsThatGoUpAndDown(t *testing.T) {
 	for name, lie := range map[string]func(c *proxiedCall){
 		"in the info": tamperOn(callInfo, func(c *proxiedCall) {
@@ -189,7 +188,7 @@ func TestHeadsThatGoUpAndDown(t *testing.T) {
 					return false
 				case strings.HasPrefix(name, "for the ack"):
 					c.status, c.response = http.StatusBadRequest, []byte(`{"error":"beyond the head","code":"BAD_ACK"}`)
-				default: // says that it drops the items and keeps them
+				default: // report success but keep the items
 					return ackAll(c)
 				}
 				return true
@@ -215,7 +214,7 @@ func TestHeadsThatGoUpAndDown(t *testing.T) {
 	}
 }
 
-// ackAll takes any ack.
+// ackAll reports success for every ack without passing it to the relay.
 func ackAll(c *proxiedCall) bool {
 	if c.call != callAck {
 		return false
@@ -224,8 +223,8 @@ func ackAll(c *proxiedCall) bool {
 	return true
 }
 
-// TestMoreForEver: the same items under rising places and always more to come. A
-// tick ends all the same, and what was sent is there once.
+// The relay repeats the same items with rising sequence numbers and always claims to have
+// more. Each tick must still end, and each message is stored once.
 func TestMoreForEver(t *testing.T) {
 	skipBulkTest(t)
 	w := newWorld(t)
@@ -263,8 +262,8 @@ func TestMoreForEver(t *testing.T) {
 	relay.sawNoBody()
 }
 
-// TestQuarantineFlood: what can't be accepted is kept, up to a bound. Then
-// nothing more is received until a person has looked, and nothing is lost.
+// The host quarantines items that it cannot accept, up to a limit. It then stops receiving
+// until the operator intervenes, and loses no mail.
 func TestQuarantineFlood(t *testing.T) {
 	skipBulkTest(t)
 	w := newWorld(t)
@@ -317,8 +316,8 @@ func TestQuarantineFlood(t *testing.T) {
 	relay.sawNoBody()
 }
 
-// TestMalformedItems: each foreign item is kept with a reason, the mail around
-// it is delivered, and a second look changes nothing.
+// Each invalid item is quarantined with a reason, while the mail around it is delivered.
+// Retrying the item changes nothing.
 func TestMalformedItems(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, msgs := twoOverRelay(w, "one", "two")
@@ -398,7 +397,7 @@ func TestMalformedItems(t *testing.T) {
 	must(beta.RetryQuarantined(context.Background(), list[len(items)].ID))
 	same(t, "still there", beta.count("quarantine"), len(items)+1)
 
-	relay.clearHooks() // its head is below the position: everything comes once more
+	relay.clearHooks() // the real head is below the position, so the host pulls from the start
 	wantArriveOnce(alpha, beta, msgs...)
 	same(t, "quarantine", beta.count("quarantine"), len(items)+1)
 	relay.sawNoBody()
@@ -406,8 +405,8 @@ func TestMalformedItems(t *testing.T) {
 
 func second[A, B any](_ A, b B) B { return b }
 
-// TestLargePages: a page as large as a relay may serve is taken in, one that is
-// larger is refused whole and the mail behind it waits.
+// The host accepts a page up to the size that a relay may serve. It rejects a larger page
+// entirely, and the queued mail waits.
 func TestLargePages(t *testing.T) {
 	skipBulkTest(t)
 	w := newWorld(t)
@@ -427,7 +426,7 @@ func TestLargePages(t *testing.T) {
 				}
 				_, err := fmt.Fprintf(out, `%s{"seq":%d,"kind":"envelope","item_id":"junk","sender_pubkey":"k","wire_b64":"%s"}`, sep, i+1, junk)
 				if err != nil {
-					return // it has read enough
+					return // the host has stopped reading
 				}
 			}
 			fmt.Fprint(out, "]}")

@@ -18,8 +18,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// rogue is a paired host of the LAN that does what it likes, and keeps every
-// byte it is sent.
+// rogue is a paired LAN host whose responses the test controls. It records every request
+// that it receives.
 type rogue struct {
 	*wiretest.Host
 	w    *world
@@ -30,8 +30,8 @@ type rogue struct {
 	respond http.HandlerFunc
 }
 
-// rogue pairs a host with one that answers envelopes and receipts as it likes,
-// and otherwise as the protocol has it.
+// rogue starts a rogue host and adds it as a peer of each victim. It follows the protocol
+// until respondWith is called.
 func (w *world) rogue(name string, victims ...*testHost) *rogue {
 	w.t.Helper()
 	r := &rogue{Host: wiretest.NewHost(name), w: w}
@@ -57,7 +57,7 @@ func (w *world) rogue(name string, victims ...*testHost) *rogue {
 	return r
 }
 
-// behave answers as an honest host would that keeps nothing.
+// behave responds like an honest host, but stores nothing.
 func (r *rogue) behave(out http.ResponseWriter, in *http.Request) {
 	switch in.URL.Path {
 	case "/v1/enc-key":
@@ -72,7 +72,7 @@ func (r *rogue) behave(out http.ResponseWriter, in *http.Request) {
 	}
 }
 
-// results are one for each envelope of a request.
+// results returns the result word for each envelope in the request.
 func (r *rogue) results(in *http.Request, word string) (list []map[string]any) {
 	var m struct {
 		Envelopes []struct {
@@ -86,7 +86,7 @@ func (r *rogue) results(in *http.Request, word string) (list []map[string]any) {
 	return list
 }
 
-// respondWith sets what it says to one path; nil ends that.
+// respondWith makes fn handle requests for path. A nil fn restores honest responses.
 func (r *rogue) respondWith(path string, fn http.HandlerFunc) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -109,8 +109,7 @@ func (r *rogue) sawNoBody() {
 	sawNoBody(r.w.t, r.Name, []byte(r.seen.String()))
 }
 
-// sendEnvelopes has it hand envelopes to a host over the LAN and returns what came of
-// each.
+// sendEnvelopes sends envelopes to a host over the LAN and returns the result of each.
 func (r *rogue) sendEnvelopes(to *testHost, envelopes ...[]byte) (results []string) {
 	r.w.t.Helper()
 	c := lan.NewClient(r.w.clock)
@@ -123,7 +122,7 @@ func (r *rogue) sendEnvelopes(to *testHost, envelopes ...[]byte) (results []stri
 	return results
 }
 
-// sendReceipts has it bring receipts.
+// sendReceipts sends receipts to a host over the LAN and returns the result of each.
 func (r *rogue) sendReceipts(to *testHost, receipts ...[]byte) []string {
 	r.w.t.Helper()
 	c := lan.NewClient(r.w.clock)
@@ -133,23 +132,22 @@ func (r *rogue) sendReceipts(to *testHost, receipts ...[]byte) []string {
 	return got
 }
 
-// side is a host of the test as somebody who makes mail by hand.
+// side returns a wiretest.Host with h's name and keys, for building mail by hand.
 func side(h *testHost) *wiretest.Host {
 	return &wiretest.Host{Name: h.Name(), Key: h.self.Keyring().Key, Enc: h.self.Keyring().Enc}
 }
 
-// receiptOf makes a receipt.
+// receiptOf returns a receipt signed with key.
 func receiptOf(key wire.PrivateKey, msg, recipient, state string, seq int64) []byte {
 	return wire.MakeReceipt(key, wire.Receipt{Msg: msg, Recipient: recipient, State: state, At: t0, Seq: seq})
 }
 
-// TestBadResponsesFromPeers: what a peer answers instead of its results either ends a
-// row, and the sender hears of it, or leaves it for another try; it never
-// touches another host's mail.
+// After a bad response from a peer, the host either gives up on the message and alerts the
+// sender, or keeps it for a retry. Mail for other hosts is unaffected.
 func TestBadResponsesFromPeers(t *testing.T) {
 	type outcome struct {
-		row   int    // rows that are left
-		route string // where the sender sees the mail
+		row   int    // outbox rows left
+		route string // route state that the sender sees
 		alert int
 	}
 	waits, ended, taken := outcome{1, "queued", 0}, outcome{0, "undelivered", 1}, outcome{0, "handed-over", 0}
@@ -215,7 +213,7 @@ func TestBadResponsesFromPeers(t *testing.T) {
 			quickCases(t, name, "a short list", "another id", "accepted", "junk", "401", "no answer")
 			w := newWorld(t)
 			alpha, beta := w.pairedHosts(true)
-			mallory := w.rogue("aaa-mallory", alpha) // before beta
+			mallory := w.rogue("aaa-mallory", alpha) // sorts before beta
 			mallory.respondWith("/v2/envelopes", c.answer(mallory))
 			subject := strings.Repeat("s", 200)
 			sent, err := alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@aaa-mallory"}, Subject: subject, Body: "the body of evil"})
@@ -247,8 +245,8 @@ func TestBadResponsesFromPeers(t *testing.T) {
 	}
 }
 
-// TestPeerThatAcceptsAndForgets: the host's word is all there is over the LAN.
-// The mail stays handed over, and the sender can see that nothing confirms it.
+// Over the LAN, the sender has to trust the peer's response. The mail stays "handed-over",
+// and the sender can see that no receipt confirms it.
 func TestPeerThatAcceptsAndForgets(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
@@ -266,8 +264,8 @@ func TestPeerThatAcceptsAndForgets(t *testing.T) {
 	mallory.sawNoBody()
 }
 
-// TestSealingKeysOfOthers: a sealing key counts only when the paired host
-// signed it as its own. Until then nothing is sealed.
+// A host accepts an encryption key only if the peer signed it as its own, and seals no mail
+// until then.
 func TestSealingKeysOfOthers(t *testing.T) {
 	stranger := wiretest.NewHost("stranger")
 	pub := stranger.Enc.Public()
@@ -318,13 +316,13 @@ func TestSealingKeysOfOthers(t *testing.T) {
 	}
 }
 
-// TestReceiptsOfPeers: a peer confirms what was sent to it, and nothing else.
+// A peer can confirm only mail that was sent to it.
 func TestReceiptsOfPeers(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(false)
 	mallory := w.rogue("mallory", alpha)
 	stranger := wiretest.NewHost("stranger")
-	toBeta := alpha.send(beta, "for beta") // waits: beta can't be reached
+	toBeta := alpha.send(beta, "for beta") // stays queued because beta is unreachable
 	sent, err := alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@mallory"}, Subject: "hello", Body: "the body of hello"})
 	noError(t, err)
 	alpha.tick()
@@ -369,8 +367,8 @@ func TestReceiptsOfPeers(t *testing.T) {
 	same(t, "beta has its mail", beta.copiesOf(toBeta), 1)
 }
 
-// TestEnvelopesOfPeers: what a peer can't prove to be its own is refused and
-// leaves nothing; what it may say is made harmless.
+// An envelope that the peer cannot prove to be its own is rejected and leaves no trace. Odd
+// values in an accepted envelope do no harm.
 func TestEnvelopesOfPeers(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, gamma := w.host("alpha"), w.host("beta"), w.host("gamma")
@@ -383,7 +381,7 @@ func TestEnvelopesOfPeers(t *testing.T) {
 		edit(&e)
 		return must(wire.Seal(e, a.Enc.Public(), mallory.Key, mallory.Name))
 	}
-	// retold is a draft whose JSON is changed after it was signed.
+	// retold returns an envelope whose JSON was changed after signing.
 	retold := func(from, to string) []byte {
 		return []byte(strings.Replace(string(draft(func(*wire.Envelope) {})), from, to, 1))
 	}
@@ -420,7 +418,7 @@ func TestEnvelopesOfPeers(t *testing.T) {
 	}
 	same(t, "mailboxes", alpha.count("mailboxes"), 1)
 
-	// Names with controls reach nobody, and no mailbox is made for them.
+	// Invalid recipient names, such as those with control characters, get no mail and no mailbox.
 	odd := draft(func(e *wire.Envelope) {
 		e.To = []string{"\x1b[2J@alpha", "A B@alpha", "..@alpha", "reviewer@alpha", "x@nowhere"}
 		e.Thread = "\x1b[2J"
@@ -429,7 +427,7 @@ func TestEnvelopesOfPeers(t *testing.T) {
 	same(t, "mailboxes", alpha.count("mailboxes"), 2)
 	same(t, "in reviewer", alpha.inbox(), 1)
 
-	// The same envelope again, by its owner and by another.
+	// Send the same envelope again, first from its sender and then from another host.
 	same(t, "again", mallory.sendEnvelopes(alpha, odd)[0], "duplicate")
 	other := w.rogue("oscar", alpha)
 	same(t, "brought by another", other.sendEnvelopes(alpha, odd)[0], "rejected:sender host mismatch")
@@ -437,8 +435,8 @@ func TestEnvelopesOfPeers(t *testing.T) {
 	same(t, "messages", alpha.count("messages"), 1)
 }
 
-// TestLargeRequestsFromAPeer: mail up to the protocol's bounds arrives, more is refused
-// whole, and the bounds of one call never lose a message.
+// Requests within the protocol's limits are accepted, and larger ones are rejected
+// entirely. The limits of a request never cause mail to be lost.
 func TestLargeRequestsFromAPeer(t *testing.T) {
 	skipBulkTest(t)
 	w := newWorld(t)
@@ -479,9 +477,9 @@ func TestLargeRequestsFromAPeer(t *testing.T) {
 		}
 		same(t, what+": messages", alpha.count("messages"), 200)
 	}
-	// An honest host cuts it up.
+	// An honest host splits its mail over several requests.
 	var msgs []string
-	for i := range 16 { // more than fits in a call
+	for i := range 16 { // more than fits in one request
 		s, err := beta.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@alpha"}, Subject: fmt.Sprint("large ", i), Body: "the body of " + strings.Repeat("x", 100<<10)})
 		noError(t, err)
 		msgs = append(msgs, s.ID)
@@ -500,7 +498,7 @@ func texts(list [][]byte) (s []string) {
 	return s
 }
 
-// TestPeersThatHang: hosts that never answer keep nobody else's mail waiting.
+// Peers that never respond do not delay mail for other hosts.
 func TestPeersThatHang(t *testing.T) {
 	w := newWorld(t)
 	alpha, zeta := w.host("alpha"), w.host("zeta")
@@ -525,7 +523,7 @@ func TestPeersThatHang(t *testing.T) {
 	var ended sync.WaitGroup
 	ended.Go(func() { alpha.tick() })
 	select {
-	case <-zeta.tickRequests: // it has stored mail
+	case <-zeta.tickRequests: // zeta has stored the message
 	case <-time.After(20 * time.Second):
 		t.Fatal("the other host's mail waits for the ones that hang")
 	}
@@ -537,8 +535,8 @@ func TestPeersThatHang(t *testing.T) {
 	same(t, "attempts", int(queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE attempts = 1")), len(names))
 }
 
-// TestSlowPeer: a host that takes its time with each call is left for the next
-// tick, with all of its mail.
+// If a peer responds slowly, the host leaves its remaining mail for the next tick without
+// counting a failed attempt.
 func TestSlowPeer(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")

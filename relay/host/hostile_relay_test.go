@@ -31,7 +31,7 @@ func TestInvalidAccepts(t *testing.T) {
 	for _, l := range []struct {
 		name string
 		lie  func(w *world, c *proxiedCall)
-		bad  bool // the answer as a whole
+		bad  bool // the whole response is invalid
 	}{
 		{name: "other bytes", lie: resigned(func(a *wire.Accept) { a.Targets[0].WireHash = wire.HashHex([]byte("other")) })},
 		{name: "another target", lie: resigned(func(a *wire.Accept) { a.Targets[0].HostPubkey = stranger.Public() })},
@@ -91,13 +91,13 @@ func TestInvalidAccepts(t *testing.T) {
 	}
 }
 
-// TestTimesOfAccepts: the relay says when it took an item and how long it keeps
-// it, and neither moves the sender's own deadline out of reach.
+// The relay reports when it accepted an item and how long it retains items. Neither value
+// may push the sender's deadline arbitrarily far.
 func TestTimesOfAccepts(t *testing.T) {
 	day := 24 * time.Hour
 	for _, c := range []struct {
-		at          string // "" for the honest one
-		retention   any    // nil for the honest one
+		at          string // "" keeps the real value
+		retention   any    // nil keeps the real value
 		least, most time.Duration
 	}{
 		{"", nil, 15 * day, 15 * day},
@@ -106,7 +106,7 @@ func TestTimesOfAccepts(t *testing.T) {
 		{"0001-01-01T00:00:00.000Z", nil, 15 * day, 15 * day},
 		{"", 10_000, 61 * day, 61 * day},
 		{"2999-01-01T00:00:00.000Z", 10_000, 61 * day, 61*day + 5*time.Minute},
-		{"", -5, 15 * day, 15 * day}, // no relay keeps mail for so long: the usual time
+		{"", -5, 15 * day, 15 * day}, // invalid, so the default applies
 		{"", 1e300, 15 * day, 61 * day},
 		{"", "for ever", 15 * day, 15 * day},
 		{"", 0.5, 15 * day, 15 * day},
@@ -122,7 +122,7 @@ func TestTimesOfAccepts(t *testing.T) {
 					p.editAccepts(w.relay.key, func(a *wire.Accept) { a.At = c.at })
 				case p.call == callInfo && c.retention != nil:
 					p.editJSON(func(m map[string]any) { m["limits"].(map[string]any)["retention_days"] = c.retention })
-				case p.call == callPull: // what it took, it never hands out
+				case p.call == callPull: // the relay never delivers what it accepted
 					p.editPage(func(s *servedPage) { s.Items, s.Last, s.More = []servedItem{}, after(p), false })
 				}
 			})
@@ -145,7 +145,7 @@ func TestTimesOfAccepts(t *testing.T) {
 	}
 }
 
-// after is the position that a pull asks from.
+// after returns the queue position in a pull request.
 func after(c *proxiedCall) (n int64) {
 	_, _ = fmt.Sscan(c.in.URL.Query().Get("after"), &n)
 	return n
@@ -190,8 +190,8 @@ func TestEpochsThatChangeWithEveryCall(t *testing.T) {
 	relay.sawNoBody()
 }
 
-// TestRelayThatStartsOverForEver: each new epoch has the mail accepted anew, and
-// still the sender hears of an end.
+// The relay keeps changing its epoch, so the mail is pushed and accepted again and again.
+// The sender must still get an alert eventually.
 func TestRelayThatStartsOverForEver(t *testing.T) {
 	skipBulkTest(t)
 	w := newWorld(t)
@@ -248,14 +248,14 @@ func TestRelayWithAnotherKey(t *testing.T) {
 	relay.sawNoBody()
 }
 
-// TestReplayedSealingKey: a relay that shows an older, well signed advertisement
-// once a newer one was taken gets nothing sealed for the old key.
+// If the relay replays an older, validly signed advertisement after the host has accepted a
+// newer one, the host seals nothing for the old key.
 func TestReplayedSealingKey(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, _ := twoOverRelay(w)
 	lost := must(wire.GenerateEncKey())
 	old, sig := wire.MakeEncAd(beta.self.Keyring().Key, "beta", lost.Public(), t0.Add(-time.Hour), t0.Add(20*24*time.Hour))
-	first := alpha.sendByRelay(beta, "first") // takes the newer one
+	first := alpha.sendByRelay(beta, "first") // fetches the newer advertisement
 
 	relay := w.newProxy()
 	relay.setHooks(nil, tamperOn(callEncKey, func(c *proxiedCall) {
@@ -276,8 +276,7 @@ func TestReplayedSealingKey(t *testing.T) {
 	relay.sawNoBody()
 }
 
-// TestAbsurdLimits: what a relay says of its limits never stops the mail, nor
-// makes a host ask for the impossible.
+// Absurd limits from a relay must neither stop the mail nor make the host send invalid requests.
 func TestAbsurdLimits(t *testing.T) {
 	absurd := map[string]any{}
 	for _, k := range []string{"max_batch", "max_pull", "max_pull_bytes", "max_targets", "max_item_bytes", "max_wait_s", "retention_days"} {
@@ -346,8 +345,7 @@ func TestAbsurdLimits(t *testing.T) {
 	}
 }
 
-// TestItemLimitOfOne: what a relay says it can't take stays for the LAN, and
-// its row says so.
+// A message above the relay's size limit stays in the outbox for the LAN, and its row records why.
 func TestItemLimitOfOne(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, msgs := twoOverRelay(w, "hello")
@@ -362,14 +360,14 @@ func TestItemLimitOfOne(t *testing.T) {
 	wantArriveOnce(alpha, beta, msgs...)
 }
 
-// TestSenderListNeverTaken: a relay that calls every sender list too old does
-// not have the host date them so far ahead that an honest one refuses them.
+// If a relay rejects every sender list as too old, the host must not date its lists so far
+// ahead that an honest relay would refuse them.
 func TestSenderListNeverTaken(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, msgs := twoOverRelay(w, "hello")
 	relay := w.newProxy()
 	gamma := w.host("gamma")
-	pair(beta, gamma, false) // the list changes
+	pair(beta, gamma, false) // changes beta's sender list
 	for _, status := range []int{http.StatusConflict, http.StatusBadRequest} {
 		relay.setHooks(func(c *proxiedCall) bool {
 			if c.call != callSenders {
@@ -378,7 +376,7 @@ func TestSenderListNeverTaken(t *testing.T) {
 			c.status, c.response = status, []byte(`{"error":"no","code":"NOT_NEWER"}`)
 			return true
 		}, nil)
-		for range 40 { // 10 s further each time: beyond 5 minutes
+		for range 40 { // at 10 s per retry, this would exceed 5 minutes
 			same(t, "state", beta.tick().Relay.State, hostdb.RelayOK)
 		}
 		if ahead := beta.relayRow().SendersIAT - w.now.Load(); ahead > 5*time.Minute.Milliseconds() {

@@ -12,14 +12,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
-// everyCall are the calls that a host makes of a relay.
+// everyCall lists the requests that a host makes to a relay.
 var everyCall = []string{callInfo, callChallenge, callEnrol, callAd, callAdV1, callSenders, callEncKey, callPush, callPull, callAck}
 
 var fiveMB = []byte(`{"v":2,"x":"` + strings.Repeat("x", 5<<20) + `"}`)
 
-// TestMalformedResponses: whatever a relay answers instead of the protocol, to
-// whichever call, the tick ends in a known state, the LAN has its turn, and the
-// mail is where it was.
+// Whichever request gets a malformed response, the tick ends in a known state, LAN delivery
+// still runs, and no mail is lost.
 func TestMalformedResponses(t *testing.T) {
 	answers := map[string]func(c *proxiedCall){
 		"a web page": func(c *proxiedCall) {
@@ -59,7 +58,7 @@ func TestMalformedResponses(t *testing.T) {
 			w := newWorld(t)
 			relay := w.newProxy()
 			alpha, beta := w.pairedHosts(false)
-			near := w.host("near") // a third one, that is on the LAN
+			near := w.host("near") // a third host, reachable on the LAN
 			pair(alpha, near, true)
 			var msgs, nearby []string
 			for i, call := range everyCall {
@@ -93,7 +92,7 @@ func TestMalformedResponses(t *testing.T) {
 	}
 }
 
-// TestHugePage: 40 MB for a page are not read to the end.
+// The host stops reading a 40 MB page when it reaches the size limit.
 func TestHugePage(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, msgs := threeWaiting(w)
@@ -118,8 +117,7 @@ func TestHugePage(t *testing.T) {
 	wantArriveOnce(alpha, beta, msgs...)
 }
 
-// TestCallsThatHang: no call is waited for without end, whether nothing comes or
-// a byte now and then.
+// Every request times out, whether the relay sends nothing or trickles bytes.
 func TestCallsThatHang(t *testing.T) {
 	for name, hang := range map[string]func(out http.ResponseWriter, in *http.Request){
 		"silence": func(_ http.ResponseWriter, in *http.Request) { <-in.Context().Done() },
@@ -156,7 +154,7 @@ func TestCallsThatHang(t *testing.T) {
 			for _, call := range []string{callInfo, callEncKey, callPush, callPull, callAck} {
 				method, path, _ := strings.Cut(call, " ")
 				w.relay.on(method, path, func(out http.ResponseWriter, in *http.Request, _ http.Handler) {
-					_, _ = io.Copy(io.Discard, in.Body) // until then its end is not noticed
+					_, _ = io.Copy(io.Discard, in.Body) // the server detects a disconnect only after reading the body
 					hang(out, in)
 				})
 				for _, h := range []*testHost{alpha, beta} {
@@ -175,8 +173,7 @@ func TestCallsThatHang(t *testing.T) {
 	}
 }
 
-// TestSlowRelay: a relay that takes its time for every call keeps the LAN
-// waiting for a while only, and what it was not given stays due.
+// A slow relay delays LAN delivery only for a limited time. Mail that was not pushed stays due.
 func TestSlowRelay(t *testing.T) {
 	w := newWorld(t)
 	alpha, near := w.host("alpha"), w.host("near")

@@ -20,12 +20,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// The tests of the hostile_ files have relays, peers, clocks and disks do what
-// they should not. Each of them checks where that ends, that the mail is still
-// somewhere, that nobody on the way saw a body, and that with honest service
-// everything arrives once.
+// The hostile_*_test.go files make relays, peers, clocks and disks misbehave. Each test
+// checks the resulting state, that no mail is lost, that no body travels in plaintext, and
+// that all mail arrives exactly once after the fault ends.
 
-// tamperingProxy stands between the relay and its hosts and keeps every byte that passes.
+// tamperingProxy sits between the relay and its hosts. It records the traffic and lets
+// tests alter it.
 type tamperingProxy struct {
 	w *world
 
@@ -36,8 +36,8 @@ type tamperingProxy struct {
 	after  func(c *proxiedCall)
 }
 
-// proxiedCall is a call on its way through. Before the relay has seen it only the
-// request is there.
+// proxiedCall is a request passing through the proxy. Its response fields are empty until
+// the relay or a hook fills them.
 type proxiedCall struct {
 	call     string // method and path
 	in       *http.Request
@@ -47,7 +47,7 @@ type proxiedCall struct {
 	response []byte
 }
 
-// newProxy puts a liar between the relay and its hosts. It tells the truth at first.
+// newProxy installs a tamperingProxy, which changes nothing until setHooks is called.
 func (w *world) newProxy() *tamperingProxy {
 	l := &tamperingProxy{w: w, calls: map[string]int{}}
 	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
@@ -69,7 +69,7 @@ func (w *world) newProxy() *tamperingProxy {
 			}
 		}
 		l.mu.Lock()
-		if len(c.response) < 1<<20 { // larger ones are the liar's own
+		if len(c.response) < 1<<20 { // only tests generate larger responses
 			l.record(string(c.response))
 		}
 		l.mu.Unlock()
@@ -93,17 +93,17 @@ func (l *tamperingProxy) record(parts ...string) {
 	}
 }
 
-// setHooks sets what is done to calls before and after the relay has seen them.
+// setHooks sets the functions that run before and after the relay handles a request. If
+// before returns true, the relay is skipped.
 func (l *tamperingProxy) setHooks(before func(c *proxiedCall) bool, after func(c *proxiedCall)) {
 	l.mu.Lock()
 	l.before, l.after = before, after
 	l.mu.Unlock()
 }
 
-// clearHooks ends the lies.
 func (l *tamperingProxy) clearHooks() { l.setHooks(nil, nil) }
 
-// count is how often a call was made, all of them for "".
+// count returns how often call was made, or the number of all calls if call is "".
 func (l *tamperingProxy) count(call string) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -115,7 +115,7 @@ func (l *tamperingProxy) count(call string) (n int) {
 	return n
 }
 
-// The calls of the relay's interface.
+// The relay's endpoints, as method and path.
 const (
 	callInfo      = "GET /v2/relay/info"
 	callPull      = "GET /v2/relay/items"
@@ -129,7 +129,7 @@ const (
 	callEnrol     = "POST /v1/relay/enrol"
 )
 
-// tamperOn restricts a lie to one call that the relay answered well.
+// tamperOn returns a hook that applies lie only to successful responses to call.
 func tamperOn(call string, lie func(c *proxiedCall)) func(c *proxiedCall) {
 	return func(c *proxiedCall) {
 		if c.call == call && c.status == http.StatusOK {
@@ -138,7 +138,7 @@ func tamperOn(call string, lie func(c *proxiedCall)) func(c *proxiedCall) {
 	}
 }
 
-// editJSON edits the JSON of an answer.
+// editJSON edits the response as a JSON object.
 func (c *proxiedCall) editJSON(edit func(m map[string]any)) {
 	d := json.NewDecoder(bytes.NewReader(c.response))
 	d.UseNumber()
@@ -150,7 +150,7 @@ func (c *proxiedCall) editJSON(edit func(m map[string]any)) {
 	c.response = must(json.Marshal(m))
 }
 
-// servedPage is a page of items as a relay serves it.
+// servedPage is the relay's response to a pull.
 type servedPage struct {
 	Epoch string       `json:"epoch"`
 	Head  int64        `json:"head_seq"`
@@ -167,7 +167,7 @@ type servedItem struct {
 	Wire   string `json:"wire_b64"`
 }
 
-// editPage edits a served page.
+// editPage edits the response as a servedPage.
 func (c *proxiedCall) editPage(edit func(p *servedPage)) {
 	var p servedPage
 	if json.Unmarshal(c.response, &p) != nil {
@@ -220,8 +220,7 @@ func base64Runs(b []byte) (runs [][]byte) {
 	return runs
 }
 
-// containsPlaintext reports whether a text stands in bytes as they are, or in what is
-// base64 among them.
+// containsPlaintext reports whether b contains text, either directly or in base64.
 func containsPlaintext(b []byte, text string) bool {
 	if bytes.Contains(b, []byte(text)) {
 		return true
@@ -234,7 +233,7 @@ func containsPlaintext(b []byte, text string) bool {
 	return false
 }
 
-// sawNoBody checks that no body of send crossed the network in the clear.
+// sawNoBody checks that seen contains no plaintext body of a message made by testHost.send.
 func sawNoBody(t testing.TB, where string, seen []byte) {
 	t.Helper()
 	if len(seen) == 0 {
@@ -245,7 +244,7 @@ func sawNoBody(t testing.TB, where string, seen []byte) {
 	}
 }
 
-// sawNoBody checks all that has passed.
+// sawNoBody checks that no plaintext body passed through the proxy.
 func (l *tamperingProxy) sawNoBody() {
 	l.w.t.Helper()
 	l.mu.Lock()
@@ -253,12 +252,13 @@ func (l *tamperingProxy) sawNoBody() {
 	sawNoBody(l.w.t, "the relay", l.seen.Bytes())
 }
 
-// copiesOf counts how often a message stands in the host's mailboxes.
+// copiesOf counts the copies of a received message in the host's mailboxes.
 func (h *testHost) copiesOf(msg string) int {
 	return int(queryValue[int64](h, "SELECT count(*) FROM deliveries d JOIN messages m ON m.id = d.msg WHERE m.origin <> '' AND substr(d.msg, 1, 26) = ?", msg))
 }
 
-// wantNotLost fails when a message is neither on its way, nor there, nor given back.
+// wantNotLost fails the test unless each message is in transit, delivered, or marked
+// undelivered or unconfirmed.
 func wantNotLost(from, to *testHost, msgs ...string) {
 	from.w.t.Helper()
 	for _, msg := range msgs {
@@ -274,7 +274,7 @@ func wantNotLost(from, to *testHost, msgs ...string) {
 	}
 }
 
-// settle lets honest service run until nothing waits any more.
+// settle ticks the hosts until no mail or receipt is pending.
 func settle(hosts ...*testHost) {
 	hosts[0].w.t.Helper()
 	for range 40 {
@@ -296,8 +296,8 @@ func settle(hosts ...*testHost) {
 	}
 }
 
-// wantArriveOnce lets honest service run and checks that every message is there
-// once, is confirmed, and that nobody was told otherwise.
+// wantArriveOnce calls settle, then checks that each message arrived exactly once, is
+// confirmed, and caused no alert.
 func wantArriveOnce(from, to *testHost, msgs ...string) {
 	from.w.t.Helper()
 	settle(from, to)
@@ -310,8 +310,8 @@ func wantArriveOnce(from, to *testHost, msgs ...string) {
 	same(from.w.t, "bytes kept for the relay", from.count("wires"), 0)
 }
 
-// twoOverRelay are two hosts that know each other only through the relay, with
-// mail for beta that the relay may take.
+// twoOverRelay returns two hosts that can reach each other only through the relay. For each
+// subject, alpha has a message that is ready to push.
 func twoOverRelay(w *world, subjects ...string) (alpha, beta *testHost, msgs []string) {
 	w.t.Helper()
 	alpha, beta = w.enrolledPair()
@@ -325,7 +325,8 @@ func twoOverRelay(w *world, subjects ...string) (alpha, beta *testHost, msgs []s
 	return alpha, beta, msgs
 }
 
-// timeoutTransport gives up calls that take long: tests do not wait 15 seconds.
+// timeoutTransport cancels requests after limit, so that tests need not wait for the real
+// 15-second timeout.
 type timeoutTransport struct{ limit time.Duration }
 
 func (i timeoutTransport) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -349,15 +350,15 @@ func (c *cancelling) Close() error {
 	return c.ReadCloser.Close()
 }
 
-// forgedItem makes a page's item of something that no push would have let in.
+// forgedItem builds a page item directly, bypassing the checks of a push.
 func forgedItem(seq int64, kind, id string, sender wire.PublicKey, raw []byte) servedItem {
 	return servedItem{Seq: seq, Kind: kind, ID: id, Sender: sender.String(), Wire: base64.StdEncoding.EncodeToString(raw)}
 }
 
-// relayStates are all that a pass may end in.
+// relayStates lists every state in which a relay pass can end.
 var relayStates = []string{hostdb.RelayOK, hostdb.RelayV1, hostdb.RelayDown, hostdb.RelayBadResponse, hostdb.RelayUnavailable, hostdb.RelayMismatch, hostdb.RelayEnrolFailed, hostdb.RelaySkew, hostdb.RelayRefused, hostdb.RelayQuarantineFull, hostdb.RelayNoToken, hostdb.RelaySessionExpired, hostdb.RelayDenied, hostdb.RelayKeysUnavailable}
 
-// wantStateIn checks that a pass ended in one of some states.
+// wantStateIn checks that got is one of want, which defaults to relayStates.
 func wantStateIn(t testing.TB, what, got string, want ...string) {
 	t.Helper()
 	if len(want) == 0 {

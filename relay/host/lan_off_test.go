@@ -6,12 +6,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
-// A row goes to the relay once its host's address is known to reach nobody
-// (seed 000 §10). On a host whose LAN is switched off that holds for every
-// address, so neither mail nor receipts wait for attempts that can't be made.
+// Mail goes to the relay once the peer's address is known to be unreachable. With the LAN
+// off, that is true of every address, so mail and receipts must not wait for LAN attempts.
 func TestLANOffGivesMailToTheRelayAtOnce(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.pairedHosts(true) // each knows where the other is served
+	alpha, beta := w.pairedHosts(true) // each knows the other's real address
 	alpha.SwitchLANOff()
 	beta.SwitchLANOff()
 	beta.tick() // enrols
@@ -28,7 +27,7 @@ func TestLANOffGivesMailToTheRelayAtOnce(t *testing.T) {
 	same(t, "receipts applied", alpha.tick().Relay.Receipts, 1)
 	same(t, "state", alpha.sentState(msg), "settled")
 
-	// The receipt of mail that came over the LAN, before it was switched off.
+	// Receipts for mail that arrived before the LAN was switched off also use the relay.
 	alpha.lan.off.Store(false)
 	msg = alpha.send(beta, "over the LAN")
 	beta.lan.off.Store(false)
@@ -42,8 +41,7 @@ func TestLANOffGivesMailToTheRelayAtOnce(t *testing.T) {
 	same(t, "confirmations", queryValue[int64](alpha, "SELECT count(*) FROM confirmations WHERE msg = ?", msg), 1)
 }
 
-// With the LAN off a row that the relay could not take waits under the same
-// backoff as any other, and goes when that is over.
+// With the LAN off, a failed push is retried after the usual backoff.
 func TestLANOffKeepsTheBackoff(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(true)

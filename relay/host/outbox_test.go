@@ -12,10 +12,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// After 72 hours a row that no relay has held ends, and its sender hears.
+// If no relay has accepted a message within 72 hours, the host gives up and alerts the sender.
 func TestOutboxGivesUpAfter72Hours(t *testing.T) {
 	w := newWorld(t)
-	alpha, beta := w.pairedHosts(false) // beta is nowhere: not on the LAN, not at the relay
+	alpha, beta := w.pairedHosts(false) // beta is neither on the LAN nor enrolled at the relay
 	msg := alpha.send(beta, "hello")
 	alpha.tickHourlyFor(72 * time.Hour)
 	same(t, "at 72 h: given up", alpha.tick().GivenUp, 0)
@@ -32,8 +32,8 @@ func TestOutboxGivesUpAfter72Hours(t *testing.T) {
 	same(t, "later: alerts", len(alpha.alerts("builder")), 1)
 }
 
-// The wait doubles from 5 s to an hour. A tick that fails over the relay and over
-// the LAN is one attempt.
+// The backoff doubles from 5 s up to an hour. A tick that fails over both the relay and the
+// LAN counts as one attempt.
 func TestBackoffTable(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(false)
@@ -52,7 +52,7 @@ func TestBackoffTable(t *testing.T) {
 	}
 }
 
-// One host's backlog keeps nobody else's mail waiting, on either way.
+// A backlog for one host does not delay mail for others, over either the LAN or the relay.
 func TestDeadHostDoesNotDelayOthers(t *testing.T) {
 	skipBulkTest(t)
 	for _, overLAN := range []bool{true, false} {
@@ -60,7 +60,7 @@ func TestDeadHostDoesNotDelayOthers(t *testing.T) {
 			w := newWorld(t)
 			alpha, beta, dead := w.host("alpha"), w.host("beta"), w.host("dead")
 			pair(alpha, beta, overLAN)
-			pair(alpha, dead, false) // nowhere
+			pair(alpha, dead, false) // unreachable
 			beta.tick()
 			alpha.tick()
 			backlog(alpha, alpha.send(dead, "first of many"), 1000)
@@ -76,7 +76,7 @@ func TestDeadHostDoesNotDelayOthers(t *testing.T) {
 			beta.tick()
 			same(t, "inbox", beta.inbox(), 1)
 
-			// Nor do receipts for a dead host.
+			// A backlog of receipts for the dead host causes no delay either.
 			alpha.sql(`INSERT INTO receipts_out (msg, recipient, seq, fold, wire, queued_at, next_at)
 				SELECT msg, 'builder@alpha', 1, fold, x'00', 0, 0 FROM outbox WHERE fold = 'dead'`)
 			alpha.sql("UPDATE receipts_out SET queued_at = ?1, next_at = ?1", w.now.Load())
@@ -94,7 +94,7 @@ func TestDeadHostDoesNotDelayOthers(t *testing.T) {
 	}
 }
 
-// backlog makes n rows of the first.
+// backlog copies the message first until the outbox has n such rows.
 func backlog(h *testHost, first string, n int) {
 	h.w.t.Helper()
 	const copies = "WITH RECURSIVE n (i) AS (SELECT 2 UNION ALL SELECT i + 1 FROM n WHERE i < ?) "
@@ -108,7 +108,7 @@ func backlog(h *testHost, first string, n int) {
 	}
 }
 
-// Prune leaves what is on its way or still open, and says how much that was.
+// Prune keeps messages that are in transit or still open, and reports how many it kept.
 func TestPruneKeepsWhatIsNotDone(t *testing.T) {
 	ctx := context.Background()
 	w := newWorld(t)
@@ -186,8 +186,8 @@ func TestPrunedIDsDoNotExpire(t *testing.T) {
 	same(t, "inbox after 21 days", beta.inbox(), 0)
 }
 
-// Bytes are made once: a retry pushes those of before, even when the peer's
-// sealing key is another one by now.
+// A message is sealed once. A retry pushes the same bytes, even if the peer's encryption
+// key has changed.
 func TestRetryPushesTheSameBytes(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -206,14 +206,13 @@ func TestRetryPushesTheSameBytes(t *testing.T) {
 	same(t, "received", beta.tick().Relay.Received, 1)
 }
 
-// The relay is the second way. A host whose address reaches nobody gets its mail
-// over it at once; when the LAN is back, new mail goes there, and what the relay
-// holds is left to it.
+// Mail for an unreachable address goes to the relay at once. When the LAN is back, new mail
+// uses it again, and mail already at the relay is not resent.
 func TestLANComesFirstAgainWhenItIsBack(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
 	alpha.send(beta, "one")
-	r := alpha.tick() // over the LAN first
+	r := alpha.tick() // tries the LAN first
 	same(t, "one, first tick", r.Relay.Accepted, 0)
 	w.advance(5 * time.Second)
 	same(t, "one, when its address has reached nobody", alpha.tick().Relay.Accepted, 1)
@@ -233,8 +232,8 @@ func TestLANComesFirstAgainWhenItIsBack(t *testing.T) {
 	same(t, "received", beta.tick().Relay.Received, 2)
 }
 
-// A stored message that can't be read is its own trouble: everything else goes
-// on, and it ends like mail that can't be delivered.
+// An unreadable stored message does not block other mail, and is eventually reported as
+// undelivered.
 func TestUnreadableMessageStopsNothingElse(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, gamma := w.host("alpha"), w.host("beta"), w.host("gamma")
@@ -261,8 +260,8 @@ func TestUnreadableMessageStopsNothingElse(t *testing.T) {
 	same(t, "alerts", len(alpha.alerts("builder")), 2)
 }
 
-// A receipt may come while the bytes for the relay are made: they are not kept
-// for a message that nothing will end any more.
+// If a receipt arrives while a message is being sealed, the sealed bytes must not be
+// stored, because nothing would ever delete them.
 func TestNoBytesAreKeptOfWhatWasConfirmedMeanwhile(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()

@@ -20,15 +20,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// serves is the address of a LAN server of a host that lives as long as the
-// test: joining needs the nonces of the hello before.
+// serves starts a LAN server for h and returns its address. Unlike h.lanSrv, it keeps state
+// between requests, because a join needs the nonces of the preceding hello.
 func (h *testHost) serves() string {
 	s := httptest.NewServer(lan.NewServer(lan.Options{Node: h.Host, Version: "test", Now: h.opts.Now}).Handler())
 	h.w.t.Cleanup(s.Close)
 	return s.Listener.Addr().String()
 }
 
-// token makes a pairing token.
 func (h *testHost) token(life time.Duration) string {
 	h.w.t.Helper()
 	token, err := h.NewPairToken(h.w.t.Context(), life)
@@ -36,13 +35,13 @@ func (h *testHost) token(life time.Duration) string {
 	return token
 }
 
-// join joins a host's with a token.
+// join pairs h with the host at addr.
 func (h *testHost) join(addr, token string) error {
 	_, err := h.JoinPeer(h.w.t.Context(), addr, token, h.addr)
 	return err
 }
 
-// peersOf lists the names of a host's peers.
+// peersOf returns the names of h's peers, separated by spaces.
 func peersOf(h *testHost) string {
 	var names []string
 	for _, p := range must(h.Peers(h.w.t.Context())) {
@@ -51,7 +50,6 @@ func peersOf(h *testHost) string {
 	return strings.Join(names, " ")
 }
 
-// isError checks what an error matches.
 func isError(t *testing.T, what string, got, want error) {
 	t.Helper()
 	if !errors.Is(got, want) {
@@ -59,7 +57,8 @@ func isError(t *testing.T, what string, got, want error) {
 	}
 }
 
-// A token pairs both sides, in any spelling, once; mail goes both ways.
+// A token pairs both hosts and works only once. Its case, dashes and surrounding spaces are
+// ignored.
 func TestPairing(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, gamma := w.host("alpha"), w.host("beta"), w.host("gamma")
@@ -103,7 +102,7 @@ func TestPairingTokenExpires(t *testing.T) {
 	noError(t, beta.join(at, token))
 }
 
-// Five wrong answers burn a token; four do not.
+// Five wrong guesses invalidate a token, but four do not.
 func TestPairingTokenIsVoidAfterFailures(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
@@ -128,7 +127,8 @@ func TestPairingTokenIsVoidAfterFailures(t *testing.T) {
 	same(t, "beta's peers", peersOf(beta), "")
 }
 
-// Names and keys are paired once; with the same key the address is renewed.
+// A name or key can belong to only one peer. Pairing again with the same name and key
+// updates the address.
 func TestPairingConflicts(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
@@ -143,7 +143,7 @@ func TestPairingConflicts(t *testing.T) {
 	same(t, "the other's peers", peersOf(other), "")
 	same(t, "beta's key at alpha", must(alpha.Peers(ctx))[0].Key, beta.Key())
 
-	// The refusal used nothing up.
+	// The refusal did not consume the token.
 	alpha.sql("UPDATE peers SET addr = ?, lan_failures = 7", deadAddr)
 	noError(t, beta.join(at, token))
 	same(t, "the same again: address", must(alpha.Peers(ctx))[0].Addr, beta.addr)
@@ -160,7 +160,7 @@ func TestPairingConflicts(t *testing.T) {
 	isError(t, "itself", alpha.join(at, token), ErrTaken)
 }
 
-// Who has the name taken finds out before the other side has paired.
+// A joining host detects a name conflict of its own before the other host has stored the pairing.
 func TestPairingConflictOfTheJoiner(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
@@ -173,13 +173,13 @@ func TestPairingConflictOfTheJoiner(t *testing.T) {
 	noError(t, beta.join(at, token))
 }
 
-// Somebody in between gets neither side paired with a key of his own.
+// A man in the middle cannot make either host pair with its key.
 func TestPairingThroughAnInterceptor(t *testing.T) {
 	mallorys := must(wire.GenerateKey()).Public().String()
 	for _, tc := range []struct {
 		name, path   string
 		change       func(body map[string]any)
-		request      bool // what goes to alpha is changed, else what comes back
+		request      bool // change the request instead of the response
 		alphaRefuses bool
 	}{
 		{"another key in the hello", "/v1/pair/hello", func(b map[string]any) { b["host_pubkey"] = mallorys }, false, true},
@@ -223,7 +223,7 @@ func TestPairingThroughAnInterceptor(t *testing.T) {
 	}
 }
 
-// changed is a JSON body with a change.
+// changed returns the JSON body with change applied.
 func changed(t *testing.T, body io.ReadCloser, change func(map[string]any)) io.ReadCloser {
 	t.Helper()
 	var b map[string]any
@@ -235,7 +235,8 @@ func changed(t *testing.T, body io.ReadCloser, change func(map[string]any)) io.R
 	return io.NopCloser(strings.NewReader(string(must(json.Marshal(b)))))
 }
 
-// Who drops a peer tells it; both forget, waiting mail comes back to its sender.
+// Removing a peer notifies it. Both hosts forget each other and report waiting mail as
+// undelivered.
 func TestUnpairing(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
@@ -265,7 +266,7 @@ func TestUnpairing(t *testing.T) {
 	same(t, "sent", beta.tick().LAN.Sent, 1)
 }
 
-// A peer that can't be told is dropped all the same, and finds out at its next call.
+// An unreachable peer is removed anyway, and its next request fails.
 func TestUnpairingOutOfReach(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(true)
@@ -281,8 +282,8 @@ func TestUnpairingOutOfReach(t *testing.T) {
 	same(t, "alpha pairs nobody by it", peersOf(alpha), "")
 }
 
-// Where a call came from is not signed. It takes the place of an address only
-// when that one fails, and never by a call that is not newer than the last.
+// A request's source address is not signed. It therefore replaces the stored address only
+// if that one fails, and only if the request is newer than the last.
 func TestAddressOfAPeer(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(true)
@@ -294,7 +295,7 @@ func TestAddressOfAPeer(t *testing.T) {
 	same(t, "while the known one works", addr(), beta.addr)
 
 	alpha.sql("UPDATE peers SET addr = ?", deadAddr)
-	alpha.Seen(ctx, who, beta.addr, w.clock()) // the same call once more, from elsewhere
+	alpha.Seen(ctx, who, beta.addr, w.clock()) // a replay from another address
 	alpha.send(beta, "one")
 	alpha.tick()
 	same(t, "after a failure: the one that was seen", addr(), "192.0.2.9:1")
@@ -309,8 +310,8 @@ func TestAddressOfAPeer(t *testing.T) {
 	same(t, "sent", alpha.tick().LAN.Sent, 1)
 }
 
-// Mail for a mailbox that nobody here made does not make it one for bare names:
-// a peer could take this host's mail with it.
+// A mailbox that was created only by incoming mail does not match bare names. Otherwise a
+// peer could divert this host's mail.
 func TestPeersMakeNoMailboxesForBareNames(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(true)

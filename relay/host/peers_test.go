@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// A peer that goes takes its mail off the way, and every sender hears of it.
+// Removing a peer cancels all mail for it and alerts the senders.
 func TestRemovedPeerLeavesNothingWaiting(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -27,7 +27,7 @@ func TestRemovedPeerLeavesNothingWaiting(t *testing.T) {
 	same(t, "about what waited", alerts[0], fmt.Sprintf("Undelivered to beta: %d messages", maxAlerts+1))
 	same(t, "about what a relay holds", alerts[1], "Undelivered/unconfirmed to beta: 1 message")
 
-	w.relay.wipe() // another epoch
+	w.relay.wipe() // starts a new epoch
 	alpha.tick()
 	same(t, "outbox after another epoch", alpha.outbox(), 0)
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
-// A relay takes 120 pushes a minute of one host (protocol.md §3). A daemon that
-// is given mail without end pushes less often than that, and pushes it all.
+// A relay accepts 120 pushes a minute from each host. Under a steady stream of mail, the
+// daemon stays below that rate and still pushes everything.
 func TestSteadyMailStaysUnderTheRelaysRate(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -51,8 +51,8 @@ func TestSteadyMailStaysUnderTheRelaysRate(t *testing.T) {
 	}
 }
 
-// A tick that finds the long poll waiting on the relay's queue leaves it the
-// queue and sends what is due: at a daemon's start both begin at once.
+// While a long poll is waiting, a tick skips its own pull and still sends due mail. The two
+// run at the same time when a daemon starts.
 func TestTickDoesNotWaitForTheLongPoll(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(false)
@@ -77,7 +77,7 @@ func TestTickDoesNotWaitForTheLongPoll(t *testing.T) {
 	alpha.send(beta, "hello")
 	ticked := make(chan Report, 1)
 	go func() {
-		r, _ := alpha.Tick(context.Background()) // with a pull: as before there is a session
+		r, _ := alpha.Tick(context.Background()) // tries to pull, like a daemon's first tick
 		ticked <- r
 	}()
 	select {

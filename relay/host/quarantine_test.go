@@ -9,7 +9,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// mailFromUnpairedHost puts mail of a host that beta does not know into its quarantine.
+// mailFromUnpairedHost has gamma send mail that beta quarantines, because beta has not
+// paired with gamma.
 func mailFromUnpairedHost(t *testing.T, w *world) (beta, gamma *testHost, msg string) {
 	t.Helper()
 	beta, gamma = w.host("beta"), w.host("gamma")
@@ -55,20 +56,20 @@ func TestQuarantineIsNotRetriedUnderAnotherName(t *testing.T) {
 func TestQuarantineIsNotRetriedForAnotherKey(t *testing.T) {
 	w := newWorld(t)
 	beta, _, _ := mailFromUnpairedHost(t, w)
-	beta.pin(w.host("gamma"), deadAddr) // of the same name
+	beta.pin(w.host("gamma"), deadAddr) // same name, different key
 	for range 3 {
 		same(t, "retried", beta.tick().Retried, 0)
 	}
 	same(t, "tried at all", queryValue[int64](beta, "SELECT max(retried_at) FROM quarantine"), 0)
 }
 
-// What fails its retry for another reason is tried no more.
+// If a retry fails for a new reason, the item is not retried again.
 func TestARetryThatFailsIsTheLast(t *testing.T) {
 	w := newWorld(t)
 	beta, gamma := w.host("beta"), w.host("gamma")
 	beta.relayPassOnly()
 	gamma.pin(beta, deadAddr)
-	// Sealed for a key that beta never had.
+	// Seal the message for a key that beta never had.
 	enc := must(wire.GenerateEncKey()).Public()
 	gamma.sql("UPDATE peers SET enc_key = ?", enc[:])
 	gamma.sendByRelay(beta, "for somebody else")
@@ -82,7 +83,7 @@ func TestARetryThatFailsIsTheLast(t *testing.T) {
 	same(t, "tried again", queryValue[int64](beta, "SELECT retried_at FROM quarantine"), at)
 }
 
-// A pass tries a hundred, the next one goes on.
+// Each tick retries at most 100 quarantined items, and the next tick continues with the rest.
 func TestRetriesAreBounded(t *testing.T) {
 	skipBulkTest(t)
 	w := newWorld(t)
@@ -99,7 +100,7 @@ func TestRetriesAreBounded(t *testing.T) {
 	same(t, "kept", beta.count("quarantine"), 150)
 }
 
-// A person looks, tries again, or throws away.
+// The operator can inspect, retry and discard quarantined items.
 func TestQuarantineByHand(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()

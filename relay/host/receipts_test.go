@@ -16,7 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// confirmation is what a host knows of a message at one recipient.
+// confirmation returns what recipient has confirmed about msg, or the zero value.
 func (h *testHost) confirmation(msg, recipient string) (c Confirmation) {
 	h.w.t.Helper()
 	m, err := h.SentMail(context.Background(), msg)
@@ -29,12 +29,12 @@ func (h *testHost) confirmation(msg, recipient string) (c Confirmation) {
 	return Confirmation{}
 }
 
-// routeState is where a message stands on its way to a host.
+// routeState returns the state of the message's only route.
 func (h *testHost) routeState(msg string) string {
 	return queryValue[string](h, "SELECT state FROM routes WHERE msg = ?", msg)
 }
 
-// pendingReceipts are the states of the receipts that wait, in their order.
+// pendingReceipts returns the states of the unsent receipts, in order.
 func (h *testHost) pendingReceipts() (states []string) {
 	h.w.t.Helper()
 	noError(h.w.t, h.db.Read(context.Background(), func(t *tx) error {
@@ -52,7 +52,7 @@ func (h *testHost) pendingReceipts() (states []string) {
 	return states
 }
 
-// oldPeer makes a host one that answers 404 to a call, as those do that are too old for it.
+// oldPeer makes h respond to path with 404, like a version that lacks the endpoint.
 func (h *testHost) oldPeer(path string) {
 	h.w.t.Helper()
 	proxy := httputil.NewSingleHostReverseProxy(must(url.Parse("http://" + h.addr)))
@@ -117,7 +117,6 @@ func TestReceiptsComeBack(t *testing.T) {
 	same(t, "(e) once it has reported", alpha.confirmation(bare.ID, "helper@beta").State, "delivered")
 }
 
-// sameList compares lists.
 func sameList(t *testing.T, what string, got []string, want ...string) {
 	t.Helper()
 	if len(got) != len(want) {
@@ -174,8 +173,8 @@ func TestReceiptVerification(t *testing.T) {
 	c := alpha.confirmation(msg, "reviewer@beta")
 	same(t, "in the end", c.State+" "+c.Note, "acked done")
 
-	// Over a relay the host is the one that the receipt names: gamma, whom this
-	// message never went to, has no say.
+	// Over a relay, the receipt itself names the confirming host. The message never went to
+	// gamma, so gamma cannot confirm it.
 	noError(t, alpha.db.Write(ctx, func(tx *tx) error {
 		got, err := alpha.acceptReceipt(tx, wire.MakeReceipt(gamma.self.Keyring().Key, wire.Receipt{
 			Msg: msg, Recipient: "reviewer@gamma", State: "acked", At: w.clock(), Seq: 1,
@@ -213,7 +212,8 @@ func TestAPeerWithoutReceipts(t *testing.T) {
 	same(t, "alpha shows", alpha.routeState(msg), "handed-over")
 }
 
-// States rise, skip what nobody did, and are reported once each.
+// A message's state only advances, and may skip steps. Each state that it reaches produces
+// one receipt.
 func TestEveryStateIsReportedOnce(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
@@ -242,7 +242,7 @@ func TestEveryStateIsReportedOnce(t *testing.T) {
 	same(t, "beta's own state", m.State+" "+m.Note+" "+m.Did, "acked n d")
 }
 
-// Receipts that overtake each other end in the highest state.
+// If receipts arrive out of order, the highest state wins.
 func TestReceiptsOutOfOrder(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
@@ -315,7 +315,7 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 	same(t, "in quarantine", r.Quarantined, 0)
 	same(t, "settled", alpha.sentState(msg), "settled")
 
-	// And over the LAN to a host that took the rotation.
+	// The bytes also stay the same over the LAN, for a peer that has applied the rotation.
 	noError(t, rotateAt(alpha, beta))
 	alpha.sql("UPDATE peers SET lan_failures = 0, addr = ?", beta.addr)
 	beta.sql("UPDATE peers SET lan_failures = 0, addr = ?", alpha.addr)
@@ -328,8 +328,7 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 	same(t, "refused", beta.auditCount("receipt.rejected"), 0)
 }
 
-// The relay says duplicate when it has the mail already: the receiver is not
-// asked, but what it owes is queued again when the relay brings it again.
+// When the relay delivers a message a second time, the recipient queues its receipts again.
 func TestARelayDuplicateQueuesNewReceipts(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -346,8 +345,8 @@ func TestARelayDuplicateQueuesNewReceipts(t *testing.T) {
 	same(t, "settled", alpha.sentState(msg), "settled")
 }
 
-// A recipient may read mail long after its sender has pruned it. Nothing is
-// wrong then, and nothing belongs in quarantine.
+// A recipient may read mail long after its sender has pruned it. The late receipt is normal
+// and must not be quarantined.
 func TestReceiptForPrunedMailIsStale(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()

@@ -16,7 +16,7 @@ func TestExpiryNotices(t *testing.T) {
 	alpha, beta := w.enrolledPair()
 	m1 := alpha.sendByRelay(beta, "m1")
 
-	// (a) The relay's own sweep.
+	// A notice from the relay's own sweep.
 	w.advance(14*day + time.Second)
 	same(t, "(a) notices of the sweep", must(w.relay.relay.Sweep(context.Background())).Notices, 1)
 	same(t, "(a) notices taken", alpha.tick().Relay.Notices, 1)
@@ -30,7 +30,7 @@ func TestExpiryNotices(t *testing.T) {
 	same(t, "(a) unconfirmed later", alpha.tick().Unconfirmed, 0)
 	same(t, "(a) inbox later", beta.inbox(), 0)
 
-	// (b) A notice for mail that was confirmed.
+	// A notice for mail that is already confirmed.
 	m2 := alpha.sendByRelay(beta, "m2")
 	beta.tick()
 	beta.tick()
@@ -42,7 +42,7 @@ func TestExpiryNotices(t *testing.T) {
 	same(t, "(b) alerts", len(alpha.alerts("builder")), 1)
 	same(t, "(b) quarantine", alpha.count("quarantine"), 0)
 
-	// (c) A notice that another key signed.
+	// A notice signed with another key.
 	m3 := alpha.sendByRelay(beta, "m3")
 	w.relay.plantNotice(must(wire.GenerateKey()), alpha, m3, beta.Key())
 	same(t, "(c) quarantined", alpha.tick().Relay.Quarantined, 1)
@@ -51,7 +51,7 @@ func TestExpiryNotices(t *testing.T) {
 	same(t, "(c) bytes kept", alpha.count("wires"), 1)
 	same(t, "(c) alerts", len(alpha.alerts("builder")), 1)
 
-	// (d) A notice for a row that waits to be pushed again.
+	// A notice for mail that is waiting to be pushed again.
 	m4 := alpha.sendByRelay(beta, "m4")
 	w.relay.newEpoch()
 	alpha.tick()
@@ -65,7 +65,7 @@ func TestExpiryNotices(t *testing.T) {
 	same(t, "(d) alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: m1; Undelivered to beta: m4")
 }
 
-// A notice ends one row: the one with its message and its target.
+// An expiry notice affects only the row that matches both its message and its target.
 func TestNoticeForAnotherTarget(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, gamma := w.host("alpha"), w.host("beta"), w.host("gamma")
@@ -94,20 +94,20 @@ func TestRepushRules(t *testing.T) {
 	alpha, beta := w.enrolledPair()
 	msg := alpha.sendByRelay(beta, "hello")
 
-	// (a) The relay may hold mail longer than a person keeps it.
+	// Prune keeps mail that the relay holds, however old it is.
 	alpha.sql("UPDATE messages SET at = ?", w.clock().Add(-30*day).UnixMilli())
 	p := alpha.prune(7 * day)
 	same(t, "(a) removed", p.Removed, 0)
 	same(t, "(a) kept, outbox", p.Kept.Outbox, 1)
 
-	// (b) Neither the LAN nor the relay is there for four days: what a relay has
-	// held is not given up after 72 hours.
+	// The LAN and the relay are both down for four days. The 72-hour limit does not apply to
+	// mail that a relay once accepted.
 	beta.receiveSilently()
 	w.relay.wipe()
 	alpha.relayPassOnly()
 	w.relay.stop()
 	beta.lanUp.Store(false)
-	alpha.tick() // tried, and put off
+	alpha.tick() // fails and postpones the row
 	alpha.sql("UPDATE outbox SET queued_at = ?", w.clock().Add(-4*day).UnixMilli())
 	r := alpha.tick()
 	same(t, "(b) sent", r.LAN.Sent, 0)
@@ -119,7 +119,7 @@ func TestRepushRules(t *testing.T) {
 	same(t, "(b) pruned", p.Removed, 0)
 	same(t, "(b) kept, outbox", p.Kept.Outbox, 1)
 
-	// (c) It has the deadline that it got when the relay took it.
+	// The deadline set when the relay accepted the mail still applies.
 	deadline := queryValue[int64](alpha, "SELECT deadline FROM relay_sent")
 	if limit := w.clock().Add(14*day + 24*time.Hour + time.Minute).UnixMilli(); deadline > limit {
 		t.Errorf("(c) deadline: got %d; want at most %d", deadline, limit)
@@ -135,7 +135,7 @@ func TestRepushRules(t *testing.T) {
 	same(t, "(c) after: outbox", alpha.outbox(), 0)
 	same(t, "(c) after: alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered/unconfirmed to beta: hello")
 
-	// It is over now: nothing keeps it.
+	// The host has given up, so the message can be pruned.
 	same(t, "(c) pruned later", alpha.prune(day).Removed, 1)
 }
 
@@ -143,7 +143,7 @@ func TestRepushConfirmedByAReceipt(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
 	msg := alpha.sendByRelay(beta, "hello")
-	beta.relayPassOnly() // owes a receipt
+	beta.relayPassOnly() // queues a receipt
 	w.relay.newEpoch()
 	alpha.relayPassOnly()
 	same(t, "state before", alpha.sentState(msg), "repush")
@@ -164,7 +164,7 @@ func TestPrunedMailComesOnceMore(t *testing.T) {
 	b := w.relay.backup("")
 
 	same(t, "received", beta.relayPassOnly().Received, 1)
-	beta.relayPassOnly() // its receipt goes
+	beta.relayPassOnly() // sends its receipt
 	must(beta.Ack(context.Background(), "reviewer", msg, "", ""))
 	w.advance(time.Second)
 	same(t, "pruned", beta.prune(0).Removed, 1)
@@ -203,7 +203,7 @@ func TestRepushRowsOnTheLAN(t *testing.T) {
 	beta.tick()
 	wrong := alpha.sendByRelay(beta, "wrong key")
 	right := alpha.sendByRelay(beta, "right key")
-	w.relay.wipe() // neither was fetched
+	w.relay.wipe() // before beta has pulled either message
 	alpha.relayPassOnly()
 	w.relay.stop()
 	beta.lanUp.Store(true)

@@ -9,8 +9,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// A row leaves the outbox on the pinned relay's signed word about exactly these
-// bytes, for this target, from this host, and on nothing else.
+// A row leaves the outbox only if the pinned relay signs an accept for exactly these bytes,
+// this target and this sender.
 func TestAcceptMustBeAboutThisItem(t *testing.T) {
 	stranger := must(wire.GenerateKey())
 	sign := func(r *pushResult, key wire.PrivateKey, a wire.Accept) { r.Accept, r.Sig = wire.SignAccept(key, a) }
@@ -75,7 +75,7 @@ func TestAcceptMustBeAboutThisItem(t *testing.T) {
 	}
 }
 
-// A 200 that says nothing about the items leaves them where they are.
+// A 200 response without results leaves the items in the outbox.
 func TestPushResponseWithoutResults(t *testing.T) {
 	for _, body := range []string{`{"results":[]}`, `{}`, `{"results":null}`, `[]`, ``, `<html>`} {
 		t.Run(body, func(t *testing.T) {
@@ -93,8 +93,8 @@ func TestPushResponseWithoutResults(t *testing.T) {
 	}
 }
 
-// A relay that plays back an accept of an older epoch takes the mail and keeps
-// none of it. The next look at its epoch brings the row back.
+// A relay can replay an accept from an older epoch without storing the mail. The host's
+// next check of the epoch puts the message back in the outbox.
 func TestAcceptOfAnOlderEpoch(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -110,7 +110,7 @@ func TestAcceptOfAnOlderEpoch(t *testing.T) {
 	})
 	alpha.relayPassOnly()
 	same(t, "state in the new epoch", alpha.sentState(msg), "repush")
-	alpha.relayPassOnly() // the old accept
+	alpha.relayPassOnly() // gets the replayed accept
 	w.relay.intercept(nil)
 	beta.tick()
 	same(t, "relay holds", w.relay.queued(beta), 0)
@@ -127,14 +127,14 @@ func TestAcceptOfAnOlderEpoch(t *testing.T) {
 	same(t, "state", alpha.sentState(msg), "settled")
 }
 
-// Deadlines hold whatever the relay says of times.
+// The host clamps the acceptance time and retention that the relay reports.
 func TestAcceptTimesAreClamped(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		at         string
 		retention  string
 		acceptedAt time.Time
-		deadline   time.Duration // after that
+		deadline   time.Duration // measured from acceptedAt
 	}{
 		{"in the far future", "2036-01-01T00:00:00.000Z", "14", t0.Add(5 * time.Minute), 15 * day},
 		{"before the first push", "1970-01-01T00:00:00.000Z", "14", t0, 15 * day},
@@ -177,8 +177,8 @@ func TestAcceptTimesAreClamped(t *testing.T) {
 	}
 }
 
-// The recipient may confirm before the sender has heard that the relay took the
-// mail: then there is nothing left to wait for.
+// A receipt may reach the sender before the relay's response to the push. The message must
+// then end up settled.
 func TestReceiptOvertakesThePushResponse(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(true)

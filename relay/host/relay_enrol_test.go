@@ -13,8 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// listen notes every call of the relay, which answers with the world's time,
-// and lets fn answer those it returns true for.
+// listen logs every request to the relay and sets the Date header from the world's clock.
+// If fn returns true, it has handled the request and the relay is skipped.
 func (r *testRelay) listen(fn func(out http.ResponseWriter, in *http.Request) bool) *callLog {
 	calls := &callLog{}
 	r.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
@@ -27,7 +27,7 @@ func (r *testRelay) listen(fn func(out http.ResponseWriter, in *http.Request) bo
 	return calls
 }
 
-// ad is what the relay holds of a host's sealing key, "" for nothing.
+// ad returns the encryption key in the host's advertisement at the relay, or "" if there is none.
 func (r *testRelay) ad(key wire.PublicKey, host string) string {
 	enc := ""
 	_ = r.store.View(r.w.t.Context(), func(v store.Reader) error {
@@ -40,7 +40,7 @@ func (r *testRelay) ad(key wire.PublicKey, host string) string {
 	return enc
 }
 
-// adV1 is the v1 sealing key that the relay holds of a host.
+// adV1 returns the host's v1 encryption key at the relay.
 func (r *testRelay) adV1(key wire.PublicKey) string {
 	var k store.EncKey
 	_ = r.store.View(r.w.t.Context(), func(v store.Reader) (err error) {
@@ -50,7 +50,7 @@ func (r *testRelay) adV1(key wire.PublicKey) string {
 	return k.EncPub
 }
 
-// encPub is a host's own sealing key.
+// encPub returns the host's public encryption key.
 func (h *testHost) encPub() string { return h.self.Keyring().Enc.Public().String() }
 
 func TestTheRelayLostEverything(t *testing.T) {
@@ -120,7 +120,7 @@ func TestEnrolmentLostAndKeyStale(t *testing.T) {
 	beta.relayPassOnly()
 	same(t, "once", beta.auditCount("relay.enc_ad_missing"), 1)
 	same(t, "beta was not forgotten", beta.auditCount("relay.enrolment_lost"), 0)
-	// Alpha's list is back, too: only beta may push to it.
+	// Alpha has also republished its sender list, which names beta.
 	listed, named := w.relay.accepts(alpha, beta)
 	same(t, "alpha published a list", listed, true)
 	same(t, "beta is on it", named, true)
@@ -180,7 +180,7 @@ func TestPinningTheRelaysKey(t *testing.T) {
 	same(t, "enrolments", alpha.auditCount("relay.enrolled"), 1)
 	hasCheck(t, alpha.doctor(), LevelOK, "relay", right, "pinned with --key")
 
-	// The relay has another key now.
+	// Replace the relay's key.
 	old := w.relay.key.Public()
 	w.relay.stop()
 	w.relay.key, w.relay.dir = must(wire.GenerateKey()), t.TempDir()
@@ -209,11 +209,11 @@ func TestPinningTheRelaysKey(t *testing.T) {
 	same(t, "confirmed", alpha.auditCount("relay.key_confirmed"), 1)
 	same(t, "state", alpha.relayPassOnly().State, "ok")
 	same(t, "enrolments", alpha.auditCount("relay.enrolled"), 2)
-	same(t, "outbox", alpha.outbox(), 1) // beta is not there yet
+	same(t, "outbox", alpha.outbox(), 1) // beta has not enrolled yet
 	noCheck(t, alpha.doctor(), LevelFail, "relay")
 }
 
-// A relay that shows the pinned key again is used again, without anybody's word.
+// If the relay presents the pinned key again, the host resumes without the owner's confirmation.
 func TestTheOldKeyIsBack(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
@@ -255,8 +255,8 @@ func TestExpectingAKeyUnseen(t *testing.T) {
 	same(t, "beta expects", beta.relayRow().Expected, "")
 }
 
-// A refused enrolment is tried again after 60 s, twice that, and so on up to an
-// hour; only a session that opens starts the count anew.
+// A refused enrolment is retried after a minute, and the backoff doubles up to an hour.
+// Only a successful session resets it.
 func TestEnrolmentBackoff(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
@@ -284,7 +284,7 @@ func TestEnrolmentBackoff(t *testing.T) {
 	calls := w.relay.listen(refuse)
 	tries(calls, time.Minute, 2*time.Minute, 4*time.Minute)
 
-	// It can't be reached for once: the next refusal goes on where it was.
+	// A brief outage does not reset the backoff.
 	w.relay.listen(func(out http.ResponseWriter, _ *http.Request) bool { hangUp(out); return true })
 	same(t, "state", alpha.relayPassOnly().State, "unreachable")
 	same(t, "is asked again at once", alpha.relayPassOnly().State, "unreachable")
@@ -329,10 +329,10 @@ func TestClockSkew(t *testing.T) {
 		alpha.relayPassOnly()
 		same(t, "calls while it is left alone", calls.count(""), all)
 
-		// With the clock set right it works within the minute.
+		// Once the clock is corrected, the host recovers within a minute.
 		alpha.ahead.Store(0)
 		w.advance(time.Minute)
-		if ahead < 0 { // its own clock jumped over the wait
+		if ahead < 0 { // the correction already moved its clock past the backoff
 			w.advance(-time.Minute)
 		}
 		same(t, "state with the right clock", alpha.relayPassOnly().State, "ok")
@@ -356,14 +356,14 @@ func TestRefusedAfterEnrol(t *testing.T) {
 	alpha.relayPassOnly()
 	same(t, "calls within a minute", calls.count(""), all)
 	w.advance(time.Second)
-	// It is enrolled there: the signed call is refused for no reason it could know.
+	// The host is already enrolled, so it cannot tell why the signed request is refused.
 	same(t, "state after a minute", alpha.relayPassOnly().State, "unavailable")
 	w.relay.listen(nil)
 	same(t, "state in the end", alpha.relayPassOnly().State, "ok")
 }
 
-// A 401 on any signed call makes the host enrol again, in the next pass, when
-// the relay really does not know it.
+// After a 401 on a signed request, the host checks its enrolment in the next pass. It
+// enrols again only if the relay does not know it.
 func TestA401ForgetsTheEnrolment(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
@@ -383,7 +383,7 @@ func TestA401ForgetsTheEnrolment(t *testing.T) {
 	same(t, "but publishes again", calls.count("POST /v2/relay/enc-key"), 1)
 }
 
-// accepts asks the relay whether a host published a list and names another in it.
+// accepts reports whether target has published a sender list, and whether that list names sender.
 func (r *testRelay) accepts(target, sender *testHost) (listed, named bool) {
 	r.w.t.Helper()
 	noError(r.w.t, r.store.View(r.w.t.Context(), func(v store.Reader) (err error) {
@@ -393,8 +393,8 @@ func (r *testRelay) accepts(target, sender *testHost) (listed, named bool) {
 	return listed, named
 }
 
-// The relay is told whom a host takes mail from: its peers, whenever they
-// change; a host that never had one takes mail from everybody.
+// A host publishes its peers as its sender list whenever they change. A host that never had
+// a peer publishes no list, so the relay accepts any sender.
 func TestSenderListFollowsThePeers(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, gamma := w.host("alpha"), w.host("beta"), w.host("gamma")
@@ -416,14 +416,14 @@ func TestSenderListFollowsThePeers(t *testing.T) {
 	check("alpha", 1, true, true, false)
 	beta.pin(gamma, deadAddr)
 	check("alpha and gamma", 2, true, true, true)
-	beta.pin(gamma, "127.0.0.1:2") // the same peers
+	beta.pin(gamma, "127.0.0.1:2") // only the address changes
 	check("another address", 2, true, true, true)
 	for _, name := range []string{"alpha", "gamma"} {
 		must(beta.RemovePeer(t.Context(), name))
 	}
 	check("nobody any more", 3, true, false, false)
 
-	// What was a peer's is refused now, and what beta held in stock is no use.
+	// The relay now rejects mail from a former peer.
 	gamma.pin(beta, deadAddr)
 	gamma.send(beta, "hello")
 	gamma.lanFailedTwice()
@@ -431,8 +431,8 @@ func TestSenderListFollowsThePeers(t *testing.T) {
 	same(t, "at the relay", w.relay.queued(beta), 0)
 }
 
-// A list of this host that is newer than its clock, or than its memory, is gone
-// past in a few passes.
+// If the relay has a sender list dated ahead of the host's clock and records, the host
+// still replaces it within a few passes.
 func TestSenderListNewerThanOurs(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -449,8 +449,8 @@ func TestSenderListNewerThanOurs(t *testing.T) {
 	same(t, "alpha is listed", named, true)
 }
 
-// An owner's word that comes while a session is being opened is not overwritten
-// by a first use.
+// If the owner sets an expected key while a session is opening, pinning on first use must
+// not override it.
 func TestRelaySetAppliesWhileASessionOpens(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")

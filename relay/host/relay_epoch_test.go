@@ -10,16 +10,15 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// A relay that went back in time is noticed wherever it shows, with one
-// consequence: the position goes back to 0, what nobody confirmed is pushed
-// again, and nothing is lost or doubled.
+// Whichever request reveals that the relay was restored, the host resets its queue position
+// to 0 and pushes unconfirmed mail again. No mail is lost or duplicated.
 func TestRestoreIsDetectedByEveryCall(t *testing.T) {
 	const badAck = `{"error":"through is no sequence number of this queue","code":"BAD_ACK","head_seq":1}`
 	for _, c := range []struct {
 		name         string
 		method, path string
 		act          func(w *world) func(http.ResponseWriter, *http.Request, http.Handler)
-		lostAck      bool // the one before
+		lostAck      bool // the previous ack is lost
 		rewind       bool
 	}{
 		{name: "a push answer", method: "POST", path: itemsPath, act: rotatesFirst},
@@ -95,7 +94,7 @@ func TestRestoreIsDetectedByEveryCall(t *testing.T) {
 	}
 }
 
-// rotatesFirst gives the relay a new epoch before it hears the call.
+// rotatesFirst returns an interceptor that changes the epoch before the relay handles the request.
 func rotatesFirst(w *world) func(http.ResponseWriter, *http.Request, http.Handler) {
 	return func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		w.relay.newEpoch()
@@ -103,8 +102,7 @@ func rotatesFirst(w *world) func(http.ResponseWriter, *http.Request, http.Handle
 	}
 }
 
-// After its own rotation a host's items have other sequence numbers: it reads
-// its queue from the start.
+// A key rotation renumbers a host's queue, so the host pulls from the start.
 func TestOwnRotationStartsTheQueueOver(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -124,8 +122,8 @@ func TestOwnRotationStartsTheQueueOver(t *testing.T) {
 	same(t, "relay holds", w.relay.queued(beta), 0)
 }
 
-// A place in a queue is not for ever one item's: after a rotation, or a rewind,
-// another one may have its sequence number. Both stay in quarantine.
+// A sequence number can be reused after a rotation or a rewind. The quarantine must keep
+// both items.
 func TestQuarantineOfTwoItemsWithOneSeq(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -143,8 +141,7 @@ func TestQuarantineOfTwoItemsWithOneSeq(t *testing.T) {
 
 }
 
-// An item that is read again, because its position or its ack was lost, is in
-// quarantine once.
+// An item that is pulled again, after a lost position or ack, is quarantined only once.
 func TestQuarantineOfOneItemReadTwice(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -159,8 +156,8 @@ func TestQuarantineOfOneItemReadTwice(t *testing.T) {
 	same(t, "in quarantine", beta.count("quarantine"), 1)
 }
 
-// What a relay can't take now (its disk is full, it is over a rate) keeps no
-// host from what it holds: fetching is what makes room there.
+// The host still pulls when the relay refuses pushes, for example because of a full disk or
+// a rate limit. Pulling is what frees space on the relay.
 func TestPullContinuesWhenPushesAreRefused(t *testing.T) {
 	for _, status := range []int{503, 500, 413, 429} {
 		t.Run(http.StatusText(status), func(t *testing.T) {

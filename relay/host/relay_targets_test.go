@@ -10,7 +10,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
-// Several recipients on one host are one item with one target, and one delivery each.
+// A message for several recipients on one host is pushed as one item with one target, and
+// delivered once to each.
 func TestOneItemForSeveralRecipientsOnAHost(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -32,14 +33,14 @@ func TestOneItemForSeveralRecipientsOnAHost(t *testing.T) {
 	same(t, "confirmations", alpha.count("confirmations"), 2)
 }
 
-// Whatever mail is for, a relay sees host keys that this host has pinned.
+// However a message is addressed, the relay sees only host keys that the sender has pinned.
 func TestRelayIsAskedForPinnedKeysOnly(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		to    []string
-		local string // mailboxes at alpha
-		hosts string // hosts that it is pushed for
-		beta  string // mailboxes that have it
+		local string // receiving mailboxes at alpha
+		hosts string // target hosts
+		beta  string // receiving mailboxes at beta
 		gamma string
 	}{
 		{"everyone", []string{"*"}, "helper owner reviewer", "beta gamma", "owner reviewer tester", "owner tester"},
@@ -96,8 +97,8 @@ func TestRelayIsAskedForPinnedKeysOnly(t *testing.T) {
 	}
 }
 
-// A peer that changed its keys after its mail was sealed gets it under the new
-// ones: the bytes never got to the relay, so they are made again.
+// If a peer rotates its keys after mail was sealed but before it reached the relay, the
+// mail is sealed again for the new key.
 func TestPeerRotatesBeforeThePush(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -120,9 +121,9 @@ func TestPeerRotatesBeforeThePush(t *testing.T) {
 	same(t, "state", alpha.sentState(msg), "settled")
 }
 
-// When the relay did take the bytes, and only its answer was lost, it holds them
-// under the peer's new key: what was sealed again conflicts with them, and the
-// bytes of before are pushed once more. One copy is delivered.
+// If the relay stored the item and only its response was lost, the item moves to the peer's
+// new key. The newly sealed bytes then conflict with it, so the host pushes the original
+// bytes again. One copy is delivered.
 func TestPeerRotatesDuringAPush(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -151,7 +152,7 @@ func TestPeerRotatesDuringAPush(t *testing.T) {
 	same(t, "state", alpha.sentState(msg), "settled")
 }
 
-// rotate gives a host new keys, tells the relay, and brings the record to a peer.
+// rotate rotates h's keys and announces that to the relay and to peer.
 func rotate(t *testing.T, h, peer *testHost) {
 	t.Helper()
 	must(h.RotateKey(context.Background()))
@@ -160,8 +161,8 @@ func rotate(t *testing.T, h, peer *testHost) {
 	same(t, "rotation at the peer", strings.Join(results, " "), "rotated")
 }
 
-// Mail over the relay's limit waits for the LAN and says so, whatever the LAN
-// says of the same tick.
+// Mail above the relay's size limit waits for the LAN. Its error keeps that reason even if
+// the LAN attempt in the same tick fails too.
 func TestMailOverTheRelaysLimitWaitsForTheLAN(t *testing.T) {
 	w := newWorld(t, func(l *relay.Limits) { l.MaxItemBytes = 2000 })
 	alpha, beta := w.enrolledPair()

@@ -11,9 +11,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// A relay of before v2 is the real one with its v2 paths gone.
+// These tests simulate a v1 relay by hiding the real relay's v2 endpoints.
 
-// onlyV1 takes away what v1 relays don't have, and returns what they were asked.
+// onlyV1 makes the v2 endpoints return 404, and returns a log of the relay's requests.
 func (r *testRelay) onlyV1() *callLog {
 	calls := &callLog{}
 	r.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
@@ -27,7 +27,7 @@ func (r *testRelay) onlyV1() *callLog {
 	return calls
 }
 
-// callLog remembers the calls that a relay got.
+// callLog records the requests that a relay receives.
 type callLog struct {
 	mu    sync.Mutex
 	calls []string
@@ -39,7 +39,7 @@ func (c *callLog) note(in *http.Request) {
 	c.mu.Unlock()
 }
 
-// count counts the calls that begin with a text.
+// count returns the number of logged requests that start with prefix.
 func (c *callLog) count(prefix string) (n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -51,7 +51,7 @@ func (c *callLog) count(prefix string) (n int) {
 	return n
 }
 
-// change writes to the relay's store behind the relay's back.
+// change writes directly to the relay's store.
 func (r *testRelay) change(fn func(t store.Tx) error) {
 	r.w.t.Helper()
 	noError(r.w.t, r.store.Update(context.Background(), fn))
@@ -63,7 +63,7 @@ func (h *testHost) opens(sealedBytes []byte) bool {
 	return err == nil
 }
 
-// body reads a message as its recipient does.
+// body reads msg from the reviewer mailbox and returns its body.
 func (h *testHost) body(msg string) string {
 	h.w.t.Helper()
 	m, err := h.Read(context.Background(), "reviewer", msg)
@@ -129,7 +129,7 @@ func TestASquatterOpensNothing(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
 		lie    bool // the relay itself serves the altered row
-		signed bool // with mallory's signature over it
+		signed bool // the row has mallory's signature
 	}{
 		{"the row is altered in the store", false, false},
 		{"the relay serves the altered row", true, false},
@@ -142,7 +142,7 @@ func TestASquatterOpensNothing(t *testing.T) {
 			pair(alpha, beta, false)
 			alpha.relayPassOnly()
 			beta.relayPassOnly()
-			if !tc.lie { // a second holder of the name makes it ambiguous
+			if !tc.lie { // a second host with this name makes the lookup ambiguous
 				same(t, "mallory enrols as beta", mallory.relayPassOnly().State, "ok-v1")
 			}
 			hers := mallory.self.Keyring().Enc.Public()
@@ -196,8 +196,8 @@ func TestAKeySignedByThePinnedHostIsEnough(t *testing.T) {
 	same(t, "plaintext", beta.body(msg), "the body of hello")
 }
 
-// The relay takes mail and its answer is lost: the retry, sealed anew, is no
-// second message.
+// If the response to a push is lost, the retry is sealed again but does not create a second
+// message.
 func TestV1ResponseLost(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(false)
@@ -228,7 +228,7 @@ func TestV1ResponseLost(t *testing.T) {
 	same(t, "inbox", beta.inbox(), 1)
 }
 
-// A 200 that stored nothing is no reason to drop a row.
+// Mail stays in the outbox unless the relay reports that it stored it, even after a 200.
 func TestV1KeepsWhatWasNotStored(t *testing.T) {
 	for name, response := range map[string]struct {
 		status int
@@ -272,7 +272,7 @@ func TestV1KeepsWhatWasNotStored(t *testing.T) {
 	}
 }
 
-// A v1 relay keeps nothing over a restart: it knows nobody, and counts from 1.
+// A v1 relay loses its enrolments when it restarts, and numbers items from 1 again.
 func TestV1RelayStartedAgain(t *testing.T) {
 	w := newWorld(t)
 	w.relay.onlyV1()
@@ -288,7 +288,7 @@ func TestV1RelayStartedAgain(t *testing.T) {
 		from.lanFailedTwice()
 		same(t, subject+" is pushed", from.relayPassOnly().Accepted, 1)
 	}
-	deliver(gamma, "stranger 1") // seq 1, into quarantine
+	deliver(gamma, "stranger 1") // seq 1, will be quarantined
 	deliver(alpha, "one")
 	r := beta.relayPassOnly()
 	same(t, "received", r.Received, 1)
@@ -296,7 +296,7 @@ func TestV1RelayStartedAgain(t *testing.T) {
 
 	w.relay.wipe()
 	same(t, "beta is not known", beta.relayPassOnly().State, "unavailable")
-	// It enrols again and can't read yet; meanwhile as much arrives as before.
+	// Beta enrols again but cannot pull yet. Meanwhile the queue grows to its previous length.
 	w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		if strings.HasPrefix(in.URL.Path, "/v2/") || in.Method == http.MethodGet && in.URL.Path == "/v1/relay/messages" {
 			http.NotFound(out, in)
@@ -319,8 +319,8 @@ func TestV1RelayStartedAgain(t *testing.T) {
 	same(t, "both strangers' mail is kept", queryValue[int64](beta, "SELECT count(DISTINCT item_id) FROM quarantine"), 2)
 }
 
-// Nothing goes the unsigned way any more once a relay's key was seen, or is
-// expected: whoever makes v2 disappear gets no mail by it.
+// Once a relay key is pinned or expected, the host never falls back to v1, whose responses
+// are unsigned. An attacker who blocks v2 therefore gets no mail.
 func TestV1IsNotUsedOnceAKeyIsKnown(t *testing.T) {
 	for _, tc := range []struct {
 		name  string
@@ -353,7 +353,7 @@ func TestV1IsNotUsedOnceAKeyIsKnown(t *testing.T) {
 	}
 }
 
-// Only an exact 404 means a relay of before v2.
+// The host falls back to v1 only if the v2 endpoint returns 404.
 func TestV1IsUsedAfterA404Only(t *testing.T) {
 	for _, status := range []int{301, 400, 401, 403, 405, 410, 500, 501, 503} {
 		w := &world{t: t}
@@ -374,7 +374,8 @@ func TestV1IsUsedAfterA404Only(t *testing.T) {
 	}
 }
 
-// A relay that learns v2 is pinned then; what it held is not delivered twice.
+// When a relay is upgraded to v2, the host pins its key. Mail that was already queued is
+// delivered only once.
 func TestV1RelayBecomesV2(t *testing.T) {
 	w := newWorld(t)
 	w.relay.onlyV1()
@@ -397,7 +398,7 @@ func TestV1RelayBecomesV2(t *testing.T) {
 	same(t, "inbox", beta.inbox(), 2)
 }
 
-// A v1 relay that takes an enrolment and then refuses is left alone for a while, too.
+// The host also backs off from a v1 relay that enrols it and then refuses its requests.
 func TestV1RefusedAfterEnrol(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")

@@ -175,7 +175,7 @@ func TestRelayStoreEmptiedInANewEpoch(t *testing.T) {
 	same(t, "(c) audit at beta", beta.auditCount("relay.epoch_changed"), 1)
 	same(t, "(c) audit at alpha", alpha.auditCount("relay.epoch_changed"), 1)
 
-	// The duplicate made beta confirm once more.
+	// The duplicate made beta queue another receipt.
 	same(t, "receipts", beta.tick().Relay.ReceiptsSent, 1)
 	alpha.tick()
 	same(t, "state", alpha.sentState(msg), "settled")
@@ -227,8 +227,8 @@ func TestDeadlineWithoutAnyNotice(t *testing.T) {
 	same(t, "later: alerts", len(alpha.alerts("builder")), 1)
 }
 
-// A host that has confirmed mail before is no older one: what it does not
-// confirm may be lost, and the alert says so.
+// A peer that has confirmed mail before supports receipts. The alert about unconfirmed mail
+// must therefore warn of a loss, not of an old version.
 func TestDeadlineOfAHostThatConfirms(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()

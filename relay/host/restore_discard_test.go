@@ -10,8 +10,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// What an operator discarded after the backup, whose sender heard of it, is not
-// delivered by a restore: it is held, under the new keys of both hosts, and the
+// A restore must not deliver an item that the operator discarded after the backup, since
+// its sender was notified. The item is held under the hosts' current keys until the
 // operator decides again.
 func TestRestoreDeliversNothingDiscarded(t *testing.T) {
 	w := newWorld(t)
@@ -30,13 +30,13 @@ func TestRestoreDeliversNothingDiscarded(t *testing.T) {
 	if out := must(w.relay.relay.Discard(context.Background(), refs, by)); !out[0].Done {
 		t.Fatalf("discard: got %+v; want it done", out)
 	}
-	alpha.relayPassOnly() // it hears
+	alpha.relayPassOnly() // receives the notice
 	must(beta.RotateKey(context.Background()))
 	beta.intoSession()
 	must(alpha.Rotate(context.Background(), beta.records()))
 
 	w.relay.stop()
-	for range 2 { // and the same once more, from what that made
+	for range 2 { // the second restore replaces the result of the first
 		r := w.relay.restoreFile(b.File)
 		if r.Carried.Discarded+r.Carried.Held != 1 {
 			t.Errorf("carried: got %+v; want the one item held", r.Carried)
@@ -60,7 +60,7 @@ func TestRestoreDeliversNothingDiscarded(t *testing.T) {
 	beta.once(t, "released", "wanted", "unwanted")
 }
 
-// waiting names what is queued for a host, in order.
+// waiting returns references to the items queued for h, in order.
 func (r *testRelay) waiting(h *testHost) (refs []relay.ItemRef) {
 	r.w.t.Helper()
 	noError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {

@@ -19,13 +19,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// folder is where a relay's backups are kept.
+// folder returns the relay's backup folder.
 func (r *testRelay) folder() *backup.Folder {
 	return &backup.Folder{Dir: filepath.Join(r.dir, "backups"), StoreDir: r.dir, Key: r.key.Public(), Keep: 7, Version: "test", Now: r.w.clock}
 }
 
-// backup takes a backup from the serving relay, to file or to the folder, and
-// logs it as the job does.
+// backup backs up the running relay to file, or to its backup folder if file is "". It
+// writes a log entry, as the backup job does.
 func (r *testRelay) backup(file string) backup.Receipt {
 	r.w.t.Helper()
 	receipt := must(r.folder().Create(context.Background(), r.store, file, nil))
@@ -36,7 +36,7 @@ func (r *testRelay) backup(file string) backup.Receipt {
 	return receipt
 }
 
-// restoreFile restores a backup while the relay is stopped.
+// restoreFile restores a backup. The relay must be stopped.
 func (r *testRelay) restoreFile(file string) backup.RestoreReceipt {
 	r.w.t.Helper()
 	lock := must(sqlite.AcquireLock(context.Background(), r.dir, 0, nil))
@@ -48,7 +48,7 @@ func (r *testRelay) restoreFile(file string) backup.RestoreReceipt {
 	return receipt
 }
 
-// log lists the kinds of the relay log, newest first.
+// log returns the kinds of the relay's log entries, newest first.
 func (r *testRelay) log() (ops []string) {
 	r.w.t.Helper()
 	noError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
@@ -62,7 +62,7 @@ func (r *testRelay) log() (ops []string) {
 	return ops
 }
 
-// revoke ends a host's enrolment for ever.
+// revoke revokes h's key directly in the store.
 func (r *testRelay) revoke(h *testHost) {
 	r.w.t.Helper()
 	r.change(func(t store.Tx) error {
@@ -71,7 +71,7 @@ func (r *testRelay) revoke(h *testHost) {
 	})
 }
 
-// head is the last number in a host's queue.
+// head returns the highest sequence number of h's queue.
 func (r *testRelay) head(h *testHost) (head int64) {
 	r.w.t.Helper()
 	noError(r.w.t, r.store.View(context.Background(), func(v store.Reader) (err error) {
@@ -81,7 +81,7 @@ func (r *testRelay) head(h *testHost) (head int64) {
 	return head
 }
 
-// adRecord is a host's advertisement as the relay has it.
+// adRecord returns h's encryption key advertisement as stored at the relay.
 func (r *testRelay) adRecord(h *testHost) string {
 	r.w.t.Helper()
 	var ad store.EncAd
@@ -92,7 +92,7 @@ func (r *testRelay) adRecord(h *testHost) string {
 	return string(ad.Record)
 }
 
-// holdLast takes the last item that waits for a host out of its queue.
+// holdLast puts the last item in h's queue on hold.
 func (r *testRelay) holdLast(h *testHost) {
 	r.w.t.Helper()
 	var seq int64
@@ -102,7 +102,7 @@ func (r *testRelay) holdLast(h *testHost) {
 	r.change(func(tx store.Tx) error { return tx.Hold(h.Key(), seq, r.w.clock(), "operator", "it looks odd") })
 }
 
-// whileStopped lists what is held.
+// whileStopped returns the relay's held items.
 func (r *testRelay) whileStopped() (list []store.HeldItem) {
 	r.w.t.Helper()
 	noError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
@@ -111,8 +111,8 @@ func (r *testRelay) whileStopped() (list []store.HeldItem) {
 	return list
 }
 
-// intoSession has a host make its affairs with the relay current, and no more:
-// the relay refuses it its mail.
+// intoSession runs a relay pass in which pushes and pulls fail, so that the host only
+// updates its enrolment, keys and sender list.
 func (h *testHost) intoSession() {
 	h.w.t.Helper()
 	h.w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
@@ -126,7 +126,7 @@ func (h *testHost) intoSession() {
 	h.w.relay.intercept(nil)
 }
 
-// messages counts the messages from other hosts that a host has, by subject.
+// messages counts the messages in the reviewer mailbox by subject, leaving out alerts.
 func (h *testHost) messages() map[string]int {
 	h.w.t.Helper()
 	n := map[string]int{}
@@ -138,7 +138,7 @@ func (h *testHost) messages() map[string]int {
 	return n
 }
 
-// once checks that a host has each of the messages once, and no other.
+// once checks that h has exactly one message with each subject, and no others.
 func (h *testHost) once(t *testing.T, what string, subjects ...string) {
 	t.Helper()
 	got := h.messages()
@@ -167,10 +167,10 @@ func TestRestoreDrill(t *testing.T) {
 	}
 	epoch := w.relay.epoch()
 
-	// (a) before the backup
+	// Send mail, then take a backup.
 	m1 := alpha.sendByRelay(beta, "m1")
 	beta.tick()
-	beta.tick() // its receipt
+	beta.tick() // sends its receipt
 	alpha.tick()
 	same(t, "(a) m1", alpha.sentState(m1), "settled")
 	m2 := alpha.sendByRelay(beta, "m2")
@@ -188,23 +188,23 @@ func TestRestoreDrill(t *testing.T) {
 		t.Error("(a) a second backup to the same file: got nil; want a refusal")
 	}
 
-	// (b) after it
+	// Make changes that the backup lacks.
 	w.advance(time.Minute)
 	m5 := alpha.sendByRelay(beta, "m5")
 	same(t, "(b) m3 and m5 delivered", beta.receiveSilently().Received, 2)
 	m4 := alpha.sendByRelay(beta, "m4")
 	w.relay.revoke(gamma)
 	pair(beta, delta, false)
-	beta.intoSession() // publishes its list, and takes nothing
+	beta.intoSession() // publishes its sender list without pulling
 	head := w.relay.head(beta)
 
-	// (c)
+	// A restore cannot take the lock while the relay runs.
 	if _, err := sqlite.AcquireLock(context.Background(), w.relay.dir, 0, nil); err == nil {
 		t.Error("(c) the lock of a running relay: got nil; want it held")
 	}
 	w.relay.stop()
 
-	// (d)
+	// The restore changes the epoch and preserves the revocation and the sender list.
 	r := w.relay.restoreFile(file)
 	if r.From != epoch || r.To == epoch || r.To == "" {
 		t.Errorf("(d) got epochs %q to %q; want %q and a new one", r.From, r.To, epoch)
@@ -217,7 +217,7 @@ func TestRestoreDrill(t *testing.T) {
 	}
 	same(t, "(d) rollback copy", r.RollbackSHA, sha256Of(t, r.Rollback))
 
-	// (e)
+	// The restarted relay enforces both.
 	w.relay.start()
 	same(t, "(e) epoch", w.relay.epoch(), r.To)
 	same(t, "(e) gamma", w.relay.live(gamma.Key()), false)
@@ -227,7 +227,7 @@ func TestRestoreDrill(t *testing.T) {
 	}
 	same(t, "(e) queue of beta", w.relay.queued(beta), 1)
 
-	// (f)
+	// Alpha pushes its unconfirmed mail again.
 	alpha.relayPassOnly() // notices the epoch
 	for _, m := range []string{m2, m3, m4, m5} {
 		same(t, "(f) row", alpha.sentState(m), "repush")
@@ -240,12 +240,12 @@ func TestRestoreDrill(t *testing.T) {
 		t.Errorf("(f) got a head of %d; want it above %d", now, head)
 	}
 
-	// (g)
+	// Beta has each message exactly once.
 	beta.relayPassOnly()
 	beta.once(t, "(g)", "m1", "m2", "m3", "m4", "m5")
 	same(t, "(g) queue of beta", w.relay.queued(beta), 0)
 
-	// (h)
+	// Beta's receipts settle the mail.
 	beta.tick()
 	alpha.tick()
 	for _, m := range []string{m3, m4, m5} {
@@ -253,10 +253,10 @@ func TestRestoreDrill(t *testing.T) {
 	}
 	same(t, "(h) m2", alpha.sentState(m2), "settled")
 
-	// (i)
+	// The log records both the backup and the restore.
 	same(t, "(i) log", strings.Join(w.relay.log()[:2], " "), "restore backup")
 
-	// (j) the rollback copy, restored in its turn
+	// Undo the restore by restoring the rollback copy.
 	between := w.relay.epoch()
 	w.relay.stop()
 	rollback := w.relay.restoreFile(r.Rollback)
@@ -285,7 +285,7 @@ func TestRestoreAndEncAds(t *testing.T) {
 	first := w.relay.adRecord(beta)
 	key := beta.Key()
 	w.relay.sql("DELETE FROM enc_ad_records WHERE host_pubkey = x'" + hexOf(key[:]) + "'")
-	beta.relayPassOnly() // misses its ad and publishes a second one
+	beta.relayPassOnly() // finds its advertisement missing and publishes another
 	second := w.relay.adRecord(beta)
 	if second == first || second == "" {
 		t.Fatalf("got %q; want another ad than %q", second, first)
@@ -309,9 +309,8 @@ func TestRestoreAndEncAds(t *testing.T) {
 	same(t, "outbox", alpha.outbox(), 0)
 }
 
-// The whole story of a relay's bad day: what was taken away stays taken away,
-// what moved has moved, what was put aside is still aside, and every message
-// comes once; and all of that again when the restore is taken back.
+// A restore preserves revocations, key rotations and holds made after the backup, and every
+// message arrives exactly once. The same is true after the restore is rolled back.
 func TestRecoveryStory(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, gamma, delta := w.host("alpha"), w.host("beta"), w.host("gamma"), w.host("delta")
@@ -326,8 +325,8 @@ func TestRecoveryStory(t *testing.T) {
 	alpha.sendByRelay(beta, "to be held")
 	b := w.relay.backup("")
 
-	// After the backup: an item is held, mail goes on, beta takes a new key, a
-	// longer list and another advertisement, gamma is revoked.
+	// After the backup, an item is held, more mail is sent and gamma is revoked. Beta
+	// rotates its key and publishes a new sender list and advertisement.
 	w.advance(time.Minute)
 	w.relay.holdLast(beta)
 	alpha.sendByRelay(beta, "delivered after")
@@ -336,7 +335,7 @@ func TestRecoveryStory(t *testing.T) {
 	old := beta.Key()
 	must(beta.RotateKey(context.Background()))
 	pair(beta, delta, false)
-	beta.intoSession() // tells the relay of the key and the list
+	beta.intoSession() // sends the new key and sender list to the relay
 	results, err := alpha.Rotate(context.Background(), beta.records())
 	noError(t, err)
 	sameList(t, "the LAN record", results, "rotated")
@@ -380,7 +379,7 @@ func TestRecoveryStory(t *testing.T) {
 	}
 	all := []string{"delivered before", "queued in the backup", "delivered after", "queued after"}
 	beta.once(t, "restored", all...)
-	same(t, "queue", w.relay.queued(beta), 1) // the held one is charged to it
+	same(t, "queue", w.relay.queued(beta), 1) // the held item counts against the quota
 	stands("at rest")
 
 	w.relay.stop()
@@ -397,8 +396,8 @@ func TestRecoveryStory(t *testing.T) {
 	stands("at rest again")
 }
 
-// A store that was lost together with a rotation learns it again from the host:
-// the old key does not stay enrolled, and its queue follows.
+// If a restored store lacks a rotation, the host sends it again. The old key's enrolment
+// ends, and its queue moves to the new key.
 func TestRotationIsSentAgainAfterALostStore(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -406,7 +405,7 @@ func TestRotationIsSentAgainAfterALostStore(t *testing.T) {
 	b := w.relay.backup("")
 	old := beta.Key()
 	must(beta.RotateKey(context.Background()))
-	must(beta.RotateKey(context.Background())) // twice: the second follows the first
+	must(beta.RotateKey(context.Background())) // a chain of two rotations
 	beta.intoSession()
 	same(t, "the old key", w.relay.live(old), false)
 

@@ -32,24 +32,23 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// The tests of this package run real hosts, each over its own home and served
-// on loopback, against a real relay over a real store. All clocks are the
-// test's and move only when it says so; the relay's sequence numbers run 1, 2,
-// 3.
+// The tests in this package run real hosts, each with its own home and loopback server,
+// against a real relay and store. Clocks move only when a test moves them, and the relay's
+// sequence numbers count up from 1.
 
 var t0 = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 
-// deadAddr is an address that nobody listens at.
+// deadAddr is an address with no listener.
 const deadAddr = "127.0.0.1:1"
 
-// world is a clock, a relay and hosts.
+// world holds the clock and the relay that a test's hosts share.
 type world struct {
 	t     testing.TB
 	now   atomic.Int64 // milliseconds
 	relay *testRelay
 }
 
-// newWorld makes a world with a relay in it.
+// newWorld creates a world with a running relay, and marks the test as parallel.
 func newWorld(t testing.TB, change ...func(l *relay.Limits)) *world {
 	t.Helper()
 	if t, is := t.(*testing.T); is {
@@ -67,11 +66,10 @@ func newWorld(t testing.TB, change ...func(l *relay.Limits)) *world {
 
 func (w *world) clock() time.Time { return time.UnixMilli(w.now.Load()).UTC() }
 
-// advance lets time go by.
 func (w *world) advance(d time.Duration) { w.now.Add(d.Milliseconds()) }
 
-// testRelay is a relay behind a fixed address. Tests can stop it, wipe it, give
-// it another key, and stand between it and its hosts.
+// testRelay is a relay at a fixed address. Tests can stop it, wipe it, change its key and
+// intercept its requests.
 type testRelay struct {
 	w      *world
 	limits relay.Limits
@@ -84,13 +82,14 @@ type testRelay struct {
 	seqFromClock bool // number items as in production, not 1, 2, 3
 	approval     bool // new hosts need approval
 
-	// authority, when set, is made anew for each start; otherwise a host key will do.
+	// authority, if set, creates the enrolment authority at each start. By default any host
+	// key may enrol.
 	authority func() relay.EnrolmentAuthority
 
 	mu      sync.Mutex
-	handler http.Handler // nil: it is down
+	handler http.Handler // nil while the relay is stopped
 
-	// between, when set, answers instead of the relay; it may call it.
+	// between, if set, handles each request and may pass it to the relay.
 	between func(out http.ResponseWriter, in *http.Request, relay http.Handler)
 }
 
@@ -101,7 +100,7 @@ func newTestRelay(w *world, l relay.Limits) *testRelay {
 		handler, between := r.handler, r.between
 		r.mu.Unlock()
 		switch {
-		case handler == nil: // as a process that was killed
+		case handler == nil: // behave like a killed process
 			hangUp(out)
 		case between != nil:
 			between(out, in, handler)
@@ -120,7 +119,8 @@ func newTestRelay(w *world, l relay.Limits) *testRelay {
 	return r
 }
 
-// smallDisk keeps a relay's reserve file small: hundreds of tests make one each.
+// smallDisk reports a small disk to keep the relay's reserve file small, since hundreds of
+// tests each create one.
 func smallDisk(string) (free, size int64, err error) { return 40 << 20, 1 << 20, nil }
 
 func (r *testRelay) start() {
@@ -145,7 +145,7 @@ func (r *testRelay) start() {
 	r.mu.Unlock()
 }
 
-// stop ends the relay; its store must agree with itself.
+// stop stops the relay and checks its store for consistency.
 func (r *testRelay) stop() {
 	r.w.t.Helper()
 	r.mu.Lock()
@@ -165,14 +165,14 @@ func (r *testRelay) wipe() {
 	r.start()
 }
 
-// intercept puts fn between the relay and its hosts; nil takes it away.
+// intercept routes all requests to the relay through fn. A nil fn removes the interceptor.
 func (r *testRelay) intercept(fn func(out http.ResponseWriter, in *http.Request, relay http.Handler)) {
 	r.mu.Lock()
 	r.between = fn
 	r.mu.Unlock()
 }
 
-// queued counts the items that wait for a host.
+// queued counts the items in h's queue.
 func (r *testRelay) queued(h *testHost) (n int) {
 	r.w.t.Helper()
 	noError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
@@ -189,7 +189,7 @@ type testHost struct {
 	w      *world
 	lanUp  atomic.Bool
 	addr   string
-	ahead  atomic.Int64 // milliseconds its clock is ahead of the world's
+	ahead  atomic.Int64 // offset from the world's clock, in milliseconds
 	opts   Options
 	lanSrv *httptest.Server
 }
@@ -204,7 +204,7 @@ var newDB = sync.OnceValue(func() []byte {
 	return must(os.ReadFile(filepath.Join(dir, hostdb.FileName)))
 })
 
-// host makes a host that uses the world's relay.
+// host creates a host that uses the world's relay.
 func (w *world) host(name string) *testHost {
 	w.t.Helper()
 	h := &testHost{w: w}
@@ -254,8 +254,7 @@ func (h *testHost) reopen() {
 	h.lan.port.Store(port)
 }
 
-// pair pins two hosts to each other. Without a LAN between them each knows only
-// a dead address of the other.
+// pair makes a and b peers. Unless overLAN is set, each gets an unreachable address for the other.
 func pair(a, b *testHost, overLAN bool) {
 	a.w.t.Helper()
 	addrA, addrB := deadAddr, deadAddr
@@ -283,8 +282,8 @@ func (w *world) enrolledPair() (alpha, beta *testHost) {
 	return alpha, beta
 }
 
-// sql runs one statement on a host's database: for tests that put it into a
-// state which takes days to reach.
+// sql runs a statement on the host's database and returns the number of rows changed. Tests
+// use it to set up states that would take days to reach.
 func (h *testHost) sql(query string, args ...any) int64 {
 	h.w.t.Helper()
 	var n int64
@@ -295,7 +294,7 @@ func (h *testHost) sql(query string, args ...any) int64 {
 	return n
 }
 
-// queryValue reads one value of a host's database.
+// queryValue reads one value from h's database.
 func queryValue[T any](h *testHost, query string, args ...any) T {
 	h.w.t.Helper()
 	var v T
@@ -306,7 +305,7 @@ func queryValue[T any](h *testHost, query string, args ...any) T {
 	return v
 }
 
-// send sends from builder to reviewer at the other host.
+// send sends a message from builder to the reviewer mailbox of to, and returns its ID.
 func (h *testHost) send(to *testHost, subject string) string {
 	h.w.t.Helper()
 	s, err := h.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@" + to.Name()}, Subject: subject, Body: "the body of " + subject})
@@ -314,13 +313,14 @@ func (h *testHost) send(to *testHost, subject string) string {
 	return s.ID
 }
 
-// lanFailedTwice puts a host's outbox rows where the relay may take them.
+// lanFailedTwice gives every outbox row two failed attempts and makes it due, so that it is
+// eligible for the relay.
 func (h *testHost) lanFailedTwice() {
 	h.w.t.Helper()
 	h.sql("UPDATE outbox SET attempts = 2, next_at = ?", h.now().Add(-time.Second).UnixMilli())
 }
 
-// tick ticks once; an error of the host's own ends the test.
+// tick calls Tick and fails the test on an error.
 func (h *testHost) tick() Report {
 	h.w.t.Helper()
 	r, err := h.Tick(context.Background())
@@ -328,7 +328,7 @@ func (h *testHost) tick() Report {
 	return r
 }
 
-// relayPassOnly is the relay's half of a tick.
+// relayPassOnly runs only the relay part of a tick.
 func (h *testHost) relayPassOnly() RelayReport {
 	h.w.t.Helper()
 	var rows []outboxRow
@@ -345,20 +345,19 @@ func (h *testHost) relayPassOnly() RelayReport {
 	return r
 }
 
-// outbox counts the rows that wait.
 func (h *testHost) outbox() int { return int(queryValue[int64](h, "SELECT count(*) FROM outbox")) }
 
-// inbox counts the messages from other hosts in the mailbox reviewer.
+// inbox counts the messages from other hosts in the reviewer mailbox.
 func (h *testHost) inbox() int {
 	return int(queryValue[int64](h, "SELECT count(*) FROM deliveries d JOIN messages m ON m.id = d.msg WHERE d.mailbox = 'reviewer' AND m.origin <> ''"))
 }
 
-// sentState is the state of what a relay holds of a message, "" for nothing.
+// sentState returns the state of msg in relay_sent, or "" if it has no row there.
 func (h *testHost) sentState(msg string) string {
 	return queryValue[string](h, "SELECT state FROM relay_sent WHERE msg = ?", msg)
 }
 
-// alerts are the subjects of the alerts in a mailbox.
+// alerts returns the subjects of the alerts in a mailbox.
 func (h *testHost) alerts(mailbox string) (subjects []string) {
 	h.w.t.Helper()
 	msgs, err := h.Inbox(context.Background(), mailbox, "", true, 1000)
@@ -371,12 +370,12 @@ func (h *testHost) alerts(mailbox string) (subjects []string) {
 	return subjects
 }
 
-// auditCount counts the audit's entries of one event.
+// auditCount counts the audit log entries for event.
 func (h *testHost) auditCount(event string) int {
 	return int(queryValue[int64](h, "SELECT count(*) FROM audit WHERE event = ?", event))
 }
 
-// hostdb.Relay is what the host knows of the relay.
+// relayRow returns the host's stored state for its relay.
 func (h *testHost) relayRow() *hostdb.Relay {
 	h.w.t.Helper()
 	r, err := hostdb.Load(context.Background(), h.db, hostdb.LoadRelay, h.relayURL())
@@ -398,7 +397,7 @@ func noError(t testing.TB, err error) {
 	}
 }
 
-// hasPart checks that a text says something.
+// hasPart checks that got contains part.
 func hasPart(t testing.TB, what, got, part string) {
 	t.Helper()
 	if !strings.Contains(got, part) {
@@ -427,20 +426,19 @@ func (r *testRelay) sql(statements ...string) {
 	r.start()
 }
 
-// writeJSON answers in a relay's, or a host's, place.
 func writeJSON(out http.ResponseWriter, v any) {
 	out.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(out).Encode(v)
 }
 
-// openLimits are a relay's limits without rates.
+// openLimits returns the default limits, with push and enrolment rates too high to reach.
 func openLimits() relay.Limits {
 	l := relay.DefaultLimits()
 	l.PushesPerMinute, l.EnrolPerMinute = 1e6, 1e6
 	return l
 }
 
-// hexOf writes bytes as SQL's x'…' takes them.
+// hexOf encodes b for an SQL x'…' literal.
 func hexOf(b []byte) string { return hex.EncodeToString(b) }
 
 // skipBulkTest skips a test that moves a lot of data under -short.

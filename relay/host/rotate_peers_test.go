@@ -174,7 +174,7 @@ func TestRotationsWhileTheRelayRanEmpty(t *testing.T) {
 	w.relay.backup(file)
 	w.relay.wipe()
 	must(beta.RotateKey(t.Context()))
-	for range 2 { // two rotations are only published, and the third is recorded
+	for range 2 { // the relay records only the last of the three rotations
 		must(beta.RotateKey(t.Context()))
 		beta.tick()
 	}
@@ -194,7 +194,7 @@ func TestRestoreMergesAChainWithAPublishedMiddle(t *testing.T) {
 	w.relay.backup(empty)
 	alpha, beta := relayOnlyPair(w)
 	w.relay.backup(enrolled)
-	for i, file := range []string{empty, enrolled} { // recorded; then published and recorded
+	for i, file := range []string{empty, enrolled} { // rotate once before the first restore, twice before the second
 		for range i + 1 {
 			must(beta.RotateKey(t.Context()))
 			beta.tick()

@@ -17,10 +17,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// records are a host's signed rotations, oldest first.
+// records returns h's signed rotation records, oldest first.
 func (h *testHost) records() [][]byte { return h.self.Keyring().Rotations }
 
-// rotateAt gives a host the rotations of another as the LAN does.
+// rotateAt applies the rotation records of host of at host at, as a LAN request would.
 func rotateAt(at, of *testHost) error {
 	results, err := at.Rotate(context.Background(), of.records())
 	for _, r := range results {
@@ -41,7 +41,7 @@ func (r *testRelay) live(key wire.PublicKey) (live bool) {
 	return live
 }
 
-// crashAt runs fn, which is cut short at a point as by a crash, and starts the host again.
+// crashAt runs fn, interrupts it with a panic at the crash point, and reopens the host.
 func (h *testHost) crashAt(point string, fn func()) {
 	h.w.t.Helper()
 	crashed := false
@@ -84,7 +84,8 @@ func TestOwnRotationWithMailQueued(t *testing.T) {
 	same(t, "inbox", beta.inbox(), 1)
 }
 
-// The relay may be faster than the record: the mail waits in quarantine for it.
+// Mail signed with a new key may arrive before the rotation record. It waits in quarantine
+// until the record arrives.
 func TestMailAheadOfTheRotation(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
@@ -101,13 +102,13 @@ func TestMailAheadOfTheRotation(t *testing.T) {
 	noError(t, rotateAt(beta, alpha))
 	same(t, "inbox", beta.inbox(), 1)
 	same(t, "in quarantine", beta.count("quarantine"), 0)
-	beta.relayPassOnly() // its receipt
+	beta.relayPassOnly() // sends its receipt
 	alpha.relayPassOnly()
 	same(t, "settled", alpha.sentState(msg), "settled")
 }
 
-// What has nothing to do with the rotation stays in quarantine, and so does
-// what a relay passes off as pushed by the new key.
+// A rotation does not release forged mail from quarantine, even if the relay claims that
+// the new key pushed it.
 func TestARotationReleasesItsOwnMailOnly(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
@@ -132,8 +133,8 @@ func TestARotationReleasesItsOwnMailOnly(t *testing.T) {
 	same(t, "inbox", beta.inbox(), 0)
 }
 
-// A rotation that is cut short is completed with the same key, and everybody
-// learns it: mail in both directions arrives once.
+// An interrupted rotation resumes with the same key and reaches the relay and the peers.
+// Mail in both directions arrives exactly once.
 func TestRotateKeyCutShort(t *testing.T) {
 	for _, overLAN := range []bool{false, true} {
 		for _, point := range []string{"rotate:staged", "rotate:renamed"} {
@@ -201,7 +202,7 @@ func rotateCutShort(t *testing.T, point string, overLAN bool) {
 	same(t, "alerts", len(alpha.alerts("builder"))+len(beta.alerts("builder")), 0)
 }
 
-// Other keys under the name of the next ones are never taken.
+// RotateKey refuses a keys.next.json that does not follow from the current keys.
 func TestStagedKeysOfAnotherRotation(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
@@ -219,8 +220,8 @@ func TestStagedKeysOfAnotherRotation(t *testing.T) {
 	noError(t, err)
 }
 
-// Peers and relays that were away are told every rotation, in order, even when
-// the clock stood still or went back between two of them.
+// Peers and relays that were offline receive every rotation in order, even if the clock
+// stopped or went back between rotations.
 func TestSeveralRotationsAtOnce(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
@@ -257,8 +258,8 @@ func TestSeveralRotationsAtOnce(t *testing.T) {
 	same(t, "inbox", beta.inbox(), 1)
 }
 
-// A record is taken only for the peer it names, from the key that is paired, to
-// a key that is nobody's.
+// A rotation record is accepted only if it names a peer, starts from that peer's paired
+// key, and leads to a key that is not in use.
 func TestPeerRotationVerification(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
@@ -305,14 +306,14 @@ func TestPeerRotationVerification(t *testing.T) {
 	same(t, "the sealing key", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE fold = 'beta' AND enc_key = ?", enc[:]), 1)
 }
 
-// Mail that was on its way while the keys changed still arrives: signed with
-// the old key, or sealed for it.
+// Mail in transit during a rotation still arrives, whether it was signed with the old key
+// or sealed for it.
 func TestMailInFlightAtARotation(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
 	alpha, beta := w.enrolledPair()
 	alpha.tick()
-	w.relay.on(http.MethodGet, itemsPath, refusing(503, "")) // nobody receives yet
+	w.relay.on(http.MethodGet, itemsPath, refusing(503, "")) // block pulls for now
 	signedBefore := alpha.sendByRelay(beta, "signed with the old key")
 	sealedBefore := beta.sendByRelay(alpha, "sealed for the old key")
 	w.relay.intercept(nil)
@@ -336,8 +337,8 @@ func TestMailInFlightAtARotation(t *testing.T) {
 	same(t, "settled", beta.sentState(sealedBefore), "settled")
 }
 
-// The relay takes a rotation and its answer is lost: it says 404 from then on,
-// and the receive position is one of before all the same.
+// The relay applies a rotation but the response is lost, so a retry gets a 404. The host
+// must still reset its queue position, which belongs to the old key.
 func TestRotationResponseLost(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(false)
@@ -361,7 +362,7 @@ func TestRotationResponseLost(t *testing.T) {
 	same(t, "not told yet", queryValue[int64](alpha, "SELECT count(*) FROM rotations WHERE relay = ''"), 0)
 }
 
-// A relay that refuses a rotation is used all the same, and the refusal is kept.
+// If the relay refuses a rotation, the host records the reason and keeps using the relay.
 func TestRelayRefusesARotation(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
@@ -378,15 +379,15 @@ func TestRelayRefusesARotation(t *testing.T) {
 	same(t, "refused still", queryValue[string](alpha, "SELECT refused FROM rotations"), "")
 }
 
-// A peer that rotated is reached under its new key: what was sealed for the old
-// one is sealed again, once, and what the relay held has moved.
+// After a peer rotates its keys, mail in the outbox is sealed again for the new key, and
+// mail at the relay moves to the new key's queue.
 func TestPeerRotatesWhileMailWaits(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
 	alpha, beta := w.enrolledPair()
 	alpha.tick()
 	held := alpha.sendByRelay(beta, "held by the relay")
-	// This one's push is lost before it gets there.
+	// The push of this message never reaches the relay.
 	w.relay.on(http.MethodPost, itemsPath, requestLost)
 	waiting := alpha.send(beta, "waiting here")
 	alpha.lanFailedTwice()
@@ -410,7 +411,7 @@ func TestPeerRotatesWhileMailWaits(t *testing.T) {
 	same(t, "settled", alpha.sentState(held)+" "+alpha.sentState(waiting), "settled settled")
 }
 
-// A running host takes over the keys that a command rotated beside it.
+// A running host picks up keys that another process has rotated.
 func TestRotatedByAnotherProcess(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(true)
@@ -428,7 +429,7 @@ func TestRotatedByAnotherProcess(t *testing.T) {
 	same(t, "sent", alpha.tick().LAN.Sent, 1)
 }
 
-// A peer that can't be reached is told later, with the outbox's backoff.
+// A rotation is announced again to an unreachable peer, with the same backoff as mail.
 func TestRotationIsAnnouncedLater(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(true)
@@ -452,8 +453,8 @@ func TestRotationIsAnnouncedLater(t *testing.T) {
 	same(t, "left to tell", alpha.count("rotation_peers"), 0)
 }
 
-// A relay that lost its store has lost the rotations as well: it refuses a
-// receipt that the key of before signed. The receipt is signed again.
+// A relay that loses its store also loses the rotations, so it refuses a receipt signed
+// with the old key. The host then signs the receipt again.
 func TestReceiptOfTheOldKeyAfterTheRelayLostTheRotation(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.enrolledPair()
@@ -479,8 +480,8 @@ func TestReceiptOfTheOldKeyAfterTheRelayLostTheRotation(t *testing.T) {
 	same(t, "owed", queryValue[int64](beta, "SELECT count(*) FROM receipts_out"), 0)
 }
 
-// A pairing that was signed with keys that another process has just rotated
-// away is put right: the new peer is told.
+// If a host pairs using a key that another process has just replaced, it announces the
+// rotation to the new peer.
 func TestPairingDuringARotation(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
@@ -488,13 +489,14 @@ func TestPairingDuringARotation(t *testing.T) {
 	_, err := beta.RotateKey(t.Context())
 	noError(t, err)
 	pair(alpha, beta, true)
-	alpha.sql("UPDATE peers SET key = ?", old[:]) // what a daemon that had not noticed would have said
+	alpha.sql("UPDATE peers SET key = ?", old[:]) // as if beta's daemon had paired with the old key
 	w.advance(time.Second)
 	beta.tick()
 	same(t, "the key alpha knows", must(alpha.Peer(t.Context(), "beta")).Key, beta.Key())
 }
 
-// A relay that always says it has no sealing key of ours costs a publication a minute.
+// If the relay always reports the encryption key as missing, the host republishes it only
+// once a minute.
 func TestRelayThatDeniesTheAdIsNotFlooded(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
@@ -520,11 +522,11 @@ func TestRelayThatDeniesTheAdIsNotFlooded(t *testing.T) {
 	same(t, "audit entries in a minute", alpha.auditCount("relay.enc_ad_missing"), 2)
 }
 
-// Two calls at once rotate one after the other: no key that was told of is lost.
+// Concurrent rotations run one after another, so no announced key is lost.
 func TestRotationsDoNotFork(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(true)
-	other := must(Open(context.Background(), alpha.opts)) // as another process does
+	other := must(Open(context.Background(), alpha.opts)) // a second handle, like another process
 	defer other.Close()
 	done := make(chan error, 6)
 	for i := range 6 {

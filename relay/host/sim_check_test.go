@@ -13,7 +13,7 @@ type simMail struct {
 	id, body string
 	from, to *simHost
 	at       time.Time
-	state    string // of its route, as last seen
+	state    string // last seen state of its route
 
 	senderRestored time.Time
 	forgotten      bool // the sender was restored from before it was sent
@@ -71,8 +71,8 @@ func (s *sim) checkVerdicts(h *simHost) {
 	}
 }
 
-// mayFail reports whether a sender is right to give a message up now. That takes
-// the relay's whole retention, or 72 hours with a fault that is still in the way.
+// mayFail reports whether a sender may give up on a message now. Either the relay's
+// retention period has passed, or 72 hours have and a fault still blocks delivery.
 // The sender's own sleep is not such a fault.
 func (s *sim) mayFail(m *simMail, state string) bool {
 	faultEnds := max(m.from.offline, m.from.lossy, m.from.capped, m.to.offline, m.to.lossy, m.to.capped, m.to.asleep)
@@ -84,7 +84,7 @@ func (s *sim) mayFail(m *simMail, state string) bool {
 	return state == "undelivered" && age >= hostdb.OutboxLife && s.steps <= faultEnds
 }
 
-// outcome checks a message in the healed world. It returns "confirmed" or the
+// outcome checks a message after all faults end. It returns "confirmed" or the
 // exception that applies.
 func (s *sim) outcome(m *simMail) string {
 	arrived := m.to.received[m.id] != 0

@@ -153,7 +153,7 @@ func (h *simHost) RoundTrip(in *http.Request) (*http.Response, error) {
 	return out.Result(), nil
 }
 
-// step is a few events with ticks between them, and then a while of quiet.
+// step runs a few events with ticks between them, followed by a quiet period.
 func (s *sim) step() {
 	s.steps++
 	for range 4 {

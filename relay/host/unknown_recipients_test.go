@@ -30,7 +30,7 @@ func TestUnknownNamesAreReported(t *testing.T) {
 				noError(t, beta.AddMailbox(t.Context(), "reviewer", []string{"qa"}))
 				noError(t, alpha.AddMailbox(t.Context(), "helper", []string{"local"}))
 				msg := alpha.sendBytes(1, strings.Fields(c.to)...).ID
-				for range 2 { // at once, and nothing changes later
+				for range 2 { // the second round must change nothing
 					runRounds(alpha, beta, gamma)
 					r := must(alpha.SentMail(t.Context(), msg)).Routes
 					same(t, "states", r[0].State+" "+r[1].State, c.states)
