@@ -110,7 +110,7 @@ func (h *testHost) child(c childTask, out any) {
 	killed := errors.As(err, &exit) && exit.ExitCode() == -1
 	switch {
 	case c.At != "" && !killed:
-		h.w.t.Errorf("killed at %s: got %v, it said %s%s; want it killed there", c.At, err, stdout.String(), stderr.String())
+		h.w.t.Errorf("crash point %s: got %v with output %s%s; want the child killed", c.At, err, stdout.String(), stderr.String())
 	case c.At == "" && err != nil:
 		h.w.t.Errorf("%s in a child: %v\n%s", c.Do, err, stderr.String())
 	case c.At == "":
@@ -163,41 +163,41 @@ func TestCrashOfHostsAtEachBoundary(t *testing.T) {
 
 	alpha.killAt("push:stored")
 	hash := queryValue[string](alpha, "SELECT hash FROM wires WHERE msg = ?", msg)
-	same(t, "(a) outbox", alpha.outbox(), 1)
-	same(t, "(a) hash stored", hash, wire.HashHex(queryValue[[]byte](alpha, "SELECT wire FROM wires WHERE msg = ?", msg)))
-	same(t, "(a) at the relay", w.relay.queued(beta), 0)
+	same(t, "outbox", alpha.outbox(), 1)
+	same(t, "hash stored", hash, wire.HashHex(queryValue[[]byte](alpha, "SELECT wire FROM wires WHERE msg = ?", msg)))
+	same(t, "at the relay", w.relay.queued(beta), 0)
 
 	alpha.killAt("push:answered")
-	same(t, "(b) outbox", alpha.outbox(), 1)
-	same(t, "(b) relay_sent", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent"), 0)
-	same(t, "(b) at the relay", w.relay.queued(beta), 1)
+	same(t, "outbox", alpha.outbox(), 1)
+	same(t, "relay_sent", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent"), 0)
+	same(t, "at the relay", w.relay.queued(beta), 1)
 	item := w.relay.held(beta)[0]
-	same(t, "(b) hash at the relay", hex.EncodeToString(item.Hash[:]), hash)
+	same(t, "hash at the relay", hex.EncodeToString(item.Hash[:]), hash)
 
-	same(t, "(c) accepted", alpha.restarted().Relay.Accepted, 1)
-	same(t, "(c) outbox", alpha.outbox(), 0)
-	same(t, "(c) state", alpha.sentState(msg), "relay-accepted")
-	same(t, "(c) seq", queryValue[int64](alpha, "SELECT seq FROM relay_sent WHERE msg = ?", msg), item.Seq)
-	same(t, "(c) at the relay", w.relay.queued(beta), 1)
+	same(t, "accepted", alpha.restarted().Relay.Accepted, 1)
+	same(t, "outbox", alpha.outbox(), 0)
+	same(t, "state", alpha.sentState(msg), "relay-accepted")
+	same(t, "seq", queryValue[int64](alpha, "SELECT seq FROM relay_sent WHERE msg = ?", msg), item.Seq)
+	same(t, "at the relay", w.relay.queued(beta), 1)
 
 	beta.killAt("receive:checkpointed")
-	same(t, "(e) inbox", beta.inbox(), 1)
-	same(t, "(e) position", beta.relayRow().Position, item.Seq)
-	same(t, "(e) at the relay", w.relay.queued(beta), 1)
+	same(t, "inbox", beta.inbox(), 1)
+	same(t, "position", beta.relayRow().Position, item.Seq)
+	same(t, "at the relay", w.relay.queued(beta), 1)
 
 	beta.killAt("receive:acked")
-	same(t, "(f) at the relay", w.relay.queued(beta), 0)
-	same(t, "(f) acked", w.relay.ackedBy(beta), item.Seq)
+	same(t, "at the relay", w.relay.queued(beta), 0)
+	same(t, "acked", w.relay.ackedBy(beta), item.Seq)
 
-	same(t, "(g) accepted", beta.restarted().Relay.Received, 0)
-	same(t, "(g) inbox", beta.inbox(), 1)
-	same(t, "(g) ack noted", beta.relayRow().Acked, item.Seq)
+	same(t, "accepted", beta.restarted().Relay.Received, 0)
+	same(t, "inbox", beta.inbox(), 1)
+	same(t, "ack noted", beta.relayRow().Acked, item.Seq)
 
 	r := alpha.restarted()
-	same(t, "(h) receipts applied", r.Relay.Receipts, 1)
-	same(t, "(h) state", alpha.sentState(msg), "settled")
-	same(t, "(h) unconfirmed", r.Unconfirmed, 0)
-	same(t, "(h) bytes kept", queryValue[int64](alpha, "SELECT count(*) FROM wires"), 0)
+	same(t, "receipts applied", r.Relay.Receipts, 1)
+	same(t, "state", alpha.sentState(msg), "settled")
+	same(t, "unconfirmed", r.Unconfirmed, 0)
+	same(t, "bytes kept", queryValue[int64](alpha, "SELECT count(*) FROM wires"), 0)
 	same(t, "alerts", len(alpha.alerts("builder")), 0)
 	same(t, "in quarantine", queryValue[int64](beta, "SELECT count(*) FROM quarantine"), 0)
 }
@@ -215,27 +215,27 @@ func TestCrashBetweenDeliveryAndCheckpoint(t *testing.T) {
 
 	for _, again := range []string{"once", "again"} {
 		beta.killAt("receive:delivered")
-		same(t, "(d) inbox, "+again, beta.inbox(), 1)
-		same(t, "(d) position, "+again, beta.relayRow().Position, 0)
-		same(t, "(d) at the relay, "+again, w.relay.queued(beta), 2)
+		same(t, "inbox, "+again, beta.inbox(), 1)
+		same(t, "position, "+again, beta.relayRow().Position, 0)
+		same(t, "at the relay, "+again, w.relay.queued(beta), 2)
 	}
 
 	beta.killAt("receive:checkpointed")
-	same(t, "(e) inbox", beta.inbox(), 2)
-	same(t, "(e) position", beta.relayRow().Position, items[1].Seq)
-	same(t, "(e) at the relay", w.relay.queued(beta), 2)
+	same(t, "inbox", beta.inbox(), 2)
+	same(t, "position", beta.relayRow().Position, items[1].Seq)
+	same(t, "at the relay", w.relay.queued(beta), 2)
 
 	beta.killAt("receive:acked")
-	same(t, "(f) at the relay", w.relay.queued(beta), 0)
-	same(t, "(f) acked", w.relay.ackedBy(beta), items[1].Seq)
+	same(t, "at the relay", w.relay.queued(beta), 0)
+	same(t, "acked", w.relay.ackedBy(beta), items[1].Seq)
 
-	same(t, "(g) accepted", beta.restarted().Relay.Received, 0)
-	same(t, "(g) inbox", beta.inbox(), 2)
+	same(t, "accepted", beta.restarted().Relay.Received, 0)
+	same(t, "inbox", beta.inbox(), 2)
 
 	r := alpha.restarted()
-	same(t, "(h) unconfirmed", r.Unconfirmed, 0)
+	same(t, "unconfirmed", r.Unconfirmed, 0)
 	for _, m := range msgs {
-		same(t, "(h) state", alpha.sentState(m), "settled")
+		same(t, "state", alpha.sentState(m), "settled")
 	}
 }
 
@@ -251,13 +251,13 @@ func TestCrashWhileReceiptsAreSent(t *testing.T) {
 
 	pending := func() int64 { return queryValue[int64](beta, "SELECT count(*) FROM receipts_out") }
 	beta.killAt("push:stored")
-	same(t, "owed before the push", pending(), 1)
+	same(t, "pending before the push", pending(), 1)
 	same(t, "at the relay before the push", w.relay.queued(alpha), 0)
 	beta.killAt("push:answered")
-	same(t, "owed after the answer", pending(), 1)
-	same(t, "at the relay after the answer", w.relay.queued(alpha), 1)
+	same(t, "pending after the response", pending(), 1)
+	same(t, "at the relay after the response", w.relay.queued(alpha), 1)
 	same(t, "sent by the next start", beta.restarted().Relay.ReceiptsSent, 1)
-	same(t, "owed after it", pending(), 0)
+	same(t, "pending after the restart", pending(), 0)
 	same(t, "at the relay after it", w.relay.queued(alpha), 1)
 
 	alpha.killAt("receive:checkpointed")
@@ -290,10 +290,10 @@ func TestCrashWhileKeysRotate(t *testing.T) {
 	alpha.child(childTask{Do: "rotate", At: "rotate:renamed"}, nil)
 	last := alpha.Key()
 	if last == staged {
-		t.Error("key after the crash: got the one of before; want the new one")
+		t.Error("key after the crash: got the previous key; want the new one")
 	}
 	same(t, "rotations", queryValue[int64](alpha, "SELECT count(*) FROM rotations"), 2)
-	same(t, "peers to tell", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 2)
+	same(t, "peers to notify", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 2)
 
 	same(t, "received", alpha.restarted().Relay.Received, 1)
 	same(t, "received again", alpha.restarted().Relay.Received, 0)

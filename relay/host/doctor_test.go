@@ -17,7 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-var update = flag.Bool("update", false, "write testdata/doctor/*.golden anew")
+var update = flag.Bool("update", false, "rewrite testdata/doctor/*.golden")
 
 // doctor runs Doctor with the host's home and clock.
 func (h *testHost) doctor() Diagnosis { return Doctor(context.Background(), h.opts) }

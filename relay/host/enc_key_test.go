@@ -127,11 +127,11 @@ func TestARelayThatLiesAboutAKey(t *testing.T) {
 		same(t, lie.name+": outbox", alpha.outbox(), 1)
 		same(t, lie.name+": bytes sealed", alpha.count("wires"), 0)
 		hasPart(t, lie.name+": reason", queryValue[string](alpha, "SELECT ad_refused FROM peers"), lie.reason)
-		hasPart(t, lie.name+": the row says", alpha.rowError(msg), lie.reason)
+		hasPart(t, lie.name+": outbox error", alpha.rowError(msg), lie.reason)
 		refused++
 		same(t, lie.name+": audited once", alpha.auditCount("enc_ad.refused"), refused)
 		hasCheck(t, alpha.doctor(), LevelWarn, "sealing-key", "beta", lie.reason)
-		hasPart(t, lie.name+": peers say", must(alpha.Peers(t.Context()))[0].AdRefused, lie.reason)
+		hasPart(t, lie.name+": reason in the peer list", must(alpha.Peers(t.Context()))[0].AdRefused, lie.reason)
 	}
 	w.relay.intercept(nil)
 	same(t, "honest: accepted", alpha.relayPassOnly().Accepted, 1)
@@ -271,7 +271,7 @@ func TestAnImpostorIsPinned(t *testing.T) {
 	alpha.pin(impostor, beta.addr)
 	beta.pin(alpha, alpha.addr)
 	if err := alpha.RefreshEncKey(t.Context(), "beta"); err == nil {
-		t.Error("got no error; want the answer refused")
+		t.Error("got no error; want the response rejected")
 	}
 	same(t, "pinned", queryValue[int64](alpha, "SELECT count(*) FROM peers WHERE enc_key IS NOT NULL"), 0)
 	same(t, "audited", alpha.auditCount("enc_key.rejected"), 1)

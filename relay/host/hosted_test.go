@@ -41,7 +41,7 @@ func TestSessionIsRenewedBeforeItsEnd(t *testing.T) {
 	same(t, "enrolments", calls.count("POST /v1/relay/enrol"), 2)
 	row = alpha.sessionRow()
 	same(t, "ends", row.Ends, w.clock().Add(10*time.Minute).UnixMilli())
-	same(t, "trouble", row.RenewError, "")
+	same(t, "renewal error", row.RenewError, "")
 	w.advance(5 * time.Minute) // past the first session's expiry
 	same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
 	same(t, "sealing keys published", calls.count("POST /v2/relay/enc-key"), 1)
@@ -196,7 +196,7 @@ func TestRefusedTokens(t *testing.T) {
 				same(t, fmt.Sprint(i, ": state"), r.State, tt.state)
 				hasPart(t, "detail", r.Detail, tt.reason)
 				same(t, "reason", alpha.sessionRow().Reason, tt.reason)
-				same(t, "left alone for", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(before), wait)
+				same(t, "backoff", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(before), wait)
 				w.advance(wait)
 			}
 		})
@@ -253,7 +253,7 @@ func TestTokenSourceFails(t *testing.T) {
 	calls := w.relay.listen(nil)
 	r = alpha.tick().Relay
 	same(t, "state", r.State, hostdb.RelayNoToken)
-	same(t, "left alone for", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(w.clock()), 30*time.Second)
+	same(t, "backoff", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(w.clock()), 30*time.Second)
 	alpha.tick()
 	same(t, "calls meanwhile", calls.count("GET /v2/relay/info"), 1)
 	same(t, "enrolments", calls.count("POST /v1/relay/enrol"), 0)
@@ -288,7 +288,7 @@ func TestSessionExpiresRightAfterEnrolling(t *testing.T) {
 		relay.ServeHTTP(out, in)
 	})
 	same(t, "state", alpha.tick().Relay.State, hostdb.RelayRefused)
-	same(t, "left alone for", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(w.clock()), time.Minute)
+	same(t, "backoff", time.UnixMilli(alpha.relayRow().HoldUntil).Sub(w.clock()), time.Minute)
 }
 
 // The host sends no token to a relay that uses the host-key authority, and tracks no

@@ -65,7 +65,7 @@ func TestClocksApart(t *testing.T) {
 						w.advance(10 * time.Minute)
 					}
 					same(t, "outbox", alpha.outbox(), 0)
-					same(t, "receipts owed", beta.count("receipts_out"), 0)
+					same(t, "pending receipts", beta.count("receipts_out"), 0)
 					same(t, "copies", beta.copiesOf(msg), 1)
 					same(t, "confirmed", queryValue[string](alpha, "SELECT state FROM routes"), "confirmed")
 					same(t, "alerts", len(alpha.alerts("builder")), 0)
@@ -122,7 +122,7 @@ func TestRefusedAfterEnrolling(t *testing.T) {
 	for i := range 12 {
 		same(t, "state", alpha.tick().Relay.State, hostdb.RelayRefused)
 		before := relay.count("")
-		same(t, "state while it is left alone", alpha.tick().Relay.State, hostdb.RelayRefused)
+		same(t, "state during the backoff", alpha.tick().Relay.State, hostdb.RelayRefused)
 		same(t, "calls then", relay.count("")-before, 0)
 		next := alpha.relayRow().HoldUntil - w.now.Load()
 		if next < hold || next > time.Hour.Milliseconds() {
@@ -140,7 +140,7 @@ func TestRefusedAfterEnrolling(t *testing.T) {
 // Times stored while the clock was a year ahead must not delay anything by a year once the
 // clock is corrected.
 func TestClockSetBack(t *testing.T) {
-	t.Run("what waits is due", func(t *testing.T) {
+	t.Run("waiting mail is due at once", func(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.pairedHosts(true)
 		w.advance(year)
@@ -161,7 +161,7 @@ func TestClockSetBack(t *testing.T) {
 		same(t, "arrived", beta.copiesOf(msg), 1)
 		same(t, "confirmed", queryValue[string](beta, "SELECT state FROM confirmations WHERE msg = ?", got), "delivered")
 	})
-	t.Run("what nobody takes ends", func(t *testing.T) {
+	t.Run("undeliverable mail expires", func(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.pairedHosts(false)
 		w.relay.intercept(refusing(503, ""))
@@ -177,7 +177,7 @@ func TestClockSetBack(t *testing.T) {
 		same(t, "route", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", msg), "undelivered")
 		same(t, "alerts", len(alpha.alerts("builder")), 1)
 	})
-	t.Run("receipts that nobody takes end", func(t *testing.T) {
+	t.Run("undeliverable receipts expire", func(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.pairedHosts(true)
 		alpha.opts.RelayURL, beta.opts.RelayURL = "", ""
@@ -190,13 +190,13 @@ func TestClockSetBack(t *testing.T) {
 		alpha.tick()
 		w.advance(-year)
 		alpha.tick()
-		same(t, "owed", alpha.count("receipts_out"), 1)
+		same(t, "pending receipts", alpha.count("receipts_out"), 1)
 		alpha.tickHourlyFor(hostdb.OutboxLife + time.Millisecond)
 		alpha.tick()
-		same(t, "owed after 72 hours", alpha.count("receipts_out"), 0)
+		same(t, "pending after 72 hours", alpha.count("receipts_out"), 0)
 		same(t, "audited", alpha.auditCount("receipt.expired"), 1)
 	})
-	t.Run("a relay's copy ends", func(t *testing.T) {
+	t.Run("relayed mail keeps its deadline", func(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.pairedHosts(false)
 		w.advance(year)
@@ -210,7 +210,7 @@ func TestClockSetBack(t *testing.T) {
 			t.Errorf("got a deadline in %d ms; want the %d it had", left, want)
 		}
 	})
-	t.Run("bytes sealed before it", func(t *testing.T) {
+	t.Run("mail sealed before the correction", func(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.enrolledPair()
 		alpha.tick()
@@ -241,7 +241,7 @@ func TestClockSetBack(t *testing.T) {
 		must(alpha.NewPairToken(context.Background(), time.Hour))
 		same(t, "tokens that pair", alpha.count("pair_tokens"), 1)
 	})
-	t.Run("receipts count on", func(t *testing.T) {
+	t.Run("receipt numbers keep rising", func(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.pairedHosts(true)
 		w.advance(year)
@@ -253,9 +253,9 @@ func TestClockSetBack(t *testing.T) {
 		must(beta.Ack(context.Background(), "reviewer", msg, "", ""))
 		beta.tick()
 		same(t, "state", queryValue[string](alpha, "SELECT state FROM confirmations"), "acked")
-		same(t, "owed", beta.count("receipts_out"), 0)
+		same(t, "pending receipts", beta.count("receipts_out"), 0)
 	})
-	t.Run("rotations are told", func(t *testing.T) {
+	t.Run("rotations are announced", func(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.pairedHosts(true)
 		beta.lanUp.Store(false)
@@ -265,11 +265,11 @@ func TestClockSetBack(t *testing.T) {
 		w.advance(-year)
 		beta.lanUp.Store(true)
 		alpha.tick()
-		same(t, "still owed", alpha.count("rotation_peers"), 0)
+		same(t, "still pending", alpha.count("rotation_peers"), 0)
 		key := alpha.Key()
 		same(t, "the key that beta knows", hexOf(queryValue[[]byte](beta, "SELECT key FROM peers")), hexOf(key[:]))
 	})
-	t.Run("seen and sessions", func(t *testing.T) {
+	t.Run("last-seen times and sessions", func(t *testing.T) {
 		w := newWorld(t)
 		alpha, beta := w.pairedHosts(true)
 		w.advance(year)

@@ -18,12 +18,12 @@ func TestIDsOfOthersMail(t *testing.T) {
 		to        string // recipient of the rogue's message
 		kept      int    // stored copies of the rogue's message
 	}{
-		"faster, to the same mailbox": {false, true, "reviewer@beta", 1},
-		"faster, to nobody":           {false, true, "nobody-here", 0},
-		"later":                       {false, false, "reviewer@beta", 1},
-		"later, to nobody":            {false, false, "nobody-here", 0},
-		"faster, to the same mailbox, over the relay": {true, true, "reviewer@beta", 1},
-		"faster, to nobody, over the relay":           {true, true, "nobody-here", 0},
+		"earlier, to the same mailbox":                   {false, true, "reviewer@beta", 1},
+		"earlier, to an unknown mailbox":                 {false, true, "nobody-here", 0},
+		"later":                                          {false, false, "reviewer@beta", 1},
+		"later, to an unknown mailbox":                   {false, false, "nobody-here", 0},
+		"earlier, to the same mailbox, over the relay":   {true, true, "reviewer@beta", 1},
+		"earlier, to an unknown mailbox, over the relay": {true, true, "nobody-here", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
@@ -69,8 +69,8 @@ func TestIDsOfOthersMail(t *testing.T) {
 				if full.From == "builder@alpha" {
 					response, err := beta.Send(context.Background(), Draft{From: "reviewer", To: []string{"builder@alpha"}, Subject: "re", Body: "the body of re", ReplyTo: m.ID})
 					noError(t, err)
-					same(t, "thread of the answer", must(beta.SentMail(context.Background(), response.ID)).Thread, s.ID)
-					same(t, "what it answers", must(beta.SentMail(context.Background(), response.ID)).ReplyTo, s.ID)
+					same(t, "thread of the reply", must(beta.SentMail(context.Background(), response.ID)).Thread, s.ID)
+					same(t, "ReplyTo of the reply", must(beta.SentMail(context.Background(), response.ID)).ReplyTo, s.ID)
 				}
 			}
 			for range 4 {

@@ -30,16 +30,16 @@ func TestPagesThatContradictThemselves(t *testing.T) {
 		"reordered":                 func(p *servedPage) { p.Items[0], p.Items[1] = p.Items[1], p.Items[0] },
 		"backwards":                 func(p *servedPage) { slices.Reverse(p.Items); p.Last = p.Items[2].Seq },
 		"an item twice":             func(p *servedPage) { p.Items = slices.Insert(p.Items, 1, p.Items[0]) },
-		"one place twice":           func(p *servedPage) { p.Items[1].Seq = p.Items[0].Seq },
+		"one seq twice":             func(p *servedPage) { p.Items[1].Seq = p.Items[0].Seq },
 		"cut, with its old end":     func(p *servedPage) { p.Items = p.Items[:1] },
 		"emptied, with its old end": func(p *servedPage) { p.Items = p.Items[:0] },
 		"an end too low":            func(p *servedPage) { p.Last-- },
 		"an end too high":           func(p *servedPage) { p.Last += 100 },
-		"an end of nought":          func(p *servedPage) { p.Last = 0 },
+		"last_seq of zero":          func(p *servedPage) { p.Last = 0 },
 		"items before the position": func(p *servedPage) { p.Items[0].Seq = 0 },
-		"items below nought":        func(p *servedPage) { p.Items[0].Seq = -3 },
+		"a negative seq":            func(p *servedPage) { p.Items[0].Seq = -3 },
 		"a head below its items":    func(p *servedPage) { p.Head = 1 },
-		"a head below nought":       func(p *servedPage) { p.Head = -1 },
+		"a negative head":           func(p *servedPage) { p.Head = -1 },
 		"empty with more":           func(p *servedPage) { p.Items, p.Last, p.More = []servedItem{}, 0, true },
 		"beyond exact numbers":      func(p *servedPage) { p.Items[len(p.Items)-1].Seq, p.Last, p.Head = 1<<60, 1<<60, 1<<60 },
 		"no epoch":                  func(p *servedPage) { p.Epoch = "" },
@@ -81,12 +81,12 @@ func TestPagesThatContradictThemselves(t *testing.T) {
 // False pages that are indistinguishable from honest ones may delay mail, but never lose it.
 func TestMisleadingPages(t *testing.T) {
 	for name, lie := range map[string]func(after int64, p *servedPage){
-		"the last item kept back":   func(_ int64, p *servedPage) { p.Items = p.Items[:len(p.Items)-1]; fixPage(p) },
-		"kept back, and more":       func(_ int64, p *servedPage) { p.Items = p.Items[:1]; fixPage(p); p.More = true },
-		"a head far above":          func(_ int64, p *servedPage) { p.Head += 1 << 40 },
-		"places far above":          func(_ int64, p *servedPage) { p.Items[2].Seq += 1 << 40; fixPage(p); p.Head = p.Last },
-		"nothing at all":            func(after int64, p *servedPage) { p.Items, p.Last, p.More = []servedItem{}, after, false },
-		"a head of nought, nothing": func(after int64, p *servedPage) { p.Items, p.Last, p.Head, p.More = []servedItem{}, after, 0, false },
+		"the last item kept back":           func(_ int64, p *servedPage) { p.Items = p.Items[:len(p.Items)-1]; fixPage(p) },
+		"kept back, and more":               func(_ int64, p *servedPage) { p.Items = p.Items[:1]; fixPage(p); p.More = true },
+		"a head far above":                  func(_ int64, p *servedPage) { p.Head += 1 << 40 },
+		"a huge jump in seq":                func(_ int64, p *servedPage) { p.Items[2].Seq += 1 << 40; fixPage(p); p.Head = p.Last },
+		"nothing at all":                    func(after int64, p *servedPage) { p.Items, p.Last, p.More = []servedItem{}, after, false },
+		"an empty page with a head of zero": func(after int64, p *servedPage) { p.Items, p.Last, p.Head, p.More = []servedItem{}, after, 0, false },
 		"other names": func(_ int64, p *servedPage) {
 			for i := range p.Items {
 				p.Items[i].ID, p.Items[i].Sender = "\x1b[2Jnobody", strings.Repeat("k", 5000)
@@ -254,7 +254,7 @@ func TestMoreForEver(t *testing.T) {
 		r := beta.tick()
 		same(t, "pages in a tick", relay.count(callPull)-before, maxPages)
 		same(t, "received again", r.Relay.Received, 0)
-		same(t, "is it news", r.madeProgress() && r.Relay.ReceiptsSent == 0, false)
+		same(t, "counts as progress", r.madeProgress() && r.Relay.ReceiptsSent == 0, false)
 	}
 	same(t, "inbox", beta.inbox(), 3)
 	relay.clearHooks()

@@ -238,7 +238,7 @@ func TestBadResponsesFromPeers(t *testing.T) {
 				mallory.respondWith("", nil)
 				w.advance(time.Minute)
 				alpha.tick()
-				same(t, "route after an honest answer", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", sent.ID), "handed-over")
+				same(t, "route after an honest response", queryValue[string](alpha, "SELECT state FROM routes WHERE msg = ?", sent.ID), "handed-over")
 			}
 			mallory.sawNoBody()
 		})
@@ -346,8 +346,8 @@ func TestReceiptsOfPeers(t *testing.T) {
 		{"this host itself", receiptOf(mallory.Key, sent.ID, "reviewer@alpha", "acked", 1), "rejected:host not paired"},
 		{"signed by another", receiptOf(stranger.Key, sent.ID, "reviewer@mallory", "acked", 1), "rejected:bad signature"},
 		{"altered", altered, "rejected:bad signature"},
-		{"a state that is none", receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "eaten", 1), "rejected:invalid receipt"},
-		{"a sequence of nought", receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "read", 0), "rejected:invalid receipt"},
+		{"an unknown state", receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "eaten", 1), "rejected:invalid receipt"},
+		{"a sequence number of zero", receiptOf(mallory.Key, sent.ID, "reviewer@mallory", "read", 0), "rejected:invalid receipt"},
 		{"no receipt", []byte(`{"a":1}`), "rejected:invalid receipt"},
 	} {
 		if result := mallory.sendReceipts(alpha, c.receipt)[0]; result != c.want {

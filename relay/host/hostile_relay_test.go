@@ -53,10 +53,10 @@ func TestInvalidAccepts(t *testing.T) {
 		{name: "a null accept", lie: results(func(r map[string]any) { r["accept"] = nil })},
 		{name: "a duplicate without an accept", lie: results(func(r map[string]any) { r["status"] = "duplicate"; delete(r, "accept") })},
 		{name: "a result of another item", lie: results(func(r map[string]any) { r["item_id"] = wire.NewID(t0) })},
-		{name: "a word that is none", lie: results(func(r map[string]any) { r["status"] = "stored \x1b[2J" })},
+		{name: "an unknown status", lie: results(func(r map[string]any) { r["status"] = "stored \x1b[2J" })},
 		{name: "no results", lie: func(_ *world, c *proxiedCall) { c.response = []byte(`{"results":[]}`) }},
 		{name: "results of null", lie: func(_ *world, c *proxiedCall) { c.response = []byte(`{"results":[null]}`) }, bad: true},
-		{name: "an empty answer", lie: func(_ *world, c *proxiedCall) { c.response = []byte(`{}`) }, bad: true},
+		{name: "an empty response", lie: func(_ *world, c *proxiedCall) { c.response = []byte(`{}`) }, bad: true},
 		{name: "a member twice", lie: func(_ *world, c *proxiedCall) {
 			c.response = append([]byte(`{"results":[],`), c.response[1:]...)
 		}, bad: true},
@@ -380,7 +380,7 @@ func TestSenderListNeverTaken(t *testing.T) {
 			same(t, "state", beta.tick().Relay.State, hostdb.RelayOK)
 		}
 		if ahead := beta.relayRow().SendersIAT - w.now.Load(); ahead > 5*time.Minute.Milliseconds() {
-			t.Errorf("after 40 answers of %d lists are dated %d ms ahead; want less than 5 minutes", status, ahead)
+			t.Errorf("after 40 responses with status %d, lists are dated %d ms ahead; want less than 5 minutes", status, ahead)
 		}
 	}
 	relay.clearHooks()

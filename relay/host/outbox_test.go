@@ -215,9 +215,9 @@ func TestLANComesFirstAgainWhenItIsBack(t *testing.T) {
 	r := alpha.tick() // tries the LAN first
 	same(t, "one, first tick", r.Relay.Accepted, 0)
 	w.advance(5 * time.Second)
-	same(t, "one, when its address has reached nobody", alpha.tick().Relay.Accepted, 1)
+	same(t, "one, after the LAN attempt failed", alpha.tick().Relay.Accepted, 1)
 	two := alpha.send(beta, "two")
-	same(t, "two, to an address that reaches nobody", alpha.tick().Relay.Accepted, 1)
+	same(t, "two, to an unreachable address", alpha.tick().Relay.Accepted, 1)
 
 	alpha.sql("UPDATE peers SET addr = ?", beta.addr)
 	noError(t, alpha.lan.probePeers(context.Background()))

@@ -186,8 +186,8 @@ func TestPairingThroughAnInterceptor(t *testing.T) {
 		{"another name in the hello", "/v1/pair/hello", func(b map[string]any) { b["host"] = "mallory" }, false, true},
 		{"another key in the join", "/v1/pair/join", func(b map[string]any) { b["host_pubkey"] = mallorys }, true, true},
 		{"another address in the join", "/v1/pair/join", func(b map[string]any) { b["addr"] = "192.0.2.1:7373" }, true, true},
-		{"another MAC in the answer", "/v1/pair/join", func(b map[string]any) { b["mac"] = strings.Repeat("A", 43) }, false, false},
-		{"another name in the answer", "/v1/pair/join", func(b map[string]any) { b["host"] = "mallory" }, false, false},
+		{"another MAC in the response", "/v1/pair/join", func(b map[string]any) { b["mac"] = strings.Repeat("A", 43) }, false, false},
+		{"another name in the response", "/v1/pair/join", func(b map[string]any) { b["host"] = "mallory" }, false, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			w := newWorld(t)
@@ -279,7 +279,7 @@ func TestUnpairingOutOfReach(t *testing.T) {
 	same(t, "sent", r.Sent, 0)
 	same(t, "failed", r.Failed, 1)
 	same(t, "alpha's inbox", alpha.inbox(), 0)
-	same(t, "alpha pairs nobody by it", peersOf(alpha), "")
+	same(t, "alpha's peers afterwards", peersOf(alpha), "")
 }
 
 // A request's source address is not signed. It therefore replaces the stored address only

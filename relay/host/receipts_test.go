@@ -76,30 +76,30 @@ func TestReceiptsComeBack(t *testing.T) {
 	s, err := alpha.Send(ctx, Draft{From: "builder", To: []string{"reviewer@beta"}, Subject: "look", Body: "at this", Kind: "task"})
 	noError(t, err)
 	r := alpha.tick()
-	same(t, "(a) sent", r.LAN.Sent, 1)
-	same(t, "(a) failed", r.LAN.Failed, 0)
-	sameList(t, "(a) beta owes", beta.pendingReceipts(), "delivered")
-	same(t, "(a) alpha shows", alpha.routeState(s.ID), "handed-over")
+	same(t, "sent", r.LAN.Sent, 1)
+	same(t, "failed", r.LAN.Failed, 0)
+	sameList(t, "beta's pending receipts", beta.pendingReceipts(), "delivered")
+	same(t, "alpha shows", alpha.routeState(s.ID), "handed-over")
 
 	rr := beta.tick().Receipts
-	same(t, "(b) sent", rr.Sent, 1)
-	same(t, "(b) deferred", rr.Deferred, 0)
-	same(t, "(b) alpha shows", alpha.confirmation(s.ID, "reviewer@beta").State, "delivered")
-	same(t, "(b) route", alpha.routeState(s.ID), "confirmed")
+	same(t, "sent", rr.Sent, 1)
+	same(t, "deferred", rr.Deferred, 0)
+	same(t, "alpha shows", alpha.confirmation(s.ID, "reviewer@beta").State, "delivered")
+	same(t, "route", alpha.routeState(s.ID), "confirmed")
 
 	w.advance(time.Minute)
 	m, err := beta.Read(ctx, "reviewer", s.ID)
 	noError(t, err)
-	same(t, "(c) body", m.Body, "at this")
+	same(t, "body", m.Body, "at this")
 	_, err = beta.Ack(ctx, "reviewer", s.ID, "fine", "merged it")
 	noError(t, err)
-	sameList(t, "(c) beta owes", beta.pendingReceipts(), "read", "acked")
-	same(t, "(c) sent", beta.tick().Receipts.Sent, 2)
+	sameList(t, "beta's pending receipts", beta.pendingReceipts(), "read", "acked")
+	same(t, "sent", beta.tick().Receipts.Sent, 2)
 	c := alpha.confirmation(s.ID, "reviewer@beta")
-	same(t, "(c) alpha shows", c, Confirmation{Recipient: "reviewer@beta", State: "acked", At: w.clock(), Note: "fine", Did: "merged it"})
+	same(t, "alpha shows", c, Confirmation{Recipient: "reviewer@beta", State: "acked", At: w.clock(), Note: "fine", Did: "merged it"})
 	kept := queryValue[[]byte](alpha, "SELECT receipt FROM confirmations WHERE msg = ?", s.ID)
 	if signed, err := wire.CheckReceipt(kept); err != nil || !signed.SignedBy(beta.Key()) || signed.Did != "merged it" {
-		t.Errorf("(c) kept: got %s, %v; want the record that beta signed", kept, err)
+		t.Errorf("kept: got %s, %v; want the record that beta signed", kept, err)
 	}
 
 	noError(t, beta.AddMailbox(ctx, "helper", nil))
@@ -107,14 +107,14 @@ func TestReceiptsComeBack(t *testing.T) {
 	noError(t, err)
 	_, err = beta.Ack(ctx, "helper", local.ID, "", "")
 	noError(t, err)
-	sameList(t, "(d) beta owes for local mail", beta.pendingReceipts())
+	sameList(t, "beta's pending receipts for local mail", beta.pendingReceipts())
 
 	bare, err := alpha.Send(ctx, Draft{From: "builder", To: []string{"helper"}, Subject: "whoever"})
 	noError(t, err)
 	alpha.tick()
-	same(t, "(e) before it reports", alpha.confirmation(bare.ID, "helper@beta").State, "")
+	same(t, "before it reports", alpha.confirmation(bare.ID, "helper@beta").State, "")
 	beta.tick()
-	same(t, "(e) once it has reported", alpha.confirmation(bare.ID, "helper@beta").State, "delivered")
+	same(t, "once it has reported", alpha.confirmation(bare.ID, "helper@beta").State, "delivered")
 }
 
 func sameList(t *testing.T, what string, got []string, want ...string) {
@@ -159,7 +159,7 @@ func TestReceiptVerification(t *testing.T) {
 		{"altered", "rejected:bad signature", bytes.Replace(good, []byte(`"state":"read"`), []byte(`"state":"acked"`), 1)},
 		{"signed by another host", "rejected:bad signature", wire.MakeReceipt(gamma.self.Keyring().Key, wire.Receipt{Msg: msg, Recipient: "reviewer@beta", State: "acked", At: w.clock(), Seq: seq + 2})},
 		{"a recipient at another host", "rejected:recipient at another host", receipt(func(r *wire.Receipt) { r.Recipient = "reviewer@gamma" })},
-		{"a recipient at a stranger", "rejected:host not paired", receipt(func(r *wire.Receipt) { r.Recipient = "reviewer@delta" })},
+		{"a recipient at an unpaired host", "rejected:host not paired", receipt(func(r *wire.Receipt) { r.Recipient = "reviewer@delta" })},
 		{"an unknown message", "rejected:unknown message", receipt(func(r *wire.Receipt) { r.Msg = wire.NewID(w.clock()) })},
 		{"an extra field", "rejected:invalid receipt", bytes.Replace(good, []byte(`{"rec":{`), []byte(`{"rec":{"x":1,`), 1)},
 		{"not JSON", "rejected:invalid receipt", []byte(`{"rec":`)},
@@ -224,7 +224,7 @@ func TestEveryStateIsReportedOnce(t *testing.T) {
 	step := func(what string, do func() error, owes []string, shows string) {
 		t.Helper()
 		noError(t, do())
-		sameList(t, what+": owes", beta.pendingReceipts(), owes...)
+		sameList(t, what+": pending receipts", beta.pendingReceipts(), owes...)
 		beta.tick()
 		same(t, what+": alpha shows", alpha.confirmation(msg, "reviewer@beta").State, shows)
 	}
@@ -267,7 +267,7 @@ func TestReceiptsOutOfOrder(t *testing.T) {
 	sameList(t, "results", results, "accepted", "stale", "stale")
 	same(t, "alpha shows", alpha.confirmation(msg, "reviewer@beta").State, "acked")
 	same(t, "beta sends them all the same", beta.tick().Receipts.Sent, 3)
-	sameList(t, "beta owes", beta.pendingReceipts())
+	sameList(t, "beta's pending receipts", beta.pendingReceipts())
 }
 
 // A duplicate message gets a new receipt, whose bytes then stay the same.
@@ -280,7 +280,7 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 	beta.relayPassOnly()
 	bytesOwed := func() []byte {
 		t.Helper()
-		same(t, "receipts owed", beta.count("receipts_out"), 1)
+		same(t, "pending receipts", beta.count("receipts_out"), 1)
 		return queryValue[[]byte](beta, "SELECT wire FROM receipts_out")
 	}
 	first := bytesOwed()
@@ -339,7 +339,7 @@ func TestARelayDuplicateQueuesNewReceipts(t *testing.T) {
 	alpha.relayPassOnly()
 	same(t, "pushed again", alpha.relayPassOnly().Accepted, 1)
 	same(t, "a duplicate at beta", beta.relayPassOnly().Duplicates, 1)
-	sameList(t, "beta owes", beta.pendingReceipts(), "delivered")
+	sameList(t, "beta's pending receipts", beta.pendingReceipts(), "delivered")
 	same(t, "sent", beta.relayPassOnly().ReceiptsSent, 1)
 	alpha.relayPassOnly()
 	same(t, "settled", alpha.sentState(msg), "settled")

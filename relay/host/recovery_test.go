@@ -18,51 +18,51 @@ func TestExpiryNotices(t *testing.T) {
 
 	// A notice from the relay's own sweep.
 	w.advance(14*day + time.Second)
-	same(t, "(a) notices of the sweep", must(w.relay.relay.Sweep(context.Background())).Notices, 1)
-	same(t, "(a) notices taken", alpha.tick().Relay.Notices, 1)
-	same(t, "(a) state", alpha.sentState(m1), "expired")
-	same(t, "(a) alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: m1")
-	same(t, "(a) bytes kept", alpha.count("wires"), 0)
-	same(t, "(a) quarantine", alpha.count("quarantine"), 0)
-	same(t, "(a) route", must(alpha.SentMail(context.Background(), m1)).Routes[0].State, "undelivered")
-	same(t, "(a) received later", beta.tick().Relay.Received, 0)
+	same(t, "notices of the sweep", must(w.relay.relay.Sweep(context.Background())).Notices, 1)
+	same(t, "notices taken", alpha.tick().Relay.Notices, 1)
+	same(t, "state", alpha.sentState(m1), "expired")
+	same(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: m1")
+	same(t, "bytes kept", alpha.count("wires"), 0)
+	same(t, "quarantine", alpha.count("quarantine"), 0)
+	same(t, "route", must(alpha.SentMail(context.Background(), m1)).Routes[0].State, "undelivered")
+	same(t, "received later", beta.tick().Relay.Received, 0)
 	w.advance(3 * day) // past the deadline
-	same(t, "(a) unconfirmed later", alpha.tick().Unconfirmed, 0)
-	same(t, "(a) inbox later", beta.inbox(), 0)
+	same(t, "unconfirmed later", alpha.tick().Unconfirmed, 0)
+	same(t, "inbox later", beta.inbox(), 0)
 
 	// A notice for mail that is already confirmed.
 	m2 := alpha.sendByRelay(beta, "m2")
 	beta.tick()
 	beta.tick()
 	alpha.tick()
-	same(t, "(b) state before", alpha.sentState(m2), "settled")
+	same(t, "state before", alpha.sentState(m2), "settled")
 	w.relay.plantNotice(w.relay.key, alpha, m2, beta.Key())
-	same(t, "(b) notices taken", alpha.tick().Relay.Notices, 1)
-	same(t, "(b) state", alpha.sentState(m2), "settled")
-	same(t, "(b) alerts", len(alpha.alerts("builder")), 1)
-	same(t, "(b) quarantine", alpha.count("quarantine"), 0)
+	same(t, "notices taken", alpha.tick().Relay.Notices, 1)
+	same(t, "state", alpha.sentState(m2), "settled")
+	same(t, "alerts", len(alpha.alerts("builder")), 1)
+	same(t, "quarantine", alpha.count("quarantine"), 0)
 
 	// A notice signed with another key.
 	m3 := alpha.sendByRelay(beta, "m3")
 	w.relay.plantNotice(must(wire.GenerateKey()), alpha, m3, beta.Key())
-	same(t, "(c) quarantined", alpha.tick().Relay.Quarantined, 1)
-	same(t, "(c) reason", alpha.quarantineReason(), "rejected:bad expiry notice")
-	same(t, "(c) state", alpha.sentState(m3), "relay-accepted")
-	same(t, "(c) bytes kept", alpha.count("wires"), 1)
-	same(t, "(c) alerts", len(alpha.alerts("builder")), 1)
+	same(t, "quarantined", alpha.tick().Relay.Quarantined, 1)
+	same(t, "reason", alpha.quarantineReason(), "rejected:bad expiry notice")
+	same(t, "state", alpha.sentState(m3), "relay-accepted")
+	same(t, "bytes kept", alpha.count("wires"), 1)
+	same(t, "alerts", len(alpha.alerts("builder")), 1)
 
 	// A notice for mail that is waiting to be pushed again.
 	m4 := alpha.sendByRelay(beta, "m4")
 	w.relay.newEpoch()
 	alpha.tick()
 	alpha.sql("UPDATE outbox SET next_at = ?", w.clock().Add(time.Hour).UnixMilli())
-	same(t, "(d) state before", alpha.sentState(m4), "repush")
-	same(t, "(d) outbox before", alpha.outbox(), 2)
+	same(t, "state before", alpha.sentState(m4), "repush")
+	same(t, "outbox before", alpha.outbox(), 2)
 	w.relay.plantNotice(w.relay.key, alpha, m4, beta.Key())
 	alpha.tick()
-	same(t, "(d) state", alpha.sentState(m4), "expired")
-	same(t, "(d) outbox", queryValue[string](alpha, "SELECT group_concat(msg) FROM outbox"), m3)
-	same(t, "(d) alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: m1; Undelivered to beta: m4")
+	same(t, "state", alpha.sentState(m4), "expired")
+	same(t, "outbox", queryValue[string](alpha, "SELECT group_concat(msg) FROM outbox"), m3)
+	same(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: m1; Undelivered to beta: m4")
 }
 
 // An expiry notice affects only the row that matches both its message and its target.
@@ -78,8 +78,8 @@ func TestNoticeForAnotherTarget(t *testing.T) {
 	same(t, "accepted", alpha.relayPassOnly().Accepted, 2)
 
 	w.relay.plantNotice(w.relay.key, alpha, s.ID, must(wire.GenerateKey()).Public())
-	same(t, "for nobody's key: notices", alpha.relayPassOnly().Notices, 1)
-	same(t, "for nobody's key: open rows", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state = 'relay-accepted'"), 2)
+	same(t, "for an unknown key: notices", alpha.relayPassOnly().Notices, 1)
+	same(t, "for an unknown key: open rows", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent WHERE state = 'relay-accepted'"), 2)
 
 	w.relay.plantNotice(w.relay.key, alpha, s.ID, gamma.Key())
 	same(t, "for gamma: notices", alpha.relayPassOnly().Notices, 1)
@@ -97,8 +97,8 @@ func TestRepushRules(t *testing.T) {
 	// Prune keeps mail that the relay holds, however old it is.
 	alpha.sql("UPDATE messages SET at = ?", w.clock().Add(-30*day).UnixMilli())
 	p := alpha.prune(7 * day)
-	same(t, "(a) removed", p.Removed, 0)
-	same(t, "(a) kept, outbox", p.Kept.Outbox, 1)
+	same(t, "removed", p.Removed, 0)
+	same(t, "kept, outbox", p.Kept.Outbox, 1)
 
 	// The LAN and the relay are both down for four days. The 72-hour limit does not apply to
 	// mail that a relay once accepted.
@@ -110,33 +110,33 @@ func TestRepushRules(t *testing.T) {
 	alpha.tick() // fails and postpones the row
 	alpha.sql("UPDATE outbox SET queued_at = ?", w.clock().Add(-4*day).UnixMilli())
 	r := alpha.tick()
-	same(t, "(b) sent", r.LAN.Sent, 0)
-	same(t, "(b) failed", r.LAN.Failed+r.LAN.Rejected+r.GivenUp+r.Relay.Failed, 0)
-	same(t, "(b) outbox", alpha.outbox(), 1)
-	same(t, "(b) row", queryValue[string](alpha, "SELECT state FROM outbox"), "repush")
-	same(t, "(b) alerts", len(alpha.alerts("builder")), 0)
+	same(t, "sent", r.LAN.Sent, 0)
+	same(t, "failed", r.LAN.Failed+r.LAN.Rejected+r.GivenUp+r.Relay.Failed, 0)
+	same(t, "outbox", alpha.outbox(), 1)
+	same(t, "row", queryValue[string](alpha, "SELECT state FROM outbox"), "repush")
+	same(t, "alerts", len(alpha.alerts("builder")), 0)
 	p = alpha.prune(day)
-	same(t, "(b) pruned", p.Removed, 0)
-	same(t, "(b) kept, outbox", p.Kept.Outbox, 1)
+	same(t, "pruned", p.Removed, 0)
+	same(t, "kept, outbox", p.Kept.Outbox, 1)
 
 	// The deadline set when the relay accepted the mail still applies.
 	deadline := queryValue[int64](alpha, "SELECT deadline FROM relay_sent")
 	if limit := w.clock().Add(14*day + 24*time.Hour + time.Minute).UnixMilli(); deadline > limit {
-		t.Errorf("(c) deadline: got %d; want at most %d", deadline, limit)
+		t.Errorf("deadline: got %d; want at most %d", deadline, limit)
 	}
 	alpha.tickHourlyFor(time.Duration(deadline-1-w.now.Load()) * time.Millisecond)
 	r = alpha.tick()
-	same(t, "(c) before: unconfirmed", r.Unconfirmed, 0)
-	same(t, "(c) before: outbox", alpha.outbox(), 1)
-	same(t, "(c) before: alerts", len(alpha.alerts("builder")), 0)
+	same(t, "before: unconfirmed", r.Unconfirmed, 0)
+	same(t, "before: outbox", alpha.outbox(), 1)
+	same(t, "before: alerts", len(alpha.alerts("builder")), 0)
 	w.now.Store(deadline + 1)
-	same(t, "(c) after: unconfirmed", alpha.tick().Unconfirmed, 1)
-	same(t, "(c) after: state", alpha.sentState(msg), "unconfirmed")
-	same(t, "(c) after: outbox", alpha.outbox(), 0)
-	same(t, "(c) after: alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered/unconfirmed to beta: hello")
+	same(t, "after: unconfirmed", alpha.tick().Unconfirmed, 1)
+	same(t, "after: state", alpha.sentState(msg), "unconfirmed")
+	same(t, "after: outbox", alpha.outbox(), 0)
+	same(t, "after: alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered/unconfirmed to beta: hello")
 
 	// The host has given up, so the message can be pruned.
-	same(t, "(c) pruned later", alpha.prune(day).Removed, 1)
+	same(t, "pruned later", alpha.prune(day).Removed, 1)
 }
 
 func TestRepushConfirmedByAReceipt(t *testing.T) {
@@ -151,10 +151,10 @@ func TestRepushConfirmedByAReceipt(t *testing.T) {
 
 	same(t, "receipts sent", beta.relayPassOnly().ReceiptsSent, 1)
 	same(t, "receipts applied", alpha.relayPassOnly().Receipts, 1)
-	same(t, "(d) state", alpha.sentState(msg), "settled")
-	same(t, "(d) outbox", alpha.outbox(), 0)
-	same(t, "(d) bytes kept", alpha.count("wires"), 0)
-	same(t, "(d) unconfirmed", alpha.tick().Unconfirmed, 0)
+	same(t, "state", alpha.sentState(msg), "settled")
+	same(t, "outbox", alpha.outbox(), 0)
+	same(t, "bytes kept", alpha.count("wires"), 0)
+	same(t, "unconfirmed", alpha.tick().Unconfirmed, 0)
 }
 
 func TestPrunedMailComesOnceMore(t *testing.T) {
@@ -212,21 +212,21 @@ func TestRepushRowsOnTheLAN(t *testing.T) {
 	other := must(wire.GenerateEncKey()).Public()
 	alpha.sql("UPDATE peers SET enc_key = ?", other[:])
 	alpha.sql("UPDATE outbox SET next_at = ? WHERE msg = ?", w.clock().Add(time.Hour).UnixMilli(), right)
-	same(t, "(a) rejected", alpha.tick().LAN.Rejected, 1)
-	same(t, "(a) state", alpha.sentState(wrong), "rejected")
-	same(t, "(a) outbox", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ?", wrong), 0)
-	same(t, "(a) alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: wrong key")
-	hasPart(t, "(a) alert", alpha.alertText("builder"), "undecryptable body")
-	same(t, "(a) inbox", beta.inbox(), 0)
+	same(t, "rejected", alpha.tick().LAN.Rejected, 1)
+	same(t, "state", alpha.sentState(wrong), "rejected")
+	same(t, "outbox", queryValue[int64](alpha, "SELECT count(*) FROM outbox WHERE msg = ?", wrong), 0)
+	same(t, "alerts", strings.Join(alpha.alerts("builder"), "; "), "Undelivered to beta: wrong key")
+	hasPart(t, "alert", alpha.alertText("builder"), "undecryptable body")
+	same(t, "inbox", beta.inbox(), 0)
 
 	noError(t, alpha.RefreshEncKey(context.Background(), "beta"))
 	w.advance(time.Hour)
-	same(t, "(b) sent", alpha.tick().LAN.Sent, 1)
-	same(t, "(b) state", alpha.sentState(right), "settled")
-	same(t, "(b) outbox", alpha.outbox(), 0)
-	same(t, "(b) inbox", beta.inbox(), 1)
-	same(t, "(b) bytes kept", alpha.count("wires"), 0)
-	same(t, "(b) alerts", len(alpha.alerts("builder")), 1)
+	same(t, "sent", alpha.tick().LAN.Sent, 1)
+	same(t, "state", alpha.sentState(right), "settled")
+	same(t, "outbox", alpha.outbox(), 0)
+	same(t, "inbox", beta.inbox(), 1)
+	same(t, "bytes kept", alpha.count("wires"), 0)
+	same(t, "alerts", len(alpha.alerts("builder")), 1)
 
 	var warned []string
 	for _, c := range Doctor(context.Background(), alpha.opts).Checks {
@@ -234,6 +234,6 @@ func TestRepushRowsOnTheLAN(t *testing.T) {
 			warned = append(warned, c.Fix)
 		}
 	}
-	same(t, "(c) warnings about it", len(warned), 1)
-	same(t, "(c) each with a fix", strings.Join(warned, "") != "", true)
+	same(t, "warnings about it", len(warned), 1)
+	same(t, "each with a fix", strings.Join(warned, "") != "", true)
 }

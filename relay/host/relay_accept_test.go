@@ -116,8 +116,8 @@ func TestAcceptOfAnOlderEpoch(t *testing.T) {
 	same(t, "relay holds", w.relay.queued(beta), 0)
 
 	alpha.relayPassOnly()
-	same(t, "state after the lie", alpha.sentState(msg), "repush")
-	same(t, "outbox after the lie", alpha.outbox(), 1)
+	same(t, "state after the replay", alpha.sentState(msg), "repush")
+	same(t, "outbox after the replay", alpha.outbox(), 1)
 	same(t, "accepted again", alpha.relayPassOnly().Accepted, 1)
 	same(t, "epoch", queryValue[string](alpha, "SELECT epoch FROM relay_sent"), alpha.relayRow().Epoch)
 	beta.tick()

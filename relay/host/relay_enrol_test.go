@@ -327,7 +327,7 @@ func TestClockSkew(t *testing.T) {
 		hasPart(t, "detail", r.Detail, "10m0s")
 		all := calls.count("")
 		alpha.relayPassOnly()
-		same(t, "calls while it is left alone", calls.count(""), all)
+		same(t, "calls during the backoff", calls.count(""), all)
 
 		// Once the clock is corrected, the host recovers within a minute.
 		alpha.ahead.Store(0)
@@ -421,7 +421,7 @@ func TestSenderListFollowsThePeers(t *testing.T) {
 	for _, name := range []string{"alpha", "gamma"} {
 		must(beta.RemovePeer(t.Context(), name))
 	}
-	check("nobody any more", 3, true, false, false)
+	check("all peers removed", 3, true, false, false)
 
 	// The relay now rejects mail from a former peer.
 	gamma.pin(beta, deadAddr)

@@ -21,7 +21,7 @@ func TestRestoreIsDetectedByEveryCall(t *testing.T) {
 		lostAck      bool // the previous ack is lost
 		rewind       bool
 	}{
-		{name: "a push answer", method: "POST", path: itemsPath, act: rotatesFirst},
+		{name: "a push response", method: "POST", path: itemsPath, act: rotatesFirst},
 		{name: "a pull's 409", method: "GET", path: itemsPath, act: rotatesFirst},
 		{name: "an ack's 409", method: "POST", path: ackPath, act: rotatesFirst},
 		{name: "an ack's BAD_ACK", method: "POST", path: ackPath, rewind: true,

@@ -139,8 +139,8 @@ func TestPeerRotatesDuringAPush(t *testing.T) {
 	same(t, "sealed again: accepted", r.Accepted, 0)
 	same(t, "sealed again: rejected", r.Rejected, 1)
 	hasPart(t, "sealed again: reason", alpha.rowError(msg), "conflict")
-	same(t, "the bytes of before: accepted", alpha.relayPassOnly().Accepted, 1)
-	same(t, "the bytes of before: hash", queryValue[string](alpha, "SELECT hash FROM relay_sent"), first)
+	same(t, "original bytes: accepted", alpha.relayPassOnly().Accepted, 1)
+	same(t, "original bytes: hash", queryValue[string](alpha, "SELECT hash FROM relay_sent"), first)
 	same(t, "outbox", alpha.outbox(), 0)
 
 	for range 3 {

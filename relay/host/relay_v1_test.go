@@ -316,7 +316,7 @@ func TestV1RelayStartedAgain(t *testing.T) {
 	same(t, "received", r.Received, 1)
 	same(t, "quarantined", r.Quarantined, 1)
 	same(t, "inbox", beta.inbox(), 2)
-	same(t, "both strangers' mail is kept", queryValue[int64](beta, "SELECT count(DISTINCT item_id) FROM quarantine"), 2)
+	same(t, "both messages stay in quarantine", queryValue[int64](beta, "SELECT count(DISTINCT item_id) FROM quarantine"), 2)
 }
 
 // Once a relay key is pinned or expected, the host never falls back to v1, whose responses

@@ -17,27 +17,27 @@ func TestMailOverTheRelayEndToEnd(t *testing.T) {
 	alpha, beta := w.enrolledPair()
 	msg := alpha.send(beta, "hello")
 
-	same(t, "(a) a fresh row stays: accepted", alpha.relayPassOnly().Accepted, 0)
-	same(t, "(a) outbox", alpha.outbox(), 1)
+	same(t, "a fresh row stays: accepted", alpha.relayPassOnly().Accepted, 0)
+	same(t, "outbox", alpha.outbox(), 1)
 
 	alpha.lanFailedTwice()
-	same(t, "(b) accepted", alpha.relayPassOnly().Accepted, 1)
-	same(t, "(b) outbox", alpha.outbox(), 0)
-	same(t, "(b) state", alpha.sentState(msg), "relay-accepted")
+	same(t, "accepted", alpha.relayPassOnly().Accepted, 1)
+	same(t, "outbox", alpha.outbox(), 0)
+	same(t, "state", alpha.sentState(msg), "relay-accepted")
 
 	r := beta.tick()
-	same(t, "(c) received", r.Relay.Received, 1)
-	same(t, "(c) inbox", beta.inbox(), 1)
-	same(t, "(c) queue after the ack", w.relay.queued(beta), 0)
+	same(t, "received", r.Relay.Received, 1)
+	same(t, "inbox", beta.inbox(), 1)
+	same(t, "queue after the ack", w.relay.queued(beta), 0)
 
-	same(t, "(d) receipts over the relay", beta.tick().Relay.ReceiptsSent, 1)
+	same(t, "receipts over the relay", beta.tick().Relay.ReceiptsSent, 1)
 
 	r = alpha.tick()
-	same(t, "(e) receipts applied", r.Relay.Receipts, 1)
-	same(t, "(e) confirmations", queryValue[int64](alpha, "SELECT count(*) FROM confirmations"), 1)
-	same(t, "(e) state", alpha.sentState(msg), "settled")
-	same(t, "(e) unconfirmed", r.Unconfirmed, 0)
-	same(t, "(e) bytes kept", queryValue[int64](alpha, "SELECT count(*) FROM wires"), 0)
+	same(t, "receipts applied", r.Relay.Receipts, 1)
+	same(t, "confirmations", queryValue[int64](alpha, "SELECT count(*) FROM confirmations"), 1)
+	same(t, "state", alpha.sentState(msg), "settled")
+	same(t, "unconfirmed", r.Unconfirmed, 0)
+	same(t, "bytes kept", queryValue[int64](alpha, "SELECT count(*) FROM wires"), 0)
 }
 
 func TestPushResponseLostAfterTheCommit(t *testing.T) {
@@ -70,18 +70,18 @@ func TestInvalidAcceptAndRefusal(t *testing.T) {
 	w.relay.on("POST", itemsPath, alteringResult(func(r *pushResult, a wire.Accept) {
 		r.Accept = []byte(strings.ReplaceAll(string(r.Accept), a.Targets[0].WireHash, wire.HashHex([]byte("other bytes"))))
 	}))
-	same(t, "(a) accepted", alpha.relayPassOnly().Accepted, 0)
-	same(t, "(a) outbox", alpha.outbox(), 1)
-	same(t, "(a) relay_sent", alpha.count("relay_sent"), 0)
+	same(t, "accepted", alpha.relayPassOnly().Accepted, 0)
+	same(t, "outbox", alpha.outbox(), 1)
+	same(t, "relay_sent", alpha.count("relay_sent"), 0)
 
 	w.relay.intercept(nil)
 	must(w.relay.relay.RevokeHost(context.Background(), beta.Key(), relay.Deed{Actor: "test"}))
 	r := alpha.relayPassOnly()
-	same(t, "(b) accepted", r.Accepted, 0)
-	same(t, "(b) rejected", r.Rejected, 1)
-	same(t, "(b) outbox", alpha.outbox(), 1)
-	same(t, "(b) audit", alpha.auditCount("relay.push_rejected"), 1)
-	hasPart(t, "(b) reason", alpha.rowError(msg), "target not enrolled")
+	same(t, "accepted", r.Accepted, 0)
+	same(t, "rejected", r.Rejected, 1)
+	same(t, "outbox", alpha.outbox(), 1)
+	same(t, "audit", alpha.auditCount("relay.push_rejected"), 1)
+	hasPart(t, "reason", alpha.rowError(msg), "target not enrolled")
 }
 
 func TestAnotherRelayKeyIsPinned(t *testing.T) {
@@ -133,19 +133,19 @@ func TestBadItemAndLostAck(t *testing.T) {
 
 	w.relay.on("POST", ackPath, requestLost)
 	r := beta.relayPassOnly()
-	same(t, "(a) accepted", r.Received, 1)
-	same(t, "(a) quarantined", r.Quarantined, 1)
-	same(t, "(a) quarantine", beta.count("quarantine"), 1)
-	same(t, "(a) reason", beta.quarantineReason(), "rejected:undecryptable body")
-	same(t, "(b) position", beta.relayRow().Position, 2)
-	same(t, "(c) relay holds", w.relay.queued(beta), 2)
+	same(t, "accepted", r.Received, 1)
+	same(t, "quarantined", r.Quarantined, 1)
+	same(t, "quarantine", beta.count("quarantine"), 1)
+	same(t, "reason", beta.quarantineReason(), "rejected:undecryptable body")
+	same(t, "position", beta.relayRow().Position, 2)
+	same(t, "relay holds", w.relay.queued(beta), 2)
 
 	w.relay.intercept(nil)
 	r = beta.relayPassOnly()
-	same(t, "(d) relay holds", w.relay.queued(beta), 0)
-	same(t, "(d) received", r.Received+r.Duplicates+r.Quarantined, 0)
-	same(t, "(d) acked", beta.relayRow().Acked, 2)
-	same(t, "(d) inbox", beta.inbox(), 1)
+	same(t, "relay holds", w.relay.queued(beta), 0)
+	same(t, "received", r.Received+r.Duplicates+r.Quarantined, 0)
+	same(t, "acked", beta.relayRow().Acked, 2)
+	same(t, "inbox", beta.inbox(), 1)
 }
 
 func TestRelayStoreEmptiedInANewEpoch(t *testing.T) {
@@ -158,22 +158,22 @@ func TestRelayStoreEmptiedInANewEpoch(t *testing.T) {
 
 	w.relay.wipe()
 	same(t, "pushed in the pass that notices", alpha.relayPassOnly().Accepted, 0)
-	same(t, "(a) outbox", alpha.outbox(), 1)
-	same(t, "(a) row", queryValue[string](alpha, "SELECT state FROM outbox WHERE msg = ?", msg), "repush")
-	same(t, "(a) state", alpha.sentState(msg), "repush")
+	same(t, "outbox", alpha.outbox(), 1)
+	same(t, "row", queryValue[string](alpha, "SELECT state FROM outbox WHERE msg = ?", msg), "repush")
+	same(t, "state", alpha.sentState(msg), "repush")
 
 	r := beta.tick() // enrols again
 	same(t, "received from the empty store", r.Relay.Received, 0)
-	same(t, "(b) re-push accepted", alpha.relayPassOnly().Accepted, 1)
-	same(t, "(b) state", alpha.sentState(msg), "relay-accepted")
-	same(t, "(b) same bytes", queryValue[string](alpha, "SELECT hash FROM relay_sent"), hash)
+	same(t, "re-push accepted", alpha.relayPassOnly().Accepted, 1)
+	same(t, "state", alpha.sentState(msg), "relay-accepted")
+	same(t, "same bytes", queryValue[string](alpha, "SELECT hash FROM relay_sent"), hash)
 
 	r = beta.tick()
-	same(t, "(c) accepted", r.Relay.Received, 0)
-	same(t, "(c) duplicates", r.Relay.Duplicates, 1)
-	same(t, "(c) inbox", beta.inbox(), 1)
-	same(t, "(c) audit at beta", beta.auditCount("relay.epoch_changed"), 1)
-	same(t, "(c) audit at alpha", alpha.auditCount("relay.epoch_changed"), 1)
+	same(t, "accepted", r.Relay.Received, 0)
+	same(t, "duplicates", r.Relay.Duplicates, 1)
+	same(t, "inbox", beta.inbox(), 1)
+	same(t, "audit at beta", beta.auditCount("relay.epoch_changed"), 1)
+	same(t, "audit at alpha", alpha.auditCount("relay.epoch_changed"), 1)
 
 	// The duplicate made beta queue another receipt.
 	same(t, "receipts", beta.tick().Relay.ReceiptsSent, 1)

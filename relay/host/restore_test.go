@@ -172,26 +172,26 @@ func TestRestoreDrill(t *testing.T) {
 	beta.tick()
 	beta.tick() // sends its receipt
 	alpha.tick()
-	same(t, "(a) m1", alpha.sentState(m1), "settled")
+	same(t, "m1", alpha.sentState(m1), "settled")
 	m2 := alpha.sendByRelay(beta, "m2")
-	same(t, "(a) m2 delivered", beta.receiveSilently().Received, 1)
+	same(t, "m2 delivered", beta.receiveSilently().Received, 1)
 	m3 := alpha.sendByRelay(beta, "m3")
 	file := filepath.Join(t.TempDir(), "backup.db")
 	b := w.relay.backup(file)
-	same(t, "(a) hash", b.SHA256, sha256Of(t, file))
-	same(t, "(a) epoch", b.Epoch, epoch)
-	same(t, "(a) items", b.Items, 1)
-	same(t, "(a) enrolments", b.Enrolments, 3)
-	hasPart(t, "(a) restore command", b.Restore, "agentmbx relay restore")
-	hasPart(t, "(a) restore command", b.Restore, file)
+	same(t, "hash", b.SHA256, sha256Of(t, file))
+	same(t, "epoch", b.Epoch, epoch)
+	same(t, "items", b.Items, 1)
+	same(t, "enrolments", b.Enrolments, 3)
+	hasPart(t, "restore command", b.Restore, "agentmbx relay restore")
+	hasPart(t, "restore command", b.Restore, file)
 	if _, err := w.relay.folder().Create(context.Background(), w.relay.store, file, nil); err == nil {
-		t.Error("(a) a second backup to the same file: got nil; want a refusal")
+		t.Error("a second backup to the same file: got nil; want a refusal")
 	}
 
 	// Make changes that the backup lacks.
 	w.advance(time.Minute)
 	m5 := alpha.sendByRelay(beta, "m5")
-	same(t, "(b) m3 and m5 delivered", beta.receiveSilently().Received, 2)
+	same(t, "m3 and m5 delivered", beta.receiveSilently().Received, 2)
 	m4 := alpha.sendByRelay(beta, "m4")
 	w.relay.revoke(gamma)
 	pair(beta, delta, false)
@@ -200,77 +200,77 @@ func TestRestoreDrill(t *testing.T) {
 
 	// A restore cannot take the lock while the relay runs.
 	if _, err := sqlite.AcquireLock(context.Background(), w.relay.dir, 0, nil); err == nil {
-		t.Error("(c) the lock of a running relay: got nil; want it held")
+		t.Error("the lock of a running relay: got nil; want it held")
 	}
 	w.relay.stop()
 
 	// The restore changes the epoch and preserves the revocation and the sender list.
 	r := w.relay.restoreFile(file)
 	if r.From != epoch || r.To == epoch || r.To == "" {
-		t.Errorf("(d) got epochs %q to %q; want %q and a new one", r.From, r.To, epoch)
+		t.Errorf("got epochs %q to %q; want %q and a new one", r.From, r.To, epoch)
 	}
 	want := sqlite.Carried{Revocations: 1, SenderLists: 1, SeqFloors: 1}
 	got := r.Carried
 	got.After, got.NewerMail, got.LogLines = want.After, want.NewerMail, 0
 	if !reflect.DeepEqual(got, want) {
-		t.Errorf("(d) carried: got %+v; want %+v", got, want)
+		t.Errorf("carried: got %+v; want %+v", got, want)
 	}
-	same(t, "(d) rollback copy", r.RollbackSHA, sha256Of(t, r.Rollback))
+	same(t, "rollback copy", r.RollbackSHA, sha256Of(t, r.Rollback))
 
 	// The restarted relay enforces both.
 	w.relay.start()
-	same(t, "(e) epoch", w.relay.epoch(), r.To)
-	same(t, "(e) gamma", w.relay.live(gamma.Key()), false)
-	same(t, "(e) gamma's pass", gamma.relayPassOnly().State, hostdb.RelayEnrolFailed)
+	same(t, "epoch", w.relay.epoch(), r.To)
+	same(t, "gamma", w.relay.live(gamma.Key()), false)
+	same(t, "gamma's pass", gamma.relayPassOnly().State, hostdb.RelayEnrolFailed)
 	if _, named := w.relay.accepts(beta, delta); !named {
-		t.Error("(e) delta is not in beta's list")
+		t.Error("delta is not in beta's list")
 	}
-	same(t, "(e) queue of beta", w.relay.queued(beta), 1)
+	same(t, "queue of beta", w.relay.queued(beta), 1)
 
 	// Alpha pushes its unconfirmed mail again.
 	alpha.relayPassOnly() // notices the epoch
 	for _, m := range []string{m2, m3, m4, m5} {
-		same(t, "(f) row", alpha.sentState(m), "repush")
+		same(t, "row", alpha.sentState(m), "repush")
 	}
-	same(t, "(f) m1", alpha.sentState(m1), "settled")
+	same(t, "m1", alpha.sentState(m1), "settled")
 	push := alpha.relayPassOnly()
-	same(t, "(f) accepted", push.Accepted, 4)
-	same(t, "(f) rejected", push.Rejected, 0)
+	same(t, "accepted", push.Accepted, 4)
+	same(t, "rejected", push.Rejected, 0)
 	if now := w.relay.head(beta); now <= head {
-		t.Errorf("(f) got a head of %d; want it above %d", now, head)
+		t.Errorf("got a head of %d; want it above %d", now, head)
 	}
 
 	// Beta has each message exactly once.
 	beta.relayPassOnly()
-	beta.once(t, "(g)", "m1", "m2", "m3", "m4", "m5")
-	same(t, "(g) queue of beta", w.relay.queued(beta), 0)
+	beta.once(t, "after the restore", "m1", "m2", "m3", "m4", "m5")
+	same(t, "queue of beta", w.relay.queued(beta), 0)
 
 	// Beta's receipts settle the mail.
 	beta.tick()
 	alpha.tick()
 	for _, m := range []string{m3, m4, m5} {
-		same(t, "(h) row", alpha.sentState(m), "settled")
+		same(t, "row", alpha.sentState(m), "settled")
 	}
-	same(t, "(h) m2", alpha.sentState(m2), "settled")
+	same(t, "m2", alpha.sentState(m2), "settled")
 
 	// The log records both the backup and the restore.
-	same(t, "(i) log", strings.Join(w.relay.log()[:2], " "), "restore backup")
+	same(t, "log", strings.Join(w.relay.log()[:2], " "), "restore backup")
 
 	// Undo the restore by restoring the rollback copy.
 	between := w.relay.epoch()
 	w.relay.stop()
 	rollback := w.relay.restoreFile(r.Rollback)
-	same(t, "(j) from", rollback.From, between)
-	same(t, "(j) revocations", rollback.Carried.Revocations, 0)
+	same(t, "from", rollback.From, between)
+	same(t, "revocations", rollback.Carried.Revocations, 0)
 	w.relay.start()
 	alpha.relayPassOnly()
 	alpha.send(beta, "m6")
 	alpha.lanFailedTwice()
-	same(t, "(j) m6 accepted", alpha.relayPassOnly().Accepted, 1)
+	same(t, "m6 accepted", alpha.relayPassOnly().Accepted, 1)
 	beta.relayPassOnly()
-	beta.once(t, "(j)", "m1", "m2", "m3", "m4", "m5", "m6")
-	same(t, "(j) gamma", w.relay.live(gamma.Key()), false)
-	same(t, "(j) log", strings.Join(w.relay.log()[:3], " "), "restore restore backup")
+	beta.once(t, "after the rollback", "m1", "m2", "m3", "m4", "m5", "m6")
+	same(t, "gamma", w.relay.live(gamma.Key()), false)
+	same(t, "log", strings.Join(w.relay.log()[:3], " "), "restore restore backup")
 }
 
 func TestRestoreAndEncAds(t *testing.T) {

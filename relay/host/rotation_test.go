@@ -177,7 +177,7 @@ func rotateCutShort(t *testing.T, point string, overLAN bool) {
 	if _, err := os.Stat(filepath.Join(alpha.opts.Home, hostdir.NextKeysFile)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("%s: got %v; want it gone", hostdir.NextKeysFile, err)
 	}
-	same(t, "peers to tell", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 1)
+	same(t, "peers to notify", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 1)
 	same(t, "audited", alpha.auditCount("keys.rotated"), 1)
 
 	alpha.tick()
@@ -185,7 +185,7 @@ func rotateCutShort(t *testing.T, point string, overLAN bool) {
 	same(t, "and not the old one", w.relay.live(old), false)
 	if overLAN {
 		same(t, "beta knows the new key", queryValue[int64](beta, "SELECT count(*) FROM peers WHERE key = ?", next[:]), 1)
-		same(t, "nobody is left to tell", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 0)
+		same(t, "peers left to notify", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 0)
 	} else {
 		noError(t, rotateAt(beta, alpha))
 	}
@@ -238,7 +238,7 @@ func TestSeveralRotationsAtOnce(t *testing.T) {
 		keys = append(keys, alpha.Key())
 	}
 	alpha.ahead.Store(0)
-	same(t, "to tell", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 6)
+	same(t, "pending announcements", queryValue[int64](alpha, "SELECT count(*) FROM rotation_peers"), 6)
 
 	w.relay.start()
 	beta.lanUp.Store(true)
@@ -251,7 +251,7 @@ func TestSeveralRotationsAtOnce(t *testing.T) {
 	own := alpha.Key()
 	same(t, "beta's key of alpha", queryValue[int64](beta, "SELECT count(*) FROM peers WHERE key = ?", own[:]), 1)
 	same(t, "keys retired at beta", beta.count("retired_keys"), 6)
-	same(t, "left to tell", alpha.count("rotation_peers"), 0)
+	same(t, "pending announcements", alpha.count("rotation_peers"), 0)
 	same(t, "refused", queryValue[int64](alpha, "SELECT count(*) FROM rotations WHERE refused <> ''")+int64(alpha.auditCount("rotation.refused")), 0)
 	alpha.send(beta, "hello")
 	alpha.tick()
@@ -283,7 +283,7 @@ func TestPeerRotationVerification(t *testing.T) {
 		record     []byte
 	}{
 		{"out of order", "rejected:not the paired key", second},
-		{"of a stranger", "rejected:host not paired", record(k0, k1, "delta")},
+		{"of an unpaired host", "rejected:host not paired", record(k0, k1, "delta")},
 		{"under another peer's name", "rejected:not the paired key", record(k0, k1, "gamma")},
 		{"to another peer's key", "rejected:the new key is known already", record(k0, gamma.self.Keyring().Key, "beta")},
 		{"to this host's own key", "rejected:the new key is known already", record(k0, alpha.self.Keyring().Key, "beta")},
@@ -359,7 +359,7 @@ func TestRotationResponseLost(t *testing.T) {
 	}
 	alpha.relayPassOnly()
 	same(t, "inbox", alpha.inbox(), 4)
-	same(t, "not told yet", queryValue[int64](alpha, "SELECT count(*) FROM rotations WHERE relay = ''"), 0)
+	same(t, "rotations not yet sent to the relay", queryValue[int64](alpha, "SELECT count(*) FROM rotations WHERE relay = ''"), 0)
 }
 
 // If the relay refuses a rotation, the host records the reason and keeps using the relay.
@@ -450,7 +450,7 @@ func TestRotationIsAnnouncedLater(t *testing.T) {
 	}
 	beta.lanUp.Store(true)
 	alpha.tick()
-	same(t, "left to tell", alpha.count("rotation_peers"), 0)
+	same(t, "pending announcements", alpha.count("rotation_peers"), 0)
 }
 
 // A relay that loses its store also loses the rotations, so it refuses a receipt signed
@@ -465,7 +465,7 @@ func TestReceiptOfTheOldKeyAfterTheRelayLostTheRotation(t *testing.T) {
 	w.relay.wipe()
 	rotated, err := beta.RotateKey(t.Context())
 	noError(t, err)
-	same(t, "peers to tell", rotated.Peers, 1)
+	same(t, "peers to notify", rotated.Peers, 1)
 	record := queryValue[[]byte](beta, "SELECT record FROM rotations")
 	results, err := alpha.Rotate(t.Context(), [][]byte{record})
 	noError(t, err)
@@ -477,7 +477,7 @@ func TestReceiptOfTheOldKeyAfterTheRelayLostTheRotation(t *testing.T) {
 	}
 	same(t, "state", alpha.sentState(msg), "settled")
 	same(t, "inbox", beta.inbox(), 1)
-	same(t, "owed", queryValue[int64](beta, "SELECT count(*) FROM receipts_out"), 0)
+	same(t, "pending receipts", queryValue[int64](beta, "SELECT count(*) FROM receipts_out"), 0)
 }
 
 // If a host pairs using a key that another process has just replaced, it announces the
