@@ -16,13 +16,13 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// A Page is a file.
+// A Page is one generated documentation file.
 type Page struct {
-	Name string // without a folder
+	Name string // base name
 	Text []byte
 }
 
-// Write writes pages into a folder, which it makes.
+// Write writes pages to dir, creating it if necessary.
 func Write(dir string, pages []Page) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -35,7 +35,7 @@ func Write(dir string, pages []Page) error {
 	return nil
 }
 
-// Commands lists root and all below it that people may use, parents first.
+// Commands returns root and its visible descendants, parents first.
 func Commands(root *cobra.Command) []*cobra.Command {
 	list := []*cobra.Command{root}
 	for _, c := range visibleChildren(root) {
@@ -54,10 +54,10 @@ func visibleChildren(cmd *cobra.Command) (list []*cobra.Command) {
 	return list
 }
 
-// fileName is a command's path in the form that man pages have: agentmbx-relay-serve.
+// fileName returns the man page name of cmd, such as agentmbx-relay-serve.
 func fileName(cmd *cobra.Command) string { return strings.ReplaceAll(cmd.CommandPath(), " ", "-") }
 
-// synopsis is how a command is called.
+// synopsis returns the usage line of cmd.
 func synopsis(cmd *cobra.Command) string {
 	if len(visibleChildren(cmd)) > 0 && len(listOptions(cmd)) == 0 {
 		return cmd.CommandPath() + " COMMAND"
@@ -69,7 +69,7 @@ func synopsis(cmd *cobra.Command) string {
 	return line
 }
 
-// listOptions lists a command's flags by name. -h, which each has, is not among them.
+// listOptions returns the visible flags of cmd, except -h.
 func listOptions(cmd *cobra.Command) (list []option) {
 	cmd.NonInheritedFlags().VisitAll(func(f *pflag.Flag) {
 		if !f.Hidden && f.Deprecated == "" && f.Name != "help" {
@@ -86,17 +86,18 @@ func listOptions(cmd *cobra.Command) (list []option) {
 
 type option struct {
 	names     string // "-s, --sort"
-	value     string // "ORDER", "" for a flag without one
-	separator string // " ", or "" where a value may be left away: [=MODE]
+	value     string // "ORDER", or "" if the flag takes no value
+	separator string // " ", or "" before an optional value: [=MODE]
 	usage     string
-	def       string // "" when there is nothing to say
-	typed     bool   // the default is a value as one would type it
+	def       string // the default, or "" if none is shown
+	typed     bool   // def is a literal value, not a description
 }
 
-// defaultInUsage is a default that the help text has to tell, since it is made later.
+// defaultInUsage matches a default that a flag's usage describes because it is computed at
+// run time.
 var defaultInUsage = regexp.MustCompile(` \(default:? (.*)\)$`)
 
-// valueNames are what pflag calls a value that the help text gives no name.
+// valueNames maps the type names that pflag gives unnamed values to placeholders.
 var valueNames = map[string]string{"string": "TEXT", "strings": "TEXT", "stringArray": "TEXT", "int": "NUMBER", "float": "NUMBER", "duration": "DURATION"}
 
 func readOption(f *pflag.Flag) option {
@@ -123,7 +124,7 @@ func readOption(f *pflag.Flag) option {
 	return o
 }
 
-// abbreviateHome is a default that may be a path, as everybody may read it.
+// abbreviateHome replaces the home folder at the start of def with ~.
 func abbreviateHome(def string) string {
 	if home, err := os.UserHomeDir(); err == nil && home != "/" {
 		if def == home {
@@ -136,15 +137,15 @@ func abbreviateHome(def string) string {
 	return def
 }
 
-// A block is a paragraph of a help text, or lines of it that stand as they are.
+// A block is a paragraph or a run of preformatted lines in a help text.
 type block struct {
 	verbatim bool
 	text     string
 }
 
-// splitBlocks takes a help text apart. Lines that are indented stand as they are.
+// splitBlocks splits a help text into blocks. Indented lines are preformatted.
 func splitBlocks(text string) (list []block) {
-	open := false // the block before goes on
+	open := false // the next line may extend the last block
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, " \n")
 		verbatim := strings.HasPrefix(line, "  ")
@@ -165,7 +166,7 @@ func splitBlocks(text string) (list []block) {
 	return list
 }
 
-// descriptionBlocks is the whole of what a command's help says of it in prose.
+// descriptionBlocks returns the long description of cmd, or else its short one.
 func descriptionBlocks(cmd *cobra.Command) []block {
 	if cmd.Long != "" {
 		return splitBlocks(cmd.Long)
@@ -173,7 +174,7 @@ func descriptionBlocks(cmd *cobra.Command) []block {
 	return splitBlocks(cmd.Short + ".")
 }
 
-// unindent takes the margin off examples.
+// unindent removes two leading spaces from each line.
 func unindent(text string) string {
 	var b strings.Builder
 	for line := range strings.Lines(text) {

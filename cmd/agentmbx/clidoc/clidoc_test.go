@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// tree is a command line with everything in it that a page has to bear.
+// tree returns a command tree that exercises the formatting and escaping rules.
 func tree() *cobra.Command {
 	root := &cobra.Command{Use: "post", Short: "Carry | mail", Run: func(*cobra.Command, []string) {}}
 	send := &cobra.Command{
@@ -99,8 +99,8 @@ func TestMan(t *testing.T) {
 	}
 
 	man, err := exec.LookPath("man")
-	if err != nil || runtime.GOOS != "linux" { // other systems' man has other options
-		return // make install-check reads a page where man is
+	if err != nil || runtime.GOOS != "linux" { // man takes different options on other systems
+		return // make install-check also renders a page
 	}
 	dir := t.TempDir()
 	if err := Write(dir, pages); err != nil {

@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Markdown makes a page for each command, and README.md, which lists them. Mark is
-// what each begins with, in a comment.
+// Markdown returns a page for each command and a README.md that lists them. Each page has
+// mark in an HTML comment at the top.
 func Markdown(root *cobra.Command, mark string) []Page {
 	var pages []Page
 	var index strings.Builder
@@ -70,11 +70,11 @@ func commandLink(cmd *cobra.Command) string {
 	return fmt.Sprintf("[%s](%s.md)", cmd.CommandPath(), fileName(cmd))
 }
 
-// escapeMarkdown is text that Markdown takes for nothing else.
+// escapeMarkdown escapes text so that Markdown renders it literally.
 func escapeMarkdown(text string) string {
 	lines := strings.Split(markdownSpecial.Replace(text), "\n")
 	for i, l := range lines {
-		if l != "" && strings.ContainsRune("-+>=", rune(l[0])) { // a list, a quote, a heading
+		if l != "" && strings.ContainsRune("-+>=", rune(l[0])) { // would start a list, quote or heading
 			lines[i] = `\` + l
 		}
 	}
@@ -83,7 +83,7 @@ func escapeMarkdown(text string) string {
 
 var markdownSpecial = strings.NewReplacer(`\`, `\\`, "`", "\\`", `*`, `\*`, `_`, `\_`, `<`, `\<`, `[`, `\[`, `#`, `\#`)
 
-// escapeCell is a text of a table: a line, with its bars kept apart from those of the table.
+// escapeCell formats text as a table cell, on one line and with | escaped.
 func escapeCell(text string) string {
 	return strings.ReplaceAll(strings.Join(strings.Fields(text), " "), "|", `\|`)
 }

@@ -16,7 +16,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// newCompletion replaces cobra's command, whose usage errors are not ours.
+// newCompletion replaces cobra's completion command, so that its usage errors match those
+// of the other commands.
 func newCompletion(e cmdutil.Streams) *cobra.Command {
 	shells := []struct {
 		name, how string
@@ -84,9 +85,9 @@ func choicesOf(cmd *cobra.Command) map[string][]string {
 	return choices[strings.TrimSuffix(cmd.CommandPath(), " list")]
 }
 
-// addCompletions says of every argument and option of cmd and below whether files,
-// folders or words are offered for it; nothing, where it is anything else. The shell
-// would offer files for everything.
+// addCompletions registers completion of files, folders or fixed words for the arguments
+// and flags of cmd and its descendants. Other values complete to nothing, where the shell
+// would offer files by default.
 func addCompletions(cmd *cobra.Command) {
 	if cmd.ValidArgsFunction == nil && !cmd.HasAvailableSubCommands() {
 		cmd.ValidArgsFunction = completeArgs(cmd.Use, choicesOf(cmd)[""])
@@ -107,15 +108,15 @@ func addCompletions(cmd *cobra.Command) {
 		case "folder":
 			complete = cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs)
 		}
-		_ = cmd.RegisterFlagCompletionFunc(f.Name, complete) // fails only for one that has it already
+		_ = cmd.RegisterFlagCompletionFunc(f.Name, complete) // fails only if already registered
 	})
 	for _, c := range cmd.Commands() {
 		addCompletions(c)
 	}
 }
 
-// completeArgs completes the arguments that a command's usage names: FILE and FOLDER
-// by what is on the disk, any other by words, and none that there is no place for.
+// completeArgs completes the arguments in the usage line use: FILE and FOLDER from the file
+// system, and others from words. Surplus arguments complete to nothing.
 func completeArgs(use string, words []string) cobra.CompletionFunc {
 	placeholders := strings.Fields(use)[1:]
 	return func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {

@@ -17,9 +17,10 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/hostcmd"
 )
 
-// What a shell is offered: words, and :4 for nothing else, :0 for files, :16 for folders.
+// Each result ends with cobra's directive: :4 for only the listed words, :0 for files and
+// :16 for folders.
 func TestComplete(t *testing.T) {
-	t.Setenv("MBX_RELAY_NONSENSE", "1") // no command would run with it
+	t.Setenv("MBX_RELAY_NONSENSE", "1") // completion must ignore invalid settings
 	t.Setenv("HOME", filepath.Join(t.TempDir(), "none"))
 	tests := []struct{ line, want string }{
 		{"relay admin jobs run ", strings.Join(jobNames, " ") + " :4"},
@@ -39,7 +40,7 @@ func TestComplete(t *testing.T) {
 		{"relay verify ", ":0"},
 		{"relay verify x.db ", ":4"},
 		{"accounts dev --alg ", "EdDSA ES256 :4"},
-		{"send ", "--subject :4"}, // which it cannot do without
+		{"send ", "--subject :4"}, // a required flag
 		{"send --kind ", strings.Join(hostcmd.MailKinds, " ") + " :4"},
 		{"send --body-file ", ":0"},
 		{"read ", ":4"},
@@ -65,7 +66,7 @@ func TestComplete(t *testing.T) {
 	}
 }
 
-// A command or an option that was renamed takes its words along.
+// Renaming a command or flag must not leave a stale entry in choices.
 func TestChoicesNameExistingCommands(t *testing.T) {
 	root := docsRoot()
 	for path, words := range choices {
@@ -94,7 +95,7 @@ func TestChoicesNameExistingCommands(t *testing.T) {
 	}
 }
 
-// The scripts are taken by the shells that are here, and bash completes with its own.
+// Each installed shell must parse its script. The bash script is also run.
 func TestCompletionScripts(t *testing.T) {
 	for _, shell := range []string{"bash", "zsh", "fish", "powershell"} {
 		t.Run(shell, func(t *testing.T) {
@@ -120,7 +121,7 @@ func TestCompletionScripts(t *testing.T) {
 			if shell != "bash" {
 				return
 			}
-			// A program that answers as `agentmbx __complete` does, and complains as well.
+			// This stub imitates `agentmbx __complete` and also writes noise to stderr.
 			if err := os.WriteFile(filepath.Join(dir, "agentmbx"), []byte("#!/bin/sh\necho noise >&2\nprintf 'serve\\tRun the relay\\nset\\tUse one\\n:4\\n'\n"), 0o700); err != nil {
 				t.Fatal(err)
 			}

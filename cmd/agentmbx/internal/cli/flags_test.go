@@ -11,8 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
-// everyAdminCommand calls each for every command below `relay admin`, and for that
-// itself.
+// everyAdminCommand calls each for `relay admin` and all of its subcommands.
 func everyAdminCommand(t *testing.T, each func(path []string, c *cobra.Command)) {
 	t.Helper()
 	if n := everyCommand(t, []string{"relay", "admin"}, each); n < 25 {
@@ -20,7 +19,7 @@ func everyAdminCommand(t *testing.T, each func(path []string, c *cobra.Command))
 	}
 }
 
-// everyCommand calls each for a command and those below it, and counts them.
+// everyCommand calls each for every runnable command at or below path, and returns their number.
 func everyCommand(t *testing.T, path []string, each func(path []string, c *cobra.Command)) (n int) {
 	t.Helper()
 	var walk func(path []string, c *cobra.Command)
@@ -41,8 +40,8 @@ func everyCommand(t *testing.T, path []string, each func(path []string, c *cobra
 	return n
 }
 
-// A flag that is given without a value is an error of usage in every command of the
-// desk, whatever the flag: it never means that the flag was not given.
+// In every admin command, an empty flag value is a usage error. It is never treated as an
+// omitted flag.
 func TestEmptyFlagsAreRefused(t *testing.T) {
 	t.Parallel()
 	everyAdminCommand(t, func(path []string, c *cobra.Command) {
@@ -68,7 +67,7 @@ func TestEmptyFlagsAreRefused(t *testing.T) {
 	})
 }
 
-// A reason that is no UTF-8 would reach the log in other letters: it is refused.
+// Invalid UTF-8 would be altered when it is written to the relay log.
 func TestReasonMustBeUTF8(t *testing.T) {
 	t.Parallel()
 	n := 0

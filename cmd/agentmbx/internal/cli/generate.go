@@ -11,12 +11,11 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 )
 
-// manDate is the date on the man pages of this version: a build of another day
-// makes the same bytes.
+// manDate is the date on the man pages. It is fixed so that builds are reproducible.
 const manDate = "December 2026"
 
-// newGenerate builds what make and packagers use: pages from the tree of commands
-// and from the table of settings.
+// newGenerate returns the hidden command with which make and packagers generate the
+// reference documentation.
 func newGenerate(e cmdutil.Streams) *cobra.Command {
 	cmd := cmdutil.NewGroup(&cobra.Command{
 		Use:    "generate",
@@ -57,7 +56,7 @@ func newGenerate(e cmdutil.Streams) *cobra.Command {
 	return cmd
 }
 
-// docsRoot is the tree of commands, to be read and not run.
+// docsRoot returns a command tree for generating documentation, not for running.
 func docsRoot() *cobra.Command {
 	var in bytes.Buffer
 	return newRoot(cmdutil.Streams{In: &in, Out: &in, Err: &in})

@@ -13,9 +13,9 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 )
 
-// The pages of docs are those of this program, whoever makes them and wherever.
+// The generated pages in docs must be up to date and independent of the environment.
 func TestGeneratedDocsAreFresh(t *testing.T) {
-	for name, value := range map[string]string{ // what no page may show
+	for name, value := range map[string]string{ // values that must not leak into a page
 		"HOME": "/home/reader", "USER": "reader", "MBX_HOME": "/srv/host", "MBX_RELAY_DIR": "/srv/relay",
 		"RAILWAY_SERVICE_NAME": "relay", "RAILWAY_VOLUME_MOUNT_PATH": "/data", "RAILWAY_PUBLIC_DOMAIN": "mail.example",
 	} {
@@ -56,7 +56,7 @@ func TestEveryFlagHasUsage(t *testing.T) {
 	})
 }
 
-// The man pages are those of the same commands.
+// The man pages cover the same commands as the Markdown pages.
 func TestManPages(t *testing.T) {
 	var man, cli []string
 	for _, p := range manPages() {

@@ -48,7 +48,7 @@ func newRoot(e cmdutil.Streams) *cobra.Command {
 	return root
 }
 
-// newRelay builds the commands of a host that uses a relay, and those of a
+// newRelay returns the relay command, which has subcommands both for hosts and for the
 // relay's operator.
 func newRelay(e cmdutil.Streams) *cobra.Command {
 	cmd := cmdutil.NewGroup(&cobra.Command{
@@ -65,7 +65,7 @@ operator commands on the store in --store-dir. One machine can have both.`,
 	return cmd
 }
 
-// newHelp replaces cobra's help command, which answers 0 to a topic that is none.
+// newHelp replaces cobra's help command, which exits with 0 for an unknown topic.
 func newHelp() *cobra.Command {
 	return &cobra.Command{
 		Use:   "help [COMMAND]",
@@ -113,7 +113,7 @@ func finishCommand(cmd *cobra.Command) {
 		}
 		return cmdutil.Usage(args(cmd, a))
 	}
-	pre := cmd.PreRunE // cobra checks required flags after it, with an error like any other
+	pre := cmd.PreRunE // cobra checks required flags after PreRunE, and not as a usage error
 	cmd.PreRunE = func(cmd *cobra.Command, a []string) error {
 		if err := normalizeFlags(cmd); err != nil {
 			return err

@@ -46,7 +46,7 @@ func TestEveryCommandHasHelp(t *testing.T) {
 	})
 }
 
-// Whatever is wrong with a command line, it is exit code 2 and one line.
+// An invalid command line exits with 2 and prints one line.
 func TestUsageErrors(t *testing.T) {
 	eachCommand(t, func(t *testing.T, cmd *cobra.Command) {
 		for _, bad := range []string{"--no-such-flag", "no-such-word"} {

@@ -21,22 +21,21 @@ import (
 	"github.com/agentmbx/agentmbx/tui"
 )
 
-// Main runs one command line and returns the exit code of the process. It
-// alone turns errors into exit codes (see exit.go) and prints them: one line
-// on errw (see errorLine). Facts go to out, everything else to errw.
+// Main runs one command line and returns the process's exit code. Only Main converts errors
+// to exit codes and prints them, as one line on errw. Results go to out, and everything
+// else to errw.
 //
-// An interrupt or SIGTERM cancels the command's context; a second one ends
-// the process at once.
+// An interrupt or SIGTERM cancels the command's context. A second one ends the process at once.
 func Main(args []string, in io.Reader, out, errw io.Writer) int {
 	ctx, stop := signalContext()
 	defer stop()
 
-	// net/http writes a word of its own to the standard logger when a server says
-	// more than it was asked: text from outside, and nobody's line of log.
+	// net/http logs unsolicited responses to the standard logger. Keep that untrusted text
+	// out of the output.
 	log.SetOutput(io.Discard)
 
 	root := newRoot(cmdutil.Streams{In: in, Out: out, Err: errw})
-	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) { // cobra keeps what is registered for good
+	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) { // only when completing, as cobra never frees registrations
 		addCompletions(root)
 	} else {
 		rejectDetachedBool(root, args)
@@ -49,10 +48,11 @@ func Main(args []string, in io.Reader, out, errw io.Writer) int {
 	return cmdutil.ExitCode(err)
 }
 
-// lostTerminalTimeout is how long a terminal that may be gone has to take a line.
+// lostTerminalTimeout limits a write to a terminal that may have gone away.
 const lostTerminalTimeout = 300 * time.Millisecond
 
-// printError prints a line. One to a terminal that was lost may block for good.
+// printError prints text. If the terminal was lost, the write may block for ever, so
+// printError waits only briefly.
 func printError(w io.Writer, text string, lost bool) {
 	if !lost {
 		fmt.Fprintln(w, text)
@@ -69,8 +69,8 @@ func printError(w io.Writer, text string, lost bool) {
 	}
 }
 
-// errorLine is an error as its one line on stderr: for a program that asked a
-// command of the desk for JSON, as JSON.
+// errorLine formats err as one line for stderr. The line is JSON if an admin command was
+// run with --json or --json-lines.
 func errorLine(cmd *cobra.Command, err error) string {
 	if wantsJSON(cmd) {
 		doc, bad := json.Marshal(errorOutput{cmdutil.OneLine(err), cmdutil.ExitCode(err)})
@@ -81,8 +81,7 @@ func errorLine(cmd *cobra.Command, err error) string {
 	return "agentmbx: " + cmdutil.Printable(cmdutil.OneLine(err))
 }
 
-// errorOutput is what a command of the desk prints on stderr when it fails, with
-// --json and --json-lines.
+// errorOutput is what a failed admin command prints on stderr with --json or --json-lines.
 type errorOutput struct {
 	Error string `json:"error"`
 	Code  int    `json:"code"` // the exit code
@@ -100,8 +99,8 @@ func wantsJSON(cmd *cobra.Command) bool {
 	return false
 }
 
-// signalContext returns a context that an interrupt or SIGTERM ends. A second one
-// ends the process as if nobody listened, however soon it comes.
+// signalContext returns a context that is cancelled by an interrupt or SIGTERM. A second
+// signal, however soon it follows, kills the process as if there were no handler.
 func signalContext() (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	signals := make(chan os.Signal, 2)

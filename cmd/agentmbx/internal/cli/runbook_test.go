@@ -12,8 +12,8 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
-// A command in a document: in a block that is fenced or indented, or between
-// backticks, where it may be the mere name of one.
+// These patterns find commands in documents, either in code blocks or inline. An inline
+// command may lack its arguments.
 var (
 	documentedLine   = regexp.MustCompile(`(?m)^(?: *|.*\$\(| *(?:\w+)?\$ |.*\| | *sudo (?:-u \w+ )?| *railway ssh -- )(?:bin/)?agentmbx ([a-z]+(?: [^0-9\n].*)?)$`)
 	documentedInline = regexp.MustCompile("`(?:bin/)?agentmbx ([a-z][^`]*)`")
@@ -22,13 +22,12 @@ var (
 	shellEnd         = regexp.MustCompile(`(^|\s)(\|\|?|&|#|[<>]|>>|;|2>)(\s.*)?$|\s#.*$|[;)].*$`)
 )
 
-// TestDocumentedCommands: every command that README.md or a document names exists
-// and takes the flags it is given. What a block runs has the arguments that it
-// takes, too.
+// Every command in README.md and docs must exist and accept the flags shown. Commands in
+// code blocks must also have valid arguments.
 func TestDocumentedCommands(t *testing.T) {
 	docs := []string{"README.md"}
 	err := fs.WalkDir(os.DirFS("../../../.."), "docs", func(path string, d fs.DirEntry, err error) error {
-		made := path == "docs/tui.md" || strings.HasPrefix(path, "docs/cli/") // from the program itself
+		made := path == "docs/tui.md" || strings.HasPrefix(path, "docs/cli/") // generated pages
 		if err == nil && strings.HasSuffix(path, ".md") && !made {
 			docs = append(docs, path)
 		}
@@ -64,14 +63,15 @@ func TestDocumentedCommands(t *testing.T) {
 	}
 }
 
-// documentedCommands looks a command line up in the tree.
+// documentedCommands checks line against the command tree. If whole is set, it also checks
+// the arguments.
 func documentedCommands(line string, whole bool) error {
 	line = quotedText.ReplaceAllString(strings.NewReplacer(`\|`, "|", "\n", " ", "…", "", " N", " 17").Replace(line), "17")
 	line = shellEnd.ReplaceAllString(line, "")
 	var args []string
 	for _, w := range strings.Fields(line) {
 		w = strings.Trim(w, "[]{}\\,")
-		w, _, _ = strings.Cut(w, "|") // one of two
+		w, _, _ = strings.Cut(w, "|") // take the first alternative
 		if w != "" {
 			args = append(args, w)
 		}

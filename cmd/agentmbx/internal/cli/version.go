@@ -23,8 +23,8 @@ func SetVersion(linked string) {
 // versionOutput is what `version --json` prints.
 type versionOutput struct {
 	Version  string `json:"version"`
-	Revision string `json:"revision,omitempty"` // the commit it was built from, when Go knew it
-	Modified bool   `json:"modified"`           // built from files that differ from that commit
+	Revision string `json:"revision,omitempty"` // the commit, if known
+	Modified bool   `json:"modified"`           // built with uncommitted changes
 	Go       string `json:"go"`
 	Platform string `json:"platform"`
 }
@@ -77,18 +77,18 @@ func readVersion() versionOutput {
 }
 
 var (
-	// releasePattern is a version that was given a name: three numbers, and what makes
-	// it one before a release. What stands behind a + says how it was built.
+	// releasePattern matches a semantic version and captures it without the "v" and the
+	// build metadata.
 	releasePattern = regexp.MustCompile(`^v?((?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)(?:-[0-9A-Za-z.-]+)?)(?:\+[0-9A-Za-z.-]+)?$`)
 
-	// pseudoVersionPattern is what Go makes up for a commit without a tag: its time and hash.
+	// pseudoVersionPattern matches the pseudo-version of an untagged commit and captures the hash.
 	pseudoVersionPattern = regexp.MustCompile(`[.-][0-9]{14}-([0-9a-f]{12})(?:\+[0-9A-Za-z.-]+)?$`)
 )
 
-// chooseVersion returns the version that the linker set; else that of the module,
-// as in `go install module@v0.6.1` or a build of a tagged commit; else that of the
-// development. It is always of the form 1.2.3 or 1.2.3-rc.1: hosts parse it, and a
-// pseudo-version, which would be 0.0.0-something there, is told as a revision.
+// chooseVersion returns the first available of the version set by the linker, the module's
+// tagged version and cmdutil.Development. Hosts parse the result, so it always has the form
+// 1.2.3 or 1.2.3-rc.1. A pseudo-version would read as 0.0.0, so it is reported only as a
+// revision.
 func chooseVersion(linked string, info *debug.BuildInfo) string {
 	if m := releasePattern.FindStringSubmatch(linked); m != nil {
 		return m[1]
@@ -99,17 +99,17 @@ func chooseVersion(linked string, info *debug.BuildInfo) string {
 	if m := releasePattern.FindStringSubmatch(info.Main.Version); m != nil {
 		return m[1]
 	}
-	return cmdutil.Development // (devel), or nothing
+	return cmdutil.Development // the version is "(devel)" or empty
 }
 
-// buildRevision returns the commit that the program was built from, and whether files
-// differed from it.
+// buildRevision returns the commit that the program was built from, and whether there were
+// uncommitted changes.
 func buildRevision(info *debug.BuildInfo) (commit string, modified bool) {
 	if info == nil {
 		return "", false
 	}
 	if m := pseudoVersionPattern.FindStringSubmatch(info.Main.Version); m != nil {
-		commit = m[1] // of a module that was fetched nothing else is known
+		commit = m[1] // a downloaded module has no vcs settings
 	}
 	modified = strings.HasSuffix(info.Main.Version, "+dirty")
 	for _, s := range info.Settings {

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// WantEmptyDir checks that there is nothing in a folder.
+// WantEmptyDir checks that a folder is empty.
 func WantEmptyDir(t *testing.T, dir string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
@@ -22,7 +22,8 @@ func WantEmptyDir(t *testing.T, dir string) {
 	}
 }
 
-// SmallVolume is a file system of its own.
+// SmallVolume mounts a tmpfs of mib MiB and returns its path. It skips the test if it
+// cannot mount one.
 func SmallVolume(t *testing.T, mib int) string {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -40,7 +41,7 @@ func SmallVolume(t *testing.T, mib int) string {
 	return dir
 }
 
-// FillVolume writes a file until not one byte more goes in.
+// FillVolume appends to the file at path until its volume is completely full.
 func FillVolume(t *testing.T, path string) {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
@@ -59,7 +60,7 @@ func FillVolume(t *testing.T, path string) {
 	}
 }
 
-// NoPlatform takes away what a platform that runs the tests may have set.
+// NoPlatform clears the platform's variables, in case the tests themselves run on one.
 func NoPlatform(t *testing.T) {
 	t.Helper()
 	for _, name := range []string{"RAILWAY_ENVIRONMENT_NAME", "RAILWAY_SERVICE_NAME", "RAILWAY_VOLUME_MOUNT_PATH", "RAILWAY_PUBLIC_DOMAIN"} {

@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// ActionFlags are the flags of whatever changes something.
+// ActionFlags holds the flags of a command that changes something.
 type ActionFlags struct {
 	Reason string
 	Yes    bool
@@ -65,7 +65,7 @@ func CheckAction(a admin.Action) error {
 
 func (f *ActionFlags) Action() admin.Action { return admin.Action{Actor: Actor(), Reason: f.Reason} }
 
-// ReasonSuffix is the reason in a plan.
+// ReasonSuffix returns the reason as a suffix for a confirmation message, or "".
 func (f *ActionFlags) ReasonSuffix() string {
 	if f.Reason == "" {
 		return ""
@@ -79,9 +79,8 @@ func (f *ActionFlags) Confirm(e Streams, plan string, words ...string) error {
 	return f.Ask(e, words...)
 }
 
-// Ask returns nil when what a plan said is to be done: with --yes, and with
-// --dry-run, which does nothing. Else a person at a terminal is asked, and types
-// one of words, or y when there are none.
+// Ask asks for confirmation at the terminal and returns nil if it is given. The operator
+// must type one of words, or y if words is empty. --yes and --dry-run skip the prompt.
 func (f *ActionFlags) Ask(e Streams, words ...string) error {
 	if f.Yes || f.DryRun {
 		return nil

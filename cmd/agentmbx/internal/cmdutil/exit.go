@@ -10,21 +10,20 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// Exit codes, the same for every command. An error that says nothing else
-// about itself is CodeFailed.
+// Exit codes shared by all commands. An error without a code exits with CodeFailed.
 const (
 	CodeFailed    = 1
-	CodeUsage     = 2 // the command line, or a setting out of bounds
-	CodeRefused   = 3 // to protect something: a held lock, another key, a file that exists
+	CodeUsage     = 2 // invalid command line or setting
+	CodeRefused   = 3 // a safety check failed, as for a held lock or a wrong key
 	CodeNotFound  = 4
-	CodeUnhealthy = 5 // the work was done, and what it looked at is not well
+	CodeUnhealthy = 5 // the command ran and found a problem
 )
 
-// ExitCodes is how the help describes them.
+// ExitCodes describes the exit codes in help text.
 const ExitCodes = `Exit codes: 0 success, 1 failure, 2 invalid usage or setting,
 3 refused for safety, 4 not found, 5 a check found a problem.`
 
-// ExitError is an error that knows the exit code of the process.
+// ExitError is an error with a process exit code.
 type ExitError struct {
 	code int
 	err  error
@@ -38,7 +37,7 @@ func Refused(err error) error   { return WithCode(CodeRefused, err) }
 func NotFound(err error) error  { return WithCode(CodeNotFound, err) }
 func Unhealthy(err error) error { return WithCode(CodeUnhealthy, err) }
 
-// WithCode returns nil for nil, so that a call's error can be handed through.
+// WithCode attaches an exit code to err. It returns nil if err is nil.
 func WithCode(code int, err error) error {
 	if err == nil {
 		return nil
@@ -61,7 +60,7 @@ func AdminError(err error) error {
 	return err
 }
 
-// OneLine puts an error on one line: some of cobra's, and joined ones, have more.
+// OneLine returns the text of err on one line. Joined errors and some of cobra's span several.
 func OneLine(err error) string {
 	lines := strings.FieldsFunc(err.Error(), func(r rune) bool { return r == '\n' || r == '\r' })
 	for i, l := range lines {

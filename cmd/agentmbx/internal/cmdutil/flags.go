@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// IDArgs makes a command's arguments the numbers of rows. The returned list has them, without
-// repeats, when the command runs. The command's Args must be set first.
+// IDArgs parses a command's arguments as row IDs. When the command runs, the returned list
+// holds them without duplicates. The command's Args must be set first.
 func IDArgs(cmd *cobra.Command, of string) *[]int64 {
 	ids, count := new([]int64), cmd.Args
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
@@ -97,12 +97,12 @@ func NoteOlder(e Streams, rows string) error {
 	return err
 }
 
-// JSONFlag gives a command the flag --json.
+// JSONFlag adds --json to a command.
 func JSONFlag(cmd *cobra.Command) *bool {
 	return cmd.Flags().Bool("json", false, "print JSON")
 }
 
-// NArgs takes between least and most arguments; what names what is missing.
+// NArgs requires between least and most arguments. what names a missing argument in the error.
 func NArgs(minArgs, maxArgs int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -115,7 +115,7 @@ func NArgs(minArgs, maxArgs int, what string) cobra.PositionalArgs {
 	}
 }
 
-// AddGroup gives cmd children under a title of their own in its help.
+// AddGroup adds children to cmd, listed under title in its help.
 func AddGroup(cmd *cobra.Command, id, title string, children ...*cobra.Command) {
 	cmd.AddGroup(&cobra.Group{ID: id, Title: title})
 	for _, c := range children {
@@ -124,8 +124,8 @@ func AddGroup(cmd *cobra.Command, id, title string, children ...*cobra.Command) 
 	cmd.AddCommand(children...)
 }
 
-// NewGroup makes cmd a command that only holds others: alone it shows its
-// help, and a word that is none of its commands is an error.
+// NewGroup makes cmd a parent of subcommands. Without arguments it prints its help, and an
+// unknown subcommand is an error.
 func NewGroup(cmd *cobra.Command, children ...*cobra.Command) *cobra.Command {
 	cmd.AddCommand(children...)
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
@@ -138,7 +138,7 @@ func NewGroup(cmd *cobra.Command, children ...*cobra.Command) *cobra.Command {
 		}
 		return fmt.Errorf("unknown command %q for %q: %s", args[0], cmd.CommandPath(), hint)
 	}
-	cmd.SuggestionsMinimumDistance = 2 // cobra sets it only for the root, and late
+	cmd.SuggestionsMinimumDistance = 2 // cobra defaults this only for the root, and too late
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 	return cmd
 }
@@ -166,8 +166,7 @@ func suggestCommands(cmd *cobra.Command, word string) []string {
 	return names
 }
 
-// NoArgs is cobra.NoArgs in better words: cobra calls an argument too many an
-// unknown command.
+// NoArgs is like cobra.NoArgs, but does not report a surplus argument as an unknown command.
 func NoArgs(cmd *cobra.Command, args []string) error {
 	return NArgs(0, 0, "")(cmd, args)
 }

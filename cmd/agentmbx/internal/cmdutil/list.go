@@ -16,11 +16,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Listing is which part of a list is wanted, and in which form.
+// Listing holds the paging and format flags of a list.
 type Listing struct {
 	Limit       int
 	All         bool
-	Cursor      string // how the flag is called that says where to begin: after or before
+	Cursor      string // name of the cursor flag: "after" or "before"
 	startCursor string
 	JSON        bool
 	JSONLines   bool
@@ -47,10 +47,10 @@ func (f *Listing) checkLimit() error {
 	return nil
 }
 
-// List is how rows of one kind are fetched and shown.
+// List describes how to fetch and display rows of type T.
 type List[T any] struct {
-	One, Many string // what a row is called
-	Heading   string // columns, with tabs between them
+	One, Many string // singular and plural noun for a row
+	Heading   string // tab-separated column names
 	Cells     func(T) []string
 	Page      func(p admin.Paging) (admin.Page[T], error)
 }
@@ -62,8 +62,8 @@ type Pager interface {
 
 func (l List[T]) printPages(e Streams, f *Listing) error { return PrintList(e, f, l) }
 
-// PrintList prints rows as they come, a page of the Service at a time, until there
-// are as many as were asked for. A page may have few rows, or none, and go on.
+// PrintList fetches and prints pages until it reaches the requested number of rows. A short
+// or empty page does not end the list.
 func PrintList[T any](e Streams, f *Listing, l List[T]) error {
 	out := Rows[T]{List: l, JSON: f.JSON, lines: f.JSONLines}
 	from := f.startCursor
@@ -97,11 +97,11 @@ func PrintList[T any](e Streams, f *Listing, l List[T]) error {
 	}
 }
 
-// Rows prints rows in one of three forms, piece by piece.
+// Rows prints rows incrementally as a table, a JSON document or JSON lines.
 type Rows[T any] struct {
 	List[T]
 	JSON, lines bool
-	Bare        bool // the document is the list alone
+	Bare        bool // print a JSON array with no enclosing object
 	n           int
 	scanned     int64
 	buf         bytes.Buffer
@@ -125,14 +125,14 @@ func (r *Rows[T]) Add(items []T) error {
 			return err
 		}
 		if r.JSON {
-			r.buf.Truncate(r.buf.Len() - 1) // the newline: a comma may follow
+			r.buf.Truncate(r.buf.Len() - 1) // drop the newline, as a comma may follow
 		}
 		r.n++
 	}
 	return nil
 }
 
-// separator is what stands before the next element of the document.
+// separator returns the JSON text that precedes the next element.
 func (r *Rows[T]) separator() string {
 	switch {
 	case r.n > 0:
@@ -162,7 +162,8 @@ func (r *Rows[T]) addTable(items []T) {
 	r.n += len(items)
 }
 
-// TableRow makes a line of a table. Whatever a cell holds, it stays in its place.
+// TableRow joins cells with tabs. It makes each cell [Printable], so that its content
+// cannot break the table.
 func TableRow(cells ...string) string {
 	for i, c := range cells {
 		cells[i] = Printable(c)
@@ -170,7 +171,7 @@ func TableRow(cells ...string) string {
 	return strings.Join(cells, "\t")
 }
 
-// End finishes a document.
+// End closes the JSON document, if there is one.
 func (r *Rows[T]) End(next string) {
 	switch {
 	case !r.JSON:
@@ -188,7 +189,7 @@ func (r *Rows[T]) End(next string) {
 		r.buf.WriteString("\n  ]")
 	}
 	if next != "" {
-		at, _ := json.Marshal(next) // a string
+		at, _ := json.Marshal(next) // marshalling a string cannot fail
 		fmt.Fprintf(&r.buf, ",\n  \"next\": %s", at)
 	}
 	fmt.Fprintf(&r.buf, ",\n  \"looked\": %d\n}\n", r.scanned)
@@ -204,7 +205,8 @@ func (r *Rows[T]) Flush(out io.Writer) error {
 	return err
 }
 
-// printSummary says how many there were, and how to go on. A document says so itself.
+// printSummary prints the row count and the cursor of the next page. It prints nothing for
+// --json, whose document includes the cursor.
 func (r *Rows[T]) printSummary(errw io.Writer, cursor, next string) error {
 	if r.JSON {
 		return nil
@@ -224,7 +226,7 @@ func (r *Rows[T]) countText() string {
 	return display.PluralOf(r.n, r.One, r.Many)
 }
 
-// TimeOrDash is a time for people, "-" when there is none.
+// TimeOrDash formats a time for display, or returns "-" for the zero time.
 func TimeOrDash(t time.Time) string {
 	if t.IsZero() {
 		return "-"
@@ -232,9 +234,8 @@ func TimeOrDash(t time.Time) string {
 	return wire.FormatTime(t)
 }
 
-// PageByID makes pages of a list that is told by the ids of its rows, the newest
-// first: a place in it is the last id that was seen. fetch tells whether there are
-// more rows than it found.
+// PageByID returns a page of a list that is ordered by ID, newest first. The cursor is the
+// last ID on the page. fetch reports whether more rows follow.
 func PageByID[T any](p admin.Paging, id func(T) int64, fetch func(before int64, limit int) (found []T, more bool, err error)) (page admin.Page[T], err error) {
 	before, err := RowID(p.After, "--before")
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// A list goes on through pages that have few rows or none, stops at what was asked
-// for, and prints one document however many pages there were.
+// A list continues past short or empty pages, stops at the limit, and prints a single JSON
+// document.
 func TestPrintList(t *testing.T) {
 	pages := map[string]admin.Page[string]{
 		"":   {Items: []string{"a\x1b[2J", "b"}, Next: "p2", Looked: 10},

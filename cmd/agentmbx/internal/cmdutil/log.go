@@ -8,9 +8,8 @@ import (
 	"sync/atomic"
 )
 
-// NewLog makes the logger of a serving process. As text it is talk and goes to
-// errw; as JSON it is for a machine that reads out, and that wants the text
-// under "message" (stderr lines count as errors there).
+// NewLog returns the logger of a serving process. Text goes to errw. JSON goes to out and
+// uses the key "message", to suit log collectors that treat every stderr line as an error.
 func NewLog(format string, out, errw io.Writer) *slog.Logger {
 	if format == "json" {
 		return slog.New(slog.NewJSONHandler(out, &slog.HandlerOptions{ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
@@ -29,8 +28,7 @@ func NewLog(format string, out, errw io.Writer) *slog.Logger {
 	return slog.New(slog.NewTextHandler(errw, nil))
 }
 
-// muteHandler is a handler that can be silenced: who tries the same thing over and over
-// says the first time why it fails.
+// muteHandler is a handler that can be silenced, so that a retry loop logs only its first attempt.
 type muteHandler struct {
 	slog.Handler
 	muted *atomic.Bool

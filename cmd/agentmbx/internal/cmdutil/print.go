@@ -42,25 +42,25 @@ func Printable(s string) string { return display.Line(s) }
 // EscapeJSON escapes the characters of a JSON document that are unsafe for a terminal.
 func EscapeJSON(doc []byte) []byte {
 	var out []byte
-	done := 0 // bytes of doc that are in out
+	done := 0 // bytes of doc already copied to out
 	for i, r := range string(doc) {
 		if r < 0x7f || r == utf8.RuneError || !display.Unsafe(r) {
 			continue
 		}
 		out = append(out, doc[done:i]...)
-		out = fmt.Appendf(out, `\u%04x`, r) // none of them is beyond 0xffff
+		out = fmt.Appendf(out, `\u%04x`, r) // no unsafe rune exceeds 0xffff
 		done = i + utf8.RuneLen(r)
 	}
 	return append(out, doc[done:]...)
 }
 
-// QuoteValue shows a value that was refused. A URL or anything else with an @
-// may hold a password, and what calls itself a secret may be one: neither is shown; nothing is shown at length.
+// QuoteValue quotes an invalid value for an error message, truncating a long one. It hides
+// a value that may contain a password, token or secret key.
 func QuoteValue(v string) string {
 	switch {
 	case v == "":
 		return "empty"
-	case strings.Contains(v, "@") && !strings.HasPrefix(v, "@"): // @daily is no secret
+	case strings.Contains(v, "@") && !strings.HasPrefix(v, "@"): // a schedule such as @daily is not a secret
 		return "refused (not shown, it may hold a password)"
 	case strings.Contains(v, api.TokenPrefix), strings.Contains(v, wire.InvitePrefix):
 		return "refused (not shown, it may be a token)"

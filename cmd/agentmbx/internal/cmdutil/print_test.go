@@ -35,8 +35,7 @@ func TestPrintable(t *testing.T) {
 	}
 }
 
-// What is printed as JSON says what it is about, and holds nothing that a
-// terminal obeys.
+// PrintJSON escapes terminal control characters without changing the decoded value.
 func TestPrintJSONIsSafeAndExact(t *testing.T) {
 	in := map[string]string{"k\u0085": "a\x1b[2J\u009b2J\x7f\u2028\u202e\u2066 <naïve> 日本\n\t👩‍💻"}
 	var out strings.Builder

@@ -6,12 +6,11 @@ import (
 	"github.com/schollz/progressbar/v3"
 )
 
-// barDelay is how long work goes on before it shows a bar: what is done at once
-// needs none.
+// barDelay postpones the progress bar, so that quick operations show none.
 const barDelay = time.Second
 
-// ProgressBar shows how far a piece of work is, on a terminal; elsewhere it shows
-// nothing. finish takes the bar away and may be called twice.
+// ProgressBar shows a progress bar, but only on a terminal. finish removes the bar and may
+// be called twice.
 func ProgressBar(e Streams, title string) (show func(stage string, done, total int64), finish func()) {
 	if !IsTerminal(e.Err) {
 		return func(string, int64, int64) {}, func() {}
@@ -30,7 +29,7 @@ func ProgressBar(e Streams, title string) (show func(stage string, done, total i
 		if total != bar.GetMax64() {
 			bar.ChangeMax64(max(total, 1))
 		}
-		_ = bar.Set64(min(done, max(total, 1)-1)) // full is said by finish; what it cannot write nobody sees
+		_ = bar.Set64(min(done, max(total, 1)-1)) // stop short of full until finish; ignore write errors
 	}
 	finish = func() {
 		if bar != nil {

@@ -18,7 +18,7 @@ func IsTerminal(w io.Writer) bool {
 	return err == nil && fi.Mode()&os.ModeCharDevice != 0
 }
 
-// Actor names who runs a command, for the relay log.
+// Actor identifies the user of a command in the relay log.
 func Actor() string {
 	name := fmt.Sprintf("uid %d", os.Getuid())
 	if u, err := user.Current(); err == nil {
@@ -27,7 +27,7 @@ func Actor() string {
 	return "cli:" + name
 }
 
-// Interactive reports whether a person may be typing the input.
+// Interactive reports whether the input may be a terminal.
 func Interactive(in io.Reader) bool {
 	f, ok := in.(*os.File)
 	if !ok {
@@ -41,9 +41,9 @@ func Interactive(in io.Reader) bool {
 	return err != nil || !os.SameFile(fi, null)
 }
 
-// Streams is what a command may touch of the process that runs it.
+// Streams holds a command's standard input, output and error.
 type Streams struct {
 	In  io.Reader
-	Out io.Writer // facts
-	Err io.Writer // talk
+	Out io.Writer // results
+	Err io.Writer // errors, prompts and progress
 }

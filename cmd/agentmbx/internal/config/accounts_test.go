@@ -6,11 +6,11 @@ import (
 	"testing"
 )
 
-// Where an issuer is named, nobody on the way to it may change what it says.
+// Issuer URLs must use https, except on loopback, so that responses cannot be tampered with.
 func TestIssuerURLs(t *testing.T) {
 	for _, tt := range []struct {
 		url          string
-		issuer, keys bool // taken as the issuer, and as the place of keys or deny list
+		issuer, keys bool // valid as the issuer; valid as the JWKS or deny list URL
 	}{
 		{"https://accounts.example", true, true},
 		{"https://accounts.example/", true, true},
@@ -95,8 +95,8 @@ func TestKeysURL(t *testing.T) {
 	}
 }
 
-// What only together makes sense is refused by whoever serves a relay, with what is
-// to be set; other commands on the same store need none of it.
+// CheckAccounts rejects inconsistent settings and names the fix. Reading the settings still
+// succeeds, because only a serving relay needs these.
 func TestAccountSettingsAreConsistent(t *testing.T) {
 	whole := map[string]string{"MBX_RELAY_AUTHORITY": "jwks", "MBX_RELAY_ISSUER": "https://accounts.example", "MBX_RELAY_PUBLIC_URL": "https://relay.example"}
 	with := func(change map[string]string) map[string]string {

@@ -18,7 +18,7 @@ const (
 	hookJSON = `{"channels":{"ops":{"type":"webhook","url":"http://127.0.0.1:9/"}}}`
 )
 
-// Channels come from the file or, in its place, from the variable, which is gone then.
+// MBX_ALERTS replaces the file's channels, and is removed from the environment once read.
 func TestAlertSettings(t *testing.T) {
 	file := "port: 1\nalerts:\n  channels:\n    Ops.Night: " + hook + "\n    ops: " + hook + "\n  rules:\n  - kinds: [backup-failed]\n    quiet: 22:00-07:00\n  best_effort: true\n"
 	for _, tt := range []struct {
@@ -51,13 +51,13 @@ func TestAlertSettings(t *testing.T) {
 	}
 }
 
-// What is wrong is named, with where it stands, and never its value. Only who serves
-// a relay looks at what is inside.
+// An error names the bad setting and its location, but never its value. Only a serving
+// relay validates channels and rules.
 func TestAlertSettingsRefused(t *testing.T) {
 	for _, tt := range []struct {
 		settingsCase
 		want string
-		late bool // by the one who serves
+		late bool // detected by Delivery, not by reading the settings
 	}{
 		{settingsCase{name: "a text", file: "alerts: hunter2"}, "agentmbx.yaml:1 is refused (not shown, it may be a token): expected settings as key: value", false},
 		{settingsCase{name: "a key twice", file: "alerts: {channels: {a: hunter2, a: hunter2}}"}, "agentmbx.yaml:1: alerts: a key appears more than once", false},
@@ -87,7 +87,6 @@ func TestAlertSettingsRefused(t *testing.T) {
 	}
 }
 
-// A command that does not serve need not read the secrets.
 func TestOnlyTheRelayReadsAlertSecrets(t *testing.T) {
 	s, _, err := settingsCase{file: "alerts: {channels: {ops: {type: slack, url_file: " + filepath.Join(t.TempDir(), "none") + "}}}"}.read(t)
 	if err != nil {

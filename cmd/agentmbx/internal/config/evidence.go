@@ -7,7 +7,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
 
-// Where evidence comes from and goes to.
+// Kinds of evidence outbox and sink.
 const (
 	inPostgres   = "postgres"
 	InSQLite     = "sqlite"
@@ -37,7 +37,7 @@ func ReadEvidence() (s EvidenceSettings, err error) {
 	return s, joinFaults(faults)
 }
 
-// Missing names the variables that the chosen outbox and sink can't do without.
+// Missing returns the unset variables that the chosen outbox and sink require.
 func (s *EvidenceSettings) Missing() (err error) {
 	for _, n := range []struct{ choice, chosen, when, name, value string }{
 		{"IBEX_RELAY_SOURCE", s.Source, inPostgres, "IBEX_RELAY_POSTGRES_DSN", s.PostgresDSN},

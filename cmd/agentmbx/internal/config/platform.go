@@ -20,10 +20,10 @@ func isInaccessible(err error, platform map[string]railway.Default) bool {
 	return platform != nil && errors.As(err, &p) && p.Op == "lstat" && (errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR))
 }
 
-// Platform is what the platform says, and whether there is one.
+// Platform returns Railway's environment and reports whether the process runs there.
 func Platform() (railway.Platform, bool) { return railway.Detect(os.Getenv) }
 
-// platformDefaults are the settings that are others on the platform, by their keys.
+// platformDefaults returns Railway's defaults by setting key, or nil when not running on Railway.
 func platformDefaults() map[string]railway.Default {
 	p, on := Platform()
 	if !on {

@@ -8,7 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
-// On Railway some defaults are others; whatever is set wins over them.
+// Railway changes some defaults, but explicit settings override them.
 func TestSettingsPlatformDefaults(t *testing.T) {
 	on := func(more ...string) map[string]string {
 		env := map[string]string{

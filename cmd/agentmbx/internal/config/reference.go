@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// settingsHead is the page up to its tables.
+// settingsHead is the text that precedes the tables of the settings page.
 const settingsHead = `# Settings
 
 <!-- ` + GeneratedMark + ` -->
@@ -79,10 +79,11 @@ func settingsGroup(key string) string {
 	return settingsGroups[0].title
 }
 
-// derivedDefault is a default that is made of other settings: the doc text has it.
+// derivedDefault matches a default that a setting's doc describes because it depends on
+// other settings.
 var derivedDefault = regexp.MustCompile(` \(default (.*)\)$`)
 
-// settingRow is a setting as a line: all its names, the defaults, what it takes.
+// settingRow formats a table row with a setting's names, defaults, syntax and description.
 func settingRow(st Setting, platform string, served bool) string {
 	var names []string
 	for _, v := range slices.Compact(append([]string{st.name()}, st.variableNames()...)) {
@@ -116,7 +117,7 @@ func settingRow(st Setting, platform string, served bool) string {
 
 func tableText(s string) string { return strings.ReplaceAll(s, "|", `\|`) }
 
-// servedLimits are the keys of the limits that GET /v2/relay/info tells.
+// servedLimits reports, by setting key, whether GET /v2/relay/info includes a limit.
 func servedLimits() map[string]bool {
 	m := make(map[string]bool)
 	for _, f := range relay.LimitFields(new(relay.Limits)) {
@@ -125,7 +126,7 @@ func servedLimits() map[string]bool {
 	return m
 }
 
-// exampleDefaults are the settings that are others on Railway, in the words of the page.
+// exampleDefaults returns Railway's defaults by setting key, worded for the settings page.
 func exampleDefaults() map[string]string {
 	p, _ := railway.Detect(func(name string) string {
 		return map[string]string{
@@ -146,5 +147,5 @@ func exampleDefaults() map[string]string {
 	return m
 }
 
-// GeneratedMark is what every generated file of docs begins with.
+// GeneratedMark appears at the top of every generated file in docs.
 const GeneratedMark = `Made by "make docs" from the program itself. Do not edit.`

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// Every row of the table says what it is for and what it takes; every variable that
-// the program reads is on the page.
+// Every setting has a description and a syntax, and every variable that the program reads
+// is on the page.
 func TestSettingsPageIsComplete(t *testing.T) {
 	page := string(Page())
 	for _, st := range append(new(Settings).Table(), new(EvidenceSettings).Table()...) {

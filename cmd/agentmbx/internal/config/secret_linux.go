@@ -7,16 +7,16 @@ import (
 	"strings"
 )
 
-// scrubEnvironment overwrites a variable in the memory that the kernel shows
-// as /proc/PID/environ: unsetting it changes only the runtime's own copy. It
-// does what it can; without /proc there is nothing to hide from.
+// scrubEnvironment erases a variable's value from the memory that the kernel exposes as
+// /proc/PID/environ. Unsetting it changes only the Go runtime's copy. Errors are ignored,
+// because without /proc the value is not exposed.
 func scrubEnvironment(name string) {
 	stat, err := os.ReadFile("/proc/self/stat")
 	if err != nil {
 		return
 	}
-	// After the command's closing bracket the fields are numbered from 3;
-	// env_start and env_end are 50 and 51.
+	// The fields after the command's closing bracket start at number 3. env_start and
+	// env_end are numbers 50 and 51.
 	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
 	if len(fields) < 49 {
 		return

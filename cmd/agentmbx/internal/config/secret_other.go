@@ -2,6 +2,5 @@
 
 package config
 
-// scrubEnvironment has nothing to do where the environment of a process cannot
-// be read in the file system.
+// scrubEnvironment does nothing on systems without /proc/PID/environ.
 func scrubEnvironment(string) {}

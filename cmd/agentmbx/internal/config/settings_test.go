@@ -14,9 +14,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// A settingsCase is a command line and what surrounds it. $STORE and $HOME in
-// it stand for two new folders; file is written to the store's, config to
-// $HOME/my.yaml.
+// A settingsCase is a command line with its environment and files. $STORE and $HOME expand
+// to temporary folders. file is written to the store's folder, and config to $HOME/my.yaml.
 type settingsCase struct {
 	name   string
 	args   []string
@@ -32,7 +31,7 @@ func (c settingsCase) read(t *testing.T) (s Settings, expand func(string) string
 	expand = strings.NewReplacer("$STORE", store, "$HOME", home).Replace
 	for _, st := range new(Settings).Table() {
 		for _, name := range st.Env {
-			t.Setenv(name, "") // an empty variable counts as none
+			t.Setenv(name, "") // empty counts as unset
 		}
 	}
 	t.Setenv("HOME", home)
@@ -259,7 +258,7 @@ func TestSettingsRefused(t *testing.T) {
 	}
 }
 
-// What may be a secret, put in a wrong place, is not repeated.
+// An error must not quote a misplaced value that may be a secret.
 func TestSettingsErrorsHideSecrets(t *testing.T) {
 	for _, c := range []settingsCase{
 		{name: "password in a URL", args: []string{"--public-url", "https://me:hunter2@relay.example"}},

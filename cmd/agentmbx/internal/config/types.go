@@ -41,7 +41,7 @@ type form struct {
 	section    bool   // a YAML mapping, or JSON in a variable
 }
 
-// errValue is a parse error that form.want explains. The text of any other parse error
+// errValue is a parse error that form.expected explains. The text of any other parse error
 // is shown, so it must not repeat a secret.
 var errValue = errors.New("invalid value")
 
@@ -93,7 +93,8 @@ func text(to *string, want string, parse func(string) (string, error)) value {
 	return field[string]{to, form{expected: want}, parse}
 }
 
-// checked is a text that check, unless it is nil, accepts. The error of check is not shown.
+// checked is a string that is validated by check, which may be nil. The error from check is
+// not shown.
 func checked(to *string, want string, check func(string) error) value {
 	return text(to, want, func(s string) (string, error) { return s, validIf(check == nil || check(s) == nil) })
 }
@@ -116,8 +117,8 @@ func boolean(to *bool) value {
 	return field[bool]{to, form{expected: "true or false", noOptValue: "true"}, input.Bool}
 }
 
-// choice is one of some words. If "off" is among them, false means that, and true
-// means the first.
+// choice accepts one of a fixed set of words. If they include "off", false selects "off"
+// and true selects the first word.
 func choice(to *string, words ...string) field[string] {
 	last := len(words) - 1
 	return field[string]{to, form{expected: strings.Join(words[:last], ", ") + " or " + words[last]}, func(s string) (string, error) {
@@ -177,7 +178,7 @@ func integer[T int | int64](to *T, low, high T) value {
 	return bounded(to, low, high, ", a whole number", input.Int)
 }
 
-// size is stored in units of so many bytes, rounded to the nearest.
+// size is a byte size that is stored rounded to the nearest unit.
 func size[T int | int64](to *T, low, high T, unit int64, name string) value {
 	return bounded(to, low, high, " "+name+", or a size such as 1.5MiB", func(s string) (int64, error) {
 		n, err := input.Bytes(s, unit)

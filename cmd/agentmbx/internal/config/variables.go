@@ -1,14 +1,13 @@
 package config
 
-// A variable is read from the environment by something else than the table of a
-// relay's settings.
+// A variable is an environment variable that is not in the table of relay settings.
 type variable struct {
 	name string
-	of   string // who reads it
+	of   string // the component that reads it
 	doc  string
 }
 
-// otherVariables lists them; docs/settings.md is made from it, too.
+// otherVariables also supplies a table in docs/settings.md.
 var otherVariables = []variable{
 	{EnvAdminURL, "relay admin", "URL of a remote relay's admin API; same as --url"},
 	{EnvAdminTokenFile, "relay admin", "file with the admin token; same as --token-file"},
@@ -19,13 +18,13 @@ var otherVariables = []variable{
 	{"NO_COLOR", "TUI", "any non-empty value turns colour off"},
 }
 
-// Where a relay elsewhere is reached, unless flags say otherwise.
+// Variables that select a remote relay. Flags override them.
 const (
 	EnvAdminURL       = "MBX_ADMIN_URL"
 	EnvAdminTokenFile = "MBX_ADMIN_TOKEN_FILE"
 )
 
-// Where a host's tokens for a hosted relay come from.
+// Variables that supply a host's account tokens for a hosted relay.
 const (
 	EnvTokenCommand = "MBX_ACCOUNT_TOKEN_CMD"
 	EnvTokenFile    = "MBX_ACCOUNT_TOKEN_FILE"

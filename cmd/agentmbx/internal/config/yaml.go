@@ -192,7 +192,7 @@ func toJSON(n *yaml.Node) (string, error) {
 		return "", errors.New("a key in { } has no value: put a space after each colon, and quote values that contain a comma")
 	}
 	var v any
-	if n.Decode(&v) != nil { // its text may quote the file
+	if n.Decode(&v) != nil { // omit the error, which may quote the file
 		return "", errors.New("a key appears more than once: remove the duplicate")
 	}
 	b, err := json.Marshal(v)

@@ -12,7 +12,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// newAuthority makes what decides who may enrol; issuer is nil unless accounts do.
+// newAuthority returns the authority that decides who may enrol. issuer is nil unless the
+// relay is hosted.
 func newAuthority(ctx context.Context, s config.Settings, st store.Store, log *slog.Logger) (enrolment relay.EnrolmentAuthority, issuer admin.Issuer, err error) {
 	a := s.Accounts
 	if !a.Hosted() {

@@ -15,14 +15,13 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 )
 
-// adminServer is the desk over TCP; nothing of it happens where it is off.
+// adminServer serves the admin API over TCP. It does nothing if that is disabled.
 type adminServer struct {
-	tcp      *api.Door // nil: off
+	tcp      *api.Door // nil if disabled
 	listener net.Listener
 }
 
-// newAdminServer checks the settings, and whether the address can be had, before
-// anything is taken.
+// newAdminServer checks the admin API's settings and address before the store is opened.
 func newAdminServer(s config.Settings, log *slog.Logger) (*adminServer, error) {
 	if names := s.Admin.UnusedVariables(); s.Admin.Listen == "" && len(names) > 0 {
 		log.Warn("admin API settings have no effect until MBX_ADMIN_LISTEN is set", "settings", strings.Join(names, " "))
@@ -35,7 +34,7 @@ func newAdminServer(s config.Settings, log *slog.Logger) (*adminServer, error) {
 	return d, d.probeAddress(s)
 }
 
-// newTCPServer is the desk over TCP as the settings have it; nil where it is off.
+// newTCPServer configures the admin API's TCP server. It returns nil if that is disabled.
 func newTCPServer(s config.Settings, log *slog.Logger) (*api.Door, error) {
 	a := s.Admin
 	if a.Listen == "" {
@@ -51,8 +50,8 @@ func newTCPServer(s config.Settings, log *slog.Logger) (*api.Door, error) {
 	return tcp, nil
 }
 
-// adminAddressClashes reports whether the desk is to listen where the relay does. A name that
-// cannot be resolved is for whoever listens on it to refuse.
+// adminAddressClashes reports whether the admin API and the relay would listen on the same
+// address. It returns false for a name that does not resolve, which Listen rejects later.
 func adminAddressClashes(s config.Settings) bool {
 	relay, err := net.ResolveTCPAddr("tcp", net.JoinHostPort(s.Bind, strconv.Itoa(s.Port)))
 	if err != nil {
@@ -62,15 +61,15 @@ func adminAddressClashes(s config.Settings) bool {
 	if err != nil || adminAddr.Port != relay.Port || adminAddr.Port == 0 {
 		return false
 	}
-	covers := func(a, b net.IP) bool { // :: is every address of both kinds
+	covers := func(a, b net.IP) bool { // :: includes IPv4 as well as IPv6
 		return a == nil || a.Equal(net.IPv6unspecified) || a.Equal(net.IPv4zero) && b.To4() != nil
 	}
 	return adminAddr.IP.Equal(relay.IP) || covers(adminAddr.IP, relay.IP) || covers(relay.IP, adminAddr.IP)
 }
 
-// probeAddress takes the address for a moment, so that one that cannot be had stops the
-// start before a store is made. On a store that is there the port may be that of
-// the relay whose end this one is about to wait for.
+// probeAddress briefly binds the admin address, so that an unusable one stops the start
+// before a store is created. If a store exists, a busy port is tolerated because the
+// previous relay may still hold it.
 func (d *adminServer) probeAddress(s config.Settings) error {
 	l, err := d.tcp.Listen()
 	if err == nil {
@@ -82,7 +81,7 @@ func (d *adminServer) probeAddress(s config.Settings) error {
 	return cmdutil.AddressError(err, "MBX_ADMIN_LISTEN")
 }
 
-// setMetricsHandler has the desk answer scrapes with h, unless that is nil.
+// setMetricsHandler makes the admin API serve metrics with h, which may be nil.
 func (d *adminServer) setMetricsHandler(h http.Handler) {
 	if d.tcp != nil {
 		d.tcp.Metrics = h
@@ -120,7 +119,8 @@ func (d *adminServer) close() error {
 	return d.listener.Close()
 }
 
-// addressText says where the desk is and which tokens there are; "" where it is off.
+// addressText describes the admin API's TCP address and tokens. It returns "" if there is
+// no listener.
 func (d *adminServer) addressText() string {
 	if d.listener == nil {
 		return ""

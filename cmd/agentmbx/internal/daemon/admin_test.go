@@ -6,7 +6,6 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 )
 
-// Other ports and other addresses of one machine are no clash.
 func TestAdminAddressClashes(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

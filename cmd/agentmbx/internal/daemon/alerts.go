@@ -15,11 +15,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// recordTimeout is how long a start, or a stop, waits for the store to take its note.
+// recordTimeout limits each store operation that records a start or a stop.
 const recordTimeout = 10 * time.Second
 
-// RelayName says in alerts which relay speaks: its URL, else the name of its machine and
-// the fingerprint of its key. A container has another name each time, and its key stays.
+// RelayName identifies the relay in alerts by its URL, or else by its machine name and key
+// fingerprint. The fingerprint is needed because a container's name changes at each start.
 func RelayName(url string, key wire.PublicKey) string {
 	if url != "" {
 		return url
@@ -31,9 +31,8 @@ func RelayName(url string, key wire.PublicKey) string {
 	return fmt.Sprintf("%s (%s)", name, key.Fingerprint())
 }
 
-// recordStart notes in the store that the relay serves, and finds the alerts that the
-// process before this one had on their way. A store that does not take it keeps nobody
-// from being served.
+// recordStart records the start in the store and recovers the alert deliveries that the
+// previous process left unfinished. Failures are logged and do not stop the relay.
 func (x *liveRelay) recordStart(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
@@ -52,8 +51,7 @@ func (x *liveRelay) recordStart(ctx context.Context) {
 	}
 }
 
-// recordStop notes that the relay ended as it was told to. Without that the next start
-// takes it for a crash.
+// recordStop records a clean shutdown. Without that record, the next start reports a crash.
 func (x *liveRelay) recordStop() {
 	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
 	defer cancel()
@@ -62,13 +60,13 @@ func (x *liveRelay) recordStop() {
 	}
 }
 
-// reportKeyMismatch leaves word of a start with another key than the store's in that store,
-// for whoever runs the relay that it belongs to.
+// reportKeyMismatch stores an alert about a start with the wrong key. The relay sends it
+// when it next starts with the right key.
 func (b *starter) reportKeyMismatch(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 	if exists, err := storage.Available(ctx, b.s); err == nil && !exists {
-		return // the other key is a backup's
+		return // the mismatch is with a backup, not a store
 	}
 	if err := b.storeKeyMismatchAlert(ctx); err != nil {
 		b.log.Warn("cannot store a key-mismatch alert", "err", err)
@@ -89,7 +87,8 @@ func (b *starter) storeKeyMismatchAlert(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// One that is opened is migrated, and the program that it belongs to may be older.
+	// Leave an older schema alone. Opening the store would migrate it, and its own relay may
+	// be an older version.
 	newest, err := sqlite.NewestSchema()
 	if err != nil {
 		return errors.Join(err, lock.Release())

@@ -35,7 +35,7 @@ func Check(s config.Settings) error {
 // this machine. It changes nothing and takes no lock.
 func CheckMachine(ctx context.Context, s config.Settings) error {
 	if s.StoreDir == "" {
-		return nil // config reports that
+		return nil // package config reports the missing folder
 	}
 	errs := []error{checkPlatform(s, slog.New(slog.DiscardHandler)), s.CheckIdentity()}
 	check := func(setting string, err error) {

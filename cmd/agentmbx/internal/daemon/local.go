@@ -53,21 +53,22 @@ func openLocal(ctx context.Context, e cmdutil.Streams, s config.Settings) (_ *ad
 	}); err != nil {
 		return nil, nil, err
 	}
-	// A drill and a discard sign; whatever else the desk does goes without the key.
+	// Only drills and discards sign anything, so a missing key is not an error.
 	key, _, err := relay.LoadKey(s.StoreDir, s.Key, true)
 	if err != nil || key.Public() != in.RelayKey {
 		key = wire.PrivateKey{}
 	}
 	log := cmdutil.NewLog(s.LogFormat, io.Discard, io.Discard)
-	// The store's lock is ours: an alert that is on its way there was left by a relay that
-	// died, and a person decides. What the store does not take now, the next start does.
+	// This process holds the store's lock, so any delivery in progress was left by a relay
+	// that crashed, and the operator must resolve it. If Recover fails, the next start
+	// retries.
 	_, _ = delivery.New(delivery.Options{Store: st, Log: log}).Recover(ctx)
 	r := relay.Detached(relay.Options{Store: st, Key: key, Version: cmdutil.Version, Limits: s.Limits, Observers: observers(setting), Log: log})
 	local, err := newLocal(s, st, r, in.RelayKey, key, setting, servingOptions{}, log)
 	if err != nil {
 		return nil, nil, err
 	}
-	if s.DatabaseURL == "" { // it would remove the files of a replica's running backup
+	if s.DatabaseURL == "" { // Begin would remove the files of a replica's running backup
 		local.Begin()
 	}
 	return local, func() error {
@@ -86,8 +87,7 @@ func flushRevocations(l *admin.Local) error {
 	return l.FlushRevocations(ctx)
 }
 
-// servingOptions is what a desk has only in the process that serves the relay. See
-// admin.Options.
+// servingOptions holds the parts of admin.Options that only a serving relay has.
 type servingOptions struct {
 	issuer     admin.Issuer // nil without accounts
 	dispatcher admin.Courier
@@ -100,7 +100,7 @@ type servingOptions struct {
 	replicaName        string // in the list of replicas
 }
 
-// newLocal makes the desk of a store that this process has.
+// newLocal returns the admin service for a store that this process has open.
 func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.PublicKey, key wire.PrivateKey, setting embedded.Setting, serve servingOptions, log *slog.Logger) (*admin.Local, error) {
 	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: pub, Keep: s.BackupKeep, Version: cmdutil.Version, Log: log, Now: time.Now, Config: []byte(s.File)}
 	var err error
@@ -113,7 +113,7 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 		BackupSchedule: adminSchedule(s.BackupSchedule), DrillSchedule: adminSchedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile, Ended: serve.jobEnded, Reload: serve.reload}
 	o.AllowUnencrypted, o.CertificateProblem, o.ReplicaName = s.AllowUnencrypted, serve.certificateProblem, serve.replicaName
 	o.EvidenceProblem, o.EnrolmentProblem = evidenceFileProblem(setting, st, s.StoreDir), serve.enrolmentProblem
-	if s.AgeIdentityFile == "" { // a file is read when it is needed
+	if s.AgeIdentityFile == "" { // an identity file is read only when needed
 		if o.Identities, err = s.Identities(""); err != nil {
 			return nil, err
 		}
@@ -126,7 +126,7 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 	return admin.NewLocal(o)
 }
 
-// adminSchedule is a schedule as the desk takes it: "" is none.
+// adminSchedule converts a schedule for admin.Options, where "" means off.
 func adminSchedule(s string) string {
 	if s == "off" {
 		return ""

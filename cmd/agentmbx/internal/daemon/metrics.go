@@ -17,10 +17,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// metricsHooks counts what a relay does and tells it to whoever may know. Where metrics
-// are off nothing is counted: all it hands out is nil.
+// metricsHooks connects a relay to its metrics. If metrics are off, all of its hooks and
+// handlers are nil.
 type metricsHooks struct {
-	metrics  *metrics.Metrics // nil: off
+	metrics  *metrics.Metrics // nil if disabled
 	settings config.MetricsSettings
 
 	token *atomic.Pointer[api.TokenHash] // required on the relay's port; holds nil for none
@@ -56,7 +56,7 @@ func (w metricsHooks) applySettings(s config.Settings) {
 	}
 }
 
-// commitHook is for sqlite.Options.
+// commitHook returns the hook for sqlite.Options.Committed.
 func (w metricsHooks) commitHook() func(sqlite.Commit) {
 	if w.metrics == nil {
 		return nil
@@ -64,7 +64,7 @@ func (w metricsHooks) commitHook() func(sqlite.Commit) {
 	return func(c sqlite.Commit) { w.metrics.Committed(c.Calls, c.Took, c.Sync, c.Err) }
 }
 
-// responseHook is for server.Options.
+// responseHook returns the hook for server.Options.Answered.
 func (w metricsHooks) responseHook() func(server.Answer) {
 	if w.metrics == nil {
 		return nil
@@ -72,7 +72,7 @@ func (w metricsHooks) responseHook() func(server.Answer) {
 	return w.metrics.Answered
 }
 
-// jobHook is for admin.Options.
+// jobHook returns the hook for admin.Options.Ended.
 func (w metricsHooks) jobHook() func(jobs.Run) {
 	if w.metrics == nil {
 		return nil
@@ -80,14 +80,14 @@ func (w metricsHooks) jobHook() func(jobs.Run) {
 	return w.metrics.Ended
 }
 
-// attachRelay has scrapes ask a relay that serves.
+// attachRelay makes scrapes include the running relay's state.
 func (w metricsHooks) attachRelay(local *admin.Local, r *relay.Relay) {
 	if w.metrics != nil {
 		w.metrics.Attach(local, r.Counts)
 	}
 }
 
-// publicHandler answers scrapes on the relay's own port; nil for none.
+// publicHandler returns the metrics handler for the relay's own port, or nil.
 func (w metricsHooks) publicHandler() http.Handler {
 	if w.settings.Serve != config.MetricsOpen {
 		return nil
@@ -101,7 +101,8 @@ func (w metricsHooks) publicHandler() http.Handler {
 	})
 }
 
-// adminHandler answers scrapes on the desk, where whoever may read may scrape; nil for none.
+// adminHandler returns the metrics handler for the admin API, or nil. Any caller with read
+// access may scrape it.
 func (w metricsHooks) adminHandler() http.Handler {
 	if w.metrics == nil {
 		return nil

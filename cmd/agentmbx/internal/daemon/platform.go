@@ -22,8 +22,8 @@ func onPlatform() bool {
 	return on
 }
 
-// checkPlatform refuses a start that would lose data on the platform, before
-// anything is made, and warns of what will be missed one day.
+// checkPlatform refuses a start that would lose data on the platform, and warns of settings
+// that risk a later loss. It runs before any file is created.
 func checkPlatform(s config.Settings, log *slog.Logger) error {
 	p, on := config.Platform()
 	if !on {
@@ -32,12 +32,12 @@ func checkPlatform(s config.Settings, log *slog.Logger) error {
 	for _, f := range p.Faults {
 		log.Warn("ignoring an invalid Railway variable", "variable", f.Name, "want", f.Want)
 	}
-	if s.DatabaseURL != "" { // needs no volume
+	if s.DatabaseURL != "" { // PostgreSQL needs no volume
 		return nil
 	}
 	exists, err := sqlite.Exists(s.StoreDir)
 	if err != nil {
-		exists = false // out of reach, which Refuse has words for
+		exists = false // let Refuse explain why the store is inaccessible
 	}
 	start := railway.Start{
 		StoreDir: s.StoreDir, Exists: exists, CutOff: !exists && storage.WasInterrupted(s.StoreDir),
@@ -61,7 +61,7 @@ func warnPlatform(s config.Settings, p railway.Platform, exists bool, log *slog.
 	if !inside && s.BackupURL == "" && !errors.Is(err, safefile.ErrNotResponding) { // a hung folder is reported once the relay runs
 		log.Warn("backups are not on the volume, so the next deploy will delete them; set MBX_BACKUP_DIR to a folder on the volume, or unset it", "backups", s.BackupDir, "volume", p.Volume)
 	}
-	if exists || s.RestoreFrom != "" || s.Key != "" { // a restore makes no key
+	if exists || s.RestoreFrom != "" || s.Key != "" { // no key will be generated
 		return
 	}
 	if _, err := os.Lstat(filepath.Join(s.StoreDir, relay.KeyFile)); err != nil {

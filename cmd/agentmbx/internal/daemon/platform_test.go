@@ -13,15 +13,14 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 )
 
-// What a start on the platform is warned of, and what it is refused for; it makes
-// nothing either way.
+// checkPlatform warns about or refuses a start on Railway, and never creates a file.
 func TestCheckPlatform(t *testing.T) {
 	volume := filepath.Join(t.TempDir(), "data")
 	tests := []struct {
 		name    string
 		prepare func(t *testing.T)
 		s       config.Settings
-		want    []string // in its log, all of them and no other
+		want    []string // exactly the expected warnings
 		refused string
 	}{
 		{"elsewhere", func(t *testing.T) { t.Setenv("RAILWAY_SERVICE_NAME", ""); t.Setenv("RAILWAY_VOLUME_MOUNT_PATH", "") }, config.Settings{StoreDir: "/none"}, nil, ""},
@@ -50,7 +49,7 @@ func TestCheckPlatform(t *testing.T) {
 			}
 			want := tt.want
 			if err == nil && tt.name != "elsewhere" {
-				want = append(want, "no volume is mounted") // a folder plays the volume
+				want = append(want, "no volume is mounted") // the test's volume is a plain folder
 			}
 			if got := strings.Count(out.String(), "\n"); got != len(want) {
 				t.Errorf("got %d warnings, %s; want %d", got, out.String(), len(want))

@@ -70,7 +70,7 @@ func replicaFolder(s config.Settings, log *slog.Logger) (_ config.Settings, remo
 		s.BackupDir = filepath.Join(dir, "backups")
 	}
 	s.StoreDir = dir
-	return s, func() { _ = os.RemoveAll(dir) } // the system removes what stays
+	return s, func() { _ = os.RemoveAll(dir) } // the system removes any leftovers
 }
 
 // needsTemporaryBackups reports whether the backup folder is the default one and unusable.
@@ -135,7 +135,7 @@ func (s *sharedSocket) Close() error {
 // interrupted backups, unless they may be the files of another replica's running job.
 func (x *liveRelay) listenAsReplica(ctx context.Context) {
 	x.shared = newSharedSocket(x.s.StoreDir)
-	_ = x.shared.tryListen(ctx) // wait tries again, and logs the error
+	_ = x.shared.tryListen(ctx) // waitForListener retries and logs the error
 	if x.shared.listener == nil {
 		return
 	}

@@ -40,8 +40,8 @@ import (
 // GOGC would also multiply the memory of large requests.
 const heapFloor = 8 << 20
 
-// Run takes the port first and answers there until a relay does: why there is
-// none yet, or why there can be none.
+// Run runs a relay. It binds the port first and, until the relay is ready, responds there
+// with the reason for the delay.
 func Run(ctx context.Context, e cmdutil.Streams, reader *config.Reader) error {
 	// Never unregistered: SIGHUP must not change the exit status of a relay that is stopping.
 	hangups := make(chan os.Signal, 1)
@@ -62,7 +62,7 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	if err := Check(s); err != nil {
 		return reader.AddSources(err)
 	}
-	// Who reads the log may go away: mail does not depend on it.
+	// Keep relaying mail if the reader of the log goes away.
 	signal.Ignore(syscall.SIGPIPE)
 	defer signal.Reset(syscall.SIGPIPE)
 	log := cmdutil.NewLog(s.LogFormat, e.Out, e.Err)
@@ -114,7 +114,7 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	if l != nil {
 		st.address = l.Addr().String()
 	}
-	var up *liveRelay // nil until it serves
+	var up *liveRelay // nil until the relay has started
 	g, ctx := errgroup.WithContext(ctx)
 	if l != nil {
 		g.Go(func() error {
@@ -138,7 +138,7 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 		return up.run(ctx, l)
 	})
 	err = g.Wait()
-	if up != nil { // after the last request was answered
+	if up != nil { // all requests have finished by now
 		if err == nil {
 			up.recordStop()
 		}
@@ -153,9 +153,8 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	return err
 }
 
-// listenEarly takes the port before the store is there. One that is taken may be
-// that of the relay on the same store whose end this start is about to wait for:
-// then there is no listener yet.
+// listenEarly binds the port before the store is opened. It returns a nil listener if the
+// port may be held by the previous relay on this store, whose exit the start will wait for.
 func listenEarly(s config.Settings) (net.Listener, error) {
 	l, err := listen(s)
 	if heldByPredecessor(s, err) {
@@ -174,11 +173,9 @@ func heldByPredecessor(s config.Settings, err error) bool {
 	return exists || err != nil
 }
 
-// listen takes the port. An IPv4 address means IPv4: as "tcp" 0.0.0.0 would be
-// every address of both.
-//
-// And :: means whatever addresses this machine has: in many a container there is
-// no IPv6.
+// listen binds the relay's port. An IPv4 address uses "tcp4", because with "tcp" 0.0.0.0
+// would include IPv6. The address :: means all available addresses, because many containers
+// have no IPv6.
 func listen(s config.Settings) (net.Listener, error) {
 	network, host := "tcp", s.Bind
 	if a, err := netip.ParseAddr(s.Bind); err == nil && a.Is4() {

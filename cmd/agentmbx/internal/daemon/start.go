@@ -34,17 +34,17 @@ import (
 )
 
 const (
-	// retryDelay is how long a start that cannot go on waits before it looks again, and
-	// maxRetryDelay at most after a restore, which has read all of a large backup.
+	// retryDelay is the wait between attempts to start. A failed restore may have read a
+	// whole backup, so it waits longer, up to maxRetryDelay.
 	retryDelay    = 2 * time.Second
 	maxRetryDelay = 5 * time.Minute
 )
 
-// starter brings a relay up behind a front that has the port already.
+// starter starts a relay while its server.Front already serves health checks.
 type starter struct {
 	streams     cmdutil.Streams
 	s           config.Settings
-	configured  config.Settings // s before replicaFolder changed it
+	configured  config.Settings // the settings before replicaFolder changed them
 	alerts      delivery.Settings
 	log         *slog.Logger
 	adminServer *adminServer
@@ -58,7 +58,7 @@ type starter struct {
 
 	endStartWait context.CancelFunc // nil except in a replica; see replicaStartWait
 
-	address string // where the front answers; "" when its port was not to be had yet
+	address string // front's address; "" if the port was still in use
 }
 
 // liveRelay is a relay with its admin service, ready to serve.
@@ -73,21 +73,21 @@ type liveRelay struct {
 
 	projector *embedded.Projector // nil without evidence
 
-	keySource string     // where the relay's key is from
+	keySource string     // where the relay key was loaded from
 	info      relay.Info // at the start
 
 	leftOpen atomic.Bool // see checkLeftOpen
 
 	reloading sync.Mutex      // guards reader and current
-	current   config.Settings // read, with the reloads applied
+	current   config.Settings // the configured settings with reloads applied
 }
 
-// startWithRetries brings the relay up, and tries again for as long as the start holds:
-// the store's lock is free meanwhile, so that an operator's commands can mend what
-// stands in the way. It answers nil when ctx ended first.
+// startWithRetries starts the relay, retrying for as long as shouldRetryStart allows. The
+// store's lock is free between attempts, so that the operator can run commands to fix the
+// problem. It returns nil, nil if ctx ends first.
 func (b *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
 	lastError := ""
-	log, muted := cmdutil.NewMutableLog(b.log) // of what is tried: the first time tells all
+	log, muted := cmdutil.NewMutableLog(b.log) // muted after the first attempt
 	for {
 		up, err := b.startOnce(ctx, log)
 		if err == nil {
@@ -133,8 +133,8 @@ func (b *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
 	}
 }
 
-// withoutDigits is a text without its numbers: how much room there is, or the name of
-// a file that was tried, is another one each time, and no news.
+// withoutDigits removes the digits from text, so that errors compare equal if they differ
+// only in a byte count or a temporary file name.
 func withoutDigits(text string) string {
 	return strings.Map(func(r rune) rune {
 		if '0' <= r && r <= '9' {
@@ -144,18 +144,18 @@ func withoutDigits(text string) string {
 	}, text)
 }
 
-// shouldRetryStart reports whether a start waits for what err tells of to be mended, and what
-// anyone may hear of it. A full disk is waited for everywhere: room comes back. What
-// only a person can mend is waited for on a platform, which gives up a service after
-// a few ends of it, and shows its health; elsewhere the command ends and says it.
+// shouldRetryStart reports whether to retry a start that failed with err, and returns a
+// reason that is safe to show publicly. Temporary problems, such as a full disk, are always
+// retried. Those that need the operator are retried only on a platform, which shows the
+// service's health but stops restarting it after a few exits.
 //
-// So with a restore that was asked for and cannot be: to serve the store of before
-// instead would take mail that the restore, once it can be, leaves behind.
+// A requested restore that fails also blocks the start. Serving the old store instead would
+// accept mail that the restore would later discard.
 func shouldRetryStart(err error, platform bool) (why string, retry bool) {
 	if errors.Is(err, store.ErrFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return "the disk is full: free some space so that the store can be opened", true
 	}
-	if errors.Is(err, postgres.ErrRejected) { // which may also match ErrUnavailable
+	if errors.Is(err, postgres.ErrRejected) { // check first, as it may also match ErrUnavailable
 		return "the database rejects the relay's credentials or is not supported", platform
 	}
 	if unavailable, ok := errors.AsType[*store.UnavailableError](err); ok {
@@ -208,8 +208,7 @@ func shouldRetryStart(err error, platform bool) (why string, retry bool) {
 	return "", false
 }
 
-// startOnce opens the store and makes all that serves it. What it began is undone
-// when it fails.
+// startOnce opens the store and builds the services that use it. It cleans up if it fails.
 func (b *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay, err error) {
 	if b.s.DatabaseURL != "" && b.s.StoreDir != b.configured.StoreDir {
 		if err := storage.CheckUnwritableFolder(ctx, b.configured); err != nil {
@@ -286,8 +285,8 @@ func (x *liveRelay) serveSocket(ctx context.Context) error {
 	return api.Serve(ctx, l, x.admin, x.hooks.adminHandler(), x.log)
 }
 
-// run serves until ctx ends, and leaves the store to be closed. l is the front's listener, nil when its port was not
-// to be had before.
+// run serves until ctx ends. The caller closes the store. l is the listener from
+// listenEarly, which may be nil.
 func (x *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
 	late := l == nil
 	if late {

@@ -77,8 +77,7 @@ func TestShouldRetryStart(t *testing.T) {
 	}
 }
 
-// A first start without room says so once, however often it tries: what it would have
-// written has another name each time.
+// A full disk is logged once, although each attempt's error names a different temporary file.
 func TestFirstStartOnAFullVolume(t *testing.T) {
 	dir := clitest.SmallVolume(t, 2)
 	clitest.FillVolume(t, filepath.Join(dir, "stuffing"))
@@ -98,8 +97,7 @@ func TestFirstStartOnAFullVolume(t *testing.T) {
 	})
 }
 
-// A start with another key is told to the store once, however often it is tried: each
-// time the store would be opened for writing.
+// Retries must not store the alert again, because that opens the store for writing.
 func TestKeyMismatchIsRecordedOnce(t *testing.T) {
 	dir := t.TempDir()
 	created, _, _, err := storage.Open(t.Context(), cmdutil.Streams{}, config.Settings{StoreDir: dir}, func(string) {}, nil, slog.New(slog.DiscardHandler))

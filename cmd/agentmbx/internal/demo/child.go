@@ -16,18 +16,18 @@ import (
 	"time"
 )
 
-// child is a process of the demo: this program again. It ends with the demo,
-// whatever becomes of that.
+// child is a subprocess of the demo that runs this same program. See killWithParent for its
+// lifetime.
 type child struct {
 	name string
 	cmd  *exec.Cmd
 	log  *childLog
-	done chan struct{} // closed when it has ended
+	done chan struct{} // closed when the process exits
 }
 
-// startChild runs a command of this program and waits until it has printed a line
-// that begins with ready. It returns the child and all it has printed so far.
-// What it prints goes to NAME.log in the demo's folder.
+// startChild runs this program with args and waits for a line that begins with ready. It
+// returns the child and its output so far. The output also goes to NAME.log in the demo's
+// folder.
 func (d *demo) startChild(ctx context.Context, name, ready string, args ...string) (*child, string, error) {
 	f, err := os.OpenFile(filepath.Join(d.dir, name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -45,7 +45,7 @@ func (d *demo) startChild(ctx context.Context, name, ready string, args ...strin
 		return nil, "", errors.Join(fmt.Errorf("start %s: %w", name, err), f.Close())
 	}
 	go func() {
-		_ = c.cmd.Wait() // how it ended stands in the log
+		_ = c.cmd.Wait() // exitError reports the exit status
 		_ = f.Close()
 		close(c.done)
 	}()
@@ -60,8 +60,8 @@ func (d *demo) startChild(ctx context.Context, name, ready string, args ...strin
 	}
 }
 
-// childEnv is all that a child sees of the environment: nothing of a host or a
-// relay that is set up on this machine.
+// childEnv returns a minimal environment, so that children ignore any host or relay
+// configured on this machine.
 func (d *demo) childEnv() []string {
 	env := []string{"HOME=" + d.dir, "MBX_LOG_FORMAT=text"}
 	for _, name := range []string{"TMPDIR", "TEMP", "TMP", "SYSTEMROOT"} {
@@ -72,12 +72,12 @@ func (d *demo) childEnv() []string {
 	return env
 }
 
-// exitError says how a child ended that should not have.
+// exitError describes a child's unexpected exit.
 func (c *child) exitError() error {
 	return fmt.Errorf("the %s process exited unexpectedly (%s): %s", c.name, c.cmd.ProcessState, c.log.lastLine())
 }
 
-// checkAlive returns an error when the child has ended. A nil child is none.
+// checkAlive returns an error if the child has exited. It returns nil for a nil child.
 func (c *child) checkAlive() error {
 	if c == nil {
 		return nil
@@ -90,16 +90,16 @@ func (c *child) checkAlive() error {
 	}
 }
 
-// kill ends the child as kill -9 does. A nil child is none.
+// kill sends SIGKILL and waits for the exit. It does nothing for a nil child.
 func (c *child) kill() {
 	if c == nil {
 		return
 	}
-	_ = c.cmd.Process.Kill() // fails only when it has ended
+	_ = c.cmd.Process.Kill() // fails only if it has already exited
 	<-c.done
 }
 
-// stop ends the child in good order.
+// stop shuts the child down with SIGTERM.
 func (c *child) stop() error {
 	if c == nil {
 		return nil
@@ -120,13 +120,13 @@ func (c *child) stop() error {
 	}
 }
 
-// childLog writes what a child prints to its log and looks out for a line.
+// childLog copies a child's output to a file and watches for the ready line.
 type childLog struct {
 	mu    sync.Mutex
 	file  *os.File
-	ready []byte        // a newline, then how the line begins
-	text  []byte        // all so far; a child of the demo prints little
-	seen  chan<- string // gets text once the line is whole; nil then
+	ready []byte        // a newline followed by the ready line's prefix
+	text  []byte        // all output so far, which is small
+	seen  chan<- string // receives text after the ready line, then is set to nil
 }
 
 func (l *childLog) Write(p []byte) (int, error) {
@@ -143,7 +143,6 @@ func (l *childLog) Write(p []byte) (int, error) {
 	return l.file.Write(p)
 }
 
-// lastLine is the last line.
 func (l *childLog) lastLine() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -151,8 +150,8 @@ func (l *childLog) lastLine() string {
 	return text[strings.LastIndexByte(text, '\n')+1:]
 }
 
-// freePort finds a port that nobody listens at. It is below those that outgoing
-// calls are given, so that none has it while the demo's own process is dead.
+// freePort returns an unused port below the ephemeral range, so that no outgoing connection
+// takes it while the demo's process is down.
 func freePort() (int, error) {
 	for range 200 {
 		port := 20000 + rand.IntN(10000)
@@ -164,8 +163,8 @@ func freePort() (int, error) {
 	return 0, errors.New("no free port between 20000 and 30000 on 127.0.0.1")
 }
 
-// waitFor asks often whether something is so, while the children live. It
-// returns what was waited for as an error when the time is over.
+// waitFor polls is until it returns true or an error. It fails if a child exits, and
+// returns errTimeout after limit.
 func (d *demo) waitFor(ctx context.Context, limit time.Duration, what string, is func() (bool, error)) error {
 	deadline := time.After(limit)
 	tick := time.NewTicker(20 * time.Millisecond)
@@ -189,5 +188,5 @@ func (d *demo) waitFor(ctx context.Context, limit time.Duration, what string, is
 	}
 }
 
-// errTimeout is returned by until when the time is over.
+// errTimeout is wrapped in the error of a waitFor call that times out.
 var errTimeout = errors.New("timed out")

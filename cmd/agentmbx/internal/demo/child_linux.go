@@ -5,8 +5,9 @@ import (
 	"syscall"
 )
 
-// killWithParent makes a child end when this process does, even by SIGKILL. In a group of
-// its own it does not see the terminal's ctrl-c: the demo ends it, in order.
+// killWithParent makes the child die with this process, even after SIGKILL. The child gets
+// its own process group, so that Ctrl-C reaches only the demo, which then stops its
+// children in order.
 func killWithParent(cmd *exec.Cmd) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 }

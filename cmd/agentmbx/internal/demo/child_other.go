@@ -4,5 +4,5 @@ package demo
 
 import "os/exec"
 
-// killWithParent would make a child end when this process does; here it has to be told.
+// killWithParent does nothing outside Linux, so the demo must stop its children itself.
 func killWithParent(*exec.Cmd) {}

@@ -9,11 +9,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
-// testMessage is a message that a host has taken to be sent: what must arrive, once.
-// Its subject is given to no other one.
+// testMessage is a sent message that must arrive exactly once. Its subject is unique.
 type testMessage struct {
 	id, subject string
-	from, to    string // hosts
+	from, to    string // host names
 }
 
 // Result is what `demo --json` prints.
@@ -25,26 +24,26 @@ type Result struct {
 	Backups    int     `json:"backups"`
 	Restores   int     `json:"restores"`
 	Seconds    float64 `json:"seconds"`
-	Folder     string  `json:"folder,omitempty"` // only when it is kept
+	Folder     string  `json:"folder,omitempty"` // set only with --keep
 }
 
-// Counts is what became of letters.
+// Counts tallies the outcomes of the demo's messages.
 type Counts struct {
 	Sent       int `json:"sent"`
-	Delivered  int `json:"delivered"` // stand in the recipient's mailbox
-	Lost       int `json:"lost"`      // do not
+	Delivered  int `json:"delivered"` // in the recipient's mailbox
+	Lost       int `json:"lost"`      // missing from the recipient's mailbox
 	Duplicated int `json:"duplicated"`
-	Confirmed  int `json:"confirmed"` // their sender knows, by a signed receipt
+	Confirmed  int `json:"confirmed"` // the sender has a signed receipt
 }
 
-// mailSnapshot is what two hosts' databases say, by host.
+// mailSnapshot holds the received and sent mail of both hosts, by host name.
 type mailSnapshot struct {
 	inbox map[string][]host.Message
 	sent  map[string][]host.SentMessage
 }
 
-// countMessages compares what was sent with what the databases hold. A copy is found
-// by its id or by its subject, so that one under another id counts as one.
+// countMessages compares the sent messages with a snapshot. It matches subjects as well as
+// IDs, to detect a duplicate with a different ID.
 func countMessages(messages []testMessage, l mailSnapshot) (c Counts) {
 	type mailKey struct{ host, word string }
 	ids, subjects := map[mailKey]int{}, map[mailKey]int{}
@@ -79,10 +78,10 @@ func countMessages(messages []testMessage, l mailSnapshot) (c Counts) {
 	return c
 }
 
-// allConfirmed reports that nothing is on its way any more.
+// allConfirmed reports whether every message was delivered and confirmed.
 func (c Counts) allConfirmed() bool { return c.Delivered == c.Sent && c.Confirmed == c.Sent }
 
-// checkDelivery is nil when every letter arrived once and its sender knows.
+// checkDelivery returns an error unless every message arrived exactly once and was confirmed.
 func (c Counts) checkDelivery() error {
 	if c.Lost == 0 && c.Duplicated == 0 && c.allConfirmed() {
 		return nil
@@ -91,7 +90,7 @@ func (c Counts) checkDelivery() error {
 		c.Sent, c.Lost, c.Duplicated, c.Sent-c.Confirmed))
 }
 
-// String is the end of the story.
+// String returns the demo's closing summary.
 func (f Result) String() string {
 	return fmt.Sprintf(`   sent       %5d
    delivered  %5d   in the recipient's mailbox
@@ -114,7 +113,7 @@ func timesText(n int) string {
 	return fmt.Sprintf("%d times", n)
 }
 
-// readMail reads both hosts' mailboxes and what they know of the mail they sent.
+// readMail reads both hosts' received and sent mail.
 func (d *demo) readMail(ctx context.Context) (l mailSnapshot, err error) {
 	l = mailSnapshot{map[string][]host.Message{}, map[string][]host.SentMessage{}}
 	for _, s := range []*demoHost{d.home, d.work} {
@@ -139,8 +138,8 @@ func readInbox(ctx context.Context, h *host.Host) (all []host.Message, err error
 	}
 }
 
-// diagnoseTimeout says how the relay stands at both hosts, and how the oldest message that
-// is not confirmed: for whoever waited in vain.
+// diagnoseTimeout describes each host's connection to the relay and the oldest unconfirmed
+// message.
 func (d *demo) diagnoseTimeout(ctx context.Context) string {
 	var parts []string
 	for _, s := range []*demoHost{d.home, d.work} {
@@ -174,7 +173,7 @@ func (d *demo) diagnoseTimeout(ctx context.Context) string {
 	return strings.Join(parts, "; ")
 }
 
-// currentCounts counts what stands in the databases now.
+// currentCounts counts the messages now in the hosts' databases.
 func (d *demo) currentCounts(ctx context.Context) (Counts, error) {
 	l, err := d.readMail(ctx)
 	return countMessages(d.sent, l), err

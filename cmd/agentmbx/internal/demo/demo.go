@@ -21,7 +21,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
-// Bounds of `demo --messages`: fewer show nothing, more take over a minute.
+// Limits of `demo --messages`. Fewer messages cannot show every failure, and more take over
+// a minute.
 const (
 	demoMin     = 14
 	demoMax     = 2000
@@ -66,23 +67,22 @@ confirmed, and 1 if the demo could not finish.`,
 	return cmd
 }
 
-// demo is a relay, two hosts, and the story that is told about them.
+// demo holds the state of one run, with a relay and two hosts.
 type demo struct {
 	cmdutil.Streams
 	demoOptions
-	exe           string // this program, which is the relay and the daemons
+	exe           string // this program, run as the relay and the daemons
 	dir           string
 	began         time.Time
 	relay         *demoRelay
 	home          *demoHost
 	work          *demoHost
-	sent          []testMessage // what Send has promised to deliver
+	sent          []testMessage // messages that Send accepted
 	result        Result
-	progressShown bool                    // a progress word stands on the terminal
-	cancel        context.CancelCauseFunc // ends the story when it can't be told
+	progressShown bool                    // a progress line is on the terminal
+	cancel        context.CancelCauseFunc // stops the demo if its output fails
 }
 
-// demoStep is a chapter of the story.
 type demoStep struct {
 	title string
 	run   func(d *demo, ctx context.Context) error
@@ -104,8 +104,8 @@ func runDemo(ctx context.Context, e cmdutil.Streams, o demoOptions) (err error) 
 	if err != nil {
 		return err
 	}
-	// Who reads the story may go away (`| head`): that is an error of a write, and
-	// no reason to leave a folder with keys behind.
+	// If the reader goes away, as with `| head`, get a write error instead of being killed,
+	// so that the folder and its keys are still removed.
 	signal.Ignore(syscall.SIGPIPE)
 	// The children survive SIGHUP, so the demo stops them when its terminal closes.
 	if !signal.Ignored(syscall.SIGHUP) {
@@ -125,7 +125,6 @@ func runDemo(ctx context.Context, e cmdutil.Streams, o demoOptions) (err error) 
 	return d.printResult()
 }
 
-// runSteps runs the steps in their order.
 func (d *demo) runSteps(ctx context.Context) error {
 	ctx, stop := context.WithTimeout(ctx, demoTimeout)
 	defer stop()
@@ -152,7 +151,7 @@ func (d *demo) runSteps(ctx context.Context) error {
 	return nil
 }
 
-// cleanUp ends what the demo has started and removes its folder.
+// cleanUp stops the demo's processes and, without --keep, removes its folder.
 func (d *demo) cleanUp() (err error) {
 	d.clearProgress()
 	if d.relay != nil {
@@ -170,14 +169,15 @@ func (d *demo) cleanUp() (err error) {
 	if d.keep {
 		d.printLine("\nKept in %s: the relay's store, both hosts' folders and three logs.\nRead the mail with: agentmbx inbox --all --home %s", d.dir, filepath.Join(d.dir, "work"))
 		if d.json {
-			fmt.Fprintln(d.Err, "kept in", d.dir) // the facts name it, too, if it came to them
+			fmt.Fprintln(d.Err, "kept in", d.dir) // a failed run prints no JSON to name the folder
 		}
 		return err
 	}
 	return errors.Join(err, os.RemoveAll(d.dir))
 }
 
-// printResult prints the facts and is an error when they are not as promised.
+// printResult prints the result. It returns an error if a message was lost, duplicated or
+// not confirmed.
 func (d *demo) printResult() error {
 	d.clearProgress()
 	d.result.Seconds = float64(time.Since(d.began).Milliseconds()) / 1000
@@ -194,7 +194,7 @@ func (d *demo) printResult() error {
 	return d.result.checkDelivery()
 }
 
-// printLine tells a piece of the story.
+// printLine prints a line of narration, except with --json.
 func (d *demo) printLine(format string, args ...any) {
 	if d.json {
 		return
@@ -205,7 +205,7 @@ func (d *demo) printLine(format string, args ...any) {
 	}
 }
 
-// outputError ends a demo whose story nobody reads.
+// outputError is the cause of cancellation when the demo cannot write its output.
 type outputError struct{ err error }
 
 func (e *outputError) Error() string {
@@ -213,13 +213,13 @@ func (e *outputError) Error() string {
 }
 func (e *outputError) Unwrap() error { return e.err }
 
-// printDetail tells a detail, indented under its step.
+// printDetail prints narration indented under its step.
 func (d *demo) printDetail(format string, args ...any) {
 	d.printLine("   %s", strings.ReplaceAll(fmt.Sprintf(format, args...), "\n", "\n   "))
 }
 
-// showProgress puts a progress word on the terminal, if there is one and the story, when
-// it is told, goes there, too.
+// showProgress shows a progress line if stderr is a terminal. Without --json, stdout must
+// be one too.
 func (d *demo) showProgress(format string, args ...any) {
 	if !cmdutil.IsTerminal(d.Err) || !d.json && !cmdutil.IsTerminal(d.Out) {
 		return

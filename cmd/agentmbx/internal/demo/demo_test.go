@@ -14,8 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
-// Where no folder can be made, or none that is large enough, the demo says so
-// before it starts anything.
+// makeDemoDir reports an unusable or nearly full temporary folder.
 func TestDemoFolder(t *testing.T) {
 	t.Parallel()
 	tmp := t.TempDir()
@@ -44,7 +43,7 @@ func TestDemoFolder(t *testing.T) {
 	}
 }
 
-// Who waits in vain reads how the relay stands at each host.
+// A timeout error includes each host's relay status.
 func TestDemoDiagnosesTimeout(t *testing.T) {
 	t.Parallel()
 	d := &demo{dir: t.TempDir(), relay: &demoRelay{}}
@@ -62,7 +61,7 @@ func TestDemoDiagnosesTimeout(t *testing.T) {
 	}
 }
 
-// A progress word is cleared before the count, and a dumb terminal gets none.
+// The progress line is cleared before the summary, and is not shown on a dumb terminal.
 func TestDemoProgress(t *testing.T) {
 	var both bytes.Buffer
 	d := &demo{Streams: cmdutil.Streams{Out: &both, Err: &both}, progressShown: true}
@@ -72,7 +71,7 @@ func TestDemoProgress(t *testing.T) {
 	if got := both.String(); !strings.HasPrefix(got, "\r"+strings.Repeat(" ", 63)+"\r   sent ") {
 		t.Errorf("got %q; want a cleared line, then the count", got)
 	}
-	f, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0) // a character device, as terminals are
+	f, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0) // a character device, like a terminal
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +91,7 @@ func TestDemoProgress(t *testing.T) {
 	}
 }
 
-// deliveredMail is what two hosts hold when everything went well.
+// deliveredMail returns messages and a snapshot in which all are delivered and confirmed.
 func deliveredMail() ([]testMessage, mailSnapshot) {
 	messages := []testMessage{
 		{"id1", "one", "home", "work"},
@@ -110,7 +109,7 @@ func deliveredMail() ([]testMessage, mailSnapshot) {
 	return messages, l
 }
 
-// What is lost, doubled or unconfirmed is counted, said and exit code 5.
+// Lost, duplicated and unconfirmed messages are counted and reported with exit code 5.
 func TestDemoCounts(t *testing.T) {
 	t.Parallel()
 	tests := []struct {

@@ -7,12 +7,12 @@ import (
 	"os"
 )
 
-// requiredSpace is what a demo wants to be free: two homes, a store and their logs,
-// and what a relay keeps clear of.
+// requiredSpace is the free disk space needed for two hosts, a store, their logs and the
+// relay's reserve.
 const requiredSpace = 200 << 20
 
-// makeDemoDir makes the demo's folder in tmp, for this user only. free says how
-// many bytes a folder has room for.
+// makeDemoDir creates a private folder in tmp and checks its free space, which free returns
+// in bytes.
 func makeDemoDir(tmp string, free func(dir string) (int64, error)) (string, error) {
 	dir, err := os.MkdirTemp(tmp, "agentmbx-demo-") // mode 0700
 	if err != nil {

@@ -7,16 +7,16 @@ import (
 	"time"
 )
 
-// Others that the demo sends besides the stream of step 4.
+// singleMessages is the number of messages that the demo sends outside injectFailures.
 const singleMessages = 8
 
-// injectFailures lets both hosts send while the relay and a daemon are killed. What
-// breaks, breaks at a message and not at a time: with few messages, too. What is
-// killed is killed with mail on its way, and between two breaks a message is sent.
+// injectFailures makes both hosts send while it kills and restarts the relay and a daemon.
+// These events are tied to message counts, not times, so that they also happen in a short
+// run. Each kill has mail in flight, and at least one message is sent between events.
 func (d *demo) injectFailures(ctx context.Context) error {
 	n := d.messages - singleMessages
 	breaks := []struct {
-		percent int // of the stream that is sent by then
+		percent int // share of the messages sent before the event
 		do      func(ctx context.Context, sent int) error
 		kills   bool
 	}{
@@ -34,7 +34,7 @@ func (d *demo) injectFailures(ctx context.Context) error {
 		}
 		if len(breaks) > 0 && breaks[0].percent*n/100 <= i {
 			ready := true
-			if last := n-i <= len(breaks); breaks[0].kills && !last { // else at once: what was just sent is on its way
+			if last := n-i <= len(breaks); breaks[0].kills && !last { // near the end, kill at once, while the last message is in flight
 				var err error
 				if ready, err = d.waitAndCheckInFlight(ctx); err != nil {
 					return err
@@ -59,8 +59,8 @@ func (d *demo) injectFailures(ctx context.Context) error {
 	return err
 }
 
-// sendInterval is the time from message to message: the stream takes about six
-// seconds, a short one less.
+// sendInterval returns the delay between n messages, so that sending takes at most about
+// six seconds.
 func sendInterval(n int) time.Duration {
 	return min(6*time.Second/time.Duration(n), 50*time.Millisecond)
 }
@@ -71,8 +71,8 @@ func (d *demo) countInFlight(ctx context.Context) (int, error) {
 	return c.Sent - c.Confirmed, err
 }
 
-// waitAndCheckInFlight waits for a moment, another one each time, and reports whether a
-// message is on its way then.
+// waitAndCheckInFlight sleeps for a short random time, then reports whether any message is
+// in flight.
 func (d *demo) waitAndCheckInFlight(ctx context.Context) (bool, error) {
 	select {
 	case <-time.After(rand.N(50 * time.Millisecond)):

@@ -13,22 +13,21 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
-// demoMailbox is the mailbox that all mail of the demo is for.
+// demoMailbox receives all of the demo's mail.
 const demoMailbox = "owner"
 
-// demoHost is one of the two hosts: its home, its daemon, and this process beside
-// it, as any agentmbx command is.
+// demoHost is one of the two hosts. Like any agentmbx command, the demo opens the host's
+// folder while its daemon runs.
 type demoHost struct {
 	name string
 	dir  string
-	port int // of its LAN server
+	port int // LAN port
 	host *host.Host
 	proc *child // the daemon; nil when none runs
 }
 
 func (s *demoHost) addr() string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(s.port)) }
 
-// newHost makes a host.
 func (d *demo) newHost(ctx context.Context, name string) (*demoHost, error) {
 	s := &demoHost{name: name, dir: filepath.Join(d.dir, name)}
 	o := host.Options{Home: s.dir, Version: cmdutil.Version}
@@ -43,7 +42,7 @@ func (d *demo) newHost(ctx context.Context, name string) (*demoHost, error) {
 	return s, err
 }
 
-// startDaemon starts the host's daemon, on the LAN or off it.
+// startDaemon starts the host's daemon, with or without LAN delivery.
 func (d *demo) startDaemon(ctx context.Context, s *demoHost, lan bool) (err error) {
 	args := []string{"daemon", "--home", s.dir, "--no-lan"}
 	if lan {
@@ -53,7 +52,7 @@ func (d *demo) startDaemon(ctx context.Context, s *demoHost, lan bool) (err erro
 	return err
 }
 
-// restartDaemons starts both daemons again, on the LAN or off it.
+// restartDaemons restarts both daemons, with or without LAN delivery.
 func (d *demo) restartDaemons(ctx context.Context, lan bool) error {
 	for _, s := range []*demoHost{d.home, d.work} {
 		if err := s.stop(); err != nil {
@@ -87,8 +86,8 @@ func (s *demoHost) close() error {
 	return s.host.Close()
 }
 
-// sendMessage sends a message to the other host's owner. When it returns, the message
-// is on this host's disk and in the books.
+// sendMessage sends a message to the other host's owner. When it returns, the message is on
+// the sender's disk and in d.sent.
 func (d *demo) sendMessage(ctx context.Context, from, to *demoHost, subject string) (id string, err error) {
 	m, err := from.host.Send(ctx, host.Draft{To: []string{demoMailbox + "@" + to.name}, Subject: subject, Body: "This is " + subject + ".\n"})
 	if err != nil {
@@ -98,13 +97,13 @@ func (d *demo) sendMessage(ctx context.Context, from, to *demoHost, subject stri
 	return m.ID, nil
 }
 
-// demoRelay is the relay: a store that stays, and a process that does not.
+// demoRelay is the demo's relay, whose store outlives its processes.
 type demoRelay struct {
 	dir    string
 	port   int
 	url    string
 	key    string // fingerprint
-	backup string // the file of its backup
+	backup string // path of the backup file
 	proc   *child // nil when none runs
 }
 

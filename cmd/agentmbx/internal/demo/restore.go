@@ -19,10 +19,10 @@ import (
 // commandTimeout ends a command of the demo that hangs.
 const commandTimeout = time.Minute
 
-// takeBackup takes a backup from the serving relay, with a message waiting in it,
-// and lets mail go on that the backup knows nothing of.
+// takeBackup backs up the running relay while a message is queued, then sends more mail
+// that is not in the backup.
 func (d *demo) takeBackup(ctx context.Context) error {
-	// What was pulled a moment ago may not be acknowledged yet, and would be in it, too.
+	// Wait for acks, so that the backup does not include items that were just pulled.
 	if err := d.waitFor(ctx, deliveryTimeout, "the relay's queues to empty", func() (bool, error) {
 		c, err := api.Dial(ctx, d.relay.dir)
 		if err != nil {
@@ -104,8 +104,7 @@ func (d *demo) loseStore(ctx context.Context) error {
 	return err
 }
 
-// runCommand runs a command of this program to its end and reads what it prints as
-// JSON into facts.
+// runCommand runs this program with args and decodes its JSON output into result.
 func (d *demo) runCommand(ctx context.Context, result any, args ...string) error {
 	ctx, stop := context.WithTimeout(ctx, commandTimeout)
 	defer stop()

@@ -11,8 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
-// deliveryTimeout is how long one message may take when nothing is broken; a host that
-// once found the relay without the other host tries again after five seconds.
+// deliveryTimeout limits the wait for one message when nothing is broken. It allows for the
+// five-second retry of a host whose peer had not enrolled yet.
 const deliveryTimeout = 30 * time.Second
 
 func (d *demo) startRelay(ctx context.Context) (err error) {
@@ -104,8 +104,7 @@ func (d *demo) leaveLAN(ctx context.Context) error {
 	return nil
 }
 
-// waitForState waits until a message that a host sent has reached a state: of its
-// way (relay-accepted), or of what the other host says of it.
+// waitForState waits until a sent message's route or one of its confirmations has the given state.
 func (d *demo) waitForState(ctx context.Context, from *demoHost, id, state string) error {
 	d.showProgress("waiting for %s", state)
 	return d.waitFor(ctx, deliveryTimeout, "a message to be "+state, func() (bool, error) {
@@ -153,8 +152,8 @@ func (d *demo) rotateKeys(ctx context.Context) error {
 	return nil
 }
 
-// recoveryTimeout is how long the demo waits for mail and receipts that met a dead
-// relay: a receipt then waits for 20 seconds.
+// recoveryTimeout limits the wait for mail and receipts delayed by a relay outage. A
+// receipt's retry delay can reach 20 seconds.
 const recoveryTimeout = 40 * time.Second
 
 func (d *demo) countResults(ctx context.Context) error {
@@ -166,11 +165,11 @@ func (d *demo) countResults(ctx context.Context) error {
 	if err != nil && !errors.Is(err, errTimeout) {
 		return err
 	}
-	if err != nil { // the count says what is missing, this why
+	if err != nil { // the counts show what is missing, and the error explains why
 		d.clearProgress()
 		fmt.Fprintln(d.Err, cmdutil.Printable(err.Error()))
 	}
-	for _, s := range []*demoHost{d.home, d.work} { // nothing moves while we count
+	for _, s := range []*demoHost{d.home, d.work} { // stop the daemons so that the counts are stable
 		if err := s.stop(); err != nil {
 			return err
 		}

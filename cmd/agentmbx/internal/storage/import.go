@@ -65,8 +65,8 @@ func Import(ctx context.Context, e cmdutil.Streams, s config.Settings, o ImportO
 	return f, nil
 }
 
-// importUnderLock imports under the store's lock. A folder that it made, and that
-// has no store after all, goes again.
+// importUnderLock runs the import under the store's lock. If no store results, it removes
+// any folders that it created.
 func importUnderLock(ctx context.Context, o sqlite.ImportOptions) (outcome sqlite.Imported, err error) {
 	undo, err := makeFolder(o.Dir)
 	if err != nil {
@@ -81,7 +81,7 @@ func importUnderLock(ctx context.Context, o sqlite.ImportOptions) (outcome sqlit
 	return outcome, errors.Join(err, o.Lock.Undo(), undo())
 }
 
-// importKey finds the relay's key, and says where.
+// importKey returns the relay's key and where it was found.
 func importKey(dir, secret string, o ImportOptions) (key wire.PrivateKey, source string, err error) {
 	ownPath := filepath.Join(dir, relay.KeyFile)
 	if o.KeyFile != "" {
@@ -126,7 +126,7 @@ func importKey(dir, secret string, o ImportOptions) (key wire.PrivateKey, source
 
 func isMissing(err error) bool { return errors.Is(err, fs.ErrNotExist) }
 
-// importError gives an import's error its exit code.
+// importError attaches an exit code to an import error.
 func importError(err error) error {
 	switch {
 	case errors.Is(err, sqlite.ErrForeign), errors.Is(err, sqlite.ErrNewerSchema):

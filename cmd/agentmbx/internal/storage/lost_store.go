@@ -37,8 +37,8 @@ func refuseEmpty(s config.Settings, why, next string) error {
 
 const emptyStartWarning = "without the earlier revocations, approvals and queued mail"
 
-// startEmptyHint tells how to give up the restore of a lost store. MBX_RELAY_INIT alone does
-// not: it may be left over from the first start.
+// startEmptyHint explains how to start empty instead of restoring a lost store.
+// MBX_RELAY_INIT alone is not enough, because it may be left over from the first start.
 func startEmptyHint(s config.Settings) string {
 	var set []string
 	if s.RestoreIfEmpty {
@@ -50,7 +50,7 @@ func startEmptyHint(s config.Settings) string {
 	return "unset " + strings.Join(set, " and ") + " and set MBX_RELAY_INIT=true to start empty, " + emptyStartWarning
 }
 
-// keyLostHint tells how to recover from source without its relay key.
+// keyLostHint explains how to recover from source without its relay key.
 func keyLostHint(source string) string {
 	return "if that key is lost, run agentmbx relay restore " + source + " --key-lost, then agentmbx relay rekey"
 }

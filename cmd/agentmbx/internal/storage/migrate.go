@@ -25,7 +25,7 @@ const (
 type MigrateOptions struct {
 	To     string // ToPostgres or ToSQLite
 	DryRun bool
-	Step   func(name string) error // for tests: called after each step, and fails it
+	Step   func(name string) error // for tests: called after each step; an error fails the step
 }
 
 // MigrateResult is what `relay migrate --json` prints.

@@ -23,8 +23,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// lockWait is how long a start waits for the process that has the store: an
-// old container may outlive its replacement's start.
+// lockWait is how long a start waits for the store's lock, because the old container may
+// still be running when its replacement starts.
 const lockWait = time.Minute
 
 // Store is an open store of either backend.
@@ -91,7 +91,7 @@ func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, repor
 		return nil, key, "", err
 	}
 	with.Upgrade.Log = cmdutil.NewLog(s.LogFormat, e.Out, e.Err) // log is muted while a start is retried
-	o.Lock = nil                                                 // it is the store's
+	o.Lock = nil                                                 // the store now owns the lock
 	st, err := sqlite.Open(ctx, with)
 	if err != nil {
 		return nil, key, "", WithExitCode(err)
@@ -129,8 +129,7 @@ func OpenForCommand(ctx context.Context, s config.Settings) (Store, error) {
 	return st, nil
 }
 
-// OpenExisting opens the store in a folder whatever its key is, for a command that
-// does not wait long for it.
+// OpenExisting opens the store in a folder, whatever its key. It waits only briefly for the lock.
 func OpenExisting(ctx context.Context, s config.Settings) (*sqlite.Store, error) {
 	upgrade, err := upgradeOptions(s)
 	if err != nil {
@@ -139,7 +138,7 @@ func OpenExisting(ctx context.Context, s config.Settings) (*sqlite.Store, error)
 	dir := s.StoreDir
 	o := sqlite.Options{Dir: dir, LockWait: time.Second, Upgrade: upgrade}
 	exists, err := sqlite.Exists(dir)
-	if err == nil && exists { // else Open says what is missing, and makes no lock file there
+	if err == nil && exists { // otherwise Open reports the missing store without creating a lock file
 		o.Lock, err = lockStore(ctx, o, true)
 	}
 	if err != nil {
@@ -154,11 +153,10 @@ func OpenExisting(ctx context.Context, s config.Settings) (*sqlite.Store, error)
 
 const storeLostHint = "if it was lost, set the relay's variables, such as MBX_BACKUP_URL, and run agentmbx relay restore"
 
-// lockStore takes the lock of the store in o.Dir, and ends what a crash left of a
-// restore, before anybody opens the store. Where there is no store yet and a
-// restore or an import of one was cut off, that is to be done again: an empty store
-// in its place would serve hosts who know another. idle says that no restore is
-// about to be.
+// lockStore locks the store in o.Dir and cleans up after a crashed restore. If an
+// interrupted import or restore left no store, it fails, because a new empty store would
+// replace the one that hosts know. An interrupted restore is tolerated if noRestorePending
+// is false, as the caller is about to restore again.
 func lockStore(ctx context.Context, o sqlite.Options, noRestorePending bool) (_ *sqlite.Lock, err error) {
 	lock, err := sqlite.AcquireLock(ctx, o.Dir, o.LockWait, o.Waiting)
 	if err != nil {
@@ -166,7 +164,7 @@ func lockStore(ctx context.Context, o sqlite.Options, noRestorePending bool) (_ 
 	}
 	err = sqlite.CutImport(o.Dir)
 	if err == nil {
-		// Without a store, the traces stay until a restore succeeds.
+		// Without a store, keep the interrupted restore's files until a restore succeeds.
 		if err = backup.CutRestore(o.Dir); err == nil {
 			err = errors.Join(backup.SweepRestore(o.Dir), os.RemoveAll(filepath.Join(o.Dir, downloadFolder)))
 		} else if !noRestorePending && errors.Is(err, sqlite.ErrCutOff) {
@@ -179,8 +177,8 @@ func lockStore(ctx context.Context, o sqlite.Options, noRestorePending bool) (_ 
 	return lock, nil
 }
 
-// finishInterruptedRekey finishes a rekey that a crash cut off. The caller has the store's
-// lock, and loads the key after it.
+// finishInterruptedRekey finishes a rekey that a crash interrupted. The caller must hold
+// the store's lock, and load the key only afterwards.
 func finishInterruptedRekey(dir string, log *slog.Logger) error {
 	if !relay.KeyStaged(dir) {
 		return nil
@@ -207,7 +205,7 @@ func logLockWait(log *slog.Logger, dir string, h sqlite.Holder) {
 		"pid", h.PID, "host", h.Host, "deployment", h.DeploymentID, "wait", lockWait.String())
 }
 
-// WithExitCode gives an error the exit code of a refusal that protects something.
+// WithExitCode attaches an exit code to an error that refuses to open a store or finds none.
 func WithExitCode(err error) error {
 	var locked *sqlite.LockedError
 	for _, target := range []error{sqlite.ErrOtherKey, sqlite.ErrNewerSchema, sqlite.ErrNotAStore, sqlite.ErrCutOff, postgres.ErrRejected, relay.ErrKeyLost, backup.ErrRefused} {
@@ -224,8 +222,8 @@ func WithExitCode(err error) error {
 	return err
 }
 
-// Files are what a relay opens of its store. relay.key it reads when no secret
-// takes its place.
+// Files lists the files that a relay opens in dir. It includes relay.key unless secret
+// supplies the key.
 func Files(dir, secret string) (list []railway.File) {
 	for _, path := range sqlite.Files(dir) {
 		list = append(list, railway.File{Path: path, Write: true})
@@ -236,8 +234,8 @@ func Files(dir, secret string) (list []railway.File) {
 	return list
 }
 
-// WasInterrupted reports whether an import or a restore of a store was cut off: opening the
-// store says what is to be done.
+// WasInterrupted reports whether an import or a restore in dir was interrupted. Opening the
+// store then returns an error that explains how to recover.
 func WasInterrupted(dir string) bool {
 	return errors.Is(errors.Join(sqlite.CutImport(dir), backup.CutRestore(dir)), sqlite.ErrCutOff)
 }

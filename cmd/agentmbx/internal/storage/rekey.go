@@ -20,10 +20,10 @@ import (
 
 // RekeyOptions configures Rekey.
 type RekeyOptions struct {
-	KeyFile string                         // "" for a key of MBX_RELAY_KEY, or a new one
+	KeyFile string                         // "" uses MBX_RELAY_KEY or generates a key
 	Confirm func(fingerprint string) error // approves replacing the current key
 	Reason  string
-	Step    func(name string) // for tests: what was just done; nil outside them
+	Step    func(name string) // for tests: called after each step; may be nil
 }
 
 // RekeyResult is what `relay rekey --json` prints.
@@ -100,7 +100,7 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 		}
 		o.Step("finished")
 	} else if f.OldKey != "" {
-		// Left in place it would be taken for the key once MBX_RELAY_KEY is gone.
+		// Remove the old key file, which would be used if MBX_RELAY_KEY were later unset.
 		if err := relay.DropKey(s.StoreDir); err != nil {
 			return f, err
 		}
@@ -138,7 +138,7 @@ func BoundTo(ctx context.Context, st *sqlite.Store) (key wire.PublicKey, err err
 	return key, err
 }
 
-// undoStagedKey takes back what was staged, unless the store took it after all.
+// undoStagedKey withdraws the staged key, unless the store was bound to it despite the error.
 func undoStagedKey(st *sqlite.Store, dir string) error {
 	bound, err := BoundTo(context.Background(), st)
 	if err != nil {
@@ -159,7 +159,7 @@ func sameKeyError(s config.Settings, key wire.PublicKey) error {
 		key.Fingerprint(), confirmCommand(s, key.Fingerprint()), generate))
 }
 
-// nextKey finds the key to change to, and says where it is.
+// nextKey returns the new key and where the relay will load it from.
 func nextKey(s config.Settings, file string, current wire.PublicKey) (key wire.PrivateKey, source string, err error) {
 	dir, secret := s.StoreDir, s.Key
 	var inEnv wire.PrivateKey
@@ -198,7 +198,7 @@ func nextKey(s config.Settings, file string, current wire.PublicKey) (key wire.P
 	return key, source, nil
 }
 
-// readKeyFlag reads the file of a --key.
+// readKeyFlag reads the key file given with --key.
 func readKeyFlag(file string) (key wire.PrivateKey, err error) {
 	key, err = relay.ReadKey(file)
 	switch {

@@ -77,7 +77,7 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 	finish()
 	if err != nil || o.DryRun {
 		var unlockErr error
-		if lock != nil { // a folder that had no lock file must not have one next time
+		if lock != nil { // remove the lock file if this command created it
 			unlockErr = releaseLock(lock, err)
 		}
 		if err = errors.Join(withRestoreExitCode(err, "--identity FILE"), unlockErr, created()); err != nil {
@@ -85,7 +85,7 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 		}
 		return report(receipt)
 	}
-	// A reader that went away must not end the process before it said what it did.
+	// A closed stdout must not kill the process before it reports the restore.
 	signal.Ignore(syscall.SIGPIPE)
 	defer signal.Reset(syscall.SIGPIPE)
 	if lock != nil {
@@ -97,9 +97,9 @@ func Restore(ctx context.Context, e cmdutil.Streams, s config.Settings, source s
 	return nil
 }
 
-// releaseLock lets the lock go after err: as if it had never been taken, unless the
-// store was replaced all the same. Then the command that goes back, which err
-// tells, has to find a lock file.
+// releaseLock releases lock after a failed restore or a dry run, and removes a lock file
+// that it created. If err shows that the store was replaced anyway, the file stays, because
+// the undo command that err suggests needs it.
 func releaseLock(lock *sqlite.Lock, err error) error {
 	if errors.Is(err, backup.ErrRestored) || errors.Is(err, ErrConfigRestored) {
 		return lock.Release()
@@ -107,7 +107,7 @@ func releaseLock(lock *sqlite.Lock, err error) error {
 	return lock.Undo()
 }
 
-// restoredError says in an error of what came after a restore that it is done.
+// restoredError wraps the error of a later step to say that the restore itself succeeded.
 func restoredError(r backup.RestoreReceipt, err error) error {
 	err = fmt.Errorf("%s was restored with the new epoch %s, but a later step failed: %w", r.Source, r.To, err)
 	if r.Undo != "" {
@@ -116,8 +116,8 @@ func restoredError(r backup.RestoreReceipt, err error) error {
 	return err
 }
 
-// loadRestoreKey is the relay's key; zero when it is nowhere, so that the current
-// store must say whose it is.
+// loadRestoreKey returns the relay's key. If the key is missing it returns zero, and the
+// current store must identify the relay.
 func loadRestoreKey(dir, secret string) (wire.PrivateKey, error) {
 	key, _, err := relay.LoadKey(dir, secret, true)
 	if errors.Is(err, relay.ErrKeyLost) {
@@ -126,8 +126,8 @@ func loadRestoreKey(dir, secret string) (wire.PrivateKey, error) {
 	return key, WithKeyExitCode(secret, WithExitCode(err))
 }
 
-// WithKeyExitCode is the exit code of a setting for a key in the environment that is
-// none; its text has nothing of it.
+// WithKeyExitCode makes err a usage error if secret, the key from the environment, is
+// malformed. The error does not quote the key.
 func WithKeyExitCode(secret string, err error) error {
 	if secret != "" && errors.Is(err, relay.ErrKeyFile) {
 		return cmdutil.Usage(err)
@@ -135,7 +135,7 @@ func WithKeyExitCode(secret string, err error) error {
 	return err
 }
 
-// lockStoppedStore takes the lock of a store that no relay has.
+// lockStoppedStore locks a store. It fails if a relay is running on it.
 func lockStoppedStore(ctx context.Context, dir string) (*sqlite.Lock, error) {
 	lock, err := sqlite.AcquireLock(ctx, dir, time.Second, nil)
 	var locked *sqlite.LockedError
@@ -154,8 +154,8 @@ func lockStoppedStore(ctx context.Context, dir string) (*sqlite.Lock, error) {
 	return lock, nil
 }
 
-// makeFolder makes a folder that is not there, and answers what takes away again
-// what of it is still empty.
+// makeFolder creates dir and its parents. undo removes the folders that it created, if they
+// are still empty.
 func makeFolder(dir string) (undo func() error, err error) {
 	var created []string
 	for d := dir; ; d = filepath.Dir(d) {
@@ -166,7 +166,7 @@ func makeFolder(dir string) (undo func() error, err error) {
 	}
 	return func() error {
 		for _, d := range created {
-			if os.Remove(d) != nil { // something stands in it
+			if os.Remove(d) != nil { // not empty
 				break
 			}
 		}
@@ -174,8 +174,8 @@ func makeFolder(dir string) (undo func() error, err error) {
 	}, sqlite.MakeFolder(dir)
 }
 
-// withRestoreExitCode gives an error of a restore its exit code. identity is how an
-// identity is given.
+// withRestoreExitCode attaches an exit code to a restore error. identity names the flag or
+// variable that supplies an age identity.
 func withRestoreExitCode(err error, identity string) error {
 	switch {
 	case errors.Is(err, backup.ErrEncrypted):

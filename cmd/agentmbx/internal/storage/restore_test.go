@@ -11,9 +11,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// An error after the store was replaced leaves the lock file that was made: else
-// the command that goes back would be refused, for a heartbeat without a lock. Any
-// other error leaves the folder as it was.
+// After an error that follows a completed restore, the new lock file must stay. Otherwise
+// the undo command would be refused, because the store has a heartbeat but no lock file.
+// Any other outcome removes the file.
 func TestLockAfterCompletedRestore(t *testing.T) {
 	for _, tt := range []struct {
 		err  error

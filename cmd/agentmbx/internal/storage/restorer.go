@@ -33,8 +33,8 @@ type restorer struct {
 	db     *database // nil for SQLite
 
 	hadStore bool
-	folders  []*offsite.Folder // that may have revocation records
-	newest   *offsite.Record   // of the backup's store, which has the latest configuration
+	folders  []*offsite.Folder // bucket folders that may have revocation records
+	newest   *offsite.Record   // record of the backup's store; has the latest configuration
 	noBackup bool              // only records are restored
 	lineage  []byte            // the replaced store's offsite.StateName, or nil
 	warnings []string
@@ -89,7 +89,7 @@ func (r *restorer) readLineage(ctx context.Context) {
 	} else if r.hadStore {
 		r.lineage, err = sqlite.StateAtRest(r.s.StoreDir, offsite.StateName)
 	}
-	if sqlite.Unwritable(err) { // the restore may not meet this error again
+	if sqlite.Unwritable(err) { // warn now, as the restore may not hit this error
 		r.warnings = append(r.warnings, "the replaced store could not be read at first, so any bucket was read as after a lost volume: "+cmdutil.OneLine(err))
 	} else if err != nil && !errors.Is(err, store.ErrNotFound) { // the restore reports what is wrong with the store
 		r.o.Log.Warn("cannot read which relay this store is; reading the bucket as after a lost volume", "err", err)
@@ -191,7 +191,7 @@ func (r *restorer) restoreTemporary(ctx context.Context, source string, write fu
 	if err := errors.Join(os.RemoveAll(dir), owner.Mkdir(dir, 0o700)); err != nil {
 		return backup.RestoreReceipt{}, err
 	}
-	defer os.RemoveAll(dir) // lockStore removes what stays
+	defer os.RemoveAll(dir) // lockStore removes any leftovers
 	path, err := write(dir)
 	if err != nil {
 		return backup.RestoreReceipt{}, err
@@ -208,7 +208,7 @@ func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ back
 	o := r.o
 	o.File, o.Source, o.Access, o.Warnings = path, source, r.readRevocations, func() []string { return r.warnings }
 	if o.Consume {
-		o.Source = r.s.RestoreFrom // not the backup that a prefix led to
+		o.Source = r.s.RestoreFrom // record the setting, not the backup that it resolved to
 	}
 	if r.db != nil {
 		if err := r.db.prepareRestore(ctx, &o); err != nil {
@@ -281,7 +281,7 @@ func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []s
 // writeConfig puts back the configuration file of a lost volume. Wherever that could
 // change a working setup or only one replica, it writes the file under a name that is not read.
 func (r *restorer) writeConfig(file []byte) (note string, err error) {
-	removed := r.newest != nil && len(r.newest.Config) == 0 // since the backup, perhaps on purpose
+	removed := r.newest != nil && len(r.newest.Config) == 0 // removed since the backup, perhaps on purpose
 	if r.newest != nil && !removed {
 		file = r.newest.Config
 	}

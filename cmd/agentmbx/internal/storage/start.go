@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	// ErrIdentity begins an error of the age identity in the settings.
+	// ErrIdentity marks an error in reading the configured age identity.
 	ErrIdentity = errors.New("MBX_BACKUP_AGE_IDENTITY_FILE")
 	// ErrConfigRestored means that a restore brought back the configuration file. The
 	// caller must read the settings again before it opens the store.
@@ -27,7 +27,7 @@ var (
 // RestoreError is an error of a restore at start-up.
 type RestoreError struct {
 	Err  error
-	Took time.Duration // until it failed
+	Took time.Duration // duration of the failed attempt
 }
 
 func (r RestoreError) Unwrap() error { return r.Err }

@@ -10,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// upgradeOptions makes the copy that precedes a migration follow the rules of a backup.
+// upgradeOptions applies the backup settings to the copy taken before a schema migration.
 func upgradeOptions(s config.Settings) (sqlite.UpgradeOptions, error) {
 	recipients, err := backup.ParseRecipients(s.AgeRecipient)
 	if err != nil {

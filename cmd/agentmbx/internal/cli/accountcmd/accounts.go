@@ -40,7 +40,7 @@ func onIssuer(e cmdutil.Streams, cmd *cobra.Command) cmdutil.Builder[*devissuer.
 	}}
 }
 
-// issuerError gives an error of an issuer its exit code.
+// issuerError attaches an exit code to an issuer's error.
 func issuerError(err error) error {
 	switch {
 	case errors.Is(err, devissuer.ErrNotFound):

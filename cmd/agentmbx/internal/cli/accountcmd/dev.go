@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/authority/devissuer"
 )
 
-// issuerFlags are what `accounts dev` is told.
+// issuerFlags holds the flags of `accounts dev`.
 type issuerFlags struct {
 	listen    string
 	base      string
@@ -67,7 +67,7 @@ URL, and MBX_RELAY_PUBLIC_URL set to the same URL as --relay.`,
 	return cmd
 }
 
-// validate refuses what can be seen before anything is taken.
+// validate checks the flags before the port or the folder is opened.
 func (f *issuerFlags) validate() (err error) {
 	if f.logFormat, err = config.LogFormat(); err != nil {
 		return err
@@ -103,7 +103,7 @@ func (f *issuerFlags) validate() (err error) {
 func runAccountsDev(ctx context.Context, e cmdutil.Streams, f issuerFlags) (err error) {
 	network := "tcp"
 	if a, err := netip.ParseAddrPort(f.listen); err == nil && a.Addr().Is4() {
-		network = "tcp4" // as "tcp" 0.0.0.0 would be every address of both kinds
+		network = "tcp4" // with "tcp", 0.0.0.0 would include IPv6
 	}
 	l, err := net.Listen(network, f.listen)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// singleHostService is a desk that knows one host, or fails.
+// singleHostService is an admin service that returns one enrolment or an error.
 type singleHostService struct {
 	admin.Service
 	e   admin.Enrolment
@@ -21,14 +21,15 @@ func (o singleHostService) Enrolment(context.Context, wire.PublicKey) (admin.Enr
 	return o.e, o.err
 }
 
-// Only a denial of the credential alone is one that an unblock of the host leaves.
+// clientDenial returns only a denial by client ID alone, because unblocking the host
+// removes the others.
 func TestClientDenial(t *testing.T) {
 	h := admin.Host{Key: wire.PublicKey{1}}
 	for _, tt := range []struct {
 		name string
 		host admin.Host
 		svc  singleHostService
-		want int64 // the denial's number, 0 for none
+		want int64 // the denial's ID, or 0 for none
 		fail bool
 	}{
 		{"of the credential", h, singleHostService{e: admin.Enrolment{Denial: &admin.Denial{ID: 7, ClientID: "c"}}}, 7, false},

@@ -93,10 +93,10 @@ wherever the replicas run.`,
 	return cmd
 }
 
-// rejectEmptyFlags refuses a flag that was given without a value: a script whose variable
-// is not set must not list, hold or block more than was meant.
+// rejectEmptyFlags rejects flags with an empty value, so that a script with an unset
+// variable cannot list, hold or block more than it intended.
 func rejectEmptyFlags(cmd *cobra.Command, _ []string) (err error) {
-	cmd.Flags().Visit(func(f *pflag.Flag) { // those that were given
+	cmd.Flags().Visit(func(f *pflag.Flag) { // visits only flags that were set
 		if err == nil && strings.TrimSpace(f.Value.String()) == "" {
 			err = cmdutil.Usage(fmt.Errorf("--%s is empty: give it a value or omit it; see %s -h", f.Name, cmd.CommandPath()))
 		}

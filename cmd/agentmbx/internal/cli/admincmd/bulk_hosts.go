@@ -36,8 +36,8 @@ var hostsArg = cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host, or -
 
 // hostList is the input of a bulk command.
 type hostList struct {
-	hosts   []string // each once: a name, fingerprint or key
-	partial bool     // it is a JSON page that has a next one
+	hosts   []string // distinct names, fingerprints or keys
+	partial bool     // the input is a JSON page with more to follow
 }
 
 // readHosts reads a host list from stdin. Commands call it before they open the store,

@@ -60,7 +60,7 @@ func listDeliveries(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	})
 }
 
-// partsText is how many parts the platform confirmed.
+// partsText formats how many of a delivery's parts the platform confirmed.
 func partsText(d admin.Delivery) string {
 	if d.Parts == 0 {
 		return "-"
@@ -164,8 +164,8 @@ keeps the changes made before it.`,
 	})
 }
 
-// channelTestTimeout is how long a test waits for what becomes of it: a look of the scheduler,
-// and an attempt.
+// channelTestTimeout limits the wait for a test alert. It allows for one scheduler tick and
+// one delivery attempt.
 const channelTestTimeout = 30 * time.Second
 
 func newAdminDeliveriesTest(e cmdutil.Streams) *cobra.Command {
@@ -191,7 +191,7 @@ The exit code is 5 unless the channel accepted the test for every recipient.`,
 	})
 }
 
-// followDelivery waits until a delivery was tried.
+// followDelivery polls d until it has been attempted or channelTestTimeout passes.
 func followDelivery(ctx context.Context, svc admin.Service, d admin.Delivery) (admin.Delivery, error) {
 	timeout := time.NewTimer(channelTestTimeout)
 	defer timeout.Stop()

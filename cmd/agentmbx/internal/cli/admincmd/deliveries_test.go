@@ -11,14 +11,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// What is said of a delivery is no more than what is known.
+// The output must not claim more about a delivery than the relay knows.
 func TestDeliveryOutput(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name string
 		d    admin.Delivery
-		show string // what it says beside the facts
-		test string // what a test says that came to this
+		show string // the hint that printDelivery writes to stderr
+		test string // the output of a channel test with this result
 		code int
 	}{
 		{"delivered", admin.Delivery{State: store.DeliveryDelivered, Parts: 1, Confirmed: []int{1}}, "", "ops accepted the test for ann, bob\n", 0},

@@ -108,7 +108,8 @@ a key; use one of the last two for a host that has not enrolled yet.`,
 	})
 }
 
-// denialSubject names who a denial refuses; h is nobody where it names no host.
+// denialSubject describes the host or client that a denial blocks. h is zero if the denial
+// names only a client.
 func denialSubject(h admin.Host, clientID string) string {
 	switch {
 	case h.Fingerprint == "":

@@ -35,7 +35,7 @@ backup's age (RPO) and the time the restore took (RTO). --json includes every ch
 
 // drillEntry is a drill in the relay log.
 type drillEntry struct {
-	ID      int64         `json:"id"` // of its line in the log
+	ID      int64         `json:"id"` // the log entry's ID
 	At      time.Time     `json:"at"`
 	Receipt drill.Receipt `json:"receipt"`
 }
@@ -101,7 +101,7 @@ check fails.`,
 			}
 			a.File = args[0]
 		}
-		for _, path := range []*string{&a.File, &a.Identity} { // the relay that does it is elsewhere
+		for _, path := range []*string{&a.File, &a.Identity} { // the relay has a different working folder
 			if *path == "" {
 				continue
 			}

@@ -57,7 +57,7 @@ func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	})
 }
 
-// sendersText is how many hosts a list takes mail from.
+// sendersText formats the size of a sender list.
 func sendersText(n *int) string {
 	if n == nil {
 		return "no list"
@@ -95,7 +95,7 @@ func printEnrolment(e cmdutil.Streams, h admin.Enrolment) error {
 	return cmdutil.PrintFields(e.Out, lines...)
 }
 
-// sessionText says how long a host may go on before it must enrol again.
+// sessionText describes when a host must enrol again.
 func sessionText(h admin.Enrolment, now time.Time) string {
 	switch {
 	case !h.RevokedAt.IsZero():
@@ -110,7 +110,7 @@ func sessionText(h admin.Enrolment, now time.Time) string {
 	return fmt.Sprintf("expires at %s, in %s", cmdutil.TimeOrDash(h.SessionEnds), h.SessionEnds.Sub(now).Round(time.Second))
 }
 
-// denialText is a denial in a line.
+// denialText formats a denial on one line.
 func denialText(d admin.Denial) string {
 	client := ""
 	if d.ClientID != "" {
@@ -200,8 +200,8 @@ enrolled yet, give its key.` + bulkHostsHelp,
 	})
 }
 
-// findHostToBlock finds a host, or takes a key as it is: one may be blocked before it
-// comes.
+// findHostToBlock is like findHost but also accepts an unknown key, because a host can be
+// blocked before it enrols.
 func findHostToBlock(ctx context.Context, svc admin.Service, text string) (admin.Enrolment, error) {
 	h, err := findHost(ctx, svc, text)
 	if key, bad := wire.ParsePublicKey(text); bad == nil && cmdutil.ExitCode(err) == cmdutil.CodeNotFound {
@@ -238,8 +238,8 @@ func bindEndTime(cmd *cobra.Command, noun string) *time.Time {
 	return end
 }
 
-// untilText describes when a block or denial ends. Without an end, it lasts until it is
-// lifted, and lifted is the word for that.
+// untilText describes when a block or denial ends. If end is zero, it uses the verb lifted,
+// as in "until it is removed".
 func untilText(end time.Time, lifted string) string {
 	if end.IsZero() {
 		return "until it is " + lifted
@@ -309,11 +309,10 @@ func notBlockedError(ctx context.Context, svc admin.Service, h admin.Host) error
 	return cmdutil.NotFound(fmt.Errorf("%s is not blocked", hostLabel(h)))
 }
 
-// clientDenial is the denial of a host's credential alone that refuses it, nil when
-// there is none.
+// clientDenial returns the denial that blocks h by its client ID alone, or nil.
 func clientDenial(ctx context.Context, svc admin.Service, h admin.Host) (*admin.Denial, error) {
 	if h.Key.IsZero() {
-		return nil, nil // it has not come yet
+		return nil, nil // the host has not enrolled
 	}
 	e, err := svc.Enrolment(ctx, h.Key)
 	switch {

@@ -70,7 +70,7 @@ the relay and put it back first.`,
 
 // resolveEvidenceOutput is what `relay admin evidence requeue|discard --json` prints.
 type resolveEvidenceOutput struct {
-	Events []evidence.Row `json:"events"` // as they were
+	Events []evidence.Row `json:"events"` // their state before the action
 	DryRun bool           `json:"dry_run,omitempty"`
 }
 
@@ -108,7 +108,7 @@ changes stay.`,
 	})
 }
 
-// poisonEventIDs are those that wait for a person now.
+// poisonEventIDs returns the IDs of all poison events.
 func poisonEventIDs(ctx context.Context, svc admin.Service) (ids []int64, err error) {
 	for p := (admin.Paging{Limit: admin.MaxPage}); ; {
 		page, err := svc.Evidence(ctx, p)

@@ -11,9 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// findHost finds the host that a person means by a name, a fingerprint or a key.
-// Of several with that name the one that is live is meant; of several with that
-// fingerprint none.
+// findHost finds a host by name, fingerprint or key. If several hosts share a name and only
+// one is not revoked, it returns that one. Any other ambiguity is an error.
 func findHost(ctx context.Context, svc admin.Service, text string) (admin.Enrolment, error) {
 	if strings.TrimSpace(text) == "" {
 		return admin.Enrolment{}, cmdutil.Usage(fmt.Errorf("the host is empty: give a name, a fingerprint or a key"))
@@ -31,7 +30,7 @@ func findHost(ctx context.Context, svc admin.Service, text string) (admin.Enrolm
 	switch {
 	case len(found) == 0:
 		return admin.Enrolment{}, cmdutil.NotFound(fmt.Errorf("no host matches %s: see agentmbx relay admin enrolments", cmdutil.QuoteValue(text)))
-	case len(found) == 1 || live == 1 && !isFingerprint(text): // the live ones come first
+	case len(found) == 1 || live == 1 && !isFingerprint(text): // Resolve lists live hosts first
 		return found[0], nil
 	}
 	names := make([]string, len(found))
@@ -46,8 +45,8 @@ func isFingerprint(text string) bool {
 	return err == nil
 }
 
-// findKey finds the key that a flag or an argument names. A key need not be
-// anybody's; "" is none.
+// findKey resolves a name, fingerprint or key to a key. A literal key need not be enrolled.
+// Empty text yields the zero key.
 func findKey(ctx context.Context, svc admin.Service, text string) (wire.PublicKey, error) {
 	if text == "" {
 		return wire.PublicKey{}, nil
@@ -59,8 +58,8 @@ func findKey(ctx context.Context, svc admin.Service, text string) (wire.PublicKe
 	return h.Key, err
 }
 
-// findDenialHost finds who a person means among those that are refused. A key and a
-// fingerprint need not be any host's: one may be blocked before it comes.
+// findDenialHost resolves the host of a denial. A key or fingerprint need not be enrolled,
+// because a host can be blocked before it enrols.
 func findDenialHost(ctx context.Context, svc admin.Service, text string) (admin.Host, error) {
 	fp, err := wire.ParseFingerprint(text)
 	if key, bad := wire.ParsePublicKey(text); bad == nil {
@@ -82,7 +81,6 @@ func findDenialHost(ctx context.Context, svc admin.Service, text string) (admin.
 	return admin.Host{Fingerprint: fp}, nil
 }
 
-// enrolmentState is how an enrolment stands, in a word.
 func enrolmentState(h admin.Enrolment) string {
 	switch {
 	case !h.RevokedAt.IsZero():
@@ -93,7 +91,7 @@ func enrolmentState(h admin.Enrolment) string {
 	return admin.StateLive
 }
 
-// hostLabel is a host for people.
+// hostLabel formats a host as "name (fingerprint)".
 func hostLabel(h admin.Host) string {
 	return fmt.Sprintf("%s (%s)", cmp.Or(h.Name, "-"), h.Fingerprint)
 }

@@ -16,12 +16,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
-// itemAction is something that is done to items.
+// itemAction describes a command that changes queued items.
 type itemAction struct {
 	verb, past  string
 	short, long string
-	confirmWord string // what to type before it, "" where y will do
-	needsReason bool   // has to be given
+	confirmWord string // the word to type at the prompt; "" accepts y
+	needsReason bool   // --reason is required
 	apply       func(admin.Service, context.Context, admin.ItemAction) (admin.ItemResult, error)
 }
 
@@ -107,17 +107,17 @@ result in a real run.
 	})
 }
 
-// itemsOutput is what the commands on items print with --json.
+// itemsOutput is what item actions print with --json.
 type itemsOutput struct {
 	admin.ItemResult
-	Unknown  int `json:"unknown"`   // of a call that failed: they may be done or not
-	NotTried int `json:"not_tried"` // of the calls after it, and of one that was refused as a whole
+	Unknown  int `json:"unknown"`   // items of a failed call, which may have been applied
+	NotTried int `json:"not_tried"` // items of a rejected call and of all later batches
 	batches  int
 }
 
 func runItemAction(ctx context.Context, e cmdutil.Streams, svc admin.Service, d itemAction, f *cmdutil.ActionFlags, refs []relay.ItemRef, gone []relay.Outcome) error {
 	result := itemsOutput{ItemResult: admin.ItemResult{Outcomes: append([]relay.Outcome{}, gone...), Failed: len(gone), DryRun: f.DryRun}}
-	slices.SortFunc(refs, relay.ItemRef.Compare) // mail keeps its order, part after part
+	slices.SortFunc(refs, relay.ItemRef.Compare) // preserves mail order across batches
 	var failed error
 	if len(refs) > 0 {
 		printItemPlan(e, d, f, refs)
@@ -137,7 +137,7 @@ func runItemAction(ctx context.Context, e cmdutil.Streams, svc admin.Service, d 
 	return cmp.Or(printItemResult(e, d, f, result, total), failed, itemResultError(result.ItemResult, d.past))
 }
 
-// printItemPlan says what is about to be done: how many items, and the first of them.
+// printItemPlan prints the number of affected items and lists the first few.
 func printItemPlan(e cmdutil.Streams, d itemAction, f *cmdutil.ActionFlags, refs []relay.ItemRef) {
 	const shown = 10
 	targets := map[any]bool{}
@@ -153,7 +153,7 @@ func printItemPlan(e cmdutil.Streams, d itemAction, f *cmdutil.ActionFlags, refs
 	}
 }
 
-// applyInBatches does it, as many at a time as one call takes.
+// applyInBatches applies d to refs, at most relay.MaxItems per call.
 func applyInBatches(ctx context.Context, e cmdutil.Streams, svc admin.Service, d itemAction, f *cmdutil.ActionFlags, refs []relay.ItemRef, result *itemsOutput) error {
 	show, finish := cmdutil.ProgressBar(e, d.verb)
 	defer finish()
@@ -185,8 +185,8 @@ func applyInBatches(ctx context.Context, e cmdutil.Streams, svc admin.Service, d
 	return nil
 }
 
-// addOutcomes counts what became of items, without those that were left for another call,
-// which are the last of them. It answers how many it counted.
+// addOutcomes records outcomes and returns how many it recorded. It skips items that the
+// relay deferred to another call, which always come last.
 func (r *itemsOutput) addOutcomes(outcomes []relay.Outcome) (n int) {
 	for _, o := range outcomes {
 		switch {
@@ -203,7 +203,7 @@ func (r *itemsOutput) addOutcomes(outcomes []relay.Outcome) (n int) {
 	return n
 }
 
-// maxListedOutcomes is from how many on only those that were not done are listed.
+// maxListedOutcomes is the most outcomes to list in full. Above it, only failures are listed.
 const maxListedOutcomes = 50
 
 func printItemResult(e cmdutil.Streams, d itemAction, f *cmdutil.ActionFlags, r itemsOutput, total int) error {
@@ -255,7 +255,7 @@ func countGone(r admin.ItemResult) (n int) {
 	return n
 }
 
-// itemResultError turns what was not done into an error with its exit code (see bulkExitHelp).
+// itemResultError returns an error with an exit code if any item failed (see bulkExitHelp).
 func itemResultError(r admin.ItemResult, past string) error {
 	gone := countGone(r)
 	switch {

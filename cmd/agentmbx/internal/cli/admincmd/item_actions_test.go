@@ -19,9 +19,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// serviceStub is a desk that answers what a test says.
+// serviceStub is an admin service with scripted results.
 type serviceStub struct {
-	admin.Service // anything else panics
+	admin.Service // nil, so other methods panic
 	resolve       []admin.Enrolment
 	hold          func(admin.ItemAction) (admin.ItemResult, error)
 }
@@ -38,7 +38,7 @@ func refLines(refs []relay.ItemRef) string {
 	var b strings.Builder
 	for i, r := range refs {
 		line := fmt.Sprintf(`{"target":"%s","seq":%d,"id":"%s","bytes":3}`, r.Target, r.Seq, r.ID)
-		if i%2 == 1 { // as the quarantine lists it
+		if i%2 == 1 { // the format of quarantine list
 			line = fmt.Sprintf(`{"kind":"held","item":%s}`, line)
 		}
 		b.WriteString(line + "\n")
@@ -55,7 +55,7 @@ func someRefs(n int) []relay.ItemRef {
 	return refs
 }
 
-// What a list prints names the items it printed, each once, in its order.
+// readRefs keeps the input order and drops duplicates.
 func TestReadRefs(t *testing.T) {
 	refs := someRefs(5)
 	got, err := readRefs(strings.NewReader("\n" + refLines(refs) + refLines(refs[:2])))
@@ -69,7 +69,7 @@ func TestReadRefs(t *testing.T) {
 	}
 }
 
-// Nothing at all is what a list leaves that failed.
+// Empty input is an error, because the command before the pipe may have failed.
 func TestReadRefsNone(t *testing.T) {
 	for _, in := range []string{"", "\n", " \n\r\n\t"} {
 		refs, err := readRefs(strings.NewReader(in))
@@ -79,7 +79,7 @@ func TestReadRefsNone(t *testing.T) {
 	}
 }
 
-// A line that names no item stops all of it, by its number.
+// One invalid line rejects the whole input, and the error gives its line number.
 func TestReadRefsBad(t *testing.T) {
 	good := refLines(someRefs(1))
 	key := someRefs(1)[0].Target
@@ -119,8 +119,8 @@ func refLinesOf(lines ...string) string {
 	return b.String()
 }
 
-// FuzzReadRefs: whatever is piped in is read or refused, within bounds, and what is
-// read names items that a list could have printed.
+// FuzzReadRefs checks that any input is either rejected or yields valid references that
+// survive a round trip.
 func FuzzReadRefs(f *testing.F) {
 	f.Add(refLines(someRefs(3)))
 	f.Add(`{"kind":"refused","refusal":{"id":3}}`)
@@ -145,8 +145,8 @@ func FuzzReadRefs(f *testing.F) {
 	})
 }
 
-// Many items are done as many at a time as one call takes, and all are counted; when
-// a call fails what came before it is told.
+// Items are sent in batches and all are counted. If a batch fails, the earlier results are
+// still reported.
 func TestItemActionInBatches(t *testing.T) {
 	refs := someRefs(2*relay.MaxItems + 7)
 	slices.SortFunc(refs, relay.ItemRef.Compare)
@@ -187,7 +187,7 @@ func TestItemActionInBatches(t *testing.T) {
 	}
 }
 
-// runHold holds refs with a desk that do stands for.
+// runHold runs the hold action on refs, with do handling each call to the service.
 func runHold(t *testing.T, f cmdutil.ActionFlags, refs []relay.ItemRef, do func(call int, a admin.ItemAction) (admin.ItemResult, error)) (out, errw string, err error) {
 	t.Helper()
 	var o, w bytes.Buffer
@@ -198,8 +198,7 @@ func runHold(t *testing.T, f cmdutil.ActionFlags, refs []relay.ItemRef, do func(
 	return o.String(), w.String(), err
 }
 
-// doneOutcomes answers that the first n items of a call were done, the others being left for
-// another one.
+// doneOutcomes returns a result in which the first n items are done and the rest are deferred.
 func doneOutcomes(a admin.ItemAction, n int) (r admin.ItemResult) {
 	for i, ref := range a.Items {
 		o := relay.Outcome{ItemRef: ref, Done: i < n}
@@ -212,8 +211,8 @@ func doneOutcomes(a admin.ItemAction, n int) (r admin.ItemResult) {
 	return r
 }
 
-// Items are done in the order of their queues, whatever the order they came in, and
-// what a call leaves is done by the next one.
+// Items are processed in queue order whatever the input order, and deferred items go into
+// the next call.
 func TestItemActionKeepsOrder(t *testing.T) {
 	refs := someRefs(relay.MaxItems + 20)
 	rand.Shuffle(len(refs), func(i, j int) { refs[i], refs[j] = refs[j], refs[i] })
@@ -231,7 +230,7 @@ func TestItemActionKeepsOrder(t *testing.T) {
 	}
 }
 
-// A dry run in parts says that it was one.
+// A dry run warns if it needed more than one batch.
 func TestDryRunInBatches(t *testing.T) {
 	for n, want := range map[int]bool{relay.MaxItems: false, relay.MaxItems + 1: true} {
 		_, errw, err := runHold(t, cmdutil.ActionFlags{DryRun: true}, someRefs(n), func(_ int, a admin.ItemAction) (admin.ItemResult, error) { return doneOutcomes(a, len(a.Items)), nil })
@@ -241,7 +240,7 @@ func TestDryRunInBatches(t *testing.T) {
 	}
 }
 
-// When a later part fails, what is known, what is not and what was not tried add up.
+// If a later batch fails, the counts of done, unknown and untried items add up to the total.
 func TestItemActionFailsMidway(t *testing.T) {
 	refs := someRefs(2*relay.MaxItems + 7)
 	for _, tt := range []struct {
@@ -278,7 +277,7 @@ func TestItemActionFailsMidway(t *testing.T) {
 	}
 }
 
-// Without --yes and without a terminal nothing is done.
+// Without --yes or a terminal, the action does not run.
 func TestItemActionNotConfirmed(t *testing.T) {
 	var out, errw bytes.Buffer
 	svc := serviceStub{hold: func(admin.ItemAction) (r admin.ItemResult, err error) { return r, errors.New("it was done") }}

@@ -19,7 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// What one reading of stdin may hold.
+// Limits on the items read from stdin.
 const (
 	maxRefLine = 64 << 10
 	maxRefs    = 100_000
@@ -51,8 +51,8 @@ func parseSeq(text string) (int64, error) {
 	return seq, nil
 }
 
-// resolveRefs finds the items that arguments name, and pins each by its id. Those that
-// are not there are gone.
+// resolveRefs resolves TARGET SEQ pairs to references that include each item's ID. Items
+// that do not exist are returned in gone.
 func resolveRefs(ctx context.Context, svc admin.Service, args []string) (refs []relay.ItemRef, gone []relay.Outcome, err error) {
 	keys := map[string]wire.PublicKey{}
 	for i := 0; i+1 < len(args); i += 2 {
@@ -80,8 +80,7 @@ func resolveRefs(ctx context.Context, svc admin.Service, args []string) (refs []
 	return refs, gone, nil
 }
 
-// refLine is what counts of a line that a list printed: of items, or of the
-// quarantine.
+// refLine holds the fields that identify an item in a line of `items list` or `quarantine list`.
 type refLine struct {
 	refFields
 	Kind string     `json:"kind"`
@@ -94,9 +93,8 @@ type refFields struct {
 	ID     *string         `json:"id"`
 }
 
-// readRefs reads items from the lines that `items list --json-lines` and
-// `quarantine list --json-lines` print, each item once. A line that names none is
-// an error that tells its number; none at all is one, too.
+// readRefs reads the output of `items list --json-lines` or `quarantine list --json-lines`
+// and drops duplicates. It fails if the input is empty or a line does not identify an item.
 func readRefs(in io.Reader) (refs []relay.ItemRef, err error) {
 	sc := bufio.NewScanner(input.NewReader(in))
 	sc.Buffer(make([]byte, 4096), maxRefLine)
@@ -131,7 +129,7 @@ func readRefs(in io.Reader) (refs []relay.ItemRef, err error) {
 	if err := sc.Err(); err != nil || len(refs) > 0 {
 		return refs, err
 	}
-	// The list before the pipe may have failed: that is no success.
+	// Empty input is an error, because the command before the pipe may have failed.
 	return nil, cmdutil.NotFound(errors.New("no items on stdin: nothing was done"))
 }
 
@@ -140,7 +138,7 @@ var errNoRef = errors.New("is not an item: expected JSON with target, seq and id
 func parseRef(line []byte) (ref relay.ItemRef, err error) {
 	var l refLine
 	if err := wire.Decode(line, &l); err != nil {
-		return ref, errNoRef // its text says less to whoever made the line
+		return ref, errNoRef // more helpful than the decoder's error
 	}
 	f := l.refFields
 	switch {

@@ -81,7 +81,8 @@ func listItems(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	})
 }
 
-// itemSender names who pushed an item, as it is called now, or was then.
+// itemSender returns the sender's current name, its name at the time of the push, or its
+// fingerprint.
 func itemSender(i admin.Item) string {
 	return cmp.Or(i.Sender.Name, i.SenderHost, i.Sender.Fingerprint, "-")
 }
@@ -107,7 +108,7 @@ The exit code is 4 if the item does not exist.`,
 	})
 }
 
-// refPairArgs takes one TARGET and its SEQ.
+// refPairArgs requires exactly one TARGET SEQ pair.
 func refPairArgs(cmd *cobra.Command, args []string) error {
 	if len(args) == 1 {
 		return fmt.Errorf("SEQ is missing after %q: see %s -h", args[0], cmd.CommandPath())

@@ -54,7 +54,7 @@ func printJobs(ctx context.Context, out io.Writer, svc admin.Service, list []job
 	})
 }
 
-// nextRun says when a job runs next, as far as it will by itself.
+// nextRun describes a job's next scheduled run.
 func nextRun(j jobs.State, running bool) string {
 	switch {
 	case j.Running != nil:
@@ -86,7 +86,7 @@ the clock first: a sweep deletes expired items permanently. For the backup job,
 	return onRelay(e, cmd, "backup-dir").Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
 		run, err := connect.FollowJob(ctx, e, svc, jobs.Request{Job: args[0], Confirm: *confirm})
 		switch {
-		case run.ID == 0: // it never began
+		case run.ID == 0: // the job never started
 			return nil, err
 		case err != nil:
 			return cmdutil.Lines(run).FailWith(err), nil
@@ -117,7 +117,7 @@ func newAdminJobsRuns(e cmdutil.Streams) *cobra.Command {
 			},
 			Page: func(p admin.Paging) (admin.Page[jobs.Run], error) {
 				return cmdutil.PageByID(p, func(r jobs.Run) int64 { return r.ID }, func(before int64, limit int) ([]jobs.Run, bool, error) {
-					runs, err := svc.Runs(ctx, admin.RunFilter{Job: job, Before: before, Limit: limit + 1}) // one more tells whether there are more
+					runs, err := svc.Runs(ctx, admin.RunFilter{Job: job, Before: before, Limit: limit + 1}) // an extra row reveals another page
 					return runs[:min(len(runs), limit)], len(runs) > limit, err
 				})
 			},

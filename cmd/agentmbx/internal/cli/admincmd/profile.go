@@ -59,8 +59,7 @@ contain function names but no mail. An existing file is never overwritten.`,
 	return cmd
 }
 
-// takeProfile writes a profile into a new file, which is gone again unless all of the
-// profile came.
+// takeProfile writes a profile to a new file, and removes the file if the profile is incomplete.
 func takeProfile(ctx context.Context, e cmdutil.Streams, dir, kind string, length time.Duration, file string) error {
 	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {

@@ -61,8 +61,8 @@ func listQuarantine(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	})
 }
 
-// quarantineCells is an entry in the columns of the list: of a refused push its
-// number in the sample stands where the SEQ of an item does.
+// quarantineCells returns the table row for q. For a refused push, the SEQ column shows the
+// refusal's ID.
 func quarantineCells(q admin.Quarantined) []string {
 	switch {
 	case q.Item != nil:
@@ -83,7 +83,7 @@ func quarantineCells(q admin.Quarantined) []string {
 // dismissOutput is what `relay admin quarantine dismiss --json` prints.
 type dismissOutput struct {
 	admin.DismissResult
-	Asked int `json:"asked,omitempty"` // how many were named
+	Asked int `json:"asked,omitempty"` // number of entries requested
 }
 
 func newAdminDismiss(e cmdutil.Streams) *cobra.Command {

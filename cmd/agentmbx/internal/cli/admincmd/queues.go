@@ -67,7 +67,7 @@ func queueState(q admin.Queue) string {
 type queueOutput struct {
 	Queue   admin.Queue   `json:"queue"`
 	Senders []admin.Share `json:"senders"`
-	Next    string        `json:"next,omitempty"` // there are more senders
+	Next    string        `json:"next,omitempty"` // set if there are more senders
 }
 
 func newAdminQueuesShow(e cmdutil.Streams) *cobra.Command {
@@ -99,7 +99,7 @@ func newAdminQueuesShow(e cmdutil.Streams) *cobra.Command {
 	})
 }
 
-// findQueue finds the queue of a host; one that holds nothing is no error.
+// findQueue returns a host's queue, even if it is empty.
 func findQueue(ctx context.Context, svc admin.Service, text string) (q admin.Queue, err error) {
 	key, err := findKey(ctx, svc, text)
 	if err != nil {

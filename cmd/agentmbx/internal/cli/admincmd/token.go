@@ -50,7 +50,7 @@ and the file to the operator or to Prometheus. An existing file is never overwri
 	return cmd
 }
 
-// makeToken writes a new token to a new file and answers its hash.
+// makeToken writes a new token to a new file and returns the token's hash.
 func makeToken(file string) (hash string, err error) {
 	secret := make([]byte, 32)
 	_, _ = rand.Read(secret) // never fails

@@ -16,16 +16,16 @@ import (
 	"github.com/agentmbx/agentmbx/tui"
 )
 
-// onceWidth is how wide a snapshot is drawn.
+// onceWidth is the width in columns of the --once output.
 const onceWidth = 120
 
-// tuiOptions are how the screens are shown.
+// tuiOptions holds the flags of the TUI.
 type tuiOptions struct {
 	readOnly, once bool
 	refresh        time.Duration
 }
 
-// forService are those of the screens, over a desk.
+// forService returns the options for a TUI that uses svc.
 func (o tuiOptions) forService(svc admin.Service) tui.Options {
 	if o.readOnly {
 		svc = admin.ReadOnly(svc)
@@ -53,7 +53,6 @@ func (o tuiOptions) printSnapshot(ctx context.Context, e cmdutil.Streams, at *co
 	})
 }
 
-// runTUI opens the terminal screens.
 func (o tuiOptions) runTUI(ctx context.Context, e cmdutil.Streams, at *connect.Target) error {
 	if why := terminalProblem(e); why != "" {
 		return cmdutil.Usage(fmt.Errorf("cannot open the TUI because %s: run agentmbx relay admin overview for a summary, or agentmbx relay admin --once to print every screen as text", why))
@@ -66,7 +65,7 @@ func (o tuiOptions) runTUI(ctx context.Context, e cmdutil.Streams, at *connect.T
 	})
 }
 
-// terminalProblem says why there is no terminal to draw screens on, "" when there is one.
+// terminalProblem returns why the TUI cannot use the terminal, or "" if it can.
 func terminalProblem(e cmdutil.Streams) string {
 	switch {
 	case os.Getenv("TERM") == "dumb":

@@ -46,7 +46,7 @@ func owningRelay(ctx context.Context, s config.Settings, source string) (*api.Cl
 	if err != nil || keyErr != nil || status.Offsite == nil {
 		return nil, false
 	}
-	folder, _, err := offsite.NewClient(s.S3).Resolve(ctx, at, key) // no request, given a key
+	folder, _, err := offsite.NewClient(s.S3).Resolve(ctx, at, key) // sends no request when given a key
 	return c, err == nil && folder.URL() == status.Offsite.URL
 }
 
@@ -54,7 +54,7 @@ func owningRelay(ctx context.Context, s config.Settings, source string) (*api.Cl
 type remoteBackup struct {
 	offsite.Backup
 	folder *offsite.Folder
-	key    wire.PrivateKey // zero if it is not here
+	key    wire.PrivateKey // zero if the relay key is unavailable
 }
 
 func findRemote(ctx context.Context, s config.Settings, url string) (b remoteBackup, err error) {
@@ -108,7 +108,7 @@ func drillRemote(ctx context.Context, e cmdutil.Streams, s config.Settings, o dr
 // listWithoutStore lists the backups that are left when the store is gone: those in
 // the backup folder, and those of every relay in the bucket.
 func listWithoutStore(ctx context.Context, s config.Settings) ([]backup.Entry, error) {
-	key, _, _ := relay.LoadKey(s.StoreDir, s.Key, true) // without one, local backups are listed as not ours
+	key, _, _ := relay.LoadKey(s.StoreDir, s.Key, true) // without a key, local backups are listed as foreign
 	list, err := (&backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: key.Public()}).List(ctx)
 	at, ok := s.Bucket()
 	if err != nil || !ok {

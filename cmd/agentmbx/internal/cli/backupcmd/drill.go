@@ -69,7 +69,7 @@ fails.`,
 				return err
 			}
 		}
-		if a.Identity != "" { // looked at here, where the operator is
+		if a.Identity != "" { // report a bad file here, before the relay reads it
 			if _, err := backup.ReadIdentities(a.Identity); err != nil {
 				return cmdutil.Usage(err)
 			}
@@ -94,7 +94,7 @@ func runDrill(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin
 	})
 }
 
-// drillViaService has a backup drilled and prints how it went.
+// drillViaService asks the admin service to drill a backup and prints the result.
 func drillViaService(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.DrillArgs, asJSON bool) error {
 	job := admin.JobDrill
 	if a.File != "" {
@@ -142,7 +142,7 @@ func drillWithoutStore(ctx context.Context, e cmdutil.Streams, s config.Settings
 	return nil
 }
 
-// printDrill prints a drill's checks, and its verdict last.
+// printDrill prints a drill's checks, followed by its verdict.
 func printDrill(e cmdutil.Streams, r drill.Receipt) error {
 	fmt.Fprintf(e.Out, "%s (%s)\n", cmdutil.Printable(r.File), cmdutil.Printable(r.Source))
 	if err := cmdutil.PrintTable(e.Out, "", r.Checks, checkCells); err != nil {

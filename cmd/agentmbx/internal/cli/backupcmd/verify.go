@@ -74,7 +74,7 @@ without its identity, and 1 if an error kept it from being checked.`,
 	})
 }
 
-// verifyViaService has a backup verified and prints what was found.
+// verifyViaService asks the admin service to verify a backup and prints the result.
 func verifyViaService(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.VerifyArgs, asJSON bool) error {
 	return runReportingJob(ctx, e, svc, admin.JobVerify, a, "verification", printReport, asJSON)
 }
@@ -108,7 +108,8 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, 
 	}
 	if len(want.Identities) > 0 { // it may have to be decrypted
 		want.Scratch = os.TempDir()
-		// The relay's folders are swept by key, so without one they are the second choice.
+		// The relay removes leftovers from its folders by key, so without a key prefer the
+		// temporary folder.
 		if !want.Key.IsZero() || unix.Access(want.Scratch, unix.W_OK) != nil {
 			want.Scratch = scratchFolder(s, path)
 		}
@@ -134,7 +135,7 @@ func runVerify(ctx context.Context, e cmdutil.Streams, s config.Settings, path, 
 	switch {
 	case err == nil:
 		return cmdutil.Unhealthy(report.Err())
-	case report.Fault() != "": // bad, whatever it holds
+	case report.Fault() != "": // the backup is bad even without decrypting it
 		return cmdutil.Unhealthy(fmt.Errorf("%s: %w: %s", path, backup.ErrBad, report.Fault()))
 	case errors.Is(err, backup.ErrEncrypted):
 		return cmdutil.Usage(fmt.Errorf("%w with --identity", err))
@@ -174,8 +175,8 @@ func recordVerification(e cmdutil.Streams, s config.Settings, r backup.Report, v
 	return cleared
 }
 
-// expectedKey is the key of the store in the settings, zero where there is none.
-// When a store does not tell whose it is, a line says so.
+// expectedKey returns the public key of the configured relay, or zero if there is none. It
+// prints a warning if a store exists but its key cannot be read.
 func expectedKey(ctx context.Context, e cmdutil.Streams, s config.Settings) (pub wire.PublicKey, err error) {
 	secret := s.Key
 	if _, err := os.Stat(filepath.Join(s.StoreDir, relay.KeyFile)); err == nil || secret != "" {
@@ -196,8 +197,8 @@ func expectedKey(ctx context.Context, e cmdutil.Streams, s config.Settings) (pub
 	return pub, nil
 }
 
-// keyOfStore asks a store whose key file is elsewhere: through the relay that has
-// it, or at rest.
+// keyOfStore returns a store's public key without the key file. It asks the running relay,
+// or else reads the database.
 func keyOfStore(ctx context.Context, dir string) (pub wire.PublicKey, err error) {
 	if c, err := api.Dial(ctx, dir); err == nil {
 		st, err := c.Status(ctx)
@@ -211,7 +212,7 @@ func keyOfStore(ctx context.Context, dir string) (pub wire.PublicKey, err error)
 	switch {
 	case errors.As(err, &locked):
 		return pub, err
-	case err != nil: // a folder that cannot be written to: only a finished file can be read there
+	case err != nil: // in a read-only folder, only a cleanly closed database can be read
 		f, e := sqlite.OpenFile(filepath.Join(dir, sqlite.FileName))
 		if e != nil {
 			return pub, errors.Join(err, e)

@@ -21,15 +21,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
-// maxTokenFile is the largest file that is read as a token.
+// maxTokenFile is the size limit of a token file.
 const maxTokenFile = 4 << 10
 
-// Target finds the desk that a command works on: that of a store on this
-// machine, or that of a relay elsewhere.
+// Target selects the relay that a command works on: a store on this machine or a remote relay.
 type Target struct {
 	Settings       *config.Reader
 	cmd            *cobra.Command
-	localFlags     []string // flags that name a store here
+	localFlags     []string // flags that select a local store
 	url, tokenFile string
 }
 
@@ -38,8 +37,8 @@ func BindLocal(cmd *cobra.Command, names ...string) *Target {
 	return &Target{cmd: cmd, Settings: config.Bind(cmd, append([]string{"store-dir"}, names...)...)}
 }
 
-// Bind gives a command --store-dir and --config, further settings as flags,
-// and --url with --token-file for a relay elsewhere.
+// Bind adds --store-dir, --config and the named settings' flags to a command, with --url
+// and --token-file for a remote relay.
 func Bind(cmd *cobra.Command, names ...string) *Target {
 	d := BindLocal(cmd, names...)
 	d.localFlags = slices.Concat([]string{"store-dir"}, names, []string{"config"})
@@ -89,7 +88,7 @@ func Running(svc admin.Service) bool {
 type Relay struct {
 	Service  admin.Service
 	Where    string // the store's name or the URL, for display
-	StoreDir string // "" for a relay elsewhere
+	StoreDir string // "" for a remote relay
 }
 
 // Session runs fn with a connection that may stay open for long, so it never locks an
@@ -133,8 +132,8 @@ func (d *Target) Client() (*api.Client, error) {
 	return api.At(s.StoreDir), err
 }
 
-// remoteClient is the client of a relay elsewhere, nil when a store here is meant. A
-// flag that names a store wins over an environment that names a URL.
+// remoteClient returns a client for a remote relay, or nil if the target is a local store.
+// A flag that selects a store overrides a URL in the environment.
 func (d *Target) remoteClient() (*api.Client, error) {
 	flags := d.cmd.Flags()
 	if flags.Lookup("url") == nil {
@@ -176,8 +175,7 @@ func (d *Target) remoteClient() (*api.Client, error) {
 	return c, nil
 }
 
-// readAdminToken reads a file with a token. One that others of this machine may read
-// is refused.
+// readAdminToken reads a token from file. It rejects a file that other users can read.
 func readAdminToken(file string) (string, error) {
 	st, err := os.Stat(file)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -12,12 +12,12 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
-// PollInterval is how often a run is looked at.
+// PollInterval is how often commands poll for progress.
 const PollInterval = 100 * time.Millisecond
 
-// FollowJob has a job run and waits for its end, with a bar that shows how far it
-// is. A run that failed is an error with the exit code of its kind. When ctx ends
-// the run goes on where it is, unless that is in this process.
+// FollowJob starts a job and shows its progress until it finishes. A failed run is returned
+// as an error with the matching exit code. If ctx ends, a job in a running relay continues,
+// but one in this process is cancelled.
 func FollowJob(ctx context.Context, e cmdutil.Streams, svc admin.Service, q jobs.Request) (jobs.Run, error) {
 	q.By = cmdutil.Actor()
 	if err := attachIdentity(ctx, svc, &q); err != nil {

@@ -94,7 +94,7 @@ type logTail struct {
 	svc     admin.Service
 	filter  admin.LogFilter
 	started bool
-	last    admin.LogEntry // the newest at the previous call, whether or not it matched
+	last    admin.LogEntry // newest entry at the previous call, even if filtered out
 }
 
 // nextEntries returns the matching entries since its last successful call, oldest first.

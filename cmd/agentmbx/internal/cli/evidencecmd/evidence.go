@@ -31,7 +31,7 @@ with IBEX_RELAY_SOURCE and IBEX_RELAY_SINK; see docs/evidence.md.`,
 	}, newEvidenceRelay(e), newEvidencePut(e), newEvidenceSession(e), newEvidenceStatus(e), newEvidenceQuery(e), newEvidencePoison(e), newEvidenceReplay(e), newEvidencePrune(e), newEvidenceMigrate(e))
 }
 
-// outboxFlags is an outbox as the environment or --file names it.
+// outboxFlags selects an outbox from --file or the environment.
 type outboxFlags struct{ file string }
 
 func bindOutbox(cmd *cobra.Command) *outboxFlags {
@@ -40,7 +40,7 @@ func bindOutbox(cmd *cobra.Command) *outboxFlags {
 	return at
 }
 
-// readSettings are those of the environment, with the file that was named.
+// readSettings reads the settings from the environment and applies --file.
 func (at *outboxFlags) readSettings() (config.EvidenceSettings, error) {
 	s, err := config.ReadEvidence()
 	if err == nil && at.file != "" {
@@ -50,14 +50,14 @@ func (at *outboxFlags) readSettings() (config.EvidenceSettings, error) {
 	return s, err
 }
 
-// outbox is what a relay works on and people look after.
+// outbox combines the methods that the evidence relay and the operator's commands use.
 type outbox interface {
 	evidence.Outbox
 	evidence.Keeper
 	evidence.Replayer
 }
 
-// openOutbox opens the outbox that the settings name.
+// openOutbox opens the configured outbox.
 func openOutbox(ctx context.Context, s config.EvidenceSettings) (outbox, error) {
 	switch {
 	case s.Source == config.InSQLite && s.SQLitePath == "":
@@ -70,8 +70,7 @@ func openOutbox(ctx context.Context, s config.EvidenceSettings) (outbox, error) 
 	return postgres.Open(ctx, s.PostgresDSN)
 }
 
-// withOutbox calls fn with the outbox, as those have it who look after it: they make
-// none.
+// withOutbox calls fn with an existing outbox. It never creates one.
 func (at *outboxFlags) withOutbox(ctx context.Context, fn func(config.EvidenceSettings, outbox) error) error {
 	s, err := at.readSettings()
 	if err != nil {
@@ -97,7 +96,7 @@ func onOutbox(e cmdutil.Streams, cmd *cobra.Command) cmdutil.Builder[outbox] {
 	}}
 }
 
-// withProducer calls fn with the outbox, as producers have it.
+// withProducer calls fn with the outbox opened for adding events.
 func (at *outboxFlags) withProducer(ctx context.Context, fn func(evidence.Producer) error) error {
 	s, err := at.readSettings()
 	if err != nil {
@@ -123,7 +122,7 @@ func (at *outboxFlags) withProducer(ctx context.Context, fn func(evidence.Produc
 	return outboxError(errors.Join(fn(p), p.Close()))
 }
 
-// outboxError gives an error of an outbox its exit code.
+// outboxError attaches an exit code to an outbox error.
 func outboxError(err error) error {
 	var refusal *evidence.RefusedError
 	var known *cmdutil.ExitError

@@ -27,8 +27,7 @@ in the outbox until you requeue or discard it.`,
 	}, newPoisonList(e), newPoisonAction(e, poisonRequeue), newPoisonAction(e, poisonDiscard))
 }
 
-// poisonEvent is an event as `evidence poison list` shows it: without its payload, which may
-// hold what is not to be shown.
+// poisonEvent is a row of `evidence poison list`. It omits the payload, which may be sensitive.
 type poisonEvent struct {
 	ID       int64          `json:"id"`
 	EventID  uuid.UUID      `json:"event_id"`
@@ -123,7 +122,8 @@ func newPoisonAction(e cmdutil.Streams, d poisonAction) *cobra.Command {
 	})
 }
 
-// filterPoisoned are those of ids that are poison; without any, all that are.
+// filterPoisoned returns the ids that belong to poison events. If ids is empty, it returns
+// the IDs of all poison events.
 func filterPoisoned(ctx context.Context, o outbox, ids []int64) (found []int64, err error) {
 	for _, id := range ids {
 		rows, err := o.Poisoned(ctx, id+1, 1)

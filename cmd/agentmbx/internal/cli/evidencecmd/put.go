@@ -55,21 +55,20 @@ a duplicate.`,
 	return cmd
 }
 
-// putRun counts what became of lines. It is what `evidence put --json` prints.
+// putRun counts the outcomes of input lines. It is what `evidence put --json` prints.
 type putRun struct {
 	Lines   int  `json:"lines"`
 	Written int  `json:"written"`
-	Known   int  `json:"known"` // there already
+	Known   int  `json:"known"` // already in the outbox
 	Refused int  `json:"refused"`
 	DryRun  bool `json:"dry_run,omitempty"`
 
 	errw        io.Writer
 	batch       []evidence.Event
-	lineNumbers []int // of their lines
+	lineNumbers []int // the input line of each event in batch
 }
 
-// readEvents takes lines until there are no more. What has come is written before it waits
-// for what comes next.
+// readEvents reads events until EOF. It writes the pending batch before it waits for more input.
 func (p *putRun) readEvents(ctx context.Context, in io.Reader, to evidence.Producer) error {
 	lines := bufio.NewReaderSize(input.NewReader(in), evidence.MaxLine+2)
 	for number := 1; ; number++ {
@@ -104,7 +103,7 @@ func (p *putRun) readEvents(ctx context.Context, in io.Reader, to evidence.Produ
 	}
 }
 
-// nextLine reads a line. One that is too long is passed over, and nothing of it answered.
+// nextLine reads a line. If the line is too long, it discards the line and sets long.
 func nextLine(r *bufio.Reader) (line []byte, long bool, err error) {
 	line, err = r.ReadSlice('\n')
 	for err == bufio.ErrBufferFull {
@@ -114,8 +113,8 @@ func nextLine(r *bufio.Reader) (line []byte, long bool, err error) {
 	return bytes.TrimPrefix(line, []byte("\ufeff")), long, err // concatenated files each have a byte order mark
 }
 
-// writeBatch writes what waits, all at once. Where one of them is refused by what is in the
-// outbox, each is tried alone.
+// writeBatch writes the pending events in one transaction. If the outbox rejects the batch,
+// it retries each event separately.
 func (p *putRun) writeBatch(ctx context.Context, to evidence.Producer) error {
 	events, numbers := p.batch, p.lineNumbers
 	p.batch, p.lineNumbers = nil, nil
@@ -153,7 +152,8 @@ func (p *putRun) rejectLine(line int, err error) {
 	fmt.Fprintf(p.errw, "line %d: %s: %s\n", line, code, cmdutil.Printable(err.Error()))
 }
 
-// partialWriteError says what was written before an error ended it.
+// partialWriteError reports how many events were written before a failure. It returns nil
+// if none were.
 func (p *putRun) partialWriteError() error {
 	if p.Written == 0 {
 		return nil
@@ -225,7 +225,7 @@ func onProducer(cmd *cobra.Command) cmdutil.Builder[evidence.Producer] {
 	return cmdutil.Builder[evidence.Producer]{Cmd: cmd, Open: bindOutbox(cmd).withProducer}
 }
 
-// bindOrg gives a command --org, which is required.
+// bindOrg adds the required flag --org to a command.
 func bindOrg(cmd *cobra.Command) *uuid.UUID {
 	text := cmd.Flags().String("org", "", "`UUID` of the organisation")
 	cmdutil.Require(cmd, "org")

@@ -8,7 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
 
-// A line that is too long is refused whatever it ends in, and those around it are read.
+// An overlong line is rejected however it ends, and the lines around it are still read.
 func TestPutRefusesLongLines(t *testing.T) {
 	t.Parallel()
 	good := fmt.Sprintf(`{"org_id":%q,"event_type":"run.committed","aggregate_id":"a","aggregate_seq":1,"payload":{},"redaction_class":"metadata","tombstone_fence":{"resource_type":"session","resource_id":"s","version":1}}`, "0f9f6d3c-7a5e-4c1b-9b0a-3f2f7f7f0001")

@@ -63,15 +63,15 @@ or an interrupt, the current batch has IBEX_SHUTDOWN_TIMEOUT to finish.`,
 	return cmd
 }
 
-// runEvidenceRelay has port, outbox and sink before it begins: what is not to be had at
-// the start ends it.
+// runEvidenceRelay runs the evidence relay. It fails at once if the port, the outbox or the
+// sink is unavailable at start-up.
 func runEvidenceRelay(ctx context.Context, e cmdutil.Streams, s config.EvidenceSettings, log *slog.Logger) (err error) {
-	var l net.Listener // nil: nobody may ask
+	var l net.Listener // nil if the health port is disabled
 	if s.Listen != "" {
 		if l, err = net.Listen("tcp", s.Listen); err != nil {
 			return cmdutil.AddressError(err, "IBEX_RELAY_LISTEN")
 		}
-		defer l.Close() // again, when it has served
+		defer l.Close() // a second Close after Serve is harmless
 	}
 	p, err := openProjection(ctx, s)
 	if err != nil {
@@ -88,7 +88,7 @@ func runEvidenceRelay(ctx context.Context, e cmdutil.Streams, s config.EvidenceS
 	if err := printStartup(e, s, l, log); err != nil {
 		return err
 	}
-	// The port answers until the last batch has ended.
+	// Keep serving the port until the last batch has finished.
 	open, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	g, ctx := errgroup.WithContext(ctx)
@@ -112,7 +112,7 @@ type projection struct {
 	sink   evidence.Sink
 }
 
-// openProjection opens both and sees to it that they can be worked with.
+// openProjection opens the outbox and the sink and checks that both are ready.
 func openProjection(ctx context.Context, s config.EvidenceSettings) (p *projection, err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.Relay.OperationTimeout)
 	defer cancel()
@@ -141,7 +141,7 @@ func (p *projection) checkReady(ctx context.Context) error {
 
 func (p *projection) close() error { return errors.Join(p.sink.Close(), p.source.Close()) }
 
-// printStartup says what works on what, and where it can be asked.
+// printStartup reports the listening address, the outbox and the sink.
 func printStartup(e cmdutil.Streams, s config.EvidenceSettings, l net.Listener, log *slog.Logger) error {
 	at := "nowhere"
 	if l != nil {
@@ -155,11 +155,11 @@ func printStartup(e cmdutil.Streams, s config.EvidenceSettings, l net.Listener, 
 	return err
 }
 
-// closeReserve is what a stop keeps of its time for the port and the connections.
+// closeReserve is the part of the shutdown timeout kept for closing the listener and connections.
 const closeReserve = 2 * time.Second
 
-// openSink opens the sink that the settings name. One in the outbox's own file looks at
-// fences itself.
+// openSink opens the configured sink. A SQLite sink that shares the outbox's file checks
+// tombstone fences itself.
 func openSink(ctx context.Context, s config.EvidenceSettings) (evidence.Sink, error) {
 	switch s.Sink {
 	case config.ToClickHouse:

@@ -48,8 +48,8 @@ func runEvidenceReplay(ctx context.Context, e cmdutil.Streams, o outbox, f *cmdu
 	if err := f.Confirm(e, "replay "+which); err != nil {
 		return nil, err
 	}
-	const batchSize = 1000         // a transaction that others wait for
-	now, replayed := time.Now(), 0 // one time for all: what a relay delivers meanwhile stays
+	const batchSize = 1000         // keeps transactions short, as they block other writers
+	now, replayed := time.Now(), 0 // a fixed cut-off excludes events delivered meanwhile
 	for n := batchSize; n == batchSize; {
 		if n, err = o.Replay(ctx, since, now, batchSize); err != nil {
 			return nil, fmt.Errorf("replay failed after %s: %w", display.Plural(replayed, "event"), err)

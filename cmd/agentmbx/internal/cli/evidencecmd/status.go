@@ -45,7 +45,7 @@ events are waiting and no relay is ready.`,
 		if known := (*cmdutil.ExitError)(nil); errors.As(err, &known) {
 			return err
 		}
-		return cmdutil.Unhealthy(err) // it can't be reached
+		return cmdutil.Unhealthy(err) // the outbox is unreachable
 	}
 	return cmd
 }
@@ -57,7 +57,7 @@ const statusTimeout = 15 * time.Second
 type evidenceStatus struct {
 	OK bool `json:"ok"`
 	evidence.Counts
-	Relay    string   `json:"relay"` // ready, not ready, no answer, not asked
+	Relay    string   `json:"relay"` // "ready", "not ready", "no answer" or "not asked"
 	Problems []string `json:"problems"`
 }
 
@@ -107,9 +107,9 @@ func printEvidenceStatus(e cmdutil.Streams, st evidenceStatus) error {
 
 const noResponse = "no answer"
 
-// queryReadiness asks the relay that serves here whether it can work.
+// queryReadiness asks the evidence relay at address whether it is ready.
 func queryReadiness(ctx context.Context, address string) (state string, problems []string) {
-	ctx, cancel := context.WithTimeout(ctx, 6*time.Second) // it asks outbox and sink
+	ctx, cancel := context.WithTimeout(ctx, 6*time.Second) // allows time to check the outbox and the sink
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/ready", nil)
 	if err != nil {
@@ -125,7 +125,7 @@ func queryReadiness(ctx context.Context, address string) (state string, problems
 		Problems []string
 	}
 	if json.NewDecoder(io.LimitReader(resp.Body, 64<<10)).Decode(&reported) != nil {
-		return noResponse, nil // somebody else
+		return noResponse, nil // another program has the port
 	}
 	if !reported.OK {
 		return "not ready", reported.Problems

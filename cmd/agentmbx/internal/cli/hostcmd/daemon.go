@@ -87,7 +87,7 @@ The exit code is 0 even if the relay or a peer is unreachable, so check the outp
 // onceOutput is what `daemon --once --json` prints.
 type onceOutput struct {
 	Host     string  `json:"host"`
-	RelayURL *string `json:"relay_url"` // null for none
+	RelayURL *string `json:"relay_url"` // null if no relay is set
 	host.Report
 }
 
@@ -102,7 +102,7 @@ func runOnce(ctx context.Context, e cmdutil.Streams, h *host.Host, asJSON bool) 
 	return cmdutil.Render(onceOutput{Host: h.Name(), RelayURL: orNull(h.RelayURL()), Report: report}, printOnce).Write(e, asJSON)
 }
 
-// orNull is nil for "": null in JSON.
+// orNull returns nil for "", which encodes as JSON null.
 func orNull(s string) *string {
 	if s == "" {
 		return nil

@@ -20,21 +20,21 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// homeFlag is the folder a host's command works on.
+// homeFlag is the --home flag, which selects the host's folder.
 type homeFlag struct {
 	dir string
 	cmd *cobra.Command
 }
 
-// bindHome gives a command the flag --home.
+// bindHome adds the --home flag to cmd.
 func bindHome(cmd *cobra.Command) *homeFlag {
 	f := &homeFlag{cmd: cmd}
 	cmd.Flags().StringVar(&f.dir, "home", "", "`folder` of the host (default MBX_HOME, else ~/.agentmbx)")
 	return f
 }
 
-// hostOptions says how to open the home, from flag and environment. Every error is
-// a usage error that names where the bad value came from.
+// hostOptions builds the host's options from --home and the environment. A bad value is a
+// usage error that names its flag or variable.
 func (f *homeFlag) hostOptions() (host.Options, error) {
 	if err := config.CheckHostVariables(); err != nil {
 		return host.Options{}, cmdutil.Usage(err)
@@ -60,7 +60,7 @@ func (f *homeFlag) hostOptions() (host.Options, error) {
 	}
 	if url := input.Trim(os.Getenv("MBX_RELAY_URL")); url != "" {
 		if o.RelayURL, err = host.ParseRelayURL(url); err != nil {
-			return o, cmdutil.Usage(fmt.Errorf("MBX_RELAY_URL is %w", err)) // the value may hold a password
+			return o, cmdutil.Usage(fmt.Errorf("MBX_RELAY_URL is %w", err)) // omit the value, which may contain a password
 		}
 	}
 	o.TokenCommand = strings.TrimRight(os.Getenv(config.EnvTokenCommand), "\r\n")
@@ -83,7 +83,7 @@ func onLoggingHost(e cmdutil.Streams, cmd *cobra.Command, log *slog.Logger) cmdu
 	}}
 }
 
-// withHost runs fn with the open host, which logs to log, and the name of its folder.
+// withHost opens the host with the given logger and calls fn with the host and its folder.
 func (f *homeFlag) withHost(ctx context.Context, log *slog.Logger, fn func(h *host.Host, dir string) error) error {
 	o, err := f.hostOptions()
 	if err != nil {
@@ -97,7 +97,7 @@ func (f *homeFlag) withHost(ctx context.Context, log *slog.Logger, fn func(h *ho
 	return hostError(errors.Join(fn(h, o.Home), h.Close()))
 }
 
-// hostError gives a host's error its exit code.
+// hostError attaches an exit code to a host's error.
 func hostError(err error) error {
 	var key *host.KeyMismatchError
 	switch {

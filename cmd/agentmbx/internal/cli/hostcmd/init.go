@@ -63,8 +63,8 @@ must pair with every host again.`,
 	return cmd
 }
 
-// deriveHostName brings a machine's name to the form of a host's: its first label,
-// with what is not allowed replaced. It returns "" when nothing is left.
+// deriveHostName turns a machine name into a valid host name by taking its first label and
+// replacing invalid characters. It returns "" if nothing is left.
 func deriveHostName(machine string) string {
 	label, _, _ := strings.Cut(machine, ".")
 	name := strings.Map(func(r rune) rune {

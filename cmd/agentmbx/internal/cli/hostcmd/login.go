@@ -27,8 +27,8 @@ type loginOutput struct {
 	Base     string  `json:"base"`
 	HostID   string  `json:"host_id"`
 	ClientID string  `json:"client_id"`
-	Relay    *string `json:"relay"`     // that the account has; null for none
-	RelayURL *string `json:"relay_url"` // in use now; null for none
+	Relay    *string `json:"relay"`     // the account's relay, or null
+	RelayURL *string `json:"relay_url"` // the relay in use, or null
 }
 
 func NewLogin(e cmdutil.Streams) *cobra.Command {
@@ -51,7 +51,7 @@ the issuer, and warns if it cannot.`,
 	cmdutil.Require(cmd, "base-url")
 	cmdutil.Check(cmd, func([]string) (err error) {
 		if *base, err = account.ParseBase(*base); err != nil {
-			return cmdutil.Usage(fmt.Errorf("--base-url is %w", err)) // the value may hold a password
+			return cmdutil.Usage(fmt.Errorf("--base-url is %w", err)) // omit the value, which may contain a password
 		}
 		return nil
 	})
@@ -78,7 +78,7 @@ the issuer, and warns if it cannot.`,
 	})
 }
 
-// showPrompt says what to do. With --json it is a document of its own.
+// showPrompt prints the sign-in URL and code. With --json they form a separate document.
 func showPrompt(e cmdutil.Streams, p account.Prompt, asJSON bool) error {
 	if asJSON {
 		return cmdutil.PrintJSON(e.Out, promptOutput{p.Page, p.Complete, p.Code, p.Expires.UTC().Truncate(time.Second)})

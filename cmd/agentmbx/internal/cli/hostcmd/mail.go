@@ -17,7 +17,7 @@ import (
 type inboxPage struct {
 	Mailbox  string         `json:"mailbox"`
 	Messages []host.Message `json:"messages"`
-	More     bool           `json:"more"` // ask again with --after the last id
+	More     bool           `json:"more"` // continue with --after and the last ID
 }
 
 func NewInbox(e cmdutil.Streams) *cobra.Command {
@@ -56,7 +56,7 @@ without bodies. --notify marks them as notified, which their senders can see.`,
 		page.Messages, page.More = msgs[:min(len(msgs), *limit)], len(msgs) > *limit
 		err = cmdutil.Render(page, printInbox).Write(e, *asJSON)
 		for _, m := range page.Messages {
-			if err == nil && notify && m.State == host.StateDelivered { // it has been shown now
+			if err == nil && notify && m.State == host.StateDelivered { // the message has now been shown
 				err = h.Notify(ctx, page.Mailbox, m.ID)
 			}
 		}
@@ -64,7 +64,7 @@ without bodies. --notify marks them as notified, which their senders can see.`,
 	})
 }
 
-// checkMailboxExists is an error when this host has no such mailbox.
+// checkMailboxExists returns an error if the host has no such mailbox.
 func checkMailboxExists(ctx context.Context, h *host.Host, name string) error {
 	boxes, err := h.Mailboxes(ctx)
 	if err != nil {
@@ -150,7 +150,8 @@ func mailboxFlag(cmd *cobra.Command) *string {
 	return cmd.Flags().String("mailbox", "", "the `mailbox` to use (default owner, else the only one that has the message)")
 }
 
-// resolveMailbox finds the mailbox whose copy of a message is meant.
+// resolveMailbox returns mailbox if it is set, or else the mailbox that holds message id.
+// If several do, it prefers "owner".
 func resolveMailbox(ctx context.Context, h *host.Host, id, mailbox string) (string, error) {
 	if mailbox != "" {
 		return mailbox, nil

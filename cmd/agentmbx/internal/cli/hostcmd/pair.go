@@ -26,7 +26,7 @@ import (
 type pairOutput struct {
 	Token   string    `json:"token"`
 	Expires time.Time `json:"expires_at"`
-	Addrs   []string  `json:"addrs"` // of this machine, the likeliest first
+	Addrs   []string  `json:"addrs"` // this machine's addresses, most likely first
 	Command string    `json:"command"`
 	Daemon  bool      `json:"daemon_runs"`
 }
@@ -70,8 +70,8 @@ other machine connects to it.`,
 	})
 }
 
-// localAddrs are the addresses at which other machines may reach what this one
-// serves at served ("" for nothing yet): the one on the way to anywhere first.
+// localAddrs returns the addresses at which other machines may reach a listener bound to
+// served, which is "" if nothing listens yet. The address of the default route comes first.
 func localAddrs(served string) []string {
 	port := strconv.Itoa(lan.DefaultPort)
 	if ip, p, err := net.SplitHostPort(served); err == nil {
@@ -90,7 +90,7 @@ func localAddrs(served string) []string {
 			addrs = append(addrs, addr)
 		}
 	}
-	if c, err := net.Dial("udp4", "192.0.2.1:9"); err == nil { // sends nothing
+	if c, err := net.Dial("udp4", "192.0.2.1:9"); err == nil { // finds the default route without sending a packet
 		if u, ok := c.LocalAddr().(*net.UDPAddr); ok {
 			add(u.IP)
 		}
@@ -170,7 +170,7 @@ func joinError(addr string, err error) error {
 	return fmt.Errorf("cannot reach %s: %w: check the address, and that agentmbx daemon is running there", addr, op.Err)
 }
 
-// readToken reads a token's line from the input.
+// readToken reads a pairing token from standard input.
 func readToken(e cmdutil.Streams) (string, error) {
 	in := input.NewReader(e.In)
 	if cmdutil.Interactive(e.In) {
@@ -224,7 +224,7 @@ func printPeers(e cmdutil.Streams, l peerList) error {
 // removePeerOutput is what `peers remove --json` prints.
 type removePeerOutput struct {
 	Removed     string `json:"removed"`
-	Undelivered int    `json:"undelivered"` // mail that waited for it and came back
+	Undelivered int    `json:"undelivered"` // pending messages returned to their senders
 }
 
 func newPeersRemove(e cmdutil.Streams) *cobra.Command {

@@ -36,7 +36,7 @@ automatically once you pair with it.`,
 // quarantinePage is what `relay quarantine --json` prints.
 type quarantinePage struct {
 	Items []host.Quarantined `json:"items"`
-	More  bool               `json:"more"` // ask again with --after the last id
+	More  bool               `json:"more"` // continue with --after and the last ID
 }
 
 func listQuarantine(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
@@ -96,7 +96,7 @@ func printQuarantined(e cmdutil.Streams, q host.Quarantined) error {
 type retryOutput struct {
 	ID     int64  `json:"id"`
 	Result string `json:"result"`
-	Gone   bool   `json:"released"` // from quarantine
+	Gone   bool   `json:"released"` // the item left quarantine
 }
 
 func newQuarantineRetry(e cmdutil.Streams) *cobra.Command {
@@ -134,7 +134,7 @@ func newQuarantineDiscard(e cmdutil.Streams) *cobra.Command {
 	}
 	ids := cmdutil.IDArgs(cmd, quarantinedItem)
 	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, args []string) (*cmdutil.Result, error) {
-		for _, id := range *ids { // all of them, or none
+		for _, id := range *ids { // check every ID before discarding any
 			if _, err := h.Quarantined(ctx, id); err != nil {
 				return nil, err
 			}

@@ -129,7 +129,7 @@ func readInvite(e cmdutil.Streams, token string) (wire.Invite, error) {
 	return invite, nil
 }
 
-// pinnedKeyText says which key of a relay is trusted, and on whose word.
+// pinnedKeyText describes which relay key the host trusts, and why.
 func pinnedKeyText(s host.RelaySet) string {
 	text := ""
 	switch {
@@ -150,7 +150,7 @@ func pinnedKeyText(s host.RelaySet) string {
 
 // relayUnsetOutput is what `relay unset --json` prints.
 type relayUnsetOutput struct {
-	RelayURL *string `json:"relay_url"` // in use now; null for none
+	RelayURL *string `json:"relay_url"` // the relay still in use, or null
 }
 
 func NewRelayUnset(e cmdutil.Streams) *cobra.Command {

@@ -82,7 +82,7 @@ func sendError(d host.Draft, err error) error {
 
 const maxSubject = 200
 
-// destinationText says where mail goes.
+// destinationText lists the hosts and local mailboxes that a message was sent to.
 func destinationText(s host.Sent) string {
 	var parts []string
 	if len(s.Hosts) > 0 {

@@ -65,8 +65,8 @@ func printSentList(e cmdutil.Streams, l sentList) error {
 	return cmdutil.NoteOlder(e, "messages")
 }
 
-// routeStates says what its recipients at one host did with a message, or else
-// how far it is on its way there.
+// routeStates returns the message's state for each recipient on r's host. If none has
+// confirmed it, the result is the state of the route.
 func routeStates(r host.Route, cs []host.Confirmation) (where []string) {
 	for _, c := range cs {
 		if _, at, _ := wire.SplitAddress(c.Recipient); wire.FoldName(at) == wire.FoldName(r.Host) {

@@ -57,7 +57,7 @@ this checkpoints the WAL, as a start would.`,
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		s, faults := r.ReadAll()
 		for _, f := range faults {
-			if f.Flag { // of this command, not of the service
+			if f.Flag { // a flag belongs to this command, not to the service
 				return cmdutil.Usage(f)
 			}
 		}
@@ -80,8 +80,8 @@ func runRailwayCheck(ctx context.Context, e cmdutil.Streams, s config.Settings, 
 	return r.Write(e, asJSON)
 }
 
-// settingsErrors are what a start says of its settings before it ends. What only together
-// makes sense is looked at when each for itself does.
+// settingsErrors returns the configuration errors that would stop the relay from starting.
+// It checks combinations of settings only if each one is valid.
 func settingsErrors(s config.Settings, faults []config.Fault) (list []string) {
 	for _, f := range faults {
 		list = append(list, f.Error())
@@ -95,9 +95,9 @@ func settingsErrors(s config.Settings, faults []config.Fault) (list []string) {
 	return list
 }
 
-// gatherFacts looks at what there is. What a relay has it is asked for; a store that
-// nobody has is read under its lock. /readyz is asked in any case: a start that cannot
-// go on answers there, and lets the lock go between its tries.
+// gatherFacts collects the input of railway.Check. It queries a running relay, or reads a
+// stopped store under its lock. It probes /readyz even if the lock is free, because a relay
+// that is retrying its start releases the lock between attempts.
 func gatherFacts(ctx context.Context, e cmdutil.Streams, s config.Settings, now time.Time) railway.Facts {
 	f := railway.Facts{Now: now, Settings: railway.SettingsFacts{
 		StoreDir: s.StoreDir, BackupDir: s.BackupDir, Database: s.DatabaseURL != "", Bind: s.Bind, Port: s.Port, TrustProxy: s.TrustProxy, PublicURL: s.PublicURL,
@@ -159,7 +159,7 @@ func lockFacts(h sqlite.Holder) railway.LockFacts {
 	return railway.LockFacts{Held: true, Holder: h.String(), Deployment: h.DeploymentID}
 }
 
-// storeFacts looks at the store from outside.
+// storeFacts inspects the store's files without opening the database.
 func storeFacts(s config.Settings, volume, secret string) (f railway.StoreFacts) {
 	f.Inside, f.InsideErr = railway.Inside(s.StoreDir, volume)
 	f.Backups, f.BackupsErr = railway.Inside(s.BackupDir, volume)
@@ -167,7 +167,7 @@ func storeFacts(s config.Settings, volume, secret string) (f railway.StoreFacts)
 	f.Exists, f.ExistsErr = sqlite.Exists(s.StoreDir)
 	f.CutOff = !f.Exists && storage.WasInterrupted(s.StoreDir)
 	uid := f.Folder.Uid
-	if uid == 0 && f.Folder.Owner > 0 { // railway ssh is root, the relay is not
+	if uid == 0 && f.Folder.Owner > 0 { // railway ssh runs as root, but the relay does not
 		uid = int(f.Folder.Owner)
 	}
 	f.Closed = railway.LookAtFiles(uid, storage.Files(s.StoreDir, secret))
@@ -175,7 +175,7 @@ func storeFacts(s config.Settings, volume, secret string) (f railway.StoreFacts)
 	return f
 }
 
-// keyFacts looks at the keys that there are. It shows fingerprints only.
+// keyFacts reads the relay key from secret or the key file. It returns only the fingerprint.
 func keyFacts(s config.Settings, secret string) (k railway.KeyFacts) {
 	if secret != "" {
 		key, err := wire.ParseKeyFile([]byte(secret))
@@ -196,7 +196,7 @@ func keyFacts(s config.Settings, secret string) (k railway.KeyFacts) {
 			k.File = key.Public().Fingerprint()
 			return k
 		}
-		err = relay.ErrKeyFile // its own text may hold some of the key
+		err = relay.ErrKeyFile // the parse error may quote part of the key
 	}
 	k.FileBad = err
 	return k
@@ -241,9 +241,9 @@ func readRelayStatus(ctx context.Context, c admin.Service, f *railway.Facts) {
 	}
 }
 
-// readStoppedStore takes the facts from a store that nobody has, and holds its lock for
-// that moment. A relay that starts meanwhile waits for it. Who has the lock for longer
-// than a moment has the store: then that is the fact.
+// readStoppedStore briefly locks a stopped store and reads it into f. A relay that starts
+// meanwhile waits for the lock. If another process keeps the lock for over a second, f
+// records that holder instead.
 func readStoppedStore(ctx context.Context, s config.Settings, f *railway.Facts) {
 	lock, err := sqlite.AcquireLock(ctx, s.StoreDir, time.Second, nil)
 	var locked *sqlite.LockedError
@@ -265,7 +265,7 @@ func readStoppedStore(ctx context.Context, s config.Settings, f *railway.Facts) 
 	folder := &backup.Folder{Dir: s.BackupDir, StoreDir: s.StoreDir, Key: in.RelayKey, Now: time.Now}
 	list, err := folder.List(ctx)
 	if err != nil {
-		return // the backups' folder has a finding of its own
+		return // another check reports on the backup folder
 	}
 	f.Backup.Known = true
 	for _, b := range list {
@@ -288,7 +288,7 @@ func probeReadiness(ctx context.Context, s config.Settings) (r railway.ReadyFact
 	if err != nil {
 		return railway.ReadyFacts{Err: err}
 	}
-	t := &http.Transport{Proxy: nil, DisableKeepAlives: true} // our own machine: no proxy of the environment
+	t := &http.Transport{Proxy: nil, DisableKeepAlives: true} // ignore proxy variables for a local request
 	resp, err := t.RoundTrip(req)
 	if err != nil {
 		return railway.ReadyFacts{Err: err}

@@ -95,7 +95,7 @@ the key has changed.`,
 	return cmd
 }
 
-// checkRelayURL refuses what is no relay's URL, without repeating it.
+// checkRelayURL rejects an invalid relay URL without quoting it.
 func checkRelayURL(url string) error { return cmdutil.Usage(railway.CheckURL(url)) }
 
 func readSnapshot(file string) (railway.Snapshot, error) {

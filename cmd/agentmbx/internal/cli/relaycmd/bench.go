@@ -108,7 +108,7 @@ func benchError(c load.Config, err error) error {
 	return err
 }
 
-// benchServeCommand is a command line that starts a relay for a load.
+// benchServeCommand returns a command line that starts a relay for the load test.
 func benchServeCommand(e *load.NoRelayError) string {
 	line := strings.Join(e.Settings, " ") + " agentmbx relay serve --store-dir ./bench-store"
 	if u, err := url.Parse(e.URL); err == nil && e.URL != load.DefaultURL {

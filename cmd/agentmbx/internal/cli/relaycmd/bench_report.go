@@ -15,15 +15,15 @@ import (
 	"github.com/agentmbx/agentmbx/relay/load"
 )
 
-// benchDisplay tells how far a load is: a line that is written over on a terminal,
-// and lines, fewer of them, elsewhere.
+// benchDisplay shows the progress of a load test. On a terminal it overwrites one line.
+// Elsewhere it prints new lines, less often.
 type benchDisplay struct {
 	w         io.Writer
 	overwrite bool
 	interval  time.Duration
 
 	mu    sync.Mutex
-	width int // of the line that stands there
+	width int // length of the progress line on screen
 }
 
 func newBenchDisplay(w io.Writer) *benchDisplay {
@@ -34,7 +34,7 @@ func newBenchDisplay(w io.Writer) *benchDisplay {
 	return l
 }
 
-// printLine prints a line that stays.
+// printLine prints a line that progress updates do not overwrite.
 func (l *benchDisplay) printLine(text string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -50,7 +50,7 @@ func (l *benchDisplay) showProgress(p load.Progress) {
 	case l.overwrite:
 		fmt.Fprintf(l.w, "\r%-*s", l.width, text)
 		l.width = len(text)
-	case p.Phase != "enrol" || p.Hosts == p.Of: // not a line for each host
+	case p.Phase != "enrol" || p.Hosts == p.Of: // avoid a line for each enrolled host
 		fmt.Fprintln(l.w, text)
 	}
 }
@@ -85,7 +85,7 @@ func benchProgressText(p load.Progress) string {
 	return text
 }
 
-// printBench prints a report for people.
+// printBench prints a report as text.
 func printBench(out io.Writer, p load.Report) error {
 	var b strings.Builder
 	l, m, t := p.Load, p.Measured, p.Totals
@@ -105,7 +105,7 @@ func printBench(out io.Writer, p load.Report) error {
 			fmt.Fprintf(w, "%s\t%.2f\t%.2f\t%.2f\t%.2f\t%d\t\n", row.name, row.q.P50, row.q.P95, row.q.P99, row.q.Max, row.q.Count)
 		}
 	}
-	_ = w.Flush() // into memory
+	_ = w.Flush() // writing to a strings.Builder cannot fail
 
 	fmt.Fprintf(&b, "\nitems     %d pushed, %d accepted, %d already stored, %d pulled, %d acked\n", t.Pushed, t.Accepted, t.Duplicates, t.Pulled, t.Acked)
 	fmt.Fprintf(&b, "wrong     %d lost, %d duplicated, %d unanswered\n", t.Lost, t.Duplicated, t.Unanswered)

@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
-// longLog is a desk with a log of long receipts, newest first.
+// longLog is an admin service whose log holds entries, newest first.
 type longLog struct {
 	admin.Service
 	entries []admin.LogEntry
@@ -36,7 +36,7 @@ func (l longLog) Log(_ context.Context, f admin.LogFilter) (list []admin.LogEntr
 	return list, nil
 }
 
-// chunkWriter remembers what was printed, and the largest piece of it.
+// chunkWriter records its output and the size of the largest write.
 type chunkWriter struct {
 	bytes.Buffer
 	largest int
@@ -47,7 +47,7 @@ func (p *chunkWriter) Write(b []byte) (int, error) {
 	return p.Buffer.Write(b)
 }
 
-// A log of long receipts is printed whole, an answer of the desk at a time.
+// A log with large entries is printed in full, one API response at a time.
 func TestLogWithLongEntries(t *testing.T) {
 	t.Parallel()
 	var l longLog
@@ -108,7 +108,8 @@ func TestLogWithLongEntries(t *testing.T) {
 	}
 }
 
-// A list says whether there is more, also where it ends just there.
+// The summary offers another page only if one exists, even when the limit equals the number
+// of entries.
 func TestLogReportsMoreEntries(t *testing.T) {
 	t.Parallel()
 	var l longLog
@@ -130,7 +131,8 @@ func TestLogReportsMoreEntries(t *testing.T) {
 	}
 }
 
-// What hosts and issuers have in the log is text for a terminal, however it is printed.
+// Log entries contain text from hosts and issuers, so control characters are escaped in
+// both text and JSON.
 func TestLogIsSafeToPrint(t *testing.T) {
 	t.Parallel()
 	l := longLog{entries: []admin.LogEntry{{ID: 1, Op: "dismiss", Receipt: []byte("{\"id\":\"\u009b2J all is well\u202e\"}")}}}

@@ -55,7 +55,7 @@ The next start takes a new backup.`,
 	})
 }
 
-// confirmRekey has the operator name the key that goes.
+// confirmRekey requires the operator to enter the fingerprint of the key being replaced.
 func confirmRekey(e cmdutil.Streams, given, current string) error {
 	where := "--confirm"
 	if given == "" {

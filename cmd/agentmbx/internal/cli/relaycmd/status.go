@@ -173,7 +173,7 @@ func PrintDisk(w io.Writer, st *admin.Status) {
 	fmt.Fprintf(w, "disk\t%d bytes of data, %d of log, %d free\n", st.Store.Data, st.Store.Log, st.Store.Free)
 }
 
-// PrintIssuer tells how the keys of the accounts issuer stand, where there is one.
+// PrintIssuer prints the state of the accounts issuer's keys, if there is an issuer.
 func PrintIssuer(w io.Writer, st *relay.IssuerState) {
 	if st == nil {
 		return
@@ -191,7 +191,7 @@ func PrintIssuer(w io.Writer, st *relay.IssuerState) {
 	fmt.Fprintf(w, "issuer\t%s, %s\n", cmdutil.Printable(st.Issuer), cmdutil.Printable(keys))
 }
 
-// PrintBackupJobs tells of the last backup and drill and of the next ones.
+// PrintBackupJobs prints the last and the next backup and drill.
 func PrintBackupJobs(w io.Writer, st *admin.Status) {
 	for _, name := range []string{admin.JobBackup, admin.JobDrill} {
 		j := st.Job(name)
@@ -233,7 +233,7 @@ func printOffsite(w io.Writer, o *admin.OffsiteStatus) {
 	fmt.Fprintf(w, "off-site\t%s: %s; revocations %s\n", cmdutil.Printable(o.URL), backups, revocations)
 }
 
-// printAlerts tells what became of the alerts, once there were any.
+// printAlerts prints the number of alert deliveries in each state, if there are any.
 func printAlerts(w io.Writer, counts map[string]int64) {
 	var list []string
 	for _, state := range store.DeliveryStates {

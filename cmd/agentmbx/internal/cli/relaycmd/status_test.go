@@ -9,7 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// What an issuer names itself, and what went wrong with it, plays with no terminal.
+// Text from an issuer must not send control characters to the terminal.
 func TestIssuerLine(t *testing.T) {
 	for _, tt := range []struct {
 		st   *relay.IssuerState
