@@ -57,10 +57,10 @@ func TestEmptyFlagsAreRefused(t *testing.T) {
 				root.SetArgs(append(path[:len(path):len(path)], "--"+f.Name+"="+value))
 				err = root.ExecuteContext(t.Context())
 				if cmdutil.ExitCode(err) != cmdutil.CodeUsage || !strings.Contains(err.Error(), "--"+f.Name) || out.Len() > 0 {
-					t.Errorf("%s --%s=%q: got %v, %q; want an error of usage that names the flag", c.CommandPath(), f.Name, value, err, out.String())
+					t.Errorf("%s --%s=%q: got %v, %q; want a usage error that names the flag", c.CommandPath(), f.Name, value, err, out.String())
 				}
 				if f.Value.Type() == "string" && err != nil && !strings.HasPrefix(err.Error(), "--"+f.Name+" is empty: give it a value or omit it; see agentmbx relay admin") {
-					t.Errorf("%s --%s=%q: got %v; want it said that it is empty", c.CommandPath(), f.Name, value, err)
+					t.Errorf("%s --%s=%q: got %v; want an error that says it is empty", c.CommandPath(), f.Name, value, err)
 				}
 			}
 		})
@@ -85,7 +85,7 @@ func TestReasonMustBeUTF8(t *testing.T) {
 		cmd.Args = cobra.ArbitraryArgs
 		root.SetArgs(append(path[:len(path):len(path)], "x", "1", "--store-dir", t.TempDir(), "--reason", "caf\xe9"))
 		if err := root.ExecuteContext(t.Context()); cmdutil.ExitCode(err) != cmdutil.CodeUsage || !strings.HasPrefix(err.Error(), "--reason must be valid UTF-8") {
-			t.Errorf("%s: got %v; want an error of usage", c.CommandPath(), err)
+			t.Errorf("%s: got %v; want a usage error", c.CommandPath(), err)
 		}
 	})
 	if n < 8 {

@@ -29,7 +29,7 @@ func TestGeneratedDocsAreFresh(t *testing.T) {
 	for name, text := range want {
 		got, err := os.ReadFile(filepath.Join(docs, name))
 		if err != nil || !bytes.Equal(got, text) {
-			t.Errorf("docs/%s is not what the program makes now (%v): run make docs", name, err)
+			t.Errorf("docs/%s is out of date (%v): run make docs", name, err)
 		}
 		if bytes.Contains(text, []byte("/home/reader")) || bytes.Contains(text, []byte("/srv/")) && !bytes.Contains(got, []byte("/srv/")) {
 			t.Errorf("docs/%s shows a path of the machine that makes it", name)
@@ -41,7 +41,7 @@ func TestGeneratedDocsAreFresh(t *testing.T) {
 	}
 	for _, path := range exists {
 		if _, ok := want[filepath.Join("cli", filepath.Base(path))]; !ok {
-			t.Errorf("%s is of no command: run make docs", path)
+			t.Errorf("%s documents no command: run make docs", path)
 		}
 	}
 }

@@ -29,14 +29,14 @@ func TestChooseVersion(t *testing.T) {
 		{name: "a commit after a tag", module: "v0.6.2-0.20261201050000-0123456789ab", want: cmdutil.Development, revision: "0123456789ab"},
 		{name: "a commit after a release candidate", module: "v0.7.0-rc.1.0.20261201050000-0123456789ab", want: cmdutil.Development, revision: "0123456789ab"},
 		{name: "a changed commit", module: "v0.0.0-20261201050000-0123456789ab+dirty", settings: vcs("true"), want: cmdutil.Development, revision: commit, modified: true},
-		{name: "a changed commit, its settings gone", module: "v0.0.0-20261201050000-0123456789ab+dirty", want: cmdutil.Development, revision: "0123456789ab", modified: true},
+		{name: "a changed commit without vcs settings", module: "v0.0.0-20261201050000-0123456789ab+dirty", want: cmdutil.Development, revision: "0123456789ab", modified: true},
 		{name: "a release", linked: "0.6.2", module: "v0.0.0-20261201050000-0123456789ab", want: "0.6.2", revision: "0123456789ab"},
 		{name: "a release with a v", linked: "v0.6.2", module: "v0.6.1", want: "0.6.2"},
 		{name: "a snapshot", linked: "0.6.2-next", module: "(devel)", want: "0.6.2-next"},
-		{name: "a linked word that is none", linked: "nightly", module: "v0.6.1", want: "0.6.1"},
+		{name: "invalid linked version", linked: "nightly", module: "v0.6.1", want: "0.6.1"},
 		{name: "two numbers", module: "v1.2", want: cmdutil.Development},
 		{name: "a leading zero", module: "v0.06.1", want: cmdutil.Development},
-		{name: "text behind it", linked: "0.6.1 \r\nx: y", want: cmdutil.Development},
+		{name: "trailing text", linked: "0.6.1 \r\nx: y", want: cmdutil.Development},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -31,7 +31,7 @@ func TestPrintList(t *testing.T) {
 	}
 	out, errw, err = print(Listing{Limit: 2})
 	if err != nil || strings.Contains(out, "c\n") || errw != "2 letters; more with --after p2\n" {
-		t.Errorf("two of them: got %q, %q, %v; want two rows, and where to go on", out, errw, err)
+		t.Errorf("two of them: got %q, %q, %v; want two rows, and the next cursor", out, errw, err)
 	}
 	out, errw, err = print(Listing{All: true, JSON: true})
 	var doc struct {
@@ -52,6 +52,6 @@ func TestPrintList(t *testing.T) {
 	}
 	pages["p3"] = admin.Page[string]{Next: "p3"}
 	if _, _, err := print(Listing{All: true}); err == nil {
-		t.Error("a page that leads to itself: got no error; want one")
+		t.Error("a page whose cursor repeats: got no error; want one")
 	}
 }

@@ -17,7 +17,7 @@ func TestPrintable(t *testing.T) {
 		{"eight-bit escape", "a\u009b2Jb", "a?2Jb", "a?2Jb"},
 		{"newline and tab", "a\n\tb", "a??b", "a\n\tb"},
 		{"carriage return", "good\rbad", "good?bad", "good?bad"},
-		{"lines of Windows", "a\r\nb", "a??b", "a\nb"},
+		{"Windows line endings", "a\r\nb", "a??b", "a\nb"},
 		{"delete and NUL", "\x7f\x00", "??", "??"},
 		{"line separators", "a\u2028b\u2029", "a?b?", "a?b?"},
 		{"direction override", "a\u202eb\u2066c", "a?b?c", "a?b?c"},

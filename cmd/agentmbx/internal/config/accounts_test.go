@@ -110,12 +110,12 @@ func TestAccountSettingsAreConsistent(t *testing.T) {
 		want string // part of the error, "" for none
 	}{
 		{"nothing", nil, ""},
-		{"all there is", with(map[string]string{"MBX_RELAY_JWKS_URL": "https://k.example", "MBX_RELAY_DENY_URL": "https://d.example"}), ""},
+		{"every setting", with(map[string]string{"MBX_RELAY_JWKS_URL": "https://k.example", "MBX_RELAY_DENY_URL": "https://d.example"}), ""},
 		{"no more than needed", whole, ""},
 		{"on one machine", with(map[string]string{"MBX_RELAY_ISSUER": "http://127.0.0.1:9", "MBX_RELAY_PUBLIC_URL": "http://localhost:7374"}), ""},
 		{"no issuer", with(map[string]string{"MBX_RELAY_ISSUER": ""}), "set MBX_RELAY_ISSUER"},
 		{"no public URL", with(map[string]string{"MBX_RELAY_PUBLIC_URL": ""}), "set MBX_RELAY_PUBLIC_URL"},
-		{"a public URL that anybody may pretend to be", with(map[string]string{"MBX_RELAY_PUBLIC_URL": "http://relay.example"}), `MBX_RELAY_PUBLIC_URL is "http://relay.example": set an https URL`},
+		{"plain HTTP public URL", with(map[string]string{"MBX_RELAY_PUBLIC_URL": "http://relay.example"}), `MBX_RELAY_PUBLIC_URL is "http://relay.example": set an https URL`},
 		{"an issuer without its authority", with(map[string]string{"MBX_RELAY_AUTHORITY": ""}), "MBX_RELAY_ISSUER is set, but MBX_RELAY_AUTHORITY is host-key"},
 		{"keys without their authority", map[string]string{"MBX_RELAY_JWKS_URL": "https://k.example"}, "MBX_RELAY_JWKS_URL is set, but"},
 		{"a deny list without its authority", map[string]string{"MBX_RELAY_DENY_URL": "https://d.example"}, "MBX_RELAY_DENY_URL is set, but"},

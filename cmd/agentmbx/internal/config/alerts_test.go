@@ -26,9 +26,9 @@ func TestAlertSettings(t *testing.T) {
 		want string // names of channels
 	}{
 		{settingsCase{name: "none"}, ""},
-		{settingsCase{name: "the file's, as they are written", file: file}, "Ops.Night ops"},
-		{settingsCase{name: "the variable's instead", file: file, env: map[string]string{"MBX_ALERTS": hookJSON}}, "ops"},
-		{settingsCase{name: "of --config", args: []string{"--config", "$HOME/my.yaml"}, file: file, config: "alerts: {channels: {a: " + hook + "}}"}, "a"},
+		{settingsCase{name: "from the file, keeping case", file: file}, "Ops.Night ops"},
+		{settingsCase{name: "the variable replaces the file", file: file, env: map[string]string{"MBX_ALERTS": hookJSON}}, "ops"},
+		{settingsCase{name: "from --config", args: []string{"--config", "$HOME/my.yaml"}, file: file, config: "alerts: {channels: {a: " + hook + "}}"}, "a"},
 		{settingsCase{name: "switched off", file: file, env: map[string]string{"MBX_ALERTS": "{}"}}, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -61,7 +61,7 @@ func TestAlertSettingsRefused(t *testing.T) {
 	}{
 		{settingsCase{name: "a text", file: "alerts: hunter2"}, "agentmbx.yaml:1 is refused (not shown, it may be a token): expected settings as key: value", false},
 		{settingsCase{name: "a key twice", file: "alerts: {channels: {a: hunter2, a: hunter2}}"}, "agentmbx.yaml:1: alerts: a key appears more than once", false},
-		{settingsCase{name: "a key that is no text", file: "alerts: {channels: {[1]: hunter2}}"}, "agentmbx.yaml:1: alerts: a key appears more than once", false},
+		{settingsCase{name: "non-string key", file: "alerts: {channels: {[1]: hunter2}}"}, "agentmbx.yaml:1: alerts: a key appears more than once", false},
 		{settingsCase{name: "no JSON", env: map[string]string{"MBX_ALERTS": "{channels: hunter2"}}, "MBX_ALERTS is refused (not shown, it may be a token): expected settings", false},
 		{settingsCase{name: "a list", env: map[string]string{"MBX_ALERTS": `["hunter2"]`}}, "MBX_ALERTS is refused", false},
 		{settingsCase{name: "a mistyped variable", env: map[string]string{"MBX_ALERTS_PATH": "hunter2"}}, `"MBX_ALERTS_PATH" is not a known setting`, false},
@@ -77,7 +77,7 @@ func TestAlertSettingsRefused(t *testing.T) {
 			if tt.late && err == nil {
 				_, err = s.Alerts.Delivery()
 			} else if tt.late {
-				t.Errorf("got %v from whoever reads the settings; want nil", err)
+				t.Errorf("got %v from reading the settings; want nil", err)
 			}
 			wantUsage(t, err, expand(tt.want))
 			if strings.Contains(err.Error(), "hunter2") {

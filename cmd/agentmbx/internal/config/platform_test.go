@@ -27,21 +27,21 @@ func TestSettingsPlatformDefaults(t *testing.T) {
 	}{
 		{settingsCase{name: "elsewhere", env: map[string]string{"PORT": "1"}}, "127.0.0.1  text  $STORE $STORE/backups false"},
 		{settingsCase{name: "defaults", env: on()}, all},
-		{settingsCase{name: "an empty variable is none", env: on("MBX_RELAY_BIND=", "MBX_LOG_FORMAT=")}, all},
+		{settingsCase{name: "an empty variable is unset", env: on("MBX_RELAY_BIND=", "MBX_LOG_FORMAT=")}, all},
 		{settingsCase{name: "no domain", env: on("RAILWAY_PUBLIC_DOMAIN=")}, strings.Replace(all, "https://relay.up.railway.app", "", 1)},
-		{settingsCase{name: "a domain that is none", env: on("RAILWAY_PUBLIC_DOMAIN=a b")}, strings.Replace(all, "https://relay.up.railway.app", "", 1)},
+		{settingsCase{name: "invalid domain", env: on("RAILWAY_PUBLIC_DOMAIN=a b")}, strings.Replace(all, "https://relay.up.railway.app", "", 1)},
 		{settingsCase{name: "variables first", env: on("MBX_RELAY_BIND=0.0.0.0", "MBX_RELAY_TRUST_PROXY=cloudflare", "MBX_LOG_FORMAT=text", "MBX_RELAY_PUBLIC_URL=https://relay.example", "MBX_RELAY_DIR=$STORE/vol/s")},
 			"0.0.0.0 cloudflare text https://relay.example $STORE/vol/s $STORE/vol/s/backups false"},
-		{settingsCase{name: "nobody is trusted when that is said", env: on("MBX_RELAY_TRUST_PROXY=0")}, strings.Replace(all, "real-ip", "", 1)},
+		{settingsCase{name: "proxy trust turned off", env: on("MBX_RELAY_TRUST_PROXY=0")}, strings.Replace(all, "real-ip", "", 1)},
 		{settingsCase{name: "flags first", env: on("MBX_RELAY_BIND=0.0.0.0"), args: []string{"--bind", "127.0.0.1", "--trust-proxy", "--store-dir", "$STORE/f"}},
 			"127.0.0.1 xff json https://relay.up.railway.app $STORE/f $STORE/f/backups false"},
-		{settingsCase{name: "the file before them", env: on(), args: []string{"--config", "$HOME/my.yaml"}, config: "bind: 127.0.0.1\ntrust_proxy: cloudflare\nlog_format: text\npublic_url: https://file.example\nstore_dir: $HOME/x\ninit: true"},
+		{settingsCase{name: "the file overrides them", env: on(), args: []string{"--config", "$HOME/my.yaml"}, config: "bind: 127.0.0.1\ntrust_proxy: cloudflare\nlog_format: text\npublic_url: https://file.example\nstore_dir: $HOME/x\ninit: true"},
 			"127.0.0.1 cloudflare text https://file.example $HOME/x $HOME/x/backups true"},
 		{settingsCase{name: "init", env: on("MBX_RELAY_INIT=1")}, strings.Replace(all, "false", "true", 1)},
 		{settingsCase{name: "init in a word", env: on("MBX_RELAY_INIT=true")}, strings.Replace(all, "false", "true", 1)},
-		{settingsCase{name: "init not", env: on("MBX_RELAY_INIT=0")}, all},
+		{settingsCase{name: "init off", env: on("MBX_RELAY_INIT=0")}, all},
 		{settingsCase{name: "init by flag", env: on("MBX_RELAY_INIT=0"), args: []string{"--init"}}, strings.Replace(all, "false", "true", 1)},
-		{settingsCase{name: "init not, by flag", env: on("MBX_RELAY_INIT=1"), args: []string{"--init=false"}}, all},
+		{settingsCase{name: "init off by flag", env: on("MBX_RELAY_INIT=1"), args: []string{"--init=false"}}, all},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

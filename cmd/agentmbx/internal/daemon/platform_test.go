@@ -28,7 +28,7 @@ func TestCheckPlatform(t *testing.T) {
 		{"not asked for", func(*testing.T) {}, config.Settings{Key: "a key", StoreDir: volume}, nil, "MBX_RELAY_INIT=1"},
 		{"asked for", func(*testing.T) {}, config.Settings{Key: "a key", StoreDir: volume, BackupDir: volume + "/backups", Platform: config.PlatformSettings{Init: true}}, nil, ""},
 		{"restore", func(*testing.T) {}, config.Settings{Key: "a key", StoreDir: volume, BackupDir: volume + "/backups", RestoreFrom: "/b.db"}, nil, ""},
-		{"key to be made", func(*testing.T) {}, config.Settings{StoreDir: volume, BackupDir: volume + "/backups", Platform: config.PlatformSettings{Init: true}}, []string{"MBX_RELAY_KEY is not set"}, ""},
+		{"key will be generated", func(*testing.T) {}, config.Settings{StoreDir: volume, BackupDir: volume + "/backups", Platform: config.PlatformSettings{Init: true}}, []string{"MBX_RELAY_KEY is not set"}, ""},
 		{"backups elsewhere", func(*testing.T) {}, config.Settings{Key: "a key", StoreDir: volume, BackupDir: "/tmp/backups", Platform: config.PlatformSettings{Init: true}}, []string{"backups are not on the volume"}, ""},
 		{"a hostile variable", func(t *testing.T) { t.Setenv("RAILWAY_PUBLIC_DOMAIN", "evil\nlevel=error") },
 			config.Settings{Key: "a key", StoreDir: volume, BackupDir: volume + "/backups", Platform: config.PlatformSettings{Init: true}}, []string{"variable=RAILWAY_PUBLIC_DOMAIN"}, ""},

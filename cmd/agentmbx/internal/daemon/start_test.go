@@ -64,14 +64,14 @@ func TestShouldRetryStart(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.err.Error(), func(t *testing.T) {
 			if _, got := shouldRetryStart(tt.err, false); got != tt.box {
-				t.Errorf("on a box: got %v; want %v", got, tt.box)
+				t.Errorf("off a platform: got %v; want %v", got, tt.box)
 			}
 			why, got := shouldRetryStart(tt.err, true)
 			if got != tt.platform || !strings.Contains(why, tt.why) {
 				t.Errorf("on a platform: got %v, %q; want %v and %q", got, why, tt.platform, tt.why)
 			}
 			if tt.neverToAnyones != "" && strings.Contains(why, tt.neverToAnyones) {
-				t.Errorf("anyone hears %q", why)
+				t.Errorf("the public reason leaks details: %q", why)
 			}
 		})
 	}
@@ -89,7 +89,7 @@ func TestFirstStartOnAFullVolume(t *testing.T) {
 		ctx, stop := context.WithTimeout(t.Context(), time.Hour)
 		defer stop()
 		if up, err := b.startWithRetries(ctx); up != nil || err != nil {
-			t.Fatalf("got %v, %v; want it to hold until it is stopped", up, err)
+			t.Fatalf("got %v, %v; want it to retry until it is stopped", up, err)
 		}
 		if n := strings.Count(out.String(), "cannot start"); n != 1 || !strings.Contains(out.String(), "relay.key") {
 			t.Errorf("got %d lines in an hour; want one\n%s", n, out.String())
@@ -121,10 +121,10 @@ func TestKeyMismatchIsRecordedOnce(t *testing.T) {
 		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 		defer stop()
 		if up, err := b.startWithRetries(ctx); up != nil || err != nil {
-			t.Fatalf("got %v, %v; want it to hold until it is stopped", up, err)
+			t.Fatalf("got %v, %v; want it to retry until it is stopped", up, err)
 		}
 		if n := strings.Count(out.String(), "a key-mismatch alert will be sent"); n != 1 {
-			t.Errorf("got it told %d times in a minute; want once\n%s", n, out.String())
+			t.Errorf("got %d alerts in a minute; want one\n%s", n, out.String())
 		}
 	})
 }

@@ -57,7 +57,7 @@ func TestDemoDiagnosesTimeout(t *testing.T) {
 	}
 	err := d.waitFor(t.Context(), time.Millisecond, "the condition", func() (bool, error) { return false, nil })
 	if !errors.Is(err, errTimeout) || !strings.Contains(err.Error(), "for the condition: home: relay not set") || !strings.Contains(err.Error(), "work: relay not set") {
-		t.Errorf("got %v; want that it was too slow, and each host's word of the relay", err)
+		t.Errorf("got %v; want a timeout with each host's relay status", err)
 	}
 }
 
@@ -86,7 +86,7 @@ func TestDemoProgress(t *testing.T) {
 		d = &demo{Streams: cmdutil.Streams{Out: &both, Err: f}}
 		d.showProgress("word")
 		if d.progressShown {
-			t.Errorf("TERM=%s: shown beside a story that goes elsewhere", term)
+			t.Errorf("TERM=%s: progress was shown although stdout is redirected", term)
 		}
 	}
 }
@@ -136,8 +136,8 @@ func TestDemoCounts(t *testing.T) {
 		}, Counts{3, 3, 0, 1, 3}, "1 duplicated"},
 		{"one lost, one twice", func(l mailSnapshot) { l.inbox["work"][0] = l.inbox["work"][1] }, Counts{3, 2, 1, 1, 3}, "1 were lost, 1 duplicated"},
 		{"no receipt", func(l mailSnapshot) { l.sent["home"][0].Confirmations = nil }, Counts{3, 3, 0, 0, 2}, "1 not confirmed"},
-		{"still on its way", func(l mailSnapshot) { l.sent["home"][0].Routes[0].State = "relay-accepted" }, Counts{3, 3, 0, 0, 2}, "1 not confirmed"},
-		{"its sender does not know of it", func(l mailSnapshot) { l.sent["work"] = nil }, Counts{3, 3, 0, 0, 2}, "1 not confirmed"},
+		{"still in flight", func(l mailSnapshot) { l.sent["home"][0].Routes[0].State = "relay-accepted" }, Counts{3, 3, 0, 0, 2}, "1 not confirmed"},
+		{"missing from the sender's records", func(l mailSnapshot) { l.sent["work"] = nil }, Counts{3, 3, 0, 0, 2}, "1 not confirmed"},
 		{"nothing there", func(l mailSnapshot) { clear(l.inbox); clear(l.sent) }, Counts{3, 0, 3, 0, 0}, "3 were lost"},
 	}
 	for _, tt := range tests {

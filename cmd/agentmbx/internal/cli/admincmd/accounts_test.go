@@ -32,13 +32,13 @@ func TestClientDenial(t *testing.T) {
 		want int64 // the denial's ID, or 0 for none
 		fail bool
 	}{
-		{"of the credential", h, singleHostService{e: admin.Enrolment{Denial: &admin.Denial{ID: 7, ClientID: "c"}}}, 7, false},
-		{"of the host", h, singleHostService{e: admin.Enrolment{Denial: &admin.Denial{ID: 7, HostFP: "f"}}}, 0, false},
-		{"of both", h, singleHostService{e: admin.Enrolment{Denial: &admin.Denial{ID: 7, HostFP: "f", ClientID: "c"}}}, 0, false},
+		{"denial of the client", h, singleHostService{e: admin.Enrolment{Denial: &admin.Denial{ID: 7, ClientID: "c"}}}, 7, false},
+		{"denial of the host", h, singleHostService{e: admin.Enrolment{Denial: &admin.Denial{ID: 7, HostFP: "f"}}}, 0, false},
+		{"denial of host and client", h, singleHostService{e: admin.Enrolment{Denial: &admin.Denial{ID: 7, HostFP: "f", ClientID: "c"}}}, 0, false},
 		{"none", h, singleHostService{}, 0, false},
-		{"a host that has gone", h, singleHostService{err: admin.ErrNotFound}, 0, false},
-		{"a host that has not come", admin.Host{Fingerprint: "f"}, singleHostService{err: errors.New("not asked")}, 0, false},
-		{"no answer", h, singleHostService{err: errors.New("no answer")}, 0, true},
+		{"host not found", h, singleHostService{err: admin.ErrNotFound}, 0, false},
+		{"host never enrolled", admin.Host{Fingerprint: "f"}, singleHostService{err: errors.New("not asked")}, 0, false},
+		{"service error", h, singleHostService{err: errors.New("no answer")}, 0, true},
 	} {
 		d, err := clientDenial(t.Context(), tt.svc, tt.host)
 		if (err != nil) != tt.fail || (d != nil) != (tt.want != 0) || d != nil && d.ID != tt.want {

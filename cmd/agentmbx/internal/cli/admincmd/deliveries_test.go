@@ -22,7 +22,7 @@ func TestDeliveryOutput(t *testing.T) {
 		code int
 	}{
 		{"delivered", admin.Delivery{State: store.DeliveryDelivered, Parts: 1, Confirmed: []int{1}}, "", "ops accepted the test for ann, bob\n", 0},
-		{"not for all", admin.Delivery{State: store.DeliveryDelivered, Parts: 1, Confirmed: []int{1}, Error: "not taken for bob"}, "", "the test reached only some recipients: not taken for bob; see", 5},
+		{"some recipients missed", admin.Delivery{State: store.DeliveryDelivered, Parts: 1, Confirmed: []int{1}, Error: "not taken for bob"}, "", "the test reached only some recipients: not taken for bob; see", 5},
 		{"in doubt", admin.Delivery{State: store.DeliveryReview, Parts: 1, Error: "no answer"}, "check whether ann, bob received it at about ", "the test needs review: no answer; see", 5},
 		{"failed", admin.Delivery{State: store.DeliveryFailed, Parts: 1, Error: "gone"}, "the alert did not arrive; fix the cause, then", "the test failed: gone; see", 5},
 		{"failed after a part", admin.Delivery{State: store.DeliveryFailed, Parts: 2, Confirmed: []int{1}, Error: "gone"}, "1 of 2 parts arrived; fix the cause, then", "the test failed: gone; see", 5},

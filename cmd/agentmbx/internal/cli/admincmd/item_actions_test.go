@@ -90,8 +90,8 @@ func TestReadRefsBad(t *testing.T) {
 		{"no target", `{"seq":4,"id":"x"}`, "line 2 on stdin is not an item"},
 		{"seq 0", fmt.Sprintf(`{"target":"%s","seq":0,"id":"x"}`, key), "line 2 on stdin is not an item"},
 		{"seq too large", fmt.Sprintf(`{"target":"%s","seq":9223372036854775808,"id":"x"}`, key), "line 2 on stdin is not an item"},
-		{"a key that is none", `{"target":"AAAA","seq":4,"id":"x"}`, "line 2 on stdin is not an item"},
-		{"a member twice", fmt.Sprintf(`{"target":"%s","seq":4,"seq":5,"id":"x"}`, key), "line 2 on stdin is not an item"},
+		{"invalid key", `{"target":"AAAA","seq":4,"id":"x"}`, "line 2 on stdin is not an item"},
+		{"duplicate JSON field", fmt.Sprintf(`{"target":"%s","seq":4,"seq":5,"id":"x"}`, key), "line 2 on stdin is not an item"},
 		{"a refused push", `{"kind":"refused","refusal":{"id":3}}`, "line 2 on stdin is a refused push"},
 		{"too long", `{"x":"` + strings.Repeat("x", maxRefLine) + `"}`, "line 2 on stdin is longer than 65536 bytes"},
 		{"another id", strings.Replace(good, "id-0", "id-1", 1), "line 2 on stdin repeats an earlier target and seq with a different id"},
@@ -235,7 +235,7 @@ func TestDryRunInBatches(t *testing.T) {
 	for n, want := range map[int]bool{relay.MaxItems: false, relay.MaxItems + 1: true} {
 		_, errw, err := runHold(t, cmdutil.ActionFlags{DryRun: true}, someRefs(n), func(_ int, a admin.ItemAction) (admin.ItemResult, error) { return doneOutcomes(a, len(a.Items)), nil })
 		if got := strings.Contains(errw, "the dry run used 2 batches of at most 500 items and 8 MiB, each rolled back before the next: later batches may differ in a real run\n"); err != nil || got != want {
-			t.Errorf("%d items: got %q, %v; want it told %v", n, errw, err, want)
+			t.Errorf("%d items: got %q, %v; want a warning: %v", n, errw, err, want)
 		}
 	}
 }
@@ -307,8 +307,8 @@ func TestFindHost(t *testing.T) {
 		{"a revoked one alone", "laptop", []admin.Enrolment{past}, 0},
 		{"one that is live", "laptop", []admin.Enrolment{live, past}, 0},
 		{"two that are live", "laptop", []admin.Enrolment{live, other, past}, cmdutil.CodeUsage},
-		{"two of the past", "laptop", []admin.Enrolment{past, host("laptop", true)}, cmdutil.CodeUsage},
-		{"two of a fingerprint", live.Fingerprint, []admin.Enrolment{live, past}, cmdutil.CodeUsage},
+		{"two revoked", "laptop", []admin.Enrolment{past, host("laptop", true)}, cmdutil.CodeUsage},
+		{"two with one fingerprint", live.Fingerprint, []admin.Enrolment{live, past}, cmdutil.CodeUsage},
 		{"none", "laptop", nil, cmdutil.CodeNotFound},
 	}
 	for _, tt := range tests {

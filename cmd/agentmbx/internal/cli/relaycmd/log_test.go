@@ -97,7 +97,7 @@ func TestLogWithLongEntries(t *testing.T) {
 			t.Errorf("%s: got %d lines; want %d", tt.name, n, tt.lines)
 		}
 		if out.largest > 2*admin.MaxLogBytes {
-			t.Errorf("%s: got %d bytes printed at once; want an answer of the desk", tt.name, out.largest)
+			t.Errorf("%s: got %d bytes printed at once; want at most one API response", tt.name, out.largest)
 		}
 		if tt.doc {
 			var got []admin.LogEntry
@@ -142,7 +142,7 @@ func TestLogIsSafeToPrint(t *testing.T) {
 			t.Fatal(err)
 		}
 		if want := `"\u009b2J all is well\u202e"`; !strings.Contains(out.String(), want) || display.Lines(out.String()) != out.String() {
-			t.Errorf("json %v: got %q; want %s in it, and nothing that a terminal obeys", asJSON, out.String(), want)
+			t.Errorf("json %v: got %q; want %s in it, and no control characters", asJSON, out.String(), want)
 		}
 	}
 }
