@@ -13,8 +13,8 @@ import (
 
 const loginCommand = "agentmbx login --base-url URL"
 
-// checkAccount looks at the sign-in and its key. A host that never had either
-// hears nothing of them.
+// checkAccount checks the saved sign-in and the cloud key. It reports nothing if the host
+// has neither.
 func (c *checker) checkAccount() {
 	r, err := account.ReadRecord(c.opts.Home)
 	signedIn := !errors.Is(err, account.ErrNoRecord)
@@ -44,15 +44,14 @@ func (c *checker) checkAccount() {
 	}
 }
 
-// tokenSource is where this process would take tokens for a relay from. A daemon may
-// have been started with other variables.
+// tokenSource returns the source from which this process would get tokens for a relay. A
+// running daemon may have different environment variables.
 func (c *checker) tokenSource(relay string) account.Kind {
 	s := account.NewSource(account.SourceOptions{Home: c.opts.Home, Command: c.opts.TokenCommand, File: c.opts.TokenFile})
 	defer s.Close()
 	return s.For(relay)
 }
 
-// checkSession tells until when a hosted relay serves this host.
 func (c *checker) checkSession(t *hostdb.Tx) error {
 	url := c.relayURL()
 	row, err := c.storedSession(t, url)
@@ -79,7 +78,7 @@ func (c *checker) checkSession(t *hostdb.Tx) error {
 	return nil
 }
 
-// storedSession is what is stored of a session; nothing in a database of an earlier version.
+// storedSession returns the stored session, or the zero value if the schema predates sessions.
 func (c *checker) storedSession(t *hostdb.Tx, url string) (hostdb.Session, error) {
 	if c.schemaVersion < 2 {
 		return hostdb.Session{}, nil
@@ -87,8 +86,8 @@ func (c *checker) storedSession(t *hostdb.Tx, url string) (hostdb.Session, error
 	return hostdb.LoadSession(t, url)
 }
 
-// tokenFix says what to do about a token, by the relay's code of what is wrong
-// with it, or for a source that gave none.
+// tokenFix returns advice for a token problem. reason is the relay's rejection code, or ""
+// if the source provided no token.
 func (c *checker) tokenFix(relay string, source account.Kind, reason string) string {
 	if source == account.ByNone {
 		source = c.tokenSource(relay)
@@ -113,7 +112,7 @@ func (c *checker) tokenFix(relay string, source account.Kind, reason string) str
 		return loginCommand + "; or set MBX_ACCOUNT_TOKEN_CMD for the daemon"
 	case "TOKEN_AUDIENCE":
 		return "the token is for another relay: request one for exactly " + relay + ", or switch relays with agentmbx relay set URL"
-	case "TOKEN_EXPIRED", "TOKEN_EARLY", "TOKEN_LIFETIME": // timeReasons
+	case "TOKEN_EXPIRED", "TOKEN_EARLY", "TOKEN_LIFETIME": // the same codes as timeReasons in package host
 		return "request a new token that is valid for at most 15 minutes, and check this host's clock, which reads " + wire.FormatTime(c.now)
 	case hostdb.ReasonBinding:
 		return "the token is not bound to " + account.KeyFile + ": check that the issuer sets cnf.jkt, restore the original key file, or " + again

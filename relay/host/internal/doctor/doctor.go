@@ -26,7 +26,7 @@ const (
 // Check is the result of one check. A warning or a failure has a fix.
 type Check struct{ Level, Name, Text, Fix string }
 
-// Result is what Run found. Host and Key are zero if they cannot be read.
+// Result is the result of Run. Host and Key are zero if they cannot be read.
 type Result struct {
 	Host   string
 	Key    wire.PublicKey
@@ -40,7 +40,7 @@ type Options struct {
 	TokenCommand, TokenFile string
 	Now                     time.Time
 
-	// Tests replace these. Nil means the operating system's.
+	// Tests replace these functions. If they are nil, Run asks the operating system.
 	FreeBytes func(dir string) (int64, error)
 	Writable  func(path string) error
 }
@@ -52,7 +52,7 @@ type checker struct {
 
 	config        hostdir.Config
 	keys          *hostdir.Keyring // nil if they cannot be read
-	schemaVersion int              // of host.db, which the doctor does not migrate
+	schemaVersion int              // host.db's version, since the doctor does not migrate it
 	daemonRunning bool
 	lockUnknown   bool // the daemon's lock cannot be read
 	badAccount    bool // the login or the cloud key is unusable
@@ -85,7 +85,6 @@ func Run(ctx context.Context, o Options) Result {
 
 func (c *checker) relayURL() string { return c.config.RelayURL(c.opts.RelayURL) }
 
-// checkContents looks at what is stored.
 func (c *checker) checkContents(t *hostdb.Tx) error {
 	for _, check := range []func(*hostdb.Tx) error{
 		c.checkClock, c.checkDaemon, c.checkRelay, c.checkSession, c.checkRelayedMail, c.checkQuarantine,
@@ -107,7 +106,8 @@ func (c *checker) add(level, name, text, fix string) {
 	c.checks = append(c.checks, Check{level, name, display.Line(text), display.Line(fix)})
 }
 
-// failWithError adds the check of an error. Ours say what is wrong, then what to do.
+// failWithError adds a failed check for err. This program's errors have the form "problem:
+// fix". For an error without a fix, it uses otherwise.
 func (c *checker) failWithError(name string, err error, otherwise string) {
 	text, fix, ok := strings.Cut(oneLine(err), ": ")
 	if !ok {
@@ -118,7 +118,6 @@ func (c *checker) failWithError(name string, err error, otherwise string) {
 
 func oneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }
 
-// timeAgo says how long something is past.
 func (c *checker) timeAgo(ms int64) string {
 	switch d := c.now.Sub(time.UnixMilli(ms)); {
 	case d < -time.Minute:
@@ -130,12 +129,11 @@ func (c *checker) timeAgo(ms int64) string {
 	}
 }
 
-// forDuration says for how long something has been so.
 func (c *checker) forDuration(ms int64) string {
 	return "for " + display.Approx(max(0, c.now.Sub(time.UnixMilli(ms))))
 }
 
-// JoinNames joins names, the first ones of many.
+// JoinNames joins up to five names with commas, and appends a count of the rest.
 func JoinNames(names []string) string {
 	const limit = 5
 	if len(names) > limit {

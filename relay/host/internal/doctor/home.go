@@ -15,17 +15,17 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 )
 
-// Room on the home's device.
+// Thresholds for the free space on the home's disk, in bytes.
 const (
 	diskFull = 1 << 20
 	diskLow  = 128 << 20
 )
 
-// writeAccess asks without opening: to close a file drops this process's locks on
-// it, SQLite's among them.
+// writeAccess checks write permission without opening the file, because closing a file
+// drops all of this process's locks on it, including SQLite's.
 func writeAccess(path string) error { return unix.Access(path, unix.W_OK) }
 
-// hostdir.Check reports whether there is a home to look into.
+// checkHome checks the home's folder and reports whether the other checks can run.
 func (c *checker) checkHome() bool {
 	dir := c.opts.Home
 	switch err := hostdir.Check(dir); {
@@ -53,7 +53,6 @@ func (c *checker) checkHome() bool {
 	return true
 }
 
-// hasHostData reports whether a home without a configuration has anything else.
 func (c *checker) hasHostData() bool {
 	for _, f := range []string{hostdir.KeysFile, hostdb.FileName} {
 		if _, err := os.Lstat(filepath.Join(c.opts.Home, f)); err == nil {
@@ -76,7 +75,7 @@ func (c *checker) checkWritable(name, path string) bool {
 	return false
 }
 
-// isPathError tells an error of the operating system, which says nothing about what to do.
+// isPathError reports whether err comes from the file system, in which case it includes no advice.
 func isPathError(err error) bool {
 	var p *fs.PathError
 	return errors.As(err, &p)
@@ -93,7 +92,7 @@ func (c *checker) failWithFileError(name string, err error) {
 func (c *checker) checkConfig() {
 	config, err := hostdir.ReadConfig(c.opts.Home)
 	if errors.Is(err, hostdir.ErrNoHome) {
-		return // hostdir.Check said so
+		return // checkHome has reported this
 	}
 	if err != nil {
 		c.failWithFileError("config", err)
@@ -137,13 +136,12 @@ func (c *checker) checkLock() {
 	c.daemonRunning, c.lockUnknown = running, err != nil
 }
 
-// checkDatabase looks at host.db itself, then at what is in it.
 func (c *checker) checkDatabase(ctx context.Context) {
 	path := filepath.Join(c.opts.Home, hostdb.FileName)
 	before := c.checks
 	err := hostdb.Inspect(ctx, c.opts.Home, c.now, func(d *hostdb.DB, version int) error {
 		c.schemaVersion = version
-		c.checks = before[:len(before):len(before)] // it may be called again
+		c.checks = before[:len(before):len(before)] // Inspect may call this function again
 		if err := d.Check(ctx); err != nil {
 			return err
 		}
@@ -158,7 +156,7 @@ func (c *checker) checkDatabase(ctx context.Context) {
 	c.checks = before
 	for _, known := range []error{hostdb.ErrForeignDB, hostdb.ErrNewerDB, hostdb.ErrDamagedDB} {
 		if errors.Is(err, known) {
-			err = known // without what SQLite adds
+			err = known // drop SQLite's details
 		}
 	}
 	c.failWithFileError("database", err)

@@ -14,8 +14,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// checkClock looks for what this host stored at a time that has not come yet:
-// its clock was ahead then, or is behind now.
+// checkClock warns about stored times that are in the future, which mean that the clock was
+// ahead then or is behind now.
 func (c *checker) checkClock(t *hostdb.Tx) error {
 	latest, err := hostdb.Value[int64](t, `SELECT max((SELECT coalesce(max(at), 0) FROM messages), (SELECT coalesce(max(at), 0) FROM audit),
 		(SELECT coalesce(max(queued_at), 0) FROM outbox), (SELECT coalesce(max(max(seen_at, paired_at)), 0) FROM peers),
@@ -27,8 +27,8 @@ func (c *checker) checkClock(t *hostdb.Tx) error {
 	return err
 }
 
-// checkDaemon says whether mail moves at all. A host that has nobody to write
-// to does not need a daemon yet.
+// checkDaemon reports whether the daemon is running. A host without peers or pairing tokens
+// does not need one yet.
 func (c *checker) checkDaemon(t *hostdb.Tx) error {
 	needed, err := hostdb.Value[bool](t, "SELECT EXISTS (SELECT 1 FROM peers) OR EXISTS (SELECT 1 FROM pair_tokens WHERE expires_at > ?)", t.Now)
 	if err != nil || c.lockUnknown {
@@ -45,10 +45,9 @@ func (c *checker) checkDaemon(t *hostdb.Tx) error {
 	return nil
 }
 
-// maxPeerLines is how many peers with trouble get a line of their own.
+// maxPeerLines is the most peers whose problems are listed individually.
 const maxPeerLines = 10
 
-// checkPeers looks at the paired hosts and at whether mail for them can be sealed.
 func (c *checker) checkPeers(t *hostdb.Tx) error {
 	peers, err := hostdb.AllPeers(t)
 	if err != nil {
@@ -159,8 +158,8 @@ func (c *checker) checkReceipts(t *hostdb.Tx) error {
 	return err
 }
 
-// checkRotations looks for a change of this host's keys that is not complete,
-// or that others have not heard of.
+// checkRotations reports key rotations that are incomplete, or that the relay or peers have
+// not accepted yet.
 func (c *checker) checkRotations(t *hostdb.Tx) error {
 	c.checkStagedKeys()
 	if c.keys != nil {
@@ -217,7 +216,6 @@ func (c *checker) checkRotations(t *hostdb.Tx) error {
 	return nil
 }
 
-// checkStagedKeys looks for a rotation that was begun.
 func (c *checker) checkStagedKeys() {
 	staged, err := hostdir.ReadKeys(filepath.Join(c.opts.Home, hostdir.NextKeysFile))
 	if err == nil && (c.keys == nil || staged.Follows(c.keys)) {

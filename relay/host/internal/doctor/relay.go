@@ -10,8 +10,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// How old the last successful sync may be: a daemon makes one every few seconds, and
-// without one somebody should now and then.
+// Maximum age of the last successful sync with the relay. A daemon syncs every few seconds.
+// Without one, the operator should still sync occasionally.
 const (
 	maxSyncAge              = 10 * time.Minute
 	maxSyncAgeWithoutDaemon = 24 * time.Hour
@@ -19,11 +19,10 @@ const (
 
 const runDaemon = "run agentmbx daemon, or run agentmbx daemon --once regularly"
 
-// checkRelay tells how the relay and this host stand, as far as is stored.
 func (c *checker) checkRelay(t *hostdb.Tx) error {
 	url := c.relayURL()
 	if url == "" && c.config.V == 0 {
-		return nil // the configuration that would name it can't be read
+		return nil // config.json is unreadable, so the relay is unknown
 	}
 	if url == "" {
 		c.info("relay", "not set: mail is sent over the LAN only", "to use one: agentmbx relay set URL")
@@ -46,7 +45,7 @@ func (c *checker) checkRelay(t *hostdb.Tx) error {
 		c.reportKeyMismatch(r)
 	case r.State == "":
 		c.info("relay", url+" is not in use yet: "+describePin(r), c.nextSyncFix())
-	case r.State == hostdb.RelayMismatch, r.Expected != "" && hostdb.IsWorking(r.State): // the owner has said since which key it is
+	case r.State == hostdb.RelayMismatch, r.Expected != "" && hostdb.IsWorking(r.State): // the operator has set the relay's key since the last sync
 		c.warn("relay", fmt.Sprintf("no sync with %s since agentmbx relay set: %s", url, describePin(r)), c.nextSyncFix())
 	case r.State == hostdb.RelayOK:
 		c.reportInUse(r)
@@ -74,7 +73,7 @@ func (c *checker) checkRelay(t *hostdb.Tx) error {
 	return nil
 }
 
-// nextSyncFix is the fix of what the next pass puts right.
+// nextSyncFix returns the advice for a problem that the next sync will resolve.
 func (c *checker) nextSyncFix() string {
 	if c.daemonRunning {
 		return "wait a minute for the daemon's next sync; if nothing changes, check its log"
@@ -82,7 +81,7 @@ func (c *checker) nextSyncFix() string {
 	return runDaemon
 }
 
-// describePin says which key a relay must have.
+// describePin describes the relay key that is pinned or will be pinned.
 func describePin(r *hostdb.Relay) string {
 	switch {
 	case r.Expected != "":
@@ -109,8 +108,8 @@ func (c *checker) reportKeyMismatch(r *hostdb.Relay) {
 		fmt.Sprintf("if the relay's operator confirms the new key, run agentmbx relay set %s --key %s", r.URL, r.Served))
 }
 
-// reportInUse is a relay whose last pass went well. The enrolment must be for the key
-// that is pinned, the epoch of now and this host's key of now.
+// reportInUse reports a relay whose last sync succeeded. It warns unless the enrolment
+// matches the pinned key, the current epoch and this host's current key.
 func (c *checker) reportInUse(r *hostdb.Relay) {
 	facts := fmt.Sprintf("%s, epoch %s, last sync %s", describePin(r), r.Epoch, c.timeAgo(r.OKAt))
 	if c.keys == nil {
@@ -154,7 +153,8 @@ func (c *checker) reportRefusal(r *hostdb.Relay, row hostdb.Session, waiting int
 	}
 }
 
-// reportOutage is a relay whose last pass went wrong on its side or on the way.
+// reportOutage reports a sync that failed for a reason other than a refusal, such as a
+// relay or network error.
 func (c *checker) reportOutage(r *hostdb.Relay) {
 	last := "no successful sync yet"
 	if r.OKAt > 0 {
@@ -185,14 +185,14 @@ func (c *checker) reportOutage(r *hostdb.Relay) {
 	}
 }
 
-// countWaitingForRelay counts the mail that the relay should take: what the LAN has
-// failed at, or has no way for.
+// countWaitingForRelay counts the queued messages that need the relay, because LAN delivery
+// has failed or is impossible.
 func countWaitingForRelay(t *hostdb.Tx) (int64, error) {
 	return hostdb.Value[int64](t, `SELECT count(*) FROM outbox o JOIN peers p ON p.fold = o.fold
 		WHERE o.attempts >= ? OR o.state = 'repush' OR p.addr = '' OR p.lan_failures > 0`, hostdb.RelayAfterAttempts)
 }
 
-// checkRelayedMail counts what the relay has taken and what became of the rest.
+// checkRelayedMail reports relayed mail that is awaiting confirmation or has recently failed.
 func (c *checker) checkRelayedMail(t *hostdb.Tx) error {
 	type tally struct {
 		n      int64
@@ -231,7 +231,7 @@ func (c *checker) checkRelayedMail(t *hostdb.Tx) error {
 	return nil
 }
 
-// failureReportWindow is how long mail that came to nothing is reported.
+// failureReportWindow is how long failed mail is still reported.
 const failureReportWindow = 30 * 24 * time.Hour
 
 func (c *checker) checkQuarantine(t *hostdb.Tx) error {
@@ -245,7 +245,6 @@ func (c *checker) checkQuarantine(t *hostdb.Tx) error {
 	return err
 }
 
-// describePendingApproval reports a host that is in the relay's pending list.
 func (c *checker) describePendingApproval(r *hostdb.Relay, reason string) (text, fix string) {
 	fp := "FINGERPRINT"
 	if c.keys != nil {
@@ -262,7 +261,7 @@ func (c *checker) describePendingApproval(r *hostdb.Relay, reason string) (text,
 	return text, fix
 }
 
-// ConnectionFixes has the next step for each cause that prevents a connection.
+// ConnectionFixes maps each cause of a failed connection to advice.
 var ConnectionFixes = map[hostdb.Cause]string{
 	hostdb.CauseNeedsHTTPS:    "the relay serves HTTPS: run agentmbx relay set with an https:// URL",
 	hostdb.CauseNoHTTPS:       "this port does not serve HTTPS: check the URL's scheme and port with the relay's operator",

@@ -39,8 +39,9 @@ func (c *checker) checkStuck(t *hostdb.Tx) error {
 }
 
 func (c *checker) checkFaults(t *hostdb.Tx, q hostdb.Queue, noun string) error {
-	// A peer that the relay's current store has never known may simply be offline.
-	// One that it accepted mail for has been revoked, or has a key unknown here.
+	// A peer that has not been seen at the relay in this epoch may simply be offline. If the
+	// relay accepted mail for it earlier, the peer has been revoked or has a key that this
+	// host does not know.
 	const wasEnrolled = "fold IN (SELECT s.fold FROM relay_sent s JOIN relays r ON r.url = ?2 AND r.epoch = s.epoch)"
 	return t.Each("SELECT fault, count(*), group_concat(DISTINCT fold), max(error), max("+wasEnrolled+") FROM "+q.Table+" WHERE faults >= ?1 GROUP BY fault ORDER BY fault",
 		[]any{hostdb.RepeatedFailures, c.relayURL()}, func(scan func(...any) error) error {
@@ -87,8 +88,8 @@ func (c *checker) checkFetched(t *hostdb.Tx) error {
 	return err
 }
 
-// checkUnknownKeys reports mail, in either direction, that waits for a rotation
-// which the relay does not pass on.
+// checkUnknownKeys reports mail, in either direction, that is stuck because the relay does
+// not pass on a key rotation.
 func (c *checker) checkUnknownKeys(t *hostdb.Tx) error {
 	const fix = "run both daemons on one LAN once, or upgrade the relay and both hosts"
 	from, err := peersWithUnknownKeys(t)
@@ -111,8 +112,9 @@ func (c *checker) checkUnknownKeys(t *hostdb.Tx) error {
 	return err
 }
 
-// peersWithUnknownKeys returns the peers in whose name quarantined mail was pushed
-// by a key that a rotation lookup has had time to explain, and has not.
+// peersWithUnknownKeys returns the peers that quarantined mail names as its sender,
+// although an unknown key pushed it. It ignores mail so recent that a rotation lookup may
+// not have run yet.
 func peersWithUnknownKeys(t *hostdb.Tx) (names []string, err error) {
 	peers, err := hostdb.AllPeers(t)
 	if err != nil {

@@ -32,12 +32,12 @@ import (
 var schemaFiles embed.FS
 
 const (
-	applicationID = 0x4d425831 // "MBX1": another program's database is not ours
+	applicationID = 0x4d425831 // "MBX1", which distinguishes host.db from other SQLite files
 	schemaVersion = 3
 	FileName      = "host.db"
 )
 
-// Errors about host.db, each with what to do.
+// Errors about host.db. Each message includes the next step.
 var (
 	ErrForeignDB = errors.New("host.db is not an agentmbx host database: move it away, or set MBX_HOME to the right folder")
 	ErrNewerDB   = errors.New("host.db was written by a newer agentmbx: use that version")
@@ -45,9 +45,9 @@ var (
 	ErrDamagedDB = errors.New("host.db is damaged: move host.db, host.db-wal and host.db-shm away together and restore them from a backup")
 )
 
-// DB is host.db: one connection that writes and two that read, with their
-// prepared statements. Other processes may write at the same time; each waits
-// up to ten seconds for its turn. Safe for concurrent use.
+// DB is an open host.db, with one write connection, two read connections and their prepared
+// statements. Other processes may write too; each writer waits up to ten seconds for the
+// lock. It is safe for concurrent use.
 type DB struct {
 	File    *sqlitefile.DB
 	writer  *conn
@@ -58,7 +58,8 @@ type DB struct {
 
 const readerConns = 2
 
-// Open opens host.db in home. With create it makes one that is not there.
+// Open opens host.db in home. If the file is missing, it creates it if create is set, and
+// otherwise returns ErrNoDB.
 func Open(ctx context.Context, home string, create bool, now func() time.Time) (*DB, error) {
 	path := filepath.Join(home, FileName)
 	switch err := homefile.Check(path); {
@@ -109,9 +110,9 @@ func (d *DB) newConn(ctx context.Context) (*conn, error) {
 
 var hostSchema = sqlitefile.Schema{ID: applicationID, Foreign: ErrForeignDB}
 
-// migrate checks whose database this is and brings its schema up to date, in
-// one transaction. An empty one is filled only when it was to be made: in a
-// home that has a host it is all that is left of its mail.
+// migrate checks the application ID and updates the schema, in one transaction. It
+// initialises an empty database only if create is set, because for an existing host an
+// empty file means that its mail was lost.
 func (d *DB) migrate(ctx context.Context, create bool) error {
 	return hostSchema.Migrate(ctx, d.File, func(version int) (string, error) {
 		switch {
@@ -130,8 +131,8 @@ func (d *DB) migrate(ctx context.Context, create bool) error {
 	})
 }
 
-// Close closes every connection and its statements. The pool alone would leave
-// those that are taken out of it open, and with them the log beside the database.
+// Close closes every connection and its statements. Closing only the pool would leave the
+// checked-out connections open, and with them the WAL file.
 func (d *DB) Close() error {
 	var errs []error
 	if d.writer != nil {
@@ -148,9 +149,9 @@ func (d *DB) Close() error {
 	}
 }
 
-// Write runs fn in a transaction of its own and returns after its commit. After an
-// error nothing of fn is stored, except that a commit whose sync failed may be recovered
-// whole. Cancelling ctx does not interrupt the transaction.
+// Write runs fn in a write transaction and returns after the commit. After an error none of
+// fn's changes are stored, except that a commit whose sync failed may later be recovered in
+// full. Cancelling ctx does not interrupt the transaction.
 func (d *DB) Write(ctx context.Context, fn func(t *Tx) error) error {
 	if err := cmp.Or(ctx.Err(), d.File.Guard.Err()); err != nil {
 		return err
@@ -160,7 +161,7 @@ func (d *DB) Write(ctx context.Context, fn func(t *Tx) error) error {
 	return translateError(d.File.Guard.Explain(d.writer.runTx("BEGIN IMMEDIATE", d.now(), fn)))
 }
 
-// Read runs fn over one snapshot.
+// Read runs fn in a read transaction, which sees a single snapshot.
 func (d *DB) Read(ctx context.Context, fn func(t *Tx) error) error {
 	select {
 	case <-d.readers.Ready():
@@ -172,8 +173,8 @@ func (d *DB) Read(ctx context.Context, fn func(t *Tx) error) error {
 	}
 }
 
-// DataVersion is a number that moves when another process has committed. Asking
-// costs microseconds.
+// DataVersion returns a number that changes when another process commits. The call takes
+// microseconds.
 func (d *DB) DataVersion() (n int64, err error) {
 	d.writing.Lock()
 	defer d.writing.Unlock()
@@ -189,8 +190,8 @@ func (d *DB) Exec(ctx context.Context, query string, args ...any) error {
 	return d.Write(ctx, func(t *Tx) error { return t.Exec(query, args...) })
 }
 
-// WriteIf runs fn as write does, but only if needed reports work for it. An idle
-// host then takes no write lock.
+// WriteIf runs fn as Write does, but only if needed returns true in a read transaction
+// first. An idle host therefore takes no write lock.
 func (d *DB) WriteIf(ctx context.Context, needed func(t *Tx) (bool, error), fn func(t *Tx) error) error {
 	work, err := ReadValue(ctx, d, needed)
 	if err != nil || !work {
@@ -199,7 +200,7 @@ func (d *DB) WriteIf(ctx context.Context, needed func(t *Tx) (bool, error), fn f
 	return d.Write(ctx, fn)
 }
 
-// Check looks for damage.
+// Check runs SQLite's quick integrity check, and returns ErrDamagedDB if it finds damage.
 func (d *DB) Check(ctx context.Context) error {
 	return d.Read(ctx, func(t *Tx) error {
 		failedReads := sqliteos.FailedReads()
@@ -214,7 +215,7 @@ func (d *DB) Check(ctx context.Context) error {
 	})
 }
 
-// translateError puts what SQLite says into plain words.
+// translateError wraps SQLite's errors in messages that the operator can act on.
 func translateError(err error) error {
 	switch sqlitefile.Code(err) {
 	case sqlite3.SQLITE_CORRUPT:
@@ -225,7 +226,7 @@ func translateError(err error) error {
 	return sqlitefile.Explain(FileName, err)
 }
 
-// IsConstraint reports an error that the data itself caused.
+// IsConstraint reports whether err is a constraint violation, which the data itself caused.
 func IsConstraint(err error) bool { return sqlitefile.Code(err) == sqlite3.SQLITE_CONSTRAINT }
 
 // Shrink returns free pages to the file system. The first call rewrites the file

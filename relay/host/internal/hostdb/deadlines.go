@@ -10,26 +10,27 @@ import (
 
 // Limits on how long mail waits for a confirmation.
 const (
-	MaxRetention  = 60 * 24 * time.Hour // the longest retention that is believed of a relay
-	DeadlineGrace = 24 * time.Hour      // added to the retention
-	NameWait      = 10 * time.Minute    // for peers to report that a bare name or role is unknown
+	MaxRetention  = 60 * 24 * time.Hour // cap on the retention that a relay advertises
+	DeadlineGrace = 24 * time.Hour      // added to the retention to get the deadline
+	NameWait      = 10 * time.Minute    // how long peers have to report an unknown bare name or role
 )
 
-// MaxExtensions lets a host that runs only now and then give up eventually.
+// MaxExtensions limits how often ExtendOverdue extends a row, so that a host that runs only
+// occasionally still gives up eventually.
 const MaxExtensions = 5
 
-// Conditions on a queued row, with the time as ?1.
+// SQL conditions on a queued row. ?1 is the current time.
 var (
-	// overdue: near the end of its life, and the host was not running when it was due.
+	// overdue matches rows near or past expiry that fell due while the host was not running.
 	overdue = fmt.Sprintf("queued_at < ?1 - %d AND next_at < ?1 - %d AND extensions < %d",
 		LastHourAge.Milliseconds(), MaxBackoff.Milliseconds(), MaxExtensions)
 
-	// Exhausted: past the end of its life, with no attempt outstanding.
+	// Exhausted matches rows older than OutboxLife that have no attempt due.
 	Exhausted = fmt.Sprintf("queued_at < ?1 - %d AND next_at > ?1", OutboxLife.Milliseconds())
 )
 
-// ExtendOverdue gives rows that aged while the host was asleep another hour of
-// quick retries: a laptop often wakes before its network does.
+// ExtendOverdue gives another hour of quick retries to rows that aged while the host was
+// asleep, because a laptop often wakes before its network does.
 func (d *DB) ExtendOverdue(ctx context.Context) error {
 	for _, q := range Queues {
 		where := " WHERE " + q.expiring + " AND " + overdue
@@ -46,11 +47,11 @@ func (d *DB) ExtendOverdue(ctx context.Context) error {
 	return nil
 }
 
-// maxDeadline is the longest time that a relay's copy can have left.
+// maxDeadline is the furthest in the future that the deadline of relayed mail can be.
 const maxDeadline = MaxRetention + DeadlineGrace + wire.MaxAhead
 
-// futureRows finds and resets times that were written while the clock was ahead.
-// ?1 is now, and ?2 is how far ahead such a time can legitimately be.
+// futureRows holds the SQL that finds and resets times written while the clock was ahead.
+// ?1 is the current time, and ?2 is how far ahead such a time can legitimately be.
 var futureRows = []struct {
 	table, where, set string
 	ahead             time.Duration

@@ -1,7 +1,7 @@
 package hostdb
 
-// A Fault is a kind of cause that stops mail, other than a peer being offline.
-// It is stored with the row, and doctor chooses its advice by it.
+// A Fault classifies why an attempt to send failed, unless the peer was simply offline. It
+// is stored with the queued row, and doctor uses it to choose its advice.
 type Fault string
 
 // The kinds of fault.
@@ -26,8 +26,8 @@ const RepeatedFailures = 2
 // Doctor matches this stored value, so it must not be reworded.
 const ReceiptsUnsupported = "an older peer: it takes no receipts"
 
-// RetryNow ends the backoff of the queued messages and receipts that match a
-// condition with one parameter, ?2.
+// RetryNow ends the backoff of the queued messages and receipts that match the SQL
+// condition where. arg is bound to ?2.
 func RetryNow(t *Tx, where, arg string) error {
 	for _, q := range Queues {
 		if err := t.Exec("UPDATE "+q.Table+" SET next_at = ?1 WHERE next_at > ?1 AND "+where, t.Now, arg); err != nil {
@@ -37,8 +37,9 @@ func RetryNow(t *Tx, where, arg string) error {
 	return nil
 }
 
-// RetryRefusedByPeer ends the backoff of what the relay refused because of a peer, now
-// that it has accepted an item for that peer.
+// RetryRefusedByPeer ends the backoff of items for the given peers that failed with
+// FaultTarget or FaultSender. It is called once the relay has accepted another item for
+// those peers.
 func RetryRefusedByPeer(t *Tx, hostIDs map[string]bool) error {
 	for hostID := range hostIDs {
 		if err := RetryNow(t, "fault IN ('target', 'sender') AND fold = ?2", hostID); err != nil {

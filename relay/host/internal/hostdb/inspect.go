@@ -33,8 +33,8 @@ func Inspect(ctx context.Context, home string, now time.Time, fn func(d *DB, ver
 	}
 }
 
-// fileStamp is how host.db looks from outside; quiet without a log beside it, which
-// is there as long as a process has the database open.
+// fileStamp returns a string that changes when the file's size or modification time does.
+// quiet is true if there is no WAL file, which means that no process has the database open.
 func fileStamp(path string) (quiet bool, s string) {
 	_, err := os.Lstat(path + "-wal")
 	quiet = errors.Is(err, os.ErrNotExist)
@@ -68,7 +68,7 @@ func openReading(ctx context.Context, path string, immutable bool, now time.Time
 	case version > schemaVersion:
 		return ErrNewerDB
 	case version == 0:
-		return ErrDamagedDB // an empty file, in a home that has a host
+		return ErrDamagedDB // an existing host's database must not be empty
 	}
 	return fn(d, version)
 }

@@ -6,11 +6,11 @@ type Link struct {
 	MaxItemBytes    int64 // the relay's limits; 0 if unknown
 	RotationsPerDay int64
 	Push, Pull      SizeLimit
-	Enrolled        bool   // the relay's current store has known this host
-	BehindSince     int64  // first pass that did not read the queue to its end; 0 if the last one did
-	BehindAt        int64  // the last pass that counted as a step
-	BehindSteps     int    // such passes at least behindStep apart, up to maxBehindSteps
-	Failures        int    // passes in a row that could not read the queue, up to repeated
+	Enrolled        bool   // this host has enrolled in the relay's current store
+	BehindSince     int64  // when passes began to leave the relay's queue unfinished; 0 if the last one finished it
+	BehindAt        int64  // when BehindSteps was last increased, or else BehindSince
+	BehindSteps     int    // unfinished passes at least host.behindStep apart, up to host.maxBehindSteps
+	Failures        int    // consecutive passes that could not read the queue, up to RepeatedFailures
 	PullError       string // set if the session opened and the pull or ack failed
 }
 
@@ -28,13 +28,13 @@ func (l *Link) columns() []any {
 		&l.BehindSince, &l.BehindAt, &l.BehindSteps, &l.Failures, &l.PullError}
 }
 
-// LoadLink returns the link to a relay, or the zero value if none is stored.
+// LoadLink returns the Link for the relay at url, or the zero value if none is stored.
 func LoadLink(t *Tx, url string) (l Link, err error) {
 	_, err = t.Get("SELECT "+linkColumns+" FROM links WHERE url = ?", []any{url}, l.columns()...)
 	return l, err
 }
 
-// ChangeLink applies change to the link to a relay and stores the result.
+// ChangeLink applies change to the Link for the relay at url and stores the result.
 func ChangeLink(t *Tx, url string, change func(*Link)) error {
 	l, err := LoadLink(t, url)
 	if err != nil {

@@ -13,12 +13,12 @@ import (
 const (
 	FirstBackoff       = 5 * time.Second
 	MaxBackoff         = time.Hour
-	OutboxLife         = 72 * time.Hour // of a row that no relay holds
+	OutboxLife         = 72 * time.Hour // how long a row is retried if no relay has accepted it
 	LastHourAge        = OutboxLife - time.Hour
-	RelayAfterAttempts = 2 // attempts over the LAN before the relay takes a row
+	RelayAfterAttempts = 2 // LAN attempts before a row is pushed to the relay
 )
 
-// RetryDelay is the wait after so many attempts.
+// RetryDelay returns the delay before the next attempt, given the number of earlier attempts.
 func RetryDelay(attempts int) time.Duration {
 	return backoff.Double(FirstBackoff, MaxBackoff, attempts)
 }
@@ -28,24 +28,24 @@ func InOutbox(t *Tx, msg, hostID string) (bool, error) {
 	return t.Exists("SELECT 1 FROM outbox WHERE msg = ? AND fold = ?", msg, hostID)
 }
 
-// RemoveFromOutbox takes a row out of the outbox.
+// RemoveFromOutbox deletes a message's outbox row for one host.
 func RemoveFromOutbox(t *Tx, msg, hostID string) error {
 	return t.Exec("DELETE FROM outbox WHERE msg = ? AND fold = ?", msg, hostID)
 }
 
-// SetRouteState sets a route's state and clears the cause of the previous one.
+// SetRouteState sets the state of a message's route to a host, and clears the route's error.
 func SetRouteState(t *Tx, msg, hostID, state string) error {
 	return t.Exec("UPDATE routes SET state = ?, at = ?, error = '' WHERE msg = ? AND fold = ?", state, t.Now, msg, hostID)
 }
 
-// SetRouteError stores what agentmbx sent shows beside a route's state.
+// SetRouteError stores the explanation that agentmbx sent shows beside a route's state.
 func SetRouteError(t *Tx, msg, hostID, cause string) error {
 	return t.Exec("UPDATE routes SET error = ? WHERE msg = ? AND fold = ?", display.Line(cause), msg, hostID)
 }
 
-// EndRoute ends a message's way to a host: nothing waits for it any more, neither
-// here nor of what a relay holds. sent is the state of the relay's copy, if it
-// has one that is open, route that of the way.
+// EndRoute stops all attempts to send a message to a host, and deletes its sealed bytes.
+// sent is the final state of the relay's copy, if one is outstanding, and route is the
+// route's new state.
 func EndRoute(t *Tx, msg, hostID, sent, route string) error {
 	return cmp.Or(
 		RemoveFromOutbox(t, msg, hostID),
@@ -55,13 +55,13 @@ func EndRoute(t *Tx, msg, hostID, sent, route string) error {
 	)
 }
 
-// MarkConfirmed ends a message's way to a host: it is there.
+// MarkConfirmed records that a peer has confirmed a message, which ends its route.
 func MarkConfirmed(t *Tx, msg string, p *Peer) error {
 	if err := errors.Join(resendEarlier(t, msg, p.HostID), EndRoute(t, msg, p.HostID, "settled", "confirmed")); err != nil {
 		return err
 	}
 	err := t.ExecAll([]string{
-		// A late receipt corrects an earlier verdict.
+		// A late receipt overrides an earlier failure.
 		"UPDATE relay_sent SET state = 'settled' WHERE msg = ?1 AND fold = ?2 AND state <> 'settled'",
 		// The peer verified the message, so it knows the keys that this host had by then.
 		`DELETE FROM rotation_peers WHERE fold = ?2 AND
@@ -73,8 +73,9 @@ func MarkConfirmed(t *Tx, msg string, p *Peer) error {
 	return t.Exec("UPDATE peers SET confirms = 1 WHERE fold = ?", p.HostID)
 }
 
-// NextReceiptSeq never goes back, whatever the clock does, and stays ahead of
-// what a restored older copy of host.db has forgotten.
+// NextReceiptSeq returns the next sequence number for a receipt. The numbers increase even
+// if the clock goes back. They are at least the current time, so they also stay ahead of
+// numbers that were lost when host.db was restored from a backup.
 func NextReceiptSeq(t *Tx) (int64, error) {
 	last, err := Value[int64](t, "SELECT CAST(value AS INTEGER) FROM facts WHERE name = 'receipt_seq'")
 	if err != nil {
@@ -84,8 +85,8 @@ func NextReceiptSeq(t *Tx) (int64, error) {
 	return seq, SetFact(t, "receipt_seq", seq)
 }
 
-// ExpireReceipts drops the receipts that could not be delivered, and the copies of
-// those that the relay no longer keeps.
+// ExpireReceipts deletes queued receipts that could not be delivered in time, and the
+// copies of relayed receipts whose retention at the relay has ended.
 func ExpireReceipts(t *Tx, started int64) error {
 	if err := t.Exec("DELETE FROM receipts_sent WHERE (msg, recipient, fold) IN (SELECT msg, recipient, fold FROM receipts_sent WHERE expires_at < ? LIMIT 1000)", t.Now); err != nil {
 		return err

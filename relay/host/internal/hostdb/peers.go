@@ -6,7 +6,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Peer is a row of peers.
+// Peer is a row of the peers table.
 type Peer struct {
 	HostID, Name string
 	Key          wire.PublicKey
@@ -16,14 +16,14 @@ type Peer struct {
 	LANFailures  int
 	LANFailed    bool
 	SeenAddr     string
-	EncKey       wire.EncPublicKey // zero for none
+	EncKey       wire.EncPublicKey // zero if none is pinned
 	AdKey        wire.EncPublicKey
 	AdIAT        int64
 	AdRefused    string
 	Confirms     bool
 }
 
-// LANDown reports whether the peer's last address is known to reach nobody.
+// LANDown reports whether the peer has no LAN address, or was unreachable at it.
 func (p *Peer) LANDown() bool { return p.Addr == "" || p.LANFailures > 0 }
 
 const peerColumns = "fold, name, key, addr, paired_at, seen_at, lan_failures, lan_bad, seen_addr, enc_key, ad_key, ad_iat, ad_refused, confirms"
@@ -33,7 +33,7 @@ func (p *Peer) columns() []any {
 		KeyColumn(p.EncKey[:]), KeyColumn(p.AdKey[:]), &p.AdIAT, &p.AdRefused, &p.Confirms}
 }
 
-// FindPeer returns nil for a name that is not paired.
+// FindPeer returns the peer with this ID, or nil if it is not paired.
 func FindPeer(t *Tx, hostID string) (*Peer, error) {
 	p := &Peer{}
 	found, err := t.Get("SELECT "+peerColumns+" FROM peers WHERE fold = ?", []any{hostID}, p.columns()...)
@@ -53,7 +53,7 @@ func AllPeers(t *Tx) (peers []*Peer, err error) {
 	return peers, err
 }
 
-// PeerOrGone stands in for a peer that was removed.
+// PeerOrGone is like FindPeer, but returns a placeholder for a peer that was removed.
 func PeerOrGone(t *Tx, hostID string) (*Peer, error) {
 	p, err := FindPeer(t, hostID)
 	if err == nil && p == nil {
@@ -62,8 +62,8 @@ func PeerOrGone(t *Tx, hostID string) (*Peer, error) {
 	return p, err
 }
 
-// KeysOf are the keys that a peer's signature may be of: its own, then those
-// it has rotated away from.
+// KeysOf returns the keys that may have signed a peer's mail: its current key, then its
+// retired keys, newest first.
 func KeysOf(t *Tx, p *Peer) ([]wire.PublicKey, error) {
 	retired, err := KeyList(t, "SELECT key FROM retired_keys WHERE fold = ? ORDER BY retired_at DESC", p.HostID)
 	return append([]wire.PublicKey{p.Key}, retired...), err
@@ -74,8 +74,8 @@ func KeyList(t *Tx, query string, args ...any) ([]wire.PublicKey, error) {
 	return Collect(t, func(k *wire.PublicKey) []any { return []any{KeyColumn(k[:])} }, query, args...)
 }
 
-// TryOtherAddr lets the address that a peer was seen at take the place of one
-// that fails, or of none.
+// TryOtherAddr switches a peer to the address that it was last seen at, if its current
+// address is missing or failing.
 func TryOtherAddr(t *Tx, hostID string) error {
 	return t.Exec(`UPDATE peers SET addr = seen_addr, seen_addr = '', lan_failures = 0, lan_bad = 0
 		WHERE fold = ? AND (addr = '' OR lan_bad) AND seen_addr NOT IN ('', addr)`, hostID)
@@ -93,14 +93,15 @@ func AnnounceAgain(t *Tx, where string, args ...any) error {
 		append([]any{t.Now}, args...)...)
 }
 
-// Limits of a pairing token.
+// Limits on a pairing token.
 const (
 	MaxTokenLife     = time.Hour
 	MaxTokenFailures = 5 // failed attempts after which the token is void
 )
 
-// DeleteExpiredTokens drops tokens that are over, also after the clock was set back by
-// more than a token's life.
+// DeleteExpiredTokens deletes pairing tokens that have expired or failed too often. It also
+// deletes those that expire more than MaxTokenLife from now, which happens if the clock was
+// set back.
 func DeleteExpiredTokens(t *Tx) error {
 	return t.Exec("DELETE FROM pair_tokens WHERE expires_at <= ?1 OR expires_at > ?1 + ?2 OR failures >= ?3", t.Now, MaxTokenLife.Milliseconds(), MaxTokenFailures)
 }

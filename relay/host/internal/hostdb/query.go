@@ -63,7 +63,7 @@ func (k KeyColumn) Scan(src any) error {
 	return nil
 }
 
-// ReadValue is like db.read for a function that returns a value.
+// ReadValue is like DB.Read for a function that returns a value.
 func ReadValue[T any](ctx context.Context, d *DB, fn func(t *Tx) (T, error)) (v T, err error) {
 	err = d.Read(ctx, func(t *Tx) (err error) {
 		v, err = fn(t)
@@ -72,7 +72,7 @@ func ReadValue[T any](ctx context.Context, d *DB, fn func(t *Tx) (T, error)) (v 
 	return v, err
 }
 
-// WriteValue is like db.write for a function that returns a value.
+// WriteValue is like DB.Write for a function that returns a value.
 func WriteValue[T any](ctx context.Context, d *DB, fn func(t *Tx) (T, error)) (v T, err error) {
 	err = d.Write(ctx, func(t *Tx) (err error) {
 		v, err = fn(t)
@@ -96,10 +96,9 @@ func SetFact(t *Tx, name string, value any) error {
 	return t.Exec("INSERT INTO facts (name, value) VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET value = ?2", name, value)
 }
 
-// maxAudit is how many entries are kept.
 const maxAudit = 10_000
 
-// Audit writes an entry and drops the oldest one over the limit.
+// Audit appends an entry to the audit log and deletes the oldest entries beyond maxAudit.
 func Audit(t *Tx, event, detail string) error {
 	if err := t.Exec("INSERT INTO audit (at, event, detail) VALUES (?, ?, ?)", t.Now, event, display.Line(detail[:min(len(detail), 500)])); err != nil {
 		return err

@@ -2,20 +2,20 @@ package hostdb
 
 import "fmt"
 
-// MaxDue is how many rows of a queue one tick takes.
+// MaxDue is the most rows that one tick takes from a queue.
 const MaxDue = 200
 
-// Queue is a table of rows that wait for a host, each until its next_at.
+// Queue describes a table of rows to send to peers. Each row is due at its next_at.
 type Queue struct {
 	Table    string
-	expiring string   // condition for the rows that end after OutboxLife
-	nextHost string   // the first host after one
-	hasDue   string   // whether a host has a row that is due
-	rows     []string // a host's rows that are due, most urgent first
+	expiring string   // SQL condition for the rows that expire after OutboxLife
+	nextHost string   // query for the next host ID after a given one
+	hasDue   string   // query for whether a host has a due row
+	rows     []string // queries for a host's due rows, most urgent first
 }
 
-// A row is due when its time has come, and when it waits for longer than any
-// backoff: a clock that was ahead has put it there.
+// A row is due once next_at has passed. It is also due if next_at is further away than
+// MaxBackoff, because it was then written while the clock was ahead.
 var (
 	timeHasCome = "fold = ?1 AND next_at <= ?2"
 	tooFarAhead = fmt.Sprintf("fold = ?1 AND next_at > ?2 + %d", MaxBackoff.Milliseconds())
@@ -30,7 +30,8 @@ var (
 	Queues       = []Queue{MailQueue, ReceiptQueue}
 )
 
-// newQueue describes a table. Its rows queries return columns, then those of an attempt.
+// newQueue returns the Queue for a table. Its row queries select columns, then the attempt
+// count and whether the row is in its last hour.
 func newQueue(table, columns, expiring string) Queue {
 	columns += fmt.Sprintf(", attempts, queued_at <= ?2 - %d", LastHourAge.Milliseconds())
 	rows := func(when string) string {
@@ -45,9 +46,8 @@ func newQueue(table, columns, expiring string) Queue {
 	}
 }
 
-// EachDue gives take the rows that are due, at most MaxDue in all, shared out evenly
-// over the hosts that have any: one host's backlog keeps nobody else's waiting.
-// It reports whether there are more.
+// EachDue calls take for up to MaxDue due rows, and reports whether there are more. The
+// rows are shared evenly among hosts, so that one host's backlog does not delay the others.
 func (q Queue) EachDue(t *Tx, take func(hostID string, scan func(...any) error) error) (more bool, err error) {
 	hostIDs, err := q.DueHosts(t)
 	if err != nil || len(hostIDs) == 0 {
@@ -74,8 +74,8 @@ func (q Queue) EachDue(t *Tx, take func(hostID string, scan func(...any) error) 
 	return more, nil
 }
 
-// DueHosts are those that have due rows. It steps from host to host in the index:
-// what it costs grows with the hosts, not with the rows.
+// DueHosts returns the IDs of the hosts that have due rows. It skips from host to host in
+// the index, so its cost depends on the number of hosts and not of rows.
 func (q Queue) DueHosts(t *Tx) (hostIDs []string, err error) {
 	for last := ""; ; {
 		var next *string

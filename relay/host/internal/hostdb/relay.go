@@ -2,35 +2,35 @@ package hostdb
 
 import "github.com/agentmbx/agentmbx/relay/wire"
 
-// States of the relay after its last pass.
+// States of the relay after the host's last contact with it.
 const (
 	RelayOK             = "ok"
-	RelayV1             = "ok-v1"               // a relay of before v2
-	RelayDown           = "unreachable"         // no connection, or no answer in time
-	RelayBadResponse    = "bad-answer"          // an answer that the protocol does not allow
-	RelayUnavailable    = "unavailable"         // an error status
-	RelayMismatch       = "key-mismatch"        // it shows another key than the pinned one
-	RelayEnrolFailed    = "enrol-failed"        // it does not take this host
-	RelaySkew           = "clock-skew"          // its clock and ours are too far apart
-	RelayRefused        = "refused-after-enrol" // it took this host and then did not know it
-	RelayQuarantineFull = "quarantine-full"     // nothing more is received until a person has looked
+	RelayV1             = "ok-v1"               // the relay supports only protocol v1
+	RelayDown           = "unreachable"         // no connection, or a timeout
+	RelayBadResponse    = "bad-answer"          // a response that violates the protocol
+	RelayUnavailable    = "unavailable"         // an HTTP error status
+	RelayMismatch       = "key-mismatch"        // the relay's key differs from the pinned one
+	RelayEnrolFailed    = "enrol-failed"        // the relay rejected this host's enrolment
+	RelaySkew           = "clock-skew"          // the two clocks are too far apart
+	RelayRefused        = "refused-after-enrol" // the relay enrolled this host, then rejected its requests
+	RelayQuarantineFull = "quarantine-full"     // receiving is paused until the operator clears the quarantine
 
 	RelayRotationLimit = "rotation-limit"   // this host rotated its key too often
 	RelayPending       = "pending-approval" // the relay's operator has not approved this host yet
 
-	// Of a hosted relay, which takes a host by an account's token.
-	RelayNoToken         = "no-token"         // there is none to show
-	RelaySessionExpired  = "session-over"     // the token that it took has ended
-	RelayDenied          = "denied"           // its deny list names this host
-	RelayKeysUnavailable = "keys-unavailable" // it can't check tokens now
+	// States that occur only with a hosted relay, which requires an account token.
+	RelayNoToken         = "no-token"         // no token is available
+	RelaySessionExpired  = "session-over"     // the session's token has expired
+	RelayDenied          = "denied"           // this host is on the relay's deny list
+	RelayKeysUnavailable = "keys-unavailable" // the relay cannot verify tokens at the moment
 )
 
-// IsWorking reports whether the last pass went well.
+// IsWorking reports whether state means that the last contact with the relay succeeded.
 func IsWorking(state string) bool {
 	return state == RelayOK || state == RelayV1
 }
 
-// IsRefusal are the states of a relay that works and does not take this host.
+// IsRefusal reports whether state means that the relay is reachable but does not admit this host.
 func IsRefusal(state string) bool {
 	switch state {
 	case RelayEnrolFailed, RelayRefused, RelaySkew, RelayDenied, RelayNoToken, RelayKeysUnavailable, RelayPending:
@@ -39,11 +39,11 @@ func IsRefusal(state string) bool {
 	return false
 }
 
-// Cause is a code for a relay failure that has advice of its own. It is stored beside
-// the relay's state, so that doctor does not have to interpret the error's text.
+// Cause identifies a relay failure for which doctor has specific advice. It is stored
+// beside the relay's state, so that doctor does not have to interpret the error's text.
 type Cause string
 
-// The causes.
+// The known causes.
 const (
 	CauseRevoked       Cause = "revoked"        // the relay has revoked this host's key
 	CauseNeedsHTTPS    Cause = "needs-https"    // an http:// URL for a port that serves HTTPS
@@ -53,13 +53,13 @@ const (
 	CauseProxy         Cause = "proxy"          // the outbound proxy failed
 )
 
-// Relay is what is known of a relay.
+// Relay is the host's stored state for one relay.
 type Relay struct {
 	URL              string
-	Key              wire.PublicKey // pinned; zero for none
-	PinSource        string         // owner or first-use
+	Key              wire.PublicKey // the pinned key, or zero
+	PinSource        string         // "owner" or "first-use"
 	Expected         string         // the only fingerprint that may be pinned
-	Served           string         // fingerprint of another key it showed
+	Served           string         // fingerprint of an unexpected key that the relay presented
 	Epoch            string
 	Position, Acked  int64
 	V1Cursor         int64
@@ -74,7 +74,7 @@ type Relay struct {
 	HoldUntil, Holds int64
 }
 
-// LoadRelay reads what is known of a relay; for a new one, nothing.
+// LoadRelay returns the stored state of a relay. For an unknown relay, only URL is set.
 func LoadRelay(t *Tx, url string) (*Relay, error) {
 	r := &Relay{URL: url}
 	_, err := t.Get(`SELECT key, pin_source, expected, served, epoch, position, acked, v1_cursor, enrolled, ad_at, ad_for,
@@ -98,8 +98,9 @@ func ForgetEnrolment(t *Tx, url string) error {
 	return t.Exec("UPDATE relays SET enrolled = '', ad_for = '', senders_for = '' WHERE url = ?", url)
 }
 
-// PinRelay pins a relay's key. Its epoch stays: a relay that has another key
-// has another epoch, and that sends again whatever the old one may have lost.
+// PinRelay pins a relay's key. It keeps the stored epoch, because a relay with a new key
+// also has a new epoch, and detecting that change resends any mail that the old relay may
+// have lost.
 func PinRelay(t *Tx, r *Relay, key wire.PublicKey, byOwner bool) (source string, err error) {
 	source = r.PinSource
 	if byOwner {

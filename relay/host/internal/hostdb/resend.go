@@ -6,19 +6,21 @@ import (
 	"time"
 )
 
-// A relay's accept is not the end of a message: the relay or either host may be
-// restored from an older copy. So a host sends unconfirmed mail again on any sign
-// of loss, and on a slow backoff without one. Receivers drop the duplicates.
+// A relay's accept does not guarantee delivery, because the relay or either host may be
+// restored from an older backup. A host therefore resends unconfirmed mail on any sign of
+// loss, and otherwise on a slow backoff. Receivers drop the duplicates.
 const (
 	FirstResend = time.Hour // the index relay_sent_waiting repeats this value
 	MaxResend   = 24 * time.Hour
 
-	// RedeliverFor is how long older hosts remember a pruned ID. Mail older than
-	// that is not forced past the relay's dedup.
+	// RedeliverFor is how long older hosts remember a pruned ID. For older mail, the host
+	// does not ask the relay to bypass its duplicate check, because the recipient could get
+	// the message twice.
 	RedeliverFor = 21 * 24 * time.Hour
 
-	// MaxReplayed is how many receipts a peer gets again after a restore: half a
-	// default sender share, which leaves space for mail while the peer is offline.
+	// MaxReplayed is the most receipts that are resent to a peer after a restore. It is half
+	// of a relay's default quota for one sender, which leaves space for mail while the peer
+	// is offline.
 	MaxReplayed = 1000
 )
 
@@ -39,8 +41,8 @@ func Requeue(t *Tx, where, resends string, args ...any) (int64, error) {
 	return t.ExecCount("UPDATE relay_sent SET state = 'repush', state_at = ?1, resends = "+resends+where, args...)
 }
 
-// RequeueReceipts queues the relayed receipts that match where again. Its
-// parameters are those of requeue.
+// RequeueReceipts queues the relayed receipts that match where again. ?1 is the current
+// time, and args start at ?2.
 func RequeueReceipts(t *Tx, where string, args ...any) error {
 	return t.Exec(`INSERT INTO receipts_out (msg, recipient, seq, fold, wire, queued_at, next_at, relay)
 		SELECT msg, recipient, seq, fold, wire, ?1, ?1, 1 FROM receipts_sent WHERE `+where+` ON CONFLICT DO NOTHING`, append([]any{t.Now}, args...)...)
@@ -59,28 +61,28 @@ func ResendDue(t *Tx, through int64) error {
 	return t.Exec("UPDATE receipts_sent SET resend_at = NULL WHERE resend_at <= ?", through)
 }
 
-// resendEarlier brings forward the resend of mail that left for a host before
-// msg, which that host has just confirmed. Mail that is never confirmed must not
-// be resent with every later message, so the wait still doubles: 0, 1, 3, 7,
-// 15 and 31 minutes.
+// resendEarlier brings forward the resend of unconfirmed mail that was sent to a host
+// before msg, which that host has just confirmed. Mail that is never confirmed must not be
+// resent with every later message, so the delay still grows: 0, 1, 3, 7, 15 and 31 minutes.
 func resendEarlier(t *Tx, msg, hostID string) error {
 	return t.Exec(`UPDATE relay_sent SET resend_after = 60000 * ((1 << resends) - 1)
 		WHERE fold = ?2 AND state = 'relay-accepted' AND resend_after >= 3600000 AND resends < 6
 		AND state_at < (SELECT at FROM routes WHERE msg = ?1 AND fold = ?2 AND state IN ('relay-accepted', 'handed-over'))`, msg, hostID)
 }
 
-// unnoticedRestore is the age up to which a relay that starts on an older copy of
-// its store cannot tell, and keeps its epoch.
+// unnoticedRestore is the maximum age of a copy of its store that a relay can start from
+// without noticing. In that case the relay keeps its epoch.
 const unnoticedRestore = 10 * time.Minute
 
-// RetryAfterOutage retries what waited for the relay. The outage may have been a
-// restore, so what the relay accepted just before it is sent again, too.
+// RetryAfterOutage retries the items that failed while the relay was unavailable. The
+// outage may have been a restore, so it also resends the items that the relay accepted just
+// before it.
 func RetryAfterOutage(t *Tx, url string) error {
 	if err := RetryNow(t, "fault = ?2", string(FaultSession)); err != nil {
 		return err
 	}
 	l, err := LoadLink(t, url)
-	if err != nil || l.Failures == 0 || l.Failures == RepeatedFailures && l.PullError != "" { // only pushes or only pulls fail
+	if err != nil || l.Failures == 0 || l.Failures == RepeatedFailures && l.PullError != "" { // not an outage: only pushes or only pulls failed
 		return err
 	}
 	from, to := l.BehindSince+(FirstResend-unnoticedRestore).Milliseconds(), l.BehindSince+FirstResend.Milliseconds()
@@ -88,8 +90,9 @@ func RetryAfterOutage(t *Tx, url string) error {
 	return errors.Join(err, RequeueReceipts(t, "resend_at BETWEEN ?2 AND ?3", from, to))
 }
 
-// StartOver assumes that a relay has lost whatever this host gave it, apart from
-// mail: its rotations, published records and receipts are sent again.
+// StartOver assumes that a relay has lost its store. It resets the cursor, and arranges for
+// this host's rotations, published records and receipts to be sent again. The caller
+// requeues mail.
 func StartOver(t *Tx, url string) error {
 	err := t.ExecAll([]string{
 		"UPDATE relays SET position = 0, acked = 0, ad_for = '', senders_for = '' WHERE url = ?",
@@ -104,8 +107,8 @@ func StartOver(t *Tx, url string) error {
 	return errors.Join(RequeueReceipts(t, newest, MaxReplayed), RetryNow(t, "fault <> ?2", string(NoFault)))
 }
 
-// MarkHandedOver records that a host took a message over the LAN. Its receipt can
-// still be lost, so the message is sent again until it is confirmed.
+// MarkHandedOver records that a host accepted a message over the LAN. Its receipt can still
+// be lost, so the message is resent until it is confirmed.
 func MarkHandedOver(t *Tx, msg, hostID string) error {
 	if err := EndRoute(t, msg, hostID, "settled", "handed-over"); err != nil {
 		return err
@@ -113,8 +116,8 @@ func MarkHandedOver(t *Tx, msg, hostID string) error {
 	return scheduleHandover(t, "msg = ?2 AND fold = ?3", msg, hostID)
 }
 
-// scheduleHandover sets the next resend of the routes that match where. The wait
-// is the message's age, so it doubles. ?1 is the current time, and args start at ?2.
+// scheduleHandover sets the next resend of the routes that match where. The delay equals
+// the message's age, so it doubles each time. ?1 is the current time, and args start at ?2.
 func scheduleHandover(t *Tx, where string, args ...any) error {
 	return t.Exec(fmt.Sprintf("UPDATE routes SET resend_at = (SELECT iif(?1 - m.at < %d, ?1 + min(max(?1 - m.at, %d), %d), 0) FROM messages m WHERE m.id = msg) WHERE %s",
 		RedeliverFor.Milliseconds(), FirstResend.Milliseconds(), MaxResend.Milliseconds(), where), append([]any{t.Now}, args...)...)
@@ -122,9 +125,10 @@ func scheduleHandover(t *Tx, where string, args ...any) error {
 
 const handoverDue = "state = 'handed-over' AND resend_at > 0 AND resend_at <= "
 
-// ResendHandedOver queues handed-over mail whose receipt is overdue. Only mail
-// for name@host is sure to get one. A peer that has never sent a receipt may be
-// too old for them, so it is tried for a shorter time.
+// ResendHandedOver requeues mail that was delivered over the LAN and whose receipt is
+// overdue. It considers only mail for name@host, since other mail may get no receipt. A
+// peer that has never sent a receipt may be too old to support them, so resends to it stop
+// sooner.
 func ResendHandedOver(t *Tx, through int64) error {
 	err := t.Exec(`INSERT OR IGNORE INTO outbox (msg, fold, queued_at, next_at) SELECT msg, fold, ?1, ?1 FROM routes WHERE `+handoverDue+`?2
 		AND instr(recipients, '@') AND (SELECT at FROM messages WHERE id = msg) > ?1 - (SELECT iif(confirms, ?3, ?4) FROM peers p WHERE p.fold = routes.fold)`,
@@ -135,8 +139,9 @@ func ResendHandedOver(t *Tx, through int64) error {
 	return scheduleHandover(t, handoverDue+"?2", through)
 }
 
-// KeepHandedOver ends a failed resend of a message that the host took earlier,
-// and reports whether this is one. Such a message is not undelivered.
+// KeepHandedOver reports whether the host accepted this message over the LAN earlier. If
+// so, it restores the handed-over state, because a failed resend must not mark the message
+// as undelivered.
 func KeepHandedOver(t *Tx, msg, hostID string) (bool, error) {
 	stored, err := t.Exists("SELECT 1 FROM routes WHERE msg = ? AND fold = ? AND resend_at IS NOT NULL", msg, hostID)
 	if err != nil || !stored {

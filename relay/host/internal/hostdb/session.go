@@ -16,16 +16,16 @@ const (
 	ReasonBinding         = "TOKEN_BINDING"
 )
 
-// Session is how this host stands with a hosted relay.
+// Session is the stored state of this host's session with a hosted relay.
 type Session struct {
 	Source     account.Kind
-	Ends       int64 // 0: not known
+	Ends       int64 // when the token expires; 0 if unknown
 	RenewAt    int64
-	RenewError string // why there is no next token
-	Reason     string // the relay's code of why it did not take one
+	RenewError string // why the last renewal failed
+	Reason     string // the relay's code for rejecting a token
 }
 
-// Expired reports whether the token has expired, by this clock or by the relay's state.
+// Expired reports whether the token has expired, according to now or to the relay's state.
 func (r Session) Expired(now int64, state string) bool {
 	return r.Ends > 0 && (r.Ends <= now || state == RelaySessionExpired)
 }

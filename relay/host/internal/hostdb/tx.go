@@ -8,7 +8,6 @@ import (
 	"time"
 )
 
-// conn is one connection. Statements are prepared once.
 type conn struct {
 	raw   *sql.Conn
 	stmts map[string]*sql.Stmt
@@ -21,7 +20,7 @@ func (c *conn) runTx(begin string, now time.Time, fn func(t *Tx) error) (err err
 	}
 	done := false
 	defer func() {
-		if !done { // fn failed, panicked, or the commit did: SQLite may have rolled back itself
+		if !done { // fn or the commit failed; ignore errors, as SQLite may have rolled back already
 			_, _ = c.raw.ExecContext(ctx, "ROLLBACK")
 		}
 	}()
@@ -58,17 +57,17 @@ func (c *conn) prepare(query string) (*sql.Stmt, error) {
 	return st, err
 }
 
-// Tx is a transaction. After a statement has failed every other one fails the
-// same way: SQLite may have rolled the whole of it back (a full disk does it),
-// and what follows would commit alone. It is therefore safe to pass several
-// statements to cmp.Or or errors.Join.
+// Tx is a transaction. Once a statement fails, all later ones return the same error,
+// because SQLite may have rolled back the whole transaction (as on a full disk) and they
+// would then commit on their own. It is therefore safe to pass several statements to cmp.Or
+// or errors.Join.
 type Tx struct {
 	conn   *conn
-	Now    int64 // milliseconds
+	Now    int64 // the transaction's time, in Unix milliseconds
 	failed error
 }
 
-// prepare returns the prepared statement, or the error of an earlier one.
+// prepare returns the prepared statement for query, or the error of an earlier failed statement.
 func (t *Tx) prepare(query string) (*sql.Stmt, error) {
 	if t.failed != nil {
 		return nil, t.failed
@@ -77,7 +76,7 @@ func (t *Tx) prepare(query string) (*sql.Stmt, error) {
 	return st, t.recordError(err)
 }
 
-// recordError remembers the first error.
+// recordError stores err, so that later statements fail with it, and returns it.
 func (t *Tx) recordError(err error) error {
 	t.failed = err
 	return err
@@ -112,7 +111,7 @@ func (t *Tx) ExecCount(query string, args ...any) (int64, error) {
 	return r.RowsAffected()
 }
 
-// Get reads the first row of a query into dest and says whether there was one.
+// Get scans the first row of a query into dest and reports whether there was a row.
 func (t *Tx) Get(query string, args []any, dest ...any) (bool, error) {
 	st, err := t.prepare(query)
 	if err != nil {
@@ -153,8 +152,8 @@ func (t *Tx) Exists(query string, args ...any) (bool, error) {
 	return Value[bool](t, "SELECT EXISTS ("+query+")", args...)
 }
 
-// Savepoint runs fn so that its failure undoes its own work only. An error
-// that SQLite answered by rolling back everything stays the transaction's.
+// Savepoint runs fn and, if it fails, rolls back only fn's changes. If SQLite has already
+// rolled back the whole transaction, the transaction stays failed.
 func (t *Tx) Savepoint(fn func() error) error {
 	if err := t.Exec("SAVEPOINT item"); err != nil {
 		return err

@@ -17,26 +17,26 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Files of a home.
+// Names of the files in a home, the host's folder.
 const (
 	ConfigFile   = "config.json"
 	KeysFile     = "keys.json"
-	NextKeysFile = "keys.next.json" // a rotation that was begun
+	NextKeysFile = "keys.next.json" // the new keys during a rotation
 	KeysLockFile = "keys.lock"      // held while keys.json is replaced
 	LockFile     = "daemon.lock"
 )
 
-// ErrNoHome is returned for a folder that Init has not made a home of.
+// ErrNoHome is returned for a folder that does not contain a host.
 var ErrNoHome = errors.New("no host here: run agentmbx init, or set MBX_HOME")
 
-// Config is what config.json says.
+// Config is the content of config.json.
 type Config struct {
 	V     int    `json:"v"`
 	Host  string `json:"host"`
 	Relay string `json:"relay,omitempty"`
 }
 
-// Check refuses a home that others can look into.
+// Check returns an error unless dir is a folder that other users cannot access.
 func Check(dir string) error {
 	fi, err := os.Stat(dir)
 	if errors.Is(err, os.ErrNotExist) {

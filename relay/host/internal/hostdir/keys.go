@@ -12,8 +12,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Keyring is what keys.json holds: the keys of now, the sealing keys of before
-// (mail sealed to them is still on its way) and the rotations between them.
+// Keyring is the content of keys.json: the current keys, the retired encryption keys (for
+// mail that is still in transit) and the rotation records.
 type Keyring struct {
 	Key       wire.PrivateKey
 	Enc       wire.EncPrivateKey
@@ -21,7 +21,6 @@ type Keyring struct {
 	Rotations [][]byte // signed records, oldest first
 }
 
-// keysDoc is its form on disk.
 type keysDoc struct {
 	V         int      `json:"v"`
 	HostKey   string   `json:"host_key"`
@@ -36,7 +35,7 @@ var ErrBadKeys = errors.New("keys.json is not a valid key file: restore it from 
 // ErrNoKeys is returned for a home without keys.json.
 var ErrNoKeys = errors.New("keys.json is missing: restore it from a backup; with a new key, every peer would reject this host")
 
-// NewKeyring makes fresh keys.
+// NewKeyring generates a new signing key and encryption key.
 func NewKeyring() (*Keyring, error) {
 	key, err := wire.GenerateKey()
 	if err != nil {
@@ -88,7 +87,7 @@ func (k *Keyring) Write(path string) error {
 	return writeJSON(path, d)
 }
 
-// Next is the keyring after a rotation.
+// Next returns the keyring that results from rotating k to new keys.
 func (k *Keyring) Next(host string, now time.Time) (*Keyring, error) {
 	n, err := NewKeyring()
 	if err != nil {
@@ -109,15 +108,15 @@ func (k *Keyring) Follows(prev *Keyring) bool {
 	return err == nil && r.OldPub == prev.Key.Public() && r.NewPub == k.Key.Public()
 }
 
-// RotateKeys replaces keys.json in two steps: the next keyring is stored whole
-// under a name of its own, then takes the place of the old one. A crash between
-// them leaves a rotation that the next call completes with the same new key.
+// RotateKeys replaces keys.json in two steps: it writes the new keyring to keys.next.json,
+// then renames that file. After a crash between the steps, the next call completes the
+// rotation with the same new keys. at is a hook for crash tests.
 func RotateKeys(home, host string, now time.Time, at func(string)) (k *Keyring, resumed bool, err error) {
 	cur, err := ReadKeys(filepath.Join(home, KeysFile))
 	if err != nil {
 		return nil, false, err
 	}
-	// A mounted secret would bring the retired key back at the next start.
+	// Refuse to rotate a mounted secret, which would bring the retired key back at the next start.
 	if err := homefile.Check(filepath.Join(home, KeysFile)); err != nil {
 		return nil, false, err
 	}

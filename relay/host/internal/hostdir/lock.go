@@ -12,11 +12,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 )
 
-// LockDaemon makes this process the home's only daemon. The operating system holds
-// it, so that it ends with the process.
+// LockDaemon takes the lock that makes this process the home's only daemon. The operating
+// system releases it when the process exits.
 func LockDaemon(home string) (*flock.Flock, error) {
 	l := flock.New(filepath.Join(home, LockFile), flock.SetPermissions(0o600))
-	// A command that looks whether a daemon runs holds it for a moment.
+	// Retry briefly, because DaemonRuns in another process may hold the lock for a moment.
 	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
 	defer cancel()
 	ok, err := l.TryLockContext(ctx, 20*time.Millisecond)
@@ -32,7 +32,7 @@ func LockDaemon(home string) (*flock.Flock, error) {
 // ErrDaemonRuns is returned when another process is the home's daemon.
 var ErrDaemonRuns = errors.New("a daemon is already running for this host: stop it before starting another")
 
-// DaemonRuns reports whether a process is the home's daemon. It makes no file.
+// DaemonRuns reports whether a daemon is running for the home. It creates no files.
 func DaemonRuns(home string) (bool, error) {
 	path := filepath.Join(home, LockFile)
 	if err := homefile.Check(path); errors.Is(err, os.ErrNotExist) {
@@ -40,7 +40,7 @@ func DaemonRuns(home string) (bool, error) {
 	} else if err != nil {
 		return false, err
 	}
-	// A shared lock, for a moment: a daemon that starts right now waits for it.
+	// Take a shared lock briefly. A daemon that starts meanwhile waits for it.
 	l := flock.New(path, flock.SetFlag(os.O_RDONLY))
 	free, err := l.TryRLock()
 	return !free && err == nil, errors.Join(err, l.Close())
