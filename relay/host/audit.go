@@ -7,15 +7,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
-// Event is an entry of the host's audit: something that happened to its keys,
-// its peers or its mail that nobody asked for just then.
+// Event is an entry in the host's audit log, which records changes and problems that
+// concern its keys, peers and mail.
 type Event struct {
 	At     time.Time `json:"at"`
 	Event  string    `json:"event"`
 	Detail string    `json:"detail"`
 }
 
-// Audit returns the newest entries, newest first; of one event, or of all for "".
+// Audit returns up to limit audit entries, newest first. If event is not empty, it returns
+// only entries of that type.
 func (h *Host) Audit(ctx context.Context, event string, limit int) (events []Event, err error) {
 	return hostdb.ReadValue(ctx, h.db, func(t *tx) ([]Event, error) {
 		return hostdb.Collect(t, func(e *Event) []any { return []any{hostdb.ScanMillis(&e.At), &e.Event, &e.Detail} },

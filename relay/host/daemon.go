@@ -14,26 +14,25 @@ import (
 
 const (
 	tickInterval        = 2 * time.Second
-	changeCheckInterval = 100 * time.Millisecond // for what another process has written
-	pushGap             = 600 * time.Millisecond // between pushes of what is new: a relay takes 120 a minute
-	pollPause           = 2 * time.Second        // after a long poll that failed
+	changeCheckInterval = 100 * time.Millisecond // how often to check for writes by other processes
+	pushGap             = 600 * time.Millisecond // minimum gap between pushes of new mail; a relay allows 120 a minute
+	pollPause           = 2 * time.Second        // delay after a failed long poll
 	maxPollGap          = 25 * time.Second
 )
 
-// DaemonOptions says how a daemon runs.
+// DaemonOptions configures a daemon.
 type DaemonOptions struct {
-	// Listen is where to serve the LAN, host:port; "" switches the LAN off:
-	// mail then goes over the relay only.
+	// Listen is the host:port on which to serve the LAN. If it is empty, the LAN is switched
+	// off and mail uses only the relay.
 	Listen string
 
-	// Ready, when not nil, is told the address the LAN is served at ("" when it
-	// is off), once.
+	// Ready, if not nil, is called once with the LAN address, or with "" if the LAN is off.
 	Ready func(addr string)
 }
 
-// Daemon serves the LAN, and sends and receives until ctx ends. It returns nil
-// then, ErrDaemonRuns if another daemon has this home, and an error as soon as the disk
-// fails a sync of host.db. Close the Host then: the next Open recovers the file.
+// Daemon serves the LAN, and sends and receives mail until ctx ends, when it returns nil.
+// It returns ErrDaemonRuns if another daemon is using this home. If a sync of host.db
+// fails, it returns an error at once; close the Host, and the next Open recovers the file.
 func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 	lock, err := hostdir.LockDaemon(h.opts.Home)
 	if err != nil {
@@ -70,8 +69,8 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 	return g.Wait()
 }
 
-// Once does what is due now and returns: for scripts, and for hosts that are
-// not always on. It receives until the relay's queue is empty.
+// Once sends everything that is due, receives until the relay's queue is empty, and
+// returns. It suits scripts and hosts that are not always running.
 func (h *Host) Once(ctx context.Context) (total Report, err error) {
 	lock, err := hostdir.LockDaemon(h.opts.Home)
 	if err != nil {
@@ -99,7 +98,7 @@ func (h *Host) Once(ctx context.Context) (total Report, err error) {
 	return total, nil
 }
 
-// plus adds up reports; the state of the relay is the last one's.
+// plus returns the sum of two reports. The relay's state and More are taken from n.
 func (r Report) plus(n Report) Report {
 	relay := n.Relay
 	relay.add(r.Relay)
@@ -112,13 +111,13 @@ func (r Report) plus(n Report) Report {
 	}
 }
 
-// SwitchLANOff makes this host call nobody over the LAN: its mail goes over the
-// relay. Daemon does it by itself when it is not told to listen.
+// SwitchLANOff stops this host from making LAN requests, so that its mail uses the relay.
+// Daemon calls it if DaemonOptions.Listen is empty.
 func (h *Host) SwitchLANOff() { h.lan.off.Store(true) }
 
-// tickLoop ticks every two seconds, and at once when there is something new:
-// from this process, or from a command that wrote to the home. What is new soon
-// after a push waits a little for more: steady mail stays under the relay's rate.
+// tickLoop runs a tick every two seconds, and at once when this process requests one or
+// another process writes to the home. After a push it waits for pushGap, so that steady
+// mail is batched and stays under the relay's rate limit.
 func (h *Host) tickLoop(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -139,7 +138,7 @@ func (h *Host) tickLoop(ctx context.Context) error {
 			changed = true
 		case <-checkTicker.C:
 			n, err := h.db.DataVersion()
-			if err != nil || n == changes { // what is wrong with the database a tick will say
+			if err != nil || n == changes { // the next tick reports any database error
 				continue
 			}
 			changes, changed = n, true
@@ -162,7 +161,7 @@ func (h *Host) tickLoop(ctx context.Context) error {
 		if err != nil {
 			h.log.Error("mail processing failed; will retry", "err", err)
 		}
-		if err == nil && (report.More && report.madeProgress() || report.Relay.Received > 0) { // receipts are owed for what was received
+		if err == nil && (report.More && report.madeProgress() || report.Relay.Received > 0) { // received mail has queued receipts
 			timer.Reset(0)
 		} else {
 			timer.Reset(tickInterval)
@@ -170,15 +169,15 @@ func (h *Host) tickLoop(ctx context.Context) error {
 	}
 }
 
-// madeProgress reports whether a tick has moved anything: a relay that says for ever
-// that there is more is asked no more often than others.
+// madeProgress reports whether a tick sent or received anything. It prevents a busy loop
+// when a relay keeps claiming to have more items.
 func (r Report) madeProgress() bool {
 	return r.Relay.Received+r.Relay.Receipts+r.Relay.Notices+r.Relay.Accepted+r.Relay.ReceiptsSent+
 		r.LAN.Sent+r.LAN.Rejected+r.Receipts.Sent > 0
 }
 
-// lanNetwork makes an IPv4 address mean IPv4: as "tcp" 0.0.0.0 would be every
-// address of both.
+// lanNetwork returns "tcp4" for an IPv4 address, because with "tcp", 0.0.0.0 would listen
+// on IPv6 too.
 func lanNetwork(listen string) string {
 	host, _, err := net.SplitHostPort(listen)
 	if ip := net.ParseIP(host); err == nil && ip != nil && ip.To4() != nil {
@@ -187,8 +186,8 @@ func lanNetwork(listen string) string {
 	return "tcp"
 }
 
-// DaemonRuns says whether a daemon has this home, and where the last one served
-// the LAN: "" when it did not, or when none has run yet.
+// DaemonRuns reports whether a daemon is running for this home. addr is the LAN address of
+// the most recent daemon, or "" if its LAN was off or none has run yet.
 func (h *Host) DaemonRuns(ctx context.Context) (runs bool, addr string, err error) {
 	if runs, err = hostdir.DaemonRuns(h.opts.Home); err != nil {
 		return false, "", err

@@ -8,9 +8,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// receiptsThrough returns the time up to which a missing receipt was really not
-// sent, rather than still waiting at the relay. After an hour without reading the
-// relay's queue to its end, the host stops waiting for it.
+// receiptsThrough returns the time up to which all receipts are known to have been fetched
+// from the relay. A receipt that was due earlier is really missing. After an hour of
+// failing to read the relay's queue to its end, the host stops waiting and uses the current
+// time.
 func (rt *relayTransport) receiptsThrough(t *tx) (int64, error) {
 	url := rt.relayURL()
 	l, err := hostdb.LoadLink(t, url)
@@ -22,7 +23,8 @@ func (rt *relayTransport) receiptsThrough(t *tx) (int64, error) {
 	return min(rt.drained.UnixMilli(), t.Now), err
 }
 
-// enforceDeadlines resends or ends what has waited long enough. Most ticks write nothing.
+// enforceDeadlines resends or gives up on the mail and receipts whose time has come. In
+// most ticks it writes nothing.
 func (h *Host) enforceDeadlines(ctx context.Context, started int64, report *Report) error {
 	var through int64
 	return h.db.WriteIf(ctx, func(t *tx) (_ bool, err error) {
@@ -44,9 +46,9 @@ func (h *Host) enforceDeadlines(ctx context.Context, started int64, report *Repo
 	})
 }
 
-// expireUnconfirmed ends mail that a relay accepted and that was not confirmed by its
-// deadline. It does not rely on the relay, which cannot report mail it has lost.
-// Mail that was just queued again gets that attempt first.
+// expireUnconfirmed gives up on mail that a relay accepted but the recipient did not
+// confirm by the deadline. It does not rely on the relay, which cannot report mail that it
+// has lost. Mail that was just requeued gets that attempt first.
 func (h *Host) expireUnconfirmed(t *tx, through int64) (n int, err error) {
 	type late struct {
 		msg, hostID string
@@ -77,7 +79,8 @@ func (h *Host) markUnconfirmed(t *tx, msg, hostID string, recipients []byte) err
 		return err
 	}
 	if !anyHasHost(recipients) {
-		// A name or a role that another host turned out to have: nobody waits for this one.
+		// The recipients are bare names or roles. If another host confirmed the message, no
+		// receipt is expected from this one.
 		if confirmed, err := t.Exists("SELECT 1 FROM confirmations WHERE msg = ?", msg); err != nil || confirmed {
 			return err
 		}
@@ -94,8 +97,9 @@ func (h *Host) markUnconfirmed(t *tx, msg, hostID string, recipients []byte) err
 		"there is no delivery confirmation, but this peer has never sent a receipt: it may be older than 0.5.3, and the message may have arrived")
 }
 
-// applyExpiryNotice ends a row that the relay says it dropped unread. Only the pinned
-// relay's word counts, and only for mail that it holds for this target.
+// applyExpiryNotice handles a relay's notice that a message expired before it was fetched.
+// The notice must be signed by the pinned relay key, and applies only to mail that the
+// relay accepted for that target.
 func (h *Host) applyExpiryNotice(t *tx, relay wire.PublicKey, itemID string, raw []byte) (result string, err error) {
 	n, err := wire.ParseExpiryNotice(raw, relay)
 	if err != nil || n.ID() != itemID {

@@ -19,7 +19,8 @@
 // # Sending
 //
 // Send stores the message with one outbox row for each destination host.
-// [Host.Tick] takes the rows that are due and offers them to the relay and the LAN.
+// [Host.Tick] takes the rows that are due and makes one pass over each transport,
+// first the relay and then the LAN. A route tracks one message's delivery to one host.
 // A message is sealed once and stored before its first push, so a retry is a
 // duplicate and never a second ciphertext under the same ID. The sealed bytes are
 // kept until the receipt arrives, because a restored relay may have lost its copy.

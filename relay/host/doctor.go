@@ -21,7 +21,7 @@ const (
 	LevelFail Level = doctor.LevelFail
 )
 
-// Check is one thing that Doctor looked at. What is a warning or a failure has a fix.
+// Check is the result of one of Doctor's checks. Warnings and failures include a Fix.
 type Check struct {
 	Level Level  `json:"level"`
 	Name  string `json:"name"`
@@ -29,8 +29,8 @@ type Check struct {
 	Fix   string `json:"fix,omitempty"`
 }
 
-// Diagnosis is what Doctor found. Host and Fingerprint are empty when the home
-// does not say them.
+// Diagnosis is the result of Doctor. Host and Fingerprint are empty if they cannot be read
+// from the home.
 type Diagnosis struct {
 	Home        string  `json:"home"`
 	Host        string  `json:"host"`
@@ -61,8 +61,8 @@ func (o Options) doctorOptions() doctor.Options {
 	return doctor.Options{Home: o.Home, RelayURL: o.RelayURL, TokenCommand: o.TokenCommand, TokenFile: o.TokenFile, Now: o.nowFunc()()}
 }
 
-// String is the diagnosis for people: a line a check, its fix below it, and the
-// sum at the end.
+// String formats the diagnosis with one line for each check, any fix below it, and a
+// summary at the end.
 func (d Diagnosis) String() string {
 	width := 0
 	for _, check := range d.Checks {

@@ -22,13 +22,13 @@ import (
 
 // Errors about a home.
 var (
-	ErrNoHome     = hostdir.ErrNoHome                                  // Init has not made a host in the folder
+	ErrNoHome     = hostdir.ErrNoHome                                  // the folder has not been initialised with Init
 	ErrExists     = errors.New("a host already exists in this folder") // returned by Init
-	ErrUnsafe     = homefile.ErrUnsafe                                 // other users may have placed, or may read, the home or a file in it
+	ErrUnsafe     = homefile.ErrUnsafe                                 // other users may have created, or can read, the home or a file in it
 	ErrDaemonRuns = hostdir.ErrDaemonRuns                              // another process is the home's daemon
 )
 
-// Errors about host.db. Each says what to do next.
+// Errors about host.db. Each message includes the next step.
 var (
 	ErrForeignDB = hostdb.ErrForeignDB
 	ErrNewerDB   = hostdb.ErrNewerDB
@@ -36,38 +36,37 @@ var (
 	ErrDamagedDB = hostdb.ErrDamagedDB
 )
 
-// Config is the content of config.json: its version V, the name Host and the URL Relay.
+// Config is the content of config.json: the format version V, the host's name Host and the
+// relay's URL Relay.
 type Config hostdir.Config
 
-// tx is a transaction on host.db.
 type tx = hostdb.Tx
 
-// Options says how to open a home.
+// Options configures how a home is opened.
 type Options struct {
-	// Home is the folder.
+	// Home is the host's folder.
 	Home string
 
-	// RelayURL is the relay to use; it wins over the configuration's. "" leaves that.
+	// RelayURL, if not empty, overrides the configured relay.
 	RelayURL string
 
-	// Version is this program's, for GET /v1/status.
+	// Version is the program version that GET /v1/status reports.
 	Version string
 
 	// Now is the clock; nil means time.Now.
 	Now func() time.Time
 
-	// Log hears what a person might want to know; nil for nothing.
+	// Log receives messages for the operator; nil discards them.
 	Log *slog.Logger
 
-	// Transport carries the calls to a relay; nil for an own one.
+	// Transport makes the HTTP requests to a relay; nil means a default transport.
 	Transport http.RoundTripper
 
-	// TokenCommand and TokenFile are where an account's tokens for the relay come
-	// from, the command first; without either a sign-in is used for its relay.
+	// TokenCommand and TokenFile supply account tokens for the relay. The command takes
+	// precedence. If neither is set, a saved sign-in supplies tokens for its own relay.
 	TokenCommand, TokenFile string
 }
 
-// nowFunc returns o.Now, or time.Now if that is nil.
 func (o Options) nowFunc() func() time.Time {
 	if o.Now == nil {
 		return time.Now
@@ -75,7 +74,8 @@ func (o Options) nowFunc() func() time.Time {
 	return o.Now
 }
 
-// Host is an open home. Safe for concurrent use.
+// Host is an open home, the folder that holds a machine's keys and mail. It is safe for
+// concurrent use.
 type Host struct {
 	*env
 	relay *relayTransport
@@ -100,7 +100,8 @@ type env struct {
 	crashPoint func(point string)
 }
 
-// Init makes a host of this name in a folder that has none.
+// Init creates a host with the given name in o.Home. It returns ErrExists if the folder
+// already has one.
 func Init(ctx context.Context, o Options, name string) error {
 	if !wire.ValidHostName(name) {
 		return fmt.Errorf("invalid host name %q: use 1 to 63 letters, digits, dots, dashes or underscores", name)
@@ -121,8 +122,8 @@ func Init(ctx context.Context, o Options, name string) error {
 	if err := safefile.SyncParents(o.Home); err != nil {
 		return err
 	}
-	// The configuration comes last: without it there is no host, and a call that
-	// was cut short is simply made again.
+	// Write the configuration last. The host does not exist without it, so an interrupted
+	// Init can simply be repeated.
 	keys := filepath.Join(o.Home, hostdir.KeysFile)
 	if _, err := os.Lstat(keys); errors.Is(err, os.ErrNotExist) {
 		k, err := hostdir.NewKeyring()
@@ -165,20 +166,20 @@ func Open(ctx context.Context, o Options) (*Host, error) {
 	return h, nil
 }
 
-// Close closes the home. Nothing of it may be used afterwards.
+// Close closes the home. The Host must not be used afterwards.
 func (h *Host) Close() error {
 	h.lan.client.Close()
 	h.relay.close()
 	return h.db.Close()
 }
 
-// Name is this host's name.
+// Name returns this host's name.
 func (h *Host) Name() string { return h.self.Name() }
 
-// Key is this host's public key.
+// Key returns this host's public key.
 func (h *Host) Key() wire.PublicKey { return h.self.PublicKey() }
 
-// reloadFiles takes over what another process changed in the home's files.
+// reloadFiles picks up changes that another process made to the keys or the configuration.
 func (h *Host) reloadFiles(ctx context.Context) error {
 	changed, err := h.self.ReloadKeys()
 	if err == nil && changed {
@@ -190,7 +191,7 @@ func (h *Host) reloadFiles(ctx context.Context) error {
 	return h.self.ReloadConfig()
 }
 
-// requestTick asks for a tick soon.
+// requestTick asks the daemon to run a tick soon. It does not block.
 func (e *env) requestTick() {
 	select {
 	case e.tickRequests <- struct{}{}:
@@ -201,7 +202,6 @@ func (e *env) requestTick() {
 // relayURL returns the URL of the relay in use, or "" if there is none.
 func (e *env) relayURL() string { return e.self.Config().RelayURL(e.opts.RelayURL) }
 
-// relayCaller is who signs this host's calls to a relay.
 func (e *env) relayCaller() relayclient.Caller {
 	return relayclient.Caller{Host: e.self.Name(), Key: e.self.Keyring().Key}
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// LANReport is what one pass over the LAN did.
+// LANReport counts the outcomes of the LAN deliveries in one tick.
 type LANReport struct {
-	Sent     int `json:"sent"`     // rows that the other host took
-	Failed   int `json:"failed"`   // rows that will be tried again
-	Rejected int `json:"rejected"` // rows that the other host refused for good
+	Sent     int `json:"sent"`     // messages that the peer accepted
+	Failed   int `json:"failed"`   // messages that will be retried
+	Rejected int `json:"rejected"` // messages that the peer rejected permanently
 }
 
 func (r LANReport) plus(n LANReport) LANReport {
@@ -26,25 +26,23 @@ func (r LANReport) plus(n LANReport) LANReport {
 }
 
 const (
-	maxLANCalls    = 8                // hosts called at once
+	maxLANCalls    = 8                // peers contacted concurrently
 	maxLANBatch    = 1 << 20          // bytes of envelopes in one call: half a minute at 256 kbit/s
-	maxTimePerPeer = 15 * time.Second // before a host with more to take leaves it for the next tick
+	maxTimePerPeer = 15 * time.Second // after this, a peer's remaining mail waits for the next tick
 	probeInterval  = time.Minute
 )
 
-// sendMail offers rows to their hosts. Those that the relay pass has taken are
-// no longer in the outbox and are left alone.
+// sendMail sends outbox rows to their peers over the LAN. It skips rows that left the
+// outbox because the relay accepted them earlier in this tick.
 func (lt *lanTransport) sendMail(ctx context.Context, rows []outboxRow) (LANReport, error) {
 	return sendGrouped(ctx, rows, func(r outboxRow) string { return r.hostID }, lt.sendMailTo)
 }
 
-// lanMessage is a row with what is needed to seal it.
 type lanMessage struct {
 	outboxRow
 	env wire.Envelope
 }
 
-// sendMailTo gives one host its rows.
 func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []outboxRow) (report LANReport, err error) {
 	var p *hostdb.Peer
 	var messages, unreadable []lanMessage
@@ -80,7 +78,7 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 	started := lt.now()
 	for cause == nil && len(messages) > 0 {
 		if lt.now().Sub(started) > maxTimePerPeer {
-			break // the rest stays due: the other hosts have waited long enough
+			break // the rest stays due, so that other peers are not held up
 		}
 		batch, sealed, left, err := lt.sealBatch(ctx, messages, enc)
 		if err != nil {
@@ -114,8 +112,8 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 	return report, err
 }
 
-// sealBatch seals letters up to the size of one call. One that can't be sealed
-// is postponed with the reason: it is its own trouble, not the others'.
+// sealBatch seals as many messages as fit in one request. A message that cannot be sealed
+// is postponed with the reason, so that it does not block the others.
 func (lt *lanTransport) sealBatch(ctx context.Context, messages []lanMessage, enc wire.EncPublicKey) (batch [][]byte, sealed, left []lanMessage, err error) {
 	size := 0
 	for i, l := range messages {
@@ -139,8 +137,8 @@ var errSeal = errors.New("cannot encrypt the message")
 
 func sealError(err error) error { return fmt.Errorf("%w: %w", errSeal, err) }
 
-// applyResults ends the rows that the host has decided about. A result that is
-// missing, or is none that the protocol knows, is a refusal: the sender hears.
+// applyResults removes the messages from the outbox according to the peer's results. A
+// missing or unknown result counts as a rejection, and the sender is alerted.
 func (lt *lanTransport) applyResults(ctx context.Context, p *hostdb.Peer, messages []lanMessage, results []lan.Result) (report LANReport, err error) {
 	err = lt.db.Write(ctx, func(t *tx) error {
 		for i, l := range messages {
@@ -183,8 +181,8 @@ func resultAt[T any](results []T, i int) (result T) {
 	return result
 }
 
-// ensureEncKey is the peer's pinned sealing key; when there is none, the peer is
-// asked for it.
+// ensureEncKey returns the peer's pinned encryption key, fetching it from the peer if none
+// is pinned.
 func (lt *lanTransport) ensureEncKey(ctx context.Context, p *hostdb.Peer) (wire.EncPublicKey, error) {
 	switch {
 	case lt.off.Load():
@@ -199,8 +197,7 @@ func (lt *lanTransport) ensureEncKey(ctx context.Context, p *hostdb.Peer) (wire.
 
 var errBadEncKey = errors.New("the peer's encryption key is not signed by its paired key")
 
-// RefreshEncKey asks a peer for its sealing key and pins it, if the paired host
-// signed it.
+// RefreshEncKey fetches a peer's encryption key and pins it if the peer's paired key signed it.
 func (h *Host) RefreshEncKey(ctx context.Context, name string) error {
 	p, err := h.pairedPeer(ctx, name)
 	if err != nil {
@@ -225,7 +222,7 @@ func (lt *lanTransport) fetchEncKey(ctx context.Context, p *hostdb.Peer) (wire.E
 		return enc, nil
 	}
 	return enc, lt.db.Write(ctx, func(t *tx) error {
-		// Only for the key that was asked for: the peer may have rotated meanwhile.
+		// Match the host key too, because the peer may have rotated it during the request.
 		n, err := t.ExecCount("UPDATE peers SET enc_key = ? WHERE fold = ? AND key = ?", enc[:], p.HostID, p.Key[:])
 		if err != nil || n == 0 {
 			return err
@@ -234,7 +231,7 @@ func (lt *lanTransport) fetchEncKey(ctx context.Context, p *hostdb.Peer) (wire.E
 	})
 }
 
-// postponeMail records that neither the relay nor the LAN took the messages.
+// postponeMail schedules a retry for messages that neither the relay nor the LAN delivered.
 func postponeMail(t *tx, cause error, messages ...lanMessage) error {
 	for _, m := range messages {
 		f, reason := m.combinedFailure(cause)

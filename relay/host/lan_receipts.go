@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 )
 
-// ReceiptReport is what one pass over the owed receipts did.
+// ReceiptReport counts the outcomes of the receipts sent over the LAN in one tick.
 type ReceiptReport struct {
 	Sent     int `json:"sent"`
 	Deferred int `json:"deferred"`
@@ -27,11 +27,11 @@ type pendingReceipt struct {
 	seq            int64
 	hostID         string
 	wire           []byte
-	overRelay      bool // it may go over the relay at once
+	overRelay      bool // use the relay without trying the LAN first
 	attempt
 }
 
-// dueReceipts are the receipts of this tick.
+// dueReceipts returns the receipts to send in this tick, and whether more are due.
 func dueReceipts(t *tx) (all []pendingReceipt, more bool, err error) {
 	more, err = hostdb.ReceiptQueue.EachDue(t, func(hostID string, scan func(...any) error) error {
 		o := pendingReceipt{hostID: hostID}
@@ -46,7 +46,8 @@ func (o pendingReceipt) deleteRow(t *tx) error {
 	return t.Exec("DELETE FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", o.msg, o.recipient, o.seq)
 }
 
-// postponeAfter notes a failed attempt; a peer that knows no receipts is left alone for an hour.
+// postponeAfter records a failed attempt and schedules a retry. If the peer does not
+// support receipts, the retry is in an hour.
 func (o pendingReceipt) postponeAfter(t *tx, cause error) error {
 	wait := hostdb.RetryDelay(o.attempts)
 	f, reason := o.combinedFailure(cause)
@@ -57,16 +58,14 @@ func (o pendingReceipt) postponeAfter(t *tx, cause error) error {
 		t.Now+wait.Milliseconds(), display.Line(reason), string(f), o.msg, o.recipient, o.seq)
 }
 
-// sendReceipts brings receipts to their hosts over the LAN.
 func (lt *lanTransport) sendReceipts(ctx context.Context, all []pendingReceipt) (ReceiptReport, error) {
 	return sendGrouped(ctx, all, func(o pendingReceipt) string { return o.hostID }, lt.sendReceiptsTo)
 }
 
 var errNoReceiptResult = errors.New("the host's response has no result for this receipt")
 
-// sendReceiptsTo gives one host its receipts.
 func (lt *lanTransport) sendReceiptsTo(ctx context.Context, hostID string, due []pendingReceipt) (report ReceiptReport, err error) {
-	var all []pendingReceipt // those that the relay has not taken in this tick
+	var all []pendingReceipt // receipts that the relay has not accepted in this tick
 	p, err := hostdb.ReadValue(ctx, lt.db, func(t *tx) (*hostdb.Peer, error) {
 		for _, o := range due {
 			if queued, err := t.Exists("SELECT 1 FROM receipts_out WHERE msg = ? AND recipient = ? AND seq = ?", o.msg, o.recipient, o.seq); err != nil {

@@ -35,13 +35,11 @@ func newLANTransport(h *Host) *lanTransport {
 
 var errLANOff = errors.New("the LAN is disabled by --no-lan")
 
-// signingCaller returns the identity that signs this host's LAN requests.
 func (lt *lanTransport) signingCaller() lan.Caller {
 	return lan.Caller{Host: lt.self.Name(), Key: lt.self.Keyring().Key, Port: int(lt.port.Load())}
 }
 
-// saveListenAddr remembers where this home's daemon serves the LAN, for the
-// commands beside it.
+// saveListenAddr stores the daemon's LAN address, so that commands in other processes can read it.
 func (lt *lanTransport) saveListenAddr(ctx context.Context, addr string) error {
 	old, err := lt.savedListenAddr(ctx)
 	if err != nil || old == addr {
@@ -78,8 +76,8 @@ func sendGrouped[T any, R interface{ plus(R) R }](ctx context.Context, items []T
 	return total, err
 }
 
-// forEachPeer calls fn for every host, a few at a time: one that hangs keeps the
-// others waiting only a little.
+// forEachPeer calls fn for every host, up to maxLANCalls at a time, so that one
+// unresponsive host does not hold up the others.
 func forEachPeer[T any](hosts []T, fn func(T) error) error {
 	var wg sync.WaitGroup
 	errs := make([]error, len(hosts))
@@ -95,7 +93,6 @@ func forEachPeer[T any](hosts []T, fn func(T) error) error {
 	return errors.Join(errs...)
 }
 
-// lanReason is what a row says about its last attempt.
 func lanReason(cause error) string {
 	switch {
 	case errors.Is(cause, lan.ErrUnreachable):
@@ -120,14 +117,13 @@ func isUnsupported(err error) bool {
 	return status == http.StatusNotFound || status == http.StatusMethodNotAllowed || status == http.StatusNotImplemented
 }
 
-// isRecent reports whether a time is of the last minute. One that is ahead of the
-// clock is not: the clock was set back since.
+// isRecent reports whether at is within the last minute. A time in the future is not
+// recent, because it means that the clock was set back.
 func (lt *lanTransport) isRecent(at int64) bool {
 	age := lt.now().UnixMilli() - at
 	return 0 <= age && age < time.Minute.Milliseconds()
 }
 
-// recordContact notes that a peer answered.
 func (lt *lanTransport) recordContact(ctx context.Context, p *hostdb.Peer) error {
 	if p.LANFailures == 0 && !p.LANFailed && lt.isRecent(p.SeenAt) {
 		return nil
@@ -137,14 +133,14 @@ func (lt *lanTransport) recordContact(ctx context.Context, p *hostdb.Peer) error
 	})
 }
 
-// recordLANFailure counts calls in a row that reached nobody or timed out, and lets
-// another address have its turn.
+// recordLANFailure counts consecutive requests that could not connect or timed out, and
+// switches to the peer's other address if one is known.
 func recordLANFailure(t *tx, p *hostdb.Peer, cause error) error {
 	if errors.Is(cause, errLANOff) {
 		return nil
 	}
 	if lanStatus(cause) == http.StatusUnauthorized {
-		// The peer may have lost rotations that it once took, as after a restore.
+		// The peer may have lost key rotations that it accepted earlier, for example in a restore.
 		if err := hostdb.AnnounceAgain(t, "fold = ?2", p.HostID); err != nil {
 			return err
 		}
@@ -165,8 +161,8 @@ func (lt *lanTransport) probeLoop(ctx context.Context) error {
 	return nil
 }
 
-// probePeers looks whether peers that could not be reached are back, so that their
-// mail goes over the LAN again, and learns sealing keys not yet known.
+// probePeers checks whether unreachable peers are back, so that their mail can use the LAN
+// again. It also fetches missing encryption keys.
 func (lt *lanTransport) probePeers(ctx context.Context) error {
 	if lt.off.Load() {
 		return nil

@@ -12,14 +12,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Errors of the mailbox.
+// Errors returned by mailbox operations.
 var (
 	ErrNoMessage = errors.New("no such message")
 	ErrBadName   = errors.New("invalid name: use 2 to 40 lower-case letters, digits or dashes, or owner")
 	ErrBadMail   = errors.New("invalid message")
 )
 
-// States of a delivery, rising.
+// States of a delivery, in ascending order.
 const (
 	StateDelivered = "delivered"
 	StateNotified  = "notified"
@@ -29,14 +29,14 @@ const (
 
 var stateRank = map[string]int{StateDelivered: 1, StateNotified: 2, StateRead: 3, StateAcked: 4}
 
-// Mailbox is a named box of this host.
+// Mailbox is a named mailbox on this host.
 type Mailbox struct {
 	Name  string   `json:"name"`
 	Roles []string `json:"roles"`
 	Open  int64    `json:"open"` // messages not acked
 }
 
-// Message is a message as it stands in one mailbox, or as it was sent.
+// Message is a sent message, or a received one with its delivery state in one mailbox.
 type Message struct {
 	ID         string    `json:"id"`
 	From       string    `json:"from"`
@@ -51,20 +51,22 @@ type Message struct {
 	SentAt     string    `json:"sent_at"`
 	StoredAt   time.Time `json:"stored_at"`
 	Mailbox    string    `json:"mailbox,omitempty"`
-	State      string    `json:"state,omitempty"` // of the delivery
+	State      string    `json:"state,omitempty"` // the delivery state, such as StateRead
 	Note       string    `json:"note,omitempty"`
 	Did        string    `json:"did,omitempty"`
 }
 
-// ensureMailbox makes a mailbox that is not there. made says that somebody here
-// wants it; else mail for it came, which must not give it the mail of a bare
-// name: anybody who is paired could have sent that.
+// ensureMailbox creates a mailbox if it does not exist. made is true if a local user
+// created or used it, and false if it exists only because mail arrived for it. In the
+// second case it must not receive mail for a bare name (one without @host), because any
+// peer could have caused its creation.
 func ensureMailbox(t *tx, name string, made bool) error {
 	return t.Exec(`INSERT INTO mailboxes (name, created_at, made) VALUES (?1, ?2, ?3)
 		ON CONFLICT (name) DO UPDATE SET made = 1 WHERE ?3 AND NOT made`, name, t.Now, made)
 }
 
-// AddMailbox makes a mailbox, or gives one that is there these roles.
+// AddMailbox creates a mailbox. If the mailbox exists and roles is not empty, it replaces
+// the roles.
 func (h *Host) AddMailbox(ctx context.Context, name string, roles []string) error {
 	if !wire.ValidAgentName(name) {
 		return fmt.Errorf("%q: %w", name, ErrBadName)
@@ -101,9 +103,10 @@ func (h *Host) Mailboxes(ctx context.Context) (boxes []Mailbox, err error) {
 	return boxes, err
 }
 
-// Inbox returns a page of a mailbox in the order of arrival, after the message
-// of id after ("" from the start); those that are acked only with all. Bodies
-// are left out. It returns ErrNoMessage when there is no message after.
+// Inbox returns a page of a mailbox's messages in order of arrival, without bodies. The
+// page starts after the message whose ID is after, or at the beginning if after is empty.
+// Acked messages are included only if all is set. It returns ErrNoMessage if after is an
+// unknown ID.
 func (h *Host) Inbox(ctx context.Context, mailbox, after string, all bool, limit int) (msgs []Message, err error) {
 	if !wire.ValidAgentName(mailbox) {
 		return nil, fmt.Errorf("%q: %w", mailbox, ErrBadName)
@@ -141,7 +144,6 @@ func (h *Host) Inbox(ctx context.Context, mailbox, after string, all bool, limit
 	return msgs, err
 }
 
-// fillFromEnvelope takes over what the envelope says.
 func (m *Message) fillFromEnvelope(env []byte) error {
 	e, err := storedEnvelope(env)
 	if err != nil {
@@ -155,8 +157,9 @@ func (m *Message) fillFromEnvelope(env []byte) error {
 	return nil
 }
 
-// fillSummary is like fill, but leaves out the body. If the envelope is unreadable, it
-// reports that in the subject, so that the rest of a list can still be shown.
+// fillSummary is like fillFromEnvelope, but leaves out the body. If the envelope is
+// unreadable, it reports that in the subject, so that the rest of a list can still be
+// shown.
 func (m *Message) fillSummary(id string, env []byte) {
 	if m.fillFromEnvelope(env) != nil {
 		m.Subject, m.To = "("+errUnreadable.Error()+")", []string{}
@@ -164,9 +167,9 @@ func (m *Message) fillSummary(id string, env []byte) {
 	m.ID, m.Body = id, ""
 }
 
-// storedEnvelope reads an envelope that this host has stored. Its shape was
-// checked before; one that came sealed has its body open beside the sealed
-// part, which no envelope on its way may have.
+// storedEnvelope decodes an envelope that this host validated and stored earlier. It does
+// not validate it again, because a stored envelope may hold both the sealed and the
+// decrypted body, which is invalid in transit.
 func storedEnvelope(env []byte) (e wire.Envelope, err error) {
 	if err = wire.Decode(env, &e); err != nil {
 		err = fmt.Errorf("stored message: %w", err)
@@ -174,7 +177,7 @@ func storedEnvelope(env []byte) (e wire.Envelope, err error) {
 	return e, err
 }
 
-// Read returns a message of a mailbox with its body and marks it read.
+// Read returns a message from a mailbox, including its body, and marks it as read.
 func (h *Host) Read(ctx context.Context, mailbox, id string) (m Message, err error) {
 	return h.markDelivery(ctx, mailbox, id, StateRead, "", "")
 }
@@ -185,7 +188,8 @@ func (h *Host) Notify(ctx context.Context, mailbox, id string) error {
 	return err
 }
 
-// Ack marks a message as done with, with a note and what was done ("" for none).
+// Ack marks a message as done. note is a remark and did describes the action taken; both
+// may be empty.
 func (h *Host) Ack(ctx context.Context, mailbox, id, note, did string) (m Message, err error) {
 	if wire.UTF16Len(note) > 500 || wire.UTF16Len(did) > 200 {
 		return Message{}, fmt.Errorf("%w: --note must be at most 500 characters, and --did at most 200", ErrBadMail)
@@ -199,8 +203,9 @@ func (h *Host) markDelivery(ctx context.Context, mailbox, id, state, note, did s
 	return hostdb.WriteValue(ctx, h.db, func(t *tx) (Message, error) { return h.advanceDelivery(t, mailbox, id, state, note, did) })
 }
 
-// advanceDelivery moves a delivery up to state, never down, and owes the sending host
-// a receipt for it in the same transaction. To reach a state again changes nothing.
+// advanceDelivery raises a delivery to state and, in the same transaction, queues a receipt
+// for the sending host. It changes nothing if the delivery is already in that state or a
+// later one.
 func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, did string) (Message, error) {
 	m := Message{Mailbox: mailbox}
 	var env []byte
@@ -230,14 +235,14 @@ func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, did string) (Mes
 	return m, err
 }
 
-// wireID is the id of a message in its envelope: see localMessageID.
+// wireID returns the ID in a message's envelope, given its local ID. See localMessageID.
 func wireID(id string) string {
 	id, _, _ = strings.Cut(id, "@")
 	return id
 }
 
-// storeMessage stores an envelope under id with its body open and delivers it to
-// the mailboxes. Origin is the fold of the host it came from, "" for this one.
+// storeMessage stores an envelope with its plaintext body under id, and delivers it to the
+// mailboxes. origin is the ID of the sending host, or "" for this host.
 func (h *Host) storeMessage(t *tx, id string, e wire.Envelope, opened []byte, origin string, mailboxes []string, overRelay bool) error {
 	err := t.Exec("INSERT INTO messages (id, origin, sender, subject, kind, at, envelope) VALUES (?, ?, ?, ?, ?, ?, ?)",
 		id, origin, e.From, e.Subject, e.Kind, t.Now, opened)
@@ -264,7 +269,6 @@ func (h *Host) storeMessage(t *tx, id string, e wire.Envelope, opened []byte, or
 	return nil
 }
 
-// storeAlert leaves a message of the host itself in a mailbox.
 func (h *Host) storeAlert(t *tx, mailbox, subject, body string) error {
 	from := "agentmbx@" + h.Name()
 	e := wire.Envelope{
@@ -283,7 +287,7 @@ func emptyMeta() wire.Meta {
 	return wire.Meta{Mentions: []string{}, Directives: []string{}, Tags: []string{}, TaskRefs: []string{}}
 }
 
-// truncateSubject makes a subject of at most 200 UTF-16 units without control characters.
+// truncateSubject replaces control characters in s and cuts it to 200 UTF-16 code units.
 func truncateSubject(s string) string {
 	s = display.Line(s)
 	for wire.UTF16Len(s) > 200 {
@@ -293,7 +297,7 @@ func truncateSubject(s string) string {
 	return s
 }
 
-// MailboxesWith names the mailboxes here that have a message.
+// MailboxesWith returns the names of the local mailboxes that hold the message id.
 func (h *Host) MailboxesWith(ctx context.Context, id string) (boxes []string, err error) {
 	return hostdb.ReadValue(ctx, h.db, func(t *tx) ([]string, error) {
 		return hostdb.Column[string](t, "SELECT mailbox FROM deliveries WHERE msg = ? ORDER BY mailbox", id)

@@ -14,13 +14,13 @@ import (
 // outboxRow is a row of the outbox: one message for one host.
 type outboxRow struct {
 	msg, hostID string
-	repush      bool  // a relay has held it; its deadline is in relay_sent
+	repush      bool  // a relay accepted it before; its deadline is in relay_sent
 	pushFailed  bool  // the last attempt ended with hostdb.FaultPush
-	size        int64 // of the sealed message, or of the stored one until it is sealed
+	size        int64 // size of the sealed message, or of the stored one until it is sealed
 	attempt
 }
 
-// dueMail are the rows of this tick.
+// dueMail returns the outbox rows to send in this tick, and whether more are due.
 func dueMail(t *tx) (rows []outboxRow, more bool, err error) {
 	more, err = hostdb.MailQueue.EachDue(t, func(hostID string, scan func(...any) error) error {
 		r := outboxRow{hostID: hostID}
@@ -31,7 +31,6 @@ func dueMail(t *tx) (rows []outboxRow, more bool, err error) {
 	return rows, more, err
 }
 
-// recordRelayError records why the relay did not take a row.
 func recordRelayError(t *tx, r *outboxRow, f hostdb.Fault, reason string) error {
 	r.setRelayError(f, reason)
 	return t.Exec("UPDATE outbox SET error = ? WHERE msg = ? AND fold = ?", display.Line(reason), r.msg, r.hostID)
@@ -53,7 +52,6 @@ func (h *Host) markUndelivered(t *tx, msg, hostID, relayState, reason string) er
 	return h.reportRouteFailure(t, msg, p.Name, "Undelivered", reason)
 }
 
-// reportRouteFailure stores why a route failed and alerts the sending mailbox.
 func (h *Host) reportRouteFailure(t *tx, msg, host, what, reason string) error {
 	if err := hostdb.SetRouteError(t, msg, wire.FoldName(host), reason); err != nil {
 		return err
@@ -61,7 +59,6 @@ func (h *Host) reportRouteFailure(t *tx, msg, host, what, reason string) error {
 	return h.alertSender(t, msg, host, what, reason)
 }
 
-// alertSender leaves an alert in the mailbox that a message was sent from.
 func (h *Host) alertSender(t *tx, msg, to, what, reason string) error {
 	var sender, subject string
 	if _, err := t.Get("SELECT sender, subject FROM messages WHERE id = ?", []any{msg}, &sender, &subject); err != nil {
@@ -70,7 +67,8 @@ func (h *Host) alertSender(t *tx, msg, to, what, reason string) error {
 	return h.storeAlert(t, senderMailbox(sender), fmt.Sprintf("%s to %s: %s", what, to, subject), fmt.Sprintf("Message %s to %s: %s.\n", msg, to, reason))
 }
 
-// senderMailbox is the mailbox that a message of this host was sent from.
+// senderMailbox returns the local mailbox in a sender's address, or "owner" if the name is
+// invalid.
 func senderMailbox(sender string) string {
 	box, _, _ := wire.SplitAddress(sender)
 	if !wire.ValidAgentName(box) {
@@ -79,8 +77,9 @@ func senderMailbox(sender string) string {
 	return box
 }
 
-// expireOutbox ends the rows that were older than hostdb.OutboxLife when the tick started and
-// have failed their last attempt. Mail that a relay has held has its own deadline.
+// expireOutbox gives up on rows that were older than hostdb.OutboxLife when the tick
+// started and whose last attempt failed. Mail that a relay once accepted has its own
+// deadline.
 func (h *Host) expireOutbox(t *tx, started int64) (n int, err error) {
 	type failed struct{ msg, hostID, reason string }
 	rows, err := hostdb.Collect(t, func(r *failed) []any { return []any{&r.msg, &r.hostID, &r.reason} },
@@ -96,11 +95,12 @@ func (h *Host) expireOutbox(t *tx, started int64) (n int, err error) {
 	return len(rows), nil
 }
 
-// errUnreadable is a stored message that can't be read: its own trouble, which
-// must not become that of all others.
+// errUnreadable means that a stored message cannot be parsed. Callers must fail only that
+// message, so that it does not block other mail.
 var errUnreadable = errors.New("cannot read the message from host.db")
 
-// loadEnvelope reads a message that was written here, or returns errUnreadable.
+// loadEnvelope loads a message that this host sent. It returns errUnreadable if the message
+// is missing or malformed.
 func loadEnvelope(t *tx, msg string) (wire.Envelope, error) {
 	var env []byte
 	found, err := t.Get("SELECT envelope FROM messages WHERE id = ?", []any{msg}, &env)
@@ -114,14 +114,14 @@ func loadEnvelope(t *tx, msg string) (wire.Envelope, error) {
 	return e, nil
 }
 
-// attempt is the state of a queued message or receipt within one tick. The relay
-// pass fills it in; the LAN pass then postpones what it cannot deliver either.
+// attempt is the state of a queued message or receipt within one tick. The relay pass
+// records its failure here, and the LAN pass schedules the retry if it fails too.
 type attempt struct {
-	attempts   int    // before this tick
-	lastHour   bool   // the row is about to be given up
-	relayError string // why the relay did not take it
+	attempts   int    // attempts made before this tick
+	lastHour   bool   // the row is in the last hour before it expires
+	relayError string // why the relay did not accept it
 	fault      hostdb.Fault
-	untried    bool // only the relay can take it, and the pass ran out of time
+	untried    bool // it can only use the relay, and the relay pass ran out of time
 }
 
 func (a *attempt) setRelayError(f hostdb.Fault, reason string) { a.fault, a.relayError = f, reason }

@@ -18,26 +18,26 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Lives of a pairing token (host.md §1).
+// Limits on pairing tokens. TokenLife is the default lifetime.
 const (
 	TokenLife    = 10 * time.Minute
 	MaxTokenLife = hostdb.MaxTokenLife
-	maxTokens    = 20 // open at once
+	maxTokens    = 20 // unused tokens that may exist at once
 )
 
-// Errors of pairing.
+// Errors returned when pairing.
 var (
 	ErrBadTokenLife = errors.New("a pairing token's lifetime must be between 1s and 1h")
 	ErrTooManyOpen  = errors.New("too many unused pairing tokens: use one, or wait for one to expire")
 	ErrPairRefused  = errors.New("the other host rejected the token, which may be mistyped, used or expired")
 )
 
-// ErrUnproven is returned by JoinPeer when the host that answered does not know
-// the token: nothing was paired.
+// ErrUnproven is returned by JoinPeer if the responding host cannot prove that it knows the
+// token. This host does not pair with it.
 var ErrUnproven = errors.New("not paired: the host at this address could not prove that it issued the token; check the address, as the connection may be intercepted")
 
-// NewPairToken makes a single-use token that lets one host pair with this one.
-// Only what is stretched from it is kept.
+// NewPairToken creates a single-use token that lets one host pair with this one. Only a key
+// derived from the token is stored.
 func (h *Host) NewPairToken(ctx context.Context, life time.Duration) (token string, err error) {
 	if life < time.Second || life > MaxTokenLife {
 		return "", ErrBadTokenLife
@@ -65,10 +65,10 @@ func (h *Host) NewPairToken(ctx context.Context, life time.Duration) (token stri
 	})
 }
 
-// Identity is part of lan.Node.
+// Identity implements lan.Node.
 func (h *Host) Identity() lan.Identity { return lan.Identity{Host: h.Name(), HostKey: h.Key()} }
 
-// Peer is part of lan.Node.
+// Peer implements lan.Node.
 func (h *Host) Peer(ctx context.Context, name string) (lan.Peer, error) {
 	p, err := hostdb.Load(ctx, h.db, hostdb.FindPeer, wire.FoldName(name))
 	if err == nil && p == nil {
@@ -80,9 +80,9 @@ func (h *Host) Peer(ctx context.Context, name string) (lan.Peer, error) {
 	return lan.Peer{Name: p.Name, Key: p.Key}, nil
 }
 
-// Seen is part of lan.Node. Where a call came from is not signed, so it is only
-// remembered: it takes the place of the known address when that one fails. A
-// call that is not newer than the last one may be a replay from anywhere.
+// Seen implements lan.Node. A request's source address is not signed, so Seen stores it
+// only as a fallback for when the known address fails. It ignores a request that is not
+// newer than the peer's previous one, because it may be a replay from another address.
 func (h *Host) Seen(ctx context.Context, from lan.Peer, addr string, at time.Time) {
 	p, err := hostdb.Load(ctx, h.db, hostdb.FindPeer, wire.FoldName(from.Name))
 	if err != nil || p == nil || !h.lan.recordIfNewest(p.HostID, at) {
@@ -106,8 +106,9 @@ func (h *Host) Seen(ctx context.Context, from lan.Peer, addr string, at time.Tim
 	}
 }
 
-// recordIfNewest reports whether a peer's hop is newer than all before it, and
-// remembers it. What was signed before this process started may be a replay.
+// recordIfNewest reports whether a peer's signed request is newer than all its earlier
+// ones, and if so records its time. A request signed before this process started does not
+// qualify, because it may be a replay.
 func (lt *lanTransport) recordIfNewest(hostID string, at time.Time) bool {
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
@@ -122,8 +123,8 @@ func (lt *lanTransport) recordIfNewest(hostID string, at time.Time) bool {
 	return true
 }
 
-// Join is part of lan.Node: it pairs a host that knows a token of ours. The
-// token is used up in the transaction that pairs.
+// Join implements lan.Node. It pairs with a host that knows one of this host's tokens, and
+// deletes the token in the same transaction.
 func (h *Host) Join(ctx context.Context, j lan.Join) (mac string, err error) {
 	err = h.db.Write(ctx, func(t *tx) error {
 		if err := hostdb.DeleteExpiredTokens(t); err != nil {
@@ -133,7 +134,7 @@ func (h *Host) Join(ctx context.Context, j lan.Join) (mac string, err error) {
 		if err != nil {
 			return err
 		}
-		if id == 0 { // whose token was meant can't be told: each counts it
+		if id == 0 { // the intended token is unknown, so the failure counts against all of them
 			return t.Exec("UPDATE pair_tokens SET failures = failures + 1")
 		}
 		if err := h.addPeer(t, j.Host, j.HostKey, j.OwnerKey, j.Addr); err != nil {
@@ -169,11 +170,12 @@ func matchToken(t *tx, j lan.Join) (id int64, key [32]byte, err error) {
 	return id, key, err
 }
 
-// EncKey is part of lan.Node.
+// EncKey implements lan.Node.
 func (h *Host) EncKey(ctx context.Context) (wire.EncPublicKey, string, error) {
 	k := h.self.Keyring()
-	// A rotation carries the sealing key, so a caller that asks for it may have
-	// lost one, and then cannot verify this response. Seen has just noted the caller.
+	// A rotation record includes the encryption key, so a peer that asks for the key may
+	// have lost a rotation and be unable to verify this response. Announce the rotations
+	// again to recently seen peers; Seen has just recorded the caller.
 	if len(k.Rotations) > 0 {
 		if err := h.db.Write(ctx, func(t *tx) error { return hostdb.AnnounceAgain(t, "seen_at >= ?1 - 60000") }); err != nil {
 			return wire.EncPublicKey{}, "", err
@@ -182,7 +184,7 @@ func (h *Host) EncKey(ctx context.Context) (wire.EncPublicKey, string, error) {
 	return k.Enc.Public(), k.Key.Sign(wire.EncKeyV1Payload(h.Name(), k.Enc.Public())), nil
 }
 
-// Unpair is part of lan.Node: the peer has dropped this host.
+// Unpair implements lan.Node. It removes a peer that has removed this host.
 func (h *Host) Unpair(ctx context.Context, from lan.Peer) error {
 	return h.db.Write(ctx, func(t *tx) error {
 		p, err := hostdb.FindPeer(t, wire.FoldName(from.Name))
@@ -194,9 +196,8 @@ func (h *Host) Unpair(ctx context.Context, from lan.Peer) error {
 	})
 }
 
-// JoinPeer pairs this host with the one that printed the token and listens at
-// addr. Own is where this host listens, "" to find out. It returns the other
-// host's name.
+// JoinPeer pairs this host with the host at addr, which issued token, and returns that
+// host's name. own is this host's LAN address; if it is empty, JoinPeer detects it.
 func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name string, err error) {
 	plain, err := wire.NormalizeToken(token)
 	if err != nil {
@@ -214,7 +215,8 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", addr, err)
 	}
-	// Before the token is used up, and the other host has a peer that is none here.
+	// Check for conflicts first. Otherwise the token would be spent and only the other host
+	// would be paired.
 	err = h.db.Read(ctx, func(t *tx) error {
 		_, err := h.checkPairable(t, wire.FoldName(hello.Host), hello.HostKey)
 		return err
@@ -251,8 +253,8 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 	return hello.Host, nil
 }
 
-// ownAddr is this machine's address on the way to another, with the port that
-// the daemon of this home had last, else the default one; "" when there is no way.
+// ownAddr returns the local address that this machine uses to reach other, or "" if there
+// is no route. The port is the one that the daemon last listened on, or the default.
 func (lt *lanTransport) ownAddr(ctx context.Context, other string) string {
 	c, err := net.Dial("udp", other) // sends nothing
 	if err != nil {

@@ -15,24 +15,24 @@ import (
 // ErrNoPeer is returned for a host that is not paired.
 var ErrNoPeer = errors.New("not paired: see agentmbx peers, or pair with agentmbx pair and join")
 
-// Peer is a paired host, for people.
+// Peer describes a paired host for display.
 type Peer struct {
 	Name        string         `json:"name"`
 	Key         wire.PublicKey `json:"host_pubkey"`
 	Fingerprint string         `json:"fingerprint"`
 	Addr        string         `json:"addr"`
 	PairedAt    time.Time      `json:"paired_at"`
-	SeenAt      *time.Time     `json:"seen_at"` // nil for never
+	SeenAt      *time.Time     `json:"seen_at"` // nil if never seen
 	Reachable   bool           `json:"lan_reachable"`
-	EncKey      bool           `json:"enc_key"` // its sealing key is pinned
+	EncKey      bool           `json:"enc_key"` // whether its encryption key is pinned
 	AdRefused   string         `json:"enc_ad_refused,omitempty"`
 }
 
-// ErrTaken is returned when the name or the key of a host to pair is another's.
+// ErrTaken is returned when pairing if another host already has the same name or key.
 var ErrTaken = errors.New("the host name or key is already in use")
 
-// addPeer pairs a host. To pair again with the same name and key renews the
-// address; anything else that collides is ErrTaken.
+// addPeer pairs a host. Pairing again with the same name and key updates the address. Any
+// other collision returns ErrTaken.
 func (h *Host) addPeer(t *tx, name string, key wire.PublicKey, ownerKey, addr string) error {
 	hostID := wire.FoldName(name)
 	p, err := h.checkPairable(t, hostID, key)
@@ -52,8 +52,8 @@ func (h *Host) addPeer(t *tx, name string, key wire.PublicKey, ownerKey, addr st
 	)
 }
 
-// checkPairable returns ErrTaken for a host that can't be paired, and the peer that
-// it is already, nil for none.
+// checkPairable returns ErrTaken if the name or key conflicts with another host. Otherwise
+// it returns the existing peer, or nil if the host is new.
 func (h *Host) checkPairable(t *tx, hostID string, key wire.PublicKey) (*hostdb.Peer, error) {
 	if hostID == h.self.HostID() || key == h.Key() {
 		return nil, fmt.Errorf("%w by this host: pair with a host that has a different name and key", ErrTaken)
@@ -89,7 +89,6 @@ func (h *Host) Peers(ctx context.Context) (peers []Peer, err error) {
 	return peers, err
 }
 
-// pairedPeer returns the peer with this name, or an error that matches ErrNoPeer.
 func (h *Host) pairedPeer(ctx context.Context, name string) (*hostdb.Peer, error) {
 	p, err := hostdb.Load(ctx, h.db, hostdb.FindPeer, wire.FoldName(name))
 	if err == nil && p == nil {
@@ -98,8 +97,9 @@ func (h *Host) pairedPeer(ctx context.Context, name string) (*hostdb.Peer, error
 	return p, err
 }
 
-// RemovePeer drops a paired host and tells it, if it can be reached. Mail that
-// waits for it comes back to its senders. It returns how many did.
+// RemovePeer unpairs a host and notifies it if it is reachable. Mail still queued for it is
+// marked undelivered and its senders are alerted. RemovePeer returns the number of such
+// messages.
 func (h *Host) RemovePeer(ctx context.Context, name string) (undelivered int, err error) {
 	p, err := h.pairedPeer(ctx, name)
 	if err != nil {
@@ -113,8 +113,8 @@ func (h *Host) RemovePeer(ctx context.Context, name string) (undelivered int, er
 	return hostdb.WriteValue(ctx, h.db, func(t *tx) (int, error) { return h.dropPeer(t, p, "peer.removed") })
 }
 
-// dropPeer forgets a peer. Mail on its way to it ends, and its senders are told;
-// receipts for it have nowhere to go.
+// dropPeer deletes a peer. It gives up on outstanding mail to the peer, alerts the senders,
+// and discards the receipts queued for the peer.
 func (h *Host) dropPeer(t *tx, p *hostdb.Peer, event string) (undelivered int, err error) {
 	resent, err := hostdb.Column[string](t, "SELECT msg FROM routes WHERE fold = ? AND resend_at IS NOT NULL AND state IN ('queued', 'relay-accepted', 'handed-over')", p.HostID)
 	for _, msg := range resent {
@@ -165,7 +165,7 @@ func (h *Host) dropPeer(t *tx, p *hostdb.Peer, event string) (undelivered int, e
 	for box, n := range waiting {
 		undelivered += n
 		if len(individual) > 0 {
-			continue // each message has had its own alert
+			continue // each message already has its own alert
 		}
 		err := h.storeAlert(t, box, fmt.Sprintf("Undelivered to %s: %s", p.Name, display.Plural(n, "message")),
 			"The host is no longer paired. Mail queued for it is marked undelivered: see agentmbx sent.\n")
@@ -183,10 +183,9 @@ func (h *Host) dropPeer(t *tx, p *hostdb.Peer, event string) (undelivered int, e
 	return undelivered, hostdb.Audit(t, event, p.Name+" "+p.Key.Fingerprint())
 }
 
-// maxAlerts is how many messages are told of one by one when a peer goes.
+// maxAlerts is the most messages that get individual alerts when a peer is removed.
 const maxAlerts = 50
 
-// countBySender counts messages by the mailbox they were sent from.
 func countBySender(t *tx, query, hostID string) (counts map[string]int, err error) {
 	counts = map[string]int{}
 	err = t.Each(query, []any{hostID}, func(scan func(...any) error) error {

@@ -9,18 +9,19 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Pruned is what Prune did.
+// Pruned is the result of Prune.
 type Pruned struct {
 	Removed int64 `json:"removed"`
 	Kept    struct {
-		Outbox int64 `json:"outbox"` // on its way, or held by a relay and not confirmed
-		Open   int64 `json:"open"`   // not acked by everyone here
+		Outbox int64 `json:"outbox"` // still queued, or accepted by a relay and not confirmed
+		Open   int64 `json:"open"`   // not acked in every local mailbox
 	} `json:"kept"`
 }
 
-// Prune removes messages older than age that are acked in every mailbox here and
-// are not on their way, and returns their space to the file system. Their IDs are
-// kept for good: a sender or a relay can be restored from a copy of any age.
+// Prune removes messages older than age that are acked in every local mailbox and are not
+// awaiting delivery, and returns their space to the file system. It keeps their IDs
+// permanently to detect duplicates, because a sender or relay can be restored from a backup
+// of any age.
 func (h *Host) Prune(ctx context.Context, age time.Duration) (out Pruned, err error) {
 	const (
 		waiting = `EXISTS (SELECT 1 FROM outbox o WHERE o.msg = m.id)
@@ -33,7 +34,7 @@ func (h *Host) Prune(ctx context.Context, age time.Duration) (out Pruned, err er
 			[]any{cut}, &out.Kept.Outbox, &out.Kept.Open)
 		return err
 	})
-	var lastAt, lastN int64 // what is kept is not looked at twice
+	var lastAt, lastN int64 // cursor, so that kept messages are scanned only once
 	for more := true; err == nil && more; {
 		err = h.db.Write(ctx, func(t *tx) error {
 			type message struct{ id, origin string }
@@ -68,13 +69,12 @@ func pruneMessage(t *tx, id, origin string) error {
 	return t.ExecAll([]string{"DELETE FROM relay_sent WHERE msg = ?", "DELETE FROM wires WHERE msg = ?", "DELETE FROM messages WHERE id = ?"}, id)
 }
 
-// prunedMailboxes returns the mailboxes that a pruned message was delivered to.
 func (h *Host) prunedMailboxes(t *tx, e wire.Envelope, origin string) ([]string, error) {
 	var boxes *string
 	if _, err := t.Get("SELECT mailboxes FROM pruned_ids WHERE id = ? AND origin = ?", []any{e.ID, origin}, &boxes); err != nil {
 		return nil, err
 	}
-	if boxes == nil { // pruned under schema 2
+	if boxes == nil { // pruned under schema 2, which did not store mailboxes
 		return h.localRecipients(t, e)
 	}
 	return strings.Fields(*boxes), nil

@@ -14,15 +14,15 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Bounds of the quarantine. When it is full nothing more is received, since
-// nothing may be dropped: a person has to look.
+// Limits of the quarantine. No item may be dropped, so a full quarantine stops receiving
+// from the relay until the operator clears it.
 const (
 	maxQuarantine        = 10_000
 	maxQuarantineBytes   = 256 << 20
-	maxQuarantineRetries = 100 // rows tried again in one pass
+	maxQuarantineRetries = 100 // items retried in one tick
 )
 
-// ErrNotQuarantined is returned for an id that is not in quarantine.
+// ErrNotQuarantined is returned for an ID that is not in quarantine.
 var ErrNotQuarantined = errors.New("not in quarantine")
 
 // Quarantined is an item that a relay delivered and this host could not accept.
@@ -34,14 +34,15 @@ type Quarantined struct {
 	Kind   string    `json:"kind"`
 	ItemID string    `json:"item_id"`
 	Sender string    `json:"sender_pubkey"`
-	Claims string    `json:"claimed_host"` // the host that it names as its own, unproven
+	Claims string    `json:"claimed_host"` // the sending host that the item claims, unverified
 	Reason string    `json:"reason"`
 	Bytes  int64     `json:"bytes"`
 	At     time.Time `json:"at"`
-	Wire   []byte    `json:"wire,omitempty"` // only when one item is asked for
+	Wire   []byte    `json:"wire,omitempty"` // set only by Host.Quarantined
 }
 
-// quarantineItem stores a refused item, once however often its sender pushes it.
+// quarantineItem stores a rejected item, unless the same item from the same sender is
+// already in quarantine.
 func (h *Host) quarantineItem(t *tx, s *session, it relayclient.PulledItem, reason string) error {
 	raw := it.Wire
 	if !it.WireOK {
@@ -58,7 +59,7 @@ func (h *Host) quarantineItem(t *tx, s *session, it relayclient.PulledItem, reas
 
 func truncate(s string, n int) string { return s[:min(len(s), n)] }
 
-// claimedHost is the fold of the host that an item names as its sender.
+// claimedHost returns the ID of the host that an item names as its sender, or "".
 func claimedHost(kind string, raw []byte) string {
 	var addr string
 	switch kind {
@@ -99,14 +100,14 @@ func (q *Quarantined) columns() []any {
 	return []any{&q.ID, &q.Relay, &q.Epoch, &q.Seq, &q.Kind, &q.ItemID, &q.Sender, &q.Claims, &q.Reason, &q.Bytes, hostdb.ScanMillis(&q.At)}
 }
 
-// Quarantine lists a page of what is in quarantine, oldest first, after an id.
+// Quarantine returns up to limit quarantined items with IDs greater than after, oldest first.
 func (h *Host) Quarantine(ctx context.Context, after int64, limit int) (list []Quarantined, err error) {
 	return hostdb.ReadValue(ctx, h.db, func(t *tx) ([]Quarantined, error) {
 		return hostdb.Collect(t, (*Quarantined).columns, "SELECT "+quarantineColumns+" FROM quarantine WHERE id > ? ORDER BY id LIMIT ?", after, limit)
 	})
 }
 
-// Quarantined returns one item with its bytes.
+// Quarantined returns one quarantined item, including its raw bytes.
 func (h *Host) Quarantined(ctx context.Context, id int64) (q Quarantined, err error) {
 	return hostdb.ReadValue(ctx, h.db, func(t *tx) (Quarantined, error) { return getQuarantined(t, id) })
 }
@@ -119,14 +120,13 @@ func getQuarantined(t *tx, id int64) (q Quarantined, err error) {
 	return q, err
 }
 
-// RetryQuarantined judges an item again: it is delivered and gone, or stays with
-// the reason of now, which is returned.
+// RetryQuarantined verifies a quarantined item again and returns the result. If the item
+// passes, it is applied and removed. Otherwise it stays, with the result as its new reason.
 func (h *Host) RetryQuarantined(ctx context.Context, id int64) (result string, err error) {
 	defer h.requestTick()
 	return hostdb.WriteValue(ctx, h.db, func(t *tx) (string, error) { return h.retryItem(t, id) })
 }
 
-// retryItem judges a quarantined item again.
 func (h *Host) retryItem(t *tx, id int64) (result string, err error) {
 	q, err := getQuarantined(t, id)
 	if err != nil {
@@ -149,7 +149,7 @@ func (h *Host) retryItem(t *tx, id int64) (result string, err error) {
 	return result, err
 }
 
-// DiscardQuarantined drops an item for good.
+// DiscardQuarantined deletes a quarantined item permanently.
 func (h *Host) DiscardQuarantined(ctx context.Context, id int64) error {
 	return h.db.Write(ctx, func(t *tx) error {
 		q, err := getQuarantined(t, id)
@@ -160,14 +160,13 @@ func (h *Host) DiscardQuarantined(ctx context.Context, id int64) error {
 	})
 }
 
-// removeQuarantined deletes an item and records the event in the audit log.
 func removeQuarantined(t *tx, q Quarantined, event, reason string) error {
 	return cmp.Or(t.Exec("DELETE FROM quarantine WHERE id = ?", q.ID), hostdb.Audit(t, event, fmt.Sprintf("%d %s: %s", q.ID, q.ItemID, reason)))
 }
 
-// retryQuarantine releases mail whose sender has become known: the host it names
-// is now paired, and the key that pushed it is or was that host's. A bad signature
-// is checked again once after each rotation of the host.
+// retryQuarantine retries items whose sender has become known: the claimed host is now
+// paired, and the item was pushed with its current or a former key. An item with a bad
+// signature is retried once after each of that host's key rotations.
 func (h *Host) retryQuarantine(ctx context.Context) (accepted int, err error) {
 	var ids []int64
 	err = h.db.Read(ctx, func(t *tx) error {

@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	unsupportedReceiptDelay = time.Hour // the wait after a peer that takes no receipts
+	unsupportedReceiptDelay = time.Hour // retry delay if the peer does not support receipts
 
-	maxConfirmations = 1000 // of one message
+	maxConfirmations = 1000 // per message
 )
 
-// queueReceipt signs a receipt for a delivery of the message id and
-// queues it for the host that sent the message. What came over a relay may be
-// confirmed over it at once.
+// queueReceipt signs a receipt for a delivery of the message id and queues it for origin,
+// the sending host. If overRelay is set because the message came through a relay, the
+// receipt may use the relay without trying the LAN first.
 func (h *Host) queueReceipt(t *tx, id, origin string, r wire.Receipt, mailbox string, overRelay bool) error {
 	seq, err := hostdb.NextReceiptSeq(t)
 	if err != nil {
@@ -35,12 +35,13 @@ func (h *Host) queueReceipt(t *tx, id, origin string, r wire.Receipt, mailbox st
 		r.Msg, r.Recipient, seq, origin, signed, t.Now, overRelay)
 }
 
-// signedByAnother is how a relay refuses a receipt whose signature is not of
-// the pushing host: one that lost its store has lost this host's rotations, too.
+// signedByAnother is the relay's reason for rejecting a receipt that the pushing host did
+// not sign. A receipt signed with a former key gets it if the relay has lost its store, and
+// with it this host's rotations.
 const signedByAnother = "receipt is not signed by the sending host"
 
-// handleRefusedReceipt signs a receipt again if the relay refused it for its old key,
-// and otherwise records the reason.
+// handleRefusedReceipt signs a receipt again if the relay rejected it for being signed with
+// a former key. Otherwise it records the reason.
 func (h *Host) handleRefusedReceipt(t *tx, o pendingReceipt, refusal string) error {
 	r, err := wire.CheckReceipt(o.wire)
 	if err != nil || !strings.HasPrefix(refusal, signedByAnother) || r.SignedBy(h.Key()) {
@@ -60,9 +61,10 @@ func (h *Host) handleRefusedReceipt(t *tx, o pendingReceipt, refusal string) err
 	return h.queueReceipt(t, id, o.hostID, r, box, true)
 }
 
-// markRelayed moves a receipt that the relay accepted to receipts_sent. If the relay
-// loses a "delivered" receipt unnoticed, the sender's resend brings it back.
-// Nothing asks for later states, so those are sent a second time.
+// markRelayed moves a receipt that the relay accepted to receipts_sent. The relay may lose
+// it unnoticed. A lost "delivered" receipt is replaced when the sender resends the message,
+// but nothing triggers that for later states, so those receipts are scheduled to be sent a
+// second time.
 func (o pendingReceipt) markRelayed(t *tx, keep time.Duration) error {
 	r, err := wire.CheckReceipt(o.wire)
 	err = t.Exec(`INSERT INTO receipts_sent (msg, recipient, fold, seq, wire, expires_at, resend_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6, iif(?7, ?8, NULL))
@@ -71,9 +73,9 @@ func (o pendingReceipt) markRelayed(t *tx, keep time.Duration) error {
 	return errors.Join(err, o.deleteRow(t))
 }
 
-// confirmAgain queues new receipts for a message that arrived twice: its sender
-// has evidently not got the first ones. The same bytes would not pass the relay's
-// dedup.
+// confirmAgain queues new receipts for a duplicate message, whose sender evidently did not
+// get the first ones. They must be new, because the relay would drop the earlier ones as
+// duplicates.
 func (h *Host) confirmAgain(t *tx, id string, e wire.Envelope, origin string, overRelay bool) error {
 	var receipts []wire.Receipt
 	var boxes []string
@@ -99,8 +101,8 @@ func (h *Host) confirmAgain(t *tx, id string, e wire.Envelope, origin string, ov
 	return h.reportUnknown(t, id, e, origin, boxes, overRelay)
 }
 
-// ensureReceiptQueued queues a receipt from a mailbox. If one is queued already, that one is
-// made due instead: repeats must not grow the queue.
+// ensureReceiptQueued queues a receipt from a mailbox. If one is already queued, it makes
+// that one due instead, so that duplicate messages do not grow the queue.
 func (h *Host) ensureReceiptQueued(t *tx, id, origin string, r wire.Receipt, mailbox string, overRelay bool) error {
 	r.Msg, r.Recipient = wireID(id), mailbox+"@"+h.Name()
 	n, err := t.ExecCount("UPDATE receipts_out SET next_at = ?, relay = max(relay, ?) WHERE msg = ? AND recipient = ? AND +fold = ?", t.Now, overRelay, r.Msg, r.Recipient, origin)
@@ -110,14 +112,15 @@ func (h *Host) ensureReceiptQueued(t *tx, id, origin string, r wire.Receipt, mai
 	return h.queueReceipt(t, id, origin, r, mailbox, overRelay)
 }
 
-// Receipts takes delivery receipts that a peer brought over the LAN. It is part of lan.Node.
+// Receipts implements lan.Node. It applies the delivery receipts that a peer sent over the LAN.
 func (h *Host) Receipts(ctx context.Context, from lan.Peer, receipts [][]byte) (results []string, err error) {
 	return applyAll(ctx, h.db, receipts, func(t *tx, raw []byte) (string, error) { return h.acceptReceipt(t, raw, from.Name) })
 }
 
-// acceptReceipt applies a receipt by rank, then by sequence. Caller names the
-// peer that brought it over the LAN, "" for a relay. A receipt settles the
-// message's way to that host, whichever transport it came by.
+// acceptReceipt verifies a receipt and stores it if it has a later state than the stored
+// one, or the same state and a higher sequence number. caller is the peer that sent it over
+// the LAN, or "" if it came from a relay. A receipt from either transport completes the
+// message's route to that host.
 func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, err error) {
 	r, err := wire.CheckReceipt(raw)
 	if err != nil {
@@ -146,7 +149,7 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 	}
 	if !found {
 		if pruned, err := t.Exists("SELECT 1 FROM pruned_ids WHERE id = ? AND origin = ''", r.Msg); err != nil || pruned {
-			return resultStale, err // mail of this host that it keeps no longer
+			return resultStale, err // this host sent the message and has since pruned it
 		}
 		return "rejected:unknown message", nil
 	}
@@ -167,7 +170,7 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 			return resultDuplicate, nil
 		}
 	}
-	if !known { // a host has only so many mailboxes, whatever it says
+	if !known { // a peer could claim any number of mailboxes
 		n, err := hostdb.Value[int](t, "SELECT count(*) FROM confirmations WHERE msg = ?", r.Msg)
 		if err != nil {
 			return "", err

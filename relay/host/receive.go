@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// What became of an envelope or a receipt. Everything else begins with "rejected:".
+// Results of receiving an envelope or a receipt. All other results begin with "rejected:".
 const (
 	resultAccepted     = "accepted"
 	resultDuplicate    = "duplicate"
@@ -21,7 +21,7 @@ const (
 	resultBadSignature = hostdb.BadSignature
 )
 
-// Envelopes takes mail that a peer handed over on the LAN. It makes Host a lan.Node.
+// Envelopes implements lan.Node. It stores the mail that a peer sent over the LAN.
 func (h *Host) Envelopes(ctx context.Context, from lan.Peer, envelopes [][]byte) (results []lan.Result, err error) {
 	for chunk := range slices.Chunk(envelopes, h.itemsPerTx) {
 		stored, err := applyAll(ctx, h.db, chunk, func(t *tx, raw []byte) (lan.Result, error) {
@@ -37,7 +37,6 @@ func (h *Host) Envelopes(ctx context.Context, from lan.Peer, envelopes [][]byte)
 	return results, nil
 }
 
-// applyAll applies the documents in one transaction and returns their results.
 func applyAll[R any](ctx context.Context, d *hostdb.DB, docs [][]byte, apply func(t *tx, raw []byte) (R, error)) ([]R, error) {
 	return hostdb.WriteValue(ctx, d, func(t *tx) (results []R, err error) {
 		for _, raw := range docs {
@@ -51,10 +50,10 @@ func applyAll[R any](ctx context.Context, d *hostdb.DB, docs [][]byte, apply fun
 	})
 }
 
-// receiveEnvelope checks an envelope in the order of host.md §2 and stores it
-// with its deliveries. Caller names the peer that made a LAN call, "" for mail
-// that came over a relay: then the host judged is the one the envelope names.
-// An error means that nothing could be decided and nothing is stored.
+// receiveEnvelope validates an envelope and stores it with its deliveries. The order of the
+// checks is fixed: the first failure is the result. caller is the peer that made the LAN
+// request; for relayed mail it is "", and the envelope is checked against the host that it
+// names as sender. An error means that there is no result and nothing is stored.
 func (h *Host) receiveEnvelope(t *tx, raw []byte, caller string, overRelay bool) (id, result string, err error) {
 	e, err := wire.ParseEnvelope(raw)
 	if err != nil {
@@ -94,7 +93,8 @@ func (h *Host) receiveEnvelope(t *tx, raw []byte, caller string, overRelay bool)
 	return e.ID, result, err
 }
 
-// extractID finds the id of something that is no envelope, to name it in an answer.
+// extractID returns the ID of a malformed envelope for use in the response, or "" if it has
+// no valid ID.
 func extractID(raw []byte) string {
 	var head struct {
 		ID string `json:"id"`
@@ -105,7 +105,6 @@ func extractID(raw []byte) string {
 	return head.ID
 }
 
-// decryptBody opens a sealed body with the key of now, then with those of before.
 func (h *Host) decryptBody(raw []byte) (body []byte, err error) {
 	k := h.self.Keyring()
 	body, err = wire.Open(raw, k.Enc)
@@ -118,7 +117,6 @@ func (h *Host) decryptBody(raw []byte) (body []byte, err error) {
 	return body, err
 }
 
-// storeEnvelope stores an envelope that was verified and opened, unless it is known.
 func (h *Host) storeEnvelope(t *tx, e wire.Envelope, raw, body []byte, p *hostdb.Peer, overRelay bool) (string, error) {
 	id, known, err := localMessageID(t, e.ID, p.HostID)
 	if err != nil {
@@ -132,12 +130,12 @@ func (h *Host) storeEnvelope(t *tx, e wire.Envelope, raw, body []byte, p *hostdb
 		return "", err
 	}
 	if len(boxes) == 0 && slices.ContainsFunc(e.To, h.isLocalAddress) {
-		return "rejected:no such mailbox", nil // nothing that can be one
+		return "rejected:no such mailbox", nil // no address here has a valid mailbox name
 	}
 	if err := h.reportUnknown(t, id, e, p.HostID, boxes, overRelay); err != nil {
 		return "", err
 	}
-	if len(boxes) == 0 { // a name that nobody here has: known from now on, and not kept
+	if len(boxes) == 0 { // no mailbox matches: keep only the ID, to detect duplicates
 		err := t.Exec("INSERT INTO pruned_ids (id, origin, at, mailboxes) VALUES (?, ?, ?, '')", e.ID, p.HostID, t.Now)
 		return resultAccepted, err
 	}
@@ -148,9 +146,10 @@ func (h *Host) storeEnvelope(t *tx, e wire.Envelope, raw, body []byte, p *hostdb
 	return resultAccepted, h.storeMessage(t, id, e, opened, p.HostID, boxes, overRelay)
 }
 
-// localMessageID is the id that a host's message has here, and whether it is known.
-// A host that got a copy of another's message knows its id; with a message of
-// its own under that id it must not keep the other one out.
+// localMessageID returns the local ID of a message from origin, and whether it was received
+// before. If another host's message already has the ID, the local ID is id@origin.
+// Otherwise one recipient of a message could block it at another by sending its own message
+// with that ID first.
 func localMessageID(t *tx, id, origin string) (localID string, known bool, err error) {
 	known, err = t.Get("SELECT id FROM messages WHERE id IN (?1, ?1 || '@' || ?2) AND origin = ?2", []any{id, origin}, &localID)
 	if known || err != nil {
@@ -166,15 +165,14 @@ func localMessageID(t *tx, id, origin string) (localID string, known bool, err e
 	return id, known, err
 }
 
-// isLocalAddress reports whether an address names this host.
 func (h *Host) isLocalAddress(addr string) bool {
 	_, host, at := wire.SplitAddress(addr)
 	return at && wire.FoldName(host) == h.self.HostID()
 }
 
-// localRecipients are the mailboxes of this host that an envelope is for:
-// name@thishost always, a bare name only when the mailbox was created here and
-// the sender did not mean its own.
+// localRecipients returns the local mailboxes that an envelope is addressed to.
+// name@thishost always matches. A bare name matches only if the mailbox was created locally
+// and the sender did not mean a mailbox on its own host.
 func (h *Host) localRecipients(t *tx, e wire.Envelope) (boxes []string, err error) {
 	p := routePlan{}
 	for _, to := range e.To {

@@ -13,8 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// pushBatch pushes items and stores the results. cause is the request's error,
-// and err is this host's own.
+// pushBatch pushes items and stores the results. cause is the error of the push request,
+// and err is any other error.
 func (ps *pusher) pushBatch(ctx context.Context, batch []outgoingItem) (cause, err error) {
 	items := make([]relayclient.Item, len(batch))
 	for i := range batch {
@@ -55,8 +55,8 @@ func (ps *pusher) pushBatch(ctx context.Context, batch []outgoingItem) (cause, e
 	return nil, nil
 }
 
-// applyResult acts on what the relay says of one item. Only its signed word
-// about exactly these bytes, for this target, from this host, counts.
+// applyResult handles the relay's result for one item. The item counts as accepted only if
+// the relay signed a statement for exactly these bytes, this target and this sender.
 func (ps *pusher) applyResult(t *tx, p outgoingItem, r relayclient.PushResult, own wire.PublicKey, report *RelayReport) (epoch string, err error) {
 	if refusal, rejected := strings.CutPrefix(r.Status, "rejected:"); rejected {
 		if p.mail != nil {
@@ -81,7 +81,6 @@ func (ps *pusher) applyResult(t *tx, p outgoingItem, r relayclient.PushResult, o
 	return a.Epoch, ps.recordAccept(t, p, a, target, r)
 }
 
-// checkAccept verifies an accept and that it is about this item.
 func checkAccept(r relayclient.PushResult, relay, own wire.PublicKey, p outgoingItem) (wire.Accept, wire.AcceptTarget, error) {
 	a, err := wire.VerifyAccept(r.Accept, r.Sig, relay)
 	if err != nil {
@@ -101,7 +100,8 @@ func checkAccept(r relayclient.PushResult, relay, own wire.PublicKey, p outgoing
 	return a, wire.AcceptTarget{}, errors.New("wrong target host")
 }
 
-// recordBadAccept leaves an item where it is and notes why.
+// recordBadAccept records that the relay's result for an item was missing or invalid. The
+// item stays queued.
 func (ps *pusher) recordBadAccept(t *tx, p outgoingItem, reason string) error {
 	p.setRelayError(hostdb.FaultPush, reason)
 	if err := hostdb.Audit(t, "relay.bad_accept", p.item.ID+" for "+p.peer.Name+": "+reason); err != nil || p.mail == nil {
@@ -160,8 +160,8 @@ func recordConflict(t *tx, s *session, p outgoingItem) error {
 
 const notConfirmed = "it left the relay without being confirmed, and was sent again"
 
-// recordAccept moves a row from the outbox to relay_sent. Its bytes are kept until
-// the recipient confirms it.
+// recordAccept moves a message from the outbox to relay_sent. Its sealed bytes are kept
+// until the recipient confirms it.
 func (ps *pusher) recordAccept(t *tx, p outgoingItem, a wire.Accept, target wire.AcceptTarget, r relayclient.PushResult) error {
 	msg, hostID := p.mail.msg, p.mail.hostID
 	waiting, err := hostdb.InOutbox(t, msg, hostID)
@@ -174,7 +174,7 @@ func (ps *pusher) recordAccept(t *tx, p outgoingItem, a wire.Accept, target wire
 			SELECT msg, fold, ?, ?, ?, ?, ?, ?, ?, ?, ?, 'settled', ? FROM routes WHERE msg = ? AND fold = ? AND state = 'confirmed'`,
 			ps.url, p.item.Target[:], p.hash, target.Seq, a.Epoch, []byte(r.Accept), r.Sig, at, deadline, t.Now, msg, hostID)
 	}
-	// A routine resend to the same store keeps the first copy's times.
+	// A routine resend within the same epoch keeps the first copy's accept time and deadline.
 	var resends, fetched int
 	resent, err := t.Get("SELECT accepted_at, deadline, resends, fetched FROM relay_sent WHERE msg = ? AND fold = ? AND epoch = ? AND resends > 0",
 		[]any{msg, hostID, a.Epoch}, &at, &deadline, &resends, &fetched)
@@ -183,7 +183,7 @@ func (ps *pusher) recordAccept(t *tx, p outgoingItem, a wire.Accept, target wire
 	}
 	if resent && r.Status == resultAccepted {
 		fetched++
-		if deadline < t.Now && p.peer.Confirms { // this host slept through it
+		if deadline < t.Now && p.peer.Confirms { // the deadline passed while this host was asleep
 			deadline = t.Now + hostdb.DeadlineGrace.Milliseconds()
 		}
 	}
@@ -204,21 +204,21 @@ func (ps *pusher) recordAccept(t *tx, p outgoingItem, a wire.Accept, target wire
 	return hostdb.SetRouteError(t, msg, hostID, notConfirmed)
 }
 
-// Bounds of what a relay says about times: it supplies them.
+// Default and upper bound for the times that a relay supplies, which are not trusted.
 const (
 	defaultRetention = 14 // days
 	maxWireLife      = hostdb.OutboxLife + hostdb.MaxRetention + hostdb.DeadlineGrace
 )
 
-// clampAccept is when a relay took an item and until when its delivery must be
-// confirmed, both kept within reason. However often a relay starts over, the
-// sender hears of an end: no bytes are waited for longer than a queued row and
-// then a relay's copy can live.
+// clampAccept returns the time when a relay accepted an item and the deadline for its
+// confirmation, both clamped to plausible values. The deadline is at most maxWireLife after
+// sealing (the longest time in the outbox plus the longest at a relay), so the sender gets
+// a final outcome however often the relay loses its store.
 func clampAccept(a wire.Accept, retentionDays int, sealed, now int64) (at, deadline int64) {
 	if parsed, err := wire.ParseTime(a.At); err == nil {
 		at = parsed.UnixMilli()
 	}
-	at = min(max(at, sealed), now+wire.MaxAhead.Milliseconds()) // sealed may be of a clock that was ahead
+	at = min(max(at, sealed), now+wire.MaxAhead.Milliseconds()) // the clock may have been ahead at sealing
 	return at, min(at+(retention(retentionDays)+hostdb.DeadlineGrace).Milliseconds(), sealed+maxWireLife.Milliseconds())
 }
 

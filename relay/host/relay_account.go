@@ -17,35 +17,35 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// A hosted relay takes a host by an account's token, shown when it enrols, and
-// serves it until that token ends. The next one is shown before: receiving then
-// goes on without a break. A relay that wants no token is shown none, unless one
-// was set up for it.
+// A hosted relay requires an account token when a host enrols, and serves the host until
+// that token expires. The host presents the next token before then, so that receiving is
+// not interrupted. A host sends a token only to a relay for which a token source is set up.
 
-// Codes of a relay that has sessions.
+// Error codes that a hosted relay returns.
 const (
 	codeSessionExpired = "SESSION_EXPIRED"
 	codeDenied         = "DENIED"
 )
 
-// timeReasons are the codes of tokens whose times are wrong, or the clock is.
+// timeReasons are the rejection codes which mean that a token's times, or a clock, are wrong.
 var timeReasons = map[string]bool{"TOKEN_EXPIRED": true, "TOKEN_EARLY": true, "TOKEN_LIFETIME": true}
 
 const (
-	tokenTimeout     = 5 * time.Second  // how long a pass waits for a token: the LAN waits, too
-	onceTokenTimeout = 40 * time.Second // of a host that is here for this only
-	renewPause       = time.Minute      // after a renewal that the relay did not take
-	defaultTokenLife = 5 * time.Minute  // of a token that does not say
+	tokenTimeout     = 5 * time.Second  // how long a pass waits for a token, which delays the LAN too
+	onceTokenTimeout = 40 * time.Second // replaces tokenTimeout in Host.Once
+	renewPause       = time.Minute      // delay after the relay rejects a renewal
+	defaultTokenLife = 5 * time.Minute  // assumed for a token without an expiry time
 )
 
-// credential is what a host shows to a hosted relay.
+// credential is the account token and key that a host presents to a hosted relay.
 type credential struct {
 	kind  account.Kind
 	token account.Token
 	cloud wire.PrivateKey
 }
 
-// newSessionRow is the row of a host that the relay has taken, with a token or without.
+// newSessionRow returns the session to store after a successful enrolment. cred is nil if
+// no token was used.
 func newSessionRow(cred *credential, now time.Time) (r hostdb.Session) {
 	if cred == nil {
 		return r
@@ -54,7 +54,7 @@ func newSessionRow(cred *credential, now time.Time) (r hostdb.Session) {
 	switch {
 	case renew.IsZero():
 		renew = now.Add(defaultTokenLife)
-	case !now.Before(renew): // nearly over when it was given: one of the clocks is wrong
+	case !now.Before(renew): // the new token has almost expired, so a clock is wrong
 		renew = now.Add(account.AskEvery)
 	}
 	r.Source, r.RenewAt = cred.kind, renew.UnixMilli()
@@ -64,7 +64,8 @@ func newSessionRow(cred *credential, now time.Time) (r hostdb.Session) {
 	return r
 }
 
-// fetchCredential asks for a token for a relay; nil where none comes from anywhere.
+// fetchCredential gets a token for the relay at url. It returns nil if that relay has no
+// token source.
 func (rt *relayTransport) fetchCredential(ctx context.Context, url string) (*credential, error) {
 	kind := rt.tokens.For(url)
 	if kind == account.ByNone {
@@ -85,7 +86,8 @@ func (rt *relayTransport) fetchCredential(ctx context.Context, url string) (*cre
 // backoff beyond that of any failed request.
 var outageCodes = []string{"STORE_UNAVAILABLE", "UNKNOWN_OUTCOME"}
 
-// answerChallenge answers the relay's challenge, with a token unless that is nil.
+// answerChallenge enrols by signing the relay's challenge. It presents the token in cred
+// or, if cred is nil, any saved invite.
 func (s *session) answerChallenge(ctx context.Context, cred *credential) error {
 	caller := s.relayCaller()
 	challenge, err := s.client.Challenge(ctx, caller)
@@ -109,7 +111,6 @@ func (s *session) answerChallenge(ctx context.Context, cred *credential) error {
 	return nil
 }
 
-// enrolmentError is a relay that refuses to enrol this host.
 func (s *session) enrolmentError(status *relayclient.StatusError, cred *credential) *relayError {
 	failure := &relayError{state: hostdb.RelayEnrolFailed, hold: true, detail: status.Error(), cause: causeOf(status), reason: status.ReasonCode}
 	switch {
@@ -133,7 +134,8 @@ func (s *session) enrolmentError(status *relayclient.StatusError, cred *credenti
 	return failure
 }
 
-// enrolWithNewToken enrols a host that the relay does not know, or whose session is over.
+// enrolWithNewToken enrols this host when the relay does not know it or its session has
+// expired. over reports whether the session had expired.
 func (s *session) enrolWithNewToken(ctx context.Context) (over bool, cred *credential, err error) {
 	var stored hostdb.Session
 	var state string
@@ -171,15 +173,17 @@ func (s *session) enrolWithNewToken(ctx context.Context) (over bool, cred *crede
 		return over, cred, err
 	}
 	if failure.rateLimited && state == hostdb.RelayPending {
-		// Waiting hosts behind one address share its rate limit. They back off and still wait.
+		// Hosts that await approval behind one address share its rate limit. They back off,
+		// but their state stays pending.
 		failure.state = hostdb.RelayPending
 	}
 	stored.Source, stored.Reason, stored.RenewError = s.transport.tokens.For(s.url), failure.reason, ""
 	return over, nil, cmp.Or(s.db.Write(ctx, func(t *tx) error { return stored.Save(t, s.url) }), err)
 }
 
-// renewToken shows the relay the next token when the one that it has is nearly over.
-// While it has not ended nothing that goes wrong here is trouble of the pass.
+// renewToken presents a new token to the relay shortly before the current one expires. The
+// current token is still valid, so a failed renewal is recorded and retried but does not
+// fail the pass.
 func (s *session) renewToken(ctx context.Context) error {
 	if s.transport.tokens.For(s.url) == account.ByNone {
 		return nil
@@ -200,7 +204,7 @@ func (s *session) renewToken(ctx context.Context) error {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case errors.Is(err, account.ErrWaiting):
-		return nil // the next pass takes it
+		return nil // the next pass picks up the token
 	case err != nil:
 		row.RenewError, row.Reason = err.Error(), ""
 	case cred == nil:
@@ -238,7 +242,7 @@ func (h *Host) Login(ctx context.Context, base string, show func(account.Prompt)
 		return r, err
 	}
 	return r, h.db.Write(context.WithoutCancel(ctx), func(t *tx) error {
-		// A relay that wanted a token need not be left alone any longer.
+		// End any backoff from the relay, which may have rejected this host for lack of a token.
 		return cmp.Or(
 			t.Exec("UPDATE relays SET hold_until = 0, holds = 0 WHERE url = ?", r.Resources.Relay),
 			t.Exec("UPDATE sessions SET renew_at = 0 WHERE url = ?", r.Resources.Relay),
@@ -247,8 +251,8 @@ func (h *Host) Login(ctx context.Context, base string, show func(account.Prompt)
 	})
 }
 
-// Logout forgets the sign-in. The cloud key stays, and so does a session with a
-// relay until its token ends. It returns account.ErrNoRecord when there is none.
+// Logout deletes the saved sign-in. It keeps the cloud key, and a relay session stays valid
+// until its token expires. It returns account.ErrNoRecord if the host is not signed in.
 func (h *Host) Logout(ctx context.Context) error {
 	if err := account.Remove(h.opts.Home); err != nil {
 		return err
@@ -256,8 +260,8 @@ func (h *Host) Logout(ctx context.Context) error {
 	return h.db.Write(ctx, func(t *tx) error { return hostdb.Audit(t, "account.logout", "") })
 }
 
-// AccountRelay is the relay that the sign-in names. It returns
-// account.ErrNoRecord when there is no sign-in.
+// AccountRelay returns the URL of the relay that the issuer provided at sign-in. It returns
+// account.ErrNoRecord if the host is not signed in.
 func (h *Host) AccountRelay() (string, error) {
 	r, err := account.ReadRecord(h.opts.Home)
 	if err == nil && r.Resources.Relay == "" {

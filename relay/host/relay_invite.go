@@ -25,7 +25,6 @@ const approvalRetry = 30 * time.Second
 // ErrNotEnrolled is returned by UseInvite if the relay refused this host.
 var ErrNotEnrolled = errors.New("this host is not enrolled")
 
-// savedInvite is the content of inviteFile.
 type savedInvite struct {
 	Relay string `json:"relay"` // the token is sent to no other URL
 	Token string `json:"token"`

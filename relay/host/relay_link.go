@@ -13,31 +13,33 @@ import (
 // Request sizes. A full push fits nginx's default body limit, and a full push or
 // page takes about half a minute at 256 kbit/s.
 const (
-	maxPushBytes = 1_000_000 // of JSON
-	maxPageBytes = 512 << 10 // of wire bytes
-	smallRequest = 8 << 10   // a connection that cannot carry this much is broken
+	maxPushBytes = 1_000_000 // bytes of JSON
+	maxPageBytes = 512 << 10 // raw item bytes, before encoding
+	smallRequest = 8 << 10   // a connection that fails at this size is considered broken
 	regrowEvery  = 10 * time.Minute
 )
 
-// The hour that a host waits for an unreadable queue is counted in steps, so that
-// a sleep of any length is only one of them.
+// A host waits an hour for a relay queue that it cannot read to the end (see
+// receiptsThrough). The hour is counted in steps, so that a sleep of any length counts as
+// only one step.
 const (
 	behindStep     = 10 * time.Minute
 	maxBehindSteps = 6
 )
 
-// currentSize returns the size to use now. It doubles over time until it reaches most.
+// currentSize returns the request size to use now. A lowered size doubles every regrowEvery
+// until it reaches limit.
 func currentSize(l hostdb.SizeLimit, now time.Time, limit int64) int64 {
 	steps := now.Sub(time.UnixMilli(l.At)).Abs() / regrowEvery
 	return min(max(l.Bytes, smallRequest)<<min(steps, 10), limit)
 }
 
-// setLimits copies the limits that a relay advertises to its link.
 func setLimits(l *hostdb.Link, info relayclient.Info) {
 	l.MaxItemBytes, l.RotationsPerDay = info.Limits.MaxItemBytes, info.Served["rotations_per_day"]
 }
 
-// updateLink stores a change. It writes nothing if the link stays the same.
+// updateLink applies change to the stored hostdb.Link for url. It writes nothing if the
+// value stays the same.
 func (rt *relayTransport) updateLink(ctx context.Context, url string, change func(*hostdb.Link)) error {
 	old, err := hostdb.Load(ctx, rt.db, hostdb.LoadLink, url)
 	next := old
@@ -65,7 +67,8 @@ func (rt *relayTransport) recordBehind(ctx context.Context, url string, failed b
 	})
 }
 
-// recordDrained records that all the relay had for this host at the given time is stored.
+// recordDrained records that every item the relay held for this host at the given time has
+// been stored.
 func (rt *relayTransport) recordDrained(ctx context.Context, url string, at time.Time) error {
 	rt.mu.Lock()
 	rt.drained = at
@@ -73,9 +76,9 @@ func (rt *relayTransport) recordDrained(ctx context.Context, url string, at time
 	return rt.updateLink(ctx, url, func(l *hostdb.Link) { l.BehindSince, l.BehindSteps, l.Failures, l.PullError = 0, 0, 0, "" })
 }
 
-// smallerMayWork reports whether a failed request is worth repeating in smaller
-// parts. Proxies refuse large bodies with many statuses, or just close the
-// connection; a small request tells that from a relay that is down.
+// smallerMayWork reports whether a failed request is worth repeating in smaller parts.
+// Proxies reject large bodies with various statuses, or just close the connection, so it
+// sends a small request to find out whether the relay is up.
 func (s *session) smallerMayWork(ctx context.Context, err error) bool {
 	switch statusOf(err) {
 	case http.StatusRequestEntityTooLarge:

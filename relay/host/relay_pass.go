@@ -8,14 +8,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
-// RelayReport is what one pass over the relay did. State is one of the relay
-// states, "" without a relay.
+// RelayReport is the result of one pass, the exchange with the relay during a tick. State
+// is the relay's state, such as "ok" or "unreachable", or "" if no relay is set.
 type RelayReport struct {
 	State        string `json:"state"`
 	Detail       string `json:"detail,omitempty"`
-	Accepted     int    `json:"accepted"` // rows that the relay took
-	Rejected     int    `json:"rejected"` // rows that it refused: they stay
-	Failed       int    `json:"failed"`   // rows that could not be given to it: they stay
+	Accepted     int    `json:"accepted"` // messages that the relay accepted
+	Rejected     int    `json:"rejected"` // messages that it rejected, which stay queued
+	Failed       int    `json:"failed"`   // items that could not be pushed, which stay queued
 	ReceiptsSent int    `json:"receipts_sent"`
 	Received     int    `json:"received"` // new mail
 	Duplicates   int    `json:"duplicates"`
@@ -36,9 +36,9 @@ func (r *RelayReport) add(d RelayReport) {
 	r.Quarantined += d.Quarantined
 }
 
-// runPass opens a session, gives the relay what is for it and, with pull,
-// takes what it has. Trouble with the relay is part of the report; an error is
-// this host's own.
+// runPass opens a session, pushes the mail and receipts that should use the relay and, if
+// pull is set, receives from it. Relay failures go into the report. An error means a local
+// failure.
 func (rt *relayTransport) runPass(ctx context.Context, rows []outboxRow, receipts []pendingReceipt, pull bool) (report RelayReport, more bool, err error) {
 	url := rt.relayURL()
 	if url == "" {
@@ -81,12 +81,12 @@ func (rt *relayTransport) runPass(ctx context.Context, rows []outboxRow, receipt
 	return report, more, rt.recordState(ctx, url, report.State, failure)
 }
 
-// recordPassFailure makes a failed pass the cause for everything that was meant for the relay
-// and has no cause of its own.
+// recordPassFailure records cause as the failure reason of every item that was meant for
+// the relay and has no reason yet.
 func (rt *relayTransport) recordPassFailure(ctx context.Context, rows []outboxRow, receipts []pendingReceipt, kind hostdb.Fault, cause error) error {
 	reason := "relay " + cause.Error()
 	if failure, ok := errors.AsType[*relayError](cause); ok && failure.state == hostdb.RelayDown {
-		reason = failure.detail // it names the state already
+		reason = failure.detail // the detail already includes the state
 	}
 	items, err := rt.selectItems(ctx, rows, receipts)
 	for _, p := range items {
@@ -112,8 +112,8 @@ func (s *session) exchangeMail(ctx context.Context, rows []outboxRow, receipts [
 	if pushErr != nil && (!errors.As(pushErr, &failure) || failure.state != hostdb.RelayUnavailable && !failure.pushOnly) || !pull {
 		return false, pushErr
 	}
-	// A relay that takes nothing now (its disk is full) may still give: what is
-	// fetched makes room there.
+	// A relay that rejects pushes, for example because its disk is full, may still serve
+	// pulls, which free space there.
 	more, err = s.receiveMail(ctx, 0, report)
 	return more, cmp.Or(err, pushErr)
 }

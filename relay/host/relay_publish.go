@@ -16,12 +16,12 @@ import (
 
 const (
 	adRepublishInterval = 24 * time.Hour
-	adRenewalMargin     = 7 * 24 * time.Hour // an advertisement with less left is renewed
+	adRenewalMargin     = 7 * 24 * time.Hour // renew an advertisement that expires sooner than this
 )
 
-// publishEncKey publishes this host's sealing key when the relay does not have it,
-// when it ends soon, and once a day. The rotation chain and the sender list go
-// with it, because info does not show whether the relay still has them.
+// publishEncKey publishes this host's encryption key advertisement if the relay lacks it,
+// if it expires soon, and otherwise once a day. The rotation chain and the sender list are
+// republished with it, because the relay's info does not show whether it still has them.
 func (s *session) publishEncKey(ctx context.Context, you *relayclient.You) error {
 	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
 	if err != nil {
@@ -32,18 +32,18 @@ func (s *session) publishEncKey(ctx context.Context, you *relayclient.You) error
 	now := s.now()
 	want := s.enrolmentID() + " " + enc.String()
 	published := !s.enrolled && you != nil && you.Ad != nil && you.Ad.EncPub == enc.String() && you.Ad.Exp.Sub(now) > adRenewalMargin &&
-		(you.Ad.V1 == "" || you.Ad.V1 == enc.String()) // an older sender would seal for another key; none is harmless
+		(you.Ad.V1 == "" || you.Ad.V1 == enc.String()) // a wrong v1 key would mislead older senders; a missing one is harmless
 	age := now.UnixMilli() - r.AdAt
 	if published && r.AdFor == want && -wire.MaxAhead.Milliseconds() < age && age < adRepublishInterval.Milliseconds() {
 		return nil
 	}
 	drift := !published && r.AdFor == want
 	if drift && !s.transport.mayRepublish(now) {
-		return nil // it has just been put right: a relay that denies it again may wait
+		return nil // just republished, so wait before trying again
 	}
 	iat := now
 	if last := time.UnixMilli(r.AdAt); last.After(now) && last.Before(now.Add(wire.MaxAhead)) {
-		iat = last.Add(time.Millisecond) // the clock went back a little: peers take only newer ones
+		iat = last.Add(time.Millisecond) // the clock went back slightly, and peers accept only newer advertisements
 	}
 	caller := s.relayCaller()
 	ad, sig := wire.MakeEncAd(k.Key, caller.Host, enc, iat, iat.Add(wire.EncAdLifetime))
@@ -53,7 +53,8 @@ func (s *session) publishEncKey(ctx context.Context, you *relayclient.You) error
 	if err := s.publishRotations(ctx); err != nil {
 		return err
 	}
-	// For older senders; a relay that does not take it still has the record.
+	// Older senders need the v1 key. A failure is only logged, because the relay has the
+	// advertisement.
 	if err := s.client.PublishEncKeyV1(ctx, caller, enc, k.Key.Sign(wire.EncKeyV1Payload(caller.Host, enc))); err != nil {
 		s.log.Info("cannot publish the v1 encryption key", "relay", s.url, "err", err)
 	}
@@ -67,8 +68,8 @@ func (s *session) publishEncKey(ctx context.Context, you *relayclient.You) error
 	})
 }
 
-// mayRepublish allows one republication a minute to a relay that says it has no
-// sealing key of ours.
+// mayRepublish reports whether to republish now to a relay that claims to lack this host's
+// encryption key. It allows that once a minute.
 func (rt *relayTransport) mayRepublish(now time.Time) bool {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
@@ -79,12 +80,12 @@ func (rt *relayTransport) mayRepublish(now time.Time) bool {
 	return true
 }
 
-// sendersAhead is how far ahead of the clock a sender list may be dated: relays
-// refuse more than wire.MaxAhead.
+// sendersAhead is how far in the future a sender list may be dated. Relays reject more than
+// wire.MaxAhead.
 const sendersAhead = 4 * time.Minute
 
-// publishSenderList publishes whom this host takes mail from: its peers. A host
-// that never had one publishes nothing.
+// publishSenderList publishes the keys of this host's peers as the senders that it accepts.
+// A host that has never had a peer publishes nothing.
 func (s *session) publishSenderList(ctx context.Context) error {
 	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
 	if err != nil {
@@ -107,15 +108,17 @@ func (s *session) publishSenderList(ctx context.Context) error {
 		s.log.Warn("too many peers for a sender list: any host enrolled at the relay can send mail to this one", "peers", len(keys))
 		return nil
 	}
-	// Past the last one, also when the clock was set back, but never so far ahead
-	// that a relay which lies about what it holds makes honest ones refuse it.
+	// Date the list after the previous one, even if the clock was set back. Cap the date, so
+	// that a relay which lies about its stored list cannot push it so far ahead that honest
+	// relays reject it.
 	now := s.now().UnixMilli()
 	iat := min(max(now, r.SendersIAT+1), now+sendersAhead.Milliseconds())
 	list, sig := wire.MakeSenderList(s.self.Keyring().Key, keys, time.UnixMilli(iat))
 	err = s.client.PublishSenders(ctx, s.relayCaller(), list, sig)
 	if status := statusOf(err); status == http.StatusConflict || status == http.StatusBadRequest {
-		// A list of ours is newer than our clock or our memory: go past it. One
-		// that is too new for the relay's clock starts over. Mail does not wait.
+		// 409 means that the relay has a list dated later than this host's clock or stored
+		// date, so try a later date next time. 400 means that the date is too far ahead for
+		// the relay's clock, so reset it. Neither holds up mail.
 		next := iat + 10_000
 		if status == http.StatusBadRequest {
 			next = 1

@@ -14,22 +14,25 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// maxPages is how many pages one pass reads; a slow relay has less.
+// Limits on one pass, so that a long queue or a slow relay does not hold up the rest of the tick.
 const (
 	maxPages        = 20
-	maxPassDuration = 30 * time.Second // then the rest of the tick has waited long enough
+	maxPassDuration = 30 * time.Second
 )
 
-// errCursorMoved is a page that no longer fits: the position changed while it was on its way.
+// errCursorMoved means that the stored position changed while a page was being pulled, so
+// the page is out of date.
 var errCursorMoved = errors.New("the receive cursor changed during the pull")
 
 var errRestarted = errors.New("receiving restarts at the next sync")
 
-// receiveMail reads the relay's queue from the stored position, a page at a time:
-// every item is processed, in order, and the position stored; only then is the
-// relay told. With wait an empty queue is waited on. It reports whether there
-// may be more. While another call waits on the queue there is nothing to do for
-// one that would not: a tick that stood in line would send nothing meanwhile.
+// receiveMail reads the relay's queue from the stored position, a page at a time, and
+// reports whether there may be more. It processes every item in order, then stores the
+// position, and only then acks the page.
+//
+// If wait is positive, it long-polls an empty queue for that long. Otherwise it returns at
+// once if another call is reading the queue, because a tick that waited for a long poll
+// could send nothing meanwhile.
 func (s *session) receiveMail(ctx context.Context, wait time.Duration, report *RelayReport) (more bool, err error) {
 	if wait > 0 {
 		s.transport.receiveMu.Lock()
@@ -52,8 +55,8 @@ func (s *session) receiveMail(ctx context.Context, wait time.Duration, report *R
 	return false, s.transport.recordDrained(ctx, s.url, started)
 }
 
-// readQueue does the work of receive. It returns errRestarted if the relay's
-// store was replaced meanwhile.
+// readQueue does the work of receiveMail. It returns errRestarted if the relay's store was
+// replaced meanwhile.
 func (s *session) readQueue(ctx context.Context, wait time.Duration, report *RelayReport) (more bool, err error) {
 	started := s.now()
 	rewound := false
@@ -69,9 +72,9 @@ func (s *session) readQueue(ctx context.Context, wait time.Duration, report *Rel
 		if r.Epoch != s.epoch {
 			return false, errRestarted
 		}
-		if r.Acked < r.Position { // an ack that was lost
+		if r.Acked < r.Position { // repeat an ack that was lost
 			restored, err := s.ackThrough(ctx, r.Position)
-			if err != nil || restored && rewound { // once a pass: it could go on for ever
+			if err != nil || restored && rewound { // rewind only once a pass, to avoid an endless loop
 				return false, cmp.Or(err, errRestarted)
 			}
 			if restored {
@@ -122,16 +125,16 @@ func (s *session) readQueue(ctx context.Context, wait time.Duration, report *Rel
 	return true, nil
 }
 
-// pullPage requests one page. While that fails and the relay still responds, it
-// asks again without the long poll, which some proxies cut, and then for ever
-// smaller pages, down to one item.
+// pullPage requests one page. If that fails while the relay still responds, it retries
+// without the long poll, which some proxies cut off, and then with smaller and smaller
+// pages, down to one item.
 func (s *session) pullPage(ctx context.Context, after int64, wait time.Duration, previous []relayclient.PulledItem) (relayclient.Page, error) {
 	l, err := hostdb.Load(ctx, s.db, hostdb.LoadLink, s.url)
 	if err != nil {
 		return relayclient.Page{}, err
 	}
 	q := relayclient.PageQuery{After: after, Limit: s.limits.MaxPull, MaxBytes: currentSize(l.Pull, s.now(), maxPageBytes), Epoch: s.epoch, Wait: wait}
-	if l.IsOlderRelay() { // it ignores MaxBytes: start small, then go by the previous page
+	if l.IsOlderRelay() { // it ignores MaxBytes, so start small and estimate from the previous page
 		largest := 1
 		for _, it := range previous {
 			largest = max(largest, len(it.Wire))
@@ -156,8 +159,8 @@ func (s *session) pullPage(ctx context.Context, after int64, wait time.Duration,
 	}
 }
 
-// checkPage refuses a page that contradicts itself. Nothing of it is
-// processed: an item could be skipped for ever.
+// checkPage returns an error if a page is inconsistent. No item of such a page may be
+// processed, because the cursor could skip an item permanently.
 func checkPage(p relayclient.Page, after int64) error {
 	last := after
 	for _, it := range p.Items {
@@ -177,7 +180,6 @@ func checkPage(p relayclient.Page, after int64) error {
 	return nil
 }
 
-// handlePullError follows a relay into its new epoch.
 func (s *session) handlePullError(ctx context.Context, err error) error {
 	if epoch := s.changedEpoch(err); epoch != "" {
 		return s.recoverFromRestore(ctx, epoch, "")
@@ -193,8 +195,9 @@ func (s *session) changedEpoch(err error) string {
 	return ""
 }
 
-// storePage processes a page in a few transactions; the last one stores the
-// position. A crash between them repeats items, which are duplicates then.
+// storePage processes a page in one or more transactions, the last of which stores the
+// position. After a crash between them, the items are pulled again and dropped as
+// duplicates.
 func (s *session) storePage(ctx context.Context, page relayclient.Page, after int64, report *RelayReport) error {
 	left := len(page.Items)
 	for group := range slices.Chunk(page.Items, s.transport.host.itemsPerTx) {
@@ -226,7 +229,6 @@ func (s *session) storePage(ctx context.Context, page relayclient.Page, after in
 	return nil
 }
 
-// receiveItem processes one item: afterwards it is stored, or in quarantine.
 func (h *Host) receiveItem(t *tx, s *session, it relayclient.PulledItem, report *RelayReport) error {
 	result, err := h.applyItem(t, s.relayKey, it)
 	if err != nil {
@@ -251,8 +253,9 @@ func (h *Host) receiveItem(t *tx, s *session, it relayclient.PulledItem, report 
 	return nil
 }
 
-// applyItem verifies and applies an item from the relay that has this key. An item that
-// violates a constraint is undone and rejected, because it would block the queue for ever.
+// applyItem verifies and applies an item from the relay with the given key. If the item
+// violates a database constraint, it is rolled back and rejected, because an error would
+// block the queue for ever.
 func (h *Host) applyItem(t *tx, relay wire.PublicKey, it relayclient.PulledItem) (result string, err error) {
 	err = t.Savepoint(func() (err error) {
 		switch {
@@ -275,9 +278,9 @@ func (h *Host) applyItem(t *tx, relay wire.PublicKey, it relayclient.PulledItem)
 	return result, err
 }
 
-// ackThrough tells the relay what is stored. When it fails nothing is lost: the relay
-// still holds the items, and the next ack covers them. It reports whether the
-// relay went back in time, so that receiving starts over.
+// ackThrough acknowledges the stored items up to through. A failure loses nothing, because
+// the relay keeps the items and the next ack covers them. restored reports that the relay
+// was restored to an earlier state, so receiving must start over.
 func (s *session) ackThrough(ctx context.Context, through int64) (restored bool, err error) {
 	_, err = s.client.Ack(ctx, s.relayCaller(), s.epoch, through)
 	var status *relayclient.StatusError
@@ -289,6 +292,6 @@ func (s *session) ackThrough(ctx context.Context, through int64) (restored bool,
 	case err != nil:
 		return false, s.translateError(err)
 	}
-	s.crashPoint("receive:acked") // unless it is noted below it is sent again, which changes nothing
+	s.crashPoint("receive:acked") // a crash here only repeats the ack, which is harmless
 	return false, s.db.Exec(ctx, "UPDATE relays SET acked = ? WHERE url = ? AND epoch = ? AND position >= ?", through, s.url, s.epoch, through)
 }

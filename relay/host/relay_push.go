@@ -18,18 +18,18 @@ import (
 // maxItemFailures is how many single items may fail in transit in one pass.
 const maxItemFailures = 4
 
-// outgoingItem is one item on its way to a relay: a message or a receipt.
+// outgoingItem is a message or a receipt to push to a relay.
 type outgoingItem struct {
-	*attempt // of mail or of receipt
+	*attempt // points into mail or receipt
 	mail     *outboxRow
 	receipt  *pendingReceipt
 	peer     *hostdb.Peer
 	item     relayclient.Item
 	hash     string
-	sealedAt int64 // when the bytes were made, which is before they were first pushed
+	sealedAt int64 // when the bytes were sealed, which precedes their first push
 }
 
-// jsonSize is an upper bound of the item's JSON in a push.
+// jsonSize returns an upper bound on the item's size in a push request.
 func (p outgoingItem) jsonSize() int64 {
 	return int64(base64.StdEncoding.EncodedLen(len(p.item.Wire)) + len(p.item.ID) + 170)
 }
@@ -40,11 +40,11 @@ type pusher struct {
 	report  *RelayReport
 	encKeys map[string]encKeyLookup // each peer is looked up once
 	until   time.Time
-	limit   int64 // bytes in one request
+	limit   int64 // maximum bytes in one request
 }
 
-// pushMail sends the relay its share of this tick's messages and receipts. A batch
-// that fails while the relay responds is split, so that neither a proxy's size
+// pushMail pushes those of this tick's messages and receipts that should use the relay. If
+// a batch fails while the relay still responds, it is split, so that neither a proxy's size
 // limit nor a single item holds up the rest.
 func (s *session) pushMail(ctx context.Context, rows []outboxRow, receipts []pendingReceipt, report *RelayReport) error {
 	items, err := s.transport.selectItems(ctx, rows, receipts)
@@ -84,7 +84,7 @@ func (s *session) pushMail(ctx context.Context, rows []outboxRow, receipts []pen
 			return s.translatePushError(cause)
 		case len(batch) > 1:
 			items, p.limit = append(batch, rest...), size/2
-			if !s.now().Before(p.until) { // it hung: count that as an attempt
+			if !s.now().Before(p.until) { // the request used up the pass, so count it as an attempt
 				for _, item := range batch {
 					item.setRelayError(hostdb.FaultPush, cause.Error())
 				}
@@ -106,7 +106,8 @@ func (s *session) pushMail(ctx context.Context, rows []outboxRow, receipts []pen
 	return s.translatePushError(failures[0])
 }
 
-// translatePushError is failed for a relay that still responds, so the pass goes on to pull.
+// translatePushError is like translateError, but marks the failure as affecting only
+// pushes, so that the pass still pulls.
 func (s *session) translatePushError(cause error) error {
 	err := s.translateError(cause)
 	if failure, ok := errors.AsType[*relayError](err); ok {
@@ -141,16 +142,18 @@ func (ps *pusher) recordSingleFailure(ctx context.Context, p outgoingItem, rest 
 	return nil
 }
 
-// markUntried keeps the items that a pass did not get to from counting as failed.
+// markUntried marks items that the pass did not reach and that cannot use the LAN, so that
+// they do not count as failed.
 func (rt *relayTransport) markUntried(items []outgoingItem) {
 	for _, p := range items {
 		p.untried = p.relayError == "" && (rt.host.lan.off.Load() || p.peer.LANDown())
 	}
 }
 
-// selectItems leaves out what still goes over the LAN. What a relay has held
-// before, or what answers mail that came over one, is not kept waiting; where
-// the LAN is switched off no address reaches anybody, and nothing is.
+// selectItems returns the messages and receipts to push to the relay, leaving out those
+// that should try the LAN first. An item does not wait for the LAN if a relay accepted it
+// before, if it is a receipt for relayed mail, if it is about to expire, or if the LAN is
+// off or cannot reach the peer.
 func (rt *relayTransport) selectItems(ctx context.Context, rows []outboxRow, receipts []pendingReceipt) (items []outgoingItem, err error) {
 	lanOff := rt.host.lan.off.Load()
 	err = rt.db.Read(ctx, func(t *tx) error {
@@ -256,7 +259,7 @@ func (ps *pusher) nextBatch(ctx context.Context, items []outgoingItem) (batch []
 			}
 		}
 		for _, p := range fresh {
-			// Not for a row that was confirmed meanwhile: nobody would take its bytes away.
+			// Skip a message that was confirmed meanwhile, because nothing would delete its bytes.
 			err := t.Exec(`INSERT INTO wires (msg, fold, target, wire, hash, sealed_at, former)
 				SELECT ?1, ?2, ?3, ?4, ?5, ?6, ?7 WHERE EXISTS (SELECT 1 FROM outbox WHERE msg = ?1 AND fold = ?2)
 				ON CONFLICT (msg, fold) DO UPDATE SET target = ?3, wire = ?4, hash = ?5, sealed_at = ?6, former = ?7`,

@@ -12,9 +12,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// sealItem fills in an item's bytes: those of before, or new ones when there are
-// none or when the peer has another host key now. Then it returns the old ones.
-// An item that cannot be sealed is marked as failed.
+// sealItem sets an item's sealed bytes. It reuses the stored bytes unless there are none or
+// the peer's host key has changed. In that case it seals the message again and returns the
+// previous bytes. An item that cannot be sealed is marked as failed.
 func (ps *pusher) sealItem(ctx context.Context, p *outgoingItem) (old []byte, err error) {
 	var target, sealedBytes []byte
 	var env wire.Envelope
@@ -65,7 +65,6 @@ func (ps *pusher) sealItem(ctx context.Context, p *outgoingItem) (old []byte, er
 	return sealedBytes, nil
 }
 
-// encKeyLookup is a peer's sealing key from the relay, or why there is none.
 type encKeyLookup struct {
 	enc     wire.EncPublicKey
 	refused string
@@ -73,9 +72,9 @@ type encKeyLookup struct {
 
 const adReplay = "replay of an old key"
 
-// fetchEncKey asks the relay for a peer's sealing key. Only a record that the
-// pinned host key signed counts, and one with another key must be newer than
-// the newest taken.
+// fetchEncKey asks the relay for a peer's encryption key. The advertisement must be signed
+// by the peer's pinned host key. If it changes the encryption key, it must also be newer
+// than the last one accepted.
 func (ps *pusher) fetchEncKey(ctx context.Context, p *hostdb.Peer) (encKeyLookup, error) {
 	got, err := ps.client.EncKey(ctx, ps.relayCaller(), p.Key)
 	if statusOf(err) == http.StatusNotFound {
@@ -89,7 +88,7 @@ func (ps *pusher) fetchEncKey(ctx context.Context, p *hostdb.Peer) (encKeyLookup
 	}
 	ad, refused := checkAd(got, p, ps.now())
 	if refused == p.AdRefused && (refused != "" || ad.EncPub == p.AdKey && ad.IAT.UnixMilli() <= p.AdIAT) {
-		return encKeyLookup{ad.EncPub, refused}, nil // nothing new
+		return encKeyLookup{ad.EncPub, refused}, nil // nothing new to store
 	}
 	return encKeyLookup{ad.EncPub, refused}, ps.db.Write(ctx, func(t *tx) error {
 		if refused != "" {
@@ -103,8 +102,8 @@ func (ps *pusher) fetchEncKey(ctx context.Context, p *hostdb.Peer) (encKeyLookup
 	})
 }
 
-// isPeerSpecific reports an answer that says something about this one peer, and not
-// about the relay or this host.
+// isPeerSpecific reports whether a failed key lookup concerns only that peer, rather than
+// the relay or this host.
 func isPeerSpecific(err error) bool {
 	switch statusOf(err) {
 	case 0:
@@ -115,8 +114,8 @@ func isPeerSpecific(err error) bool {
 	return true
 }
 
-// checkAd checks a relay's answer about a peer's sealing key and says why it
-// is refused, "" for not.
+// checkAd verifies a peer's encryption key advertisement from the relay. refused is the
+// reason for rejecting it, or "" if it is valid.
 func checkAd(got relayclient.EncKey, p *hostdb.Peer, now time.Time) (ad wire.EncAd, refused string) {
 	ad, err := wire.ParseEncAd(got.Ad, got.AdSig, p.Name, p.Key, now)
 	var bad *wire.AdError

@@ -11,54 +11,58 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// session is a relay in use: its pinned key is verified, this host is enrolled.
+// session is the state of one contact with a relay, after its key has been checked against
+// the pin and this host is enrolled.
 type session struct {
 	*env
 	transport *relayTransport
 
 	url      string
 	client   *relayclient.Client
-	relayKey wire.PublicKey // the relay's
-	hostKey  wire.PublicKey // this host's, when it was opened
+	relayKey wire.PublicKey
+	hostKey  wire.PublicKey // this host's key when the session was opened
 	epoch    string
 	limits   relayclient.Limits
 	features relayclient.Features
 	v1       bool
 	opened   time.Time
-	enrolled bool      // in this pass
-	renewAt  time.Time // when to look for the next token, zero without one
+	enrolled bool      // the host enrolled during this pass
+	renewAt  time.Time // when to renew the token; zero without a token
 }
 
-// How long a relay may take to say who it is, at first and after it has been silent.
+// Timeouts for the relay's info request, normally and after the relay was unreachable.
 const (
 	infoTimeout            = 15 * time.Second
 	infoTimeoutAfterOutage = 4 * time.Second
 )
 
-// openSession asks the relay who it is and whom it knows, and puts right what
-// is not: epoch, rotations, enrolment, sealing key, sender list. A *relayError
-// says why there is no session.
+// openSession fetches the relay's info and verifies its key. It then updates the epoch,
+// rotations, enrolment, encryption key and sender list as needed. It returns a *relayError
+// if the relay cannot be used.
 func (rt *relayTransport) openSession(ctx context.Context, url string) (*session, error) {
 	c, err := rt.clientFor(url)
-	if err != nil { // somebody wrote it into config.json
+	if err != nil { // config.json was edited to hold an invalid URL
 		return nil, &relayError{state: hostdb.RelayUnavailable, detail: err.Error()}
 	}
 	r, err := hostdb.Load(ctx, rt.db, hostdb.LoadRelay, url)
 	if err != nil {
 		return nil, err
 	}
-	// A new process asks for approval at once, so that daemon --once works right after it.
+	// A new process skips the wait for approval, so that daemon --once works right after the
+	// operator approves the host.
 	if first := !rt.triedRelay.Swap(true); first && r.State == hostdb.RelayPending {
 		r.HoldUntil = 0
 	}
-	// More than the whole wait is left when a wrong clock was set right since.
+	// Ignore a backoff that has more than its full duration left, because the clock has been
+	// corrected since it began.
 	if left := r.HoldUntil - rt.now().UnixMilli(); left > 0 && left <= refusalBackoff(max(r.Holds, 1)).Milliseconds() {
 		return nil, &relayError{state: r.State, detail: r.Detail, cause: r.Cause, backingOff: true}
 	}
 	s := &session{env: rt.env, transport: rt, url: url, client: c, hostKey: rt.self.PublicKey(), opened: rt.now()}
 	caller := rt.relayCaller()
-	// The LAN has its turn after the relay: one that hangs may not cost each tick
-	// as long as the first.
+	// The LAN pass runs after the relay pass, so use a shorter timeout once the relay is
+	// known to be down. Otherwise a hanging relay would delay every tick as much as the
+	// first.
 	timeout := infoTimeout
 	if r.State == hostdb.RelayDown {
 		timeout = infoTimeoutAfterOutage
@@ -106,9 +110,9 @@ func (rt *relayTransport) openSession(ctx context.Context, url string) (*session
 	})
 }
 
-// checkRelayKey compares the key that a relay shows with the one it must have.
-// One that is not known yet is pinned. What the owner said meanwhile counts: r
-// is only good enough to see that nothing has to be done.
+// checkRelayKey compares the key that a relay presents with the pinned or expected one, and
+// pins it on first use. r may be stale, so it serves only to skip the write. The
+// transaction reloads it, in case the operator has set another key meanwhile.
 func (rt *relayTransport) checkRelayKey(ctx context.Context, r *hostdb.Relay, served wire.PublicKey) error {
 	if r.Expected == "" && r.Served == "" && served == r.Key {
 		return nil
@@ -142,10 +146,10 @@ func (rt *relayTransport) checkRelayKey(ctx context.Context, r *hostdb.Relay, se
 	return err
 }
 
-// ensureRotated brings the relay up to this host's current key, and returns how
-// it then knows the host. A relay that knew the host and no longer does has been
-// restored: it gets all rotations again before the host enrols, or the mail and
-// the name would stay with an old key. state is that of the last pass.
+// ensureRotated sends the relay any pending key rotations and returns its updated record of
+// this host, or nil if it has none. A relay that has forgotten the host has been restored.
+// It must get all rotations again before the host enrols, or the mail and the name would
+// stay with an old key. state is the relay's state after the last pass.
 func (s *session) ensureRotated(ctx context.Context, state string, you *relayclient.You) (*relayclient.You, error) {
 	rotated, err := s.sendRotations(ctx)
 	if err != nil {
@@ -166,7 +170,8 @@ func (s *session) ensureRotated(ctx context.Context, state string, you *relaycli
 		if err != nil {
 			return false, err
 		}
-		// An expired token explains it too, unless enrolling with a new one has failed.
+		// An expired token also explains why the relay does not know the host, unless
+		// enrolling with a new token has failed.
 		token, err := hostdb.LoadSession(t, s.url)
 		return l.Enrolled && (!token.Expired(t.Now, state) || state == hostdb.RelayEnrolFailed), err
 	})
@@ -176,10 +181,10 @@ func (s *session) ensureRotated(ctx context.Context, state string, you *relaycli
 	if err := s.recoverFromRestore(ctx, s.epoch, "the relay lost this host's enrolment"); err != nil {
 		return nil, err
 	}
-	return s.ensureRotated(ctx, state, nil) // once: recoverFromRestore has cleared Link.Enrolled
+	return s.ensureRotated(ctx, state, nil) // recurses once, because recoverFromRestore cleared Link.Enrolled
 }
 
-// enrolmentID names what an enrolment holds for.
+// enrolmentID returns the relay key, epoch and host key for which an enrolment is valid.
 func (s *session) enrolmentID() string {
 	return s.relayKey.String() + " " + s.epoch + " " + s.self.PublicKey().String()
 }
@@ -218,7 +223,7 @@ func (s *session) ensureEnrolled(ctx context.Context, you *relayclient.You) erro
 				return err
 			}
 		}
-		// A relay that did not know this host has lost its key and its list, too.
+		// A relay that did not know this host also lacks its encryption key and sender list.
 		if err := t.Exec("UPDATE relays SET enrolled = ?, ad_for = '', senders_for = '' WHERE url = ?", want, s.url); err != nil || over {
 			return err
 		}

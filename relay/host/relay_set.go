@@ -13,10 +13,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// ErrBadRelayKey is returned for a fingerprint or key that is none.
+// ErrBadRelayKey is returned for a malformed relay key or fingerprint.
 var ErrBadRelayKey = errors.New("not a relay key: use its fingerprint (16 hex digits) or the full key (44 characters)")
 
-// KeyMismatchError is a relay that shows another key than it should.
+// KeyMismatchError reports that a relay presented a different key from the expected one.
 type KeyMismatchError struct {
 	URL          string
 	Served, Want string // fingerprints
@@ -27,21 +27,21 @@ func (e *KeyMismatchError) Error() string {
 		e.URL, e.Served, e.Want, e.URL, e.Served)
 }
 
-// RelaySet is what SetRelay did.
+// RelaySet is the result of SetRelay.
 type RelaySet struct {
 	URL         string `json:"url"`
-	Fingerprint string `json:"fingerprint"` // pinned, or expected when it could not be reached
+	Fingerprint string `json:"fingerprint"` // the pinned key, or the expected one if the relay is unreachable
 	Pinned      bool   `json:"pinned"`
-	Source      string `json:"source,omitempty"` // owner or first-use
+	Source      string `json:"source,omitempty"` // how the key was pinned: "owner" or "first-use"
 	Reachable   bool   `json:"reachable"`
 	Enrolled    bool   `json:"enrolled,omitempty"` // the result of UseInvite, if the caller used one
 	Fix         string `json:"fix,omitempty"`      // the next step, if TLS or a proxy is why it is unreachable
 }
 
-// SetRelay makes url the relay of this host and pins its key. With key, a
-// fingerprint or the key itself, only that one is pinned; when the relay can't
-// be reached the expectation is kept for the first session. It returns
-// ErrBadRelayKey, or a *KeyMismatchError with nothing changed.
+// SetRelay makes url this host's relay and pins the relay's key. If key, a fingerprint or a
+// full key, is not empty, only that key may be pinned; if the relay is unreachable, the
+// first session checks it. SetRelay returns ErrBadRelayKey if key is malformed. If the
+// relay presents another key, it changes nothing and returns a *KeyMismatchError.
 func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) {
 	url, err := relayclient.ParseURL(url)
 	if err != nil {
@@ -106,7 +106,6 @@ func (h *Host) SetRelay(ctx context.Context, url, key string) (RelaySet, error) 
 	return out, h.self.SetRelay(url)
 }
 
-// relayFingerprint reads what --key may be.
 func relayFingerprint(key string) (string, error) {
 	if fp, err := wire.ParseFingerprint(key); err == nil {
 		return fp, nil
@@ -118,13 +117,12 @@ func relayFingerprint(key string) (string, error) {
 	return k.Fingerprint(), nil
 }
 
-// UnsetRelay stops using a relay. What is known of it, its key first of all, is kept.
+// UnsetRelay stops using the relay. Its stored state, including the pinned key, is kept.
 func (h *Host) UnsetRelay() error { return h.self.SetRelay("") }
 
-// ParseRelayURL checks a relay's URL and returns it in its one spelling. Its
-// error repeats nothing of s.
+// ParseRelayURL validates a relay's URL and returns its canonical form. Errors do not quote s.
 func ParseRelayURL(s string) (string, error) { return relayclient.ParseURL(s) }
 
-// RelayURL is the relay in use, that of Options or else of the configuration;
-// "" for none.
+// RelayURL returns the URL of the relay in use, or "" if there is none. Options.RelayURL
+// overrides the configuration.
 func (h *Host) RelayURL() string { return h.relayURL() }

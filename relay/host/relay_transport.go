@@ -48,7 +48,6 @@ func (rt *relayTransport) close() {
 	}
 }
 
-// clientFor is the client for a relay, kept from call to call.
 func (rt *relayTransport) clientFor(url string) (*relayclient.Client, error) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
@@ -66,21 +65,19 @@ func (rt *relayTransport) clientFor(url string) (*relayclient.Client, error) {
 	return c, nil
 }
 
-// setSession keeps a session for the long poll.
 func (rt *relayTransport) setSession(s *session) {
 	rt.mu.Lock()
 	rt.session = s
 	rt.mu.Unlock()
 }
 
-// currentSession is the session that was opened last, nil for none.
 func (rt *relayTransport) currentSession() *session {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	return rt.session
 }
 
-// markSessionStale makes the next tick look at the relay anew.
+// markSessionStale makes the next tick open a new session.
 func (rt *relayTransport) markSessionStale() {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
@@ -91,7 +88,7 @@ func (rt *relayTransport) markSessionStale() {
 	}
 }
 
-// dropSession forgets a session that went wrong, if it is still the one in use.
+// dropSession discards a failed session, unless one with another URL or epoch has replaced it.
 func (rt *relayTransport) dropSession(s *session) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
@@ -100,7 +97,8 @@ func (rt *relayTransport) dropSession(s *session) {
 	}
 }
 
-// isFresh reports whether a session needs no new look at the relay yet.
+// isFresh reports whether s is recent and still valid, so that an idle tick need not
+// contact the relay.
 func (rt *relayTransport) isFresh(s *session) bool {
 	return s != nil && !s.v1 && s.url == rt.relayURL() && s.hostKey == rt.self.PublicKey() && rt.now().Sub(s.opened) < hostdb.SessionCheckInterval && !rt.now().Before(s.opened) &&
 		(s.renewAt.IsZero() || rt.now().Before(s.renewAt))
@@ -109,7 +107,7 @@ func (rt *relayTransport) isFresh(s *session) bool {
 // usesLongPoll reports whether the long poll receives this session's mail. s may be nil.
 func (s *session) usesLongPoll() bool { return s != nil && !s.v1 && s.limits.MaxWaitS > 0 }
 
-// pollLoop waits at the relay, so that mail arrives when it is there.
+// pollLoop long-polls the relay, so that mail is received as soon as it is queued.
 func (rt *relayTransport) pollLoop(ctx context.Context) error {
 	for ctx.Err() == nil {
 		s := rt.currentSession()
@@ -121,7 +119,7 @@ func (rt *relayTransport) pollLoop(ctx context.Context) error {
 		started := rt.now()
 		_, err := s.receiveMail(ctx, min(time.Duration(s.limits.MaxWaitS)*time.Second, maxPollGap), &report)
 		if report.Received+report.Duplicates+report.Receipts > 0 {
-			rt.requestTick() // receipts are owed
+			rt.requestTick() // send the new receipts
 		}
 		var failure *relayError
 		switch {
@@ -140,14 +138,14 @@ func (rt *relayTransport) pollLoop(ctx context.Context) error {
 			rt.log.Error("receiving mail failed; will retry", "err", err)
 			_ = backoff.Sleep(ctx, pollPause)
 		case rt.now().Sub(started) < changeCheckInterval && report.Received == 0:
-			_ = backoff.Sleep(ctx, changeCheckInterval) // a relay that answers an empty queue at once
+			_ = backoff.Sleep(ctx, changeCheckInterval) // avoid a busy loop if the relay does not hold the poll
 		}
 	}
 	return nil
 }
 
-// recordState records how the last pass went. A state that stays is written only
-// now and then: a pass every two seconds should not cost a write each.
+// recordState stores the outcome of the last pass. It rewrites an unchanged state only
+// occasionally, to avoid a write every two seconds.
 func (rt *relayTransport) recordState(ctx context.Context, url, state string, failure *relayError) error {
 	if failure == nil {
 		failure = &relayError{}
@@ -171,7 +169,7 @@ func (rt *relayTransport) recordState(ctx context.Context, url, state string, fa
 			stateAt = t.Now
 		}
 		if ok {
-			okAt, holds = t.Now, 0 // nothing else ends a row of refusals
+			okAt, holds = t.Now, 0 // only success resets the count of refusals
 		}
 		if failure.wait > 0 {
 			until = t.Now + failure.wait.Milliseconds()
@@ -190,8 +188,8 @@ func (rt *relayTransport) recordState(ctx context.Context, url, state string, fa
 	})
 }
 
-// refusalBackoff is the wait after a relay has refused this host so many times: 60 s,
-// doubling to an hour.
+// refusalBackoff returns the delay after the given number of consecutive refusals by a
+// relay. It starts at a minute and doubles up to an hour.
 func refusalBackoff(times int64) time.Duration {
 	return backoff.Double(time.Minute, time.Hour, times-1)
 }

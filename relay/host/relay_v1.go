@@ -11,10 +11,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Relays of before v2 sign nothing and find hosts by name. They are used only
-// when info answers exactly 404 and no relay key was ever pinned.
+// A v1 relay signs nothing and identifies hosts by name. The host uses protocol v1 only if
+// the info request returns exactly 404 and no relay key was ever pinned.
 
-// openV1 enrols this host and publishes its sealing key, once for each key.
+// openV1 enrols this host and publishes its encryption key, once for each host key.
 func (s *session) openV1(ctx context.Context, r *hostdb.Relay) error {
 	want := "v1 " + s.self.PublicKey().String()
 	if r.Enrolled == want {
@@ -33,8 +33,8 @@ func (s *session) openV1(ctx context.Context, r *hostdb.Relay) error {
 		return s.translateError(err)
 	}
 	return s.db.Write(ctx, func(t *tx) error {
-		// A relay that did not know this host may count from 1 again: what is above
-		// an old cursor would be acked unread.
+		// A relay that did not know this host may number items from 1 again. Reset the
+		// cursor, or new items would be acked unread.
 		if err := t.Exec("UPDATE relays SET enrolled = ?, v1_cursor = 0 WHERE url = ?", want, s.url); err != nil {
 			return err
 		}
@@ -42,7 +42,7 @@ func (s *session) openV1(ctx context.Context, r *hostdb.Relay) error {
 	})
 }
 
-// exchangeV1 gives a v1 relay its mail, one envelope a request, and takes one page.
+// exchangeV1 pushes mail to a v1 relay, one envelope per request, and pulls one page.
 func (s *session) exchangeV1(ctx context.Context, rows []outboxRow, report *RelayReport) error {
 	items, err := s.transport.selectItems(ctx, rows, nil)
 	if err != nil {
@@ -65,7 +65,8 @@ func (s *session) exchangeV1(ctx context.Context, rows []outboxRow, report *Rela
 	return cmp.Or(s.pullV1(ctx, report), pushErr)
 }
 
-// pushV1 ends a row on the relay's unsigned word: it is all that v1 has.
+// pushV1 pushes one message and removes it from the outbox if the relay reports success. It
+// has to trust that response, because v1 has no signed accepts.
 func (s *session) pushV1(ctx context.Context, p outgoingItem, report *RelayReport) error {
 	held := func(f hostdb.Fault, reason string) error {
 		report.Failed++
@@ -101,7 +102,7 @@ func (s *session) pushV1(ctx context.Context, p outgoingItem, report *RelayRepor
 		return err
 	}
 	env.To = recipientsAt(env.To, p.peer.Name)        // v1 routes by the recipients' hosts
-	if len(env.To) == 0 || !allHaveHost(recipients) { // the others would be left out without a word
+	if len(env.To) == 0 || !allHaveHost(recipients) { // the other recipients would be dropped silently
 		return held(hostdb.FaultPush, "a v1 relay accepts only name@host recipients")
 	}
 	sealedBytes, err := wire.Seal(env, enc, s.self.Keyring().Key, s.self.Name())
@@ -125,7 +126,6 @@ func (s *session) pushV1(ctx context.Context, p outgoingItem, report *RelayRepor
 	})
 }
 
-// recipientsAt keeps the recipients at one host.
 func recipientsAt(to []string, host string) (kept []string) {
 	for _, a := range to {
 		if _, at, ok := wire.SplitAddress(a); ok && wire.FoldName(at) == wire.FoldName(host) {
@@ -135,8 +135,8 @@ func recipientsAt(to []string, host string) (kept []string) {
 	return kept
 }
 
-// pullV1 takes one page. The position is stored with it, then acked; what is
-// refused goes to quarantine here, too.
+// pullV1 pulls one page, stores its items and the cursor in one transaction, and then acks
+// it. Rejected items are quarantined, as in v2.
 func (s *session) pullV1(ctx context.Context, report *RelayReport) error {
 	s.transport.receiveMu.Lock()
 	defer s.transport.receiveMu.Unlock()
@@ -151,7 +151,7 @@ func (s *session) pullV1(ctx context.Context, report *RelayReport) error {
 	if err != nil {
 		return s.translateError(err)
 	}
-	if cursor < r.V1Cursor { // an in-memory relay that was started again
+	if cursor < r.V1Cursor { // an in-memory relay has restarted
 		cursor = 0
 	}
 	if len(items) == 0 && cursor == r.V1Cursor {

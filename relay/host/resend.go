@@ -10,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 )
 
-// handleRelayChange notices that the relay was changed or unset, and queues again what
+// handleRelayChange detects that the relay was changed or unset, and requeues the mail that
 // the previous one accepted.
 func (rt *relayTransport) handleRelayChange(ctx context.Context) error {
 	url := rt.relayURL()
@@ -36,9 +36,9 @@ func (rt *relayTransport) handleRelayChange(ctx context.Context) error {
 	})
 }
 
-// detectRestore compares a relay's info with what this host has stored, to find out
-// whether either was restored. A long poll may move the position meanwhile, so
-// before is the row as it was before the request.
+// detectRestore compares a relay's info with this host's stored state, to find out whether
+// either side was restored. before is the stored state from before the info request, which
+// is needed because a long poll may advance the position meanwhile.
 func (s *session) detectRestore(ctx context.Context, before *hostdb.Relay, info relayclient.Info) error {
 	r, err := hostdb.Load(ctx, s.db, hostdb.LoadRelay, s.url)
 	if err != nil {
@@ -72,8 +72,9 @@ func (s *session) detectRestore(ctx context.Context, before *hostdb.Relay, info 
 	return nil
 }
 
-// recoverFromRestore starts over with a relay whose store was replaced: it has a new
-// epoch, or rewind says what gave it away.
+// recoverFromRestore resets the cursor and requeues unconfirmed mail after the relay's
+// store was replaced. rewind is empty if the epoch changed, and otherwise describes the
+// evidence that the relay lost data.
 func (s *session) recoverFromRestore(ctx context.Context, epoch, rewind string) error {
 	return s.db.Write(ctx, func(t *tx) error {
 		r, err := hostdb.LoadRelay(t, s.url)

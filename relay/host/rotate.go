@@ -20,24 +20,24 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Rotated is what RotateKey did.
+// Rotated is the result of RotateKey.
 type Rotated struct {
 	Fingerprint string `json:"fingerprint"`
-	Resumed     bool   `json:"resumed"` // a rotation that was begun before is complete now
-	Peers       int    `json:"peers"`   // that have yet to learn the new key
+	Resumed     bool   `json:"resumed"` // the call completed an interrupted rotation
+	Peers       int    `json:"peers"`   // peers that have yet to learn the new key
 
-	// Warning is set when the relay may not pass the new key on at once.
+	// Warning is set if the relay may be unable to pass the new key on to peers at once.
 	Warning string `json:"warning,omitempty"`
 }
 
-// RotateKey gives this host new keys. The old ones keep opening mail that was
-// sealed for them; peers and the relay are told by the record that both keys
-// signed. A call that a crash cut short is completed by the next one.
+// RotateKey replaces this host's keys. The old encryption keys are kept to decrypt mail
+// that was sealed for them. Peers and the relay learn the new key from a record signed by
+// both the old and the new key. If a crash interrupts the call, the next call completes it.
 func (h *Host) RotateKey(ctx context.Context) (Rotated, error) {
 	h.tickMu.Lock()
 	defer h.tickMu.Unlock()
-	// One at a time, in whichever process: two would rotate away from the same
-	// key, and the peers would follow the one that was lost.
+	// Lock out other processes. Two concurrent rotations would start from the same key, and
+	// peers could follow the one whose new key was overwritten.
 	lock := flock.New(filepath.Join(h.opts.Home, hostdir.KeysLockFile), flock.SetPermissions(0o600))
 	if _, err := lock.TryLockContext(ctx, 50*time.Millisecond); err != nil {
 		return Rotated{}, err
@@ -79,8 +79,8 @@ func rotationWarning(t *tx, url string) (string, error) {
 	return fmt.Sprintf("this is rotation %d in 24 hours, and the relay allows %d: past the limit, mail over the relay waits until it accepts the new key", n, l.RotationsPerDay), nil
 }
 
-// queueRotations queues the rotations that keys.json has and the database has
-// not: a crash between the two is made good by the next start.
+// queueRotations queues the rotations that are in keys.json but not in the database. After
+// a crash between the two writes, the next start catches up.
 func (h *Host) queueRotations(ctx context.Context) error {
 	for _, record := range h.self.Keyring().Rotations {
 		r, err := wire.ParseRotation(record)
@@ -94,13 +94,13 @@ func (h *Host) queueRotations(ctx context.Context) error {
 		if known {
 			continue
 		}
-		// rotate-key may have been killed before it synced. Do not announce a key that a
-		// power cut could still take back.
+		// rotate-key may have been killed before it synced the folder. Do not announce a key
+		// that a power cut could still lose.
 		if err := homefile.SyncDir(h.opts.Home); err != nil {
 			return err
 		}
 		err = h.db.Write(ctx, func(t *tx) error {
-			// They follow one another, also when the clock went back between them.
+			// Keep the rotations in order even if the clock went back between them.
 			n, err := t.ExecCount(`INSERT INTO rotations (new_key, at, record) VALUES (?, max(?, (SELECT coalesce(max(at), 0) + 1 FROM rotations)), ?)
 				ON CONFLICT DO NOTHING`, r.NewPub[:], r.IAT.UnixMilli(), record)
 			if err != nil || n == 0 {
@@ -118,8 +118,8 @@ func (h *Host) queueRotations(ctx context.Context) error {
 	return nil
 }
 
-// sendRotations gives the relay the rotations that it has not taken. A relay
-// that never knew the old key has nothing to move.
+// sendRotations sends the relay the rotations that it has not accepted yet. A 404 counts as
+// done, because a relay that never knew the old key has nothing to move.
 func (s *session) sendRotations(ctx context.Context) (rotated bool, err error) {
 	type pending struct{ key, record []byte }
 	all, err := hostdb.ReadValue(ctx, s.db, func(t *tx) ([]pending, error) {
@@ -154,8 +154,9 @@ func (s *session) sendRotations(ctx context.Context) (rotated bool, err error) {
 			if err := t.Exec("UPDATE rotations SET relay = ?, refused = '' WHERE new_key = ?", s.url, p.key); err != nil {
 				return err
 			}
-			// The items have new sequence numbers under the new key; also when a
-			// first answer was lost and the relay says 404 to the second call.
+			// Reset the cursor, because items get new sequence numbers under the new key. Do
+			// so after a 404 too, since an earlier request may have succeeded and its response
+			// been lost.
 			if err := t.Exec("UPDATE relays SET position = 0, acked = 0 WHERE url = ?", s.url); err != nil || gone {
 				return err
 			}
@@ -165,8 +166,8 @@ func (s *session) sendRotations(ctx context.Context) (rotated bool, err error) {
 	return rotated, err
 }
 
-// publishRotations lets peers fetch this host's chain from a relay that never
-// knew its earlier keys.
+// publishRotations uploads this host's rotation chain, so that peers can fetch it even from
+// a relay that never knew the earlier keys.
 func (s *session) publishRotations(ctx context.Context) error {
 	records := s.self.Keyring().Rotations
 	for s.features.Rotations && len(records) > 0 {
@@ -183,7 +184,6 @@ func (s *session) publishRotations(ctx context.Context) error {
 	return nil
 }
 
-// announceRotations tells peers over the LAN.
 func (lt *lanTransport) announceRotations(ctx context.Context) error {
 	if lt.off.Load() {
 		return nil

@@ -17,9 +17,9 @@ const (
 	maxLookUps             = 20 // requests for one group of peers in one pass
 )
 
-// lookUpRotations asks the relay whether any peer has rotated away from its
-// pinned key: once a minute, after requestRotationLookup, or with force. The relay only
-// carries the records; rotatePeer verifies each against the pinned key.
+// lookUpRotations asks the relay whether any peer has rotated its key. It asks once a
+// minute, after requestRotationLookup, or if force is set. The relay is not trusted:
+// rotatePeer verifies each record against the pinned key.
 func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 	s.transport.mu.Lock()
 	due := s.features.Rotations && (force || s.now().Sub(s.transport.lookedUp).Abs() >= rotationLookupInterval)
@@ -38,7 +38,7 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 			return err
 		}
 		records, more, err := s.client.Rotations(ctx, s.relayCaller(), keys)
-		if err != nil { // mail for other peers does not depend on it
+		if err != nil { // not fatal, because mail for other peers can still be sent
 			s.log.Warn("cannot look up key rotations: mail with a peer that changed its key may be delayed", "relay", s.url, "err", err)
 			return ctx.Err()
 		}
@@ -54,7 +54,8 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 	}
 }
 
-// requestRotationLookup makes the next tick ask for rotations: a peer seems to have a new key.
+// requestRotationLookup makes the next tick look up rotations. It is called when a peer
+// seems to have a new key.
 func (rt *relayTransport) requestRotationLookup() {
 	rt.mu.Lock()
 	rt.lookedUp = time.Time{}
@@ -62,11 +63,11 @@ func (rt *relayTransport) requestRotationLookup() {
 	rt.markSessionStale()
 }
 
-// Rotate takes peers' signed rotations. It is part of lan.Node.
+// Rotate implements lan.Node. It applies signed key rotations from peers.
 func (h *Host) Rotate(ctx context.Context, records [][]byte) (results []string, err error) {
 	results, err = h.applyRotations(ctx, records)
 	if err == nil {
-		_, err = h.retryQuarantine(ctx) // mail that arrived ahead of the record
+		_, err = h.retryQuarantine(ctx) // mail may have arrived before the rotation record
 	}
 	h.requestTick()
 	return results, err
@@ -76,8 +77,8 @@ func (h *Host) applyRotations(ctx context.Context, records [][]byte) ([]string, 
 	return applyAll(ctx, h.db, records, h.rotatePeer)
 }
 
-// rotatePeer pins a peer's new keys on its old key's word. The old key keeps
-// verifying what it signed.
+// rotatePeer pins a peer's new keys if its pinned key signed the rotation record. The old
+// key is kept to verify mail that it signed.
 func (h *Host) rotatePeer(t *tx, record []byte) (string, error) {
 	r, err := wire.ParseRotation(record)
 	if errors.Is(err, wire.ErrBadSignature) {

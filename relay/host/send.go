@@ -15,35 +15,36 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Draft is mail to be sent. From is a mailbox of this host, "" for owner. To
-// holds name@host, a bare name (the mailbox of that name here, else whichever
-// peers have one), role:NAME or * for everyone.
+// Draft is a message to send. From is a local mailbox, or "" for "owner". Each entry of To
+// is name@host, a bare name, role:NAME, or * for everyone. A bare name means the local
+// mailbox of that name if there is one, and otherwise that mailbox on every peer that has
+// it.
 type Draft struct {
 	From       string
 	To         []string
 	Subject    string
 	Body       string
-	Kind       string // "" for message
-	Thread     string // "" for a new one, or that of ReplyTo
+	Kind       string // "" means "message"
+	Thread     string // "" means the thread of ReplyTo, or else a new thread
 	ReplyTo    string
 	NeedsReply bool
 	Refs       []string
 	Tags       []string
 }
 
-// Sent says where mail is going.
+// Sent is the result of Send.
 type Sent struct {
 	ID    string   `json:"id"`
-	Local []string `json:"local"` // mailboxes of this host, already delivered
-	Hosts []string `json:"hosts"` // paired hosts it waits for
+	Local []string `json:"local"` // local mailboxes, to which it is already delivered
+	Hosts []string `json:"hosts"` // peers for which it is queued
 
-	// Warnings name what is known to delay the message. It is queued all the same.
+	// Warnings lists known problems that will delay the message. It is queued regardless.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// Send stores mail and queues it for every host it is for. When it returns nil
-// the mail is durable. It returns an error that matches ErrBadMail for mail
-// that can't be sent as it is, ErrNoPeer for a host that is not paired.
+// Send stores a message and queues it for each destination host. If it returns nil, the
+// message is durable. The error matches ErrBadMail for an invalid draft, and ErrNoPeer for
+// a host that is not paired.
 func (h *Host) Send(ctx context.Context, d Draft) (s Sent, err error) {
 	d.From = cmp.Or(d.From, "owner")
 	if !wire.ValidAgentName(d.From) {
@@ -73,7 +74,7 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 			return Sent{}, err
 		}
 	}
-	// Signing checks the whole shape; the copy that is kept has its body open.
+	// Signing also validates the envelope. The stored copy has a plaintext body.
 	opened, err := wire.SignEnvelope(e, h.self.Keyring().Key, h.Name())
 	var shape *wire.ShapeError
 	if errors.As(err, &shape) {
@@ -110,7 +111,8 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 		}
 	}
 	l, err := hostdb.LoadLink(t, h.relayURL())
-	// Sealing stores the body twice in base64: skip it for mail far below the limit.
+	// Seal a trial copy to check the relay's size limit. Sealing stores the body in base64
+	// twice, so skip the check for mail under about a third of the limit.
 	if err != nil || len(plan.hosts) == 0 || l.MaxItemBytes == 0 || int64(3*len(opened)+512) <= l.MaxItemBytes {
 		return s, err
 	}
@@ -146,7 +148,7 @@ func (h *Host) composeEnvelope(t *tx, d Draft, plan routePlan) wire.Envelope {
 	return e
 }
 
-// threadOf is the thread of the message that is answered, else a new one.
+// threadOf returns the thread of the message replyTo, or id to start a new thread.
 func threadOf(t *tx, replyTo, id string) (string, error) {
 	var env []byte
 	found, err := t.Get("SELECT envelope FROM messages WHERE id = ?", []any{replyTo}, &env)
@@ -160,8 +162,8 @@ func threadOf(t *tx, replyTo, id string) (string, error) {
 	return e.Thread, nil
 }
 
-// routePlan is where a message goes: the mailboxes here, and the hosts with the
-// recipients that led to each. Several recipients on one host are one target.
+// routePlan lists a message's destinations: local mailboxes, and peers with the addresses
+// that resolved to each. A peer gets one copy, however many recipients it has.
 type routePlan struct {
 	local       []string
 	localNames  []string // bare names that were meant for this host
@@ -171,8 +173,8 @@ type routePlan struct {
 	recipients  map[string][]string
 }
 
-// resolveRecipients resolves every recipient to mailboxes here and to concrete hosts: a
-// relay is never asked to.
+// resolveRecipients resolves every recipient to local mailboxes and specific peers. Relays
+// never resolve names.
 func (h *Host) resolveRecipients(t *tx, d Draft) (routePlan, error) {
 	p := routePlan{local: []string{}, recipients: map[string][]string{}}
 	var peers []*hostdb.Peer
@@ -230,7 +232,6 @@ func (h *Host) resolveRecipients(t *tx, d Draft) (routePlan, error) {
 	return p, nil
 }
 
-// resolveAddress resolves name@host.
 func (h *Host) resolveAddress(t *tx, p *routePlan, to, name, host string) error {
 	if !wire.ValidAgentName(name) || !wire.ValidHostName(host) {
 		return fmt.Errorf("%w: %q is not an address: use name@host", ErrBadMail, display.Line(to))

@@ -12,27 +12,27 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// SentMessage is mail of this host with what is known of its way.
+// SentMessage is a message that this host sent, with its delivery progress.
 type SentMessage struct {
 	Message
 	Routes        []Route        `json:"routes"`
 	Confirmations []Confirmation `json:"confirmations"`
 }
 
-// Route is where mail stands on its way to one host. State is queued,
-// handed-over (the host has it, over the LAN), relay-accepted, confirmed (a
-// receipt came), undelivered or unconfirmed.
+// Route is the delivery state of a message to one host. State is queued, handed-over (the
+// host accepted it over the LAN), relay-accepted, confirmed (a receipt arrived),
+// undelivered or unconfirmed.
 type Route struct {
 	Host     string    `json:"host"`
 	To       []string  `json:"to"`
 	State    string    `json:"state"`
 	At       time.Time `json:"at"`
-	Relay    string    `json:"relay_state,omitempty"` // of the relay's copy
+	Relay    string    `json:"relay_state,omitempty"` // state of the relay's copy
 	Attempts int       `json:"attempts,omitempty"`
 	Error    string    `json:"error,omitempty"` // why it is waiting, or why it failed
 }
 
-// Confirmation is what a recipient's host said became of it.
+// Confirmation is the latest delivery state that a recipient's host reported in a receipt.
 type Confirmation struct {
 	Recipient string    `json:"recipient"`
 	State     string    `json:"state"`
@@ -41,7 +41,7 @@ type Confirmation struct {
 	Did       string    `json:"did,omitempty"`
 }
 
-// SentMail returns a message that was sent from here.
+// SentMail returns a message that this host sent.
 func (h *Host) SentMail(ctx context.Context, id string) (m SentMessage, err error) {
 	err = h.db.Read(ctx, func(t *tx) error {
 		var env []byte
@@ -103,7 +103,6 @@ func routesOf(t *tx, id string) (routes []Route, err error) {
 	return routes, err
 }
 
-// loadProgress fills in the routes and confirmations of the message with this ID.
 func (m *SentMessage) loadProgress(t *tx, id string) (err error) {
 	if m.Routes, err = routesOf(t, id); err != nil {
 		return err
@@ -115,14 +114,14 @@ func (m *SentMessage) loadProgress(t *tx, id string) (err error) {
 	return err
 }
 
-// anyHasHost reports whether one of the recipients names a mailbox of the host: only
-// then must there be a confirmation.
+// anyHasHost reports whether any address in the JSON array recipients has the form
+// name@host. Only such an address is sure to get a receipt.
 func anyHasHost(recipients []byte) bool {
 	var to []string
 	return json.Unmarshal(recipients, &to) != nil || slices.ContainsFunc(to, hasHost)
 }
 
-// allHaveHost reports whether every one of them does.
+// allHaveHost reports whether every address in the JSON array recipients has the form name@host.
 func allHaveHost(recipients []byte) bool {
 	var to []string
 	return json.Unmarshal(recipients, &to) == nil && !slices.ContainsFunc(to, func(a string) bool { return !hasHost(a) })

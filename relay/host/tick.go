@@ -8,24 +8,25 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 )
 
-// Report is what one tick did.
+// Report is the result of one tick.
 type Report struct {
 	Relay       RelayReport   `json:"relay"`
 	LAN         LANReport     `json:"lan"`
 	Receipts    ReceiptReport `json:"lan_receipts"`
-	Unconfirmed int           `json:"unconfirmed"` // mail whose deadline is over
-	GivenUp     int           `json:"given_up"`    // mail that was tried for 72 hours
-	Retried     int           `json:"retried"`     // mail accepted out of quarantine
-	More        bool          `json:"more"`        // there is more to do at once
+	Unconfirmed int           `json:"unconfirmed"` // messages that were not confirmed by their deadline
+	GivenUp     int           `json:"given_up"`    // messages abandoned after 72 hours of attempts
+	Retried     int           `json:"retried"`     // items accepted from quarantine
+	More        bool          `json:"more"`        // more work is due immediately
 }
 
-// Tick does once what a daemon does every two seconds: the relay, then the LAN,
-// over the rows due at its start, then what has a deadline. Trouble with peers
-// or the relay is part of the report; an error is this host's own.
+// Tick runs one round of the work that a daemon does every two seconds. It sends the mail
+// and receipts that are due at its start, using the relay and then the LAN, and then
+// enforces deadlines. Failures of peers or the relay go into the report. An error means a
+// local failure.
 func (h *Host) Tick(ctx context.Context) (Report, error) { return h.runTick(ctx, false) }
 
-// runTick with polled leaves the relay's queue to the long poll, and the relay
-// alone for a while when there is nothing for it.
+// runTick implements Tick. If polled is set, the long poll does the receiving, so the tick
+// does not pull, and skips the relay if the session is fresh and there is nothing to send.
 func (h *Host) runTick(ctx context.Context, polled bool) (report Report, err error) {
 	h.tickMu.Lock()
 	defer h.tickMu.Unlock()
@@ -49,7 +50,7 @@ func (h *Host) runTick(ctx context.Context, polled bool) (report Report, err err
 	if err != nil {
 		return report, err
 	}
-	// What goes wrong in one of these is not a reason to leave out the others.
+	// Run every step, even if an earlier one fails.
 	var errs []error
 	try := func(err error) { errs = append(errs, err) }
 	if quiet := polled && len(rows) == 0 && len(receipts) == 0 && h.relay.isFresh(h.relay.currentSession()); !quiet {
@@ -73,7 +74,6 @@ func (h *Host) runTick(ctx context.Context, polled bool) (report Report, err err
 	return report, errors.Join(errs...)
 }
 
-// anyDue reports whether a message or a receipt is due.
 func (h *Host) anyDue(ctx context.Context) (due bool, err error) {
 	err = h.db.Read(ctx, func(t *tx) error {
 		for _, q := range hostdb.Queues {

@@ -12,17 +12,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Mail for a bare name or a role goes to every peer, and most have no such
-// mailbox. To notice a name that nobody has, the sender sets meta.report_unknown.
-// A receiver then responds with a receipt from unknownMailbox whose note lists the
-// positions in "to" that matched nothing. Older senders never ask, and older
-// receivers stay silent, which counts as a report after hostdb.NameWait.
+// Mail for a bare name or a role goes to every peer, and most have no such mailbox. To
+// detect a name that no peer has, the sender sets meta.report_unknown. A receiver then
+// responds with a receipt from unknownMailbox whose note lists the positions in "to" that
+// matched nothing. Older senders never ask. Older receivers stay silent, which counts as a
+// report after hostdb.NameWait.
 const (
 	unknownMailbox = "unknown-recipients"
 	unknownNote    = "unknown:"
 )
 
-// reportUnknown queues the report for a message that was delivered to boxes.
+// reportUnknown queues a report of the recipients that matched none of boxes, if the sender
+// asked for one.
 func (h *Host) reportUnknown(t *tx, id string, e wire.Envelope, origin string, boxes []string, overRelay bool) error {
 	if !e.Meta.ReportUnknown {
 		return nil
@@ -50,7 +51,6 @@ func isUnknownReport(r wire.Receipt) bool {
 	return r.State == StateDelivered && strings.HasPrefix(r.Recipient, unknownMailbox+"@") && strings.HasPrefix(r.Note, unknownNote)
 }
 
-// applyUnknownReport applies a peer's verified report.
 func (h *Host) applyUnknownReport(t *tx, r wire.Receipt, p *hostdb.Peer) (result string, err error) {
 	e, err := loadEnvelope(t, r.Msg)
 	if errors.Is(err, errUnreadable) {
@@ -91,8 +91,8 @@ func (h *Host) checkNamesDue(t *tx, through int64) error {
 	return err
 }
 
-// checkNames decides the open names of a message where it can, and schedules
-// another check for the rest. through is the result of receiptsThrough.
+// checkNames runs checkName for each unresolved name of a message, and schedules another
+// check for those that stay undecided. through is the result of receiptsThrough.
 func (h *Host) checkNames(t *tx, msg string, through int64) error {
 	names, err := hostdb.Column[string](t, "SELECT name FROM name_checks WHERE msg = ?", msg)
 	if err != nil {
@@ -131,7 +131,7 @@ func (h *Host) checkName(t *tx, msg, name string, through int64) (decided bool, 
 		return true, err
 	case has("pending"):
 		return false, nil
-	case !has("unknown") && !has("silent"): // every route has had its own alert
+	case !has("unknown") && !has("silent"): // every route has already caused its own alert
 		return true, nil
 	case has("silent") || has("failed"):
 		state, what, reason = "unconfirmed", "Undelivered/unconfirmed", "no paired host has confirmed a mailbox for "+name
