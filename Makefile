@@ -157,7 +157,7 @@ UNITPROGRAM = $(if $(word 2,$(BINDIR)),"$(BINDIR)/agentmbx",$(BINDIR)/agentmbx)
 
 # go is often not on sudo's PATH, so install uses the binary from make build. It rebuilds
 # only if the binary is missing, older than its source, or not the requested VERSION.
-SOURCES = go.mod go.sum $(shell find admin backup cmd internal railway relay tui ! -path '*/testdata/*' ! -name '*_test.go' \( -name '*.go' -o -name '*.sql' \))
+SOURCES = go.mod go.sum $(shell find admin backup cmd railway relay tui ! -path '*/testdata/*' ! -name '*_test.go' \( -name '*.go' -o -name '*.sql' \))
 other_version = $(and $(VERSION),$(filter-out $(VERSION:v%=%),$(word 2,$(shell bin/agentmbx version 2>/dev/null))),build)
 
 .SECONDEXPANSION: # evaluate both variables only for install

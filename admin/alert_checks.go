@@ -14,9 +14,9 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
 
 // alertChecker raises alerts for problems that no admin action causes. It checks at the end

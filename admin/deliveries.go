@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/storeio"
-	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/internal/leader"
 	"github.com/agentmbx/agentmbx/admin/jobs"
-	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

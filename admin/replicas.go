@@ -12,9 +12,9 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/leader"
 	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/admin/jobs"
-	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

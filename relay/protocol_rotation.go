@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

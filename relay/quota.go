@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"math/big"
 
-	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

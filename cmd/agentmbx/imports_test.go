@@ -28,7 +28,7 @@ var mayImport = map[string][]string{
 	"backup/drill":                         {"backup", "relay", "relay/authority", "relay/host/relayclient", "relay/server", "relay/store", "relay/store/owner", "relay/store/sqlite", "relay/wire"},
 	"backup/offsite":                       {"backup", "backup/drill", "relay/store", "relay/store/owner", "relay/store/sqlite", "relay/wire"},
 	"backup/offsite/s3test":                {}, // for tests
-	"internal/capability":                  {"relay/store"},
+	"relay/store/capability":               {"relay/store"},
 	"railway":                              {"relay/host/relayclient", "relay/store", "relay/wire"},
 	"relay":                                {"relay/internal/rows", "relay/internal/telemetry", "relay/ratelimit", "relay/store", "relay/store/owner", "relay/wire"},
 	"relay/authority":                      {"relay"},
@@ -118,7 +118,7 @@ var layers = [][]string{
 }
 
 // utilities are the packages that any other may import.
-var utilities = []string{"internal/capability", "relay/backoff", "relay/certfile", "relay/display", "relay/httpserve", "relay/input", "relay/internal/migration", "relay/internal/sqlitec", "relay/internal/sqlitefile", "relay/internal/sqliteos", "relay/internal/walvfs", "relay/loopback", "relay/outbound", "relay/safefile"}
+var utilities = []string{"relay/store/capability", "relay/backoff", "relay/certfile", "relay/display", "relay/httpserve", "relay/input", "relay/internal/migration", "relay/internal/sqlitec", "relay/internal/sqlitefile", "relay/internal/sqliteos", "relay/internal/walvfs", "relay/loopback", "relay/outbound", "relay/safefile"}
 
 func TestImportsPointOneWay(t *testing.T) {
 	out, err := exec.Command("go", "list", "-f", "{{.ImportPath}} {{join .Imports \" \"}}", module+"...").Output()
@@ -150,5 +150,15 @@ func TestImportsPointOneWay(t *testing.T) {
 	}
 	if seen != len(mayImport) {
 		t.Errorf("got %d packages; want the %d of the map", seen, len(mayImport))
+	}
+}
+
+// The image's build context and make install name these folders, so no other may hold code.
+func TestTopLevelFolders(t *testing.T) {
+	folders := []string{"admin", "backup", "cmd", "docs", "railway", "relay", "tui"}
+	for pkg := range mayImport {
+		if top, _, _ := strings.Cut(pkg, "/"); !slices.Contains(folders, top) {
+			t.Errorf("%s is outside the top-level folders %v", pkg, folders)
+		}
 	}
 }

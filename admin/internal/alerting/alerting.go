@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/storeio"
-	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/backup/offsite"
-	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
 
 // bucketMember keeps in the store which writer of the bucket it is.

@@ -6,8 +6,8 @@ import (
 	"errors"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
 
 // Kinds of store.Entry through which replicas share what status reports. They never expire.

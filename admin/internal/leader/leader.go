@@ -15,8 +15,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/admin/jobs"
-	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
 
 // Options configures an [Elector].

@@ -7,8 +7,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
 
 // Read returns the result of calling read in one snapshot of st.

@@ -16,11 +16,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
 
 // Store is the part of the relay's store that the outbox uses.

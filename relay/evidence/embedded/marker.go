@@ -9,10 +9,10 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
 
 // fileSink is a sink in a file that can be read back, such as sink.SQLite.

@@ -6,11 +6,11 @@ import (
 	"math"
 	"time"
 
-	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

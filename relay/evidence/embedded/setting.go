@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
 
 // Setting is the evidence configuration of the relay that last served a store. Commands

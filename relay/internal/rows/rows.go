@@ -7,8 +7,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/agentmbx/agentmbx/internal/capability"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
 
 // PruneBatch is how many expired entries one transaction removes.
