@@ -6,27 +6,26 @@ import (
 	"strings"
 )
 
-// TrustMode says whose word the client address is. A relay that trusts a
-// header which no proxy sets lets every client choose its own address.
+// TrustMode selects where the client address is read from. Trusting a header that no proxy
+// sets lets every client choose its own address.
 type TrustMode string
 
 // Trust modes.
 const (
-	TrustNone       TrustMode = ""           // the socket's
+	TrustNone       TrustMode = ""           // the socket's peer address
 	TrustXFF        TrustMode = "xff"        // the rightmost entry of X-Forwarded-For
 	TrustCloudflare TrustMode = "cloudflare" // CF-Connecting-IP
-	TrustRealIP     TrustMode = "real-ip"    // X-Real-IP, as Railway's edge sets it
+	TrustRealIP     TrustMode = "real-ip"    // X-Real-IP, which Railway's proxy sets
 )
 
-// clientAddr is the address that a call is counted under: an IPv4 address or
-// an IPv6 /64, which is the least that one client is given. A header that is
-// missing, repeated where it must not be, or malformed counts as none: then it
-// is the socket's address.
+// clientAddr returns the address that a request is rate-limited under: an IPv4 address or
+// an IPv6 /64, the smallest block that one client is assigned. It uses the socket's peer
+// address if the trusted header is missing, malformed or wrongly repeated.
 func clientAddr(r *http.Request, trust TrustMode) string {
 	var claimed string
 	switch trust {
 	case TrustXFF:
-		// Each proxy appends; only the last entry is our own proxy's word.
+		// Each proxy appends an entry, so only the last one comes from the trusted proxy.
 		if lines := r.Header["X-Forwarded-For"]; len(lines) > 0 {
 			claimed = lines[len(lines)-1]
 			claimed = claimed[strings.LastIndexByte(claimed, ',')+1:]
@@ -42,7 +41,7 @@ func clientAddr(r *http.Request, trust TrustMode) string {
 	if a, ok := parseAddr(r.RemoteAddr); ok {
 		return rateKey(a)
 	}
-	return r.RemoteAddr // a Unix socket's
+	return r.RemoteAddr // not an IP address, as on a Unix socket
 }
 
 func singleHeader(lines []string) string {
@@ -52,7 +51,7 @@ func singleHeader(lines []string) string {
 	return lines[0]
 }
 
-// parseAddr reads an address with or without port, brackets and zone.
+// parseAddr parses an IP address that may have a port, brackets and a zone.
 func parseAddr(s string) (netip.Addr, bool) {
 	s = strings.Trim(s, " \t")
 	a, err := netip.ParseAddr(s)
@@ -74,6 +73,6 @@ func rateKey(a netip.Addr) string {
 	if a.Is4() {
 		return a.String()
 	}
-	p, _ := a.Prefix(64) // fails for a longer one only
+	p, _ := a.Prefix(64) // cannot fail for an IPv6 address
 	return p.String()
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// parseAuthHeaders reads who a request says it is from. A header that is there twice
-// could be read one way by a proxy and another way here: not ok.
+// parseAuthHeaders reads the signature headers without verifying them. It rejects a
+// repeated header, because a proxy might read a different copy than the relay does.
 func parseAuthHeaders(h http.Header) (hop relay.Hop, ok bool) {
 	for _, f := range [...]struct {
 		name string
@@ -26,8 +26,8 @@ func parseAuthHeaders(h http.Header) (hop relay.Hop, ok bool) {
 	return hop, true
 }
 
-// signedPath is what a hop signs as its path: the bare path in v1, the whole
-// target as sent elsewhere.
+// signedPath returns the path that the signature covers. It includes the query, except for
+// v1 endpoints.
 func (c *call) signedPath() string {
 	if strings.HasPrefix(c.path, "/v1/") {
 		return c.path
@@ -35,8 +35,8 @@ func (c *call) signedPath() string {
 	return c.target
 }
 
-// authenticate finds out who is calling. The key and the time are checked before the
-// body is read, the signature after.
+// authenticate identifies the caller. It checks the key and the timestamp before it reads
+// the body, and the signature afterwards.
 func (c *call) authenticate(find findCandidates) error {
 	hop, ok := parseAuthHeaders(c.r.Header)
 	if !ok {
@@ -49,8 +49,8 @@ func (c *call) authenticate(find findCandidates) error {
 	if err := c.readBody(maxBody); err != nil {
 		return err
 	}
-	// What is signed is made anew from the body, escapes and all, and may be six
-	// times its size: it has a share of its own.
+	// The signed payload is an escaped copy of the body and can be six times as large, so it
+	// has its own memory budget.
 	held, err := c.payloads.acquireBytes(c.ctx, int64(wire.HopPayloadSize(c.r.Method, c.signedPath(), hop.TS, c.body)))
 	if err != nil {
 		return err

@@ -80,9 +80,9 @@ func TestForgedSignatures(t *testing.T) {
 	}
 	same(t, "the store", r.snapshot(alpha, beta, gone), before)
 	q := r.request(alpha, "POST", path, body)
-	q.Header.Set(wire.HeaderHost, "whoever") // a label: the key is the caller
+	q.Header.Set(wire.HeaderHost, "whoever") // the key identifies the caller, not the name
 	same(t, "unspoilt", r.do(q).results()[0].Status, "accepted")
-	r.do(r.request(alpha, "POST", path, body)).wantStatus(200) // a replay: harmless
+	r.do(r.request(alpha, "POST", path, body)).wantStatus(200) // a replay is harmless
 }
 
 func TestSignatureCoversTheTargetAsSent(t *testing.T) {
@@ -98,13 +98,13 @@ func TestSignatureCoversTheTargetAsSent(t *testing.T) {
 			t.Errorf("%s: got %q; want 200", target, response)
 		}
 	}
-	// v1 signs the bare path: its query may change on the way.
+	// A v1 signature does not cover the query.
 	q := r.request(alpha, "GET", "/v1/relay/messages?after=0", nil)
 	q.URL.RawQuery = "after=1"
 	r.do(q).wantStatus(200).wantBody(`{"items":[],"cursor":0}`)
 	// The body of a GET is signed like any other.
 	r.call(alpha, "GET", "/v2/relay/items?after=0", "hello").wantStatus(200)
-	// What is not UTF-8 is signed as a JavaScript text decoder reads it.
+	// Invalid UTF-8 is signed as JavaScript's TextDecoder would decode it.
 	r.call(alpha, "POST", "/v2/relay/ack", []byte("{\"epoch\":\"\xff\xc3\"}")).wantStatus(400, "BAD_JSON")
 }
 

@@ -12,13 +12,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// endpoint is one that takes a body, with a body that is good.
+// endpoint describes an endpoint that takes a body. good returns a valid body for it.
 type endpoint struct {
 	name, target string
 	from         *wiretest.Host
 	good         func() m
-	codes        []string // of what is wrong with a field
-	ok           string   // what a harmless change may be answered with
+	codes        []string // error codes allowed for an invalid field
+	ok           string   // the field whose changes may still get a 200
 }
 
 func badInputRig(t testing.TB, change ...func(*setup)) (*rig, []*wiretest.Host, []endpoint) {
@@ -71,7 +71,7 @@ func badInputRig(t testing.TB, change ...func(*setup)) (*rig, []*wiretest.Host, 
 
 var absent = new(int)
 
-// invalidValues are what a field is replaced by.
+// invalidValues returns the values to substitute for each field.
 func invalidValues() []any {
 	deep := func(n int) json.RawMessage {
 		return json.RawMessage(strings.Repeat("[", n) + strings.Repeat("]", n))
@@ -84,7 +84,7 @@ func invalidValues() []any {
 	}
 }
 
-// fields lists every place in a body, by its path.
+// fields returns the path of every field and array element in v.
 func fields(v any, at []string) (paths [][]string) {
 	switch v := v.(type) {
 	case m:
@@ -101,7 +101,7 @@ func fields(v any, at []string) (paths [][]string) {
 	return paths
 }
 
-// replace answers a copy of v with another value at a path.
+// replace returns a copy of v with the value at path replaced.
 func replace(v any, path []string, with any) any {
 	if len(path) == 0 {
 		return with
@@ -133,8 +133,8 @@ func replace(v any, path []string, with any) any {
 	return v
 }
 
-// refusalFault checks that an answer is a refusal with a stable code, or a
-// success that changed nothing.
+// refusalFault describes what is wrong with p, or returns "" if p is a rejection with a
+// known code or a harmless success.
 func refusalFault(e endpoint, field string, p *reply) (fault string) {
 	switch {
 	case p.status == 200 && e.name == "push":
@@ -171,7 +171,7 @@ func TestBadInput(t *testing.T) {
 		good := e.good()
 		for _, path := range fields(good, nil) {
 			if e.name == "v1 push" && (len(path) > 3 || len(path) == 3 && !slices.Contains([]string{"v", "id", "from", "to", "kind", "enc"}, path[2])) {
-				continue // a sealed envelope's other members may hold what their hosts like (§5 has its own tests)
+				continue // the other envelope fields may hold any value, and are tested separately
 			}
 			for _, wrong := range invalidValues() {
 				body := encode(replace(good, path, wrong))
@@ -183,10 +183,10 @@ func TestBadInput(t *testing.T) {
 				p := r.call(e.from, "POST", e.target, body)
 				fault := refusalFault(e, path[0], p)
 				if fault == "" {
-					// Enrolling and acking are done with some changes; look what became of it.
+					// Enrol and ack accept some changed bodies, so take a new snapshot.
 					if p.status == 200 && (e.name == "enrol" || e.name == "ack" || e.name == "v1 ack") {
 						before = r.snapshot(hosts...)
-						good = e.good() // with a challenge that is open
+						good = e.good() // gets a fresh challenge
 					}
 					continue
 				}
@@ -249,11 +249,11 @@ func TestBadDocuments(t *testing.T) {
 		}
 	}
 	same(t, "the store", r.snapshot(hosts...), before)
-	// Members of another case are other members, and other members do no harm.
+	// Field names are case-sensitive, and unknown fields are ignored.
 	for _, e := range endpoints {
 		body := e.good()
 		body["HOST"], body["Sig"], body["ITEMS"], body["x"] = 1, 2, 3, m{"y": nil, "z": json.RawMessage(`"\ud800"`)}
-		if e.from != hosts[0] { // who was rotated away on the way
+		if e.from != hosts[0] { // this loop rotates the key of hosts[0]
 			r.call(e.from, "POST", e.target, body).wantStatus(200)
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// BenchmarkPush has 16 hosts push batches of 100 items of 3 KiB to hosts of
-// their own, each over one connection.
+// BenchmarkPush measures 16 hosts that each push batches of 100 items of 3 KiB to a
+// separate recipient, over one connection per host.
 func BenchmarkPush(b *testing.B) {
 	r := newRig(b, noRates, limits(func(l *relay.Limits) {
 		l.MaxQueueItems, l.MaxSenderItems, l.MaxQueueBytes, l.MaxSenderBytes = 1e9, 1e9, 1e12, 1e12

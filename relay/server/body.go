@@ -14,16 +14,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/progress"
 )
 
-// Caps of request bodies (protocol.md §3).
+// Size limits for request bodies (protocol.md §4).
 const (
 	maxBody   = 8 << 20
 	smallBody = 8 << 10 // challenge, enrol, rotate
 	denyBody  = 64 << 10
 
-	drainBytes = 16 << 20 // of a refused body that are read and thrown away
+	drainBytes = 16 << 20 // most bytes of a rejected body to read and discard
 )
 
-// memoryPool is a number of bytes that requests divide between them.
+// memoryPool limits the total number of bytes that requests hold at once.
 type memoryPool struct {
 	*semaphore.Weighted
 	total int64
@@ -35,8 +35,8 @@ func newMemoryPool(total int64, wait time.Duration) *memoryPool {
 	return &memoryPool{semaphore.NewWeighted(total), total, wait, progress.NewPool(total)}
 }
 
-// acquireBytes gets n bytes of the share, or errBusy after a wait. More than there is
-// in all is as much as there is in all; it answers what to give back.
+// acquireBytes reserves n bytes, or the whole pool if that is less, and returns the number
+// to release later. It returns errBusy if the wait times out.
 func (s *memoryPool) acquireBytes(ctx context.Context, n int64) (int64, error) {
 	n = min(n, s.total)
 	if s.TryAcquire(n) {
@@ -50,20 +50,20 @@ func (s *memoryPool) acquireBytes(ctx context.Context, n int64) (int64, error) {
 	return n, nil
 }
 
-// bufferSizes of body buffers. A body moves to a larger one as its bytes arrive, so
-// that announcing much costs nothing.
+// bufferSizes lists the size classes of body buffers. A body moves to a larger buffer as
+// its bytes arrive, so a large Content-Length alone reserves little memory.
 var bufferSizes = [...]int{4 << 10, 64 << 10, 512 << 10, 1 << 20, 4 << 20, maxBody}
 
-// firstBufferSize is the most that is given before anything arrived.
+// firstBufferSize is the largest buffer that a request gets before any of its body arrives.
 const firstBufferSize = 64 << 10
 
 type bodyBuffer struct {
 	b     []byte
 	class int
-	held  int64 // of the share
+	held  int64 // bytes reserved from the memoryPool
 }
 
-// bufferPool lends buffers for request bodies.
+// bufferPool reuses buffers for request bodies and counts them against a memoryPool.
 type bufferPool struct {
 	memory *memoryPool
 	pools  [len(bufferSizes)]sync.Pool
@@ -77,13 +77,13 @@ func newBufferPool(s *memoryPool) *bufferPool {
 	return b
 }
 
-// getBuffer lends an empty buffer for at least n bytes, which is at most maxBody.
+// getBuffer returns an empty buffer with space for n bytes. n must not exceed maxBody.
 func (p *bufferPool) getBuffer(ctx context.Context, n int) (*bodyBuffer, error) {
 	return p.growBuffer(ctx, &bodyBuffer{class: -1}, n)
 }
 
-// growBuffer lends a larger buffer in place of b. Only what is larger is asked of the
-// share: a body must not wait for what it holds itself.
+// growBuffer replaces b with a copy that has space for n bytes. It reserves only the
+// difference in size, so that a request never waits for memory that it holds itself.
 func (p *bufferPool) growBuffer(ctx context.Context, b *bodyBuffer, n int) (*bodyBuffer, error) {
 	class := 0
 	for bufferSizes[class] < n {
@@ -108,19 +108,19 @@ func (p *bufferPool) putBuffer(b *bodyBuffer) {
 	p.pools[b.class].Put(b)
 }
 
-// readBody reads the body of a request into c.body, where it stays until
-// releaseBody. It refuses one over most bytes as soon as that shows.
+// readBody reads the request body into c.body, which is valid until releaseBody. It returns
+// errTooLarge as soon as the body is known to exceed limit bytes.
 func (c *call) readBody(limit int) (err error) {
 	if !c.bodyUnread {
 		return nil
 	}
-	length := c.r.ContentLength // -1: not announced
+	length := c.r.ContentLength // -1 if unknown
 	if length > int64(limit) {
 		return errTooLarge
 	}
 	body := c.bodies.memory.slow.Body(c.rc, c.r.Body, c.times.Body, c.bodyMemory)
 	defer body.Release()
-	expect := limit + 1 // the byte too many is how a body without length shows
+	expect := limit + 1 // one extra byte reveals an oversized body of unknown length
 	if length >= 0 {
 		expect = int(length)
 	}
@@ -147,11 +147,11 @@ func (c *call) readBody(limit int) (err error) {
 	}
 }
 
-// readSome reads once and answers how many bytes there are by now.
+// readSome reads once from body and returns the total number of bytes read so far.
 func (c *call) readSome(body io.Reader, expect int) (n int, err error) {
 	b := c.buf
 	if len(b.b) == cap(b.b) {
-		if len(b.b) >= min(expect, maxBody) { // only the end is missing
+		if len(b.b) >= min(expect, maxBody) { // only EOF should remain
 			var one [1]byte
 			n, err := body.Read(one[:])
 			return len(b.b) + n, err
@@ -175,7 +175,7 @@ func (c *call) bodyMemory() int64 {
 	return c.buf.held
 }
 
-// releaseBody gives the body's memory to the next request.
+// releaseBody returns the body's buffer to the pool.
 func (c *call) releaseBody() {
 	if c.buf != nil {
 		c.bodies.putBuffer(c.buf)
@@ -183,8 +183,8 @@ func (c *call) releaseBody() {
 	}
 }
 
-// abandonBody gives back the body's share but not its memory, which whoever
-// panicked may still hold.
+// abandonBody releases the body's reservation after a panic. It does not reuse the buffer,
+// because the code that panicked may still refer to it.
 func (c *call) abandonBody() {
 	if c.buf != nil {
 		c.bodies.memory.Release(c.buf.held)

@@ -18,28 +18,28 @@ import (
 
 const cap8 = 8 << 20
 
-// padded is a push of nothing with a body of n bytes.
+// padded returns the body of an empty push, padded to n bytes.
 func padded(n int) []byte {
 	b := bytes.Repeat([]byte(" "), n)
 	copy(b, `{"items":[]}`)
 	return b
 }
 
-// unannounced sends a body without its length.
+// unannounced removes the Content-Length from q.
 func unannounced(q *http.Request) *http.Request {
 	q.Body, q.ContentLength = io.NopCloser(io.MultiReader(q.Body)), -1
 	return q
 }
 
 func TestBodyCaps(t *testing.T) {
-	// The least memory a relay may be given: what one body takes.
+	// Use the smallest allowed budget, which fits one body of the maximum size.
 	r := newRig(t, noRates, limits(func(l *relay.Limits) { l.BodyBytesInFlight = cap8 }))
 	alpha := r.enrol("alpha")
 	for _, n := range []int{12, 4095, 4096, 4097, 64 << 10, 64<<10 + 1, 512<<10 + 1, cap8} {
 		r.do(r.request(alpha, "POST", "/v2/relay/items", padded(n))).wantStatus(200).wantBody(`{"results":[]}`)
 		r.do(unannounced(r.request(alpha, "POST", "/v2/relay/items", padded(n)))).wantStatus(200).wantBody(`{"results":[]}`)
 	}
-	long := r.request(alpha, "POST", "/v2/relay/items", nil) // what it signs does not matter: it is not read
+	long := r.request(alpha, "POST", "/v2/relay/items", nil) // rejected before the signature is checked
 	long.Body, long.ContentLength = io.NopCloser(io.LimitReader(zeros{}, cap8+1)), cap8+1
 	r.do(long).wantStatus(413).wantBody(`{"error":"the body is too large","code":"TOO_LARGE"}`)
 	long = r.request(alpha, "POST", "/v2/relay/items", nil)
@@ -54,8 +54,8 @@ func TestBodyCaps(t *testing.T) {
 	r.do(unannounced(r.request(nil, "POST", "/v1/relay/challenge", small(8<<10+1)))).wantStatus(413, "TOO_LARGE")
 }
 
-// TestRefusedWhileStreaming has a client that announces too much, and goes on
-// sending: it sees the answer, then the end of the connection.
+// A client that keeps sending a rejected body must receive the response and then a clean
+// close of the connection.
 func TestRefusedWhileStreaming(t *testing.T) {
 	r := newRig(t)
 	alpha := r.enrol("alpha")
@@ -121,7 +121,7 @@ func TestSlowClients(t *testing.T) {
 	}
 }
 
-// TestBodyTimeEndsWithTheBody has a poll that waits longer than a body may take.
+// The body timeout must not end a long poll after its body has been read.
 func TestBodyTimeEndsWithTheBody(t *testing.T) {
 	r := newRig(t, times(server.Times{Body: 500 * time.Millisecond}))
 	alpha := r.enrol("alpha")
@@ -146,7 +146,7 @@ func TestBodiesShareABudget(t *testing.T) {
 	slow := r.dial()
 	must(io.WriteString(slow, r.rawHead(alpha, "POST", "/v2/relay/items", body, fmt.Sprintf("Content-Length: %d", len(body)), "Expect: 100-continue")))
 	response := bufio.NewReader(slow)
-	res := must(http.ReadResponse(response, nil)) // it has its share, and is asked for the rest
+	res := must(http.ReadResponse(response, nil)) // 100 Continue shows that its memory is reserved
 	same(t, "the slow one", res.StatusCode, 100)
 
 	r.call(alpha, "POST", "/v2/relay/items", body).wantStatus(503).wantBody(`{"error":"the relay is busy; try again","code":"BUSY"}`)
@@ -159,7 +159,7 @@ func TestBodiesShareABudget(t *testing.T) {
 	must(io.ReadAll(res.Body))
 	r.call(alpha, "POST", "/v2/relay/items", body).wantStatus(200)
 	slow.Close()
-	for range 5 { // each of these gives its share back
+	for range 5 { // each aborted request must release its memory
 		gone := r.dial()
 		must(io.WriteString(gone, r.rawHead(alpha, "POST", "/v2/relay/items", body, fmt.Sprintf("Content-Length: %d", len(body)))+"{"))
 		gone.Close()
@@ -169,7 +169,8 @@ func TestBodiesShareABudget(t *testing.T) {
 	})
 }
 
-// smallBufferListener makes the system hold little of what a client does not read.
+// smallBufferListener shrinks socket buffers, so that writes to a client that does not read
+// soon block.
 type smallBufferListener struct{ net.Listener }
 
 func (l smallBufferListener) Accept() (net.Conn, error) {
@@ -201,12 +202,12 @@ func TestClientThatNeverReads(t *testing.T) {
 			t.Errorf("%s: half an answer looks whole", target)
 		}
 	}
-	// Its memory is free: this asks for all there is.
+	// This pull needs the whole budget, so the stalled pulls must have released theirs.
 	r.call(beta, "GET", "/v2/relay/items?after=0&limit=1", nil).wantStatus(200)
 }
 
-// One host that pulls again and again and never reads holds its own few pages,
-// and nobody else's.
+// A host that keeps pulling without reading holds at most four pages, and other hosts can
+// still pull.
 func TestUnreadPullsAreBounded(t *testing.T) {
 	r := newRig(t, times(server.Times{Write: 5 * time.Second, Share: 20 * time.Millisecond}), noRates,
 		func(s *setup) {
@@ -231,7 +232,7 @@ func TestUnreadPullsAreBounded(t *testing.T) {
 	}
 }
 
-// fill pushes large mail, without HTTP.
+// fill pushes n envelopes that each have a 150 KiB message.
 func fill(r *rig, from, to *wiretest.Host, n int) {
 	r.t.Helper()
 	for range n {

@@ -8,7 +8,7 @@ type memoryBudget struct {
 	pageMemory *memoryPool
 }
 
-// currentBudget returns the budget for the limit in force.
+// currentBudget returns the budget for the current value of body_bytes_in_flight.
 func (s *Server) currentBudget() *memoryBudget {
 	for {
 		b := s.lastBudget.Load()

@@ -16,7 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// call is one request on its way to its answer.
+// call holds the state of one request.
 type call struct {
 	*Server
 	*memoryBudget
@@ -27,26 +27,26 @@ type call struct {
 
 	id     string
 	target string // path and query, as sent, without the path prefix
-	path   string // of target
-	query  string // of target
+	path   string // target without the query
+	query  string // target after the "?"
 
-	caller        relay.Caller // once known is true
+	caller        relay.Caller // valid if authenticated is true
 	authenticated bool
 
-	body       []byte // once read
+	body       []byte // set by readBody
 	buf        *bodyBuffer
-	bodyUnread bool // there is a body and its end was not reached
+	bodyUnread bool // the request has a body that was not read to its end
 
-	status       int           // of the answer, 0 before it
-	code         string        // of a refusal
-	waited       time.Duration // in a long poll
-	truncated    bool          // the answer could not be sent to its end
-	clientClosed bool          // the client went away: no news for the log
-	outage       bool          // it failed because the database is unavailable; see logOutage
+	status       int           // 0 until the response header is written
+	code         string        // the response's error code, if any
+	waited       time.Duration // time spent waiting in a long poll
+	truncated    bool          // the response was only partly sent
+	clientClosed bool          // the client disconnected, so log only at debug level
+	outage       bool          // the database was unavailable; see logOutage
 }
 
-// serveHTTP runs a request through its endpoint, and sees to it that there is
-// one answer, one log line, and nothing left behind.
+// serveHTTP runs a request's handler. Even if the handler panics, it sends one response,
+// logs the request once and releases the body's memory.
 func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &call{Server: s, memoryBudget: s.currentBudget(), w: w, r: r, ctx: r.Context(), rc: http.NewResponseController(w), id: s.ids.next()}
 	c.target = requestTarget(r, s.prefix)
@@ -63,7 +63,7 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		c.reportResponse(took)
 		c.logRequest(took)
 		if c.truncated {
-			panic(http.ErrAbortHandler) // half an answer must not look whole
+			panic(http.ErrAbortHandler) // a partial response must not appear complete
 		}
 	}()
 	if err := c.findHandler()(c); err != nil {
@@ -75,7 +75,8 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// handlePanic answers for a bug.
+// handlePanic logs a panic and sends a 500 response, or marks the response as truncated if
+// it has already begun.
 func (c *call) handlePanic(p any) {
 	c.log.Error("request panicked", "id", c.id, "method", c.r.Method, "path", c.logPath(), "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 	if c.status != 0 {
@@ -85,7 +86,7 @@ func (c *call) handlePanic(p any) {
 	c.sendError(http.StatusInternalServerError, "INTERNAL", "", "internal error, request "+c.id, nil)
 }
 
-// logRequest tells of the request: never its query, body, signature or whole key.
+// logRequest logs the request. It never logs the query, body, signature or full key.
 func (c *call) logRequest(took time.Duration) {
 	level := slog.LevelDebug
 	if c.status >= 500 && !c.clientClosed && !c.outage {
@@ -123,10 +124,10 @@ type outageLog struct {
 	loggedAt atomic.Int64 // Unix milliseconds
 }
 
-// logPath is the path, cut: a stranger's may be long.
+// logPath returns the path truncated for logging, because any client can send a long one.
 func (c *call) logPath() string { return c.path[:min(len(c.path), 200)] }
 
-// requestIDs are unique in this process, and told apart from another's.
+// requestIDs generates request IDs from a counter and a prefix that identifies the process.
 type requestIDs struct {
 	process string
 	last    *atomic.Uint64

@@ -9,8 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// decodeBody reads the body, which must be an object, strictly into a struct of
-// members.
+// decodeBody strictly decodes the body, which must be a JSON object, into the struct v.
 func (c *call) decodeBody(v any) error {
 	b := bytes.TrimLeft(c.body, " \t\r\n")
 	if len(b) == 0 || b[0] != '{' || wire.Decode(b, v) != nil {
@@ -19,11 +18,12 @@ func (c *call) decodeBody(v any) error {
 	return nil
 }
 
-// jsonField is a member of a body as it stands there: nil when it is absent. It is
-// read by what it should be, so that one of another type is refused by name.
+// jsonField is an undecoded field of a request body, or nil if the field is absent.
+// Handlers decode each field separately, so that a wrong type gets that field's own error.
 type jsonField = json.RawMessage
 
-// stringField reads a string. One that is absent is empty; null is of another type.
+// stringField decodes a string field. An absent field yields "". Any other type, including
+// null, sets ok to false.
 func stringField(m jsonField) (s string, ok bool) {
 	if m == nil {
 		return "", true
@@ -34,13 +34,13 @@ func stringField(m jsonField) (s string, ok bool) {
 	return s, true
 }
 
-// stringOrEmpty reads a string and answers "" for anything else.
+// stringOrEmpty decodes a string field. It returns "" for any other type.
 func stringOrEmpty(m jsonField) string {
 	s, _ := stringField(m)
 	return s
 }
 
-// numberField reads a number and answers NaN for anything else.
+// numberField decodes a number field. It returns NaN for any other type.
 func numberField(m jsonField) float64 {
 	f, err := strconv.ParseFloat(string(m), 64)
 	if err != nil || m[0] != '-' && (m[0] < '0' || m[0] > '9') {

@@ -7,8 +7,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// readUnsignedBody counts a call of a client address, then reads its body, which is
-// small.
+// readUnsignedBody applies the rate limit for the client's address, then reads and decodes
+// a body of at most limit bytes.
 func (c *call) readUnsignedBody(limit int, into any) error {
 	if err := c.relay.AllowAddress(clientAddr(c.r, c.trust)); err != nil {
 		return err
@@ -47,7 +47,7 @@ func (c *call) handleEnrol() error {
 	if err := c.readUnsignedBody(smallBody, &q); err != nil {
 		return err
 	}
-	owner, ok := stringField(q.OwnerFP) // absent is "", and "" is what is signed then
+	owner, ok := stringField(q.OwnerFP) // an absent field is signed as ""
 	if !ok {
 		return errOwner
 	}
@@ -75,8 +75,8 @@ func (c *call) handleRotate() error {
 	return nil
 }
 
-// handleDeny takes a deny list of the accounts issuer. On a relay without one it is no
-// endpoint.
+// handleDeny applies a deny list from the accounts issuer. A relay without an issuer treats
+// the path as unknown.
 func (c *call) handleDeny() error {
 	if !c.relay.Hosted() {
 		return handleUnknownPath(c)

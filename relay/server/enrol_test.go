@@ -24,31 +24,31 @@ func TestBoundsOfEnrolment(t *testing.T) {
 	ask := func(h *wiretest.Host) *reply {
 		return r.call(nil, "POST", "/v1/relay/challenge", m{"host": h.Name, "pubkey": h.Pub()})
 	}
-	for _, name := range []string{"my host", "host!", "", strings.Repeat("x", 64)} { // a
+	for _, name := range []string{"my host", "host!", "", strings.Repeat("x", 64)} {
 		ask(&wiretest.Host{Name: name, Key: wiretest.NewHost("x").Key}).wantStatus(400, "BAD_HOST")
 	}
-	r.call(nil, "POST", "/v1/relay/challenge", m{"host": "a", "pubkey": strings.Repeat("A", 5000)}).wantStatus(400, "BAD_KEY") // b
+	r.call(nil, "POST", "/v1/relay/challenge", m{"host": "a", "pubkey": strings.Repeat("A", 5000)}).wantStatus(400, "BAD_KEY")
 
-	a, b, c := wiretest.NewHost("a"), wiretest.NewHost("b"), wiretest.NewHost("c") // c
+	a, b, c := wiretest.NewHost("a"), wiretest.NewHost("b"), wiretest.NewHost("c")
 	challenge := r.challenge(a)
 	ask(b).wantStatus(200)
 	ask(c).wantStatus(503, "FULL")
-	ask(b).wantStatus(200) // in place of its older one
+	ask(b).wantStatus(200) // replaces b's earlier challenge
 	r.now.Add(51)
 	ask(c).wantStatus(200)
-	r.call(nil, "POST", "/v1/relay/enrol", enrolBody(a, challenge)).wantStatus(401, "BAD_CHALLENGE") // d
+	r.call(nil, "POST", "/v1/relay/enrol", enrolBody(a, challenge)).wantStatus(401, "BAD_CHALLENGE") // the challenge has expired
 
-	r.now.Add(51) // e
+	r.now.Add(51)
 	r.tryEnrol(a).wantStatus(200)
 	r.tryEnrol(b).wantStatus(200)
 	r.tryEnrol(c).wantStatus(503, "FULL")
 	r.tryEnrol(b).wantStatus(200)
 
-	long := enrolBody(b, r.challenge(b)) // f
+	long := enrolBody(b, r.challenge(b))
 	long["owner_fp"] = strings.Repeat("f", 65)
 	r.call(nil, "POST", "/v1/relay/enrol", long).wantStatus(400, "BAD_OWNER")
 
-	for _, path := range []string{"/v1/relay/enrol", "/v1/relay/challenge", "/v2/relay/rotate"} { // h
+	for _, path := range []string{"/v1/relay/enrol", "/v1/relay/challenge", "/v2/relay/rotate"} {
 		r.call(nil, "POST", path, `{"proof":"`+strings.Repeat("x", 20_000)+`"}`).wantStatus(413, "TOO_LARGE")
 	}
 }
@@ -63,7 +63,7 @@ func TestRateOfAnAddress(t *testing.T) {
 	ask("/v1/relay/challenge", "9.9.9.9, 1.2.3.4").wantStatus(400)
 	ask("/v1/relay/enrol", "8.8.8.8, 1.2.3.4").wantStatus(400)
 	ask("/v2/relay/rotate", "1.2.3.4").wantStatus(400)
-	ask("/v1/relay/challenge", "1.2.3.4").wantStatus(429, "RATE") // counted before it is read
+	ask("/v1/relay/challenge", "1.2.3.4").wantStatus(429, "RATE") // the limit applies before the body is read
 	ask("/v1/relay/challenge", "1.2.3.5").wantStatus(400)
 	r.now.Add(time.Minute.Milliseconds())
 	ask("/v1/relay/challenge", "1.2.3.4").wantStatus(400)
@@ -98,7 +98,7 @@ func TestTenThousandOpenChallenges(t *testing.T) {
 	ask(all).wantStatus(200)
 }
 
-// authorityFunc decides by a function.
+// authorityFunc adapts a function to relay.EnrolmentAuthority.
 type authorityFunc func(relay.Applicant) (relay.Grant, error)
 
 func (f authorityFunc) Authorize(_ context.Context, a relay.Applicant) (relay.Grant, error) {

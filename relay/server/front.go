@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// FrontOptions are what a Front is made of: as of Options.
+// FrontOptions configures a [Front]. Fields that are also in [Options] have the same meaning.
 type FrontOptions struct {
 	Trust TrustMode
 	Log   *slog.Logger
@@ -24,11 +24,12 @@ type FrontOptions struct {
 	Linger time.Duration
 }
 
-// Front holds the relay's port from the start of its process to the end. Until a
-// server is opened behind it, it answers for itself: the process is up, and why
-// the relay is not. A store may be waited for, or migrated, for longer than a
-// platform waits for a first answer; and a relay that cannot start says why to
-// whoever looks, rather than ending again and again.
+// Front serves the relay's port for the whole life of the process. Until [Front.Open] is
+// called, it reports that the process is up and why the relay is not ready.
+//
+// This is needed because waiting for a store or migrating it can take longer than a hosting
+// platform waits for a first response. It also lets a relay that cannot start report the
+// reason instead of restarting in a loop.
 type Front struct {
 	log    *slog.Logger
 	times  Times
@@ -37,10 +38,10 @@ type Front struct {
 	reason atomic.Pointer[string]
 
 	linger   time.Duration
-	stopping atomic.Bool // set while it lingers
+	stopping atomic.Bool // set during the linger time
 }
 
-// NewFront makes a front that is not open.
+// NewFront returns a Front that has no server yet.
 func NewFront(o FrontOptions) *Front {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
@@ -50,14 +51,14 @@ func NewFront(o FrontOptions) *Front {
 	return f
 }
 
-// Say sets why the relay does not serve yet, in words fit for anyone: no path, no
-// command, no name of a machine.
+// Say sets the reason why the relay is not serving. Any client can read it, so it must not
+// contain a path, a command or a machine name.
 func (f *Front) Say(reason string) { f.reason.Store(&reason) }
 
-// Open lets s answer from now on.
+// Open passes all later requests to s.
 func (f *Front) Open(s *Server) { f.server.Store(s) }
 
-// ServeHTTP has the server answer, or says why there is none.
+// ServeHTTP passes the request to the server, or reports why the relay is not serving.
 func (f *Front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch s := f.server.Load(); {
 	case s == nil:
@@ -69,12 +70,11 @@ func (f *Front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serveNotReady answers for a relay that does not serve yet. No request is looked at beyond
-// its first line: what it carries is for a relay to judge, and its sender comes
-// back with it.
+// serveNotReady responds while the relay is not serving. It examines only the request line
+// and leaves validation to the server, because the client will retry.
 func (f *Front) serveNotReady(w http.ResponseWriter, r *http.Request) {
 	rc := http.NewResponseController(w)
-	_ = rc.SetWriteDeadline(time.Now().Add(f.times.Write)) // the system's time, as deadlines are
+	_ = rc.SetWriteDeadline(time.Now().Add(f.times.Write)) // deadlines use the system clock
 	why := *f.reason.Load()
 	status, b := http.StatusServiceUnavailable, []byte(`{"error":`)
 	switch r.Method + " " + requestTarget(r, f.prefix) {
@@ -88,35 +88,34 @@ func (f *Front) serveNotReady(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Content-Type", "application/json")
 	h.Set("Cache-Control", "no-store")
-	h.Set("Connection", "close") // the next request may find the relay
+	h.Set("Connection", "close") // the relay may be ready for the next connection
 	if status != http.StatusOK {
 		h.Set("Retry-After", "5")
 	}
 	w.WriteHeader(status)
 	if r.Method != http.MethodHead {
-		_, _ = w.Write(b) // the client has gone: nobody is left to tell
+		_, _ = w.Write(b) // fails only if the client has gone
 	}
 	drainBody(rc, r.Body, f.times.Drain)
 }
 
-// Serve answers what comes in on l until ctx ends. Then it ends the long polls,
-// gives the other requests Times.Stop to end, and cuts off what is left. It
-// returns nil after such a stop, and an error when serving ended by itself.
-// It closes l.
+// Serve serves requests on l until ctx ends. It then ends the long polls, waits up to
+// Times.Stop for other requests, and closes the remaining connections. It returns nil after
+// such a shutdown, and an error if serving stops for another reason. It closes l.
 func (f *Front) Serve(ctx context.Context, l net.Listener) error {
 	hs := &http.Server{
 		Handler:           f,
 		ReadHeaderTimeout: f.times.Header,
-		WriteTimeout:      f.times.Write, // renewed for each answer; here it covers what net/http itself answers
+		WriteTimeout:      f.times.Write, // for net/http's own responses; handlers reset it
 		IdleTimeout:       f.times.Idle,
 		MaxHeaderBytes:    maxHeaderBytes,
 
-		DisableGeneralOptionsHandler: true, // OPTIONS * is a path like any other
+		DisableGeneralOptionsHandler: true, // treat OPTIONS * as an unknown path
 		ErrorLog:                     slog.NewLogLogger(f.log.Handler(), slog.LevelDebug),
 	}
 	hs.RegisterOnShutdown(func() {
 		if s := f.server.Load(); s != nil {
-			s.relay.StopPolls() // each would delay the stop for its whole wait
+			s.relay.StopPolls() // otherwise they would delay the shutdown
 		}
 	})
 	if f.linger > 0 {

@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/server"
 )
 
-// frontRig is a front on a port of its own, with no relay behind it yet.
+// frontRig runs a Front on its own port, with no server behind it yet.
 type frontRig struct {
 	t      *testing.T
 	front  *server.Front
@@ -51,12 +51,12 @@ func (f *frontRig) sendRequest(method, path string, body io.Reader) (status int,
 	return resp.StatusCode, resp.Header, string(must(io.ReadAll(resp.Body)))
 }
 
-// A process whose relay cannot serve yet is up, is not ready, says why, and sends
-// everybody else away to come back.
+// Until it is opened, a Front passes /healthz, fails /readyz with the reason, and asks all
+// other clients to retry.
 func TestFrontRespondsBeforeItOpens(t *testing.T) {
 	t.Parallel()
 	f := newFront(t, server.Times{})
-	const hostile = "why \"\\\n<b> \x1b[31m" // what is said is ours, but stays JSON whatever it is
+	const hostile = "why \"\\\n<b> \x1b[31m" // any reason must yield valid JSON
 	for _, why := range []string{"the relay is starting", "the store is being migrated", hostile} {
 		if why != "the relay is starting" {
 			f.front.Say(why)
@@ -102,7 +102,7 @@ func TestFrontRespondsBeforeItOpens(t *testing.T) {
 	}
 }
 
-// The relay that comes up answers on the port that the front has had.
+// After Open, the relay serves on the Front's port.
 func TestFrontOpens(t *testing.T) {
 	r := newRig(t)
 	f := newFront(t, server.Times{})
@@ -133,8 +133,8 @@ func TestStoppingFrontIsNotReadyButServes(t *testing.T) {
 	}
 }
 
-// Whoever sends its body byte by byte, or never, is answered all the same and cut
-// off; and a stop does not wait for it.
+// The Front closes the connection of a client that never finishes its request. If only the
+// body is missing, it sends a 503 first.
 func TestFrontIsBounded(t *testing.T) {
 	t.Parallel()
 	for name, head := range map[string]string{

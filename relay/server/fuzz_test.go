@@ -13,11 +13,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// FuzzHandler sends anything to every endpoint, signed and unsigned: nothing a
-// client sends may look like the relay's own fault.
+// FuzzHandler sends arbitrary signed and unsigned requests. None may cause a 5xx response.
 func FuzzHandler(f *testing.F) {
 	r, hosts, endpoints := badInputRig(f, limits(func(l *relay.Limits) { l.MaxWaitS, l.OpenChallenges, l.Enrolments = 0, 1e6, 1e7 }))
-	beta := hosts[1] // alpha may be rotated away
+	beta := hosts[1] // the fuzzer may rotate alpha's key
 	handler := r.server.Handler()
 	for _, e := range endpoints {
 		f.Add("POST", e.target, "", encode(e.good()), e.from != nil)

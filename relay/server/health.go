@@ -65,7 +65,7 @@ func (c *call) checkReadiness() (problems []string, ready bool) {
 // health is what /readyz reads from the store.
 type health struct {
 	status relay.Status
-	err    error    // of reading status
+	err    error    // the error from reading status
 	jobs   []string // from Options.Problems
 }
 

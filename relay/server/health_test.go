@@ -16,7 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// gate holds its callers, whatever their context, like a query that gets no response.
+// gate blocks its callers and ignores their contexts, like a query that gets no response.
 type gate struct {
 	sync.RWMutex
 	waiting atomic.Int64

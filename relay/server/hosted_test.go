@@ -13,8 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// stubIssuer grants to the end that a proof says, in milliseconds, and believes a
-// deny token to be the list, or the code of what is wrong with it.
+// stubIssuer reads a proof as the session's end in Unix milliseconds. It reads a deny token
+// as either an unsigned deny list or an error code to return.
 type stubIssuer struct{}
 
 func (stubIssuer) Authorize(_ context.Context, a relay.Applicant) (relay.Grant, error) {
@@ -76,7 +76,7 @@ func TestSessionsOverHTTP(t *testing.T) {
 	calls(200, "")
 	r.deny(denyList("l-1", t0, relay.DenyEntry{HostFP: alpha.Pub().Fingerprint(), Reason: "gone"})).wantStatus(200).wantBody(`{"added":1}`)
 	r.now.Add((2 * time.Hour).Milliseconds())
-	calls(401, "DENIED") // of the two, what does not end
+	calls(401, "DENIED") // a denial takes precedence over an expired session
 }
 
 func TestDenyOverHTTP(t *testing.T) {
@@ -103,7 +103,7 @@ func TestDenyIsRateLimited(t *testing.T) {
 	r.deny(denyList("l-1", t0)).wantStatus(429, "RATE")
 }
 
-// Without an issuer it is any other path.
+// Without an issuer, the deny endpoint behaves like an unknown path.
 func TestDenyWithoutIssuer(t *testing.T) {
 	r := newRig(t)
 	alpha := r.enrol("alpha")
@@ -111,7 +111,7 @@ func TestDenyWithoutIssuer(t *testing.T) {
 	r.call(alpha, "POST", "/v2/relay/deny", m{"token": denyList("l-1", t0)}).wantStatus(404, "NOT_FOUND")
 }
 
-// oneList is an issuer of one deny list.
+// oneList is an issuer that accepts only one deny token.
 type oneList struct {
 	stubIssuer
 	token string
@@ -124,8 +124,7 @@ func (i oneList) VerifyDenials(ctx context.Context, token string) (l relay.DenyL
 	return i.stubIssuer.VerifyDenials(ctx, token)
 }
 
-// FuzzDeny sends anything to the deny call: it takes a list, or refuses it, and
-// nothing that a stranger sends looks like the relay's own fault.
+// FuzzDeny sends arbitrary bodies to the deny endpoint, which must respond with 200 or 4xx.
 func FuzzDeny(f *testing.F) {
 	good := denyList("l-1", t0, relay.DenyEntry{ClientID: "c-9"})
 	r := newRig(f, noRates, func(s *setup) { s.Authority = oneList{token: good} })

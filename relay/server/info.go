@@ -9,8 +9,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// handleInfo answers anyone; a host with a valid hop also learns where it stands. A
-// hop that is not valid, for whatever reason, is a hop of anyone.
+// handleInfo describes the relay to any client, and adds the caller's own state if the
+// request is validly signed. A request with an invalid signature is treated as unsigned.
 func (c *call) handleInfo() error {
 	var caller *relay.Caller
 	if len(c.r.Header["X-Mbx-Sig"]) > 0 {
@@ -29,7 +29,7 @@ func (c *call) handleInfo() error {
 	return nil
 }
 
-// isRefusal tells what a client can do wrong from what the relay can't do now.
+// isRefusal reports whether err is the client's fault rather than a failure of the relay.
 func isRefusal(err error) bool {
 	var httpErr *httpError
 	if errors.As(err, &httpErr) {

@@ -45,7 +45,7 @@ func (l lingerListener) Accept() (net.Conn, error) {
 	return c, err
 }
 
-// serveStopping handles a request while the front lingers.
+// serveStopping handles a request during the linger time; see delayStop.
 func (f *Front) serveStopping(w http.ResponseWriter, r *http.Request) {
 	if requestTarget(r, f.prefix) == "/readyz" {
 		f.serveNotReady(w, r)

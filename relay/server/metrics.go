@@ -6,23 +6,22 @@ import (
 	"time"
 )
 
-// Answer is how a request went.
+// Answer describes a completed request, for metrics.
 type Answer struct {
-	// Method and Route are those of the endpoint, whatever was asked of it: a HEAD
-	// counts as a GET, and a request for anything else has OtherRoute as both. So
-	// there are as many of them as the table of routes has.
+	// Method and Route name the endpoint. HEAD counts as GET, and both are OtherRoute for an
+	// unknown endpoint, so the route table bounds the number of distinct values.
 	Method, Route string
 	Status        int
-	Code          string        // of a refusal that has one
-	Took          time.Duration // to the end of the answer, without Waited
-	Waited        time.Duration // in a long poll
-	Gone          bool          // the client went away before it was answered
+	Code          string        // the response's error code, if any
+	Took          time.Duration // time until the response ended, excluding Waited
+	Waited        time.Duration // time spent waiting in a long poll
+	Gone          bool          // the client disconnected before the response
 }
 
-// OtherRoute is the route and the method of a request that is for no endpoint.
+// OtherRoute is the Method and Route of a request that matches no endpoint.
 const OtherRoute = "other"
 
-// endpointNames are the methods and routes of the endpoints, by what is asked.
+// endpointNames maps a request's "METHOD path" to the Method and Route of its Answer.
 var endpointNames = func() map[string][2]string {
 	names := map[string][2]string{"GET /metrics": {"GET", "/metrics"}, "HEAD /metrics": {"GET", "/metrics"}}
 	for pattern := range routes {
@@ -35,7 +34,7 @@ var endpointNames = func() map[string][2]string {
 	return names
 }()
 
-// reportResponse tells of the request.
+// reportResponse calls Options.Answered, if it is set.
 func (c *call) reportResponse(took time.Duration) {
 	if c.onResponse == nil {
 		return
@@ -47,7 +46,7 @@ func (c *call) reportResponse(took time.Duration) {
 	c.onResponse(Answer{Method: name[0], Route: name[1], Status: c.status, Code: c.code, Took: took - c.waited, Waited: c.waited, Gone: c.clientClosed})
 }
 
-// handleMetrics has the handler of the metrics answer.
+// handleMetrics passes the request to Options.Metrics.
 func (c *call) handleMetrics() error {
 	_ = c.rc.SetWriteDeadline(time.Now().Add(min(c.times.Write, c.times.Answer)))
 	c.w.Header()["X-Request-Id"] = []string{c.id}
@@ -58,7 +57,7 @@ func (c *call) handleMetrics() error {
 	return nil
 }
 
-// statusWriter notes the status of an answer that another handler writes.
+// statusWriter records the status code that another handler writes.
 type statusWriter struct {
 	http.ResponseWriter
 	c *call

@@ -8,9 +8,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// pageLimiter divides the memory for pages on their way out. Each takes what its
-// queue holds, at most a full page, and nothing for an empty queue; one host has
-// pagesPerKey at once, so that one which never reads takes nobody else's.
+// pageLimiter limits each host to pagesPerKey pages in memory at once, so that a host that
+// never reads its responses cannot use up the budget for pages.
 type pageLimiter struct {
 	mu   sync.Mutex
 	held map[wire.PublicKey]int
@@ -22,7 +21,7 @@ func newPageLimiter() *pageLimiter {
 	return &pageLimiter{held: map[wire.PublicKey]int{}}
 }
 
-// pageReservation is the share of one page.
+// pageReservation is the memory and the pageLimiter slot that one page holds.
 type pageReservation struct {
 	limiter *pageLimiter
 	memory  *memoryPool
@@ -30,7 +29,8 @@ type pageReservation struct {
 	bytes   int64
 }
 
-// reservePage takes a share for the caller's next page, or answers errBusy.
+// reservePage reserves memory for the caller's queued mail, up to one full page, or returns
+// errBusy. It reserves nothing for an empty queue.
 func (c *call) reservePage() (*pageReservation, error) {
 	waiting, err := c.relay.Waiting(c.ctx, c.caller)
 	if err != nil {
@@ -116,7 +116,7 @@ func (p *pageLimiter) releaseSlot(key wire.PublicKey) {
 	}
 }
 
-// release gives all of it back.
+// release frees the reservation's memory and slot.
 func (h *pageReservation) release() {
 	if h.bytes > 0 {
 		h.memory.Release(h.bytes)

@@ -20,25 +20,24 @@ func appendComma(b []byte, i int) []byte {
 	return b
 }
 
-// pageWriter is a large answer on its way: it is encoded into one buffer of fixed
-// size, which is sent each time it is full. A page that fits is sent whole,
-// with its length.
+// pageWriter streams a large response through a fixed-size buffer, which it sends whenever
+// it is full. A page that fits in the buffer is sent with a Content-Length.
 type pageWriter struct {
 	c   *call
-	b   []byte // at most pageChunk bytes are kept unsent; its capacity is pageBufferSize
+	b   []byte // unsent bytes, at most pageChunk; capacity pageBufferSize
 	out *progress.Response
-	err error // of the first write that failed; nothing is sent after it
+	err error // the first write error; nothing is sent after it
 }
 
-// pageChunk is how much of a page is encoded before it is sent.
+// pageChunk is the number of encoded bytes at which the buffer is sent.
 const pageChunk = 64 << 10
 
-// pageBufferSize leaves room to append what is small without looking.
+// pageBufferSize includes spare capacity, so that small appends need no size check.
 const pageBufferSize = pageChunk + 8<<10
 
 var pageBuffers = sync.Pool{New: func() any { b := make([]byte, 0, pageBufferSize); return &b }}
 
-// sendPage sends what encode appends. items are in memory until it returns.
+// sendPage sends the response that encode writes. The items stay in memory until it returns.
 func (c *call) sendPage(items []store.Item, encode func(p *pageWriter)) {
 	buf := pageBuffers.Get().(*[]byte)
 	p := &pageWriter{c: c, b: (*buf)[:0], out: c.pageMemory.slow.Response(c.w, c.times.Write, c.times.Answer, wireBytes(items))}
@@ -61,7 +60,7 @@ func wireBytes(items []store.Item) (n int64) {
 	return n
 }
 
-// flushIfFull sends the buffer once a chunk is in it.
+// flushIfFull sends the buffer if it holds at least pageChunk bytes.
 func (p *pageWriter) flushIfFull() {
 	if len(p.b) >= pageChunk {
 		p.flushBuffer()
@@ -78,7 +77,7 @@ func (p *pageWriter) flushBuffer() {
 	p.b = p.b[:0]
 }
 
-// appendRaw appends b as it is.
+// appendRaw appends b unchanged, flushing as needed.
 func (p *pageWriter) appendRaw(b []byte) {
 	for len(b) > 0 {
 		n := min(len(b), cap(p.b)-len(p.b))
@@ -88,10 +87,10 @@ func (p *pageWriter) appendRaw(b []byte) {
 	}
 }
 
-// appendBase64 appends b in base64.
+// appendBase64 appends b in base64, flushing as needed.
 func (p *pageWriter) appendBase64(b []byte) {
 	for len(b) > 0 {
-		n := min(len(b), (cap(p.b)-len(p.b))/4*3) // whole groups: only the last piece is padded
+		n := min(len(b), (cap(p.b)-len(p.b))/4*3) // a multiple of 3, so that only the end is padded
 		p.b = base64.StdEncoding.AppendEncode(p.b, b[:n])
 		b = b[n:]
 		p.flushIfFull()

@@ -17,7 +17,7 @@ import (
 
 const wait25 = "/v2/relay/items?after=0&wait=25"
 
-// poll begins a pull that waits.
+// poll starts a long poll in the background.
 func (r *rig) poll(h *wiretest.Host, target string) <-chan *reply {
 	q := r.request(h, "GET", target, nil)
 	done := make(chan *reply, 1)
@@ -28,7 +28,7 @@ func (r *rig) poll(h *wiretest.Host, target string) <-chan *reply {
 func TestLongPollIsWokenByAPush(t *testing.T) {
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
-	done := r.poll(beta, "/v2/relay/items?after=0&wait=9000") // as long as there is
+	done := r.poll(beta, "/v2/relay/items?after=0&wait=9000") // capped at the maximum wait
 	r.wantLongPolls(1)
 	r.pushed(alpha, mail(alpha, beta))
 	same(t, "items", len((<-done).page().Items), 1)
@@ -60,7 +60,7 @@ func TestLongPollsEndAtAStop(t *testing.T) {
 	r.stop()
 	same(t, "items", len((<-done).page().Items), 0)
 	err := <-r.served
-	r.served <- err // for close
+	r.served <- err // r.close reads it again
 	if took := time.Since(start); err != nil || took > 4*time.Second {
 		t.Errorf("stop: got %v after %v; want nil before requests are cut off", err, took)
 	}

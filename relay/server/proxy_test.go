@@ -7,7 +7,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// What hosts' calls carried of Cloudflare's is counted; a stranger's say-so is not.
+// The relay counts Cloudflare's header only on authenticated requests.
 func TestCloudflareIsSeen(t *testing.T) {
 	r := newRig(t)
 	host := r.enrol("host")

@@ -49,7 +49,8 @@ func (c *call) handlePutEncKey() error {
 	return c.sendOK(c.relay.PutEncKey(c.ctx, c.caller, stringOrEmpty(q.EncPub), sig))
 }
 
-// handleGetEncKey looks up a host's sealing keys by its key, or else by its name.
+// handleGetEncKey looks up a host's encryption keys by its public key or, if none is given,
+// by its name.
 func (c *call) handleGetEncKey() error {
 	q, err := c.queryParams("pubkey", "host")
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 // maxInteger is the largest integer that every JSON reader reads exactly.
 const maxInteger = 1<<53 - 1
 
-// queryParams reads the parameters of these names. A name that stands twice, or an
-// escape that is none, is refused; other names are not looked at.
+// queryParams returns the named query parameters and ignores the others. It rejects a
+// repeated parameter or an invalid escape.
 func (c *call) queryParams(names ...string) (map[string]string, error) {
 	got := make(map[string]string, len(names))
 	for part := range strings.SplitSeq(c.query, "&") {
@@ -31,7 +31,7 @@ func (c *call) queryParams(names ...string) (map[string]string, error) {
 	return got, nil
 }
 
-// integerParam reads a parameter that is a plain decimal, 0 when it is not given.
+// integerParam parses a parameter as an unsigned decimal. It returns 0 if the parameter is absent.
 func integerParam(q map[string]string, name string) (int64, error) {
 	s, given := q[name]
 	if !given {

@@ -8,9 +8,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Whoever saw a request may send it again for five minutes, with its signature.
-// Nothing happens twice, nothing comes back, and what the answer tells is the
-// host's own.
+// An eavesdropper can replay a signed request for five minutes. A replay must not repeat an
+// effect or undo a later change.
 func TestReplayedRequests(t *testing.T) {
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
@@ -44,7 +43,7 @@ func TestReplayedRequests(t *testing.T) {
 	ack().wantStatus(200)
 	r.call(beta, "POST", "/v2/relay/ack", m{"epoch": epoch, "through": page.Items[1].Seq}).wantStatus(200)
 	before = r.snapshot(alpha, beta)
-	ack().wantStatus(200) // below what was acknowledged since
+	ack().wantStatus(200) // older than the latest ack
 	same(t, "a push of what was acknowledged", push().results()[0].Status, "duplicate")
 	same(t, "the store", r.snapshot(alpha, beta), before)
 

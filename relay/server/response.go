@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// httpError is a refusal of this package's own.
+// httpError is an error response that originates in this package rather than in package relay.
 type httpError struct {
 	status     int
 	code, text string
@@ -45,7 +45,7 @@ var statusOfKind = map[relay.Kind]int{
 	relay.Unavailable:  http.StatusServiceUnavailable,
 }
 
-// sendFailure answers with an error.
+// sendFailure sends the error response for err.
 func (c *call) sendFailure(err error) {
 	var httpErr *httpError
 	var refusal *relay.Error
@@ -62,7 +62,7 @@ func (c *call) sendFailure(err error) {
 		}
 		c.sendError(statusOfKind[refusal.Kind], refusal.Code, refusal.Reason, refusal.Text, refusal.At)
 	case errors.Is(err, context.Canceled) && c.ctx.Err() != nil:
-		// Seen by nobody, save for a client that closed only its sending half.
+		// Only a client that half-closed its connection will receive this.
 		c.clientClosed = true
 		c.sendError(errClientClosed.status, errClientClosed.code, "", errClientClosed.text, nil)
 	default:
@@ -88,7 +88,7 @@ func (c *call) sendError(status int, code, reason, text string, at *relay.Positi
 	c.sendResponse(status, append(b, '}'))
 }
 
-// The values of headers that are always the same; net/http only reads them.
+// Constant header values. Responses can share them because net/http only reads them.
 var (
 	typeJSON        = []string{"application/json"}
 	noStore         = []string{"no-store"}
@@ -96,7 +96,7 @@ var (
 	connectionClose = []string{"close"}
 )
 
-// writeHeader begins the answer. length is -1 when it is not known yet.
+// writeHeader writes the response header. length is -1 if the body's length is unknown.
 func (c *call) writeHeader(status, length int) {
 	h := c.w.Header()
 	h["Content-Type"] = typeJSON
@@ -107,8 +107,8 @@ func (c *call) writeHeader(status, length int) {
 		h["Content-Length"] = []string{strconv.Itoa(length)}
 	}
 	if c.bodyUnread {
-		// What is left of the body would be taken for the next request. This
-		// also stops net/http from reading it before it answers.
+		// The unread body would be parsed as the next request. Closing the connection also
+		// stops net/http from reading the body before it responds.
 		h["Connection"] = connectionClose
 	}
 	c.status = status
@@ -125,7 +125,7 @@ func (c *call) sendOK(err error) error {
 
 var okBody = []byte(`{"ok":true}`)
 
-// sendResponse sends a whole answer.
+// sendResponse sends a complete response with the body b.
 func (c *call) sendResponse(status int, b []byte) {
 	out := c.bodies.memory.slow.Response(c.w, c.times.Write, c.times.Answer, c.bodyMemory())
 	defer out.Release()

@@ -43,7 +43,7 @@ type rig struct {
 	addr   string
 	client *http.Client
 	logs   *logLines
-	direct bool // requests skip the network, for tests with thousands
+	direct bool // bypass the network, for tests that send thousands of requests
 
 	key    wire.PrivateKey
 	dir    string
@@ -55,15 +55,15 @@ type setup struct {
 	Limits    relay.Limits
 	Authority relay.EnrolmentAuthority
 	Observers []relay.Observer
-	Life      time.Duration // of a challenge
+	Life      time.Duration // lifetime of an enrolment challenge
 	Server    server.Options
 	Listener  func(net.Listener) net.Listener
 }
 
-// limits changes the limits of a rig.
+// limits returns a rig option that changes the relay's limits.
 func limits(f func(l *relay.Limits)) func(*setup) { return func(s *setup) { f(&s.Limits) } }
 
-// noRates lifts the rates, for tests that are about something else.
+// noRates is a rig option that lifts the rate limits.
 func noRates(s *setup) { s.Limits.PushesPerMinute, s.Limits.EnrolPerMinute = 1e9, 1e9 }
 
 func times(t server.Times) func(*setup) { return func(s *setup) { s.Server.Times = t } }
@@ -113,7 +113,7 @@ func (r *rig) reopen() {
 	}))
 }
 
-// close stops the server, and checks the store with itself.
+// close stops the server and checks the store's integrity.
 func (r *rig) close() {
 	r.client.CloseIdleConnections()
 	r.stop()
@@ -130,7 +130,7 @@ func (r *rig) close() {
 
 func (r *rig) clock() time.Time { return time.UnixMilli(r.now.Load()).UTC() }
 
-// reply is an answer, read to its end.
+// reply is a response whose body has been read.
 type reply struct {
 	t      testing.TB
 	what   string
@@ -139,8 +139,8 @@ type reply struct {
 	body   []byte
 }
 
-// request makes a request, signed by from unless that is nil. A body that is
-// not bytes or text is sent as JSON.
+// request builds a request, signed by from unless that is nil. A body that is not a []byte
+// or a string is encoded as JSON.
 func (r *rig) request(from *wiretest.Host, method, target string, body any) *http.Request {
 	r.t.Helper()
 	b := encode(body)
@@ -200,7 +200,7 @@ func (r *rig) call(from *wiretest.Host, method, target string, body any) *reply 
 	return r.do(r.request(from, method, target, body))
 }
 
-// wantStatus checks the status and, where it is given, the code.
+// wantStatus checks the status and, if one is given, the error code.
 func (p *reply) wantStatus(status int, code ...string) *reply {
 	p.t.Helper()
 	if p.status != status {
@@ -212,7 +212,6 @@ func (p *reply) wantStatus(status int, code ...string) *reply {
 	return p
 }
 
-// wantBody checks the whole body.
 func (p *reply) wantBody(format string, args ...any) *reply {
 	p.t.Helper()
 	if want := fmt.Sprintf(format, args...); string(p.body) != want {
@@ -245,7 +244,7 @@ func (p *reply) decodeInto(v any) {
 	}
 }
 
-// tryEnrol enrols a host over HTTP.
+// tryEnrol requests a challenge for h and returns the response to its enrolment.
 func (r *rig) tryEnrol(h *wiretest.Host) *reply {
 	r.t.Helper()
 	return r.call(nil, "POST", "/v1/relay/enrol", enrolBody(h, r.challenge(h)))
@@ -262,7 +261,7 @@ func enrolBody(h *wiretest.Host, challenge string) m {
 		"sig": h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ""))}
 }
 
-// enrol makes hosts and enrols them.
+// enrol creates a host and enrols it.
 func (r *rig) enrol(name string) *wiretest.Host {
 	r.t.Helper()
 	h := wiretest.NewHost(name)
@@ -272,7 +271,7 @@ func (r *rig) enrol(name string) *wiretest.Host {
 
 type m = map[string]any
 
-// item is one item of a v2 push.
+// item builds one item of a v2 push.
 func item(kind, id string, w []byte, targets ...*wiretest.Host) m {
 	var list []m
 	for _, h := range targets {
@@ -281,7 +280,7 @@ func item(kind, id string, w []byte, targets ...*wiretest.Host) m {
 	return m{"kind": kind, "item_id": id, "targets": list}
 }
 
-// mail is a fresh sealed envelope as an item.
+// mail returns an item that holds a new sealed envelope.
 func mail(from, to *wiretest.Host) m {
 	id, w := from.Envelope(to, "hello", "the build is green")
 	return item("envelope", id, w, to)
@@ -342,7 +341,7 @@ func (r *rig) epoch() string {
 	return r.call(nil, "GET", "/v2/relay/info", nil).json()["epoch"].(string)
 }
 
-// snapshot is what the store holds of these hosts and in all, as text.
+// snapshot returns the store's totals and its data for the given hosts, as text.
 func (r *rig) snapshot(hosts ...*wiretest.Host) string {
 	r.t.Helper()
 	var b strings.Builder
@@ -383,7 +382,7 @@ func (r *rig) snapshot(hosts ...*wiretest.Host) string {
 	return b.String()
 }
 
-// wantLongPolls waits until so many long polls are waiting.
+// wantLongPolls waits until the given number of long polls are waiting.
 func (r *rig) wantLongPolls(polls int) {
 	r.t.Helper()
 	r.eventually(fmt.Sprintf("%d long polls wait", polls), func() bool {
@@ -391,7 +390,7 @@ func (r *rig) wantLongPolls(polls int) {
 	})
 }
 
-// eventually looks again and again, for what no channel tells a test.
+// eventually polls a condition, and fails the test if it is not true within ten seconds.
 func (r *rig) eventually(what string, is func() bool) {
 	r.t.Helper()
 	look := time.NewTicker(time.Millisecond)
@@ -406,7 +405,7 @@ func (r *rig) eventually(what string, is func() bool) {
 	}
 }
 
-// logLines is a log that can be read.
+// logLines is a slog.Handler that keeps its records for inspection.
 type logLines struct {
 	mu    sync.Mutex
 	lines []map[string]string
@@ -424,7 +423,7 @@ func (l *logLines) Handle(_ context.Context, rec slog.Record) error {
 	return nil
 }
 
-// find answers the lines that have all of these attributes.
+// find returns the lines that have all the given attributes.
 func (l *logLines) find(want map[string]string) (found []map[string]string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -446,7 +445,7 @@ func (l *logLines) text() string {
 	return fmt.Sprint(l.lines)
 }
 
-// dial opens a connection for a client that misbehaves.
+// dial opens a raw TCP connection to the server.
 func (r *rig) dial() net.Conn {
 	r.t.Helper()
 	c := must(net.Dial("tcp", r.addr))
@@ -455,7 +454,8 @@ func (r *rig) dial() net.Conn {
 	return c
 }
 
-// rawHead is a request's head as text, signed over body unless from is nil.
+// rawHead returns a request line and headers as text, with a signature over body unless
+// from is nil.
 func (r *rig) rawHead(from *wiretest.Host, method, target string, body []byte, headers ...string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s %s HTTP/1.1\r\nHost: relay\r\n", method, target)

@@ -7,9 +7,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// routes are the endpoints of protocol.md §3 and §7. One that is not here, or
-// is asked with another method, is any other path: 401 without a valid hop,
-// 404 with one.
+// routes maps the endpoints of protocol.md §5 to their handlers. Any other method or path
+// gets 404 if the request is validly signed, and 401 otherwise.
 var routes = map[string]func(*call) error{
 	"GET /healthz": (*call).handleHealthz, "HEAD /healthz": (*call).handleHealthz,
 	"GET /readyz": (*call).handleReadyz, "HEAD /readyz": (*call).handleReadyz,
@@ -56,7 +55,8 @@ func requireSignature(e func(*call) error) func(*call) error {
 	return withAuthentication((*relay.Relay).Candidates, e)
 }
 
-// requireMailSignature is signed for an endpoint that checks its caller again.
+// requireMailSignature is like requireSignature for an endpoint that checks its caller
+// again in its transaction; see [relay.Relay.MailCandidates].
 func requireMailSignature(e func(*call) error) func(*call) error {
 	return withAuthentication((*relay.Relay).MailCandidates, e)
 }

@@ -19,14 +19,14 @@ func TestStopIsBounded(t *testing.T) {
 	c := r.dial()
 	must(io.WriteString(c, r.rawHead(alpha, "POST", "/v2/relay/items", nil, "Content-Length: 100", "Expect: 100-continue")))
 	b := make([]byte, 1)
-	must(c.Read(b)) // it is waiting for the body, for thirty seconds
+	must(c.Read(b)) // the server now waits up to 30 s for the body
 	r.stop()
 	err := <-r.served
 	r.served <- nil
 	if err != nil {
 		t.Errorf("serve: got %v; want nil", err)
 	}
-	io.Copy(io.Discard, c) // cut off
+	io.Copy(io.Discard, c) // returns when the server closes the connection
 }
 
 func TestUnexpectedEndOfServingIsAnError(t *testing.T) {
@@ -38,7 +38,7 @@ func TestUnexpectedEndOfServingIsAnError(t *testing.T) {
 	}
 }
 
-// faulty is a bug in whatever runs inside a transaction.
+// faulty is an observer that simulates a bug inside a transaction.
 type faulty struct{}
 
 func (faulty) Observe(_ store.Tx, e relay.Effect) error {
@@ -51,7 +51,7 @@ func (faulty) Observe(_ store.Tx, e relay.Effect) error {
 func TestPanicsReturn500AndAreLogged(t *testing.T) {
 	r := newRig(t, func(s *setup) {
 		s.Observers = []relay.Observer{faulty{}}
-		s.Limits.BodyBytesInFlight = 8 << 10 // two small bodies
+		s.Limits.BodyBytesInFlight = 8 << 10 // fits two small bodies
 		s.Authority = authorityFunc(func(a relay.Applicant) (relay.Grant, error) {
 			if a.Name == "bug" {
 				panic("a bug")
@@ -68,7 +68,7 @@ func TestPanicsReturn500AndAreLogged(t *testing.T) {
 		p.wantStatus(500).wantBody(`{"error":"internal error, request %s","code":"INTERNAL"}`, id)
 		same(t, msg, len(r.logs.find(map[string]string{"msg": msg, "level": "ERROR", "id": id})), 1)
 	}
-	for range 4 { // a bug keeps nothing of the memory for bodies
+	for range 4 { // a panic must not leak body memory
 		r.tryEnrol(wiretest.NewHost("bug")).wantStatus(500)
 	}
 	same(t, "items", must(r.relay.Status(t.Context())).Totals.Items, 0)

@@ -12,48 +12,48 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// Options are what a server is made of.
+// Options configures a [Server].
 type Options struct {
 	Relay *relay.Relay
 	Trust TrustMode // where the client address is read from
 	Log   *slog.Logger
-	// Problems tells what else is wrong, for /readyz and so for anyone; may be nil.
+	// Problems, if not nil, returns further problems for /readyz to list. Any client can read them.
 	Problems func(ctx context.Context) []string
-	// Metrics answers GET /metrics; nil makes it a path like any other.
+	// Metrics serves GET /metrics. If it is nil, the path is treated as unknown.
 	Metrics http.Handler
-	// Answered is told of each request after its answer; may be nil. It must not
-	// wait for anything.
+	// Answered, if not nil, is called after each response. It must not block.
 	Answered func(Answer)
-	Now      func() time.Time // measures requests for the log and for Answered; nil means time.Now
-	Times    Times            // zero fields mean the protocol's
+	Now      func() time.Time // times requests for the log and Answered; nil means time.Now
+	Times    Times            // zero fields use their defaults
 	// PathPrefix is the escaped path of the relay's public URL, such as "/mbx".
 	// Every route is served both with and without it.
 	PathPrefix string
 }
 
-// Times bounds how long a client may take. They are measured by the system's
-// clock, never by Options.Now. Every 8 KiB transferred adds a second to a grace period.
+// Times holds the server's timeouts. Each field's comment ends with its default. They use
+// the system clock, never Options.Now. Every 8 KiB transferred adds a second to a grace
+// period.
 type Times struct {
-	Header time.Duration // to send a header; 10 s
+	Header time.Duration // for a client to send the request header; 10 s
 	Body   time.Duration // grace period and longest pause while sending a body; 30 s
 	Idle   time.Duration // between requests; 5 s, or 75 s when a proxy is trusted
 	Write  time.Duration // grace period for reading a response; 30 s
-	Answer time.Duration // to take all of an answer; 30 min
-	Drain  time.Duration // to go on sending a body that was refused; 2 s
-	Share  time.Duration // to wait for a share of the memory for bodies or pages; 3 s
-	Stop   time.Duration // for requests to end when the server stops; 5 s
+	Answer time.Duration // for a client to read a whole response; 30 min
+	Drain  time.Duration // for discarding the rest of a rejected body; 2 s
+	Share  time.Duration // for a request to wait for memory; 3 s
+	Stop   time.Duration // for requests to finish at shutdown; 5 s
 	Ready  time.Duration // for /readyz to read a shared store; 3 s
 }
 
 const (
 	maxHeaderBytes = 16 << 10
-	maxPayloads    = 64 << 20 // bytes of signed payloads at once
+	maxPayloads    = 64 << 20 // memory budget for signed payloads, in bytes
 )
 
 func (t Times) withDefaults(trust TrustMode) Times {
 	idle := 5 * time.Second
 	if trust != TrustNone {
-		idle = 75 * time.Second // longer than a proxy keeps a connection it may still use
+		idle = 75 * time.Second // longer than a proxy keeps an idle connection
 	}
 	return Times{
 		Header: cmp.Or(t.Header, 10*time.Second),
@@ -68,7 +68,7 @@ func (t Times) withDefaults(trust TrustMode) Times {
 	}
 }
 
-// Server answers hosts over HTTP. Safe for concurrent use.
+// Server serves the relay protocol over HTTP. It is safe for concurrent use.
 type Server struct {
 	relay      *relay.Relay
 	trust      TrustMode
@@ -85,10 +85,10 @@ type Server struct {
 	checks     readyChecks
 
 	lastBudget atomic.Pointer[memoryBudget]
-	payloads   *memoryPool // of hops being verified
+	payloads   *memoryPool // for payloads whose signatures are being verified
 }
 
-// New makes a server.
+// New returns a Server for o.Relay.
 func New(o Options) *Server {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
@@ -107,12 +107,12 @@ func New(o Options) *Server {
 	}
 }
 
-// Handler answers requests. It does not bound headers and idle connections:
-// that is Serve's.
+// Handler returns the server's HTTP handler. Unlike [Server.Serve], it does not limit
+// request headers or idle connections.
 func (s *Server) Handler() http.Handler { return http.HandlerFunc(s.serveHTTP) }
 
-// Serve answers what comes in on l until ctx ends: a Front that was open from the
-// beginning.
+// Serve serves requests on l until ctx ends. It is like [Front.Serve] on a Front that is
+// already open.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	f := NewFront(FrontOptions{Trust: s.trust, Log: s.log, Times: s.times})
 	f.Open(s)

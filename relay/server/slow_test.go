@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/internal/slowlink"
 )
 
-// sharedLink is half of 256 kbit/s, in bytes per second.
+// sharedLink is half the rate of a 256 kbit/s link, in bytes per second.
 const sharedLink = 16_000
 
 // slowRig serves over a slow link. The rig's own calls bypass the link.
@@ -88,7 +88,7 @@ func TestSlowClientsLeaveMemoryForOthers(t *testing.T) {
 			r, transport := slowRig(t, 9000, 9000, limits(func(l *relay.Limits) { l.BodyBytesInFlight = 5 << 20 }))
 			alpha, beta := r.enrol("alpha"), r.enrol("beta")
 			fill(r, alpha, beta, 3)
-			for range 2 { // the second round needs the reservations of the first
+			for range 2 { // the second round fails if the first leaked memory
 				outcomes := make(chan string, 4)
 				for range 4 {
 					go func() { outcomes <- outcome(transport, r.request(beta, tc.method, "/v2/relay/items", tc.body)) }()

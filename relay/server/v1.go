@@ -12,7 +12,7 @@ func (c *call) handlePushV1() error {
 	wires, err := wire.ParseV1Push(c.body, int(c.relay.Limits().MaxBatch))
 	var res relay.V1Result
 	switch {
-	case errors.Is(err, wire.ErrOverBatch): // answered like any push that stored nothing
+	case errors.Is(err, wire.ErrOverBatch): // reported like any push that stored nothing
 		res, err = c.relay.OverBatchV1(), nil
 	case errors.Is(err, wire.ErrBadBatch):
 		return errBatch

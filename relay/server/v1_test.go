@@ -67,7 +67,7 @@ func TestEnrolmentIsProven(t *testing.T) {
 
 	_, w := mallory.Envelope(alpha, "hello", "hi")
 	r.call(mallory, "POST", "/v1/relay/messages", envelopes(w)).wantStatus(401).wantBody(`{"error":"bad relay hop"}`)
-	r.call(nil, "POST", "/v1/relay/enrol", enrolBody(alpha, challenge)).wantStatus(200) // what failed used nothing up
+	r.call(nil, "POST", "/v1/relay/enrol", enrolBody(alpha, challenge)).wantStatus(200) // failed attempts did not consume the challenge
 	r.call(nil, "POST", "/v1/relay/enrol", enrolBody(alpha, challenge)).wantStatus(401, "BAD_CHALLENGE")
 }
 
@@ -112,7 +112,7 @@ func TestV1AckNeverPassesTheHead(t *testing.T) {
 func TestSenderListHoldsForV1AndV2(t *testing.T) {
 	r := newRig(t)
 	alpha, beta, mallory := r.enrol("alpha"), r.enrol("beta"), r.enrol("mallory")
-	r.pushed(mallory, mail(mallory, beta)) // no list: everybody who is enrolled
+	r.pushed(mallory, mail(mallory, beta)) // without a list, any enrolled host may send
 	list, sig := wire.MakeSenderList(beta.Key, []wire.PublicKey{alpha.Pub()}, r.clock())
 	r.call(beta, "POST", "/v2/relay/senders", m{"list": json.RawMessage(list), "sig": sig}).wantStatus(200).wantBody(`{"ok":true}`)
 

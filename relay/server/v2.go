@@ -59,7 +59,7 @@ func (c *call) handlePull() error {
 	if err != nil {
 		return err
 	}
-	c.releaseBody() // of a GET; a poll must not hold it while it waits
+	c.releaseBody() // a long poll must not hold body memory while it waits
 	p, done, err := c.readPage(q)
 	defer done()
 	if e, ok := errors.AsType[*relay.Error](err); ok && e.Kind == relay.Conflict && e.At != nil {
@@ -107,7 +107,7 @@ func (c *call) readPage(q relay.PullQuery) (p relay.Page, done func(), err error
 			return p, budget.shrinkTo(p.Items), err
 		}
 		budget.release()
-		q.Wait = 0 // there are items
+		q.Wait = 0 // items are queued, so do not wait again
 	}
 	return c.queueForPage(q)
 }
@@ -125,7 +125,7 @@ func (c *call) queueForPage(q relay.PullQuery) (p relay.Page, done func(), err e
 	if err != nil || len(p.Items) > 0 || q.Wait == 0 {
 		return p, held.shrinkTo(p.Items), err
 	}
-	held.release() // a poll must not hold a share while it waits
+	held.release() // a long poll must not hold page memory while it waits
 	since := c.now()
 	p, err = c.relay.Pull(c.ctx, c.caller, q)
 	c.waited = c.now().Sub(since)
@@ -167,7 +167,7 @@ func (c *call) handleAck() error {
 	if err := c.decodeBody(&q); err != nil {
 		return err
 	}
-	// An epoch that is no string is not the current one.
+	// An epoch that is not a string is treated as a stale epoch.
 	a, err := c.relay.Ack(c.ctx, c.caller, stringOrEmpty(q.Epoch), numberField(q.Through))
 	if err != nil {
 		return err

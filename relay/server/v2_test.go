@@ -21,23 +21,23 @@ func TestTwoHostsNamedBeta(t *testing.T) {
 	alpha, beta, other := r.enrol("alpha"), r.enrol("beta"), r.enrol("beta")
 	r.pushed(alpha, mail(alpha, beta))
 
-	_, w := alpha.Envelope(beta, "hello", "hi") // a
+	_, w := alpha.Envelope(beta, "hello", "hi")
 	r.call(alpha, "POST", "/v1/relay/messages", envelopes(w)).wantStatus(413).wantBody(`{"stored":0,"error":"recipient host ambiguous"}`)
 
-	info := r.call(nil, "GET", "/v2/relay/info", nil).wantStatus(200).json() // b
+	info := r.call(nil, "GET", "/v2/relay/info", nil).wantStatus(200).json()
 	same(t, "b: relay key", info["relay_pubkey"].(string), r.relay.Key().String())
 	same(t, "b: retention", info["limits"].(m)["retention_days"].(float64), 14)
 	if _, has := info["you"]; has {
 		t.Error("b: an unsigned info has a you")
 	}
 
-	for _, h := range []*wiretest.Host{beta, other} { // c
+	for _, h := range []*wiretest.Host{beta, other} {
 		you := r.call(h, "GET", "/v2/relay/info", nil).wantStatus(200).json()["you"].(m)
 		same(t, "c: pubkey", you["pubkey"].(string), h.Pub().String())
 		same(t, "c: host", you["host"].(string), "beta")
 	}
 
-	for h, want := range map[*wiretest.Host]int{beta: 1, other: 0} { // d
+	for h, want := range map[*wiretest.Host]int{beta: 1, other: 0} {
 		q := r.request(h, "GET", "/v1/relay/messages?after=0", nil)
 		q.Header.Del(wire.HeaderKey)
 		var p v1Page
@@ -45,26 +45,26 @@ func TestTwoHostsNamedBeta(t *testing.T) {
 		same(t, "d: items", len(p.Items), want)
 	}
 
-	epoch := r.epoch() // e
+	epoch := r.epoch()
 	target := "/v2/relay/items?after=0&limit=10&epoch=" + epoch
 	same(t, "e: items", len(r.call(beta, "GET", target, nil).page().Items), 1)
 
-	q := r.request(beta, "GET", target, nil) // f
+	q := r.request(beta, "GET", target, nil)
 	q.URL.RawQuery = strings.Replace(q.URL.RawQuery, "after=0", "after=1", 1)
 	r.do(q).wantStatus(401).wantBody(`{"error":"bad relay hop"}`)
 
-	r.call(beta, "GET", "/v2/relay/items?after=0&epoch=stale", nil).wantStatus(409). // g
-												wantBody(`{"error":"the epoch has changed","epoch":"%s"}`, epoch)
+	r.call(beta, "GET", "/v2/relay/items?after=0&epoch=stale", nil).wantStatus(409).
+		wantBody(`{"error":"the epoch has changed","epoch":"%s"}`, epoch)
 
-	q = r.request(beta, "GET", target, nil) // h
+	q = r.request(beta, "GET", target, nil)
 	q.Header.Set(wire.HeaderTS, "NaN")
 	r.do(q).wantStatus(401).wantBody(`{"error":"bad relay hop"}`)
 
-	next := wiretest.NewHost("beta") // i
+	next := wiretest.NewHost("beta")
 	doc := wire.MakeRotation(beta.Key, next.Key, "beta", next.Enc.Public(), r.clock())
 	r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": json.RawMessage(doc)}).wantStatus(200).wantBody(`{"moved":1}`)
 
-	same(t, "j: items of the new key", len(r.call(next, "GET", target, nil).page().Items), 1) // j
+	same(t, "j: items of the new key", len(r.call(next, "GET", target, nil).page().Items), 1)
 	r.call(beta, "GET", target, nil).wantStatus(401).wantBody(`{"error":"bad relay hop"}`)
 	r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": json.RawMessage(doc)}).wantStatus(404, "NOT_ENROLLED")
 }
@@ -144,7 +144,7 @@ func TestPullServesTheExactBytes(t *testing.T) {
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	var want [][]byte
-	for i := range 6 { // enough for an answer in several pieces
+	for i := range 6 { // enough for a response of several chunks
 		_, w := alpha.Envelope(beta, "hello", strings.Repeat("x", 15999*i+i%3))
 		want = append(want, w)
 		r.pushed(alpha, item("envelope", must(wire.ParseEnvelope(w)).ID, w, beta))
@@ -185,7 +185,7 @@ func TestSenderList(t *testing.T) {
 	}
 	made(beta, 1, r.clock().Add(6*time.Minute)).wantStatus(400, "BAD_LIST")
 	made(beta, 1025, r.clock()).wantStatus(400, "BAD_LIST")
-	made(alpha, 1, r.clock()).wantStatus(400, "BAD_LIST") // for another host
+	made(alpha, 1, r.clock()).wantStatus(400, "BAD_LIST") // another host's list
 	list, _ := wire.MakeSenderList(beta.Key, nil, r.clock())
 	put(list, alpha.Key.Sign(list)).wantStatus(401, "BAD_SIGNATURE")
 	made(beta, 1024, r.clock()).wantStatus(200)
@@ -210,7 +210,7 @@ func TestInfoWithABadSignature(t *testing.T) {
 			t.Errorf("%s: got a you; want none", name)
 		}
 	}
-	// A body that nobody signed, and one that is too large to look at.
+	// A body that the signature does not cover makes the request count as unsigned.
 	q := r.request(alpha, "GET", "/v2/relay/info", nil)
 	q.Body, q.ContentLength = r.request(nil, "GET", "/", strings.Repeat("x", 100)).Body, 100
 	if _, has := r.do(q).wantStatus(200).json()["you"]; has {
