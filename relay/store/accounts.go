@@ -6,9 +6,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Values of Enrolment.AuthorizedBy for the keys of a purged account, which are revoked.
-// A restore sets AuthorizedPurging again wherever the backup has data of such a key,
-// and removes the items that the key sent.
+// Values of Enrolment.AuthorizedBy for the revoked keys of a purged account. If a backup
+// has data for such a key, a restore sets AuthorizedPurging again and removes the items
+// that the key sent.
 const (
 	AuthorizedPurging = "purging" // its data is being removed
 	AuthorizedPurged  = "purged"  // only the key and its revocation are left

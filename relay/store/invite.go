@@ -2,7 +2,7 @@ package store
 
 import "time"
 
-// PolicyInvite is the kind of the policies that hold an Invite. Their subject is its ID.
+// PolicyInvite is the kind of the policies that hold an Invite. The subject is the invite's ID.
 const PolicyInvite = "invite"
 
 // Invite lets hosts enrol without the operator's approval. Its JSON is a stored format.
@@ -23,8 +23,8 @@ const (
 	InviteOpen    = "open"
 	InviteSpent   = "spent"
 	InviteExpired = "expired"
-	InviteRevoked = "revoked" // by the operator
-	InviteClosed  = "closed"  // by a restore that could not know its latest uses
+	InviteRevoked = "revoked" // cancelled by the operator
+	InviteClosed  = "closed"  // by a restore, because the use count may be out of date
 )
 
 // State returns the invite's state at the given time.

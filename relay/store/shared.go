@@ -13,7 +13,7 @@ var (
 	// ErrUnavailable means that the database is down, read-only or busy. Later calls may
 	// succeed. The error's text gives the reason and contains no address or credential.
 	ErrUnavailable = errors.New("the database is unavailable")
-	// ErrNotLeader means that the term in the context is over; see [WithTerm].
+	// ErrNotLeader means that the term in the context has ended; see [WithTerm].
 	ErrNotLeader = errors.New("this replica is no longer the leader")
 )
 
@@ -30,11 +30,11 @@ func (e *UnavailableError) Unwrap() error { return ErrUnavailable }
 // and its Tx is a [SharedTx].
 type Shared interface {
 	Store
-	// Join makes this process a replica. Call it once, before serving. Until then the
-	// store delivers no wake-ups and does not handle lost commits; a replica does that.
+	// Join makes this process a replica. Call it once, before serving. Until then, the store
+	// delivers no wake-ups and leaves the handling of lost commits to the replicas.
 	Join(Member)
-	// Problem returns why the database was last found unusable or read-only, or nil. It
-	// does not block, and is at most a few seconds old.
+	// Problem returns the reason why the database was last found unusable or read-only, or
+	// nil. It does not block, and its result is at most a few seconds old.
 	Problem() error
 }
 

@@ -6,7 +6,7 @@ package store
 // that hides [PolicyReader].
 const StateHasPolicies = "has_policies"
 
-// StateBackupsEncrypted names the state row that a store has if it requires encrypted
-// backups. It outlives a lost configuration file, and applies to commands that lack the
-// relay's settings.
+// StateBackupsEncrypted names the state row that exists if the store requires encrypted
+// backups. The requirement therefore survives a lost configuration file, and applies to
+// commands that lack the relay's settings.
 const StateBackupsEncrypted = "backups_encrypted"

@@ -443,8 +443,8 @@ type Reader interface {
 	// DueDeliveries returns up to limit of a channel's pending deliveries that are due
 	// at the given time, ordered by due time and ID.
 	DueDeliveries(channel string, at time.Time, limit int) ([]Delivery, error)
-	// AskedDeliveries is like DueDeliveries for those that became due later than after,
-	// were requested by the operator, and have not been tried since.
+	// AskedDeliveries is like DueDeliveries, but returns only deliveries that the operator
+	// requested, that have not been tried since, and whose due time is later than after.
 	AskedDeliveries(channel string, after, at time.Time, limit int) ([]Delivery, error)
 	// NextDelivery returns when the next pending delivery is due, or zero if none is
 	// pending.

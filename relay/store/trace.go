@@ -16,8 +16,8 @@ const (
 	CopyUnknown   = "unknown" // it left the queue, and the store has no record of how
 )
 
-// Copy describes an accepted item for one target. It has the keys that the item is
-// stored under, which may since have been rotated.
+// Copy describes an accepted item for one target. Its keys are those that the item is
+// stored under, and may since have been rotated.
 type Copy struct {
 	DedupKey
 	Seq        int64

@@ -43,7 +43,7 @@ var accountTests = []subtest{
 		h.putEnrolment(sessionEnrolment(Key("5"), "other", "client-2", time.Hour))
 		h.putEnrolment(liveEnrolment(Key("6"), "none", ""))
 		h.Write(func(tx store.Tx) error { _, err := tx.Revoke(keys[1], epoch0); return err })
-		h.putEnrolment(sessionEnrolment(keys[2], "host-2", "client-2", time.Hour)) // another one now
+		h.putEnrolment(sessionEnrolment(keys[2], "host-2", "client-2", time.Hour)) // moves to another credential
 		for _, tt := range []struct {
 			client string
 			limit  int
@@ -67,7 +67,7 @@ var accountTests = []subtest{
 	{"a rotation takes credential and session along with the account", func(h *Harness) {
 		for _, tt := range []struct {
 			name     string
-			old, own store.Enrolment // own.Name "": the new key is not enrolled
+			old, own store.Enrolment // own is the new key's enrolment, or zero if it has none
 			client   string
 			hours    int
 		}{
@@ -113,10 +113,10 @@ var accountTests = []subtest{
 		want(h, "of one between", to("k2", 10), []string{"k3", "k4"})
 		want(h, "of the last", to("k4", 10), []string(nil))
 		want(h, "of a stranger", to("k9", 10), []string(nil))
-		h.rotateLabels("k4", "k1", "alpha") // a cycle: no caller does it, and it ends
+		h.rotateLabels("k4", "k1", "alpha") // a cycle, which the relay never creates, must not loop
 		want(h, "into a cycle", to("k0", 100), []string{"k1", "k2", "k3", "k4"})
 		want(h, "in a cycle", to("k2", 100), []string{"k3", "k4", "k1"})
-		h.rotateLabels("k4", "k0", "alpha") // another successor, in place of the first
+		h.rotateLabels("k4", "k0", "alpha") // replaces k4's successor
 		want(h, "replaced", to("k3", 100), []string{"k4", "k0", "k1", "k2"})
 		h.Reopen()
 		want(h, "reopened", to("k3", 1), []string{"k4"})
@@ -130,7 +130,7 @@ var accountTests = []subtest{
 		)
 		for _, tt := range []struct {
 			fp, client string
-			stop       int // after so many
+			stop       int // stop after this many rows
 			want       []string
 		}{
 			{"fp", "", 9, []string{"8", "4", "1"}},
@@ -262,7 +262,7 @@ func testDenyLists(h *Harness) {
 		h.Write(func(tx store.Tx) error { return tx.PutDenyList(l) })
 		return l
 	}
-	// state is what is known: the ids, and the newest of each source.
+	// state lists the stored IDs and the newest list of each source.
 	state := func() (s string) {
 		h.Read(func(r store.Reader) error {
 			s = ""
@@ -293,7 +293,7 @@ func testDenyLists(h *Harness) {
 	want(h, "none", state(), "")
 	want(h, "forgotten of none", forget(99), 0)
 	put("b", "push", 5, 20)
-	first := put("a", "push", 3, 30) // taken later, and older
+	first := put("a", "push", 3, 30) // stored later, but issued earlier
 	put("x", "pull", 1, 10)
 	want(h, "known", state(), "a b x push:b pull:x ")
 	want(h, "whole", get(h, func(r store.Reader) (store.DenyList, error) { return r.DenyList("a") }), first)
@@ -305,7 +305,7 @@ func testDenyLists(h *Harness) {
 	put("d", "push", 6, 40)
 	h.Reopen()
 	want(h, "known", state(), "a b c d x push:c pull:x ")
-	want(h, "forgotten", forget(25), 1) // c is over too, and the newest
+	want(h, "forgotten", forget(25), 1) // c has expired too, but is its source's newest
 	want(h, "left", state(), "a c d x push:c pull:x ")
 	want(h, "forgotten", forget(999), 2)
 	want(h, "left", state(), "c x push:c pull:x ")
@@ -313,14 +313,14 @@ func testDenyLists(h *Harness) {
 	want(h, "of another source now", state(), "c x pull:x other:c ")
 }
 
-// sessionEnrolment is a live enrolment that an account's token granted.
+// sessionEnrolment returns a live enrolment granted by an account token.
 func sessionEnrolment(key wire.PublicKey, name, client string, lasts time.Duration) store.Enrolment {
 	e := liveEnrolment(key, name, "acme")
 	e.ClientID, e.SessionEnds = client, epoch0.Add(lasts)
 	return e
 }
 
-// addDenials adds denials, each in a write of its own.
+// addDenials adds each denial in a separate transaction.
 func (h *Harness) addDenials(list ...store.Denial) {
 	h.Helper()
 	for _, d := range list {

@@ -4,7 +4,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// writeAccounts are the facts of credentials and of deny lists.
+// writeAccounts writes the facts about credentials and deny lists.
 func (f *factWriter) writeAccounts(sc Scope) {
 	for _, c := range sc.Clients {
 		list, err := f.r.ByClientID(c, 1000)
@@ -33,7 +33,7 @@ func formatDenyList(l store.DenyList) string {
 	return l.ID + " by " + l.Source + " of " + formatTime(l.IAT) + " until " + formatTime(l.Expires)
 }
 
-// writeDenialsNaming tells the denials of exactly a host and a credential, without their ids.
+// writeDenialsNaming writes the result of DenialsNaming, without IDs.
 func (f *factWriter) writeDenialsNaming(fp, client string) {
 	last := int64(0)
 	f.writeLine(f.r.DenialsNaming(fp, client, func(d store.Denial) bool {

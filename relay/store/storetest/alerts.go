@@ -19,7 +19,7 @@ var alertTests = []subtest{
 			return list
 		}
 		want(h, "none", texts(9), []string(nil))
-		for i, text := range []string{"1", "2", "3", "4"} { // whatever their times say
+		for i, text := range []string{"1", "2", "3", "4"} { // times decrease, so the order must come from the IDs
 			h.Write(func(tx store.Tx) error {
 				return tx.AddAlert(store.Alert{ID: 77, At: epoch0.Add(-time.Duration(i) * time.Hour), Kind: "kind", Subject: "subject", Text: text})
 			})
@@ -230,7 +230,7 @@ var alertTests = []subtest{
 			want(h, fmt.Sprint("delivered in pages of ", page), idsOf(list(page, store.DeliveryDelivered, nil)), "")
 		}
 		e := list(0, "", nil)[2]
-		h.putDeliveries(endedDelivery("e", store.DeliveryDiscarded, 60)) // by a person, who had it on a screen
+		h.putDeliveries(endedDelivery("e", store.DeliveryDiscarded, 60)) // as if the operator discarded it while paging
 		want(h, "from one that is in another state meanwhile", idsOf(list(1, store.DeliveryFailed, &e)), "c a")
 	}},
 	{"deliveries that were delivered or discarded are pruned in the order in which they ended", func(h *Harness) {
@@ -285,8 +285,7 @@ var alertTests = []subtest{
 
 func minute(n int) time.Time { return epoch0.Add(time.Duration(n) * time.Minute) }
 
-// pendingDelivery is a delivery that is due so many minutes after the start of the clock,
-// ended one to "ops" that ended then.
+// pendingDelivery returns a delivery that is due at minute at of the suite's clock.
 func pendingDelivery(id, channel string, at int) store.Delivery {
 	return store.Delivery{ID: id, Channel: channel, To: "to " + channel, Kind: "kind", Text: "text of " + id, Alerts: 1, State: store.DeliveryPending,
 		CreatedAt: epoch0, NextAt: minute(at)}
@@ -306,7 +305,7 @@ func idsOf(list []store.Delivery) string {
 	return strings.Join(ids, " ")
 }
 
-// putDeliveries puts deliveries, each in a write of its own.
+// putDeliveries stores each delivery in a separate transaction.
 func (h *Harness) putDeliveries(list ...store.Delivery) {
 	h.Helper()
 	for _, d := range list {
@@ -314,7 +313,7 @@ func (h *Harness) putDeliveries(list ...store.Delivery) {
 	}
 }
 
-// wantCounts compares how many deliveries there are in each state.
+// wantCounts checks the number of deliveries in each state. Omitted states must have none.
 func (h *Harness) wantCounts(what string, some map[string]int64) {
 	h.Helper()
 	all := map[string]int64{}

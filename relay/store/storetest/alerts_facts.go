@@ -7,8 +7,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// writeAlerts are the facts of alerts and deliveries: of those to the channels of the
-// scope, and of the alerts with one for their subject.
+// writeAlerts writes the deliveries to the scope's channels, and the alerts whose subject
+// is one of those channels.
 func (f *factWriter) writeAlerts(sc Scope) {
 	alerts, err := f.r.Alerts(1000)
 	last := int64(0)

@@ -16,7 +16,6 @@ func (m *model) Alerts(limit int) ([]store.Alert, error) {
 	return slices.Clone(m.alerts[:min(limit, len(m.alerts))]), nil
 }
 
-// AddAlert gives an id that no other ever had.
 func (m *model) AddAlert(a store.Alert) error {
 	m.lastAlert++
 	a.ID = m.lastAlert
@@ -29,7 +28,7 @@ func (m *model) DropAlerts(ids []int64) error {
 	return nil
 }
 
-// deliveriesBy lists those that of selects, in an order and then by id.
+// deliveriesBy returns the deliveries that match the filter of, sorted by at and then by ID.
 func (m *model) deliveriesBy(of func(store.Delivery) bool, at func(store.Delivery) time.Time) []store.Delivery {
 	list := slices.DeleteFunc(slices.Collect(maps.Values(m.deliveries)), func(d store.Delivery) bool { return !of(d) })
 	slices.SortFunc(list, func(a, b store.Delivery) int { return cmp.Or(at(a).Compare(at(b)), strings.Compare(a.ID, b.ID)) })
@@ -121,7 +120,7 @@ func (m *model) PruneDeliveries(ended time.Time, limit int) (int64, error) {
 	return int64(len(list)), nil
 }
 
-// alertStep chooses a call that has to do with alerts.
+// alertStep returns a random operation on alerts or deliveries.
 func (w *generator) alertStep(now time.Time) step {
 	channel, n := pick(w, w.scope.Channels), w.rnd.IntN(4)
 	ok := func(err error) (string, error) { return "", err }

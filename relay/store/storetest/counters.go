@@ -47,7 +47,7 @@ var counterTests = []subtest{
 	}},
 	{"a queue's charge follows its host's account", func(h *Harness) {
 		a := Key("a")
-		h.queueItems(a, Key("s"), "before") // charged to nobody
+		h.queueItems(a, Key("s"), "before") // the target has no account yet
 		steps := []struct {
 			name, account string
 			want          []usageCase
@@ -109,8 +109,7 @@ var counterTests = []subtest{
 	}},
 }
 
-// usageCase is what something holds: "queue HOST", "share HOST SENDER",
-// "account NAME" or "total".
+// usageCase is the expected usage of "queue HOST", "share HOST SENDER", "account NAME" or "total".
 type usageCase struct {
 	what         string
 	items, bytes int64

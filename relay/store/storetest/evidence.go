@@ -10,20 +10,20 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// newEvent is an event as the relay writes its own: without an id.
+// newEvent returns an event without an EventID, like those that the relay writes.
 func newEvent(about string, at time.Time) store.Evidence {
 	payload := fmt.Sprintf(`{"about":%q}`, about)
 	return store.Evidence{Org: [16]byte{1}, Aggregate: about, Type: "type", ResourceID: "host", At: at, Digest: sha256.Sum256([]byte(payload)), Payload: payload}
 }
 
-// withEventID is an event with an id of its own, available at a time.
+// withEventID returns e with an explicit EventID and availability time.
 func withEventID(e store.Evidence, id byte, available time.Time) store.Evidence {
 	e.EventID, e.AvailableAt = [16]byte{0: 0xff, 15: id}, available
 	e.AggregateSeq, e.Class, e.Resource, e.ResourceVersion = 7, "redacted", "session", 3
 	return e
 }
 
-// withState is an event that came to a state at a time.
+// withState returns e after a transition to state at the given time.
 func withState(e store.Evidence, state string, at time.Time) store.Evidence {
 	e.State, e.ClaimedAt, e.DeliveredAt = state, at, time.Time{}
 	e.Attempts++
@@ -37,7 +37,7 @@ func withState(e store.Evidence, state string, at time.Time) store.Evidence {
 	return e
 }
 
-// addEvents adds events, each in a write of its own.
+// addEvents adds each event in a separate transaction.
 func (h *Harness) addEvents(list ...store.Evidence) {
 	h.Helper()
 	for _, e := range list {
@@ -45,7 +45,7 @@ func (h *Harness) addEvents(list ...store.Evidence) {
 	}
 }
 
-// dueEvents tells what the events are about that wait at a minute.
+// dueEvents returns the aggregates of the events that are due at the given minute.
 func (h *Harness) dueEvents(at, limit int) string {
 	h.Helper()
 	return eventSubjects(get(h, func(r store.Reader) ([]store.Evidence, error) { return r.DueEvidence(minute(at), limit) }))
@@ -59,7 +59,7 @@ func eventSubjects(list []store.Evidence) string {
 	return strings.Join(about, " ")
 }
 
-// moveEvent brings an event to a state at a minute, by what it is about.
+// moveEvent moves the event whose Aggregate is about to a new state at the given minute.
 func (h *Harness) moveEvent(about, state string, at int) {
 	h.Helper()
 	h.Write(func(tx store.Tx) error {

@@ -7,8 +7,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// writeEvidence are the facts of the events that are about one of the channels of the scope.
-// What was delivered is only counted: nobody lists it.
+// writeEvidence writes the events whose Aggregate is one of the scope's channels. Delivered
+// events are only counted, because store.Reader cannot list them.
 func (f *factWriter) writeEvidence(sc Scope) {
 	later := epoch0.AddDate(1, 0, 0)
 	due, err := f.r.DueEvidence(later, 100_000)
@@ -29,7 +29,7 @@ func (f *factWriter) writeEvidence(sc Scope) {
 	}
 }
 
-// eventText tells an event without its numbers, which depend on others.
+// eventText formats an event without its IDs and sequence number, which depend on other events.
 func eventText(e store.Evidence) string {
 	return fmt.Sprintf("%s of %s of %x, %s fenced by %s %s %d at %s, %x %q: %s, attempts %d, available %s, claimed %s, delivered %s, reason %q",
 		e.Type, e.Aggregate, e.Org, e.Class, e.Resource, e.ResourceID, e.ResourceVersion, formatTime(e.At), e.Digest[:2], e.Payload,

@@ -11,7 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// modelEvent is an event of evidence. New ones had no id, and nobody has claimed them.
+// modelEvent is an evidence event. isNew is set if it was added without an EventID and has
+// not been claimed since.
 type modelEvent struct {
 	store.Evidence
 	isNew bool
@@ -110,7 +111,7 @@ func (m *model) AddEvidence(e store.Evidence) error {
 	m.lastEvidence = max(m.lastEvidence+1, m.floor(), 1)
 	e.ID, e.State, e.Attempts, e.ClaimedAt, e.DeliveredAt, e.Reason = m.lastEvidence, store.EvidencePending, 0, time.Time{}, time.Time{}, ""
 	if isNew {
-		e.EventID = [16]byte{1, 15: byte(e.ID)} // no id that a test gives, and never none
+		e.EventID = [16]byte{1, 15: byte(e.ID)} // non-zero, and distinct from the IDs that tests choose
 		e.Class, e.Resource, e.ResourceVersion, e.AggregateSeq, e.AvailableAt = "metadata", "session", 1, e.ID, e.At
 	}
 	m.evidence = append(m.evidence, modelEvent{e, isNew})
@@ -149,7 +150,7 @@ func (m *model) PruneEvidence(delivered time.Time, limit int) (int64, error) {
 	return int64(len(list)), nil
 }
 
-// evidenceStep chooses a call that has to do with evidence.
+// evidenceStep returns a random operation on evidence.
 func (w *generator) evidenceStep(now time.Time) step {
 	about, n := pick(w, w.scope.Channels), w.rnd.IntN(4)
 	switch w.rnd.IntN(6) {

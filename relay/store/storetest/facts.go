@@ -12,27 +12,26 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// A Scope names what Facts is to look at.
+// A Scope selects the data that [Facts] describes.
 type Scope struct {
-	Hosts     map[string]wire.PublicKey // by the label to print
+	Hosts     map[string]wire.PublicKey // keyed by the label to print
 	Accounts  []string
-	Items     []string // item ids whose dedup rows are looked up
+	Items     []string // item IDs whose dedup rows are looked up
 	Names     []string
-	Ops       []string // kinds of the log
+	Ops       []string // kinds of relay log entry
 	Jobs      []string // jobs whose runs are listed
-	States    []string // names of state
+	States    []string // names of state values
 	Denied    []string // fingerprints whose denials are listed
 	Clients   []string // credentials whose hosts and denials are listed
-	DenyLists []string // by jti
-	Sources   []string // of deny lists
-	Channels  []string // of deliveries, subjects of alerts, and what evidence is about
-	Global    bool     // info, totals, the order of all that is held and whole lists too
-	Page      int      // rows at a time of the lists that have pages; 0: all at once
+	DenyLists []string // IDs (jti) of deny lists
+	Sources   []string // sources of deny lists
+	Channels  []string // delivery channels, alert subjects and evidence aggregates
+	Global    bool     // also include Info, Totals and the store-wide listings
+	Page      int      // page size for listings; 0 reads each in one call
 }
 
-// Facts tells all that r answers about a scope as text, one fact a line, so
-// that two states are equal when their facts are. Errors other than
-// ErrNotFound are answered.
+// Facts describes everything that r returns for a scope, one fact per line, so that two
+// states can be compared as text. It returns any error other than ErrNotFound.
 func Facts(r store.Reader, sc Scope) (string, error) {
 	f := factWriter{r: r, label: map[wire.PublicKey]string{}}
 	var labels []string
@@ -113,7 +112,7 @@ type factWriter struct {
 	errs  []error
 }
 
-// writeLine writes a fact, or nothing for a row that is not there.
+// writeLine writes one fact if err is nil. It ignores ErrNotFound and records other errors.
 func (f *factWriter) writeLine(err error, format string, args ...any) {
 	switch {
 	case err == nil:
@@ -142,8 +141,8 @@ func (f *factWriter) writeItem(l, what string, it store.Item) {
 		it.SenderHost, it.Hash[:4], it.Size, formatTime(it.AcceptedAt), formatTime(it.ExpiresAt), sha256.Sum256(it.Wire))
 }
 
-// writeRuns tells the runs of a job, without their ids: those are a backend's own.
-// So is what it says of one that a crash left.
+// writeRuns writes the runs of a job. It omits their IDs and the Detail of a crashed run,
+// which differ between backends.
 func (f *factWriter) writeRuns(job string) {
 	report := func(what string, r store.Run, err error) {
 		if r.Outcome == store.OutcomeCrashed {
@@ -224,13 +223,14 @@ func (f *factWriter) keyLabels(keys []wire.PublicKey, sorted bool) (list []strin
 	return list
 }
 
-// Facts tells the facts of a scope.
+// Facts returns the store's [Facts] for a scope.
 func (h *Harness) Facts(sc Scope) string {
 	h.Helper()
 	return get(h, func(r store.Reader) (string, error) { return Facts(r, sc) })
 }
 
-// FirstDifference is the first line in which two texts of facts differ.
+// FirstDifference describes the first line at which a and b differ, or returns "" if they
+// are equal.
 func FirstDifference(a, b string) string {
 	la, lb := strings.Split(a, "\n"), strings.Split(b, "\n")
 	for i := range max(len(la), len(lb)) {

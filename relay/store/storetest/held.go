@@ -227,9 +227,9 @@ var heldTests = []subtest{
 		for _, tt := range []struct {
 			name             string
 			oldHeld, newHeld bool
-			oldText          string // the new key's is "new"
+			oldText          string // the old key's content; the new key's is "new"
 			moved            int64
-			queue, held      []string // texts
+			queue, held      []string // expected contents
 		}{
 			{"same bytes, the old key's held", true, false, "new", 0, nil, []string{"new"}},
 			{"same bytes, the new key's held", false, true, "new", 0, nil, []string{"new"}},
@@ -301,7 +301,7 @@ var heldTests = []subtest{
 		h.putEnrolment(liveEnrolment(s, "sender", ""))
 		h.queueBytes(old, s, "both", "bytes")
 		h.rotateLabels("s", "s2", "sender")
-		h.queueBytes(next, Key("s2"), "both", "bytes") // sent again, by the sender's new key
+		h.queueBytes(next, Key("s2"), "both", "bytes") // resent with the sender's new key
 		h.queueItems(next, Key("s2"), "other")
 		h.holdItem(old, 1, epoch0.Add(time.Hour), "op", "why")
 		h.rotateLabels("old", "new", "alpha")
@@ -350,7 +350,7 @@ var heldTests = []subtest{
 			wanted = append(wanted, it)
 		}
 		want(h, "expired", list, wanted)
-		h.Write(func(tx store.Tx) error { // what was listed can be dropped as it is
+		h.Write(func(tx store.Tx) error { // Drop accepts the items that Expired returned
 			for _, it := range list {
 				if err := tx.Drop(it); err != nil {
 					return err
@@ -432,7 +432,7 @@ func (h *Harness) heldItems() []store.HeldItem {
 	return get(h, heldIn)
 }
 
-// insertHeld is insert and Hold.
+// insertHeld inserts an item and moves it into quarantine.
 func insertHeld(tx store.Tx, target, sender wire.PublicKey, id string) error {
 	seq, err := insert(tx, target, sender, id)
 	if err != nil {

@@ -84,7 +84,7 @@ var hostTests = []subtest{
 		})
 		h.putEnrolment(liveEnrolment(Key("b"), "ALPHA", "acme")) // the name is free again
 		before := h.readEnrolment(Key("b"))
-		h.putEnrolment(liveEnrolment(a, "alpha", "acme")) // the revoked key asks for it still
+		h.putEnrolment(liveEnrolment(a, "alpha", "acme")) // the revoked key must not take the name back
 		want(h, "the name's new holder", h.readEnrolment(Key("b")), before)
 		want(h, "the revoked key", h.readEnrolment(a).RevokedAt, at)
 	}},
@@ -106,14 +106,14 @@ var hostTests = []subtest{
 			})
 			wantErr(h, fmt.Sprintf("%s in account %q", tt.name, tt.account), err, tt.want)
 		}
-		h.putEnrolment(liveEnrolment(Key("first"), "MAC", "acme")) // its own name
+		h.putEnrolment(liveEnrolment(Key("first"), "MAC", "acme")) // a host does not conflict with its own name
 		wantErr(h, "move into the account", h.Update(h.Context(), func(tx store.Tx) error {
 			return tx.PutEnrolment(liveEnrolment(Key("3"), "mac", "acme"))
 		}), store.ErrNameTaken)
 		e := get(h, func(r store.Reader) (store.Enrolment, error) { return r.LiveInAccount("acme", "mAc") })
 		want(h, "live in account", e.Key, Key("first"))
 		want(h, "live", h.readTotals().Enrolments, 4)
-		// ErrNameTaken is an answer, not a failure: the closure may go on.
+		// ErrNameTaken does not abort the transaction.
 		h.Write(func(tx store.Tx) error {
 			wantErr(h, "inside a closure", tx.PutEnrolment(liveEnrolment(Key("9"), "mac", "acme")), store.ErrNameTaken)
 			return tx.PutEnrolment(liveEnrolment(Key("9"), "mac-9", "acme"))
@@ -174,7 +174,7 @@ func testDenials(h *Harness) {
 	tests := []struct {
 		name, fp, client string
 		at               time.Time
-		want             string // the reason, "" for none
+		want             string // the denial's reason, or "" if not denied
 	}{
 		{"host alone", "fp-for-ever", "", epoch0, "host"},
 		{"host with a client of no matter", "fp-for-ever", "x", epoch0, "host"},
@@ -243,6 +243,6 @@ func testSenderLists(h *Harness) {
 	}
 	want(h, "a sender of the list before", accepts(target, Key("s")), result{true, false})
 	h.Reopen()
-	compare(put()) // an empty list accepts nobody
+	compare(put()) // an empty list rejects every sender
 	want(h, "an empty list", accepts(target, many[0]), result{true, false})
 }

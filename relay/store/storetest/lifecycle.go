@@ -140,7 +140,7 @@ var lifecycleTests = []subtest{
 			if err != nil {
 				return err
 			}
-			for i := range 5 { // would wait for ever if the view held them up
+			for i := range 5 { // deadlocks if a view blocks writers
 				h.queueItems(Key("a"), Key("b"), fmt.Sprint("later-", i))
 			}
 			want(h, "another view", len(h.queuedIDs(Key("a"))), 6)
@@ -190,8 +190,8 @@ var lifecycleTests = []subtest{
 	}},
 }
 
-// closeDuring closes the store while a call is inside its closure: the call is
-// served, and the close returns after it.
+// closeDuring closes the store while a transaction is running. The transaction must
+// succeed, and Close must wait for it.
 func closeDuring(h *Harness, run func(s store.Store, inside func()) error) {
 	s := h.Store
 	running, release := make(chan struct{}), make(chan struct{})
@@ -210,7 +210,7 @@ func closeDuring(h *Harness, run func(s store.Store, inside func()) error) {
 	case err := <-closed:
 		h.Errorf("close: got %v while the call ran; want it to wait", err)
 		closed <- err
-	case <-time.After(30 * time.Millisecond): // as long as it would take to go wrong
+	case <-time.After(30 * time.Millisecond): // long enough for a faulty Close to return
 	}
 	close(release)
 	wantErr(h, "the call", <-done, nil)
@@ -218,8 +218,8 @@ func closeDuring(h *Harness, run func(s store.Store, inside func()) error) {
 	h.mustOpen()
 }
 
-// testSnapshots moves an item back and forth between two hosts in every write: a
-// view that sees none or two of it, or totals of another moment, is torn.
+// testSnapshots moves an item between two hosts in every write. Each concurrent view must
+// see exactly one item, and counters that agree with it.
 func testSnapshots(h *Harness) {
 	a, b := Key("a"), Key("b")
 	const rounds = 40

@@ -15,7 +15,7 @@ var listTests = []subtest{
 	{"queues by depth, size and age, the equal ones by key", func(h *Harness) {
 		keys := sortedKeys("a", "b", "c", "d", "e", "f")
 		const mib = 1 << 20
-		sizes := [][]int{{mib + 10}, {mib - 1}, {mib - 10, 10}, {2 * mib}, {10, 10}, {mib + 20}} // by key: items of so many bytes
+		sizes := [][]int{{mib + 10}, {mib - 1}, {mib - 10, 10}, {2 * mib}, {10, 10}, {mib + 20}} // item sizes for each key
 		minutes := []int{3, 3, 1, 2, 3, 9}
 		for i, k := range keys {
 			for j, size := range sizes[i] {
@@ -26,7 +26,7 @@ var listTests = []subtest{
 		}
 		h.queueItems(Key("emptied"), Key("s"), "1")
 		h.ackThrough(Key("emptied"), 1)
-		h.holdItem(keys[5], 1, epoch0, "op", "") // nothing of it waits
+		h.holdItem(keys[5], 1, epoch0, "op", "") // leaves this queue with no queued item
 		for by, order := range map[store.QueueOrder][]int{
 			store.ByDepth: {2, 4, 0, 1, 3, 5}, store.ByBytes: {3, 0, 2, 5}, store.ByOldest: {2, 3, 0, 1, 4},
 		} {
@@ -110,7 +110,7 @@ var listTests = []subtest{
 		}
 		h.Read(func(r store.Reader) error {
 			n := 0
-			second := func() bool { n++; return n%2 != 0 } // stops at the second of each list
+			second := func() bool { n++; return n%2 != 0 } // stops each listing at its second row
 			return errors.Join(
 				r.Queues(store.ByDepth, nil, func(q store.Queue) bool { gone.queue = q; return second() }),
 				r.Quarantine(nil, func(it store.HeldItem) bool { gone.held = it; return second() }),
@@ -262,7 +262,7 @@ var listTests = []subtest{
 				h.queueItems(k, s, "1")
 			}
 		}
-		h.holdItem(keys[0], 1, epoch0, "op", "") // held ones count
+		h.holdItem(keys[0], 1, epoch0, "op", "") // shares include held items
 		for page := range 5 {
 			sc := Scope{Hosts: map[string]wire.PublicKey{}, Global: true, Page: page}
 			for i, k := range keys {

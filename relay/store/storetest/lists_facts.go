@@ -8,8 +8,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// readAllPages reads a list to its end, in pages of size rows (0: in one), each from
-// where the one before ended.
+// readAllPages passes every row of a listing to give, in pages of size rows. A size of 0
+// reads a single page.
 func readAllPages[T any](size int, from T, list func(after T, each func(T) bool) error, give func(T)) error {
 	for after := from; ; {
 		n := 0
@@ -24,8 +24,8 @@ func readAllPages[T any](size int, from T, list func(after T, each func(T) bool)
 	}
 }
 
-// withPointerCursor makes a list that takes a pointer one that walk can read: the zero row
-// stands for none.
+// withPointerCursor adapts a listing with a pointer cursor for readAllPages. It passes nil
+// for a cursor if none returns true for it.
 func withPointerCursor[T any](list func(after *T, each func(T) bool) error, none func(T) bool) func(T, func(T) bool) error {
 	return func(after T, each func(T) bool) error {
 		if none(after) {
@@ -35,7 +35,7 @@ func withPointerCursor[T any](list func(after *T, each func(T) bool) error, none
 	}
 }
 
-// writeLists are the facts of whole lists.
+// writeLists writes the store-wide listings.
 func (f *factWriter) writeLists(page int) {
 	fail := func(err error) { f.writeLine(err, "end of a list") }
 	for _, by := range []store.QueueOrder{store.ByDepth, store.ByBytes, store.ByOldest} {
@@ -66,8 +66,8 @@ func (f *factWriter) writeLists(page int) {
 	}))
 }
 
-// writeDenials tells those of a fingerprint, without their ids: those are a backend's
-// own, and only go up.
+// writeDenials writes the denials of a fingerprint. IDs differ between backends, so it
+// records only whether they are in order.
 func (f *factWriter) writeDenials(fp string, page int) {
 	last := int64(0)
 	f.writeLine(readAllPages(page, store.Denial{}, func(after store.Denial, each func(store.Denial) bool) error {
@@ -83,7 +83,7 @@ func (f *factWriter) formatQueue(q store.Queue) string {
 	return fmt.Sprintf("%s holds %+v, of it held %+v, oldest %s, head %d, acked %d", f.keyLabel(q.Target), q.Usage, q.Held, formatTime(q.Oldest), q.Head, q.Acked)
 }
 
-// writeAdminViews tells what stands beside the queue of a host.
+// writeAdminViews writes a host's queue summary, shares, last-seen time and fingerprint lookup.
 func (f *factWriter) writeAdminViews(l string, k wire.PublicKey, sc Scope) {
 	q, err := f.r.Queue(k)
 	f.writeLine(err, "queue of %s", f.formatQueue(q))
@@ -100,8 +100,7 @@ func (f *factWriter) writeAdminViews(l string, k wire.PublicKey, sc Scope) {
 
 type shareLister = func(of, after wire.PublicKey, each func(wire.PublicKey, store.Usage) bool) error
 
-// writeShares tells shares in the order of their keys, or where the keys are not to
-// matter in that of their labels.
+// writeShares writes shares in key order if the scope is global, and otherwise in label order.
 func (f *factWriter) writeShares(what string, k wire.PublicKey, sc Scope, list shareLister) {
 	type share struct {
 		key wire.PublicKey

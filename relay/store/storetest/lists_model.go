@@ -27,7 +27,7 @@ func (m *model) Queue(target wire.PublicKey) (store.Queue, error) {
 	return q, nil
 }
 
-// listAfter calls each for those of a list that come after one, in an order.
+// listAfter sorts list and calls each for the elements that follow the cursor after.
 func listAfter[T any](list []T, order func(a, b T) int, after *T, each func(T) bool) error {
 	slices.SortFunc(list, order)
 	for _, v := range list {
@@ -59,7 +59,8 @@ func (m *model) Queues(by store.QueueOrder, after *store.Queue, each func(store.
 	return listAfter(list, func(a, b store.Queue) int { return cmp.Or(order(a, b), compareKeys(a.Target, b.Target)) }, after, each)
 }
 
-// sumShares sums up the items that of selects, by the key that of answers.
+// sumShares sums the usage of the items that the function of selects, grouped by the key it
+// returns.
 func (m *model) sumShares(after wire.PublicKey, of func(*modelItem) (wire.PublicKey, bool), each func(wire.PublicKey, store.Usage) bool) error {
 	sums := map[wire.PublicKey]store.Usage{}
 	for _, it := range m.items {
@@ -78,7 +79,7 @@ func (m *model) SharesOf(sender, after wire.PublicKey, each func(wire.PublicKey,
 	return m.sumShares(after, func(it *modelItem) (wire.PublicKey, bool) { return it.Target, it.Sender == sender }, each)
 }
 
-// findItem is an item without its wire, queued or held.
+// findItem returns a queued or held item, without Wire.
 func (m *model) findItem(target wire.PublicKey, seq int64, held bool) (h store.HeldItem, err error) {
 	for _, it := range m.items {
 		if it.Target == target && it.Seq == seq && it.Held == held {
@@ -155,7 +156,6 @@ func (m *model) Denials(hostFP string, before int64, each func(store.Denial) boo
 	return nil
 }
 
-// AddDenial gives an id that no other ever had.
 func (m *model) AddDenial(d store.Denial) error {
 	m.lastDenial++
 	d.ID = m.lastDenial

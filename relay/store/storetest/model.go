@@ -14,8 +14,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// model is the contract written down as plainly as can be: slices and maps,
-// every answer found by looking at everything.
+// model is the reference implementation that backends are compared with. For simplicity, it
+// keeps everything in slices and maps and scans them for each query.
 type model struct {
 	info      store.Info
 	enrol     map[wire.PublicKey]store.Enrolment
@@ -24,7 +24,7 @@ type model struct {
 	lists     map[wire.PublicKey]store.SenderList
 	encKeys   map[wire.PublicKey]store.EncKey
 	encAds    map[wire.PublicKey]store.EncAd
-	items     []*modelItem // in no order
+	items     []*modelItem // unordered
 	dedups    map[store.DedupKey]modelDedup
 	next      map[wire.PublicKey]int64
 	acked     map[wire.PublicKey]int64
@@ -37,20 +37,20 @@ type model struct {
 	floor     func() int64
 
 	deliveries            map[string]store.Delivery
-	lastDenial, lastAlert int64 // the last ids given
+	lastDenial, lastAlert int64 // the last IDs assigned
 
 	evidence     []modelEvent
 	lastEvidence int64
 }
 
-// modelItem is an item, in its queue or held.
+// modelItem is a queued or held item.
 type modelItem struct {
 	store.Item
 	heldAt        time.Time
 	actor, reason string
 }
 
-// modelDedup is a dedup row and the item it is of, which need not be queued.
+// modelDedup is a dedup row and its item, which may have left the queue.
 type modelDedup struct {
 	store.Dedup
 	of *modelItem
@@ -69,7 +69,7 @@ func newModel(in store.Info, floor func() int64) *model {
 	}
 }
 
-// clone is a copy that shares nothing that changes.
+// clone returns a copy that shares no mutable state with m.
 func (m *model) clone() *model {
 	c := *m
 	c.enrol, c.lists = maps.Clone(m.enrol), maps.Clone(m.lists)
@@ -205,7 +205,7 @@ func (m *model) Dedup(s wire.PublicKey, id string, t wire.PublicKey) (store.Dedu
 	return store.Dedup{}, store.ErrNotFound
 }
 
-// queueOf is what a target has, in order, held items too.
+// queueOf returns a target's queued and held items, ordered by seq.
 func (m *model) queueOf(t wire.PublicKey) (q []*modelItem) {
 	for _, it := range m.items {
 		if it.Target == t {
@@ -458,7 +458,7 @@ func (m *model) SetState(name string, value []byte) error {
 	return nil
 }
 
-// Rotate is protocol §3, sentence by sentence.
+// Rotate follows protocol.md §12 step by step.
 func (m *model) Rotate(r store.Rotation) (moved int64, _ error) {
 	old, ok := m.enrol[r.Old]
 	if !ok {
@@ -486,7 +486,7 @@ func (m *model) Rotate(r store.Rotation) (moved int64, _ error) {
 			delete(m.dedups, mine)
 		}
 		if both && theirs.Hash == it.Hash {
-			if t := theirs.of; it.Held && slices.Contains(m.items, t) && !t.Held { // a hold outlives a rotation
+			if t := theirs.of; it.Held && slices.Contains(m.items, t) && !t.Held { // the surviving copy inherits the hold
 				t.Held, t.heldAt, t.actor, t.reason = true, it.heldAt, it.actor, it.reason
 			}
 			m.removeItems(func(x *modelItem) bool { return x == it })
@@ -530,13 +530,13 @@ func (m *model) Rotate(r store.Rotation) (moved int64, _ error) {
 	return moved, nil
 }
 
-// withFormerKeys lists a key and those it was rotated from.
+// withFormerKeys returns key and the keys that it was rotated from.
 func (m *model) withFormerKeys(key wire.PublicKey) []wire.PublicKey {
 	keys, _ := m.RotatedFrom(key, 16)
 	return append([]wire.PublicKey{key}, keys...)
 }
 
-// allKeysOfHost is formerly of the key that a host has now.
+// allKeysOfHost returns the current and former keys of the host that has or had key.
 func (m *model) allKeysOfHost(key wire.PublicKey) []wire.PublicKey {
 	for range 16 {
 		i := slices.IndexFunc(m.rotations, func(r store.Rotation) bool { return r.Old == key })

@@ -57,7 +57,7 @@ var queueTests = []subtest{
 			})
 			want(h, tt.name, got, tt.want)
 		}
-		// A page that was stopped leaves nothing behind.
+		// Stopping a page early must not affect later reads.
 		want(h, "the whole queue", len(h.queuedIDs(a)), 5)
 	}},
 	{"seqs count up from 1 under a clock of 0", func(h *Harness) {
@@ -69,7 +69,7 @@ var queueTests = []subtest{
 		a, b := Key("a"), Key("b")
 		h.floor.Store(1_000_000)
 		want(h, "at the clock", h.queueItems(a, b, "1", "2"), []int64{1_000_000, 1_000_001})
-		h.floor.Store(1_000_002) // as far as the seqs are
+		h.floor.Store(1_000_002) // equal to the next seq
 		want(h, "level with the clock", h.queueItems(a, b, "3"), []int64{1_000_002})
 		h.floor.Store(500)
 		want(h, "clock set back", h.queueItems(a, b, "4", "5"), []int64{1_000_003, 1_000_004})

@@ -2,6 +2,6 @@
 
 package storetest
 
-// RaceDetector reports whether the tests run under the race detector, where a
-// database in Go is ten times slower: what repeats much repeats less then.
+// RaceDetector reports whether the race detector is on. It makes a pure Go database ten
+// times slower, so long tests use fewer iterations.
 const RaceDetector = true

@@ -20,10 +20,10 @@ var modelTests = []subtest{
 	{"hundreds of random writes leave what a plain model has", testRandomWrites},
 }
 
-// SeedVariable names the environment variable that repeats a random test.
+// SeedVariable names the environment variable that sets the seed of random tests.
 const SeedVariable = "MBX_STORETEST_SEED"
 
-// Seed is the logged seed of a random test.
+// Seed logs and returns the seed for a random test. It is random unless [SeedVariable] is set.
 func Seed(h interface{ Logf(string, ...any) }) uint64 {
 	seed := rand.Uint64()
 	if s, err := strconv.ParseUint(os.Getenv(SeedVariable), 10, 64); err == nil {
@@ -33,15 +33,15 @@ func Seed(h interface{ Logf(string, ...any) }) uint64 {
 	return seed
 }
 
-// generator is where random writes come from: few hosts, ids and accounts, so that
-// they meet often.
+// generator produces random operations. It uses few hosts, IDs and accounts, so that
+// operations often touch the same rows.
 type generator struct {
 	rnd   *rand.Rand
 	floor *atomic.Int64
 	keys  []wire.PublicKey
 	scope Scope
 	clock time.Time
-	log   []string // what was done
+	log   []string // the steps so far
 }
 
 func testRandomWrites(h *Harness) {
@@ -122,7 +122,7 @@ func (w *generator) compareWithModel(h *Harness, m *model, i int) {
 		h.Fatal(err)
 	}
 	paged := w.scope
-	paged.Page = w.rnd.IntN(4) // the model reads all at once
+	paged.Page = w.rnd.IntN(4) // only the store is read in pages
 	if d := FirstDifference(h.Facts(paged), expected); d != "" {
 		h.Fatalf("after write %d, pages of %d: %s\n%s", i, paged.Page, d, w.recentSteps())
 	}
@@ -132,7 +132,7 @@ func (w *generator) compareWithModel(h *Harness, m *model, i int) {
 	}
 }
 
-// unorderedLists are the answers that stand in no order.
+// unorderedLists returns, as sorted text, the results of the queries that have no defined order.
 func (w *generator) unorderedLists(r store.Reader) (string, error) {
 	expired, err1 := r.Expired(epoch0.Add(time.Minute), w.clock, 1000)
 	prunable, err2 := r.Prunable(w.clock, 1000)
@@ -154,7 +154,7 @@ func (w *generator) unorderedLists(r store.Reader) (string, error) {
 	return strings.Join(out, "\n"), errors.Join(err1, err2, err3)
 }
 
-// step is one call that answers the same of a store and of the model.
+// step is an operation that must give the same result on a store and on the model.
 type step struct {
 	what string
 	do   func(tx store.Tx) (result string, err error)
@@ -162,15 +162,14 @@ type step struct {
 
 func pick[T any](w *generator, list []T) T { return list[w.rnd.IntN(len(list))] }
 
-// nextStep chooses a call. It may look at the model, which is where the store is
-// before the transaction at hand.
+// nextStep returns a random operation. m has the store's state before the current transaction.
 func (w *generator) nextStep(m *model) step {
 	a, b := pick(w, w.keys), pick(w, w.keys)
 	id, name := pick(w, w.scope.Items), pick(w, w.scope.Names)
 	account := pick(w, []string{"", "acme", "zeta"})
-	w.clock = w.clock.Add(time.Millisecond) // no two at one time: ties have no order
+	w.clock = w.clock.Add(time.Millisecond) // avoids equal times, whose order is undefined
 	now := w.clock
-	// A clock that jumps to and fro, so far that no two queues share a seq.
+	// The sequence floor jumps at random, far enough that no two queues share a seq.
 	floor := w.rnd.Int64N(1 << 40)
 	say := func(format string, args ...any) string {
 		for i, x := range args {
@@ -182,10 +181,10 @@ func (w *generator) nextStep(m *model) step {
 	}
 	ok := func(err error) (string, error) { return "", err }
 	switch n := w.rnd.IntN(172); {
-	case n < 40: // a push, as the relay does it: a duplicate is no insert
-		size := 1 + w.rnd.IntN(3) // often the same bytes
+	case n < 40: // a push, which skips duplicates as the relay does
+		size := 1 + w.rnd.IntN(3) // few sizes, so contents often match
 		if w.rnd.IntN(40) == 0 {
-			size += 1<<20 - 4 // with a small one more it is a MiB
+			size += 1<<20 - 4 // one more small item can bring the queue to 1 MiB
 		}
 		it := mailOf(a, b, id, strings.Repeat("x", size))
 		it.AcceptedAt = now
@@ -224,7 +223,7 @@ func (w *generator) nextStep(m *model) step {
 		it.Wire = nil
 		return step{say("drop %d of %v", it.Seq, a), func(tx store.Tx) (string, error) {
 			err := tx.Drop(it)
-			if errors.Is(err, store.ErrNotFound) { // a step before took it
+			if errors.Is(err, store.ErrNotFound) { // an earlier step removed it
 				return "gone", nil
 			}
 			return ok(err)
@@ -358,7 +357,7 @@ func (w *generator) nextStep(m *model) step {
 		return step{say("release %d of %v", seq, a), func(tx store.Tx) (string, error) {
 			w.floor.Store(floor)
 			n, err := tx.Release(a, seq)
-			if errors.Is(err, store.ErrNotFound) { // a step before took it
+			if errors.Is(err, store.ErrNotFound) { // an earlier step removed it
 				return "gone", nil
 			}
 			return fmt.Sprint(n), err
@@ -376,9 +375,9 @@ func (w *generator) nextStep(m *model) step {
 			return ok(tx.RemoveDenial(list[which].ID))
 		}}
 	case n < 122:
-		at := epoch0.Add(time.Duration(w.rnd.IntN(1000)) * time.Second) // to and fro
+		at := epoch0.Add(time.Duration(w.rnd.IntN(1000)) * time.Second) // may go backwards
 		return step{say("see %v", a), func(tx store.Tx) (string, error) { return ok(tx.SetSeen(a, at)) }}
-	case n < 127: // lists of what was written so far, in the midst of it
+	case n < 127: // listings in the middle of a transaction
 		by, size := pick(w, []store.QueueOrder{store.ByDepth, store.ByBytes, store.ByOldest}), w.rnd.IntN(3)
 		return step{say("queues by %s", by), func(tx store.Tx) (result string, err error) {
 			list := func(after *store.Queue, each func(store.Queue) bool) error { return tx.Queues(by, after, each) }
@@ -399,7 +398,7 @@ func (w *generator) nextStep(m *model) step {
 	case n < 135:
 		l := store.DenyList{ID: pick(w, w.scope.DenyLists), Source: pick(w, w.scope.Sources), IAT: now, Expires: now.Add(time.Duration(w.rnd.IntN(60)) * time.Second)}
 		if w.rnd.IntN(2) == 0 {
-			l.IAT = now.Add(-time.Hour) // of no other list either
+			l.IAT = now.Add(-time.Hour) // older, but still unique
 		}
 		return step{say("deny list %s of %s", l.ID, l.Source), func(tx store.Tx) (string, error) { return ok(tx.PutDenyList(l)) }}
 	case n < 136:
@@ -407,7 +406,7 @@ func (w *generator) nextStep(m *model) step {
 			n, err := tx.ForgetDenyLists(now)
 			return fmt.Sprint(n), err
 		}}
-	default: // a read of what was written so far, in the midst of it
+	default: // counters read in the middle of a transaction
 		return step{say("totals"), func(tx store.Tx) (string, error) {
 			t, err := tx.Totals()
 			u, err2 := tx.AccountUsage("acme")

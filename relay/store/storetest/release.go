@@ -92,7 +92,7 @@ var releaseTests = []subtest{
 			want(h, "released", seq, 3+n)
 			want(h, "queue", h.queuedIDs(a), []string{"2", "1"})
 		}
-		h.Write(func(tx store.Tx) error { // in one transaction, too
+		h.Write(func(tx store.Tx) error { // hold and release in one transaction
 			err := tx.Hold(a, seq, epoch0, "op", "")
 			n, err2 := tx.Release(a, seq)
 			want(h, "in one transaction", n, seq+1)
@@ -160,7 +160,7 @@ var releaseTests = []subtest{
 			}
 		}
 		h.wantUsage("after", []usageCase{{"queue old", 0, 0}, {"queue new", 3, 300}, {"account acme", 3, 300}})
-		h.rotateLabels("new", "newer", "alpha") // what was released moves like any other
+		h.rotateLabels("new", "newer", "alpha") // a released item moves with its queue
 		want(h, "moved on", h.queuedIDs(Key("newer")), []string{"1", "3", "2"})
 	}},
 	{"of two items with one id the other's row stays", func(h *Harness) {
@@ -187,7 +187,7 @@ var releaseTests = []subtest{
 	{"oldest is when the first of the queued items was accepted", func(h *Harness) {
 		a, s := Key("a"), Key("s")
 		at := func(n int) time.Time { return epoch0.Add(time.Duration(n) * time.Minute) }
-		for i, minute := range []int{5, 3, 9, 1} { // a clock that went to and fro
+		for i, minute := range []int{5, 3, 9, 1} { // the clock jumps back and forth
 			it := Mail(a, s, string(rune('1'+i)), 100)
 			it.AcceptedAt = at(minute)
 			h.Write(func(tx store.Tx) error { _, err := tx.Insert(it); return err })
@@ -205,7 +205,7 @@ var releaseTests = []subtest{
 		oldest("one in the middle is held", at(3))
 		h.ackThrough(a, 2)
 		oldest("acked", at(1))
-		h.releaseItem(a, 1) // 5
+		h.releaseItem(a, 1) // becomes seq 5
 		oldest("released behind", at(1))
 		h.Write(func(tx store.Tx) error { return tx.Drop(store.Item{Target: a, Seq: 4}) })
 		oldest("dropped", at(5))
@@ -249,7 +249,7 @@ func (h *Harness) enrolAndRotate(from, to wire.PublicKey) {
 func (h *Harness) queueOf(target wire.PublicKey) store.Queue {
 	h.Helper()
 	q := get(h, func(r store.Reader) (store.Queue, error) { return r.Queue(target) })
-	h.Write(func(tx store.Tx) error { // a transaction says the same
+	h.Write(func(tx store.Tx) error { // a Tx must return the same result
 		in, err := tx.Queue(target)
 		want(h, "seen by a transaction", in, q)
 		return err
@@ -262,7 +262,7 @@ func (h *Harness) wantQueue(what string, q store.Queue) {
 	want(h, what+": queue", h.queueOf(q.Target), q)
 }
 
-// sortedKeys are the keys of labels in their order.
+// sortedKeys returns the keys for labels, sorted by key.
 func sortedKeys(labels ...string) (keys []wire.PublicKey) {
 	for _, l := range labels {
 		keys = append(keys, Key(l))

@@ -120,7 +120,7 @@ var rotationTests = []subtest{
 		h.queueItems(Key("old"), Key("s"), "mine")
 		h.queueItems(Key("new"), Key("s"), "theirs")
 		h.queueBytes(Key("new"), Key("s"), "both", "bytes")
-		h.queueBytes(Key("old"), Key("other"), "both", "bytes") // of another sender: another item
+		h.queueBytes(Key("old"), Key("other"), "both", "bytes") // a different sender makes it a different item
 		want(h, "moved", h.rotateLabels("old", "new", "alpha"), 2)
 		want(h, "queue", h.queuedIDs(Key("new")), []string{"theirs", "both", "mine", "both"})
 		d, _ := h.readDedup(Key("s"), "both", Key("new"))
@@ -195,7 +195,7 @@ var rotationTests = []subtest{
 	{"of two sender lists the newer stays", func(h *Harness) {
 		for _, tt := range []struct {
 			name     string
-			old, own time.Duration // iat after epoch0; -1: no list
+			old, own time.Duration // IAT in hours after epoch0; -1 for no list
 			want     string
 		}{
 			{"only the old key's", 1, -1, "old"},
@@ -241,9 +241,9 @@ var rotationTests = []subtest{
 			h.Write(func(tx store.Tx) error { return tx.PutSenderList(l) })
 		}
 		put("t1", "x", "old", "y")
-		put("t2", "old", "new") // both: named once
+		put("t2", "old", "new") // must end up listing the new key once
 		put("t3", "x")
-		put("old", "old", "x") // itself too
+		put("old", "old", "x") // the host lists itself
 		h.rotateLabels("old", "new", "alpha")
 		for target, senders := range map[string][]string{"t1": {"new", "x", "y"}, "t2": {"new"}, "t3": {"x"}, "new": {"new", "x"}} {
 			l, err := readSenderList(h, Key(target))
@@ -263,7 +263,7 @@ var rotationTests = []subtest{
 			}
 			want(h, target+" accepts", acceptsSender(h, Key(target), Key("old")), false)
 		}
-		h.rotateLabels("new", "newer", "alpha") // and again
+		h.rotateLabels("new", "newer", "alpha")
 		want(h, "t1 accepts the newest", acceptsSender(h, Key("t1"), Key("newer")), true)
 		want(h, "t1 accepts the one between", acceptsSender(h, Key("t1"), Key("new")), false)
 	}},
@@ -288,12 +288,12 @@ var rotationTests = []subtest{
 		want(h, "limit 0", from("k4", 0), []string(nil))
 		want(h, "of one between", from("k2", 10), []string{"k1", "k0"})
 		want(h, "of the first", from("k0", 10), []string(nil))
-		h.putEnrolment(liveEnrolment(Key("k5"), "beta", "")) // a second line into k4
+		h.putEnrolment(liveEnrolment(Key("k5"), "beta", "")) // a second chain of rotations that leads to k4
 		h.rotateLabels("k5", "k4", "beta")
 		got := from("k4", 10)
 		slices.Sort(got[:2])
 		want(h, "two lines", got, []string{"k3", "k5", "k2", "k1", "k0"})
-		h.rotateLabels("k4", "k0", "alpha") // a cycle: no caller does it, and it ends
+		h.rotateLabels("k4", "k0", "alpha") // a cycle, which the relay never creates, must not loop
 		want(h, "cycle", len(from("k0", 100)), 5)
 		h.Reopen()
 		want(h, "reopened", from("k3", 1), []string{"k2"})
@@ -315,7 +315,8 @@ var rotationTests = []subtest{
 	}},
 }
 
-// queueBytes queues an item of given bytes, which Mail would make the target's own.
+// queueBytes queues an item with the given content. Unlike Mail, it can give two targets
+// the same bytes.
 func (h *Harness) queueBytes(target, sender wire.PublicKey, id, text string) {
 	h.Helper()
 	h.Write(func(tx store.Tx) error { _, err := tx.Insert(mailOf(target, sender, id, text)); return err })

@@ -38,8 +38,8 @@ var runTests = []subtest{
 		r.ID = h.startRun(r)
 		other := h.startRunAfter("backup", "p1", 0)
 		h.finishRunWith(other, store.OutcomeFailed, 10)
-		// The id names the run: what else is in the record does not change it,
-		// nor whose runs may go.
+		// FinishRun finds the run by ID alone. A wrong Job, AskedBy, Holder or StartedAt must
+		// not change the run or prune another job's runs.
 		h.finishRun(store.Run{ID: r.ID, Job: "backup", AskedBy: "x", Holder: "x", StartedAt: epoch0.Add(day), FinishedAt: epoch0.Add(time.Second),
 			Outcome: store.OutcomeOK, Detail: "3 items"}, 0)
 		r.FinishedAt, r.Outcome, r.Detail = epoch0.Add(time.Second), store.OutcomeOK, "3 items"
@@ -82,7 +82,7 @@ var runTests = []subtest{
 		want(h, "the one that runs", h.lastRun("sweep", ""), next)
 		want(h, "runs", h.listRuns("sweep", 10), []store.Run{next, was})
 		want(h, "another job's run", h.lastRun("backup", "").Holder, "p1")
-		// The first process may have been slow and not dead: its end is not taken.
+		// The first process may only have been slow. Its late result must be rejected.
 		left.FinishedAt, left.Outcome = epoch0.Add(time.Hour), store.OutcomeOK
 		wantErr(h, "an end after the crash", h.tryFinish(left, 10), store.ErrNotFound)
 		want(h, "the run that was left, still", h.readRun(left.ID), was)
@@ -246,11 +246,11 @@ var runTests = []subtest{
 			h.Write(func(tx store.Tx) error { return tx.SetState(name, b) })
 		}
 		wantState("a new store", "a", "")
-		set("a", "") // forgets nothing
+		set("a", "") // removing a missing value is not an error
 		set("a", `{"n": 1}`)
 		set("b", `[2, "zwei"]`)
 		for _, when := range []string{"set", "reopened"} {
-			wantState(when, "a", `{"n": 1}`) // byte for byte
+			wantState(when, "a", `{"n": 1}`) // the JSON is not reformatted
 			wantState(when, "b", `[2, "zwei"]`)
 			wantState(when, "A", "")
 			h.Reopen()
@@ -306,7 +306,7 @@ func (h *Harness) startRun(r store.Run) int64 {
 	return id
 }
 
-// startRunAfter starts a run some seconds after the start of the clock.
+// startRunAfter starts a run at the given number of seconds after epoch0.
 func (h *Harness) startRunAfter(job, holder string, after int) store.Run {
 	h.Helper()
 	r := store.Run{Job: job, AskedBy: "schedule", Holder: holder, StartedAt: epoch0.Add(time.Duration(after) * time.Second)}

@@ -16,18 +16,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Config is what the suite gives a new store.
+// Config holds the settings that the suite passes to a new store.
 type Config struct {
 	Key      wire.PublicKey   // the relay key that the store is bound to
 	Now      func() time.Time // the clock
 	SeqFloor func() int64     // no seq is allocated below it
 }
 
-// An Opener makes room for one fresh store and returns what opens it. The
-// suite calls open again after a Close, to find the same store as it was left.
+// An Opener prepares an empty store and returns a function that opens it. The suite calls
+// open again after Close, and expects the same data.
 type Opener func(t *testing.T, c Config) (open func() (store.Store, error))
 
-// Run tests the stores that open opens.
+// Run runs the conformance suite. Each test gets a new store from open.
 func Run(t *testing.T, open Opener) {
 	for _, area := range []struct {
 		name  string
@@ -76,19 +76,19 @@ var epoch0 = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 // RelayKey is the key that the suite's stores are bound to.
 var RelayKey = Key("relay")
 
-// Harness is an open store under test, its clock and its sequence floor. The
-// test's end checks the store against itself before it closes it.
+// Harness holds an open store under test, its clock and its sequence floor. When the test
+// ends, it checks the store's integrity and closes it.
 type Harness struct {
 	*testing.T
 	store.Store
 	open   func() (store.Store, error)
-	now    atomic.Int64 // ms
+	now    atomic.Int64 // Unix milliseconds
 	floor  atomic.Int64
 	closed bool
 }
 
-// Start opens a fresh store whose clock stands still and whose sequence floor
-// is 0, so that seqs begin at 1.
+// Start opens an empty store. Its clock does not advance by itself, and its sequence floor
+// is 0, so seqs begin at 1.
 func Start(t *testing.T, open Opener) *Harness {
 	t.Helper()
 	h := &Harness{T: t}
@@ -103,7 +103,7 @@ func Start(t *testing.T, open Opener) *Harness {
 	return h
 }
 
-// Now is the time of the test's clock.
+// Now returns the time on the test's clock.
 func (h *Harness) Now() time.Time { return time.UnixMilli(h.now.Load()).UTC() }
 
 func (h *Harness) mustOpen() {
@@ -115,8 +115,8 @@ func (h *Harness) mustOpen() {
 	h.Store, h.closed = s, false
 }
 
-// checkedClose closes the store, and fails the test unless its integrity, its
-// references and its counters are right.
+// checkedClose runs Store.Check and closes the store. It fails the test if either returns
+// an error.
 func (h *Harness) checkedClose() {
 	h.Helper()
 	h.closed = true
@@ -151,7 +151,7 @@ func (h *Harness) Read(fn func(r store.Reader) error) {
 	}
 }
 
-// get answers what a read of one value finds.
+// get runs read in a View that must succeed, and returns its result.
 func get[T any](h *Harness, read func(r store.Reader) (T, error)) T {
 	h.Helper()
 	var v T
@@ -183,7 +183,7 @@ func withOptional[T any](h *Harness, fn func(store.Tx, T) error) {
 	})
 }
 
-// want compares two values that print as they are.
+// want fails the test unless got and want print the same with %+v.
 func want[T any](t testing.TB, what string, got, want T) {
 	t.Helper()
 	if g, w := fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want); g != w {
@@ -198,11 +198,11 @@ func wantErr(t testing.TB, what string, got, want error) {
 	}
 }
 
-// Key is a public key by label: the same label is the same key.
+// Key returns a public key derived from label.
 func Key(label string) wire.PublicKey { return sha256.Sum256([]byte("storetest key " + label)) }
 
-// Mail is an item of size bytes from sender to target, with bytes of its own
-// by id and target, accepted at the start of the suite's clock.
+// Mail returns an item of size bytes from sender to target, accepted at the start of the
+// suite's clock. Its content depends on id and target.
 func Mail(target, sender wire.PublicKey, id string, size int) store.Item {
 	seed := id + string(target[:4])
 	return mailOf(target, sender, id, strings.Repeat(seed, size/len(seed)+1)[:size])
@@ -215,12 +215,12 @@ func mailOf(target, sender wire.PublicKey, id, text string) store.Item {
 	}
 }
 
-// insert queues an item of 100 bytes and answers its seq.
+// insert queues an item of 100 bytes and returns its seq.
 func insert(tx store.Tx, target, sender wire.PublicKey, id string) (int64, error) {
 	return tx.Insert(Mail(target, sender, id, 100))
 }
 
-// queueItems inserts items, one transaction for all.
+// queueItems inserts an item for each ID, in one transaction.
 func (h *Harness) queueItems(target, sender wire.PublicKey, ids ...string) (seqs []int64) {
 	h.Helper()
 	h.Write(func(tx store.Tx) error {
@@ -246,7 +246,6 @@ func (h *Harness) ackThrough(target wire.PublicKey, through int64) (deleted int6
 	return deleted
 }
 
-// liveEnrolment is a live enrolment.
 func liveEnrolment(key wire.PublicKey, name, account string) store.Enrolment {
 	e := store.Enrolment{Key: key, Name: name, OwnerFP: "own-" + name, AuthorizedBy: "host-key", EnrolledAt: epoch0}
 	if account != "" {
@@ -260,7 +259,7 @@ func (h *Harness) putEnrolment(e store.Enrolment) {
 	h.Write(func(tx store.Tx) error { return tx.PutEnrolment(e) })
 }
 
-// queuedIDs lists what a queue holds, in the order of Page.
+// queuedIDs returns the IDs of a target's queued items, in order.
 func queuedIDs(r store.Reader, target wire.PublicKey) (list []string, err error) {
 	err = r.Page(target, 0, 1<<30, func(it store.Item) bool {
 		list = append(list, it.ID)

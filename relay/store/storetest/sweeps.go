@@ -49,7 +49,7 @@ var sweepTests = []subtest{
 			want(h, tt.name, got, tt.want)
 		}
 		want(h, "limit", len(get(h, func(r store.Reader) ([]store.Item, error) { return r.Expired(from, epoch0.Add(100*day), 2) })), 2)
-		// What was listed can be dropped as it is.
+		// Drop accepts the items that Expired returned.
 		for _, it := range get(h, func(r store.Reader) ([]store.Item, error) { return r.Expired(from, epoch0.Add(100*day), 10) }) {
 			h.Write(func(tx store.Tx) error { return tx.Drop(it) })
 		}
@@ -80,7 +80,7 @@ var sweepTests = []subtest{
 		var limit, held int64
 		for from := -1; from <= hours; from++ {
 			for now := range hours + 4 {
-				for _, ms := range []time.Duration{-time.Millisecond, 0, time.Millisecond} { // about each bound
+				for _, ms := range []time.Duration{-time.Millisecond, 0, time.Millisecond} { // just before, at and after each bound
 					from, now := epoch0.Add(time.Duration(from)*time.Hour-ms), epoch0.Add(time.Duration(now)*time.Hour+ms)
 					var count int64
 					var list []store.Item
@@ -150,7 +150,7 @@ var sweepTests = []subtest{
 			_, err := h.readDedup(s, id, a)
 			want(h, "dedup row of "+id+" is kept", err == nil, there)
 		}
-		// Its sender may push it once more: it is mail again.
+		// Without its dedup row, the item can be queued again.
 		want(h, "seq", h.queueItems(a, s, "acked"), []int64{5})
 	}},
 	{"an item that was queued again keeps its row from a list made before", func(h *Harness) {
@@ -167,8 +167,8 @@ var sweepTests = []subtest{
 		want(h, "forgotten", n, 0)
 	}},
 	{"a row that moved in is judged by its own item", func(h *Harness) {
-		// A tombstone that a rotation brings along has a seq of another queue:
-		// an item that happens to have the same seq here is not its item.
+		// A dedup row from before a rotation has a seq from the old key's queue. An unrelated
+		// item with the same seq in the new queue must not keep the row from being pruned.
 		old, a, s := Key("old"), Key("a"), Key("s")
 		h.putEnrolment(liveEnrolment(old, "alpha", ""))
 		h.queueItems(old, s, "gone")
@@ -213,7 +213,7 @@ func keyNames(rows []store.DedupKey) (list []string) {
 	return list
 }
 
-// rotateLabels makes one labelled key the successor of another.
+// rotateLabels rotates Key(from) to Key(to).
 func (h *Harness) rotateLabels(from, to, name string) (moved int64) {
 	h.Helper()
 	return h.rotateKeys(Key(from), Key(to), name)

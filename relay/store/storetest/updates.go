@@ -87,14 +87,14 @@ var updateTests = []subtest{
 		if d := FirstDifference(h.Facts(sc), before); d != "" {
 			h.Errorf("after a panic: %s", d)
 		}
-		h.queueItems(Key("a"), Key("b"), "next") // the store goes on
+		h.queueItems(Key("a"), Key("b"), "next") // the store still works
 	}},
 	{"a write that the store refuses fails its closure, looked at or not", func(h *Harness) {
 		a, b := Key("a"), Key("b")
 		h.queueItems(a, b, "one")
 		err := h.Update(h.Context(), func(tx store.Tx) error {
 			_, _ = insert(tx, a, b, "two")
-			_, _ = insert(tx, a, b, "one") // it has a dedup row
+			_, _ = insert(tx, a, b, "one") // a duplicate, so the insert fails
 			return nil
 		})
 		if err == nil {
@@ -157,7 +157,8 @@ var updateTests = []subtest{
 			})
 		}()
 		cancel()
-		// A store that runs both at once may have taken the second up in time.
+		// A store that runs updates concurrently may have started the second before the
+		// cancellation.
 		err, stored := <-second, 2
 		if err != nil {
 			stored = 1
@@ -170,8 +171,8 @@ var updateTests = []subtest{
 	}},
 }
 
-// testConcurrentFailures has many callers at once, of which some fail after writes to rows
-// that the others write too.
+// testConcurrentFailures runs concurrent updates to the same rows, some of which fail after
+// writing. Each failure must undo only its own writes.
 func testConcurrentFailures(h *Harness) {
 	const callers = 60
 	queues := []wire.PublicKey{Key("q0"), Key("q1"), Key("q2")}
@@ -201,14 +202,14 @@ func testConcurrentFailures(h *Harness) {
 				case 1:
 					return errBoom
 				case 2:
-					if _, err := tx.Totals(); err != nil { // a read of all that the group changed so far
+					if _, err := tx.Totals(); err != nil { // reads the uncommitted writes of a shared commit
 						return err
 					}
 					return errBoom
 				case 3:
 					panic("boom")
 				case 4:
-					// a refused write, after one more that must go with it
+					// The duplicate insert fails, which must also undo the ack.
 					if _, err := tx.AckThrough(target, 1); err != nil {
 						return err
 					}
@@ -234,7 +235,8 @@ func testConcurrentFailures(h *Harness) {
 		store.Usage{Items: callers / 3, Bytes: 100 * callers / 3})
 }
 
-// writeAndDescribeAll writes a row of each kind and tells the facts of it.
+// writeAndDescribeAll writes a row of each kind and returns a scope that covers them, with
+// its facts.
 func writeAndDescribeAll(h *Harness) (Scope, string) {
 	h.Write(func(tx store.Tx) error { return writeEverything(tx, "1") })
 	sc := Scope{
@@ -247,7 +249,7 @@ func writeAndDescribeAll(h *Harness) (Scope, string) {
 	return sc, h.Facts(sc)
 }
 
-// writeEverything uses every method that writes.
+// writeEverything writes a row of each kind. n distinguishes the rows of different calls.
 func writeEverything(tx store.Tx, n string) error {
 	a, b, c, d := Key("a"), Key("b"), Key("c"+n), Key("d"+n)
 	for _, f := range []func() error{
@@ -268,7 +270,7 @@ func writeEverything(tx store.Tx, n string) error {
 		func() error { return tx.PutEncKey(a, "alpha", store.EncKey{EncPub: n, Sig: n, At: epoch0}) },
 		func() error { return tx.PutEncAd(a, store.EncAd{Record: []byte(n), Sig: n, At: epoch0}) },
 		func() error { return tx.AddDenial(store.Denial{HostFP: "fp" + n, AddedAt: epoch0}) },
-		func() error { // what stood before goes, too
+		func() error { // also removes a row from an earlier call
 			if _, err := tx.PruneDenials(epoch0, epoch0.Add(time.Second), 1); err != nil {
 				return err
 			}
@@ -280,7 +282,7 @@ func writeEverything(tx store.Tx, n string) error {
 			return errors.Join(err, tx.PutDenyList(store.DenyList{ID: "jti" + n, Source: "issuer", IAT: epoch0.Add(i), Expires: epoch0}),
 				tx.PutDenyList(store.DenyList{ID: "jti", Source: "issuer", IAT: epoch0.Add(i - time.Hour), Expires: epoch0.Add(i)}))
 		},
-		func() error { // the first of two alerts becomes a delivery in place of the one before
+		func() error { // turns the oldest alert into a delivery and prunes an earlier delivery
 			for _, text := range []string{"1 of ", "2 of "} {
 				if err := tx.AddAlert(store.Alert{At: epoch0, Kind: "kind", Subject: "ops", Text: text + n}); err != nil {
 					return err
@@ -300,7 +302,7 @@ func writeEverything(tx store.Tx, n string) error {
 			return err
 		},
 		func() error { _, err := tx.Revoke(b, epoch0); return err },
-		func() error { // a crash leaves it running; the next one takes over
+		func() error { // left unfinished, so the next call marks it as crashed
 			_, err := tx.StartRun(store.Run{Job: "backup", Holder: "process " + n, StartedAt: epoch0})
 			return err
 		},
@@ -328,7 +330,7 @@ func writeEverything(tx store.Tx, n string) error {
 		func() error {
 			last := int64(0)
 			err := tx.Denials("", 0, func(x store.Denial) bool { last = x.ID; return false })
-			if n != "1" { // what stood before goes, too
+			if n != "1" { // also removes a row from an earlier call
 				err = errors.Join(err, tx.RemoveDenial(last))
 			}
 			return err
