@@ -40,37 +40,37 @@ func TestForgedSignatures(t *testing.T) {
 		"no signature":       func(q *http.Request) { q.Header.Del(wire.HeaderSig) },
 		"no time":            func(q *http.Request) { q.Header.Del(wire.HeaderTS) },
 		"no name and no key": func(q *http.Request) { q.Header.Del(wire.HeaderKey); q.Header.Del(wire.HeaderHost) },
-		"another's key":      set(wire.HeaderKey, beta.Pub().String()),
+		"another host's key": set(wire.HeaderKey, beta.Pub().String()),
 		"an unknown key":     set(wire.HeaderKey, wire.PublicKey{7}.String()),
 		"no key at all":      set(wire.HeaderKey, "x"),
-		"an endless key":     set(wire.HeaderKey, strings.Repeat("A", 8000)),
+		"oversized key":      set(wire.HeaderKey, strings.Repeat("A", 8000)),
 		"a revoked key":      set(wire.HeaderKey, gone.Pub().String()),
 		"unpadded signature": func(q *http.Request) {
 			q.Header.Set(wire.HeaderSig, strings.TrimRight(q.Header.Get(wire.HeaderSig), "="))
 		},
-		"an endless signature":  set(wire.HeaderSig, strings.Repeat("A", 8000)),
-		"other method":          resign("GET", path, body, now),
-		"other path":            resign("POST", "/v2/relay/ack", body, now),
-		"v1 path":               resign("POST", "/v1/relay/messages", body, now),
-		"a query that isn't":    resign("POST", path+"?", body, now),
-		"other body":            resign("POST", path, body[1:], now),
-		"no body signed":        resign("POST", path, nil, now),
-		"too old":               resign("POST", path, body, now.Add(-301*time.Second)),
-		"too new":               resign("POST", path, body, now.Add(301*time.Second)),
-		"altered body":          send(bytes.Replace(body, []byte("envelope"), []byte("receipts"), 1)),
-		"longer body":           send(append(body[:len(body):len(body)], ' ')),
-		"no body":               func(q *http.Request) { q.Body, q.ContentLength = http.NoBody, 0 },
-		"altered time":          set(wire.HeaderTS, "1790000000000"),
-		"time NaN":              set(wire.HeaderTS, "NaN"),
-		"time with a fraction":  set(wire.HeaderTS, "1790942400000.0"),
-		"negative time":         set(wire.HeaderTS, "-1"),
-		"endless time":          set(wire.HeaderTS, strings.Repeat("1", 5000)),
-		"key twice":             func(q *http.Request) { q.Header.Add(wire.HeaderKey, alpha.Pub().String()) },
-		"host twice":            func(q *http.Request) { q.Header.Add(wire.HeaderHost, "alpha") },
-		"time twice":            func(q *http.Request) { q.Header.Add(wire.HeaderTS, q.Header.Get(wire.HeaderTS)) },
-		"signature twice":       func(q *http.Request) { q.Header.Add(wire.HeaderSig, q.Header.Get(wire.HeaderSig)) },
-		"a query nobody signed": func(q *http.Request) { q.URL.RawQuery = "x=1" },
-		"escaped path":          func(q *http.Request) { q.URL.Opaque = "//" + q.Host + "/v2/relay/%69tems" },
+		"oversized signature":  set(wire.HeaderSig, strings.Repeat("A", 8000)),
+		"other method":         resign("GET", path, body, now),
+		"other path":           resign("POST", "/v2/relay/ack", body, now),
+		"v1 path":              resign("POST", "/v1/relay/messages", body, now),
+		"signed query missing": resign("POST", path+"?", body, now),
+		"other body":           resign("POST", path, body[1:], now),
+		"no body signed":       resign("POST", path, nil, now),
+		"too old":              resign("POST", path, body, now.Add(-301*time.Second)),
+		"too new":              resign("POST", path, body, now.Add(301*time.Second)),
+		"altered body":         send(bytes.Replace(body, []byte("envelope"), []byte("receipts"), 1)),
+		"longer body":          send(append(body[:len(body):len(body)], ' ')),
+		"no body":              func(q *http.Request) { q.Body, q.ContentLength = http.NoBody, 0 },
+		"altered time":         set(wire.HeaderTS, "1790000000000"),
+		"time NaN":             set(wire.HeaderTS, "NaN"),
+		"time with a fraction": set(wire.HeaderTS, "1790942400000.0"),
+		"negative time":        set(wire.HeaderTS, "-1"),
+		"oversized time":       set(wire.HeaderTS, strings.Repeat("1", 5000)),
+		"key twice":            func(q *http.Request) { q.Header.Add(wire.HeaderKey, alpha.Pub().String()) },
+		"host twice":           func(q *http.Request) { q.Header.Add(wire.HeaderHost, "alpha") },
+		"time twice":           func(q *http.Request) { q.Header.Add(wire.HeaderTS, q.Header.Get(wire.HeaderTS)) },
+		"signature twice":      func(q *http.Request) { q.Header.Add(wire.HeaderSig, q.Header.Get(wire.HeaderSig)) },
+		"unsigned query":       func(q *http.Request) { q.URL.RawQuery = "x=1" },
+		"escaped path":         func(q *http.Request) { q.URL.Opaque = "//" + q.Host + "/v2/relay/%69tems" },
 	} {
 		q := r.request(alpha, "POST", path, body)
 		spoil(q)
@@ -81,7 +81,7 @@ func TestForgedSignatures(t *testing.T) {
 	same(t, "the store", r.snapshot(alpha, beta, gone), before)
 	q := r.request(alpha, "POST", path, body)
 	q.Header.Set(wire.HeaderHost, "whoever") // the key identifies the caller, not the name
-	same(t, "unspoilt", r.do(q).results()[0].Status, "accepted")
+	same(t, "valid request", r.do(q).results()[0].Status, "accepted")
 	r.do(r.request(alpha, "POST", path, body)).wantStatus(200) // a replay is harmless
 }
 

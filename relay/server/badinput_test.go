@@ -146,16 +146,16 @@ func refusalFault(e endpoint, field string, p *reply) (fault string) {
 		return ""
 	case p.status == 200:
 		if e.ok != field && e.name != "challenge" && !(e.name == "v1 push" && string(p.body) == `{"stored":0}`) {
-			return "it was done"
+			return "the request succeeded"
 		}
 		return ""
 	case p.status == 413 && e.name == "v1 push":
 		if !strings.HasPrefix(string(p.body), `{"stored":0,"error":"`) {
-			return "a v1 refusal in another form"
+			return "malformed v1 rejection"
 		}
 		return ""
 	case p.status < 400 || p.status >= 500:
-		return "neither refused nor done"
+		return "status is neither 200 nor 4xx"
 	case p.error() == "" || !slices.Contains(append(e.codes, "BAD_JSON"), p.code()):
 		return "no known code"
 	}

@@ -64,7 +64,7 @@ func TestRefusedWhileStreaming(t *testing.T) {
 		status int
 	}{
 		"over the cap": {r.rawHead(alpha, "POST", "/v2/relay/items", nil, "Content-Length: 9000000"), 413},
-		"bad hop":      {r.rawHead(nil, "POST", "/v2/relay/items", nil, "Content-Length: 9000000"), 401},
+		"unsigned":     {r.rawHead(nil, "POST", "/v2/relay/items", nil, "Content-Length: 9000000"), 401},
 		"health":       {r.rawHead(nil, "GET", "/healthz", nil, "Content-Length: 9000000"), 200},
 		"info":         {r.rawHead(alpha, "GET", "/v2/relay/info", nil, "Content-Length: 9000000"), 200},
 	} {
@@ -102,13 +102,13 @@ func TestSlowClients(t *testing.T) {
 	}
 	got := read(r.rawHead(nil, "GET", "/healthz", nil))
 	if !strings.HasSuffix(got, `{"ok":true}`) {
-		t.Errorf("an idle connection: got %q; want an answer, then the end", got)
+		t.Errorf("an idle connection: got %q; want a response, then EOF", got)
 	}
 	for name, head := range map[string]string{
-		"signed":       r.rawHead(alpha, "POST", "/v2/relay/items", nil, "Content-Length: 100"),
-		"chunked":      r.rawHead(alpha, "POST", "/v2/relay/items", nil, "Transfer-Encoding: chunked"),
-		"unsigned":     r.rawHead(nil, "POST", "/v1/relay/challenge", nil, "Content-Length: 100"),
-		"with expects": r.rawHead(nil, "POST", "/v1/relay/challenge", nil, "Content-Length: 100", "Expect: 100-continue"),
+		"signed":      r.rawHead(alpha, "POST", "/v2/relay/items", nil, "Content-Length: 100"),
+		"chunked":     r.rawHead(alpha, "POST", "/v2/relay/items", nil, "Transfer-Encoding: chunked"),
+		"unsigned":    r.rawHead(nil, "POST", "/v1/relay/challenge", nil, "Content-Length: 100"),
+		"with Expect": r.rawHead(nil, "POST", "/v1/relay/challenge", nil, "Content-Length: 100", "Expect: 100-continue"),
 	} {
 		got := read(head + "8\r\n{\"items\"")
 		if !strings.Contains(got, "408 Request Timeout") || !strings.HasSuffix(got, `{"error":"the body took too long","code":"TIMEOUT"}`) {
@@ -147,7 +147,7 @@ func TestBodiesShareABudget(t *testing.T) {
 	must(io.WriteString(slow, r.rawHead(alpha, "POST", "/v2/relay/items", body, fmt.Sprintf("Content-Length: %d", len(body)), "Expect: 100-continue")))
 	response := bufio.NewReader(slow)
 	res := must(http.ReadResponse(response, nil)) // 100 Continue shows that its memory is reserved
-	same(t, "the slow one", res.StatusCode, 100)
+	same(t, "slow client's status", res.StatusCode, 100)
 
 	r.call(alpha, "POST", "/v2/relay/items", body).wantStatus(503).wantBody(`{"error":"the relay is busy; try again","code":"BUSY"}`)
 	r.call(alpha, "POST", "/v2/relay/items", padded(100)).wantStatus(200)
@@ -155,7 +155,7 @@ func TestBodiesShareABudget(t *testing.T) {
 
 	must(slow.Write(body))
 	res = must(http.ReadResponse(response, nil))
-	same(t, "the slow one", res.StatusCode, 200)
+	same(t, "slow client's status", res.StatusCode, 200)
 	must(io.ReadAll(res.Body))
 	r.call(alpha, "POST", "/v2/relay/items", body).wantStatus(200)
 	slow.Close()
@@ -164,7 +164,7 @@ func TestBodiesShareABudget(t *testing.T) {
 		must(io.WriteString(gone, r.rawHead(alpha, "POST", "/v2/relay/items", body, fmt.Sprintf("Content-Length: %d", len(body)))+"{"))
 		gone.Close()
 	}
-	r.eventually("the share of clients that went away is free", func() bool {
+	r.eventually("disconnected clients release their memory", func() bool {
 		return r.call(alpha, "POST", "/v2/relay/items", body).status == 200
 	})
 }
@@ -199,7 +199,7 @@ func TestClientThatNeverReads(t *testing.T) {
 		})
 		res := must(http.ReadResponse(bufio.NewReader(c), nil))
 		if _, err := io.ReadAll(res.Body); err == nil {
-			t.Errorf("%s: half an answer looks whole", target)
+			t.Errorf("%s: a truncated response was read without error", target)
 		}
 	}
 	// This pull needs the whole budget, so the stalled pulls must have released theirs.

@@ -114,7 +114,7 @@ func TestFrontOpens(t *testing.T) {
 		t.Errorf("after: got %d, %q; want a relay that is ready", status, text)
 	}
 	if status, _, text := f.sendRequest("GET", "/v2/relay/items", nil); status != 401 {
-		t.Errorf("after: got %d, %q; want 401, as of a relay", status, text)
+		t.Errorf("after: got %d, %q; want 401 from the relay", status, text)
 	}
 }
 

@@ -70,7 +70,7 @@ func TestSessionsOverHTTP(t *testing.T) {
 	r.now.Add(time.Minute.Milliseconds())
 	calls(401, "SESSION_EXPIRED")
 	if p := r.call(alpha, "GET", "/v2/relay/info", nil).wantStatus(200); strings.Contains(string(p.body), `"you"`) {
-		t.Errorf("info: got %s; want what anyone gets", p.body)
+		t.Errorf("info: got %s; want the unsigned response", p.body)
 	}
 	r.tryEnrolWith(alpha, t0.Add(time.Hour).UnixMilli()).wantStatus(200)
 	calls(200, "")

@@ -32,7 +32,7 @@ func TestLongPollIsWokenByAPush(t *testing.T) {
 	r.wantLongPolls(1)
 	r.pushed(alpha, mail(alpha, beta))
 	same(t, "items", len((<-done).page().Items), 1)
-	same(t, "with mail there", len(r.call(beta, "GET", wait25, nil).page().Items), 1)
+	same(t, "items when mail is already queued", len(r.call(beta, "GET", wait25, nil).page().Items), 1)
 	r.wantLongPolls(0)
 }
 
@@ -80,7 +80,7 @@ func TestClientThatGoesAwayFreesItsPoll(t *testing.T) {
 		r.wantLongPolls(1)
 		leave()
 		if err := <-done; err == nil {
-			t.Error("the poll was answered")
+			t.Error("the poll got a response")
 		}
 		r.wantLongPolls(0)
 	}

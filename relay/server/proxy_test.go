@@ -34,7 +34,7 @@ func TestCloudflareIsSeen(t *testing.T) {
 	call("X-Real-IP", asIs)
 	call("CF-Connecting-IP", func(q *http.Request) { q.Header.Del(wire.HeaderSig) })
 	if calls, cf := seen(); calls != 0 || cf != 0 {
-		t.Errorf("got %d calls, %d with the header; want none told", calls, cf)
+		t.Errorf("got %d calls, %d with the header; want none reported", calls, cf)
 	}
 	call("CF-Connecting-IP", asIs)
 	call("CF-Connecting-IP", asIs)

@@ -34,7 +34,7 @@ func TestReplayedRequests(t *testing.T) {
 	before := r.snapshot(alpha, beta)
 	for i, res := range push().results() {
 		same(t, "a replayed push", res.Status, "duplicate")
-		same(t, "its number", res.Targets[0]["seq"], first[i].Targets[0]["seq"])
+		same(t, "seq of the duplicate", res.Targets[0]["seq"], first[i].Targets[0]["seq"])
 	}
 	same(t, "the store", r.snapshot(alpha, beta), before)
 
@@ -44,7 +44,7 @@ func TestReplayedRequests(t *testing.T) {
 	r.call(beta, "POST", "/v2/relay/ack", m{"epoch": epoch, "through": page.Items[1].Seq}).wantStatus(200)
 	before = r.snapshot(alpha, beta)
 	ack().wantStatus(200) // older than the latest ack
-	same(t, "a push of what was acknowledged", push().results()[0].Status, "duplicate")
+	same(t, "replayed push of an acked item", push().results()[0].Status, "duplicate")
 	same(t, "the store", r.snapshot(alpha, beta), before)
 
 	list := func(keys ...wire.PublicKey) func() *reply {

@@ -121,7 +121,7 @@ func (r *rig) close() {
 		r.t.Errorf("serve: %v", err)
 	}
 	if err := r.store.Check(context.Background()); err != nil {
-		r.t.Errorf("the store does not agree with itself: %v", err)
+		r.t.Errorf("check the store: %v", err)
 	}
 	if err := r.store.Close(); err != nil {
 		r.t.Errorf("close the store: %v", err)
@@ -190,7 +190,7 @@ func (r *rig) do(q *http.Request) *reply {
 	defer res.Body.Close()
 	b, err := io.ReadAll(res.Body)
 	if err != nil {
-		r.t.Fatalf("%s %s: read the answer: %v", q.Method, q.URL.Path, err)
+		r.t.Fatalf("%s %s: read the response: %v", q.Method, q.URL.Path, err)
 	}
 	return &reply{r.t, q.Method + " " + q.URL.RequestURI(), res.StatusCode, res.Header, b}
 }
@@ -240,7 +240,7 @@ func (p *reply) json() map[string]any {
 func (p *reply) decodeInto(v any) {
 	p.t.Helper()
 	if err := json.Unmarshal(p.body, v); err != nil {
-		p.t.Fatalf("%s: the answer is no JSON: %v: %.300q", p.what, err, p.body)
+		p.t.Fatalf("%s: the response is not JSON: %v: %.300q", p.what, err, p.body)
 	}
 }
 
@@ -400,7 +400,7 @@ func (r *rig) eventually(what string, is func() bool) {
 		select {
 		case <-look.C:
 		case <-late:
-			r.t.Fatalf("it never came to it that %s", what)
+			r.t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }

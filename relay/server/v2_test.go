@@ -25,16 +25,16 @@ func TestTwoHostsNamedBeta(t *testing.T) {
 	r.call(alpha, "POST", "/v1/relay/messages", envelopes(w)).wantStatus(413).wantBody(`{"stored":0,"error":"recipient host ambiguous"}`)
 
 	info := r.call(nil, "GET", "/v2/relay/info", nil).wantStatus(200).json()
-	same(t, "b: relay key", info["relay_pubkey"].(string), r.relay.Key().String())
-	same(t, "b: retention", info["limits"].(m)["retention_days"].(float64), 14)
+	same(t, "relay key", info["relay_pubkey"].(string), r.relay.Key().String())
+	same(t, "retention", info["limits"].(m)["retention_days"].(float64), 14)
 	if _, has := info["you"]; has {
-		t.Error("b: an unsigned info has a you")
+		t.Error("unsigned info has a `you` field")
 	}
 
 	for _, h := range []*wiretest.Host{beta, other} {
 		you := r.call(h, "GET", "/v2/relay/info", nil).wantStatus(200).json()["you"].(m)
-		same(t, "c: pubkey", you["pubkey"].(string), h.Pub().String())
-		same(t, "c: host", you["host"].(string), "beta")
+		same(t, "you.pubkey", you["pubkey"].(string), h.Pub().String())
+		same(t, "you.host", you["host"].(string), "beta")
 	}
 
 	for h, want := range map[*wiretest.Host]int{beta: 1, other: 0} {
@@ -42,12 +42,12 @@ func TestTwoHostsNamedBeta(t *testing.T) {
 		q.Header.Del(wire.HeaderKey)
 		var p v1Page
 		r.do(q).wantStatus(200).decodeInto(&p)
-		same(t, "d: items", len(p.Items), want)
+		same(t, "v1 items without a key header", len(p.Items), want)
 	}
 
 	epoch := r.epoch()
 	target := "/v2/relay/items?after=0&limit=10&epoch=" + epoch
-	same(t, "e: items", len(r.call(beta, "GET", target, nil).page().Items), 1)
+	same(t, "v2 items", len(r.call(beta, "GET", target, nil).page().Items), 1)
 
 	q := r.request(beta, "GET", target, nil)
 	q.URL.RawQuery = strings.Replace(q.URL.RawQuery, "after=0", "after=1", 1)
@@ -64,7 +64,7 @@ func TestTwoHostsNamedBeta(t *testing.T) {
 	doc := wire.MakeRotation(beta.Key, next.Key, "beta", next.Enc.Public(), r.clock())
 	r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": json.RawMessage(doc)}).wantStatus(200).wantBody(`{"moved":1}`)
 
-	same(t, "j: items of the new key", len(r.call(next, "GET", target, nil).page().Items), 1)
+	same(t, "items of the new key", len(r.call(next, "GET", target, nil).page().Items), 1)
 	r.call(beta, "GET", target, nil).wantStatus(401).wantBody(`{"error":"bad relay hop"}`)
 	r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": json.RawMessage(doc)}).wantStatus(404, "NOT_ENROLLED")
 }
@@ -117,7 +117,7 @@ func TestPagesAndAcks(t *testing.T) {
 	same(t, "an empty page's items", p.Items != nil, true)
 	same(t, "limit 1", len(pull("after=0&limit=1").Items), 1)
 	same(t, "limit 0", len(pull("after=0&limit=0").Items), 2)
-	same(t, "nothing given", len(pull("").Items), 2)
+	same(t, "no parameters", len(pull("").Items), 2)
 
 	for _, q := range []string{"after=-1", "after=", "after=1.5", "after=+1", "after=%2B1", "after=1e3", "after=0x1", "after=9007199254740992",
 		"after=99999999999999999999", "after=1&after=1", "after=0&%61fter=0", "limit=-1", "limit=x", "wait=-1", "wait=1&wait=1", "epoch=a&epoch=a", "epoch=%zz", "%zz=1"} {
@@ -167,7 +167,7 @@ func TestPullServesTheExactBytes(t *testing.T) {
 	}
 	small := r.call(beta, "GET", "/v2/relay/items?after=6", nil)
 	same(t, "a small page's length", small.header.Get("Content-Length"), fmt.Sprint(len(small.body)))
-	same(t, "its wire", strings.Contains(string(small.body), `"wire_b64":"`+base64.StdEncoding.EncodeToString(rw)+`"`), true)
+	same(t, "small page has the receipt's bytes", strings.Contains(string(small.body), `"wire_b64":"`+base64.StdEncoding.EncodeToString(rw)+`"`), true)
 }
 
 func TestSenderList(t *testing.T) {
@@ -207,14 +207,14 @@ func TestInfoWithABadSignature(t *testing.T) {
 		q := r.request(alpha, "GET", "/v2/relay/info", nil)
 		spoil(q.Header)
 		if _, has := r.do(q).wantStatus(200).json()["you"]; has {
-			t.Errorf("%s: got a you; want none", name)
+			t.Errorf("%s: got a `you` field; want none", name)
 		}
 	}
 	// A body that the signature does not cover makes the request count as unsigned.
 	q := r.request(alpha, "GET", "/v2/relay/info", nil)
 	q.Body, q.ContentLength = r.request(nil, "GET", "/", strings.Repeat("x", 100)).Body, 100
 	if _, has := r.do(q).wantStatus(200).json()["you"]; has {
-		t.Error("unsigned body: got a you; want none")
+		t.Error("unsigned body: got a `you` field; want none")
 	}
 }
 
