@@ -92,8 +92,8 @@ func TestReadingYieldsOnlyReads(t *testing.T) {
 	checkAccess[*Local](t, Writes)
 }
 
-// A read-only desk lets exactly the reads through: what is refused never reaches
-// the desk behind it, which here is nil and would panic.
+// ReadOnly forwards reads and refuses everything else. The wrapped Service is nil, so a
+// forwarded call panics.
 func TestReadOnlyForwardsOnlyReads(t *testing.T) {
 	wrapper := reflect.ValueOf(ReadOnly(nil))
 	service := reflect.TypeFor[Service]()
@@ -113,8 +113,8 @@ func TestReadOnlyForwardsOnlyReads(t *testing.T) {
 	}
 }
 
-// callWithZeroArgs calls a method with zero arguments. reached tells that it was
-// handed on to the nil behind.
+// callWithZeroArgs calls a method with zero values. reached reports whether the call
+// panicked on the nil Service.
 func callWithZeroArgs(method reflect.Value) (err error, reached bool) {
 	defer func() { reached = recover() != nil }()
 	in := []reflect.Value{reflect.ValueOf(context.Background())}

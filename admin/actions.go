@@ -34,8 +34,8 @@ const (
 	reasonRequired = true
 )
 
-// isControlChar finds what the log, and those it is told to, could take for more than
-// text: control characters, separators of lines, and marks of direction.
+// isControlChar reports whether r could change how the relay log or an alert is displayed.
+// That covers control characters, line separators and bidirectional marks.
 func isControlChar(r rune) bool {
 	return unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp, unicode.Bidi_Control)
 }
@@ -65,7 +65,7 @@ func translateError(err error) error {
 	case relay.NotFound:
 		return &kindError{ErrNotFound, err.Error()}
 	}
-	return err // it cannot be done now, and nothing is protected by that
+	return err // a temporary failure, not a refusal
 }
 
 // translateNotFound returns notFound if err is store.ErrNotFound, and otherwise err.
@@ -91,7 +91,8 @@ func (l *Local) Discard(ctx context.Context, a ItemAction) (ItemResult, error) {
 	return a.applyToItems(ctx, reasonRequired, l.o.Relay.Discard)
 }
 
-// applyToItems does something to the items, which the relay looks at, and counts.
+// applyToItems validates the action, calls what on its items and counts the outcomes. The
+// relay validates the items themselves.
 func (a ItemAction) applyToItems(ctx context.Context, needsReason bool, what func(context.Context, []relay.ItemRef, relay.Deed) ([]relay.Outcome, error)) (r ItemResult, err error) {
 	if err := a.validate(needsReason); err != nil {
 		return r, err
@@ -196,9 +197,9 @@ func parseDenialSubject(fp, clientID string) (_ string, err error) {
 	return fp, nil
 }
 
-// hostResult looks at a host to which something was done. That it was done is not
-// undone by whoever stopped to wait for it, nor by a look that fails: then the
-// answer has no more than the key.
+// hostResult returns the details of a host after an action on it. The action has already
+// committed, so hostResult ignores cancellation, and if the read fails it returns just the
+// key. Only a dry run returns the read error.
 func (l *Local) hostResult(ctx context.Context, a HostAction, changed bool) (r HostResult, err error) {
 	r = HostResult{Changed: changed, DryRun: a.DryRun}
 	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)

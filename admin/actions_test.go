@@ -17,7 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// dumpStore is all that the lists show, and how long the relay log is.
+// dumpStore returns the contents of every list and the length of the relay log.
 func (r *rig) dumpStore() string {
 	r.t.Helper()
 	var b strings.Builder
@@ -42,7 +42,7 @@ func (r *rig) json(v any, err error) []byte {
 
 var why = admin.Action{Actor: "cli:ops", Reason: "it floods \"the others\""}
 
-// itemAction does something to items, and says what became of each.
+// itemAction returns a function that applies an action to items and describes each outcome.
 func itemAction(do func(r *rig) func(admin.ItemAction) (admin.ItemResult, error), ids ...string) func(*rig, bool) (string, error) {
 	return func(r *rig, dry bool) (string, error) {
 		a := admin.ItemAction{Action: why, DryRun: dry}
@@ -86,7 +86,7 @@ func hold(r *rig) func(admin.ItemAction) (admin.ItemResult, error)    { return r
 func release(r *rig) func(admin.ItemAction) (admin.ItemResult, error) { return r.release }
 func discard(r *rig) func(admin.ItemAction) (admin.ItemResult, error) { return r.discard }
 
-// mustApply does a deed that comes before the one that is looked at.
+// mustApply wraps an action as a setup step that must succeed.
 func mustApply(action func(*rig, bool) (string, error)) func(*rig) {
 	return func(r *rig) {
 		r.t.Helper()
@@ -167,9 +167,8 @@ func dismiss(all bool) func(*rig, bool) (string, error) {
 	}
 }
 
-// Each deed answers the same dry and in earnest. Dry it changes nothing and is in no
-// log; in earnest its line in the log says who and why, and a deed that had nothing
-// to do is no news.
+// A dry run returns the same result as the real action, but changes and logs nothing. The
+// real action logs its actor and reason, unless it had nothing to do.
 func TestActions(t *testing.T) {
 	t.Parallel()
 	refuse := func(hosts ...string) func(*rig) {
@@ -184,7 +183,7 @@ func TestActions(t *testing.T) {
 		before []func(*rig)
 		deed   func(*rig, bool) (string, error)
 		want   string
-		op     string // "" for nothing done
+		op     string // the logged op, or "" for none
 	}{
 		{"hold", nil, itemAction(hold, "b1"), "1 done 0 failed, b1 true", "hold"},
 		{"hold what is there of some", nil, itemAction(hold, "b1", "gone", "g0"), "2 done 1 failed, b1 true, gone false, g0 true", "hold"},
@@ -234,7 +233,7 @@ func TestActions(t *testing.T) {
 	}
 }
 
-// wantLogEntry wants one more line of a kind in the log, or none for "".
+// wantLogEntry checks that the log has gained one entry of kind op, or none if op is "".
 func (r *rig) wantLogEntry(before []admin.LogEntry, op string) {
 	r.t.Helper()
 	now := r.logged("")
@@ -256,8 +255,8 @@ func (r *rig) wantLogEntry(before []admin.LogEntry, op string) {
 	}
 }
 
-// The sender of a discarded item finds the notice in its queue, and the released
-// item stands behind all others.
+// Discarding an item queues a notice for its sender. A released item moves to the end of
+// its queue.
 func TestQueuesAfterDiscardAndRelease(t *testing.T) {
 	t.Parallel()
 	r := newPopulatedRig(t)
@@ -286,7 +285,7 @@ func TestQueuesAfterDiscardAndRelease(t *testing.T) {
 	}
 }
 
-// What cannot be done is refused with its kind, in one line, and nothing changes.
+// An invalid action returns a one-line error of the right kind and changes nothing.
 func TestInvalidActions(t *testing.T) {
 	t.Parallel()
 	r := newPopulatedRig(t)
@@ -408,8 +407,7 @@ func TestInvalidActions(t *testing.T) {
 	}
 }
 
-// While no relay runs, the desk of a store discards only with the relay's key: the
-// notices are signed. All else it can do without.
+// With no relay running, only discarding requires the relay's key, because it signs notices.
 func TestActionsOffline(t *testing.T) {
 	t.Parallel()
 	for _, withKey := range []bool{false, true} {
@@ -437,7 +435,7 @@ func TestActionsOffline(t *testing.T) {
 	}
 }
 
-// unreadableStore is a store that cannot be read from once something was written.
+// unreadableStore fails reads while unreadable is set.
 type unreadableStore struct {
 	admin.Store
 	unreadable atomic.Bool
@@ -452,8 +450,8 @@ func (b *unreadableStore) View(ctx context.Context, fn func(store.Reader) error)
 	return b.Store.View(ctx, fn)
 }
 
-// What was done to a host was done, also when the look at it afterwards fails: it is
-// answered with what is known. A dry run that cannot look has nothing to say.
+// A committed action succeeds even if reading the host afterwards fails, and returns just
+// the key. A dry run returns the read error.
 func TestHostActionSucceedsIfTheHostCannotBeRead(t *testing.T) {
 	t.Parallel()
 	blind := &unreadableStore{}

@@ -125,7 +125,7 @@ type Action struct {
 
 // LogFilter selects entries of the relay log.
 type LogFilter struct {
-	Op     string `json:"op,omitempty"`     // a kind, or "" for all
+	Op     string `json:"op,omitempty"`     // a kind of entry, or "" for all
 	Text   string `json:"text,omitempty"`   // part of the op or the receipt's JSON, in any case; searches at most MaxLook entries
 	Before int64  `json:"before,omitempty"` // only entries with a lower ID; 0 for all
 	Limit  int    `json:"limit,omitempty"`  // 1 to MaxLog
@@ -193,7 +193,7 @@ func OfKind(word, text string) error {
 
 var errorKinds = []struct {
 	word string
-	errs []error // the first is the kind itself
+	errs []error // the first is the kind's sentinel error
 }{
 	{"BAD_REQUEST", []error{ErrBadRequest, relay.ErrBadDeed, backup.ErrEncrypted, delivery.ErrVerdict}},
 	{"REFUSED", []error{ErrRefused, store.ErrRunning, relay.ErrDetached, backup.ErrExists, backup.ErrRefused, delivery.ErrSending, delivery.ErrResolved}},
@@ -202,7 +202,7 @@ var errorKinds = []struct {
 	{"UNAVAILABLE", []error{store.ErrUnavailable}},
 }
 
-// kindError is an error whose text says all there is.
+// kindError is an error that matches kind without adding kind's text to its message.
 type kindError struct {
 	kind error
 	text string

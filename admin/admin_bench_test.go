@@ -20,9 +20,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// BenchmarkAdminLists asks for what each screen shows first: of a store with 1,000
-// items in 100 queues, and of one with a million in 100,000. The times are
-// medians; "x" is how many times the small store's the large one's is.
+// BenchmarkAdminLists fetches the first page of each screen from a store with 1,000 items
+// in 100 queues, and from one with a million in 100,000. Times are medians, and "x" is the
+// ratio of large to small.
 func BenchmarkAdminLists(b *testing.B) {
 	small := newBenchService(b, 100, 1000)
 	large := newBenchService(b, 100_000, 1_000_000)
@@ -65,7 +65,7 @@ func BenchmarkAdminLists(b *testing.B) {
 		b.Run(call.name, func(b *testing.B) {
 			var of [2][]time.Duration
 			for range max(b.N, 100) {
-				for i, l := range []*admin.Local{small, large} { // in turn: what else the machine does meets both
+				for i, l := range []*admin.Local{small, large} { // alternate, so that machine noise affects both
 					began := time.Now()
 					noErrors(b, call.ask(b.Context(), l))
 					of[i] = append(of[i], time.Since(began))
@@ -87,7 +87,7 @@ func median(d []time.Duration) time.Duration {
 	return d[len(d)/2]
 }
 
-// first asks for a first page and wants it full.
+// first returns a function that fetches a first page and checks that it is full.
 func first[T any](ask func(context.Context, *admin.Local) (admin.Page[T], error)) func(context.Context, *admin.Local) error {
 	return func(ctx context.Context, l *admin.Local) error {
 		p, err := ask(ctx, l)
@@ -98,7 +98,7 @@ func first[T any](ask func(context.Context, *admin.Local) (admin.Page[T], error)
 	}
 }
 
-// newBenchService is the desk of a store with these many hosts and items.
+// newBenchService returns an admin service for a store with the given numbers of hosts and items.
 func newBenchService(b *testing.B, hosts, items int) *admin.Local {
 	b.Helper()
 	dir := b.TempDir()
@@ -121,13 +121,13 @@ func newBenchService(b *testing.B, hosts, items int) *admin.Local {
 	return l
 }
 
-// fillStore enrols hosts with sender lists, gives each queue the same number of
-// items and 60 of them one of a MiB, holds 60 items and adds 60 denials.
+// fillStore enrols hosts with sender lists and spreads the items evenly over their queues.
+// 60 items are 1 MiB each. It also holds 60 items and adds 60 denials.
 func fillStore(ctx context.Context, s *sqlite.Store, hosts, items int) error {
 	now := time.Now().UTC().Truncate(time.Millisecond)
 	keys := make([]wire.PublicKey, hosts)
 	for i := range keys {
-		if _, err := rand.Read(keys[i][:]); err != nil { // nobody will sign with these
+		if _, err := rand.Read(keys[i][:]); err != nil { // never used to verify signatures
 			return err
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// key is that of a host by its label. Nobody signs with it.
+// key derives a host's key from a label. It has no private key.
 func key(label string) wire.PublicKey { return sha256.Sum256([]byte(label)) }
 
 func (r *rig) clock() time.Time { return time.UnixMilli(r.now.Load()).UTC() }
@@ -25,7 +25,7 @@ func (r *rig) write(fn func(tx store.Tx) error) {
 	noErrors(r.t, r.store.Update(r.t.Context(), fn))
 }
 
-// enrol enrols hosts called as their keys are labelled.
+// enrol enrols one host per label, with the label as its name.
 func (r *rig) enrol(labels ...string) {
 	r.t.Helper()
 	r.write(func(tx store.Tx) error {
@@ -38,7 +38,7 @@ func (r *rig) enrol(labels ...string) {
 	})
 }
 
-// put queues an item and tells where it stands.
+// put queues an item and returns its reference.
 func (r *rig) put(target, id, sender string) (ref relay.ItemRef) {
 	r.t.Helper()
 	r.write(func(tx store.Tx) (err error) { ref, err = put(tx, target, id, sender, r.clock()); return err })
@@ -50,7 +50,7 @@ func put(tx store.Tx, target, id, sender string, at time.Time) (relay.ItemRef, e
 	return putLarge(tx, target, id, sender, at, 0)
 }
 
-// putLarge queues an item with so many bytes more.
+// putLarge queues an item that is padded with more bytes.
 func putLarge(tx store.Tx, target, id, sender string, at time.Time, more int) (relay.ItemRef, error) {
 	it := store.Item{Target: key(target), Kind: store.KindEnvelope, ID: id, Sender: key(sender), SenderHost: sender,
 		AcceptedAt: at, ExpiresAt: at.Add(14 * 24 * time.Hour), Wire: append([]byte(id), make([]byte, more)...)}
@@ -59,7 +59,7 @@ func putLarge(tx store.Tx, target, id, sender string, at time.Time, more int) (r
 	return relay.ItemRef{Target: it.Target, Seq: seq, ID: id}, err
 }
 
-// lister is one of the lists, as one text a row.
+// lister pages through one admin list, with each row as a string.
 type lister struct {
 	name string
 	page func(ctx context.Context, p admin.Paging) (rows []string, next string, examined int64, err error)
@@ -75,7 +75,7 @@ func listerOf[T any](name string, page func(context.Context, admin.Paging) (admi
 	}}
 }
 
-// listers are all lists, of all rows.
+// listers returns a lister for every admin list.
 func (r *rig) listers() (all []lister) {
 	for _, by := range []store.QueueOrder{store.ByDepth, store.ByBytes, store.ByOldest} {
 		all = append(all, listerOf("queues by "+string(by), func(ctx context.Context, p admin.Paging) (admin.Page[admin.Queue], error) {
@@ -127,7 +127,7 @@ func deliveryText(d admin.Delivery) string { return d.ID + " " + d.State }
 func queueText(q admin.Queue) string { return fmt.Sprintf("%s %d %d", q.Target.Name, q.Items, q.Bytes) }
 func itemText(it admin.Item) string  { return fmt.Sprintf("%s at %d", it.ID, it.Seq) }
 
-// readAll pages through a list, and has between do something after each page.
+// readAll returns all rows of a list, calling between after each page but the last.
 func (l lister) readAll(t *testing.T, limit int, between func(n int)) (rows []string) {
 	t.Helper()
 	after := ""
@@ -149,7 +149,7 @@ func (l lister) readAll(t *testing.T, limit int, between func(n int)) (rows []st
 	return nil
 }
 
-// populate fills the store with stable rows and with moving ones.
+// populate adds "stable" rows, and "moving" rows for changeRows to modify.
 func (r *rig) populate() {
 	r.t.Helper()
 	r.enrol("sender", "hub")
@@ -171,7 +171,7 @@ func (r *rig) populate() {
 				if err := tx.PutDelivery(inReview(host, r.clock())); err != nil {
 					return err
 				}
-				for n := range i/3 + 2 { // three of each depth, each of a MiB or two
+				for n := range i/3 + 2 { // three queues per depth, each of 1 or 2 MiB
 					more := 0
 					if n == 0 {
 						more = (1 + i/6) << 20
@@ -195,13 +195,13 @@ func (r *rig) populate() {
 	}
 }
 
-// inReview is a delivery that may have arrived.
+// inReview returns a delivery that needs review because it may have arrived.
 func inReview(id string, at time.Time) store.Delivery {
 	return store.Delivery{ID: id, Channel: "ops", To: "somebody", Kind: "backup-failed", Subject: "backup", Text: "the backup failed\ntwice", Alerts: 2,
 		State: store.DeliveryReview, CreatedAt: at, StartedAt: at, EndedAt: at, Attempts: 1, Parts: 3, Confirmed: 5, Error: "timeout"}
 }
 
-// refusedPush has a host push what is refused as malformed.
+// refusedPush makes host push an item that the relay rejects as malformed.
 func (r *rig) refusedPush(host, kind string) {
 	r.t.Helper()
 	caller := relay.Caller{Enrolment: store.Enrolment{Key: key(host), Name: host}}
@@ -211,7 +211,7 @@ func (r *rig) refusedPush(host, kind string) {
 	}
 }
 
-// changeRows makes the moving rows come, go and change places.
+// changeRows adds, removes and reorders "moving" rows.
 func (r *rig) changeRows(n int) {
 	r.t.Helper()
 	r.now.Add(time.Second.Milliseconds())
@@ -285,7 +285,7 @@ func (r *rig) changeRows(n int) {
 	r.refusedPush(fresh, "no such kind")
 }
 
-// stable picks the rows that nothing happened to.
+// stable returns the rows that changeRows leaves alone.
 func stable(rows []string) []string {
 	return slices.DeleteFunc(slices.Clone(rows), func(s string) bool { return !strings.HasPrefix(s, "stable") })
 }

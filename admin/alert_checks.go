@@ -43,8 +43,9 @@ func (c *alertChecker) checkAndSend(ctx context.Context, _ *jobs.Task) (string, 
 	return detail, errors.Join(raiseErr, err)
 }
 
-// alertOnFailedRun tells of the runs whose failure the operator is to hear of, in the
-// transaction that records it. What the relay's own stop ended is tried again.
+// alertOnFailedRun raises or clears the alert for a failed backup, drill or sweep, in the
+// transaction that records the run. It ignores runs that a shutdown interrupted, because
+// they are retried.
 func (c *alertChecker) alertOnFailedRun(tx store.Tx, r jobs.Run, err error) error {
 	t := alerting.Condition{Subject: r.Job}
 	switch r.Job {
@@ -73,8 +74,8 @@ func (c *alertChecker) wasInterrupted(r jobs.Run, err error) bool {
 	return errors.Is(err, jobs.ErrStopped) || errors.Is(err, store.ErrNotLeader) || r.Job == JobSweep && outage
 }
 
-// wasRefused reports whether a run was refused: who asked for it knows, and nothing is
-// wrong with the relay. A sweep that is held is refused, too, and something is.
+// wasRefused reports whether a run was refused. The requester already sees that error, and
+// the relay is healthy. A held sweep is excluded, because it does indicate a problem.
 func wasRefused(err error) bool {
 	return !errors.As(err, new(*relay.HeldSweepError)) &&
 		(errors.Is(err, relay.ErrDetached) || errors.Is(err, ErrRefused) || errors.Is(err, ErrNotFound))
@@ -122,12 +123,13 @@ func (c *alertChecker) checkDisk(ctx context.Context, size store.Size) error {
 	})
 }
 
-// diskConditions are what is wrong with the room on a disk. One that was told to be low
-// is so until there is a quarter more: room that comes and goes is told once.
+// diskConditions returns the alert conditions for free disk space. If wasLow is set, the
+// disk counts as low until free space is 25% above the threshold, so that hovering around
+// the threshold alerts only once.
 func diskConditions(size store.Size, wasLow bool) []alerting.Condition {
 	left := fmt.Sprintf("%d of %d MiB are free", size.Free>>20, size.Disk>>20)
 	full, low := alerting.Condition{Kind: alertStoreFull}, alerting.Condition{Kind: alertDiskLow}
-	if size.Low { // that says it all
+	if size.Low { // a full disk needs no low-disk alert too
 		full.Text = "the disk is full: new mail and new hosts are refused until you free disk space; " + left
 		return []alerting.Condition{full}
 	}
@@ -214,11 +216,11 @@ func (c *alertChecker) checkOverdue(r store.Reader, kind, job string, schedule b
 	return []alerting.Condition{t}, err
 }
 
-// summaryAt is when the daily summary goes out, in UTC.
+// summaryAt is the time of day, in UTC, at which the daily summary is sent.
 const summaryAt = 8 * time.Hour
 
-// checkDailySummary reminds of alerts that wait for a person. It comes once a day, and not for
-// what came up since its time.
+// checkDailySummary returns the daily reminder of alert deliveries that the operator must
+// resolve. Deliveries that ended after the latest summary time do not trigger it.
 func checkDailySummary(r store.Reader, counts map[string]int64, now time.Time) (alerting.Condition, error) {
 	t := alerting.Condition{Kind: alertSummary, RepeatAt: now.Truncate(24 * time.Hour).Add(summaryAt)}
 	if t.RepeatAt.After(now) {

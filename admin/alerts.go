@@ -29,7 +29,7 @@ type Courier interface {
 	Knows(channel string) error
 }
 
-// Kinds of alert that are written here.
+// Kinds of alert that this package raises.
 const (
 	alertBackupFailed  = "backup-failed"
 	alertBackupOverdue = "backup-overdue"
@@ -62,7 +62,7 @@ var _ relay.Observer = Alarm{}
 func (Alarm) Observe(tx store.Tx, e relay.Effect) error {
 	switch e.Kind {
 	case relay.EpochRotated:
-		if e.Actor != relay.ActorStart { // that can't tell a copy from a relay that was off for a while
+		if e.Actor != relay.ActorStart { // a start cannot distinguish a copied store from a long downtime
 			if err := delivery.Copied(tx, e.At); err != nil {
 				return err
 			}
@@ -86,10 +86,10 @@ func (Alarm) Observe(tx store.Tx, e relay.Effect) error {
 	return nil
 }
 
-// servingState is the name of the row that stands while a relay serves the store.
+// servingState names the state row that exists while a relay serves the store.
 const servingState = "serving"
 
-// servingRecord is that row.
+// servingRecord is the value of the servingState row.
 type servingRecord struct {
 	Since   time.Time `json:"since"`
 	Version string    `json:"version"`
@@ -142,14 +142,15 @@ func TellOtherKey(ctx context.Context, st jobs.Store, given, own wire.PublicKey,
 	})
 }
 
-// describeCrash says of the relay before this one that it did not end as it should, "" when
-// it did.
+// describeCrash returns the alert text for a previous relay process that did not stop
+// cleanly, or "" if it did.
 func describeCrash(r store.Reader) (string, error) {
 	was, err := storeio.StateJSON[*servingRecord](r, servingState)
 	if was == nil {
 		return "", err
 	}
-	// A backup is taken while a relay serves: in a restored store the row says nothing.
+	// Backups are taken while a relay is serving, so a restored store has the row even
+	// though nothing crashed.
 	if last, err := r.Log("restore", 0, 1); err != nil || len(last) > 0 && last[0].At.After(was.Since) {
 		return "", err
 	}

@@ -23,16 +23,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// pushers is how many hosts push at once, pushes how many items each in one turn.
+// In each round, pushers hosts concurrently send pushes items each.
 const (
 	pushers = 16
 	pushes  = 10
 )
 
-// BenchmarkPushBesideDeadChannels measures pushes to a relay whose alerts go to three
-// webhooks that take a request and never answer, beside pushes to one without
-// channels. The two take turns, since a disk has moods, and their medians are
-// compared: of-one-without is 1 when dead channels cost nothing.
+// BenchmarkPushBesideDeadChannels compares pushes to a relay whose three alert webhooks
+// never respond with pushes to a relay without channels. The two alternate, because disk
+// speed varies. "of-one-without" is the ratio of their median throughputs, and is 1 if dead
+// channels cost nothing.
 func BenchmarkPushBesideDeadChannels(b *testing.B) {
 	hanging, reached := make(chan struct{}), make(chan struct{}, 100)
 	dead := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { reached <- struct{}{}; <-hanging }))
@@ -58,7 +58,7 @@ func BenchmarkPushBesideDeadChannels(b *testing.B) {
 	b.ReportMetric(float64(without)/float64(with), "of-one-without")
 }
 
-// pushBench is a relay with its jobs, and who pushes to it.
+// pushBench is a relay with running jobs, and the hosts that push to it.
 type pushBench struct {
 	store *sqlite.Store
 	relay *relay.Relay
@@ -112,8 +112,8 @@ func newPushBench(b *testing.B, alerts delivery.Settings) *pushBench {
 	return p
 }
 
-// pushRound has every host push its items, one after the other, while an alert is stored,
-// and tells how long that took.
+// pushRound times one round, in which every host pushes its items one at a time while an
+// alert is stored.
 func (p *pushBench) pushRound(b *testing.B) time.Duration {
 	b.Helper()
 	mail := make([][]wire.PushItem, pushers)
@@ -145,7 +145,7 @@ func (p *pushBench) pushRound(b *testing.B) time.Duration {
 	})
 	all.Wait()
 	took := time.Since(began)
-	if err := p.store.Update(b.Context(), func(tx store.Tx) error { // the queue is as long at each turn
+	if err := p.store.Update(b.Context(), func(tx store.Tx) error { // empty the queue for the next round
 		head, err := tx.Head(p.to.Pub())
 		if err == nil {
 			_, err = tx.AckThrough(p.to.Pub(), head)

@@ -17,7 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// idleDispatcher is a courier that never has anything to do.
+// idleDispatcher is a dispatcher that never has work.
 type idleDispatcher struct{ *delivery.Courier }
 
 func (idleDispatcher) Due(store.Reader, time.Time) (bool, error) { return false, nil }
@@ -52,12 +52,12 @@ func (r *rig) wantAlerts(t *testing.T, what string, want ...string) {
 	}
 }
 
-// A job that fails is told once and again a day later, until it went well.
+// A failing job alerts at once and then daily, until it succeeds.
 func TestAlertsOfJobs(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	folder := r.dir + "/backups"
-	if err := os.WriteFile(folder, nil, 0o600); err != nil { // no folder can be there
+	if err := os.WriteFile(folder, nil, 0o600); err != nil { // a file blocks the backup folder
 		t.Fatal(err)
 	}
 	const failed = "backup-failed backup: the backup failed; recent data may not be backed up; for details, see run "
@@ -95,7 +95,7 @@ func TestAlertsOfJobs(t *testing.T) {
 	r.wantAlerts(t, "a drill", "drill-failed drill: the drill failed")
 }
 
-// A crash left a backup, and the stop of the relay another one: the first is told.
+// A backup that a crash interrupted raises an alert.
 func TestAlertsOfInterruptedRuns(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -109,7 +109,7 @@ func TestAlertsOfInterruptedRuns(t *testing.T) {
 	for tick := time.NewTicker(time.Millisecond); ; <-tick.C {
 		s, err := r.Status(t.Context())
 		noErrors(t, err)
-		if s.Job(admin.JobSweep).LastOK != nil { // the first look is over
+		if s.Job(admin.JobSweep).LastOK != nil { // the first poll has finished
 			break
 		}
 	}
@@ -150,7 +150,7 @@ func TestAlertsOfEffects(t *testing.T) {
 	r.wantAlerts(t, "effects", "epoch-rotated: the store has a new epoch", "deny-list issuer-list: the accounts issuer's deny list was applied (pulled): 3 entries are new")
 }
 
-// sizedStore is a store on a device of another size.
+// sizedStore is a store that reports the disk size z.
 type sizedStore struct {
 	admin.Store
 	z store.Size
@@ -187,7 +187,7 @@ func TestAlertsOfTheDisk(t *testing.T) {
 	r.wantAlerts(t, "and less", "disk-low")
 }
 
-// What lasts is found by looking: it is told once, and again a day later.
+// The alerts job reports an ongoing problem when it first finds it, then once a day.
 func TestAlertsOfOngoingProblems(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withIdleDispatcher)
@@ -208,7 +208,7 @@ func TestAlertsOfOngoingProblems(t *testing.T) {
 	look()
 	r.wantAlerts(t, "neither")
 
-	// The summary comes at 08:00 for what waited before it, and once a day.
+	// The summary is sent daily at 08:00, if a delivery was already unresolved by then.
 	r.now.Store(time.Date(2026, 11, 1, 7, 0, 0, 0, time.UTC).UnixMilli())
 	r.run(admin.JobBackup, nil)
 	r.run(admin.JobDrill, nil)
@@ -236,9 +236,8 @@ func TestAlertsOfOngoingProblems(t *testing.T) {
 	r.wantAlerts(t, "one of today")
 }
 
-// A job that is overdue is told once a day, however often the relay starts: before it
-// has settled, what was told stays told. It does not wait to settle where the last run
-// went wrong.
+// An overdue job alerts once a day, however often the relay restarts. After a start, the
+// relay waits half an hour before it alerts, unless the job's last run failed.
 func TestAlertOfAnOverdueJobAfterStarts(t *testing.T) {
 	t.Parallel()
 	var o admin.Options
@@ -270,7 +269,7 @@ func TestAlertOfAnOverdueJobAfterStarts(t *testing.T) {
 		run.ID, run.FinishedAt, run.Outcome = id, r.clock(), store.OutcomeFailed
 		return errors.Join(err, tx.FinishRun(run, 9))
 	})
-	for n := range 150 { // a day and a bit, ten minutes each
+	for n := range 150 { // 25 hours in steps of ten minutes
 		r.advance(10 * time.Minute)
 		restart()
 		if n == 0 {
@@ -280,8 +279,7 @@ func TestAlertOfAnOverdueJobAfterStarts(t *testing.T) {
 	r.wantAlerts(t, "a relay that never settles", "backup-overdue")
 }
 
-// What waits for a person is told in the order in which it began to wait, whenever it
-// was made.
+// The summary orders unresolved deliveries by when they ended, not by when they were created.
 func TestSummaryUsesTheOldestUnresolvedDelivery(t *testing.T) {
 	t.Parallel()
 	on := func(day, hour, minute int) time.Time { return time.Date(2026, 11, day, hour, minute, 0, 0, time.UTC) }
@@ -304,7 +302,7 @@ func TestSummaryUsesTheOldestUnresolvedDelivery(t *testing.T) {
 			r.wantAlerts(t, "at eight", "summary: unresolved alert deliveries: 1 failed, the oldest since 2026-11-01T09:00:00")
 		}
 		r.now.Store(on(2, 8, 30).UnixMilli())
-		r.write(failed("a", on(1, 8, 15), on(2, 8, 20))) // made first, and given up last
+		r.write(failed("a", on(1, 8, 15), on(2, 8, 20))) // created first, failed last
 		look()
 		if examinedEight {
 			r.wantAlerts(t, "the same day")
@@ -353,8 +351,7 @@ func TestAlertOfAQuarantineThatGrows(t *testing.T) {
 	r.wantAlerts(t, "42 of 21", "quarantine-growing")
 }
 
-// A start after a stop tells nothing, one after a crash does, and one on a restored
-// store does not know.
+// A start alerts after a crash, but not after a clean stop or a restore.
 func TestAlertOfACrash(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

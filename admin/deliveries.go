@@ -41,10 +41,10 @@ func (l *Local) Deliveries(ctx context.Context, f DeliveryFilter) (page Page[Del
 	})
 }
 
-// maxListedText is how much a list shows of the text of each delivery.
+// maxListedText limits the length of each delivery's text in a list.
 const maxListedText = 200
 
-// deliverySummary is a delivery with the beginning of its text.
+// deliverySummary returns d for a list, with only the start of its first line.
 func deliverySummary(d store.Delivery) Delivery {
 	line, _, _ := strings.Cut(d.Text, "\n")
 	d.Text = wire.Cut(line, maxListedText)
@@ -78,14 +78,14 @@ func deliveryView(d store.Delivery) Delivery {
 	return v
 }
 
-// deliveryLogEntry is what the relay log says of what a person did about an alert.
+// deliveryLogEntry is the relay log entry for an operator's action on an alert delivery.
 type deliveryLogEntry struct {
 	logHeader
 	ID      string `json:"id"`
 	Channel string `json:"channel"`
 	Kind    string `json:"kind"`
-	As      string `json:"as,omitempty"`  // what the person said of it
-	Was     string `json:"was,omitempty"` // its state before that
+	As      string `json:"as,omitempty"`  // the operator's verdict
+	Was     string `json:"was,omitempty"` // the delivery's previous state
 }
 
 // ResolveDelivery implements [Service].
@@ -99,7 +99,7 @@ func (l *Local) ResolveDelivery(ctx context.Context, a DeliveryAction) (r Delive
 		if err != nil {
 			return nil, err
 		}
-		if a.As == string(delivery.AsResend) && l.o.Courier != nil { // without one, the next start knows the channels
+		if a.As == string(delivery.AsResend) && l.o.Courier != nil { // without a dispatcher, the channels are unknown until the next start
 			if err := l.o.Courier.Knows(was.Channel); err != nil {
 				return nil, fmt.Errorf("resend %s: %w", was.ID, err)
 			}
@@ -132,8 +132,8 @@ func (l *Local) TestChannel(ctx context.Context, a ChannelAction) (DeliveryResul
 	return DeliveryResult{deliveryView(d), a.DryRun}, nil
 }
 
-// oldestUnresolved is the delivery that has waited longest for a person, nil when none
-// does.
+// oldestUnresolved returns the delivery that has waited longest for the operator, or nil if
+// none is waiting.
 func oldestUnresolved(r store.Reader) (*store.Delivery, error) {
 	d, err := r.WaitingDelivery()
 	if errors.Is(err, store.ErrNotFound) {

@@ -18,14 +18,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// channel is one that nobody sends to.
+// channel is a stub alert channel that cannot send.
 type channel struct{ delivery.Channel }
 
 func (channel) Name() string { return "ops" }
 func (channel) To() string   { return "somebody" }
 func (channel) Mark() string { return "" }
 
-// withDispatcher gives the desk a courier with one channel.
+// withDispatcher gives the admin service a dispatcher with one channel.
 func withDispatcher(o *admin.Options) {
 	o.Courier = delivery.New(delivery.Options{Settings: delivery.Settings{Channels: []delivery.Channel{channel{}}}, Now: o.Now})
 }
@@ -88,8 +88,8 @@ func TestDeliveriesAreFoundAndFiltered(t *testing.T) {
 	}
 }
 
-// What a person says of a delivery is done with its line in the log, once; a dry run
-// says the same and does nothing.
+// Resolving a delivery changes its state and writes one log entry. A dry run returns the
+// same result but changes nothing.
 func TestResolveADelivery(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -132,8 +132,8 @@ func TestResolveADelivery(t *testing.T) {
 	}
 }
 
-// A delivery is not sent again to a channel that left the settings, where it would wait
-// for nobody. Without a relay nobody knows the channels: the next start does.
+// Resending to a channel that is no longer configured fails, because the delivery would
+// wait for ever. A stopped relay does not know its channels, so it allows the resend.
 func TestResendToAChannelThatIsGone(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -186,11 +186,11 @@ func TestChannelTestIsQueued(t *testing.T) {
 	}
 }
 
-// A person who gives the store a new epoch says that it is a copy: what was to be sent
-// waits for them. At a start the relay can't know, and sends it.
+// A manual epoch rotation means that the store is a copy, so pending deliveries need
+// review. A rotation at start-up does not prove that, so they are sent.
 func TestManualRotationPreventsDuplicateAlerts(t *testing.T) {
 	t.Parallel()
-	for actor, want := range map[string]string{"anna": store.DeliveryReview, relay.ActorStart: store.DeliveryFailed} { // by a channel that can't send
+	for actor, want := range map[string]string{"anna": store.DeliveryReview, relay.ActorStart: store.DeliveryFailed} { // failed means that a send was attempted
 		r := newRig(t)
 		r.write(func(tx store.Tx) error {
 			return tx.PutDelivery(store.Delivery{ID: "a", Channel: "ops", Kind: "test", Alerts: 1, State: store.DeliveryPending, CreatedAt: r.clock(), NextAt: r.clock()})
@@ -208,7 +208,7 @@ func TestManualRotationPreventsDuplicateAlerts(t *testing.T) {
 	}
 }
 
-// The status counts deliveries and names the one that has waited longest for a person.
+// The status counts deliveries and names the oldest unresolved one.
 func TestStatusOfDeliveries(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -231,7 +231,7 @@ func TestStatusOfDeliveries(t *testing.T) {
 	}
 }
 
-// A backup has the alerts that wait for a person, and a redacted one none; both count.
+// A backup includes the text of unresolved alerts, unless it is redacted.
 func TestBackupWithoutAlerts(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

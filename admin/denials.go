@@ -31,20 +31,19 @@ func (l *Local) Denials(ctx context.Context, f DenialFilter) (page Page[Denial],
 	})
 }
 
-// isInForce reports whether a denial still refuses somebody.
+// isInForce reports whether a denial has not yet expired.
 func (v *snapshot) isInForce(d store.Denial) bool { return d.Until.IsZero() || d.Until.After(v.now) }
 
-// denialView shows a denial.
 func (v *snapshot) denialView(d store.Denial) Denial { return newDenial(d, v.isInForce(d)) }
 
 func newDenial(d store.Denial, inForce bool) Denial {
 	return Denial{ID: d.ID, HostFP: d.HostFP, ClientID: d.ClientID, Reason: d.Reason, Source: d.Source, AddedAt: d.AddedAt, Until: d.Until, InForce: inForce}
 }
 
-// activeDenial is the last one in force that refuses a host: it names the host, its
-// credential, or both. nil when there is none.
+// activeDenial returns the newest denial in force that names the host, its credential or
+// both. It returns nil if there is none.
 func (v *snapshot) activeDenial(fp, clientID string) (last *Denial, err error) {
-	// Most hosts are refused by nobody, and that one read tells.
+	// Most hosts are not denied, which a single read can establish.
 	if _, err := v.Denied(fp, clientID, v.now); errors.Is(err, store.ErrNotFound) {
 		return nil, nil
 	} else if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// deny refuses a host by its label, a credential, or both.
+// deny returns an action that denies a host (by label), a credential or both.
 func deny(host, client string, life time.Duration) func(*rig, bool) (string, error) {
 	return func(r *rig, dry bool) (string, error) {
 		a := admin.DenyAction{Action: why, ClientID: client, DryRun: dry}
@@ -47,8 +47,8 @@ func (r *rig) accounts(hosts ...string) {
 	})
 }
 
-// A host is shown with the last denial that refuses it, whatever that names, and
-// never with one that is about others or over.
+// A host is shown with the newest denial in force that matches it, whether by fingerprint,
+// credential or both.
 func TestWhichDenialIsShown(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -117,7 +117,7 @@ func TestFiltersByClientID(t *testing.T) {
 		{admin.DenialFilter{ClientID: "Laptop-7", HostFP: key("a").Fingerprint()}, "4"},
 		{admin.DenialFilter{HostFP: key("a").Fingerprint()}, "4 3"},
 	} {
-		tt.f.Limit = 2 // what is not picked takes no place
+		tt.f.Limit = 2 // filtered-out rows do not count towards the limit
 		var got []string
 		for more := true; more; {
 			p, err := r.Denials(t.Context(), tt.f)
@@ -139,8 +139,8 @@ func TestFiltersByClientID(t *testing.T) {
 	}
 }
 
-// On a hosted relay a host's session ends at its time, and one that never had one is
-// over; on any other no session ends.
+// On a hosted relay, a session is over at SessionEnds, or at once if that is zero. Other
+// relays have no sessions.
 func TestSessions(t *testing.T) {
 	t.Parallel()
 	for _, hosted := range []bool{false, true} {
@@ -176,8 +176,7 @@ func TestSessions(t *testing.T) {
 	}
 }
 
-// Any spelling of a fingerprint is that host's, and who has not come yet can be
-// denied, too.
+// A host can be denied before it enrols, with any spelling of its fingerprint.
 func TestDenyAHostThatIsNotEnrolled(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

@@ -16,8 +16,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// What a relay encrypts no command writes down in the clear, unless it is told to. What
-// the relay that serves has for settings counts.
+// Once a relay has served with encrypted backups, a command refuses to write an unencrypted
+// one without --plain. The settings of the serving relay decide.
 func TestUnencryptedBackupOfAnEncryptedStore(t *testing.T) {
 	identity, err := age.GenerateX25519Identity()
 	noErrors(t, err)
@@ -34,7 +34,7 @@ func TestUnencryptedBackupOfAnEncryptedStore(t *testing.T) {
 		noErrors(t, err)
 		return l
 	}
-	// serve is a relay that serves for as long as its backup takes.
+	// serve runs a relay for the duration of one backup.
 	serve := func(to ...age.Recipient) jobs.Run {
 		t.Helper()
 		r.Local = service(to...)
@@ -50,7 +50,7 @@ func TestUnencryptedBackupOfAnEncryptedStore(t *testing.T) {
 		r.Local = command
 		return run
 	}
-	// how tells what became of a run.
+	// how summarises the outcome of a run.
 	how := func(run jobs.Run) string {
 		switch {
 		case run.Outcome == "failed" && run.Code == "REFUSED" && strings.Contains(run.Detail, "--plain"):

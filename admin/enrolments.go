@@ -78,7 +78,7 @@ func (v *snapshot) matchEnrolment(f EnrolmentFilter, e store.Enrolment, text sea
 	return view, ok, err
 }
 
-// matchesHost reports whether a host is one of those asked for.
+// matchesHost reports whether e matches the filter.
 func (f EnrolmentFilter) matchesHost(e store.Enrolment, text searchText) bool {
 	switch {
 	case f.Account != "" && e.Account != f.Account, f.State == StateLive && !e.Live(), f.State == StateRevoked && e.Live():
@@ -87,13 +87,13 @@ func (f EnrolmentFilter) matchesHost(e store.Enrolment, text searchText) bool {
 	return f.Text == "" || text.matchesAny(e.Key.Fingerprint(), e.Name, e.Account, e.Org, e.ClientID)
 }
 
-// blockedHost is a host, and the denial that it is listed for.
+// blockedHost is a host with the ID of the denial that blocks it.
 type blockedHost struct {
 	store.Enrolment
 	denial int64
 }
 
-// listBlocked lists the hosts that are named by a denial in force, last denied first.
+// listBlocked lists the hosts that a denial in force names, most recently denied first.
 func (v *snapshot) listBlocked(p *pager[Enrolment], f EnrolmentFilter, at cursor) error {
 	text := newSearchText(f.Text)
 	show := rowSource[blockedHost, Enrolment]{
@@ -101,7 +101,7 @@ func (v *snapshot) listBlocked(p *pager[Enrolment], f EnrolmentFilter, at cursor
 		cursorOf: func(b blockedHost) cursor { return cursor{List: listBlocked, Key: b.Key, N: b.denial} },
 	}
 	before := int64(0)
-	if !at.atStart() { // the denial at hand again, from the next host that it names
+	if !at.atStart() { // reread the cursor's denial, which may name more hosts
 		if before = at.N; before < math.MaxInt64 {
 			before++
 		}
@@ -114,7 +114,7 @@ func (v *snapshot) listBlocked(p *pager[Enrolment], f EnrolmentFilter, at cursor
 		for i, d := range denials {
 			p.page.Looked++
 			if p.isFull() {
-				p.page.Next = cursor{List: listBlocked, Key: maxKey, N: d.ID + 1}.String() // it is yet to be looked at
+				p.page.Next = cursor{List: listBlocked, Key: maxKey, N: d.ID + 1}.String() // the next page starts with d
 				return nil
 			}
 			hosts, err := v.hostsBlockedBy(d)
@@ -142,11 +142,11 @@ func (v *snapshot) listBlocked(p *pager[Enrolment], f EnrolmentFilter, at cursor
 	}
 }
 
-// maxKey is the last one in the order of keys.
+// maxKey sorts after every other key.
 var maxKey = wire.PublicKey(slices.Repeat([]byte{0xff}, 32))
 
-// hostsBlockedBy lists the hosts that are blocked by a denial, in the order of their keys:
-// none when it is over, and none when a later one blocks them, too.
+// hostsBlockedBy returns the hosts that d blocks, ordered by key. It returns none if d has
+// expired, and omits hosts that a newer denial also blocks.
 func (v *snapshot) hostsBlockedBy(d store.Denial) ([]store.Enrolment, error) {
 	if !v.isInForce(d) {
 		return nil, nil
@@ -156,7 +156,7 @@ func (v *snapshot) hostsBlockedBy(d store.Denial) ([]store.Enrolment, error) {
 	if d.HostFP != "" {
 		named, err = v.ByFingerprint(d.HostFP, MaxPage)
 	} else {
-		named, err = v.ByClientID(d.ClientID, MaxPage) // one host has a credential, as a rule
+		named, err = v.ByClientID(d.ClientID, MaxPage) // a credential usually belongs to one host
 	}
 	var hosts []store.Enrolment
 	for _, e := range named {
@@ -175,7 +175,7 @@ func (v *snapshot) hostsBlockedBy(d store.Denial) ([]store.Enrolment, error) {
 	return hosts, err
 }
 
-// enrolmentView is a host with all that is told of it.
+// enrolmentView returns the full details of a host.
 func (v *snapshot) enrolmentView(e store.Enrolment) (Enrolment, error) {
 	out := Enrolment{
 		Host: newHost(e.Key, &e), OwnerFP: e.OwnerFP, Account: e.Account, Org: e.Org, AuthorizedBy: e.AuthorizedBy,

@@ -49,8 +49,8 @@ func (l *Local) Evidence(ctx context.Context, f Paging) (page Page[evidence.Row]
 	})
 }
 
-// eventView is an event as a person may see it: nobody vouches for what is in the
-// payload of another class.
+// eventView converts an event for display. It hides the payload unless the event's class is
+// Metadata, because other payloads may contain anything.
 func eventView(e store.Evidence) evidence.Row {
 	row := embedded.RowOf(e)
 	if row.Event.Class != evidence.Metadata {
@@ -79,7 +79,7 @@ type EvidenceResult struct {
 	DryRun bool         `json:"dry_run,omitempty"`
 }
 
-// evidenceLogEntry is what the relay log says of what a person did about an event.
+// evidenceLogEntry is the relay log entry for an operator's action on an evidence event.
 type evidenceLogEntry struct {
 	logHeader
 	ID    int64  `json:"id"`
@@ -117,8 +117,8 @@ func (l *Local) ResolveEvidence(ctx context.Context, a EvidenceAction) (Evidence
 	return EvidenceResult{Event: eventView(was), DryRun: a.DryRun}, nil
 }
 
-// evidenceCounts says how many events stand where, nil for a store that never had any
-// and gets none.
+// evidenceCounts returns the number of events in each state. It returns nil if evidence is
+// off and the store has no events.
 func (l *Local) evidenceCounts(r store.Reader) (*evidence.Counts, error) {
 	n, err := r.EvidenceCounts()
 	hasEvents := slices.ContainsFunc(store.EvidenceStates, func(state string) bool { return n.ByState[state] > 0 })

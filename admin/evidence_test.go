@@ -17,7 +17,7 @@ import (
 
 func withEvidence(o *admin.Options) { o.Evidence = true }
 
-// events are those that nobody has projected, as type and payload.
+// events returns the type and payload of each event that is waiting to be projected.
 func (r *rig) events() (list []string) {
 	r.t.Helper()
 	if err := r.store.View(r.t.Context(), func(v store.Reader) error {
@@ -35,7 +35,6 @@ func (r *rig) events() (list []string) {
 	return list
 }
 
-// A backup and a drill are events, each stored with its line in the log.
 func TestBackupAndDrillAreEvents(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withEvidence)
@@ -55,7 +54,7 @@ func TestBackupAndDrillAreEvents(t *testing.T) {
 	}
 }
 
-// poison adds so many events that can't be projected, numbered from 1.
+// poison adds n events that cannot be projected, numbered from 1.
 func (r *rig) poison(n int) (ids []int64) {
 	r.t.Helper()
 	r.write(func(tx store.Tx) error {
@@ -81,8 +80,8 @@ func (r *rig) poison(n int) (ids []int64) {
 	return ids
 }
 
-// What can't be projected is listed, shows as a problem, and is tried again or removed
-// by a person, with a line in the log; a dry run changes nothing.
+// Poison events are listed and reported as a problem. Requeuing or discarding one is
+// logged, and a dry run changes nothing.
 func TestPoisonedEvidence(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withEvidence)
@@ -132,7 +131,7 @@ func TestPoisonedEvidence(t *testing.T) {
 	}
 }
 
-// fakeProjector is a projector that has work until it has passed.
+// fakeProjector has work until its first pass.
 type fakeProjector struct{ done chan struct{} }
 
 func (p fakeProjector) Due(store.Reader, time.Time) (bool, error) {
@@ -149,7 +148,7 @@ func (p fakeProjector) Pass(context.Context) (string, error) {
 	return "1 delivered", nil
 }
 
-// The scheduler has the projector pass when there is work.
+// The scheduler runs the projector when it has work.
 func TestEvidenceJob(t *testing.T) {
 	t.Parallel()
 	p := fakeProjector{make(chan struct{})}

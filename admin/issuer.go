@@ -48,8 +48,8 @@ func (i *issuerSync) refreshKeys(ctx context.Context, _ *jobs.Task) (string, err
 	return i.o.Issuer.Refresh(ctx)
 }
 
-// updateDenials pulls the issuer's deny list, where there is one to pull, and removes denials
-// that are over. A list that can't be had keeps nobody from the second.
+// updateDenials pulls the issuer's deny list, if there is one, and removes expired denials.
+// It removes them even if the pull fails.
 func (i *issuerSync) updateDenials(ctx context.Context, _ *jobs.Task) (string, error) {
 	detail, failed := i.pullDenials(ctx)
 	pruned, err := i.o.Relay.PruneDenials(ctx)
@@ -91,7 +91,7 @@ func (i *issuerSync) pullDenials(ctx context.Context) (string, error) {
 	return fmt.Sprintf("deny list applied: %d added", r.Added), nil
 }
 
-// keyState is how the issuer's keys stand, nil without an issuer.
+// keyState returns the state of the issuer's keys, or nil if there is no issuer.
 func (i *issuerSync) keyState() *relay.IssuerState {
 	if i.o.Issuer == nil {
 		return nil
@@ -103,8 +103,8 @@ func (i *issuerSync) keyState() *relay.IssuerState {
 	return &st
 }
 
-// listProblems says what is wrong with the accounts issuer: whole for the
-// operator, short for anyone.
+// listProblems describes problems with the accounts issuer. The detailed texts are for the
+// operator, and the short ones are safe to make public.
 func (i *issuerSync) listProblems(s Status) (detailed, short []string) {
 	st := s.Issuer
 	if st == nil {
@@ -125,8 +125,8 @@ func (i *issuerSync) listProblems(s Status) (detailed, short []string) {
 			what = fmt.Sprintf("were fetched %s ago, and expire after an hour", now.Sub(st.FetchedAt).Round(time.Minute))
 		}
 		text := "new hosts are refused: the keys of the accounts issuer " + what
-		// st.URL is only where a fetch starts. An issuer with discovery never serves it,
-		// so it is no advice once there is a cause.
+		// st.URL is only where a fetch starts, and an issuer that uses discovery never serves
+		// it. Mention it only if the cause is unknown.
 		detailed = append(detailed, text+"; "+cmp.Or(bad, "check that the relay can reach "+st.URL))
 		short = append(short, "new hosts are refused: the keys of the accounts issuer are too old")
 	case bad != "":
@@ -143,8 +143,8 @@ func (i *issuerSync) listProblems(s Status) (detailed, short []string) {
 	return detailed, short
 }
 
-// denyListAge is how long ago the deny list was looked at with success, counted from
-// the start of this process at the earliest, and why the last look failed.
+// denyListAge returns the time since the deny list was last fetched, or since this process
+// started if that is later. If the last fetch failed, it also returns the reason.
 func (i *issuerSync) denyListAge(s Status) (age time.Duration, why string) {
 	j := s.Job(JobDeny)
 	if j == nil {

@@ -15,13 +15,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// fakeIssuer is an issuer whose deny lists are what token texts name: "ID CLIENT...".
+// fakeIssuer is an issuer whose deny list tokens are plain text of the form "ID CLIENT...".
 type fakeIssuer struct {
 	authority.HostKey
 	r       *rig
 	state   relay.IssuerState
-	list    string // there to be pulled
-	err     error  // of every fetch
+	list    string // the token that a pull returns
+	err     error  // returned by every fetch
 	taken   []string
 	fetched int
 }
@@ -53,7 +53,7 @@ func (f *fakeIssuer) FetchDenials(context.Context) (string, error) {
 func (f *fakeIssuer) Taken(token string)       { f.taken = append(f.taken, token) }
 func (f *fakeIssuer) State() relay.IssuerState { return f.state }
 
-// hostedRig is the desk of a relay with an issuer.
+// hostedRig returns a rig for a relay with an issuer.
 func hostedRig(t *testing.T) (*rig, *fakeIssuer) {
 	t.Helper()
 	f := &fakeIssuer{state: relay.IssuerState{Issuer: "https://accounts.example", URL: "https://accounts.example/keys", Keys: []string{"k1"}, Usable: true}}
@@ -68,8 +68,8 @@ func hostedRig(t *testing.T) (*rig, *fakeIssuer) {
 	return r, f
 }
 
-// The deny list is pulled, taken once, and in force; denials that are over go, with
-// an issuer and without.
+// The job pulls the deny list and applies it once. It removes expired denials with or
+// without an issuer.
 func TestDenyJob(t *testing.T) {
 	t.Parallel()
 	r, f := hostedRig(t)
@@ -83,7 +83,7 @@ func TestDenyJob(t *testing.T) {
 	f.list = "jti-1 c1 c2"
 	step("ok", "deny list applied: 2 added")
 	step("ok", "")
-	f.taken = nil // the relay was started again
+	f.taken = nil // simulate a restart
 	step("ok", "deny list unchanged")
 	f.list = "forged c3"
 	step("failed", "apply the deny list: its signature is bad")
@@ -96,7 +96,7 @@ func TestDenyJob(t *testing.T) {
 	if slices.Contains(f.taken, "forged c3") {
 		t.Error("got a forged list taken")
 	}
-	// An issuer that is away keeps nothing that is over.
+	// Expired denials are removed even while the issuer is down.
 	aDayLater := func(r *rig) {
 		r.advance(26 * time.Hour)
 		r.run(admin.JobHeartbeat, nil) // the scheduler sees a clock jump
@@ -120,7 +120,7 @@ func TestDenyJob(t *testing.T) {
 	}
 }
 
-// The keys are a job of a hosted relay alone.
+// Only a hosted relay has the job that fetches the issuer's keys.
 func TestKeysJob(t *testing.T) {
 	t.Parallel()
 	r, f := hostedRig(t)
@@ -138,7 +138,6 @@ func TestKeysJob(t *testing.T) {
 	}
 }
 
-// The status tells how the issuer stands, and what of it needs a person.
 func TestIssuerProblems(t *testing.T) {
 	t.Parallel()
 	const (
@@ -149,8 +148,8 @@ func TestIssuerProblems(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		change func(r *rig, f *fakeIssuer)
-		want   []string // begin the problems
-		short  []string // for anyone
+		want   []string // prefixes of the detailed problems
+		short  []string // the public problems
 	}{
 		{"well", func(*rig, *fakeIssuer) {}, nil, nil},
 		{"the last answer bad", func(r *rig, f *fakeIssuer) {

@@ -42,8 +42,8 @@ func (v *snapshot) listItems(p *pager[Item], f ItemFilter, at cursor) error {
 	return v.listSenderItems(p, f, after)
 }
 
-// scanItems goes on with the items after a mark, of one target where f names one; more
-// says that others may follow.
+// scanItems adds the items that follow after to the page. If f names a target, it stops at
+// the end of that queue. more means that the caller has further items to list.
 func (v *snapshot) scanItems(p *pager[Item], f ItemFilter, after store.ItemMark, more bool) error {
 	return fillPage(p, cursor{List: listItems, Key: after.Target, N: after.Seq}, rowSource[store.Item, Item]{
 		read: func(after cursor, each func(store.Item) bool) error {
@@ -63,7 +63,7 @@ func (v *snapshot) scanItems(p *pager[Item], f ItemFilter, after store.ItemMark,
 	})
 }
 
-// matchesItem reports whether an item is one of those asked for.
+// matchesItem reports whether it matches the filter.
 func (f ItemFilter) matchesItem(it store.Item) bool {
 	return (f.Target.IsZero() || it.Target == f.Target) &&
 		(f.Sender.IsZero() || it.Sender == f.Sender) &&
@@ -72,11 +72,10 @@ func (f ItemFilter) matchesItem(it store.Item) bool {
 		(f.OlderThan.IsZero() || it.AcceptedAt.Before(f.OlderThan))
 }
 
-// listSenderItems goes on with the items of a sender, queue by queue of those that hold
-// some.
+// listSenderItems adds a sender's items to the page, visiting only the queues that hold some.
 func (v *snapshot) listSenderItems(p *pager[Item], f ItemFilter, after store.ItemMark) error {
 	one := !f.Target.IsZero()
-	if !after.Target.IsZero() { // where the page before ended, or the only one
+	if !after.Target.IsZero() { // resume the cursor's queue, or list the only one
 		if err := v.listSenderItemsInQueue(p, f, after, !one); err != nil || one || p.isFull() {
 			return err
 		}
@@ -100,8 +99,8 @@ func (v *snapshot) listSenderItems(p *pager[Item], f ItemFilter, after store.Ite
 	}
 }
 
-// listSenderItemsInQueue goes on with the items that a sender has in one queue, after a mark;
-// more says that other queues may hold some, too.
+// listSenderItemsInQueue adds the sender's items in one queue to the page, starting after
+// the given mark. more means that later queues may also hold some.
 func (v *snapshot) listSenderItemsInQueue(p *pager[Item], f ItemFilter, after store.ItemMark, more bool) error {
 	f.Target = after.Target
 	u, err := v.ShareUsage(f.Target, f.Sender)
@@ -127,9 +126,9 @@ func (v *snapshot) listSenderItemsInQueue(p *pager[Item], f ItemFilter, after st
 	return v.scanItems(p, f, after, more)
 }
 
-// findByDedup looks for an item by its id in the memory of what was accepted. It is
-// not sure where queues became one: an item may stand there that the memory of
-// another took the place of.
+// findByDedup looks up an item by ID in the deduplication table. sure is false if a key
+// rotation merged queues, because the dedup row of one item may then have replaced that of
+// another.
 func (v *snapshot) findByDedup(p *pager[Item], f ItemFilter, after store.ItemMark) (sure bool, err error) {
 	if former, err := v.RotatedFrom(f.Target, 1); err != nil || len(former) > 0 {
 		return false, err
@@ -155,7 +154,6 @@ func (v *snapshot) findByDedup(p *pager[Item], f ItemFilter, after store.ItemMar
 	return true, err
 }
 
-// itemView shows an item.
 func (v *snapshot) itemView(it store.Item) (Item, error) {
 	target, err := v.hostView(it.Target)
 	if err != nil {
@@ -171,7 +169,7 @@ func (v *snapshot) itemView(it store.Item) (Item, error) {
 	}, nil
 }
 
-// heldItemView shows an item that stands in the quarantine.
+// heldItemView returns the details of a quarantined item.
 func (v *snapshot) heldItemView(h store.HeldItem) (Item, error) {
 	it, err := v.itemView(h.Item)
 	it.Held = &Hold{At: h.HeldAt, Actor: h.Actor, Reason: h.Reason}

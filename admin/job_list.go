@@ -30,7 +30,7 @@ const (
 	JobAlerts     = "alerts" // only in a running relay
 )
 
-// jobList lists the jobs of a store.
+// jobList returns the jobs that apply to this relay's configuration.
 func (l *Local) jobList() []jobs.Job {
 	list := []jobs.Job{
 		{Name: JobHeartbeat, Every: relay.BeatEvery, EachReplica: true, Timeout: time.Minute, Do: l.runHeartbeat},
@@ -76,8 +76,8 @@ func (l *Local) runHeartbeat(ctx context.Context, _ *jobs.Task) (string, error) 
 	return "", cmp.Or(beat, l.o.Relay.RecordStats(ctx))
 }
 
-// runSweep expires what is over. One that a clock jump holds has failed until
-// somebody confirms it, or its hour is over.
+// runSweep removes expired items. After a clock jump the sweep is held, and fails until the
+// operator confirms it or an hour has passed.
 func (l *Local) runSweep(ctx context.Context, t *jobs.Task) (string, error) {
 	do := l.o.Relay.Sweep
 	if t.Confirm {
@@ -99,8 +99,8 @@ func (l *Local) runCheckpoint(ctx context.Context, _ *jobs.Task) (string, error)
 	return "", l.o.Store.Maintain(ctx)
 }
 
-// runDiskCheck looks at the room that is left. The store refuses new mail by itself when
-// it is scarce; this is what says so while nobody pushes.
+// runDiskCheck checks free disk space. The store itself refuses new mail when space is low,
+// but this job reports the problem even if no host is pushing.
 func (l *Local) runDiskCheck(ctx context.Context, _ *jobs.Task) (string, error) {
 	size, err := l.o.Store.Size(ctx)
 	if err != nil {

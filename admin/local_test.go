@@ -19,8 +19,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// A backup is verified, logged, listed, counted in the status and pruned after
-// the next ones; a drill of it is logged with its checks.
+// A backup is verified, logged, listed, counted in the status and eventually pruned. A
+// drill of it is logged with its checks.
 func TestBackupAndDrillJobs(t *testing.T) {
 	r := newRig(t)
 	for range 3 {
@@ -62,7 +62,7 @@ func TestBackupAndDrillJobs(t *testing.T) {
 	}
 }
 
-// What failed says so, with the kind that a command turns into its exit code.
+// A failed run has an error code, from which a command derives its exit code.
 func TestJobsThatFail(t *testing.T) {
 	r := newRig(t)
 	there := filepath.Join(r.dir, "there.db")
@@ -95,14 +95,14 @@ func TestJobsThatFail(t *testing.T) {
 	if err != nil || !strings.Contains(strings.Join(s.Problems, "\n"), "the last backup failed: ") {
 		t.Errorf("got %q, %v; want the failed backup among the problems", s.Problems, err)
 	}
-	// /readyz is for anyone: it tells as much without a path.
+	// /readyz is public, so it reports the failures without paths.
 	if got := r.Problems(t.Context()); !slices.Equal(got, []string{"the last backup failed", "the last drill failed"}) {
 		t.Errorf("for anyone: got %q; want both failures and no detail", got)
 	}
 }
 
-// A backup that is older than a day and two hours is a problem; so is a store of
-// that age without one. Without a schedule neither is.
+// A backup is overdue two hours after it was due, but not before the last one, or the
+// store, is 26 hours old. Without a schedule, it is never overdue.
 func TestOverdueBackup(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
@@ -142,8 +142,7 @@ func TestOverdueBackup(t *testing.T) {
 	}
 }
 
-// A sweep that a clock jump holds is refused, said in the status, and done once
-// somebody confirms it.
+// After a clock jump, the sweep is refused and listed as a problem until the operator confirms it.
 func TestHeldSweep(t *testing.T) {
 	r := newRig(t)
 	at := time.UnixMilli(r.now.Load()).UTC()
@@ -201,7 +200,7 @@ func TestRequestsAreChecked(t *testing.T) {
 	}
 }
 
-// Each job that a relay may have is known by name before it has run.
+// JobNames lists exactly the jobs that a relay can have.
 func TestJobNames(t *testing.T) {
 	t.Parallel()
 	for _, hosted := range []bool{false, true} {

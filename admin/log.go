@@ -18,8 +18,8 @@ import (
 // MaxLogBytes is the total size of receipts after which [Service.Log] stops early.
 const MaxLogBytes = 2 << 20
 
-// logBatch is how many lines are read from the store at a time: a receipt of 500
-// items is no short line.
+// logBatch is how many entries are read from the store at a time. It is small because one
+// entry may list 500 items.
 const logBatch = 50
 
 // Log implements [Service].
@@ -121,7 +121,7 @@ func (l *Local) appendLog(ctx context.Context, op string, entry any) error {
 	return storeio.Record(ctx, l.store, func(tx store.Tx) error { return storeio.AppendLog(tx, at, op, entry) })
 }
 
-// jobRequestLogEntry is what the relay log says of a run that a person asked for.
+// jobRequestLogEntry is the relay log entry for a run that the operator requested.
 type jobRequestLogEntry struct {
 	V       int             `json:"v"`
 	Type    string          `json:"type"`

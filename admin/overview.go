@@ -8,7 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// topQueues is how many queues an overview names in each order.
+// topQueues is how many queues an overview lists for each sort order.
 const topQueues = 8
 
 // Overview implements [Service]. Its cost does not depend on the size of the store.
@@ -48,8 +48,7 @@ func (l *Local) Overview(ctx context.Context) (o Overview, err error) {
 	return o, err
 }
 
-// lastDrill is the receipt of the last drill, nil when the log has none that can be
-// read.
+// lastDrill returns the receipt of the last drill, or nil if it is missing or unreadable.
 func (v *snapshot) lastDrill() (*drill.Receipt, error) {
 	lines, err := v.Log("drill", 0, 1)
 	if err != nil || len(lines) == 0 {

@@ -13,28 +13,27 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// cursor is a place in a list: where a row stands in the list's order. It names no
-// number of rows, so that pages neither skip nor repeat a row when others come and
-// go between them.
+// cursor is a position in a list. It holds a row's sort key instead of an offset, so that
+// pages neither skip nor repeat rows when others are added or removed.
 type cursor struct {
-	List string         `json:"l"` // which list, in which order
+	List string         `json:"l"` // identifies the list and its sort order
 	Key  wire.PublicKey `json:"k,omitzero"`
-	N    int64          `json:"n,omitempty"` // a seq, an id, or what the list is sorted by
+	N    int64          `json:"n,omitempty"` // a seq, an ID or another sort value
 	At   int64          `json:"t,omitempty"` // a time, in milliseconds
 	Name string         `json:"s,omitempty"`
 }
 
-// maxCursor is longer than any that we give.
+// maxCursor exceeds the length of any cursor that this package returns.
 const maxCursor = 2048
 
 // maxUnixMilli is the last millisecond of the year 9999.
 const maxUnixMilli = 253402300799999
 
-// String is the cursor as it travels.
+// String encodes the cursor for clients.
 func (c cursor) String() string {
 	b, err := json.Marshal(c)
 	if err != nil {
-		panic(err) // strings, numbers and a key
+		panic(err) // these field types always marshal
 	}
 	return base64.RawURLEncoding.EncodeToString(b)
 }
@@ -94,7 +93,7 @@ func readList[R, T any](ctx context.Context, l *Local, paging Paging, list strin
 // maxText is the longest text to search for, in bytes.
 const maxText = 200
 
-// checkText looks at a text to search for.
+// checkText validates a search text.
 func checkText(what, text string) error {
 	if len(text) > maxText || !utf8.ValidString(text) {
 		return fmt.Errorf("%w: %s must be at most %d bytes of UTF-8", ErrBadRequest, what, maxText)
@@ -102,8 +101,8 @@ func checkText(what, text string) error {
 	return nil
 }
 
-// searchText is a text that is searched for without case, and in fingerprints also
-// without what people put between the digits.
+// searchText is a case-insensitive search term. When matching fingerprints, it also ignores
+// separators between the digits.
 type searchText struct{ text, digits string }
 
 func newSearchText(text string) searchText {
@@ -115,8 +114,8 @@ func newSearchText(text string) searchText {
 	return n
 }
 
-// matchesAny reports whether the text is part of one of these, or of a fingerprint; "" is
-// part of everything.
+// matchesAny reports whether the search text occurs in the fingerprint fp or in one of
+// texts. An empty search text matches everything.
 func (n searchText) matchesAny(fp string, texts ...string) bool {
 	if n.text == "" {
 		return true
@@ -129,12 +128,11 @@ func (n searchText) matchesAny(fp string, texts ...string) bool {
 	return n.digits != "" && strings.Contains(strings.ReplaceAll(fp, "-", ""), n.digits)
 }
 
-// pager fills one page, from one list of the store or from several that follow
-// each other.
+// pager fills one page from one or more consecutive lists in the store.
 type pager[T any] struct {
 	ctx         context.Context
 	limit       int
-	maxExamined int64 // rows to look at
+	maxExamined int64 // the most rows to examine for one page
 	page        Page[T]
 }
 
@@ -142,7 +140,7 @@ func newPager[T any](ctx context.Context, p Paging) *pager[T] {
 	return &pager[T]{ctx: ctx, limit: p.Limit, maxExamined: MaxLook, page: Page[T]{Items: []T{}}}
 }
 
-// isFull reports whether no more rows are to be looked at.
+// isFull reports whether the page has reached its limit of items or of examined rows.
 func (p *pager[T]) isFull() bool {
 	return len(p.page.Items) >= p.limit || p.page.Looked >= p.maxExamined
 }
@@ -150,19 +148,19 @@ func (p *pager[T]) isFull() bool {
 // rowBatch is the most rows that are read from the store at a time.
 const rowBatch = 500
 
-// rowSource is a list of the store, and how its rows are shown.
+// rowSource describes how to read a list from the store and convert its rows.
 type rowSource[R, T any] struct {
 	// read calls each for the rows after a cursor.
 	read func(after cursor, each func(R) bool) error
-	// render makes of a row what is shown. ok is false for one that was not asked for.
+	// render converts a row to a page item. ok is false if the filter excludes the row.
 	render   func(R) (v T, ok bool, err error)
 	cursorOf func(R) cursor
-	more     bool // something follows this list
+	more     bool // another list follows this one
 }
 
-// fillPage goes on with the page, from the row after one, until it is over or the list
-// ends. Rows are read first and shown then: no statement runs while another one
-// is read from.
+// fillPage adds the rows that follow after to the page, until the page is full or the list
+// ends. It reads each batch completely before rendering it, so that no statement runs while
+// another's rows are open.
 func fillPage[R, T any](p *pager[T], after cursor, l rowSource[R, T]) error {
 	for {
 		if err := p.ctx.Err(); err != nil {
@@ -170,7 +168,7 @@ func fillPage[R, T any](p *pager[T], after cursor, l rowSource[R, T]) error {
 		}
 		n := rowBatch
 		if p.page.Looked == 0 {
-			n = min(n, p.limit) // without a filter that is all
+			n = min(n, p.limit) // enough unless a filter drops rows
 		}
 		n = int(min(int64(n), p.maxExamined-p.page.Looked))
 		read, more, err := readBatch(n, func(each func(R) bool) error { return l.read(after, each) })
@@ -200,7 +198,7 @@ func fillPage[R, T any](p *pager[T], after cursor, l rowSource[R, T]) error {
 	}
 }
 
-// readBatch reads up to n rows of a list, and tells whether there are more.
+// readBatch reads up to n rows and reports whether there are more.
 func readBatch[R any](n int, read func(each func(R) bool) error) (list []R, more bool, err error) {
 	err = read(func(r R) bool {
 		if len(list) == n {

@@ -67,7 +67,7 @@ func TestHostileCursors(t *testing.T) {
 	}
 }
 
-// What is taken is what we wrote, byte for byte.
+// parseCursor accepts only the exact strings that cursor.String produces.
 func FuzzParseCursor(f *testing.F) {
 	f.Add(cursor{List: "items", Key: maxKey, N: 7}.String())
 	f.Add(cursor{List: "enrolments", Key: wire.PublicKey{1}, Name: "Host"}.String())
@@ -101,13 +101,13 @@ func TestSearchText(t *testing.T) {
 	}
 }
 
-// Pages of every size, of one list and of two that follow each other, give each row
-// that was asked for once, in order, and look at no more rows than they may.
+// For any page size, over one list or two consecutive lists, each matching row appears once
+// and in order. No page examines more rows than its limit.
 func TestPagesGiveEachRowOnce(t *testing.T) {
 	for _, n := range []int{0, 1, 7, 30} {
 		for _, limit := range []int{1, 2, 3, 7, 10, 100} {
 			for _, maxExamined := range []int64{1, 2, 5, 7, 100} {
-				for _, keep := range []int{1, 3, 100} { // every how manyth
+				for _, keep := range []int{1, 3, 100} { // the filter keeps every keep-th row
 					for _, lists := range []int{1, 2} {
 						got := pageThrough(t, n, limit, maxExamined, keep, lists)
 						var want []int
@@ -180,7 +180,6 @@ func pageThrough(t *testing.T, n, limit int, maxExamined int64, keep, lists int)
 	return nil
 }
 
-// A caller that has gone is not worked for.
 func TestPageStopsWhenCancelled(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	stop()

@@ -10,8 +10,8 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// Every list in pages of every size is the list in one page, and no page looks at
-// more rows than it shows.
+// Paging through a list gives the same rows for any page size, and the number of rows
+// examined stays proportional to the rows returned.
 func TestListsInPages(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -21,7 +21,7 @@ func TestListsInPages(t *testing.T) {
 		if err != nil || len(want) < 18 || next != "" {
 			t.Fatalf("%s: got %d rows, next %q, %v; want all", l.name, len(want), next, err)
 		}
-		if maxExamined := 2*len(want) + 20; examined > int64(maxExamined) { // of shares and denials, and of what they lead to
+		if maxExamined := 2*len(want) + 20; examined > int64(maxExamined) { // some lists also examine shares or denials
 			t.Errorf("%s: looked at %d rows; want at most %d", l.name, examined, maxExamined)
 		}
 		for _, limit := range []int{1, 5, 18} {
@@ -32,8 +32,8 @@ func TestListsInPages(t *testing.T) {
 	}
 }
 
-// While other rows come, go and change places between the pages, each row that
-// stays where it is stands in exactly one of them.
+// Each unchanged row appears on exactly one page, even while other rows are added, removed
+// and reordered.
 func TestPagingWhileRowsChange(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -47,7 +47,7 @@ func TestPagingWhileRowsChange(t *testing.T) {
 			t.Fatalf("%s: got %d stable rows; want some", l.name, len(want))
 		}
 		got := stable(l.readAll(t, 4, func(page int) {
-			if page < 5 { // a list that grows at its end as fast as it is read has none
+			if page < 5 { // stop changing rows, or the list might never end
 				r.changeRows(n)
 				n++
 			}
@@ -58,8 +58,7 @@ func TestPagingWhileRowsChange(t *testing.T) {
 	}
 }
 
-// A first page costs the same in a store of any size: it looks at the rows that it
-// shows.
+// The number of rows that a first page examines does not depend on the size of the store.
 func TestCostOfAFirstPage(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -72,9 +71,9 @@ func TestCostOfAFirstPage(t *testing.T) {
 			}
 			maxExamined := int64(5)
 			switch l.name {
-			case "items of a sender": // and the shares that lead to them
+			case "items of a sender": // also examines shares
 				maxExamined = 15
-			case "blocked enrolments": // and the denials that do
+			case "blocked enrolments": // also examines denials
 				maxExamined = 30
 			}
 			if examined > maxExamined {
@@ -87,7 +86,7 @@ func TestCostOfAFirstPage(t *testing.T) {
 	}
 }
 
-// What no page can be made of is refused in one line, and with its kind.
+// Invalid paging arguments return a one-line ErrBadRequest.
 func TestBadPaging(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -105,8 +104,7 @@ func TestBadPaging(t *testing.T) {
 	r.foreignCursors()
 }
 
-// foreignCursors wants a place in one list to be none in any other: each list
-// refuses the cursors of all that stand in another order.
+// foreignCursors checks that each list rejects the cursors of lists with a different order.
 func (r *rig) foreignCursors() {
 	r.t.Helper()
 	quarantine := func(name, kind, target string) lister {
@@ -122,8 +120,8 @@ func (r *rig) foreignCursors() {
 		quarantine("held", admin.QuarantineHeld, ""), quarantine("held for one", admin.QuarantineHeld, "stable-00"),
 		quarantine("quarantine for one", "", "stable-00"),
 		quarantine("refused", admin.QuarantineRefused, ""), quarantine("refused for one", admin.QuarantineRefused, "stable-00"))
-	// The lists that stand in the order of another one, or of two that follow each
-	// other; all else is in an order of its own.
+	// orders maps a list to the cursor kinds that it accepts. A list that is missing here
+	// accepts only its own.
 	orders := map[string][]string{
 		"items": {"items"}, "items of a sender": {"items"},
 		"deliveries": {"deliveries"}, "deliveries in review": {"deliveries"},
@@ -137,7 +135,7 @@ func (r *rig) foreignCursors() {
 	}
 	tried := 0
 	for _, of := range lists {
-		for i, limit := range []int{1, 20} { // the quarantine has 18 held
+		for i, limit := range []int{1, 20} { // 20 gets past the quarantine's 18 held items
 			_, after, _, err := of.page(r.t.Context(), admin.Paging{Limit: limit})
 			noErrors(r.t, err)
 			order := orders[of.name][min(i, len(orders[of.name])-1)]

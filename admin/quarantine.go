@@ -22,7 +22,7 @@ func (l *Local) Quarantine(ctx context.Context, f QuarantineFilter) (page Page[Q
 	default:
 		return page, fmt.Errorf("%w: kind must be %s or %s", ErrBadRequest, QuarantineHeld, QuarantineRefused)
 	}
-	// A push was refused as a whole, and for no target.
+	// A refused push has no single target, so filtering by target selects only held items.
 	lists := []string{listHeld, listRefused}
 	switch {
 	case f.Kind == QuarantineRefused:
@@ -48,7 +48,7 @@ func (l *Local) Quarantine(ctx context.Context, f QuarantineFilter) (page Page[Q
 	})
 }
 
-// listHeldItems lists the items in quarantine, last held first.
+// listHeldItems lists the items in quarantine, most recently held first.
 func (v *snapshot) listHeldItems(p *pager[Quarantined], f QuarantineFilter, at cursor, more bool) error {
 	return fillPage(p, at, rowSource[store.HeldItem, Quarantined]{
 		read: func(after cursor, each func(store.HeldItem) bool) error {
@@ -73,7 +73,7 @@ func compareRefusals(a, b relay.Refusal) int {
 	return cmp.Or(cmp.Compare(b.At.UnixMilli(), a.At.UnixMilli()), cmp.Compare(b.ID, a.ID))
 }
 
-// listRefusals lists refused pushes, from where a cursor stands.
+// listRefusals lists refused pushes, starting after the cursor.
 func listRefusals(p *pager[Quarantined], f QuarantineFilter, at cursor, list []relay.Refusal) error {
 	return fillPage(p, at, rowSource[relay.Refusal, Quarantined]{
 		read: func(after cursor, each func(relay.Refusal) bool) error {

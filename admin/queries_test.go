@@ -18,7 +18,7 @@ import (
 
 var firstPage = admin.Paging{Limit: 100}
 
-// newPopulatedRig is a store with a few hosts that the filters tell apart.
+// newPopulatedRig returns a rig with a few hosts and items that the filters can distinguish.
 func newPopulatedRig(t *testing.T) *rig {
 	r := newRig(t)
 	r.write(func(tx store.Tx) error {
@@ -180,7 +180,7 @@ func TestEnrolmentFilters(t *testing.T) {
 		}
 		r.now.Add(1)
 	}
-	r.now.Add(2 * time.Minute.Milliseconds()) // gamma's is over
+	r.now.Add(2 * time.Minute.Milliseconds()) // gamma's block expires
 	blocked := func(f admin.EnrolmentFilter) []string {
 		t.Helper()
 		f.Paging, f.State = firstPage, admin.StateBlocked
@@ -199,7 +199,7 @@ func TestEnrolmentFilters(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		f    admin.EnrolmentFilter
-		want []string // without case, and those of one name in any order
+		want []string // lower-cased, because hosts with the same name come in any order
 	}{
 		{"all by name", admin.EnrolmentFilter{}, []string{"alpha", "alpha", "alpha2", "beta", "delta", "gamma"}},
 		{"live", admin.EnrolmentFilter{State: admin.StateLive}, []string{"alpha", "alpha2", "beta", "delta", "gamma"}},
@@ -264,8 +264,8 @@ func TestEnrolmentFilters(t *testing.T) {
 	}
 }
 
-// A person means a host by its key, by its fingerprint in any spelling or by its
-// name in any case; who is live comes first.
+// Resolve accepts a key, a fingerprint in any spelling, or a name in any case. Live hosts
+// come first.
 func TestResolve(t *testing.T) {
 	t.Parallel()
 	r := newPopulatedRig(t)
@@ -321,8 +321,8 @@ func TestResolve(t *testing.T) {
 	}
 }
 
-// A host that calls itself by another's fingerprint or key is not meant by it, be
-// the other live, revoked or blocked, and however the text is spelled.
+// A host cannot impersonate another, live or revoked, by using any spelling of its
+// fingerprint or key as a name.
 func TestResolveIsNotFooledByNames(t *testing.T) {
 	t.Parallel()
 	r := newPopulatedRig(t)
@@ -411,7 +411,7 @@ func TestQuarantineFilters(t *testing.T) {
 	}
 }
 
-// What cannot be asked is refused in one line.
+// An invalid query returns a one-line error.
 func TestInvalidQueries(t *testing.T) {
 	t.Parallel()
 	r := newPopulatedRig(t)
@@ -475,7 +475,7 @@ func TestInvalidQueries(t *testing.T) {
 	}
 }
 
-// An overview has what stands out, and the log is searched without case.
+// The overview lists the deepest and oldest queues, and log searches ignore case.
 func TestOverviewAndLog(t *testing.T) {
 	t.Parallel()
 	r := newPopulatedRig(t)
@@ -538,8 +538,8 @@ func TestOverviewAndLog(t *testing.T) {
 	}
 }
 
-// No answer of the log holds more than it may, however long its lines are, and all
-// of them can be read, one answer after the other.
+// Log responses stay within their size limit however long the entries are, and paging still
+// reaches every entry.
 func TestLogOfLongReceipts(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -582,7 +582,7 @@ func TestLogOfLongReceipts(t *testing.T) {
 	}
 }
 
-// limitedLog measures what answers of the log hold.
+// limitedLog records the size of the largest Log response.
 type limitedLog struct {
 	admin.Service
 	limit int

@@ -9,20 +9,20 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Names of lists, in cursors.
+// Values of cursor.List.
 const (
-	listQueues       = "queues-" // and the order
+	listQueues       = "queues-" // followed by the sort order
 	listSenderQueues = "queues-of-a-sender"
 	listShares       = "shares"
 )
 
-// share is what a queue holds of a sender, as the store lists it.
+// share is one sender's usage of one queue.
 type share struct {
-	key wire.PublicKey // of the other one
+	key wire.PublicKey // the sender for Shares, the target for SharesOf
 	store.Usage
 }
 
-// shareReader lists with one of Shares and SharesOf.
+// shareReader adapts store.Reader's Shares or SharesOf to rowSource.read.
 func shareReader(list func(key, after wire.PublicKey, each func(wire.PublicKey, store.Usage) bool) error, key wire.PublicKey) func(cursor, func(share) bool) error {
 	return func(after cursor, each func(share) bool) error {
 		return list(key, after.Key, func(k wire.PublicKey, u store.Usage) bool { return each(share{k, u}) })
@@ -56,7 +56,7 @@ func (l *Local) Queues(ctx context.Context, f QueueFilter) (page Page[Queue], er
 	})
 }
 
-// listQueues lists all queues, in the order asked for.
+// listQueues lists all queues in the order f.Sort.
 func (v *snapshot) listQueues(p *pager[Queue], f QueueFilter, at cursor) error {
 	text := newSearchText(f.Text)
 	return fillPage(p, at, rowSource[store.Queue, Queue]{
@@ -95,10 +95,10 @@ func (v *snapshot) listSenderQueues(p *pager[Queue], f QueueFilter, at cursor) e
 	})
 }
 
-// listOneQueue is the page of one target: its queue, also when that is empty, if it
-// has ever held anything or its host is enrolled.
+// listOneQueue lists the queue of f.Target. It includes an empty queue if the queue has
+// ever held an item or its host is enrolled.
 func (v *snapshot) listOneQueue(p *pager[Queue], f QueueFilter) error {
-	if f.After != "" { // there is nothing after it
+	if f.After != "" { // there is no second page
 		return nil
 	}
 	p.page.Looked++
@@ -123,7 +123,7 @@ func (v *snapshot) listOneQueue(p *pager[Queue], f QueueFilter) error {
 	return err
 }
 
-// matchQueue shows a queue, if its target goes by the text.
+// matchQueue returns the details of q, and reports whether its target matches text.
 func (v *snapshot) matchQueue(q store.Queue, text searchText) (view Queue, ok bool, err error) {
 	e, err := v.findEnrolment(q.Target)
 	if err != nil {

@@ -37,8 +37,8 @@ func (l *Local) Resolve(ctx context.Context, text string) (list []Enrolment, err
 	return list, err
 }
 
-// resolveHosts finds hosts by key, fingerprint or name; live ones first. Whoever has the
-// key or the fingerprint is meant and nobody else: a host takes what name it likes.
+// resolveHosts finds hosts by key, fingerprint or name, live hosts first. A match on a key
+// or fingerprint excludes matches on the name, because a host can choose any name.
 func (v *snapshot) resolveHosts(text string) (found []store.Enrolment, err error) {
 	if key, err := wire.ParsePublicKey(text); err == nil {
 		e, err := v.findEnrolment(key)
@@ -68,8 +68,8 @@ func revokedRank(e store.Enrolment) int {
 	return 1
 }
 
-// revokedByName lists hosts of a name that are not live any more: in the list of all,
-// they stand together.
+// revokedByName returns the revoked hosts with the given name. It relies on Enrolments
+// listing hosts by name.
 func (v *snapshot) revokedByName(name string) (past []store.Enrolment, err error) {
 	name = wire.FoldName(name)
 	examined := 0

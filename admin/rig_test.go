@@ -20,7 +20,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// rig is the desk of a real store, with a clock of its own.
+// rig is an admin service with a real store and a fake clock.
 type rig struct {
 	*admin.Local
 	t     *testing.T
@@ -28,7 +28,7 @@ type rig struct {
 	relay *relay.Relay
 	store *sqlite.Store
 	dir   string
-	refs  map[string]relay.ItemRef // what put has queued, by id
+	refs  map[string]relay.ItemRef // the items that put has queued, by ID
 }
 
 func newRig(t *testing.T, change ...func(o *admin.Options)) *rig {
@@ -65,7 +65,7 @@ func newRig(t *testing.T, change ...func(o *admin.Options)) *rig {
 
 func withoutSchedules(o *admin.Options) { o.BackupSchedule, o.DrillSchedule = "", "" }
 
-// run has a job run and waits for its end.
+// run starts a job and waits for it to finish.
 func (r *rig) run(job string, args any) jobs.Run {
 	r.t.Helper()
 	b, err := json.Marshal(args)

@@ -11,23 +11,23 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// snapshot is one snapshot of the store, and what is known of the hosts in it.
+// snapshot is a read transaction with a cache of enrolments.
 type snapshot struct {
 	store.Reader
 	relay  *relay.Relay
 	now    time.Time
-	hosted bool                                // sessions end
-	hosts  map[wire.PublicKey]*store.Enrolment // nil for a key that nobody is enrolled under
+	hosted bool                                // a hosted relay, where sessions expire
+	hosts  map[wire.PublicKey]*store.Enrolment // nil for a key that is not enrolled
 }
 
-// view runs fn over one snapshot. It is short: nothing but the store is waited for.
+// view calls fn with a snapshot of the store. fn must not block on anything but the store.
 func (l *Local) view(ctx context.Context, fn func(v *snapshot) error) error {
 	return l.store.View(ctx, func(r store.Reader) error {
 		return fn(&snapshot{Reader: r, relay: l.o.Relay, now: l.o.Now().UTC(), hosted: l.o.Hosted, hosts: map[wire.PublicKey]*store.Enrolment{}})
 	})
 }
 
-// findEnrolment finds a host, nil when nobody is enrolled under the key.
+// findEnrolment returns the enrolment of key, or nil if there is none.
 func (v *snapshot) findEnrolment(key wire.PublicKey) (*store.Enrolment, error) {
 	if e, known := v.hosts[key]; known {
 		return e, nil
@@ -44,7 +44,7 @@ func (v *snapshot) findEnrolment(key wire.PublicKey) (*store.Enrolment, error) {
 	return &e, nil
 }
 
-// hostView names a host.
+// hostView returns the name and fingerprint of the host with the given key.
 func (v *snapshot) hostView(key wire.PublicKey) (Host, error) {
 	e, err := v.findEnrolment(key)
 	return newHost(key, e), err

@@ -15,12 +15,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// fakeStore is a snapshot of a few rows, so that searches can be tried with
-// budgets of a few rows.
+// fakeStore is an in-memory store.Reader, for testing searches with tiny limits on examined rows.
 type fakeStore struct {
 	store.Reader
 	hosts   []store.Enrolment
-	items   []store.Item // in the order of target and seq; held ones too
+	items   []store.Item // ordered by target and seq, including held items
 	denials []store.Denial
 	rotated map[wire.PublicKey]bool
 }
@@ -71,7 +70,7 @@ func (f *fakeStore) Denied(fp, client string, at time.Time) (store.Denial, error
 	return store.Denial{}, store.ErrNotFound
 }
 
-// refuses reports whether a denial names a host: all that it names must match.
+// refuses reports whether the host matches every field that the denial sets.
 func refuses(d store.Denial, fp, client string) bool {
 	return (d.HostFP == "" || d.HostFP == fp) && (d.ClientID == "" || d.ClientID == client)
 }
@@ -148,7 +147,7 @@ func (f *fakeStore) snapshot() *snapshot {
 		hosts: map[wire.PublicKey]*store.Enrolment{}}
 }
 
-// paged walks a list to its end with pages of a size and a budget.
+// paged returns all rows of a list, read with the given page limits.
 func paged[T any](t *testing.T, limit int, maxExamined int64, list func(p *pager[T], at cursor) error) (all []T) {
 	t.Helper()
 	after := ""
@@ -178,8 +177,7 @@ func paged[T any](t *testing.T, limit int, maxExamined int64, list func(p *pager
 	return nil
 }
 
-// Items by target, sender and id are found wherever they stand, each once, with
-// pages and budgets of any size.
+// A search by target, sender or ID finds each matching item exactly once, for any page limits.
 func TestItemsOfASearch(t *testing.T) {
 	seed := rand.Uint64()
 	rnd := rand.New(rand.NewPCG(seed, 1))
@@ -190,7 +188,8 @@ func TestItemsOfASearch(t *testing.T) {
 			for seq := range int64(rnd.IntN(8)) {
 				it := store.Item{Target: wire.PublicKey{target}, Seq: seq + 1, ID: fmt.Sprint("i", rnd.IntN(6)), Sender: wire.PublicKey{byte(rnd.IntN(3) + 1)},
 					Kind: store.KindEnvelope, Held: rnd.IntN(4) == 0, AcceptedAt: time.UnixMilli(int64(rnd.IntN(10)))}
-				// One sender's id stands once for a target, but where queues became one.
+				// IDs are unique per sender and target, except in target 2, where a rotation
+				// merged queues.
 				if k := fmt.Sprint(target, it.Sender, it.ID); !ids[k] || target == 2 {
 					ids[k] = true
 					f.items = append(f.items, it)
@@ -220,8 +219,8 @@ func TestItemsOfASearch(t *testing.T) {
 	}
 }
 
-// Blocked hosts stand in the list once each, last denied first, however many
-// denials name them, their credential or both, and however many hosts one names.
+// Each blocked host is listed once, most recently denied first, even if several denials
+// match it or one denial matches several hosts.
 func TestBlockedHosts(t *testing.T) {
 	seed := rand.Uint64()
 	rnd := rand.New(rand.NewPCG(seed, 2))
@@ -235,7 +234,7 @@ func TestBlockedHosts(t *testing.T) {
 			d := store.Denial{ID: i*2 + 1, HostFP: wire.PublicKey{byte(rnd.IntN(16) + 1)}.Fingerprint()}
 			switch rnd.IntN(5) {
 			case 0:
-				d.Until = time.UnixMilli(999) // over
+				d.Until = time.UnixMilli(999) // expired
 			case 1:
 				d.Until = time.UnixMilli(1001)
 			case 2:
@@ -266,7 +265,7 @@ func TestBlockedHosts(t *testing.T) {
 	}
 }
 
-// What the store fails with is what the caller is told.
+// fillPage returns the store's error unchanged.
 func TestFailingStore(t *testing.T) {
 	broken := errors.New("broken")
 	p := newPager[int](t.Context(), Paging{Limit: 1})

@@ -60,8 +60,8 @@ func (s Status) Job(name string) *jobs.State {
 	return nil
 }
 
-// A job is overdue overdueAfter after the time at which its next success was due,
-// and never before its last one is overdueAge old: a daily backup after 26 hours.
+// A job is overdue once its next success is overdueAfter late and its last success is at
+// least overdueAge old. For a daily backup, that is after 26 hours.
 const (
 	overdueAfter = 2 * time.Hour
 	overdueAge   = 26 * time.Hour

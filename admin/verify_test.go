@@ -15,8 +15,8 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 )
 
-// A backup is verified by its name in the folder or by its path; a bad one is found
-// unhealthy, with all that was looked at.
+// The verify job accepts a backup's name or path. A bad backup fails as UNHEALTHY, with a
+// report of the checks.
 func TestVerifyJob(t *testing.T) {
 	t.Parallel()
 	identity, err := age.GenerateX25519Identity()
@@ -53,8 +53,8 @@ func TestVerifyJob(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		args any
-		code string // "" for one that went well
-		part string // of its detail
+		code string // "" for success
+		part string // a substring of the run's detail
 	}{
 		{"by name", admin.VerifyArgs{File: filepath.Base(good)}, "", "a good backup"},
 		{"by path", admin.VerifyArgs{File: good}, "", "a good backup"},
@@ -82,8 +82,8 @@ func TestVerifyJob(t *testing.T) {
 	}
 }
 
-// A backup that a verification found bad is shown as bad, is an alarm and is not
-// taken for the newest good one, until it verifies well again or goes.
+// A backup that fails verification is listed as bad, reported as a problem and skipped as
+// the newest good backup, until it verifies again or is removed.
 func TestFailedVerificationIsRemembered(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -123,7 +123,7 @@ func TestFailedVerificationIsRemembered(t *testing.T) {
 	if bad.Verified || !strings.Contains(bad.Problem, "failed a check at 20") || !strings.Contains(alarms, name) || good == nil || good.Path == e.Path {
 		t.Errorf("found bad: got %+v, alarms %q, the newest good one %+v", bad, alarms, good)
 	}
-	rot(len(b) / 2) // as it was
+	rot(len(b) / 2) // undo the damage
 	if run := r.run(admin.JobVerify, admin.VerifyArgs{File: e.Path}); run.Outcome != "ok" {
 		t.Fatalf("got %+v; want it good", run)
 	}
@@ -140,8 +140,7 @@ func TestFailedVerificationIsRemembered(t *testing.T) {
 	}
 }
 
-// Whoever has a job run stands in the relay log, and so does whoever had a backup
-// taken.
+// The relay log names the requester of a run, in both the request's entry and the backup's.
 func TestRequestedRunsAreLogged(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

@@ -11,8 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 )
 
-// retryListener goes on when a connection cannot be taken, for want of files or memory:
-// the relay does not end for that. It says so once a minute.
+// retryListener retries Accept when the process runs out of file descriptors or memory, so
+// that the relay keeps running. It logs the failure at most once a minute.
 type retryListener struct {
 	net.Listener
 	done     <-chan struct{}

@@ -19,7 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// fakeService is a Service that says what it was asked.
+// fakeService is a Service that records its arguments.
 type fakeService struct {
 	admin.Service
 	action admin.Action
@@ -43,7 +43,7 @@ func (d *fakeService) RotateEpoch(_ context.Context, a admin.Action) (string, er
 	return "e2", nil
 }
 
-// serve runs a desk in dir until the test ends.
+// serve serves the admin API in dir until the test ends.
 func serve(t *testing.T, dir string) *fakeService {
 	t.Helper()
 	d, stop := start(t, dir)
@@ -51,7 +51,7 @@ func serve(t *testing.T, dir string) *fakeService {
 	return d
 }
 
-// start runs a desk in dir until stop.
+// start serves the admin API in dir until stop is called.
 func start(t *testing.T, dir string) (d *fakeService, stop func()) {
 	t.Helper()
 	l, err := api.Listen(dir)
@@ -111,8 +111,8 @@ func TestCallsOverTheSocket(t *testing.T) {
 	}
 }
 
-// A client outlives the relay: while none runs every call says so, and once one
-// runs again, calls reach it, wherever its socket is then.
+// A client returns ErrNotRunning while the relay is down, and works again after a restart,
+// even if the socket has moved.
 func TestClientOutlivesTheRelay(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ name, dir string }{
@@ -144,7 +144,7 @@ func TestClientOutlivesTheRelay(t *testing.T) {
 	}
 }
 
-// A call whose caller gave up is the caller's error, not the relay's.
+// A cancelled call returns the context's error, not ErrNotRunning.
 func TestCallerGivesUp(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -156,7 +156,7 @@ func TestCallerGivesUp(t *testing.T) {
 	}
 }
 
-// A socket that a killed process left is nobody's, and no obstacle.
+// A socket left by a killed process counts as no relay, and does not prevent a start.
 func TestStaleSocket(t *testing.T) {
 	dir := t.TempDir()
 	l, err := net.Listen("unix", filepath.Join(dir, "admin.sock"))
@@ -178,7 +178,7 @@ func TestStaleSocket(t *testing.T) {
 	}
 }
 
-// What a call cannot mean is refused by the socket itself.
+// The API rejects malformed requests before they reach the Service.
 func TestBadCalls(t *testing.T) {
 	dir := t.TempDir()
 	serve(t, dir)

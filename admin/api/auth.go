@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	maxFailures  = 10   // failed tries a minute, by address
-	maxAddresses = 4096 // that are counted at once
-	maxLogLines  = 10   // of log a minute about failed tries, from all addresses
+	maxFailures  = 10   // failed attempts per minute and address
+	maxAddresses = 4096 // addresses tracked at once
+	maxLogLines  = 10   // log lines per minute about failed attempts, in total
 )
 
-// authenticator lets a request through to the desk that its token opens. It looks at
-// nothing else of a request before that.
+// authenticator passes a request to the full or the read-only handler, depending on its
+// token. It does not route a request or read its body until the token is accepted.
 type authenticator struct {
 	full, readOnly     *handler
 	tokens             func() tokenHashes
@@ -38,10 +38,11 @@ func (g *authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.ServeHTTP(w, r)
 		return
 	}
-	// Nobody without a token keeps a place, whatever is to come yet of the body.
+	// Close the connection soon, even if more of the body is coming, so that an
+	// unauthenticated client cannot hold a connection slot.
 	w.Header().Set("Connection", "close")
 	end, conn := time.Now().Add(g.full.timeouts.refused), http.NewResponseController(w)
-	_, _ = conn.SetReadDeadline(end), conn.SetWriteDeadline(end) // only tests have a w without
+	_, _ = conn.SetReadDeadline(end), conn.SetWriteDeadline(end) // only test writers lack deadlines
 	switch {
 	case limited:
 		w.Header().Set("Retry-After", "60")
@@ -56,8 +57,9 @@ func (g *authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// handlerForToken is the handler that the token opens, nil when none. Both hashes are
-// compared whatever the first says.
+// handlerForToken returns the handler for the token in the Authorization header lines, or
+// nil if the token is missing or wrong. It always compares both hashes, so that timing
+// reveals nothing.
 func (g *authenticator) handlerForToken(lines []string) *handler {
 	if len(lines) != 1 {
 		return nil
@@ -78,7 +80,7 @@ func (g *authenticator) handlerForToken(lines []string) *handler {
 	return nil
 }
 
-// recordFailure counts a failed try. Nothing of the token gets into the log.
+// recordFailure counts and logs a failed attempt. It never logs any part of the token.
 func (g *authenticator) recordFailure(at, what string) {
 	now := g.now()
 	g.failures.Allow(at, now)
@@ -87,12 +89,12 @@ func (g *authenticator) recordFailure(at, what string) {
 	}
 }
 
-// tokenPattern is a token of our making, or much of one.
+// tokenPattern matches the start of a token that agentmbx generated.
 var tokenPattern = regexp.MustCompile(TokenPrefix + "[0-9a-f]{16}")
 
-// hasTokenInURL reports whether a token came in the URL: as a parameter, or as the user
-// in front of the host, which clients send as Basic authorization; one of ours
-// anywhere.
+// hasTokenInURL reports whether the request's URL contains a token, either as a query
+// parameter or as user info, which clients send as Basic authorization. A token that
+// matches tokenPattern is found anywhere in the URL.
 func hasTokenInURL(r *http.Request) bool {
 	if r.URL.User != nil || strings.Contains(r.Host, "@") || tokenPattern.MatchString(r.RequestURI) {
 		return true
@@ -115,8 +117,8 @@ func hasTokenInURL(r *http.Request) bool {
 	return false
 }
 
-// addressKey is what failed tries are counted by: an IPv4 address, or an IPv6 /64,
-// which is the least that one client is given.
+// addressKey returns the key under which failed attempts are counted. It is the IPv4
+// address or the IPv6 /64 prefix, because one IPv6 client usually controls at least a /64.
 func addressKey(remote string) string {
 	p, err := netip.ParseAddrPort(remote)
 	if err != nil {
@@ -126,12 +128,12 @@ func addressKey(remote string) string {
 	if a.Is4() {
 		return a.String()
 	}
-	prefix, _ := a.Prefix(64) // fails for a longer one only
+	prefix, _ := a.Prefix(64) // 64 is always valid for IPv6
 	return prefix.String()
 }
 
-// actorPrefix says where a call came from. The token tells that somebody may, not who:
-// the actor that follows is the caller's own word.
+// actorPrefix returns the client's address as a prefix for the actor. A token grants access
+// but identifies no user, so the actor that the client supplies is unverified.
 func actorPrefix(r *http.Request) string {
 	at := r.RemoteAddr
 	if p, err := netip.ParseAddrPort(at); err == nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/certfile/certtest"
 )
 
-// trust makes a client trust the certificate of the test.
+// trust makes the client trust the certificates in pool.
 func (c *Client) trust(pool *x509.CertPool) *Client {
 	c.http.Transport.(*http.Transport).TLSClientConfig = &tls.Config{RootCAs: pool}
 	return c
@@ -38,8 +38,7 @@ func TestListenerWithTLS(t *testing.T) {
 	}
 }
 
-// A renewed certificate is served without a restart, and one that is not whole
-// yet is not.
+// A renewed certificate is served without a restart. A partly written one is ignored.
 func TestCertificateIsRenewed(t *testing.T) {
 	t.Parallel()
 	files := certtest.New(t)

@@ -20,48 +20,51 @@ import (
 	"github.com/agentmbx/agentmbx/relay/outbound"
 )
 
-// ErrNotRunning: no relay is there to answer. A Client may ask again later.
+// ErrNotRunning means that no relay could be reached. The Client remains usable, so the
+// caller may retry.
 var ErrNotRunning = errors.New("no relay is running on this store")
 
-// Unsent reports whether err says that a call reached no relay: nothing was done.
+// Unsent reports whether err proves that the call never reached a relay, and so had no effect.
 func Unsent(err error) bool {
 	var unreachable *unreachableError
 	return errors.Is(err, ErrNotRunning) && !errors.As(err, &unreachable)
 }
 
-// Client is the Service of a running relay. It outlives the relay: once another
-// runs, calls reach that. Safe for concurrent use.
+// Client implements admin.Service by calling a running relay. It keeps working after the
+// relay restarts, and is safe for concurrent use.
 type Client struct {
 	http     http.Client
-	base     string // what a path is put behind
+	base     string // URL prefix for request paths
 	token    string
 	location string
 }
 
 var _ admin.Service = (*Client)(nil)
 
-// At is the client of whatever relay runs on the store in dir when it is called.
+// At returns a client for the relay that serves the store in dir. It does not connect until
+// a call is made.
 func At(dir string) *Client {
 	return &Client{base: "http://relay", location: dir, http: http.Client{
 		Transport: &http.Transport{
-			// Each call finds the socket anew: a relay that starts again may have another.
+			// Dial for every call, because a restarted relay may use a different socket.
 			DisableKeepAlives: true,
 			DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return dialSocket(ctx, dir) },
 		},
 	}}
 }
 
-// Dial finds the relay that runs on the store in dir, or ErrNotRunning.
+// Dial returns a client for the relay that serves the store in dir. It returns
+// ErrNotRunning if there is none.
 func Dial(ctx context.Context, dir string) (*Client, error) {
 	c, err := dialSocket(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
-	_ = c.Close() // it was only to see who is there
+	_ = c.Close() // the connection was only a probe
 	return At(dir), nil
 }
 
-// Place is the store's folder or the relay's URL, for people.
+// Place returns the store's folder or the relay's URL, for display.
 func (c *Client) Place() string { return c.location }
 
 const (
@@ -85,8 +88,8 @@ func invoke[Q, A any](ctx context.Context, c *Client, rt *route[Q, A], q Q) (a A
 	return a, err
 }
 
-// fetchJSON asks within ctx; the caller's own context says whether it was the caller
-// who gave up.
+// fetchJSON sends a request under ctx and decodes the response into out. It uses caller,
+// the caller's own context, to distinguish cancellation from the client's timeout.
 func (c *Client) fetchJSON(ctx, caller context.Context, method, path string, body []byte, out any) error {
 	resp, err := c.sendRequest(ctx, method, path, body)
 	if err != nil {
@@ -132,7 +135,7 @@ func (c *Client) sendRequest(ctx context.Context, method, path string, body []by
 	return resp, err
 }
 
-// responseError is the error that an answer tells of.
+// responseError converts an error response to an error.
 func (c *Client) responseError(resp *http.Response, body []byte) error {
 	var p errorResponse
 	if json.Unmarshal(body, &p) != nil || p.Error == "" {
@@ -148,7 +151,7 @@ func (c *Client) responseError(resp *http.Response, body []byte) error {
 	return admin.OfKind(p.Code, p.Error)
 }
 
-// unreachableError is an error of a relay that is not there, or not any more.
+// unreachableError means that the relay could not be reached, or went away during the call.
 type unreachableError struct{ text string }
 
 func (g *unreachableError) Error() string { return g.text }
@@ -163,7 +166,7 @@ func isConnectionClosed(err error) bool {
 func (c *Client) transportError(caller context.Context, err error) error {
 	var wrapped *url.Error
 	if errors.As(err, &wrapped) {
-		err = wrapped.Err // which call it was is known to who asked
+		err = wrapped.Err // the caller already knows the method and URL
 	}
 	proxyErr := outbound.Failure(err)
 	switch {
@@ -178,7 +181,7 @@ func (c *Client) transportError(caller context.Context, err error) error {
 	case isConnectionClosed(err) && c.token == "":
 		return &unreachableError{"the relay closed the connection before responding: check whether the request took effect before you retry"}
 	case isConnectionClosed(err):
-		// Over TCP a relay that is there hangs up, too; whether one is, the next call shows.
+		// A running relay may also close a TCP connection, so do not report it as unreachable.
 		return fmt.Errorf("%s closed the connection early: check whether the request took effect before you retry (the relay limits concurrent connections, and blocks an address for a minute after repeated wrong tokens)", c.location)
 	}
 	var cert *tls.CertificateVerificationError

@@ -13,8 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// dialSocket reaches the socket of the relay that runs on the store in dir.
-// ErrNotRunning when nobody listens; refused when it is not the store's own.
+// dialSocket connects to the admin socket of the store in dir. It returns ErrNotRunning if
+// no process is listening, and admin.ErrRefused if an untrusted user owns the socket.
 func dialSocket(ctx context.Context, dir string) (net.Conn, error) {
 	path := filepath.Join(dir, socketName)
 	if other, err := readAddressFile(filepath.Join(dir, addressName)); err == nil {
@@ -41,7 +41,8 @@ func dialSocket(ctx context.Context, dir string) (net.Conn, error) {
 	return c, nil
 }
 
-// checkOwners refuses the socket of a stranger before a byte is said to it.
+// checkOwners returns an error unless trusted users own the store, the socket, its folder
+// and the listening process. Call it before sending anything on c.
 func checkOwners(c net.Conn, dir, path string) error {
 	store, err := fileOwner(os.Stat, dir)
 	if err != nil {
@@ -70,14 +71,15 @@ func checkOwners(c net.Conn, dir, path string) error {
 	return nil
 }
 
-// isTrustedUser reports whether a client of user me may talk to what belongs to uid:
-// its own or root's. Root looks after the stores of others, too, and then trusts
-// the owner of the store.
+// isTrustedUser reports whether a client running as user me may trust a file or process
+// owned by uid. A client trusts itself and root. Root also trusts the store's owner, so
+// that it can administer other users' stores.
 func isTrustedUser(uid, me, store int) bool {
 	return uid == 0 || uid == me || me == 0 && uid == store
 }
 
-// fileOwner answers for a path that is gone meanwhile as for one that never was.
+// fileOwner returns the user ID that owns path. It returns ErrNotRunning if the path has
+// disappeared.
 func fileOwner(stat func(string) (os.FileInfo, error), path string) (uid int, err error) {
 	st, err := stat(path)
 	if errors.Is(err, fs.ErrNotExist) {

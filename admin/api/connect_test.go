@@ -31,7 +31,7 @@ func TestTrusted(t *testing.T) {
 	}
 }
 
-// A socket, or its folder, that is a stranger's is refused before a word is said.
+// The client refuses a socket or socket folder that another user owns, before it sends anything.
 func TestWrongSocketOwner(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {
@@ -39,14 +39,14 @@ func TestWrongSocketOwner(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		name   string
-		folder string // below the store's, for a path that is too long
+		folder string // a subfolder that makes the socket path too long
 		give   func(dir, socket string) string
 		want   bool
 	}{
 		{"root's", "", func(string, string) string { return "" }, true},
 		{"the socket of another", "", func(_, socket string) string { return socket }, false},
 		{"the private folder of another", strings.Repeat("d", 120), func(_, socket string) string { return filepath.Dir(socket) }, false},
-		// root's socket in a store of another: root looks after it.
+		// Root may serve a store that another user owns.
 		{"the store of another", "", func(dir, _ string) string { return dir }, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -68,7 +68,7 @@ func TestWrongSocketOwner(t *testing.T) {
 			if tt.want != (err == nil) || err != nil && (!errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), "4242")) {
 				t.Errorf("got %v; want trust %v", err, tt.want)
 			}
-			if tt.want { // nobody would answer
+			if tt.want { // nothing serves l, so a call would hang
 				return
 			}
 			if _, err := At(dir).Status(t.Context()); !errors.Is(err, admin.ErrRefused) {

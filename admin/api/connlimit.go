@@ -8,24 +8,23 @@ import (
 	"sync"
 )
 
-// How many connections the door takes at once, so that nobody without a token uses
-// up the relay's files, and how many of one address that have shown no token yet,
-// so that nobody without one keeps others out.
+// Connection limits of the TCP listener. maxConns keeps clients from using up the relay's
+// file descriptors. maxAnonymousConns limits the unauthenticated connections of one
+// address, so that it cannot lock other clients out.
 const (
 	maxConns          = 128
 	maxAnonymousConns = 8
 )
 
-// connLimiter closes what comes while its places are taken, or from an address that is
-// shut out.
+// connLimiter closes new connections that exceed a limit or come from a blocked address.
 type connLimiter struct {
 	net.Listener
 	maxTotal, maxAnonymous int
-	blocked                func(at string) bool // nobody from there is listened to now
+	blocked                func(at string) bool // reports whether an address is blocked
 
 	mu        sync.Mutex
 	open      int
-	anonymous map[string]int // by address: those that have shown no token
+	anonymous map[string]int // unauthenticated connections by address
 }
 
 func newConnLimiter(l net.Listener, all, each int, blocked func(at string) bool) *connLimiter {
@@ -57,16 +56,17 @@ func (p *connLimiter) acquireSlot(at string) bool {
 	return true
 }
 
-// limitedConn has a place, and gives it back when it is closed.
+// limitedConn holds a slot in its connLimiter until it is closed.
 type limitedConn struct {
 	net.Conn
 	limiter       *connLimiter
 	address       string
-	authenticated bool // it has shown a token
+	authenticated bool // it has presented a valid token
 	closed        bool
 }
 
-// markAuthenticated takes the connection from those of its address: it has shown a token.
+// markAuthenticated stops counting the connection against its address's limit of
+// unauthenticated connections.
 func (c *limitedConn) markAuthenticated() {
 	c.limiter.mu.Lock()
 	defer c.limiter.mu.Unlock()
@@ -94,11 +94,11 @@ func (c *limitedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// connKey is what a request's context has its connection under.
+// connKey is the context key for a request's connection.
 type connKey struct{}
 
-// withConn is the http.Server's ConnContext: only from there does a handler know
-// the connection.
+// withConn is the server's ConnContext hook. It stores the connection in the context, which
+// is the only way for a handler to reach it.
 func withConn(ctx context.Context, c net.Conn) context.Context {
 	if t, ok := c.(*tls.Conn); ok {
 		c = t.NetConn()
@@ -106,7 +106,7 @@ func withConn(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
 }
 
-// markAuthenticated says that a request's connection has shown a token.
+// markAuthenticated records that the request's connection has presented a valid token.
 func markAuthenticated(r *http.Request) {
 	if c, ok := r.Context().Value(connKey{}).(*limitedConn); ok {
 		c.markAuthenticated()

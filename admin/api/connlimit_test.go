@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// queuedListener is a listener of connections that the test makes; nil ends an Accept.
+// queuedListener accepts the connections sent to conns. Sending nil makes Accept fail.
 type queuedListener struct{ conns chan net.Conn }
 
 func (q *queuedListener) Accept() (net.Conn, error) {
@@ -30,7 +30,7 @@ func (q *queuedListener) Accept() (net.Conn, error) {
 func (q *queuedListener) Close() error   { return nil }
 func (q *queuedListener) Addr() net.Addr { return &net.TCPAddr{} }
 
-// connFrom is one end of a pipe that says it comes from an address.
+// connFrom is one end of a pipe with a fake remote address.
 type connFrom struct {
 	net.Conn
 	at string
@@ -44,7 +44,7 @@ func (f connFrom) RemoteAddr() net.Addr {
 	return a
 }
 
-// limiterRig is places to sit in, and connections that come to it.
+// limiterRig feeds test connections to a connLimiter.
 type limiterRig struct {
 	*connLimiter
 	t *testing.T
@@ -54,7 +54,7 @@ func newLimiterRig(t *testing.T, all, each int, blocked func(string) bool) limit
 	return limiterRig{newConnLimiter(&queuedListener{make(chan net.Conn, 1)}, all, each, blocked), t}
 }
 
-// connect reports whether a connection from an address is let in.
+// connect reports whether the limiter accepts a connection from an address.
 func (h limiterRig) connect(at string) (c *limitedConn, in bool) {
 	h.t.Helper()
 	ours, theirs := net.Pipe()
@@ -80,8 +80,8 @@ func (h limiterRig) connect(at string) (c *limitedConn, in bool) {
 	}
 }
 
-// Each address has few places and all together some more. Who has shown a token
-// takes none of its address's, and places come back.
+// Connections are limited per address and in total. An authenticated connection counts only
+// towards the total, and closing a connection frees its slot.
 func TestConnLimiter(t *testing.T) {
 	t.Parallel()
 	h := newLimiterRig(t, 5, 2, func(at string) bool { return at == "198.51.100.1" })
@@ -105,24 +105,23 @@ func TestConnLimiter(t *testing.T) {
 	for range 2 {
 		_ = first.Close()
 	}
-	want("192.0.2.1:7", false) // a place that was given back is not given twice
+	want("192.0.2.1:7", false) // a slot is never freed twice
 	want("[2001:db8::1]:1", true)
 	want("[2001:db8::2]:1", true)
-	want("[2001:db8::3]:1", false) // one client has a whole /64
+	want("[2001:db8::3]:1", false) // a /64 counts as one address
 	last := want("192.0.2.3:1", true)
-	want("192.0.2.4:1", false) // all are taken
+	want("192.0.2.4:1", false) // the total limit is reached
 	if err := last.Close(); err != nil {
 		t.Fatal(err)
 	}
 	want("192.0.2.4:1", true)
 }
 
-// One address without a token cannot keep others from the desk.
 func TestOneAddressCannotExhaustConnections(t *testing.T) {
 	t.Parallel()
 	_, address := startListener(t, nil)
 	var client *Client
-	for range maxAnonymousConns + 2 { // each keeps its connection, which counts no more
+	for range maxAnonymousConns + 2 { // authenticated connections stay open but do not count
 		client = remote(t, "http://"+address, fullToken)
 		if _, err := client.Status(t.Context()); err != nil {
 			t.Fatal(err)
@@ -142,7 +141,7 @@ func TestOneAddressCannotExhaustConnections(t *testing.T) {
 		}
 	}()
 	blocked := 0
-	for _, c := range held[maxAnonymousConns:] { // those beyond the address's places are closed at once
+	for _, c := range held[maxAnonymousConns:] { // connections over the address's limit are closed at once
 		if err := c.SetReadDeadline(time.Now().Add(4 * time.Second)); err != nil {
 			t.Fatal(err)
 		}
@@ -158,8 +157,7 @@ func TestOneAddressCannotExhaustConnections(t *testing.T) {
 	}
 }
 
-// Whose failed tries are spent is not even listened to, and is again after the
-// minute.
+// After too many failed attempts, connections from that address are closed without a response.
 func TestRateLimitedAddressIsDisconnected(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
@@ -184,7 +182,7 @@ func TestRateLimitedAddressIsDisconnected(t *testing.T) {
 	}
 }
 
-// failingListener is a listener whose Accept fails for a while.
+// failingListener's Accept returns err for the next left calls.
 type failingListener struct {
 	*pipeListener
 	left int
@@ -199,8 +197,8 @@ func (f *failingListener) Accept() (net.Conn, error) {
 	return f.pipeListener.Accept()
 }
 
-// A relay that has no files or no memory for a connection goes on, says so once a
-// minute, and answers when it has some again; it stops at once when it is told to.
+// When Accept fails, the server logs once a minute and keeps retrying. It serves again once
+// Accept recovers, and still stops promptly.
 func TestAcceptThatFails(t *testing.T) {
 	t.Parallel()
 	for _, e := range []error{syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.ECONNABORTED, syscall.EPERM, syscall.EPROTO} {
@@ -217,7 +215,7 @@ func TestAcceptThatFails(t *testing.T) {
 				go func() {
 					done <- serve(ctx, l, newHandler(&fake{}, log, defaultTimeouts), log, slog.LevelDebug, defaultTimeouts)
 				}()
-				time.Sleep(150*time.Second + time.Millisecond) // of the bubble's clock
+				time.Sleep(150*time.Second + time.Millisecond) // synctest's fake clock
 				synctest.Wait()
 				if n := strings.Count(lines.String(), "\n"); n < 2 || n > 3 || !strings.Contains(lines.String(), e.Error()) {
 					t.Errorf("%v: got %d lines, %.300q; want one a minute", e, n, lines.String())

@@ -15,8 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// fake is a Service that remembers what it was asked, and answers values in which
-// every field is set, or err.
+// fake is a Service that records its last call. It returns err, or values with every field set.
 type fake struct {
 	mu   sync.Mutex
 	call string
@@ -25,7 +24,7 @@ type fake struct {
 	hook func(ctx context.Context) // runs inside each call
 }
 
-// lastCall takes what the last call was.
+// lastCall returns the last call and forgets it.
 func (f *fake) lastCall() (call string, args []any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -185,7 +184,7 @@ func (f *fake) PruneBackups(ctx context.Context, dryRun bool, a admin.Action) ([
 	return respond[[]backup.Decision](ctx, f, "PruneBackups", dryRun, a)
 }
 
-// filled is a value of a type in which everything that JSON carries is set.
+// filled returns a value of type t with every JSON field set.
 func filled(t reflect.Type) reflect.Value {
 	v := reflect.New(t).Elem()
 	switch {

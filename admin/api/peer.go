@@ -5,7 +5,7 @@ import (
 	"net"
 )
 
-// peerUID is the user at the other end of a Unix socket.
+// peerUID returns the user ID of the process at the other end of a Unix socket.
 func peerUID(c net.Conn) (uid int, err error) {
 	u, ok := c.(*net.UnixConn)
 	if !ok {

@@ -16,13 +16,13 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// asOtherUser runs fn on a thread of another user. The thread ends with it.
+// asOtherUser runs fn on a thread with another user ID. The thread exits afterwards.
 func asOtherUser(t *testing.T, fn func() error) error {
 	t.Helper()
 	done := make(chan error)
 	go func() {
-		runtime.LockOSThread() // and never unlocked
-		// Not syscall.Setresuid, which changes every thread.
+		runtime.LockOSThread() // never unlocked, so that the thread exits
+		// Avoid syscall.Setresuid, which changes every thread.
 		if _, _, errno := unix.RawSyscall(unix.SYS_SETRESUID, 4242, 4242, 4242); errno != 0 {
 			done <- errno
 			return
@@ -32,14 +32,14 @@ func asOtherUser(t *testing.T, fn func() error) error {
 	return <-done
 }
 
-// The kernel says who is at the other end: a stranger's call gets no answer, and
-// a stranger's listener no call, whoever owns the files.
+// Both sides check the peer's user ID, regardless of who owns the files. The server ignores
+// another user's client, and the client refuses another user's server.
 func TestOtherUserAtTheSocket(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {
 		t.Skip("only root can be another user")
 	}
-	dir, err := os.MkdirTemp("", "desk") // not t.TempDir, which a stranger cannot enter
+	dir, err := os.MkdirTemp("", "desk") // other users cannot enter t.TempDir
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func TestOtherUserAtTheSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	socket := filepath.Join(dir, socketName)
-	if err := os.Chmod(socket, 0o666); err != nil { // as if the mode did not protect it
+	if err := os.Chmod(socket, 0o666); err != nil { // leave only the peer check
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -84,7 +84,7 @@ func TestOtherUserAtTheSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer theirs.Close()
-	if err := os.Chown(socket, 0, 0); err != nil { // as if the file said nothing
+	if err := os.Chown(socket, 0, 0); err != nil { // leave only the peer check
 		t.Fatal(err)
 	}
 	if _, err := Dial(t.Context(), dir); !errors.Is(err, admin.ErrRefused) {

@@ -16,22 +16,21 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// ProfileKinds are the profiles that a relay takes of itself. cpu and trace watch it
-// for a while, the others show it as it is; stacks are those of all goroutines, as
-// text.
+// ProfileKinds lists the profiles that a relay can take of itself. "cpu" and "trace" record
+// for a period, and the others are snapshots. "stacks" is a text dump of all goroutines.
 var ProfileKinds = []string{"cpu", "heap", "allocs", "goroutine", "stacks", "threadcreate", "trace"}
 
 const (
 	metricsPath  = "/metrics"
 	profilesPath = "/debug/pprof/"
 
-	// DefaultProfile is how long a process is watched unless somebody says
-	// otherwise, MaxProfile how long at most.
+	// DefaultProfile and MaxProfile are the default and maximum duration of a CPU profile or trace.
 	DefaultProfile = 10 * time.Second
 	MaxProfile     = 5 * time.Minute
 )
 
-// serveNonJSON answers what is no call of the Service, where it is on.
+// serveNonJSON serves the endpoints outside the route table: metrics, downloads, file
+// comparison and profiles. It reports whether it handled the request.
 func (h *handler) serveNonJSON(w http.ResponseWriter, r *http.Request) bool {
 	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
 	kind, profile := strings.CutPrefix(r.URL.Path, profilesPath)
@@ -53,9 +52,9 @@ func (h *handler) serveNonJSON(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
-// serveProfile takes a profile, at the paths that go tool pprof knows.
+// serveProfile writes a profile of this process. It uses the paths that go tool pprof expects.
 func (h *handler) serveProfile(w http.ResponseWriter, r *http.Request, kind string) {
-	if kind == "profile" { // as net/http/pprof calls it
+	if kind == "profile" { // net/http/pprof's name for it
 		kind = "cpu"
 	}
 	length := DefaultProfile
@@ -66,7 +65,7 @@ func (h *handler) serveProfile(w http.ResponseWriter, r *http.Request, kind stri
 			return
 		}
 	}
-	// A profile takes longer than any call.
+	// Extend the deadlines, because a profile can take longer than an ordinary call.
 	conn := http.NewResponseController(w)
 	_, _ = conn.SetReadDeadline(time.Time{}), conn.SetWriteDeadline(time.Now().Add(length+h.timeouts.response))
 	w.Header().Set("Cache-Control", "no-store")
@@ -77,9 +76,9 @@ func (h *handler) serveProfile(w http.ResponseWriter, r *http.Request, kind stri
 	case "trace":
 		h.recordProfile(w, r, length, trace.Start, trace.Stop)
 	case "stacks":
-		_ = pprof.Lookup("goroutine").WriteTo(w, 2) // the caller has gone: nobody is left to tell
+		_ = pprof.Lookup("goroutine").WriteTo(w, 2) // fails only if the client has gone
 	case "heap":
-		runtime.GC() // it tells what was in use at the last collection
+		runtime.GC() // the profile reflects the last collection
 		fallthrough
 	case "allocs", "goroutine", "threadcreate":
 		_ = pprof.Lookup(kind).WriteTo(w, 0)
@@ -88,8 +87,8 @@ func (h *handler) serveProfile(w http.ResponseWriter, r *http.Request, kind stri
 	}
 }
 
-// recordProfile profiles the process for a while, or until the caller goes away. Only one
-// may at a time.
+// recordProfile runs a profiler for length, or until the client disconnects. Only one
+// profiler of each kind can run at a time.
 func (h *handler) recordProfile(w http.ResponseWriter, r *http.Request, length time.Duration, start func(io.Writer) error, stop func()) {
 	if err := start(w); err != nil {
 		h.writeResult(w, nil, fmt.Errorf("%w: a profile of this kind is already running: try again when it has finished", admin.ErrRefused))
@@ -102,8 +101,8 @@ func (h *handler) recordProfile(w http.ResponseWriter, r *http.Request, length t
 	}
 }
 
-// Profile has the relay on this machine take a profile of itself, and copies it to
-// w. length is for cpu and trace.
+// Profile asks the local relay to profile itself and copies the result to w. length applies
+// only to "cpu" and "trace".
 func (c *Client) Profile(ctx context.Context, kind string, length time.Duration, w io.Writer) error {
 	q := url.Values{"seconds": {strconv.Itoa(int(length / time.Second))}}
 	return c.copyResponse(ctx, http.MethodGet, profilesPath+url.PathEscape(kind)+"?"+q.Encode(), nil, w)

@@ -14,10 +14,10 @@ import (
 	"time"
 )
 
-// page is a handler of metrics.
+// page is a fake metrics handler.
 var page = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("agentmbx_up 1\n")) })
 
-// overSocket serves a fake on a socket until the test ends, and asks it.
+// overSocket serves a fake on a socket until the test ends. call sends a request to it.
 func overSocket(t *testing.T, metrics http.Handler) (dir string, call func(method, path string) (int, string)) {
 	t.Helper()
 	dir = t.TempDir()
@@ -60,7 +60,7 @@ func request(t *testing.T, c *http.Client, method, url, token string) (int, stri
 	return res.StatusCode, string(b)
 }
 
-// Whoever may read the desk may scrape it; where metrics are off it says so.
+// Read access is enough to scrape metrics. If metrics are off, the error says so.
 func TestMetricsOverTheAdminAPI(t *testing.T) {
 	t.Parallel()
 	_, call := overSocket(t, page)
@@ -92,14 +92,13 @@ func TestMetricsOverTheAdminAPI(t *testing.T) {
 	}
 }
 
-// Each profile is to be had over the socket.
 func TestProfiles(t *testing.T) {
 	t.Parallel()
 	dir, call := overSocket(t, nil)
 	for _, kind := range ProfileKinds {
 		var b bytes.Buffer
 		err := At(dir).Profile(t.Context(), kind, time.Second, &b)
-		begins := "\x1f\x8b" // gzip, as pprof reads it
+		begins := "\x1f\x8b" // pprof profiles are gzipped
 		switch kind {
 		case "trace":
 			begins = "go 1."
@@ -123,7 +122,7 @@ func TestProfiles(t *testing.T) {
 	}
 }
 
-// One watches at a time, and who goes away ends it.
+// Only one trace runs at a time, and it stops when its client disconnects.
 func TestOneProfileAtATime(t *testing.T) {
 	dir, call := overSocket(t, nil)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -147,7 +146,6 @@ func TestOneProfileAtATime(t *testing.T) {
 	until(false)
 }
 
-// No port has profiles, whatever token is shown.
 func TestNoProfilesOverTCP(t *testing.T) {
 	t.Parallel()
 	_, address := startListener(t, func(d *Door) { d.Metrics = page })

@@ -13,13 +13,13 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// A read's arguments are the query of its URL: a flat struct, one parameter a
-// field, named as in JSON. What is zero is left out.
+// The arguments of a read call are a flat struct, sent as the URL's query. Each field is
+// one parameter with the field's JSON name. Zero values are omitted.
 
-// maxQuery bounds a query, so that it fits a header whatever else stands there.
+// maxQuery limits the size of a query, so that it and the other headers fit in maxHeaderBytes.
 const maxQuery = 8 << 10
 
-// encodeQuery writes the struct q as a query.
+// encodeQuery encodes the struct q as a query string.
 func encodeQuery(q any) (string, error) {
 	values := url.Values{}
 	var failed error
@@ -40,9 +40,8 @@ func encodeQuery(q any) (string, error) {
 	return s, failed
 }
 
-// decodeQuery reads a query strictly into the struct that to points to: a
-// parameter that is unknown, repeated or no value of its field is
-// admin.ErrBadRequest.
+// decodeQuery decodes a query string into the struct that to points to. It returns
+// admin.ErrBadRequest for an unknown, repeated or invalid parameter.
 func decodeQuery(raw string, to any) error {
 	values, err := url.ParseQuery(raw)
 	if err != nil || len(raw) > maxQuery {
@@ -73,7 +72,7 @@ func badParam(name, what string) error {
 	return fmt.Errorf("%w: %s: %s", admin.ErrBadRequest, name, what)
 }
 
-// eachParam calls fn with the fields of v, those of embedded structs among them.
+// eachParam calls fn for each field of v, including the fields of embedded structs.
 func eachParam(v reflect.Value, fn func(name string, f reflect.Value)) {
 	for i := range v.NumField() {
 		field := v.Type().Field(i)
@@ -119,7 +118,7 @@ func setParam(f reflect.Value, text string) error {
 		}
 		f.SetInt(n)
 	default:
-		panic("unsupported parameter type " + f.Type().String()) // a test reads each route's query
+		panic("unsupported parameter type " + f.Type().String()) // a test decodes every route's query
 	}
 	return nil
 }

@@ -49,8 +49,7 @@ func TestDecodeQuery(t *testing.T) {
 	}
 }
 
-// What is read as a filter is written as the same one, and anything else is a bad
-// request.
+// A query either survives a round trip or is rejected with ErrBadRequest.
 func FuzzDecodeQuery(f *testing.F) {
 	for _, s := range []string{"", "limit=7&after=abc", "target=BwAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA%3D", "older_than=2026-10-02T12:00:00.5%2B02:00", "id=%ff", "id=a;b", "kind&kind", "limit=-0", "older_than=0001-01-01T00:00:00Z"} {
 		f.Add(s)

@@ -14,9 +14,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/outbound"
 )
 
-// Remote is the client of a relay elsewhere, at an https URL or, on this machine,
-// an http one. The certificate must be trusted by this system. The errors say
-// what is wrong with the URL or the token, and hold neither.
+// Remote returns a client for the admin API at a URL. The URL must be https, with a
+// certificate that this system trusts, or http on a loopback address. Errors never quote
+// the URL or the token.
 func Remote(at, token string) (*Client, error) {
 	u, err := url.Parse(at)
 	if err != nil {
@@ -37,7 +37,7 @@ func Remote(at, token string) (*Client, error) {
 	base := strings.TrimRight(u.String(), "/")
 	d := net.Dialer{Timeout: 10 * time.Second}
 	return &Client{base: base, token: token, location: base, http: http.Client{
-		// Whoever answers elsewhere would get the token.
+		// Do not follow redirects, which would send the token to their target.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: outbound.Transport(&http.Transport{
 			TLSHandshakeTimeout: 10 * time.Second,

@@ -51,8 +51,8 @@ func TestRemoteURL(t *testing.T) {
 	}
 }
 
-// What answers elsewhere may be anything: no call takes it for a relay, follows
-// it somewhere, or shows it the token twice.
+// The client reports an error for a server that is not an admin API. It never follows a
+// redirect or puts the token in an error.
 func TestRemoteIsNotAnAdminAPI(t *testing.T) {
 	t.Parallel()
 	var shown int
@@ -91,7 +91,8 @@ func TestRemoteIsNotAnAdminAPI(t *testing.T) {
 	}
 }
 
-// A desk that closes a connection before it says a word is there all the same.
+// A server that closes the connection without a response is still running, so the error is
+// not ErrNotRunning.
 func TestRemoteHangsUpAtOnce(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -109,7 +110,7 @@ func TestRemoteHangsUpAtOnce(t *testing.T) {
 		}
 	}()
 	for _, scheme := range []string{"http", "https"} {
-		for range 30 { // it may be closed before the request, in the middle of it, or after it
+		for range 30 { // the close may come before, during or after the request
 			c := remote(t, scheme+"://"+l.Addr().String(), fullToken)
 			for _, call := range []func() error{
 				func() error { _, err := c.Status(t.Context()); return err },

@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// inProcessClient is a client of s without a listener in between.
+// inProcessClient returns a client that calls s through the handler, without a listener.
 func inProcessClient(s admin.Service) *Client {
 	h := newHandler(s, slog.New(slog.DiscardHandler), defaultTimeouts)
 	c := At("nowhere")
@@ -36,7 +36,7 @@ type fullService interface {
 	admin.Reloader
 }
 
-// eachCall makes every call of the Service with all its arguments set.
+// eachCall calls every method of s with every argument field set.
 func eachCall(t *testing.T, s admin.Service, check func(call string, args []any, response any, err error)) {
 	t.Helper()
 	service := reflect.TypeFor[fullService]()
@@ -55,7 +55,6 @@ func eachCall(t *testing.T, s admin.Service, check func(call string, args []any,
 	}
 }
 
-// Every call, every argument and every field of every answer crosses.
 func TestEveryCallRoundTrips(t *testing.T) {
 	t.Parallel()
 	f := &fake{}
@@ -70,7 +69,7 @@ func TestEveryCallRoundTrips(t *testing.T) {
 	})
 }
 
-// An error keeps its text and its kind on the way.
+// An error keeps its text and its kind across the API.
 func TestErrorsRoundTrip(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []error{admin.ErrBadRequest, admin.ErrRefused, admin.ErrNotFound, admin.ErrUnhealthy, errors.New("a failure")} {
@@ -139,7 +138,7 @@ func TestReadOnlyServiceOverHTTP(t *testing.T) {
 	})
 }
 
-// As many items as a call takes fit, with the longest ids there can be.
+// An action with relay.MaxItems items and the longest IDs fits the body limit.
 func TestLargestItemActionFits(t *testing.T) {
 	t.Parallel()
 	f := &fake{}
@@ -161,7 +160,6 @@ func TestLargestItemActionFits(t *testing.T) {
 	}
 }
 
-// A call that panics is answered, and the relay goes on.
 func TestPanicReturnsAnError(t *testing.T) {
 	t.Parallel()
 	c := inProcessClient(&panics{})

@@ -22,12 +22,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// timeouts bounds how long a client may take; how long the Service takes is its own
-// matter.
+// timeouts limits how long a client may take. It does not limit how long the Service takes.
 type timeouts struct {
 	header, body, response, idle, stop time.Duration
-	// refused is how long the rest of a call is waited for that the guard refused:
-	// long enough for what is on its way, so that its sender reads why.
+	// refused is how long to wait for the rest of a request that failed authentication. It
+	// lets data in flight arrive, so that the client can read the error response.
 	refused time.Duration
 }
 
@@ -38,9 +37,9 @@ var defaultTimeouts = timeouts{
 
 const maxHeaderBytes = 16 << 10
 
-// Serve answers calls on l, the socket, until ctx ends; then it lets those at hand
-// finish, for a moment, and closes l. metrics answers scrapes; nil for none. Whoever
-// may use the socket may take profiles of the process, too.
+// Serve serves the admin API on the Unix socket listener l until ctx is done. It then gives
+// calls in progress a moment to finish, and closes l. metrics, if not nil, serves scrapes.
+// Any client of the socket may also profile the process.
 func Serve(ctx context.Context, l net.Listener, s admin.Service, metrics http.Handler, log *slog.Logger) error {
 	h := newHandler(s, log, defaultTimeouts)
 	h.metrics, h.onSocket = metrics, true
@@ -57,7 +56,7 @@ func serve(ctx context.Context, l net.Listener, h http.Handler, log *slog.Logger
 		ConnContext:       withConn,
 		ErrorLog:          slog.NewLogLogger(log.Handler(), errorLevel),
 
-		DisableGeneralOptionsHandler: true, // OPTIONS * is a path like any other
+		DisableGeneralOptionsHandler: true, // treat OPTIONS * as an unknown route
 	}
 	return httpserve.Run(ctx, srv, newRetryListener(l, ctx.Done(), log), t.stop, log)
 }
@@ -67,10 +66,10 @@ type handler struct {
 	service  admin.Service
 	log      *slog.Logger
 	timeouts timeouts
-	// actorPrefix says where a call came from, to be put before the actor that it names.
+	// actorPrefix returns the origin of a request, which is prepended to the actor that it names.
 	actorPrefix func(*http.Request) string
 
-	metrics  http.Handler // nil: none
+	metrics  http.Handler // nil if metrics are off
 	onSocket bool         // also serve profiles, and compare files with the caller
 }
 
@@ -97,7 +96,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.writeResult(w, v, err)
 }
 
-// rejectUnknownRoute answers a request that is none of the routes.
+// rejectUnknownRoute responds to a request that matches no route.
 func rejectUnknownRoute(w http.ResponseWriter, r *http.Request) {
 	for _, method := range []string{http.MethodGet, http.MethodPost} {
 		if _, known := endpoints[method+" "+r.URL.Path]; known {
@@ -109,8 +108,8 @@ func rejectUnknownRoute(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusNotFound, errorResponse{Error: "this relay has no such admin API endpoint: run the same version of agentmbx on both sides"})
 }
 
-// decodeBody takes over a call's body: one JSON object, strictly, with no member
-// that is none of to's.
+// decodeBody decodes the request body into to. The body must be exactly one JSON object,
+// without unknown members.
 func decodeBody(w http.ResponseWriter, r *http.Request, limit int64, to any) error {
 	b, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	var large *http.MaxBytesError
@@ -130,7 +129,7 @@ func decodeBody(w http.ResponseWriter, r *http.Request, limit int64, to any) err
 	return nil
 }
 
-// errorResponse is how an error travels.
+// errorResponse is the JSON body of an error response.
 type errorResponse struct {
 	Error string `json:"error"`
 	Code  string `json:"code,omitempty"`
@@ -162,8 +161,7 @@ func statusOf(err error, code string) int {
 	return http.StatusInternalServerError
 }
 
-// encodeJSON writes v as it is: what json.Marshal does for web pages makes texts
-// longer.
+// encodeJSON encodes v without the HTML escaping of json.Marshal, which makes strings longer.
 func encodeJSON(v any) ([]byte, error) {
 	var doc bytes.Buffer
 	enc := json.NewEncoder(&doc)
@@ -184,5 +182,5 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)
-	_, _ = w.Write(doc) // the caller has gone: nobody is left to tell
+	_, _ = w.Write(doc) // fails only if the client has gone
 }

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// pipes serves a fake over pipes, whose deadlines follow the clock of the bubble.
+// pipes serves a fake over in-memory pipes, whose deadlines follow synctest's fake clock.
 func pipes(t *testing.T, f *fake) (dial func() net.Conn) {
 	t.Helper()
 	return pipesTo(t, newHandler(f, slog.New(slog.DiscardHandler), defaultTimeouts))
@@ -65,19 +65,18 @@ func (l *pipeListener) Close() error {
 
 func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{} }
 
-// drip writes a byte a second until the other end hangs up, and says how long
-// that took.
+// drip writes one byte a second until the other end closes, and returns how long that took.
 func drip(c net.Conn) time.Duration {
 	began := time.Now()
 	for {
 		if _, err := c.Write([]byte("x")); err != nil {
 			return time.Since(began)
 		}
-		time.Sleep(time.Second) // of the bubble's clock
+		time.Sleep(time.Second) // synctest's fake clock
 	}
 }
 
-// No client holds a connection by being slow.
+// A slow client cannot hold a connection past the timeouts.
 func TestSlowClients(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -103,7 +102,7 @@ func TestSlowClients(t *testing.T) {
 	}
 }
 
-// Whoever the guard refuses is let go at once, whatever it says that it will send.
+// A client that fails authentication is disconnected promptly, however large a body it announces.
 func TestSlowUnauthenticatedClients(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []struct {
@@ -145,7 +144,6 @@ func TestSlowUnauthenticatedClients(t *testing.T) {
 	}
 }
 
-// A client that does not read its answer is let go.
 func TestUnreadResponseTimesOut(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -153,7 +151,7 @@ func TestUnreadResponseTimesOut(t *testing.T) {
 		if _, err := io.WriteString(c, "GET /v1/status HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(defaultTimeouts.response + time.Second) // of the bubble's clock
+		time.Sleep(defaultTimeouts.response + time.Second) // synctest's fake clock
 		synctest.Wait()
 		if b, err := io.ReadAll(c); err != nil || len(b) > 0 {
 			t.Errorf("got %q, %v; want the connection closed", b, err)
@@ -161,8 +159,8 @@ func TestUnreadResponseTimesOut(t *testing.T) {
 	})
 }
 
-// What the Service does may take longer than a client may take to ask: the call
-// is neither cancelled nor its answer lost.
+// Client timeouts do not apply to the Service. A slow call is not cancelled, and its
+// response arrives.
 func TestSlowCallGetsItsResponse(t *testing.T) {
 	t.Parallel()
 	for _, body := range []string{"", `{"actor":"me"}`} {

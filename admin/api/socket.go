@@ -12,14 +12,14 @@ import (
 
 const (
 	socketName  = "admin.sock"
-	addressName = "admin.addr" // where the socket is, when it cannot be in the store's folder
-	// maxPath is the longest socket path that every system takes.
+	addressName = "admin.addr" // holds the socket's path if it is outside the store's folder
+	// maxPath is the longest socket path that all supported systems accept.
 	maxPath = 100
 )
 
-// Listen makes the socket of the store in dir. The caller holds the store's
-// lock, so whatever an earlier process left there is stale. Closing the
-// listener removes the socket.
+// Listen creates the admin socket for the store in dir. The caller must hold the store's
+// lock, because Listen removes any existing socket as stale. Closing the listener removes
+// the socket.
 func Listen(dir string) (net.Listener, error) {
 	path, addrFile := filepath.Join(dir, socketName), filepath.Join(dir, addressName)
 	if err := removeStaleSocket(path, addrFile); err != nil {
@@ -75,12 +75,12 @@ func shortAddress(folder *os.File) string {
 	return fmt.Sprintf("/proc/self/fd/%d/%s", folder.Fd(), socketName)
 }
 
-// removeStaleSocket removes what an earlier process left.
+// removeStaleSocket removes the socket and address file that an earlier process left behind.
 func removeStaleSocket(path, addrFile string) error {
 	if old, err := readAddressFile(addrFile); err == nil {
 		if base := filepath.Dir(old); strings.HasPrefix(filepath.Base(base), "agentmbx-") {
 			_ = os.Remove(old)
-			_ = os.Remove(base) // only if it is empty; nothing of value is in it
+			_ = os.Remove(base) // succeeds only if the folder is empty
 		}
 	}
 	for _, p := range []string{path, addrFile} {
@@ -99,7 +99,7 @@ func readAddressFile(addrFile string) (string, error) {
 	return strings.TrimSpace(string(b)), nil
 }
 
-// socketListener hands over only connections of this user or root.
+// socketListener accepts connections only from this user or root.
 type socketListener struct {
 	net.Listener
 	addrFile, private string
@@ -116,7 +116,7 @@ func (l *socketListener) Accept() (net.Conn, error) {
 		if err == nil && (uid == 0 || uid == os.Getuid()) {
 			return c, nil
 		}
-		_ = c.Close() // a stranger gets no answer
+		_ = c.Close() // other users get no response
 	}
 }
 

@@ -19,22 +19,21 @@ import (
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 )
 
-// Door is the desk's way in over TCP. It is closed to whoever has no token.
+// Door serves the admin API over TCP. Every request requires a token.
 type Door struct {
 	Address string // host:port
 	Service admin.Service
-	// Token opens all of the Service, ReadOnlyToken what only reads. One of the
-	// two may be zero.
+	// Token grants full access, and ReadOnlyToken grants only reads. One of the two may be zero.
 	Token, ReadOnlyToken TokenHash
-	// CertFile and KeyFile are PEM files for TLS; without them the address must be
-	// a loopback one.
+	// CertFile and KeyFile are the PEM files for TLS. Without them, Address must be a
+	// loopback address.
 	CertFile, KeyFile string
-	Metrics           http.Handler // answers scrapes; nil for none
+	Metrics           http.Handler // serves scrapes; may be nil
 	Log               *slog.Logger
 	Now               func() time.Time // nil means time.Now
 
 	timeouts       timeouts
-	failures       *ratelimit.Limiter // of tries to come in, by address
+	failures       *ratelimit.Limiter // failed authentication attempts by address
 	reloadedTokens atomic.Value       // the tokens from SetTokens
 }
 
@@ -60,19 +59,18 @@ func (d *Door) now() time.Time {
 	return d.Now()
 }
 
-// TokenHash is the SHA-256 of a token: what a relay knows of it.
+// TokenHash is the SHA-256 of a token. The relay never stores the token itself.
 type TokenHash [32]byte
 
-// TokenPrefix begins each token of our making, so that it is not taken for its own
-// hash, which is of hexadecimal digits too, and is seen where it should not be.
+// TokenPrefix starts every generated token. It distinguishes a token from its hash, which
+// is also hexadecimal, and makes a leaked token easy to spot.
 const TokenPrefix = "mbxa_"
 
-// emptyTokenHashes are no token's: what comes of a variable that was not set, or of a file
-// that was empty.
+// emptyTokenHashes are rejected, because they result from an unset variable or an empty file.
 var emptyTokenHashes = []TokenHash{{}, sha256.Sum256(nil), sha256.Sum256([]byte("\n"))}
 
-// ParseTokenHash reads 64 hexadecimal digits. Its error does not repeat them: a
-// token may stand where its hash should.
+// ParseTokenHash parses 64 hexadecimal digits. Its error does not quote s, which might be
+// the token instead of its hash.
 func ParseTokenHash(s string) (h TokenHash, err error) {
 	b, err := hex.DecodeString(s)
 	if err != nil || len(b) != len(h) || slices.Contains(emptyTokenHashes, TokenHash(b)) {
@@ -81,13 +79,14 @@ func ParseTokenHash(s string) (h TokenHash, err error) {
 	return TokenHash(b), nil
 }
 
-// Check reports what is wrong with the door, before it is opened.
+// Check validates the configuration without listening.
 func (d *Door) Check() error {
 	_, _, err := d.loadConfig()
 	return err
 }
 
-// loadConfig resolves the address and reads the certificate, nil for plain HTTP.
+// loadConfig validates the configuration, resolves the address and loads the certificate.
+// The certificate is nil for plain HTTP.
 func (d *Door) loadConfig() (at *net.TCPAddr, c *certfile.Pair, err error) {
 	switch {
 	case d.Token == TokenHash{} && d.ReadOnlyToken == TokenHash{}:
@@ -111,7 +110,7 @@ func (d *Door) loadConfig() (at *net.TCPAddr, c *certfile.Pair, err error) {
 	return at, c, err
 }
 
-// Listen takes the address.
+// Listen listens on d.Address.
 func (d *Door) Listen() (net.Listener, error) {
 	at, c, err := d.loadConfig()
 	if err != nil {
@@ -119,7 +118,7 @@ func (d *Door) Listen() (net.Listener, error) {
 	}
 	network := "tcp"
 	if at.IP.To4() != nil {
-		network = "tcp4" // as "tcp" 0.0.0.0 would be every address of both
+		network = "tcp4" // with "tcp", 0.0.0.0 would also listen on IPv6
 	}
 	l, err := net.ListenTCP(network, at)
 	if err != nil {
@@ -134,7 +133,7 @@ func (d *Door) Listen() (net.Listener, error) {
 	return bounded, nil
 }
 
-// Serve answers calls on l, which Listen made, until ctx ends. It closes l.
+// Serve serves the admin API on l, which must come from d.Listen, until ctx is done. It closes l.
 func (d *Door) Serve(ctx context.Context, l net.Listener) error {
 	t := cmp.Or(d.timeouts, defaultTimeouts)
 	handlerFor := func(s admin.Service) *handler {

@@ -29,8 +29,8 @@ const (
 
 func hashOf(token string) TokenHash { return sha256.Sum256([]byte(token)) }
 
-// startListener serves a fake through a door on loopback until the test ends. Whatever is
-// logged must hold nothing of a token.
+// startListener serves a fake over loopback TCP until the test ends. It then checks that no
+// token was logged.
 func startListener(t *testing.T, change func(*Door)) (f *fake, address string) {
 	t.Helper()
 	f = &fake{}
@@ -71,7 +71,7 @@ func remote(t *testing.T, url, token string) *Client {
 	return c
 }
 
-// Every call crosses over TCP; what changes something is recorded as from there.
+// Every call works over TCP, and the actor of a write is prefixed with the client's address.
 func TestEveryCallOverTCP(t *testing.T) {
 	t.Parallel()
 	f, address := startListener(t, nil)
@@ -90,7 +90,7 @@ func TestEveryCallOverTCP(t *testing.T) {
 			t.Errorf("%s: asked with %+v; want an actor that begins %q", call, gotArgs, want)
 		}
 	})
-	// Who names nobody is nobody from there, too.
+	// A blank actor gets no prefix, so that the Service still rejects it.
 	if _, err := remote(t, "http://"+address, fullToken).StartJob(t.Context(), jobs.Request{Job: "sweep", By: " "}); err != nil {
 		t.Fatal(err)
 	}
@@ -110,7 +110,7 @@ func TestReadOnlyTokenReadsOnly(t *testing.T) {
 	})
 }
 
-// newAuthenticator is a guard without a listener, whose clock is the caller's.
+// newAuthenticator returns an authenticator that reads the time from *now.
 func newAuthenticator(f *fake, now *time.Time) *authenticator {
 	quiet := slog.New(slog.DiscardHandler)
 	return &authenticator{
@@ -183,8 +183,8 @@ func TestAuthentication(t *testing.T) {
 	}
 }
 
-// Failed tries end at ten a minute from one address, with the right token too;
-// another address is not touched by that, and right tries are not counted.
+// After ten failed attempts in a minute, an address is refused even with the right token.
+// Other addresses are unaffected, and successful attempts do not count.
 func TestFailedAttemptsAreLimited(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1e9, 0)
@@ -210,7 +210,7 @@ func TestFailedAttemptsAreLimited(t *testing.T) {
 	if w := try(g, "192.0.2.1:1", "/v1/status", bearer(fullToken)); w.Code != 200 {
 		t.Errorf("a minute later: got %d; want 200", w.Code)
 	}
-	for i := range maxFailures { // one client has a whole /64
+	for i := range maxFailures { // a /64 counts as one address
 		try(g, fmt.Sprintf("[2001:db8::%d]:1", i), "/v1/status?token=x", nil)
 	}
 	if w := try(g, "[2001:db8::ffff]:1", "/v1/status", bearer(fullToken)); w.Code != 429 {
@@ -268,7 +268,6 @@ func TestParseTokenHash(t *testing.T) {
 	}
 }
 
-// What is no HTTP gets no more than a word, and the door stays open.
 func TestListenerSurvivesGarbage(t *testing.T) {
 	t.Parallel()
 	_, address := startListener(t, nil)

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// clocks reads the wall clock and the monotonic one together, and compares how
-// far each went since the last look.
+// clocks reads the wall clock and the monotonic clock together, and compares how far each
+// has advanced since the last check.
 type clocks struct {
 	now   func() time.Time
 	since func() time.Duration
@@ -29,14 +29,14 @@ func newClocks(now func() time.Time, since func() time.Duration) *clocks {
 	return &clocks{now: now, since: since}
 }
 
-// readBoth answers the wall time as the store keeps it, and without the monotonic
-// reading that would hide a jump from Sub.
+// readBoth reads both clocks. The wall time has the store's precision, and lacks the
+// monotonic reading that would hide a jump from Sub.
 func (c *clocks) readBoth() (wall time.Time, mono time.Duration) {
 	return c.now().Round(0).UTC().Truncate(time.Millisecond), c.since()
 }
 
-// detectJump reads the clocks and calls jumped, which is waited for by every other
-// caller, when they have parted since the last call.
+// detectJump reads the clocks and calls jumped if they have diverged by more than JumpOver
+// since the last call. Other callers block until jumped returns.
 func (c *clocks) detectJump(jumped func(by time.Duration)) (wall time.Time, mono time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -50,8 +50,8 @@ func (c *clocks) detectJump(jumped func(by time.Duration)) (wall time.Time, mono
 	return wall, mono
 }
 
-// checkClock notices a jump of the clock. Nothing remembers a next time by the wall
-// clock, so there is nothing to correct: each look works it out anew.
+// checkClock reads the clocks and reports a jump. No schedule needs correcting, because
+// every poll recomputes wall-clock due times.
 func (r *Runner) checkClock(ctx context.Context) (wall time.Time, mono time.Duration) {
 	return r.clocks.detectJump(func(by time.Duration) {
 		r.log.Warn("the clock jumped; check the system time", "by", by.Round(time.Second).String())

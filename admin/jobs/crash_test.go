@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-const childDir = "MBX_JOBS_CHILD" // the store of a child that is to be killed
+const childDir = "MBX_JOBS_CHILD" // the store folder of the child process
 
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(childDir); dir != "" {
@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// child runs one job that says that it has begun and never ends.
+// child runs one job that prints "begun" and never ends.
 func child(dir string) error {
 	st, err := sqlite.Open(context.Background(), sqlite.Options{Dir: dir, Free: smallDevice})
 	if err != nil {
@@ -34,7 +34,7 @@ func child(dir string) error {
 	}
 	r, err := New(Options{Store: st, Jobs: []Job{{Name: "backup", Do: func(context.Context, *Task) (string, error) {
 		fmt.Println("begun")
-		time.Sleep(time.Hour) // until killed; an empty select would be a deadlock, which ends a process
+		time.Sleep(time.Hour) // until killed; select{} would be reported as a deadlock
 		return "", nil
 	}}}})
 	if err != nil {
@@ -48,8 +48,8 @@ func child(dir string) error {
 	return err
 }
 
-// A process that is killed in the middle of a run leaves its lease: the next one
-// takes it over, the row says what happened, and the run is tried again.
+// A process that is killed during a run leaves its lease behind. The next process marks the
+// run as crashed and can run the job again.
 func TestCrashLeavesALease(t *testing.T) {
 	rounds := 2
 	if n, err := strconv.Atoi(os.Getenv("MBX_TORTURE_ROUNDS")); err == nil {

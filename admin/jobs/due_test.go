@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// workQueue is work that is there or not, kept in the store.
+// workQueue names the state row that exists while there is work.
 const workQueue = "box"
 
 func full(r store.Reader, _ time.Time) (bool, error) {
@@ -23,8 +23,8 @@ func full(r store.Reader, _ time.Time) (bool, error) {
 	return err == nil, err
 }
 
-// A job that runs as needed runs at the look that finds work, and costs neither a
-// row nor a commit while there is none.
+// A job with a Due function runs at the first poll that finds work. While there is none, it
+// writes no rows and causes no commits.
 func TestAsNeeded(t *testing.T) {
 	t.Parallel()
 	var commits atomic.Int64
@@ -72,7 +72,6 @@ func TestAsNeeded(t *testing.T) {
 	same(t, "after a failure and a restart", strings.Count(w.times(), "T"), 1)
 }
 
-// One that cannot tell whether there is work is told of, and keeps no other waiting.
 func TestFailingDueBlocksNoOtherJob(t *testing.T) {
 	t.Parallel()
 	w, other := &worker{}, &worker{}
@@ -90,7 +89,7 @@ func TestFailingDueBlocksNoOtherJob(t *testing.T) {
 	same(t, "silent, but wanted", w.times(), "27T12:00")
 }
 
-// What is told at the end of a run is stored with it, once, and with its reason.
+// The writes of Options.Recorded are stored exactly once, together with the end of the run.
 func TestRecordedIsInTheTransaction(t *testing.T) {
 	t.Parallel()
 	bad := errors.New("no room")
@@ -133,7 +132,7 @@ func TestRecordedIsInTheTransaction(t *testing.T) {
 	refuse.Store(true)
 	g.free <- nil
 	r.started(Request{Job: "backup", By: "op"})
-	same(t, "refused: the end is not recorded", r.outcomes("backup"), "ok ok") // as this process knows it
+	same(t, "refused: the end is not recorded", r.outcomes("backup"), "ok ok") // the outcome comes from memory
 	same(t, "nor told", len(notified()), 2)
 	refuse.Store(false)
 	r.poll()
@@ -157,8 +156,8 @@ func TestRecordedIsInTheTransaction(t *testing.T) {
 	same(t, "of a crash", notified()[0], "backup crashed true the process exited before the job finished")
 }
 
-// A crash is told of though the store does not take it at once, and the job runs again
-// before it does.
+// A crash is still reported if the first attempts to record it fail, even if the job runs
+// again in between.
 func TestCrashIsReportedOnceRecorded(t *testing.T) {
 	t.Parallel()
 	var refusals atomic.Int64

@@ -10,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// Each end of a run is told of once, and after a crash those that it left.
+// Options.Ended is called once for each run, including those that a crash interrupted.
 func TestEndedIsCalled(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex

@@ -9,10 +9,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// What ran before this process, and what a crash left of it.
+// This file loads the runs of earlier processes and records those that a crash interrupted.
 
-// recordOrphanedRuns records the end of the runs that a crash left. They read as crashed all
-// the same, and the next run of each job would do it, but tell nobody.
+// recordOrphanedRuns marks runs that a crash interrupted as crashed in the store. They
+// already display as crashed, and each job's next run would mark them, but without
+// notifying anyone.
 func (r *Runner) recordOrphanedRuns(ctx context.Context) error {
 	r.mu.Lock()
 	orphaned := r.orphanedRuns
@@ -30,7 +31,7 @@ func (r *Runner) recordOrphanedRuns(ctx context.Context) error {
 		}
 		return nil
 	})
-	if err != nil { // the next look does it
+	if err != nil { // retry at the next poll
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.orphanedRuns = append(orphaned, r.orphanedRuns...)
@@ -61,7 +62,7 @@ func (r *Runner) notifyEnded(run *Run) {
 	}
 }
 
-// crashedRun is a run that a crash left, as it ended.
+// crashedRun returns l as a run that ended in a crash.
 func crashedRun(l store.Run, at time.Time) Run {
 	return Run{ID: l.ID, Job: l.Job, AskedBy: l.AskedBy, StartedAt: l.StartedAt, FinishedAt: at, Outcome: store.OutcomeCrashed, Detail: crashedText}
 }
@@ -105,7 +106,7 @@ func (r *Runner) loadHistory(rd store.Reader, mono time.Duration) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.historyLoaded { // two looked at once
+	if r.historyLoaded { // a concurrent call loaded it first
 		return nil
 	}
 	r.historyLoaded, r.storeCreated = true, in.CreatedAt
@@ -115,10 +116,11 @@ func (r *Runner) loadHistory(rd store.Reader, mono time.Duration) error {
 	return nil
 }
 
-// applyHistory takes rows, the newest first, into what is known of a job.
+// applyHistory updates the job's state from its stored runs, given newest first. It returns
+// the runs that another process left unfinished.
 func (j *job) applyHistory(rows []store.Run, holder string, wall time.Time, mono time.Duration) (orphaned []store.Run) {
 	fails, last := 0, time.Time{}
-	counting := len(j.successTimes) == 0 && j.failures == 0 // nothing ran here yet
+	counting := len(j.successTimes) == 0 && j.failures == 0 // the job has not yet run in this process
 	for _, row := range rows {
 		if row.Outcome == "" && row.Holder == holder {
 			continue
@@ -133,15 +135,15 @@ func (j *job) applyHistory(rows []store.Run, holder string, wall time.Time, mono
 			continue
 		}
 		if fails++; fails == 1 {
-			// When a crash was noticed says nothing of when it was.
+			// A crashed run's FinishedAt is only when the crash was noticed, so use its start.
 			last = row.FinishedAt
 			if row.Outcome != store.OutcomeFailed {
 				last = row.StartedAt
 			}
 		}
 	}
-	if fails > 0 && j.Due == nil { // the work that is there now is not what failed then
-		// A failure dated in the future counts as one of now: the wait is bounded.
+	if fails > 0 && j.Due == nil { // a Due job's current work is not the work that failed
+		// Treat a failure dated in the future as happening now, to bound the wait.
 		j.failures, j.retryAt = fails, mono+j.retryDelay(fails)-max(0, wall.Sub(last))
 	}
 	return orphaned

@@ -10,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// Errors a caller may test for, besides store.ErrRunning.
+// Errors that callers may test for, in addition to store.ErrRunning.
 var (
 	ErrNoJob   = errors.New("no such job")
 	ErrNoRun   = errors.New("no such run")
@@ -18,41 +18,41 @@ var (
 	ErrCrashed = errors.New(crashedText)
 )
 
-// Job is a kind of work.
+// Job describes a piece of work and when it runs.
 type Job struct {
 	Name string
-	// Cron is its schedule; see CheckSchedule. It is due by its last success in
-	// the store, so that a run that was missed while nothing ran is caught up at
-	// the next start, and one that fails is tried again before its next day.
+	// Cron is the job's schedule; see CheckSchedule. The due time follows from the last
+	// stored success. A run missed during downtime therefore happens at the next start, and
+	// a failed run is retried before the next scheduled time.
 	Cron string
-	// Every is its interval instead.
+	// Every is the job's interval, as an alternative to Cron.
 	Every time.Duration
-	// Due tells, instead of both, whether there is work at a time: the scheduler asks
-	// at each look, within one snapshot for all jobs, and runs the job when there is.
-	// It must not wait for anything. A job with none of the three runs only on request.
+	// Due, an alternative to Cron and Every, reports whether the job has work at the given
+	// time. The scheduler calls it at every poll, in one snapshot for all jobs, so it must
+	// not block. A job with none of the three runs only on request.
 	Due func(r store.Reader, at time.Time) (bool, error)
-	// AtStart has it run once when the scheduler starts.
+	// AtStart also runs the job once when the scheduler starts.
 	AtStart bool
 	// EachReplica makes every process of a shared store run the job on its schedule. Those
 	// runs are not stored, and State shows the ones of this process.
 	EachReplica bool
-	// Timeout ends a run's context; zero means an hour.
+	// Timeout is how long a run may take before its context is cancelled. Zero means an hour.
 	Timeout time.Duration
-	// Do does the work and answers one line for people. What it shows while it
-	// works, and answers besides, goes through the task. A panic is a failed run.
+	// Do does the work and returns a one-line summary for the operator. It reports progress
+	// and any structured result through t. A panic fails the run.
 	Do func(ctx context.Context, t *Task) (detail string, err error)
 }
 
-// Task is one run as its job sees it.
+// Task holds the inputs and result of one run of a job.
 type Task struct {
 	ID      int64
-	AskedBy string          // BySchedule, or who
-	Args    json.RawMessage // of a request, or nil
-	Secret  []byte          // of a request, or nil
-	Confirm bool            // of a request: do what would otherwise be held
+	AskedBy string          // BySchedule, or the requester
+	Args    json.RawMessage // from the Request, or nil
+	Secret  []byte          // from the Request, or nil
+	Confirm bool            // from the Request: proceed with work that would be held
 	Started time.Time
 
-	Result any // what the run answers besides its detail; JSON
+	Result any // set by the job, and encoded as JSON
 
 	progress   func(Progress)
 	renewClaim func(context.Context) error // nil unless the run has a claim
@@ -68,18 +68,18 @@ func (t *Task) Check(ctx context.Context) error {
 	return t.renewClaim(ctx)
 }
 
-// BySchedule is who asks for a run that nobody else asked for.
+// BySchedule is the AskedBy value of runs that the scheduler starts.
 const BySchedule = "schedule"
 
-// Progress tells how far the run is: done of total, in bytes or steps; total 0
-// means that nobody knows.
+// Progress reports that the run has completed done of total bytes or steps. A total of 0
+// means unknown.
 func (t *Task) Progress(stage string, done, total int64) {
 	if t.progress != nil {
 		t.progress(Progress{stage, done, total})
 	}
 }
 
-// Progress is how far a run is.
+// Progress describes how much of a run is complete.
 type Progress struct {
 	Stage string `json:"stage"`
 	Done  int64  `json:"done"`
@@ -96,22 +96,22 @@ type Run struct {
 	StartedAt  time.Time       `json:"started_at"`
 	FinishedAt time.Time       `json:"finished_at,omitzero"`
 	Outcome    string          `json:"outcome,omitempty"` // "" while it runs
-	Detail     string          `json:"detail,omitempty"`  // of a failed run: why
+	Detail     string          `json:"detail,omitempty"`  // a summary, or the reason for a failure
 	Progress   *Progress       `json:"progress,omitempty"`
 	Result     json.RawMessage `json:"result,omitempty"`
-	Code       string          `json:"code,omitempty"` // of a failed run: what Options.Code says
+	Code       string          `json:"code,omitempty"` // for a failed run, the result of Options.Code
 	Err        error           `json:"-"`              // why it failed; set only in the process that ran it
 }
 
-// State is how a job stands.
+// State describes a job's schedule and its latest runs.
 type State struct {
 	Name     string    `json:"name"`
-	Schedule string    `json:"schedule"` // as in Job.Cron, or an interval, or AsNeeded; "" only on request
+	Schedule string    `json:"schedule"` // Job.Cron, an interval or AsNeeded; "" if it runs only on request
 	Next     time.Time `json:"next,omitzero"`
 	Running  *Run      `json:"running,omitempty"`
-	Last     *Run      `json:"last,omitempty"`    // the last that finished
-	LastOK   *Run      `json:"last_ok,omitempty"` // the last that went well
-	Wanted   string    `json:"wanted,omitempty"`  // why it is due now, whatever its schedule says
+	Last     *Run      `json:"last,omitempty"`    // the last finished run
+	LastOK   *Run      `json:"last_ok,omitempty"` // the last successful run
+	Wanted   string    `json:"wanted,omitempty"`  // why a run is pending outside the schedule; see Want
 }
 
 // AsNeeded is the schedule of a job that runs whenever there is work.
@@ -132,25 +132,24 @@ type Store interface {
 	View(ctx context.Context, fn func(r store.Reader) error) error
 }
 
-// Options are what a runner is made of.
+// Options configures a Runner.
 type Options struct {
 	Store Store
 	Jobs  []Job
-	// Code names what kind of error ended a run, for a caller far away; may be nil.
+	// Code, if not nil, classifies a run's error for remote callers.
 	Code func(error) string
-	// Asked is told in the transaction that records the beginning of a run that
-	// somebody asked for; may be nil.
+	// Asked, if not nil, is called in the transaction that records the start of a requested run.
 	Asked func(tx store.Tx, run Run, q Request) error
-	// Jumped is told when the wall clock has moved against the monotonic one by
-	// more than JumpOver, before anything is started at the new time; may be nil.
-	// It must not call the runner.
+	// Jumped, if not nil, is called when the wall clock has moved more than JumpOver
+	// relative to the monotonic clock, before any job starts at the new time. It must not
+	// call the runner.
 	Jumped func(ctx context.Context, by time.Duration)
-	// Recorded is told of the end of a run in the transaction that records it, also of
-	// one that a crash left: what it adds is stored if and only if the end is. err is
-	// why the run failed, ErrCrashed among others; may be nil.
+	// Recorded, if not nil, is called in the transaction that records the end of a run, so
+	// its writes are stored if and only if the end is. err is why the run failed, and is
+	// ErrCrashed for a run that a crash interrupted.
 	Recorded func(tx store.Tx, run Run, err error) error
-	// Ended is told of each run that has ended, and of those that a crash left; may
-	// be nil. It must not wait for anything.
+	// Ended, if not nil, is called for each run that ends, including those that a crash
+	// interrupted. It must not block.
 	Ended func(Run)
 	// LeaseTime is how long a run in a shared store outlives its last sign of life. Zero
 	// means DefaultLeaseTime, and the limit is MaxLeaseTime.
@@ -167,5 +166,5 @@ const (
 	MaxLeaseTime     = 30 * time.Second
 )
 
-// JumpOver is how far the clocks may part before it is a jump.
+// JumpOver is how far the wall clock and the monotonic clock must diverge to count as a jump.
 const JumpOver = 10 * time.Minute

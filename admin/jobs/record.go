@@ -9,14 +9,14 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// How runs get into the store, and what is done when it does not take them.
+// This file writes runs to the store and retries the writes that fail.
 
 const (
 	crashedText   = "the process exited before the job finished"
 	recordTimeout = 10 * time.Second
 )
 
-// recordStart records the beginning of a run: its lease.
+// recordStart stores the row for a starting run. The unfinished row acts as the run's lease.
 func (r *Runner) recordStart(ctx context.Context, l *localRun) error {
 	var id int64
 	var want string
@@ -24,8 +24,9 @@ func (r *Runner) recordStart(ctx context.Context, l *localRun) error {
 	row := r.storedRow(l)
 	err := r.o.Store.Update(ctx, func(tx store.Tx) (err error) {
 		id, want = 0, ""
-		// A row of ours without an end is one whose end the store never took, or
-		// whose beginning we were not told of: the guard says that nothing runs.
+		// reserveRun guarantees that this process has no other run of the job. An unfinished
+		// row with our holder therefore means that writing its end failed, or that its start
+		// committed despite an error.
 		orphaned, err := tx.LastRun(l.job.Name, "")
 		if err == nil && orphaned.Holder == r.holder {
 			orphaned.FinishedAt, orphaned.Outcome, orphaned.Detail = row.StartedAt, store.OutcomeFailed, "the result of this run was not recorded"
@@ -62,7 +63,7 @@ func (r *Runner) recordStart(ctx context.Context, l *localRun) error {
 	return nil
 }
 
-// storedRow is a run as the store keeps it.
+// storedRow converts l to a store row.
 func (r *Runner) storedRow(l *localRun) store.Run {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -74,7 +75,7 @@ func (r *Runner) storedRow(l *localRun) store.Run {
 	return s
 }
 
-// recordEnd records the end of a run, also while the relay stops.
+// recordEnd stores the end of a run, even during shutdown.
 func (r *Runner) recordEnd(l *localRun) error {
 	if l.unstored {
 		return nil
@@ -104,15 +105,15 @@ func (r *Runner) recordEnd(l *localRun) error {
 	return err
 }
 
-// writeEnd writes the end of a run into its row, and makes the row when there is
-// none. It may be called again when nobody knows whether it was stored: first tells
-// that it was not.
+// writeEnd writes the end of a run to its row, creating the row if necessary. It is safe to
+// repeat after a commit with an unknown outcome. first reports whether this call was the
+// one that stored the end.
 func writeEnd(tx store.Tx, row store.Run, want string, keep int) (id int64, first bool, err error) {
 	if row.ID == 0 {
 		for _, outcome := range []string{row.Outcome, ""} {
 			was, err := tx.LastRun(row.Job, outcome)
 			if err == nil && was.Holder == row.Holder && was.StartedAt.Equal(row.StartedAt) {
-				row.ID = was.ID // the store took it, and could not tell us
+				row.ID = was.ID // an earlier write committed despite its error
 			} else if err != nil && !errors.Is(err, store.ErrNotFound) {
 				return 0, false, err
 			}
@@ -132,14 +133,14 @@ func writeEnd(tx store.Tx, row store.Run, want string, keep int) (id int64, firs
 	return row.ID, err == nil, completeRequest(tx, row.Job, want, row.Outcome == store.OutcomeOK)
 }
 
-// retryUnrecorded tries again to record the ends that the store did not take.
+// retryUnrecorded retries recordEnd for the runs whose end could not be stored.
 func (r *Runner) retryUnrecorded(ctx context.Context) {
 	r.mu.Lock()
 	unrecorded := slices.Clone(r.unrecorded)
 	r.mu.Unlock()
 	for _, l := range unrecorded {
 		if ctx.Err() != nil || r.recordEnd(l) != nil {
-			return // it was said when it happened
+			return // the first failure was already logged
 		}
 		r.mu.Lock()
 		r.unrecorded = slices.DeleteFunc(r.unrecorded, func(o *localRun) bool { return o == l })

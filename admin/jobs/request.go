@@ -10,17 +10,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// runRequest is a wish for a run, as the store keeps it. Its id tells it from a
-// later one, which the success of a run that had begun before does not fulfil.
+// runRequest is a stored request for a run. Its ID distinguishes it from a later request,
+// which a run that had already started must not satisfy.
 type runRequest struct {
 	ID    string `json:"id"`
 	Why   string `json:"why"`
-	Tried bool   `json:"tried,omitempty"` // a run was begun for it
+	Tried bool   `json:"tried,omitempty"` // a run has started for it
 }
 
-// Want makes a job due at the scheduler's next look, in the transaction tx,
-// whatever its schedule says. The next success of a run that begins after it
-// clears it.
+// Want records in tx that a job is due at the scheduler's next poll, regardless of its
+// schedule. The request is cleared when a run that started after it succeeds.
 func Want(tx store.Tx, job, why string) error {
 	return writeRequest(tx, job, runRequest{ID: uuid.NewString(), Why: why})
 }
@@ -31,7 +30,7 @@ func writeRequest(tx store.Tx, job string, w runRequest) error {
 	return storeio.SetStateJSON(tx, requestStateName(job), w)
 }
 
-// readRequest answers the wish for a run of a job; its id is "" when there is none.
+// readRequest returns the pending request for a job. Its ID is "" if there is none.
 func readRequest(r store.Reader, job string) (w runRequest, err error) {
 	value, err := storeio.State(r, requestStateName(job))
 	if err != nil {
@@ -40,7 +39,7 @@ func readRequest(r store.Reader, job string) (w runRequest, err error) {
 	if value == nil || json.Unmarshal(value, &w) == nil && w.ID != "" {
 		return w, nil
 	}
-	// Who writes it without this package (a restore) says only why.
+	// A restore writes the request without this package, and stores only the reason.
 	w = runRequest{ID: string(value)}
 	if json.Unmarshal(value, &w.Why) != nil || w.Why == "" {
 		w.Why = "unknown reason"
@@ -48,7 +47,8 @@ func readRequest(r store.Reader, job string) (w runRequest, err error) {
 	return w, nil
 }
 
-// markRequestTried notes that a run has begun, and answers the wish it is for.
+// markRequestTried records that a run has started for the job's pending request, and
+// returns the request's ID.
 func markRequestTried(tx store.Tx, job string) (id string, err error) {
 	w, err := readRequest(tx, job)
 	if err != nil || w.ID == "" || w.Tried {
@@ -58,7 +58,8 @@ func markRequestTried(tx store.Tx, job string) (id string, err error) {
 	return w.ID, writeRequest(tx, job, w)
 }
 
-// completeRequest clears the wish that a run was for, or notes that it was not granted.
+// completeRequest clears the request with the given ID if its run succeeded, and otherwise
+// marks it as tried.
 func completeRequest(tx store.Tx, job, id string, ok bool) error {
 	if id == "" {
 		return nil

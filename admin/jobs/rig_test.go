@@ -16,8 +16,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// The tests of this package run over a real store and move both clocks by hand:
-// a look is called, and nothing sleeps.
+// t0 is when each test starts. The tests use a real store, advance both clocks by hand and
+// poll explicitly, so nothing sleeps.
 
 var t0 = time.Date(2026, 3, 27, 12, 0, 0, 0, time.UTC) // a Friday, two days before summer time begins in Europe
 
@@ -36,7 +36,7 @@ type rig struct {
 	*Runner
 }
 
-// smallDevice spares each store the writing of its reserve file.
+// smallDevice reports a tiny disk, so that the store writes no reserve file.
 func smallDevice(string) (free, size int64, err error) { return 1 << 30, 1 << 20, nil }
 
 func newRig(t testing.TB, list ...Job) *rig { return newRigWith(t, Options{Jobs: list}) }
@@ -65,8 +65,7 @@ func (r *rig) openStore() {
 	r.store = st
 }
 
-// boot makes a runner, as a start of the relay does; the monotonic clock begins
-// anew with it.
+// boot creates a runner and resets the monotonic clock, as a start of the relay does.
 func (r *rig) boot() {
 	r.t.Helper()
 	r.mono.Store(0)
@@ -80,7 +79,7 @@ func (r *rig) boot() {
 	ok(r.t, "make a runner", err)
 }
 
-// restart is a stop and a start after a while.
+// restart stops the runner and starts a new one after away has passed.
 func (r *rig) restart(away time.Duration) {
 	r.t.Helper()
 	ok(r.t, "close", r.Close())
@@ -88,7 +87,7 @@ func (r *rig) restart(away time.Duration) {
 	r.boot()
 }
 
-// advance looks every step until by is over.
+// advance moves both clocks forward by the duration by, polling after every step.
 func (r *rig) advance(by, step time.Duration) {
 	for range by / step {
 		r.wall.Add(step.Milliseconds())
@@ -97,7 +96,7 @@ func (r *rig) advance(by, step time.Duration) {
 	}
 }
 
-// poll looks once and waits for what that started.
+// poll starts the jobs that are due and waits for them.
 func (r *rig) poll() {
 	r.startDueJobs(context.Background())
 	r.runs.Wait()
@@ -125,7 +124,7 @@ func (r *rig) list(job string) []Run {
 	return runs
 }
 
-// outcomes are those of a job's runs, oldest first.
+// outcomes returns the outcomes of a job's runs, oldest first.
 func (r *rig) outcomes(job string) string {
 	r.t.Helper()
 	var s []string
@@ -165,7 +164,7 @@ func (w *worker) do(context.Context, *Task) (string, error) {
 	return "done", w.fail
 }
 
-// times are those of the runs so far, forgotten.
+// times returns the times of the runs since it was last called.
 func (w *worker) times() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -177,7 +176,7 @@ func (w *worker) times() string {
 	return strings.Join(s, " ")
 }
 
-// daily is a rig with one job at 03:17.
+// daily returns a rig with one job that runs daily at 03:17.
 func daily(t testing.TB) (*rig, *worker) {
 	t.Helper()
 	w := &worker{}
@@ -185,7 +184,7 @@ func daily(t testing.TB) (*rig, *worker) {
 	return w.r, w
 }
 
-// gate is a job that runs until it is let go.
+// gate is a job that runs until it receives from free.
 type gate struct {
 	began chan *Task
 	free  chan error
@@ -206,8 +205,8 @@ func (g *gate) do(ctx context.Context, t *Task) (string, error) {
 // flaky is a store that fails on demand.
 type flaky struct {
 	Store
-	fail func() error // of an Update; nil, or what it answers
-	lose func() error // the same, after the commit
+	fail func() error // called before Update; an error fails it
+	lose func() error // called after the commit; an error hides its success
 }
 
 func (f *flaky) Update(ctx context.Context, fn func(store.Tx) error) error {

@@ -17,21 +17,21 @@ import (
 
 const (
 	maxDetail       = 2000 // bytes of a run's detail
-	maxFinishedRuns = 32   // finished runs that are remembered with their result
+	maxFinishedRuns = 32   // finished runs kept in memory with their results
 )
 
 // localRun is a run of this process.
 type localRun struct {
 	job       *job
 	task      *Task
-	localID   int64  // its id until the store gave it one
-	requestID string // the wish it is for
+	localID   int64  // its ID until the store assigns one
+	requestID string // the runRequest that it serves
 
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
 	// Only for scheduled runs in a shared store.
-	lead     *leadership // that started it
+	lead     *leadership // the leadership term that started it
 	dueRows  newestRun   // the rows that made it due
 	unstored bool        // it has no row; see Job.EachReplica
 
@@ -39,12 +39,12 @@ type localRun struct {
 	run      Run
 	err      error         // why it failed
 	changed  chan struct{} // closed at the next change; nil while nobody waits
-	returned bool          // its job has answered
-	done     bool          // and its end was written, or could not be
+	returned bool          // Job.Do has returned
+	done     bool          // recordEnd has returned too, even if it failed
 }
 
-// reserveRun makes a run of a job that has none, which keeps others from starting.
-// The caller has r.mu, and must then call executeRun or discardRun.
+// reserveRun creates a run of j, which keeps other runs of j from starting. The caller must
+// hold r.mu, and must later call executeRun or discardRun.
 func (r *Runner) reserveRun(j *job, q Request, wall time.Time, lead *leadership) (*localRun, error) {
 	if r.stopped {
 		return nil, ErrStopped
@@ -88,7 +88,7 @@ func (r *Runner) discardRun(l *localRun, err error) {
 	r.runs.Done()
 }
 
-// updateRun changes a run and tells those who wait.
+// updateRun calls f with r.mu held and wakes the run's waiters.
 func (r *Runner) updateRun(l *localRun, f func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -99,8 +99,8 @@ func (r *Runner) updateRun(l *localRun, f func()) {
 	}
 }
 
-// setProgress notes how far a run is, unless it is over: a job may leave something
-// behind that still counts.
+// setProgress records a run's progress. It ignores updates after the job has returned,
+// which a leftover goroutine may still send.
 func (r *Runner) setProgress(l *localRun, p Progress) {
 	r.updateRun(l, func() {
 		if !l.returned {
@@ -142,8 +142,8 @@ func (r *Runner) snapshotRun(l *localRun) Run {
 	return l.publicView()
 }
 
-// publicView is the run as others see it: running until its end was written. The caller
-// has Runner.mu.
+// publicView returns the run as callers see it. It appears to be running until recordEnd
+// has returned. The caller must hold Runner.mu.
 func (l *localRun) publicView() Run {
 	run := l.run
 	if !l.done {
@@ -152,7 +152,7 @@ func (l *localRun) publicView() Run {
 	return run
 }
 
-// executeRun does the work of a run and records its end.
+// executeRun runs the job and records its end.
 func (r *Runner) executeRun(l *localRun) {
 	defer r.runs.Done()
 	defer l.cancel(nil)
@@ -181,7 +181,7 @@ func (r *Runner) executeRun(l *localRun) {
 	r.mu.Lock()
 	l.run, l.err, l.returned = end, err, true
 	r.mu.Unlock()
-	// The row first: whoever is let in by the guard finds the store as it is.
+	// Write the row before releasing the job, so that the next run finds the store up to date.
 	if err := r.recordEnd(l); err != nil {
 		r.log.Error("cannot record the end of a job; will retry", "job", l.job.Name, "outcome", end.Outcome, "err", err)
 		r.mu.Lock()
@@ -196,7 +196,7 @@ func (r *Runner) executeRun(l *localRun) {
 	})
 }
 
-// noteEnd takes the end of a run into what is known of its job.
+// noteEnd updates the job's state after a run has ended.
 func (j *job) noteEnd(l *localRun, mono time.Duration) {
 	run := l.run
 	j.running, j.triedRequest, j.seen, j.last = nil, l.requestID, newestRun{}, &run
@@ -210,8 +210,9 @@ func (j *job) noteEnd(l *localRun, mono time.Duration) {
 	j.successTimes = j.successTimes[:min(len(j.successTimes), j.rowsToKeep())]
 }
 
-// trimFinishedRuns drops the oldest finished runs beyond those that are remembered. The
-// runs of short jobs must not push out what somebody waits for.
+// trimFinishedRuns drops a finished run once there are more than maxFinishedRuns. It drops
+// scheduled runs of frequent jobs first, so that they do not evict a run that a caller is
+// waiting for.
 func (r *Runner) trimFinishedRuns() {
 	var finished []*localRun
 	for _, l := range r.localRuns {
@@ -229,7 +230,7 @@ func (r *Runner) trimFinishedRuns() {
 	r.localRuns = slices.DeleteFunc(r.localRuns, func(l *localRun) bool { return l == old })
 }
 
-// callJob calls the job. Whatever happens in there is its result.
+// callJob calls Job.Do with the job's timeout, and converts a panic to an error.
 func (r *Runner) callJob(l *localRun) (detail string, err error) {
 	if l.ctx.Err() != nil { // stopped while its start was recorded
 		return "", context.Cause(l.ctx)
@@ -242,7 +243,7 @@ func (r *Runner) callJob(l *localRun) (detail string, err error) {
 		err    error
 	}
 	ended := make(chan outcome, 1)
-	go func() { // its own, so that even runtime.Goexit ends no more than the run
+	go func() { // a separate goroutine, so that runtime.Goexit ends only the run
 		o := outcome{err: errors.New("the job exited without a result")}
 		defer func() {
 			if p := recover(); p != nil {
@@ -261,7 +262,7 @@ func (r *Runner) callJob(l *localRun) (detail string, err error) {
 	return o.detail, o.err
 }
 
-// cancelledError is the failure of a run whose context had ended.
+// cancelledError is the error of a run that failed after its context was done.
 type cancelledError struct{ cause, err error }
 
 func (e *cancelledError) Error() string {
@@ -273,7 +274,7 @@ func (e *cancelledError) Error() string {
 
 func (e *cancelledError) Unwrap() []error { return []error{e.cause, e.err} }
 
-// logEnd logs the end of a run. What runs all the time says only what went wrong.
+// logEnd logs the end of a run. Routine scheduled successes are logged only at debug level.
 func (r *Runner) logEnd(l *localRun, end Run, err error) {
 	facts := []any{"job", end.Job, "asked_by", end.AskedBy, "took", end.FinishedAt.Sub(end.StartedAt).String()}
 	switch {
@@ -297,7 +298,7 @@ func marshalResult(v any) (json.RawMessage, error) {
 	return json.Marshal(v)
 }
 
-// truncateDetail makes a detail one line of a bounded length.
+// truncateDetail reduces s to one line of at most maxDetail bytes.
 func truncateDetail(s string) string {
 	s = strings.Join(strings.FieldsFunc(strings.ToValidUTF8(s, "?"), func(c rune) bool { return c == '\n' || c == '\r' || c == 0 }), "; ")
 	if len(s) <= maxDetail {

@@ -17,15 +17,16 @@ import (
 
 const (
 	pollEvery      = 5 * time.Second
-	pollSlack      = pollEvery / 10 // a tick that comes a moment early is not a whole tick early
+	pollSlack      = pollEvery / 10 // a slightly early tick must not delay a job by a whole poll
 	defaultTimeout = time.Hour
 
-	// maxAsNeededRetry is how long a job that runs as needed waits at most after a failure:
-	// its work does not come again by itself.
+	// maxAsNeededRetry caps the retry delay of a job with a Due function, because no later
+	// scheduled run would pick up its work.
 	maxAsNeededRetry = time.Minute
 
-	// A job more often than frequentEvery, or as needed, keeps its last run only and
-	// writes it once, at the end: the guard in this process is its lease.
+	// A job that runs more often than frequentEvery, or as needed, keeps only its last run
+	// and writes it once, at the end. The in-memory job.running prevents overlaps instead of
+	// a stored row.
 	frequentEvery = 5 * time.Minute
 	keepRuns      = 200
 )
@@ -35,40 +36,40 @@ type Runner struct {
 	o      Options
 	log    *slog.Logger
 	clocks *clocks
-	holder string // names this process in the rows of runs
+	holder string // identifies this process in stored runs
 	jobs   []*job
 	shared bool          // the store is a store.Shared
 	wake   chan struct{} // makes the scheduler check now
 
-	base context.Context // of every run
+	base context.Context // the parent context of every run
 	stop context.CancelCauseFunc
 	runs sync.WaitGroup
 
 	mu            sync.Mutex
 	stopped       bool
 	lead          *leadership // nil unless this process is the leader of a shared store
-	scheduling    bool        // the scheduler has looked once
-	historyLoaded bool        // what ran before this process was read
-	storeCreated  time.Time   // when the store was made, once that is known
-	localRuns     []*localRun // the runs of this process, the last ones
-	unrecorded    []*localRun // finished runs that the store has not taken
+	scheduling    bool        // the scheduler has polled at least once
+	historyLoaded bool        // the runs of earlier processes have been read
+	storeCreated  time.Time   // zero until the history is loaded
+	localRuns     []*localRun // the latest runs of this process
+	unrecorded    []*localRun // finished runs whose end could not be stored
 	orphanedRuns  []store.Run // runs of another process, to be recorded as crashed
-	lastLocalID   int64       // the last id given to a run without a row
-	lastPollError string      // what the last look could not read
+	lastLocalID   int64       // the last temporary ID; these are negative
+	lastPollError string      // the error of the last poll
 }
 
-// job is a job with what is known of its runs, guarded by Runner.mu.
+// job is a Job with its scheduling state, which Runner.mu guards.
 type job struct {
 	Job
 	cron cron.Schedule
 
 	running      *localRun
-	successTimes []time.Time   // when its successes began, the newest run first
+	successTimes []time.Time   // start times of successful runs, newest run first
 	failures     int           // failures since the last success
-	retryAt      time.Duration // when it may be tried again after them, by the monotonic clock
-	nextAt       time.Duration // when it is due by its interval, by the monotonic clock
-	atStart      bool          // it has yet to run at the start
-	triedRequest string        // the wish that its last run was for
+	retryAt      time.Duration // earliest retry after a failure, by the monotonic clock
+	nextAt       time.Duration // next due time for Every, by the monotonic clock
+	atStart      bool          // its AtStart run is still pending
+	triedRequest string        // ID of the runRequest that its last run served
 
 	seen         newestRun // the rows of a shared store that the fields above reflect
 	last, lastOK *Run      // of this process, for an EachReplica job
@@ -83,8 +84,8 @@ func (j *job) rowsToKeep() int {
 	return keepRuns
 }
 
-// New makes a runner. It refuses two jobs of one name, a schedule that is none, and
-// two answers to when a job is due.
+// New returns a Runner. It rejects duplicate job names, invalid schedules, and jobs that
+// set more than one of Cron, Every and Due.
 func New(o Options) (*Runner, error) {
 	if o.LeaseTime = cmp.Or(o.LeaseTime, DefaultLeaseTime); o.LeaseTime < time.Millisecond || o.LeaseTime > MaxLeaseTime {
 		return nil, fmt.Errorf("the lease time is %s; it must be between 1ms and %s", o.LeaseTime, MaxLeaseTime)
@@ -121,8 +122,8 @@ func (r *Runner) findJob(name string) *job {
 	return nil
 }
 
-// Run starts what is due until ctx ends, then cancels what still runs and waits
-// for it.
+// Run starts jobs as they become due. When ctx is done, it cancels the remaining runs and
+// waits for them.
 func (r *Runner) Run(ctx context.Context) error {
 	every := pollEvery
 	if r.shared {
@@ -152,7 +153,7 @@ func (r *Runner) Close() error {
 	return nil
 }
 
-// startDueJobs starts what is due. It waits for no run.
+// startDueJobs starts the jobs that are due, without waiting for them.
 func (r *Runner) startDueJobs(ctx context.Context) {
 	wall, mono := r.checkClock(ctx)
 	r.retryUnrecorded(ctx)
@@ -174,7 +175,7 @@ func (r *Runner) startDueJobs(ctx context.Context) {
 			lead = r.lead
 		}
 		l, err := r.reserveRun(j, Request{By: BySchedule}, wall, lead)
-		if err != nil { // stopped
+		if err != nil { // the runner has stopped
 			break
 		}
 		l.requestID, l.dueRows, l.unstored = a.ID, a.newest, r.shared && j.EachReplica
@@ -199,7 +200,7 @@ func (r *Runner) startDueJobs(ctx context.Context) {
 	}
 }
 
-// startIntervals notes when the scheduler first looked: intervals count from there.
+// startIntervals starts every job's interval at the scheduler's first poll.
 func (r *Runner) startIntervals(mono time.Duration) {
 	if r.scheduling {
 		return
@@ -212,8 +213,8 @@ func (r *Runner) startIntervals(mono time.Duration) {
 	}
 }
 
-// advanceInterval moves the next time of an interval on, and keeps its beat unless a whole
-// one was missed.
+// advanceInterval advances nextAt by one interval, so that runs do not drift. If a whole
+// interval was missed, it counts from now.
 func (j *job) advanceInterval(mono time.Duration) {
 	if j.Every == 0 || j.nextAt > mono+pollSlack {
 		return
@@ -223,7 +224,7 @@ func (j *job) advanceInterval(mono time.Duration) {
 	}
 }
 
-// isDue decides from what is known whether a job is to run now.
+// isDue reports whether j should run now.
 func (r *Runner) isDue(j *job, wall time.Time, mono time.Duration, a pollResult) bool {
 	retry := j.failures == 0 || mono >= j.retryAt
 	switch {
@@ -254,16 +255,15 @@ func (r *Runner) logPollError(err error) {
 	r.lastPollError = text
 }
 
-// pollResult is what the store says of a job at a look: the wish for a run, and whether
-// there is work for it.
+// pollResult is what one poll reads about a job: its pending request and whether it has work.
 type pollResult struct {
 	runRequest
 	hasWork bool
 	newest  newestRun // only in a shared store
 }
 
-// pollStore asks the store what is to be done. The first time it also learns what ran
-// before. A job that cannot tell whether there is work keeps no other from running.
+// pollStore reads each job's pending work. The first call also loads the history. An error
+// from one job's Due function does not keep other jobs from running.
 func (r *Runner) pollStore(ctx context.Context, wall time.Time, mono time.Duration) (map[string]pollResult, error) {
 	if r.shared {
 		return r.pollSharedStore(ctx, wall)

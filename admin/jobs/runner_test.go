@@ -43,14 +43,14 @@ func TestIntervals(t *testing.T) {
 		r.advance(10*time.Minute, pollEvery)
 		same(t, "and stops nothing", fmt.Sprint(len(beat.at), len(sweep.at)), fmt.Sprint(20*(i+2), i+3))
 	}
-	r.mono.Add(int64(time.Hour)) // a look that came late
+	r.mono.Add(int64(time.Hour)) // a late poll
 	r.poll()
 	r.poll()
 	same(t, "an hour's beats are not made up for", fmt.Sprint(len(beat.at), len(sweep.at)), "61 5")
 	same(t, "schedules", r.stateOf("beat").Schedule+", "+r.stateOf("sweep").Schedule+", "+r.stateOf("by hand").Schedule, "every 30s, every 10m, ")
 }
 
-// Run looks by itself: at once, then every few seconds, and ends with its context.
+// Run polls at once, then every few seconds, until its context is cancelled.
 func TestRunPollsUntilCancelled(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -72,10 +72,10 @@ func TestRunPollsUntilCancelled(t *testing.T) {
 		ctx, cancel := context.WithCancel(ctx)
 		ended := make(chan error)
 		go func() { ended <- run.Run(ctx) }()
-		time.Sleep(time.Second) // moves the clock of the synctest bubble and costs nothing; the writer may wait for a moment of it
+		time.Sleep(time.Second) // synctest's fake clock; the store's writer may need some time to pass
 		synctest.Wait()
 		same(t, "at once", fmt.Sprint(beats.Load(), sweeps.Load()), "0 1")
-		time.Sleep(30 * time.Minute) // of the same clock
+		time.Sleep(30 * time.Minute) // synctest's fake clock
 		synctest.Wait()
 		same(t, "after half an hour", fmt.Sprint(beats.Load(), sweeps.Load()), "60 4")
 		cancel()
@@ -98,14 +98,14 @@ func TestTwoOfOneJobNeverRun(t *testing.T) {
 	<-g.began
 	_, err = r.Start(ctx, Request{Job: "backup", By: "another"})
 	is(t, "a second request", err, store.ErrRunning)
-	r.jump(day) // its schedule comes
+	r.jump(day) // the backup is now due
 	r.startDueJobs(ctx)
 	same(t, "rows while it runs", len(r.list("backup")), 1)
 	same(t, "running", brief(r.stateOf("backup").Running), `op  ""`)
 	_, err = r.Start(ctx, Request{Job: "no such", By: "op"})
 	is(t, "an unknown job", err, ErrNoJob)
 	r.mono.Add(int64(10 * time.Minute))
-	r.startDueJobs(ctx) // the other job is not kept from running
+	r.startDueJobs(ctx) // the other job still starts
 	<-g.began
 	_, err = r.Start(ctx, Request{Job: "sweep", By: "op"})
 	is(t, "a request while the schedule's runs", err, store.ErrRunning)
@@ -116,7 +116,7 @@ func TestTwoOfOneJobNeverRun(t *testing.T) {
 	same(t, "its end", brief(&run), `op ok "through"`)
 	r.runs.Wait()
 
-	// Many at once: each that is let in is alone.
+	// Concurrent requests never produce overlapping runs.
 	var in, let, refused atomic.Int64
 	r = newRig(t, Job{Name: "job", Do: func(context.Context, *Task) (string, error) {
 		defer in.Add(-1)
@@ -148,7 +148,7 @@ func TestTwoOfOneJobNeverRun(t *testing.T) {
 	same(t, "failed", strings.Count(r.outcomes("job"), "failed"), 0)
 }
 
-// A panic is a failed run, and the next one begins as ever.
+// A panic fails the run, and later runs start normally.
 func TestAPanicIsAFailedRun(t *testing.T) {
 	t.Parallel()
 	var log bytes.Buffer
@@ -183,7 +183,7 @@ func TestAPanicIsAFailedRun(t *testing.T) {
 	contains(t, "the guard is not stuck", r.outcomes("job"), "failed ok ok ok")
 }
 
-// The row of a run that a crash left says so, and the next one takes over.
+// Another process's unfinished run is shown as crashed, and does not block a new run.
 func TestAnotherHolderTakesOver(t *testing.T) {
 	t.Parallel()
 	g := newGate()
@@ -214,8 +214,7 @@ func TestAnotherHolderTakesOver(t *testing.T) {
 	same(t, "what nobody took over is recorded by the scheduler", row.AskedBy, "op")
 }
 
-// What somebody wants is due at the next look, and cleared by the success of a
-// run that began after it.
+// Want makes a job due at the next poll, until a run that started after it succeeds.
 func TestWant(t *testing.T) {
 	t.Parallel()
 	r, w := daily(t)
@@ -271,8 +270,7 @@ func TestRequestDuringARunAppliesToTheNext(t *testing.T) {
 	}
 }
 
-// A job that runs all the time keeps one row and costs one commit a run; the
-// others keep their last 200.
+// A frequent job keeps one row and costs one commit per run. Other jobs keep their last 200 rows.
 func TestRowsThatAreKept(t *testing.T) {
 	t.Parallel()
 	var commits atomic.Int64
@@ -292,8 +290,8 @@ func TestRowsThatAreKept(t *testing.T) {
 	same(t, "the last run", last.StartedAt, t0.Add(20*time.Hour+4*time.Minute))
 }
 
-// A scheduled run needs no row to run: the sweep is what makes room. The row
-// follows as soon as the store takes it.
+// A job runs even if its row cannot be written, because the sweep is what frees disk space.
+// The row is written once there is space.
 func TestAFullStoreStopsNoRun(t *testing.T) {
 	t.Parallel()
 	var full atomic.Bool
@@ -323,8 +321,8 @@ func TestAFullStoreStopsNoRun(t *testing.T) {
 	same(t, "its id now", found.ID > 0, true)
 }
 
-// Where nobody knows whether the store took a beginning or an end, there is one
-// row of the run, and the job goes on.
+// If the commit of a run's start or end has an unknown outcome, the run still has exactly
+// one row and the job can run again.
 func TestUnknownOutcomes(t *testing.T) {
 	t.Parallel()
 	for _, at := range []int64{1, 2} {
@@ -352,7 +350,7 @@ func TestUnknownOutcomes(t *testing.T) {
 			r.poll()
 			want := "ok"
 			if request && at == 1 {
-				want = "" // it did not run: its row is ended by the next
+				want = "" // it never ran, and the next run finishes its row
 			}
 			same(t, name, r.outcomes("job"), want)
 			r.started(Request{Job: "job", By: "op"})
@@ -394,7 +392,7 @@ func TestATask(t *testing.T) {
 	asked, cancel := context.WithCancel(ctx)
 	run, err := r.Start(asked, Request{Job: "job", By: "op", Args: json.RawMessage("2"), Confirm: true})
 	ok(t, "start", err)
-	cancel() // who asked has gone; the run goes on
+	cancel() // the run outlives the request's context
 	same(t, "begun", fmt.Sprint(run.Outcome, run.ID > 0, run.StartedAt.Equal(t0)), "true true")
 	var seen []string
 	run, err = r.Wait(ctx, run.ID, func(run Run) {
@@ -427,7 +425,7 @@ func TestATask(t *testing.T) {
 	_, err = r.Runs(ctx, "no such", 0, 10)
 	is(t, "runs of no job", err, ErrNoJob)
 
-	// What is remembered besides the row is bounded.
+	// Only maxFinishedRuns results are kept in memory.
 	for range maxFinishedRuns {
 		r.started(Request{Job: "job", By: "op", Args: json.RawMessage("0")})
 	}
@@ -452,7 +450,7 @@ func TestTimeoutsAndStops(t *testing.T) {
 	ok(t, "find", err)
 	same(t, "stopped", brief(&run), `op failed "the relay stopped"`)
 	same(t, "its row", r.outcomes("patient"), "failed")
-	r.startDueJobs(ctx) // starts nothing any more
+	r.startDueJobs(ctx) // starts nothing after Close
 	ok(t, "close again", r.Close())
 }
 
@@ -468,7 +466,7 @@ func TestDetailsAreBounded(t *testing.T) {
 	same(t, "a short one", truncateDetail("short"), "short")
 }
 
-// States reads a few rows of each job and no more.
+// States reads only a few rows per job.
 func TestStatesAreWholeAndFast(t *testing.T) {
 	t.Parallel()
 	r, w := daily(t)
@@ -490,7 +488,7 @@ func TestStatesAreWholeAndFast(t *testing.T) {
 	contains(t, "JSON", string(b), `"next":"2026-03-28T03:17:00Z"`)
 }
 
-// counting counts the reads of a Reader, and refuses those that list.
+// counting counts the reads of a Reader, and rejects list queries.
 type counting struct {
 	store.Reader
 	n *int

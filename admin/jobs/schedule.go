@@ -16,8 +16,7 @@ func CheckSchedule(spec string) error {
 	return err
 }
 
-// NextAfter is the first time of a schedule after another, zero for what is no
-// schedule.
+// NextAfter returns the first scheduled time after at, or the zero time if spec is invalid.
 func NextAfter(spec string, at time.Time) time.Time {
 	s, err := parseSchedule(spec)
 	if err != nil {
@@ -26,13 +25,13 @@ func NextAfter(spec string, at time.Time) time.Time {
 	return s.Next(at)
 }
 
-// dueAt is when a job is due by its schedule, zero for never. oks are the times
-// of its successes, the newest run first, which need not be the latest time: the
-// clock may have been set back. born is when the store was made.
+// dueAt returns when a job is due by its schedule, or the zero time for never. successTimes
+// lists the newest run first, which need not have the latest time, because the clock may
+// have been set back.
 func dueAt(s cron.Schedule, now time.Time, successTimes []time.Time, storeCreated time.Time) time.Time {
 	if len(successTimes) > 0 && successTimes[0].After(now) {
-		// A clock set back by less than a period: the run of this period took
-		// place, and waiting for the next one is a wait that ends.
+		// If the clock was set back by less than a period, this period's run has happened and
+		// the wait for the next one is bounded.
 		next := s.Next(successTimes[0])
 		if after := s.Next(s.Next(now)); !next.After(after) {
 			return next
@@ -46,10 +45,10 @@ func dueAt(s cron.Schedule, now time.Time, successTimes []time.Time, storeCreate
 	if !storeCreated.After(now) && len(successTimes) == 0 {
 		return s.Next(storeCreated)
 	}
-	return now // all that is known lies in the future: begin again here
+	return now // every known time is in the future, so run now
 }
 
-// retryDelay is how long the job waits after its nth failure in a row.
+// retryDelay returns how long the job waits after its nth consecutive failure.
 func (j *job) retryDelay(n int) time.Duration {
 	delay := backoff.Step(n, 0, 5*time.Minute, 15*time.Minute, time.Hour)
 	if j.Due != nil {

@@ -58,7 +58,7 @@ func FuzzSchedule(f *testing.F) {
 			}
 			return
 		}
-		const limit = 4_000_000_000 // 2096: the calendar looks five years ahead
+		const limit = 4_000_000_000 // the year 2096; Next searches five years ahead
 		now, last := time.Unix(at%limit, 0).UTC(), time.Unix(was%limit, 0).UTC()
 		due := dueAt(s, now, []time.Time{last}, last)
 		if !last.After(now) && !due.After(last) {
@@ -70,8 +70,8 @@ func FuzzSchedule(f *testing.F) {
 	})
 }
 
-// One run a day at 03:17 UTC, in a zone whose clocks change and in one whose
-// midnight does not exist, for a week around the change.
+// A daily job at 03:17 UTC runs once a day in the week around a daylight saving change,
+// even in a zone that skips midnight.
 func TestOneRunADayAcrossDST(t *testing.T) {
 	was := time.Local
 	t.Cleanup(func() { time.Local = was })
@@ -97,19 +97,19 @@ func TestOneRunADayAcrossDST(t *testing.T) {
 	}
 }
 
-// Restarts every six hours for three days, each with half an hour's gap: one
-// backup a day, none lost, whether the gaps are over its time or not.
+// With half an hour of downtime every six hours, the backup runs exactly once a day, even
+// if it falls due during the downtime.
 func TestRestartsEverySixHours(t *testing.T) {
 	t.Parallel()
 	r, w := daily(t)
-	r.restart(3*time.Hour + 5*time.Minute) // 15:05, so that the gaps are at 02:35, 08:35 and so on
+	r.restart(3*time.Hour + 5*time.Minute) // 15:05, so that downtime starts at 02:35, 08:35 and so on
 	for range 12 {
 		r.poll()
 		r.advance(5*time.Hour+30*time.Minute, 5*time.Minute)
 		r.restart(30 * time.Minute)
 	}
 	same(t, "runs", w.times(), "28T03:20 29T03:20 30T03:20")
-	r.restart(25 * time.Minute) // 15:30: a gap is from 03:00 to 03:30
+	r.restart(25 * time.Minute) // 15:30, so that the relay is down from 03:00 to 03:30
 	for range 12 {
 		r.poll()
 		r.advance(5*time.Hour+30*time.Minute, 5*time.Minute)
@@ -118,8 +118,7 @@ func TestRestartsEverySixHours(t *testing.T) {
 	same(t, "runs with gaps over the time", w.times(), "31T03:30 01T03:30 02T03:30")
 }
 
-// A day that was missed is caught up at the start, once, and the next run is at
-// its usual time.
+// Missed runs are caught up with a single run at the start. The next run is at its usual time.
 func TestAMissedRunIsCaughtUpAtStart(t *testing.T) {
 	t.Parallel()
 	r, w := daily(t)
@@ -139,7 +138,7 @@ func TestAMissedRunIsCaughtUpAtStart(t *testing.T) {
 	same(t, "five days missed are one run", w.times(), "02T10:00 03T03:20")
 }
 
-// A manual run is the day's run.
+// A manual run after the scheduled time replaces that day's scheduled run.
 func TestAManualRunCounts(t *testing.T) {
 	t.Parallel()
 	r, w := daily(t)
@@ -149,7 +148,7 @@ func TestAManualRunCounts(t *testing.T) {
 	r.started(Request{Job: "backup", By: "op"})
 	r.advance(20*time.Hour, 10*time.Minute)
 	same(t, "before its time, it does not count for it", w.times(), "29T02:20 29T03:20")
-	r.restart(5 * time.Hour) // 03:20 passed while it was away
+	r.restart(5 * time.Hour) // 03:20, so the scheduled time passed during downtime
 	r.started(Request{Job: "backup", By: "op"})
 	r.advance(20*time.Hour, 10*time.Minute)
 	same(t, "after its time, it does", w.times(), "30T03:20")
@@ -233,7 +232,7 @@ func TestClockJumps(t *testing.T) {
 		}
 		same(t, "jumps seen", len(*seen), 0)
 		r.jump(JumpOver + time.Millisecond)
-		_, err := r.Start(context.Background(), Request{Job: "backup", By: "op"}) // a request looks as well
+		_, err := r.Start(context.Background(), Request{Job: "backup", By: "op"}) // Start also checks the clock
 		ok(t, "start", err)
 		r.runs.Wait()
 		same(t, "jumps seen", len(*seen), 1)
@@ -249,7 +248,7 @@ func TestClockJumps(t *testing.T) {
 	})
 }
 
-// A run that failed is tried again, later and later, across restarts too.
+// A failing job is retried with increasing delays, even across restarts.
 func TestAFailingJobBacksOff(t *testing.T) {
 	t.Parallel()
 	r, w := daily(t)
@@ -263,7 +262,7 @@ func TestAFailingJobBacksOff(t *testing.T) {
 	r.poll()
 	r.advance(20*time.Minute, time.Minute)
 	same(t, "after a restart", w.times(), "28T07:37")
-	r.restart(-40 * day) // a failure in the future waits as if it were one of now
+	r.restart(-40 * day) // a failure dated in the future counts as happening now
 	r.poll()
 	same(t, "after a jump", w.times(), "")
 	r.advance(70*time.Minute, time.Minute)

@@ -12,8 +12,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// Wait waits for a run of this process and calls each, which may be nil, as it
-// moves on. ErrNoRun.
+// Wait waits for a run of this process to end, calling each, if not nil, whenever the run
+// changes. It returns ErrNoRun if this process has no such run.
 func (r *Runner) Wait(ctx context.Context, id int64, each func(Run)) (Run, error) {
 	for {
 		r.mu.Lock()
@@ -42,7 +42,8 @@ func (r *Runner) Wait(ctx context.Context, id int64, each func(Run)) (Run, error
 	}
 }
 
-// findLocalRun finds a run of this process by the id it has or had. The caller has r.mu.
+// findLocalRun returns the run of this process with the given stored or temporary ID. The
+// caller must hold r.mu.
 func (r *Runner) findLocalRun(id int64) *localRun {
 	for _, l := range r.localRuns {
 		if l.run.ID == id || l.localID == id {
@@ -52,7 +53,7 @@ func (r *Runner) findLocalRun(id int64) *localRun {
 	return nil
 }
 
-// Find answers a run as it stands. ErrNoRun.
+// Find returns the current state of a run, or ErrNoRun.
 func (r *Runner) Find(ctx context.Context, id int64) (Run, error) {
 	r.mu.Lock()
 	l := r.findLocalRun(id)
@@ -67,8 +68,8 @@ func (r *Runner) Find(ctx context.Context, id int64) (Run, error) {
 	return run, err
 }
 
-// Runs lists runs, newest first and before an id (0: from the newest); job ""
-// means all.
+// Runs lists runs with an ID below before, newest first. A before of 0 starts at the newest
+// run, and a job of "" selects all jobs.
 func (r *Runner) Runs(ctx context.Context, job string, before int64, limit int) ([]Run, error) {
 	var runs []Run
 	err := r.o.Store.View(ctx, func(rd store.Reader) error {
@@ -107,15 +108,15 @@ func (r *Runner) runView(row store.Run) Run {
 	return run
 }
 
-// stateRows is what States reads of a job.
+// stateRows holds the stored data that States reads for one job.
 type stateRows struct {
 	last, ok store.Run
 	running  *Run // in another process
 	request  runRequest
 }
 
-// States lists the jobs in the order of Options.Jobs. It reads a few rows of
-// each, however many there are.
+// States returns the state of each job, in the order of Options.Jobs. It reads only a few
+// rows per job, however long the history is.
 func (r *Runner) States(ctx context.Context) ([]State, error) {
 	wall, mono := r.clocks.readBoth()
 	found := make([]stateRows, len(r.jobs))
@@ -157,7 +158,7 @@ func (r *Runner) readRows(rd store.Reader, job string) (found stateRows, err err
 			found.last = row
 		}
 	}
-	// A run that a crash left, as long as nobody took it over, is a crashed one.
+	// Another process's unfinished run counts as crashed unless it has a live claim.
 	if orphaned, err := rd.LastRun(job, ""); err == nil && orphaned.Holder != r.holder {
 		run, err := r.withClaim(rd, orphaned)
 		if err != nil {
@@ -175,7 +176,7 @@ func (r *Runner) readRows(rd store.Reader, job string) (found stateRows, err err
 	return found, err
 }
 
-// optionalRunView is a finished run as it is shown, nil for none.
+// optionalRunView is like runView, but returns nil for a zero row.
 func (r *Runner) optionalRunView(row store.Run) *Run {
 	if row.ID == 0 {
 		return nil
@@ -210,8 +211,8 @@ func (r *Runner) jobState(j *job, found stateRows, wall time.Time, mono time.Dur
 	return s
 }
 
-// nextRunTime is when a job will run by itself, as far as one can tell; zero when
-// nothing would start it. The caller has r.mu.
+// nextRunTime estimates when the scheduler will next start j. It returns the zero time if
+// nothing would start it. The caller must hold r.mu.
 func (r *Runner) nextRunTime(j *job, w runRequest, wall time.Time, mono time.Duration) time.Time {
 	retry := wall
 	if j.failures > 0 && j.retryAt > mono {

@@ -10,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// A scrape costs the same beside one item and beside 100,000.
+// A scrape should cost the same with one item as with 100,000.
 func BenchmarkScrape(b *testing.B) {
 	cost := map[int]float64{}
 	for _, items := range []int{1, 100_000} {
@@ -32,9 +32,8 @@ func BenchmarkScrape(b *testing.B) {
 	}
 }
 
-// What counting costs a push over HTTP, to the commit and back, against a relay that
-// counts nothing. The two take turns, since a disk has moods, and it is their
-// medians that are compared.
+// BenchmarkPush compares the median time of a push over HTTP with and without metrics. The
+// two relays alternate, because disk speed varies.
 func BenchmarkPush(b *testing.B) {
 	rigs := [2]*rig{newRig(b), newRig(b, func(o *server.Options) { o.Answered = nil })}
 	rigs[1].quiet.Store(true)
@@ -61,7 +60,7 @@ func BenchmarkPush(b *testing.B) {
 	b.ReportMetric(float64(took[0][half])/float64(took[1][half]), "of-one-that-counts-nothing")
 }
 
-// What one request and one commit cost the counters.
+// BenchmarkCount measures recording one request and one commit.
 func BenchmarkCount(b *testing.B) {
 	r := newRig(b)
 	a := server.Answer{Method: "POST", Route: "/v2/relay/items", Status: 200, Took: 3 * time.Millisecond}

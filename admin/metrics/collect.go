@@ -19,11 +19,11 @@ import (
 // statusTimeout is how long a scrape waits for the Status of a relay.
 const statusTimeout = 5 * time.Second
 
-// statusSampler asks for one Status at a time: a store that hangs holds one goroutine,
-// however many ask.
+// statusSampler shares one Status call among concurrent scrapes, so that a hung store
+// blocks only one goroutine.
 type statusSampler struct {
 	mu      sync.Mutex
-	current *sample // that is being taken
+	current *sample // the call in progress, or nil
 }
 
 type sample struct {
@@ -34,7 +34,7 @@ type sample struct {
 
 var errNotServing = errors.New("the relay is not serving yet")
 
-// readStatus asks the relay, and waits for an answer for a bounded time.
+// readStatus returns the relay's status, waiting at most statusTimeout.
 func (m *Metrics) readStatus(a *attachedRelay) (admin.Status, error) {
 	if a == nil {
 		return admin.Status{}, errNotServing
@@ -71,8 +71,8 @@ func (m *Metrics) readStatus(a *attachedRelay) (admin.Status, error) {
 	}
 }
 
-// collector turns a Status into metrics. When there is none, it says so and leaves
-// out what it would tell.
+// collector converts a Status to metrics. If the status cannot be read, it sets agentmbx_up
+// to 0 and omits the metrics that depend on it.
 type collector struct{ m *Metrics }
 
 func (c *collector) Describe(out chan<- *prometheus.Desc) {
@@ -109,7 +109,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// emitter sends values of now.
+// emitter sends current metric values to a scrape.
 type emitter struct{ ch chan<- prometheus.Metric }
 
 func (g emitter) emitGauge(d *prometheus.Desc, v float64, labels ...string) {
@@ -124,7 +124,7 @@ func (g emitter) emitBool(d *prometheus.Desc, on bool, labels ...string) {
 	g.emitGauge(d, v, labels...)
 }
 
-// emitTime sends a time. One that never was is left out: 0 would be a date, too.
+// emitTime sends t as a Unix time. It omits a zero time, because 0 would read as a real date.
 func (g emitter) emitTime(d *prometheus.Desc, t time.Time, labels ...string) {
 	if !t.IsZero() {
 		g.emitGauge(d, float64(t.UnixMilli())/1000, labels...)
@@ -221,7 +221,7 @@ func (g emitter) emitOffsite(s admin.OffsiteStatus) {
 	}
 }
 
-// emitEvidence tells where the relay's own events stand, where there are any.
+// emitEvidence sends the evidence metrics, unless c is nil.
 func (g emitter) emitEvidence(c *evidence.Counts) {
 	if c == nil {
 		return

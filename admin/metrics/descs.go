@@ -2,7 +2,7 @@ package metrics
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// descs are what collector sends.
+// descs lists every metric that collector sends.
 var descs []*prometheus.Desc
 
 func newDesc(name, help string, labels ...string) *prometheus.Desc {
@@ -11,8 +11,8 @@ func newDesc(name, help string, labels ...string) *prometheus.Desc {
 	return d
 }
 
-// The metrics that a Status is read for. Times are Unix times in seconds; one that
-// never was has no series.
+// These metrics come from a Status. Times are Unix seconds, and a time that is not set has
+// no series.
 var (
 	descUp        = newDesc("up", "1 if the relay's status could be read; 0 while it is starting or its store is not responding.")
 	descReady     = newDesc("ready", "1 if the relay can serve hosts, as reported by /readyz.")

@@ -17,7 +17,7 @@ func doc(t *testing.T, name string) string {
 	return string(must(os.ReadFile(filepath.Join("..", "..", "docs", name))))
 }
 
-// families are the metrics of a scrape with their types.
+// families maps each metric in the scrape to its type.
 func (s scraped) families() map[string]string {
 	types := map[string]string{}
 	for line := range strings.Lines(s.text) {
@@ -41,7 +41,7 @@ func (s scraped) has(series string) bool {
 	return false
 }
 
-// full is a scrape of a relay on which everything is on and has happened.
+// full returns a scrape that contains every metric.
 func full(t *testing.T) scraped {
 	t.Helper()
 	r := newRig(t)
@@ -50,7 +50,7 @@ func full(t *testing.T) scraped {
 	return r.scrape()
 }
 
-// words of the query language, and what Prometheus adds to a scrape itself.
+// notMetrics lists PromQL keywords and the series that Prometheus itself adds.
 var notMetrics = map[string]bool{"by": true, "on": true, "or": true, "and": true, "le": true, "up": true}
 
 var (
@@ -63,8 +63,8 @@ var (
 	known     = regexp.MustCompile(`^[-+*/<>=(), .0-9]*$`)
 )
 
-// named lists the metrics that a query names. It takes what our queries are made of,
-// and fails the test for anything else.
+// named returns the metrics that a query uses. It parses only the PromQL that this
+// project's queries need, and fails the test on anything else.
 func named(t *testing.T, query string) (names []string) {
 	t.Helper()
 	for _, sel := range selectors.FindAllString(query, -1) {
@@ -88,7 +88,7 @@ func named(t *testing.T, query string) (names []string) {
 	return names
 }
 
-// Each query of an alert is about metrics that a relay has, and each alert is tested.
+// Every alerting rule uses only metrics that a relay exports, and has a test.
 func TestAlertsAreAboutMetricsThatExist(t *testing.T) {
 	s := full(t)
 	var rules struct {
@@ -107,7 +107,7 @@ func TestAlertsAreAboutMetricsThatExist(t *testing.T) {
 	tests, n := doc(t, "alerts_test.yaml"), 0
 	for _, g := range rules.Groups {
 		if g.Name == "agentmbx-evidence" {
-			continue // about another process: relay/evidence/watch tests them
+			continue // these are for another process; see relay/evidence/watch
 		}
 		for _, r := range g.Rules {
 			n++
@@ -133,7 +133,6 @@ func TestAlertsAreAboutMetricsThatExist(t *testing.T) {
 	}
 }
 
-// Each query of the dashboard is about metrics that a relay has.
 func TestDashboardIsAboutMetricsThatExist(t *testing.T) {
 	s := full(t)
 	var d struct {
@@ -186,7 +185,7 @@ func TestDashboardIsAboutMetricsThatExist(t *testing.T) {
 	}
 }
 
-// The reader of queries must notice a metric, wherever one can stand.
+// named must find a metric in every position of a query.
 func TestNamed(t *testing.T) {
 	got := named(t, `(time() - a_seconds{x="y"} > 3) and on (instance) sum by (le) (rate(b_total[5m])) / c or d{z=~"a|b"} == 1`)
 	if want := []string{"a_seconds", "b_total", "c", "d"}; !slices.Equal(got, want) {
@@ -196,8 +195,7 @@ func TestNamed(t *testing.T) {
 
 var described = regexp.MustCompile("(?m)^\\| `(agentmbx_[a-z_]+)` \\| (gauge|counter|histogram) \\|([^|]*)\\|")
 
-// docs/watching.md describes what is exported, each with its type and labels, and
-// nothing else.
+// docs/watching.md lists exactly the exported metrics, with their types and labels.
 func TestMetricsAreDescribed(t *testing.T) {
 	s := full(t)
 	types := s.families()
@@ -228,7 +226,7 @@ func TestMetricsAreDescribed(t *testing.T) {
 	}
 }
 
-// labels lists the labels of a metric, but for those of a histogram's buckets.
+// labels returns the labels of a metric, except a histogram's "le".
 func (s scraped) labels(name string) (labels []string) {
 	for line := range strings.Lines(s.text) {
 		rest, ok := strings.CutPrefix(line, name)

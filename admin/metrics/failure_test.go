@@ -16,7 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// On a full disk mail is refused, and scrapes go on telling so.
+// Scrapes still work on a full disk, and report that mail is refused.
 func TestScrapeOfAFullDisk(t *testing.T) {
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
@@ -35,8 +35,7 @@ func TestScrapeOfAFullDisk(t *testing.T) {
 	r.scrape().is("agentmbx_disk_low", "0", "agentmbx_problems", "0", `agentmbx_items{status="queued"}`, "2")
 }
 
-// A store that is closed, or answers nothing, leaves the process and what was
-// counted.
+// With the store closed, a scrape still has the process metrics and the counters.
 func TestScrapeWithoutAStore(t *testing.T) {
 	r := newRig(t)
 	r.populate()
@@ -50,7 +49,7 @@ func TestScrapeWithoutAStore(t *testing.T) {
 	}
 }
 
-// source answers as a test wants.
+// source is a metrics.Source that counts its calls and delegates to status.
 type source struct {
 	calls  atomic.Int64
 	status func(ctx context.Context) (admin.Status, error)
@@ -92,8 +91,8 @@ func TestScrapeOfARelayThatFails(t *testing.T) {
 	}
 }
 
-// A store that hangs is waited for for 5 s, by one goroutine, however many scrape;
-// once it answers again, so do scrapes.
+// If the store hangs, scrapes time out after 5 s and share a single Status call. They
+// recover when the store does.
 func TestScrapeOfARelayThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hang := make(chan struct{})
@@ -113,7 +112,7 @@ func TestScrapeOfARelayThatHangs(t *testing.T) {
 			if took := time.Since(began); took != 5*time.Second {
 				t.Errorf("50 scrapes took %s; want 5s", took)
 			}
-			time.Sleep(2 * time.Second) // of the bubble's clock
+			time.Sleep(2 * time.Second) // synctest's fake clock
 		}
 		if n := s.calls.Load(); n != 1 {
 			t.Errorf("the relay was asked %d times; want once", n)
@@ -126,11 +125,11 @@ func TestScrapeOfARelayThatHangs(t *testing.T) {
 	})
 }
 
-// However many scrape within a second, the relay is asked once.
+// All scrapes within a second share one Status call.
 func TestConcurrentScrapesShareOneStatus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &source{status: func(context.Context) (admin.Status, error) {
-			time.Sleep(100 * time.Millisecond) // of the bubble's clock
+			time.Sleep(100 * time.Millisecond) // synctest's fake clock
 			return admin.Status{}, nil
 		}}
 		m := attachedRelay(s)
@@ -143,12 +142,12 @@ func TestConcurrentScrapesShareOneStatus(t *testing.T) {
 			})
 		}
 		all.Wait()
-		time.Sleep(999 * time.Millisecond) // of the same clock
+		time.Sleep(999 * time.Millisecond) // just under pageLifetime
 		get(m)
 		if n := s.calls.Load(); n != 1 {
 			t.Errorf("asked %d times; want once", n)
 		}
-		time.Sleep(time.Millisecond) // and again
+		time.Sleep(time.Millisecond) // the page expires
 		get(m)
 		if n := s.calls.Load(); n != 2 {
 			t.Errorf("a second later: asked %d times; want twice", n)
@@ -156,7 +155,7 @@ func TestConcurrentScrapesShareOneStatus(t *testing.T) {
 	})
 }
 
-// More than a store that hangs should ever hold are told to come back.
+// While the store hangs, scrapes beyond maxWaiting get a 503 response.
 func TestScrapesThatWaitAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &source{status: func(ctx context.Context) (admin.Status, error) { <-ctx.Done(); return admin.Status{}, ctx.Err() }}
@@ -177,7 +176,7 @@ func TestScrapesThatWaitAreBounded(t *testing.T) {
 	})
 }
 
-// A hundred scrapes beside pushes over HTTP are all answered whole.
+// A hundred concurrent scrapes all succeed while pushes are in progress.
 func TestAHundredScrapes(t *testing.T) {
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")

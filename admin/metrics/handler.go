@@ -18,17 +18,17 @@ import (
 )
 
 const (
-	// pageLifetime is how long one page serves all who ask.
+	// pageLifetime is how long a rendered page is reused.
 	pageLifetime = time.Second
-	// maxWaiting is how many may wait for a page that is being made. Whoever comes
-	// on top is told to come back.
+	// maxWaiting is how many scrapes may wait for a page to be rendered. Further scrapes get
+	// a 503 response.
 	maxWaiting = 256
 )
 
-// pageCache is the text that scrapes get. It is made for the first who asks and served
-// to all others for a moment, so that a flood of scrapes costs no more than one.
+// pageCache holds the rendered metrics page for pageLifetime, so that a flood of scrapes
+// costs no more than one.
 type pageCache struct {
-	rendering chan struct{} // held by who makes the page
+	rendering chan struct{} // a lock, held while rendering
 	waiting   atomic.Int64
 
 	mu         sync.Mutex
@@ -43,8 +43,8 @@ func (p *pageCache) freshText(now time.Time) (text []byte, ok bool) {
 	return p.text, p.text != nil && age >= 0 && age < pageLifetime
 }
 
-// ServeHTTP answers a scrape in the text format, whatever it asks for. It answers
-// 200 as long as the process can: what is wrong with the relay, agentmbx_up says.
+// ServeHTTP serves a scrape, always in the text format. It responds with 200 even if the
+// relay is unhealthy, which agentmbx_up reports instead.
 func (m *Metrics) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Cache-Control", "no-store")
@@ -59,7 +59,7 @@ func (m *Metrics) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		text, ok = m.renderPage(r)
 		m.page.waiting.Add(-1)
-		if !ok { // gone: the status is for the log
+		if !ok { // the client has gone, so the status is only for the log
 			writeError(w, http.StatusServiceUnavailable, "CLOSED", "the connection was closed")
 			return
 		}
@@ -68,12 +68,12 @@ func (m *Metrics) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Content-Length", strconv.Itoa(len(text)))
 	w.WriteHeader(http.StatusOK)
 	if r.Method != http.MethodHead {
-		_, _ = w.Write(text) // the client has gone: nobody is left to tell
+		_, _ = w.Write(text) // fails only if the client has gone
 	}
 }
 
-// renderPage makes the page, unless somebody else has done it meanwhile. It answers
-// false when the caller went away first.
+// renderPage renders the page, unless another request did so while this one waited. It
+// returns false if the client disconnects first.
 func (m *Metrics) renderPage(r *http.Request) (text []byte, ok bool) {
 	select {
 	case m.page.rendering <- struct{}{}:
@@ -101,7 +101,7 @@ type pageWriter struct{ bytes.Buffer }
 func (*pageWriter) Header() http.Header { return http.Header{} }
 func (*pageWriter) WriteHeader(int)     {}
 
-// Guarded lets a scrape through that shows the token with this SHA-256.
+// Guarded wraps h to require a bearer token whose SHA-256 is token.
 func Guarded(h http.Handler, token [sha256.Size]byte) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		given := ""
@@ -122,7 +122,7 @@ func Guarded(h http.Handler, token [sha256.Size]byte) http.Handler {
 	})
 }
 
-// writeError answers an error as the relay does.
+// writeError writes an error response in the relay's JSON format.
 func writeError(w http.ResponseWriter, status int, code, text string) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)

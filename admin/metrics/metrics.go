@@ -29,21 +29,21 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// Source is what is asked at a scrape. Safe for concurrent use.
+// Source provides the status for a scrape. It must be safe for concurrent use.
 type Source interface {
 	Status(ctx context.Context) (admin.Status, error)
 }
 
-// Options are what metrics are made of.
+// Options configures Metrics.
 type Options struct {
 	Version   string
-	Retention time.Duration // of mail, as the limits say
-	Hosted    bool          // accounts let hosts in
+	Retention time.Duration // how long mail is kept
+	Hosted    bool          // enrolment requires an account token
 	Log       *slog.Logger
 	Now       func() time.Time // nil means time.Now
 }
 
-// Metrics counts, and answers scrapes. Safe for concurrent use.
+// Metrics records the relay's metrics and serves scrapes. It is safe for concurrent use.
 type Metrics struct {
 	o        Options
 	registry *prometheus.Registry
@@ -64,14 +64,13 @@ type Metrics struct {
 	groupErrors                     prometheus.Counter
 }
 
-// attachedRelay is a relay that serves.
+// attachedRelay holds the arguments of Attach.
 type attachedRelay struct {
 	source Source
 	counts func() relay.Counts
 }
 
-// New makes metrics with a registry of their own. Until a relay is attached they
-// say that none is up.
+// New returns Metrics with its own registry. agentmbx_up is 0 until Attach is called.
 func New(o Options) *Metrics {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
@@ -117,13 +116,14 @@ func New(o Options) *Metrics {
 	return m
 }
 
-// alertedCodes are the refusals that alerts look for. They begin at 0, as runs of jobs
-// do: a counter that appears with its first 1 has not grown, as Prometheus sees it.
+// alertedCodes are the error codes that alerting rules use. Their counters start at 0, like
+// those of job runs, because Prometheus sees no increase in a counter that first appears as
+// 1.
 var alertedCodes = []string{"STORE_FULL", "STORE_GONE", "UNKNOWN_OUTCOME", "BUSY", "INTERNAL"}
 
 var commitTimes = []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5}
 
-// buildInfo is always 1: what counts are its labels.
+// buildInfo returns a gauge that is always 1 and whose labels identify the build.
 func buildInfo(version string) prometheus.Collector {
 	revision := "unknown"
 	if b, ok := debug.ReadBuildInfo(); ok {
@@ -139,7 +139,7 @@ func buildInfo(version string) prometheus.Collector {
 	return g
 }
 
-// Attach has scrapes ask a relay that serves.
+// Attach sets the running relay from which scrapes read the status and counts.
 func (m *Metrics) Attach(s Source, counts func() relay.Counts) {
 	m.source.Store(&attachedRelay{s, counts})
 }
@@ -147,14 +147,14 @@ func (m *Metrics) Attach(s Source, counts func() relay.Counts) {
 // SetRetention replaces Options.Retention.
 func (m *Metrics) SetRetention(d time.Duration) { m.retention.Store(int64(d)) }
 
-// Answered counts a request. It is server.Options.Answered.
+// Answered records a completed request. Use it as server.Options.Answered.
 func (m *Metrics) Answered(a server.Answer) {
 	m.requests.WithLabelValues(a.Method, a.Route, strconv.Itoa(a.Status)).Inc()
 	if a.Status >= 400 && !a.Gone {
 		m.refusals.WithLabelValues(m.codes.labelFor(a.Code)).Inc()
 	}
 	if a.Gone {
-		return // how long it would have taken nobody knows
+		return // an abandoned request has no meaningful duration
 	}
 	m.durations.WithLabelValues(a.Method, a.Route).Observe(a.Took.Seconds())
 	if a.Waited > 0 {
@@ -162,8 +162,8 @@ func (m *Metrics) Answered(a server.Answer) {
 	}
 }
 
-// Committed counts a group of writes: how many callers shared it, how long it took,
-// and how long of that its COMMIT, which is 0 when it never came to one.
+// Committed records a group commit. calls is the number of writes in it, took is its total
+// duration, and sync is the duration of its COMMIT, or 0 if it never got that far.
 func (m *Metrics) Committed(calls int, took, sync time.Duration, failed bool) {
 	m.groupCalls.Observe(float64(calls))
 	m.groupTime.Observe(took.Seconds())
@@ -175,11 +175,11 @@ func (m *Metrics) Committed(calls int, took, sync time.Duration, failed bool) {
 	}
 }
 
-// Ended counts a run of a job. It is admin.Options.Ended.
+// Ended counts a finished run of a job. Use it as admin.Options.Ended.
 func (m *Metrics) Ended(r jobs.Run) { m.runs.WithLabelValues(r.Job, r.Outcome).Inc() }
 
-// codeLabels are the codes that were seen. They are the program's own; should one ever
-// carry what a client sent, the list does not grow for ever.
+// codeLabels tracks the error codes in use as labels. Codes come from the program, but the
+// list is bounded in case one ever includes client input.
 type codeLabels struct {
 	mu   sync.Mutex
 	seen []string

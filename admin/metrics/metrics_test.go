@@ -19,7 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// What happened is counted once, and what stands is told as it stands.
+// Counters count each event once, and gauges show the current state.
 func TestScrapeDescribesTheRelay(t *testing.T) {
 	r := newRig(t)
 	r.populate()
@@ -49,7 +49,7 @@ func TestScrapeDescribesTheRelay(t *testing.T) {
 	}
 }
 
-// The wait of a long poll is in no duration of a request.
+// A request's duration excludes its long-poll wait.
 func TestDurationLeavesOutTheWait(t *testing.T) {
 	r := newRig(t)
 	r.metrics.Answered(server.Answer{Method: "GET", Route: "/v2/relay/items", Status: 200, Took: 2 * time.Millisecond, Waited: 20 * time.Second})
@@ -69,7 +69,7 @@ func TestExpositionIsClean(t *testing.T) {
 	}
 }
 
-// Whatever is thrown at a relay, there are no more series than before.
+// Arbitrary requests must not create new series.
 func TestFloodMakesNoSeries(t *testing.T) {
 	if testing.Short() {
 		t.Skip("bulk test: see make test-full")
@@ -81,7 +81,7 @@ func TestFloodMakesNoSeries(t *testing.T) {
 	r.do(alpha, "GET", "/x", "")
 	r.do(nil, "HEAD", "/healthz", "")
 	r.do(nil, "GET", "/v2/relay/items", "")
-	r.scrape() // which is a request, too
+	r.scrape() // the first scrape adds its own series
 	before := r.scrape().series()
 	random := rand.New(rand.NewPCG(7, 7))
 	word := func(of string, limit int) string {
@@ -98,7 +98,7 @@ func TestFloodMakesNoSeries(t *testing.T) {
 		case 1:
 			method = "GET"
 		case 2:
-			target = "/v2/relay/items" // of a method that it has not
+			target = "/v2/relay/items" // with an unsupported method
 			method += "X"
 		case 3:
 			target = "/v2/relay/items?" + word("abc=&%", 40)
@@ -125,7 +125,7 @@ func TestFloodMakesNoSeries(t *testing.T) {
 	}
 }
 
-// A code that grows without end would be a bug; it still makes no series.
+// Even if a bug produced endless error codes, the number of series stays bounded.
 func TestCodesAreBounded(t *testing.T) {
 	r := newRig(t)
 	for i := range 1000 {
@@ -136,11 +136,11 @@ func TestCodesAreBounded(t *testing.T) {
 	}
 }
 
-// A queue more is no series more, and neither is an item.
+// The number of series does not depend on the number of queues or items.
 func TestQueuesMakeNoSeries(t *testing.T) {
 	r := newRig(t)
 	r.populate()
-	r.scrape() // which is a request, too
+	r.scrape() // the first scrape adds its own series
 	before := r.scrape().series()
 	fill(t, r.store, 2000)
 	s := r.scrape()
@@ -172,7 +172,7 @@ func fill(t testing.TB, st *sqlite.Store, n int) {
 	}
 }
 
-// With a token set, a scrape shows it, and nothing else tells anything.
+// Guarded serves metrics only to a request with exactly the right bearer token.
 func TestGuarded(t *testing.T) {
 	const token = "mbxa_0123456789abcdef0123456789abcdef"
 	m := metrics.New(metrics.Options{})
@@ -220,7 +220,7 @@ func TestHead(t *testing.T) {
 	}
 }
 
-// Without a handler /metrics is a path like any other.
+// Without a metrics handler, /metrics is treated like any unknown path.
 func TestMetricsOffThePort(t *testing.T) {
 	r := newRig(t, func(o *server.Options) { o.Metrics = nil })
 	if status, _, text := r.do(nil, "GET", "/metrics", ""); status != 401 || strings.Contains(text, "agentmbx") {
@@ -232,7 +232,7 @@ func TestMetricsOffThePort(t *testing.T) {
 	}
 }
 
-// The relay's own port has no profiles, whoever asks.
+// The mail port serves no profiles, even to an enrolled host.
 func TestNoProfilesOnThePort(t *testing.T) {
 	r := newRig(t)
 	alpha := r.enrol("alpha")
@@ -246,8 +246,8 @@ func TestNoProfilesOnThePort(t *testing.T) {
 	}
 }
 
-// Every job of the desk begins with all its outcomes at 0: a first failure that made
-// its own series would not be seen to grow.
+// Every job's counters start at 0, because Prometheus would see no increase if the first
+// failure created the series.
 func TestRunsBeginAtZero(t *testing.T) {
 	status, text := get(metrics.New(metrics.Options{Hosted: true}))
 	got, list := scraped{t, text}, admin.JobNames(true)
@@ -267,7 +267,7 @@ func TestRunsBeginAtZero(t *testing.T) {
 	}
 }
 
-// Alerts are counted by what became of them.
+// Alert deliveries are counted by state.
 func TestScrapeOfDeliveries(t *testing.T) {
 	r := newRig(t)
 	if err := r.store.Update(t.Context(), func(tx store.Tx) error {

@@ -32,13 +32,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// The tests of this package scrape a served relay over HTTP, with its desk and a
-// real store. The relay's clock and the room on its disk are the test's.
+// rig is a relay with an admin service and a real store, scraped over HTTP. The test
+// controls its clock and its free disk space.
 
 type rig struct {
 	t       testing.TB
 	now     atomic.Int64 // Unix milliseconds
-	free    atomic.Int64 // bytes on the device
+	free    atomic.Int64 // free bytes on the disk
 	quiet   atomic.Bool  // commits are not counted
 	metrics *metrics.Metrics
 	relay   *relay.Relay
@@ -48,7 +48,7 @@ type rig struct {
 	client  *http.Client
 }
 
-// device is how large the disk is; at half of it nothing is low.
+// device is the size of the disk. With half of it free, space is not low.
 const device = 1 << 30
 
 // issuer is an accounts issuer that always has the same keys.
@@ -121,10 +121,10 @@ func newRig(t testing.TB, change ...func(*server.Options)) *rig {
 
 func (r *rig) clock() time.Time { return time.UnixMilli(r.now.Load()).UTC() }
 
-// advance lets time pass, so that the next scrape is a new one.
+// advance moves the clock forward, which can expire the cached metrics page.
 func (r *rig) advance(d time.Duration) { r.now.Add(d.Milliseconds()) }
 
-// do makes a request, signed by from unless that is nil, and answers its status.
+// do sends a request, signed by from unless that is nil, and returns the response.
 func (r *rig) do(from *wiretest.Host, method, target, body string) (status int, header http.Header, response string) {
 	r.t.Helper()
 	q := must(http.NewRequest(method, r.url+target, strings.NewReader(body)))
@@ -146,7 +146,7 @@ func (r *rig) send(q *http.Request) (status int, header http.Header, response st
 	return res.StatusCode, res.Header, string(must(io.ReadAll(res.Body)))
 }
 
-// scrape is a new scrape, which must be answered 200.
+// scrape returns an uncached scrape, and fails the test unless the status is 200.
 func (r *rig) scrape() scraped {
 	r.t.Helper()
 	r.advance(time.Second)
@@ -173,21 +173,21 @@ func (r *rig) enrol(name string) *wiretest.Host {
 	return h
 }
 
-// mail is the body of a push of one new envelope.
+// mail returns the body of a push with one new envelope.
 func mail(from, to *wiretest.Host) string {
 	id, w := from.Envelope(to, "hello", "the build is green")
 	return encode(map[string]any{"items": []any{map[string]any{"kind": "envelope", "item_id": id,
 		"targets": []any{map[string]any{"host_pubkey": to.Pub(), "wire_b64": base64.StdEncoding.EncodeToString(w)}}}}})
 }
 
-// push pushes a body and answers the status and the answer.
+// push sends a push and returns the response's status and body.
 func (r *rig) push(from *wiretest.Host, body string) (int, string) {
 	r.t.Helper()
 	status, _, text := r.do(from, "POST", "/v2/relay/items", body)
 	return status, text
 }
 
-// ran runs a job to its end.
+// ran runs a job and fails the test unless it succeeds.
 func (r *rig) ran(job string) {
 	r.t.Helper()
 	run := must(r.service.StartJob(r.t.Context(), jobs.Request{Job: job, By: "test"}))
@@ -199,7 +199,7 @@ func (r *rig) ran(job string) {
 	}
 }
 
-// populate has everything happen that a metric tells of.
+// populate triggers every kind of event that has a metric.
 func (r *rig) populate() {
 	r.t.Helper()
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
@@ -211,7 +211,7 @@ func (r *rig) populate() {
 	r.push(alpha, known)
 	r.push(alpha, strings.Replace(known, `"envelope"`, `"letter"`, 1))
 	r.do(beta, "GET", "/v2/relay/items?after=0&wait=1", "")
-	r.do(beta, "GET", "/v2/relay/items?after=9&wait=1", "") // waits
+	r.do(beta, "GET", "/v2/relay/items?after=9&wait=1", "") // a long poll that times out
 	r.do(beta, "GET", "/v2/relay/items?after=x", "")
 	for _, job := range []string{admin.JobHeartbeat, admin.JobSweep, admin.JobBackup, admin.JobDrill, admin.JobDeny, admin.JobJWKS} {
 		r.ran(job)
@@ -230,7 +230,7 @@ type scraped struct {
 	text string
 }
 
-// value is that of the series which is written so; "" when there is none.
+// value returns the value of a series, written as in the scrape, or "" if it is absent.
 func (s scraped) value(series string) string {
 	for line := range strings.Lines(s.text) {
 		if v, ok := strings.CutPrefix(line, series+" "); ok {

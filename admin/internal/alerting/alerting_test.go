@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// A quarantine grows while it holds many, or twice what it did a day ago.
+// A backlog counts as growing if it is large, or has doubled within a day.
 func TestBacklogGrowth(t *testing.T) {
 	t.Parallel()
 	at := time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
@@ -21,7 +21,7 @@ func TestBacklogGrowth(t *testing.T) {
 		{time.Hour, 19, false, "0 since 13:00"},
 		{time.Hour, 20, true, "0 since 13:00"},
 		{22 * time.Hour, 20, true, "0 since 13:00"},
-		{time.Hour, 20, false, "20"}, // a day after the change it is what there is
+		{time.Hour, 20, false, "20"}, // after a day, the count becomes the baseline
 		{100 * time.Hour, 39, false, "20 since 17:00"},
 		{time.Hour, 40, true, "20 since 17:00"},
 		{time.Hour, 39, false, "20 since 17:00"},
