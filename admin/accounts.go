@@ -41,7 +41,7 @@ const (
 	AccountActive  = "active"
 	AccountBlocked = "blocked"
 	AccountPurging = "purging"
-	AccountPurged  = "purged" // and still blocked
+	AccountPurged  = "purged" // a purged account stays blocked
 )
 
 // Account is an account of a hosted relay.
@@ -192,7 +192,7 @@ func (l *Local) Account(ctx context.Context, name string) (Account, error) {
 	a, err := l.readAccount(ctx, name)
 	switch {
 	case err == nil && !a.isListed():
-		_, err = l.planPurge(ctx, a) // it may have forgotten hosts
+		_, err = l.planPurge(ctx, a) // an unlisted account may still have data of forgotten hosts
 	case err == nil && a.Purge != nil && a.Progress == nil:
 		a.Remains = l.listRemains(ctx, a.Purge.FinishedAt)
 	}

@@ -15,7 +15,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// validate validates an action. One that takes something from a host needs a reason.
+// validate checks the actor and the reason. Actions that restrict a host or its mail
+// require a reason.
 func (a Action) validate(needsReason bool) error {
 	switch {
 	case strings.TrimSpace(a.Actor) == "" || len(a.Actor) > 200 || len(a.Reason) > 1000 || !utf8.ValidString(a.Actor+a.Reason):
@@ -44,7 +45,7 @@ func (a Action) toRelayAction(dry bool) relay.Deed {
 	return relay.Deed{Actor: a.Actor, Reason: a.Reason, Dry: dry}
 }
 
-// translateError gives an error of the relay its kind, and keeps its text.
+// translateError maps a relay error to one of this package's error kinds, keeping its text.
 func translateError(err error) error {
 	var refusal *relay.Error
 	switch {

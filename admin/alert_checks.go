@@ -67,7 +67,8 @@ func (c *alertChecker) alertOnFailedRun(tx store.Tx, r jobs.Run, err error) erro
 	return alerting.RaiseIn(tx, r.FinishedAt, alerting.Known(t))
 }
 
-// wasInterrupted reports whether a run ended for a reason that says nothing about its job.
+// wasInterrupted reports whether a run failed because of a shutdown, a change of leader or,
+// for a sweep, a database outage.
 func (c *alertChecker) wasInterrupted(r jobs.Run, err error) bool {
 	refusal, _ := errors.AsType[*relay.Error](err)
 	outage := c.store.Shared != nil && (errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrUnknownOutcome) || refusal != nil && refusal.Code == "UNKNOWN_OUTCOME")
@@ -234,7 +235,8 @@ func checkDailySummary(r store.Reader, counts map[string]int64, now time.Time) (
 	return t, nil
 }
 
-// checkPendingHosts lasts while any host waits, so strangers can cause one alert a day.
+// checkPendingHosts returns one condition for all hosts that await approval, so that
+// unenrolled hosts can cause at most one alert a day.
 func (c *alertChecker) checkPendingHosts(v store.Reader) (alerting.Condition, error) {
 	t := alerting.Condition{Kind: alertPending}
 	waiting, err := c.o.Relay.AnyPending(v)

@@ -17,7 +17,7 @@ func (l *Local) Denials(ctx context.Context, f DenialFilter) (page Page[Denial],
 	return readList(ctx, l, f.Paging, listDenials, func(v *snapshot) rowSource[store.Denial, Denial] {
 		return rowSource[store.Denial, Denial]{
 			read: func(after cursor, each func(store.Denial) bool) error {
-				if !after.atStart() && after.N == 0 { // no ID is lower, but the store takes 0 as the start
+				if !after.atStart() && after.N == 0 { // no ID is below 0, and the store would restart the list
 					return nil
 				}
 				return v.Denials(f.HostFP, after.N, each)

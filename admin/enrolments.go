@@ -50,8 +50,8 @@ func (l *Local) Enrolments(ctx context.Context, f EnrolmentFilter) (page Page[En
 	})
 }
 
-// listEnrolments lists hosts by name. In listByAccount, they are those that only the block
-// of their account refuses.
+// listEnrolments lists hosts by name. If list is listByAccount, it includes only hosts that
+// are blocked solely through their account.
 func (v *snapshot) listEnrolments(p *pager[Enrolment], f EnrolmentFilter, at cursor, list string) error {
 	text := newSearchText(f.Text)
 	return fillPage(p, at, rowSource[store.Enrolment, Enrolment]{

@@ -45,7 +45,7 @@ func (l *Local) RebuildEvidence(ctx context.Context, a RebuildAction) (RebuildRe
 	}
 	now := l.storeTime()
 	n, err := embedded.Rebuild(ctx, l.o.Store, now, a.DryRun, func(tx store.Tx, replayed int64) error {
-		if l.o.Projector != nil { // also without events: a pass starts to watch the file again
+		if l.o.Projector != nil { // even with no events, a pass resumes watching the file
 			if err := jobs.Want(tx, JobEvidence, "a rebuild"); err != nil {
 				return err
 			}

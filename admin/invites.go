@@ -31,7 +31,7 @@ type RevokeInviteAction struct {
 // InviteResult is an invite after a change.
 type InviteResult struct {
 	Invite  relay.Invite `json:"invite"`
-	Token   string       `json:"token,omitempty"` // of a new invite; it cannot be retrieved later
+	Token   string       `json:"token,omitempty"` // set only for a new invite; it cannot be retrieved later
 	Changed bool         `json:"changed"`
 	DryRun  bool         `json:"dry_run,omitempty"`
 }

@@ -71,7 +71,7 @@ func JobNames(hosted bool) (names []string) {
 }
 
 func (l *Local) runHeartbeat(ctx context.Context, _ *jobs.Task) (string, error) {
-	// The stats are sampled even if the heartbeat fails, so that the period is no gap.
+	// Sample the stats even if the heartbeat fails, so that their history has no gap.
 	beat := l.o.Relay.Beat(ctx)
 	return "", cmp.Or(beat, l.o.Relay.RecordStats(ctx))
 }

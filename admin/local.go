@@ -84,8 +84,8 @@ type Options struct {
 	// CertificateProblem describes what is wrong with the TLS certificate of the mail port,
 	// or returns "". It is nil without TLS.
 	CertificateProblem func() string
-	// EnrolmentProblem describes what is wrong with who may enrol, or returns "". Public
-	// health checks never show it. It is nil unless this process serves the relay.
+	// EnrolmentProblem describes a problem with the enrolment settings, or returns "".
+	// Public health checks never show it. It is nil unless this process serves the relay.
 	EnrolmentProblem func() string
 	// Log receives the log of the admin service and its jobs. Nil means Backups.Log.
 	Log   *slog.Logger

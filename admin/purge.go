@@ -27,7 +27,7 @@ type Remains struct {
 type RemainingBackup struct {
 	Path    string    `json:"path"`
 	TakenAt time.Time `json:"taken_at,omitzero"`
-	// PrunedAfter is how many more backups it takes to prune it; 0 if it is never pruned.
+	// PrunedAfter is the number of further backups after which this one is pruned, or 0 for never.
 	PrunedAfter int `json:"pruned_after,omitempty"`
 	// Until estimates that time from the backup schedule.
 	Until time.Time `json:"until,omitzero"`
@@ -144,7 +144,7 @@ func (l *Local) runPurges(ctx context.Context, t *jobs.Task) (string, error) {
 	}
 }
 
-// listRemains describes what a purge that finished at a time has not removed.
+// listRemains describes the data that remains after a purge that ended at finished.
 func (l *Local) listRemains(ctx context.Context, finished time.Time) *Remains {
 	r := &Remains{Backups: []RemainingBackup{}, Other: []string{
 		"the account's name and block, and its public keys as revoked",

@@ -24,11 +24,11 @@ type Rejection struct {
 	Route
 	Kind    string    `json:"kind"`            // one of relay.RefusedReasons
 	Reason  string    `json:"reason"`          // as the sender received it
-	Cause   *Host     `json:"cause,omitempty"` // in a trace: another target, which was the reason
+	Cause   *Host     `json:"cause,omitempty"` // in a trace, the other target that caused the rejection
 	Count   int64     `json:"count"`           // includes retries
 	FirstAt time.Time `json:"first_at"`
 	LastAt  time.Time `json:"last_at"`
-	LastID  string    `json:"last_id,omitempty"` // of the last item
+	LastID  string    `json:"last_id,omitempty"` // ID of the last rejected item
 }
 
 // RejectionFilter selects rejections. A host matches under any of its keys.
@@ -47,7 +47,7 @@ type RejectionSummary struct {
 
 const listRejections = "rejections"
 
-// rejectionRow is a rejection with its place in the list.
+// rejectionRow is a rejection with its cursor.
 type rejectionRow struct {
 	relay.Rejection
 	cursor cursor

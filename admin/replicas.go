@@ -146,8 +146,8 @@ func (rs *replicaSet) removeDeadReplicas(tx store.Tx, shared store.SharedTx) err
 	return nil
 }
 
-// addToStatus sets the replica count and leader of s, and returns the problem
-// of a lasting lack of a leader.
+// addToStatus sets the replica count and leader of s. It returns a problem if there has
+// been no leader for too long.
 func (rs *replicaSet) addToStatus(r store.Reader, s *Status) (problems []string, err error) {
 	if rs.elector == nil {
 		return nil, nil

@@ -75,14 +75,14 @@ type TracedItem struct {
 	Notice         string    `json:"notice,omitempty"` // the state of the expiry notice to the sender
 	// Rejection is the latest rejected attempt, which may precede or follow an accepted one.
 	Rejection      *Rejection `json:"rejection,omitempty"`
-	Recipient      string     `json:"recipient,omitempty"`    // of a receipt: the mailbox that it reports on
+	Recipient      string     `json:"recipient,omitempty"`    // for a receipt, the mailbox that it reports on
 	TargetState    string     `json:"target_state,omitempty"` // live, blocked, revoked, "signed out" or "not enrolled"
 	TargetLastSeen time.Time  `json:"target_last_seen,omitzero"`
 }
 
 // Bounds on the cost of a trace.
 const (
-	maxTraced   = 1024   // copies, and receipts; the most targets that an item can have
+	maxTraced   = 1024   // limit on copies and on receipts; equals an item's maximum targets
 	maxPosition = 10_000 // queued items counted, over all copies; the default queue limit
 )
 

@@ -235,6 +235,6 @@ type Overview struct {
 	Deepest  []Queue          `json:"deepest"`  // the queues with the most items
 	Longest  []Queue          `json:"longest"`  // the queues that have waited longest
 	Refused  int              `json:"refused"`  // refused pushes in the quarantine
-	Rejected RejectionSummary `json:"rejected"` // for any reason
+	Rejected RejectionSummary `json:"rejected"` // all rejected items, whatever the reason
 	Drill    *drill.Receipt   `json:"drill"`    // the last drill; nil if the relay log has none
 }

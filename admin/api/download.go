@@ -25,7 +25,7 @@ func (h *handler) serveDownload(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	prefixActor(&a, h.actorPrefix(r))
-	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // it would cancel a long download
+	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // the deadline would cancel a long download
 	out := &downloadWriter{w: w, timeout: h.timeouts.response}
 	err := d.DownloadBackup(r.Context(), a, out)
 	if err != nil && out.began {

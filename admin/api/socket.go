@@ -43,7 +43,7 @@ func Listen(dir string) (net.Listener, error) {
 	l, err := net.Listen("unix", path)
 	if err != nil {
 		if private != "" {
-			_, _ = os.Remove(addrFile), os.Remove(private) // the next Listen removes what stays
+			_, _ = os.Remove(addrFile), os.Remove(private) // the next Listen removes any leftovers
 		}
 		return nil, fmt.Errorf("admin socket: %w", err)
 	}
@@ -123,7 +123,7 @@ func (l *socketListener) Accept() (net.Conn, error) {
 func (l *socketListener) Close() error {
 	err := l.Listener.Close()
 	if l.folder != nil {
-		_ = l.folder.Close() // it was only read
+		_ = l.folder.Close() // opened read-only
 	}
 	if l.private != "" {
 		_ = os.Remove(l.addrFile)

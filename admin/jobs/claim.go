@@ -84,7 +84,7 @@ func (r *Runner) putClaim(tx store.Tx, run Run) error {
 	return shared.PutEntry(store.Entry{Kind: entryClaim, Key: claimKey(run.ID), Value: value, Expires: now.Add(r.o.LeaseTime)})
 }
 
-// endClaim publishes the result of a run, unless nobody can be waiting for it.
+// endClaim publishes the result of a run, unless no caller can be waiting for it.
 func (r *Runner) endClaim(tx store.Tx, j *job, run Run) error {
 	shared, err := capability.Require[store.SharedTx](tx)
 	if err != nil {

@@ -124,14 +124,14 @@ func sundayAsZero(field string) string {
 		if hasStep {
 			step, _ = strconv.Atoi(stepText) // 0 if malformed
 		}
-		if first > 0 && last == 0 { // fri-sun
+		if first > 0 && last == 0 { // a range that ends on Sunday, such as fri-sun
 			last = 7
 		}
 		if first < 0 || last < 0 || step < 1 || max(first, last) != 7 {
 			list = append(list, entry)
 			continue
 		}
-		if first > last { // 7-2
+		if first > last { // a range that starts on Sunday, such as 7-2
 			first = 0
 		}
 		for day := first; day <= last; day++ {

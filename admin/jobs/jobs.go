@@ -151,7 +151,7 @@ type Options struct {
 	// Ended, if not nil, is called for each run that ends, including those that a crash
 	// interrupted. It must not block.
 	Ended func(Run)
-	// LeaseTime is how long a run in a shared store outlives its last sign of life. Zero
+	// LeaseTime is how long a run's claim in a shared store lasts without renewal. Zero
 	// means DefaultLeaseTime, and the limit is MaxLeaseTime.
 	LeaseTime time.Duration
 

@@ -38,7 +38,7 @@ type localRun struct {
 	// Guarded by Runner.mu.
 	run      Run
 	err      error         // why it failed
-	changed  chan struct{} // closed at the next change; nil while nobody waits
+	changed  chan struct{} // closed at the next change; nil if there are no waiters
 	returned bool          // Job.Do has returned
 	done     bool          // recordEnd has returned too, even if it failed
 }
@@ -78,7 +78,7 @@ func (r *Runner) discardRun(l *localRun, err error) {
 	l.cancel(nil)
 	r.mu.Lock()
 	l.job.running, l.job.seen = nil, newestRun{}
-	if r.shared && errors.Is(err, store.ErrUnknownOutcome) { // a row that is left would count as a crash
+	if r.shared && errors.Is(err, store.ErrUnknownOutcome) { // an unfinished row would later count as a crash
 		l.run.FinishedAt, l.run.Outcome, l.run.Detail = l.run.StartedAt, store.OutcomeFailed, "the job did not start: "+store.ErrUnknownOutcome.Error()
 		l.err = ErrStopped
 		r.unrecorded = append(r.unrecorded, l)
@@ -109,9 +109,9 @@ func (r *Runner) setProgress(l *localRun, p Progress) {
 	})
 }
 
-// Start begins a run that somebody asks for and returns it once it is recorded;
-// on a full SQLite store it runs without a row until there is space. It goes on
-// when ctx ends; Wait waits for it. store.ErrRunning, ErrNoJob, ErrStopped.
+// Start begins a requested run and returns it once it is recorded. On a full SQLite store,
+// the run has no row until there is space. Cancelling ctx does not stop the run; use Wait
+// to wait for it. Errors include store.ErrRunning, ErrNoJob and ErrStopped.
 func (r *Runner) Start(ctx context.Context, q Request) (Run, error) {
 	j := r.findJob(q.Job)
 	if j == nil {

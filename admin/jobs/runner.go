@@ -31,7 +31,7 @@ const (
 	keepRuns      = 200
 )
 
-// Runner runs jobs. Safe for concurrent use.
+// Runner runs jobs. It is safe for concurrent use.
 type Runner struct {
 	o      Options
 	log    *slog.Logger

@@ -16,7 +16,7 @@ import (
 
 // leadership is one call of Lead.
 type leadership struct {
-	ctx    context.Context // of its runs; it has the term
+	ctx    context.Context // the parent context of its runs, which holds the term
 	steady func() bool
 	runs   sync.WaitGroup
 }
@@ -154,7 +154,7 @@ func (r *Runner) pollSharedStore(ctx context.Context, wall time.Time) (map[strin
 	for name, a := range found {
 		if a.newest = newest[name]; a.newest.read {
 			found[name] = a
-		} else { // each replica runs it, and none records it
+		} else { // an EachReplica job, whose runs are not stored
 			delete(found, name)
 		}
 	}
@@ -205,8 +205,8 @@ func (r *Runner) takeOver(tx store.Tx, j *job, wall time.Time) (*Run, error) {
 	return &run, r.recordCrash(tx, *row, wall)
 }
 
-// mayLead reports whether the leader may start j on what a check has read. The caller
-// holds r.mu.
+// mayLead reports whether this process is the leader and may start j, given the poll result
+// a. The caller holds r.mu.
 func (r *Runner) mayLead(j *job, a pollResult) bool {
 	return r.lead != nil && a.newest.read && a.newest == j.seen && !a.newest.running
 }

@@ -165,7 +165,7 @@ func (g emitter) emitStatus(st admin.Status) {
 	z := st.Store
 	g.emitGauge(descData, float64(z.Data))
 	g.emitGauge(descWAL, float64(z.Log))
-	if z.Disk > 0 { // else it is unknown
+	if z.Disk > 0 { // 0 means unknown
 		g.emitGauge(descFree, float64(z.Free))
 		g.emitGauge(descDisk, float64(z.Disk))
 	}

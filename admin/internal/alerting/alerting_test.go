@@ -46,8 +46,8 @@ func TestBacklogGrowth(t *testing.T) {
 	}
 }
 
-// A trouble is alerted when it begins and once a day; a memory from the future, or one
-// that can't be read, keeps nothing from being alerted.
+// A condition alerts when it starts and then once a day. Stored state that is unreadable
+// or dated in the future does not suppress an alert.
 func TestConditionsAlertOnceADay(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)

@@ -108,7 +108,7 @@ func (m *Manager) BackupFile(ctx context.Context, t *jobs.Task, a BackupArgs) (O
 		if err != nil {
 			return o, err
 		}
-		if m.folder.checkReady(ctx) != nil { // perhaps the reason for this backup
+		if m.folder.checkReady(ctx) != nil { // a broken folder may be why the operator chose a file
 			target = target.InStore()
 		} else if err := m.folder.acquire(ctx); err != nil {
 			return o, err

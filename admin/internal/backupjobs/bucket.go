@@ -38,7 +38,7 @@ const (
 	offsitePoll  = time.Second
 	offsiteAudit = time.Hour
 	maxLag       = 10 * time.Second
-	checkInPause = 5 * time.Second // keeps two relays from responding to each other without end
+	checkInPause = 5 * time.Second // keeps two relays from triggering each other's check-ins endlessly
 )
 
 // bucket keeps the off-site backups and the revocation record current.
@@ -51,12 +51,12 @@ type bucket struct {
 	list     []offsite.Backup
 	listedAt time.Time
 	record   offsite.Stored
-	err      error           // of the last sync
-	failures int             // of syncs in a row
+	err      error           // the last sync's error
+	failures int             // consecutive failed syncs
 	unsent   *backup.Receipt // the local backup whose upload failed
 
-	checkedIn    bool   // in this term; only for keepInSync
-	conflict     string // as last logged
+	checkedIn    bool   // checked in during this term; used only by keepInSync
+	conflict     string // the conflict that was last logged
 	rivalRunning bool
 }
 
@@ -167,7 +167,7 @@ func (b *bucket) syncRecord(ctx context.Context, audit bool) error {
 		return err
 	}
 	now := b.storeTime()
-	change, err := storeio.Read(ctx, b.Store, relay.PendingAccessChange) // before the record, which then includes it
+	change, err := storeio.Read(ctx, b.Store, relay.PendingAccessChange) // read first, so that the record includes the change
 	if err != nil {
 		return err
 	}

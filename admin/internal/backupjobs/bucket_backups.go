@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	listingAge     = 3 * time.Second // a TUI asks more often than this
+	listingAge     = 3 * time.Second // caches the listing for the TUI's frequent polls
 	listingTimeout = 5 * time.Second
 )
 
@@ -35,7 +35,7 @@ func (b *bucket) prepareUpload(ctx context.Context, t *jobs.Task, a BackupArgs) 
 	if !a.TakeOver {
 		ctx, cancel := context.WithTimeout(ctx, listingTimeout)
 		defer cancel()
-		_ = b.Bucket.Join(ctx) // the upload reports a failure
+		_ = b.Bucket.Join(ctx) // the upload will report any failure
 		return nil
 	}
 	if err := b.Bucket.TakeOver(ctx); err != nil {
@@ -48,7 +48,7 @@ func (b *bucket) prepareUpload(ctx context.Context, t *jobs.Task, a BackupArgs) 
 // checkNotReplaced refuses to let a store that started empty by accident become the
 // newest in the bucket. Only the operator's own backup does that.
 func (b *bucket) checkNotReplaced(ctx context.Context) error {
-	_, _ = b.listRecent(ctx) // the upload reports a failure
+	_, _ = b.listRecent(ctx) // the upload will report any failure
 	v, err := b.readView(ctx)
 	if err == nil && v.earlierStore {
 		return fmt.Errorf("%w: %s", errkind.ErrRefused, earlierStoreText)

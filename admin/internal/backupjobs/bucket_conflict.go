@@ -17,7 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
 
-// bucketMember keeps in the store which writer of the bucket it is.
+// bucketMember persists this relay's identity as a writer of the bucket in the store.
 type bucketMember struct {
 	store *capability.Store
 	dir   string
@@ -43,8 +43,9 @@ func (m bucketMember) Load(ctx context.Context) (state []byte, place string, err
 	return state, place, err
 }
 
-// placeOfFolder differs for a copy of dir, and for a snapshot on another machine. A change
-// without a copy is harmless: it only postpones the pruning of earlier backups.
+// placeOfFolder returns an identifier of dir that differs for a copy of it, and for a
+// snapshot on another machine. A spurious change is harmless, because it only postpones the
+// pruning of earlier backups.
 func placeOfFolder(dir string) (string, error) {
 	host, hostErr := os.Hostname()
 	path, pathErr := filepath.EvalSymlinks(dir)

@@ -17,10 +17,10 @@ import (
 // In a shared store, the state of the bucket is kept in entries, so that every replica
 // reports the same without contacting the bucket.
 
-// bucketContents summarizes the backups in the bucket.
+// bucketContents summarises the backups in the bucket.
 type bucketContents struct {
-	Backups int           `json:"backups"` // verified ones of this store
-	Newest  *backup.Entry `json:"newest"`  // of those, without its age
+	Backups int           `json:"backups"` // this store's verified backups
+	Newest  *backup.Entry `json:"newest"`  // the newest of them, without its age
 	Damaged bool          `json:"damaged"` // this store's newest backup is not good
 	Others  bool          `json:"others"`  // another store with this key has backups
 }

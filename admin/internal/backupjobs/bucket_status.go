@@ -85,7 +85,8 @@ func (v bucketView) listConditions() []alerting.Condition {
 	}
 }
 
-// alertConditions is conditions, with a next step added to the problems whose cause is in the status.
+// alertConditions is like listConditions, but refers the operator to the status for
+// problems whose cause it shows.
 func (v bucketView) alertConditions() []alerting.Condition {
 	list := v.listConditions()
 	for i, t := range list {

@@ -59,7 +59,7 @@ func (m *Manager) drillOffsite(ctx context.Context, source string, o drill.Optio
 	}
 	o.Scratch = m.Folder.Scratch(2 * b.Receipt.Bytes)
 	o.Record = func(r backup.Report, err error) error {
-		if r.File == o.File { // the local twin
+		if r.File == o.File { // the drill used the local copy of this backup
 			return m.Folder.Record(r, err)
 		}
 		m.markOffsite(ctx, b, r, err)

@@ -26,9 +26,9 @@ const (
 
 // Multiples of Options.FolderTimeout.
 const (
-	listTimeouts = 3  // a list of backups waits this long for a first response
-	jobTimeouts  = 10 // so does a job before it begins; it is also the limit for a whole scan
-	hungTimeouts = 60 // a running job is given up
+	listTimeouts = 3  // how long a listing waits for the folder's first response
+	jobTimeouts  = 10 // how long a job waits to begin, and the limit for a whole scan
+	hungTimeouts = 60 // when a running job is abandoned
 )
 
 // folderView is the result of a scan of the backup folder.
@@ -77,8 +77,8 @@ func (f *folder) updateView(change func(v *folderView)) {
 	change(&f.view)
 }
 
-// startScan starts a scan that runs first after the folder's first response. If one is
-// running already, it returns that one and false.
+// startScan starts a scan, which calls first once the folder has responded. If a scan is
+// already running, it returns that scan and false.
 func (f *folder) startScan(first func()) (s *folderScan, started bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -95,7 +95,7 @@ func (f *folder) startScan(first func()) (s *folderScan, started bool) {
 		if err == nil {
 			list, err = f.Folder.List(context.Background())
 		}
-		if len(f.inUse) == 0 { // else a job's temporary files would count
+		if len(f.inUse) == 0 { // a running job's temporary files would skew the result
 			f.measureShortfall(list)
 		}
 		f.mu.Lock()
@@ -275,7 +275,7 @@ func (f *folder) logProblem(problem string) {
 // keepChecking scans a replica's folder until ctx ends. The disk job does that only on the leader.
 func (f *folder) keepChecking(ctx context.Context) {
 	for backoff.Sleep(ctx, time.Minute) == nil {
-		_ = f.checkHealth(ctx) // without a term it writes nothing
+		_ = f.checkHealth(ctx) // only logs, because ctx has no leader term
 	}
 }
 

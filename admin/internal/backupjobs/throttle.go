@@ -7,7 +7,7 @@ import (
 
 const (
 	workSlice = 2 * time.Millisecond // work between two pauses
-	maxPause  = 5 * time.Millisecond // so that waiting for a slow link is not doubled
+	maxPause  = 5 * time.Millisecond // caps the pause after a slice that waited on a slow link
 )
 
 // throttleProgress wraps a progress function so that, while mail arrives, the work that calls it

@@ -27,7 +27,8 @@ type Options struct {
 	Log       *slog.Logger
 	// Register writes this replica's entry, at each renewal.
 	Register func(store.SharedTx) error
-	// RemoveDead removes the entries of crashed replicas. Only a steady leader calls it.
+	// RemoveDead removes the entries of crashed replicas. Only the leader calls it, and only
+	// while [Elector.Steady] is true.
 	RemoveDead func(store.Tx, store.SharedTx) error
 }
 
