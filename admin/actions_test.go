@@ -186,24 +186,24 @@ func TestActions(t *testing.T) {
 		op     string // the logged op, or "" for none
 	}{
 		{"hold", nil, itemAction(hold, "b1"), "1 done 0 failed, b1 true", "hold"},
-		{"hold what is there of some", nil, itemAction(hold, "b1", "gone", "g0"), "2 done 1 failed, b1 true, gone false, g0 true", "hold"},
-		{"hold what is held", []func(*rig){mustApply(itemAction(hold, "b1"))}, itemAction(hold, "b1"), "0 done 1 failed, b1 false", ""},
+		{"hold with one item missing", nil, itemAction(hold, "b1", "gone", "g0"), "2 done 1 failed, b1 true, gone false, g0 true", "hold"},
+		{"hold a held item", []func(*rig){mustApply(itemAction(hold, "b1"))}, itemAction(hold, "b1"), "0 done 1 failed, b1 false", ""},
 		{"release", []func(*rig){mustApply(itemAction(hold, "b1"))}, itemAction(release, "b1"), "1 done 0 failed, b1 true at the tail", "release"},
-		{"release to nobody", []func(*rig){mustApply(itemAction(hold, "b1")), mustApply(revoke("beta"))}, itemAction(release, "b1"), "0 done 1 failed, b1 false", ""},
+		{"release to a revoked host", []func(*rig){mustApply(itemAction(hold, "b1")), mustApply(revoke("beta"))}, itemAction(release, "b1"), "0 done 1 failed, b1 false", ""},
 		{"discard", []func(*rig){mustApply(itemAction(hold, "b1"))}, itemAction(discard, "b1"), "1 done 0 failed, b1 true queued", "discard"},
-		{"discard a stranger's", []func(*rig){mustApply(itemAction(hold, "g2"))}, itemAction(discard, "g2"), "1 done 0 failed, g2 true not enrolled", "discard"},
-		{"discard what is queued", nil, itemAction(discard, "b1"), "0 done 1 failed, b1 false", ""},
+		{"discard an unenrolled sender's item", []func(*rig){mustApply(itemAction(hold, "g2"))}, itemAction(discard, "g2"), "1 done 0 failed, g2 true not enrolled", "discard"},
+		{"discard a queued item", nil, itemAction(discard, "b1"), "0 done 1 failed, b1 false", ""},
 		{"revoke", nil, revoke("beta"), "beta changed true", "revoke"},
 		{"revoke again", []func(*rig){mustApply(revoke("beta"))}, revoke("beta"), "beta changed false", ""},
 		{"block", nil, block("beta", 0), "beta changed true", "block"},
 		{"block until", []func(*rig){mustApply(block("beta", 0))}, block("beta", time.Hour), "beta changed true", "block"},
 		{"block again", []func(*rig){mustApply(block("beta", time.Hour))}, block("beta", time.Hour), "beta changed false", ""},
-		{"block who has yet to come", nil, block("nobody", 0), " changed true", "block"},
+		{"block an unenrolled key", nil, block("nobody", 0), " changed true", "block"},
 		{"unblock", []func(*rig){mustApply(block("beta", 0))}, unblock("beta"), "of true", "unblock"},
 		{"deny a host", nil, deny("beta", "", 0), "changed true", "deny"},
 		{"deny a credential", nil, deny("", "laptop-7", time.Hour), "changed true", "deny"},
 		{"deny a host with a credential", []func(*rig){mustApply(deny("beta", "", 0))}, deny("beta", "laptop-7", 0), "changed true", "deny"},
-		{"deny who is blocked until then", []func(*rig){mustApply(block("beta", time.Hour))}, deny("beta", "", time.Hour), "changed false", ""},
+		{"deny a host with an identical block", []func(*rig){mustApply(block("beta", time.Hour))}, deny("beta", "", time.Hour), "changed false", ""},
 		{"deny longer", []func(*rig){mustApply(deny("", "laptop-7", time.Hour))}, deny("", "laptop-7", 0), "changed true", "deny"},
 		{"deny again", []func(*rig){mustApply(deny("", "laptop-7", 0))}, deny("", "laptop-7", 0), "changed false", ""},
 		{"dismiss one", []func(*rig){refuse("Alpha", "beta")}, dismiss(false), "1", "dismiss-refused"},
@@ -319,16 +319,16 @@ func TestInvalidActions(t *testing.T) {
 		why  bool
 	}{{"hold", r.hold, true}, {"release", r.release, false}, {"discard", r.discard, true}} {
 		for what, a := range map[string]admin.ItemAction{
-			"by nobody":            {Action: nobody, Items: one},
-			"by a long name":       {Action: longActor, Items: one},
-			"for a long reason":    {Action: longReason, Items: one},
-			"for a reason no text": {Action: noText, Items: one},
-			"of nothing":           {Action: why},
-			"of too many":          {Action: why, Items: refs(relay.MaxItems + 1)},
-			"of no target":         {Action: why, Items: []relay.ItemRef{{Seq: 1, ID: "x"}}},
-			"of no seq":            {Action: why, Items: []relay.ItemRef{{Target: key("beta"), ID: "x"}}},
-			"of no id":             {Action: why, Items: []relay.ItemRef{{Target: key("beta"), Seq: 1}}},
-			"of one twice":         {Action: why, Items: append(slices.Clone(one), one...)},
+			"without an actor":                 {Action: nobody, Items: one},
+			"by a long name":                   {Action: longActor, Items: one},
+			"for a long reason":                {Action: longReason, Items: one},
+			"with invalid UTF-8 in the reason": {Action: noText, Items: one},
+			"of nothing":                       {Action: why},
+			"of too many":                      {Action: why, Items: refs(relay.MaxItems + 1)},
+			"of no target":                     {Action: why, Items: []relay.ItemRef{{Seq: 1, ID: "x"}}},
+			"of no seq":                        {Action: why, Items: []relay.ItemRef{{Target: key("beta"), ID: "x"}}},
+			"of no id":                         {Action: why, Items: []relay.ItemRef{{Target: key("beta"), Seq: 1}}},
+			"of one twice":                     {Action: why, Items: append(slices.Clone(one), one...)},
 		} {
 			_, err := verb.do(a)
 			add(verb.name+" "+what, "BAD_REQUEST", err)
@@ -339,7 +339,7 @@ func TestInvalidActions(t *testing.T) {
 		}
 	}
 	for what, a := range map[string]admin.HostAction{
-		"by nobody": hostOf(nobody, key("beta")), "for no reason": hostOf(noReason, key("beta")), "of no key": hostOf(why, wire.PublicKey{}),
+		"without an actor": hostOf(nobody, key("beta")), "for no reason": hostOf(noReason, key("beta")), "of no key": hostOf(why, wire.PublicKey{}),
 	} {
 		_, err := r.Revoke(ctx, a)
 		add("revoke "+what, "BAD_REQUEST", err)
@@ -366,17 +366,17 @@ func TestInvalidActions(t *testing.T) {
 		}
 	}
 	for what, a := range map[string]admin.DenyAction{
-		"nobody":                                {Action: why},
-		"by nobody":                             {Action: nobody, ClientID: "c"},
-		"for no reason":                         {Action: noReason, ClientID: "c"},
-		"what is no fingerprint":                {Action: why, HostFP: "beta"},
-		"a credential and what is no host":      {Action: why, ClientID: "c", HostFP: "1f3a-09bc"},
-		"a credential of 201 characters":        {Action: why, ClientID: strings.Repeat("é", 201)},
-		"a credential that is no text":          {Action: why, ClientID: "\xff"},
-		"a credential of a line and a bell":     {Action: why, ClientID: "a\n\a"},
-		"a credential that turns the text over": {Action: why, ClientID: "a\u202eb"},
-		"until now":                             {Action: why, ClientID: "c", Until: r.clock()},
-		"until the year 10000":                  {Action: why, ClientID: "c", Until: time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)},
+		"no host or credential":                   {Action: why},
+		"without an actor":                        {Action: nobody, ClientID: "c"},
+		"for no reason":                           {Action: noReason, ClientID: "c"},
+		"an invalid fingerprint":                  {Action: why, HostFP: "beta"},
+		"a credential and an invalid fingerprint": {Action: why, ClientID: "c", HostFP: "1f3a-09bc"},
+		"a credential of 201 characters":          {Action: why, ClientID: strings.Repeat("é", 201)},
+		"a credential with invalid UTF-8":         {Action: why, ClientID: "\xff"},
+		"a credential with control characters":    {Action: why, ClientID: "a\n\a"},
+		"a credential with a bidirectional mark":  {Action: why, ClientID: "a\u202eb"},
+		"until now":                               {Action: why, ClientID: "c", Until: r.clock()},
+		"until the year 10000":                    {Action: why, ClientID: "c", Until: time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)},
 	} {
 		_, err := r.Deny(ctx, a)
 		add("deny "+what, "BAD_REQUEST", err)
@@ -386,15 +386,15 @@ func TestInvalidActions(t *testing.T) {
 		add("block until "+what, "BAD_REQUEST", err)
 	}
 	_, err := r.Revoke(ctx, hostOf(why, key("nobody")))
-	add("revoke a stranger", "NOT_FOUND", err)
+	add("revoke an unknown key", "NOT_FOUND", err)
 	for _, id := range []int64{0, -1, 1, 1 << 62} {
 		_, err := r.Unblock(ctx, admin.UnblockAction{Action: why, ID: id})
 		add(fmt.Sprint("unblock ", id), "NOT_FOUND", err)
 	}
 	_, err = r.Unblock(ctx, admin.UnblockAction{ID: 1})
-	add("unblock by nobody", "BAD_REQUEST", err)
+	add("unblock without an actor", "BAD_REQUEST", err)
 	_, err = r.Dismiss(ctx, admin.DismissAction{})
-	add("dismiss by nobody", "BAD_REQUEST", err)
+	add("dismiss without an actor", "BAD_REQUEST", err)
 	_, err = r.Dismiss(ctx, admin.DismissAction{Action: why, IDs: []int64{1, 1}})
 	add("dismiss one twice", "BAD_REQUEST", err)
 	for _, o := range all {

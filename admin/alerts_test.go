@@ -71,11 +71,11 @@ func TestAlertsOfJobs(t *testing.T) {
 	r.wantAlerts(t, "a day later", failed)
 	noErrors(t, os.Remove(folder))
 	r.run(admin.JobBackup, nil)
-	r.wantAlerts(t, "once it goes well")
+	r.wantAlerts(t, "after a success")
 	r.run(admin.JobBackup, map[string]int{"n": 1})
-	r.wantAlerts(t, "a request that makes no sense")
+	r.wantAlerts(t, "an invalid request")
 	r.run(admin.JobBackupFile, admin.BackupArgs{File: folder})
-	r.wantAlerts(t, "a file of somebody's own")
+	r.wantAlerts(t, "a backup to a chosen file")
 	for _, job := range []string{admin.JobDrill, admin.JobSweep} {
 		refusing := newRig(t, func(o *admin.Options) {
 			o.Relay = relay.Detached(relay.Options{Store: o.Store.(store.Store), Version: "test", Limits: relay.DefaultLimits(), Now: o.Now})
@@ -168,13 +168,13 @@ func TestAlertsOfTheDisk(t *testing.T) {
 		r.run(admin.JobDisk, nil)
 	}
 	look(101, false)
-	r.wantAlerts(t, "room")
+	r.wantAlerts(t, "enough space")
 	look(99, false)
 	look(98, false)
 	r.wantAlerts(t, "a tenth", "disk-low: the disk is nearly full: free some space or enlarge the disk before new mail is refused; 99 of 1000 MiB are free")
 	look(120, false)
 	look(90, false)
-	r.wantAlerts(t, "room that comes and goes")
+	r.wantAlerts(t, "space around the threshold")
 	look(20, true)
 	look(19, true)
 	r.wantAlerts(t, "refused", "store-full: the disk is full: new mail and new hosts are refused until you free disk space; 20 of 1000 MiB are free")
@@ -182,7 +182,7 @@ func TestAlertsOfTheDisk(t *testing.T) {
 	look(19, true)
 	r.wantAlerts(t, "a day later", "store-full")
 	look(200, false)
-	r.wantAlerts(t, "room again")
+	r.wantAlerts(t, "enough space again")
 	look(50, false)
 	r.wantAlerts(t, "and less", "disk-low")
 }
@@ -233,7 +233,7 @@ func TestAlertsOfOngoingProblems(t *testing.T) {
 	r.advance(time.Hour)
 	r.write(func(tx store.Tx) error { return tx.PutDelivery(inReview("b", r.clock())) })
 	look()
-	r.wantAlerts(t, "one of today")
+	r.wantAlerts(t, "a delivery after today's summary")
 }
 
 // An overdue job alerts once a day, however often the relay restarts. After a start, the
@@ -276,7 +276,7 @@ func TestAlertOfAnOverdueJobAfterStarts(t *testing.T) {
 			r.wantAlerts(t, "the same day")
 		}
 	}
-	r.wantAlerts(t, "a relay that never settles", "backup-overdue")
+	r.wantAlerts(t, "a relay that keeps restarting", "backup-overdue")
 }
 
 // The summary orders unresolved deliveries by when they ended, not by when they were created.
@@ -342,7 +342,7 @@ func TestAlertOfAQuarantineThatGrows(t *testing.T) {
 	r.wantAlerts(t, "a few")
 	hold(1)
 	hold(1)
-	r.wantAlerts(t, "twenty of none", "quarantine-growing: 20 entries need review: 20 held items, 0 alerts")
+	r.wantAlerts(t, "from none to twenty", "quarantine-growing: 20 entries need review: 20 held items, 0 alerts")
 	r.write(func(tx store.Tx) error { return tx.SetState("alarm", []byte(fmt.Sprintf(`{"crowd":{"n":%d}}`, n))) })
 	r.advance(10 * time.Minute)
 	hold(20)

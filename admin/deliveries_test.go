@@ -128,7 +128,7 @@ func TestResolveADelivery(t *testing.T) {
 		}
 	}
 	if _, err := r.ResolveDelivery(t.Context(), admin.DeliveryAction{ID: "b", As: "discard"}); !errors.Is(err, admin.ErrBadRequest) {
-		t.Errorf("by nobody: got %v; want a bad request", err)
+		t.Errorf("without an actor: got %v; want a bad request", err)
 	}
 }
 

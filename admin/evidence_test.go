@@ -111,7 +111,7 @@ func TestPoisonedEvidence(t *testing.T) {
 		{"requeue again", admin.EvidenceAction{Action: why, ID: ids[1], As: admin.EvidenceRequeue}, admin.ErrNotFound, 3},
 		{"discard without a reason", admin.EvidenceAction{Action: admin.Action{Actor: "anna"}, ID: ids[2], As: admin.EvidenceDiscard}, admin.ErrBadRequest, 3},
 		{"neither", admin.EvidenceAction{Action: why, ID: ids[2], As: "delivered"}, admin.ErrBadRequest, 3},
-		{"nobody", admin.EvidenceAction{ID: ids[2], As: admin.EvidenceRequeue}, admin.ErrBadRequest, 3},
+		{"no actor", admin.EvidenceAction{ID: ids[2], As: admin.EvidenceRequeue}, admin.ErrBadRequest, 3},
 	} {
 		res, err := r.ResolveEvidence(t.Context(), tt.a)
 		if !errors.Is(err, tt.kind) || err == nil && (res.Event.ID != tt.a.ID || res.DryRun != tt.a.DryRun) {

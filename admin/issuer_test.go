@@ -152,7 +152,7 @@ func TestIssuerProblems(t *testing.T) {
 		short  []string // the public problems
 	}{
 		{"well", func(*rig, *fakeIssuer) {}, nil, nil},
-		{"the last answer bad", func(r *rig, f *fakeIssuer) {
+		{"the last fetch failed", func(r *rig, f *fakeIssuer) {
 			f.state.Trouble, f.state.TroubleAt = "500 Internal Server Error", r.clock()
 		}, []string{"cannot fetch the keys of the accounts issuer since 2026-10-02T12:00:00.000Z: 500 Internal Server Error"}, []string{bad}},
 		{"never fetched", func(_ *rig, f *fakeIssuer) { f.state = relay.IssuerState{URL: "https://x"} },
@@ -166,12 +166,12 @@ func TestIssuerProblems(t *testing.T) {
 		{"no deny list since the start", func(r *rig, _ *fakeIssuer) { r.now.Add(11 * time.Minute.Milliseconds()) },
 			[]string{"the deny list has not been fetched for 11m0s"}, []string{noList}},
 		{"just started", func(r *rig, _ *fakeIssuer) { r.now.Add(9 * time.Minute.Milliseconds()) }, nil, nil},
-		{"a deny list of late", func(r *rig, _ *fakeIssuer) {
+		{"a recent deny list", func(r *rig, _ *fakeIssuer) {
 			r.now.Add(11 * time.Minute.Milliseconds())
 			r.run(admin.JobDeny, nil)
 			r.now.Add(time.Minute.Milliseconds())
 		}, nil, nil},
-		{"a deny list that is forged ever since", func(r *rig, f *fakeIssuer) {
+		{"a forged deny list since the last success", func(r *rig, f *fakeIssuer) {
 			r.run(admin.JobDeny, nil)
 			r.now.Add(11 * time.Minute.Milliseconds())
 			f.list = "forged c"

@@ -74,12 +74,12 @@ func TestJobsThatFail(t *testing.T) {
 		part      string
 	}{
 		{"a backup over a file", admin.JobBackupFile, admin.BackupArgs{File: there}, "REFUSED", "exists"},
-		{"a backup beside nothing", admin.JobBackupFile, admin.BackupArgs{File: "here.db"}, "BAD_REQUEST", "absolute"},
+		{"a backup to a relative path", admin.JobBackupFile, admin.BackupArgs{File: "here.db"}, "BAD_REQUEST", "absolute"},
 		{"unknown arguments", admin.JobBackup, map[string]int{"n": 1}, "BAD_REQUEST", "unknown field"},
-		{"a drill of nothing", admin.JobDrill, admin.DrillArgs{}, "NOT_FOUND", "no verified backup"},
-		{"a drill of no backup", admin.JobDrillFile, admin.DrillArgs{File: there}, "UNHEALTHY", "failed"},
-		{"a drill of no file", admin.JobDrillFile, admin.DrillArgs{File: there + "x"}, "", ""},
-		{"an identity that is none", admin.JobDrill, admin.DrillArgs{Identity: there}, "", ""},
+		{"a drill without backups", admin.JobDrill, admin.DrillArgs{}, "NOT_FOUND", "no verified backup"},
+		{"a drill of an invalid file", admin.JobDrillFile, admin.DrillArgs{File: there}, "UNHEALTHY", "failed"},
+		{"a drill of a missing file", admin.JobDrillFile, admin.DrillArgs{File: there + "x"}, "", ""},
+		{"an invalid identity", admin.JobDrill, admin.DrillArgs{Identity: there}, "", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			run := r.run(tt.job, tt.args)
@@ -119,7 +119,7 @@ func TestOverdueBackup(t *testing.T) {
 		{"two days of a week, the second missed", "0 3 * * 6,0", true, 41*time.Hour + time.Minute, "the last successful backup was 41h0m0s ago"},
 		{"a week's schedule", "17 3 * * 1", true, 60 * time.Hour, ""},
 		{"over a week's schedule", "17 3 * * 1", true, 72 * time.Hour, "the last successful backup was 72h0m0s ago"},
-		{"never by itself", "", true, 1000 * time.Hour, ""},
+		{"no schedule", "", true, 1000 * time.Hour, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r := newRig(t, func(o *admin.Options) { o.BackupSchedule = tt.schedule })
@@ -184,7 +184,7 @@ func TestRequestsAreChecked(t *testing.T) {
 		q    jobs.Request
 		want error
 	}{
-		{"nobody asks", jobs.Request{Job: admin.JobSweep}, admin.ErrBadRequest},
+		{"no requester", jobs.Request{Job: admin.JobSweep}, admin.ErrBadRequest},
 		{"the schedule asks", jobs.Request{Job: admin.JobSweep, By: jobs.BySchedule}, admin.ErrBadRequest},
 		{"no such job", jobs.Request{Job: "tidy", By: "me"}, jobs.ErrNoJob},
 	} {
@@ -196,7 +196,7 @@ func TestRequestsAreChecked(t *testing.T) {
 		t.Errorf("no limit: got %v; want a bad request", err)
 	}
 	if _, err := r.PruneBackups(t.Context(), false, admin.Action{}); !errors.Is(err, admin.ErrBadRequest) {
-		t.Errorf("a prune by nobody: got %v; want a bad request", err)
+		t.Errorf("a prune without an actor: got %v; want a bad request", err)
 	}
 }
 

@@ -45,7 +45,7 @@ func TestHostileCursors(t *testing.T) {
 		"a list":              raw("[]"),
 		"two":                 raw(`{"l":"a"}{"l":"a"}`),
 		"a space":             raw(`{"l": "a"}`),
-		"a field that is not": raw(`{"l":"a","x":1}`),
+		"an unknown field":    raw(`{"l":"a","x":1}`),
 		"a field twice":       raw(`{"l":"a","n":1,"n":2}`),
 		"a zero":              raw(`{"l":"a","n":0}`),
 		"below zero":          raw(`{"l":"a","n":-1}`),
@@ -57,7 +57,7 @@ func TestHostileCursors(t *testing.T) {
 		"an upper-case field": raw(`{"L":"a"}`),
 		"no list":             raw(`{"n":1}`),
 		"too long":            raw(`{"l":"a","s":"` + strings.Repeat("x", maxCursor) + `"}`),
-		"bytes that are none": raw("{\"l\":\"a\",\"s\":\"\xff\"}"),
+		"invalid UTF-8":       raw("{\"l\":\"a\",\"s\":\"\xff\"}"),
 	} {
 		if c, err := parseCursor(text, "a"); !errors.Is(err, ErrBadRequest) || c != (cursor{}) {
 			t.Errorf("%s: got %+v, %v; want a bad request", name, c, err)
@@ -166,10 +166,10 @@ func pageThrough(t *testing.T, n, limit int, maxExamined int64, keep, lists int)
 			}
 		}
 		if len(p.page.Items) > limit || p.page.Looked > maxExamined {
-			t.Fatalf("got a page of %d, of %d looked at; want at most %d and %d", len(p.page.Items), p.page.Looked, limit, maxExamined)
+			t.Fatalf("got a page of %d with %d examined; want at most %d and %d", len(p.page.Items), p.page.Looked, limit, maxExamined)
 		}
 		if keep == 1 && p.page.Looked != int64(len(p.page.Items)) {
-			t.Errorf("looked at %d rows for %d; want no more than those", p.page.Looked, len(p.page.Items))
+			t.Errorf("examined %d rows for %d; want no more than those", p.page.Looked, len(p.page.Items))
 		}
 		all = append(all, p.page.Items...)
 		if after = p.page.Next; after == "" {

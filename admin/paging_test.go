@@ -22,7 +22,7 @@ func TestListsInPages(t *testing.T) {
 			t.Fatalf("%s: got %d rows, next %q, %v; want all", l.name, len(want), next, err)
 		}
 		if maxExamined := 2*len(want) + 20; examined > int64(maxExamined) { // some lists also examine shares or denials
-			t.Errorf("%s: looked at %d rows; want at most %d", l.name, examined, maxExamined)
+			t.Errorf("%s: examined %d rows; want at most %d", l.name, examined, maxExamined)
 		}
 		for _, limit := range []int{1, 5, 18} {
 			if got := l.readAll(t, limit, func(int) {}); !slices.Equal(got, want) {
@@ -77,7 +77,7 @@ func TestCostOfAFirstPage(t *testing.T) {
 				maxExamined = 30
 			}
 			if examined > maxExamined {
-				t.Errorf("%s: looked at %d rows; want at most %d", l.name, examined, maxExamined)
+				t.Errorf("%s: examined %d rows; want at most %d", l.name, examined, maxExamined)
 			}
 		}
 		for n := range 8 {
@@ -146,7 +146,7 @@ func (r *rig) foreignCursors() {
 				tried++
 				rows, _, _, err := l.page(r.t.Context(), admin.Paging{Limit: 5, After: after})
 				if !errors.Is(err, admin.ErrBadRequest) || len(rows) > 0 {
-					r.t.Errorf("%s after a place in %s: got %d rows, %v; want a bad request", l.name, of.name, len(rows), err)
+					r.t.Errorf("%s with a cursor from %s: got %d rows, %v; want a bad request", l.name, of.name, len(rows), err)
 				}
 			}
 		}

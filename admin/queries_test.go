@@ -68,12 +68,12 @@ func TestQueueFilters(t *testing.T) {
 		{"by name", admin.QueueFilter{Text: "GAM"}, []string{"gamma"}},
 		{"by account", admin.QueueFilter{Text: "zeta"}, []string{"gamma"}},
 		{"by fingerprint", admin.QueueFilter{Text: strings.ToUpper(key("beta").Fingerprint()[:9])}, []string{"beta"}},
-		{"by nothing there", admin.QueueFilter{Text: "omega"}, nil},
+		{"by a text that matches nothing", admin.QueueFilter{Text: "omega"}, nil},
 		{"of a sender", admin.QueueFilter{Sender: key("beta")}, []string{"gamma"}},
 		{"of a sender and by name", admin.QueueFilter{Sender: key("Alpha"), Text: "bet"}, []string{"beta"}},
 		{"one", admin.QueueFilter{Target: key("gamma")}, []string{"gamma"}},
 		{"one that is empty", admin.QueueFilter{Target: key("delta")}, []string{"delta"}},
-		{"one of nobody", admin.QueueFilter{Target: key("nobody")}, nil},
+		{"an unknown target", admin.QueueFilter{Target: key("nobody")}, nil},
 		{"one of a sender", admin.QueueFilter{Target: key("gamma"), Sender: key("beta")}, []string{"gamma"}},
 		{"one without the sender", admin.QueueFilter{Target: key("beta"), Sender: key("beta")}, nil},
 		{"one of another name", admin.QueueFilter{Target: key("beta"), Text: "gamma"}, nil},
@@ -132,7 +132,7 @@ func TestItemFilters(t *testing.T) {
 		{"by id of another sender", admin.ItemFilter{ID: "b3", Sender: key("beta")}, nil},
 		{"older", admin.ItemFilter{OlderThan: start.Add(2 * time.Second)}, []string{"b0"}},
 		{"by kind", admin.ItemFilter{Kind: store.KindReceipt}, nil},
-		{"by the kind there is, of a target", admin.ItemFilter{Kind: store.KindEnvelope, Target: key("gamma")}, []string{"g0", "g1", "g2"}},
+		{"by kind and target", admin.ItemFilter{Kind: store.KindEnvelope, Target: key("gamma")}, []string{"g0", "g1", "g2"}},
 	} {
 		tt.f.Paging = firstPage
 		p, err := r.Items(t.Context(), tt.f)
@@ -234,7 +234,7 @@ func TestEnrolmentFilters(t *testing.T) {
 		t.Errorf("got %+v, %v; want no denial, no list and no sign of life", e, err)
 	}
 	if _, err := r.Enrolment(t.Context(), key("nobody")); !errors.Is(err, admin.ErrNotFound) {
-		t.Errorf("nobody: got %v; want not found", err)
+		t.Errorf("unknown key: got %v; want not found", err)
 	}
 	l, err := r.SenderList(t.Context(), key("beta"))
 	if err != nil || l.Count != 2 || len(l.Senders) != 2 || l.Target.Name != "beta" {
@@ -351,7 +351,7 @@ func TestResolveIsNotFooledByNames(t *testing.T) {
 		return tx.PutEnrolment(store.Enrolment{Key: key("odd"), Name: name, AuthorizedBy: "host-key", EnrolledAt: r.clock()})
 	})
 	if list, err := r.Resolve(t.Context(), name); err != nil || len(list) != 1 || list[0].Key != key("odd") {
-		t.Errorf("a name that is nobody's fingerprint: got %v, %v; want the host of that name", list, err)
+		t.Errorf("a name that is no host's fingerprint: got %v, %v; want the host of that name", list, err)
 	}
 }
 
@@ -487,7 +487,7 @@ func TestOverviewAndLog(t *testing.T) {
 	o, err := r.Overview(t.Context())
 	if err != nil || len(o.Deepest) != 8 || len(o.Longest) != 8 || o.Deepest[0].Target.Name != "beta" || o.Longest[0].Target.Name != "beta" ||
 		o.Refused != 1 || o.Drill != nil || o.Totals.Items != 17 || o.Totals.Held != 0 || len(o.Jobs) == 0 {
-		t.Errorf("got %+v, %v; want what stands out", o, err)
+		t.Errorf("got %+v, %v; want the top queues and the totals", o, err)
 	}
 	r.write(func(tx store.Tx) error {
 		for i := range 520 {
@@ -578,7 +578,7 @@ func TestLogOfLongReceipts(t *testing.T) {
 		}
 	}
 	if bound := admin.MaxLogBytes + 3<<20 + 100; l.limit > bound {
-		t.Errorf("got %d bytes of receipts in one answer; want %d at most", l.limit, bound)
+		t.Errorf("got %d bytes of receipts in one response; want %d at most", l.limit, bound)
 	}
 }
 

@@ -162,14 +162,14 @@ func paged[T any](t *testing.T, limit int, maxExamined int64, list func(p *pager
 			t.Fatal(err)
 		}
 		if len(p.page.Items) > limit || p.page.Looked > maxExamined {
-			t.Fatalf("got a page of %d, of %d looked at; want at most %d and %d", len(p.page.Items), p.page.Looked, limit, maxExamined)
+			t.Fatalf("got a page of %d with %d examined; want at most %d and %d", len(p.page.Items), p.page.Looked, limit, maxExamined)
 		}
 		all = append(all, p.page.Items...)
 		if p.page.Next == "" {
 			return all
 		}
 		if p.page.Next == after {
-			t.Fatalf("the page after %q goes on where it began", after)
+			t.Fatalf("the page after %q does not advance the cursor", after)
 		}
 		after = p.page.Next
 	}

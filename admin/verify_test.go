@@ -59,13 +59,13 @@ func TestVerifyJob(t *testing.T) {
 		{"by name", admin.VerifyArgs{File: filepath.Base(good)}, "", "a good backup"},
 		{"by path", admin.VerifyArgs{File: good}, "", "a good backup"},
 		{"an encrypted one", admin.VerifyArgs{File: filepath.Base(encrypted), Identity: ids}, "", "a good backup"},
-		{"an encrypted one that is not opened", admin.VerifyArgs{File: encrypted}, "BAD_REQUEST", "identity"},
+		{"an encrypted one without an identity", admin.VerifyArgs{File: encrypted}, "BAD_REQUEST", "identity"},
 		{"a bad one", admin.VerifyArgs{File: bad}, "UNHEALTHY", "not a good backup"},
 		{"none", admin.VerifyArgs{File: "relay-20260101T000000Z-000009.db"}, "NOT_FOUND", "relay-20260101T000000Z-000009.db"},
 		{"nothing named", admin.VerifyArgs{}, "BAD_REQUEST", "absolute path"},
 		{"the folder", admin.VerifyArgs{File: "."}, "BAD_REQUEST", "absolute path"},
-		{"beside the folder", admin.VerifyArgs{File: "../bad.db"}, "BAD_REQUEST", "absolute path"},
-		{"an identity beside nothing", admin.VerifyArgs{File: good, Identity: "identity.txt"}, "BAD_REQUEST", "absolute path"},
+		{"outside the folder", admin.VerifyArgs{File: "../bad.db"}, "BAD_REQUEST", "absolute path"},
+		{"a relative identity path", admin.VerifyArgs{File: good, Identity: "identity.txt"}, "BAD_REQUEST", "absolute path"},
 		{"unknown arguments", map[string]int{"n": 1}, "BAD_REQUEST", "unknown field"},
 	} {
 		run := r.run(admin.JobVerify, tt.args)
@@ -78,7 +78,7 @@ func TestVerifyJob(t *testing.T) {
 		}
 	}
 	if s, err := r.Status(t.Context()); err != nil || strings.Contains(strings.Join(s.Problems, " "), "verify") {
-		t.Errorf("got %q, %v; want no problem of somebody's question", s.Problems, err)
+		t.Errorf("got %q, %v; want no problem from a requested verification", s.Problems, err)
 	}
 }
 
@@ -114,7 +114,7 @@ func TestFailedVerificationIsRemembered(t *testing.T) {
 	}
 	rot(len(b) / 2)
 	if _, alarms, _ := newest(); strings.Contains(alarms, name) {
-		t.Errorf("before anybody looked: got %q", alarms)
+		t.Errorf("before verification: got %q", alarms)
 	}
 	if run := r.run(admin.JobVerify, admin.VerifyArgs{File: name}); run.Code != "UNHEALTHY" {
 		t.Fatalf("got %+v; want it found bad", run)

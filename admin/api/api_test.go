@@ -190,26 +190,26 @@ func TestBadCalls(t *testing.T) {
 		name, method, path, body string
 		want                     int
 	}{
-		{"a limit that is no number", "GET", "/v1/log?limit=x", "", 400},
-		{"a parameter that is none", "GET", "/v1/status?verbose=true", "", 400},
+		{"a non-numeric limit", "GET", "/v1/log?limit=x", "", 400},
+		{"an unknown parameter", "GET", "/v1/status?verbose=true", "", 400},
 		{"a parameter twice", "GET", "/v1/log?limit=1&limit=2", "", 400},
 		{"not JSON", "POST", "/v1/rotate-epoch", "{", 400},
 		{"a member twice", "POST", "/v1/rotate-epoch", `{"actor":"me","actor":"you"}`, 400},
 		{"two documents", "POST", "/v1/rotate-epoch", `{"actor":"me"}{}`, 400},
 		{"a member of another case", "POST", "/v1/rotate-epoch", `{"Actor":"me"}`, 400},
 		{"a query on a write", "POST", "/v1/rotate-epoch?dry_run=true", `{"actor":"me"}`, 400},
-		{"a key that is none", "POST", "/v1/revoke", `{"actor":"me","key":"abc"}`, 400},
+		{"an invalid key", "POST", "/v1/revoke", `{"actor":"me","key":"abc"}`, 400},
 		{"no body", "POST", "/v1/revoke", "", 400},
 		{"unknown member", "POST", "/v1/rotate-epoch", `{"actor":"me","force":true}`, 400},
 		{"too large", "POST", "/v1/rotate-epoch", `{"actor":"` + strings.Repeat("x", 70_000) + `"}`, 400},
-		{"a run that is no number", "GET", "/v1/run?id=x", "", 400},
-		{"a run below all", "GET", "/v1/run?id=99999999999999999999", "", 400},
-		{"a run of nothing", "POST", "/v1/runs", "[]", 400},
+		{"a non-numeric run ID", "GET", "/v1/run?id=x", "", 400},
+		{"a run ID that overflows", "GET", "/v1/run?id=99999999999999999999", "", 400},
+		{"an array as the body", "POST", "/v1/runs", "[]", 400},
 		{"a prune with a typo", "POST", "/v1/backups/prune", `{"dryrun":true}`, 400},
 		{"no such call", "GET", "/v1/shutdown", "", 404},
 		{"a path that is not clean", "GET", "/v1//status", "", 404},
 		{"another method", "GET", "/v1/rotate-epoch", "", 405},
-		{"a method of no call", "DELETE", "/v1/status", "", 405},
+		{"an unsupported method", "DELETE", "/v1/status", "", 405},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			req, err := http.NewRequest(tt.method, "http://relay"+tt.path, strings.NewReader(tt.body))

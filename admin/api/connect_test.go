@@ -19,11 +19,11 @@ func TestTrusted(t *testing.T) {
 	}{
 		{"ours", 1000, 1000, 1000, true},
 		{"root's", 0, 1000, 1000, true},
-		{"a stranger's", 1001, 1000, 1000, false},
-		{"a stranger's in the stranger's store", 1001, 1000, 1001, false},
+		{"another user's", 1001, 1000, 1000, false},
+		{"another user's in that user's store", 1001, 1000, 1001, false},
 		{"of the store's owner, for root", 1000, 0, 1000, true},
-		{"a stranger's, for root", 1001, 0, 1000, false},
-		{"a stranger's in root's store, for root", 1001, 0, 0, false},
+		{"another user's, for root", 1001, 0, 1000, false},
+		{"another user's in root's store, for root", 1001, 0, 0, false},
 	} {
 		if got := isTrustedUser(tt.uid, tt.me, tt.store); got != tt.want {
 			t.Errorf("%s: got %v; want %v", tt.name, got, tt.want)

@@ -89,7 +89,7 @@ func TestConnLimiter(t *testing.T) {
 		t.Helper()
 		c, got := h.connect(at)
 		if got != want {
-			t.Fatalf("%s: let in %v; want %v", at, got, want)
+			t.Fatalf("%s: accepted %v; want %v", at, got, want)
 		}
 		return c
 	}
@@ -174,11 +174,11 @@ func TestRateLimitedAddressIsDisconnected(t *testing.T) {
 	}
 	defer c.Close()
 	if b, err := io.ReadAll(c); len(b) > 0 {
-		t.Errorf("got %q, %v; want it closed without a word", b, err)
+		t.Errorf("got %q, %v; want it closed without a response", b, err)
 	}
 	_, err = remote(t, "http://"+address, fullToken).Status(t.Context())
 	if err == nil || errors.Is(err, ErrNotRunning) || !strings.Contains(err.Error(), "repeated wrong tokens") {
-		t.Errorf("got %v; want a word of what may be why", err)
+		t.Errorf("got %v; want an error that suggests the cause", err)
 	}
 }
 
@@ -225,7 +225,7 @@ func TestAcceptThatFails(t *testing.T) {
 					l.conns <- theirs
 					go func() { _, _ = fmt.Fprint(ours, "GET /v1/status HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n") }()
 					if b, err := io.ReadAll(ours); err != nil || !strings.HasPrefix(string(b), fmt.Sprintf("HTTP/1.1 %d", http.StatusOK)) {
-						t.Errorf("%v: got %.100q, %v; want an answer", e, b, err)
+						t.Errorf("%v: got %.100q, %v; want a response", e, b, err)
 					}
 				}
 				at := time.Now()

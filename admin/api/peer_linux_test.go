@@ -66,7 +66,7 @@ func TestOtherUserAtTheSocket(t *testing.T) {
 		defer c.Close()
 		_, _ = io.WriteString(c, "GET /v1/status HTTP/1.1\r\nHost: x\r\n\r\n")
 		if b, err := io.ReadAll(c); err == nil && len(b) > 0 {
-			t.Errorf("the stranger got %q; want nothing", b)
+			t.Errorf("the other user got %q; want nothing", b)
 		}
 		return nil
 	})

@@ -141,7 +141,7 @@ func TestOneProfileAtATime(t *testing.T) {
 	}
 	cancel()
 	if err := <-first; !errors.Is(err, context.Canceled) {
-		t.Errorf("the first: got %v; want that it was given up", err)
+		t.Errorf("the first: got %v; want context.Canceled", err)
 	}
 	until(false)
 }

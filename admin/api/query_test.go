@@ -28,7 +28,7 @@ func TestDecodeQuery(t *testing.T) {
 		{"repeated", "limit=7&limit=7", admin.ItemFilter{}, true},
 		{"no number", "limit=x", admin.ItemFilter{}, true},
 		{"an empty number", "limit=", admin.ItemFilter{}, true},
-		{"a number beyond", "limit=99999999999999999999", admin.ItemFilter{}, true},
+		{"a number out of range", "limit=99999999999999999999", admin.ItemFilter{}, true},
 		{"no key", "target=abc", admin.ItemFilter{}, true},
 		{"no time", "older_than=yesterday", admin.ItemFilter{}, true},
 		{"no UTF-8", "id=%ff", admin.ItemFilter{}, true},

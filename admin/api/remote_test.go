@@ -82,7 +82,7 @@ func TestRemoteIsNotAnAdminAPI(t *testing.T) {
 				t.Errorf("got %v; want %q", err, tt.want)
 			}
 			if errors.Is(err, ErrNotRunning) {
-				t.Errorf("got %v; want no word of a relay that is gone: something answers there", err)
+				t.Errorf("got %v; want no ErrNotRunning, because a server responded", err)
 			}
 		})
 	}

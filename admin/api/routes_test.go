@@ -164,7 +164,7 @@ func TestPanicReturnsAnError(t *testing.T) {
 	t.Parallel()
 	c := inProcessClient(&panics{})
 	if _, err := c.Status(t.Context()); err == nil || !strings.Contains(err.Error(), "see the relay's log") {
-		t.Errorf("got %v; want an error that tells where to look", err)
+		t.Errorf("got %v; want an error that refers to the relay's log", err)
 	}
 }
 

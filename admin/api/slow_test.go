@@ -133,7 +133,7 @@ func TestSlowUnauthenticatedClients(t *testing.T) {
 						t.Fatal(err)
 					}
 					if took := drip(c); took > 3*time.Second {
-						t.Errorf("held for %s; want it gone at once", took)
+						t.Errorf("held for %s; want it closed at once", took)
 					}
 					if got := <-response; !strings.HasPrefix(got, "HTTP/1.1 "+kind.want) {
 						t.Errorf("got %q; want %s", got, kind.want)
@@ -184,7 +184,7 @@ func TestSlowCallGetsItsResponse(t *testing.T) {
 			}
 			b, err := io.ReadAll(resp.Body)
 			if err != nil || resp.StatusCode != 200 || !strings.HasPrefix(string(b), "[") {
-				t.Errorf("got %d, %q, %v; want the answer", resp.StatusCode, b, err)
+				t.Errorf("got %d, %q, %v; want the response", resp.StatusCode, b, err)
 			}
 			c.Close()
 		})

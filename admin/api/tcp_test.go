@@ -141,8 +141,8 @@ func TestAuthentication(t *testing.T) {
 		want   int
 	}{
 		{"the full token", "/v1/status", bearer(fullToken), 200},
-		{"the reading token", "/v1/status", bearer(readOnlyToken), 200},
-		{"a scheme in small letters", "/v1/status", http.Header{"Authorization": {"bearer " + fullToken}}, 200},
+		{"the read-only token", "/v1/status", bearer(readOnlyToken), 200},
+		{"a lower-case scheme", "/v1/status", http.Header{"Authorization": {"bearer " + fullToken}}, 200},
 		{"another host", "http://elsewhere.example/v1/status", bearer(fullToken), 200},
 		{"no token", "/v1/status", http.Header{}, 401},
 		{"no token, no such call", "/v1/none", http.Header{}, 401},
@@ -153,13 +153,13 @@ func TestAuthentication(t *testing.T) {
 		{"another scheme", "/v1/status", http.Header{"Authorization": {"Digest " + fullToken}}, 401},
 		{"two headers", "/v1/status", http.Header{"Authorization": {"Bearer " + fullToken, "Bearer " + fullToken}}, 401},
 		{"a token of 5000 bytes", "/v1/status", bearer(strings.Repeat("x", 5000)), 401},
-		{"a token that is no text", "/v1/status", bearer("\xff\xfe\x01aaaaaaaaaaaaaaaaaa"), 401},
+		{"a token with invalid characters", "/v1/status", bearer("\xff\xfe\x01aaaaaaaaaaaaaaaaaa"), 401},
 		{"the right token in the query, too", "/v1/status?token=" + fullToken, bearer(fullToken), 400},
 		{"in the query only", "/v1/status?access_token=" + fullToken, http.Header{}, 400},
 		{"in the query, escaped", "/v1/status?a=b&%74oken=" + fullToken, http.Header{}, 400},
 		{"in the query, in capitals", "/v1/status?TOKEN=" + fullToken, http.Header{}, 400},
-		{"one of ours in the path", "/v1/status/mbxa_" + strings.Repeat("0a", 32), bearer(fullToken), 400},
-		{"one of ours under any name", "/v1/status?x=mbxa_" + strings.Repeat("0a", 32), bearer(fullToken), 400},
+		{"a generated token in the path", "/v1/status/mbxa_" + strings.Repeat("0a", 32), bearer(fullToken), 400},
+		{"a generated token in any parameter", "/v1/status?x=mbxa_" + strings.Repeat("0a", 32), bearer(fullToken), 400},
 		{"before the host", "/v1/status", http.Header{"Authorization": {"Basic OnRva2Vu"}}, 400},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

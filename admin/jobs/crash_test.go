@@ -75,7 +75,7 @@ func TestCrashLeavesALease(t *testing.T) {
 		ok(t, "view", r.store.View(ctx, func(rd store.Reader) (err error) { orphaned, err = rd.LastRun("backup", ""); return err }))
 		r.wall.Store(orphaned.StartedAt.Add(time.Minute).UnixMilli())
 		r.boot()
-		same(t, "before the first look", brief(r.stateOf("backup").Last), fmt.Sprintf("child crashed %q", crashedText))
+		same(t, "before the first poll", brief(r.stateOf("backup").Last), fmt.Sprintf("child crashed %q", crashedText))
 		r.poll()
 		same(t, "a new store's schedule does not ask for it", w.times(), "")
 		r.requestRun("backup", "the test")

@@ -127,16 +127,16 @@ func TestRecordedIsInTheTransaction(t *testing.T) {
 	r.started(Request{Job: "backup", By: "op"})
 	g.free <- bad
 	r.started(Request{Job: "short", By: "op"})
-	same(t, "told", strings.Join(notified(), ", "), "short failed true no room, backup ok true <nil>")
+	same(t, "recorded", strings.Join(notified(), ", "), "short failed true no room, backup ok true <nil>")
 
 	refuse.Store(true)
 	g.free <- nil
 	r.started(Request{Job: "backup", By: "op"})
 	same(t, "refused: the end is not recorded", r.outcomes("backup"), "ok ok") // the outcome comes from memory
-	same(t, "nor told", len(notified()), 2)
+	same(t, "Recorded's writes are rolled back", len(notified()), 2)
 	refuse.Store(false)
 	r.poll()
-	same(t, "once it is taken", len(notified()), 3)
+	same(t, "after the retry", len(notified()), 3)
 
 	run, err := r.Start(ctx, Request{Job: "backup", By: "op"})
 	ok(t, "start", err)
@@ -145,7 +145,7 @@ func TestRecordedIsInTheTransaction(t *testing.T) {
 	_, err = r.Wait(ctx, run.ID, nil)
 	ok(t, "wait", err)
 	r.poll()
-	same(t, "an end of unknown outcome is told once", len(notified()), 4)
+	same(t, "an end of unknown outcome is recorded once", len(notified()), 4)
 
 	ok(t, "a run that a crash leaves", r.store.Update(ctx, func(tx store.Tx) error {
 		_, err := tx.StartRun(store.Run{Job: "backup", AskedBy: "op", Holder: "another process", StartedAt: t0})
@@ -194,7 +194,7 @@ func TestCrashIsReportedOnceRecorded(t *testing.T) {
 		r.started(Request{Job: "backup", By: "op"})
 		r.poll()
 		r.poll()
-		same(t, fmt.Sprintf("told, after %d refusals", n), notified.Load(), 1)
+		same(t, fmt.Sprintf("reported after %d failed writes", n), notified.Load(), 1)
 	}
 }
 

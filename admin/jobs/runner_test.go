@@ -33,7 +33,7 @@ func TestIntervals(t *testing.T) {
 	r.poll()
 	same(t, "at the start", fmt.Sprint(len(beat.at), len(sweep.at)), "0 1")
 	same(t, "next", r.stateOf("sweep").Next, t0.Add(10*time.Minute))
-	same(t, "next of one on request", r.stateOf("by hand").Next.IsZero(), true)
+	same(t, "next run of an unscheduled job", r.stateOf("by hand").Next.IsZero(), true)
 	r.advance(10*time.Minute, pollEvery)
 	same(t, "after ten minutes", fmt.Sprint(len(beat.at), len(sweep.at)), "20 2")
 	for i, by := range []time.Duration{40 * day, -80 * day} {
@@ -46,7 +46,7 @@ func TestIntervals(t *testing.T) {
 	r.mono.Add(int64(time.Hour)) // a late poll
 	r.poll()
 	r.poll()
-	same(t, "an hour's beats are not made up for", fmt.Sprint(len(beat.at), len(sweep.at)), "61 5")
+	same(t, "missed intervals are not caught up", fmt.Sprint(len(beat.at), len(sweep.at)), "61 5")
 	same(t, "schedules", r.stateOf("beat").Schedule+", "+r.stateOf("sweep").Schedule+", "+r.stateOf("by hand").Schedule, "every 30s, every 10m, ")
 }
 
@@ -80,7 +80,7 @@ func TestRunPollsUntilCancelled(t *testing.T) {
 		same(t, "after half an hour", fmt.Sprint(beats.Load(), sweeps.Load()), "60 4")
 		cancel()
 		ok(t, "run", <-ended)
-		same(t, "what ran was ended and waited for", stopped.Load(), 1)
+		same(t, "the running job was cancelled and awaited", stopped.Load(), 1)
 		runs, err := run.Runs(t.Context(), "long", 0, 10)
 		ok(t, "runs", err)
 		same(t, "its row", brief(&runs[0]), `schedule failed "the relay stopped"`)
@@ -108,7 +108,7 @@ func TestTwoOfOneJobNeverRun(t *testing.T) {
 	r.startDueJobs(ctx) // the other job still starts
 	<-g.began
 	_, err = r.Start(ctx, Request{Job: "sweep", By: "op"})
-	is(t, "a request while the schedule's runs", err, store.ErrRunning)
+	is(t, "a request during a scheduled run", err, store.ErrRunning)
 	g.free <- nil
 	g.free <- nil
 	run, err := r.Wait(ctx, byHand.ID, nil)
@@ -143,7 +143,7 @@ func TestTwoOfOneJobNeverRun(t *testing.T) {
 	}
 	all.Wait()
 	r.runs.Wait()
-	same(t, "answers", let.Load()+refused.Load(), 160)
+	same(t, "requests handled", let.Load()+refused.Load(), 160)
 	same(t, "rows", int64(len(r.list("job"))), let.Load())
 	same(t, "failed", strings.Count(r.outcomes("job"), "failed"), 0)
 }
@@ -180,7 +180,7 @@ func TestAPanicIsAFailedRun(t *testing.T) {
 	same(t, "tried again", r.outcomes("job"), "failed failed failed failed")
 	how = func() {}
 	r.advance(2*time.Hour, time.Minute)
-	contains(t, "the guard is not stuck", r.outcomes("job"), "failed ok ok ok")
+	contains(t, "the job can run again", r.outcomes("job"), "failed ok ok ok")
 }
 
 // Another process's unfinished run is shown as crashed, and does not block a new run.
@@ -211,7 +211,7 @@ func TestAnotherHolderTakesOver(t *testing.T) {
 	r.poll()
 	var row store.Run
 	ok(t, "view", r.store.View(ctx, func(rd store.Reader) (err error) { row, err = rd.LastRun("drill", store.OutcomeCrashed); return err }))
-	same(t, "what nobody took over is recorded by the scheduler", row.AskedBy, "op")
+	same(t, "the scheduler records the other crashed run", row.AskedBy, "op")
 }
 
 // Want makes a job due at the next poll, until a run that started after it succeeds.
@@ -231,16 +231,16 @@ func TestWant(t *testing.T) {
 	w.fail = errors.New("no room")
 	r.requestRun("backup", "another")
 	r.advance(4*time.Hour, time.Minute)
-	same(t, "tried again with patience", w.times(), "27T12:01 27T12:06 27T12:21 27T13:21 27T14:21 27T15:21")
+	same(t, "retried with backoff", w.times(), "27T12:01 27T12:06 27T12:21 27T13:21 27T14:21 27T15:21")
 	r.restart(time.Minute)
 	r.poll()
 	same(t, "after a restart too", w.times(), "")
 	r.requestRun("backup", "a newer wish")
 	r.poll()
-	same(t, "a newer wish does not wait", w.times(), "27T16:01")
+	same(t, "a newer request skips the backoff", w.times(), "27T16:01")
 	w.fail = nil
 	r.started(Request{Job: "backup", By: "op"})
-	same(t, "a run on request grants it", r.stateOf("backup").Wanted, "")
+	same(t, "a manual run clears the request", r.stateOf("backup").Wanted, "")
 
 	ok(t, "foreign words", r.store.Update(ctx, func(tx store.Tx) error { return tx.SetState("job-wanted:backup", []byte(`"?"`)) }))
 	w.times()
@@ -284,8 +284,8 @@ func TestRowsThatAreKept(t *testing.T) {
 	same(t, "commits of four short runs", commits.Load(), 4)
 	same(t, "rows", r.outcomes("short"), "ok")
 	r.advance(20*time.Hour, time.Minute)
-	same(t, "rows of the short", len(r.list("short")), 1)
-	same(t, "rows of the long", len(r.list("long")), 200)
+	same(t, "rows of the frequent job", len(r.list("short")), 1)
+	same(t, "rows of the infrequent job", len(r.list("long")), 200)
 	last := r.stateOf("short").Last
 	same(t, "the last run", last.StartedAt, t0.Add(20*time.Hour+4*time.Minute))
 }
@@ -312,10 +312,10 @@ func TestAFullStoreStopsNoRun(t *testing.T) {
 	same(t, "not again before its time", w.times(), "")
 	run := r.started(Request{Job: "sweep", By: "op"})
 	same(t, "a request runs too", brief(&run), `op ok "done"`)
-	same(t, "under an id of this process", run.ID < 0, true)
+	same(t, "with a temporary ID", run.ID < 0, true)
 	full.Store(false)
 	r.startDueJobs(ctx)
-	same(t, "rows once there is room", r.outcomes("sweep"), "ok ok")
+	same(t, "rows once there is space", r.outcomes("sweep"), "ok ok")
 	found, err := r.Find(ctx, run.ID)
 	ok(t, "find under the first id", err)
 	same(t, "its id now", found.ID > 0, true)
@@ -415,15 +415,15 @@ func TestATask(t *testing.T) {
 	run, err = r.Start(ctx, Request{Job: "job", By: "op", Args: json.RawMessage("1")})
 	ok(t, "start", err)
 	_, err = r.Wait(late, run.ID, nil)
-	is(t, "a wait that is given up", err, context.Canceled)
+	is(t, "a cancelled wait", err, context.Canceled)
 	steps <- struct{}{}
 	r.runs.Wait()
 	_, err = r.Wait(ctx, 1_000_000, nil)
-	is(t, "wait for no run", err, ErrNoRun)
+	is(t, "wait for an unknown run", err, ErrNoRun)
 	_, err = r.Find(ctx, 1_000_000)
-	is(t, "find no run", err, ErrNoRun)
+	is(t, "find an unknown run", err, ErrNoRun)
 	_, err = r.Runs(ctx, "no such", 0, 10)
-	is(t, "runs of no job", err, ErrNoJob)
+	is(t, "runs of an unknown job", err, ErrNoJob)
 
 	// Only maxFinishedRuns results are kept in memory.
 	for range maxFinishedRuns {
@@ -476,7 +476,7 @@ func TestStatesAreWholeAndFast(t *testing.T) {
 	r.started(Request{Job: "backup", By: "op"})
 	s := r.stateOf("backup")
 	same(t, "last", brief(s.Last), `op failed "no room"`)
-	same(t, "last that went well", brief(s.LastOK), `op ok "done"`)
+	same(t, "last success", brief(s.LastOK), `op ok "done"`)
 	reads := 0
 	ok(t, "view", r.store.View(ctx, func(rd store.Reader) error {
 		_, err := r.readRows(&counting{rd, &reads}, "backup")

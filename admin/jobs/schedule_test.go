@@ -115,7 +115,7 @@ func TestRestartsEverySixHours(t *testing.T) {
 		r.advance(5*time.Hour+30*time.Minute, 5*time.Minute)
 		r.restart(30 * time.Minute)
 	}
-	same(t, "runs with gaps over the time", w.times(), "31T03:30 01T03:30 02T03:30")
+	same(t, "runs that were due during downtime", w.times(), "31T03:30 01T03:30 02T03:30")
 }
 
 // Missed runs are caught up with a single run at the start. The next run is at its usual time.
@@ -125,7 +125,7 @@ func TestAMissedRunIsCaughtUpAtStart(t *testing.T) {
 	r.poll()
 	same(t, "a new store has no day to catch up", w.times(), "")
 	r.restart(20 * time.Hour) // 08:00
-	same(t, "next, as one sees it", r.stateOf("backup").Next, time.Date(2026, 3, 28, 3, 17, 0, 0, time.UTC))
+	same(t, "next run in the state", r.stateOf("backup").Next, time.Date(2026, 3, 28, 3, 17, 0, 0, time.UTC))
 	r.poll()
 	same(t, "caught up", w.times(), "28T08:00")
 	r.advance(2*time.Hour, 5*time.Minute)
@@ -223,7 +223,7 @@ func TestClockJumps(t *testing.T) {
 		r.advance(day, time.Minute)
 		same(t, "once", w.times(), "29T04:00")
 	})
-	t.Run("ten minutes are no jump", func(t *testing.T) {
+	t.Run("ten minutes is not a jump", func(t *testing.T) {
 		t.Parallel()
 		r, _, seen := prepare(t)
 		for _, by := range []time.Duration{JumpOver, -JumpOver} {
@@ -237,14 +237,14 @@ func TestClockJumps(t *testing.T) {
 		r.runs.Wait()
 		same(t, "jumps seen", len(*seen), 1)
 	})
-	t.Run("all that is known lies in the future", func(t *testing.T) {
+	t.Run("all stored times are in the future", func(t *testing.T) {
 		t.Parallel()
 		r, w, _ := prepare(t)
 		r.restart(-100 * day)
 		r.poll()
 		same(t, "runs", w.times(), "18T04:00")
 		r.advance(day, time.Minute)
-		same(t, "and goes on", w.times(), "19T03:17")
+		same(t, "the next day's run", w.times(), "19T03:17")
 	})
 }
 

@@ -158,7 +158,7 @@ func TestDashboardIsAboutMetricsThatExist(t *testing.T) {
 	ids, shown := map[int]bool{}, map[string]bool{}
 	for _, p := range d.Panels {
 		if ids[p.ID] || p.GridPos.W == 0 || p.GridPos.X+p.GridPos.W > 24 {
-			t.Errorf("%s: its id or its place is wrong", p.Title)
+			t.Errorf("%s: its ID or position is wrong", p.Title)
 		}
 		ids[p.ID] = true
 		if p.Type == "row" {
@@ -221,7 +221,7 @@ func TestMetricsAreDescribed(t *testing.T) {
 			t.Errorf("%s is not described in docs/watching.md", name)
 		}
 		if !ours && !strings.HasPrefix(name, "go_") && !strings.HasPrefix(name, "process_") {
-			t.Errorf("%s has a name of nobody", name)
+			t.Errorf("%s has an unknown prefix", name)
 		}
 	}
 }

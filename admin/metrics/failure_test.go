@@ -30,7 +30,7 @@ func TestScrapeOfAFullDisk(t *testing.T) {
 		`agentmbx_items{status="queued"}`, "1")
 	r.free.Store(device / 2)
 	if status, text := r.push(alpha, mail(alpha, beta)); status != 200 {
-		t.Fatalf("with room again: got %d %s", status, text)
+		t.Fatalf("after freeing space: got %d %s", status, text)
 	}
 	r.scrape().is("agentmbx_disk_low", "0", "agentmbx_problems", "0", `agentmbx_items{status="queued"}`, "2")
 }
@@ -45,7 +45,7 @@ func TestScrapeWithoutAStore(t *testing.T) {
 	s := r.scrape()
 	s.is("agentmbx_up", "0", "agentmbx_ready", "0", "agentmbx_items_accepted_total", "4", "agentmbx_enrolments", "")
 	if !strings.Contains(s.text, "\nprocess_resident_memory_bytes ") || !strings.Contains(s.text, "\ngo_goroutines ") {
-		t.Error("the process is not told of")
+		t.Error("the process metrics are missing")
 	}
 }
 

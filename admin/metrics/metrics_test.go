@@ -183,7 +183,7 @@ func TestGuarded(t *testing.T) {
 		status int
 	}{
 		{"the token", []string{"Bearer " + token}, 200},
-		{"in other letters", []string{"bearer " + token}, 200},
+		{"a lower-case scheme", []string{"bearer " + token}, 200},
 		{"none", nil, 401},
 		{"empty", []string{""}, 401},
 		{"no scheme", []string{token}, 401},
@@ -202,7 +202,7 @@ func TestGuarded(t *testing.T) {
 			t.Errorf("%s: got WWW-Authenticate %q", tt.name, asks)
 		}
 		if strings.Contains(w.Body.String(), token) {
-			t.Errorf("%s: the answer holds the token", tt.name)
+			t.Errorf("%s: the response contains the token", tt.name)
 		}
 	}
 }
@@ -263,7 +263,7 @@ func TestRunsBeginAtZero(t *testing.T) {
 		t.Errorf("got %d series; want those of the %d jobs", n, len(list))
 	}
 	if _, text := get(metrics.New(metrics.Options{})); strings.Contains(text, `"`+admin.JobJWKS+`"`) {
-		t.Error("got a job of accounts; want none on a relay without them")
+		t.Error("got the jwks job; want it only on a hosted relay")
 	}
 }
 
