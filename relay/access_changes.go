@@ -29,13 +29,13 @@ func PendingAccessChange(r store.Reader) (a AccessChange, err error) {
 		return a, nil
 	}
 	if err == nil && json.Unmarshal(b, &a) != nil {
-		a = AccessChange{Count: 1} // copy the state again
+		a = AccessChange{Count: 1} // a malformed row counts as one change, which forces a new copy
 	}
 	return a, err
 }
 
-// AccessCopied records that the changes in copied, which was read at the given time,
-// are off-site. Later ones stay pending.
+// AccessCopied records that the changes counted in copied are now off-site. at is when
+// copied was read. Later changes stay pending.
 func (r *Relay) AccessCopied(ctx context.Context, copied AccessChange, at time.Time) error {
 	return r.store.Update(ctx, func(tx store.Tx) error {
 		a, err := PendingAccessChange(tx)
@@ -49,7 +49,7 @@ func (r *Relay) AccessCopied(ctx context.Context, copied AccessChange, at time.T
 	})
 }
 
-// countAccessChange counts the write that returned err, if it succeeded.
+// countAccessChange counts an access change if err, the result of the write, is nil.
 func (c *txn) countAccessChange(err error) error {
 	if err != nil {
 		return err
@@ -64,7 +64,7 @@ func (c *txn) countAccessChange(err error) error {
 	return rows.PutState(c, accessState, a)
 }
 
-// These methods shadow those of store.Tx, so that no rule can bypass the count.
+// These methods shadow those of store.Tx, so that every access change is counted.
 
 func (c *txn) Revoke(key wire.PublicKey, at time.Time) (bool, error) {
 	wasLive, err := c.Tx.Revoke(key, at)

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	policyAccount = "account" // an AccountState
-	// accountPrefix starts the subject of that policy. Without it, the policy of an account
-	// that is named like a host key would follow the rotation of that key.
+	policyAccount = "account" // its value is an AccountState
+	// accountPrefix starts the subject of an account's policy. Without it, the policy of an
+	// account that is named like a host key would move when that key is rotated.
 	accountPrefix = "account:"
 	maxAccount    = 200 // characters, as in a token
 	accountBatch  = 200 // enrolments or items in one read or transaction
@@ -173,7 +173,8 @@ func (r *Relay) UnblockAccount(ctx context.Context, account string, d Deed) (cha
 	})
 }
 
-// changeAccount is an admin action that stores the state if edit reports a change.
+// changeAccount runs an admin action that applies edit to an account's state and stores the
+// result if edit reports a change.
 func (r *Relay) changeAccount(ctx context.Context, op, account string, d Deed, edit func(*txn, *AccountState, *actionEntry) (bool, error)) (changed bool, err error) {
 	if err := CheckAccount(account); err != nil {
 		return false, err

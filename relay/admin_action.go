@@ -11,9 +11,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Each admin action is one transaction, with an entry in the relay log that says who
-// did it and why.
-
 // ItemRef identifies an item. All three fields must match, so an action on an item that
 // has since moved reports [ProblemGone] and never affects another item.
 type ItemRef struct {
@@ -72,13 +69,13 @@ type actionEntry struct {
 	Actor  string `json:"actor"`
 	Reason string `json:"reason"`
 
-	Items    int                 `json:"items,omitempty"` // how many
+	Items    int                 `json:"items,omitempty"` // number of items
 	Groups   []*itemGroup        `json:"groups,omitempty"`
 	Host     *hostEntry          `json:"host,omitempty"`
 	Denial   *denialEntry        `json:"denial,omitempty"`
-	Added    int64               `json:"added,omitempty"`    // denials of an issuer's list
-	Denials  []*denialEntry      `json:"denials,omitempty"`  // the first of them
-	Replaced []int64             `json:"replaced,omitempty"` // ids of denials
+	Added    int64               `json:"added,omitempty"`    // number of denials added from an issuer's list
+	Denials  []*denialEntry      `json:"denials,omitempty"`  // the first few denials added
+	Replaced []int64             `json:"replaced,omitempty"` // IDs of the denials that were replaced
 	Refusals []telemetry.Refusal `json:"refusals,omitempty"`
 	Change   any                 `json:"change,omitempty"` // details that depend on the action
 
@@ -91,14 +88,14 @@ func newActionEntry(op, actor, reason string, at time.Time) actionEntry {
 	return actionEntry{V: 1, Type: "relay-" + op, At: wire.FormatTime(at), Actor: actor, Reason: reason, op: op, at: at}
 }
 
-// maxLoggedDenials is how many denials of a list a line of the log names.
+// maxLoggedDenials is the most denials that one log entry lists.
 const maxLoggedDenials = 50
 
-// itemGroup are the items of a deed that are alike: a line of 500 says of each only
-// what is its own.
+// itemGroup holds the items of an admin action that share an itemKind, so that the log
+// entry does not repeat those fields for each item.
 type itemGroup struct {
 	itemKind
-	Bytes int64       `json:"bytes"` // together
+	Bytes int64       `json:"bytes"` // total size of Items
 	Items []itemEntry `json:"items"`
 }
 
@@ -115,7 +112,7 @@ type itemEntry struct {
 	NewSeq int64  `json:"new_seq,omitempty"`
 }
 
-// addItem notes an item that something was done to.
+// addItem adds an item that the action changed to the log entry.
 func (l *actionEntry) addItem(it store.Item, o Outcome) {
 	l.Items++
 	kind := itemKind{o.Target, it.Sender, it.Kind, o.Notice}

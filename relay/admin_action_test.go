@@ -18,8 +18,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// What the tests of an operator's deeds share.
-
 // itemActionFunc is one of Hold, Release and Discard.
 type itemActionFunc func(context.Context, []relay.ItemRef, relay.Deed) ([]relay.Outcome, error)
 
@@ -27,7 +25,7 @@ func ref(h *wiretest.Host, seq int64, it wire.PushItem) relay.ItemRef {
 	return relay.ItemRef{Target: h.Pub(), Seq: seq, ID: it.ID}
 }
 
-// mustApply does something to items, and to all of them.
+// mustApply runs an item action and fails the test unless it succeeds for every item.
 func (r *rig) mustApply(do itemActionFunc, refs ...relay.ItemRef) []relay.Outcome {
 	r.t.Helper()
 	list := r.outcomes(do, refs...)
@@ -51,7 +49,7 @@ func (r *rig) outcomes(do itemActionFunc, refs ...relay.ItemRef) []relay.Outcome
 	return list
 }
 
-// wantSkipped expects nothing to be done to an item, nor anything to change.
+// wantSkipped checks that an action skips an item with the given problem and changes nothing.
 func (r *rig) wantSkipped(what string, do itemActionFunc, ref relay.ItemRef, problem string) {
 	r.t.Helper()
 	before := r.dump()
@@ -60,7 +58,7 @@ func (r *rig) wantSkipped(what string, do itemActionFunc, ref relay.ItemRef, pro
 	same(r.t, what+": the store", r.dump(), before)
 }
 
-// heldItems names what is held: "1:id 2:id".
+// heldItems lists the held items as "1:id 2:id".
 func (r *rig) heldItems() string {
 	r.t.Helper()
 	var items []store.Item
@@ -70,7 +68,7 @@ func (r *rig) heldItems() string {
 	return seqs(items)
 }
 
-// lastLogEntry is the last line of the log of a kind.
+// lastLogEntry decodes the newest relay log entry of an operation.
 func (r *rig) lastLogEntry(op string) (entry struct {
 	V             int
 	Type, At      string
@@ -103,7 +101,7 @@ func (r *rig) lastLogEntry(op string) (entry struct {
 	return entry
 }
 
-// onlyNotice is the only item that waits for a host, which must be a notice of expiry.
+// onlyNotice checks that a host's queue holds exactly one expiry notice, and returns it.
 func (r *rig) onlyNotice(h *wiretest.Host) wire.ExpiryNotice {
 	r.t.Helper()
 	page := r.pull(h, relay.PullQuery{})
@@ -116,7 +114,7 @@ func (r *rig) onlyNotice(h *wiretest.Host) wire.ExpiryNotice {
 	return n
 }
 
-// dump is every row of every table, as text.
+// dump returns every row of every table as text.
 func (r *rig) dump() string {
 	r.t.Helper()
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(r.dir, sqlite.FileName)+"?mode=ro")
@@ -158,7 +156,6 @@ func queryRows(t testing.TB, db *sql.DB, query string) (list []string) {
 	return list
 }
 
-// A call about items that can't be meant changes nothing and says what is wrong.
 func TestAdminActionsValidateArguments(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -194,13 +191,12 @@ func TestAdminActionsValidateArguments(t *testing.T) {
 		}
 	}
 	same(t, "the store", r.dump(), before)
-	list := r.outcomes(r.relay.Hold, append([]relay.ItemRef{good}, many[1:relay.MaxItems]...)...) // as many as may be
+	list := r.outcomes(r.relay.Hold, append([]relay.ItemRef{good}, many[1:relay.MaxItems]...)...) // exactly the limit
 	same(t, "the one that is there", list[0].Done, true)
 	same(t, "one that is not", list[1].Problem, relay.ProblemGone)
 }
 
-// A dry run says what would be done and changes nothing at all; what it said is
-// then done.
+// A dry run changes nothing, and reports the same result as the real run.
 func TestDryRunsChangeNothing(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -208,7 +204,7 @@ func TestDryRunsChangeNothing(t *testing.T) {
 	one, two, held := mail(alpha, beta), mail(alpha, beta), mail(alpha, beta)
 	r.push(alpha, one, two, held)
 	r.mustApply(r.relay.Hold, ref(beta, 3, held))
-	r.push(alpha, item("nonsense", "x")) // a refusal
+	r.push(alpha, item("nonsense", "x")) // records a refusal to dismiss
 	ok(t, "beat", r.relay.Beat(t.Context()))
 	same(t, "block", r.block(alpha.Pub(), t0.Add(day), operator), true)
 	denial := r.denials(alpha)[0].ID
@@ -248,8 +244,8 @@ func TestDryRunsChangeNothing(t *testing.T) {
 	same(t, "refusals", len(must(r.relay.Refusals(t.Context()))), 0)
 }
 
-// A deed that fails half-way leaves nothing, and nothing of it reaches those whom
-// the store commits with it.
+// An admin action that fails half-way changes nothing, and does not affect the pushes in
+// the same group commit.
 func TestAdminActionIsAtomic(t *testing.T) {
 	t.Parallel()
 	fail := &failingObserver{kind: relay.Held, after: 1}
@@ -264,7 +260,7 @@ func TestAdminActionIsAtomic(t *testing.T) {
 	}
 	same(t, "the store", r.dump(), before)
 
-	fail.kind, fail.after = relay.Held, -1 // every one fails
+	fail.kind, fail.after = relay.Held, -1 // fail every hold
 	caller := r.caller(gamma)
 	results := make(chan error)
 	const n = 20

@@ -35,7 +35,7 @@ func readAdmission(v store.Reader, key wire.PublicKey) (admission, error) {
 	return a, err
 }
 
-// authorizedBy is the enrolment's record of who admitted the host.
+// authorizedBy returns the value of store.Enrolment.AuthorizedBy for the admitted host.
 func (a admission) authorizedBy() string {
 	if a.Invite != "" {
 		return "invite " + a.Invite
@@ -65,7 +65,8 @@ func (a admission) joinRequest(key wire.PublicKey) JoinRequest {
 	return JoinRequest{Key: key, Fingerprint: key.Fingerprint(), Name: a.Name, State: a.State, Since: a.At, Actor: a.Actor, Reason: a.Reason}
 }
 
-// errWaiting is the refusal of a host that has to wait. Older hosts show only its text.
+// errWaiting returns the refusal for a host that must wait for approval. Older hosts show
+// only its text.
 func errWaiting(key wire.PublicKey, reason, prefix string) *Error {
 	return &Error{Kind: Forbidden, Code: "DENIED", Reason: reason,
 		Text: prefix + "waiting for approval: the relay's operator must run: agentmbx relay admin enrolments approve " + key.Fingerprint()}
@@ -96,7 +97,7 @@ func admittedBy(v store.Reader, key wire.PublicKey) (string, error) {
 // enrolIfApproved enrols a host that is enrolled, approved or invited, and adds any
 // other to the pending list.
 func (r *Relay) enrolIfApproved(ctx context.Context, q EnrolRequest, key wire.PublicKey, g Grant) error {
-	// Check in a snapshot first, so that strangers do not occupy the writer.
+	// Check in a snapshot first, so that unapproved hosts do not take the write lock.
 	err := r.store.View(ctx, func(v store.Reader) error {
 		by, err := admittedBy(v, key)
 		if err == nil && by == "" {
@@ -148,7 +149,7 @@ func (c *txn) enrolForRotation(rot wire.Rotation) (store.Enrolment, error) {
 	if err != nil || a.State != StateApproved || !c.r.requireApproval {
 		return store.Enrolment{}, cmp.Or(err, store.ErrNotFound)
 	}
-	// A rotation reports a denial with another status than an enrolment does.
+	// Check denials here, because a rotation reports them with a different status than enrolHost.
 	if err := c.r.checkNotDenied(c, rot.OldPub, "", BadRequest); err != nil {
 		return store.Enrolment{}, err
 	}
@@ -197,7 +198,7 @@ type Decision struct {
 	Changed bool `json:"changed"` // false if the host was already in that state
 }
 
-// hostsEntry is the hosts in a log entry.
+// hostsEntry lists the hosts in a log entry.
 type hostsEntry struct {
 	Hosts []hostEntry `json:"hosts"`
 }
@@ -301,7 +302,7 @@ func (r *Relay) approveEnrolled(ctx context.Context) error {
 			for _, e := range missing {
 				if a, err := readAdmission(c, e.Key); err != nil {
 					return false, err
-				} else if a.State != "" { // another replica was first
+				} else if a.State != "" { // another replica already stored a decision
 					continue
 				}
 				approved.Hosts = append(approved.Hosts, hostEntry{e.Key, e.Key.Fingerprint(), e.Name})
@@ -320,8 +321,8 @@ func (r *Relay) approveEnrolled(ctx context.Context) error {
 	}
 }
 
-// startApproval prepares a relay that requires approval. Errors are only logged:
-// enrolled hosts stay in and pending hosts ask again, so mail need not wait for a fix.
+// startApproval prepares a relay that requires approval. Errors are only logged, because
+// enrolled hosts keep their access and pending hosts ask again.
 func (r *Relay) startApproval(ctx context.Context) {
 	if !r.requireApproval {
 		return
@@ -334,9 +335,9 @@ func (r *Relay) startApproval(ctx context.Context) {
 	}
 }
 
-// HasApprovals reports whether the store has an approval or an invite, as that of a relay
-// that required approval does. Rejections do not count, because an open relay enforces
-// them too. It reads at most MaxItems decisions and one invite.
+// HasApprovals reports whether the store has an approval or an invite, which shows that its
+// relay has required approval. Rejections do not count, because an open relay enforces them
+// too. It reads at most MaxItems decisions and one invite.
 func (r *Relay) HasApprovals(ctx context.Context) (found bool, err error) {
 	err = r.store.View(ctx, func(v store.Reader) error {
 		read := 0

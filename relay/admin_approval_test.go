@@ -16,7 +16,7 @@ import (
 
 func withApproval(s *setup) { s.RequireApproval = true }
 
-// requireApproval restarts the relay with another authority.
+// requireApproval restarts the relay with approval turned on or off.
 func (r *rig) requireApproval(on bool) {
 	r.setup.RequireApproval = on
 	r.restart()

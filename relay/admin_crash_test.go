@@ -24,7 +24,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-const crashChild = "MBX_DESK_CRASH_CHILD" // the folder of the store
+const crashChild = "MBX_DESK_CRASH_CHILD" // names the store's folder
 
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(crashChild); dir != "" {
@@ -34,8 +34,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// The hosts of the crash test, whose keys are files: three that push, one that
-// pulls.
+// crashSenders are the hosts that push to crashTarget. Their keys are stored in files.
 var crashSenders = []string{"alpha0", "alpha1", "alpha2"}
 
 const crashTarget = "beta"
@@ -50,9 +49,9 @@ func openCrashed(dir string) (*sqlite.Store, error) {
 	})
 }
 
-// crashWorker is the child: a relay under load, with an operator who holds, releases and
-// discards what comes in. It says each thing once it was answered, and what it
-// pulled before it acks that.
+// crashWorker is the child process: a relay under load, whose items are held, released and
+// discarded. It prints each action after it succeeds, and each pulled item before it is
+// acked.
 type crashWorker struct {
 	*relay.Relay
 	beta *wiretest.Host
@@ -63,7 +62,7 @@ func (d *crashWorker) printLine(format string, args ...any) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if _, err := fmt.Printf(format+" .\n", args...); err != nil {
-		os.Exit(1) // nobody listens
+		os.Exit(1) // the parent has gone
 	}
 }
 
@@ -112,8 +111,8 @@ func callerOf(h *wiretest.Host) relay.Caller {
 	return relay.Caller{Enrolment: store.Enrolment{Key: h.Pub(), Name: h.Name}}
 }
 
-// pushAndModerate pushes, and of every four items lets one pass, holds one, releases
-// one and discards one; then it retries an older push, which must be known.
+// pushAndModerate pushes items. Of every four, it leaves one queued, holds one, releases
+// one and discards one. It then pushes each item again, which must be a duplicate.
 func (d *crashWorker) pushAndModerate(h *wiretest.Host) error {
 	for i := 0; ; i++ {
 		it := mail(h, d.beta)
@@ -135,8 +134,8 @@ func (d *crashWorker) pushAndModerate(h *wiretest.Host) error {
 	}
 }
 
-// moderateItem holds an item unless it was acked already, and then: 1 leaves it there, 2
-// releases and 3 discards it.
+// moderateItem holds an item unless it was already acked. It then leaves it held if how is
+// 1, releases it if how is 2, and discards it if how is 3.
 func (d *crashWorker) moderateItem(at relay.ItemRef, how int) error {
 	list, err := d.Hold(context.Background(), []relay.ItemRef{at}, operator)
 	if err != nil || !list[0].Done {
@@ -164,7 +163,7 @@ func (d *crashWorker) releaseOrDiscard(at relay.ItemRef, how int) error {
 	return nil
 }
 
-// moderateHeld ends two of three that the runs before left in quarantine.
+// moderateHeld releases or discards two in three of the items that earlier rounds left held.
 func (d *crashWorker) moderateHeld(left []relay.ItemRef) (err error) {
 	for i, at := range left {
 		if err == nil {
@@ -192,19 +191,19 @@ func (d *crashWorker) pullAndAck() error {
 	}
 }
 
-// crashLog is what all children said.
+// crashLog collects the output of all child processes.
 type crashLog struct {
-	sender    map[string]string // of an item that was put
-	held      map[string]int64  // the seq it was last held under, after which nothing was said of it
+	sender    map[string]string // by ID of an accepted item
+	held      map[string]int64  // seq of each item that was last reported as held
 	discarded map[string]bool
 	got       map[string]bool // "id seq"
-	over      map[string]bool // it was found delivered or discarded, and never comes back
+	over      map[string]bool // items found delivered or discarded, which must not return
 }
 
 func (c *crashLog) parseLine(line string) {
 	f := strings.Fields(line)
 	if len(f) == 0 || f[len(f)-1] != "." {
-		return // cut off by the kill: not said
+		return // the kill truncated the line
 	}
 	switch f[0] {
 	case "put":
@@ -221,14 +220,14 @@ func (c *crashLog) parseLine(line string) {
 	}
 }
 
-// TestCrashDuringAdminActions kills a relay whose operator holds, releases and discards under
-// load, again and again on one store: whatever was accepted is in exactly one
-// place, queued, held, discarded with its notice queued, or pulled and acked.
-// MBX_TORTURE_ROUNDS says how often.
+// TestCrashDuringAdminActions repeatedly kills a relay that is holding, releasing and
+// discarding items under load. Every accepted item must then be in exactly one state:
+// queued, held, discarded with its notice queued, or pulled and acked. MBX_TORTURE_ROUNDS
+// sets the number of rounds.
 func TestCrashDuringAdminActions(t *testing.T) {
 	t.Parallel()
 	rounds := 3
-	if storetest.RaceDetector { // which a kill tells nothing
+	if storetest.RaceDetector { // extra rounds find no more races
 		rounds = 1
 	}
 	if n, err := strconv.Atoi(os.Getenv("MBX_TORTURE_ROUNDS")); err == nil && n > 0 {
@@ -263,7 +262,7 @@ func TestCrashDuringAdminActions(t *testing.T) {
 	t.Logf("%d rounds, %d items, %d discarded, %d held, %d over", rounds, len(output.sender), len(output.discarded), len(output.held), len(output.over))
 }
 
-// killedAfter runs a child until it has said n lines, and reads all that it said.
+// killedAfter runs a child, kills it after n lines of output, and parses all of its output.
 func killedAfter(t *testing.T, dir string, n int, output *crashLog) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -276,7 +275,7 @@ func killedAfter(t *testing.T, dir string, n int, output *crashLog) {
 	ok(t, "pipe", err)
 	ok(t, "start", child.Start())
 	lines := 0
-	for sc := bufio.NewScanner(out); sc.Scan(); { // to its end: what was said before the kill counts
+	for sc := bufio.NewScanner(out); sc.Scan(); { // read to EOF, because every line printed before the kill counts
 		output.parseLine(sc.Text())
 		if lines++; lines == n {
 			ok(t, "kill", child.Process.Kill()) // SIGKILL: no defers, no Close
@@ -288,7 +287,7 @@ func killedAfter(t *testing.T, dir string, n int, output *crashLog) {
 	}
 }
 
-// verify opens what a killed relay left.
+// verify checks the store of a killed relay against the log.
 func (c *crashLog) verify(t *testing.T, dir string) {
 	t.Helper()
 	st, err := openCrashed(dir)
@@ -298,7 +297,7 @@ func (c *crashLog) verify(t *testing.T, dir string) {
 		ok(t, "close", st.Close())
 	}()
 	beta := crashKey(dir, crashTarget).Public()
-	indexes := map[string][]string{} // of each item
+	indexes := map[string][]string{} // where each item was found, by ID
 	ok(t, "look", st.View(t.Context(), func(v store.Reader) error {
 		if err := v.Page(beta, 0, 1<<30, func(it store.Item) bool { indexes[it.ID] = append(indexes[it.ID], "queued"); return true }); err != nil {
 			return err
@@ -326,15 +325,14 @@ func (c *crashLog) verify(t *testing.T, dir string) {
 		}
 		return nil
 	}))
-	for id, at := range indexes { // those that nobody was told of, too
+	for id, at := range indexes { // includes items that were never reported
 		if len(at) > 1 {
 			t.Errorf("%s is in %v; want it in one place", id, at)
 		}
 	}
 }
 
-// verifyItem looks at one item that was accepted, by where it is and the seq that the
-// relay remembers of it.
+// verifyItem checks one accepted item. at lists where it was found, and seq is from its dedup row.
 func (c *crashLog) verifyItem(t *testing.T, id string, seq int64, at []string) {
 	t.Helper()
 	place := strings.Join(at, " and ")

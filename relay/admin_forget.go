@@ -110,7 +110,6 @@ func (c *txn) forgetProblem(e store.Enrolment, idleSince time.Time) (problem str
 	return "", nil
 }
 
-// removePolicies removes the policies of a host.
 func (c *txn) removePolicies(key wire.PublicKey) error {
 	tx, err := capability.Require[store.PolicyTx](c)
 	if err != nil {

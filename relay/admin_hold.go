@@ -15,7 +15,7 @@ const (
 	NoticeBefore      = "told before"  // the sender was already notified
 	NoticeNotEnrolled = "not enrolled" // the sender is no longer enrolled
 
-	noticeOverQuota = "over cap" // there is no room for it
+	noticeOverQuota = "over cap" // the notice would exceed the sender's quota
 )
 
 // Hold moves queued items into quarantine, where pulls and acks ignore them. Held items
@@ -60,7 +60,7 @@ func (r *Relay) Release(ctx context.Context, refs []ItemRef, d Deed) ([]Outcome,
 // the notice. Dedup rows are kept, so a retry is a duplicate. Discard returns
 // [ErrDetached] if the relay has no key.
 func (r *Relay) Discard(ctx context.Context, refs []ItemRef, d Deed) ([]Outcome, error) {
-	if r.lacksKey() { // it could not sign the notices
+	if r.lacksKey() { // the notices must be signed
 		return nil, fmt.Errorf("discard: %w", ErrDetached)
 	}
 	return r.applyToItems(ctx, refs, d, itemAction{"discard", false, (*txn).findHeldItem, func(c *txn, now time.Time, o *Outcome, it store.Item) error {

@@ -15,8 +15,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// A held item is out of reach of pulls and acks and stays charged; released, it
-// comes at the tail, once.
+// Pulls and acks ignore a held item, which still counts against quotas. After its release,
+// it is delivered once, at the end of the queue.
 func TestHoldAndRelease(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts, limits(func(l *relay.Limits) { l.MaxQueueItems = 3 }))
@@ -54,7 +54,7 @@ func TestHoldAndRelease(t *testing.T) {
 	r.wantSkipped("release under the new number", r.relay.Release, ref(beta, 4, held), relay.ProblemNotHeld)
 	r.wantSkipped("discard of what is queued", r.relay.Discard, ref(beta, 4, held), relay.ProblemNotHeld)
 
-	page := r.pull(beta, relay.PullQuery{After: 3}) // as a host that goes on after its last pull
+	page := r.pull(beta, relay.PullQuery{After: 3}) // continue after the last pull
 	same(t, "pulled once", seqs(page.Items), "4:"+held.ID)
 	same(t, "its bytes", string(page.Items[0].Wire), string(wireOf(held)))
 	same(t, "a retry's seq after the release", r.accept(alpha, held, r.pushed(alpha, held, "duplicate")).Targets[0].Seq, 4)
@@ -65,7 +65,7 @@ func TestHoldAndRelease(t *testing.T) {
 	r.wantSkipped("hold of what was acked", r.relay.Hold, ref(beta, 4, held), relay.ProblemGone)
 }
 
-// A held item may be held, released and held again; each release is a new number.
+// An item can be held repeatedly, and each release gives it a new seq.
 func TestHeldAgain(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -79,8 +79,7 @@ func TestHeldAgain(t *testing.T) {
 	same(t, "queued", r.queued(beta), "4:"+it.ID)
 }
 
-// A discarded item is gone for its target and its sender is told; a retry is a
-// duplicate, and the room it took is free.
+// Discarding an item frees its quota and notifies its sender. A retry is a duplicate.
 func TestDiscard(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -102,13 +101,13 @@ func TestDiscard(t *testing.T) {
 	same(t, "queue", r.queued(beta), "2:"+other.ID)
 	r.wantSkipped("discard again", r.relay.Discard, ref(beta, 1, it), relay.ProblemGone)
 	r.wantSkipped("release of what was discarded", r.relay.Release, ref(beta, 1, it), relay.ProblemGone)
-	r.clock.Add(13 * day) // the sweep finds the other one alone, whose notice is its own
+	r.clock.Add(13 * day) // only the other item expires, with its own notice
 	same(t, "swept", r.sweep().Notices, 1)
 	same(t, "notices", len(r.queue(alpha)), 2)
 }
 
-// What becomes of the notice, by who sent what. An item whose sender can't be
-// told for want of room stays, and the others of the call are done.
+// An item stays held if its sender's queue is too full for the notice. The other items of
+// the call are still discarded.
 func TestDiscardNotifiesTheSender(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -158,8 +157,8 @@ func fillTwo(r *rig, alpha, beta *wiretest.Host) {
 	r.pushed(beta, mail(beta, alpha), "accepted")
 }
 
-// The notice may take the room that the item leaves: in the sender's own queue,
-// and in an account that both ends share.
+// The notice may use the quota that the discarded item frees, in the sender's own queue or
+// in an account that both hosts share.
 func TestDiscardCountsTheQuotaItFrees(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -184,7 +183,7 @@ func TestDiscardCountsTheQuotaItFrees(t *testing.T) {
 	}
 }
 
-// The sender is told once of an item that came again after all.
+// A sender gets only one notice for an item, even if it pushes the item again after expiry.
 func TestDiscardNotifiesOnce(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -201,8 +200,7 @@ func TestDiscardNotifiesOnce(t *testing.T) {
 	same(t, "held", r.heldItems(), "")
 }
 
-// Held mail follows its target's rotation; the old place is gone, the new one
-// answers. Mail of a revoked host is not released.
+// Held items move to their target's new key. Items for a revoked host are not released.
 func TestHeldItemsFollowTheirHost(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -238,7 +236,7 @@ func (r *rig) heldBy(h *wiretest.Host) (list []store.HeldItem) {
 	return list
 }
 
-// What is held past its time may be released, and is expired like any other.
+// A held item can be released after its expiry time, and the next sweep removes it.
 func TestReleaseOfAnExpiredItem(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -254,8 +252,8 @@ func TestReleaseOfAnExpiredItem(t *testing.T) {
 	r.wantSkipped("hold of what expired", r.relay.Hold, ref(beta, 2, it), relay.ProblemGone)
 }
 
-// A group of items is one transaction and one line; what can't be done is said of
-// each, and a call that did nothing leaves no line.
+// An action on many items writes one log entry and reports each item's problem. An action
+// that changes nothing writes no entry.
 func TestAdminActionsOnManyItems(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -274,8 +272,7 @@ func TestAdminActionsOnManyItems(t *testing.T) {
 	r.wantSkipped("nothing to do", r.relay.Hold, ref(beta, 1, one), relay.ProblemGone)
 }
 
-// Two deeds on one item at once: one is done, the other is told that it is too
-// late.
+// Of two concurrent actions on one item, one succeeds and the other reports it gone.
 func TestConcurrentAdminActions(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -310,8 +307,7 @@ func TestConcurrentAdminActions(t *testing.T) {
 	}
 }
 
-// Without a running relay the desk works all the same; only what has to be signed
-// needs the key.
+// Admin actions work without a running relay. Only those that sign notices need its key.
 func TestAdminActionsOnADetachedRelay(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -332,7 +328,7 @@ func TestAdminActionsOnADetachedRelay(t *testing.T) {
 	same(t, "notice", r.onlyNotice(alpha).ItemID, two.ID)
 }
 
-// A store that is full takes no item back: the call is refused as a whole.
+// On a full disk, holds and releases fail as a whole, but discards still work.
 func TestAdminActionsOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -353,8 +349,8 @@ func TestAdminActionsOnAFullDisk(t *testing.T) {
 	same(t, "discard makes room", r.mustApply(r.relay.Discard, ref(beta, 1, one))[0].Notice, relay.NoticeQueued)
 }
 
-// One call moves 8 MiB at most, and one item at least; the rest is left for others,
-// in order, and nobody is told of it in the log. A discard moves nothing.
+// One call moves at most 8 MiB, but always at least one item. The remaining items keep
+// their order and are not logged. Discard moves no data and has no limit.
 func TestAdminActionsLimitTheBytesMoved(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -419,8 +415,7 @@ func TestAdminActionsLimitTheBytesMoved(t *testing.T) {
 	do("nothing is moved", r.relay.Discard, refs[2:], "++++")
 }
 
-// The log says of each item what is its own, and of those that are alike the rest:
-// a line of 500 is no weight.
+// A log entry groups similar items, so that it stays small for 500 of them.
 func TestLogEntriesForManyItems(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

@@ -87,10 +87,10 @@ func (r *Relay) AddDenial(ctx context.Context, s DenialSpec, d Deed) (added stor
 	return r.denyHosts(ctx, "deny", s, wire.PublicKey{}, d)
 }
 
-// denyHosts adds an operator's denial. It takes the place of the operator's
-// denials in force that name the same: one Unblock is enough, or two when the host
-// has rotated, whose new key is refused with it. The hosts are told the reason. key
-// is the host's where it is known.
+// denyHosts adds an operator's denial, replacing the operator's active denials of the same
+// host and credential, so that one Unblock lifts it. If the host has rotated, its new key
+// gets a separate denial. Denied hosts are sent d.Reason. key is the host's key, or zero if
+// it is unknown.
 func (r *Relay) denyHosts(ctx context.Context, op string, s DenialSpec, key wire.PublicKey, d Deed) (put store.Denial, changed bool, err error) {
 	if !s.Until.IsZero() {
 		s.Until = storedTime(s.Until)
@@ -135,7 +135,7 @@ func (r *Relay) denyHosts(ctx context.Context, op string, s DenialSpec, key wire
 		if reported {
 			return true, nil
 		}
-		return true, c.emitEffect(Effect{Kind: Denied, At: entry.at, Host: key}) // a host may be blocked before it comes
+		return true, c.emitEffect(Effect{Kind: Denied, At: entry.at, Host: key}) // reportDenied skips hosts that are not enrolled
 	})
 	return put, changed && err == nil, err
 }
@@ -174,7 +174,7 @@ func ValidClientID(s string) bool {
 	return s != "" && wire.UTF16Len(s) <= MaxClientID && display.Printable(s) && !strings.ContainsRune(s, unicode.ReplacementChar)
 }
 
-// operatorDenials are the operator's denials in force that name what want does.
+// operatorDenials returns the operator's active denials with the same host and credential as want.
 func (c *txn) operatorDenials(want store.Denial, at time.Time) (list []store.Denial, err error) {
 	err = c.DenialsNaming(want.HostFP, want.ClientID, func(d store.Denial) bool {
 		if d.Source == SourceOperator && (d.Until.IsZero() || d.Until.After(at)) {

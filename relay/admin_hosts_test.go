@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// denials are what the store has against a host, last added first.
+// denials returns the stored denials of a host, newest first.
 func (r *rig) denials(h *wiretest.Host) (list []store.Denial) {
 	r.t.Helper()
 	r.view(func(v store.Reader) error {
@@ -21,7 +21,7 @@ func (r *rig) denials(h *wiretest.Host) (list []store.Denial) {
 	return list
 }
 
-// block blocks a host and tells whether that changed anything.
+// block blocks a host and reports whether that changed anything.
 func (r *rig) block(key wire.PublicKey, until time.Time, d relay.Deed) bool {
 	r.t.Helper()
 	changed, err := r.relay.Block(r.t.Context(), key, until, d)
@@ -31,8 +31,8 @@ func (r *rig) block(key wire.PublicKey, until time.Time, d relay.Deed) bool {
 
 func because(reason string) relay.Deed { return relay.Deed{Actor: operator.Actor, Reason: reason} }
 
-// A block refuses a host with its reason until its end, keeps its mail, and is no
-// revocation.
+// A block refuses a host with its reason until it ends. It neither removes the host's mail
+// nor revokes its key.
 func TestBlockAndUnblock(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -57,7 +57,7 @@ func TestBlockAndUnblock(t *testing.T) {
 	same(t, "block again, just so", r.block(beta.Pub(), t0.Add(time.Hour), operator), false)
 	same(t, "the store", r.dump(), before)
 
-	r.clock.Add(time.Hour) // it ends by itself
+	r.clock.Add(time.Hour) // the block expires
 	r.caller(beta)
 	same(t, "block, until it is unblocked", r.block(beta.Pub(), time.Time{}, because("one")), true)
 	same(t, "block for another reason", r.block(beta.Pub(), time.Time{}, because("two")), true)
@@ -86,8 +86,7 @@ func TestBlockAndUnblock(t *testing.T) {
 	same(t, "its mail", len(r.pull(beta, relay.PullQuery{}).Items), 1)
 }
 
-// An unblock leaves what others have against the host, and a block what is not
-// the operator's.
+// Blocking and unblocking a host leave the issuer's denials in place.
 func TestBlocksAndOtherDenials(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -104,7 +103,7 @@ func TestBlocksAndOtherDenials(t *testing.T) {
 	same(t, "what it is told", refused(t, "hop", err, relay.Unauthorized, "DENIED").Text, "stolen")
 }
 
-// A host may be blocked before it comes.
+// A host can be blocked before it enrols.
 func TestBlockOfAnUnknownHost(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -116,7 +115,6 @@ func TestBlockOfAnUnknownHost(t *testing.T) {
 	ok(t, "enrol", r.tryEnrol(h, ""))
 }
 
-// What can't be meant, or is not there, changes nothing.
 func TestInvalidHostActionsAreRefused(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

@@ -36,7 +36,7 @@ func describeInvite(id string, i store.Invite, now time.Time) Invite {
 	return Invite{id, i.State(now), i.Uses, i.MaxUses, i.CreatedAt, i.ExpiresAt, i.Actor, i.Reason}
 }
 
-// inviteEntry is the invite in a log entry.
+// inviteEntry describes an invite in a log entry.
 type inviteEntry struct {
 	ID        string    `json:"invite"`
 	Uses      int       `json:"uses"`
@@ -85,7 +85,7 @@ func (r *Relay) CreateInvite(ctx context.Context, uses int, life time.Duration, 
 	return created, secret.Token(), nil
 }
 
-// pruneInvites removes old invites, and fails if no more may be open.
+// pruneInvites removes old invites, and fails if maxOpenInvites are already open.
 func (c *txn) pruneInvites() error {
 	now, err := c.r.storeTime(c)
 	if err != nil {

@@ -12,18 +12,18 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// itemAction is something that is done to items. find answers an item as it is, and do
-// does it; either sets o.Problem instead where it can't be done.
+// itemAction is an admin action on items. find returns the stored item, and apply changes
+// it. Either may set o.Problem to skip the item.
 type itemAction struct {
 	op    string
-	moves bool // whole items, from one table to another
+	moves bool // apply copies items between tables, so MaxDeedBytes applies
 	find  func(c *txn, o *Outcome) (store.Item, error)
 	apply func(c *txn, now time.Time, o *Outcome, it store.Item) error
 }
 
-// applyToItems does something to each of the items in one transaction, in the order of
-// target and seq: mail keeps its order, however it was named. Outcomes come in the
-// order of refs.
+// applyToItems applies an action to the items in one transaction. It works in order of
+// target and seq, so that mail keeps its order whatever the order of refs. The outcomes are
+// in the order of refs.
 func (r *Relay) applyToItems(ctx context.Context, refs []ItemRef, d Deed, what itemAction) ([]Outcome, error) {
 	if err := checkRefs(refs); err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func (r ItemRef) Compare(other ItemRef) int {
 	return cmp.Or(bytes.Compare(r.Target[:], other.Target[:]), cmp.Compare(r.Seq, other.Seq))
 }
 
-// sortedIndexes lists the places of refs, by target and seq.
+// sortedIndexes returns the indexes of refs, sorted by target and seq.
 func sortedIndexes(refs []ItemRef) []int {
 	indexes := make([]int, len(refs))
 	for i := range refs {
@@ -100,7 +100,7 @@ func checkRefs(refs []ItemRef) error {
 	return nil
 }
 
-// findQueuedItem is the queued item that o names; without it o says why.
+// findQueuedItem returns the queued item that o identifies, or sets o.Problem.
 func (c *txn) findQueuedItem(o *Outcome) (store.Item, error) {
 	it, err := c.Item(o.Target, o.Seq)
 	if err == nil && it.ID == o.ID {
@@ -114,7 +114,7 @@ func (c *txn) findQueuedItem(o *Outcome) (store.Item, error) {
 	return it, ignoreNotFound(err)
 }
 
-// findHeldItem is the held item that o names; without it o says why.
+// findHeldItem returns the held item that o identifies, or sets o.Problem.
 func (c *txn) findHeldItem(o *Outcome) (store.Item, error) {
 	held, err := c.HeldItem(o.Target, o.Seq)
 	if err == nil && held.ID == o.ID {
@@ -128,8 +128,9 @@ func (c *txn) findHeldItem(o *Outcome) (store.Item, error) {
 	return held.Item, ignoreNotFound(err)
 }
 
-// setMissing says why an item is not where it was looked for: elsewhere is the id of
-// what stands under its number in the other place.
+// setMissing sets o.Problem for an item that was not found. The first argument is the ID
+// at the same seq in the other table (queue or quarantine). If that is o's ID, the
+// problem is the second argument, and otherwise ProblemGone.
 func (o *Outcome) setMissing(elsewhere, exists string) {
 	o.Problem = ProblemGone
 	if elsewhere == o.ID {

@@ -41,7 +41,6 @@ func ReadMaintenance(v store.Reader) (*Maintenance, error) {
 	return &m, nil
 }
 
-// checkNotInMaintenance returns errMaintenance in maintenance mode.
 func checkNotInMaintenance(v store.Reader) error {
 	m, err := ReadMaintenance(v)
 	if m != nil {

@@ -9,9 +9,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 )
 
-// However items are named, they keep the order of their queues: held one by one and
-// listed last first, they are released as they stood. Outcomes come as they were
-// asked for.
+// Items keep their queue order, even if they are listed in reverse. Outcomes are in the
+// order of the request.
 func TestAdminActionsKeepTheOrderOfMail(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -39,7 +38,7 @@ func TestAdminActionsKeepTheOrderOfMail(t *testing.T) {
 	}
 	same(t, "pulled", strings.Join(got, " "), strings.Join(want, " "))
 
-	// Discarded in any order, their senders hear in that of the queues.
+	// Discards also follow the queue order.
 	for i := range refs {
 		refs[i].Seq += 5
 	}

@@ -35,11 +35,11 @@ type pendingHost struct {
 	LastSeen  time.Time      `json:"last_seen"`
 }
 
-// isExpired is also true for a time far in the future, which a clock error leaves.
+// isExpired also reports true for a time far in the future, which a clock error can cause.
 func (h pendingHost) isExpired(now time.Time) bool { return now.Sub(h.LastSeen).Abs() >= pendingLife }
 
-// pendingList holds the hosts that are waiting for approval. The list in a shared store is
-// edited as a pendingList that has only hosts.
+// pendingList holds the hosts that are waiting for approval. editPending also uses one,
+// with only hosts set, to edit the list in a shared store.
 type pendingList struct {
 	r      *Relay
 	saving sync.Mutex // held while the list is written to the store
@@ -47,17 +47,18 @@ type pendingList struct {
 
 	mu      sync.Mutex
 	hosts   []pendingHost // least recently seen first
-	dirty   bool          // the store lacks a change
+	dirty   bool          // hosts has unsaved changes
 	savedAt time.Time
 }
 
-// recordRequest records a host's request.
+// recordRequest adds a host to the list, or updates its address and last-seen time.
 func (p *pendingList) recordRequest(key wire.PublicKey, name, address string, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.hosts = slices.DeleteFunc(p.hosts, func(h pendingHost) bool { return h.isExpired(now) })
 	h := pendingHost{Key: key, Name: name, Address: address, FirstSeen: now, LastSeen: now}
-	// A key keeps its first name, so that the list does not change under the operator.
+	// A key keeps its first name, so that a host cannot rename itself while the operator
+	// reviews it.
 	if i := slices.IndexFunc(p.hosts, func(h pendingHost) bool { return h.Key == key }); i >= 0 {
 		h.Name, h.FirstSeen = p.hosts[i].Name, p.hosts[i].FirstSeen
 		p.hosts = slices.Delete(p.hosts, i, i+1)

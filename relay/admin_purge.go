@@ -42,7 +42,7 @@ type PurgeCounts struct {
 	Keys        int64 `json:"keys,omitempty"`         // including former and forgotten ones
 	Sent        int64 `json:"sent,omitempty"`         // items from the account to other hosts
 	Received    int64 `json:"received,omitempty"`     // items in the account's queues
-	Notices     int64 `json:"notices,omitempty"`      // queued for their senders
+	Notices     int64 `json:"notices,omitempty"`      // expiry notices queued for senders
 	SendersFull int64 `json:"senders_full,omitempty"` // notices that did not fit into the sender's queue
 	DedupRows   int64 `json:"dedup_rows,omitempty"`
 }
@@ -57,7 +57,7 @@ type PurgeProgress struct {
 
 // purgeCursor is stored with each batch, so that a purge resumes where it stopped.
 type purgeCursor struct {
-	Epoch  string      `json:"epoch"` // in another epoch, the store may have been restored
+	Epoch  string      `json:"epoch"` // if the epoch differs, the store may have been restored
 	Stage  int         `json:"stage"`
 	Counts PurgeCounts `json:"counts"`
 	purgePosition
@@ -94,8 +94,8 @@ func readPurgeCursor(v store.Reader, account string) (cur purgeCursor, err error
 	return cur, nil
 }
 
-// purgePending reports whether an account has data to purge, and whether its purge
-// has never finished. Only then may the purge revoke further keys.
+// purgePending reports whether an account has data to purge, and whether its purge has
+// never finished. A purge may revoke further keys only while it is unfinished.
 func purgePending(v store.Reader, account string) (pending, unfinished bool, err error) {
 	if _, unfinished, err = readPolicy[struct{}](v, policyPurging, accountPrefix+account); unfinished || err != nil {
 		return unfinished, unfinished, err
@@ -199,7 +199,7 @@ func (r *Relay) ContinuePurge(ctx context.Context, account string) (finished boo
 	for n := 0; n < purgeBatchesPerCall && !finished; n++ {
 		err := r.update(ctx, func(c *txn) (err error) { finished, err = p.runBatch(c); return err })
 		if err == nil && !finished && p.Stage == len(purgeStages)-1 && !p.rejectionsRemoved {
-			err = r.forgetRejections(ctx, p.keys) // it has transactions of its own
+			err = r.forgetRejections(ctx, p.keys) // runs its own transactions
 			p.rejectionsRemoved = err == nil
 		}
 		if isStoreFull(err) && p.limit > 1 {
@@ -241,7 +241,8 @@ func (p *purger) runBatch(c *txn) (finished bool, err error) {
 	return false, rows.PutState(c, purgeState+p.account, p.purgeCursor)
 }
 
-// recordResult records the result. It runs in the transaction that unmarks the last key.
+// recordResult marks the purge as finished and logs it. It runs in the transaction that
+// unmarks the last key.
 func (p *purger) recordResult() error {
 	if err := p.SetState(purgeState+p.account, nil); err != nil {
 		return err

@@ -9,8 +9,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// purgeStages run in this order. Each run handles one batch and reports whether its
-// stage is done. Sent mail goes before received mail, because other hosts can still
+// purgeStages run in this order. Each call of run handles one batch and reports whether its
+// stage is done. Sent mail is removed before received mail, because other hosts can still
 // pull it and because that frees space in their queues for notices.
 var purgeStages = []struct {
 	name string
@@ -24,7 +24,7 @@ var purgeStages = []struct {
 	{"remove metadata", (*purger).removeMetadata},
 }
 
-// dedupPerItem is how many dedup rows take about as long to scan as one item to remove.
+// dedupPerItem is how many dedup rows can be scanned in the time it takes to remove one item.
 const dedupPerItem = 10
 
 // purger is the state of one call of ContinuePurge.
@@ -87,9 +87,9 @@ func forgottenKeys(v store.Reader, account, after string, limit int) (keys []wir
 	return keys, next, err
 }
 
-// keysToPurge returns what a purge removes along with a key of the account. For a current
-// key that includes its former keys, which may predate the account. If the key's host has
-// since moved to another account, it returns that account and no keys.
+// keysToPurge returns key and, if it is a host's current key, the host's former keys, which
+// may predate the account. If the host has since moved to another account, it returns that
+// account and no keys.
 func keysToPurge(v store.Reader, account string, key wire.PublicKey) (keys []wire.PublicKey, movedTo string, err error) {
 	current, err := currentKey(v, key)
 	if err != nil {
@@ -119,7 +119,7 @@ func (p *purger) markHost(key wire.PublicKey) error {
 	if err != nil || e.Account != p.account {
 		return ignoreNotFound(err)
 	}
-	e.Account, e.Org, e.ClientID = movedTo, "", "" // a former key of another account's host
+	e.Account, e.Org, e.ClientID = movedTo, "", "" // the former key follows its host to the new account
 	return p.PutEnrolment(e)
 }
 
@@ -128,7 +128,7 @@ func (p *purger) markKey(key wire.PublicKey) error {
 	if ignoreNotFound(err) != nil || e.Purged() {
 		return err
 	}
-	// Observers run first: evidence is filed under the account that the key has now.
+	// Notify the observers first, because evidence is filed under the key's current account.
 	if err := p.emitEffect(Effect{Kind: Purged, Host: key, Account: p.account}); err != nil {
 		return err
 	}
@@ -169,7 +169,7 @@ func (p *purger) removeSent() (bool, error) {
 		if err != nil {
 			return 0, err
 		}
-		if len(items) == 0 { // items only ever move to a higher seq
+		if len(items) == 0 { // the scan cannot miss items, which only move to a higher seq
 			return 0, fmt.Errorf("the queue counters of %s are inconsistent: restore a backup", target.Fingerprint())
 		}
 		for _, it := range items {
@@ -231,7 +231,7 @@ func (p *purger) removeItem(it store.Item) error {
 	return p.dropItem(it, store.CopyDiscarded, now, notice, noticeResult)
 }
 
-// readKeys sets p.keys, once all keys are marked.
+// readKeys loads p.keys. Call it only after all keys are marked.
 func (p *purger) readKeys() error {
 	if p.keys != nil {
 		return nil

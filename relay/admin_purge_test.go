@@ -45,7 +45,7 @@ func (r *rig) purged(account string) (n relay.PurgeCounts) {
 type purgeFixture struct {
 	keys     []*wiretest.Host
 	outsider *wiretest.Host
-	unread   []string // IDs of the outsider's mail to it
+	unread   []string // IDs of the outsider's mail to the account
 }
 
 func (r *rig) accountToPurge() (d purgeFixture) {
@@ -74,7 +74,7 @@ func (r *rig) accountToPurge() (d purgeFixture) {
 	return d
 }
 
-// wantGone checks that only the log, policies and revocations know the account.
+// wantGone checks that only the log, policies and revocations still refer to the account.
 func (r *rig) wantGone(d purgeFixture) {
 	r.t.Helper()
 	ok(r.t, "heartbeat", r.relay.Beat(r.t.Context()))
@@ -170,7 +170,7 @@ func TestPurgeDoesNotWaitForAFullQueue(t *testing.T) {
 	r.push(bob, mail(bob, ann), mail(bob, ann))
 	r.pushed(eve, mail(eve, bob), "accepted")
 	r.pushed(ann, mail(ann, bob), "accepted")
-	r.full.Store(true) // and the disk
+	r.full.Store(true) // the disk is full too
 	same(t, "purge", r.purge("acme"), relay.PurgeCounts{Keys: 1, Sent: 1, Received: 2, Notices: 1, SendersFull: 1, DedupRows: 3})
 }
 

@@ -36,12 +36,12 @@ type QuotaUsage struct {
 	Kind    string    `json:"kind"`
 	Host    QuotaHost `json:"host,omitzero"`
 	Sender  QuotaHost `json:"sender,omitzero"`
-	Account string    `json:"account,omitempty"` // the subject, or the host's account
+	Account string    `json:"account,omitempty"` // the account with the quota, or the host's account
 	Items   int64     `json:"items"`
 	Bytes   int64     `json:"bytes"`
 	Limit   Quota     `json:"limit"`
-	// Percent is the larger of the shares of items and bytes. It exceeds 100 if the
-	// limit was lowered below the usage.
+	// Percent is the usage of the item limit or the byte limit, whichever is higher. It
+	// exceeds 100 if the limit was lowered below the usage.
 	Percent int `json:"percent"`
 	// Full is true if the limit is reached, or an item that was rejected in the last
 	// hour would still not fit.

@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// refusals names the sample, newest first: "alpha: bad kind x2; …".
+// refusals lists the recorded refusals, newest first, as "alpha: bad kind x2; …".
 func (r *rig) refusals() string {
 	r.t.Helper()
 	list, err := r.relay.Refusals(r.t.Context())
@@ -26,8 +26,7 @@ func (r *rig) refusals() string {
 	return strings.Join(s, "; ")
 }
 
-// Pushes that no host should have sent are noted; those that anyone may run into
-// are not.
+// Invalid pushes are recorded as refusals. Ordinary rejections, such as a full queue, are not.
 func TestRefusedPushesAreRecorded(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxSenderItems = 3; l.MaxItemBytes = 4000 }))
@@ -41,7 +40,7 @@ func TestRefusedPushesAreRecorded(t *testing.T) {
 	foreign.Targets[0].Key = beta.Pub()
 	for _, tt := range []struct {
 		it   wire.PushItem
-		note string // "" for none
+		note string // the recorded reason: "" for none, "*" for any
 	}{
 		{item(wire.KindEnvelope, "", to(beta, wireOf(other))), "bad item id"},
 		{item("nonsense", "x", to(beta, wireOf(other))), "bad kind"},
@@ -84,15 +83,15 @@ func TestRefusedPushesAreRecorded(t *testing.T) {
 	prefix(t, "v1", r.refusals(), "beta: ")
 }
 
-// draftOf is another message under the id of one.
+// draftOf returns a different message that reuses an item's ID.
 func draftOf(from *wiretest.Host, it wire.PushItem, h *wiretest.Host) wire.Envelope {
 	d := from.Draft(h, "hello", "another text")
 	d.ID = it.ID
 	return d
 }
 
-// A refusal that repeats is counted; one host does not push out the others; the
-// sample is bounded, and so is each text of it.
+// A repeated refusal only increases its count, and one host cannot displace the others. The
+// number of refusals and the length of their text are limited.
 func TestRefusalLogIsBounded(t *testing.T) {
 	t.Parallel()
 	if storetest.RaceDetector {
@@ -114,7 +113,7 @@ func TestRefusalLogIsBounded(t *testing.T) {
 	var whole map[string]any
 	ok(t, "decode", json.Unmarshal(wireOf(mail(loud, alpha)), &whole))
 	reasons := map[string]bool{}
-	for name, value := range whole { // each wrong for reasons of its own
+	for name, value := range whole { // each invalid field gives a different reason
 		for _, wrong := range []any{nil, 7, "?", []any{}, []any{"?"}, map[string]any{}} {
 			whole[name] = wrong
 			reasons[r.pushV1(loud, must(json.Marshal(whole))).Error] = true
@@ -150,7 +149,7 @@ func TestRefusalLogIsBounded(t *testing.T) {
 	same(t, "kept over a restart", fmt.Sprint(must(r.relay.Refusals(t.Context()))), fmt.Sprint(list))
 }
 
-// The sample is stored with the heartbeat, when it changed, and read from there.
+// A heartbeat saves the refusals only if they changed.
 func TestRefusalLogIsSavedWithTheHeartbeat(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -180,8 +179,8 @@ func TestRefusalLogIsSavedWithTheHeartbeat(t *testing.T) {
 	same(t, "and after it", r.refusals(), "alpha: bad kind x1")
 }
 
-// What is dismissed is gone at once, in memory and in the store, whoever
-// dismisses; an id is never given twice.
+// Dismissed refusals are removed from memory and from the store at once, also by a detached
+// relay. IDs are never reused.
 func TestDismiss(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

@@ -25,9 +25,9 @@ type Applicant struct {
 	Proof     json.RawMessage // as sent, or nil
 }
 
-// Grant is the decision of an [EnrolmentAuthority]. Account and Org are what the
-// authority verified. They are stored with the enrolment, and the account determines
-// quotas and the scope in which host names are unique.
+// Grant is the decision of an [EnrolmentAuthority]. The authority has verified Account and
+// Org, and they are stored with the enrolment. The account determines quotas and the scope
+// in which host names are unique.
 type Grant struct {
 	OK          bool
 	By          string // the authority's name

@@ -14,16 +14,17 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// A clock that is ahead makes a sweep expire mail early, and nothing brings it back. So
-// a clock jump is stored, and nothing is deleted because of its age for sweepHoldDuration. If a sweep
-// would expire any item in that time, it is held for sweepHoldDuration or until the operator confirms.
+// A clock that is ahead would make a sweep expire mail early and irreversibly. The relay
+// therefore records a clock jump and deletes nothing by age for sweepHoldDuration. A sweep
+// that would expire an item in that time is held for sweepHoldDuration, or until the
+// operator confirms it.
 const (
 	sweepHoldDuration = time.Hour
-	clockJumpAge      = 7 * 24 * time.Hour // a start on an older heartbeat is a jump; see clockJumped
-	clockJumpAhead    = 10 * time.Minute   // and so is one on a heartbeat this far ahead
+	clockJumpAge      = 7 * 24 * time.Hour // a heartbeat this old indicates a jump; see clockJumped
+	clockJumpAhead    = 10 * time.Minute   // a heartbeat this far in the future indicates a jump
 )
 
-// Kinds of lines in the relay log.
+// Operations in the relay log.
 const (
 	opClockJump    = "clock-jump"
 	opClockCleared = "clock-settled"
@@ -55,7 +56,7 @@ type ClockStatus struct {
 	Of        int64     `json:"of_items,omitempty"`
 }
 
-// clockJump is what the store remembers of a jump.
+// clockJump is the stored record of a clock jump.
 type clockJump struct {
 	Why       string    `json:"why"`
 	Since     time.Time `json:"since"`
@@ -85,7 +86,7 @@ type clockWatch struct {
 	unsaved  atomic.Pointer[clockJump] // a jump that could not be stored; never modified
 }
 
-// currentJump answers what is remembered of a jump, nil for nothing.
+// currentJump returns the recorded clock jump, or nil if there is none.
 func (w *clockWatch) currentJump(v store.Reader) (*clockJump, error) {
 	if s := w.unsaved.Load(); s != nil {
 		return new(*s), nil
@@ -162,7 +163,7 @@ func (w *clockWatch) logClockJump(why string) {
 	w.r.log.Warn("clock jump detected; expiry is postponed", "why", why)
 }
 
-// putClockJump stores a suspicion, with a log entry unless op is "".
+// putClockJump stores a clock jump, with a log entry unless op is "".
 func (c *txn) putClockJump(s *clockJump, now time.Time, op, reason string) error {
 	if err := rows.PutState(c, store.StateClockJump, s); err != nil || op == "" {
 		return err
@@ -170,8 +171,8 @@ func (c *txn) putClockJump(s *clockJump, now time.Time, op, reason string) error
 	return c.logClockEntry(now, op, s, reason)
 }
 
-// keepUnsaved keeps a suspicion in memory if storing it returned an error. A replica
-// does not: no other could clear it, and its own clock expires nothing.
+// keepUnsaved keeps s in memory if storing it failed with err. A replica does not, because
+// no other replica could clear it, and expiry there uses the database's clock.
 func (w *clockWatch) keepUnsaved(s *clockJump, err error) {
 	switch {
 	case err == nil:
@@ -197,8 +198,8 @@ func (w *clockWatch) updateIfCurrent(ctx context.Context, s *clockJump, fn func(
 	})
 }
 
-// clearJump ends a suspicion. A store that does not take that must not keep the
-// sweep from making room in it.
+// clearJump clears a clock jump. A failed write is only logged, so that the sweep can still
+// free space on a full disk.
 func (w *clockWatch) clearJump(ctx context.Context, s *clockJump, now time.Time, op, reason string) {
 	w.unsaved.Store(nil)
 	err := w.updateIfCurrent(ctx, s, func(c *txn) error {
@@ -254,7 +255,7 @@ func (w *clockWatch) mayExpire(ctx context.Context, now time.Time) (clockTrusted
 	switch {
 	case expire == 0:
 		s.HeldSince, s.Of = time.Time{}, 0
-	case s.HeldSince.IsZero() || s.HeldSince.After(now): // reset a timestamp that is in the future
+	case s.HeldSince.IsZero() || s.HeldSince.After(now): // a time in the future is reset
 		s.HeldSince, op = now, opSweepHeld
 	}
 	if *s != before || w.unsaved.Load() != nil || s.unreadable {

@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// queueMail queues items for a host: some that expire, some that never do.
+// queueMail queues expiring v2 items and lasting v1 items, which never expire.
 func (r *rig) queueMail(from, to *wiretest.Host, expiring, lasting int) {
 	r.t.Helper()
 	for at := 0; at < expiring; at += 200 {
@@ -35,7 +35,7 @@ func (r *rig) queueMail(from, to *wiretest.Host, expiring, lasting int) {
 	}
 }
 
-// wantHeldSweep sweeps and expects to be held.
+// wantHeldSweep runs a sweep and checks that it is held.
 func (r *rig) wantHeldSweep() *relay.HeldSweepError {
 	r.t.Helper()
 	before := r.totals()
@@ -113,7 +113,7 @@ func TestASweepAfterAClockJumpIsHeld(t *testing.T) {
 				same(t, "suspected after", r.status().Clock != nil, false)
 				r.queueMail(alpha, beta, 150, 0)
 				r.clock.Add(15 * day)
-				r.sweep() // the suspicion is over, however big this one is
+				r.sweep() // not held, because the jump was cleared
 				same(t, "left", len(r.queue(beta)), tt.lasting)
 				return
 			}
@@ -130,7 +130,8 @@ func TestASweepAfterAClockJumpIsHeld(t *testing.T) {
 	}
 }
 
-// newHeldSweepRig is a rig with 150 items that a jump of 40 days has a sweep held over.
+// newHeldSweepRig returns a rig whose sweep is held after a jump of 40 days, with 150 items
+// due to expire.
 func newHeldSweepRig(t *testing.T) (*rig, *wiretest.Host) {
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
@@ -167,12 +168,11 @@ func TestAHeldSweepRunsWhenConfirmed(t *testing.T) {
 	same(t, "left", len(r.queue(beta)), 20)
 	same(t, "problems", len(r.status().Problems), 0)
 	same(t, "log", r.ops(), "clock-jump sweep-held sweep-confirmed sweep")
-	_, err = r.relay.SweepConfirmed(t.Context()) // nothing to confirm: a sweep like any other
+	_, err = r.relay.SweepConfirmed(t.Context()) // without a jump, this is an ordinary sweep
 	ok(t, "confirm again", err)
 	same(t, "log", r.ops(), "clock-jump sweep-held sweep-confirmed sweep")
 }
 
-// A clock that is set right again costs nothing: the mail is all there.
 func TestAHeldSweepIsHarmlessAfterTheClockIsSetBack(t *testing.T) {
 	t.Parallel()
 	r, beta := newHeldSweepRig(t)
@@ -187,7 +187,7 @@ func TestAHeldSweepIsHarmlessAfterTheClockIsSetBack(t *testing.T) {
 	same(t, "log", r.ops(), "clock-jump sweep-held clock-jump clock-settled")
 }
 
-// The hour goes on through a restart, and through a sweep that would prune.
+// A restart does not change when a hold ends.
 func TestAHoldSurvivesARestart(t *testing.T) {
 	t.Parallel()
 	r, beta := newHeldSweepRig(t)
@@ -201,11 +201,12 @@ func TestAHoldSurvivesARestart(t *testing.T) {
 	same(t, "left", len(r.queue(beta)), 20)
 }
 
-// A hold is counted in an hour of a clock that may jump again.
+// A hold restarts if its start is in the future, the clock jumps again or its record is
+// unreadable.
 func TestHoldRestartsIfItsTimeIsInvalid(t *testing.T) {
 	t.Parallel()
 	r, _ := newHeldSweepRig(t)
-	r.clock.Add(-9 * time.Minute) // too little for a jump
+	r.clock.Add(-9 * time.Minute) // too small to count as a jump
 	ok(t, "beat", r.relay.Beat(t.Context()))
 	same(t, "held since a time to come", r.wantHeldSweep().Until, r.clock.Now().Add(time.Hour))
 	r.clock.Add(day)
@@ -217,8 +218,7 @@ func TestHoldRestartsIfItsTimeIsInvalid(t *testing.T) {
 	contains(t, "why", held.Why, "is unreadable")
 }
 
-// Dedup rows past their horizon wait with the mail: a clock far ahead must not
-// make an item that was delivered look new.
+// A held sweep keeps old dedup rows, so that a wrong clock cannot make a delivered item look new.
 func TestAHeldSweepKeepsDedupRows(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -236,8 +236,7 @@ func TestAHeldSweepKeepsDedupRows(t *testing.T) {
 	same(t, "known after", r.dedup(alpha, it), false)
 }
 
-// A start on a heartbeat far away is a jump too, and it is stored before a new
-// heartbeat hides it.
+// The jump must be stored at start-up, before a new heartbeat hides it.
 func TestStartWithADistantHeartbeatRecordsAClockJump(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -284,8 +283,8 @@ func TestStartWithADistantHeartbeatRecordsAClockJump(t *testing.T) {
 	}
 }
 
-// What the store does not take holds in this process, and the hold is stored as
-// soon as it does.
+// A jump that cannot be stored still holds the sweep in this process, and is stored once
+// writes succeed again.
 func TestClockJumpAppliesWhileTheStoreFails(t *testing.T) {
 	t.Parallel()
 	hook := &hookStore{}
@@ -307,7 +306,8 @@ func TestClockJumpAppliesWhileTheStoreFails(t *testing.T) {
 	same(t, "until, after a restart", r.wantHeldSweep().Until, until)
 }
 
-// Without the key there are no notices, and no heartbeat that hides an old copy.
+// A detached relay may lack the key for notices, and its heartbeat would make an old copy
+// of the store look current.
 func TestADetachedRelayNeitherSweepsNorBeats(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -325,9 +325,8 @@ func TestADetachedRelayNeitherSweepsNorBeats(t *testing.T) {
 	same(t, "left", len(r.queue(beta)), 1)
 }
 
-// An empty queue says nothing of the clock: what the relay remembers of mail that
-// was fetched is not forgotten by a clock that may be wrong, so that a late retry
-// stays a duplicate.
+// Dedup rows are kept after a clock jump even if no item would expire, so that a late retry
+// of delivered mail is still a duplicate.
 func TestClockJumpKeepsDedupRows(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

@@ -26,7 +26,7 @@ func (r *Relay) QuarantineDamaged(ctx context.Context) error {
 	return r.store.Scanner.ScanItems(ctx, func(it store.Item) error { return r.quarantineItems(ctx, []store.Item{it}) })
 }
 
-// quarantineItems sets aside items that a read found damaged, in one transaction.
+// quarantineItems quarantines items that a read found damaged, in one transaction.
 func (r *Relay) quarantineItems(ctx context.Context, items []store.Item) error {
 	err := r.update(ctx, func(c *txn) error {
 		now := r.now()
@@ -97,8 +97,8 @@ func (c *txn) returnToSender(it store.Item, now time.Time) (string, error) {
 	return result, err
 }
 
-// refuseDamaged sets o.Problem if a held item is damaged and so cannot be released.
-// The operator wants it delivered, so it goes back to its sender.
+// refuseDamaged sets o.Problem if a held item is damaged and so cannot be released. Because
+// the operator asked for its delivery, the sender may then push it again.
 func (c *txn) refuseDamaged(o *Outcome, it store.Item, now time.Time) error {
 	if _, err := c.quarantineIfDamaged(it, now); err != nil {
 		return err

@@ -12,10 +12,10 @@
 //
 // # Signed requests
 //
-// The transport calls [Relay.Candidates] with a request's headers, reads the body,
-// and calls [Relay.Verify] to get the [Caller]. The enrolment, the deny list and the
-// session end are read from one snapshot on every request and never cached, so a
-// revocation or denial applies immediately.
+// The transport calls [Relay.Candidates] with a request's headers, reads the body, and
+// calls [Relay.Verify] to get the [Caller]. The enrolment, the deny list and the session
+// end are read from one snapshot, and cached only until the store's hosts change, so a
+// revocation or denial applies to the next request.
 //
 // This package does not parse account tokens. An [EnrolmentAuthority] returns a
 // [Grant], which is stored in the enrolment. A session is only the end time in that

@@ -21,13 +21,12 @@ const (
 	Unavailable              // a temporary failure; the caller should retry
 )
 
-// Error is a refusal of a request. Code is stable and meant for programs; Text is meant
-// for people.
+// Error is a refusal of a request. Code is stable and meant for programs. Text is human-readable.
 type Error struct {
 	Kind Kind
 	Code string
 	Text string
-	// Reason is an optional stable detail for a Code that the protocol fixes.
+	// Reason is an optional stable detail that refines a Code defined by the protocol.
 	Reason string
 	// At is set if the caller needs the queue's position to recover.
 	At *Position
@@ -83,7 +82,6 @@ func storeError(err error) error {
 	return err
 }
 
-// ignoreNotFound makes a row that is not there no error.
 func ignoreNotFound(err error) error {
 	if errors.Is(err, store.ErrNotFound) {
 		return nil

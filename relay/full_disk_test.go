@@ -8,8 +8,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// A full disk refuses new mail and new hosts, and nothing else; it ends without
-// a restart.
+// A full disk refuses only new mail and new hosts. The relay recovers without a restart.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -40,7 +39,7 @@ func TestFullDisk(t *testing.T) {
 	ok(t, "a new host, later", r.tryEnrol(gamma, ""))
 }
 
-// Expiry makes room on a full disk, and still tells the sender.
+// On a full disk, a sweep still expires items and notifies their senders.
 func TestSweepOfAFullDisk(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

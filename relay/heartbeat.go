@@ -18,7 +18,7 @@ import (
 const (
 	BeatEvery         = 30 * time.Second
 	heartbeatMaxAge   = 10 * time.Minute
-	heartbeatMaxAhead = time.Minute // clocks that agree to the minute are not "from the future"
+	heartbeatMaxAhead = time.Minute // tolerated clock skew
 )
 
 // ActorStart is the actor of changes that the relay makes at start-up, such as an epoch
@@ -29,12 +29,12 @@ const ActorStart = "start"
 // its database may have lost commits.
 const actorDatabase = "database"
 
-// heartbeatResult is what a checked heartbeat did.
+// heartbeatResult is the result of writeHeartbeat.
 type heartbeatResult struct {
 	at        time.Time // on the store's clock
 	epoch     string    // set if it rotated the epoch
-	reason    string    // of the rotation
-	clockJump string    // set if it also recorded a clock jump
+	reason    string    // why the epoch was rotated
+	clockJump string    // describes the clock jump, if one was recorded
 }
 
 // staleReason returns why a heartbeat requires a new epoch, or "".
@@ -74,7 +74,7 @@ func (c *txn) writeHeartbeat(actor, reason string) (b heartbeatResult, err error
 	return b, err
 }
 
-// writeCheckedHeartbeat runs beat in its own transaction and returns the store's time.
+// writeCheckedHeartbeat runs writeHeartbeat in its own transaction and returns the store's time.
 func (r *Relay) writeCheckedHeartbeat(ctx context.Context, actor string) (time.Time, error) {
 	var b heartbeatResult
 	var local time.Time
@@ -122,7 +122,7 @@ func (r *Relay) Beat(ctx context.Context) error {
 		if jump, err = r.clockWatch.currentJump(c); err != nil {
 			return err
 		}
-		if unsaved := r.clockWatch.unsaved.Load(); unsaved != nil { // the heartbeat would hide it from the next start
+		if unsaved := r.clockWatch.unsaved.Load(); unsaved != nil { // the new heartbeat would hide the jump from the next start
 			if err := c.putClockJump(unsaved, now, "", ""); err != nil {
 				return err
 			}
@@ -150,14 +150,14 @@ func (r *Relay) Beat(ctx context.Context) error {
 	if jump == nil {
 		r.rejections.Cut(r.pastHorizon(now))
 	}
-	if err := r.rejections.Save(ctx); err != nil { // the heartbeat itself is stored
+	if err := r.rejections.Save(ctx); err != nil { // not fatal, because the heartbeat is stored
 		r.log.Warn("rejections were not saved; the next heartbeat retries", "err", err)
 	}
 	return nil
 }
 
-// writeReplicaHeartbeat writes a checked heartbeat and adds what this replica has in memory to
-// the store.
+// writeReplicaHeartbeat calls writeCheckedHeartbeat, then merges this replica's in-memory
+// state into the store.
 func (r *Relay) writeReplicaHeartbeat(ctx context.Context) error {
 	if _, err := r.writeCheckedHeartbeat(ctx, actorDatabase); err != nil {
 		if errors.Is(err, store.ErrUnavailable) && r.StoreProblem() != nil {
@@ -180,9 +180,9 @@ func (r *Relay) writeReplicaHeartbeat(ctx context.Context) error {
 	return nil
 }
 
-// Fresh reports whether the store accepts writes: a heartbeat was stored within three
-// times [BeatEvery], the store has not been found moved or replaced, and there is no
-// [Relay.StoreProblem]. After such a problem it does not wait for the next heartbeat.
+// Fresh reports whether the store accepts writes: a heartbeat was stored within three times
+// [BeatEvery], the store has not been found moved or replaced, and there is no
+// [Relay.StoreProblem]. When such a problem ends, Fresh is true before the next heartbeat.
 func (r *Relay) Fresh() bool {
 	last := time.UnixMilli(max(r.heartbeat.Load(), r.outage.Load()))
 	return !r.storeLost.Load() && r.StoreProblem() == nil && r.now().Sub(last) < 3*BeatEvery

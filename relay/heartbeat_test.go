@@ -47,8 +47,8 @@ func TestRestart(t *testing.T) {
 	same(t, "epoch after all that", r.epoch(), epoch)
 }
 
-// A store whose last sign of life is old, or from the future, may be an older
-// copy: it gets a new epoch at start.
+// A store whose heartbeat is old or in the future may be an older copy, so it gets a new
+// epoch at start-up.
 func TestHeartbeatAtStart(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -106,7 +106,7 @@ func TestRotateEpoch(t *testing.T) {
 	same(t, "position", *refused(t, "pull in the old epoch", err, relay.Conflict, "EPOCH").At, relay.Position{Epoch: now, Head: 1})
 	_, err = r.relay.Ack(t.Context(), r.caller(beta), was, 1)
 	refused(t, "ack in the old epoch", err, relay.Conflict, "EPOCH")
-	// What was accepted is still there and still known: re-pushes and re-pulls are harmless.
+	// Queued items and dedup rows survive, so pushing and pulling again is harmless.
 	a := r.accept(alpha, it, r.pushed(alpha, it, "duplicate"))
 	same(t, "epoch and at of the duplicate", a.Epoch+a.At, now+wire.FormatTime(t0))
 	same(t, "pulled from the start", seqs(r.pull(beta, relay.PullQuery{Epoch: now}).Items), "1:"+it.ID)
@@ -136,8 +136,8 @@ func TestBeatKeepsTheRelayFresh(t *testing.T) {
 	same(t, "started", s.StartedAt, t0)
 }
 
-// A relay whose store is taken away is not ready from the first write on that found
-// out, or the first look; and is ready again with the first one that finds it back.
+// A relay is not ready once a write or a status check finds its store missing. It is ready
+// again as soon as one finds the store restored.
 func TestLostStoreIsNotFresh(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

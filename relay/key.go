@@ -57,25 +57,25 @@ func LoadKey(dir, secret string, storeExists bool) (key wire.PrivateKey, source 
 		return key, "", err
 	}
 	err = writeKey(path, key)
-	if errors.Is(err, fs.ErrExist) { // another first start was quicker
+	if errors.Is(err, fs.ErrExist) { // another process created the key first
 		return LoadKey(dir, "", true)
 	}
 	return key, path + NewKey, err
 }
 
-// removePartialKeys removes what a crash left of a key that was being written. Those
-// of the last minute may be another start's.
+// removePartialKeys removes the temporary key files that a crash left behind. It keeps
+// those of the last minute, which another process may still be writing.
 func removePartialKeys(path string) {
 	left, _ := filepath.Glob(path + ".*.partial") // the pattern is well-formed
 	for _, p := range left {
 		if st, err := os.Lstat(p); err == nil && time.Since(st.ModTime()) > time.Minute {
-			_ = os.Remove(p) // it is in nobody's way
+			_ = os.Remove(p) // a leftover file is harmless
 		}
 	}
 }
 
-// readSmallFile reads a key file, which should be tiny; one of ours it takes from the
-// eyes of others where it can.
+// readSmallFile reads a regular file of at most 4 KiB. If ours is set, it first removes the
+// permissions of other users, and fails if they can still read the file.
 func readSmallFile(path string, ours bool) ([]byte, error) {
 	st, err := os.Stat(path)
 	if err != nil {
@@ -92,8 +92,7 @@ func readSmallFile(path string, ours bool) ([]byte, error) {
 	return os.ReadFile(path)
 }
 
-// writeKey puts a key in place whole or not at all, and durably: the store
-// that is made next is bound to it.
+// writeKey writes a key file atomically and durably, because a store is bound to the key next.
 func writeKey(path string, key wire.PrivateKey) error {
 	dir := filepath.Dir(path)
 	if err := owner.MkdirAll(dir, 0o700); err != nil {
@@ -103,7 +102,8 @@ func writeKey(path string, key wire.PrivateKey) error {
 	if err != nil {
 		return err
 	}
-	// Never replace: two first starts at once must not end with one's key and the other's store.
+	// Never replace a key, or two concurrent first starts could leave one's key with the
+	// other's store.
 	return safefile.WriteVia(f, path, wire.FormatKeyFile(key), false)
 }
 

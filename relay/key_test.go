@@ -48,7 +48,7 @@ func TestLoadKey(t *testing.T) {
 			if !errors.Is(err, relay.ErrKeyFile) || !got.IsZero() {
 				t.Fatalf("got %v; want ErrKeyFile and no key", err)
 			}
-			for i := 0; i+8 <= len(tt.text); i += 4 { // not eight characters of it
+			for i := 0; i+8 <= len(tt.text); i += 4 { // the error must not quote the key material
 				if part := strings.TrimSpace(tt.text[i : i+8]); len(part) == 8 && strings.Contains(err.Error(), part) && !strings.Contains(`{"publicKey":…,"privateKey":…}`, part) {
 					t.Errorf("error: got %q; want nothing of the input, it has %q", err, part)
 				}
@@ -74,7 +74,7 @@ func TestLoadKey(t *testing.T) {
 			}
 			same(t, "the file after", string(must(os.ReadFile(path))), tt.text)
 
-			// The environment wins over whatever the file is.
+			// The environment takes precedence, even over an invalid file.
 			got, source, err = relay.LoadKey(dir, other.Seed(), true)
 			ok(t, "load with MBX_RELAY_KEY", err)
 			same(t, "key and source", got.Public().String()+source, other.Public().String()+"MBX_RELAY_KEY")
@@ -124,8 +124,7 @@ func TestLoadKeyFirstStart(t *testing.T) {
 	}
 }
 
-// Two first starts at once end with one key: whoever is answered without an
-// error has the one in the file.
+// Concurrent first starts must all get the key that ends up in the file.
 func TestLoadKeyTwoFirstStarts(t *testing.T) {
 	t.Parallel()
 	for range 20 {

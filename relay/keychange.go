@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// keyNext is where the next key waits until the store is bound to it.
+// keyNext is the file that holds a new key until the store is bound to it.
 const keyNext = KeyFile + ".next"
 
 // ErrKeyThere means that the folder already contains a different relay key.
@@ -48,11 +48,6 @@ func PutKey(dir string, key wire.PrivateKey) error {
 	return nil
 }
 
-// A change of the relay's key touches two things that cannot change at once, the
-// key file and the store. So the next key is stored first, as relay.key.next; then
-// the store is bound to it; then FinishRekey puts it in place. Whatever a crash
-// leaves, the store says which key is the right one, and that key is there.
-
 // StageKey writes key to relay.key.next in dir. The caller must hold the store's lock.
 //
 // The key file and the store cannot change atomically, so a key change has three steps:
@@ -61,7 +56,7 @@ func PutKey(dir string, key wire.PrivateKey) error {
 func StageKey(dir string, key wire.PrivateKey) error {
 	path := filepath.Join(dir, keyNext)
 	removePartialKeys(filepath.Join(dir, KeyFile))
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // of a change that never was
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // left by an abandoned key change
 		return err
 	}
 	return writeKey(path, key)
@@ -112,10 +107,10 @@ func FinishRekey(dir string, bound wire.PublicKey) (finished bool, kept string, 
 	return true, kept, safefile.Sync(dir)
 }
 
-// KeepOldKey saves [KeyFile] under a unique name and returns that path. It returns ""
-// if the file is missing or already holds the new key, whose public key is now. It
-// never overwrites a file, which may be the only copy of a key. On file systems with
-// hard links, KeyFile also stays in place.
+// KeepOldKey saves [KeyFile] under a unique name and returns that path. It returns "" if
+// the file is missing or its public key equals now, the new key. It never overwrites a
+// file, which may be the only copy of a key. On file systems with hard links, KeyFile also
+// stays in place.
 func KeepOldKey(dir string, now wire.PublicKey) (kept string, err error) {
 	path := filepath.Join(dir, KeyFile)
 	data, err := readSmallFile(path, true)
@@ -136,8 +131,9 @@ func KeepOldKey(dir string, now wire.PublicKey) (kept string, err error) {
 	return keepAs(path, path+"."+name, "old", data)
 }
 
-// keepAs gives the file at path, which holds data, a name that no other has, or
-// one whose file holds the same. Where links exist, path stays as well.
+// keepAs links the file at path, which contains data, as name.suffix or, if that is taken,
+// name.N.suffix. It reuses an existing file with the same content. On a file system without
+// hard links, path is moved instead.
 func keepAs(path, name, suffix string, data []byte) (kept string, err error) {
 	dir := filepath.Dir(path)
 	for n := 1; ; n++ {

@@ -15,7 +15,7 @@ func put(t *testing.T, path, text string) {
 	ok(t, "write", os.WriteFile(path, []byte(text), 0o600))
 }
 
-// TestKeepOldKey never loses a file and never overwrites one.
+// KeepOldKey never loses or overwrites a file.
 func TestKeepOldKey(t *testing.T) {
 	t.Parallel()
 	old, now := must(wire.GenerateKey()), must(wire.GenerateKey())
@@ -54,8 +54,8 @@ func TestKeepOldKey(t *testing.T) {
 	}
 }
 
-// TestFinishRekey follows the store: a staged key that it is bound to takes its
-// place, any other is set aside: it may be the only copy.
+// FinishRekey installs a staged key if the store is bound to it. It keeps any other under a
+// new name, because that may be the only copy.
 func TestFinishRekey(t *testing.T) {
 	t.Parallel()
 	old, next := must(wire.GenerateKey()), must(wire.GenerateKey())

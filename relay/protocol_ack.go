@@ -17,10 +17,10 @@ type AckResult struct {
 	AckedThrough, Deleted, HeadSeq int64
 }
 
-// Ack removes the caller's items up to and including the seq through, which is a JSON
-// number. It returns an [*Error] with the queue's [Position] if epoch is not current,
-// or if through is not an integer from 0 to the queue's head. A seq beyond the head
-// suggests that the store was rolled back.
+// Ack removes the caller's items whose seq is at most through, which is a JSON number. It
+// returns an [*Error] with the queue's [Position] if epoch is not current, or if through is
+// not an integer from 0 to the queue's head. A seq beyond the head suggests that the store
+// was rolled back.
 func (r *Relay) Ack(ctx context.Context, caller Caller, epoch string, through float64) (a AckResult, err error) {
 	ctx = r.withPrefetch(ctx, caller, r.now(), func(p prefetcher) { p.readForAck(through) })
 	return r.ackQueue(ctx, caller, func(c *txn) (int64, int64, error) {
@@ -79,7 +79,7 @@ func (r *Relay) ackQueue(ctx context.Context, caller Caller, check func(*txn) (t
 	}
 }
 
-// batchEnd is through, or the seq of the queue's lowSpaceBatch-th item if that is lower.
+// batchEnd returns the seq of the queue's lowSpaceBatch-th item, or through if that is lower.
 func (c *txn) batchEnd(target wire.PublicKey, through int64) (int64, error) {
 	n := 0
 	err := c.Items(store.ItemMark{Target: target}, func(it store.Item) bool {

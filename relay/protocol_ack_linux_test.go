@@ -18,7 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// newTmpfsRig is a relay on a real 16 MiB file system.
+// newTmpfsRig returns a rig on a real 16 MiB file system.
 func newTmpfsRig(t *testing.T) *rig {
 	r := &rig{t: t, dir: t.TempDir(), key: must(wire.GenerateKey()), clock: &clock{}}
 	if err := syscall.Mount("tmpfs", r.dir, "tmpfs", 0, "size=16m"); err != nil {
@@ -34,7 +34,7 @@ func newTmpfsRig(t *testing.T) *rig {
 	return r
 }
 
-// Removing small items writes about as much as they hold, which is more than is free.
+// Removing small items writes about as many bytes as they hold, which exceeds the free space.
 func TestRemovingSmallItemsFromAFullDisk(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

@@ -21,7 +21,7 @@ type Caller struct{ store.Enrolment }
 // Candidate is a host that may have signed a request.
 type Candidate struct {
 	store.Enrolment
-	refusal error // what it is to be told if it is the caller
+	refusal error // the error that Verify returns if this host signed the request
 }
 
 var (
@@ -39,7 +39,7 @@ func (r *Relay) Candidates(ctx context.Context, h Hop) ([]Candidate, error) {
 // MailCandidates is [Relay.Candidates] for a push, pull or ack, which check their caller
 // again in their transaction. It may return a host that another replica has just revoked.
 func (r *Relay) MailCandidates(ctx context.Context, h Hop) ([]Candidate, error) {
-	if r.store.RecentVersions != nil && h.Key != "" { // a name may have gained a host
+	if r.store.RecentVersions != nil && h.Key != "" { // a lookup by name could miss a newly enrolled host
 		return r.findCandidates(ctx, h, r.store.RecentVersions.RecentHostVersion)
 	}
 	return r.Candidates(ctx, h)
@@ -89,7 +89,8 @@ func (r *Relay) sessionExpired(e store.Enrolment, now time.Time) bool {
 }
 
 // checkAccess refuses a live host that is denied, whose account is blocked or whose session
-// is over. Only a hosted relay has sessions; a host that enrolled earlier has none.
+// has expired. Only a hosted relay has sessions, and it treats a host that enrolled before
+// the relay was hosted as expired.
 func (r *Relay) checkAccess(v store.Reader, e store.Enrolment, now time.Time) error {
 	if err := checkNotDeniedAt(v, e.Key, e.ClientID, Unauthorized, now); err != nil {
 		return err
@@ -103,7 +104,8 @@ func (r *Relay) checkAccess(v store.Reader, e store.Enrolment, now time.Time) er
 	return nil
 }
 
-// liveEnrolment returns a key's enrolment, or the error absent if it has none or is revoked.
+// liveEnrolment returns a key's enrolment, or the given error if it is unknown or
+// revoked.
 func liveEnrolment(v store.Reader, key wire.PublicKey, absent error) (store.Enrolment, error) {
 	e, err := v.Enrolment(key)
 	if errors.Is(err, store.ErrNotFound) || err == nil && !e.Live() {
@@ -126,7 +128,7 @@ func (r *Relay) hostsNamedBy(v store.Reader, h Hop) ([]store.Enrolment, error) {
 	}
 	perName := int(r.limits.Load().PerName)
 	hosts, err := v.LiveByName(h.Host, perName+1)
-	if err == nil && (len(hosts) == 0 || len(hosts) > perName) { // nobody, or a crowded name
+	if err == nil && (len(hosts) == 0 || len(hosts) > perName) {
 		err = errUnauthenticated
 	}
 	return hosts, err
@@ -146,8 +148,8 @@ func (r *Relay) Verify(candidates []Candidate, h Hop, method, path string, body 
 	return Caller{}, errUnauthenticated
 }
 
-// isCallerCached reports whether the caller cache shows that recheckCaller would pass.
-// It is false on a shared store, where the version would take a second connection.
+// isCallerCached reports whether the caller cache shows that recheckCaller would pass. It
+// is false on a shared store, where reading the version would need a second connection.
 func (r *Relay) isCallerCached(key wire.PublicKey) bool {
 	if r.Shared() {
 		return false
@@ -167,7 +169,7 @@ func (r *Relay) recheckCaller(v store.Reader, key wire.PublicKey, now time.Time)
 	return r.checkAccess(v, e, now)
 }
 
-// updateAs is update for a request of a host, which it checks again first.
+// updateAs is like update, but first checks in the transaction that the caller still has access.
 func (r *Relay) updateAs(ctx context.Context, caller Caller, fn func(c *txn) error) error {
 	return r.update(ctx, func(c *txn) error {
 		if err := r.recheckCaller(c, caller.Key, r.now()); err != nil {

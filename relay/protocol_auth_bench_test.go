@@ -10,9 +10,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// BenchmarkAccountsHop verifies hops of a host: at a relay of one's own, at a hosted
-// one, and at a hosted one with many denials. They take turns, so that whatever else
-// the machine does meets all three alike, and the ratios are of one run.
+// BenchmarkAccountsHop verifies signed requests on a self-hosted relay, a hosted relay, and
+// a hosted relay with many denials. The three take turns, so that other load on the machine
+// affects them equally.
 func BenchmarkAccountsHop(b *testing.B) {
 	kinds := []struct {
 		unit    string
@@ -59,7 +59,7 @@ func BenchmarkAccountsHop(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// denyOthers adds denials of others, by key and by credential in turn.
+// denyOthers adds n denials of other hosts, alternating between keys and credentials.
 func (r *rig) denyOthers(n int) {
 	r.t.Helper()
 	for from := 0; from < n; from += 10_000 {

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// callerCache holds the hosts that request headers name, so that most requests are
-// authenticated without a read. It is valid for one version of the store's hosts, so a
-// revocation applies to the next request. It holds no refused host.
+// callerCache caches the candidates for request headers, so that most requests are
+// authenticated without reading the store. It is valid for one version of the store's
+// hosts, so a revocation applies to the next request. Refused hosts are not cached.
 type callerCache struct {
 	mu      sync.Mutex
 	version uint64
@@ -19,10 +19,10 @@ type callerName struct{ key, host string }
 
 type cachedCallers struct {
 	list []Candidate
-	at   time.Time // at an earlier time, a denial that has ended may apply
+	at   time.Time // when list was read; before then, an expired denial may apply
 }
 
-// maxCachedCallers bounds the cache. A full one starts again empty.
+// maxCachedCallers bounds the cache, which is cleared when it is full.
 const maxCachedCallers = 4096
 
 func (h Hop) callerName() callerName {
@@ -32,7 +32,7 @@ func (h Hop) callerName() callerName {
 	return callerName{host: h.Host}
 }
 
-// hostVersion is [store.HostVersioner]. A store without it is never stable.
+// hostVersion calls [store.HostVersioner]. If the store lacks that interface, stable is false.
 func (r *Relay) hostVersion() (version uint64, stable bool) {
 	if r.store.Versions != nil {
 		return r.store.Versions.HostVersion()

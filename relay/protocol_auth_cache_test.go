@@ -61,7 +61,7 @@ func (r *cacheRig) warm() {
 	same(r.t, "reads with a warm cache", r.watched.views.Load()-views, 0)
 }
 
-// resolveName authenticates a request that names its host but not its key.
+// byName authenticates a request that names its host but not its key.
 func (r *cacheRig) byName(h *wiretest.Host) (relay.Caller, error) {
 	headers := relay.Hop{Host: h.Name}
 	headers.TS, headers.Sig = wire.SignHop(h.Key, "GET", "/", nil, r.clock.Now())
@@ -158,7 +158,7 @@ func TestAdminActionAppliesToTheNextRequest(t *testing.T) {
 			r := newCacheRig(t)
 			caller := r.caller(r.ann)
 			ok(t, "dry run", tt.do(r, relay.Deed{Actor: "ann", Reason: "a test", Dry: true}))
-			r.warm() // fails if the dry run shows
+			r.warm() // fails if the dry run had any effect
 			ok(t, tt.name, tt.do(r, operator))
 			for range 2 { // the first round refills the caches
 				r.wantAuth(tt.auth)

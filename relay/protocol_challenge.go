@@ -30,7 +30,7 @@ func (r *Relay) useChallenge(ctx context.Context, key wire.PublicKey, signed fun
 
 func newChallengeText() string {
 	b := make([]byte, 24)
-	rand.Read(b) // never fails: the runtime ends the process instead
+	rand.Read(b) // never returns an error
 	return base64.RawURLEncoding.EncodeToString(b)
 }
 
@@ -41,7 +41,7 @@ type challengeTable struct {
 	lifetime time.Duration
 	mu       sync.Mutex
 	open     map[wire.PublicKey]challenge
-	expiries []challengeExpiry // in order of time; stale ones are skipped
+	expiries []challengeExpiry // oldest first; may include replaced or used challenges
 }
 
 type challenge struct {
@@ -64,8 +64,8 @@ func (c *challengeTable) setLimit(limit int) {
 	c.limit = limit
 }
 
-// issueFor opens a challenge for a key in place of its older one. ok is false
-// when too many others are open.
+// issueFor opens a challenge for a key, replacing any earlier one. ok is false if the table
+// is full.
 func (c *challengeTable) issueFor(key wire.PublicKey, now time.Time) (text string, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -77,13 +77,14 @@ func (c *challengeTable) issueFor(key wire.PublicKey, now time.Time) (text strin
 	ch := challenge{text: text, expiresAt: now.Add(c.lifetime)}
 	c.open[key] = ch
 	c.expiries = append(c.expiries, challengeExpiry{key, ch.expiresAt})
-	if len(c.expiries) > 2*c.limit+16 { // one key asking again and again
+	if len(c.expiries) > 2*c.limit+16 { // drop the entries of replaced and used challenges
 		c.expiries = slices.DeleteFunc(c.expiries, func(e challengeExpiry) bool { return !c.open[e.key].expiresAt.Equal(e.at) })
 	}
 	return text, true
 }
 
-// removeExpired forgets what has ended. A clock set back may keep some a little longer.
+// removeExpired removes expired challenges. If the clock is set back, some may be kept a
+// little longer.
 func (c *challengeTable) removeExpired(now time.Time) {
 	for len(c.expiries) > 0 && !c.expiries[0].at.After(now) {
 		e := c.expiries[0]
@@ -94,7 +95,6 @@ func (c *challengeTable) removeExpired(now time.Time) {
 	}
 }
 
-// findOpen answers the key's open challenge.
 func (c *challengeTable) findOpen(key wire.PublicKey, now time.Time) (challenge, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -103,7 +103,7 @@ func (c *challengeTable) findOpen(key wire.PublicKey, now time.Time) (challenge,
 	return ch, has
 }
 
-// consume takes a challenge away; it is false when another call was first.
+// consume removes a challenge. It returns false if the challenge was already used or replaced.
 func (c *challengeTable) consume(key wire.PublicKey, text string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// The deny list is one table for all that is refused and need not be for ever:
-// what an operator adds (admin_hosts.go), and what the issuer of a hosted relay says.
+// The deny list is one table of reversible bans. It holds the operator's denials (see
+// admin_hosts.go) and those from a hosted relay's issuer.
 
 // Sources of the denials that come from an issuer.
 const (
@@ -21,21 +21,20 @@ const (
 )
 
 const (
-	// minDenialLife is the least that an entry of the issuer's lasts: no token that was
-	// given out before it is good for longer.
+	// minDenialLife is the minimum duration of an issuer's denial, so that the denial
+	// outlasts every token issued before it.
 	minDenialLife = LongestSession + tokenLeeway
-	// tokenLeeway is what clocks may differ by where tokens are checked.
+	// tokenLeeway is the clock skew that is tolerated when a token is verified.
 	tokenLeeway = time.Minute
-	// expiredDenialRetention is how long a denial that is over can still be seen.
+	// expiredDenialRetention is how long an expired denial is still listed.
 	expiredDenialRetention = 24 * time.Hour
-	// denyListRetention is how long a list is remembered at most. An older one is
-	// refused by its iat.
+	// denyListRetention is the longest that an applied list's ID is kept. After that, a
+	// replay is refused because of its iat.
 	denyListRetention = 7 * 24 * time.Hour
-	// denyBatch is how many entries one transaction takes: nobody else can write
-	// meanwhile.
+	// denyBatch limits the entries in one transaction, because other writes wait for it.
 	denyBatch = 500
-	// maxDeniedEffects is how many keys of one entry are told one by one; older keys of
-	// hosts that have rotated count, too.
+	// maxDeniedEffects is the most keys of one denial that are reported individually. The
+	// former keys of rotated hosts count towards it.
 	maxDeniedEffects = 100
 )
 
@@ -88,7 +87,8 @@ func (r *Relay) Deny(ctx context.Context, source, token string) (res DenyResult,
 	return res, nil
 }
 
-// applyDenyEntries adds entries of a list, and remembers the list with its last ones.
+// applyDenyEntries adds a batch of a list's entries. If last is set, it also records the
+// list as applied.
 func (c *txn) applyDenyEntries(source string, list DenyList, entries []DenyEntry, last bool) (added int64, known bool, err error) {
 	if err := c.checkDenyList(source, list); errors.Is(err, errListSeen) && source == SourceIssuerList {
 		return 0, true, nil
@@ -126,7 +126,7 @@ func (c *txn) applyDenyEntries(source string, list DenyList, entries []DenyEntry
 	return added, false, c.PutDenyList(store.DenyList{ID: list.ID, Source: source, IAT: list.IAT, Expires: storedTime(expires)})
 }
 
-// checkDenyList refuses a list that was taken, or that is older than one that was.
+// checkDenyList refuses a list that was already applied or is older than the source's newest.
 func (c *txn) checkDenyList(source string, list DenyList) error {
 	_, err := c.DenyList(list.ID)
 	if err == nil {
@@ -142,8 +142,8 @@ func (c *txn) checkDenyList(source string, list DenyList) error {
 	return ignoreNotFound(err)
 }
 
-// addIssuerDenial adds an entry of the issuer's, and one for the key that a host it
-// names has rotated to: a host does not shake a denial off by a new key.
+// addIssuerDenial adds an issuer's denial. If the host has rotated, it also denies the
+// current key, so that a rotation cannot evade the denial.
 func (c *txn) addIssuerDenial(d store.Denial, entry *actionEntry) (added int64, err error) {
 	fps, err := c.withSuccessors(d.HostFP)
 	if err != nil {
@@ -176,8 +176,9 @@ func (c *txn) addIssuerDenial(d store.Denial, entry *actionEntry) (added int64, 
 	return added, nil
 }
 
-// hasLongerDenial reports whether a denial like d was added that lasts as long, or was
-// to. A list that is pulled again and again must not add its old entries anew.
+// hasLongerDenial reports whether d's source already has a matching denial, even an expired
+// one, that ends no earlier than d. This stops repeated fetches of a list from adding old
+// entries again.
 func (c *txn) hasLongerDenial(d store.Denial) (exists bool, err error) {
 	err = c.DenialsNaming(d.HostFP, d.ClientID, func(o store.Denial) bool {
 		exists = o.Source == d.Source && (o.Until.IsZero() || !d.Until.IsZero() && !o.Until.Before(d.Until))
@@ -186,8 +187,8 @@ func (c *txn) hasLongerDenial(d store.Denial) (exists bool, err error) {
 	return exists, err
 }
 
-// withSuccessors is a fingerprint, and those of the keys that hosts of it have now.
-// "", for any host, is itself alone.
+// withSuccessors returns fp, followed by the current fingerprints of the hosts that have
+// rotated away from it. An empty fp, which matches any host, is returned alone.
 func (c *txn) withSuccessors(fp string) (list []string, err error) {
 	list = []string{fp}
 	if fp == "" {
@@ -209,8 +210,8 @@ func (c *txn) withSuccessors(fp string) (list []string, err error) {
 	return list, nil
 }
 
-// reportDenied tells the observers, and then the long polls, of the hosts that a new
-// denial is about. One that is about very many is told as one about all.
+// reportDenied notifies the observers and long polls of the hosts that a new denial
+// matches. Above maxDeniedEffects keys, it emits a single effect that wakes all polls.
 func (c *txn) reportDenied(d store.Denial) error {
 	hosts, more, err := c.hostsDeniedBy(d, maxDeniedEffects)
 	if err != nil {
@@ -227,8 +228,8 @@ func (c *txn) reportDenied(d store.Denial) error {
 	return nil
 }
 
-// hostsDeniedBy lists the live hosts that a denial is about, of the first limit keys that
-// it names. more: it names others, too.
+// hostsDeniedBy returns the live hosts that d matches, examining at most limit keys. more
+// reports whether there are further keys.
 func (c *txn) hostsDeniedBy(d store.Denial, limit int) (hosts []store.Enrolment, more bool, err error) {
 	var all []store.Enrolment
 	if d.HostFP != "" {
@@ -274,5 +275,5 @@ func (r *Relay) PruneDenials(ctx context.Context) (pruned int64, err error) {
 	}
 }
 
-// quoteForLog is text from outside as a log may have it.
+// quoteForLog truncates and quotes untrusted text for a log.
 func quoteForLog(s string) string { return fmt.Sprintf("%.100q", s) }

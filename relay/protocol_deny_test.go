@@ -28,7 +28,7 @@ func (r *rig) deny(source, token string) relay.DenyResult {
 	return res
 }
 
-// allDenials lists every denial, last added first.
+// allDenials lists every denial, newest first.
 func (r *rig) allDenials() (list []store.Denial) {
 	r.t.Helper()
 	r.view(func(v store.Reader) error {
@@ -37,8 +37,8 @@ func (r *rig) allDenials() (list []store.Denial) {
 	return list
 }
 
-// An entry refuses whoever is all that it names: on the next hop, in an open long
-// poll, and at enrolment. Nobody else notices.
+// A host that matches every field of an entry is refused on its next request, in an open
+// long poll and at enrolment. Other hosts are not affected.
 func TestDenialsOfTheIssuer(t *testing.T) {
 	t.Parallel()
 	fp := func(h *wiretest.Host) string { return h.Pub().Fingerprint() }
@@ -75,7 +75,7 @@ func TestDenialsOfTheIssuer(t *testing.T) {
 				_, err = r.authenticate(beta)
 				same(t, "what it is told", refused(t, "hop", err, relay.Unauthorized, "DENIED").Text, "stolen")
 				refused(t, "enrol", r.tryEnrol(beta, "", quarter.proof()), relay.Forbidden, "DENIED")
-				r.pushed(alpha, mail(alpha, beta), "accepted") // its mail waits for it
+				r.pushed(alpha, mail(alpha, beta), "accepted") // its mail is still queued
 			}
 			r.pushed(alpha, mail(alpha, alpha), "accepted")
 			if tt.hit {
@@ -87,7 +87,7 @@ func TestDenialsOfTheIssuer(t *testing.T) {
 	}
 }
 
-// With a new credential a host comes back, unless it is refused by its key.
+// A host whose credential was denied can enrol again with a new one.
 func TestDeniedCredentialIsReplaced(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, hosted)
@@ -102,8 +102,7 @@ func TestDeniedCredentialIsReplaced(t *testing.T) {
 	same(t, "client", e.ClientID, "c-2")
 }
 
-// Lists come once, and in the order in which they were made; of a pulled one that
-// is the same as before nothing is new.
+// A replayed or older list is refused. Fetching the same list again is not an error.
 func TestDenyListIsAppliedOnce(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, hosted)
@@ -123,7 +122,7 @@ func TestDenyListIsAppliedOnce(t *testing.T) {
 	_, err := r.relay.Deny(t.Context(), relay.SourceIssuer, "junk")
 	refused(t, "junk", err, relay.Unauthorized, "TOKEN_SIGNATURE")
 
-	// What is pulled has an order of its own: it may be older than what was pushed.
+	// Fetched lists are ordered separately, so one may be older than a pushed list.
 	pulled := list("l-3", -time.Hour, byKey(wiretest.NewHost("y")))
 	same(t, "pulled", r.deny(relay.SourceIssuerList, pulled), relay.DenyResult{Added: 1})
 	same(t, "pulled again", r.deny(relay.SourceIssuerList, pulled), relay.DenyResult{Known: true})
@@ -134,8 +133,8 @@ func TestDenyListIsAppliedOnce(t *testing.T) {
 	again("older after a restart", list("l-0", -time.Second), "OLDER")
 }
 
-// Each entry lasts until its end and at least for the longest life of a token, and
-// is pruned a day after; without an end until an operator removes it.
+// A denial lasts until its end time, but at least as long as a token, and is pruned a day
+// later. One without an end time lasts until the operator removes it.
 func TestDenialsEnd(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, hosted)
@@ -160,7 +159,7 @@ func TestDenialsEnd(t *testing.T) {
 	denied(16*time.Minute-time.Millisecond, true, true, true)
 	denied(16*time.Minute, false, true, true)
 	denied(2*time.Hour, false, false, true)
-	// The same list under a new name, as it is pulled every minute, adds nothing.
+	// Fetching the same entries under a new list ID adds nothing.
 	same(t, "added", r.deny(relay.SourceIssuerList, list("l-2", time.Hour, entries...)).Added, 0)
 
 	prune := func(want int64) {
@@ -181,7 +180,7 @@ func TestDenialsEnd(t *testing.T) {
 	denied(3*day, false, false, false)
 }
 
-// A host does not shake a denial off by a new key, whichever comes first.
+// A host cannot evade a denial by rotating its key, either before or after the denial.
 func TestDenialsFollowRotations(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, hosted)
@@ -199,8 +198,6 @@ func TestDenialsFollowRotations(t *testing.T) {
 	refused(t, "rotate of a denied credential", err, relay.BadRequest, "DENIED")
 }
 
-// What an operator denies follows, too: by a fingerprint or by a key that was used
-// before.
 func TestOperatorDenialsFollowRotations(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -237,8 +234,8 @@ func TestOperatorDenialsFollowRotations(t *testing.T) {
 	}
 }
 
-// A long list is taken whole, and its line in the log stays short. What an
-// interrupted try has left is not added again.
+// A long list is applied completely, with short log entries. Entries from an interrupted
+// attempt are not added again.
 func TestLongDenyList(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, hosted)
@@ -266,7 +263,7 @@ func TestLongDenyList(t *testing.T) {
 	same(t, "added by the log", added, 1200)
 }
 
-// A credential of very many hosts ends all their long polls.
+// Denying a credential that many hosts share ends all their long polls.
 func TestDenialOfManyHosts(t *testing.T) {
 	t.Parallel()
 	bubble(t, "many", func(t *testing.T) {
@@ -287,8 +284,8 @@ func TestDenialOfManyHosts(t *testing.T) {
 	})
 }
 
-// So does a credential of a host that has had very many keys: the last one need not
-// be among those that are looked at.
+// Denying a credential ends the long poll of a host with many former keys, even if its
+// current key is not among those examined.
 func TestDenialOfManyKeys(t *testing.T) {
 	t.Parallel()
 	bubble(t, "rotated often", func(t *testing.T) {
@@ -305,8 +302,7 @@ func TestDenialOfManyKeys(t *testing.T) {
 	})
 }
 
-// rotatedBehind rotates h to a key that stands behind nearly all others: a store
-// lists keys in the order of their bytes.
+// rotatedBehind rotates h to a key that sorts after nearly all others in the store.
 func (r *rig) rotatedBehind(h *wiretest.Host) *wiretest.Host {
 	r.t.Helper()
 	last := wiretest.NewHost(h.Name)
@@ -318,8 +314,7 @@ func (r *rig) rotatedBehind(h *wiretest.Host) *wiretest.Host {
 	return last
 }
 
-// A dry run of a denial wakes nobody, and one of a credential that is removed lets
-// its hosts in again.
+// A dry run of a denial wakes no poll. Removing a credential's denial readmits its hosts.
 func TestDryDenialWakesNoPoll(t *testing.T) {
 	t.Parallel()
 	bubble(t, "dry", func(t *testing.T) {
@@ -344,7 +339,6 @@ func TestDryDenialWakesNoPoll(t *testing.T) {
 	})
 }
 
-// An operator denies by what a denial can name.
 func TestOperatorDenies(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, hosted)
@@ -395,8 +389,7 @@ func TestDenyOnARelayWithoutIssuer(t *testing.T) {
 	refused(t, "deny", err, relay.NotFound, "NOT_FOUND")
 }
 
-// Observers are told of a list once for each transaction that takes some of it, and
-// not when nothing in it is new.
+// Observers get one effect for each transaction that adds entries of a list.
 func TestDenyListIsObserved(t *testing.T) {
 	t.Parallel()
 	o := &recorder{names: map[wire.PublicKey]string{}}

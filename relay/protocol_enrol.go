@@ -117,7 +117,7 @@ func (r *Relay) Enrol(ctx context.Context, q EnrolRequest) error {
 	return r.update(ctx, func(c *txn) error { return c.enrolHost(q, key, grant) })
 }
 
-// refusalError is what a host is told that an authority does not let enrol.
+// refusalError returns the error for a host that the authority refused.
 func (g Grant) refusalError() *Error {
 	reason := g.Reason
 	if g.Code != "" {
@@ -128,7 +128,7 @@ func (g Grant) refusalError() *Error {
 	return e
 }
 
-// checkMayEnrol refuses a key that is revoked, rejected, or denied with any credential.
+// checkMayEnrol refuses a key that is revoked, rejected, or denied regardless of its credential.
 func (r *Relay) checkMayEnrol(v store.Reader, key wire.PublicKey) error {
 	e, err := v.Enrolment(key)
 	if ignoreNotFound(err) != nil {
@@ -140,7 +140,7 @@ func (r *Relay) checkMayEnrol(v store.Reader, key wire.PublicKey) error {
 	return cmp.Or(r.checkNotDenied(v, key, "", Forbidden), checkRejected(v, key, Forbidden))
 }
 
-// checkNotDenied refuses a host that a denial in force matches.
+// checkNotDenied refuses a host that an active denial matches.
 func (r *Relay) checkNotDenied(v store.Reader, key wire.PublicKey, clientID string, kind Kind) error {
 	return checkNotDeniedAt(v, key, clientID, kind, r.now())
 }
@@ -203,9 +203,9 @@ func (c *txn) enrolHost(q EnrolRequest, key wire.PublicKey, g Grant) error {
 	return c.emitEffect(Effect{Kind: Enrolled, Host: key})
 }
 
-// preserveEnrolment keeps of an earlier enrolment what the new one must not take away: a weaker
-// authority's word never replaces a stronger one's, and a token that is older than
-// the last one of its credential does not shorten the session.
+// preserveEnrolment copies into e what re-enrolling must not remove from the earlier
+// enrolment. An enrolment without an account keeps the verified account, and an older token
+// for the same credential does not shorten the session.
 func preserveEnrolment(e *store.Enrolment, was store.Enrolment) {
 	if was.Account != "" && e.Account == "" {
 		e.Account, e.Org, e.AuthorizedBy, e.ClientID = was.Account, was.Org, was.AuthorizedBy, was.ClientID

@@ -39,7 +39,7 @@ func TestEnrolmentNeedsItsChallenge(t *testing.T) {
 	_, err = r.authenticate(alpha)
 	refused(t, "hop of a key that never enrolled", err, relay.Unauthorized, "")
 
-	ok(t, "the holder answers", r.submitChallenge(alpha, challenge, "")) // bad answers did not use it up
+	ok(t, "the holder answers", r.submitChallenge(alpha, challenge, "")) // failed attempts did not consume the challenge
 	none("a challenge is good once", r.submitChallenge(alpha, challenge, ""))
 	older, err := r.relay.Challenge("alpha", alpha.Pub().String())
 	ok(t, "challenge", err)
@@ -85,7 +85,7 @@ func TestNamesAndRevokedKeys(t *testing.T) {
 	})
 }
 
-// What a stronger authority proved stays when the host enrols by its key alone.
+// A verified account is kept when the host enrols again with only its key.
 func TestEnrolAgain(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts)
@@ -97,7 +97,7 @@ func TestEnrolAgain(t *testing.T) {
 	same(t, "enrolment", got, want)
 	same(t, "live enrolments", r.totals().Enrolments, 1)
 
-	// The queue's charge follows the account.
+	// The queue's usage moves to the new account.
 	beta := r.enrol("beta")
 	r.pushed(beta, mail(beta, h), "accepted")
 	charged := r.accountUsage("acme")
@@ -117,7 +117,7 @@ func TestBoundedEnrolment(t *testing.T) {
 			err = r.relay.Enrol(t.Context(), relay.EnrolRequest{Host: name, Key: key})
 			refused(t, fmt.Sprintf("enrolment of %q", name), err, relay.BadRequest, "BAD_HOST")
 		}
-		_, err := r.relay.Challenge("B"+strings.Repeat("._-9", 15)+"zz", key) // 63
+		_, err := r.relay.Challenge("B"+strings.Repeat("._-9", 15)+"zz", key) // 63 characters
 		ok(t, "the longest name", err)
 	})
 	t.Run("b", func(t *testing.T) {
@@ -151,7 +151,7 @@ func TestBoundedEnrolment(t *testing.T) {
 		three := wiretest.NewHost("three")
 		refused(t, "third key", r.tryEnrol(three, ""), relay.Unavailable, "FULL")
 		ok(t, "a known key", r.tryEnrol(one, "again"))
-		r.rotated(one) // a rotation takes no place
+		r.rotated(one) // a rotation does not count against the limit
 		r.revoke(two)
 		ok(t, "third key, after a revocation", r.tryEnrol(three, ""))
 		same(t, "live enrolments", r.totals().Enrolments, 2)
@@ -175,14 +175,13 @@ func TestBoundedEnrolment(t *testing.T) {
 	})
 }
 
-// Many challenges of one key, and many keys over time, keep the table bounded
-// and correct.
+// The newest challenge of a key stays valid while older ones are compacted out of the table.
 func TestRepeatedChallengeRequests(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.OpenChallenges = 2 }))
 	one, two := wiretest.NewHost("one"), wiretest.NewHost("two")
 	var last string
-	for range 110 { // not where the table was just compacted
+	for range 110 { // ends between two compactions
 		c, err := r.relay.Challenge("one", one.Pub().String())
 		ok(t, "challenge", err)
 		if c == last || len(c) < 32 {
@@ -197,7 +196,7 @@ func TestRepeatedChallengeRequests(t *testing.T) {
 	ok(t, "the newest one is open for five minutes", r.submitChallenge(one, last, ""))
 }
 
-// authorityFunc is an authority of a test.
+// authorityFunc adapts a function to relay.EnrolmentAuthority.
 type authorityFunc func(relay.Applicant) (relay.Grant, error)
 
 func (f authorityFunc) Authorize(_ context.Context, a relay.Applicant) (relay.Grant, error) {
@@ -252,7 +251,7 @@ func TestAuthority(t *testing.T) {
 	want := store.Enrolment{Key: h.Pub(), Name: "alpha", OwnerFP: "mine", Account: "acme", Org: "tools", AuthorizedBy: "stub", EnrolledAt: t0}
 	same(t, "enrolment", got, want)
 
-	// A revocation while the authority thinks about it stands.
+	// A revocation during the call to the authority still applies.
 	late := wiretest.NewHost("late")
 	ok(t, "grant", r.tryEnrol(late, ""))
 	r2 := must(relay.New(t.Context(), relay.Options{Store: r.store, Key: r.key, Limits: relay.DefaultLimits(), Now: r.clock.Now,
@@ -270,7 +269,7 @@ func TestNameOverTheHostLimit(t *testing.T) {
 	r := newRig(t, withAccounts)
 	alpha := r.enrol("alpha")
 	var hosts []*wiretest.Host
-	byName := func(h *wiretest.Host) error { // a v1 hop: no key, the bare path
+	byName := func(h *wiretest.Host) error { // a v1 request has no key header or query
 		hop := relay.Hop{Host: "MacBook"}
 		hop.TS, hop.Sig = wire.SignHop(h.Key, "GET", "/v1/relay/messages", nil, r.clock.Now())
 		list, err := r.relay.Candidates(t.Context(), hop)
@@ -294,11 +293,11 @@ func TestNameOverTheHostLimit(t *testing.T) {
 	hosts = append(hosts, r.enrol("macbook"))
 	same(t, "v1 push", r.pushV1(alpha, wireOf(mail(alpha, hosts[3]))), relay.V1Result{Error: "recipient host ambiguous"})
 	refused(t, "hop by a name of 17", byName(hosts[3]), relay.Unauthorized, "")
-	r.pushed(alpha, mail(alpha, hosts[16]), "accepted") // v2 is by key
+	r.pushed(alpha, mail(alpha, hosts[16]), "accepted") // v2 addresses hosts by key
 	same(t, "pull by key", len(r.pull(hosts[16], relay.PullQuery{}).Items), 1)
 	hosts = append(hosts, r.enrol("macbook"))
 
-	// Inside a proven account too: a crowded name is nobody's.
+	// A name over the limit is ambiguous even within a verified account.
 	mine, friend := r.enrol("macbook", "acme"), r.enrol("friend", "acme")
 	same(t, "v1 push from the account", r.pushV1(friend, wireOf(mail(friend, mine))), relay.V1Result{Error: "recipient host ambiguous"})
 	r.pushed(friend, mail(friend, mine), "accepted")
@@ -359,7 +358,7 @@ func TestSignedRequest(t *testing.T) {
 	}
 }
 
-// A denial in force refuses the host everywhere, and ends at its time.
+// A denial refuses every request of the host until it expires.
 func TestDeniedHost(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -381,7 +380,7 @@ func TestDeniedHost(t *testing.T) {
 	refused(t, "enrol", r.tryEnrol(alpha, ""), relay.Forbidden, "DENIED")
 	_, err = r.rotate(alpha, wiretest.NewHost("alpha"))
 	refused(t, "rotate it off", err, relay.BadRequest, "DENIED")
-	r.pushed(beta, mail(beta, alpha), "accepted") // its mail waits
+	r.pushed(beta, mail(beta, alpha), "accepted") // its mail is still queued
 	r.clock.Add(time.Hour)
 	same(t, "pulled after the denial", len(r.pull(alpha, relay.PullQuery{}).Items), 1)
 }

@@ -43,7 +43,7 @@ type AdInfo struct {
 	V1     string // the v1 key, or ""
 }
 
-// Info describes the relay, and also the caller if who is not nil.
+// Info describes the relay, and also the caller if caller is not nil.
 func (r *Relay) Info(ctx context.Context, caller *Caller) (in Info, err error) {
 	in = Info{Key: r.pub, Version: r.version, Limits: r.Limits()}
 	err = r.store.View(ctx, func(v store.Reader) error {

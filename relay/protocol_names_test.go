@@ -11,9 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// A hundred thousand hosts of one name, which is all a relay takes: the name
-// authenticates and resolves to nobody, keys go on working, a new key is told
-// that there is no room, a known one enrols again.
+// When one name fills the enrolment limit, requests by that name fail but requests by key
+// work. A new key is refused, and an enrolled one can enrol again.
 func TestHundredThousandOfOneName(t *testing.T) {
 	t.Parallel()
 	if storetest.RaceDetector {

@@ -7,9 +7,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// pollTable are the long polls that wait, by target. A waiter is woken by the
-// commit that brings it something, never by looking at the store; a poll that
-// waits costs nothing but its place here.
+// pollTable holds the waiting long polls by target. A commit wakes the polls that it
+// affects, so a waiting poll runs no queries.
 type pollTable struct {
 	perKey, limit int
 	mu            sync.Mutex
@@ -26,9 +25,9 @@ func (p *pollTable) setLimits(perKey, limit int) {
 	p.perKey, p.limit = perKey, limit
 }
 
-// addWaiter registers a waiter, whose channel is closed when there may be something
-// for it. ok is false when too many wait already: then nobody waits. done must
-// be called once.
+// addWaiter registers a long poll. woken is closed when the key's queue or access may have
+// changed. The caller must call done once. If a limit is reached or the table is closed, ok
+// is false and the caller must not wait.
 func (p *pollTable) addWaiter(key wire.PublicKey) (woken <-chan struct{}, done func(), ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -45,7 +44,7 @@ func (p *pollTable) removeWaiter(key wire.PublicKey, ch chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	i := slices.Index(p.waiting[key], ch)
-	if i < 0 { // it was woken
+	if i < 0 { // already removed by a wake-up
 		return
 	}
 	p.total--
@@ -55,7 +54,7 @@ func (p *pollTable) removeWaiter(key wire.PublicKey, ch chan struct{}) {
 	}
 }
 
-// Wake ends the waits of a target.
+// Wake ends the long polls of a target.
 func (p *pollTable) Wake(key wire.PublicKey) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -70,7 +69,7 @@ func (p *pollTable) wakeLocked(key wire.PublicKey) {
 	delete(p.waiting, key)
 }
 
-// WakeAll ends every wait.
+// WakeAll ends all long polls.
 func (p *pollTable) WakeAll() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -79,7 +78,7 @@ func (p *pollTable) WakeAll() {
 	}
 }
 
-// close ends every wait and lets nobody wait again.
+// close ends all long polls and refuses new ones.
 func (p *pollTable) close() {
 	p.mu.Lock()
 	p.closed = true

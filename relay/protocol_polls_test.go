@@ -15,13 +15,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// Long polls are tested in bubbles: there the clock of the waits stands still
-// while anyone has something to do, so an answer at the same instant is a poll
-// that was woken, and one 25 s later a poll that was not.
+// Long polls are tested in synctest bubbles, where time advances only when every goroutine
+// is blocked. A poll that returns at once was woken, and one that returns after 25 s timed
+// out.
 
 const wait = 25 * time.Second
 
-// poll is a pull that goes on elsewhere.
+// poll is a pull that runs in another goroutine.
 type poll struct {
 	r     *rig
 	began time.Time
@@ -31,7 +31,7 @@ type poll struct {
 	took  time.Duration
 }
 
-// poll starts a pull with a wait and returns once it has settled.
+// poll starts a long poll, and returns once it is waiting or has ended.
 func (r *rig) poll(ctx context.Context, h *wiretest.Host, q relay.PullQuery) *poll {
 	r.t.Helper()
 	p := &poll{r: r, began: time.Now(), done: make(chan struct{})}
@@ -189,8 +189,7 @@ func TestLongPollIsEnded(t *testing.T) {
 	})
 }
 
-// pushAndHold pushes the first item of a host and has it held before any poll sees it:
-// the poll of the tests is woken by the push, finds nothing, and waits on.
+// pushAndHold stores and holds an item in one transaction, so that no poll sees it.
 func (r *rig) pushAndHold(from, to *wiretest.Host, it wire.PushItem) {
 	r.t.Helper()
 	ok(r.t, "push and hold at once", r.store.Update(r.t.Context(), func(tx store.Tx) error {
@@ -204,7 +203,6 @@ func (r *rig) pushAndHold(from, to *wiretest.Host, it wire.PushItem) {
 	}))
 }
 
-// A dry run wakes nobody.
 func TestDryRunsWakeNoPoll(t *testing.T) {
 	t.Parallel()
 	bubble(t, "all of them", func(t *testing.T) {
@@ -238,7 +236,7 @@ func TestLongPollTimesOut(t *testing.T) {
 		it := mail(alpha, beta)
 		r.pushed(alpha, it, "accepted")
 		p := r.poll(t.Context(), beta, relay.PullQuery{After: 1})
-		time.Sleep(10 * time.Second) // of the bubble: what happens now is not for this poll
+		time.Sleep(10 * time.Second) // simulated time; nothing below concerns this poll
 		r.pushed(alpha, mail(alpha, r.enrol("gamma")), "accepted")
 		r.pushed(alpha, it, "duplicate")
 		r.pushed(beta, mail(beta, alpha), "accepted")
@@ -314,9 +312,8 @@ func TestLongPollLimits(t *testing.T) {
 	})
 }
 
-// Hosts that push, poll, ack and rotate at once: every item comes to its poll
-// by the commit that brought it. A wake-up that was lost would cost its poll
-// the whole wait, and the bubble's clock would tell.
+// During concurrent pushes, polls and acks, each commit must wake its targets' polls. A
+// lost wake-up would make a poll time out, which the simulated clock reveals.
 func TestLongPollLosesNoWakeUp(t *testing.T) {
 	t.Parallel()
 	const senders, targets, each = 4, 3, 20
@@ -348,7 +345,7 @@ func TestLongPollLosesNoWakeUp(t *testing.T) {
 				seen, after := map[string]bool{}, int64(0)
 				for len(seen) < senders*each {
 					p, err := r.relay.Pull(t.Context(), caller, relay.PullQuery{After: after, Limit: 3, Wait: wait})
-					if err != nil || len(p.Items) == 0 || time.Since(start) > wait/2 { // a group of the store may wait a moment
+					if err != nil || len(p.Items) == 0 || time.Since(start) > wait/2 { // a group commit may wait briefly
 						t.Errorf("poll after %d: got %s, %v, after %s; want mail well before the end of the wait", after, page(p), err, time.Since(start))
 						return
 					}

@@ -27,7 +27,8 @@ func (r *Relay) PutSenders(ctx context.Context, caller Caller, list json.RawMess
 		if ignoreNotFound(err) != nil {
 			return err
 		}
-		// The store keeps whole milliseconds: a finer iat must not be newer than itself.
+		// Truncate to the store's precision, or a replayed list would look newer than its
+		// stored copy.
 		if err == nil && !l.IAT.Truncate(time.Millisecond).After(was.IAT) {
 			return newError(Conflict, "NOT_NEWER", "the stored list is as new or newer")
 		}
@@ -106,8 +107,8 @@ func (r *Relay) EncKey(ctx context.Context, caller Caller, key, host string) (a 
 	return a, storeError(err)
 }
 
-// currentEncKey is a host's v1 pair, if it still holds: its signature names the
-// host, so a pair from before a change of name is none.
+// currentEncKey returns a host's v1 encryption key, or the zero value if it has no valid
+// one. The signature covers the host's name, so a rename invalidates the key.
 func currentEncKey(v store.Reader, e store.Enrolment) (store.EncKey, error) {
 	k, err := v.EncKey(e.Key)
 	if err != nil {
@@ -143,9 +144,9 @@ func (r *Relay) findHost(v store.Reader, caller Caller, key, host string) (store
 	return liveEnrolment(v, k, errNoEncKey)
 }
 
-// resolveName resolves a name as v1 does: to the only live host that carries it, or
-// the only one inside the caller's own proven account. A crowded name resolves
-// to nobody.
+// resolveName returns the only live host with a name or, if there are several, the one in
+// the caller's verified account, as v1 requires. A name with more than Limits.PerName hosts
+// is always ambiguous.
 func (r *Relay) resolveName(v store.Reader, caller Caller, name string, none, ambiguous error) (store.Enrolment, error) {
 	if !wire.ValidHostName(name) {
 		return store.Enrolment{}, none

@@ -53,8 +53,7 @@ func TestSenderList(t *testing.T) {
 	r.pushed(alpha, mail(alpha, beta), "rejected:sender not accepted by target")
 }
 
-// The store keeps whole milliseconds; a list with a finer iat is as new as
-// itself all the same.
+// The store keeps whole milliseconds, so a replayed list with a finer iat must not look newer.
 func TestSenderListFinerThanAMillisecond(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -81,11 +80,11 @@ func TestAllowlist(t *testing.T) {
 	same(t, "queue", r.queued(beta), before)
 	r.pushed(alpha, mail(alpha, beta), "accepted")
 	same(t, "v1 of a listed one", r.pushV1(alpha, wireOf(mail(alpha, beta))), relay.V1Result{Stored: 1})
-	r.pushed(mallory, mail(mallory, alpha), "accepted") // the list is beta's alone
+	r.pushed(mallory, mail(mallory, alpha), "accepted") // the list applies only to beta
 
-	r.restart() // and it survives
+	r.restart() // the list survives a restart
 	r.pushed(mallory, mail(mallory, beta), "rejected:sender not accepted by target")
-	// The target's own rules do not keep the relay's notices from it.
+	// A sender list does not block the relay's own notices.
 	it := mail(beta, alpha)
 	r.pushed(beta, it, "accepted")
 	r.clock.Add(14 * day)
@@ -95,7 +94,6 @@ func TestAllowlist(t *testing.T) {
 	same(t, "notice for beta", last.ID, "expired:"+it.ID+":"+alpha.Pub().String())
 }
 
-// D12, the relay's half: a list of exactly one key turns a stranger away.
 func TestUnlistedSenderIsRefused(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -123,7 +121,7 @@ func TestEncAds(t *testing.T) {
 		ok(t, "look up", err)
 		return a
 	}
-	// Both forms, as a session publishes them.
+	// Publish both forms, as a host does.
 	ad, sig := wire.MakeEncAd(beta.Key, "beta", beta.Enc.Public(), t0, t0.Add(wire.EncAdLifetime))
 	ok(t, "publish the ad", put(ad, sig))
 	if a := look(); a.Ad == nil || a.V1.EncPub != "" || a.AdKey != beta.Enc.Public().String() {
@@ -188,8 +186,7 @@ func TestEncAds(t *testing.T) {
 	same(t, "info of an expired ad", *in.You.Ad, relay.AdInfo{V1: beta.Enc.Public().String()})
 }
 
-// What a host published under an older name is not served: it is signed for
-// that name.
+// Keys published under a former name are not served, because their signatures cover that name.
 func TestEncKeysOfARenamedHost(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

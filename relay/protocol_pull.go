@@ -57,7 +57,7 @@ func (r *Relay) PullWithin(ctx context.Context, caller Caller, q PullQuery, budg
 	if q.Wait <= 0 {
 		return r.readIntactPage(ctx, caller, q, budget)
 	}
-	// Wait first, look then: what is committed in between closes the channel.
+	// Register before reading, so that a commit in between closes the channel.
 	woken, done, ok := r.polls.addWaiter(caller.Key)
 	if !ok {
 		return r.readIntactPage(ctx, caller, q, budget)
@@ -67,7 +67,7 @@ func (r *Relay) PullWithin(ctx context.Context, caller Caller, q PullQuery, budg
 	defer timeout.Stop()
 	for epoch := ""; ; {
 		p, err := r.readIntactPage(ctx, caller, q, budget)
-		if err != nil || len(p.Items) > 0 || epoch != "" && p.Epoch != epoch { // a new epoch is news, too
+		if err != nil || len(p.Items) > 0 || epoch != "" && p.Epoch != epoch { // a new epoch also ends the wait
 			return p, err
 		}
 		epoch = p.Epoch
@@ -87,7 +87,7 @@ func (r *Relay) PullWithin(ctx context.Context, caller Caller, q PullQuery, budg
 	}
 }
 
-// untilSessionEnds is the wait, cut at the end of the caller's session.
+// untilSessionEnds limits wait to the time left in the caller's session.
 func (r *Relay) untilSessionEnds(caller Caller, wait time.Duration) time.Duration {
 	if r.issuer == nil {
 		return wait
@@ -106,13 +106,13 @@ func (r *Relay) Waiting(ctx context.Context, caller Caller) (bytes int64, err er
 	return bytes, storeError(err)
 }
 
-// maxRereads is how many pages with damaged items one pull quarantines.
+// maxRereads limits how often one pull reads its page and quarantines damaged items.
 const maxRereads = 8
 
 var errDamagedPages = errors.New("read a page: the queue has more damaged items; the next pull continues")
 
-// readIntactPage returns one page of intact items. It quarantines damaged ones before it
-// serves any later item: the ack of that item would drop them without notice.
+// readIntactPage returns one page of intact items. It quarantines damaged items before it
+// serves any later item, because acking the later item would drop them without notice.
 func (r *Relay) readIntactPage(ctx context.Context, caller Caller, q PullQuery, budget PageBudget) (Page, error) {
 	for range maxRereads {
 		p, err := r.readPage(ctx, caller, q, budget)
@@ -136,8 +136,8 @@ func (r *Relay) readIntactPage(ctx context.Context, caller Caller, q PullQuery, 
 	return Page{}, errDamagedPages
 }
 
-// readPage reads one page. The caller is looked at again: it may have been revoked,
-// denied or rotated away while it waited.
+// readPage reads one page. It checks the caller again, which may have been revoked, denied
+// or rotated while it waited.
 func (r *Relay) readPage(ctx context.Context, caller Caller, q PullQuery, budget PageBudget) (p Page, err error) {
 	limit := int(r.limits.Load().MaxPull)
 	if q.Limit > 0 && q.Limit < limit {

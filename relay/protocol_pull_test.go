@@ -25,11 +25,11 @@ func TestPullAndAck(t *testing.T) {
 	epoch := r.epoch()
 	caller := r.caller(beta)
 
-	p := r.pull(beta, relay.PullQuery{Epoch: epoch}) // (a)
+	p := r.pull(beta, relay.PullQuery{Epoch: epoch})
 	same(t, "page 1", page(p), "1:"+a.ID+" 2:"+b.ID+" last 2 more true head 3")
 	same(t, "epoch", p.Epoch, epoch)
 	same(t, "sender", p.Items[0].Sender, alpha.Pub())
-	p = r.pull(beta, relay.PullQuery{After: p.LastSeq, Epoch: epoch}) // (b)
+	p = r.pull(beta, relay.PullQuery{After: p.LastSeq, Epoch: epoch})
 	same(t, "page 2", page(p), "3:"+c.ID+" last 3 more false head 3")
 	same(t, "empty page", page(r.pull(beta, relay.PullQuery{After: 3})), " last 3 more false head 3")
 	same(t, "beyond the head", page(r.pull(beta, relay.PullQuery{After: 99})), " last 99 more false head 3")
@@ -37,16 +37,16 @@ func TestPullAndAck(t *testing.T) {
 	same(t, "a larger limit", page(r.pull(beta, relay.PullQuery{Limit: 500})), "1:"+a.ID+" 2:"+b.ID+" last 2 more true head 3")
 	same(t, "the last two", page(r.pull(beta, relay.PullQuery{After: 1})), "2:"+b.ID+" 3:"+c.ID+" last 3 more false head 3")
 
-	_, err := r.relay.Pull(t.Context(), caller, relay.PullQuery{Epoch: "another"}) // (c)
+	_, err := r.relay.Pull(t.Context(), caller, relay.PullQuery{Epoch: "another"})
 	e := refused(t, "pull with a stale epoch", err, relay.Conflict, "EPOCH")
 	same(t, "position", *e.At, relay.Position{Epoch: epoch, Head: 3})
 
-	for _, bad := range []float64{4, -1, 0.5, 2.5, math.NaN(), math.Inf(1), 1e300} { // (d)
+	for _, bad := range []float64{4, -1, 0.5, 2.5, math.NaN(), math.Inf(1), 1e300} {
 		_, err := r.relay.Ack(t.Context(), caller, epoch, bad)
 		e := refused(t, fmt.Sprint("ack ", bad), err, relay.BadRequest, "BAD_ACK")
 		same(t, "position", *e.At, relay.Position{Epoch: epoch, Head: 3})
 	}
-	_, err = r.relay.Ack(t.Context(), caller, "another", 2) // (e)
+	_, err = r.relay.Ack(t.Context(), caller, "another", 2)
 	e = refused(t, "ack with an old epoch", err, relay.Conflict, "EPOCH")
 	same(t, "position", *e.At, relay.Position{Epoch: epoch, Head: 3})
 	_, err = r.relay.Ack(t.Context(), caller, "another", 4)
@@ -55,12 +55,12 @@ func TestPullAndAck(t *testing.T) {
 	refused(t, "ack without an epoch", err, relay.Conflict, "EPOCH")
 	same(t, "queue after refused acks", len(r.queue(beta)), 3)
 
-	same(t, "ack 2", r.ack(beta, 2), relay.AckResult{AckedThrough: 2, Deleted: 2, HeadSeq: 3}) // (f)
+	same(t, "ack 2", r.ack(beta, 2), relay.AckResult{AckedThrough: 2, Deleted: 2, HeadSeq: 3})
 	same(t, "left", page(r.pull(beta, relay.PullQuery{})), "3:"+c.ID+" last 3 more false head 3")
 	same(t, "ack 2 again", r.ack(beta, 2), relay.AckResult{AckedThrough: 2, Deleted: 0, HeadSeq: 3})
 	same(t, "an older ack", r.ack(beta, 1), relay.AckResult{AckedThrough: 2, Deleted: 0, HeadSeq: 3})
 	same(t, "ack 0", r.ack(beta, 0), relay.AckResult{AckedThrough: 2, Deleted: 0, HeadSeq: 3})
-	same(t, "queue", r.queued(beta), "3:"+c.ID) // (g)
+	same(t, "queue", r.queued(beta), "3:"+c.ID)
 	same(t, "ack of an empty queue", r.ack(alpha, 0), relay.AckResult{})
 
 	in, err := r.relay.Info(t.Context(), &caller)
@@ -99,7 +99,6 @@ func TestBudgetOfTwo(t *testing.T) {
 	}
 }
 
-// Pulls and acks of a host that is not, or no longer, enrolled are refused.
 func TestPullWithARevokedKey(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -117,8 +116,7 @@ func TestPullWithARevokedKey(t *testing.T) {
 	same(t, "queued", len(r.queue(beta)), 1)
 }
 
-// A store that fails is no reason to send a host away: a 401 would make it
-// enrol again.
+// A store error must not become a 401, which would make the host enrol again.
 func TestPullOfAFailingStore(t *testing.T) {
 	t.Parallel()
 	broken := errors.New("disk I/O error")
@@ -134,8 +132,7 @@ func TestPullOfAFailingStore(t *testing.T) {
 	}
 }
 
-// The info answer: limits and key for anyone, the queue and the published keys
-// for a caller.
+// Info returns the limits and key to anyone, and adds the queue and published keys for a caller.
 func TestInfo(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -154,7 +151,7 @@ func TestInfo(t *testing.T) {
 	}
 }
 
-// What a page may take is told by what can be in it: held items are not.
+// Waiting bounds the size of a page, and a page never contains held items.
 func TestWaitingCountsNoHeldItem(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -189,7 +186,7 @@ func TestWaitingCountsNoHeldItem(t *testing.T) {
 	same(t, "a host without mail", waiting(alpha), int64(0))
 }
 
-// byteBudget is a PageBudget of so many bytes.
+// byteBudget is a PageBudget with a fixed number of bytes.
 type byteBudget int64
 
 func (b *byteBudget) Reserve(n int64) bool { *b -= byteBudget(n); return *b >= 0 }

@@ -27,29 +27,29 @@ type PushResult struct {
 	Sig     string
 }
 
-// preparedItem is an item with all that can be said of it without the store.
+// preparedItem is a pushed item after the checks that need no write transaction.
 type preparedItem struct {
 	id, kind  string
-	refusal   *itemError // of the item as a whole
+	refusal   *itemError // set if the whole item is invalid
 	targets   []preparedTarget
-	v1        bool // dedup by id alone, no expiry
+	v1        bool // deduplicated by ID alone, and never expires
 	redeliver bool // store a copy again if its target has acked it
 }
 
 type preparedTarget struct {
 	key     wire.PublicKey
 	keyOK   bool
-	name    string // of a v1 target whose key is not known
+	name    string // host name of a v1 target whose key is unknown
 	wire    []byte
 	hash    [32]byte
-	refusal *itemError // of its wire; reported only after the checks of the target
+	refusal *itemError // set if wire is invalid; reported only after the target's own checks
 }
 
-// pushOutcome is what a transaction made of an item.
+// pushOutcome is the result of the push transaction for one item.
 type pushOutcome struct {
 	status  string
 	refusal *itemError     // nil unless the item was rejected
-	cause   wire.PublicKey // the target that it was rejected for; zero if it was none in particular
+	cause   wire.PublicKey // the target that caused the rejection, or zero
 	targets []wire.AcceptTarget
 	at      time.Time
 	epoch   string
@@ -97,8 +97,8 @@ func (r *Relay) Push(ctx context.Context, from Caller, items []wire.PushItem) ([
 	return results, nil
 }
 
-// prepareItem does the checks of one item that need no transaction. The order in
-// which refusals count is the protocol's; it is put together again in push.
+// prepareItem runs the checks of one item that need no write transaction. It only records
+// the refusals, and pushItem reports them in the order that the protocol requires.
 func (r *Relay) prepareItem(ctx context.Context, sender wire.PublicKey, it wire.PushItem) (preparedItem, error) {
 	p := preparedItem{id: it.ID, kind: it.Kind, redeliver: it.Redeliver}
 	switch {
@@ -141,11 +141,11 @@ func (r *Relay) prepareItem(ctx context.Context, sender wire.PublicKey, it wire.
 	return p, nil
 }
 
-// maxReceiptKeyAge is how many rotations back a receipt may have been signed.
+// maxReceiptKeyAge is how many of a host's former keys are accepted as a receipt's signer.
 const maxReceiptKeyAge = 8
 
-// isSignedBySender reports whether a receipt is signed by the pushing key, or by an
-// older key of that host by a rotation recorded here.
+// isSignedBySender reports whether a receipt is signed by the sender's key, or by a former
+// key whose rotation this relay recorded.
 func (r *Relay) isSignedBySender(ctx context.Context, receipt *wire.Receipt, sender wire.PublicKey) (bool, error) {
 	if receipt.SignedBy(sender) {
 		return true, nil
@@ -155,7 +155,7 @@ func (r *Relay) isSignedBySender(ctx context.Context, receipt *wire.Receipt, sen
 	return err == nil && slices.ContainsFunc(older, receipt.SignedBy), storeError(err)
 }
 
-// pushAll runs items in one transaction. In a v1 batch the first refusal ends it.
+// pushAll stores items in one transaction. A v1 batch stops at its first rejected item.
 func (r *Relay) pushAll(ctx context.Context, from Caller, items []preparedItem, v1 bool) (outcomes []pushOutcome, err error) {
 	ctx = r.withPrefetch(ctx, from, r.now(), func(p prefetcher) { p.readForPush(items) })
 	err = r.updateAs(ctx, from, func(c *txn) error {

@@ -13,8 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// pushBatch is the part of a push that runs in the transaction. It remembers what
-// it learnt of each target, so that a batch to one host asks once.
+// pushBatch is the part of a push that runs in the transaction. It caches each target, so
+// that a batch for one host looks it up only once.
 type pushBatch struct {
 	*txn
 	from    store.Enrolment
@@ -26,7 +26,7 @@ type pushBatch struct {
 type pushTarget struct {
 	store.Enrolment
 	refusal     *itemError
-	formerShare *store.Usage  // of the sender's former keys; nil until read
+	formerShare *store.Usage  // usage by the sender's former keys; nil until read
 	limits      *targetLimits // nil until read
 }
 
@@ -36,14 +36,15 @@ func (c *txn) newBatch(from Caller) (*pushBatch, error) {
 		return nil, err
 	}
 	if err := checkNotInMaintenance(c); err != nil {
-		c.r.accepting.Store(false) // it was turned on after allowPush
+		c.r.accepting.Store(false) // maintenance mode began after allowPush
 		return nil, err
 	}
 	sender, err := c.Enrolment(from.Key)
 	return &pushBatch{txn: c, from: sender, epoch: in.Epoch, now: c.r.now(), targets: map[wire.PublicKey]*pushTarget{}}, err
 }
 
-// lookUpTarget answers what is known of a target, and why it may not be pushed to.
+// lookUpTarget returns a target's cached state. Its refusal is set if the sender may not
+// push to it.
 func (b *pushBatch) lookUpTarget(key wire.PublicKey) (*pushTarget, error) {
 	if t, ok := b.targets[key]; ok {
 		return t, nil
@@ -66,8 +67,8 @@ func (b *pushBatch) lookUpTarget(key wire.PublicKey) (*pushTarget, error) {
 	return t, nil
 }
 
-// pushItem decides about one item and stores it. All is checked before anything is
-// written, so a refusal leaves nothing behind.
+// pushItem checks one item and stores it. All checks precede the first write, so a rejected
+// item leaves nothing behind.
 func (b *pushBatch) pushItem(p *preparedItem) (pushOutcome, error) {
 	if p.refusal != nil {
 		return rejectedOutcome(p.refusal, wire.PublicKey{}), nil
@@ -88,7 +89,7 @@ func (b *pushBatch) pushItem(p *preparedItem) (pushOutcome, error) {
 			return rejectedOutcome(refusal, pt.key), nil
 		}
 	}
-	known := make([]store.Dedup, len(p.targets)) // Seq 0: not known
+	known := make([]store.Dedup, len(p.targets)) // Seq is 0 if the target has no earlier copy
 	fresh := 0
 	for i, pt := range p.targets {
 		d, err := b.earlierCopy(p, pt.key)
@@ -150,7 +151,8 @@ func containsTarget(before []preparedTarget, key wire.PublicKey) bool {
 	return slices.ContainsFunc(before, func(t preparedTarget) bool { return t.keyOK && t.key == key })
 }
 
-// storeCopies writes the copies that are new and puts together what was accepted.
+// storeCopies stores the item for the targets that have no earlier copy, and returns the
+// outcome for all targets.
 func (b *pushBatch) storeCopies(p *preparedItem, known []store.Dedup, fresh int) (pushOutcome, error) {
 	o := pushOutcome{status: StatusDuplicate, epoch: b.epoch, targets: make([]wire.AcceptTarget, len(p.targets))}
 	if fresh > 0 {
@@ -163,7 +165,7 @@ func (b *pushBatch) storeCopies(p *preparedItem, known []store.Dedup, fresh int)
 				Target: pt.key, Kind: p.kind, ID: p.id, Sender: b.from.Key, SenderHost: b.from.Name,
 				Hash: pt.hash, Size: int64(len(pt.wire)), AcceptedAt: b.now, Wire: pt.wire,
 			}
-			if !p.v1 { // a v1 sender dropped its row on our 200: its mail never expires
+			if !p.v1 { // v1 mail never expires, because its sender keeps no copy once it is accepted
 				it.ExpiresAt = b.now.Add(b.r.retentionPeriod())
 			}
 			seq, err := b.insertCopy(it, p.redeliver)
@@ -177,9 +179,9 @@ func (b *pushBatch) storeCopies(p *preparedItem, known []store.Dedup, fresh int)
 			d = store.Dedup{Hash: pt.hash, Seq: seq, AcceptedAt: b.now}
 		}
 		if fresh == 0 && d.AcceptedAt.After(o.at) {
-			// A pure duplicate answers when the item was first held for all of
-			// these targets: the sender's deadline must not move, and must not
-			// end before any copy expires.
+			// If every copy is a duplicate, report the latest of their original acceptance
+			// times. A retry must not move the sender's deadline, and the deadline must not
+			// pass before any copy expires.
 			o.at = d.AcceptedAt
 		}
 		o.targets[i] = wire.AcceptTarget{HostPubkey: pt.key, Seq: d.Seq, WireHash: hex.EncodeToString(d.Hash[:])}

@@ -18,7 +18,7 @@ func TestResponseLostAfterCommit(t *testing.T) {
 	r := newRig(t)
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	it := mail(alpha, beta)
-	first := r.pushed(alpha, it, "accepted") // the answer never arrives
+	first := r.pushed(alpha, it, "accepted") // the response is lost
 	r.restart()
 	r.clock.Add(time.Minute)
 	again := r.pushed(alpha, it, "duplicate")
@@ -37,12 +37,12 @@ func TestAcceptDuplicateConflict(t *testing.T) {
 	w := it.Targets[0].Wire
 
 	first := r.pushed(alpha, it, "accepted")
-	a := r.accept(alpha, it, first) // (a)
+	a := r.accept(alpha, it, first)
 	same(t, "hash", a.Targets[0].WireHash, hex64(w))
 	same(t, "at", a.At, wire.FormatTime(t0))
 
 	r.clock.Add(time.Hour)
-	again := r.accept(alpha, it, r.pushed(alpha, it, "duplicate")) // (b)
+	again := r.accept(alpha, it, r.pushed(alpha, it, "duplicate"))
 	same(t, "seq", again.Targets[0].Seq, 1)
 	same(t, "at of the duplicate", again.At, wire.FormatTime(t0))
 
@@ -129,8 +129,8 @@ func TestMultiTargetAndWireChecks(t *testing.T) {
 	})
 }
 
-// refusedVectors are wires that a relay must refuse, with the beginning of the
-// status it answers.
+// refusedVectors returns the envelopes that a relay must reject, each with the prefix of
+// the expected status.
 func refusedVectors(t testing.TB) (list []struct {
 	Why, Status string
 	WireB64     []byte `json:"wire_b64"`
@@ -166,8 +166,8 @@ func TestRefusedVectorsThroughPush(t *testing.T) {
 	same(t, "items stored", r.totals().Items, 0)
 }
 
-// A faulty item answers its first fault in the protocol's order, and only it is
-// lost: its mates in the batch are stored.
+// An invalid item is rejected for its first fault in the protocol's order. The other items
+// of the batch are still stored.
 func TestPushCheckOrder(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) {
@@ -248,14 +248,14 @@ func TestPushCheckOrder(t *testing.T) {
 	}
 }
 
-// sealedAs is a target with an envelope of a given id, sealed anew.
+// sealedAs returns a target with a newly sealed envelope that has the given ID.
 func sealedAs(from *wiretest.Host, id string, host *wiretest.Host) wire.PushTarget {
 	draft := from.Draft(host, "hello", "again")
 	draft.ID = id
 	return sealed(from, draft, host).Targets[0]
 }
 
-// What a push looks like on the wire, through the parser the server uses.
+// These pushes go through the JSON parser that the server uses.
 func TestPushAsParsed(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxTargets = 2 }))
@@ -290,8 +290,7 @@ func TestPushAsParsed(t *testing.T) {
 	same(t, "queue", r.queued(beta), "1:"+good.ID)
 }
 
-// Results stand in the order of the request; the same item twice in a batch is
-// accepted once.
+// Results are in the order of the request. An item that appears twice in a batch is stored once.
 func TestPushBatchOfTheSameItem(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -308,8 +307,8 @@ func TestPushBatchOfTheSameItem(t *testing.T) {
 	}
 }
 
-// Duplicates keep the first acceptance; an item with one new target is accepted
-// now, and keeps the seq of what was known.
+// A duplicate keeps its original acceptance time. An item with a new target is accepted at
+// the current time, and its earlier copies keep their seqs.
 func TestPushPartialDuplicate(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -330,20 +329,20 @@ func TestPushPartialDuplicate(t *testing.T) {
 	a = r.accept(alpha, both, r.pushed(alpha, both, "duplicate"))
 	same(t, "at of the whole item's retry", a.At, wire.FormatTime(t0.Add(time.Hour)))
 
-	r.ack(beta, 1) // an acked item is still known
+	r.ack(beta, 1) // an acked item is still a duplicate
 	a = r.accept(alpha, one, r.pushed(alpha, one, "duplicate"))
 	same(t, "at after the ack", a.At, wire.FormatTime(t0))
 	same(t, "queue of beta", r.queued(beta), "")
 
-	// Dedup is by sender too: another sender's item of that id is another item.
+	// Another sender's item with the same ID is not a duplicate.
 	mallory := r.enrol("mallory")
 	draft := mallory.Draft(beta, "mine", "mine")
 	draft.ID = both.ID
 	r.pushed(mallory, sealed(mallory, draft, beta), "accepted")
 }
 
-// Enrolment is looked at inside the transaction that writes: a caller whose hop
-// was good a moment ago, and a target that was live, are looked at again.
+// The write transaction checks the caller and the targets again, because they may have been
+// revoked or rotated since the request was verified.
 func TestPushRechecksItsCaller(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

@@ -66,8 +66,8 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 	return moved, err
 }
 
-// checkMayRotate refuses what would bring back a revoked key, take another's name,
-// or shake off a denial or rejection.
+// checkMayRotate refuses a rotation that would revive a revoked key, take another host's
+// name, or evade a denial or rejection.
 func (r *Relay) checkMayRotate(v store.Reader, old store.Enrolment, rot wire.Rotation) error {
 	if wire.FoldName(old.Name) != wire.FoldName(rot.Host) {
 		return newError(BadRequest, "BAD_ROTATION", "the old key is enrolled under another name")
@@ -119,7 +119,7 @@ func (r *Relay) checkRotationLimit(v store.Reader, rot wire.Rotation) error {
 	}
 }
 
-// maxRotations is how far currentKey follows a host in a store without lineages.
+// maxRotations is how many rotations currentKey follows in a store without store.LineageReader.
 const maxRotations = 1000
 
 // currentKey returns the last key that key was rotated to, or key itself.

@@ -50,7 +50,7 @@ func (r *Relay) Rotations(ctx context.Context, keys []wire.PublicKey) (records [
 	return records, more, nil
 }
 
-// followChains fills a page. The chains take turns, so that a long one which
+// followChains fills one page of records. The chains take turns, so that a long chain that
 // the caller rejects cannot keep the others out of every page.
 func (r *Relay) followChains(v store.Reader, chains []*chainCursor) (more bool, err error) {
 	found := 0

@@ -26,7 +26,7 @@ func TestRotation(t *testing.T) {
 		return must(json.Marshal(m))
 	}
 
-	for name, doc := range map[string][]byte{ // (a)
+	for name, doc := range map[string][]byte{
 		"no new_sig":            broken(func(m map[string]any) { delete(m, "new_sig") }),
 		"no old_sig":            broken(func(m map[string]any) { delete(m, "old_sig") }),
 		"old_sig twice":         broken(func(m map[string]any) { m["new_sig"] = m["old_sig"] }),
@@ -39,11 +39,11 @@ func TestRotation(t *testing.T) {
 		_, err := r.relay.Rotate(t.Context(), doc)
 		refused(t, name, err, relay.BadRequest, "BAD_ROTATION")
 	}
-	_, err := r.rotate(wiretest.NewHost("beta"), next) // (b)
+	_, err := r.rotate(wiretest.NewHost("beta"), next)
 	refused(t, "old key not enrolled", err, relay.NotFound, "NOT_ENROLLED")
 	same(t, "queue after refusals", r.queued(beta), "1:"+a.ID+" 2:"+b.ID)
 
-	moved, err := r.relay.Rotate(t.Context(), doc) // (c)
+	moved, err := r.relay.Rotate(t.Context(), doc)
 	ok(t, "rotate", err)
 	same(t, "moved", moved, 2)
 	_, err = r.authenticate(beta)
@@ -54,14 +54,14 @@ func TestRotation(t *testing.T) {
 	}
 	same(t, "live enrolments", r.totals().Enrolments, 2)
 	same(t, "old queue", r.queued(beta), "")
-	same(t, "new queue", r.queued(next), "1:"+a.ID+" 2:"+b.ID) // (d)
+	same(t, "new queue", r.queued(next), "1:"+a.ID+" 2:"+b.ID)
 
-	again := item(a.Kind, a.ID, to(next, wireOf(a))) // (e)
+	again := item(a.Kind, a.ID, to(next, wireOf(a)))
 	res := r.pushed(alpha, again, "duplicate")
 	same(t, "seq", r.accept(alpha, again, res).Targets[0].Seq, 1)
 	r.pushed(alpha, a, "rejected:target not enrolled")
 
-	refused(t, "enrol the old key", r.tryEnrol(beta, "", "acme"), relay.Forbidden, "REVOKED") // (f)
+	refused(t, "enrol the old key", r.tryEnrol(beta, "", "acme"), relay.Forbidden, "REVOKED")
 	_, err = r.rotate(next, beta)
 	refused(t, "rotate back", err, relay.Conflict, "REVOKED")
 	_, err = r.relay.Rotate(t.Context(), doc)
@@ -77,9 +77,9 @@ func TestRotationToAKeyWithAQueue(t *testing.T) {
 	ok(t, "enrol the new key", r.tryEnrol(next, ""))
 	ok(t, "list", r.publish(gamma, t0, beta))
 
-	twin := mail(alpha, beta) // both keys hold these bytes
+	twin := mail(alpha, beta) // identical bytes for both keys
 	twin.Targets = append(twin.Targets, to(next, wireOf(twin)))
-	draft := alpha.Draft(beta, "hello", "sealed for each") // each key holds bytes of its own
+	draft := alpha.Draft(beta, "hello", "sealed for each") // different bytes for each key
 	other := sealed(alpha, draft, beta, next)
 	a, b, c := mail(alpha, beta), mail(alpha, next), mail(alpha, beta)
 	r.push(alpha, a, b, twin, other, c)
@@ -90,7 +90,7 @@ func TestRotationToAKeyWithAQueue(t *testing.T) {
 	ok(t, "rotate", err)
 	same(t, "moved", moved, 3)
 	same(t, "new queue", r.queued(next), "1:"+b.ID+" 2:"+twin.ID+" 3:"+other.ID+" 4:"+a.ID+" 5:"+other.ID+" 6:"+c.ID)
-	r.pushed(alpha, item(other.Kind, other.ID, other.Targets[1]), "duplicate") // the new key's row stands
+	r.pushed(alpha, item(other.Kind, other.ID, other.Targets[1]), "duplicate") // the new key's dedup row is kept
 	r.pushed(alpha, item(other.Kind, other.ID, to(next, other.Targets[0].Wire)), "rejected:conflict")
 	same(t, "usage of the old key", r.usage(beta), store.Usage{})
 	same(t, "usage of the new key", r.usage(next).Items, 6)
@@ -112,7 +112,7 @@ func TestRotationToAKeyWithAQueue(t *testing.T) {
 	ok(t, "the key that stays", err)
 }
 
-// Of two sender lists the newer one stays.
+// If both keys have a sender list, the newer list is kept.
 func TestRotationOfSenderLists(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -149,8 +149,7 @@ func TestRotationOfSenderLists(t *testing.T) {
 	}
 }
 
-// A sender with a new key that retries what its old key pushed is answered as
-// the same sender, in v1 and v2.
+// After a rotation, a sender's retry is still a duplicate, in v1 and v2.
 func TestRotatedSenderRetries(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -169,8 +168,8 @@ func TestRotatedSenderRetries(t *testing.T) {
 	}
 }
 
-// Sender and target may both have rotated since: the item is known and queued
-// once, and its dedup row lives as long as it does.
+// A retry is a duplicate even if both sender and target have rotated. The dedup row is kept
+// for as long as the item is queued.
 func TestBothEndsRotated(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -188,7 +187,7 @@ func TestBothEndsRotated(t *testing.T) {
 	same(t, "pruned", r.sweep().Pruned, 1)
 	r.pushed(alphaNext, retry(held), "duplicate")
 	same(t, "queue", r.queued(betaNext), "1:"+held.ID)
-	// A third key that got the same bytes itself keeps them once.
+	// Rotating to a key that already has the same bytes leaves one copy.
 	third := r.enrol("beta")
 	r.pushed(alphaNext, item(held.Kind, held.ID, to(third, wireOf(held))), "accepted")
 	moved, err := r.rotate(betaNext, third)
@@ -226,9 +225,8 @@ func TestReceiptOfARotatedHost(t *testing.T) {
 	r.pushed(gammaNext, receipt(third, beta, msg, 99), "rejected:receipt is not signed by the sending host")
 }
 
-// What a rotation takes along and leaves behind: published keys of the old key
-// are not served any more, the signed record is kept, a name of the account
-// cannot be taken by it.
+// A rotation is recorded, and the old key's encryption keys are no longer served. It cannot
+// take a name that is in use in the new key's account.
 func TestRotationLeftovers(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts)
@@ -255,8 +253,7 @@ func TestRotationLeftovers(t *testing.T) {
 	same(t, "the old key lives", e.Live(), true)
 }
 
-// An item on its way while its target rotates is on one live key, never on a
-// dead one; nothing is lost or doubled.
+// An item pushed while its target rotates is either rejected or queued once for the new key.
 func TestRotationUnderConcurrentPushes(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

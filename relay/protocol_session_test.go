@@ -16,13 +16,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// stubIssuer makes a hosted relay of a rig. It believes a proof to be the grant,
-// and a deny token to be the list.
+// stubIssuer makes a rig a hosted relay. It decodes a proof as the grant and a deny token
+// as the list, without verifying them.
 type stubIssuer struct{ now func() time.Time }
 
 type session struct {
 	Account, Org, Client string
-	For                  time.Duration // from now on
+	For                  time.Duration // duration of the session
 }
 
 func (s session) proof() string { return string(must(json.Marshal(s))) }
@@ -50,8 +50,8 @@ func hosted(s *setup) { s.Authority = stubIssuer{s.Now} }
 
 var quarter = session{Account: "acme", Org: "acme-org", Client: "c-1", For: 15 * time.Minute}
 
-// A session holds to its last millisecond, for every kind of call, and goes on by
-// enrolling again.
+// A session is valid up to its last millisecond. After that, every call is refused until
+// the host enrols again.
 func TestSessionEnds(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, hosted)
@@ -71,7 +71,7 @@ func TestSessionEnds(t *testing.T) {
 	}
 	_, err := r.authenticate(beta)
 	over("hop", err)
-	// Also of a hop that was verified before.
+	// A caller that was verified earlier is refused too.
 	_, err = r.relay.Pull(t.Context(), caller, relay.PullQuery{})
 	over("pull", err)
 	_, err = r.relay.PullV1(t.Context(), caller, 0)
@@ -89,7 +89,7 @@ func TestSessionEnds(t *testing.T) {
 	_, err = r.relay.PushV1(t.Context(), caller, [][]byte{wireOf(mail(beta, alpha))})
 	over("v1 push", err)
 
-	// Others still reach it, and nothing of its mail is lost.
+	// The host's mail is kept, and others can still push to it.
 	r.pushed(alpha, mail(alpha, beta), "accepted")
 	ok(t, "enrol again", r.tryEnrol(beta, "", quarter.proof()))
 	same(t, "mail", len(r.pull(beta, relay.PullQuery{}).Items), 2)
@@ -121,8 +121,7 @@ func TestSessionsAreRenewed(t *testing.T) {
 	}
 }
 
-// What a relay does with its hosts when it becomes a hosted one, and when it is
-// one no longer.
+// Hosts keep their mail and accounts when a relay becomes hosted or stops being hosted.
 func TestAuthorityChanges(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -142,13 +141,13 @@ func TestAuthorityChanges(t *testing.T) {
 	r.setup.Authority = authority.HostKey{}
 	r.restart()
 	r.clock.Add(time.Hour)
-	r.caller(beta) // sessions are nothing here
+	r.caller(beta) // a relay without an issuer ignores sessions
 	ok(t, "enrol by the key alone", r.tryEnrol(beta, ""))
 	got, _ := r.enrolment(beta)
 	same(t, "the stronger word", got.Account+" "+got.Org+" "+got.ClientID+" "+got.AuthorizedBy, "acme acme-org c-1 account-token")
 }
 
-// Names and quotas go by the account, whatever its credentials (C7, C9).
+// Names and quotas are scoped to the account, whichever credential a host uses.
 func TestAccountsOfAHostedRelay(t *testing.T) {
 	t.Parallel()
 	of := func(account, client string) string {
@@ -161,7 +160,7 @@ func TestAccountsOfAHostedRelay(t *testing.T) {
 		refused(t, "the name under another credential", r.tryEnrol(wiretest.NewHost("MacBook"), "", of("acme", "c-2")), relay.Conflict, "NAME_TAKEN")
 		refused(t, "the name under the same one", r.tryEnrol(wiretest.NewHost("macbook"), "", of("acme", "c-1")), relay.Conflict, "NAME_TAKEN")
 		r.enrol("macbook", of("globex", "c-3"))
-		r.clock.Add(time.Hour) // a session that is over keeps its name
+		r.clock.Add(time.Hour) // an expired session keeps its name
 		refused(t, "the name later", r.tryEnrol(wiretest.NewHost("macbook"), "", of("acme", "c-2")), relay.Conflict, "NAME_TAKEN")
 		r.revoke(first)
 		r.enrol("macbook", of("acme", "c-2"))
@@ -176,7 +175,7 @@ func TestAccountsOfAHostedRelay(t *testing.T) {
 			r.pushed(alpha, mail(alpha, h), "accepted")
 		}
 		r.pushed(alpha, mail(alpha, two), "rejected:quota:owner queue depth exceeded for two")
-		// The charge follows the host to another account with its next token.
+		// A token for another account moves the host's usage to that account.
 		ok(t, "enrol again", r.tryEnrol(one, "", of("initech", "c-1")))
 		same(t, "charge of the old account", r.accountUsage("acme").Items, 1)
 		same(t, "charge of the new account", r.accountUsage("initech").Items, 2)
@@ -184,8 +183,7 @@ func TestAccountsOfAHostedRelay(t *testing.T) {
 	})
 }
 
-// G8 with what a token grants: nothing of a refused host is stored, and its reason
-// is a stable code.
+// A refused enrolment stores nothing, and its reason is a stable code.
 func TestHostedRefusals(t *testing.T) {
 	t.Parallel()
 	var grant relay.Grant
@@ -231,7 +229,7 @@ func TestAuthorityThatCannotDecide(t *testing.T) {
 	same(t, "stored", found, false)
 }
 
-// A rotation takes the session along, and begins none.
+// A rotation keeps the session and does not extend it.
 func TestSessionIsRotated(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, hosted)
@@ -245,8 +243,8 @@ func TestSessionIsRotated(t *testing.T) {
 	refused(t, "hop", err, relay.Unauthorized, "SESSION_EXPIRED")
 }
 
-// A long poll ends with the session it was begun in, and says so unless the host
-// has another by then.
+// A long poll ends with its session. It returns SESSION_EXPIRED unless the host has
+// enrolled again.
 func TestLongPollEndsWithItsSession(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -254,7 +252,7 @@ func TestLongPollEndsWithItsSession(t *testing.T) {
 		renew bool
 	}{{"over", false}, {"renewed", true}} {
 		bubble(t, tt.name, func(t *testing.T) {
-			r := newRig(t, func(s *setup) { s.Now = time.Now; s.Birth = time.Now(); hosted(s) }) // the bubble's
+			r := newRig(t, func(s *setup) { s.Now = time.Now; s.Birth = time.Now(); hosted(s) }) // synctest's clock
 			r.clock.Set(time.Now())
 			beta := r.enrol("beta", session{Account: "acme", Client: "c-1", For: 7 * time.Second}.proof())
 			p := r.poll(t.Context(), beta, relay.PullQuery{})

@@ -10,8 +10,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// The v1 endpoints stay for hosts that know no other (seed 000 §11). They share
-// the store and its promises with v2; what differs is here.
+// The v1 endpoints serve hosts that do not support v2. They use the same store, with the
+// same guarantees. This file contains only the differences.
 
 // V1Result is the result of a v1 push: how many envelopes were stored, in order, and
 // why the next one was rejected.
@@ -43,7 +43,7 @@ func (r *Relay) PushV1(ctx context.Context, from Caller, wires [][]byte) (V1Resu
 			return V1Result{}, err
 		}
 		ready = append(ready, p)
-		if p.refusal != nil { // the push ends there
+		if p.refusal != nil { // later envelopes are not stored
 			break
 		}
 	}
@@ -87,7 +87,7 @@ func (r *Relay) skimV1(wires [][]byte) []preparedItem {
 	return items
 }
 
-// namedTarget is the host of a v1 address, for the record of a rejection.
+// namedTarget returns a target with only the host name of a v1 address, for recording a rejection.
 func namedTarget(addr string) preparedTarget {
 	_, host, _ := wire.SplitAddress(addr)
 	if !wire.ValidHostName(host) {
@@ -96,8 +96,8 @@ func namedTarget(addr string) preparedTarget {
 	return preparedTarget{name: host}
 }
 
-// prepareV1 checks an envelope and resolves the hosts it is addressed to: one
-// item per host, all hosts or none.
+// prepareV1 checks an envelope and resolves its addresses to one target per host. If any
+// host cannot be resolved, the whole envelope is rejected.
 func (r *Relay) prepareV1(ctx context.Context, from Caller, w []byte) (p preparedItem, err error) {
 	p = preparedItem{kind: wire.KindEnvelope, v1: true}
 	if int64(len(w)) > r.limits.Load().MaxItemBytes {
@@ -124,7 +124,7 @@ func (r *Relay) prepareV1(ctx context.Context, from Caller, w []byte) (p prepare
 				p.targets = []preparedTarget{namedTarget(addr)}
 				return err
 			}
-			if !containsTarget(p.targets, e.Key) { // several addresses on one host are one item
+			if !containsTarget(p.targets, e.Key) { // several addresses on one host share a copy
 				p.targets = append(p.targets, preparedTarget{key: e.Key, keyOK: true, wire: w, hash: hash})
 			}
 		}

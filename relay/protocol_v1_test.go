@@ -15,10 +15,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// wireOf is the wire of an item with one target: what v1 pushes.
+// wireOf returns the envelope for an item's first target, which is what v1 pushes.
 func wireOf(it wire.PushItem) []byte { return it.Targets[0].Wire }
 
-// encKey publishes a host's sealing key the v1 way.
+// encKey publishes a host's v1 encryption key.
 func (r *rig) encKey(h *wiretest.Host) {
 	r.t.Helper()
 	sig := h.Key.Sign(wire.EncKeyV1Payload(h.Name, h.Enc.Public()))
@@ -171,7 +171,7 @@ func TestAmbiguousName(t *testing.T) {
 	_, err = r.relay.EncKey(t.Context(), r.caller(alpha), two.Pub().String(), "")
 	ok(t, "look up by key", err)
 
-	// Inside one proven account the name is one host's.
+	// Within a verified account, the name is unique.
 	mine, friend := r.enrol("beta", "acme"), r.enrol("friend", "acme")
 	same(t, "from the account", r.pushV1(friend, wireOf(mail(friend, mine))), relay.V1Result{Stored: 1})
 	same(t, "queues", r.queued(one)+r.queued(two), "")
@@ -212,14 +212,14 @@ func TestV1RecipientHosts(t *testing.T) {
 		}
 	}
 
-	// All or none by quota too.
+	// That also holds if one host's sender list rejects the sender.
 	ok(t, "gamma takes nobody", r.publish(gamma, t0))
 	_, res = send("reviewer@beta", "reviewer@gamma")
 	same(t, "one host refuses", res, relay.V1Result{Error: "sender not accepted by target"})
 	same(t, "queued for beta and delta", len(r.queue(beta))+len(r.queue(delta)), 1)
 }
 
-// A v1 sender seals anew on each retry: its id alone makes a duplicate.
+// A v1 sender seals each retry again, so duplicates are recognised by ID alone.
 func TestV1DedupByID(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxQueueItems = 1 }))
@@ -231,7 +231,7 @@ func TestV1DedupByID(t *testing.T) {
 	if q := r.queue(beta); len(q) != 1 || !bytes.Equal(q[0].Wire, wireOf(first)) {
 		t.Errorf("queue: got %s; want the first bytes once", seqs(q))
 	}
-	// With a host that is new to it, only that one gets the copy.
+	// If a retry adds a host, only that host gets a copy.
 	draft.To = append(draft.To, "reviewer@gamma")
 	same(t, "one more host", r.pushV1(alpha, wireOf(sealed(alpha, draft, beta))), relay.V1Result{Stored: 1})
 	same(t, "queues", r.queued(beta)+" "+r.queued(gamma), "1:"+draft.ID+" 1:"+draft.ID)
@@ -262,7 +262,7 @@ func TestV1BatchStopsAtTheFirstFailure(t *testing.T) {
 		same(t, tt.name+": items", r.totals().Items-before, 1)
 		r.ack(gamma, r.queue(gamma)[0].Seq)
 	}
-	// A refusal of the transaction ends the batch as well, before a later fault.
+	// A rejection inside the transaction also ends the batch.
 	res := r.pushV1(alpha, wireOf(mail(alpha, beta)), wireOf(mail(alpha, beta)), wireOf(mail(alpha, beta)))
 	same(t, "over the depth: stored", res.Stored, 2)
 	contains(t, "over the depth", res.Error, "queue depth")
@@ -271,8 +271,8 @@ func TestV1BatchStopsAtTheFirstFailure(t *testing.T) {
 	same(t, "nothing at all", r.pushV1(alpha), relay.V1Result{})
 }
 
-// A v1 pull serves envelopes only, in one bounded page; its cursor is the head,
-// or the last seq read when there is more.
+// A v1 pull returns one page with only envelopes. Its cursor is the head, or the last seq
+// read if more items follow.
 func TestV1Pull(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxPull = 2 }))
@@ -306,7 +306,7 @@ func TestV1Pull(t *testing.T) {
 	same(t, "the next item", r.queued(beta), "5:"+c.ID)
 }
 
-// v1 mail never expires, even where it meets a v2 retry.
+// v1 mail never expires, even after a v2 retry.
 func TestV1NeverExpires(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -324,8 +324,8 @@ func TestV1NeverExpires(t *testing.T) {
 	}
 }
 
-// A target that is rotated away between the look-up of its name and the write
-// gets nothing on its dead key.
+// If a target rotates between the lookup of its name and the write, nothing is queued for
+// its old key.
 func TestV1TargetRotatedInBetween(t *testing.T) {
 	t.Parallel()
 	hook := &hookStore{}

@@ -15,7 +15,7 @@ const (
 	policyAccountQuota = "account-quota" // the subject is accountPrefix and the account
 )
 
-// Quota limits what is queued or held.
+// Quota limits the number and total size of queued and held items.
 type Quota struct {
 	Items int64 `json:"items"`
 	Bytes int64 `json:"bytes"`
@@ -28,7 +28,8 @@ func (q Quota) withDefaults(other Quota) Quota {
 
 func (q Quota) allows(u store.Usage) bool { return u.Items <= q.Items && u.Bytes <= q.Bytes }
 
-// percentUsed returns the larger of u's shares of the two limits, rounded down.
+// percentUsed returns u as a percentage of the item or byte limit, whichever is higher,
+// rounded down.
 func (q Quota) percentUsed(u store.Usage) int {
 	return int(max(100*u.Items/max(q.Items, 1), 100*u.Bytes/max(q.Bytes, 1)))
 }
@@ -106,9 +107,9 @@ func (r *Relay) limitsOf(v store.Reader, e store.Enrolment) (l targetLimits, err
 	return l, err
 }
 
-// checkQuotas checks that every new copy of an item fits, and rejects it for the first limit that
-// it exceeds. Usage is counted by what the relay can prove: the target's key, the sender's
-// share of its queue, and the target's proven account.
+// checkQuotas checks that every new copy of an item fits, and rejects the item for the
+// first limit that it exceeds. Usage is counted only by verified identities: the target's
+// key, the sender's key within that queue, and the target's account.
 func (b *pushBatch) checkQuotas(targets []preparedTarget, known []store.Dedup) (pushOutcome, error) {
 	pending := map[string]store.Usage{} // by account: copies of this item
 	for i, pt := range targets {
@@ -204,8 +205,8 @@ func formerShare(v store.Reader, target, sender wire.PublicKey) (store.Usage, er
 	return lineages.FormerShareUsage(target, sender)
 }
 
-// exceedsQuota reports whether one more item of a size would exceed the quota of a host or
-// its account, once another item has left.
+// exceedsQuota reports whether adding an item of the given size, while removing leaving,
+// would exceed the quota of a host or its account.
 func (c *txn) exceedsQuota(e store.Enrolment, size int64, leaving store.Item) (bool, error) {
 	l, err := c.r.limitsOf(c, e)
 	if err != nil {

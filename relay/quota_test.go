@@ -19,17 +19,17 @@ func TestSharesAndAccounts(t *testing.T) {
 
 	r.pushed(mallory, mail(mallory, beta), "accepted")
 	r.pushed(mallory, mail(mallory, beta), "accepted")
-	r.pushed(mallory, mail(mallory, beta), "rejected:quota:sender share exceeded for beta") // (a)
-	r.pushed(alpha, mail(alpha, beta), "accepted")                                          // (b)
-	r.pushed(alpha, mail(alpha, h2), "rejected:quota:owner queue depth exceeded for h2")    // (c)
+	r.pushed(mallory, mail(mallory, beta), "rejected:quota:sender share exceeded for beta")
+	r.pushed(alpha, mail(alpha, beta), "accepted")
+	r.pushed(alpha, mail(alpha, h2), "rejected:quota:owner queue depth exceeded for h2")
 	same(t, "account depth", r.accountUsage("acme").Items, 3)
 }
 
-// Each limit is reached exactly, refuses the next item by its name, never
-// refuses a duplicate, and gives way once something is acked or expires.
+// Each limit can be reached exactly, and is named in the next item's rejection. It never
+// rejects a duplicate, and acks and expiry free it.
 func TestQuotas(t *testing.T) {
 	t.Parallel()
-	// Mail of these hosts is always of one size.
+	// Every item between these hosts has the same size.
 	size := int64(len(wireOf(mail(wiretest.NewHost("alpha"), wiretest.NewHost("beta")))))
 	tests := []struct {
 		name, want string
@@ -61,7 +61,7 @@ func TestQuotas(t *testing.T) {
 			r.pushed(alpha, third, "accepted")
 			r.pushed(alpha, mail(alpha, beta), full)
 
-			next := r.rotated(beta) // the charge moves with the queue
+			next := r.rotated(beta) // the usage moves with the queue
 			same(t, "usage of the dead key", r.usage(beta), store.Usage{})
 			same(t, "usage of the new key", r.usage(next), store.Usage{Items: 2, Bytes: 2 * size})
 			same(t, "account", r.accountUsage("acme"), store.Usage{Items: 2, Bytes: 2 * size})
@@ -73,14 +73,13 @@ func TestQuotas(t *testing.T) {
 			same(t, "usage after the sweep", r.usage(next), store.Usage{})
 			same(t, "account after the sweep", r.accountUsage("acme"), store.Usage{})
 			r.pushed(alpha, mail(alpha, next), "accepted")
-			r.pushed(alpha, third, "rejected:target not enrolled") // the key it names is dead
+			r.pushed(alpha, third, "rejected:target not enrolled") // addressed to the old key
 			r.pushed(alpha, item(third.Kind, third.ID, to(next, wireOf(third))), "duplicate")
 		})
 	}
 }
 
-// An item with several targets of one account is charged for all of them before
-// any is stored.
+// All copies of an item count against their account's quota before any is stored.
 func TestQuotaOfSeveralTargets(t *testing.T) {
 	t.Parallel()
 	size := int64(len(wireOf(mail(wiretest.NewHost("alpha"), wiretest.NewHost("beta")))))
@@ -104,7 +103,7 @@ func TestQuotaOfSeveralTargets(t *testing.T) {
 			r.pushed(alpha, mail(alpha, free, beta, zeta), "rejected:quota:"+tt.want)
 			same(t, "queues", r.queued(free)+r.queued(zeta), "")
 			same(t, "queue of beta", r.queued(beta), "1:"+first.ID+" 2:"+both.ID)
-			// Known targets are not charged again.
+			// Copies that are already stored do not count again.
 			known := item(first.Kind, first.ID, first.Targets[0], sealedAs(alpha, first.ID, zeta))
 			r.pushed(alpha, known, "accepted")
 			same(t, "account", r.accountUsage("acme").Items, 3)
@@ -113,7 +112,7 @@ func TestQuotaOfSeveralTargets(t *testing.T) {
 	}
 }
 
-// A full queue refuses no item whose copy for it is known.
+// A full queue does not reject an item that it already has.
 func TestQuotaOfPartialDuplicate(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxQueueItems = 1 }))
@@ -124,7 +123,7 @@ func TestQuotaOfPartialDuplicate(t *testing.T) {
 	same(t, "queues", r.queued(beta)+" "+r.queued(gamma), "1:"+both.ID+" 1:"+both.ID)
 }
 
-// In a batch, what is stored first counts against what follows.
+// Earlier items of a batch count against the quota of later ones.
 func TestQuotaInsideABatch(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxQueueItems = 2 }))
@@ -143,7 +142,7 @@ func TestPushRate(t *testing.T) {
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	over := func(what string) {
 		t.Helper()
-		a, b := mail(alpha, beta), wire.PushItem{Kind: "nonsense"} // its item_id is no string
+		a, b := mail(alpha, beta), wire.PushItem{Kind: "nonsense"} // b has no valid item_id
 		before := r.totals()
 		for i, res := range r.push(alpha, a, b) {
 			same(t, what+": status", res.Status, "rejected:rate")
@@ -155,13 +154,13 @@ func TestPushRate(t *testing.T) {
 		contains(t, what+": v1", v1.Error, "rate")
 		same(t, what+": items stored", r.totals(), before)
 	}
-	// Requests count, not items, and v1 and v2 together.
+	// The limit counts requests, not items, and v1 and v2 share it.
 	r.push(alpha, mail(alpha, beta), mail(alpha, beta), mail(alpha, beta), mail(alpha, beta))
 	r.clock.Add(30 * time.Second)
 	r.pushV1(alpha, wireOf(mail(alpha, beta)))
 	r.pushed(alpha, mail(alpha, beta), "accepted")
 	over("fourth in the minute")
-	r.pushed(beta, mail(beta, alpha), "accepted") // the rate is each sender's own
+	r.pushed(beta, mail(beta, alpha), "accepted") // each sender has its own limit
 
 	r.clock.Add(30*time.Second - time.Millisecond)
 	over("1 ms before the window ends")
@@ -171,15 +170,14 @@ func TestPushRate(t *testing.T) {
 	}
 	over("fourth of the next window")
 
-	r.clock.Add(-time.Hour) // a clock set back shuts nobody out
+	r.clock.Add(-time.Hour) // setting the clock back must not lock a host out
 	for range 3 {
 		r.pushed(alpha, mail(alpha, beta), "accepted")
 	}
 	over("fourth after the clock was set back")
 }
 
-// The rate table is bounded: when it is full the oldest window makes room, and
-// no caller is refused for it.
+// A full rate table evicts its oldest window instead of refusing a caller.
 func TestRateTableIsBounded(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.EnrolPerMinute, l.RateKeys = 1, 2 }))
@@ -193,8 +191,8 @@ func TestRateTableIsBounded(t *testing.T) {
 	allow("a", true)
 	allow("b", true)
 	allow("a", false)
-	allow("c", true)  // takes a's place
-	allow("b", false) // b's is kept
+	allow("c", true)  // evicts a
+	allow("b", false) // b is still tracked
 	allow("c", false)
 	allow("a", true)
 }

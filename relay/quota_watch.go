@@ -11,17 +11,17 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// nearlyFullPercent is the share of a limit from which a queue is nearly full.
+// nearlyFullPercent is the usage at which a queue is nearly full.
 const nearlyFullPercent = 80
 
 const (
-	// drainedPercent is the share of a limit below which a queue is no longer watched.
+	// drainedPercent is the usage below which a queue is no longer watched.
 	drainedPercent = 70
 	// maxWatched bounds the watched queues, and the rows of each list that a scan reads.
 	maxWatched = 100
 	// scanEvery is how often the store is scanned for queues that no push has reported.
 	scanEvery = time.Minute
-	// fullAfterRejection is how long a rejected item makes a queue full.
+	// fullAfterRejection is how long a queue counts as full after it rejects an item.
 	fullAfterRejection = time.Hour
 )
 
@@ -199,8 +199,8 @@ func (id queueID) withCurrentKeys(v store.Reader) (_ queueID, err error) {
 	return id, err
 }
 
-// scanQueues lists what may have become nearly full without a push to this process: all
-// with a custom quota, and the largest queues with their accounts and senders.
+// scanQueues lists the queues that may have become nearly full without a push to this
+// process: those with a custom quota, and the largest ones with their accounts and senders.
 func scanQueues(v store.Reader, d QuotaDefaults) (ids []queueID, err error) {
 	hosts, accounts, err := customQuotas(v)
 	if err != nil {

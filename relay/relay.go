@@ -39,11 +39,11 @@ type Relay struct {
 	backend         store.Store
 	key             wire.PrivateKey
 	pub             wire.PublicKey
-	running         bool // it is a running relay, and no Detached one
+	running         bool // true from New, false from Detached
 	version         string
 	limits          atomic.Pointer[Limits]
 	authority       EnrolmentAuthority
-	issuer          Issuer // the authority, on a hosted relay; else nil
+	issuer          Issuer // the authority of a hosted relay, or nil
 	requireApproval bool
 	pending         *pendingList
 	observers       []Observer
@@ -68,11 +68,11 @@ type Relay struct {
 	history    *telemetry.History
 
 	started   time.Time
-	heartbeat atomic.Int64 // of the last one stored, Unix milliseconds
-	skew      atomic.Int64 // how far the clock was ahead of a shared store's then, as a time.Duration
+	heartbeat atomic.Int64 // time of the last stored heartbeat, in Unix milliseconds
+	skew      atomic.Int64 // local clock minus the shared store's at that heartbeat, as a time.Duration
 	outage    atomic.Int64 // when a heartbeat last failed because of a StoreProblem, Unix milliseconds
 	accepting atomic.Bool  // maintenance mode was off when a push last checked; see allowPush
-	storeLost atomic.Bool  // the store was moved away or replaced, when it was last looked at
+	storeLost atomic.Bool  // the last check found the store moved or replaced
 }
 
 // New returns a running relay and writes its first heartbeat. o.Store must be bound to
@@ -112,7 +112,7 @@ func New(ctx context.Context, o Options) (*Relay, error) {
 	if _, err := r.writeCheckedHeartbeat(ctx, ActorStart); err != nil {
 		return r, err
 	}
-	// The heartbeat was the first Update, which may have shown that the Views hide something.
+	// Check again, because the first Update may have revealed an interface that View hides.
 	if err := r.store.View(ctx, r.checkCapabilities); err != nil {
 		return r, err
 	}

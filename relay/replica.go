@@ -52,8 +52,8 @@ func (r *Relay) StoreProblem() error {
 	return r.store.Shared.Problem()
 }
 
-// storeTime returns the database's time on a shared store, and otherwise the relay's.
-// Whatever expires or removes shared data uses it, so that one replica's clock cannot.
+// storeTime returns the database's time on a shared store, and otherwise the relay's. Use
+// it to expire or remove shared data, so that one replica's wrong clock deletes nothing.
 func (r *Relay) storeTime(v store.Reader) (time.Time, error) {
 	shared, err := r.sharedReader(v)
 	if shared == nil {
@@ -88,8 +88,8 @@ func (r *Relay) sharedReader(v store.Reader) (store.SharedReader, error) {
 	return capability.Optional[store.SharedReader](v)
 }
 
-// sharedTx returns the transaction of a shared store. It is nil for any other.
+// sharedTx returns tx as a store.SharedTx, or nil if the store is not shared.
 func sharedTx(tx store.Tx) store.SharedTx {
-	shared, _ := capability.Optional[store.SharedTx](tx) // Update has checked it on a shared store
+	shared, _ := capability.Optional[store.SharedTx](tx) // on a shared store, Update has already checked the interface
 	return shared
 }

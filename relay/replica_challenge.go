@@ -30,7 +30,8 @@ func (r *Relay) issueSharedChallenge(ctx context.Context, key wire.PublicKey) (s
 		if _, err = tx.Entry(entryChallenge, key.String()); errors.Is(err, store.ErrNotFound) {
 			open, err = tx.CountEntries(entryChallenge, limit)
 		}
-		// A refusal still commits, or the expired entries above a lowered limit would stay.
+		// Commit the pruning even when refusing, or expired entries above a lowered limit
+		// would never be removed.
 		if full = open >= limit; full || err != nil {
 			return err
 		}

@@ -16,7 +16,7 @@ import (
 // queues that their pushes found nearly full.
 const entryFullQueues = "full-queues"
 
-// queueHint is an element of that list.
+// queueHint is the stored form of a watched queue.
 type queueHint struct {
 	QuotaSubject
 	Sender     wire.PublicKey `json:"sender,omitzero"`

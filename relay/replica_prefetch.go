@@ -9,15 +9,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// prefetcher lists what the frequent requests read, for [store.WithPrefetch]. Its methods
-// decide nothing, and so ignore every result.
+// prefetcher lists the reads of the frequent requests, for [store.WithPrefetch]. Its
+// methods only announce reads, so they ignore every result.
 type prefetcher struct {
 	store.Reader
 	r   *Relay
 	who Caller
 }
 
-// withPrefetch returns a context that prefetches the checks of a caller and then reads.
+// withPrefetch returns a context that, on a shared store, prefetches the caller's access
+// checks and the queries in reads.
 func (r *Relay) withPrefetch(ctx context.Context, caller Caller, now time.Time, reads func(prefetcher)) context.Context {
 	if !r.Shared() {
 		return ctx

@@ -37,7 +37,7 @@ func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
 	for i := range 100 {
 		items = append(items, mail(hosts[0], hosts[1+i%20]))
 	}
-	const limit = 10 // up to three belong to the maintenance check and the last read
+	const limit = 10 // up to three are for the maintenance check and the last read
 	if n := roundTrips(func(r *relay.Relay) error { _, err := r.Push(t.Context(), sender, items); return err }); n > limit {
 		t.Errorf("a push of 100 items to 20 hosts took %d round trips; want at most %d", n, limit)
 	}

@@ -61,7 +61,7 @@ func (c cluster) start(change ...func(*setup)) *rig {
 // lossyStore can report a successful commit as unknown.
 type lossyStore struct {
 	*postgres.Store
-	loseIn atomic.Int64 // n affects the nth commit from now
+	loseIn atomic.Int64 // if set to n, the nth commit from now is reported as unknown
 }
 
 func (s *lossyStore) Update(ctx context.Context, fn func(store.Tx) error) error {
@@ -93,8 +93,8 @@ type idleSignal func()
 func (idleSignal) Reserve(int64) bool { return true }
 func (f idleSignal) Idle()            { f() }
 
-// startPoll returns when a long poll of h is waiting. The result waits for the poll to
-// end, and fails the test if nothing woke it.
+// startPoll starts a long poll of h and returns once it is waiting. The returned function
+// waits for the poll to end, and fails the test if nothing woke it.
 func (r *rig) startPoll(h *wiretest.Host) (result func() (relay.Page, error)) {
 	r.t.Helper()
 	caller, idle, done := r.caller(h), make(chan struct{}), make(chan struct{})

@@ -50,7 +50,7 @@ func TestReplicasWakeEachOther(t *testing.T) {
 	}
 }
 
-// MailCandidates may still list the host, so each of its requests must refuse by itself.
+// MailCandidates may still return a revoked host, so each request must check its caller again.
 func TestReplicasRefuseARevokedCaller(t *testing.T) {
 	a, b := twoReplicas(t)
 	alpha, beta := a.enrol("alpha"), a.enrol("beta")

@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// What a restore may have besides the backup.
+// Sources that a restore can merge into the backup.
 const (
 	withOldStore     = "store"
 	withDamagedStore = "damaged store"

@@ -13,9 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// What tests look at, and how they say what is wrong with it.
-
-// view reads the store itself.
+// view reads the store directly, bypassing the relay.
 func (r *rig) view(fn func(v store.Reader) error) {
 	r.t.Helper()
 	var st store.Store = r.store
@@ -27,7 +25,7 @@ func (r *rig) view(fn func(v store.Reader) error) {
 	}
 }
 
-// queue is what the store holds for a key, in order, enrolled or not.
+// queue returns the items queued for a key, whether or not it is enrolled.
 func (r *rig) queue(h *wiretest.Host) (items []store.Item) {
 	r.t.Helper()
 	r.view(func(v store.Reader) error {
@@ -36,7 +34,7 @@ func (r *rig) queue(h *wiretest.Host) (items []store.Item) {
 	return items
 }
 
-// queued names the items of a queue: "1:id 2:id".
+// queued lists the items of a queue as "1:id 2:id".
 func (r *rig) queued(h *wiretest.Host) string {
 	r.t.Helper()
 	return seqs(r.queue(h))
@@ -86,7 +84,7 @@ func (r *rig) epoch() (epoch string) {
 	return epoch
 }
 
-// log lists what the relay log has of a kind, oldest first.
+// log returns the relay log entries of an operation, oldest first.
 func (r *rig) log(op string) (ops []store.Op) {
 	r.t.Helper()
 	r.view(func(v store.Reader) (err error) { ops, err = v.Log(op, 0, 100); return err })
@@ -101,7 +99,7 @@ func same[T comparable](t testing.TB, what string, got, want T) {
 	}
 }
 
-// refused checks that an error is a refusal of a kind, and its code.
+// refused checks that err is a refusal with the given kind and code.
 func refused(t testing.TB, what string, err error, kind relay.Kind, code string) *relay.Error {
 	t.Helper()
 	var e *relay.Error

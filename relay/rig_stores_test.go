@@ -9,7 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// hookStore runs a function of the test before a transaction, or fails it.
+// hookStore calls beforeUpdate before each write transaction, and fails it if failing is set.
 type hookStore struct {
 	store.Store
 	beforeUpdate func()

@@ -24,10 +24,10 @@ var t0 = time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 
 const day = 24 * time.Hour
 
-// operator is who does what is done at the desk.
+// operator is the actor and reason of the tests' admin actions.
 var operator = relay.Deed{Actor: "ann", Reason: "a test"}
 
-// clock is a time that only tests move.
+// clock is a fake clock.
 type clock struct{ ms atomic.Int64 }
 
 func (c *clock) Now() time.Time       { return time.UnixMilli(c.ms.Load()).UTC() }
@@ -42,10 +42,10 @@ type rig struct {
 	clock *clock
 	store *sqlite.Store
 	relay *relay.Relay
-	full  atomic.Bool // the device
+	full  atomic.Bool // simulates a full disk
 	setup setup
 
-	shared *lossyStore // a replica has this in place of store
+	shared *lossyStore // replaces store in a replica
 }
 
 func (r *rig) free(dir string) (free, size int64, err error) {
@@ -55,14 +55,14 @@ func (r *rig) free(dir string) (free, size int64, err error) {
 	return smallDevice(dir)
 }
 
-// smallDevice spares each store the writing of its reserve file.
+// smallDevice reports a tiny disk, so that test stores need not write a large reserve file.
 func smallDevice(string) (free, size int64, err error) { return 1 << 30, 1 << 20, nil }
 
-// setup is what a test may change of a rig before it starts.
+// setup holds the options that a test may change before its rig starts.
 type setup struct {
 	relay.Options
-	Wrap  func(store.Store) store.Store // what the relay sees of the store
-	Birth time.Time                     // when the store is made; zero means t0
+	Wrap  func(store.Store) store.Store // wraps the store that the relay uses
+	Birth time.Time                     // the store's creation time; zero means t0
 }
 
 func newRig(t testing.TB, change ...func(*setup)) *rig {
@@ -83,7 +83,7 @@ func newRig(t testing.TB, change ...func(*setup)) *rig {
 
 func limits(f func(*relay.Limits)) func(*setup) { return func(s *setup) { f(&s.Limits) } }
 
-// open opens the store and makes a relay on it.
+// open opens the store and starts a relay on it.
 func (r *rig) open() {
 	r.t.Helper()
 	now := r.clock.Now
@@ -107,7 +107,7 @@ func (r *rig) open() {
 	}
 }
 
-// close checks the store with itself and closes it.
+// close checks the store's consistency and closes it.
 func (r *rig) close() {
 	r.t.Helper()
 	if err := r.store.Check(context.Background()); err != nil {
@@ -118,14 +118,13 @@ func (r *rig) close() {
 	}
 }
 
-// restart is a stop and a start of the relay.
 func (r *rig) restart() {
 	r.t.Helper()
 	r.close()
 	r.open()
 }
 
-// enrol makes a host and enrols it; proof is what accounts reads.
+// enrol creates and enrols a host. proof is passed to the authority.
 func (r *rig) enrol(name string, proof ...string) *wiretest.Host {
 	r.t.Helper()
 	h := wiretest.NewHost(name)
@@ -143,7 +142,7 @@ func (r *rig) tryEnrol(h *wiretest.Host, ownerFP string, proof ...string) error 
 	return r.submitChallenge(h, challenge, ownerFP, proof...)
 }
 
-// submitChallenge is the second half of an enrolment.
+// submitChallenge signs a challenge and completes an enrolment with it.
 func (r *rig) submitChallenge(h *wiretest.Host, challenge, ownerFP string, proof ...string) error {
 	q := relay.EnrolRequest{
 		Host: h.Name, Key: h.Pub().String(), OwnerFP: ownerFP,
@@ -155,8 +154,8 @@ func (r *rig) submitChallenge(h *wiretest.Host, challenge, ownerFP string, proof
 	return r.relay.Enrol(context.Background(), q)
 }
 
-// accounts is an authority that believes a proof to be the account's name, and
-// proves nothing without one.
+// accounts is an authority that takes a proof as the account's name. Without a proof, it
+// grants no account.
 type accounts struct{}
 
 func (accounts) Authorize(ctx context.Context, a relay.Applicant) (relay.Grant, error) {
@@ -191,7 +190,7 @@ func (r *rig) caller(h *wiretest.Host) relay.Caller {
 	return c
 }
 
-// push pushes with a fresh hop and fails the test on an error.
+// push authenticates, pushes the items and fails the test on an error.
 func (r *rig) push(from *wiretest.Host, items ...wire.PushItem) []relay.PushResult {
 	r.t.Helper()
 	results, err := r.relay.Push(context.Background(), r.caller(from), items)
@@ -204,7 +203,7 @@ func (r *rig) push(from *wiretest.Host, items ...wire.PushItem) []relay.PushResu
 	return results
 }
 
-// pushed pushes one item and checks its status; the answer's accept must hold.
+// pushed pushes one item and checks its status.
 func (r *rig) pushed(from *wiretest.Host, it wire.PushItem, status string) relay.PushResult {
 	r.t.Helper()
 	res := r.push(from, it)[0]
@@ -235,7 +234,6 @@ func (r *rig) accept(from *wiretest.Host, it wire.PushItem, res relay.PushResult
 
 func hex64(w []byte) string { return fmt.Sprintf("%x", wire.Hash(w)) }
 
-// pushV1 pushes envelopes the v1 way.
 func (r *rig) pushV1(from *wiretest.Host, wires ...[]byte) relay.V1Result {
 	r.t.Helper()
 	res, err := r.relay.PushV1(context.Background(), r.caller(from), wires)
@@ -294,7 +292,7 @@ func (r *rig) sweep() relay.SweepReceipt {
 	return s
 }
 
-// publish publishes who may push to h.
+// publish publishes h's sender list.
 func (r *rig) publish(h *wiretest.Host, iat time.Time, senders ...*wiretest.Host) error {
 	var keys []wire.PublicKey
 	for _, s := range senders {

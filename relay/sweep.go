@@ -18,7 +18,7 @@ const (
 	SweepEvery   = 10 * time.Minute
 	sweepBatch   = 500
 	sweepBatches = 20
-	dedupGrace   = 7 * 24 * time.Hour // the dedup horizon is retention and this
+	dedupGrace   = 7 * 24 * time.Hour // added to the retention period to give the dedup horizon
 )
 
 // SweepReceipt is the result of a sweep.
@@ -72,9 +72,9 @@ func (r *Relay) sweepTime(ctx context.Context) (time.Time, error) {
 	return r.writeCheckedHeartbeat(ctx, actorDatabase)
 }
 
-// runSweep forgets no dedup row while the clock is not sure.
+// runSweep expires items. It prunes dedup rows and rejections only if clockTrusted is set.
 func (r *Relay) runSweep(ctx context.Context, now time.Time, clockTrusted bool) (SweepReceipt, error) {
-	if r.isDetached() { // it could not sign the notices
+	if r.isDetached() { // it may lack the key that signs the notices
 		return SweepReceipt{At: wire.FormatTime(now)}, fmt.Errorf("sweep: %w", ErrDetached)
 	}
 	total := SweepReceipt{At: wire.FormatTime(now)}
@@ -115,8 +115,7 @@ func (r *Relay) runSweep(ctx context.Context, now time.Time, clockTrusted bool) 
 	})
 }
 
-// sweepBatch expires up to limit items in one transaction and adds what it
-// did to total once that is committed.
+// sweepBatch expires up to limit items in one transaction, and updates total after the commit.
 func (r *Relay) sweepBatch(ctx context.Context, now time.Time, limit int, total *SweepReceipt) (found int, err error) {
 	var counts SweepReceipt
 	err = r.update(ctx, func(c *txn) error {
@@ -144,15 +143,15 @@ func (r *Relay) sweepBatch(ctx context.Context, now time.Time, limit int, total 
 	return found, nil
 }
 
-// expireItem drops one item. Its dedup row stays as a tombstone, so that a late
-// retry is a duplicate and no delivery.
+// expireItem drops one item. Its dedup row stays as a tombstone, so that a late retry
+// counts as a duplicate and is not delivered.
 func (c *txn) expireItem(it store.Item, now time.Time, counts *SweepReceipt) error {
 	notice, noticeResult, err := c.makeNotice(it, now, it.ExpiresAt)
 	if err != nil {
 		return err
 	}
 	switch it.Kind {
-	case store.KindReceipt: // advisory: dropped without notice
+	case store.KindReceipt: // receipts are advisory, so no notice is sent
 		counts.Expired.Receipts++
 	case store.KindExpired:
 		counts.Expired.Notices++
@@ -175,8 +174,9 @@ func (c *txn) expireItem(it store.Item, now time.Time, counts *SweepReceipt) err
 	return c.emitEffect(Effect{Kind: Expired, At: now, Host: it.Target, Item: it, Seq: it.Seq})
 }
 
-// makeNotice makes the signed notice for the sender of an envelope that is to be
-// dropped unread, and says what becomes of it. end is when the item's time was over.
+// makeNotice builds the signed expiry notice for the sender of an envelope that is about to
+// be dropped. noticeResult is NoticeQueued if the caller should queue it, and otherwise the
+// reason not to. end is the expiry time that the notice states.
 func (c *txn) makeNotice(it store.Item, now, end time.Time) (n store.Item, noticeResult string, err error) {
 	if it.Kind != store.KindEnvelope {
 		return n, NoticeNone, nil
@@ -236,8 +236,8 @@ func (c *txn) queueNotice(notice store.Item) (err error) {
 // the retention period plus seven days. A sender stops retrying before then.
 func (r *Relay) DedupHorizon() time.Duration { return r.retentionPeriod() + dedupGrace }
 
-// pruneDedup forgets dedup rows past the horizon, counted from the acceptance. The
-// rows are looked for outside the writer.
+// pruneDedup removes the dedup rows of items accepted before the dedup horizon. It finds
+// them in a read transaction, so that the search does not block writes.
 func (r *Relay) pruneDedup(ctx context.Context, now time.Time, total *SweepReceipt) error {
 	before := now.Add(-r.DedupHorizon())
 	var keys []store.DedupKey

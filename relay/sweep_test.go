@@ -15,7 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// dedup reports whether the store still knows an item of a sender.
+// dedup reports whether the store has a dedup row for a sender's item.
 func (r *rig) dedup(from *wiretest.Host, it wire.PushItem) (known bool) {
 	r.t.Helper()
 	r.view(func(v store.Reader) error {
@@ -36,7 +36,7 @@ func TestSweep(t *testing.T) {
 	e1, live, e2 := mail(alpha, beta), mail(alpha, beta), mail(mallory, beta)
 	rcpt := receipt(beta, alpha, live.ID, 1)
 	r.pushed(alpha, e1, "accepted")
-	r.pushV1(alpha, wireOf(live)) // v1 mail lives for ever
+	r.pushV1(alpha, wireOf(live)) // v1 mail never expires
 	r.clock.Add(2 * day)
 	r.pushed(mallory, e2, "accepted")
 	r.pushed(beta, rcpt, "accepted")
@@ -52,7 +52,7 @@ func TestSweep(t *testing.T) {
 	same(t, "(b) queue", r.queued(beta), "2:"+live.ID)
 	same(t, "(b) usage", r.usage(beta), store.Usage{Items: 1, Bytes: int64(len(wireOf(live)))})
 
-	queue := r.queue(alpha) // (c)
+	queue := r.queue(alpha)
 	if len(queue) != 1 {
 		t.Fatalf("(c) queue of alpha: got %s; want the notice alone", seqs(queue))
 	}
@@ -71,7 +71,7 @@ func TestSweep(t *testing.T) {
 	}
 	same(t, "(c) pulled as kind", r.pull(alpha, relay.PullQuery{}).Items[0].Kind, "expired")
 
-	late := r.accept(alpha, e1, r.pushed(alpha, e1, "duplicate")) // (d)
+	late := r.accept(alpha, e1, r.pushed(alpha, e1, "duplicate"))
 	same(t, "(d) at and seq", fmt.Sprint(late.At, late.Targets[0].Seq), wire.FormatTime(t0)+"1")
 	same(t, "(d) queue", r.queued(beta), "2:"+live.ID)
 
@@ -84,7 +84,7 @@ func TestSweep(t *testing.T) {
 	same(t, "(f) sweep", pruned, relay.SweepReceipt{At: pruned.At, Pruned: 1})
 	same(t, "(f) rows of e1, live, e2", fmt.Sprint(r.dedup(alpha, e1), r.dedup(alpha, live), r.dedup(mallory, e2)), "false true true")
 
-	r.ack(alpha, 2) // (g)
+	r.ack(alpha, 2)
 	e4 := mail(alpha, beta)
 	r.pushed(alpha, e4, "accepted")
 	for range 3 {
@@ -96,7 +96,7 @@ func TestSweep(t *testing.T) {
 	same(t, "(g) notices and skipped", fmt.Sprint(full.Notices, full.Skipped), fmt.Sprint(0, relay.SkippedNotices{OverCap: 1}))
 	same(t, "(g) queue of alpha", r.usage(alpha).Items, 3)
 
-	log := r.log("sweep") // (h)
+	log := r.log("sweep")
 	if len(log) != 3 {
 		t.Fatalf("(h) log: got %d sweep receipts; want 3", len(log))
 	}
@@ -108,8 +108,8 @@ func TestSweep(t *testing.T) {
 	}
 }
 
-// An item expires at its time, to the millisecond, and its dedup row is
-// forgotten after the horizon of retention and seven days.
+// An item expires at its exact millisecond. Its dedup row is pruned after the retention
+// period plus seven days.
 func TestExpiryBoundaries(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -138,7 +138,7 @@ func TestExpiryBoundaries(t *testing.T) {
 	same(t, "sweeps in the log", len(r.log("sweep")), 2)
 }
 
-// Expiry of what is no envelope tells nobody; a notice has its own retention.
+// Only an envelope's expiry sends a notice. A notice has its own retention period.
 func TestExpiryOfNoticesAndReceipts(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -155,7 +155,7 @@ func TestExpiryOfNoticesAndReceipts(t *testing.T) {
 	same(t, "items", r.totals(), store.Totals{Enrolments: 2})
 }
 
-// The same item for the same target is told of once, even if it comes back.
+// A sender gets one notice per item and target, even if it pushes the item again.
 func TestNoticeNeverTwice(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -167,13 +167,13 @@ func TestNoticeNeverTwice(t *testing.T) {
 	same(t, "a notice for each target", r.sweep().Notices, 3)
 	r.clock.Add(7*day + time.Millisecond)
 	same(t, "forgotten", r.sweep().Pruned, 3)
-	r.pushed(alpha, it, "accepted") // a sender that comes back after all
+	r.pushed(alpha, it, "accepted") // a retry after the dedup horizon
 	r.clock.Add(14 * day)
 	s := r.sweep()
 	same(t, "second expiry", fmt.Sprint(s.Expired.Envelopes, s.Notices, s.Skipped.Duplicate), "1 0 1")
 }
 
-// A notice is skipped, and counted, for a sender that is gone or full.
+// A notice is skipped, and counted, if the sender is revoked or over its quota.
 func TestNoticeSkipped(t *testing.T) {
 	t.Parallel()
 	size := func(from, to string) int64 {
@@ -236,7 +236,7 @@ func TestExpiryFrom(t *testing.T) {
 	same(t, "known still", r.dedup(alpha, before), true)
 }
 
-// A run is 20 batches of 500, each a transaction; the rest is the next run's.
+// A sweep runs at most 20 transactions of 500 items, and leaves the rest for the next sweep.
 func TestSweepBounds(t *testing.T) {
 	t.Parallel()
 	if storetest.RaceDetector {
@@ -276,8 +276,7 @@ func TestSweepBounds(t *testing.T) {
 	same(t, "second prune", fmt.Sprint(s.Pruned, s.More), "7 false")
 }
 
-// A sweep that fails half-way keeps what its earlier batches did, and the next
-// one does the rest: nobody is told twice.
+// A failed batch is rolled back, so the next sweep repeats it without sending a notice twice.
 func TestSweepThatFails(t *testing.T) {
 	t.Parallel()
 	fail := &failingObserver{kind: relay.Expired, after: 1}
@@ -295,8 +294,7 @@ func TestSweepThatFails(t *testing.T) {
 	same(t, "next sweep", fmt.Sprint(s.Expired.Envelopes, s.Notices), "2 2")
 }
 
-// What an operator holds keeps its deadline: at its time it goes, and its
-// sender is told as of any other.
+// A held item keeps its expiry time, and its sender gets the usual notice.
 func TestHeldItemExpires(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts)
@@ -328,7 +326,7 @@ func TestHeldItemExpires(t *testing.T) {
 	same(t, "1 ms early", early, relay.SweepReceipt{At: early.At})
 	same(t, "held", len(quarantine()), 1)
 
-	beta2 := r.rotated(beta) // and it follows its target
+	beta2 := r.rotated(beta) // the held item moves to the new key
 	r.clock.Set(t0.Add(14 * day))
 	s := r.sweep()
 	same(t, "sweep", s, relay.SweepReceipt{At: s.At, Expired: relay.ExpiredCounts{Envelopes: 1}, Notices: 1})
@@ -349,6 +347,6 @@ func TestHeldItemExpires(t *testing.T) {
 	r.clock.Set(t0.Add(21*day + time.Millisecond))
 	pruned := r.sweep()
 	same(t, "pruned, with the acked one", pruned, relay.SweepReceipt{
-		At: pruned.At, Expired: relay.ExpiredCounts{Envelopes: 1}, Notices: 1, Pruned: 2, // the queued one's time is over, too
+		At: pruned.At, Expired: relay.ExpiredCounts{Envelopes: 1}, Notices: 1, Pruned: 2, // the queued item has expired too
 	})
 }

@@ -12,7 +12,8 @@ import (
 )
 
 // These types describe what a relay has observed. Package relay/internal/telemetry
-// documents their fields. They are not aliases, because their identity is released.
+// documents their fields. They are not aliases, because the public API has released them as
+// types of this package.
 type (
 	// Counts is the traffic since the process started. Accepted counts one copy per target,
 	// and includes the relay's own notices. Duplicates and Refused count each pushed item once.

@@ -10,7 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// lastSlots are the last three slots.
+// lastSlots formats the last three slots.
 func lastSlots(list []int64) string { return fmt.Sprint(list[len(list)-3:]) }
 
 func TestActivity(t *testing.T) {
@@ -38,7 +38,7 @@ func TestActivity(t *testing.T) {
 	r.pushed(alpha, mail(alpha, beta), "accepted")
 	a = r.relay.Activity()
 	same(t, "an old slot is forgotten", lastSlots(a.Accepted)+fmt.Sprint(a.Accepted[0]), "[0 0 1]0")
-	r.clock.Add(-time.Hour) // a clock that is set back
+	r.clock.Add(-time.Hour)
 	r.pushed(alpha, mail(alpha, beta), "accepted")
 	same(t, "after a clock that went back", lastSlots(r.relay.Activity().Accepted), "[0 0 1]")
 	same(t, "total", r.relay.Activity().TotalAccepted, 5)
@@ -46,7 +46,7 @@ func TestActivity(t *testing.T) {
 	same(t, "total of a new process", r.relay.Activity().TotalAccepted, 0)
 }
 
-// Slots that begin while many count lose nothing of what is counted.
+// No count is lost when a new slot begins during concurrent pushes.
 func TestActivityCountsEveryItem(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, limits(func(l *relay.Limits) { l.PushesPerMinute = 1_000_000 }))
@@ -57,7 +57,7 @@ func TestActivityCountsEveryItem(t *testing.T) {
 	for range pushers {
 		all.Go(func() {
 			for range each {
-				r.clock.Add(time.Second) // slots begin meanwhile
+				r.clock.Add(time.Second) // crosses slot boundaries
 				if _, err := r.relay.Push(t.Context(), caller, []wire.PushItem{mail(alpha, beta)}); err != nil {
 					t.Errorf("push: %v", err)
 				}

@@ -7,8 +7,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// What went through is counted once, and what was refused by its reason. What a write
-// that failed would have done is not counted.
+// Each item is counted once, and rejections are counted by reason. A failed write counts nothing.
 func TestCounts(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

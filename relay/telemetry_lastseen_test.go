@@ -12,7 +12,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-// lastSeen is what the relay knows, and what the store alone does, as times since t0.
+// lastSeen returns a host's last-seen time from the relay and from the store, as durations
+// since t0.
 func (r *rig) lastSeen(h *wiretest.Host) (known, stored string) {
 	r.t.Helper()
 	since := func(at time.Time) string {
@@ -31,8 +32,8 @@ func (r *rig) lastSeen(h *wiretest.Host) (known, stored string) {
 	return known, stored
 }
 
-// A host is seen when its hop verifies: in memory at once, in the store at most
-// hourly, with the heartbeat.
+// A verified request updates the last-seen time in memory at once. A heartbeat stores it at
+// most once an hour.
 func TestLastSeen(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

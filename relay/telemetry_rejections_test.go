@@ -91,7 +91,7 @@ func TestOneSenderCannotDisplaceOtherRejections(t *testing.T) {
 	}
 }
 
-// A request with more targets than the relay notes is still counted in full.
+// A request with more targets than the relay records is still counted in full.
 func TestEveryRejectedItemIsCounted(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

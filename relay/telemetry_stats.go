@@ -65,7 +65,8 @@ func (r *Relay) RecordStats(ctx context.Context) error {
 // that gives at most about 30 buckets. It returns [ErrBadDeed] for an invalid range or
 // step.
 func (r *Relay) Stats(ctx context.Context, since time.Time, step time.Duration) (StatsReport, error) {
-	// Samples are copied before the snapshot, whose cursor then shows which of them it has.
+	// Copy the samples before reading the rollups, so that the stored cursor shows which
+	// samples the rollups already include.
 	var samples []telemetry.Sample
 	if r.running {
 		var err error
@@ -133,13 +134,13 @@ func statsBuckets(rollups []store.Rollup, since, end time.Time, step time.Durati
 		buckets = append(buckets, StatsBucket{At: at, Minutes: int(min(next.Sub(at), end.Sub(at)) / time.Minute)})
 		at = next
 	}
-	seen := map[int64]uint64{} // minutes, by the time of the rollup
+	seen := map[int64]uint64{} // bitmap of sampled minutes, by rollup time
 	for _, r := range rollups {
 		if r.At.Before(since) || !r.At.Before(end) {
 			continue
 		}
 		b := &buckets[r.At.Sub(first)/step]
-		// A clock that was set back can leave minutes that have not come yet.
+		// If the clock was set back, a rollup can include minutes in the future.
 		up := min(bits.OnesCount64(r.Minutes&^seen[r.At.Unix()]), b.Minutes-b.UpMinutes)
 		seen[r.At.Unix()] |= r.Minutes
 		b.Add(StatsBucket{UpMinutes: up, Values: &r.Stats})

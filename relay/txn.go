@@ -58,7 +58,7 @@ type Observer interface {
 	Observe(tx store.Tx, e Effect) error
 }
 
-// txn is a transaction together with what it did.
+// txn is a write transaction and the effects that it has emitted.
 type txn struct {
 	store.Tx
 	r       *Relay
@@ -91,8 +91,8 @@ func (r *Relay) view(ctx context.Context, fn func(store.Reader) error) error {
 	return storeError(r.store.View(ctx, fn))
 }
 
-// update runs fn in a transaction; after the commit it wakes whoever waits for
-// what it did. fn may run more than once and starts from nothing each time.
+// update runs fn in a write transaction, and wakes the affected long polls after the
+// commit. fn may run more than once, with a new txn each time.
 func (r *Relay) update(ctx context.Context, fn func(c *txn) error) error {
 	var c txn
 	err := r.store.Update(ctx, func(tx store.Tx) error {
@@ -105,7 +105,7 @@ func (r *Relay) update(ctx context.Context, fn func(c *txn) error) error {
 	if gone := errors.Is(err, store.ErrGone); gone || err == nil {
 		r.storeLost.Store(gone)
 	}
-	if err == nil || errors.Is(err, store.ErrUnknownOutcome) { // it may have been stored: look
+	if err == nil || errors.Is(err, store.ErrUnknownOutcome) { // the commit may have succeeded
 		r.wakePolls(c.effects)
 	}
 	return storeError(err)

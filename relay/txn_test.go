@@ -19,7 +19,7 @@ import (
 
 var errObserver = errors.New("the observer refuses")
 
-// failingObserver refuses an effect of a kind after so many of them.
+// failingObserver allows a number of effects of one kind, and fails the later ones.
 type failingObserver struct {
 	kind  relay.EffectKind
 	after int
@@ -73,7 +73,7 @@ func (o *recorder) describe(e relay.Effect) string {
 
 func (o *recorder) name(h *wiretest.Host, name string) { o.names[h.Pub()] = name }
 
-// lines are what the log has of the recorder, oldest first.
+// lines returns the recorder's entries in the relay log, oldest first.
 func (r *rig) lines() (list []string) {
 	for _, op := range r.log("seen") {
 		var s string
@@ -219,7 +219,7 @@ func TestObserverUndoesTheEffect(t *testing.T) {
 	}
 }
 
-// tryItemAction does something to the first item of a host, wherever it stands.
+// tryItemAction applies an action to a host's first held item, or else its first queued item.
 func (r *rig) tryItemAction(do itemActionFunc, h *wiretest.Host) error {
 	r.t.Helper()
 	var it store.Item
@@ -232,7 +232,7 @@ func (r *rig) tryItemAction(do itemActionFunc, h *wiretest.Host) error {
 	return err
 }
 
-// state sums up what a store holds.
+// state summarises the contents of the store.
 func (r *rig) state(hosts ...*wiretest.Host) string {
 	s := []string{r.epoch(), fmt.Sprint(r.totals()), r.heldItems(), strings.Join(r.lines(), ";"), fmt.Sprint(len(r.log("")))}
 	for _, h := range hosts {

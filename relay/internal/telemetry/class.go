@@ -18,7 +18,7 @@ const (
 	ClassMalformed
 )
 
-// The protocol fixes these reasons of a rejected item, so they can classify stored rejections.
+// Reasons for a rejected item. The protocol fixes their text, so ParseClass can rely on it.
 const (
 	ReasonRate              = "rate"
 	ReasonQuota             = "quota:" // a prefix

@@ -26,7 +26,7 @@ type LastSeen struct {
 	due   []wire.PublicKey // hosts to save, in the order in which they became due
 }
 
-// seenHost has times in Unix milliseconds.
+// seenHost is a host's last-seen time in memory and in the store, in Unix milliseconds.
 type seenHost struct {
 	at, stored int64
 	due        bool

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// entryCursor is the kind of entry that holds the number of the last addition that
-	// one process made to a series of counts.
+	// entryCursor is the kind of shared entry that holds the number of the last batch that
+	// one process merged into a series of counts.
 	entryCursor = "cursor"
 	// cursorLife is how long a commit of unknown outcome can be repeated safely.
 	cursorLife = 7 * 24 * time.Hour
@@ -97,7 +97,7 @@ func (q *mergeQueue[T]) mergeQueued(ctx context.Context, env *Env, steps mergeSt
 	return nil
 }
 
-// hostKeys finds out what other replicas did to the keys in a sample. It reads each key
+// hostKeys resolves keys that another replica may have rotated or purged. It reads each key
 // once, and stops reading at the first error.
 type hostKeys struct {
 	env       *Env

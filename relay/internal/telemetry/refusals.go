@@ -54,7 +54,7 @@ func readRefusals(v store.Reader) (refusalList, error) {
 func (s *refusalList) addOne(n Refusal) {
 	n.ID = 0
 	list := s.List
-	first, ofSender := -1, 0 // of the same sender
+	first, ofSender := -1, 0 // index of the sender's oldest refusal, and how many it has
 	for i := range list {
 		if list[i].Sender != n.Sender {
 			continue
@@ -220,7 +220,8 @@ func (l *RefusalLog) Remove(chosen func(Refusal) bool, dry bool, inTx func(remov
 	return len(removed), nil
 }
 
-// removeFromMemory drops refusals that were removed from the store's copy of a version.
+// removeFromMemory drops refusals that Remove has deleted from the store. version is that
+// of the snapshot that Remove stored.
 func (l *RefusalLog) removeFromMemory(removed []Refusal, version int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -110,7 +110,7 @@ func withSender(sender wire.PublicKey, list []Rejection) []Rejection {
 }
 
 // Save writes each changed shard in its own transaction. An empty shard keeps its row,
-// or a restore would bring back the backup's.
+// because a restore would otherwise bring back the backup's rejections.
 func (l *RejectionLog) Save(ctx context.Context) error {
 	l.saving.Lock()
 	defer l.saving.Unlock()
@@ -125,7 +125,7 @@ func (l *RejectionLog) Save(ctx context.Context) error {
 		s.dirty = false
 		l.mu.Unlock()
 
-		value, err := json.Marshal(list) // outside the transaction, for which pushes wait
+		value, err := json.Marshal(list) // outside the transaction, which blocks pushes
 		if err == nil {
 			err = l.Env.Update(ctx, func(tx store.Tx) error { return tx.SetState(shardName(i), value) })
 		}

@@ -27,7 +27,7 @@ type Rejection struct {
 	Sender wire.PublicKey `json:"sender"`
 	// Target is the key that the sender used. It is zero if the push had no valid one.
 	Target     wire.PublicKey `json:"target,omitzero"`
-	TargetName string         `json:"target_name,omitempty"` // of a v1 push without Target
+	TargetName string         `json:"target_name,omitempty"` // host name, for a v1 push without Target
 	ItemID     string         `json:"item_id,omitempty"`     // empty in a total
 	LastID     string         `json:"last_id,omitempty"`     // in a total, the ID of the last item
 	Reason     string         `json:"reason"`                // as the sender received it; the latest for an item

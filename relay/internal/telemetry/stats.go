@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// maxPendingSamples bounds the samples in memory while the store takes no writes.
+	// maxPendingSamples bounds the samples in memory while the store refuses writes.
 	maxPendingSamples = 2880 // one day, at one sample per heartbeat
 	// statsCursorState names the state row that holds a statsCursor.
 	statsCursorState = "stats-cursor"
@@ -152,13 +152,13 @@ func (h *History) Record(ctx context.Context) error {
 	return nil
 }
 
-// Unstored returns the samples that Record has not stored yet, and one of the present.
+// Unstored returns the samples that Record has not stored yet, followed by a current one.
 func (h *History) Unstored(ctx context.Context) ([]Sample, error) {
 	return h.unstoredSamples(ctx, false)
 }
 
-// Rollups returns the stored rollups of a step from since to end, followed by those of the
-// samples that the store still lacks. Get the samples from Unstored first.
+// Rollups returns the stored rollups of length step from since to end, followed by a rollup
+// for each sample that is not stored yet. Get the samples from Unstored first.
 func (h *History) Rollups(ctx context.Context, samples []Sample, step time.Duration, since, end time.Time) (rollups []store.Rollup, err error) {
 	err = h.Store.View(ctx, func(v store.Reader) error {
 		history, err := capability.Require[store.RollupReader](v)

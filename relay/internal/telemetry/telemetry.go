@@ -14,9 +14,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Env is what the types of this package need from their relay.
+// Env gives the types of this package access to their relay.
 type Env struct {
-	// View and Update run a transaction, and return errors that a host can be sent.
+	// View and Update run a transaction, and convert store errors to refusals for hosts.
 	View   func(ctx context.Context, fn func(store.Reader) error) error
 	Update func(ctx context.Context, fn func(store.Tx) error) error
 	// CurrentKey returns the last key that key was rotated to, or key itself.

@@ -98,7 +98,7 @@ func checkEssentials[S any](s *Store, first *atomic.Value, tx store.Reader) erro
 	return nil
 }
 
-// sample gives the values in an atomic.Value one concrete type.
+// sample wraps the values in an atomic.Value, which must all have the same type.
 type sample struct{ zero any }
 
 func supports[T any](s *Store) bool {
@@ -113,7 +113,7 @@ func hiddenError[T any](tx store.Reader) error {
 	return fmt.Errorf("transaction %T lacks %v: %w", tx, reflect.TypeFor[T](), ErrHidden)
 }
 
-// reader and writer are the transactions that a Store hands out.
+// reader and writer are the transactions that a Store passes to its callers.
 type (
 	reader struct {
 		store.Reader
