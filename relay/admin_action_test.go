@@ -96,7 +96,7 @@ func (r *rig) lastLogEntry(op string) (entry struct {
 	}
 	last := ops[len(ops)-1]
 	ok(r.t, "decode", json.Unmarshal(last.Receipt, &entry))
-	same(r.t, op+": head of the receipt", fmt.Sprint(entry.V, entry.Type, entry.At, entry.Actor, entry.Reason),
+	same(r.t, op+": header of the log entry", fmt.Sprint(entry.V, entry.Type, entry.At, entry.Actor, entry.Reason),
 		fmt.Sprint(1, "relay-"+op, wire.FormatTime(last.At), operator.Actor, operator.Reason))
 	return entry
 }
@@ -109,7 +109,7 @@ func (r *rig) onlyNotice(h *wiretest.Host) wire.ExpiryNotice {
 		r.t.Fatalf("queue of %s: got %s; want a notice alone", h.Name, seqs(page.Items))
 	}
 	n, err := wire.ParseExpiryNotice(page.Items[0].Wire, r.key.Public())
-	ok(r.t, "notice, its signature too", err)
+	ok(r.t, "parse and verify the notice", err)
 	same(r.t, "its id", page.Items[0].ID, n.ID())
 	return n
 }
@@ -180,7 +180,7 @@ func TestAdminActionsValidateArguments(t *testing.T) {
 			{"one twice, under two ids", []relay.ItemRef{good, {Target: good.Target, Seq: 1, ID: "x"}}, "listed twice"},
 			{"no id", []relay.ItemRef{{Target: good.Target, Seq: 1}}, "requires a target, seq and id"},
 			{"no seq", []relay.ItemRef{{Target: good.Target, ID: it.ID}}, "requires a target, seq and id"},
-			{"a seq below any", []relay.ItemRef{{Target: good.Target, Seq: -1, ID: it.ID}}, "requires a target, seq and id"},
+			{"negative seq", []relay.ItemRef{{Target: good.Target, Seq: -1, ID: it.ID}}, "requires a target, seq and id"},
 			{"no target", []relay.ItemRef{{Seq: 1, ID: it.ID}}, "requires a target, seq and id"},
 		} {
 			_, err := do(t.Context(), tt.refs, operator)
@@ -210,7 +210,7 @@ func TestDryRunsChangeNothing(t *testing.T) {
 	denial := r.denials(alpha)[0].ID
 	gone := relay.ItemRef{Target: beta.Pub(), Seq: 99, ID: "x"}
 	output := func(list any, err error) string {
-		ok(t, "deed", err)
+		ok(t, "admin action", err)
 		return fmt.Sprintf("%+v", list)
 	}
 	for _, tt := range []struct {
@@ -237,7 +237,7 @@ func TestDryRunsChangeNothing(t *testing.T) {
 		first := tt.do(dry)
 		same(t, tt.op+": a dry run again", tt.do(dry), first)
 		same(t, tt.op+": the store after a dry run", r.dump(), before)
-		same(t, tt.op+": what was then done", tt.do(operator), first)
+		same(t, tt.op+": result of the real run", tt.do(operator), first)
 		same(t, tt.op+": lines in the log", len(r.log(tt.op)), lines+1)
 		r.lastLogEntry(tt.op)
 	}
@@ -286,7 +286,7 @@ func TestAdminActionIsAtomic(t *testing.T) {
 		}()
 	}
 	for range 2 * n {
-		ok(t, "deed or push", <-results)
+		ok(t, "admin action or push", <-results)
 	}
 	same(t, "held", r.heldItems(), "")
 	same(t, "queued", len(r.queue(beta)), 2+n)

@@ -259,7 +259,7 @@ func TestCrashDuringAdminActions(t *testing.T) {
 			t.Fatalf("round %d of %d, killed after %d lines", round+1, rounds, stopAt)
 		}
 	}
-	t.Logf("%d rounds, %d items, %d discarded, %d held, %d over", rounds, len(output.sender), len(output.discarded), len(output.held), len(output.over))
+	t.Logf("%d rounds, %d items, %d discarded, %d held, %d finished", rounds, len(output.sender), len(output.discarded), len(output.held), len(output.over))
 }
 
 // killedAfter runs a child, kills it after n lines of output, and parses all of its output.
@@ -283,7 +283,7 @@ func killedAfter(t *testing.T, dir string, n int, output *crashLog) {
 	}
 	_ = child.Wait() // "signal: killed"
 	if lines < n {
-		t.Fatalf("the child said %d lines; want %d; stderr: %s", lines, n, stderr.String())
+		t.Fatalf("the child printed %d lines; want %d; stderr: %s", lines, n, stderr.String())
 	}
 }
 
@@ -293,12 +293,12 @@ func (c *crashLog) verify(t *testing.T, dir string) {
 	st, err := openCrashed(dir)
 	ok(t, "open after the kill", err)
 	defer func() {
-		ok(t, "the store agrees with itself", st.Check(context.Background()))
+		ok(t, "consistency check", st.Check(context.Background()))
 		ok(t, "close", st.Close())
 	}()
 	beta := crashKey(dir, crashTarget).Public()
 	indexes := map[string][]string{} // where each item was found, by ID
-	ok(t, "look", st.View(t.Context(), func(v store.Reader) error {
+	ok(t, "read the store", st.View(t.Context(), func(v store.Reader) error {
 		if err := v.Page(beta, 0, 1<<30, func(it store.Item) bool { indexes[it.ID] = append(indexes[it.ID], "queued"); return true }); err != nil {
 			return err
 		}
@@ -343,7 +343,7 @@ func (c *crashLog) verifyItem(t *testing.T, id string, seq int64, at []string) {
 	case held && heldAs == seq && place != "held" && place != "discarded":
 		t.Errorf("%s was held as %d and not released: got it %q; want it held, or discarded with its notice", id, seq, place)
 	case place == "" && !c.got[fmt.Sprint(id, " ", seq)]:
-		t.Errorf("%s, last as %d, is nowhere and was never pulled as that", id, seq)
+		t.Errorf("%s is missing and was never pulled as seq %d", id, seq)
 	case c.over[id] && (place == "queued" || place == "held"):
 		t.Errorf("%s was delivered or discarded, and is %s again", id, place)
 	}

@@ -28,7 +28,7 @@ func TestHoldAndRelease(t *testing.T) {
 	r.wantSkipped("another id under the number of a queued item", r.relay.Hold, ref(beta, 2, last), relay.ProblemGone)
 	r.mustApply(r.relay.Hold, ref(beta, 2, held))
 	entry := r.lastLogEntry("hold")
-	same(t, "receipt", fmt.Sprintf("%d %+v", entry.Items, entry.Groups), fmt.Sprintf("1 [{Target:%v Sender:%v Kind:envelope Notice: Bytes:%d Items:[{Seq:2 ID:%s NewSeq:0}]}]",
+	same(t, "log entry", fmt.Sprintf("%d %+v", entry.Items, entry.Groups), fmt.Sprintf("1 [{Target:%v Sender:%v Kind:envelope Notice: Bytes:%d Items:[{Seq:2 ID:%s NewSeq:0}]}]",
 		beta.Pub(), alpha.Pub(), len(wireOf(held)), held.ID))
 	r.view(func(v store.Reader) error {
 		h, err := v.HeldItem(beta.Pub(), 2)
@@ -36,8 +36,8 @@ func TestHoldAndRelease(t *testing.T) {
 		return err
 	})
 	same(t, "held", r.totals().Held, 1)
-	same(t, "charged while held", r.usage(beta), charged)
-	same(t, "account charged while held", r.accountUsage("acme"), charged)
+	same(t, "usage while held", r.usage(beta), charged)
+	same(t, "account usage while held", r.accountUsage("acme"), charged)
 	r.pushed(alpha, mail(alpha, beta), "rejected:quota:queue depth exceeded for beta")
 	same(t, "pulled", seqs(r.pull(beta, relay.PullQuery{}).Items), "1:"+first.ID+" 3:"+last.ID)
 	same(t, "acked past it", r.ack(beta, 3).Deleted, 2)
@@ -48,8 +48,8 @@ func TestHoldAndRelease(t *testing.T) {
 	r.wantSkipped("another id under its number", r.relay.Release, ref(beta, 2, last), relay.ProblemGone)
 	out := r.mustApply(r.relay.Release, ref(beta, 2, held))
 	same(t, "new seq", out[0].NewSeq, 4)
-	same(t, "new seq in the receipt", r.lastLogEntry("release").Groups[0].Items[0].NewSeq, 4)
-	same(t, "charged after the release", r.usage(beta).Items, 1)
+	same(t, "new seq in the log entry", r.lastLogEntry("release").Groups[0].Items[0].NewSeq, 4)
+	same(t, "usage after the release", r.usage(beta).Items, 1)
 	r.wantSkipped("release again", r.relay.Release, ref(beta, 2, held), relay.ProblemGone)
 	r.wantSkipped("release under the new number", r.relay.Release, ref(beta, 4, held), relay.ProblemNotHeld)
 	r.wantSkipped("discard of what is queued", r.relay.Discard, ref(beta, 4, held), relay.ProblemNotHeld)
@@ -89,14 +89,14 @@ func TestDiscard(t *testing.T) {
 	r.mustApply(r.relay.Hold, ref(beta, 1, it))
 	r.clock.Add(day)
 	same(t, "notice", r.mustApply(r.relay.Discard, ref(beta, 1, it))[0].Notice, relay.NoticeQueued)
-	same(t, "notice in the receipt", r.lastLogEntry("discard").Groups[0].Notice, relay.NoticeQueued)
+	same(t, "notice in the log entry", r.lastLogEntry("discard").Groups[0].Notice, relay.NoticeQueued)
 	n := r.onlyNotice(alpha)
 	if n.ItemID != it.ID || n.Target != beta.Pub() || !n.AcceptedAt.Equal(t0) || !n.ExpiredAt.Equal(t0.Add(day)) {
 		t.Errorf("notice: got %+v; want the item for beta, accepted at t0, expired now", n)
 	}
-	same(t, "notice lives", r.queue(alpha)[0].ExpiresAt, t0.Add(15*day))
+	same(t, "expiry time of the notice", r.queue(alpha)[0].ExpiresAt, t0.Add(15*day))
 	same(t, "held", r.heldItems(), "")
-	same(t, "charged", r.usage(beta), store.Usage{Items: 1, Bytes: int64(len(wireOf(other)))})
+	same(t, "usage", r.usage(beta), store.Usage{Items: 1, Bytes: int64(len(wireOf(other)))})
 	same(t, "a retry's seq", r.accept(alpha, it, r.pushed(alpha, it, "duplicate")).Targets[0].Seq, 1)
 	same(t, "queue", r.queued(beta), "2:"+other.ID)
 	r.wantSkipped("discard again", r.relay.Discard, ref(beta, 1, it), relay.ProblemGone)
@@ -116,7 +116,7 @@ func TestDiscardNotifiesTheSender(t *testing.T) {
 		do              func(r *rig, alpha, beta *wiretest.Host)
 		notice, problem string
 	}{
-		{"told", nil, nil, relay.NoticeQueued, ""},
+		{"notified", nil, nil, relay.NoticeQueued, ""},
 		{"revoked", nil, func(r *rig, alpha, _ *wiretest.Host) { r.revoke(alpha) }, relay.NoticeNotEnrolled, ""},
 		{"rotated, then revoked", nil, func(r *rig, alpha, _ *wiretest.Host) { r.revoke(r.rotated(alpha)) }, relay.NoticeNotEnrolled, ""},
 		{"item cap", func(l *relay.Limits) { l.MaxQueueItems = 2 }, fillTwo, "", relay.ProblemSenderFull},
@@ -146,7 +146,7 @@ func TestDiscardNotifiesTheSender(t *testing.T) {
 			} else {
 				same(t, "held", r.heldItems(), "1:"+it.ID)
 			}
-			same(t, "told", len(r.queued(alpha)) > len(before), tt.notice == relay.NoticeQueued)
+			same(t, "notified", len(r.queued(alpha)) > len(before), tt.notice == relay.NoticeQueued)
 		})
 	}
 }
@@ -343,10 +343,10 @@ func TestAdminActionsOnAFullDisk(t *testing.T) {
 		ref relay.ItemRef
 	}{{r.relay.Hold, ref(beta, 2, two)}, {r.relay.Release, ref(beta, 1, one)}} {
 		_, err := call.do(t.Context(), []relay.ItemRef{call.ref}, operator)
-		refused(t, "deed", err, relay.Unavailable, "STORE_FULL")
+		refused(t, "admin action", err, relay.Unavailable, "STORE_FULL")
 	}
 	same(t, "the store", r.dump(), before)
-	same(t, "discard makes room", r.mustApply(r.relay.Discard, ref(beta, 1, one))[0].Notice, relay.NoticeQueued)
+	same(t, "discard on a full disk", r.mustApply(r.relay.Discard, ref(beta, 1, one))[0].Notice, relay.NoticeQueued)
 }
 
 // One call moves at most 8 MiB, but always at least one item. The remaining items keep

@@ -39,9 +39,9 @@ func TestBlockAndUnblock(t *testing.T) {
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	same(t, "block", r.block(beta.Pub(), t0.Add(time.Hour), operator), true)
 	entry := r.lastLogEntry("block")
-	same(t, "whom", entry.Host.Name+entry.Host.Fingerprint, "beta"+beta.Pub().Fingerprint())
+	same(t, "host", entry.Host.Name+entry.Host.Fingerprint, "beta"+beta.Pub().Fingerprint())
 	_, err := r.authenticate(beta)
-	same(t, "what it is told", refused(t, "hop", err, relay.Unauthorized, "DENIED").Text, operator.Reason)
+	same(t, "refusal text", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, operator.Reason)
 	refused(t, "enrol", r.tryEnrol(beta, ""), relay.Forbidden, "DENIED")
 	_, err = r.rotate(beta, wiretest.NewHost("beta"))
 	refused(t, "rotate", err, relay.BadRequest, "DENIED")
@@ -54,7 +54,7 @@ func TestBlockAndUnblock(t *testing.T) {
 		t.Fatalf("denials: got %+v; want the operator's, for an hour", d)
 	}
 	before := r.dump()
-	same(t, "block again, just so", r.block(beta.Pub(), t0.Add(time.Hour), operator), false)
+	same(t, "identical block", r.block(beta.Pub(), t0.Add(time.Hour), operator), false)
 	same(t, "the store", r.dump(), before)
 
 	r.clock.Add(time.Hour) // the block expires
@@ -64,15 +64,15 @@ func TestBlockAndUnblock(t *testing.T) {
 	same(t, "replaced", len(r.log("block")), 3)
 	d = r.denials(beta)
 	if len(d) != 2 || d[0].Reason != "two" {
-		t.Fatalf("denials: got %+v; want the last, and the one that was over before", d)
+		t.Fatalf("denials: got %+v; want the newest and the expired one", d)
 	}
 	r.clock.Add(1000 * day)
 	_, err = r.authenticate(beta)
-	refused(t, "hop", err, relay.Unauthorized, "DENIED")
+	refused(t, "signed request", err, relay.Unauthorized, "DENIED")
 	for what, other := range map[string]relay.DenialRef{
-		"of another host":         {ID: d[0].ID, HostFP: alpha.Pub().Fingerprint()},
-		"of another time":         {ID: d[0].ID, AddedAt: d[0].AddedAt.Add(time.Millisecond)},
-		"as it stood under an id": {ID: d[1].ID, HostFP: d[0].HostFP, AddedAt: d[0].AddedAt},
+		"of another host":          {ID: d[0].ID, HostFP: alpha.Pub().Fingerprint()},
+		"of another time":          {ID: d[0].ID, AddedAt: d[0].AddedAt.Add(time.Millisecond)},
+		"with another denial's id": {ID: d[1].ID, HostFP: d[0].HostFP, AddedAt: d[0].AddedAt},
 	} {
 		if _, err := r.relay.Unblock(t.Context(), other, operator); !errors.Is(err, store.ErrNotFound) {
 			t.Errorf("unblock %s: got %v; want not found", what, err)
@@ -81,7 +81,7 @@ func TestBlockAndUnblock(t *testing.T) {
 	was, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: d[0].ID, HostFP: d[0].HostFP, AddedAt: d[0].AddedAt}, operator)
 	ok(t, "unblock", err)
 	same(t, "what it was", was.Reason+was.HostFP, "two"+beta.Pub().Fingerprint())
-	same(t, "receipt", r.lastLogEntry("unblock").Denial.ID, d[0].ID)
+	same(t, "log entry", r.lastLogEntry("unblock").Denial.ID, d[0].ID)
 	r.caller(beta)
 	same(t, "its mail", len(r.pull(beta, relay.PullQuery{}).Items), 1)
 }
@@ -100,7 +100,7 @@ func TestBlocksAndOtherDenials(t *testing.T) {
 	_, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: d[0].ID}, operator)
 	ok(t, "unblock", err)
 	_, err = r.authenticate(beta)
-	same(t, "what it is told", refused(t, "hop", err, relay.Unauthorized, "DENIED").Text, "stolen")
+	same(t, "refusal text", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, "stolen")
 }
 
 // A host can be blocked before it enrols.
@@ -125,18 +125,18 @@ func TestInvalidHostActionsAreRefused(t *testing.T) {
 		do   func() error
 		want error
 	}{
-		{"a block that is over", func() error { _, err := r.relay.Block(t.Context(), alpha.Pub(), t0, operator); return err }, relay.ErrBadDeed},
-		{"a block of nobody", func() error {
+		{"a block that ends now", func() error { _, err := r.relay.Block(t.Context(), alpha.Pub(), t0, operator); return err }, relay.ErrBadDeed},
+		{"a block without a key", func() error {
 			_, err := r.relay.Block(t.Context(), relay.ItemRef{}.Target, time.Time{}, operator)
 			return err
 		}, relay.ErrBadDeed},
-		{"revoke a stranger", func() error {
+		{"revoke an unknown key", func() error {
 			_, err := r.relay.RevokeHost(t.Context(), wiretest.NewHost("x").Pub(), operator)
 			return err
 		}, store.ErrNotFound},
 		{"no such denial", func() error { _, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: 7}, operator); return err }, store.ErrNotFound},
-		{"no denial's id", func() error { _, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: -1}, operator); return err }, store.ErrNotFound},
-		{"an id beyond all", func() error {
+		{"negative id", func() error { _, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: -1}, operator); return err }, store.ErrNotFound},
+		{"largest id", func() error {
 			_, err := r.relay.Unblock(t.Context(), relay.DenialRef{ID: math.MaxInt64}, operator)
 			return err
 		}, store.ErrNotFound},
@@ -149,7 +149,7 @@ func TestInvalidHostActionsAreRefused(t *testing.T) {
 	was, err := r.relay.RevokeHost(t.Context(), alpha.Pub(), operator)
 	same(t, "revoked", was, true)
 	ok(t, "revoke", err)
-	same(t, "whom", r.lastLogEntry("revoke").Host.Name, "alpha")
+	same(t, "host", r.lastLogEntry("revoke").Host.Name, "alpha")
 	before = r.dump()
 	was, err = r.relay.RevokeHost(t.Context(), alpha.Pub(), operator)
 	ok(t, "revoke again", err)

@@ -29,7 +29,7 @@ func TestAdminActionsKeepTheOrderOfMail(t *testing.T) {
 	slices.Reverse(refs)
 	for i, o := range r.mustApply(r.relay.Release, refs...) {
 		if o.ItemRef != refs[i] || o.NewSeq != refs[i].Seq+5 {
-			t.Errorf("outcome %d: got %+v; want that of %+v, whose number is five more now", i, o, refs[i])
+			t.Errorf("outcome %d: got %+v; want %+v with its seq raised by 5", i, o, refs[i])
 		}
 	}
 	var got []string

@@ -64,14 +64,14 @@ func TestRefusedPushesAreRecorded(t *testing.T) {
 		status := r.push(alpha, tt.it)[0].Status
 		after := r.refusals()
 		if tt.note == "" {
-			same(t, "sample after "+status, after, before)
+			same(t, "refusals after "+status, after, before)
 			continue
 		}
 		reason := strings.TrimPrefix(status, "rejected:")
 		if tt.note != "*" {
 			same(t, "reason", reason, tt.note)
 		}
-		prefix(t, "sample", after, "alpha: "+reason+" x1")
+		prefix(t, "refusals", after, "alpha: "+reason+" x1")
 	}
 	newest := must(r.relay.Refusals(t.Context()))[0]
 	same(t, "the newest", fmt.Sprint(newest.Sender, newest.ItemID, newest.Reason), fmt.Sprint(alpha.Pub(), first.ID, "conflict"))
@@ -79,7 +79,7 @@ func TestRefusedPushesAreRecorded(t *testing.T) {
 	before := len(must(r.relay.Refusals(t.Context())))
 	r.pushV1(beta, []byte("nonsense"))
 	r.pushV1(beta, wireOf(mail(beta, wiretest.NewHost("nobody")))) // an unknown host
-	same(t, "v1: of two refused", len(must(r.relay.Refusals(t.Context()))), before+1)
+	same(t, "refusals after two v1 rejections", len(must(r.relay.Refusals(t.Context()))), before+1)
 	prefix(t, "v1", r.refusals(), "beta: ")
 }
 
@@ -95,7 +95,7 @@ func draftOf(from *wiretest.Host, it wire.PushItem, h *wiretest.Host) wire.Envel
 func TestRefusalLogIsBounded(t *testing.T) {
 	t.Parallel()
 	if storetest.RaceDetector {
-		t.Skip("two hundred hosts from one goroutine: nothing to detect")
+		t.Skip("single goroutine, and too slow under the race detector")
 	}
 	r := newRig(t, limits(func(l *relay.Limits) { l.PushesPerMinute = 1_000_000 }))
 	alpha, loud := r.enrol("alpha"), r.enrol("loud")
@@ -132,7 +132,7 @@ func TestRefusalLogIsBounded(t *testing.T) {
 		}
 	}
 	same(t, "kept of one host", ofLoud, 10)
-	contains(t, "what is known of the other", r.refusals(), "alpha: bad kind x3")
+	contains(t, "the other host's refusals", r.refusals(), "alpha: bad kind x3")
 
 	for i := range 205 {
 		h := wiretest.NewHost(fmt.Sprint("h", i))
@@ -167,12 +167,12 @@ func TestRefusalLogIsSavedWithTheHeartbeat(t *testing.T) {
 	r.push(alpha, item("nonsense", "y"))
 	r.full.Store(true)
 	ok(t, "beat on a full disk", r.relay.Beat(t.Context()))
-	same(t, "stored without room", stored(), 0)
+	same(t, "stored on a full disk", stored(), 0)
 	r.full.Store(false)
 	ok(t, "beat", r.relay.Beat(t.Context()))
-	same(t, "stored once there is room", stored(), 1)
+	same(t, "stored once there is free space", stored(), 1)
 
-	ok(t, "spoil", r.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState("refused-pushes", []byte(`"x"`)) }))
+	ok(t, "corrupt the record", r.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState("refused-pushes", []byte(`"x"`)) }))
 	r.restart()
 	same(t, "a record that can't be read", r.refusals(), "")
 	r.push(alpha, item("nonsense", "x"))
@@ -195,7 +195,7 @@ func TestDismiss(t *testing.T) {
 	ok(t, "dismiss", err)
 	same(t, "dismissed", n, 2)
 	same(t, "left", r.refusals(), "beta: bad kind x1; alpha: bad item id x1")
-	same(t, "in the receipt", len(r.lastLogEntry("dismiss-refused").Refusals), 2)
+	same(t, "in the log entry", len(r.lastLogEntry("dismiss-refused").Refusals), 2)
 	r.restart() // without a heartbeat in between
 	same(t, "left after a restart", r.refusals(), "beta: bad kind x1; alpha: bad item id x1")
 
@@ -217,6 +217,6 @@ func TestDismiss(t *testing.T) {
 	r.restart()
 	r.push(alpha, item("nonsense", "x"))
 	if id := must(r.relay.Refusals(t.Context()))[0].ID; id <= 4 {
-		t.Errorf("id of a new one: got %d; want one that nothing had", id)
+		t.Errorf("new id: got %d; want an unused one", id)
 	}
 }

@@ -101,7 +101,7 @@ func TestASweepAfterAClockJumpIsHeld(t *testing.T) {
 			if tt.suspect {
 				r.recordClockJump()
 				same(t, "shown", r.status().Clock.Why, "it moved by 960h")
-				same(t, "problems of a suspicion alone", len(r.status().Problems), 0)
+				same(t, "problems before a sweep is held", len(r.status().Problems), 0)
 			}
 			if !tt.held {
 				same(t, "expired", r.sweep().Expired.Envelopes, int64(tt.expiring))
@@ -208,11 +208,11 @@ func TestHoldRestartsIfItsTimeIsInvalid(t *testing.T) {
 	r, _ := newHeldSweepRig(t)
 	r.clock.Add(-9 * time.Minute) // too small to count as a jump
 	ok(t, "beat", r.relay.Beat(t.Context()))
-	same(t, "held since a time to come", r.wantHeldSweep().Until, r.clock.Now().Add(time.Hour))
+	same(t, "hold that starts in the future", r.wantHeldSweep().Until, r.clock.Now().Add(time.Hour))
 	r.clock.Add(day)
 	r.recordClockJump()
 	same(t, "after another jump", r.wantHeldSweep().Until, r.clock.Now().Add(time.Hour))
-	ok(t, "spoil the record", r.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState("clock", []byte(`["?"]`)) }))
+	ok(t, "corrupt the record", r.store.Update(t.Context(), func(tx store.Tx) error { return tx.SetState("clock", []byte(`["?"]`)) }))
 	held := r.wantHeldSweep()
 	same(t, "a record that can't be read", held.Until, r.clock.Now().Add(time.Hour))
 	contains(t, "why", held.Why, "is unreadable")

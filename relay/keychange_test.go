@@ -25,7 +25,7 @@ func TestKeepOldKey(t *testing.T) {
 		there            map[string]string
 	}{
 		{"nothing", "", "", nil},
-		{"the key of now", string(wire.FormatKeyFile(now)), "", nil},
+		{"the new key", string(wire.FormatKeyFile(now)), "", nil},
 		{"another key", old.Seed(), "relay.key." + fp + ".old", nil},
 		{"no key", "junk", "relay.key.unreadable.old", nil},
 		{"kept before", old.Seed(), "relay.key." + fp + ".old", map[string]string{"relay.key." + fp + ".old": old.Seed()}},
@@ -105,6 +105,6 @@ func TestFinishRekey(t *testing.T) {
 
 	put(t, filepath.Join(dir, "relay.key.next"), "junk")
 	if _, _, err := relay.FinishRekey(dir, next.Public()); !errors.Is(err, relay.ErrKeyFile) {
-		t.Errorf("a staged key that is none: got %v; want ErrKeyFile", err)
+		t.Errorf("invalid staged key: got %v; want ErrKeyFile", err)
 	}
 }

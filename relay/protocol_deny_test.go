@@ -73,7 +73,7 @@ func TestDenialsOfTheIssuer(t *testing.T) {
 				_, err := p.wantResult("poll", 0)
 				refused(t, "poll", err, relay.Unauthorized, "DENIED")
 				_, err = r.authenticate(beta)
-				same(t, "what it is told", refused(t, "hop", err, relay.Unauthorized, "DENIED").Text, "stolen")
+				same(t, "refusal text", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, "stolen")
 				refused(t, "enrol", r.tryEnrol(beta, "", quarter.proof()), relay.Forbidden, "DENIED")
 				r.pushed(alpha, mail(alpha, beta), "accepted") // its mail is still queued
 			}
@@ -188,7 +188,7 @@ func TestDenialsFollowRotations(t *testing.T) {
 	last := r.rotated(r.rotated(first))
 	same(t, "added", r.deny(relay.SourceIssuer, list("l-1", 0, byKey(first))).Added, 2)
 	_, err := r.authenticate(last)
-	refused(t, "hop", err, relay.Unauthorized, "DENIED")
+	refused(t, "signed request", err, relay.Unauthorized, "DENIED")
 	_, err = r.rotate(last, wiretest.NewHost("beta"))
 	refused(t, "rotate", err, relay.BadRequest, "DENIED")
 
@@ -223,7 +223,7 @@ func TestOperatorDenialsFollowRotations(t *testing.T) {
 			_, err = p.wantResult("poll", 0)
 			refused(t, "poll", err, relay.Unauthorized, "DENIED")
 			_, err = r.authenticate(last)
-			same(t, "what it is told", refused(t, "hop", err, relay.Unauthorized, "DENIED").Text, "lost")
+			same(t, "refusal text", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, "lost")
 			same(t, "of the old key and of the last", len(r.allDenials()), 2)
 			before := r.dump()
 			changed, err = tt.deny(r, first)
@@ -334,7 +334,7 @@ func TestDryDenialWakesNoPoll(t *testing.T) {
 		_, err = r.relay.Unblock(t.Context(), relay.DenialRef{ID: d.ID}, operator)
 		ok(t, "remove", err)
 		entry := r.lastLogEntry("unblock")
-		same(t, "whom", entry.Host.Name+" "+entry.Host.Fingerprint, "beta "+beta.Pub().Fingerprint())
+		same(t, "host", entry.Host.Name+" "+entry.Host.Fingerprint, "beta "+beta.Pub().Fingerprint())
 		r.caller(beta)
 	})
 }
@@ -353,7 +353,7 @@ func TestOperatorDenies(t *testing.T) {
 	same(t, "changed", changed, true)
 	same(t, "client", d.ClientID, "c-1")
 	_, err := r.authenticate(beta)
-	same(t, "what it is told", refused(t, "hop", err, relay.Unauthorized, "DENIED").Text, "lost")
+	same(t, "refusal text", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, "lost")
 	again, changed := add(relay.DenialSpec{ClientID: "c-1"})
 	same(t, "changed", changed, false)
 	same(t, "id", again.ID, d.ID)
@@ -407,5 +407,5 @@ func TestDenyListIsObserved(t *testing.T) {
 			got = append(got, fmt.Sprintf("%s %d", e.Actor, e.Count))
 		}
 	}
-	same(t, "told", strings.Join(got, ", "), "issuer 500, issuer 200, issuer-list 1")
+	same(t, "notified", strings.Join(got, ", "), "issuer 500, issuer 200, issuer-list 1")
 }

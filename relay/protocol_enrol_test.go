@@ -26,9 +26,9 @@ func TestEnrolmentNeedsItsChallenge(t *testing.T) {
 
 	challenge, err := r.relay.Challenge("alpha", alpha.Pub().String())
 	ok(t, "challenge", err)
-	none("another key answers it as itself", r.submitChallenge(mallory, challenge, ""))
+	none("another key signs it as itself", r.submitChallenge(mallory, challenge, ""))
 	q := relay.EnrolRequest{Host: "alpha", Key: alpha.Pub().String(), Sig: mallory.Key.Sign(wire.EnrolPayload(challenge, "alpha", alpha.Pub(), ""))}
-	none("another key answers it for alpha", r.relay.Enrol(t.Context(), q))
+	none("another key signs it for alpha", r.relay.Enrol(t.Context(), q))
 	q.Sig = alpha.Key.Sign(wire.EnrolPayload(challenge, "alpha", alpha.Pub(), "mine"))
 	none("signed for another owner_fp", r.relay.Enrol(t.Context(), q))
 	_, found := r.enrolment(alpha)
@@ -37,9 +37,9 @@ func TestEnrolmentNeedsItsChallenge(t *testing.T) {
 	_, err = r.relay.Push(t.Context(), relay.Caller{Enrolment: store.Enrolment{Key: alpha.Pub(), Name: "alpha"}}, []wire.PushItem{mail(alpha, beta)})
 	refused(t, "push of a key that never enrolled", err, relay.Unauthorized, "")
 	_, err = r.authenticate(alpha)
-	refused(t, "hop of a key that never enrolled", err, relay.Unauthorized, "")
+	refused(t, "signed request of a key that never enrolled", err, relay.Unauthorized, "")
 
-	ok(t, "the holder answers", r.submitChallenge(alpha, challenge, "")) // failed attempts did not consume the challenge
+	ok(t, "the key's holder signs it", r.submitChallenge(alpha, challenge, "")) // failed attempts did not consume the challenge
 	none("a challenge is good once", r.submitChallenge(alpha, challenge, ""))
 	older, err := r.relay.Challenge("alpha", alpha.Pub().String())
 	ok(t, "challenge", err)
@@ -52,15 +52,15 @@ func TestEnrolmentNeedsItsChallenge(t *testing.T) {
 func TestNamesAndRevokedKeys(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withAccounts)
-	t.Run("a", func(t *testing.T) {
+	t.Run("hosts without an account share a name", func(t *testing.T) {
 		one, two := r.enrol("macbook"), r.enrol("MacBook")
 		for _, h := range []*wiretest.Host{one, two} {
 			if _, err := r.authenticate(h); err != nil {
-				t.Errorf("hop of %s: got %v; want it live", h.Name, err)
+				t.Errorf("signed request of %s: got %v; want it live", h.Name, err)
 			}
 		}
 	})
-	t.Run("b", func(t *testing.T) {
+	t.Run("a name is unique in an account", func(t *testing.T) {
 		first := r.enrol("macbook", "acme")
 		err := r.tryEnrol(wiretest.NewHost("MACBOOK"), "", "acme")
 		refused(t, "second key in the account", err, relay.Conflict, "NAME_TAKEN")
@@ -69,13 +69,13 @@ func TestNamesAndRevokedKeys(t *testing.T) {
 		r.revoke(first)
 		r.enrol("macbook", "acme") // the name is free again
 	})
-	t.Run("c", func(t *testing.T) {
+	t.Run("a revoked key stays revoked", func(t *testing.T) {
 		h := r.enrol("lost")
 		r.revoke(h)
 		refused(t, "enrol again", r.tryEnrol(h, ""), relay.Forbidden, "REVOKED")
 		refused(t, "enrol again, proven", r.tryEnrol(h, "", "acme"), relay.Forbidden, "REVOKED")
 		_, err := r.authenticate(h)
-		refused(t, "hop", err, relay.Unauthorized, "")
+		refused(t, "signed request", err, relay.Unauthorized, "")
 		e, _ := r.enrolment(h)
 		same(t, "live", e.Live(), false)
 		was, err := r.relay.RevokeHost(t.Context(), h.Pub(), operator)
@@ -102,14 +102,14 @@ func TestEnrolAgain(t *testing.T) {
 	r.pushed(beta, mail(beta, h), "accepted")
 	charged := r.accountUsage("acme")
 	ok(t, "another account", r.tryEnrol(h, "mine", "globex"))
-	same(t, "charge of the old account", r.accountUsage("acme"), store.Usage{})
-	same(t, "charge of the new account", r.accountUsage("globex"), charged)
+	same(t, "usage of the old account", r.accountUsage("acme"), store.Usage{})
+	same(t, "usage of the new account", r.accountUsage("globex"), charged)
 }
 
 func TestBoundedEnrolment(t *testing.T) {
 	t.Parallel()
 	key := wiretest.NewHost("x").Pub().String()
-	t.Run("a", func(t *testing.T) {
+	t.Run("host name", func(t *testing.T) {
 		r := newRig(t)
 		for _, name := range []string{"", "be ta", "beta!", "-beta", ".beta", strings.Repeat("b", 64), "béta", "beta\n"} {
 			_, err := r.relay.Challenge(name, key)
@@ -120,14 +120,14 @@ func TestBoundedEnrolment(t *testing.T) {
 		_, err := r.relay.Challenge("B"+strings.Repeat("._-9", 15)+"zz", key) // 63 characters
 		ok(t, "the longest name", err)
 	})
-	t.Run("b", func(t *testing.T) {
+	t.Run("key", func(t *testing.T) {
 		r := newRig(t)
 		for _, k := range []string{"", "x", key[:43], key + "=", strings.Repeat("A", 100_000), key[:42] + "/=", "\n" + key} {
 			_, err := r.relay.Challenge("beta", k)
 			refused(t, fmt.Sprintf("challenge for a key of %d characters", len(k)), err, relay.BadRequest, "BAD_KEY")
 		}
 	})
-	t.Run("c and d", func(t *testing.T) {
+	t.Run("open challenges", func(t *testing.T) {
 		r := newRig(t, limits(func(l *relay.Limits) { l.OpenChallenges = 2 }), func(s *setup) { s.ChallengeLife = 50 * time.Millisecond })
 		one, two, three := wiretest.NewHost("one"), wiretest.NewHost("two"), wiretest.NewHost("three")
 		_, err := r.relay.Challenge("one", one.Pub().String())
@@ -145,7 +145,7 @@ func TestBoundedEnrolment(t *testing.T) {
 		refused(t, "enrol with an expired one", r.submitChallenge(one, first, ""), relay.Unauthorized, "BAD_CHALLENGE")
 		ok(t, "third, after they expired", r.tryEnrol(three, ""))
 	})
-	t.Run("e", func(t *testing.T) {
+	t.Run("enrolments", func(t *testing.T) {
 		r := newRig(t, limits(func(l *relay.Limits) { l.Enrolments = 2 }))
 		one, two := r.enrol("one"), r.enrol("two")
 		three := wiretest.NewHost("three")
@@ -156,14 +156,14 @@ func TestBoundedEnrolment(t *testing.T) {
 		ok(t, "third key, after a revocation", r.tryEnrol(three, ""))
 		same(t, "live enrolments", r.totals().Enrolments, 2)
 	})
-	t.Run("f", func(t *testing.T) {
+	t.Run("owner fingerprint", func(t *testing.T) {
 		r := newRig(t)
 		ok(t, "owner_fp of 64", r.tryEnrol(wiretest.NewHost("alpha"), strings.Repeat("f", 64)))
 		for _, fp := range []string{strings.Repeat("f", 65), "a b", "é"} {
 			refused(t, fmt.Sprintf("owner_fp %q", fp), r.tryEnrol(wiretest.NewHost("alpha"), fp), relay.BadRequest, "BAD_OWNER")
 		}
 	})
-	t.Run("g", func(t *testing.T) {
+	t.Run("rate per address", func(t *testing.T) {
 		r := newRig(t, limits(func(l *relay.Limits) { l.EnrolPerMinute = 3 }))
 		for range 3 {
 			ok(t, "within the rate", r.relay.AllowAddress("192.0.2.1"))
@@ -221,7 +221,7 @@ func TestAuthority(t *testing.T) {
 			t.Errorf("%s: got an enrolment; want nothing stored", what)
 		}
 		_, err := r.authenticate(h)
-		refused(t, "hop, "+what, err, relay.Unauthorized, "")
+		refused(t, "signed request, "+what, err, relay.Unauthorized, "")
 	}
 
 	grant = relay.Grant{Reason: "no seat left in acme"}
@@ -238,7 +238,7 @@ func TestAuthority(t *testing.T) {
 	same(t, "reason, cut at 200 characters", e.Text, strings.Repeat("ü", 200))
 
 	grant, thrown = relay.Grant{OK: true, Account: "acme"}, errors.New("connection to 10.0.0.7 refused")
-	e = refused(t, "an authority that throws", r.tryEnrol(h, ""), relay.Forbidden, "DENIED")
+	e = refused(t, "an authority that fails", r.tryEnrol(h, ""), relay.Forbidden, "DENIED")
 	contains(t, "reason", e.Text, "unavailable")
 	if strings.Contains(e.Text, "10.0.0.7") {
 		t.Errorf("reason: got %q; want nothing of the error", e.Text)
@@ -286,13 +286,13 @@ func TestNameOverTheHostLimit(t *testing.T) {
 		hosts = append(hosts, r.enrol("macbook"))
 	}
 	for _, h := range hosts {
-		ok(t, "hop by a name of 16", byName(h))
+		ok(t, "signed request by a name of 16", byName(h))
 	}
-	refused(t, "hop by the name of another's key", byName(alpha), relay.Unauthorized, "")
+	refused(t, "signed request by the name of another's key", byName(alpha), relay.Unauthorized, "")
 
 	hosts = append(hosts, r.enrol("macbook"))
 	same(t, "v1 push", r.pushV1(alpha, wireOf(mail(alpha, hosts[3]))), relay.V1Result{Error: "recipient host ambiguous"})
-	refused(t, "hop by a name of 17", byName(hosts[3]), relay.Unauthorized, "")
+	refused(t, "signed request by a name of 17", byName(hosts[3]), relay.Unauthorized, "")
 	r.pushed(alpha, mail(alpha, hosts[16]), "accepted") // v2 addresses hosts by key
 	same(t, "pull by key", len(r.pull(hosts[16], relay.PullQuery{}).Items), 1)
 	hosts = append(hosts, r.enrol("macbook"))
@@ -305,7 +305,7 @@ func TestNameOverTheHostLimit(t *testing.T) {
 	r.revoke(mine)
 	r.revoke(hosts[0])
 	r.revoke(hosts[1])
-	ok(t, "hop by a name of 16 again", byName(hosts[3]))
+	ok(t, "signed request by a name of 16 again", byName(hosts[3]))
 }
 
 func TestSignedRequest(t *testing.T) {
@@ -333,12 +333,12 @@ func TestSignedRequest(t *testing.T) {
 		{"ts with a sign", path, "", set(func(h *relay.Hop) { h.TS = "+" + h.TS }), false},
 		{"no ts", path, "", set(func(h *relay.Hop) { h.TS = "" }), false},
 		{"no signature", path, "", set(func(h *relay.Hop) { h.Sig = "" }), false},
-		{"C13f: another query", "/v2/relay/items?after=1", "", sign(t0), false},
+		{"another query", "/v2/relay/items?after=1", "", sign(t0), false},
 		{"another body", path, "x", sign(t0), false},
 		{"another's key", path, "", set(func(h *relay.Hop) { h.Key = beta.Pub().String() }), false},
 		{"no key at all", path, "", set(func(h *relay.Hop) { h.Key = "x" }), false},
 		{"the key counts, not the name", path, "", set(func(h *relay.Hop) { h.Host = "beta" }), true},
-		{"by a name of nobody", path, "", set(func(h *relay.Hop) { h.Key, h.Host = "", "nobody" }), false},
+		{"by an unknown name", path, "", set(func(h *relay.Hop) { h.Key, h.Host = "", "nobody" }), false},
 		{"by no name", path, "", set(func(h *relay.Hop) { h.Key, h.Host = "", "" }), false},
 	}
 	for _, tt := range tests {
@@ -349,10 +349,10 @@ func TestSignedRequest(t *testing.T) {
 				caller, err = r.relay.Verify(list, tt.hop, "GET", tt.path, []byte(tt.body))
 			}
 			if !tt.good {
-				same(t, "text", refused(t, "hop", err, relay.Unauthorized, "").Text, "bad relay hop")
+				same(t, "text", refused(t, "signed request", err, relay.Unauthorized, "").Text, "bad relay hop")
 				return
 			}
-			ok(t, "hop", err)
+			ok(t, "signed request", err)
 			same(t, "caller", caller.Key, alpha.Pub())
 		})
 	}
@@ -368,7 +368,7 @@ func TestDeniedHost(t *testing.T) {
 		return tx.AddDenial(store.Denial{HostFP: alpha.Pub().Fingerprint(), Reason: "laptop stolen", Source: "issuer", AddedAt: t0, Until: t0.Add(time.Hour)})
 	}))
 	_, err := r.authenticate(alpha)
-	same(t, "reason", refused(t, "hop", err, relay.Unauthorized, "DENIED").Text, "laptop stolen")
+	same(t, "reason", refused(t, "signed request", err, relay.Unauthorized, "DENIED").Text, "laptop stolen")
 	_, err = r.relay.Pull(t.Context(), caller, relay.PullQuery{})
 	refused(t, "pull", err, relay.Unauthorized, "DENIED")
 	_, err = r.relay.Ack(t.Context(), caller, r.epoch(), 0)
@@ -379,7 +379,7 @@ func TestDeniedHost(t *testing.T) {
 	refused(t, "v1 push", err, relay.Unauthorized, "DENIED")
 	refused(t, "enrol", r.tryEnrol(alpha, ""), relay.Forbidden, "DENIED")
 	_, err = r.rotate(alpha, wiretest.NewHost("alpha"))
-	refused(t, "rotate it off", err, relay.BadRequest, "DENIED")
+	refused(t, "rotate a denied key", err, relay.BadRequest, "DENIED")
 	r.pushed(beta, mail(beta, alpha), "accepted") // its mail is still queued
 	r.clock.Add(time.Hour)
 	same(t, "pulled after the denial", len(r.pull(alpha, relay.PullQuery{}).Items), 1)

@@ -16,7 +16,7 @@ import (
 func TestHundredThousandOfOneName(t *testing.T) {
 	t.Parallel()
 	if storetest.RaceDetector {
-		t.Skip("100,000 rows from one goroutine: half a minute of nothing to detect")
+		t.Skip("single goroutine, and too slow under the race detector")
 	}
 	r := newRig(t, limits(func(l *relay.Limits) {
 		if testing.Short() {

@@ -50,7 +50,7 @@ func (p *poll) wantWaiting(what string) {
 	p.r.t.Helper()
 	select {
 	case <-p.done:
-		p.r.t.Errorf("%s: got an answer, %s, %v; want the poll to wait", what, page(p.page), p.err)
+		p.r.t.Errorf("%s: got %s, %v; want the poll to wait", what, page(p.page), p.err)
 	default:
 	}
 }
@@ -60,7 +60,7 @@ func (p *poll) wantResult(what string, after time.Duration) (relay.Page, error) 
 	p.r.t.Helper()
 	<-p.done
 	if p.took != after {
-		p.r.t.Errorf("%s: got the answer after %s; want %s", what, p.took, after)
+		p.r.t.Errorf("%s: returned after %s; want %s", what, p.took, after)
 	}
 	return p.page, p.err
 }
@@ -292,7 +292,7 @@ func TestLongPollLimits(t *testing.T) {
 		}
 		polls(t, r, 1)
 		again := r.poll(t.Context(), beta, relay.PullQuery{After: 1})
-		again.wantWaiting("there is room again")
+		again.wantWaiting("below the limit again")
 		_, _ = again.wantResult("poll", wait)
 		_, _ = other.wantResult("poll", wait)
 		polls(t, r, 0)

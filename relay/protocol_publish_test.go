@@ -172,7 +172,7 @@ func TestEncAds(t *testing.T) {
 
 	bad := r.relay.PutEncKey(t.Context(), caller, other.String(), alpha.Key.Sign(wire.EncKeyV1Payload("beta", other)))
 	refused(t, "v1 key signed by another", bad, relay.Unauthorized, "BAD_SIGNATURE")
-	refused(t, "v1 key that is none", r.relay.PutEncKey(t.Context(), caller, "x", "y"), relay.BadRequest, "BAD_KEY")
+	refused(t, "invalid v1 key", r.relay.PutEncKey(t.Context(), caller, "x", "y"), relay.BadRequest, "BAD_KEY")
 	is("after bad v1 keys")
 
 	r.clock.Add(wire.EncAdLifetime - time.Millisecond)
@@ -218,9 +218,9 @@ func TestEncKeyLookups(t *testing.T) {
 		{"by name in another case", "", "BETA", true},
 		{"the key counts", beta.Pub().String(), "nobody", true},
 		{"nothing published", alpha.Pub().String(), "", false},
-		{"a key of nobody", wiretest.NewHost("x").Pub().String(), "", false},
+		{"an unknown key", wiretest.NewHost("x").Pub().String(), "", false},
 		{"not a key", "x", "beta", false},
-		{"a name of nobody", "", "nobody", false},
+		{"an unknown name", "", "nobody", false},
 		{"not a name", "", "be ta", false},
 		{"neither", "", "", false},
 	} {

@@ -52,8 +52,8 @@ func TestAcceptDuplicateConflict(t *testing.T) {
 		name string
 		wire []byte
 	}{
-		{"c: serialised with spaces", spaced.Bytes()},
-		{"d: sealed anew", sealed(alpha, draft, beta).Targets[0].Wire},
+		{"serialised with spaces", spaced.Bytes()},
+		{"sealed again", sealed(alpha, draft, beta).Targets[0].Wire},
 	} {
 		res := r.pushed(alpha, item(wire.KindEnvelope, it.ID, to(beta, tt.wire)), "rejected:conflict")
 		if len(res.Targets) != 0 || res.Accept != nil || res.Sig != "" {
@@ -79,47 +79,47 @@ func TestMultiTargetAndWireChecks(t *testing.T) {
 		prefix(t, "status", r.push(alpha, it)[0].Status, want)
 		same(t, "items and bytes stored", r.totals(), before)
 	}
-	t.Run("a", func(t *testing.T) {
+	t.Run("one full target", func(t *testing.T) {
 		rejected(t, mail(alpha, beta, gamma), "rejected:quota:queue depth exceeded for gamma")
 		same(t, "queue of beta", r.queued(beta), "")
 	})
-	t.Run("b", func(t *testing.T) {
+	t.Run("duplicate target", func(t *testing.T) {
 		it := mail(alpha, beta)
 		it.Targets = append(it.Targets, it.Targets[0])
 		rejected(t, it, "rejected:duplicate target")
 	})
-	t.Run("d", func(t *testing.T) {
+	t.Run("unsealed body", func(t *testing.T) {
 		id, w := alpha.PlainEnvelope(beta, "hello", "plain")
 		rejected(t, item(wire.KindEnvelope, id, to(beta, w)), "rejected:envelope body is not sealed")
 	})
-	t.Run("e", func(t *testing.T) {
+	t.Run("no targets", func(t *testing.T) {
 		it := mail(alpha, beta)
 		rejected(t, item(wire.KindEnvelope, it.ID), "rejected:bad targets")
 	})
-	t.Run("f", func(t *testing.T) {
+	t.Run("unknown target", func(t *testing.T) {
 		rejected(t, mail(alpha, unknown), "rejected:target not enrolled")
 		rejected(t, mail(alpha, beta, unknown), "rejected:target not enrolled")
 	})
 	msg := mail(beta, alpha).ID
-	t.Run("h", func(t *testing.T) {
+	t.Run("wrong receipt ID", func(t *testing.T) {
 		it := receipt(alpha, beta, msg, 1)
 		it.ID = strings.Replace(it.ID, ":1", ":2", 1)
 		rejected(t, it, "rejected:item id is not the receipt id")
 	})
-	t.Run("i", func(t *testing.T) {
+	t.Run("receipt signed by another host", func(t *testing.T) {
 		rejected(t, receipt(mallory, beta, msg, 1), "rejected:receipt is not signed by the sending host")
 	})
-	t.Run("j", func(t *testing.T) {
+	t.Run("malformed receipt", func(t *testing.T) {
 		rejected(t, receipt(alpha, beta, "123456789", 1), "rejected:bad receipt")
 	})
-	t.Run("c", func(t *testing.T) {
+	t.Run("two addresses on one host", func(t *testing.T) {
 		draft := alpha.Draft(beta, "hello", "to both of you")
 		draft.To = []string{"reviewer@beta", "builder@beta"}
 		it := sealed(alpha, draft, beta)
 		r.accept(alpha, it, r.pushed(alpha, it, "accepted"))
 		r.ack(beta, 1)
 	})
-	t.Run("g", func(t *testing.T) {
+	t.Run("valid receipt", func(t *testing.T) {
 		it := receipt(alpha, beta, msg, 1)
 		r.accept(alpha, it, r.pushed(alpha, it, "accepted"))
 		p := r.pull(beta, relay.PullQuery{After: 1})
@@ -363,5 +363,5 @@ func TestPushRechecksItsCaller(t *testing.T) {
 	stale := mail(gamma, beta)
 	r.rotated(beta)
 	r.pushed(gamma, stale, "rejected:target not enrolled")
-	same(t, "items on dead keys", r.totals().Items, 0)
+	same(t, "items for retired keys", r.totals().Items, 0)
 }

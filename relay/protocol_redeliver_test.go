@@ -45,7 +45,7 @@ func TestRedelivery(t *testing.T) {
 					r.pushed(alpha, withRedeliver(sealed(alpha, drafts[noticeResult], beta)), "rejected:conflict")
 				}
 			}
-			same(t, "sampled refusals", len(must(r.relay.Refusals(t.Context()))), 0)
+			same(t, "recorded refusals", len(must(r.relay.Refusals(t.Context()))), 0)
 			again := sealed(alpha, drafts["acked"], beta)
 			r.pushed(alpha, again, "rejected:conflict")
 			a := r.accept(alpha, again, r.pushed(alpha, withRedeliver(again), "accepted"))

@@ -47,7 +47,7 @@ func TestRotation(t *testing.T) {
 	ok(t, "rotate", err)
 	same(t, "moved", moved, 2)
 	_, err = r.authenticate(beta)
-	refused(t, "hop of the old key", err, relay.Unauthorized, "")
+	refused(t, "signed request of the old key", err, relay.Unauthorized, "")
 	got, _ := r.enrolment(next)
 	if got.Name != "beta" || got.Account != "acme" || got.AuthorizedBy != "accounts" || !got.Live() {
 		t.Errorf("new key: got %+v; want the old one's name and account", got)
@@ -213,7 +213,7 @@ func TestReceiptOfARotatedHost(t *testing.T) {
 		{"its own key", third, "accepted"},
 		{"the key before", second, "accepted"},
 		{"the first key", alpha, "accepted"},
-		{"a stranger", wiretest.NewHost("alpha"), "rejected:receipt is not signed by the sending host"},
+		{"an unknown key", wiretest.NewHost("alpha"), "rejected:receipt is not signed by the sending host"},
 		{"another host", beta, "rejected:receipt is not signed by the sending host"},
 		{"another host's older key", gamma, "rejected:receipt is not signed by the sending host"},
 		{"another host's newer key", gammaNext, "rejected:receipt is not signed by the sending host"},
@@ -235,7 +235,7 @@ func TestRotationLeftovers(t *testing.T) {
 	next := r.rotated(beta)
 	for _, h := range []*wiretest.Host{beta, next} {
 		_, err := r.relay.EncKey(t.Context(), r.caller(alpha), h.Pub().String(), "")
-		refused(t, "sealing key of "+h.Pub().Fingerprint(), err, relay.NotFound, "NOT_FOUND")
+		refused(t, "encryption key of "+h.Pub().Fingerprint(), err, relay.NotFound, "NOT_FOUND")
 	}
 	r.view(func(v store.Reader) error {
 		older, err := v.RotatedFrom(next.Pub(), 8)
@@ -290,7 +290,7 @@ func TestRotationUnderConcurrentPushes(t *testing.T) {
 			same(t, "status", res.Status, "rejected:target not enrolled")
 		}
 	}
-	same(t, "queue of the dead key", r.queued(beta), "")
+	same(t, "queue of the old key", r.queued(beta), "")
 	same(t, "queue of the live key", len(r.queue(next)), accepted)
 	for i := range items { // the sender's retries, to the new key
 		items[i] = item(items[i].Kind, items[i].ID, to(next, wireOf(items[i])))

@@ -70,7 +70,7 @@ func TestSessionEnds(t *testing.T) {
 		refused(t, what, err, relay.Unauthorized, "SESSION_EXPIRED")
 	}
 	_, err := r.authenticate(beta)
-	over("hop", err)
+	over("signed request", err)
 	// A caller that was verified earlier is refused too.
 	_, err = r.relay.Pull(t.Context(), caller, relay.PullQuery{})
 	over("pull", err)
@@ -84,8 +84,8 @@ func TestSessionEnds(t *testing.T) {
 	list, sig := wire.MakeSenderList(beta.Key, nil, r.clock.Now())
 	over("sender list", r.relay.PutSenders(t.Context(), caller, list, sig))
 	ad, adSig := wire.MakeEncAd(beta.Key, "beta", beta.Enc.Public(), r.clock.Now(), r.clock.Now().Add(time.Hour))
-	over("sealing key", r.relay.PutEncAd(t.Context(), caller, ad, adSig))
-	over("v1 sealing key", r.relay.PutEncKey(t.Context(), caller, beta.Enc.Public().String(), beta.Key.Sign(wire.EncKeyV1Payload("beta", beta.Enc.Public()))))
+	over("encryption key", r.relay.PutEncAd(t.Context(), caller, ad, adSig))
+	over("v1 encryption key", r.relay.PutEncKey(t.Context(), caller, beta.Enc.Public().String(), beta.Key.Sign(wire.EncKeyV1Payload("beta", beta.Enc.Public()))))
 	_, err = r.relay.PushV1(t.Context(), caller, [][]byte{wireOf(mail(beta, alpha))})
 	over("v1 push", err)
 
@@ -105,7 +105,7 @@ func TestSessionsAreRenewed(t *testing.T) {
 		{"a later end", session{"acme", "", "c-1", 20 * time.Minute}, 20 * time.Minute},
 		{"an older token of the same credential", session{"acme", "", "c-1", time.Minute}, 15 * time.Minute},
 		{"another credential", session{"acme", "", "c-2", time.Minute}, time.Minute},
-		{"one that is over", session{"acme", "", "c-2", -time.Minute}, -time.Minute},
+		{"an expired token", session{"acme", "", "c-2", -time.Minute}, -time.Minute},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
@@ -144,7 +144,7 @@ func TestAuthorityChanges(t *testing.T) {
 	r.caller(beta) // a relay without an issuer ignores sessions
 	ok(t, "enrol by the key alone", r.tryEnrol(beta, ""))
 	got, _ := r.enrolment(beta)
-	same(t, "the stronger word", got.Account+" "+got.Org+" "+got.ClientID+" "+got.AuthorizedBy, "acme acme-org c-1 account-token")
+	same(t, "the verified account is kept", got.Account+" "+got.Org+" "+got.ClientID+" "+got.AuthorizedBy, "acme acme-org c-1 account-token")
 }
 
 // Names and quotas are scoped to the account, whichever credential a host uses.
@@ -177,8 +177,8 @@ func TestAccountsOfAHostedRelay(t *testing.T) {
 		r.pushed(alpha, mail(alpha, two), "rejected:quota:owner queue depth exceeded for two")
 		// A token for another account moves the host's usage to that account.
 		ok(t, "enrol again", r.tryEnrol(one, "", of("initech", "c-1")))
-		same(t, "charge of the old account", r.accountUsage("acme").Items, 1)
-		same(t, "charge of the new account", r.accountUsage("initech").Items, 2)
+		same(t, "usage of the old account", r.accountUsage("acme").Items, 1)
+		same(t, "usage of the new account", r.accountUsage("initech").Items, 2)
 		r.pushed(alpha, mail(alpha, two), "accepted")
 	})
 }
@@ -202,7 +202,7 @@ func TestHostedRefusals(t *testing.T) {
 		{"a long reason", relay.Grant{Code: "TOKEN_FORM", Reason: strings.Repeat("x", 300)}, nil,
 			"TOKEN_FORM: " + strings.Repeat("x", 188), "TOKEN_FORM"},
 		{"no code", relay.Grant{Reason: "no seat left"}, nil, "no seat left", ""},
-		{"an error with one", relay.Grant{OK: true}, fmt.Errorf("authorize: %w", &relay.Error{Kind: relay.Unavailable, Code: "X", Text: "X: " + strings.Repeat("y", 300), Reason: "X"}),
+		{"an error with a code", relay.Grant{OK: true}, fmt.Errorf("authorize: %w", &relay.Error{Kind: relay.Unavailable, Code: "X", Text: "X: " + strings.Repeat("y", 300), Reason: "X"}),
 			"X: " + strings.Repeat("y", 197), "X"},
 	} {
 		grant, thrown = tt.grant, tt.thrown
@@ -240,7 +240,7 @@ func TestSessionIsRotated(t *testing.T) {
 	r.caller(beta)
 	r.clock.Add(15 * time.Minute)
 	_, err := r.authenticate(beta)
-	refused(t, "hop", err, relay.Unauthorized, "SESSION_EXPIRED")
+	refused(t, "signed request", err, relay.Unauthorized, "SESSION_EXPIRED")
 }
 
 // A long poll ends with its session. It returns SESSION_EXPIRED unless the host has

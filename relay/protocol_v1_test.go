@@ -39,7 +39,7 @@ func TestSealedEnvelopeIsStored(t *testing.T) {
 	draft := alpha.Draft(beta, "hello", plain)
 	w, err := wire.Seal(draft, enc, alpha.Key, "alpha")
 	ok(t, "seal", err)
-	same(t, "answer", r.pushV1(alpha, w), relay.V1Result{Stored: 1})
+	same(t, "result", r.pushV1(alpha, w), relay.V1Result{Stored: 1})
 	same(t, "queue", r.queued(beta), "1:"+draft.ID)
 	stored, err := wire.ParseEnvelope(r.queue(beta)[0].Wire)
 	ok(t, "parse what is stored", err)
@@ -58,7 +58,7 @@ func TestRetargetedCopy(t *testing.T) {
 	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma")
 	good := wireOf(mail(alpha, beta))
 	altered := bytes.Replace(good, []byte("reviewer@beta"), []byte("reviewer@gamma"), 1)
-	same(t, "answer", r.pushV1(alpha, good, altered), relay.V1Result{Stored: 2})
+	same(t, "result", r.pushV1(alpha, good, altered), relay.V1Result{Stored: 2})
 	for h, want := range map[*wiretest.Host]error{beta: nil, gamma: wire.ErrBadSignature} {
 		items := r.queue(h)
 		if len(items) != 1 {
@@ -74,7 +74,7 @@ func TestSameEnvelopeTwice(t *testing.T) {
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	it := mail(alpha, beta)
 	for range 2 {
-		same(t, "answer", r.pushV1(alpha, wireOf(it)), relay.V1Result{Stored: 1})
+		same(t, "result", r.pushV1(alpha, wireOf(it)), relay.V1Result{Stored: 1})
 	}
 	p, err := r.relay.PullV1(t.Context(), r.caller(beta), 0)
 	ok(t, "pull", err)
@@ -83,7 +83,7 @@ func TestSameEnvelopeTwice(t *testing.T) {
 
 func TestDepthAndSize(t *testing.T) {
 	t.Parallel()
-	t.Run("a", func(t *testing.T) {
+	t.Run("queue depth", func(t *testing.T) {
 		r := newRig(t, limits(func(l *relay.Limits) { l.MaxQueueItems = 2 }))
 		alpha, beta := r.enrol("alpha"), r.enrol("beta")
 		same(t, "batch of two", r.pushV1(alpha, wireOf(mail(alpha, beta)), wireOf(mail(alpha, beta))), relay.V1Result{Stored: 2})
@@ -91,7 +91,7 @@ func TestDepthAndSize(t *testing.T) {
 		same(t, "third stored", third.Stored, 0)
 		contains(t, "error", third.Error, "queue depth")
 	})
-	t.Run("b", func(t *testing.T) {
+	t.Run("item size", func(t *testing.T) {
 		r := newRig(t, limits(func(l *relay.Limits) { l.MaxItemBytes = 1024 }))
 		alpha, beta := r.enrol("alpha"), r.enrol("beta")
 		_, w := alpha.Envelope(beta, "hello", string(bytes.Repeat([]byte("x"), 2048)))
@@ -126,7 +126,7 @@ func TestPushPullAck(t *testing.T) {
 func TestUnprovenOwnerHasNoQuota(t *testing.T) {
 	t.Parallel()
 	quota := limits(func(l *relay.Limits) { l.MaxQueueItems, l.MaxOwnerItems = 2, 1 })
-	t.Run("a", func(t *testing.T) {
+	t.Run("unverified owner", func(t *testing.T) {
 		r := newRig(t, quota)
 		alpha, beta, gamma := r.enrol("alpha"), wiretest.NewHost("beta"), wiretest.NewHost("gamma")
 		ok(t, "enrol beta", r.tryEnrol(beta, "one-owner"))
@@ -137,7 +137,7 @@ func TestUnprovenOwnerHasNoQuota(t *testing.T) {
 		same(t, "next for beta", next.Stored, 0)
 		contains(t, "error", next.Error, "quota:queue depth")
 	})
-	t.Run("a, proven", func(t *testing.T) {
+	t.Run("verified account", func(t *testing.T) {
 		r := newRig(t, quota, withAccounts)
 		alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta", "acme"), r.enrol("gamma", "acme")
 		same(t, "for beta", r.pushV1(alpha, wireOf(mail(alpha, beta))), relay.V1Result{Stored: 1})
@@ -145,7 +145,7 @@ func TestUnprovenOwnerHasNoQuota(t *testing.T) {
 		same(t, "for gamma", next.Stored, 0)
 		contains(t, "error", next.Error, "quota:owner queue depth")
 	})
-	t.Run("b", func(t *testing.T) {
+	t.Run("push rate", func(t *testing.T) {
 		r := newRig(t, limits(func(l *relay.Limits) { l.PushesPerMinute = 2 }))
 		alpha, beta := r.enrol("alpha"), r.enrol("beta")
 		for range 2 {
@@ -165,7 +165,7 @@ func TestAmbiguousName(t *testing.T) {
 	r.encKey(one)
 	r.encKey(two)
 	res := r.pushV1(alpha, wireOf(mail(alpha, one)))
-	same(t, "answer", res, relay.V1Result{Error: "recipient host ambiguous"})
+	same(t, "result", res, relay.V1Result{Error: "recipient host ambiguous"})
 	_, err := r.relay.EncKey(t.Context(), r.caller(alpha), "", "beta")
 	refused(t, "look up by host", err, relay.NotFound, "NOT_FOUND")
 	_, err = r.relay.EncKey(t.Context(), r.caller(alpha), two.Pub().String(), "")
@@ -213,7 +213,7 @@ func TestV1RecipientHosts(t *testing.T) {
 	}
 
 	// That also holds if one host's sender list rejects the sender.
-	ok(t, "gamma takes nobody", r.publish(gamma, t0))
+	ok(t, "publish an empty sender list", r.publish(gamma, t0))
 	_, res = send("reviewer@beta", "reviewer@gamma")
 	same(t, "one host refuses", res, relay.V1Result{Error: "sender not accepted by target"})
 	same(t, "queued for beta and delta", len(r.queue(beta))+len(r.queue(delta)), 1)
@@ -227,7 +227,7 @@ func TestV1DedupByID(t *testing.T) {
 	draft := alpha.Draft(beta, "hello", "once")
 	first := sealed(alpha, draft, beta)
 	same(t, "first", r.pushV1(alpha, wireOf(first)), relay.V1Result{Stored: 1})
-	same(t, "sealed anew, the queue full", r.pushV1(alpha, wireOf(sealed(alpha, draft, beta))), relay.V1Result{Stored: 1})
+	same(t, "sealed again, with a full queue", r.pushV1(alpha, wireOf(sealed(alpha, draft, beta))), relay.V1Result{Stored: 1})
 	if q := r.queue(beta); len(q) != 1 || !bytes.Equal(q[0].Wire, wireOf(first)) {
 		t.Errorf("queue: got %s; want the first bytes once", seqs(q))
 	}
@@ -341,7 +341,7 @@ func TestV1TargetRotatedInBetween(t *testing.T) {
 	it := mail(alpha, beta)
 	res, err := r.relay.PushV1(t.Context(), caller, [][]byte{wireOf(it)})
 	ok(t, "push", err)
-	same(t, "answer", res, relay.V1Result{Error: "target not enrolled"})
+	same(t, "result", res, relay.V1Result{Error: "target not enrolled"})
 	same(t, "items", r.totals().Items, 0)
 	same(t, "retry", r.pushV1(alpha, wireOf(it)), relay.V1Result{Stored: 1})
 	same(t, "queue of the new key", r.queued(next), "1:"+it.ID)

@@ -62,7 +62,7 @@ func TestQuotas(t *testing.T) {
 			r.pushed(alpha, mail(alpha, beta), full)
 
 			next := r.rotated(beta) // the usage moves with the queue
-			same(t, "usage of the dead key", r.usage(beta), store.Usage{})
+			same(t, "usage of the old key", r.usage(beta), store.Usage{})
 			same(t, "usage of the new key", r.usage(next), store.Usage{Items: 2, Bytes: 2 * size})
 			same(t, "account", r.accountUsage("acme"), store.Usage{Items: 2, Bytes: 2 * size})
 			r.pushed(alpha, mail(alpha, next), full)

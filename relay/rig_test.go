@@ -111,7 +111,7 @@ func (r *rig) open() {
 func (r *rig) close() {
 	r.t.Helper()
 	if err := r.store.Check(context.Background()); err != nil {
-		r.t.Errorf("the store does not agree with itself: %v", err)
+		r.t.Errorf("the store is inconsistent: %v", err)
 	}
 	if err := r.store.Close(); err != nil {
 		r.t.Errorf("close the store: %v", err)
@@ -185,7 +185,7 @@ func (r *rig) caller(h *wiretest.Host) relay.Caller {
 	r.t.Helper()
 	c, err := r.authenticate(h)
 	if err != nil {
-		r.t.Fatalf("hop of %s: %v", h.Name, err)
+		r.t.Fatalf("signed request of %s: %v", h.Name, err)
 	}
 	return c
 }

@@ -43,46 +43,46 @@ func TestSweep(t *testing.T) {
 	r.revoke(mallory)
 
 	r.clock.Set(t0.Add(16 * day))
-	same(t, "served, swept or not yet", seqs(r.pull(beta, relay.PullQuery{}).Items), "1:"+e1.ID+" 2:"+live.ID+" 3:"+e2.ID)
+	same(t, "served until the sweep", seqs(r.pull(beta, relay.PullQuery{}).Items), "1:"+e1.ID+" 2:"+live.ID+" 3:"+e2.ID)
 	first := r.sweep()
-	same(t, "(a) sweep", first, relay.SweepReceipt{
+	same(t, "sweep", first, relay.SweepReceipt{
 		At: "2026-10-18T12:00:00.000Z", Expired: relay.ExpiredCounts{Envelopes: 2, Receipts: 1},
 		Notices: 1, Skipped: relay.SkippedNotices{NotEnrolled: 1},
 	})
-	same(t, "(b) queue", r.queued(beta), "2:"+live.ID)
-	same(t, "(b) usage", r.usage(beta), store.Usage{Items: 1, Bytes: int64(len(wireOf(live)))})
+	same(t, "queue", r.queued(beta), "2:"+live.ID)
+	same(t, "usage", r.usage(beta), store.Usage{Items: 1, Bytes: int64(len(wireOf(live)))})
 
 	queue := r.queue(alpha)
 	if len(queue) != 1 {
-		t.Fatalf("(c) queue of alpha: got %s; want the notice alone", seqs(queue))
+		t.Fatalf("queue of alpha: got %s; want the notice alone", seqs(queue))
 	}
 	id := "expired:" + e1.ID + ":" + beta.Pub().String()
 	got := queue[0]
-	same(t, "(c) kind and id", got.Kind+" "+got.ID, "expired "+id)
-	same(t, "(c) seq after the receipt's", got.Seq, 2)
-	same(t, "(c) sender", got.Sender, r.key.Public())
+	same(t, "kind and id", got.Kind+" "+got.ID, "expired "+id)
+	same(t, "seq after the receipt's", got.Seq, 2)
+	same(t, "sender", got.Sender, r.key.Public())
 	n, err := wire.ParseExpiryNotice(got.Wire, r.key.Public())
-	ok(t, "(c) notice, its signature too", err)
+	ok(t, "parse and verify the notice", err)
 	if n.ItemID != e1.ID || n.Target != beta.Pub() || !n.AcceptedAt.Equal(t0) || !n.ExpiredAt.Equal(t0.Add(14*day)) {
-		t.Errorf("(c) notice: got %+v; want e1 for beta, accepted at t0, expired 14 days later", n)
+		t.Errorf("notice: got %+v; want e1 for beta, accepted at t0, expired 14 days later", n)
 	}
 	if _, err := wire.ParseExpiryNotice(got.Wire, alpha.Pub()); err == nil {
-		t.Error("(c) the notice verifies under another key")
+		t.Error("the notice verifies under another key")
 	}
-	same(t, "(c) pulled as kind", r.pull(alpha, relay.PullQuery{}).Items[0].Kind, "expired")
+	same(t, "pulled as kind", r.pull(alpha, relay.PullQuery{}).Items[0].Kind, "expired")
 
 	late := r.accept(alpha, e1, r.pushed(alpha, e1, "duplicate"))
-	same(t, "(d) at and seq", fmt.Sprint(late.At, late.Targets[0].Seq), wire.FormatTime(t0)+"1")
-	same(t, "(d) queue", r.queued(beta), "2:"+live.ID)
+	same(t, "at and seq", fmt.Sprint(late.At, late.Targets[0].Seq), wire.FormatTime(t0)+"1")
+	same(t, "queue", r.queued(beta), "2:"+live.ID)
 
 	again := r.sweep()
-	same(t, "(e) second sweep", again, relay.SweepReceipt{At: again.At})
-	same(t, "(e) notices", len(r.queue(alpha)), 1)
+	same(t, "second sweep", again, relay.SweepReceipt{At: again.At})
+	same(t, "notices", len(r.queue(alpha)), 1)
 
 	r.clock.Set(t0.Add(22 * day)) // e2 and the receipt are 20 days old
 	pruned := r.sweep()
-	same(t, "(f) sweep", pruned, relay.SweepReceipt{At: pruned.At, Pruned: 1})
-	same(t, "(f) rows of e1, live, e2", fmt.Sprint(r.dedup(alpha, e1), r.dedup(alpha, live), r.dedup(mallory, e2)), "false true true")
+	same(t, "sweep", pruned, relay.SweepReceipt{At: pruned.At, Pruned: 1})
+	same(t, "rows of e1, live, e2", fmt.Sprint(r.dedup(alpha, e1), r.dedup(alpha, live), r.dedup(mallory, e2)), "false true true")
 
 	r.ack(alpha, 2)
 	e4 := mail(alpha, beta)
@@ -92,19 +92,19 @@ func TestSweep(t *testing.T) {
 	}
 	r.clock.Add(14 * day)
 	full := r.sweep()
-	same(t, "(g) expired", full.Expired, relay.ExpiredCounts{Envelopes: 1})
-	same(t, "(g) notices and skipped", fmt.Sprint(full.Notices, full.Skipped), fmt.Sprint(0, relay.SkippedNotices{OverCap: 1}))
-	same(t, "(g) queue of alpha", r.usage(alpha).Items, 3)
+	same(t, "expired", full.Expired, relay.ExpiredCounts{Envelopes: 1})
+	same(t, "notices and skipped", fmt.Sprint(full.Notices, full.Skipped), fmt.Sprint(0, relay.SkippedNotices{OverCap: 1}))
+	same(t, "queue of alpha", r.usage(alpha).Items, 3)
 
 	log := r.log("sweep")
 	if len(log) != 3 {
-		t.Fatalf("(h) log: got %d sweep receipts; want 3", len(log))
+		t.Fatalf("log: got %d sweep receipts; want 3", len(log))
 	}
 	for i, want := range []relay.SweepReceipt{first, pruned, full} {
 		var s relay.SweepReceipt
-		ok(t, "(h) decode", json.Unmarshal(log[i].Receipt, &s))
-		same(t, fmt.Sprintf("(h) receipt %d", i+1), s, want)
-		same(t, "(h) its time", wire.FormatTime(log[i].At), want.At)
+		ok(t, "decode", json.Unmarshal(log[i].Receipt, &s))
+		same(t, fmt.Sprintf("receipt %d", i+1), s, want)
+		same(t, "its time", wire.FormatTime(log[i].At), want.At)
 	}
 }
 
@@ -240,7 +240,7 @@ func TestExpiryFrom(t *testing.T) {
 func TestSweepBounds(t *testing.T) {
 	t.Parallel()
 	if storetest.RaceDetector {
-		t.Skip("20,000 rows from one goroutine: a minute of nothing to detect")
+		t.Skip("single goroutine, and too slow under the race detector")
 	}
 	hook := &hookStore{}
 	r := newRig(t, func(s *setup) { s.Wrap = hook.wrap })
@@ -263,7 +263,7 @@ func TestSweepBounds(t *testing.T) {
 	r.clock.Add(2 * time.Hour)
 	s := r.sweep()
 	same(t, "first run", fmt.Sprint(s.Expired.Receipts, s.More), "10000 true")
-	same(t, "its transactions, the log's too", updates, 21)
+	same(t, "transactions, including the log entry", updates, 21)
 	same(t, "left", r.usage(beta).Items, 7)
 	s = r.sweep()
 	same(t, "second run", fmt.Sprint(s.Expired.Receipts, s.More), "7 false")
@@ -319,7 +319,7 @@ func TestHeldItemExpires(t *testing.T) {
 	late := r.accept(alpha, held, r.pushed(alpha, held, "duplicate"))
 	same(t, "a retry's seq", late.Targets[0].Seq, 1)
 	size := int64(len(held.Targets[0].Wire) + len(queued.Targets[0].Wire))
-	same(t, "charged", r.usage(beta), store.Usage{Items: 2, Bytes: size})
+	same(t, "usage", r.usage(beta), store.Usage{Items: 2, Bytes: size})
 
 	r.clock.Set(t0.Add(14*day - time.Millisecond))
 	early := r.sweep()
@@ -332,13 +332,13 @@ func TestHeldItemExpires(t *testing.T) {
 	same(t, "sweep", s, relay.SweepReceipt{At: s.At, Expired: relay.ExpiredCounts{Envelopes: 1}, Notices: 1})
 	same(t, "held after it", len(quarantine()), 0)
 	same(t, "queue", r.queued(beta2), "2:"+queued.ID)
-	same(t, "charged after it", r.usage(beta2), store.Usage{Items: 1, Bytes: int64(len(queued.Targets[0].Wire))})
+	same(t, "usage after the sweep", r.usage(beta2), store.Usage{Items: 1, Bytes: int64(len(queued.Targets[0].Wire))})
 	page := r.pull(alpha, relay.PullQuery{})
 	if len(page.Items) != 1 || page.Items[0].Kind != "expired" {
 		t.Fatalf("queue of the sender: got %s; want the notice alone", seqs(page.Items))
 	}
 	n, err := wire.ParseExpiryNotice(page.Items[0].Wire, r.key.Public())
-	ok(t, "notice, its signature too", err)
+	ok(t, "parse and verify the notice", err)
 	if n.ItemID != held.ID || n.Target != beta2.Pub() || !n.AcceptedAt.Equal(t0) || !n.ExpiredAt.Equal(t0.Add(14*day)) {
 		t.Errorf("notice: got %+v; want the held item for beta, accepted at t0, expired 14 days later", n)
 	}

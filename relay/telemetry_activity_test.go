@@ -69,5 +69,5 @@ func TestActivityCountsEveryItem(t *testing.T) {
 	for _, n := range a.Accepted {
 		sum += n
 	}
-	same(t, "in slots and in all", fmt.Sprint(sum, a.TotalAccepted), fmt.Sprint(pushers*each, pushers*each))
+	same(t, "sum of slots and total", fmt.Sprint(sum, a.TotalAccepted), fmt.Sprint(pushers*each, pushers*each))
 }

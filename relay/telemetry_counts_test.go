@@ -23,7 +23,7 @@ func TestCounts(t *testing.T) {
 	r.pushed(alpha, nobody, "rejected:target not enrolled")
 	r.full.Store(true)
 	if _, err := r.relay.Push(t.Context(), r.caller(alpha), []wire.PushItem{mail(alpha, beta)}); err == nil {
-		t.Error("a full disk took mail")
+		t.Error("a full disk accepted mail")
 	}
 	r.full.Store(false)
 	r.pull(beta, relay.PullQuery{})

@@ -46,20 +46,20 @@ func TestLastSeen(t *testing.T) {
 		stored string
 	}{
 		{"enrolled only", 0, func() {}, "never", "never"},
-		{"a hop", 0, func() { r.caller(beta) }, "0s", "never"},
+		{"a signed request", 0, func() { r.caller(beta) }, "0s", "never"},
 		{"a heartbeat", time.Minute, func() {}, "0s", "0s"},
-		{"a later hop", 59 * time.Minute, func() { r.caller(beta) }, "59m0s", "0s"},
+		{"a later signed request", 59 * time.Minute, func() { r.caller(beta) }, "59m0s", "0s"},
 		{"a clock set back", 30 * time.Minute, func() { r.caller(beta) }, "59m0s", "0s"},
 		{"within the hour", 59 * time.Minute, func() {}, "59m0s", "0s"},
 		{"a restart", 59 * time.Minute, func() { r.restart() }, "0s", "0s"},
-		{"a hop after it", 59 * time.Minute, func() { r.caller(beta) }, "59m0s", "0s"},
+		{"a signed request after it", 59 * time.Minute, func() { r.caller(beta) }, "59m0s", "0s"},
 		{"the heartbeat after it", 59 * time.Minute, func() {}, "59m0s", "0s"},
 		{"an hour", time.Hour, func() { r.caller(beta) }, "1h0m0s", "0s"},
 		{"its heartbeat", time.Hour, func() {}, "1h0m0s", "1h0m0s"},
 		{"blocked, and there", 3 * time.Hour, func() {
 			same(t, "block", r.block(beta.Pub(), time.Time{}, operator), true)
 			_, err := r.authenticate(beta)
-			refused(t, "hop", err, relay.Unauthorized, "DENIED")
+			refused(t, "signed request", err, relay.Unauthorized, "DENIED")
 		}, "3h0m0s", "1h0m0s"},
 		{"a forged hop", 4 * time.Hour, func() {
 			forged := *beta
@@ -68,7 +68,7 @@ func TestLastSeen(t *testing.T) {
 			hop.TS, hop.Sig = wire.SignHop(forged.Key, "GET", "/", nil, r.clock.Now())
 			list := must(r.relay.Candidates(t.Context(), hop))
 			if _, err := r.relay.Verify(list, hop, "GET", "/", nil); err == nil {
-				t.Error("a forged hop: got no error")
+				t.Error("a forged signed request: got no error")
 			}
 		}, "3h0m0s", "3h0m0s"},
 	} {
@@ -87,7 +87,7 @@ func TestLastSeen(t *testing.T) {
 func TestLastSeenIsStoredInBatches(t *testing.T) {
 	t.Parallel()
 	if storetest.RaceDetector {
-		t.Skip("a thousand signatures from one goroutine: nothing to detect")
+		t.Skip("single goroutine, and too slow under the race detector")
 	}
 	r := newRig(t)
 	const n = 1007
