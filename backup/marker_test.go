@@ -283,9 +283,9 @@ func TestCreateNotWritable(t *testing.T) {
 	f := folderOf(t, s)
 	for _, errno := range []syscall.Errno{syscall.EROFS, syscall.EACCES, syscall.EPERM} {
 		src := failingSource{s, func(path string) error { return &fs.PathError{Op: "open", Path: path, Err: errno} }}
-		for file, says := range map[string]string{"": "set MBX_BACKUP_DIR to another folder", filepath.Join(t.TempDir(), "x.db"): "choose another folder"} {
-			if _, err := f.Create(t.Context(), src, file, nil); !errors.Is(err, errno) || !strings.Contains(err.Error(), says) {
-				t.Errorf("%v, to %q: got %v; want %q", errno, file, err, says)
+		for file, wantText := range map[string]string{"": "set MBX_BACKUP_DIR to another folder", filepath.Join(t.TempDir(), "x.db"): "choose another folder"} {
+			if _, err := f.Create(t.Context(), src, file, nil); !errors.Is(err, errno) || !strings.Contains(err.Error(), wantText) {
+				t.Errorf("%v, to %q: got %v; want %q", errno, file, err, wantText)
 			}
 		}
 	}

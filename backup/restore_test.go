@@ -320,7 +320,7 @@ func TestRestoreChecksCurrentStore(t *testing.T) {
 			if c.forced != nil {
 				return
 			}
-			if carried := r.Carried.Revocations == 1; carried != c.carried {
+			if merged := r.Carried.Revocations == 1; merged != c.carried {
 				t.Errorf("with force: got %+v; want carried %v", r.Carried, c.carried)
 			}
 			if st := readState(t, dir); st.epoch != r.To || st.restores != 1 {

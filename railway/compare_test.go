@@ -34,27 +34,27 @@ func TestCompare(t *testing.T) {
 	restored, other := before, snapshotOf(t, "epoch-1")
 	restored.Epoch = "epoch-2"
 	down := errors.New("connection\nrefused")
-	type answer struct {
+	type reply struct {
 		s   railway.Snapshot
 		err error
 	}
-	same, new, away, gone := answer{s: before}, answer{s: restored}, answer{err: down}, answer{s: other}
+	same, new, away, gone := reply{s: before}, reply{s: restored}, reply{err: down}, reply{s: other}
 	tests := []struct {
 		name    string
-		answers []answer // the last one repeats
+		answers []reply // the last one repeats
 		wait    time.Duration
 		want    railway.Verdict
 		took    time.Duration
 		tries   int
 		says    string
 	}{
-		{"restored", []answer{new}, 10 * time.Minute, railway.Restored, 0, 1, "restored: the same relay key"},
-		{"restored, after the gap of a deploy", []answer{same, away, away, new}, 10 * time.Minute, railway.Restored, 6 * time.Second, 4, "a new epoch epoch-2 (was epoch-1)"},
-		{"nothing was restored", []answer{same}, 5 * time.Second, railway.SameEpoch, 5 * time.Second, 3, "the epoch is still epoch-1"},
-		{"asked once", []answer{same, new}, 0, railway.SameEpoch, 0, 1, "nothing was restored"},
-		{"another key ends it at once", []answer{away, gone, new}, time.Hour, railway.OtherKey, 2 * time.Second, 2, "the relay key changed to " + other.Fingerprint},
-		{"never there", []answer{away}, 3 * time.Second, railway.NoAnswer, 3 * time.Second, 2, "no response: connection refused"},
-		{"there, then gone", []answer{same, away}, 3 * time.Second, railway.SameEpoch, 3 * time.Second, 2, "the last attempt failed: connection refused"},
+		{"restored", []reply{new}, 10 * time.Minute, railway.Restored, 0, 1, "restored: the same relay key"},
+		{"restored, after the gap of a deploy", []reply{same, away, away, new}, 10 * time.Minute, railway.Restored, 6 * time.Second, 4, "a new epoch epoch-2 (was epoch-1)"},
+		{"nothing was restored", []reply{same}, 5 * time.Second, railway.SameEpoch, 5 * time.Second, 3, "the epoch is still epoch-1"},
+		{"asked once", []reply{same, new}, 0, railway.SameEpoch, 0, 1, "nothing was restored"},
+		{"another key ends it at once", []reply{away, gone, new}, time.Hour, railway.OtherKey, 2 * time.Second, 2, "the relay key changed to " + other.Fingerprint},
+		{"never there", []reply{away}, 3 * time.Second, railway.NoAnswer, 3 * time.Second, 2, "no response: connection refused"},
+		{"there, then gone", []reply{same, away}, 3 * time.Second, railway.SameEpoch, 3 * time.Second, 2, "the last attempt failed: connection refused"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -195,7 +195,7 @@ func TestTake(t *testing.T) {
 		fmt.Fprint(w, info)
 	}))
 	defer elsewhere.Close()
-	answers := map[string]http.HandlerFunc{
+	replies := map[string]http.HandlerFunc{
 		"a page": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<html>") },
 		"no answer yet": func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, `{"error":"starting","code":"STARTING"}`, http.StatusServiceUnavailable)
@@ -206,7 +206,7 @@ func TestTake(t *testing.T) {
 		},
 		"no epoch": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, strings.Replace(info, "epoch-1", "", 1)) },
 	}
-	for name, h := range answers {
+	for name, h := range replies {
 		srv := httptest.NewServer(h)
 		if s, err := railway.Take(t.Context(), srv.URL, checkTime); err == nil {
 			t.Errorf("%s: got %+v; want an error", name, s)

@@ -144,14 +144,14 @@ func TestErrorAndRecovery(t *testing.T) {
 	s.advance(time.Second).lacks("cannot refresh")
 }
 
-// slowService counts the calls to Log.
-type slowService struct {
+// countingService counts the calls to Log.
+type countingService struct {
 	*fakeService
 	mu   sync.Mutex
 	logs int
 }
 
-func (d *slowService) Log(context.Context, admin.LogFilter) ([]admin.LogEntry, error) {
+func (d *countingService) Log(context.Context, admin.LogFilter) ([]admin.LogEntry, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.logs++
@@ -162,7 +162,7 @@ func (d *slowService) Log(context.Context, admin.LogFilter) ([]admin.LogEntry, e
 // one further load.
 func TestLoadsDoNotPileUp(t *testing.T) {
 	t.Parallel()
-	d := &slowService{fakeService: newFullService()}
+	d := &countingService{fakeService: newFullService()}
 	s := newDriver(t, d)
 	s.app.current = atLog
 	m, first := s.app.loadTab(atLog)

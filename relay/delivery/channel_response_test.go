@@ -12,10 +12,10 @@ import (
 // Each service's own error responses are classified correctly.
 func TestServiceErrorResponses(t *testing.T) {
 	t.Parallel()
-	telegram := func(code int, said, more string) string {
-		return fmt.Sprintf(`{"ok":false,"error_code":%d,"description":%q%s}`, code, said, more)
+	telegram := func(code int, output, more string) string {
+		return fmt.Sprintf(`{"ok":false,"error_code":%d,"description":%q%s}`, code, output, more)
 	}
-	discord := func(code int, said string) string { return fmt.Sprintf(`{"message":%q,"code":%d}`, said, code) }
+	discord := func(code int, output string) string { return fmt.Sprintf(`{"message":%q,"code":%d}`, output, code) }
 	for _, c := range []struct {
 		kind   string
 		status int

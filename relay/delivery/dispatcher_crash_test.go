@@ -139,14 +139,14 @@ func killAt(t *testing.T, s *server, dir, at string) {
 	out, err := child.StdoutPipe()
 	must(t, err)
 	must(t, child.Start())
-	said := make(chan string, 1)
+	output := make(chan string, 1)
 	go func() {
 		sc := bufio.NewScanner(out)
 		sc.Scan()
-		said <- sc.Text()
+		output <- sc.Text()
 	}()
 	select {
-	case line := <-said:
+	case line := <-output:
 		wantEqual(t, "the child", line, "here")
 	case <-s.silent: // the server has the part and does not respond
 	}

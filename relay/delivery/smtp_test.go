@@ -185,14 +185,14 @@ func TestOneRejectedRecipient(t *testing.T) {
 		o := newRig(t, to(ch))
 		o.alert("backup-failed", "", "x")
 		wantEqual(t, "a pass", o.pass(), "1 alerts routed, 1 delivered")
-		told := "the mail server rejected ann@example.org: " + tt.said
+		reported := "the mail server rejected ann@example.org: " + tt.said
 		d := o.onlyDelivery()
-		wantEqual(t, "the delivery", fmt.Sprintf("%s %b: %s", d.State, d.Confirmed, d.Error), "delivered 1: "+told)
-		if log := o.log.take(); !strings.Contains(log, "alert delivered to only some recipients") || !strings.Contains(log, told) || strings.Contains(log, marker) {
+		wantEqual(t, "the delivery", fmt.Sprintf("%s %b: %s", d.State, d.Confirmed, d.Error), "delivered 1: "+reported)
+		if log := o.log.take(); !strings.Contains(log, "alert delivered to only some recipients") || !strings.Contains(log, reported) || strings.Contains(log, marker) {
 			t.Errorf("log: got %s; want the address that was refused", log)
 		}
 		_, body, _ := strings.Cut(s.received()[0], "\r\n\r\n")
 		got, _ := io.ReadAll(quotedprintable.NewReader(strings.NewReader(body)))
-		wantEqual(t, "the mail", string(got), "x\r\n\r\nT"+told[1:]+"\r\n")
+		wantEqual(t, "the mail", string(got), "x\r\n\r\nT"+reported[1:]+"\r\n")
 	}
 }

@@ -61,8 +61,8 @@ func kib(n int) string { return fmt.Sprintf("%dKiB", n>>10) }
 // benchBody is a message body that takes 3 KiB once sealed, encoded and signed.
 var benchBody = strings.Repeat("The build is green. ", 42)
 
-// waiting queues n messages for beta in alpha's outbox.
-func waiting(b *testing.B, alpha, beta *testHost, n int) {
+// queueMessages queues n messages for beta in alpha's outbox.
+func queueMessages(b *testing.B, alpha, beta *testHost, n int) {
 	b.Helper()
 	err := alpha.db.Write(context.Background(), func(t *tx) error {
 		for i := range n {
@@ -107,7 +107,7 @@ func BenchmarkHostPush(b *testing.B) {
 				w := newWorld(b, generousLimits, func(l *relay.Limits) { l.MaxBatch = v.batch })
 				alpha, beta := w.enrolledPair()
 				alpha.tick()
-				waiting(b, alpha, beta, v.rows)
+				queueMessages(b, alpha, beta, v.rows)
 				alpha.lanFailedTwice()
 				b.StartTimer()
 				untilDone(alpha)
@@ -134,7 +134,7 @@ func BenchmarkHostDrain(b *testing.B) {
 				w := newWorld(b, generousLimits)
 				alpha, beta := w.enrolledPair()
 				alpha.tick()
-				waiting(b, alpha, beta, v.rows)
+				queueMessages(b, alpha, beta, v.rows)
 				alpha.lanFailedTwice()
 				untilDone(alpha)
 				beta.itemsPerTx = v.group
@@ -170,7 +170,7 @@ func BenchmarkHostRow(b *testing.B) {
 		b.Run(fmt.Sprintf("beside%d", depth), func(b *testing.B) {
 			w := newWorld(b)
 			alpha, beta := w.pairedHosts(false)
-			waiting(b, alpha, beta, depth)
+			queueMessages(b, alpha, beta, depth)
 			alpha.sql("UPDATE outbox SET next_at = ?", w.now.Load()+time.Hour.Milliseconds()/2)
 			noError(b, alpha.db.File.QueryRow("PRAGMA wal_checkpoint(TRUNCATE)").Err()) // keep the setup's writes out of the timing
 			b.ResetTimer()
@@ -239,7 +239,7 @@ func BenchmarkHostMemory(b *testing.B) {
 				w.now.Store(time.Now().UnixMilli()) // the child process uses the real clock
 				alpha, beta := w.enrolledPair()
 				alpha.tick()
-				waiting(b, alpha, beta, depth)
+				queueMessages(b, alpha, beta, depth)
 				alpha.lanFailedTwice()
 				untilDone(alpha)
 				w.now.Store(time.Now().UnixMilli())

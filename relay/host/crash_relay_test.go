@@ -62,7 +62,7 @@ func (a *crashTrigger) Update(ctx context.Context, fn func(store.Tx) error) erro
 	return err
 }
 
-func (a *crashTrigger) over(next http.Handler) http.Handler {
+func (a *crashTrigger) wrapHandler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(out http.ResponseWriter, in *http.Request) {
 		call := ""
 		if a.By == in.Header.Get(wire.HeaderKey) {
@@ -105,7 +105,7 @@ func (c relayTask) run() error {
 		os.Exit(0)
 	}()
 	fmt.Println("http://" + l.Addr().String())
-	return http.Serve(l, a.over(server.New(server.Options{Relay: r}).Handler()))
+	return http.Serve(l, a.wrapHandler(server.New(server.Options{Relay: r}).Handler()))
 }
 
 // killAt replaces the relay with a child process while during runs, and checks that the
@@ -170,7 +170,7 @@ func TestCrashOfTheRelayAtEachBoundary(t *testing.T) {
 	w.relay.killAt("push:committed", alpha, func() { same(t, "accepted", alpha.relayPassOnly().Accepted, 0) })
 	same(t, "at the relay", w.relay.queued(beta), 1)
 	same(t, "outbox", alpha.outbox(), 1)
-	item := w.relay.held(beta)[0]
+	item := w.relay.queuedItems(beta)[0]
 
 	w.advance(time.Minute)
 	w.relay.killAt("pull:answering", beta, func() {

@@ -131,8 +131,8 @@ func (h *testHost) restarted() (r Report) {
 	return r
 }
 
-// held returns the items queued for h at the relay.
-func (r *testRelay) held(h *testHost) (items []store.Item) {
+// queuedItems returns the items queued for h at the relay.
+func (r *testRelay) queuedItems(h *testHost) (items []store.Item) {
 	r.w.t.Helper()
 	noError(r.w.t, r.store.View(context.Background(), func(v store.Reader) error {
 		return v.Page(h.Key(), 0, 100, func(it store.Item) bool {
@@ -171,7 +171,7 @@ func TestCrashOfHostsAtEachBoundary(t *testing.T) {
 	same(t, "outbox", alpha.outbox(), 1)
 	same(t, "relay_sent", queryValue[int64](alpha, "SELECT count(*) FROM relay_sent"), 0)
 	same(t, "at the relay", w.relay.queued(beta), 1)
-	item := w.relay.held(beta)[0]
+	item := w.relay.queuedItems(beta)[0]
 	same(t, "hash at the relay", hex.EncodeToString(item.Hash[:]), hash)
 
 	same(t, "accepted", alpha.restarted().Relay.Accepted, 1)
@@ -210,7 +210,7 @@ func TestCrashBetweenDeliveryAndCheckpoint(t *testing.T) {
 	msgs := []string{alpha.send(beta, "first"), alpha.send(beta, "second")}
 	alpha.lanFailedTwice()
 	same(t, "accepted", alpha.restarted().Relay.Accepted, 2)
-	items := w.relay.held(beta)
+	items := w.relay.queuedItems(beta)
 	same(t, "at the relay", len(items), 2)
 
 	for _, again := range []string{"once", "again"} {

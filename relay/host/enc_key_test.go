@@ -137,7 +137,7 @@ func TestARelayThatLiesAboutAKey(t *testing.T) {
 	same(t, "honest: accepted", alpha.relayPassOnly().Accepted, 1)
 	same(t, "honest: reason", queryValue[string](alpha, "SELECT ad_refused FROM peers"), "")
 	noCheck(t, alpha.doctor(), LevelWarn, "sealing-key")
-	for _, it := range w.relay.held(beta) {
+	for _, it := range w.relay.queuedItems(beta) {
 		same(t, "beta opens it", beta.opens(it.Wire), true)
 		same(t, "mallory opens it", mallory.opens(it.Wire), false)
 	}

@@ -46,8 +46,8 @@ func usedHome(t testing.TB, w *world) (home string) {
 	return home
 }
 
-// use runs the common operations on a home and returns their errors. None of them may panic.
-func use(o Options) error {
+// exerciseHome runs the common operations on a home and returns their errors. None of them may panic.
+func exerciseHome(o Options) error {
 	ctx := context.Background()
 	h, err := Open(ctx, o)
 	if err != nil {
@@ -121,7 +121,7 @@ func TestDamagedDatabase(t *testing.T) {
 		o := Options{Home: filepath.Join(t.TempDir(), "home"), Now: w.clock, RelayURL: w.relay.url}
 		copyHome(t, home, o.Home)
 		noError(t, os.WriteFile(filepath.Join(o.Home, hostdb.FileName), c.data, 0o600))
-		err := use(o)
+		err := exerciseHome(o)
 		switch {
 		case c.want != nil && !errors.Is(err, c.want):
 			t.Errorf("%s: got %v; want %v", name, err, c.want)
@@ -140,7 +140,7 @@ func TestDamagedDatabase(t *testing.T) {
 			_ = os.Remove(filepath.Join(o.Home, f))
 		}
 		noError(t, os.WriteFile(filepath.Join(o.Home, hostdb.FileName), whole, 0o600))
-		if err := use(o); err != nil {
+		if err := exerciseHome(o); err != nil {
 			t.Errorf("%s: a copy put back: got %v", name, err)
 		}
 	}
@@ -163,7 +163,7 @@ func TestFlippedBytes(t *testing.T) {
 		o := Options{Home: filepath.Join(t.TempDir(), "home"), Now: w.clock, RelayURL: w.relay.url}
 		copyHome(t, home, o.Home)
 		noError(t, os.WriteFile(filepath.Join(o.Home, hostdb.FileName), data, 0o600))
-		if err := use(o); err != nil {
+		if err := exerciseHome(o); err != nil {
 			failed++
 		}
 		h, err := Open(context.Background(), o)
@@ -215,7 +215,7 @@ func TestFilesOfAHome(t *testing.T) {
 			secret := string(must(os.ReadFile(filepath.Join(home, hostdir.KeysFile))))
 			way.spoil(path)
 			ended := make(chan error, 1)
-			go func() { ended <- use(o) }()
+			go func() { ended <- exerciseHome(o) }()
 			select {
 			case err := <-ended:
 				if err == nil {

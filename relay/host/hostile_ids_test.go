@@ -35,9 +35,9 @@ func TestIDsOfOthersMail(t *testing.T) {
 			// Send to both, so that mallory knows the ID before beta has the message.
 			s, err := alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@beta", "reviewer@mallory"}, Subject: "real", Body: "the body of real"})
 			noError(t, err)
-			e := mallory.Draft(side(beta), "squatted", "squatted")
+			e := mallory.Draft(wireHost(beta), "squatted", "squatted")
 			e.ID, e.Thread, e.To = s.ID, s.ID, []string{c.to}
-			squatted := must(wire.Seal(e, side(beta).Enc.Public(), mallory.Key, mallory.Name))
+			squatted := must(wire.Seal(e, wireHost(beta).Enc.Public(), mallory.Key, mallory.Name))
 			squat := func() {
 				same(t, "mallory's own", mallory.sendEnvelopes(beta, squatted)[0], "accepted")
 				same(t, "mallory's own again", mallory.sendEnvelopes(beta, squatted)[0], "duplicate")
@@ -87,7 +87,7 @@ func TestIDsOfOthersMail(t *testing.T) {
 			same(t, "pruned", must(beta.Prune(context.Background(), 24*time.Hour)).Kept.Open, int64(0))
 			same(t, "mallory's own after that", mallory.sendEnvelopes(beta, squatted)[0], "duplicate")
 			again := queryValue[[]byte](alpha, "SELECT envelope FROM messages WHERE id = ?", s.ID)
-			resealed := must(wire.Seal(must(wire.ParseEnvelope(again)), side(beta).Enc.Public(), side(alpha).Key, "alpha"))
+			resealed := must(wire.Seal(must(wire.ParseEnvelope(again)), wireHost(beta).Enc.Public(), wireHost(alpha).Key, "alpha"))
 			noError(t, beta.db.Write(context.Background(), func(t2 *tx) error {
 				_, result, err := beta.receiveEnvelope(t2, resealed, "alpha", false)
 				same(t, "alpha's after that", result, "duplicate")
@@ -105,9 +105,9 @@ func TestOwnIDComesBack(t *testing.T) {
 	s, err := alpha.Send(context.Background(), Draft{From: "builder", To: []string{"reviewer@mallory", "builder@alpha"}, Subject: "real", Body: "the body of real"})
 	noError(t, err)
 	alpha.tick()
-	e := mallory.Draft(side(alpha), "echo", "echo")
+	e := mallory.Draft(wireHost(alpha), "echo", "echo")
 	e.ID, e.To = s.ID, []string{"builder@alpha"}
-	same(t, "result", mallory.sendEnvelopes(alpha, must(wire.Seal(e, side(alpha).Enc.Public(), mallory.Key, mallory.Name)))[0], "accepted")
+	same(t, "result", mallory.sendEnvelopes(alpha, must(wire.Seal(e, wireHost(alpha).Enc.Public(), mallory.Key, mallory.Name)))[0], "accepted")
 	inbox := must(alpha.Inbox(context.Background(), "builder", "", true, 10))
 	same(t, "both are there", len(inbox), 2)
 	same(t, "its own is as it was", must(alpha.SentMail(context.Background(), s.ID)).Subject, "real")

@@ -132,8 +132,8 @@ func (r *rogue) sendReceipts(to *testHost, receipts ...[]byte) []string {
 	return got
 }
 
-// side returns a wiretest.Host with h's name and keys, for building mail by hand.
-func side(h *testHost) *wiretest.Host {
+// wireHost returns a wiretest.Host with h's name and keys, for building mail by hand.
+func wireHost(h *testHost) *wiretest.Host {
 	return &wiretest.Host{Name: h.Name(), Key: h.self.Keyring().Key, Enc: h.self.Keyring().Enc}
 }
 
@@ -339,7 +339,7 @@ func TestReceiptsOfPeers(t *testing.T) {
 	}{
 		{"mail to another host, in its own name", receiptOf(mallory.Key, toBeta, "reviewer@mallory", "acked", 1), "rejected:unknown message"},
 		{"mail to another host, in that host's name", receiptOf(mallory.Key, toBeta, "reviewer@beta", "acked", 1), "rejected:recipient at another host"},
-		{"the other host's own receipt", receiptOf(side(beta).Key, toBeta, "reviewer@beta", "acked", 1), "rejected:recipient at another host"},
+		{"the other host's own receipt", receiptOf(wireHost(beta).Key, toBeta, "reviewer@beta", "acked", 1), "rejected:recipient at another host"},
 		{"mail never sent", receiptOf(mallory.Key, wire.NewID(t0), "reviewer@mallory", "acked", 1), "rejected:unknown message"},
 		{"mail that stayed here", receiptOf(mallory.Key, got.ID, "reviewer@mallory", "acked", 1), "rejected:unknown message"},
 		{"a host that is not paired", receiptOf(stranger.Key, sent.ID, "reviewer@stranger", "acked", 1), "rejected:host not paired"},
@@ -375,18 +375,18 @@ func TestEnvelopesOfPeers(t *testing.T) {
 	pair(alpha, beta, true)
 	pair(alpha, gamma, true)
 	mallory := w.rogue("mallory", alpha)
-	a, b := side(alpha), side(beta)
+	a, b := wireHost(alpha), wireHost(beta)
 	draft := func(edit func(e *wire.Envelope)) []byte {
 		e := mallory.Draft(a, "crafted", "crafted")
 		edit(&e)
 		return must(wire.Seal(e, a.Enc.Public(), mallory.Key, mallory.Name))
 	}
 	// retold returns an envelope whose JSON was changed after signing.
-	retold := func(from, to string) []byte {
+	tampered := func(from, to string) []byte {
 		return []byte(strings.Replace(string(draft(func(*wire.Envelope) {})), from, to, 1))
 	}
 	_, betas := b.Envelope(a, "beta's own", "beta's own")
-	_, forGamma := mallory.Seal(mallory.Draft(side(gamma), "for gamma", "x"), side(gamma))
+	_, forGamma := mallory.Seal(mallory.Draft(wireHost(gamma), "for gamma", "x"), wireHost(gamma))
 	_, open := mallory.PlainEnvelope(a, "open", "open")
 
 	for _, c := range []struct {
@@ -399,14 +399,14 @@ func TestEnvelopesOfPeers(t *testing.T) {
 		{"as this host's own", draft(func(e *wire.Envelope) { e.From = "owner@alpha" }), "rejected:sender host mismatch"},
 		{"sig of a third host", must(wire.Seal(mallory.Draft(a, "x", "x"), a.Enc.Public(), mallory.Key, "beta")), "rejected:sender host mismatch"},
 		{"signed by another key", must(wire.Seal(mallory.Draft(a, "x", "x"), a.Enc.Public(), b.Key, mallory.Name)), "rejected:bad signature"},
-		{"changed after signing", retold(`"subject":"crafted"`, `"subject":"changed"`), "rejected:bad signature"},
+		{"changed after signing", tampered(`"subject":"crafted"`, `"subject":"changed"`), "rejected:bad signature"},
 		{"a sender of controls", draft(func(e *wire.Envelope) { e.From = "Ev\x1b[2Jil@mallory" }), "rejected:bad sender address"},
 		{"a sender of capitals", draft(func(e *wire.Envelope) { e.From = "OWNER@mallory" }), "rejected:bad sender address"},
 		{"sealed for another", forGamma, "rejected:undecryptable body"},
 		{"not sealed", open, "rejected:envelope body is not sealed"},
-		{"a subject of controls", retold(`"subject":"crafted"`, `"subject":"\u001b[2J"`), "rejected:bad envelope"},
-		{"a huge subject", retold(`"subject":"crafted"`, `"subject":"`+strings.Repeat("s", 100_000)+`"`), "rejected:bad envelope"},
-		{"no recipients", retold(`"to":[`, `"to":[],"was":[`), "rejected:bad envelope"},
+		{"a subject of controls", tampered(`"subject":"crafted"`, `"subject":"\u001b[2J"`), "rejected:bad envelope"},
+		{"a huge subject", tampered(`"subject":"crafted"`, `"subject":"`+strings.Repeat("s", 100_000)+`"`), "rejected:bad envelope"},
+		{"no recipients", tampered(`"to":[`, `"to":[],"was":[`), "rejected:bad envelope"},
 		{"an empty object", []byte(`{}`), "rejected:bad envelope"},
 	} {
 		if result := mallory.sendEnvelopes(alpha, c.raw)[0]; !strings.HasPrefix(result, c.want) {
@@ -442,7 +442,7 @@ func TestLargeRequestsFromAPeer(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(true)
 	mallory := w.rogue("mallory", alpha)
-	a := side(alpha)
+	a := wireHost(alpha)
 	raw := func(n, size int) (list [][]byte) {
 		for range n {
 			_, e := mallory.Envelope(a, "much", strings.Repeat("x", size))

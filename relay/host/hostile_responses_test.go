@@ -20,7 +20,7 @@ var fiveMB = []byte(`{"v":2,"x":"` + strings.Repeat("x", 5<<20) + `"}`)
 // Whichever request gets a malformed response, the tick ends in a known state, LAN delivery
 // still runs, and no mail is lost.
 func TestMalformedResponses(t *testing.T) {
-	answers := map[string]func(c *proxiedCall){
+	replies := map[string]func(c *proxiedCall){
 		"a web page": func(c *proxiedCall) {
 			c.status, c.response = 200, []byte("<!doctype html><html><body>Sign in to the hotel's network</body></html>")
 			c.header.Set("Content-Type", "text/html")
@@ -52,7 +52,7 @@ func TestMalformedResponses(t *testing.T) {
 		"5 MB of refusal": func(c *proxiedCall) { c.status, c.response = 500, fiveMB },
 		"no answer":       func(c *proxiedCall) { c.status = 0 },
 	}
-	for name, lie := range answers {
+	for name, lie := range replies {
 		t.Run(name, func(t *testing.T) {
 			quickCases(t, name, "a web page", "a redirect", "401", "409", "no answer")
 			w := newWorld(t)

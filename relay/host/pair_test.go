@@ -20,9 +20,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// serves starts a LAN server for h and returns its address. Unlike h.lanSrv, it keeps state
+// startLANServer starts a LAN server for h and returns its address. Unlike h.lanSrv, it keeps state
 // between requests, because a join needs the nonces of the preceding hello.
-func (h *testHost) serves() string {
+func (h *testHost) startLANServer() string {
 	s := httptest.NewServer(lan.NewServer(lan.Options{Node: h.Host, Version: "test", Now: h.opts.Now}).Handler())
 	h.w.t.Cleanup(s.Close)
 	return s.Listener.Addr().String()
@@ -62,7 +62,7 @@ func isError(t *testing.T, what string, got, want error) {
 func TestPairing(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta, gamma := w.host("alpha"), w.host("beta"), w.host("gamma")
-	at := alpha.serves()
+	at := alpha.startLANServer()
 	token := alpha.token(TokenLife)
 	noError(t, beta.join(at, " "+strings.ToLower(strings.ReplaceAll(token, "-", ""))+" "))
 	same(t, "alpha's peers", peersOf(alpha), "beta")
@@ -85,7 +85,7 @@ func TestPairing(t *testing.T) {
 func TestPairingTokenExpires(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
-	at := alpha.serves()
+	at := alpha.startLANServer()
 	for _, life := range []time.Duration{0, -time.Minute, MaxTokenLife + time.Millisecond} {
 		_, err := alpha.NewPairToken(t.Context(), life)
 		isError(t, life.String(), err, ErrBadTokenLife)
@@ -107,7 +107,7 @@ func TestPairingTokenIsVoidAfterFailures(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
 	alpha, beta := w.host("alpha"), w.host("beta")
-	at := alpha.serves()
+	at := alpha.startLANServer()
 	guess := func(n int) {
 		for range n {
 			_, err := alpha.Join(ctx, lan.Join{Host: "mallory", HostKey: w.relay.key.Public(), Transcript: []byte("{}"), MAC: "guess"})
@@ -133,7 +133,7 @@ func TestPairingConflicts(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
 	alpha, beta, other := w.host("alpha"), w.host("beta"), w.host("Beta")
-	at := alpha.serves()
+	at := alpha.startLANServer()
 	noError(t, beta.join(at, alpha.token(TokenLife)))
 
 	token := alpha.token(TokenLife)
@@ -165,7 +165,7 @@ func TestPairingConflictOfTheJoiner(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.host("alpha"), w.host("beta")
 	beta.pin(w.host("alpha"), deadAddr)
-	at := alpha.serves()
+	at := alpha.startLANServer()
 	token := alpha.token(TokenLife)
 	isError(t, "join", beta.join(at, token), ErrTaken)
 	same(t, "alpha's peers", peersOf(alpha), "")
@@ -192,7 +192,7 @@ func TestPairingThroughAnInterceptor(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			w := newWorld(t)
 			alpha, beta := w.host("alpha"), w.host("beta")
-			proxy := httputil.NewSingleHostReverseProxy(must(url.Parse("http://" + alpha.serves())))
+			proxy := httputil.NewSingleHostReverseProxy(must(url.Parse("http://" + alpha.startLANServer())))
 			proxy.ModifyResponse = func(res *http.Response) error {
 				if res.Request.URL.Path != tc.path || tc.request || res.StatusCode != http.StatusOK {
 					return nil
@@ -261,7 +261,7 @@ func TestUnpairing(t *testing.T) {
 	isError(t, "mail for it", err, ErrNoPeer)
 
 	// They can pair again.
-	noError(t, beta.join(alpha.serves(), alpha.token(TokenLife)))
+	noError(t, beta.join(alpha.startLANServer(), alpha.token(TokenLife)))
 	beta.send(alpha, "hello again")
 	same(t, "sent", beta.tick().LAN.Sent, 1)
 }

@@ -278,12 +278,12 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 	alpha.tick()
 	msg := alpha.sendByRelay(beta, "hello")
 	beta.relayPassOnly()
-	bytesOwed := func() []byte {
+	pendingBytes := func() []byte {
 		t.Helper()
 		same(t, "pending receipts", beta.count("receipts_out"), 1)
 		return queryValue[[]byte](beta, "SELECT wire FROM receipts_out")
 	}
-	first := bytesOwed()
+	first := pendingBytes()
 	same(t, "sent", beta.relayPassOnly().ReceiptsSent, 1)
 
 	var second []byte
@@ -296,11 +296,11 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 			return err
 		}))
 		if second == nil {
-			second = bytesOwed()
+			second = pendingBytes()
 			a, b := must(wire.CheckReceipt(first)), must(wire.CheckReceipt(second))
 			same(t, "the same fact under a higher number", b.Seq > a.Seq && b.At.Equal(a.At) && b.State == a.State, true)
 		}
-		if got := bytesOwed(); !bytes.Equal(got, second) {
+		if got := pendingBytes(); !bytes.Equal(got, second) {
 			t.Errorf("%s: got %s; want %s", what, got, second)
 		}
 	}
@@ -321,7 +321,7 @@ func TestAReceiptKeepsItsBytes(t *testing.T) {
 	beta.sql("UPDATE peers SET lan_failures = 0, addr = ?", alpha.addr)
 	noError(t, beta.db.Write(ctx, func(tx *tx) error { return hostdb.RequeueReceipts(tx, "true") }))
 	beta.sql("UPDATE receipts_out SET relay = 0")
-	if got := bytesOwed(); !bytes.Equal(got, second) {
+	if got := pendingBytes(); !bytes.Equal(got, second) {
 		t.Errorf("for the LAN: got %s; want %s", got, second)
 	}
 	same(t, "sent over the LAN", beta.tick().Receipts.Sent, 1)

@@ -72,7 +72,7 @@ func TestTheRelayLostEverything(t *testing.T) {
 	same(t, "state of the row", alpha.sentState(msg), "repush")
 
 	same(t, "pushed again", alpha.relayPassOnly().Accepted, 1)
-	held := w.relay.held(beta)
+	held := w.relay.queuedItems(beta)
 	if len(held) != 1 || strings.Contains(string(held[0].Wire), "the body of") || !beta.opens(held[0].Wire) || alpha.opens(held[0].Wire) {
 		t.Errorf("the relay holds %v; want one envelope that only beta opens", held)
 	}
@@ -364,7 +364,7 @@ func TestRefusedAfterEnrol(t *testing.T) {
 
 // After a 401 on a signed request, the host checks its enrolment in the next pass. It
 // enrols again only if the relay does not know it.
-func TestA401ForgetsTheEnrolment(t *testing.T) {
+func TestUnauthorizedForgetsTheEnrolment(t *testing.T) {
 	w := newWorld(t)
 	alpha := w.host("alpha")
 	alpha.relayPassOnly()

@@ -94,7 +94,7 @@ func TestMailOverAV1Relay(t *testing.T) {
 	same(t, "failed", r.Failed, 0)
 	same(t, "outbox after", alpha.outbox(), 0)
 
-	held := w.relay.held(beta)
+	held := w.relay.queuedItems(beta)
 	if len(held) != 1 || strings.Contains(string(held[0].Wire), "the body of") || !beta.opens(held[0].Wire) || alpha.opens(held[0].Wire) {
 		t.Errorf("the relay holds %v; want one envelope that only beta opens", held)
 	}
@@ -173,7 +173,7 @@ func TestASquatterOpensNothing(t *testing.T) {
 			}
 			same(t, "outbox", alpha.outbox(), 1)
 			for _, h := range []*testHost{beta, mallory} {
-				for _, held := range w.relay.held(h) {
+				for _, held := range w.relay.queuedItems(h) {
 					if mallory.opens(held.Wire) {
 						t.Errorf("mallory can open %s", held.Wire)
 					}

@@ -32,7 +32,7 @@ func TestRestoreDeliversNothingDiscarded(t *testing.T) {
 	}
 	alpha.relayPassOnly() // receives the notice
 	must(beta.RotateKey(context.Background()))
-	beta.intoSession()
+	beta.openTestSession()
 	must(alpha.Rotate(context.Background(), beta.records()))
 
 	w.relay.stop()

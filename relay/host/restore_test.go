@@ -111,9 +111,9 @@ func (r *testRelay) whileStopped() (list []store.HeldItem) {
 	return list
 }
 
-// intoSession runs a relay pass in which pushes and pulls fail, so that the host only
+// openTestSession runs a relay pass in which pushes and pulls fail, so that the host only
 // updates its enrolment, keys and sender list.
-func (h *testHost) intoSession() {
+func (h *testHost) openTestSession() {
 	h.w.t.Helper()
 	h.w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
 		if strings.HasPrefix(in.URL.Path, "/v2/relay/items") {
@@ -195,7 +195,7 @@ func TestRestoreDrill(t *testing.T) {
 	m4 := alpha.sendByRelay(beta, "m4")
 	w.relay.revoke(gamma)
 	pair(beta, delta, false)
-	beta.intoSession() // publishes its sender list without pulling
+	beta.openTestSession() // publishes its sender list without pulling
 	head := w.relay.head(beta)
 
 	// A restore cannot take the lock while the relay runs.
@@ -335,21 +335,21 @@ func TestRecoveryStory(t *testing.T) {
 	old := beta.Key()
 	must(beta.RotateKey(context.Background()))
 	pair(beta, delta, false)
-	beta.intoSession() // sends the new key and sender list to the relay
+	beta.openTestSession() // sends the new key and sender list to the relay
 	results, err := alpha.Rotate(context.Background(), beta.records())
 	noError(t, err)
 	sameList(t, "the LAN record", results, "rotated")
 	first, key := w.relay.adRecord(beta), beta.Key()
 	w.relay.sql("DELETE FROM enc_ad_records WHERE host_pubkey = x'" + hexOf(key[:]) + "'")
 	w.advance(time.Second)
-	beta.intoSession()
+	beta.openTestSession()
 	second := w.relay.adRecord(beta)
 	if first == "" || second == "" || first == second {
 		t.Fatalf("got ads %q and %q; want two", first, second)
 	}
 	w.relay.revoke(gamma)
 
-	stands := func(when string) {
+	wantState := func(when string) {
 		t.Helper()
 		same(t, when+": the old key", w.relay.live(old), false)
 		same(t, when+": the new key", w.relay.live(beta.Key()), true)
@@ -372,7 +372,7 @@ func TestRecoveryStory(t *testing.T) {
 	same(t, "lists", r.Carried.SenderLists, 1)
 	same(t, "ads", r.Carried.EncAdRecords, 1)
 	w.relay.start()
-	stands("restored")
+	wantState("restored")
 	for range 3 {
 		alpha.tick()
 		beta.tick()
@@ -380,12 +380,12 @@ func TestRecoveryStory(t *testing.T) {
 	all := []string{"delivered before", "queued in the backup", "delivered after", "queued after"}
 	beta.once(t, "restored", all...)
 	same(t, "queue", w.relay.queued(beta), 1) // the held item counts against the quota
-	stands("at rest")
+	wantState("at rest")
 
 	w.relay.stop()
 	w.relay.restoreFile(r.Rollback)
 	w.relay.start()
-	stands("rolled back")
+	wantState("rolled back")
 	alpha.send(beta, "after the rollback")
 	alpha.lanFailedTwice()
 	for range 3 {
@@ -393,7 +393,7 @@ func TestRecoveryStory(t *testing.T) {
 		beta.tick()
 	}
 	beta.once(t, "rolled back", append(all, "after the rollback")...)
-	stands("at rest again")
+	wantState("at rest again")
 }
 
 // If a restored store lacks a rotation, the host sends it again. The old key's enrolment
@@ -406,7 +406,7 @@ func TestRotationIsSentAgainAfterALostStore(t *testing.T) {
 	old := beta.Key()
 	must(beta.RotateKey(context.Background()))
 	must(beta.RotateKey(context.Background())) // a chain of two rotations
-	beta.intoSession()
+	beta.openTestSession()
 	same(t, "the old key", w.relay.live(old), false)
 
 	w.relay.stop()

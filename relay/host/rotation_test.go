@@ -321,7 +321,7 @@ func TestMailInFlightAtARotation(t *testing.T) {
 
 	must(alpha.RotateKey(ctx))
 	noError(t, rotateAt(beta, alpha))
-	held := w.relay.held(beta)
+	held := w.relay.queuedItems(beta)
 	if len(held) != 1 || wire.VerifyEnvelope(held[0].Wire, old.Key.Public()) != nil {
 		t.Errorf("the relay holds %v; want one signed with the old key", held)
 	}

@@ -90,7 +90,7 @@ type option struct {
 	separator string // " ", or "" before an optional value: [=MODE]
 	usage     string
 	def       string // the default, or "" if none is shown
-	typed     bool   // def is a literal value, not a description
+	literal   bool   // def is a literal value, not a description
 }
 
 // defaultInUsage matches a default that a flag's usage describes because it is computed at
@@ -119,7 +119,7 @@ func readOption(f *pflag.Flag) option {
 	switch f.DefValue {
 	case "", "false", "0", "0s", "[]":
 	default:
-		o.def, o.typed = abbreviateHome(f.DefValue), true
+		o.def, o.literal = abbreviateHome(f.DefValue), true
 	}
 	return o
 }

@@ -50,7 +50,7 @@ func renderMarkdownPage(cmd *cobra.Command, mark string) []byte {
 				name += o.separator + o.value
 			}
 			def := escapeCell(o.def)
-			if o.typed {
+			if o.literal {
 				def = "`" + def + "`"
 			}
 			fmt.Fprintf(&b, "| `%s` | %s | %s |\n", escapeCell(name), def, escapeCell(o.usage))

@@ -43,7 +43,7 @@ func writeForever(dir, round string) error {
 		return err
 	}
 	var mu sync.Mutex
-	say := func(format string, args ...any) error {
+	report := func(format string, args ...any) error {
 		mu.Lock()
 		defer mu.Unlock()
 		_, err := fmt.Printf(format+" .\n", args...)
@@ -61,7 +61,7 @@ func writeForever(dir, round string) error {
 					return err
 				})
 				if err == nil {
-					err = say("put %s %s %d %d", q, id, p, seq)
+					err = report("put %s %s %d %d", q, id, p, seq)
 				}
 				if err != nil {
 					failed <- err
@@ -87,7 +87,7 @@ func writeForever(dir, round string) error {
 					return err
 				})
 				if err == nil {
-					err = say("ack %s %d", q, through)
+					err = report("ack %s %d", q, through)
 				}
 				if err != nil {
 					failed <- err
@@ -101,7 +101,7 @@ func writeForever(dir, round string) error {
 			id := fmt.Sprintf("%s-list-%d", round, i)
 			err := s.Update(context.Background(), func(tx store.Tx) error { return applyDenyList(tx, id) })
 			if err == nil {
-				err = say("deny %s", id)
+				err = report("deny %s", id)
 			}
 			if err != nil {
 				failed <- err

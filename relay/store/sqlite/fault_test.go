@@ -144,8 +144,8 @@ func (x *faultTable) prepare() (c faultCase, callers []func(store.Tx) error) {
 	return c, callers
 }
 
-// clean returns the state after running only the selected callers, without a fault.
-func (x *faultTable) clean(returned []bool) string {
+// stateWithoutFault returns the state after running only the selected callers, without a fault.
+func (x *faultTable) stateWithoutFault(returned []bool) string {
 	x.t.Helper()
 	k := fmt.Sprint(returned)
 	if _, ok := x.expected[k]; !ok {
@@ -316,13 +316,13 @@ func (x *faultTable) checkOutcome(what, query string, applied bool, inside int, 
 			}
 			stored[i] = stored[i] || applied && group[i] && !(i == 1 && x.fails)
 		}
-		want = x.clean(stored)
+		want = x.stateWithoutFault(stored)
 	case reported == 0 && (query == "ROLLBACK" || insertsItems(query)): // the store reopens its connection, or runs each call alone
-		want = x.clean(returned)
+		want = x.stateWithoutFault(returned)
 	case unknown > 0 || reported == 0 && !(x.fails && inside == 1):
 		t.Errorf("%s: got %v; want the injected error, with a known outcome", what, errs)
 	default:
-		want = x.clean(returned)
+		want = x.stateWithoutFault(returned)
 	}
 	if d := storetest.FirstDifference(after, want); d != "" {
 		t.Errorf("%s: returned %v: %s", what, errs, d)

@@ -82,18 +82,18 @@ func TestMergeAlerts(t *testing.T) {
 		current func(t *testing.T, current string) string // nil uses the store that the backup came from
 		alerts  string
 		want    []string
-		carried [2]int // alerts, deliveries
+		merged  [2]int // alerts, deliveries
 	}{
-		{name: "as it was", alerts: "old", carried: [2]int{1, 3},
+		{name: "as it was", alerts: "old", merged: [2]int{1, 3},
 			want: []string{"a needs-review 0", "b failed 0", "c sending 0", "d pending 0", "e discarded 0", "f delivered 0"}},
-		{name: "settled and pruned since", after: inSequence(putDelivery("a", sent, late), pruneDeliveries("a", "b", "c", "d", "e", "f")), alerts: "old", carried: [2]int{1, 0}},
+		{name: "settled and pruned since", after: inSequence(putDelivery("a", sent, late), pruneDeliveries("a", "b", "c", "d", "e", "f")), alerts: "old", merged: [2]int{1, 0}},
 		{name: "in another state since", after: inSequence(putDelivery("a", sent, late), putDelivery("b", pending, late), putDelivery("c", review, late), putDelivery("d", failed, late), pruneDeliveries("e", "f")),
-			alerts: "old", carried: [2]int{1, 4}, want: []string{"a delivered 60", "b pending 60", "c needs-review 60", "d failed 60"}},
+			alerts: "old", merged: [2]int{1, 4}, want: []string{"a delivered 60", "b pending 60", "c needs-review 60", "d failed 60"}},
 		{name: "new since", after: inSequence(addAlert("new"), putDelivery("g", review, late), putDelivery("h", pending, late), pruneDeliveries("a", "c", "d", "e", "f")),
-			alerts: "old, new", carried: [2]int{2, 2}, want: []string{"b failed 0", "g needs-review 60", "h pending 60"}},
+			alerts: "old, new", merged: [2]int{2, 2}, want: []string{"b failed 0", "g needs-review 60", "h pending 60"}},
 		{name: "over another store", current: func(t *testing.T, _ string) string {
 			return unrelatedStore(t, late, inSequence(addAlert("its own"), putDelivery("a", sent, late), putDelivery("x", failed, late)))
-		}, alerts: "its own", carried: [2]int{1, 2}, want: []string{"a delivered 60", "b failed 0", "c sending 0", "x failed 60"}},
+		}, alerts: "its own", merged: [2]int{1, 2}, want: []string{"a delivered 60", "b failed 0", "c sending 0", "x failed 60"}},
 		{name: "over no store", current: func(*testing.T, string) string { return "" },
 			want: []string{"a needs-review 0", "b failed 0", "c sending 0"}},
 		{name: "over a store of schema 4", current: func(t *testing.T, _ string) string {
@@ -108,8 +108,8 @@ func TestMergeAlerts(t *testing.T) {
 			}
 			s, done := mustRenew(t, copied, current, Renewal{})
 			wantAlerts(t, s, c.alerts, c.want...)
-			if got := [2]int{done.Alerts, done.Deliveries}; got != c.carried {
-				t.Errorf("merged: got %v; want %v", got, c.carried)
+			if got := [2]int{done.Alerts, done.Deliveries}; got != c.merged {
+				t.Errorf("merged: got %v; want %v", got, c.merged)
 			}
 		})
 	}

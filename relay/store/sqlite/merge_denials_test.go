@@ -46,7 +46,7 @@ func TestMergeDenyLists(t *testing.T) {
 		name          string
 		before, after storeChange
 		other         storeChange // builds an unrelated replaced store
-		carried       int
+		merged        int
 		newest        string
 	}{
 		{"taken since", enrolThreeHosts, putDenyList("two", late), nil, 1, "two"},
@@ -70,8 +70,8 @@ func TestMergeDenyLists(t *testing.T) {
 				current = unrelatedStore(t, late, tt.other)
 			}
 			s, done := mustRenew(t, copied, current, Renewal{})
-			if done.DenyLists != tt.carried {
-				t.Errorf("got %+v; want %d deny lists merged", done, tt.carried)
+			if done.DenyLists != tt.merged {
+				t.Errorf("got %+v; want %d deny lists merged", done, tt.merged)
 			}
 			mustView(t, s, func(r store.Reader) error {
 				wantDenyList(t, r, "two", late)

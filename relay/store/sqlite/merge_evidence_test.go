@@ -93,16 +93,16 @@ func TestMergeEvidence(t *testing.T) {
 		after   storeChange
 		current func(t *testing.T, current string) string // nil uses the store that the backup came from
 		want    []string
-		carried int
+		merged  int
 	}{
-		{name: "as it was", want: []string{"a pending 0", "b pending 0", "c failed 1", "d poison 1"}, carried: 4},
-		{name: "delivered since", after: inSequence(putEvent("a", delivered, late), putEvent("c", delivered, late), putEvent("d", delivered, late)), want: []string{"b pending 0"}, carried: 1},
-		{name: "delivered and pruned since", after: inSequence(putEvent("a", delivered, late), putEvent("c", delivered, late), pruned), want: []string{"b pending 0", "d poison 1"}, carried: 2},
+		{name: "as it was", want: []string{"a pending 0", "b pending 0", "c failed 1", "d poison 1"}, merged: 4},
+		{name: "delivered since", after: inSequence(putEvent("a", delivered, late), putEvent("c", delivered, late), putEvent("d", delivered, late)), want: []string{"b pending 0"}, merged: 1},
+		{name: "delivered and pruned since", after: inSequence(putEvent("a", delivered, late), putEvent("c", delivered, late), pruned), want: []string{"b pending 0", "d poison 1"}, merged: 2},
 		{name: "poison since, and new", after: inSequence(putEvent("b", poison, late), putEvent("c", poison, late), putEvent("f", "", late), putEvent("g", poison, late)),
-			want: []string{"a pending 0", "b poison 1", "c poison 2", "d poison 1", "f pending 0", "g poison 1"}, carried: 6},
+			want: []string{"a pending 0", "b poison 1", "c poison 2", "d poison 1", "f pending 0", "g poison 1"}, merged: 6},
 		{name: "over another store", current: func(t *testing.T, _ string) string {
 			return unrelatedStore(t, late, inSequence(putEvent("its own", poison, late), putEvent("its new", "", late)))
-		}, want: []string{"a pending 0", "b pending 0", "c failed 1", "d poison 1", "its new pending 0", "its own poison 1"}, carried: 2},
+		}, want: []string{"a pending 0", "b pending 0", "c failed 1", "d poison 1", "its new pending 0", "its own poison 1"}, merged: 2},
 		{name: "over no store", current: func(*testing.T, string) string { return "" }, want: []string{"a pending 0", "b pending 0", "c failed 1", "d poison 1"}},
 		{name: "over a store of schema 5", current: func(t *testing.T, _ string) string { return modifiedDump(t, "testdata/schema_005.sql") },
 			want: []string{"a pending 0", "b pending 0", "c failed 1", "d poison 1"}},
@@ -115,8 +115,8 @@ func TestMergeEvidence(t *testing.T) {
 			}
 			s, done := mustRenew(t, copied, current, Renewal{})
 			wantEvents(t, s, 0, c.want...)
-			if done.Evidence != c.carried {
-				t.Errorf("merged: got %d; want %d", done.Evidence, c.carried)
+			if done.Evidence != c.merged {
+				t.Errorf("merged: got %d; want %d", done.Evidence, c.merged)
 			}
 		})
 	}

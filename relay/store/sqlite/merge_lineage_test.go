@@ -277,7 +277,7 @@ func TestMergeEncKeysOfAnotherStore(t *testing.T) {
 		name         string
 		mine, theirs string
 		mineAt, at   time.Time
-		carried      int
+		merged       int
 	}{
 		{"signed later, received earlier", signed(early, "a"), signed(late, "b"), late, early, 1},
 		{"signed earlier, received later", signed(late, "a"), signed(early, "b"), early, late, 0},
@@ -291,12 +291,12 @@ func TestMergeEncKeysOfAnotherStore(t *testing.T) {
 			copied, _ := backupAndStore(t, inSequence(enrolThreeHosts, ad(c.mine, c.mineAt)), nil)
 			s, done := mustRenew(t, copied, unrelatedStore(t, late, inSequence(enrolHost("beta"), ad(c.theirs, c.at))), Renewal{})
 			want := c.mine
-			if c.carried > 0 {
+			if c.merged > 0 {
 				want = c.theirs
 			}
 			mustView(t, s, func(r store.Reader) error {
 				got, err := r.EncAd(key("beta"))
-				if string(got.Record) != want || done.EncAdRecords != c.carried {
+				if string(got.Record) != want || done.EncAdRecords != c.merged {
 					t.Errorf("got %q, %+v; want %q", got.Record, done, want)
 				}
 				return err

@@ -169,13 +169,13 @@ func TestFullDiskDropsNoMoreThanNewMail(t *testing.T) {
 	t.Run("a closure that ignores the error commits nothing after it", func(t *testing.T) {
 		free.Store(1 << 40) // only SQLite sees that the disk is full
 		var seen error
-		looksAway := func(tx store.Tx) error {
+		ignoresError := func(tx store.Tx) error {
 			_ = bigMail("a", "too much", 100_000)(tx)
 			seen = tx.SetEpoch("stray")
 			_ = tx.AppendLog(faultTime, "stray", []byte("{}"))
 			return nil
 		}
-		errs := s.serveAll(acking("a", 3), looksAway)
+		errs := s.serveAll(acking("a", 3), ignoresError)
 		for i, err := range errs {
 			if !errors.Is(err, store.ErrFull) {
 				t.Errorf("call %d: got %v; want ErrFull", i, err)

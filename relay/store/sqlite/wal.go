@@ -142,13 +142,13 @@ func (w *writer) checkpointWhenLow() {
 		c, _ := w.runCheckpoint("PASSIVE") // tried again after the next group
 		w.checkpointedWhileLow = c.isComplete()
 	}
-	if unfold := w.space.low.Load() && !w.checkpointedWhileLow; unfold != w.autoCheckpointOff {
+	if turnOff := w.space.low.Load() && !w.checkpointedWhileLow; undoOffline != w.autoCheckpointOff {
 		pages := w.space.walPages()
-		if unfold {
+		if turnOff {
 			pages = 0
 		}
 		_ = w.conn.Drain(fmt.Sprintf("PRAGMA wal_autocheckpoint = %d", pages)) // no I/O: it cannot fail
-		w.autoCheckpointOff = unfold
+		w.autoCheckpointOff = turnOff
 	}
 	w.conn.Failed = nil
 }

@@ -61,7 +61,7 @@ func Page() []byte {
 		new(EvidenceSettings).Table(), func(key string) bool { return key != "log_format" })
 	b.WriteString("\n## Other variables\n\n| variable | read by | meaning |\n|---|---|---|\n")
 	for _, v := range otherVariables {
-		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", v.name, v.of, tableText(v.doc))
+		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", v.name, v.component, tableText(v.doc))
 	}
 	return b.Bytes()
 }

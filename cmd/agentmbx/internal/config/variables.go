@@ -2,9 +2,9 @@ package config
 
 // A variable is an environment variable that is not in the table of relay settings.
 type variable struct {
-	name string
-	of   string // the component that reads it
-	doc  string
+	name      string
+	component string // the component that reads it
+	doc       string
 }
 
 // otherVariables also supplies a table in docs/settings.md.

@@ -30,10 +30,10 @@ import (
 
 func TestShouldRetryStart(t *testing.T) {
 	tests := []struct {
-		err            error
-		box, platform  bool
-		why            string
-		neverToAnyones string
+		err           error
+		box, platform bool
+		why           string
+		secret        string
 	}{
 		{fmt.Errorf("/srv/relay.db: %w", store.ErrFull), true, true, "disk is full", "/srv"},
 		{&os.PathError{Op: "write", Path: "/srv/relay.key", Err: syscall.ENOSPC}, true, true, "disk is full", "/srv"},
@@ -70,7 +70,7 @@ func TestShouldRetryStart(t *testing.T) {
 			if got != tt.platform || !strings.Contains(why, tt.why) {
 				t.Errorf("on a platform: got %v, %q; want %v and %q", got, why, tt.platform, tt.why)
 			}
-			if tt.neverToAnyones != "" && strings.Contains(why, tt.neverToAnyones) {
+			if tt.secret != "" && strings.Contains(why, tt.secret) {
 				t.Errorf("the public reason leaks details: %q", why)
 			}
 		})

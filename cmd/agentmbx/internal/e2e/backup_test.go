@@ -18,9 +18,9 @@ func TestBackupBesideAnEncryptingRelay(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir, elsewhere := t.TempDir(), filepath.Join(t.TempDir(), "backups")
-	take := func(code int, says string, more ...string) {
+	take := func(code int, wantText string, more ...string) {
 		t.Helper()
-		runProgram(t, nil, append([]string{"relay", "backup", "--store-dir", dir}, more...)...).want(t, code, says)
+		runProgram(t, nil, append([]string{"relay", "backup", "--store-dir", dir}, more...)...).want(t, code, wantText)
 	}
 	p := serve(t, dir, "MBX_BACKUP_AGE_RECIPIENT="+id.Recipient().String())
 	take(0, "encrypted     yes") // taken by the running relay

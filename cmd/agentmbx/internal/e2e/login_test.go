@@ -23,27 +23,27 @@ func smallIssuer(t *testing.T, relay string) (url string, revoked *atomic.Int64)
 	revoked = new(atomic.Int64)
 	looks := 0
 	mux := http.NewServeMux()
-	answer := func(path string, status func() int, doc func() string) {
+	reply := func(path string, status func() int, doc func() string) {
 		mux.HandleFunc("POST "+path, func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(status())
 			fmt.Fprint(w, doc())
 		})
 	}
 	ok := func() int { return 200 }
-	answer("/device/code", ok, func() string {
+	reply("/device/code", ok, func() string {
 		return `{"device_code":"d","user_code":"AB\u001b[2JCD","verification_uri":"` + url + `/device","expires_in":600,"interval":1}`
 	})
-	answer("/device/token", func() int { looks++; return 400 - 200*((looks+1)%2) }, func() string {
+	reply("/device/token", func() int { looks++; return 400 - 200*((looks+1)%2) }, func() string {
 		if looks%2 == 1 {
 			return `{"error":"authorization_pending"}`
 		}
 		return `{"access_token":"secret-bearer","token_type":"Bearer"}`
 	})
-	answer("/v1/host/enrolments/challenge", ok, func() string { return `{"nonce":"n","expires_in":60}` })
-	answer("/v1/host/enrolments", ok, func() string {
+	reply("/v1/host/enrolments/challenge", ok, func() string { return `{"nonce":"n","expires_in":60}` })
+	reply("/v1/host/enrolments", ok, func() string {
 		return `{"host_id":"h-1","client_id":"c-1","token_endpoint":"` + url + `/token","jwks_uri":"` + url + `/jwks","resources":{"api":"https://api.example","relay":"` + relay + `"}}`
 	})
-	answer("/revoke-session", func() int { revoked.Add(1); return 200 }, func() string { return `{}` })
+	reply("/revoke-session", func() int { revoked.Add(1); return 200 }, func() string { return `{}` })
 	s := httptest.NewServer(mux)
 	t.Cleanup(s.Close)
 	url = s.URL

@@ -78,7 +78,7 @@ func TestStagingCopyBesideProduction(t *testing.T) {
 	r.awaitProblem("a copy of this one")
 	c.awaitProblem("this relay is a copy")
 	await(t, "both have sent an alert", func() bool {
-		return strings.Contains(hook.awaitAlerts(), "a copy of this one") && strings.Contains(hook.awaitAlerts(), "this relay is a copy")
+		return strings.Contains(hook.received(), "a copy of this one") && strings.Contains(hook.received(), "this relay is a copy")
 	})
 	for _, relay := range []*bucketRelay{r, c} {
 		relay.run("status").want(t, 5, "MBX_BACKUP_READ_ONLY")

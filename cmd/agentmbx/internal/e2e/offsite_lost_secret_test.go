@@ -135,7 +135,7 @@ func TestRekeyWarnsOfAnUnreadableRecord(t *testing.T) {
 	r.loseVolume()
 	old := r.useNewKey()
 	folder := bucketURL + "/" + old
-	for env, says := range map[string]string{
+	for env, wantText := range map[string]string{
 		"MBX_BACKUP_AGE_IDENTITY=":                           "MBX_BACKUP_AGE_IDENTITY",
 		"MBX_BACKUP_AGE_IDENTITY=" + newIdentity(t).String(): "another age identity",
 		"AWS_ACCESS_KEY_ID=mistyped":                         "InvalidAccessKeyId",
@@ -146,7 +146,7 @@ func TestRekeyWarnsOfAnUnreadableRecord(t *testing.T) {
 		}
 		r.install(object)
 		got := r.runWith([]string{env}, "rekey", "--confirm", old)
-		got.want(t, 0, says)
+		got.want(t, 0, wantText)
 		wantSubstrings(t, got.out, "cannot read the revocations in the bucket", "agentmbx relay restore "+folder)
 	}
 	r.run("restore", folder).want(t, 0, "1 revocations")

@@ -150,7 +150,7 @@ func TestFailingBucket(t *testing.T) {
 	close(release)
 	r.run("backup").want(t, 1, "but not off-site")
 	r.run("backups").want(t, 1, "the list is incomplete")
-	await(t, "an alert is sent", func() bool { return strings.Contains(hook.awaitAlerts(), "the bucket cannot be updated") })
+	await(t, "an alert is sent", func() bool { return strings.Contains(hook.received(), "the bucket cannot be updated") })
 	r.run("status").want(t, 5, "AccessDenied")
 	wantResponse(t, r.url+"/metrics", "", http.StatusOK, "agentmbx_offsite_failing 1")
 	if status, problems := readiness(t, r.url); status != http.StatusOK || len(problems) == 0 {
@@ -163,7 +163,7 @@ func TestFailingBucket(t *testing.T) {
 	if list := decode[[]backup.Entry](t, r.run("backups", "--json")); len(list) != 2 || list[0].Receipt.SHA256 != list[1].Receipt.SHA256 {
 		t.Errorf("got %+v; want the one local backup, uploaded by the retry", list)
 	}
-	if log := r.stderr.String() + hook.awaitAlerts(); strings.Contains(log, s3test.SecretAccessKey) || strings.Contains(log, r.identity.String()) {
+	if log := r.stderr.String() + hook.received(); strings.Contains(log, s3test.SecretAccessKey) || strings.Contains(log, r.identity.String()) {
 		t.Errorf("a secret was logged:\n%s", log)
 	}
 }

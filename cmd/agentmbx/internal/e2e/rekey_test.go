@@ -44,10 +44,10 @@ func runProgram(t *testing.T, env []string, args ...string) commandResult {
 	return commandResult{out.String(), errw.String(), cmd.ProcessState.ExitCode()}
 }
 
-func (r commandResult) want(t *testing.T, code int, says string) {
+func (r commandResult) want(t *testing.T, code int, wantText string) {
 	t.Helper()
-	if r.code != code || !strings.Contains(r.out+r.errw, says) {
-		t.Fatalf("got exit code %d and\n%s%s\nwant %d and %q", r.code, r.out, r.errw, code, says)
+	if r.code != code || !strings.Contains(r.out+r.errw, wantText) {
+		t.Fatalf("got exit code %d and\n%s%s\nwant %d and %q", r.code, r.out, r.errw, code, wantText)
 	}
 }
 

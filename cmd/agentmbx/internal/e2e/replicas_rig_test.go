@@ -221,7 +221,7 @@ func (c *testCluster) settledAlerts() map[string]int {
 		return c.count("SELECT (SELECT count(*) FROM alerts) + (SELECT count(*) FROM deliveries WHERE state IN ('pending', 'sending') AND NOT "+heldDelivery+")") == 0
 	})
 	kinds, seen := map[string]int{}, map[string]bool{}
-	for line := range strings.Lines(c.webhook.awaitAlerts()) {
+	for line := range strings.Lines(c.webhook.received()) {
 		c.wantNoSecrets(line)
 		var alert struct {
 			ID, Kind string

@@ -15,10 +15,10 @@ func TestRestoreAcrossRekeys(t *testing.T) {
 	t.Parallel()
 	dir, first := keyedStore(t)
 	file, key := filepath.Join(t.TempDir(), "backup.db"), first.Fingerprint()
-	relay := func(says string, result any, args ...string) {
+	relay := func(wantText string, result any, args ...string) {
 		t.Helper()
 		r := runProgram(t, nil, append(append([]string{"relay"}, args...), "--store-dir", dir, "--json")...)
-		r.want(t, 0, says)
+		r.want(t, 0, wantText)
 		if err := json.Unmarshal([]byte(r.out), result); err != nil {
 			t.Fatal(err)
 		}

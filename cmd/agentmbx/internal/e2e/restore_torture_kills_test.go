@@ -140,10 +140,10 @@ func (x *torture) killedRestore(file string) {
 	}
 }
 
-// serveAfterCut starts the relay after a killed restore of a lost store. If the restore
+// serveAfterKill starts the relay after a killed restore of a lost store. If the restore
 // left restore.partial but no store, the relay must refuse to start until the operator
 // restores again or removes that folder.
-func (x *torture) serveAfterCut() {
+func (x *torture) serveAfterKill() {
 	x.t.Helper()
 	work := filepath.Join(x.dir, "restore.partial")
 	exists, err := sqlite.Exists(x.dir)

@@ -198,7 +198,7 @@ func (x *torture) recoveryScenarios() []func() {
 		named("restore, killed, then another", func() { x.killedRestore(x.pick()); x.restore(x.pick()); x.serve() }),
 		named("restore, and go back", x.undoRestore),
 		named("lose the store, restore", func() { x.loseStore(); x.restore(x.pick()); x.serve() }),
-		named("lose the store, restore, killed, then serve", func() { x.loseStore(); x.killedRestore(x.pick()); x.serveAfterCut() }),
+		named("lose the store, restore, killed, then serve", func() { x.loseStore(); x.killedRestore(x.pick()); x.serveAfterKill() }),
 		named("lose the store, restore, killed, then another", func() {
 			x.loseStore()
 			x.killedRestore(x.pick())

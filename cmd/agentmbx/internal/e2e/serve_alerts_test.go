@@ -16,8 +16,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// awaitAlerts returns everything that the webhook has received so far, without waiting.
-func (h *webhook) awaitAlerts() string {
+// received returns everything that the webhook has received so far, without waiting.
+func (h *webhook) received() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.bodies.String()
@@ -58,18 +58,18 @@ func TestAlertsOfStarts(t *testing.T) {
 	}
 	p = serve(t, dir, alerts)
 	key := relayKey(t, p.url).Fingerprint()
-	await(t, "both alerts", func() bool { return strings.Count(h.awaitAlerts(), "\n") >= 2 })
+	await(t, "both alerts", func() bool { return strings.Count(h.received(), "\n") >= 2 })
 	p.stop(t)
 	machine, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)
 	}
 	relay := fmt.Sprintf(`"relay":"agentmbx on %s (%s)"`, machine, key)
-	if got := h.awaitAlerts(); strings.Count(got, relay) != 2 {
+	if got := h.received(); strings.Count(got, relay) != 2 {
 		t.Errorf("got %s; want %s in each", got, relay)
 	}
 	for _, want := range []string{`"kind":"crashed"`, "did not stop cleanly", `"kind":"key-mismatch"`, other.Public().Fingerprint()} {
-		if got := h.awaitAlerts(); strings.Count(got, want) < 1 || strings.Count(got, "\n") != 2 {
+		if got := h.received(); strings.Count(got, want) < 1 || strings.Count(got, "\n") != 2 {
 			t.Errorf("got %s; want two alerts, and %s in one", got, want)
 		}
 	}

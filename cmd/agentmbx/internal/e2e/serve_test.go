@@ -381,11 +381,11 @@ func TestStoreRemovedWhileServing(t *testing.T) {
 			if status, problems := readiness(t, p.url); status != 503 || !strings.Contains(strings.Join(problems, "; "), "was moved, deleted or replaced") {
 				t.Errorf("health: got %d, %q; want 503 and the reason", status, problems)
 			}
-			var answer struct{ Code string }
+			var reply struct{ Code string }
 			in := map[string]any{"items": []pushItem{alpha.item(beta)}}
-			code, err := alpha.call(p.url, "POST", "/v2/relay/items", in, &answer)
-			if err != nil || code != 503 || answer.Code != "STORE_GONE" {
-				t.Errorf("push: got %d %q, %v; want 503 STORE_GONE", code, answer.Code, err)
+			code, err := alpha.call(p.url, "POST", "/v2/relay/items", in, &reply)
+			if err != nil || code != 503 || reply.Code != "STORE_GONE" {
+				t.Errorf("push: got %d %q, %v; want 503 STORE_GONE", code, reply.Code, err)
 			}
 			if name != "moved away" {
 				return

@@ -37,9 +37,9 @@ func TestVerifyEncrypted(t *testing.T) {
 	if code, out, errw := verify("--identity", files[0]); code != 0 || errw != "" || !strings.HasSuffix(out, ": a good backup\n") {
 		t.Errorf("its identity: got code %d, %q, %q; want it good", code, out, errw)
 	}
-	const says = "cannot be decrypted with these identities"
-	if code, out, errw := verify("--identity", files[1]); code != 5 || !strings.Contains(out, says) || !strings.Contains(errw, says) || strings.Contains(strings.ToLower(out+errw), "not a good") {
-		t.Errorf("another identity: got code %d, %q, %q; want 5 and %q", code, out, errw, says)
+	const wantText = "cannot be decrypted with these identities"
+	if code, out, errw := verify("--identity", files[1]); code != 5 || !strings.Contains(out, wantText) || !strings.Contains(errw, wantText) || strings.Contains(strings.ToLower(out+errw), "not a good") {
+		t.Errorf("another identity: got code %d, %q, %q; want 5 and %q", code, out, errw, wantText)
 	}
 	if code, _, errw := verify(); code != 2 || !strings.Contains(errw, "--identity") {
 		t.Errorf("no identity: got code %d, %q; want 2 and --identity", code, errw)

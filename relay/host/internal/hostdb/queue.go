@@ -17,8 +17,8 @@ type Queue struct {
 // A row is due once next_at has passed. It is also due if next_at is further away than
 // MaxBackoff, because it was then written while the clock was ahead.
 var (
-	timeHasCome = "fold = ?1 AND next_at <= ?2"
-	tooFarAhead = fmt.Sprintf("fold = ?1 AND next_at > ?2 + %d", MaxBackoff.Milliseconds())
+	dueCondition = "fold = ?1 AND next_at <= ?2"
+	tooFarAhead  = fmt.Sprintf("fold = ?1 AND next_at > ?2 + %d", MaxBackoff.Milliseconds())
 )
 
 // The queues of outgoing mail and receipts.
@@ -41,8 +41,8 @@ func newQueue(table, columns, expiring string) Queue {
 		Table:    table,
 		expiring: expiring,
 		nextHost: "SELECT min(fold) FROM " + table + " WHERE fold > ?",
-		hasDue:   "SELECT 1 FROM " + table + " WHERE " + timeHasCome + " UNION ALL SELECT 1 FROM " + table + " WHERE " + tooFarAhead + " LIMIT 1",
-		rows:     []string{rows(timeHasCome), rows(tooFarAhead)},
+		hasDue:   "SELECT 1 FROM " + table + " WHERE " + dueCondition + " UNION ALL SELECT 1 FROM " + table + " WHERE " + tooFarAhead + " LIMIT 1",
+		rows:     []string{rows(dueCondition), rows(tooFarAhead)},
 	}
 }
 

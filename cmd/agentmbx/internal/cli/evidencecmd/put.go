@@ -40,7 +40,7 @@ a duplicate.`,
 	dryRun := cmd.Flags().Bool("dry-run", false, "validate the input without opening the outbox")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		p := putRun{errw: e.Err, DryRun: *dryRun}
+		p := putCounts{errw: e.Err, DryRun: *dryRun}
 		var err error
 		if *dryRun {
 			err = p.readEvents(cmd.Context(), e.In, nil)
@@ -55,8 +55,8 @@ a duplicate.`,
 	return cmd
 }
 
-// putRun counts the outcomes of input lines. It is what `evidence put --json` prints.
-type putRun struct {
+// putCounts counts the outcomes of input lines. It is what `evidence put --json` prints.
+type putCounts struct {
 	Lines   int  `json:"lines"`
 	Written int  `json:"written"`
 	Known   int  `json:"known"` // already in the outbox
@@ -69,7 +69,7 @@ type putRun struct {
 }
 
 // readEvents reads events until EOF. It writes the pending batch before it waits for more input.
-func (p *putRun) readEvents(ctx context.Context, in io.Reader, to evidence.Producer) error {
+func (p *putCounts) readEvents(ctx context.Context, in io.Reader, to evidence.Producer) error {
 	lines := bufio.NewReaderSize(input.NewReader(in), evidence.MaxLine+2)
 	for number := 1; ; number++ {
 		line, long, err := nextLine(lines)
@@ -115,7 +115,7 @@ func nextLine(r *bufio.Reader) (line []byte, long bool, err error) {
 
 // writeBatch writes the pending events in one transaction. If the outbox rejects the batch,
 // it retries each event separately.
-func (p *putRun) writeBatch(ctx context.Context, to evidence.Producer) error {
+func (p *putCounts) writeBatch(ctx context.Context, to evidence.Producer) error {
 	events, numbers := p.batch, p.lineNumbers
 	p.batch, p.lineNumbers = nil, nil
 	if to == nil || len(events) == 0 {
@@ -143,7 +143,7 @@ func (p *putRun) writeBatch(ctx context.Context, to evidence.Producer) error {
 	return nil
 }
 
-func (p *putRun) rejectLine(line int, err error) {
+func (p *putCounts) rejectLine(line int, err error) {
 	p.Refused++
 	code := "-"
 	if refusal := (*evidence.RefusedError)(nil); errors.As(err, &refusal) {
@@ -154,14 +154,14 @@ func (p *putRun) rejectLine(line int, err error) {
 
 // partialWriteError reports how many events were written before a failure. It returns nil
 // if none were.
-func (p *putRun) partialWriteError() error {
+func (p *putCounts) partialWriteError() error {
 	if p.Written == 0 {
 		return nil
 	}
 	return fmt.Errorf("%s before the error: run put again with the same input; only events without an event_id will be duplicated", display.PluralOf(p.Written, "event was written", "events were written"))
 }
 
-func (p *putRun) printSummary(e cmdutil.Streams, asJSON bool) error {
+func (p *putCounts) printSummary(e cmdutil.Streams, asJSON bool) error {
 	text := fmt.Sprintf("wrote %s; skipped %d already stored", display.Plural(p.Written, "event"), p.Known)
 	if p.DryRun {
 		text = "would write " + display.Plural(p.Lines-p.Refused, "event")

@@ -17,7 +17,7 @@ func TestPutRefusesLongLines(t *testing.T) {
 			long := good + strings.Repeat(end, size-len(good))
 			for _, in := range []string{good + "\n" + long + "\n\n" + good + "\n", good + "\n" + good + "\n" + long} {
 				var reported strings.Builder
-				p := putRun{errw: &reported, DryRun: true}
+				p := putCounts{errw: &reported, DryRun: true}
 				if err := p.readEvents(t.Context(), strings.NewReader(in), nil); err != nil || p.Lines != 3 || p.Refused != 1 || !strings.Contains(reported.String(), evidence.CodeBadEvent) {
 					t.Errorf("%d bytes that end in %q: got %+v, %v; want one of three lines refused", size, end, p, err)
 				}
