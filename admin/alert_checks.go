@@ -10,13 +10,13 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/internal/alerting"
 	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
-	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // alertChecker raises alerts for problems that no admin action causes. It checks at the end

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/alerting"
-	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -53,7 +53,7 @@ func deliverySummary(d store.Delivery) Delivery {
 
 // Delivery implements [Service].
 func (l *Local) Delivery(ctx context.Context, id string) (Delivery, error) {
-	d, err := storeio.Read(ctx, l.store, func(r store.Reader) (store.Delivery, error) { return r.Delivery(id) })
+	d, err := storeio.View(ctx, l.store, func(r store.Reader) (store.Delivery, error) { return r.Delivery(id) })
 	if err != nil {
 		return Delivery{}, translateNotFound(err, deliveryNotFound(id))
 	}

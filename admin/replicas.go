@@ -10,11 +10,11 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/admin/internal/leader"
-	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -54,7 +54,7 @@ const maxReplicas = 1000
 // Replicas implements ReplicaLister.
 func (l *Local) Replicas(ctx context.Context) ([]Replica, error) {
 	if l.store.Shared != nil {
-		return storeio.Read(ctx, l.store, func(r store.Reader) ([]Replica, error) {
+		return storeio.View(ctx, l.store, func(r store.Reader) ([]Replica, error) {
 			shared, err := capability.Require[store.SharedReader](r)
 			if err != nil {
 				return nil, err

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -45,7 +45,7 @@ func (r *Relay) AccessCopied(ctx context.Context, copied AccessChange, at time.T
 		if a.Count <= copied.Count {
 			return tx.SetState(accessState, nil)
 		}
-		return rows.PutState(tx, accessState, AccessChange{a.Count - copied.Count, at})
+		return storeio.SetStateJSON(tx, accessState, AccessChange{a.Count - copied.Count, at})
 	})
 }
 
@@ -61,7 +61,7 @@ func (c *txn) countAccessChange(err error) error {
 	if a.Count++; a.Count == 1 {
 		a.Since = c.r.now()
 	}
-	return rows.PutState(c, accessState, a)
+	return storeio.SetStateJSON(c, accessState, a)
 }
 
 // These methods shadow those of store.Tx, so that every access change is counted.

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -153,5 +153,5 @@ func (r *Relay) runAdminAction(ctx context.Context, op string, d Deed, fn func(c
 }
 
 func (c *txn) logAction(entry actionEntry) error {
-	return rows.AppendLog(c, entry.at, entry.op, entry)
+	return storeio.AppendLog(c, entry.at, entry.op, entry)
 }

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -142,7 +142,7 @@ func (p *pendingList) saveChanges(ctx context.Context) {
 
 // readPending reads the stored list. A malformed one counts as empty.
 func readPending(v store.Reader) ([]pendingHost, error) {
-	return rows.ReadState[[]pendingHost](v, pendingStateRow)
+	return storeio.StateJSON[[]pendingHost](v, pendingStateRow)
 }
 
 func (p *pendingList) loadStored(v store.Reader) error {
@@ -281,5 +281,5 @@ func (c *txn) editPending(edit func(*pendingList)) (err error) {
 	if !stored.dirty {
 		return nil
 	}
-	return rows.PutState(c, pendingStateRow, stored.hosts)
+	return storeio.SetStateJSON(c, pendingStateRow, stored.hosts)
 }

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -238,7 +238,7 @@ func (p *purger) runBatch(c *txn) (finished bool, err error) {
 	if p.Stage == len(purgeStages) {
 		return true, p.recordResult()
 	}
-	return false, rows.PutState(c, purgeState+p.account, p.purgeCursor)
+	return false, storeio.SetStateJSON(c, purgeState+p.account, p.purgeCursor)
 }
 
 // recordResult marks the purge as finished and logs it. It runs in the transaction that

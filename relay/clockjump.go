@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -165,7 +165,7 @@ func (w *clockWatch) logClockJump(why string) {
 
 // putClockJump stores a clock jump, with a log entry unless op is "".
 func (c *txn) putClockJump(s *clockJump, now time.Time, op, reason string) error {
-	if err := rows.PutState(c, store.StateClockJump, s); err != nil || op == "" {
+	if err := storeio.SetStateJSON(c, store.StateClockJump, s); err != nil || op == "" {
 		return err
 	}
 	return c.logClockEntry(now, op, s, reason)
@@ -215,7 +215,7 @@ func (w *clockWatch) clearJump(ctx context.Context, s *clockJump, now time.Time,
 }
 
 func (c *txn) logClockEntry(now time.Time, op string, s *clockJump, reason string) error {
-	return rows.AppendLog(c, now, op, struct {
+	return storeio.AppendLog(c, now, op, struct {
 		*clockJump
 		Reason string `json:"reason,omitempty"`
 	}{s, reason})

@@ -9,8 +9,8 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // BeatEvery is the interval between heartbeats. The heartbeat distinguishes a restart
@@ -224,7 +224,7 @@ func (c *txn) rotateEpoch(now time.Time, actor, reason string) (epoch string, er
 		return "", err
 	}
 	entry := map[string]string{"from": in.Epoch, "to": epoch, "actor": actor, "reason": reason}
-	if err := rows.AppendLog(c, now, "rotate-epoch", entry); err != nil {
+	if err := storeio.AppendLog(c, now, "rotate-epoch", entry); err != nil {
 		return "", err
 	}
 	return epoch, c.emitEffect(Effect{Kind: EpochRotated, At: now, Epoch: epoch, Actor: actor, Reason: reason})

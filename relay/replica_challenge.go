@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 
-	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -23,7 +23,7 @@ func (r *Relay) issueSharedChallenge(ctx context.Context, key wire.PublicKey) (s
 		if err != nil {
 			return err
 		}
-		if _, err := tx.PruneEntries(entryChallenge, now, rows.PruneBatch); err != nil {
+		if _, err := tx.PruneEntries(entryChallenge, now, storeio.PruneBatch); err != nil {
 			return err
 		}
 		open := 0

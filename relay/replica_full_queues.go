@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -78,7 +78,7 @@ func (f *fullQueues) mergeIntoStore(ctx context.Context) error {
 		f.mu.Lock()
 		list := slices.DeleteFunc(f.listHints(), func(h queueHint) bool { return now.Sub(h.NotedAt) >= fullAfterRejection })
 		f.mu.Unlock()
-		return rows.PutEntry(c, entryFullQueues, entryFullQueues, list, fullAfterRejection)
+		return storeio.PutEntry(c, entryFullQueues, entryFullQueues, list, fullAfterRejection)
 	})
 	if err != nil {
 		f.noted.Store(true)

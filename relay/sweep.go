@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -108,7 +108,7 @@ func (r *Relay) runSweep(ctx context.Context, now time.Time, clockTrusted bool) 
 		return total, nil
 	}
 	return total, r.update(ctx, func(c *txn) error {
-		if err := rows.AppendLog(c, now, "sweep", total); err != nil {
+		if err := storeio.AppendLog(c, now, "sweep", total); err != nil {
 			return err
 		}
 		return c.emitEffect(Effect{Kind: Swept, At: now})

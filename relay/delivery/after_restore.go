@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // copiedState names the state row that records when the store was reported to be a copy.
@@ -38,13 +38,13 @@ func copiedAt(r store.Reader) (at time.Time, err error) {
 // reviewAfterCopy marks pending deliveries for review if Copied was called.
 func (c *Courier) reviewAfterCopy(ctx context.Context) error {
 	for {
-		at, err := storetx.View(ctx, c.options.Store, copiedAt)
+		at, err := storeio.View(ctx, c.options.Store, copiedAt)
 		if errors.Is(err, store.ErrNotFound) {
 			return nil
 		}
 		n := 0
 		if err == nil {
-			n, err = storetx.Update(ctx, c.options.Store, func(tx store.Tx) (int, error) { return c.reviewCopiedPage(tx, at) })
+			n, err = storeio.Update(ctx, c.options.Store, func(tx store.Tx) (int, error) { return c.reviewCopiedPage(tx, at) })
 		}
 		if err != nil {
 			return fmt.Errorf("check alert deliveries after the store was replaced by a copy: %w", err)

@@ -12,9 +12,9 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // ErrNoChannel is returned for a channel name that is not in the settings.
@@ -113,7 +113,7 @@ func (c *Courier) Due(r store.Reader, at time.Time) (bool, error) {
 // Test queues a test alert for a channel, ignoring the rules. The next pass sends it like
 // any other delivery. Test returns ErrNoChannel for an unknown channel.
 func (c *Courier) Test(ctx context.Context, channel, actor string) (d store.Delivery, err error) {
-	return storetx.Update(ctx, c.options.Store, func(tx store.Tx) (store.Delivery, error) { return c.AddTest(tx, channel, actor) })
+	return storeio.Update(ctx, c.options.Store, func(tx store.Tx) (store.Delivery, error) { return c.AddTest(tx, channel, actor) })
 }
 
 // AddTest is like Test, but uses the caller's transaction.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 const (
@@ -162,7 +162,7 @@ type drainResult struct {
 func (c *Courier) drainChannel(ctx context.Context, timeUp func() bool, name string, left int) drainResult {
 	t := drainResult{channel: name, states: map[string]int{}, left: left}
 	for ; t.left > 0 && !timeUp(); t.left-- {
-		due, err := storetx.View(ctx, c.options.Store, func(r store.Reader) ([]store.Delivery, error) { return c.nextDelivery(r, name, c.now()) })
+		due, err := storeio.View(ctx, c.options.Store, func(r store.Reader) ([]store.Delivery, error) { return c.nextDelivery(r, name, c.now()) })
 		if err != nil {
 			t.left, t.err = 0, fmt.Errorf("read due deliveries for channel %s: %w", name, err)
 			return t

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // Backlog counts the deliveries that the operator has to resolve.
@@ -32,7 +32,7 @@ func (c *Courier) Recover(ctx context.Context) (b Backlog, err error) {
 	}()
 	exclusive := !c.shared || store.Term(ctx) != 0
 	for n := updatePageSize; exclusive && n == updatePageSize; b.Found += int64(n) {
-		n, err = storetx.Update(ctx, c.options.Store, c.recoverPage)
+		n, err = storeio.Update(ctx, c.options.Store, c.recoverPage)
 		if err != nil {
 			return b, fmt.Errorf("recover interrupted alert deliveries: %w", err)
 		}

@@ -3,8 +3,8 @@ package delivery
 import (
 	"context"
 
-	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // hasInterrupted reports whether a shared store has deliveries in the sending state. Between
@@ -22,7 +22,7 @@ func (c *Courier) recoverPeers(ctx context.Context) error {
 	if !c.shared {
 		return nil
 	}
-	left, err := storetx.View(ctx, c.options.Store, c.hasInterrupted)
+	left, err := storeio.View(ctx, c.options.Store, c.hasInterrupted)
 	if err == nil && left {
 		_, err = c.Recover(ctx)
 	}

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 const (
@@ -28,7 +28,7 @@ const (
 // page is one transaction, so a crash neither loses nor duplicates an alert.
 func (c *Courier) routeAlerts(ctx context.Context, timeUp func() bool) (alerts int, err error) {
 	for range maxAlertPages {
-		n, err := storetx.Update(ctx, c.options.Store, c.routePage)
+		n, err := storeio.Update(ctx, c.options.Store, c.routePage)
 		if err != nil {
 			return alerts, fmt.Errorf("route alerts: %w", err)
 		}

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 const (
@@ -46,7 +46,7 @@ func Known(list ...Condition) Check {
 
 // Raise stores the alerts that check makes due. It commits nothing if nothing has changed.
 func Raise(ctx context.Context, st capability.Backend, now time.Time, check Check) error {
-	due, err := storeio.Read(ctx, st, func(r store.Reader) (bool, error) { return Due(r, now, check) })
+	due, err := storeio.View(ctx, st, func(r store.Reader) (bool, error) { return Due(r, now, check) })
 	if err != nil || !due {
 		return err
 	}

@@ -9,13 +9,13 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/internal/errkind"
 	"github.com/agentmbx/agentmbx/admin/internal/leader"
-	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // BucketStatus is the state of the bucket at the last contact.
@@ -96,7 +96,7 @@ func (b *bucket) keepInSync(ctx context.Context) {
 		if current, err := leader.Epoch(ctx, b.Store); err == nil && current != epoch { // the store may have lost revocations
 			epoch, auditAt = current, time.Time{}
 		}
-		change, _ := storeio.Read(ctx, b.Store, relay.PendingAccessChange) // status reports an unreadable store
+		change, _ := storeio.View(ctx, b.Store, relay.PendingAccessChange) // status reports an unreadable store
 		now := time.Now()
 		if failures == 0 && now.Before(auditAt) {
 			due := false
@@ -138,7 +138,7 @@ func (m *Manager) FlushRevocations(ctx context.Context) error {
 	if m.bucket == nil {
 		return nil
 	}
-	if change, err := storeio.Read(ctx, m.Store, relay.PendingAccessChange); err != nil || change.Count == 0 {
+	if change, err := storeio.View(ctx, m.Store, relay.PendingAccessChange); err != nil || change.Count == 0 {
 		return err
 	}
 	flush := func(ctx context.Context) error { return m.bucket.syncRecord(ctx, false) }
@@ -167,7 +167,7 @@ func (b *bucket) syncRecord(ctx context.Context, audit bool) error {
 		return err
 	}
 	now := b.storeTime()
-	change, err := storeio.Read(ctx, b.Store, relay.PendingAccessChange) // read first, so that the record includes the change
+	change, err := storeio.View(ctx, b.Store, relay.PendingAccessChange) // read first, so that the record includes the change
 	if err != nil {
 		return err
 	}

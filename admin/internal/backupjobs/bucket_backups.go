@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/errkind"
-	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 const (
@@ -123,7 +123,7 @@ func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, r backup.Receip
 func (b *bucket) acquire(ctx context.Context) error { return b.writing.acquire(ctx, "an upload") }
 
 func (b *bucket) storeCreated(ctx context.Context) (time.Time, error) {
-	in, err := storeio.Read(ctx, b.Store, store.Reader.Info)
+	in, err := storeio.View(ctx, b.Store, store.Reader.Info)
 	return in.CreatedAt, err
 }
 

@@ -11,10 +11,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // bucketMember persists this relay's identity as a writer of the bucket in the store.

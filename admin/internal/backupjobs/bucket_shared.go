@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/errkind"
-	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // In a shared store, the state of the bucket is kept in entries, so that every replica
@@ -112,7 +112,7 @@ func (b *bucket) publishListing(ctx context.Context, list []offsite.Backup) erro
 
 // loadEntry reads one of the bucket's entries in its own snapshot.
 func loadEntry[T any](ctx context.Context, b *bucket, kind string) (T, error) {
-	return storeio.Read(ctx, b.Store, func(r store.Reader) (T, error) { return readEntry[T](r, kind, b.Bucket.URL()) })
+	return storeio.View(ctx, b.Store, func(r store.Reader) (T, error) { return readEntry[T](r, kind, b.Bucket.URL()) })
 }
 
 // changedByPeer reports whether another process has seen a change in the bucket since the

@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/alerting"
-	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // bucketView is a BucketStatus and what may be wrong with it.

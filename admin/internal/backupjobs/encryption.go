@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/errkind"
-	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // RecordEncryption updates store.StateBackupsEncrypted for the relay that serves the
@@ -29,7 +29,7 @@ func (m *Manager) RecordEncryption(ctx context.Context) {
 }
 
 func (m *Manager) requiresEncryption(ctx context.Context) (bool, error) {
-	value, err := storeio.Read(ctx, m.Store, func(r store.Reader) ([]byte, error) { return storeio.State(r, store.StateBackupsEncrypted) })
+	value, err := storeio.View(ctx, m.Store, func(r store.Reader) ([]byte, error) { return storeio.State(r, store.StateBackupsEncrypted) })
 	return value != nil, err
 }
 

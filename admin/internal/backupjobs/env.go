@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/alerting"
-	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // env is the configuration that the manager, the folder and the bucket share.

@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // failedBackupProblems reports the backups that have failed a verification or a drill since
@@ -35,7 +35,7 @@ type legacyFailure struct {
 
 // migrateFailures moves the failures of the backups in list from that row to the folder.
 func (f *folder) migrateFailures(ctx context.Context, list []backup.Entry) error {
-	failures, err := storeio.Read(ctx, f.Store, func(r store.Reader) (map[string]legacyFailure, error) {
+	failures, err := storeio.View(ctx, f.Store, func(r store.Reader) (map[string]legacyFailure, error) {
 		return storeio.StateJSON[map[string]legacyFailure](r, legacyFailuresState)
 	})
 	if err != nil {

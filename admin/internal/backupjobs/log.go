@@ -5,12 +5,12 @@ import (
 	"errors"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // The relay log entries of a backup and of a drill.

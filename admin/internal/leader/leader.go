@@ -13,10 +13,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/internal/storeio"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // Options configures an [Elector].
@@ -334,6 +334,6 @@ func Epoch(ctx context.Context, st *capability.Store) (string, error) {
 	if st.Shared == nil {
 		return "", nil
 	}
-	in, err := storeio.Read(ctx, st, store.Reader.Info)
+	in, err := storeio.View(ctx, st, store.Reader.Info)
 	return in.Epoch, err
 }

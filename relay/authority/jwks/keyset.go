@@ -14,8 +14,8 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 const (
@@ -229,7 +229,7 @@ func (s *keySet) saveKeys(ctx context.Context, keys map[string]publicKey, discov
 // loadKeys loads the saved set. It ignores one that is unreadable or belongs to another
 // issuer or URL.
 func (s *keySet) loadKeys(ctx context.Context) error {
-	b, err := storetx.View(ctx, s.store, func(r store.Reader) ([]byte, error) { return r.State(stateName) })
+	b, err := storeio.View(ctx, s.store, func(r store.Reader) ([]byte, error) { return r.State(stateName) })
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
 	}

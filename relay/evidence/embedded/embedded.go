@@ -18,9 +18,9 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
-	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // Store is the part of the relay's store that the outbox uses.
@@ -69,7 +69,7 @@ func rowsOf(list []store.Evidence) []evidence.Row {
 // Claim implements [evidence.Outbox].
 func (o *Outbox) Claim(ctx context.Context, n int, now time.Time) (rows []evidence.Row, err error) {
 	now = backend.Millis(now)
-	return storetx.Update(ctx, o.store, func(tx store.Tx) ([]evidence.Row, error) {
+	return storeio.Update(ctx, o.store, func(tx store.Tx) ([]evidence.Row, error) {
 		due, err := tx.DueEvidence(now, n)
 		if err != nil {
 			return nil, err
@@ -174,11 +174,11 @@ func (o *Outbox) Recover(ctx context.Context, claimedBefore, now time.Time) (rec
 		return append(stale, ahead...), errors.Join(err, err2)
 	}
 	// Usually there is nothing to recover, so avoid a write transaction.
-	first, err := storetx.View(ctx, o.store, func(r store.Reader) ([]store.Evidence, error) { return find(r, 1) })
+	first, err := storeio.View(ctx, o.store, func(r store.Reader) ([]store.Evidence, error) { return find(r, 1) })
 	if len(first) == 0 {
 		return 0, err
 	}
-	return storetx.Update(ctx, o.store, func(tx store.Tx) (recovered int, err error) {
+	return storeio.Update(ctx, o.store, func(tx store.Tx) (recovered int, err error) {
 		list, err := find(tx, recoverBatchSize)
 		if err != nil {
 			return 0, err

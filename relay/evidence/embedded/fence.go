@@ -6,9 +6,9 @@ import (
 	"errors"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
-	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -18,7 +18,7 @@ func (o *Outbox) Fence(ctx context.Context, e evidence.Event) (found evidence.Fe
 	if bad != nil {
 		return evidence.NotFound, nil
 	}
-	found, err = storetx.View(ctx, o.store, func(r store.Reader) (evidence.Fencing, error) { return lookUpFence(r, key) })
+	found, err = storeio.View(ctx, o.store, func(r store.Reader) (evidence.Fencing, error) { return lookUpFence(r, key) })
 	if found == evidence.Alive && e.Fence.Version != 1 {
 		return evidence.StaleVersion, nil
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
-	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // fileSink is a sink in a file that can be read back, such as sink.SQLite.
@@ -86,7 +86,7 @@ type Received func(ctx context.Context, event uuid.UUID, session string) (bool, 
 // HistoryLost reports whether the sink's file has lost events since the last Rebuild.
 // Events that happened more than keep ago may be missing; 0 means that none may.
 func HistoryLost(ctx context.Context, st Store, received Received, keep time.Duration, now time.Time) (bool, error) {
-	m, err := storetx.View(ctx, st, currentMarker)
+	m, err := storeio.View(ctx, st, currentMarker)
 	if err != nil {
 		return false, err
 	}
@@ -99,7 +99,7 @@ func HistoryLost(ctx context.Context, st Store, received Received, keep time.Dur
 
 // updateMarker moves the marker to the file's last event, or records that the file has lost events.
 func (p *Projector) updateMarker(ctx context.Context, file fileSink) error {
-	old, err := storetx.View(ctx, p.options.Store, storedMarker)
+	old, err := storeio.View(ctx, p.options.Store, storedMarker)
 	if err != nil || old.Lost {
 		return err
 	}

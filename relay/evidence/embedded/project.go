@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
-	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 const (
@@ -143,7 +143,7 @@ func (p *Projector) closeFile() error {
 
 func (p *Projector) pruneOutbox(ctx context.Context, now time.Time, over func() bool) (pruned int, err error) {
 	// Usually no event is old enough, so avoid a write transaction.
-	counts, err := storetx.View(ctx, p.options.Store, func(r store.Reader) (store.EvidenceCounts, error) {
+	counts, err := storeio.View(ctx, p.options.Store, func(r store.Reader) (store.EvidenceCounts, error) {
 		if suspected, err := store.ClockSuspected(r); suspected || err != nil {
 			return store.EvidenceCounts{}, err
 		}
@@ -184,7 +184,7 @@ func (p *Projector) pruneSink(ctx context.Context, now time.Time) (expired int, 
 	if !ok || p.options.Keep == 0 {
 		return 0, nil
 	}
-	suspected, err := storetx.View(ctx, p.options.Store, store.ClockSuspected)
+	suspected, err := storeio.View(ctx, p.options.Store, store.ClockSuspected)
 	if suspected || err != nil {
 		return 0, err
 	}

@@ -8,9 +8,9 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
-	"github.com/agentmbx/agentmbx/relay/internal/storetx"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -119,7 +119,7 @@ func (p *Projector) tombstonePurged(ctx context.Context, file fileSink) error {
 
 // matchingHosts returns the sessions that are keys of hosts whose enrolment matches.
 func (p *Projector) matchingHosts(ctx context.Context, sessions []string, match func(store.Enrolment) bool) (map[string]bool, error) {
-	return storetx.View(ctx, p.options.Store, func(r store.Reader) (map[string]bool, error) {
+	return storeio.View(ctx, p.options.Store, func(r store.Reader) (map[string]bool, error) {
 		found := map[string]bool{}
 		for _, id := range sessions {
 			key, err := wire.ParsePublicKey(id)

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -34,7 +34,7 @@ func (env *Env) readCursor(v store.Reader, series string) (int64, error) {
 }
 
 func (env *Env) putCursor(tx store.Tx, series string, n int64) error {
-	return rows.PutEntry(tx, entryCursor, series+" "+env.Process, n, cursorLife)
+	return storeio.PutEntry(tx, entryCursor, series+" "+env.Process, n, cursorLife)
 }
 
 // mergeQueue adds batches of counts to a shared store exactly once. A batch stays

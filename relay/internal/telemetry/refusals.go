@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -42,7 +42,7 @@ type refusalList struct {
 
 // readRefusals returns the stored list. A malformed one counts as empty.
 func readRefusals(v store.Reader) (refusalList, error) {
-	s, err := rows.ReadState[refusalList](v, refusalsState)
+	s, err := storeio.StateJSON[refusalList](v, refusalsState)
 	if len(s.List) > maxRefusals {
 		return refusalList{}, err
 	}
@@ -147,7 +147,7 @@ func (l *RefusalLog) MoveStored(tx store.Tx, from, to wire.PublicKey) error {
 	if err != nil || !s.moveSender(from, to) {
 		return err
 	}
-	return rows.PutState(tx, refusalsState, s)
+	return storeio.SetStateJSON(tx, refusalsState, s)
 }
 
 // RefusalSnapshot is a copy of the refusals in memory.
@@ -169,7 +169,7 @@ func (s RefusalSnapshot) Save(tx store.Tx) error {
 	if !s.unsaved {
 		return nil
 	}
-	return rows.PutState(tx, refusalsState, s.list)
+	return storeio.SetStateJSON(tx, refusalsState, s.list)
 }
 
 // MarkSaved records that the transaction that saved s has committed.
@@ -209,7 +209,7 @@ func (l *RefusalLog) Remove(chosen func(Refusal) bool, dry bool, inTx func(remov
 		if removed, s.List = partition(s.List, chosen); len(removed) == 0 {
 			return nil, nil
 		}
-		return removed, rows.PutState(tx, refusalsState, s)
+		return removed, storeio.SetStateJSON(tx, refusalsState, s)
 	})
 	if err != nil {
 		return 0, err
@@ -249,7 +249,7 @@ func (l *RefusalLog) Merge(ctx context.Context) error {
 				return err
 			}
 			s.mergeList(list)
-			return rows.PutState(tx, refusalsState, s)
+			return storeio.SetStateJSON(tx, refusalsState, s)
 		},
 	})
 }

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -124,7 +124,7 @@ func shardOf(sender wire.PublicKey) int { return int(sender[0] % rejectionShards
 // readShard reads a state row. A malformed one counts as empty, so that it cannot stop
 // the relay.
 func readShard(v store.Reader, i int) ([]Rejection, error) {
-	return rows.ReadState[[]Rejection](v, shardName(i))
+	return storeio.StateJSON[[]Rejection](v, shardName(i))
 }
 
 // mergeIntoShards merges rejections into their stored shards.
@@ -141,7 +141,7 @@ func mergeIntoShards(tx store.Tx, list []Rejection) error {
 		var s rejectionShard
 		s.mergeList(stored)
 		s.mergeList(byShard[i])
-		if err := rows.PutState(tx, shardName(i), s.listEntries()); err != nil {
+		if err := storeio.SetStateJSON(tx, shardName(i), s.listEntries()); err != nil {
 			return err
 		}
 	}
@@ -155,5 +155,5 @@ func cutFromShard(tx store.Tx, shard int, match func(Rejection) bool) ([]Rejecti
 	if len(cut) == 0 {
 		return nil, err
 	}
-	return cut, rows.PutState(tx, shardName(shard), append([]Rejection{}, kept...)) // [] and not null
+	return cut, storeio.SetStateJSON(tx, shardName(shard), append([]Rejection{}, kept...)) // [] and not null
 }

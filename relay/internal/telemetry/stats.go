@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 const (
@@ -95,7 +95,7 @@ func (h *History) readCursor(v store.Reader) (int64, error) {
 	if h.Env.Shared {
 		return h.Env.readCursor(v, statsCursorState)
 	}
-	c, err := rows.ReadState[statsCursor](v, statsCursorState)
+	c, err := storeio.StateJSON[statsCursor](v, statsCursorState)
 	if c.Process != h.Env.Process {
 		return 0, err
 	}
@@ -106,7 +106,7 @@ func (h *History) putCursor(tx store.Tx, n int64) error {
 	if h.Env.Shared {
 		return h.Env.putCursor(tx, statsCursorState, n)
 	}
-	return rows.PutState(tx, statsCursorState, statsCursor{h.Env.Process, n})
+	return storeio.SetStateJSON(tx, statsCursorState, statsCursor{h.Env.Process, n})
 }
 
 // Record takes a sample and adds it to the rollups. Samples that cannot be stored are kept

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/internal/rows"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // Activity is a relay's recent traffic, in slots of [ActivitySlot], oldest first. The
@@ -121,7 +121,7 @@ func (t *Traffic) Publish(ctx context.Context, env *Env, now time.Time) error {
 		return nil
 	}
 	return env.Update(ctx, func(tx store.Tx) error {
-		return rows.PutEntry(tx, entryActivity, env.Process, report, ActivitySlots*ActivitySlot)
+		return storeio.PutEntry(tx, entryActivity, env.Process, report, ActivitySlots*ActivitySlot)
 	})
 }
 

@@ -1,0 +1,107 @@
+// Package storeio has the small reads and writes of a store that the relay and the admin
+// service share: transactions that return a value, and rows that hold JSON.
+package storeio
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
+)
+
+// View runs fn in a read transaction and returns its result, or the zero value on error.
+func View[T any](ctx context.Context, s capability.Backend, fn func(store.Reader) (T, error)) (T, error) {
+	return run(ctx, s.View, fn)
+}
+
+// Update runs fn in a write transaction. It returns fn's result only if the transaction
+// committed, and the zero value otherwise. fn may run more than once.
+func Update[T any](ctx context.Context, s capability.Backend, fn func(store.Tx) (T, error)) (T, error) {
+	return run(ctx, s.Update, fn)
+}
+
+func run[X, T any](ctx context.Context, transact func(context.Context, func(X) error) error, fn func(X) (T, error)) (T, error) {
+	var result T
+	if err := transact(ctx, func(tx X) (err error) {
+		result, err = fn(tx)
+		return err
+	}); err != nil {
+		return *new(T), err
+	}
+	return result, nil
+}
+
+// Record runs a transaction that records something that has already happened. It
+// therefore continues for a while after ctx ends.
+func Record(ctx context.Context, st capability.Backend, fn func(store.Tx) error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+	defer cancel()
+	return st.Update(ctx, fn)
+}
+
+// State returns a state value, or nil if there is none.
+func State(r store.Reader, name string) ([]byte, error) {
+	value, err := r.State(name)
+	if errors.Is(err, store.ErrNotFound) {
+		return nil, nil
+	}
+	return value, err
+}
+
+// StateJSON decodes a state value. It returns the zero T if the value is missing or
+// malformed, so use it only for data that is safe to lose.
+func StateJSON[T any](r store.Reader, name string) (value T, err error) {
+	b, err := State(r, name)
+	if err != nil || json.Unmarshal(b, &value) != nil {
+		return *new(T), err
+	}
+	return value, nil
+}
+
+// SetStateJSON stores value as JSON.
+func SetStateJSON(tx store.Tx, name string, value any) error {
+	b, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	return tx.SetState(name, b)
+}
+
+// AppendLog adds entry to the relay log as JSON.
+func AppendLog(tx store.Tx, at time.Time, op string, entry any) error {
+	b, err := json.Marshal(entry)
+	if err != nil {
+		return err
+	}
+	return tx.AppendLog(at, op, b)
+}
+
+// Time returns t as the store keeps it: in UTC and in whole milliseconds.
+func Time(t time.Time) time.Time { return t.UTC().Truncate(time.Millisecond) }
+
+// PruneBatch is how many expired entries one transaction removes.
+const PruneBatch = 100
+
+// PutEntry stores value as JSON in a shared store, and removes some expired entries of
+// its kind.
+func PutEntry(tx store.Tx, kind, key string, value any, life time.Duration) error {
+	shared, err := capability.Require[store.SharedTx](tx)
+	if err != nil {
+		return err
+	}
+	b, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	now, err := shared.Now()
+	if err != nil {
+		return err
+	}
+	if _, err := shared.PruneEntries(kind, now, PruneBatch); err != nil {
+		return err
+	}
+	return shared.PutEntry(store.Entry{Kind: kind, Key: key, Value: b, Expires: now.Add(life)})
+}
