@@ -84,8 +84,7 @@ func wasRefused(err error) bool {
 
 // failureText returns the alert for a failed run. It omits paths, which are in the run's detail.
 func failureText(r jobs.Run, err error) string {
-	var held *relay.HeldSweepError
-	if errors.As(err, &held) {
+	if held, ok := errors.AsType[*relay.HeldSweepError](err); ok {
 		return held.Error()
 	}
 	why := ""

@@ -85,8 +85,7 @@ func (l *Local) runSweep(ctx context.Context, t *jobs.Task) (string, error) {
 	}
 	r, err := do(ctx)
 	if err != nil {
-		var held *relay.HeldSweepError
-		if errors.As(err, &held) {
+		if _, ok := errors.AsType[*relay.HeldSweepError](err); ok {
 			return "", fmt.Errorf("%w: %w", ErrRefused, err)
 		}
 		return "", err

@@ -102,8 +102,7 @@ func (r *Relay) Enrol(ctx context.Context, q EnrolRequest) error {
 	}
 	if err != nil {
 		r.log.Warn("enrolment authority failed", "host", q.Host, "key", key.Fingerprint(), "err", err)
-		var why *Error
-		if errors.As(err, &why) {
+		if why, ok := errors.AsType[*Error](err); ok {
 			return &Error{Kind: Forbidden, Code: "DENIED", Text: wire.Cut(why.Text, 200), Reason: why.Reason}
 		}
 		return newError(Forbidden, "DENIED", "the enrolment authority is unavailable")

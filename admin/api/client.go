@@ -164,8 +164,7 @@ func isConnectionClosed(err error) bool {
 
 // transportError describes why a request got no response.
 func (c *Client) transportError(caller context.Context, err error) error {
-	var wrapped *url.Error
-	if errors.As(err, &wrapped) {
+	if wrapped, ok := errors.AsType[*url.Error](err); ok {
 		err = wrapped.Err // the caller already knows the method and URL
 	}
 	proxyErr := outbound.Failure(err)
@@ -184,8 +183,7 @@ func (c *Client) transportError(caller context.Context, err error) error {
 		// A running relay may also close a TCP connection, so do not report it as unreachable.
 		return fmt.Errorf("%s closed the connection early: check whether the request took effect before you retry (the relay limits concurrent connections, and blocks an address for a minute after repeated wrong tokens)", c.location)
 	}
-	var cert *tls.CertificateVerificationError
-	if errors.As(err, &cert) {
+	if cert, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return fmt.Errorf("%s: the TLS certificate is not trusted: %w (for a private CA, set SSL_CERT_FILE)", c.location, cert.Err)
 	}
 	return fmt.Errorf("%s: %w", c.location, err)

@@ -139,8 +139,7 @@ func (h *handler) writeResult(w http.ResponseWriter, v any, err error) {
 	status := http.StatusOK
 	if err != nil {
 		p := errorResponse{Error: err.Error(), Code: admin.Kind(err)}
-		var refusal *relay.Error
-		if errors.As(err, &refusal) && p.Code == "" {
+		if refusal, ok := errors.AsType[*relay.Error](err); ok && p.Code == "" {
 			p.Code = refusal.Code
 		}
 		v, status = p, statusOf(err, p.Code)

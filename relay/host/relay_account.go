@@ -100,8 +100,7 @@ func (s *session) answerChallenge(ctx context.Context, cred *credential) error {
 		}
 		err = s.client.Enrol(ctx, caller, "", challenge, proof)
 	}
-	var status *relayclient.StatusError
-	if errors.As(err, &status) && !slices.Contains(outageCodes, status.Code) {
+	if status, ok := errors.AsType[*relayclient.StatusError](err); ok && !slices.Contains(outageCodes, status.Code) {
 		return s.enrolmentError(status, cred)
 	}
 	if err != nil {

@@ -76,8 +76,7 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 	}
 	// Signing also validates the envelope. The stored copy has a plaintext body.
 	opened, err := wire.SignEnvelope(e, h.self.Keyring().Key, h.Name())
-	var shape *wire.ShapeError
-	if errors.As(err, &shape) {
+	if shape, ok := errors.AsType[*wire.ShapeError](err); ok {
 		return Sent{}, fmt.Errorf("%w: its %s is too large or malformed", ErrBadMail, shape.What)
 	}
 	if err != nil {

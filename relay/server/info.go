@@ -31,8 +31,7 @@ func (c *call) handleInfo() error {
 
 // isRefusal reports whether err is the client's fault rather than a failure of the relay.
 func isRefusal(err error) bool {
-	var httpErr *httpError
-	if errors.As(err, &httpErr) {
+	if httpErr, ok := errors.AsType[*httpError](err); ok {
 		return httpErr.status < 500
 	}
 	var e *relay.Error

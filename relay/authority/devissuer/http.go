@@ -127,8 +127,7 @@ func (i *Issuer) serveJSON(f jsonHandler) http.HandlerFunc {
 // writeResponse writes v as JSON, or err if it is an *oauthError.
 func writeResponse(w http.ResponseWriter, v any, err error) {
 	status := http.StatusOK
-	var p *oauthError
-	if errors.As(err, &p) {
+	if p, ok := errors.AsType[*oauthError](err); ok {
 		v, status = p, p.status
 		if p.Code == codeToken {
 			w.Header().Set("WWW-Authenticate", `Bearer error="invalid_token"`)

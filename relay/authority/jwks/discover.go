@@ -159,8 +159,7 @@ func onLoopback(address string) bool {
 
 // inStep prefixes a fetchError with the step that caused it. Other errors are unchanged.
 func inStep(step string, err error) error {
-	var t fetchError
-	if errors.As(err, &t) {
+	if t, ok := errors.AsType[fetchError](err); ok {
 		return fetchError(step+": ") + t
 	}
 	return err

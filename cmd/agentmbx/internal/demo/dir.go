@@ -16,8 +16,7 @@ const requiredSpace = 200 << 20
 func makeDemoDir(tmp string, free func(dir string) (int64, error)) (string, error) {
 	dir, err := os.MkdirTemp(tmp, "agentmbx-demo-") // mode 0700
 	if err != nil {
-		var cause *fs.PathError
-		if errors.As(err, &cause) {
+		if cause, ok := errors.AsType[*fs.PathError](err); ok {
 			err = cause.Err
 		}
 		return "", fmt.Errorf("cannot create a folder in %s (%w): set TMPDIR to a writable folder with %d MB free", tmp, err, requiredSpace>>20)

@@ -115,8 +115,7 @@ func (d *demo) runCommand(ctx context.Context, result any, args ...string) error
 	killWithParent(cmd)
 	out, err := cmd.Output()
 	if err != nil {
-		var exit *exec.ExitError
-		if errors.As(err, &exit) {
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 			return fmt.Errorf("agentmbx %s %s: %w: %.300s", args[0], args[1], err, exit.Stderr)
 		}
 		return err

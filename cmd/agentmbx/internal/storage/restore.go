@@ -138,8 +138,7 @@ func WithKeyExitCode(secret string, err error) error {
 // lockStoppedStore locks a store. It fails if a relay is running on it.
 func lockStoppedStore(ctx context.Context, dir string) (*sqlite.Lock, error) {
 	lock, err := sqlite.AcquireLock(ctx, dir, time.Second, nil)
-	var locked *sqlite.LockedError
-	if errors.As(err, &locked) {
+	if _, ok := errors.AsType[*sqlite.LockedError](err); ok {
 		return nil, cmdutil.Refused(fmt.Errorf("RELAY_RUNNING: %w", err))
 	}
 	if err != nil && ctx.Err() != nil {

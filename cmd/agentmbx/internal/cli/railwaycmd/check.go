@@ -246,8 +246,7 @@ func readRelayStatus(ctx context.Context, c admin.Service, f *railway.Facts) {
 // records that holder instead.
 func readStoppedStore(ctx context.Context, s config.Settings, f *railway.Facts) {
 	lock, err := sqlite.AcquireLock(ctx, s.StoreDir, time.Second, nil)
-	var locked *sqlite.LockedError
-	if errors.As(err, &locked) {
+	if locked, ok := errors.AsType[*sqlite.LockedError](err); ok {
 		f.Lock = lockFacts(locked.Holder)
 		return
 	}

@@ -244,8 +244,7 @@ func recipientOf(file string) (string, error) {
 // keyFileError returns the error for a missing or invalid key file.
 func keyFileError(file string, err error) error {
 	why := "does not contain a relay key"
-	var at *fs.PathError
-	if errors.As(err, &at) {
+	if at, ok := errors.AsType[*fs.PathError](err); ok {
 		why = "cannot be read: " + at.Err.Error()
 	}
 	return cmdutil.NotFound(fmt.Errorf("%s %s: pass the relay's key file with --key, or generate a key for a new relay: (umask 077; agentmbx relay keygen > %s)", file, why, file))
