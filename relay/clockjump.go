@@ -302,8 +302,7 @@ func (w *clockWatch) confirmSweep(ctx context.Context, now time.Time) error {
 	}
 	w.deciding.Lock()
 	defer w.deciding.Unlock()
-	var s *clockJump
-	err := w.r.store.View(ctx, func(v store.Reader) (err error) { s, err = w.currentJump(v); return err })
+	s, err := storeio.View(ctx, w.r.store, w.currentJump)
 	if err == nil && s != nil {
 		w.clearJump(ctx, s, now, opConfirmed, "the operator confirmed the sweep")
 	}

@@ -19,11 +19,7 @@ const copiedState = "copied"
 // pending alerts may already have been sent, so the next pass marks them for review before
 // it sends anything.
 func Copied(tx store.Tx, at time.Time) error {
-	b, err := json.Marshal(at.Truncate(time.Millisecond)) // alert times have this precision
-	if err != nil {
-		return err
-	}
-	return tx.SetState(copiedState, b)
+	return storeio.SetStateJSON(tx, copiedState, at.Truncate(time.Millisecond)) // alert times have this precision
 }
 
 // copiedAt returns the time that Copied recorded, or store.ErrNotFound.

@@ -219,11 +219,7 @@ func (s *keySet) saveKeys(ctx context.Context, keys map[string]publicKey, discov
 	for _, kid := range slices.Sorted(maps.Keys(keys)) {
 		row.Keys = append(row.Keys, keys[kid].jwk)
 	}
-	b, err := json.Marshal(row)
-	if err != nil {
-		return err
-	}
-	return s.store.Update(ctx, func(tx store.Tx) error { return tx.SetState(stateName, b) })
+	return s.store.Update(ctx, func(tx store.Tx) error { return storeio.SetStateJSON(tx, stateName, row) })
 }
 
 // loadKeys loads the saved set. It ignores one that is unreadable or belongs to another

@@ -50,13 +50,7 @@ func storedMarker(r store.Reader) (m marker, err error) {
 	return m, err
 }
 
-func (m marker) save(tx store.Tx) error {
-	value, err := json.Marshal(m)
-	if err != nil {
-		return err
-	}
-	return tx.SetState(markerState, value)
-}
+func (m marker) save(tx store.Tx) error { return storeio.SetStateJSON(tx, markerState, m) }
 
 // currentMarker returns the stored marker. If there is none yet, it uses the newest event
 // that was delivered under the current setting.

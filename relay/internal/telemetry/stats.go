@@ -59,8 +59,8 @@ func (h *History) unstoredSamples(ctx context.Context, keep bool) (list []Sample
 	if err != nil {
 		return nil, err
 	}
-	var totals store.Totals
-	if err := h.Store.View(ctx, func(v store.Reader) (err error) { totals, err = v.Totals(); return err }); err != nil {
+	totals, err := storeio.View(ctx, h.Store, store.Reader.Totals)
+	if err != nil {
 		return nil, err
 	}
 	h.mu.Lock()

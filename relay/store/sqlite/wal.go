@@ -142,7 +142,7 @@ func (w *writer) checkpointWhenLow() {
 		c, _ := w.runCheckpoint("PASSIVE") // tried again after the next group
 		w.checkpointedWhileLow = c.isComplete()
 	}
-	if turnOff := w.space.low.Load() && !w.checkpointedWhileLow; undoOffline != w.autoCheckpointOff {
+	if turnOff := w.space.low.Load() && !w.checkpointedWhileLow; turnOff != w.autoCheckpointOff {
 		pages := w.space.walPages()
 		if turnOff {
 			pages = 0

@@ -12,6 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -48,10 +49,7 @@ func InfoOf(ctx context.Context, s config.Settings) (in store.Info, err error) {
 	if err != nil {
 		return in, err
 	}
-	err = st.View(ctx, func(r store.Reader) (err error) {
-		in, err = r.Info()
-		return err
-	})
+	in, err = storeio.View(ctx, st, store.Reader.Info)
 	return in, errors.Join(err, st.Close())
 }
 
