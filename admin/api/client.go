@@ -135,16 +135,18 @@ func (c *Client) sendRequest(ctx context.Context, method, path string, body []by
 	return resp, err
 }
 
+// unsignedRequest is the error member of the mail listener's 401. The protocol fixes this
+// value, and gives the response no code.
+const unsignedRequest = "bad relay hop"
+
 // responseError converts an error response to an error.
 func (c *Client) responseError(resp *http.Response, body []byte) error {
 	var p errorResponse
 	if json.Unmarshal(body, &p) != nil || p.Error == "" {
 		return fmt.Errorf("%s is not a relay's admin API: it responded with %d %s", c.location, resp.StatusCode, http.StatusText(resp.StatusCode))
 	}
-	// The mail listener rejects an unsigned request without a code, and an unknown path with
-	// one. The admin API does the opposite.
-	unsigned := resp.StatusCode == http.StatusUnauthorized && p.Code == ""
-	unknown := resp.StatusCode == http.StatusNotFound && p.Code == "NOT_FOUND"
+	unsigned := resp.StatusCode == http.StatusUnauthorized && p.Error == unsignedRequest
+	unknown := resp.StatusCode == http.StatusNotFound && p.Code == "NOT_FOUND" // the admin API gives an unknown path no code
 	if (unsigned || unknown) && resp.Header.Get("X-Request-Id") != "" {
 		return fmt.Errorf("%s is the relay's mail port, not its admin API: use the address in MBX_ADMIN_LISTEN", c.location)
 	}

@@ -173,22 +173,23 @@ func TestConnectionClosedBeforeTheRequest(t *testing.T) {
 	}
 }
 
-// The client recognises the mail port by the status and code of its response.
+// The client recognises the mail port's responses, and does not mistake a gateway's for them.
 func TestMailPortIsRecognised(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
-		status   int
-		code     string
-		mailPort bool
+		status     int
+		code, text string
+		mailPort   bool
 	}{
-		{http.StatusUnauthorized, "", true},
-		{http.StatusNotFound, "NOT_FOUND", true},
-		{http.StatusUnauthorized, "REFUSED", false},
-		{http.StatusNotFound, "", false},
-		{http.StatusConflict, "NOT_FOUND", false},
+		{http.StatusUnauthorized, "", "bad relay hop", true},
+		{http.StatusNotFound, "NOT_FOUND", "any text", true},
+		{http.StatusUnauthorized, "", "Unauthorized", false},
+		{http.StatusUnauthorized, "REFUSED", "any text", false},
+		{http.StatusNotFound, "", "any text", false},
+		{http.StatusConflict, "NOT_FOUND", "any text", false},
 	} {
 		resp := &http.Response{StatusCode: tt.status, Header: http.Header{"X-Request-Id": {"1"}}}
-		err := At("nowhere").responseError(resp, fmt.Appendf(nil, `{"error":"any text","code":%q}`, tt.code))
+		err := At("nowhere").responseError(resp, fmt.Appendf(nil, `{"error":%q,"code":%q}`, tt.text, tt.code))
 		if strings.Contains(err.Error(), "mail port") != tt.mailPort {
 			t.Errorf("%d %q: got %v; want mail port %v", tt.status, tt.code, err, tt.mailPort)
 		}
