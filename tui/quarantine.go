@@ -97,8 +97,8 @@ func handleQuarantineKey(m listScreen[quarantineEntry], msg tea.KeyMsg) (pane, t
 	return m.openDialog(d)
 }
 
-// quarantineDialog returns the dialog for the first kind of row that the key applies
-// to, and the number of rows that it covers.
+// quarantineDialog returns the dialog that the pressed key opens, and how many rows it acts
+// on. If the key applies to several kinds of row, the dialog acts on only one kind.
 func (d env) quarantineDialog(msg tea.KeyMsg, rows []quarantineEntry) (dialog, int) {
 	var alerts []admin.Delivery
 	var events []evidence.Row

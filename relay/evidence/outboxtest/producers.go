@@ -22,13 +22,13 @@ type Producers interface {
 // Told implements Producers for an outbox whose sessions are managed with Touch and Tombstone.
 type Told struct{ evidence.Producer }
 
-// Begin touches a new session.
+// Begin starts a session by recording its first version with Touch.
 func (p Told) Begin(ctx context.Context, org uuid.UUID) (evidence.Fence, error) {
 	f := evidence.Fence{Resource: evidence.Session, ID: uuid.NewString(), Version: 1}
 	return f, p.Touch(ctx, org, f.ID, f.Version)
 }
 
-// Renew touches the next version.
+// Renew records the session's next version with Touch.
 func (p Told) Renew(ctx context.Context, org uuid.UUID, f evidence.Fence) (evidence.Fence, error) {
 	f.Version++
 	return f, p.Touch(ctx, org, f.ID, f.Version)

@@ -189,7 +189,7 @@ func (s *FencedSQLite) WriteFenced(ctx context.Context, events []evidence.Event)
 		return s.insertEvents(ctx, t, alive)
 	})
 	if err == nil {
-		_ = s.deleteTombstoned(ctx, deleted) // any rest is deleted with the session's next event, or pruned
+		_ = s.deleteTombstoned(ctx, deleted) // the session's next event or a prune deletes any rows that remain
 	}
 	return found, nil, err
 }

@@ -193,7 +193,7 @@ func TestMergeEvidenceOnRollback(t *testing.T) {
 			current = ""
 		}
 		back, _ := mustRenew(t, path, current, Renewal{Epoch: "back"})
-		if lost { // it is unknown which were projected, but sinks recognise duplicates
+		if lost { // every event is projected again, because a sink ignores duplicates
 			wantEvents(t, back, 0, "a pending 0", "b pending 0")
 			continue
 		}

@@ -9,7 +9,7 @@ type Link struct {
 	Enrolled        bool   // this host has enrolled in the relay's current store
 	BehindSince     int64  // when passes began to leave the relay's queue unfinished; 0 if the last one finished it
 	BehindAt        int64  // when BehindSteps was last increased, or else BehindSince
-	BehindSteps     int    // unfinished passes at least host.behindStep apart, up to host.maxBehindSteps
+	BehindSteps     int    // how long the host has been behind, in steps of host.behindStep
 	Failures        int    // consecutive passes that could not read the queue, up to RepeatedFailures
 	PullError       string // set if the session opened and the pull or ack failed
 }
