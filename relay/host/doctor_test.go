@@ -257,3 +257,14 @@ func TestDoctorsAdviceDoesNotDependOnTheStoredText(t *testing.T) {
 	same(t, "rows", alpha.sql("UPDATE relays SET detail = 'reworded'"), 1)
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay", "reworded", "does not serve HTTPS")
 }
+
+// Version 0.7.0 stores a new state without its cause.
+func TestDoctorIgnoresTheCauseOfAnEarlierState(t *testing.T) {
+	w := newWorld(t)
+	alpha := w.host("alpha")
+	alpha.opts.RelayURL = strings.Replace(w.relay.url, "http:", "https:", 1)
+	alpha.reopen()
+	alpha.tick()
+	same(t, "rows", alpha.sql("UPDATE relays SET state = ?, detail = ''", hostdb.RelayQuarantineFull), 1)
+	hasCheck(t, alpha.doctor(), LevelFail, "relay", "quarantine")
+}

@@ -178,10 +178,8 @@ func (rt *relayTransport) recordState(ctx context.Context, url, state string, fa
 			holds = r.Holds + 1
 			until = t.Now + refusalBackoff(holds).Milliseconds()
 		}
-		if r.Cause != failure.cause {
-			if err := hostdb.SetFact(t, "cause "+url, string(failure.cause)); err != nil {
-				return err
-			}
+		if err := hostdb.SetRelayCause(t, url, state, failure.cause); err != nil {
+			return err
 		}
 		return t.Exec("UPDATE relays SET state = ?, detail = ?, state_at = ?, ok_at = ?, hold_until = ?, holds = ? WHERE url = ?",
 			state, display.Line(failure.detail), stateAt, okAt, until, holds, url)

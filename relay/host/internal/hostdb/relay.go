@@ -1,6 +1,10 @@
 package hostdb
 
-import "github.com/agentmbx/agentmbx/relay/wire"
+import (
+	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
 
 // States of the relay after the host's last contact with it.
 const (
@@ -77,12 +81,22 @@ type Relay struct {
 // LoadRelay returns the stored state of a relay. For an unknown relay, only URL is set.
 func LoadRelay(t *Tx, url string) (*Relay, error) {
 	r := &Relay{URL: url}
+	var fact string
 	_, err := t.Get(`SELECT key, pin_source, expected, served, epoch, position, acked, v1_cursor, enrolled, ad_at, ad_for,
 		senders_for, senders_iat, state, detail, state_at, ok_at, hold_until, holds,
 		coalesce((SELECT value FROM facts WHERE name = 'cause ' || url), '') FROM relays WHERE url = ?`, []any{url},
 		KeyColumn(r.Key[:]), &r.PinSource, &r.Expected, &r.Served, &r.Epoch, &r.Position, &r.Acked, &r.V1Cursor, &r.Enrolled, &r.AdAt, &r.AdFor,
-		&r.SendersFor, &r.SendersIAT, &r.State, &r.Detail, &r.StateAt, &r.OKAt, &r.HoldUntil, &r.Holds, &r.Cause)
+		&r.SendersFor, &r.SendersIAT, &r.State, &r.Detail, &r.StateAt, &r.OKAt, &r.HoldUntil, &r.Holds, &fact)
+	if cause, ok := strings.CutPrefix(fact, r.State+" "); ok {
+		r.Cause = Cause(cause)
+	}
 	return r, err
+}
+
+// SetRelayCause stores the cause of a relay's state. LoadRelay ignores it once the state
+// differs, because version 0.7.0 can change the state without updating the cause.
+func SetRelayCause(t *Tx, url, state string, cause Cause) error {
+	return SetFact(t, "cause "+url, state+" "+string(cause))
 }
 
 // EnsureRelay is like LoadRelay, but first creates the row if it does not exist.
