@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/errkind"
@@ -171,10 +172,8 @@ var (
 // returns "" for any other error.
 func Kind(err error) string {
 	for _, k := range errorKinds {
-		for _, is := range k.errs {
-			if errors.Is(err, is) {
-				return k.word
-			}
+		if slices.ContainsFunc(k.errs, func(target error) bool { return errors.Is(err, target) }) {
+			return k.word
 		}
 	}
 	return ""

@@ -74,7 +74,8 @@ func (Alarm) Observe(tx store.Tx, e relay.Effect) error {
 		return tx.AddAlert(store.Alert{At: e.At, Kind: alertEpoch,
 			Text: fmt.Sprintf("the store has a new epoch, %s, set by %s%s; hosts will resend unconfirmed mail", e.Epoch, e.Actor, why)})
 	case relay.Damaged:
-		return tx.AddAlert(damagedItemAlert(e))
+		return tx.AddAlert(store.Alert{At: e.At, Kind: alertItemDamaged,
+			Text: fmt.Sprintf("item %d for host %s is damaged on disk and was quarantined; check the disk, and see agentmbx relay admin quarantine", e.Seq, e.Host.Fingerprint())})
 	case relay.DenyListed:
 		how := "pushed"
 		if e.Actor == relay.SourceIssuerList {
@@ -162,11 +163,4 @@ func describeCrash(r store.Reader) (string, error) {
 		return "", err
 	}
 	return text + "; the relay is running again; check its log for the cause", nil
-}
-
-// damagedItemAlert reports an item that was quarantined as damaged.
-func damagedItemAlert(e relay.Effect) store.Alert {
-	return store.Alert{At: e.At, Kind: alertItemDamaged, Text: fmt.Sprintf(
-		"item %d for host %s is damaged on disk and was quarantined; check the disk, and see agentmbx relay admin quarantine",
-		e.Seq, e.Host.Fingerprint())}
 }

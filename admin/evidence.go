@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -26,10 +25,6 @@ type Projector interface {
 	// Pass projects the events that are due. It returns within minutes, leaving the rest for
 	// the next call.
 	Pass(ctx context.Context) (detail string, err error)
-}
-
-func (l *Local) runProjection(ctx context.Context, _ *jobs.Task) (string, error) {
-	return l.o.Projector.Pass(ctx)
 }
 
 const listEvidence = "evidence-poison"

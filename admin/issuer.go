@@ -43,11 +43,6 @@ type issuerSync struct {
 	appliedToken, appliedEpoch string
 }
 
-// refreshKeys fetches the keys of the accounts issuer.
-func (i *issuerSync) refreshKeys(ctx context.Context, _ *jobs.Task) (string, error) {
-	return i.o.Issuer.Refresh(ctx)
-}
-
 // updateDenials pulls the issuer's deny list, if there is one, and removes expired denials.
 // It removes them even if the pull fails.
 func (i *issuerSync) updateDenials(ctx context.Context, _ *jobs.Task) (string, error) {

@@ -46,15 +46,20 @@ func (l *Local) jobList() []jobs.Job {
 		{Name: JobPurge, Due: purgeDue, Timeout: 6 * time.Hour, Do: l.runPurges},
 	}
 	if l.o.Issuer != nil {
-		list = append(list, jobs.Job{Name: JobJWKS, Every: 10 * time.Minute, AtStart: true, EachReplica: true, Timeout: time.Minute, Do: l.issuer.refreshKeys})
+		list = append(list, jobs.Job{Name: JobJWKS, Every: 10 * time.Minute, AtStart: true, EachReplica: true, Timeout: time.Minute, Do: withoutTask(l.o.Issuer.Refresh)})
 	}
 	if l.o.Courier != nil {
 		list = append(list, jobs.Job{Name: JobAlerts, Due: l.alerts.hasWork, Timeout: 10 * time.Minute, Do: l.alerts.checkAndSend})
 	}
 	if l.o.Projector != nil {
-		list = append(list, jobs.Job{Name: JobEvidence, Due: l.o.Projector.Due, Timeout: 10 * time.Minute, Do: l.runProjection})
+		list = append(list, jobs.Job{Name: JobEvidence, Due: l.o.Projector.Due, Timeout: 10 * time.Minute, Do: withoutTask(l.o.Projector.Pass)})
 	}
 	return list
+}
+
+// withoutTask adapts a function that needs no task to jobs.Job.Do.
+func withoutTask(do func(context.Context) (string, error)) func(context.Context, *jobs.Task) (string, error) {
+	return func(ctx context.Context, _ *jobs.Task) (string, error) { return do(ctx) }
 }
 
 // JobNames returns the names of a running relay's jobs. It includes [JobJWKS] if hosted

@@ -117,13 +117,8 @@ func newSearchText(text string) searchText {
 // matchesAny reports whether the search text occurs in the fingerprint fp or in one of
 // texts. An empty search text matches everything.
 func (n searchText) matchesAny(fp string, texts ...string) bool {
-	if n.text == "" {
+	if n.text == "" || slices.ContainsFunc(texts, func(t string) bool { return strings.Contains(strings.ToLower(t), n.text) }) {
 		return true
-	}
-	for _, t := range texts {
-		if strings.Contains(strings.ToLower(t), n.text) {
-			return true
-		}
 	}
 	return n.digits != "" && strings.Contains(strings.ReplaceAll(fp, "-", ""), n.digits)
 }

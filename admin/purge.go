@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // JobPurge finishes the purges that were interrupted or that a restore has undone.
@@ -94,8 +95,8 @@ func (l *Local) startPurge(ctx context.Context, a AccountAction, r *AccountResul
 }
 
 // planPurge returns ErrNotFound if the store has nothing of the account.
-func (l *Local) planPurge(ctx context.Context, a Account) (plan relay.PurgeCounts, err error) {
-	err = l.store.View(ctx, func(v store.Reader) (err error) { plan, err = relay.PlanPurge(v, a.Name); return err })
+func (l *Local) planPurge(ctx context.Context, a Account) (relay.PurgeCounts, error) {
+	plan, err := storeio.View(ctx, l.store, func(v store.Reader) (relay.PurgeCounts, error) { return relay.PlanPurge(v, a.Name) })
 	if err == nil && plan.Keys == 0 && !a.isListed() {
 		err = fmt.Errorf("%w: there is no account %q: names are case-sensitive; see agentmbx relay admin accounts", ErrNotFound, a.Name)
 	}

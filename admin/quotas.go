@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/dustin/go-humanize"
-
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -132,7 +130,7 @@ func QuotaText(q relay.Quota) string {
 	if q.Items == 1 {
 		noun = " item and "
 	}
-	return display.Count(q.Items) + noun + humanize.IBytes(uint64(q.Bytes))
+	return display.Count(q.Items) + noun + display.Size(q.Bytes)
 }
 
 // maxNamedQueues is how many queues a status line or an alert names.
@@ -155,7 +153,7 @@ func fullQueuesText(list []relay.QuotaUsage) string {
 			state = "is full and rejects mail"
 		}
 		named = append(named, fmt.Sprintf("%s %s: %s of %s items, %s of %s", display.Line(u.Name()), state,
-			display.Count(u.Items), display.Count(u.Limit.Items), humanize.IBytes(uint64(u.Bytes)), humanize.IBytes(uint64(u.Limit.Bytes))))
+			display.Count(u.Items), display.Count(u.Limit.Items), display.Size(u.Bytes), display.Size(u.Limit.Bytes)))
 	}
 	if len(named) == 0 {
 		return ""

@@ -112,8 +112,7 @@ func (l *Local) Status(ctx context.Context) (s Status, err error) {
 		if d, err := oldestUnresolved(r); err != nil {
 			return err
 		} else if d != nil {
-			waiting := deliverySummary(*d)
-			s.Waiting = &waiting
+			s.Waiting = new(deliverySummary(*d))
 			s.Problems = append(s.Problems, describeUnresolved(s.Deliveries, d.EndedAt))
 		}
 		if s.Evidence, err = l.evidenceCounts(r); err != nil {

@@ -364,7 +364,7 @@ const (
 // enrolmentMode returns "" for a stopped relay, whose settings are unknown.
 func (r *Relay) enrolmentMode() string {
 	switch {
-	case r.isDetached():
+	case r.detached:
 		return ""
 	case r.requireApproval:
 		return EnrolByApproval

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -93,7 +94,7 @@ func (r *Relay) AddDenial(ctx context.Context, s DenialSpec, d Deed) (added stor
 // it is unknown.
 func (r *Relay) denyHosts(ctx context.Context, op string, s DenialSpec, key wire.PublicKey, d Deed) (put store.Denial, changed bool, err error) {
 	if !s.Until.IsZero() {
-		s.Until = storedTime(s.Until)
+		s.Until = storeio.Time(s.Until)
 		if !s.Until.After(r.now()) {
 			return put, false, fmt.Errorf("%w: a block must end in the future", ErrBadDeed)
 		}
@@ -217,7 +218,7 @@ func (r *Relay) Unblock(ctx context.Context, ref DenialRef, d Deed) (was store.D
 			return false, fmt.Errorf("denial %d: %w", id, err)
 		}
 		e := Effect{Kind: Undenied, At: entry.at}
-		if hosts, _, err := c.hostsDeniedBy(was, maxDeniedEffects); err != nil {
+		if hosts, _, err := c.hostsDeniedBy(was); err != nil {
 			return false, err
 		} else if len(hosts) > 0 {
 			e.Host = hosts[0].Key

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"slices"
 	"sync"
@@ -123,15 +122,12 @@ func (p *pendingList) saveChanges(ctx context.Context) {
 	if !ok {
 		return
 	}
-	value, err := json.Marshal(hosts)
-	if err == nil {
-		err = p.r.store.Update(ctx, func(tx store.Tx) error {
-			if !tx.Room() {
-				return store.ErrFull
-			}
-			return tx.SetState(pendingStateRow, value)
-		})
-	}
+	err := p.r.store.Update(ctx, func(tx store.Tx) error {
+		if !tx.Room() {
+			return store.ErrFull
+		}
+		return storeio.SetStateJSON(tx, pendingStateRow, hosts)
+	})
 	if err != nil {
 		p.r.log.Warn("cannot save the pending hosts; the next enrolment request retries", "err", err)
 		p.mu.Lock()

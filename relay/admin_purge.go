@@ -83,8 +83,8 @@ func readPurgeCursor(v store.Reader, account string) (cur purgeCursor, err error
 	if err != nil {
 		return cur, err
 	}
-	b, err := v.State(purgeState + account)
-	if ignoreNotFound(err) != nil {
+	b, err := storeio.State(v, purgeState+account)
+	if err != nil {
 		return cur, err
 	}
 	// Every stage can be repeated, so starting over is always safe.

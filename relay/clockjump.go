@@ -224,7 +224,7 @@ func (c *txn) logClockEntry(now time.Time, op string, s *clockJump, reason strin
 // mayExpire returns a *HeldSweepError while a sweep must not run, and reports whether
 // the clock is trusted. Having nothing to expire does not show that the clock is right.
 func (w *clockWatch) mayExpire(ctx context.Context, now time.Time) (clockTrusted bool, err error) {
-	if w.r.isDetached() {
+	if w.r.detached {
 		return true, nil
 	}
 	w.deciding.Lock()
@@ -297,7 +297,7 @@ func (r *Relay) SweepConfirmed(ctx context.Context) (SweepReceipt, error) {
 }
 
 func (w *clockWatch) confirmSweep(ctx context.Context, now time.Time) error {
-	if w.r.isDetached() {
+	if w.r.detached {
 		return ErrDetached
 	}
 	w.deciding.Lock()

@@ -106,7 +106,7 @@ func (r *Relay) writeCheckedHeartbeat(ctx context.Context, actor string) (time.T
 // Every replica of a shared store calls Beat. There it also checks the last heartbeat as
 // [New] does, because the database may have been restored meanwhile.
 func (r *Relay) Beat(ctx context.Context) error {
-	if r.isDetached() {
+	if r.detached {
 		return fmt.Errorf("heartbeat: %w", ErrDetached)
 	}
 	r.saving.Lock()
@@ -194,7 +194,7 @@ func (r *Relay) Fresh() bool {
 func (r *Relay) RotateEpoch(ctx context.Context, actor, reason string) (epoch string, err error) {
 	err = r.update(ctx, func(c *txn) error {
 		now, err := r.storeTime(c)
-		if err == nil && (r.isDetached() || r.Shared()) { // otherwise the scheduler detects a jump
+		if err == nil && (r.detached || r.Shared()) { // otherwise the scheduler detects a jump
 			err = store.AdvanceHeartbeat(c, now)
 		}
 		if err == nil {

@@ -54,10 +54,6 @@ type challengeExpiry struct {
 	at  time.Time
 }
 
-func newChallengeTable(life time.Duration) *challengeTable {
-	return &challengeTable{lifetime: life, open: map[wire.PublicKey]challenge{}}
-}
-
 func (c *challengeTable) setLimit(limit int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -99,7 +100,7 @@ func (c *txn) applyDenyEntries(source string, list DenyList, entries []DenyEntry
 	for _, e := range entries {
 		d := store.Denial{
 			HostFP: e.HostFP, ClientID: e.ClientID, Reason: cmp.Or(wire.Cut(e.Reason, 200), "denied by the accounts issuer"),
-			Source: source, AddedAt: entry.at, Until: storedTime(e.Until),
+			Source: source, AddedAt: entry.at, Until: storeio.Time(e.Until),
 		}
 		n, err := c.addIssuerDenial(d, &entry)
 		if err != nil {
@@ -123,7 +124,7 @@ func (c *txn) applyDenyEntries(source string, list DenyList, entries []DenyEntry
 	if limit := entry.at.Add(denyListRetention); expires.After(limit) {
 		expires = limit
 	}
-	return added, false, c.PutDenyList(store.DenyList{ID: list.ID, Source: source, IAT: list.IAT, Expires: storedTime(expires)})
+	return added, false, c.PutDenyList(store.DenyList{ID: list.ID, Source: source, IAT: list.IAT, Expires: storeio.Time(expires)})
 }
 
 // checkDenyList refuses a list that was already applied or is older than the source's newest.
@@ -213,7 +214,7 @@ func (c *txn) withSuccessors(fp string) (list []string, err error) {
 // reportDenied notifies the observers and long polls of the hosts that a new denial
 // matches. Above maxDeniedEffects keys, it emits a single effect that wakes all polls.
 func (c *txn) reportDenied(d store.Denial) error {
-	hosts, more, err := c.hostsDeniedBy(d, maxDeniedEffects)
+	hosts, more, err := c.hostsDeniedBy(d)
 	if err != nil {
 		return err
 	}
@@ -228,17 +229,17 @@ func (c *txn) reportDenied(d store.Denial) error {
 	return nil
 }
 
-// hostsDeniedBy returns the live hosts that d matches, examining at most limit keys. more
-// reports whether there are further keys.
-func (c *txn) hostsDeniedBy(d store.Denial, limit int) (hosts []store.Enrolment, more bool, err error) {
+// hostsDeniedBy returns the live hosts that d matches, examining at most maxDeniedEffects
+// keys. more reports whether there are further keys.
+func (c *txn) hostsDeniedBy(d store.Denial) (hosts []store.Enrolment, more bool, err error) {
 	var all []store.Enrolment
 	if d.HostFP != "" {
-		all, err = c.ByFingerprint(d.HostFP, limit+1)
+		all, err = c.ByFingerprint(d.HostFP, maxDeniedEffects+1)
 	} else {
-		all, err = c.ByClientID(d.ClientID, limit+1)
+		all, err = c.ByClientID(d.ClientID, maxDeniedEffects+1)
 	}
-	if more = len(all) > limit; more {
-		all = all[:limit]
+	if more = len(all) > maxDeniedEffects; more {
+		all = all[:maxDeniedEffects]
 	}
 	for _, e := range all {
 		if e.Live() && (d.ClientID == "" || d.ClientID == e.ClientID) {

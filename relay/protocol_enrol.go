@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -167,7 +168,7 @@ func (c *txn) enrolHost(q EnrolRequest, key wire.PublicKey, g Grant) error {
 	}
 	e := store.Enrolment{
 		Key: key, Name: q.Host, OwnerFP: q.OwnerFP, Account: g.Account, Org: g.Org, AuthorizedBy: g.By,
-		ClientID: g.ClientID, EnrolledAt: c.r.now(), SessionEnds: storedTime(g.SessionEnds),
+		ClientID: g.ClientID, EnrolledAt: c.r.now(), SessionEnds: storeio.Time(g.SessionEnds),
 	}
 	if known {
 		e.EnrolledAt = was.EnrolledAt

@@ -17,8 +17,6 @@ type pollTable struct {
 	closed        bool
 }
 
-func newPollTable() *pollTable { return &pollTable{waiting: map[wire.PublicKey][]chan struct{}{}} }
-
 func (p *pollTable) setLimits(perKey, limit int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -82,7 +83,7 @@ func (r *Relay) Push(ctx context.Context, from Caller, items []wire.PushItem) ([
 			return nil, err
 		}
 	}
-	outcomes, err := r.pushAll(ctx, from, ready, false)
+	outcomes, err := r.pushAll(ctx, from, ready)
 	if err != nil {
 		return nil, err
 	}
@@ -150,13 +151,12 @@ func (r *Relay) isSignedBySender(ctx context.Context, receipt *wire.Receipt, sen
 	if receipt.SignedBy(sender) {
 		return true, nil
 	}
-	var older []wire.PublicKey
-	err := r.store.View(ctx, func(v store.Reader) (err error) { older, err = v.RotatedFrom(sender, maxReceiptKeyAge); return err })
+	older, err := storeio.View(ctx, r.store, func(v store.Reader) ([]wire.PublicKey, error) { return v.RotatedFrom(sender, maxReceiptKeyAge) })
 	return err == nil && slices.ContainsFunc(older, receipt.SignedBy), storeError(err)
 }
 
 // pushAll stores items in one transaction. A v1 batch stops at its first rejected item.
-func (r *Relay) pushAll(ctx context.Context, from Caller, items []preparedItem, v1 bool) (outcomes []pushOutcome, err error) {
+func (r *Relay) pushAll(ctx context.Context, from Caller, items []preparedItem) (outcomes []pushOutcome, err error) {
 	ctx = r.withPrefetch(ctx, from, r.now(), func(p prefetcher) { p.readForPush(items) })
 	err = r.updateAs(ctx, from, func(c *txn) error {
 		outcomes = make([]pushOutcome, 0, len(items))
@@ -170,7 +170,7 @@ func (r *Relay) pushAll(ctx context.Context, from Caller, items []preparedItem, 
 				return fmt.Errorf("push item %d of %d: %w", i+1, len(items), err)
 			}
 			outcomes = append(outcomes, o)
-			if v1 && o.refusal != nil {
+			if items[i].v1 && o.refusal != nil {
 				return nil
 			}
 		}

@@ -47,7 +47,7 @@ func (r *Relay) PushV1(ctx context.Context, from Caller, wires [][]byte) (V1Resu
 			break
 		}
 	}
-	outcomes, err := r.pushAll(ctx, from, ready, true)
+	outcomes, err := r.pushAll(ctx, from, ready)
 	if err != nil {
 		return V1Result{}, err
 	}

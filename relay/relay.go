@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -39,7 +41,7 @@ type Relay struct {
 	backend         store.Store
 	key             wire.PrivateKey
 	pub             wire.PublicKey
-	running         bool // true from New, false from Detached
+	detached        bool // see Detached
 	version         string
 	limits          atomic.Pointer[Limits]
 	authority       EnrolmentAuthority
@@ -86,7 +88,7 @@ type Relay struct {
 // If o.Store is a [store.Shared], the relay joins it as a replica. New refuses a wrapper
 // that hides the store's policies or replica state; see package store.
 func New(ctx context.Context, o Options) (*Relay, error) {
-	r := newRelay(o, true)
+	r := newRelay(o, false)
 	var in store.Info
 	err := r.store.View(ctx, func(v store.Reader) (err error) {
 		if err := r.checkCapabilities(v); err != nil {
@@ -139,31 +141,27 @@ var ErrDetached = errors.New("this requires a running relay: start one with agen
 // Without o.Key, it supports only operations that sign nothing. It writes no heartbeat,
 // which would make an old copy of a store look current. It does not sweep, because only
 // [New] checks the clock against the last heartbeat.
-func Detached(o Options) *Relay { return newRelay(o, false) }
+func Detached(o Options) *Relay { return newRelay(o, true) }
 
-func newRelay(o Options, running bool) *Relay {
+func newRelay(o Options, detached bool) *Relay {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
-	if o.ChallengeLife == 0 {
-		o.ChallengeLife = 5 * time.Minute
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	o.ChallengeLife = cmp.Or(o.ChallengeLife, 5*time.Minute)
 	var pub wire.PublicKey
 	if (o.Key != wire.PrivateKey{}) {
 		pub = o.Key.Public()
 	}
 	issuer, _ := o.Authority.(Issuer)
 	r := &Relay{
-		key: o.Key, pub: pub, store: capability.Open(o.Store), backend: o.Store, running: running, version: o.Version,
+		key: o.Key, pub: pub, store: capability.Open(o.Store), backend: o.Store, detached: detached, version: o.Version,
 		authority: o.Authority, issuer: issuer, observers: o.Observers, log: o.Log, clock: o.Now,
 		requireApproval: o.RequireApproval,
-		challenges:      newChallengeTable(o.ChallengeLife),
+		challenges:      &challengeTable{lifetime: o.ChallengeLife, open: map[wire.PublicKey]challenge{}},
 		pushRate:        ratelimit.New(int(o.Limits.PushesPerMinute), int(o.Limits.RateKeys)),
 		enrolRate:       ratelimit.New(int(o.Limits.EnrolPerMinute), int(o.Limits.RateKeys)),
-		polls:           newPollTable(),
+		polls:           &pollTable{waiting: map[wire.PublicKey][]chan struct{}{}},
 		started:         o.Now(),
 	}
 	r.pending = &pendingList{r: r, saves: ratelimit.New(pendingSaves, 1)}
@@ -173,15 +171,10 @@ func newRelay(o Options, running bool) *Relay {
 	return r
 }
 
-func (r *Relay) isDetached() bool { return !r.running }
-
 // lacksKey reports whether the relay cannot sign.
 func (r *Relay) lacksKey() bool { return r.pub == wire.PublicKey{} }
 
-func (r *Relay) now() time.Time { return storedTime(r.clock()) }
-
-// storedTime returns t as the store keeps it. The zero time stays zero.
-func storedTime(t time.Time) time.Time { return t.UTC().Truncate(time.Millisecond) }
+func (r *Relay) now() time.Time { return storeio.Time(r.clock()) }
 
 func (r *Relay) retentionPeriod() time.Duration {
 	return time.Duration(r.limits.Load().RetentionDays) * 24 * time.Hour

@@ -6,6 +6,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -60,7 +61,7 @@ func (r *Relay) storeTime(v store.Reader) (time.Time, error) {
 		return r.now(), err
 	}
 	now, err := shared.Now()
-	return storedTime(now), err
+	return storeio.Time(now), err
 }
 
 // skewProblem reports a clock that differed from the database's at the last heartbeat.

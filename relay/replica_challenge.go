@@ -48,11 +48,8 @@ func (r *Relay) issueSharedChallenge(ctx context.Context, key wire.PublicKey) (s
 
 // useSharedChallenge is useChallenge for a shared store. It verifies the signature
 // before it takes the write lock.
-func (r *Relay) useSharedChallenge(ctx context.Context, key wire.PublicKey, signed func(challenge string) bool) (text string, err error) {
-	err = r.store.View(ctx, func(v store.Reader) (err error) {
-		text, err = openChallenge(v, key)
-		return err
-	})
+func (r *Relay) useSharedChallenge(ctx context.Context, key wire.PublicKey, signed func(challenge string) bool) (string, error) {
+	text, err := storeio.View(ctx, r.store, func(v store.Reader) (string, error) { return openChallenge(v, key) })
 	if err != nil {
 		return "", storeError(err)
 	}

@@ -39,7 +39,7 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 			return err
 		}
 		s.Epoch, s.Heartbeat, s.Schema = in.Epoch, in.Heartbeat, in.Schema
-		if r.isDetached() && r.Shared() { // the replicas write the heartbeat, on the database's clock
+		if r.detached && r.Shared() { // the replicas write the heartbeat, on the database's clock
 			now, err := r.storeTime(v)
 			if err != nil {
 				return err

@@ -66,7 +66,7 @@ func (r *Relay) Sweep(ctx context.Context) (SweepReceipt, error) {
 // sweepTime returns the time at which a sweep expires items. On a shared store it is the
 // database's, taken from a heartbeat so that a jump of that clock is recorded first.
 func (r *Relay) sweepTime(ctx context.Context) (time.Time, error) {
-	if !r.Shared() || r.isDetached() {
+	if !r.Shared() || r.detached {
 		return r.now(), nil
 	}
 	return r.writeCheckedHeartbeat(ctx, actorDatabase)
@@ -74,10 +74,10 @@ func (r *Relay) sweepTime(ctx context.Context) (time.Time, error) {
 
 // runSweep expires items. It prunes dedup rows and rejections only if clockTrusted is set.
 func (r *Relay) runSweep(ctx context.Context, now time.Time, clockTrusted bool) (SweepReceipt, error) {
-	if r.isDetached() { // it may lack the key that signs the notices
-		return SweepReceipt{At: wire.FormatTime(now)}, fmt.Errorf("sweep: %w", ErrDetached)
-	}
 	total := SweepReceipt{At: wire.FormatTime(now)}
+	if r.detached { // it may lack the key that signs the notices
+		return total, fmt.Errorf("sweep: %w", ErrDetached)
+	}
 	limit := r.batchSize(sweepBatch)
 	for n, more := 0, true; more; {
 		if n >= sweepBatches*sweepBatch {
@@ -206,7 +206,7 @@ func (c *txn) makeNotice(it store.Item, now, end time.Time) (n store.Item, notic
 		return n, noticeOverQuota, nil
 	}
 	return store.Item{
-		Target: key, Kind: store.KindExpired, ID: id, Sender: c.r.pub, SenderHost: "",
+		Target: key, Kind: store.KindExpired, ID: id, Sender: c.r.pub,
 		Hash: wire.Hash(body), Size: int64(len(body)), AcceptedAt: now, ExpiresAt: now.Add(c.r.retentionPeriod()), Wire: body,
 	}, NoticeQueued, nil
 }
@@ -240,11 +240,7 @@ func (r *Relay) DedupHorizon() time.Duration { return r.retentionPeriod() + dedu
 // them in a read transaction, so that the search does not block writes.
 func (r *Relay) pruneDedup(ctx context.Context, now time.Time, total *SweepReceipt) error {
 	before := now.Add(-r.DedupHorizon())
-	var keys []store.DedupKey
-	err := r.store.View(ctx, func(v store.Reader) (err error) {
-		keys, err = v.Prunable(before, sweepBatch*sweepBatches)
-		return err
-	})
+	keys, err := storeio.View(ctx, r.store, func(v store.Reader) ([]store.DedupKey, error) { return v.Prunable(before, sweepBatch*sweepBatches) })
 	if err != nil {
 		return err
 	}

@@ -44,7 +44,7 @@ var RefusedReasons = telemetry.ClassNames[:]
 // connectTelemetry gives the telemetry types access to the store.
 func (r *Relay) connectTelemetry() {
 	r.env = &telemetry.Env{
-		View: r.view, CurrentKey: currentKey, Process: uuid.NewString(), Shared: r.Shared(), SoleWriter: r.running && !r.Shared(),
+		View: r.view, CurrentKey: currentKey, Process: uuid.NewString(), Shared: r.Shared(), SoleWriter: !r.detached && !r.Shared(),
 		Update: func(ctx context.Context, fn func(store.Tx) error) error {
 			return r.update(ctx, func(c *txn) error { return fn(c) })
 		},

@@ -54,7 +54,7 @@ func (b *StatsBucket) Add(next StatsBucket) {
 // cannot be stored, because of an error or a full disk, are kept for the next call. It
 // does nothing on a detached relay.
 func (r *Relay) RecordStats(ctx context.Context) error {
-	if r.isDetached() {
+	if r.detached {
 		return nil
 	}
 	return r.history.Record(ctx)
@@ -68,7 +68,7 @@ func (r *Relay) Stats(ctx context.Context, since time.Time, step time.Duration) 
 	// Copy the samples before reading the rollups, so that the stored cursor shows which
 	// samples the rollups already include.
 	var samples []telemetry.Sample
-	if r.running {
+	if !r.detached {
 		var err error
 		if samples, err = r.history.Unstored(ctx); err != nil {
 			return StatsReport{}, storeError(err)

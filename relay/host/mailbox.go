@@ -273,7 +273,7 @@ func (h *Host) storeAlert(t *tx, mailbox, subject, body string) error {
 	from := "agentmbx@" + h.Name()
 	e := wire.Envelope{
 		V: 3, ID: wire.NewID(time.UnixMilli(t.Now)), TS: wire.FormatTime(time.UnixMilli(t.Now)), From: from,
-		To: []string{mailbox + "@" + h.Name()}, Kind: "alert", Subject: truncateSubject(subject), Body: body,
+		To: []string{mailbox + "@" + h.Name()}, Kind: "alert", Subject: wire.Cut(display.Line(subject), 200), Body: body,
 		Refs: []string{}, Meta: emptyMeta(),
 	}
 	env, err := wire.Marshal(e)
@@ -285,16 +285,6 @@ func (h *Host) storeAlert(t *tx, mailbox, subject, body string) error {
 
 func emptyMeta() wire.Meta {
 	return wire.Meta{Mentions: []string{}, Directives: []string{}, Tags: []string{}, TaskRefs: []string{}}
-}
-
-// truncateSubject replaces control characters in s and cuts it to 200 UTF-16 code units.
-func truncateSubject(s string) string {
-	s = display.Line(s)
-	for wire.UTF16Len(s) > 200 {
-		r := []rune(s)
-		s = string(r[:len(r)-1])
-	}
-	return s
 }
 
 // MailboxesWith returns the names of the local mailboxes that hold the message id.

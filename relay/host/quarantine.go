@@ -145,8 +145,7 @@ func (h *Host) retryItem(t *tx, id int64) (result string, err error) {
 	case resultAccepted, resultDuplicate, resultStale:
 		return result, removeQuarantined(t, q, "quarantine.released", result)
 	}
-	err = t.Exec("UPDATE quarantine SET reason = ?, retried_at = ? WHERE id = ?", truncate(result, 200), t.Now, q.ID)
-	return result, err
+	return result, t.Exec("UPDATE quarantine SET reason = ?, retried_at = ? WHERE id = ?", truncate(result, 200), t.Now, q.ID)
 }
 
 // DiscardQuarantined deletes a quarantined item permanently.

@@ -169,8 +169,7 @@ func (h *Host) acceptReceipt(t *tx, raw []byte, caller string) (result string, e
 		case r.Rank() == rank && r.Seq == seq:
 			return resultDuplicate, nil
 		}
-	}
-	if !known { // a peer could claim any number of mailboxes
+	} else { // a peer could claim any number of mailboxes
 		n, err := hostdb.Value[int](t, "SELECT count(*) FROM confirmations WHERE msg = ?", r.Msg)
 		if err != nil {
 			return "", err

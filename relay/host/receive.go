@@ -136,8 +136,7 @@ func (h *Host) storeEnvelope(t *tx, e wire.Envelope, raw, body []byte, p *hostdb
 		return "", err
 	}
 	if len(boxes) == 0 { // no mailbox matches: keep only the ID, to detect duplicates
-		err := t.Exec("INSERT INTO pruned_ids (id, origin, at, mailboxes) VALUES (?, ?, ?, '')", e.ID, p.HostID, t.Now)
-		return resultAccepted, err
+		return resultAccepted, t.Exec("INSERT INTO pruned_ids (id, origin, at, mailboxes) VALUES (?, ?, ?, '')", e.ID, p.HostID, t.Now)
 	}
 	opened, err := wire.OpenedForm(raw, body)
 	if err != nil {

@@ -49,7 +49,7 @@ func (s *session) translateError(err error) error {
 		case !s.enrolled:
 			return &relayError{state: hostdb.RelayUnavailable, detail: "a signed request was rejected: " + status.Error(), cause: causeOf(err)}
 		}
-		if d := s.now().Sub(status.Date); !status.Date.IsZero() && (d > wire.HopSkew || d < -wire.HopSkew) {
+		if d := s.now().Sub(status.Date); !status.Date.IsZero() && d.Abs() > wire.HopSkew {
 			return &relayError{state: hostdb.RelaySkew, hold: true,
 				detail: fmt.Sprintf("the relay's clock differs from this host's by %s: correct the clock that is wrong", d.Abs().Round(time.Second))}
 		}

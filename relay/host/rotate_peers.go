@@ -43,7 +43,7 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 			return ctx.Err()
 		}
 		if len(records) > 0 {
-			if _, err := s.transport.host.applyRotations(ctx, records); err != nil {
+			if _, err := applyAll(ctx, s.db, records, s.transport.host.rotatePeer); err != nil {
 				return err
 			}
 		}
@@ -65,16 +65,12 @@ func (rt *relayTransport) requestRotationLookup() {
 
 // Rotate implements lan.Node. It applies signed key rotations from peers.
 func (h *Host) Rotate(ctx context.Context, records [][]byte) (results []string, err error) {
-	results, err = h.applyRotations(ctx, records)
+	results, err = applyAll(ctx, h.db, records, h.rotatePeer)
 	if err == nil {
 		_, err = h.retryQuarantine(ctx) // mail may have arrived before the rotation record
 	}
 	h.requestTick()
 	return results, err
-}
-
-func (h *Host) applyRotations(ctx context.Context, records [][]byte) ([]string, error) {
-	return applyAll(ctx, h.db, records, h.rotatePeer)
 }
 
 // rotatePeer pins a peer's new keys if its pinned key signed the rotation record. The old

@@ -16,19 +16,18 @@ func (m *Manager) findOffsite(ctx context.Context, source string) (offsite.Backu
 	if m.Bucket == nil {
 		return offsite.Backup{}, fmt.Errorf("%w: this relay has no bucket: set MBX_BACKUP_URL", errkind.ErrBadRequest)
 	}
-	own := m.Bucket
 	if offsite.IsURL(source) {
 		at, err := offsite.ParseURL(source)
 		if err != nil {
 			return offsite.Backup{}, fmt.Errorf("%w: %w", errkind.ErrBadRequest, err)
 		}
-		folder, name, err := own.Client().Resolve(ctx, at, m.Folder.Key)
+		folder, name, err := m.Bucket.Client().Resolve(ctx, at, m.Folder.Key)
 		source = name
-		if err != nil || folder.URL() != own.URL() {
-			return offsite.Backup{}, fmt.Errorf("%w: %s is not in this relay's folder, %s", errkind.ErrBadRequest, at, own.URL())
+		if err != nil || folder.URL() != m.Bucket.URL() {
+			return offsite.Backup{}, fmt.Errorf("%w: %s is not in this relay's folder, %s", errkind.ErrBadRequest, at, m.Bucket.URL())
 		}
 	}
-	return own.Find(ctx, source)
+	return m.Bucket.Find(ctx, source)
 }
 
 func (m *Manager) verifyOffsite(ctx context.Context, source string, w backup.Want) (backup.Report, error) {

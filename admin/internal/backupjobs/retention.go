@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/errkind"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/backoff"
 )
 
 // shortfallProblem describes a retention shortfall and the next step, or returns "".
@@ -54,10 +55,8 @@ func (f *folder) guardSpace(ctx context.Context) {
 			}
 			pause = time.Second
 		}
-		select {
-		case <-ctx.Done():
+		if backoff.Sleep(ctx, pause) != nil {
 			return
-		case <-time.After(pause):
 		}
 	}
 }
