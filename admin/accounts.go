@@ -174,7 +174,7 @@ func (v *snapshot) readAccount(name string) (a Account, err error) {
 	return a, err
 }
 
-// isListed reports whether the account would be listed.
+// isListed reports whether the account has an enrolment, a block or a purge.
 func (a Account) isListed() bool {
 	return a.Hosts+a.Revoked > 0 || a.AccountState != (relay.AccountState{})
 }

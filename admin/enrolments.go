@@ -78,7 +78,6 @@ func (v *snapshot) matchEnrolment(f EnrolmentFilter, e store.Enrolment, text sea
 	return view, ok, err
 }
 
-// matchesHost reports whether e matches the filter.
 func (f EnrolmentFilter) matchesHost(e store.Enrolment, text searchText) bool {
 	switch {
 	case f.Account != "" && e.Account != f.Account, f.State == StateLive && !e.Live(), f.State == StateRevoked && e.Live():
@@ -175,7 +174,6 @@ func (v *snapshot) hostsBlockedBy(d store.Denial) ([]store.Enrolment, error) {
 	return hosts, err
 }
 
-// enrolmentView returns the full details of a host.
 func (v *snapshot) enrolmentView(e store.Enrolment) (Enrolment, error) {
 	out := Enrolment{
 		Host: newHost(e.Key, &e), OwnerFP: e.OwnerFP, Account: e.Account, Org: e.Org, AuthorizedBy: e.AuthorizedBy,

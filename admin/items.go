@@ -63,7 +63,6 @@ func (v *snapshot) scanItems(p *pager[Item], f ItemFilter, after store.ItemMark,
 	})
 }
 
-// matchesItem reports whether it matches the filter.
 func (f ItemFilter) matchesItem(it store.Item) bool {
 	return (f.Target.IsZero() || it.Target == f.Target) &&
 		(f.Sender.IsZero() || it.Sender == f.Sender) &&
@@ -169,7 +168,6 @@ func (v *snapshot) itemView(it store.Item) (Item, error) {
 	}, nil
 }
 
-// heldItemView returns the details of a quarantined item.
 func (v *snapshot) heldItemView(h store.HeldItem) (Item, error) {
 	it, err := v.itemView(h.Item)
 	it.Held = &Hold{At: h.HeldAt, Actor: h.Actor, Reason: h.Reason}

@@ -93,7 +93,6 @@ func readList[R, T any](ctx context.Context, l *Local, paging Paging, list strin
 // maxText is the longest text to search for, in bytes.
 const maxText = 200
 
-// checkText validates a search text.
 func checkText(what, text string) error {
 	if len(text) > maxText || !utf8.ValidString(text) {
 		return fmt.Errorf("%w: %s must be at most %d bytes of UTF-8", ErrBadRequest, what, maxText)

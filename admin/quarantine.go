@@ -73,7 +73,6 @@ func compareRefusals(a, b relay.Refusal) int {
 	return cmp.Or(cmp.Compare(b.At.UnixMilli(), a.At.UnixMilli()), cmp.Compare(b.ID, a.ID))
 }
 
-// listRefusals lists refused pushes, starting after the cursor.
 func listRefusals(p *pager[Quarantined], f QuarantineFilter, at cursor, list []relay.Refusal) error {
 	return fillPage(p, at, rowSource[relay.Refusal, Quarantined]{
 		read: func(after cursor, each func(relay.Refusal) bool) error {

@@ -56,7 +56,6 @@ func (l *Local) Queues(ctx context.Context, f QueueFilter) (page Page[Queue], er
 	})
 }
 
-// listQueues lists all queues in the order f.Sort.
 func (v *snapshot) listQueues(p *pager[Queue], f QueueFilter, at cursor) error {
 	text := newSearchText(f.Text)
 	return fillPage(p, at, rowSource[store.Queue, Queue]{

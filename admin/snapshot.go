@@ -58,7 +58,6 @@ func newHost(key wire.PublicKey, e *store.Enrolment) Host {
 	return h
 }
 
-// checkKey returns an error if a required key is missing.
 func checkKey(what string, key wire.PublicKey) error {
 	if key.IsZero() {
 		return fmt.Errorf("%w: %s must be a host's public key", ErrBadRequest, what)

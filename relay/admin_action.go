@@ -112,7 +112,6 @@ type itemEntry struct {
 	NewSeq int64  `json:"new_seq,omitempty"`
 }
 
-// addItem adds an item that the action changed to the log entry.
 func (l *actionEntry) addItem(it store.Item, o Outcome) {
 	l.Items++
 	kind := itemKind{o.Target, it.Sender, it.Kind, o.Notice}

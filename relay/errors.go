@@ -56,7 +56,6 @@ const codeStoreFull = "STORE_FULL"
 // stored, and the caller should retry.
 const CodeStoreUnavailable = "STORE_UNAVAILABLE"
 
-// isStoreFull reports whether err is the refusal for store.ErrFull.
 func isStoreFull(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && e.Code == codeStoreFull

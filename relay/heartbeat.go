@@ -29,7 +29,6 @@ const ActorStart = "start"
 // its database may have lost commits.
 const actorDatabase = "database"
 
-// heartbeatResult is the result of writeHeartbeat.
 type heartbeatResult struct {
 	at        time.Time // on the store's clock
 	epoch     string    // set if it rotated the epoch

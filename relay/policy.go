@@ -47,7 +47,6 @@ func decodePolicy[T any](p store.Policy) (value T, err error) {
 	return value, nil
 }
 
-// setPolicy stores value as JSON.
 func (c *txn) setPolicy(kind, subject string, value any) error {
 	b, err := json.Marshal(value)
 	if err != nil {

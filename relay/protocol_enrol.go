@@ -117,7 +117,6 @@ func (r *Relay) Enrol(ctx context.Context, q EnrolRequest) error {
 	return r.update(ctx, func(c *txn) error { return c.enrolHost(q, key, grant) })
 }
 
-// refusalError returns the error for a host that the authority refused.
 func (g Grant) refusalError() *Error {
 	reason := g.Reason
 	if g.Code != "" {
