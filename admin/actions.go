@@ -92,13 +92,13 @@ func (l *Local) Discard(ctx context.Context, a ItemAction) (ItemResult, error) {
 	return a.applyToItems(ctx, reasonRequired, l.o.Relay.Discard)
 }
 
-// applyToItems validates the action, calls what on its items and counts the outcomes. The
+// applyToItems validates the action, calls apply on its items and counts the outcomes. The
 // relay validates the items themselves.
-func (a ItemAction) applyToItems(ctx context.Context, needsReason bool, what func(context.Context, []relay.ItemRef, relay.Deed) ([]relay.Outcome, error)) (r ItemResult, err error) {
+func (a ItemAction) applyToItems(ctx context.Context, needsReason bool, apply func(context.Context, []relay.ItemRef, relay.Deed) ([]relay.Outcome, error)) (r ItemResult, err error) {
 	if err := a.validate(needsReason); err != nil {
 		return r, err
 	}
-	list, err := what(ctx, a.Items, a.toRelayAction(a.DryRun))
+	list, err := apply(ctx, a.Items, a.toRelayAction(a.DryRun))
 	if err != nil {
 		return r, translateError(err)
 	}

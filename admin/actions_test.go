@@ -181,7 +181,7 @@ func TestActions(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		before []func(*rig)
-		deed   func(*rig, bool) (string, error)
+		action func(*rig, bool) (string, error)
 		want   string
 		op     string // the logged op, or "" for none
 	}{
@@ -216,13 +216,13 @@ func TestActions(t *testing.T) {
 				do(r)
 			}
 			before, lines := r.dumpStore(), r.logged("")
-			if got, err := tt.deed(r, true); err != nil || got != tt.want {
+			if got, err := tt.action(r, true); err != nil || got != tt.want {
 				t.Errorf("dry: got %q, %v; want %q", got, err, tt.want)
 			}
 			if after := r.dumpStore(); after != before {
 				t.Errorf("dry: got\n%s\nwant it as before:\n%s", after, before)
 			}
-			if got, err := tt.deed(r, false); err != nil || got != tt.want {
+			if got, err := tt.action(r, false); err != nil || got != tt.want {
 				t.Errorf("got %q, %v; want %q", got, err, tt.want)
 			}
 			if after := r.dumpStore(); (after != before) != (tt.op != "") {
@@ -297,7 +297,7 @@ func TestInvalidActions(t *testing.T) {
 		return list
 	}
 	one := []relay.ItemRef{r.refs["b1"]}
-	nobody, noReason, longActor := admin.Action{Reason: "r"}, admin.Action{Actor: "a", Reason: " "}, admin.Action{Actor: strings.Repeat("x", 201), Reason: "r"}
+	noActor, noReason, longActor := admin.Action{Reason: "r"}, admin.Action{Actor: "a", Reason: " "}, admin.Action{Actor: strings.Repeat("x", 201), Reason: "r"}
 	longReason, noText := admin.Action{Actor: "a", Reason: strings.Repeat("x", 1001)}, admin.Action{Actor: "a", Reason: "\xff"}
 	hostOf := func(a admin.Action, k wire.PublicKey) admin.HostAction { return admin.HostAction{Action: a, Key: k} }
 	controls := []string{"\n", "\r", "\t", "\x00", "\x1b[31m", "\x7f", "\u0085", "\u2028", "\u2029", "\u202e", "\u2066", "\u200f", "\u061c"}
@@ -319,7 +319,7 @@ func TestInvalidActions(t *testing.T) {
 		why  bool
 	}{{"hold", r.hold, true}, {"release", r.release, false}, {"discard", r.discard, true}} {
 		for what, a := range map[string]admin.ItemAction{
-			"without an actor":                 {Action: nobody, Items: one},
+			"without an actor":                 {Action: noActor, Items: one},
 			"by a long name":                   {Action: longActor, Items: one},
 			"for a long reason":                {Action: longReason, Items: one},
 			"with invalid UTF-8 in the reason": {Action: noText, Items: one},
@@ -339,7 +339,7 @@ func TestInvalidActions(t *testing.T) {
 		}
 	}
 	for what, a := range map[string]admin.HostAction{
-		"without an actor": hostOf(nobody, key("beta")), "for no reason": hostOf(noReason, key("beta")), "of no key": hostOf(why, wire.PublicKey{}),
+		"without an actor": hostOf(noActor, key("beta")), "for no reason": hostOf(noReason, key("beta")), "of no key": hostOf(why, wire.PublicKey{}),
 	} {
 		_, err := r.Revoke(ctx, a)
 		add("revoke "+what, "BAD_REQUEST", err)
@@ -367,7 +367,7 @@ func TestInvalidActions(t *testing.T) {
 	}
 	for what, a := range map[string]admin.DenyAction{
 		"no host or credential":                   {Action: why},
-		"without an actor":                        {Action: nobody, ClientID: "c"},
+		"without an actor":                        {Action: noActor, ClientID: "c"},
 		"for no reason":                           {Action: noReason, ClientID: "c"},
 		"an invalid fingerprint":                  {Action: why, HostFP: "beta"},
 		"a credential and an invalid fingerprint": {Action: why, ClientID: "c", HostFP: "1f3a-09bc"},
@@ -454,10 +454,10 @@ func (b *unreadableStore) View(ctx context.Context, fn func(store.Reader) error)
 // the key. A dry run returns the read error.
 func TestHostActionSucceedsIfTheHostCannotBeRead(t *testing.T) {
 	t.Parallel()
-	blind := &unreadableStore{}
+	failing := &unreadableStore{}
 	r := newRig(t, func(o *admin.Options) {
-		blind.Store = o.Store
-		o.Store = blind
+		failing.Store = o.Store
+		o.Store = failing
 	})
 	r.enrol("beta", "gamma")
 	for _, tt := range []struct {
@@ -469,7 +469,7 @@ func TestHostActionSucceedsIfTheHostCannotBeRead(t *testing.T) {
 			return r.Block(t.Context(), admin.BlockAction{HostAction: a})
 		}},
 	} {
-		blind.unreadable.Store(true)
+		failing.unreadable.Store(true)
 		if _, err := tt.do(admin.HostAction{Action: why, Key: key(tt.host), DryRun: true}); !errors.Is(err, errUnreadable) {
 			t.Errorf("%s, dry: got %v; want the error", tt.name, err)
 		}
@@ -477,7 +477,7 @@ func TestHostActionSucceedsIfTheHostCannotBeRead(t *testing.T) {
 		if err != nil || !got.Changed || got.Enrolment.Key != key(tt.host) || got.Enrolment.Fingerprint != key(tt.host).Fingerprint() {
 			t.Errorf("%s: got %+v, %v; want it done to the host", tt.name, got, err)
 		}
-		blind.unreadable.Store(false)
+		failing.unreadable.Store(false)
 		e, err := r.Enrolment(t.Context(), key(tt.host))
 		if err != nil || e.RevokedAt.IsZero() && e.Denial == nil {
 			t.Errorf("%s: got %+v, %v; want it done", tt.name, e, err)

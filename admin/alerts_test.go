@@ -162,28 +162,28 @@ func TestAlertsOfTheDisk(t *testing.T) {
 	t.Parallel()
 	var d *sizedStore
 	r := newRig(t, func(o *admin.Options) { d = &sizedStore{Store: o.Store}; o.Store = d })
-	look := func(free int64, low bool) {
+	checkDisk := func(free int64, low bool) {
 		t.Helper()
 		d.z = store.Size{Free: free << 20, Disk: 1000 << 20, Low: low}
 		r.run(admin.JobDisk, nil)
 	}
-	look(101, false)
+	checkDisk(101, false)
 	r.wantAlerts(t, "enough space")
-	look(99, false)
-	look(98, false)
+	checkDisk(99, false)
+	checkDisk(98, false)
 	r.wantAlerts(t, "a tenth", "disk-low: the disk is nearly full: free some space or enlarge the disk before new mail is refused; 99 of 1000 MiB are free")
-	look(120, false)
-	look(90, false)
+	checkDisk(120, false)
+	checkDisk(90, false)
 	r.wantAlerts(t, "space around the threshold")
-	look(20, true)
-	look(19, true)
+	checkDisk(20, true)
+	checkDisk(19, true)
 	r.wantAlerts(t, "refused", "store-full: the disk is full: new mail and new hosts are refused until you free disk space; 20 of 1000 MiB are free")
 	r.advance(24 * time.Hour)
-	look(19, true)
+	checkDisk(19, true)
 	r.wantAlerts(t, "a day later", "store-full")
-	look(200, false)
+	checkDisk(200, false)
 	r.wantAlerts(t, "enough space again")
-	look(50, false)
+	checkDisk(50, false)
 	r.wantAlerts(t, "and less", "disk-low")
 }
 
@@ -191,21 +191,21 @@ func TestAlertsOfTheDisk(t *testing.T) {
 func TestAlertsOfOngoingProblems(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withIdleDispatcher)
-	look := func() { t.Helper(); r.run(admin.JobAlerts, nil) }
-	look()
+	runAlerts := func() { t.Helper(); r.run(admin.JobAlerts, nil) }
+	runAlerts()
 	r.wantAlerts(t, "a new store")
 	r.advance(27 * time.Hour)
-	look()
-	look()
+	runAlerts()
+	runAlerts()
 	r.wantAlerts(t, "overdue", "backup-overdue backup: no backup has succeeded yet, and the store is 27h0m0s old")
 	r.run(admin.JobBackup, nil)
-	look()
+	runAlerts()
 	r.advance(9 * 24 * time.Hour)
-	look()
+	runAlerts()
 	r.wantAlerts(t, "both", "backup-overdue backup: the last successful backup was 216h0m0s ago", "drill-overdue drill: no drill has succeeded yet")
 	r.run(admin.JobBackup, nil)
 	r.run(admin.JobDrill, nil)
-	look()
+	runAlerts()
 	r.wantAlerts(t, "neither")
 
 	// The summary is sent daily at 08:00, if a delivery was already unresolved by then.
@@ -213,18 +213,18 @@ func TestAlertsOfOngoingProblems(t *testing.T) {
 	r.run(admin.JobBackup, nil)
 	r.run(admin.JobDrill, nil)
 	r.write(func(tx store.Tx) error { return tx.PutDelivery(inReview("a", r.clock())) })
-	look()
+	runAlerts()
 	r.wantAlerts(t, "at seven")
 	r.advance(time.Hour)
-	look()
-	look()
+	runAlerts()
+	runAlerts()
 	const summary = "summary: unresolved alert deliveries: 1 to review, the oldest since 2026-11-01T07:00:00"
 	r.wantAlerts(t, "at eight", summary)
 	r.advance(23*time.Hour + 59*time.Minute)
-	look()
+	runAlerts()
 	r.wantAlerts(t, "a minute before eight")
 	r.advance(2 * time.Minute)
-	look()
+	runAlerts()
 	r.wantAlerts(t, "the next day", summary)
 	if _, err := r.ResolveDelivery(t.Context(), admin.DeliveryAction{Action: admin.Action{Actor: "me"}, ID: "a", As: "delivered"}); err != nil {
 		t.Fatal(err)
@@ -232,7 +232,7 @@ func TestAlertsOfOngoingProblems(t *testing.T) {
 	r.run(admin.JobBackup, nil)
 	r.advance(time.Hour)
 	r.write(func(tx store.Tx) error { return tx.PutDelivery(inReview("b", r.clock())) })
-	look()
+	runAlerts()
 	r.wantAlerts(t, "a delivery after today's summary")
 }
 
@@ -242,25 +242,25 @@ func TestAlertOfAnOverdueJobAfterStarts(t *testing.T) {
 	t.Parallel()
 	var o admin.Options
 	r := newRig(t, withIdleDispatcher, func(x *admin.Options) { o = *x })
-	look := func() { t.Helper(); r.run(admin.JobAlerts, nil) }
+	runAlerts := func() { t.Helper(); r.run(admin.JobAlerts, nil) }
 	restart := func() {
 		t.Helper()
 		noErrors(t, r.Close())
 		l, err := admin.NewLocal(o)
 		noErrors(t, err)
 		r.Local = l
-		look()
+		runAlerts()
 	}
 	r.advance(27 * time.Hour)
 	restart()
 	r.wantAlerts(t, "a start after a day away")
 	r.advance(31 * time.Minute)
-	look()
+	runAlerts()
 	r.wantAlerts(t, "half an hour later", "backup-overdue")
 	for range 3 {
 		restart()
 		r.advance(31 * time.Minute)
-		look()
+		runAlerts()
 		r.wantAlerts(t, "half an hour after another start")
 	}
 	r.write(func(tx store.Tx) error {
@@ -291,19 +291,19 @@ func TestSummaryUsesTheOldestUnresolvedDelivery(t *testing.T) {
 	const summary = "summary: unresolved alert deliveries: 2 failed, the oldest since 2026-11-01T09:00:00"
 	for _, examinedEight := range []bool{false, true} {
 		r := newRig(t, withIdleDispatcher)
-		look := func() { t.Helper(); r.run(admin.JobAlerts, nil) }
+		runAlerts := func() { t.Helper(); r.run(admin.JobAlerts, nil) }
 		r.now.Store(on(2, 7, 0).UnixMilli())
 		r.run(admin.JobBackup, nil)
 		r.run(admin.JobDrill, nil)
 		r.write(failed("b", on(1, 9, 0), on(1, 9, 0)))
 		if examinedEight {
 			r.now.Store(on(2, 8, 1).UnixMilli())
-			look()
+			runAlerts()
 			r.wantAlerts(t, "at eight", "summary: unresolved alert deliveries: 1 failed, the oldest since 2026-11-01T09:00:00")
 		}
 		r.now.Store(on(2, 8, 30).UnixMilli())
 		r.write(failed("a", on(1, 8, 15), on(2, 8, 20))) // created first, failed last
-		look()
+		runAlerts()
 		if examinedEight {
 			r.wantAlerts(t, "the same day")
 		} else {
@@ -312,7 +312,7 @@ func TestSummaryUsesTheOldestUnresolvedDelivery(t *testing.T) {
 		if _, err := r.resolve("a", "discard", false); err != nil {
 			t.Fatal(err)
 		}
-		look()
+		runAlerts()
 		r.wantAlerts(t, "after one was resolved")
 	}
 }

@@ -553,7 +553,7 @@ func TestLogOfLongReceipts(t *testing.T) {
 		}
 		return tx.AppendLog(r.clock(), "discard", []byte(`{"v":1,"x":"`+strings.Repeat("y", 3<<20)+`"}`))
 	})
-	l := &limitedLog{Service: r.Local}
+	l := &measuredLog{Service: r.Local}
 	for _, tt := range []struct {
 		f     admin.LogFilter
 		lines int
@@ -577,23 +577,23 @@ func TestLogOfLongReceipts(t *testing.T) {
 			t.Errorf("%+v: got %d lines, newest first %v; want %d", tt.f, len(ids), ids, tt.lines)
 		}
 	}
-	if bound := admin.MaxLogBytes + 3<<20 + 100; l.limit > bound {
-		t.Errorf("got %d bytes of receipts in one response; want %d at most", l.limit, bound)
+	if bound := admin.MaxLogBytes + 3<<20 + 100; l.largest > bound {
+		t.Errorf("got %d bytes of receipts in one response; want %d at most", l.largest, bound)
 	}
 }
 
-// limitedLog records the size of the largest Log response.
-type limitedLog struct {
+// measuredLog records the size of the largest Log response.
+type measuredLog struct {
 	admin.Service
-	limit int
+	largest int
 }
 
-func (s *limitedLog) Log(ctx context.Context, f admin.LogFilter) ([]admin.LogEntry, error) {
+func (s *measuredLog) Log(ctx context.Context, f admin.LogFilter) ([]admin.LogEntry, error) {
 	list, err := s.Service.Log(ctx, f)
 	size := 0
 	for _, e := range list {
 		size += len(e.Receipt)
 	}
-	s.limit = max(s.limit, size)
+	s.largest = max(s.largest, size)
 	return list, err
 }

@@ -24,7 +24,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
-const crashChild = "MBX_DESK_CRASH_CHILD" // names the store's folder
+const crashChild = "MBX_ADMIN_CRASH_CHILD" // names the store's folder
 
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(crashChild); dir != "" {
@@ -197,7 +197,7 @@ type crashLog struct {
 	held      map[string]int64  // seq of each item that was last reported as held
 	discarded map[string]bool
 	got       map[string]bool // "id seq"
-	over      map[string]bool // items found delivered or discarded, which must not return
+	finished  map[string]bool // items found delivered or discarded, which must not return
 }
 
 func (c *crashLog) parseLine(line string) {
@@ -259,7 +259,7 @@ func TestCrashDuringAdminActions(t *testing.T) {
 			t.Fatalf("round %d of %d, killed after %d lines", round+1, rounds, stopAt)
 		}
 	}
-	t.Logf("%d rounds, %d items, %d discarded, %d held, %d finished", rounds, len(output.sender), len(output.discarded), len(output.held), len(output.over))
+	t.Logf("%d rounds, %d items, %d discarded, %d held, %d finished", rounds, len(output.sender), len(output.discarded), len(output.held), len(output.finished))
 }
 
 // killedAfter runs a child, kills it after n lines of output, and parses all of its output.
@@ -344,10 +344,10 @@ func (c *crashLog) verifyItem(t *testing.T, id string, seq int64, at []string) {
 		t.Errorf("%s was held as %d and not released: got it %q; want it held, or discarded with its notice", id, seq, place)
 	case place == "" && !c.got[fmt.Sprint(id, " ", seq)]:
 		t.Errorf("%s is missing and was never pulled as seq %d", id, seq)
-	case c.over[id] && (place == "queued" || place == "held"):
+	case c.finished[id] && (place == "queued" || place == "held"):
 		t.Errorf("%s was delivered or discarded, and is %s again", id, place)
 	}
 	if place == "" || place == "discarded" {
-		c.over[id] = true
+		c.finished[id] = true
 	}
 }

@@ -24,30 +24,30 @@ type itemAction struct {
 // applyToItems applies an action to the items in one transaction. It works in order of
 // target and seq, so that mail keeps its order whatever the order of refs. The outcomes are
 // in the order of refs.
-func (r *Relay) applyToItems(ctx context.Context, refs []ItemRef, d Deed, what itemAction) ([]Outcome, error) {
+func (r *Relay) applyToItems(ctx context.Context, refs []ItemRef, d Deed, action itemAction) ([]Outcome, error) {
 	if err := checkRefs(refs); err != nil {
 		return nil, err
 	}
 	var list []Outcome
-	err := r.runAdminAction(ctx, what.op, d, func(c *txn, entry *actionEntry) (bool, error) {
+	err := r.runAdminAction(ctx, action.op, d, func(c *txn, entry *actionEntry) (bool, error) {
 		list = make([]Outcome, len(refs))
 		moved := int64(0)
 		indexes := sortedIndexes(refs)
 		for n, i := range indexes {
 			o := &list[i]
 			o.ItemRef = refs[i]
-			it, err := what.find(c, o)
+			it, err := action.find(c, o)
 			if err == nil && o.Problem == "" {
-				if what.moves && moved > 0 && moved+it.Size > MaxDeedBytes {
+				if action.moves && moved > 0 && moved+it.Size > MaxDeedBytes {
 					for _, i := range indexes[n:] {
 						list[i] = Outcome{ItemRef: refs[i], Problem: ProblemLater}
 					}
 					break
 				}
-				err = what.apply(c, entry.at, o, it)
+				err = action.apply(c, entry.at, o, it)
 			}
 			if err != nil {
-				return false, fmt.Errorf("%s, item %d of %d: %w", what.op, i+1, len(refs), err)
+				return false, fmt.Errorf("%s, item %d of %d: %w", action.op, i+1, len(refs), err)
 			}
 			if o.Problem != "" {
 				continue
@@ -128,12 +128,12 @@ func (c *txn) findHeldItem(o *Outcome) (store.Item, error) {
 	return held.Item, ignoreNotFound(err)
 }
 
-// setMissing sets o.Problem for an item that was not found. The first argument is the ID
-// at the same seq in the other table (queue or quarantine). If that is o's ID, the
-// problem is the second argument, and otherwise ProblemGone.
-func (o *Outcome) setMissing(elsewhere, exists string) {
+// setMissing sets o.Problem for an item that was not found. otherID is the ID at the same
+// seq in the other table (queue or quarantine). If that is o's ID, the problem is
+// problemIfMoved, and otherwise ProblemGone.
+func (o *Outcome) setMissing(otherID, problemIfMoved string) {
 	o.Problem = ProblemGone
-	if elsewhere == o.ID {
-		o.Problem = exists
+	if otherID == o.ID {
+		o.Problem = problemIfMoved
 	}
 }

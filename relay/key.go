@@ -74,9 +74,9 @@ func removePartialKeys(path string) {
 	}
 }
 
-// readSmallFile reads a regular file of at most 4 KiB. If ours is set, it first removes the
-// permissions of other users, and fails if they can still read the file.
-func readSmallFile(path string, ours bool) ([]byte, error) {
+// readSmallFile reads a regular file of at most 4 KiB. If makePrivate is set, it first
+// removes the permissions of other users, and fails if they can still read the file.
+func readSmallFile(path string, makePrivate bool) ([]byte, error) {
 	st, err := os.Stat(path)
 	if err != nil {
 		return nil, err
@@ -84,7 +84,7 @@ func readSmallFile(path string, ours bool) ([]byte, error) {
 	if !st.Mode().IsRegular() || st.Size() > 4096 {
 		return nil, fmt.Errorf("%s: %w", path, ErrKeyFile)
 	}
-	if ours && st.Mode().Perm()&0o077 != 0 {
+	if makePrivate && st.Mode().Perm()&0o077 != 0 {
 		if err := os.Chmod(path, 0o600); err != nil && !safefile.Private(st) {
 			return nil, fmt.Errorf("the relay's key can be read by other users: %w; run chmod 600 on it as its owner", err)
 		}

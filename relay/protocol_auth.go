@@ -104,12 +104,11 @@ func (r *Relay) checkAccess(v store.Reader, e store.Enrolment, now time.Time) er
 	return nil
 }
 
-// liveEnrolment returns a key's enrolment, or the given error if it is unknown or
-// revoked.
-func liveEnrolment(v store.Reader, key wire.PublicKey, absent error) (store.Enrolment, error) {
+// liveEnrolment returns a key's enrolment, or errNotLive if it is unknown or revoked.
+func liveEnrolment(v store.Reader, key wire.PublicKey, errNotLive error) (store.Enrolment, error) {
 	e, err := v.Enrolment(key)
 	if errors.Is(err, store.ErrNotFound) || err == nil && !e.Live() {
-		return e, absent
+		return e, errNotLive
 	}
 	return e, err
 }

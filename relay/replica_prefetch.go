@@ -13,8 +13,8 @@ import (
 // methods only announce reads, so they ignore every result.
 type prefetcher struct {
 	store.Reader
-	r   *Relay
-	who Caller
+	r      *Relay
+	caller Caller
 }
 
 // withPrefetch returns a context that, on a shared store, prefetches the caller's access
@@ -40,7 +40,7 @@ func (v prefetcher) readForPush(items []preparedItem) {
 			if !t.keyOK {
 				continue
 			}
-			_, _ = v.Dedup(v.who.Key, p.id, t.key)
+			_, _ = v.Dedup(v.caller.Key, p.id, t.key)
 			if !targets[t.key] {
 				targets[t.key] = true
 				v.readTarget(t.key)
@@ -51,11 +51,11 @@ func (v prefetcher) readForPush(items []preparedItem) {
 
 func (v prefetcher) readTarget(target wire.PublicKey) {
 	e, _ := v.Enrolment(target)
-	_, _, _ = v.Accepts(target, v.who.Key)
+	_, _, _ = v.Accepts(target, v.caller.Key)
 	_, _ = v.r.limitsOf(v.Reader, store.Enrolment{Key: target, Account: e.Account})
 	_, _ = v.QueueUsage(target)
-	_, _ = v.ShareUsage(target, v.who.Key)
-	_, _ = formerShare(v.Reader, target, v.who.Key)
+	_, _ = v.ShareUsage(target, v.caller.Key)
+	_, _ = formerShare(v.Reader, target, v.caller.Key)
 	if e.Account != "" {
 		_, _ = v.AccountUsage(e.Account)
 	}
@@ -63,11 +63,11 @@ func (v prefetcher) readTarget(target wire.PublicKey) {
 
 func (v prefetcher) readForAck(through float64) {
 	if acks, _ := capability.Optional[store.AckPrefetcher](v.Reader); acks != nil {
-		acks.PrefetchAck(v.who.Key, int64(through))
+		acks.PrefetchAck(v.caller.Key, int64(through))
 	}
 }
 
 func (v prefetcher) readForPull(after int64, limit int) {
-	_, _ = v.Head(v.who.Key)
-	_ = v.Page(v.who.Key, after, limit, func(store.Item) bool { return false })
+	_, _ = v.Head(v.caller.Key)
+	_ = v.Page(v.caller.Key, after, limit, func(store.Item) bool { return false })
 }

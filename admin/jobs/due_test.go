@@ -28,7 +28,7 @@ func full(r store.Reader, _ time.Time) (bool, error) {
 func TestAsNeeded(t *testing.T) {
 	t.Parallel()
 	var commits atomic.Int64
-	f := &flaky{fail: func() error { commits.Add(1); return nil }, lose: func() error { return nil }}
+	f := &flaky{beforeUpdate: func() error { commits.Add(1); return nil }, afterCommit: func() error { return nil }}
 	w := &worker{}
 	r := newRigWith(t, Options{Store: f, Jobs: []Job{{Name: "empty", Due: full, Do: func(ctx context.Context, task *Task) (string, error) {
 		if w.fail == nil {
@@ -93,9 +93,9 @@ func TestFailingDueBlocksNoOtherJob(t *testing.T) {
 func TestRecordedIsInTheTransaction(t *testing.T) {
 	t.Parallel()
 	bad := errors.New("no room")
-	var refuse, lose atomic.Bool
-	f := &flaky{fail: func() error { return nil }, lose: func() error {
-		if lose.Swap(false) {
+	var refuse, hideCommit atomic.Bool
+	f := &flaky{beforeUpdate: func() error { return nil }, afterCommit: func() error {
+		if hideCommit.Swap(false) {
 			return store.ErrUnknownOutcome
 		}
 		return nil
@@ -140,7 +140,7 @@ func TestRecordedIsInTheTransaction(t *testing.T) {
 
 	run, err := r.Start(ctx, Request{Job: "backup", By: "op"})
 	ok(t, "start", err)
-	lose.Store(true)
+	hideCommit.Store(true)
 	g.free <- nil
 	_, err = r.Wait(ctx, run.ID, nil)
 	ok(t, "wait", err)
@@ -163,12 +163,12 @@ func TestCrashIsReportedOnceRecorded(t *testing.T) {
 	var refusals atomic.Int64
 	var notified atomic.Int64
 	bad := errors.New("the disk does not answer")
-	f := &flaky{fail: func() error {
+	f := &flaky{beforeUpdate: func() error {
 		if refusals.Add(-1) >= 0 {
 			return bad
 		}
 		return nil
-	}, lose: func() error { return nil }}
+	}, afterCommit: func() error { return nil }}
 	r := newRigWith(t, Options{
 		Store: f, Jobs: []Job{{Name: "backup", Do: func(context.Context, *Task) (string, error) { return "", nil }}},
 		Recorded: func(_ store.Tx, run Run, err error) error {

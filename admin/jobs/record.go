@@ -19,11 +19,11 @@ const (
 // recordStart stores the row for a starting run. The unfinished row acts as the run's lease.
 func (r *Runner) recordStart(ctx context.Context, l *localRun) error {
 	var id int64
-	var want string
+	var requestID string
 	var replaced *Run
 	row := r.storedRow(l)
 	err := r.o.Store.Update(ctx, func(tx store.Tx) (err error) {
-		id, want = 0, ""
+		id, requestID = 0, ""
 		// reserveRun guarantees that this process has no other run of the job. An unfinished
 		// row with our holder therefore means that writing its end failed, or that its start
 		// committed despite an error.
@@ -49,7 +49,7 @@ func (r *Runner) recordStart(ctx context.Context, l *localRun) error {
 				return err
 			}
 		}
-		if want, err = markRequestTried(tx, l.job.Name); err != nil || r.o.Asked == nil || row.AskedBy == BySchedule {
+		if requestID, err = markRequestTried(tx, l.job.Name); err != nil || r.o.Asked == nil || row.AskedBy == BySchedule {
 			return err
 		}
 		return r.o.Asked(tx, run, Request{Job: row.Job, By: row.AskedBy, Args: l.task.Args, Confirm: l.task.Confirm})
@@ -58,7 +58,7 @@ func (r *Runner) recordStart(ctx context.Context, l *localRun) error {
 		return err
 	}
 	r.notifyEnded(replaced)
-	l.task.ID, l.requestID = id, want
+	l.task.ID, l.requestID = id, requestID
 	r.updateRun(l, func() { l.run.ID = id })
 	return nil
 }
@@ -108,7 +108,7 @@ func (r *Runner) recordEnd(l *localRun) error {
 // writeEnd writes the end of a run to its row, creating the row if necessary. It is safe to
 // repeat after a commit with an unknown outcome. first reports whether this call was the
 // one that stored the end.
-func writeEnd(tx store.Tx, row store.Run, want string, keep int) (id int64, first bool, err error) {
+func writeEnd(tx store.Tx, row store.Run, requestID string, keep int) (id int64, first bool, err error) {
 	if row.ID == 0 {
 		for _, outcome := range []string{row.Outcome, ""} {
 			was, err := tx.LastRun(row.Job, outcome)
@@ -130,7 +130,7 @@ func writeEnd(tx store.Tx, row store.Run, want string, keep int) (id int64, firs
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return 0, false, err
 	}
-	return row.ID, err == nil, completeRequest(tx, row.Job, want, row.Outcome == store.OutcomeOK)
+	return row.ID, err == nil, completeRequest(tx, row.Job, requestID, row.Outcome == store.OutcomeOK)
 }
 
 // retryUnrecorded retries recordEnd for the runs whose end could not be stored.

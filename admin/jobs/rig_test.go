@@ -205,18 +205,18 @@ func (g *gate) do(ctx context.Context, t *Task) (string, error) {
 // flaky is a store that fails on demand.
 type flaky struct {
 	Store
-	fail func() error // called before Update; an error fails it
-	lose func() error // called after the commit; an error hides its success
+	beforeUpdate func() error // called before Update; an error fails it
+	afterCommit  func() error // called after the commit; an error hides its success
 }
 
 func (f *flaky) Update(ctx context.Context, fn func(store.Tx) error) error {
-	if err := f.fail(); err != nil {
+	if err := f.beforeUpdate(); err != nil {
 		return err
 	}
 	if err := f.Store.Update(ctx, fn); err != nil {
 		return err
 	}
-	return f.lose()
+	return f.afterCommit()
 }
 
 func same[T comparable](t testing.TB, what string, got, want T) {

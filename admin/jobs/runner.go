@@ -167,7 +167,7 @@ func (r *Runner) startDueJobs(ctx context.Context) {
 	r.startIntervals(mono)
 	for _, j := range r.jobs {
 		a := found[j.Name]
-		if j.running != nil || r.isLeaderOnly(j) && !r.mayLead(j, a) || !r.isDue(j, wall, mono, a) {
+		if j.running != nil || r.isLeaderOnly(j) && !r.mayStartAsLeader(j, a) || !r.isDue(j, wall, mono, a) {
 			continue
 		}
 		var lead *leadership

@@ -275,7 +275,7 @@ func TestRowsThatAreKept(t *testing.T) {
 	t.Parallel()
 	var commits atomic.Int64
 	do := func(context.Context, *Task) (string, error) { return "", nil }
-	f := &flaky{fail: func() error { commits.Add(1); return nil }, lose: func() error { return nil }}
+	f := &flaky{beforeUpdate: func() error { commits.Add(1); return nil }, afterCommit: func() error { return nil }}
 	r := newRigWith(t, Options{Store: f, Jobs: []Job{{Name: "short", Every: time.Minute, Do: do}, {Name: "long", Every: 5 * time.Minute, Do: do}}})
 	f.Store = r.store
 	r.poll()
@@ -295,7 +295,7 @@ func TestRowsThatAreKept(t *testing.T) {
 func TestAFullStoreStopsNoRun(t *testing.T) {
 	t.Parallel()
 	var full atomic.Bool
-	f := &flaky{lose: func() error { return nil }, fail: func() error {
+	f := &flaky{afterCommit: func() error { return nil }, beforeUpdate: func() error {
 		if full.Load() {
 			return fmt.Errorf("start: %w", store.ErrFull)
 		}
@@ -328,7 +328,7 @@ func TestUnknownOutcomes(t *testing.T) {
 	for _, at := range []int64{1, 2} {
 		for _, request := range []bool{false, true} {
 			var n atomic.Int64
-			f := &flaky{fail: func() error { return nil }, lose: func() error {
+			f := &flaky{beforeUpdate: func() error { return nil }, afterCommit: func() error {
 				if n.Add(1) == at {
 					return store.ErrUnknownOutcome
 				}

@@ -205,9 +205,9 @@ func (r *Runner) takeOver(tx store.Tx, j *job, wall time.Time) (*Run, error) {
 	return &run, r.recordCrash(tx, *row, wall)
 }
 
-// mayLead reports whether this process is the leader and may start j, given the poll result
+// mayStartAsLeader reports whether this process is the leader and may start j, given the poll result
 // a. The caller holds r.mu.
-func (r *Runner) mayLead(j *job, a pollResult) bool {
+func (r *Runner) mayStartAsLeader(j *job, a pollResult) bool {
 	return r.lead != nil && a.newest.read && a.newest == j.seen && !a.newest.running
 }
 

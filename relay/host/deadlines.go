@@ -26,30 +26,30 @@ func (rt *relayTransport) receiptsThrough(t *tx) (int64, error) {
 // enforceDeadlines resends or gives up on the mail and receipts whose time has come. In
 // most ticks it writes nothing.
 func (h *Host) enforceDeadlines(ctx context.Context, started int64, report *Report) error {
-	var through int64
+	var fetchedUntil int64
 	return h.db.WriteIf(ctx, func(t *tx) (_ bool, err error) {
-		if through, err = h.relay.receiptsThrough(t); err != nil {
+		if fetchedUntil, err = h.relay.receiptsThrough(t); err != nil {
 			return false, err
 		}
-		return hostdb.AnyDeadlinePassed(t, through)
+		return hostdb.AnyDeadlinePassed(t, fetchedUntil)
 	}, func(t *tx) (err error) {
-		if err := errors.Join(hostdb.ResetFutureTimes(t), hostdb.ResendDue(t, through), hostdb.ResendHandedOver(t, through)); err != nil {
+		if err := errors.Join(hostdb.ResetFutureTimes(t), hostdb.ResendDue(t, fetchedUntil), hostdb.ResendHandedOver(t, fetchedUntil)); err != nil {
 			return err
 		}
-		if report.Unconfirmed, err = h.expireUnconfirmed(t, through); err != nil {
+		if report.Unconfirmed, err = h.expireUnconfirmed(t, fetchedUntil); err != nil {
 			return err
 		}
 		if report.GivenUp, err = h.expireOutbox(t, started); err != nil {
 			return err
 		}
-		return errors.Join(h.checkNamesDue(t, through), hostdb.ExpireReceipts(t, started), hostdb.DeleteExpiredTokens(t))
+		return errors.Join(h.checkNamesDue(t, fetchedUntil), hostdb.ExpireReceipts(t, started), hostdb.DeleteExpiredTokens(t))
 	})
 }
 
 // expireUnconfirmed gives up on mail that a relay accepted but the recipient did not
 // confirm by the deadline. It does not rely on the relay, which cannot report mail that it
 // has lost. Mail that was just requeued gets that attempt first.
-func (h *Host) expireUnconfirmed(t *tx, through int64) (n int, err error) {
+func (h *Host) expireUnconfirmed(t *tx, fetchedUntil int64) (n int, err error) {
 	type late struct {
 		msg, hostID string
 		recipients  []byte
@@ -58,7 +58,7 @@ func (h *Host) expireUnconfirmed(t *tx, through int64) (n int, err error) {
 		`SELECT s.msg, s.fold, r.recipients FROM relay_sent s JOIN routes r ON r.msg = s.msg AND r.fold = s.fold
 		WHERE s.state IN ('relay-accepted', 'repush') AND s.deadline < ? AND NOT EXISTS (
 			SELECT 1 FROM outbox o JOIN wires w USING (msg, fold) WHERE o.msg = s.msg AND o.fold = s.fold AND o.attempts = 0 AND w.sealed_at > ?)
-		ORDER BY s.deadline LIMIT ?`, through, t.Now-maxWireLife.Milliseconds(), hostdb.MaxDue)
+		ORDER BY s.deadline LIMIT ?`, fetchedUntil, t.Now-maxWireLife.Milliseconds(), hostdb.MaxDue)
 	if err != nil {
 		return 0, err
 	}

@@ -56,13 +56,13 @@ type Message struct {
 	Did        string    `json:"did,omitempty"`
 }
 
-// ensureMailbox creates a mailbox if it does not exist. made is true if a local user
+// ensureMailbox creates a mailbox if it does not exist. byLocalUser is true if a local user
 // created or used it, and false if it exists only because mail arrived for it. In the
 // second case it must not receive mail for a bare name (one without @host), because any
 // peer could have caused its creation.
-func ensureMailbox(t *tx, name string, made bool) error {
+func ensureMailbox(t *tx, name string, byLocalUser bool) error {
 	return t.Exec(`INSERT INTO mailboxes (name, created_at, made) VALUES (?1, ?2, ?3)
-		ON CONFLICT (name) DO UPDATE SET made = 1 WHERE ?3 AND NOT made`, name, t.Now, made)
+		ON CONFLICT (name) DO UPDATE SET made = 1 WHERE ?3 AND NOT made`, name, t.Now, byLocalUser)
 }
 
 // AddMailbox creates a mailbox. If the mailbox exists and roles is not empty, it replaces

@@ -134,8 +134,8 @@ func (s *session) enrolmentError(status *relayclient.StatusError, cred *credenti
 }
 
 // enrolWithNewToken enrols this host when the relay does not know it or its session has
-// expired. over reports whether the session had expired.
-func (s *session) enrolWithNewToken(ctx context.Context) (over bool, cred *credential, err error) {
+// expired. expired reports whether the session had expired.
+func (s *session) enrolWithNewToken(ctx context.Context) (expired bool, cred *credential, err error) {
 	var stored hostdb.Session
 	var state string
 	err = s.db.Read(ctx, func(t *tx) (err error) {
@@ -150,10 +150,10 @@ func (s *session) enrolWithNewToken(ctx context.Context) (over bool, cred *crede
 		return false, nil, err
 	}
 	now := s.now()
-	over = stored.Expired(now.UnixMilli(), state)
+	expired = stored.Expired(now.UnixMilli(), state)
 	cred, err = s.transport.fetchCredential(ctx, s.url)
 	if err != nil && ctx.Err() != nil {
-		return over, nil, ctx.Err()
+		return expired, nil, ctx.Err()
 	}
 	if err == nil && cred != nil && stored.Ends > 0 && cred.token.Expires.UnixMilli() <= stored.Ends && !now.Before(cred.token.Expires) {
 		err = fmt.Errorf("%s still returns the token that expired at %s", cred.kind, wire.FormatTime(cred.token.Expires))
@@ -169,7 +169,7 @@ func (s *session) enrolWithNewToken(ctx context.Context) (over bool, cred *crede
 		err = failure
 	}
 	if !errors.As(err, &failure) {
-		return over, cred, err
+		return expired, cred, err
 	}
 	if failure.rateLimited && state == hostdb.RelayPending {
 		// Hosts that await approval behind one address share its rate limit. They back off,
@@ -177,7 +177,7 @@ func (s *session) enrolWithNewToken(ctx context.Context) (over bool, cred *crede
 		failure.state = hostdb.RelayPending
 	}
 	stored.Source, stored.Reason, stored.RenewError = s.transport.tokens.For(s.url), failure.reason, ""
-	return over, nil, cmp.Or(s.db.Write(ctx, func(t *tx) error { return stored.Save(t, s.url) }), err)
+	return expired, nil, cmp.Or(s.db.Write(ctx, func(t *tx) error { return stored.Save(t, s.url) }), err)
 }
 
 // renewToken presents a new token to the relay shortly before the current one expires. The

@@ -278,20 +278,20 @@ func (h *Host) applyItem(t *tx, relay wire.PublicKey, it relayclient.PulledItem)
 	return result, err
 }
 
-// ackThrough acknowledges the stored items up to through. A failure loses nothing, because
+// ackThrough acknowledges the stored items up to lastSeq. A failure loses nothing, because
 // the relay keeps the items and the next ack covers them. restored reports that the relay
 // was restored to an earlier state, so receiving must start over.
-func (s *session) ackThrough(ctx context.Context, through int64) (restored bool, err error) {
-	_, err = s.client.Ack(ctx, s.relayCaller(), s.epoch, through)
+func (s *session) ackThrough(ctx context.Context, lastSeq int64) (restored bool, err error) {
+	_, err = s.client.Ack(ctx, s.relayCaller(), s.epoch, lastSeq)
 	var status *relayclient.StatusError
 	switch epoch := s.changedEpoch(err); {
 	case epoch != "":
 		return true, s.recoverFromRestore(ctx, epoch, "")
 	case errors.As(err, &status) && status.Code == "BAD_ACK":
-		return true, s.recoverFromRestore(ctx, s.epoch, fmt.Sprintf("the relay has no record of item %d, which this host already received", through))
+		return true, s.recoverFromRestore(ctx, s.epoch, fmt.Sprintf("the relay has no record of item %d, which this host already received", lastSeq))
 	case err != nil:
 		return false, s.translateError(err)
 	}
 	s.crashPoint("receive:acked") // a crash here only repeats the ack, which is harmless
-	return false, s.db.Exec(ctx, "UPDATE relays SET acked = ? WHERE url = ? AND epoch = ? AND position >= ?", through, s.url, s.epoch, through)
+	return false, s.db.Exec(ctx, "UPDATE relays SET acked = ? WHERE url = ? AND epoch = ? AND position >= ?", lastSeq, s.url, s.epoch, lastSeq)
 }

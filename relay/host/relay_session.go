@@ -205,7 +205,7 @@ func (s *session) ensureEnrolled(ctx context.Context, you *relayclient.You) erro
 		}
 		return s.renewToken(ctx)
 	}
-	over, cred, err := s.enrolWithNewToken(ctx)
+	expired, cred, err := s.enrolWithNewToken(ctx)
 	if err != nil {
 		return err
 	}
@@ -218,13 +218,13 @@ func (s *session) ensureEnrolled(ctx context.Context, you *relayclient.You) erro
 		if cred != nil {
 			s.renewAt = time.UnixMilli(row.RenewAt)
 		}
-		if r.Enrolled == want && !over {
+		if r.Enrolled == want && !expired {
 			if err := hostdb.Audit(t, "relay.enrolment_lost", s.url); err != nil {
 				return err
 			}
 		}
 		// A relay that did not know this host also lacks its encryption key and sender list.
-		if err := t.Exec("UPDATE relays SET enrolled = ?, ad_for = '', senders_for = '' WHERE url = ?", want, s.url); err != nil || over {
+		if err := t.Exec("UPDATE relays SET enrolled = ?, ad_for = '', senders_for = '' WHERE url = ?", want, s.url); err != nil || expired {
 			return err
 		}
 		return hostdb.Audit(t, "relay.enrolled", s.url)

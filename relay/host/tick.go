@@ -53,7 +53,7 @@ func (h *Host) runTick(ctx context.Context, polled bool) (report Report, err err
 	// Run every step, even if an earlier one fails.
 	var errs []error
 	try := func(err error) { errs = append(errs, err) }
-	if quiet := polled && len(rows) == 0 && len(receipts) == 0 && h.relay.isFresh(h.relay.currentSession()); !quiet {
+	if skipRelay := polled && len(rows) == 0 && len(receipts) == 0 && h.relay.isFresh(h.relay.currentSession()); !skipRelay {
 		report.Relay, moreItems, err = h.relay.runPass(ctx, rows, receipts, !polled)
 		try(err)
 	}

@@ -81,25 +81,25 @@ func (h *Host) applyUnknownReport(t *tx, r wire.Receipt, p *hostdb.Peer) (result
 	return resultAccepted, h.checkNames(t, r.Msg, 0)
 }
 
-func (h *Host) checkNamesDue(t *tx, through int64) error {
-	msgs, err := hostdb.Column[string](t, "SELECT msg FROM name_checks WHERE next_at <= ? LIMIT ?", through, hostdb.MaxDue)
+func (h *Host) checkNamesDue(t *tx, fetchedUntil int64) error {
+	msgs, err := hostdb.Column[string](t, "SELECT msg FROM name_checks WHERE next_at <= ? LIMIT ?", fetchedUntil, hostdb.MaxDue)
 	for _, msg := range slices.Compact(msgs) {
 		if err == nil {
-			err = h.checkNames(t, msg, through)
+			err = h.checkNames(t, msg, fetchedUntil)
 		}
 	}
 	return err
 }
 
 // checkNames runs checkName for each unresolved name of a message, and schedules another
-// check for those that stay undecided. through is the result of receiptsThrough.
-func (h *Host) checkNames(t *tx, msg string, through int64) error {
+// check for those that stay undecided. fetchedUntil is the result of receiptsThrough.
+func (h *Host) checkNames(t *tx, msg string, fetchedUntil int64) error {
 	names, err := hostdb.Column[string](t, "SELECT name FROM name_checks WHERE msg = ?", msg)
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
-		decided, err := h.checkName(t, msg, name, through)
+		decided, err := h.checkName(t, msg, name, fetchedUntil)
 		if err == nil && decided {
 			err = t.Exec("DELETE FROM name_checks WHERE msg = ? AND name = ?", msg, name)
 		}
@@ -112,7 +112,7 @@ func (h *Host) checkNames(t *tx, msg string, through int64) error {
 
 // checkName alerts the sender if every host has seen the message and none has
 // delivered it to name.
-func (h *Host) checkName(t *tx, msg, name string, through int64) (decided bool, err error) {
+func (h *Host) checkName(t *tx, msg, name string, fetchedUntil int64) (decided bool, err error) {
 	// A receipt does not say which role it is for, so any receipt counts for a
 	// role unless its host reports that role as unknown.
 	outcomes, err := hostdb.Column[string](t, `SELECT CASE
@@ -123,7 +123,7 @@ func (h *Host) checkName(t *tx, msg, name string, through int64) (decided bool, 
 			WHEN EXISTS (SELECT 1 FROM confirmations c WHERE c.msg = r.msg AND c.fold = r.fold
 				AND (?2 GLOB 'role:*' OR instr(c.recipient, ?2 || '@') = 1)) THEN 'found'
 			ELSE 'silent' END
-		FROM routes r LEFT JOIN relay_sent s USING (msg, fold) WHERE r.msg = ?1`, msg, name, through-hostdb.NameWait.Milliseconds(), hostdb.RepeatedFailures)
+		FROM routes r LEFT JOIN relay_sent s USING (msg, fold) WHERE r.msg = ?1`, msg, name, fetchedUntil-hostdb.NameWait.Milliseconds(), hostdb.RepeatedFailures)
 	has := func(outcome string) bool { return slices.Contains(outcomes, outcome) }
 	state, what, reason := "undelivered", "Undelivered", "no paired host has a mailbox for "+name
 	switch {

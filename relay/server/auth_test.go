@@ -78,10 +78,10 @@ func TestForgedSignatures(t *testing.T) {
 			t.Errorf("%s: got %d %s; want 401 bad relay hop", name, p.status, p.body)
 		}
 	}
-	same(t, "the store", r.snapshot(alpha, beta, gone), before)
+	checkEqual(t, "the store", r.snapshot(alpha, beta, gone), before)
 	q := r.request(alpha, "POST", path, body)
 	q.Header.Set(wire.HeaderHost, "whoever") // the key identifies the caller, not the name
-	same(t, "valid request", r.do(q).results()[0].Status, "accepted")
+	checkEqual(t, "valid request", r.do(q).results()[0].Status, "accepted")
 	r.do(r.request(alpha, "POST", path, body)).wantStatus(200) // a replay is harmless
 }
 
@@ -129,7 +129,7 @@ func TestResponseHeadersAndLog(t *testing.T) {
 	for name, want := range map[string]string{
 		"Content-Type": "application/json", "Cache-Control": "no-store", "X-Content-Type-Options": "nosniff",
 	} {
-		same(t, name, p.header.Get(name), want)
+		checkEqual(t, name, p.header.Get(name), want)
 	}
 	if p.header.Get("Date") == "" {
 		t.Error("there is no Date")

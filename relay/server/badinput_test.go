@@ -25,7 +25,7 @@ func badInputRig(t testing.TB, change ...func(*setup)) (*rig, []*wiretest.Host, 
 	r := newRig(t, append(change, noRates)...)
 	alpha, beta, next := r.enrol("alpha"), r.enrol("beta"), wiretest.NewHost("alpha")
 	newcomer := wiretest.NewHost("newcomer")
-	r.pushed(alpha, mail(alpha, beta))
+	r.mustPush(alpha, mail(alpha, beta))
 	_, w := alpha.Envelope(beta, "hello", "hi")
 	list, listSig := wire.MakeSenderList(beta.Key, []wire.PublicKey{alpha.Pub()}, r.clock())
 	ad, adSig := wire.MakeEncAd(beta.Key, "beta", beta.Enc.Public(), r.clock(), r.clock().Add(time.Hour))
@@ -248,7 +248,7 @@ func TestBadDocuments(t *testing.T) {
 			}
 		}
 	}
-	same(t, "the store", r.snapshot(hosts...), before)
+	checkEqual(t, "the store", r.snapshot(hosts...), before)
 	// Field names are case-sensitive, and unknown fields are ignored.
 	for _, e := range endpoints {
 		body := e.good()

@@ -72,8 +72,8 @@ func TestRefusedWhileStreaming(t *testing.T) {
 		must(io.WriteString(c, x.head))
 		response := bufio.NewReader(c)
 		res := must(http.ReadResponse(response, nil)) // before any of the body was sent
-		same(t, name+": status", res.StatusCode, x.status)
-		same(t, name+": close", res.Close, true)
+		checkEqual(t, name+": status", res.StatusCode, x.status)
+		checkEqual(t, name+": close", res.Close, true)
 		must(io.ReadAll(res.Body))
 		sent, err := io.Copy(c, io.LimitReader(zeros{}, 9000000))
 		if err != nil || sent != 9000000 {
@@ -126,7 +126,7 @@ func TestBodyTimeEndsWithTheBody(t *testing.T) {
 	r := newRig(t, times(server.Times{Body: 500 * time.Millisecond}))
 	alpha := r.enrol("alpha")
 	p := r.call(alpha, "GET", "/v2/relay/items?after=0&wait=1", "a body").page()
-	same(t, "items", len(p.Items), 0)
+	checkEqual(t, "items", len(p.Items), 0)
 }
 
 func TestHugeHeader(t *testing.T) {
@@ -147,7 +147,7 @@ func TestBodiesShareABudget(t *testing.T) {
 	must(io.WriteString(slow, r.rawHead(alpha, "POST", "/v2/relay/items", body, fmt.Sprintf("Content-Length: %d", len(body)), "Expect: 100-continue")))
 	response := bufio.NewReader(slow)
 	res := must(http.ReadResponse(response, nil)) // 100 Continue shows that its memory is reserved
-	same(t, "slow client's status", res.StatusCode, 100)
+	checkEqual(t, "slow client's status", res.StatusCode, 100)
 
 	r.call(alpha, "POST", "/v2/relay/items", body).wantStatus(503).wantBody(`{"error":"the relay is busy; try again","code":"BUSY"}`)
 	r.call(alpha, "POST", "/v2/relay/items", padded(100)).wantStatus(200)
@@ -155,7 +155,7 @@ func TestBodiesShareABudget(t *testing.T) {
 
 	must(slow.Write(body))
 	res = must(http.ReadResponse(response, nil))
-	same(t, "slow client's status", res.StatusCode, 200)
+	checkEqual(t, "slow client's status", res.StatusCode, 200)
 	must(io.ReadAll(res.Body))
 	r.call(alpha, "POST", "/v2/relay/items", body).wantStatus(200)
 	slow.Close()
@@ -237,6 +237,6 @@ func fill(r *rig, from, to *wiretest.Host, n int) {
 	r.t.Helper()
 	for range n {
 		id, w := from.Envelope(to, "hello", strings.Repeat("x", 150<<10))
-		r.pushed(from, item("envelope", id, w, to))
+		r.mustPush(from, item("envelope", id, w, to))
 	}
 }

@@ -125,10 +125,10 @@ func TestAuthorityOverHTTP(t *testing.T) {
 	}
 	alpha := wiretest.NewHost("alpha")
 	p := enrol(alpha, `7`).wantStatus(403, "DENIED")
-	same(t, "reason", len(p.error()), 200)
+	checkEqual(t, "reason", len(p.error()), 200)
 	enrol(alpha, `"throw"`).wantStatus(403, "DENIED")
 	enrol(alpha, `{"n":1.50, "x":[]}`).wantStatus(200)
-	same(t, "the proof as sent", proof, `{"n":1.50, "x":[]}`)
+	checkEqual(t, "the proof as sent", proof, `{"n":1.50, "x":[]}`)
 	enrol(wiretest.NewHost("Alpha"), `{"n":1.50, "x":[]}`).wantStatus(409, "NAME_TAKEN")
 	must(r.relay.RevokeHost(t.Context(), alpha.Pub(), relay.Deed{Actor: "test"}))
 	enrol(alpha, `7`).wantStatus(403, "REVOKED")

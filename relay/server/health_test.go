@@ -71,7 +71,7 @@ func TestReadyzOnSlowDatabase(t *testing.T) {
 			})
 		}
 		requests.Wait()
-		same(t, "reads in progress", c.slow.waiting.Load(), 1)
+		checkEqual(t, "reads in progress", c.slow.waiting.Load(), 1)
 		release()
 		r.eventually("readyz recovers", func() bool { return string(r.call(nil, "GET", "/readyz", nil).body) == `{"ok":true,"problems":[]}` })
 	}

@@ -111,13 +111,13 @@ func TestDenyWithoutIssuer(t *testing.T) {
 	r.call(alpha, "POST", "/v2/relay/deny", m{"token": denyList("l-1", t0)}).wantStatus(404, "NOT_FOUND")
 }
 
-// oneList is an issuer that accepts only one deny token.
-type oneList struct {
+// singleTokenIssuer is an issuer that accepts only one deny token.
+type singleTokenIssuer struct {
 	stubIssuer
 	token string
 }
 
-func (i oneList) VerifyDenials(ctx context.Context, token string) (l relay.DenyList, err error) {
+func (i singleTokenIssuer) VerifyDenials(ctx context.Context, token string) (l relay.DenyList, err error) {
 	if token != i.token {
 		return l, &relay.Error{Kind: relay.Unauthorized, Code: "TOKEN_SIGNATURE", Text: "no"}
 	}
@@ -127,7 +127,7 @@ func (i oneList) VerifyDenials(ctx context.Context, token string) (l relay.DenyL
 // FuzzDeny sends arbitrary bodies to the deny endpoint, which must respond with 200 or 4xx.
 func FuzzDeny(f *testing.F) {
 	good := denyList("l-1", t0, relay.DenyEntry{ClientID: "c-9"})
-	r := newRig(f, noRates, func(s *setup) { s.Authority = oneList{token: good} })
+	r := newRig(f, noRates, func(s *setup) { s.Authority = singleTokenIssuer{token: good} })
 	for _, body := range []any{
 		m{"token": good}, m{"token": ""}, m{"token": 1}, m{"token": "x"}, m{}, `{"token":"a","token":"b"}`, `{`, `[]`, ``,
 		`{"token":"\ud800"}`, `{"Token":"x"}`, `{"token":{"token":"x"}}`,

@@ -32,7 +32,7 @@ func TestDatabaseOutage(t *testing.T) {
 	}))
 	r.server = server.New(server.Options{Relay: r.relay, Log: slog.New(r.logs), Now: r.clock})
 	alpha, beta, gamma := r.enrol("alpha"), r.enrol("beta"), wiretest.NewHost("gamma")
-	r.pushed(alpha, mail(alpha, beta)) // alpha is now in the caller cache
+	r.mustPush(alpha, mail(alpha, beta)) // alpha is now in the caller cache
 	enrolment := enrolBody(gamma, r.challenge(gamma))
 	ready := func(status int) {
 		t.Helper()
@@ -41,8 +41,8 @@ func TestDatabaseOutage(t *testing.T) {
 	retryable := func(from *wiretest.Host, method, target string, body any) {
 		t.Helper()
 		p := r.call(from, method, target, body).wantStatus(503, "STORE_UNAVAILABLE")
-		same(t, p.what+": Retry-After", p.header.Get("Retry-After"), "2")
-		same(t, p.what+" names the database", strings.Contains(string(p.body), name), false)
+		checkEqual(t, p.what+": Retry-After", p.header.Get("Retry-After"), "2")
+		checkEqual(t, p.what+" names the database", strings.Contains(string(p.body), name), false)
 	}
 	writesFail := func() {
 		t.Helper()
@@ -52,7 +52,7 @@ func TestDatabaseOutage(t *testing.T) {
 		retryable(alpha, "POST", "/v2/relay/items", m{"items": []m{mail(alpha, beta)}})
 		retryable(beta, "POST", "/v1/relay/ack", m{"cursor": 0})
 		ready(503)
-		same(t, "readyz gives a reason", strings.Contains(string(r.call(nil, "GET", "/readyz", nil).body), "database"), true)
+		checkEqual(t, "readyz gives a reason", strings.Contains(string(r.call(nil, "GET", "/readyz", nil).body), "database"), true)
 		r.call(nil, "GET", "/healthz", nil).wantStatus(200)
 	}
 
@@ -63,12 +63,12 @@ func TestDatabaseOutage(t *testing.T) {
 	for _, target := range []string{"/v2/relay/info", "/v2/relay/items?after=0&wait=5", "/v1/relay/messages?after=0", "/v2/relay/enc-key?host=beta"} {
 		retryable(alpha, "GET", target, nil)
 	}
-	same(t, "log lines above debug", len(r.logs.find(nil))-len(r.logs.find(map[string]string{"level": "DEBUG"})), 1)
+	checkEqual(t, "log lines above debug", len(r.logs.find(nil))-len(r.logs.find(map[string]string{"level": "DEBUG"})), 1)
 	r.now.Add(3 * relay.BeatEvery.Milliseconds())
-	same(t, "the heartbeat fails", r.relay.Beat(t.Context()) != nil, true)
+	checkEqual(t, "the heartbeat fails", r.relay.Beat(t.Context()) != nil, true)
 	database.Resume(t)
 	ready(200) // without another heartbeat
-	r.pushed(alpha, mail(alpha, beta))
+	r.mustPush(alpha, mail(alpha, beta))
 
 	database.Set(t, "default_transaction_read_only", "on")
 	ready(503)

@@ -30,9 +30,9 @@ func TestLongPollIsWokenByAPush(t *testing.T) {
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	done := r.poll(beta, "/v2/relay/items?after=0&wait=9000") // capped at the maximum wait
 	r.wantLongPolls(1)
-	r.pushed(alpha, mail(alpha, beta))
-	same(t, "items", len((<-done).page().Items), 1)
-	same(t, "items when mail is already queued", len(r.call(beta, "GET", wait25, nil).page().Items), 1)
+	r.mustPush(alpha, mail(alpha, beta))
+	checkEqual(t, "items", len((<-done).page().Items), 1)
+	checkEqual(t, "items when mail is already queued", len(r.call(beta, "GET", wait25, nil).page().Items), 1)
 	r.wantLongPolls(0)
 }
 
@@ -41,14 +41,14 @@ func TestLongPollsOfAKeyAreBounded(t *testing.T) {
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	one, two := r.poll(beta, wait25), r.poll(beta, wait25)
 	r.wantLongPolls(2)
-	same(t, "a third", len(r.call(beta, "GET", wait25, nil).page().Items), 0)
+	checkEqual(t, "a third", len(r.call(beta, "GET", wait25, nil).page().Items), 0)
 	other := r.poll(alpha, wait25)
 	r.wantLongPolls(3)
-	r.pushed(alpha, mail(alpha, beta))
-	same(t, "one", len((<-one).page().Items), 1)
-	same(t, "two", len((<-two).page().Items), 1)
-	r.pushed(beta, mail(beta, alpha))
-	same(t, "the other", len((<-other).page().Items), 1)
+	r.mustPush(alpha, mail(alpha, beta))
+	checkEqual(t, "one", len((<-one).page().Items), 1)
+	checkEqual(t, "two", len((<-two).page().Items), 1)
+	r.mustPush(beta, mail(beta, alpha))
+	checkEqual(t, "the other", len((<-other).page().Items), 1)
 }
 
 func TestLongPollsEndAtAStop(t *testing.T) {
@@ -58,7 +58,7 @@ func TestLongPollsEndAtAStop(t *testing.T) {
 	r.wantLongPolls(1)
 	start := time.Now()
 	r.stop()
-	same(t, "items", len((<-done).page().Items), 0)
+	checkEqual(t, "items", len((<-done).page().Items), 0)
 	err := <-r.served
 	r.served <- err // r.close reads it again
 	if took := time.Since(start); err != nil || took > 4*time.Second {
@@ -84,7 +84,7 @@ func TestClientThatGoesAwayFreesItsPoll(t *testing.T) {
 		}
 		r.wantLongPolls(0)
 	}
-	r.pushed(alpha, mail(alpha, beta))
+	r.mustPush(alpha, mail(alpha, beta))
 }
 
 func TestRevokedWhileItPolls(t *testing.T) {
@@ -128,8 +128,8 @@ func TestPullDoesNotWaitIfMaxWaitIsZero(t *testing.T) {
 		}
 	})
 	page := r.call(r.enrol("beta"), "GET", "/v2/relay/items?after=0&wait=1", nil).wantStatus(200).page()
-	same(t, "items", len(page.Items), 0)
-	same(t, "time waited", <-waited, 0)
+	checkEqual(t, "items", len(page.Items), 0)
+	checkEqual(t, "time waited", <-waited, 0)
 }
 
 // A poll starts while memory is free and wakes with a page that no longer fits.
@@ -148,9 +148,9 @@ func TestLongPollWakesWithoutMemory(t *testing.T) {
 		c := r.dial()
 		must(0, c.(*net.TCPConn).SetReadBuffer(4096))
 		must(io.WriteString(c, r.rawHead(beta, "GET", "/v2/relay/items?after=0", nil)))
-		same(t, "status", must(http.ReadResponse(bufio.NewReader(c), nil)).StatusCode, 200)
+		checkEqual(t, "status", must(http.ReadResponse(bufio.NewReader(c), nil)).StatusCode, 200)
 		defer c.Close()
 	}
-	r.pushed(alpha, mail(alpha, beta))
+	r.mustPush(alpha, mail(alpha, beta))
 	(<-done).wantStatus(503, "BUSY")
 }

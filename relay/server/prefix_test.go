@@ -20,7 +20,7 @@ func TestPathPrefix(t *testing.T) {
 			}
 			w := httptest.NewRecorder()
 			server.NewFront(server.FrontOptions{PathPrefix: prefix}).ServeHTTP(w, httptest.NewRequest("GET", prefix+"/healthz", nil))
-			same(t, "health while starting", w.Code, 200)
+			checkEqual(t, "health while starting", w.Code, 200)
 		})
 	}
 }

@@ -308,8 +308,8 @@ func (r *rig) push(from *wiretest.Host, items ...m) []result {
 	return r.call(from, "POST", "/v2/relay/items", m{"items": items}).results()
 }
 
-// pushed pushes one item that must be accepted.
-func (r *rig) pushed(from *wiretest.Host, it m) {
+// mustPush pushes one item that must be accepted.
+func (r *rig) mustPush(from *wiretest.Host, it m) {
 	r.t.Helper()
 	if got := r.push(from, it)[0].Status; got != "accepted" {
 		r.t.Fatalf("push: got %q; want accepted", got)
@@ -470,7 +470,7 @@ func (r *rig) rawHead(from *wiretest.Host, method, target string, body []byte, h
 	return b.String() + "\r\n"
 }
 
-func same[T comparable](t testing.TB, what string, got, want T) {
+func checkEqual[T comparable](t testing.TB, what string, got, want T) {
 	t.Helper()
 	if got != want {
 		t.Errorf("%s: got %v; want %v", what, got, want)

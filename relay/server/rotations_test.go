@@ -20,7 +20,7 @@ func TestRotationRoutes(t *testing.T) {
 	r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": first}).wantStatus(200)
 	r.now.Add(1500)
 	res := r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": link(b, c)}).wantStatus(429, "ROTATION_LIMIT")
-	same(t, "Retry-After", res.header.Get("Retry-After"), "86399")
+	checkEqual(t, "Retry-After", res.header.Get("Retry-After"), "86399")
 
 	const lookup, publish = "/v2/relay/rotations/lookup", "/v2/relay/rotations"
 	keys := slices.Repeat([]string{a.Pub().String()}, 101)

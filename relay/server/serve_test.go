@@ -38,10 +38,10 @@ func TestUnexpectedEndOfServingIsAnError(t *testing.T) {
 	}
 }
 
-// faulty is an observer that simulates a bug inside a transaction.
-type faulty struct{}
+// failingObserver is an observer that simulates a bug inside a transaction.
+type failingObserver struct{}
 
-func (faulty) Observe(_ store.Tx, e relay.Effect) error {
+func (failingObserver) Observe(_ store.Tx, e relay.Effect) error {
 	if e.Kind == relay.Accepted {
 		return errors.New("no such table: secrets")
 	}
@@ -50,7 +50,7 @@ func (faulty) Observe(_ store.Tx, e relay.Effect) error {
 
 func TestPanicsReturn500AndAreLogged(t *testing.T) {
 	r := newRig(t, func(s *setup) {
-		s.Observers = []relay.Observer{faulty{}}
+		s.Observers = []relay.Observer{failingObserver{}}
 		s.Limits.BodyBytesInFlight = 8 << 10 // fits two small bodies
 		s.Authority = authorityFunc(func(a relay.Applicant) (relay.Grant, error) {
 			if a.Name == "bug" {
@@ -66,12 +66,12 @@ func TestPanicsReturn500AndAreLogged(t *testing.T) {
 	} {
 		id := p.header.Get("X-Request-Id")
 		p.wantStatus(500).wantBody(`{"error":"internal error, request %s","code":"INTERNAL"}`, id)
-		same(t, msg, len(r.logs.find(map[string]string{"msg": msg, "level": "ERROR", "id": id})), 1)
+		checkEqual(t, msg, len(r.logs.find(map[string]string{"msg": msg, "level": "ERROR", "id": id})), 1)
 	}
 	for range 4 { // a panic must not leak body memory
 		r.tryEnrol(wiretest.NewHost("bug")).wantStatus(500)
 	}
-	same(t, "items", must(r.relay.Status(t.Context())).Totals.Items, 0)
+	checkEqual(t, "items", must(r.relay.Status(t.Context())).Totals.Items, 0)
 }
 
 func TestHealth(t *testing.T) {

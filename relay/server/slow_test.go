@@ -50,8 +50,8 @@ func TestFullBatchAndPageOverSlowLink(t *testing.T) {
 			client := must(relayclient.New(r.url, relayclient.Options{Now: r.clock, Transport: transport}))
 			fill(r, alpha, beta, 21)
 			page := must(client.Pull(context.Background(), relayclient.Caller{Host: beta.Name, Key: beta.Key}, 0, 500, "", 0))
-			same(t, "items and more", fmt.Sprint(len(page.Items), page.More), "20 true")
-			same(t, "v1 pull", outcome(transport, r.request(beta, "GET", "/v1/relay/messages?after=0", nil)), "200")
+			checkEqual(t, "items and more", fmt.Sprint(len(page.Items), page.More), "20 true")
+			checkEqual(t, "v1 pull", outcome(transport, r.request(beta, "GET", "/v1/relay/messages?after=0", nil)), "200")
 
 			var batch []relayclient.Item
 			for _, it := range page.Items[:15] {
@@ -60,7 +60,7 @@ func TestFullBatchAndPageOverSlowLink(t *testing.T) {
 			// The signed timestamp expires during the upload.
 			time.AfterFunc(time.Minute, func() { r.now.Add(time.Hour.Milliseconds()) })
 			results := must(client.Push(context.Background(), relayclient.Caller{Host: alpha.Name, Key: alpha.Key}, batch))
-			same(t, "last result", results[14].Status, "duplicate")
+			checkEqual(t, "last result", results[14].Status, "duplicate")
 		})
 	}
 }
@@ -70,8 +70,8 @@ func TestTricklingClientIsCutOff(t *testing.T) {
 		r, transport := slowRig(t, 4000, 4000)
 		alpha, beta := r.enrol("alpha"), r.enrol("beta")
 		fill(r, alpha, beta, 5)
-		same(t, "push", outcome(transport, r.request(alpha, "POST", "/v2/relay/items", padded(1<<20))), "408")
-		same(t, "pull", outcome(transport, r.request(beta, "GET", "/v2/relay/items", nil)), "cut")
+		checkEqual(t, "push", outcome(transport, r.request(alpha, "POST", "/v2/relay/items", padded(1<<20))), "408")
+		checkEqual(t, "pull", outcome(transport, r.request(beta, "GET", "/v2/relay/items", nil)), "cut")
 	})
 }
 
@@ -100,7 +100,7 @@ func TestSlowClientsLeaveMemoryForOthers(t *testing.T) {
 				for range 4 {
 					got[<-outcomes]++
 				}
-				same(t, tc.method, fmt.Sprint(got), tc.want)
+				checkEqual(t, tc.method, fmt.Sprint(got), tc.want)
 			}
 		})
 	}

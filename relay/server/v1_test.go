@@ -39,20 +39,20 @@ func TestV1MailOverHTTP(t *testing.T) {
 		t.Fatalf("pull: got %d items; want 1", len(page.Items))
 	}
 	got := page.Items[0]
-	same(t, "from", got.From, "alpha")
-	same(t, "cursor", page.Cursor, got.Seq)
+	checkEqual(t, "from", got.From, "alpha")
+	checkEqual(t, "cursor", page.Cursor, got.Seq)
 	if !bytes.Contains(p.body, append([]byte(`"envelope":`), w...)) {
 		t.Error("the envelope is not the bytes that were pushed")
 	}
 	body, err := wire.Open(got.Envelope, beta.Enc)
-	same(t, "open", fmt.Sprint(string(body), err), plain+"<nil>")
+	checkEqual(t, "open", fmt.Sprint(string(body), err), plain+"<nil>")
 	if _, err := wire.Open(got.Envelope, alpha.Enc); err == nil {
 		t.Error("alpha opened mail for beta")
 	}
 
 	r.call(beta, "POST", "/v1/relay/ack", m{"cursor": page.Cursor}).wantStatus(200).wantBody(`{"ok":true}`)
 	r.call(beta, "GET", "/v1/relay/messages?after=0", nil).wantStatus(200).wantBody(`{"items":[],"cursor":%d}`, page.Cursor)
-	same(t, "items left", must(r.relay.Status(t.Context())).Totals.Items, 0)
+	checkEqual(t, "items left", must(r.relay.Status(t.Context())).Totals.Items, 0)
 }
 
 func TestEnrolmentIsProven(t *testing.T) {
@@ -82,12 +82,12 @@ func TestV1Refusals(t *testing.T) {
 	r.call(alpha, "POST", "/v1/relay/messages", envelopes(w...)).wantStatus(413).
 		wantBody(`{"stored":0,"error":"more than 3 envelopes in a batch"}`)
 	p := r.call(alpha, "POST", "/v1/relay/messages", envelopes(w[:3]...)).wantStatus(200)
-	same(t, "stored", p.json()["stored"].(float64), 2)
+	checkEqual(t, "stored", p.json()["stored"].(float64), 2)
 	if !strings.Contains(p.error(), "queue depth") {
 		t.Errorf("error: got %q; want one about the queue depth", p.error())
 	}
 	p = r.call(alpha, "POST", "/v1/relay/messages", envelopes(w[2])).wantStatus(413)
-	same(t, "stored", p.json()["stored"].(float64), 0)
+	checkEqual(t, "stored", p.json()["stored"].(float64), 0)
 	for _, body := range []string{`{}`, `{"envelopes":{}}`, `{"envelopes":null}`, `[]`, `7`} {
 		r.call(alpha, "POST", "/v1/relay/messages", body).wantStatus(400, "BAD_BATCH")
 	}
@@ -106,13 +106,13 @@ func TestV1AckNeverPassesTheHead(t *testing.T) {
 	r.call(beta, "POST", "/v1/relay/ack", `{}`).wantStatus(400, "BAD_ACK")
 	r.call(beta, "POST", "/v1/relay/ack", `{"cursor":1e300}`).wantStatus(200)
 	you := r.call(beta, "GET", "/v2/relay/info", nil).json()["you"].(m)
-	same(t, "acked through", you["acked_through"].(float64), 1)
+	checkEqual(t, "acked through", you["acked_through"].(float64), 1)
 }
 
 func TestSenderListHoldsForV1AndV2(t *testing.T) {
 	r := newRig(t)
 	alpha, beta, mallory := r.enrol("alpha"), r.enrol("beta"), r.enrol("mallory")
-	r.pushed(mallory, mail(mallory, beta)) // without a list, any enrolled host may send
+	r.mustPush(mallory, mail(mallory, beta)) // without a list, any enrolled host may send
 	list, sig := wire.MakeSenderList(beta.Key, []wire.PublicKey{alpha.Pub()}, r.clock())
 	r.call(beta, "POST", "/v2/relay/senders", m{"list": json.RawMessage(list), "sig": sig}).wantStatus(200).wantBody(`{"ok":true}`)
 
@@ -121,9 +121,9 @@ func TestSenderListHoldsForV1AndV2(t *testing.T) {
 	r.call(mallory, "POST", "/v1/relay/messages", envelopes(w)).wantStatus(413).
 		wantBody(`{"stored":0,"error":"sender not accepted by target"}`)
 	res := r.push(mallory, mail(mallory, beta))[0]
-	same(t, "v2 status", res.Status, "rejected:sender not accepted by target")
-	same(t, "the store", r.snapshot(beta), before)
-	r.pushed(alpha, mail(alpha, beta))
+	checkEqual(t, "v2 status", res.Status, "rejected:sender not accepted by target")
+	checkEqual(t, "the store", r.snapshot(beta), before)
+	r.mustPush(alpha, mail(alpha, beta))
 }
 
 func TestNameOverTheHostLimit(t *testing.T) {
@@ -140,7 +140,7 @@ func TestNameOverTheHostLimit(t *testing.T) {
 	byName.Header.Del(wire.HeaderKey)
 	r.do(byName).wantStatus(401).wantBody(`{"error":"bad relay hop"}`)
 	r.call(betas[3], "GET", "/v1/relay/messages?after=0", nil).wantStatus(200)
-	r.pushed(alpha, mail(alpha, betas[3]))
+	r.mustPush(alpha, mail(alpha, betas[3]))
 	r.call(betas[3], "GET", "/v2/relay/items?after=0", nil).wantStatus(200)
 	r.enrol("beta")
 }

@@ -19,22 +19,22 @@ func escape(k wire.PublicKey) string { return url.QueryEscape(k.String()) }
 func TestTwoHostsNamedBeta(t *testing.T) {
 	r := newRig(t)
 	alpha, beta, other := r.enrol("alpha"), r.enrol("beta"), r.enrol("beta")
-	r.pushed(alpha, mail(alpha, beta))
+	r.mustPush(alpha, mail(alpha, beta))
 
 	_, w := alpha.Envelope(beta, "hello", "hi")
 	r.call(alpha, "POST", "/v1/relay/messages", envelopes(w)).wantStatus(413).wantBody(`{"stored":0,"error":"recipient host ambiguous"}`)
 
 	info := r.call(nil, "GET", "/v2/relay/info", nil).wantStatus(200).json()
-	same(t, "relay key", info["relay_pubkey"].(string), r.relay.Key().String())
-	same(t, "retention", info["limits"].(m)["retention_days"].(float64), 14)
+	checkEqual(t, "relay key", info["relay_pubkey"].(string), r.relay.Key().String())
+	checkEqual(t, "retention", info["limits"].(m)["retention_days"].(float64), 14)
 	if _, has := info["you"]; has {
 		t.Error("unsigned info has a `you` field")
 	}
 
 	for _, h := range []*wiretest.Host{beta, other} {
 		you := r.call(h, "GET", "/v2/relay/info", nil).wantStatus(200).json()["you"].(m)
-		same(t, "you.pubkey", you["pubkey"].(string), h.Pub().String())
-		same(t, "you.host", you["host"].(string), "beta")
+		checkEqual(t, "you.pubkey", you["pubkey"].(string), h.Pub().String())
+		checkEqual(t, "you.host", you["host"].(string), "beta")
 	}
 
 	for h, want := range map[*wiretest.Host]int{beta: 1, other: 0} {
@@ -42,12 +42,12 @@ func TestTwoHostsNamedBeta(t *testing.T) {
 		q.Header.Del(wire.HeaderKey)
 		var p v1Page
 		r.do(q).wantStatus(200).decodeInto(&p)
-		same(t, "v1 items without a key header", len(p.Items), want)
+		checkEqual(t, "v1 items without a key header", len(p.Items), want)
 	}
 
 	epoch := r.epoch()
 	target := "/v2/relay/items?after=0&limit=10&epoch=" + epoch
-	same(t, "v2 items", len(r.call(beta, "GET", target, nil).page().Items), 1)
+	checkEqual(t, "v2 items", len(r.call(beta, "GET", target, nil).page().Items), 1)
 
 	q := r.request(beta, "GET", target, nil)
 	q.URL.RawQuery = strings.Replace(q.URL.RawQuery, "after=0", "after=1", 1)
@@ -64,7 +64,7 @@ func TestTwoHostsNamedBeta(t *testing.T) {
 	doc := wire.MakeRotation(beta.Key, next.Key, "beta", next.Enc.Public(), r.clock())
 	r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": json.RawMessage(doc)}).wantStatus(200).wantBody(`{"moved":1}`)
 
-	same(t, "items of the new key", len(r.call(next, "GET", target, nil).page().Items), 1)
+	checkEqual(t, "items of the new key", len(r.call(next, "GET", target, nil).page().Items), 1)
 	r.call(beta, "GET", target, nil).wantStatus(401).wantBody(`{"error":"bad relay hop"}`)
 	r.call(nil, "POST", "/v2/relay/rotate", m{"rotation": json.RawMessage(doc)}).wantStatus(404, "NOT_ENROLLED")
 }
@@ -77,9 +77,9 @@ func TestPushResponses(t *testing.T) {
 	good := item("envelope", id, w, beta)
 	p := r.call(alpha, "POST", "/v2/relay/items", m{"items": []any{bad, good, m{"item_id": 7}}, "extra": 1}).wantStatus(200)
 	res := p.results()
-	same(t, "results", len(res), 3)
-	same(t, "first", res[0].ItemID+" "+res[0].Status, "x\"\u2028 rejected:bad kind")
-	same(t, "third", res[2].ItemID+" "+res[2].Status, " rejected:bad item id")
+	checkEqual(t, "results", len(res), 3)
+	checkEqual(t, "first", res[0].ItemID+" "+res[0].Status, "x\"\u2028 rejected:bad kind")
+	checkEqual(t, "third", res[2].ItemID+" "+res[2].Status, " rejected:bad item id")
 	if !strings.HasPrefix(string(p.body), `{"results":[{"item_id":"x\"`+"\u2028"+`","status":"rejected:bad kind","targets":[]},`) {
 		t.Errorf("a rejected item: got %.200s; want no accept and no targets", p.body)
 	}
@@ -87,43 +87,43 @@ func TestPushResponses(t *testing.T) {
 	if err != nil {
 		t.Fatalf("accept: %v", err)
 	}
-	same(t, "accept", a.ItemID+" "+a.Targets[0].WireHash, fmt.Sprintf("%s %x", id, wire.Hash(w)))
-	same(t, "target", res[1].Targets[0]["host_pubkey"].(string), beta.Pub().String())
-	same(t, "canonical", string(res[1].Accept), string(must(wire.Canonical(res[1].Accept))))
-	same(t, "again", r.push(alpha, good)[0].Status, "duplicate")
+	checkEqual(t, "accept", a.ItemID+" "+a.Targets[0].WireHash, fmt.Sprintf("%s %x", id, wire.Hash(w)))
+	checkEqual(t, "target", res[1].Targets[0]["host_pubkey"].(string), beta.Pub().String())
+	checkEqual(t, "canonical", string(res[1].Accept), string(must(wire.Canonical(res[1].Accept))))
+	checkEqual(t, "again", r.push(alpha, good)[0].Status, "duplicate")
 
 	for _, body := range []string{`{}`, `[]`, `{"items":{}}`, `{"items":null}`, `{"items":[1,2,3,4]}`, `null`} {
 		r.call(alpha, "POST", "/v2/relay/items", body).wantStatus(400, "BAD_BATCH")
 	}
 	r.call(alpha, "POST", "/v2/relay/items", `{"items":[]}`).wantStatus(200).wantBody(`{"results":[]}`)
 	r.push(alpha, good)
-	same(t, "over the rate", r.push(alpha, good)[0].Status, "rejected:rate")
+	checkEqual(t, "over the rate", r.push(alpha, good)[0].Status, "rejected:rate")
 }
 
 func TestPagesAndAcks(t *testing.T) {
 	r := newRig(t, limits(func(l *relay.Limits) { l.MaxPull = 2 }))
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	for range 3 {
-		r.pushed(alpha, mail(alpha, beta))
+		r.mustPush(alpha, mail(alpha, beta))
 	}
 	epoch := r.epoch()
 	pull := func(query string) pulled { return r.call(beta, "GET", "/v2/relay/items?"+query, nil).page() }
 	p := pull("after=0&limit=500&epoch=")
-	same(t, "page 1", fmt.Sprint(len(p.Items), p.LastSeq, p.More, p.HeadSeq, p.Epoch), fmt.Sprint(2, 2, true, 3, epoch))
+	checkEqual(t, "page 1", fmt.Sprint(len(p.Items), p.LastSeq, p.More, p.HeadSeq, p.Epoch), fmt.Sprint(2, 2, true, 3, epoch))
 	p = pull("after=2")
-	same(t, "page 2", fmt.Sprint(len(p.Items), p.LastSeq, p.More), "1 3 false")
+	checkEqual(t, "page 2", fmt.Sprint(len(p.Items), p.LastSeq, p.More), "1 3 false")
 	p = pull("after=3")
-	same(t, "an empty page", fmt.Sprint(len(p.Items), p.LastSeq, p.More), "0 3 false")
-	same(t, "an empty page's items", p.Items != nil, true)
-	same(t, "limit 1", len(pull("after=0&limit=1").Items), 1)
-	same(t, "limit 0", len(pull("after=0&limit=0").Items), 2)
-	same(t, "no parameters", len(pull("").Items), 2)
+	checkEqual(t, "an empty page", fmt.Sprint(len(p.Items), p.LastSeq, p.More), "0 3 false")
+	checkEqual(t, "an empty page's items", p.Items != nil, true)
+	checkEqual(t, "limit 1", len(pull("after=0&limit=1").Items), 1)
+	checkEqual(t, "limit 0", len(pull("after=0&limit=0").Items), 2)
+	checkEqual(t, "no parameters", len(pull("").Items), 2)
 
 	for _, q := range []string{"after=-1", "after=", "after=1.5", "after=+1", "after=%2B1", "after=1e3", "after=0x1", "after=9007199254740992",
 		"after=99999999999999999999", "after=1&after=1", "after=0&%61fter=0", "limit=-1", "limit=x", "wait=-1", "wait=1&wait=1", "epoch=a&epoch=a", "epoch=%zz", "%zz=1"} {
 		r.call(beta, "GET", "/v2/relay/items?"+q, nil).wantStatus(400, "BAD_QUERY")
 	}
-	same(t, "unknown parameters", len(pull("x=1&x=2&after=0&AFTER=9&after%20=7").Items), 2)
+	checkEqual(t, "unknown parameters", len(pull("x=1&x=2&after=0&AFTER=9&after%20=7").Items), 2)
 
 	at := fmt.Sprintf(`"epoch":"%s","head_seq":3}`, epoch)
 	ack := func(e string, through any) *reply {
@@ -137,7 +137,7 @@ func TestPagesAndAcks(t *testing.T) {
 	r.call(beta, "POST", "/v2/relay/ack", m{"epoch": 7, "through": 2}).wantStatus(409, "EPOCH")
 	ack(epoch, json.RawMessage(`2e0`)).wantStatus(200).wantBody(`{"acked_through":2,"deleted":2,"head_seq":3}`)
 	p = pull("after=0")
-	same(t, "left", fmt.Sprint(len(p.Items), p.Items[0].Seq), "1 3")
+	checkEqual(t, "left", fmt.Sprint(len(p.Items), p.Items[0].Seq), "1 3")
 }
 
 func TestPullServesTheExactBytes(t *testing.T) {
@@ -147,27 +147,27 @@ func TestPullServesTheExactBytes(t *testing.T) {
 	for i := range 6 { // enough for a response of several chunks
 		_, w := alpha.Envelope(beta, "hello", strings.Repeat("x", 15999*i+i%3))
 		want = append(want, w)
-		r.pushed(alpha, item("envelope", must(wire.ParseEnvelope(w)).ID, w, beta))
+		r.mustPush(alpha, item("envelope", must(wire.ParseEnvelope(w)).ID, w, beta))
 	}
 	rid, rw := alpha.Receipt("01HZZZZZZZZZZZZZZZZZZZZZZZ", "read", 1)
-	r.pushed(alpha, item("receipt", rid, rw, beta))
+	r.mustPush(alpha, item("receipt", rid, rw, beta))
 	p := r.call(beta, "GET", "/v2/relay/items?after=0", nil).page()
-	same(t, "items", len(p.Items), 7)
+	checkEqual(t, "items", len(p.Items), 7)
 	for i, w := range want {
-		same(t, "bytes", string(p.Items[i].Wire), string(w))
+		checkEqual(t, "bytes", string(p.Items[i].Wire), string(w))
 	}
-	same(t, "the receipt", p.Items[6].Kind+" "+p.Items[6].ItemID+" "+p.Items[6].Sender, "receipt "+rid+" "+alpha.Pub().String())
+	checkEqual(t, "the receipt", p.Items[6].Kind+" "+p.Items[6].ItemID+" "+p.Items[6].Sender, "receipt "+rid+" "+alpha.Pub().String())
 	v1 := r.call(beta, "GET", "/v1/relay/messages?after=0", nil).wantStatus(200)
 	var pg v1Page
 	v1.decodeInto(&pg)
-	same(t, "v1 items", len(pg.Items), 6)
-	same(t, "v1 cursor", pg.Cursor, 7)
+	checkEqual(t, "v1 items", len(pg.Items), 6)
+	checkEqual(t, "v1 cursor", pg.Cursor, 7)
 	for i, w := range want {
-		same(t, "v1 bytes", string(pg.Items[i].Envelope), string(w))
+		checkEqual(t, "v1 bytes", string(pg.Items[i].Envelope), string(w))
 	}
 	small := r.call(beta, "GET", "/v2/relay/items?after=6", nil)
-	same(t, "a small page's length", small.header.Get("Content-Length"), fmt.Sprint(len(small.body)))
-	same(t, "small page has the receipt's bytes", strings.Contains(string(small.body), `"wire_b64":"`+base64.StdEncoding.EncodeToString(rw)+`"`), true)
+	checkEqual(t, "a small page's length", small.header.Get("Content-Length"), fmt.Sprint(len(small.body)))
+	checkEqual(t, "small page has the receipt's bytes", strings.Contains(string(small.body), `"wire_b64":"`+base64.StdEncoding.EncodeToString(rw)+`"`), true)
 }
 
 func TestSenderList(t *testing.T) {
@@ -222,8 +222,8 @@ func TestInfo(t *testing.T) {
 	r := newRig(t)
 	alpha := r.enrol("alpha")
 	info := r.call(nil, "GET", "/v2/relay/info", nil).wantStatus(200).json()
-	same(t, "v", info["v"].(float64), 2)
-	same(t, "version", info["version"].(string), "test")
+	checkEqual(t, "v", info["v"].(float64), 2)
+	checkEqual(t, "version", info["version"].(string), "test")
 	got := info["limits"].(m)
 	want := m{"max_wait_s": 25.0}
 	l := relay.DefaultLimits()
@@ -232,20 +232,20 @@ func TestInfo(t *testing.T) {
 			want[f.Name] = float64(*f.Value)
 		}
 	}
-	same(t, "limits", fmt.Sprint(got), fmt.Sprint(want))
+	checkEqual(t, "limits", fmt.Sprint(got), fmt.Sprint(want))
 
 	you := func() string {
 		return string(must(json.Marshal(r.call(alpha, "GET", "/v2/relay/info", nil).json()["you"].(m)["enc_ad"])))
 	}
-	same(t, "no ad", you(), `null`)
+	checkEqual(t, "no ad", you(), `null`)
 	sig := alpha.Key.Sign(wire.EncKeyV1Payload("alpha", alpha.Enc.Public()))
 	r.call(alpha, "POST", "/v1/relay/enc-key", m{"enc_pub": alpha.Enc.Public(), "sig": sig}).wantStatus(200)
 	enc := alpha.Enc.Public()
-	same(t, "v1 alone", you(), fmt.Sprintf(`{"enc_pub":null,"exp":null,"v1":"%s"}`, enc))
+	checkEqual(t, "v1 alone", you(), fmt.Sprintf(`{"enc_pub":null,"exp":null,"v1":"%s"}`, enc))
 	exp := r.clock().Add(wire.EncAdLifetime)
 	ad, adSig := wire.MakeEncAd(alpha.Key, "alpha", enc, r.clock(), exp)
 	r.call(alpha, "POST", "/v2/relay/enc-key", m{"ad": json.RawMessage(ad), "sig": adSig}).wantStatus(200)
-	same(t, "both", you(), fmt.Sprintf(`{"enc_pub":"%s","exp":"%s","v1":"%s"}`, enc, wire.FormatTime(exp), enc))
+	checkEqual(t, "both", you(), fmt.Sprintf(`{"enc_pub":"%s","exp":"%s","v1":"%s"}`, enc, wire.FormatTime(exp), enc))
 }
 
 func TestEncKey(t *testing.T) {

@@ -33,7 +33,7 @@ func (m bucketMember) Load(ctx context.Context) (state []byte, place string, err
 		if database != nil {
 			place, err = database.Place()
 		} else {
-			place, err = placeOfFolder(m.dir)
+			place, err = folderIdentity(m.dir)
 		}
 		if err == nil {
 			state, err = storeio.State(r, offsite.StateName)
@@ -43,10 +43,10 @@ func (m bucketMember) Load(ctx context.Context) (state []byte, place string, err
 	return state, place, err
 }
 
-// placeOfFolder returns an identifier of dir that differs for a copy of it, and for a
+// folderIdentity returns an identifier of dir that differs for a copy of it, and for a
 // snapshot on another machine. A spurious change is harmless, because it only postpones the
 // pruning of earlier backups.
-func placeOfFolder(dir string) (string, error) {
+func folderIdentity(dir string) (string, error) {
 	host, hostErr := os.Hostname()
 	path, pathErr := filepath.EvalSymlinks(dir)
 	info, statErr := os.Stat(dir)

@@ -72,14 +72,14 @@ const maxQueues = 100 // the limit on Contents.Queues
 // partQueries lists how each part is read. keys are the columns that hold a host key, and
 // since is the first schema that has the table.
 var partQueries = []struct {
-	name          string
-	columns, from string
-	order         string
-	keys          []int
-	times         []int // columns that hold a timestamp
-	since         int
-	wires         bool
-	later         int // number of trailing columns that later schemas added
+	name            string
+	columns, from   string
+	order           string
+	keys            []int
+	times           []int // columns that hold a timestamp
+	since           int
+	wires           bool
+	optionalColumns int // number of trailing columns that later schemas added
 }{
 	{PartItems, tables.ItemColumns, "items", "target_pubkey, seq", []int{0, 4}, []int{8, 9}, 1, true, 0},
 	{PartHeld, tables.ItemColumns + ", held_at, actor, reason", "quarantine", "target_pubkey, seq", []int{0, 4}, []int{8, 9, 10}, 2, true, 0},
@@ -121,7 +121,7 @@ func readContents(ctx context.Context, c *conn, schema int, l Look) (Contents, e
 	}
 	total := int64(0)
 	for _, p := range partQueries {
-		sum := partHasher{h: sha256.New(), optionalColumns: p.later}
+		sum := partHasher{h: sha256.New(), optionalColumns: p.optionalColumns}
 		if schema != 0 && schema < p.since {
 			out.addPart(p.name, p.since, sum)
 			continue

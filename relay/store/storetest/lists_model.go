@@ -189,7 +189,7 @@ func (m *model) Release(target wire.PublicKey, seq int64) (int64, error) {
 	it.Held, it.Seq = false, m.takeSeq(target)
 	it.heldAt, it.actor, it.reason = time.Time{}, "", ""
 	for k, d := range m.dedups {
-		if d.of == it {
+		if d.item == it {
 			d.Seq = it.Seq
 			m.dedups[k] = d
 		}

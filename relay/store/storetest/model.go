@@ -53,7 +53,7 @@ type modelItem struct {
 // modelDedup is a dedup row and its item, which may have left the queue.
 type modelDedup struct {
 	store.Dedup
-	of *modelItem
+	item *modelItem
 }
 
 var _ store.Tx = (*model)(nil)
@@ -87,7 +87,7 @@ func (m *model) clone() *model {
 	}
 	c.dedups = map[store.DedupKey]modelDedup{}
 	for k, d := range m.dedups {
-		d.of = copies[d.of]
+		d.item = copies[d.item]
 		c.dedups[k] = d
 	}
 	return &c
@@ -263,7 +263,7 @@ func (m *model) Held(each func(store.HeldItem) bool) error {
 }
 
 func (m *model) isPrunable(d modelDedup, before time.Time) bool {
-	return d.AcceptedAt.Before(before) && !slices.Contains(m.items, d.of)
+	return d.AcceptedAt.Before(before) && !slices.Contains(m.items, d.item)
 }
 
 func (m *model) Prunable(before time.Time, limit int) (list []store.DedupKey, _ error) {
@@ -480,13 +480,13 @@ func (m *model) Rotate(r store.Rotation) (moved int64, _ error) {
 	for _, it := range m.queueOf(r.Old) {
 		key := store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: r.New}
 		mine := store.DedupKey{Sender: it.Sender, ItemID: it.ID, Target: r.Old}
-		remembered := m.dedups[mine].of == it
+		remembered := m.dedups[mine].item == it
 		theirs, both := m.dedupOf(m.allKeysOfHost(it.Sender), it.ID, r.New)
 		if both && remembered {
 			delete(m.dedups, mine)
 		}
 		if both && theirs.Hash == it.Hash {
-			if t := theirs.of; it.Held && slices.Contains(m.items, t) && !t.Held { // the surviving copy inherits the hold
+			if t := theirs.item; it.Held && slices.Contains(m.items, t) && !t.Held { // the surviving copy inherits the hold
 				t.Held, t.heldAt, t.actor, t.reason = true, it.heldAt, it.actor, it.reason
 			}
 			m.removeItems(func(x *modelItem) bool { return x == it })

@@ -74,17 +74,17 @@ func ResetFutureTimes(t *Tx) error {
 }
 
 // AnyDeadlinePassed reports whether any row needs a resend, an expiry or a reset. Rows that
-// wait for a receipt are compared with through, and the others with the current time.
-func AnyDeadlinePassed(t *Tx, through int64) (bool, error) {
+// wait for a receipt are compared with fetchedUntil, and the others with the current time.
+func AnyDeadlinePassed(t *Tx, fetchedUntil int64) (bool, error) {
 	for _, q := range []struct {
 		from string
 		at   int64
 	}{
-		{"relay_sent WHERE state IN ('relay-accepted', 'repush') AND deadline < ?", through},
-		{"relay_sent WHERE state = 'relay-accepted' AND state_at + resend_after <= ?", through},
-		{"routes WHERE " + handoverDue + "?", through},
-		{"name_checks WHERE next_at <= ?", through},
-		{"receipts_sent WHERE resend_at <= ?", through},
+		{"relay_sent WHERE state IN ('relay-accepted', 'repush') AND deadline < ?", fetchedUntil},
+		{"relay_sent WHERE state = 'relay-accepted' AND state_at + resend_after <= ?", fetchedUntil},
+		{"routes WHERE " + handoverDue + "?", fetchedUntil},
+		{"name_checks WHERE next_at <= ?", fetchedUntil},
+		{"receipts_sent WHERE resend_at <= ?", fetchedUntil},
 		{"receipts_sent WHERE expires_at < ?", t.Now},
 		{"outbox WHERE state = 'queued' AND " + Exhausted, t.Now},
 		{"receipts_out WHERE " + Exhausted, t.Now},

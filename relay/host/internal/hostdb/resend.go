@@ -49,16 +49,16 @@ func RequeueReceipts(t *Tx, where string, args ...any) error {
 }
 
 // ResendDue queues the mail and receipts whose resend time has come.
-func ResendDue(t *Tx, through int64) error {
+func ResendDue(t *Tx, fetchedUntil int64) error {
 	_, err := Requeue(t, "state_at + resend_after <= ?2 AND (deadline >= ?2 OR (SELECT at FROM messages WHERE id = msg) > ?1 - ?3)",
-		"resends + 1", through, RedeliverFor.Milliseconds())
+		"resends + 1", fetchedUntil, RedeliverFor.Milliseconds())
 	if err != nil {
 		return err
 	}
-	if err := RequeueReceipts(t, "resend_at <= ?2", through); err != nil {
+	if err := RequeueReceipts(t, "resend_at <= ?2", fetchedUntil); err != nil {
 		return err
 	}
-	return t.Exec("UPDATE receipts_sent SET resend_at = NULL WHERE resend_at <= ?", through)
+	return t.Exec("UPDATE receipts_sent SET resend_at = NULL WHERE resend_at <= ?", fetchedUntil)
 }
 
 // resendEarlier brings forward the resend of unconfirmed mail that was sent to a host
@@ -129,14 +129,14 @@ const handoverDue = "state = 'handed-over' AND resend_at > 0 AND resend_at <= "
 // overdue. It considers only mail for name@host, since other mail may get no receipt. A
 // peer that has never sent a receipt may be too old to support them, so resends to it stop
 // sooner.
-func ResendHandedOver(t *Tx, through int64) error {
+func ResendHandedOver(t *Tx, fetchedUntil int64) error {
 	err := t.Exec(`INSERT OR IGNORE INTO outbox (msg, fold, queued_at, next_at) SELECT msg, fold, ?1, ?1 FROM routes WHERE `+handoverDue+`?2
 		AND instr(recipients, '@') AND (SELECT at FROM messages WHERE id = msg) > ?1 - (SELECT iif(confirms, ?3, ?4) FROM peers p WHERE p.fold = routes.fold)`,
-		t.Now, through, RedeliverFor.Milliseconds(), OutboxLife.Milliseconds())
+		t.Now, fetchedUntil, RedeliverFor.Milliseconds(), OutboxLife.Milliseconds())
 	if err != nil {
 		return err
 	}
-	return scheduleHandover(t, handoverDue+"?2", through)
+	return scheduleHandover(t, handoverDue+"?2", fetchedUntil)
 }
 
 // KeepHandedOver reports whether the host accepted this message over the LAN earlier. If

@@ -110,8 +110,8 @@ func (k *Keyring) Follows(prev *Keyring) bool {
 
 // RotateKeys replaces keys.json in two steps: it writes the new keyring to keys.next.json,
 // then renames that file. After a crash between the steps, the next call completes the
-// rotation with the same new keys. at is a hook for crash tests.
-func RotateKeys(home, host string, now time.Time, at func(string)) (k *Keyring, resumed bool, err error) {
+// rotation with the same new keys. crashPoint is a hook for crash tests.
+func RotateKeys(home, host string, now time.Time, crashPoint func(string)) (k *Keyring, resumed bool, err error) {
 	cur, err := ReadKeys(filepath.Join(home, KeysFile))
 	if err != nil {
 		return nil, false, err
@@ -137,7 +137,7 @@ func RotateKeys(home, host string, now time.Time, at func(string)) (k *Keyring, 
 	default:
 		return nil, false, err
 	}
-	at("rotate:staged")
+	crashPoint("rotate:staged")
 	if err := os.Rename(staged, filepath.Join(home, KeysFile)); err != nil {
 		return nil, false, err
 	}

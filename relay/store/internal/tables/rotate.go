@@ -53,7 +53,7 @@ func (t *Tx) MoveQueue(from, to wire.PublicKey, fromAccount, toAccount string) (
 	if err != nil {
 		return 0, err
 	}
-	senders := t.EveryKeyOnce(maxRecentKeys)
+	senders := t.MemoizeAllKeys(maxRecentKeys)
 	if err := t.Conn.Prefetch(func() {
 		for _, it := range queue {
 			_, _ = t.ShareUsage(from, it.Sender)

@@ -148,9 +148,9 @@ func (r Reader) allKeysOf(key wire.PublicKey, limit int) ([]wire.PublicKey, erro
 	return append([]wire.PublicKey{key}, former...), err
 }
 
-// EveryKeyOnce returns a function that lists the current and former keys of a key's host.
+// MemoizeAllKeys returns a function that lists the current and former keys of a key's host.
 // It caches its results.
-func (t *Tx) EveryKeyOnce(limit int) func(wire.PublicKey) ([]wire.PublicKey, error) {
+func (t *Tx) MemoizeAllKeys(limit int) func(wire.PublicKey) ([]wire.PublicKey, error) {
 	return Memoize(func(key wire.PublicKey) ([]wire.PublicKey, error) { return t.allKeysOf(key, limit) })
 }
 

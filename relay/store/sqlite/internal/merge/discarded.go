@@ -25,7 +25,7 @@ func (m *merger) holdDiscardedItems() error {
 	if !m.descends { // the order of the backup and the discards is unknown
 		return nil
 	}
-	keys, queue := m.tx.EveryKeyOnce(math.MaxInt), tables.Memoize(m.itemPositions)
+	keys, queue := m.tx.MemoizeAllKeys(math.MaxInt), tables.Memoize(m.itemPositions)
 	list, err := m.discardedSinceBackup(keys)
 	if err != nil {
 		return err

@@ -23,7 +23,7 @@ type itemPosition struct {
 // still has queued, and inserts those that the backup lacks. Items that are held in the
 // backup stay held, whatever happened to them later.
 func (m *merger) mergeHeldItems() error {
-	keys, queue := m.tx.EveryKeyOnce(math.MaxInt), tables.Memoize(m.itemPositions)
+	keys, queue := m.tx.MemoizeAllKeys(math.MaxInt), tables.Memoize(m.itemPositions)
 	m.stillHeld = map[store.ItemMark]bool{}
 	before, err := tables.Collect(m.tx.Conn, func(r tables.Row) store.ItemMark { return store.ItemMark{Target: r.Key(0), Seq: r.Int(1)} },
 		"SELECT target_pubkey, seq FROM quarantine")
