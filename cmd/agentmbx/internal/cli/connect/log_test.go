@@ -10,7 +10,7 @@ import (
 
 // "log --op" refuses a kind that is missing from LogOps until the log has one.
 func TestLogOpsHasEveryAdminAction(t *testing.T) {
-	action := regexp.MustCompile(`\.(?:adminAction|logAction|decide|change[A-Z]\w+)\((?:ctx, )?"([a-z-]+)"`)
+	action := regexp.MustCompile(`\.(?:runAdminAction|logAction|decideHosts|denyHosts|change[A-Z]\w+)\((?:ctx, )?"([a-z-]+)"`)
 	files, err := filepath.Glob("../../../../../relay/*.go")
 	if err != nil {
 		t.Fatal(err)
