@@ -65,9 +65,9 @@ func (m *Manager) List(ctx context.Context) ([]backup.Entry, error) {
 	return append(v.list, offsite.Entries(list, m.storeTime())...), nil
 }
 
-// EachLocation calls visit with the listing, newest first, of each place that holds copies
-// of the store. In the bucket, only the backups of this store are Ours, since retention
-// never removes those of an earlier one.
+// EachLocation calls visit with the backups in each location, newest first. For the bucket,
+// it sets Entry.Ours only on backups of the current store, because retention never removes
+// an earlier store's backups.
 func (m *Manager) EachLocation(ctx context.Context, visit func([]backup.Entry, error)) {
 	local := m.folder.scanNow(ctx, listTimeouts*m.FolderTimeout)
 	visit(local.list, local.err)
