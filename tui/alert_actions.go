@@ -28,7 +28,7 @@ func alertActionKeys(d admin.Delivery) []key.Binding {
 func (p pane) handleAlertKey(msg tea.KeyMsg, d admin.Delivery) (pane, tea.Cmd) {
 	switch {
 	case key.Matches(msg, alertActionKeys(d)...):
-		return p.openDialog(p.resolveAlertsDialog(msg, []admin.Delivery{d}))
+		return p.openDialog(resolveAlertsDialog(p, msg, []admin.Delivery{d}))
 	case !key.Matches(msg, keys.Delivered, keys.Resend, keys.Discard):
 		return p, nil
 	case d.State == store.DeliveryPending:
@@ -39,7 +39,7 @@ func (p pane) handleAlertKey(msg tea.KeyMsg, d admin.Delivery) (pane, tea.Cmd) {
 	return p, statusCmd("it is "+d.State+": no action is needed", nil)
 }
 
-func (d env) resolveAlertsDialog(msg tea.KeyMsg, list []admin.Delivery) dialog {
+func resolveAlertsDialog(p pane, msg tea.KeyMsg, list []admin.Delivery) dialog {
 	var g dialog
 	n := countOf(len(list), "alert")
 	as, verb, caption := "", "", ""
@@ -58,9 +58,9 @@ func (d env) resolveAlertsDialog(msg tea.KeyMsg, list []admin.Delivery) dialog {
 		caption = oneOrMany(list, "The alert will never be sent.", "The alerts will never be sent.")
 	}
 	g.lines = dialogText(list, func(v admin.Delivery) string { return fmt.Sprintf("%s  %s to %s", v.ID, v.Kind, v.Channel) }, caption)
-	g.onConfirm = d.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
+	g.onConfirm = p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
 		return applyToEach(list, verb, "alert", func(v admin.Delivery) error {
-			_, err := d.svc.ResolveDelivery(ctx, admin.DeliveryAction{Action: a, ID: v.ID, As: as})
+			_, err := p.svc.ResolveDelivery(ctx, admin.DeliveryAction{Action: a, ID: v.ID, As: as})
 			return err
 		})
 	})
@@ -94,13 +94,13 @@ func applyToEach[T any](list []T, verb, one string, do func(T) error) (result, e
 }
 
 // testChannelDialog confirms sending a test alert. channel is the field's initial value.
-func (d env) testChannelDialog(channel string) dialog {
+func testChannelDialog(p pane, channel string) dialog {
 	return dialog{
 		title:  "Send a test alert?",
 		lines:  []string{"The test is sent now, ignoring rules and quiet periods. It appears in this list."},
 		fields: []formField{{label: "channel", value: channel, hint: "its name in the relay's settings", required: true}},
-		onConfirm: d.submitWrite(func(ctx context.Context, a admin.Action, g dialog) (result, error) {
-			r, err := d.svc.TestChannel(ctx, admin.ChannelAction{Action: a, Channel: g.fieldValue("channel")})
+		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, g dialog) (result, error) {
+			r, err := p.svc.TestChannel(ctx, admin.ChannelAction{Action: a, Channel: g.fieldValue("channel")})
 			return result{text: "test queued for " + joinNonEmpty(", ", r.Delivery.Channel, r.Delivery.To)}, err
 		}),
 	}

@@ -49,7 +49,7 @@ func alertsSpec(p pane, state string) listSpec[admin.Delivery] {
 		onKey: func(m listScreen[admin.Delivery], msg tea.KeyMsg) (pane, tea.Cmd) {
 			switch d, ok := m.list.selectedRow(); {
 			case key.Matches(msg, keys.Test):
-				return m.openDialog(m.testChannelDialog(d.Channel))
+				return m.openDialog(testChannelDialog(m.pane, d.Channel))
 			case ok:
 				return m.handleAlertKey(msg, d)
 			}

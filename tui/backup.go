@@ -17,7 +17,7 @@ func newBackup(p pane, e backup.Entry) screen {
 	}
 	return newDetailScreen(p, detailSpec[backup.Entry]{
 		title: filepath.Base(e.Path), initial: &e, lines: backupLines,
-		actions: []rowAction[backup.Entry]{copier, {key: keys.Verify, dialog: func(p pane, _ []backup.Entry) dialog { return p.verifyDialog(e) }}},
+		actions: []rowAction[backup.Entry]{copier, {key: keys.Verify, dialog: func(p pane, _ []backup.Entry) dialog { return verifyDialog(p, e) }}},
 	})
 }
 

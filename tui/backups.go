@@ -194,7 +194,7 @@ func (m backupsScreen) handleKey(msg tea.KeyMsg) (_ screen, cmd tea.Cmd) {
 	case key.Matches(msg, keys.Filter):
 		m.filter = m.filter.startEditing()
 	case key.Matches(msg, keys.Backup):
-		m.pane, cmd = m.openDialog(m.backupDialog())
+		m.pane, cmd = m.openDialog(backupDialog(m.pane))
 	case key.Matches(msg, keys.Receipt) && m.lastDrill != nil:
 		m.child = newDrillChecklist(m.childPane(), *m.lastDrill)
 	case key.Matches(msg, keys.Receipt):
@@ -202,7 +202,7 @@ func (m backupsScreen) handleKey(msg tea.KeyMsg) (_ screen, cmd tea.Cmd) {
 	case key.Matches(msg, keys.Drill):
 		m.pane, cmd = m.openDialog(m.drillDialog(e, ok))
 	case key.Matches(msg, keys.Verify) && ok:
-		m.pane, cmd = m.openDialog(m.verifyDialog(e))
+		m.pane, cmd = m.openDialog(verifyDialog(m.pane, e))
 	case key.Matches(msg, keys.Open, keys.Restore) && ok:
 		m.child = newBackup(m.childPane(), e)
 	case key.Matches(msg, keys.Copy) && ok:
@@ -223,19 +223,19 @@ func (m backupsScreen) newestVerified() (newest backup.Entry, ok bool) {
 	return newest, ok
 }
 
-func (d env) backupDialog() dialog {
+func backupDialog(p pane) dialog {
 	return dialog{
 		title:     "Back up now?",
 		lines:     []string{"A verified copy of the store is written to the backup folder. Older backups are then pruned by the retention policy."},
-		onConfirm: func(dialog) tea.Cmd { return d.startJob(admin.JobBackup, "", false) },
+		onConfirm: func(dialog) tea.Cmd { return p.startJob(admin.JobBackup, "", false) },
 	}
 }
 
-func (d env) verifyDialog(e backup.Entry) dialog {
+func verifyDialog(p pane, e backup.Entry) dialog {
 	return dialog{
 		title:     "Verify this backup?",
 		lines:     []string{e.Path, "", "The whole file is read and checked. Nothing is changed."},
-		onConfirm: func(dialog) tea.Cmd { return d.startJob(admin.JobVerify, e.Path, false) },
+		onConfirm: func(dialog) tea.Cmd { return p.startJob(admin.JobVerify, e.Path, false) },
 	}
 }
 

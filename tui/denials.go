@@ -38,8 +38,8 @@ func denialsSpec(all bool) listSpec[admin.Denial] {
 		},
 		search: func(m listScreen[admin.Denial]) fetchFunc[admin.Denial] { return searchDenials(m, all) },
 		actions: []rowAction[admin.Denial]{
-			{key: keys.Deny, noRow: true, dialog: func(p pane, _ []admin.Denial) dialog { return p.denyDialog() }},
-			{key: keys.Unblock, dialog: func(p pane, rows []admin.Denial) dialog { return p.unblockDialog(rows[0], "") }},
+			{key: keys.Deny, noRow: true, dialog: func(p pane, _ []admin.Denial) dialog { return denyDialog(p) }},
+			{key: keys.Unblock, dialog: func(p pane, rows []admin.Denial) dialog { return unblockDialog(p, rows[0], "") }},
 			copyAction(func(n admin.Denial) string { return cmp.Or(n.HostFP, n.ClientID) }),
 		},
 		views: []listView[admin.Denial]{{key: keys.State, spec: func(pane) listSpec[admin.Denial] { return denialsSpec(!all) }}},

@@ -75,7 +75,7 @@ func (v enrolmentsView) listSpec(pane) listSpec[admin.Enrolment] {
 			return enrolmentsMatching(m.svc, v.state, m.filterText(), v.idleSince(m.now))
 		},
 		actions: []rowAction[admin.Enrolment]{
-			{key: keys.Forget, many: true, dialog: func(p pane, hosts []admin.Enrolment) dialog { return p.forgetDialog(hosts, v.idleSince(p.now)) }},
+			{key: keys.Forget, many: true, dialog: func(p pane, hosts []admin.Enrolment) dialog { return forgetDialog(p, hosts, v.idleSince(p.now)) }},
 			copyAction(hostID),
 		},
 		views: []listView[admin.Enrolment]{
@@ -162,12 +162,12 @@ func enrolmentsMatching(svc admin.Service, state, text string, notSeenSince time
 // handleHostKey handles the keys that change one or more hosts. Hosts to which the action
 // does not apply are left out.
 func (p pane) handleHostKey(msg tea.KeyMsg, hosts ...admin.Enrolment) (pane, tea.Cmd) {
-	confirm := func(d func([]admin.Enrolment) dialog, skip func(admin.Enrolment) bool, skipped string) (pane, tea.Cmd) {
+	confirm := func(newDialog func(pane, []admin.Enrolment) dialog, skip func(admin.Enrolment) bool, skipped string) (pane, tea.Cmd) {
 		list := slices.DeleteFunc(slices.Clone(hosts), skip)
 		if len(list) == 0 {
 			return p, statusCmd(oneOrMany(hosts, hostName(hosts[0].Host)+" is ", "the marked hosts are ")+skipped, nil)
 		}
-		g := d(list)
+		g := newDialog(p, list)
 		if n := len(hosts) - len(list); n > 0 {
 			g.lines = append(g.lines, "Skipped: "+countOf(n, "marked host")+" ("+skipped+").")
 		}
@@ -175,13 +175,13 @@ func (p pane) handleHostKey(msg tea.KeyMsg, hosts ...admin.Enrolment) (pane, tea
 	}
 	switch {
 	case key.Matches(msg, keys.Revoke):
-		return confirm(p.revokeDialog, func(e admin.Enrolment) bool { return !e.RevokedAt.IsZero() }, "already revoked")
+		return confirm(revokeDialog, func(e admin.Enrolment) bool { return !e.RevokedAt.IsZero() }, "already revoked")
 	case key.Matches(msg, keys.Block):
-		return p.openDialog(p.blockDialog(hosts))
+		return p.openDialog(blockDialog(p, hosts))
 	case key.Matches(msg, keys.Unblock) && hosts[0].AccountBlocked && hosts[0].Denial == nil && len(hosts) == 1:
 		return p, statusCmd("the host's account is blocked: unblock it in :accounts", nil)
 	case key.Matches(msg, keys.Unblock):
-		return confirm(p.unblockHostsDialog, func(e admin.Enrolment) bool { return e.Denial == nil }, "not blocked")
+		return confirm(unblockHostsDialog, func(e admin.Enrolment) bool { return e.Denial == nil }, "not blocked")
 	}
 	return p, nil
 }

@@ -19,7 +19,7 @@ import (
 func newEvent(p pane, e evidence.Row) screen {
 	return newDetailScreen(p, detailSpec[evidence.Row]{
 		title: "event " + eventID(e), initial: &e, removable: true, lines: eventLines,
-		actions: []rowAction[evidence.Row]{{key: keys.Resend, dialog: pane.resendEventsDialog}, {key: keys.Discard, dialog: pane.discardEventsDialog}, copyAction(eventID)},
+		actions: []rowAction[evidence.Row]{{key: keys.Resend, dialog: resendEventsDialog}, {key: keys.Discard, dialog: discardEventsDialog}, copyAction(eventID)},
 		footer: func(m detailScreen[evidence.Row]) []key.Binding {
 			return append(m.actionKeys(keys.Back), widget.MovementKeys()...)
 		},
@@ -68,19 +68,19 @@ func fenceText(f evidence.Fence) string {
 	return orNone(s)
 }
 
-func (d env) resendEventsDialog(list []evidence.Row) dialog {
+func resendEventsDialog(p pane, list []evidence.Row) dialog {
 	return dialog{
 		title:     "Send " + countOf(len(list), "event") + " again?",
 		lines:     dialogText(list, eventLine, oneOrMany(list, "It is retried now, with its attempt count reset.", "They are retried now, with their attempt counts reset.")),
-		onConfirm: d.resolveEvents(list, admin.EvidenceRequeue, "queued again"),
+		onConfirm: resolveEvents(p, list, admin.EvidenceRequeue, "queued again"),
 	}
 }
 
-func (d env) discardEventsDialog(list []evidence.Row) dialog {
+func discardEventsDialog(p pane, list []evidence.Row) dialog {
 	return dialog{
 		title: "Discard " + countOf(len(list), "event") + "?", confirmWord: "discard", needsReason: true,
 		lines:     dialogText(list, eventLine, oneOrMany(list, "The event is deleted and never reaches the evidence sink.", "The events are deleted and never reach the evidence sink.")),
-		onConfirm: d.resolveEvents(list, admin.EvidenceDiscard, "discarded"),
+		onConfirm: resolveEvents(p, list, admin.EvidenceDiscard, "discarded"),
 	}
 }
 
@@ -88,10 +88,10 @@ func eventLine(e evidence.Row) string {
 	return fmt.Sprintf("%s  %s of %s", eventID(e), e.Event.Type, e.Event.Aggregate)
 }
 
-func (d env) resolveEvents(list []evidence.Row, as, verb string) func(dialog) tea.Cmd {
-	return d.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
+func resolveEvents(p pane, list []evidence.Row, as, verb string) func(dialog) tea.Cmd {
+	return p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
 		return applyToEach(list, verb, "event", func(e evidence.Row) error {
-			_, err := d.svc.ResolveEvidence(ctx, admin.EvidenceAction{Action: a, ID: e.ID, As: as})
+			_, err := p.svc.ResolveEvidence(ctx, admin.EvidenceAction{Action: a, ID: e.ID, As: as})
 			return err
 		})
 	})

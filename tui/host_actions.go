@@ -30,7 +30,7 @@ func applyToHosts(hosts []admin.Enrolment, verb string, do func(admin.Enrolment)
 	})
 }
 
-func (d env) revokeDialog(hosts []admin.Enrolment) dialog {
+func revokeDialog(p pane, hosts []admin.Enrolment) dialog {
 	queued := int64(0)
 	for _, e := range hosts {
 		queued += e.Items
@@ -40,9 +40,9 @@ func (d env) revokeDialog(hosts []admin.Enrolment) dialog {
 		lines:       dialogText(hosts, enrolmentLine, "A revoked key can never enrol again. Its queued mail ("+countOf(queued, "item")+") stays until it expires. For a temporary ban, use block (b)."),
 		confirmWord: oneOrMany(hosts, confirmWordFor(hosts[0].Host), fmt.Sprintf("revoke %d", len(hosts))),
 		needsReason: true,
-		onConfirm: d.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
+		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
 			return applyToHosts(hosts, "revoked", func(e admin.Enrolment) (string, error) {
-				r, err := d.svc.Revoke(ctx, admin.HostAction{Action: a, Key: e.Key})
+				r, err := p.svc.Revoke(ctx, admin.HostAction{Action: a, Key: e.Key})
 				return hostOutcomeText(r, "revoked", "was already revoked"), err
 			})
 		}),
@@ -63,7 +63,7 @@ const untilUnblocked = "until unblocked"
 // durationField asks how long a block or denial lasts.
 var durationField = formField{label: "duration", value: "24h", hint: "1h, 24h, 7d or " + untilUnblocked, required: true}
 
-func (d env) blockDialog(hosts []admin.Enrolment) dialog {
+func blockDialog(p pane, hosts []admin.Enrolment) dialog {
 	return dialog{
 		title:       "Block " + countOf(len(hosts), "host") + "?",
 		lines:       dialogText(hosts, enrolmentLine, "A blocked host is disconnected and refused until the block ends or you unblock it (u). Its mail stays queued."),
@@ -71,13 +71,13 @@ func (d env) blockDialog(hosts []admin.Enrolment) dialog {
 		validate:    func(g dialog) error { _, err := parseBlockEnd(g); return err },
 		needsReason: true,
 		reasonHint:  " and the host",
-		onConfirm: d.submitWrite(func(ctx context.Context, a admin.Action, g dialog) (result, error) {
+		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, g dialog) (result, error) {
 			until, err := parseBlockEnd(g)
 			if err != nil {
 				return result{}, err
 			}
 			return applyToHosts(hosts, "blocked", func(e admin.Enrolment) (string, error) {
-				r, err := d.svc.Block(ctx, admin.BlockAction{HostAction: admin.HostAction{Action: a, Key: e.Key}, Until: until})
+				r, err := p.svc.Block(ctx, admin.BlockAction{HostAction: admin.HostAction{Action: a, Key: e.Key}, Until: until})
 				return hostOutcomeText(r, "blocked "+denialEndText(until), "was already blocked"), err
 			})
 		}),
@@ -104,7 +104,7 @@ const (
 )
 
 // denyDialog adds an entry to the deny list. The host does not have to be enrolled.
-func (d env) denyDialog() dialog {
+func denyDialog(p pane) dialog {
 	return dialog{
 		title:       "Add to the deny list?",
 		lines:       []string{"Hosts that match every field are disconnected and denied. Their mail stays queued. To undo this, use unblock (u)."},
@@ -112,13 +112,13 @@ func (d env) denyDialog() dialog {
 		validate:    func(g dialog) error { _, err := parseDenial(g); return err },
 		needsReason: true,
 		reasonHint:  " and the host",
-		onConfirm: d.submitWrite(func(ctx context.Context, action admin.Action, g dialog) (result, error) {
+		onConfirm: p.submitWrite(func(ctx context.Context, action admin.Action, g dialog) (result, error) {
 			a, err := parseDenial(g)
 			if err != nil {
 				return result{}, err
 			}
 			a.Action = action
-			r, err := d.svc.Deny(ctx, a)
+			r, err := p.svc.Deny(ctx, a)
 			if !r.Changed {
 				return result{text: denialSubject(r.Denial) + " was already denied"}, err
 			}
@@ -169,7 +169,7 @@ func hostOutcomeText(r admin.HostResult, verb, unchanged string) string {
 }
 
 // unblockDialog confirms the removal of a denial. subject names the host and may be empty.
-func (d env) unblockDialog(n admin.Denial, subject string) dialog {
+func unblockDialog(p pane, n admin.Denial, subject string) dialog {
 	effect := "The host can connect again, unless another block applies."
 	if n.HostFP == "" {
 		effect = "Every host with this client ID can connect again, unless another block applies."
@@ -177,8 +177,8 @@ func (d env) unblockDialog(n admin.Denial, subject string) dialog {
 	return dialog{
 		title: "Remove this block?",
 		lines: append(nonEmpty(subject, denialSubject(n)), "denied "+denialEndText(n.Until)+" by "+n.Source+": "+n.Reason, "", effect),
-		onConfirm: d.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
-			n, err := d.svc.Unblock(ctx, unblockAction(a, n))
+		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
+			n, err := p.svc.Unblock(ctx, unblockAction(a, n))
 			return result{text: "unblocked " + joinNonEmpty(" ", subject, denialSubject(n))}, err
 		}),
 	}
@@ -188,19 +188,19 @@ func unblockAction(a admin.Action, n admin.Denial) admin.UnblockAction {
 	return admin.UnblockAction{Action: a, ID: n.ID, HostFP: n.HostFP, AddedAt: n.AddedAt}
 }
 
-func (d env) unblockHostsDialog(hosts []admin.Enrolment) dialog {
+func unblockHostsDialog(p pane, hosts []admin.Enrolment) dialog {
 	if len(hosts) == 1 {
-		return d.unblockDialog(*hosts[0].Denial, hostName(hosts[0].Host))
+		return unblockDialog(p, *hosts[0].Denial, hostName(hosts[0].Host))
 	}
 	lines := dialogText(hosts, enrolmentLine, "These hosts can connect again, unless another block applies.")
 	if slices.ContainsFunc(hosts, func(e admin.Enrolment) bool { return e.Denial.HostFP == "" }) {
 		lines = append(lines, "Unblocking a client ID unblocks every host that uses it.")
 	}
-	return dialog{title: "Unblock " + countOf(len(hosts), "host") + "?", lines: lines, onConfirm: d.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
+	return dialog{title: "Unblock " + countOf(len(hosts), "host") + "?", lines: lines, onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
 		removed := map[int64]bool{} // hosts can share a denial
 		return applyToHosts(hosts, "unblocked", func(e admin.Enrolment) (_ string, err error) {
 			if n := e.Denial; !removed[n.ID] {
-				_, err = d.svc.Unblock(ctx, unblockAction(a, *n))
+				_, err = p.svc.Unblock(ctx, unblockAction(a, *n))
 				removed[n.ID] = err == nil
 			}
 			return "", err
@@ -217,7 +217,7 @@ func denialEndText(until time.Time) string {
 }
 
 // forgetDialog skips the hosts that were seen since idleSince, unless that is zero.
-func (p pane) forgetDialog(hosts []admin.Enrolment, idleSince time.Time) dialog {
+func forgetDialog(p pane, hosts []admin.Enrolment, idleSince time.Time) dialog {
 	return dialog{
 		title:       "Forget " + countOf(len(hosts), "host") + "?",
 		lines:       dialogText(hosts, enrolmentLine, "This removes a host's enrolment, approval and quota. It can enrol again. Revoked hosts and hosts with mail are skipped."),

@@ -16,9 +16,9 @@ func newItem(p pane, it admin.Item) screen {
 		title: "item " + it.ID, id: refID(it.ItemRef), initial: &it, removable: true, lines: itemLines,
 		fetch: func(ctx context.Context, _ string) (admin.Item, error) { return p.svc.Item(ctx, it.ItemRef) },
 		actions: []rowAction[admin.Item]{
-			{key: keys.Hold, dialog: pane.holdDialog, applies: func(it admin.Item) bool { return !held(it) }},
-			{key: keys.Release, dialog: pane.releaseDialog, applies: held},
-			{key: keys.Discard, dialog: pane.discardDialog, applies: held},
+			{key: keys.Hold, dialog: holdDialog, applies: func(it admin.Item) bool { return !held(it) }},
+			{key: keys.Release, dialog: releaseDialog, applies: held},
+			{key: keys.Discard, dialog: discardDialog, applies: held},
 			traceAction(messageID), copyAction(messageID),
 		},
 		footer: func(m detailScreen[admin.Item]) []key.Binding { return m.actionKeys(keys.Back) },

@@ -15,30 +15,30 @@ import (
 // maxListedRows limits how many of the affected rows a dialog lists.
 const maxListedRows = 6
 
-func (d env) holdDialog(list []admin.Item) dialog {
+func holdDialog(p pane, list []admin.Item) dialog {
 	return dialog{
 		title:       "Hold " + countOf(len(list), "item") + "?",
 		lines:       dialogText(list, itemLine, "Held items are not delivered. They still count against the quota and still expire. To undo this, release them in Quarantine (4)."),
 		needsReason: true,
-		onConfirm:   d.submitItemAction("held", list, d.svc.Hold),
+		onConfirm:   submitItemAction(p, "held", list, p.svc.Hold),
 	}
 }
 
-func (d env) releaseDialog(list []admin.Item) dialog {
+func releaseDialog(p pane, list []admin.Item) dialog {
 	return dialog{
 		title:     "Release " + countOf(len(list), "item") + "?",
 		lines:     dialogText(list, itemLine, oneOrMany(list, "The item can be delivered again. It moves to the end of its queue with a new sequence number.", "The items can be delivered again. They move to the end of their queues with new sequence numbers.")),
-		onConfirm: d.submitItemAction("released", list, d.svc.Release),
+		onConfirm: submitItemAction(p, "released", list, p.svc.Release),
 	}
 }
 
-func (d env) discardDialog(list []admin.Item) dialog {
+func discardDialog(p pane, list []admin.Item) dialog {
 	return dialog{
 		title:       "Discard " + countOf(len(list), "item") + "?",
 		lines:       dialogText(list, itemLine, oneOrMany(list, "The item is deleted, and its sender gets", "The items are deleted, and their senders get")+" a signed expiry notice."),
 		confirmWord: "discard",
 		needsReason: true,
-		onConfirm:   d.submitItemAction("discarded", list, d.svc.Discard),
+		onConfirm:   submitItemAction(p, "discarded", list, p.svc.Discard),
 	}
 }
 
@@ -66,14 +66,14 @@ func dialogText[T any](list []T, line func(T) string, effect string) (lines []st
 
 // submitItemAction returns an onConfirm function that applies call to the items in list. It
 // refers to them by ItemRef, so later changes to the displayed list do not matter.
-func (d env) submitItemAction(verb string, list []admin.Item, call func(context.Context, admin.ItemAction) (admin.ItemResult, error)) func(dialog) tea.Cmd {
+func submitItemAction(p pane, verb string, list []admin.Item, call func(context.Context, admin.ItemAction) (admin.ItemResult, error)) func(dialog) tea.Cmd {
 	refs := make([]relay.ItemRef, len(list))
 	names := map[relay.ItemRef]string{}
 	for i, it := range list {
 		refs[i] = it.ItemRef
 		names[it.ItemRef] = fmt.Sprintf("%s to %s, seq %d", it.ID, hostName(it.TargetHost), it.Seq)
 	}
-	return d.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (done result, err error) {
+	return p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (done result, err error) {
 		r, err := call(ctx, admin.ItemAction{Action: a, Items: refs})
 		if err != nil {
 			return done, err

@@ -85,7 +85,7 @@ func itemsSpec(target, sender wire.PublicKey) listSpec[admin.Item] {
 		actions: []rowAction[admin.Item]{traceAction(messageID), copyAction(messageID)},
 		onKey: func(m listScreen[admin.Item], msg tea.KeyMsg) (pane, tea.Cmd) {
 			if _, ok := m.list.selectedRow(); ok && key.Matches(msg, keys.Hold) {
-				return m.openDialog(m.holdDialog(m.list.chosenRows()))
+				return m.openDialog(holdDialog(m.pane, m.list.chosenRows()))
 			}
 			return m.pane, nil
 		},

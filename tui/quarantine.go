@@ -87,7 +87,7 @@ func handleQuarantineKey(m listScreen[quarantineEntry], msg tea.KeyMsg) (pane, t
 		return m.pane, nil
 	}
 	chosen := m.list.chosenRows()
-	d, n := m.quarantineDialog(msg, chosen)
+	d, n := quarantineDialog(m.pane, msg, chosen)
 	if n == 0 {
 		return m.pane, statusCmd(chosen[0].keysHint(), nil)
 	}
@@ -99,7 +99,7 @@ func handleQuarantineKey(m listScreen[quarantineEntry], msg tea.KeyMsg) (pane, t
 
 // quarantineDialog returns the dialog that the pressed key opens, and how many rows it acts
 // on. If the key applies to several kinds of row, the dialog acts on only one kind.
-func (d env) quarantineDialog(msg tea.KeyMsg, rows []quarantineEntry) (dialog, int) {
+func quarantineDialog(p pane, msg tea.KeyMsg, rows []quarantineEntry) (dialog, int) {
 	var alerts []admin.Delivery
 	var events []evidence.Row
 	var held []admin.Item
@@ -121,17 +121,17 @@ func (d env) quarantineDialog(msg tea.KeyMsg, rows []quarantineEntry) (dialog, i
 	}
 	switch discard := key.Matches(msg, keys.Discard); {
 	case len(alerts) > 0:
-		return d.resolveAlertsDialog(msg, alerts), len(alerts)
+		return resolveAlertsDialog(p, msg, alerts), len(alerts)
 	case len(events) > 0 && discard:
-		return d.discardEventsDialog(events), len(events)
+		return discardEventsDialog(p, events), len(events)
 	case len(events) > 0:
-		return d.resendEventsDialog(events), len(events)
+		return resendEventsDialog(p, events), len(events)
 	case len(refused) > 0:
-		return d.dismissDialog(refused), len(refused)
+		return dismissDialog(p, refused), len(refused)
 	case discard:
-		return d.discardDialog(held), len(held)
+		return discardDialog(p, held), len(held)
 	}
-	return d.releaseDialog(held), len(held)
+	return releaseDialog(p, held), len(held)
 }
 
 // quarantineFooter lists the keys for the selected row first, and those for other kinds last.

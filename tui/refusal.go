@@ -16,7 +16,7 @@ func newRefusal(p pane, r relay.Refusal) screen {
 	itemID := func(r relay.Refusal) string { return r.ItemID }
 	return newDetailScreen(p, detailSpec[relay.Refusal]{
 		title: "refused push", initial: &r, removable: true, lines: refusalLines,
-		actions: []rowAction[relay.Refusal]{{key: keys.Dismiss, dialog: pane.dismissDialog}, traceAction(itemID), copyAction(itemID)},
+		actions: []rowAction[relay.Refusal]{{key: keys.Dismiss, dialog: dismissDialog}, traceAction(itemID), copyAction(itemID)},
 		footer:  func(m detailScreen[relay.Refusal]) []key.Binding { return m.actionKeys(keys.Back) },
 	})
 }
@@ -40,7 +40,7 @@ func refusalLines(m detailScreen[relay.Refusal], w, _ int) []string {
 	}...), w)
 }
 
-func (d env) dismissDialog(list []relay.Refusal) dialog {
+func dismissDialog(p pane, list []relay.Refusal) dialog {
 	var ids []int64
 	for _, r := range list {
 		ids = append(ids, r.ID)
@@ -49,8 +49,8 @@ func (d env) dismissDialog(list []relay.Refusal) dialog {
 	return dialog{
 		title: "Dismiss " + countOf(len(list), "refused push") + "?",
 		lines: dialogText(list, line, "This deletes only the record of the refusal. No mail is affected, and new refusals still appear."),
-		onConfirm: d.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
-			r, err := d.svc.Dismiss(ctx, admin.DismissAction{Action: a, IDs: ids})
+		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
+			r, err := p.svc.Dismiss(ctx, admin.DismissAction{Action: a, IDs: ids})
 			text := fmt.Sprintf("dismissed %d of %d", r.Dismissed, len(ids))
 			if r.Dismissed < len(ids) {
 				text += ": the others no longer exist"
