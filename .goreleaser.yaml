@@ -1,12 +1,12 @@
-# A release, made by GoReleaser from a tag: see docs/CONTRIBUTING.md. Checked by
-# `make release-check`; what it names, by the tests of docs.
+# GoReleaser builds a release from a tag: see docs/CONTRIBUTING.md. `make release-check`
+# validates this file, and the tests in docs check that the files it names exist.
 version: 2
 project_name: agentmbx
 
 before:
   hooks:
     - go mod verify
-    # Pages and completions are made once, by the program of the machine that releases.
+    # Man pages and completions are the same on every platform, so a local build generates them.
     - make build VERSION={{ .Version }}
     - bin/agentmbx generate man dist-files/man1
     - sh -c 'mkdir -p dist-files/completions && for s in bash zsh fish powershell; do bin/agentmbx completion $s > dist-files/completions/agentmbx.$s || exit 1; done'
@@ -65,11 +65,11 @@ snapshot:
   version_template: "{{ incpatch .Version }}-next"
 
 changelog:
-  disable: true # docs/CHANGELOG.md has it
+  disable: true # see docs/CHANGELOG.md
 
 release:
   github:
     owner: agentmbx
     name: agentmbx
-  draft: true # a person looks at it first
+  draft: true # review it before publishing
   prerelease: auto

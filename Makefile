@@ -182,8 +182,8 @@ uninstall: ## remove the installed files; keeps stores, keys and settings
 install-check: ## test make install from a copy of the tree, and go install from a local module proxy
 	@GO=$(GO) .ci/install
 
-release-check: ## check .goreleaser.yaml against GoReleaser's own types
-	cd .ci/goreleaser && $(GO) run . ../../.goreleaser.yaml
+release-check: ## check .goreleaser.yaml (needs goreleaser; make integration SUITES=goreleaser installs and runs it)
+	goreleaser check
 
 bench-metrics: ## measure a scrape of a small and a large store, and the cost of metrics per push
 	$(GO) test -run '^$$' -bench . ./admin/metrics
