@@ -24,7 +24,7 @@ SHORT = $(if $(filter short,$(SIZE)),-short)
 export CGO_ENABLED = 0
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test test-full test-minio integration compat race race-build fuzz bench bench-relay bench-replicas bench-check bench-host bench-backup bench-admin bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture powercut lint dockerfile vet fmt staticcheck check install uninstall install-check release-check
+.PHONY: help run build test test-full test-minio integration compat race race-concurrent race-build fuzz bench bench-relay bench-replicas bench-check bench-host bench-backup bench-admin bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture powercut lint dockerfile vet fmt staticcheck check install uninstall install-check release-check
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' Makefile
@@ -50,14 +50,15 @@ test: ## run the quick tests, or with SIZE=full every test at full size; needs o
 test-full: ## run the tests at full size and on disk; make torture runs the crash tests
 	$(TEST) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(FULL_TIMEOUT) $(PACKAGES)
 
-# These tests run against gofakes3 in the other targets.
-BUCKET_TESTS = $(shell grep -ho '^func Test[A-Za-z0-9_]*' cmd/agentmbx/internal/e2e/offsite*_test.go | cut -c6- | paste -sd '|' -)
+# $(call tests_in,FILES) is a pattern for -run that matches the tests in those files.
+tests_in = ^($(shell grep -ho '^func Test[A-Za-z0-9_]*' $1 | cut -c6- | paste -sd '|' -))$$
 
+# These tests run against gofakes3 in the other targets.
 test-minio: export MBX_TEST_MINIO ?= $(shell command -v minio)
 test-minio: ## run the bucket tests, including crash tests, against MinIO (minio on PATH, or MBX_TEST_MINIO)
 	@test -x "$$MBX_TEST_MINIO" || { echo "install MinIO, such as conda-forge's minio-server, or set MBX_TEST_MINIO to its path" >&2; exit 1; }
-	$(TEST) -timeout $(TEST_TIMEOUT) ./backup/offsite
-	$(TEST) $(PARALLEL) -run '^($(BUCKET_TESTS))$$' -timeout $(TEST_TIMEOUT) ./cmd/agentmbx/internal/e2e
+	$(TEST) --in-memory $(SHORT) -timeout $(TEST_TIMEOUT) ./backup/offsite
+	$(TEST) $(PARALLEL) -run '$(call tests_in,cmd/agentmbx/internal/e2e/offsite*_test.go)' -timeout $(TEST_TIMEOUT) ./cmd/agentmbx/internal/e2e
 
 integration: ## install the outside services and test against them (SUITES=NAME picks some; needs apt-get and micromamba)
 	@GO=$(GO) .ci/integration $(SUITES)
@@ -79,16 +80,30 @@ RACE_FLAGS = -race $(RACE_UNWATCHED:%=-gcflags='%=-race=false -dwarf=false')
 # Crash tests inspect the files of a killed process, so they run only without the
 # detector. The scripts start hundreds of processes, so each waits 0.1 s for race reports
 # at exit instead of the default 1 s.
-race: export GORACE ?= atexit_sleep_ms=100
+race race-concurrent: export GORACE ?= atexit_sleep_ms=100
 race: ## run the quick tests under the race detector, or with SIZE=full all but the crash tests (needs a C compiler)
 	CGO_ENABLED=1 $(TEST) --in-memory $(SHORT) $(RACE_FLAGS) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) $(PACKAGES)
 
-# race-build only fills the build cache for race.
-race-build:
-	CGO_ENABLED=1 $(GO) list -trimpath $(RACE_FLAGS) -export -deps -test -f '' ./... >/dev/null
+# Most tests call their subject from one goroutine, so the detector has little to find in
+# them. race-concurrent runs the packages of a running relay, the store contracts, and
+# every other test file that starts a goroutine.
+SERVING_PACKAGES = cmd/agentmbx/internal/e2e cmd/agentmbx/internal/daemon relay relay/server relay/delivery \
+	relay/evidence/embedded relay/internal/* admin admin/jobs admin/metrics admin/internal/*
+CONTRACT_FILES = relay/store/sqlite/contract_test.go relay/store/postgres/conformance_test.go
+GOROUTINE_FILES = $(shell grep -rlE --include='*_test.go' --exclude-dir=bench '^[[:space:]]*go [a-z]|\.Go\b' admin backup cmd railway relay tui)
+CONCURRENT_FILES = $(shell grep -l '^func Test' $(CONTRACT_FILES) $(wildcard $(SERVING_PACKAGES:%=%/*_test.go)) $(GOROUTINE_FILES))
+CONCURRENT_PACKAGES = $(addprefix ./,$(sort $(dir $(CONCURRENT_FILES))))
 
-fuzz: ## fuzz every Fuzz function for FUZZTIME each (default 5s)
-	@GO=$(GO) FUZZTIME=$(FUZZTIME) .ci/fuzz
+race-concurrent: $(CONTRACT_FILES) ## like race, but only the tests of concurrent code, as in CI
+	@CGO_ENABLED=1 $(TEST) --in-memory $(SHORT) $(RACE_FLAGS) $(PARALLEL) -run '$(call tests_in,$(CONCURRENT_FILES))' \
+		-skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) $(CONCURRENT_PACKAGES)
+
+# race-build only fills the build cache for race-concurrent.
+race-build:
+	CGO_ENABLED=1 $(GO) list -trimpath $(RACE_FLAGS) -export -deps -test -f '' $(CONCURRENT_PACKAGES) >/dev/null
+
+fuzz: ## fuzz every Fuzz function for FUZZTIME each (default 5s; FUZZ_PACKAGES=./relay/wire picks some)
+	@GO=$(GO) FUZZTIME=$(FUZZTIME) .ci/fuzz $(FUZZ_PACKAGES)
 
 bench: ## run every benchmark: relay, replicas, host, backups, admin API, traces, accounts, metrics, alerts, evidence
 	$(MAKE) bench-relay
