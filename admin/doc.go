@@ -35,8 +35,8 @@
 // scheduled jobs and the off-site loop under its term, so the store rejects their writes
 // once another has taken over. A requested job runs in the process that received the
 // request, and file paths refer to that process. The leader reports a replica or a run as
-// crashed only after its own renewals have succeeded for a whole lease time, so a database
-// outage is not mistaken for one.
+// crashed only after its own renewals have succeeded for a whole lease time in one epoch, so
+// a database outage or a failover to a lagging standby is not mistaken for a crash.
 //
 // # Alerts
 //

@@ -183,7 +183,7 @@ func (l *Local) runAsLeader(ctx context.Context) {
 	var group sync.WaitGroup
 	l.backups.BeginTerm()
 	group.Go(func() { l.backups.SyncBucket(ctx) })
-	l.jobs.Lead(ctx, l.replicas.elector.Steady)
+	l.jobs.Lead(ctx, func() bool { return l.replicas.elector.Steady(ctx) })
 	group.Wait()
 }
 

@@ -1,6 +1,8 @@
 package admin_test
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -11,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
 )
 
 // The leader keeps its term through a quick failover, and must not rely on what it did before.
@@ -61,4 +64,42 @@ func TestReplicasAfterLostCommits(t *testing.T) {
 	})
 	deny("deny list applied: 1 added")
 	deny("")
+}
+
+// A standby that lagged for longer than the lease has only expired entries and claims. They
+// prove nothing about their processes, even if the failover cost the leader no renewal.
+func TestReplicasReportNothingDeadRightAfterAFailover(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, pgtest.URL(t))
+	c.change = func(o *admin.Options) { o.LeaseTime = 2 * testLease }
+	a := c.start("a")
+	a.awaitReplicas("a*")
+	a.awaitRenewals(3 * testLease)
+
+	var failover time.Time
+	noErrors(t, a.shared.Update(t.Context(), func(tx store.Tx) error {
+		failover = time.Now()
+		shared, expired := tx.(store.SharedTx), failover.Add(-time.Second)
+		run, err := tx.StartRun(store.Run{Job: admin.JobVerify, AskedBy: "op", StartedAt: expired, Holder: "b"})
+		return errors.Join(err, tx.SetEpoch("promoted"),
+			shared.PutEntry(store.Entry{Kind: store.EntryReplica, Key: "b", Value: []byte(`{"name":"b"}`), Expires: expired}),
+			shared.PutEntry(store.Entry{Kind: "job-run", Key: fmt.Sprint(run), Value: []byte("{}"), Expires: expired}))
+	}))
+
+	// b does not return, so it is reported once it has had a lease time to do so.
+	var alerts []store.Alert
+	var crashed store.Run
+	waitUntil(t, "the replica and its run are reported", func() bool {
+		alerts = slices.DeleteFunc(a.alerts(), func(a store.Alert) bool { return a.Kind != "crashed" })
+		err := a.shared.View(t.Context(), func(r store.Reader) (err error) {
+			crashed, err = r.LastRun(admin.JobVerify, store.OutcomeCrashed)
+			return err
+		})
+		return err == nil && len(alerts) > 0
+	})
+	for what, at := range map[string]time.Time{"replica": alerts[0].At, "run": crashed.FinishedAt} {
+		if after := at.Sub(failover); after < 2*testLease-time.Millisecond {
+			t.Errorf("the %s was reported %v after the failover; want a whole lease time", what, after)
+		}
+	}
 }

@@ -135,9 +135,8 @@ func (r *Runner) pollSharedStore(ctx context.Context, wall time.Time) (map[strin
 	defer cancel()
 	var found map[string]pollResult
 	var newest map[string]newestRun
-	var abandoned []*job
+	var abandoned, expired []*job
 	var dueErr error
-	steady := lead.steady()
 	err := r.o.Store.View(ctx, func(rd store.Reader) (err error) {
 		if found, dueErr, err = r.readWork(rd, wall); err != nil {
 			return err
@@ -145,11 +144,15 @@ func (r *Runner) pollSharedStore(ctx context.Context, wall time.Time) (map[strin
 		if newest, err = r.refreshHistory(rd); err != nil {
 			return err
 		}
-		abandoned, err = r.findAbandoned(rd, newest, steady)
+		abandoned, expired, err = r.findAbandoned(rd, newest)
 		return err
 	})
 	if err != nil {
 		return nil, err
+	}
+	// Ask after the read, so that the result covers a failover just before it.
+	if len(expired) > 0 && lead.steady() {
+		abandoned = append(abandoned, expired...)
 	}
 	for name, a := range found {
 		if a.newest = newest[name]; a.newest.read {
@@ -161,21 +164,23 @@ func (r *Runner) pollSharedStore(ctx context.Context, wall time.Time) (map[strin
 	return found, errors.Join(r.recordAbandoned(ctx, abandoned, wall), dueErr)
 }
 
-// findAbandoned returns the jobs whose unfinished run has lost its process.
-func (r *Runner) findAbandoned(rd store.Reader, newest map[string]newestRun, steady bool) (list []*job, err error) {
+// findAbandoned returns the jobs whose unfinished run has no claim, and those whose claim has expired.
+func (r *Runner) findAbandoned(rd store.Reader, newest map[string]newestRun) (unclaimed, expired []*job, err error) {
 	for _, j := range r.jobs {
 		if !j.EachReplica && !newest[j.Name].running {
 			continue
 		}
 		row, c, err := readUnfinished(rd, j.Name)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		if row != nil && (!c.found || !c.live && steady) {
-			list = append(list, j)
+		if row != nil && !c.found {
+			unclaimed = append(unclaimed, j)
+		} else if row != nil && !c.live {
+			expired = append(expired, j)
 		}
 	}
-	return list, nil
+	return unclaimed, expired, nil
 }
 
 func (r *Runner) recordAbandoned(ctx context.Context, list []*job, wall time.Time) error {

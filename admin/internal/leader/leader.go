@@ -46,6 +46,7 @@ type Elector struct {
 
 	healthMu     sync.Mutex
 	since, until time.Time // the current series of successful renewals, on the monotonic clock
+	epoch        string    // the store's epoch during that series
 }
 
 // New returns an Elector that has not joined yet.
@@ -172,17 +173,21 @@ func (e *Elector) renewOnce(ctx context.Context) error {
 		had = e.term.n
 	}
 	wantsLease := e.term == nil && e.candidate || e.term != nil && e.term.ctx.Err() == nil
-	began, steady := time.Now(), e.Steady()
+	began := time.Now()
+	var info store.Info
 	err := e.Update(ctx, func(tx store.Tx, shared store.SharedTx) (err error) {
+		if info, err = tx.Info(); err != nil {
+			return err
+		}
 		if err := e.Register(shared); err != nil || !wantsLease {
 			return err
 		}
-		if has, err = e.holdLease(shared, had); err != nil || has == 0 || !steady {
+		if has, err = e.holdLease(shared, had); err != nil || has == 0 || !e.steadyIn(info.Epoch) {
 			return err
 		}
 		return e.RemoveDead(tx, shared)
 	})
-	e.noteRenewal(began, err)
+	e.noteRenewal(began, info.Epoch, err)
 	if err != nil {
 		return err
 	}
@@ -203,25 +208,36 @@ func (e *Elector) renewOnce(ctx context.Context) error {
 	return nil
 }
 
-func (e *Elector) noteRenewal(began time.Time, err error) {
+func (e *Elector) noteRenewal(began time.Time, epoch string, err error) {
 	e.healthMu.Lock()
 	defer e.healthMu.Unlock()
 	now := time.Now()
-	if err != nil || now.Sub(e.until) > e.LeaseTime/2 {
+	if err != nil || epoch != e.epoch || now.Sub(e.until) > e.LeaseTime/2 {
 		e.since = now
 	}
-	e.until = began
+	e.until, e.epoch = began, epoch
 	if err != nil {
 		e.until = time.Time{}
 	}
 }
 
-// Steady reports whether the database has accepted every renewal for a whole lease time.
-// Only then does an expired entry prove that its process is gone.
-func (e *Elector) Steady() bool {
+// Steady reports whether the database has accepted every renewal for a whole lease time,
+// and has lost none of them in a failover. Only then does an expired entry prove that its
+// process is gone. It reads the store, and returns false if that fails.
+func (e *Elector) Steady(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, e.LeaseTime/2)
+	defer cancel()
+	epoch, err := Epoch(ctx, e.Store)
+	if err != nil && ctx.Err() == nil {
+		e.Log.Warn("cannot read the epoch, so no run is recorded as crashed yet", "err", err)
+	}
+	return err == nil && e.steadyIn(epoch)
+}
+
+func (e *Elector) steadyIn(epoch string) bool {
 	e.healthMu.Lock()
 	defer e.healthMu.Unlock()
-	return time.Since(e.until) <= e.LeaseTime/2 && e.until.Sub(e.since) >= e.LeaseTime
+	return epoch == e.epoch && time.Since(e.until) <= e.LeaseTime/2 && e.until.Sub(e.since) >= e.LeaseTime
 }
 
 // startRenewing renews in the background until Stop. That outlasts Run, because
