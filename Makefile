@@ -55,10 +55,10 @@ tests_in = ^($(shell grep -ho '^func Test[A-Za-z0-9_]*' $1 | cut -c6- | paste -s
 
 # These tests run against gofakes3 in the other targets.
 test-minio: export MBX_TEST_MINIO ?= $(shell command -v minio)
-test-minio: ## run the bucket tests, including crash tests, against MinIO (minio on PATH, or MBX_TEST_MINIO)
+test-minio: ## run the bucket tests against MinIO (minio on PATH, or MBX_TEST_MINIO); SIZE=full adds the crash tests
 	@test -x "$$MBX_TEST_MINIO" || { echo "install MinIO, such as conda-forge's minio-server, or set MBX_TEST_MINIO to its path" >&2; exit 1; }
 	$(TEST) --in-memory $(SHORT) -timeout $(TEST_TIMEOUT) ./backup/offsite
-	$(TEST) $(PARALLEL) -run '$(call tests_in,cmd/agentmbx/internal/e2e/offsite*_test.go)' -timeout $(TEST_TIMEOUT) ./cmd/agentmbx/internal/e2e
+	$(TEST) $(SHORT) $(PARALLEL) -run '$(call tests_in,cmd/agentmbx/internal/e2e/offsite*_test.go)' -timeout $(TEST_TIMEOUT) ./cmd/agentmbx/internal/e2e
 
 integration: ## install the outside services and test against them (SUITES=NAME picks some; needs apt-get and micromamba)
 	@GO=$(GO) .ci/integration $(SUITES)

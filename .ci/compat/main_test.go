@@ -56,7 +56,12 @@ func buildAll(dir string) error {
 	}
 	for _, b := range append(releases, current) {
 		// With -trimpath, the build cache does not depend on the temporary directory.
-		if err := tool(b.source, "go", "build", "-trimpath", "-buildvcs=false", "-o", b.binary, "./cmd/agentmbx"); err != nil {
+		args := []string{"build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", b.binary}
+		if b != current {
+			// No other build shares a release's own packages, and optimising them takes longer than it saves.
+			args = append(args, "-gcflags=./...=-N -l -dwarf=false")
+		}
+		if err := tool(b.source, "go", append(args, "./cmd/agentmbx")...); err != nil {
 			return err
 		}
 	}
