@@ -18,7 +18,7 @@ var loaded = map[build][]*packages.Package{}
 // load type-checks every package of a build, without its tests.
 func load(t *testing.T, b build) []*packages.Package {
 	if loaded[b] == nil {
-		config := &packages.Config{Dir: b.source, Mode: packages.LoadSyntax, BuildFlags: []string{"-trimpath"}}
+		config := &packages.Config{Dir: b.source, Mode: packages.LoadSyntax, BuildFlags: b.compileFlags()}
 		pkgs, err := packages.Load(config, "./...")
 		check(t, err)
 		if len(pkgs) == 0 || packages.PrintErrors(pkgs) > 0 {

@@ -55,17 +55,22 @@ func buildAll(dir string) error {
 		}
 	}
 	for _, b := range append(releases, current) {
-		// With -trimpath, the build cache does not depend on the temporary directory.
-		args := []string{"build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", b.binary}
-		if b != current {
-			// No other build shares a release's own packages, and optimising them takes longer than it saves.
-			args = append(args, "-gcflags=./...=-N -l -dwarf=false")
-		}
-		if err := tool(b.source, "go", append(args, "./cmd/agentmbx")...); err != nil {
+		args := slices.Concat([]string{"build", "-buildvcs=false", "-ldflags=-s -w", "-o", b.binary}, b.compileFlags(), []string{"./cmd/agentmbx"})
+		if err := tool(b.source, "go", args...); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// compileFlags returns the flags of every go command that compiles b, so that they share
+// the build cache. With -trimpath, the cache does not depend on the temporary directory.
+func (b build) compileFlags() []string {
+	if b == current {
+		return []string{"-trimpath"}
+	}
+	// Optimising a release's own packages takes longer than it saves.
+	return []string{"-trimpath", "-gcflags=./...=-N -l -dwarf=false"}
 }
 
 func tool(dir, name string, args ...string) error {
