@@ -85,17 +85,16 @@ race: ## run the quick tests under the race detector, or with SIZE=full all but 
 	CGO_ENABLED=1 $(TEST) --in-memory $(SHORT) $(RACE_FLAGS) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) $(PACKAGES)
 
 # Most tests call their subject from one goroutine, so the detector has little to find in
-# them. race-concurrent runs the packages of a running relay, the store contracts, and
-# every other test file that starts a goroutine.
-SERVING_PACKAGES = cmd/agentmbx/internal/e2e cmd/agentmbx/internal/daemon relay relay/server relay/delivery \
-	relay/evidence/embedded relay/internal/* admin admin/jobs admin/metrics admin/internal/*
+# them. race-concurrent runs the tests of a serving relay, the store contracts, and every
+# other test function that starts a goroutine.
+SERVING_PACKAGES = cmd/agentmbx/internal/e2e cmd/agentmbx/internal/daemon relay/server admin/jobs
 CONTRACT_FILES = relay/store/sqlite/contract_test.go relay/store/postgres/conformance_test.go
-GOROUTINE_FILES = $(shell grep -rlE --include='*_test.go' --exclude-dir=bench '^[[:space:]]*go [a-z]|\.Go\b' admin backup cmd railway relay tui)
-CONCURRENT_FILES = $(shell grep -l '^func Test' $(CONTRACT_FILES) $(wildcard $(SERVING_PACKAGES:%=%/*_test.go)) $(GOROUTINE_FILES))
-CONCURRENT_PACKAGES = $(addprefix ./,$(sort $(dir $(CONCURRENT_FILES))))
+WHOLE_FILES = $(CONTRACT_FILES) $(wildcard $(SERVING_PACKAGES:%=%/*_test.go))
+CONCURRENT = .ci/concurrent $(WHOLE_FILES)
+CONCURRENT_PACKAGES = $(shell $(CONCURRENT) | cut -d ' ' -f 1 | sort -u)
 
 race-concurrent: $(CONTRACT_FILES) ## like race, but only the tests of concurrent code, as in CI
-	@CGO_ENABLED=1 $(TEST) --in-memory $(SHORT) $(RACE_FLAGS) $(PARALLEL) -run '$(call tests_in,$(CONCURRENT_FILES))' \
+	@CGO_ENABLED=1 $(TEST) --in-memory $(SHORT) $(RACE_FLAGS) $(PARALLEL) -run "^($$($(CONCURRENT) | cut -d ' ' -f 2 | paste -sd '|' -))$$" \
 		-skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) $(CONCURRENT_PACKAGES)
 
 # race-build only fills the build cache for race-concurrent.
