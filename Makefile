@@ -85,15 +85,15 @@ race: ## run the quick tests under the race detector, or with SIZE=full all but 
 	CGO_ENABLED=1 $(TEST) --in-memory $(SHORT) $(RACE_FLAGS) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) $(PACKAGES)
 
 # Most tests call their subject from one goroutine, so the detector has little to find in
-# them. race-concurrent runs the tests of a serving relay, the store contracts, and every
-# other test function that starts a goroutine.
+# them. race-concurrent runs the tests of a serving relay, the SQLite store's contract,
+# and every other test function that starts a goroutine.
 SERVING_PACKAGES = cmd/agentmbx/internal/e2e cmd/agentmbx/internal/daemon relay/server admin/jobs
-CONTRACT_FILES = relay/store/sqlite/contract_test.go relay/store/postgres/conformance_test.go
-WHOLE_FILES = $(CONTRACT_FILES) $(wildcard $(SERVING_PACKAGES:%=%/*_test.go))
+CONTRACT_FILE = relay/store/sqlite/contract_test.go
+WHOLE_FILES = $(CONTRACT_FILE) $(wildcard $(SERVING_PACKAGES:%=%/*_test.go))
 CONCURRENT = .ci/concurrent $(WHOLE_FILES)
 CONCURRENT_PACKAGES = $(shell $(CONCURRENT) | cut -d ' ' -f 1 | sort -u)
 
-race-concurrent: $(CONTRACT_FILES) ## like race, but only the tests of concurrent code, as in CI
+race-concurrent: $(CONTRACT_FILE) ## like race, but only the tests of concurrent code, as in CI
 	@CGO_ENABLED=1 $(TEST) --in-memory $(SHORT) $(RACE_FLAGS) $(PARALLEL) -run "^($$($(CONCURRENT) | cut -d ' ' -f 2 | paste -sd '|' -))$$" \
 		-skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) $(CONCURRENT_PACKAGES)
 
