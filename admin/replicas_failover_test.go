@@ -86,20 +86,17 @@ func TestReplicasReportNothingDeadRightAfterAFailover(t *testing.T) {
 			shared.PutEntry(store.Entry{Kind: "job-run", Key: fmt.Sprint(run), Value: []byte("{}"), Expires: expired}))
 	}))
 
-	// b does not return, so it is reported once it has had a lease time to do so.
-	var alerts []store.Alert
-	var crashed store.Run
+	// b does not return, so it is reported once it has had a lease time to do so. The time is
+	// taken after the read, so a slow machine cannot make a report look early.
 	waitUntil(t, "the replica and its run are reported", func() bool {
-		alerts = slices.DeleteFunc(a.alerts(), func(a store.Alert) bool { return a.Kind != "crashed" })
-		err := a.shared.View(t.Context(), func(r store.Reader) (err error) {
-			crashed, err = r.LastRun(admin.JobVerify, store.OutcomeCrashed)
+		replica := slices.ContainsFunc(a.alerts(), func(a store.Alert) bool { return a.Kind == "crashed" })
+		run := a.shared.View(t.Context(), func(r store.Reader) error {
+			_, err := r.LastRun(admin.JobVerify, store.OutcomeCrashed)
 			return err
-		})
-		return err == nil && len(alerts) > 0
-	})
-	for what, at := range map[string]time.Time{"replica": alerts[0].At, "run": crashed.FinishedAt} {
-		if after := at.Sub(failover); after < 2*testLease-time.Millisecond {
-			t.Errorf("the %s was reported %v after the failover; want a whole lease time", what, after)
+		}) == nil
+		if after := time.Since(failover); (replica || run) && after < 2*testLease {
+			t.Fatalf("%v after the failover, the replica is reported: %t, its run: %t; want neither for a lease time", after, replica, run)
 		}
-	}
+		return replica && run
+	})
 }

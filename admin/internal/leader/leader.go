@@ -225,9 +225,9 @@ func (e *Elector) noteRenewal(began time.Time, epoch string, err error) {
 // and has lost none of them in a failover. Only then does an expired entry prove that its
 // process is gone. It reads the store, and returns false if that fails.
 func (e *Elector) Steady(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, e.LeaseTime/2)
+	limited, cancel := context.WithTimeout(ctx, e.LeaseTime/2)
 	defer cancel()
-	epoch, err := Epoch(ctx, e.Store)
+	epoch, err := Epoch(limited, e.Store)
 	if err != nil && ctx.Err() == nil {
 		e.Log.Warn("cannot read the epoch, so no run is recorded as crashed yet", "err", err)
 	}
