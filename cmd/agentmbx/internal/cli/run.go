@@ -43,18 +43,25 @@ func Main(args []string, in io.Reader, out, errw io.Writer) int {
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err != nil {
-		printError(errw, errorLine(cmd, err), errors.Is(err, tui.ErrLost))
+		printError(errw, errorLine(cmd, err), errorTimeout(cmd, err))
 	}
 	return cmdutil.ExitCode(err)
 }
 
-// lostTerminalTimeout limits a write to a terminal that may have gone away.
-const lostTerminalTimeout = 300 * time.Millisecond
+// errorTimeout returns how long to wait for err to be printed, or 0 for no limit. The write
+// may block for ever if the terminal was lost, or if a server's log is not being read.
+func errorTimeout(cmd *cobra.Command, err error) time.Duration {
+	switch {
+	case errors.Is(err, tui.ErrLost):
+		return 300 * time.Millisecond
+	case cmd != nil && (cmd.Name() == "serve" || cmd.Name() == "daemon"):
+		return 5 * time.Second
+	}
+	return 0
+}
 
-// printError prints text. If the terminal was lost, the write may block for ever, so
-// printError waits only briefly.
-func printError(w io.Writer, text string, lost bool) {
-	if !lost {
+func printError(w io.Writer, text string, timeout time.Duration) {
+	if timeout == 0 {
 		fmt.Fprintln(w, text)
 		return
 	}
@@ -65,7 +72,7 @@ func printError(w io.Writer, text string, lost bool) {
 	}()
 	select {
 	case <-done:
-	case <-time.After(lostTerminalTimeout):
+	case <-time.After(timeout):
 	}
 }
 

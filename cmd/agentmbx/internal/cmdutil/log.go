@@ -8,11 +8,25 @@ import (
 	"sync/atomic"
 )
 
-// NewLog returns the logger of a serving process. Text goes to errw. JSON goes to out and
-// uses the key "message", to suit log collectors that treat every stderr line as an error.
+// NewLog returns the logger of a serving process. It never blocks for long; see [LogWriter].
 func NewLog(format string, out, errw io.Writer) *slog.Logger {
+	return NewLevelLog(format, NewLogWriter(LogStream(format, out, errw)), slog.LevelInfo)
+}
+
+// LogStream returns errw for a text log. A JSON log goes to out, to suit log collectors that
+// treat every stderr line as an error.
+func LogStream(format string, out, errw io.Writer) io.Writer {
 	if format == "json" {
-		return slog.New(slog.NewJSONHandler(out, &slog.HandlerOptions{ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
+		return out
+	}
+	return errw
+}
+
+// NewLevelLog returns a logger that writes the lines of at least the given level to w. JSON
+// uses the key "message".
+func NewLevelLog(format string, w *LogWriter, level slog.Leveler) *slog.Logger {
+	if format == "json" {
+		return slog.New(slog.NewJSONHandler(w, &slog.HandlerOptions{Level: level, ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
 			if len(groups) > 0 {
 				return a
 			}
@@ -25,7 +39,7 @@ func NewLog(format string, out, errw io.Writer) *slog.Logger {
 			return a
 		}}))
 	}
-	return slog.New(slog.NewTextHandler(errw, nil))
+	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: level}))
 }
 
 // muteHandler is a handler that can be silenced, so that a retry loop logs only its first attempt.
