@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -108,11 +109,11 @@ func (p *pendingList) takeUnsaved(now time.Time) ([]pendingHost, bool) {
 }
 
 // saveChanges copies the pending list to the store if it has changed. A failure is
-// only logged, and the next request tries again.
+// only reported, and the next request tries again.
 func (p *pendingList) saveChanges(ctx context.Context) {
 	if p.r.Shared() {
-		if err := p.mergeIntoStore(ctx); err != nil && !errors.Is(err, store.ErrUnavailable) {
-			p.r.log.Warn("cannot save the pending hosts; the next enrolment request retries", "err", err)
+		if err := p.mergeIntoStore(ctx); !errors.Is(err, store.ErrUnavailable) {
+			fault.Task(p.r.log, "save the pending hosts", err)
 		}
 		return
 	}
@@ -128,8 +129,8 @@ func (p *pendingList) saveChanges(ctx context.Context) {
 		}
 		return storeio.SetStateJSON(tx, pendingStateRow, hosts)
 	})
+	fault.Task(p.r.log, "save the pending hosts", err)
 	if err != nil {
-		p.r.log.Warn("cannot save the pending hosts; the next enrolment request retries", "err", err)
 		p.mu.Lock()
 		p.dirty = true
 		p.mu.Unlock()

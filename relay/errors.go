@@ -34,6 +34,7 @@ type Error struct {
 	RetryAfter time.Duration
 
 	cause error
+	fault error
 }
 
 // Position is the store's epoch and the last seq of a target's queue.
@@ -47,6 +48,10 @@ func (e *Error) Error() string { return e.Text }
 
 // Unwrap returns the store's error if e.Code is [CodeStoreUnavailable], and otherwise nil.
 func (e *Error) Unwrap() error { return e.cause }
+
+// Fault returns the store's error behind the refusal, or nil if the relay did not fail. Its
+// text is for the operator, not for the caller.
+func (e *Error) Fault() error { return e.fault }
 
 func newError(k Kind, code, text string) *Error { return &Error{Kind: k, Code: code, Text: text} }
 
@@ -65,16 +70,16 @@ func isStoreFull(err error) bool {
 func storeError(err error) error {
 	switch {
 	case errors.Is(err, store.ErrFull):
-		return newError(Unavailable, codeStoreFull, "the relay's disk is full; try again later")
+		return &Error{Kind: Unavailable, Code: codeStoreFull, Text: "the relay's disk is full; try again later", fault: err}
 	case errors.Is(err, store.ErrUnknownOutcome):
-		return newError(Unavailable, "UNKNOWN_OUTCOME", "the relay cannot tell whether this was stored; send it again")
+		return &Error{Kind: Unavailable, Code: "UNKNOWN_OUTCOME", Text: "the relay cannot tell whether this was stored; send it again", fault: err}
 	case errors.Is(err, store.ErrUnavailable):
 		if _, converted := errors.AsType[*Error](err); converted {
 			return err
 		}
-		return &Error{Kind: Unavailable, Code: CodeStoreUnavailable, Text: err.Error() + "; try again later", RetryAfter: 2 * time.Second, cause: err}
+		return &Error{Kind: Unavailable, Code: CodeStoreUnavailable, Text: err.Error() + "; try again later", RetryAfter: 2 * time.Second, cause: err, fault: err}
 	case errors.Is(err, store.ErrGone):
-		return newError(Unavailable, "STORE_GONE", "the relay has lost its store; try again later")
+		return &Error{Kind: Unavailable, Code: "STORE_GONE", Text: "the relay has lost its store; try again later", fault: err}
 	case errors.Is(err, store.ErrClosed):
 		return newError(Unavailable, "STOPPING", "the relay is stopping; try again later")
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
@@ -149,9 +150,7 @@ func (r *Relay) Beat(ctx context.Context) error {
 	if jump == nil {
 		r.rejections.Cut(r.pastHorizon(now))
 	}
-	if err := r.rejections.Save(ctx); err != nil { // not fatal, because the heartbeat is stored
-		r.log.Warn("rejections were not saved; the next heartbeat retries", "err", err)
-	}
+	fault.Task(r.log, "save the rejections", r.rejections.Save(ctx)) // not fatal, because the heartbeat is stored
 	return nil
 }
 
@@ -164,18 +163,17 @@ func (r *Relay) writeReplicaHeartbeat(ctx context.Context) error {
 		}
 		return err
 	}
+	var failures error
 	for _, save := range []func(context.Context) error{
 		r.pending.mergeIntoStore, r.refusals.Merge, r.rejections.Merge, r.fullQueues.mergeIntoStore,
 		func(ctx context.Context) error { return r.lastSeen.Merge(ctx, r.env, sharedBatch) },
 		func(ctx context.Context) error { return r.traffic.Publish(ctx, r.env, r.clock()) },
 	} {
-		if err := save(ctx); err != nil {
-			r.log.Warn("cannot save this replica's samples; the next heartbeat retries", "err", err)
-			if errors.Is(err, store.ErrUnavailable) || ctx.Err() != nil {
-				break
-			}
+		if failures = errors.Join(failures, save(ctx)); errors.Is(failures, store.ErrUnavailable) || ctx.Err() != nil {
+			break
 		}
 	}
+	fault.Task(r.log, "save this replica's samples", failures)
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -101,16 +102,20 @@ func (r *Relay) Enrol(ctx context.Context, q EnrolRequest) error {
 	if errors.Is(err, store.ErrUnavailable) {
 		return storeError(err)
 	}
-	if err != nil {
+	if why, ok := errors.AsType[*Error](err); ok { // an expected failure, which the authority's own state shows
 		r.log.Warn("enrolment authority failed", "host", q.Host, "key", key.Fingerprint(), "err", err)
-		if why, ok := errors.AsType[*Error](err); ok {
-			return &Error{Kind: Forbidden, Code: "DENIED", Text: wire.Cut(why.Text, 200), Reason: why.Reason}
+		return &Error{Kind: Forbidden, Code: "DENIED", Text: wire.Cut(why.Text, 200), Reason: why.Reason}
+	}
+	if err != nil {
+		if !fault.Report(r.log, fault.TokenCheck, "", err) {
+			r.log.Warn("enrolment authority failed", "host", q.Host, "key", key.Fingerprint(), "err", err)
 		}
 		return newError(Forbidden, "DENIED", "the enrolment authority is unavailable")
 	}
 	if !grant.OK {
 		return grant.refusalError()
 	}
+	fault.Report(r.log, fault.TokenCheck, "", nil)
 	if r.requireApproval {
 		return r.enrolIfApproved(ctx, q, key, grant)
 	}

@@ -64,34 +64,46 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 		return s, storeError(err)
 	}
 	r.storeLost.Store(lost) // reads of a deleted file still succeed, so they cannot detect this
+	if jump != nil {
+		s.Clock = jump.clockStatus()
+	}
 	s.Problems = []string{}
+	for _, f := range r.Findings(s) {
+		s.Problems = append(s.Problems, f.Text)
+	}
+	return s, nil
+}
+
+// Finding is an entry of Status.Problems, with the stable ID of its condition.
+type Finding struct{ ID, Text string }
+
+// Findings returns the problems of a relay that has just returned the status s.
+func (r *Relay) Findings(s Status) (list []Finding) {
 	if r.Damaged() {
-		s.Problems = append(s.Problems, DamageProblem)
+		list = append(list, Finding{"store-damaged", DamageProblem})
 	}
 	switch problem := r.StoreProblem(); {
 	case problem != nil:
-		s.Problems = append(s.Problems, problem.Error())
-	case lost:
-		s.Problems = append(s.Problems, "the store was moved, deleted or replaced: stop the relay, then put the store back or restore a backup")
+		list = append(list, Finding{"database-unavailable", problem.Error()})
+	case r.storeLost.Load():
+		list = append(list, Finding{"store-gone", "the store was moved, deleted or replaced: stop the relay, then put the store back or restore a backup"})
 	case !r.Fresh():
-		s.Problems = append(s.Problems, "no recent heartbeat was written to the store: check the relay's log and the disk")
+		list = append(list, Finding{"heartbeat-stale", "no recent heartbeat was written to the store: check the relay's log and the disk"})
 	}
 	if problem := r.skewProblem(); problem != "" {
-		s.Problems = append(s.Problems, problem)
+		list = append(list, Finding{"clock-skew", problem})
 	}
 	if s.Store.Low {
-		s.Problems = append(s.Problems, "the disk is nearly full: new mail is refused")
+		list = append(list, Finding{"store-full", "the disk is nearly full: new mail is refused"})
 	}
 	if s.Maintenance != nil {
-		s.Problems = append(s.Problems, maintenanceProblem)
+		list = append(list, Finding{"maintenance", maintenanceProblem})
 	}
-	if jump != nil {
-		s.Clock = jump.clockStatus()
-		if !jump.HeldSince.IsZero() {
-			s.Problems = append(s.Problems, jump.heldError().Error())
-		}
+	if c := s.Clock; c != nil && !c.HeldUntil.IsZero() {
+		held := HeldSweepError{Until: c.HeldUntil, Expire: c.Expire, Of: c.Of}
+		list = append(list, Finding{"sweep-held", held.Error()})
 	}
-	return s, nil
+	return list
 }
 
 // ForAnyone returns s.Problems in a form for public health checks, without counts or

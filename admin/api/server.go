@@ -17,6 +17,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/httpserve"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -89,11 +90,25 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer func() {
 		if p := recover(); p != nil {
 			h.log.Error("admin API request panicked", "call", rt.callName(), "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+			h.reportOutcome(rt, fmt.Errorf("panic: %v", p))
 			h.writeResult(w, nil, errors.New("internal error: see the relay's log"))
 		}
 	}()
 	v, err := rt.handleRequest(w, r, h.service, h.actorPrefix(r))
+	if err == nil || r.Context().Err() == nil && statusOf(err, admin.Kind(err)) >= http.StatusInternalServerError && !isRefusal(err) {
+		h.reportOutcome(rt, err)
+	}
 	h.writeResult(w, v, err)
+}
+
+func (h *handler) reportOutcome(rt endpoint, err error) {
+	fault.Report(h.log, fault.Request, "admin API "+rt.callName(), err)
+}
+
+// isRefusal reports whether the relay's rules refused a request.
+func isRefusal(err error) bool {
+	refusal, ok := errors.AsType[*relay.Error](err)
+	return ok && refusal.Fault() == nil
 }
 
 // rejectUnknownRoute responds to a request that matches no route.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -99,6 +100,7 @@ func (r *Runner) recordEnd(l *localRun) error {
 		run.ID = id
 		return r.o.Recorded(tx, run, why)
 	})
+	fault.Task(r.log, "record the end of the job "+l.job.Name, err)
 	if err == nil {
 		r.updateRun(l, func() { l.run.ID = id })
 	}
@@ -140,7 +142,7 @@ func (r *Runner) retryUnrecorded(ctx context.Context) {
 	r.mu.Unlock()
 	for _, l := range unrecorded {
 		if ctx.Err() != nil || r.recordEnd(l) != nil {
-			return // the first failure was already logged
+			return // recordEnd has reported the failure
 		}
 		r.mu.Lock()
 		r.unrecorded = slices.DeleteFunc(r.unrecorded, func(o *localRun) bool { return o == l })

@@ -183,7 +183,6 @@ func (r *Runner) executeRun(l *localRun) {
 	r.mu.Unlock()
 	// Write the row before releasing the job, so that the next run finds the store up to date.
 	if err := r.recordEnd(l); err != nil {
-		r.log.Error("cannot record the end of a job; will retry", "job", l.job.Name, "outcome", end.Outcome, "err", err)
 		r.mu.Lock()
 		r.unrecorded = append(r.unrecorded, l)
 		r.unrecorded = r.unrecorded[max(0, len(r.unrecorded)-maxFinishedRuns):]

@@ -11,6 +11,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/robfig/cron/v3"
 
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 )
@@ -241,8 +242,12 @@ func (r *Runner) isDue(j *job, wall time.Time, mono time.Duration, a pollResult)
 	return !at.IsZero() && !at.After(wall)
 }
 
-// logPollError logs a scheduler error, unless it repeats the previous one.
+// logPollError reports the outcome of a poll, and logs an error unless it repeats the
+// previous one.
 func (r *Runner) logPollError(err error) {
+	if fault.Report(r.log, fault.Scheduler, "", err) {
+		return
+	}
 	text := ""
 	if err != nil {
 		text = err.Error()

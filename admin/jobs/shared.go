@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -237,12 +238,12 @@ func (r *Runner) admitRun(tx store.Tx, l *localRun) (*Run, error) {
 func (r *Runner) runScheduled(l *localRun) {
 	defer l.lead.runs.Done()
 	err := r.recordStart(l.ctx, l)
+	if l.ctx.Err() == nil && !errors.Is(err, errOutdated) && !errors.Is(err, store.ErrNotLeader) && !errors.Is(err, store.ErrRunning) {
+		fault.Task(r.log, "record the start of a job", err)
+	}
 	if err == nil {
 		r.executeRun(l)
 		return
-	}
-	if l.ctx.Err() == nil && !errors.Is(err, errOutdated) && !errors.Is(err, store.ErrNotLeader) {
-		r.log.Warn("job postponed: its start could not be recorded", "job", l.job.Name, "err", err)
 	}
 	r.discardRun(l, err)
 }

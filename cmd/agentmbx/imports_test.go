@@ -65,6 +65,7 @@ var mayImport = map[string][]string{
 	"relay/loopback":                       {},
 	"relay/outbound":                       {},
 	"relay/outbound/proxytest":             {}, // for tests
+	"relay/fault":                          {},
 	"relay/backoff":                        {},
 	"relay/safefile":                       {},
 	"relay/internal/migration":             {},
@@ -116,7 +117,7 @@ var layers = [][]string{
 }
 
 // utilities are the packages that any other may import.
-var utilities = []string{"relay/store/capability", "relay/backoff", "relay/certfile", "relay/display", "relay/httpserve", "relay/input", "relay/internal/migration", "relay/internal/sqlitec", "relay/internal/sqlitefile", "relay/internal/sqliteos", "relay/internal/walvfs", "relay/loopback", "relay/outbound", "relay/safefile"}
+var utilities = []string{"relay/store/capability", "relay/backoff", "relay/certfile", "relay/display", "relay/fault", "relay/httpserve", "relay/input", "relay/internal/migration", "relay/internal/sqlitec", "relay/internal/sqlitefile", "relay/internal/sqliteos", "relay/internal/walvfs", "relay/loopback", "relay/outbound", "relay/safefile"}
 
 func TestImportsPointOneWay(t *testing.T) {
 	out, err := exec.Command("go", "list", "-f", "{{.ImportPath}} {{join .Imports \" \"}}", module+"...").Output()

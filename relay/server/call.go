@@ -42,7 +42,7 @@ type call struct {
 	waited       time.Duration // time spent waiting in a long poll
 	truncated    bool          // the response was only partly sent
 	clientClosed bool          // the client disconnected, so log only at debug level
-	outage       bool          // the database was unavailable; see logOutage
+	failure      error         // why the relay failed to serve the request, if it did
 }
 
 // serveHTTP runs a request's handler. Even if the handler panics, it sends one response,
@@ -60,6 +60,7 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		c.releaseBody()
 		took := s.now().Sub(start)
+		c.reportOutcome()
 		c.reportResponse(took)
 		c.logRequest(took)
 		if c.truncated {
@@ -78,7 +79,10 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 // handlePanic logs a panic and sends a 500 response, or marks the response as truncated if
 // it has already begun.
 func (c *call) handlePanic(p any) {
-	c.log.Error("request panicked", "id", c.id, "method", c.r.Method, "path", c.logPath(), "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+	c.failure = fmt.Errorf("panic: %v", p)
+	if n, due := c.panics.sample(c.now()); due {
+		c.log.Error("request panicked", "id", c.id, "method", c.r.Method, "path", c.logPath(), "requests", n, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+	}
 	if c.status != 0 {
 		c.truncated = true
 		return
@@ -89,7 +93,7 @@ func (c *call) handlePanic(p any) {
 // logRequest logs the request. It never logs the query, body, signature or full key.
 func (c *call) logRequest(took time.Duration) {
 	level := slog.LevelDebug
-	if c.status >= 500 && !c.clientClosed && !c.outage {
+	if c.status >= 500 && !c.clientClosed && c.failure == nil {
 		level = slog.LevelInfo
 	}
 	if !c.log.Enabled(c.ctx, level) {
@@ -103,25 +107,6 @@ func (c *call) logRequest(took time.Duration) {
 		attrs = append(attrs, slog.String("key", c.caller.Key.Fingerprint()))
 	}
 	c.log.LogAttrs(c.ctx, level, "request", attrs...)
-}
-
-// outageLogEvery is the least time between two log lines about an unavailable database.
-const outageLogEvery = 30 * time.Second
-
-// logOutage logs a sample of the requests that fail while the database is unavailable.
-func (c *call) logOutage(err error) {
-	c.outage = true
-	failed, now, last := c.outages.failed.Add(1), c.now(), c.outages.loggedAt.Load()
-	if now.Sub(time.UnixMilli(last)).Abs() >= outageLogEvery && c.outages.loggedAt.CompareAndSwap(last, now.UnixMilli()) {
-		c.outages.failed.Add(-failed)
-		c.log.Warn("requests are failing with 503", "requests", failed, "err", err)
-	}
-}
-
-// outageLog is the state of logOutage.
-type outageLog struct {
-	failed   atomic.Int64 // requests since the last line
-	loggedAt atomic.Int64 // Unix milliseconds
 }
 
 // logPath returns the path truncated for logging, because any client can send a long one.

@@ -1,7 +1,9 @@
 package server
 
 import (
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 )
@@ -21,29 +23,36 @@ type Answer struct {
 // OtherRoute is the Method and Route of a request that matches no endpoint.
 const OtherRoute = "other"
 
-// endpointNames maps a request's "METHOD path" to the Method and Route of its Answer.
-var endpointNames = func() map[string][2]string {
-	names := map[string][2]string{"GET /metrics": {"GET", "/metrics"}, "HEAD /metrics": {"GET", "/metrics"}}
-	for pattern := range routes {
+// endpointName is the Method and Route of an Answer, and both as one label.
+type endpointName struct{ method, route, label string }
+
+// endpointNames maps a request's "METHOD path" to the name of its endpoint.
+var endpointNames = func() map[string]endpointName {
+	names := map[string]endpointName{}
+	for _, pattern := range slices.AppendSeq([]string{"GET /metrics", "HEAD /metrics"}, maps.Keys(routes)) {
 		method, route, _ := strings.Cut(pattern, " ")
 		if method == http.MethodHead {
 			method = http.MethodGet
 		}
-		names[pattern] = [2]string{method, route}
+		names[pattern] = endpointName{method, route, method + " " + route}
 	}
 	return names
 }()
 
+func (c *call) endpoint() endpointName {
+	name, ok := endpointNames[c.r.Method+" "+c.path]
+	if !ok || c.metrics == nil && name.route == "/metrics" {
+		return endpointName{OtherRoute, OtherRoute, OtherRoute}
+	}
+	return name
+}
+
 // reportResponse calls Options.Answered, if it is set.
 func (c *call) reportResponse(took time.Duration) {
-	if c.onResponse == nil {
-		return
+	if c.onResponse != nil {
+		name := c.endpoint()
+		c.onResponse(Answer{Method: name.method, Route: name.route, Status: c.status, Code: c.code, Took: took - c.waited, Waited: c.waited, Gone: c.clientClosed})
 	}
-	name, ok := endpointNames[c.r.Method+" "+c.path]
-	if !ok || c.metrics == nil && name[1] == "/metrics" {
-		name = [2]string{OtherRoute, OtherRoute}
-	}
-	c.onResponse(Answer{Method: name[0], Route: name[1], Status: c.status, Code: c.code, Took: took - c.waited, Waited: c.waited, Gone: c.clientClosed})
 }
 
 // handleMetrics passes the request to Options.Metrics.

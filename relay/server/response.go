@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -53,8 +54,10 @@ func (c *call) sendFailure(err error) {
 	case errors.As(err, &httpErr):
 		c.sendError(httpErr.status, httpErr.code, "", httpErr.text, nil)
 	case errors.As(err, &refusal):
-		if refusal.Code == relay.CodeStoreUnavailable {
+		if c.failure = refusal.Fault(); refusal.Code == relay.CodeStoreUnavailable {
 			c.logOutage(err)
+		} else if c.failure != nil && !errors.Is(c.failure, store.ErrFull) { // the store logs a full disk
+			c.logFailure(c.failure)
 		}
 		if refusal.RetryAfter > 0 {
 			seconds := (refusal.RetryAfter + time.Second - 1) / time.Second
@@ -66,7 +69,7 @@ func (c *call) sendFailure(err error) {
 		c.clientClosed = true
 		c.sendError(errClientClosed.status, errClientClosed.code, "", errClientClosed.text, nil)
 	default:
-		c.log.Error("request failed", "id", c.id, "method", c.r.Method, "path", c.logPath(), "err", err)
+		c.logFailure(err)
 		c.sendError(http.StatusInternalServerError, "INTERNAL", "", "internal error, request "+c.id, nil)
 	}
 }

@@ -81,7 +81,9 @@ type Server struct {
 	times      Times
 	ids        requestIDs
 	pages      *pageLimiter
-	outages    outageLog
+	outages    failureLog
+	failures   failureLog
+	panics     failureLog
 	checks     readyChecks
 
 	lastBudget atomic.Pointer[memoryBudget]

@@ -14,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
@@ -144,9 +145,7 @@ func (s *keySet) runFetch(ctx context.Context, f *inFlightFetch) {
 		return
 	}
 	f.detail, f.err = s.replaceKeys(keys, discovered, at), nil
-	if err := s.saveKeys(ctx, keys, discovered, at); err != nil {
-		s.log.Warn("cannot save the key set; it must be fetched again after a restart", "err", err)
-	}
+	fault.Task(s.log, "save the key set", s.saveKeys(ctx, keys, discovered, at))
 }
 
 // recordFailure records a failed fetch and keeps the current keys. It logs only when the

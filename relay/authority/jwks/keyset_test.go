@@ -276,7 +276,7 @@ func TestSaveFails(t *testing.T) {
 	r := newRig(t, func(r *rig) { r.wrap = func(s store.Store) store.Store { return readOnly{s} } })
 	r.refresh()
 	r.wantCode("a set that could not be saved", r.ed, "")
-	if n := r.logs.count(t, "cannot save the key set; it must be fetched again after a restart"); n != 1 {
+	if n := r.logs.count(t, "cannot save the key set; will retry"); n != 1 {
 		t.Errorf("got %d lines in the log; want 1", n)
 	}
 }

@@ -159,6 +159,19 @@ func (s *Store) Problem() error {
 	return nil
 }
 
+// CheckLogin opens a new connection, and returns [ErrRejected] if the server no longer accepts
+// the store's credentials. Open connections keep working after such a change. It ignores other
+// failures, such as a server without a free connection.
+func (s *Store) CheckLogin(ctx context.Context) error {
+	pg, err := pgconn.ConnectConfig(ctx, s.config)
+	if err == nil {
+		closeConn(pg)
+	} else if err = translateError(err); errors.Is(err, ErrRejected) {
+		return err
+	}
+	return nil
+}
+
 // checkAvailable fails a call at once if the store is closed, or if it would only time out.
 func (s *Store) checkAvailable(ctx context.Context) error {
 	if s.closed.Load() {

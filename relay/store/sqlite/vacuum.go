@@ -26,6 +26,9 @@ func (s *Store) Maintain(ctx context.Context) error {
 			began := time.Now()
 			more, err = s.writer.vacuumStep()
 			took = time.Since(began)
+			if err == nil {
+				s.writer.reportUpkeep(nil)
+			}
 			return dbfile.TranslateError(err, s.path)
 		}})
 		if err != nil || !more {
@@ -63,9 +66,7 @@ func (w *writer) reclaimSpace() (next time.Duration) {
 	}
 	began := time.Now()
 	more, err := w.vacuumStep()
-	if err != nil {
-		w.store.log.Debug("vacuum step failed", "err", err) // Maintain reports an error that persists
-	}
+	w.reportUpkeep(err)
 	w.checkpointWhenLow()
 	switch {
 	case more:

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
@@ -66,7 +67,8 @@ func (w *writer) checkpointShortfall() int64 {
 // never waits for readers, so readers that overlap can keep it from ever finishing.
 func (w *writer) boundWAL() {
 	if w.conn != nil && w.walOversized && w.checkpointShortfall() <= 0 {
-		_, _ = w.resetWAL() // tried again after the next commit
+		_, err := w.resetWAL() // tried again after the next commit
+		w.reportUpkeep(err)
 		w.measureFiles()
 	}
 }
@@ -117,6 +119,11 @@ func (w *writer) runCheckpoint(mode string) (checkpointResult, error) {
 	return checkpoint(w.conn, mode)
 }
 
+// reportUpkeep reports the outcome of a checkpoint or vacuum step that has no caller to return it to.
+func (w *writer) reportUpkeep(err error) {
+	fault.Task(w.store.log, "checkpoint or vacuum the store", dbfile.TranslateError(err, w.path))
+}
+
 func checkpoint(c *conn, mode string) (result checkpointResult, err error) {
 	result.frames = -1
 	err = c.Query(func(r row) error {
@@ -139,7 +146,8 @@ func (w *writer) checkpointWhenLow() {
 		w.checkpointedWhileLow = false
 		w.space.restoreReserve()
 	} else if !w.checkpointedWhileLow && w.checkpointShortfall() <= 0 {
-		c, _ := w.runCheckpoint("PASSIVE") // tried again after the next group
+		c, err := w.runCheckpoint("PASSIVE") // tried again after the next group
+		w.reportUpkeep(err)
 		w.checkpointedWhileLow = c.isComplete()
 	}
 	if turnOff := w.space.low.Load() && !w.checkpointedWhileLow; turnOff != w.autoCheckpointOff {
@@ -166,7 +174,7 @@ type checkpointer struct {
 }
 
 // startCheckpoint begins a checkpoint unless one is running.
-func (k *checkpointer) startCheckpoint() {
+func (k *checkpointer) startCheckpoint(report func(error)) {
 	if k.conn == nil || !k.running.TryLock() {
 		return
 	}
@@ -174,7 +182,8 @@ func (k *checkpointer) startCheckpoint() {
 		defer k.running.Unlock()
 		// A failed sync stops the store through its guard. After any other error the frames
 		// do not count as copied, so the writer's next checkpoint copies them.
-		_, _ = checkpoint(k.conn, "PASSIVE")
+		_, err := checkpoint(k.conn, "PASSIVE")
+		report(err)
 	}()
 }
 

@@ -168,7 +168,7 @@ func (w *writer) serveGroup(first *call) {
 	w.boundWAL()
 	w.checkpointWhenLow()
 	if err == nil && w.tx.Inserted >= largeCommit && w.tx.Left >= ampleSpace {
-		w.checkpointer.startCheckpoint()
+		w.checkpointer.startCheckpoint(w.reportUpkeep)
 	}
 	if alone != nil {
 		w.serveGroup(alone)

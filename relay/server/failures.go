@@ -1,0 +1,50 @@
+package server
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/fault"
+)
+
+// reportOutcome reports a failure of the relay, or a success, for the request's endpoint. A
+// refusal is neither.
+func (c *call) reportOutcome() {
+	if c.failure != nil || c.status < 300 && !c.truncated {
+		fault.Report(c.log, fault.Request, c.endpoint().label, c.failure)
+	}
+}
+
+// logOutage logs a sample of the requests that fail while the database is unavailable.
+func (c *call) logOutage(err error) {
+	c.failure = fault.Cause(err)
+	if n, due := c.outages.sample(c.now()); due {
+		c.log.Warn("requests are failing with 503", "requests", n, "err", err)
+	}
+}
+
+// logFailure logs a sample of the requests that fail for any other reason.
+func (c *call) logFailure(err error) {
+	c.failure = err
+	if n, due := c.failures.sample(c.now()); due {
+		c.log.Error("request failed", "id", c.id, "method", c.r.Method, "path", c.logPath(), "requests", n, "err", err)
+	}
+}
+
+// failureLogEvery is the least time between two log lines about one class of failures.
+const failureLogEvery = 30 * time.Second
+
+// failureLog limits the log lines about one class of failures.
+type failureLog struct {
+	failed   atomic.Int64 // requests since the last line
+	loggedAt atomic.Int64 // Unix milliseconds
+}
+
+// sample counts a failure. If a line is due, it returns how many failures that line covers.
+func (l *failureLog) sample(now time.Time) (n int64, due bool) {
+	n, last := l.failed.Add(1), l.loggedAt.Load()
+	if due = now.Sub(time.UnixMilli(last)).Abs() >= failureLogEvery && l.loggedAt.CompareAndSwap(last, now.UnixMilli()); due {
+		l.failed.Add(-n)
+	}
+	return n, due
+}
