@@ -51,6 +51,8 @@ type RestoreOptions struct {
 	// Warnings is called after Access. Its result is added to the receipt's
 	// warnings and to the alert. May be nil.
 	Warnings func() []string
+	// Losses returns those of the Warnings that make the restore degraded. May be nil.
+	Losses func() []string
 	// Config is called with the backup's configuration file, or nil, just before the
 	// store is replaced. Its error fails the restore. May be nil.
 	Config func(file []byte) error
@@ -105,6 +107,9 @@ type RestoreReceipt struct {
 	RollbackSHA   string         `json:"rollback_sha256,omitempty"`
 	Undo          string         `json:"undo_command,omitempty"`
 	Warnings      []string       `json:"warnings,omitempty"`
+	// Degraded repeats the warnings which mean that the restore recovered less than it should
+	// have. The relay is unhealthy until the operator acknowledges them.
+	Degraded []string `json:"degraded,omitempty"`
 }
 
 // Restore replaces the store in o.StoreDir with a backup, under a new epoch.
@@ -375,6 +380,13 @@ func (w *restoreJob) finishReceipt(c sqlite.Carried) ([]byte, error) {
 		w.addWarning("%d items that were discarded after the backup are held: discard them again, or release them", c.Discarded)
 	}
 	w.receipt.Warnings = append(w.receipt.Warnings, c.Warnings...)
+	w.receipt.Degraded = slices.Clone(c.Losses)
+	if w.Losses != nil {
+		w.receipt.Degraded = slices.Concat(w.Losses(), c.Losses)
+	}
+	if w.current.damage != nil && w.current.salvage == nil {
+		w.receipt.Degraded = append(w.receipt.Degraded, why)
+	}
 	if w.onStep != nil { // lets tests fail inside the transaction
 		if err := w.onStep("renewing", false); err != nil {
 			return nil, err

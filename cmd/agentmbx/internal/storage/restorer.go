@@ -38,6 +38,7 @@ type restorer struct {
 	noBackup bool              // only records are restored
 	lineage  []byte            // the replaced store's offsite.StateName, or nil
 	warnings []string
+	advice   []string // the warnings that report no loss
 
 	configActive bool // a restored configuration file now applies
 }
@@ -207,6 +208,9 @@ func (r *restorer) restoreFile(ctx context.Context, path, source string) (_ back
 	}()
 	o := r.o
 	o.File, o.Source, o.Access, o.Warnings = path, source, r.readRevocations, func() []string { return r.warnings }
+	o.Losses = func() []string {
+		return slices.DeleteFunc(slices.Clone(r.warnings), func(w string) bool { return slices.Contains(r.advice, w) })
+	}
 	if o.Consume {
 		o.Source = r.s.RestoreFrom // record the setting, not the backup that it resolved to
 	}
@@ -259,7 +263,7 @@ func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []s
 		if err == nil {
 			var more []string
 			more, err = f.LineageWarnings(ctx)
-			warnings = append(warnings, more...)
+			warnings, r.advice = append(warnings, more...), append(r.advice, more...)
 		}
 		switch {
 		case err != nil && (ctx.Err() != nil || !r.hadStore && !r.o.Force):

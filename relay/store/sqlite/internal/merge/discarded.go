@@ -107,7 +107,7 @@ func (m *merger) discardedSinceBackup(keys func(wire.PublicKey) ([]wire.PublicKe
 		}
 	}
 	if bad > 0 {
-		m.addWarning("cannot read %d discard or release entries in the replaced store's log: discarded items may be queued again", bad)
+		m.addLoss("cannot read %d discard or release entries in the replaced store's log: discarded items may be queued again", bad)
 	}
 	return list, nil
 }

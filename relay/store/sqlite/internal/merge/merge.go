@@ -57,6 +57,7 @@ type Result struct {
 	NewerMail int64        `json:"-"` // queued in the replaced store but not in the backup
 	HeldAgain int          `json:"-"` // held in the backup but not in the replaced store
 	Warnings  []string     `json:"-"`
+	Losses    []string     `json:"-"` // the warnings about rows of the replaced store that were not merged
 }
 
 // ErrReplaced marks an error that comes from the replaced store.
@@ -108,7 +109,7 @@ func Run(ctx context.Context, path, current string, r Options) (result Result, e
 	// A bad salvaged row must not cause the revocations to be lost.
 	accessOnly := newMerger(c, r, backup.Schema)
 	accessOnly.replacedAccess = m.replacedAccess
-	accessOnly.addWarning("only revocations, denials and rotations were merged from the replaced store, not its holds, sender lists or log: %.300s", err)
+	accessOnly.addLoss("only revocations, denials and rotations were merged from the replaced store, not its holds, sender lists or log: %.300s", err)
 	return accessOnly.run(ctx, path, from.Path)
 }
 
@@ -279,7 +280,9 @@ func (m *merger) mergeAll(ctx context.Context) (err error) {
 		}
 	}
 	if m.opts.Salvage != nil {
-		m.result.Warnings = append(m.result.Warnings, m.opts.Salvage.Warnings()...)
+		for _, loss := range m.opts.Salvage.Warnings() {
+			m.addLoss("%s", loss)
+		}
 	}
 	if err := tables.InOrder(
 		func() error { return m.tx.SetEpoch(m.opts.Epoch) },
@@ -390,4 +393,10 @@ func (m *merger) inSavepoint(fn func() error) error {
 
 func (m *merger) addWarning(format string, args ...any) {
 	m.result.Warnings = append(m.result.Warnings, fmt.Sprintf(format, args...))
+}
+
+// addLoss adds a warning about rows of the replaced store that were not merged.
+func (m *merger) addLoss(format string, args ...any) {
+	m.addWarning(format, args...)
+	m.result.Losses = append(m.result.Losses, fmt.Sprintf(format, args...))
 }
