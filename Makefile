@@ -224,10 +224,11 @@ powercut: export MBX_TORTURE_ROUNDS ?= 20
 powercut: ## cut the power and fail disk calls under relays and hosts, for MBX_TORTURE_ROUNDS (default 20); needs Linux and FUSE
 	$(GO) -C .ci/powercut test -trimpath -vet=off -count=1 $(PARALLEL) -timeout $(TORTURE_TIMEOUT) -v .
 
-docs: docs-tui ## regenerate the command, settings and TUI references, and the README's screen
+docs: docs-tui ## regenerate the command, settings, condition and TUI references, and the README's screen
 	rm -f docs/cli/*.md
 	$(GO) run ./cmd/agentmbx generate cli docs/cli
 	$(GO) run ./cmd/agentmbx generate settings docs/settings.md
+	$(GO) test -run TestRunbookIsFresh ./admin/internal/health -update
 
 docs-tui: ## regenerate docs/tui.md and the README's screen
 	$(GO) test -run TestDocsAreFresh ./tui -update

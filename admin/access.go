@@ -21,6 +21,7 @@ type readCalls struct {
 	ServiceReader
 	AccountReader
 	ApprovalReader
+	ConditionLister
 	QuotaLister
 	RejectionLister
 	ReplicaLister
@@ -32,6 +33,7 @@ type readCalls struct {
 type writeCalls interface {
 	ServiceWriter
 	AccountWriter
+	Acknowledger
 	ApprovalWriter
 	Downloader
 	EvidenceRebuilder

@@ -16,7 +16,7 @@ import (
 // Every exported method of Local is a call with an access, or belongs to its life cycle.
 // A call that names an actor is never a read.
 func TestEveryCallHasAnAccess(t *testing.T) {
-	lifeCycle := []string{"Begin", "Close", "FlushRevocations", "Problems", "RunJobs", "SetBackupPolicy", "SetConfigFile", "Started", "Stopped"}
+	lifeCycle := []string{"Begin", "Close", "Failed", "FlushRevocations", "KnownConditions", "Problems", "RunJobs", "SetBackupPolicy", "SetConfigFile", "Started", "Stopped"}
 	for method := range reflect.TypeFor[*Local]().Methods() {
 		want := Reads
 		for in := range method.Type.Ins() {
@@ -65,11 +65,12 @@ func TestReadingYieldsOnlyReads(t *testing.T) {
 	covered := slices.Concat(
 		checkAccess[ServiceReader](t, Reads), checkAccess[AccountReader](t, Reads), checkAccess[ApprovalReader](t, Reads),
 		checkAccess[QuotaLister](t, Reads), checkAccess[RejectionLister](t, Reads), checkAccess[ReplicaLister](t, Reads),
-		checkAccess[StatsReader](t, Reads), checkAccess[Tracer](t, Reads),
+		checkAccess[StatsReader](t, Reads), checkAccess[Tracer](t, Reads), checkAccess[ConditionLister](t, Reads),
 
 		checkAccess[ServiceWriter](t, Writes), checkAccess[AccountWriter](t, Writes), checkAccess[ApprovalWriter](t, Writes),
 		checkAccess[Downloader](t, Writes), checkAccess[EvidenceRebuilder](t, Writes), checkAccess[Forgetter](t, Writes),
 		checkAccess[MaintenanceSetter](t, Writes), checkAccess[QuotaSetter](t, Writes), checkAccess[Reloader](t, Writes),
+		checkAccess[Acknowledger](t, Writes),
 	)
 	for method := range reflect.TypeFor[*Local]().Methods() {
 		if (AccessOf(method.Name) != "") != slices.Contains(covered, method.Name) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/internal/alerting"
 	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
+	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
@@ -19,8 +20,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
-// alertChecker raises alerts for problems that no admin action causes. It checks at the end
-// of each run, in the disk job, and each time the scheduler polls for work.
+// alertChecker raises the alerts of conditions that have their own timing; see
+// health.Kind.OwnAlert. It checks at the end of each run, in the disk job, and each time the
+// scheduler polls for work.
 type alertChecker struct {
 	o      Options
 	store  *capability.Store
@@ -43,27 +45,22 @@ func (c *alertChecker) checkAndSend(ctx context.Context, _ *jobs.Task) (string, 
 	return detail, errors.Join(raiseErr, err)
 }
 
+// failedRunKinds are the conditions of the jobs whose failures have their own alerts.
+var failedRunKinds = map[string]*health.Kind{JobBackup: health.BackupFailed, JobDrill: health.DrillFailed, JobSweep: health.SweepFailed}
+
 // alertOnFailedRun raises or clears the alert for a failed backup, drill or sweep, in the
 // transaction that records the run. It ignores runs that a shutdown interrupted, because
 // they are retried.
 func (c *alertChecker) alertOnFailedRun(tx store.Tx, r jobs.Run, err error) error {
-	t := alerting.Condition{Subject: r.Job}
-	switch r.Job {
-	case JobBackup:
-		t.Kind = alertBackupFailed
-	case JobDrill:
-		t.Kind = alertDrillFailed
-	case JobSweep:
-		t.Kind = alertSweepStopped
-	default:
+	kind := failedRunKinds[r.Job]
+	if kind == nil {
 		return nil
 	}
 	if c.wasInterrupted(r, err) || errors.Is(err, ErrBadRequest) || r.AskedBy != jobs.BySchedule && wasRefused(err) {
 		return nil
 	}
-	if r.Outcome != store.OutcomeOK {
-		t.Text = failureText(r, err)
-	}
+	t := kind.If(r.Outcome != store.OutcomeOK)
+	t.AlertText = failureText(r, err)
 	return alerting.RaiseIn(tx, r.FinishedAt, alerting.Known(t))
 }
 
@@ -118,29 +115,29 @@ func isDiskLow(size store.Size) bool {
 
 // checkDisk alerts when the disk is nearly full, and when new mail is refused.
 func (c *alertChecker) checkDisk(ctx context.Context, size store.Size) error {
-	return alerting.Raise(ctx, c.store, storeio.Time(c.o.Now()), func(_ store.Reader, s *alerting.State) ([]alerting.Condition, error) {
-		return diskConditions(size, s.Active(alerting.Condition{Kind: alertDiskLow})), nil
+	return alerting.Raise(ctx, c.store, storeio.Time(c.o.Now()), func(_ store.Reader, s *alerting.State) ([]health.Condition, error) {
+		return diskConditions(size, s.Active(health.DiskLow.If(true))), nil
 	})
 }
 
 // diskConditions returns the alert conditions for free disk space. If wasLow is set, the
 // disk counts as low until free space is 25% above the threshold, so that hovering around
 // the threshold alerts only once.
-func diskConditions(size store.Size, wasLow bool) []alerting.Condition {
+func diskConditions(size store.Size, wasLow bool) []health.Condition {
 	left := fmt.Sprintf("%d of %d MiB are free", size.Free>>20, size.Disk>>20)
-	full, low := alerting.Condition{Kind: alertStoreFull}, alerting.Condition{Kind: alertDiskLow}
+	full, low := health.StoreFull.If(false), health.DiskLow.If(false)
 	if size.Low { // a full disk needs no low-disk alert too
-		full.Text = "the disk is full: new mail and new hosts are refused until you free disk space; " + left
-		return []alerting.Condition{full}
+		full.Cause = "the disk is full: new mail and new hosts are refused until you free disk space; " + left
+		return []health.Condition{full}
 	}
 	size.Free += size.Reusable
 	if wasLow {
 		size.Free -= size.Free / 5
 	}
 	if size.Disk > 0 && isDiskLow(size) { // 0 means unknown
-		low.Text = "the disk is nearly full: free some space or enlarge the disk before new mail is refused; " + left
+		low.Cause = "the disk is nearly full: free some space or enlarge the disk before new mail is refused; " + left
 	}
-	return []alerting.Condition{full, low}
+	return []health.Condition{full, low}
 }
 
 // overdueGracePeriod is how long a schedule is in force before an overdue job raises an alert. A
@@ -150,36 +147,36 @@ const overdueGracePeriod = 30 * time.Minute
 // ongoingProblems checks for damage, overdue jobs, a growing quarantine, alerts that need a
 // review, and nearly full queues. It reads counters and a bounded number of rows.
 func (c *alertChecker) ongoingProblems(now time.Time) alerting.Check {
-	return func(r store.Reader, s *alerting.State) ([]alerting.Condition, error) {
+	return func(r store.Reader, s *alerting.State) ([]health.Condition, error) {
 		// Damage is reported on its own, because it may make the reads below fail.
-		damage := alerting.Condition{Kind: alertStoreDamaged}
+		damage := health.StoreDamaged.If(false)
 		if c.o.Relay.Damaged() {
-			damage.Text = relay.DamageProblem
+			damage.Cause = relay.DamageProblem
 		}
 		if s.Changes(damage, now) {
-			return []alerting.Condition{damage}, nil
+			return []health.Condition{damage}, nil
 		}
 		counts, err := r.DeliveryCounts()
 		if err != nil {
 			return nil, err
 		}
 		policy := c.policy()
-		backups, backupsErr := c.checkOverdue(r, alertBackupOverdue, JobBackup, policy.Backup, now)
-		drills, drillsErr := c.checkOverdue(r, alertDrillOverdue, JobDrill, policy.Drill, now)
+		backups, backupsErr := c.checkOverdue(r, JobBackup, policy.Backup, now)
+		drills, drillsErr := c.checkOverdue(r, JobDrill, policy.Drill, now)
 		backlog, backlogErr := checkBacklog(r, s, counts[store.DeliveryReview], now)
 		pending, pendingErr := c.checkPendingHosts(r)
 		paused, pausedErr := checkMaintenance(r, now)
 		reminder, reminderErr := checkDailySummary(r, counts, now)
-		certificate := alerting.Condition{Kind: alertCertificate, Text: c.o.CertificateProblem()}
+		certificate := health.Certificate.When(c.o.CertificateProblem())
 		queues, queuesErr := c.checkQuotas(r, s, now)
-		return slices.Concat(backups, drills, []alerting.Condition{backlog, pending, paused, reminder, certificate}, queues),
+		return slices.Concat(backups, drills, []health.Condition{backlog, pending, paused, reminder, certificate}, queues),
 			cmp.Or(backupsErr, drillsErr, backlogErr, pendingErr, pausedErr, reminderErr, queuesErr)
 	}
 }
 
 // checkBacklog checks whether the held items and the alerts to review are piling up.
-func checkBacklog(r store.Reader, s *alerting.State, toReview int64, now time.Time) (alerting.Condition, error) {
-	t := alerting.Condition{Kind: alertQuarantine}
+func checkBacklog(r store.Reader, s *alerting.State, toReview int64, now time.Time) (health.Condition, error) {
+	t := health.Backlog.If(false)
 	totals, err := r.Totals()
 	if err != nil {
 		return t, err
@@ -187,14 +184,14 @@ func checkBacklog(r store.Reader, s *alerting.State, toReview int64, now time.Ti
 	var growing bool
 	s.Backlog, growing = s.Backlog.Observe(totals.Held+toReview, now)
 	if growing {
-		t.Text = fmt.Sprintf("%d entries need review: %d held items, %d alerts that may have arrived; see: agentmbx relay admin quarantine, agentmbx relay admin deliveries", totals.Held+toReview, totals.Held, toReview)
+		t.Cause = fmt.Sprintf("%d entries need review: %d held items, %d alerts that may have arrived; see: agentmbx relay admin quarantine, agentmbx relay admin deliveries", totals.Held+toReview, totals.Held, toReview)
 	}
 	return t, nil
 }
 
 // checkOverdue returns the condition that a job is overdue. It returns none while the
 // schedule is new, unless the last run failed: a relay that keeps restarting must still alert.
-func (c *alertChecker) checkOverdue(r store.Reader, kind, job string, schedule backupjobs.Schedule, now time.Time) ([]alerting.Condition, error) {
+func (c *alertChecker) checkOverdue(r store.Reader, job string, schedule backupjobs.Schedule, now time.Time) ([]health.Condition, error) {
 	if schedule.Spec != "" && now.Sub(schedule.Since) < overdueGracePeriod {
 		runs, err := r.Runs(job, 0, 1)
 		if err != nil || len(runs) == 0 || runs[0].Outcome == "" || runs[0].Outcome == store.OutcomeOK {
@@ -209,11 +206,7 @@ func (c *alertChecker) checkOverdue(r store.Reader, kind, job string, schedule b
 		return nil, err
 	}
 	in, err := r.Info()
-	t := alerting.Condition{Kind: kind, Subject: job}
-	if text := overdueText(s, in.CreatedAt, c.o.Now()); text != "" {
-		t.Text = fmt.Sprintf("%s; %s; run: agentmbx relay %s", text, jobRisks[job], job)
-	}
-	return []alerting.Condition{t}, err
+	return []health.Condition{overdueCondition(s, in.CreatedAt, c.o.Now())}, err
 }
 
 // summaryAt is the time of day, in UTC, at which the daily summary is sent.
@@ -221,8 +214,8 @@ const summaryAt = 8 * time.Hour
 
 // checkDailySummary returns the daily reminder of alert deliveries that the operator must
 // resolve. Deliveries that ended after the latest summary time do not trigger it.
-func checkDailySummary(r store.Reader, counts map[string]int64, now time.Time) (alerting.Condition, error) {
-	t := alerting.Condition{Kind: alertSummary, RepeatAt: now.Truncate(24 * time.Hour).Add(summaryAt)}
+func checkDailySummary(r store.Reader, counts map[string]int64, now time.Time) (health.Condition, error) {
+	t := health.Condition{Kind: health.AlertsUnresolved, RepeatAt: now.Truncate(24 * time.Hour).Add(summaryAt)}
 	if t.RepeatAt.After(now) {
 		t.RepeatAt = t.RepeatAt.Add(-24 * time.Hour)
 	}
@@ -230,28 +223,22 @@ func checkDailySummary(r store.Reader, counts map[string]int64, now time.Time) (
 	if err != nil || oldest == nil || !oldest.EndedAt.Before(t.RepeatAt) {
 		return t, err
 	}
-	t.Text = describeUnresolved(counts, oldest.EndedAt)
+	t.Cause = describeUnresolved(counts, oldest.EndedAt)
 	return t, nil
 }
 
 // checkPendingHosts returns one condition for all hosts that await approval, so that
 // unenrolled hosts can cause at most one alert a day.
-func (c *alertChecker) checkPendingHosts(v store.Reader) (alerting.Condition, error) {
-	t := alerting.Condition{Kind: alertPending}
+func (c *alertChecker) checkPendingHosts(v store.Reader) (health.Condition, error) {
 	waiting, err := c.o.Relay.AnyPending(v)
-	if waiting {
-		t.Text = "a host is waiting for approval: " + seePending
-	}
-	return t, err
+	return pendingCondition(waiting), err
 }
 
 // checkMaintenance reports maintenance mode that may have been left on by mistake.
-func checkMaintenance(v store.Reader, now time.Time) (alerting.Condition, error) {
-	t := alerting.Condition{Kind: alertMaintenance}
+func checkMaintenance(v store.Reader, now time.Time) (health.Condition, error) {
 	m, err := relay.ReadMaintenance(v)
-	if m != nil && now.Sub(m.Since) >= time.Hour {
-		t.Text = "maintenance mode has refused new mail for over an hour; to end it, run: agentmbx relay admin maintenance off"
-	}
+	t := health.Maintenance.If(m != nil && now.Sub(m.Since) >= time.Hour)
+	t.AlertText = "maintenance mode has refused new mail for over an hour; to end it, run: agentmbx relay admin maintenance off"
 	return t, err
 }
 
@@ -263,7 +250,7 @@ const maxAlertedQueues = 10
 // have alerted. All queues share one alert subject, so the dispatcher groups their alerts.
 // The alert repeats early only when another queue fills; a queue counts as new again
 // once it has drained so far that FullQueues omits it.
-func (c *alertChecker) checkQuotas(r store.Reader, s *alerting.State, now time.Time) ([]alerting.Condition, error) {
+func (c *alertChecker) checkQuotas(r store.Reader, s *alerting.State, now time.Time) ([]health.Condition, error) {
 	list, err := c.o.Relay.FullQueues(r)
 	if err != nil {
 		return nil, err
@@ -277,14 +264,14 @@ func (c *alertChecker) checkQuotas(r store.Reader, s *alerting.State, now time.T
 			fresh = append(fresh, u)
 		}
 	}
-	t := alerting.Condition{Kind: alertQueueFull, Text: fullQueuesText(slices.Concat(fresh, old))}
+	t := health.QueueFull.When(fullQueuesText(slices.Concat(fresh, old)))
 	for _, u := range fresh[:min(len(fresh), max(0, maxAlertedQueues-len(old)))] {
 		next, t.RepeatAt = append(next, u.Name()), now.Add(time.Millisecond)
 	}
 	s.FullQueues = slices.Sorted(slices.Values(next))
 	// An alerted queue just below the threshold neither repeats the alert nor ends it.
-	if t.Text == "" && len(old) > 0 {
+	if !t.Active() && len(old) > 0 {
 		return nil, nil
 	}
-	return []alerting.Condition{t}, nil
+	return []health.Condition{t}, nil
 }

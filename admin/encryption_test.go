@@ -110,7 +110,7 @@ func TestEndOfEncryptionIsLoggedOnlyOnceStored(t *testing.T) {
 	if err := r.Started(t.Context()); !errors.Is(err, store.ErrFull) {
 		t.Fatalf("got %v; want the store's error", err)
 	}
-	if got := logged.String(); strings.Contains(got, "no longer encrypted") || !strings.Contains(got, "cannot record whether backups are encrypted") {
+	if got := logged.String(); strings.Contains(got, "no longer encrypted") || !strings.Contains(got, "failed: record whether backups are encrypted") {
 		t.Errorf("got %s; want only the failure to record the change", got)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -123,19 +124,16 @@ func (l *Local) evidenceCounts(r store.Reader) (*evidence.Counts, error) {
 	return new(embedded.CountsOf(n)), nil
 }
 
-// evidenceProblems reports poison events, a failing sink and lost history.
-func (l *Local) evidenceProblems(ctx context.Context, s Status) (list []string) {
+// evidenceConditions reports poison events and a failing sink.
+func evidenceConditions(s Status) (found []health.Condition) {
 	if s.Evidence == nil {
 		return nil
 	}
 	if n := s.Evidence.ByState[evidence.Poison]; n > 0 {
-		list = append(list, fmt.Sprintf("evidence has poison events (%d) that cannot be projected; requeue or discard them: agentmbx relay admin evidence list", n))
+		found = append(found, health.EvidencePoison.When(fmt.Sprintf("evidence has poison events (%d) that cannot be projected; requeue or discard them: agentmbx relay admin evidence list", n)))
 	}
 	if j := s.Job(JobEvidence); j != nil && j.Last != nil && j.Last.Outcome == store.OutcomeFailed && !s.Evidence.Oldest.IsZero() {
-		list = append(list, "evidence events are waiting because the last projection failed: "+j.Last.Detail)
+		found = append(found, health.EvidenceWaiting.When(health.EvidenceWaiting.Summary+": "+j.Last.Detail))
 	}
-	if l.o.EvidenceProblem != nil {
-		list = append(list, problemList(l.o.EvidenceProblem(ctx))...)
-	}
-	return list
+	return found
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/admin/internal/leader"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
@@ -98,12 +99,11 @@ func (i *issuerSync) keyState() *relay.IssuerState {
 	return &st
 }
 
-// listProblems describes problems with the accounts issuer. The detailed texts are for the
-// operator, and the short ones are safe to make public.
-func (i *issuerSync) listProblems(s Status) (detailed, short []string) {
+// listConditions returns the problems with the accounts issuer.
+func (i *issuerSync) listConditions(s Status) (found []health.Condition) {
 	st := s.Issuer
 	if st == nil {
-		return nil, nil
+		return nil
 	}
 	now := i.o.Now()
 	bad := ""
@@ -122,20 +122,18 @@ func (i *issuerSync) listProblems(s Status) (detailed, short []string) {
 		text := "new hosts are refused: the keys of the accounts issuer " + what
 		// st.URL is only where a fetch starts, and an issuer that uses discovery never serves
 		// it. Mention it only if the cause is unknown.
-		detailed = append(detailed, text+"; "+cmp.Or(bad, "check that the relay can reach "+st.URL))
-		short = append(short, "new hosts are refused: the keys of the accounts issuer are too old")
+		found = append(found, health.IssuerUnusable.When(text+"; "+cmp.Or(bad, "check that the relay can reach "+st.URL)))
 	case bad != "":
-		detailed = append(detailed, fmt.Sprintf("cannot fetch the keys of the accounts issuer since %s: %s", wire.FormatTime(st.TroubleAt), st.Trouble))
-		short = append(short, "the last fetch of the accounts issuer's keys failed")
+		found = append(found, health.IssuerFailing.When(fmt.Sprintf("cannot fetch the keys of the accounts issuer since %s: %s", wire.FormatTime(st.TroubleAt), st.Trouble)))
 	}
 	if age, why := i.denyListAge(s); age > maxDenyListAge {
 		text := fmt.Sprintf("the deny list has not been fetched for %s", age.Round(time.Minute))
 		if why != "" {
 			text += ": " + why
 		}
-		detailed, short = append(detailed, text), append(short, "the deny list has not been fetched for over 10 minutes")
+		found = append(found, health.DenyListStale.When(text))
 	}
-	return detailed, short
+	return found
 }
 
 // denyListAge returns the time since the deny list was last fetched, or since this process

@@ -46,7 +46,7 @@ func (l *Local) jobList() []jobs.Job {
 		{Name: JobPurge, Due: purgeDue, Timeout: 6 * time.Hour, Do: l.runPurges},
 	}
 	if l.o.Issuer != nil {
-		list = append(list, jobs.Job{Name: JobJWKS, Every: 10 * time.Minute, AtStart: true, EachReplica: true, Timeout: time.Minute, Do: withoutTask(l.o.Issuer.Refresh)})
+		list = append(list, jobs.Job{Name: JobJWKS, Every: time.Minute, AtStart: true, EachReplica: true, Timeout: time.Minute, Do: withoutTask(l.o.Issuer.Refresh)})
 	}
 	if l.o.Courier != nil {
 		list = append(list, jobs.Job{Name: JobAlerts, Due: l.alerts.hasWork, Timeout: 10 * time.Minute, Do: l.alerts.checkAndSend})

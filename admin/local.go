@@ -13,11 +13,14 @@ import (
 	"time"
 
 	"filippo.io/age"
+	"golang.org/x/sync/singleflight"
 
 	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
+	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -87,6 +90,14 @@ type Options struct {
 	// EnrolmentProblem describes a problem with the enrolment settings, or returns "".
 	// Public health checks never show it. It is nil unless this process serves the relay.
 	EnrolmentProblem func() string
+	// Probes are run by RunJobs, along with its own check of the store.
+	Probes Probes
+	// AgreedSettings returns the settings that all replicas must agree on, by name. The
+	// values are stored and shown, so they must not be secret. It may be nil.
+	AgreedSettings func() map[string]string
+	// Faults, if not nil, is the hub of the loggers that the relay's other parts use. Their
+	// failures then become conditions.
+	Faults *fault.Hub
 	// Log receives the log of the admin service and its jobs. Nil means Backups.Log.
 	Log   *slog.Logger
 	Now   func() time.Time // nil means time.Now
@@ -106,13 +117,20 @@ type Local struct {
 	replicas *replicaSet
 	alerts   *alertChecker
 	issuer   *issuerSync
+	monitor  *health.Monitor
+
+	statusCalls singleflight.Group // see sharedStatus
 }
 
 // NewLocal returns a [Local] for a store that this process has open. Scheduled jobs do
 // not run until [Local.RunJobs] is called.
 func NewLocal(o Options) (l *Local, err error) {
 	o.setDefaults()
+	registry := health.NewRegistry(o.Log, o.Now)
+	o.Log = o.Faults.Logger(o.Log)
+	o.Faults.SetObserver(registry.Observe)
 	l = &Local{o: o, log: o.Log, store: capability.Open(o.Store), started: o.Now()}
+	l.monitor = l.newMonitor(registry)
 	l.replicas = newReplicaSet(o, l.store, l.started)
 	bucket := cmp.Or(o.Offsite, &Offsite{})
 	l.backups = backupjobs.New(backupjobs.Options{
@@ -129,9 +147,9 @@ func NewLocal(o Options) (l *Local, err error) {
 	l.alerts = &alertChecker{o: o, store: l.store, policy: l.backups.Policy}
 	l.issuer = &issuerSync{o: o, store: l.store, started: l.started}
 	l.jobs, err = jobs.New(jobs.Options{
-		Store: o.Store, Code: Kind, Asked: logJobRequest, Ended: o.Ended, Now: o.Now, Since: o.Since, Log: o.Log, LeaseTime: o.LeaseTime,
+		Store: o.Store, Code: Kind, Asked: logJobRequest, Ended: l.reportRun, Now: o.Now, Since: o.Since, Log: o.Log, LeaseTime: o.LeaseTime,
 		Recorded: func(tx store.Tx, run jobs.Run, err error) error {
-			return errors.Join(l.backups.RecordWarnings(tx, run), l.alerts.alertOnFailedRun(tx, run, err))
+			return errors.Join(l.backups.RecordRun(tx, run), l.alerts.alertOnFailedRun(tx, run, err))
 		},
 		Jumped: func(ctx context.Context, by time.Duration) {
 			// SuspectClock logs its own failure, and the next jump or start detects the gap again.
@@ -155,6 +173,7 @@ func (o *Options) setDefaults() {
 		}
 	}
 	o.Log = cmp.Or(o.Log, o.Backups.Log, slog.New(slog.DiscardHandler))
+	o.Faults = cmp.Or(o.Faults, new(fault.Hub))
 	o.FolderTimeout = cmp.Or(o.FolderTimeout, time.Second)
 	o.LeaseTime = cmp.Or(o.LeaseTime, jobs.DefaultLeaseTime)
 }
@@ -163,13 +182,14 @@ func (l *Local) storeTime() time.Time { return storeio.Time(l.o.Now()) }
 
 var _ Service = (*Local)(nil)
 
-// RunJobs runs the scheduled jobs and the other background work until ctx is done. In a
+// RunJobs runs the scheduled jobs, the health checks and the other background work until ctx is done. In a
 // shared store, most of it runs only while this replica is the leader.
 func (l *Local) RunJobs(ctx context.Context) error {
 	l.serving.Store(true)
 	ctx, stop := context.WithCancel(ctx)
 	var group sync.WaitGroup
 	group.Go(func() { l.backups.Run(ctx) })
+	group.Go(func() { l.monitor.Run(ctx) })
 	if elector := l.replicas.elector; elector != nil {
 		group.Go(func() { elector.Run(ctx, l.runAsLeader) })
 	}
@@ -182,6 +202,8 @@ func (l *Local) RunJobs(ctx context.Context) error {
 func (l *Local) runAsLeader(ctx context.Context) {
 	var group sync.WaitGroup
 	l.backups.BeginTerm()
+	l.monitor.Wake()
+	defer l.monitor.EndAll(health.JobFailing, health.SweepFailed, health.SchedulerFailing, health.TaskFailing) // the next leader retries them
 	group.Go(func() { l.backups.SyncBucket(ctx) })
 	l.jobs.Lead(ctx, func() bool { return l.replicas.elector.Steady(ctx) })
 	group.Wait()

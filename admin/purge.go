@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
+	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay"
@@ -108,16 +109,16 @@ func purgeDue(r store.Reader, _ time.Time) (bool, error) {
 	return due, err
 }
 
-// purgeProblems reports a failed run of the job until the purge is finished, which a
+// purgeCondition reports a failed run of the job until the purge is finished, which a
 // command may do without another run.
-func purgeProblems(r store.Reader, j *jobs.State) ([]string, error) {
+func purgeCondition(r store.Reader, j *jobs.State) (health.Condition, error) {
 	if j == nil || j.Last == nil || j.Last.Outcome != store.OutcomeFailed {
-		return nil, nil
+		return health.PurgeStuck.If(false), nil
 	}
 	if _, due, err := relay.NextPurge(r); err != nil || !due {
-		return nil, err
+		return health.PurgeStuck.If(false), err
 	}
-	return []string{"an account's purge is unfinished, and the last attempt failed: " + j.Last.Detail}, nil
+	return health.PurgeStuck.When("an account's purge is unfinished, and the last attempt failed: " + j.Last.Detail), nil
 }
 
 // runPurges is the job. Its detail names no account.

@@ -124,7 +124,7 @@ func (rs *replicaSet) readReplicas(r store.SharedReader) ([]Replica, error) {
 	return list, err
 }
 
-// removeDeadReplicas removes the expired entries, with one alert for each.
+// removeDeadReplicas removes the expired entries, and records each as a crash.
 func (rs *replicaSet) removeDeadReplicas(tx store.Tx, shared store.SharedTx) error {
 	list, err := rs.readReplicas(shared)
 	if err != nil {
@@ -136,7 +136,7 @@ func (rs *replicaSet) removeDeadReplicas(tx store.Tx, shared store.SharedTx) err
 		}
 		text := fmt.Sprintf("the replica %s that started at %s (%s) did not stop cleanly: it crashed, hung, was killed or lost the database at %s or soon after; see: agentmbx relay admin replicas",
 			p.Name, wire.FormatTime(p.StartedAt), p.Version, wire.FormatTime(p.LastSeen))
-		if err := tx.AddAlert(store.Alert{At: storeio.Time(rs.o.Now()), Kind: alertCrashed, Text: text}); err != nil {
+		if err := recordCrash(tx, storeio.Time(rs.o.Now()), p.Name, text); err != nil {
 			return err
 		}
 		if err := shared.RemoveEntry(store.EntryReplica, p.ID); err != nil {
@@ -144,44 +144,6 @@ func (rs *replicaSet) removeDeadReplicas(tx store.Tx, shared store.SharedTx) err
 		}
 	}
 	return nil
-}
-
-// addToStatus sets the replica count and leader of s. It returns a problem if there has
-// been no leader for too long.
-func (rs *replicaSet) addToStatus(r store.Reader, s *Status) (problems []string, err error) {
-	if rs.elector == nil {
-		return nil, nil
-	}
-	shared, err := capability.Require[store.SharedReader](r)
-	if err != nil {
-		return nil, err
-	}
-	list, err := rs.readReplicas(shared)
-	if err != nil {
-		return nil, err
-	}
-	settled := false // a replica has had time to take the lease
-	for _, p := range list {
-		if p.Live {
-			s.Replicas++
-			settled = settled || storeio.Time(rs.o.Now()).Sub(p.StartedAt) > rs.o.LeaseTime
-		}
-		if p.Leader {
-			s.Leader = &p
-		}
-	}
-	if s.Leader != nil || !settled {
-		return nil, nil
-	}
-	now, err := shared.Now()
-	if err != nil {
-		return nil, err
-	}
-	lease, err := shared.Lease()
-	if err != nil || now.Sub(lease.Expires) <= rs.o.LeaseTime {
-		return nil, err
-	}
-	return []string{"no replica is the leader, so backups, sweeps and alerts are not running"}, nil
 }
 
 // ListReplicas calls the [ReplicaLister] of s.

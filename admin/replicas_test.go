@@ -3,6 +3,7 @@ package admin_test
 import (
 	"errors"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -138,9 +139,26 @@ func TestReplicasShareBackups(t *testing.T) {
 	if run = a.await(run); run.Outcome != "ok" || len(run.Result) == 0 {
 		t.Fatalf("got %+v; want a backup with its manifest", run)
 	}
-	if s, err := b.Status(t.Context()); err != nil || s.Backup == nil || len(s.Problems) != 0 {
-		t.Errorf("got backup %+v, problems %q, %v; want a peer's backup and no problems", s.Backup, s.Problems, err)
+	// The file is in the command's folder, so no replica can tell that it still exists.
+	if s, err := b.Status(t.Context()); err != nil || s.Backup != nil || len(s.Conditions) != 1 || s.Conditions[0].ID != "backup-missing" {
+		t.Errorf("got backup %+v, problems %q, %v; want only a missing backup", s.Backup, s.Problems, err)
 	}
+	a.run(admin.JobBackup, nil)
+	s, err := b.Status(t.Context())
+	if err != nil || s.Backup == nil || slices.ContainsFunc(s.Conditions, func(c admin.Condition) bool { return c.Replica != "a" }) {
+		t.Fatalf("got backup %+v, problems %q, %v; want a peer's backup", s.Backup, s.Problems, err)
+	}
+	hasProblems := func(want int) func() bool {
+		return func() bool {
+			s, err := b.Status(t.Context())
+			return err == nil && len(s.Problems) == want
+		}
+	}
+	waitUntil(t, "the peer reports its backup", hasProblems(0))
+	noErrors(t, os.Remove(s.Backup.Path))
+	_, err = a.Status(t.Context()) // saves waiting for its next check
+	noErrors(t, err)
+	waitUntil(t, "the peer reports the loss of its backup", hasProblems(1))
 	if run := b.run(admin.JobDrill, nil); run.Outcome != "ok" {
 		t.Errorf("a drill with an empty folder: got %+v", run)
 	}

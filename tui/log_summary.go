@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -51,13 +52,18 @@ func summariseEntry(raw json.RawMessage) (by, text string) {
 	return by, joinNonEmpty(" · ", append([]string{reason}, parts...)...)
 }
 
-// knownSummary describes drills and backups, whose fields are mostly details. It returns
+// knownSummary describes drills, backups and conditions, whose fields are mostly details. It returns
 // nil for any other entry.
 func knownSummary(kind string, raw json.RawMessage) []string {
 	switch kind {
 	case "relay-drill":
 		if d := parseDrill(raw); d != nil {
 			return []string{d.Verdict(), path.Base(d.File)}
+		}
+	case "relay-condition-begin", "relay-condition-end":
+		var c admin.Condition
+		if json.Unmarshal(raw, &c) == nil {
+			return []string{c.ID, c.Replica, c.Cause}
 		}
 	case "relay-backup":
 		var b backup.Receipt

@@ -25,6 +25,7 @@ func registeredScreens() []screenSpec {
 		{name: "accounts", about: "block and purge accounts", open: newAccounts},
 		{name: "maintenance", about: "refuse new mail while queues drain", open: newMaintenance},
 		{name: "replicas", about: "the processes that serve the store", open: newReplicas},
+		{name: "conditions", about: "what is wrong, and what to do", open: newConditions},
 	}
 }
 

@@ -263,3 +263,13 @@ func (c *Client) Rejections(ctx context.Context, f admin.RejectionFilter) (admin
 func (c *Client) Replicas(ctx context.Context) ([]admin.Replica, error) {
 	return invoke(ctx, c, replicas, noArgs{})
 }
+
+// Conditions implements admin.ConditionLister.
+func (c *Client) Conditions(ctx context.Context) ([]admin.Condition, error) {
+	return invoke(ctx, c, conditions, noArgs{})
+}
+
+// Acknowledge implements admin.Acknowledger.
+func (c *Client) Acknowledge(ctx context.Context, a admin.AcknowledgeAction) (admin.AcknowledgeResult, error) {
+	return invoke(ctx, c, acknowledge, a)
+}

@@ -106,6 +106,8 @@ var (
 	setMaintenance  = newRoute("SetMaintenance", "/v1/maintenance", admin.MaintenanceSetter.SetMaintenance)
 	rebuildEvidence = newRoute("RebuildEvidence", "/v1/evidence/rebuild", admin.EvidenceRebuilder.RebuildEvidence)
 	replicas        = newRoute("Replicas", "/v1/replicas", withoutArgs(admin.ReplicaLister.Replicas))
+	conditions      = newRoute("Conditions", "/v1/conditions", withoutArgs(admin.ConditionLister.Conditions))
+	acknowledge     = newRoute("Acknowledge", "/v1/conditions/acknowledge", admin.Acknowledger.Acknowledge)
 	traceRoute      = newRoute("Trace", "/v1/trace", admin.Tracer.Trace)
 	rejections      = newRoute("Rejections", "/v1/rejections", admin.RejectionLister.Rejections)
 	stats           = newRoute("Stats", "/v1/stats", admin.StatsReader.Stats)

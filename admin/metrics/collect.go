@@ -90,8 +90,14 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	if a != nil {
 		out.emitCounts(a.counts())
 	}
+	dropped := int64(0)
+	if c.m.o.DroppedLines != nil {
+		dropped = c.m.o.DroppedLines()
+	}
+	out.emitCounter(descLogDropped, dropped)
 	if err != nil {
 		if !errors.Is(err, errNotServing) {
+			out.emitKnownConditions(a.source)
 			c.m.o.Log.Warn("cannot read the relay's status; the scrape reports agentmbx_up 0", "err", err)
 		}
 		out.emitBool(descReady, false)
@@ -150,6 +156,7 @@ func (g emitter) emitCounts(c relay.Counts) {
 func (g emitter) emitStatus(st admin.Status) {
 	g.emitBool(descReady, st.Ready)
 	g.emitGauge(descProblems, float64(len(st.Problems)))
+	g.emitConditions(st.Conditions)
 	g.emitTime(descStart, st.StartedAt)
 	g.emitTime(descCreated, st.CreatedAt)
 	g.emitTime(descHeartbeat, st.Heartbeat)
@@ -179,6 +186,24 @@ func (g emitter) emitStatus(st admin.Status) {
 	if b := st.Backup; b != nil {
 		g.emitTime(descBackup, b.Receipt.At)
 		g.emitGauge(descBackupBytes, float64(b.Receipt.Bytes))
+	}
+}
+
+// emitConditions sends a series for every condition, so that none appears or disappears.
+func (g emitter) emitConditions(active []admin.Condition) {
+	counts := map[string]int{}
+	for _, c := range active {
+		counts[c.ID]++
+	}
+	for id, severity := range admin.ConditionSeverities() {
+		g.emitGauge(descCondition, float64(counts[id]), id, severity)
+	}
+}
+
+// emitKnownConditions sends the conditions of a relay whose status cannot be read.
+func (g emitter) emitKnownConditions(source Source) {
+	if relay, ok := source.(interface{ KnownConditions() []admin.Condition }); ok {
+		g.emitConditions(relay.KnownConditions())
 	}
 }
 

@@ -14,13 +14,15 @@ func newDesc(name, help string, labels ...string) *prometheus.Desc {
 // These metrics come from a Status. Times are Unix seconds, and a time that is not set has
 // no series.
 var (
-	descUp        = newDesc("up", "1 if the relay's status could be read; 0 while it is starting or its store is not responding.")
-	descReady     = newDesc("ready", "1 if the relay can serve hosts, as reported by /readyz.")
-	descProblems  = newDesc("problems", "Number of problems listed by agentmbx relay status.")
-	descStart     = newDesc("start_timestamp_seconds", "When this relay started.")
-	descCreated   = newDesc("store_created_timestamp_seconds", "When the store was created.")
-	descHeartbeat = newDesc("heartbeat_timestamp_seconds", "When the last heartbeat was written to the store.")
-	descRetention = newDesc("retention_seconds", "How long mail is kept.")
+	descUp         = newDesc("up", "1 if the relay's status could be read; 0 while it is starting or its store is not responding.")
+	descReady      = newDesc("ready", "1 if the relay can serve hosts, as reported by /readyz.")
+	descProblems   = newDesc("problems", "Number of problems listed by agentmbx relay status.")
+	descCondition  = newDesc("condition", "Number of active conditions with this ID. The runbook lists them all.", "id", "severity")
+	descLogDropped = newDesc("log_lines_dropped_total", "Log lines dropped because the log could not be written.")
+	descStart      = newDesc("start_timestamp_seconds", "When this relay started.")
+	descCreated    = newDesc("store_created_timestamp_seconds", "When the store was created.")
+	descHeartbeat  = newDesc("heartbeat_timestamp_seconds", "When the last heartbeat was written to the store.")
+	descRetention  = newDesc("retention_seconds", "How long mail is kept.")
 
 	descLeader   = newDesc("leader", "1 while this process runs the scheduled jobs. Always 1 on SQLite.")
 	descReplicas = newDesc("replicas", "Live replicas that serve the store. Always 1 on SQLite.")

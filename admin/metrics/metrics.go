@@ -40,7 +40,9 @@ type Options struct {
 	Retention time.Duration // how long mail is kept
 	Hosted    bool          // enrolment requires an account token
 	Log       *slog.Logger
-	Now       func() time.Time // nil means time.Now
+	// DroppedLines returns how many log lines the process has dropped. It may be nil.
+	DroppedLines func() int64
+	Now          func() time.Time // nil means time.Now
 }
 
 // Metrics records the relay's metrics and serves scrapes. It is safe for concurrent use.

@@ -15,10 +15,12 @@ const module = "github.com/agentmbx/agentmbx/"
 var mayImport = map[string][]string{
 	"cmd/agentmbx":                         {"cmd/agentmbx/internal/cli"},
 	"cmd/agentmbx/clidoc":                  {},
-	"admin":                                {"admin/internal/alerting", "admin/internal/backupjobs", "admin/internal/errkind", "admin/internal/leader", "relay/store/storeio", "admin/jobs", "backup", "backup/drill", "backup/offsite", "relay", "relay/delivery", "relay/evidence", "relay/evidence/embedded", "relay/store", "relay/wire"},
+	"admin":                                {"admin/internal/alerting", "admin/internal/backupjobs", "admin/internal/health", "admin/internal/errkind", "admin/internal/leader", "relay/store/storeio", "admin/jobs", "backup", "backup/drill", "backup/offsite", "relay", "relay/delivery", "relay/evidence", "relay/evidence/embedded", "relay/store", "relay/wire"},
 	"admin/api":                            {"admin", "admin/jobs", "backup", "relay", "relay/evidence", "relay/ratelimit", "relay/store", "relay/wire"},
-	"admin/internal/alerting":              {"relay/store/storeio", "relay/store"},
-	"admin/internal/backupjobs":            {"admin/internal/alerting", "admin/internal/errkind", "admin/internal/leader", "relay/store/storeio", "admin/jobs", "backup", "backup/drill", "backup/offsite", "relay", "relay/evidence", "relay/evidence/embedded", "relay/store", "relay/wire"},
+	"admin/internal/health":                {"relay/store/storeio", "relay/store", "relay/wire"},
+	"relay/fault":                          {},
+	"admin/internal/alerting":              {"admin/internal/health", "relay/store/storeio", "relay/store"},
+	"admin/internal/backupjobs":            {"admin/internal/alerting", "admin/internal/health", "admin/internal/errkind", "admin/internal/leader", "relay/store/storeio", "admin/jobs", "backup", "backup/drill", "backup/offsite", "relay", "relay/evidence", "relay/evidence/embedded", "relay/store", "relay/wire"},
 	"admin/internal/errkind":               {},
 	"admin/internal/leader":                {"relay/store/storeio", "admin/jobs", "relay/store"},
 	"relay/store/storeio":                  {"relay/store"},
@@ -65,7 +67,6 @@ var mayImport = map[string][]string{
 	"relay/loopback":                       {},
 	"relay/outbound":                       {},
 	"relay/outbound/proxytest":             {}, // for tests
-	"relay/fault":                          {},
 	"relay/backoff":                        {},
 	"relay/safefile":                       {},
 	"relay/internal/migration":             {},

@@ -47,6 +47,7 @@ type Courier struct {
 	health        map[string]channelHealth // by channel
 	cleanedAt     time.Time                // when the last cleanup finished
 	cleanedWith   *Settings                // the settings that the last cleanup used
+	direct        map[directKey]directSend // see SendDirect
 	needsRecovery bool                     // Recover failed and must run again
 }
 
@@ -56,7 +57,7 @@ func New(o Options) *Courier {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	c := &Courier{options: o, log: o.Log, passLock: make(chan struct{}, 1), health: map[string]channelHealth{}}
+	c := &Courier{options: o, log: o.Log, passLock: make(chan struct{}, 1), health: map[string]channelHealth{}, direct: map[directKey]directSend{}}
 	c.settings.Store(&o.Settings)
 	c.shared = capability.Open(o.Store).Shared != nil
 	return c

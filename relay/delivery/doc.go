@@ -6,7 +6,8 @@
 // each attempt before it starts. If the outcome is unknown, the delivery needs review
 // and is not sent again until the operator calls [Resolve]. Exactly-once delivery is
 // impossible, because the confirmation can be lost. Backups omit pending deliveries,
-// which a restore would send again.
+// which a restore would send again. While the store fails, [Courier.SendDirect] sends
+// alerts without it.
 //
 // # Failures
 //

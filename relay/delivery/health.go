@@ -13,6 +13,21 @@ type channelHealth struct {
 	pausedUntil   time.Time
 	firstFailure  time.Time
 	lastFailure   time.Time
+	problem       string // the last error, unless that was a single attempt which is retried
+}
+
+// FailingChannels returns the last error of each channel whose last attempt failed. It omits
+// a first failure that is about to be retried.
+func (c *Courier) FailingChannels() map[string]string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	failing := map[string]string{}
+	for name, h := range c.health {
+		if h.problem != "" {
+			failing[name] = h.problem
+		}
+	}
+	return failing
 }
 
 // recordHealth records the result of an attempt and reports whether the channel is now
@@ -26,8 +41,12 @@ func (c *Courier) recordHealth(channel string, sendErr error) (paused bool) {
 		return false
 	}
 	now, p := c.options.Now(), c.health[channel]
-	if now.Sub(p.lastFailure) >= day { // ignore failures that are a day old
+	repeated := now.Sub(p.lastFailure) < day // ignore failures that are a day old
+	if !repeated {
 		p = channelHealth{firstFailure: now}
+	}
+	if repeated || ClassOf(sendErr) != NotSent {
+		p.problem = safeErrorText(sendErr)
 	}
 	p.lastFailure = now
 	wait := retryAfterOf(sendErr)

@@ -15,6 +15,9 @@ type Kind struct {
 // KindTest is the kind of a test alert. Rules do not apply to it and cannot name it.
 const KindTest = "test"
 
+// kindChannelFailed is the kind of an alert whose subject is a failing channel.
+const kindChannelFailed = "channel-failed"
+
 // Kinds lists every kind of alert. An ongoing problem alerts when it starts, then once a day.
 var Kinds = []Kind{
 	{"backup-failed", "a backup or its verification failed", false},
@@ -40,6 +43,9 @@ var Kinds = []Kind{
 	{"quarantine-growing", "many held items or alerts need review", false},
 	{"evidence-poison", "an evidence event cannot be delivered", false},
 	{"crashed", "the previous run did not stop cleanly", false},
+	{"failing", "a critical condition has no alert kind of its own", true},
+	{"degraded", "any other condition has no alert kind of its own", false},
+	{kindChannelFailed, "another alert channel does not work", false},
 	{"summary", "alert deliveries are unresolved", false},
 	{KindTest, "you test a channel", false},
 }

@@ -84,7 +84,7 @@ func groupAlerts(alerts []store.Alert) (groups [][]store.Alert) {
 // adds them to a delivery that awaits its first attempt, or else creates one.
 func (s Settings) assignAlerts(tx store.Tx, ch Channel, alerts []store.Alert, now time.Time) error {
 	kind, subject := alerts[0].Kind, alerts[0].Subject
-	rule, ok := s.ruleFor(kind, ch.Name())
+	rule, ok := s.ruleForAlert(alerts[0], ch.Name())
 	if !ok {
 		return nil
 	}

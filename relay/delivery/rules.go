@@ -43,6 +43,14 @@ func (s Settings) ruleFor(kind, channel string) (Rule, bool) {
 	return r, true
 }
 
+// ruleForAlert is like ruleFor, but sends no channel an alert about its own failure.
+func (s Settings) ruleForAlert(a store.Alert, channel string) (Rule, bool) {
+	if a.Kind == kindChannelFailed && a.Subject == channel {
+		return Rule{}, false
+	}
+	return s.ruleFor(a.Kind, channel)
+}
+
 // afterQuiet returns the first time at or after t when d may be sent.
 func (s Settings) afterQuiet(d store.Delivery, t time.Time) time.Time {
 	if r, ok := s.ruleFor(d.Kind, d.Channel); ok && !d.Asked {

@@ -1,14 +1,16 @@
-// Package alerting turns ongoing conditions into alerts. A condition alerts when it starts,
-// then once a day. The store remembers what has been alerted, in the same transaction as
-// the alerts.
+// Package alerting raises the alerts of conditions that have health.Kind.OwnAlert. A condition
+// alerts when it starts, then once a day. The store remembers what has been alerted, in the
+// same transaction as the alerts.
 package alerting
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -18,14 +20,6 @@ const (
 	stateName   = "alarm"
 	repeatEvery = 24 * time.Hour
 )
-
-// Condition is the result of checking for one problem.
-type Condition struct {
-	Kind, Subject string
-	Text          string // "" if the problem is absent
-	// RepeatAt, if set, replaces the daily repeat: the alert repeats if the last one was earlier.
-	RepeatAt time.Time
-}
 
 // State is what the store remembers between checks. If it is malformed, it is treated as
 // empty, which at worst repeats some alerts.
@@ -37,11 +31,11 @@ type State struct {
 
 // Check finds conditions in one snapshot. It may replace s.Backlog and s.FullQueues. A
 // condition that it omits keeps its state. It may be called more than once.
-type Check func(r store.Reader, s *State) ([]Condition, error)
+type Check func(r store.Reader, s *State) ([]health.Condition, error)
 
 // Known returns a Check for conditions that the caller has already determined.
-func Known(list ...Condition) Check {
-	return func(store.Reader, *State) ([]Condition, error) { return list, nil }
+func Known(list ...health.Condition) Check {
+	return func(store.Reader, *State) ([]health.Condition, error) { return list, nil }
 }
 
 // Raise stores the alerts that check makes due. It commits nothing if nothing has changed.
@@ -74,7 +68,7 @@ func Due(r store.Reader, now time.Time, check Check) (bool, error) {
 }
 
 func evaluate(r store.Reader, now time.Time, check Check) (alerts []store.Alert, next State, changed bool, err error) {
-	old, err := storeio.StateJSON[State](r, stateName)
+	old, err := Read(r)
 	if err != nil {
 		return nil, old, false, err
 	}
@@ -87,17 +81,20 @@ func evaluate(r store.Reader, now time.Time, check Check) (alerts []store.Alert,
 	return alerts, next, changed || next.Backlog != old.Backlog || !slices.Equal(next.FullQueues, old.FullQueues), nil
 }
 
+// Read returns the stored State.
+func Read(r store.Reader) (State, error) { return storeio.StateJSON[State](r, stateName) }
+
 // Active reports whether a condition has alerted and has not ended since.
-func (s State) Active(c Condition) bool {
-	_, active := s.Alerted[c.stateKey()]
+func (s State) Active(c health.Condition) bool {
+	_, active := s.Alerted[stateKey(c)]
 	return active
 }
 
 // Changes reports whether c starts, repeats or ends an alert.
-func (s State) Changes(c Condition, now time.Time) bool {
-	last, active := s.Alerted[c.stateKey()]
+func (s State) Changes(c health.Condition, now time.Time) bool {
+	last, active := s.Alerted[stateKey(c)]
 	switch {
-	case c.Text == "":
+	case !c.Active():
 		return active
 	case !active, last.After(now): // the clock may have been set back
 		return true
@@ -107,10 +104,12 @@ func (s State) Changes(c Condition, now time.Time) bool {
 	return now.Sub(last) >= repeatEvery
 }
 
-func (c Condition) stateKey() string { return c.Kind + " " + c.Subject }
+func subjectOf(c health.Condition) string { return cmp.Or(c.AlertSubject, c.Subject) }
+
+func stateKey(c health.Condition) string { return c.Alert + " " + subjectOf(c) }
 
 // applyConditions returns the alerts that are due, and the state to store with them.
-func (s State) applyConditions(now time.Time, list []Condition) (alerts []store.Alert, next State, changed bool) {
+func (s State) applyConditions(now time.Time, list []health.Condition) (alerts []store.Alert, next State, changed bool) {
 	next = s
 	next.Alerted = map[string]time.Time{}
 	maps.Copy(next.Alerted, s.Alerted)
@@ -119,10 +118,10 @@ func (s State) applyConditions(now time.Time, list []Condition) (alerts []store.
 			continue
 		}
 		changed = true
-		delete(next.Alerted, c.stateKey())
-		if c.Text != "" {
-			next.Alerted[c.stateKey()] = now
-			alerts = append(alerts, store.Alert{At: now, Kind: c.Kind, Subject: c.Subject, Text: c.Text})
+		delete(next.Alerted, stateKey(c))
+		if c.Active() {
+			next.Alerted[stateKey(c)] = now
+			alerts = append(alerts, store.Alert{At: now, Kind: c.Alert, Subject: subjectOf(c), Text: c.Message()})
 		}
 	}
 	if changed { // an entry this old no longer delays an alert

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/agentmbx/agentmbx/admin/internal/health"
 )
 
 // A backlog counts as growing if it is large, or has doubled within a day.
@@ -51,14 +53,14 @@ func TestBacklogGrowth(t *testing.T) {
 func TestConditionsAlertOnceADay(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
-	bad, good := Condition{Kind: "disk-low", Text: "it is"}, Condition{Kind: "disk-low"}
+	bad, good := health.DiskLow.If(true), health.DiskLow.If(false)
 	alerted := func(ago time.Duration) State {
 		return State{Alerted: map[string]time.Time{"disk-low ": now.Add(-ago), "other ": now.Add(-30 * time.Hour)}}
 	}
 	for _, tt := range []struct {
 		name    string
 		a       State
-		t       Condition
+		t       health.Condition
 		alerts  int
 		changed bool
 		left    int
@@ -71,7 +73,7 @@ func TestConditionsAlertOnceADay(t *testing.T) {
 		{"never was", State{}, good, 0, false, 0},
 	} {
 		before := len(tt.a.Alerted)
-		alerts, next, changed := tt.a.applyConditions(now, []Condition{tt.t})
+		alerts, next, changed := tt.a.applyConditions(now, []health.Condition{tt.t})
 		if len(alerts) != tt.alerts || changed != tt.changed || len(next.Alerted) != tt.left || len(tt.a.Alerted) != before {
 			t.Errorf("%s: got %d alerts, changed %v, %d remembered; want %d, %v, %d", tt.name, len(alerts), changed, len(next.Alerted), tt.alerts, tt.changed, tt.left)
 		}

@@ -36,7 +36,10 @@ func (m *Manager) CheckArgs(a BackupArgs) error {
 // Backup takes a regular backup, and uploads it if there is a bucket. The upload does not
 // hold the backup folder, so old backups can still be removed for mail while a bucket is slow.
 func (m *Manager) Backup(ctx context.Context, t *jobs.Task, a BackupArgs) (o Outcome, err error) {
-	defer func() { m.warned.Store(o.warned) }()
+	defer func() {
+		r, _ := o.result.(backup.Receipt) // zero after a failure
+		m.last.Store(&LastBackup{Warned: o.warned, TakenAt: r.At})
+	}()
 	take := func(ctx context.Context) (Outcome, error) { return m.backupToFolder(ctx, t, a) }
 	if m.bucket == nil {
 		return m.folder.runExclusive(ctx, take)

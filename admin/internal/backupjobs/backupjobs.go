@@ -63,8 +63,8 @@ type Options struct {
 type Manager struct {
 	*env
 	folder *folder
-	bucket *bucket     // nil if backups are only local
-	warned atomic.Bool // whether the last run of JobBackup in this process had warnings
+	bucket *bucket                    // nil if backups are only local
+	last   atomic.Pointer[LastBackup] // the result of this process's last run of JobBackup
 }
 
 // New returns a Manager. It performs no I/O.
@@ -84,9 +84,7 @@ func New(o Options) *Manager {
 func (m *Manager) Run(ctx context.Context) {
 	var group sync.WaitGroup
 	group.Go(func() { m.folder.checkAtStart(ctx) })
-	if m.Leader != nil {
-		group.Go(func() { m.folder.keepChecking(ctx) })
-	} else {
+	if m.Leader == nil {
 		group.Go(func() { m.folder.guardSpace(ctx) })
 		group.Go(func() { m.SyncBucket(ctx) })
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
@@ -33,8 +34,6 @@ type BucketStatus struct {
 }
 
 const (
-	alertOffsite = "offsite-failed"
-
 	offsitePoll  = time.Second
 	offsiteAudit = time.Hour
 	maxLag       = 10 * time.Second
@@ -252,10 +251,10 @@ func (b *bucket) noteSync(ctx context.Context, err error) (failures int) {
 		noteErr = errors.Join(noteErr, b.requestBackup(ctx, "the bucket is available again"))
 	}
 	if noteErr == nil && failures != 1 { // one failure is not worth an alert
-		noteErr = b.raiseAlerts(ctx, v.alertConditions())
+		noteErr = b.raiseAlerts(ctx, v.listConditions())
 	}
-	if noteErr != nil && ctx.Err() == nil {
-		b.Log.Error("cannot record the state of the bucket; status and alerts may be out of date", "err", noteErr)
+	if ctx.Err() == nil {
+		fault.Task(b.Log, "record the state of the bucket", noteErr)
 	}
 	return failures
 }

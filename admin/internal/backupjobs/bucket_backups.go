@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/errkind"
+	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
@@ -51,7 +52,7 @@ func (b *bucket) checkNotReplaced(ctx context.Context) error {
 	_, _ = b.listRecent(ctx) // the upload will report any failure
 	v, err := b.readView(ctx)
 	if err == nil && v.earlierStore {
-		return fmt.Errorf("%w: %s", errkind.ErrRefused, earlierStoreText)
+		return fmt.Errorf("%w: %s", errkind.ErrRefused, health.BucketEarlierStore.If(true).Text())
 	}
 	return err
 }

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/internal/alerting"
+	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
@@ -63,66 +63,52 @@ func (b *bucket) readView(ctx context.Context) (v bucketView, err error) {
 	return v, nil
 }
 
-const earlierStoreText = "this store started empty, but the bucket has backups of an earlier one: restore the newest, or run agentmbx relay backup to keep this store"
-
-// listConditions returns one entry for each kind of problem, with an empty text if it is
-// absent. The texts contain no addresses, so they are fit for alerts and /readyz.
-func (v bucketView) listConditions() []alerting.Condition {
-	when := func(present bool, subject, text string) alerting.Condition {
+// listConditions returns one entry for each condition that has its own alert, also if it is
+// absent. The alerts contain no addresses.
+func (v bucketView) listConditions() []health.Condition {
+	const seeStatus = "; see: agentmbx relay status"
+	when := func(present bool, kind *health.Kind, text, private, alertOnly string) health.Condition {
 		if !present {
-			text = ""
+			return kind.If(false)
 		}
-		return alerting.Condition{Kind: alertOffsite, Subject: subject, Text: text}
+		c := kind.When(text + private)
+		c.AlertText = text + alertOnly
+		return c
 	}
-	return []alerting.Condition{
-		when(v.Error != "", "bucket", "the bucket cannot be updated, so new revocations and backups would be lost with the volume"),
-		when(v.late && v.Error == "", "lag", "a revocation has waited over 10 seconds for its upload to the bucket"),
-		when(v.missing > 0, "rollback", fmt.Sprintf("the store lacks %d revocations, denials or other admin changes that the bucket has, so it was rolled back or replaced: restore a backup to merge them", v.missing)),
-		when(v.conflict != "", "two relays", v.conflict),
-		when(v.earlierStore, "earlier store", earlierStoreText),
-		when(v.wrongID, "identity", "the age identity does not match the recipient, so a restore would fail: correct MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_RECIPIENT"),
-		when(v.damaged, "damaged", "the newest off-site backup is damaged: check it again with agentmbx relay verify, or take another with agentmbx relay backup"),
+	rival := ""
+	if v.rival.Host != "" {
+		rival = fmt.Sprintf(" (the other was last seen on the machine %q)", v.rival.Host)
+	}
+	return []health.Condition{
+		when(v.Error != "", health.BucketFailing, health.BucketFailing.Summary, ": "+v.Error, seeStatus),
+		when(v.late && v.Error == "", health.BucketLag, health.BucketLag.Summary, "", seeStatus),
+		when(v.missing > 0, health.BucketAhead, fmt.Sprintf("the store lacks %d revocations, denials or other admin changes that the bucket has, so it was rolled back or replaced: restore a backup to merge them", v.missing), "", ""),
+		when(v.conflict != "", health.BucketConflict, v.conflict, rival, ""),
+		health.BucketEarlierStore.If(v.earlierStore),
+		health.BucketIdentity.If(v.wrongID),
+		health.BucketDamaged.If(v.damaged),
 	}
 }
 
-// alertConditions is like listConditions, but refers the operator to the status for
-// problems whose cause it shows.
-func (v bucketView) alertConditions() []alerting.Condition {
-	list := v.listConditions()
-	for i, t := range list {
-		if t.Text != "" && (t.Subject == "bucket" || t.Subject == "lag") {
-			list[i].Text += "; see: agentmbx relay status"
-		}
-	}
-	return list
-}
-
-// BucketStatus returns nil if there is no bucket. Public problems omit the details.
-func (m *Manager) BucketStatus(ctx context.Context, backupJob *jobs.State) (status *BucketStatus, problems, public []string) {
+// BucketStatus returns the state of the bucket and its active conditions, or nil if there is
+// no bucket. backupJob may be nil, and last describes its last success.
+func (m *Manager) BucketStatus(ctx context.Context, backupJob *jobs.State, last LastBackup) (*BucketStatus, []health.Condition, error) {
 	if m.bucket == nil {
 		return nil, nil, nil
 	}
 	v, err := m.bucket.readView(ctx)
 	if err != nil {
-		return nil, []string{"cannot read the state of the bucket: " + err.Error()}, nil
+		return nil, nil, fmt.Errorf("read the state of the bucket: %w", err)
 	}
-	for _, t := range v.listConditions() {
-		if t.Text == "" {
-			continue
-		}
-		public = append(public, t.Text)
-		if t.Subject == "bucket" {
-			t.Text += ": " + v.Error
-		}
-		if t.Subject == "two relays" && v.rival.Host != "" {
-			t.Text += fmt.Sprintf(" (the other was last seen on the machine %q)", v.rival.Host)
-		}
-		problems = append(problems, t.Text)
-	}
+	found := health.OnlyActive(v.listConditions())
 	idle := backupJob != nil && backupJob.LastOK != nil && backupJob.Running == nil && backupJob.Wanted == ""
-	if idle && len(problems) == 0 && v.Backup == nil && !v.CheckedAt.IsZero() {
-		const text = "the bucket has no backup: take one with agentmbx relay backup"
-		problems, public = append(problems, text), append(public, text)
+	if !idle || len(found) > 0 || v.CheckedAt.IsZero() {
+		return &v.BucketStatus, found, nil
 	}
-	return &v.BucketStatus, problems, public
+	if v.Backup == nil {
+		found = append(found, health.BucketBackupMissing.When("the bucket has no backup: take one with agentmbx relay backup"))
+	} else if v.CheckedAt.After(backupJob.LastOK.FinishedAt) && !last.CoveredBy(v.Backup) {
+		found = append(found, health.BucketBackupMissing.If(true))
+	}
+	return &v.BucketStatus, found, nil
 }

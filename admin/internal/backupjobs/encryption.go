@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/internal/errkind"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
@@ -23,8 +24,8 @@ func (m *Manager) RecordEncryption(ctx context.Context) {
 			m.Log.Warn("backups of this store are no longer encrypted, because MBX_BACKUP_ALLOW_UNENCRYPTED is set")
 		}
 	}
-	if err != nil && ctx.Err() == nil { // the next backup tries again
-		m.Log.Warn("cannot record whether backups are encrypted; will retry at the next backup", "err", err)
+	if ctx.Err() == nil { // the next backup tries again
+		fault.Task(m.Log, "record whether backups are encrypted", err)
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
+	"slices"
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -60,27 +62,25 @@ func (m *Manager) publishBackup(ctx context.Context, r backup.Receipt) error {
 	return m.writeEntry(ctx, entryBackup, backupKey, backupRecord{r, m.Leader.ID})
 }
 
-// NewestBackup returns the newest verified backup of any replica, given this one's folder.
-// own reports whether that folder should contain it.
-func (m *Manager) NewestBackup(r store.Reader, folder []backup.Entry) (e *backup.Entry, own bool, err error) {
-	e = NewestVerified(folder)
+// NewestBackup returns the newest verified backup that is known to exist, given this
+// process's folder and what each other live replica last reported of its own, by replica ID.
+func (m *Manager) NewestBackup(r store.Reader, folder []backup.Entry, peers map[string]*backup.Receipt) (*backup.Entry, error) {
+	newest := NewestVerified(folder)
 	if m.Leader == nil {
-		return e, true, nil
+		return newest, nil
 	}
 	last, err := readEntry[backupRecord](r, entryBackup, backupKey)
-	if err != nil || last.By == "" {
-		return e, false, err
+	others := slices.Collect(maps.Values(peers))
+	if _, live := peers[last.By]; live { // it may not have reported the backup yet, and will report its loss
+		others = append(others, &last.Receipt)
 	}
-	if last.By == m.Leader.ID {
-		return e, m.Bucket == nil, nil
-	}
-	for _, local := range folder {
-		if local.Receipt.SHA256 == last.Receipt.SHA256 && local.Receipt.At.Equal(last.Receipt.At) { // it may have failed a check since
-			return e, false, nil
+	for _, other := range others {
+		if other == nil || newest != nil && !other.At.After(newest.Receipt.At) {
+			continue
+		}
+		if !slices.ContainsFunc(folder, func(e backup.Entry) bool { return e.Receipt.SHA256 == other.SHA256 && e.Receipt.At.Equal(other.At) }) { // otherwise it has failed a check
+			newest = &backup.Entry{Receipt: *other, Path: other.File, Age: m.storeTime().Sub(other.At), Verified: true, Ours: true}
 		}
 	}
-	if e == nil || last.Receipt.At.After(e.Receipt.At) {
-		e = &backup.Entry{Receipt: last.Receipt, Path: last.Receipt.File, Age: m.storeTime().Sub(last.Receipt.At), Verified: true, Ours: true}
-	}
-	return e, false, nil
+	return newest, err
 }

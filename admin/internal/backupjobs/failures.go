@@ -6,21 +6,25 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
-// failedBackupProblems reports the backups that have failed a verification or a drill since
+// failedBackups reports the backups that have failed a verification or a drill since
 // the newest good one was taken.
-func failedBackupProblems(list []backup.Entry) (problems []string) {
+func failedBackups(list []backup.Entry) (found []health.Condition) {
 	good := NewestVerified(list)
 	for _, e := range list {
 		if !e.FailedAt.IsZero() && (good == nil || !good.Receipt.At.After(e.FailedAt)) {
-			problems = append(problems, fmt.Sprintf("the backup %s failed a verification or drill; check it again with agentmbx relay verify, or run: agentmbx relay backup", filepath.Base(e.Path)))
+			name := filepath.Base(e.Path)
+			c := health.BackupBad.When(fmt.Sprintf("the backup %s failed a verification or drill; check it again with agentmbx relay verify, or run: agentmbx relay backup", name))
+			c.Subject = name
+			found = append(found, c)
 		}
 	}
-	return problems
+	return found
 }
 
 // legacyFailuresState is the row in which earlier versions kept failed backups, by file name.

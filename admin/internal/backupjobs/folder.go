@@ -9,20 +9,14 @@ import (
 	"sync"
 	"time"
 
-	"github.com/agentmbx/agentmbx/admin/internal/alerting"
+	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 // The backup folder may be on a share that hangs, and a blocked system call cannot be
 // cancelled. So the folder is only read in a goroutine that its caller can stop waiting
 // for, and only one such scan runs at a time.
-
-const (
-	alertBackupFolder = "backup-folder"
-	alertBackupSpace  = "backup-space"
-)
 
 // Multiples of Options.FolderTimeout.
 const (
@@ -230,26 +224,32 @@ func (f *folder) checkReady(ctx context.Context) error {
 	return cmp.Or(v.err, v.unwritable)
 }
 
+// listConditions returns the condition of the folder, followed by that of its space if that
+// is known. Either may be absent.
+func (f *folder) listConditions(v folderView) []health.Condition {
+	err := cmp.Or(v.err, v.unwritable)
+	if err == nil {
+		return []health.Condition{health.BackupFolder.If(false), health.BackupSpace.When(f.shortfallProblem(v.shortfall))}
+	}
+	why := "cannot be used"
+	for _, known := range []error{safefile.ErrNotResponding, backup.ErrFolderGone} {
+		if errors.Is(err, known) {
+			why = known.Error()
+		}
+	}
+	c := health.BackupFolder.When(err.Error())
+	c.AlertText = "the backup folder " + why + ", so backups will fail; see: agentmbx relay status"
+	return []health.Condition{c}
+}
+
 // checkHealth logs and alerts when the folder becomes unusable or short of space.
 func (f *folder) checkHealth(ctx context.Context) error {
 	v := f.scanNow(ctx, jobTimeouts*f.FolderTimeout)
 	if ctx.Err() != nil {
 		return nil
 	}
-	conditions := []alerting.Condition{{Kind: alertBackupFolder}}
-	problem := ""
-	if err := cmp.Or(v.err, v.unwritable); err != nil {
-		why := "cannot be used" // alerts contain no paths
-		for _, known := range []error{safefile.ErrNotResponding, backup.ErrFolderGone} {
-			if errors.Is(err, known) {
-				why = known.Error()
-			}
-		}
-		problem, conditions[0].Text = err.Error(), "the backup folder "+why+", so backups will fail; see: agentmbx relay status"
-	} else {
-		conditions = append(conditions, alerting.Condition{Kind: alertBackupSpace, Text: f.shortfallProblem(v.shortfall)})
-	}
-	f.logProblem(problem)
+	conditions := f.listConditions(v)
+	f.logProblem(conditions[0].Cause)
 	if !f.isLeader(ctx) { // each replica has its own folder, and would clear the others' alerts
 		return nil
 	}
@@ -269,13 +269,6 @@ func (f *folder) logProblem(problem string) {
 		f.Log.Info("the backup folder is usable again", "dir", f.Folder.Dir)
 	} else {
 		f.Log.Error("the backup folder cannot be used; mail is not affected", "err", problem)
-	}
-}
-
-// keepChecking scans a replica's folder until ctx ends. The disk job does that only on the leader.
-func (f *folder) keepChecking(ctx context.Context) {
-	for backoff.Sleep(ctx, time.Minute) == nil {
-		_ = f.checkHealth(ctx) // only logs, because ctx has no leader term
 	}
 }
 

@@ -1,39 +1,30 @@
 package backupjobs
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"os"
-	"slices"
 
+	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 )
 
 // FolderStatus is the state of the backup folder.
 type FolderStatus struct {
-	Backups  []backup.Entry // the last known ones while the folder does not respond
-	Listed   bool           // whether the last scan has read the folder
-	Problems []string
+	Backups    []backup.Entry // the last known ones while the folder does not respond
+	Listed     bool           // whether the last scan has read the folder
+	Conditions []health.Condition
 }
 
-// FolderStatus scans the backup folder. It returns within about FolderTimeout.
-func (m *Manager) FolderStatus(ctx context.Context) FolderStatus {
-	v := m.folder.scanNow(ctx, m.FolderTimeout)
-	s := FolderStatus{v.list, v.listed, failedBackupProblems(v.list)}
-	if err := cmp.Or(v.err, v.unwritable); err != nil {
-		s.Problems = slices.Insert(s.Problems, 0, err.Error())
-	} else if p := m.folder.shortfallProblem(v.shortfall); p != "" {
-		s.Problems = append(s.Problems, p)
-	}
-	return s
-}
-
-// FolderUsable reports whether the backup folder passed its last scan and write test.
-func (m *Manager) FolderUsable() bool {
+// FolderStatus returns the state of the backup folder. If scan is set, it scans the folder
+// first, for at most about FolderTimeout.
+func (m *Manager) FolderStatus(ctx context.Context, scan bool) FolderStatus {
 	v := m.folder.lastView()
-	return v.err == nil && v.unwritable == nil
+	if scan {
+		v = m.folder.scanNow(ctx, m.FolderTimeout)
+	}
+	return FolderStatus{v.list, v.listed, health.OnlyActive(append(m.folder.listConditions(v), failedBackups(v.list)...))}
 }
 
 // NewestVerified returns the first verified backup in list, or nil.

@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/fault"
 )
 
 // shortfallProblem describes a retention shortfall and the next step, or returns "".
@@ -33,8 +34,8 @@ func (f *folder) measureShortfall(list []backup.Entry) backup.Shortfall {
 
 // logEviction records the result of removing old backups to free disk space.
 func (f *folder) logEviction(ctx context.Context, done []backup.Decision, err error, actor, reason string) {
-	if err = errors.Join(err, f.logPrune(ctx, done, actor, reason)); err != nil && ctx.Err() == nil {
-		f.Log.Warn("cannot remove old backups to free disk space; the disk may fill up", "err", err)
+	if err = errors.Join(err, f.logPrune(ctx, done, actor, reason)); ctx.Err() == nil {
+		fault.Task(f.Log, "remove old backups to free disk space", err)
 	}
 }
 

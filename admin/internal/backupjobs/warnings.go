@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
@@ -16,11 +17,23 @@ const (
 	releasedMarker = "; WARNING: "
 )
 
-// warningsRecord says whether the last successful run of JobBackup had warnings.
-type warningsRecord struct {
+// LastBackup describes the last successful run of JobBackup.
+type LastBackup struct {
+	Warned bool `json:"warned"` // a step after the backup failed
+	// TakenAt is the time in the backup's manifest. It is zero if an earlier release took it.
+	TakenAt time.Time `json:"taken_at,omitzero"`
+}
+
+// CoveredBy reports whether e, which may be nil, is that backup or a newer one.
+func (b LastBackup) CoveredBy(e *backup.Entry) bool {
+	return e != nil && !e.Receipt.At.Before(b.TakenAt)
+}
+
+// lastBackupRecord is the value of the warningsState row.
+type lastBackupRecord struct {
 	Run       int64     `json:"run"`
 	StartedAt time.Time `json:"started_at"`
-	Warned    bool      `json:"warned"`
+	LastBackup
 }
 
 // addWarning notes that a step after a good backup has failed, unless err is nil.
@@ -31,19 +44,20 @@ func (o *Outcome) addWarning(what string, err error) {
 	}
 }
 
-// RecordWarnings must be called in the transaction that records the end of a run.
-func (m *Manager) RecordWarnings(tx store.Tx, run jobs.Run) error {
-	if run.Job != JobBackup || run.Outcome != store.OutcomeOK {
+// RecordRun must be called in the transaction that records the end of a run.
+func (m *Manager) RecordRun(tx store.Tx, run jobs.Run) error {
+	last := m.last.Load()
+	if run.Job != JobBackup || run.Outcome != store.OutcomeOK || last == nil {
 		return nil
 	}
-	return storeio.SetStateJSON(tx, warningsState, warningsRecord{run.ID, run.StartedAt, m.warned.Load()})
+	return storeio.SetStateJSON(tx, warningsState, lastBackupRecord{run.ID, run.StartedAt, *last})
 }
 
-// HadWarnings reports whether a step failed after the backup of a successful run.
-func HadWarnings(r store.Reader, run jobs.Run) (bool, error) {
-	record, err := storeio.StateJSON[warningsRecord](r, warningsState)
+// ReadLastBackup describes the backup of the last successful run of JobBackup.
+func ReadLastBackup(r store.Reader, run jobs.Run) (LastBackup, error) {
+	record, err := storeio.StateJSON[lastBackupRecord](r, warningsState)
 	if record.Run == run.ID && record.StartedAt.Equal(run.StartedAt) {
-		return record.Warned, err
+		return record.LastBackup, err
 	}
-	return strings.Contains(run.Detail, releasedMarker), err // an earlier release stored this run
+	return LastBackup{Warned: strings.Contains(run.Detail, releasedMarker)}, err // an earlier release stored this run
 }

@@ -65,6 +65,13 @@ func trustedURL(to *string, query bool) value {
 	})
 }
 
+func heartbeatURL(to *string) value {
+	return checked(to, "an http or https URL", func(s string) error {
+		u, err := url.Parse(s)
+		return validIf(err == nil && u.Hostname() != "" && (u.Scheme == "https" || u.Scheme == "http"))
+	})
+}
+
 // listener stores "off" as "".
 func listener(to *string) value {
 	return text(to, "host:port, or off", func(s string) (string, error) {

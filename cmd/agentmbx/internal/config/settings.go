@@ -24,6 +24,8 @@ type Settings struct {
 	TrustProxy      string // "" trusts no header
 	PublicURL       string // without a trailing slash
 	LogFormat       string
+	LogLevel        string
+	HeartbeatURL    string // "" for none
 
 	DatabaseURL       string // PostgreSQL; "" uses SQLite in StoreDir
 	DatabaseDirectURL string // the same database without a connection pooler; may be ""
@@ -117,4 +119,15 @@ func (s Settings) Reload(next Settings) (merged Settings, applied, needRestart [
 	}
 	s.Alerts.from, s.File = next.Alerts.from, next.File
 	return s, applied, needRestart
+}
+
+// Agreed returns the settings that all replicas must agree on, by variable.
+func (s Settings) Agreed() map[string]string {
+	values := map[string]string{}
+	for _, st := range s.Table() {
+		if st.agreed {
+			values[st.Env[0]] = st.value.String()
+		}
+	}
+	return values
 }

@@ -70,6 +70,7 @@ func TestSettingsDefaults(t *testing.T) {
 		Port:           7374,
 		Bind:           "127.0.0.1",
 		LogFormat:      "text",
+		LogLevel:       "info",
 		Accounts:       AccountSettings{Authority: "host-key"},
 		Metrics:        MetricsSettings{Serve: "open"},
 		BackupDir:      expand("$HOME/.local/share/agentmbx-relay/backups"),

@@ -23,6 +23,7 @@ type Setting struct {
 	secret     bool   // never shown, removed from the environment, and has a _FILE form
 	noFile     bool   // the secret's _FILE form is a setting of its own
 	reloadable bool
+	agreed     bool // replicas must have the same value, which they store and show
 	protects   bool // being unset removes a protection, so an empty key in the file is an error
 }
 
@@ -58,6 +59,8 @@ func (s *Settings) Table() []Setting {
 		{Key: "init", Env: []string{"MBX_RELAY_INIT"}, flag: "init", value: boolean(&s.Platform.Init), def: "false",
 			doc: "create a store on an empty Railway volume, or despite the files or backups of an earlier one; no effect if there is a store, or a backup is being restored"},
 		logFormat(&s.LogFormat),
+		{Key: "log_level", Env: []string{"MBX_LOG_LEVEL"}, value: choice(&s.LogLevel, "debug", "info", "warn", "error"), def: "info", reloadable: true,
+			doc: "least severe lines to log; debug adds one for each request"},
 
 		{Env: []string{EnvDatabaseURL}, value: databaseURL(&s.DatabaseURL), secret: true,
 			doc: "PostgreSQL database that replicas share; requires MBX_RELAY_KEY (default SQLite in the store's folder)"},
@@ -66,11 +69,11 @@ func (s *Settings) Table() []Setting {
 
 		{Key: "backup.dir", Env: []string{"MBX_BACKUP_DIR"}, flag: "backup-dir", value: backupFolder(&s.BackupDir),
 			doc: "`folder` of the backups (default backups in the store's folder)"},
-		{Key: "backup.schedule", Env: []string{"MBX_BACKUP_SCHEDULE"}, value: schedule(&s.BackupSchedule), def: "17 3 * * *", reloadable: true,
+		{Key: "backup.schedule", Env: []string{"MBX_BACKUP_SCHEDULE"}, value: schedule(&s.BackupSchedule), def: "17 3 * * *", reloadable: true, agreed: true,
 			doc: "when to take a backup, in UTC by default"},
-		{Key: "backup.keep", Env: []string{"MBX_BACKUP_KEEP"}, value: integer(&s.BackupKeep, 1, 1000), def: "7", reloadable: true,
+		{Key: "backup.keep", Env: []string{"MBX_BACKUP_KEEP"}, value: integer(&s.BackupKeep, 1, 1000), def: "7", reloadable: true, agreed: true,
 			doc: "number of verified backups to keep"},
-		{Key: "backup.age_recipient", Env: []string{"MBX_BACKUP_AGE_RECIPIENT"}, value: recipients(&s.AgeRecipient), protects: true,
+		{Key: "backup.age_recipient", Env: []string{"MBX_BACKUP_AGE_RECIPIENT"}, value: recipients(&s.AgeRecipient), protects: true, agreed: true,
 			doc: "encrypt backups to these recipients; keep the identity elsewhere"},
 		{Env: []string{"MBX_BACKUP_AGE_IDENTITY"}, value: identities(&s.AgeIdentity), secret: true, noFile: true,
 			doc: "age identity that decrypts backups, for restores and drills"},
@@ -85,9 +88,9 @@ func (s *Settings) Table() []Setting {
 		{Key: "restore_if_empty", Env: []string{"MBX_RELAY_RESTORE_IF_EMPTY"}, value: boolean(&s.RestoreIfEmpty), def: "false",
 			doc: "if there is no store, restore the newest good backup in the bucket"},
 
-		{Key: "backup.url", Env: []string{"MBX_BACKUP_URL"}, value: bucketURL(&s.BackupURL), protects: true,
+		{Key: "backup.url", Env: []string{"MBX_BACKUP_URL"}, value: bucketURL(&s.BackupURL), protects: true, agreed: true,
 			doc: "bucket for off-site backups and revocations"},
-		{Key: "backup.read_only", Env: []string{"MBX_BACKUP_READ_ONLY"}, value: boolean(&s.S3.ReadOnly), def: "false",
+		{Key: "backup.read_only", Env: []string{"MBX_BACKUP_READ_ONLY"}, value: boolean(&s.S3.ReadOnly), def: "false", agreed: true,
 			doc: "restore from the bucket, but never write to it; for a rehearsal or a staging copy"},
 		{Key: "s3.endpoint", Env: []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"}, value: checked(&s.S3.Endpoint, "https://HOST[:PORT]", nil),
 			doc: "the bucket's server (default Amazon S3); `http://` also works, without TLS"},
@@ -102,13 +105,13 @@ func (s *Settings) Table() []Setting {
 		{Key: "s3.session_token", Env: []string{"AWS_SESSION_TOKEN"}, value: checked(&s.S3.SessionToken, "text", nil), secret: true,
 			doc: "session token, for temporary credentials"},
 
-		{Key: "authority", Env: []string{"MBX_RELAY_AUTHORITY"}, value: choice(&s.Accounts.Authority, authorityHostKey, authorityApproval, authorityJWKS), def: authorityHostKey, protects: true,
+		{Key: "authority", Env: []string{"MBX_RELAY_AUTHORITY"}, value: choice(&s.Accounts.Authority, authorityHostKey, authorityApproval, authorityJWKS), def: authorityHostKey, protects: true, agreed: true,
 			doc: "host-key: any host that can reach the relay may enrol; approval: a host needs the operator's approval or an invite; jwks: a host needs an account token"},
-		{Key: "issuer", Env: []string{"MBX_RELAY_ISSUER"}, value: trustedURL(&s.Accounts.Issuer, false),
+		{Key: "issuer", Env: []string{"MBX_RELAY_ISSUER"}, value: trustedURL(&s.Accounts.Issuer, false), agreed: true,
 			doc: "URL of the accounts issuer, spelled exactly as in its tokens"},
 		{Key: "jwks_url", Env: []string{"MBX_RELAY_JWKS_URL"}, value: trustedURL(&s.Accounts.JWKSURL, true),
 			doc: "the issuer's public keys (default /.well-known/jwks.json at the issuer, then discovery); setting it turns discovery off"},
-		{Key: "extra_audiences", Env: []string{"MBX_RELAY_EXTRA_AUDIENCES"}, value: audiences(&s.Accounts.ExtraAudiences),
+		{Key: "extra_audiences", Env: []string{"MBX_RELAY_EXTRA_AUDIENCES"}, value: audiences(&s.Accounts.ExtraAudiences), agreed: true,
 			doc: "audiences that a token may have in addition to the relay's public URL"},
 		{Key: "deny_url", Env: []string{"MBX_RELAY_DENY_URL"}, value: trustedURL(&s.Accounts.DenyURL, true),
 			doc: "the issuer's deny list, fetched every minute"},
@@ -130,12 +133,14 @@ func (s *Settings) Table() []Setting {
 			doc: "hash of the bearer token required for metrics on the relay's port"},
 		{Key: "alerts", Env: []string{"MBX_ALERTS"}, value: document(&s.Alerts.JSON), secret: true, reloadable: true,
 			doc: "alert channels and rules"},
+		{Key: "heartbeat_url", Env: []string{"MBX_HEARTBEAT_URL"}, value: heartbeatURL(&s.HeartbeatURL), secret: true, reloadable: true,
+			doc: "URL to call every 30 seconds while the relay is healthy, so that an outside service notices when it is not"},
 
-		{Key: "evidence", Env: []string{"MBX_EVIDENCE"}, value: boolean(&s.Evidence.On), def: "off",
+		{Key: "evidence", Env: []string{"MBX_EVIDENCE"}, value: boolean(&s.Evidence.On), def: "off", agreed: true,
 			doc: "record the relay's activity as evidence events"},
-		{Key: "evidence_sink", Env: []string{"MBX_EVIDENCE_SINK"}, value: choice(&s.Evidence.Sink, InSQLite, ToJSONL, ToClickHouse), def: InSQLite,
+		{Key: "evidence_sink", Env: []string{"MBX_EVIDENCE_SINK"}, value: choice(&s.Evidence.Sink, InSQLite, ToJSONL, ToClickHouse), def: InSQLite, agreed: true,
 			doc: "where events go: evidence.db or evidence.jsonl in the store's folder, or ClickHouse"},
-		{Key: "evidence_keep", Env: []string{"MBX_EVIDENCE_KEEP"}, value: retention(&s.Evidence.Keep), def: "90d",
+		{Key: "evidence_keep", Env: []string{"MBX_EVIDENCE_KEEP"}, value: retention(&s.Evidence.Keep), def: "90d", agreed: true,
 			doc: "how long to keep events in the store's folder; off keeps them forever"},
 		{Key: "evidence_clickhouse_dsn", Env: []string{"MBX_EVIDENCE_CLICKHOUSE_DSN"}, value: clickHouseDSN(&s.Evidence.ClickHouse), secret: true,
 			doc: "HTTP interface of the ClickHouse server"},
@@ -151,7 +156,7 @@ func logFormat(to *string) Setting {
 func limitRows(l *relay.Limits) (rows []Setting) {
 	for _, f := range relay.LimitFields(l) {
 		st := Setting{Key: "limits." + f.Name, Env: []string{"MBX_RELAY_LIMIT_" + strings.ToUpper(f.Name)},
-			value: integer(f.Value, f.Min, f.Max), def: strconv.FormatInt(f.Default, 10), reloadable: true, doc: f.Doc}
+			value: integer(f.Value, f.Min, f.Max), def: strconv.FormatInt(f.Default, 10), reloadable: true, agreed: true, doc: f.Doc}
 		switch {
 		case f.Name == "retention_days":
 			st.Env = append([]string{"MBX_RELAY_RETENTION_DAYS"}, st.Env...)

@@ -105,11 +105,11 @@ func (d *adminServer) listen(svc admin.Service) (err error) {
 	return nil
 }
 
-func (d *adminServer) serve(ctx context.Context) error {
+func (d *adminServer) serve(ctx context.Context, spare *spareFiles) error {
 	if d.listener == nil {
 		return nil
 	}
-	return d.tcp.Serve(ctx, d.listener)
+	return d.tcp.Serve(ctx, spare.watchAdmin(d.listener, "the admin API"))
 }
 
 func (d *adminServer) close() error {

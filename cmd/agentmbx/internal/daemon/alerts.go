@@ -11,6 +11,8 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -27,6 +29,9 @@ func RelayName(url string, key wire.PublicKey) string {
 	name := "agentmbx"
 	if machine, err := os.Hostname(); err == nil {
 		name += " on " + machine
+	}
+	if key.IsZero() {
+		return name
 	}
 	return fmt.Sprintf("%s (%s)", name, key.Fingerprint())
 }
@@ -57,6 +62,26 @@ func (x *liveRelay) recordStop() {
 	defer cancel()
 	if err := x.admin.Stopped(ctx); err != nil {
 		x.log.Error("cannot record the shutdown in the store; the next start will report a crash", "err", err)
+	}
+}
+
+// startAlertDelay is how long a start may be retried without an alert.
+const startAlertDelay = 30 * time.Second
+
+// startAlarm sends one alert for a start that keeps failing, when there is no store to keep it in.
+type startAlarm struct {
+	dispatcher *delivery.Courier
+	began      time.Time
+}
+
+func (b *starter) newStartAlarm() startAlarm {
+	return startAlarm{delivery.New(delivery.Options{Settings: b.alerts, Relay: RelayName(b.s.PublicURL, wire.PublicKey{}), Log: b.log}), time.Now()}
+}
+
+// raise is called after each failed attempt. why must be safe to show publicly.
+func (a startAlarm) raise(ctx context.Context, why string) {
+	if time.Since(a.began) >= startAlertDelay {
+		a.dispatcher.SendDirect(ctx, store.Alert{At: a.began, Kind: "failing", Subject: "start", Text: "the relay cannot start: " + why + "; see its log"})
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/evidence/embedded"
+	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -98,6 +99,9 @@ type servingOptions struct {
 	certificateProblem func() string // nil without TLS
 	enrolmentProblem   func() string
 	replicaName        string // in the list of replicas
+	agreedSettings     func() map[string]string
+	probes             admin.Probes
+	faults             *fault.Hub
 }
 
 // newLocal returns the admin service for a store that this process has open.
@@ -113,6 +117,7 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 		BackupSchedule: adminSchedule(s.BackupSchedule), DrillSchedule: adminSchedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile, Ended: serve.jobEnded, Reload: serve.reload}
 	o.AllowUnencrypted, o.CertificateProblem, o.ReplicaName = s.AllowUnencrypted, serve.certificateProblem, serve.replicaName
 	o.EvidenceProblem, o.EnrolmentProblem = evidenceFileProblem(setting, st, s.StoreDir), serve.enrolmentProblem
+	o.AgreedSettings, o.Probes, o.Faults = serve.agreedSettings, serve.probes, serve.faults
 	if s.AgeIdentityFile == "" { // an identity file is read only when needed
 		if o.Identities, err = s.Identities(""); err != nil {
 			return nil, err

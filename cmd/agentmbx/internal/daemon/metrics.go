@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"log/slog"
 	"net/http"
 	"sync/atomic"
 	"time"
@@ -26,13 +25,13 @@ type metricsHooks struct {
 	token *atomic.Pointer[api.TokenHash] // required on the relay's port; holds nil for none
 }
 
-func newMetricsHooks(s config.Settings, log *slog.Logger) metricsHooks {
+func newMetricsHooks(s config.Settings, log *processLog) metricsHooks {
 	w := metricsHooks{settings: s.Metrics, token: new(atomic.Pointer[api.TokenHash])}
 	if w.settings.Serve != config.MetricsOpen && w.settings.Token != (api.TokenHash{}) {
 		log.Warn("MBX_METRICS_TOKEN_SHA256 has no effect: metrics are not served on the relay's port; set MBX_METRICS=open, or unset the token", "MBX_METRICS", w.settings.Serve)
 	}
 	if w.settings.Serve != config.MetricsOff {
-		w.metrics = metrics.New(metrics.Options{Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Log: log})
+		w.metrics = metrics.New(metrics.Options{Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Log: log.Logger, DroppedLines: log.writer.Dropped})
 	}
 	w.applySettings(s)
 	return w

@@ -18,7 +18,7 @@ func (x *liveRelay) reload() (applied, needRestart []string, err error) {
 	if err := Check(next); err != nil {
 		return nil, nil, x.reader.AddSources(err)
 	}
-	s, applied, needRestart := x.current.Reload(next)
+	s, applied, needRestart := x.currentSettings().Reload(next)
 	// Channels are always rebuilt, because the files with their secrets may have changed.
 	alerts, err := s.Alerts.Delivery()
 	if err != nil {
@@ -28,6 +28,7 @@ func (x *liveRelay) reload() (applied, needRestart []string, err error) {
 		return nil, nil, err
 	}
 	x.admin.SetConfigFile([]byte(s.File))
+	x.output.applySettings(s)
 	x.relay.SetLimits(s.Limits)
 	x.dispatcher.SetSettings(alerts)
 	x.adminServer.setTokens(s.Admin)
@@ -35,7 +36,7 @@ func (x *liveRelay) reload() (applied, needRestart []string, err error) {
 	if x.reader.AuthorityIsSet() && next.Accounts.Authority == s.Accounts.Authority {
 		x.leftOpen.Store(false) // host-key is confirmed; another authority needs a restart
 	}
-	x.current = s
+	x.current.Store(&s)
 	return applied, needRestart, nil
 }
 

@@ -65,7 +65,11 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	// Keep relaying mail if the reader of the log goes away.
 	signal.Ignore(syscall.SIGPIPE)
 	defer signal.Reset(syscall.SIGPIPE)
-	log := cmdutil.NewLog(s.LogFormat, e.Out, e.Err)
+	output := newProcessLog(e, s)
+	defer output.writer.Flush()
+	log := output.Logger
+	spare := newSpareFiles(log)
+	defer spare.close()
 	for _, warning := range config.VariableWarnings() {
 		log.Warn(warning)
 	}
@@ -95,7 +99,8 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 		log.Warn("the relay cannot recover automatically if its volume is lost", "why", warning)
 	}
 	options := server.FrontOptions{PathPrefix: pathPrefix(s.PublicURL), Trust: server.TrustMode(s.TrustProxy), Log: log}
-	st := &starter{streams: e, s: s, configured: s, reader: reader, hangups: hangups, alerts: alerts, log: log, adminServer: tcp, cert: cert, hooks: newMetricsHooks(s, log)}
+	st := &starter{streams: e, s: s, configured: s, reader: reader, hangups: hangups, alerts: alerts, log: log, output: output, spare: spare,
+		adminServer: tcp, cert: cert, hooks: newMetricsHooks(s, output)}
 	var startWait <-chan struct{}
 	if s.DatabaseURL != "" {
 		var remove func()
@@ -141,6 +146,8 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 	if up != nil { // all requests have finished by now
 		if err == nil {
 			up.recordStop()
+		} else {
+			up.admin.Failed(context.WithoutCancel(ctx), err)
 		}
 		if err := flushRevocations(up.admin); err != nil {
 			log.Error("cannot upload revocations to the bucket; the relay will retry at its next start", "err", err)
@@ -216,7 +223,7 @@ func (x *liveRelay) printStartup(addr net.Addr) {
 	if s.Accounts.Hosted() {
 		accounts = fmt.Sprintf("accounts     issuer %s, audience %s\n", s.Accounts.Issuer, s.PublicURL)
 	}
-	if _, err := fmt.Fprintf(x.streams.Out, "agentmbx relay %s\nlistening on %s://%s\n%sstore        %s\nepoch        %s\nrelay key    %s (from %s)\n%s",
+	if _, err := fmt.Fprintf(cmdutil.NewLogWriter(x.streams.Out), "agentmbx relay %s\nlistening on %s://%s\n%sstore        %s\nepoch        %s\nrelay key    %s (from %s)\n%s",
 		cmdutil.Version, s.Scheme(), addr, adminURL, where, in.Epoch, in.Key.Fingerprint(), source, accounts); err != nil {
 		log.Warn("cannot print the start-up lines to stdout; the relay is serving anyway", "address", addr.String(), "err", err)
 	}

@@ -47,6 +47,8 @@ type starter struct {
 	configured  config.Settings // the settings before replicaFolder changed them
 	alerts      delivery.Settings
 	log         *slog.Logger
+	output      *processLog // has log
+	spare       *spareFiles
 	adminServer *adminServer
 	front       *server.Front
 	cert        *certfile.Pair // nil for plain HTTP
@@ -78,8 +80,10 @@ type liveRelay struct {
 
 	leftOpen atomic.Bool // see checkLeftOpen
 
-	reloading sync.Mutex      // guards reader and current
-	current   config.Settings // the configured settings with reloads applied
+	listening net.Addr // the mail port; set by run
+
+	reloading sync.Mutex                      // held during a reload, which uses reader
+	current   atomic.Pointer[config.Settings] // the configured settings with reloads applied
 }
 
 // startWithRetries starts the relay, retrying for as long as shouldRetryStart allows. The
@@ -88,6 +92,8 @@ type liveRelay struct {
 func (b *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
 	lastError := ""
 	log, muted := cmdutil.NewMutableLog(b.log) // muted after the first attempt
+	log = b.output.faults.Logger(log)
+	alarm := b.newStartAlarm()
 	for {
 		up, err := b.startOnce(ctx, log)
 		if err == nil {
@@ -124,6 +130,7 @@ func (b *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
 			lastError = withoutDigits(text)
 			b.log.Error("the relay cannot start; it keeps retrying, and serves only health checks until the error is fixed", "err", text, "every", delay.Round(time.Second).String(), "address", b.address)
 		}
+		alarm.raise(ctx, why)
 		select {
 		case <-ctx.Done():
 			b.log.Info("stopped during start-up")
@@ -245,8 +252,10 @@ func (b *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 		return nil, err
 	}
 	dispatcher := delivery.New(delivery.Options{Store: st, Settings: b.alerts, Relay: RelayName(b.s.PublicURL, key.Public()), Log: log})
-	x := &liveRelay{starter: b, store: st, relay: r, dispatcher: dispatcher, keySource: source, info: info, current: b.configured}
-	serve := servingOptions{issuer: issuer, dispatcher: dispatcher, jobEnded: b.hooks.jobHook(), reload: x.reload, enrolmentProblem: x.enrolmentProblem, replicaName: replicaName(b.address)}
+	x := &liveRelay{starter: b, store: st, relay: r, dispatcher: dispatcher, keySource: source, info: info}
+	x.current.Store(&b.configured)
+	serve := servingOptions{issuer: issuer, dispatcher: dispatcher, jobEnded: b.hooks.jobHook(), reload: x.reload, enrolmentProblem: x.enrolmentProblem, replicaName: replicaName(b.address),
+		probes: x.probes(), faults: &b.output.faults, agreedSettings: func() map[string]string { return x.currentSettings().Agreed() }}
 	if b.cert != nil {
 		serve.certificateProblem = b.cert.Problem
 	}
@@ -282,7 +291,7 @@ func (x *liveRelay) serveSocket(ctx context.Context) error {
 			return nil
 		}
 	}
-	return api.Serve(ctx, l, x.admin, x.hooks.adminHandler(), x.log)
+	return api.Serve(ctx, x.spare.watchAdmin(l, "the admin socket"), x.admin, x.hooks.adminHandler(), x.log)
 }
 
 // run serves until ctx ends. The caller closes the store. l is the listener from
@@ -294,6 +303,7 @@ func (x *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
 			return errors.Join(err, x.adminServer.close(), x.sock.Close())
 		}
 	}
+	x.listening = l.Addr()
 	x.recordStart(ctx)
 	x.checkLeftOpen(ctx)
 	select {
@@ -312,7 +322,7 @@ func (x *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
 		g.Go(func() error { return x.serveFront(ctx, l) })
 	}
 	g.Go(func() error { return x.serveSocket(ctx) })
-	g.Go(func() error { return x.adminServer.serve(ctx) })
+	g.Go(func() error { return x.adminServer.serve(ctx, x.spare) })
 	g.Go(func() error { return x.admin.RunJobs(ctx) })
 	x.reloadOnHangup(ctx)
 	return g.Wait()

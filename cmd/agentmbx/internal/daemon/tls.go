@@ -31,6 +31,7 @@ func loadCertificate(s config.Settings, log *slog.Logger) (*certfile.Pair, error
 
 // serveFront serves the mail port until ctx ends.
 func (b *starter) serveFront(ctx context.Context, l net.Listener) error {
+	l = b.spare.watchMail(l)
 	if b.cert != nil {
 		l = tls.NewListener(l, b.cert.Config())
 	}

@@ -346,3 +346,32 @@ func TestRolledBackStoreIsReported(t *testing.T) {
 	r.awaitBackup()
 	r.run("status").want(t, 0, "")
 }
+
+// A recovery that skipped a damaged backup stays a problem, also after a restart and a
+// second recovery, until the operator acknowledges it.
+func TestDegradedRecoveryNeedsAcknowledgement(t *testing.T) {
+	r := newBucketRelay(t)
+	r.serveHosts()
+	r.backup()
+	_, newest := r.backup()
+	r.loseVolume()
+	r.flipBit(newest)
+	r.serve()
+	const problem = "a restore could not recover everything: the newer backup"
+	r.awaitProblem(problem)
+	r.awaitBackup()
+	r.backup()
+	r.loseVolume()
+	r.serve()
+	r.awaitProblem(problem)
+
+	acknowledge := []string{"admin", "conditions", "acknowledge", "recovery-degraded", "--yes"}
+	r.run(append(acknowledge[:4:4], "--dry-run")...).want(t, 0, "would acknowledge")
+	r.run("admin", "conditions").want(t, 0, problem)
+	r.run("admin", "conditions", "acknowledge", "store-full", "--yes").want(t, 3, "cannot be acknowledged")
+	r.run(acknowledge...).want(t, 0, "acknowledged that "+problem)
+	r.run(acknowledge...).want(t, 4, "no degraded recovery")
+	r.stop(t)
+	r.serve()
+	r.awaitHealthy()
+}

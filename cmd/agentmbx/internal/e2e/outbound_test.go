@@ -168,6 +168,7 @@ func TestTransportsUseOutbound(t *testing.T) {
 		"admin/api/client.go",
 		"cmd/agentmbx/internal/cli/evidencecmd/status.go",
 		"cmd/agentmbx/internal/cli/railwaycmd/check.go",
+		"cmd/agentmbx/internal/daemon/probes.go",
 		"relay/host/lan/client.go",
 	}
 	const module = "github.com/agentmbx/agentmbx/"

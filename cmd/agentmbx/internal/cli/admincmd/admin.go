@@ -22,7 +22,7 @@ func adminCommands(e cmdutil.Streams) []*cobra.Command {
 		newAdminDeny(e), newAdminDeliveries(e), newAdminEvidence(e), newAdminJobs(e), newAdminBackups(e), newAdminDrills(e), newAdminLog(e),
 		newAdminToken(e), newAdminProfile(e), newAdminMaintenance(e),
 		newAdminTrace(e), newAdminRejections(e), newAdminInvites(e), newAdminQuotas(e), newAdminStats(e), newAdminAccounts(e),
-		newAdminReplicas(e),
+		newAdminReplicas(e), newAdminConditions(e),
 	}
 }
 

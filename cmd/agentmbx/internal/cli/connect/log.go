@@ -14,11 +14,11 @@ import (
 
 // LogOps are the kinds of entry in the relay log.
 var LogOps = []string{
-	"account-purged", "approve", "backup", "backup-download", "backup-prune", "backup-upload", "block", "block-account",
-	"clock-jump", "clock-settled", "config-reload", "deny", "discard", "dismiss-refused", "drill", "forget", "hold", "import",
-	"invite-create", "invite-revoke", "invite-use", "maintenance", "purge-account", "rebuild-evidence", "reject", "rekey", "release",
-	"resolve-delivery", "resolve-evidence", "restore", "revoke", "rotate-epoch", "run-job", "set-quota", "sweep",
-	"sweep-confirmed", "sweep-held", "test-channel", "unblock", "unblock-account", "unset-quota",
+	"account-purged", "acknowledge", "approve", "backup", "backup-download", "backup-prune", "backup-upload", "block", "block-account",
+	"clock-jump", "clock-settled", "condition-begin", "condition-end", "config-reload", "crash", "deny", "discard", "dismiss-refused",
+	"drill", "forget", "hold", "import", "invite-create", "invite-revoke", "invite-use", "maintenance", "purge-account", "rebuild-evidence",
+	"reject", "rekey", "release", "resolve-delivery", "resolve-evidence", "restore", "revoke", "rotate-epoch", "run-job", "set-quota",
+	"start", "stop", "sweep", "sweep-confirmed", "sweep-held", "test-channel", "unblock", "unblock-account", "unset-quota",
 }
 
 // LogOp returns the kind of log entry that the value of --op selects.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
@@ -30,7 +32,8 @@ func NewStatus(e cmdutil.Streams) *cobra.Command {
 		Short: "Show whether the relay is running and healthy",
 		Long: `Show whether a relay is running on the store, and its health. The exit code is 5 if
 no relay is running or it reports a problem. With MBX_RELAY_DATABASE_URL set, the
-command reports on all replicas, wherever they run.`,
+command reports on all replicas, wherever they run. For the start and the next step of
+each problem, see "relay admin conditions".`,
 		Example: `  agentmbx relay status --store-dir ./data
   agentmbx relay status --json`,
 	}
@@ -51,6 +54,8 @@ type StatusOutput struct {
 	Relay   *admin.Status `json:"relay"`
 	// Replicas is omitted on SQLite.
 	Replicas []admin.Replica `json:"replicas,omitempty"`
+	// Conditions is set instead of Relay if the relay runs but cannot read its store.
+	Conditions []admin.Condition `json:"conditions,omitempty"`
 
 	noStore bool
 }
@@ -71,15 +76,29 @@ func (f *StatusOutput) readFrom(ctx context.Context, svc admin.Service) error {
 	return nil
 }
 
+// socketTimeout is how long status waits for each response of a relay on this machine.
+const socketTimeout = 10 * time.Second
+
 // readStatus leaves Running false, without an error, if no relay runs.
 func readStatus(ctx context.Context, e cmdutil.Streams, s config.Settings) (f StatusOutput, err error) {
 	f.Dir = s.StoreDir
-	if s.DatabaseURL != "" {
-		err = daemon.WithService(ctx, e, s, func(svc admin.Service) error { return f.readFrom(ctx, svc) })
-	} else if c, dialErr := api.Dial(ctx, s.StoreDir); dialErr == nil {
-		err = f.readFrom(ctx, c)
+	c, dialErr := api.Dial(ctx, s.StoreDir)
+	fromSocket := s.DatabaseURL == ""
+	if !fromSocket {
+		err = daemon.WithService(ctx, e, s, func(svc admin.Service) error {
+			fromSocket = connect.Running(svc)
+			return f.readFrom(ctx, svc)
+		})
+	} else if dialErr == nil {
+		limited, cancel := context.WithTimeout(ctx, socketTimeout)
+		defer cancel()
+		err = f.readFrom(limited, c)
 	} else if !errors.Is(dialErr, api.ErrNotRunning) {
 		err = dialErr
+	}
+	// Neither an error nor the database may hide what the relay in this folder knows.
+	if dialErr == nil && (err != nil || !fromSocket) && ctx.Err() == nil && f.addOwnProblems(ctx, c, s) {
+		return f, nil
 	}
 	switch {
 	case errors.Is(err, sqlite.ErrNoStore):
@@ -89,6 +108,39 @@ func readStatus(ctx context.Context, e cmdutil.Streams, s config.Settings) (f St
 		return f, cmdutil.Unhealthy(err)
 	}
 	return f, err
+}
+
+// addOwnProblems adds the problems of the relay on the admin socket, and reports whether it has any.
+func (f *StatusOutput) addOwnProblems(ctx context.Context, c *api.Client, s config.Settings) bool {
+	ctx, cancel := context.WithTimeout(ctx, socketTimeout)
+	defer cancel()
+	own, err := c.Conditions(ctx)
+	if s.DatabaseURL != "" { // the others are the database's, or those of a relay on SQLite
+		own = slices.DeleteFunc(own, func(c admin.Condition) bool { return c.Replica == "" })
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		own = []admin.Condition{admin.NotResponding()}
+	}
+	if len(admin.ProblemsOf(own)) == 0 {
+		return false
+	}
+	f.Running, f.Healthy = true, false
+	if f.Relay == nil {
+		f.Conditions = own
+		return true
+	}
+	others := slices.DeleteFunc(f.Relay.Conditions, func(c admin.Condition) bool { return slices.ContainsFunc(own, c.SameAs) })
+	f.Relay.Conditions = append(own, others...)
+	f.Relay.Problems = admin.ProblemsOf(f.Relay.Conditions)
+	return true
+}
+
+// problems returns the problems of a running relay.
+func (f StatusOutput) problems() []string {
+	if f.Relay == nil {
+		return admin.ProblemsOf(f.Conditions)
+	}
+	return f.Relay.Problems
 }
 
 // statusProblem returns why the relay is not healthy, or nil.
@@ -108,7 +160,7 @@ func statusProblem(s config.Settings, f StatusOutput) error {
 		}
 		return fmt.Errorf("%w: %s; start one with: agentmbx relay serve --store-dir %s", api.ErrNotRunning, s.StoreDir, s.StoreDir)
 	case !f.Healthy:
-		return errors.New(f.Relay.Problems[0])
+		return errors.New(f.problems()[0])
 	}
 	return nil
 }
@@ -117,8 +169,18 @@ func printStatus(e cmdutil.Streams, f StatusOutput) error {
 	if !f.Running {
 		return nil
 	}
-	st := f.Relay
 	w := cmdutil.NewTable(e.Out)
+	if f.Relay != nil {
+		printRelay(w, f)
+	}
+	for _, p := range f.problems() {
+		fmt.Fprintf(w, "PROBLEM\t%s\n", cmdutil.Printable(p))
+	}
+	return w.Flush()
+}
+
+func printRelay(w io.Writer, f StatusOutput) {
+	st := f.Relay
 	up, where, polls := "up "+time.Since(st.StartedAt).Round(time.Second).String(), f.Dir, st.LongPolls
 	if st.Backend == admin.BackendPostgreSQL {
 		up, where, polls = st.ReplicaSummary(), "PostgreSQL", 0
@@ -148,10 +210,6 @@ func printStatus(e cmdutil.Streams, f StatusOutput) error {
 	PrintIssuer(w, st.Issuer)
 	PrintBackupJobs(w, st)
 	printAlerts(w, st.Deliveries)
-	for _, p := range st.Problems {
-		fmt.Fprintf(w, "PROBLEM\t%s\n", cmdutil.Printable(p))
-	}
-	return w.Flush()
 }
 
 // printAuthority prints who may enrol, unless the approval or issuer row implies it.

@@ -1,0 +1,141 @@
+// Package health is the registry of everything that can be wrong with a relay.
+//
+// A [Kind] declares a condition. A [Registry] holds the conditions that are active in this
+// process, and a [Monitor] keeps it current, records its changes and sends its alerts. The
+// status, /readyz, the metrics, the TUI and the runbook all derive from these.
+//
+// A condition is either found or reported. A check finds it in the relay's state, and it
+// ends when the check no longer finds it. Or an operation reports an error, and the
+// condition ends when that operation next succeeds.
+package health
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"time"
+)
+
+// Severity says how urgent a condition is.
+type Severity string
+
+// Severities. A relay with only notices is healthy.
+const (
+	Critical Severity = "critical" // hosts are refused, or mail or access control is at risk
+	Warning  Severity = "warning"  // mail flows, but something that protects it does not work
+	Notice   Severity = "notice"   // the operator has something to do
+)
+
+// Kind declares a condition. Only the first four fields are required.
+type Kind struct {
+	ID       string // stable, because programs and stored log entries use it
+	Severity Severity
+	Summary  string // safe to show to anyone, so without names, counts or commands
+	Next     string // what the operator should do
+
+	Docs    string // a page in the docs folder that explains more
+	Private bool   // /readyz omits it
+	// Shared means that every replica finds the same condition, so only the leader records
+	// it and alerts.
+	Shared bool
+	// FollowsStore means that a failing store can cause it. It is then part of StoreFailing.
+	FollowsStore bool
+	// BlocksAlerts means that stored alerts may not be sent while it lasts.
+	BlocksAlerts bool
+	// Expires ends a reported condition that has not recurred for this long. It is for
+	// operations that nothing may try again.
+	Expires time.Duration
+
+	// Alert is the kind of its alert. The default is "failing" for a critical condition and
+	// "degraded" for any other.
+	Alert string
+	// OwnAlert means that the check which finds it raises the alert, at a time of its own
+	// choice and with AlertSubject as the subject. Otherwise the Monitor does.
+	OwnAlert     bool
+	AlertSubject string
+}
+
+var kinds []*Kind
+
+func declare(k Kind) *Kind {
+	if k.Severity == Critical {
+		k.Alert = cmp.Or(k.Alert, "failing")
+	}
+	k.Alert = cmp.Or(k.Alert, "degraded")
+	kinds = append(kinds, &k)
+	return &k
+}
+
+// Kinds returns every declared kind.
+func Kinds() []*Kind { return slices.Clone(kinds) }
+
+// Lookup returns the kind with an ID, or Unexpected if there is none.
+func Lookup(id string) *Kind {
+	if i := slices.IndexFunc(kinds, func(k *Kind) bool { return k.ID == id }); i >= 0 {
+		return kinds[i]
+	}
+	return Unexpected
+}
+
+// Condition is the result of checking for one Kind.
+type Condition struct {
+	*Kind
+	Subject string    // what it is about, if there can be several of its kind
+	Cause   string    // what is wrong; "" if the condition is absent
+	Since   time.Time // when it began; a check that does not know leaves it zero
+
+	// AlertText replaces the text of the alert, for a cause that must stay on the machine.
+	AlertText string
+	// RepeatAt replaces the daily repeat of an own alert: it repeats if the last was earlier.
+	RepeatAt time.Time
+
+	lacksNext bool // Cause does not say what to do
+}
+
+// When returns the condition with a cause that includes any advice. It is absent if cause is "".
+func (k *Kind) When(cause string) Condition { return Condition{Kind: k, Cause: cause} }
+
+// If returns the condition with its summary as the cause. It is absent unless present is true.
+func (k *Kind) If(present bool) Condition {
+	if !present {
+		return Condition{Kind: k}
+	}
+	return Condition{Kind: k, Cause: k.Summary, lacksNext: true}
+}
+
+// Because returns the condition with a cause made of its summary, the subject and detail.
+func (k *Kind) Because(subject, detail string) Condition {
+	c := k.If(true)
+	for _, part := range []string{subject, detail} {
+		if part != "" {
+			c.Cause += ": " + part
+		}
+	}
+	c.Subject = subject
+	return c
+}
+
+// Active reports whether the condition is present.
+func (c Condition) Active() bool { return c.Cause != "" }
+
+// Text returns the condition as one line for the operator.
+func (c Condition) Text() string {
+	if c.lacksNext {
+		return c.Cause + "; " + c.Next
+	}
+	return c.Cause
+}
+
+// folders matches the folders of an absolute path.
+var folders = regexp.MustCompile(`(^|[\s"'(=])/([^\s/]+/)*`)
+
+// Message returns the text of the condition's alert. Alerts leave the machine, so they name
+// files without their folders.
+func (c Condition) Message() string {
+	return cmp.Or(c.AlertText, folders.ReplaceAllString(c.Text(), "$1"))
+}
+
+// OnlyActive removes the absent conditions from list.
+func OnlyActive(list []Condition) []Condition {
+	return slices.DeleteFunc(list, func(c Condition) bool { return !c.Active() })
+}

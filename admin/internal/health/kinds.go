@@ -1,0 +1,169 @@
+package health
+
+import "time"
+
+// To add a condition, declare it here, and either return it from a check in the relay's
+// status or pass it to Registry.Report. Then run make docs.
+
+// Serving hosts.
+var (
+	ListenerFailing = declare(Kind{ID: "listener-failing", Severity: Critical,
+		Summary: "the relay does not respond on its own port", Next: "check the firewall and the machine's load, and restart the relay if it lasts"})
+	AcceptFailing = declare(Kind{ID: "accept-failing", Severity: Critical, Expires: time.Hour,
+		Summary: "a listener cannot accept connections", Next: "check the machine's memory and network"})
+	NoDescriptors = declare(Kind{ID: "no-file-descriptors", Severity: Critical,
+		Summary: "the relay has run out of file descriptors, so new connections wait", Next: "raise the limit on open files, or limit connections at the proxy"})
+	RequestFailing = declare(Kind{ID: "request-failing", Severity: Critical, FollowsStore: true, Expires: time.Hour,
+		Summary: "requests fail with an internal error", Next: "fix the cause, or report it with the relay's log"})
+	Maintenance = declare(Kind{ID: "maintenance", Severity: Warning, Shared: true, Alert: "maintenance", OwnAlert: true,
+		Summary: "maintenance mode is on: new mail is refused", Next: "run agentmbx relay admin maintenance off", Docs: "queues.md#pause-new-mail"})
+	QueueFull = declare(Kind{ID: "queue-full", Severity: Warning, Shared: true, Private: true, Alert: "queue-full", OwnAlert: true,
+		Summary: "a queue, sender or account is near its quota", Next: "see agentmbx relay admin quotas", Docs: "queues.md#change-a-quota"})
+	Certificate = declare(Kind{ID: "certificate", Severity: Warning, Alert: "certificate", OwnAlert: true,
+		Summary: "the TLS certificate is invalid or expires soon", Next: "replace its files", Docs: "proxy.md#tls-without-a-proxy"})
+)
+
+// The store.
+var (
+	StoreFailing = declare(Kind{ID: "store-failing", Severity: Critical, BlocksAlerts: true,
+		Summary: "the store cannot be written or read", Next: "repair the disk or the database; restart the relay only if you change a setting or replace the store"})
+	StoreDamaged = declare(Kind{ID: "store-damaged", Severity: Critical, FollowsStore: true, Alert: "store-damaged", OwnAlert: true,
+		Summary: "the database is damaged", Next: "stop the relay and restore a backup", Docs: "storage.md#the-database-is-damaged"})
+	StoreFull = declare(Kind{ID: "store-full", Severity: Critical, Shared: true, FollowsStore: true, Alert: "store-full", OwnAlert: true,
+		Summary: "the disk is nearly full: new mail is refused", Next: "free some space", Docs: "storage.md#the-disk-is-full"})
+	DiskLow = declare(Kind{ID: "disk-low", Severity: Notice, Shared: true, Alert: "disk-low", OwnAlert: true,
+		Summary: "free disk space is low", Next: "free some space, or enlarge the disk", Docs: "storage.md#the-disk-is-full"})
+	_ = declare(Kind{ID: "store-gone", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
+		Summary: "the store was moved, deleted or replaced", Next: "stop the relay, then put the store back or restore a backup", Docs: "restore.md"})
+	_ = declare(Kind{ID: "heartbeat-stale", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
+		Summary: "no recent heartbeat was written to the store", Next: "check the relay's log and the disk"})
+	SweepHeld = declare(Kind{ID: "sweep-held", Severity: Warning, Shared: true, Alert: "sweep-stopped", OwnAlert: true, AlertSubject: "sweep",
+		Summary: "the sweep is held after a clock jump", Next: "check the clock", Docs: "runbook.md#the-clock-jumped"})
+	RecoveryDegraded = declare(Kind{ID: "recovery-degraded", Severity: Critical, Shared: true, Private: true,
+		Summary: "a restore could not recover everything", Next: "check the revocations and blocks, then run agentmbx relay admin conditions acknowledge recovery-degraded",
+		Docs: "restore.md#a-degraded-recovery"})
+)
+
+// Replicas on PostgreSQL.
+var (
+	_ = declare(Kind{ID: "database-unavailable", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
+		Summary: "the database is down, read-only or busy", Next: "repair it; replicas recover without a restart", Docs: "postgresql.md"})
+	DatabaseLogin = declare(Kind{ID: "database-login", Severity: Critical, FollowsStore: true,
+		Summary: "the database rejects new connections", Next: "restore the role's access, or correct MBX_RELAY_DATABASE_URL and restart the replica"})
+	NoLeader = declare(Kind{ID: "no-leader", Severity: Critical, BlocksAlerts: true,
+		Summary: "no replica is the leader, so backups, sweeps and alerts are not running", Next: "check that replicas can write to the database"})
+	ReplicaMismatch = declare(Kind{ID: "replica-mismatch", Severity: Critical, Shared: true, Private: true,
+		Summary: "replicas disagree on a setting", Next: "give every replica the same value, then reload or restart it", Docs: "watching.md#on-postgresql"})
+	ReplicaSilent = declare(Kind{ID: "replica-not-reporting", Severity: Critical, Shared: true,
+		Summary: "a running replica has stopped reporting its health", Next: "check its log, and restart it"})
+	NoBucket = declare(Kind{ID: "replicas-without-bucket", Severity: Warning, Shared: true, Private: true,
+		Summary: "the replicas have no bucket, so each backup is only on the disk of the replica that took it", Next: "set MBX_BACKUP_URL", Docs: "offsite.md"})
+	_ = declare(Kind{ID: "clock-skew", Severity: Warning,
+		Summary: "this replica's clock differs from the database's", Next: "correct the wrong clock"})
+)
+
+// Access.
+var (
+	EnrolmentOpen = declare(Kind{ID: "enrolment-open", Severity: Critical, Private: true,
+		Summary: "a relay that required approval now admits any host", Next: "set MBX_RELAY_AUTHORITY", Docs: "access.md"})
+	EnrolmentPending = declare(Kind{ID: "enrolment-pending", Severity: Notice, Shared: true, Alert: "enrolment-pending", OwnAlert: true,
+		Summary: "a host is waiting for approval", Next: "approve or reject it", Docs: "access.md#approve-a-host"})
+	IssuerUnusable = declare(Kind{ID: "issuer-unusable", Severity: Critical,
+		Summary: "new hosts are refused: the keys of the accounts issuer are too old", Next: "check that the relay can reach the issuer", Docs: "accounts.md#what-happens-when"})
+	IssuerFailing = declare(Kind{ID: "issuer-failing", Severity: Warning,
+		Summary: "the last fetch of the accounts issuer's keys failed", Next: "repair the issuer within an hour", Docs: "accounts.md#what-happens-when"})
+	TokenCheckFailing = declare(Kind{ID: "token-check-failing", Severity: Critical, FollowsStore: true, Expires: time.Hour,
+		Summary: "the relay cannot check the proofs of hosts that enrol", Next: "fix the cause, or report it with the relay's log"})
+	DenyListStale = declare(Kind{ID: "deny-list-stale", Severity: Warning, Shared: true,
+		Summary: "the deny list has not been fetched for over 10 minutes", Next: "check MBX_RELAY_DENY_URL", Docs: "accounts.md#what-happens-when"})
+)
+
+// Backups.
+var (
+	BackupFailed = declare(Kind{ID: "backup-failed", Severity: Warning, Shared: true, Alert: "backup-failed", OwnAlert: true, AlertSubject: "backup",
+		Summary: "the last backup failed", Next: "fix the cause, then run agentmbx relay backup", Docs: "backups.md#take-a-backup"})
+	BackupOverdue = declare(Kind{ID: "backup-overdue", Severity: Warning, Shared: true, Alert: "backup-overdue", OwnAlert: true, AlertSubject: "backup",
+		Summary: "the scheduled backup is overdue", Next: "run agentmbx relay backup", Docs: "backups.md#take-a-backup"})
+	BackupIncomplete = declare(Kind{ID: "backup-incomplete", Severity: Warning, Shared: true,
+		Summary: "a step after the last backup failed", Next: "fix the cause, then run agentmbx relay backup"})
+	BackupMissing = declare(Kind{ID: "backup-missing", Severity: Warning,
+		Summary: "the last backup no longer exists", Next: "run agentmbx relay backup"})
+	BackupBad = declare(Kind{ID: "backup-bad", Severity: Warning,
+		Summary: "a backup failed a verification or drill", Next: "verify it again, or take another", Docs: "backups.md#verify-and-drill"})
+	BackupFolder = declare(Kind{ID: "backup-folder", Severity: Warning, Alert: "backup-folder", OwnAlert: true,
+		Summary: "the backup folder cannot be used", Next: "check its disk or share", Docs: "backups.md#the-backup-folder"})
+	BackupSpace = declare(Kind{ID: "backup-space", Severity: Warning, Alert: "backup-space", OwnAlert: true,
+		Summary: "disk space is too low to keep backups or restore the newest", Next: "add space", Docs: "backups.md#disk-space"})
+	BackupUnencrypted = declare(Kind{ID: "backup-recipient", Severity: Warning, Private: true,
+		Summary: "backups are refused, because they would not be encrypted", Next: "set MBX_BACKUP_AGE_RECIPIENT", Docs: "backups.md#encrypt-backups"})
+	DrillFailed = declare(Kind{ID: "drill-failed", Severity: Warning, Shared: true, Alert: "drill-failed", OwnAlert: true, AlertSubject: "drill",
+		Summary: "the last drill failed", Next: "take another backup if this one is damaged, then run agentmbx relay drill", Docs: "backups.md#verify-and-drill"})
+	DrillOverdue = declare(Kind{ID: "drill-overdue", Severity: Warning, Shared: true, Alert: "drill-overdue", OwnAlert: true, AlertSubject: "drill",
+		Summary: "the scheduled drill is overdue", Next: "run agentmbx relay drill", Docs: "backups.md#verify-and-drill"})
+)
+
+// declareBucket declares a condition of the bucket. They share one kind of alert.
+func declareBucket(id, alertSubject, summary, next string) *Kind {
+	return declare(Kind{ID: id, Severity: Warning, Shared: true, Summary: summary, Next: next, Docs: "offsite.md#fix-bucket-problems",
+		Alert: "offsite-failed", OwnAlert: alertSubject != "", AlertSubject: alertSubject})
+}
+
+// The bucket.
+var (
+	BucketFailing = declareBucket("bucket-failing", "bucket",
+		"the bucket cannot be updated, so new revocations and backups would be lost with the volume", "check the bucket and its credentials")
+	BucketLag = declareBucket("bucket-lag", "lag",
+		"a revocation has waited over 10 seconds for its upload to the bucket", "check the connection to the bucket")
+	BucketAhead = declareBucket("bucket-ahead", "rollback",
+		"the store lacks admin changes that the bucket has", "restore a backup to merge them")
+	BucketConflict = declareBucket("bucket-conflict", "two relays",
+		"another relay uses the same key and bucket", "stop the copy, or take over")
+	BucketEarlierStore = declareBucket("bucket-earlier-store", "earlier store",
+		"this store started empty, but the bucket has backups of an earlier one", "restore the newest, or run agentmbx relay backup to keep this store")
+	BucketIdentity = declareBucket("bucket-identity", "identity",
+		"the age identity does not match the recipient, so a restore would fail", "correct MBX_BACKUP_AGE_IDENTITY or MBX_BACKUP_AGE_RECIPIENT")
+	BucketDamaged = declareBucket("bucket-backup-damaged", "damaged",
+		"the newest off-site backup is damaged", "check it again with agentmbx relay verify, or take another with agentmbx relay backup")
+	BucketBackupMissing = declareBucket("bucket-backup-missing", "",
+		"the bucket lacks the last backup", "run agentmbx relay backup")
+)
+
+// Background work and reporting.
+var (
+	JobFailing = declare(Kind{ID: "job-failing", Severity: Warning, FollowsStore: true,
+		Summary: "a background job failed", Next: "fix the cause; the job is retried"})
+	TaskFailing = declare(Kind{ID: "task-failing", Severity: Warning, FollowsStore: true, Expires: time.Hour,
+		Summary: "a background task failed", Next: "fix the cause; the task is retried"})
+	SchedulerFailing = declare(Kind{ID: "scheduler-failing", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
+		Summary: "jobs cannot be scheduled, or stored alerts cannot be sent", Next: "fix the cause, or report it with the relay's log"})
+	SweepFailed = declare(Kind{ID: "sweep-failed", Severity: Warning, FollowsStore: true, Alert: "sweep-stopped", OwnAlert: true, AlertSubject: "sweep",
+		Summary: "the last sweep failed, so expired mail is not removed", Next: "fix the cause, then run agentmbx relay admin jobs run sweep"})
+	PurgeStuck = declare(Kind{ID: "purge-stuck", Severity: Warning, Shared: true, Private: true,
+		Summary: "an account's purge is unfinished", Next: "fix the cause; the purge is retried"})
+	EvidencePoison = declare(Kind{ID: "evidence-poison", Severity: Warning, Shared: true, Alert: "evidence-poison", OwnAlert: true,
+		Summary: "some evidence events cannot be projected", Next: "see agentmbx relay admin evidence list", Docs: "evidence.md"})
+	EvidenceWaiting = declare(Kind{ID: "evidence-waiting", Severity: Warning, Shared: true,
+		Summary: "evidence events are waiting because the last projection failed", Next: "fix the cause; no event is lost"})
+	EvidenceLost = declare(Kind{ID: "evidence-lost", Severity: Warning,
+		Summary: "the evidence file is damaged, or events are missing from it", Next: "run agentmbx relay admin evidence rebuild", Docs: "evidence.md#recover-a-lost-evidencedb"})
+	ChannelFailing = declare(Kind{ID: "alert-channel-failing", Severity: Warning, Alert: "channel-failed",
+		Summary: "an alert channel does not work", Next: "repair it, then check it with agentmbx relay admin deliveries test", Docs: "alerts.md#add-a-channel"})
+	AlertsUnresolved = declare(Kind{ID: "alerts-unresolved", Severity: Warning, Shared: true, Alert: "summary", OwnAlert: true,
+		Summary: "some alert deliveries are unresolved", Next: "see agentmbx relay admin deliveries", Docs: "alerts.md#resolve-a-delivery"})
+	Backlog = declare(Kind{ID: "quarantine-growing", Severity: Notice, Shared: true, Alert: "quarantine-growing", OwnAlert: true,
+		Summary: "many held items or alerts need review", Next: "see agentmbx relay admin quarantine"})
+	LogBlocked = declare(Kind{ID: "log-blocked", Severity: Warning,
+		Summary: "the relay's log cannot be written", Next: "repair or restart the program that reads it"})
+	HeartbeatURL = declare(Kind{ID: "heartbeat-url-failing", Severity: Warning,
+		Summary: "the heartbeat URL cannot be called", Next: "check MBX_HEARTBEAT_URL and its service", Docs: "watching.md#notice-a-dead-relay"})
+	StatusUnreadable = declare(Kind{ID: "status-unreadable", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
+		Summary: "the relay's state cannot be read", Next: "check the relay's log"})
+	ChecksStalled = declare(Kind{ID: "checks-stalled", Severity: Critical,
+		Summary: "the relay has stopped checking itself", Next: "save the output of agentmbx relay admin profile stacks, and restart the relay"})
+	SocketSilent = declare(Kind{ID: "not-responding", Severity: Critical,
+		Summary: "the relay does not respond on its admin socket, so it is frozen or out of file descriptors", Next: "check its log, and restart it"})
+	Exited = declare(Kind{ID: "exited", Severity: Critical,
+		Summary: "the relay has stopped because of an error", Next: "fix the cause, then start it again"})
+	Unexpected = declare(Kind{ID: "unexpected", Severity: Critical,
+		Summary: "the relay has an unexpected problem", Next: "report it with the relay's log"})
+)

@@ -1,0 +1,281 @@
+package health
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/fault"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// fakeRelay runs a Monitor on the clock of a synctest bubble. Change it only after wait.
+type fakeRelay struct {
+	*Monitor
+	t   *testing.T
+	log bytes.Buffer
+
+	storeErr error
+	hang     chan struct{} // while it is not nil, the store hangs until it is closed
+	full     bool
+	found    []Condition
+	follower bool
+
+	changes        []Change
+	stored, direct []store.Alert
+	pings          int
+}
+
+func withRelay(t *testing.T, test func(r *fakeRelay)) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &fakeRelay{t: t}
+		r.Monitor = &Monitor{Registry: NewRegistry(slog.New(slog.NewTextHandler(&r.log, nil)), time.Now), Relay: r}
+		r.Ping = func(context.Context) error { r.pings++; return nil }
+		go r.Run(t.Context())
+		r.wait(2 * time.Second)
+		test(r)
+	})
+}
+
+// wait lets time pass. The extra millisecond keeps the test from acting at the same instant
+// as the Monitor.
+func (r *fakeRelay) wait(d time.Duration) {
+	synctest.Wait()
+	time.Sleep(d + time.Millisecond)
+	synctest.Wait()
+}
+
+func (r *fakeRelay) useStore() error {
+	if hang := r.hang; hang != nil {
+		<-hang
+		return nil
+	}
+	return r.storeErr
+}
+
+func (r *fakeRelay) ProbeStore(context.Context) (bool, error) { return r.full, r.useStore() }
+
+func (r *fakeRelay) Survey(context.Context) (Survey, error) {
+	return Survey{Found: r.found, Leader: !r.follower, PeersHealthy: true}, r.useStore()
+}
+
+func (r *fakeRelay) Save(_ context.Context, _ []Condition, changes []Change, alerts []store.Alert) error {
+	if r.hang != nil {
+		return errors.New("timed out")
+	}
+	if r.storeErr == nil {
+		r.changes, r.stored = append(r.changes, changes...), append(r.stored, alerts...)
+	}
+	return r.storeErr
+}
+
+func (r *fakeRelay) SendDirect(_ context.Context, a store.Alert) bool {
+	r.direct = append(r.direct, a)
+	return true
+}
+
+func (r *fakeRelay) wantActive(when string, want ...*Kind) {
+	r.t.Helper()
+	var got, wanted []string
+	for _, c := range r.Active() {
+		got = append(got, c.ID)
+	}
+	for _, k := range want {
+		wanted = append(wanted, k.ID)
+	}
+	if !slices.Equal(got, wanted) {
+		r.t.Fatalf("%s: got the conditions %q; want %q", when, got, wanted)
+	}
+}
+
+var errUnknown = errors.New("a gremlin ate /var/lib/relay/relay.db")
+
+// An error that no code knows raises a condition. The probe of the store does not end it,
+// and neither does the success of another operation.
+func TestOnlyItsOwnSuccessEndsAFailure(t *testing.T) {
+	withRelay(t, func(r *fakeRelay) {
+		r.Observe(fault.Request, "push", errUnknown)
+		r.Observe(fault.Request, "pull", nil)
+		r.wait(10 * time.Minute)
+		r.wantActive("after many probes", RequestFailing)
+		if len(r.stored) != 1 || r.stored[0].Kind != "failing" || !strings.Contains(r.stored[0].Text, "a gremlin ate relay.db") || r.pings != 1 {
+			t.Errorf("got the alerts %+v and %d pings; want one alert without a path, and only the first ping", r.stored, r.pings)
+		}
+
+		r.storeErr = errors.New("an outage")
+		r.wait(time.Minute)
+		r.storeErr = nil
+		r.wait(10 * time.Second)
+		r.wantActive("after an unrelated outage", RequestFailing)
+
+		r.Observe(fault.Request, "push", nil)
+		r.wait(2 * time.Second)
+		r.wantActive("after a push")
+		if r.pings != 2 {
+			t.Errorf("got %d pings; want another once it is healthy", r.pings)
+		}
+	})
+}
+
+// While the store fails, its alert is sent without it, and the failures that it causes
+// neither alert nor outlast it. The relay log gets the whole episode afterwards.
+func TestFailingStore(t *testing.T) {
+	withRelay(t, func(r *fakeRelay) {
+		r.storeErr = errors.New("input/output error")
+		for range 60 {
+			r.Observe(fault.Request, "push", r.storeErr)
+			r.Observe(fault.Background, "save the rejections", r.storeErr)
+			r.wait(time.Second)
+		}
+		r.wantActive("during the fault", StoreFailing)
+		r.storeErr = nil
+		r.wait(retryEvery)
+		r.wantActive("after the repair")
+		if len(r.stored) != 0 || len(r.direct) != 1 || !strings.Contains(r.direct[0].Text, "input/output error") {
+			t.Errorf("got the stored alerts %+v and the direct ones %+v; want one direct alert with the cause", r.stored, r.direct)
+		}
+		if len(r.changes) != 2 || r.changes[0].Kind != StoreFailing || r.changes[1].Ended.IsZero() {
+			t.Errorf("got the changes %+v; want the beginning and the end", r.changes)
+		}
+		if n := strings.Count(r.log.String(), "\n"); n > 12 {
+			t.Errorf("got %d log lines for 120 failures:\n%s", n, &r.log)
+		}
+	})
+}
+
+func TestHangingStore(t *testing.T) {
+	withRelay(t, func(r *fakeRelay) {
+		hang := make(chan struct{})
+		r.hang = hang
+		r.wait(80 * time.Second)
+		r.wantActive("during the fault", StoreFailing)
+		if len(r.direct) != 1 {
+			t.Errorf("got the alerts %+v; want one", r.direct)
+		}
+		r.hang = nil
+		close(hang)
+		r.wait(retryEvery)
+		r.wantActive("after the repair")
+	})
+}
+
+// A full disk has its own condition, so the requests that it refuses leave none behind.
+func TestFullDiskExplainsItsFailures(t *testing.T) {
+	withRelay(t, func(r *fakeRelay) {
+		r.Observe(fault.Request, "push", store.ErrFull)
+		r.wait(time.Minute)
+		r.wantActive("while the store does not know that it is full", RequestFailing)
+		r.full = true
+		r.wait(retryEvery)
+		r.wantActive("once it does")
+	})
+}
+
+func TestInterruptionsAreNoFailures(t *testing.T) {
+	withRelay(t, func(r *fakeRelay) {
+		for _, err := range []error{context.Canceled, store.ErrClosed, store.ErrNotLeader} {
+			r.Report(JobFailing, "disk", fmt.Errorf("run: %w", err))
+		}
+		r.wantActive("after interruptions")
+	})
+}
+
+func TestFailureThatNothingRetriesExpires(t *testing.T) {
+	withRelay(t, func(r *fakeRelay) {
+		r.Observe(fault.Request, "rotate", errUnknown)
+		r.wait(59 * time.Minute)
+		r.wantActive("after 59 minutes", RequestFailing)
+		r.wait(2 * time.Minute)
+		r.wantActive("after an hour")
+	})
+}
+
+// A declaration is all that a condition needs to be recorded, to stop the heartbeat, and to
+// alert once a day. A follower leaves shared ones to the leader.
+func TestEveryKindIsRecordedAndAlerts(t *testing.T) {
+	for _, kind := range append(Kinds(), &Kind{ID: "new", Severity: Warning, Summary: "it is new", Next: "look", Alert: "degraded"}) {
+		for _, follower := range []bool{false, true} {
+			withRelay(t, func(r *fakeRelay) {
+				if kind == StatusUnreadable || kind == HeartbeatURL || kind == StoreFailing {
+					return // the Monitor reports these itself
+				}
+				r.found, r.follower = []Condition{kind.If(true)}, follower
+				r.wait(time.Hour)
+				alerts, pings := len(r.stored)+len(r.direct), r.pings
+				r.found = nil
+				r.wait(time.Minute)
+				wantChanges, wantAlerts := 2, 1
+				if kind.Shared && follower {
+					wantChanges, wantAlerts = 0, 0
+				} else if kind.OwnAlert && !follower {
+					wantAlerts = 0
+				}
+				if len(r.changes) != wantChanges || alerts != wantAlerts || (pings > 1) != (kind.Severity == Notice) {
+					t.Errorf("%s, follower %v: got %d changes, %d alerts and %d pings; want %d changes and %d alerts", kind.ID, follower, len(r.changes), alerts, pings, wantChanges, wantAlerts)
+				}
+			})
+		}
+	}
+}
+
+func TestNewLeaderRecordsSharedConditions(t *testing.T) {
+	withRelay(t, func(r *fakeRelay) {
+		r.found, r.follower = []Condition{NoBucket.If(true)}, true
+		r.wait(time.Minute)
+		r.follower = false
+		r.wait(time.Minute)
+		if len(r.changes) != 1 || len(r.stored) != 1 {
+			t.Errorf("got the changes %+v and the alerts %+v; want one of each", r.changes, r.stored)
+		}
+	})
+}
+
+// For any sequence of outcomes, a condition is active exactly while the last outcome is a
+// failure, its beginnings and ends alternate at a bounded rate, and a fault that lasts or
+// keeps returning alerts.
+func TestGeneratedOutcomes(t *testing.T) {
+	for seed := range uint64(200) {
+		withRelay(t, func(r *fakeRelay) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			failRate, longestPause := random.Float64(), 1+random.IntN(40_000)
+			began := time.Now()
+			var lastFailure time.Time
+			mustAlert := false
+			for range 60 {
+				var err error
+				if random.Float64() < failRate {
+					err = errUnknown
+					since := time.Since(lastFailure)
+					mustAlert, lastFailure = mustAlert || since >= alertDelay && since < quietTime, time.Now()
+				}
+				r.Report(JobFailing, "disk", err)
+				if active := len(r.Reported()) > 0; active != (err != nil) {
+					t.Fatalf("seed %d: got active %v after the outcome %v", seed, active, err)
+				}
+				r.wait(time.Duration(random.IntN(longestPause)) * time.Millisecond)
+			}
+			r.Report(JobFailing, "disk", nil)
+			most := 4 * (int(time.Since(began)/quietTime) + 1)
+			r.wait(2 * quietTime)
+			for i, c := range r.changes {
+				if c.Ended.IsZero() != (i%2 == 0) {
+					t.Fatalf("seed %d: change %d is out of turn: %+v", seed, i, r.changes)
+				}
+			}
+			if n := len(r.changes); n%2 != 0 || n > most || (n == 0) != lastFailure.IsZero() {
+				t.Errorf("seed %d: got %d changes; want pairs for the failures, and at most %d", seed, n, most)
+			}
+			if mustAlert && len(r.stored) == 0 || len(r.stored) > len(r.changes)/2 {
+				t.Errorf("seed %d: got %d alerts for %d changes", seed, len(r.stored), len(r.changes))
+			}
+		})
+	}
+}

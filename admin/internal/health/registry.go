@@ -1,0 +1,355 @@
+package health
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/fault"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+const (
+	// quietTime is how long a condition must stay away before its return counts as a new
+	// episode. It keeps an intermittent fault from flooding the logs and from escaping its alert.
+	quietTime = time.Minute
+	// alertDelay is how long an episode lasts before it alerts.
+	alertDelay  = 10 * time.Second
+	repeatEvery = 24 * time.Hour
+	maxCause    = 500 // bytes of an error's text
+)
+
+// Registry holds the conditions of one process. It is safe for concurrent use.
+type Registry struct {
+	log  *slog.Logger
+	now  func() time.Time
+	wake chan struct{} // asks the Monitor for a check
+
+	failing atomic.Int64 // active reported conditions; while it is 0, a success needs no lock
+
+	mu       sync.Mutex
+	episodes map[key]*episode
+}
+
+type key struct {
+	kind    *Kind
+	subject string
+}
+
+func (c Condition) key() key { return key{c.Kind, c.Subject} }
+
+// episode is a condition from its beginning until it has stayed away for quietTime.
+type episode struct {
+	Condition
+	err      error     // the last failure; nil for a condition that a check found
+	lastSeen time.Time // when it last failed or was found
+	ended    time.Time // zero while it is active
+	returned bool      // it has ended and begun again
+
+	confirmed bool // the store worked after it began, so the store did not cause it
+	unlisted  bool // it is active or was active, and takeChanges has not listed that
+	open      bool // takeChanges has listed its beginning, but not its end
+	loggedAt  time.Time
+	unlogged  int       // failures since then
+	dueAt     time.Time // when the alert that is not yet sent became due
+	alertedAt time.Time
+}
+
+func (e *episode) isActive() bool { return e.ended.IsZero() }
+
+// NewRegistry returns an empty Registry that logs when conditions begin and end.
+func NewRegistry(log *slog.Logger, now func() time.Time) *Registry {
+	return &Registry{log: log, now: func() time.Time { return storeio.Time(now()) }, wake: make(chan struct{}, 1), episodes: map[key]*episode{}}
+}
+
+// Wake makes the Monitor check the relay soon.
+func (r *Registry) Wake() {
+	select {
+	case r.wake <- struct{}{}:
+	default:
+	}
+}
+
+var kindOfSource = map[fault.Source]*Kind{
+	fault.Request: RequestFailing, fault.Accept: AcceptFailing, fault.Descriptors: NoDescriptors,
+	fault.TokenCheck: TokenCheckFailing, fault.Scheduler: SchedulerFailing, fault.Background: TaskFailing,
+}
+
+// Observe is a [fault.Observer].
+func (r *Registry) Observe(source fault.Source, name string, err error) {
+	if err != nil || r.failing.Load() > 0 {
+		r.Report(cmp.Or(kindOfSource[source], Unexpected), name, err)
+	}
+}
+
+// Report records the outcome of an operation. An error of any kind raises the condition, and
+// nil ends it. Only an interruption, by a shutdown or a change of leader, does neither.
+func (r *Registry) Report(kind *Kind, subject string, err error) {
+	err = fault.Cause(err)
+	if errors.Is(err, context.Canceled) || errors.Is(err, store.ErrClosed) || errors.Is(err, store.ErrNotLeader) {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err == nil {
+		r.end(r.episodes[key{kind, subject}])
+		return
+	}
+	if kind.FollowsStore && kind != DatabaseLogin && (errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrGone)) {
+		kind, subject = StoreFailing, ""
+	}
+	r.raise(kind.Because(subject, wire.Cut(strings.ReplaceAll(err.Error(), "\n", "; "), maxCause)), err)
+	if outage := r.episodes[key{kind: StoreFailing}]; outage != nil && outage.isActive() && kind.FollowsStore {
+		r.blameStore(r.episodes[key{kind, subject}])
+	}
+}
+
+// blameStore ends a reported condition without recording it, unless it began while the
+// store worked. The caller holds r.mu.
+func (r *Registry) blameStore(e *episode) {
+	if !e.confirmed {
+		e.ended, e.unlisted, e.lastSeen = r.now(), false, e.Since
+		r.countFailing(e, -1)
+	}
+}
+
+// raise begins or continues a condition. The caller holds r.mu.
+func (r *Registry) raise(c Condition, err error) {
+	now, e := r.now(), r.episodes[c.key()]
+	begins := e == nil || !e.isActive()
+	if e == nil || begins && !e.open && now.Sub(e.ended).Abs() >= quietTime {
+		e = &episode{Condition: Condition{Since: cmp.Or(c.Since, now)}}
+		r.episodes[c.key()] = e
+	} else if begins {
+		e.returned = true
+	}
+	c.Since = e.Since
+	if begins {
+		e.ended, e.unlisted, e.confirmed, e.err = time.Time{}, true, false, err
+		r.countFailing(e, 1)
+		r.Wake()
+	}
+	e.Condition, e.lastSeen = c, now
+	if e.err != nil {
+		e.err = cmp.Or(err, e.err)
+	}
+	e.unlogged++
+	switch {
+	case e.loggedAt.IsZero():
+		r.logCondition(e, "condition began")
+	case err != nil && now.Sub(e.loggedAt).Abs() >= quietTime:
+		r.logCondition(e, "condition continues", "failures", e.unlogged)
+	}
+}
+
+func (r *Registry) countFailing(e *episode, n int64) {
+	if e.err != nil {
+		r.failing.Add(n)
+	}
+}
+
+var logLevels = map[Severity]slog.Level{Critical: slog.LevelError, Warning: slog.LevelWarn, Notice: slog.LevelInfo}
+
+func (r *Registry) logCondition(e *episode, message string, more ...any) {
+	e.loggedAt, e.unlogged = r.now(), 0
+	r.log.Log(context.Background(), logLevels[e.Severity], message, append([]any{"condition", e.ID, "cause", e.Cause, "next", e.Next}, more...)...)
+}
+
+// end ends e, which may be nil. The caller holds r.mu.
+func (r *Registry) end(e *episode) {
+	if e != nil && e.isActive() {
+		e.ended = r.now()
+		r.countFailing(e, -1)
+		r.Wake()
+	}
+}
+
+// reportStore records the result of writing and reading the store in a check that began at
+// the given time. If that failed, or found the disk full, the failures that the store
+// explains end, so that they do not outlast the repair. The others stay until their own
+// operations succeed.
+func (r *Registry) reportStore(began time.Time, full bool, err error) {
+	r.Report(StoreFailing, "", err)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, e := range r.episodes {
+		if e.err == nil || !e.FollowsStore || !e.isActive() {
+			continue
+		}
+		if err != nil || full && errors.Is(e.err, store.ErrFull) {
+			r.blameStore(e)
+		} else if !e.lastSeen.After(began) && !errors.Is(e.err, store.ErrFull) {
+			e.confirmed = true
+		}
+	}
+}
+
+// setFound replaces the conditions that checks have found.
+func (r *Registry) setFound(list []Condition) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for k, e := range r.episodes {
+		if e.err == nil && !slices.ContainsFunc(list, func(c Condition) bool { return c.key() == k }) {
+			r.end(e)
+		}
+	}
+	for _, c := range list {
+		r.raise(c, nil)
+	}
+}
+
+// With returns the conditions that checks have just found, with their start times, followed
+// by the reported ones. It wakes the Monitor if that has not found the same.
+func (r *Registry) With(found []Condition) []Condition {
+	known := r.listActive(func(e *episode) bool { return e.err == nil })
+	changed := len(known) != len(found)
+	list := slices.Clone(found)
+	for i, c := range list {
+		if at := slices.IndexFunc(known, func(k Condition) bool { return k.key() == c.key() }); at >= 0 {
+			list[i].Since = known[at].Since
+		} else {
+			list[i].Since, changed = cmp.Or(c.Since, r.now()), true
+		}
+	}
+	if changed {
+		r.Wake()
+	}
+	return append(list, r.Reported()...)
+}
+
+// Reported returns the active conditions that operations have reported.
+func (r *Registry) Reported() []Condition {
+	return r.listActive(func(e *episode) bool { return e.err != nil })
+}
+
+// Active returns all conditions that are known without a new check.
+func (r *Registry) Active() []Condition {
+	return r.listActive(func(*episode) bool { return true })
+}
+
+func (r *Registry) listActive(include func(*episode) bool) (list []Condition) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, e := range r.sorted() {
+		if e.isActive() && include(e) {
+			list = append(list, e.Condition)
+		}
+	}
+	return list
+}
+
+// EndAll ends the reported conditions of some kinds, whose operations this process no longer runs.
+func (r *Registry) EndAll(list ...*Kind) {
+	for _, c := range r.Reported() {
+		if slices.Contains(list, c.Kind) {
+			r.Report(c.Kind, c.Subject, nil)
+		}
+	}
+}
+
+// Has reports whether a condition without a subject is active.
+func (r *Registry) Has(kind *Kind) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e := r.episodes[key{kind: kind}]
+	return e != nil && e.isActive()
+}
+
+// sorted returns the episodes in the order of their declarations. The caller holds r.mu.
+func (r *Registry) sorted() []*episode {
+	return slices.SortedFunc(maps.Values(r.episodes), func(a, b *episode) int {
+		return cmp.Or(slices.Index(kinds, a.Kind)-slices.Index(kinds, b.Kind), strings.Compare(a.Subject, b.Subject))
+	})
+}
+
+// Change is the beginning or the end of a condition.
+type Change struct {
+	Condition
+	Ended time.Time // zero for a beginning
+}
+
+// takeChanges returns the changes since its last call, and forgets the episodes that are
+// over. It lists the end of a condition that has returned only after quietTime.
+func (r *Registry) takeChanges() (list []Change) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := r.now()
+	for _, e := range r.sorted() {
+		if e.err != nil && e.Expires > 0 && now.Sub(e.lastSeen) >= e.Expires {
+			r.end(e)
+		}
+		if e.unlisted && !e.open {
+			list, e.open = append(list, Change{Condition: e.Condition}), true
+		}
+		e.unlisted = false
+		over := !e.isActive() && now.Sub(e.ended).Abs() >= quietTime
+		if e.open && (over || !e.isActive() && !e.returned) {
+			list, e.open = append(list, Change{e.Condition, e.ended}), false
+			r.log.Info("condition ended", "condition", e.ID, "subject", e.Subject, "lasted", e.ended.Sub(e.Since).Round(time.Second).String())
+		}
+		if over {
+			delete(r.episodes, e.key())
+		}
+	}
+	return list
+}
+
+// relistShared makes takeChanges list the beginnings of the active shared conditions again,
+// for a process that has become the leader and now records them.
+func (r *Registry) relistShared() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, e := range r.episodes {
+		if e.Shared && e.isActive() {
+			e.open, e.unlisted = false, true
+		}
+	}
+}
+
+// dueAlert is a condition whose alert has been due since a given time.
+type dueAlert struct {
+	Condition
+	at time.Time
+}
+
+// dueAlerts returns the conditions that have lasted alertDelay without an alert, or a day
+// since their last. soon reports whether another is about to be due.
+func (r *Registry) dueAlerts() (list []dueAlert, soon bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := r.now()
+	for _, e := range r.sorted() {
+		lasted := e.lastSeen.Sub(e.Since)
+		if e.isActive() {
+			lasted = now.Sub(e.Since)
+		}
+		if !e.alertedAt.IsZero() && now.Sub(e.alertedAt).Abs() < repeatEvery {
+			continue
+		}
+		if lasted.Abs() >= alertDelay {
+			e.dueAt = cmp.Or(e.dueAt, now)
+			list = append(list, dueAlert{e.Condition, e.dueAt})
+		} else if e.isActive() {
+			soon = true
+		}
+	}
+	return list, soon
+}
+
+// markAlerted records that the alert for c has been stored or sent.
+func (r *Registry) markAlerted(c Condition) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if e := r.episodes[c.key()]; e != nil {
+		e.alertedAt, e.dueAt = r.now(), time.Time{}
+	}
+}

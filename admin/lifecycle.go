@@ -1,0 +1,119 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// servingState names the state row that exists while a relay serves the store.
+const servingState = "serving"
+
+// servingRecord is the value of the servingState row.
+type servingRecord struct {
+	Since   time.Time `json:"since"`
+	Version string    `json:"version"`
+}
+
+// Started records that the relay is serving. It records a crash if the previous relay did
+// not stop cleanly. In a shared store it registers this replica until Stopped or Close, and
+// the leader records crashes.
+func (l *Local) Started(ctx context.Context) error {
+	l.serving.Store(true) // a request may arrive before RunJobs begins
+	l.backups.RecordEncryption(ctx)
+	if l.store.Shared != nil {
+		if l.o.Offsite == nil && l.o.BackupSchedule != "" {
+			l.log.Warn("each backup stays in the folder of the replica that takes it; set MBX_BACKUP_URL to keep backups in a bucket")
+		}
+		joined := l.replicas.elector.Join(ctx)
+		return errors.Join(joined, l.store.Update(ctx, func(tx store.Tx) error { return l.logSelf(tx, "start") }))
+	}
+	now := l.storeTime()
+	return l.store.Update(ctx, func(tx store.Tx) error {
+		text, err := describeCrash(tx)
+		if err != nil {
+			return err
+		}
+		if text != "" {
+			if err := recordCrash(tx, now, l.o.ReplicaName, text); err != nil {
+				return err
+			}
+		}
+		if err := l.logSelf(tx, "start"); err != nil {
+			return err
+		}
+		return storeio.SetStateJSON(tx, servingState, servingRecord{Since: now, Version: l.o.Version})
+	})
+}
+
+// Stopped records a clean shutdown and the rejections and stats since the last heartbeat.
+func (l *Local) Stopped(ctx context.Context) error {
+	if l.store.Shared != nil { // last, since the store may be replaced once it has no replicas
+		logged := l.store.Update(ctx, func(tx store.Tx) error { return l.logSelf(tx, "stop") })
+		return errors.Join(logged, l.o.Relay.Beat(ctx), l.o.Relay.RecordStats(ctx), l.replicas.elector.Leave(ctx))
+	}
+	err := l.store.Update(ctx, func(tx store.Tx) error { return errors.Join(tx.SetState(servingState, nil), l.logSelf(tx, "stop")) })
+	return errors.Join(err, l.o.Relay.Beat(ctx), l.o.Relay.RecordStats(ctx))
+}
+
+// describeCrash returns the alert text for a previous relay process that did not stop
+// cleanly, or "" if it did.
+func describeCrash(r store.Reader) (string, error) {
+	was, err := storeio.StateJSON[*servingRecord](r, servingState)
+	if was == nil {
+		return "", err
+	}
+	// Backups are taken while a relay is serving, so a restored store has the row even
+	// though nothing crashed.
+	if last, err := r.Log("restore", 0, 1); err != nil || len(last) > 0 && last[0].At.After(was.Since) {
+		return "", err
+	}
+	text := fmt.Sprintf("the relay that started at %s (%s) did not stop cleanly: it crashed, failed or was killed", wire.FormatTime(was.Since), was.Version)
+	beat, err := r.LastRun(JobHeartbeat, store.OutcomeOK)
+	if err == nil && beat.StartedAt.After(was.Since) {
+		text += " at " + wire.FormatTime(beat.StartedAt) + " or soon after"
+	} else if err != nil && !errors.Is(err, store.ErrNotFound) {
+		return "", err
+	}
+	return text + "; the relay is running again; check its log for the cause", nil
+}
+
+// processLogEntry is the relay log entry for the start, stop or crash of a process.
+type processLogEntry struct {
+	logHeader
+	Replica string `json:"replica"`
+	Version string `json:"version,omitempty"`
+}
+
+// relayActor is the actor of the log entries that the relay writes about itself.
+const relayActor = "relay"
+
+func logProcess(tx store.Tx, op string, at time.Time, replica, version, reason string) error {
+	return storeio.AppendLog(tx, at, op, processLogEntry{newLogHeader(op, at, Action{Actor: relayActor, Reason: reason}), replica, version})
+}
+
+func (l *Local) logSelf(tx store.Tx, op string) error {
+	return logProcess(tx, op, l.storeTime(), l.o.ReplicaName, l.o.Version, "")
+}
+
+// recordCrash stores the alert and the log entry for a process that did not stop cleanly.
+func recordCrash(tx store.Tx, at time.Time, replica, text string) error {
+	if err := tx.AddAlert(store.Alert{At: at, Kind: alertCrashed, Text: text}); err != nil {
+		return err
+	}
+	return logProcess(tx, "crash", at, replica, "", text)
+}
+
+// Failed sends an alert, without the store, for an error that ends the relay.
+func (l *Local) Failed(ctx context.Context, err error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // the dispatcher gives a send a few more seconds
+	defer cancel()
+	c := health.Exited.Because("", err.Error())
+	monitored{l}.SendDirect(ctx, store.Alert{At: l.storeTime(), Kind: c.Alert, Subject: c.ID, Text: c.Message()})
+}

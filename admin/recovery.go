@@ -1,0 +1,113 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+)
+
+// Acknowledger is implemented by a Service with conditions that only the operator can end.
+type Acknowledger interface {
+	// Acknowledge ends a condition and returns it. It returns ErrNotFound if the condition is
+	// not active, and ErrRefused if it ends by itself.
+	Acknowledge(ctx context.Context, a AcknowledgeAction) (AcknowledgeResult, error)
+}
+
+// AcknowledgeAction names the condition to acknowledge.
+type AcknowledgeAction struct {
+	Action
+	ID     string `json:"id"`
+	DryRun bool   `json:"dry_run,omitempty"`
+}
+
+// AcknowledgeResult holds the condition as it was before the action.
+type AcknowledgeResult struct {
+	Condition Condition `json:"condition"`
+	DryRun    bool      `json:"dry_run,omitempty"`
+}
+
+const opAcknowledge = "acknowledge"
+
+// acknowledgeLogEntry is the relay log entry of an acknowledgement.
+type acknowledgeLogEntry struct {
+	logHeader
+	ID     string   `json:"id"`
+	Epochs []string `json:"epochs"` // identify the restores that it covers
+}
+
+// Acknowledge implements [Acknowledger].
+func (l *Local) Acknowledge(ctx context.Context, a AcknowledgeAction) (AcknowledgeResult, error) {
+	if err := a.validate(reasonOptional); err != nil {
+		return AcknowledgeResult{}, err
+	}
+	switch kind := health.Lookup(a.ID); {
+	case kind.ID != a.ID:
+		return AcknowledgeResult{}, fmt.Errorf("%w: there is no condition %.80q: see agentmbx relay admin conditions", ErrNotFound, a.ID)
+	case kind != health.RecoveryDegraded:
+		return AcknowledgeResult{}, fmt.Errorf("%w: %s cannot be acknowledged, because it ends when its cause is repaired: %s", ErrRefused, kind.ID, kind.Next)
+	}
+	result := AcknowledgeResult{DryRun: a.DryRun}
+	err := l.applyLogged(ctx, opAcknowledge, a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (any, error) {
+		c, epochs, err := degradedRecovery(tx)
+		if err == nil && !c.Active() {
+			err = fmt.Errorf("%w: no degraded recovery is waiting to be acknowledged", ErrNotFound)
+		}
+		result.Condition = l.exportCondition(c)
+		return acknowledgeLogEntry{h, a.ID, epochs}, err
+	})
+	if err != nil {
+		return AcknowledgeResult{}, err
+	}
+	l.monitor.Wake()
+	return result, nil
+}
+
+func (v *survey) checkRecovery(r store.Reader) error {
+	c, _, err := degradedRecovery(r)
+	v.add(c)
+	return err
+}
+
+// recentRestores is how many restores degradedRecovery considers.
+const recentRestores = 10
+
+// degradedRecovery finds the degraded restores that the operator has not acknowledged, and
+// returns their epochs. It reads only the relay log, which backups and restores preserve.
+func degradedRecovery(r store.Reader) (c health.Condition, epochs []string, err error) {
+	c = health.RecoveryDegraded.If(false)
+	restores, err := readLogEntries[backup.RestoreReceipt](r, "restore")
+	restores = slices.DeleteFunc(restores, func(x backup.RestoreReceipt) bool { return len(x.Degraded) == 0 })
+	if err != nil || len(restores) == 0 {
+		return c, nil, err
+	}
+	acknowledged, err := readLogEntries[acknowledgeLogEntry](r, opAcknowledge)
+	var losses []string
+	for _, x := range restores {
+		if !slices.ContainsFunc(acknowledged, func(a acknowledgeLogEntry) bool { return slices.Contains(a.Epochs, x.To) }) {
+			epochs, losses = append(epochs, x.To), append(losses, x.Degraded...)
+			c = health.RecoveryDegraded.Because("", strings.Join(losses, "; "))
+			c.Since = storeio.Time(x.At)
+		}
+	}
+	return c, epochs, err
+}
+
+// readLogEntries decodes the newest recentRestores entries of a kind, newest first.
+func readLogEntries[T any](r store.Reader, op string) (list []T, err error) {
+	lines, err := r.Log(op, 0, recentRestores)
+	for _, line := range lines {
+		var entry T
+		if json.Unmarshal(line.Receipt, &entry) == nil { // an imported entry may have another form
+			list = append(list, entry)
+		}
+	}
+	return list, err
+}

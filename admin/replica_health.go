@@ -1,0 +1,195 @@
+package admin
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+)
+
+// entryReport is the kind of store.Entry that holds a replicaReport, by replica ID.
+const entryReport = "replica-health"
+
+// reportLife is how long the report of a replica that has gone stays in the store.
+const reportLife = time.Hour
+
+// deployTime is how long after the last start or reload replicas may still differ.
+const deployTime = 45 * time.Second
+
+// replicaReport is what a replica shows the others after each check. Its times are on the
+// database's clock.
+type replicaReport struct {
+	At            time.Time         `json:"at"`
+	Conditions    []Condition       `json:"conditions,omitempty"`
+	Settings      map[string]string `json:"settings,omitempty"` // see Options.AgreedSettings
+	SettingsSince time.Time         `json:"settings_since"`
+	NeedsBucket   bool              `json:"needs_bucket,omitempty"` // it takes backups, and has no bucket
+	Backup        *backup.Receipt   `json:"backup,omitempty"`       // the newest verified one in its folder
+}
+
+// readReport returns the zero report for a replica that has none, such as one of an earlier
+// release.
+func readReport(r store.SharedReader, id string) (report replicaReport, err error) {
+	e, err := r.Entry(entryReport, id)
+	if errors.Is(err, store.ErrNotFound) || err == nil && json.Unmarshal(e.Value, &report) != nil {
+		return replicaReport{}, nil
+	}
+	return report, err
+}
+
+// publishReport stores this replica's report.
+func (rs *replicaSet) publishReport(tx store.Tx, report replicaReport) error {
+	shared, err := capability.Require[store.SharedTx](tx)
+	if err != nil {
+		return err
+	}
+	old, err := readReport(shared, rs.id)
+	if err != nil {
+		return err
+	}
+	if report.At, err = shared.Now(); err != nil {
+		return err
+	}
+	report.SettingsSince = report.At
+	if !old.At.IsZero() && maps.Equal(old.Settings, report.Settings) {
+		report.SettingsSince = old.SettingsSince
+	}
+	return storeio.PutEntry(tx, entryReport, rs.id, report, reportLife)
+}
+
+// liveReplica is a live replica with its report.
+type liveReplica struct {
+	Replica
+	replicaReport
+}
+
+// checkReplicas adds the replicas of a shared store, their reports and their backups to the survey.
+func (v *survey) checkReplicas(r store.Reader) error {
+	if v.l.store.Shared == nil {
+		return nil
+	}
+	shared, err := capability.Require[store.SharedReader](r)
+	if err != nil {
+		return err
+	}
+	list, err := v.l.replicas.readReplicas(shared)
+	if err != nil {
+		return err
+	}
+	now, err := shared.Now()
+	if err != nil {
+		return err
+	}
+	var live []liveReplica
+	backups := map[string]*backup.Receipt{}
+	for _, p := range list {
+		if p.Leader {
+			v.Leader = &p
+		}
+		if !p.Live {
+			continue
+		}
+		report, err := readReport(shared, p.ID)
+		if err != nil {
+			return err
+		}
+		live = append(live, liveReplica{p, report})
+		if !p.Self {
+			backups[p.ID] = report.Backup
+		}
+	}
+	v.Replicas, v.live = len(live), live
+	if v.Backup, err = v.l.backups.NewestBackup(r, v.folder.Backups, backups); err != nil {
+		return err
+	}
+	v.add(compareReports(live, now)...)
+	return v.checkLeader(shared, now)
+}
+
+// checkLeader finds that there has been no leader for too long.
+func (v *survey) checkLeader(shared store.SharedReader, now time.Time) error {
+	o := v.l.o
+	couldLead := func(p liveReplica) bool { return storeio.Time(o.Now()).Sub(p.StartedAt) > o.LeaseTime }
+	if v.Leader != nil || !slices.ContainsFunc(v.live, couldLead) {
+		return nil
+	}
+	lease, err := shared.Lease()
+	v.add(health.NoLeader.If(err == nil && now.Sub(lease.Expires) > o.LeaseTime))
+	return err
+}
+
+// compareReports finds the replicas whose reports are old and, once no deploy is in progress,
+// the settings that they disagree on.
+func compareReports(live []liveReplica, now time.Time) (found []health.Condition) {
+	live = slices.DeleteFunc(slices.Clone(live), func(p liveReplica) bool { return p.At.IsZero() })
+	var settled time.Time
+	names := map[string]string{}
+	for _, p := range live {
+		if now.Sub(p.At) > health.MaxAge {
+			found = append(found, health.ReplicaSilent.Because(p.Name, ""))
+		}
+		if end := p.SettingsSince.Add(deployTime); end.After(settled) {
+			settled = end
+		}
+		maps.Copy(names, p.Settings)
+	}
+	if len(live) < 2 || now.Before(settled) {
+		return found
+	}
+	lasting := []health.Condition{health.NoBucket.If(!slices.ContainsFunc(live, func(p liveReplica) bool { return !p.NeedsBucket }))}
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		lasting = append(lasting, compareSetting(live, name))
+	}
+	for _, c := range lasting {
+		c.Since = storeio.Time(settled)
+		found = append(found, c)
+	}
+	return found
+}
+
+// compareSetting ignores replicas whose release does not have the setting.
+func compareSetting(live []liveReplica, name string) health.Condition {
+	holders := map[string][]string{}
+	for _, p := range live {
+		if value, known := p.Settings[name]; known {
+			holders[value] = append(holders[value], p.Name)
+		}
+	}
+	if len(holders) < 2 {
+		return health.ReplicaMismatch.If(false)
+	}
+	var parts []string
+	for _, value := range slices.Sorted(maps.Keys(holders)) {
+		parts = append(parts, fmt.Sprintf("%q on %s", value, strings.Join(holders[value], ", ")))
+	}
+	return health.ReplicaMismatch.Because(name, strings.Join(parts, " but "))
+}
+
+// listConditions returns this process's conditions, followed by those that only other replicas
+// report. A condition of the store takes the earliest start that any replica knows.
+func (v *survey) listConditions() []Condition {
+	list := v.l.exportConditions(v.l.monitor.With(v.found))
+	for _, p := range v.live {
+		if p.Self {
+			continue
+		}
+		for _, c := range p.Conditions {
+			if c.Replica != "" {
+				c.Text = "replica " + p.Name + ": " + c.Text
+				list = append(list, c)
+			} else if i := slices.IndexFunc(list, c.SameAs); i >= 0 && c.Since.Before(list[i].Since) {
+				list[i].Since = c.Since
+			}
+		}
+	}
+	return list
+}

@@ -1,0 +1,66 @@
+package admincmd
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/input"
+)
+
+func newAdminConditions(e cmdutil.Streams) *cobra.Command {
+	cmd := cmdutil.NewGroup(&cobra.Command{
+		Use:   "conditions",
+		Short: "List what is wrong with the relay, since when, and what to do",
+		Long: `List the active conditions of the relay and of all its replicas. Notices leave the
+relay healthy, and all other conditions make "relay status" exit with 5. If the store
+fails, a running relay still lists what it knows.`,
+		Example: `  agentmbx relay admin conditions
+  agentmbx relay admin conditions --json`,
+	}, newAcknowledge(e))
+	return onInterface(e, cmd, admin.Reading[admin.ConditionLister]).Report(func(ctx context.Context, lister admin.ConditionLister, _ []string) (*cmdutil.Result, error) {
+		list, err := lister.Conditions(ctx)
+		return cmdutil.Render(list, printConditions), err
+	})
+}
+
+func printConditions(e cmdutil.Streams, list []admin.Condition) error {
+	if len(list) == 0 {
+		return cmdutil.PrintLines(e.Out, "no conditions are active")
+	}
+	var fields [][2]string
+	for _, c := range list {
+		what := c.ID + " (" + c.Severity + "), since " + cmdutil.TimeOrDash(c.Since)
+		if c.Replica != "" {
+			what += ", on the replica " + c.Replica
+		}
+		fields = append(fields, [2]string{"condition", what}, [2]string{"  cause", c.Cause}, [2]string{"  next", c.Next})
+	}
+	return cmdutil.PrintFields(e.Out, fields...)
+}
+
+func newAcknowledge(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "acknowledge ID",
+		Short: "End a condition that only you can judge",
+		Long: `End the condition recovery-degraded, once you have checked what the restore may have
+lost. Other conditions end when their cause is repaired, and cannot be acknowledged.`,
+		Example: `  agentmbx relay admin conditions acknowledge recovery-degraded --reason "revocations checked" --yes`,
+		Args:    cobra.ExactArgs(1),
+	}
+	f := cmdutil.BindAction(cmd, false)
+	return onInterface(e, cmd, admin.Writing[admin.Acknowledger]).Action(f, func(ctx context.Context, svc admin.Acknowledger, args []string) (*cmdutil.Result, error) {
+		a := admin.AcknowledgeAction{Action: f.Action(), ID: input.Trim(args[0]), DryRun: true}
+		r, err := svc.Acknowledge(ctx, a)
+		if err == nil && !f.DryRun {
+			if err := f.Confirm(e, "acknowledge that "+cmdutil.Printable(r.Condition.Cause)); err != nil {
+				return nil, err
+			}
+			a.DryRun = false
+			r, err = svc.Acknowledge(ctx, a)
+		}
+		return cmdutil.Lines(r, f.Would("acknowledged", "acknowledge")+" that "+r.Condition.Cause), err
+	})
+}

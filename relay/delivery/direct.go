@@ -1,0 +1,84 @@
+package delivery
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// directKey identifies the alerts of one kind and subject on one channel.
+type directKey struct{ channel, kind, subject string }
+
+// directSend is what this process remembers about them, in place of a stored delivery.
+type directSend struct {
+	sentAt   time.Time // when one arrived or may have arrived
+	alertAt  time.Time // the time of that alert
+	retryAt  time.Time
+	attempts int // failed attempts since sentAt
+}
+
+// maxDirectBackoff is short because direct alerts are few and urgent.
+const maxDirectBackoff = time.Minute
+
+// SendDirect sends an alert without using the store, to the channels that the rules select.
+// It returns false if a channel must wait for a retry, a quiet period or its rule's Repeat.
+// The caller then calls it again with the same a.At, which skips the finished channels.
+// Calls must not overlap.
+//
+// The alert has no delivery, so only the log shows its outcome, and only this process
+// remembers it. An alert that may have arrived is not sent again.
+func (c *Courier) SendDirect(ctx context.Context, a store.Alert) (done bool) {
+	var group sync.WaitGroup
+	var waiting atomic.Bool
+	s := c.settings.Load()
+	for _, ch := range s.Channels {
+		if rule, ok := s.ruleForAlert(a, ch.Name()); ok {
+			group.Go(func() {
+				if !c.sendDirectTo(ctx, ch, rule, a) {
+					waiting.Store(true)
+				}
+			})
+		}
+	}
+	group.Wait()
+	return !waiting.Load()
+}
+
+func (c *Courier) sendDirectTo(ctx context.Context, ch Channel, rule Rule, a store.Alert) (done bool) {
+	key, now := directKey{ch.Name(), a.Kind, a.Subject}, c.now()
+	c.mu.Lock()
+	last := c.direct[key]
+	c.mu.Unlock()
+	if last.alertAt.Equal(a.At) {
+		return true
+	}
+	if now.Sub(last.sentAt).Abs() < rule.Repeat || rule.Quiet.nextAllowed(now).After(now) || now.Before(last.retryAt) && last.retryAt.Sub(now) <= maxRetryAfter {
+		return false
+	}
+	m := Message{ID: newID(), Kind: a.Kind, Subject: a.Subject, Text: a.Text, Relay: c.options.Relay, Alerts: 1, At: a.At}
+	parts, err := c.splitMessage(ch, m, &store.Delivery{})
+	m.Parts = len(parts)
+	sent := 0
+	for ; sent < len(parts) && isConfirmed(err); sent++ {
+		err = c.sendPart(ctx, ch, m, sent, parts[sent])
+	}
+	details := []any{"kind", a.Kind, "channel", ch.Name(), "to", ch.To()}
+	if done = sent > 1 || err == nil || ClassOf(err) != NotSent; done {
+		last = directSend{sentAt: now, alertAt: a.At}
+	} else {
+		last.attempts++
+		last.retryAt = now.Add(max(min(backoffAfter(last.attempts), maxDirectBackoff), retryAfterOf(err)))
+	}
+	c.mu.Lock()
+	c.direct[key] = last
+	c.mu.Unlock()
+	if err == nil {
+		c.log.Info("alert delivered without the store", details...)
+	} else {
+		c.log.Error("cannot deliver an alert without the store", append(details, "retry", !done, "err", safeErrorText(err))...)
+	}
+	return done
+}
