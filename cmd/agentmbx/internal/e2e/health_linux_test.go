@@ -1,0 +1,265 @@
+package e2e
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/clitest"
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+)
+
+// healthFault is a fault that a real relay must notice, report and recover from.
+type healthFault struct {
+	name      string
+	condition string
+	cause     string // a regular expression
+	alert     string // a regular expression, if the alert does not have the cause
+	// inject starts the relay and causes the fault.
+	inject func(r *watchedRelay) (repair func())
+}
+
+var healthFaults = []healthFault{
+	{name: "EIO on writes", condition: "store-failing", cause: "I/O error", inject: func(r *watchedRelay) func() {
+		r.serveHosts()
+		repair := r.failCalls(filepath.Join(r.dir, "relay.db-wal"), "write,pwrite64,pwritev,writev", "EIO")
+		r.wantPushToFail()
+		return repair
+	}},
+	{name: "full disk", condition: "store-full", cause: "new mail is refused", alert: "store-full", inject: func(r *watchedRelay) func() {
+		volume := clitest.SmallVolume(r.t, 32)
+		r.dir = filepath.Join(volume, "store")
+		r.serveHosts()
+		clitest.FillVolume(r.t, filepath.Join(volume, "stuffing"))
+		r.wantPushToFail()
+		return func() { mustWork(r.t, os.Remove(filepath.Join(volume, "stuffing"))) }
+	}},
+	{name: "deleted store", condition: "store-failing", cause: "moved or deleted", inject: func(r *watchedRelay) func() {
+		r.serveHosts()
+		r.run("backup").want(r.t, 0, "")
+		mustWork(r.t, os.Remove(filepath.Join(r.dir, "relay.db")))
+		return func() {
+			r.kill()
+			backups, err := filepath.Glob(filepath.Join(r.dir, "backups", "*.db"))
+			mustWork(r.t, err)
+			r.run("restore", backups[0], "--force").want(r.t, 0, "")
+			r.serve()
+		}
+	}},
+	{name: "no file descriptors", condition: "no-file-descriptors", cause: "too many open files", inject: func(r *watchedRelay) func() {
+		r.serveHosts()
+		pid := r.cmd.Process.Pid
+		var usual unix.Rlimit
+		mustWork(r.t, unix.Prlimit(pid, unix.RLIMIT_NOFILE, nil, &usual))
+		mustWork(r.t, unix.Prlimit(pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 24, Max: usual.Max}, nil)) // fewer than it has open
+		return func() { mustWork(r.t, unix.Prlimit(pid, unix.RLIMIT_NOFILE, &usual, nil)) }
+	}},
+	{name: "blocked log", condition: "log-blocked", cause: "stopped reading", inject: blockLog},
+	{name: "hung listener", condition: "listener-failing", cause: "timed out", inject: func(r *watchedRelay) func() {
+		r.env = append(r.env, "GODEBUG=multipathtcp=0") // such sockets take no filter
+		r.serveHosts()
+		return r.dropConnections()
+	}},
+	{name: "refused bucket", condition: "bucket-failing", cause: "AccessDenied|denied", alert: "offsite-failed", inject: func(r *watchedRelay) func() {
+		bucket := r.useBucket()
+		r.serveHosts()
+		bucket.SetFault(reject)
+		return func() { bucket.SetFault(nil) }
+	}},
+	{name: "dead alert channel", condition: "alert-channel-failing", cause: "dead.*connection refused", inject: func(r *watchedRelay) func() {
+		address := "127.0.0.1:" + quietPort(r.t)
+		r.channels += fmt.Sprintf(`,"dead":{"type":"webhook","url":"http://%s/"}`, address)
+		r.serveHosts()
+		r.run("rotate-epoch").want(r.t, 0, "") // any alert
+		return func() {
+			l, err := net.Listen("tcp", address)
+			mustWork(r.t, err)
+			r.t.Cleanup(func() { l.Close() })
+			go func() { _ = http.Serve(l, &webhook{status: http.StatusOK}) }() // ends when l is closed
+			r.run("admin", "deliveries", "test", "dead").want(r.t, 0, "")
+		}
+	}},
+	{name: "unusable issuer", condition: "issuer-unusable", cause: "connection refused", inject: func(r *watchedRelay) func() {
+		h := &hosted{t: r.t, accounts: r.t.TempDir(), relayURL: "http://127.0.0.1:" + r.port, basePort: quietPort(r.t)}
+		r.serve("MBX_RELAY_AUTHORITY=jwks", "MBX_RELAY_PUBLIC_URL="+h.relayURL, "MBX_RELAY_ISSUER=http://127.0.0.1:"+h.basePort)
+		return h.startIssuer
+	}},
+	{name: "changed database password", condition: "database-login", cause: "password", inject: func(r *watchedRelay) func() {
+		server, name := r.useDatabase()
+		r.serveHosts()
+		server.Exec(r.t, server.AdminDSN(name), "ALTER ROLE "+name+" PASSWORD 'another'")
+		return func() {
+			server.Exec(r.t, server.AdminDSN(name), "ALTER ROLE "+name+" PASSWORD '"+postgrestest.OwnerPassword+"'")
+		}
+	}},
+	{name: "changed database password and lost connections", condition: "store-failing", cause: "password", inject: func(r *watchedRelay) func() {
+		server, name := r.useDatabase()
+		r.serveHosts()
+		server.Exec(r.t, server.AdminDSN(name), "ALTER ROLE "+name+" PASSWORD 'another'")
+		server.Exec(r.t, server.AdminDSN(name), "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '"+name+"'")
+		return func() {
+			server.Exec(r.t, server.AdminDSN(name), "ALTER ROLE "+name+" PASSWORD '"+postgrestest.OwnerPassword+"'")
+		}
+	}},
+	{name: "mismatched replica", condition: "replica-mismatch", cause: "MBX_RELAY_RETENTION_DAYS.*14.* but .*3", inject: func(r *watchedRelay) func() {
+		r.useDatabase()
+		r.useBucket()
+		r.serveHosts()
+		peer := r.peer()
+		peer.serve("MBX_RELAY_RETENTION_DAYS=3")
+		return func() { stopReplica(r.t, peer.process); peer.serve() }
+	}},
+	{name: "replicas without a bucket", condition: "replicas-without-bucket", cause: "no bucket", inject: func(r *watchedRelay) func() {
+		r.useDatabase()
+		r.serveHosts()
+		peer := r.peer()
+		peer.serve()
+		return func() { stopReplica(r.t, peer.process) }
+	}},
+	// The probe's own write works, and only the other replica sees the error.
+	{name: "unknown error on a peer", condition: "request-failing", cause: "POST /v2/relay/items.*ZZ999", inject: func(r *watchedRelay) func() {
+		server, name := r.useDatabase()
+		r.useBucket()
+		r.serveHosts()
+		peer := r.peer()
+		peer.serve()
+		server.Exec(r.t, server.AdminDSN(name), `CREATE FUNCTION gremlin() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE SQLSTATE ''ZZ999''; END';
+			CREATE TRIGGER gremlin BEFORE INSERT ON agentmbx_relay.items EXECUTE FUNCTION gremlin()`)
+		peer.wantPushToFail()
+		return func() {
+			server.Exec(r.t, server.AdminDSN(name), "DROP FUNCTION gremlin CASCADE")
+			mustWork(r.t, peer.push())
+		}
+	}},
+}
+
+// blockLog starts the relay with a log pipe that is full and that nobody reads. Backups and
+// revocations must finish anyway.
+func blockLog(r *watchedRelay) (repair func()) {
+	reader, writer, err := os.Pipe()
+	mustWork(r.t, err)
+	r.t.Cleanup(func() { reader.Close(); writer.Close() })
+	mustWork(r.t, writer.SetWriteDeadline(time.Now().Add(100*time.Millisecond)))
+	if _, err := writer.Write(make([]byte, 2<<20)); !os.IsTimeout(err) {
+		r.t.Fatalf("fill the pipe: got %v; want a timeout", err)
+	}
+	mustWork(r.t, syscall.SetNonblock(int(writer.Fd()), false))
+	cmd := r.serveCommand()
+	cmd.Stdout, cmd.Stderr = writer, writer
+	mustWork(r.t, cmd.Start())
+	r.t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
+	r.process = &process{url: "http://127.0.0.1:" + r.port}
+	await(r.t, "it serves", func() bool { return r.alpha.enrolAt(r.url) == nil })
+	r.run("backup").want(r.t, 0, "")
+	r.run("admin", "enrolments", "revoke", "alpha", "--reason", "stolen", "--yes").want(r.t, 0, "")
+	return func() {
+		go func() { _, _ = io.Copy(io.Discard, reader) }() // ends when the pipe is closed
+	}
+}
+
+// TestHealthMeansWorking runs on the real clock. Its cases mostly wait, so they all run at once.
+func TestHealthMeansWorking(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes a minute and a half")
+	}
+	t.Parallel()
+	binary(t)
+	var cases sync.WaitGroup
+	defer cases.Wait()
+	for _, fault := range healthFaults {
+		cases.Go(func() { t.Run(fault.name, fault.test) })
+	}
+	cases.Go(func() { t.Run("no false alarms on SQLite", func(t *testing.T) { testNoFalseAlarms(t, false) }) })
+	cases.Go(func() { t.Run("no false alarms on PostgreSQL", func(t *testing.T) { testNoFalseAlarms(t, true) }) })
+}
+
+func (f healthFault) test(t *testing.T) {
+	r := newWatchedRelay(t)
+	repair := f.inject(r)
+	deadline := time.Now().Add(noticeWithin)
+	// Wait for the alert first, because a status command could be what makes the relay notice.
+	alert := regexp.MustCompile(cmp.Or(f.alert, f.cause))
+	r.awaitUntil(deadline, "an alert arrives", func() bool { return alert.MatchString(r.alerts.received()) })
+	r.awaitUntil(deadline, "status shows the cause", func() bool { return r.hasCondition(f.condition, regexp.MustCompile(f.cause)) })
+	t.Logf("noticed after %s", (noticeWithin - time.Until(deadline)).Round(time.Second))
+
+	repair()
+	deadline = time.Now().Add(noticeWithin)
+	r.awaitUntil(deadline, "status exits 0", func() bool { return r.run("status").code == 0 })
+	if f.name != "deleted store" { // the log was deleted with it
+		r.awaitUntil(deadline, "the relay log has the condition", func() bool { return strings.Contains(r.loggedConditions(), f.condition) })
+	}
+}
+
+// testNoFalseAlarms checks that load, bad requests, a reload, a backup and a rolling restart
+// raise no condition.
+func testNoFalseAlarms(t *testing.T, replicas bool) {
+	r := newWatchedRelay(t)
+	r.useBucket()
+	nodes := []*watchedRelay{r}
+	if replicas {
+		r.useDatabase()
+		nodes = append(nodes, r.peer())
+	}
+	for _, n := range nodes {
+		n.serve()
+	}
+	r.run("backup").want(t, 0, "")
+	for _, n := range nodes {
+		stopReplica(t, n.process)
+		n.serve("MBX_RELAY_RETENTION_DAYS=20")
+	}
+	began := time.Now()
+	r.alpha.enrol(t, r.url)
+	runProgram(t, nil, "bench", "--url", r.url, "--senders", "8", "--duration", "3s").want(t, 0, "")
+	sendMalformedRequests(t, r)
+	r.run("admin", "enrolments", "show", "nobody").want(t, 4, "")
+	r.run("config", "reload").want(t, 0, "")
+	r.run("backup").want(t, 0, "")
+
+	// Outlast the time that a deploy may take, and see the probes pass twice.
+	r.awaitUntil(began.Add(2*noticeWithin), "the heartbeat URL is called again and again", func() bool {
+		return time.Since(began) > 62*time.Second && r.heartbeats.Load() >= int64(4*len(nodes))
+	})
+	for _, n := range nodes {
+		n.run("status").want(t, 0, "")
+		if log := n.stderr.String(); strings.Contains(log, "level=ERROR") || strings.Contains(log, "WARN msg=\"condition") {
+			t.Error("the log has an error or a condition")
+		}
+	}
+	for line := range strings.Lines(r.loggedConditions() + r.alerts.received()) {
+		if !strings.Contains(line, "disk-low") { // the test's own disk may be low
+			t.Errorf("got %s; want no condition and no alert", line)
+		}
+	}
+}
+
+func sendMalformedRequests(t *testing.T, r *watchedRelay) {
+	for _, route := range []string{"/v1/relay/challenge", "/v1/relay/enrol", "/v2/relay/rotate", "/v2/relay/deny", "/v2/relay/items", "/v2/relay/ack",
+		"/v2/relay/senders", "/v2/relay/enc-key", "/v1/relay/messages", "/v1/relay/ack", "/v2/relay/rotations", "/v2/relay/rotations/lookup", "/nowhere"} {
+		for _, body := range []any{nil, 7, []int{}, map[string]any{"items": 1, "host": "\x00", "pubkey": "x", "through": -1, "token": []int{}, "sig": 1}} {
+			if code, err := r.alpha.call(r.url, http.MethodPost, route, body, nil); err != nil || code >= 500 {
+				t.Errorf("%s with %v: got %d, %v; want a refusal", route, body, code, err)
+			}
+		}
+	}
+	for _, text := range []string{"\x16\x03\x01", "GET /v2/relay/items?after=%zz HTTP/1.1\r\nHost: x\r\n\r\n", "POST /v1/relay/enrol HTTP/1.1\r\nHost: x\r\nContent-Length: 99\r\n\r\n{"} {
+		c, err := net.Dial("tcp", "127.0.0.1:"+r.port)
+		mustWork(t, err)
+		_, err = io.WriteString(c, text)
+		mustWork(t, err)
+		mustWork(t, c.Close())
+	}
+}

@@ -1,0 +1,202 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/relaycmd"
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// noticeWithin is how soon the status and an alert must show any fault.
+const noticeWithin = 90 * time.Second
+
+// watchedRelay is a relay with an alert channel and a heartbeat URL.
+type watchedRelay struct {
+	*process
+	t           *testing.T
+	dir, port   string
+	env         []string
+	key         wire.PublicKey
+	alerts      *webhook
+	channels    string // the members of the channels object in MBX_ALERTS
+	heartbeats  *atomic.Int64
+	alpha, beta *client
+}
+
+func newWatchedRelay(t *testing.T) *watchedRelay {
+	key, err := wire.GenerateKey()
+	mustWork(t, err)
+	r := &watchedRelay{t: t, dir: filepath.Join(t.TempDir(), "store"), port: quietPort(t), key: key.Public(),
+		alerts: &webhook{status: http.StatusOK}, heartbeats: new(atomic.Int64), alpha: newClient("alpha"), beta: newClient("beta")}
+	mux := http.NewServeMux()
+	mux.Handle("/alerts", r.alerts)
+	mux.HandleFunc("/secret-ping", func(http.ResponseWriter, *http.Request) { r.heartbeats.Add(1) })
+	server := httptest.NewServer(mux)
+	t.Cleanup(server.Close)
+	r.channels = fmt.Sprintf(`"ops":{"type":"webhook","url":"%s/alerts"}`, server.URL)
+	r.env = []string{"MBX_RELAY_KEY=" + key.Seed(), "MBX_HEARTBEAT_URL=" + server.URL + "/secret-ping"}
+	return r
+}
+
+func mustWork(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// peer returns another replica with the same settings.
+func (r *watchedRelay) peer() *watchedRelay {
+	p := *r
+	p.dir, p.port = filepath.Join(r.t.TempDir(), "store"), quietPort(r.t)
+	return &p
+}
+
+// useDatabase returns the server, and the name of both the database and its owner.
+func (r *watchedRelay) useDatabase() (server *postgrestest.Server, name string) {
+	server = postgrestest.Shared(r.t)
+	name, url, err := server.OwnedDatabase(r.t.Context())
+	mustWork(r.t, err)
+	r.env = append(r.env, "MBX_RELAY_DATABASE_URL="+url)
+	return server, name
+}
+
+func (r *watchedRelay) useBucket() *s3test.Server {
+	bucket, identity := s3test.Start(r.t), newIdentity(r.t)
+	r.env = slices.Concat(r.env, bucket.Env(), []string{"MBX_BACKUP_URL=" + bucketURL, "MBX_BACKUP_AGE_RECIPIENT=" + identity.Recipient().String()})
+	return bucket
+}
+
+func (r *watchedRelay) serveCommand(env ...string) *exec.Cmd {
+	cmd := program(r.t, "", "relay", "serve", "--store-dir", r.dir, "--port", r.port)
+	cmd.Env = slices.Concat(cmd.Env, r.env, []string{`MBX_ALERTS={"channels":{` + r.channels + `}}`}, env)
+	return cmd
+}
+
+func (r *watchedRelay) serve(env ...string) {
+	r.t.Helper()
+	p, _ := spawn(r.t, r.serveCommand(env...), startupLines)
+	p.url, r.process = "http://127.0.0.1:"+r.port, p
+	r.t.Cleanup(func() {
+		if log := p.stderr.String(); strings.Contains(log, "secret-ping") {
+			r.t.Errorf("the log shows the heartbeat URL:\n%s", log)
+		} else if r.t.Failed() {
+			r.t.Logf("output of %s:\n%s", p.url, log)
+		}
+	})
+}
+
+// serveHosts starts the relay, enrols alpha and beta, and checks that it is healthy.
+func (r *watchedRelay) serveHosts() {
+	r.t.Helper()
+	r.serve()
+	r.alpha.enrol(r.t, r.url)
+	r.beta.enrol(r.t, r.url)
+	r.run("status").want(r.t, 0, "")
+}
+
+func (r *watchedRelay) run(args ...string) commandResult {
+	r.t.Helper()
+	return runProgram(r.t, append(slices.Clone(r.env), "MBX_RELAY_DIR="+r.dir), append([]string{"relay"}, args...)...)
+}
+
+func (r *watchedRelay) push() error {
+	_, err := r.alpha.push(r.url, r.key, r.alpha.item(r.beta))
+	return err
+}
+
+func (r *watchedRelay) wantPushToFail() {
+	r.t.Helper()
+	if r.push() == nil {
+		r.t.Fatal("a push succeeded despite the fault")
+	}
+}
+
+// awaitUntil polls slowly, because some conditions start a process.
+func (r *watchedRelay) awaitUntil(deadline time.Time, what string, ok func() bool) {
+	r.t.Helper()
+	for ; !ok(); time.Sleep(2 * time.Second) {
+		if time.Now().After(deadline) {
+			got := r.run("status")
+			r.t.Fatalf("timed out waiting until %s; status exits %d:\n%s%s\nalerts:\n%s", what, got.code, got.out, got.errw, r.alerts.received())
+		}
+	}
+}
+
+// hasCondition reports whether status exits 5 with a condition whose cause matches.
+func (r *watchedRelay) hasCondition(id string, cause *regexp.Regexp) bool {
+	got := r.run("status", "--json")
+	if got.code != 5 || got.out == "" {
+		return false
+	}
+	status := decode[relaycmd.StatusOutput](r.t, got)
+	if status.Relay != nil {
+		status.Conditions = status.Relay.Conditions
+	}
+	return slices.ContainsFunc(status.Conditions, func(c admin.Condition) bool {
+		return c.ID == id && cause.MatchString(c.Cause) && c.Next != "" && !c.Since.IsZero()
+	})
+}
+
+// loggedConditions returns the relay log's entries for conditions that began.
+func (r *watchedRelay) loggedConditions() string {
+	got := r.run("admin", "log", "--op", "condition-begin", "--all", "--json-lines")
+	got.want(r.t, 0, "")
+	return got.out
+}
+
+// failCalls makes the relay's system calls on one open file fail, until stop is called.
+func (r *watchedRelay) failCalls(file, calls, errno string) (stop func()) {
+	if _, err := exec.LookPath("strace"); (err != nil || os.Geteuid() != 0) && os.Getenv("MBX_TEST_STRACE") != "required" {
+		r.t.Skip("requires strace and root")
+	}
+	strace := exec.Command("strace", "-f", "-o", os.DevNull, "-p", fmt.Sprint(r.cmd.Process.Pid), "-P", file, "-e", "trace="+calls, "-e", "inject="+calls+":error="+errno)
+	p, _ := spawn(r.t, strace, regexp.MustCompile("attached"))
+	return func() {
+		mustWork(r.t, p.cmd.Process.Signal(syscall.SIGTERM))
+		p.wait()
+	}
+}
+
+// dropConnections makes the socket of the mail port ignore new connections, until stop is called.
+func (r *watchedRelay) dropConnections() (stop func()) {
+	if os.Geteuid() != 0 {
+		r.t.Skip("only root can borrow another process's socket")
+	}
+	process, err := unix.PidfdOpen(r.cmd.Process.Pid, 0)
+	mustWork(r.t, err)
+	defer unix.Close(process)
+	for n := range 100 {
+		fd, err := unix.PidfdGetfd(process, n, 0)
+		if err != nil { // most numbers are not in use
+			continue
+		}
+		r.t.Cleanup(func() { unix.Close(fd) })
+		address, _ := unix.Getsockname(fd) // nil unless it is a socket
+		listens, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_ACCEPTCONN)
+		if _, isTCP := address.(*unix.SockaddrInet4); isTCP && listens == 1 {
+			dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
+			mustWork(r.t, unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll))
+			return func() { mustWork(r.t, unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0)) }
+		}
+	}
+	r.t.Fatal("cannot find the socket of the mail port")
+	return nil
+}
