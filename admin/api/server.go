@@ -102,6 +102,10 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) reportOutcome(rt endpoint, err error) {
+	if errors.Is(err, store.ErrUnavailable) { // the operator may never repeat the call
+		fault.Report(h.log, fault.Store, "", err)
+		return
+	}
 	fault.Report(h.log, fault.Request, "admin API "+rt.callName(), err)
 }
 

@@ -17,6 +17,7 @@ type Source string
 // Sources. The comments say what the name of an operation is.
 const (
 	Request     Source = "request"     // the route
+	Store       Source = "store"       // no name; the whole store has failed, and only its probe can end that
 	Accept      Source = "accept"      // the listener
 	Descriptors Source = "descriptors" // no name
 	TokenCheck  Source = "token-check" // no name

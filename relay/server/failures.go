@@ -10,7 +10,10 @@ import (
 // reportOutcome reports a failure of the relay, or a success, for the request's endpoint. A
 // refusal is neither.
 func (c *call) reportOutcome() {
-	if c.failure != nil || c.status < 300 && !c.truncated {
+	switch {
+	case c.failure != nil && (c.path == "/readyz" || c.relay.StoreProblem() != nil):
+		fault.Report(c.log, fault.Store, "", c.failure)
+	case c.failure != nil || c.status < 300 && !c.truncated:
 		fault.Report(c.log, fault.Request, c.endpoint().label, c.failure)
 	}
 }

@@ -80,7 +80,7 @@ func (r *Registry) Wake() {
 }
 
 var kindOfSource = map[fault.Source]*Kind{
-	fault.Request: RequestFailing, fault.Accept: AcceptFailing, fault.Descriptors: NoDescriptors,
+	fault.Request: RequestFailing, fault.Store: StoreFailing, fault.Accept: AcceptFailing, fault.Descriptors: NoDescriptors,
 	fault.TokenCheck: TokenCheckFailing, fault.Scheduler: SchedulerFailing, fault.Background: TaskFailing,
 }
 
@@ -104,11 +104,14 @@ func (r *Registry) Report(kind *Kind, subject string, err error) {
 		r.end(r.episodes[key{kind, subject}])
 		return
 	}
-	if kind.FollowsStore && kind != DatabaseLogin && (errors.Is(err, store.ErrUnavailable) || errors.Is(err, store.ErrGone)) {
+	// A database can be unavailable to one route alone, as when a table is locked. A probe that
+	// does not use that table must not end the failure.
+	outage := errors.Is(err, store.ErrUnavailable) && kind != RequestFailing && kind != DatabaseLogin
+	if kind.FollowsStore && (outage || errors.Is(err, store.ErrGone)) {
 		kind, subject = StoreFailing, ""
 	}
 	r.raise(kind.Because(subject, wire.Cut(strings.ReplaceAll(err.Error(), "\n", "; "), maxCause)), err)
-	if outage := r.episodes[key{kind: StoreFailing}]; outage != nil && outage.isActive() && kind.FollowsStore {
+	if e := r.episodes[key{kind: StoreFailing}]; e != nil && e.isActive() && kind.FollowsStore {
 		r.blameStore(r.episodes[key{kind, subject}])
 	}
 }

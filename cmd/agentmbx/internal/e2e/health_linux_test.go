@@ -128,21 +128,27 @@ var healthFaults = []healthFault{
 		peer.serve()
 		return func() { stopReplica(r.t, peer.process) }
 	}},
-	// The probe's own write works, and only the other replica sees the error.
-	{name: "unknown error on a peer", condition: "request-failing", cause: "POST /v2/relay/items.*ZZ999", inject: func(r *watchedRelay) func() {
+	{name: "unknown error on a peer", condition: "request-failing", cause: "POST /v2/relay/items.*ZZ999", inject: failPushesOnPeer("ZZ999")},
+	{name: "I/O error in one table", condition: "request-failing", cause: "POST /v2/relay/items.*unavailable", inject: failPushesOnPeer("58030")},
+}
+
+// failPushesOnPeer makes the database refuse new items with an SQLSTATE code. The probe's own
+// write still works, and only a second replica sees the error.
+func failPushesOnPeer(code string) func(*watchedRelay) (repair func()) {
+	return func(r *watchedRelay) func() {
 		server, name := r.useDatabase()
 		r.useBucket()
 		r.serveHosts()
 		peer := r.peer()
 		peer.serve()
-		server.Exec(r.t, server.AdminDSN(name), `CREATE FUNCTION gremlin() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE SQLSTATE ''ZZ999''; END';
+		server.Exec(r.t, server.AdminDSN(name), `CREATE FUNCTION gremlin() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE SQLSTATE ''`+code+`''; END';
 			CREATE TRIGGER gremlin BEFORE INSERT ON agentmbx_relay.items EXECUTE FUNCTION gremlin()`)
 		peer.wantPushToFail()
 		return func() {
 			server.Exec(r.t, server.AdminDSN(name), "DROP FUNCTION gremlin CASCADE")
 			mustWork(r.t, peer.push())
 		}
-	}},
+	}
 }
 
 // blockLog starts the relay with a log pipe that is full and that nobody reads. Backups and
