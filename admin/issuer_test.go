@@ -176,7 +176,8 @@ func TestIssuerProblems(t *testing.T) {
 			r.now.Add(11 * time.Minute.Milliseconds())
 			f.list = "forged c"
 			r.run(admin.JobDeny, nil)
-		}, []string{"the deny list has not been fetched for 11m0s: apply the deny list: its signature is bad"}, []string{noList}},
+		}, []string{"the deny list has not been fetched for 11m0s: apply the deny list: its signature is bad", "a background job failed: deny: apply the deny list"},
+			[]string{noList, "a background job failed"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r, f := hostedRig(t)

@@ -11,7 +11,7 @@ import (
 // refusal is neither.
 func (c *call) reportOutcome() {
 	switch {
-	case c.failure != nil && (c.path == "/readyz" || c.relay.StoreProblem() != nil):
+	case c.failure != nil && c.path == "/readyz": // it reads nothing but the store's general state
 		fault.Report(c.log, fault.Store, "", c.failure)
 	case c.failure != nil || c.status < 300 && !c.truncated:
 		fault.Report(c.log, fault.Request, c.endpoint().label, c.failure)
