@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,12 +18,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// fakeRelay runs a Monitor on the clock of a synctest bubble. Change it only after wait.
+// fakeRelay runs a Monitor on the clock of a synctest bubble.
 type fakeRelay struct {
 	*Monitor
 	t   *testing.T
 	log bytes.Buffer
 
+	mu       sync.Mutex // guards the rest; the test holds it except during wait
 	storeErr error
 	hang     chan struct{} // while it is not nil, the store hangs until it is closed
 	full     bool
@@ -38,7 +40,14 @@ func withRelay(t *testing.T, test func(r *fakeRelay)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &fakeRelay{t: t}
 		r.Monitor = &Monitor{Registry: NewRegistry(slog.New(slog.NewTextHandler(&r.log, nil)), time.Now), Relay: r}
-		r.Ping = func(context.Context) error { r.pings++; return nil }
+		r.Ping = func(context.Context) error {
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			r.pings++
+			return nil
+		}
+		r.mu.Lock()
+		defer r.mu.Unlock()
 		go r.Run(t.Context())
 		r.wait(2 * time.Second)
 		test(r)
@@ -48,26 +57,39 @@ func withRelay(t *testing.T, test func(r *fakeRelay)) {
 // wait lets time pass. The extra millisecond keeps the test from acting at the same instant
 // as the Monitor.
 func (r *fakeRelay) wait(d time.Duration) {
+	r.mu.Unlock()
+	defer r.mu.Lock()
 	synctest.Wait()
 	time.Sleep(d + time.Millisecond)
 	synctest.Wait()
 }
 
+// useStore is called with mu held.
 func (r *fakeRelay) useStore() error {
 	if hang := r.hang; hang != nil {
+		r.mu.Unlock()
+		defer r.mu.Lock()
 		<-hang
 		return nil
 	}
 	return r.storeErr
 }
 
-func (r *fakeRelay) ProbeStore(context.Context) (bool, error) { return r.full, r.useStore() }
+func (r *fakeRelay) ProbeStore(context.Context) (bool, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.full, r.useStore()
+}
 
 func (r *fakeRelay) Survey(context.Context) (Survey, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	return Survey{Found: r.found, Leader: !r.follower, PeersHealthy: true}, r.useStore()
 }
 
 func (r *fakeRelay) Save(_ context.Context, _ []Condition, changes []Change, alerts []store.Alert) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if r.hang != nil {
 		return errors.New("timed out")
 	}
@@ -78,6 +100,8 @@ func (r *fakeRelay) Save(_ context.Context, _ []Condition, changes []Change, ale
 }
 
 func (r *fakeRelay) SendDirect(_ context.Context, a store.Alert) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	r.direct = append(r.direct, a)
 	return true
 }
