@@ -20,6 +20,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/delivery"
 	"github.com/agentmbx/agentmbx/relay/server"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
@@ -77,7 +78,21 @@ func TestShouldRetryStart(t *testing.T) {
 	}
 }
 
+// recordingChannel is an alert channel that keeps the texts it is sent.
+type recordingChannel struct{ texts []string }
+
+func (*recordingChannel) Name() string                      { return "ops" }
+func (*recordingChannel) To() string                        { return "nowhere" }
+func (*recordingChannel) Mark() string                      { return "" }
+func (*recordingChannel) Split(m delivery.Message) []string { return []string{m.Text} }
+
+func (c *recordingChannel) Send(_ context.Context, _ delivery.Message, _ int, text string) error {
+	c.texts = append(c.texts, text)
+	return nil
+}
+
 // A full disk is logged once, although each attempt's error names a different temporary file.
+// It also sends one alert, although there is no store yet.
 func TestFirstStartOnAFullVolume(t *testing.T) {
 	dir := clitest.SmallVolume(t, 2)
 	clitest.FillVolume(t, filepath.Join(dir, "stuffing"))
@@ -86,10 +101,15 @@ func TestFirstStartOnAFullVolume(t *testing.T) {
 		log := slog.New(slog.NewTextHandler(&out, nil))
 		front := server.NewFront(server.FrontOptions{Log: log})
 		b := &starter{s: config.Settings{StoreDir: dir}, log: log, output: new(processLog), adminServer: &adminServer{}, front: front}
+		channel := &recordingChannel{}
+		b.alerts.Channels = []delivery.Channel{channel}
 		ctx, stop := context.WithTimeout(t.Context(), time.Hour)
 		defer stop()
 		if up, err := b.startWithRetries(ctx); up != nil || err != nil {
 			t.Fatalf("got %v, %v; want it to retry until it is stopped", up, err)
+		}
+		if len(channel.texts) != 1 || !strings.Contains(channel.texts[0], "the disk is full") {
+			t.Errorf("got the alerts %q; want one with the cause", channel.texts)
 		}
 		if n := strings.Count(out.String(), "cannot start"); n != 1 || !strings.Contains(out.String(), "relay.key") {
 			t.Errorf("got %d lines in an hour; want one\n%s", n, out.String())
