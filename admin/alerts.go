@@ -29,9 +29,8 @@ type Courier interface {
 	Knows(channel string) error
 }
 
-// DirectCourier is implemented by a Courier that can work without the store; see
-// delivery.Courier.
-type DirectCourier interface {
+// directDispatcher is a dispatcher that can also send alerts without the store.
+type directDispatcher interface {
 	// SendDirect sends an alert, and returns false if it must be called again.
 	SendDirect(ctx context.Context, a store.Alert) (done bool)
 	// FailingChannels returns the last error of each channel that does not work, by name.

@@ -182,8 +182,8 @@ func (l *Local) storeTime() time.Time { return storeio.Time(l.o.Now()) }
 
 var _ Service = (*Local)(nil)
 
-// RunJobs runs the scheduled jobs, the health checks and the other background work until ctx is done. In a
-// shared store, most of it runs only while this replica is the leader.
+// RunJobs runs the scheduled jobs, the health checks and the other background work until
+// ctx is done. In a shared store, most of it runs only while this replica is the leader.
 func (l *Local) RunJobs(ctx context.Context) error {
 	l.serving.Store(true)
 	ctx, stop := context.WithCancel(ctx)

@@ -20,7 +20,7 @@ type Probes struct {
 	Listener func(context.Context) error
 	// Log returns an error if the process's log cannot be written.
 	Log func(context.Context) error
-	// Heartbeat tells an outside service that the relay is healthy. It is called only then.
+	// Heartbeat notifies an outside service. It is called only while the relay is healthy.
 	Heartbeat func(context.Context) error
 }
 
@@ -157,8 +157,8 @@ func (l *Local) newReport(ctx context.Context, active []health.Condition) replic
 }
 
 func (m monitored) SendDirect(ctx context.Context, a store.Alert) (done bool) {
-	courier, ok := m.o.Courier.(DirectCourier)
-	return !ok || courier.SendDirect(ctx, m.signAlert(a))
+	dispatcher, ok := m.o.Courier.(directDispatcher)
+	return !ok || dispatcher.SendDirect(ctx, m.signAlert(a))
 }
 
 // signAlert names the replica that raises an alert.

@@ -139,7 +139,7 @@ func TestReplicasShareBackups(t *testing.T) {
 	if run = a.await(run); run.Outcome != "ok" || len(run.Result) == 0 {
 		t.Fatalf("got %+v; want a backup with its manifest", run)
 	}
-	// The file is in the command's folder, so no replica can tell that it still exists.
+	// The file is in the command's folder, so no replica can confirm that it still exists.
 	if s, err := b.Status(t.Context()); err != nil || s.Backup != nil || len(s.Conditions) != 1 || s.Conditions[0].ID != "backup-missing" {
 		t.Errorf("got backup %+v, problems %q, %v; want only a missing backup", s.Backup, s.Problems, err)
 	}

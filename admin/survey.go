@@ -176,12 +176,12 @@ func (v *survey) isLeader() bool { return v.l.store.Shared == nil || v.Leader !=
 // checkChannels finds the alert channels whose last attempt failed, until a later one
 // succeeds or the operator has resolved every delivery.
 func (v *survey) checkChannels() {
-	courier, ok := v.l.o.Courier.(DirectCourier)
+	dispatcher, ok := v.l.o.Courier.(directDispatcher)
 	open := v.Deliveries[store.DeliveryPending] + v.Deliveries[store.DeliverySending] + v.Deliveries[store.DeliveryReview] + v.Deliveries[store.DeliveryFailed]
 	if !ok || open == 0 || !v.isLeader() {
 		return
 	}
-	failing := courier.FailingChannels()
+	failing := dispatcher.FailingChannels()
 	for _, name := range slices.Sorted(maps.Keys(failing)) {
 		v.add(health.ChannelFailing.Because(name, failing[name]))
 	}

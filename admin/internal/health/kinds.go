@@ -2,6 +2,8 @@ package health
 
 import "time"
 
+// The kinds without a name are those of relay.Findings, which Lookup finds by ID.
+//
 // To add a condition, declare it here, and either return it from a check in the relay's
 // status or pass it to Registry.Report. Then run make docs.
 
@@ -37,7 +39,7 @@ var (
 		Summary: "the store was moved, deleted or replaced", Next: "stop the relay, then put the store back or restore a backup", Docs: "restore.md"})
 	_ = declare(Kind{ID: "heartbeat-stale", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
 		Summary: "no recent heartbeat was written to the store", Next: "check the relay's log and the disk"})
-	SweepHeld = declare(Kind{ID: "sweep-held", Severity: Warning, Shared: true, Alert: "sweep-stopped", OwnAlert: true, AlertSubject: "sweep",
+	_ = declare(Kind{ID: "sweep-held", Severity: Warning, Shared: true, Alert: "sweep-stopped", OwnAlert: true, AlertSubject: "sweep",
 		Summary: "the sweep is held after a clock jump", Next: "check the clock", Docs: "runbook.md#the-clock-jumped"})
 	RecoveryDegraded = declare(Kind{ID: "recovery-degraded", Severity: Critical, Shared: true, Private: true,
 		Summary: "a restore could not recover everything", Next: "check the revocations and blocks, then run agentmbx relay admin conditions acknowledge recovery-degraded",
