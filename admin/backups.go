@@ -2,8 +2,11 @@ package admin
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
 
 	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
+	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 )
@@ -27,10 +30,24 @@ type AccessStore interface {
 }
 
 // BackupArgs are the arguments of [JobBackup] and [JobBackupFile]. File is an absolute
-// path for JobBackupFile, and empty for JobBackup. Redact omits alerts and alert
-// deliveries from the backup. Plain turns encryption off. TakeOver, only for
-// JobBackup, makes this relay the one that a recovery restores if two have used the bucket.
+// path for JobBackupFile, and empty for JobBackup. Redact omits mail, alerts and alert
+// deliveries; with it, JobBackup runs as JobBackupFile in the store's folder. Plain turns
+// encryption off. TakeOver, only for JobBackup, makes this relay the one that a recovery
+// restores if two have used the bucket.
 type BackupArgs backupjobs.BackupArgs
+
+// startRedactedBackup keeps a backup without mail out of the backup folder and the bucket,
+// where it would displace a full one and be chosen by a recovery.
+func (l *Local) startRedactedBackup(ctx context.Context, q jobs.Request, a backupjobs.BackupArgs) (run jobs.Run, err error) {
+	if a.TakeOver || q.Confirm {
+		return run, fmt.Errorf("%w: a redacted backup goes into neither the backup folder nor the bucket: omit --redact", ErrBadRequest)
+	}
+	q.Job, a.File = JobBackupFile, l.o.Backups.StoreDir+"/"
+	if q.Args, err = json.Marshal(a); err != nil {
+		return run, err
+	}
+	return l.jobs.Start(ctx, q)
+}
 
 // DrillArgs are the arguments of [JobDrill] and [JobDrillFile]. File is an absolute
 // path or an s3:// URL for JobDrillFile. It is empty for JobDrill, which uses the

@@ -248,6 +248,9 @@ func TestBackupWithoutAlerts(t *testing.T) {
 		if err := json.Unmarshal(run.Result, &receipt); err != nil || run.Outcome != "ok" || receipt.Redacted != a.Redact {
 			t.Fatalf("%+v: got %+v, %v; want a backup that says so", a, run, err)
 		}
+		if a.Redact && (receipt.N != 0 || run.Job != admin.JobBackupFile) {
+			t.Errorf("%+v: got backup %d of the job %s; want one that does not count as a regular backup", a, receipt.N, run.Job)
+		}
 		b, err := os.ReadFile(receipt.File)
 		if has := bytes.Contains(b, []byte(d.Text)); err != nil || has == a.Redact {
 			t.Errorf("%+v: the text is in it: got %v, %v", a, has, err)

@@ -259,6 +259,9 @@ func (l *Local) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) 
 		if err := l.backups.CheckArgs(a); err != nil {
 			return jobs.Run{}, err
 		}
+		if a.Redact && a.File == "" {
+			return l.startRedactedBackup(ctx, q, a)
+		}
 	}
 	return l.jobs.Start(ctx, q)
 }

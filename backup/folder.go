@@ -37,9 +37,8 @@ type Folder struct {
 	Key        wire.PublicKey  // the relay's public key
 	Keep       int             // number of verified backups to keep
 	Recipients []age.Recipient // empty means no encryption
-	// Redact omits all alerts and alert deliveries from new backups, so that they can
-	// be shared. Restoring such a backup does not bring back the deliveries that wait
-	// for the operator.
+	// Redact omits all mail, alerts and alert deliveries from new backups, so that they
+	// can be shared. Restoring such a backup brings none of them back.
 	Redact bool
 	// Config is the relay's configuration file, which encrypted backups include.
 	Config  []byte

@@ -35,7 +35,7 @@ type Receipt struct {
 	PlainBytes  int64  `json:"plain_bytes,omitempty"`
 	PlainSHA256 string `json:"plain_sha256,omitempty"`
 	SortBytes   int64  `json:"sort_bytes,omitempty"` // temporary disk space that a verification needs
-	Redacted    bool   `json:"redacted,omitempty"`   // alerts and alert deliveries were omitted
+	Redacted    bool   `json:"redacted,omitempty"`   // see Folder.Redact
 
 	RelayKey    string        `json:"relay_pubkey"`
 	Fingerprint string        `json:"relay_fingerprint"` // of the key that a restore requires

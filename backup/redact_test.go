@@ -92,12 +92,16 @@ func TestRestoreRaisesAlert(t *testing.T) {
 			into, carried string
 			deliveries    int64
 		}{
-			{dir, fmt.Sprintf("merged from the replaced store: 0 revocations, 0 denials, 0 held items, 1 alerts and %d alert deliveries", map[bool]int{false: 3, true: 6}[redact]), 6},
+			{dir, fmt.Sprintf("merged from the replaced store: 0 revocations, 0 denials, %d held items, 1 alerts and %d alert deliveries",
+				map[bool]int{true: 1}[redact], map[bool]int{false: 3, true: 6}[redact]), 6},
 			{t.TempDir(), "nothing was merged", map[bool]int64{false: 3}[redact]},
 		} {
 			r, err := restoreInto(t, c.into, file, nil)
 			if err != nil {
 				t.Fatal(err)
+			}
+			if warned := strings.Contains(strings.Join(r.Warnings, "\n"), "redacted"); warned != redact {
+				t.Errorf("redact %v: got the warnings %q", redact, r.Warnings)
 			}
 			update(t, openStore(t, c.into), func(tx store.Tx) error {
 				alerts, err := tx.Alerts(9)

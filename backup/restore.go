@@ -257,6 +257,9 @@ func (w *restoreJob) buildNewStore(ctx context.Context) (err error) {
 	if ahead := in.Heartbeat.Sub(w.startedAt); ahead > wire.MaxAhead {
 		w.addWarning("the backup is dated in the future: its last heartbeat is %s ahead of this machine's clock; check the clock", ahead.Round(time.Second))
 	}
+	if r := w.report.Receipt; r != nil && r.Redacted {
+		w.addWarning("the backup is redacted: senders must resend the queued mail that it omits")
+	}
 	if err := w.checkSpace(); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package postgres_test
 
 import (
+	"bytes"
 	"database/sql"
 	"errors"
 	"os"
@@ -34,7 +35,7 @@ var everyTable = []string{
 	`INSERT INTO enc_ads VALUES (zeroblob(32), ?1, ?1, ?1, 1)`,
 	`INSERT INTO enc_ad_records VALUES (zeroblob(32), x'', ?1, 1)`,
 	`INSERT INTO items SELECT zeroblob(32), column1, 'envelope', ?1, randomblob(32), ?1, randomblob(32), 4194304, 1, NULL, randomblob(4194304) FROM (VALUES (2), (1))`,
-	`INSERT INTO quarantine VALUES (zeroblob(32), 3, 'receipt', ?1, randomblob(32), '', randomblob(32), 1, 1, 2, 3, ?1, ?1, x'00')`,
+	`INSERT INTO quarantine VALUES (zeroblob(32), 3, 'receipt', ?1, randomblob(32), '', randomblob(32), 1, 1, 2, 3, ?1, ?1, CAST('held subject' AS BLOB))`,
 	`INSERT INTO dedup VALUES (zeroblob(32), ?1, zeroblob(32), randomblob(32), 1, 1, 1, 'expired', 2), (zeroblob(32), '\', zeroblob(32), randomblob(32), 2, 1, 0, NULL, NULL)`,
 	`INSERT INTO seqs VALUES (zeroblob(32), 4, 3, 8388609, 8, 1, 1, 1)`,
 	`INSERT INTO acked VALUES (zeroblob(32), 0)`,
@@ -163,9 +164,12 @@ func TestCopyAndAccessMatchSQLite(t *testing.T) {
 		testdb.WantRows(t, got, testdb.Rows(t, want))
 		data, err := os.ReadFile(got)
 		failOn(t, err)
+		if o.Redact && (len(data) > 1<<20 || bytes.Contains(data, []byte("held subject"))) {
+			t.Errorf("a redacted copy of %d bytes has mail", len(data))
+		}
 		var seal sqlite.Seal
 		_, _ = seal.Write(data)
-		if sealed, whole := seal.Whole(); !sealed || !whole || reported < 8<<20 {
+		if sealed, whole := seal.Whole(); !sealed || !whole || !o.Redact && reported < 8<<20 {
 			t.Errorf("got sealed %v, whole %v, progress %d; want a valid checksum and at least 8 MiB", sealed, whole, reported)
 		}
 		if err := pg.Copy(t.Context(), got, o); !errors.Is(err, os.ErrExist) {

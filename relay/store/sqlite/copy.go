@@ -24,8 +24,8 @@ const (
 
 // CopyOptions configure Copy. The zero value of each field is usable.
 type CopyOptions struct {
-	// Redact omits all alert deliveries, including those that a restore would keep. Alerts
-	// are always omitted.
+	// Redact omits all queued and held items, all alert deliveries, and evidence that is not
+	// classed as metadata. Alerts are always omitted.
 	Redact bool
 	// Config is a file to store in the copy; see TakeConfig.
 	Config   []byte
@@ -42,6 +42,9 @@ type CopyOptions struct {
 // The copy has no free pages. A store with many is vacuumed first, so that they take no
 // space while the copy is written either.
 func (s *Store) Copy(ctx context.Context, path string, o CopyOptions) error {
+	if o.Redact { // build a new file, because copied pages can hold fragments of deleted mail
+		return s.readAll(ctx, func(c *conn) error { return BuildCopy(ctx, path, tableSource(c).WithProgress(0, o.Progress), o) })
+	}
 	return writeWithChecksum(ctx, path, func(f *os.File) error {
 		if s.space.reusable.Load() > copyStepPages*dbfile.PageSize {
 			if err := s.Maintain(ctx); err != nil && ctx.Err() == nil { // a failed vacuum only makes the copy need more space

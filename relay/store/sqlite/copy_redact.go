@@ -1,15 +1,41 @@
 package sqlite
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 
+	"github.com/agentmbx/agentmbx/relay/store/internal/dump"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
 
 // applicationIDOffset is the position of the application ID in an SQLite header.
 const applicationIDOffset = 68
+
+// redactedRows selects the rows that a redacted copy keeps. Items are omitted whole: their
+// senders signed the subjects, so a restore could not deliver them with those removed.
+var redactedRows = map[string]string{
+	"items": "false", "quarantine": "false", "shares": "false", "accounts": "false", "deliveries": "false",
+	"evidence_outbox": "state <> 'delivered' AND redaction_class = 'metadata'",
+}
+
+// forgetRedacted updates the dedup rows and counters of a copy of src that has only the
+// redactedRows. After a restore, senders can push the queued items again, but not the held ones.
+func forgetRedacted(ctx context.Context, c *conn, src dump.Source) error {
+	for table, change := range map[string]string{"items": "DELETE FROM dedup", "quarantine": "UPDATE dedup SET dropped = 1, outcome = 'unknown'"} {
+		t := dump.Table{Name: table, Columns: []string{"item_id", "target_pubkey", "seq"}, Key: []string{"target_pubkey", "seq"}}
+		if err := src(ctx, t, func(r dump.Row) error {
+			return c.Run(change+" WHERE item_id = ? AND target_pubkey = ? AND seq = ?", r[0], r[1], r[2])
+		}); err != nil {
+			return err
+		}
+	}
+	return c.Drain("UPDATE seqs SET items = 0, bytes = 0, mib = 0, held_items = 0, held_bytes = 0, oldest = NULL",
+		"UPDATE totals SET value = 0 WHERE name IN ('items', 'bytes', 'held')",
+		`UPDATE totals SET value = (SELECT count(*) FROM evidence_outbox WHERE state || ' evidence' = name)
+			+ (SELECT count(*) FROM evidence_new WHERE name = 'pending evidence') WHERE name LIKE '% evidence'`)
+}
 
 // redactCopy removes the alerts, alert deliveries and evidence that the copy at path must
 // not contain. It empties whole tables, which overwrites all their pages. Deleting single
@@ -30,11 +56,9 @@ func redactCopy(from *conn, path string, o CopyOptions) (err error) {
 		}
 	}
 	t := tables.NewTx(c, nil, nil)
-	if !o.Redact {
-		if err := from.Query(func(r row) error { return t.PutDelivery(tables.DeliveryOf(r)) },
-			"SELECT "+tables.DeliveryColumns+" FROM deliveries WHERE state IN "+dbfile.KeptDeliveryStates); err != nil {
-			return err
-		}
+	if err := from.Query(func(r row) error { return t.PutDelivery(tables.DeliveryOf(r)) },
+		"SELECT "+tables.DeliveryColumns+" FROM deliveries WHERE state IN "+dbfile.KeptDeliveryStates); err != nil {
+		return err
 	}
 	if err := errors.Join(keepEvidence(from, t), putConfig(t, o.Config)); err != nil {
 		return err

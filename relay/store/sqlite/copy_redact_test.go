@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storetest"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // mustCopy copies a store and returns the copy's path.
@@ -68,6 +69,47 @@ func TestCopyOmitsAlerts(t *testing.T) {
 	if counts := deliveries(t, s); counts[store.DeliveryPending] != 2 || counts[store.DeliveryDelivered] != 2 {
 		t.Errorf("got %v in the store that was copied; want all as before", counts)
 	}
+}
+
+// A redacted copy has no byte of any item, whether it is queued, held or already acked, nor
+// of evidence that is not metadata. It accepts queued mail again, but not held or acked mail.
+func TestRedactedCopyOmitsMail(t *testing.T) {
+	t.Parallel()
+	const secret = "merger-closes-on-friday"
+	s := mustOpen(t, testOptions(t.TempDir()))
+	applyChanges(t, s, enrolAs("a", "a", "account"), enrolHost("s"), func(tx store.Tx) error {
+		var errs []error
+		for i := range 90 {
+			it := storetest.Mail(key("a"), key("s"), fmt.Sprint(i), 1)
+			it.Kind = []string{store.KindEnvelope, store.KindReceipt, store.KindExpired}[i%3]
+			it.Wire = bytes.Repeat([]byte(secret), 1+i*i%700)
+			it.Hash, it.Size = wire.Hash(it.Wire), int64(len(it.Wire))
+			errs = append(errs, push(tx, it))
+		}
+		e := eventOf("of another producer", early)
+		e.Class, e.Payload = "unclassified", `{"subject":"`+secret+`"}`
+		return errors.Join(append(errs, tx.AddEvidence(e))...)
+	}, holdItem("a", "10", early, "operator"), func(tx store.Tx) error { _, err := tx.AckThrough(key("a"), 45); return err })
+	if !bytes.Contains(readFile(t, mustCopy(t, s, CopyOptions{})), []byte(secret)) {
+		t.Fatal("a full copy lacks the planted text")
+	}
+	path := mustCopy(t, s, CopyOptions{Redact: true})
+	if n := bytes.Count(readFile(t, path), []byte(secret)); n > 0 {
+		t.Errorf("got the planted text %d times in a redacted copy", n)
+	}
+	if err := openFile(t, path).Check(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	restored, _ := mustRenew(t, path, "", Renewal{})
+	applyChanges(t, restored, pushItem("a", "s", "10"), pushItem("a", "s", "20"), pushItem("a", "s", "80"))
+	mustView(t, restored, func(r store.Reader) error {
+		wantQueue(t, r, "a", "80")
+		acked, err := r.(store.RedeliveryReader).WasAcked(store.DedupKey{Sender: key("s"), ItemID: "10", Target: key("a")})
+		if acked {
+			t.Error("the held item counts as acked, so its sender could redeliver it")
+		}
+		return err
+	})
 }
 
 func (s *Store) delivery(t *testing.T, id string) (d store.Delivery, err error) {

@@ -40,20 +40,27 @@ func (f *File) Dump(ctx context.Context, t dump.Table, each func(dump.Row) error
 		return fmt.Errorf("%s has schema %d, not %d", f.db.Path, f.db.Info.Schema, len(dbfile.Migrations))
 	}
 	f.db.Conn.Failed = nil
-	err := f.db.Conn.During(ctx, func() error {
-		return f.db.Conn.Query(func(r row) error {
-			for i, v := range r {
-				if b, ok := v.([]byte); ok && b == nil { // the driver's empty blob
-					r[i] = []byte{}
-				}
-			}
-			return each(r)
-		}, t.Query())
-	})
+	err := tableSource(f.db.Conn)(ctx, t, each)
 	if f.db.Conn.Failed != nil {
 		return dbfile.TranslateError(err, f.db.Path)
 	}
 	return err
+}
+
+// tableSource returns the rows of c's database.
+func tableSource(c *conn) dump.Source {
+	return func(ctx context.Context, t dump.Table, each func(dump.Row) error) error {
+		return c.During(ctx, func() error {
+			return c.Query(func(r row) error {
+				for i, v := range r {
+					if b, ok := v.([]byte); ok && b == nil { // the driver's empty blob
+						r[i] = []byte{}
+					}
+				}
+				return each(r)
+			}, t.Query())
+		})
+	}
 }
 
 // Upgrade gives a private copy of a store the newest schema and checkpoints its WAL.

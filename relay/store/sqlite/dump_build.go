@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -29,9 +30,14 @@ func Build(ctx context.Context, path string, src dump.Source) error {
 func BuildCopy(ctx context.Context, path string, src dump.Source, o CopyOptions) error {
 	where := map[string]string{"alerts": "false", "deliveries": "state IN " + dbfile.KeptDeliveryStates, "evidence_outbox": "state <> 'delivered'"}
 	if o.Redact {
-		where["deliveries"] = "false"
+		maps.Copy(where, redactedRows)
 	}
 	return buildFile(ctx, path, src, where, func(c *conn) error {
+		if o.Redact {
+			if err := forgetRedacted(ctx, c, src); err != nil {
+				return err
+			}
+		}
 		if err := c.Run(`UPDATE totals SET value = (SELECT count(*) FROM deliveries WHERE state || ' deliveries' = name)
 			WHERE name LIKE '% deliveries' OR name = 'delivered evidence'`); err != nil {
 			return err

@@ -47,8 +47,12 @@ disk is not mounted, the command exits with code 3. Use --new-folder to start ag
 If two relays have used the bucket with one key, --take-over makes this the one that a
 recovery restores. Stop the other first. Its revocations are not merged.
 
-A backup contains the text of unresolved alerts. Use --redact to omit them from a
-backup that you share.`,
+A backup contains mail, whose subjects are not encrypted, and the text of unresolved
+alerts. Use --redact to omit both from a backup that you share. It still contains
+metadata: host and account names, keys, network addresses, who wrote to whom and when,
+message IDs, the mailbox names in the IDs of receipts, and the relay log with operators'
+names and reasons. Without FILE, it goes into the store's folder and is never uploaded
+or pruned.`,
 		Example: `  agentmbx relay backup --store-dir ./data
   agentmbx relay backup /tmp/for-support.db --redact
   agentmbx relay backup /mnt/usb/relay.db --json`,
@@ -57,7 +61,7 @@ backup that you share.`,
 	r := config.Bind(cmd, "store-dir", "backup-dir")
 	var a admin.BackupArgs
 	asJSON := cmd.Flags().Bool("json", false, "print the manifest as JSON")
-	cmd.Flags().BoolVar(&a.Redact, "redact", false, "omit all alerts and alert deliveries")
+	cmd.Flags().BoolVar(&a.Redact, "redact", false, "omit all mail, including its subjects, and all alerts")
 	cmd.Flags().BoolVar(&a.Plain, "plain", false, "do not encrypt this backup, even if encryption is configured")
 	cmd.Flags().BoolVar(&newFolder, "new-folder", false, "accept a backup folder that is missing or was replaced")
 	cmd.Flags().BoolVar(&a.TakeOver, "take-over", false, "make this the relay that a recovery restores from the bucket")
@@ -145,6 +149,8 @@ func printManifest(e cmdutil.Streams, r backup.Receipt) error {
 	}
 	if r.Redacted {
 		fmt.Fprintf(w, "redacted\tyes: alerts were omitted\n")
+		fmt.Fprintf(w, "also omitted\tall mail and receipts, with their subjects, tags and notes\n")
+		fmt.Fprintf(w, "remains\tmetadata: host, account and mailbox names, keys, addresses, who wrote to whom and when, and the relay log\n")
 	}
 	fmt.Fprintf(w, "restore with\t%s\n", cmdutil.Printable(r.Restore))
 	if r.Warning != "" {
