@@ -22,13 +22,15 @@ const (
 // keep their dedup rows and sequence numbers. They still count against quotas and still
 // expire.
 func (r *Relay) Hold(ctx context.Context, refs []ItemRef, d Deed) ([]Outcome, error) {
-	return r.applyToItems(ctx, refs, d, itemAction{"hold", true, (*txn).findQueuedItem, func(c *txn, now time.Time, _ *Outcome, it store.Item) error {
-		if err := c.Hold(it.Target, it.Seq, now, d.Actor, d.Reason); err != nil {
-			return err
-		}
-		it.Held = true
-		return c.emitEffect(Effect{Kind: Held, At: now, Host: it.Target, Item: it, Seq: it.Seq})
-	}})
+	return r.applyToItems(ctx, refs, d, itemAction{"hold", true, (*txn).findQueuedItem, d.holdItem})
+}
+
+func (d Deed) holdItem(c *txn, now time.Time, _ *Outcome, it store.Item) error {
+	if err := c.Hold(it.Target, it.Seq, now, d.Actor, d.Reason); err != nil {
+		return err
+	}
+	it.Held = true
+	return c.emitEffect(Effect{Kind: Held, At: now, Host: it.Target, Item: it, Seq: it.Seq})
 }
 
 // Release moves held items to the end of their queues. Each gets a new seq, because its

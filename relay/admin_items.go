@@ -29,37 +29,43 @@ func (r *Relay) applyToItems(ctx context.Context, refs []ItemRef, d Deed, action
 		return nil, err
 	}
 	var list []Outcome
-	err := r.runAdminAction(ctx, action.op, d, func(c *txn, entry *actionEntry) (bool, error) {
-		list = make([]Outcome, len(refs))
-		moved := int64(0)
-		indexes := sortedIndexes(refs)
-		for n, i := range indexes {
-			o := &list[i]
-			o.ItemRef = refs[i]
-			it, err := action.find(c, o)
-			if err == nil && o.Problem == "" {
-				if action.moves && moved > 0 && moved+it.Size > MaxDeedBytes {
-					for _, i := range indexes[n:] {
-						list[i] = Outcome{ItemRef: refs[i], Problem: ProblemLater}
-					}
-					break
-				}
-				err = action.apply(c, entry.at, o, it)
-			}
-			if err != nil {
-				return false, fmt.Errorf("%s, item %d of %d: %w", action.op, i+1, len(refs), err)
-			}
-			if o.Problem != "" {
-				continue
-			}
-			o.Done = true
-			moved += it.Size
-			entry.addItem(it, *o)
-		}
-		return entry.Items > 0, nil
+	err := r.runAdminAction(ctx, action.op, d, func(c *txn, entry *actionEntry) (done bool, err error) {
+		list, err = c.applyItemAction(entry, refs, action)
+		return entry.Items > 0, err
 	})
 	if err != nil {
 		return nil, err
+	}
+	return list, nil
+}
+
+// applyItemAction does the work of applyToItems, and adds the changed items to entry.
+func (c *txn) applyItemAction(entry *actionEntry, refs []ItemRef, action itemAction) ([]Outcome, error) {
+	list := make([]Outcome, len(refs))
+	moved := int64(0)
+	indexes := sortedIndexes(refs)
+	for n, i := range indexes {
+		o := &list[i]
+		o.ItemRef = refs[i]
+		it, err := action.find(c, o)
+		if err == nil && o.Problem == "" {
+			if action.moves && moved > 0 && moved+it.Size > MaxDeedBytes {
+				for _, i := range indexes[n:] {
+					list[i] = Outcome{ItemRef: refs[i], Problem: ProblemLater}
+				}
+				break
+			}
+			err = action.apply(c, entry.at, o, it)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s, item %d of %d: %w", action.op, i+1, len(refs), err)
+		}
+		if o.Problem != "" {
+			continue
+		}
+		o.Done = true
+		moved += it.Size
+		entry.addItem(it, *o)
 	}
 	return list, nil
 }
