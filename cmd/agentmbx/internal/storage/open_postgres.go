@@ -35,6 +35,9 @@ func openPostgres(ctx context.Context, e cmdutil.Streams, s config.Settings, rep
 	if err != nil {
 		return nil, key, "", databaseError(err)
 	}
+	if create {
+		log.Warn("no store found in the database; created an empty one")
+	}
 	return st, key, source, nil
 }
 
