@@ -32,8 +32,15 @@ type chainCursor struct {
 // grouped by key and oldest first. If more is true, the result is incomplete; call
 // again with the last keys returned.
 func (r *Relay) Rotations(ctx context.Context, keys []wire.PublicKey) (records [][]byte, more bool, err error) {
-	if len(keys) > MaxRotationKeys {
-		return nil, false, newError(BadRequest, "BAD_BATCH", fmt.Sprintf("more than %d keys", MaxRotationKeys))
+	records, more, _, err = r.LookUpPeers(ctx, keys, nil)
+	return records, more, err
+}
+
+// LookUpPeers is like [Relay.Rotations], and also returns those of keys and former that
+// belong to a revoked host. It returns no records for former.
+func (r *Relay) LookUpPeers(ctx context.Context, keys, former []wire.PublicKey) (records [][]byte, more bool, revoked []wire.PublicKey, err error) {
+	if max(len(keys), len(former)) > MaxRotationKeys {
+		return nil, false, nil, newError(BadRequest, "BAD_BATCH", fmt.Sprintf("more than %d keys", MaxRotationKeys))
 	}
 	var chains []*chainCursor
 	for i, key := range keys {
@@ -41,13 +48,53 @@ func (r *Relay) Rotations(ctx context.Context, keys []wire.PublicKey) (records [
 			chains = append(chains, &chainCursor{keys: []wire.PublicKey{key}})
 		}
 	}
-	if err := r.store.View(ctx, func(v store.Reader) (err error) { more, err = r.followChains(v, chains); return err }); err != nil {
-		return nil, false, storeError(err)
+	err = r.store.View(ctx, func(v store.Reader) (err error) {
+		if more, err = r.followChains(v, chains); err == nil {
+			revoked, err = revokedKeys(v, chains, former)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, false, nil, storeError(err)
 	}
 	for _, c := range chains {
 		records = append(records, c.records...)
 	}
-	return records, more, nil
+	return records, more, revoked, nil
+}
+
+// revokedKeys returns the first keys of the chains that lead to a revoked host, and those
+// of former that belong to one.
+func revokedKeys(v store.Reader, chains []*chainCursor, former []wire.PublicKey) (list []wire.PublicKey, err error) {
+	for i := range former {
+		chains = append(chains, &chainCursor{keys: former[i : i+1]})
+	}
+	for _, c := range chains {
+		revoked, err := hostRevoked(v, c.keys[len(c.keys)-1])
+		if err != nil {
+			return nil, err
+		}
+		if revoked {
+			list = append(list, c.keys[0])
+		}
+	}
+	return list, nil
+}
+
+// hostRevoked reports whether the host that has or had key is revoked. A rotation revokes
+// its old key too, so only the host's last key counts.
+func hostRevoked(v store.Reader, key wire.PublicKey) (bool, error) {
+	key, err := currentKey(v, key)
+	if err != nil {
+		return false, err
+	}
+	e, err := v.Enrolment(key)
+	if err != nil || e.Live() {
+		return false, ignoreNotFound(err)
+	}
+	// The TypeScript relay kept no rotations, so a key that it revoked may have a successor.
+	imports, err := v.Log("import", 0, 1)
+	return err == nil && (len(imports) == 0 || e.RevokedAt.After(imports[0].At)), err
 }
 
 // followChains fills one page of records. The chains take turns, so that a long chain that

@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 )
 
 // Level is the severity of a check.
@@ -43,6 +44,14 @@ type Diagnosis struct {
 // Doctor checks a home, even one that cannot be opened. It contacts nothing and changes
 // nothing. For the relay, it reports the stored result of the last sync.
 func Doctor(ctx context.Context, o Options) Diagnosis { return diagnose(ctx, o.doctorOptions()) }
+
+// DoctorOnline is like [Doctor], but also asks the relay whether a peer was revoked since the
+// last sync. It changes nothing, and gives up on the relay after a few seconds.
+func DoctorOnline(ctx context.Context, o Options) Diagnosis {
+	opts := o.doctorOptions()
+	opts.Client = &relayclient.Options{Now: o.Now, Transport: o.Transport}
+	return diagnose(ctx, opts)
+}
 
 func diagnose(ctx context.Context, o doctor.Options) Diagnosis {
 	result := doctor.Run(ctx, o)

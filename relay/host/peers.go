@@ -26,6 +26,7 @@ type Peer struct {
 	Reachable   bool           `json:"lan_reachable"`
 	EncKey      bool           `json:"enc_key"` // whether its encryption key is pinned
 	AdRefused   string         `json:"enc_ad_refused,omitempty"`
+	Revoked     bool           `json:"revoked,omitempty"` // a relay has reported its revocation; it is still paired
 }
 
 // ErrTaken is returned when pairing if another host already has the same name or key.
@@ -77,7 +78,7 @@ func (h *Host) Peers(ctx context.Context) (peers []Peer, err error) {
 		for _, p := range rows {
 			out := Peer{
 				Name: p.Name, Key: p.Key, Fingerprint: p.Key.Fingerprint(), Addr: p.Addr,
-				PairedAt: time.UnixMilli(p.PairedAt).UTC(), Reachable: !p.LANDown(), EncKey: !p.EncKey.IsZero(), AdRefused: p.AdRefused,
+				PairedAt: time.UnixMilli(p.PairedAt).UTC(), Reachable: !p.LANDown(), EncKey: !p.EncKey.IsZero(), AdRefused: p.AdRefused, Revoked: p.Revoked,
 			}
 			if p.SeenAt > 0 {
 				out.SeenAt = new(time.UnixMilli(p.SeenAt).UTC())
@@ -152,6 +153,7 @@ func (h *Host) dropPeer(t *tx, p *hostdb.Peer, event string) (undelivered int, e
 		"DELETE FROM receipts_sent WHERE fold = ?",
 		"DELETE FROM rotation_peers WHERE fold = ?",
 		"DELETE FROM retired_keys WHERE fold = ?",
+		"DELETE FROM facts WHERE name = 'revoked ' || ?",
 		"DELETE FROM peers WHERE fold = ?",
 	}, p.HostID, t.Now)
 	if err != nil {

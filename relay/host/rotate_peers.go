@@ -17,9 +17,9 @@ const (
 	maxLookUps             = 20 // requests for one group of peers in one pass
 )
 
-// lookUpRotations asks the relay whether any peer has rotated its key. It asks once a
-// minute, after requestRotationLookup, or if force is set. The relay is not trusted:
-// rotatePeer verifies each record against the pinned key.
+// lookUpRotations asks the relay whether any peer has rotated its key or was revoked. It
+// asks once a minute, after requestRotationLookup, or if force is set. The relay is not
+// trusted: rotatePeer verifies each record against the pinned key.
 func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 	s.transport.mu.Lock()
 	due := s.features.Rotations && (force || s.now().Sub(s.transport.lookedUp).Abs() >= rotationLookupInterval)
@@ -31,25 +31,32 @@ func (s *session) lookUpRotations(ctx context.Context, force bool) error {
 		return nil
 	}
 	for offset, tries := 0, 0; ; {
-		keys, err := hostdb.ReadValue(ctx, s.db, func(t *tx) ([]wire.PublicKey, error) {
-			return hostdb.KeyList(t, "SELECT key FROM peers ORDER BY fold LIMIT ? OFFSET ?", relayclient.MaxRotationKeys, offset)
+		var keys, former []wire.PublicKey
+		err := s.db.Read(ctx, func(t *tx) (err error) {
+			keys, former, err = hostdb.LookupKeys(t, relayclient.MaxRotationKeys, offset)
+			return err
 		})
-		if err != nil || len(keys) == 0 {
+		if err != nil || len(keys)+len(former) == 0 {
 			return err
 		}
-		records, more, err := s.client.Rotations(ctx, s.relayCaller(), keys)
+		got, err := s.client.LookUpPeers(ctx, s.relayCaller(), keys, former)
 		if err != nil { // not fatal, because mail for other peers can still be sent
 			s.log.Warn("cannot look up key rotations: mail with a peer that changed its key may be delayed", "relay", s.url, "err", err)
 			return ctx.Err()
 		}
-		if len(records) > 0 {
-			if _, err := applyAll(ctx, s.db, records, s.transport.host.rotatePeer); err != nil {
+		if len(got.Records) > 0 {
+			if _, err := applyAll(ctx, s.db, got.Records, s.transport.host.rotatePeer); err != nil {
+				return err
+			}
+		}
+		for _, key := range got.Revoked {
+			if err := s.transport.host.recordRevocation(ctx, key); err != nil {
 				return err
 			}
 		}
 		tries++
-		if !more || tries == maxLookUps {
-			offset, tries = offset+len(keys), 0
+		if !got.More || tries == maxLookUps {
+			offset, tries = offset+relayclient.MaxRotationKeys, 0
 		}
 	}
 }
@@ -102,7 +109,9 @@ func (h *Host) rotatePeer(t *tx, record []byte) (string, error) {
 		return "rejected:the new key is known already", nil
 	}
 	return "rotated", cmp.Or(
-		t.Exec("INSERT INTO retired_keys (key, fold, retired_at) VALUES (?, ?, ?)", p.Key[:], p.HostID, t.Now),
+		// A peer's times always increase, because hostdb.LookupKeys relies on their order.
+		t.Exec("INSERT INTO retired_keys (key, fold, retired_at) SELECT ?1, ?2, max(?3, coalesce(max(retired_at) + 1, 0)) FROM retired_keys WHERE fold = ?2",
+			p.Key[:], p.HostID, t.Now),
 		t.Exec("UPDATE peers SET key = ?, enc_key = ?, ad_key = NULL, ad_iat = 0, ad_refused = '' WHERE fold = ?", r.NewPub[:], r.NewEncPub[:], p.HostID),
 		// Retry the outgoing mail that waited for the new key, and the quarantined
 		// mail that arrived before this record.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/internal/doctor"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -38,7 +39,7 @@ type Sent struct {
 	Local []string `json:"local"` // local mailboxes, to which it is already delivered
 	Hosts []string `json:"hosts"` // peers for which it is queued
 
-	// Warnings lists known problems that will delay the message. It is queued regardless.
+	// Warnings lists known problems, such as a delay or a revoked peer. The message is queued regardless.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
@@ -101,6 +102,10 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 			return Sent{}, err
 		}
 		s.Hosts = append(s.Hosts, p.Name)
+		if p.Revoked {
+			problem, fix := doctor.DescribeRevoked(p.Name)
+			s.Warnings = append(s.Warnings, problem+"; "+fix)
+		}
 	}
 	for _, name := range plan.unmatched {
 		if len(plan.hosts) == 0 {

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"cmp"
 	"net/http"
 	"strconv"
 
@@ -13,30 +14,48 @@ import (
 )
 
 func (c *call) handleLookUpRotations() error {
-	var q struct {
-		Keys jsonField `json:"keys"`
-	}
+	q := struct {
+		Keys   jsonField `json:"keys"`
+		Former jsonField `json:"former"`
+	}{Former: jsonField("[]")}
 	if err := c.decodeBody(&q); err != nil {
 		return err
 	}
-	list, err := arrayElements(q.Keys, relay.MaxRotationKeys)
-	if err != nil {
+	keys, err := keyArray(q.Keys)
+	former, formerErr := keyArray(q.Former)
+	if err := cmp.Or(err, formerErr); err != nil {
 		return err
 	}
-	keys := make([]wire.PublicKey, len(list))
-	for i, m := range list {
-		if keys[i], err = wire.ParsePublicKey(stringOrEmpty(m)); err != nil {
-			return &httpError{http.StatusBadRequest, "BAD_KEY", "bad public key"}
-		}
-	}
-	records, more, err := c.relay.Rotations(c.ctx, keys)
+	records, more, revoked, err := c.relay.LookUpPeers(c.ctx, keys, former)
 	if err != nil {
 		return err
 	}
 	b := append([]byte(`{"rotations":[`), bytes.Join(records, []byte{','})...)
 	b = strconv.AppendBool(append(b, `],"more":`...), more)
+	if len(revoked) > 0 {
+		list, err := wire.Marshal(revoked)
+		if err != nil {
+			return err
+		}
+		b = append(append(b, `,"revoked":`...), list...)
+	}
 	c.sendResponse(http.StatusOK, append(b, '}'))
 	return nil
+}
+
+// keyArray parses an array of keys in a lookup.
+func keyArray(array jsonField) ([]wire.PublicKey, error) {
+	list, err := arrayElements(array, relay.MaxRotationKeys)
+	if err != nil {
+		return nil, err
+	}
+	keys := make([]wire.PublicKey, len(list))
+	for i, m := range list {
+		if keys[i], err = wire.ParsePublicKey(stringOrEmpty(m)); err != nil {
+			return nil, &httpError{http.StatusBadRequest, "BAD_KEY", "bad public key"}
+		}
+	}
+	return keys, nil
 }
 
 func (c *call) handlePublishRotations() error {

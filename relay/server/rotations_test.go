@@ -26,7 +26,16 @@ func TestRotationRoutes(t *testing.T) {
 	keys := slices.Repeat([]string{a.Pub().String()}, 101)
 	r.call(b, "POST", lookup, m{"keys": keys[:100]}).wantStatus(200).wantBody(`{"rotations":[%s],"more":false}`, first)
 	r.call(b, "POST", lookup, m{"keys": keys}).wantStatus(400, "BAD_BATCH")
+	r.call(b, "POST", lookup, m{"keys": keys[:1], "former": keys}).wantStatus(400, "BAD_BATCH")
+	r.call(b, "POST", lookup, m{"keys": keys[:1], "former": []string{"x"}}).wantStatus(400, "BAD_KEY")
+	r.call(b, "POST", lookup, m{"keys": keys[:0], "former": keys[:1]}).wantStatus(200).wantBody(`{"rotations":[],"more":false}`)
 	r.call(nil, "POST", lookup, m{"keys": keys[:1]}).wantStatus(401)
 	r.call(b, "POST", publish, m{"rotations": make([]int, 1001)}).wantStatus(400, "BAD_BATCH")
 	r.call(c, "POST", publish, m{"rotations": []any{link(b, c)}}).wantStatus(401)
+
+	if _, err := r.relay.RevokeHost(t.Context(), b.Pub(), relay.Deed{Actor: "test"}); err != nil {
+		t.Fatal(err)
+	}
+	r.call(r.enrol("peer"), "POST", lookup, m{"keys": []wire.PublicKey{b.Pub(), c.Pub()}, "former": keys[:1]}).
+		wantStatus(200).wantBody(`{"rotations":[],"more":false,"revoked":["%s","%s"]}`, b.Pub(), a.Pub())
 }

@@ -216,7 +216,8 @@ func FuzzParseRotations(f *testing.F) {
 	seeds(f, `{"rotations":[{"rec":{}}],"more":true}`, `{"rotations":[],"more":true}`,
 		`{"rotations":[`+strings.Repeat("0,", maxChain)+`0],"more":false}`)
 	f.Fuzz(func(t *testing.T, doc []byte) {
-		records, more, err := parseRotations(doc)
+		l, err := parseLookup(doc)
+		records, more := l.Records, l.More
 		if checkParsed(t, doc, err) && (len(records) > maxChain || more && len(records) == 0) {
 			t.Errorf("accepted %d records with more = %v", len(records), more)
 		}

@@ -22,40 +22,53 @@ const (
 // for each key. The caller must verify them. If more is true, it asks again from
 // the keys it has reached. The relay must advertise [Features.Rotations].
 func (c *Client) Rotations(ctx context.Context, caller Caller, keys []wire.PublicKey) (records [][]byte, more bool, err error) {
-	if len(keys) == 0 {
-		return nil, false, nil
-	}
-	q := request{operation: "look up key rotations", method: "POST", target: "/v2/relay/rotations/lookup", caller: &caller, maxBytes: maxRotationsResponse}
-	if len(keys) > MaxRotationKeys {
-		return nil, false, q.wrapError(fmt.Errorf("more than %d keys", MaxRotationKeys))
-	}
-	quoted := make([][]byte, len(keys))
-	for i, key := range keys {
-		quoted[i] = wire.AppendString(nil, key.String())
-	}
-	q.body = fmt.Appendf(nil, `{"keys":[%s]}`, bytes.Join(quoted, []byte{','}))
-	records, err = fetch(ctx, c, q, func(body []byte) (list [][]byte, err error) {
-		list, more, err = parseRotations(body)
-		return list, err
-	})
-	return records, more, err
+	l, err := c.LookUpPeers(ctx, caller, keys, nil)
+	return l.Records, l.More, err
 }
 
-func parseRotations(body []byte) (records [][]byte, more bool, err error) {
+// PeerLookup is the result of [Client.LookUpPeers].
+type PeerLookup struct {
+	Records [][]byte
+	More    bool
+	Revoked []wire.PublicKey // keys of revoked hosts, on the relay's word alone
+}
+
+// LookUpPeers is like [Client.Rotations], and also asks which of keys and former belong to
+// a revoked host. It gets no records for former. A relay before 0.8.0 reports no revocations.
+func (c *Client) LookUpPeers(ctx context.Context, caller Caller, keys, former []wire.PublicKey) (l PeerLookup, err error) {
+	if len(keys)+len(former) == 0 {
+		return l, nil
+	}
+	q := request{operation: "look up key rotations", method: "POST", target: "/v2/relay/rotations/lookup", caller: &caller, maxBytes: maxRotationsResponse}
+	if max(len(keys), len(former)) > MaxRotationKeys {
+		return l, q.wrapError(fmt.Errorf("more than %d keys", MaxRotationKeys))
+	}
+	q.body, err = wire.Marshal(struct {
+		Keys   []wire.PublicKey `json:"keys"`
+		Former []wire.PublicKey `json:"former,omitempty"`
+	}{keys, former})
+	if err != nil {
+		return l, q.wrapError(err)
+	}
+	return fetch(ctx, c, q, parseLookup)
+}
+
+func parseLookup(body []byte) (l PeerLookup, err error) {
 	var a struct {
-		Rotations *recordList `json:"rotations"`
-		More      *bool       `json:"more"`
+		Rotations *recordList      `json:"rotations"`
+		More      *bool            `json:"more"`
+		Revoked   []wire.PublicKey `json:"revoked"`
 	}
 	if err := decode(body, &a); err != nil {
-		return nil, false, err
+		return l, err
 	}
-	if a.Rotations == nil || a.More == nil {
-		return nil, false, errMembers
+	if a.Rotations == nil || a.More == nil || len(a.Revoked) > 2*MaxRotationKeys {
+		return l, errMembers
 	}
 	if *a.More && len(*a.Rotations) == 0 {
-		return nil, false, badResponse("more is set on an empty page")
+		return l, badResponse("more is set on an empty page")
 	}
-	return *a.Rotations, *a.More, nil
+	return PeerLookup{*a.Rotations, *a.More, a.Revoked}, nil
 }
 
 // recordList is an array of at most maxChain unverified records.

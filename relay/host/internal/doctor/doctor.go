@@ -1,5 +1,5 @@
-// Package doctor checks a host's home and explains what is wrong with it. It reads only
-// what is stored there, contacts nothing and changes nothing.
+// Package doctor checks a host's home and explains what is wrong with it. It changes
+// nothing, and contacts the relay only if Options.Client is set.
 package doctor
 
 import (
@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -39,6 +40,7 @@ type Options struct {
 	RelayURL                string // overrides the configured relay
 	TokenCommand, TokenFile string
 	Now                     time.Time
+	Client                  *relayclient.Options // if set, the relay is asked about revoked peers
 
 	// Tests replace these functions. If they are nil, Run asks the operating system.
 	FreeBytes func(dir string) (int64, error)
@@ -54,8 +56,9 @@ type checker struct {
 	keys          *hostdir.Keyring // nil if they cannot be read
 	schemaVersion int              // host.db's version, since the doctor does not migrate it
 	daemonRunning bool
-	lockUnknown   bool // the daemon's lock cannot be read
-	badAccount    bool // the login or the cloud key is unusable
+	lockUnknown   bool     // the daemon's lock cannot be read
+	badAccount    bool     // the login or the cloud key is unusable
+	revoked       []string // the IDs of the revoked peers
 	checks        []Check
 }
 
@@ -85,10 +88,11 @@ func Run(ctx context.Context, o Options) Result {
 
 func (c *checker) relayURL() string { return c.config.RelayURL(c.opts.RelayURL) }
 
-func (c *checker) checkContents(t *hostdb.Tx) error {
+func (c *checker) checkContents(ctx context.Context, t *hostdb.Tx) error {
+	checkRevoked := func(t *hostdb.Tx) error { return c.checkRevoked(ctx, t) }
 	for _, check := range []func(*hostdb.Tx) error{
 		c.checkClock, c.checkDaemon, c.checkRelay, c.checkSession, c.checkRelayedMail, c.checkQuarantine,
-		c.checkRotations, c.checkPeers, c.checkTokens, c.checkOutbox, c.checkReceipts, c.checkStuck,
+		c.checkRotations, checkRevoked, c.checkPeers, c.checkTokens, c.checkOutbox, c.checkReceipts, c.checkStuck,
 	} {
 		if err := check(t); err != nil {
 			return err

@@ -148,7 +148,7 @@ func (c *checker) checkDatabase(ctx context.Context) {
 		if c.checkWritable("database", path) {
 			c.ok("database", hostdb.FileName+" passed the integrity check")
 		}
-		return d.Read(ctx, c.checkContents)
+		return d.Read(ctx, func(t *hostdb.Tx) error { return c.checkContents(ctx, t) })
 	})
 	if err == nil {
 		return

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -65,6 +66,9 @@ func (c *checker) checkPeers(t *hostdb.Tx) error {
 	var idle []string
 	var warnings []Check
 	for _, p := range peers {
+		if slices.Contains(c.revoked, p.HostID) {
+			continue
+		}
 		if p.AdRefused != "" {
 			warnings = append(warnings, Check{
 				Text: fmt.Sprintf("rejected the encryption key that the relay has for %s: %s", p.Name, p.AdRefused),

@@ -43,20 +43,23 @@ func (c *checker) checkFaults(t *hostdb.Tx, q hostdb.Queue, noun string) error {
 	// relay accepted mail for it earlier, the peer has been revoked or has a key that this
 	// host does not know.
 	const wasEnrolled = "fold IN (SELECT s.fold FROM relay_sent s JOIN relays r ON r.url = ?2 AND r.epoch = s.epoch)"
-	return t.Each("SELECT fault, count(*), group_concat(DISTINCT fold), max(error), max("+wasEnrolled+") FROM "+q.Table+" WHERE faults >= ?1 GROUP BY fault ORDER BY fault",
-		[]any{hostdb.RepeatedFailures, c.relayURL()}, func(scan func(...any) error) error {
+	return t.Each("SELECT fault, count(*), group_concat(DISTINCT fold), max(error), max("+wasEnrolled+"), instr(?3, ' ' || fold || ' ') > 0 AS revoked FROM "+
+		q.Table+" WHERE faults >= ?1 GROUP BY fault, revoked ORDER BY fault, revoked",
+		[]any{hostdb.RepeatedFailures, c.relayURL(), " " + strings.Join(c.revoked, " ") + " "}, func(scan func(...any) error) error {
 			var f hostdb.Fault
 			var n int64
 			var hosts, reason string
-			var enrolled bool
-			if err := scan(&f, &n, &hosts, &reason, &enrolled); err != nil {
+			var enrolled, revoked bool
+			if err := scan(&f, &n, &hosts, &reason, &enrolled, &revoked); err != nil {
 				return err
 			}
-			level := LevelFail
-			if f == hostdb.FaultRate || f == hostdb.FaultTarget && !enrolled {
+			level, fix := LevelFail, faultFixes[f]
+			if revoked {
+				fix = "the peer is no longer enrolled: apply the fix under the revoked line above"
+			} else if f == hostdb.FaultRate || f == hostdb.FaultTarget && !enrolled {
 				level = LevelWarn
 			}
-			c.add(level, "sending", fmt.Sprintf("%s for %s failed repeatedly: %s", display.Plural(n, noun), JoinNames(strings.Split(hosts, ",")), reason), faultFixes[f])
+			c.add(level, "sending", fmt.Sprintf("%s for %s failed repeatedly: %s", display.Plural(n, noun), JoinNames(strings.Split(hosts, ",")), reason), fix)
 			return nil
 		})
 }

@@ -21,16 +21,17 @@ type Peer struct {
 	AdIAT        int64
 	AdRefused    string
 	Confirms     bool
+	Revoked      bool // a relay has reported its revocation
 }
 
 // LANDown reports whether the peer has no LAN address, or was unreachable at it.
 func (p *Peer) LANDown() bool { return p.Addr == "" || p.LANFailures > 0 }
 
-const peerColumns = "fold, name, key, addr, paired_at, seen_at, lan_failures, lan_bad, seen_addr, enc_key, ad_key, ad_iat, ad_refused, confirms"
+const peerColumns = "fold, name, key, addr, paired_at, seen_at, lan_failures, lan_bad, seen_addr, enc_key, ad_key, ad_iat, ad_refused, confirms, " + isRevoked
 
 func (p *Peer) columns() []any {
 	return []any{&p.HostID, &p.Name, KeyColumn(p.Key[:]), &p.Addr, &p.PairedAt, &p.SeenAt, &p.LANFailures, &p.LANFailed, &p.SeenAddr,
-		KeyColumn(p.EncKey[:]), KeyColumn(p.AdKey[:]), &p.AdIAT, &p.AdRefused, &p.Confirms}
+		KeyColumn(p.EncKey[:]), KeyColumn(p.AdKey[:]), &p.AdIAT, &p.AdRefused, &p.Confirms, &p.Revoked}
 }
 
 // FindPeer returns the peer with this ID, or nil if it is not paired.

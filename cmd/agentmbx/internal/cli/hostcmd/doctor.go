@@ -15,8 +15,8 @@ func NewDoctor(e cmdutil.Streams) *cobra.Command {
 		Use:   "doctor",
 		Short: "Check this host and suggest fixes",
 		Long: `Check this host and suggest fixes. Each check prints ok, info, warn or fail.
-doctor only reads the host's files, even if they are damaged: it changes
-nothing and makes no network requests.
+doctor reads the host's files, even if they are damaged, and changes nothing. Its only
+network requests ask the relay whether a peer was revoked; --offline omits them.
 
 The exit code is 5 when a check fails, for example when mail keeps failing for a
 cause on this host or its relay. A peer that is only offline is not a failure.`,
@@ -24,12 +24,17 @@ cause on this host or its relay. A peer that is only offline is not a failure.`,
   agentmbx doctor --json`,
 	}
 	h, asJSON := bindHome(cmd), cmdutil.JSONFlag(cmd)
+	offline := cmd.Flags().Bool("offline", false, "do not ask the relay whether a peer was revoked")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		o, err := h.hostOptions()
 		if err != nil {
 			return err
 		}
-		d := host.Doctor(cmd.Context(), o)
+		diagnose := host.DoctorOnline
+		if *offline {
+			diagnose = host.Doctor
+		}
+		d := diagnose(cmd.Context(), o)
 		r := cmdutil.Textf(d, "%s", display.Lines(d.String()))
 		if !d.Healthy {
 			r.FailWith(cmdutil.Unhealthy(errors.New("this host is unhealthy: see the checks marked fail")))

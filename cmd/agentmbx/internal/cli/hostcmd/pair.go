@@ -217,6 +217,9 @@ func printPeers(e cmdutil.Streams, l peerList) error {
 		if p.SeenAt != nil {
 			seen = wire.FormatTime(*p.SeenAt)
 		}
+		if p.Revoked {
+			seen += "  REVOKED at the relay: see agentmbx doctor"
+		}
 		return []string{p.Name, p.Fingerprint, p.Addr, up, seen}
 	})
 }

@@ -1,0 +1,90 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+)
+
+// askTimeout limits all requests to the relay together.
+const askTimeout = 5 * time.Second
+
+// DescribeRevoked explains a revoked peer to the owner. It uses no text from the relay.
+func DescribeRevoked(name string) (problem, fix string) {
+	return "the relay has revoked " + name + ", which may be stolen, but it is still paired and can exchange mail with this host over the LAN",
+		"to stop trusting it, run: agentmbx peers remove " + name
+}
+
+// checkRevoked fails for each peer that the relay has revoked.
+func (c *checker) checkRevoked(ctx context.Context, t *hostdb.Tx) error {
+	peers, err := hostdb.AllPeers(t)
+	if err != nil || len(peers) == 0 {
+		return err
+	}
+	r, err := hostdb.LoadRelay(t, c.relayURL())
+	if err != nil {
+		return err
+	}
+	reported := map[string]bool{}
+	if c.opts.Client != nil && c.keys != nil && c.config.Host != "" && r.Enrolled != "" && !r.Key.IsZero() {
+		if err := c.askRelay(ctx, t, r, reported); err != nil {
+			c.info("revoked", "could not ask the relay whether a peer was revoked since the last sync: "+askFailure(err), "")
+		}
+	}
+	c.revoked = nil
+	for _, p := range peers {
+		if p.Revoked || reported[p.HostID] {
+			c.revoked = append(c.revoked, p.HostID)
+			problem, fix := DescribeRevoked(p.Name)
+			c.fail("revoked", problem, fix)
+		}
+	}
+	return nil
+}
+
+// askRelay adds the IDs of the peers that the relay has revoked to reported.
+func (c *checker) askRelay(ctx context.Context, t *hostdb.Tx, r *hostdb.Relay, reported map[string]bool) error {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	client, err := relayclient.New(r.URL, *c.opts.Client)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	info, err := client.Info(ctx, nil)
+	if err != nil {
+		return err
+	}
+	if info.RelayKey != r.Key || !info.Features.Rotations {
+		return errors.New("it presents another key, or is too old")
+	}
+	for offset := 0; ; offset += relayclient.MaxRotationKeys {
+		keys, former, err := hostdb.LookupKeys(t, relayclient.MaxRotationKeys, offset)
+		if err != nil || len(keys)+len(former) == 0 {
+			return err
+		}
+		got, err := client.LookUpPeers(ctx, relayclient.Caller{Host: c.config.Host, Key: c.keys.Key}, keys, former)
+		if err != nil {
+			return err
+		}
+		for _, key := range got.Revoked {
+			if p, err := hostdb.PeerWithKey(t, key); err != nil {
+				return err
+			} else if p != nil {
+				reported[p.HostID] = true
+			}
+		}
+	}
+}
+
+// askFailure describes an error of askRelay without the relay's own words.
+func askFailure(err error) string {
+	if e, ok := errors.AsType[*relayclient.StatusError](err); ok {
+		return "it responded with status " + strconv.Itoa(e.Status)
+	}
+	return oneLine(err)
+}

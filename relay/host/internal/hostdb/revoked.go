@@ -1,0 +1,35 @@
+package hostdb
+
+import "github.com/agentmbx/agentmbx/relay/wire"
+
+// isRevoked is true of a row of peers that MarkRevoked has marked. The mark belongs to the
+// pairing, not to a key, so a rotation does not end it. It holds the time of the pairing,
+// because older versions remove a peer without its mark.
+const isRevoked = "EXISTS (SELECT 1 FROM facts f WHERE f.name = 'revoked ' || fold AND f.value = CAST(paired_at AS TEXT))"
+
+// MarkRevoked records that a relay has revoked p.
+func MarkRevoked(t *Tx, p *Peer) error { return SetFact(t, "revoked "+p.HostID, p.PairedAt) }
+
+// maxFormerKeys limits the retired keys of one peer that a host asks a relay about.
+const maxFormerKeys = 16
+
+// LookupKeys returns a page of the peers' current keys, and one of their retired keys. A
+// thief who rotates only over the LAN leaves the revoked key among the retired ones. A peer's
+// oldest are returned, because further rotations cannot displace those.
+func LookupKeys(t *Tx, limit, offset int) (keys, former []wire.PublicKey, err error) {
+	if keys, err = KeyList(t, "SELECT key FROM peers ORDER BY fold LIMIT ? OFFSET ?", limit, offset); err != nil {
+		return nil, nil, err
+	}
+	former, err = KeyList(t, `SELECT key FROM (SELECT key, fold, row_number() OVER (PARTITION BY fold ORDER BY retired_at, key) n FROM retired_keys)
+		WHERE n <= ? ORDER BY fold, n LIMIT ? OFFSET ?`, maxFormerKeys, limit, offset)
+	return keys, former, err
+}
+
+// PeerWithKey returns the peer that has or had key, or nil.
+func PeerWithKey(t *Tx, key wire.PublicKey) (*Peer, error) {
+	hostID, err := Value[string](t, "SELECT fold FROM peers WHERE key = ?1 UNION ALL SELECT fold FROM retired_keys WHERE key = ?1", key[:])
+	if err != nil {
+		return nil, err
+	}
+	return FindPeer(t, hostID)
+}
