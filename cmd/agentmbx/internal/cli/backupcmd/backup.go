@@ -149,6 +149,10 @@ func printManifest(e cmdutil.Streams, r backup.Receipt) error {
 	}
 	if r.Redacted {
 		fmt.Fprintf(w, "redacted\tyes: alerts were omitted\n")
+	}
+	if r.Redacted && (r.Items > 0 || r.Version != cmdutil.Version) { // the running relay may be older than this command
+		fmt.Fprintf(w, "WARNING\tthe relay has version %s: before 0.8.0, a redacted backup still contains the subjects of mail\n", cmdutil.Printable(r.Version))
+	} else if r.Redacted {
 		fmt.Fprintf(w, "also omitted\tall mail and receipts, with their subjects, tags and notes\n")
 		fmt.Fprintf(w, "remains\tmetadata: host, account and mailbox names, keys, addresses, who wrote to whom and when, and the relay log\n")
 	}
