@@ -14,7 +14,8 @@ import (
 
 // ApprovalReader is implemented by a Service that can list who may enrol.
 type ApprovalReader interface {
-	// JoinRequests lists the hosts that are not enrolled and are pending, approved or rejected.
+	// JoinRequests lists the hosts that are not enrolled and are pending, approved or rejected,
+	// or the enrolled hosts that are unreviewed.
 	JoinRequests(ctx context.Context, f JoinFilter) (Page[relay.JoinRequest], error)
 	// Invites lists invites, newest first.
 	Invites(ctx context.Context, p Paging) (Page[relay.Invite], error)
@@ -35,7 +36,7 @@ type ApprovalWriter interface {
 // JoinFilter selects join requests.
 type JoinFilter struct {
 	Paging
-	State string `json:"state,omitempty"` // pending (the default), approved or rejected
+	State string `json:"state,omitempty"` // pending (the default), approved, rejected or unreviewed
 	Text  string `json:"text,omitempty"`  // part of the name, fingerprint or address
 }
 
@@ -57,8 +58,8 @@ type ApprovalResult struct {
 // JoinRequests implements ApprovalReader.
 func (l *Local) JoinRequests(ctx context.Context, f JoinFilter) (page Page[relay.JoinRequest], err error) {
 	f.State = cmp.Or(f.State, relay.StatePending)
-	if !slices.Contains([]string{relay.StatePending, relay.StateApproved, relay.StateRejected}, f.State) {
-		return page, fmt.Errorf("%w: state must be pending, approved or rejected", ErrBadRequest)
+	if !slices.Contains([]string{relay.StatePending, relay.StateApproved, relay.StateRejected, relay.StateUnreviewed}, f.State) {
+		return page, fmt.Errorf("%w: state must be pending, approved, rejected or unreviewed", ErrBadRequest)
 	}
 	if err := checkText("text", f.Text); err != nil {
 		return page, err
@@ -67,6 +68,9 @@ func (l *Local) JoinRequests(ctx context.Context, f JoinFilter) (page Page[relay
 	return readList(ctx, l, f.Paging, f.State, func(v *snapshot) rowSource[relay.JoinRequest, relay.JoinRequest] {
 		return rowSource[relay.JoinRequest, relay.JoinRequest]{
 			read: func(after cursor, each func(relay.JoinRequest) bool) error {
+				if f.State == relay.StateUnreviewed {
+					return v.relay.Unreviewed(v.Reader, after.Key, each)
+				}
 				if f.State != relay.StatePending {
 					return v.relay.Decisions(v.Reader, after.Key, each)
 				}

@@ -27,6 +27,7 @@ type servingRecord struct {
 // the leader records crashes.
 func (l *Local) Started(ctx context.Context) error {
 	l.serving.Store(true) // a request may arrive before RunJobs begins
+	l.syncAuthority(ctx)
 	l.backups.RecordEncryption(ctx)
 	l.warnIfBucketUnset(ctx)
 	if l.store.Shared != nil {

@@ -190,6 +190,7 @@ func (l *Local) RunJobs(ctx context.Context) error {
 	var group sync.WaitGroup
 	group.Go(func() { l.backups.Run(ctx) })
 	group.Go(func() { l.monitor.Run(ctx) })
+	group.Go(func() { l.followAuthority(ctx) })
 	if elector := l.replicas.elector; elector != nil {
 		group.Go(func() { elector.Run(ctx, l.runAsLeader) })
 	}

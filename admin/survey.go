@@ -44,7 +44,7 @@ func (v *survey) run(ctx context.Context) (err error) {
 	if l.store.Shared != nil {
 		v.Backend = BackendPostgreSQL
 	}
-	v.add(health.EnrolmentOpen.When(l.o.EnrolmentProblem()), l.monitor.Stalled())
+	v.add(health.AuthorityConflict.When(l.o.EnrolmentProblem()), l.monitor.Stalled())
 	if v.Jobs, err = l.jobs.States(ctx); err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func (v *survey) checkStore(r store.Reader) error {
 		return err
 	}
 	v.CreatedAt = in.CreatedAt
-	for _, check := range []func(store.Reader) error{v.checkRecovery, v.checkDeliveries, v.checkReplicas, v.checkQueues, v.checkNotices} {
+	for _, check := range []func(store.Reader) error{v.checkRecovery, v.checkAuthority, v.checkDeliveries, v.checkReplicas, v.checkQueues, v.checkNotices} {
 		if err := check(r); err != nil {
 			return err
 		}

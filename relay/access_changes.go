@@ -71,6 +71,9 @@ func (c *txn) Revoke(key wire.PublicKey, at time.Time) (bool, error) {
 	if !wasLive {
 		return false, err
 	}
+	if err == nil {
+		_, err = c.endReview(key)
+	}
 	return true, c.countAccessChange(err)
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -18,7 +19,12 @@ const (
 	StateApproved = store.AdmissionApproved
 	StateRejected = store.AdmissionRejected
 	StateEnrolled = "enrolled"
+	// StateUnreviewed is a host that enrolled while approval was not required. It is served.
+	StateUnreviewed = "unreviewed"
 )
+
+// policyReview marks a host as unreviewed. Its value is an admission.
+const policyReview = "review"
 
 // admission is the value of a store.PolicyAdmission.
 type admission struct {
@@ -117,10 +123,15 @@ func (r *Relay) enrolIfApproved(ctx context.Context, q EnrolRequest, key wire.Pu
 	return storeError(err)
 }
 
-// enrolAdmitted enrols a host and counts the use of its invite, if it needs one.
-func (c *txn) enrolAdmitted(q EnrolRequest, key wire.PublicKey, g Grant) (err error) {
-	if err := c.r.checkMayEnrol(c, key); err != nil {
+// enrolAdmitted enrols a host and counts the use of its invite, if it needs one. It reads
+// the authority again, because another replica may have changed it.
+func (c *txn) enrolAdmitted(q EnrolRequest, key wire.PublicKey, g Grant) error {
+	approval, err := c.r.needsApproval(c)
+	if err := cmp.Or(err, c.r.checkMayEnrol(c, key)); err != nil {
 		return err
+	}
+	if !approval {
+		return c.enrolHost(q, key, g)
 	}
 	if g.By, err = admittedBy(c, key); err != nil {
 		return err
@@ -146,7 +157,10 @@ func (c *txn) enrolAdmitted(q EnrolRequest, key wire.PublicKey, g Grant) (err er
 // It returns store.ErrNotFound for any other key.
 func (c *txn) enrolForRotation(rot wire.Rotation) (store.Enrolment, error) {
 	a, err := readAdmission(c, rot.OldPub)
-	if err != nil || a.State != StateApproved || !c.r.requireApproval {
+	if err != nil || a.State != StateApproved {
+		return store.Enrolment{}, cmp.Or(err, store.ErrNotFound)
+	}
+	if approval, err := c.r.needsApproval(c); err != nil || !approval {
 		return store.Enrolment{}, cmp.Or(err, store.ErrNotFound)
 	}
 	// Check denials here, because a rotation reports them with a different status than enrolHost.
@@ -162,6 +176,29 @@ func (c *txn) enrolForRotation(rot wire.Rotation) (store.Enrolment, error) {
 // Decisions calls each for the approved and rejected keys that are not enrolled,
 // starting after the given key, until each returns false. The zero key is the start.
 func (r *Relay) Decisions(v store.Reader, after wire.PublicKey, each func(JoinRequest) bool) error {
+	return listAdmissions(v, store.PolicyAdmission, after, MaxItems, func(j JoinRequest, e store.Enrolment) bool { return !e.Key.IsZero() || each(j) })
+}
+
+// Unreviewed is like [Relay.Decisions] for the live hosts that enrolled while approval was not
+// required, until the operator approves, revokes or forgets them.
+func (r *Relay) Unreviewed(v store.Reader, after wire.PublicKey, each func(JoinRequest) bool) error {
+	const batchSize = 20 // health checks need only the first host
+	return listAdmissions(v, policyReview, after, batchSize, func(j JoinRequest, e store.Enrolment) bool {
+		j.Name, j.Since = e.Name, e.EnrolledAt
+		return e.Key.IsZero() || !e.Live() || each(j)
+	})
+}
+
+// endReview reports whether a host was unreviewed.
+func (c *txn) endReview(key wire.PublicKey) (bool, error) {
+	if _, found, err := readPolicy[admission](c, policyReview, key.String()); !found {
+		return false, err
+	}
+	return true, c.removePolicy(policyReview, key.String())
+}
+
+// listAdmissions lists the policies of a kind, each with its key's enrolment or the zero value.
+func listAdmissions(v store.Reader, kind string, after wire.PublicKey, batchSize int, each func(JoinRequest, store.Enrolment) bool) error {
 	cursor := ""
 	if !after.IsZero() {
 		cursor = after.String()
@@ -170,22 +207,22 @@ func (r *Relay) Decisions(v store.Reader, after wire.PublicKey, each func(JoinRe
 		// Read a batch first: no other query may run while policies are listed.
 		var batch []JoinRequest
 		start := cursor
-		err := listPolicies(v, store.PolicyAdmission, start, func(subject string, a admission) bool {
+		err := listPolicies(v, kind, start, func(subject string, a admission) bool {
 			cursor = subject
 			if key, err := wire.ParsePublicKey(subject); err == nil {
 				batch = append(batch, a.joinRequest(key))
 			}
-			return len(batch) < MaxItems
+			return len(batch) < batchSize
 		})
 		if err != nil || cursor == start {
 			return err
 		}
 		for _, j := range batch {
-			_, err := v.Enrolment(j.Key)
+			e, err := v.Enrolment(j.Key)
 			if ignoreNotFound(err) != nil {
 				return err
 			}
-			if err != nil && !each(j) {
+			if !each(j, e) {
 				return nil
 			}
 		}
@@ -265,7 +302,8 @@ func (c *txn) decideHost(key wire.PublicKey, a admission) (Decision, error) {
 	case enrolled && a.State == StateRejected:
 		return Decision{}, newError(Conflict, "ENROLLED", fmt.Sprintf("%s (%s) is enrolled: block or revoke it instead", e.Name, fp))
 	case enrolled:
-		return Decision{JoinRequest: JoinRequest{Key: key, Fingerprint: fp, Name: e.Name, State: StateEnrolled, Since: e.EnrolledAt}}, nil
+		reviewed, err := c.endReview(key)
+		return Decision{JoinRequest{Key: key, Fingerprint: fp, Name: e.Name, State: StateEnrolled, Since: e.EnrolledAt}, reviewed}, err
 	case was.State == a.State:
 		return Decision{JoinRequest: was.joinRequest(key)}, nil
 	}
@@ -273,9 +311,9 @@ func (c *txn) decideHost(key wire.PublicKey, a admission) (Decision, error) {
 	return Decision{a.joinRequest(key), true}, c.setPolicy(store.PolicyAdmission, key.String(), a)
 }
 
-// approveEnrolled stores an approval for each enrolled host that has none. Such hosts
-// joined under another authority, and would otherwise be locked out by the restore
-// of a backup that predates their enrolment.
+// approveEnrolled stores an approval for each enrolled host that has none, and marks it for
+// review. Such hosts joined under another authority, and would otherwise be locked out by
+// the restore of a backup that predates their enrolment.
 func (r *Relay) approveEnrolled(ctx context.Context) error {
 	d := Deed{Actor: ActorStart, Reason: "enrolled before approval was required"}
 	for after := (*store.Enrolment)(nil); ; {
@@ -297,9 +335,13 @@ func (r *Relay) approveEnrolled(ctx context.Context) error {
 		if len(missing) == 0 {
 			continue
 		}
-		err = r.runAdminAction(ctx, "approve", d, func(c *txn, entry *actionEntry) (bool, error) {
+		err = r.runAdminAction(ctx, "approve", d, func(c *txn, entry *actionEntry) (_ bool, err error) {
 			var approved hostsEntry
 			for _, e := range missing {
+				// The host may have rotated its key through another replica since the scan.
+				if e.Key, err = currentKey(c, e.Key); err != nil {
+					return false, err
+				}
 				if a, err := readAdmission(c, e.Key); err != nil {
 					return false, err
 				} else if a.State != "" { // another replica already stored a decision
@@ -310,6 +352,9 @@ func (r *Relay) approveEnrolled(ctx context.Context) error {
 				if err := c.setPolicy(store.PolicyAdmission, e.Key.String(), a); err != nil {
 					return false, err
 				}
+				if err := c.setPolicy(policyReview, e.Key.String(), admission{State: StateUnreviewed, Actor: d.Actor, Reason: d.Reason, At: entry.at}); err != nil {
+					return false, err
+				}
 			}
 			entry.Change = approved
 			return len(approved.Hosts) > 0, nil
@@ -317,14 +362,14 @@ func (r *Relay) approveEnrolled(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		r.log.Warn("hosts that enrolled without approval stay enrolled; review them with agentmbx relay admin enrolments, and revoke strangers", "hosts", len(missing))
+		r.log.Warn("hosts that enrolled without approval stay enrolled; approve or revoke each in agentmbx relay admin enrolments pending --state unreviewed", "hosts", len(missing))
 	}
 }
 
 // startApproval prepares a relay that requires approval. Errors are only logged, because
 // enrolled hosts keep their access and pending hosts ask again.
 func (r *Relay) startApproval(ctx context.Context) {
-	if !r.requireApproval {
+	if r.enrolmentMode() != EnrolByApproval {
 		return
 	}
 	if err := r.store.View(ctx, r.pending.loadStored); err != nil {
@@ -339,19 +384,21 @@ func (r *Relay) startApproval(ctx context.Context) {
 // relay has required approval. Rejections do not count, because an open relay enforces them
 // too. It reads at most MaxItems decisions and one invite.
 func (r *Relay) HasApprovals(ctx context.Context) (found bool, err error) {
-	err = r.store.View(ctx, func(v store.Reader) error {
-		read := 0
-		err := listPolicies(v, store.PolicyAdmission, "", func(_ string, a admission) bool {
-			read++
-			found = a.State == StateApproved
-			return !found && read < MaxItems
-		})
-		if err != nil || found {
-			return err
-		}
-		return listPolicies(v, store.PolicyInvite, "", func(string, store.Invite) bool { found = true; return false })
-	})
+	found, err = storeio.View(ctx, r.store, hasApprovals)
 	return found, storeError(err)
+}
+
+func hasApprovals(v store.Reader) (found bool, err error) {
+	read := 0
+	err = listPolicies(v, store.PolicyAdmission, "", func(_ string, a admission) bool {
+		read++
+		found = a.State == StateApproved
+		return !found && read < MaxItems
+	})
+	if err == nil && !found {
+		err = listPolicies(v, store.PolicyInvite, "", func(string, store.Invite) bool { found = true; return false })
+	}
+	return found, err
 }
 
 // Values of Status.Enrolment.
@@ -366,9 +413,9 @@ func (r *Relay) enrolmentMode() string {
 	switch {
 	case r.detached:
 		return ""
-	case r.requireApproval:
+	case r.requireApproval, r.issuer == nil && r.AuthorityState().Stored.Name == AuthorityApproval:
 		return EnrolByApproval
-	case r.issuer != nil:
+	case r.hasSessions():
 		return EnrolByAccount
 	}
 	return EnrolOpen

@@ -85,7 +85,7 @@ func (r *Relay) cachedStillValid(h Hop, list []Candidate, now time.Time) bool {
 }
 
 func (r *Relay) sessionExpired(e store.Enrolment, now time.Time) bool {
-	return r.issuer != nil && !e.SessionEnds.After(now)
+	return r.hasSessions() && !e.SessionEnds.After(now)
 }
 
 // checkAccess refuses a live host that is denied, whose account is blocked or whose session

@@ -95,7 +95,11 @@ func (r *Relay) Enrol(ctx context.Context, q EnrolRequest) error {
 	if err != nil {
 		return err
 	}
-	if err := r.store.View(ctx, func(v store.Reader) error { return r.checkMayEnrol(v, key) }); err != nil {
+	var approval bool
+	if err := r.store.View(ctx, func(v store.Reader) (err error) {
+		approval, err = r.needsApproval(v)
+		return cmp.Or(r.checkMayEnrol(v, key), err)
+	}); err != nil {
 		return storeError(err)
 	}
 	grant, err := r.authority.Authorize(ctx, Applicant{Name: q.Host, Key: key, OwnerFP: q.OwnerFP, Challenge: challenge, Proof: q.Proof})
@@ -116,10 +120,10 @@ func (r *Relay) Enrol(ctx context.Context, q EnrolRequest) error {
 		return grant.refusalError()
 	}
 	fault.Report(r.log, fault.TokenCheck, "", nil)
-	if r.requireApproval {
+	if approval {
 		return r.enrolIfApproved(ctx, q, key, grant)
 	}
-	return r.update(ctx, func(c *txn) error { return c.enrolHost(q, key, grant) })
+	return r.update(ctx, func(c *txn) error { return c.enrolAdmitted(q, key, grant) })
 }
 
 func (g Grant) refusalError() *Error {

@@ -89,7 +89,7 @@ func (r *Relay) PullWithin(ctx context.Context, caller Caller, q PullQuery, budg
 
 // untilSessionEnds limits wait to the time left in the caller's session.
 func (r *Relay) untilSessionEnds(caller Caller, wait time.Duration) time.Duration {
-	if r.issuer == nil {
+	if !r.hasSessions() {
 		return wait
 	}
 	return max(0, min(wait, caller.SessionEnds.Sub(r.now())))

@@ -33,6 +33,9 @@ type Options struct {
 	ChallengeLife time.Duration
 	// RequireApproval admits a new host only if the operator has approved or invited it.
 	RequireApproval bool
+	// Remember, if not nil, makes the relay also enforce the authority that the store
+	// remembers. Call [Relay.SyncAuthority] before serving, and regularly afterwards.
+	Remember *AuthorityState
 }
 
 // Relay applies the protocol's rules to one store. It is safe for concurrent use.
@@ -47,6 +50,7 @@ type Relay struct {
 	authority       EnrolmentAuthority
 	issuer          Issuer // the authority of a hosted relay, or nil
 	requireApproval bool
+	authorityState  atomic.Pointer[AuthorityState] // nil without Options.Remember
 	pending         *pendingList
 	observers       []Observer
 	log             *slog.Logger
@@ -166,6 +170,7 @@ func newRelay(o Options, detached bool) *Relay {
 	}
 	r.pending = &pendingList{r: r, saves: ratelimit.New(pendingSaves, 1)}
 	r.clockWatch.r, r.fullQueues.r = r, r
+	r.authorityState.Store(o.Remember)
 	r.connectTelemetry()
 	r.SetLimits(o.Limits)
 	return r

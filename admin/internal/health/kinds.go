@@ -66,8 +66,12 @@ var (
 
 // Access.
 var (
-	EnrolmentOpen = declare(Kind{ID: "enrolment-open", Severity: Critical, Private: true,
-		Summary: "a relay that required approval now admits any host", Next: "set MBX_RELAY_AUTHORITY", Docs: "access.md"})
+	AuthorityConflict = declare(Kind{ID: "authority-conflict", Severity: Critical, Private: true,
+		Summary: "this process disagrees with the stored authority", Next: "give every replica the same MBX_RELAY_AUTHORITY, and restart this one", Docs: "access.md#change-the-authority"})
+	AuthorityRemembered = declare(Kind{ID: "authority-remembered", Severity: Notice, Private: true,
+		Summary: "the authority is not set, so the stored one applies", Next: "set MBX_RELAY_AUTHORITY", Docs: "access.md#change-the-authority"})
+	EnrolmentReview = declare(Kind{ID: "enrolment-review", Severity: Notice, Shared: true, Private: true,
+		Summary: "some hosts enrolled without approval", Next: "approve or revoke each in agentmbx relay admin enrolments pending --state unreviewed", Docs: "access.md#change-the-authority"})
 	EnrolmentPending = declare(Kind{ID: "enrolment-pending", Severity: Notice, Shared: true, Alert: "enrolment-pending", OwnAlert: true,
 		Summary: "a host is waiting for approval", Next: "approve or reject it", Docs: "access.md#approve-a-host"})
 	IssuerUnusable = declare(Kind{ID: "issuer-unusable", Severity: Critical,

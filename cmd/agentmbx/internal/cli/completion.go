@@ -71,7 +71,7 @@ var choices = map[string]map[string][]string{
 	"agentmbx relay admin deliveries":         {"state": store.DeliveryStates},
 	"agentmbx relay admin deliveries resolve": {"as": admincmd.Resolutions},
 	"agentmbx relay admin enrolments":         {"state": {admin.StateAll, admin.StateLive, admin.StateRevoked, admin.StateBlocked}},
-	"agentmbx relay admin enrolments pending": {"state": {"pending", "approved", "rejected"}},
+	"agentmbx relay admin enrolments pending": {"state": {"pending", "approved", "rejected", "unreviewed"}},
 	"agentmbx relay admin items":              {"kind": {"envelope", "receipt", "expired"}},
 	"agentmbx relay admin quarantine":         {"kind": {"held", "refused"}},
 	"agentmbx relay admin profile":            {"": api.ProfileKinds},

@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
@@ -33,6 +36,26 @@ func (a AccountSettings) Approval() bool { return a.Authority == authorityApprov
 
 // AuthorityIsSet reports whether the last read found an authority, instead of using the default.
 func (r *Reader) AuthorityIsSet() bool { return r.sources["authority"].kind != "default" }
+
+// UseStoredAuthority replaces the default authority in s with the one that the store
+// remembers, and makes Describe say so. name is "" if that is unknown.
+func (r *Reader) UseStoredAuthority(s *Settings, name string) {
+	r.sources["authority"] = source{kind: "default", name: "(unless the store remembers another)"}
+	if name != "" {
+		s.Accounts.Authority, r.sources["authority"] = name, source{kind: "default", name: "(remembered by the store)"}
+	}
+}
+
+// AuthorityPredates reports whether the authority comes from a file in the store's folder
+// that was last saved before t. A snapshot of the volume brings such a file back.
+func (r *Reader) AuthorityPredates(storeDir string, t time.Time) bool {
+	from := r.sources["authority"]
+	if from.kind != "file" || filepath.Dir(from.file) != filepath.Clean(storeDir) {
+		return false
+	}
+	info, err := os.Stat(from.file)
+	return err != nil || info.ModTime().Before(t)
+}
 
 // OpenEnrolmentWarning returns a warning if other machines can reach the relay and
 // any of them may enrol, and otherwise "".

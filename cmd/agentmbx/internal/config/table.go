@@ -106,7 +106,7 @@ func (s *Settings) Table() []Setting {
 			doc: "session token, for temporary credentials"},
 
 		{Key: "authority", Env: []string{"MBX_RELAY_AUTHORITY"}, value: choice(&s.Accounts.Authority, authorityHostKey, authorityApproval, authorityJWKS), def: authorityHostKey, protects: true, agreed: true,
-			doc: "host-key: any host that can reach the relay may enrol; approval: a host needs the operator's approval or an invite; jwks: a host needs an account token"},
+			doc: "host-key: any host that can reach the relay may enrol; approval: a host needs the operator's approval or an invite; jwks: a host needs an account token; if unset, the authority that the store remembers applies"},
 		{Key: "issuer", Env: []string{"MBX_RELAY_ISSUER"}, value: trustedURL(&s.Accounts.Issuer, false), agreed: true,
 			doc: "URL of the accounts issuer, spelled exactly as in its tokens"},
 		{Key: "jwks_url", Env: []string{"MBX_RELAY_JWKS_URL"}, value: trustedURL(&s.Accounts.JWKSURL, true),

@@ -97,8 +97,7 @@ type servingOptions struct {
 	reload     func() (applied, needRestart []string, err error)
 
 	certificateProblem func() string // nil without TLS
-	enrolmentProblem   func() string
-	replicaName        string // in the list of replicas
+	replicaName        string        // in the list of replicas
 	agreedSettings     func() map[string]string
 	probes             admin.Probes
 	faults             *fault.Hub
@@ -116,7 +115,7 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 	o := admin.Options{Relay: r, Store: st, Backups: folder, Key: key, Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Issuer: serve.issuer, Courier: serve.dispatcher, Evidence: setting.On, Projector: serve.projector,
 		BackupSchedule: adminSchedule(s.BackupSchedule), DrillSchedule: adminSchedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile, Ended: serve.jobEnded, Reload: serve.reload}
 	o.AllowUnencrypted, o.CertificateProblem, o.ReplicaName = s.AllowUnencrypted, serve.certificateProblem, serve.replicaName
-	o.EvidenceProblem, o.EnrolmentProblem = evidenceFileProblem(setting, st, s.StoreDir), serve.enrolmentProblem
+	o.EvidenceProblem = evidenceFileProblem(setting, st, s.StoreDir)
 	o.AgreedSettings, o.Probes, o.Faults = serve.agreedSettings, serve.probes, serve.faults
 	if s.AgeIdentityFile == "" { // an identity file is read only when needed
 		if o.Identities, err = s.Identities(""); err != nil {

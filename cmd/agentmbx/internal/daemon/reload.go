@@ -11,12 +11,9 @@ import (
 func (x *liveRelay) reload() (applied, needRestart []string, err error) {
 	x.reloading.Lock()
 	defer x.reloading.Unlock()
-	next, err := x.reader.Read()
+	next, err := readSettings(x.reader)
 	if err != nil {
 		return nil, nil, err
-	}
-	if err := Check(next); err != nil {
-		return nil, nil, x.reader.AddSources(err)
 	}
 	s, applied, needRestart := x.currentSettings().Reload(next)
 	// Channels are always rebuilt, because the files with their secrets may have changed.
@@ -33,8 +30,8 @@ func (x *liveRelay) reload() (applied, needRestart []string, err error) {
 	x.dispatcher.SetSettings(alerts)
 	x.adminServer.setTokens(s.Admin)
 	x.hooks.applySettings(next)
-	if x.reader.AuthorityIsSet() && next.Accounts.Authority == s.Accounts.Authority {
-		x.leftOpen.Store(false) // host-key is confirmed; another authority needs a restart
+	if x.reader.AuthorityIsSet() && next.Accounts.Authority == s.Accounts.Authority && x.relay.AuthorityState().Configured.Name == "" {
+		needRestart = append(needRestart, "authority") // it has the same value, but is now explicit
 	}
 	x.current.Store(&s)
 	return applied, needRestart, nil

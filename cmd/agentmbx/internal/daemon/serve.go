@@ -55,12 +55,9 @@ func Run(ctx context.Context, e cmdutil.Streams, reader *config.Reader) error {
 }
 
 func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups chan os.Signal) error {
-	s, err := reader.Read()
+	s, err := readSettings(reader)
 	if err != nil {
 		return err
-	}
-	if err := Check(s); err != nil {
-		return reader.AddSources(err)
 	}
 	// Keep relaying mail if the reader of the log goes away.
 	signal.Ignore(syscall.SIGPIPE)
@@ -89,9 +86,6 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 		return err
 	}
 	warnPublicURL(log, s.PublicURL)
-	if warning := s.OpenEnrolmentWarning(); warning != "" {
-		log.Warn("enrolment is open to anyone", "why", warning)
-	}
 	if warning := s.DatabaseWarning(); warning != "" {
 		log.Warn(warning)
 	}

@@ -78,8 +78,6 @@ type liveRelay struct {
 	keySource string     // where the relay key was loaded from
 	info      relay.Info // at the start
 
-	leftOpen atomic.Bool // see checkLeftOpen
-
 	listening net.Addr // the mail port; set by run
 
 	reloading sync.Mutex                      // held during a reload, which uses reader
@@ -234,6 +232,10 @@ func (b *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 	if _, err := api.Dial(ctx, b.s.StoreDir); err == nil && b.s.DatabaseURL == "" {
 		return nil, cmdutil.Refused(fmt.Errorf("a relay is still running on %s, although its lock file was removed: stop that relay first", b.s.StoreDir))
 	}
+	remembered, err := b.readAuthority(ctx, st)
+	if err != nil {
+		return nil, err
+	}
 	enrolment, issuer, err := newAuthority(ctx, b.s, st, log)
 	if err != nil {
 		return nil, err
@@ -243,7 +245,7 @@ func (b *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 		return nil, err
 	}
 	r, err := relay.New(ctx, relay.Options{Store: st, Key: key, Version: cmdutil.Version, Limits: b.s.Limits, Authority: enrolment, RequireApproval: b.s.Accounts.Approval(),
-		Observers: observers(setting), Log: log})
+		Remember: remembered, Observers: observers(setting), Log: log})
 	if err != nil {
 		return nil, err
 	}
@@ -254,8 +256,8 @@ func (b *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 	dispatcher := delivery.New(delivery.Options{Store: st, Settings: b.alerts, Relay: RelayName(b.s.PublicURL, key.Public()), Log: log})
 	x := &liveRelay{starter: b, store: st, relay: r, dispatcher: dispatcher, keySource: source, info: info}
 	x.current.Store(&b.configured)
-	serve := servingOptions{issuer: issuer, dispatcher: dispatcher, jobEnded: b.hooks.jobHook(), reload: x.reload, enrolmentProblem: x.enrolmentProblem, replicaName: replicaName(b.address),
-		probes: x.probes(), faults: &b.output.faults, agreedSettings: func() map[string]string { return x.currentSettings().Agreed() }}
+	serve := servingOptions{issuer: issuer, dispatcher: dispatcher, jobEnded: b.hooks.jobHook(), reload: x.reload, replicaName: replicaName(b.address),
+		probes: x.probes(), faults: &b.output.faults, agreedSettings: x.agreedSettings}
 	if b.cert != nil {
 		serve.certificateProblem = b.cert.Problem
 	}
@@ -305,7 +307,7 @@ func (x *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
 	}
 	x.listening = l.Addr()
 	x.recordStart(ctx)
-	x.checkLeftOpen(ctx)
+	x.logAuthority()
 	select {
 	case <-x.hangups: // before serving, so that a removed token is never accepted
 		x.handleHangup(ctx)

@@ -26,12 +26,13 @@ func newEnrolmentsPending(e cmdutil.Streams) *cobra.Command {
 with the one that "agentmbx doctor" shows on the host.
 
 --state lists the keys that you rejected, or that you approved and that have not
-enrolled yet.`,
+enrolled yet. "unreviewed" lists the hosts that enrolled while approval was not
+required. They are served: approve or revoke each.`,
 		Example: `  agentmbx relay admin enrolments pending --store-dir ./data
   agentmbx relay admin enrolments pending --state rejected --json`,
 	}
 	var f admin.JoinFilter
-	cmd.Flags().StringVar(&f.State, "state", relay.StatePending, "only hosts in this `state`: pending, approved or rejected")
+	cmd.Flags().StringVar(&f.State, "state", relay.StatePending, "only hosts in this `state`: pending, approved, rejected or unreviewed")
 	cmd.Flags().StringVar(&f.Text, "text", "", "only hosts whose name, fingerprint or address contains this `text`")
 	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (cmdutil.Pager, error) {
 		reader, err := admin.Reading[admin.ApprovalReader](svc)
@@ -49,6 +50,8 @@ enrolled yet.`,
 		if f.State == relay.StatePending {
 			list.Heading, list.Cells = "HOST\tFINGERPRINT\tADDRESS\tWAITING\tLAST SEEN\tNOTE", pendingCells
 			warnUnlessApproval(ctx, e, svc)
+		} else if f.State == relay.StateUnreviewed {
+			list.Heading = "HOST\tFINGERPRINT\tENROLLED\tKEPT BY\tREASON"
 		}
 		return list, err
 	})
@@ -76,7 +79,8 @@ func newEnrolmentsApprove(e cmdutil.Streams) *cobra.Command {
 host; a name is refused if several hosts have it. To approve a host in advance, give
 its key: host_pubkey in "agentmbx doctor --json" on that host.
 
-Approval undoes a rejection, but not a block or a revocation.` + decisionStdinHelp,
+Approval undoes a rejection, but not a block or a revocation. It also ends the review
+of a host that enrolled without approval.` + decisionStdinHelp,
 		Example: `  agentmbx relay admin enrolments approve 1f3a-09bc-77d0-e214 --reason "Ann's laptop"
   agentmbx relay admin enrolments approve GRSk+RixrMyVG2FtIphVfZFE9hSj/TODWe1qALH5PK8= --yes`,
 	}

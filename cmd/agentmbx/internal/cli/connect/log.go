@@ -14,7 +14,7 @@ import (
 
 // LogOps are the kinds of entry in the relay log.
 var LogOps = []string{
-	"account-purged", "acknowledge", "approve", "backup", "backup-download", "backup-prune", "backup-upload", "block", "block-account",
+	"account-purged", "acknowledge", "approve", "authority", "backup", "backup-download", "backup-prune", "backup-upload", "block", "block-account",
 	"clock-jump", "clock-settled", "condition-begin", "condition-end", "config-reload", "crash", "deny", "discard", "dismiss-refused",
 	"drill", "forget", "hold", "import", "invite-create", "invite-revoke", "invite-use", "maintenance", "purge-account", "rebuild-evidence",
 	"reject", "rekey", "release", "resolve-delivery", "resolve-evidence", "restore", "revoke", "rotate-epoch", "run-job", "set-quota",

@@ -37,6 +37,7 @@ and the settings file. A running relay may have been started with others.`,
 	r, asJSON := bindServeFlags(cmd), cmdutil.JSONFlag(cmd)
 	return r.Builder(e).Run(func(ctx context.Context, s config.Settings, _ []string) error {
 		defer noteRunningRelay(ctx, e, s) // last, where the long table does not hide it
+		applyRemembered(ctx, r, &s)
 		if *asJSON {
 			return cmdutil.PrintJSON(e.Out, r.Describe(s))
 		}
@@ -44,6 +45,19 @@ and the settings file. A running relay may have been started with others.`,
 			return []string{v.Key, cmp.Or(v.Value, "-"), strings.TrimSpace(v.Source + " " + v.Origin)}
 		})
 	})
+}
+
+// applyRemembered replaces an authority that is not set with the one that the store remembers.
+// It returns false if that is unknown.
+func applyRemembered(ctx context.Context, r *config.Reader, s *config.Settings) bool {
+	if r.AuthorityIsSet() {
+		return true
+	}
+	name, known := daemon.PeekAuthority(ctx, *s)
+	if name != "" || !known {
+		r.UseStoredAuthority(s, name)
+	}
+	return known
 }
 
 // noteRunningRelay says that a running relay may have other settings. It does not look
@@ -79,6 +93,7 @@ it can run beside the relay.`,
 	r, asJSON := bindServeFlags(cmd), cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		s, err := r.Read()
+		known := applyRemembered(cmd.Context(), r, &s)
 		result, text := checkResult{OK: true, Errors: []string{}}, "the settings are valid"
 		if err = errors.Join(err, r.AddSources(daemon.Check(s)), r.AddSources(daemon.CheckMachine(cmd.Context(), s))); err != nil {
 			text = err.Error()
@@ -87,7 +102,12 @@ it can run beside the relay.`,
 		}
 		result.Warnings = config.VariableWarnings()
 		if warning := s.OpenEnrolmentWarning(); warning != "" && result.OK {
+			if !known {
+				warning = "unless the store remembers a private authority, " + warning
+			}
 			result.Warnings = append(result.Warnings, warning)
+		} else if !r.AuthorityIsSet() && (s.Accounts.Approval() || s.Accounts.Hosted()) {
+			result.Warnings = append(result.Warnings, "MBX_RELAY_AUTHORITY is not set, so the relay enforces "+s.Accounts.Authority+", which its store remembers")
 		}
 		for _, warning := range result.Warnings {
 			fmt.Fprintln(e.Err, "warning:", display.Line(warning))

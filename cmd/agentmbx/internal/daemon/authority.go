@@ -1,0 +1,96 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+)
+
+// readSettings reads and checks the settings. An issuer without an authority means jwks if
+// a store may remember that, which readAuthority verifies.
+func readSettings(reader *config.Reader) (config.Settings, error) {
+	s, err := reader.Read()
+	if err != nil {
+		return s, err
+	}
+	if !reader.AuthorityIsSet() && s.Accounts.Issuer != "" {
+		if exists, _ := sqlite.Exists(s.StoreDir); exists || s.DatabaseURL != "" || s.RestoreIfEmpty || s.RestoreFrom != "" { // after an error, Check refuses
+			s.Accounts.Authority = relay.AuthorityJWKS
+		}
+	}
+	return s, reader.AddSources(Check(s))
+}
+
+// readAuthority returns the configured and the stored authority. Without a setting, it
+// refuses a stored authority that the remaining settings cannot enforce.
+func (b *starter) readAuthority(ctx context.Context, st store.Store) (*relay.AuthorityState, error) {
+	stored, err := storeio.View(ctx, st, relay.ReadAuthority)
+	if err != nil {
+		return nil, fmt.Errorf("read the stored authority: %w", err)
+	}
+	s, a := b.s, b.s.Accounts
+	if stored.Private() && a.Authority == relay.AuthorityHostKey && b.reader.AuthorityPredates(s.StoreDir, stored.Since) {
+		b.log.Warn("ignoring authority: host-key, because the settings file is older than the switch to " + stored.Name + "; to open the relay, save the file again and restart")
+	} else if b.reader.AuthorityIsSet() {
+		return &relay.AuthorityState{Stored: stored, Configured: relay.StoredAuthority{Name: a.Authority, Issuer: a.Issuer, DenyList: a.DenyURL != ""}}, nil
+	}
+	s.Accounts.Authority = cmp.Or(stored.Name, relay.AuthorityHostKey)
+	if stored.Private() && !s.Accounts.Approval() && (!a.Hosted() || stored.Issuer != a.Issuer || stored.DenyList && a.DenyURL == "") {
+		return nil, cmdutil.Usage(fmt.Errorf("MBX_RELAY_AUTHORITY is not set, and the other settings cannot enforce %s, which the store remembers: "+
+			"set MBX_RELAY_AUTHORITY=%s with MBX_RELAY_ISSUER and any MBX_RELAY_DENY_URL, or choose another authority", stored, stored.Name))
+	}
+	return &relay.AuthorityState{Stored: stored}, s.CheckAccounts()
+}
+
+// logAuthority warns about a relay that is open, or private only because its store remembers that.
+func (x *liveRelay) logAuthority() {
+	switch s := x.relay.AuthorityState(); {
+	case s.Stored.Private() && s.Configured.Name == "":
+		x.log.Warn("MBX_RELAY_AUTHORITY is not set; enforcing the authority that the store remembers", "authority", s.Stored.String())
+	case s.Stored.Private() && s.Configured.Name != s.Stored.Name:
+		x.log.Warn("MBX_RELAY_AUTHORITY takes effect once no running replica has the current authority", "setting", s.Configured.Name, "current", s.Stored.Name)
+	case x.s.OpenEnrolmentWarning() != "":
+		x.log.Warn("enrolment is open to anyone", "why", x.s.OpenEnrolmentWarning())
+	}
+}
+
+// agreedSettings omits an authority that is not set, because this replica follows the store.
+func (x *liveRelay) agreedSettings() map[string]string {
+	values := x.currentSettings().Agreed()
+	if x.relay.AuthorityState().Configured.Name == "" {
+		delete(values, "MBX_RELAY_AUTHORITY")
+	}
+	return values
+}
+
+// PeekAuthority returns the private authority that an SQLite store remembers, or "". It only
+// reads. known is false for a database, and for a store that cannot be read that way.
+func PeekAuthority(ctx context.Context, s config.Settings) (name string, known bool) {
+	if exists, err := sqlite.Exists(s.StoreDir); !exists || s.DatabaseURL != "" {
+		return "", err == nil && s.DatabaseURL == ""
+	}
+	if c, err := api.Dial(ctx, s.StoreDir); err == nil {
+		status, err := c.Status(ctx)
+		return map[string]string{relay.EnrolByApproval: relay.AuthorityApproval, relay.EnrolByAccount: relay.AuthorityJWKS}[status.Enrolment], err == nil
+	}
+	f, err := sqlite.OpenFile(filepath.Join(s.StoreDir, sqlite.FileName))
+	if err != nil {
+		return "", false
+	}
+	var a relay.StoredAuthority
+	err = errors.Join(f.View(func(v store.Reader) (err error) { a, err = relay.ReadAuthority(v); return err }), f.Close())
+	if err != nil || !a.Private() {
+		return "", err == nil
+	}
+	return a.Name, true
+}

@@ -1,0 +1,188 @@
+package relay
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+)
+
+// Values of StoredAuthority.Name.
+const (
+	AuthorityHostKey  = "host-key"
+	AuthorityApproval = "approval"
+	AuthorityJWKS     = "jwks"
+)
+
+const policyAuthority = "authority"
+
+// openingWindow is how long a replica with host-key waits for the private replicas to stop. It
+// allows a rolling deploy, but keeps a lasting mistake from opening the relay at a later restart.
+const openingWindow = 15 * time.Minute
+
+// StoredAuthority is the policy that records who may enrol. Its JSON is a stored format.
+type StoredAuthority struct {
+	Name     string    `json:"name"` // "" if there is none
+	Issuer   string    `json:"issuer,omitempty"`
+	DenyList bool      `json:"deny_list,omitempty"` // the relay fetches the issuer's deny list
+	Serial   int64     `json:"serial"`              // increases with each change
+	Since    time.Time `json:"since"`
+}
+
+// Private reports whether the authority restricts who may enrol.
+func (a StoredAuthority) Private() bool { return a.Name != "" && a.Name != AuthorityHostKey }
+
+// String describes the authority for the operator.
+func (a StoredAuthority) String() string {
+	switch {
+	case a.Name == AuthorityHostKey:
+		return "host-key (open: any host that can reach the relay may enrol)"
+	case a.DenyList:
+		return fmt.Sprintf("%s (issuer %s, with its deny list)", a.Name, a.Issuer)
+	case a.Issuer != "":
+		return fmt.Sprintf("%s (issuer %s)", a.Name, a.Issuer)
+	}
+	return a.Name
+}
+
+// ReadAuthority returns the authority that a store remembers. Earlier releases stored none,
+// so it infers a private one from an issuer's saved keys, an approval or an invite.
+func ReadAuthority(v store.Reader) (StoredAuthority, error) {
+	if a, found, err := readPolicy[StoredAuthority](v, policyAuthority, ""); found || err != nil {
+		return a, err
+	}
+	keys, err := storeio.StateJSON[struct{ Issuer string }](v, "jwks") // written by package jwks
+	if err != nil || keys.Issuer != "" {
+		return StoredAuthority{Name: AuthorityJWKS, Issuer: keys.Issuer, Serial: 1}, err
+	}
+	if found, err := hasApprovals(v); !found {
+		return StoredAuthority{}, err
+	}
+	return StoredAuthority{Name: AuthorityApproval, Serial: 1}, nil
+}
+
+// AuthorityState is what a relay knows about its authority.
+type AuthorityState struct {
+	Configured StoredAuthority // the operator's explicit setting, or zero
+	Stored     StoredAuthority // at the last check; initially from ReadAuthority
+
+	applied bool // Configured has been stored, or openingWindow has passed
+}
+
+// AuthorityState returns the state as of the last [Relay.SyncAuthority].
+func (r *Relay) AuthorityState() AuthorityState {
+	if s := r.authorityState.Load(); s != nil {
+		return *s
+	}
+	return AuthorityState{}
+}
+
+// readCurrent returns the stored authority. If the store has gone back in time, it returns the
+// private authority that this process saw before, and lost is true.
+func (s AuthorityState) readCurrent(v store.Reader) (a StoredAuthority, lost bool, err error) {
+	a, _, err = readPolicy[StoredAuthority](v, policyAuthority, "")
+	if s.Stored.Private() && s.Stored.Serial > a.Serial {
+		return s.Stored, true, err
+	}
+	return a, false, err
+}
+
+// requiresChange reports whether the configured authority should replace the current one. A
+// process opens a relay at most once, but always restores a private authority.
+func (s AuthorityState) requiresChange(current StoredAuthority) bool {
+	if s.applied {
+		return s.Configured.Private() && s.Configured.Name != current.Name
+	}
+	current.Serial, current.Since = 0, time.Time{}
+	return s.Configured.Name != "" && s.Configured != current
+}
+
+// SyncAuthority stores the configured authority, and adopts changes that other replicas or
+// a merge have made. It keeps a private authority for as long as inUse reports that another
+// replica is configured with it. It does nothing without Options.Remember. Calls must not overlap.
+func (r *Relay) SyncAuthority(ctx context.Context, inUse func(v store.Reader, name string) (bool, error)) error {
+	s := r.authorityState.Load()
+	if s == nil {
+		return nil
+	}
+	var was, next StoredAuthority
+	var write, waiting bool
+	plan := func(v store.Reader) (err error) {
+		was, write, err = s.readCurrent(v)
+		next, waiting = was, false
+		if err != nil || !s.requiresChange(was) {
+			return err
+		}
+		if was.Private() && was.Name != s.Configured.Name {
+			if waiting, err = inUse(v, was.Name); waiting || err != nil {
+				return err
+			}
+		}
+		next, write = s.Configured, true
+		next.Serial, next.Since = was.Serial+1, r.now()
+		return nil
+	}
+	err := r.store.View(ctx, plan) // most calls need no write lock
+	if err == nil && write {
+		err = r.store.Update(ctx, func(tx store.Tx) error {
+			if err := plan(tx); err != nil || !write {
+				return err
+			}
+			return (&txn{Tx: tx, r: r}).storeAuthority(was, next)
+		})
+	}
+	if err != nil {
+		return err
+	}
+	r.authorityState.Store(&AuthorityState{s.Configured, next, s.applied || !waiting || r.now().Sub(r.started) > openingWindow})
+	if was.Name != "" && was != next {
+		r.log.Warn("the authority has changed", "from", was.String(), "to", next.String())
+	}
+	if next.Name == AuthorityApproval && (write || next != s.Stored) { // other replicas were open until now
+		r.startApproval(ctx)
+	}
+	return nil
+}
+
+// storeAuthority stores next, logs a change, and alerts if a private authority is replaced.
+func (c *txn) storeAuthority(was, next StoredAuthority) error {
+	if err := c.setPolicy(policyAuthority, "", next); err != nil || was.Name == "" || was == next {
+		return err
+	}
+	text := fmt.Sprintf("the authority changed from %s to %s", was, next)
+	entry := newActionEntry("authority", ActorStart, text, next.Since)
+	entry.Change = map[string]StoredAuthority{"from": was, "to": next}
+	if err := c.logAction(entry); err != nil || !was.Private() {
+		return err
+	}
+	return c.AddAlert(store.Alert{At: next.Since, Kind: "authority-changed", Text: text + "; if that is a mistake, correct MBX_RELAY_AUTHORITY and restart the relay"})
+}
+
+var errOtherAuthority = newError(Unavailable, "AUTHORITY", "this replica cannot enrol hosts, because its settings differ from the relay's; try again later")
+
+// needsApproval reports whether a new host needs an approval or an invite. It returns an
+// [*Error] if this process cannot enforce the stored authority.
+func (r *Relay) needsApproval(v store.Reader) (bool, error) {
+	s := r.authorityState.Load()
+	if s == nil {
+		return r.requireApproval, nil
+	}
+	a, _, err := s.readCurrent(v)
+	if err == nil && !r.CanEnforce(a) {
+		err = errOtherAuthority
+	}
+	return r.requireApproval || a.Name == AuthorityApproval, err
+}
+
+// CanEnforce reports whether this process can enrol hosts as a stored authority requires.
+func (r *Relay) CanEnforce(a StoredAuthority) bool {
+	return !a.Private() || a.Name == AuthorityApproval && r.issuer == nil || a.Name == AuthorityJWKS && r.issuer != nil
+}
+
+// hasSessions reports whether hosts are served only until their sessions end.
+func (r *Relay) hasSessions() bool {
+	s := r.authorityState.Load()
+	return r.issuer != nil || s != nil && s.Stored.Name == AuthorityJWKS
+}

@@ -1,0 +1,186 @@
+package relay_test
+
+import (
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/authority"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+)
+
+// withAuthority configures a relay that remembers its authority. "" leaves the setting unset.
+func withAuthority(name string) func(*setup) {
+	return func(s *setup) {
+		s.Authority, s.RequireApproval = authority.HostKey{}, name == relay.AuthorityApproval
+		s.Remember = &relay.AuthorityState{Configured: relay.StoredAuthority{Name: name}}
+	}
+}
+
+// syncAuthority syncs while another replica has the stored authority, or none does.
+func (r *rig) syncAuthority(inUse bool) {
+	r.t.Helper()
+	ok(r.t, "sync the authority", r.relay.SyncAuthority(r.t.Context(), func(store.Reader, string) (bool, error) { return inUse, nil }))
+}
+
+func (r *rig) storedAuthority() (a relay.StoredAuthority) {
+	r.view(func(v store.Reader) (err error) { a, err = relay.ReadAuthority(v); return err })
+	return a
+}
+
+// restartWith restarts the relay as the daemon does.
+func (r *rig) restartWith(name string) {
+	r.t.Helper()
+	withAuthority(name)(&r.setup)
+	r.setup.Remember.Stored = r.storedAuthority()
+	r.restart()
+	r.syncAuthority(false)
+}
+
+func (r *rig) unreviewed() string {
+	var keys []string
+	r.view(func(v store.Reader) error {
+		return r.relay.Unreviewed(v, wire.PublicKey{}, func(j relay.JoinRequest) bool { keys = append(keys, j.Key.String()); return true })
+	})
+	return strings.Join(keys, " ")
+}
+
+func TestOnlyAnExplicitSettingOpensTheRelay(t *testing.T) {
+	r := newRig(t)
+	r.restartWith("")
+	same(t, "authority of a default relay", r.storedAuthority(), relay.StoredAuthority{})
+	r.restartWith(relay.AuthorityApproval)
+	first := r.storedAuthority()
+	for _, name := range []string{relay.AuthorityApproval, ""} {
+		r.clock.Add(time.Second)
+		r.restartWith(name)
+		r.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
+		same(t, "stored authority", r.storedAuthority(), first)
+	}
+	for _, name := range []string{relay.AuthorityHostKey, relay.AuthorityHostKey, ""} {
+		r.restartWith(name)
+		r.enrol("visitor")
+	}
+	r.view(func(v store.Reader) error {
+		same(t, "log entries", len(must(v.Log("authority", 0, 10))), 1)
+		alerts := must(v.Alerts(10))
+		same(t, "alerts", len(alerts), 1)
+		contains(t, "alert", alerts[0].Text, "from approval to host-key")
+		return nil
+	})
+}
+
+func TestAuthorityIsInferredAndStoredOnAFullDisk(t *testing.T) {
+	r := newRig(t, withApproval)
+	r.admitted("laptop")
+	r.full.Store(true)
+	r.restartWith("")
+	r.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
+	r.restartWith(relay.AuthorityHostKey)
+	same(t, "after the change", r.storedAuthority().Name, relay.AuthorityHostKey)
+
+	hosted := newRig(t)
+	ok(t, "save keys", hosted.store.Update(t.Context(), func(tx store.Tx) error {
+		return storeio.SetStateJSON(tx, "jwks", map[string]string{"issuer": "https://accounts.example"})
+	}))
+	same(t, "hosted", hosted.storedAuthority().String(), "jwks (issuer https://accounts.example)")
+}
+
+func TestRestoreOfAnOpenStoreKeepsTheRelayPrivate(t *testing.T) {
+	for _, source := range restoreSources[:3] {
+		t.Run(source, func(t *testing.T) {
+			r := newRig(t)
+			r.restartWith(relay.AuthorityHostKey)
+			backup := r.snapshot()
+			r.restartWith(relay.AuthorityApproval)
+			withAuthority("")(&r.setup)
+			r.restore(backup, source)
+			r.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
+		})
+	}
+}
+
+func TestRunningRelayRestoresALostAuthority(t *testing.T) {
+	r := newRig(t)
+	r.restartWith(relay.AuthorityApproval)
+	r.restartWith("")
+	ok(t, "go back in time", r.store.Update(t.Context(), func(tx store.Tx) error {
+		return tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: "authority", ChangedAt: t0})
+	}))
+	r.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
+	r.syncAuthority(false)
+	same(t, "stored authority", r.storedAuthority().Name, relay.AuthorityApproval)
+}
+
+func TestReviewFollowsRotationUntilTheOperatorDecides(t *testing.T) {
+	r := newRig(t)
+	r.restartWith(relay.AuthorityApproval)
+	r.admitted("member")
+	r.restartWith(relay.AuthorityHostKey)
+	mine, stranger := r.rotated(r.enrol("mine")), r.enrol("stranger")
+	r.restartWith(relay.AuthorityApproval)
+	stranger = r.rotated(stranger)
+	contains(t, "unreviewed", r.unreviewed(), mine.Pub().String())
+	r.approve(mine)
+	r.restartWith("")
+	same(t, "unreviewed", r.unreviewed(), stranger.Pub().String())
+	r.revoke(stranger)
+	same(t, "unreviewed", r.unreviewed(), "")
+}
+
+func TestEnrolmentReadsTheAuthorityInItsTransaction(t *testing.T) {
+	var beforeUpdate atomic.Pointer[func()]
+	r := newRig(t, withAuthority(""), func(s *setup) {
+		s.Wrap = (&hookStore{beforeUpdate: func() {
+			if f := beforeUpdate.Swap(nil); f != nil {
+				(*f)()
+			}
+		}}).wrap
+	})
+	beforeUpdate.Store(new(func() {
+		ok(t, "require approval", r.store.Update(t.Context(), func(tx store.Tx) error {
+			return tx.(store.PolicyTx).SetPolicy(store.Policy{Kind: "authority", Value: []byte(`{"name":"approval","serial":1}`), ChangedAt: t0})
+		}))
+	}))
+	r.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
+}
+
+func TestOpenReplicaDoesNotUndoAPrivateAuthority(t *testing.T) {
+	c := newCluster(t)
+	early, private := c.start(withAuthority(relay.AuthorityHostKey)), c.start(withAuthority(relay.AuthorityApproval))
+	early.syncAuthority(false)
+	private.syncAuthority(false)
+	early.syncAuthority(false)
+	early.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
+
+	late := c.start(withAuthority(relay.AuthorityHostKey))
+	late.clock.Add(16 * time.Minute)
+	late.syncAuthority(true)
+	late.syncAuthority(false)
+	same(t, "after a lasting mistake", late.relay.AuthorityState().Stored.Name, relay.AuthorityApproval)
+
+	// A replica that opens the relay before it sees the private one is overruled.
+	racing := c.start(withAuthority(relay.AuthorityHostKey))
+	racing.syncAuthority(false)
+	private.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
+	visitor := racing.enrol("visitor")
+	private.syncAuthority(false)
+	racing.wantRefusedJoin(wiretest.NewHost("stranger"), "", wire.ReasonPending)
+	same(t, "unreviewed", private.unreviewed(), visitor.Pub().String())
+}
+
+func TestReplicaWithoutAnIssuerServesNoHostOfAHostedRelay(t *testing.T) {
+	c := newCluster(t)
+	unset := c.start(withAuthority(""))
+	early := unset.enrol("early")
+	c.start(withAuthority(relay.AuthorityJWKS)).syncAuthority(false)
+	refused(t, "enrol", unset.join(wiretest.NewHost("stranger"), "", ""), relay.Unavailable, "AUTHORITY")
+	unset.syncAuthority(false)
+	_, err := unset.authenticate(early)
+	refused(t, "a host without a session", err, relay.Unauthorized, "SESSION_EXPIRED")
+}
