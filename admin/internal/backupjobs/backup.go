@@ -88,9 +88,9 @@ func (m *Manager) backupToFolder(ctx context.Context, t *jobs.Task, a BackupArgs
 	}
 	m.folder.markAsKnown()
 	o.detail = filepath.Base(r.File) + ": " + o.detail
-	o.addWarning("other replicas cannot list this backup", m.publishBackup(ctx, r))
+	o.addWarning(ctx, "other replicas cannot list this backup", m.publishBackup(ctx, r))
 	done, err := m.currentFolder().PruneAfter(ctx, r)
-	o.addWarning("older backups could not be removed", errors.Join(err, m.logPrune(ctx, done, t.AskedBy, "after a backup")))
+	o.addWarning(ctx, "older backups could not be removed", errors.Join(err, m.logPrune(ctx, done, t.AskedBy, "after a backup")))
 	if list, err := target.List(ctx); err == nil {
 		r.Warning = m.folder.shortfallProblem(m.folder.measureShortfall(list))
 	}
@@ -137,7 +137,7 @@ func (m *Manager) createBackup(ctx context.Context, t *jobs.Task, a BackupArgs, 
 		return r, o, fmt.Errorf("the backup is in %s, but was not recorded: %w", r.File, err)
 	}
 	o = Outcome{result: r, detail: fmt.Sprintf("%d items, %d hosts, %d bytes", r.Items, r.Enrolments, r.Bytes)}
-	o.addWarning("not recorded in the relay log", m.appendLog(ctx, "backup", backupLogEntry{r, t.AskedBy}))
+	o.addWarning(ctx, "not recorded in the relay log", m.appendLog(ctx, "backup", backupLogEntry{r, t.AskedBy}))
 	return r, o, nil
 }
 

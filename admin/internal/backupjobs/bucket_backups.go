@@ -111,12 +111,12 @@ func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, r backup.Receip
 	}
 	r.Offsite = sent.Path
 	o.result, o.detail = r, o.detail+"; uploaded and checked"
-	o.addWarning("the upload was not recorded in the relay log", b.appendLog(ctx, "backup-upload", backupLogEntry{sent.Receipt, t.AskedBy}))
+	o.addWarning(ctx, "the upload was not recorded in the relay log", b.appendLog(ctx, "backup-upload", backupLogEntry{sent.Receipt, t.AskedBy}))
 	var done []backup.Decision
 	if err = t.Check(ctx); err == nil {
 		done, err = b.Bucket.Prune(ctx, offsite.Retention{Keep: b.Policy().Keep, StoreCreated: created, Checked: sent.Name})
 	}
-	o.addWarning("older off-site backups could not be removed", errors.Join(err, b.logPrune(ctx, done, t.AskedBy, "after an upload")))
+	o.addWarning(ctx, "older off-site backups could not be removed", errors.Join(err, b.logPrune(ctx, done, t.AskedBy, "after an upload")))
 	_, _ = b.listBackups(ctx, 0) // the audit that follows reports a failure
 	return o, nil
 }
