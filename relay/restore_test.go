@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -108,7 +110,7 @@ func TestRestoreKeepsRejectedHostsOut(t *testing.T) {
 }
 
 // A key is revoked, the store is rolled back, and the key's holder rotates it.
-func TestRevocationAlsoEndsTheApprovalThatARotationMoved(t *testing.T) {
+func TestRevocationAlsoEndsTheKeysRotatedMeanwhile(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, withApproval)
 	stolen := r.admitted("laptop")
@@ -120,5 +122,7 @@ func TestRevocationAlsoEndsTheApprovalThatARotationMoved(t *testing.T) {
 	next := r.rotated(r.rotated(stolen))
 
 	r.restore(backup, withOldStore, record)
-	r.wantRefusedJoin(next, "", wire.ReasonPending)
+	if e := must(storeio.View(t.Context(), r.store, func(v store.Reader) (store.Enrolment, error) { return v.Enrolment(next.Key.Public()) })); e.Live() {
+		t.Error("the key that descends from the revoked one is live")
+	}
 }

@@ -1,6 +1,10 @@
 package store
 
-import "time"
+import (
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
 
 // Policy is an operator's decision about a subject, such as the quota of a host.
 // A restore keeps the newest change of each kind and subject.
@@ -37,3 +41,34 @@ const (
 	AdmissionApproved = "approved"
 	AdmissionRejected = "rejected"
 )
+
+// Holds and discards are policies too, so that they apply to a store that was restored or
+// rolled back, and to mail that is pushed to it again.
+const (
+	// PolicyWithheld has WithheldPrefix and an item's ID as its subject, and a list of
+	// WithheldCopy as its value. It is kept for at least WithheldFor.
+	PolicyWithheld = "withheld"
+	WithheldPrefix = "item "
+	WithheldFor    = 90 * 24 * time.Hour
+	// PolicyWithheldSender marks a host whose pushes must be compared with PolicyWithheld,
+	// because the store has lost one of its withheld items.
+	PolicyWithheldSender = "withheld-sender"
+	// ActorRestore is the actor of a hold that PolicyWithheld causes.
+	ActorRestore = "restore"
+)
+
+// WithheldCopy is a copy of an item that an operator held or discarded. Either key may have
+// been rotated since.
+type WithheldCopy struct {
+	Sender    wire.PublicKey `json:"sender"`
+	Target    wire.PublicKey `json:"target"`
+	Discarded bool           `json:"discarded,omitempty"`
+}
+
+// Reason returns the reason for holding the copy again.
+func (c WithheldCopy) Reason() string {
+	if c.Discarded {
+		return "discarded before the store was restored"
+	}
+	return "held before the store was restored"
+}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/internal/tables"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/merge"
@@ -111,9 +112,46 @@ func (s *Store) Access(ctx context.Context) (a Access, err error) {
 // readAccess reads the record of a store of any schema.
 func readAccess(r reader) (Access, error) {
 	a, err := merge.ReadAccess(r)
+	return accessFrom(a), err
+}
+
+// ChangedAccess returns a part of the access record of a store of either backend: the entries
+// about the subjects, which are host keys or subjects of policies, and the denials whose ID
+// exceeds afterDenial. Its cost does not depend on the size of the record.
+func ChangedAccess(r store.Reader, subjects []string, afterDenial int64) (Access, error) {
+	backend, err := capability.Require[interface{ TableReader() tables.Reader }](r)
 	if err != nil {
 		return Access{}, err
 	}
+	a, err := merge.ReadChanges(backend.TableReader(), subjects, afterDenial)
+	return accessFrom(a), err
+}
+
+// MergeAccess merges records, oldest first, into an open store of either backend as a restore
+// would. It returns how many of their entries the store lacked, and changes nothing if none.
+func MergeAccess(ctx context.Context, tx store.Tx, records []Access, at time.Time) (lacked int, warnings []string, err error) {
+	backend, err := capability.Require[interface{ TableTx() *tables.Tx }](tx)
+	if err != nil {
+		return 0, nil, err
+	}
+	list, err := validateAll(records)
+	if err != nil {
+		return 0, nil, err
+	}
+	return merge.IntoStore(ctx, backend.TableTx(), list, at)
+}
+
+// validateAll validates the records and converts them for package merge.
+func validateAll(records []Access) ([]merge.Access, error) {
+	for i, a := range records {
+		if err := a.Validate(); err != nil {
+			return nil, fmt.Errorf("revocation record %d of %d is malformed: %w; remove it or restore without it", i+1, len(records), err)
+		}
+	}
+	return convertAll(records, Access.forMerge), nil
+}
+
+func accessFrom(a merge.Access) Access {
 	return Access{
 		V: AccessVersion, StoreCreated: a.StoreCreated, FormerKeys: a.FormerKeys, LastDenial: a.LastDenial, Lifted: a.Lifted,
 		Revoked:   convertAll(a.Revoked, func(e store.Enrolment) RevokedEnrolment { return RevokedEnrolment(e) }),
@@ -124,7 +162,7 @@ func readAccess(r reader) (Access, error) {
 		Published: convertAll(a.Published, func(p merge.PublishedLink) PublishedLink {
 			return PublishedLink{AccessRotation(p.Rotation), p.Publisher, p.OldEnrolled}
 		}),
-	}, nil
+	}
 }
 
 // forMerge converts the record to the types that package merge uses.

@@ -2,7 +2,6 @@ package sqlite
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -57,13 +56,11 @@ var ErrReplaced = merge.ErrReplaced
 // Unless r.Disposable is set, a merge that fails is rolled back. After a crash, discard
 // the file.
 func Renew(ctx context.Context, path, current string, r Renewal) (Carried, error) {
-	o := merge.Options{Epoch: r.Epoch, At: r.At, Now: r.Now, Consume: r.Consume, Key: r.Key, Disposable: r.Disposable, Report: r.recordRestore}
-	for i, a := range r.Access {
-		if err := a.Validate(); err != nil {
-			return Carried{}, fmt.Errorf("revocation record %d of %d is malformed: %w; remove it or restore without it", i+1, len(r.Access), err)
-		}
-		o.Access = append(o.Access, a.forMerge())
+	records, err := validateAll(r.Access)
+	if err != nil {
+		return Carried{}, err
 	}
+	o := merge.Options{Epoch: r.Epoch, At: r.At, Now: r.Now, Consume: r.Consume, Access: records, Key: r.Key, Disposable: r.Disposable, Report: r.recordRestore}
 	if r.Salvage != nil {
 		o.Salvage = r.Salvage.db
 	}

@@ -65,6 +65,37 @@ func (t *Tx) AddDenial(d store.Denial) error {
 		Optional(d.HostFP), Optional(d.ClientID), d.Reason, d.Source, d.AddedAt, d.Until)
 }
 
+// denialSequence names the sequence of the deny table in PostgreSQL.
+const denialSequence = "pg_get_serial_sequence('deny', 'id')"
+
+// LastDenialID returns the highest id that a denial was given. Before schema 3 the
+// store did not remember the ids of removed denials.
+func (r Reader) LastDenialID() (int64, error) {
+	last := r.Conn.byDialect("(SELECT seq FROM sqlite_sequence WHERE name = 'deny')", "pg_sequence_last_value(CAST("+denialSequence+" AS regclass))")
+	return r.Conn.Int("SELECT " + sqlMax("coalesce("+last+", 0)", "coalesce(max(id), 0)") + " FROM deny")
+}
+
+// ReplaceDenials replaces all denials, keeping their IDs. Later ones get an ID above last.
+func (t *Tx) ReplaceDenials(list []store.Denial, last int64) error {
+	if err := t.Conn.Run("DELETE FROM deny"); err != nil {
+		return err
+	}
+	for _, d := range list {
+		if err := t.Conn.Send("INSERT INTO deny ("+DenialColumns+") VALUES (?, ?, ?, ?, ?, ?, ?)",
+			d.ID, Optional(d.HostFP), Optional(d.ClientID), d.Reason, d.Source, d.AddedAt, d.Until); err != nil {
+			return err
+		}
+	}
+	if t.Conn.remote != nil {
+		_, err := t.Conn.Int("SELECT setval("+denialSequence+", ?, ?)", max(last, 1), last > 0)
+		return err
+	}
+	if err := t.Conn.Run("DELETE FROM sqlite_sequence WHERE name = 'deny'"); err != nil {
+		return err
+	}
+	return t.Conn.Run("INSERT INTO sqlite_sequence (name, seq) VALUES ('deny', ?)", last)
+}
+
 func (t *Tx) PruneDenials(ended, added time.Time, limit int) (int64, error) {
 	return t.Conn.Exec("DELETE FROM deny WHERE "+t.Conn.inSubquery("id",
 		`SELECT id FROM deny INDEXED BY deny_until WHERE until < ? AND added_at < ? ORDER BY until, id LIMIT ?`), ended, added, limit)

@@ -2,6 +2,8 @@ package tables
 
 import (
 	"github.com/agentmbx/agentmbx/relay/store"
+	"strings"
+	"time"
 )
 
 var _ store.PolicyTx = (*Tx)(nil)
@@ -45,6 +47,13 @@ const InsertPolicy = "INSERT INTO policies (" + PolicyColumns + ") VALUES (?, ?,
 func (t *Tx) SetPolicy(p store.Policy) error {
 	return t.Conn.Run(InsertPolicy+"changed_at = "+sqlMax("excluded.changed_at", "policies.changed_at + 1"),
 		p.Kind, p.Subject, Optional(string(p.Value)), p.ChangedAt)
+}
+
+// PruneWithheld deletes the [store.PolicyWithheld] rows that last changed before the given time.
+func (t *Tx) PruneWithheld(before time.Time) error {
+	// The range covers the prefix, because "!" follows the space.
+	return t.Conn.Run("DELETE FROM policies WHERE subject > ? AND subject < ? AND kind = ? AND changed_at < ?",
+		store.WithheldPrefix, strings.TrimSpace(store.WithheldPrefix)+"!", store.PolicyWithheld, before)
 }
 
 // anyPolicy computes the value of [store.StateHasPolicies].

@@ -31,6 +31,12 @@ func NewTx(c *Conn, freeSpace, seqNow func() int64) *Tx {
 	return t
 }
 
+// TableTx returns t. It gives a merge access to the tables behind a backend's transaction.
+func (t *Tx) TableTx() *Tx { return t }
+
+// TableReader is like [Tx.TableTx] for a snapshot.
+func (r Reader) TableReader() Reader { return r }
+
 // Begin prepares t for a new transaction. It always checks the free space, so that even a
 // heartbeat notices a change.
 func (t *Tx) Begin() {

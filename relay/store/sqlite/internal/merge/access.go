@@ -2,6 +2,7 @@ package merge
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -38,39 +39,90 @@ type Policy struct {
 	ChangedAt            time.Time
 }
 
+// accessTable reads one table of an Access.
+type accessTable struct {
+	since   int    // the schema that added the table
+	query   string // ends with a condition
+	order   string
+	subject string // the column by which ReadChanges selects rows, or "" for all rows
+	add     func(tables.Row)
+}
+
+// listTables returns the tables to read into a.
+func (a *Access) listTables(c *tables.Conn) []accessTable {
+	return []accessTable{
+		{1, c.EnrolmentQuery("SELECT " + tables.EnrolmentColumns + " FROM enrolments WHERE revoked_at IS NOT NULL"), "host_pubkey", "host_pubkey",
+			func(row tables.Row) { a.Revoked = append(a.Revoked, tables.EnrolmentOf(row)) }},
+		{1, "SELECT " + tables.RotationColumns + " FROM rotations WHERE true", "at, old_pubkey", "old_pubkey",
+			func(row tables.Row) { a.Rotations = append(a.Rotations, tables.RotationOf(row)) }},
+		{7, "SELECT " + tables.RotationColumns + ", publisher, (SELECT count(*) FROM enrolments WHERE host_pubkey = old_pubkey) FROM published_rotations WHERE true", "at, rowid", "publisher",
+			func(row tables.Row) {
+				a.Published = append(a.Published, PublishedLink{tables.RotationOf(row), row.Key(5), row.Int(6) == 1})
+			}},
+		{1, "SELECT " + tables.DenialColumns + " FROM deny WHERE true", "id", "id",
+			func(row tables.Row) { a.Denials = append(a.Denials, tables.DenialOf(row)) }},
+		{4, "SELECT " + tables.DenyListColumns + " FROM deny_lists WHERE true", "jti", "",
+			func(row tables.Row) { a.DenyLists = append(a.DenyLists, tables.DenyListOf(row)) }},
+		{8, "SELECT " + tables.PolicyColumns + " FROM policies WHERE true", "subject, kind", "subject",
+			func(row tables.Row) {
+				a.Policies = append(a.Policies, Policy{row.Text(0), row.Text(1), row.Text(2), row.Time(3)})
+			}},
+	}
+}
+
+// read runs the table's query with a further condition.
+func (t accessTable) read(c *tables.Conn, condition string, args ...any) error {
+	return c.Query(func(row tables.Row) error { t.add(row); return nil }, t.query+condition+" ORDER BY "+t.order, args...)
+}
+
 // ReadAccess reads the record of a store of any schema.
 func ReadAccess(r tables.Reader) (Access, error) {
+	return readAccess(r, func(t accessTable) error { return t.read(r.Conn, "") })
+}
+
+// subjectsPerQuery is fixed, so that a connection prepares one statement for each table.
+const subjectsPerQuery = 50
+
+// ReadChanges reads a part of the record, as sqlite.ChangedAccess describes.
+func ReadChanges(r tables.Reader, subjects []string, afterDenial int64) (Access, error) {
+	var texts, keys []any
+	for _, subject := range subjects {
+		texts = append(texts, subject)
+		if key, err := wire.ParsePublicKey(subject); err == nil {
+			keys = append(keys, key)
+		}
+	}
+	return readAccess(r, func(t accessTable) error {
+		values := keys
+		switch t.subject {
+		case "":
+			return t.read(r.Conn, "")
+		case "id":
+			return t.read(r.Conn, " AND id > ?", afterDenial)
+		case "subject":
+			values = texts
+		}
+		for some := range slices.Chunk(values, subjectsPerQuery) {
+			padded := slices.Concat(some, slices.Repeat(some[:1], subjectsPerQuery-len(some)))
+			if err := t.read(r.Conn, " AND "+t.subject+" IN (?"+strings.Repeat(", ?", subjectsPerQuery-1)+")", padded...); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func readAccess(r tables.Reader, read func(accessTable) error) (Access, error) {
 	in, err := r.Info()
 	if err != nil {
 		return Access{}, err
 	}
 	a := Access{StoreCreated: in.CreatedAt}
-	for _, table := range []struct {
-		since int
-		query string
-		add   func(tables.Row)
-	}{
-		{1, r.Conn.EnrolmentQuery("SELECT " + tables.EnrolmentColumns + " FROM enrolments WHERE revoked_at IS NOT NULL ORDER BY host_pubkey"),
-			func(row tables.Row) { a.Revoked = append(a.Revoked, tables.EnrolmentOf(row)) }},
-		{1, "SELECT " + tables.RotationColumns + " FROM rotations ORDER BY at, old_pubkey",
-			func(row tables.Row) { a.Rotations = append(a.Rotations, tables.RotationOf(row)) }},
-		{7, "SELECT " + tables.RotationColumns + ", publisher, old_pubkey IN (SELECT host_pubkey FROM enrolments) FROM published_rotations ORDER BY at, rowid",
-			func(row tables.Row) {
-				a.Published = append(a.Published, PublishedLink{tables.RotationOf(row), row.Key(5), row.Int(6) == 1})
-			}},
-		{1, "SELECT " + tables.DenialColumns + " FROM deny ORDER BY id",
-			func(row tables.Row) { a.Denials = append(a.Denials, tables.DenialOf(row)) }},
-		{4, "SELECT " + tables.DenyListColumns + " FROM deny_lists ORDER BY jti",
-			func(row tables.Row) { a.DenyLists = append(a.DenyLists, tables.DenyListOf(row)) }},
-		{8, "SELECT " + tables.PolicyColumns + " FROM policies ORDER BY subject, kind",
-			func(row tables.Row) {
-				a.Policies = append(a.Policies, Policy{row.Text(0), row.Text(1), row.Text(2), row.Time(3)})
-			}},
-	} {
+	for _, table := range a.listTables(r.Conn) {
 		if in.Schema < table.since {
 			continue
 		}
-		if err := r.Conn.Query(func(row tables.Row) error { table.add(row); return nil }, table.query); err != nil {
+		if err := read(table); err != nil {
 			return Access{}, err
 		}
 	}
@@ -82,21 +134,18 @@ func ReadAccess(r tables.Reader) (Access, error) {
 	if a.FormerKeys, err = rekey.FormerKeys(r, in.RelayKey); err != nil {
 		return Access{}, err
 	}
-	a.LastDenial, err = lastDenialID(r)
+	a.LastDenial, err = r.LastDenialID()
 	return a, err
 }
 
 // Lacks counts the refusals and policy changes in old that a is missing; see sqlite.Access.Lacks.
 func (a Access) Lacks(old Access, at time.Time) (n int) {
-	revoked, denied := map[wire.PublicKey]bool{}, map[[2]string]bool{}
-	for _, e := range a.Revoked {
-		revoked[e.Key] = true
-	}
+	revoked, denied := a.revokedByKey(), map[[2]string]bool{}
 	for _, d := range a.Denials {
 		denied[[2]string{d.HostFP, d.ClientID}] = true
 	}
 	for _, e := range old.Revoked {
-		if !revoked[e.Key] {
+		if have, ok := revoked[e.Key]; !ok || e.Purged() && !have.Purged() {
 			n++
 		}
 	}
@@ -107,17 +156,36 @@ func (a Access) Lacks(old Access, at time.Time) (n int) {
 			n++
 		}
 	}
-	return n + a.countMissingPolicies(old)
+	n += len(a.Denials) - len(withoutLifted(a.Denials, old.Lifted))
+	return n + a.countMissingPolicies(old, at) + len(escapedKeys([]Access{a, old}, nil))
 }
 
-// countMissingPolicies counts the policies that merging old would change.
-func (a Access) countMissingPolicies(old Access) (n int) {
-	have := make(map[[2]string]Policy, len(a.Policies))
-	for _, p := range a.Policies {
-		have[[2]string{p.Kind, p.Subject}] = p
+func (a Access) revokedByKey() map[wire.PublicKey]store.Enrolment {
+	revoked := make(map[wire.PublicKey]store.Enrolment, len(a.Revoked))
+	for _, e := range a.Revoked {
+		revoked[e.Key] = e
 	}
+	return revoked
+}
+
+// policyName is a policy's kind and subject.
+type policyName [2]string
+
+func (a Access) policiesByName() map[policyName]Policy {
+	have := make(map[policyName]Policy, len(a.Policies))
+	for _, p := range a.Policies {
+		have[policyName{p.Kind, p.Subject}] = p
+	}
+	return have
+}
+
+// countMissingPolicies counts the policies that merging old would change. It skips the holds
+// and discards that a may have pruned by the given time.
+func (a Access) countMissingPolicies(old Access, at time.Time) (n int) {
+	have := a.policiesByName()
 	for _, p := range old.Policies {
-		if h := have[[2]string{p.Kind, p.Subject}]; h.Value != p.Value && p.ChangedAt.After(h.ChangedAt) {
+		pruned := p.Kind == store.PolicyWithheld && at.Sub(p.ChangedAt) > store.WithheldFor
+		if h := have[policyName{p.Kind, p.Subject}]; !pruned && h.Value != p.Value && p.ChangedAt.After(h.ChangedAt) {
 			n++
 		}
 	}

@@ -15,14 +15,17 @@ import (
 // stay until they expire or the host enrols again.
 func (m *merger) removeForgottenHosts() error {
 	var keys []wire.PublicKey
-	if err := m.tx.Conn.Query(func(r tables.Row) error {
-		if key, err := wire.ParsePublicKey(r.Text(0)); err == nil {
-			keys = append(keys, key)
+	for _, kind := range []string{store.PolicyForgotten, store.PolicyAdmission} {
+		if err := m.tx.Policies(kind, "", func(p store.Policy) bool {
+			var admission struct{ State string }
+			removed := kind == store.PolicyForgotten || json.Unmarshal(p.Value, &admission) == nil && admission.State == store.AdmissionRejected
+			if key, err := wire.ParsePublicKey(p.Subject); removed && err == nil {
+				keys = append(keys, key)
+			}
+			return true
+		}); err != nil {
+			return err
 		}
-		return nil
-	}, "SELECT subject FROM policies WHERE kind = ? AND value IS NOT NULL OR kind = ? AND value ->> 'state' = ?",
-		store.PolicyForgotten, store.PolicyAdmission, store.AdmissionRejected); err != nil {
-		return err
 	}
 	for _, key := range keys {
 		if err := m.tx.RemoveEnrolment(key); err != nil && !errors.Is(err, store.ErrNotFound) {
@@ -89,9 +92,15 @@ func (m *merger) markPurging(key wire.PublicKey) error {
 
 // mergePolicies keeps the newest change of each policy. In a tie the later source wins.
 func (m *merger) mergePolicies() error {
+	have := m.own.policiesByName()
 	for _, a := range m.accessSources() {
 		for _, p := range a.Policies {
-			if err := m.tx.Conn.Run(tables.InsertPolicy+"changed_at = excluded.changed_at WHERE excluded.changed_at >= changed_at",
+			name := policyName{p.Kind, p.Subject}
+			if h := have[name]; p.ChangedAt.Before(h.ChangedAt) || p.ChangedAt.Equal(h.ChangedAt) && p.Value == h.Value {
+				continue
+			}
+			have[name] = p
+			if err := m.tx.Conn.Send(tables.InsertPolicy+"changed_at = excluded.changed_at",
 				p.Kind, p.Subject, tables.Optional(p.Value), p.ChangedAt); err != nil {
 				return err
 			}

@@ -17,23 +17,13 @@ type denialSubject struct{ hostFP, clientID, source string }
 
 func subjectOf(d store.Denial) denialSubject { return denialSubject{d.HostFP, d.ClientID, d.Source} }
 
-// lastDenialID returns the highest id that a denial was given. Before schema 3 the
-// store did not remember the ids of removed denials.
-func lastDenialID(r tables.Reader) (int64, error) {
-	return r.Conn.Int(
-		"SELECT max(coalesce((SELECT seq FROM sqlite_sequence WHERE name = 'deny'), 0), coalesce((SELECT max(id) FROM deny), 0))")
-}
-
 // mergeDenials merges the deny table. If the replaced store descends from the backup,
 // its table replaces the backup's. Otherwise, and for access records, a denial in
 // any source stays unless some source has its tombstone. No id is given to a
 // second denial, so an operator who remembers one cannot unblock the wrong host.
 func (m *merger) mergeDenials() error {
-	backup, err := ReadAccess(m.tx.Reader)
-	if err != nil {
-		return err
-	}
-	lifted, last, records := backup.Lifted, backup.LastDenial, m.records
+	backup := m.own
+	lifted, last, records := slices.Clone(backup.Lifted), backup.LastDenial, m.records
 	for _, a := range m.accessSources() {
 		lifted, last = append(lifted, a.Lifted...), max(last, a.LastDenial)
 	}
@@ -65,7 +55,8 @@ func (m *merger) mergeDenials() error {
 		assigned = max(assigned, a.LastDenial)
 	}
 	m.result.Denials = len(missingDenials(backup.Denials, list))
-	return errors.Join(replaceDenials(m.tx, list, last), m.tx.AddLifted(lifted...))
+	slices.SortFunc(list, func(a, b store.Denial) int { return cmp.Compare(a.ID, b.ID) })
+	return errors.Join(m.tx.ReplaceDenials(list, last), m.tx.AddLifted(lifted...))
 }
 
 // missingDenials returns the denials of more that list does not have, whether under
@@ -81,23 +72,6 @@ func missingDenials(list, more []store.Denial) []store.Denial {
 	return slices.DeleteFunc(slices.Clone(more), func(d store.Denial) bool {
 		return known[tables.DenialDigest(d)] || d.Source == salvage.SourceRebuilt && known[indexed(d)]
 	})
-}
-
-func replaceDenials(t *tables.Tx, list []store.Denial, last int64) error {
-	if err := t.Conn.Run("DELETE FROM deny"); err != nil {
-		return err
-	}
-	slices.SortFunc(list, func(a, b store.Denial) int { return cmp.Compare(a.ID, b.ID) })
-	for _, d := range list {
-		if err := t.Conn.Run("INSERT INTO deny ("+tables.DenialColumns+") VALUES (?, ?, ?, ?, ?, ?, ?)",
-			d.ID, tables.Optional(d.HostFP), tables.Optional(d.ClientID), d.Reason, d.Source, d.AddedAt, d.Until); err != nil {
-			return err
-		}
-	}
-	if err := t.Conn.Run("DELETE FROM sqlite_sequence WHERE name = 'deny'"); err != nil {
-		return err
-	}
-	return t.Conn.Run("INSERT INTO sqlite_sequence (name, seq) VALUES ('deny', ?)", last)
 }
 
 // unionDenials combines the denials of two stores, neither of which descends from

@@ -113,6 +113,22 @@ func Run(ctx context.Context, path, current string, r Options) (result Result, e
 	return accessOnly.run(ctx, path, from.Path)
 }
 
+// IntoStore merges access records in a transaction of an open store of either backend, as
+// sqlite.MergeAccess describes.
+func IntoStore(ctx context.Context, t *tables.Tx, records []Access, at time.Time) (lacked int, warnings []string, err error) {
+	m := &merger{tx: t, opts: Options{At: at}, records: records, retired: map[wire.PublicKey]store.Enrolment{}}
+	if m.own, err = ReadAccess(t.Reader); err != nil {
+		return 0, nil, err
+	}
+	for _, a := range records {
+		lacked += m.own.Lacks(a, at)
+	}
+	if lacked > 0 {
+		err = m.runSteps(ctx)
+	}
+	return lacked, m.result.Warnings, err
+}
+
 func newMerger(c *tables.Conn, r Options, backupSchema int) *merger {
 	t := tables.NewTx(c, func() int64 { return math.MaxInt64 }, func() int64 { return r.At.UnixMilli() })
 	return &merger{tx: t, opts: r, backupSchema: backupSchema, records: r.Access, retired: map[wire.PublicKey]store.Enrolment{}}
@@ -166,19 +182,19 @@ func (m *merger) finishAfterCheck(ctx context.Context, checkErr error) error {
 
 // merger holds the state of one Run.
 type merger struct {
-	tx                *tables.Tx              // writes to the copy of the backup
-	replaced          tables.Reader           // reads the replaced store
-	replacedSchema    int                     // 0 if there is no replaced store
-	backupSchema      int                     // the backup's schema before migration
-	descends          bool                    // the replaced store is a continuation of the backup
-	stillHeld         map[store.ItemMark]bool // restored items that the replaced store also holds
-	replacedAccess    *Access                 // nil if there is no replaced store
-	records           []Access
-	retired           map[wire.PublicKey]store.Enrolment // keys that a rotation in a source revoked
-	revokedSuccessors []wire.PublicKey                   // keys that one source rotated to from a key that another revoked
-	backupKey         wire.PublicKey                     // the backup's key if rekey replaced it
-	opts              Options
-	result            Result
+	tx             *tables.Tx              // writes to the copy of the backup
+	replaced       tables.Reader           // reads the replaced store
+	replacedSchema int                     // 0 if there is no replaced store
+	backupSchema   int                     // the backup's schema before migration
+	descends       bool                    // the replaced store is a continuation of the backup
+	stillHeld      map[store.ItemMark]bool // restored items that the replaced store also holds
+	own            Access                  // of tx before the merge
+	replacedAccess *Access                 // nil if there is no replaced store
+	records        []Access
+	retired        map[wire.PublicKey]store.Enrolment // keys that a rotation in a source revoked
+	backupKey      wire.PublicKey                     // the backup's key if rekey replaced it
+	opts           Options
+	result         Result
 }
 
 // accessSources returns the access records, followed by the replaced store's.
@@ -201,17 +217,18 @@ var mergeSteps = []struct {
 	{"sequence floors", 1, (*merger).raiseSeqFloors},
 	{"revocations", 0, (*merger).mergeRevocations},
 	{"rotations", 0, (*merger).mergeRotations},
+	{"keys of revoked hosts", 0, (*merger).revokeEscapedKeys},
 	{"published rotations", 0, (*merger).mergePublishedRotations},
 	{"denials", 0, (*merger).mergeDenials},
 	{"deny lists", 0, (*merger).mergeDenyLists},
 	{"policies", 0, (*merger).mergePolicies},
-	{"approvals", 0, (*merger).removeInheritedApprovals},
 	{"invites", 0, (*merger).closeUnconfirmedInvites},
 	{"sender lists", 1, (*merger).mergeSenderLists},
 	{"v1 encryption keys", 1, (*merger).mergeEncKeys},
 	{"v2 encryption keys", 1, (*merger).mergeEncAds},
 	{"held items", 2, (*merger).mergeHeldItems},
 	{"discarded items", 3, (*merger).holdDiscardedItems},
+	{"holds and discards", 0, (*merger).holdWithheldItems},
 	{"newer mail", 1, (*merger).countNewerMail},
 	{"forgotten hosts", 0, (*merger).removeForgottenHosts},
 	{"purged keys", 0, (*merger).repeatPurges},
@@ -268,16 +285,11 @@ func (m *merger) mergeAll(ctx context.Context) (err error) {
 	if err := m.dropStaleRows(); err != nil {
 		return err
 	}
-	for _, step := range mergeSteps {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		if m.replacedSchema < step.since {
-			continue
-		}
-		if err := step.run(m); err != nil {
-			return m.attributeError(fmt.Errorf("merge %s: %w", step.what, err))
-		}
+	if m.own, err = ReadAccess(m.tx.Reader); err != nil {
+		return err
+	}
+	if err := m.runSteps(ctx); err != nil {
+		return err
 	}
 	if m.opts.Salvage != nil {
 		for _, loss := range m.opts.Salvage.Warnings() {
@@ -295,6 +307,21 @@ func (m *merger) mergeAll(ctx context.Context) (err error) {
 		return ctx.Err()
 	}
 	return m.finishAfterCheck(ctx, dbfile.Check(m.tx.Conn, 0))
+}
+
+func (m *merger) runSteps(ctx context.Context) error {
+	for _, step := range mergeSteps {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if m.replacedSchema < step.since {
+			continue
+		}
+		if err := step.run(m); err != nil {
+			return m.attributeError(fmt.Errorf("merge %s: %w", step.what, err))
+		}
+	}
+	return nil
 }
 
 // attributeError marks err as damage of the replaced store if one of its rows cannot be
@@ -372,23 +399,6 @@ func (m *merger) countNewerMail() error {
 		return m.opts.Salvage.EachQueued(ctx, count)
 	}
 	return m.replaced.Conn.Query(count, "SELECT sender_pubkey, item_id, target_pubkey, accepted_at FROM items WHERE kind <> ?", store.KindExpired)
-}
-
-// inSavepoint runs fn and rolls back its changes if it fails.
-func (m *merger) inSavepoint(fn func() error) error {
-	if err := m.tx.Conn.Run("SAVEPOINT attempt"); err != nil {
-		return err
-	}
-	err := m.tx.Call(fn)
-	if err != nil && m.tx.Conn.Failed == nil {
-		if e := m.tx.Conn.Run("ROLLBACK TO attempt"); e != nil {
-			return errors.Join(err, e)
-		}
-	}
-	if e := m.tx.Conn.Run("RELEASE attempt"); e != nil {
-		return errors.Join(err, e)
-	}
-	return err
 }
 
 func (m *merger) addWarning(format string, args ...any) {

@@ -19,8 +19,12 @@ func (m *merger) mergeRevocations() error {
 			rotatedAt[r.Old] = append(rotatedAt[r.Old], r.At)
 		}
 	}
+	known := m.own.revokedByKey()
 	for _, a := range m.accessSources() {
 		for _, e := range a.Revoked {
+			if _, ok := known[e.Key]; ok {
+				continue
+			}
 			if slices.ContainsFunc(rotatedAt[e.Key], e.RevokedAt.Equal) {
 				m.retired[e.Key] = e
 				continue
@@ -64,13 +68,12 @@ func (m *merger) putRevoked(e store.Enrolment) error {
 func (m *merger) mergeRotations() error {
 	var todo []store.Rotation
 	seen := map[wire.PublicKey]bool{}
+	for _, r := range m.own.Rotations {
+		seen[r.Old] = true
+	}
 	for _, a := range slices.Backward(m.accessSources()) { // if two disagree, the newer one wins
 		for _, r := range a.Rotations {
-			known, err := m.hasSuccessor(r.Old)
-			if err != nil {
-				return err
-			}
-			if !known && !seen[r.Old] {
+			if !seen[r.Old] {
 				todo, seen[r.Old] = append(todo, r), true
 			}
 		}
@@ -118,11 +121,10 @@ func (m *merger) applyRotation(r store.Rotation) error {
 	case err != nil:
 		return err
 	case !was.Live(): // the old key was revoked, not rotated
-		m.revokedSuccessors = append(m.revokedSuccessors, r.New)
 		return m.tx.RecordRotation(r)
 	}
-	err = m.inSavepoint(func() error { _, err := m.tx.Rotate(r); return err })
-	if errors.Is(err, store.ErrNameTaken) {
+	_, err = m.tx.Rotate(r)
+	if errors.Is(err, store.ErrNameTaken) { // Rotate has only revoked the old key
 		m.addWarning("kept the rotation of %s to %s and moved its mail, but the name %q is taken in its account: the host must enrol again",
 			r.Old.Fingerprint(), r.New.Fingerprint(), was.Name)
 		err = m.rotateWithoutEnrolling(r, was)
@@ -130,33 +132,10 @@ func (m *merger) applyRotation(r store.Rotation) error {
 	return err
 }
 
-// removeInheritedApprovals removes each approval that a rotation took from a revoked key, so that the
-// revocation wins on a relay that requires approval too.
-func (m *merger) removeInheritedApprovals() error {
-	for _, key := range m.revokedSuccessors {
-		key, err := m.tx.CurrentKey(key)
-		if err != nil {
-			return err
-		}
-		n, err := m.tx.Conn.Exec(`UPDATE policies SET value = NULL, changed_at = max(?, changed_at + 1)
-			WHERE subject = ? AND kind = ? AND value ->> 'state' = ?`, m.opts.At, key.String(), store.PolicyAdmission, store.AdmissionApproved)
-		if err != nil {
-			return err
-		}
-		if n > 0 {
-			m.addWarning("removed the approval of %s, because an earlier key of that host is revoked", key.Fingerprint())
-		}
-	}
-	return nil
-}
-
-// rotateWithoutEnrolling applies a rotation but leaves the new key's enrolment unchanged.
+// rotateWithoutEnrolling completes a rotation but leaves the new key's enrolment unchanged.
 func (m *merger) rotateWithoutEnrolling(r store.Rotation, was store.Enrolment) error {
 	account, err := m.tx.AccountOf(r.New)
 	if err != nil {
-		return err
-	}
-	if _, err := m.tx.Revoke(r.Old, r.At); err != nil {
 		return err
 	}
 	if _, err := m.tx.MoveQueue(r.Old, r.New, was.Account, account); err != nil {
