@@ -28,8 +28,8 @@ type envelope struct {
 	RelayKey  wire.PublicKey `json:"relay_pubkey"`
 	Encrypted bool           `json:"encrypted"`
 	Writer    string         `json:"writer,omitempty"`
-	// Pinned names the older records with entries that this one lacks. They are kept,
-	// and merged with it.
+	// Pinned names the older records with entries that this one lacks, such as the full
+	// record to which it adds changes. They are kept, and merged with it.
 	Pinned []string `json:"pinned,omitempty"`
 	// Digest is equal for equal records and recipients. It is keyed, so that it does not
 	// confirm a guess at the contents.

@@ -25,7 +25,7 @@ var (
 )
 
 // Folder is one relay's part of a bucket. It is safe for concurrent use, but calls of
-// Upload, Prune and Mark must not overlap, nor calls of PutRecord.
+// Upload, Prune and Mark must not overlap, nor calls of PutRecord and PutChanges.
 type Folder struct {
 	client      *Client
 	at          Location

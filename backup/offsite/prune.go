@@ -71,15 +71,11 @@ func (f *Folder) listLeftovers(s survey, storeCreated time.Time) (list []Locatio
 			list = append(list, f.at.join(o.name))
 		}
 	}
-	keep := map[string]bool{}
+	keep := recordsToKeep(ofStore(s.ownRecords(), storeCreated))
 	for _, r := range s.records {
 		for _, name := range r.pinned {
 			keep[name] = true
 		}
-	}
-	own := ofStore(s.ownRecords(), storeCreated)
-	for _, r := range own[:min(keepRecords, len(own))] {
-		keep[r.objectName()] = true
 	}
 	for _, r := range ofStore(s.records, storeCreated) {
 		if r.writer != s.self.ID && s.mayChange(r.writer) && !keep[r.objectName()] {

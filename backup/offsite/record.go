@@ -1,7 +1,6 @@
 package offsite
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -15,7 +14,6 @@ import (
 	"filippo.io/age"
 
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 const (
@@ -86,29 +84,33 @@ func ofStore(refs []recordRef, created time.Time) []recordRef {
 }
 
 // readCurrentRecords returns the newest intact record in refs and, before it, those that it pins.
-// It also says which damaged ones it passed over.
+// If one of these is damaged, it adds older records until it has a complete set. It also says
+// which damaged ones it passed over.
 func (f *Folder) readCurrentRecords(ctx context.Context, refs []recordRef) (list []envelope, damaged []string, err error) {
+	intact := map[string]bool{}
 	read := func(name string) (ok bool) {
+		if ok, seen := intact[name]; seen || err != nil {
+			return ok
+		}
 		b, getErr := f.client.getSmall(ctx, f.recordAt(name), maxRecord)
 		if getErr != nil && !errors.Is(getErr, fs.ErrNotExist) {
 			err = getErr
 			return false
 		}
 		e, parseErr := parseSigned[envelope](f, recordContext, b)
-		if ok = parseErr == nil && e.Name == name; ok {
+		if intact[name] = parseErr == nil && e.Name == name; intact[name] {
 			list = append(list, e)
 		} else {
 			damaged = append(damaged, fmt.Sprintf("the revocation record %s is damaged", f.recordAt(name)))
 		}
-		return ok
+		return intact[name]
 	}
 	for _, ref := range refs {
-		if read(ref.objectName()) {
-			for _, name := range list[0].Pinned {
-				read(name)
-			}
+		complete := read(ref.objectName())
+		for _, name := range ref.pinned {
+			complete = read(name) && complete
 		}
-		if err != nil || len(list) > 0 {
+		if err != nil || complete {
 			break
 		}
 	}
@@ -116,86 +118,50 @@ func (f *Folder) readCurrentRecords(ctx context.Context, refs []recordRef) (list
 	return list, damaged, err
 }
 
-// PutOptions configures PutRecord.
-type PutOptions struct {
-	Key        wire.PrivateKey
-	Recipients []age.Recipient // none leaves the record unencrypted
-	Now        time.Time
-	// NewStore says that the operator chose to leave earlier stores behind.
-	NewStore bool
+// NewestRecord returns the name of the newest record of any writer, or "". It downloads nothing.
+func (f *Folder) NewestRecord(ctx context.Context) (name string, err error) {
+	list, err := f.client.listObjects(ctx, f.at.join(recordFolder))
+	for _, o := range list {
+		if recordName.MatchString(o.name) {
+			name = max(name, o.name)
+		}
+	}
+	return name, err
 }
 
-// Stored describes the newest record after PutRecord.
-type Stored struct {
-	At time.Time
-	// Missing counts the revocations, denials and policy changes that only older records
-	// have, as when the store was rolled back or started empty. A restore merges them.
-	Missing int
-}
-
-// PutRecord uploads r unless the newest record is intact and equal to it.
-func (f *Folder) PutRecord(ctx context.Context, r Record, o PutOptions) (Stored, error) {
-	e, err := newEnvelope(o.Key, r, o.Recipients, o.Now)
+// CurrentAccess returns, oldest first, what the store that was created at the given time must
+// not lack. Unlike [Folder.Records], it requires the relay's key instead of an age identity,
+// and only warns if all records are damaged.
+func (f *Folder) CurrentAccess(ctx context.Context, storeCreated time.Time, o PutOptions) (list []Access, warnings []string, err error) {
+	s, err := f.readSurvey(ctx, true)
 	if err != nil {
-		return Stored{}, err
+		return nil, nil, err
 	}
-	s, number, err := f.claimNumber(ctx, 1, func(n *numbers) *int64 { return &n.Record })
-	if err != nil {
-		return Stored{}, err
-	}
-	all := s.ownRecords()
-	own, before := ofStore(all, r.Access.StoreCreated), all
-	if o.NewStore {
-		before = own
-	}
-	previous, damaged, err := f.readCurrentRecords(ctx, before)
-	if err != nil {
-		return Stored{}, err
-	}
-	if f.member != nil {
-		e.Writer = s.self.ID
-	}
-	stored := Stored{At: o.Now}
-	for _, p := range previous {
-		access, err := p.openAccess(o.Key)
+	current, damaged, err := f.readCurrentRecords(ctx, s.inheritedRecords(storeCreated, o.NewStore))
+	for _, e := range current {
+		access, err := e.openAccess(o.Key)
 		if err != nil {
-			return Stored{}, fmt.Errorf("open the revocation record %s: %w", f.recordAt(p.Name), err)
+			return nil, nil, fmt.Errorf("open the revocation record %s: %w", f.recordAt(e.Name), err)
 		}
-		if n := r.Access.Lacks(access, o.Now); n > 0 {
-			e.Pinned, stored.Missing = append(e.Pinned, p.Name), stored.Missing+n
-		}
+		list = append(list, access)
 	}
-	if n := len(previous); n > 0 && len(damaged) == 0 {
-		// The original keeps its record the newest of all, because that is what 0.7.0 restores.
-		last := previous[n-1]
-		newest := last.Name == s.records[0].objectName() || last.Name == all[0].objectName() && s.isCopy()
-		if newest && last.Writer == e.Writer && bytes.Equal(last.Digest, e.Digest) && slices.Equal(last.Pinned, e.Pinned) {
-			stored.At = last.At
-			return stored, nil
-		}
+	return list, skippedWarnings(damaged), err
+}
+
+// inheritedRecords returns the records that a store continues; see [PutOptions.NewStore].
+func (s survey) inheritedRecords(storeCreated time.Time, newStore bool) []recordRef {
+	if newStore {
+		return ofStore(s.ownRecords(), storeCreated)
 	}
-	e.Name = recordRef{n: number, store: r.Access.StoreCreated.UnixMilli()}.objectName()
-	signed, err := signDocument(o.Key, recordContext, e)
-	if err != nil {
-		return Stored{}, err
+	return s.ownRecords()
+}
+
+func skippedWarnings(damaged []string) (warnings []string) {
+	slices.Sort(damaged)
+	for _, text := range slices.Compact(damaged) {
+		warnings = append(warnings, text+" and was skipped: check the latest revocations and blocks")
 	}
-	if len(signed) > maxRecord {
-		return Stored{}, fmt.Errorf("the revocation record has %d MiB, over the limit of %d MiB: remove old denials", len(signed)>>20, maxRecord>>20)
-	}
-	if err := f.client.putSmall(ctx, f.recordAt(e.Name), signed); err != nil {
-		return Stored{}, err
-	}
-	// A few deletes at a time keep up without delaying the next record. Prune reports a
-	// bucket that refuses them, and removes those of other writers.
-	old := slices.DeleteFunc(own[min(keepRecords-1, len(own)):], func(r recordRef) bool {
-		return r.writer != s.self.ID || slices.Contains(e.Pinned, r.objectName())
-	})
-	for _, r := range old[:min(3, len(old))] {
-		if f.client.removeObject(ctx, f.recordAt(r.objectName())) != nil {
-			break
-		}
-	}
-	return stored, nil
+	return warnings
 }
 
 // Records returns, oldest first, the records to merge into a backup of the store that
@@ -231,12 +197,7 @@ func (f *Folder) Records(ctx context.Context, storeCreated time.Time, ids []age.
 	if err != nil {
 		return nil, nil, err
 	}
-	records = append(legacy, records...)
-	slices.Sort(damaged)
-	for _, text := range slices.Compact(damaged) {
-		warnings = append(warnings, text+" and was skipped: check the latest revocations and blocks")
-	}
-	return records, warnings, nil
+	return append(legacy, records...), skippedWarnings(damaged), nil
 }
 
 // legacyRefusals returns what 0.7.0 has revoked and denied, if it wrote both before and
