@@ -4,11 +4,16 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
+	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Offsite configures backups in a bucket.
@@ -18,6 +23,28 @@ type Offsite struct {
 	Init bool
 	// WrongIdentity is set if the configured identity cannot decrypt new backups.
 	WrongIdentity bool
+}
+
+// MergeOptions configures [MergeBucket].
+type MergeOptions struct {
+	Relay          *relay.Relay // from relay.Detached
+	Store          Store
+	Dir            string // the store's folder
+	Key            wire.PrivateKey
+	Log            *slog.Logger
+	Bucket         *offsite.Folder
+	Init, ReadOnly bool // Init is as in Offsite
+	// Replaced is set if this start created the store for a key that existed before.
+	Replaced bool
+}
+
+// MergeBucket merges the bucket's revocation record into a store that is about to be served.
+// If the bucket cannot be read and the store may have gone back in time, it marks the store,
+// so that a relay with relay.Options.RequireMerge refuses hosts until its jobs have merged it.
+func MergeBucket(ctx context.Context, o MergeOptions) error {
+	m := backupjobs.New(backupjobs.Options{Relay: o.Relay, Store: capability.Open(o.Store), Folder: &backup.Folder{StoreDir: o.Dir},
+		Key: o.Key, Bucket: o.Bucket, NewStore: o.Init, Log: o.Log, Now: time.Now})
+	return m.MergeAtStart(ctx, o.Replaced, o.ReadOnly)
 }
 
 // OffsiteStatus is the state of the bucket at the last contact: its newest verified

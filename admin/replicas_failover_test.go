@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -28,7 +27,7 @@ func TestReplicasAfterLostCommits(t *testing.T) {
 	_, useBucket := c.bucket()
 	c.change = func(o *admin.Options) {
 		useBucket(o)
-		o.Relay, err = relay.New(t.Context(), relay.Options{Store: o.Store.(store.Store), Key: o.Key, Limits: relay.DefaultLimits(), Authority: issuer})
+		o.Relay, err = relay.New(t.Context(), relay.Options{Store: o.Store.(store.Store), Key: o.Key, Limits: relay.DefaultLimits(), Authority: issuer, RequireMerge: true})
 		noErrors(t, err)
 		o.LeaseTime, o.Hosted, o.Issuer = jobs.MaxLeaseTime, true, issuer
 	}
@@ -59,11 +58,21 @@ func TestReplicasAfterLostCommits(t *testing.T) {
 	standby.Promote(t)
 	forwarder.Switch(standby.Server)
 	awaitStatus("the epoch changes", func(s admin.Status) bool { return s.Epoch != before.Epoch && s.Ready })
-	awaitStatus("the lost denial is reported", func(s admin.Status) bool {
-		return slices.ContainsFunc(s.Problems, func(p string) bool { return strings.Contains(p, "the store lacks") })
+	waitUntil(t, "the lost denial is merged from the bucket", func() bool {
+		var denials int64
+		var waiting string
+		err := a.shared.View(t.Context(), func(r store.Reader) (err error) {
+			if denials, err = r.DenialCount(); err == nil {
+				waiting, err = relay.AwaitingMerge(r)
+			}
+			return err
+		})
+		if err == nil && denials == 0 && waiting == "" {
+			t.Fatal("the store lacks the denial, and hosts are not refused")
+		}
+		return denials == 1 && waiting == ""
 	})
-	deny("deny list applied: 1 added")
-	deny("")
+	deny("deny list unchanged")
 }
 
 // A standby that lagged for longer than the lease has only expired entries and claims. They

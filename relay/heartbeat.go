@@ -189,14 +189,8 @@ func (r *Relay) Fresh() bool {
 // unconfirmed mail again, and receivers pull from the start. Call it after restoring a
 // store by any means other than this program's restore.
 func (r *Relay) RotateEpoch(ctx context.Context, actor, reason string) (epoch string, err error) {
-	err = r.update(ctx, func(c *txn) error {
-		now, err := r.storeTime(c)
-		if err == nil && (r.detached || r.Shared()) { // otherwise the scheduler detects a jump
-			err = store.AdvanceHeartbeat(c, now)
-		}
-		if err == nil {
-			epoch, err = c.rotateEpoch(now, actor, reason)
-		}
+	err = r.update(ctx, func(c *txn) (err error) {
+		epoch, err = c.rotateEpochNow(actor, reason)
 		return err
 	})
 	if err != nil {
@@ -205,6 +199,18 @@ func (r *Relay) RotateEpoch(ctx context.Context, actor, reason string) (epoch st
 	r.heartbeat.Store(r.now().UnixMilli())
 	r.logEpochRotation(epoch, actor, reason)
 	return epoch, nil
+}
+
+// rotateEpochNow is rotateEpoch for a caller that has not checked the clock.
+func (c *txn) rotateEpochNow(actor, reason string) (epoch string, err error) {
+	now, err := c.r.storeTime(c)
+	if err == nil && (c.r.detached || c.r.Shared()) { // otherwise the scheduler detects a jump
+		err = store.AdvanceHeartbeat(c, now)
+	}
+	if err != nil {
+		return "", err
+	}
+	return c.rotateEpoch(now, actor, reason)
 }
 
 // rotateEpoch stores a new epoch with a heartbeat and a log entry.
@@ -219,6 +225,11 @@ func (c *txn) rotateEpoch(now time.Time, actor, reason string) (epoch string, er
 	}
 	if err := c.SetHeartbeat(now); err != nil {
 		return "", err
+	}
+	if c.r.detached || actor == actorDatabase && c.r.heartbeat.Load() != 0 { // in other cases, the start has checked the store
+		if err := SetAwaitingMerge(c, "its epoch was rotated by "+actor); err != nil {
+			return "", err
+		}
 	}
 	entry := map[string]string{"from": in.Epoch, "to": epoch, "actor": actor, "reason": reason}
 	if err := storeio.AppendLog(c, now, "rotate-epoch", entry); err != nil {

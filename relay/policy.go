@@ -62,7 +62,7 @@ func (c *txn) putPolicy(kind, subject string, value []byte) error {
 	if err != nil {
 		return err
 	}
-	return c.countAccessChange(tx.SetPolicy(store.Policy{Kind: kind, Subject: subject, Value: value, ChangedAt: c.r.now()}))
+	return c.countAccessChange(tx.SetPolicy(store.Policy{Kind: kind, Subject: subject, Value: value, ChangedAt: c.r.now()}), subject)
 }
 
 // movePolicies gives a rotated host's policies to its new key. A policy that the new

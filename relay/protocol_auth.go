@@ -92,6 +92,9 @@ func (r *Relay) sessionExpired(e store.Enrolment, now time.Time) bool {
 // has expired. Only a hosted relay has sessions, and it treats a host that enrolled before
 // the relay was hosted as expired.
 func (r *Relay) checkAccess(v store.Reader, e store.Enrolment, now time.Time) error {
+	if err := r.checkMerged(v); err != nil {
+		return err
+	}
 	if err := checkNotDeniedAt(v, e.Key, e.ClientID, Unauthorized, now); err != nil {
 		return err
 	}

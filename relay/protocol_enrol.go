@@ -148,9 +148,10 @@ func (r *Relay) checkMayEnrol(v store.Reader, key wire.PublicKey) error {
 	return cmp.Or(r.checkNotDenied(v, key, "", Forbidden), checkRejected(v, key, Forbidden))
 }
 
-// checkNotDenied refuses a host that an active denial matches.
+// checkNotDenied refuses a host that an active denial matches, and all hosts while the store
+// may lack denials.
 func (r *Relay) checkNotDenied(v store.Reader, key wire.PublicKey, clientID string, kind Kind) error {
-	return checkNotDeniedAt(v, key, clientID, kind, r.now())
+	return cmp.Or(r.checkMerged(v), checkNotDeniedAt(v, key, clientID, kind, r.now()))
 }
 
 func checkNotDeniedAt(v store.Reader, key wire.PublicKey, clientID string, kind Kind, now time.Time) error {

@@ -21,6 +21,8 @@ type pushBatch struct {
 	epoch   string
 	now     time.Time
 	targets map[wire.PublicKey]*pushTarget
+
+	checkWithheld bool // see hasLostWithheld
 }
 
 type pushTarget struct {
@@ -39,8 +41,12 @@ func (c *txn) newBatch(from Caller) (*pushBatch, error) {
 		c.r.accepting.Store(false) // maintenance mode began after allowPush
 		return nil, err
 	}
+	checkWithheld, err := hasLostWithheld(c, from)
+	if err != nil {
+		return nil, err
+	}
 	sender, err := c.Enrolment(from.Key)
-	return &pushBatch{txn: c, from: sender, epoch: in.Epoch, now: c.r.now(), targets: map[wire.PublicKey]*pushTarget{}}, err
+	return &pushBatch{txn: c, from: sender, epoch: in.Epoch, now: c.r.now(), targets: map[wire.PublicKey]*pushTarget{}, checkWithheld: checkWithheld}, err
 }
 
 // lookUpTarget returns a target's cached state. Its refusal is set if the sender may not
@@ -175,6 +181,11 @@ func (b *pushBatch) storeCopies(p *preparedItem, known []store.Dedup, fresh int)
 			it.Seq = seq
 			if err := b.emitEffect(Effect{Kind: Accepted, At: b.now, Host: pt.key, Item: it, Seq: seq}); err != nil {
 				return pushOutcome{}, err
+			}
+			if b.checkWithheld {
+				if err := b.holdIfWithheld(it, b.now); err != nil {
+					return pushOutcome{}, err
+				}
 			}
 			d = store.Dedup{Hash: pt.hash, Seq: seq, AcceptedAt: b.now}
 		}

@@ -21,6 +21,9 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 	if err != nil {
 		return 0, newError(BadRequest, "BAD_ROTATION", err.Error())
 	}
+	if len(rot.Doc) > maxPublishedRecord { // the record is kept for ever
+		return 0, newError(BadRequest, "BAD_ROTATION", fmt.Sprintf("the rotation has over %d bytes", maxPublishedRecord))
+	}
 	err = r.update(ctx, func(c *txn) error {
 		old, err := c.Enrolment(rot.OldPub)
 		if errors.Is(err, store.ErrNotFound) {

@@ -183,7 +183,7 @@ func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]b
 		if len(links) == 0 {
 			return nil
 		}
-		return c.countAccessChange(tx.PublishRotations(from.Key, links))
+		return c.countAccessChange(tx.PublishRotations(from.Key, links), from.Key.String())
 	})
 }
 

@@ -2,6 +2,7 @@ package relay_test
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,12 +28,18 @@ func TestRotation(t *testing.T) {
 	}
 
 	for name, doc := range map[string][]byte{
-		"no new_sig":            broken(func(m map[string]any) { delete(m, "new_sig") }),
-		"no old_sig":            broken(func(m map[string]any) { delete(m, "old_sig") }),
-		"old_sig twice":         broken(func(m map[string]any) { m["new_sig"] = m["old_sig"] }),
-		"altered":               broken(func(m map[string]any) { m["rec"].(map[string]any)["iat"] = wire.FormatTime(t0.Add(time.Second)) }),
-		"another host's name":   wire.MakeRotation(beta.Key, next.Key, "gamma", next.Enc.Public(), t0),
-		"to itself":             wire.MakeRotation(beta.Key, beta.Key, "beta", next.Enc.Public(), t0),
+		"no new_sig":          broken(func(m map[string]any) { delete(m, "new_sig") }),
+		"no old_sig":          broken(func(m map[string]any) { delete(m, "old_sig") }),
+		"old_sig twice":       broken(func(m map[string]any) { m["new_sig"] = m["old_sig"] }),
+		"altered":             broken(func(m map[string]any) { m["rec"].(map[string]any)["iat"] = wire.FormatTime(t0.Add(time.Second)) }),
+		"another host's name": wire.MakeRotation(beta.Key, next.Key, "gamma", next.Enc.Public(), t0),
+		"to itself":           wire.MakeRotation(beta.Key, beta.Key, "beta", next.Enc.Public(), t0),
+		"over 1 KiB": broken(func(m map[string]any) {
+			rec := m["rec"].(map[string]any)
+			rec["note"] = strings.Repeat("x", 600)
+			signed := must(json.Marshal(rec))
+			m["old_sig"], m["new_sig"] = beta.Key.Sign(signed), next.Key.Sign(signed)
+		}),
 		"not a rotation at all": []byte(`{}`),
 		"not JSON":              []byte(`{`),
 	} {

@@ -36,6 +36,9 @@ type Options struct {
 	// Remember, if not nil, makes the relay also enforce the authority that the store
 	// remembers. Call [Relay.SyncAuthority] before serving, and regularly afterwards.
 	Remember *AuthorityState
+	// RequireMerge refuses all hosts while the store is marked by [SetAwaitingMerge]. Set it if
+	// there is an off-site record that will be merged.
+	RequireMerge bool
 }
 
 // Relay applies the protocol's rules to one store. It is safe for concurrent use.
@@ -51,6 +54,8 @@ type Relay struct {
 	issuer          Issuer // the authority of a hosted relay, or nil
 	requireApproval bool
 	authorityState  atomic.Pointer[AuthorityState] // nil without Options.Remember
+	requireMerge    bool
+	mergedEpoch     atomic.Pointer[string] // see checkMerged
 	pending         *pendingList
 	observers       []Observer
 	log             *slog.Logger
@@ -162,6 +167,7 @@ func newRelay(o Options, detached bool) *Relay {
 		key: o.Key, pub: pub, store: capability.Open(o.Store), backend: o.Store, detached: detached, version: o.Version,
 		authority: o.Authority, issuer: issuer, observers: o.Observers, log: o.Log, clock: o.Now,
 		requireApproval: o.RequireApproval,
+		requireMerge:    o.RequireMerge,
 		challenges:      &challengeTable{lifetime: o.ChallengeLife, open: map[wire.PublicKey]challenge{}},
 		pushRate:        ratelimit.New(int(o.Limits.PushesPerMinute), int(o.Limits.RateKeys)),
 		enrolRate:       ratelimit.New(int(o.Limits.EnrolPerMinute), int(o.Limits.RateKeys)),

@@ -34,6 +34,7 @@ func (r *Relay) withPrefetch(ctx context.Context, caller Caller, now time.Time, 
 
 func (v prefetcher) readForPush(items []preparedItem) {
 	_ = checkNotInMaintenance(v.Reader)
+	_, _ = hasLostWithheld(v.Reader, v.caller)
 	targets := map[wire.PublicKey]bool{}
 	for _, p := range items {
 		for _, t := range p.targets {

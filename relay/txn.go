@@ -63,6 +63,8 @@ type txn struct {
 	store.Tx
 	r       *Relay
 	effects []Effect
+
+	prunedWithheld bool
 }
 
 // UnwrapReader implements [capability.Wrapper].
@@ -75,6 +77,11 @@ func (c *txn) emitEffect(e Effect) error {
 	}
 	e.Item.Wire = nil
 	c.effects = append(c.effects, e)
+	if e.Kind == Held || e.Kind == Released || e.Kind == Discarded {
+		if err := c.recordWithheld(e); err != nil {
+			return err
+		}
+	}
 	if replicas := sharedTx(c); replicas != nil {
 		e.wakePolls(replicas)
 	}

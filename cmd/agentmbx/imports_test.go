@@ -20,7 +20,7 @@ var mayImport = map[string][]string{
 	"admin/internal/health":                {"relay/store/storeio", "relay/store", "relay/wire"},
 	"relay/fault":                          {},
 	"admin/internal/alerting":              {"admin/internal/health", "relay/store/storeio", "relay/store"},
-	"admin/internal/backupjobs":            {"admin/internal/alerting", "admin/internal/health", "admin/internal/errkind", "admin/internal/leader", "relay/store/storeio", "admin/jobs", "backup", "backup/drill", "backup/offsite", "relay", "relay/evidence", "relay/evidence/embedded", "relay/store", "relay/wire"},
+	"admin/internal/backupjobs":            {"admin/internal/alerting", "admin/internal/health", "admin/internal/errkind", "admin/internal/leader", "relay/store/storeio", "admin/jobs", "backup", "backup/drill", "backup/offsite", "relay", "relay/evidence", "relay/evidence/embedded", "relay/store", "relay/store/sqlite", "relay/wire"},
 	"admin/internal/errkind":               {},
 	"admin/internal/leader":                {"relay/store/storeio", "admin/jobs", "relay/store"},
 	"relay/store/storeio":                  {"relay/store"},

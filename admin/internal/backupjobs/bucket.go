@@ -54,8 +54,9 @@ type bucket struct {
 	failures int             // consecutive failed syncs
 	unsent   *backup.Receipt // the local backup whose upload failed
 
-	checkedIn    bool   // checked in during this term; used only by keepInSync
-	conflict     string // the conflict that was last logged
+	uploaded     uploadedChanges // used only by keepInSync, and by a flush after it has ended
+	checkedIn    bool            // checked in during this term; used only by keepInSync
+	conflict     string          // the conflict that was last logged
 	rivalRunning bool
 }
 
@@ -80,7 +81,7 @@ func (m *Manager) BeginTerm() {
 	if b := m.bucket; b != nil {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		b.err, b.failures, b.unsent, b.record, b.checkedIn = nil, 0, nil, offsite.Stored{}, false
+		b.err, b.failures, b.unsent, b.record, b.checkedIn, b.uploaded = nil, 0, nil, offsite.Stored{}, false, uploadedChanges{}
 	}
 }
 
@@ -140,7 +141,12 @@ func (m *Manager) FlushRevocations(ctx context.Context) error {
 	if change, err := storeio.View(ctx, m.Store, relay.PendingAccessChange); err != nil || change.Count == 0 {
 		return err
 	}
-	flush := func(ctx context.Context) error { return m.bucket.syncRecord(ctx, false) }
+	flush := func(ctx context.Context) error {
+		if err := m.bucket.uploadChanges(ctx); !errors.Is(err, offsite.ErrNeedsFullRecord) {
+			return err
+		}
+		return m.bucket.reconcileRecord(ctx)
+	}
 	if m.Leader != nil {
 		return m.Leader.IfLeaderless(ctx, flush)
 	}
@@ -158,40 +164,16 @@ func (b *bucket) checkUpload(encrypted bool) error {
 	return b.Bucket.Client().Err()
 }
 
-// syncRecord uploads the revocation record if it changed. An audit also checks
-// for other relays and lists the backups.
+// syncRecord uploads the revocation record if it changed. An audit compares the whole record
+// with the store, checks for other relays and lists the backups.
 func (b *bucket) syncRecord(ctx context.Context, audit bool) error {
-	folder := b.currentFolder()
-	if err := b.checkUpload(len(folder.Recipients) > 0); err != nil {
-		return err
-	}
-	now := b.storeTime()
-	change, err := storeio.View(ctx, b.Store, relay.PendingAccessChange) // read first, so that the record includes the change
-	if err != nil {
-		return err
-	}
-	access, err := b.exportAccess(ctx)
-	if err != nil {
-		return err
-	}
-	if err := leader.CheckTerm(ctx, b.Store); err != nil {
-		return err
-	}
-	stored, err := b.Bucket.PutRecord(ctx, offsite.Record{Access: access, Config: folder.Config},
-		offsite.PutOptions{Key: b.Key, Recipients: folder.Recipients, Now: now, NewStore: b.NewStore})
-	if err != nil {
-		return err
-	}
-	b.mu.Lock()
-	b.record = stored
-	b.mu.Unlock()
-	if change.Count > 0 {
-		if err := b.Relay.AccessCopied(ctx, change, now); err != nil {
+	if !audit {
+		if err := b.uploadChanges(ctx); !errors.Is(err, offsite.ErrNeedsFullRecord) {
 			return err
 		}
 	}
-	if !audit {
-		return nil
+	if err := b.reconcileRecord(ctx); err != nil {
+		return err
 	}
 	if err := b.Bucket.CheckIn(ctx, b.storeTime(), !b.checkedIn); err != nil {
 		return err

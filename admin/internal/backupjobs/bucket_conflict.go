@@ -26,13 +26,7 @@ type bucketMember struct {
 // Load implements [offsite.Member].
 func (m bucketMember) Load(ctx context.Context) (state []byte, place string, err error) {
 	err = m.store.View(ctx, func(r store.Reader) (err error) {
-		database, err := capability.Optional[interface{ Place() (string, error) }](r)
-		if err != nil {
-			return err
-		}
-		if database != nil {
-			place, err = database.Place()
-		} else {
+		if place, err = databasePlace(r); err == nil && place == "" {
 			place, err = folderIdentity(m.dir)
 		}
 		if err == nil {
@@ -41,6 +35,15 @@ func (m bucketMember) Load(ctx context.Context) (state []byte, place string, err
 		return err
 	})
 	return state, place, err
+}
+
+// databasePlace identifies the database of a shared store, and is "" for other stores.
+func databasePlace(r store.Reader) (string, error) {
+	database, err := capability.Optional[interface{ Place() (string, error) }](r)
+	if database == nil {
+		return "", err
+	}
+	return database.Place()
 }
 
 // folderIdentity returns an identifier of dir that differs for a copy of it, and for a

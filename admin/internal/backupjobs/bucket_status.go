@@ -16,11 +16,12 @@ import (
 // bucketView is a BucketStatus and what may be wrong with it.
 type bucketView struct {
 	BucketStatus
-	late         bool // this process has known of a change for over maxLag
-	missing      int  // revocations that the bucket has and the store lacks
-	earlierStore bool // the bucket has backups only of another store with this key
-	wrongID      bool // see Options.WrongIdentity
-	damaged      bool // this store's newest backup is not good
+	late         bool   // this process has known of a change for over maxLag
+	missing      int    // revocations that the bucket has and the store lacks
+	suspicion    string // see relay.AwaitingMerge
+	earlierStore bool   // the bucket has backups only of another store with this key
+	wrongID      bool   // see Options.WrongIdentity
+	damaged      bool   // this store's newest backup is not good
 	rival        offsite.Conflict
 	conflict     string // describes rival, or is empty
 }
@@ -36,6 +37,9 @@ func (b *bucket) readView(ctx context.Context) (v bucketView, err error) {
 			return err
 		}
 		if change, err = relay.PendingAccessChange(r); err != nil {
+			return err
+		}
+		if v.suspicion, err = relay.AwaitingMerge(r); err != nil {
 			return err
 		}
 		state, err := storeio.State(r, offsite.StateName)
@@ -79,10 +83,15 @@ func (v bucketView) listConditions() []health.Condition {
 	if v.rival.Host != "" {
 		rival = fmt.Sprintf(" (the other was last seen on the machine %q)", v.rival.Host)
 	}
+	ahead := fmt.Sprintf("the store lacks %d revocations, denials or other admin changes that the bucket has, so it was rolled back or replaced", v.missing)
+	waiting := v.suspicion != "" && v.Error != ""
+	if waiting {
+		ahead = "hosts are refused until the bucket can be read: the store may lack revocations, because " + v.suspicion
+	}
 	return []health.Condition{
 		when(v.Error != "", health.BucketFailing, health.BucketFailing.Summary, ": "+v.Error, seeStatus),
 		when(v.late && v.Error == "", health.BucketLag, health.BucketLag.Summary, "", seeStatus),
-		when(v.missing > 0, health.BucketAhead, fmt.Sprintf("the store lacks %d revocations, denials or other admin changes that the bucket has, so it was rolled back or replaced: restore a backup to merge them", v.missing), "", ""),
+		when(v.missing > 0 || waiting, health.BucketAhead, ahead, "", ""),
 		when(v.conflict != "", health.BucketConflict, v.conflict, rival, ""),
 		health.BucketEarlierStore.If(v.earlierStore),
 		health.BucketIdentity.If(v.wrongID),

@@ -220,6 +220,7 @@ func (b *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 			return nil, err
 		}
 	}
+	began := time.Now()
 	st, key, source, err := storage.Open(ctx, b.streams, b.s, b.front.Say, b.hooks.commitHook(), log)
 	if err != nil {
 		return nil, err
@@ -231,6 +232,9 @@ func (b *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 	}()
 	if _, err := api.Dial(ctx, b.s.StoreDir); err == nil && b.s.DatabaseURL == "" {
 		return nil, cmdutil.Refused(fmt.Errorf("a relay is still running on %s, although its lock file was removed: stop that relay first", b.s.StoreDir))
+	}
+	if err := b.mergeBucket(ctx, st, key, began, source, log); err != nil {
+		return nil, err
 	}
 	remembered, err := b.readAuthority(ctx, st)
 	if err != nil {
@@ -245,7 +249,7 @@ func (b *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 		return nil, err
 	}
 	r, err := relay.New(ctx, relay.Options{Store: st, Key: key, Version: cmdutil.Version, Limits: b.s.Limits, Authority: enrolment, RequireApproval: b.s.Accounts.Approval(),
-		Remember: remembered, Observers: observers(setting), Log: log})
+		Remember: remembered, RequireMerge: b.s.BackupURL != "" && !b.s.S3.ReadOnly, Observers: observers(setting), Log: log})
 	if err != nil {
 		return nil, err
 	}

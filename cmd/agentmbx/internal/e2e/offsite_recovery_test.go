@@ -202,7 +202,7 @@ func TestNewStoreKeepsTheBackupsOfAnEarlierOne(t *testing.T) {
 	r.backup()
 	r.backup()
 	r.awaitRecord()
-	r.run("status").want(t, 5, "lacks 1 revocations")
+	r.wantKeptOut(r.alpha)
 	r.loseVolume()
 
 	r.serve("MBX_RELAY_RESTORE_FROM=" + old.Offsite)
@@ -322,29 +322,6 @@ func TestRestoreOfAFileMergesTheBucketsRevocations(t *testing.T) {
 	r.run("restore", file).want(t, 0, "1 revocations")
 	r.serve()
 	r.wantKeptOut(r.alpha)
-}
-
-// If a volume snapshot is restored outside agentmbx, status reports the revocations that
-// the store has lost.
-func TestRolledBackStoreIsReported(t *testing.T) {
-	r := newBucketRelay(t)
-	r.serveHosts()
-	r.stop(t)
-	db := filepath.Join(r.dir, "relay.db")
-	snapshot := readFile(t, db)
-	r.revoke("alpha")
-	writeFile(t, db, snapshot)
-	r.serve()
-	r.awaitRecord()
-	r.run("status").want(t, 5, "lacks 1 revocations")
-	m, _ := r.backup()
-	r.stop(t)
-	r.run("restore", m.File).want(t, 0, "1 revocations")
-	r.serve()
-	r.wantKeptOut(r.alpha)
-	r.awaitRecord()
-	r.awaitBackup()
-	r.run("status").want(t, 0, "")
 }
 
 // A recovery that skipped a damaged backup stays a problem, also after a restart and a

@@ -1,0 +1,85 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+)
+
+// mergeState names the state row that marks a store that may have gone back in time, until
+// the off-site record is merged into it. Its value is the reason.
+const mergeState = "awaiting-merge"
+
+var errAwaitingMerge = newError(Unavailable, "BUSY", "the relay must check its revocations before it serves hosts; try again")
+
+// AwaitingMerge returns why the store may lack revocations that are off-site, or "".
+func AwaitingMerge(r store.Reader) (reason string, err error) {
+	return storeio.StateJSON[string](r, mergeState)
+}
+
+// SetAwaitingMerge marks the store until [Relay.MergeAccess], or removes the mark if reason is "".
+func SetAwaitingMerge(tx store.Tx, reason string) error {
+	if reason == "" {
+		return tx.SetState(mergeState, nil)
+	}
+	return storeio.SetStateJSON(tx, mergeState, reason)
+}
+
+// checkMerged refuses all hosts while the store is marked; see Options.RequireMerge. A mark is
+// set only before the start or together with a new epoch, so it is read once in each epoch.
+func (r *Relay) checkMerged(v store.Reader) error {
+	if !r.requireMerge {
+		return nil
+	}
+	in, err := v.Info()
+	if merged := r.mergedEpoch.Load(); err != nil || merged != nil && *merged == in.Epoch {
+		return err
+	}
+	reason, err := AwaitingMerge(v)
+	if err != nil {
+		return err
+	}
+	if reason != "" {
+		return errAwaitingMerge
+	}
+	r.mergedEpoch.Store(&in.Epoch)
+	return nil
+}
+
+// mergeEntry is the change in the relay log's "merge" entry.
+type mergeEntry struct {
+	Lacked   int      `json:"lacked"`
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// MergeAccess runs merge, which adds the off-site record to the store and returns how many of
+// its entries the store lacked. If there were any, the store has gone back in time, so it gets
+// a new epoch. The same transaction removes the mark of [SetAwaitingMerge].
+func (r *Relay) MergeAccess(ctx context.Context, merge func(store.Tx) (lacked int, warnings []string, err error)) error {
+	var result mergeEntry
+	err := r.update(ctx, func(c *txn) (err error) {
+		if result.Lacked, result.Warnings, err = merge(c); err != nil {
+			return err
+		}
+		if result.Lacked > 0 {
+			reason := "the store had gone back in time, and " + display.Plural(result.Lacked, "admin change") + " from the bucket had to be merged"
+			_, err = c.rotateEpochNow(store.ActorRestore, strings.Join(append([]string{reason}, result.Warnings...), "; "))
+			entry := newActionEntry("merge", store.ActorRestore, reason, r.now())
+			entry.Change = result
+			err = c.countAccessChange(errors.Join(err, c.logAction(entry)))
+		}
+		return errors.Join(err, SetAwaitingMerge(c, ""))
+	})
+	if err != nil {
+		return fmt.Errorf("merge the bucket's revocations: %w", err)
+	}
+	if result.Lacked > 0 {
+		r.log.Warn("the store had gone back in time; merged the bucket's revocations and rotated the epoch", "changes", result.Lacked, "warnings", result.Warnings)
+	}
+	return nil
+}
