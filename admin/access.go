@@ -41,6 +41,7 @@ type writeCalls interface {
 	MaintenanceSetter
 	QuotaSetter
 	Reloader
+	StolenRevoker
 }
 
 // AccessFor returns the access that the interface T requires. It is Reads only if every

@@ -24,7 +24,7 @@ type ItemResult struct {
 	DryRun   bool            `json:"dry_run,omitempty"`
 }
 
-// HostAction is an admin action on one host.
+// HostAction is an admin action on one host. A former key selects the host that had it.
 type HostAction struct {
 	Action
 	Key    wire.PublicKey `json:"key"`

@@ -128,18 +128,6 @@ func (l *Local) Dismiss(ctx context.Context, a DismissAction) (r DismissResult, 
 	return DismissResult{Dismissed: n, DryRun: a.DryRun}, nil
 }
 
-// Revoke implements [Service].
-func (l *Local) Revoke(ctx context.Context, a HostAction) (r HostResult, err error) {
-	if err := cmp.Or(a.validate(reasonRequired), checkKey("key", a.Key)); err != nil {
-		return r, err
-	}
-	was, err := l.o.Relay.RevokeHost(ctx, a.Key, a.toRelayAction(a.DryRun))
-	if err != nil {
-		return r, translateError(translateNotFound(err, hostNotFound(a.Key)))
-	}
-	return l.hostResult(ctx, a, was)
-}
-
 // Block implements [Service].
 func (l *Local) Block(ctx context.Context, a BlockAction) (r HostResult, err error) {
 	if err := cmp.Or(a.validate(reasonRequired), checkKey("key", a.Key)); err != nil {
@@ -206,14 +194,12 @@ func (l *Local) hostResult(ctx context.Context, a HostAction, changed bool) (r H
 	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer stop()
 	err = l.view(ctx, func(v *snapshot) error {
-		e, err := v.findEnrolment(a.Key)
-		if err != nil {
+		h, errHost := v.currentHost(a.Key)
+		e, errEnrolment := v.findEnrolment(h.Key)
+		if err := cmp.Or(errHost, errEnrolment); err != nil {
 			return err
 		}
-		if e == nil {
-			e = &store.Enrolment{Key: a.Key}
-		}
-		r.Enrolment, err = v.enrolmentView(*e)
+		r.Enrolment, err = v.detailedView(*cmp.Or(e, &store.Enrolment{Key: h.Key}))
 		return err
 	})
 	if err != nil && !a.DryRun {

@@ -49,10 +49,11 @@ type ServiceReader interface {
 	Item(ctx context.Context, ref relay.ItemRef) (Item, error)
 	// Enrolments lists hosts.
 	Enrolments(ctx context.Context, f EnrolmentFilter) (Page[Enrolment], error)
-	// Enrolment returns a host, live or revoked.
+	// Enrolment returns the enrolment of a key, live or revoked. That of a former key
+	// names the current one in RotatedTo.
 	Enrolment(ctx context.Context, key wire.PublicKey) (Enrolment, error)
-	// Resolve returns up to MaxResolved hosts that have text as their key, fingerprint
-	// or name, live hosts first.
+	// Resolve returns up to MaxResolved hosts that have or had text as their key,
+	// fingerprint or name, under their current keys and live hosts first.
 	Resolve(ctx context.Context, text string) ([]Enrolment, error)
 	// SenderLists lists the published sender lists, without their senders.
 	SenderLists(ctx context.Context, p Paging) (Page[SenderList], error)
@@ -94,7 +95,7 @@ type ServiceWriter interface {
 	Discard(ctx context.Context, a ItemAction) (ItemResult, error)
 	// Dismiss removes refused pushes from the quarantine.
 	Dismiss(ctx context.Context, a DismissAction) (DismissResult, error)
-	// Revoke ends an enrolment permanently. It requires a reason.
+	// Revoke revokes a host permanently, under all its keys. It requires a reason.
 	Revoke(ctx context.Context, a HostAction) (HostResult, error)
 	// Block denies a host key, which need not be enrolled. It requires a reason.
 	Block(ctx context.Context, a BlockAction) (HostResult, error)

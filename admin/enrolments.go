@@ -182,6 +182,15 @@ func (v *snapshot) enrolmentView(e store.Enrolment) (Enrolment, error) {
 	if v.hosted && e.Live() {
 		out.SessionEnds, out.SessionOver = e.SessionEnds, !e.SessionEnds.After(v.now)
 	}
+	if !e.Live() {
+		current, err := v.currentHost(e.Key)
+		if err != nil {
+			return out, err
+		}
+		if current.Key != e.Key {
+			out.RotatedTo = current
+		}
+	}
 	var err error
 	if out.LastSeen, err = v.relay.LastSeen(v.Reader, e.Key); err != nil {
 		return out, err
@@ -216,7 +225,7 @@ func (l *Local) Enrolment(ctx context.Context, key wire.PublicKey) (e Enrolment,
 		if err != nil {
 			return translateNotFound(err, hostNotFound(key))
 		}
-		e, err = v.enrolmentView(row)
+		e, err = v.detailedView(row)
 		return err
 	})
 	return e, err

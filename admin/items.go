@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -25,10 +26,35 @@ func (l *Local) Items(ctx context.Context, f ItemFilter) (page Page[Item], err e
 	if f.ID != "" && !wire.ValidItemID(f.ID) {
 		return page, fmt.Errorf("%w: id must be a complete item ID of 1 to %d characters", ErrBadRequest, wire.MaxItemID)
 	}
-	return readLists(ctx, l, f.Paging, []string{listItems}, func(v *snapshot, p *pager[Item], at cursor) error { return v.listItems(p, f, at) })
+	return readLists(ctx, l, f.Paging, []string{listItems}, func(v *snapshot, p *pager[Item], at cursor) error {
+		senders, err := v.resolveFilter(&f.Target, f.Sender)
+		if err != nil {
+			return err
+		}
+		return v.listItems(p, f, at, senders...)
+	})
 }
 
-func (v *snapshot) listItems(p *pager[Item], f ItemFilter, at cursor) error {
+// itemFilter is an ItemFilter with all keys of its sender.
+type itemFilter struct {
+	ItemFilter
+	senders []wire.PublicKey
+}
+
+func (f itemFilter) matchesItem(it store.Item) bool {
+	if slices.Contains(f.senders, it.Sender) {
+		it.Sender = f.Sender
+	}
+	return f.ItemFilter.matchesItem(it)
+}
+
+// listItems adds the items that match filter to the page. senders are all keys of its
+// sender, which default to filter.Sender alone.
+func (v *snapshot) listItems(p *pager[Item], filter ItemFilter, at cursor, senders ...wire.PublicKey) error {
+	f := itemFilter{filter, senders}
+	if len(senders) == 0 {
+		f.senders = []wire.PublicKey{f.Sender}
+	}
 	after := store.ItemMark{Target: at.Key, Seq: at.N}
 	if at.atStart() {
 		after.Target = f.Target
@@ -44,7 +70,7 @@ func (v *snapshot) listItems(p *pager[Item], f ItemFilter, at cursor) error {
 
 // scanItems adds the items that follow after to the page. If f names a target, it stops at
 // the end of that queue. more means that the caller has further items to list.
-func (v *snapshot) scanItems(p *pager[Item], f ItemFilter, after store.ItemMark, more bool) error {
+func (v *snapshot) scanItems(p *pager[Item], f itemFilter, after store.ItemMark, more bool) error {
 	return fillPage(p, cursor{List: listItems, Key: after.Target, N: after.Seq}, rowSource[store.Item, Item]{
 		read: func(after cursor, each func(store.Item) bool) error {
 			return v.Items(store.ItemMark{Target: after.Key, Seq: after.N}, func(it store.Item) bool {
@@ -72,7 +98,7 @@ func (f ItemFilter) matchesItem(it store.Item) bool {
 }
 
 // listSenderItems adds a sender's items to the page, visiting only the queues that hold some.
-func (v *snapshot) listSenderItems(p *pager[Item], f ItemFilter, after store.ItemMark) error {
+func (v *snapshot) listSenderItems(p *pager[Item], f itemFilter, after store.ItemMark) error {
 	one := !f.Target.IsZero()
 	if !after.Target.IsZero() { // resume the cursor's queue, or list the only one
 		if err := v.listSenderItemsInQueue(p, f, after, !one); err != nil || one || p.isFull() {
@@ -81,7 +107,7 @@ func (v *snapshot) listSenderItems(p *pager[Item], f ItemFilter, after store.Ite
 	}
 	for {
 		queues, more, err := readBatch(rowBatch, func(each func(share) bool) error {
-			return shareReader(v.SharesOf, f.Sender)(cursor{Key: after.Target}, each)
+			return v.senderQueues(f.senders)(cursor{Key: after.Target}, each)
 		})
 		if err != nil {
 			return err
@@ -100,9 +126,9 @@ func (v *snapshot) listSenderItems(p *pager[Item], f ItemFilter, after store.Ite
 
 // listSenderItemsInQueue adds the sender's items in one queue to the page, starting after
 // the given mark. more means that later queues may also hold some.
-func (v *snapshot) listSenderItemsInQueue(p *pager[Item], f ItemFilter, after store.ItemMark, more bool) error {
+func (v *snapshot) listSenderItemsInQueue(p *pager[Item], f itemFilter, after store.ItemMark, more bool) error {
 	f.Target = after.Target
-	u, err := v.ShareUsage(f.Target, f.Sender)
+	found, err := v.hasItemsFrom(f.Target, f.senders)
 	if err != nil {
 		return err
 	}
@@ -111,10 +137,10 @@ func (v *snapshot) listSenderItemsInQueue(p *pager[Item], f ItemFilter, after st
 		p.page.Next = cursor{List: listItems, Key: after.Target, N: after.Seq}.String()
 		return p.ctx.Err()
 	}
-	if u.Items == 0 {
+	if !found {
 		return p.ctx.Err()
 	}
-	if f.ID != "" {
+	if f.ID != "" && len(f.senders) == 1 {
 		if sure, err := v.findByDedup(p, f, after); sure || err != nil {
 			if p.isFull() && more {
 				p.page.Next = cursor{List: listItems, Key: after.Target, N: math.MaxInt64}.String()
@@ -128,7 +154,7 @@ func (v *snapshot) listSenderItemsInQueue(p *pager[Item], f ItemFilter, after st
 // findByDedup looks up an item by ID in the deduplication table. sure is false if a key
 // rotation merged queues, because the dedup row of one item may then have replaced that of
 // another.
-func (v *snapshot) findByDedup(p *pager[Item], f ItemFilter, after store.ItemMark) (sure bool, err error) {
+func (v *snapshot) findByDedup(p *pager[Item], f itemFilter, after store.ItemMark) (sure bool, err error) {
 	if former, err := v.RotatedFrom(f.Target, 1); err != nil || len(former) > 0 {
 		return false, err
 	}

@@ -38,24 +38,29 @@ func (l *Local) Quarantine(ctx context.Context, f QuarantineFilter) (page Page[Q
 		refused = slices.SortedFunc(slices.Values(refused), compareRefusals)
 	}
 	return readLists(ctx, l, f.Paging, lists, func(v *snapshot, p *pager[Quarantined], at cursor) error {
+		senders, err := v.resolveFilter(&f.Target, f.Sender)
+		if err != nil {
+			return err
+		}
+		match := itemFilter{ItemFilter{Target: f.Target, Sender: f.Sender}, senders}
 		if f.Kind != QuarantineRefused && at.List != listRefused {
-			if err := v.listHeldItems(p, f, at, len(refused) > 0); err != nil || p.isFull() {
+			if err := v.listHeldItems(p, match, at, len(refused) > 0); err != nil || p.isFull() {
 				return err
 			}
 			at = cursor{}
 		}
-		return listRefusals(p, f, at, refused)
+		return listRefusals(p, match, at, refused)
 	})
 }
 
 // listHeldItems lists the items in quarantine, most recently held first.
-func (v *snapshot) listHeldItems(p *pager[Quarantined], f QuarantineFilter, at cursor, more bool) error {
+func (v *snapshot) listHeldItems(p *pager[Quarantined], f itemFilter, at cursor, more bool) error {
 	return fillPage(p, at, rowSource[store.HeldItem, Quarantined]{
 		read: func(after cursor, each func(store.HeldItem) bool) error {
 			return v.Quarantine(resumeAfter(after, store.HeldItem{Item: store.Item{Target: after.Key, Seq: after.N}, HeldAt: after.timestamp()}), each)
 		},
 		render: func(h store.HeldItem) (q Quarantined, ok bool, err error) {
-			if !f.Target.IsZero() && h.Target != f.Target || !f.Sender.IsZero() && h.Sender != f.Sender {
+			if !f.matchesItem(h.Item) {
 				return q, false, nil
 			}
 			it, err := v.heldItemView(h)
@@ -73,14 +78,14 @@ func compareRefusals(a, b relay.Refusal) int {
 	return cmp.Or(cmp.Compare(b.At.UnixMilli(), a.At.UnixMilli()), cmp.Compare(b.ID, a.ID))
 }
 
-func listRefusals(p *pager[Quarantined], f QuarantineFilter, at cursor, list []relay.Refusal) error {
+func listRefusals(p *pager[Quarantined], f itemFilter, at cursor, list []relay.Refusal) error {
 	return fillPage(p, at, rowSource[relay.Refusal, Quarantined]{
 		read: func(after cursor, each func(relay.Refusal) bool) error {
 			eachAfter(list, resumeAfter(after, relay.Refusal{ID: after.N, At: after.timestamp()}), compareRefusals, each)
 			return nil
 		},
 		render: func(r relay.Refusal) (Quarantined, bool, error) {
-			return Quarantined{Kind: QuarantineRefused, Refusal: &r}, f.Sender.IsZero() || r.Sender == f.Sender, nil
+			return Quarantined{Kind: QuarantineRefused, Refusal: &r}, f.Sender.IsZero() || slices.Contains(f.senders, r.Sender), nil
 		},
 		cursorOf: func(r relay.Refusal) cursor { return cursor{List: listRefused, N: r.ID, At: r.At.UnixMilli()} },
 	})

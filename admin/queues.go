@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -18,15 +19,45 @@ const (
 
 // share is one sender's usage of one queue.
 type share struct {
-	key wire.PublicKey // the sender for Shares, the target for SharesOf
+	key wire.PublicKey // the sender in a queue's shares, the target in a sender's
 	store.Usage
 }
 
-// shareReader adapts store.Reader's Shares or SharesOf to rowSource.read.
-func shareReader(list func(key, after wire.PublicKey, each func(wire.PublicKey, store.Usage) bool) error, key wire.PublicKey) func(cursor, func(share) bool) error {
+// senderQueues returns a rowSource.read for the queues that have items from any of the
+// senders, ordered by key. Each queue comes with the usage of only one of the senders.
+func (v *snapshot) senderQueues(senders []wire.PublicKey) func(cursor, func(share) bool) error {
 	return func(after cursor, each func(share) bool) error {
+		var merged []share
+		for _, sender := range senders {
+			// Callers read at most one batch, and one more row to see whether the list ends.
+			list, _, err := readBatch(rowBatch+1, shareReader(v.SharesOf, sender, after))
+			if err != nil {
+				return err
+			}
+			merged = append(merged, list...)
+		}
+		compare := func(a, b share) int { return slices.Compare(a.key[:], b.key[:]) }
+		slices.SortFunc(merged, compare)
+		eachAfter(slices.CompactFunc(merged, func(a, b share) bool { return a.key == b.key }), nil, compare, each)
+		return nil
+	}
+}
+
+// shareReader adapts store.Reader's Shares or SharesOf to readBatch.
+func shareReader(list func(key, after wire.PublicKey, each func(wire.PublicKey, store.Usage) bool) error, key wire.PublicKey, after cursor) func(func(share) bool) error {
+	return func(each func(share) bool) error {
 		return list(key, after.Key, func(k wire.PublicKey, u store.Usage) bool { return each(share{k, u}) })
 	}
+}
+
+// hasItemsFrom reports whether target's queue has an item from one of the senders.
+func (v *snapshot) hasItemsFrom(target wire.PublicKey, senders []wire.PublicKey) (bool, error) {
+	for _, sender := range senders {
+		if u, err := v.ShareUsage(target, sender); err != nil || u.Items > 0 {
+			return err == nil, err
+		}
+	}
+	return false, nil
 }
 
 // Queues implements [Service].
@@ -46,11 +77,14 @@ func (l *Local) Queues(ctx context.Context, f QueueFilter) (page Page[Queue], er
 		return page, err
 	}
 	return readLists(ctx, l, f.Paging, []string{list}, func(v *snapshot, p *pager[Queue], at cursor) error {
+		senders, err := v.resolveFilter(&f.Target, f.Sender)
 		switch {
+		case err != nil:
+			return err
 		case !f.Target.IsZero():
-			return v.listOneQueue(p, f)
+			return v.listOneQueue(p, f, senders)
 		case !f.Sender.IsZero():
-			return v.listSenderQueues(p, f, at)
+			return v.listSenderQueues(p, f, senders, at)
 		}
 		return v.listQueues(p, f, at)
 	})
@@ -79,10 +113,10 @@ func (v *snapshot) listQueues(p *pager[Queue], f QueueFilter, at cursor) error {
 }
 
 // listSenderQueues lists the queues that hold items of a sender, in the order of their keys.
-func (v *snapshot) listSenderQueues(p *pager[Queue], f QueueFilter, at cursor) error {
+func (v *snapshot) listSenderQueues(p *pager[Queue], f QueueFilter, senders []wire.PublicKey, at cursor) error {
 	text := newSearchText(f.Text)
 	return fillPage(p, at, rowSource[share, Queue]{
-		read: shareReader(v.SharesOf, f.Sender),
+		read: v.senderQueues(senders),
 		render: func(s share) (q Queue, ok bool, err error) {
 			row, err := v.Queue(s.key)
 			if err != nil {
@@ -96,13 +130,13 @@ func (v *snapshot) listSenderQueues(p *pager[Queue], f QueueFilter, at cursor) e
 
 // listOneQueue lists the queue of f.Target. It includes an empty queue if the queue has
 // ever held an item or its host is enrolled.
-func (v *snapshot) listOneQueue(p *pager[Queue], f QueueFilter) error {
+func (v *snapshot) listOneQueue(p *pager[Queue], f QueueFilter, senders []wire.PublicKey) error {
 	if f.After != "" { // there is no second page
 		return nil
 	}
 	p.page.Looked++
 	if !f.Sender.IsZero() {
-		if u, err := v.ShareUsage(f.Target, f.Sender); err != nil || u.Items == 0 {
+		if found, err := v.hasItemsFrom(f.Target, senders); !found {
 			return err
 		}
 	}
@@ -150,7 +184,13 @@ func (l *Local) Shares(ctx context.Context, f ShareFilter) (page Page[Share], er
 	}
 	return readList(ctx, l, f.Paging, listShares, func(v *snapshot) rowSource[share, Share] {
 		return rowSource[share, Share]{
-			read: shareReader(v.Shares, f.Target),
+			read: func(after cursor, each func(share) bool) error {
+				target, err := v.currentHost(f.Target)
+				if err != nil {
+					return err
+				}
+				return shareReader(v.Shares, target.Key, after)(each)
+			},
 			render: func(s share) (Share, bool, error) {
 				h, err := v.hostView(s.key)
 				return Share{Sender: h, Items: s.Items, Bytes: s.Bytes}, true, err

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -26,7 +27,7 @@ func (l *Local) Resolve(ctx context.Context, text string) (list []Enrolment, err
 			return err
 		}
 		for _, e := range found {
-			view, err := v.enrolmentView(e)
+			view, err := v.detailedView(e)
 			if err != nil {
 				return err
 			}
@@ -37,28 +38,52 @@ func (l *Local) Resolve(ctx context.Context, text string) (list []Enrolment, err
 	return list, err
 }
 
-// resolveHosts finds hosts by key, fingerprint or name, live hosts first. A match on a key
-// or fingerprint excludes matches on the name, because a host can choose any name.
+// resolveHosts finds hosts by a current or former key, fingerprint or name, live hosts first.
+// It returns each host once, under its current key. If that key is not enrolled, as when
+// the host was forgotten, it returns the former key that matched.
 func (v *snapshot) resolveHosts(text string) (found []store.Enrolment, err error) {
-	if key, err := wire.ParsePublicKey(text); err == nil {
-		e, err := v.findEnrolment(key)
-		if e == nil {
+	keys, err := v.matchingKeys(text)
+	if err != nil {
+		return nil, err
+	}
+	seen := map[wire.PublicKey]bool{}
+	for _, key := range keys {
+		host, errHost := v.currentHost(key)
+		current, errCurrent := v.findEnrolment(host.Key)
+		matched, errMatched := v.findEnrolment(key)
+		if err := cmp.Or(errHost, errCurrent, errMatched); err != nil {
 			return nil, err
 		}
-		return []store.Enrolment{*e}, nil
-	}
-	if fp, err := wire.ParseFingerprint(text); err == nil {
-		if found, err = v.ByFingerprint(fp, MaxResolved); err != nil {
-			return nil, err
+		if e := cmp.Or(current, matched); e != nil && !seen[host.Key] {
+			seen[host.Key], found = true, append(found, *e)
 		}
-	}
-	if len(found) == 0 && wire.ValidHostName(text) {
-		live, liveErr := v.LiveByName(text, MaxResolved)
-		past, pastErr := v.revokedByName(text)
-		found, err = slices.Concat(live, past), cmp.Or(liveErr, pastErr)
 	}
 	slices.SortStableFunc(found, func(a, b store.Enrolment) int { return cmp.Compare(revokedRank(a), revokedRank(b)) })
-	return found[:min(len(found), MaxResolved)], err
+	return found[:min(len(found), MaxResolved)], nil
+}
+
+// matchingKeys returns the keys that text may mean. A match on a key or fingerprint
+// excludes matches on the name, because a host can choose any name.
+func (v *snapshot) matchingKeys(text string) (keys []wire.PublicKey, err error) {
+	if key, err := wire.ParsePublicKey(text); err == nil {
+		return []wire.PublicKey{key}, nil
+	}
+	var rows []store.Enrolment
+	if fp, err := wire.ParseFingerprint(text); err == nil {
+		if rows, err = v.ByFingerprint(fp, MaxResolved); err != nil {
+			return nil, err
+		}
+	}
+	if len(rows) == 0 && wire.ValidHostName(text) {
+		if rows, err = v.enrolmentsNamed(text); err != nil {
+			return nil, err
+		}
+		keys, err = relay.RenamedKeys(v.Reader, text)
+	}
+	for _, e := range rows {
+		keys = append(keys, e.Key)
+	}
+	return keys, err
 }
 
 func revokedRank(e store.Enrolment) int {
@@ -68,20 +93,30 @@ func revokedRank(e store.Enrolment) int {
 	return 1
 }
 
-// revokedByName returns the revoked hosts with the given name. It relies on Enrolments
-// listing hosts by name.
-func (v *snapshot) revokedByName(name string) (past []store.Enrolment, err error) {
+// enrolmentsNamed returns the live and revoked enrolments with a name, or MaxResolved live
+// ones. It relies on Enrolments listing hosts by name.
+func (v *snapshot) enrolmentsNamed(name string) ([]store.Enrolment, error) {
+	live, err := v.LiveByName(name, MaxResolved)
+	if err != nil || len(live) == MaxResolved {
+		return live, err
+	}
 	name = wire.FoldName(name)
-	examined := 0
-	err = v.Enrolments(&store.Enrolment{Name: name}, func(e store.Enrolment) bool {
-		examined++
-		if wire.FoldName(e.Name) != name {
-			return false
-		}
-		if !e.Live() {
-			past = append(past, e)
-		}
-		return len(past) < MaxResolved && examined < MaxLook
+	rows, more, err := readBatch(MaxLook, func(each func(store.Enrolment) bool) error {
+		return v.Enrolments(&store.Enrolment{Name: name}, func(e store.Enrolment) bool { return wire.FoldName(e.Name) == name && each(e) })
 	})
-	return past, err
+	if more { // one of the rest may belong to another live host
+		return nil, fmt.Errorf("%w: too many keys have had the name %s: give a fingerprint or key", ErrBadRequest, name)
+	}
+	return rows, err
+}
+
+// resolveFilter replaces a filter's target with its current key, and returns all keys of
+// its sender. Either may be zero.
+func (v *snapshot) resolveFilter(target *wire.PublicKey, sender wire.PublicKey) (senders []wire.PublicKey, err error) {
+	host, err := v.currentHost(*target)
+	if err != nil {
+		return nil, err
+	}
+	*target = host.Key
+	return relay.HostKeys(v.Reader, sender)
 }

@@ -30,14 +30,15 @@ func (l *Local) SenderList(ctx context.Context, key wire.PublicKey) (list Sender
 		return list, err
 	}
 	err = l.view(ctx, func(v *snapshot) error {
-		s, err := v.SenderList(key)
+		target, err := v.currentHost(key)
+		if err != nil {
+			return err
+		}
+		s, err := v.SenderList(target.Key)
 		if err != nil {
 			return translateNotFound(err, fmt.Errorf("%w: %s has not published a sender list", ErrNotFound, key.Fingerprint()))
 		}
-		list = SenderList{Count: len(s.Senders), IAT: s.IAT, Senders: make([]Host, len(s.Senders))}
-		if list.Target, err = v.hostView(key); err != nil {
-			return err
-		}
+		list = SenderList{Target: target, Count: len(s.Senders), IAT: s.IAT, Senders: make([]Host, len(s.Senders))}
 		for i, k := range s.Senders {
 			if list.Senders[i], err = v.hostView(k); err != nil {
 				return err

@@ -171,11 +171,7 @@ func (v *snapshot) currentHost(key wire.PublicKey) (_ Host, err error) {
 	if key.IsZero() {
 		return Host{}, nil
 	}
-	lineages, err := capability.Optional[store.LineageReader](v.Reader)
-	if lineages != nil {
-		key, err = lineages.CurrentKey(key)
-	}
-	if err != nil {
+	if key, err = relay.CurrentKey(v.Reader, key); err != nil {
 		return Host{}, err
 	}
 	return v.hostView(key)

@@ -96,7 +96,8 @@ type Hold struct {
 	Reason string    `json:"reason"`
 }
 
-// ItemFilter selects queued items, in the order of target and seq.
+// ItemFilter selects queued items, in the order of target and seq. As in every filter, a
+// host matches under any of its keys.
 type ItemFilter struct {
 	Paging
 	Target wire.PublicKey `json:"target,omitzero"`
@@ -126,6 +127,10 @@ type Enrolment struct {
 	Senders        *int      `json:"senders"` // keys on its sender list; nil if it published none
 	Items          int64     `json:"items"`   // queued and held for it
 	Bytes          int64     `json:"bytes"`
+	// RotatedTo is the host under its current key, if Key is a former one.
+	RotatedTo Host `json:"rotated_to,omitzero"`
+	// History is nil if it is empty, and in the pages of [Service.Enrolments].
+	History *HostHistory `json:"history,omitempty"`
 }
 
 // Values of EnrolmentFilter.State.

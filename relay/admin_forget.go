@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,7 +39,8 @@ type HostOutcome struct {
 
 // ForgetHosts removes live enrolments with empty queues in one transaction. Their keys
 // may enrol again and then continue with their sequence numbers, dedup rows and denials.
-// Unless idleSince is zero, it skips the hosts that were seen since then.
+// Unless idleSince is zero, it skips the hosts that were seen since then. A former key
+// selects its host.
 func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSince time.Time, d Deed) (list []HostOutcome, err error) {
 	if len(keys) == 0 || len(keys) > MaxForget {
 		return nil, fmt.Errorf("%w: specify 1 to %d hosts per request, got %d", ErrBadDeed, MaxForget, len(keys))
@@ -53,7 +55,7 @@ func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSinc
 			}
 			list[i] = o
 			if o.Done {
-				logged.Hosts = append(logged.Hosts, hostEntry{key, key.Fingerprint(), o.Name})
+				logged.Hosts = append(logged.Hosts, hostEntry{o.Key, o.Key.Fingerprint(), o.Name})
 			}
 		}
 		entry.Change = logged
@@ -68,6 +70,9 @@ func (r *Relay) ForgetHosts(ctx context.Context, keys []wire.PublicKey, idleSinc
 func (c *txn) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutcome, err error) {
 	tx, err := capability.Require[store.AccountTx](c)
 	if err != nil {
+		return o, err
+	}
+	if key, err = CurrentKey(c, key); err != nil {
 		return o, err
 	}
 	e, err := c.Enrolment(key)
@@ -85,7 +90,7 @@ func (c *txn) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutcome
 	if err := tx.RemoveEnrolment(key); err != nil {
 		return o, err
 	}
-	if err := c.removePolicies(key); err != nil {
+	if err := cmp.Or(c.removePolicies(key), c.removeFormerNames(key)); err != nil {
 		return o, err
 	}
 	if err := c.setPolicy(store.PolicyForgotten, key.String(), forgottenHost{e.Account}); err != nil {

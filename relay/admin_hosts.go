@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -34,24 +35,6 @@ type denialEntry struct {
 
 func newDenialEntry(d store.Denial) *denialEntry {
 	return &denialEntry{d.ID, d.HostFP, d.ClientID, d.Reason, d.Source, d.Until}
-}
-
-// RevokeHost ends a host's enrolment permanently and reports whether it was live. It
-// returns [store.ErrNotFound] if the key has no enrolment, live or revoked.
-func (r *Relay) RevokeHost(ctx context.Context, key wire.PublicKey, d Deed) (was bool, err error) {
-	err = r.runAdminAction(ctx, "revoke", d, func(c *txn, entry *actionEntry) (bool, error) {
-		was = false
-		e, err := c.Enrolment(key)
-		if err != nil {
-			return false, fmt.Errorf("look up host %s: %w", key.Fingerprint(), err)
-		}
-		if was, err = c.Revoke(key, entry.at); err != nil || !was {
-			return false, err
-		}
-		entry.Host = &hostEntry{key, key.Fingerprint(), e.Name}
-		return true, c.emitEffect(Effect{Kind: Revoked, At: entry.at, Host: key})
-	})
-	return was && err == nil, err
 }
 
 // DenialSpec describes a denial of the hosts that match both HostFP and ClientID.
@@ -105,6 +88,13 @@ func (r *Relay) denyHosts(ctx context.Context, op string, s DenialSpec, key wire
 		fps, err := c.withSuccessors(s.HostFP)
 		if err != nil {
 			return false, err
+		}
+		if !key.IsZero() { // withSuccessors does not follow published rotations
+			current, err := CurrentKey(c, key)
+			if err != nil {
+				return false, err
+			}
+			fps = slices.Compact(append(fps, current.Fingerprint()))
 		}
 		for i, fp := range fps {
 			w := want

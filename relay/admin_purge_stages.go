@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 
@@ -273,7 +274,7 @@ func (p *purger) removeMetadata() (bool, error) {
 	done := len(keys) <= limit
 	keys = keys[:min(len(keys), limit)]
 	for _, key := range keys {
-		if err := p.removePolicies(key); err != nil {
+		if err := cmp.Or(p.removePolicies(key), p.removeFormerNames(key)); err != nil {
 			return false, err
 		}
 		if err := p.countAccessChange(p.tx.FinishPurge(key)); err != nil {

@@ -102,10 +102,16 @@ func quotaHost(v store.Reader, key wire.PublicKey) (h QuotaHost, account string,
 	return QuotaHost{key, key.Fingerprint(), e.Name, err == nil && e.Live()}, e.Account, ignoreNotFound(err)
 }
 
-// QuotaUsage returns the effective limit and the usage of a host or an account in v.
-func (r *Relay) QuotaUsage(v store.Reader, s QuotaSubject) (QuotaUsage, error) {
+// QuotaUsage returns the effective limit and the usage of a host or an account in v. A
+// former key selects its host.
+func (r *Relay) QuotaUsage(v store.Reader, s QuotaSubject) (u QuotaUsage, err error) {
 	if err := r.fullQueues.readHints(v); err != nil {
-		return QuotaUsage{}, err
+		return u, err
+	}
+	if s.Account == "" {
+		if s.Host, err = CurrentKey(v, s.Host); err != nil {
+			return u, err
+		}
 	}
 	return r.usageOf(v, queueID{QuotaSubject: s})
 }
@@ -202,7 +208,7 @@ func (r *Relay) SetQuota(ctx context.Context, s QuotaSubject, q Quota, d Deed) (
 	}
 	return r.changeQuota(ctx, "set-quota", s, d, func(c *txn, was QuotaUsage) (Quota, error) {
 		if !was.receivesMail() {
-			return q, fmt.Errorf("%w: %s is not enrolled, or was revoked or rotated: see agentmbx relay admin enrolments", store.ErrNotFound, was.Name())
+			return q, fmt.Errorf("%w: %s is not enrolled, or was revoked: see agentmbx relay admin enrolments", store.ErrNotFound, was.Name())
 		}
 		if was.Custom != (Quota{}) {
 			return q.withDefaults(was.Custom), nil
@@ -234,7 +240,7 @@ func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, d De
 		if changed = err == nil && q != was.Custom; !changed {
 			return false, err
 		}
-		kind, subject := s.policyKey()
+		kind, subject := was.Subject().policyKey()
 		if q == (Quota{}) {
 			err = c.removePolicy(kind, subject)
 		} else {

@@ -120,8 +120,9 @@ func TestQuotaLifecycle(t *testing.T) {
 	same(t, "nearly full after a rotation", r.fullQueues(), "host beta 200% true")
 	r.restart()
 	same(t, "pushes after a rotation", r.fillQueue(alpha, next), "0 queue depth exceeded for beta")
-	_, _, err = r.relay.SetQuota(t.Context(), hostSubject(beta), relay.Quota{Items: 9}, operator)
-	same(t, "the old key is not found", errors.Is(err, store.ErrNotFound), true)
+	same(t, "the old key selects the host", r.setQuota(hostSubject(beta), relay.Quota{Items: 9}).Host.Key, next.Pub())
+	_, _, err = r.relay.SetQuota(t.Context(), relay.QuotaSubject{Host: wire.PublicKey{1}}, relay.Quota{Items: 9}, operator)
+	same(t, "an unknown key is not found", errors.Is(err, store.ErrNotFound), true)
 
 	for _, want := range []bool{true, false} {
 		_, changed, err = r.relay.UnsetQuota(t.Context(), hostSubject(next), operator)

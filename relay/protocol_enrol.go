@@ -204,6 +204,9 @@ func (c *txn) enrolHost(q EnrolRequest, key wire.PublicKey, g Grant) error {
 			return store.ErrFull
 		}
 	}
+	if err := c.recordRename(was, e.Name); err != nil {
+		return err
+	}
 	if err := c.PutEnrolment(e); errors.Is(err, store.ErrNameTaken) {
 		return newError(Conflict, "NAME_TAKEN", "another host of this account has that name")
 	} else if err != nil {

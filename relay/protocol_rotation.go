@@ -44,6 +44,10 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 		if err := r.checkRotationLimit(c, rot); err != nil {
 			return err
 		}
+		next, err := c.Enrolment(rot.NewPub) // if it is enrolled, it takes the old key's name
+		if err := cmp.Or(ignoreNotFound(err), c.recordRename(next, old.Name)); err != nil {
+			return err
+		}
 		moved, err = c.Rotate(store.Rotation{Old: rot.OldPub, New: rot.NewPub, Name: old.Name, Record: rot.Doc, At: r.now()})
 		if errors.Is(err, store.ErrNameTaken) {
 			return newError(BadRequest, "NAME_TAKEN", "another host of the new key's account has that name")
@@ -58,6 +62,13 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 			if err := r.refusals.MoveStored(c, rot.OldPub, rot.NewPub); err != nil {
 				return err
 			}
+		}
+		// The log keeps each kind separately, so rotations cannot displace other entries.
+		entry := newActionEntry("rotate", "host", "key rotation", r.now())
+		entry.Host = &hostEntry{rot.NewPub, rot.NewPub.Fingerprint(), old.Name}
+		entry.Change = map[string]hostEntry{"from": {Key: rot.OldPub, Fingerprint: rot.OldPub.Fingerprint()}}
+		if err := c.logAction(entry); err != nil {
+			return err
 		}
 		return c.emitEffect(Effect{Kind: Rotated, Host: rot.OldPub, Other: rot.NewPub, Count: moved})
 	})

@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -25,6 +26,9 @@ type dialog struct {
 	fields      []formField          // additional inputs
 	validate    func(d dialog) error // checks the inputs; may be nil
 	onConfirm   func(d dialog) tea.Cmd
+	// moreLines, if set, fetches facts to add to lines once the dialog is open. The
+	// pointer identifies the dialog in the response.
+	moreLines *func(context.Context) ([]string, error)
 	// The operator's input.
 	typedWord, reasonText string
 	disconnected          bool // confirming is refused while the relay is unreachable

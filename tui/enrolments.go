@@ -149,7 +149,7 @@ func (v enrolmentsView) footerKeys(m listScreen[admin.Enrolment]) []key.Binding 
 	if v.idleDays != 0 { // the footer shows only the first keys
 		actions, cleanup = cleanup, actions
 	}
-	return slices.Concat([]key.Binding{keys.Open, m.disableIfReadOnly(keys.Mark)}, actions, cleanup, []key.Binding{keys.Reverse, keys.Denials, keys.State, keys.Copy})
+	return slices.Concat([]key.Binding{keys.Open, m.disableIfReadOnly(keys.Mark)}, actions, cleanup, []key.Binding{m.disableIfReadOnly(keys.RevokeStolen), keys.Reverse, keys.Denials, keys.State, keys.Copy})
 }
 
 // enrolmentsMatching lists the enrolments in a state that match a filter text.
@@ -175,7 +175,9 @@ func (p pane) handleHostKey(msg tea.KeyMsg, hosts ...admin.Enrolment) (pane, tea
 	}
 	switch {
 	case key.Matches(msg, keys.Revoke):
-		return confirm(revokeDialog, func(e admin.Enrolment) bool { return !e.RevokedAt.IsZero() }, "already revoked")
+		return confirm(revokeDialog, admin.Enrolment.IsRevoked, "already revoked")
+	case key.Matches(msg, keys.RevokeStolen):
+		return p.openDialog(revokeStolenDialog(p, hosts))
 	case key.Matches(msg, keys.Block):
 		return p.openDialog(blockDialog(p, hosts))
 	case key.Matches(msg, keys.Unblock) && hosts[0].AccountBlocked && hosts[0].Denial == nil && len(hosts) == 1:

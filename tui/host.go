@@ -41,10 +41,10 @@ func newHost(p pane, e admin.Enrolment) screen {
 			if m.value.enrolment.Denial != nil {
 				list = append(list, m.disableIfReadOnly(keys.Unblock))
 			}
-			if m.value.enrolment.RevokedAt.IsZero() {
+			if !m.value.enrolment.IsRevoked() {
 				list = append(list, m.disableIfReadOnly(keys.Revoke))
 			}
-			return append(list, keys.Copy, keys.Back, widget.KeyUp, widget.KeyDown)
+			return append(list, keys.Copy, keys.Back, widget.KeyUp, widget.KeyDown, m.disableIfReadOnly(keys.RevokeStolen))
 		},
 	})
 }
@@ -91,6 +91,9 @@ func hostDetailLines(m detailScreen[hostDetails], w, _ int) []string {
 		{label: "enrolled", text: formatTimeAndAge(m.now, e.EnrolledAt)},
 		{label: "last seen", text: formatTimeAndAge(m.now, e.LastSeen)},
 		{label: "queue", text: queue},
+	}
+	for _, f := range e.HistoryFields(formatTime) {
+		list = append(list, detailRow{label: f[0], text: f[1]})
 	}
 	if e.ClientID == "" { // most relays do not use client IDs
 		list = slices.DeleteFunc(list, func(f detailRow) bool { return f.label == "client ID" })

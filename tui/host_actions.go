@@ -15,7 +15,13 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
-func enrolmentLine(e admin.Enrolment) string { return hostText(e.Host) }
+// enrolmentLine names a host in a dialog. An action on a former key applies to its host.
+func enrolmentLine(e admin.Enrolment) string {
+	if e.RotatedTo.Key.IsZero() {
+		return hostText(e.Host)
+	}
+	return hostText(e.RotatedTo) + ", formerly " + hostText(e.Host)
+}
 
 // applyToHosts applies a change to the hosts one by one. For a single host it returns do's
 // own description of the outcome.
@@ -28,25 +34,6 @@ func applyToHosts(hosts []admin.Enrolment, verb string, do func(admin.Enrolment)
 		_, err := do(e)
 		return err
 	})
-}
-
-func revokeDialog(p pane, hosts []admin.Enrolment) dialog {
-	queued := int64(0)
-	for _, e := range hosts {
-		queued += e.Items
-	}
-	return dialog{
-		title:       "Revoke " + countOf(len(hosts), "host") + " permanently?",
-		lines:       dialogText(hosts, enrolmentLine, "A revoked key can never enrol again. Its queued mail ("+countOf(queued, "item")+") stays until it expires. For a temporary ban, use block (b)."),
-		confirmWord: oneOrMany(hosts, confirmWordFor(hosts[0].Host), fmt.Sprintf("revoke %d", len(hosts))),
-		needsReason: true,
-		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
-			return applyToHosts(hosts, "revoked", func(e admin.Enrolment) (string, error) {
-				r, err := p.svc.Revoke(ctx, admin.HostAction{Action: a, Key: e.Key})
-				return hostOutcomeText(r, "revoked", "was already revoked"), err
-			})
-		}),
-	}
 }
 
 // confirmWordFor returns the word that the operator must type to confirm an action on h. It

@@ -18,7 +18,7 @@ var keys = struct {
 	// Alerts.
 	Delivered, Resend, Alerts, Test key.Binding
 	// Enrolments.
-	Revoke, Block, Unblock, Denials, Deny, State, Forget, NotSeen key.Binding
+	Revoke, RevokeStolen, Block, Unblock, Denials, Deny, State, Forget, NotSeen key.Binding
 	// Backups and drills.
 	Backup, Verify, Drill, Restore, Receipt key.Binding
 	// Jobs and the log.
@@ -54,14 +54,15 @@ var keys = struct {
 	Alerts:    widget.Bind("all alerts", "e"),
 	Test:      widget.Bind("test a channel", "t"),
 
-	Revoke:  widget.Bind("revoke", "x"),
-	Block:   widget.Bind("block", "b"),
-	Unblock: widget.Bind("unblock", "u"),
-	Denials: widget.Bind("deny list", "d"),
-	Deny:    widget.Bind("add", "a"),
-	State:   widget.Bind("state", "o"),
-	Forget:  widget.Bind("forget", "f"),
-	NotSeen: widget.Bind("not seen for", "n"),
+	Revoke:       widget.Bind("revoke", "x"),
+	RevokeStolen: widget.Bind("revoke as stolen", "X"),
+	Block:        widget.Bind("block", "b"),
+	Unblock:      widget.Bind("unblock", "u"),
+	Denials:      widget.Bind("deny list", "d"),
+	Deny:         widget.Bind("add", "a"),
+	State:        widget.Bind("state", "o"),
+	Forget:       widget.Bind("forget", "f"),
+	NotSeen:      widget.Bind("not seen for", "n"),
 
 	Backup:  widget.Bind("back up now", "b"),
 	Verify:  widget.Bind("verify", "v"),

@@ -2,6 +2,8 @@ package tui
 
 import (
 	"cmp"
+	"context"
+	"slices"
 	"time"
 
 	"github.com/charmbracelet/bubbles/key"
@@ -29,6 +31,12 @@ func (p pane) applyCommonMsg(msg tea.Msg) pane {
 		p.now = time.Time(msg)
 	case tea.WindowSizeMsg:
 		p.w, p.h = msg.Width, msg.Height
+	case dialogLinesMsg:
+		if p.dialog != nil && p.dialog.moreLines == msg.source {
+			d := *p.dialog
+			d.lines = slices.Concat(d.lines, msg.value)
+			p.dialog = &d
+		}
 	case relayState:
 		connectionChanged := p.disconnected != msg.disconnected
 		p.relayState = msg
@@ -112,7 +120,18 @@ func (p pane) openDialog(d dialog) (pane, tea.Cmd) {
 	}
 	d.theme = p.theme
 	p.dialog = &d
-	return p, nil
+	if d.moreLines == nil {
+		return p, nil
+	}
+	return p, request(*d.moreLines, func(lines []string, err error) tea.Msg {
+		return dialogLinesMsg{response[[]string]{lines, err}, d.moreLines}
+	})
+}
+
+// dialogLinesMsg is the result of dialog.moreLines.
+type dialogLinesMsg struct {
+	response[[]string]
+	source *func(context.Context) ([]string, error)
 }
 
 // updateDialog forwards a key to the dialog. done reports whether the operator confirmed it.

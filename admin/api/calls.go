@@ -229,6 +229,11 @@ func (c *Client) RevokeInvite(ctx context.Context, a admin.RevokeInviteAction) (
 	return invoke(ctx, c, revokeInvite, a)
 }
 
+// RevokeStolen implements admin.StolenRevoker.
+func (c *Client) RevokeStolen(ctx context.Context, a admin.HostAction) (admin.StolenResult, error) {
+	return invoke(ctx, c, revokeStolen, a)
+}
+
 // Quotas implements admin.QuotaLister.
 func (c *Client) Quotas(ctx context.Context, s relay.QuotaSubject) (admin.Quotas, error) {
 	return invoke(ctx, c, quotas, s)

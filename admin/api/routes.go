@@ -131,4 +131,5 @@ var (
 	unblockAccount = newRoute("UnblockAccount", "/v1/accounts/unblock", admin.AccountWriter.UnblockAccount)
 	purgeAccount   = newRoute("PurgeAccount", "/v1/accounts/purge", admin.AccountWriter.PurgeAccount)
 	forget         = newRoute("Forget", "/v1/forget", admin.Forgetter.Forget)
+	revokeStolen   = newRoute("RevokeStolen", "/v1/revoke-stolen", admin.StolenRevoker.RevokeStolen)
 )

@@ -52,6 +52,12 @@ type LineageReader interface {
 	FormerShareUsage(target, sender wire.PublicKey) (Usage, error)
 }
 
+// ListingReader searches the sender lists by sender.
+type ListingReader interface {
+	// ListedBy returns the targets whose sender lists name sender.
+	ListedBy(sender wire.PublicKey) ([]wire.PublicKey, error)
+}
+
 // HostVersioner is a Store that lets callers cache enrolments, denials and policies.
 type HostVersioner interface {
 	// HostVersion returns a number that changes whenever an enrolment, denial or policy

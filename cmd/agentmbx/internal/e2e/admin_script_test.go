@@ -18,6 +18,7 @@ import (
 //	mail URL FROM TO N       pushes N messages
 //	malformed URL FROM TO    pushes a message that the relay rejects as malformed
 //	accept URL HOST FROM...  publishes HOST's sender list
+//	become URL HOST NEW      rotates HOST to a new key and renames it NEW
 //	fetch URL HOST           pulls and acks HOST's queue; prints each item's seq, kind,
 //	                         ID and sender fingerprint, then the number of items
 
@@ -34,6 +35,18 @@ func scriptHost(ts *testscript.TestScript, base, name string) *client {
 	ts.Setenv(name+"_fp", c.Pub().Fingerprint())
 	ts.Setenv(name+"_key", c.Pub().String())
 	return c
+}
+
+func becomeScript(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 3 {
+		ts.Fatalf("usage: become URL HOST NEW")
+	}
+	old, next := scriptHost(ts, args[0], args[1]), scriptHost(ts, args[0], args[2])
+	rotation := json.RawMessage(wire.MakeRotation(old.Key, next.Key, old.Name, next.Enc.Public(), time.Now()))
+	if code, err := old.call(args[0], "POST", "/v2/relay/rotate", map[string]any{"rotation": rotation}, nil); err != nil || code != 200 {
+		ts.Fatalf("rotate: got %d, %v; want 200", code, err)
+	}
+	ts.Check(next.enrolAt(args[0]))
 }
 
 func mailScript(ts *testscript.TestScript, neg bool, args []string) {

@@ -56,7 +56,7 @@ func TestScripts(t *testing.T) {
 			"exits": exits, "start": startScript, "end": endScript, "until": untilScript, "capture": captureScript,
 			"mail": mailScript, "malformed": malformedScript, "fetch": fetchScript, "accept": acceptScript, "scrape": scrapeScript,
 			"hook": hookScript, "hook-status": hookStatusScript, "hook-received": hookReceivedScript, "utf16": utf16Script,
-			"certificate": certificateScript, "get": getScript,
+			"certificate": certificateScript, "get": getScript, "become": becomeScript,
 		},
 	})
 }

@@ -156,7 +156,7 @@ func (t *Tx) MoveLists(from, to wire.PublicKey) error {
 	} else if !errors.Is(err, store.ErrNotFound) {
 		return err
 	}
-	targets, err := Collect(t.Conn, KeyOf, "SELECT target_pubkey FROM listed_senders WHERE sender_pubkey = ?", from)
+	targets, err := t.ListedBy(from)
 	if err != nil {
 		return err
 	}

@@ -23,6 +23,10 @@ func (r Reader) SenderLists(after wire.PublicKey, each func(store.SenderList) bo
 	}, indexRange{"SELECT target_pubkey, senders, iat FROM sender_lists WHERE target_pubkey > ? ORDER BY target_pubkey", []any{after}})
 }
 
+func (r Reader) ListedBy(sender wire.PublicKey) ([]wire.PublicKey, error) {
+	return Collect(r.Conn, KeyOf, "SELECT target_pubkey FROM listed_senders WHERE sender_pubkey = ?", sender)
+}
+
 func (r Reader) Accepts(target, sender wire.PublicKey) (listed, named bool, err error) {
 	listed, err = r.Conn.One(func(row Row) { named = containsKey(row.Bytes(0), sender) },
 		"SELECT senders FROM sender_lists WHERE target_pubkey = ?", target)

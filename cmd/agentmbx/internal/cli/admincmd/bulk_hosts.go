@@ -83,7 +83,7 @@ func parseHosts(b []byte) (list hostList, err error) {
 }
 
 func (l *hostList) addHost(text string) error {
-	if _, err := wire.ParsePublicKey(text); err != nil && !isFingerprint(text) && !wire.ValidHostName(text) {
+	if fingerprintOf(text) == "" && !wire.ValidHostName(text) {
 		return fmt.Errorf("%s is not a host name, fingerprint or key", cmdutil.QuoteValue(text))
 	}
 	if len(l.hosts) == maxRefs {
@@ -143,8 +143,9 @@ func (l *hostList) addJSON(text []byte) error {
 type hostsAction struct {
 	verb, past string
 	batch      int // hosts in one call of apply
-	find       func(context.Context, admin.Service, string) (admin.Enrolment, error)
+	find       func(context.Context, cmdutil.Streams, admin.Service, string) (admin.Enrolment, error)
 	apply      func([]admin.Host) ([]relay.HostOutcome, error)
+	sentMail   func(items int64) // if set, adds the mail that the hosts have sent to the plan
 }
 
 // oneByOne adapts an admin call that takes one host. A host that is already in the
@@ -152,8 +153,10 @@ type hostsAction struct {
 func oneByOne(call func(wire.PublicKey) (admin.HostResult, error)) func([]admin.Host) ([]relay.HostOutcome, error) {
 	return func(hosts []admin.Host) ([]relay.HostOutcome, error) {
 		o := relay.HostOutcome{Key: hosts[0].Key, Name: hosts[0].Name}
-		_, err := call(o.Key)
-		o.Done = err == nil
+		r, err := call(o.Key)
+		if err == nil { // the host may have a new key or name by now
+			o = relay.HostOutcome{Key: r.Enrolment.Key, Name: r.Enrolment.Name, Done: true}
+		}
 		if errors.Is(err, admin.ErrNotFound) {
 			o.Problem, err = relay.ProblemNotEnrolled, nil
 		}
@@ -164,12 +167,15 @@ func oneByOne(call func(wire.PublicKey) (admin.HostResult, error)) func([]admin.
 // run finds all hosts before it changes any.
 func (a hostsAction) run(ctx context.Context, e cmdutil.Streams, svc admin.Service, f *cmdutil.ActionFlags, texts []string) (*cmdutil.Result, error) {
 	result := admin.HostsResult{DryRun: f.DryRun}
-	hosts, err := a.resolveHosts(ctx, e, svc, texts, &result)
+	hosts, sentItems, err := a.resolveHosts(ctx, e, svc, texts, &result)
 	if err != nil {
 		return nil, err
 	}
 	total := len(hosts) + result.Failed
 	if len(hosts) > 0 {
+		if a.sentMail != nil {
+			a.sentMail(sentItems)
+		}
 		if err := a.confirmHosts(e, f, hosts); err != nil {
 			return nil, err
 		}
@@ -194,24 +200,26 @@ func (a hostsAction) run(ctx context.Context, e cmdutil.Streams, svc admin.Servi
 	return out.FailWith(err), nil
 }
 
-// resolveHosts returns each host once and adds the unknown ones to result.
-func (a hostsAction) resolveHosts(ctx context.Context, e cmdutil.Streams, svc admin.Service, texts []string, result *admin.HostsResult) (hosts []admin.Host, err error) {
+// resolveHosts returns each host once, and the number of items that they have sent. It adds
+// the unknown hosts to result.
+func (a hostsAction) resolveHosts(ctx context.Context, e cmdutil.Streams, svc admin.Service, texts []string, result *admin.HostsResult) (hosts []admin.Host, sentItems int64, err error) {
 	show, finish := cmdutil.ProgressBar(e, a.verb)
 	defer finish()
 	seen := map[wire.PublicKey]bool{}
 	for i, text := range texts {
 		show("find hosts", int64(i), int64(len(texts)))
-		h, err := a.find(ctx, svc, text)
+		h, err := a.find(ctx, e, svc, text)
 		switch {
 		case cmdutil.ExitCode(err) == cmdutil.CodeNotFound:
 			result.Add(relay.HostOutcome{Name: text, Problem: relay.ProblemNotEnrolled})
 		case err != nil:
-			return nil, fmt.Errorf("%w; nothing was done", err)
+			return nil, 0, fmt.Errorf("%w; nothing was done", err)
 		case !seen[h.Key]:
 			seen[h.Key], hosts = true, append(hosts, h.Host)
+			sentItems += h.HistoryOrZero().SentItems
 		}
 	}
-	return hosts, nil
+	return hosts, sentItems, nil
 }
 
 func (a hostsAction) confirmHosts(e cmdutil.Streams, f *cmdutil.ActionFlags, hosts []admin.Host) error {
@@ -316,7 +324,7 @@ host, or one with mail in its queue, is skipped.` + bulkHostsHelp,
 		if *piped != nil {
 			args = *piped
 		}
-		return hostsAction{verb: "forget", past: "forgotten", batch: relay.MaxForget, find: findHost,
+		return hostsAction{verb: "forget", past: "forgotten", batch: relay.MaxForget, find: findHostToChange,
 			apply: func(hosts []admin.Host) ([]relay.HostOutcome, error) {
 				a := admin.ForgetAction{Action: f.Action(), NotSeenSince: since, DryRun: f.DryRun}
 				for _, h := range hosts {

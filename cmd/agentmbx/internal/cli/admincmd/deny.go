@@ -40,7 +40,7 @@ func listDenials(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringVar(&f.ClientID, "client-id", "", "only denials of this exact client `ID` (an account's credential)")
 	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (cmdutil.Pager, error) {
 		if host != "" {
-			h, err := findDenialHost(ctx, svc, host)
+			h, err := findDenialHost(ctx, e, svc, host)
 			if err != nil {
 				return nil, err
 			}
@@ -91,7 +91,7 @@ a key; use one of the last two for a host that has not enrolled yet.`,
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, _ []string) (_ *cmdutil.Result, err error) {
 		var h admin.Host
 		if host != "" {
-			if h, err = findDenialHost(ctx, svc, host); err != nil {
+			if h, err = findDenialHost(ctx, e, svc, host); err != nil {
 				return nil, err
 			}
 		}

@@ -27,7 +27,8 @@ func newAdminEnrolments(e cmdutil.Streams) *cobra.Command {
 		Use:   "enrolments",
 		Short: "List, approve, block, revoke and forget hosts",
 		Long: `List enrolled and revoked hosts by name, with each host's account, the time it was
-last seen and its queued mail. In the subcommands, HOST is a name, fingerprint or key.`,
+last seen and its queued mail. In the subcommands, HOST is a name, fingerprint or key.
+A former name or key selects the host that had it.`,
 		Example: `  agentmbx relay admin enrolments --text lap
   agentmbx relay admin enrolments --state blocked --json
   agentmbx relay admin enrolments block laptop --for 24h --reason "flooding"`,
@@ -86,6 +87,7 @@ func printEnrolment(e cmdutil.Streams, h admin.Enrolment) error {
 		{"authorized by", h.AuthorizedBy}, {"enrolled", cmdutil.TimeOrDash(h.EnrolledAt)}, {"session", sessionText(h, time.Now())}, {"revoked", cmdutil.TimeOrDash(h.RevokedAt)}, {"last seen", cmdutil.TimeOrDash(h.LastSeen)},
 		{"allowed senders", sendersText(h.Senders)}, {"queue", fmt.Sprintf("%s, %d bytes", display.Plural(h.Items, "item"), h.Bytes)},
 	}
+	lines = append(lines, h.HistoryFields(cmdutil.TimeOrDash)...)
 	if d := h.Denial; d != nil {
 		lines = append(lines, [2]string{"blocked", denialText(*d)})
 	}
@@ -119,42 +121,7 @@ func denialText(d admin.Denial) string {
 	return fmt.Sprintf("%s, by %s: %s (denial %d%s)", untilText(d.Until, "removed"), d.Source, cmp.Or(d.Reason, "-"), d.ID, client)
 }
 
-func newAdminRevoke(e cmdutil.Streams) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "revoke {HOST | -}",
-		Short: "Revoke a host's key permanently",
-		Long: `Revoke a host's key permanently: it can never enrol again. Mail in its queue stays
-until it expires. For a reversible ban, use "enrolments block".
-
-To confirm, type the host's name or pass --yes.` + bulkHostsHelp,
-		Example: `  agentmbx relay admin enrolments revoke laptop --reason "stolen" --dry-run
-  agentmbx relay admin enrolments revoke 1f3a-09bc-77d0-e214 --reason "stolen" --yes
-  agentmbx relay admin enrolments revoke - --reason "stolen" --yes < hosts.txt`,
-		Args: hostsArg,
-	}
-	f := cmdutil.BindAction(cmd, true)
-	piped := bindPipedHosts(e, cmd)
-	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
-		revoke := func(key wire.PublicKey) (admin.HostResult, error) {
-			return svc.Revoke(ctx, admin.HostAction{Action: f.Action(), Key: key, DryRun: f.DryRun})
-		}
-		if *piped != nil {
-			return hostsAction{verb: "revoke", past: "revoked", batch: 1, find: findHost, apply: oneByOne(revoke)}.run(ctx, e, svc, f, *piped)
-		}
-		h, err := findHost(ctx, svc, args[0])
-		if err != nil {
-			return nil, explainPending(ctx, svc, args[0], err)
-		}
-		plan := fmt.Sprintf("revoke %s permanently, with %s in its queue", hostLabel(h.Host), display.Plural(h.Items, "item"))
-		if err := f.Confirm(e, plan, cmp.Or(h.Name, h.Fingerprint), h.Fingerprint); err != nil {
-			return nil, err
-		}
-		r, err := revoke(h.Key)
-		return hostResult(f, r, "revoked", "revoke"), err
-	})
-}
-
-func hostResult(f *cmdutil.ActionFlags, r admin.HostResult, past, verb string) *cmdutil.Result {
+func hostResultText(f *cmdutil.ActionFlags, r admin.HostResult, past, verb string) string {
 	text := fmt.Sprintf("%s %s", f.Would(past, verb), hostLabel(r.Enrolment.Host))
 	switch d := r.Enrolment.Denial; {
 	case !r.Changed:
@@ -162,7 +129,7 @@ func hostResult(f *cmdutil.ActionFlags, r admin.HostResult, past, verb string) *
 	case verb == "block" && d != nil:
 		text += ", " + denialText(*d)
 	}
-	return cmdutil.Lines(r, text)
+	return text
 }
 
 func newAdminBlock(e cmdutil.Streams) *cobra.Command {
@@ -186,9 +153,9 @@ enrolled yet, give its key.` + bulkHostsHelp,
 			return svc.Block(ctx, admin.BlockAction{HostAction: admin.HostAction{Action: f.Action(), Key: key, DryRun: f.DryRun}, Until: *end})
 		}
 		if *piped != nil {
-			return hostsAction{verb: "block", past: "blocked", batch: 1, find: findHostToBlock, apply: oneByOne(block)}.run(ctx, e, svc, f, *piped)
+			return hostsAction{verb: "block", past: "blocked", batch: 1, find: findKeyToChange, apply: oneByOne(block)}.run(ctx, e, svc, f, *piped)
 		}
-		h, err := findHostToBlock(ctx, svc, args[0])
+		h, err := findKeyToChange(ctx, e, svc, args[0])
 		if err != nil {
 			return nil, explainPending(ctx, svc, args[0], err)
 		}
@@ -196,18 +163,8 @@ enrolled yet, give its key.` + bulkHostsHelp,
 			return nil, err
 		}
 		r, err := block(h.Key)
-		return hostResult(f, r, "blocked", "block"), err
+		return cmdutil.Lines(r, hostResultText(f, r, "blocked", "block")), err
 	})
-}
-
-// findHostToBlock is like findHost but also accepts an unknown key, because a host can be
-// blocked before it enrols.
-func findHostToBlock(ctx context.Context, svc admin.Service, text string) (admin.Enrolment, error) {
-	h, err := findHost(ctx, svc, text)
-	if key, bad := wire.ParsePublicKey(text); bad == nil && cmdutil.ExitCode(err) == cmdutil.CodeNotFound {
-		return admin.Enrolment{Host: admin.Host{Key: key, Fingerprint: key.Fingerprint()}}, nil
-	}
-	return h, err
 }
 
 // bindEndTime adds --for and --until, which set when a block or denial ends. Without them
@@ -268,7 +225,7 @@ but not removed. Remove it with "agentmbx relay admin deny remove".`,
 	}
 	f := cmdutil.BindAction(cmd, false)
 	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.Service, args []string) error {
-		h, err := findDenialHost(ctx, svc, args[0])
+		h, err := findDenialHost(ctx, e, svc, args[0])
 		if err != nil {
 			return err
 		}

@@ -4,81 +4,131 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
+	"slices"
 	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// findHost finds a host by name, fingerprint or key. If several hosts share a name and only
-// one is not revoked, it returns that one. Any other ambiguity is an error.
+// hostFinder resolves a current or former name, fingerprint or key to one host. It reports
+// on stderr when it follows a former one.
+type hostFinder struct {
+	// Each field makes more hosts count when a name is checked for ambiguity.
+	applicants bool // pending and approved keys
+	revoked    bool // revoked hosts, even if a live one matches
+}
+
+var (
+	findHostToChange = hostFinder{applicants: true}.find      // for an action
+	findKeyToChange  = hostFinder{applicants: true}.findOrKey // for an action that needs no enrolment
+)
+
+// findHost finds a host to show. It reports nothing, because the host's history follows.
 func findHost(ctx context.Context, svc admin.Service, text string) (admin.Enrolment, error) {
-	if strings.TrimSpace(text) == "" {
-		return admin.Enrolment{}, cmdutil.Usage(fmt.Errorf("the host is empty: give a name, a fingerprint or a key"))
+	return hostFinder{}.find(ctx, cmdutil.Streams{Err: io.Discard}, svc, text)
+}
+
+func (f hostFinder) find(ctx context.Context, e cmdutil.Streams, svc admin.Service, text string) (h admin.Enrolment, err error) {
+	if text = strings.TrimSpace(text); text == "" {
+		return h, cmdutil.Usage(fmt.Errorf("the host is empty: give a name, a fingerprint or a key"))
 	}
 	found, err := svc.Resolve(ctx, text)
 	if err != nil {
-		return admin.Enrolment{}, cmdutil.AdminError(err)
+		return h, cmdutil.AdminError(err)
 	}
-	live := 0
-	for _, h := range found {
-		if h.RevokedAt.IsZero() {
-			live++
+	if len(found) == 0 {
+		return h, cmdutil.NotFound(fmt.Errorf("no host matches %s: see agentmbx relay admin enrolments", cmdutil.QuoteValue(text)))
+	}
+	fp := fingerprintOf(text)
+	byName := fp == ""
+	if live := slices.DeleteFunc(slices.Clone(found), admin.Enrolment.IsRevoked); byName && !f.revoked && len(live) == 1 {
+		found = live
+	}
+	h = found[0]
+	var candidates []string
+	for _, c := range found {
+		candidates = append(candidates, fmt.Sprintf("%s %s %s (%s)", c.Name, c.Fingerprint, c.Key, enrolmentState(c)))
+	}
+	if f.applicants && byName {
+		applicants, err := applicantsNamed(ctx, svc, text)
+		if err != nil {
+			return h, cmdutil.AdminError(err)
+		}
+		for _, j := range applicants {
+			if j.Key != h.Key && j.Key != h.RotatedTo.Key {
+				candidates = append(candidates, fmt.Sprintf("%s %s %s (%s)", j.Name, j.Fingerprint, j.Key, j.State))
+			}
 		}
 	}
-	switch {
-	case len(found) == 0:
-		return admin.Enrolment{}, cmdutil.NotFound(fmt.Errorf("no host matches %s: see agentmbx relay admin enrolments", cmdutil.QuoteValue(text)))
-	case len(found) == 1 || live == 1 && !isFingerprint(text): // Resolve lists live hosts first
-		return found[0], nil
+	if len(candidates) > 1 {
+		return admin.Enrolment{}, cmdutil.Usage(fmt.Errorf("%s matches several hosts: %s; use a fingerprint or key to choose one", cmdutil.QuoteValue(text), strings.Join(candidates, ", ")))
 	}
-	names := make([]string, len(found))
-	for i, h := range found {
-		names[i] = fmt.Sprintf("%s %s %s (%s)", h.Name, h.Fingerprint, h.Key, enrolmentState(h))
+	current := cmp.Or(h.RotatedTo, h.Host)
+	if fp != current.Fingerprint && !strings.EqualFold(text, current.Name) {
+		fmt.Fprintf(e.Err, "%s is a former name or key of the host that is now %s\n", cmdutil.QuoteValue(text), cmdutil.Printable(hostLabel(current)))
 	}
-	return admin.Enrolment{}, cmdutil.Usage(fmt.Errorf("%s matches several hosts: %s; use a fingerprint or key to choose one", cmdutil.QuoteValue(text), strings.Join(names, ", ")))
+	return h, nil
 }
 
-func isFingerprint(text string) bool {
-	_, err := wire.ParseFingerprint(text)
-	return err == nil
+// applicantsNamed returns the pending and approved keys with a name.
+func applicantsNamed(ctx context.Context, svc admin.Service, name string) (list []relay.JoinRequest, err error) {
+	reader, unsupported := admin.Reading[admin.ApprovalReader](svc)
+	if unsupported != nil { // such a service has no applicants
+		return nil, nil
+	}
+	for _, state := range []string{relay.StatePending, relay.StateApproved} {
+		f := admin.JoinFilter{Paging: admin.Paging{Limit: admin.MaxPage}, State: state, Text: name}
+		for more := true; more; more = f.After != "" {
+			page, err := reader.JoinRequests(ctx, f)
+			if err != nil {
+				return nil, err
+			}
+			list, f.After = append(list, page.Items...), page.Next
+		}
+	}
+	return slices.DeleteFunc(list, func(j relay.JoinRequest) bool { return !strings.EqualFold(j.Name, name) }), nil
 }
 
-// findKey resolves a name, fingerprint or key to a key. A literal key need not be enrolled.
-// Empty text yields the zero key.
-func findKey(ctx context.Context, svc admin.Service, text string) (wire.PublicKey, error) {
+// fingerprintOf returns the fingerprint of a key or a fingerprint, and otherwise "".
+func fingerprintOf(text string) string {
+	if key, err := wire.ParsePublicKey(text); err == nil {
+		return key.Fingerprint()
+	}
+	fp, _ := wire.ParseFingerprint(text) // "" on failure
+	return fp
+}
+
+// findKey resolves the host of a filter. A literal key need not be enrolled, and empty text
+// yields the zero key.
+func findKey(ctx context.Context, e cmdutil.Streams, svc admin.Service, text string) (wire.PublicKey, error) {
 	if text == "" {
 		return wire.PublicKey{}, nil
 	}
-	if key, err := wire.ParsePublicKey(text); err == nil {
-		return key, nil
-	}
-	h, err := findHost(ctx, svc, text)
+	h, err := hostFinder{}.findOrKey(ctx, e, svc, text)
 	return h.Key, err
+}
+
+// findOrKey is like find but also accepts a key that is not enrolled.
+func (f hostFinder) findOrKey(ctx context.Context, e cmdutil.Streams, svc admin.Service, text string) (admin.Enrolment, error) {
+	h, err := f.find(ctx, e, svc, text)
+	if key, bad := wire.ParsePublicKey(text); bad == nil && cmdutil.ExitCode(err) == cmdutil.CodeNotFound {
+		return admin.Enrolment{Host: admin.Host{Key: key, Fingerprint: key.Fingerprint()}}, nil
+	}
+	return h, err
 }
 
 // findDenialHost resolves the host of a denial. A key or fingerprint need not be enrolled,
 // because a host can be blocked before it enrols.
-func findDenialHost(ctx context.Context, svc admin.Service, text string) (admin.Host, error) {
-	fp, err := wire.ParseFingerprint(text)
-	if key, bad := wire.ParsePublicKey(text); bad == nil {
-		fp, err = key.Fingerprint(), nil
+func findDenialHost(ctx context.Context, e cmdutil.Streams, svc admin.Service, text string) (admin.Host, error) {
+	h, err := findHostToChange(ctx, e, svc, text)
+	if fp := fingerprintOf(text); fp != "" && cmdutil.ExitCode(err) == cmdutil.CodeNotFound {
+		return admin.Host{Fingerprint: fp}, nil
 	}
-	if err != nil {
-		h, err := findHost(ctx, svc, text)
-		return h.Host, err
-	}
-	found, err := svc.Resolve(ctx, text)
-	if err != nil {
-		return admin.Host{}, cmdutil.AdminError(err)
-	}
-	for _, h := range found {
-		if h.Fingerprint == fp {
-			return h.Host, nil
-		}
-	}
-	return admin.Host{Fingerprint: fp}, nil
+	return cmp.Or(h.RotatedTo, h.Host), err
 }
 
 func enrolmentState(h admin.Enrolment) string {

@@ -99,7 +99,7 @@ result in a real run.
 	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.Service, args []string) (err error) {
 		var gone []relay.Outcome
 		if args[0] != "-" {
-			if refs, gone, err = resolveRefs(ctx, svc, args); err != nil {
+			if refs, gone, err = resolveRefs(ctx, e, svc, args); err != nil {
 				return err
 			}
 		}

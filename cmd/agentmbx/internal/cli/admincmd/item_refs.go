@@ -53,15 +53,16 @@ func parseSeq(text string) (int64, error) {
 
 // resolveRefs resolves TARGET SEQ pairs to references that include each item's ID. Items
 // that do not exist are returned in gone.
-func resolveRefs(ctx context.Context, svc admin.Service, args []string) (refs []relay.ItemRef, gone []relay.Outcome, err error) {
+func resolveRefs(ctx context.Context, e cmdutil.Streams, svc admin.Service, args []string) (refs []relay.ItemRef, gone []relay.Outcome, err error) {
 	keys := map[string]wire.PublicKey{}
 	for i := 0; i+1 < len(args); i += 2 {
 		key, known := keys[args[i]]
 		if !known {
-			if key, err = findKey(ctx, svc, args[i]); err != nil {
+			h, err := findKeyToChange(ctx, e, svc, args[i])
+			if err != nil {
 				return nil, nil, err
 			}
-			keys[args[i]] = key
+			key, keys[args[i]] = h.Key, h.Key
 		}
 		seq, err := parseSeq(args[i+1])
 		if err != nil {

@@ -58,10 +58,10 @@ func listItems(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		}
 	}
 	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (_ cmdutil.Pager, err error) {
-		if filter.Target, err = findKey(ctx, svc, target); err != nil {
+		if filter.Target, err = findKey(ctx, e, svc, target); err != nil {
 			return nil, err
 		}
-		if filter.Sender, err = findKey(ctx, svc, sender); err != nil {
+		if filter.Sender, err = findKey(ctx, e, svc, sender); err != nil {
 			return nil, err
 		}
 		return cmdutil.List[admin.Item]{
@@ -98,7 +98,7 @@ The exit code is 4 if the item does not exist.`,
 		Args: refPairArgs,
 	}
 	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
-		key, keyErr := findKey(ctx, svc, args[0])
+		key, keyErr := findKey(ctx, e, svc, args[0])
 		seq, err := parseSeq(args[1])
 		if err := cmp.Or(keyErr, err); err != nil {
 			return nil, err

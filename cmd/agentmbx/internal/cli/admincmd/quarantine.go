@@ -43,10 +43,10 @@ func listQuarantine(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringVar(&target, "target", "", "only held items for this `host`")
 	cmd.Flags().StringVar(&sender, "sender", "", "only entries from this `host`")
 	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (_ cmdutil.Pager, err error) {
-		if f.Target, err = findKey(ctx, svc, target); err != nil {
+		if f.Target, err = findKey(ctx, e, svc, target); err != nil {
 			return nil, err
 		}
-		if f.Sender, err = findKey(ctx, svc, sender); err != nil {
+		if f.Sender, err = findKey(ctx, e, svc, sender); err != nil {
 			return nil, err
 		}
 		return cmdutil.List[admin.Quarantined]{

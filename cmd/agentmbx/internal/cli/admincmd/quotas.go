@@ -39,15 +39,15 @@ the queues that are nearly full, with their usage.`,
 
 // quotaSubject resolves the HOST argument or the --account flag. It also returns a name
 // for messages.
-func quotaSubject(ctx context.Context, svc admin.Service, args []string, account string) (s relay.QuotaSubject, name string, err error) {
+func quotaSubject(ctx context.Context, e cmdutil.Streams, svc admin.Service, args []string, account string) (s relay.QuotaSubject, name string, err error) {
 	if len(args) == 0 {
 		return relay.QuotaSubject{Account: account}, "account " + cmdutil.Printable(account), nil
 	}
 	if strings.TrimSpace(args[0]) == "" {
 		return s, "", cmdutil.Usage(errors.New("HOST is empty: give a name, a fingerprint or a key"))
 	}
-	s.Host, err = findKey(ctx, svc, args[0])
-	return s, "host " + cmdutil.Printable(args[0]), err
+	h, err := findKeyToChange(ctx, e, svc, args[0])
+	return relay.QuotaSubject{Host: h.Key}, "host " + cmdutil.Printable(args[0]), err
 }
 
 // bindQuotaSubject adds --account, and checks that it is not combined with HOST.
@@ -69,7 +69,7 @@ func listQuotas(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		if err != nil {
 			return nil, err
 		}
-		subject, _, err := quotaSubject(ctx, svc, args, *account)
+		subject, _, err := quotaSubject(ctx, e, svc, args, *account)
 		if err != nil {
 			return nil, err
 		}
@@ -192,7 +192,7 @@ func changeQuota(e cmdutil.Streams, cmd *cobra.Command, set bool, parseLimits fu
 		if err != nil {
 			return nil, err
 		}
-		subject, name, err := quotaSubject(ctx, svc, args, *account)
+		subject, name, err := quotaSubject(ctx, e, svc, args, *account)
 		if err != nil {
 			return nil, err
 		}

@@ -50,7 +50,7 @@ published a sender list.`,
 		Args:    cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host"),
 	}
 	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
-		key, err := findKey(ctx, svc, args[0])
+		key, err := findKey(ctx, e, svc, args[0])
 		if err != nil {
 			return nil, err
 		}

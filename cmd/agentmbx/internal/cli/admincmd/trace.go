@@ -110,10 +110,10 @@ func listRejections(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		if err != nil {
 			return nil, err
 		}
-		if f.Sender, err = findKey(ctx, svc, sender); err != nil {
+		if f.Sender, err = findKey(ctx, e, svc, sender); err != nil {
 			return nil, err
 		}
-		if f.Target, err = findKey(ctx, svc, target); err != nil {
+		if f.Target, err = findKey(ctx, e, svc, target); err != nil {
 			return nil, err
 		}
 		return cmdutil.List[admin.Rejection]{

@@ -1,0 +1,106 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// StolenRevoker is implemented by a Service that can revoke a stolen host.
+type StolenRevoker interface {
+	// RevokeStolen is like [Service.Revoke], and in the same transaction holds the queued
+	// mail that the host has sent. It also applies to a host that is already revoked.
+	RevokeStolen(ctx context.Context, a HostAction) (StolenResult, error)
+}
+
+// StolenResult is the result of revoking a stolen host.
+type StolenResult struct {
+	HostResult
+	Held  int    `json:"held"`  // items that this call held
+	Peers []Host `json:"peers"` // live hosts that still trust it, as far as the relay knows
+}
+
+// Advice returns lines that name the peers and say what their owners must do. The names
+// are untrusted text.
+func (r StolenResult) Advice() []string {
+	var lines []string
+	for _, p := range r.Peers {
+		lines = append(lines, fmt.Sprintf("still trusted by %s (%s)", p.Name, p.Fingerprint))
+	}
+	return append(lines, "run agentmbx peers remove NAME on every host that is paired with it, listed here or not")
+}
+
+// Revoke implements [Service].
+func (l *Local) Revoke(ctx context.Context, a HostAction) (r HostResult, err error) {
+	if err := cmp.Or(a.validate(reasonRequired), checkKey("key", a.Key)); err != nil {
+		return r, err
+	}
+	was, err := l.o.Relay.RevokeHost(ctx, a.Key, a.toRelayAction(a.DryRun))
+	if err != nil {
+		return r, translateError(translateNotFound(err, hostNotFound(a.Key)))
+	}
+	return l.hostResult(ctx, a, was)
+}
+
+// RevokeStolen implements StolenRevoker.
+func (l *Local) RevokeStolen(ctx context.Context, a HostAction) (r StolenResult, err error) {
+	if err := cmp.Or(a.validate(reasonRequired), checkKey("key", a.Key)); err != nil {
+		return r, err
+	}
+	was, held, err := l.o.Relay.RevokeStolen(ctx, a.Key, a.toRelayAction(a.DryRun))
+	if err != nil {
+		return r, translateError(translateNotFound(err, hostNotFound(a.Key)))
+	}
+	r.Held = held
+	if r.HostResult, err = l.hostResult(ctx, a, was); err != nil {
+		return r, err
+	}
+	if err := l.view(ctx, func(v *snapshot) (err error) { r.Peers, err = v.trustingPeers(a.Key); return err }); err != nil {
+		return r, fmt.Errorf("the action succeeded, but the host's peers cannot be listed: %w", err)
+	}
+	return r, nil
+}
+
+// trustingPeers returns the live hosts whose sender lists name one of a host's keys. It
+// adds the hosts without a list that are on the host's own list or share queued mail with it.
+func (v *snapshot) trustingPeers(key wire.PublicKey) ([]Host, error) {
+	keys, err := relay.HostKeys(v.Reader, key)
+	if err != nil {
+		return nil, err
+	}
+	lists, err := capability.Require[store.ListingReader](v.Reader)
+	if err != nil {
+		return nil, err
+	}
+	var listing, contacts []wire.PublicKey
+	addContact := func(k wire.PublicKey, _ store.Usage) bool { contacts = append(contacts, k); return true }
+	for _, k := range keys {
+		targets, errListed := lists.ListedBy(k)
+		own, errOwn := v.SenderList(k)
+		listing, contacts = append(listing, targets...), append(contacts, own.Senders...)
+		err := cmp.Or(errListed, translateNotFound(errOwn, nil), v.SharesOf(k, wire.PublicKey{}, addContact), v.Shares(k, wire.PublicKey{}, addContact))
+		if err != nil {
+			return nil, err
+		}
+	}
+	peers := []Host{}
+	for i, k := range slices.Concat(listing, contacts) {
+		h, errHost := v.currentHost(k)
+		e, errEnrolment := v.findEnrolment(h.Key)
+		_, hasList, errList := v.SenderCount(h.Key)
+		if err := cmp.Or(errHost, errEnrolment, errList); err != nil {
+			return nil, err
+		}
+		if e != nil && e.Live() && !slices.Contains(keys, h.Key) && (i < len(listing) || !hasList) {
+			peers = append(peers, h)
+		}
+	}
+	slices.SortFunc(peers, func(a, b Host) int { return cmp.Or(cmp.Compare(a.Name, b.Name), slices.Compare(a.Key[:], b.Key[:])) })
+	return slices.Compact(peers), nil
+}

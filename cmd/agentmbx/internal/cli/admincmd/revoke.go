@@ -1,0 +1,124 @@
+package admincmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+func newAdminRevoke(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "revoke {HOST | -}",
+		Short: "Revoke a host permanently",
+		Long: `Revoke a host permanently, with every key that it has rotated to: they can never enrol
+again. Mail in its queue stays until it expires. Mail that it has sent is still
+delivered, unless you pass --stolen. For a reversible ban, use "enrolments block".
+
+To confirm, type the host's name or pass --yes.` + bulkHostsHelp,
+		Example: `  agentmbx relay admin enrolments revoke laptop --reason "retired" --dry-run
+  agentmbx relay admin enrolments revoke 1f3a-09bc-77d0-e214 --stolen --reason "stolen" --yes
+  agentmbx relay admin enrolments revoke - --reason "retired" --yes < hosts.txt`,
+		Args: hostsArg,
+	}
+	r := revocation{e: e, flags: cmdutil.BindAction(cmd, true)}
+	cmd.Flags().BoolVar(&r.stolen, "stolen", false, "also hold the mail that the host has sent and list its peers, even if it is already revoked")
+	piped := bindPipedHosts(e, cmd)
+	return onRelay(e, cmd).Action(r.flags, func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+		if *piped != nil {
+			return r.revokeList(ctx, svc, *piped)
+		}
+		return r.revokeOne(ctx, svc, args[0])
+	})
+}
+
+// revocation is one run of "enrolments revoke".
+type revocation struct {
+	e      cmdutil.Streams
+	flags  *cmdutil.ActionFlags
+	stolen bool
+}
+
+// findHost counts revoked hosts with --stolen, which changes them too.
+func (r revocation) findHost(ctx context.Context, e cmdutil.Streams, svc admin.Service, text string) (admin.Enrolment, error) {
+	h, err := hostFinder{applicants: true, revoked: r.stolen}.find(ctx, e, svc, text)
+	key, notKey := wire.ParsePublicKey(text)
+	switch {
+	case notKey != nil:
+	case cmdutil.ExitCode(err) == cmdutil.CodeNotFound: // Resolve omits a forgotten host
+		plan, err := svc.Revoke(ctx, admin.HostAction{Action: r.flags.Action(), Key: key, DryRun: true})
+		return plan.Enrolment, cmdutil.AdminError(err)
+	case !slices.ContainsFunc(h.HistoryOrZero().Rotations, func(k admin.FormerKey) bool { return k.Key == key }):
+		h.Key = key // the relay cannot follow a published rotation backwards to revoke this key too
+	}
+	return h, err
+}
+
+func (r revocation) revokeOne(ctx context.Context, svc admin.Service, text string) (*cmdutil.Result, error) {
+	h, err := r.findHost(ctx, r.e, svc, text)
+	if err != nil {
+		return nil, explainPending(ctx, svc, text, err)
+	}
+	plan := fmt.Sprintf("revoke %s permanently, with %s in its queue", hostLabel(cmp.Or(h.RotatedTo, h.Host)), display.Plural(h.Items, "item"))
+	r.planSentMail(h.HistoryOrZero().SentItems)
+	if err := r.flags.Confirm(r.e, plan, cmp.Or(h.Name, h.Fingerprint), h.Fingerprint); err != nil {
+		return nil, err
+	}
+	result, notes, err := r.revokeKey(ctx, svc, h.Key)
+	lines := append([]string{hostResultText(r.flags, result.HostResult, "revoked", "revoke")}, notes...)
+	if r.stolen {
+		return cmdutil.Lines(result, lines...), err
+	}
+	return cmdutil.Lines(result.HostResult, lines...), err
+}
+
+// revokeList prints the notes on stderr, because stdout has the table or its JSON.
+func (r revocation) revokeList(ctx context.Context, svc admin.Service, hosts []string) (*cmdutil.Result, error) {
+	apply := oneByOne(func(key wire.PublicKey) (admin.HostResult, error) {
+		result, notes, err := r.revokeKey(ctx, svc, key)
+		for _, note := range notes {
+			fmt.Fprintln(r.e.Err, cmdutil.Printable(hostLabel(result.Enrolment.Host)+": "+note))
+		}
+		return result.HostResult, err
+	})
+	return hostsAction{verb: "revoke", past: "revoked", batch: 1, find: r.findHost, apply: apply, sentMail: r.planSentMail}.run(ctx, r.e, svc, r.flags, hosts)
+}
+
+func (r revocation) planSentMail(items int64) {
+	effect := "they are delivered unless they are held; --stolen holds them"
+	if r.stolen {
+		effect = "they will be held"
+	}
+	if items > 0 {
+		fmt.Fprintf(r.e.Err, "sent mail still on the relay: %s (%s)\n", display.Plural(items, "item"), effect)
+	}
+}
+
+// revokeKey revokes one host. With --stolen, it returns notes on its mail and its peers.
+func (r revocation) revokeKey(ctx context.Context, svc admin.Service, key wire.PublicKey) (result admin.StolenResult, notes []string, err error) {
+	a := admin.HostAction{Action: r.flags.Action(), Key: key, DryRun: r.flags.DryRun}
+	if !r.stolen {
+		result.HostResult, err = svc.Revoke(ctx, a)
+		if n := result.Enrolment.HistoryOrZero().SentItems; n > 0 {
+			fmt.Fprintf(r.e.Err, "warning: the relay still has %s from %s: repeat with --stolen to hold any that are queued\n",
+				display.Plural(n, "item"), cmdutil.Printable(hostLabel(result.Enrolment.Host)))
+		}
+		return result, nil, err
+	}
+	revoker, err := admin.Writing[admin.StolenRevoker](svc)
+	if err == nil {
+		result, err = revoker.RevokeStolen(ctx, a)
+	}
+	if err != nil {
+		return result, nil, err
+	}
+	held := fmt.Sprintf("%s %s that it sent: see agentmbx relay admin quarantine", r.flags.Would("held", "hold"), display.Plural(result.Held, "item"))
+	return result, append([]string{held}, result.Advice()...), nil
+}

@@ -1,0 +1,130 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// RevokeHost permanently revokes the host that has or had key, under all its [HostKeys],
+// and reports whether one of them was not revoked yet. It returns [store.ErrNotFound] if
+// none of them is enrolled, revoked or forgotten.
+func (r *Relay) RevokeHost(ctx context.Context, key wire.PublicKey, d Deed) (was bool, err error) {
+	err = r.runAdminAction(ctx, "revoke", d, func(c *txn, entry *actionEntry) (_ bool, err error) {
+		_, was, err = c.revokeHost(key, entry)
+		return was, err
+	})
+	return was && err == nil, err
+}
+
+var errMailNotHeld = &Error{Kind: Unavailable, Code: codeStoreFull, fault: store.ErrFull,
+	Text: "the host is revoked, but the disk is too full to hold its mail, which can still be delivered: free some space and revoke it as stolen again"}
+
+// RevokeStolen is like [Relay.RevokeHost], and in the same transaction holds every queued
+// item that the host has sent, even if it was already revoked. If the disk is too full for
+// that, it only revokes the host, and returns an error that says so.
+func (r *Relay) RevokeStolen(ctx context.Context, key wire.PublicKey, d Deed) (was bool, held int, err error) {
+	err = r.runAdminAction(ctx, "revoke", d, func(c *txn, entry *actionEntry) (_ bool, err error) {
+		var keys []wire.PublicKey
+		if keys, was, err = c.revokeHost(key, entry); err != nil {
+			return false, err
+		}
+		held, err = c.holdSentMail(keys, d)
+		entry.Change = map[string]any{"stolen": true, "held": held}
+		return was || held > 0, err
+	})
+	if refusal, ok := errors.AsType[*Error](err); ok && refusal.Code == codeStoreFull && !d.Dry {
+		if was, err = r.RevokeHost(ctx, key, d); err == nil {
+			return was, 0, errMailNotHeld
+		}
+	}
+	if err != nil {
+		return false, 0, err
+	}
+	return was, held, nil
+}
+
+// revokeHost resolves key in the transaction, so that no rotation can come in between.
+func (c *txn) revokeHost(key wire.PublicKey, entry *actionEntry) (keys []wire.PublicKey, changed bool, err error) {
+	if keys, err = HostKeys(c, key); err != nil {
+		return nil, false, err
+	}
+	name, err := c.hostName(keys)
+	if err != nil {
+		return nil, false, fmt.Errorf("look up host %s: %w", key.Fingerprint(), err)
+	}
+	entry.Host = &hostEntry{keys[0], keys[0].Fingerprint(), name}
+	for _, k := range keys {
+		// Only an enrolment can be revoked. A key has none if it was forgotten, if a
+		// restore lost it, or if the relay knows it only from a published rotation.
+		_, err := c.Enrolment(k)
+		if errors.Is(err, store.ErrNotFound) {
+			err = c.PutEnrolment(store.Enrolment{Key: k, Name: name, EnrolledAt: entry.at})
+		}
+		if err != nil {
+			return nil, false, err
+		}
+		wasLive, err := c.Revoke(k, entry.at)
+		if err == nil && wasLive {
+			changed, err = true, c.emitEffect(Effect{Kind: Revoked, At: entry.at, Host: k})
+		}
+		if err != nil {
+			return nil, false, err
+		}
+	}
+	return keys, changed, nil
+}
+
+// hostName returns the name of the first of a host's keys that has an enrolment, or "" for
+// a forgotten host. It returns store.ErrNotFound for any other host.
+func (c *txn) hostName(keys []wire.PublicKey) (string, error) {
+	for _, key := range keys {
+		if e, err := c.Enrolment(key); !errors.Is(err, store.ErrNotFound) {
+			return e.Name, err
+		}
+	}
+	for _, key := range keys {
+		if _, forgotten, err := accountOfKey(c, key); forgotten || err != nil {
+			return "", err
+		}
+	}
+	return "", store.ErrNotFound
+}
+
+// holdSentMail holds the queued items of the senders. It logs them as [Relay.Hold] does,
+// but MaxDeedBytes does not apply.
+func (c *txn) holdSentMail(senders []wire.PublicKey, d Deed) (held int, err error) {
+	targets := map[wire.PublicKey]bool{}
+	for _, sender := range senders {
+		err := c.SharesOf(sender, wire.PublicKey{}, func(target wire.PublicKey, _ store.Usage) bool { targets[target] = true; return true })
+		if err != nil {
+			return 0, err
+		}
+	}
+	var refs []ItemRef
+	for target := range targets {
+		err := c.Items(store.ItemMark{Target: target}, func(it store.Item) bool {
+			if it.Target == target && slices.Contains(senders, it.Sender) {
+				refs = append(refs, ItemRef{target, it.Seq, it.ID})
+			}
+			return it.Target == target
+		})
+		if err != nil {
+			return 0, err
+		}
+	}
+	for batch := range slices.Chunk(refs, MaxItems) {
+		entry := newActionEntry("hold", d.Actor, d.Reason, c.r.now())
+		if _, err := c.applyItemAction(&entry, batch, itemAction{"hold", false, (*txn).findQueuedItem, d.holdItem}); err != nil {
+			return 0, err
+		}
+		if err := c.logAction(entry); err != nil {
+			return 0, err
+		}
+	}
+	return len(refs), nil
+}

@@ -1,0 +1,80 @@
+package relay
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// A rename overwrites the name in an enrolment, so state rows keep the former names, in
+// both directions. The enrolment of a rotated key keeps its last name itself.
+const (
+	formerNamesRow = "former-names/" // followed by a key
+	renamedKeysRow = "renamed-keys/" // followed by a folded name
+
+	// maxFormerNames bounds both kinds of row. A full row never drops an entry, so that a
+	// thief cannot push out the name that the operator knows.
+	maxFormerNames = 100
+)
+
+// FormerNames returns the names that a key had before it was renamed, oldest first and in
+// lower case.
+func FormerNames(v store.Reader, key wire.PublicKey) ([]string, error) {
+	return storeio.StateJSON[[]string](v, formerNamesRow+key.String())
+}
+
+// RenamedKeys returns the keys that had a name before they were renamed.
+func RenamedKeys(v store.Reader, name string) ([]wire.PublicKey, error) {
+	return storeio.StateJSON[[]wire.PublicKey](v, renamedKeysRow+wire.FoldName(name))
+}
+
+// recordRename keeps the name of an enrolment that is about to get newName.
+func (c *txn) recordRename(was store.Enrolment, newName string) error {
+	name := wire.FoldName(was.Name)
+	if name == "" || name == wire.FoldName(newName) {
+		return nil
+	}
+	names, err := FormerNames(c, was.Key)
+	switch {
+	case err != nil || slices.Contains(names, name):
+		return err
+	case len(names) == maxFormerNames:
+		return newError(Forbidden, "DENIED", fmt.Sprintf("this key has reached the limit of %d renames: keep the name %s", maxFormerNames, was.Name))
+	case !c.Room():
+		return store.ErrFull
+	}
+	if err := storeio.SetStateJSON(c, formerNamesRow+was.Key.String(), append(names, name)); err != nil {
+		return err
+	}
+	keys, err := RenamedKeys(c, name)
+	if err != nil || len(keys) == maxFormerNames { // the name is ambiguous without this key too
+		return err
+	}
+	return storeio.SetStateJSON(c, renamedKeysRow+name, append(keys, was.Key))
+}
+
+// removeFormerNames removes what recordRename has stored for a key.
+func (c *txn) removeFormerNames(key wire.PublicKey) error {
+	names, err := FormerNames(c, key)
+	if err != nil || len(names) == 0 {
+		return err
+	}
+	for _, name := range names {
+		keys, err := RenamedKeys(c, name)
+		if err != nil {
+			return err
+		}
+		if keys = slices.DeleteFunc(keys, func(k wire.PublicKey) bool { return k == key }); len(keys) > 0 {
+			err = storeio.SetStateJSON(c, renamedKeysRow+name, keys)
+		} else {
+			err = c.SetState(renamedKeysRow+name, nil)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return c.SetState(formerNamesRow+key.String(), nil)
+}
