@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -41,12 +40,15 @@ type JoinFilter struct {
 }
 
 // ApprovalAction approves or rejects up to relay.MaxItems hosts. Each is given by its
-// key, by a fingerprint that the relay knows, or by a name that only one pending host
-// and no enrolled host has.
+// key, by a fingerprint that the relay knows, or by the name of a pending host that no
+// other pending, approved, enrolled or revoked host has or had.
 type ApprovalAction struct {
 	Action
-	Hosts  []string `json:"hosts"`
-	DryRun bool     `json:"dry_run,omitempty"`
+	Hosts []string `json:"hosts"`
+	// Names has the names that the operator saw. The approval of such a key covers only that
+	// name. Without an entry, it covers the name in the pending list.
+	Names  map[wire.PublicKey]string `json:"names,omitempty"`
+	DryRun bool                      `json:"dry_run,omitempty"`
 }
 
 // ApprovalResult has one entry for each distinct host of an ApprovalAction.
@@ -65,6 +67,9 @@ func (l *Local) JoinRequests(ctx context.Context, f JoinFilter) (page Page[relay
 		return page, err
 	}
 	text := newSearchText(f.Text)
+	matches := func(j relay.JoinRequest) bool {
+		return j.State == f.State && text.matchesAny(j.Fingerprint, j.Name, j.Fingerprint, j.Address)
+	}
 	return readList(ctx, l, f.Paging, f.State, func(v *snapshot) rowSource[relay.JoinRequest, relay.JoinRequest] {
 		return rowSource[relay.JoinRequest, relay.JoinRequest]{
 			read: func(after cursor, each func(relay.JoinRequest) bool) error {
@@ -72,14 +77,14 @@ func (l *Local) JoinRequests(ctx context.Context, f JoinFilter) (page Page[relay
 					return v.relay.Unreviewed(v.Reader, after.Key, each)
 				}
 				if f.State != relay.StatePending {
-					return v.relay.Decisions(v.Reader, after.Key, each)
+					return v.relay.DecisionsMatching(v.Reader, after.Key, matches, each)
 				}
 				list, err := v.relay.Pending(v.Reader)
 				eachAfter(list, resumeAfter(after, relay.JoinRequest{Key: after.Key, Since: after.timestamp()}), relay.JoinRequest.Compare, each)
 				return err
 			},
 			render: func(j relay.JoinRequest) (relay.JoinRequest, bool, error) {
-				return j, j.State == f.State && text.matchesAny(j.Fingerprint, j.Name, j.Fingerprint, j.Address), nil
+				return j, matches(j), nil
 			},
 			cursorOf: func(j relay.JoinRequest) cursor { return cursor{List: f.State, Key: j.Key, At: j.Since.UnixMilli()} },
 		}
@@ -88,7 +93,14 @@ func (l *Local) JoinRequests(ctx context.Context, f JoinFilter) (page Page[relay
 
 // Approve implements ApprovalWriter.
 func (l *Local) Approve(ctx context.Context, a ApprovalAction) (ApprovalResult, error) {
-	return l.decideAdmission(ctx, a, reasonOptional, l.o.Relay.Approve)
+	for _, name := range a.Names {
+		if name != "" && !wire.ValidHostName(name) {
+			return ApprovalResult{}, fmt.Errorf("%w: %.70q is not a host name", ErrRefused, name)
+		}
+	}
+	return l.decideAdmission(ctx, a, reasonOptional, func(ctx context.Context, keys []wire.PublicKey, d relay.Deed) ([]relay.Decision, error) {
+		return l.o.Relay.ApproveNamed(ctx, keys, a.Names, d)
+	})
 }
 
 // Reject implements ApprovalWriter.
@@ -106,12 +118,12 @@ func (l *Local) decideAdmission(ctx context.Context, a ApprovalAction, needsReas
 		return ApprovalResult{}, fmt.Errorf("%w: specify 1 to %d hosts, not %d", ErrBadRequest, relay.MaxItems, len(a.Hosts))
 	}
 	var keys []wire.PublicKey
-	err := l.store.View(ctx, func(v store.Reader) error {
-		pending, err := l.o.Relay.Pending(v)
+	err := l.view(ctx, func(v *snapshot) error {
+		pending, err := l.o.Relay.Pending(v.Reader)
 		if err != nil {
 			return err
 		}
-		finder := applicantFinder{reader: v, relay: l.o.Relay, pending: pending}
+		finder := applicantFinder{snapshot: v, texts: a.Hosts, pending: pending}
 		for _, text := range a.Hosts {
 			key, err := finder.findKey(strings.TrimSpace(text))
 			if err != nil {
@@ -132,10 +144,10 @@ func (l *Local) decideAdmission(ctx context.Context, a ApprovalAction, needsReas
 
 // applicantFinder resolves the hosts of an ApprovalAction in one snapshot.
 type applicantFinder struct {
-	reader  store.Reader
-	relay   *relay.Relay
+	*snapshot
+	texts   []string // ApprovalAction.Hosts
 	pending []relay.JoinRequest
-	decided map[string][]wire.PublicKey // by fingerprint; read when first needed
+	decided []relay.JoinRequest // nil until it is first needed
 }
 
 const seePending = "see agentmbx relay admin enrolments pending"
@@ -151,31 +163,53 @@ func (f *applicantFinder) findKey(text string) (wire.PublicKey, error) {
 	if !wire.ValidHostName(text) || strings.HasPrefix(text, wire.InvitePrefix) {
 		return wire.PublicKey{}, fmt.Errorf("%w: a host must be given by its name, fingerprint or key", ErrBadRequest)
 	}
-	for _, j := range f.pending {
-		if wire.FoldName(j.Name) != wire.FoldName(text) {
-			continue
-		}
-		if j.NameInUse {
-			return wire.PublicKey{}, &kindError{ErrBadRequest, fmt.Sprintf("several hosts are called %s: give the fingerprint that agentmbx doctor shows on yours", text)}
-		}
-		return j.Key, nil
+	return f.findByName(text)
+}
+
+// findByName counts revoked hosts too, because a thief may ask again under a new key.
+func (f *applicantFinder) findByName(name string) (wire.PublicKey, error) {
+	i := slices.IndexFunc(f.pending, func(j relay.JoinRequest) bool { return strings.EqualFold(j.Name, name) })
+	if i < 0 {
+		return wire.PublicKey{}, &kindError{ErrNotFound, fmt.Sprintf("no pending host is called %s: %s", name, seePending)}
 	}
-	return wire.PublicKey{}, &kindError{ErrNotFound, fmt.Sprintf("no pending host is called %s: %s", text, seePending)}
+	key := f.pending[i].Key
+	hosts, errHosts := f.resolveHosts(name)
+	if err := cmp.Or(errHosts, f.readDecided()); err != nil {
+		return key, err
+	}
+	var others []string
+	for _, j := range slices.Concat(f.pending, f.decided) {
+		if j.Key != key && j.State != relay.StateRejected && strings.EqualFold(j.Name, name) {
+			others = append(others, fmt.Sprintf("%s %s (%s)", j.Name, j.Fingerprint, j.State))
+		}
+	}
+	for _, e := range hosts {
+		state := relay.StateEnrolled
+		if !e.Live() {
+			state = StateRevoked
+		}
+		if e.Key != key {
+			others = append(others, fmt.Sprintf("%s %s (%s)", e.Name, e.Key.Fingerprint(), state))
+		}
+	}
+	if len(others) > 0 {
+		return key, &kindError{ErrBadRequest, fmt.Sprintf("several hosts are called %s, or were: %s %s (pending), %s; give the fingerprint that agentmbx doctor shows on yours",
+			name, f.pending[i].Name, key.Fingerprint(), strings.Join(others[:min(len(others), MaxResolved)], ", "))}
+	}
+	return key, nil
 }
 
 func (f *applicantFinder) findByFingerprint(fp string) (wire.PublicKey, error) {
-	var keys []wire.PublicKey
-	for _, j := range f.pending {
-		if j.Fingerprint == fp {
-			keys = append(keys, j.Key)
+	keys := keysWithFingerprint(f.pending, fp)
+	enrolled, err := f.ByFingerprint(fp, 2)
+	for _, e := range enrolled {
+		if !slices.Contains(keys, e.Key) { // an enrolled host is pending if it asks for a new name
+			keys = append(keys, e.Key)
 		}
 	}
-	enrolled, err := f.reader.ByFingerprint(fp, 2)
-	for _, e := range enrolled {
-		keys = append(keys, e.Key)
-	}
 	if err == nil && len(keys) == 0 {
-		keys, err = f.decidedKeys(fp)
+		err = f.readDecided()
+		keys = keysWithFingerprint(f.decided, fp)
 	}
 	switch {
 	case err != nil:
@@ -188,15 +222,27 @@ func (f *applicantFinder) findByFingerprint(fp string) (wire.PublicKey, error) {
 	return keys[0], nil
 }
 
-// decidedKeys returns the approved and rejected keys with a fingerprint. The first call
-// reads every decision.
-func (f *applicantFinder) decidedKeys(fp string) (keys []wire.PublicKey, err error) {
-	if f.decided == nil {
-		f.decided = map[string][]wire.PublicKey{}
-		err = f.relay.Decisions(f.reader, wire.PublicKey{}, func(j relay.JoinRequest) bool {
-			f.decided[j.Fingerprint] = append(f.decided[j.Fingerprint], j.Key)
-			return true
-		})
+func keysWithFingerprint(list []relay.JoinRequest, fp string) (keys []wire.PublicKey) {
+	for _, j := range list {
+		if j.Fingerprint == fp {
+			keys = append(keys, j.Key)
+		}
 	}
-	return f.decided[fp], err
+	return keys
+}
+
+// readDecided reads the approved and rejected keys that the action names, once.
+func (f *applicantFinder) readDecided() error {
+	if f.decided != nil {
+		return nil
+	}
+	f.decided = []relay.JoinRequest{}
+	named := map[string]bool{}
+	for _, text := range f.texts {
+		fp, _ := wire.ParseFingerprint(text) // "" for a name
+		named[cmp.Or(fp, wire.FoldName(strings.TrimSpace(text)))] = true
+	}
+	return f.relay.DecisionsMatching(f.Reader, wire.PublicKey{},
+		func(j relay.JoinRequest) bool { return named[j.Fingerprint] || named[wire.FoldName(j.Name)] },
+		func(j relay.JoinRequest) bool { f.decided = append(f.decided, j); return true })
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -132,5 +133,33 @@ func TestBadActionMatchesBothSentinels(t *testing.T) {
 	_, err := newApprovalRig(t).CreateInvite(t.Context(), admin.CreateInviteAction{Action: byAnn, Uses: -1})
 	if !errors.Is(err, admin.ErrBadRequest) || !errors.Is(err, relay.ErrBadDeed) {
 		t.Errorf("got %v; want it to match admin.ErrBadRequest and the relay's own error", err)
+	}
+}
+
+func TestApproveByNameCountsEveryCandidate(t *testing.T) {
+	r := newApprovalRig(t)
+	approve := func(host string) error {
+		_, err := r.Approve(t.Context(), admin.ApprovalAction{Action: byAnn, Hosts: []string{host}})
+		return err
+	}
+	approved := r.apply("approved")
+	r.enrol("revoked")
+	_, err := r.Revoke(t.Context(), admin.HostAction{Action: byAnn, Key: key("revoked")})
+	noErrors(t, err, approve("approved"))
+
+	renamed := wiretest.NewHost("former")
+	noErrors(t, approve(renamed.Pub().String()), r.enrolAs(renamed, "former"))
+	if r.enrolAs(renamed, "later") == nil {
+		t.Fatal("a host was renamed without approval")
+	}
+	noErrors(t, approve("later"), r.enrolAs(renamed, "later"))
+
+	for name, other := range map[string]wire.PublicKey{"approved": approved, "revoked": key("revoked"), "former": renamed.Pub()} {
+		pending := r.apply(name)
+		err := approve(name)
+		if !errors.Is(err, admin.ErrBadRequest) || !strings.Contains(err.Error(), pending.Fingerprint()) || !strings.Contains(err.Error(), other.Fingerprint()) {
+			t.Errorf("%s: got %v; want a refusal that names both keys", name, err)
+		}
+		noErrors(t, approve(pending.Fingerprint()))
 	}
 }

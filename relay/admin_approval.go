@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -60,7 +61,7 @@ type JoinRequest struct {
 	// Set for a pending host:
 	LastSeen  time.Time `json:"last_seen,omitzero"`
 	Address   string    `json:"address,omitempty"`
-	NameInUse bool      `json:"name_in_use,omitempty"` // an enrolled or pending host has the same name
+	NameInUse bool      `json:"name_in_use,omitempty"` // another enrolled or pending host has the same name
 
 	// Set for a decision:
 	Actor  string `json:"actor,omitempty"`
@@ -87,25 +88,36 @@ func checkRejected(v store.Reader, key wire.PublicKey, kind Kind) error {
 	return &Error{Kind: kind, Code: "DENIED", Reason: wire.ReasonRejected, Text: "the relay's operator rejected this host"}
 }
 
-// admittedBy returns who admitted a key that is enrolled or approved, and otherwise "".
-func admittedBy(v store.Reader, key wire.PublicKey) (string, error) {
-	e, err := v.Enrolment(key)
-	if !errors.Is(err, store.ErrNotFound) {
-		return cmp.Or(e.AuthorizedBy, "approval"), err
-	}
+// admittedBy returns who admitted a key under a name, or "" if nobody did. A host is admitted
+// under the name that it is enrolled with, and under the name in its approval. An approval
+// without a name, which was given in advance, covers the name of the first enrolment.
+func admittedBy(v store.Reader, key wire.PublicKey, name string) (string, error) {
+	e, errEnrolment := v.Enrolment(key)
 	a, err := readAdmission(v, key)
-	if err != nil || a.State != StateApproved {
+	if err := cmp.Or(ignoreNotFound(errEnrolment), err); err != nil {
 		return "", err
 	}
-	return a.authorizedBy(), nil
+	enrolled := errEnrolment == nil
+	approved := a.State == StateApproved && (strings.EqualFold(a.Name, name) || a.Name == "" && !enrolled)
+	switch {
+	case enrolled && (approved || strings.EqualFold(e.Name, name)):
+		return cmp.Or(e.AuthorizedBy, "approval"), nil
+	case approved:
+		return a.authorizedBy(), nil
+	}
+	return "", nil
 }
 
 // enrolIfApproved enrols a host that is enrolled, approved or invited, and adds any
 // other to the pending list.
 func (r *Relay) enrolIfApproved(ctx context.Context, q EnrolRequest, key wire.PublicKey, g Grant) error {
 	// Check in a snapshot first, so that unapproved hosts do not take the write lock.
-	err := r.store.View(ctx, func(v store.Reader) error {
-		by, err := admittedBy(v, key)
+	var decided admission
+	err := r.store.View(ctx, func(v store.Reader) (err error) {
+		if decided, err = readAdmission(v, key); err != nil {
+			return err
+		}
+		by, err := admittedBy(v, key, q.Host)
 		if err == nil && by == "" {
 			_, _, err = r.presentedInvite(v, key, q.Proof)
 		}
@@ -115,7 +127,7 @@ func (r *Relay) enrolIfApproved(ctx context.Context, q EnrolRequest, key wire.Pu
 		err = r.update(ctx, func(c *txn) error { return c.enrolAdmitted(q, key, g) })
 	}
 	if refusal, ok := errors.AsType[*Error](err); ok && (refusal.Reason == wire.ReasonPending || refusal.Reason == wire.ReasonBadInvite) {
-		r.pending.recordRequest(key, q.Host, q.Addr, r.now())
+		r.pending.recordRequest(pendingHost{Key: key, Name: q.Host, Address: q.Addr, Approved: decided.Name}, r.now())
 		r.pending.saveChanges(ctx)
 	} else if err == nil {
 		r.pending.removeHosts(key)
@@ -133,7 +145,7 @@ func (c *txn) enrolAdmitted(q EnrolRequest, key wire.PublicKey, g Grant) error {
 	if !approval {
 		return c.enrolHost(q, key, g)
 	}
-	if g.By, err = admittedBy(c, key); err != nil {
+	if g.By, err = admittedBy(c, key, q.Host); err != nil {
 		return err
 	}
 	if g.By == "" {
@@ -152,12 +164,12 @@ func (c *txn) enrolAdmitted(q EnrolRequest, key wire.PublicKey, g Grant) error {
 	return c.enrolHost(q, key, g)
 }
 
-// enrolForRotation enrols the old key of a rotation if it was approved but has not
-// enrolled, so that the approval passes to the new key and the old key is retired.
+// enrolForRotation enrols the old key of a rotation if it was approved under that name
+// but has not enrolled, so that the approval passes to the new key and the old key is retired.
 // It returns store.ErrNotFound for any other key.
 func (c *txn) enrolForRotation(rot wire.Rotation) (store.Enrolment, error) {
 	a, err := readAdmission(c, rot.OldPub)
-	if err != nil || a.State != StateApproved {
+	if err != nil || a.State != StateApproved || a.Name != "" && !strings.EqualFold(a.Name, rot.Host) {
 		return store.Enrolment{}, cmp.Or(err, store.ErrNotFound)
 	}
 	if approval, err := c.r.needsApproval(c); err != nil || !approval {
@@ -176,14 +188,20 @@ func (c *txn) enrolForRotation(rot wire.Rotation) (store.Enrolment, error) {
 // Decisions calls each for the approved and rejected keys that are not enrolled,
 // starting after the given key, until each returns false. The zero key is the start.
 func (r *Relay) Decisions(v store.Reader, after wire.PublicKey, each func(JoinRequest) bool) error {
-	return listAdmissions(v, store.PolicyAdmission, after, MaxItems, func(j JoinRequest, e store.Enrolment) bool { return !e.Key.IsZero() || each(j) })
+	return r.DecisionsMatching(v, after, nil, each)
+}
+
+// DecisionsMatching is like [Relay.Decisions] for the decisions that match accepts, or all
+// if it is nil. It reads the enrolments of only those.
+func (r *Relay) DecisionsMatching(v store.Reader, after wire.PublicKey, match, each func(JoinRequest) bool) error {
+	return listAdmissions(v, store.PolicyAdmission, after, MaxItems, match, func(j JoinRequest, e store.Enrolment) bool { return !e.Key.IsZero() || each(j) })
 }
 
 // Unreviewed is like [Relay.Decisions] for the live hosts that enrolled while approval was not
 // required, until the operator approves, revokes or forgets them.
 func (r *Relay) Unreviewed(v store.Reader, after wire.PublicKey, each func(JoinRequest) bool) error {
 	const batchSize = 20 // health checks need only the first host
-	return listAdmissions(v, policyReview, after, batchSize, func(j JoinRequest, e store.Enrolment) bool {
+	return listAdmissions(v, policyReview, after, batchSize, nil, func(j JoinRequest, e store.Enrolment) bool {
 		j.Name, j.Since = e.Name, e.EnrolledAt
 		return e.Key.IsZero() || !e.Live() || each(j)
 	})
@@ -198,7 +216,8 @@ func (c *txn) endReview(key wire.PublicKey) (bool, error) {
 }
 
 // listAdmissions lists the policies of a kind, each with its key's enrolment or the zero value.
-func listAdmissions(v store.Reader, kind string, after wire.PublicKey, batchSize int, each func(JoinRequest, store.Enrolment) bool) error {
+// match, if it is not nil, selects among them.
+func listAdmissions(v store.Reader, kind string, after wire.PublicKey, batchSize int, match func(JoinRequest) bool, each func(JoinRequest, store.Enrolment) bool) error {
 	cursor := ""
 	if !after.IsZero() {
 		cursor = after.String()
@@ -209,7 +228,7 @@ func listAdmissions(v store.Reader, kind string, after wire.PublicKey, batchSize
 		start := cursor
 		err := listPolicies(v, kind, start, func(subject string, a admission) bool {
 			cursor = subject
-			if key, err := wire.ParsePublicKey(subject); err == nil {
+			if key, err := wire.ParsePublicKey(subject); err == nil && (match == nil || match(a.joinRequest(key))) {
 				batch = append(batch, a.joinRequest(key))
 			}
 			return len(batch) < batchSize
@@ -241,18 +260,25 @@ type hostsEntry struct {
 }
 
 // Approve lets up to MaxItems keys enrol, whether or not they have asked to, and undoes
-// their rejection. If one of them is revoked, it changes nothing.
+// their rejection. If one of them is revoked, it changes nothing. An approval covers the
+// name in the pending list. A former key selects its host.
 func (r *Relay) Approve(ctx context.Context, keys []wire.PublicKey, d Deed) ([]Decision, error) {
-	return r.decideHosts(ctx, "approve", StateApproved, keys, d)
+	return r.ApproveNamed(ctx, keys, nil, d)
+}
+
+// ApproveNamed is like [Relay.Approve], but the approval of a key in names covers that
+// name, whatever the pending list has by now.
+func (r *Relay) ApproveNamed(ctx context.Context, keys []wire.PublicKey, names map[wire.PublicKey]string, d Deed) ([]Decision, error) {
+	return r.decideHosts(ctx, "approve", StateApproved, keys, names, d)
 }
 
 // Reject refuses up to MaxItems keys until they are approved. If one of them is enrolled
 // or revoked, it changes nothing.
 func (r *Relay) Reject(ctx context.Context, keys []wire.PublicKey, d Deed) ([]Decision, error) {
-	return r.decideHosts(ctx, "reject", StateRejected, keys, d)
+	return r.decideHosts(ctx, "reject", StateRejected, keys, nil, d)
 }
 
-func (r *Relay) decideHosts(ctx context.Context, op, state string, keys []wire.PublicKey, d Deed) (list []Decision, err error) {
+func (r *Relay) decideHosts(ctx context.Context, op, state string, keys []wire.PublicKey, names map[wire.PublicKey]string, d Deed) (list []Decision, err error) {
 	if len(keys) == 0 || len(keys) > MaxItems || slices.ContainsFunc(keys, wire.PublicKey.IsZero) {
 		return nil, fmt.Errorf("%w: specify 1 to %d hosts", ErrBadDeed, MaxItems)
 	}
@@ -264,13 +290,17 @@ func (r *Relay) decideHosts(ctx context.Context, op, state string, keys []wire.P
 		list = nil
 		var changed hostsEntry
 		for _, key := range keys {
-			one, err := c.decideHost(key, admission{State: state, Name: waiting[key], Actor: d.Actor, Reason: d.Reason, At: entry.at})
+			current, err := CurrentKey(c, key)
+			if err != nil {
+				return false, err
+			}
+			one, err := c.decideHost(current, admission{State: state, Name: cmp.Or(names[key], waiting[key]), Actor: d.Actor, Reason: d.Reason, At: entry.at})
 			if err != nil {
 				return false, err
 			}
 			list = append(list, one)
 			if one.Changed {
-				changed.Hosts = append(changed.Hosts, hostEntry{key, one.Fingerprint, one.Name})
+				changed.Hosts = append(changed.Hosts, hostEntry{one.Key, one.Fingerprint, one.Name})
 			}
 		}
 		entry.Change = changed
@@ -301,6 +331,8 @@ func (c *txn) decideHost(key wire.PublicKey, a admission) (Decision, error) {
 		return Decision{}, newError(Conflict, "REVOKED", fmt.Sprintf("%s (%s) is revoked, which is permanent: the host needs a new key", e.Name, fp))
 	case enrolled && a.State == StateRejected:
 		return Decision{}, newError(Conflict, "ENROLLED", fmt.Sprintf("%s (%s) is enrolled: block or revoke it instead", e.Name, fp))
+	case a.Name != "" && !strings.EqualFold(a.Name, was.Name) && !strings.EqualFold(a.Name, e.Name):
+		// The decision is about a name that the host does not have yet.
 	case enrolled:
 		reviewed, err := c.endReview(key)
 		return Decision{JoinRequest{Key: key, Fingerprint: fp, Name: e.Name, State: StateEnrolled, Since: e.EnrolledAt}, reviewed}, err

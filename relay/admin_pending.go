@@ -33,6 +33,7 @@ type pendingHost struct {
 	Address   string         `json:"address,omitempty"`
 	FirstSeen time.Time      `json:"first_seen"`
 	LastSeen  time.Time      `json:"last_seen"`
+	Approved  string         `json:"approved,omitempty"` // the name in the key's approval, if it asks for another
 }
 
 // isExpired also reports true for a time far in the future, which a clock error can cause.
@@ -52,14 +53,15 @@ type pendingList struct {
 }
 
 // recordRequest adds a host to the list, or updates its address and last-seen time.
-func (p *pendingList) recordRequest(key wire.PublicKey, name, address string, now time.Time) {
+func (p *pendingList) recordRequest(h pendingHost, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.hosts = slices.DeleteFunc(p.hosts, func(h pendingHost) bool { return h.isExpired(now) })
-	h := pendingHost{Key: key, Name: name, Address: address, FirstSeen: now, LastSeen: now}
+	h.FirstSeen, h.LastSeen = now, now
 	// A key keeps its first name, so that a host cannot rename itself while the operator
-	// reviews it.
-	if i := slices.IndexFunc(p.hosts, func(h pendingHost) bool { return h.Key == key }); i >= 0 {
+	// reviews it. An entry from before the key's latest approval is obsolete.
+	p.hosts = slices.DeleteFunc(p.hosts, func(old pendingHost) bool { return old.Key == h.Key && old.Approved != h.Approved })
+	if i := slices.IndexFunc(p.hosts, func(old pendingHost) bool { return old.Key == h.Key }); i >= 0 {
 		h.Name, h.FirstSeen = p.hosts[i].Name, p.hosts[i].FirstSeen
 		p.hosts = slices.Delete(p.hosts, i, i+1)
 		p.dirty = p.dirty || now.Sub(p.savedAt).Abs() >= pendingRefresh
@@ -153,7 +155,7 @@ func (p *pendingList) loadStored(v store.Reader) error {
 	return err
 }
 
-// waitingHosts returns up to limit pending hosts that are still unknown to the store.
+// waitingHosts returns up to limit pending hosts that an approval would admit.
 func (p *pendingList) waitingHosts(v store.Reader, limit int) (waiting []pendingHost, err error) {
 	hosts := p.copyHosts()
 	if !p.r.env.SoleWriter {
@@ -172,12 +174,15 @@ func (p *pendingList) waitingHosts(v store.Reader, limit int) (waiting []pending
 		if h.isExpired(now) {
 			continue
 		}
-		known, err := p.r.knowsKey(v, h.Key)
-		a, readErr := readAdmission(v, h.Key)
+		err := p.r.checkMayEnrol(v, h.Key)
+		if _, refused := errors.AsType[*Error](err); refused {
+			continue
+		}
+		by, readErr := admittedBy(v, h.Key, h.Name)
 		if err := errors.Join(err, readErr); err != nil {
 			return nil, err
 		}
-		if !known && a.State == "" {
+		if by == "" {
 			waiting = append(waiting, h)
 		}
 	}
@@ -245,7 +250,7 @@ func (p *pendingList) mergeIntoStore(ctx context.Context) error {
 		}
 		return c.editPending(func(stored *pendingList) {
 			for _, h := range hosts {
-				stored.recordRequest(h.Key, h.Name, h.Address, now)
+				stored.recordRequest(h, now)
 			}
 			stored.dirty = true
 		})

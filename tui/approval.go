@@ -101,7 +101,9 @@ func joinAction(verb, on, state string, decide decideFunc) rowAction[relay.JoinR
 		dialog: func(p pane, rows []relay.JoinRequest) dialog {
 			d := dialog{title: fmt.Sprintf("%s %s?", verb, countOf(len(rows), "host")), needsReason: true}
 			var hosts []string
+			names := map[wire.PublicKey]string{}
 			for _, j := range rows {
+				names[j.Key] = j.Name
 				hosts, d.lines = append(hosts, j.Key.String()), append(d.lines, j.Fingerprint+"  "+j.Name)
 			}
 			effect := "A rejected host cannot enrol until you approve it."
@@ -109,7 +111,7 @@ func joinAction(verb, on, state string, decide decideFunc) rowAction[relay.JoinR
 				effect = "An approved host can enrol. First check that agentmbx doctor on the host shows the same fingerprint."
 			}
 			d.lines = append(d.lines, "", effect)
-			d.onConfirm = submitDecision(p, decide, func(dialog) []string { return hosts })
+			d.onConfirm = submitDecision(p, decide, names, func(dialog) []string { return hosts })
 			return d
 		},
 	}
@@ -119,13 +121,13 @@ func approveKeyDialog(p pane, _ []relay.JoinRequest) dialog {
 	return dialog{title: "Approve a key in advance?", needsReason: true,
 		lines:     []string{"The host with this key can then enrol. To get the key, run agentmbx doctor --json on the host and copy host_pubkey."},
 		fields:    []formField{{label: "key", required: true}},
-		onConfirm: submitDecision(p, admin.ApprovalWriter.Approve, func(d dialog) []string { return []string{d.fieldValue("key")} }),
+		onConfirm: submitDecision(p, admin.ApprovalWriter.Approve, nil, func(d dialog) []string { return []string{d.fieldValue("key")} }),
 	}
 }
 
-func submitDecision(p pane, decide decideFunc, hosts func(dialog) []string) func(dialog) tea.Cmd {
+func submitDecision(p pane, decide decideFunc, names map[wire.PublicKey]string, hosts func(dialog) []string) func(dialog) tea.Cmd {
 	return p.submitWrite(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
-		r, err := callWriter(ctx, p.svc, decide, admin.ApprovalAction{Action: a, Hosts: hosts(d)})
+		r, err := callWriter(ctx, p.svc, decide, admin.ApprovalAction{Action: a, Hosts: hosts(d), Names: names})
 		if err != nil || len(r.Hosts) == 0 {
 			return result{}, err
 		}

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
@@ -211,11 +212,19 @@ func (c *Client) Invites(ctx context.Context, p admin.Paging) (admin.Page[relay.
 
 // Approve implements admin.ApprovalWriter.
 func (c *Client) Approve(ctx context.Context, a admin.ApprovalAction) (admin.ApprovalResult, error) {
-	return invoke(ctx, c, approve, a)
+	r, err := invoke(ctx, c, approve, a)
+	if a.Names != nil && errors.Is(err, admin.ErrBadRequest) {
+		// An older relay rejects the field. A relay that knows it rejects the retry too,
+		// because it never reports a bad name as a bad request.
+		a.Names = nil
+		return invoke(ctx, c, approve, a)
+	}
+	return r, err
 }
 
 // Reject implements admin.ApprovalWriter.
 func (c *Client) Reject(ctx context.Context, a admin.ApprovalAction) (admin.ApprovalResult, error) {
+	a.Names = nil // a rejection covers every name, and an older relay rejects the field
 	return invoke(ctx, c, reject, a)
 }
 

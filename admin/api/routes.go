@@ -118,7 +118,7 @@ var (
 
 	joinRequests = newRoute("JoinRequests", "/v1/enrolments/pending", admin.ApprovalReader.JoinRequests)
 	invites      = newRoute("Invites", "/v1/invites", admin.ApprovalReader.Invites)
-	approve      = newRoute("Approve", "/v1/enrolments/approve", admin.ApprovalWriter.Approve)
+	approve      = newRoute("Approve", "/v1/enrolments/approve", admin.ApprovalWriter.Approve).withBodyLimit(maxItemsBody)
 	reject       = newRoute("Reject", "/v1/enrolments/reject", admin.ApprovalWriter.Reject)
 	createInvite = newRoute("CreateInvite", "/v1/invites/create", admin.ApprovalWriter.CreateInvite)
 	revokeInvite = newRoute("RevokeInvite", "/v1/invites/revoke", admin.ApprovalWriter.RevokeInvite)

@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func newEnrolmentsPending(e cmdutil.Streams) *cobra.Command {
@@ -76,8 +77,11 @@ func newEnrolmentsApprove(e cmdutil.Streams) *cobra.Command {
 		Use:   "approve HOST...",
 		Short: "Allow hosts to enrol",
 		Long: `Allow hosts to enrol at their next attempt. HOST is the fingerprint or the name of a pending
-host; a name is refused if several hosts have it. To approve a host in advance, give
+host; a name is refused if another host has or had it. To approve a host in advance, give
 its key: host_pubkey in "agentmbx doctor --json" on that host.
+
+An approval covers the name that is shown. A host that asks for another name, before or
+after it enrols, is pending again.
 
 Approval undoes a rejection, but not a block or a revocation. It also ends the review
 of a host that enrolled without approval.` + decisionStdinHelp,
@@ -112,19 +116,21 @@ func bindDecision(e cmdutil.Streams, cmd *cobra.Command, verb, state string,
 		if err != nil {
 			return nil, err
 		}
-		if *piped != nil {
-			args = *piped
+		names := map[wire.PublicKey]string{}
+		if piped.hosts != nil {
+			args, names = piped.hosts, piped.names
 		}
-		a := admin.ApprovalAction{Action: f.Action(), DryRun: true}
+		a := admin.ApprovalAction{Action: f.Action(), Names: names, DryRun: true}
 		for _, arg := range args {
 			a.Hosts = append(a.Hosts, input.Trim(arg))
 		}
 		r, err := decide(w, ctx, a)
 		if err == nil && !f.DryRun {
-			// Act on the keys that were shown: the pending list may change meanwhile.
+			// Act on the keys and names that were shown: the pending list may change meanwhile.
 			a.Hosts, a.DryRun = nil, false
 			for _, h := range r.Hosts {
 				a.Hosts = append(a.Hosts, h.Key.String())
+				names[h.Key] = h.Name
 				fmt.Fprintf(e.Err, "%s %s%s\n", verb, applicantLabel(h), f.ReasonSuffix())
 			}
 			if err := f.Ask(e); err != nil {

@@ -36,37 +36,39 @@ var hostsArg = cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host, or -
 
 // hostList is the input of a bulk command.
 type hostList struct {
-	hosts   []string // distinct names, fingerprints or keys
-	partial bool     // the input is a JSON page with more to follow
+	hosts   []string                  // distinct names, fingerprints or keys
+	names   map[wire.PublicKey]string // the names that JSON input gives for keys
+	partial bool                      // the input is a JSON page with more to follow
 }
 
 // readHosts reads a host list from stdin. Commands call it before they open the store,
 // whose lock the command that writes the list may hold.
-func readHosts(e cmdutil.Streams) ([]string, error) {
+func readHosts(e cmdutil.Streams) (list hostList, err error) {
 	if cmdutil.Interactive(e.In) {
-		return nil, cmdutil.Usage(errors.New("stdin is a terminal: with -, pipe in one host per line, or the output of enrolments list --json"))
+		return list, cmdutil.Usage(errors.New("stdin is a terminal: with -, pipe in one host per line, or the output of enrolments list --json"))
 	}
 	b, err := io.ReadAll(io.LimitReader(e.In, maxHostInput+1))
 	if err != nil {
-		return nil, fmt.Errorf("read stdin: %w", err)
+		return list, fmt.Errorf("read stdin: %w", err)
 	}
 	if len(b) > maxHostInput {
-		return nil, cmdutil.Usage(fmt.Errorf("stdin is larger than %d MiB: pass fewer hosts at a time; nothing was done", maxHostInput>>20))
+		return list, cmdutil.Usage(fmt.Errorf("stdin is larger than %d MiB: pass fewer hosts at a time; nothing was done", maxHostInput>>20))
 	}
-	list, err := parseHosts(b)
+	list, err = parseHosts(b)
 	switch {
 	case err != nil:
-		return nil, cmdutil.Usage(fmt.Errorf("stdin: %w; nothing was done", err))
+		return list, cmdutil.Usage(fmt.Errorf("stdin: %w; nothing was done", err))
 	case len(list.hosts) == 0: // the command before the pipe may have failed
-		return nil, cmdutil.NotFound(errors.New("no hosts on stdin: nothing was done"))
+		return list, cmdutil.NotFound(errors.New("no hosts on stdin: nothing was done"))
 	case list.partial:
 		fmt.Fprintln(e.Err, "agentmbx: warning: the list on stdin is only its first page; list with --all for the rest")
 	}
-	return list.hosts, nil
+	return list, nil
 }
 
 // parseHosts parses lines of text, or JSON if the input starts with a bracket.
 func parseHosts(b []byte) (list hostList, err error) {
+	list.names = map[wire.PublicKey]string{}
 	text := bytes.ReplaceAll(input.Text(b), []byte("\r"), []byte("\n"))
 	if start := input.Trim(string(text[:min(len(text), 1024)])); strings.HasPrefix(start, "{") || strings.HasPrefix(start, "[") {
 		err = list.addJSON(text)
@@ -127,13 +129,17 @@ func (l *hostList) addJSON(text []byte) error {
 		l.partial = page.Next != ""
 		for _, item := range page.Items {
 			var host struct {
-				Key string `json:"key"`
+				Key  string `json:"key"`
+				Name string `json:"name"`
 			}
 			if json.Unmarshal(item, &host.Key) != nil && json.Unmarshal(item, &host) != nil || host.Key == "" {
 				return fmt.Errorf(`JSON entry %d has no "key": pass the output of enrolments list --json`, len(l.hosts)+1)
 			}
 			if err := l.addHost(input.Trim(host.Key)); err != nil {
 				return fmt.Errorf("JSON entry %d: %w", len(l.hosts)+1, err)
+			}
+			if key, err := wire.ParsePublicKey(input.Trim(host.Key)); err == nil {
+				l.names[key] = host.Name
 			}
 		}
 	}
@@ -274,9 +280,9 @@ func (a hostsAction) printOutcomes(e cmdutil.Streams, f *cmdutil.ActionFlags, r 
 }
 
 // bindPipedHosts makes a command read hosts from stdin if its only argument is "-".
-// Otherwise the returned list stays nil. Call it after adding the command's other checks.
-func bindPipedHosts(e cmdutil.Streams, cmd *cobra.Command) *[]string {
-	hosts := new([]string)
+// Otherwise the list has no hosts. Call it after adding the command's other checks.
+func bindPipedHosts(e cmdutil.Streams, cmd *cobra.Command) *hostList {
+	hosts := new(hostList)
 	cmdutil.Check(cmd, func(args []string) (err error) {
 		if len(args) == 1 && args[0] == "-" {
 			*hosts, err = readHosts(e)
@@ -321,8 +327,8 @@ host, or one with mail in its queue, is skipped.` + bulkHostsHelp,
 		if err != nil {
 			return nil, err
 		}
-		if *piped != nil {
-			args = *piped
+		if piped.hosts != nil {
+			args = piped.hosts
 		}
 		return hostsAction{verb: "forget", past: "forgotten", batch: relay.MaxForget, find: findHostToChange,
 			apply: func(hosts []admin.Host) ([]relay.HostOutcome, error) {

@@ -152,8 +152,8 @@ enrolled yet, give its key.` + bulkHostsHelp,
 		block := func(key wire.PublicKey) (admin.HostResult, error) {
 			return svc.Block(ctx, admin.BlockAction{HostAction: admin.HostAction{Action: f.Action(), Key: key, DryRun: f.DryRun}, Until: *end})
 		}
-		if *piped != nil {
-			return hostsAction{verb: "block", past: "blocked", batch: 1, find: findKeyToChange, apply: oneByOne(block)}.run(ctx, e, svc, f, *piped)
+		if piped.hosts != nil {
+			return hostsAction{verb: "block", past: "blocked", batch: 1, find: findKeyToChange, apply: oneByOne(block)}.run(ctx, e, svc, f, piped.hosts)
 		}
 		h, err := findKeyToChange(ctx, e, svc, args[0])
 		if err != nil {

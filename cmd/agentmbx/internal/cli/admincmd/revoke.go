@@ -32,8 +32,8 @@ To confirm, type the host's name or pass --yes.` + bulkHostsHelp,
 	cmd.Flags().BoolVar(&r.stolen, "stolen", false, "also hold the mail that the host has sent and list its peers, even if it is already revoked")
 	piped := bindPipedHosts(e, cmd)
 	return onRelay(e, cmd).Action(r.flags, func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
-		if *piped != nil {
-			return r.revokeList(ctx, svc, *piped)
+		if piped.hosts != nil {
+			return r.revokeList(ctx, svc, piped.hosts)
 		}
 		return r.revokeOne(ctx, svc, args[0])
 	})

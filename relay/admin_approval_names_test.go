@@ -1,0 +1,84 @@
+package relay_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+)
+
+func (r *rig) wantPendingName(name string) {
+	r.t.Helper()
+	if list := r.pendingHosts(); len(list) != 1 || list[0].Name != name {
+		r.t.Fatalf("got the pending hosts %+v; want only %s", list, name)
+	}
+}
+
+// checkApprovalCoversOneName has a host ask one relay and the operator decide at another,
+// which may be the same.
+func checkApprovalCoversOneName(t *testing.T, asked, deciding *rig) {
+	printer := wiretest.NewHost("printer")
+	desk, server := withName(printer, "desk"), withName(printer, "server")
+	asked.wantRefusedJoin(printer, "", wire.ReasonPending)
+	asked.wantRefusedJoin(desk, "", wire.ReasonPending)
+	deciding.wantPendingName("printer")
+	deciding.approve(printer)
+
+	asked.wantRefusedJoin(desk, "", wire.ReasonPending)
+	_, err := asked.rotate(desk, wiretest.NewHost("desk"))
+	refused(t, "rotate under the unseen name", err, relay.NotFound, "NOT_ENROLLED")
+	deciding.wantPendingName("desk")
+	deciding.approve(desk)
+	ok(t, "enrol under the second approved name", asked.join(withName(desk, "DESK"), "", ""))
+
+	// An enrolled host keeps its access and its name while a rename waits.
+	refused(t, "rename", asked.join(server, "", ""), relay.Forbidden, "DENIED")
+	same(t, "name", asked.caller(desk).Name, "DESK")
+	deciding.wantPendingName("server")
+	deciding.approve(server)
+	ok(t, "enrol under the enrolled name", asked.join(desk, "", ""))
+	ok(t, "approved rename", asked.join(server, "", ""))
+	same(t, "pending", len(deciding.pendingHosts()), 0)
+	ok(t, "enrol after a rotation", asked.join(asked.rotated(server), "", ""))
+}
+
+func TestApprovalCoversOneName(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withApproval)
+	checkApprovalCoversOneName(t, r, r)
+}
+
+func TestApprovalCoversOneNameOnReplicas(t *testing.T) {
+	a, b := twoReplicas(t, withApproval)
+	checkApprovalCoversOneName(t, a, b)
+}
+
+// The host's entry expires after the operator has seen it, and comes back under another name.
+func TestApprovalCoversTheNameInThePlan(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withApproval)
+	printer := wiretest.NewHost("printer")
+	desk := withName(printer, "desk")
+	r.wantRefusedJoin(printer, "", wire.ReasonPending)
+	r.clock.Add(25 * time.Hour)
+	r.wantRefusedJoin(desk, "", wire.ReasonPending)
+	r.wantPendingName("desk")
+	_, err := r.relay.ApproveNamed(t.Context(), []wire.PublicKey{printer.Pub()}, map[wire.PublicKey]string{printer.Pub(): "printer"}, operator)
+	ok(t, "approve", err)
+	r.wantRefusedJoin(desk, "", wire.ReasonPending)
+	ok(t, "enrol under the name that was seen", r.join(printer, "", ""))
+}
+
+func TestAdvanceApprovalAndInviteCoverTheFirstName(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withApproval)
+	approved, invited, token := wiretest.NewHost("laptop"), wiretest.NewHost("runner"), r.invite(1)
+	r.approve(approved)
+	for h, token := range map[*wiretest.Host]string{approved: "", invited: token} {
+		ok(t, "enrol", r.join(h, "", token))
+		refused(t, "rename "+h.Name, r.join(withName(h, "desk"), "", token), relay.Forbidden, "DENIED")
+		ok(t, "enrol again", r.join(h, "", token))
+	}
+}
