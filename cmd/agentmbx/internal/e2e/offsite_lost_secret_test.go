@@ -98,7 +98,7 @@ func TestLostKeyAndStoreAreRecoveredFromTheBucket(t *testing.T) {
 	})
 }
 
-func TestRekeyWarnsOfMissingRevocations(t *testing.T) {
+func TestRekeyMergesMissingRevocations(t *testing.T) {
 	onBothBackends(t, func(t *testing.T, r *bucketRelay, lose func()) {
 		r.serveHosts()
 		r.push()
@@ -119,7 +119,10 @@ func TestRekeyWarnsOfMissingRevocations(t *testing.T) {
 		got := r.run("rekey", "--confirm", old)
 		got.want(t, 0, "that this store lacks")
 		wantSubstrings(t, got.out, "agentmbx relay restore "+folder)
-		r.run("restore", folder).want(t, 0, "1 revocations")
+		r.serve()
+		r.wantKeptOut(r.alpha)
+		r.stop(t)
+		r.run("restore", folder).want(t, 0, "")
 		r.serve()
 		r.wantKeptOut(r.alpha)
 		wantPull(t, r.beta, r.process, 1)

@@ -31,6 +31,7 @@ const lockWait = time.Minute
 type Store interface {
 	store.Store
 	admin.Store
+	admin.AccessStore
 }
 
 // Open restores a backup if the settings ask for it, and opens or creates the store with

@@ -105,12 +105,7 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 			return f, err
 		}
 	}
-	f.Confirm = confirmCommand(s, f.To)
-	if have, err := st.Access(ctx); err != nil {
-		f.Warnings = []string{"cannot read the store's revocations, so it may be damaged: " + cmdutil.OneLine(err)}
-	} else {
-		f.Warnings = checkOldRecord(ctx, s, current, have)
-	}
+	f.Confirm, f.Warnings = confirmCommand(s, f.To), mergeOldRecord(ctx, s, current, st)
 	return f, nil
 }
 

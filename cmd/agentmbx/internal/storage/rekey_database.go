@@ -9,7 +9,6 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 var errEmptyDatabase = fmt.Errorf("the PostgreSQL database: %w: check %s; %s", sqlite.ErrNoStore, config.EnvDatabaseURL, storeLostHint)
@@ -24,8 +23,6 @@ func rekeyDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, o 
 	if err != nil {
 		return f, err
 	}
-	var old wire.PublicKey
-	var have sqlite.Access
 	err = inDatabase(ctx, s, func(db *database) error {
 		if !db.Exists() {
 			return errEmptyDatabase
@@ -51,11 +48,9 @@ func rekeyDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, o 
 			return err
 		}
 		if err := db.editCopy(ctx, func(st *sqlite.Store) (err error) {
-			old = in.RelayKey
-			if have, err = st.Access(ctx); err != nil {
-				return err
+			if f.Rekeyed, err = st.RekeyThen(ctx, in.RelayKey, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(s)); err == nil {
+				f.Warnings = mergeOldRecord(ctx, s, in.RelayKey, st)
 			}
-			f.Rekeyed, err = st.RekeyThen(ctx, in.RelayKey, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(s))
 			return err
 		}); err != nil {
 			return err
@@ -63,7 +58,7 @@ func rekeyDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, o 
 		return db.replaceStore(ctx, db.copyPath(), show)
 	})
 	if err == nil {
-		f.Confirm, f.Warnings = confirmCommand(s, f.To), checkOldRecord(ctx, s, old, have)
+		f.Confirm = confirmCommand(s, f.To)
 	}
 	return f, errors.Join(WithExitCode(err), removeFolder())
 }

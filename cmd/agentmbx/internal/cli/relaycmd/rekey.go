@@ -33,7 +33,7 @@ With MBX_RELAY_DATABASE_URL, stop every replica first and put the new key in
 MBX_RELAY_KEY: none is generated. The store's folder needs space for a copy of the store.
 
 If the store is lost too, first run agentmbx relay restore with --key-lost. With
-MBX_BACKUP_URL, the command warns if the bucket has revocations that the store lacks.
+MBX_BACKUP_URL, the command merges any revocations in the bucket that the store lacks.
 
 An earlier backup can still be restored while this store or the bucket has the record
 of the rekey. Otherwise it requires the old key, so keep that as long as its backups.
