@@ -61,7 +61,7 @@ type JoinRequest struct {
 	// Set for a pending host:
 	LastSeen  time.Time `json:"last_seen,omitzero"`
 	Address   string    `json:"address,omitempty"`
-	NameInUse bool      `json:"name_in_use,omitempty"` // another enrolled or pending host has the same name
+	NameInUse bool      `json:"name_in_use,omitempty"` // another pending host has the name, or an enrolled or revoked one has or had it
 
 	// Set for a decision:
 	Actor  string `json:"actor,omitempty"`

@@ -82,3 +82,21 @@ func TestAdvanceApprovalAndInviteCoverTheFirstName(t *testing.T) {
 		ok(t, "enrol again", r.join(h, "", token))
 	}
 }
+
+// A thief who asks again under a new key must stand out in the pending list.
+func TestNameOfARevokedHostIsInUse(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	stolen := withName(r.enrol("laptop"), "printer")
+	ok(t, "rename", r.tryEnrol(stolen, ""))
+	r.revoke(stolen)
+	r.requireApproval(true)
+	for _, name := range []string{"Laptop", "printer", "new"} {
+		r.wantRefusedJoin(wiretest.NewHost(name), "", wire.ReasonPending)
+	}
+	list := r.pendingHosts()
+	same(t, "pending", len(list), 3)
+	for _, j := range list {
+		same(t, j.Name+" is in use", j.NameInUse, j.Name != "new")
+	}
+}

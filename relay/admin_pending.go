@@ -219,12 +219,12 @@ func (r *Relay) Pending(v store.Reader) ([]JoinRequest, error) {
 	}
 	list := make([]JoinRequest, len(hosts))
 	for i, h := range hosts {
-		enrolled, err := v.LiveByName(h.Name, 1)
+		used, err := nameWasUsed(v, h.Name)
 		if err != nil {
 			return nil, err
 		}
 		list[i] = JoinRequest{Key: h.Key, Fingerprint: h.Key.Fingerprint(), Name: h.Name, State: StatePending, Since: h.FirstSeen,
-			LastSeen: h.LastSeen, Address: h.Address, NameInUse: len(enrolled) > 0 || names[wire.FoldName(h.Name)] > 1}
+			LastSeen: h.LastSeen, Address: h.Address, NameInUse: used || names[wire.FoldName(h.Name)] > 1}
 	}
 	slices.SortFunc(list, JoinRequest.Compare)
 	return list, nil

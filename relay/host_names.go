@@ -31,6 +31,19 @@ func RenamedKeys(v store.Reader, name string) ([]wire.PublicKey, error) {
 	return storeio.StateJSON[[]wire.PublicKey](v, renamedKeysRow+wire.FoldName(name))
 }
 
+// nameWasUsed reports whether an enrolled or revoked key has or had a name.
+func nameWasUsed(v store.Reader, name string) (used bool, err error) {
+	err = v.Enrolments(&store.Enrolment{Name: name}, func(e store.Enrolment) bool {
+		used = wire.FoldName(e.Name) == wire.FoldName(name)
+		return false
+	})
+	if err != nil || used {
+		return used, err
+	}
+	renamed, err := RenamedKeys(v, name)
+	return len(renamed) > 0, err
+}
+
 // recordRename keeps the name of an enrolment that is about to get newName.
 func (c *txn) recordRename(was store.Enrolment, newName string) error {
 	name := wire.FoldName(was.Name)
