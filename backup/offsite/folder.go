@@ -37,6 +37,7 @@ type Folder struct {
 	announcing chan struct{} // holds a token during an upload of the member's beat
 	reader     membership    // whose lineage is shown without a member
 	changed    atomic.Bool
+	hasWritten atomic.Bool // this process has saved a beat
 
 	signed  objectCache[[]byte] // manifests and writers
 	records objectCache[recordRef]

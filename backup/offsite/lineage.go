@@ -34,6 +34,7 @@ type writer struct {
 	RelayKey  wire.PublicKey `json:"relay_pubkey"`
 	ID        string         `json:"id"` // sorts by time of creation
 	Host      string         `json:"host"`
+	Place     string         `json:"place"`   // see Member.Load
 	Beat      int64          `json:"beat"`    // grows with each rewrite
 	Claimed   numbers        `json:"claimed"` // the last that it reserved for its objects
 	Listed    numbers        `json:"listed"`  // the highest that it has seen
@@ -164,13 +165,15 @@ func (s survey) isAbandoned(since time.Time) bool {
 }
 
 // continuesWriter reports whether the store in place is still the writer that it has saved:
-// it has not moved, and no other store has written under that ID.
-func (s survey) continuesWriter(saved membership, place string) bool {
+// it has not moved, and no other store has written under that ID. Until this process has written,
+// a successor in the same place also shows that the store is an old snapshot.
+func (s survey) continuesWriter(saved membership, place string, hasWritten bool) bool {
 	if place == "" || saved.Place != place {
 		return false
 	}
 	if own, ok := s.findWriter(saved.ID); ok {
-		return own.Beat <= saved.Beat
+		replaced := !hasWritten && slices.ContainsFunc(s.writers, func(w writer) bool { return w.Place == place && w.succeeds(own) })
+		return own.Beat <= saved.Beat && !replaced
 	}
 	return saved.Beat == 1 || s.hasObjects(saved.ID) // not uploaded yet, or damaged
 }
@@ -181,11 +184,17 @@ func (s survey) hasObjects(id string) bool {
 
 // parentOf returns the writer that a store descends from: the one that it was, if that
 // has not written since; otherwise the latest in that line, or in the original's.
-func (s survey) parentOf(saved writer) (parent writer, moved bool) {
+//
+// A store that has a place also follows a successor of the writer that it was. It is then
+// a snapshot from before that successor began, and must inherit its revocations.
+func (s survey) parentOf(saved writer, place string) (parent writer, moved bool) {
+	heads := s.headWriters()
 	if own, ok := s.findWriter(saved.ID); ok && own.Beat <= saved.Beat {
+		if i := slices.IndexFunc(heads, func(w writer) bool { return w.succeeds(own) }); i >= 0 && place != "" {
+			return heads[i], false
+		}
 		return own, true
 	}
-	heads := s.headWriters()
 	for _, a := range slices.Backward(saved.lineage()) {
 		for _, head := range heads {
 			if indexOf(head.lineage(), a.ID) >= 0 {
@@ -199,10 +208,10 @@ func (s survey) parentOf(saved writer) (parent writer, moved bool) {
 	return parent, false
 }
 
-// forkWriter returns the new writer that a store becomes.
-func (s survey) forkWriter(saved writer) membership {
-	parent, moved := s.parentOf(saved)
-	m := membership{Beats: s.otherBeats()}
+// forkWriter returns the new writer that a store becomes. The place is "" for a reader.
+func (s survey) forkWriter(saved writer, place string) membership {
+	parent, moved := s.parentOf(saved, place)
+	m := membership{writer: writer{Place: place}, Beats: s.otherBeats()}
 	m.ID = time.Now().UTC().Format("20060102T150405.000Z-") + rand.Text()[:8]
 	m.TakeOvers, m.Legacy, m.LegacySince = parent.TakeOvers, parent.Legacy, parent.LegacySince
 	if parent.ID != "" {

@@ -49,7 +49,7 @@ type model struct {
 	// unnoticed is how long production has been silent since the copy's first write, or -1.
 	// Until it writes, nothing tells the copy from a recovery.
 	unnoticed time.Duration
-	restored  bool // the copy came from a backup, not from the volume
+	samePlace bool // the copy has production's place
 }
 
 func TestTwoRelaysInOneFolder(t *testing.T) {
@@ -72,6 +72,36 @@ func TestTwoRelaysInOneFolder(t *testing.T) {
 				}
 			}
 			m.checkCleanUp()
+		})
+	}
+}
+
+// A snapshot may be the last state of its writer, and still lack what a successor revoked.
+func TestSnapshotInheritsFromItsSuccessors(t *testing.T) {
+	for _, c := range []struct {
+		name                string
+		successor, snapshot string // their places; the original's is "first"
+		inherits            bool
+	}{
+		{"restored twice", "second", "third", true},
+		{"restored twice in one new place", "second", "second", true},
+		{"from before a restore in place", "first", "first", true},
+		{"the stopped original beside a copy", "second", "first", false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			r := newRig(t)
+			m := &model{rig: r, clock: newBucketClock(r.server)}
+			original := m.start(modelStore{}, nil, "first")
+			older := modelStore{State: original.saved.state}
+			m.sync(original)
+			snapshot := original.saved.state
+
+			older.Revoked = []byte{1}
+			m.start(older, nil, c.successor)
+			got := m.revokedIn(m.as(&memoryMember{state: snapshot, place: c.snapshot}).Folder)
+			if inherits := len(got) > 0; inherits != c.inherits {
+				t.Errorf("got revocations %v; want the successor's: %t", got, c.inherits)
+			}
 		})
 	}
 }
@@ -149,11 +179,11 @@ func (m *model) step() string {
 			}
 		}
 		return who + " prunes, and fails to verify the others' backups"
-	case n == 6:
+	case n == 6 && (noticed || r != p || !m.samePlace):
 		r.rig = m.as(r.saved)
 		m.sync(r)
 		return who + " restarts"
-	case n == 7 && (noticed || m.restored):
+	case n == 7 && noticed:
 		m.production = m.start(modelStore{State: p.saved.state, Revoked: p.revoked}, p.backups, "")
 		return "production moves to another machine"
 	case n == 8 && noticed:
@@ -193,7 +223,7 @@ func (m *model) makeCopy() string {
 	m.sync(p)
 	volume := modelStore{State: p.saved.state, Revoked: p.revoked}
 	kind := m.random.IntN(3)
-	m.restored = kind == 0
+	m.samePlace = kind == 2
 	switch kind {
 	case 0:
 		m.copy = m.restore()

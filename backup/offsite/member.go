@@ -38,7 +38,6 @@ type Member interface {
 // membership is what a Member saves.
 type membership struct {
 	writer
-	Place      string           `json:"place"`
 	Beats      map[string]int64 `json:"beats,omitempty"` // of the other writers, at the last check-in
 	LegacySeen numbers          `json:"legacy_seen"`
 	Conflict   Conflict         `json:"conflict,omitzero"`
@@ -113,6 +112,7 @@ func (f *Folder) announceBeat(ctx context.Context, edit func(s *survey)) (survey
 		}
 		next = s.self.writer
 	}
+	f.hasWritten.Store(true)
 	signed, err := signDocument(f.signer, writerContext, next)
 	if err != nil {
 		return survey{}, err

@@ -51,11 +51,10 @@ func (f *Folder) readSurvey(ctx context.Context, withRecords bool) (s survey, er
 		}
 		saved = parseMembership(s.saved)
 	}
-	if s.continuesWriter(saved, place) {
+	if s.continuesWriter(saved, place, f.hasWritten.Load()) {
 		s.self = saved
 	} else {
-		s.self = s.forkWriter(saved.writer)
-		s.self.Place = place
+		s.self = s.forkWriter(saved.writer, place)
 		if f.member == nil && len(s.writers) == 0 {
 			s.self.ID = "" // the only writer, as in 0.7.0
 		}
