@@ -174,12 +174,13 @@ func (f *applicantFinder) findByName(name string) (wire.PublicKey, error) {
 	}
 	key := f.pending[i].Key
 	hosts, errHosts := f.resolveHosts(name)
-	if err := cmp.Or(errHosts, f.readDecided()); err != nil {
+	applicants, err := f.relay.Applicants(f.Reader, name)
+	if err := cmp.Or(errHosts, err); err != nil {
 		return key, err
 	}
 	var others []string
-	for _, j := range slices.Concat(f.pending, f.decided) {
-		if j.Key != key && j.State != relay.StateRejected && strings.EqualFold(j.Name, name) {
+	for _, j := range applicants {
+		if j.Key != key {
 			others = append(others, fmt.Sprintf("%s %s (%s)", j.Name, j.Fingerprint, j.State))
 		}
 	}
@@ -231,7 +232,7 @@ func keysWithFingerprint(list []relay.JoinRequest, fp string) (keys []wire.Publi
 	return keys
 }
 
-// readDecided reads the approved and rejected keys that the action names, once.
+// readDecided reads the approved and rejected keys whose fingerprints the action gives, once.
 func (f *applicantFinder) readDecided() error {
 	if f.decided != nil {
 		return nil
@@ -240,9 +241,9 @@ func (f *applicantFinder) readDecided() error {
 	named := map[string]bool{}
 	for _, text := range f.texts {
 		fp, _ := wire.ParseFingerprint(text) // "" for a name
-		named[cmp.Or(fp, wire.FoldName(strings.TrimSpace(text)))] = true
+		named[fp] = true
 	}
 	return f.relay.DecisionsMatching(f.Reader, wire.PublicKey{},
-		func(j relay.JoinRequest) bool { return named[j.Fingerprint] || named[wire.FoldName(j.Name)] },
+		func(j relay.JoinRequest) bool { return named[j.Fingerprint] },
 		func(j relay.JoinRequest) bool { f.decided = append(f.decided, j); return true })
 }

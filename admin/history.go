@@ -17,6 +17,8 @@ type HostHistory struct {
 	Rotations   []FormerKey `json:"rotations,omitempty"`    // newest first
 	FormerNames []string    `json:"former_names,omitempty"` // sorted, in lower case
 	SentItems   int64       `json:"sent_items"`             // sent by the host, and still queued or held
+	// Namesakes are the other pending and approved keys with the name that was resolved.
+	Namesakes []relay.JoinRequest `json:"namesakes,omitempty"`
 }
 
 // FormerKey is a key that a host has rotated away from, with the name that it had then.

@@ -26,10 +26,21 @@ func (l *Local) Resolve(ctx context.Context, text string) (list []Enrolment, err
 		if err != nil {
 			return err
 		}
+		var applicants []relay.JoinRequest
+		if len(found) > 0 && wire.ValidHostName(text) {
+			if applicants, err = v.relay.Applicants(v.Reader, text); err != nil {
+				return err
+			}
+		}
 		for _, e := range found {
 			view, err := v.detailedView(e)
 			if err != nil {
 				return err
+			}
+			history := view.HistoryOrZero()
+			history.Namesakes = slices.DeleteFunc(slices.Clone(applicants), func(j relay.JoinRequest) bool { return j.Key == e.Key || j.Key == view.RotatedTo.Key })
+			if len(history.Namesakes) > 0 {
+				view.History = &history
 			}
 			list = append(list, view)
 		}

@@ -148,6 +148,9 @@ func (c *txn) enrolAdmitted(q EnrolRequest, key wire.PublicKey, g Grant) error {
 	if g.By, err = admittedBy(c, key, q.Host); err != nil {
 		return err
 	}
+	if err := c.removeKeyFromRow(approvedKeysRow+wire.FoldName(q.Host), key); err != nil {
+		return err
+	}
 	if g.By == "" {
 		id, invite, err := c.r.presentedInvite(c, key, q.Proof)
 		if err != nil {
@@ -339,7 +342,11 @@ func (c *txn) decideHost(key wire.PublicKey, a admission) (Decision, error) {
 	case was.State == a.State:
 		return Decision{JoinRequest: was.joinRequest(key)}, nil
 	}
-	a.Name = cmp.Or(a.Name, was.Name)
+	if a.Name = cmp.Or(a.Name, was.Name); a.Name != "" && a.State == StateApproved && !enrolled {
+		if err := c.addKeyToRow(approvedKeysRow+wire.FoldName(a.Name), key); err != nil {
+			return Decision{}, err
+		}
+	}
 	return Decision{a.joinRequest(key), true}, c.setPolicy(store.PolicyAdmission, key.String(), a)
 }
 
@@ -409,6 +416,9 @@ func (r *Relay) startApproval(ctx context.Context) {
 	}
 	if err := r.approveEnrolled(ctx); err != nil {
 		r.log.Warn("cannot save approvals for enrolled hosts; the next start tries again", "err", err)
+	}
+	if err := r.indexApprovals(ctx); err != nil {
+		r.log.Warn("cannot index the approvals, so actions by name are slower; the next start tries again", "err", err)
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -99,4 +101,33 @@ func TestNameOfARevokedHostIsInUse(t *testing.T) {
 	for _, j := range list {
 		same(t, j.Name+" is in use", j.NameInUse, j.Name != "new")
 	}
+}
+
+// The result is the same from the index, without it, and after a restore has lost enrolments.
+func TestApplicantsWithAName(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withApproval)
+	backup := r.snapshot()
+	want := func(step string, n int) {
+		t.Helper()
+		list := must(storeio.View(t.Context(), r.store, func(v store.Reader) ([]relay.JoinRequest, error) { return r.relay.Applicants(v, "LAPTOP") }))
+		same(t, step, len(list), n)
+	}
+	var hosts []*wiretest.Host
+	for _, name := range []string{"laptop", "laptop", "Laptop", "desk"} {
+		h := wiretest.NewHost(name)
+		r.wantRefusedJoin(h, "", wire.ReasonPending)
+		r.approve(h)
+		hosts = append(hosts, h)
+	}
+	want("approved", 3)
+	ok(t, "enrol", r.join(hosts[0], "", ""))
+	r.reject(hosts[1])
+	want("one enrolled and one rejected", 1)
+	must(r.relay.RotateEpoch(t.Context(), "ann", ""))
+	want("in a new epoch", 1)
+	r.restore(backup, withOldStore)
+	want("after a restore", 2)
+	r.wantRefusedJoin(wiretest.NewHost("laptop"), "", wire.ReasonPending)
+	want("with a pending host", 3)
 }

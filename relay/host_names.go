@@ -62,11 +62,28 @@ func (c *txn) recordRename(was store.Enrolment, newName string) error {
 	if err := storeio.SetStateJSON(c, formerNamesRow+was.Key.String(), append(names, name)); err != nil {
 		return err
 	}
-	keys, err := RenamedKeys(c, name)
-	if err != nil || len(keys) == maxFormerNames { // the name is ambiguous without this key too
+	return c.addKeyToRow(renamedKeysRow+name, was.Key)
+}
+
+// addKeyToRow adds a key to a state row that lists the keys with some name.
+func (c *txn) addKeyToRow(row string, key wire.PublicKey) error {
+	keys, err := storeio.StateJSON[[]wire.PublicKey](c, row)
+	if err != nil || slices.Contains(keys, key) || len(keys) == maxFormerNames { // then the name is ambiguous without this key too
 		return err
 	}
-	return storeio.SetStateJSON(c, renamedKeysRow+name, append(keys, was.Key))
+	return storeio.SetStateJSON(c, row, append(keys, key))
+}
+
+func (c *txn) removeKeyFromRow(row string, key wire.PublicKey) error {
+	keys, err := storeio.StateJSON[[]wire.PublicKey](c, row)
+	switch i := slices.Index(keys, key); {
+	case err != nil || i < 0:
+		return err
+	case len(keys) == 1:
+		return c.SetState(row, nil)
+	default:
+		return storeio.SetStateJSON(c, row, slices.Delete(keys, i, i+1))
+	}
 }
 
 // removeFormerNames removes what recordRename has stored for a key.
@@ -76,16 +93,7 @@ func (c *txn) removeFormerNames(key wire.PublicKey) error {
 		return err
 	}
 	for _, name := range names {
-		keys, err := RenamedKeys(c, name)
-		if err != nil {
-			return err
-		}
-		if keys = slices.DeleteFunc(keys, func(k wire.PublicKey) bool { return k == key }); len(keys) > 0 {
-			err = storeio.SetStateJSON(c, renamedKeysRow+name, keys)
-		} else {
-			err = c.SetState(renamedKeysRow+name, nil)
-		}
-		if err != nil {
+		if err := c.removeKeyFromRow(renamedKeysRow+name, key); err != nil {
 			return err
 		}
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -54,14 +53,8 @@ func (f hostFinder) find(ctx context.Context, e cmdutil.Streams, svc admin.Servi
 		candidates = append(candidates, fmt.Sprintf("%s %s %s (%s)", c.Name, c.Fingerprint, c.Key, enrolmentState(c)))
 	}
 	if f.applicants && byName {
-		applicants, err := applicantsNamed(ctx, svc, text)
-		if err != nil {
-			return h, cmdutil.AdminError(err)
-		}
-		for _, j := range applicants {
-			if j.Key != h.Key && j.Key != h.RotatedTo.Key {
-				candidates = append(candidates, fmt.Sprintf("%s %s %s (%s)", j.Name, j.Fingerprint, j.Key, j.State))
-			}
+		for _, j := range h.HistoryOrZero().Namesakes {
+			candidates = append(candidates, fmt.Sprintf("%s %s %s (%s)", j.Name, j.Fingerprint, j.Key, j.State))
 		}
 	}
 	if len(candidates) > 1 {
@@ -72,25 +65,6 @@ func (f hostFinder) find(ctx context.Context, e cmdutil.Streams, svc admin.Servi
 		fmt.Fprintf(e.Err, "%s is a former name or key of the host that is now %s\n", cmdutil.QuoteValue(text), cmdutil.Printable(hostLabel(current)))
 	}
 	return h, nil
-}
-
-// applicantsNamed returns the pending and approved keys with a name.
-func applicantsNamed(ctx context.Context, svc admin.Service, name string) (list []relay.JoinRequest, err error) {
-	reader, unsupported := admin.Reading[admin.ApprovalReader](svc)
-	if unsupported != nil { // such a service has no applicants
-		return nil, nil
-	}
-	for _, state := range []string{relay.StatePending, relay.StateApproved} {
-		f := admin.JoinFilter{Paging: admin.Paging{Limit: admin.MaxPage}, State: state, Text: name}
-		for more := true; more; more = f.After != "" {
-			page, err := reader.JoinRequests(ctx, f)
-			if err != nil {
-				return nil, err
-			}
-			list, f.After = append(list, page.Items...), page.Next
-		}
-	}
-	return slices.DeleteFunc(list, func(j relay.JoinRequest) bool { return !strings.EqualFold(j.Name, name) }), nil
 }
 
 // fingerprintOf returns the fingerprint of a key or a fingerprint, and otherwise "".
