@@ -1,0 +1,11 @@
+//go:build integration
+
+package e2e
+
+import "testing"
+
+// TestClusterAccessModel runs some of the seeds of TestAccessModel that use PostgreSQL.
+func TestClusterAccessModel(t *testing.T) {
+	t.Parallel()
+	runSeeds(t, []int{8, 16, 32})
+}

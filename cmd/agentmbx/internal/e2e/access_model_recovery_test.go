@@ -1,0 +1,318 @@
+package e2e
+
+import (
+	"cmp"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// storeCopy is a backup or a snapshot.
+type storeCopy struct {
+	number     int
+	source     string // a file, URL, folder or database
+	onPostgres bool
+	key        wire.PrivateKey
+	facts      factSet
+}
+
+func (s *scenario) describeCopy(number int, source string) storeCopy {
+	return storeCopy{number, source, s.relay.onPostgres, s.relay.key, maps.Clone(s.model.store)}
+}
+
+func (s *scenario) allSettings() startSettings {
+	return startSettings{authority: s.authority, bucket: s.relay.bucket != nil}
+}
+
+// someSettings returns the operator's settings, sometimes without the authority or the bucket.
+func (s *scenario) someSettings() startSettings {
+	settings := s.allSettings()
+	if s.chance(35) {
+		settings.authority = ""
+	}
+	if s.chance(15) {
+		settings.bucket = false
+	}
+	return settings
+}
+
+// start starts the relay, which must learn what the bucket knows before it serves.
+func (s *scenario) start(settings startSettings) {
+	d, m := s.relay, s.model
+	d.settings = settings
+	s.logf("start on %s, with authority %q, bucket %t", map[bool]string{false: "SQLite", true: "PostgreSQL"}[d.onPostgres], settings.authority, settings.bucket)
+	if settings.bucket {
+		m.merge(m.bucket)
+		m.add(fact{kind: factUsedBucket})
+	}
+	if settings.authority != "" {
+		m.add(fact{kind: factAuthority, text: settings.authority})
+	} else if m.authority() != openAuthority {
+		s.reach(authorityRemembered)
+	}
+	if d.serve() {
+		if !settings.bucket && len(m.known(factUsedBucket)) > 0 {
+			s.wantReport("its bucket is not set", d.stderr.String(), "MBX_BACKUP_URL")
+		}
+		if settings.bucket && s.chance(15) {
+			s.failBucket()
+		}
+		return
+	}
+	if settings.authority != "" || m.authority() != accountAuthority {
+		s.t.Fatalf("the relay does not start: %v", d.err)
+	}
+	s.wantReport("it cannot check tokens without its settings", d.stderr.String(), "MBX_RELAY_AUTHORITY")
+	s.logf("the relay refuses to start without its issuer")
+	settings.authority = s.authority
+	s.start(settings)
+}
+
+func (s *scenario) wantReport(what, output, text string) {
+	s.t.Helper()
+	if !strings.Contains(output, text) {
+		s.t.Fatalf("the relay does not report that %s: want %q in\n%s", what, text, output)
+	}
+}
+
+// stop stops the relay gracefully, which uploads its latest changes.
+func (s *scenario) stop() {
+	d := s.relay
+	d.setBucketDown(false)
+	d.awaitIdle()
+	d.client.Close()
+	d.stop(s.t)
+	if d.settings.bucket {
+		maps.Copy(s.model.bucket, s.model.store)
+	}
+}
+
+// loseStore stops the relay and drops what its store knew. If the bucket is down, the relay
+// is killed, and loses the changes that it could not upload.
+func (s *scenario) loseStore() {
+	if d := s.relay; d.bucketDown {
+		if s.model.unsaved(factRevoked) {
+			d.await("the relay reports that it cannot upload a revocation", func() bool { return d.hasCondition("bucket-failing") })
+		}
+		d.kill()
+		d.setBucketDown(false)
+	} else {
+		s.stop()
+	}
+	s.model.store = factSet{}
+}
+
+// startRecovered starts the relay after a recovery, which some hosts do not notice at first.
+func (s *scenario) startRecovered() {
+	s.start(s.relay.settings)
+	for _, f := range s.model.history {
+		if !s.model.store[f] && slices.Contains([]factKind{factRotated, factRevoked, factForgotten, factBlocked}, f.kind) {
+			subject := f.text
+			if f.key != nil {
+				subject = f.key.label
+			}
+			s.logf("  the relay cannot know: %s %s", f.kind, subject)
+		}
+	}
+	for _, h := range s.hosts[1:] {
+		if h.away = s.chance(40); h.away {
+			s.logf("  %s is away", h.current())
+		}
+	}
+}
+
+func (s *scenario) openOrClose() bool {
+	if s.authority == s.private {
+		s.authority = openAuthority
+	} else {
+		s.authority = s.private
+	}
+	settings := s.someSettings()
+	settings.authority = s.authority
+	s.stop()
+	s.start(settings)
+	return true
+}
+
+// failBucket lets a relay that has just started finish its uploads, and then makes the bucket
+// fail until the relay stops.
+func (s *scenario) failBucket() {
+	d := s.relay
+	d.awaitIdle()
+	d.await("the bucket has every change", func() bool { return d.status().Offsite.Lag == 0 })
+	maps.Copy(s.model.bucket, s.model.store)
+	s.logf("the bucket fails")
+	d.setBucketDown(true)
+}
+
+// addReplica checks a second replica that lacks the authority setting.
+func (s *scenario) addReplica() bool {
+	first := s.relay
+	if !first.onPostgres || first.bucketDown {
+		return false
+	}
+	second := *first
+	second.dir, second.settings.authority = s.t.TempDir(), ""
+	s.logf("start a second replica without the authority")
+	s.relay = &second
+	if second.serve() {
+		s.check()
+		second.client.Close()
+		second.stop(s.t)
+	} else if s.model.authority() != accountAuthority {
+		s.t.Fatalf("the replica does not start: %v", second.err)
+	}
+	s.relay = first
+	return true
+}
+
+func (s *scenario) backUp() bool {
+	d := s.relay
+	args := []string{"backup", "--json"}
+	toBucket := d.settings.bucket && !d.bucketDown && s.chance(60)
+	if !toBucket {
+		args = append(args, filepath.Join(s.t.TempDir(), "relay.backup"))
+	}
+	s.logf("take backup %d, to the bucket: %t", len(s.backups), toBucket)
+	d.awaitIdle()
+	got := d.online(args...)
+	got.want(s.t, 0, "")
+	manifest := decode[backup.Receipt](s.t, got)
+	s.backups = append(s.backups, s.describeCopy(len(s.backups), cmp.Or(manifest.Offsite, manifest.File)))
+	return true
+}
+
+// restart restarts the relay, and takes a snapshot while it is stopped.
+func (s *scenario) restart() bool {
+	s.stop()
+	s.logf("take snapshot %d", len(s.snapshots))
+	s.snapshots = append(s.snapshots, s.describeCopy(len(s.snapshots), s.relay.saveSnapshot()))
+	s.start(s.someSettings())
+	return true
+}
+
+func (s *scenario) reachableBackups(settings startSettings) []storeCopy {
+	return matching(s.backups, func(b storeCopy) bool { return settings.bucket || !offsite.IsURL(b.source) })
+}
+
+// restore restores a backup over the store, which loses no fact.
+func (s *scenario) restore() bool {
+	settings := s.someSettings()
+	b := pick(s, matching(s.reachableBackups(settings), func(b storeCopy) bool {
+		return b.key.Public() == s.relay.key.Public() ||
+			slices.ContainsFunc(s.model.known(factRekeyed), func(f *fact) bool { return f.text == b.key.Public().Fingerprint() })
+	}))
+	if b.source == "" {
+		return false
+	}
+	s.stop()
+	s.logf("restore backup %d over the store", b.number)
+	s.relay.settings = settings
+	s.relay.offline("restore", b.source)
+	s.model.merge(b.facts)
+	s.startRecovered()
+	return true
+}
+
+// rollBack replaces the store with a snapshot, with or without the documented rotate-epoch.
+func (s *scenario) rollBack() bool {
+	d, snapshot := s.relay, pick(s, s.snapshots)
+	if snapshot.source == "" {
+		return false
+	}
+	s.loseStore()
+	s.logf("roll back to snapshot %d", snapshot.number)
+	d.loadSnapshot(snapshot.source, snapshot.onPostgres)
+	d.settings = s.someSettings()
+	s.model.merge(snapshot.facts)
+	s.rekeyFrom(snapshot.key)
+	if s.chance(50) {
+		s.logf("rotate the epoch")
+		d.offline("rotate-epoch", "--reason", "test")
+	}
+	if d.settings.bucket && slices.ContainsFunc(s.model.all(factRevoked), func(f *fact) bool {
+		return s.model.bucket[f] && s.model.refusal(f.key) == ""
+	}) {
+		s.reach(revocationMerged)
+	}
+	s.startRecovered()
+	return true
+}
+
+// loseVolume loses the whole store. The operator restores a backup, or just starts the relay.
+func (s *scenario) loseVolume() bool {
+	d := s.relay
+	s.loseStore()
+	s.logf("lose the volume")
+	d.destroyStore()
+	d.settings = s.someSettings()
+	b := pick(s, s.reachableBackups(d.settings))
+	if b.source == "" || s.chance(25) || d.settings.bucket && s.chance(60) {
+		s.startRecovered()
+		if !d.settings.bucket {
+			s.wantReport("it starts empty", d.stderr.String(), "created an empty")
+		}
+		return true
+	}
+	s.logf("restore backup %d", b.number)
+	current := d.key
+	d.key = b.key
+	got := d.offline("restore", b.source)
+	d.key = current
+	if !d.settings.bucket {
+		s.wantReport("later revocations are lost", got.out, "admitted again")
+	}
+	s.model.merge(b.facts)
+	s.rekeyFrom(b.key)
+	s.startRecovered()
+	return true
+}
+
+// rekeyFrom gives the current relay key to a store that has another.
+func (s *scenario) rekeyFrom(old wire.PrivateKey) {
+	if fingerprint := old.Public().Fingerprint(); old.Public() != s.relay.key.Public() {
+		s.logf("rekey")
+		s.relay.offline("rekey", "--confirm", fingerprint, "--reason", "test")
+		s.model.add(fact{kind: factRekeyed, text: fingerprint})
+	}
+}
+
+// rekey requires a store that has all that the bucket knows. By design, the relay merges
+// nothing that was signed with the old key, which may be stolen.
+func (s *scenario) rekey() bool {
+	d := s.relay
+	if d.bucket != nil && !d.settings.bucket {
+		return false
+	}
+	s.stop()
+	old := d.key
+	d.key = newRelayKey(s.t)
+	s.rekeyFrom(old)
+	settings := s.someSettings()
+	settings.bucket = d.settings.bucket
+	s.start(settings)
+	return true
+}
+
+func (s *scenario) migrate() bool {
+	d := s.relay
+	if d.database == nil {
+		return false
+	}
+	s.stop()
+	to := "postgres"
+	if d.onPostgres {
+		to = "sqlite"
+	}
+	s.logf("migrate to %s", to)
+	d.onPostgres = true // the command needs the database in both directions
+	d.offline("migrate", "--to", to)
+	d.onPostgres = to == "postgres"
+	s.start(s.someSettings())
+	return true
+}

@@ -1,0 +1,268 @@
+package e2e
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// tokenAudience is the public URL of a relay that requires accounts. Nothing connects to it.
+const tokenAudience = "http://127.0.0.1"
+
+// modelRelay is the relay of a scenario, with its volume, database and bucket.
+type modelRelay struct {
+	*process // the relay that was started last
+	client   *relayclient.Client
+
+	t          *testing.T
+	dir        string
+	key        wire.PrivateKey
+	identity   *age.X25519Identity
+	issuer     string
+	bucket     *s3test.Server // nil if it has none
+	bucketDown bool
+	database   *modelDatabase // nil if it never uses PostgreSQL
+	onPostgres bool
+	settings   startSettings
+}
+
+// startSettings are the settings that differ between starts.
+type startSettings struct {
+	authority string // "" if it is not set
+	bucket    bool
+}
+
+func newModelRelay(t *testing.T, withDatabase, withBucket bool) *modelRelay {
+	d := &modelRelay{t: t, dir: filepath.Join(t.TempDir(), "volume"), key: newRelayKey(t), identity: newIdentity(t)}
+	if withDatabase {
+		d.database = newModelDatabase(t)
+	}
+	if withBucket {
+		d.bucket = s3test.Start(t)
+	}
+	return d
+}
+
+func newRelayKey(t *testing.T) wire.PrivateKey {
+	key, err := wire.GenerateKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return key
+}
+
+func (d *modelRelay) env() []string {
+	env := []string{
+		"GOMAXPROCS=1", // many short processes run at once
+		"MBX_RELAY_DIR=" + d.dir, "MBX_RELAY_PORT=0", "MBX_RELAY_KEY=" + d.key.Seed(), "MBX_RELAY_PUBLIC_URL=" + tokenAudience,
+		"MBX_BACKUP_SCHEDULE=off", "MBX_DRILL_SCHEDULE=off", "MBX_BACKUP_KEEP=100",
+		"MBX_BACKUP_AGE_RECIPIENT=" + d.identity.Recipient().String(), "MBX_BACKUP_AGE_IDENTITY=" + d.identity.String(),
+	}
+	if d.settings.authority != "" {
+		env = append(env, "MBX_RELAY_AUTHORITY="+d.settings.authority)
+	}
+	if d.settings.authority == accountAuthority {
+		env = append(env, "MBX_RELAY_ISSUER="+d.issuer)
+	}
+	if d.settings.bucket {
+		env = slices.Concat(env, d.bucket.Env(), []string{"MBX_BACKUP_URL=" + bucketURL, "MBX_RELAY_RESTORE_IF_EMPTY=true"})
+	}
+	if d.onPostgres {
+		env = append(env, "MBX_RELAY_DATABASE_URL="+d.database.url)
+	}
+	return env
+}
+
+// serve starts the relay. It returns false if the relay exits instead of serving.
+func (d *modelRelay) serve() bool {
+	p := &process{t: d.t, cmd: program(d.t, "", "relay", "serve"), stderr: &lockedBuffer{}, done: make(chan struct{})}
+	p.cmd.Env = append(p.cmd.Env, d.env()...)
+	p.cmd.Stdout, p.cmd.Stderr = p.stderr, p.stderr
+	if err := p.cmd.Start(); err != nil {
+		d.t.Fatal(err)
+	}
+	go func() {
+		p.err = p.cmd.Wait()
+		close(p.done)
+	}()
+	d.t.Cleanup(p.kill)
+	d.process = p
+	var lines []string
+	d.await("the relay serves or exits", func() bool {
+		select {
+		case <-p.done:
+			return true
+		default:
+			lines = startupLines.FindStringSubmatch(p.stderr.String())
+			return lines != nil
+		}
+	})
+	if lines == nil {
+		return false
+	}
+	var err error
+	if d.client, err = relayclient.New(lines[1], relayclient.Options{Timeout: time.Minute}); err != nil {
+		d.t.Fatal(err)
+	}
+	d.t.Cleanup(d.client.Close)
+	return true
+}
+
+// await is like the function await, but polls less often, because many relays run at once.
+func (d *modelRelay) await(what string, ok func() bool) {
+	d.t.Helper()
+	deadline := time.Now().Add(time.Minute)
+	for pause := 20 * time.Millisecond; !ok(); pause = min(2*pause, 300*time.Millisecond) {
+		if time.Now().After(deadline) {
+			d.t.Fatalf("still not: %s", what)
+		}
+		<-time.After(pause)
+	}
+}
+
+// awaitIdle waits for the first upload of a start, and for the backup that follows a restore.
+func (d *modelRelay) awaitIdle() {
+	d.await("the relay has finished its uploads and backups", func() bool {
+		status := d.status()
+		job := status.Job(admin.JobBackup)
+		postponed := time.Until(job.Next) > 10*time.Second // a refused backup stays wanted
+		return (job.Wanted == "" || postponed) && job.Running == nil && (status.Offsite == nil || !status.Offsite.CheckedAt.IsZero())
+	})
+}
+
+func (d *modelRelay) setBucketDown(down bool) {
+	if d.bucketDown = down; down {
+		d.bucket.SetFault(reject)
+	} else if d.bucket != nil {
+		d.bucket.SetFault(nil)
+	}
+}
+
+// online runs a relay command that needs only the admin socket. It runs in this process, which is much faster.
+func (d *modelRelay) online(args ...string) commandResult {
+	var out, errw bytes.Buffer
+	code := cli.Main(slices.Concat([]string{"relay"}, args, []string{"--store-dir", d.dir}), strings.NewReader(""), &out, &errw)
+	return commandResult{out.String(), errw.String(), code}
+}
+
+// offline runs a relay command with the relay's variables, and requires it to succeed.
+func (d *modelRelay) offline(args ...string) commandResult {
+	d.t.Helper()
+	got := runProgram(d.t, d.env(), append([]string{"relay"}, args...)...)
+	got.want(d.t, 0, "")
+	return got
+}
+
+func (d *modelRelay) status() admin.Status {
+	status, err := api.At(d.dir).Status(d.t.Context())
+	if err != nil {
+		d.t.Fatalf("status: %v", err)
+	}
+	return status
+}
+
+func (d *modelRelay) hasCondition(id string) bool {
+	return slices.ContainsFunc(d.status().Conditions, func(c admin.Condition) bool { return c.ID == id })
+}
+
+// destroyStore removes the volume and empties the database.
+func (d *modelRelay) destroyStore() {
+	// A deleted folder's inode may be reused, which would make the new volume look like the old one.
+	if err := os.Rename(d.dir, filepath.Join(d.t.TempDir(), "lost")); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		d.t.Fatal(err)
+	}
+	if d.database != nil {
+		d.database.replaceWith("template1")
+	}
+}
+
+// saveSnapshot copies the stopped relay's store, and returns the name of the copy.
+func (d *modelRelay) saveSnapshot() string {
+	if d.onPostgres {
+		return d.database.copy()
+	}
+	dir := d.t.TempDir()
+	d.copyStoreFiles(d.dir, dir)
+	return dir
+}
+
+// loadSnapshot puts a copy in place of the store, without any command of the relay.
+func (d *modelRelay) loadSnapshot(name string, onPostgres bool) {
+	if onPostgres != d.onPostgres {
+		d.destroyStore()
+	}
+	if d.onPostgres = onPostgres; onPostgres {
+		d.database.replaceWith(name)
+	} else {
+		d.copyStoreFiles(name, d.dir)
+	}
+}
+
+func (d *modelRelay) copyStoreFiles(from, to string) {
+	for _, name := range []string{"relay.db", "relay.db-wal", "relay.db-shm"} {
+		data, err := os.ReadFile(filepath.Join(from, name))
+		if errors.Is(err, fs.ErrNotExist) {
+			err = os.RemoveAll(filepath.Join(to, name))
+		} else if err == nil {
+			err = errors.Join(os.MkdirAll(to, 0o700), os.WriteFile(filepath.Join(to, name), data, 0o600))
+		}
+		if err != nil {
+			d.t.Fatal(err)
+		}
+	}
+}
+
+// modelDatabase is a PostgreSQL database that can be copied and replaced under the same URL.
+type modelDatabase struct {
+	t         *testing.T
+	server    *postgrestest.Server
+	name, url string
+	copies    []string
+}
+
+func newModelDatabase(t *testing.T) *modelDatabase {
+	db := &modelDatabase{t: t, server: postgrestest.Shared(t)}
+	var err error
+	if db.name, db.url, err = db.server.OwnedDatabase(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { // hundreds of databases would fill the disk
+		for _, name := range append(db.copies, db.name) {
+			db.exec("DROP DATABASE IF EXISTS %s WITH (FORCE)", name)
+		}
+	})
+	return db
+}
+
+func (db *modelDatabase) exec(format string, args ...any) {
+	db.server.Exec(db.t, db.server.AdminDSN("postgres"), fmt.Sprintf(format, args...))
+}
+
+func (db *modelDatabase) copy() string {
+	name := fmt.Sprintf("%s_copy_%d", db.name, len(db.copies))
+	db.exec("CREATE DATABASE %s TEMPLATE %s", name, db.name)
+	db.copies = append(db.copies, name)
+	return name
+}
+
+func (db *modelDatabase) replaceWith(template string) {
+	db.exec("DROP DATABASE %s WITH (FORCE)", db.name)
+	db.exec("CREATE DATABASE %s OWNER %[1]s TEMPLATE %s", db.name, template)
+}

@@ -1,0 +1,184 @@
+package e2e
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/agentmbx/agentmbx/relay/authority/jwks/jwkstest"
+)
+
+// quickSeeds need no PostgreSQL.
+var quickSeeds = []int{15, 37, 51, 73}
+
+// The quick seeds must reach these situations between them.
+const (
+	revokedByFormerKey  = "a host is revoked by a former key"
+	authorityRemembered = "a private relay starts without its authority setting"
+	revocationMerged    = "only the bucket has a revocation after a rollback"
+)
+
+// TestAccessModel runs random sequences of host requests, admin actions and recoveries on a real
+// relay. After each step, it checks through requests that:
+//
+//   - a revoked host can neither enrol, rotate, push nor pull, under any of its keys;
+//   - a private relay admits only the hosts that the operator let in;
+//   - held and discarded mail is not delivered;
+//   - admitted hosts work, and their other mail is delivered.
+//
+// Every fourth seed also uses PostgreSQL, which takes much longer. MBX_MODEL_SEEDS sets the number
+// of seeds, and MBX_MODEL_SEED lists seeds to run, separated by commas.
+func TestAccessModel(t *testing.T) {
+	t.Parallel()
+	if seeds := seedsFromEnvironment(t); seeds != nil {
+		runSeeds(t, seeds)
+		return
+	}
+	reached := runSeeds(t, quickSeeds)
+	for _, situation := range []string{revokedByFormerKey, authorityRemembered, revocationMerged} {
+		if !t.Failed() && !slices.Contains(reached, situation) {
+			t.Errorf("no quick seed reaches the situation %q: choose seeds that log it with -v", situation)
+		}
+	}
+}
+
+func seedsFromEnvironment(t *testing.T) (seeds []int) {
+	number := func(text string) int {
+		n, err := strconv.Atoi(text)
+		if err != nil || n < 0 {
+			t.Fatalf("MBX_MODEL_SEED and MBX_MODEL_SEEDS take whole numbers, not %q", text)
+		}
+		return n
+	}
+	if list := os.Getenv("MBX_MODEL_SEED"); list != "" {
+		for text := range strings.SplitSeq(list, ",") {
+			seeds = append(seeds, number(text))
+		}
+		return seeds
+	}
+	for i := range number(cmp.Or(os.Getenv("MBX_MODEL_SEEDS"), "0")) {
+		seeds = append(seeds, i+1)
+	}
+	return seeds
+}
+
+// runSeeds runs each seed as a subtest and returns the situations that they reached.
+func runSeeds(t *testing.T, seeds []int) (reached []string) {
+	binary(t) // if the test is skipped, start no server
+	var mu sync.Mutex
+	var group errgroup.Group
+	group.SetLimit(10) // more than the processors, because a replica waits for a second when it stops
+	for _, seed := range seeds {
+		group.Go(func() error {
+			t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
+				s := &scenario{t: t, seed: seed, rand: rand.New(rand.NewPCG(uint64(seed), 0)), model: newAccessModel()}
+				defer s.printSteps()
+				s.run()
+				mu.Lock()
+				defer mu.Unlock()
+				reached = append(reached, s.reached...)
+			})
+			return nil
+		})
+	}
+	_ = group.Wait() // the subtests report their own failures
+	return reached
+}
+
+// scenario is the run of one seed.
+type scenario struct {
+	t       *testing.T
+	seed    int
+	rand    *rand.Rand
+	events  []string
+	reached []string
+
+	model *accessModel
+	relay *modelRelay
+
+	private   string // the authority that closes this relay: approval or jwks
+	authority string // the operator's setting, which a start may lack; "" is the default
+	issuerKey jwkstest.Key
+
+	hosts     []*modelHost
+	recipient *modelHost // receives all mail, and is never refused on purpose
+	stranger  *modelHost // is never let in
+	invites   []string
+	mail      []*modelMail
+	backups   []storeCopy
+	snapshots []storeCopy
+}
+
+func (s *scenario) run() {
+	s.setUp()
+	for i := range 15 + s.rand.IntN(6) {
+		s.events = append(s.events, fmt.Sprint("step ", i+1))
+		for !s.randomStep()(s) { // a step does nothing and returns false if it does not apply
+		}
+		s.check()
+	}
+}
+
+// setUp starts the relay with a few hosts, and takes a backup or a snapshot to go back to.
+func (s *scenario) setUp() {
+	s.relay = newModelRelay(s.t, s.seed%4 == 0, s.chance(70))
+	s.relay.onPostgres = s.relay.database != nil && s.chance(75)
+	s.private = pick(s, []string{approvalAuthority, approvalAuthority, accountAuthority})
+	if s.private == accountAuthority {
+		s.issuerKey = jwkstest.NewKey("EdDSA", "key")
+		s.relay.issuer = jwkstest.NewIssuer(s.t, s.issuerKey).URL
+	}
+	if s.chance(70) {
+		s.authority = s.private
+	}
+	s.stranger = newModelHost("stranger", "")
+	s.recipient = newModelHost("recipient", s.accountOr("office"))
+	s.hosts = []*modelHost{s.recipient}
+	s.start(s.allSettings())
+	s.check()
+	for range 2 {
+		s.addHost()
+	}
+	s.check()
+	pick(s, []func() bool{s.backUp, s.restart, s.restart})()
+	s.check()
+}
+
+func (s *scenario) logf(format string, args ...any) {
+	s.events = append(s.events, "    "+fmt.Sprintf(format, args...))
+}
+
+func (s *scenario) reach(situation string) {
+	s.logf("(%s)", situation)
+	s.reached = append(s.reached, situation)
+}
+
+func (s *scenario) printSteps() {
+	s.t.Logf("seed %d:\n%s", s.seed, strings.Join(s.events, "\n"))
+	if s.t.Failed() && s.relay != nil && s.relay.process != nil {
+		s.t.Logf("the log of the last relay:\n%s", s.relay.stderr)
+	}
+	s.t.Logf("repeat with: MBX_MODEL_SEED=%d .ci/test --in-memory -run '^TestAccessModel$' ./cmd/agentmbx/internal/e2e", s.seed)
+}
+
+func (s *scenario) chance(percent int) bool { return s.rand.IntN(100) < percent }
+
+// pick returns a random element of list, or the zero value if it is empty.
+func pick[T any](s *scenario, list []T) (element T) {
+	if len(list) > 0 {
+		element = list[s.rand.IntN(len(list))]
+	}
+	return element
+}
+
+func matching[T any](list []T, keep func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(list), func(element T) bool { return !keep(element) })
+}
