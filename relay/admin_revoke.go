@@ -12,7 +12,7 @@ import (
 
 // RevokeHost permanently revokes the host that has or had key, under all its [HostKeys],
 // and reports whether one of them was not revoked yet. It returns [store.ErrNotFound] if
-// none of them is enrolled, revoked or forgotten.
+// none of them is enrolled, approved, revoked or forgotten.
 func (r *Relay) RevokeHost(ctx context.Context, key wire.PublicKey, d Deed) (was bool, err error) {
 	err = r.runAdminAction(ctx, "revoke", d, func(c *txn, entry *actionEntry) (_ bool, err error) {
 		_, was, err = c.revokeHost(key, entry)
@@ -79,8 +79,8 @@ func (c *txn) revokeHost(key wire.PublicKey, entry *actionEntry) (keys []wire.Pu
 	return keys, changed, nil
 }
 
-// hostName returns the name of the first of a host's keys that has an enrolment, or "" for
-// a forgotten host. It returns store.ErrNotFound for any other host.
+// hostName returns the name in the first enrolment or approval of one of a host's keys, or ""
+// for a forgotten host. It returns store.ErrNotFound for any other host.
 func (c *txn) hostName(keys []wire.PublicKey) (string, error) {
 	for _, key := range keys {
 		if e, err := c.Enrolment(key); !errors.Is(err, store.ErrNotFound) {
@@ -88,6 +88,9 @@ func (c *txn) hostName(keys []wire.PublicKey) (string, error) {
 		}
 	}
 	for _, key := range keys {
+		if a, err := readAdmission(c, key); err != nil || a.State == StateApproved { // a restore may have lost its enrolment
+			return a.Name, err
+		}
 		if _, forgotten, err := accountOfKey(c, key); forgotten || err != nil {
 			return "", err
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -150,19 +151,47 @@ func bindDecision(e cmdutil.Streams, cmd *cobra.Command, verb, state string,
 	})
 }
 
-// explainPending replaces the error for a host that was not found if that host is pending.
+// explainPending replaces the error for a host that was not found if it is pending or approved.
 func explainPending(ctx context.Context, svc admin.Service, host string, err error) error {
-	reader, unsupported := admin.Reading[admin.ApprovalReader](svc)
-	if unsupported != nil || cmdutil.ExitCode(err) != cmdutil.CodeNotFound {
+	if cmdutil.ExitCode(err) != cmdutil.CodeNotFound {
 		return err
 	}
-	page, _ := reader.JoinRequests(ctx, admin.JoinFilter{Paging: admin.Paging{Limit: admin.MaxPage}, Text: host}) // on failure, err still applies
-	for _, j := range page.Items {
-		if strings.EqualFold(j.Name, host) || strings.EqualFold(j.Fingerprint, host) {
-			return cmdutil.NotFound(fmt.Errorf("%s is waiting for approval and has not enrolled: see agentmbx relay admin enrolments pending, or refuse it with enrolments reject", cmdutil.QuoteValue(host)))
+	if _, err := findApproved(ctx, svc, host, err); err != nil {
+		return err
+	}
+	return cmdutil.NotFound(fmt.Errorf("%s is approved, but has not enrolled: revoke or reject it to keep it out", cmdutil.QuoteValue(host)))
+}
+
+// findApproved returns the approved key with a name or fingerprint that no enrolled host has.
+// If there is none, it returns notFound, or says that the host is pending.
+func findApproved(ctx context.Context, svc admin.Service, host string, notFound error) (key wire.PublicKey, err error) {
+	reader, unsupported := admin.Reading[admin.ApprovalReader](svc)
+	if unsupported != nil {
+		return key, notFound
+	}
+	var found []relay.JoinRequest
+	for _, state := range []string{relay.StatePending, relay.StateApproved} {
+		f := admin.JoinFilter{Paging: admin.Paging{Limit: admin.MaxPage}, State: state, Text: host}
+		for more := true; more; more = f.After != "" {
+			page, err := reader.JoinRequests(ctx, f)
+			if err != nil {
+				return key, cmdutil.AdminError(err)
+			}
+			found, f.After = append(found, page.Items...), page.Next
 		}
 	}
-	return err
+	found = slices.DeleteFunc(found, func(j relay.JoinRequest) bool {
+		return !strings.EqualFold(j.Name, host) && j.Fingerprint != fingerprintOf(host)
+	})
+	switch {
+	case len(found) == 0:
+		return key, notFound
+	case found[len(found)-1].State == relay.StatePending:
+		return key, cmdutil.NotFound(fmt.Errorf("%s is waiting for approval and has not enrolled: see agentmbx relay admin enrolments pending, or refuse it with enrolments reject", cmdutil.QuoteValue(host)))
+	case slices.ContainsFunc(found, func(j relay.JoinRequest) bool { return j.Key != found[0].Key }):
+		return key, cmdutil.Usage(fmt.Errorf("%s matches several hosts: use a fingerprint from agentmbx relay admin enrolments pending --state approved", cmdutil.QuoteValue(host)))
+	}
+	return found[0].Key, nil
 }
 
 func applicantLabel(h relay.Decision) string {

@@ -50,12 +50,17 @@ type revocation struct {
 func (r revocation) findHost(ctx context.Context, e cmdutil.Streams, svc admin.Service, text string) (admin.Enrolment, error) {
 	h, err := hostFinder{applicants: true, revoked: r.stolen}.find(ctx, e, svc, text)
 	key, notKey := wire.ParsePublicKey(text)
+	notFound := cmdutil.ExitCode(err) == cmdutil.CodeNotFound
+	if notFound && notKey != nil {
+		if key, err = findApproved(ctx, svc, text, err); err != nil {
+			return h, err
+		}
+	}
 	switch {
-	case notKey != nil:
-	case cmdutil.ExitCode(err) == cmdutil.CodeNotFound: // Resolve omits a forgotten host
+	case notFound: // Resolve omits a host that is forgotten, or only approved
 		plan, err := svc.Revoke(ctx, admin.HostAction{Action: r.flags.Action(), Key: key, DryRun: true})
 		return plan.Enrolment, cmdutil.AdminError(err)
-	case !slices.ContainsFunc(h.HistoryOrZero().Rotations, func(k admin.FormerKey) bool { return k.Key == key }):
+	case notKey == nil && !slices.ContainsFunc(h.HistoryOrZero().Rotations, func(k admin.FormerKey) bool { return k.Key == key }):
 		h.Key = key // the relay cannot follow a published rotation backwards to revoke this key too
 	}
 	return h, err
@@ -64,7 +69,7 @@ func (r revocation) findHost(ctx context.Context, e cmdutil.Streams, svc admin.S
 func (r revocation) revokeOne(ctx context.Context, svc admin.Service, text string) (*cmdutil.Result, error) {
 	h, err := r.findHost(ctx, r.e, svc, text)
 	if err != nil {
-		return nil, explainPending(ctx, svc, text, err)
+		return nil, err
 	}
 	plan := fmt.Sprintf("revoke %s permanently, with %s in its queue", hostLabel(cmp.Or(h.RotatedTo, h.Host)), display.Plural(h.Items, "item"))
 	r.planSentMail(h.HistoryOrZero().SentItems)
