@@ -121,10 +121,11 @@ func (m *accessModel) linked(a, b *hostKey) bool { return m.oldest(a) == m.oldes
 
 // Reasons to refuse a key.
 const (
-	isRevoked  = "its host is revoked"
-	isRetired  = "it was rotated"
-	isBlocked  = "it is blocked"
-	isNotLetIn = "the operator did not let it in"
+	isRevoked          = "its host is revoked"
+	isRetired          = "it was rotated"
+	isBlocked          = "it is blocked"
+	isInBlockedAccount = "its account is blocked"
+	isNotLetIn         = "the operator did not let it in"
 )
 
 // refusal returns why the relay must refuse k, or "" if it need not.
@@ -134,10 +135,10 @@ func (m *accessModel) refusal(k *hostKey) string {
 		return isRevoked
 	case m.newest(k) != k:
 		return isRetired
-	case slices.ContainsFunc(m.activeBlocks(), func(f *fact) bool {
-		return f.key == k || authority == accountAuthority && f.key == nil && f.text == k.host.account
-	}):
+	case slices.ContainsFunc(m.activeBlocks(), func(f *fact) bool { return f.key == k }):
 		return isBlocked
+	case authority == accountAuthority && slices.ContainsFunc(m.activeBlocks(), func(f *fact) bool { return f.key == nil && f.text == k.host.account }):
+		return isInBlockedAccount
 	case authority == accountAuthority && k.host.account == "", authority == approvalAuthority && !m.wasLetIn(k):
 		return isNotLetIn
 	}

@@ -204,7 +204,8 @@ func (s *scenario) check() {
 // reason before, it saves time by trying only the next in turn.
 func (s *scenario) checkRefused(k *hostKey, reason string) {
 	actions := []string{"pull", "push", "enrol", "rotate"}
-	if reason == isNotLetIn && s.private == accountAuthority {
+	joinedWhileOpen := slices.ContainsFunc(s.model.all(factJoined), func(f *fact) bool { return f.key.host == k.host })
+	if joinedWhileOpen && s.private == accountAuthority && (reason == isNotLetIn || reason == isInBlockedAccount) {
 		actions = actions[:3] // a host that enrolled without an account may rotate, but gains no session
 	}
 	if k.refusedBy == s.relay.process && k.refusedFor == reason {
