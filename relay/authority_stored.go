@@ -11,12 +11,10 @@ import (
 
 // Values of StoredAuthority.Name.
 const (
-	AuthorityHostKey  = "host-key"
+	AuthorityHostKey  = store.AuthorityOpen
 	AuthorityApproval = "approval"
 	AuthorityJWKS     = "jwks"
 )
-
-const policyAuthority = "authority"
 
 // openingWindow is how long a replica with host-key waits for the private replicas to stop. It
 // allows a rolling deploy, but keeps a lasting mistake from opening the relay at a later restart.
@@ -50,7 +48,7 @@ func (a StoredAuthority) String() string {
 // ReadAuthority returns the authority that a store remembers. Earlier releases stored none,
 // so it infers a private one from an issuer's saved keys, an approval or an invite.
 func ReadAuthority(v store.Reader) (StoredAuthority, error) {
-	if a, found, err := readPolicy[StoredAuthority](v, policyAuthority, ""); found || err != nil {
+	if a, found, err := readPolicy[StoredAuthority](v, store.PolicyAuthority, ""); found || err != nil {
 		return a, err
 	}
 	keys, err := storeio.StateJSON[struct{ Issuer string }](v, "jwks") // written by package jwks
@@ -82,7 +80,7 @@ func (r *Relay) AuthorityState() AuthorityState {
 // readCurrent returns the stored authority. If the store has gone back in time, it returns the
 // private authority that this process saw before, and lost is true.
 func (s AuthorityState) readCurrent(v store.Reader) (a StoredAuthority, lost bool, err error) {
-	a, _, err = readPolicy[StoredAuthority](v, policyAuthority, "")
+	a, _, err = readPolicy[StoredAuthority](v, store.PolicyAuthority, "")
 	if s.Stored.Private() && s.Stored.Serial > a.Serial {
 		return s.Stored, true, err
 	}
@@ -148,7 +146,7 @@ func (r *Relay) SyncAuthority(ctx context.Context, inUse func(v store.Reader, na
 
 // storeAuthority stores next, logs a change, and alerts if a private authority is replaced.
 func (c *txn) storeAuthority(was, next StoredAuthority) error {
-	if err := c.setPolicy(policyAuthority, "", next); err != nil || was.Name == "" || was == next {
+	if err := c.setPolicy(store.PolicyAuthority, "", next); err != nil || was.Name == "" || was == next {
 		return err
 	}
 	text := fmt.Sprintf("the authority changed from %s to %s", was, next)

@@ -137,11 +137,19 @@ func (f *Folder) CurrentAccess(ctx context.Context, storeCreated time.Time, o Pu
 	if err != nil {
 		return nil, nil, err
 	}
-	current, damaged, err := f.readCurrentRecords(ctx, s.inheritedRecords(storeCreated, o.NewStore))
+	refs := s.inheritedRecords(storeCreated, o.NewStore)
+	leftBehind := len(refs) == 0
+	if leftBehind {
+		refs = s.ownRecords()
+	}
+	current, damaged, err := f.readCurrentRecords(ctx, refs)
 	for _, e := range current {
 		access, err := e.openAccess(o.Key)
 		if err != nil {
 			return nil, nil, fmt.Errorf("open the revocation record %s: %w", f.recordAt(e.Name), err)
+		}
+		if leftBehind {
+			access = onlyAuthority(access)
 		}
 		list = append(list, access)
 	}

@@ -100,13 +100,18 @@ func TestLimitHistory(t *testing.T) {
 
 func TestRefusalsAdmitNobody(t *testing.T) {
 	key := func(b byte) wire.PublicKey { return wire.PublicKey{b} }
-	got := Record{Access: Access{
+	r := Record{Access: Access{
 		Revoked:   []sqlite.RevokedEnrolment{{Key: key('a')}, {Key: key('b')}, {Key: key('x')}},
 		Rotations: []sqlite.AccessRotation{{Old: key('a'), New: key('b')}, {Old: key('x'), New: key('y')}},
 		Lifted:    []sqlite.LiftedDenial{{ID: 1}},
-		Policies:  []sqlite.AccessPolicy{{Kind: "admission", Value: "{}"}, {Kind: "withheld", Value: "[]"}, {Kind: "withheld"}},
-	}}.Refusals()
-	if len(got.Revoked) != 2 || len(got.Rotations) != 1 || got.Rotations[0].New != key('b') || len(got.Lifted) != 0 || len(got.Policies) != 1 || got.Policies[0].Value != "[]" {
-		t.Errorf("got %+v; want the two keys of the revoked host, and the hold", got)
+		Policies: []sqlite.AccessPolicy{
+			{Kind: "withheld", Value: "[]"}, {Kind: "admission", Value: `{"state":"rejected"}`}, {Kind: "authority", Value: `{"name":"approval"}`},
+			{Kind: "withheld"}, {Kind: "admission", Value: `{"state":"approved"}`}, {Kind: "authority", Value: `{"name":"host-key"}`},
+			{Kind: "authority"}, {Kind: "invite", Value: `{}`},
+		},
+	}}
+	got := r.Refusals()
+	if len(got.Revoked) != 2 || len(got.Rotations) != 1 || got.Rotations[0].New != key('b') || len(got.Lifted) != 0 || !slices.Equal(got.Policies, r.Access.Policies[:3]) {
+		t.Errorf("got %+v; want the two keys of the revoked host, and the first three policies", got)
 	}
 }

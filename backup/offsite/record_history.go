@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -63,15 +62,6 @@ func limitHistory(a Access, limit int) (_ Access, omitted int) {
 	a.Policies = slices.DeleteFunc(slices.Clone(a.Policies), func(p sqlite.AccessPolicy) bool { return p.Value == "" && dropped[p.Subject] })
 	a.Published = slices.DeleteFunc(slices.Clone(a.Published), func(p sqlite.PublishedLink) bool { return historyOf[p.Publisher].omitted })
 	return a, before - len(a.Rotations) - len(a.Published)
-}
-
-// Refusals returns the revocations, denials, holds and discards in r. Merging them admits
-// nobody, even if a thief of the relay's key has forged the record.
-func (r Record) Refusals() Access {
-	a, _ := limitHistory(r.Access, 0) // a live host's rotation would give its place to another key
-	a.Lifted, a.DenyLists = nil, nil
-	a.Policies = slices.DeleteFunc(slices.Clone(a.Policies), func(p sqlite.AccessPolicy) bool { return p.Kind != store.PolicyWithheld || p.Value == "" })
-	return a
 }
 
 // groupRotations returns the history of each key that a's rotations name, or that published one.

@@ -42,6 +42,13 @@ const (
 	AdmissionRejected = "rejected"
 )
 
+// PolicyAuthority is the kind of the policy that says who may enrol. The "name" in its JSON is
+// AuthorityOpen if any host may.
+const (
+	PolicyAuthority = "authority"
+	AuthorityOpen   = "host-key"
+)
+
 // Holds and discards are policies too, so that they apply to a store that was restored or
 // rolled back, and to mail that is pushed to it again.
 const (

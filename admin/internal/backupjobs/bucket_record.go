@@ -1,6 +1,7 @@
 package backupjobs
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -86,9 +87,13 @@ func (b *bucket) uploadChanges(ctx context.Context) error {
 
 // reconcileRecord makes the store and the bucket's record agree, whichever is behind.
 func (b *bucket) reconcileRecord(ctx context.Context) error {
-	// Hosts are waiting for this merge, so it must not depend on an upload.
-	reason, err := storeio.View(ctx, b.Store, relay.AwaitingMerge)
-	if err == nil && reason != "" && !b.Key.IsZero() {
+	// Merge first if hosts are waiting, or if the upload would leave earlier records behind.
+	mergeFirst, err := storeio.View(ctx, b.Store, func(r store.Reader) (bool, error) {
+		reason, markErr := relay.AwaitingMerge(r)
+		merged, err := storeio.State(r, mergedState)
+		return reason != "" || b.NewStore && merged == nil, cmp.Or(markErr, err)
+	})
+	if err == nil && mergeFirst && !b.Key.IsZero() {
 		err = b.mergeRecord(ctx)
 	}
 	if err == nil {

@@ -117,6 +117,15 @@ func TestSuspectStoreWaitsForItsBucket(t *testing.T) {
 	r.wantKeptOut(r.alpha)
 }
 
+func TestStartingEmptyKeepsTheAuthority(t *testing.T) {
+	r := newBucketRelay(t, "MBX_RELAY_RESTORE_IF_EMPTY=false")
+	r.serve("MBX_RELAY_AUTHORITY=approval")
+	r.awaitRecord()
+	r.loseVolume()
+	r.serve("MBX_RELAY_INIT=true")
+	r.wantKeptOut(r.alpha)
+}
+
 func TestStopDuringPruningIsNoProblem(t *testing.T) {
 	r := newBucketRelay(t)
 	r.serveHosts()

@@ -44,7 +44,7 @@ func mergeOldRecord(ctx context.Context, s config.Settings, old wire.PublicKey, 
 			refusals = append(refusals, r.Refusals())
 		}
 		err = st.Update(ctx, func(tx store.Tx) error { _, _, err := sqlite.MergeAccess(ctx, tx, refusals, time.Now()); return err })
-		warnings = append(warnings, "the bucket has decisions that this store lacks, and a rekey merges only its revocations, blocks of hosts and holds; "+
+		warnings = append(warnings, "the bucket has decisions that this store lacks, and a rekey merges only those that refuse hosts or hold mail; "+
 			"unless a thief of the old key could have written the others, merge them before you start the relay: agentmbx relay restore "+folder.URL())
 	}
 	if err != nil {
