@@ -365,7 +365,7 @@ func (w *restoreJob) finishReceipt(c sqlite.Carried) ([]byte, error) {
 	case w.current.salvage != nil && w.current.damage != nil:
 		w.addWarning("the replaced store is damaged (%s): its readable rows were merged", firstLine(w.current.damage))
 	case !w.current.isIntact() && len(w.accessRecords) > 0:
-		w.addWarning("%s: any revocations, denials and rotations newer than the backup were merged from the revocation record; holds and sender lists are those of the backup", why)
+		w.addWarning("%s: any revocations, denials, rotations and holds newer than the backup were merged from the revocation record; sender lists are those of the backup", why)
 	case !w.current.isIntact():
 		w.addWarning("%s: hosts revoked or denied since the backup are admitted again unless you revoke them again", why)
 	}

@@ -1,11 +1,15 @@
 package relay
 
 import (
+	"cmp"
+	"context"
+	"encoding/json"
 	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // withheldPruner is a transaction that can remove old store.PolicyWithheld rows.
@@ -54,16 +58,66 @@ func (c *txn) recordWithheld(e Effect) error {
 	if err != nil {
 		return err
 	}
+	discarded := e.Kind == Discarded || i >= 0 && copies[i].Discarded
 	if i >= 0 {
 		copies = slices.Delete(copies, i, i+1)
 	}
 	if e.Kind != Released {
-		copies = append(copies, store.WithheldCopy{Sender: e.Item.Sender, Target: e.Item.Target, Discarded: e.Kind == Discarded})
+		copies = append(copies, store.WithheldCopy{Sender: e.Item.Sender, Target: e.Item.Target, Discarded: discarded})
 	}
 	if len(copies) == 0 {
 		return c.removePolicy(store.PolicyWithheld, store.WithheldPrefix+e.Item.ID)
 	}
 	return c.setPolicy(store.PolicyWithheld, store.WithheldPrefix+e.Item.ID, copies)
+}
+
+// withheldState names the state row that is set once RecordEarlierHolds has finished.
+const withheldState = "withheld-recorded"
+
+// RecordEarlierHolds stores the holds and discards in the relay log as store.PolicyWithheld, which
+// earlier releases did not. It does so once for a store.
+func (r *Relay) RecordEarlierHolds(ctx context.Context) error {
+	kinds := map[string]EffectKind{"hold": Held, "discard": Discarded, "release": Released}
+	var entries []store.Op
+	var done []byte
+	err := r.store.View(ctx, func(v store.Reader) (err error) {
+		if done, err = storeio.State(v, withheldState); done != nil || err != nil {
+			return err
+		}
+		for op := range kinds {
+			list, err := v.Log(op, 0, store.LogKeep)
+			if err != nil {
+				return err
+			}
+			entries = append(entries, list...)
+		}
+		return nil
+	})
+	if err != nil || done != nil {
+		return err
+	}
+	slices.SortFunc(entries, func(a, b store.Op) int { return cmp.Compare(a.ID, b.ID) }) // the last action on an item counts
+	for _, logged := range entries {
+		var entry struct{ Groups []itemGroup }
+		if r.now().Sub(logged.At) > store.WithheldFor || json.Unmarshal(logged.Receipt, &entry) != nil { // an imported entry has another form
+			continue
+		}
+		if err := r.update(ctx, func(c *txn) error { return c.recordGroups(kinds[logged.Op], entry.Groups) }); err != nil {
+			return err
+		}
+	}
+	return r.update(ctx, func(c *txn) error { return storeio.SetStateJSON(c, withheldState, true) })
+}
+
+func (c *txn) recordGroups(kind EffectKind, groups []itemGroup) error {
+	for _, g := range groups {
+		for _, it := range g.Items {
+			if err := c.recordWithheld(Effect{Kind: kind, At: c.r.now(), Item: store.Item{ID: it.ID, Sender: g.Sender, Target: g.Target}}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // hasLostWithheld reports whether a sender may push an item again that the store has lost, and

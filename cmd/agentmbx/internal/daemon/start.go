@@ -253,6 +253,9 @@ func (b *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 	if err != nil {
 		return nil, err
 	}
+	if err := r.RecordEarlierHolds(ctx); err != nil {
+		log.Warn("cannot record earlier holds and discards for the bucket; the next start tries again", "err", err)
+	}
 	info, err := r.Info(ctx, nil)
 	if err != nil {
 		return nil, err
