@@ -191,7 +191,7 @@ func (v *survey) checkChannels() {
 // when they end; see Local.reportRun.
 func (v *survey) checkJobs() {
 	for _, j := range []*jobs.State{v.Job(JobBackup), v.Job(JobDrill)} {
-		if j.Last != nil && j.Last.Outcome != store.OutcomeOK && !v.l.wasCutByRestore(*j) {
+		if j.Last != nil && j.Last.Outcome != store.OutcomeOK && !j.Last.WasStopped() && !v.l.wasCutByRestore(*j) {
 			c := failedRunKinds[j.Name].When(fmt.Sprintf("the last %s failed: %s", j.Name, j.Last.Detail))
 			c.Since = j.Last.FinishedAt
 			v.add(c)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -65,6 +66,16 @@ func (r *Runner) notifyEnded(run *Run) {
 // crashedRun returns l as a run that ended in a crash.
 func crashedRun(l store.Run, at time.Time) Run {
 	return Run{ID: l.ID, Job: l.Job, AskedBy: l.AskedBy, StartedAt: l.StartedAt, FinishedAt: at, Outcome: store.OutcomeCrashed, Detail: crashedText}
+}
+
+// WasStopped reports whether a shutdown interrupted the run, which says nothing about the job.
+func (r Run) WasStopped() bool { return wasStopped(r.Outcome, r.Detail) }
+
+// stoppedDetail starts the detail of such a run. It is stored data, and the only sign in a row.
+const stoppedDetail = "the relay stopped"
+
+func wasStopped(outcome, detail string) bool {
+	return outcome == store.OutcomeFailed && strings.HasPrefix(detail, stoppedDetail)
 }
 
 // readHistory returns a job's recent runs, newest first, and then its last success, which
@@ -130,6 +141,9 @@ func (j *job) applyHistory(rows []store.Run, holder string, wall time.Time, mono
 		}
 		if row.Outcome == store.OutcomeOK {
 			j.successTimes, counting = append(j.successTimes, row.StartedAt), false
+		}
+		if wasStopped(row.Outcome, row.Detail) { // any delay had passed when it began
+			counting = false
 		}
 		if !counting {
 			continue

@@ -14,7 +14,7 @@ import (
 var (
 	ErrNoJob   = errors.New("no such job")
 	ErrNoRun   = errors.New("no such run")
-	ErrStopped = errors.New("the relay stopped")
+	ErrStopped = errors.New(stoppedDetail)
 	ErrCrashed = errors.New(crashedText)
 )
 

@@ -149,3 +149,18 @@ func TestStopDuringPruningIsNoProblem(t *testing.T) {
 	r.serve()
 	r.awaitHealthy()
 }
+
+// The backup that follows a restore is repeated at once if a restart interrupts it.
+func TestStopDuringUploadIsNoProblem(t *testing.T) {
+	r := newBucketRelay(t)
+	r.serveHosts()
+	r.backup()
+	r.loseVolume()
+	uploading := r.stallAt(1, func(q *http.Request) bool { return q.Method == http.MethodPut && strings.HasSuffix(q.URL.Path, ".age") })
+	r.serve()
+	<-uploading
+	r.stop(t)
+	r.bucket.SetFault(nil)
+	r.serve()
+	r.awaitHealthy()
+}
