@@ -88,8 +88,8 @@ func checkRejected(v store.Reader, key wire.PublicKey, kind Kind) error {
 	return &Error{Kind: kind, Code: "DENIED", Reason: wire.ReasonRejected, Text: "the relay's operator rejected this host"}
 }
 
-// admittedBy returns who admitted a key under a name, or "" if nobody did. A host is admitted
-// under the name that it is enrolled with, and under the name in its approval. An approval
+// admittedBy returns what authorised a key to use a name, or "" if it is not authorised. A host may
+// use the name that it is enrolled with, and the name in its approval. An approval
 // without a name, which was given in advance, covers the name of the first enrolment.
 func admittedBy(v store.Reader, key wire.PublicKey, name string) (string, error) {
 	e, errEnrolment := v.Enrolment(key)

@@ -85,7 +85,7 @@ func TestAdvanceApprovalAndInviteCoverTheFirstName(t *testing.T) {
 	}
 }
 
-// A thief who asks again under a new key must stand out in the pending list.
+// The pending list flags a new key that uses a revoked host's name.
 func TestNameOfARevokedHostIsInUse(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

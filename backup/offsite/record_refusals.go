@@ -9,7 +9,7 @@ import (
 )
 
 // Refusals returns the revocations, denials, rejections, holds, discards and private authority in
-// r. Merging them admits nobody, even if a thief of the relay's key has forged the record.
+// r. Merging them gives no host access, even if a thief of the relay's key has forged the record.
 func (r Record) Refusals() Access {
 	a, _ := limitHistory(r.Access, 0) // a live host's rotation would give its place to another key
 	a.Lifted, a.DenyLists = nil, nil

@@ -40,7 +40,7 @@ type fact struct {
 // factSet is what a store, a copy of one or the bucket knows.
 type factSet map[*fact]bool
 
-// accessModel decides whom the relay must refuse and admit. It has every fact in its history,
+// accessModel decides which hosts the relay must refuse or admit. It keeps every fact in its history,
 // and tracks which of them can be known from the store and the bucket. A fact that is in
 // neither is an unavoidable loss: the model then requires nothing of the hosts it concerns.
 //

@@ -300,7 +300,7 @@ func (s *scenario) revoke() bool {
 	return true
 }
 
-// announcedSuccessors returns the keys to which the relay tells peers that k was rotated. They
+// announcedSuccessors returns the successors of k that the relay reports to peers. They
 // include rotations that it knows only because the host published them.
 func (s *scenario) announcedSuccessors(k *hostKey) (keys []*hostKey) {
 	records, _, err := s.relay.client.Rotations(s.t.Context(), s.recipient.current().caller(), []wire.PublicKey{k.Pub()})
