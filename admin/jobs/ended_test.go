@@ -42,3 +42,23 @@ func TestEndedIsCalled(t *testing.T) {
 	defer mu.Unlock()
 	same(t, "after the crash", fmt.Sprint(notified), "[good ok bad failed cut crashed]")
 }
+
+// The end of a run is committed before the runner releases the job. In between, the state of
+// the job must not show a last run without an outcome.
+func TestStateRightAfterTheCommit(t *testing.T) {
+	t.Parallel()
+	for _, failure := range []error{nil, errors.New("no")} {
+		var last *Run
+		f := &flaky{beforeUpdate: func() error { return nil }}
+		r := newRigWith(t, Options{Store: f, Jobs: []Job{{Name: "backup", Do: func(context.Context, *Task) (string, error) { return "taken", failure }}}})
+		f.Store, f.afterCommit = r.store, func() error {
+			states, err := r.States(ctx)
+			if err == nil {
+				last = states[0].Last
+			}
+			return err
+		}
+		run := r.started(Request{Job: "backup", By: "op"})
+		same(t, "the last run", brief(last), brief(&run))
+	}
+}

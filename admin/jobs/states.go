@@ -176,12 +176,17 @@ func (r *Runner) readRows(rd store.Reader, job string) (found stateRows, err err
 	return found, err
 }
 
-// optionalRunView is like runView, but returns nil for a zero row.
-func (r *Runner) optionalRunView(row store.Run) *Run {
+// finishedRunView is like runView for the row of a run that has ended, and returns nil for a
+// zero row. The result always has an outcome, although a run of this process appears to be
+// running for a moment after its end is committed.
+func (r *Runner) finishedRunView(row store.Run) *Run {
 	if row.ID == 0 {
 		return nil
 	}
 	run := r.runView(row)
+	if run.Outcome == "" {
+		run.FinishedAt, run.Outcome, run.Detail = row.FinishedAt, row.Outcome, row.Detail
+	}
 	return &run
 }
 
@@ -193,7 +198,7 @@ func (r *Runner) jobState(j *job, found stateRows, wall time.Time, mono time.Dur
 	if j.Due != nil {
 		s.Schedule = AsNeeded
 	}
-	s.Last, s.LastOK = r.optionalRunView(found.last), r.optionalRunView(found.ok)
+	s.Last, s.LastOK = r.finishedRunView(found.last), r.finishedRunView(found.ok)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if j.cron != nil {
