@@ -127,6 +127,28 @@ func countedBackups(list []Entry) (kept []Entry) {
 // List returns the backups that have manifests, newest first by Receipt.N. It reads
 // only the manifests, not the backups. A missing folder has no backups.
 func (f *Folder) List(ctx context.Context) ([]Entry, error) {
+	// A backup that is pruned during a listing may have a successor that the listing lacks.
+	for attempt := 1; ; attempt++ {
+		list, err := f.listOnce(ctx)
+		if err != nil || attempt == maxListings || !slices.ContainsFunc(list, Entry.wasRemoved) {
+			return list, err
+		}
+	}
+}
+
+// maxListings limits how often List reads a folder that keeps changing.
+const maxListings = 3
+
+// wasRemoved reports whether e has a problem only because it was pruned while it was read.
+func (e Entry) wasRemoved() bool {
+	if e.Verified {
+		return false
+	}
+	_, err := os.Lstat(e.Path + manifestSuffix)
+	return errors.Is(err, fs.ErrNotExist)
+}
+
+func (f *Folder) listOnce(ctx context.Context) ([]Entry, error) {
 	files, err := os.ReadDir(f.Dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -142,6 +164,7 @@ func (f *Folder) List(ctx context.Context) ([]Entry, error) {
 			return nil, err
 		}
 		if name, ok := strings.CutSuffix(file.Name(), manifestSuffix); ok && file.Type().IsRegular() {
+			f.reachStep("read manifest")
 			if e, ok := f.readEntry(name); ok {
 				list = append(list, e)
 			}

@@ -302,3 +302,19 @@ func TestPruneRefusesWhatChanged(t *testing.T) {
 		t.Error("the file was touched")
 	}
 }
+
+// A listing that overlaps with a backup and its pruning shows the new backup, not an empty folder.
+func TestListDuringPruning(t *testing.T) {
+	f := fakeFolder(t, 1)
+	old, newest := f.addFake(t, 1, nil), ""
+	f.onStep = func(string) {
+		f.onStep, newest = nil, f.addFake(t, 2, nil)
+		if err := errors.Join(os.Remove(old+manifestSuffix), os.Remove(old)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	list, err := f.List(t.Context())
+	if err != nil || len(list) != 1 || list[0].Path != newest || !list[0].Verified {
+		t.Errorf("got %+v, %v; want only %s", list, err, newest)
+	}
+}

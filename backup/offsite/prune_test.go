@@ -2,7 +2,10 @@ package offsite
 
 import (
 	"errors"
+	"net/http"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -59,4 +62,21 @@ func TestPruneKeepsTheLastGoodBackup(t *testing.T) {
 		t.Errorf("got %v; want ErrBad", err)
 	}
 	r.wantDownload(good, goodData)
+}
+
+// A listing that overlaps with another process's upload and pruning shows the new backup.
+func TestListDuringPruning(t *testing.T) {
+	r := newRig(t)
+	r.upload(1)
+	var overlapped atomic.Bool
+	r.server.SetFault(func(w http.ResponseWriter, q *http.Request, next http.Handler) {
+		if strings.HasSuffix(q.URL.Path, manifestSuffix) && !overlapped.Swap(true) {
+			r.upload(1)
+			r.prune(1)
+		}
+		next.ServeHTTP(w, q)
+	})
+	reader := *r
+	reader.Folder = NewClient(configOf(r.server)).Folder(prefix, r.key.Public())
+	reader.wantVerified(2)
 }

@@ -17,6 +17,7 @@ const (
 	writerPrefix     = "writer-"
 	maxWriter        = 1 << 20
 	maxParallelReads = 8
+	maxListings      = 3 // of a folder that keeps changing
 )
 
 // survey is a folder's contents as one store sees them.
@@ -91,21 +92,41 @@ func (f *Folder) adoptOwnBackups(ctx context.Context, s *survey) error {
 	return nil
 }
 
+// readSigned lists the folder, and reads its manifests and writers. If one is removed meanwhile,
+// it starts again, because the listing may lack the backup that replaced it.
+func (f *Folder) readSigned(ctx context.Context) (objects []object, contents map[object][]byte, err error) {
+	for range maxListings {
+		if objects, err = f.client.listObjects(ctx, f.at); err != nil {
+			return nil, nil, err
+		}
+		signed := slices.DeleteFunc(slices.Clone(objects), func(o object) bool {
+			name, isManifest := strings.CutSuffix(o.name, manifestSuffix)
+			return !(isManifest && backupName.MatchString(name)) && !strings.HasPrefix(name, writerPrefix)
+		})
+		contents, err = f.signed.readChanged(ctx, signed, func(ctx context.Context, name string) ([]byte, error) {
+			if strings.HasPrefix(name, writerPrefix) {
+				return f.client.getSmall(ctx, f.at.join(name), maxWriter)
+			}
+			return f.client.getSmall(ctx, f.at.join(name), maxManifest)
+		})
+		if err != nil || len(contents) == len(signed) {
+			break
+		}
+	}
+	return objects, contents, err
+}
+
 // scanObjects adds the writers and backups to s.
 func (f *Folder) scanObjects(ctx context.Context, s *survey) error {
-	objects, err := f.client.listObjects(ctx, f.at)
+	objects, contents, err := f.readSigned(ctx)
 	if err != nil {
 		return err
 	}
 	sizes := map[string]int64{}
-	var signed []object
 	for _, o := range objects {
 		sizes[o.name] = o.size
 		if o.modified.After(s.now) {
 			s.now = o.modified
-		}
-		if name, ok := strings.CutSuffix(o.name, manifestSuffix); ok && backupName.MatchString(name) || strings.HasPrefix(name, writerPrefix) {
-			signed = append(signed, o)
 		}
 	}
 	for _, o := range objects {
@@ -113,12 +134,6 @@ func (f *Folder) scanObjects(ctx context.Context, s *survey) error {
 			s.unfinished = append(s.unfinished, o)
 		}
 	}
-	contents, err := f.signed.readChanged(ctx, signed, func(ctx context.Context, name string) ([]byte, error) {
-		if strings.HasPrefix(name, writerPrefix) {
-			return f.client.getSmall(ctx, f.at.join(name), maxWriter)
-		}
-		return f.client.getSmall(ctx, f.at.join(name), maxManifest)
-	})
 	for o, content := range contents {
 		if id, ok := strings.CutPrefix(o.name, writerPrefix); !ok {
 			b := f.describeBackup(strings.TrimSuffix(o.name, manifestSuffix), content, sizes)
@@ -133,7 +148,7 @@ func (f *Folder) scanObjects(ctx context.Context, s *survey) error {
 	slices.SortFunc(s.backups, func(a, b Backup) int {
 		return cmp.Or(cmp.Compare(b.Receipt.N, a.Receipt.N), cmp.Compare(b.Name, a.Name))
 	})
-	return err
+	return nil
 }
 
 // objectCache holds what was read from the objects of the last listing.
