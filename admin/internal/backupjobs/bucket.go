@@ -48,11 +48,16 @@ type bucket struct {
 
 	mu       sync.Mutex
 	list     []offsite.Backup
-	listedAt time.Time
+	listedAt time.Time // when that listing began
+	listed   int64     // its number
+	listings int64     // how many have begun
 	record   offsite.Stored
 	err      error           // the last sync's error
 	failures int             // consecutive failed syncs
 	unsent   *backup.Receipt // the local backup whose upload failed
+
+	waitEpoch string    // the epoch in which hosts last had to wait for a merge
+	waitSince time.Time // when this process first saw that
 
 	uploaded     uploadedChanges // used only by keepInSync, and by a flush after it has ended
 	checkedIn    bool            // checked in during this term; used only by keepInSync
@@ -244,7 +249,9 @@ func (b *bucket) noteSync(ctx context.Context, err error) (failures int) {
 // listBackups lists the bucket, unless the last listing is younger than maxAge.
 func (b *bucket) listBackups(ctx context.Context, maxAge time.Duration) ([]offsite.Backup, error) {
 	b.mu.Lock()
-	list, age, failing := b.list, b.storeTime().Sub(b.listedAt), b.err != nil
+	b.listings++
+	number, began := b.listings, b.storeTime()
+	list, age, failing := b.list, began.Sub(b.listedAt), b.err != nil
 	b.mu.Unlock()
 	if 0 <= age && age < maxAge && !failing {
 		return list, nil
@@ -254,9 +261,15 @@ func (b *bucket) listBackups(ctx context.Context, maxAge time.Duration) ([]offsi
 		return nil, err
 	}
 	b.mu.Lock()
-	b.list, b.listedAt = list, b.storeTime()
+	outdated := number < b.listed // a listing that began later has finished first
+	if !outdated {
+		b.list, b.listedAt, b.listed = list, began, number
+	}
 	b.mu.Unlock()
-	if err := b.publishListing(ctx, list); err != nil && b.isLeader(ctx) { // the leader's audit repeats a follower's listing
+	if outdated {
+		return list, nil
+	}
+	if err := b.publishListing(ctx, list, began); err != nil && b.isLeader(ctx) { // the leader's audit repeats a follower's listing
 		return nil, err
 	}
 	return list, nil

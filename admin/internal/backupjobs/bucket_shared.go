@@ -93,7 +93,7 @@ func (b *bucket) readBucket(r store.Reader, storeCreated time.Time) (listing buc
 }
 
 // publishListing stores a listing of the bucket. Only the leader stores an unchanged one.
-func (b *bucket) publishListing(ctx context.Context, list []offsite.Backup) error {
+func (b *bucket) publishListing(ctx context.Context, list []offsite.Backup, began time.Time) error {
 	if b.Leader == nil {
 		return nil
 	}
@@ -101,7 +101,7 @@ func (b *bucket) publishListing(ctx context.Context, list []offsite.Backup) erro
 	if err != nil {
 		return err
 	}
-	listing := bucketListing{summariseBackups(list, created), b.storeTime(), b.Leader.ID}
+	listing := bucketListing{summariseBackups(list, created), began, b.Leader.ID}
 	if !b.isLeader(ctx) {
 		if old, err := loadEntry[bucketListing](ctx, b, entryListing); err != nil || old.By != "" && old.Contents.equal(listing.Contents) {
 			return err

@@ -19,6 +19,7 @@ type bucketView struct {
 	late         bool   // this process has known of a change for over maxLag
 	missing      int    // revocations that the bucket has and the store lacks
 	suspicion    string // see relay.AwaitingMerge
+	mergeLate    bool   // this process has known of the suspicion for over maxLag
 	earlierStore bool   // the bucket has backups only of another store with this key
 	wrongID      bool   // see Options.WrongIdentity
 	damaged      bool   // this store's newest backup is not good
@@ -31,6 +32,7 @@ func (b *bucket) readView(ctx context.Context) (v bucketView, err error) {
 	var change relay.AccessChange
 	var listing bucketListing
 	var sync bucketSync
+	var epoch string
 	if err := b.Store.View(ctx, func(r store.Reader) error {
 		in, err := r.Info()
 		if err != nil {
@@ -46,7 +48,7 @@ func (b *bucket) readView(ctx context.Context) (v bucketView, err error) {
 		if err != nil {
 			return err
 		}
-		v.rival = offsite.ConflictIn(state)
+		v.rival, epoch = offsite.ConflictIn(state), in.Epoch
 		listing, sync, err = b.readBucket(r, in.CreatedAt)
 		return err
 	}); err != nil {
@@ -59,12 +61,24 @@ func (b *bucket) readView(ctx context.Context) (v bucketView, err error) {
 		v.Lag = max(now.Sub(change.Since), time.Millisecond).Seconds()
 		v.late = min(now.Sub(change.Since), now.Sub(b.Started)) > maxLag
 	}
+	v.mergeLate = v.suspicion != "" && b.timeWaited(epoch, now) > maxLag
 	if v.Backup != nil {
 		v.Backup.Age = now.Sub(v.Backup.Receipt.At)
 	}
 	v.wrongID, v.conflict = b.WrongIdentity, conflictText(v.rival, now)
 	v.earlierStore = contents.Others && v.Backup == nil && !b.NewStore
 	return v, nil
+}
+
+// timeWaited returns how long this process has known that hosts wait for a merge in an epoch.
+// No sync fails if none runs, as when the leader has no bucket, so only this time shows that.
+func (b *bucket) timeWaited(epoch string, now time.Time) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.waitEpoch != epoch {
+		b.waitEpoch, b.waitSince = epoch, now
+	}
+	return now.Sub(b.waitSince).Abs()
 }
 
 // listConditions returns one entry for each condition that has its own alert, also if it is
@@ -84,7 +98,7 @@ func (v bucketView) listConditions() []health.Condition {
 		rival = fmt.Sprintf(" (the other was last seen on the machine %q)", v.rival.Host)
 	}
 	ahead := fmt.Sprintf("the store lacks %d revocations, denials or other admin changes that the bucket has, so it was rolled back or replaced", v.missing)
-	waiting := v.suspicion != "" && v.Error != ""
+	waiting := v.suspicion != "" && (v.Error != "" || v.mergeLate)
 	if waiting {
 		ahead = "hosts are refused until the bucket can be read: the store may lack revocations, because " + v.suspicion
 	}
@@ -111,12 +125,12 @@ func (m *Manager) BucketStatus(ctx context.Context, backupJob *jobs.State, last 
 	}
 	found := health.OnlyActive(v.listConditions())
 	idle := backupJob != nil && backupJob.LastOK != nil && backupJob.Running == nil && backupJob.Wanted == ""
-	if !idle || len(found) > 0 || v.CheckedAt.IsZero() {
+	if !idle || len(found) > 0 || v.CheckedAt.Before(backupJob.LastOK.FinishedAt) {
 		return &v.BucketStatus, found, nil
 	}
 	if v.Backup == nil {
 		found = append(found, health.BucketBackupMissing.When("the bucket has no backup: take one with agentmbx relay backup"))
-	} else if v.CheckedAt.After(backupJob.LastOK.FinishedAt) && !last.CoveredBy(v.Backup) {
+	} else if !last.CoveredBy(v.Backup) {
 		found = append(found, health.BucketBackupMissing.If(true))
 	}
 	return &v.BucketStatus, found, nil

@@ -1,0 +1,78 @@
+package admin_test
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// newBucketRig returns a rig with a bucket. Nothing syncs it in the background.
+func newBucketRig(t *testing.T) (r *rig, s3 *s3test.Server) {
+	r = newRig(t, withoutSchedules, func(o *admin.Options) {
+		var useBucket func(*admin.Options)
+		s3, useBucket = (&cluster{t: t, key: o.Key}).bucket()
+		useBucket(o)
+	})
+	return r, s3
+}
+
+func (r *rig) wantConditions(ids ...string) {
+	r.t.Helper()
+	status, err := r.Status(r.t.Context())
+	noErrors(r.t, err)
+	if !slices.EqualFunc(status.Conditions, ids, func(c admin.Condition, id string) bool { return c.ID == id }) {
+		r.t.Errorf("got %+v; want the conditions %q", status.Conditions, ids)
+	}
+}
+
+// Hosts are refused until a merge, which never comes if the leader has no bucket.
+func TestWaitingForAMergeIsAProblem(t *testing.T) {
+	t.Parallel()
+	r, _ := newBucketRig(t)
+	mark := func(reason string) {
+		noErrors(t, r.store.Update(t.Context(), func(tx store.Tx) error { return relay.SetAwaitingMerge(tx, reason) }))
+	}
+	mark("of a failover")
+	r.wantConditions()
+	r.now.Add((11 * time.Second).Milliseconds())
+	r.wantConditions("bucket-ahead")
+	mark("")
+	r.wantConditions()
+}
+
+// A listing that began before an upload may end after the listing that follows the upload.
+func TestSlowListingDoesNotHideANewBackup(t *testing.T) {
+	t.Parallel()
+	r, s3 := newBucketRig(t)
+	var delayed atomic.Bool
+	s3.SetFault(func(w http.ResponseWriter, q *http.Request, next http.Handler) {
+		if !strings.Contains(q.URL.RawQuery, "list-type") || delayed.Swap(true) {
+			next.ServeHTTP(w, q)
+			return
+		}
+		early := httptest.NewRecorder()
+		next.ServeHTTP(early, q)
+		run, err := r.StartJob(t.Context(), jobs.Request{Job: admin.JobBackup, By: "test"})
+		if err != nil || r.await(run).Outcome != store.OutcomeOK {
+			t.Errorf("the backup failed: %v", err)
+		}
+		r.now.Add(time.Second.Milliseconds())
+		_, _ = early.Body.WriteTo(w) // Backups reports a failure
+	})
+	_, err := r.Backups(t.Context())
+	noErrors(t, err)
+	if !delayed.Load() {
+		t.Fatal("the bucket was not listed")
+	}
+	r.wantConditions()
+}
