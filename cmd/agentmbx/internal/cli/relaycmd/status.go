@@ -1,6 +1,7 @@
 package relaycmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -97,8 +98,12 @@ func readStatus(ctx context.Context, e cmdutil.Streams, s config.Settings) (f St
 		err = dialErr
 	}
 	// Neither an error nor the database may hide what the relay in this folder knows.
-	if dialErr == nil && (err != nil || !fromSocket) && ctx.Err() == nil && f.addOwnProblems(ctx, c, s) {
-		return f, nil
+	if dialErr == nil && (err != nil || !fromSocket) && ctx.Err() == nil {
+		own, ownErr := readOwnConditions(ctx, c, s)
+		if f.addOwnProblems(own) {
+			return f, nil
+		}
+		err = cmp.Or(err, ownErr)
 	}
 	switch {
 	case errors.Is(err, sqlite.ErrNoStore):
@@ -110,17 +115,31 @@ func readStatus(ctx context.Context, e cmdutil.Streams, s config.Settings) (f St
 	return f, err
 }
 
-// addOwnProblems adds the problems of the relay on the admin socket, and reports whether it has any.
-func (f *StatusOutput) addOwnProblems(ctx context.Context, c *api.Client, s config.Settings) bool {
+// readOwnConditions returns the conditions of the relay on the admin socket, or none if it has
+// just stopped.
+func readOwnConditions(ctx context.Context, c *api.Client, s config.Settings) ([]admin.Condition, error) {
 	ctx, cancel := context.WithTimeout(ctx, socketTimeout)
 	defer cancel()
 	own, err := c.Conditions(ctx)
-	if s.DatabaseURL != "" { // the others are the database's, or those of a relay on SQLite
+	if err != nil && ctx.Err() == nil { // an earlier release has no such call
+		var status admin.Status
+		status, err = c.Status(ctx)
+		own = status.Conditions
+	}
+	switch {
+	case errors.Is(err, context.DeadlineExceeded):
+		return []admin.Condition{admin.NotResponding()}, nil
+	case err != nil && !api.Unsent(err):
+		return nil, cmdutil.Unhealthy(fmt.Errorf("read the status of the relay on this machine: %w", err))
+	case s.DatabaseURL != "": // the others are the database's, or those of a relay on SQLite
 		own = slices.DeleteFunc(own, func(c admin.Condition) bool { return c.Replica == "" })
 	}
-	if errors.Is(err, context.DeadlineExceeded) {
-		own = []admin.Condition{admin.NotResponding()}
-	}
+	return own, nil
+}
+
+// addOwnProblems adds the conditions of the relay on the admin socket if they include a problem,
+// and reports whether they do.
+func (f *StatusOutput) addOwnProblems(own []admin.Condition) bool {
 	if len(admin.ProblemsOf(own)) == 0 {
 		return false
 	}
