@@ -133,7 +133,8 @@ func (c *checker) reportRefusal(r *hostdb.Relay, row hostdb.Session, waiting int
 	case r.State == hostdb.RelaySkew:
 		fix = "correct this host's clock or the relay's; this host's reads " + wire.FormatTime(c.now)
 	case r.Cause == hostdb.CauseRevoked:
-		fix = "if this host was restored from a backup made before agentmbx rotate-key, restore the newest keys.json; otherwise " + fix
+		fix = "if this host was restored from a backup made before agentmbx rotate-key, restore the newest keys.json; " +
+			"otherwise its revocation" + own + " is permanent: ask the relay's operator to admit a new host, or use another relay: agentmbx relay set URL"
 	case row.Reason == wire.ReasonRejected:
 		fix = "ask the relay's operator to approve this host" + own + "; an invite does not undo a rejection"
 	case r.State == hostdb.RelayDenied:

@@ -97,9 +97,9 @@ func (r revocation) revokeList(ctx context.Context, svc admin.Service, hosts []s
 }
 
 func (r revocation) planSentMail(items int64) {
-	effect := "they are delivered unless they are held; --stolen holds them"
+	effect := "it is delivered unless it is held; --stolen holds it"
 	if r.stolen {
-		effect = "they will be held"
+		effect = "it will be held"
 	}
 	if items > 0 {
 		fmt.Fprintf(r.e.Err, "sent mail still on the relay: %s (%s)\n", display.Plural(items, "item"), effect)
