@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -223,4 +224,22 @@ func TestJobNames(t *testing.T) {
 			t.Errorf("hosted %v: got %q; want %q", hosted, got, want)
 		}
 	}
+}
+
+// A survey can see a problem that never existed, if the relay changes between two of its reads.
+func TestOnlyAProblemThatIsSeenTwiceCounts(t *testing.T) {
+	t.Parallel()
+	var sightings atomic.Int64
+	r := newRig(t, withoutSchedules, func(o *admin.Options) {
+		o.CertificateProblem = func() string {
+			if sightings.Add(-1) >= 0 {
+				return "the certificate has expired"
+			}
+			return ""
+		}
+	})
+	sightings.Store(1)
+	r.wantConditions()
+	sightings.Store(2)
+	r.wantConditions("certificate")
 }

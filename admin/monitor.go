@@ -89,8 +89,8 @@ func (m monitored) ProbeStore(ctx context.Context) (full bool, err error) {
 }
 
 func (m monitored) Survey(ctx context.Context) (health.Survey, error) {
-	v := &survey{l: m.Local, thorough: true}
-	if err := v.run(ctx); err != nil {
+	v, err := m.runSurvey(ctx, true)
+	if err != nil {
 		return health.Survey{}, err
 	}
 	if v.Issuer != nil && v.Issuer.Trouble == "" && m.o.Now().Sub(m.started) < health.CheckEvery { // the first fetch is under way

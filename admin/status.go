@@ -65,8 +65,7 @@ func (s Status) Job(name string) *jobs.State {
 // manifests.
 func (l *Local) Status(ctx context.Context) (Status, error) {
 	l.monitor.Recheck(ctx)
-	v := &survey{l: l, thorough: true}
-	err := v.run(ctx)
+	v, err := l.runSurvey(ctx, true)
 	if err != nil && !l.o.Relay.Damaged() {
 		return v.Status, err
 	}
@@ -90,8 +89,8 @@ func (l *Local) Problems(ctx context.Context) (list []string) {
 		defer cancel()
 	}
 	l.monitor.Recheck(ctx)
-	v := &survey{l: l}
-	if err := v.run(ctx); err != nil {
+	v, err := l.runSurvey(ctx, false)
+	if err != nil {
 		v.found = []health.Condition{health.StatusUnreadable.If(true)}
 	}
 	for _, c := range append(v.found, l.monitor.Reported()...) {

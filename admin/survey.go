@@ -31,6 +31,17 @@ type survey struct {
 	lastBackup backupjobs.LastBackup
 }
 
+// runSurvey reads the relay's state. A survey reads several sources in turn, and a change between
+// two of them can look like a problem. So a survey that finds a new problem is repeated.
+func (l *Local) runSurvey(ctx context.Context, thorough bool) (*survey, error) {
+	v := &survey{l: l, thorough: thorough}
+	if err := v.run(ctx); err != nil || !slices.ContainsFunc(v.found, l.monitor.IsNewProblem) {
+		return v, err
+	}
+	v = &survey{l: l, thorough: thorough}
+	return v, v.run(ctx)
+}
+
 func (v *survey) add(list ...health.Condition) { v.found = append(v.found, health.OnlyActive(list)...) }
 
 func (v *survey) run(ctx context.Context) (err error) {

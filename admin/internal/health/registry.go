@@ -260,10 +260,15 @@ func (r *Registry) EndAll(list ...*Kind) {
 }
 
 // Has reports whether a condition without a subject is active.
-func (r *Registry) Has(kind *Kind) bool {
+func (r *Registry) Has(kind *Kind) bool { return r.has(key{kind: kind}) }
+
+// IsNewProblem reports whether c makes the relay unhealthy and is not active yet.
+func (r *Registry) IsNewProblem(c Condition) bool { return c.Severity != Notice && !r.has(c.key()) }
+
+func (r *Registry) has(k key) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	e := r.episodes[key{kind: kind}]
+	e := r.episodes[k]
 	return e != nil && e.isActive()
 }
 
