@@ -245,11 +245,7 @@ func testNoFalseAlarms(t *testing.T, replicas bool) {
 			t.Error("the log has an error or a condition")
 		}
 	}
-	for line := range strings.Lines(r.loggedConditions() + r.alerts.received()) {
-		if !strings.Contains(line, "disk-low") { // the test's own disk may be low
-			t.Errorf("got %s; want no condition and no alert", line)
-		}
-	}
+	r.wantNoLoggedConditions()
 }
 
 func sendMalformedRequests(t *testing.T, r *watchedRelay) {
