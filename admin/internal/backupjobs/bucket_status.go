@@ -100,7 +100,7 @@ func (v bucketView) listConditions() []health.Condition {
 	ahead := fmt.Sprintf("the store lacks %d revocations, denials or other admin changes that the bucket has, so it was rolled back or replaced", v.missing)
 	waiting := v.suspicion != "" && (v.Error != "" || v.mergeLate)
 	if waiting {
-		ahead = "hosts are refused until the bucket can be read: the store may lack revocations, because " + v.suspicion
+		ahead = "hosts are refused until the bucket's revocations are merged: the store may lack some, because " + v.suspicion
 	}
 	return []health.Condition{
 		when(v.Error != "", health.BucketFailing, health.BucketFailing.Summary, ": "+v.Error, seeStatus),

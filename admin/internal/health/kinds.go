@@ -121,7 +121,7 @@ var (
 	BucketLag = declareBucket("bucket-lag", "lag",
 		"a revocation has waited over 10 seconds for its upload to the bucket", "check the connection to the bucket")
 	BucketAhead = declareBucket("bucket-ahead", "rollback",
-		"the store may lack admin changes that the bucket has", "make the bucket readable, and the relay merges them")
+		"the store may lack admin changes that the bucket has", "make the bucket readable to every replica and the store writable, and the relay merges them")
 	BucketConflict = declareBucket("bucket-conflict", "two relays",
 		"another relay uses the same key and bucket", "stop the copy, or take over")
 	BucketEarlierStore = declareBucket("bucket-earlier-store", "earlier store",

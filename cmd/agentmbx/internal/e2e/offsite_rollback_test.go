@@ -104,7 +104,7 @@ func TestSuspectStoreWaitsForItsBucket(t *testing.T) {
 	for range 2 { // a restart does not end the wait
 		r.serve()
 		r.wantPullStatus(r.alpha, http.StatusServiceUnavailable)
-		r.awaitProblem("hosts are refused until the bucket can be read")
+		r.awaitProblem("hosts are refused until the bucket's revocations are merged")
 		r.stop(t)
 	}
 	r.loseVolume()
