@@ -58,6 +58,8 @@ type Options struct {
 	// BackupSchedule and DrillSchedule have the format of jobs.CheckSchedule. An empty
 	// schedule disables the job's automatic runs.
 	BackupSchedule, DrillSchedule string
+	// PublicURL is where hosts reach the relay, without a trailing slash, or "" if unknown.
+	PublicURL string
 	// Hosted is set if hosts enrol with account tokens, so that their sessions end.
 	Hosted bool
 	// Issuer is nil unless this process serves a hosted relay.
