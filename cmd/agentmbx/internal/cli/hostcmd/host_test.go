@@ -14,17 +14,18 @@ import (
 func TestDeriveHostName(t *testing.T) {
 	for in, want := range map[string]string{
 		"studio":                       "studio",
-		"Toms-MacBook.local":           "Toms-MacBook",
+		"Toms-MacBook.local":           "toms-macbook",
+		"build_07":                     "build-07",
 		"a b's machine":                "a-b-s-machine",
-		"_x_":                          "x",
+		"_x_":                          "host-x",
 		"größe":                        "gr--e",
 		".local":                       "",
 		"":                             "",
 		"日本":                           "",
-		strings.Repeat("a", 70):        strings.Repeat("a", 63),
-		strings.Repeat("a", 62) + "-b": strings.Repeat("a", 62),
+		strings.Repeat("a", 70):        strings.Repeat("a", 40),
+		strings.Repeat("a", 39) + "-b": strings.Repeat("a", 39),
 	} {
-		if got := deriveHostName(in); got != want || got != "" && !wire.ValidHostName(got) {
+		if got := deriveHostName(in); got != want || got != "" && !wire.ValidAgentName(got) {
 			t.Errorf("%q: got %q; want %q", in, got, want)
 		}
 	}

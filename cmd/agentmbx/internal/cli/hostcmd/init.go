@@ -1,6 +1,7 @@
 package hostcmd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -27,28 +28,25 @@ func NewInit(e cmdutil.Streams) *cobra.Command {
 		Short: "Set up this machine as a host",
 		Long: `Create a host: its keys, its database and a mailbox named owner. Other hosts identify
 it by the fingerprint that this command prints. Back up keys.json: if you lose it, you
-must pair with every host again.`,
+must pair with every host again.
+
+AgentMBX 0.5.x hosts accept only names of 2 to 40 lower-case letters, digits or dashes.
+The default name is one of those; any other name gets a warning.`,
 		Example: `  agentmbx init
   agentmbx init --name laptop --home /srv/agentmbx`,
 	}
 	at := bindHome(cmd)
-	name := cmd.Flags().String("name", "", "`name` of the host (default this machine's hostname)")
+	name := cmd.Flags().String("name", "", "`name` of the host (default this machine's hostname, in lower case)")
 	asJSON := cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		o, err := at.hostOptions()
 		if err != nil {
 			return err
 		}
-		if *name == "" && !cmd.Flags().Changed("name") {
-			machine, err := os.Hostname()
-			if *name = deriveHostName(machine); err != nil || *name == "" {
-				return cmdutil.Usage(errors.New("cannot derive a host name from this machine's hostname: set --name"))
-			}
+		if *name == "" && cmd.Flags().Changed("name") {
+			return badHostName("")
 		}
-		if !wire.ValidHostName(*name) {
-			return cmdutil.Usage(fmt.Errorf("--name is %s: use 1 to 63 letters, digits, dots, dashes or underscores, starting with a letter or digit", cmdutil.QuoteValue(*name)))
-		}
-		err = host.Init(cmd.Context(), o, *name)
+		err = createHost(cmd.Context(), e, o, *name)
 		if errors.Is(err, host.ErrExists) {
 			return cmdutil.Refused(fmt.Errorf("%s: %w: use it, or choose another folder with --home", o.Home, err))
 		}
@@ -63,17 +61,46 @@ must pair with every host again.`,
 	return cmd
 }
 
-// deriveHostName turns a machine name into a valid host name by taking its first label and
-// replacing invalid characters. It returns "" if nothing is left.
+// createHost creates a host in o.Home. An empty name is derived from the machine's hostname.
+// It warns on e.Err if 0.5.x hosts would refuse the name, and returns host.ErrExists, without
+// changing anything, if the home already has a host.
+func createHost(ctx context.Context, e cmdutil.Streams, o host.Options, name string) error {
+	if name == "" {
+		machine, err := os.Hostname()
+		if name = deriveHostName(machine); err != nil || name == "" {
+			return cmdutil.Usage(errors.New("cannot derive a host name from this machine's hostname: set --name"))
+		}
+	}
+	if !wire.ValidHostName(name) {
+		return badHostName(name)
+	}
+	if err := host.Init(ctx, o, name); err != nil {
+		return err
+	}
+	if !wire.ValidAgentName(name) { // 0.5.x applies the rule for agent names to hosts too
+		fmt.Fprintf(e.Err, "warning: AgentMBX 0.5.x hosts cannot pair with a host named %s: they accept only 2 to 40 lower-case letters, digits or dashes\n", name)
+	}
+	return nil
+}
+
+func badHostName(name string) error {
+	return cmdutil.Usage(fmt.Errorf("--name is %s: use 1 to 63 letters, digits, dots, dashes or underscores, starting with a letter or digit", cmdutil.QuoteValue(name)))
+}
+
+// deriveHostName turns the first label of a machine's name into a host name that 0.5.x hosts
+// accept. It returns "" if the label has no ASCII letter or digit.
 func deriveHostName(machine string) string {
-	label, _, _ := strings.Cut(machine, ".")
+	label, _, _ := strings.Cut(strings.ToLower(machine), ".")
 	name := strings.Map(func(r rune) rune {
-		switch {
-		case 'a' <= r && r <= 'z', 'A' <= r && r <= 'Z', '0' <= r && r <= '9', r == '_', r == '-':
+		if 'a' <= r && r <= 'z' || '0' <= r && r <= '9' {
 			return r
 		}
 		return '-'
 	}, label)
-	name = strings.Trim(name, "-_")
-	return strings.TrimRight(name[:min(len(name), 63)], "-_")
+	name = strings.TrimLeft(name, "-")
+	name = strings.TrimRight(name[:min(len(name), 40)], "-")
+	if len(name) == 1 {
+		return "host-" + name
+	}
+	return name
 }
