@@ -186,7 +186,7 @@ func BenchmarkHostRow(b *testing.B) {
 					if err != nil {
 						return err
 					}
-					return postponeMail(t, errLANOff, lanMessage{outboxRow: rows[0]})
+					return postponeMail(t, errLANOff, rows[0])
 				})
 				if err != nil {
 					b.Fatal(err)

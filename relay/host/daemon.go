@@ -63,7 +63,7 @@ func (h *Host) Daemon(ctx context.Context, o DaemonOptions) error {
 		o.Ready(addr)
 	}
 	g.Go(func() error { return h.db.File.Guard.Wait(ctx) })
-	g.Go(func() error { return h.tickLoop(ctx) })
+	g.Go(func() error { return h.dispatch(ctx) })
 	g.Go(func() error { return h.relay.pollLoop(ctx) })
 	g.Go(func() error { return h.lan.probeLoop(ctx) })
 	return g.Wait()
@@ -114,60 +114,6 @@ func (r Report) plus(n Report) Report {
 // SwitchLANOff stops this host from making LAN requests, so that its mail uses the relay.
 // Daemon calls it if DaemonOptions.Listen is empty.
 func (h *Host) SwitchLANOff() { h.lan.off.Store(true) }
-
-// tickLoop runs a tick every two seconds, and at once when this process requests one or
-// another process writes to the home. After a push it waits for pushGap, so that steady
-// mail is batched and stays under the relay's rate limit.
-func (h *Host) tickLoop(ctx context.Context) error {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	checkTicker := time.NewTicker(changeCheckInterval)
-	defer checkTicker.Stop()
-	changes, err := h.db.DataVersion()
-	if err != nil {
-		return err
-	}
-	changed := false
-	var pushed time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-timer.C:
-		case <-h.tickRequests:
-			changed = true
-		case <-checkTicker.C:
-			n, err := h.db.DataVersion()
-			if err != nil || n == changes { // the next tick reports any database error
-				continue
-			}
-			changes, changed = n, true
-		}
-		if wait := pushGap - time.Since(pushed); changed && wait > 0 {
-			timer.Reset(wait)
-			continue
-		}
-		if changed {
-			h.relay.markSessionStale()
-			changed = false
-		}
-		report, err := h.runTick(ctx, h.relay.currentSession().usesLongPoll())
-		if ctx.Err() != nil {
-			return nil
-		}
-		if r := report.Relay; r.Accepted+r.Rejected+r.Failed+r.ReceiptsSent > 0 {
-			pushed = time.Now()
-		}
-		if err != nil {
-			h.log.Error("mail processing failed; will retry", "err", err)
-		}
-		if err == nil && (report.More && report.madeProgress() || report.Relay.Received > 0) { // received mail has queued receipts
-			timer.Reset(0)
-		} else {
-			timer.Reset(tickInterval)
-		}
-	}
-}
 
 // madeProgress reports whether a tick sent or received anything. It prevents a busy loop
 // when a relay keeps claiming to have more items.

@@ -34,7 +34,7 @@ func TestDeadlineWaitsForTheRelaysQueue(t *testing.T) {
 	runRounds(beta)
 	w.advance(10 * 24 * time.Hour)
 	runWithoutRelay(alpha)
-	must(alpha.Host.runTick(t.Context(), true)) // the long poll has not run yet
+	must(alpha.Host.tickRelay(t.Context(), batch{}, true)) // the long poll has not run yet
 	runRounds(alpha)
 	wantConfirmedOnce(alpha, beta, msg)
 	sameList(t, "alerts", alpha.alerts("builder"))

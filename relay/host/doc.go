@@ -42,6 +42,10 @@
 //
 // # The daemon
 //
+// The daemon does the work of a tick without waiting for any peer or for the relay: its
+// dispatcher runs one job for the relay and one for each peer, and claims each row for one
+// of them. A row that the relay does not accept passes to its peer's job.
+//
 // The daemon holds an operating-system lock on the home. It checks SQLite's data
 // version ten times a second to notice writes by commands. Between ticks it waits in
 // a long poll. While that poll is open and there is nothing to send, it contacts the
@@ -49,7 +53,7 @@
 //
 // On a hosted relay, the host enrols with a new token before its session ends,
 // without interrupting the long poll. Tokens are fetched in a separate goroutine and
-// kept only in memory. A token source that hangs delays one tick by five seconds.
+// kept only in memory. A token source that hangs delays one relay pass by five seconds.
 //
 // # Key rotation
 //

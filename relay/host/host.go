@@ -81,7 +81,7 @@ type Host struct {
 	relay *relayTransport
 	lan   *lanTransport
 
-	tickMu sync.Mutex // allows one tick at a time
+	tickMu sync.RWMutex // Tick and RotateKey lock it, and the daemon's jobs share it
 
 	itemsPerTx int                         // items received in one transaction; tests lower it
 	pairingKey func(token string) [32]byte // wire.PairingKey; tests use a cheaper one

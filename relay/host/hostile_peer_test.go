@@ -505,7 +505,7 @@ func TestPeersThatHang(t *testing.T) {
 	pair(alpha, zeta, true)
 	over := make(chan struct{})
 	var names []string
-	for i := range maxLANCalls - 1 {
+	for i := range 12 {
 		r := w.rogue(fmt.Sprintf("hang%d", i), alpha)
 		path := "/v2/envelopes"
 		if i%2 == 1 {

@@ -26,10 +26,11 @@ func (r LANReport) plus(n LANReport) LANReport {
 }
 
 const (
-	maxLANCalls    = 8                // peers contacted concurrently
+	maxLANCalls    = 128              // peers contacted concurrently
 	maxLANBatch    = 1 << 20          // bytes of envelopes in one call: half a minute at 256 kbit/s
 	maxTimePerPeer = 15 * time.Second // after this, a peer's remaining mail waits for the next tick
 	probeInterval  = time.Minute
+	probeTimeout   = 15 * time.Second
 )
 
 // sendMail sends outbox rows to their peers over the LAN. It skips rows that left the
@@ -38,14 +39,9 @@ func (lt *lanTransport) sendMail(ctx context.Context, rows []outboxRow) (LANRepo
 	return sendGrouped(ctx, rows, func(r outboxRow) string { return r.hostID }, lt.sendMailTo)
 }
 
-type lanMessage struct {
-	outboxRow
-	env wire.Envelope
-}
-
 func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []outboxRow) (report LANReport, err error) {
 	var p *hostdb.Peer
-	var messages, unreadable []lanMessage
+	var messages []outboxRow
 	err = lt.db.Read(ctx, func(t *tx) (err error) {
 		if p, err = hostdb.FindPeer(t, hostID); err != nil || p == nil {
 			return err
@@ -53,24 +49,12 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 		for _, r := range rows {
 			if still, err := hostdb.InOutbox(t, r.msg, hostID); err != nil {
 				return err
-			} else if !still {
-				continue
+			} else if still {
+				messages = append(messages, r)
 			}
-			env, err := loadEnvelope(t, r.msg)
-			if errors.Is(err, errUnreadable) {
-				unreadable = append(unreadable, lanMessage{outboxRow: r})
-				continue
-			}
-			if err != nil {
-				return err
-			}
-			messages = append(messages, lanMessage{r, env})
 		}
 		return nil
 	})
-	if err == nil && len(unreadable) > 0 {
-		err = lt.db.Write(ctx, func(t *tx) error { return postponeMail(t, errUnreadable, unreadable...) })
-	}
 	if err != nil || len(messages) == 0 {
 		return report, err
 	}
@@ -78,7 +62,7 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 	started := lt.now()
 	for cause == nil && len(messages) > 0 {
 		if lt.now().Sub(started) > maxTimePerPeer {
-			break // the rest stays due, so that other peers are not held up
+			break // the rest stays due, so that the peer's receipts are not held up
 		}
 		batch, sealed, left, err := lt.sealBatch(ctx, messages, enc)
 		if err != nil {
@@ -112,17 +96,26 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 	return report, err
 }
 
-// sealBatch seals as many messages as fit in one request. A message that cannot be sealed
-// is postponed with the reason, so that it does not block the others.
-func (lt *lanTransport) sealBatch(ctx context.Context, messages []lanMessage, enc wire.EncPublicKey) (batch [][]byte, sealed, left []lanMessage, err error) {
+// sealBatch loads and seals as many messages as fit in one request, so that a peer that
+// hangs holds no more than that in memory. A message that cannot be read or sealed is
+// postponed with the reason, so that it does not block the others.
+func (lt *lanTransport) sealBatch(ctx context.Context, messages []outboxRow, enc wire.EncPublicKey) (batch [][]byte, sealed, left []outboxRow, err error) {
 	size := 0
 	for i, l := range messages {
-		sealedBytes, err := wire.Seal(l.env, enc, lt.self.Keyring().Key, lt.self.Name())
-		if err != nil {
-			if err := lt.db.Write(ctx, func(t *tx) error { return postponeMail(t, sealError(err), l) }); err != nil {
-				return nil, nil, nil, err
+		var sealedBytes []byte
+		env, err := hostdb.Load(ctx, lt.db, loadEnvelope, l.msg)
+		if err == nil {
+			if sealedBytes, err = wire.Seal(env, enc, lt.self.Keyring().Key, lt.self.Name()); err != nil {
+				err = sealError(err)
 			}
-			continue
+		}
+		if cause := err; errors.Is(cause, errUnreadable) || errors.Is(cause, errSeal) {
+			if err = lt.db.Write(ctx, func(t *tx) error { return postponeMail(t, cause, l) }); err == nil {
+				continue
+			}
+		}
+		if err != nil {
+			return nil, nil, nil, err
 		}
 		if len(batch) > 0 && (size+len(sealedBytes) > maxLANBatch || len(batch) == lan.MaxEnvelopes) {
 			return batch, sealed, messages[i:], nil
@@ -139,7 +132,7 @@ func sealError(err error) error { return fmt.Errorf("%w: %w", errSeal, err) }
 
 // applyResults removes the messages from the outbox according to the peer's results. A
 // missing or unknown result counts as a rejection, and the sender is alerted.
-func (lt *lanTransport) applyResults(ctx context.Context, p *hostdb.Peer, messages []lanMessage, results []lan.Result) (report LANReport, err error) {
+func (lt *lanTransport) applyResults(ctx context.Context, p *hostdb.Peer, messages []outboxRow, results []lan.Result) (report LANReport, err error) {
 	err = lt.db.Write(ctx, func(t *tx) error {
 		for i, l := range messages {
 			// A receipt may have overtaken this response.
@@ -232,7 +225,7 @@ func (lt *lanTransport) fetchEncKey(ctx context.Context, p *hostdb.Peer) (wire.E
 }
 
 // postponeMail schedules a retry for messages that neither the relay nor the LAN delivered.
-func postponeMail(t *tx, cause error, messages ...lanMessage) error {
+func postponeMail(t *tx, cause error, messages ...outboxRow) error {
 	for _, m := range messages {
 		f, reason := m.combinedFailure(cause)
 		err := t.Exec("UPDATE outbox"+setFailure+"WHERE msg = ?4 AND fold = ?5",

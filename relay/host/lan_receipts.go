@@ -27,19 +27,23 @@ type pendingReceipt struct {
 	seq            int64
 	hostID         string
 	wire           []byte
-	overRelay      bool // use the relay without trying the LAN first
 	attempt
 }
 
 // dueReceipts returns the receipts to send in this tick, and whether more are due.
 func dueReceipts(t *tx) (all []pendingReceipt, more bool, err error) {
 	more, err = hostdb.ReceiptQueue.EachDue(t, func(hostID string, scan func(...any) error) error {
-		o := pendingReceipt{hostID: hostID}
-		err := scan(&o.msg, &o.recipient, &o.seq, &o.wire, &o.overRelay, &o.attempts, &o.lastHour)
+		o, err := scanReceipt(hostID, scan)
 		all = append(all, o)
 		return err
 	})
 	return all, more, err
+}
+
+func scanReceipt(hostID string, scan func(...any) error) (pendingReceipt, error) {
+	o := pendingReceipt{hostID: hostID}
+	err := scan(&o.msg, &o.recipient, &o.seq, &o.wire, &o.skipLAN, &o.attempts, &o.lastHour)
+	return o, err
 }
 
 func (o pendingReceipt) deleteRow(t *tx) error {

@@ -153,7 +153,8 @@ func recordLANFailure(t *tx, p *hostdb.Peer, cause error) error {
 }
 
 func (lt *lanTransport) probeLoop(ctx context.Context) error {
-	for backoff.Sleep(ctx, probeInterval) == nil {
+	for next := time.Now().Add(probeInterval); backoff.Sleep(ctx, time.Until(next)) == nil; {
+		next = time.Now().Add(probeInterval)
 		if err := lt.probePeers(ctx); err != nil && ctx.Err() == nil {
 			lt.log.Warn("checking peers on the LAN failed; will retry", "err", err)
 		}
@@ -175,12 +176,14 @@ func (lt *lanTransport) probePeers(ctx context.Context) error {
 		if p.Addr == "" || p.LANFailures == 0 && !p.EncKey.IsZero() {
 			return nil
 		}
-		st, err := lt.client.Status(ctx, p.Addr)
+		probeCtx, cancel := context.WithTimeout(ctx, probeTimeout) // a peer may also respond very slowly
+		defer cancel()
+		st, err := lt.client.Status(probeCtx, p.Addr)
 		if err != nil || st.HostPubkey != p.Key {
 			return ctx.Err()
 		}
 		if p.EncKey.IsZero() {
-			if _, err := lt.fetchEncKey(ctx, p); err != nil {
+			if _, err := lt.fetchEncKey(probeCtx, p); err != nil {
 				lt.log.Info("cannot fetch the peer's encryption key", "peer", p.Name, "err", err)
 			}
 		}

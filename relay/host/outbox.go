@@ -23,12 +23,18 @@ type outboxRow struct {
 // dueMail returns the outbox rows to send in this tick, and whether more are due.
 func dueMail(t *tx) (rows []outboxRow, more bool, err error) {
 	more, err = hostdb.MailQueue.EachDue(t, func(hostID string, scan func(...any) error) error {
-		r := outboxRow{hostID: hostID}
-		err := scan(&r.msg, &r.repush, &r.pushFailed, &r.size, &r.attempts, &r.lastHour)
+		r, err := scanMail(hostID, scan)
 		rows = append(rows, r)
 		return err
 	})
 	return rows, more, err
+}
+
+func scanMail(hostID string, scan func(...any) error) (outboxRow, error) {
+	r := outboxRow{hostID: hostID}
+	err := scan(&r.msg, &r.repush, &r.pushFailed, &r.size, &r.attempts, &r.lastHour)
+	r.skipLAN = r.repush
+	return r, err
 }
 
 func recordRelayError(t *tx, r *outboxRow, f hostdb.Fault, reason string) error {
@@ -119,6 +125,7 @@ func loadEnvelope(t *tx, msg string) (wire.Envelope, error) {
 type attempt struct {
 	attempts   int    // attempts made before this tick
 	lastHour   bool   // the row is in the last hour before it expires
+	skipLAN    bool   // a relay accepted the message before, or carried the one that the receipt is for
 	relayError string // why the relay did not accept it
 	fault      hostdb.Fault
 	untried    bool // it can only use the relay, and the relay pass ran out of time

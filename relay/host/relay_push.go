@@ -158,7 +158,7 @@ func (rt *relayTransport) selectItems(ctx context.Context, rows []outboxRow, rec
 	lanOff := rt.host.lan.off.Load()
 	err = rt.db.Read(ctx, func(t *tx) error {
 		peers := map[string]*hostdb.Peer{}
-		forRelay := func(hostID string, attempts int, skipLAN bool) (*hostdb.Peer, error) {
+		forRelay := func(hostID string, a attempt) (*hostdb.Peer, error) {
 			p, ok := peers[hostID]
 			if !ok {
 				var err error
@@ -167,13 +167,13 @@ func (rt *relayTransport) selectItems(ctx context.Context, rows []outboxRow, rec
 				}
 				peers[hostID] = p
 			}
-			if p == nil || attempts < hostdb.RelayAfterAttempts && !skipLAN && !p.LANDown() && !lanOff {
+			if p == nil || !a.prefersRelay(p, lanOff) {
 				return nil, nil
 			}
 			return p, nil
 		}
 		for i := range rows {
-			p, err := forRelay(rows[i].hostID, rows[i].attempts, rows[i].repush || rows[i].lastHour)
+			p, err := forRelay(rows[i].hostID, rows[i].attempt)
 			if err != nil {
 				return err
 			}
@@ -183,7 +183,7 @@ func (rt *relayTransport) selectItems(ctx context.Context, rows []outboxRow, rec
 		}
 		for i := range receipts {
 			o := &receipts[i]
-			p, err := forRelay(o.hostID, o.attempts, o.overRelay || o.lastHour)
+			p, err := forRelay(o.hostID, o.attempt)
 			if err != nil {
 				return err
 			}

@@ -184,13 +184,19 @@ func (s *session) publishRotations(ctx context.Context) error {
 	return nil
 }
 
-func (lt *lanTransport) announceRotations(ctx context.Context) error {
+// rotationDue is the SQL condition for a due row of rotation_peers. ?1 is the current time.
+var rotationDue = fmt.Sprintf("(next_at <= ?1 OR next_at > ?1 + %d)", hostdb.MaxBackoff.Milliseconds())
+
+// dueRotations returns the peers to which a rotation should be announced now.
+func (lt *lanTransport) dueRotations(t *tx) ([]string, error) {
 	if lt.off.Load() {
-		return nil
+		return nil, nil
 	}
-	hostIDs, err := hostdb.ReadValue(ctx, lt.db, func(t *tx) ([]string, error) {
-		return hostdb.Column[string](t, "SELECT DISTINCT fold FROM rotation_peers WHERE next_at <= ?1 OR next_at > ?1 + ?2 LIMIT 100", t.Now, hostdb.MaxBackoff.Milliseconds())
-	})
+	return hostdb.Column[string](t, "SELECT DISTINCT fold FROM rotation_peers WHERE "+rotationDue, t.Now)
+}
+
+func (lt *lanTransport) announceRotations(ctx context.Context) error {
+	hostIDs, err := hostdb.ReadValue(ctx, lt.db, lt.dueRotations)
 	if err != nil {
 		return err
 	}

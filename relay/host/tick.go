@@ -19,22 +19,15 @@ type Report struct {
 	More        bool          `json:"more"`        // more work is due immediately
 }
 
-// Tick runs one round of the work that a daemon does every two seconds. It sends the mail
-// and receipts that are due at its start, using the relay and then the LAN, and then
-// enforces deadlines. Failures of peers or the relay go into the report. An error means a
-// local failure.
-func (h *Host) Tick(ctx context.Context) (Report, error) { return h.runTick(ctx, false) }
-
-// runTick implements Tick. If polled is set, the long poll does the receiving, so the tick
-// does not pull, and skips the relay if the session is fresh and there is nothing to send.
-func (h *Host) runTick(ctx context.Context, polled bool) (report Report, err error) {
+// Tick runs one round of a daemon's work, and waits for all of it. It sends the mail and
+// receipts that are due at its start, using the relay and then the LAN, and then enforces
+// deadlines. Failures of peers or the relay go into the report. An error means a local
+// failure.
+func (h *Host) Tick(ctx context.Context) (report Report, err error) {
 	h.tickMu.Lock()
 	defer h.tickMu.Unlock()
-	if err := h.reloadFiles(ctx); err != nil {
-		return report, err
-	}
 	started := h.now().UnixMilli()
-	if err := errors.Join(h.relay.handleRelayChange(ctx), h.db.ExtendOverdue(ctx)); err != nil {
+	if err := h.prepareTick(ctx); err != nil {
 		return report, err
 	}
 	var rows []outboxRow
@@ -53,10 +46,8 @@ func (h *Host) runTick(ctx context.Context, polled bool) (report Report, err err
 	// Run every step, even if an earlier one fails.
 	var errs []error
 	try := func(err error) { errs = append(errs, err) }
-	if skipRelay := polled && len(rows) == 0 && len(receipts) == 0 && h.relay.isFresh(h.relay.currentSession()); !skipRelay {
-		report.Relay, moreItems, err = h.relay.runPass(ctx, rows, receipts, !polled)
-		try(err)
-	}
+	report.Relay, moreItems, err = h.relay.runPass(ctx, rows, receipts, true)
+	try(err)
 	picked := len(rows) + len(receipts)
 	rows = slices.DeleteFunc(rows, func(r outboxRow) bool { return r.untried })
 	receipts = slices.DeleteFunc(receipts, func(o pendingReceipt) bool { return o.untried })
@@ -66,12 +57,38 @@ func (h *Host) runTick(ctx context.Context, polled bool) (report Report, err err
 	try(err)
 	report.Receipts, err = h.lan.sendReceipts(ctx, receipts)
 	try(err)
-	report.Retried, err = h.retryQuarantine(ctx)
-	try(err)
-	try(h.enforceDeadlines(ctx, started, &report))
+	try(h.finishTick(ctx, started, &report))
 	progress := report.LAN.Sent+report.LAN.Rejected+report.Relay.Accepted+report.Receipts.Sent+report.Relay.ReceiptsSent > 0
 	report.More = moreItems || (moreRows || moreReceipts) && progress
 	return report, errors.Join(errs...)
+}
+
+// tickRelay is a tick without the LAN, for the rows in b. If polled is set, the long poll
+// does the receiving, so the tick does not pull, and skips the relay if the session is fresh
+// and there is nothing to send.
+func (h *Host) tickRelay(ctx context.Context, b batch, polled bool) (report Report, err error) {
+	started := h.now().UnixMilli()
+	if !polled || !b.isEmpty() || !h.relay.isFresh(h.relay.currentSession()) {
+		report.Relay, report.More, err = h.relay.runPass(ctx, b.rows, b.receipts, !polled)
+	}
+	for _, a := range b.all {
+		report.More = report.More || a.untried
+	}
+	err = errors.Join(err, h.finishTick(ctx, started, &report))
+	return report, err
+}
+
+// prepareTick picks up new keys or a new relay. No pass may be running.
+func (h *Host) prepareTick(ctx context.Context) error {
+	if err := h.reloadFiles(ctx); err != nil {
+		return err
+	}
+	return errors.Join(h.relay.handleRelayChange(ctx), h.db.ExtendOverdue(ctx))
+}
+
+func (h *Host) finishTick(ctx context.Context, started int64, report *Report) (err error) {
+	report.Retried, err = h.retryQuarantine(ctx)
+	return errors.Join(err, h.enforceDeadlines(ctx, started, report))
 }
 
 func (h *Host) anyDue(ctx context.Context) (due bool, err error) {

@@ -1,6 +1,9 @@
 package hostdb
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+)
 
 // MaxDue is the most rows that one tick takes from a queue.
 const MaxDue = 200
@@ -72,6 +75,24 @@ func (q Queue) EachDue(t *Tx, take func(hostID string, scan func(...any) error) 
 		}
 	}
 	return more, nil
+}
+
+var errEnough = errors.New("no more rows are needed")
+
+// EachDueFor calls take for a host's first MaxDue due rows, for as long as more returns true.
+func (q Queue) EachDueFor(t *Tx, hostID string, more func() bool, take func(scan func(...any) error) error) error {
+	for _, rows := range q.rows {
+		err := t.Each(rows, []any{hostID, t.Now, MaxDue}, func(scan func(...any) error) error {
+			if !more() {
+				return errEnough
+			}
+			return take(scan)
+		})
+		if err != nil && !errors.Is(err, errEnough) {
+			return err
+		}
+	}
+	return nil
 }
 
 // DueHosts returns the IDs of the hosts that have due rows. It skips from host to host in

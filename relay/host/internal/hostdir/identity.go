@@ -81,7 +81,7 @@ func (id *Identity) ReloadKeys() (changed bool, err error) {
 	}
 	id.mu.Lock()
 	defer id.mu.Unlock()
-	if id.keysFile != nil && os.SameFile(fi, id.keysFile) && fi.ModTime().Equal(id.keysFile.ModTime()) {
+	if id.isKeysFile(fi) {
 		return false, nil
 	}
 	k, err := ReadKeys(path)
@@ -90,6 +90,19 @@ func (id *Identity) ReloadKeys() (changed bool, err error) {
 	}
 	id.keys, id.keysFile = k, fi
 	return true, nil
+}
+
+func (id *Identity) isKeysFile(fi os.FileInfo) bool {
+	return id.keysFile != nil && os.SameFile(fi, id.keysFile) && fi.ModTime().Equal(id.keysFile.ModTime())
+}
+
+// Changed reports whether a reload would change the configuration or the keys, or fail.
+func (id *Identity) Changed() bool {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	c, errConfig := ReadConfig(id.home)
+	fi, errKeys := os.Stat(filepath.Join(id.home, KeysFile))
+	return errConfig != nil || errKeys != nil || c != id.config || !id.isKeysFile(fi)
 }
 
 // SetRelay stores the relay's URL in config.json. An empty URL removes it.

@@ -1,0 +1,43 @@
+package host
+
+import "github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+
+// batch holds due rows of both queues.
+type batch struct {
+	rows     []outboxRow
+	receipts []pendingReceipt
+}
+
+// rowKey identifies a row of either queue. A message has no recipient or seq.
+type rowKey struct {
+	hostID, msg, recipient string
+	seq                    int64
+}
+
+func (r outboxRow) key() rowKey      { return rowKey{hostID: r.hostID, msg: r.msg} }
+func (o pendingReceipt) key() rowKey { return rowKey{o.hostID, o.msg, o.recipient, o.seq} }
+
+func (b batch) isEmpty() bool { return len(b.rows)+len(b.receipts) == 0 }
+
+func (b batch) plus(n batch) batch {
+	return batch{append(b.rows, n.rows...), append(b.receipts, n.receipts...)}
+}
+
+// all iterates over the messages and then the receipts.
+func (b batch) all(yield func(rowKey, attempt) bool) {
+	for _, r := range b.rows {
+		if !yield(r.key(), r.attempt) {
+			return
+		}
+	}
+	for _, o := range b.receipts {
+		if !yield(o.key(), o.attempt) {
+			return
+		}
+	}
+}
+
+// prefersRelay reports whether a row goes to the relay before it tries the LAN.
+func (a attempt) prefersRelay(p *hostdb.Peer, lanOff bool) bool {
+	return a.skipLAN || a.lastHour || a.attempts >= hostdb.RelayAfterAttempts || p.LANDown() || lanOff
+}
