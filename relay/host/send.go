@@ -131,7 +131,7 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 func (h *Host) composeEnvelope(t *tx, d Draft, plan routePlan) wire.Envelope {
 	now := time.UnixMilli(t.Now)
 	e := wire.Envelope{
-		V: 3, ID: wire.NewID(now), TS: wire.FormatTime(now), From: d.From + "@" + h.Name(), To: d.To,
+		V: 3, ID: wire.NewID(now), TS: wire.FormatTime(now), From: d.From + "@" + h.Name(), To: plan.to,
 		Thread: d.Thread, Kind: cmp.Or(d.Kind, "message"), Subject: d.Subject, Body: d.Body, NeedsReply: d.NeedsReply,
 		Refs: d.Refs, Meta: emptyMeta(),
 	}
@@ -169,6 +169,7 @@ func threadOf(t *tx, replyTo, id string) (string, error) {
 // routePlan lists a message's destinations: local mailboxes, and peers with the addresses
 // that resolved to each. A peer gets one copy, however many recipients it has.
 type routePlan struct {
+	to          []string // the draft's recipients, with each peer's name as the peer spells it
 	local       []string
 	localNames  []string // bare names that were meant for this host
 	unmatched   []string // bare names and roles that match nothing here
@@ -196,6 +197,7 @@ func (h *Host) resolveRecipients(t *tx, d Draft) (routePlan, error) {
 		return nil
 	}
 	for _, to := range d.To {
+		p.to = append(p.to, to)
 		name, host, at := wire.SplitAddress(to)
 		role, isRole := strings.CutPrefix(to, "role:")
 		var err error
@@ -251,6 +253,8 @@ func (h *Host) resolveAddress(t *tx, p *routePlan, to, name, host string) error 
 	if peer == nil {
 		return fmt.Errorf("%s: %w", host, ErrNoPeer)
 	}
+	to = name + "@" + peer.Name // a 0.5.x host compares names exactly
+	p.to[len(p.to)-1] = to
 	p.addHost(peer, to)
 	return nil
 }
