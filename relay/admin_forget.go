@@ -90,7 +90,7 @@ func (c *txn) forgetHost(key wire.PublicKey, idleSince time.Time) (o HostOutcome
 	if err := tx.RemoveEnrolment(key); err != nil {
 		return o, err
 	}
-	if err := cmp.Or(c.removePolicies(key), c.removeFormerNames(key)); err != nil {
+	if err := cmp.Or(c.removePolicies(key), c.removeFormerNames(key), c.removeLegacyState(key)); err != nil {
 		return o, err
 	}
 	if err := c.setPolicy(store.PolicyForgotten, key.String(), forgottenHost{e.Account}); err != nil {

@@ -155,13 +155,29 @@ func (p *pendingList) loadStored(v store.Reader) error {
 	return err
 }
 
+// readHosts returns the whole list, including expired entries.
+func (p *pendingList) readHosts(v store.Reader) ([]pendingHost, error) {
+	if p.r.env.SoleWriter {
+		return p.copyHosts(), nil
+	}
+	return readPending(v)
+}
+
+// containsKey reports whether a key is in the list, or is about to be merged into it.
+func (p *pendingList) containsKey(v store.Reader, key wire.PublicKey) (bool, error) {
+	hasKey := func(h pendingHost) bool { return h.Key == key }
+	if slices.ContainsFunc(p.copyHosts(), hasKey) {
+		return true, nil
+	}
+	hosts, err := p.readHosts(v)
+	return slices.ContainsFunc(hosts, hasKey), err
+}
+
 // waitingHosts returns up to limit pending hosts that an approval would admit.
 func (p *pendingList) waitingHosts(v store.Reader, limit int) (waiting []pendingHost, err error) {
-	hosts := p.copyHosts()
-	if !p.r.env.SoleWriter {
-		if hosts, err = readPending(v); err != nil {
-			return nil, err
-		}
+	hosts, err := p.readHosts(v)
+	if err != nil {
+		return nil, err
 	}
 	now, err := p.r.storeTime(v)
 	if err != nil {

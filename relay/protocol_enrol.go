@@ -27,19 +27,9 @@ var (
 	errBadName          = newError(BadRequest, "BAD_HOST", "bad host name")
 	errBadKey           = newError(BadRequest, "BAD_KEY", "bad public key")
 	errMissingSignature = newError(BadRequest, "BAD_SIGNATURE", "the signature is missing")
-	errAddressRate      = newError(TooMany, "RATE", "too many calls from this address; try again in a minute")
 	errRevoked          = newError(Forbidden, "REVOKED", "this host key is revoked here")
 	errEnrolmentsFull   = newError(Unavailable, "FULL", "the relay takes no new hosts now")
 )
-
-// AllowAddress counts a challenge, enrol or rotate request against a client address. It
-// returns an [*Error] if the address exceeds Limits.EnrolPerMinute.
-func (r *Relay) AllowAddress(addr string) error {
-	if !r.enrolRate.Allow(addr, r.now()) {
-		return errAddressRate
-	}
-	return nil
-}
 
 // Challenge returns a new challenge for a host to sign and pass to [Relay.Enrol]. It
 // replaces any open challenge for the key.

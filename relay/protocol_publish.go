@@ -36,6 +36,9 @@ func (r *Relay) PutSenders(ctx context.Context, caller Caller, list json.RawMess
 		if err := c.PutSenderList(put); err != nil {
 			return err
 		}
+		if err := c.markListCurrent(caller.Key); err != nil {
+			return err
+		}
 		return c.emitEffect(Effect{Kind: Listed, Host: caller.Key, Count: int64(len(l.Senders))})
 	})
 }

@@ -8,6 +8,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
+// DefaultPageBytes is the page size for a request that gives none. A 0.5.x host allows 15 s
+// for a pull, and such a page takes about 10 s at 1 Mbit/s.
+const DefaultPageBytes = 768 << 10
+
 // PullQuery selects a page of a host's queue.
 type PullQuery struct {
 	After int64

@@ -23,6 +23,7 @@ var (
 	errRecipientAmbiguous = &itemError{class: telemetry.ClassTargetUnknown, reason: telemetry.ReasonRecipient + "ambiguous"}
 	errSenderNotAccepted  = &itemError{class: telemetry.ClassSenderNotAccepted, reason: telemetry.ReasonSenderNotAccepted}
 	errItemSize           = malformedError("item over size limit")
+	errRequestSize        = malformedError("request over size limit (HTTP 413; sender not verified)")
 )
 
 func malformedError(reason string) *itemError {

@@ -55,6 +55,9 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 		if err != nil {
 			return err
 		}
+		if err := c.moveLegacyState(rot.OldPub, rot.NewPub); err != nil {
+			return err
+		}
 		if r.Shared() {
 			if err := r.rejections.MoveStored(c, rot.OldPub, rot.NewPub); err != nil {
 				return err

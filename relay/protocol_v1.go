@@ -148,7 +148,7 @@ type V1Page struct {
 
 // PullV1 returns a page of the caller's envelopes after a cursor.
 func (r *Relay) PullV1(ctx context.Context, caller Caller, after int64) (V1Page, error) {
-	p, err := r.Pull(ctx, caller, PullQuery{After: after})
+	p, err := r.Pull(ctx, caller, PullQuery{After: after, MaxBytes: DefaultPageBytes})
 	if err != nil {
 		return V1Page{}, err
 	}

@@ -63,7 +63,9 @@ type Relay struct {
 
 	challenges *challengeTable
 	pushRate   *ratelimit.Limiter // by sender key
-	enrolRate  *ratelimit.Limiter // by client address
+	enrolRate  *ratelimit.Limiter // by client address; see AllowApplicant
+	retryRate  *ratelimit.Limiter // by client address
+	floodRate  *ratelimit.Limiter // by client address
 	polls      *pollTable
 	callers    callerCache
 	clockWatch clockWatch
@@ -171,6 +173,8 @@ func newRelay(o Options, detached bool) *Relay {
 		challenges:      &challengeTable{lifetime: o.ChallengeLife, open: map[wire.PublicKey]challenge{}},
 		pushRate:        ratelimit.New(int(o.Limits.PushesPerMinute), int(o.Limits.RateKeys)),
 		enrolRate:       ratelimit.New(int(o.Limits.EnrolPerMinute), int(o.Limits.RateKeys)),
+		retryRate:       ratelimit.New(0, 0), // SetLimits follows
+		floodRate:       ratelimit.New(0, 0),
 		polls:           &pollTable{waiting: map[wire.PublicKey][]chan struct{}{}},
 		started:         o.Now(),
 	}
@@ -203,6 +207,8 @@ func (r *Relay) SetLimits(l Limits) {
 	r.challenges.setLimit(int(l.OpenChallenges))
 	r.pushRate.SetLimits(int(l.PushesPerMinute), int(l.RateKeys))
 	r.enrolRate.SetLimits(int(l.EnrolPerMinute), int(l.RateKeys))
+	r.retryRate.SetLimits(int(l.EnrolPerMinute*retryRateFactor), int(l.RateKeys))
+	r.floodRate.SetLimits(int(l.EnrolPerMinute*floodRateFactor), int(l.RateKeys))
 	r.polls.setLimits(int(l.PollsPerKey), int(l.Polls))
 	r.lastSeen.SetLimit(int(l.Enrolments))
 	r.limits.Store(&l)

@@ -47,7 +47,7 @@ func (c *call) authenticate(find findCandidates) error {
 		return err
 	}
 	if err := c.readBody(maxBody); err != nil {
-		return err
+		return c.handleUnreadBody(candidates, err)
 	}
 	// The signed payload is an escaped copy of the body and can be six times as large, so it
 	// has its own memory budget.

@@ -220,7 +220,7 @@ func TestUnreadPullsAreBounded(t *testing.T) {
 	for range 40 {
 		c := r.dial()
 		must(0, c.(*net.TCPConn).SetReadBuffer(4096))
-		must(io.WriteString(c, r.rawHead(beta, "GET", "/v2/relay/items?after=0", nil)))
+		must(io.WriteString(c, r.rawHead(beta, "GET", fullPage, nil)))
 	}
 	r.eventually("all but four were refused", func() bool {
 		return len(r.logs.find(map[string]string{"msg": "request", "method": "GET", "status": "503"})) == 36

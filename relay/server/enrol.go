@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"net/http"
 
 	"github.com/agentmbx/agentmbx/relay"
@@ -19,12 +20,29 @@ func (c *call) readUnsignedBody(limit int, into any) error {
 	return c.decodeBody(into)
 }
 
+// readApplicant is readUnsignedBody for a challenge or an enrolment, whose rate limit depends
+// on the key that it decodes into pubkey.
+func (c *call) readApplicant(into any, pubkey *jsonField) error {
+	addr := clientAddr(c.r, c.trust)
+	if err := c.relay.AllowEnrolBody(addr); err != nil {
+		return err
+	}
+	err := c.readBody(smallBody)
+	if err == nil {
+		err = c.decodeBody(into)
+	}
+	if err != nil {
+		return cmp.Or(c.relay.AllowAddress(addr), err)
+	}
+	return c.relay.AllowApplicant(c.ctx, addr, stringOrEmpty(*pubkey))
+}
+
 func (c *call) handleChallenge() error {
 	var q struct {
 		Host   jsonField `json:"host"`
 		Pubkey jsonField `json:"pubkey"`
 	}
-	if err := c.readUnsignedBody(smallBody, &q); err != nil {
+	if err := c.readApplicant(&q, &q.Pubkey); err != nil {
 		return err
 	}
 	ch, err := c.relay.ChallengeContext(c.ctx, stringOrEmpty(q.Host), stringOrEmpty(q.Pubkey))
@@ -44,7 +62,7 @@ func (c *call) handleEnrol() error {
 		Sig     jsonField `json:"sig"`
 		Proof   jsonField `json:"proof"`
 	}
-	if err := c.readUnsignedBody(smallBody, &q); err != nil {
+	if err := c.readApplicant(&q, &q.Pubkey); err != nil {
 		return err
 	}
 	owner, ok := stringField(q.OwnerFP) // an absent field is signed as ""

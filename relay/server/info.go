@@ -12,16 +12,12 @@ import (
 // handleInfo describes the relay to any client, and adds the caller's own state if the
 // request is validly signed. A request with an invalid signature is treated as unsigned.
 func (c *call) handleInfo() error {
-	var caller *relay.Caller
 	if len(c.r.Header["X-Mbx-Sig"]) > 0 {
-		switch err := c.authenticate((*relay.Relay).Candidates); {
-		case err == nil:
-			caller = &c.caller
-		case !isRefusal(err):
+		if err := c.authenticate((*relay.Relay).Candidates); err != nil && !isRefusal(err) {
 			return err
 		}
 	}
-	in, err := c.relay.Info(c.ctx, caller)
+	in, err := c.readInfo()
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,9 @@ import (
 
 const wait25 = "/v2/relay/items?after=0&wait=25"
 
+// fullPage asks for more than the default page.
+const fullPage = "/v2/relay/items?max_bytes=8388608"
+
 // poll starts a long poll in the background.
 func (r *rig) poll(h *wiretest.Host, target string) <-chan *reply {
 	q := r.request(h, "GET", target, nil)
@@ -141,13 +144,13 @@ func TestLongPollWakesWithoutMemory(t *testing.T) {
 		})
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	fill(r, alpha, beta, 5)
-	head := r.call(beta, "GET", wait25, nil).page().Items[4].Seq
+	head := r.call(beta, "GET", fullPage, nil).page().Items[4].Seq
 	done := r.poll(beta, fmt.Sprintf("/v2/relay/items?after=%d&wait=25", head))
 	r.wantLongPolls(1)
 	for range 4 { // all the pages that one host may hold
 		c := r.dial()
 		must(0, c.(*net.TCPConn).SetReadBuffer(4096))
-		must(io.WriteString(c, r.rawHead(beta, "GET", "/v2/relay/items?after=0", nil)))
+		must(io.WriteString(c, r.rawHead(beta, "GET", fullPage, nil)))
 		checkEqual(t, "status", must(http.ReadResponse(bufio.NewReader(c), nil)).StatusCode, 200)
 		defer c.Close()
 	}

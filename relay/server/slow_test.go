@@ -49,7 +49,7 @@ func TestFullBatchAndPageOverSlowLink(t *testing.T) {
 			alpha, beta := r.enrol("alpha"), r.enrol("beta")
 			client := must(relayclient.New(r.url, relayclient.Options{Now: r.clock, Transport: transport}))
 			fill(r, alpha, beta, 21)
-			page := must(client.Pull(context.Background(), relayclient.Caller{Host: beta.Name, Key: beta.Key}, 0, 500, "", 0))
+			page := must(client.PullPage(context.Background(), relayclient.Caller{Host: beta.Name, Key: beta.Key}, relayclient.PageQuery{Limit: 500, MaxBytes: 8 << 20}))
 			checkEqual(t, "items and more", fmt.Sprint(len(page.Items), page.More), "20 true")
 			checkEqual(t, "v1 pull", outcome(transport, r.request(beta, "GET", "/v1/relay/messages?after=0", nil)), "200")
 
@@ -71,7 +71,7 @@ func TestTricklingClientIsCutOff(t *testing.T) {
 		alpha, beta := r.enrol("alpha"), r.enrol("beta")
 		fill(r, alpha, beta, 5)
 		checkEqual(t, "push", outcome(transport, r.request(alpha, "POST", "/v2/relay/items", padded(1<<20))), "408")
-		checkEqual(t, "pull", outcome(transport, r.request(beta, "GET", "/v2/relay/items", nil)), "cut")
+		checkEqual(t, "pull", outcome(transport, r.request(beta, "GET", fullPage, nil)), "cut")
 	})
 }
 
@@ -91,11 +91,11 @@ func TestSlowClientsLeaveMemoryForOthers(t *testing.T) {
 			for range 2 { // the second round fails if the first leaked memory
 				outcomes := make(chan string, 4)
 				for range 4 {
-					go func() { outcomes <- outcome(transport, r.request(beta, tc.method, "/v2/relay/items", tc.body)) }()
+					go func() { outcomes <- outcome(transport, r.request(beta, tc.method, fullPage, tc.body)) }()
 					time.Sleep(time.Second)
 				}
 				time.Sleep(90 * time.Second)
-				r.call(beta, tc.method, "/v2/relay/items", tc.body).wantStatus(200)
+				r.call(beta, tc.method, fullPage, tc.body).wantStatus(200)
 				got := map[string]int{}
 				for range 4 {
 					got[<-outcomes]++

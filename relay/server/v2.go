@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
 	"strconv"
@@ -18,6 +19,9 @@ func (c *call) handlePush() error {
 		return errBatch
 	case err != nil:
 		return errJSON
+	}
+	if err := c.growBatch(items, limits); err != nil {
+		return err
 	}
 	results, err := c.relay.Push(c.ctx, c.caller, items)
 	if err != nil {
@@ -92,6 +96,7 @@ func (c *call) parsePullQuery() (q relay.PullQuery, err error) {
 	limits := c.relay.Limits()
 	q.Limit = int(min(limit, limits.MaxPull))
 	q.Wait = time.Duration(min(wait, limits.MaxWaitS)) * time.Second
+	q.MaxBytes = cmp.Or(q.MaxBytes, relay.DefaultPageBytes)
 	q.Epoch = got["epoch"]
 	return q, nil
 }

@@ -148,7 +148,7 @@ func TestBatchOfLargeItems(t *testing.T) {
 	for _, res := range must(r.client.Push(t.Context(), caller(alpha), items)) {
 		same(t, "status", res.Status, "accepted")
 	}
-	p := must(r.client.Pull(t.Context(), caller(beta), 0, 500, "", 0))
+	p := must(r.client.PullPage(t.Context(), caller(beta), relayclient.PageQuery{Limit: 500, MaxBytes: 8 << 20}))
 	for i, it := range p.Items {
 		same(t, "bytes", string(it.Wire) == string(items[i].Wire), true)
 	}

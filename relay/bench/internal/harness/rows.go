@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/internal/driver"
 	"github.com/agentmbx/agentmbx/relay/load"
 )
@@ -193,7 +194,7 @@ func (b *bench) measurePulls(ctx context.Context) error {
 			}
 			var pulled int64
 			s, err := drive(ctx, p, driver.Plan{Senders: 1}, pages, b.page, func(int) error {
-				page, err := c.api.Pull(ctx, host, 0, b.page, c.epoch, 0)
+				page, err := c.api.PullPage(ctx, host, relayclient.PageQuery{Limit: b.page, MaxBytes: 8 << 20, Epoch: c.epoch})
 				if err != nil {
 					return err
 				}

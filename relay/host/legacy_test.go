@@ -1,0 +1,49 @@
+package host
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+)
+
+// A 0.5.x host delivers only addresses that have its name exactly.
+func TestAddressesUseThePeersSpelling(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := w.enrolledPair()
+	to := []string{"reviewer@BETA", "tester", "tester@Beta"}
+	sent := alpha.sendBytes(1, to...)
+	e := must(storedEnvelope(queryValue[[]byte](alpha, "SELECT envelope FROM messages WHERE id = ?", sent.ID)))
+	same(t, "to", strings.Join(e.To, " "), "reviewer@beta tester tester@beta")
+	same(t, "the draft", to[0], "reviewer@BETA")
+	alpha.lanFailedTwice()
+	runRounds(alpha, beta)
+	same(t, "route", alpha.firstRoute(sent.ID).State, "confirmed")
+}
+
+// Behind a proxy that replaces User-Agent, the relay treats this host as a 0.5.x host and
+// makes it enrol again after a restore.
+func TestRestoreWhenMistakenForALegacyHost(t *testing.T) {
+	for userAgent, lost := range map[string]int{"": 0, "proxy": 1} {
+		t.Run("user agent "+userAgent, func(t *testing.T) {
+			w := newWorld(t)
+			alpha, beta := relayOnlyPair(w)
+			restore := w.relay.snapshot()
+			msg := alpha.send(beta, "lost by the relay")
+			alpha.tick()
+			restore()
+			w.relay.newEpoch()
+			if userAgent != "" {
+				w.relay.intercept(func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
+					in.Header.Set("User-Agent", userAgent)
+					relay.ServeHTTP(out, in)
+				})
+			}
+			runRounds(alpha, beta)
+			wantConfirmedOnce(alpha, beta, msg)
+			for _, h := range []*testHost{alpha, beta} {
+				same(t, "enrolments", h.auditCount("relay.enrolled"), 1+lost)
+				h.wantHealthy()
+			}
+		})
+	}
+}
