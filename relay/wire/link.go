@@ -1,0 +1,152 @@
+package wire
+
+import (
+	"crypto/rand"
+	"encoding/base32"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"hash/crc32"
+	"strings"
+	"time"
+)
+
+// LinkPrefix starts every link, and base32 text follows. A link is not a URL, because a
+// browser or a link preview would show its secrets to the relay. It has only letters and
+// digits, so chat programs find no markup in it.
+const LinkPrefix = "mbxlink1"
+
+const linkAlphabet = "0123456789abcdefghjkmnpqrstvwxyz"
+
+// MaxLinkText is the most text that ParseLink searches for a link.
+const MaxLinkText = 8 << 10
+
+var linkEncoding = base32.NewEncoding(linkAlphabet).WithPadding(base32.NoPadding)
+
+// Errors of ParseLink. None quotes its input.
+var (
+	ErrNoLink       = errors.New("not a link: expected text that starts with " + LinkPrefix)
+	ErrDamagedLink  = errors.New("the link is incomplete or was changed: copy all of it again")
+	ErrSeveralLinks = errors.New("the text has more than one link: give only one")
+)
+
+// Link is what a host needs to use a relay and, optionally, to pair with another host.
+// Only Text reveals its secrets.
+type Link struct {
+	RelayURL    string // not validated by ParseLink
+	Fingerprint string // of the relay's key
+	Invite      *Invite
+	Host        *LinkHost
+}
+
+// LinkHost is the host that created a link.
+type LinkHost struct {
+	Name    string
+	Key     PublicKey
+	Expires time.Time // in whole seconds
+	secret  *[16]byte
+}
+
+// NewLinkHost returns a LinkHost with a random secret.
+func NewLinkHost(name string, key PublicKey, expires time.Time) *LinkHost {
+	h := &LinkHost{name, key, time.Unix(expires.Unix(), 0).UTC(), new([16]byte)}
+	rand.Read(h.secret[:]) // never fails
+	return h
+}
+
+// Token returns the secret in the form that PairingKey takes.
+func (h *LinkHost) Token() string { return hex.EncodeToString(h.secret[:]) }
+
+// Text encodes the link. It fails if the fingerprint is malformed or the URL is too long.
+func (l Link) Text() (string, error) {
+	fingerprint, err := hex.DecodeString(strings.ReplaceAll(l.Fingerprint, "-", ""))
+	if err != nil || len(fingerprint) != 8 {
+		return "", ErrBadFingerprint
+	}
+	fields := [4][]byte{[]byte(l.RelayURL), fingerprint}
+	if l.Invite != nil {
+		fields[2] = l.Invite.secret[:]
+	}
+	if h := l.Host; h != nil {
+		b := binary.BigEndian.AppendUint32(append(h.Key[:], h.secret[:]...), uint32(h.Expires.Unix()))
+		fields[3] = append(b, h.Name...)
+	}
+	var b []byte
+	for _, f := range fields {
+		if len(f) > 255 {
+			return "", errors.New("the relay's URL is too long for a link: the limit is 255 characters")
+		}
+		b = append(append(b, byte(len(f))), f...)
+	}
+	b = binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
+	for len(b)%5 != 0 { // whole base32 groups can be decoded whatever text follows them
+		b = append(b, 0)
+	}
+	return LinkPrefix + linkEncoding.EncodeToString(b), nil
+}
+
+// ParseLink finds the link in text. It ignores case, the words around the link, and every
+// character that is not an ASCII letter or digit, such as line breaks and quotation marks.
+func ParseLink(text string) (Link, error) {
+	if len(text) > MaxLinkText {
+		return Link{}, errors.New("the text is too long to be a link")
+	}
+	text = strings.Map(func(r rune) rune {
+		if 'a' <= r && r <= 'z' || '0' <= r && r <= '9' {
+			return r
+		}
+		return -1
+	}, strings.ToLower(text))
+	var found [4]string
+	err := ErrNoLink
+	for _, part := range strings.Split(text, LinkPrefix)[1:] {
+		switch fields, ok := decodeLinkFields(part); {
+		case ok && err == nil && fields != found:
+			return Link{}, ErrSeveralLinks
+		case ok:
+			found, err = fields, nil
+		case err != nil: // a shortened copy beside a whole link is only a label
+			err = ErrDamagedLink
+		}
+	}
+	if err != nil {
+		return Link{}, err
+	}
+	return linkOf(found)
+}
+
+// decodeLinkFields decodes the fields at the start of text and verifies their checksum.
+func decodeLinkFields(text string) (fields [4]string, ok bool) {
+	digits := len(text) - len(strings.TrimLeft(text, linkAlphabet))
+	b, err := linkEncoding.DecodeString(text[:digits/8*8])
+	at := 0
+	for i := range fields {
+		if err != nil || at >= len(b) || at+1+int(b[at])+4 > len(b) {
+			return fields, false
+		}
+		end := at + 1 + int(b[at])
+		fields[i], at = string(b[at+1:end]), end
+	}
+	return fields, binary.BigEndian.Uint32(b[at:]) == crc32.ChecksumIEEE(b[:at])
+}
+
+func linkOf(fields [4]string) (Link, error) {
+	const nameAt = 32 + 16 + 4 // after the key, the secret and the expiry time
+	url, fingerprint, invite, host := fields[0], []byte(fields[1]), []byte(fields[2]), []byte(fields[3])
+	if len(fingerprint) != 8 || len(invite) != 0 && len(invite) != 24 || len(host) != 0 && len(host) <= nameAt {
+		return Link{}, ErrDamagedLink
+	}
+	l := Link{RelayURL: url, Fingerprint: groupFingerprint(hex.EncodeToString(fingerprint))}
+	if len(invite) > 0 {
+		l.Invite = &Invite{(*[24]byte)(invite)}
+	}
+	if len(host) == 0 {
+		return l, nil
+	}
+	key, err := ParsePublicKey(EncodeBase64(host[:32]))
+	l.Host = &LinkHost{string(host[nameAt:]), key, time.Unix(int64(binary.BigEndian.Uint32(host[48:])), 0).UTC(), (*[16]byte)(host[32:])}
+	if err != nil || !ValidHostName(l.Host.Name) {
+		return Link{}, ErrDamagedLink
+	}
+	return l, nil
+}

@@ -1,0 +1,107 @@
+package wire
+
+import (
+	"crypto/hmac"
+	"regexp"
+	"time"
+)
+
+// Limits on pairing through a relay.
+const (
+	MaxLinkLife  = 7 * 24 * time.Hour
+	PairSlotKept = 7 * 24 * time.Hour // how long after a link expires its reply can be fetched
+	MaxPairSlots = 50                 // for one inviting host
+)
+
+// Results in a [PairReply].
+const (
+	PairAccepted = "accepted"
+	PairTaken    = "taken"   // the inviting host has another peer with that name or key
+	PairExpired  = "expired" // the link had expired or was cancelled
+)
+
+// Codes of a relay's refusal of a [PairRequest].
+const (
+	CodeLinkUnknown = "LINK_UNKNOWN"
+	CodeLinkUsed    = "LINK_USED"
+	CodeLinkExpired = "LINK_EXPIRED"
+)
+
+// PairSlot is the place at a relay where the two hosts of one link leave their messages.
+type PairSlot struct {
+	ID      string      `json:"id"`
+	Expires int64       `json:"expires_ms"`
+	Request PairRequest `json:"request,omitzero"`
+	Reply   PairReply   `json:"reply,omitzero"`
+}
+
+// PairRequest asks the inviting host to pair with a host.
+type PairRequest struct {
+	Host    string    `json:"host"`
+	HostKey PublicKey `json:"host_pubkey"`
+	MAC     string    `json:"mac"`
+}
+
+// PairReply is the inviting host's decision on the first valid request for a link.
+type PairReply struct {
+	Request PairRequest `json:"request"`
+	Result  string      `json:"result"`
+	MAC     string      `json:"mac"`
+}
+
+// IsZero reports whether there is no request.
+func (q PairRequest) IsZero() bool { return q == PairRequest{} }
+
+// IsZero reports whether there is no reply.
+func (r PairReply) IsZero() bool { return r == PairReply{} }
+
+var pairingMACForm = regexp.MustCompile(`^[A-Za-z0-9_-]{43}$`)
+
+// WellFormed checks the form of every field, which also bounds the slot's size. It does not
+// verify the MACs.
+func (s PairSlot) WellFormed() bool {
+	request := func(q PairRequest) bool {
+		return ValidHostName(q.Host) && !q.HostKey.IsZero() && pairingMACForm.MatchString(q.MAC)
+	}
+	r := s.Reply
+	return pairingMACForm.MatchString(s.ID) && s.Expires >= 0 && (s.Request.IsZero() || request(s.Request)) &&
+		(r.IsZero() || request(r.Request) && pairingMACForm.MatchString(r.MAC) && (r.Result == PairAccepted || r.Result == PairTaken || r.Result == PairExpired))
+}
+
+// LinkKey authenticates the messages for one link. Both hosts derive it from the link.
+type LinkKey struct {
+	Key     [32]byte  `json:"key"` // the PairingKey of the link's token
+	Host    string    `json:"host"`
+	HostKey PublicKey `json:"host_pubkey"` // the inviting host's key when it created the link
+}
+
+// SlotID returns the link's name at the relay, which reveals nothing about the key.
+func (k LinkKey) SlotID() string { return PairingMAC(k.Key, "relay-slot", nil) }
+
+// transcriptMAC returns a MAC of the pairing with the host in q. A link is used once, so its
+// slot ID serves as the nonce.
+func (k LinkKey) transcriptMAC(label string, q PairRequest) string {
+	return PairingMAC(k.Key, "relay-"+label, Transcript(PairSide{Host: k.Host, HostKey: k.HostKey, Nonce: k.SlotID()}, PairSide{Host: q.Host, HostKey: q.HostKey}))
+}
+
+// Request returns the request of the given joining host.
+func (k LinkKey) Request(host string, key PublicKey) PairRequest {
+	q := PairRequest{Host: host, HostKey: key}
+	q.MAC = k.transcriptMAC(PairJoin, q)
+	return q
+}
+
+// Reply returns the reply to q.
+func (k LinkKey) Reply(q PairRequest, result string) PairReply {
+	return PairReply{q, result, k.transcriptMAC(result, q)}
+}
+
+// VerifyRequest reports whether a holder of the link made q.
+func (k LinkKey) VerifyRequest(q PairRequest) bool {
+	return hmac.Equal([]byte(q.MAC), []byte(k.transcriptMAC(PairJoin, q)))
+}
+
+// VerifyReply reports whether a holder of the link made r.
+func (k LinkKey) VerifyReply(r PairReply) bool {
+	return r.Result != PairJoin && hmac.Equal([]byte(r.MAC), []byte(k.transcriptMAC(r.Result, r.Request)))
+}
