@@ -72,7 +72,7 @@ func (r *Relay) sweepTime(ctx context.Context) (time.Time, error) {
 	return r.writeCheckedHeartbeat(ctx, actorDatabase)
 }
 
-// runSweep expires items. It prunes dedup rows and rejections only if clockTrusted is set.
+// runSweep expires items. It prunes dedup rows, pairing slots and rejections only if clockTrusted is set.
 func (r *Relay) runSweep(ctx context.Context, now time.Time, clockTrusted bool) (SweepReceipt, error) {
 	total := SweepReceipt{At: wire.FormatTime(now)}
 	if r.detached { // it may lack the key that signs the notices
@@ -97,6 +97,9 @@ func (r *Relay) runSweep(ctx context.Context, now time.Time, clockTrusted bool) 
 	if clockTrusted {
 		if err := r.pruneDedup(ctx, now, &total); err != nil {
 			return total, fmt.Errorf("prune dedup rows: %w", err)
+		}
+		if err := r.pruneSlots(ctx, now); err != nil {
+			return total, fmt.Errorf("prune pairing slots: %w", err)
 		}
 	}
 	if clockTrusted && r.Shared() {

@@ -33,6 +33,8 @@ var routes = map[string]func(*call) error{
 
 	"POST /v2/relay/rotations":        requireSignature((*call).handlePublishRotations),
 	"POST /v2/relay/rotations/lookup": requireSignature((*call).handleLookUpRotations),
+	"POST /v2/relay/pairing/offers":   requireSignature((*call).handleOfferPairings),
+	"POST /v2/relay/pairing/requests": requireSignature((*call).handleRequestPairing),
 }
 
 var handleUnknownPath = requireSignature(func(*call) error { return errPath })

@@ -10,3 +10,10 @@ const StateHasPolicies = "has_policies"
 // backups. The requirement therefore survives a lost configuration file, and applies to
 // commands that lack the relay's settings.
 const StateBackupsEncrypted = "backups_encrypted"
+
+// StateLister finds the names of values that SetState stored.
+type StateLister interface {
+	// StateNames returns up to limit names that start with prefix and are greater than
+	// after, in order. after must start with prefix.
+	StateNames(prefix, after string, limit int) ([]string, error)
+}

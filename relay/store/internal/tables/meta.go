@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strconv"
 	"time"
+	"unicode/utf8"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -76,6 +77,13 @@ func (r Reader) State(name string) (value []byte, err error) {
 	}
 	ok, err := r.Conn.One(func(row Row) { value = []byte(row.Text(0)) }, "SELECT value FROM state WHERE name = ?", name)
 	return value, requireFound(ok, err)
+}
+
+var _ store.StateLister = Reader{}
+
+func (r Reader) StateNames(prefix, after string, limit int) ([]string, error) {
+	return Collect(r.Conn, func(row Row) string { return row.Text(0) },
+		"SELECT name FROM state WHERE name > ? AND name < ? ORDER BY name LIMIT ?", after, prefix+string(utf8.MaxRune), limit)
 }
 
 func (t *Tx) SetState(name string, value []byte) (err error) {

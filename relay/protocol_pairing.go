@@ -1,0 +1,205 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// pairingPrefix and a host's key name the state row that holds the host's pairing slots.
+// Both hosts repeat their messages until the pairing ends, so a restore or a rotation need
+// not preserve the row.
+const pairingPrefix = "pairing "
+
+var (
+	errBadSlot     = newError(BadRequest, "BAD_PAIRING", fmt.Sprintf("a pairing message is malformed, or there are more than %d", wire.MaxPairSlots))
+	errLinkUnknown = newError(NotFound, wire.CodeLinkUnknown, "the relay does not know this link")
+	errLinkUsed    = newError(Conflict, wire.CodeLinkUsed, "another host has used this link")
+	errLinkExpired = newError(Conflict, wire.CodeLinkExpired, "the link has expired or was cancelled")
+)
+
+// OfferPairings creates or updates the caller's pairing slots, and returns them with any
+// requests that they have received.
+func (r *Relay) OfferPairings(ctx context.Context, caller Caller, offers []wire.PairSlot) (result []wire.PairSlot, err error) {
+	if len(offers) > wire.MaxPairSlots || slices.ContainsFunc(offers, func(o wire.PairSlot) bool { return !o.WellFormed() }) {
+		return nil, errBadSlot
+	}
+	latest := r.now().Add(wire.MaxLinkLife + wire.MaxAhead).UnixMilli()
+	err = r.changeSlots(ctx, caller, caller.Key, func(_ store.Reader, slots []wire.PairSlot) ([]wire.PairSlot, error) {
+		for _, o := range offers {
+			i := slotIndex(slots, o.ID)
+			if i < 0 {
+				i, slots = len(slots), append(slots, wire.PairSlot{ID: o.ID})
+			}
+			// Another process of the host may send an outdated offer, which must not remove a reply.
+			slots[i].Expires, slots[i].Reply = min(o.Expires, latest), cmp.Or(o.Reply, slots[i].Reply)
+		}
+		excess := len(slots) - wire.MaxPairSlots
+		result = nil
+		return slices.DeleteFunc(slots, func(s wire.PairSlot) bool { // oldest first
+			if slotIndex(offers, s.ID) >= 0 {
+				result = append(result, s)
+				return false
+			}
+			excess--
+			return excess >= 0
+		}), nil
+	})
+	return result, err
+}
+
+// RequestPairing leaves the caller's request in a slot of the inviting host, and returns that
+// host's reply if there is one. It ignores sender lists, because only a holder of the link
+// knows the slot's ID.
+func (r *Relay) RequestPairing(ctx context.Context, caller Caller, inviter wire.PublicKey, id string, q wire.PairRequest) (reply wire.PairReply, err error) {
+	if q.HostKey != caller.Key || !(wire.PairSlot{ID: id, Request: q}).WellFormed() {
+		return reply, errBadSlot
+	}
+	err = r.changeSlots(ctx, caller, inviter, func(v store.Reader, slots []wire.PairSlot) ([]wire.PairSlot, error) {
+		i := slotIndex(slots, id)
+		if i < 0 {
+			return nil, errLinkUnknown
+		}
+		s := &slots[i]
+		if reply = s.Reply; !reply.IsZero() {
+			return slots, nil
+		}
+		if s.Request.IsZero() {
+			if r.now().UnixMilli() >= s.Expires {
+				return nil, errLinkExpired
+			}
+		} else if first, err := currentKey(v, s.Request.HostKey); err != nil || first != caller.Key {
+			return nil, cmp.Or[error](err, errLinkUsed)
+		}
+		s.Request = q
+		return slots, nil
+	})
+	return reply, err
+}
+
+func slotIndex(slots []wire.PairSlot, id string) int {
+	return slices.IndexFunc(slots, func(s wire.PairSlot) bool { return s.ID == id })
+}
+
+// changeSlots applies change to the slots of the host that has or had the key owner. Hosts
+// poll, so it takes the write lock and counts against the push rate only if something changes.
+func (r *Relay) changeSlots(ctx context.Context, caller Caller, owner wire.PublicKey, change func(store.Reader, []wire.PairSlot) ([]wire.PairSlot, error)) error {
+	var name string
+	var stored, slots []wire.PairSlot
+	apply := func(v store.Reader) (err error) {
+		if name, stored, err = r.readSlots(v, owner); err != nil {
+			return err
+		}
+		if slots, err = usableSlots(v, stored, r.now()); err == nil {
+			slots, err = change(v, slots)
+		}
+		return err
+	}
+	if err := r.view(ctx, apply); err != nil || slices.Equal(stored, slots) {
+		return err
+	}
+	if !r.pushRate.Allow(string(caller.Key[:]), r.now()) {
+		return newError(TooMany, "RATE", "too many requests from this host; try again in a minute")
+	}
+	return r.updateAs(ctx, caller, func(c *txn) error {
+		if err := apply(c); err != nil {
+			return err
+		}
+		return c.saveSlots(name, slots)
+	})
+}
+
+// readSlots returns the name and the content of a host's row. A revoked host has none.
+func (r *Relay) readSlots(v store.Reader, owner wire.PublicKey) (name string, slots []wire.PairSlot, err error) {
+	if lister, err := capability.Optional[store.StateLister](v); lister == nil { // the slots would never expire
+		return "", nil, cmp.Or[error](err, newError(NotFound, "NOT_FOUND", "this relay does not support pairing"))
+	}
+	// After a lost store, only the host's published rotations lead on from the key in its link.
+	chain := &chainCursor{keys: []wire.PublicKey{owner}}
+	if _, err := r.followChains(v, []*chainCursor{chain}); err != nil {
+		return "", nil, err
+	}
+	if owner, err = currentKey(v, chain.keys[len(chain.keys)-1]); err != nil {
+		return "", nil, err
+	}
+	if _, err := liveEnrolment(v, owner, errLinkUnknown); err != nil {
+		return "", nil, err
+	}
+	name = pairingPrefix + owner.String()
+	slots, err = storeio.StateJSON[[]wire.PairSlot](v, name)
+	return name, slots, err
+}
+
+// usableSlots returns a copy of slots without those that have ended, and without the requests
+// of hosts that are no longer enrolled, so that a revoked host cannot complete a pairing.
+func usableSlots(v store.Reader, slots []wire.PairSlot, now time.Time) (usable []wire.PairSlot, err error) {
+	for _, s := range slots {
+		if now.Add(-wire.PairSlotKept).UnixMilli() >= s.Expires {
+			continue
+		}
+		if !s.Request.IsZero() {
+			key, err := currentKey(v, s.Request.HostKey)
+			if err == nil {
+				_, err = liveEnrolment(v, key, store.ErrNotFound)
+			}
+			if ignoreNotFound(err) != nil {
+				return nil, err
+			}
+			if err != nil {
+				s.Request = wire.PairRequest{}
+			}
+		}
+		usable = append(usable, s)
+	}
+	return usable, nil
+}
+
+func (c *txn) saveSlots(name string, slots []wire.PairSlot) error {
+	if len(slots) == 0 {
+		return c.SetState(name, nil)
+	}
+	return storeio.SetStateJSON(c, name, slots)
+}
+
+// pruneSlots removes the pairing slots that have ended, also those of hosts that never return.
+func (r *Relay) pruneSlots(ctx context.Context, now time.Time) error {
+	for after := pairingPrefix; ; {
+		names, err := storeio.View(ctx, r.store, func(v store.Reader) ([]string, error) {
+			lister, err := capability.Optional[store.StateLister](v)
+			if lister == nil {
+				return nil, err
+			}
+			return lister.StateNames(pairingPrefix, after, lowSpaceBatch)
+		})
+		if err != nil || len(names) == 0 {
+			return err
+		}
+		after = names[len(names)-1]
+		err = r.update(ctx, func(c *txn) error {
+			for _, name := range names {
+				stored, err := storeio.StateJSON[[]wire.PairSlot](c, name)
+				if err != nil {
+					return err
+				}
+				slots, err := usableSlots(c, stored, now)
+				if err == nil && (len(slots) == 0 || !slices.Equal(stored, slots)) {
+					err = c.saveSlots(name, slots)
+				}
+				if err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+}
