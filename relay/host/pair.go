@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -141,7 +142,12 @@ func (h *Host) Join(ctx context.Context, j lan.Join) (mac string, err error) {
 			return err
 		}
 		mac = wire.PairingMAC(key, wire.PairAccept, j.Transcript)
-		return t.Exec("DELETE FROM pair_tokens WHERE id = ?", id)
+		return cmp.Or(t.Exec("DELETE FROM pair_tokens WHERE id = ?", id), hostdb.ChangePairings(t, func(p *hostdb.Pairings) error {
+			if i := slices.IndexFunc(p.Offers, func(o hostdb.PairOffer) bool { return o.TokenKey == key }); i >= 0 {
+				p.Offers[i].Cancel(t.Now)
+			}
+			return nil
+		}))
 	})
 	switch {
 	case errors.Is(err, ErrTaken):

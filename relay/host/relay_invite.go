@@ -22,8 +22,12 @@ const inviteFile = "invite.json"
 // approvalRetry is how often a running host asks a relay whether it was approved.
 const approvalRetry = 30 * time.Second
 
-// ErrNotEnrolled is returned by UseInvite if the relay refused this host.
-var ErrNotEnrolled = errors.New("this host is not enrolled")
+// Errors of a command that needs the relay.
+var (
+	ErrNotEnrolled      = errors.New("this host is not enrolled")
+	ErrRelayUnusable    = errors.New("cannot use the relay")
+	ErrAwaitingApproval = errors.New("the relay's operator has not approved this host yet") // comes with ErrNotEnrolled
+)
 
 type savedInvite struct {
 	Relay string `json:"relay"` // the token is sent to no other URL
@@ -37,30 +41,55 @@ func (h *Host) UseInvite(ctx context.Context, url string, invite wire.Invite) (e
 	if url, err = ParseRelayURL(url); err != nil {
 		return false, err
 	}
+	if err := h.saveInvite(ctx, url, invite); err != nil || url != h.relayURL() {
+		return false, err
+	}
+	_, err = h.relay.connectNow(ctx)
+	if errors.Is(err, ErrRelayUnusable) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func (e *env) saveInvite(ctx context.Context, url string, invite wire.Invite) error {
 	data, err := json.Marshal(savedInvite{url, invite.Token()})
+	if err == nil {
+		err = homefile.Write(filepath.Join(e.opts.Home, inviteFile), data)
+	}
 	if err != nil {
-		return false, err
+		return fmt.Errorf("save the invite: %w", err)
 	}
-	if err := homefile.Write(filepath.Join(h.opts.Home, inviteFile), data); err != nil {
-		return false, fmt.Errorf("save the invite: %w", err)
+	return e.db.Exec(ctx, "UPDATE relays SET hold_until = 0, holds = 0 WHERE url = ?", url)
+}
+
+// connectNow opens a session for a command, without waiting for an earlier failure's backoff.
+// A refusal matches ErrNotEnrolled, and other failures of the relay match ErrRelayUnusable.
+func (rt *relayTransport) connectNow(ctx context.Context) (*session, error) {
+	url := rt.relayURL()
+	if url == "" {
+		return nil, ErrNoRelay
 	}
-	err = h.db.Exec(ctx, "UPDATE relays SET hold_until = 0, holds = 0 WHERE url = ?", url)
-	if err != nil || url != h.relayURL() {
-		return false, err
+	if err := rt.db.Exec(ctx, "UPDATE relays SET hold_until = 0, holds = 0 WHERE url = ?", url); err != nil {
+		return nil, err
 	}
-	_, err = h.relay.openSession(ctx, url)
+	s, err := rt.openSession(ctx, url)
+	if err == nil {
+		rt.dropInvite(url)
+		return s, rt.recordState(ctx, s.url, hostdb.RelayOK, nil)
+	}
 	failure, ok := errors.AsType[*relayError](err)
-	switch {
-	case err == nil:
-		h.relay.dropInvite(url)
-		return true, h.relay.recordState(ctx, url, hostdb.RelayOK, nil)
-	case !ok:
-		return false, err
+	if !ok {
+		return nil, err
 	}
-	if err := h.relay.recordState(ctx, url, failure.state, failure); err != nil || !hostdb.IsRefusal(failure.state) {
-		return false, err
+	switch err := rt.recordState(ctx, url, failure.state, failure); {
+	case err != nil:
+		return nil, err
+	case failure.state == hostdb.RelayPending && failure.reason != wire.ReasonBadInvite:
+		return nil, fmt.Errorf("%w: %w", ErrNotEnrolled, ErrAwaitingApproval)
+	case hostdb.IsRefusal(failure.state):
+		return nil, fmt.Errorf("%w: %s", ErrNotEnrolled, failure.detail)
 	}
-	return false, fmt.Errorf("%w: %s", ErrNotEnrolled, failure.detail)
+	return nil, fmt.Errorf("%w at %s: %s", ErrRelayUnusable, url, failure.detail)
 }
 
 // readInvite returns the token that is saved for the relay at url, or "".

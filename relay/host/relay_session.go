@@ -27,6 +27,7 @@ type session struct {
 	v1       bool
 	opened   time.Time
 	enrolled bool      // the host enrolled during this pass
+	pairing  bool      // a recent link awaits a request or a reply
 	renewAt  time.Time // when to renew the token; zero without a token
 }
 
@@ -37,7 +38,7 @@ const (
 )
 
 // openSession fetches the relay's info and verifies its key. It then updates the epoch,
-// rotations, enrolment, encryption key and sender list as needed. It returns a *relayError
+// rotations, enrolment, encryption key, pairings and sender list as needed. It returns a *relayError
 // if the relay cannot be used.
 func (rt *relayTransport) openSession(ctx context.Context, url string) (*session, error) {
 	c, err := rt.clientFor(url)
@@ -91,6 +92,9 @@ func (rt *relayTransport) openSession(ctx context.Context, url string) (*session
 		return nil, err
 	}
 	if err := s.publishEncKey(ctx, info.You); err != nil {
+		return nil, err
+	}
+	if err := s.syncPairings(ctx); err != nil {
 		return nil, err
 	}
 	if err := s.lookUpRotations(ctx, r.Epoch != s.epoch || s.enrolled); err != nil {

@@ -25,6 +25,8 @@ type relayTransport struct {
 	triedRelay   atomic.Bool // this process has tried to open a session
 	receiveMu    sync.Mutex  // allows one reader of the relay's queue at a time
 
+	offered atomic.Pointer[string] // what syncOffers last published
+
 	mu          sync.Mutex // guards the fields below
 	client      *relayclient.Client
 	clientURL   string
@@ -100,7 +102,7 @@ func (rt *relayTransport) dropSession(s *session) {
 // isFresh reports whether s is recent and still valid, so that an idle tick need not
 // contact the relay.
 func (rt *relayTransport) isFresh(s *session) bool {
-	return s != nil && !s.v1 && s.url == rt.relayURL() && s.hostKey == rt.self.PublicKey() && rt.now().Sub(s.opened) < hostdb.SessionCheckInterval && !rt.now().Before(s.opened) &&
+	return s != nil && !s.v1 && !s.pairing && s.url == rt.relayURL() && s.hostKey == rt.self.PublicKey() && rt.now().Sub(s.opened) < hostdb.SessionCheckInterval && !rt.now().Before(s.opened) &&
 		(s.renewAt.IsZero() || rt.now().Before(s.renewAt))
 }
 

@@ -118,7 +118,23 @@ func (c *checker) checkTokens(t *hostdb.Tx) error {
 	if err == nil && n > 0 {
 		c.info("pairing", fmt.Sprintf("%s; the last expires in %s", display.Plural(n, "unused token"), display.Approx(time.UnixMilli(last).Sub(c.now))), "")
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	p, err := hostdb.LoadPairings(t)
+	if err != nil {
+		return err
+	}
+	if open := p.OpenOffers(t.Now); open > 0 {
+		c.info("pairing", display.Plural(open, "unused link"), "to make them invalid, run: agentmbx pair --cancel")
+	}
+	for _, join := range p.Joins {
+		c.warn("pairing", join.Host+" has not confirmed the pairing yet, so mail to it waits", "run agentmbx daemon on both hosts before the link expires")
+	}
+	if p.Problem != "" {
+		c.warn("pairing", "pairing through the relay is delayed: "+p.Problem, "if this lasts, pair again with a new link")
+	}
+	return nil
 }
 
 func (c *checker) checkOutbox(t *hostdb.Tx) error {

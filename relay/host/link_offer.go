@@ -1,0 +1,184 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// LinkLife is the default lifetime of a pairing link.
+const LinkLife = 24 * time.Hour
+
+// Errors of NewPairLink.
+var (
+	ErrBadLinkLife  = errors.New("a pairing link's lifetime must be between 1s and 7d")
+	ErrTooManyLinks = errors.New("too many unused pairing links: use one, or run agentmbx pair --cancel")
+	ErrNoRelay      = errors.New("this host has no relay: run agentmbx join with the operator's invite, or agentmbx relay set URL")
+)
+
+var errOldRelay = errors.New("the relay does not support pairing: ask its operator to upgrade it to 0.8.0, or pair over the LAN")
+
+// LinkOptions describes a pairing link.
+type LinkOptions struct {
+	Life   time.Duration
+	Token  string    // a result of NewPairToken, or ""; using either it or the link ends both
+	Invite wire.Link // the new link includes its Invite, if it has one
+}
+
+// NewPairLink creates a link that lets one host pair with this one through the relay.
+func (h *Host) NewPairLink(ctx context.Context, o LinkOptions) (wire.Link, error) {
+	if o.Life < time.Second || o.Life > wire.MaxLinkLife {
+		return wire.Link{}, ErrBadLinkLife
+	}
+	s, err := h.relay.connectNow(ctx)
+	if err != nil {
+		return wire.Link{}, err
+	}
+	if s.v1 {
+		return wire.Link{}, errOldRelay
+	}
+	if named := o.Invite.Fingerprint; named != "" && named != s.relayKey.Fingerprint() {
+		return wire.Link{}, fmt.Errorf("%w: ask the operator of %s for an invite", ErrOtherRelay, s.url)
+	}
+	self := wire.NewLinkHost(h.Name(), h.Key(), h.now().Add(o.Life+time.Second-1))
+	offer := hostdb.PairOffer{PairLink: h.pairLinkOf(self)}
+	if o.Token != "" {
+		plain, err := wire.NormalizeToken(o.Token)
+		if err != nil {
+			return wire.Link{}, err
+		}
+		offer.TokenKey = h.pairingKey(plain)
+	}
+	// A slot whose link is never stored or printed is harmless, so the relay comes first.
+	if _, err := s.client.OfferPairings(ctx, s.relayCaller(), slotsOf(offer)); statusOf(err) == http.StatusNotFound {
+		return wire.Link{}, errOldRelay
+	} else if err != nil {
+		return wire.Link{}, err
+	}
+	err = h.changePairings(ctx, func(t *tx, p *hostdb.Pairings) error {
+		if p.OpenOffers(t.Now) >= maxTokens {
+			return ErrTooManyLinks
+		}
+		if i := slices.IndexFunc(p.Offers, func(o hostdb.PairOffer) bool { return !o.IsOpen(t.Now) }); i >= 0 && len(p.Offers) >= wire.MaxPairSlots {
+			p.Offers = slices.Delete(p.Offers, i, i+1)
+		}
+		p.Offers = append(p.Offers, offer)
+		return nil
+	})
+	if err != nil {
+		return wire.Link{}, err
+	}
+	return wire.Link{RelayURL: s.url, Fingerprint: s.relayKey.Fingerprint(), Invite: o.Invite.Invite, Host: self}, nil
+}
+
+// CancelPairing makes every unused link and token invalid, and returns how many there were.
+func (h *Host) CancelPairing(ctx context.Context) (links, tokens int, err error) {
+	err = h.changePairings(ctx, func(t *tx, p *hostdb.Pairings) error {
+		links = p.OpenOffers(t.Now)
+		for i := range p.Offers {
+			if p.Offers[i].Reply.IsZero() {
+				p.Offers[i].Cancel(t.Now)
+			}
+		}
+		if err := hostdb.DeleteExpiredTokens(t); err != nil {
+			return err
+		}
+		n, err := t.ExecCount("DELETE FROM pair_tokens")
+		tokens = int(n)
+		return err
+	})
+	return links, tokens, err
+}
+
+func slotsOf(offers ...hostdb.PairOffer) (slots []wire.PairSlot) {
+	for _, o := range offers {
+		slots = append(slots, wire.PairSlot{ID: o.SlotID(), Expires: o.Expires, Reply: o.Reply})
+	}
+	return slots
+}
+
+// syncOffers publishes this host's links and replies to the requests that they have received.
+// Once no link is open, it publishes again only if the relay may have lost the replies.
+func (s *session) syncOffers(ctx context.Context, p *hostdb.Pairings) error {
+	open := p.OpenOffers(s.now().UnixMilli())
+	offers := slotsOf(p.Offers...)
+	state := fmt.Sprint(s.enrolmentID(), open, offers)
+	if last := s.transport.offered.Load(); len(offers) == 0 || open == 0 && !s.enrolled && last != nil && *last == state {
+		return nil
+	}
+	slots, err := s.client.OfferPairings(ctx, s.relayCaller(), offers)
+	if err != nil {
+		return err
+	}
+	var replied []hostdb.PairOffer
+	var forged error
+	for _, slot := range slots {
+		i := slices.IndexFunc(offers, func(o wire.PairSlot) bool { return o.ID == slot.ID })
+		if i < 0 || slot.Request.IsZero() || !offers[i].Reply.IsZero() {
+			continue
+		}
+		if !p.Offers[i].VerifyRequest(slot.Request) {
+			forged = errForgedPairing
+			continue
+		}
+		offer, err := s.transport.host.decideRequest(ctx, p.Offers[i], slot.Request)
+		if err != nil {
+			return err
+		}
+		replied = append(replied, offer)
+	}
+	if len(replied) > 0 {
+		// The joining host sends its mail when it gets the reply, so the relay must admit it first.
+		if err := s.admitNewPeers(ctx); err != nil {
+			return err
+		}
+		_, err = s.client.OfferPairings(ctx, s.relayCaller(), slotsOf(replied...))
+	}
+	if err == nil {
+		s.transport.offered.Store(&state)
+	}
+	return cmp.Or(err, forged)
+}
+
+// decideRequest pairs with the host in a verified request, if it is the first for its link.
+// It returns the offer with the reply.
+func (h *Host) decideRequest(ctx context.Context, offer hostdb.PairOffer, q wire.PairRequest) (hostdb.PairOffer, error) {
+	err := h.changePairings(ctx, func(t *tx, p *hostdb.Pairings) error {
+		i := slices.IndexFunc(p.Offers, func(o hostdb.PairOffer) bool { return o.LinkKey == offer.LinkKey })
+		if i < 0 {
+			return nil
+		}
+		o := &p.Offers[i]
+		defer func() { offer = *o }()
+		if !o.Reply.IsZero() { // another process was faster
+			return nil
+		}
+		result := wire.PairAccepted
+		switch paired, err := h.checkLinkedPeer(t, q.Host, q.HostKey); {
+		case errors.Is(err, ErrTaken):
+			result = wire.PairTaken
+		case err != nil:
+			return err
+		case paired: // a refusal would make the other host end the pairing
+		case !o.IsOpen(t.Now):
+			result = wire.PairExpired
+		default:
+			if err := h.addPeer(t, q.Host, q.HostKey, "", ""); err != nil {
+				return err
+			}
+		}
+		o.Reply = o.LinkKey.Reply(q, result)
+		if result != wire.PairAccepted {
+			return hostdb.Audit(t, "peer.refused", fmt.Sprintf("%s %s: %s", q.Host, q.HostKey.Fingerprint(), refusalTexts[result]))
+		}
+		return t.Exec("DELETE FROM pair_tokens WHERE key = ?", o.TokenKey[:])
+	})
+	return offer, err
+}

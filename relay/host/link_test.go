@@ -1,0 +1,420 @@
+package host
+
+import (
+	"bytes"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+const (
+	callOffers   = "POST /v2/relay/pairing/offers"
+	callRequests = "POST /v2/relay/pairing/requests"
+)
+
+// link creates a link and passes it through its text form.
+func (h *testHost) link() wire.Link {
+	h.w.t.Helper()
+	l, err := h.NewPairLink(h.w.t.Context(), LinkOptions{Life: LinkLife})
+	noError(h.w.t, err)
+	return must(wire.ParseLink(must(l.Text())))
+}
+
+func (h *testHost) useLink(l wire.Link) (confirmed bool) {
+	h.w.t.Helper()
+	confirmed, err := h.JoinLink(h.w.t.Context(), l)
+	noError(h.w.t, err)
+	return confirmed
+}
+
+func (h *testHost) wantJoinError(l wire.Link, want error, text string) {
+	h.w.t.Helper()
+	if _, err := h.JoinLink(h.w.t.Context(), l); !errors.Is(err, want) || !strings.Contains(err.Error(), text) {
+		h.w.t.Errorf("%s joins: got %v; want %v with %q", h.Name(), err, want, text)
+	}
+}
+
+// wantPeers checks that h has exactly these peers, under their current keys.
+func (h *testHost) wantPeers(peers ...*testHost) {
+	h.w.t.Helper()
+	var got, want []string
+	for _, p := range must(h.Peers(h.w.t.Context())) {
+		got = append(got, p.Name+" "+p.Fingerprint)
+	}
+	for _, p := range peers {
+		want = append(want, p.Name()+" "+p.Key().Fingerprint())
+	}
+	if slices.Sort(want); !slices.Equal(got, want) {
+		h.w.t.Errorf("%s has the peers %q; want %q", h.Name(), got, want)
+	}
+}
+
+func wantMailBothWays(a, b *testHost) {
+	a.w.t.Helper()
+	there, back := a.send(b, "there"), b.send(a, "back")
+	runRounds(a, b)
+	wantConfirmedOnce(a, b, there)
+	wantConfirmedOnce(b, a, back)
+}
+
+func (r *testRelay) slotRows() []string {
+	return must(storeio.View(r.w.t.Context(), r.store, func(v store.Reader) ([]string, error) {
+		return v.(store.StateLister).StateNames("pairing ", "pairing ", 1000)
+	}))
+}
+
+// Both hosts have sender lists that exclude each other, and they are never online together.
+func TestLinkPairsHostsThatTakeTurns(t *testing.T) {
+	w := newWorld(t)
+	home, work, third := w.host("home"), w.host("work"), w.host("third")
+	pair(home, third, false)
+	pair(work, third, false)
+	work.tick()
+	link := home.link()
+	w.advance(time.Hour)
+	same(t, "confirmed", work.useLink(link), false)
+	hasCheck(t, work.doctor(), LevelWarn, "pairing", "home has not confirmed")
+	early := work.send(home, "early")
+	work.tick()
+	same(t, "items in the queue of the inviting host", w.relay.queued(home), 0)
+
+	w.advance(20 * time.Hour)
+	home.tick()
+	home.wantPeers(third, work)
+	back := home.send(work, "back")
+	same(t, "accepted while the joining host is offline", home.tick().Relay.Accepted, 1)
+
+	w.advance(30 * time.Hour) // the link has expired, but its reply is still there
+	runRounds(work, home)
+	same(t, "warnings", len(checksOf(work.doctor(), LevelWarn, "pairing")), 0)
+	wantConfirmedOnce(work, home, early)
+	wantConfirmedOnce(home, work, back)
+}
+
+func TestMailThatOvertakesThePairingArrives(t *testing.T) {
+	w := newWorld(t)
+	home, work := w.host("home"), w.host("work")
+	work.useLink(home.link())
+	early := work.send(home, "early")
+	work.tick()
+	w.relay.on("POST", "/v2/relay/pairing/offers", requestLost)
+	same(t, "quarantined", home.tick().Relay.Quarantined, 1)
+	hasCheck(t, home.doctor(), LevelWarn, "pairing", "delayed")
+	w.relay.intercept(nil)
+	runRounds(home, work)
+	wantConfirmedOnce(work, home, early)
+	same(t, "warnings", len(checksOf(home.doctor(), LevelWarn, "pairing")), 0)
+}
+
+func TestLinkWorksOnce(t *testing.T) {
+	w := newWorld(t)
+	home, work, late := w.host("home"), w.host("work"), w.host("late")
+	link := home.link()
+	work.useLink(link)
+	late.wantJoinError(link, ErrLinkRefused, "another host has used")
+	home.tick()
+	late.wantJoinError(link, ErrLinkRefused, "another host has used")
+	same(t, "confirmed when repeated", work.useLink(link), true)
+	home.wantJoinError(link, ErrTaken, "by this host")
+	home.wantPeers(work)
+	work.wantPeers(home)
+	late.wantPeers()
+}
+
+func TestRefusalEndsThePairingAndReturnsMail(t *testing.T) {
+	for text, spoil := range map[string]func(home *testHost){
+		"had expired": func(home *testHost) { home.w.advance(LinkLife + time.Second) },
+		"cancelled": func(home *testHost) {
+			links, _, err := home.CancelPairing(home.w.t.Context())
+			same(home.w.t, "links", must(links, err), 1)
+		},
+		"already has a peer": func(home *testHost) { home.pin(home.w.host("WORK"), deadAddr) },
+	} {
+		t.Run(text, func(t *testing.T) {
+			w := newWorld(t)
+			home, work := w.host("home"), w.host("work")
+			work.useLink(home.link())
+			spoil(home)
+			before := home.count("peers")
+			home.tick()
+			same(t, "peers of the inviting host", home.count("peers"), before)
+			msg := work.send(home, "early")
+			work.tick()
+			work.wantPeers()
+			hasPart(t, "alert", work.alertText("owner"), text)
+			same(t, "route", work.firstRoute(msg).State, "undelivered")
+		})
+	}
+}
+
+func TestLinkAndItsTokenEndTogether(t *testing.T) {
+	w := newWorld(t)
+	home, work, near := w.host("home"), w.host("work"), w.host("near")
+	both := func() (string, wire.Link) {
+		token := must(home.NewPairToken(t.Context(), TokenLife))
+		return token, must(home.NewPairLink(t.Context(), LinkOptions{Life: LinkLife, Token: token}))
+	}
+	token, link := both()
+	work.useLink(link)
+	home.tick()
+	_, err := near.JoinPeer(t.Context(), home.startLANServer(), token, near.addr)
+	same(t, "error", err, ErrPairRefused)
+
+	token, link = both()
+	must(near.JoinPeer(t.Context(), home.startLANServer(), token, near.addr))
+	home.tick()
+	w.host("late").wantJoinError(link, ErrLinkRefused, "cancelled")
+	home.wantPeers(near, work)
+}
+
+func TestLinkAdmitsNobodyToAPrivateRelay(t *testing.T) {
+	w := newApprovalWorld(t)
+	home, work, guest := w.host("home"), w.host("work"), w.host("guest")
+	w.relay.approve(home)
+	link := home.link()
+	work.wantJoinError(link, ErrAwaitingApproval, "not approved")
+	home.tick()
+	home.wantPeers()
+	work.wantPeers()
+	w.relay.approve(work)
+	work.useLink(link)
+
+	invited := must(home.NewPairLink(t.Context(), LinkOptions{Life: LinkLife, Invite: wire.Link{Invite: new(w.relay.invite())}}))
+	guest.useLink(invited)
+	w.host("late").wantJoinError(invited, ErrNotEnrolled, "spent")
+	home.tick()
+	home.wantPeers(guest, work)
+}
+
+func TestRevokedHostCompletesNoPairing(t *testing.T) {
+	w := newWorld(t)
+	home, work, thief := w.host("home"), w.host("work"), w.host("thief")
+	revoke := func(h *testHost) {
+		must(h.RotateKey(t.Context()))
+		h.tick()
+		must(w.relay.relay.RevokeHost(t.Context(), h.Key(), relay.Deed{Actor: "ann", Reason: "stolen"}))
+	}
+	link := home.link()
+	thief.useLink(link)
+	revoke(thief)
+	home.tick()
+	home.wantPeers()
+
+	revoke(home)
+	work.wantJoinError(link, ErrLinkRefused, "does not know the link")
+	work.wantPeers()
+}
+
+func TestLinkReplacesNoTrustedRelay(t *testing.T) {
+	w := newWorld(t)
+	home, work := w.host("home"), w.host("work")
+	work.opts.RelayURL = ""
+	work.reopen()
+	link := home.link()
+	wrongKey, elsewhere, alias := link, link, link
+	wrongKey.Fingerprint = home.Key().Fingerprint()
+	elsewhere.RelayURL, elsewhere.Fingerprint, alias.RelayURL = "http://"+deadAddr, wrongKey.Fingerprint, "http://"+deadAddr
+
+	_, err := work.JoinLink(t.Context(), wrongKey)
+	_, mismatch := errors.AsType[*KeyMismatchError](err)
+	same(t, "key mismatch", mismatch, true)
+	work.wantJoinError(elsewhere, ErrRelayUnusable, deadAddr) // a relay that was never reached may be replaced
+	work.useLink(link)
+	work.wantJoinError(wrongKey, ErrOtherRelay, "trusts only")
+	work.wantJoinError(elsewhere, ErrOtherRelay, "relay unset")
+	work.useLink(alias)
+	same(t, "relay", work.RelayURL(), w.relay.url)
+	_, err = home.NewPairLink(t.Context(), LinkOptions{Life: LinkLife, Invite: elsewhere})
+	same(t, "an invite for another relay is refused", errors.Is(err, ErrOtherRelay), true)
+}
+
+func TestRelayWithoutPairingIsExplained(t *testing.T) {
+	w := newWorld(t)
+	home, work := w.host("home"), w.host("work")
+	link := home.link()
+	w.newProxy().setHooks(nil, func(c *proxiedCall) {
+		if strings.Contains(c.call, "pairing") {
+			c.status, c.response = http.StatusNotFound, []byte(`{"error":"not found","code":"NOT_FOUND"}`)
+		}
+	})
+	work.wantJoinError(link, errOldRelay, "upgrade")
+	_, err := home.NewPairLink(t.Context(), LinkOptions{Life: LinkLife})
+	same(t, "error", err, errOldRelay)
+	same(t, "state", home.tick().Relay.State, "ok")
+}
+
+func TestSlotsAreBoundedAndExpire(t *testing.T) {
+	w := newWorld(t)
+	home := w.host("home")
+	s := must(home.relay.connectNow(t.Context()))
+	var offers []wire.PairSlot
+	for i := range wire.MaxPairSlots * 2 {
+		offers = append(offers, wire.PairSlot{ID: wire.LinkKey{Key: [32]byte{byte(i)}}.SlotID(), Expires: 1 << 50})
+	}
+	for _, bad := range [][]wire.PairSlot{offers, {{ID: "short"}}, {{ID: offers[0].ID, Reply: wire.PairReply{Result: strings.Repeat("x", 5000)}}}} {
+		_, err := s.client.OfferPairings(t.Context(), s.relayCaller(), bad)
+		same(t, "status", statusOf(err), http.StatusBadRequest)
+	}
+	for batch := range slices.Chunk(offers, wire.MaxPairSlots-10) {
+		same(t, "slots returned", len(must(s.client.OfferPairings(t.Context(), s.relayCaller(), batch))), len(batch))
+	}
+	row := w.relay.slotRows()[0]
+	stored := must(storeio.View(t.Context(), w.relay.store, func(v store.Reader) ([]wire.PairSlot, error) { return storeio.StateJSON[[]wire.PairSlot](v, row) }))
+	same(t, "slots stored", len(stored), wire.MaxPairSlots)
+
+	sweepAfter := func(d time.Duration) int {
+		w.advance(d)
+		must(w.relay.relay.Sweep(t.Context()))
+		return len(w.relay.slotRows())
+	}
+	same(t, "rows before the limit", sweepAfter(wire.MaxLinkLife+wire.PairSlotKept), 1)
+	same(t, "rows after the limit", sweepAfter(wire.MaxAhead), 0)
+}
+
+func TestUnusedLinksAreLimitedButUsedOnesAreNot(t *testing.T) {
+	w := newWorld(t)
+	home := w.host("home")
+	home.pairingKey = func(token string) (key [32]byte) { return [32]byte([]byte(token)) }
+	for range 3 {
+		for range maxTokens {
+			home.link()
+		}
+		_, err := home.NewPairLink(t.Context(), LinkOptions{Life: LinkLife})
+		same(t, "error", err, ErrTooManyLinks)
+		w.advance(LinkLife + time.Second)
+	}
+	proxy := w.newProxy()
+	runRounds(home)
+	same(t, "publications without an open link", proxy.count(callOffers), 1)
+	same(t, "warnings", len(checksOf(home.doctor(), LevelWarn, "pairing")), 0)
+}
+
+func TestHostileRelayCannotSubstituteAKey(t *testing.T) {
+	w := newWorld(t)
+	home, work, mallory := w.host("home"), w.host("work"), w.host("mallory")
+	proxy := w.newProxy()
+	substitute := func(old, new string) {
+		proxy.setHooks(nil, func(c *proxiedCall) {
+			if strings.Contains(c.call, "pairing") {
+				c.response = bytes.ReplaceAll(c.response, []byte(old), []byte(new))
+			}
+		})
+	}
+	link := home.link()
+	work.useLink(link)
+	for _, lie := range [][2]string{{work.Key().String(), mallory.Key().String()}, {`"work"`, `"mallory"`}} {
+		substitute(lie[0], lie[1])
+		home.tick()
+		home.wantPeers()
+		hasCheck(t, home.doctor(), LevelWarn, "pairing", "not made with the link")
+	}
+	proxy.clearHooks()
+	home.tick()
+	// Neither a forged refusal nor a missing reply ends the pairing.
+	for _, lie := range [][2]string{{wire.PairAccepted, wire.PairTaken}, {work.Key().String(), mallory.Key().String()}, {`"reply"`, `"other"`}} {
+		substitute(lie[0], lie[1])
+		work.tick()
+		work.wantPeers(home)
+	}
+	w.advance(LinkLife + wire.PairSlotKept + time.Second)
+	work.tick()
+	hasPart(t, "alert", work.alertText("owner"), "no reply")
+	wantMailBothWays(home, work)
+
+	key := home.pairingKey(link.Host.Token())
+	for _, secret := range []string{link.Host.Token(), string(must(hex.DecodeString(link.Host.Token()))), string(key[:]), hex.EncodeToString(key[:])} {
+		same(t, "the relay saw the secret", containsPlaintext(proxy.seen.Bytes(), secret), false)
+	}
+}
+
+func TestHostileRelayCannotReplayAJoinOrReuseALink(t *testing.T) {
+	w := newWorld(t)
+	home, work, second := w.host("home"), w.host("work"), w.host("second")
+	link, unused := home.link(), home.link()
+	key := home.pairLinkOf(link.Host).LinkKey
+	requests := []wire.PairRequest{key.Request("work", work.Key()), key.Request("second", second.Key())}
+	proxy := w.newProxy()
+	proxy.setHooks(nil, func(c *proxiedCall) {
+		switch c.call {
+		case callRequests: // admit every host that has the link
+			c.status, c.response = http.StatusOK, []byte("{}")
+		case callOffers: // offer both requests for both links, again and again
+			var slots []wire.PairSlot
+			for _, q := range requests {
+				slots = append(slots, wire.PairSlot{ID: key.SlotID(), Request: q}, wire.PairSlot{ID: home.pairLinkOf(unused.Host).SlotID(), Request: q})
+			}
+			c.response = must(wire.Marshal(map[string][]wire.PairSlot{"slots": slots}))
+		}
+	})
+	work.useLink(link)
+	second.useLink(link)
+	home.tick()
+	home.wantPeers(work)
+	must(home.RemovePeer(t.Context(), "work"))
+	home.reopen()
+	runRounds(home)
+	home.wantPeers()
+
+	proxy.clearHooks()
+	runRounds(home, second)
+	second.wantPeers()
+	hasPart(t, "alert", second.alertText("owner"), "another host has used")
+}
+
+// Whatever happens between creating a link and the reply, the hosts end up paired with each
+// other under their current keys, and a later holder of the link does not.
+func TestPairingSurvivesGeneratedFaults(t *testing.T) {
+	for seed := range uint64(12) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			w, random := newWorld(t), rand.New(rand.NewPCG(seed, 37))
+			home, work := w.host("home"), w.host("work")
+			restore := w.relay.snapshot()
+			link, joined := home.link(), false
+			for range 14 {
+				w.advance(time.Duration(1+random.IntN(3600)) * time.Second)
+				h := []*testHost{home, work}[random.IntN(2)]
+				switch random.IntN(9) {
+				case 0:
+					must(h.RotateKey(t.Context()))
+				case 1:
+					w.relay.wipe()
+				case 2:
+					restore()
+					w.relay.newEpoch()
+					restore = w.relay.snapshot()
+				case 3:
+					h.reopen()
+				case 4:
+					w.relay.on("POST", []string{"/v2/relay/pairing/offers", "/v2/relay/pairing/requests"}[random.IntN(2)], responseLost)
+					h.tick()
+					w.relay.intercept(nil)
+				case 5, 6:
+					_, err := work.JoinLink(t.Context(), link)
+					joined = joined || err == nil
+				default:
+					h.tick()
+				}
+			}
+			if runRounds(home, work); !joined {
+				work.useLink(link)
+			}
+			runRounds(home, work)
+			home.wantPeers(work)
+			work.wantPeers(home)
+			wantMailBothWays(home, work)
+			same(t, "warnings", len(checksOf(work.doctor(), LevelWarn, "pairing")), 0)
+			w.host("late").wantJoinError(link, ErrLinkRefused, "another host has used")
+		})
+	}
+}
