@@ -90,8 +90,8 @@ type demoStep struct {
 
 var demoSteps = []demoStep{
 	{"A relay starts.", (*demo).startRelay},
-	{"Two hosts, home and work, pair on the local network.", (*demo).pairHosts},
-	{"The hosts leave that network. All mail now goes through the relay.", (*demo).leaveLAN},
+	{"Two hosts, home and work, share only the relay. They pair with a link.", (*demo).pairHosts},
+	{"The hosts exchange mail.", (*demo).exchangeMail},
 	{"Both hosts send mail while the relay and a host are killed.", (*demo).injectFailures},
 	{"home rotates its keys.", (*demo).rotateKeys},
 	{"The operator backs up the running relay.", (*demo).takeBackup},

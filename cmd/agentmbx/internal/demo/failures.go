@@ -110,5 +110,5 @@ func (d *demo) killWork(ctx context.Context, sent int) error {
 
 func (d *demo) restartWork(ctx context.Context, sent int) error {
 	d.printDetail("%4d sent   work's daemon restarts and pushes the mail queued on its disk", sent)
-	return d.startDaemon(ctx, d.work, false)
+	return d.startDaemon(ctx, d.work)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -21,20 +20,13 @@ const demoMailbox = "owner"
 type demoHost struct {
 	name string
 	dir  string
-	port int // LAN port
 	host *host.Host
 	proc *child // the daemon; nil when none runs
 }
 
-func (s *demoHost) addr() string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(s.port)) }
-
-func (d *demo) newHost(ctx context.Context, name string) (*demoHost, error) {
+func (d *demo) newHost(ctx context.Context, name string) (_ *demoHost, err error) {
 	s := &demoHost{name: name, dir: filepath.Join(d.dir, name)}
 	o := host.Options{Home: s.dir, Version: cmdutil.Version}
-	var err error
-	if s.port, err = freePort(); err != nil {
-		return nil, err
-	}
 	if err := host.Init(ctx, o, name); err != nil {
 		return nil, err
 	}
@@ -42,29 +34,10 @@ func (d *demo) newHost(ctx context.Context, name string) (*demoHost, error) {
 	return s, err
 }
 
-// startDaemon starts the host's daemon, with or without LAN delivery.
-func (d *demo) startDaemon(ctx context.Context, s *demoHost, lan bool) (err error) {
-	args := []string{"daemon", "--home", s.dir, "--no-lan"}
-	if lan {
-		args = []string{"daemon", "--home", s.dir, "--lan-bind", "127.0.0.1", "--lan-port", strconv.Itoa(s.port)}
-	}
-	s.proc, _, err = d.startChild(ctx, s.name, "ready:", args...)
+// startDaemon starts the host's daemon without LAN delivery.
+func (d *demo) startDaemon(ctx context.Context, s *demoHost) (err error) {
+	s.proc, _, err = d.startChild(ctx, s.name, "ready:", "daemon", "--home", s.dir, "--no-lan")
 	return err
-}
-
-// restartDaemons restarts both daemons, with or without LAN delivery.
-func (d *demo) restartDaemons(ctx context.Context, lan bool) error {
-	for _, s := range []*demoHost{d.home, d.work} {
-		if err := s.stop(); err != nil {
-			return err
-		}
-	}
-	for _, s := range []*demoHost{d.home, d.work} {
-		if err := d.startDaemon(ctx, s, lan); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func (s *demoHost) stop() error {

@@ -53,7 +53,7 @@ func (d *demo) takeBackup(ctx context.Context) error {
 	if r.Items == 0 { // it may also hold receipts that hosts repeat after an outage
 		return errors.New("the backup does not contain the queued message")
 	}
-	if err := d.startDaemon(ctx, d.work, false); err != nil {
+	if err := d.startDaemon(ctx, d.work); err != nil {
 		return err
 	}
 	if err := d.waitForState(ctx, d.home, id, host.StateDelivered); err != nil {
@@ -97,7 +97,7 @@ func (d *demo) loseStore(ctx context.Context) error {
 	if err := d.startRelayProcess(ctx); err != nil {
 		return err
 	}
-	if err := d.startDaemon(ctx, d.work, false); err != nil {
+	if err := d.startDaemon(ctx, d.work); err != nil {
 		return err
 	}
 	_, err := d.sendMessage(ctx, d.work, d.home, "the first message after the restore")

@@ -29,42 +29,35 @@ func (d *demo) startRelay(ctx context.Context) (err error) {
 }
 
 func (d *demo) pairHosts(ctx context.Context) (err error) {
-	for _, s := range []struct {
-		to   **demoHost
-		name string
-	}{{&d.home, "home"}, {&d.work, "work"}} {
-		if *s.to, err = d.newHost(ctx, s.name); err != nil {
-			return err
-		}
-		if _, err := (*s.to).host.SetRelay(ctx, d.relay.url, d.relay.key); err != nil {
-			return err
-		}
-	}
-	if err := d.restartDaemons(ctx, true); err != nil {
+	if d.home, err = d.newHost(ctx, "home"); err != nil {
 		return err
 	}
-	token, err := d.home.host.NewPairToken(ctx, host.TokenLife)
+	if d.work, err = d.newHost(ctx, "work"); err != nil {
+		return err
+	}
+	if _, err := d.home.host.SetRelay(ctx, d.relay.url, d.relay.key); err != nil {
+		return err
+	}
+	link, err := d.home.host.NewPairLink(ctx, host.LinkOptions{Life: host.LinkLife})
 	if err != nil {
 		return err
 	}
-	if _, err := d.work.host.JoinPeer(ctx, d.home.addr(), token, d.work.addr()); err != nil {
+	d.printDetail("home: agentmbx pair        prints a link, valid for one use within 24 hours")
+	if _, err := d.work.host.JoinLink(ctx, link); err != nil {
 		return err
 	}
-	d.printDetail("home: agentmbx pair                    prints %s, valid for one use within 10 minutes", token)
-	d.printDetail("work: agentmbx join %s %s", d.home.addr(), token)
-	d.printDetail("Each host pins the other's key and the relay's key, which prevents impersonation.")
-	return nil
+	d.printDetail("work: agentmbx join LINK   enrols at the relay and leaves a pairing request there")
+	if err := d.startDaemon(ctx, d.home); err != nil {
+		return err
+	}
+	d.printDetail("home's daemon starts and verifies the request with the link's secret, which the relay\nnever sees. Each host pins the other's key and the relay's key.")
+	return d.waitFor(ctx, deliveryTimeout, "home to complete the pairing", func() (bool, error) {
+		peers, err := d.home.host.Peers(ctx)
+		return len(peers) > 0, err
+	})
 }
 
-func (d *demo) leaveLAN(ctx context.Context) error {
-	for _, s := range []*demoHost{d.home, d.work} {
-		if err := s.stop(); err != nil {
-			return err
-		}
-	}
-	if err := d.startDaemon(ctx, d.home, false); err != nil {
-		return err
-	}
+func (d *demo) exchangeMail(ctx context.Context) error {
 	d.printDetail("The receiver does not need to be online: work's daemon is stopped.\nhome sends a message:")
 	sent := time.Now()
 	id, err := d.sendMessage(ctx, d.home, d.work, "the first message")
@@ -79,7 +72,7 @@ func (d *demo) leaveLAN(ctx context.Context) error {
 		return err
 	}
 	stage("relay-accepted", "on the relay's disk; home has the relay's signed accept")
-	if err := d.startDaemon(ctx, d.work, false); err != nil {
+	if err := d.startDaemon(ctx, d.work); err != nil {
 		return err
 	}
 	d.printDetail("work's daemon starts and fetches its queued mail:")
@@ -127,7 +120,7 @@ func (d *demo) rotateKeys(ctx context.Context) error {
 		return err
 	}
 	d.result.Rotations++
-	d.printDetail("The LAN is still off. home: agentmbx rotate-key")
+	d.printDetail("home: agentmbx rotate-key")
 	d.printDetail("home gives the relay a record signed by its old and new keys. work fetches it and\nverifies it against the key it has pinned. home's fingerprint is now %s.", r.Fingerprint)
 	for _, s := range []struct {
 		from, to *demoHost
