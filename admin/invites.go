@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // defaultInviteLife is how long an invite lasts unless the operator chooses otherwise.
@@ -30,10 +31,12 @@ type RevokeInviteAction struct {
 
 // InviteResult is an invite after a change.
 type InviteResult struct {
-	Invite  relay.Invite `json:"invite"`
-	Token   string       `json:"token,omitempty"` // set only for a new invite; it cannot be retrieved later
-	Changed bool         `json:"changed"`
-	DryRun  bool         `json:"dry_run,omitempty"`
+	Invite     relay.Invite `json:"invite"`
+	Token      string       `json:"token,omitempty"`       // set only for a new invite; it cannot be retrieved later
+	Link       string       `json:"link,omitempty"`        // the token with the relay's URL and key, if the relay has a public URL
+	PreferLink bool         `json:"prefer_link,omitempty"` // Options.InviteLinks
+	Changed    bool         `json:"changed"`
+	DryRun     bool         `json:"dry_run,omitempty"`
 }
 
 const listInvites = "invites"
@@ -65,7 +68,12 @@ func (l *Local) CreateInvite(ctx context.Context, a CreateInviteAction) (InviteR
 	if err != nil {
 		return InviteResult{}, translateError(err)
 	}
-	return InviteResult{invite, token, true, a.DryRun}, nil
+	result := InviteResult{Invite: invite, Token: token, PreferLink: l.o.InviteLinks, Changed: true, DryRun: a.DryRun}
+	if secret, err := wire.ParseInvite(token); err == nil && l.o.PublicURL != "" {
+		// The invite exists, so a URL that does not fit into a link must not hide its token.
+		result.Link, _ = wire.Link{RelayURL: l.o.PublicURL, Fingerprint: l.o.Relay.Key().Fingerprint(), Invite: &secret}.Text()
+	}
+	return result, nil
 }
 
 // RevokeInvite implements ApprovalWriter.

@@ -60,6 +60,8 @@ type Options struct {
 	BackupSchedule, DrillSchedule string
 	// PublicURL is where hosts reach the relay, without a trailing slash, or "" if unknown.
 	PublicURL string
+	// InviteLinks makes the CLI print an invite as a link even when its output is not a terminal.
+	InviteLinks bool
 	// Hosted is set if hosts enrol with account tokens, so that their sessions end.
 	Hosted bool
 	// Issuer is nil unless this process serves a hosted relay.

@@ -62,7 +62,7 @@ func QuoteValue(v string) string {
 		return "empty"
 	case strings.Contains(v, "@") && !strings.HasPrefix(v, "@"): // a schedule such as @daily is not a secret
 		return "refused (not shown, it may hold a password)"
-	case strings.Contains(v, api.TokenPrefix), strings.Contains(v, wire.InvitePrefix):
+	case strings.Contains(v, api.TokenPrefix), strings.Contains(v, wire.InvitePrefix), strings.Contains(v, wire.LinkPrefix):
 		return "refused (not shown, it may be a token)"
 	case strings.Contains(strings.ToUpper(v), "SECRET") || strings.Contains(v, "PRIVATE KEY"): // an age identity or a PEM key
 		return "refused (not shown, it may be a secret key)"

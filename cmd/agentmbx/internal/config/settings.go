@@ -23,6 +23,7 @@ type Settings struct {
 	TLSCert, TLSKey string // both "" for plain HTTP
 	TrustProxy      string // "" trusts no header
 	PublicURL       string // without a trailing slash
+	InviteLinks     bool
 	LogFormat       string
 	LogLevel        string
 	HeartbeatURL    string // "" for none

@@ -117,7 +117,7 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 	o.AllowUnencrypted, o.CertificateProblem, o.ReplicaName = s.AllowUnencrypted, serve.certificateProblem, serve.replicaName
 	o.EvidenceProblem = evidenceFileProblem(setting, st, s.StoreDir)
 	o.AgreedSettings, o.Probes, o.Faults = serve.agreedSettings, serve.probes, serve.faults
-	o.PublicURL = s.PublicURL
+	o.PublicURL, o.InviteLinks = s.PublicURL, s.InviteLinks
 	if s.AgeIdentityFile == "" { // an identity file is read only when needed
 		if o.Identities, err = s.Identities(""); err != nil {
 			return nil, err

@@ -50,18 +50,23 @@ func listInvites(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 func newInvitesCreate(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create",
-		Short: "Create an invite and print its token",
-		Long: `Create an invite and print its token on standard output. The relay stores only a hash,
-so the token cannot be shown again. Anyone who has it can enrol a host until it is
-spent, expires or is revoked.`,
+		Short: "Create an invite and print its link or token",
+		Long: `Create an invite and print it on standard output. The relay stores only a hash, so it
+cannot be shown again. Anyone who has it can enrol a host until it is spent, expires or
+is revoked.
+
+A terminal shows a link for agentmbx join, if the relay has MBX_RELAY_PUBLIC_URL. A pipe
+or file gets the token for agentmbx relay set, unless you give --link or the relay has
+MBX_RELAY_INVITE_LINKS, which agentmbx relay init sets.`,
 		Example: `  agentmbx relay admin invites create --reason "Ann's laptop"
-  agentmbx relay admin invites create --uses 10 --expires 7d --reason "CI runners" > invite.txt`,
+  agentmbx relay admin invites create --uses 10 --expires 7d --reason "CI runners" --link > invite.txt`,
 		Args: cmdutil.NoArgs,
 	}
 	f := cmdutil.BindAction(cmd, false)
 	cmd.Flags().Lookup("yes").Usage = "has no effect: this command does not ask for confirmation"
 	uses := cmd.Flags().String("uses", "1", "`number` of hosts that may enrol with it")
 	expires := cmd.Flags().String("expires", "24h", "`duration` after which it expires, such as 30m or 7d")
+	link := cmd.Flags().Bool("link", false, "print the link, or with --link=false the token")
 	var a admin.CreateInviteAction
 	cmdutil.Check(cmd, func([]string) error {
 		n, err := input.Int(*uses)
@@ -88,10 +93,22 @@ spent, expires or is revoked.`,
 		if f.DryRun {
 			return cmdutil.Lines(r, "would create an invite "+terms), nil
 		}
-		if !f.JSON {
-			fmt.Fprintf(e.Err, "created invite %s %s\nThe token is shown only once. On the host, run this and paste it:\n  agentmbx relay set URL --key KEY --invite -\nKEY is the relay key that agentmbx relay status shows.\n", cmdutil.Printable(r.Invite.ID), terms)
+		if !cmd.Flags().Changed("link") {
+			*link = r.PreferLink || cmdutil.IsTerminal(e.Out)
 		}
-		return cmdutil.Lines(r, r.Token), nil
+		text, advice := r.Token, "The token is shown only once. On the host, run this and paste it:\n  agentmbx relay set URL --key KEY --invite -\nKEY is the relay key that agentmbx relay status shows."
+		switch {
+		case r.Link == "":
+			advice += "\nTo get a link for agentmbx join instead, set MBX_RELAY_PUBLIC_URL on the relay."
+		case *link:
+			text, advice = r.Link, "The link is shown only once. On the host, run agentmbx join and paste it."
+		default:
+			advice += "\nTo get a link for agentmbx join instead, add --link."
+		}
+		if !f.JSON {
+			fmt.Fprintf(e.Err, "created invite %s %s\n%s\n", cmdutil.Printable(r.Invite.ID), terms, advice)
+		}
+		return cmdutil.Lines(r, text), nil
 	})
 }
 
@@ -99,7 +116,7 @@ func newInvitesRevoke(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revoke ID",
 		Short: "Revoke an invite",
-		Long: `Revoke an invite, given by its ID or its token. Hosts that enrolled with it stay
+		Long: `Revoke an invite, given by its ID, token or link. Hosts that enrolled with it stay
 enrolled; "agentmbx relay admin log --op invite-use" lists them.`,
 		Example: `  agentmbx relay admin invites revoke 3f9a1c07be52 --reason "posted in chat" --yes`,
 		Args:    cmdutil.NArgs(1, 1, "the ID of an invite"),
@@ -113,6 +130,8 @@ enrolled; "agentmbx relay admin log --op invite-use" lists them.`,
 		a := admin.RevokeInviteAction{Action: f.Action(), ID: input.Trim(args[0]), DryRun: true}
 		if invite, err := wire.ParseInvite(a.ID); err == nil {
 			a.ID = invite.ID()
+		} else if link, err := wire.ParseLink(a.ID); err == nil && link.Invite != nil {
+			a.ID = link.Invite.ID()
 		}
 		r, err := w.RevokeInvite(ctx, a)
 		if err == nil && !f.DryRun {

@@ -118,10 +118,10 @@ func hostError(err error) error {
 		code    int
 		targets []error
 	}{
-		{cmdutil.CodeNotFound, []error{host.ErrNoHome, account.ErrNoRecord, host.ErrNoPeer, host.ErrNoMessage, host.ErrNotQuarantined}},
-		{cmdutil.CodeUsage, []error{host.ErrBadMail, host.ErrBadName, host.ErrBadRelayKey, host.ErrBadTokenLife, wire.ErrBadToken}},
+		{cmdutil.CodeNotFound, []error{host.ErrNoHome, account.ErrNoRecord, host.ErrNoPeer, host.ErrNoRelay, host.ErrNoMessage, host.ErrNotQuarantined}},
+		{cmdutil.CodeUsage, []error{host.ErrBadMail, host.ErrBadName, host.ErrBadRelayKey, host.ErrBadTokenLife, host.ErrBadLinkLife, wire.ErrBadToken}},
 		{cmdutil.CodeRefused, []error{host.ErrUnsafe, host.ErrExists, host.ErrDaemonRuns, host.ErrTaken, host.ErrPairRefused, host.ErrUnproven,
-			host.ErrTooManyOpen, host.ErrForeignDB, host.ErrNewerDB, host.ErrNotEnrolled}},
+			host.ErrTooManyOpen, host.ErrForeignDB, host.ErrNewerDB, host.ErrNotEnrolled, host.ErrLinkRefused, host.ErrOtherRelay, host.ErrTooManyLinks}},
 	} {
 		for _, target := range c.targets {
 			if errors.Is(err, target) {

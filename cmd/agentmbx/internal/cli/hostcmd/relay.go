@@ -1,12 +1,10 @@
 package hostcmd
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
@@ -41,16 +39,18 @@ Without URL, the command uses the relay that the issuer provided at agentmbx log
   agentmbx relay set https://relay.example --invite - < invite.txt
   agentmbx relay set`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if slices.ContainsFunc(args, func(arg string) bool { return strings.Contains(arg, wire.InvitePrefix) }) {
-				return errors.New("an invite token must follow --invite") // the usual error would quote it
+			if slices.ContainsFunc(args, func(arg string) bool {
+				return strings.Contains(arg, wire.InvitePrefix) || strings.Contains(arg, wire.LinkPrefix)
+			}) {
+				return errors.New("an invite token must follow --invite; for a link, run agentmbx join") // the usual error would quote it
 			}
 			return cmdutil.NArgs(0, 1, "")(cmd, args)
 		},
 	}
 	key := cmd.Flags().String("key", "", "`fingerprint` of the relay's key, or the key itself")
-	token := cmd.Flags().String("invite", "", "invite `token` to enrol with, or - to read it from standard input")
+	token := cmd.Flags().String("invite", "", "invite `token` or link to enrol with, or - to read it from standard input")
 	var url string
-	var invite wire.Invite
+	var invite wire.Link
 	cmdutil.Check(cmd, func(args []string) (err error) {
 		if len(args) > 0 {
 			if url, err = host.ParseRelayURL(args[0]); err != nil {
@@ -87,7 +87,7 @@ Without URL, the command uses the relay that the issuer provided at agentmbx log
 		}
 		text := fmt.Sprintf("relay  %s\nkey    %s\n", s.URL, pinnedKeyText(s))
 		if cmd.Flags().Changed("invite") {
-			if s.Enrolled, err = h.UseInvite(ctx, s.URL, invite); err != nil {
+			if s.Enrolled, err = h.UseInvite(ctx, s.URL, *invite.Invite); err != nil {
 				return nil, fmt.Errorf("the relay is set, but %w", err)
 			}
 			if s.Enrolled {
@@ -100,33 +100,31 @@ Without URL, the command uses the relay that the issuer provided at agentmbx log
 	})
 }
 
-// readInvite parses the value of --invite. For "-" it reads standard input.
-func readInvite(e cmdutil.Streams, token string) (wire.Invite, error) {
+// readInvite parses the value of --invite. For "-" it reads standard input. For a token, it
+// returns a link that has only the invite.
+func readInvite(e cmdutil.Streams, text string) (link wire.Link, err error) {
 	hint := "; to read it from a file, use --invite - < FILE"
-	if token == "-" {
-		hint = ""
-		in := io.LimitReader(e.In, 4<<10)
-		var data []byte
-		var err error
-		if cmdutil.Interactive(e.In) {
-			fmt.Fprint(e.Err, "Invite token: ")
-			data, err = bufio.NewReader(in).ReadBytes('\n')
-		} else {
-			data, err = io.ReadAll(in)
+	if text == "-" {
+		if text, err = readSecret(e, "Invite token"); err != nil {
+			return link, err
 		}
-		if err != nil && !errors.Is(err, io.EOF) {
-			return wire.Invite{}, fmt.Errorf("read the invite from standard input: %w", err)
-		}
-		token = string(data)
-		if input.Value(data) == "" {
-			return wire.Invite{}, cmdutil.Usage(errors.New("standard input is empty: expected an invite token"))
+		if hint = ""; text == "" {
+			return link, cmdutil.Usage(errors.New("standard input is empty: expected an invite token"))
 		}
 	}
-	invite, err := wire.ParseInvite(input.Value([]byte(token)))
-	if err != nil {
-		return invite, cmdutil.Usage(fmt.Errorf("--invite is %w%s", err, hint))
+	switch link, err = wire.ParseLink(text); {
+	case errors.Is(err, wire.ErrNoLink):
+		invite, err := wire.ParseInvite(input.Value([]byte(text)))
+		if err != nil {
+			return link, cmdutil.Usage(fmt.Errorf("--invite is %w, or a link%s", err, hint))
+		}
+		link.Invite = &invite
+	case err != nil:
+		return link, cmdutil.Usage(fmt.Errorf("--invite: %w", err))
+	case link.Invite == nil:
+		return link, cmdutil.Usage(errors.New("--invite is a link without an invite: ask the relay's operator for one"))
 	}
-	return invite, nil
+	return link, nil
 }
 
 // pinnedKeyText describes which relay key the host trusts, and why.

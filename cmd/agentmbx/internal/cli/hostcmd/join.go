@@ -1,0 +1,273 @@
+package hostcmd
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/host/lan"
+	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+const (
+	approvalPoll = 3 * time.Second
+	replyPoll    = 500 * time.Millisecond
+	replyWait    = 4 * time.Second // two ticks of the inviting host's daemon
+)
+
+// joinOutput is what `join --json` prints. The first fields describe the paired host, if any.
+type joinOutput struct {
+	Host        string      `json:"host"`
+	Fingerprint string      `json:"fingerprint"`
+	Addr        string      `json:"addr"`
+	Pending     bool        `json:"pending,omitempty"` // that host has not confirmed yet
+	Enrolled    *initOutput `json:"enrolled,omitempty"`
+	Relay       string      `json:"relay,omitempty"`
+}
+
+func NewJoin(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "join [LINK] | ADDR [TOKEN]",
+		Short: "Join a relay or pair with a host, using a link or a token",
+		Long: `With a LINK from the relay's operator or from agentmbx pair, do whatever is missing:
+create this host, pin the relay's key, enrol, and pair with the host that made the link.
+That host need not be online; it completes the pairing when its daemon next runs.
+If the relay requires approval and the link has no invite, the command shows this host's
+fingerprint and waits for the operator. It is safe to repeat.
+
+With ADDR, pair over the LAN with the host there that printed TOKEN. Case and dashes in
+the token are ignored. The other host will reach this one at the local IP address of the
+connection and this daemon's port. Use --addr to give it a different address.
+
+If LINK or TOKEN is omitted or is -, it is read from standard input, which keeps it out
+of the process list. Line breaks and text around a link are ignored.`,
+		Example: `  agentmbx join
+  agentmbx join --name laptop < link.txt
+  agentmbx join studio.local:7373 ABCD-EFGH-JKMN --addr 192.168.1.9:7373`,
+		Args: cobra.ArbitraryArgs, // a wrapped link has several parts
+	}
+	home, asJSON := bindHome(cmd), cmdutil.JSONFlag(cmd)
+	own := cmd.Flags().String("addr", "", "`address` at which the other host can reach this one on the LAN")
+	name := cmd.Flags().String("name", "", "`name` of the host, if a link creates it (default this machine's hostname)")
+	timeout := cmd.Flags().Duration("timeout", 0, "stop waiting for approval after this long, with exit code 3 (default no limit)")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		ctx, text := cmd.Context(), strings.Join(args, " ")
+		_, notLink := wire.ParseLink(text)
+		var join func(*host.Host, string) (*cmdutil.Result, error)
+		if len(args) == 0 || text == "-" || strings.Contains(text, wire.InvitePrefix) || !errors.Is(notLink, wire.ErrNoLink) {
+			link, err := readLink(e, text)
+			if err == nil {
+				err = createHostFor(ctx, e, home, link, *name)
+			}
+			if err != nil {
+				return hostError(err)
+			}
+			if !cmd.Flags().Changed("timeout") {
+				timeout = nil
+			}
+			join = func(h *host.Host, dir string) (*cmdutil.Result, error) {
+				return joinLink(ctx, e, h, dir, link, timeout)
+			}
+		} else if err := checkLANArgs(cmd, args, *own); err != nil {
+			return err
+		} else {
+			join = func(h *host.Host, _ string) (*cmdutil.Result, error) { return joinLAN(ctx, e, h, args, *own) }
+		}
+		return home.withHost(ctx, nil, func(h *host.Host, dir string) error {
+			result, err := join(h, dir)
+			if err != nil {
+				return err
+			}
+			return result.Write(e, *asJSON)
+		})
+	}
+	return cmd
+}
+
+// readLink parses text as a link. If text is "" or "-", it reads standard input.
+func readLink(e cmdutil.Streams, text string) (_ wire.Link, err error) {
+	if text == "" || text == "-" {
+		if text, err = readSecret(e, "link"); err != nil {
+			return wire.Link{}, err
+		}
+	}
+	link, err := wire.ParseLink(text)
+	switch {
+	case errors.Is(err, wire.ErrNoLink) && strings.Contains(text, wire.InvitePrefix):
+		err = errors.New("this invite token does not name its relay: ask the operator for a link, or run agentmbx relay set URL --invite -")
+	case text == "":
+		err = errors.New("the link or the address of the other host is missing: see agentmbx join -h")
+	case err == nil:
+		_, err = host.ParseRelayURL(link.RelayURL)
+	}
+	if err != nil {
+		return link, cmdutil.Usage(err)
+	}
+	return link, nil
+}
+
+// readSecret reads a link or a token from standard input. At a terminal it reads one line, or
+// more if they continue a wrapped link.
+func readSecret(e cmdutil.Streams, what string) (text string, err error) {
+	const limit = wire.MaxLinkText + 1
+	if !cmdutil.Interactive(e.In) {
+		data, err := io.ReadAll(io.LimitReader(input.NewReader(e.In), limit))
+		if err != nil {
+			return "", fmt.Errorf("read the %s from standard input: %w", what, err)
+		}
+		return input.Trim(string(data)), nil
+	}
+	fmt.Fprint(e.Err, what+": ")
+	lines := bufio.NewScanner(io.LimitReader(e.In, limit))
+	for lines.Scan() && input.Trim(lines.Text()) != "" {
+		text += lines.Text() + "\n"
+		if _, err := wire.ParseLink(text); !errors.Is(err, wire.ErrDamagedLink) {
+			break
+		}
+		fmt.Fprint(e.Err, "rest of the link, or Enter to stop: ")
+	}
+	return input.Trim(text), lines.Err()
+}
+
+// createHostFor creates the host that a link needs, unless the home has one.
+func createHostFor(ctx context.Context, e cmdutil.Streams, home *homeFlag, link wire.Link, name string) error {
+	o, err := home.hostOptions()
+	if err != nil {
+		return err
+	}
+	h, err := host.Open(ctx, o)
+	if err == nil {
+		if name != "" && wire.FoldName(name) != wire.FoldName(h.Name()) {
+			err = fmt.Errorf("%s: %w, named %s: omit --name, or choose another folder with --home", o.Home, host.ErrExists, h.Name())
+		}
+		return errors.Join(err, h.Close())
+	}
+	if !errors.Is(err, host.ErrNoHome) {
+		return fmt.Errorf("%s: %w", o.Home, err)
+	}
+	machine, _ := os.Hostname() // createHost reports a failure
+	if chosen := cmp.Or(name, deriveHostName(machine)); link.Host != nil && wire.FoldName(chosen) == wire.FoldName(link.Host.Name) {
+		if name != "" {
+			return cmdutil.Usage(fmt.Errorf("--name is %s, which is the name of the other host: choose a different one", name))
+		}
+		name = chosen[:min(len(chosen), 35)] + "-" + strings.ToLower(rand.Text()[:4])
+	}
+	return createHost(ctx, e, o, name)
+}
+
+// joinLink uses a link. It waits for approval for up to timeout, or without limit if that is
+// nil, and then briefly for the inviting host's reply.
+func joinLink(ctx context.Context, e cmdutil.Streams, h *host.Host, dir string, link wire.Link, timeout *time.Duration) (*cmdutil.Result, error) {
+	self, started := initOutput{Host: h.Name(), Fingerprint: h.Key().Fingerprint(), Key: h.Key(), Home: dir}, time.Now()
+	confirmed, err := h.JoinLink(ctx, link)
+	if errors.Is(err, host.ErrAwaitingApproval) {
+		fmt.Fprintf(e.Err, "%s is waiting for approval; its fingerprint is %s\nAsk the relay's operator to run:\n  agentmbx relay admin enrolments approve %[2]s\n", self.Host, self.Fingerprint)
+		// The relay may restart during a long wait.
+		for (errors.Is(err, host.ErrAwaitingApproval) || errors.Is(err, host.ErrRelayUnusable)) && (timeout == nil || time.Since(started) < *timeout) {
+			if backoff.Sleep(ctx, approvalPoll) != nil {
+				break
+			}
+			confirmed, err = h.JoinLink(ctx, link)
+		}
+	}
+	if errors.Is(err, host.ErrNotEnrolled) {
+		err = fmt.Errorf("%w; run agentmbx join again once the relay admits it", err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	out := joinOutput{Enrolled: &self, Relay: h.RelayURL()}
+	lines := []string{fmt.Sprintf("relay  %s (%s)", out.Relay, link.Fingerprint), fmt.Sprintf("host   enrolled as %s (%s)", self.Host, self.Fingerprint)}
+	if link.Host == nil {
+		return cmdutil.Lines(out, append(lines, "next   agentmbx pair, to pair another machine with this one; agentmbx daemon, to send and receive")...), nil
+	}
+	for end := time.Now().Add(replyWait); !confirmed && err == nil && time.Now().Before(end) && backoff.Sleep(ctx, replyPoll) == nil; {
+		confirmed, err = h.JoinLink(ctx, link)
+	}
+	if errors.Is(err, host.ErrLinkRefused) { // after any other failure, the daemon fetches the reply
+		return nil, err
+	}
+	out.Host, out.Fingerprint, out.Pending = link.Host.Name, link.Host.Key.Fingerprint(), !confirmed
+	peer := fmt.Sprintf("peer   paired with %s (%s)", out.Host, out.Fingerprint)
+	if out.Pending {
+		peer += "; its daemon must run before " + link.Host.Expires.Local().Format(expiryLayout) + " to confirm"
+	}
+	return cmdutil.Lines(out, append(lines, peer, "next   agentmbx daemon, to send and receive")...), nil
+}
+
+func checkLANArgs(cmd *cobra.Command, args []string, own string) error {
+	if len(args) > 2 || len(args[0]) > 100 && !strings.Contains(args[0], ".") { // may be the end of a link, so it is not quoted
+		return cmdutil.Usage(fmt.Errorf("%w, or an address and a token", wire.ErrNoLink))
+	}
+	if _, err := lan.NormalizeAddr(input.Trim(args[0])); err != nil {
+		return cmdutil.BadValue("ADDR", args[0], err)
+	}
+	if _, err := lan.NormalizeAddr(own); err != nil && cmd.Flags().Changed("addr") {
+		return cmdutil.BadValue("--addr", own, err)
+	}
+	return nil
+}
+
+func joinLAN(ctx context.Context, e cmdutil.Streams, h *host.Host, args []string, own string) (_ *cmdutil.Result, err error) {
+	addr, token := input.Trim(args[0]), input.Trim(args[len(args)-1])
+	if len(args) == 1 || token == "" || token == "-" {
+		if token, err = readToken(e); err != nil {
+			return nil, err
+		}
+	}
+	name, err := h.JoinPeer(ctx, addr, token, own)
+	if err != nil {
+		return nil, joinError(addr, err)
+	}
+	peers, err := h.Peers(ctx)
+	f := joinOutput{Host: name}
+	for _, p := range peers {
+		if p.Name == name {
+			f.Fingerprint, f.Addr = p.Fingerprint, p.Addr
+		}
+	}
+	return cmdutil.Lines(f, fmt.Sprintf("paired with %s (%s) at %s", f.Host, f.Fingerprint, f.Addr)), err
+}
+
+// joinError adds the next step to the error for an unreachable host.
+func joinError(addr string, err error) error {
+	var op *net.OpError
+	if !errors.Is(err, lan.ErrUnreachable) || !errors.As(err, &op) {
+		return err
+	}
+	if whole, bad := lan.NormalizeAddr(addr); bad == nil {
+		addr = whole
+	}
+	return fmt.Errorf("cannot reach %s: %w: check the address, and that agentmbx daemon is running there", addr, op.Err)
+}
+
+// readToken reads a pairing token from standard input.
+func readToken(e cmdutil.Streams) (string, error) {
+	in := input.NewReader(e.In)
+	if cmdutil.Interactive(e.In) {
+		in = e.In // detecting a byte order mark would wait for more after an empty line
+		fmt.Fprint(e.Err, "token: ")
+	}
+	line, err := bufio.NewReader(io.LimitReader(in, 1024)).ReadString('\n')
+	if err != nil && !errors.Is(err, io.EOF) {
+		return "", err
+	}
+	if line = input.Trim(line); line == "" {
+		return "", cmdutil.Usage(errors.New("no token: give it on standard input, or after the address"))
+	}
+	return line, nil
+}
