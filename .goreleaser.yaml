@@ -10,6 +10,9 @@ before:
     - make build VERSION={{ .Version }}
     - bin/agentmbx generate man dist-files/man1
     - sh -c 'mkdir -p dist-files/completions && for s in bash zsh fish powershell; do bin/agentmbx completion $s > dist-files/completions/agentmbx.$s || exit 1; done'
+    # Packages put the program in /usr/bin and have compressed man pages.
+    - sh -c 'mkdir -p dist-files/units && for u in agentmbx agentmbx-relay; do sed s,/usr/local/bin/,/usr/bin/, docs/install/$u.service > dist-files/units/$u.service || exit 1; done'
+    - sh -c 'rm -rf dist-files/man1.gz && cp -R dist-files/man1 dist-files/man1.gz && gzip -9n dist-files/man1.gz/*'
 
 builds:
   - id: agentmbx
@@ -56,6 +59,57 @@ archives:
         dst: completions
         strip_parent: true
         info: *info
+
+nfpms:
+  - id: agentmbx
+    formats: [deb, rpm]
+    file_name_template: "{{ .ConventionalFileName }}"
+    description: Mail between agents on different machines, and its relay
+    homepage: https://github.com/agentmbx/agentmbx
+    maintainer: The agentmbx authors
+    license: Apache-2.0
+    section: net
+    bindir: /usr/bin
+    mtime: "{{ .CommitDate }}"
+    rpm:
+      buildhost: localhost # for reproducible builds
+    overrides:
+      deb:
+        dependencies: [passwd]
+        recommends: [ca-certificates]
+      rpm:
+        dependencies: [/usr/sbin/useradd]
+        recommends: [ca-certificates]
+    scripts:
+      postinstall: .ci/package/postinstall
+      preremove: .ci/package/preremove
+    contents:
+      - src: dist-files/units/agentmbx-relay.service
+        dst: /usr/lib/systemd/system/agentmbx-relay.service
+        file_info: *info
+      - src: dist-files/units/agentmbx.service
+        dst: /usr/lib/systemd/user/agentmbx.service
+        file_info: *info
+      - src: dist-files/man1.gz/*
+        dst: /usr/share/man/man1/
+        file_info: *info
+      - src: dist-files/completions/agentmbx.bash
+        dst: /usr/share/bash-completion/completions/agentmbx
+        file_info: *info
+      - src: dist-files/completions/agentmbx.fish
+        dst: /usr/share/fish/vendor_completions.d/agentmbx.fish
+        file_info: *info
+      - src: dist-files/completions/agentmbx.zsh
+        dst: /usr/share/zsh/vendor-completions/_agentmbx
+        packager: deb
+        file_info: *info
+      - src: dist-files/completions/agentmbx.zsh
+        dst: /usr/share/zsh/site-functions/_agentmbx
+        packager: rpm
+        file_info: *info
+      - src: LICENSE
+        dst: /usr/share/doc/agentmbx/copyright
+        file_info: *info
 
 checksum:
   name_template: checksums.txt

@@ -164,6 +164,7 @@ PREFIX    ?= /usr/local
 BINDIR    ?= $(PREFIX)/bin
 MANDIR    ?= $(PREFIX)/share/man
 UNITDIR   ?= $(PREFIX)/lib/systemd/system
+USERUNITDIR ?= $(PREFIX)/lib/systemd/user
 BASHDIR   ?= $(PREFIX)/share/bash-completion/completions
 ZSHDIR    ?= $(PREFIX)/share/zsh/site-functions
 FISHDIR   ?= $(PREFIX)/share/fish/vendor_completions.d
@@ -180,19 +181,20 @@ bin/agentmbx: $$(SOURCES)
 	@command -v $(GO) >/dev/null || { echo "bin/agentmbx is missing or older than its source, and $(GO) is not on PATH: run make build as a user who has Go, then make install" >&2; exit 1; }
 	$(MAKE) build
 
-install: bin/agentmbx $$(other_version) ## install program, man pages, completions and systemd unit under PREFIX (default /usr/local)
-	umask 022 && mkdir -p "$(DESTDIR)$(BINDIR)" "$(DESTDIR)$(MANDIR)/man1" "$(DESTDIR)$(UNITDIR)" "$(DESTDIR)$(BASHDIR)" "$(DESTDIR)$(ZSHDIR)" "$(DESTDIR)$(FISHDIR)"
+install: bin/agentmbx $$(other_version) ## install program, man pages, completions and systemd units under PREFIX (default /usr/local)
+	umask 022 && mkdir -p "$(DESTDIR)$(BINDIR)" "$(DESTDIR)$(MANDIR)/man1" "$(DESTDIR)$(UNITDIR)" "$(DESTDIR)$(USERUNITDIR)" "$(DESTDIR)$(BASHDIR)" "$(DESTDIR)$(ZSHDIR)" "$(DESTDIR)$(FISHDIR)"
 	install -m 755 bin/agentmbx "$(DESTDIR)$(BINDIR)/agentmbx"
 	umask 022 && bin/agentmbx generate man "$(DESTDIR)$(MANDIR)/man1"
 	umask 022 && bin/agentmbx completion bash > "$(DESTDIR)$(BASHDIR)/agentmbx"
 	umask 022 && bin/agentmbx completion zsh > "$(DESTDIR)$(ZSHDIR)/_agentmbx"
 	umask 022 && bin/agentmbx completion fish > "$(DESTDIR)$(FISHDIR)/agentmbx.fish"
 	umask 022 && sed 's|/usr/local/bin/agentmbx|$(UNITPROGRAM)|' docs/install/agentmbx-relay.service > "$(DESTDIR)$(UNITDIR)/agentmbx-relay.service"
+	umask 022 && sed 's|/usr/local/bin/agentmbx|$(UNITPROGRAM)|' docs/install/agentmbx.service > "$(DESTDIR)$(USERUNITDIR)/agentmbx.service"
 
 uninstall: ## remove the installed files; keeps stores, keys and settings
 	rm -f "$(DESTDIR)$(BINDIR)/agentmbx" "$(DESTDIR)$(MANDIR)/man1/agentmbx.1" "$(DESTDIR)$(MANDIR)"/man1/agentmbx-*.1
 	rm -f "$(DESTDIR)$(BASHDIR)/agentmbx" "$(DESTDIR)$(ZSHDIR)/_agentmbx" "$(DESTDIR)$(FISHDIR)/agentmbx.fish"
-	rm -f "$(DESTDIR)$(UNITDIR)/agentmbx-relay.service"
+	rm -f "$(DESTDIR)$(UNITDIR)/agentmbx-relay.service" "$(DESTDIR)$(USERUNITDIR)/agentmbx.service"
 
 install-check: ## test make install from a copy of the tree, and go install from a local module proxy
 	@GO=$(GO) .ci/install

@@ -18,7 +18,6 @@ var replaced = []struct{ what, by, why string }{
 	{"go", "the binary that the test built; a run of all tests is left out", "`make test` runs this test"},
 	{"agentmbx", "the binary that the test built; `demo` with 14 messages, a daemon's LAN on a free port of loopback", "half a minute; tests run beside each other"},
 	{"sudo", "the command, run as the test's user", "a test cannot change user"},
-	{"runuser", "the same", "the same"},
 	{"systemctl", "start, stop, restart and enable of the relay's unit: a background process with the unit's environment file", "a test has no service manager"},
 	{"railway", "a folder for the volume, a file for each service variable, a process for the service: SIGTERM, SIGKILL at once, start", "a test has no platform"},
 }

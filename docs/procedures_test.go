@@ -44,9 +44,15 @@ type procedure struct {
 	scenes   []scene  // in the order of the page's sections
 }
 
-// definitions is the section that defines the shell variables and the function that other
-// pages use.
-var definitions = procedure{page: "docs/admin.md", sections: []string{"On the relay's machine"}}
+// definitions is the section that defines the shell variables that other pages use.
+// The function stands in for finding the installed service, which requires root and the real
+// /etc. The goreleaser suite tests that.
+var definitions = procedure{page: "docs/admin.md", sections: []string{"On the relay's machine"}, scenes: []scene{{"On the relay's machine", "the service is installed", `
+agentmbx() (
+	set -a
+	. "$DOCS_ROOT/etc/agentmbx/relay.env"
+	MBX_RELAY_DIR=$DATA exec agentmbx "$@"
+)`}}}
 
 // recovery lists the procedures that run with both plain and encrypted backups. Their
 // scenes may call configure, which turns encryption on in the encrypted run, and
@@ -162,7 +168,7 @@ systemctl stop agentmbx-relay
 systemctl start agentmbx-relay`}}},
 	{page: "docs/storage.md"},
 	{page: "docs/runbook.md"},
-	{page: "docs/admin.md", sections: []string{"From another machine", "Connect"}, scenes: []scene{{"Connect", "the relay serves the admin API on loopback", `
+	{page: "docs/admin.md", sections: []string{"From another machine", "Connect"}, scenes: []scene{{"From another machine", "no service is installed", "unset -f agentmbx"}, {"Connect", "the relay serves the admin API on loopback", `
 printf '%s\n' MBX_ADMIN_LISTEN=127.0.0.1:7375 "MBX_ADMIN_TOKEN_SHA256=$(tr -d '\n' <admin.token | sha256sum | cut -d ' ' -f 1)" >>"$DOCS_ROOT/etc/agentmbx/relay.env"
 systemctl restart agentmbx-relay`}}},
 }
@@ -176,7 +182,6 @@ while IFS== read -r name value; do
 	case $name in
 	MBX_RELAY_KEY) value=$(cat relay.key) ;;
 	MBX_BACKUP_AGE_IDENTITY) value=$(grep '^AGE-' backup.key) ;;
-	MBX_BACKUP_AGE_RECIPIENT) value=$(grep -o 'age1[0-9a-z]*' "$DOCS_ROOT/out/log" | sed -n 1p) ;;
 	AWS_ENDPOINT_URL | AWS_ACCESS_KEY_ID | AWS_SECRET_ACCESS_KEY) from=DOCS_$name && value=${!from} ;;
 	esac
 	[ -z "$name" ] || echo "$name=$value"

@@ -1,6 +1,7 @@
 package docs_test
 
 import (
+	"encoding/xml"
 	"maps"
 	"os"
 	"os/exec"
@@ -141,5 +142,43 @@ func TestSystemdTakesTheUnit(t *testing.T) {
 	}
 	if err != nil {
 		t.Errorf("systemd-analyze security: got an exposure over 2.0 (%v)\n%s", err, out)
+	}
+}
+
+// The service files of the host's daemon must parse, and start it from where the manual installs it.
+func TestHostServiceFiles(t *testing.T) {
+	t.Parallel()
+	var plist struct {
+		Keys      []string `xml:"dict>key"`
+		Arguments []string `xml:"dict>array>string"`
+	}
+	b, err := os.ReadFile(filepath.Join(root, "docs/install/agentmbx.plist"))
+	if err == nil {
+		err = xml.Unmarshal(b, &plist)
+	}
+	if want := []string{"Label", "ProgramArguments", "RunAtLoad", "KeepAlive"}; err != nil || !slices.Equal(plist.Keys, want) {
+		t.Fatalf("the launchd file: got %v, %v; want the keys %v", plist.Keys, err, want)
+	}
+	home := t.TempDir()
+	if err := os.MkdirAll(filepath.Join(home, "Library/Logs"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command(plist.Arguments[0], plist.Arguments[1], strings.Replace(plist.Arguments[2], "/usr/local/bin/agentmbx", "echo", 1))
+	cmd.Env = []string{"HOME=" + home, "PATH=/bin:/usr/bin"}
+	err = cmd.Run()
+	if log, _ := os.ReadFile(filepath.Join(home, "Library/Logs/agentmbx.log")); err != nil || string(log) != "daemon\n" {
+		t.Errorf("the launchd command: got the log %q, %v; want daemon", log, err)
+	}
+
+	requireProgram(t, "systemd-analyze")
+	if b, err = os.ReadFile(filepath.Join(root, "docs/install/agentmbx.service")); err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(home, "agentmbx.service")
+	if err := os.WriteFile(path, []byte(strings.Replace(string(b), "ExecStart=/usr/local/bin/agentmbx daemon\n", "ExecStart=/bin/sh\n", 1)), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := exec.Command("systemd-analyze", "verify", "--man=no", path).CombinedOutput(); err != nil || strings.Contains(string(out), "agentmbx.service") {
+		t.Errorf("systemd-analyze verify: %v\n%s", err, out)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"slices"
@@ -59,6 +60,36 @@ func New(ctx context.Context, o Options) (*Authority, error) {
 	if o.Issuer == "" || o.Audience == "" || o.Store == nil {
 		return nil, errors.New("account tokens require an issuer, the relay's public URL and a store")
 	}
+	a, err := newAuthority(o)
+	if err != nil {
+		return nil, err
+	}
+	if err := a.keys.loadKeys(ctx); err != nil {
+		return nil, err
+	}
+	return a, nil
+}
+
+// Probe fetches the issuer's keys, and fetches and verifies its deny list if there is one.
+// It does not use o.Store.
+func Probe(ctx context.Context, o Options) error {
+	a, err := newAuthority(o)
+	if err != nil {
+		return err
+	}
+	keys, discovered, err := a.keys.fetchKeys(ctx)
+	if err != nil {
+		return fmt.Errorf("fetch the key set: %w", err)
+	}
+	a.keys.replaceKeys(keys, discovered, a.now())
+	token, err := a.FetchDenials(ctx)
+	if token != "" {
+		_, err = a.VerifyDenials(ctx, token)
+	}
+	return err
+}
+
+func newAuthority(o Options) (*Authority, error) {
 	if err := checkURL("key set", o.URL); err != nil {
 		return nil, err
 	}
@@ -79,18 +110,14 @@ func New(ctx context.Context, o Options) (*Authority, error) {
 	// Strip the monotonic reading, because a saved key set has only a wall-clock time.
 	wall := func() time.Time { return o.Now().Round(0).UTC() }
 	client := newFetcher(o.Transport)
-	a := &Authority{
+	return &Authority{
 		issuer: o.Issuer, audience: o.Audience, extraAudiences: slices.Clone(o.ExtraAudiences), now: wall,
 		refusals: &refusalLogger{log: log, logged: map[string]time.Time{}},
 		denials:  &denyListFetcher{url: o.DenyURL, fetcher: client},
 		keys: &keySet{
 			issuer: o.Issuer, url: o.URL, discover: o.Discover, fetcher: client, store: o.Store, now: wall, log: log,
 		},
-	}
-	if err := a.keys.loadKeys(ctx); err != nil {
-		return nil, err
-	}
-	return a, nil
+	}, nil
 }
 
 // Authorize checks the proof of a host that asks to enrol. If no current keys are

@@ -61,7 +61,7 @@ operator commands on the store in --store-dir. One machine can have both.`,
   agentmbx relay status --store-dir ./data`,
 	})
 	cmdutil.AddGroup(cmd, "use", "Use a relay, as a host:", hostcmd.NewRelaySet(e), hostcmd.NewRelayUnset(e), hostcmd.NewQuarantine(e))
-	cmdutil.AddGroup(cmd, "run", "Run a relay, as its operator:", relaycmd.NewServe(e), relaycmd.NewConfig(e), relaycmd.NewStatus(e), relaycmd.NewLog(e), relaycmd.NewRotateEpoch(e), relaycmd.NewKeygen(e), backupcmd.NewBackup(e), backupcmd.NewBackups(e), backupcmd.NewVerify(e), backupcmd.NewRestore(e), relaycmd.NewRekey(e), relaycmd.NewImport(e), relaycmd.NewMigrate(e), backupcmd.NewDrill(e), admincmd.New(e))
+	cmdutil.AddGroup(cmd, "run", "Run a relay, as its operator:", relaycmd.NewInit(e), relaycmd.NewServe(e), relaycmd.NewConfig(e), relaycmd.NewStatus(e), relaycmd.NewLog(e), relaycmd.NewRotateEpoch(e), relaycmd.NewKeygen(e), backupcmd.NewBackup(e), backupcmd.NewBackups(e), backupcmd.NewVerify(e), backupcmd.NewRestore(e), relaycmd.NewRekey(e), relaycmd.NewImport(e), relaycmd.NewMigrate(e), backupcmd.NewDrill(e), admincmd.New(e))
 	return cmd
 }
 

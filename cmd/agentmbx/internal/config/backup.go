@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 
@@ -71,6 +72,29 @@ func (s Settings) Identities(file string) (ids []age.Identity, err error) {
 	return ids, cmdutil.Usage(err)
 }
 
+// deriveRecipient encrypts backups to the identity if no recipient is set. It leaves an
+// unreadable identity to the commands that need it, and never consumes a pipe.
+func (r *Reader) deriveRecipient(s *Settings) {
+	const key = "backup.age_recipient"
+	if info, err := os.Stat(s.AgeIdentityFile); r.IsSet(key) || s.AllowUnencrypted || err == nil && !info.Mode().IsRegular() {
+		return
+	}
+	ids, _ := s.Identities("")
+	var classic, postQuantum []string
+	for _, id := range ids {
+		switch id := id.(type) {
+		case *age.X25519Identity:
+			classic = append(classic, id.Recipient().String())
+		case *age.HybridIdentity:
+			postQuantum = append(postQuantum, id.Recipient().String())
+		}
+	}
+	// age cannot encrypt to both kinds at once.
+	if s.AgeRecipient = cmp.Or(strings.Join(postQuantum, ","), strings.Join(classic, ",")); s.AgeRecipient != "" {
+		r.sources[key] = source{kind: "default", name: "(from the age identity)"}
+	}
+}
+
 // Bucket returns the location in BackupURL, and false if there is none.
 func (s Settings) Bucket() (offsite.Location, bool) {
 	at, err := offsite.ParseURL(s.BackupURL)
@@ -111,7 +135,7 @@ func (s Settings) CheckEncryption() error {
 	if s.BackupURL == "" || s.S3.ReadOnly || s.AgeRecipient != "" || s.AllowUnencrypted {
 		return nil
 	}
-	return cmdutil.Usage(errors.New("MBX_BACKUP_URL requires encryption: set MBX_BACKUP_AGE_RECIPIENT (see agentmbx relay keygen --age), or MBX_BACKUP_ALLOW_UNENCRYPTED=true"))
+	return cmdutil.Usage(errors.New("MBX_BACKUP_URL requires encryption: set MBX_BACKUP_AGE_RECIPIENT or MBX_BACKUP_AGE_IDENTITY (see agentmbx relay keygen --age), or MBX_BACKUP_ALLOW_UNENCRYPTED=true"))
 }
 
 // settingsOnVolume names the settings that a restore needs and that the last read found in the
@@ -141,7 +165,7 @@ func (s Settings) CheckRecovery() (warnings []string) {
 		warnings = append(warnings, fmt.Sprintf("MBX_RELAY_KEY is not set, and backups do not contain the relay key: keep a copy of relay.key outside %s", s.StoreDir))
 	}
 	if s.onVolume != "" {
-		warnings = append(warnings, "these settings would be lost with the store's folder, so set them in the environment: "+s.onVolume)
+		warnings = append(warnings, "these settings would be lost with the store's folder, so keep a copy elsewhere or set them in the environment: "+s.onVolume)
 	}
 	to, _ := backup.ParseRecipients(s.AgeRecipient) // validated when it was read
 	switch ids, err := s.Identities(""); {

@@ -26,11 +26,16 @@ type Reader struct {
 	secrets  map[string]string // variables removed from the environment, kept for a reload
 	lastFile string            // the settings file that was last found in the store
 
+	lastEnvFile string           // the same for the environment file
+	overrides   map[string]entry // see Set
+	service     func() *service  // looks for the installed service once
+
 	// Set by each read.
 	platform map[string]railway.Default
 	file     map[string]entry
 	fileText string
 	sources  map[string]source
+	texts    map[string]string // the values that are not defaults, before parsing
 }
 
 // entry is a setting's text before it is parsed.
@@ -78,7 +83,7 @@ func Bind(cmd *cobra.Command, names ...string) *Reader {
 			flags.Lookup(st.flag).NoOptDefVal = st.value.syntax().noOptValue
 		}
 	}
-	return &Reader{cmd: cmd, secrets: map[string]string{}}
+	return &Reader{cmd: cmd, secrets: map[string]string{}, overrides: map[string]entry{}, service: sync.OnceValue(findService)}
 }
 
 // declaredSettings is the relay's table, for callers that do not set values.
@@ -106,12 +111,14 @@ func (r *Reader) Builder(e cmdutil.Streams) cmdutil.Builder[Settings] {
 // their defaults.
 func (r *Reader) ReadAll() (s Settings, faults []Fault) {
 	table := s.Table()
-	faults = unknownVariables(table, checkedPrefixes)
 	r.platform, r.file, r.fileText = platformDefaults(), nil, ""
 	r.replicaDefaults()
 	r.parseValues(table[:1]) // store_dir locates the file; the second pass reports its errors
-	faults = append(faults, r.readFile(s.StoreDir)...)
-	faults = append(faults, r.parseValues(table)...)
+	faults = r.readFile(s.StoreDir)
+	r.parseValues(table[:1]) // a file that --config names may set it
+	faults = append(faults, r.readEnvFiles(s.StoreDir)...)
+	faults = slices.Concat(unknownVariables(table, checkedPrefixes), faults, r.parseValues(table))
+	r.deriveRecipient(&s)
 	if s.StoreDir == "" {
 		faults = append(faults, Fault{error: errors.New("the store's folder is not set: set --store-dir or MBX_RELAY_DIR")})
 	}
@@ -132,7 +139,7 @@ func (r *Reader) ReadAll() (s Settings, faults []Fault) {
 // parseValues parses each setting's effective value into its field.
 func (r *Reader) parseValues(table []Setting) (faults []Fault) {
 	v := viper.New()
-	r.sources = map[string]source{}
+	r.sources, r.texts = map[string]source{}, map[string]string{}
 	for _, st := range table {
 		from, err := r.registerSources(v, st)
 		if err != nil {
@@ -146,6 +153,7 @@ func (r *Reader) parseValues(table []Setting) (faults []Fault) {
 			continue
 		}
 		text := v.GetString(st.name())
+		r.texts[st.name()] = text
 		if err := st.value.set(text); err != nil {
 			faults = append(faults, Fault{fmt.Errorf("%s is %s: %w", from, quoteValue(st, entry{text, from}), err), from.kind == "flag"})
 		}
@@ -171,6 +179,7 @@ func (r *Reader) defaultOf(st Setting) string {
 		if home, err := os.UserHomeDir(); err == nil {
 			st.def = filepath.Join(home, rest)
 		}
+		st.def = r.defaultStoreDir(st.def)
 	}
 	return cmp.Or(r.platform[st.Key].Value, st.def)
 }
@@ -178,6 +187,10 @@ func (r *Reader) defaultOf(st Setting) string {
 // registerSources gives viper each source of a setting, and returns the one that takes precedence.
 func (r *Reader) registerSources(v *viper.Viper, st Setting) (from source, err error) {
 	key := st.name()
+	if e, ok := r.overrides[key]; ok {
+		v.Set(key, e.text)
+		return e.source, nil
+	}
 	from = source{kind: "default"}
 	if d, ok := r.platform[key]; ok {
 		from = source{kind: "platform", name: d.From}

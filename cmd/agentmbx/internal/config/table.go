@@ -74,7 +74,7 @@ func (s *Settings) Table() []Setting {
 		{Key: "backup.keep", Env: []string{"MBX_BACKUP_KEEP"}, value: integer(&s.BackupKeep, 1, 1000), def: "7", reloadable: true, agreed: true,
 			doc: "number of verified backups to keep"},
 		{Key: "backup.age_recipient", Env: []string{"MBX_BACKUP_AGE_RECIPIENT"}, value: recipients(&s.AgeRecipient), protects: true, agreed: true,
-			doc: "encrypt backups to these recipients; keep the identity elsewhere"},
+			doc: "encrypt backups to these recipients (default those of the age identity, unless unencrypted backups are allowed)"},
 		{Env: []string{"MBX_BACKUP_AGE_IDENTITY"}, value: identities(&s.AgeIdentity), secret: true, noFile: true,
 			doc: "age identity that decrypts backups, for restores and drills"},
 		{Key: "backup.age_identity_file", Env: []string{"MBX_BACKUP_AGE_IDENTITY_FILE"}, value: optionalPath(&s.AgeIdentityFile),

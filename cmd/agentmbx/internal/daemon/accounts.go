@@ -15,16 +15,22 @@ import (
 // newAuthority returns the authority that decides who may enrol. issuer is nil unless the
 // relay is hosted.
 func newAuthority(ctx context.Context, s config.Settings, st store.Store, log *slog.Logger) (enrolment relay.EnrolmentAuthority, issuer admin.Issuer, err error) {
-	a := s.Accounts
-	if !a.Hosted() {
+	if !s.Accounts.Hosted() {
 		return authority.HostKey{}, nil, nil
 	}
-	accounts, err := jwks.New(ctx, jwks.Options{
-		Issuer: a.Issuer, Audience: s.PublicURL, ExtraAudiences: a.ExtraAudienceList(),
-		URL: a.KeysURL(), Discover: a.JWKSURL == "", DenyURL: a.DenyURL, Store: st, Log: log,
-	})
+	o := issuerOptions(s)
+	o.Store, o.Log = st, log
+	accounts, err := jwks.New(ctx, o)
 	if err != nil {
 		return nil, nil, err
 	}
 	return accounts, accounts, nil
+}
+
+func issuerOptions(s config.Settings) jwks.Options {
+	a := s.Accounts
+	return jwks.Options{
+		Issuer: a.Issuer, Audience: s.PublicURL, ExtraAudiences: a.ExtraAudienceList(),
+		URL: a.KeysURL(), Discover: a.JWKSURL == "", DenyURL: a.DenyURL,
+	}
 }

@@ -102,6 +102,7 @@ func TestEncryptedBackupRestoresTheConfiguration(t *testing.T) {
 	// This backup has no configuration file, so the recipient is lost.
 	restored = t.TempDir()
 	relay(restored, "restore", kept+"/redacted").want(t, 0, "")
+	env = env[1:] // the identity would supply it
 	p := serve(t, restored, env...)
 	relay(restored, "status").want(t, 5, "requires encrypted backups")
 	await(t, "the backup after the restore fails", func() bool { return strings.Contains(relay(restored, "status").out, "the last backup failed") })

@@ -161,7 +161,7 @@ func TestRelayNeverStartsEmptyBesideItsBucket(t *testing.T) {
 		{"MBX_RELAY_RESTORE_IF_EMPTY=false", 3, "MBX_RELAY_INIT"},
 		{"MBX_RELAY_RESTORE_IF_EMPTY=false MBX_RELAY_KEY=", 3, "MBX_RELAY_INIT"},
 		{"MBX_BACKUP_URL=", 2, "requires a bucket"},
-		{"MBX_BACKUP_AGE_RECIPIENT= MBX_BACKUP_URL=" + bucketURL + "-new", 2, "requires encryption"},
+		{"MBX_BACKUP_AGE_RECIPIENT= MBX_BACKUP_AGE_IDENTITY= MBX_BACKUP_URL=" + bucketURL + "-new", 2, "requires encryption"},
 		{"AWS_SECRET_ACCESS_KEY=", 2, "requires credentials"},
 		{"MBX_BACKUP_URL=" + bucketURL + "-mistyped RAILWAY_SERVICE_ID=s RAILWAY_VOLUME_MOUNT_PATH=" + r.dir, 3, "correct MBX_BACKUP_URL"},
 	} {

@@ -75,6 +75,8 @@ type checkResult struct {
 	OK       bool     `json:"ok"`
 	Errors   []string `json:"errors"`
 	Warnings []string `json:"warnings,omitempty"`
+
+	Probes []daemon.ServiceProbe `json:"probes,omitempty"`
 }
 
 func newConfigCheck(e cmdutil.Streams) *cobra.Command {
@@ -83,15 +85,24 @@ func newConfigCheck(e cmdutil.Streams) *cobra.Command {
 		Short: "Validate the settings without starting the relay",
 		Long: `Validate the settings, alert channels, certificates, keys and paths, and print every
 error. The exit code is 2 if there is one. Run it as the relay's user, with the
-relay's flags and environment.
+relay's flags and environment, or as root for the installed service.
 
 It changes no file, sends no alert and does not test whether the ports are free, so
-it can run beside the relay.`,
+it can run beside the relay.
+
+With --probe, it then tests the outside services, and exits with 5 if one fails. It writes
+and removes an object in the bucket, connects to the database, fetches the issuer's keys and
+deny list, prepares the ClickHouse tables, and sends a test alert to each channel.`,
 		Example: `  agentmbx relay config check --store-dir ./data
+  agentmbx relay config check --probe
   agentmbx relay config check --config new.yaml --json`,
 	}
 	r, asJSON := bindServeFlags(cmd), cmdutil.JSONFlag(cmd)
+	probe := cmd.Flags().Bool("probe", false, "also test the bucket, database, issuer, evidence sink and alert channels")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if err := r.BecomeServiceUser(); err != nil {
+			return err
+		}
 		s, err := r.Read()
 		known := applyRemembered(cmd.Context(), r, &s)
 		result, text := checkResult{OK: true, Errors: []string{}}, "the settings are valid"
@@ -111,6 +122,16 @@ it can run beside the relay.`,
 		}
 		for _, warning := range result.Warnings {
 			fmt.Fprintln(e.Err, "warning:", display.Line(warning))
+		}
+		if *probe && result.OK {
+			result.Probes, err = daemon.ProbeServices(cmd.Context(), s)
+			for _, p := range result.Probes {
+				text += "\n" + p.String()
+				if p.Error != "" {
+					result.Errors = append(result.Errors, p.String())
+				}
+			}
+			result.OK, err = err == nil, cmdutil.Unhealthy(err)
 		}
 		return cmdutil.Textf(result, "%s\n", display.Lines(text)).StoppedBy(err).Write(e, *asJSON)
 	}

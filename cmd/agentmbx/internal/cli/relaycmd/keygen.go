@@ -19,7 +19,8 @@ func NewKeygen(e cmdutil.Streams) *cobra.Command {
 file with mode 0600. The fingerprint that hosts check goes to stderr.
 
 With --age, generate a key that encrypts backups. The identity goes to stdout, for
-MBX_BACKUP_AGE_IDENTITY, and the recipient to stderr, for MBX_BACKUP_AGE_RECIPIENT.
+MBX_BACKUP_AGE_IDENTITY. To keep the identity off the relay, set MBX_BACKUP_AGE_RECIPIENT
+to the recipient instead, which goes to stderr.
 
 Nothing is stored. Keep both keys outside the relay's volume: a restore needs them.`,
 		Example: `  (umask 077; agentmbx relay keygen > relay.key)

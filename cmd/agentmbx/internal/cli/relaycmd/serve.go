@@ -13,7 +13,8 @@ func NewServe(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run the relay",
-		Long: `Run the relay on one store until it is stopped.
+		Long: `Run the relay on one store until it is stopped. "relay init" prepares the settings of a
+private relay.
 
 The relay key comes from MBX_RELAY_KEY, or else from relay.key in the store's folder,
 which the first start generates. On SIGTERM or an interrupt, the relay ends long polls,
@@ -28,6 +29,9 @@ socket, temporary files and local backups.`,
 	}
 	r := bindServeFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if err := r.BecomeServiceUser(); err != nil {
+			return err
+		}
 		return daemon.Run(cmd.Context(), e, r)
 	}
 	return cmd

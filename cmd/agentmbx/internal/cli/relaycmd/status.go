@@ -175,7 +175,7 @@ func statusProblem(s config.Settings, f StatusOutput) error {
 			return fmt.Errorf("the store is locked by a process that does not respond on the admin socket: %s; wait if it is starting, or restart it if admin.sock was removed", h)
 		}
 		if exists, err := sqlite.Exists(s.StoreDir); err == nil && !exists {
-			return fmt.Errorf("%w: %s has no store; if it was lost, see agentmbx relay restore -h; otherwise start one with: agentmbx relay serve --store-dir %[2]s", api.ErrNotRunning, s.StoreDir)
+			return fmt.Errorf("%w: %s has no store; %sif it was lost, see agentmbx relay restore -h; otherwise start one with: agentmbx relay serve --store-dir %[2]s", api.ErrNotRunning, s.StoreDir, config.ServiceHint())
 		}
 		return fmt.Errorf("%w: %s; start one with: agentmbx relay serve --store-dir %s", api.ErrNotRunning, s.StoreDir, s.StoreDir)
 	case !f.Healthy:

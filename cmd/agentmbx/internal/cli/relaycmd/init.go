@@ -1,0 +1,216 @@
+package relaycmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"strconv"
+
+	"filippo.io/age"
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/host"
+	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/loopback"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// NewInit returns "relay init".
+func NewInit(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "init",
+		Short: "Set up a private relay",
+		Long: `Generate the relay key and the age identity for backups, require approval or an invite
+for new hosts, test the bucket and the alert channel, and save the settings. "relay serve"
+and the other operator commands then need no variables.
+
+On a terminal and without --public-url, it asks for the public URL, a bucket and an alert
+channel. It also saves every setting in the environment. Give the bucket's credentials in
+AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or their _FILE forms, and a Telegram or email
+channel in MBX_ALERTS. For an http URL with a port, the relay listens on that port.
+
+The keys are saved in agentmbx.env in the store's folder or, for the installed service, in
+/etc/agentmbx/relay.env. No file is replaced, so a failed run can be repeated. The exit code
+is 3 if the relay is already set up differently or has a store, and 5 if a test fails.`,
+		Example: `  sudo agentmbx relay init
+  agentmbx relay init --public-url https://relay.example
+  agentmbx relay init --public-url https://relay.example --bucket s3://my-bucket/relay \
+    --s3-endpoint https://s3.example.com --alert slack --alert-url-file slack-url.txt`,
+	}
+	q := newQuestions(e, cmd)
+	return q.reader.Builder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
+		if err := refuseExisting(ctx, s); err != nil {
+			return nil, err
+		}
+		if err := q.askAll(ctx); err != nil {
+			return nil, err
+		}
+		return initRelay(ctx, q.reader)
+	})
+}
+
+func refuseExisting(ctx context.Context, s config.Settings) error {
+	exists, err := sqlite.Exists(s.StoreDir)
+	if err == nil && !exists && s.DatabaseURL != "" {
+		if _, err = storage.InfoOf(ctx, s); errors.Is(err, sqlite.ErrNoStore) {
+			return nil
+		}
+		exists = err == nil
+	}
+	if exists {
+		return cmdutil.Refused(fmt.Errorf("%s already has a relay's store, so nothing was changed: see its settings with agentmbx relay config show", s.StoreName()))
+	}
+	return err
+}
+
+// initResult is the output of "relay init --json".
+type initResult struct {
+	StoreDir    string                `json:"store_dir"`
+	PublicURL   string                `json:"public_url"`
+	Listen      string                `json:"listen"`
+	Authority   string                `json:"authority"`
+	Fingerprint string                `json:"fingerprint"`
+	Probes      []daemon.ServiceProbe `json:"probes,omitempty"`
+	Files       []string              `json:"files"`
+	Save        string                `json:"save"` // the file to copy elsewhere
+	Next        []string              `json:"next"` // commands
+}
+
+// initRelay completes, checks and saves the settings. It writes nothing until every check has passed.
+func initRelay(ctx context.Context, r *config.Reader) (*cmdutil.Result, error) {
+	s, key, err := completeSettings(r)
+	if err != nil {
+		return nil, err
+	}
+	files, err := r.PlanSave(s)
+	if err != nil {
+		return nil, err
+	}
+	unrestored := s
+	unrestored.RestoreIfEmpty = false // so that the files of a lost store are reported
+	if err := errors.Join(daemon.Check(s), daemon.CheckMachine(ctx, unrestored)); err != nil {
+		return nil, cmdutil.Usage(err)
+	}
+	out := initResult{StoreDir: s.StoreDir, PublicURL: s.PublicURL, Listen: net.JoinHostPort(s.Bind, strconv.Itoa(s.Port)),
+		Authority: s.Accounts.Authority, Fingerprint: key.Fingerprint(), Save: files[len(files)-1].Path}
+	if out.Probes, err = daemon.ProbeServices(ctx, s); err != nil {
+		return nil, cmdutil.Unhealthy(fmt.Errorf("nothing was saved, because a test failed: %w", err))
+	}
+	if err := refuseUsedBucket(ctx, s, key); err != nil {
+		return nil, err
+	}
+	if err := config.Save(s.StoreDir, files); err != nil {
+		return nil, err
+	}
+	for _, f := range files {
+		out.Files = append(out.Files, f.Path)
+	}
+	out.Next = nextCommands(r, s)
+	return cmdutil.Lines(out, out.lines(s)...), nil
+}
+
+// completeSettings generates the keys and chooses the settings that the operator left open.
+func completeSettings(r *config.Reader) (s config.Settings, _ wire.PublicKey, err error) {
+	if s, err = r.Read(); err != nil {
+		return s, wire.PublicKey{}, err
+	}
+	if _, err := host.ParseRelayURL(s.PublicURL); err != nil {
+		return s, wire.PublicKey{}, cmdutil.BadValue("--public-url", s.PublicURL, fmt.Errorf("give the URL at which hosts will reach this relay: %w", err))
+	}
+	choose := func(name, value string) {
+		if !r.IsSet(name) {
+			r.Set(name, value, name)
+		}
+	}
+	key, _, err := relay.LoadKey(s.StoreDir, s.Key, true)
+	if errors.Is(err, relay.ErrKeyLost) {
+		key, err = wire.GenerateKey()
+	}
+	identity, identityErr := age.GenerateX25519Identity()
+	if err = errors.Join(err, identityErr); err != nil {
+		return s, wire.PublicKey{}, err
+	}
+	choose("MBX_RELAY_KEY", key.Seed())
+	if s.AgeRecipient == "" && s.AgeIdentityFile == "" {
+		choose("MBX_BACKUP_AGE_IDENTITY", identity.String())
+	}
+	choose("authority", relay.AuthorityApproval)
+	if s.BackupURL != "" {
+		choose("restore_if_empty", "true")
+	}
+	// Such a URL names the relay's own port, unless the operator says that there is a proxy.
+	if u, err := url.Parse(s.PublicURL); err == nil && u.Scheme == s.Scheme() && u.Port() != "" && u.Path == "" && s.TrustProxy == "" {
+		choose("port", u.Port())
+		if ip := net.ParseIP(u.Hostname()); ip != nil && ip.IsLoopback() {
+			choose("bind", u.Hostname())
+		} else if ip != nil && ip.To4() == nil {
+			choose("bind", "::")
+		} else if !loopback.Is(u.Hostname()) {
+			choose("bind", "0.0.0.0")
+		}
+	}
+	s, err = r.Read()
+	return s, key.Public(), err
+}
+
+// refuseUsedBucket refuses the prefix of another relay, whose operator may have meant to recover it.
+func refuseUsedBucket(ctx context.Context, s config.Settings, key wire.PublicKey) error {
+	at, ok := s.Bucket()
+	if !ok {
+		return nil
+	}
+	folders, err := offsite.NewClient(s.S3).Folders(ctx, at)
+	for _, f := range folders {
+		if f.Fingerprint() != key.Fingerprint() {
+			return cmdutil.Refused(fmt.Errorf("%s has backups of the relay key %s, so nothing was saved: to recover that relay, put its saved variables back and start it; for a new relay, choose another prefix", at, f.Fingerprint()))
+		}
+	}
+	return err
+}
+
+func nextCommands(r *config.Reader, s config.Settings) []string {
+	sudo, store := "", ""
+	if r.IsSet("store_dir") {
+		store = " --store-dir " + input.ShellQuote(s.StoreDir)
+	}
+	serve := "agentmbx relay serve" + store
+	if r.IsService() {
+		sudo, serve = "sudo ", "sudo systemctl enable --now agentmbx-relay"
+	}
+	if !s.Accounts.Approval() {
+		return []string{serve}
+	}
+	return []string{serve, sudo + "agentmbx relay admin invites create --uses 2" + store}
+}
+
+func (o initResult) lines(s config.Settings) []string {
+	lines := []string{"relay key   " + o.Fingerprint, "public URL  " + o.PublicURL, "listens on  " + o.Listen, "authority   " + o.Authority}
+	for _, p := range o.Probes {
+		lines = append(lines, "tested      "+p.Service)
+	}
+	for _, path := range o.Files {
+		lines = append(lines, "saved       "+path)
+	}
+	lines = append(lines, "", "Copy "+o.Save+" to a safe place on another machine, such as a password manager.",
+		"It holds the keys, and you cannot restore a backup without it.")
+	if s.BackupURL == "" {
+		lines = append(lines, "Backups stay on this machine until you add a bucket: see docs/offsite.md.")
+	}
+	if u, err := url.Parse(o.PublicURL); err == nil && loopback.Is(s.Bind) && !loopback.Is(u.Hostname()) {
+		lines = append(lines, "Hosts need a proxy from the public URL to "+o.Listen+": see docs/proxy.md.")
+	}
+	lines = append(lines, "", "Next:")
+	for _, command := range o.Next {
+		lines = append(lines, "  "+command)
+	}
+	return lines
+}

@@ -1,0 +1,46 @@
+package cmdutil
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/charmbracelet/x/term"
+
+	"github.com/agentmbx/agentmbx/relay/input"
+)
+
+// Prompt asks a question and returns the trimmed answer, which is not echoed if it is a
+// secret. e.In must be [Interactive].
+func Prompt(ctx context.Context, e Streams, question string, secret bool) (string, error) {
+	fd := e.In.(*os.File).Fd()
+	state, err := term.GetState(fd)
+	if err != nil {
+		return "", fmt.Errorf("read from the terminal: %w", err)
+	}
+	defer term.Restore(fd, state) // after an interrupt, the read below has not turned the echo back on
+	fmt.Fprint(e.Err, question+": ")
+	var line []byte
+	done := make(chan error, 1)
+	go func() { // a read from a terminal cannot be cancelled
+		var err error
+		if secret {
+			line, err = term.ReadPassword(fd)
+			fmt.Fprintln(e.Err)
+		} else {
+			line, err = bufio.NewReader(e.In).ReadBytes('\n')
+		}
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		if err == nil {
+			return input.Trim(string(line)), nil
+		}
+	case <-ctx.Done():
+	}
+	fmt.Fprintln(e.Err)
+	return "", Refused(errors.New("the question was not answered, so nothing was done"))
+}

@@ -1,0 +1,144 @@
+package config
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	"filippo.io/age"
+	"github.com/spf13/cobra"
+)
+
+func TestParseEnvFile(t *testing.T) {
+	for file, want := range map[string]string{
+		"A=x":                          "x",
+		"\ufeff# c\r\n; c\r\nA=x\r\n":  "x",
+		"  A = x y \t\n":               "x y",
+		"A=1\nA=2\n":                   "2",
+		"A=\nB=x\n":                    "",
+		"A=$HOME # text\n":             "$HOME # text",
+		`A={"k":"v"}`:                  `{"k":"v"}`,
+		`A='a "b" \n'`:                 `a "b" \n`,
+		`A="a \"b\" \\ \$ \n"`:         `a "b" \ $ \n`,
+		"A='one\nB=two'\n":             "one\nB=two",
+		"A=one\\\ntwo\\ \\\\\nB=x\n":   `onetwo \`,
+		`A='a' "b"c`:                   "abc",
+		"B='\n'\n\nA=\"x\\\ny\"  \n\n": "xy",
+	} {
+		vars, errs := parseEnvFile("f", []byte(file))
+		if e, ok := vars["A"]; !ok || e.text != want || errs != nil {
+			t.Errorf("%q: got %q, %v; want %q", file, e.text, errs, want)
+		}
+	}
+	for _, line := range []string{"export A=s3cret", "s3cret", "A='s3cret", "A: s3cret"} {
+		vars, errs := parseEnvFile("f", []byte("B=\"\n\"\n"+line+"\nC=x\n"))
+		if got := fmt.Sprint(errs); !strings.HasPrefix(got, "[f:3: ") || len(errs) != 1 || strings.Contains(got, "s3cret") || vars["C"].key.Line != 4 {
+			t.Errorf("%q: got %s; want one error for line 3, without its text", line, got)
+		}
+	}
+}
+
+const awkwardValue = "a b\"c'd$e`f\\g\n#h\\"
+
+func FuzzEnvFile(f *testing.F) {
+	f.Add(awkwardValue)
+	f.Add("A='x\n")
+	f.Fuzz(func(t *testing.T, value string) {
+		parseEnvFile("f", []byte(value))
+		if strings.Contains(value, "\r") || !utf8.ValidString(value) {
+			return
+		}
+		vars, errs := parseEnvFile("f", []byte(formatEnvLine("A", value)))
+		if vars["A"].text != value || len(vars) != 1 || errs != nil {
+			t.Errorf("got %q, %v; want %q", vars["A"].text, errs, value)
+		}
+	})
+}
+
+func TestShellReadsAnEnvLine(t *testing.T) {
+	if got, err := exec.Command("sh", "-c", formatEnvLine("A", awkwardValue)+`printf %s "$A"`).Output(); err != nil || string(got) != awkwardValue {
+		t.Errorf("got %q, %v; want %q", got, err, awkwardValue)
+	}
+}
+
+func writePrivate(t *testing.T, path, text string) string {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func TestStoreEnvFile(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("MBX_RELAY_DIR", dir)
+	t.Setenv("MBX_RELAY_PORT", "3")
+	writePrivate(t, filepath.Join(dir, settingsFile), "port: 1\nbind: 127.0.0.2\nlog_level: warn\n")
+	path := writePrivate(t, filepath.Join(dir, storeEnvFile),
+		"MBX_RELAY_PORT=2\nMBX_RELAY_BIND=127.0.0.3\nMBX_RELAY_KEY_FILE="+writePrivate(t, filepath.Join(dir, "k"), "seed\n"))
+	r := Bind(&cobra.Command{})
+	s, err := r.Read()
+	if got := fmt.Sprint(s.Port, " ", s.Bind, " ", s.LogLevel, " ", s.Key); err != nil || got != "3 127.0.0.3 warn seed" {
+		t.Errorf("got %s, %v; want the environment first, then agentmbx.env, then agentmbx.yaml", got, err)
+	}
+
+	wantError := func(want string) {
+		t.Helper()
+		if _, err := r.Read(); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "s3cret") {
+			t.Errorf("got %v; want %q and no secret", err, want)
+		}
+	}
+	for text, want := range map[string]string{
+		"MBX_RELAY_AUTHORTY=approval":                "did you mean MBX_RELAY_AUTHORITY?",
+		"MBX_RELAY_DIR=/elsewhere":                   ":1: this file cannot set",
+		"s3cret=":                                    ":1: this file cannot set",
+		"\nMBX_BACKUP_AGE_IDENTITY=s3cret":           "MBX_BACKUP_AGE_IDENTITY in " + path + ":2 is refused",
+		"MBX_RELAY_KEY=s3cret\nMBX_RELAY_KEY_FILE=k": "MBX_RELAY_KEY_FILE is also set",
+	} {
+		writePrivate(t, path, text)
+		wantError(want)
+	}
+	if err := os.Chmod(writePrivate(t, path, ""), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	wantError("chmod")
+	if err := os.Remove(path); err != nil {
+		t.Fatal(err)
+	}
+	wantError("no such file") // a reload must not drop the settings
+}
+
+func TestRecipientIsDerived(t *testing.T) {
+	id, _ := age.GenerateX25519Identity()
+	other, _ := age.GenerateX25519Identity()
+	hybrid, _ := age.GenerateHybridIdentity()
+	file := func(ids ...fmt.Stringer) (path string) {
+		var text string
+		for _, id := range ids {
+			text += id.String() + "\n"
+		}
+		return writePrivate(t, filepath.Join(t.TempDir(), "ids"), text)
+	}
+	type env = map[string]string
+	for name, c := range map[string]struct {
+		env  env
+		want string
+	}{
+		"variable":      {env{"MBX_BACKUP_AGE_IDENTITY": id.String()}, id.Recipient().String()},
+		"file":          {env{"MBX_BACKUP_AGE_IDENTITY_FILE": file(id, other)}, id.Recipient().String() + "," + other.Recipient().String()},
+		"post-quantum":  {env{"MBX_BACKUP_AGE_IDENTITY_FILE": file(id, hybrid)}, hybrid.Recipient().String()},
+		"recipient set": {env{"MBX_BACKUP_AGE_IDENTITY": id.String(), "MBX_BACKUP_AGE_RECIPIENT": other.Recipient().String()}, other.Recipient().String()},
+		"opted out":     {env{"MBX_BACKUP_AGE_IDENTITY": id.String(), "MBX_BACKUP_ALLOW_UNENCRYPTED": "true"}, ""},
+		"missing file":  {env{"MBX_BACKUP_AGE_IDENTITY_FILE": "$HOME/none"}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if s, _, err := (settingsCase{env: c.env}).read(t); err != nil || s.AgeRecipient != c.want {
+				t.Errorf("got %.70q, %v; want %.70q", s.AgeRecipient, err, c.want)
+			}
+		})
+	}
+}

@@ -1,0 +1,106 @@
+package config
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store/owner"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+// Set overrides a setting in later reads. name is the setting's key or, if it has none, its
+// variable. Errors call the value origin.
+func (r *Reader) Set(name, text, origin string) {
+	r.overrides[name] = entry{text, source{kind: "flag", name: origin}}
+}
+
+// IsSet reports whether the last read found a setting, instead of using its default.
+func (r *Reader) IsSet(name string) bool { return r.sources[name].kind != "default" }
+
+// SavedFile is a settings file that [Reader.PlanSave] has prepared.
+type SavedFile struct {
+	Path    string
+	content []byte
+}
+
+// PlanSave returns the files from which a later command reads s, the result of the last
+// read, without flags or variables. Settings that can be reloaded go into the settings file.
+// The last file is the environment file, which has the keys. PlanSave refuses if a file
+// exists with other contents.
+func (r *Reader) PlanSave(s Settings) (files []SavedFile, err error) {
+	env := SavedFile{filepath.Join(s.StoreDir, storeEnvFile), []byte("# The keys and settings of an agentmbx relay. Keep a copy on another machine.\n")}
+	if r.IsService() {
+		env.Path = serviceEnvFile
+	}
+	reloadable := map[string]any{}
+	for _, st := range s.Table()[1:] { // all but the store's folder
+		from, text := r.sources[st.name()], r.texts[st.name()]
+		if f, isText := st.value.(field[string]); isText {
+			text = *f.to // a path is now absolute
+		}
+		saved := from.file == r.lastFile && from.file != "" || st.reloadable && from.file == env.Path
+		switch {
+		case from.kind == "default" || from.kind == "platform" || text == "" || saved:
+		case slices.Contains([]string{"init", "restore_from"}, st.Key): // for one start only
+		case strings.HasPrefix(st.Key, "s3.") && s.BackupURL == "": // meant for another program
+		case st.value.syntax().section:
+			var section any
+			err = errors.Join(err, yaml.Unmarshal([]byte(text), &section))
+			reloadable[st.Key] = section
+		case st.reloadable:
+			reloadable[st.Key] = text
+		default:
+			env.content = append(env.content, formatEnvLine(st.Env[0], text)...)
+		}
+	}
+	if err != nil {
+		return nil, errors.New("alerts: the settings cannot be saved as YAML") // err may quote a secret
+	}
+	if len(reloadable) > 0 {
+		f := SavedFile{Path: cmp.Or(r.lastFile, filepath.Join(s.StoreDir, settingsFile))}
+		if f.content, err = yaml.Marshal(reloadable); err != nil {
+			return nil, err
+		}
+		files = append(files, f)
+	}
+	files = append(files, env)
+	for _, f := range files {
+		if old, err := os.ReadFile(f.Path); err == nil && !bytes.Equal(old, f.content) {
+			return nil, cmdutil.Refused(fmt.Errorf("%s exists with other settings, and was not changed: edit it, or move it away and run this command again", f.Path))
+		}
+	}
+	return files, nil
+}
+
+// Save writes private files, and replaces none. Under root, a file gets its folder's owner.
+func Save(storeDir string, files []SavedFile) error {
+	if err := sqlite.MakeFolder(storeDir); err != nil {
+		return err
+	}
+	for _, f := range files {
+		tmp, err := owner.CreateTemp(filepath.Dir(f.Path), ".init-*.partial")
+		if err == nil {
+			err = safefile.WriteVia(tmp, f.Path, f.content, false)
+		}
+		if errors.Is(err, fs.ErrExist) {
+			if old, _ := os.ReadFile(f.Path); bytes.Equal(old, f.content) {
+				continue // from an earlier run
+			}
+		}
+		if err != nil {
+			return fmt.Errorf("save %s: %w", f.Path, err)
+		}
+	}
+	return nil
+}

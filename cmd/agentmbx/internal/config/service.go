@@ -1,0 +1,128 @@
+package config
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"syscall"
+
+	"github.com/agentmbx/agentmbx/relay/safefile"
+)
+
+// The names in docs/install/agentmbx-relay.service.
+const (
+	serviceUser     = "agentmbx-relay"
+	serviceStoreDir = "/var/lib/agentmbx-relay"
+	serviceEnvFile  = "/etc/agentmbx/relay.env"
+)
+
+// service is the relay that systemd runs on this machine.
+type service struct {
+	user     *user.User
+	storeDir string
+	vars     map[string]entry
+	err      error   // the environment file is unreadable
+	skipped  []error // its lines that systemd ignores too
+	selected bool    // the last read was for its store
+}
+
+// findService returns the installed service, or nil. Only root can read its variables.
+func findService() *service {
+	if _, err := os.Stat(filepath.Dir(serviceEnvFile)); err != nil || os.Geteuid() != 0 {
+		return nil
+	}
+	u, err := user.Lookup(serviceUser)
+	if err != nil {
+		return nil
+	}
+	s := &service{user: u}
+	file, err := safefile.Read(serviceEnvFile, maxSettingsFile)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		s.err = fmt.Errorf("read settings: %w", err)
+	}
+	s.vars, s.skipped = parseEnvFile(serviceEnvFile, file)
+	s.storeDir = filepath.Clean(cmp.Or(s.vars["MBX_RELAY_DIR"].text, serviceStoreDir))
+	return s
+}
+
+// defaultStoreDir returns the service's folder instead of own, unless root has a relay there.
+func (r *Reader) defaultStoreDir(own string) string {
+	if entries, _ := os.ReadDir(own); len(entries) == 0 && r.service() != nil {
+		return r.service().storeDir
+	}
+	return own
+}
+
+// applyService applies the service's variables if storeDir is its store.
+func (r *Reader) applyService(storeDir string) []error {
+	s := r.service()
+	if s == nil {
+		return nil
+	}
+	if s.selected = storeDir == s.storeDir; !s.selected {
+		return nil
+	} else if s.err != nil {
+		return []error{s.err}
+	}
+	for _, err := range s.skipped {
+		r.cmd.PrintErrf("agentmbx: warning: %v; the line is ignored\n", err)
+	}
+	s.skipped = nil
+	errs, settings := r.applyEnvFile(s.vars), settingVariables(declaredSettings())
+	for name, e := range s.vars {
+		// Other variables, such as HTTPS_PROXY, are read from the environment.
+		if !slices.Contains(settings, name) && os.Getenv(name) == "" {
+			if err := os.Setenv(name, e.text); err != nil {
+				errs = append(errs, fmt.Errorf("%s: %w", e.source, err))
+			}
+		}
+	}
+	return errs
+}
+
+// IsService reports whether the last read found the settings of the installed service.
+func (r *Reader) IsService() bool { return r.service() != nil && r.service().selected }
+
+// BecomeServiceUser gives up root if the settings are the installed service's and its user
+// owns the store's folder. The process then has the same access to files as the service.
+func (r *Reader) BecomeServiceUser() error {
+	if r.service() == nil {
+		return nil
+	}
+	s, _ := r.ReadAll() // the caller's own read reports the errors
+	info, err := os.Stat(s.StoreDir)
+	if !r.IsService() || err != nil {
+		return nil
+	}
+	u, uid := r.service().user, int(info.Sys().(*syscall.Stat_t).Uid)
+	if u.Uid != strconv.Itoa(uid) {
+		return nil
+	}
+	ids, err := u.GroupIds()
+	var groups []int
+	for _, id := range append([]string{u.Gid}, ids...) {
+		gid, parseErr := strconv.Atoi(id)
+		groups, err = append(groups, gid), cmp.Or(err, parseErr)
+	}
+	if err == nil {
+		err = cmp.Or(syscall.Setgroups(groups), syscall.Setgid(groups[0]), syscall.Setuid(uid))
+	}
+	if err != nil {
+		return fmt.Errorf("switch to the user %s: %w", serviceUser, err)
+	}
+	return nil
+}
+
+// ServiceHint returns how a user other than root reaches the installed service, or "".
+func ServiceHint() string {
+	if _, err := os.Stat(serviceEnvFile); os.Geteuid() == 0 || errors.Is(err, fs.ErrNotExist) {
+		return ""
+	}
+	return "to reach the agentmbx-relay service, run the command with sudo; "
+}
