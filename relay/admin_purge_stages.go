@@ -274,7 +274,7 @@ func (p *purger) removeMetadata() (bool, error) {
 	done := len(keys) <= limit
 	keys = keys[:min(len(keys), limit)]
 	for _, key := range keys {
-		if err := cmp.Or(p.removePolicies(key), p.removeFormerNames(key), p.saveSlots(pairingPrefix+key.String(), nil)); err != nil {
+		if err := cmp.Or(p.removePolicies(key), p.removeFormerNames(key), p.removeLegacyState(key), p.saveSlots(pairingPrefix+key.String(), nil)); err != nil {
 			return false, err
 		}
 		if err := p.countAccessChange(p.tx.FinishPurge(key)); err != nil {
