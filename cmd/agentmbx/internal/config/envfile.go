@@ -38,7 +38,7 @@ var (
 // that it skipped. Errors never quote a line, which may hold a secret.
 func parseEnvFile(path string, file []byte) (vars map[string]entry, errs []error) {
 	vars = map[string]entry{}
-	for text, line := string(input.Text(file)), 1; text != ""; {
+	for text, line := strings.ReplaceAll(string(input.Text(file)), "\r", "\n"), 1; text != ""; {
 		first, rest, _ := strings.Cut(text, "\n")
 		if m := envAssignment.FindStringSubmatch(text); m != nil {
 			var value strings.Builder
@@ -87,10 +87,15 @@ func (r *Reader) readStoreEnv(storeDir string) (map[string]entry, []error) {
 		return nil, []error{fmt.Errorf("read settings: %w", err)}
 	}
 	vars, errs := parseEnvFile(path, file)
+	if len(vars) == 0 { // the relay would start without its key, and open to anyone
+		errs = append(errs, fmt.Errorf("%s sets no variable: put your copy back, or remove the file", path))
+	}
 	known := settingVariables(declaredSettings()[1:]) // all but the store's folder
 	for name, e := range vars {
 		if !slices.Contains(known, name) {
 			errs = append(errs, fmt.Errorf("%s:%d: this file cannot set that variable: did you mean %s?", path, e.key.Line, closestName(name, known)))
+		} else if st, _ := findSetting(func(st Setting) bool { return st.Env[0] == name }); st.protects && isBlank(st, e.text) {
+			errs = append(errs, fmt.Errorf("%s:%d: %s is empty: set it, or remove the line", path, e.key.Line, name))
 		}
 	}
 	return vars, errs

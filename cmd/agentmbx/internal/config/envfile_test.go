@@ -18,6 +18,7 @@ func TestParseEnvFile(t *testing.T) {
 		"A=x":                          "x",
 		"\ufeff# c\r\n; c\r\nA=x\r\n":  "x",
 		"  A = x y \t\n":               "x y",
+		"# c\rA=x\rB=y\r":              "x",
 		"A=1\nA=2\n":                   "2",
 		"A=\nB=x\n":                    "",
 		"A=$HOME # text\n":             "$HOME # text",
@@ -95,6 +96,8 @@ func TestStoreEnvFile(t *testing.T) {
 	for text, want := range map[string]string{
 		"MBX_RELAY_AUTHORTY=approval":                "did you mean MBX_RELAY_AUTHORITY?",
 		"MBX_RELAY_DIR=/elsewhere":                   ":1: this file cannot set",
+		"# only a comment":                           "sets no variable",
+		"MBX_RELAY_AUTHORITY=":                       ":1: MBX_RELAY_AUTHORITY is empty",
 		"s3cret=":                                    ":1: this file cannot set",
 		"\nMBX_BACKUP_AGE_IDENTITY=s3cret":           "MBX_BACKUP_AGE_IDENTITY in " + path + ":2 is refused",
 		"MBX_RELAY_KEY=s3cret\nMBX_RELAY_KEY_FILE=k": "MBX_RELAY_KEY_FILE is also set",

@@ -77,10 +77,14 @@ func (r *Reader) PlanSave(s Settings) (files []SavedFile, err error) {
 	files = append(files, env)
 	for _, f := range files {
 		if old, err := os.ReadFile(f.Path); err == nil && !bytes.Equal(old, f.content) {
-			return nil, cmdutil.Refused(fmt.Errorf("%s exists with other settings, and was not changed: edit it, or move it away and run this command again", f.Path))
+			return nil, existsError(f.Path)
 		}
 	}
 	return files, nil
+}
+
+func existsError(path string) error {
+	return cmdutil.Refused(fmt.Errorf("%s exists with other settings, and was not changed: edit it, or move it away and run this command again", path))
 }
 
 // Save writes private files, and replaces none. Under root, a file gets its folder's owner.
@@ -97,6 +101,7 @@ func Save(storeDir string, files []SavedFile) error {
 			if old, _ := os.ReadFile(f.Path); bytes.Equal(old, f.content) {
 				continue // from an earlier run
 			}
+			return existsError(f.Path)
 		}
 		if err != nil {
 			return fmt.Errorf("save %s: %w", f.Path, err)
