@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,8 +62,11 @@ type Message struct {
 // second case it must not receive mail for a bare name (one without @host), because any
 // peer could have caused its creation.
 func ensureMailbox(t *tx, name string, byLocalUser bool) error {
-	return t.Exec(`INSERT INTO mailboxes (name, created_at, made) VALUES (?1, ?2, ?3)
-		ON CONFLICT (name) DO UPDATE SET made = 1 WHERE ?3 AND NOT made`, name, t.Now, byLocalUser)
+	if !byLocalUser {
+		return hostdb.EnsureMailboxForMail(t, name)
+	}
+	return t.Exec(`INSERT INTO mailboxes (name, created_at, made) VALUES (?, ?, 1)
+		ON CONFLICT (name) DO UPDATE SET made = 1 WHERE NOT made`, name, t.Now)
 }
 
 // AddMailbox creates a mailbox. If the mailbox exists and roles is not empty, it replaces
@@ -227,6 +231,7 @@ func (h *Host) advanceDelivery(t *tx, mailbox, id, state, note, done string) (Me
 	}
 	m.State, m.Note, m.Did = state, note, done
 	err = t.Exec("UPDATE deliveries SET state = ?, at = ?, note = ?, did = ? WHERE msg = ? AND mailbox = ?", state, t.Now, note, done, id, mailbox)
+	err = cmp.Or(err, hostdb.MarkMailboxUsed(t, mailbox))
 	if err == nil && origin != "" {
 		err = h.queueReceipt(t, id, origin, wire.Receipt{
 			Msg: wireID(id), Recipient: mailbox + "@" + h.Name(), State: state, At: time.UnixMilli(t.Now), Note: note, Did: done,
@@ -269,10 +274,12 @@ func (h *Host) storeMessage(t *tx, id string, e wire.Envelope, opened []byte, or
 	return nil
 }
 
+// alertAddress returns the sender of this host's own alerts.
+func (h *Host) alertAddress() string { return "agentmbx@" + h.Name() }
+
 func (h *Host) storeAlert(t *tx, mailbox, subject, body string) error {
-	from := "agentmbx@" + h.Name()
 	e := wire.Envelope{
-		V: 3, ID: wire.NewID(time.UnixMilli(t.Now)), TS: wire.FormatTime(time.UnixMilli(t.Now)), From: from,
+		V: 3, ID: wire.NewID(time.UnixMilli(t.Now)), TS: wire.FormatTime(time.UnixMilli(t.Now)), From: h.alertAddress(),
 		To: []string{mailbox + "@" + h.Name()}, Kind: "alert", Subject: wire.Cut(display.Line(subject), 200), Body: body,
 		Refs: []string{}, Meta: emptyMeta(),
 	}

@@ -16,6 +16,10 @@ const (
 	unsupportedReceiptDelay = time.Hour // retry delay if the peer does not support receipts
 
 	maxConfirmations = 1000 // per message
+
+	// newMailboxNote is the note of a "delivered" receipt from a new mailbox. Senders
+	// recognise it by its exact text. Older ones treat it like any other note.
+	newMailboxNote = "new mailbox: check the name"
 )
 
 // queueReceipt signs a receipt for a delivery of the message id and queues it for origin,
@@ -27,6 +31,11 @@ func (h *Host) queueReceipt(t *tx, id, origin string, r wire.Receipt, mailbox st
 		return err
 	}
 	r.Seq = seq
+	if isNew, err := hostdb.IsNewMailbox(t, mailbox); err != nil {
+		return err
+	} else if isNew && r.State == StateDelivered && r.Note == "" {
+		r.Note = newMailboxNote
+	}
 	signed := wire.MakeReceipt(h.self.Keyring().Key, r)
 	if err := t.Exec("UPDATE deliveries SET receipt = NULL, seq = ? WHERE msg = ? AND mailbox = ?", seq, id, mailbox); err != nil {
 		return err

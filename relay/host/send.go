@@ -90,6 +90,13 @@ func (h *Host) queueMessage(t *tx, d Draft) (Sent, error) {
 		return Sent{}, err
 	}
 	s := Sent{ID: e.ID, Local: plan.local, Hosts: []string{}}
+	for _, box := range plan.local {
+		if isNew, err := hostdb.IsNewMailbox(t, box); err != nil {
+			return Sent{}, err
+		} else if isNew {
+			s.Warnings = append(s.Warnings, box+" is a "+newMailboxNote)
+		}
+	}
 	for _, p := range plan.hosts {
 		to, err := json.Marshal(plan.recipients[p.HostID])
 		if err != nil {

@@ -39,6 +39,10 @@ type Confirmation struct {
 	At        time.Time `json:"at"`
 	Note      string    `json:"note,omitempty"`
 	Did       string    `json:"did,omitempty"`
+
+	// NewMailbox reports that mail created the mailbox, and that nobody had used it when
+	// this message arrived. The name may be mistyped. A later state clears it.
+	NewMailbox bool `json:"new_mailbox,omitempty"`
 }
 
 // SentMail returns a message that this host sent.
@@ -108,9 +112,9 @@ func (m *SentMessage) loadProgress(t *tx, id string) (err error) {
 		return err
 	}
 	m.Confirmations, err = hostdb.Collect(t, func(c *Confirmation) []any {
-		return []any{&c.Recipient, &c.State, hostdb.ScanMillis(&c.At), &c.Note, &c.Did}
+		return []any{&c.Recipient, &c.State, hostdb.ScanMillis(&c.At), &c.Note, &c.Did, &c.NewMailbox}
 	},
-		"SELECT recipient, state, at, note, did FROM confirmations WHERE msg = ? ORDER BY recipient", id)
+		"SELECT recipient, state, at, note, did, state = 'delivered' AND note = ? FROM confirmations WHERE msg = ? ORDER BY recipient", newMailboxNote, id)
 	return err
 }
 

@@ -77,6 +77,7 @@ var choices = map[string]map[string][]string{
 	"agentmbx relay admin profile":            {"": api.ProfileKinds},
 	"agentmbx relay admin queues":             {"sort": {string(store.ByDepth), string(store.ByOldest), string(store.ByBytes)}},
 	"agentmbx relay admin rejections":         {"kind": relay.RefusedReasons},
+	"agentmbx reply":                          {"kind": hostcmd.MailKinds},
 	"agentmbx send":                           {"kind": hostcmd.MailKinds},
 }
 

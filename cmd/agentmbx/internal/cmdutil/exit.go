@@ -17,11 +17,12 @@ const (
 	CodeRefused   = 3 // a safety check failed, as for a held lock or a wrong key
 	CodeNotFound  = 4
 	CodeUnhealthy = 5 // the command ran and found a problem
+	CodeTimeout   = 6 // nothing arrived within --timeout
 )
 
 // ExitCodes describes the exit codes in help text.
 const ExitCodes = `Exit codes: 0 success, 1 failure, 2 invalid usage or setting,
-3 refused for safety, 4 not found, 5 a check found a problem.`
+3 refused for safety, 4 not found, 5 a check found a problem, 6 no mail within --timeout.`
 
 // ExitError is an error with a process exit code.
 type ExitError struct {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -21,15 +22,22 @@ type inboxPage struct {
 }
 
 func NewInbox(e cmdutil.Streams) *cobra.Command {
-	var after string
-	var all, notify bool
+	var after, timeoutText string
+	var all, notify, wait bool
+	var timeout time.Duration
 	cmd := &cobra.Command{
 		Use:   "inbox [MAILBOX]",
 		Short: "List a mailbox's messages that are not acked yet",
 		Long: `List the messages in a mailbox (owner by default) that are not acked yet, oldest first,
-without bodies. --notify marks them as notified, which their senders can see.`,
+without bodies. --notify marks them as notified, which their senders can see.
+
+With --wait, if there is nothing to list, the command waits until a message arrives. To
+wait for the next one, ack the earlier ones or pass the last ID to --after. The mailbox
+must exist, and mail from other hosts arrives only while the daemon runs.
+The exit code is 6 if --timeout passes without mail, and 1 after an interrupt.`,
 		Example: `  agentmbx inbox
-  agentmbx inbox reviewer --notify --json`,
+  agentmbx inbox reviewer --notify --json
+  agentmbx inbox reviewer --wait --timeout 10m`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}
 	f := cmd.Flags()
@@ -37,7 +45,19 @@ without bodies. --notify marks them as notified, which their senders can see.`,
 	f.StringVar(&after, "after", "", "start after the message with this `id`")
 	limit := cmdutil.LimitFlag(cmd, 50, "maximum number of messages to list")
 	f.BoolVar(&notify, "notify", false, "mark the listed messages as notified")
+	f.BoolVar(&wait, "wait", false, "wait until there is a message to list")
+	f.StringVar(&timeoutText, "timeout", "", "with --wait, give up after this `duration`, such as 30s (default no limit)")
 	asJSON := cmdutil.JSONFlag(cmd)
+	cmdutil.Check(cmd, func([]string) (err error) {
+		if !f.Changed("timeout") {
+			return nil
+		}
+		if !wait {
+			return cmdutil.Usage(fmt.Errorf("--timeout requires --wait: see %s -h", cmd.CommandPath()))
+		}
+		timeout, err = cmdutil.Duration("--timeout", timeoutText, false)
+		return err
+	})
 	return onHost(e, cmd).Run(func(ctx context.Context, h *host.Host, args []string) error {
 		page := inboxPage{Mailbox: "owner"}
 		if len(args) == 1 {
@@ -46,12 +66,19 @@ without bodies. --notify marks them as notified, which their senders can see.`,
 		if (page.Mailbox == "list" || page.Mailbox == "ls") && cmdutil.ExitCode(checkMailboxExists(ctx, h, page.Mailbox)) == cmdutil.CodeNotFound {
 			page.Mailbox = "owner" // "inbox list", unless a mailbox has that name
 		}
-		msgs, err := h.Inbox(ctx, page.Mailbox, after, all, *limit+1)
+		list := func() ([]host.Message, error) { return h.Inbox(ctx, page.Mailbox, after, all, *limit+1) }
+		msgs, err := list()
 		if err == nil && len(msgs) == 0 {
 			err = checkMailboxExists(ctx, h, page.Mailbox)
 		}
+		if err == nil && len(msgs) == 0 && wait {
+			msgs, err = waitForMail(ctx, e, h, timeout, list)
+		}
 		if err != nil {
 			return err
+		}
+		if len(msgs) == 0 && wait {
+			return cmdutil.WithCode(cmdutil.CodeTimeout, fmt.Errorf("no mail arrived for %s within %s", page.Mailbox, timeoutText))
 		}
 		page.Messages, page.More = msgs[:min(len(msgs), *limit)], len(msgs) > *limit
 		err = cmdutil.Render(page, printInbox).Write(e, *asJSON)

@@ -2,6 +2,7 @@ package hostcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/host"
 )
 
@@ -23,7 +25,7 @@ func NewMailbox(e cmdutil.Streams) *cobra.Command {
 		Short: "List the mailboxes of this host",
 		Example: `  agentmbx mailbox
   agentmbx mailbox add reviewer --role review`,
-	}, newMailboxAdd(e))
+	}, newMailboxAdd(e), newMailboxRemove(e))
 	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
 		boxes, err := h.Mailboxes(ctx)
 		return cmdutil.Render(mailboxList{boxes}, printMailboxes), err
@@ -64,5 +66,43 @@ remove the last role.`,
 			line += ", roles " + strings.Join(roles, ", ")
 		}
 		return cmdutil.Lines(boxes[i], line), nil
+	})
+}
+
+// removedMailbox is what `mailbox remove --json` prints.
+type removedMailbox struct {
+	Removed  string `json:"removed"`
+	Messages int64  `json:"messages"`
+	MovedTo  string `json:"moved_to,omitempty"`
+}
+
+func newMailboxRemove(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "remove MAILBOX",
+		Short: "Remove a mailbox",
+		Long: `Remove a mailbox with its roles and its acked messages. agentmbx prune frees their disk
+space. If a message is not acked, the command changes nothing and exits with 3: ack
+it first, or use --move-to to keep all the messages.
+
+The mailbox owner cannot be removed. Mail sent to name@thishost creates a removed
+mailbox again.`,
+		Example: `  agentmbx mailbox remove reviewer
+  agentmbx mailbox remove reviwer --move-to reviewer`,
+		Args: cmdutil.NArgs(1, 1, "the name of a mailbox"),
+	}
+	moveTo := cmd.Flags().String("move-to", "", "move its messages to this `mailbox`")
+	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, args []string) (*cmdutil.Result, error) {
+		n, err := h.RemoveMailbox(ctx, args[0], *moveTo)
+		switch {
+		case errors.Is(err, host.ErrNoMailbox):
+			return nil, cmdutil.NotFound(fmt.Errorf("%w: see agentmbx mailbox", err))
+		case errors.Is(err, host.ErrMailboxInUse):
+			return nil, cmdutil.Refused(fmt.Errorf("%w: see %s -h", err, cmd.CommandPath()))
+		}
+		line := "removed " + args[0] + " with " + display.Plural(n, "acked message")
+		if *moveTo != "" {
+			line = "removed " + args[0] + "; moved " + display.Plural(n, "message") + " to " + *moveTo
+		}
+		return cmdutil.Lines(removedMailbox{args[0], n, *moveTo}, line), err
 	})
 }

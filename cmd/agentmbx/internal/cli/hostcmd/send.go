@@ -21,7 +21,6 @@ import (
 
 func NewSend(e cmdutil.Streams) *cobra.Command {
 	var d host.Draft
-	var bodyFile string
 	cmd := &cobra.Command{
 		Use:   "send TO... --subject TEXT",
 		Short: "Send mail to mailboxes here and at paired hosts",
@@ -39,29 +38,62 @@ has the name, the sending mailbox gets an alert.`,
 	f := cmd.Flags()
 	f.StringVar(&d.Subject, "subject", "", "subject, up to 200 characters")
 	f.StringVar(&d.From, "from", "owner", "`mailbox` on this host to send from")
-	f.StringVar(&d.Body, "body", "", "message body")
-	f.StringVar(&bodyFile, "body-file", "", "`file` with the body, - for standard input")
-	f.StringVar(&d.Kind, "kind", "message", "one of "+strings.Join(MailKinds, ", "))
 	f.StringVar(&d.Thread, "thread", "", "`id` of the thread (default that of --reply-to, else a new one)")
 	f.StringVar(&d.ReplyTo, "reply-to", "", "`id` of the message to reply to")
+	cmdutil.Require(cmd, "subject")
+	return sendCommand(e, cmd, &d, "message", func(ctx context.Context, h *host.Host, args []string) (host.Sent, error) {
+		d.To = args
+		return h.Send(ctx, d)
+	})
+}
+
+func NewReply(e cmdutil.Streams) *cobra.Command {
+	var d host.Draft
+	cmd := &cobra.Command{
+		Use:   "reply ID",
+		Short: "Reply to the sender of a message",
+		Long: `Reply to the sender of a message, from the mailbox that received it and in the same
+thread. The body comes from --body, --body-file or standard input.
+
+The message is marked as read. It stays in the inbox until you ack it.`,
+		Example: `  agentmbx reply 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --body "Merged."
+  go test ./... | agentmbx reply 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --mailbox reviewer`,
+		Args: cmdutil.NArgs(1, 1, "the ID of a message"),
+	}
+	cmd.Flags().StringVar(&d.Subject, "subject", "", `subject, up to 200 characters (default "Re: " and the message's subject)`)
+	mailbox := mailboxFlag(cmd)
+	return sendCommand(e, cmd, &d, "reply", func(ctx context.Context, h *host.Host, args []string) (host.Sent, error) {
+		box, err := resolveMailbox(ctx, h, args[0], *mailbox)
+		if err != nil {
+			return host.Sent{}, err
+		}
+		return h.Reply(ctx, box, args[0], d)
+	})
+}
+
+// sendCommand completes a command that sends mail. It adds the flags for the content of d,
+// with kind as the default kind, and calls send once d has its body.
+func sendCommand(e cmdutil.Streams, cmd *cobra.Command, d *host.Draft, kind string, send func(context.Context, *host.Host, []string) (host.Sent, error)) *cobra.Command {
+	f := cmd.Flags()
+	f.StringVar(&d.Body, "body", "", "message body")
+	bodyFile := f.String("body-file", "", "`file` with the body, - for standard input")
+	f.StringVar(&d.Kind, "kind", kind, "one of "+strings.Join(MailKinds, ", "))
 	f.BoolVar(&d.NeedsReply, "needs-reply", false, "ask for a reply")
 	f.StringArrayVar(&d.Refs, "ref", nil, "reference to related material, such as a URL; may be repeated")
 	f.StringArrayVar(&d.Tags, "tag", nil, "tag to add to the message; may be repeated")
-	cmdutil.Require(cmd, "subject")
 	cmd.MarkFlagsMutuallyExclusive("body", "body-file")
 	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, args []string) (_ *cmdutil.Result, err error) {
-		d.To = args
 		if !f.Changed("body") {
-			if d.Body, err = readBody(e, bodyFile); err != nil {
+			if d.Body, err = readBody(e, *bodyFile); err != nil {
 				return nil, err
 			}
 		}
 		if !utf8.ValidString(d.Subject) || !utf8.ValidString(d.Body) {
 			return nil, cmdutil.Usage(errors.New("subject and body must be UTF-8 text: share other data another way, and mention it with --ref"))
 		}
-		s, err := h.Send(ctx, d)
+		s, err := send(ctx, h, args)
 		if err != nil {
-			return nil, sendError(d, err)
+			return nil, sendError(*d, err)
 		}
 		for _, w := range s.Warnings {
 			fmt.Fprintln(e.Err, "warning:", cmdutil.Printable(w))

@@ -28,7 +28,10 @@ is waiting or has failed is shown with the cause.
 A message starts as queued. It becomes handed-over when the host accepts it over
 the LAN, or relay-accepted when the relay stores it, and confirmed when the host's
 receipt arrives. It ends as undelivered if delivery failed, or as unconfirmed if
-no receipt arrived in time.`,
+no receipt arrived in time.
+
+"new mailbox" means that the recipient's host had to create the mailbox, and that
+nobody has read the message yet. Check the name for a typing mistake.`,
 		Example: `  agentmbx sent
   agentmbx sent 01JAZ0Q8B3N4T5V6W7X8Y9Z0AB --json`,
 		Args: cmdutil.NArgs(0, 1, ""),
@@ -70,6 +73,9 @@ func printSentList(e cmdutil.Streams, l sentList) error {
 func routeStates(r host.Route, cs []host.Confirmation) (where []string) {
 	for _, c := range cs {
 		if _, at, _ := wire.SplitAddress(c.Recipient); wire.FoldName(at) == wire.FoldName(r.Host) {
+			if c.NewMailbox {
+				c.State += " (new mailbox)"
+			}
 			where = append(where, c.Recipient+" "+c.State)
 		}
 	}

@@ -1,0 +1,52 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+)
+
+// Errors returned by RemoveMailbox.
+var (
+	ErrNoMailbox    = errors.New("no such mailbox")
+	ErrMailboxInUse = errors.New("the mailbox was not removed")
+)
+
+// RemoveMailbox removes a mailbox and returns the number of messages that it had. If moveTo
+// names another mailbox, the messages move there and keep their states. Otherwise they must
+// all be acked, and the next Prune deletes them.
+//
+// It returns ErrNoMailbox if either mailbox is missing, and ErrMailboxInUse for "owner" or
+// if a message that is not acked would be lost.
+func (h *Host) RemoveMailbox(ctx context.Context, name, moveTo string) (messages int64, err error) {
+	switch name {
+	case "owner":
+		return 0, fmt.Errorf("%w: owner receives this host's alerts", ErrMailboxInUse)
+	case moveTo:
+		return 0, fmt.Errorf("%w: move its mail to a different mailbox", ErrMailboxInUse)
+	}
+	err = h.db.Write(ctx, func(t *tx) error {
+		for _, box := range []string{name, cmp.Or(moveTo, name)} {
+			if found, err := t.Exists("SELECT 1 FROM mailboxes WHERE name = ?", box); err != nil || !found {
+				return cmp.Or(err, fmt.Errorf("%s: %w", display.Line(box), ErrNoMailbox))
+			}
+		}
+		var open int64
+		_, err := t.Get("SELECT count(*), coalesce(sum(state <> 'acked'), 0) FROM deliveries WHERE mailbox = ?", []any{name}, &messages, &open)
+		switch {
+		case moveTo != "": // a message that both mailboxes have keeps its state in moveTo
+			err = t.Exec("UPDATE OR IGNORE deliveries SET mailbox = ? WHERE mailbox = ?", moveTo, name)
+		case open > 0:
+			return fmt.Errorf("%w: %s has %s that nobody has acked", ErrMailboxInUse, name, display.Plural(open, "message"))
+		}
+		return cmp.Or(err,
+			t.ExecAll([]string{"DELETE FROM deliveries WHERE mailbox = ?", "DELETE FROM mailboxes WHERE name = ?"}, name),
+			hostdb.MarkMailboxUsed(t, name),
+		)
+	})
+	return messages, err
+}

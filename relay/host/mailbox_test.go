@@ -1,0 +1,78 @@
+package host
+
+import (
+	"errors"
+	"testing"
+)
+
+func TestNewMailboxIsFlaggedUntilUsed(t *testing.T) {
+	for name, use := range map[string]func(h *testHost, id string){
+		"read":  func(h *testHost, id string) { must(h.Read(h.w.t.Context(), "reviewer", id)) },
+		"added": func(h *testHost, _ string) { noError(h.w.t, h.AddMailbox(h.w.t.Context(), "reviewer", nil)) },
+		"sender": func(h *testHost, _ string) {
+			must(h.Send(h.w.t.Context(), Draft{From: "reviewer", To: []string{"owner"}, Subject: "s"}))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			alpha, beta := relayOnlyPair(newWorld(t))
+			deliver := func(to string) (id string, flagged bool) {
+				id = alpha.sendBytes(1, to).ID
+				runRounds(alpha, beta)
+				return id, must(alpha.SentMail(t.Context(), id)).Confirmations[0].NewMailbox
+			}
+			_, flagged := deliver("owner@beta")
+			same(t, "mail for owner flagged", flagged, false)
+			id, flagged := deliver("reviewer@beta")
+			same(t, "second message for a new mailbox flagged", flagged, true)
+			hasCheck(t, beta.doctor(), LevelWarn, "mailboxes", "reviewer")
+
+			use(beta, id)
+			_, flagged = deliver("reviewer@beta")
+			same(t, "flagged after use", flagged, false)
+			noCheck(t, beta.doctor(), LevelWarn, "mailboxes")
+		})
+	}
+}
+
+func TestRemoveMailboxLosesNoOpenMail(t *testing.T) {
+	alpha, beta := relayOnlyPair(newWorld(t))
+	ctx := t.Context()
+	only, both := alpha.sendBytes(1, "reviwer@beta").ID, alpha.sendBytes(1, "reviwer@beta", "reviewer@beta").ID
+	runRounds(alpha, beta)
+	before := dumpDatabase(beta)
+	for _, c := range []struct {
+		name, moveTo string
+		want         error
+	}{
+		{"reviwer", "", ErrMailboxInUse},
+		{"reviwer", "reviwer", ErrMailboxInUse},
+		{"owner", "reviewer", ErrMailboxInUse},
+		{"reviwer", "nobody", ErrNoMailbox},
+		{"nobody", "", ErrNoMailbox},
+	} {
+		if _, err := beta.RemoveMailbox(ctx, c.name, c.moveTo); !errors.Is(err, c.want) {
+			t.Errorf("%s to %q: got %v; want %v", c.name, c.moveTo, err, c.want)
+		}
+	}
+	same(t, "host.db after the refusals", dumpDatabase(beta), before)
+
+	same(t, "moved", must(beta.RemoveMailbox(ctx, "reviwer", "reviewer")), 2)
+	inbox := must(beta.Inbox(ctx, "reviewer", "", false, 10))
+	same(t, "after the first message", inbox[1].ID+" "+inbox[2].ID, only+" "+both)
+	for _, m := range inbox {
+		must(beta.Ack(ctx, "reviewer", m.ID, "", ""))
+	}
+	same(t, "acked messages removed", must(beta.RemoveMailbox(ctx, "reviewer", "")), 3)
+	same(t, "mailboxes", len(must(beta.Mailboxes(ctx))), 1)
+	noCheck(t, beta.doctor(), LevelWarn, "mailboxes")
+	runRounds(beta, alpha)
+	c := must(alpha.SentMail(ctx, only)).Confirmations[0]
+	same(t, "receipt for moved mail", c.Recipient+" "+c.State, "reviewer@beta acked")
+
+	// A resent message is still a duplicate, and does not bring the mailbox back.
+	alpha.sql("INSERT INTO outbox (msg, fold, queued_at, next_at) VALUES (?, 'beta', ?2, ?2)", only, alpha.now().UnixMilli())
+	alpha.sql("UPDATE peers SET addr = ?, lan_failures = 0, lan_bad = 0", beta.addr)
+	alpha.lan.off.Store(false)
+	same(t, "resent", must(alpha.Once(ctx)).LAN.Sent, 1)
+	same(t, "mailboxes after a duplicate", len(must(beta.Mailboxes(ctx))), 1)
+}

@@ -1,0 +1,58 @@
+package host
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+func TestReplyKeepsTheThread(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := relayOnlyPair(w)
+	ctx := t.Context()
+	id := alpha.send(beta, "Ready")
+	runRounds(alpha, beta)
+	answer := must(beta.Reply(ctx, "reviewer", id, Draft{Body: "merged", To: []string{"*"}, From: "other"})).ID
+	runRounds(beta, alpha)
+	same(t, "state of the original", must(alpha.SentMail(ctx, id)).Confirmations[0].State, StateRead)
+	m := must(alpha.Read(ctx, "builder", answer))
+	same(t, "reply", strings.Join([]string{m.From, m.To[0], m.Thread, m.ReplyTo, m.Kind, m.Subject, m.Body}, "|"),
+		"reviewer@beta|builder@alpha|"+id+"|"+id+"|reply|Re: Ready|merged")
+
+	thanks := must(alpha.Reply(ctx, "builder", answer, Draft{Body: "thanks"})).ID
+	runRounds(alpha, beta)
+	m = must(beta.Read(ctx, "reviewer", thanks))
+	same(t, "second reply", m.Thread+"|"+m.ReplyTo+"|"+m.Subject, id+"|"+answer+"|Re: Ready")
+
+	long := alpha.send(beta, strings.Repeat("😀", 100))
+	runRounds(alpha, beta)
+	cut := must(beta.SentMail(ctx, must(beta.Reply(ctx, "reviewer", long, Draft{})).ID))
+	same(t, "long subject", cut.Subject, "Re: "+strings.Repeat("😀", 98))
+}
+
+func TestFailedReplyChangesNothing(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := relayOnlyPair(w)
+	ctx := t.Context()
+	id := must(beta.Inbox(ctx, "reviewer", "", false, 1))[0].ID
+	noError(t, beta.db.Write(ctx, func(t *tx) error { return beta.storeAlert(t, "owner", "s", "b") }))
+	alert := must(beta.Inbox(ctx, "owner", "", false, 1))[0].ID
+	must(beta.RemovePeer(ctx, alpha.Name()))
+	before := dumpDatabase(beta)
+	for _, c := range []struct {
+		mailbox, id, body string
+		want              error
+	}{
+		{"owner", id, "", ErrNoMessage},
+		{"owner", alert, "", ErrBadMail},
+		{"reviewer", id, strings.Repeat("x", wire.MaxPlainBody+1), ErrBadMail},
+		{"reviewer", id, "", ErrNoPeer},
+	} {
+		if _, err := beta.Reply(ctx, c.mailbox, c.id, Draft{Body: c.body}); !errors.Is(err, c.want) {
+			t.Errorf("got %v; want %v", err, c.want)
+		}
+	}
+	same(t, "host.db", dumpDatabase(beta), before)
+}
