@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -106,7 +107,7 @@ func Init(ctx context.Context, o Options, name string) error {
 	if !wire.ValidHostName(name) {
 		return fmt.Errorf("invalid host name %q: use 1 to 63 letters, digits, dots, dashes or underscores", name)
 	}
-	if err := os.MkdirAll(o.Home, 0o700); err != nil {
+	if err := owner.MkdirAll(o.Home, 0o700); err != nil {
 		return err
 	}
 	if err := hostdir.Check(o.Home); err != nil {

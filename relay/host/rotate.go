@@ -5,12 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/gofrs/flock"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
@@ -38,7 +35,10 @@ func (h *Host) RotateKey(ctx context.Context) (Rotated, error) {
 	defer h.tickMu.Unlock()
 	// Lock out other processes. Two concurrent rotations would start from the same key, and
 	// peers could follow the one whose new key was overwritten.
-	lock := flock.New(filepath.Join(h.opts.Home, hostdir.KeysLockFile), flock.SetPermissions(0o600))
+	lock, err := hostdir.NewLock(h.opts.Home, hostdir.KeysLockFile)
+	if err != nil {
+		return Rotated{}, err
+	}
 	if _, err := lock.TryLockContext(ctx, 50*time.Millisecond); err != nil {
 		return Rotated{}, err
 	}

@@ -1,5 +1,6 @@
 // Package homefile reads and writes the private files in a host's home. It writes
-// them atomically, and refuses files that another user owns or can read.
+// them atomically, and refuses files that another user can read. The files that it
+// creates stay usable by the home's owner, whichever user runs the command.
 package homefile
 
 import (
@@ -11,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store/owner"
 )
 
 // MaxSize is the size limit for Read, in bytes.
@@ -61,11 +63,51 @@ func mountedSecret(path string) bool {
 }
 
 // Write replaces a file atomically, so that a crash leaves either the old or the new contents.
-func Write(path string, data []byte) error { return safefile.Write(path, data, true) }
+func Write(path string, data []byte) error { return write(path, data, true) }
 
 // Make is like Write, but never replaces a file. If path exists, or another process creates
 // it first, the error matches os.ErrExist.
-func Make(path string, data []byte) error { return safefile.Write(path, data, false) }
+func Make(path string, data []byte) error { return write(path, data, false) }
+
+func write(path string, data []byte, replace bool) error {
+	tmp, err := owner.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
+	if err != nil {
+		return err
+	}
+	if err := shareWithOwner(tmp); err != nil {
+		return errors.Join(err, tmp.Close(), os.Remove(tmp.Name()))
+	}
+	return safefile.WriteVia(tmp, path, data, replace)
+}
+
+// Touch creates an empty file, such as a lock file, unless it exists.
+func Touch(path string) error {
+	f, err := owner.OpenFile(path, os.O_RDONLY|os.O_CREATE|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0o600)
+	if err != nil {
+		return owner.Explain(err)
+	}
+	return errors.Join(shareWithOwner(f), f.Close())
+}
+
+// shareWithOwner gives the group access to a file that this process created in another
+// user's home on an fsGroup volume. Root owns such a folder, so the home's owner is taken to
+// be the user who owns host.db.
+func shareWithOwner(f *os.File) error {
+	dir := filepath.Dir(f.Name())
+	db, err := os.Lstat(filepath.Join(dir, "host.db"))
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	folder, folderErr := os.Stat(dir)
+	file, fileErr := f.Stat()
+	if err := errors.Join(err, folderErr, fileErr); err != nil || !safefile.FSGroup(folder) {
+		return err
+	}
+	if owner.Same(file, db) || owner.Links(file) != 1 || !owner.Ours(f.Name(), file) {
+		return nil
+	}
+	return f.Chmod(0o660)
+}
 
 // SyncDir makes renames and removals in a folder durable.
 func SyncDir(dir string) error { return safefile.Sync(dir) }

@@ -12,10 +12,19 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 )
 
+// NewLock returns the lock on a file in home, without taking it. It creates the file if needed.
+func NewLock(home, file string) (*flock.Flock, error) {
+	path := filepath.Join(home, file)
+	return flock.New(path, flock.SetPermissions(0o600)), homefile.Touch(path)
+}
+
 // LockDaemon takes the lock that makes this process the home's only daemon. The operating
 // system releases it when the process exits.
 func LockDaemon(home string) (*flock.Flock, error) {
-	l := flock.New(filepath.Join(home, LockFile), flock.SetPermissions(0o600))
+	l, err := NewLock(home, LockFile)
+	if err != nil {
+		return nil, err
+	}
 	// Retry briefly, because DaemonRuns in another process may hold the lock for a moment.
 	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
 	defer cancel()
