@@ -56,6 +56,8 @@ func (s *Settings) Table() []Setting {
 			doc: "`mode` for reading the client's address from a proxy header: xff (the last entry of X-Forwarded-For), cloudflare or real-ip"},
 		{Key: "public_url", Env: []string{"MBX_RELAY_PUBLIC_URL"}, flag: "public-url", value: text(&s.PublicURL, urlFormat, ParseURL),
 			doc: "`URL` where hosts reach this relay"},
+		{Key: "invite_links", Env: []string{"MBX_RELAY_INVITE_LINKS"}, value: boolean(&s.InviteLinks), def: "false",
+			doc: "print a new invite as a link even if the output is not a terminal; needs the public URL"},
 		{Key: "init", Env: []string{"MBX_RELAY_INIT"}, flag: "init", value: boolean(&s.Platform.Init), def: "false",
 			doc: "create a store on an empty Railway volume, or despite the files or backups of an earlier one; no effect if there is a store, or a backup is being restored"},
 		logFormat(&s.LogFormat),

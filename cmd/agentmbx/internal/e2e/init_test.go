@@ -103,7 +103,7 @@ func TestRelayInit(t *testing.T) {
 	}
 
 	p := o.serve()
-	o.run(nil, "admin", "invites", "create", "--uses", "2").want(t, 0, "")
+	o.run(nil, "admin", "invites", "create", "--uses", "2").want(t, 0, "The link is shown only once")
 	stranger := newClient("stranger")
 	if stranger.enrolAt(o.url) == nil {
 		t.Error("a host enrolled without approval")

@@ -144,6 +144,7 @@ func completeSettings(r *config.Reader) (s config.Settings, _ wire.PublicKey, er
 		choose("MBX_BACKUP_AGE_IDENTITY", identity.String())
 	}
 	choose("authority", relay.AuthorityApproval)
+	choose("invite_links", "true")
 	if s.BackupURL != "" {
 		choose("restore_if_empty", "true")
 	}
