@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -236,32 +237,31 @@ func (n *networks) connect() {
 	}
 }
 
-// dialFrom connects from a namespace to the LAN port at addr.
-func dialFrom(netns, addr string) error {
+// inNamespace runs fn on a thread in a network namespace.
+func inNamespace(netns string, fn func() error) error {
 	done := make(chan error)
 	go func() {
 		// The thread changes namespace, so it stays locked and exits with this goroutine.
 		runtime.LockOSThread()
-		done <- func() error {
-			ns, err := unix.Open("/run/netns/"+netns, unix.O_RDONLY|unix.O_CLOEXEC, 0)
-			if err != nil {
-				return err
-			}
-			defer unix.Close(ns)
-			if err := unix.Setns(ns, unix.CLONE_NEWNET); err != nil {
-				return err
-			}
-			s, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
-			if err != nil {
-				return err
-			}
-			defer unix.Close(s)
-			to := unix.SockaddrInet4{Port: 7373}
-			if _, err := fmt.Sscanf(addr, "%d.%d.%d.%d", &to.Addr[0], &to.Addr[1], &to.Addr[2], &to.Addr[3]); err != nil {
-				return err
-			}
-			return unix.Connect(s, &to)
-		}()
+		ns, err := unix.Open("/run/netns/"+netns, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+		if err == nil {
+			err = errors.Join(unix.Setns(ns, unix.CLONE_NEWNET), unix.Close(ns))
+		}
+		if err == nil {
+			err = fn()
+		}
+		done <- err
 	}()
 	return <-done
+}
+
+// dialFrom connects from a namespace to the LAN port at addr.
+func dialFrom(netns, addr string) error {
+	return inNamespace(netns, func() error {
+		c, err := net.Dial("tcp4", addr+":"+lanPort)
+		if err != nil {
+			return err
+		}
+		return c.Close()
+	})
 }
