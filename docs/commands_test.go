@@ -24,7 +24,7 @@ var replaced = []struct{ what, by, why string }{
 
 // run lists the pages whose every command is run.
 var run = []string{"README.md", "docs/access.md", "docs/admin.md", "docs/backups.md", "docs/offsite.md", "docs/queues.md",
-	"docs/relay-key.md", "docs/restore.md", "docs/runbook.md", "docs/storage.md", "docs/upgrade.md"}
+	"docs/relay-key.md", "docs/restore.md", "docs/runbook.md", "docs/storage.md", "docs/tutorial.md", "docs/upgrade.md"}
 
 // languages lists the code block languages allowed on those pages, and how each is tested.
 // Any other language fails, so that no command goes untested.
@@ -105,5 +105,25 @@ func TestREADMECommands(t *testing.T) {
 	requireProgram(t, "bash", "curl", "make", "awk")
 	s := newSession(t)
 	s.add(read(t, "README.md"))
+	s.run()
+}
+
+// Each machine of the tutorial has its own home. The reader copies the links and the ID from
+// the output of earlier commands.
+func TestTutorialCommands(t *testing.T) {
+	t.Parallel()
+	requireProgram(t, "bash", "curl", "grep")
+	s := newSession(t)
+	s.add(read(t, "docs/tutorial.md"),
+		scene{"At home", "the reader has copied the invite", `
+newest() { grep -ohE "$1" "${@:2}" | tail -n 1; }
+INVITE=$(newest '^mbxlink1.*' "$DOCS_ROOT/out/log")
+export MBX_HOME=$HOME/home`},
+		scene{"At work", "the reader has copied the link", `
+LINK=$(newest '^mbxlink1.*' "$DOCS_ROOT/out/log")
+export MBX_HOME=$HOME/work DOCS_LAN_PORT=0`},
+		scene{"Back at home", "the reader has gone home", "export MBX_HOME=$HOME/home"},
+		scene{"Read and reply", "the reader has copied the ID", `ID=$(newest '^[0-9A-Z]{26}' "$DOCS_ROOT"/out/command-*)`})
+	s.script.WriteString(`[[ $(MBX_HOME=$HOME/work agentmbx inbox --wait --timeout 1m) == *"Re: Ready"* ]]` + "\n")
 	s.run()
 }
