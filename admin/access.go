@@ -39,6 +39,7 @@ type writeCalls interface {
 	EvidenceRebuilder
 	Forgetter
 	MaintenanceSetter
+	MoveSetter
 	QuotaSetter
 	Reloader
 	StolenRevoker

@@ -32,6 +32,12 @@ func (l *Local) Enrolments(ctx context.Context, f EnrolmentFilter) (page Page[En
 		return page, err
 	}
 	return readLists(ctx, l, f.Paging, lists, func(v *snapshot, p *pager[Enrolment], at cursor) error {
+		if f.NotMoved {
+			var err error
+			if v.move, err = relay.ReadMove(v.Reader); err != nil || v.move == nil {
+				return cmp.Or(err, fmt.Errorf("%w: no new URL is announced", ErrNotFound))
+			}
+		}
 		if f.State != StateBlocked {
 			return v.listEnrolments(p, f, at, listEnrolments)
 		}
@@ -71,6 +77,10 @@ func (v *snapshot) matchEnrolment(f EnrolmentFilter, e store.Enrolment, text sea
 	if ok = f.matchesHost(e, text); ok && !f.NotSeenSince.IsZero() {
 		ok, err = v.relay.IdleSince(v.Reader, e, f.NotSeenSince)
 		ok = ok && (e.Live() || f.State == StateRevoked)
+	}
+	if ok && f.NotMoved {
+		ok, err = v.move.HasMoved(v.Reader, e.Key)
+		ok = !ok && err == nil && e.Live()
 	}
 	if ok {
 		view, err = v.enrolmentView(e)

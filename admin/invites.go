@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -63,15 +64,23 @@ func (l *Local) CreateInvite(ctx context.Context, a CreateInviteAction) (InviteR
 	if err := a.validate(reasonOptional); err != nil {
 		return InviteResult{}, err
 	}
+	move, err := storeio.View(ctx, l.store, relay.ReadMove)
+	if err != nil {
+		return InviteResult{}, err
+	}
+	url := l.o.PublicURL
+	if move != nil {
+		url = move.URL
+	}
 	life := clampedSeconds(a.ExpiresIn)
 	invite, token, err := l.o.Relay.CreateInvite(ctx, cmp.Or(a.Uses, 1), cmp.Or(life, defaultInviteLife), a.toRelayAction(a.DryRun))
 	if err != nil {
 		return InviteResult{}, translateError(err)
 	}
 	result := InviteResult{Invite: invite, Token: token, PreferLink: l.o.InviteLinks, Changed: true, DryRun: a.DryRun}
-	if secret, err := wire.ParseInvite(token); err == nil && l.o.PublicURL != "" {
+	if secret, err := wire.ParseInvite(token); err == nil && url != "" {
 		// The invite exists, so a URL that does not fit into a link must not hide its token.
-		result.Link, _ = wire.Link{RelayURL: l.o.PublicURL, Fingerprint: l.o.Relay.Key().Fingerprint(), Invite: &secret}.Text()
+		result.Link, _ = wire.Link{RelayURL: url, Fingerprint: l.o.Relay.Key().Fingerprint(), Invite: &secret}.Text()
 	}
 	return result, nil
 }

@@ -18,6 +18,7 @@ type snapshot struct {
 	now    time.Time
 	hosted bool                                // a hosted relay, where sessions expire
 	hosts  map[wire.PublicKey]*store.Enrolment // nil for a key that is not enrolled
+	move   *relay.Move                         // set only for EnrolmentFilter.NotMoved
 }
 
 // view calls fn with a snapshot of the store. fn must not block on anything but the store.

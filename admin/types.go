@@ -151,6 +151,9 @@ type EnrolmentFilter struct {
 	// NotSeenSince, if set, selects hosts that were neither seen nor enrolled since then.
 	// They are live ones unless State is StateRevoked.
 	NotSeenSince time.Time `json:"not_seen_since,omitzero"`
+	// NotMoved selects the live hosts that have not been seen at the announced URL. Without
+	// an announcement, it causes ErrNotFound.
+	NotMoved bool `json:"not_moved,omitempty"`
 }
 
 // SenderList is the list of hosts that a target accepts mail from. Senders is omitted

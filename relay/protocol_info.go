@@ -19,6 +19,7 @@ type Info struct {
 	Limits   Limits
 	You      *You
 	Features Features
+	Move     *SignedMove // nil if no new URL is announced
 }
 
 // Features are the optional parts of the protocol that the relay's store supports.
@@ -52,6 +53,11 @@ func (r *Relay) Info(ctx context.Context, caller *Caller) (in Info, err error) {
 			return err
 		}
 		in.Epoch = si.Epoch
+		if m, err := ReadMove(v); err != nil {
+			return err
+		} else if m != nil {
+			in.Move = &SignedMove{m.URL, wire.Move{URL: m.URL, At: m.Since}.Sign(r.key)}
+		}
 		if in.Features, err = readFeatures(v); err != nil || caller == nil {
 			return err
 		}

@@ -33,6 +33,8 @@ type legacyState struct {
 
 	Batch   int64     `json:"batch,omitempty"` // the max_batch to advertise
 	BatchAt time.Time `json:"batch_at,omitzero"`
+
+	MovedTo string `json:"moved_to,omitempty"` // the announced URL that the host uses; kept for hosts of every version
 }
 
 // batchLimit returns the smaller batch to advertise, or 0 if there is none.

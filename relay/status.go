@@ -24,6 +24,7 @@ type Status struct {
 	Clock       *ClockStatus `json:"clock,omitempty"`       // set after a clock jump
 	Edge        *EdgeStatus  `json:"edge,omitempty"`        // set if requests have come through Cloudflare
 	Maintenance *Maintenance `json:"maintenance,omitempty"` // nil if maintenance mode is off
+	Move        *Move        `json:"move,omitempty"`        // nil if no new URL is announced
 	Enrolment   string       `json:"enrolment,omitempty"`   // who may enrol: EnrolOpen, EnrolByApproval or EnrolByAccount
 	Problems    []string     `json:"problems"`              // empty when healthy
 }
@@ -50,6 +51,9 @@ func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 			return err
 		}
 		if s.Maintenance, err = ReadMaintenance(v); err != nil {
+			return err
+		}
+		if s.Move, err = ReadMove(v); err != nil {
 			return err
 		}
 		jump, err = r.clockWatch.currentJump(v)

@@ -170,6 +170,11 @@ func (c *Client) SetMaintenance(ctx context.Context, a admin.MaintenanceAction) 
 	return invoke(ctx, c, setMaintenance, a)
 }
 
+// SetMove implements admin.MoveSetter.
+func (c *Client) SetMove(ctx context.Context, a admin.MoveAction) (admin.MoveResult, error) {
+	return invoke(ctx, c, setMove, a)
+}
+
 // Accounts implements admin.AccountReader.
 func (c *Client) Accounts(ctx context.Context, f admin.AccountFilter) (admin.Page[admin.Account], error) {
 	return invoke(ctx, c, accounts, f)

@@ -104,6 +104,7 @@ var (
 		return r.Reload(ctx, a)
 	})
 	setMaintenance  = newRoute("SetMaintenance", "/v1/maintenance", admin.MaintenanceSetter.SetMaintenance)
+	setMove         = newRoute("SetMove", "/v1/move", admin.MoveSetter.SetMove)
 	rebuildEvidence = newRoute("RebuildEvidence", "/v1/evidence/rebuild", admin.EvidenceRebuilder.RebuildEvidence)
 	replicas        = newRoute("Replicas", "/v1/replicas", withoutArgs(admin.ReplicaLister.Replicas))
 	conditions      = newRoute("Conditions", "/v1/conditions", withoutArgs(admin.ConditionLister.Conditions))

@@ -15,7 +15,7 @@ const module = "github.com/agentmbx/agentmbx/"
 var mayImport = map[string][]string{
 	"cmd/agentmbx":                         {"cmd/agentmbx/internal/cli"},
 	"cmd/agentmbx/clidoc":                  {},
-	"admin":                                {"admin/internal/alerting", "admin/internal/backupjobs", "admin/internal/health", "admin/internal/errkind", "admin/internal/leader", "relay/store/storeio", "admin/jobs", "backup", "backup/drill", "backup/offsite", "relay", "relay/delivery", "relay/evidence", "relay/evidence/embedded", "relay/store", "relay/wire"},
+	"admin":                                {"admin/internal/alerting", "admin/internal/backupjobs", "admin/internal/health", "admin/internal/errkind", "admin/internal/leader", "relay/store/storeio", "admin/jobs", "backup", "backup/drill", "backup/offsite", "relay", "relay/delivery", "relay/evidence", "relay/evidence/embedded", "relay/host/relayclient", "relay/store", "relay/wire"},
 	"admin/api":                            {"admin", "admin/jobs", "backup", "relay", "relay/evidence", "relay/ratelimit", "relay/store", "relay/wire"},
 	"admin/internal/health":                {"relay/store/storeio", "relay/store", "relay/wire"},
 	"relay/fault":                          {},

@@ -82,6 +82,9 @@ func (rt *relayTransport) openSession(ctx context.Context, url string) (*session
 		return nil, err
 	}
 	s.relayKey, s.epoch, s.limits, s.features = info.RelayKey, info.Epoch, info.Limits, info.Features
+	if err := s.followMove(ctx, info.Move); err != nil {
+		return nil, err
+	}
 	if err := s.detectRestore(ctx, r, info); err != nil {
 		return nil, err
 	}

@@ -83,6 +83,9 @@ func (h *Host) prepareTick(ctx context.Context) error {
 	if err := h.reloadFiles(ctx); err != nil {
 		return err
 	}
+	if err := h.relay.finishMove(ctx); err != nil {
+		return err
+	}
 	return errors.Join(h.relay.handleRelayChange(ctx), h.db.ExtendOverdue(ctx))
 }
 

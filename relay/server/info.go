@@ -21,6 +21,9 @@ func (c *call) handleInfo() error {
 	if err != nil {
 		return err
 	}
+	if in.Move != nil && c.authenticated {
+		c.relay.RecordURL(c.ctx, c.caller, in.Move, c.usedURL())
+	}
 	c.sendResponse(http.StatusOK, appendInfo(make([]byte, 0, 1024), in))
 	return nil
 }
@@ -47,6 +50,9 @@ func appendInfo(b []byte, in relay.Info) []byte {
 		}
 	}
 	b = appendFeatures(append(b, `},"features":`...), in.Features)
+	if in.Move != nil {
+		b = append(append(b, `,"move":`...), in.Move.Signed...)
+	}
 	if in.You != nil {
 		b = appendYou(append(b, `,"you":`...), in.You)
 	}

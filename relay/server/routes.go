@@ -14,6 +14,7 @@ var routes = map[string]func(*call) error{
 	"GET /readyz": (*call).handleReadyz, "HEAD /readyz": (*call).handleReadyz,
 
 	"GET /v2/relay/info":       (*call).handleInfo,
+	"GET /v2/relay/move":       (*call).handleProveMove,
 	"POST /v1/relay/challenge": (*call).handleChallenge,
 	"POST /v1/relay/enrol":     (*call).handleEnrol,
 	"POST /v2/relay/rotate":    (*call).handleRotate,

@@ -77,6 +77,20 @@ func (r Record) writeFile(home string) error {
 	return homefile.Write(filepath.Join(home, File), append(data, '\n'))
 }
 
+// MoveRelay makes a sign-in for the relay at from apply to its new URL. It does nothing
+// without such a sign-in.
+func MoveRelay(home, from, to string) error {
+	r, err := ReadRecord(home)
+	if errors.Is(err, ErrNoRecord) || errors.Is(err, ErrBadRecord) || err == nil && r.Resources.Relay != from {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	r.Resources.Relay = to
+	return r.writeFile(home)
+}
+
 // Remove deletes the record of a sign-in. It keeps the cloud key, which identifies this
 // host to its issuer.
 func Remove(home string) error {

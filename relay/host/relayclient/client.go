@@ -190,6 +190,7 @@ func (c *Client) signRequest(r *http.Request, q request) error {
 	}
 	ts, sig := wire.SignHop(q.caller.Key, q.method, path, q.body, c.now())
 	r.Header.Set(wire.HeaderHost, q.caller.Host)
+	r.Header.Set(wire.HeaderURL, c.base)
 	r.Header.Set(wire.HeaderTS, ts)
 	r.Header.Set(wire.HeaderSig, sig)
 	if !q.noKey {

@@ -35,6 +35,7 @@ func parseInfo(body []byte, caller *Caller) (Info, error) {
 		Limits   map[string]jsontext.Value `json:"limits"`
 		You      *youResponse              `json:"you"`
 		Features any                       `json:"features"`
+		Move     jsontext.Value            `json:"move"`
 	}
 	if err := decode(body, &a); err != nil {
 		return Info{}, err
@@ -46,7 +47,7 @@ func parseInfo(body []byte, caller *Caller) (Info, error) {
 	if err != nil {
 		return Info{}, badResponse("relay_pubkey is not a key")
 	}
-	in := Info{RelayKey: key, Epoch: *a.Epoch, Version: printable(*a.Version), Limits: parseLimits(a.Limits), Served: map[string]int64{}}
+	in := Info{RelayKey: key, Epoch: *a.Epoch, Version: printable(*a.Version), Limits: parseLimits(a.Limits), Served: map[string]int64{}, Move: a.Move}
 	features, _ := a.Features.([]any) // any other value advertises nothing
 	in.Features = Features{Rotations: slices.Contains(features, "rotations"), Redeliver: slices.Contains(features, "redeliver")}
 	for name, v := range a.Limits {

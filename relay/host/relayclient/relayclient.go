@@ -30,6 +30,7 @@ type Info struct {
 	Served   map[string]int64 // all published limits with integer values, not clamped
 	You      *You             // nil when the relay does not know the caller
 	Features Features
+	Move     []byte // the unverified announcement of a new URL, or nil; see wire.ParseMove
 }
 
 // Features are the optional parts of the protocol that a relay advertises.

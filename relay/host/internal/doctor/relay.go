@@ -36,6 +36,9 @@ func (c *checker) checkRelay(t *hostdb.Tx) error {
 	if err != nil {
 		return err
 	}
+	if err := c.checkMove(t); err != nil {
+		return err
+	}
 	waiting, err := countWaitingForRelay(t)
 	if err != nil {
 		return err

@@ -20,7 +20,7 @@ func adminCommands(e cmdutil.Streams) []*cobra.Command {
 	return []*cobra.Command{
 		newAdminOverview(e), newAdminQueues(e), newAdminItems(e), newAdminEnrolments(e), newAdminSenders(e), newAdminQuarantine(e),
 		newAdminDeny(e), newAdminDeliveries(e), newAdminEvidence(e), newAdminJobs(e), newAdminBackups(e), newAdminDrills(e), newAdminLog(e),
-		newAdminToken(e), newAdminProfile(e), newAdminMaintenance(e),
+		newAdminToken(e), newAdminProfile(e), newAdminMaintenance(e), newAdminMove(e),
 		newAdminTrace(e), newAdminRejections(e), newAdminInvites(e), newAdminQuotas(e), newAdminStats(e), newAdminAccounts(e),
 		newAdminReplicas(e), newAdminConditions(e),
 	}

@@ -41,6 +41,7 @@ func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringVar(&f.Text, "text", "", "only hosts whose name, fingerprint, account, organisation or client ID contains this `text`")
 	cmd.Flags().StringVar(&f.Account, "account", "", "only hosts of this `account`")
 	cmd.Flags().StringVar(&f.State, "state", admin.StateAll, "only hosts in this `state`: all, live, revoked or blocked")
+	cmd.Flags().BoolVar(&f.NotMoved, "not-moved", false, "only live hosts that have not switched to the announced URL")
 	bindNotSeen(cmd, &f.NotSeenSince, "only live hosts that were neither seen nor enrolled within this `duration`, such as 90d")
 	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (cmdutil.Pager, error) {
 		return cmdutil.List[admin.Enrolment]{

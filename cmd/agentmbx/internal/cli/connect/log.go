@@ -16,7 +16,7 @@ import (
 var LogOps = []string{
 	"account-purged", "acknowledge", "approve", "authority", "backup", "backup-download", "backup-prune", "backup-upload", "block", "block-account",
 	"clock-jump", "clock-settled", "condition-begin", "condition-end", "config-reload", "crash", "deny", "discard", "dismiss-refused",
-	"drill", "forget", "hold", "import", "invite-create", "invite-revoke", "invite-use", "maintenance", "merge", "purge-account", "rebuild-evidence",
+	"drill", "forget", "hold", "import", "invite-create", "invite-revoke", "invite-use", "maintenance", "merge", "move", "purge-account", "rebuild-evidence",
 	"reject", "rekey", "release", "resolve-delivery", "resolve-evidence", "restore", "revoke", "rotate", "rotate-epoch", "run-job", "set-quota",
 	"start", "stop", "sweep", "sweep-confirmed", "sweep-held", "test-channel", "unblock", "unblock-account", "unset-quota",
 }

@@ -1,0 +1,54 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+)
+
+// MoveSetter is implemented by a Service that can announce a new URL to its hosts. Status
+// reports the announcement.
+type MoveSetter interface {
+	// SetMove announces a URL, which requires a reason, or withdraws the announcement.
+	SetMove(ctx context.Context, a MoveAction) (MoveResult, error)
+}
+
+// MoveAction announces URL, or withdraws the announcement if Withdraw is set.
+type MoveAction struct {
+	Action
+	URL      string `json:"url,omitempty"`
+	Withdraw bool   `json:"withdraw,omitempty"`
+	DryRun   bool   `json:"dry_run,omitempty"`
+}
+
+// MoveResult is the state after a MoveAction.
+type MoveResult struct {
+	Move    *relay.Move `json:"move"` // nil if none is announced
+	Changed bool        `json:"changed"`
+	DryRun  bool        `json:"dry_run,omitempty"`
+}
+
+// SetMove implements MoveSetter.
+func (l *Local) SetMove(ctx context.Context, a MoveAction) (MoveResult, error) {
+	if err := a.validate(!a.Withdraw); err != nil {
+		return MoveResult{}, err
+	}
+	url, err := relayclient.ParseURL(a.URL)
+	switch {
+	case a.Withdraw:
+		url = ""
+	case err != nil:
+		return MoveResult{}, fmt.Errorf("%w: %w", ErrBadRequest, err)
+	case len(url) > 500:
+		return MoveResult{}, fmt.Errorf("%w: the URL is longer than 500 bytes", ErrBadRequest)
+	case strings.HasPrefix(l.o.PublicURL, "https:") && !strings.HasPrefix(url, "https:"):
+		return MoveResult{}, fmt.Errorf("%w: hosts never move from HTTPS to HTTP: announce an https:// URL", ErrRefused)
+	case l.o.Hosted && url != l.o.PublicURL:
+		return MoveResult{}, fmt.Errorf("%w: account tokens are valid only at the public URL: add the new URL at the issuer and set MBX_RELAY_PUBLIC_URL to it first", ErrRefused)
+	}
+	m, changed, err := l.o.Relay.SetMove(ctx, url, a.toRelayAction(a.DryRun))
+	return MoveResult{m, changed, a.DryRun}, translateError(err)
+}

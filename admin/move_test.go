@@ -1,0 +1,37 @@
+package admin_test
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+func TestInviteLinksUseTheAnnouncedURL(t *testing.T) {
+	r := newRig(t, withoutSchedules, func(o *admin.Options) { o.PublicURL = "https://old.example" })
+	for _, c := range []struct {
+		action admin.MoveAction
+		want   string
+	}{
+		{admin.MoveAction{Action: byAnn, URL: "https://new.example/"}, "https://new.example"},
+		{admin.MoveAction{Action: byAnn, Withdraw: true}, "https://old.example"},
+	} {
+		_, errMove := r.SetMove(t.Context(), c.action)
+		invite, errInvite := r.CreateInvite(t.Context(), admin.CreateInviteAction{Action: byAnn})
+		link, errLink := wire.ParseLink(invite.Link)
+		noErrors(t, errMove, errInvite, errLink)
+		if link.RelayURL != c.want {
+			t.Errorf("got a link for %s; want %s", link.RelayURL, c.want)
+		}
+	}
+}
+
+func TestHostedRelayAnnouncesOnlyItsPublicURL(t *testing.T) {
+	r := newRig(t, withoutSchedules, func(o *admin.Options) { o.Hosted, o.PublicURL = true, "https://relay.example" })
+	for url, want := range map[string]error{"https://relay.example": nil, "https://other.example": admin.ErrRefused, "": admin.ErrBadRequest} {
+		if _, err := r.SetMove(t.Context(), admin.MoveAction{Action: byAnn, URL: url}); !errors.Is(err, want) {
+			t.Errorf("%q: got %v; want %v", url, err, want)
+		}
+	}
+}

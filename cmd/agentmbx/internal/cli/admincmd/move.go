@@ -1,0 +1,64 @@
+package admincmd
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/input"
+)
+
+func newAdminMove(e cmdutil.Streams) *cobra.Command {
+	cmd := cmdutil.NewGroup(&cobra.Command{
+		Use:   "move",
+		Short: "Show, announce or withdraw a new URL for this relay",
+		Long: `Show the URL that this relay announces. Hosts switch to it once the relay proves its key
+there, so keep the old URL working until "enrolments --not-moved" lists nobody. Hosts
+before 0.8.0 never switch by themselves: run "agentmbx relay set URL" on them.`,
+		Example: `  agentmbx relay admin move announce https://relay.example.org --reason "new domain"
+  agentmbx relay admin move --json`,
+	}, newSetMove(e, false, &cobra.Command{
+		Use:     "announce URL",
+		Short:   "Tell hosts to switch to a new URL",
+		Example: `  agentmbx relay admin move announce https://relay.example.org --reason "new domain" --yes`,
+		Args:    cmdutil.NArgs(1, 1, "the new URL"),
+	}), newSetMove(e, true, &cobra.Command{
+		Use:     "withdraw",
+		Short:   "Stop announcing a new URL",
+		Example: `  agentmbx relay admin move withdraw --yes`,
+	}))
+	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+		s, err := svc.Status(ctx)
+		text := "no new URL is announced"
+		if s.Move != nil {
+			text = "announcing " + s.Move.URL + " since " + cmdutil.TimeOrDash(s.Move.Since)
+		}
+		return cmdutil.Lines(map[string]any{"move": s.Move}, text), err
+	})
+}
+
+func newSetMove(e cmdutil.Streams, withdraw bool, cmd *cobra.Command) *cobra.Command {
+	f := cmdutil.BindAction(cmd, !withdraw)
+	return onInterface(e, cmd, admin.Writing[admin.MoveSetter]).Action(f, func(ctx context.Context, setter admin.MoveSetter, args []string) (*cmdutil.Result, error) {
+		a := admin.MoveAction{Action: f.Action(), Withdraw: withdraw, DryRun: true}
+		if !withdraw {
+			a.URL = input.Trim(args[0])
+		}
+		r, err := setter.SetMove(ctx, a)
+		if r.DryRun = f.DryRun; err != nil || !r.Changed {
+			return cmdutil.Lines(r, "nothing to change"), err
+		}
+		past, verb, what := "withdrew", "withdraw", " the announcement; hosts that have switched keep the new URL"
+		if !withdraw {
+			past, verb, what = "announced", "announce", " "+r.Move.URL+"; hosts switch to it once this relay responds there"
+		}
+		if err := f.Confirm(e, verb+what); err != nil {
+			return nil, err
+		}
+		a.DryRun = f.DryRun
+		r, err = setter.SetMove(ctx, a)
+		return cmdutil.Lines(r, f.Would(past, verb)+what), err
+	})
+}

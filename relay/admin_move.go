@@ -1,0 +1,98 @@
+package relay
+
+import (
+	"context"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/fault"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+const policyMove = "move"
+
+// Move is the operator's announcement of the relay's new URL.
+type Move struct {
+	URL   string    `json:"url"`
+	Since time.Time `json:"since,omitzero"` // the policy's time, which increases even if the clock does not
+}
+
+var errNoMove = newError(NotFound, "NO_MOVE", "this relay has announced no new URL")
+
+// ReadMove returns the current announcement, or nil if there is none.
+func ReadMove(v store.Reader) (*Move, error) {
+	policies, err := capability.Policies(v)
+	if policies == nil {
+		return nil, err
+	}
+	p, err := policies.Policy(policyMove, "")
+	if err != nil {
+		return nil, ignoreNotFound(err)
+	}
+	m, err := decodePolicy[Move](p)
+	m.Since = p.ChangedAt
+	return &m, err
+}
+
+// SetMove announces url, which the caller has validated, or withdraws the announcement if
+// url is "". It returns the resulting announcement, and whether it changed.
+func (r *Relay) SetMove(ctx context.Context, url string, d Deed) (m *Move, changed bool, err error) {
+	err = r.runAdminAction(ctx, "move", d, func(c *txn, entry *actionEntry) (bool, error) {
+		m, err = ReadMove(c)
+		if changed = m == nil && url != "" || m != nil && m.URL != url; err != nil || !changed {
+			return false, err
+		}
+		if entry.Change = (Move{URL: url}); url == "" {
+			m = nil
+			return true, c.removePolicy(policyMove, "")
+		}
+		if err = c.setPolicy(policyMove, "", entry.Change); err == nil {
+			m, err = ReadMove(c)
+		}
+		return true, err
+	})
+	return m, changed, err
+}
+
+// ProveMove signs the current announcement together with a host's nonce, which is not empty.
+func (r *Relay) ProveMove(ctx context.Context, nonce string) ([]byte, error) {
+	m, err := storeio.View(ctx, r.store, ReadMove)
+	if err != nil {
+		return nil, storeError(err)
+	}
+	if m == nil {
+		return nil, errNoMove
+	}
+	return wire.Move{URL: m.URL, At: m.Since, Nonce: nonce}.Sign(r.key), nil
+}
+
+// HasMoved reports whether a host was last seen using the announced URL.
+func (m *Move) HasMoved(v store.Reader, key wire.PublicKey) (bool, error) {
+	s, err := readLegacyState(v, key)
+	return s.MovedTo == m.URL, err
+}
+
+// RecordURL notes whether the URL that a caller uses is the announced one. It writes only
+// when that changes. A failure does not concern the caller, so it is reported as a fault.
+func (r *Relay) RecordURL(ctx context.Context, caller Caller, m *SignedMove, used string) {
+	if used != m.URL {
+		used = ""
+	}
+	s, err := r.viewLegacyState(ctx, caller.Key)
+	if err == nil && s.MovedTo != used {
+		err = r.update(ctx, func(c *txn) error {
+			return c.editLegacyState(caller.Key, func(s *legacyState) { s.MovedTo = used })
+		})
+	}
+	if ctx.Err() == nil {
+		fault.Task(r.log, "record which hosts use the new URL", fault.Cause(err))
+	}
+}
+
+// SignedMove is an announcement as hosts get it.
+type SignedMove struct {
+	URL    string
+	Signed []byte // see wire.Move
+}

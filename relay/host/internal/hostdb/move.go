@@ -1,0 +1,48 @@
+package hostdb
+
+import (
+	"cmp"
+	"encoding/json"
+)
+
+// Move is the result of the last attempt to follow a relay to the URL that it announces. Its
+// JSON is a stored format.
+type Move struct {
+	From    string `json:"from"`
+	To      string `json:"to"` // empty if the announcement is invalid
+	TriedAt int64  `json:"tried_at"`
+	Problem string `json:"problem"` // empty if the relay has proved its key at To
+}
+
+// LoadMove returns the stored Move, or the zero value if there is none.
+func LoadMove(t *Tx) (m Move, err error) {
+	text, err := Fact(t, "move")
+	if err == nil && text != "" {
+		err = json.Unmarshal([]byte(text), &m)
+	}
+	return m, err
+}
+
+// Save stores m.
+func (m Move) Save(t *Tx) error {
+	text, err := json.Marshal(m)
+	return cmp.Or(err, SetFact(t, "move", string(text)))
+}
+
+// Pin copies the old URL's pin to the new one, so that no other key is ever accepted there.
+func (m Move) Pin(t *Tx) error {
+	return t.Exec("INSERT OR REPLACE INTO relays (url, key, pin_source) SELECT ?2, key, pin_source FROM relays WHERE url = ?1", m.From, m.To)
+}
+
+// Finish gives the new URL everything that is stored for the old one, so that nothing is
+// pulled or pushed again. The old URL keeps only its pin.
+func (m Move) Finish(t *Tx) error {
+	return cmp.Or(t.ExecAll([]string{
+		"UPDATE OR REPLACE relays SET url = ?2, hold_until = 0 WHERE url = ?1",
+		"UPDATE OR REPLACE links SET url = ?2 WHERE url = ?1",
+		"UPDATE OR REPLACE sessions SET url = ?2 WHERE url = ?1",
+		"UPDATE relay_sent SET relay = ?2 WHERE relay = ?1",
+		"UPDATE quarantine SET relay = ?2 WHERE relay = ?1",
+		"UPDATE rotations SET relay = ?2 WHERE relay = ?1",
+	}, m.From, m.To), Move{From: m.To, To: m.From}.Pin(t), SetFact(t, "relay", m.To), Move{}.Save(t), Audit(t, "relay.moved", m.From+" to "+m.To))
+}
