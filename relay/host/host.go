@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
@@ -96,6 +97,7 @@ type env struct {
 	db           *hostdb.DB
 	self         *hostdir.Identity
 	tickRequests chan struct{} // signals the daemon to tick
+	ackChecked   atomic.Bool   // checkAck has run since the home was opened
 
 	// crashPoint is called at each point where a crash would matter. Only tests set it.
 	crashPoint func(point string)

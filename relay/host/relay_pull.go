@@ -216,7 +216,13 @@ func (s *session) storePage(ctx context.Context, page relayclient.Page, after in
 			if err == nil && n == 0 {
 				err = errCursorMoved
 			}
-			return err
+			if err != nil {
+				return err
+			}
+			return hostdb.UpdateFetched(t, func(f *hostdb.Fetched) error {
+				f.Seq = max(f.Seq, page.LastSeq)
+				return nil
+			})
 		})
 		if err != nil {
 			return err
@@ -282,7 +288,7 @@ func (h *Host) applyItem(t *tx, relay wire.PublicKey, it relayclient.PulledItem)
 // the relay keeps the items and the next ack covers them. restored reports that the relay
 // was restored to an earlier state, so receiving must start over.
 func (s *session) ackThrough(ctx context.Context, lastSeq int64) (restored bool, err error) {
-	_, err = s.client.Ack(ctx, s.relayCaller(), s.epoch, lastSeq)
+	ack, err := s.client.Ack(ctx, s.relayCaller(), s.epoch, lastSeq)
 	var status *relayclient.StatusError
 	switch epoch := s.changedEpoch(err); {
 	case epoch != "":
@@ -293,5 +299,10 @@ func (s *session) ackThrough(ctx context.Context, lastSeq int64) (restored bool,
 		return false, s.translateError(err)
 	}
 	s.crashPoint("receive:acked") // a crash here only repeats the ack, which is harmless
+	if ack.AckedThrough > lastSeq {
+		if err := s.checkAck(ctx, ack.AckedThrough); err != nil {
+			return false, err
+		}
+	}
 	return false, s.db.Exec(ctx, "UPDATE relays SET acked = ? WHERE url = ? AND epoch = ? AND position >= ?", lastSeq, s.url, s.epoch, lastSeq)
 }

@@ -94,6 +94,9 @@ func (rt *relayTransport) openSession(ctx context.Context, url string) (*session
 	if err := s.ensureEnrolled(ctx, info.You); err != nil {
 		return nil, err
 	}
+	if err := s.detectClone(ctx, info.You); err != nil {
+		return nil, err
+	}
 	if err := s.publishEncKey(ctx, info.You); err != nil {
 		return nil, err
 	}

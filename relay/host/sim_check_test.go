@@ -71,6 +71,18 @@ func (s *sim) checkVerdicts(h *simHost) {
 	}
 }
 
+// checkNoClone fails if a host suspects a clone, since it has none. Only a restore of host.db
+// may cause the warning, and only a second one the failure. The owner then clears it.
+func (s *sim) checkNoClone(h *simHost) {
+	f := must(hostdb.ReadValue(s.t.Context(), h.db, hostdb.LoadFetched))
+	if f.GapAt != 0 && h.restores == 0 || f.Cloned && h.restores < 2 {
+		s.t.Errorf("step %d: %s suspects a clone after %d restores: %+v", s.steps, h.Name(), h.restores, f)
+	}
+	if f.Cloned {
+		noError(s.t, h.ClearClone(s.t.Context()))
+	}
+}
+
 // mayFail reports whether a sender may give up on a message now. Either the relay's
 // retention period has passed, or 72 hours have and a fault still blocks delivery.
 // The sender's own sleep is not such a fault.

@@ -98,6 +98,7 @@ type simHost struct {
 
 	received map[string]int64 // message ID to its row number in host.db
 	saved    *simCopy
+	restores int
 }
 
 // simCopy is a copy of host.db, with what the host had received and sent by then.
@@ -196,6 +197,7 @@ func (s *sim) tick(h *simHost) {
 	}
 	s.checkArrivals()
 	s.checkVerdicts(h)
+	s.checkNoClone(h)
 }
 
 func (s *sim) event(h *simHost) {
@@ -258,6 +260,7 @@ func (h *simHost) restore() {
 		return
 	}
 	h.saved.restore()
+	h.restores++
 	for i, m := range h.s.mail {
 		if m.from == h {
 			m.senderRestored, m.forgotten = h.s.clock(), m.forgotten || i >= h.saved.mail

@@ -19,14 +19,21 @@ doctor reads the host's files, even if they are damaged, and changes nothing. It
 network requests ask the relay whether a peer was revoked; --offline omits them.
 
 The exit code is 5 when a check fails, for example when mail keeps failing for a
-cause on this host or its relay. A peer that is only offline is not a failure.`,
+cause on this host or its relay. A peer that is only offline is not a failure.
+
+--clear-clone is the only option that changes the host. Use it after you have restored
+the home from a backup, or removed a copy of it that was fetching its mail.`,
 		Example: `  agentmbx doctor
   agentmbx doctor --json`,
 	}
 	h, asJSON := bindHome(cmd), cmdutil.JSONFlag(cmd)
 	offline := cmd.Flags().Bool("offline", false, "do not ask the relay whether a peer was revoked")
+	clearClone := cmd.Flags().Bool("clear-clone", false, "first forget the evidence that another copy of this home is in use")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		o, err := h.hostOptions()
+		if err == nil && *clearClone {
+			err = h.withHost(cmd.Context(), nil, func(h *host.Host, _ string) error { return h.ClearClone(cmd.Context()) })
+		}
 		if err != nil {
 			return err
 		}

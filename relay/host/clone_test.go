@@ -1,0 +1,211 @@
+package host
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
+)
+
+// clone copies h's home and opens the copy. Like a cloned machine, it restarts h.
+func (h *testHost) clone() *testHost {
+	t := h.w.t
+	c := &testHost{w: h.w, opts: h.opts}
+	c.opts.Home = filepath.Join(t.TempDir(), "clone")
+	noError(t, h.Close())
+	noError(t, os.Mkdir(c.opts.Home, 0o700))
+	for _, e := range must(os.ReadDir(h.opts.Home)) {
+		noError(t, os.WriteFile(filepath.Join(c.opts.Home, e.Name()), must(os.ReadFile(filepath.Join(h.opts.Home, e.Name()))), 0o600))
+	}
+	h.open()
+	c.open()
+	t.Cleanup(func() { noError(t, c.Close()) })
+	return c
+}
+
+// runOnce runs daemon --once --no-lan as a new process would.
+func (h *testHost) runOnce() Report {
+	h.reopen()
+	h.SwitchLANOff()
+	return must(h.Once(h.w.t.Context()))
+}
+
+// deliverTo sends a message, which to fetches from the relay.
+func (h *testHost) deliverTo(to *testHost) {
+	h.w.t.Helper()
+	h.send(to, "s")
+	h.runOnce()
+	same(h.w.t, "received", to.runOnce().Relay.Received, 1)
+}
+
+func (h *testHost) wantCloneCheck(level Level) {
+	h.w.t.Helper()
+	got := LevelOK
+	for _, c := range h.doctor().Checks {
+		if c.Name == "clone" {
+			got = c.Level
+		}
+	}
+	same(h.w.t, "the check for a clone", got, level)
+}
+
+func TestCloneFailsDoctorUntilFixed(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := w.enrolledPair() // beta has never received anything
+	clone := beta.clone()
+	for _, level := range []Level{LevelWarn, LevelFail, LevelFail} {
+		alpha.deliverTo(clone)
+		beta.runOnce()
+		beta.wantCloneCheck(level)
+	}
+	hasCheck(t, beta.doctor(), LevelFail, "clone", "another copy", "rotate-key", "--clear-clone")
+	same(t, "logged", beta.auditCount("host.missed_mail"), 3)
+	same(t, "alerts", len(beta.alerts("owner")), 1)
+	w.advance(2 * hostdb.CloneMemory)
+	w.relay.newEpoch()
+	beta.runOnce()
+	beta.wantCloneCheck(LevelFail)
+
+	noError(t, beta.ClearClone(t.Context()))
+	beta.runOnce()
+	beta.wantCloneCheck(LevelOK)
+	alpha.deliverTo(clone)
+	beta.tick() // a restore cannot explain a gap that opens while the host runs
+	beta.wantCloneCheck(LevelFail)
+
+	must(beta.RotateKey(t.Context()))
+	beta.runOnce()
+	w.advance(time.Hour)
+	id := alpha.send(beta, "after the rotation")
+	alpha.runOnce()
+	same(t, "received by the clone", clone.runOnce().Relay.Received, 0)
+	runRounds(alpha, beta)
+	wantConfirmedOnce(alpha, beta, id)
+	beta.wantCloneCheck(LevelOK)
+}
+
+// The clone takes the second message while the original handles the first and the third, so
+// the gap has closed by the next session.
+func TestCloneIsFoundInAnAckResponse(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := relayOnlyPair(w)
+	clone := beta.clone()
+	alpha.send(beta, "one")
+	alpha.runOnce()
+	w.relay.on("POST", ackPath, func(out http.ResponseWriter, in *http.Request, relay http.Handler) {
+		w.relay.intercept(nil)
+		alpha.send(beta, "two")
+		alpha.runOnce()
+		clone.runOnce()
+		alpha.send(beta, "three")
+		alpha.runOnce()
+		relay.ServeHTTP(out, in)
+	})
+	beta.relayPassOnly()
+	beta.wantCloneCheck(LevelFail)
+}
+
+func TestCloneIsFoundAfterTheSessionExpired(t *testing.T) {
+	w := newHosted(t)
+	alpha, beta := w.member("alpha"), w.member("beta")
+	for _, m := range []*member{alpha, beta} {
+		m.issueToken(map[string]any{"sub": "team"})
+	}
+	pair(alpha.testHost, beta.testHost, false)
+	beta.runOnce()
+	alpha.deliverTo(beta.clone())
+	w.advance(time.Hour)
+	beta.issueToken(map[string]any{"sub": "team"})
+	beta.runOnce()
+	beta.wantCloneCheck(LevelWarn)
+}
+
+func TestRestoredHomeOnlyWarns(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := relayOnlyPair(w)
+	for range 2 { // the second restore is too long after the first to count with it
+		restore := beta.snapshot()
+		alpha.deliverTo(beta)
+		restore()
+		beta.runOnce()
+		alpha.deliverTo(beta)
+		hasCheck(t, beta.doctor(), LevelWarn, "clone", "restored from a backup", "--clear-clone")
+		same(t, "alerts", len(beta.alerts("owner")), 0)
+		w.advance(hostdb.CloneMemory)
+		runRounds(beta, alpha)
+		beta.wantCloneCheck(LevelOK)
+	}
+}
+
+// The position returns to 0 before any session has seen the host's last ack.
+func TestStartingOverIsNoClone(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := relayOnlyPair(w)
+	alpha.send(beta, "s")
+	alpha.runOnce()
+	same(t, "received", beta.relayPassOnly().Received, 1)
+	noError(t, beta.db.Write(t.Context(), func(t *tx) error { return hostdb.StartOver(t, w.relay.url) }))
+	beta.tick()
+	beta.wantCloneCheck(LevelOK)
+}
+
+// TestSingleHomeNeverSuspectsAClone runs random events that move or reset a queue's positions,
+// including the operator's actions that TestSimulation leaves out.
+func TestSingleHomeNeverSuspectsAClone(t *testing.T) {
+	seeds := 4
+	if testing.Short() {
+		seeds = 1
+	}
+	for seed := range seeds {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			s, ctx, by := newSim(t, uint64(seed)), t.Context(), relay.Deed{Actor: "ops", Reason: "test"}
+			held := map[*simHost][]relay.ItemRef{}
+			hold := func(h *simHost) {
+				if refs := s.relay.waiting(h.testHost); len(refs) > 0 {
+					held[h] = refs[s.rand.IntN(len(refs)):]
+					must(s.relay.relay.Hold(ctx, held[h], by))
+				}
+			}
+			end := func(h *simHost) {
+				if len(held[h]) > 0 {
+					must(pick(s, s.relay.relay.Release, s.relay.relay.Discard)(ctx, held[h], by))
+				}
+			}
+			events := []func(h *simHost){
+				s.send, s.send, s.send, s.send, hold, hold, end, end,
+				func(h *simHost) { h.lossy = s.steps + 4 },
+				func(h *simHost) { h.reopen() },
+				func(h *simHost) { must(h.RotateKey(ctx)) },
+				func(*simHost) { s.relay.newEpoch() },
+				func(*simHost) { s.saveRelay() },
+				func(*simHost) { s.replaceRelay() },
+				func(*simHost) {
+					s.advance(pick(s, simDay, 61*simDay))
+					must(s.relay.relay.SweepConfirmed(ctx))
+				},
+			}
+			received := 0
+			for range 120 {
+				s.steps++
+				s.advance(time.Minute)
+				pick(s, events...)(pick(s, s.hosts...))
+				h := pick(s, s.hosts...)
+				if h.RelayURL() != s.url {
+					must(h.SetRelay(ctx, s.url, ""))
+				}
+				received += must(h.Once(ctx)).Relay.Received
+				if h.auditCount("host.missed_mail") > 0 {
+					t.Fatalf("step %d: %s suspects a clone: %v", s.steps, h.Name(), must(h.Audit(ctx, "", 10)))
+				}
+			}
+			if received < 10 {
+				t.Errorf("only %d messages arrived, which shows too little", received)
+			}
+		})
+	}
+}
