@@ -95,16 +95,21 @@ func (r *Relay) checkAccess(v store.Reader, e store.Enrolment, now time.Time) er
 	if err := r.checkMerged(v); err != nil {
 		return err
 	}
-	if err := checkNotDeniedAt(v, e.Key, e.ClientID, Unauthorized, now); err != nil {
-		return err
-	}
-	if err := checkNotBlocked(v, Unauthorized, e.Account); err != nil {
+	if err := checkHostNotBlocked(v, e, now); err != nil {
 		return err
 	}
 	if r.sessionExpired(e, now) {
 		return errSessionExpired
 	}
 	return nil
+}
+
+// checkHostNotBlocked refuses a host that is denied or whose account is blocked.
+func checkHostNotBlocked(v store.Reader, e store.Enrolment, now time.Time) error {
+	if err := checkNotDeniedAt(v, e.Key, e.ClientID, Unauthorized, now); err != nil {
+		return err
+	}
+	return checkNotBlocked(v, Unauthorized, e.Account)
 }
 
 // liveEnrolment returns a key's enrolment, or errNotLive if it is unknown or revoked.

@@ -3,6 +3,7 @@ package relay
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -116,7 +117,7 @@ func (r *Relay) changeSlots(ctx context.Context, caller Caller, owner wire.Publi
 	})
 }
 
-// readSlots returns the name and the content of a host's row. A revoked host has none.
+// readSlots returns the name and the content of a host's row. A revoked or blocked host has none.
 func (r *Relay) readSlots(v store.Reader, owner wire.PublicKey) (name string, slots []wire.PairSlot, err error) {
 	if lister, err := capability.Optional[store.StateLister](v); lister == nil { // the slots would never expire
 		return "", nil, cmp.Or[error](err, newError(NotFound, "NOT_FOUND", "this relay does not support pairing"))
@@ -126,33 +127,42 @@ func (r *Relay) readSlots(v store.Reader, owner wire.PublicKey) (name string, sl
 	if _, err := r.followChains(v, []*chainCursor{chain}); err != nil {
 		return "", nil, err
 	}
-	if owner, err = currentKey(v, chain.keys[len(chain.keys)-1]); err != nil {
-		return "", nil, err
-	}
-	if _, err := liveEnrolment(v, owner, errLinkUnknown); err != nil {
-		return "", nil, err
+	owner, allowed, err := mayPair(v, chain.keys[len(chain.keys)-1], r.now())
+	if err != nil || !allowed {
+		return "", nil, cmp.Or[error](err, errLinkUnknown)
 	}
 	name = pairingPrefix + owner.String()
 	slots, err = storeio.StateJSON[[]wire.PairSlot](v, name)
 	return name, slots, err
 }
 
+// mayPair returns the current key of the host that has or had key, and whether that host is
+// enrolled and not blocked. An expired session does not count, because the host may be offline.
+func mayPair(v store.Reader, key wire.PublicKey, now time.Time) (current wire.PublicKey, allowed bool, err error) {
+	if current, err = currentKey(v, key); err != nil {
+		return current, false, err
+	}
+	e, err := liveEnrolment(v, current, errRevoked)
+	if err == nil {
+		err = checkHostNotBlocked(v, e, now)
+	}
+	if _, refused := errors.AsType[*Error](err); refused {
+		return current, false, nil
+	}
+	return current, err == nil, err
+}
+
 // usableSlots returns a copy of slots without those that have ended, and without the requests
-// of hosts that are no longer enrolled, so that a revoked host cannot complete a pairing.
+// of hosts that may no longer pair.
 func usableSlots(v store.Reader, slots []wire.PairSlot, now time.Time) (usable []wire.PairSlot, err error) {
 	for _, s := range slots {
 		if now.Add(-wire.PairSlotKept).UnixMilli() >= s.Expires {
 			continue
 		}
 		if !s.Request.IsZero() {
-			key, err := currentKey(v, s.Request.HostKey)
-			if err == nil {
-				_, err = liveEnrolment(v, key, store.ErrNotFound)
-			}
-			if ignoreNotFound(err) != nil {
+			if _, allowed, err := mayPair(v, s.Request.HostKey, now); err != nil {
 				return nil, err
-			}
-			if err != nil {
+			} else if !allowed {
 				s.Request = wire.PairRequest{}
 			}
 		}
