@@ -77,10 +77,7 @@ func (h *Host) JoinLink(ctx context.Context, link wire.Link) (confirmed bool, er
 		if err == nil && !paired {
 			join.PairedAt, err = t.Now, h.addPeer(t, join.Host, join.HostKey, "", "")
 		}
-		if i := slices.IndexFunc(p.Joins, func(j hostdb.PairJoin) bool { return wire.FoldName(j.Host) == wire.FoldName(join.Host) }); i >= 0 {
-			join.PairedAt = cmp.Or(join.PairedAt, p.Joins[i].PairedAt)
-			p.Joins = slices.Delete(p.Joins, i, i+1)
-		}
+		join.PairedAt = cmp.Or(join.PairedAt, p.RemoveJoin(join.Host).PairedAt)
 		p.Joins = append(p.Joins, join)
 		return err
 	})
@@ -110,7 +107,7 @@ func (h *Host) useRelayOf(ctx context.Context, link wire.Link) error {
 			url = current
 		case h.opts.RelayURL != "":
 			return fmt.Errorf("%w, %s: MBX_RELAY_URL is set to %s", ErrOtherRelay, url, current)
-		case !r.Key.IsZero():
+		case !r.Key.IsZero() || r.Enrolled != "": // a v1 relay has no key
 			return fmt.Errorf("%w, %s, and this host uses %s: to leave that relay, run agentmbx relay unset first", ErrOtherRelay, url, current)
 		}
 	}

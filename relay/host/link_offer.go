@@ -167,6 +167,7 @@ func (h *Host) decideRequest(ctx context.Context, offer hostdb.PairOffer, q wire
 		case err != nil:
 			return err
 		case paired: // a refusal would make the other host end the pairing
+			p.RemoveJoin(q.Host)
 		case !o.IsOpen(t.Now):
 			result = wire.PairExpired
 		default:

@@ -198,22 +198,83 @@ func TestLinkAdmitsNobodyToAPrivateRelay(t *testing.T) {
 }
 
 func TestRevokedHostCompletesNoPairing(t *testing.T) {
-	w := newWorld(t)
-	home, work, thief := w.host("home"), w.host("work"), w.host("thief")
-	revoke := func(h *testHost) {
-		must(h.RotateKey(t.Context()))
-		h.tick()
-		must(w.relay.relay.RevokeHost(t.Context(), h.Key(), relay.Deed{Actor: "ann", Reason: "stolen"}))
-	}
-	link := home.link()
-	thief.useLink(link)
-	revoke(thief)
-	home.tick()
-	home.wantPeers()
+	action := relay.Deed{Actor: "ann", Reason: "stolen"}
+	for name, lockOut := range map[string]func(*relay.Relay, wire.PublicKey) error{
+		"revoked": func(r *relay.Relay, key wire.PublicKey) error {
+			_, err := r.RevokeHost(t.Context(), key, action)
+			return err
+		},
+		"blocked": func(r *relay.Relay, key wire.PublicKey) error {
+			_, _, err := r.AddDenial(t.Context(), relay.DenialSpec{HostFP: key.Fingerprint()}, action)
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			home, work, thief := w.host("home"), w.host("work"), w.host("thief")
+			rotateAndLockOut := func(h *testHost) {
+				must(h.RotateKey(t.Context()))
+				h.tick()
+				noError(t, lockOut(w.relay.relay, h.Key()))
+			}
+			link := home.link()
+			thief.useLink(link)
+			rotateAndLockOut(thief)
+			home.tick()
+			home.wantPeers()
 
-	revoke(home)
-	work.wantJoinError(link, ErrLinkRefused, "does not know the link")
-	work.wantPeers()
+			rotateAndLockOut(home)
+			work.wantJoinError(link, ErrLinkRefused, "does not know the link")
+			work.wantPeers()
+		})
+	}
+}
+
+func TestLateRefusalKeepsAPairingMadeAnotherWay(t *testing.T) {
+	for name, pairAgain := range map[string]func(home, work *testHost){
+		"token of the inviting host": func(home, work *testHost) {
+			ctx := home.w.t.Context()
+			must(work.JoinPeer(ctx, home.startLANServer(), must(home.NewPairToken(ctx, TokenLife)), work.addr))
+		},
+		"token of the joining host": func(home, work *testHost) {
+			ctx := home.w.t.Context()
+			must(home.JoinPeer(ctx, work.startLANServer(), must(work.NewPairToken(ctx, TokenLife)), home.addr))
+		},
+		"link of the joining host": func(home, work *testHost) {
+			home.w.relay.on("POST", "/v2/relay/pairing/requests", requestLost)
+			link := work.link()
+			home.w.relay.intercept(nil)
+			home.useLink(link)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			home, work := w.host("home"), w.host("work")
+			work.useLink(home.link())
+			w.advance(LinkLife + time.Second)
+			home.tick()
+			home.wantPeers()
+			pairAgain(home, work)
+			runRounds(work, home)
+			work.wantPeers(home)
+			home.wantPeers(work)
+			wantMailBothWays(home, work)
+		})
+	}
+}
+
+func TestLinkReplacesNoV1RelayInUse(t *testing.T) {
+	w := newWorld(t)
+	home, work := w.host("home"), w.host("work")
+	link := home.link()
+	link.RelayURL = "http://" + deadAddr
+	w.relay.onlyV1()
+	work.opts.RelayURL = ""
+	work.reopen()
+	must(work.SetRelay(t.Context(), w.relay.url, ""))
+	same(t, "state", work.tick().Relay.State, "ok-v1")
+	work.wantJoinError(link, ErrOtherRelay, "relay unset")
+	same(t, "relay", work.RelayURL(), w.relay.url)
 }
 
 func TestLinkReplacesNoTrustedRelay(t *testing.T) {

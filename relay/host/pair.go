@@ -146,6 +146,7 @@ func (h *Host) Join(ctx context.Context, j lan.Join) (mac string, err error) {
 			if i := slices.IndexFunc(p.Offers, func(o hostdb.PairOffer) bool { return o.TokenKey == key }); i >= 0 {
 				p.Offers[i].Cancel(t.Now)
 			}
+			p.RemoveJoin(j.Host)
 			return nil
 		}))
 	})
@@ -251,7 +252,10 @@ func (h *Host) JoinPeer(ctx context.Context, addr, token, own string) (name stri
 	if wire.FoldName(host) != wire.FoldName(hello.Host) || !wire.CheckPairingMAC(key, wire.PairAccept, transcript, mac) {
 		return "", ErrUnproven
 	}
-	err = h.db.Write(ctx, func(t *tx) error { return h.addPeer(t, hello.Host, hello.HostKey, hello.OwnerKey, addr) })
+	err = h.changePairings(ctx, func(t *tx, p *hostdb.Pairings) error {
+		p.RemoveJoin(hello.Host)
+		return h.addPeer(t, hello.Host, hello.HostKey, hello.OwnerKey, addr)
+	})
 	if err != nil {
 		return "", err
 	}

@@ -60,6 +60,16 @@ func (p *Pairings) OpenOffers(now int64) (n int) {
 	return n
 }
 
+// RemoveJoin removes and returns the unanswered request to a host, or the zero value. Call it
+// when the two pair in another way, so that a late refusal does not end that pairing.
+func (p *Pairings) RemoveJoin(host string) (removed PairJoin) {
+	if i := slices.IndexFunc(p.Joins, func(j PairJoin) bool { return wire.FoldName(j.Host) == wire.FoldName(host) }); i >= 0 {
+		removed = p.Joins[i]
+		p.Joins = slices.Delete(p.Joins, i, i+1)
+	}
+	return removed
+}
+
 // LoadPairings returns the stored pairings, without the offers that have ended.
 func LoadPairings(t *Tx) (*Pairings, error) {
 	p := &Pairings{}
