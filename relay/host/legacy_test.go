@@ -4,6 +4,9 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
+	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 )
 
 // A 0.5.x host delivers only addresses that have its name exactly.
@@ -46,4 +49,19 @@ func TestRestoreWhenMistakenForALegacyHost(t *testing.T) {
 			}
 		})
 	}
+}
+
+// An owner lower-cases a host's name so that 0.5.x hosts can pair with it. They then refuse
+// an advertisement that has the former spelling.
+func TestChangeOfCaseReachesTheRelay(t *testing.T) {
+	w := newWorld(t)
+	h := w.host("Studio")
+	h.tick()
+	noError(t, hostdir.WriteConfig(h.opts.Home, hostdir.Config{V: 1, Host: "studio"}))
+	h.reopen()
+	runRounds(h)
+	client := must(relayclient.New(w.relay.url, relayclient.Options{Now: w.clock}))
+	info := must(client.Info(t.Context(), &relayclient.Caller{Host: h.Name(), Key: h.self.Keyring().Key}))
+	same(t, "name at the relay", info.You.Host, "studio")
+	same(t, "enrolments", h.auditCount("relay.enrolled"), 2)
 }

@@ -61,9 +61,8 @@ func (rt *relayTransport) openSession(ctx context.Context, url string) (*session
 	}
 	s := &session{env: rt.env, transport: rt, url: url, client: c, hostKey: rt.self.PublicKey(), opened: rt.now()}
 	caller := rt.relayCaller()
-	// The LAN pass runs after the relay pass, so use a shorter timeout once the relay is
-	// known to be down. Otherwise a hanging relay would delay every tick as much as the
-	// first.
+	// Use a shorter timeout once the relay is known to be down. Otherwise a hanging relay
+	// would delay every round as much as the first.
 	timeout := infoTimeout
 	if r.State == hostdb.RelayDown {
 		timeout = infoTimeoutAfterOutage
@@ -206,7 +205,7 @@ func (s *session) ensureEnrolled(ctx context.Context, you *relayclient.You) erro
 		return err
 	}
 	want := s.enrolmentID()
-	if you != nil && you.Key == s.self.PublicKey() && wire.FoldName(you.Host) == s.self.HostID() {
+	if you != nil && you.Key == s.self.PublicKey() && you.Host == s.self.Name() { // 0.5.x hosts compare the spelling
 		if r.Enrolled != want {
 			s.transport.dropInvite(s.url) // the response to the enrolment may have been lost
 			if err := s.db.Exec(ctx, "UPDATE relays SET enrolled = ? WHERE url = ?", want, s.url); err != nil {
