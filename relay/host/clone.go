@@ -47,7 +47,7 @@ func (s *session) checkAck(ctx context.Context, acked int64) error {
 			if f.HostKey != hostKey { // other copies do not have the new key
 				*f = hostdb.Fetched{}
 			}
-			if f.RelayKey != relayKey {
+			if f.RelayKey != relayKey || f.Epoch != s.epoch { // a new store numbers its items from 1
 				f.Seq = 0
 			}
 			stored := max(f.Seq, r.Position) // version 0.7.0 updates only the position

@@ -209,3 +209,16 @@ func TestSingleHomeNeverSuspectsAClone(t *testing.T) {
 		})
 	}
 }
+
+// A new store numbers its items from 1 again, so earlier positions must not hide a gap.
+func TestCloneIsFoundAfterTheRelayLostItsStore(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := relayOnlyPair(w)
+	alpha.deliverTo(beta)
+	alpha.runOnce()
+	w.relay.wipe()
+	runRounds(beta, alpha)
+	alpha.deliverTo(beta.clone())
+	beta.runOnce()
+	beta.wantCloneCheck(LevelWarn)
+}
