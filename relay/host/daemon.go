@@ -80,12 +80,13 @@ func (h *Host) Once(ctx context.Context) (total Report, err error) {
 	h.relay.waitForToken.Store(true)
 	idle := 0
 	for range 1000 {
+		url := h.relayURL()
 		r, err := h.Tick(ctx)
 		if err != nil {
 			return total, err
 		}
 		total = total.plus(r)
-		if r.Relay.Received > 0 || r.More && r.madeProgress() {
+		if r.Relay.Received > 0 || r.More && r.madeProgress() || h.relayURL() != url {
 			continue
 		}
 		// The tick may have queued mail or receipts again, and the next run may be hours away.

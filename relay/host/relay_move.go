@@ -52,7 +52,7 @@ func (s *session) followMove(ctx context.Context, signed []byte) error {
 	case strings.HasPrefix(m.From, "https:") && !strings.HasPrefix(m.To, "https:"):
 		m.Problem = "a host never moves from HTTPS to HTTP"
 	default:
-		if err := s.checkProof(ctx, m.To); err != nil {
+		if err := cmp.Or(s.checkSignIn(), s.checkProof(ctx, m.To)); err != nil {
 			m.Problem = err.Error()
 		}
 	}
@@ -100,6 +100,14 @@ func (s *session) checkProof(ctx context.Context, url string) error {
 		return errors.New("the relay there announces another URL")
 	}
 	return err
+}
+
+// checkSignIn returns an error if there is a sign-in that finishMove could not read.
+func (s *session) checkSignIn() error {
+	if _, err := account.ReadRecord(s.opts.Home); !errors.Is(err, account.ErrNoRecord) && !errors.Is(err, account.ErrBadRecord) {
+		return err
+	}
+	return nil
 }
 
 // finishMove completes a move to the URL that is now in use, if the relay has proved its key there.

@@ -336,3 +336,78 @@ func TestCrashDuringAMove(t *testing.T) {
 		})
 	}
 }
+
+// A command uses the new URL before a tick has moved the host's state there.
+func TestRotationByACommandDuringAMove(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := movablePair(w)
+	alpha.send(beta, "before")
+	runRounds(alpha, beta)
+	w.relay.announce(w.serve(w.relay))
+	beta.tick()
+	must(beta.RotateKey(t.Context()))
+	must(beta.relay.connectNow(t.Context()))
+	w.advance(rotationLookupInterval)
+	first, second := alpha.send(beta, "first"), alpha.send(beta, "second")
+	same(t, "accepted", alpha.tick().Relay.Accepted, 2)
+	beta.tick()
+	same(t, "copies", beta.copiesOf(first)+beta.copiesOf(second), 2)
+}
+
+func TestOnceCompletesAMove(t *testing.T) {
+	w := newWorld(t)
+	alpha, _ := movablePair(w)
+	url := w.serve(w.relay)
+	m := w.relay.announce(url)
+	alpha.runOnce()
+	same(t, "listed as moved", w.relay.hasMoved(m, alpha), true)
+	alpha.wantQuietMove(url)
+}
+
+// The relay proves its key at the new URL, and gets another key before the host switches.
+func TestMoveKeepsAKeyThatTheOwnerConfirmed(t *testing.T) {
+	for name, reachable := range map[string]bool{"reachable": true, "unreachable": false} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			alpha, _ := relayOnlyPair(w)
+			var down atomic.Bool
+			url := w.serve(http.HandlerFunc(func(out http.ResponseWriter, in *http.Request) {
+				if down.Load() {
+					hangUp(out)
+					return
+				}
+				w.relay.ServeHTTP(out, in)
+			}))
+			w.relay.announce(url)
+			alpha.tick()
+			w.relay.key = must(wire.GenerateKey())
+			w.relay.wipe()
+			down.Store(!reachable)
+			must(alpha.SetRelay(t.Context(), url, w.relay.key.Public().Fingerprint()))
+			down.Store(false)
+			alpha.opts.RelayURL = url
+			same(t, "state", alpha.runOnce().Relay.State, hostdb.RelayOK)
+			same(t, "pin", must(hostdb.Load(t.Context(), alpha.db, hostdb.LoadRelay, url)).Key, w.relay.key.Public())
+		})
+	}
+}
+
+func TestMailFlowsIfTheSignInCannotBeMoved(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := movablePair(w)
+	file := filepath.Join(alpha.opts.Home, account.File)
+	noError(t, homefile.Write(file, []byte("{}")))
+	noError(t, os.Chmod(file, 0o644))
+	url := w.serve(w.relay)
+	w.relay.announce(url)
+	alpha.tick()
+	msg := alpha.send(beta, "hello")
+	runRounds(alpha, beta)
+	wantConfirmedOnce(alpha, beta, msg)
+	hasCheck(t, alpha.doctor(), LevelWarn, "relay-move", account.File)
+
+	noError(t, os.Chmod(file, 0o600))
+	w.advance(moveRetry)
+	runRounds(alpha)
+	same(t, "URL", alpha.RelayURL(), url)
+}

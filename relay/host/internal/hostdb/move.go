@@ -36,7 +36,15 @@ func (m Move) Pin(t *Tx) error {
 
 // Finish gives the new URL everything that is stored for the old one, so that nothing is
 // pulled or pushed again. The old URL keeps only its pin.
+//
+// If a command has used the new URL or changed its pin since Pin, that state is newer. Finish
+// then only forgets the move, and the host treats the URL as another relay.
 func (m Move) Finish(t *Tx) error {
+	unused, err := t.Exists(`SELECT 1 FROM relays a, relays b WHERE a.url = ? AND b.url = ?
+		AND b.key = a.key AND b.expected = '' AND b.epoch = ''`, m.From, m.To)
+	if err != nil || !unused {
+		return cmp.Or(err, Move{}.Save(t))
+	}
 	return cmp.Or(t.ExecAll([]string{
 		"UPDATE OR REPLACE relays SET url = ?2, hold_until = 0 WHERE url = ?1",
 		"UPDATE OR REPLACE links SET url = ?2 WHERE url = ?1",
