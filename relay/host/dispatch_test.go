@@ -299,3 +299,39 @@ func BenchmarkHostHungPeers(b *testing.B) {
 		})
 	}
 }
+
+// The peer is removed during the first of three requests. Its other mail is then reported as
+// undelivered, so it must not be sent.
+func TestRemovedPeerGetsNoMoreMail(t *testing.T) {
+	for _, path := range []string{"/v2/envelopes", "/v2/relay/items", "/v1/relay/messages"} {
+		t.Run(path, func(t *testing.T) {
+			w := newWorld(t)
+			alpha := w.host("alpha")
+			var requests atomic.Int64
+			serve := func(out http.ResponseWriter, in *http.Request, next http.Handler) {
+				if in.Method == "POST" && in.URL.Path == path && requests.Add(1) == 1 {
+					must(alpha.RemovePeer(t.Context(), "beta"))
+				}
+				if path == "/v1/relay/messages" && in.URL.Path == "/v2/relay/info" {
+					next = http.NotFoundHandler()
+				}
+				next.ServeHTTP(out, in)
+			}
+			if path == "/v2/envelopes" {
+				beta := w.rogue("beta", alpha)
+				beta.respond = func(out http.ResponseWriter, in *http.Request) { serve(out, in, http.HandlerFunc(beta.behave)) }
+			} else {
+				w.relay.intercept(serve)
+				beta := w.host("beta")
+				pair(alpha, beta, false)
+				alpha.SwitchLANOff()
+				beta.tick()
+			}
+			for range 3 {
+				alpha.sendBytes(250_000, "reviewer@beta")
+			}
+			alpha.tick()
+			same(t, "requests with mail", requests.Load(), 1)
+		})
+	}
+}

@@ -64,11 +64,10 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 		if lt.now().Sub(started) > maxTimePerPeer {
 			break // the rest stays due, so that the peer's receipts are not held up
 		}
-		batch, sealed, left, err := lt.sealBatch(ctx, messages, enc)
+		batch, sealed, left, err := lt.sealBatch(ctx, messages, enc, &report)
 		if err != nil {
 			return report, err
 		}
-		report.Failed += len(messages) - len(sealed) - len(left)
 		if len(batch) > 0 {
 			var results []lan.Result
 			if results, cause = lt.client.Envelopes(ctx, lt.signingCaller(), p.Addr, batch); cause != nil {
@@ -99,11 +98,14 @@ func (lt *lanTransport) sendMailTo(ctx context.Context, hostID string, rows []ou
 // sealBatch loads and seals as many messages as fit in one request, so that a peer that
 // hangs holds no more than that in memory. A message that cannot be read or sealed is
 // postponed with the reason, so that it does not block the others.
-func (lt *lanTransport) sealBatch(ctx context.Context, messages []outboxRow, enc wire.EncPublicKey) (batch [][]byte, sealed, left []outboxRow, err error) {
+func (lt *lanTransport) sealBatch(ctx context.Context, messages []outboxRow, enc wire.EncPublicKey, report *LANReport) (batch [][]byte, sealed, left []outboxRow, err error) {
 	size := 0
 	for i, l := range messages {
 		var sealedBytes []byte
-		env, err := hostdb.Load(ctx, lt.db, loadEnvelope, l.msg)
+		env, err := hostdb.ReadValue(ctx, lt.db, l.load)
+		if errors.Is(err, errNotQueued) {
+			continue
+		}
 		if err == nil {
 			if sealedBytes, err = wire.Seal(env, enc, lt.self.Keyring().Key, lt.self.Name()); err != nil {
 				err = sealError(err)
@@ -111,6 +113,7 @@ func (lt *lanTransport) sealBatch(ctx context.Context, messages []outboxRow, enc
 		}
 		if cause := err; errors.Is(cause, errUnreadable) || errors.Is(cause, errSeal) {
 			if err = lt.db.Write(ctx, func(t *tx) error { return postponeMail(t, cause, l) }); err == nil {
+				report.Failed++
 				continue
 			}
 		}

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -104,6 +105,18 @@ func (h *Host) expireOutbox(t *tx, started int64) (n int, err error) {
 // errUnreadable means that a stored message cannot be parsed. Callers must fail only that
 // message, so that it does not block other mail.
 var errUnreadable = errors.New("cannot read the message from host.db")
+
+// errNotQueued means that a message left the outbox after it was selected, because it was
+// confirmed or its peer was removed. Callers must skip it.
+var errNotQueued = errors.New("the message is no longer queued")
+
+// load is loadEnvelope for a row that is about to be sent. It may return errNotQueued.
+func (r outboxRow) load(t *tx) (wire.Envelope, error) {
+	if queued, err := hostdb.InOutbox(t, r.msg, r.hostID); err != nil || !queued {
+		return wire.Envelope{}, cmp.Or(err, errNotQueued)
+	}
+	return loadEnvelope(t, r.msg)
+}
 
 // loadEnvelope loads a message that this host sent. It returns errUnreadable if the message
 // is missing or malformed.

@@ -131,7 +131,7 @@ func (ps *pusher) recordSingleFailure(ctx context.Context, p outgoingItem, rest 
 				continue
 			}
 			// Compare sealed sizes: JSON escapes inflate a stored body, but not a sealed one.
-			if _, err := ps.sealItem(ctx, &other); err != nil {
+			if _, err := ps.sealItem(ctx, &other); err != nil && !errors.Is(err, errNotQueued) {
 				return err
 			}
 			if other.relayError == "" && other.jsonSize() >= p.jsonSize() {
@@ -224,7 +224,9 @@ func (ps *pusher) nextBatch(ctx context.Context, items []outgoingItem) (batch []
 		p := rest[0]
 		if p.mail != nil && p.relayError == "" {
 			old, err := ps.sealItem(ctx, &p)
-			if err != nil {
+			if errors.Is(err, errNotQueued) {
+				continue
+			} else if err != nil {
 				return nil, 0, nil, err
 			}
 			if p.relayError == "" && p.sealedAt == 0 {

@@ -14,7 +14,8 @@ import (
 
 // sealItem sets an item's sealed bytes. It reuses the stored bytes unless there are none or
 // the peer's host key has changed. In that case it seals the message again and returns the
-// previous bytes. An item that cannot be sealed is marked as failed.
+// previous bytes. An item that cannot be sealed is marked as failed. It may return
+// errNotQueued.
 func (ps *pusher) sealItem(ctx context.Context, p *outgoingItem) (old []byte, err error) {
 	var target, sealedBytes []byte
 	var env wire.Envelope
@@ -23,7 +24,7 @@ func (ps *pusher) sealItem(ctx context.Context, p *outgoingItem) (old []byte, er
 			&target, &sealedBytes, &p.hash, &p.sealedAt); err != nil {
 			return err
 		}
-		env, err = loadEnvelope(t, p.mail.msg)
+		env, err = p.mail.load(t)
 		return err
 	})
 	if errors.Is(err, errUnreadable) {

@@ -89,12 +89,15 @@ func (s *session) pushV1(ctx context.Context, p outgoingItem, report *RelayRepor
 	var env wire.Envelope
 	var recipients []byte
 	err := s.db.Read(ctx, func(t *tx) (err error) {
-		if env, err = loadEnvelope(t, p.mail.msg); err != nil {
+		if env, err = p.mail.load(t); err != nil {
 			return err
 		}
 		_, err = t.Get("SELECT recipients FROM routes WHERE msg = ? AND fold = ?", []any{p.mail.msg, p.mail.hostID}, &recipients)
 		return err
 	})
+	if errors.Is(err, errNotQueued) {
+		return nil
+	}
 	if errors.Is(err, errUnreadable) {
 		return held(hostdb.FaultMessage, err.Error())
 	}
