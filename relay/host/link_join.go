@@ -45,6 +45,9 @@ func linkRefusal(reason, inviter string) error {
 func (h *Host) JoinLink(ctx context.Context, link wire.Link) (confirmed bool, err error) {
 	// These checks come first, so that a useless link does not spend its invite.
 	if other := link.Host; other != nil {
+		if other.Key == h.Key() {
+			return false, fmt.Errorf("%w: this host made the link: run agentmbx join on the other machine", ErrLinkRefused)
+		}
 		if !h.now().Before(other.Expires) {
 			return false, linkRefusal(wire.CodeLinkExpired, other.Name)
 		}
@@ -195,6 +198,7 @@ func (h *Host) endJoin(ctx context.Context, link wire.LinkKey, result string) er
 		if _, err := h.dropPeer(t, peer, "peer.unpaired"); err != nil {
 			return err
 		}
-		return h.storeAlert(t, "owner", "Pairing refused: "+peer.Name, linkRefusal(result, peer.Name).Error()+".\n")
+		return cmp.Or(hostdb.Audit(t, "peer.refused", "by "+peer.Name+": "+refusalTexts[result]),
+			h.storeAlert(t, "owner", "Pairing refused: "+peer.Name, linkRefusal(result, peer.Name).Error()+".\n"))
 	})
 }

@@ -126,7 +126,7 @@ func TestLinkWorksOnce(t *testing.T) {
 	home.tick()
 	late.wantJoinError(link, ErrLinkRefused, "another host has used")
 	same(t, "confirmed when repeated", work.useLink(link), true)
-	home.wantJoinError(link, ErrTaken, "by this host")
+	home.wantJoinError(link, ErrLinkRefused, "on the other machine")
 	home.wantPeers(work)
 	work.wantPeers(home)
 	late.wantPeers()
@@ -153,6 +153,7 @@ func TestRefusalEndsThePairingAndReturnsMail(t *testing.T) {
 			work.tick()
 			work.wantPeers()
 			hasPart(t, "alert", work.alertText("owner"), text)
+			same(t, "logged refusals", work.auditCount("peer.refused"), 1)
 			same(t, "route", work.firstRoute(msg).State, "undelivered")
 		})
 	}

@@ -86,7 +86,7 @@ func TestFromNothingToMail(t *testing.T) {
 			link := home.run("pair", "--invite", invite)
 			joined := work.run("join", link)
 
-			inviter := regexp.MustCompile(`paired with (\S+)`).FindStringSubmatch(joined)
+			inviter := regexp.MustCompile(`pair(?:ed|ing) with (\S+)`).FindStringSubmatch(joined)
 			if inviter == nil {
 				t.Fatalf("join printed %q; want the peer's name", joined)
 			}

@@ -84,6 +84,7 @@ func TestHostUsage(t *testing.T) {
 		{args: "join", want: "the address of the other host is missing"},
 		{args: "join|not an address|" + token, want: `ADDR is "not an address": not an address: use HOST or HOST:PORT`},
 		{args: "join|127.0.0.1:1|" + token + "|--addr|a:b:c", want: `--addr is "a:b:c"`},
+		{args: "join|https://relay.example.org", want: "a URL is not a link"},
 		{args: "join|127.0.0.1:1|nonsense", want: "not a pairing token: expected XXXX-XXXX-XXXX"},
 		{args: "join|127.0.0.1:1", want: "no token: give it on standard input, or after the address"},
 		{args: "join|127.0.0.1:1|-", in: "nonsense\n", want: "not a pairing token"},

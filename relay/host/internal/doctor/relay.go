@@ -97,7 +97,7 @@ func describePin(r *hostdb.Relay) string {
 
 func describePinSource(r *hostdb.Relay) string {
 	if r.PinSource == "owner" {
-		return "pinned with --key"
+		return "pinned with --key or a link"
 	}
 	return "pinned on first use"
 }

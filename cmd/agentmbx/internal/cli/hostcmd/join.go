@@ -204,7 +204,7 @@ func joinLink(ctx context.Context, e cmdutil.Streams, h *host.Host, dir string, 
 	out.Host, out.Fingerprint, out.Pending = link.Host.Name, link.Host.Key.Fingerprint(), !confirmed
 	peer := fmt.Sprintf("peer   paired with %s (%s)", out.Host, out.Fingerprint)
 	if out.Pending {
-		peer += "; its daemon must run before " + link.Host.Expires.Local().Format(expiryLayout) + " to confirm"
+		peer = fmt.Sprintf("peer   pairing with %s (%s); its daemon must run before %s to confirm", out.Host, out.Fingerprint, link.Host.Expires.Local().Format(expiryLayout))
 	}
 	return cmdutil.Lines(out, append(lines, peer, "next   agentmbx daemon, to send and receive")...), nil
 }
@@ -212,6 +212,9 @@ func joinLink(ctx context.Context, e cmdutil.Streams, h *host.Host, dir string, 
 func checkLANArgs(cmd *cobra.Command, args []string, own string) error {
 	if len(args) > 2 || len(args[0]) > 100 && !strings.Contains(args[0], ".") { // may be the end of a link, so it is not quoted
 		return cmdutil.Usage(fmt.Errorf("%w, or an address and a token", wire.ErrNoLink))
+	}
+	if strings.Contains(args[0], "://") {
+		return cmdutil.Usage(errors.New("a URL is not a link: ask the relay's operator for a link, or run agentmbx relay set URL"))
 	}
 	if _, err := lan.NormalizeAddr(input.Trim(args[0])); err != nil {
 		return cmdutil.BadValue("ADDR", args[0], err)
