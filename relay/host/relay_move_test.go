@@ -411,3 +411,19 @@ func TestMailFlowsIfTheSignInCannotBeMoved(t *testing.T) {
 	runRounds(alpha)
 	same(t, "URL", alpha.RelayURL(), url)
 }
+
+// The owner confirms a new key at the old URL after the proof. The former key may have been
+// stolen, so the new URL must not keep it.
+func TestMoveDropsAKeyThatTheOwnerReplaced(t *testing.T) {
+	w := newWorld(t)
+	alpha, _ := relayOnlyPair(w)
+	url := w.serve(w.relay)
+	w.relay.announce(url)
+	alpha.tick()
+	w.relay.key = must(wire.GenerateKey())
+	w.relay.wipe()
+	must(alpha.SetRelay(t.Context(), w.relay.url, w.relay.key.Public().Fingerprint()))
+	same(t, "pin", must(hostdb.Load(t.Context(), alpha.db, hostdb.LoadRelay, url)).Key, w.relay.key.Public())
+	alpha.opts.RelayURL = url
+	same(t, "state", alpha.runOnce().Relay.State, hostdb.RelayOK)
+}

@@ -3,6 +3,8 @@ package hostdb
 import (
 	"cmp"
 	"encoding/json"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Move is the result of the last attempt to follow a relay to the URL that it announces. Its
@@ -32,6 +34,16 @@ func (m Move) Save(t *Tx) error {
 // Pin copies the old URL's pin to the new one, so that no other key is ever accepted there.
 func (m Move) Pin(t *Tx) error {
 	return t.Exec("INSERT OR REPLACE INTO relays (url, key, pin_source) SELECT ?2, key, pin_source FROM relays WHERE url = ?1", m.From, m.To)
+}
+
+// repinMove replaces the copy that Pin made of from's key. It leaves any other key at the new
+// URL alone, because that URL may never have been proved.
+func repinMove(t *Tx, from *Relay, key wire.PublicKey) error {
+	m, err := LoadMove(t)
+	if err != nil || m.From != from.URL {
+		return err
+	}
+	return t.Exec("UPDATE relays SET key = ? WHERE url = ? AND key = ?", key[:], m.To, from.Key[:])
 }
 
 // Finish gives the new URL everything that is stored for the old one, so that nothing is

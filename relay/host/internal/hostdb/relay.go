@@ -134,6 +134,9 @@ func PinRelay(t *Tx, r *Relay, key wire.PublicKey, byOwner bool) (source string,
 	if err == nil {
 		err = t.Exec("UPDATE relays SET key = ?, pin_source = ?, expected = '', served = '', hold_until = 0, holds = 0 WHERE url = ?", key[:], source, r.URL)
 	}
+	if err == nil && changed {
+		err = repinMove(t, r, key)
+	}
 	if err == nil && event != "" {
 		err = Audit(t, event, r.URL+" "+key.Fingerprint())
 	}
