@@ -25,6 +25,9 @@ const reportLife = time.Hour
 // deployTime is how long after the last start or reload replicas may still differ.
 const deployTime = 45 * time.Second
 
+// longestDeploy is how long two replicas may differ while others keep starting.
+const longestDeploy = 10 * time.Minute
+
 // replicaReport is what a replica shows the others after each check. Its times are on the
 // database's clock.
 type replicaReport struct {
@@ -127,12 +130,13 @@ func (v *survey) checkLeader(shared store.SharedReader, now time.Time) error {
 	return err
 }
 
-// compareReports finds the replicas whose reports are old and, once no deploy is in progress,
-// the settings that they disagree on.
+// compareReports finds the replicas whose reports are old, and the problems in their settings.
+// A deploy in progress delays a new problem, but does not end one that is already reported.
 func compareReports(live []liveReplica, now time.Time) (found []health.Condition) {
 	live = slices.DeleteFunc(slices.Clone(live), func(p liveReplica) bool { return p.At.IsZero() })
 	var settled time.Time
-	names := map[string]string{}
+	var reported []Condition
+	var steady []liveReplica
 	for _, p := range live {
 		if now.Sub(p.At) > health.MaxAge {
 			found = append(found, health.ReplicaSilent.Because(p.Name, ""))
@@ -140,20 +144,40 @@ func compareReports(live []liveReplica, now time.Time) (found []health.Condition
 		if end := p.SettingsSince.Add(deployTime); end.After(settled) {
 			settled = end
 		}
-		maps.Copy(names, p.Settings)
+		if now.Sub(p.SettingsSince) >= longestDeploy {
+			steady = append(steady, p)
+		}
+		reported = append(reported, p.Conditions...)
 	}
-	if len(live) < 2 || now.Before(settled) {
-		return found
+	for _, c := range findSettingProblems(steady) {
+		reported = append(reported, newCondition(c))
 	}
-	lasting := []health.Condition{health.NoBucket.If(!slices.ContainsFunc(live, func(p liveReplica) bool { return !p.NeedsBucket }))}
-	for _, name := range slices.Sorted(maps.Keys(names)) {
-		lasting = append(lasting, compareSetting(live, name))
-	}
-	for _, c := range lasting {
-		c.Since = storeio.Time(settled)
+	for _, c := range findSettingProblems(live) {
+		switch i := slices.IndexFunc(reported, newCondition(c).SameAs); {
+		case i >= 0:
+			c.Since = reported[i].Since
+		case now.Before(settled):
+			continue
+		default:
+			c.Since = storeio.Time(settled)
+		}
 		found = append(found, c)
 	}
 	return found
+}
+
+// findSettingProblems finds that two or more replicas have no bucket, or disagree on settings.
+func findSettingProblems(live []liveReplica) []health.Condition {
+	noBucket, names := len(live) > 1, map[string]string{}
+	for _, p := range live {
+		noBucket = noBucket && p.NeedsBucket
+		maps.Copy(names, p.Settings)
+	}
+	found := []health.Condition{health.NoBucket.If(noBucket)}
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		found = append(found, compareSetting(live, name))
+	}
+	return health.OnlyActive(found)
 }
 
 // compareSetting ignores replicas whose release does not have the setting.
