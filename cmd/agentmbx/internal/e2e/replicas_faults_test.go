@@ -4,8 +4,8 @@ package e2e
 
 import (
 	"fmt"
-	"maps"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 )
@@ -205,9 +205,11 @@ func TestClusterFailoverToALaggingStandby(t *testing.T) {
 	send(work, home, "after")
 	converge(t, clusterTimeout, home, work)
 
-	// A restart is not another failover.
+	// A restart is not another failover, even if it lasts long enough to raise an alert.
 	c.settledAlerts()
-	standby.Restart(t)
+	standby.Stop(t)
+	c.await("the outage raises an alert", func() bool { return strings.Contains(c.webhook.received(), `"kind":"failing"`) })
+	standby.Resume(t)
 	c.nodes[0].stop(t)
 	c.start(c.nodes[0])
 	c.awaitReady(c.nodes...)
@@ -220,7 +222,14 @@ func TestClusterFailoverToALaggingStandby(t *testing.T) {
 	if n := c.count("SELECT count(*) FROM ops WHERE op LIKE '%epoch%'"); n != 1 {
 		t.Errorf("the log has %d rotations; want 1", n)
 	}
-	if got, want := c.settledAlerts(), map[string]int{"epoch-rotated": 1}; !maps.Equal(got, want) {
-		t.Errorf("got alerts %v; want %v", got, want)
+	got := c.settledAlerts()
+	// An outage can interrupt a job, depending on the machine's speed and the time of day.
+	for job, kind := range map[string]string{"backup": "backup-failed", "drill": "drill-failed", "sweep": "sweep-stopped"} {
+		if got[kind] <= c.count("SELECT count(*) FROM job_runs WHERE outcome <> 'ok' AND job = '"+job+"'") {
+			delete(got, kind)
+		}
+	}
+	if got["epoch-rotated"] != 1 || got["failing"] == 0 || len(got) != 2 {
+		t.Errorf("got alerts %v; want only one epoch-rotated, and failing for the outages", got)
 	}
 }

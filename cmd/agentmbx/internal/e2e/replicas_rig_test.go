@@ -13,6 +13,7 @@ import (
 	"os/user"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -21,13 +22,14 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
 	"github.com/agentmbx/agentmbx/relay/load"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// testCluster is a relay of several processes on a PostgreSQL server of its own. At the
-// end of the test, it checks that no process has printed the database's URL or password.
+// testCluster is a relay of several processes with its own PostgreSQL server and bucket. At
+// the end of the test, it checks that no process has printed the database's URL or password.
 type testCluster struct {
 	t        *testing.T
 	db       *postgrestest.Server
@@ -63,14 +65,18 @@ func newTestCluster(t *testing.T, replicas int, env ...string) *testCluster {
 	c.dsn = c.network.Via(c.ownerDSN)
 	webhook := httptest.NewServer(c.webhook)
 	t.Cleanup(webhook.Close)
-	c.env = append([]string{
+	c.env = slices.Concat(s3test.Start(t).Env(), []string{
+		"MBX_BACKUP_URL=" + bucketURL, "MBX_BACKUP_AGE_IDENTITY=" + newIdentity(t).String(),
 		"MBX_RELAY_DATABASE_URL=" + c.dsn, "MBX_RELAY_KEY=" + c.key.Seed(),
 		fmt.Sprintf(`MBX_ALERTS={"channels":{"ops":{"type":"webhook","url":%q}}}`, webhook.URL),
-	}, env...)
+	}, env)
 	for range replicas {
 		c.nodes = append(c.nodes, &clusterNode{port: quietPort(t)})
 	}
 	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("alerts:\n%s", c.webhook.received())
+		}
 		for _, p := range c.started {
 			c.wantNoSecrets(p.stderr.String())
 			if t.Failed() {
