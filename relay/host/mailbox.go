@@ -119,7 +119,8 @@ func (h *Host) Inbox(ctx context.Context, mailbox, after string, all bool, limit
 	err = h.db.Read(ctx, func(t *tx) error {
 		var from int64
 		if after != "" {
-			found, err := t.Get("SELECT n FROM messages WHERE id = ?", []any{after}, &from)
+			found, err := t.Get(`SELECT coalesce(d.n, m.n) FROM messages m LEFT JOIN deliveries d ON d.msg = m.id AND d.mailbox = ?
+				WHERE m.id = ?`, []any{mailbox, after}, &from)
 			if err == nil && !found {
 				err = fmt.Errorf("%s: %w", display.Line(after), ErrNoMessage)
 			}

@@ -17,8 +17,8 @@ var (
 )
 
 // RemoveMailbox removes a mailbox and returns the number of messages that it had. If moveTo
-// names another mailbox, the messages move there and keep their states. Otherwise they must
-// all be acked, and the next Prune deletes them.
+// names another mailbox, the messages move to its end and keep their states. Otherwise they
+// must all be acked, and the next Prune deletes them.
 //
 // It returns ErrNoMailbox if either mailbox is missing, and ErrMailboxInUse for "owner" or
 // if a message that is not acked would be lost.
@@ -38,8 +38,10 @@ func (h *Host) RemoveMailbox(ctx context.Context, name, moveTo string) (messages
 		var open int64
 		_, err := t.Get("SELECT count(*), coalesce(sum(state <> 'acked'), 0) FROM deliveries WHERE mailbox = ?", []any{name}, &messages, &open)
 		switch {
-		case moveTo != "": // a message that both mailboxes have keeps its state in moveTo
-			err = t.Exec("UPDATE OR IGNORE deliveries SET mailbox = ? WHERE mailbox = ?", moveTo, name)
+		case err != nil:
+			return err
+		case moveTo != "":
+			err = moveDeliveries(t, name, moveTo, messages)
 		case open > 0:
 			return fmt.Errorf("%w: %s has %s that nobody has acked", ErrMailboxInUse, name, display.Plural(open, "message"))
 		}
@@ -49,4 +51,17 @@ func (h *Host) RemoveMailbox(ctx context.Context, name, moveTo string) (messages
 		)
 	})
 	return messages, err
+}
+
+// moveDeliveries moves a mailbox's count messages to the end of another, so that a reader with
+// a cursor there sees them. It takes their positions from the sequence that numbers new mail.
+// A message that both mailboxes have is not moved.
+func moveDeliveries(t *tx, from, to string, count int64) error {
+	err := t.Exec(`UPDATE OR IGNORE deliveries SET mailbox = ?2, n = moved.position + (SELECT seq FROM sqlite_sequence WHERE name = 'messages')
+		FROM (SELECT msg, row_number() OVER (ORDER BY n) AS position FROM deliveries WHERE mailbox = ?1) AS moved
+		WHERE deliveries.msg = moved.msg AND mailbox = ?1`, from, to)
+	if err != nil {
+		return err
+	}
+	return t.Exec("UPDATE sqlite_sequence SET seq = seq + ? WHERE name = 'messages'", count)
 }

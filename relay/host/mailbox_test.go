@@ -2,6 +2,7 @@ package host
 
 import (
 	"errors"
+	"strings"
 	"testing"
 )
 
@@ -58,7 +59,7 @@ func TestRemoveMailboxLosesNoOpenMail(t *testing.T) {
 
 	same(t, "moved", must(beta.RemoveMailbox(ctx, "reviwer", "reviewer")), 2)
 	inbox := must(beta.Inbox(ctx, "reviewer", "", false, 10))
-	same(t, "after the first message", inbox[1].ID+" "+inbox[2].ID, only+" "+both)
+	same(t, "after the first message", inbox[1].ID+" "+inbox[2].ID, both+" "+only)
 	for _, m := range inbox {
 		must(beta.Ack(ctx, "reviewer", m.ID, "", ""))
 	}
@@ -75,4 +76,30 @@ func TestRemoveMailboxLosesNoOpenMail(t *testing.T) {
 	alpha.lan.off.Store(false)
 	same(t, "resent", must(alpha.Once(ctx)).LAN.Sent, 1)
 	same(t, "mailboxes after a duplicate", len(must(beta.Mailboxes(ctx))), 1)
+}
+
+// An agent that reads with a cursor must see moved mail, and other mailboxes must not see it again.
+func TestMovedMailFollowsEveryEarlierMessage(t *testing.T) {
+	h, ctx := newWorld(t).host("alpha"), t.Context()
+	listAfter := func(mailbox, id string) string {
+		var subjects []string
+		for page := must(h.Inbox(ctx, mailbox, id, false, 1)); len(page) > 0 && len(subjects) < 10; {
+			subjects = append(subjects, page[0].Subject)
+			page = must(h.Inbox(ctx, mailbox, page[0].ID, false, 1))
+		}
+		return strings.Join(subjects, " ")
+	}
+	send := func(subject string, to ...string) string {
+		return must(h.Send(ctx, Draft{From: "builder", To: to, Subject: subject})).ID
+	}
+	for _, name := range []string{"reviwer", "reviewer"} {
+		noError(t, h.AddMailbox(ctx, name, nil))
+	}
+	first := send("first", "reviwer", "owner")
+	send("second", "reviwer")
+	seen := send("seen", "reviewer", "owner")
+	must(h.RemoveMailbox(ctx, "reviwer", "reviewer"))
+	send("later", "reviewer")
+	same(t, "reviewer's mail", listAfter("reviewer", seen), "first second later")
+	same(t, "owner's mail", listAfter("owner", first), "seen")
 }
