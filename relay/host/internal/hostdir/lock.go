@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/gofrs/flock"
@@ -12,10 +13,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/homefile"
 )
 
+// lockFlags neither follow a link nor wait for a FIFO that has replaced a checked lock file.
+const lockFlags = os.O_RDONLY | syscall.O_NOFOLLOW | syscall.O_NONBLOCK
+
 // NewLock returns the lock on a file in home, without taking it. It creates the file if needed.
 func NewLock(home, file string) (*flock.Flock, error) {
 	path := filepath.Join(home, file)
-	return flock.New(path, flock.SetPermissions(0o600)), homefile.Touch(path)
+	return flock.New(path, flock.SetFlag(lockFlags)), homefile.Touch(path)
 }
 
 // LockDaemon takes the lock that makes this process the home's only daemon. The operating
@@ -50,7 +54,7 @@ func DaemonRuns(home string) (bool, error) {
 		return false, err
 	}
 	// Take a shared lock briefly. A daemon that starts meanwhile waits for it.
-	l := flock.New(path, flock.SetFlag(os.O_RDONLY))
+	l := flock.New(path, flock.SetFlag(lockFlags))
 	free, err := l.TryRLock()
 	return !free && err == nil, errors.Join(err, l.Close())
 }
