@@ -107,6 +107,7 @@ func (r *Relay) Enrol(ctx context.Context, q EnrolRequest) error {
 		return newError(Forbidden, "DENIED", "the enrolment authority is unavailable")
 	}
 	if !grant.OK {
+		r.refusedKeys.Allow(key.String(), r.now())
 		return grant.refusalError()
 	}
 	fault.Report(r.log, fault.TokenCheck, "", nil)

@@ -45,7 +45,7 @@ func (r *Relay) AllowApplicant(ctx context.Context, addr, key string) error {
 	switch now := r.now(); {
 	case admitted: // counted apart from its earlier retries, so that an approval works at once
 		return rateError(r.enrolRate.Allow(addr+" admitted "+key, now))
-	case retrying:
+	case retrying, err == nil && r.refusedKeys.Spent(k.String(), now):
 		return rateError(r.enrolRate.Allow(addr+" retrying "+key, now) && r.retryRate.Allow(addr, now))
 	}
 	return cmp.Or(r.AllowAddress(addr), err)

@@ -61,15 +61,16 @@ type Relay struct {
 	log             *slog.Logger
 	clock           func() time.Time
 
-	challenges *challengeTable
-	pushRate   *ratelimit.Limiter // by sender key
-	enrolRate  *ratelimit.Limiter // by client address; see AllowApplicant
-	retryRate  *ratelimit.Limiter // by client address
-	floodRate  *ratelimit.Limiter // by client address
-	polls      *pollTable
-	callers    callerCache
-	clockWatch clockWatch
-	fullQueues fullQueues
+	challenges  *challengeTable
+	pushRate    *ratelimit.Limiter // by sender key
+	enrolRate   *ratelimit.Limiter // by client address; see AllowApplicant
+	retryRate   *ratelimit.Limiter // by client address
+	floodRate   *ratelimit.Limiter // by client address
+	refusedKeys *ratelimit.Limiter // by key; spent for a minute after the authority refuses it
+	polls       *pollTable
+	callers     callerCache
+	clockWatch  clockWatch
+	fullQueues  fullQueues
 
 	env        *telemetry.Env
 	saving     sync.Mutex // held during a heartbeat, and while refusals are removed
@@ -175,6 +176,7 @@ func newRelay(o Options, detached bool) *Relay {
 		enrolRate:       ratelimit.New(int(o.Limits.EnrolPerMinute), int(o.Limits.RateKeys)),
 		retryRate:       ratelimit.New(0, 0), // SetLimits follows
 		floodRate:       ratelimit.New(0, 0),
+		refusedKeys:     ratelimit.New(0, 0),
 		polls:           &pollTable{waiting: map[wire.PublicKey][]chan struct{}{}},
 		started:         o.Now(),
 	}
@@ -208,6 +210,7 @@ func (r *Relay) SetLimits(l Limits) {
 	r.pushRate.SetLimits(int(l.PushesPerMinute), int(l.RateKeys))
 	r.enrolRate.SetLimits(int(l.EnrolPerMinute), int(l.RateKeys))
 	r.retryRate.SetLimits(int(l.EnrolPerMinute*retryRateFactor), int(l.RateKeys))
+	r.refusedKeys.SetLimits(1, int(l.RateKeys))
 	r.floodRate.SetLimits(int(l.EnrolPerMinute*floodRateFactor), int(l.RateKeys))
 	r.polls.setLimits(int(l.PollsPerKey), int(l.Polls))
 	r.lastSeen.SetLimit(int(l.Enrolments))

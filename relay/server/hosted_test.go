@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -77,6 +78,24 @@ func TestSessionsOverHTTP(t *testing.T) {
 	r.deny(denyList("l-1", t0, relay.DenyEntry{HostFP: alpha.Pub().Fingerprint(), Reason: "gone"})).wantStatus(200).wantBody(`{"added":1}`)
 	r.now.Add((2 * time.Hour).Milliseconds())
 	calls(401, "DENIED") // a denial takes precedence over an expired session
+}
+
+// A 0.5.x host has no token, and tries to enrol every 2 seconds.
+func TestHostsWithoutATokenLeaveTheEnrolmentLimit(t *testing.T) {
+	r := newRig(t, hosted)
+	refused := []*wiretest.Host{wiretest.NewHost("one"), wiretest.NewHost("two")}
+	for pass := range 90 {
+		for _, h := range refused {
+			if p := r.call(nil, "POST", "/v1/relay/challenge", m{"host": h.Name, "pubkey": h.Pub()}); p.status == 200 {
+				p = r.call(nil, "POST", "/v1/relay/enrol", enrolBody(h, p.json()["challenge"].(string)))
+				checkEqual(t, "refused", p.status == 403 || p.status == 429, true)
+			}
+		}
+		if pass%10 == 9 {
+			r.tryEnrolWith(wiretest.NewHost(fmt.Sprint("new-", pass)), t0.Add(time.Hour).UnixMilli()).wantStatus(200)
+		}
+		r.now.Add(2000)
+	}
 }
 
 func TestDenyOverHTTP(t *testing.T) {
