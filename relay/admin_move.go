@@ -38,10 +38,14 @@ func ReadMove(v store.Reader) (*Move, error) {
 
 // SetMove announces url, which the caller has validated, or withdraws the announcement if
 // url is "". It returns the resulting announcement, and whether it changed.
+//
+// Announcing the same URL again renews its time. A restore can bring back an announcement
+// that hosts refuse, because they have followed a newer one.
 func (r *Relay) SetMove(ctx context.Context, url string, d Deed) (m *Move, changed bool, err error) {
 	err = r.runAdminAction(ctx, "move", d, func(c *txn, entry *actionEntry) (bool, error) {
 		m, err = ReadMove(c)
-		if changed = m == nil && url != "" || m != nil && m.URL != url; err != nil || !changed {
+		changed = m != nil || url != ""
+		if err != nil || !changed {
 			return false, err
 		}
 		if entry.Change = (Move{URL: url}); url == "" {

@@ -246,6 +246,24 @@ func TestOldAnnouncementDoesNotMoveAHostBack(t *testing.T) {
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay-move", "older")
 }
 
+// A restore brings back an announcement that hosts refuse as a replay.
+func TestAnnouncingAgainRenewsARestoredAnnouncement(t *testing.T) {
+	w := newWorld(t)
+	alpha, _ := movablePair(w)
+	url := w.serve(w.relay)
+	w.relay.announce(url)
+	restore := w.relay.snapshot()
+	runRounds(alpha)
+	w.relay.announce(w.relay.url)
+	runRounds(alpha)
+	restore()
+	runRounds(alpha)
+	hasCheck(t, alpha.doctor(), LevelWarn, "relay-move", "older")
+	w.relay.announce(url)
+	runRounds(alpha)
+	same(t, "URL", alpha.RelayURL(), url)
+}
+
 func TestNoMoveFromHTTPSToHTTP(t *testing.T) {
 	w := newWorld(t)
 	secure := httptest.NewTLSServer(w.relay)
