@@ -10,10 +10,11 @@ import (
 
 // simMail is what the simulation knows about a message.
 type simMail struct {
-	id, body string
-	from, to *simHost
-	at       time.Time
-	state    string // last seen state of its route
+	id, body   string
+	from, to   *simHost
+	at         time.Time
+	state      string // last seen state of its route
+	extensions int    // last seen value in its outbox row
 
 	senderRestored time.Time
 	forgotten      bool // the sender was restored from before it was sent
@@ -51,6 +52,9 @@ func (s *sim) checkVerdicts(h *simHost) {
 	noError(s.t, json.Unmarshal(queryValue[[]byte](h.testHost, "SELECT json_group_object(msg, state) FROM routes"), &states))
 	for _, m := range s.mail {
 		state := states[m.id]
+		if state == "queued" {
+			m.extensions = queryValue[int](h.testHost, "SELECT coalesce(max(extensions), 0) FROM outbox WHERE msg = ?", m.id)
+		}
 		if state == "" || state == m.state {
 			continue
 		}
@@ -85,13 +89,18 @@ func (s *sim) checkNoClone(h *simHost) {
 
 // mayFail reports whether a sender may give up on a message now. Either the relay's
 // retention period has passed, or 72 hours have and a fault still blocks delivery.
-// The sender's own sleep is not such a fault.
+// The sender's own sleep is not such a fault, unless it kept the recipient from learning the
+// sender's new key and the message has used up its extensions.
 func (s *sim) mayFail(m *simMail, state string) bool {
 	faultEnds := max(m.from.offline, m.from.lossy, m.from.capped, m.to.offline, m.to.lossy, m.to.capped, m.to.asleep)
 	age := s.clock().Sub(m.at)
 	if age >= time.Duration(s.relay.limits.RetentionDays)*simDay {
 		// A sleeping sender learns of an expiry when it wakes.
 		return s.steps <= max(faultEnds, m.from.asleep)+1 || m.senderRestored.Sub(m.at) > 13*simDay
+	}
+	key := m.from.Key()
+	if m.extensions == hostdb.MaxExtensions && queryValue[bool](m.to.testHost, "SELECT count(*) = 0 FROM peers WHERE key = ?", key[:]) {
+		faultEnds = max(faultEnds, m.from.asleep)
 	}
 	return state == "undelivered" && age >= hostdb.OutboxLife && s.steps <= faultEnds
 }
@@ -122,6 +131,9 @@ func (s *sim) checkHosts() {
 	for _, h := range s.hosts {
 		if d := Doctor(s.t.Context(), h.opts); !d.Healthy {
 			s.t.Errorf("%s is unhealthy on a healed network:\n%s", h.Name(), d)
+		}
+		if s.announced && !h.overrides {
+			same(s.t, h.Name()+"'s relay after a move", h.RelayURL(), s.url)
 		}
 		same(s.t, h.Name()+"'s mail in quarantine", queryValue[int](h.testHost, "SELECT count(*) FROM quarantine WHERE kind = 'envelope'"), 0)
 	}

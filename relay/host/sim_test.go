@@ -77,8 +77,10 @@ type sim struct {
 	events []string
 	steps  int
 
-	url     string // where the relay is now
-	backups []simBackup
+	url       string // where the relay is now
+	former    string // its URL before a move, while that still works
+	announced bool   // its store has the announcement of that move
+	backups   []simBackup
 }
 
 // simBackup is a backup of the relay, and a plain copy from the same time.
@@ -99,6 +101,8 @@ type simHost struct {
 	received map[string]int64 // message ID to its row number in host.db
 	saved    *simCopy
 	restores int
+
+	overrides bool // it takes the relay's URL from a variable, so it cannot finish a move alone
 }
 
 // simCopy is a copy of host.db, with what the host had received and sent by then.
@@ -109,14 +113,14 @@ type simCopy struct {
 }
 
 func newSim(t *testing.T, seed uint64) *sim {
-	s := &sim{rand: rand.New(rand.NewPCG(seed, 0)), url: "http://relay.test"}
+	s := &sim{rand: rand.New(rand.NewPCG(seed, 0)), url: simURLs[0]}
 	s.world = newWorld(t, func(l *relay.Limits) { l.RetentionDays = pick(s, int64(14), 60) })
 	s.relay.stop()
 	s.relay.seqFromClock = true
 	s.relay.start()
 	for i, name := range []string{"ann", "bob", "cat"} {
 		h := &simHost{testHost: s.host(name), s: s, losses: rand.New(rand.NewPCG(seed, uint64(i+1))), received: map[string]int64{}}
-		h.opts.RelayURL, h.opts.Transport = "", h
+		h.opts.RelayURL, h.opts.Transport, h.overrides = "", h, i == 0
 		h.reopen()
 		h.lanUp.Store(false)
 		for _, other := range s.hosts {
@@ -139,7 +143,7 @@ func (h *simHost) RoundTrip(in *http.Request) (*http.Response, error) {
 	lost := func() bool { return s.steps < h.lossy && h.losses.IntN(6) == 0 }
 	over := func(n int) bool { return s.steps < h.capped && n > h.maxBody }
 	switch {
-	case s.steps < h.offline, "http://"+in.URL.Host != s.url, lost():
+	case s.steps < h.offline, !s.serves("http://" + in.URL.Host), lost():
 		return nil, errors.New("no route to host")
 	case over(int(in.ContentLength)):
 		out.WriteHeader(http.StatusRequestEntityTooLarge)
@@ -188,8 +192,8 @@ func (s *sim) tick(h *simHost) {
 		return
 	}
 	s.advance(3 * time.Second)
-	if h.RelayURL() != s.url {
-		must(h.SetRelay(s.t.Context(), s.url, ""))
+	if !s.serves(h.RelayURL()) {
+		h.setURL()
 	}
 	r := must(h.Once(s.t.Context()))
 	if r != (Report{Relay: RelayReport{State: hostdb.RelayOK}}) {
@@ -221,6 +225,9 @@ func (s *sim) event(h *simHost) {
 		{1, "restores host.db", h.restore},
 		{3, "backs the relay up", s.saveRelay},
 		{3, "replaces the relay's store", s.replaceRelay},
+		{4, "announces a move", func() { s.announceMove(h) }},
+		{1, "closes the relay's former URL", func() { s.former = "" }},
+		{1, "is given the relay's URL", h.setURL},
 	}
 	var lots []int
 	for i, e := range events {
@@ -294,7 +301,7 @@ func (s *sim) replaceRelay() {
 		r.restoreFile(pick(s, s.backups...).file)
 		r.start()
 	}
-	s.url = pick(s, s.url, s.url, "http://relay.test", "http://second.test", "http://third.test")
+	s.url, s.announced = pick(s, append([]string{s.url, s.url}, simURLs...)...), false
 	s.logf("  %s, at %s", how, s.url)
 }
 
