@@ -184,7 +184,7 @@ func checkBacklog(r store.Reader, s *alerting.State, toReview int64, now time.Ti
 	var growing bool
 	s.Backlog, growing = s.Backlog.Observe(totals.Held+toReview, now)
 	if growing {
-		t.Cause = fmt.Sprintf("%d entries need review: %d held items, %d alerts that may have arrived; see: agentmbx relay admin quarantine, agentmbx relay admin deliveries", totals.Held+toReview, totals.Held, toReview)
+		t.Cause = fmt.Sprintf("%d entries need review: %d held items, %d alerts that may have arrived; see: agentmbx relay admin quarantine, agentmbx relay admin alerts", totals.Held+toReview, totals.Held, toReview)
 	}
 	return t, nil
 }

@@ -150,7 +150,7 @@ type applicantFinder struct {
 	decided []relay.JoinRequest // nil until it is first needed
 }
 
-const seePending = "see agentmbx relay admin enrolments pending"
+const seePending = "see agentmbx relay admin hosts pending"
 
 // findKey never matches a key or fingerprint against names, which hosts choose freely.
 func (f *applicantFinder) findKey(text string) (wire.PublicKey, error) {

@@ -61,7 +61,7 @@ func (l *Local) Delivery(ctx context.Context, id string) (Delivery, error) {
 }
 
 func deliveryNotFound(id string) error {
-	return fmt.Errorf("%w: there is no alert delivery %.80q: see agentmbx relay admin deliveries", ErrNotFound, id)
+	return fmt.Errorf("%w: there is no alert delivery %.80q: see agentmbx relay admin alerts", ErrNotFound, id)
 }
 
 func deliveryView(d store.Delivery) Delivery {
@@ -151,5 +151,5 @@ func describeUnresolved(counts map[string]int64, since time.Time) string {
 	if n := counts[store.DeliveryFailed]; n > 0 {
 		what = append(what, fmt.Sprintf("%d failed", n))
 	}
-	return fmt.Sprintf("unresolved alert deliveries: %s, the oldest since %s; see: agentmbx relay admin deliveries", strings.Join(what, " and "), wire.FormatTime(since))
+	return fmt.Sprintf("unresolved alert deliveries: %s, the oldest since %s; see: agentmbx relay admin alerts", strings.Join(what, " and "), wire.FormatTime(since))
 }

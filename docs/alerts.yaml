@@ -149,7 +149,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The relay at {{ $labels.instance }} has alert deliveries that failed or may not have arrived ({{ $value }}), so you may have missed an alert.
-          do: List them with agentmbx relay admin deliveries, then run agentmbx relay admin deliveries resolve for each.
+          do: List them with agentmbx relay admin alerts, then run agentmbx relay admin alerts resolve for each.
 
       # The clock
 

@@ -76,7 +76,7 @@ func (a admission) joinRequest(key wire.PublicKey) JoinRequest {
 // only its text.
 func errWaiting(key wire.PublicKey, reason, prefix string) *Error {
 	return &Error{Kind: Forbidden, Code: "DENIED", Reason: reason,
-		Text: prefix + "waiting for approval: the relay's operator must run: agentmbx relay admin enrolments approve " + key.Fingerprint()}
+		Text: prefix + "waiting for approval: the relay's operator must run: agentmbx relay admin hosts approve " + key.Fingerprint()}
 }
 
 // checkRejected refuses a key that the operator rejected, under every authority.
@@ -401,7 +401,7 @@ func (r *Relay) approveEnrolled(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		r.log.Warn("hosts that enrolled without approval stay enrolled; approve or revoke each in agentmbx relay admin enrolments pending --state unreviewed", "hosts", len(missing))
+		r.log.Warn("hosts that enrolled without approval stay enrolled; approve or revoke each in agentmbx relay admin hosts pending --state unreviewed", "hosts", len(missing))
 	}
 }
 

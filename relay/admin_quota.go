@@ -208,7 +208,7 @@ func (r *Relay) SetQuota(ctx context.Context, s QuotaSubject, q Quota, d Deed) (
 	}
 	return r.changeQuota(ctx, "set-quota", s, d, func(c *txn, was QuotaUsage) (Quota, error) {
 		if !was.receivesMail() {
-			return q, fmt.Errorf("%w: %s is not enrolled, or was revoked: see agentmbx relay admin enrolments", store.ErrNotFound, was.Name())
+			return q, fmt.Errorf("%w: %s is not enrolled, or was revoked: see agentmbx relay admin hosts", store.ErrNotFound, was.Name())
 		}
 		if was.Custom != (Quota{}) {
 			return q.withDefaults(was.Custom), nil

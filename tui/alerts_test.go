@@ -21,7 +21,7 @@ func TestViewsOfAlerts(t *testing.T) {
 	waits := func(f *fakeService) {
 		f.overview.Deliveries = map[string]int64{store.DeliveryReview: 2, store.DeliveryFailed: 1, store.DeliveryPending: 1, store.DeliverySending: 1, store.DeliveryDelivered: 40}
 		f.overview.Waiting = &f.deliveries[5]
-		f.overview.Problems = []string{"of the alerts 2 may have arrived or not and 1 could not be delivered, the first since 2026-03-04T05:31:24Z; decide about each: agentmbx relay admin deliveries"}
+		f.overview.Problems = []string{"of the alerts 2 may have arrived or not and 1 could not be delivered, the first since 2026-03-04T05:31:24Z; decide about each: agentmbx relay admin alerts"}
 	}
 	for _, tt := range []struct {
 		name   string

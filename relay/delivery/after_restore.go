@@ -46,7 +46,7 @@ func (c *Courier) reviewAfterCopy(ctx context.Context) error {
 			return fmt.Errorf("check alert deliveries after the store was replaced by a copy: %w", err)
 		}
 		if n > 0 {
-			c.log.Warn("the store is an older copy; its pending alerts may already have been sent", "deliveries", n, "see", "agentmbx relay admin deliveries list")
+			c.log.Warn("the store is an older copy; its pending alerts may already have been sent", "deliveries", n, "see", "agentmbx relay admin alerts list")
 		}
 	}
 }

@@ -233,8 +233,8 @@ func (c *Courier) logAttempt(d store.Delivery, sendErr error) {
 	case store.DeliveryPending:
 		c.log.Warn("alert not sent; will retry", append(details, "next", d.NextAt.Format(time.RFC3339))...)
 	case store.DeliveryReview:
-		c.log.Error("alert may have arrived; it needs review and will not be retried", append(details, "see", "agentmbx relay admin deliveries show "+d.ID)...)
+		c.log.Error("alert may have arrived; it needs review and will not be retried", append(details, "see", "agentmbx relay admin alerts show "+d.ID)...)
 	default:
-		c.log.Error("alert delivery failed", append(details, "see", "agentmbx relay admin deliveries show "+d.ID)...)
+		c.log.Error("alert delivery failed", append(details, "see", "agentmbx relay admin alerts show "+d.ID)...)
 	}
 }

@@ -45,7 +45,7 @@ func (c *Courier) Recover(ctx context.Context) (b Backlog, err error) {
 		return b, nil
 	}
 	c.log.Warn("unresolved alert deliveries", "needs_review", b.Review, "failed", b.Failed, "since", b.Since.Format(time.RFC3339),
-		"found_now", b.Found, "see", "agentmbx relay admin deliveries list")
+		"found_now", b.Found, "see", "agentmbx relay admin alerts list")
 	return b, nil
 }
 

@@ -50,7 +50,7 @@ func TestHostWaitsForApproval(t *testing.T) {
 	}
 	fp := alpha.Key().Fingerprint()
 	hasCheck(t, alpha.doctor(), LevelWarn, "relay", "waiting for approval", fp)
-	same(t, "fix", strings.Contains(checksOf(alpha.doctor(), LevelWarn, "relay")[0].Fix, "agentmbx relay admin enrolments approve "+fp), true)
+	same(t, "fix", strings.Contains(checksOf(alpha.doctor(), LevelWarn, "relay")[0].Fix, "agentmbx relay admin hosts approve "+fp), true)
 	w.relay.approve(alpha)
 	same(t, "state", alpha.tick().Relay.State, hostdb.RelayOK)
 

@@ -71,7 +71,7 @@ var (
 	AuthorityRemembered = declare(Kind{ID: "authority-remembered", Severity: Notice, Private: true,
 		Summary: "the authority is not set, so the stored one applies", Next: "set MBX_RELAY_AUTHORITY", Docs: "access.md#change-the-authority"})
 	EnrolmentReview = declare(Kind{ID: "enrolment-review", Severity: Notice, Shared: true, Private: true,
-		Summary: "some hosts enrolled without approval", Next: "approve or revoke each in agentmbx relay admin enrolments pending --state unreviewed", Docs: "access.md#change-the-authority"})
+		Summary: "some hosts enrolled without approval", Next: "approve or revoke each in agentmbx relay admin hosts pending --state unreviewed", Docs: "access.md#change-the-authority"})
 	EnrolmentPending = declare(Kind{ID: "enrolment-pending", Severity: Notice, Shared: true, Alert: "enrolment-pending", OwnAlert: true,
 		Summary: "a host is waiting for approval", Next: "approve or reject it", Docs: "access.md#approve-a-host"})
 	IssuerUnusable = declare(Kind{ID: "issuer-unusable", Severity: Critical,
@@ -153,9 +153,9 @@ var (
 	EvidenceLost = declare(Kind{ID: "evidence-lost", Severity: Warning,
 		Summary: "the evidence file is damaged, or events are missing from it", Next: "run agentmbx relay admin evidence rebuild", Docs: "evidence.md#recover-a-lost-evidencedb"})
 	ChannelFailing = declare(Kind{ID: "alert-channel-failing", Severity: Warning, Alert: "channel-failed",
-		Summary: "an alert channel does not work", Next: "repair it, then check it with agentmbx relay admin deliveries test", Docs: "alerts.md#add-a-channel"})
+		Summary: "an alert channel does not work", Next: "repair it, then check it with agentmbx relay admin alerts test", Docs: "alerts.md#add-a-channel"})
 	AlertsUnresolved = declare(Kind{ID: "alerts-unresolved", Severity: Warning, Shared: true, Alert: "summary", OwnAlert: true,
-		Summary: "some alert deliveries are unresolved", Next: "see agentmbx relay admin deliveries", Docs: "alerts.md#resolve-a-delivery"})
+		Summary: "some alert deliveries are unresolved", Next: "see agentmbx relay admin alerts", Docs: "alerts.md#resolve-a-delivery"})
 	Backlog = declare(Kind{ID: "quarantine-growing", Severity: Notice, Shared: true, Alert: "quarantine-growing", OwnAlert: true,
 		Summary: "many held items or alerts need review", Next: "see agentmbx relay admin quarantine"})
 	LogBlocked = declare(Kind{ID: "log-blocked", Severity: Warning,

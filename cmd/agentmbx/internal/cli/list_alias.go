@@ -9,7 +9,7 @@ import (
 
 // listNouns are the commands that print a list and define no list subcommand.
 var listNouns = []string{"accounts hosts", "log", "mailbox", "peers", "sent", "relay backups", "relay log",
-	"relay admin backups", "relay admin enrolments pending", "relay admin jobs", "relay admin jobs runs", "relay admin log",
+	"relay admin backups", "relay admin hosts pending", "relay admin jobs", "relay admin jobs runs", "relay admin log",
 	"relay admin maintenance", "relay admin stats"}
 
 // addListAlias makes "NOUN list" and "NOUN ls" work if cmd prints a list, and "maintenance

@@ -258,7 +258,7 @@ func (c *checker) describePendingApproval(r *hostdb.Relay, reason string) (text,
 	if reason == wire.ReasonBadInvite {
 		text += "; its invite was refused: " + r.Detail
 	}
-	fix = "ask the relay's operator for an invite, or to run: agentmbx relay admin enrolments approve " + fp
+	fix = "ask the relay's operator for an invite, or to run: agentmbx relay admin hosts approve " + fp
 	if !c.daemonRunning {
 		fix += "; then run agentmbx daemon here"
 	}

@@ -59,7 +59,7 @@ func newAccountShow(e cmdutil.Streams) *cobra.Command {
 		Use:   "show ACCOUNT",
 		Short: "Show an account and any data that remains after a purge",
 		Long: `Show an account. After a purge, this lists the backups that may still contain it.
-To list its hosts, run "agentmbx relay admin enrolments --account ACCOUNT".`,
+To list its hosts, run "agentmbx relay admin hosts --account ACCOUNT".`,
 		Example: `  agentmbx relay admin accounts show acme`,
 		Args:    accountArg,
 	}

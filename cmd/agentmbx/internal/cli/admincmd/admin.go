@@ -15,15 +15,14 @@ import (
 	"github.com/agentmbx/agentmbx/tui"
 )
 
-// adminCommands are the subcommands of "relay admin".
-func adminCommands(e cmdutil.Streams) []*cobra.Command {
-	return []*cobra.Command{
-		newAdminOverview(e), newAdminQueues(e), newAdminItems(e), newAdminEnrolments(e), newAdminSenders(e), newAdminQuarantine(e),
-		newAdminDeny(e), newAdminDeliveries(e), newAdminEvidence(e), newAdminJobs(e), newAdminBackups(e), newAdminDrills(e), newAdminLog(e),
-		newAdminToken(e), newAdminProfile(e), newAdminMaintenance(e), newAdminMove(e),
-		newAdminTrace(e), newAdminRejections(e), newAdminInvites(e), newAdminQuotas(e), newAdminStats(e), newAdminAccounts(e),
-		newAdminReplicas(e), newAdminConditions(e),
-	}
+// addCommands adds the subcommands of "relay admin", grouped by task.
+func addCommands(e cmdutil.Streams, cmd *cobra.Command) {
+	cmdutil.AddGroup(cmd, "health", "Check health:", newAdminOverview(e), newAdminConditions(e), newAdminStats(e), newAdminReplicas(e), newAdminProfile(e))
+	cmdutil.AddGroup(cmd, "history", "Find out what happened:", newAdminLog(e), newAdminDeliveries(e), newAdminTrace(e), newAdminRejections(e), newAdminEvidence(e))
+	cmdutil.AddGroup(cmd, "mail", "Manage mail:", newAdminQueues(e), newAdminItems(e), newAdminQuarantine(e), newAdminQuotas(e))
+	cmdutil.AddGroup(cmd, "hosts", "Control which hosts have access:", newAdminEnrolments(e), newAdminInvites(e), newAdminDeny(e), newAdminAccounts(e), newAdminSenders(e))
+	cmdutil.AddGroup(cmd, "operators", "Control which operators have access:", newAdminToken(e))
+	cmdutil.AddGroup(cmd, "maintain", "Back up and maintain:", newAdminBackups(e), newAdminDrills(e), newAdminJobs(e), newAdminMaintenance(e), newAdminMove(e))
 }
 
 // onRelay returns the builder of a command that works on the admin service. settings
@@ -75,7 +74,8 @@ wherever the replicas run.`,
   agentmbx relay admin --read-only --refresh 5s
   agentmbx relay admin --once > snapshot.txt
   agentmbx relay admin queues --sort oldest --json`,
-	}, adminCommands(e)...)
+	})
+	addCommands(e, cmd)
 	cmd.PersistentPreRunE = rejectEmptyFlags
 	at := connect.Bind(cmd)
 	cmd.Flags().BoolVar(&o.readOnly, "read-only", false, "disable all admin actions in the TUI")

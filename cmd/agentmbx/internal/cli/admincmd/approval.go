@@ -30,8 +30,8 @@ with the one that "agentmbx doctor" shows on the host.
 --state lists the keys that you rejected, or that you approved and that have not
 enrolled yet. "unreviewed" lists the hosts that enrolled while approval was not
 required. They are served: approve or revoke each.`,
-		Example: `  agentmbx relay admin enrolments pending --store-dir ./data
-  agentmbx relay admin enrolments pending --state rejected --json`,
+		Example: `  agentmbx relay admin hosts pending --store-dir ./data
+  agentmbx relay admin hosts pending --state rejected --json`,
 	}
 	var f admin.JoinFilter
 	cmd.Flags().StringVar(&f.State, "state", relay.StatePending, "only hosts in this `state`: pending, approved, rejected or unreviewed")
@@ -70,7 +70,7 @@ func pendingCells(j relay.JoinRequest) []string {
 
 const decisionStdinHelp = `
 
-With -, hosts are read from stdin: one per line, or the output of "enrolments pending"
+With -, hosts are read from stdin: one per line, or the output of "hosts pending"
 with --json. If one of them is unknown, nothing is changed.`
 
 func newEnrolmentsApprove(e cmdutil.Streams) *cobra.Command {
@@ -86,8 +86,8 @@ after it enrols, is pending again.
 
 Approval undoes a rejection, but not a block or a revocation. It also ends the review
 of a host that enrolled without approval.` + decisionStdinHelp,
-		Example: `  agentmbx relay admin enrolments approve 1f3a-09bc-77d0-e214 --reason "Ann's laptop"
-  agentmbx relay admin enrolments approve GRSk+RixrMyVG2FtIphVfZFE9hSj/TODWe1qALH5PK8= --yes`,
+		Example: `  agentmbx relay admin hosts approve 1f3a-09bc-77d0-e214 --reason "Ann's laptop"
+  agentmbx relay admin hosts approve GRSk+RixrMyVG2FtIphVfZFE9hSj/TODWe1qALH5PK8= --yes`,
 	}
 	return bindDecision(e, cmd, "approve", relay.StateApproved, admin.ApprovalWriter.Approve)
 }
@@ -100,7 +100,7 @@ func newEnrolmentsReject(e cmdutil.Streams) *cobra.Command {
 not let them in. HOST is the fingerprint or the name of a pending host, or any key.
 The reason is logged and is not sent to the host. For an enrolled host, use block or
 revoke.` + decisionStdinHelp,
-		Example: `  agentmbx relay admin enrolments reject 1f3a-09bc-77d0-e214 --reason "not ours" --yes`,
+		Example: `  agentmbx relay admin hosts reject 1f3a-09bc-77d0-e214 --reason "not ours" --yes`,
 	}
 	return bindDecision(e, cmd, "reject", relay.StateRejected, admin.ApprovalWriter.Reject)
 }
@@ -187,9 +187,9 @@ func findApproved(ctx context.Context, svc admin.Service, host string, notFound 
 	case len(found) == 0:
 		return key, notFound
 	case found[len(found)-1].State == relay.StatePending:
-		return key, cmdutil.NotFound(fmt.Errorf("%s is waiting for approval and has not enrolled: see agentmbx relay admin enrolments pending, or refuse it with enrolments reject", cmdutil.QuoteValue(host)))
+		return key, cmdutil.NotFound(fmt.Errorf("%s is waiting for approval and has not enrolled: see agentmbx relay admin hosts pending, or refuse it with enrolments reject", cmdutil.QuoteValue(host)))
 	case slices.ContainsFunc(found, func(j relay.JoinRequest) bool { return j.Key != found[0].Key }):
-		return key, cmdutil.Usage(fmt.Errorf("%s matches several hosts: use a fingerprint from agentmbx relay admin enrolments pending --state approved", cmdutil.QuoteValue(host)))
+		return key, cmdutil.Usage(fmt.Errorf("%s matches several hosts: use a fingerprint from agentmbx relay admin hosts pending --state approved", cmdutil.QuoteValue(host)))
 	}
 	return found[0].Key, nil
 }

@@ -22,13 +22,13 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// maxHostInput fits maxRefs hosts as "enrolments list --json" prints them.
+// maxHostInput fits maxRefs hosts as "hosts list --json" prints them.
 const maxHostInput = 128 << 20
 
 const bulkHostsHelp = `
 
 With -, hosts are read from stdin: one name, fingerprint or key per line, or the output
-of "enrolments list" with --json or --json-lines. Malformed or ambiguous input changes
+of "hosts list" with --json or --json-lines. Malformed or ambiguous input changes
 nothing. Unknown hosts are reported and skipped. The exit code is 1 if only some hosts
 were changed, 4 if all were unknown, and 3 if none was changed for another reason.`
 
@@ -199,7 +199,7 @@ func (a hostsAction) run(ctx context.Context, e cmdutil.Streams, svc admin.Servi
 	case result.Done > 0:
 		err = fmt.Errorf("%d of %d hosts were not %s", result.Failed, total, a.past)
 	case refused < 0:
-		err = cmdutil.NotFound(errors.New("no such host is enrolled: see agentmbx relay admin enrolments"))
+		err = cmdutil.NotFound(errors.New("no such host is enrolled: see agentmbx relay admin hosts"))
 	default:
 		err = cmdutil.Refused(fmt.Errorf("no host was %s: %s", a.past, result.Outcomes[refused].Problem))
 	}
@@ -313,9 +313,9 @@ func newAdminForget(e cmdutil.Streams) *cobra.Command {
 The key is not banned: the host enrols again automatically when it returns, and its
 sequence numbers continue. Denials and account blocks still apply to it. A revoked
 host, or one with mail in its queue, is skipped.` + bulkHostsHelp,
-		Example: `  agentmbx relay admin enrolments forget old-laptop --reason "retired" --yes
-  agentmbx relay admin enrolments list --not-seen 90d --all --json |
-    agentmbx relay admin enrolments forget - --not-seen 90d --reason "idle" --yes`,
+		Example: `  agentmbx relay admin hosts forget old-laptop --reason "retired" --yes
+  agentmbx relay admin hosts list --not-seen 90d --all --json |
+    agentmbx relay admin hosts forget - --not-seen 90d --reason "idle" --yes`,
 		Args: hostsArg,
 	}
 	f := cmdutil.BindAction(cmd, true)

@@ -25,19 +25,20 @@ func newAdminDeliveries(e cmdutil.Streams) *cobra.Command {
 	list := listDeliveries(e, &cobra.Command{
 		Use:   "list",
 		Short: "List alert deliveries, newest first",
-		Example: `  agentmbx relay admin deliveries list --state failed --json
-  agentmbx relay admin deliveries list --channel ops --all --json-lines`,
+		Example: `  agentmbx relay admin alerts list --state failed --json
+  agentmbx relay admin alerts list --channel ops --all --json-lines`,
 	})
 	return listDeliveries(e, cmdutil.NewGroup(&cobra.Command{
-		Use:   "deliveries",
-		Short: "List and resolve alert deliveries, or test a channel",
+		Use:     "alerts",
+		Aliases: []string{"deliveries"},
+		Short:   "List and resolve alert deliveries, or test a channel",
 		Long: `List alert deliveries, newest first. An alert that is known not to have been sent is
 retried for a day and then fails. One that may have arrived needs review: it is not
 sent again until you check the channel and run "resolve".`,
-		Example: `  agentmbx relay admin deliveries --store-dir ./data
-  agentmbx relay admin deliveries --state needs-review
-  agentmbx relay admin deliveries resolve 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --as delivered --yes
-  agentmbx relay admin deliveries test ops`,
+		Example: `  agentmbx relay admin alerts --store-dir ./data
+  agentmbx relay admin alerts --state needs-review
+  agentmbx relay admin alerts resolve 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --as delivered --yes
+  agentmbx relay admin alerts test ops`,
 	}, list, newAdminDeliveriesShow(e), newAdminDeliveriesResolve(e), newAdminDeliveriesTest(e)))
 }
 
@@ -74,8 +75,8 @@ func newAdminDeliveriesShow(e cmdutil.Streams) *cobra.Command {
 		Short: "Show an alert delivery",
 		Long: `Show an alert delivery: its recipient, text, state and last error. If it needs review,
 check whether the recipient received it at about the time of the last attempt.`,
-		Example: `  agentmbx relay admin deliveries show 01JH0K3V5M8Q2R7T9W4X6Y1Z0A
-  agentmbx relay admin deliveries show 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --json`,
+		Example: `  agentmbx relay admin alerts show 01JH0K3V5M8Q2R7T9W4X6Y1Z0A
+  agentmbx relay admin alerts show 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --json`,
 		Args: cmdutil.NArgs(1, 1, "the ID of a delivery"),
 	}
 	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
@@ -110,11 +111,11 @@ func printDelivery(e cmdutil.Streams, d admin.Delivery) error {
 	case len(d.Confirmed) > 0:
 		advice = partsText(d) + " parts arrived; fix the cause"
 	}
-	_, err := fmt.Fprintf(e.Err, "%s, then: agentmbx relay admin deliveries resolve %s --as %s\n", advice, cmdutil.Printable(d.ID), strings.Join(Resolutions, "|"))
+	_, err := fmt.Fprintf(e.Err, "%s, then: agentmbx relay admin alerts resolve %s --as %s\n", advice, cmdutil.Printable(d.ID), strings.Join(Resolutions, "|"))
 	return err
 }
 
-// resolveOutput is what `relay admin deliveries resolve --json` prints.
+// resolveOutput is what `relay admin alerts resolve --json` prints.
 type resolveOutput struct {
 	Deliveries []admin.Delivery `json:"deliveries"`
 	DryRun     bool             `json:"dry_run,omitempty"`
@@ -133,8 +134,8 @@ func newAdminDeliveriesResolve(e cmdutil.Streams) *cobra.Command {
 
 Each change is recorded in the relay log. The command stops at the first error and
 keeps the changes made before it.`,
-		Example: `  agentmbx relay admin deliveries resolve 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --as delivered --reason "it is in the channel" --yes
-  agentmbx relay admin deliveries resolve 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --as resend --dry-run`,
+		Example: `  agentmbx relay admin alerts resolve 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --as delivered --reason "it is in the channel" --yes
+  agentmbx relay admin alerts resolve 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --as resend --dry-run`,
 		Args: cmdutil.NArgs(1, -1, "the ID of a delivery"),
 	}
 	f := cmdutil.BindAction(cmd, false)
@@ -176,8 +177,8 @@ func newAdminDeliveriesTest(e cmdutil.Streams) *cobra.Command {
 running. The test ignores rules and quiet hours, and is retried like any other alert.
 
 The exit code is 5 unless the channel accepted the test for every recipient.`,
-		Example: `  agentmbx relay admin deliveries test ops --store-dir ./data
-  agentmbx relay admin deliveries test mail --json`,
+		Example: `  agentmbx relay admin alerts test ops --store-dir ./data
+  agentmbx relay admin alerts test mail --json`,
 		Args: cmdutil.NArgs(1, 1, "the name of a channel"),
 	}
 	action := cmdutil.BindReason(cmd, "`reason` to record in the relay log")
@@ -200,7 +201,7 @@ func followDelivery(ctx context.Context, svc admin.Service, d admin.Delivery) (a
 	for d.State == store.DeliverySending || d.State == store.DeliveryPending && d.Attempts == 0 {
 		select {
 		case <-ctx.Done():
-			return d, fmt.Errorf("interrupted: the relay will still send the test; see: agentmbx relay admin deliveries show %s", d.ID)
+			return d, fmt.Errorf("interrupted: the relay will still send the test; see: agentmbx relay admin alerts show %s", d.ID)
 		case <-timeout.C:
 			return d, nil
 		case <-tick.C:
@@ -233,5 +234,5 @@ func channelTestResult(r admin.DeliveryResult) *cmdutil.Result {
 	case store.DeliveryDiscarded:
 		result = "was discarded"
 	}
-	return cmdutil.Lines(r).FailWith(cmdutil.Unhealthy(fmt.Errorf("the test %s: %s; see: agentmbx relay admin deliveries show %s", result, cmp.Or(cmdutil.Printable(d.Error), "no result yet"), d.ID)))
+	return cmdutil.Lines(r).FailWith(cmdutil.Unhealthy(fmt.Errorf("the test %s: %s; see: agentmbx relay admin alerts show %s", result, cmp.Or(cmdutil.Printable(d.Error), "no result yet"), d.ID)))
 }

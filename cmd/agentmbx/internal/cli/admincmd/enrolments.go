@@ -20,18 +20,19 @@ func newAdminEnrolments(e cmdutil.Streams) *cobra.Command {
 	list := listEnrolments(e, &cobra.Command{
 		Use:   "list",
 		Short: "List enrolled and revoked hosts",
-		Example: `  agentmbx relay admin enrolments list --state revoked --all --json-lines
-  agentmbx relay admin enrolments list --not-seen 90d`,
+		Example: `  agentmbx relay admin hosts list --state revoked --all --json-lines
+  agentmbx relay admin hosts list --not-seen 90d`,
 	})
 	return listEnrolments(e, cmdutil.NewGroup(&cobra.Command{
-		Use:   "enrolments",
-		Short: "List, approve, block, revoke and forget hosts",
+		Use:     "hosts",
+		Aliases: []string{"enrolments", "enrollments"},
+		Short:   "List, approve, block, revoke and forget hosts",
 		Long: `List enrolled and revoked hosts by name, with each host's account, the time it was
 last seen and its queued mail. In the subcommands, HOST is a name, fingerprint or key.
 A former name or key selects the host that had it.`,
-		Example: `  agentmbx relay admin enrolments --text lap
-  agentmbx relay admin enrolments --state blocked --json
-  agentmbx relay admin enrolments block laptop --for 24h --reason "flooding"`,
+		Example: `  agentmbx relay admin hosts --text lap
+  agentmbx relay admin hosts --state blocked --json
+  agentmbx relay admin hosts block laptop --for 24h --reason "flooding"`,
 	}, list, newAdminEnrolmentsShow(e), newAdminRevoke(e), newAdminBlock(e), newAdminUnblock(e), newAdminForget(e),
 		newEnrolmentsPending(e), newEnrolmentsApprove(e), newEnrolmentsReject(e)))
 }
@@ -71,8 +72,8 @@ func newAdminEnrolmentsShow(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show HOST",
 		Short: "Show the details of a host",
-		Example: `  agentmbx relay admin enrolments show laptop
-  agentmbx relay admin enrolments show 1f3a-09bc-77d0-e214 --json`,
+		Example: `  agentmbx relay admin hosts show laptop
+  agentmbx relay admin hosts show 1f3a-09bc-77d0-e214 --json`,
 		Args: cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host"),
 	}
 	return onRelay(e, cmd).Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
@@ -141,8 +142,8 @@ func newAdminBlock(e cmdutil.Streams) *cobra.Command {
 cannot push or pull, and its open requests end immediately. Its mail stays queued. The
 host receives the reason and shows it to its users. To block a host that has not
 enrolled yet, give its key.` + bulkHostsHelp,
-		Example: `  agentmbx relay admin enrolments block laptop --for 24h --reason "flooding" --yes
-  agentmbx relay admin enrolments block laptop --until 2027-01-01T00:00:00Z --reason "on leave" --yes`,
+		Example: `  agentmbx relay admin hosts block laptop --for 24h --reason "flooding" --yes
+  agentmbx relay admin hosts block laptop --until 2027-01-01T00:00:00Z --reason "on leave" --yes`,
 		Args: hostsArg,
 	}
 	f := cmdutil.BindAction(cmd, true)
@@ -205,7 +206,7 @@ func untilText(end time.Time, lifted string) string {
 	return "until " + cmdutil.TimeOrDash(end)
 }
 
-// unblockOutput is what `relay admin enrolments unblock --json` and `deny remove
+// unblockOutput is what `relay admin hosts unblock --json` and `deny remove
 // --json` print.
 type unblockOutput struct {
 	Removed []admin.Denial `json:"removed"`
@@ -221,7 +222,7 @@ code is 4 if it has none.
 
 A denial of only the host's client ID can apply to other hosts too, so it is reported
 but not removed. Remove it with "agentmbx relay admin deny remove".`,
-		Example: `  agentmbx relay admin enrolments unblock laptop --yes`,
+		Example: `  agentmbx relay admin hosts unblock laptop --yes`,
 		Args:    cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host"),
 	}
 	f := cmdutil.BindAction(cmd, false)

@@ -40,7 +40,7 @@ func (f hostFinder) find(ctx context.Context, e cmdutil.Streams, svc admin.Servi
 		return h, cmdutil.AdminError(err)
 	}
 	if len(found) == 0 {
-		return h, cmdutil.NotFound(fmt.Errorf("no host matches %s: see agentmbx relay admin enrolments", cmdutil.QuoteValue(text)))
+		return h, cmdutil.NotFound(fmt.Errorf("no host matches %s: see agentmbx relay admin hosts", cmdutil.QuoteValue(text)))
 	}
 	fp := fingerprintOf(text)
 	byName := fp == ""

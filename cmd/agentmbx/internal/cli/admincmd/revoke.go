@@ -20,12 +20,12 @@ func newAdminRevoke(e cmdutil.Streams) *cobra.Command {
 		Short: "Revoke a host permanently",
 		Long: `Revoke a host permanently, with every key that it has rotated to: they can never enrol
 again. Mail in its queue stays until it expires. Mail that it has sent is still
-delivered, unless you pass --stolen. For a reversible ban, use "enrolments block".
+delivered, unless you pass --stolen. For a reversible ban, use "hosts block".
 
 To confirm, type the host's name or pass --yes.` + bulkHostsHelp,
-		Example: `  agentmbx relay admin enrolments revoke laptop --reason "retired" --dry-run
-  agentmbx relay admin enrolments revoke 1f3a-09bc-77d0-e214 --stolen --reason "stolen" --yes
-  agentmbx relay admin enrolments revoke - --reason "retired" --yes < hosts.txt`,
+		Example: `  agentmbx relay admin hosts revoke laptop --reason "retired" --dry-run
+  agentmbx relay admin hosts revoke 1f3a-09bc-77d0-e214 --stolen --reason "stolen" --yes
+  agentmbx relay admin hosts revoke - --reason "retired" --yes < hosts.txt`,
 		Args: hostsArg,
 	}
 	r := revocation{e: e, flags: cmdutil.BindAction(cmd, true)}
@@ -39,7 +39,7 @@ To confirm, type the host's name or pass --yes.` + bulkHostsHelp,
 	})
 }
 
-// revocation is one run of "enrolments revoke".
+// revocation is one run of "hosts revoke".
 type revocation struct {
 	e      cmdutil.Streams
 	flags  *cmdutil.ActionFlags

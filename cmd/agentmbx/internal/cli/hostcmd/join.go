@@ -175,7 +175,7 @@ func joinLink(ctx context.Context, e cmdutil.Streams, h *host.Host, dir string, 
 	self, started := initOutput{Host: h.Name(), Fingerprint: h.Key().Fingerprint(), Key: h.Key(), Home: dir}, time.Now()
 	confirmed, err := h.JoinLink(ctx, link)
 	if errors.Is(err, host.ErrAwaitingApproval) {
-		fmt.Fprintf(e.Err, "%s is waiting for approval; its fingerprint is %s\nAsk the relay's operator to run:\n  agentmbx relay admin enrolments approve %[2]s\n", self.Host, self.Fingerprint)
+		fmt.Fprintf(e.Err, "%s is waiting for approval; its fingerprint is %s\nAsk the relay's operator to run:\n  agentmbx relay admin hosts approve %[2]s\n", self.Host, self.Fingerprint)
 		// The relay may restart during a long wait.
 		for (errors.Is(err, host.ErrAwaitingApproval) || errors.Is(err, host.ErrRelayUnusable)) && (timeout == nil || time.Since(started) < *timeout) {
 			if backoff.Sleep(ctx, approvalPoll) != nil {

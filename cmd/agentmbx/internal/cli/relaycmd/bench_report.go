@@ -138,7 +138,7 @@ func printBench(out io.Writer, p load.Report) error {
 	if !p.Left.Empty {
 		empty = "their queues may hold mail"
 	}
-	fmt.Fprintf(&b, "left      %d enrolments, %s; see: agentmbx relay admin enrolments list --text %s\n", p.Left.Hosts, empty, p.Left.Prefix)
+	fmt.Fprintf(&b, "left      %d enrolments, %s; see: agentmbx relay admin hosts list --text %s\n", p.Left.Hosts, empty, p.Left.Prefix)
 	_, err := io.WriteString(out, display.Lines(b.String()))
 	return err
 }

@@ -13,7 +13,7 @@ import (
 func PrintEnrolment(w io.Writer, st *admin.Status) {
 	switch {
 	case st.Pending > 0:
-		fmt.Fprintf(w, "approval\t%d waiting: see agentmbx relay admin enrolments pending\n", st.Pending)
+		fmt.Fprintf(w, "approval\t%d waiting: see agentmbx relay admin hosts pending\n", st.Pending)
 	case st.Enrolment == relay.EnrolByApproval:
 		fmt.Fprintln(w, "approval\trequired; no host is waiting")
 	}

@@ -19,7 +19,7 @@ such as from a volume snapshot or a file copy. Senders resend unconfirmed mail a
 receivers pull from the start; duplicates are discarded.
 
 Unsent alerts may have been sent after the copy was taken, so they wait for you to
-resolve them: see "relay admin deliveries".
+resolve them: see "relay admin alerts".
 
 The command uses the running relay if there is one, and otherwise opens the store.
 On PostgreSQL the new epoch applies to every replica.`,

@@ -46,7 +46,7 @@ var salvagedTables = []struct {
 	effect string
 }{
 	{"meta", 1, "items discarded since the backup may be queued again"},
-	{"enrolments", 1, "hosts revoked since the backup may be admitted again: check agentmbx relay admin enrolments"},
+	{"enrolments", 1, "hosts revoked since the backup may be admitted again: check agentmbx relay admin hosts"},
 	{"deny", 1, "hosts blocked since the backup may be admitted again: check agentmbx relay admin deny"},
 	{"sqlite_sequence", 3, "the ID of a removed denial may be used again"},
 	{"deny_lists", 4, "a deny list may be applied again"},
