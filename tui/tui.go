@@ -72,9 +72,21 @@ type Options struct {
 	Out      io.Writer
 	Now      func() time.Time // nil means time.Now
 
+	Context  string    // the name of the context that Service belongs to; may be empty
+	Contexts []Context // the relays that ":ctx" lists and switches to
+
 	screens         []screenSpec // nil means registeredScreens()
 	copyToClipboard func(s string)
 	schedule        func(time.Duration, func(time.Time) tea.Msg) tea.Cmd
+}
+
+// Context is a named relay that the operator can switch to.
+type Context struct {
+	Name            string
+	Where, StoreDir string // as in Options
+	// Connect returns the relay's service. It runs in the background, and is not called again
+	// once it has succeeded. Options.ReadOnly applies to every context.
+	Connect func() (admin.Service, error)
 }
 
 // The default value and the limits of Options.Refresh.
