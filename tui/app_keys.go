@@ -1,0 +1,119 @@
+package tui
+
+import (
+	"github.com/charmbracelet/bubbles/key"
+	tea "github.com/charmbracelet/bubbletea"
+
+	"github.com/agentmbx/agentmbx/tui/internal/widget"
+)
+
+// handleKeyBurst splits keys that arrived in one read and handles them in order. Bubble Tea
+// reports esc followed immediately by another key as alt plus that key.
+func (m app) handleKeyBurst(msg tea.KeyMsg) (app, tea.Cmd) {
+	if msg.Type != tea.KeyRunes || msg.Paste || len(msg.Runes) == 1 && !msg.Alt {
+		return m.handleKey(msg)
+	}
+	var cmds []tea.Cmd
+	take := func(k tea.Key) {
+		var cmd tea.Cmd
+		m, cmd = m.handleKey(tea.KeyMsg(k))
+		cmds = append(cmds, cmd)
+	}
+	if msg.Alt {
+		take(tea.Key{Type: tea.KeyEsc})
+	}
+	for _, r := range msg.Runes {
+		take(tea.Key{Type: tea.KeyRunes, Runes: []rune{r}})
+	}
+	return m, tea.Batch(cmds...)
+}
+
+// handleKey handles one key. An error stays in the status bar until esc, a change of screen
+// or the next action.
+func (m app) handleKey(msg tea.KeyMsg) (app, tea.Cmd) {
+	typing := m.isTyping()
+	if !m.statusIsError || key.Matches(msg, keys.Back) || !typing && key.Matches(msg, keys.Next, keys.Prev, keys.Screen, keys.Quit) {
+		m = m.setStatus("", nil)
+	}
+	m.pendingSearch = ""
+	next, cmd := m.routeKey(msg)
+	if !typing && next.isTyping() {
+		next = next.setStatus("", nil)
+	}
+	return next, cmd
+}
+
+// isTyping reports whether keys are text rather than commands.
+func (m app) isTyping() bool { return m.command.open || m.tabs[m.current].isTyping() }
+
+func (m app) routeKey(msg tea.KeyMsg) (app, tea.Cmd) {
+	switch {
+	case key.Matches(msg, keys.ForceQuit):
+		return m, tea.Quit
+	case m.isTooSmall(): // ignore keys whose effect would be invisible
+		if key.Matches(msg, keys.Quit) {
+			return m, tea.Quit
+		}
+		return m, nil
+	case len(m.results) > 0:
+		return m.handleResultKey(msg)
+	case m.command.open:
+		return m.handleCommandKey(msg)
+	case m.showingHelp && !key.Matches(msg, keys.Next, keys.Prev, keys.Screen, keys.Command):
+		m.showingHelp = !key.Matches(msg, keys.Help, keys.Back, keys.Quit, keys.Open)
+		m.top, _ = widget.Scroll(m.top, msg, len(m.helpLines(m.w)), m.h-frameLines)
+		return m, nil
+	case key.Matches(msg, keys.Back):
+		m, cmd, _ := m.goBack()
+		return m, cmd
+	case m.isTyping():
+		return m.sendToTab(m.current, msg)
+	case msg.Paste: // pasted text is never a command
+		return m, nil
+	}
+	return m.handleGlobalKey(msg)
+}
+
+// handleGlobalKey handles the keys that work on every screen and passes on the others.
+func (m app) handleGlobalKey(msg tea.KeyMsg) (app, tea.Cmd) {
+	n := len(tabNames)
+	switch {
+	case key.Matches(msg, keys.Quit):
+		m, cmd, closed := m.goBack()
+		if !closed {
+			return m, tea.Quit
+		}
+		return m, cmd
+	case key.Matches(msg, keys.Help):
+		m.showingHelp, m.top = true, 0
+	case key.Matches(msg, keys.Command):
+		m.command.open = true
+	case key.Matches(msg, keys.Next):
+		return m.showTab((m.baseTab + 1) % n)
+	case key.Matches(msg, keys.Prev):
+		return m.showTab((m.baseTab + n - 1) % n)
+	case key.Matches(msg, keys.Screen):
+		return m.showTab(int(msg.Runes[0] - '1'))
+	case key.Matches(msg, keys.Refresh):
+		return m.loadTab(m.current)
+	case key.Matches(msg, keys.Pause):
+		m.paused = !m.paused
+	default:
+		return m.sendToTab(m.current, msg)
+	}
+	return m, nil
+}
+
+// handleResultKey handles a key while a result is displayed. Enter does not close it, so that
+// a repeated key press cannot lose a token that is shown only once.
+func (m app) handleResultKey(msg tea.KeyMsg) (app, tea.Cmd) {
+	switch r := m.results[0]; {
+	case key.Matches(msg, keys.Back, keys.Quit):
+		m.results, m.top = m.results[1:], 0
+	case key.Matches(msg, keys.Copy) && r.value != "":
+		return m.copyToClipboard(r.value)
+	default:
+		m.top, _ = widget.Scroll(m.top, msg, len(m.resultLines(m.w)), m.h-frameLines)
+	}
+	return m, nil
+}
