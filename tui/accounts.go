@@ -61,7 +61,7 @@ func accountActions() []rowAction[admin.Account] {
 		{key: keys.Block, dialog: blockAccountDialog, applies: func(a admin.Account) bool { return a.Block == nil }},
 		{key: keys.Unblock, dialog: unblockAccountDialog, applies: func(a admin.Account) bool { return a.Block != nil && a.Progress == nil }},
 		{key: widget.Bind("purge", "x"), dialog: purgeAccountDialog, applies: func(a admin.Account) bool { return a.State != admin.AccountPurged && a.Progress == nil }},
-		{key: widget.Bind("hosts", "e"), run: func(a admin.Account) tea.Cmd { return jumpTo("enrolments", a.Name) }},
+		{key: widget.Bind("hosts", "e"), run: func(a admin.Account) tea.Cmd { return jumpTo("hosts", a.Name) }},
 	}
 }
 

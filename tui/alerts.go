@@ -17,14 +17,20 @@ import (
 // alertStates are the filters that "o" cycles through. States that need the operator come first.
 var alertStates = []string{"", store.DeliveryReview, store.DeliveryFailed, store.DeliveryPending, store.DeliverySending, store.DeliveryDelivered, store.DeliveryDiscarded}
 
+func newAlerts(p pane, filter string) screen {
+	spec := alertsSpec(p, "")
+	spec.filter = filter
+	return newListScreen(p, spec)
+}
+
 // alertsSpec lists the alert deliveries in a state, or all of them if state is empty.
 func alertsSpec(p pane, state string) listSpec[admin.Delivery] {
-	caption, empty := "all alert deliveries, newest first", "no alerts yet"
+	caption, empty := "all alerts, newest first", "no alerts yet"
 	if state != "" {
 		caption, empty = "alerts in state "+state+", newest first", "no alerts in state "+state
 	}
 	return listSpec[admin.Delivery]{
-		title: "all alerts", caption: caption, empty: empty, id: alertID, open: newAlert,
+		title: "Alerts", caption: caption, empty: empty, id: alertID, open: newAlert,
 		columns: []widget.Column{
 			{Title: "AGE", Width: 7, AlignRight: true},
 			{Title: "STATE", Width: 12},

@@ -22,6 +22,8 @@ type app struct {
 	current           int   // index in tabs
 	baseTab           int   // the numbered tab below the stack
 	lastID            int
+	switchingTo       string // the context that is being connected
+	pendingWrites     int    // confirmed dialogs whose request has not returned
 	command           commandLine
 	pendingSearch     string   // the command line's search that is in flight
 	results           []result // outcomes that fill the window, until each is closed
@@ -64,9 +66,10 @@ type tabMsg struct {
 
 // statusMsg holds the relay's status, which the frame displays.
 type statusMsg struct {
-	at     time.Time
-	status admin.Status
-	err    error
+	session int
+	at      time.Time
+	status  admin.Status
+	err     error
 }
 
 func (m statusMsg) responseErr() error { return m.err }
@@ -82,15 +85,20 @@ const frameLines = 4
 
 func newApp(o Options) app {
 	o = o.withDefaults()
-	d := env{svc: o.Service, actor: o.Actor, storeDir: o.StoreDir, schedule: o.schedule}
+	return newSession(o, newContextList(o), 0)
+}
+
+// newSession returns an app that knows nothing about its relay yet. Its tabs' IDs start at firstID.
+func newSession(o Options, contexts []Context, firstID int) app {
+	d := env{contexts: contexts, relayName: o.relayName(), svc: o.Service, actor: o.Actor, storeDir: o.StoreDir, schedule: o.schedule}
 	if o.Colour {
 		d.theme = &widget.Theme{}
 	}
 	m := app{env: d, relay: relayState{readOnly: o.ReadOnly}, options: o, now: o.Now()}
-	for id, open := range []func(pane) screen{newOverview, newQueues, newEnrolments, newQuarantine, newBackups, newJobs, newLog} {
-		m.tabs = append(m.tabs, tab{screen: open(m.newPane()), id: id})
+	for i, open := range []func(pane) screen{newOverview, newQueues, newEnrolments, newQuarantine, newBackups, newJobs, newLog} {
+		m.tabs = append(m.tabs, tab{screen: open(m.newPane()), id: firstID + i})
 	}
-	m.lastID = len(m.tabs)
+	m.lastID = firstID + len(m.tabs)
 	return m
 }
 
@@ -111,7 +119,12 @@ func (m app) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 }
 
 func (m app) handleMsg(msg tea.Msg) (app, tea.Cmd) {
+	if m.isFromEarlierSession(msg) {
+		return m, nil
+	}
 	switch msg := msg.(type) {
+	case switchMsg:
+		return m.finishSwitch(msg)
 	case tea.WindowSizeMsg:
 		m.w, m.h = msg.Width, msg.Height
 		return m.broadcast(tea.WindowSizeMsg{Width: m.w, Height: max(0, m.h-frameLines)})
@@ -194,9 +207,12 @@ func (m app) tabIndex(id int) int {
 // reported even if its screen has been closed.
 func (m app) handleTabMsg(msg tabMsg) (app, tea.Cmd) {
 	m = m.trackConnection(msg.msg, msg.at)
-	done, isDone := msg.msg.(doneMsg)
-	if isDone {
-		m = m.reportOutcome(done, msg.at)
+	switch v := msg.msg.(type) {
+	case doneMsg:
+		m = m.reportOutcome(v, msg.at)
+	case pendingWritesMsg:
+		m.pendingWrites += int(v)
+		return m, nil
 	}
 	i := m.tabIndex(msg.tab)
 	if i < 0 {

@@ -55,6 +55,11 @@ func (m app) routeKey(msg tea.KeyMsg) (app, tea.Cmd) {
 			return m, tea.Quit
 		}
 		return m, nil
+	case m.switchingTo != "": // keys that are meant for the new relay must not act on this one
+		if key.Matches(msg, keys.Back, keys.Quit) {
+			m.switchingTo = ""
+		}
+		return m, nil
 	case len(m.results) > 0:
 		return m.handleResultKey(msg)
 	case m.command.open:
@@ -77,7 +82,9 @@ func (m app) routeKey(msg tea.KeyMsg) (app, tea.Cmd) {
 // handleGlobalKey handles the keys that work on every screen and passes on the others.
 func (m app) handleGlobalKey(msg tea.KeyMsg) (app, tea.Cmd) {
 	n := len(tabNames)
-	switch {
+	switch relays, choosing := m.tabs[m.current].screen.(contextsScreen); {
+	case choosing && key.Matches(msg, keys.Open) && relays.list.table.Selected != "":
+		return m.startSwitch(relays.list.table.Selected) // not through a command, which the next key could overtake
 	case key.Matches(msg, keys.Quit):
 		m, cmd, closed := m.goBack()
 		if !closed {

@@ -58,7 +58,7 @@ func loadsStatus(s screen) bool {
 }
 
 func (m app) requestStatus() tea.Cmd {
-	return request(m.svc.Status, func(s admin.Status, err error) tea.Msg { return statusMsg{m.options.Now(), s, err} })
+	return request(m.svc.Status, func(s admin.Status, err error) tea.Msg { return statusMsg{m.sessionID(), m.options.Now(), s, err} })
 }
 
 func (m app) handleLoad(msg loadMsg) (app, tea.Cmd) {

@@ -331,7 +331,7 @@ func TestOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"== 1 Overview ==", "== 2 Queues ==", "== 3 Enrolments ==", "== 4 Quarantine ==", "== 5 Backups & drills ==", "== 6 Jobs ==", "== 7 Log =="} {
+	for _, want := range []string{"== 1 Overview ==", "== 2 Queues ==", "== 3 Hosts ==", "== 4 Quarantine ==", "== 5 Backups & drills ==", "== 6 Jobs ==", "== 7 Log =="} {
 		if !strings.Contains(text, want) {
 			t.Errorf("got\n%s\nwant %q in it", text, want)
 		}

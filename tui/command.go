@@ -17,10 +17,11 @@ import (
 )
 
 // tabNames are the names of the numbered tabs on the command line, in tab order.
-var tabNames = []string{"overview", "queues", "enrolments", "quarantine", "backups", "jobs", "log"}
+var tabNames = []string{"overview", "queues", "hosts", "quarantine", "backups", "jobs", "log"}
 
 // aliases are other names that the command line accepts.
-var aliases = map[string]string{"hosts": "enrolments", "enrollments": "enrolments", "drills": "backups", "logs": "log", "q": "quit", "q!": "quit", "?": "help"}
+var aliases = map[string]string{"enrolments": "hosts", "enrollments": "hosts", "deliveries": "alerts", "drills": "backups",
+	"context": "ctx", "contexts": "ctx", "logs": "log", "q": "quit", "q!": "quit", "?": "help"}
 
 // commandLine is the line that ":" opens.
 type commandLine struct {
@@ -41,7 +42,13 @@ func (m app) commandNames() (names []string) {
 
 func (m app) completionsOf(prefix string) []string {
 	prefix = strings.ToLower(strings.TrimLeft(prefix, " "))
-	return slices.DeleteFunc(m.commandNames(), func(name string) bool { return !strings.HasPrefix(name, prefix) })
+	names := m.commandNames()
+	if strings.HasPrefix(prefix, "ctx ") {
+		for _, c := range m.contexts {
+			names = append(names, "ctx "+c.Name)
+		}
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(strings.ToLower(name), prefix) })
 }
 
 // handleCommandKey handles a key while the command line is open.
@@ -107,7 +114,7 @@ func (m app) runCommandLine(text string) (app, tea.Cmd) {
 			return found, err
 		},
 		func(found searchMsg, err error) tea.Msg {
-			found.text, found.at, found.err = text, m.options.Now(), err
+			found.session, found.text, found.at, found.err = m.sessionID(), text, m.options.Now(), err
 			return found
 		})
 }
@@ -117,6 +124,10 @@ func (m app) openByName(name, arg string) (next app, cmd tea.Cmd, ok bool) {
 	name = strings.ToLower(name)
 	if full, ok := aliases[name]; ok {
 		name = full
+	}
+	if name == "ctx" && arg != "" {
+		m, cmd = m.startSwitch(arg)
+		return m, cmd, true
 	}
 	if s, ok := m.findScreen(name); ok {
 		if s.check != nil {
@@ -185,6 +196,7 @@ func isMessageID(text string) bool {
 
 // searchMsg is the response to a search for hosts.
 type searchMsg struct {
+	session int
 	text    string
 	at      time.Time
 	hosts   []admin.Enrolment
@@ -218,7 +230,7 @@ func (m app) handleSearchResult(msg searchMsg) (app, tea.Cmd) {
 	case len(msg.hosts) == 1:
 		return m.pushScreen(newHost(m.newPane(), msg.hosts[0]))
 	case len(msg.hosts) > 1:
-		name, arg = "enrolments", msg.text
+		name, arg = "hosts", msg.text
 	}
 	if next, cmd, ok := m.openByName(name, arg); ok {
 		return next, cmd

@@ -18,13 +18,13 @@ func TestCommandLineJumps(t *testing.T) {
 	for line, want := range map[string][]string{
 		"Jobs":                 {"[6 Jobs]"},
 		"quar":                 {"[4 Quarantine]"},
-		"hosts jobs":           {"[3 Enrolments]", "filter: jobs"},
+		"hosts jobs":           {"[3 Hosts]", "filter: jobs"},
 		"studio":               {"[studio]", fp},
 		"STUDIO":               {"[studio]"},
 		fp:                     {"[studio]"},
 		fp[:9]:                 {"[studio]"},
 		studio.Pub().String():  {"[studio]"},
-		"build":                {"[3 Enrolments]", "build-01", "build-02"},
+		"build":                {"[3 Hosts]", "build-01", "build-02"},
 		id:                     {"[Trace]", "trace of " + id},
 		strings.ToLower(id):    {"trace of " + id},
 		"receipt:" + id + ":1": {"trace of receipt:" + id},
@@ -36,7 +36,7 @@ func TestCommandLineJumps(t *testing.T) {
 		newDriver(t, r.local, newGadgets(0).register).command(line).sees(want...)
 	}
 	s := newDriver(t, r.local).showTab(atEnrolments).press("enter").command("enrolments studio").sees("filter: studio").lacks("build-01")
-	s.command("studio").press("b", "enter").types("why").press("enter", "y").sees("blocked until").press("esc").sees("[3 Enrolments]")
+	s.command("studio").press("b", "enter").types("why").press("enter", "y").sees("blocked until").press("esc").sees("[3 Hosts]")
 }
 
 func TestCommandLineCompletes(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 // set confirmWord, so that a single key cannot trigger it.
 type dialog struct {
 	theme       *widget.Theme
+	relayName   string
 	title       string
 	lines       []string             // description of the action; the dialog sanitises it
 	confirmWord string               // must be typed in full; if empty, y confirms
@@ -177,13 +178,18 @@ func (d dialog) view(w, h int) string {
 		text = text[v.YOffset:][:v.Height:v.Height]
 		text = append(text, d.theme.Warn(widget.Truncate("… pgup/pgdown scrolls this text", w-4)))
 	}
-	title := widget.Truncate(d.title, w-6)
-	out := []string{"┌─ " + d.theme.Strong(title) + " " + strings.Repeat("─", max(0, w-5-widget.Width(title))) + "┐"}
+	out := []string{d.borderLine("┌", d.title, "┐", w)}
 	for _, l := range slices.Concat(text[:min(len(text), height)], form) {
 		out = append(out, "│ "+l+strings.Repeat(" ", max(0, w-4-widget.Width(l)))+" │")
 	}
-	out = append(out, "└"+strings.Repeat("─", w-2)+"┘")
+	out = append(out, d.borderLine("└", "on relay "+widget.Shorten(d.relayName, nil, w-15), "┘", w))
 	return widget.Block(out, w, len(out))
+}
+
+// borderLine draws the top or bottom of the box, with text in it.
+func (d dialog) borderLine(left, text, right string, w int) string {
+	text = widget.Truncate(text, w-6)
+	return left + "─ " + d.theme.Strong(text) + " " + strings.Repeat("─", max(0, w-5-widget.Width(text))) + right
 }
 
 // minDialogText is how many lines a long form leaves for the text above it.

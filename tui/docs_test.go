@@ -68,7 +68,7 @@ var docsViews = []struct {
 	{"Items of a queue", "", func(s *driver) { s.showTab(atQueues).press("enter") }},
 	{"One item", "", func(s *driver) { s.showTab(atQueues).press("enter", "enter") }},
 	{"A dialog", "A dialog applies only to the items that it names, even if the list changes.", func(s *driver) { s.showTab(atQueues).press("enter", "h") }},
-	{"3 Enrolments", "Enrolled hosts. Actions apply to the marked rows, or else the selected one. A block\ncan be lifted; a revocation is permanent.", func(s *driver) { s.showTab(atEnrolments) }},
+	{"3 Hosts", "Enrolled hosts. Actions apply to the marked rows, or else the selected one. A block\ncan be lifted; a revocation is permanent.", func(s *driver) { s.showTab(atEnrolments) }},
 	{"The deny list", "Blocks by host, client ID, or both.", func(s *driver) { s.showTab(atEnrolments).press("d", "a") }},
 	{"4 Quarantine", "Unconfirmed and failed alerts, held items, and refused pushes.", func(s *driver) { s.showTab(atQuarantine) }},
 	{"One alert", "An unconfirmed alert is never resent automatically. Check whether it arrived, then\nmark it delivered or resend it.", func(s *driver) { s.showTab(atQuarantine).press("enter") }},

@@ -69,7 +69,7 @@ func (v enrolmentsView) listSpec(pane) listSpec[admin.Enrolment] {
 	nextIdle.idleDays = nextAfter(v.idleDays, 0, 7, 30, 90, 365)
 	caption, empty := v.captionTexts()
 	return listSpec[admin.Enrolment]{
-		title: "Enrolments", caption: caption, empty: empty, columns: v.tableColumns(), order: v.compareFunc(),
+		title: "Hosts", caption: caption, empty: empty, columns: v.tableColumns(), order: v.compareFunc(),
 		id: hostID, row: enrolmentRow, open: newHost, footer: v.footerKeys,
 		search: func(m listScreen[admin.Enrolment]) fetchFunc[admin.Enrolment] {
 			return enrolmentsMatching(m.svc, v.state, m.filterText(), v.idleSince(m.now))

@@ -47,30 +47,28 @@ func (m app) encodeForTerminal(view string) string {
 	return view
 }
 
-// headerLine shows the relay's address and health, and the age of the displayed data.
+// headerLine shows the relay's name and health, and as much of its address, its version and
+// the age of the displayed data as fits.
 func (m app) headerLine() string {
-	version, right := "", m.statusBadges()
-	if m.hasStatus {
-		version = " " + m.status.Version
-	}
+	name, end := widget.Sanitise(m.relayName), strings.Join(m.statusBadges(), " · ")
 	if at := m.tabs[m.current].loadedAt; !at.IsZero() {
-		right = append(right, "updated "+formatAgo(m.now, at))
+		if longer := end + " · updated " + formatAgo(m.now, at); min(widget.Width(name), m.w/2)+2+widget.Width(longer) <= m.w {
+			end = longer
+		}
 	}
-	end := strings.Join(right, " · ")
 	free := m.w - widget.Width(end) - 2
-	name := "agentmbx relay" + widget.Sanitise(version) + " · "
-	where := widget.Fit(name+m.options.Where, free)
-	if len(where) > len(name) && strings.HasPrefix(where, name) {
-		where = m.theme.Strong(name[:len(name)-len(" · ")]) + where[len(name)-len(" · "):]
+	left := m.theme.Strong(widget.Shorten(name, nil, free))
+	if where := " · " + widget.Sanitise(m.options.Where); m.relayName != m.options.Where && widget.Width(left+where) <= free {
+		left += where
 	}
-	if free <= 0 {
-		return widget.TruncateStyled(end, m.w)
+	if product := joinNonEmpty(" ", "agentmbx relay", widget.Sanitise(m.status.Version)) + " · "; widget.Width(product+left) <= free {
+		left = product + left
 	}
-	return widget.TruncateStyled(where+"  "+end, m.w)
+	return widget.TruncateStyled(left+strings.Repeat(" ", max(0, free-widget.Width(left))+2)+end, m.w)
 }
 
 // shortTabTitles replace the titles of the tabs in a line that is too narrow for them.
-var shortTabTitles = []string{"Over", "Queues", "Enrol", "Quar", "Backups", "Jobs", "Log"}
+var shortTabTitles = []string{"Over", "Queues", "Hosts", "Quar", "Backups", "Jobs", "Log"}
 
 // tabLine lists the tabs with the current screen in brackets. If the titles do not fit,
 // the other tabs are abbreviated, and then reduced to their numbers.
@@ -131,6 +129,9 @@ func (m app) drawBody(w, h int) string {
 		if m.storeDir != "" {
 			lines = append(lines, "", "  Start one with:", "  agentmbx relay serve --store-dir "+m.storeDir)
 		}
+		if len(m.contexts) > 1 {
+			lines = append(lines, "", "  :ctx lists the other relays.")
+		}
 		return widget.Block(widget.WrapLines(lines, w), w, h)
 	case t.loadedAt.IsZero() && t.err != nil:
 		lines := []string{"", m.theme.Alarm("  Cannot load this screen:")}
@@ -144,7 +145,7 @@ func (m app) drawBody(w, h int) string {
 		t.screen = o
 	}
 	view := clipView(t.view(w, h), w, h)
-	if m.relay.disconnected {
+	if _, allRelays := t.screen.(contextsScreen); m.relay.disconnected && !allRelays {
 		return m.theme.GreyOut(view)
 	}
 	return view
@@ -159,6 +160,8 @@ const maxStatusLines = 2
 func (m app) statusLines() []string {
 	t, text, paint := m.tabs[m.current], "", m.theme.Strong
 	switch {
+	case m.switchingTo != "":
+		text = "switching to " + m.switchingTo + " (esc cancels)"
 	case m.command.open:
 		text = m.commandHint()
 	case m.relay.disconnected:
@@ -202,11 +205,16 @@ func (m app) footerLine() string {
 	case m.showingHelp:
 		return m.keyLine([]key.Binding{keys.Back, widget.KeyUp, widget.KeyDown, keys.Command}, nil)
 	}
-	end := []key.Binding{keys.Help, keys.Quit}
-	if m.tabs[m.current].isTyping() {
-		end = []key.Binding{keys.ForceQuit}
+	s := m.tabs[m.current]
+	if s.isTyping() {
+		return m.keyLine(s.keyBindings(), []key.Binding{keys.ForceQuit})
 	}
-	return m.keyLine(m.tabs[m.current].keyBindings(), end)
+	leave := widget.Bind("quit", "q")
+	if _, closes := s.goBack(); closes || m.isStacked() {
+		leave = widget.Bind("back", "q")
+	}
+	own := slices.DeleteFunc(s.keyBindings(), func(b key.Binding) bool { return b.Help() == keys.Back.Help() })
+	return m.keyLine(own, []key.Binding{keys.Help, leave})
 }
 
 func (m app) keyLine(list, end []key.Binding) string {
@@ -234,11 +242,7 @@ func (m app) keyLine(list, end []key.Binding) string {
 }
 
 func (m app) keyHint(b key.Binding) string {
-	does := b.Help().Desc
-	if b.Help().Key == keys.Quit.Help().Key {
-		does = "quit"
-	}
-	return m.theme.Key(b.Help().Key) + " " + does
+	return m.theme.Key(b.Help().Key) + " " + b.Help().Desc
 }
 
 // helpLines lists the current screen's keys, the global keys, and the screens without a tab.

@@ -217,9 +217,10 @@ func (m logScreen) title() string { return m.titleWithChild("Log") }
 func (m logScreen) isTyping() bool { return m.filter.open }
 
 func (m logScreen) goBack() (_ screen, closed bool) {
-	if m.pane, closed = m.closeChildOrDialog(); !closed {
-		m.filter, closed = m.filter.goBack()
+	if m.pane, closed = m.closeChildOrDialog(); closed {
+		return m, true
 	}
+	m.filter, closed = m.filter.goBack()
 	if !closed && m.op != "" {
 		return m.withOp(""), true
 	}

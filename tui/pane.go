@@ -118,7 +118,7 @@ func (p pane) openDialog(d dialog) (pane, tea.Cmd) {
 	if p.readOnly {
 		return p, statusCmd("read-only: changes are not allowed", nil)
 	}
-	d.theme = p.theme
+	d.theme, d.relayName = p.theme, p.relayName
 	p.dialog = &d
 	if d.moreLines == nil {
 		return p, nil
@@ -143,7 +143,7 @@ func (p pane) updateDialog(msg tea.KeyMsg) (next pane, cmd tea.Cmd, done bool) {
 	if closed {
 		p.dialog = nil
 	}
-	return p, cmd, closed && cmd != nil
+	return p, countWrite(cmd), closed && cmd != nil
 }
 
 // overlayDialog draws the open dialog, if any, over base.

@@ -81,7 +81,7 @@ func openQuarantined(p pane, q quarantineEntry) screen {
 
 func handleQuarantineKey(m listScreen[quarantineEntry], msg tea.KeyMsg) (pane, tea.Cmd) {
 	if key.Matches(msg, keys.Alerts) {
-		return m.openChild(newListScreen(m.pane, alertsSpec(m.pane, "")))
+		return m.openChild(newAlerts(m.pane, ""))
 	}
 	if _, ok := m.list.selectedRow(); !ok || !key.Matches(msg, keys.Delivered, keys.Resend, keys.Release, keys.Discard, keys.Dismiss) {
 		return m.pane, nil

@@ -206,7 +206,7 @@ func addQuotaDialog(p pane, _ []relay.QuotaUsage) dialog {
 			return s, err
 		}
 		if len(hosts) != 1 {
-			return s, fmt.Errorf("%d enrolled hosts match %q: use a fingerprint from :enrolments", len(hosts), d.fieldValue("host"))
+			return s, fmt.Errorf("%d enrolled hosts match %q: use a fingerprint from :hosts", len(hosts), d.fieldValue("host"))
 		}
 		return relay.QuotaSubject{Host: hosts[0].Key}, nil
 	})

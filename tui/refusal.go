@@ -36,7 +36,7 @@ func refusalLines(m detailScreen[relay.Refusal], w, _ int) []string {
 		{label: "fingerprint", text: r.Sender.Fingerprint()},
 		{label: "key", text: r.Sender.String()},
 		{},
-		{label: "next step", text: "The sender received the error, and the item was not stored. To block the host, find it in Enrolments (3)."},
+		{label: "next step", text: "The sender received the error, and the item was not stored. To block the host, find it in Hosts (3)."},
 	}...), w)
 }
 

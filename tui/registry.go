@@ -1,6 +1,8 @@
 package tui
 
-import tea "github.com/charmbracelet/bubbletea"
+import (
+	tea "github.com/charmbracelet/bubbletea"
+)
 
 // screenSpec registers a screen that the operator opens with ":name" or ":name ARG".
 type screenSpec struct {
@@ -16,8 +18,10 @@ type screenSpec struct {
 // registeredScreens lists the screens that have no numbered tab.
 func registeredScreens() []screenSpec {
 	return []screenSpec{
+		{name: "ctx", arg: "[NAME]", about: "list the relays, or switch to one", open: newContexts},
 		{name: "trace", arg: "ID", about: "what happened to a message", open: newTrace},
 		{name: "rejections", arg: "TEXT", about: "rejected pushes by sender and target", open: newRejections},
+		{name: "alerts", about: "alerts, and whether they arrived", open: newAlerts},
 		{name: "pending", about: "approve or reject new hosts", open: newPending},
 		{name: "invites", about: "create and revoke invites", open: newInvites},
 		{name: "quotas", arg: "[HOST]", about: "limits of hosts and accounts", open: newQuotas},

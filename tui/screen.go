@@ -39,10 +39,12 @@ type screen interface {
 
 // env holds the dependencies that every screen shares.
 type env struct {
-	svc      admin.Service
-	actor    string
-	storeDir string
-	theme    *widget.Theme // nil draws without colour
+	svc       admin.Service
+	actor     string
+	storeDir  string
+	relayName string // the current context, or else the relay's URL or folder
+	contexts  []Context
+	theme     *widget.Theme // nil draws without colour
 	// schedule delivers a message after a delay. If it is nil, tea.Tick is used.
 	schedule func(time.Duration, func(time.Time) tea.Msg) tea.Cmd
 }
@@ -101,4 +103,6 @@ func reload() tea.Msg { return reloadMsg{} }
 // copyMsg asks the app to copy text to the terminal's clipboard.
 type copyMsg string
 
-func copyText(s string) tea.Cmd { return func() tea.Msg { return copyMsg(s) } }
+func copyText(s string) tea.Cmd { return sendMsg(copyMsg(s)) }
+
+func sendMsg(msg tea.Msg) tea.Cmd { return func() tea.Msg { return msg } }

@@ -170,7 +170,7 @@ func TestSmallWindowScrolls(t *testing.T) {
 	for want, keys := range map[string][]string{
 		"DEEPEST QUEUES":    {"1", "G"},
 		"never shown":       {"2", "enter", "enter", "G"},
-		"Enrolments (3)":    {"4", "G", "enter", "G"},
+		"Hosts (3)":         {"4", "G", "enter", "G"},
 		"Accepts mail from": {"3", "enter", "pgdown"},
 		":queues TEXT":      {"3", "?", "G"},
 		"still expire":      {"2", "enter", " ", " ", " ", " ", " ", " ", " ", " ", "h", "pgdown", "pgdown"},

@@ -114,6 +114,14 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
+// relayName returns the name of the context, or else the relay's URL or folder.
+func (o Options) relayName() string {
+	if _, taken := findByID(o.Contexts, o.Where, contextName); taken && o.Context == "" {
+		return "./" + o.Where // a relative folder must not pass for the context of that name
+	}
+	return cmp.Or(o.Context, o.Where)
+}
+
 // Once draws at most onceLines lines and runs at most onceLoads loads for each screen.
 const (
 	onceLines = 40
@@ -127,7 +135,7 @@ func Once(ctx context.Context, o Options, w int) (string, error) {
 	m.w, m.h = max(w, minWidth), onceLines+frameLines
 	m, _ = m.handleMsg(tea.WindowSizeMsg{Width: m.w, Height: m.h})
 	var b strings.Builder
-	fmt.Fprintf(&b, "agentmbx relay · %s · %s\n\n", widget.Sanitise(o.Where), formatTime(m.now))
+	fmt.Fprintf(&b, "agentmbx relay · %s · %s\n\n", widget.Sanitise(joinNonEmpty(" · ", o.Context, o.Where)), formatTime(m.now))
 	for i := range m.tabs {
 		t := m.tabs[i]
 		s, err := loadOnce(ctx, t.screen)

@@ -106,7 +106,7 @@ func TestScreensInATerminal(t *testing.T) {
 	if s := m.screen(true); !strings.Contains(s, "\x1b[") {
 		t.Errorf("got no colour in\n%s", s)
 	}
-	for i, want := range [][]string{2: {"[2 Queues]", "reviewer"}, 3: {"[3 Enrolments]", "reviewer", "studio"}, 4: {"[4 Quarantine]"}, 5: {"[5 Backups & drills]"}, 6: {"[6 Jobs]", "17 3 * * *"}, 7: {"[7 Log]"}} {
+	for i, want := range [][]string{2: {"[2 Queues]", "reviewer"}, 3: {"[3 Hosts]", "reviewer", "studio"}, 4: {"[4 Quarantine]"}, 5: {"[5 Backups & drills]"}, 6: {"[6 Jobs]", "17 3 * * *"}, 7: {"[7 Log]"}} {
 		if want != nil {
 			m.keys(strconv.Itoa(i))
 			m.awaitText(want...)
@@ -158,7 +158,7 @@ func TestKeyboardIn80x23(t *testing.T) {
 	m.keys(":", "stdio", "Home", "Right", "Right", "u", "Enter")
 	m.awaitText("[studio]", "fingerprint")
 	m.keys(":", "enr", "Tab", " build", "Enter")
-	m.awaitText("[3 Enrolments]", "filter: build", "west-01", "west-02")
+	m.awaitText("[3 Hosts]", "filter: build", "west-01", "west-02")
 	m.resize(60, 16)
 	m.keys("Space", "Space", "b")
 	m.awaitText("Block 2 hosts?", "duration: 24h", "reason:", "y/N")
