@@ -128,7 +128,7 @@ type Action struct {
 // LogFilter selects entries of the relay log.
 type LogFilter struct {
 	Op     string `json:"op,omitempty"`     // a kind of entry, or "" for all
-	Text   string `json:"text,omitempty"`   // part of the op or the receipt's JSON, in any case; searches at most MaxLook entries
+	Text   string `json:"text,omitempty"`   // part of the op or the receipt's JSON, in any case
 	Before int64  `json:"before,omitempty"` // only entries with a lower ID; 0 for all
 	Limit  int    `json:"limit,omitempty"`  // 1 to MaxLog
 
@@ -136,6 +136,13 @@ type LogFilter struct {
 	// Since and Until select entries written at or after Since and before Until.
 	Since time.Time `json:"since,omitzero"`
 	Until time.Time `json:"until,omitzero"`
+
+	// Actor is a part of the actor, with or without its prefix: "anna" or "cli:anna".
+	// "token:anna" matches only a token that the relay verified.
+	Actor string `json:"actor,omitempty"`
+	// Host is a current or former name, fingerprint or key. A name selects every host that
+	// has had it, and an unknown name is ErrNotFound.
+	Host string `json:"host,omitempty"`
 }
 
 // RunFilter selects runs of jobs.
@@ -143,6 +150,8 @@ type RunFilter struct {
 	Job    string `json:"job,omitempty"`    // "" means all
 	Before int64  `json:"before,omitempty"` // only runs with a lower ID; 0 for all
 	Limit  int    `json:"limit,omitempty"`  // 1 to MaxLog
+
+	Since time.Time `json:"since,omitzero"` // omits the runs that ended earlier
 }
 
 // MaxResolved is the maximum number of hosts that [Service.Resolve] returns.

@@ -32,7 +32,8 @@ func (l *Local) Deliveries(ctx context.Context, f DeliveryFilter) (page Page[Del
 				return v.Reader.Deliveries(f.State, resumeAfter(after, store.Delivery{ID: after.Name, CreatedAt: after.timestamp()}), each)
 			},
 			render: func(d store.Delivery) (Delivery, bool, error) {
-				return deliverySummary(d), f.Channel == "" || f.Channel == d.Channel, nil
+				old := d.CreatedAt.Before(f.Since) && d.StartedAt.Before(f.Since) && d.EndedAt.Before(f.Since)
+				return deliverySummary(d), !old && (f.Channel == "" || f.Channel == d.Channel), nil
 			},
 			cursorOf: func(d store.Delivery) cursor {
 				return cursor{List: listDeliveries, Name: d.ID, At: d.CreatedAt.UnixMilli()}

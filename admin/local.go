@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -247,7 +248,13 @@ func (l *Local) Runs(ctx context.Context, f RunFilter) ([]jobs.Run, error) {
 	if err := checkLimit(f.Limit); err != nil {
 		return nil, err
 	}
-	return l.jobs.Runs(ctx, f.Job, f.Before, f.Limit)
+	if f.Since.IsZero() {
+		return l.jobs.Runs(ctx, f.Job, f.Before, f.Limit)
+	}
+	// Runs do not end in the order of their IDs. The store keeps far fewer than MaxLog.
+	runs, err := l.jobs.Runs(ctx, f.Job, f.Before, MaxLog)
+	runs = slices.DeleteFunc(runs, func(r jobs.Run) bool { return !r.FinishedAt.IsZero() && r.FinishedAt.Before(f.Since) })
+	return runs[:min(len(runs), f.Limit)], err
 }
 
 // StartJob implements [Service].

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin/internal/logtext"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -22,52 +23,77 @@ const MaxLogBytes = 2 << 20
 // entry may list 500 items.
 const logBatch = 50
 
-// Log implements [Service].
+// Summary returns the entry's actor and a description of it. Both are untrusted text.
+func (e LogEntry) Summary() (by, text string) { return logtext.Summarise(e.Receipt) }
+
+// Log implements [Service]. A filter searches the whole log, so a short result is complete.
+// The cost is bounded because the log keeps only store.LogKeep entries of each kind.
 func (l *Local) Log(ctx context.Context, f LogFilter) ([]LogEntry, error) {
-	if err := cmp.Or(checkLimit(f.Limit), checkText("op", f.Op), checkText("text", f.Text)); err != nil {
+	if err := cmp.Or(checkLimit(f.Limit), checkText("op", f.Op), checkText("text", f.Text), checkText("actor", f.Actor)); err != nil {
 		return nil, err
 	}
 	entries := []LogEntry{}
-	text := []byte(strings.ToLower(f.Text))
-	err := l.store.View(ctx, func(r store.Reader) error {
-		size := 0
-		for examined := 0; examined < MaxLook; {
-			n := min(logBatch, MaxLook-examined)
-			if f.Text == "" && f.Since.IsZero() && f.Until.IsZero() {
-				n = min(n, f.Limit-len(entries))
-			}
-			lines, err := r.Log(f.Op, f.Before, n)
-			if err != nil {
-				return err
-			}
-			for _, o := range lines {
-				if o.ID <= f.After {
-					return nil
-				}
-				// Times need not follow ids, since clocks jump. The log's own bound limits this scan.
-				if o.At.Before(f.Since) || !f.Until.IsZero() && !o.At.Before(f.Until) {
-					continue
-				}
-				examined++
-				if !bytes.Contains([]byte(o.Op), text) && !bytes.Contains(bytes.ToLower(o.Receipt), text) {
-					continue
-				}
-				entries = append(entries, LogEntry{ID: o.ID, At: o.At, Op: o.Op, Receipt: o.Receipt})
-				if size += len(o.Receipt); len(entries) == f.Limit || size > MaxLogBytes {
-					return nil
-				}
-			}
-			if len(lines) < n {
-				return nil
-			}
-			f.Before = lines[n-1].ID
-			if err := ctx.Err(); err != nil {
-				return err
-			}
+	err := l.view(ctx, func(v *snapshot) error {
+		hosts, err := v.findHostSet(ctx, f.Host)
+		if err != nil {
+			return err
 		}
-		return nil
+		size := 0
+		return v.scanLog(ctx, f, func(o store.Op) bool {
+			if f.matchesEntry(o) && hosts.occursIn(o.Receipt) {
+				entries = append(entries, LogEntry{ID: o.ID, At: o.At, Op: o.Op, Receipt: o.Receipt})
+				size += len(o.Receipt)
+			}
+			return len(entries) < f.Limit && size <= MaxLogBytes
+		})
 	})
 	return entries, err
+}
+
+// scanLog calls each for the entries of kind f.Op between f.Before and f.After, newest
+// first, until it returns false. f.Limit only sizes the first read.
+func (v *snapshot) scanLog(ctx context.Context, f LogFilter, each func(store.Op) bool) error {
+	for n := min(f.Limit, logBatch); ; n = logBatch {
+		batch, err := v.Log(f.Op, f.Before, n)
+		if err := cmp.Or(err, ctx.Err()); err != nil {
+			return err
+		}
+		for _, o := range batch {
+			if o.ID <= f.After || !each(o) {
+				return nil
+			}
+		}
+		if len(batch) < n {
+			return nil
+		}
+		f.Before = batch[n-1].ID
+	}
+}
+
+// matchesEntry applies the times, the text and the actor. An old entry does not end a
+// search, because times need not follow IDs when the clock jumps.
+func (f LogFilter) matchesEntry(o store.Op) bool {
+	if o.At.Before(f.Since) || !f.Until.IsZero() && !o.At.Before(f.Until) {
+		return false
+	}
+	if text := strings.ToLower(f.Text); !strings.Contains(o.Op, text) && !bytes.Contains(bytes.ToLower(o.Receipt), []byte(text)) {
+		return false
+	}
+	var entry struct {
+		Actor   string `json:"actor"`
+		AskedBy string `json:"asked_by"`
+	}
+	return f.Actor == "" || json.Unmarshal(o.Receipt, &entry) == nil && matchesActor(cmp.Or(entry.Actor, entry.AskedBy), f.Actor)
+}
+
+// matchesActor reports whether want is a part of an actor such as "token:anna
+// tcp:192.0.2.7 cli:anna". A token counts only at the start, since the caller chooses the end.
+func matchesActor(actor, want string) bool {
+	actor, want = strings.ToLower(actor)+" ", strings.ToLower(strings.TrimSpace(want))+" "
+	if strings.HasPrefix(want, "token:") {
+		return strings.HasPrefix(actor, want)
+	}
+	return strings.Contains(" "+actor, " "+want) || strings.Contains(actor, ":"+want)
 }
 
 // LogPage returns entries of the log, and whether older ones follow.

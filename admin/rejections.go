@@ -37,6 +37,7 @@ type RejectionFilter struct {
 	Sender wire.PublicKey `json:"sender,omitzero"`
 	Target wire.PublicKey `json:"target,omitzero"`
 	Kind   string         `json:"kind,omitempty"`
+	Since  time.Time      `json:"since,omitzero"` // last rejected at or after this time; Count includes earlier items
 }
 
 // RejectionSummary sums up the list of rejections.
@@ -66,6 +67,7 @@ func (l *Local) Rejections(ctx context.Context, f RejectionFilter) (page Page[Re
 	if err != nil {
 		return page, err
 	}
+	totals = slices.DeleteFunc(totals, func(x relay.Rejection) bool { return x.LastAt.Before(f.Since) })
 	list := make([]rejectionRow, len(totals))
 	for i, x := range totals {
 		name := wire.HashHex(slices.Concat(x.Sender[:], x.Target[:], []byte(x.TargetName+" "+x.Reason)))

@@ -232,8 +232,9 @@ type Delivery struct {
 // DeliveryFilter selects alert deliveries, newest first.
 type DeliveryFilter struct {
 	Paging
-	State   string `json:"state,omitempty"`   // one of store.DeliveryStates; "" means all
-	Channel string `json:"channel,omitempty"` // exact match
+	State   string    `json:"state,omitempty"`   // one of store.DeliveryStates; "" means all
+	Channel string    `json:"channel,omitempty"` // exact match
+	Since   time.Time `json:"since,omitzero"`    // created, tried or ended at or after this time
 }
 
 // Overview is the [Status] with a summary of traffic, queues and rejections.

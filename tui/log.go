@@ -203,7 +203,7 @@ func entryJSON(e admin.LogEntry) string { return strings.Join(prettyJSON(e.Recei
 
 // newLogEntry shows one log entry in full.
 func newLogEntry(p pane, e admin.LogEntry) screen {
-	_, about := summariseEntry(e.Receipt)
+	_, about := e.Summary()
 	text := append([]string{fmt.Sprintf("%s  %s  entry %d", formatTime(e.At), e.Op, e.ID), widget.Truncate(about, maxFieldBytes), ""}, prettyJSON(e.Receipt)...)
 	return newDetailScreen(p, detailSpec[admin.LogEntry]{
 		title: fmt.Sprint("entry ", e.ID), initial: &e, actions: []rowAction[admin.LogEntry]{copyAction(entryJSON)},
@@ -308,7 +308,7 @@ func (m logScreen) captionText() string {
 }
 
 func (m logScreen) tableRow(e admin.LogEntry) widget.Row {
-	by, text := summariseEntry(e.Receipt)
+	by, text := e.Summary()
 	return widget.Row{ID: strconv.FormatInt(e.ID, 10), Cells: []string{strconv.FormatInt(e.ID, 10), formatTime(e.At), e.Op, by, text}}
 }
 

@@ -55,6 +55,15 @@ func Ago(d time.Duration) string {
 	return d.String() + " ago"
 }
 
+// Time formats t in UTC to the second, or returns "-" for the zero time. The result is one
+// word, so that it can be passed to a flag such as --since.
+func Time(t time.Time) string {
+	if t.IsZero() {
+		return "-"
+	}
+	return t.UTC().Format(time.RFC3339)
+}
+
 // Size formats a number of bytes in binary units: "1.5 MiB".
 func Size(n int64) string { return humanize.IBytes(uint64(n)) }
 

@@ -24,6 +24,7 @@ type Listing struct {
 	startCursor string
 	JSON        bool
 	JSONLines   bool
+	Bare        bool // print only the rows: no heading, count or cursor, and JSON as an array
 }
 
 // BindListing adds the paging and format flags of an admin list to a command.
@@ -65,7 +66,7 @@ func (l List[T]) printPages(e Streams, f *Listing) error { return PrintList(e, f
 // PrintList fetches and prints pages until it reaches the requested number of rows. A short
 // or empty page does not end the list.
 func PrintList[T any](e Streams, f *Listing, l List[T]) error {
-	out := Rows[T]{List: l, JSON: f.JSON, lines: f.JSONLines}
+	out := Rows[T]{List: l, JSON: f.JSON, lines: f.JSONLines, Bare: f.Bare}
 	from := f.startCursor
 	for {
 		p := admin.Paging{After: from, Limit: admin.MaxPage}
@@ -92,7 +93,7 @@ func PrintList[T any](e Streams, f *Listing, l List[T]) error {
 			return err
 		}
 		if done {
-			return out.printSummary(e.Err, f.Cursor, from)
+			return out.printSummary(e, f.Cursor, from)
 		}
 	}
 }
@@ -101,7 +102,7 @@ func PrintList[T any](e Streams, f *Listing, l List[T]) error {
 type Rows[T any] struct {
 	List[T]
 	JSON, lines bool
-	Bare        bool // print a JSON array with no enclosing object
+	Bare        bool // see Listing
 	n           int
 	scanned     int64
 	buf         bytes.Buffer
@@ -155,7 +156,7 @@ func (r *Rows[T]) addTable(items []T) {
 		return
 	}
 	heading := r.Heading
-	if r.n > 0 {
+	if r.n > 0 || r.Bare {
 		heading = ""
 	}
 	_ = PrintTable(&r.buf, heading, items, r.Cells) // writing to a buffer cannot fail
@@ -207,15 +208,18 @@ func (r *Rows[T]) Flush(out io.Writer) error {
 
 // printSummary prints the row count and the cursor of the next page. It prints nothing for
 // --json, whose document includes the cursor.
-func (r *Rows[T]) printSummary(errw io.Writer, cursor, next string) error {
-	if r.JSON {
+func (r *Rows[T]) printSummary(e Streams, cursor, next string) error {
+	if r.JSON || r.Bare && next == "" {
 		return nil
+	}
+	if r.Bare {
+		return NoteOlder(e, "entries")
 	}
 	text := r.countText()
 	if next != "" {
 		text += fmt.Sprintf("; more with --%s %s", cursor, Printable(next))
 	}
-	_, err := fmt.Fprintln(errw, text)
+	_, err := fmt.Fprintln(e.Err, text)
 	return err
 }
 

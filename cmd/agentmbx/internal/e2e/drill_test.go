@@ -50,7 +50,7 @@ func TestDrillCommand(t *testing.T) {
 			t.Errorf("running %v: got %v left", running, left)
 		}
 	}
-	if out, _, code := runOnStore(t, dir, "relay", "log", "--op", "drill"); code != 0 || strings.Count(out, `"relay-drill"`) != 4 {
+	if out, _, code := runOnStore(t, dir, "relay", "log", "--op", "drill", "--json"); code != 0 || strings.Count(out, `"relay-drill"`) != 4 {
 		t.Errorf("log: got code %d, %q; want 4 receipts", code, out)
 	}
 

@@ -175,7 +175,7 @@ func TestImportServed(t *testing.T) {
 	// The imported store can be backed up, and the backup passes a drill.
 	runProgram(t, nil, "relay", "backup", "--store-dir", dir).want(t, 0, "")
 	runProgram(t, nil, "relay", "drill", "--store-dir", dir).want(t, 0, "")
-	runProgram(t, nil, "relay", "log", "--store-dir", dir, "--op", "import").want(t, 0, `"type":"relay-import"`)
+	runProgram(t, nil, "relay", "log", "--store-dir", dir, "--op", "import", "--json").want(t, 0, `"type": "relay-import"`)
 }
 
 // A refused import explains the problem, exits with the matching code and leaves no files.

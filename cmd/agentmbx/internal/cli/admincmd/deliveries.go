@@ -35,7 +35,7 @@ func newAdminDeliveries(e cmdutil.Streams) *cobra.Command {
 		Long: `List alert deliveries, newest first. An alert that is known not to have been sent is
 retried for a day and then fails. One that may have arrived needs review: it is not
 sent again until you check the channel and run "resolve".`,
-		Example: `  agentmbx relay admin alerts --store-dir ./data
+		Example: `  agentmbx relay admin alerts --since 12h
   agentmbx relay admin alerts --state needs-review
   agentmbx relay admin alerts resolve 01JH0K3V5M8Q2R7T9W4X6Y1Z0A --as delivered --yes
   agentmbx relay admin alerts test ops`,
@@ -46,6 +46,7 @@ func listDeliveries(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	var f admin.DeliveryFilter
 	cmd.Flags().StringVar(&f.State, "state", "", "list only deliveries in this `state`: "+strings.Join(store.DeliveryStates, ", "))
 	cmd.Flags().StringVar(&f.Channel, "channel", "", "list only deliveries to the channel with this exact `name`")
+	cmdutil.BindSince(cmd, "deliveries created, tried or ended", &f.Since)
 	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (cmdutil.Pager, error) {
 		return cmdutil.List[admin.Delivery]{
 			One: "delivery", Many: "deliveries",

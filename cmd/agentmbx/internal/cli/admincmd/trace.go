@@ -89,12 +89,13 @@ func newAdminRejections(e cmdutil.Streams) *cobra.Command {
 		Use:   "rejections",
 		Short: "List rejected pushes by sender, target and reason",
 		Long: `List rejected pushes by sender, target and reason, last rejected first. COUNT
-includes retries. Pass LAST ID to "agentmbx relay admin trace" for a diagnosis.
+includes retries, and rejections before --since. Pass LAST ID to
+"agentmbx relay admin trace" for a diagnosis.
 
 An entry is kept for the retention plus 7 days after its last rejection. If there are
 too many, the senders with the most entries lose their oldest. Counts are saved every
 30 seconds and when the relay stops.`,
-		Example: `  agentmbx relay admin rejections
+		Example: `  agentmbx relay admin rejections --since 12h
   agentmbx relay admin rejections --kind quota --target laptop --json`,
 	}, list))
 }
@@ -105,6 +106,7 @@ func listRejections(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringVar(&sender, "sender", "", "only pushes from this `host`")
 	cmd.Flags().StringVar(&target, "target", "", "only pushes to this `host`")
 	cmd.Flags().StringVar(&f.Kind, "kind", "", "only this `kind` of reason: "+strings.Join(relay.RefusedReasons, ", "))
+	cmdutil.BindSince(cmd, "entries with a rejection", &f.Since)
 	return onRelay(e, cmd).List("after", func(ctx context.Context, svc admin.Service, _ []string) (_ cmdutil.Pager, err error) {
 		lister, err := admin.Reading[admin.RejectionLister](svc)
 		if err != nil {

@@ -1,15 +1,17 @@
 package connect
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // LogOps are the kinds of entry in the relay log.
@@ -18,45 +20,80 @@ var LogOps = []string{
 	"clock-jump", "clock-settled", "condition-begin", "condition-end", "config-reload", "crash", "deny", "discard", "dismiss-refused",
 	"drill", "forget", "hold", "import", "invite-create", "invite-revoke", "invite-use", "maintenance", "merge", "move", "purge-account", "rebuild-evidence",
 	"reject", "rekey", "release", "resolve-delivery", "resolve-evidence", "restore", "revoke", "rotate", "rotate-epoch", "run-job", "set-quota",
-	"start", "stop", "sweep", "sweep-confirmed", "sweep-held", "test-channel", "unblock", "unblock-account", "unset-quota",
+	"start", "stop", "sweep", "sweep-confirmed", "sweep-held", "test-channel", "token-create", "token-revoke", "unblock", "unblock-account", "unset-quota",
 }
 
-// LogOp returns the kind of log entry that the value of --op selects.
-func LogOp(ctx context.Context, svc admin.Service, op string) (string, error) {
+// logOp returns the kind of log entry that the value of --op selects.
+func logOp(ctx context.Context, svc admin.Service, op string) (string, error) {
 	return cmdutil.Filter("--op", op, LogOps, func() (bool, error) {
 		entries, err := svc.Log(ctx, admin.LogFilter{Op: input.Trim(op), Limit: 1})
 		return len(entries) > 0 && entries[0].Op == op, cmdutil.AdminError(err)
 	})
 }
 
-// LogFlags are the flags that select entries of the relay log.
-type LogFlags struct {
-	admin.LogFilter
-	Follow       bool
-	since, until string
-}
-
-// BindLog adds --op, --since, --until and --follow to a command.
-func BindLog(cmd *cobra.Command) *LogFlags {
-	f := &LogFlags{}
-	cmd.Flags().StringVar(&f.Op, "op", "", "only entries of this `kind`, such as backup, hold or revoke")
-	cmd.Flags().StringVar(&f.since, "since", "", "only entries from this `time` on: an age such as 12h, or 2027-01-05 22:00 (UTC)")
-	cmd.Flags().StringVar(&f.until, "until", "", "only entries before this `time`")
-	cmd.Flags().BoolVarP(&f.Follow, "follow", "f", false, "print new entries until interrupted")
+// LogCommand completes a command that lists or follows the relay log.
+func LogCommand(e cmdutil.Streams, cmd *cobra.Command, listing *cmdutil.Listing) *cobra.Command {
+	target, flags := Bind(cmd), cmd.Flags()
+	var f admin.LogFilter
+	flags.StringVar(&f.Op, "op", "", "only entries of this `kind`, such as backup, hold or revoke")
+	flags.StringVar(&f.Text, "text", "", "only entries whose kind or JSON contains this `text`")
+	flags.StringVar(&f.Actor, "actor", "", "only entries by this `name` or address; token:NAME matches only a verified token")
+	flags.StringVar(&f.Host, "host", "", "only entries about this `host`, under any of its names and keys")
+	cmdutil.BindPeriod(cmd, "entries", &f.Since, &f.Until)
+	follow := flags.BoolP("follow", "f", false, "print new entries until interrupted")
 	cmd.MarkFlagsMutuallyExclusive("follow", "until")
-	return f
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		ctx := cmd.Context()
+		f.Actor, f.Host = input.Trim(f.Actor), input.Trim(f.Host)
+		if flags.Changed("actor") && f.Actor == "" || flags.Changed("host") && f.Host == "" {
+			return cmdutil.Usage(errors.New("--actor or --host is empty: give it a value or omit it"))
+		}
+		if *follow {
+			f.Limit = listing.Limit
+			if listing.All {
+				f.Limit = admin.MaxLog
+			}
+			return target.followLog(ctx, e, f, listing.JSON || listing.JSONLines)
+		}
+		return target.With(ctx, e, func(svc admin.Service) (err error) {
+			if f.Op, err = logOp(ctx, svc, f.Op); err != nil {
+				return err
+			}
+			return printLog(ctx, e, svc, f, listing)
+		})
+	}
+	return cmd
 }
 
-// Parse sets Since and Until from their flags.
-func (f *LogFlags) Parse(now time.Time) (err error) {
-	if f.Since, err = cmdutil.PastTimeOrDay("--since", f.since, now); err != nil {
-		return err
+func printLog(ctx context.Context, e cmdutil.Streams, svc admin.Service, f admin.LogFilter, listing *cmdutil.Listing) error {
+	return cmdutil.PrintList(e, listing, cmdutil.List[admin.LogEntry]{
+		One: "line", Many: "lines",
+		Heading: "ID\tAT\tOP\tBY\tSUMMARY",
+		Cells: func(l admin.LogEntry) []string {
+			if listing.Bare {
+				return logCells(l)
+			}
+			return append([]string{fmt.Sprint(l.ID)}, logCells(l)...)
+		},
+		Page: func(p admin.Paging) (admin.Page[admin.LogEntry], error) {
+			return cmdutil.PageByID(p, func(l admin.LogEntry) int64 { return l.ID }, func(before int64, limit int) ([]admin.LogEntry, bool, error) {
+				f.Before, f.Limit = before, limit
+				return admin.LogPage(ctx, svc, f)
+			})
+		},
+	})
+}
+
+// logCells returns the time, kind, actor and summary of an entry. The limits fit a remote
+// actor and the cause of a failure.
+func logCells(l admin.LogEntry) []string {
+	by, text := l.Summary()
+	return []string{cmdutil.TimeOrDash(l.At), shorten(l.Op, 24), shorten(cmp.Or(by, "-"), 80), shorten(text, 240)}
+}
+
+func shorten(text string, limit int) string {
+	if cut := wire.Cut(text, limit); cut != text {
+		return cut + "…"
 	}
-	if f.Until, err = cmdutil.PastTimeOrDay("--until", f.until, now); err != nil {
-		return err
-	}
-	if !f.Until.IsZero() && !f.Since.Before(f.Until) {
-		return cmdutil.Usage(fmt.Errorf("--since (%s) must be earlier than --until (%s)", cmdutil.TimeOrDash(f.Since), cmdutil.TimeOrDash(f.Until)))
-	}
-	return nil
+	return text
 }

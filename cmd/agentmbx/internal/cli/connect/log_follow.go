@@ -7,45 +7,40 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 const logPollInterval = 500 * time.Millisecond
 
-// FollowLog follows the log of the target; see [FollowLocalLog].
-func (d *Target) FollowLog(ctx context.Context, e cmdutil.Streams, f admin.LogFilter, asJSON bool) error {
+// followLog prints the last f.Limit entries, oldest first, and then new ones until ctx
+// ends. It waits for a relay that is not running, and never locks the store.
+func (d *Target) followLog(ctx context.Context, e cmdutil.Streams, f admin.LogFilter, asJSON bool) error {
 	c, err := d.remoteClient()
 	if err != nil {
 		return err
 	}
 	if c != nil {
-		return followLog(ctx, e, Relay{Service: c, Where: c.Place()}, f, asJSON)
+		return pollLog(ctx, e, Relay{Service: c, Where: c.Place()}, f, asJSON)
 	}
 	s, err := d.Settings.Location()
 	if err != nil {
 		return err
 	}
-	return FollowLocalLog(ctx, e, s, f, asJSON)
-}
-
-// FollowLocalLog prints the last f.Limit entries, oldest first, and then new ones until ctx
-// ends. It waits for a relay that is not running, and never locks the store.
-func FollowLocalLog(ctx context.Context, e cmdutil.Streams, s config.Settings, f admin.LogFilter, asJSON bool) error {
 	if s.DatabaseURL == "" {
-		return followLog(ctx, e, Relay{Service: api.At(s.StoreDir), Where: s.StoreDir}, f, asJSON)
+		return pollLog(ctx, e, Relay{Service: api.At(s.StoreDir), Where: s.StoreDir}, f, asJSON)
 	}
 	// The database outlives any replica.
-	return daemon.WithStore(ctx, e, s, func(local *admin.Local) error { return followLog(ctx, e, Relay{Service: local}, f, asJSON) })
+	return daemon.WithStore(ctx, e, s, func(local *admin.Local) error { return pollLog(ctx, e, Relay{Service: local}, f, asJSON) })
 }
 
-func followLog(ctx context.Context, e cmdutil.Streams, r Relay, f admin.LogFilter, asJSON bool) error {
+func pollLog(ctx context.Context, e cmdutil.Streams, r Relay, f admin.LogFilter, asJSON bool) error {
 	tail := logTail{svc: r.Service, filter: f}
 	tick := time.NewTicker(logPollInterval)
 	defer tick.Stop()
@@ -79,8 +74,7 @@ func followLog(ctx context.Context, e cmdutil.Streams, r Relay, f admin.LogFilte
 
 func printLogEntry(out io.Writer, l admin.LogEntry, asJSON bool) error {
 	if !asJSON {
-		_, err := fmt.Fprintf(out, "%s  %s  %s\n", cmdutil.TimeOrDash(l.At), cmdutil.Printable(l.Op), cmdutil.EscapeJSON(l.Receipt))
-		return err
+		return cmdutil.PrintLines(out, strings.Join(logCells(l), "  "))
 	}
 	doc, err := json.Marshal(l)
 	if err == nil {
@@ -105,7 +99,7 @@ func (t *logTail) nextEntries(ctx context.Context) (entries []admin.LogEntry, er
 		return nil, err
 	}
 	if !t.started {
-		if f.Op, err = LogOp(ctx, t.svc, f.Op); err != nil {
+		if f.Op, err = logOp(ctx, t.svc, f.Op); err != nil {
 			return nil, err
 		}
 		t.filter.Op = f.Op

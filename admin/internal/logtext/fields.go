@@ -1,4 +1,4 @@
-package tui
+package logtext
 
 import (
 	"bytes"
@@ -8,71 +8,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
-	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// Limits of a summary: the nesting that it describes, the array elements that it lists,
-// and the size of an entry that it reads.
-const (
-	summaryDepth = 4
-	summaryItems = 3
-	summaryBytes = 256 << 10
-)
-
-// summariseEntry describes a log entry in one line of text and returns its actor. Entries of
-// unknown kinds are listed field by field, the reason first.
-func summariseEntry(raw json.RawMessage) (by, text string) {
-	fields, ok := jsonFields(raw[:min(len(raw), summaryBytes)])
-	if !ok {
-		return "", "no summary: press enter to read the entry"
-	}
-	var reason, kind string
-	fields = slices.DeleteFunc(fields, func(f jsonField) bool {
-		switch f.name {
-		case "actor", "asked_by":
-			by = f.stringValue()
-		case "reason":
-			reason = f.stringValue()
-		case "type":
-			kind = f.stringValue()
-		case "v", "at":
-		default:
-			return false
-		}
-		return true
-	})
-	parts := knownSummary(kind, raw)
-	if parts == nil {
-		parts = describeFields(fields, 0)
-	}
-	return by, joinNonEmpty(" · ", append([]string{reason}, parts...)...)
-}
-
-// knownSummary describes drills, backups and conditions, whose fields are mostly details. It returns
-// nil for any other entry.
-func knownSummary(kind string, raw json.RawMessage) []string {
-	switch kind {
-	case "relay-drill":
-		if d := parseDrill(raw); d != nil {
-			return []string{d.Verdict(), path.Base(d.File)}
-		}
-	case "relay-condition-begin", "relay-condition-end":
-		var c admin.Condition
-		if json.Unmarshal(raw, &c) == nil {
-			return []string{c.ID, c.Replica, c.Cause}
-		}
-	case "relay-backup":
-		var b backup.Receipt
-		if json.Unmarshal(raw, &b) == nil && b.File != "" {
-			return []string{formatSize(b.Bytes) + ", " + countOf(b.Items, "item"), path.Base(b.File)}
-		}
-	}
-	return nil
-}
 
 // jsonField is one member of a JSON object.
 type jsonField struct {
@@ -123,6 +63,10 @@ func describeField(f jsonField, depth int) []string {
 		return describeObject(f, depth)
 	case f.name == "file":
 		return nonEmpty(strings.TrimPrefix(path.Base(f.stringValue()), "."))
+	case strings.HasSuffix(f.name, "bytes"):
+		if n, err := strconv.ParseInt(string(f.value), 10, 64); err == nil && n >= 0 {
+			return []string{f.name + "=" + display.Size(n)}
+		}
 	}
 	if v := scalarText(f.value); v != "" {
 		return []string{f.name + "=" + v}
@@ -131,7 +75,7 @@ func describeField(f jsonField, depth int) []string {
 }
 
 // scalarText returns a string, number or boolean as text, and "" for other values. A key
-// is returned as its fingerprint.
+// is returned as its fingerprint, and a time to the second.
 func scalarText(v json.RawMessage) string {
 	switch v[0] {
 	case '[', '{', 'n':
@@ -140,6 +84,9 @@ func scalarText(v json.RawMessage) string {
 		s := jsonField{value: v}.stringValue()
 		if key, err := wire.ParsePublicKey(s); err == nil {
 			return key.Fingerprint()
+		}
+		if at, err := time.Parse(time.RFC3339, s); err == nil {
+			return display.Time(at)
 		}
 		return s
 	}
@@ -199,7 +146,7 @@ func sumOf(fields []jsonField) (sum int64, ok bool) {
 	return sum, true
 }
 
-// subjectOf returns the host, client or file that an object names, or "".
+// subjectOf returns the host, client, file or route that an object names, or "".
 func subjectOf(v json.RawMessage) string {
 	var subject struct {
 		Name        string `json:"name"`
@@ -207,7 +154,18 @@ func subjectOf(v json.RawMessage) string {
 		HostFP      string `json:"host_fp"`
 		ClientID    string `json:"client_id"`
 		File        string `json:"file"`
+
+		Sender, Target wire.PublicKey
 	}
 	_ = json.Unmarshal(v, &subject) // a value that is not an object leaves subject empty
+	if !subject.Sender.IsZero() && !subject.Target.IsZero() {
+		return subject.Sender.Fingerprint() + " to " + subject.Target.Fingerprint()
+	}
 	return joinNonEmpty(" ", subject.Name, subject.Fingerprint, subject.HostFP, subject.ClientID, strings.TrimPrefix(path.Base(subject.File), "."))
 }
+
+func nonEmpty(list ...string) []string {
+	return slices.DeleteFunc(list, func(s string) bool { return s == "" })
+}
+
+func joinNonEmpty(sep string, list ...string) string { return strings.Join(nonEmpty(list...), sep) }

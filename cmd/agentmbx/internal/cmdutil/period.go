@@ -1,0 +1,33 @@
+package cmdutil
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+)
+
+// BindSince adds --since to a command. rows completes "only ... from this time on".
+func BindSince(cmd *cobra.Command, rows string, since *time.Time) {
+	bindPastTime(cmd, "since", "only "+rows+" from this `time` on: an age such as 12h, or 2027-01-05 22:00 (UTC)", since)
+}
+
+// BindPeriod adds --since and --until to a command.
+func BindPeriod(cmd *cobra.Command, rows string, since, until *time.Time) {
+	BindSince(cmd, rows, since)
+	bindPastTime(cmd, "until", "only "+rows+" before this `time`", until)
+	Check(cmd, func([]string) error {
+		if !until.IsZero() && !since.Before(*until) {
+			return Usage(fmt.Errorf("--since (%s) must be earlier than --until (%s)", TimeOrDash(*since), TimeOrDash(*until)))
+		}
+		return nil
+	})
+}
+
+func bindPastTime(cmd *cobra.Command, name, usage string, t *time.Time) {
+	value := cmd.Flags().String(name, "", usage)
+	Check(cmd, func([]string) (err error) {
+		*t, err = PastTimeOrDay("--"+name, *value, time.Now())
+		return err
+	})
+}
