@@ -49,12 +49,13 @@ func wrapFlag(f *pflag.Flag) {
 	}
 }
 
-// rejectDetachedBool makes "--flag false" on a command line a usage error. Otherwise
-// pflag turns the flag on and passes "false" as a file name or recipient.
-func rejectDetachedBool(root *cobra.Command, line []string) {
+// attachValues returns the command line with "--flag value" as "--flag=value" for flags
+// whose value is optional, because pflag would pass the value as an argument. For a
+// boolean flag the word may really be a file name or recipient, so that is a usage error.
+func attachValues(root *cobra.Command, line []string) []string {
 	cmd, _, err := root.Find(line)
 	if err != nil {
-		return
+		return line
 	}
 	words := []string{"true", "false", "yes", "no", "on", "off"}
 	if strings.HasSuffix(cmd.Use, "[FILE]") { // elsewhere a number may be an ID
@@ -70,13 +71,16 @@ func rejectDetachedBool(root *cobra.Command, line []string) {
 		switch {
 		case f.NoOptDefVal == "":
 			i++ // the flag's value
+		case f.Value.Type() != "bool" && !strings.HasPrefix(word, "-") && !slices.Contains(strings.Fields(cmd.CommandPath()), word):
+			line = slices.Concat(line[:i], []string{line[i] + "=" + line[i+1]}, line[i+2:])
 		case f.Value.Type() == "bool" && slices.Contains(words, word):
 			cmd.Args = func(*cobra.Command, []string) error {
 				return cmdutil.Usage(fmt.Errorf("--%[1]s %[2]s is ambiguous: write --%[1]s=%[2]s, or put the argument before the flag", name, word))
 			}
-			return
+			return line
 		}
 	}
+	return line
 }
 
 // exclusiveFlags is the annotation in which cobra records mutually exclusive flags.

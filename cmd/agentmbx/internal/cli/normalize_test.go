@@ -38,7 +38,7 @@ func TestCommandLineForms(t *testing.T) {
 			cmd.Flags().Visit(func(f *pflag.Flag) { got += " " + f.Name + "=" + f.Value.String() })
 			return nil
 		}
-		rejectDetachedBool(root, args)
+		args = attachValues(root, args)
 		root.SetArgs(args)
 		if err := root.Execute(); err != nil {
 			got = err.Error()

@@ -38,7 +38,7 @@ func Main(args []string, in io.Reader, out, errw io.Writer) int {
 	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) { // only when completing, as cobra never frees registrations
 		addCompletions(root)
 	} else {
-		rejectDetachedBool(root, args)
+		args = attachValues(root, args)
 	}
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)

@@ -28,30 +28,20 @@ func Duration(flag, value string, allowZero bool) (time.Duration, error) {
 	return d, nil
 }
 
-// PastTime parses the value of a flag as a time, or as a duration before now. An empty
-// value is the zero time.
+// PastTime parses the value of a flag with [input.Past]. An empty value is the zero time.
 func PastTime(flag, value string, now time.Time) (time.Time, error) {
 	if value == "" {
 		return time.Time{}, nil
 	}
-	if age, err := Duration(flag, strings.TrimSuffix(input.Trim(value), " ago"), true); err == nil {
-		return now.Add(-age), nil
-	}
-	t, err := input.Time(value)
+	t, err := input.Past(value, now)
 	if err != nil {
-		return t, BadValue(flag, value, fmt.Errorf("%w, or an age such as 24h or 7d", err))
+		return t, BadValue(flag, value, err)
 	}
 	return t, nil
 }
 
-// PastTimeOrDay is PastTime that also accepts "today" and "yesterday", which start at
-// midnight UTC.
-func PastTimeOrDay(flag, value string, now time.Time) (time.Time, error) {
-	if days := slices.Index([]string{"today", "yesterday"}, strings.ToLower(input.Trim(value))); days >= 0 {
-		return now.UTC().Truncate(24*time.Hour).AddDate(0, 0, -days), nil
-	}
-	return PastTime(flag, value, now)
-}
+// PastTimeOrDay is PastTime.
+var PastTimeOrDay = PastTime
 
 // Filter returns the kind of record that a flag selects; "" selects all. A kind that is
 // not known is an error, unless stored finds a record of it, which another version or
