@@ -26,6 +26,7 @@ type readCalls struct {
 	RejectionLister
 	ReplicaLister
 	StatsReader
+	TokenLister
 	Tracer
 }
 
@@ -43,6 +44,7 @@ type writeCalls interface {
 	QuotaSetter
 	Reloader
 	StolenRevoker
+	TokenWriter
 }
 
 // AccessFor returns the access that the interface T requires. It is Reads only if every

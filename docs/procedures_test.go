@@ -168,8 +168,8 @@ systemctl stop agentmbx-relay
 systemctl start agentmbx-relay`}}},
 	{page: "docs/storage.md"},
 	{page: "docs/runbook.md"},
-	{page: "docs/admin.md", sections: []string{"From another machine", "Connect"}, scenes: []scene{{"From another machine", "no service is installed", "unset -f agentmbx"}, {"Connect", "the relay serves the admin API on loopback", `
-printf '%s\n' MBX_ADMIN_LISTEN=127.0.0.1:7375 "MBX_ADMIN_TOKEN_SHA256=$(tr -d '\n' <admin.token | sha256sum | cut -d ' ' -f 1)" >>"$DOCS_ROOT/etc/agentmbx/relay.env"
+	{page: "docs/admin.md", sections: []string{"From another machine", "Connect", "Give and revoke access"}, scenes: []scene{{"Connect", "the relay serves the admin API on loopback", `
+echo MBX_ADMIN_LISTEN=127.0.0.1:7375 >>"$DOCS_ROOT/etc/agentmbx/relay.env"
 systemctl restart agentmbx-relay`}}},
 }
 

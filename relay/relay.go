@@ -67,6 +67,7 @@ type Relay struct {
 	retryRate   *ratelimit.Limiter // by client address
 	floodRate   *ratelimit.Limiter // by client address
 	refusedKeys *ratelimit.Limiter // by key; spent for a minute after the authority refuses it
+	tokenUses   *ratelimit.Limiter // by admin token; limits attempts to record its use
 	polls       *pollTable
 	callers     callerCache
 	clockWatch  clockWatch
@@ -177,6 +178,7 @@ func newRelay(o Options, detached bool) *Relay {
 		retryRate:       ratelimit.New(0, 0), // SetLimits follows
 		floodRate:       ratelimit.New(0, 0),
 		refusedKeys:     ratelimit.New(0, 0),
+		tokenUses:       ratelimit.New(1, maxAdminTokens),
 		polls:           &pollTable{waiting: map[wire.PublicKey][]chan struct{}{}},
 		started:         o.Now(),
 	}

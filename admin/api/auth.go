@@ -1,8 +1,10 @@
 package api
 
 import (
+	"context"
 	"crypto/sha256"
 	"crypto/subtle"
+	"errors"
 	"log/slog"
 	"net/http"
 	"net/netip"
@@ -11,13 +13,18 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
+	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 const (
 	maxFailures  = 10   // failed attempts per minute and address
 	maxAddresses = 4096 // addresses tracked at once
 	maxLogLines  = 10   // log lines per minute about failed attempts, in total
+
+	verifyTimeout = 10 * time.Second // for reading a named token from the store
 )
 
 // authenticator passes a request to the full or the read-only handler, depending on its
@@ -25,68 +32,125 @@ const (
 type authenticator struct {
 	full, readOnly     *handler
 	tokens             func() tokenHashes
+	named              TokenVerifier // may be nil
 	log                *slog.Logger
 	now                func() time.Time
 	failures, logLimit *ratelimit.Limiter
 }
 
+// authFailure is the reason why a request is not authenticated.
+type authFailure struct {
+	status int
+	errorResponse
+	logged string // "" if it is not logged
+	// counted is false for a token that the relay knows, so that a TUI that is still open with
+	// a revoked token cannot lock out the other operators at its address.
+	counted bool
+}
+
+var (
+	lockedOut  = &authFailure{http.StatusTooManyRequests, errorResponse{Error: "too many failed attempts from this address: wait a minute", Code: "REFUSED"}, "", false}
+	tokenInURL = &authFailure{http.StatusBadRequest,
+		errorResponse{Error: "tokens in URLs are not accepted, because URLs get logged: replace that token, and send the new one as a bearer token", Code: "BAD_REQUEST"}, "token in the URL", true}
+	wrongToken = &authFailure{http.StatusUnauthorized,
+		errorResponse{Error: "missing or wrong admin token: create one on this relay with agentmbx relay admin tokens create", Code: "REFUSED"}, "missing or wrong token", true}
+)
+
 func (g *authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	at := addressKey(r.RemoteAddr)
-	limited, inURL := g.failures.Spent(at, g.now()), hasTokenInURL(r)
-	if h := g.handlerForToken(r.Header["Authorization"]); h != nil && !limited && !inURL {
-		markAuthenticated(r)
-		h.ServeHTTP(w, r)
+	at, token := addressKey(r.RemoteAddr), bearerToken(r.Header["Authorization"])
+	switch {
+	case g.failures.Spent(at, g.now()):
+		w.Header().Set("Retry-After", "60")
+		g.refuseRequest(w, at, lockedOut)
 		return
+	case hasTokenInURL(r):
+		g.refuseRequest(w, at, tokenInURL)
+		return
+	}
+	grant, failure := g.checkToken(r.Context(), token)
+	if failure != nil {
+		g.refuseRequest(w, at, failure)
+		return
+	}
+	markAuthenticated(r)
+	h := *g.full
+	if grant.ReadOnly {
+		h = *g.readOnly
+	}
+	if h.actorPrefix = actorPrefix(r); grant.Name != "" {
+		h.actorPrefix = grant.ActorPrefix() + h.actorPrefix
+	}
+	h.serveWhileAllowed(w, r, func(ctx context.Context) error {
+		current, failure := g.checkToken(ctx, token)
+		if failure == nil && current.ReadOnly != grant.ReadOnly {
+			failure = wrongToken
+		}
+		if failure != nil {
+			return admin.OfKind(failure.Code, failure.Error)
+		}
+		return nil
+	})
+}
+
+// refuseRequest counts, logs and responds to a failed attempt. It never logs any part of the token.
+func (g *authenticator) refuseRequest(w http.ResponseWriter, at string, failure *authFailure) {
+	if failure.counted {
+		g.failures.Allow(at, g.now())
+	}
+	if failure.logged != "" && g.logLimit.Allow("", g.now()) {
+		g.log.Warn("admin API request refused", "from", at, "why", failure.logged)
 	}
 	// Close the connection soon, even if more of the body is coming, so that an
 	// unauthenticated client cannot hold a connection slot.
 	w.Header().Set("Connection", "close")
 	end, conn := time.Now().Add(g.full.timeouts.refused), http.NewResponseController(w)
 	_, _ = conn.SetReadDeadline(end), conn.SetWriteDeadline(end) // only test writers lack deadlines
-	switch {
-	case limited:
-		w.Header().Set("Retry-After", "60")
-		writeJSON(w, http.StatusTooManyRequests, errorResponse{"too many failed attempts from this address: wait a minute", "REFUSED"})
-	case inURL:
-		g.recordFailure(at, "token in the URL")
-		writeJSON(w, http.StatusBadRequest, errorResponse{"tokens in URLs are not accepted, because URLs get logged: replace that token, and send the new one as a bearer token", "BAD_REQUEST"})
-	default:
-		g.recordFailure(at, "missing or wrong token")
+	if failure.status == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", "Bearer")
-		writeJSON(w, http.StatusUnauthorized, errorResponse{"missing or wrong admin token: its hash must match MBX_ADMIN_TOKEN_SHA256 or MBX_ADMIN_READONLY_TOKEN_SHA256 on the relay", "REFUSED"})
 	}
+	writeJSON(w, failure.status, failure.errorResponse)
 }
 
-// handlerForToken returns the handler for the token in the Authorization header lines, or
-// nil if the token is missing or wrong. It always compares both hashes, so that timing
-// reveals nothing.
-func (g *authenticator) handlerForToken(lines []string) *handler {
+// bearerToken returns the token in the Authorization header lines, or "".
+func bearerToken(lines []string) string {
 	if len(lines) != 1 {
-		return nil
+		return ""
 	}
 	scheme, token, _ := strings.Cut(lines[0], " ")
-	if !strings.EqualFold(scheme, "Bearer") || !validToken(token) {
-		return nil
+	if !strings.EqualFold(scheme, "Bearer") {
+		return ""
 	}
-	sum, valid := sha256.Sum256([]byte(token)), g.tokens()
-	full := subtle.ConstantTimeCompare(sum[:], valid.full[:])
-	reading := subtle.ConstantTimeCompare(sum[:], valid.readOnly[:])
-	switch {
-	case full == 1:
-		return g.full
-	case reading == 1:
-		return g.readOnly
-	}
-	return nil
+	return token
 }
 
-// recordFailure counts and logs a failed attempt. It never logs any part of the token.
-func (g *authenticator) recordFailure(at, what string) {
-	now := g.now()
-	g.failures.Allow(at, now)
-	if g.logLimit.Allow("", now) {
-		g.log.Warn("admin API request refused", "from", at, "why", what)
+// checkToken returns what a token allows. A configured token has no name, and works without
+// the store. Both configured hashes are always compared, so that timing reveals nothing.
+func (g *authenticator) checkToken(ctx context.Context, token string) (grant relay.TokenGrant, _ *authFailure) {
+	sum, configured := sha256.Sum256([]byte(token)), g.tokens()
+	full := subtle.ConstantTimeCompare(sum[:], configured.full[:])
+	reading := subtle.ConstantTimeCompare(sum[:], configured.readOnly[:])
+	switch {
+	case !validToken(token):
+		return grant, wrongToken
+	case full == 1 || reading == 1:
+		return relay.TokenGrant{ReadOnly: full == 0}, nil
+	case g.named == nil || !tokenPattern.MatchString(token):
+		return grant, wrongToken
 	}
+	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
+	defer cancel()
+	named, err := g.named(ctx, token)
+	switch {
+	case errors.Is(err, store.ErrNotFound):
+		return grant, wrongToken
+	case err != nil: // the caller is unknown, so only the log gets the cause
+		const text = "the relay cannot check named tokens, because its store or its revocations are unavailable: try again, or run the command on the relay's machine"
+		return grant, &authFailure{http.StatusServiceUnavailable, errorResponse{Error: text, Code: admin.Kind(store.ErrUnavailable)}, "check the token: " + err.Error(), false}
+	case named.State != relay.TokenActive:
+		why := "the admin token " + named.Name + " is " + named.State
+		return grant, &authFailure{http.StatusUnauthorized, errorResponse{Error: why + ": ask the relay's operator for a new one", Code: "REFUSED"}, why, false}
+	}
+	return named.TokenGrant, nil
 }
 
 // tokenPattern matches the start of a token that agentmbx generated.
@@ -132,8 +196,8 @@ func addressKey(remote string) string {
 	return prefix.String()
 }
 
-// actorPrefix returns the client's address as a prefix for the actor. A token grants access
-// but identifies no user, so the actor that the client supplies is unverified.
+// actorPrefix returns the client's address as a prefix for the actor. The actor that the
+// client supplies is unverified.
 func actorPrefix(r *http.Request) string {
 	at := r.RemoteAddr
 	if p, err := netip.ParseAddrPort(at); err == nil {

@@ -24,9 +24,9 @@ func (h *handler) serveDownload(w http.ResponseWriter, r *http.Request) {
 		h.writeResult(w, nil, fmt.Errorf("%w: this relay does not support backup downloads", admin.ErrRefused))
 		return
 	}
-	prefixActor(&a, h.actorPrefix(r))
+	prefixActor(&a, h.actorPrefix)
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // the deadline would cancel a long download
-	out := &downloadWriter{w: w, timeout: h.timeouts.response}
+	out := &downloadWriter{ctx: r.Context(), w: w, timeout: h.timeouts.response}
 	err := d.DownloadBackup(r.Context(), a, out)
 	if err != nil && out.began {
 		h.log.Warn("backup download failed; the client must download it again", "err", err)
@@ -39,12 +39,16 @@ func (h *handler) serveDownload(w http.ResponseWriter, r *http.Request) {
 
 // downloadWriter is a response that may take any time, as long as it makes progress.
 type downloadWriter struct {
+	ctx     context.Context
 	w       http.ResponseWriter
 	timeout time.Duration
 	began   bool
 }
 
 func (d *downloadWriter) Write(p []byte) (int, error) {
+	if d.ctx.Err() != nil {
+		return 0, context.Cause(d.ctx)
+	}
 	if !d.began {
 		d.began = true
 		d.w.Header().Set("Content-Type", "application/octet-stream")

@@ -67,15 +67,15 @@ type handler struct {
 	service  admin.Service
 	log      *slog.Logger
 	timeouts timeouts
-	// actorPrefix returns the origin of a request, which is prepended to the actor that it names.
-	actorPrefix func(*http.Request) string
+	// actorPrefix is the origin of a request, which is prepended to the actor that it names.
+	actorPrefix string
 
 	metrics  http.Handler // nil if metrics are off
 	onSocket bool         // also serve profiles, and compare files with the caller
 }
 
 func newHandler(s admin.Service, log *slog.Logger, t timeouts) *handler {
-	return &handler{service: s, log: log, timeouts: t, actorPrefix: func(*http.Request) string { return "" }}
+	return &handler{service: s, log: log, timeouts: t}
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -94,7 +94,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			h.writeResult(w, nil, errors.New("internal error: see the relay's log"))
 		}
 	}()
-	v, err := rt.handleRequest(w, r, h.service, h.actorPrefix(r))
+	v, err := rt.handleRequest(w, r, h.service, h.actorPrefix)
 	if err == nil || r.Context().Err() == nil && statusOf(err, admin.Kind(err)) >= http.StatusInternalServerError && !isRefusal(err) {
 		h.reportOutcome(rt, err)
 	}
@@ -135,6 +135,8 @@ func decodeBody(w http.ResponseWriter, r *http.Request, limit int64, to any) err
 	switch {
 	case errors.As(err, &large):
 		return fmt.Errorf("%w: the request body exceeds %d bytes", admin.ErrBadRequest, limit)
+	case admin.Kind(err) != "": // see checkedBody
+		return err
 	case err != nil:
 		return fmt.Errorf("%w: the request body is incomplete", admin.ErrBadRequest)
 	}

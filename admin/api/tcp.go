@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/certfile"
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 )
@@ -25,6 +26,8 @@ type Door struct {
 	Service admin.Service
 	// Token grants full access, and ReadOnlyToken grants only reads. One of the two may be zero.
 	Token, ReadOnlyToken TokenHash
+	// NamedTokens, if not nil, checks all other tokens. Both hashes may then be zero.
+	NamedTokens TokenVerifier
 	// CertFile and KeyFile are the PEM files for TLS. Without them, Address must be a
 	// loopback address.
 	CertFile, KeyFile string
@@ -36,6 +39,9 @@ type Door struct {
 	failures       *ratelimit.Limiter // failed authentication attempts by address
 	reloadedTokens atomic.Value       // the tokens from SetTokens
 }
+
+// TokenVerifier looks up a named token, as [relay.Relay.VerifyAdminToken] does.
+type TokenVerifier func(ctx context.Context, token string) (relay.AdminToken, error)
 
 type tokenHashes struct{ full, readOnly TokenHash }
 
@@ -64,7 +70,7 @@ type TokenHash [32]byte
 
 // TokenPrefix starts every generated token. It distinguishes a token from its hash, which
 // is also hexadecimal, and makes a leaked token easy to spot.
-const TokenPrefix = "mbxa_"
+const TokenPrefix = admin.TokenPrefix
 
 // emptyTokenHashes are rejected, because they result from an unset variable or an empty file.
 var emptyTokenHashes = []TokenHash{{}, sha256.Sum256(nil), sha256.Sum256([]byte("\n"))}
@@ -89,9 +95,9 @@ func (d *Door) Check() error {
 // The certificate is nil for plain HTTP.
 func (d *Door) loadConfig() (at *net.TCPAddr, c *certfile.Pair, err error) {
 	switch {
-	case d.Token == TokenHash{} && d.ReadOnlyToken == TokenHash{}:
+	case d.Token == TokenHash{} && d.ReadOnlyToken == TokenHash{} && d.NamedTokens == nil:
 		err = errors.New("the admin API requires a token: create one with agentmbx relay admin token FILE, and set MBX_ADMIN_TOKEN_SHA256 or MBX_ADMIN_READONLY_TOKEN_SHA256 to its hash")
-	case d.Token == d.ReadOnlyToken:
+	case d.Token == d.ReadOnlyToken && d.Token != TokenHash{}:
 		err = errors.New("MBX_ADMIN_TOKEN_SHA256 and MBX_ADMIN_READONLY_TOKEN_SHA256 are the same: create a separate token for read-only access")
 	case (d.CertFile == "") != (d.KeyFile == ""):
 		err = errors.New("set both MBX_ADMIN_TLS_CERT and MBX_ADMIN_TLS_KEY, or neither")
@@ -137,11 +143,11 @@ func (d *Door) Listen() (net.Listener, error) {
 func (d *Door) Serve(ctx context.Context, l net.Listener) error {
 	t := cmp.Or(d.timeouts, defaultTimeouts)
 	handlerFor := func(s admin.Service) *handler {
-		return &handler{service: s, log: d.Log, timeouts: t, actorPrefix: actorPrefix, metrics: d.Metrics}
+		return &handler{service: s, log: d.Log, timeouts: t, metrics: d.Metrics}
 	}
 	g := &authenticator{
 		full: handlerFor(d.Service), readOnly: handlerFor(admin.ReadOnly(d.Service)),
-		tokens: d.currentTokens, log: d.Log, now: d.now, failures: d.failures, logLimit: ratelimit.New(maxLogLines, 1),
+		tokens: d.currentTokens, named: d.NamedTokens, log: d.Log, now: d.now, failures: d.failures, logLimit: ratelimit.New(maxLogLines, 1),
 	}
 	return serve(ctx, l, g, d.Log, slog.LevelDebug, t)
 }

@@ -21,7 +21,7 @@ func refuses(p sqlite.AccessPolicy) bool {
 	var value struct{ Name, State string }
 	decoded := json.Unmarshal([]byte(p.Value), &value) == nil
 	switch p.Kind {
-	case store.PolicyWithheld:
+	case store.PolicyWithheld, store.PolicyTokenRevoked:
 		return p.Value != ""
 	case store.PolicyAuthority:
 		return decoded && value.Name != "" && value.Name != store.AuthorityOpen

@@ -13,6 +13,8 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // adminServer serves the admin API over TCP. It does nothing if that is disabled.
@@ -41,6 +43,9 @@ func newTCPServer(s config.Settings, log *slog.Logger) (*api.Door, error) {
 		return nil, nil
 	}
 	tcp := &api.Door{Address: a.Listen, Token: a.Token, ReadOnlyToken: a.ReadOnlyToken, CertFile: a.TLSCert, KeyFile: a.TLSKey, Log: log}
+	tcp.NamedTokens = func(context.Context, string) (relay.AdminToken, error) { // until listen has the relay
+		return relay.AdminToken{}, store.ErrUnavailable
+	}
 	if err := tcp.Check(); err != nil {
 		return nil, cmdutil.Usage(fmt.Errorf("MBX_ADMIN_LISTEN is %s: %w", a.Listen, err))
 	}
@@ -53,18 +58,18 @@ func newTCPServer(s config.Settings, log *slog.Logger) (*api.Door, error) {
 // adminAddressClashes reports whether the admin API and the relay would listen on the same
 // address. It returns false for a name that does not resolve, which Listen rejects later.
 func adminAddressClashes(s config.Settings) bool {
-	relay, err := net.ResolveTCPAddr("tcp", net.JoinHostPort(s.Bind, strconv.Itoa(s.Port)))
+	mail, err := net.ResolveTCPAddr("tcp", net.JoinHostPort(s.Bind, strconv.Itoa(s.Port)))
 	if err != nil {
 		return false
 	}
 	adminAddr, err := net.ResolveTCPAddr("tcp", s.Admin.Listen)
-	if err != nil || adminAddr.Port != relay.Port || adminAddr.Port == 0 {
+	if err != nil || adminAddr.Port != mail.Port || adminAddr.Port == 0 {
 		return false
 	}
 	covers := func(a, b net.IP) bool { // :: includes IPv4 as well as IPv6
 		return a == nil || a.Equal(net.IPv6unspecified) || a.Equal(net.IPv4zero) && b.To4() != nil
 	}
-	return adminAddr.IP.Equal(relay.IP) || covers(adminAddr.IP, relay.IP) || covers(relay.IP, adminAddr.IP)
+	return adminAddr.IP.Equal(mail.IP) || covers(adminAddr.IP, mail.IP) || covers(mail.IP, adminAddr.IP)
 }
 
 // probeAddress briefly binds the admin address, so that an unusable one stops the start
@@ -94,11 +99,11 @@ func (d *adminServer) setTokens(s config.AdminSettings) {
 	}
 }
 
-func (d *adminServer) listen(svc admin.Service) (err error) {
+func (d *adminServer) listen(svc admin.Service, r *relay.Relay) (err error) {
 	if d.tcp == nil {
 		return nil
 	}
-	d.tcp.Service = svc
+	d.tcp.Service, d.tcp.NamedTokens = svc, r.VerifyAdminToken
 	if d.listener, err = d.tcp.Listen(); err != nil {
 		return cmdutil.AddressError(err, "MBX_ADMIN_LISTEN")
 	}
@@ -125,14 +130,17 @@ func (d *adminServer) addressText() string {
 	if d.listener == nil {
 		return ""
 	}
-	scheme, tokens := "http", "full token only"
+	scheme, tokens := "http", "named tokens"
 	if d.tcp.CertFile != "" {
 		scheme = "https"
 	}
-	if none := (api.TokenHash{}); d.tcp.Token == none {
-		tokens = "read-only token only"
-	} else if d.tcp.ReadOnlyToken != none {
+	switch none := (api.TokenHash{}); {
+	case d.tcp.Token != none && d.tcp.ReadOnlyToken != none:
 		tokens = "full and read-only tokens"
+	case d.tcp.Token != none:
+		tokens += " and a full token"
+	case d.tcp.ReadOnlyToken != none:
+		tokens += " and a read-only token"
 	}
 	return fmt.Sprintf("%s://%s (%s)", scheme, d.listener.Addr(), tokens)
 }

@@ -277,7 +277,7 @@ func (b *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 		return nil, err
 	}
 	x.admin, x.projector = local, projector
-	if err := b.adminServer.listen(local); err != nil {
+	if err := b.adminServer.listen(local, x.relay); err != nil {
 		return nil, err
 	}
 	if b.s.DatabaseURL != "" {

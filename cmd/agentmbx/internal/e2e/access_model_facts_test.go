@@ -15,17 +15,19 @@ const (
 type factKind string
 
 const (
-	factApproved   factKind = "approval"        // of key, or its use of the invite in text
-	factJoined     factKind = "open enrolment"  // key enrolled while the relay was open
-	factRotated    factKind = "rotation"        // to key, from its parent
-	factRevoked    factKind = "revocation"      // of key
-	factForgotten  factKind = "removal"         // of key
-	factBlocked    factKind = "block"           // of key, or of the account in text
-	factUnblocked  factKind = "unblock"         // lifts block
-	factWithheld   factKind = "hold or discard" // of the item in text, from the queue of key
-	factAuthority  factKind = "authority"       // in text
-	factRekeyed    factKind = "rekey"           // from the fingerprint in text
-	factUsedBucket factKind = "start with a bucket"
+	factApproved     factKind = "approval"         // of key, or its use of the invite in text
+	factJoined       factKind = "open enrolment"   // key enrolled while the relay was open
+	factRotated      factKind = "rotation"         // to key, from its parent
+	factRevoked      factKind = "revocation"       // of key
+	factForgotten    factKind = "removal"          // of key
+	factBlocked      factKind = "block"            // of key, or of the account in text
+	factUnblocked    factKind = "unblock"          // lifts block
+	factWithheld     factKind = "hold or discard"  // of the item in text, from the queue of key
+	factAuthority    factKind = "authority"        // in text
+	factRekeyed      factKind = "rekey"            // from the fingerprint in text
+	factToken        factKind = "admin token"      // in text
+	factTokenRevoked factKind = "token revocation" // of the token in text
+	factUsedBucket   factKind = "start with a bucket"
 )
 
 // fact is something that a relay has confirmed.

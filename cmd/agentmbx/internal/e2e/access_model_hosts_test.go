@@ -185,6 +185,7 @@ func (s *scenario) check() {
 		}
 	}
 	s.checkSpentInvites()
+	s.checkTokens()
 	if !s.connect(s.recipient) {
 		s.approve(s.recipient.current(), s.recipient.current().Pub().String())
 		if !s.connect(s.recipient) {

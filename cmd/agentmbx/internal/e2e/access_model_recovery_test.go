@@ -162,6 +162,10 @@ func (s *scenario) addReplica() bool {
 	s.relay = &second
 	if second.serve() {
 		s.check()
+		s.relay = first
+		s.changeTokens()
+		s.relay = &second
+		s.checkTokens()
 		second.client.Close()
 		second.stop(s.t)
 	} else if s.model.authority() != accountAuthority {
@@ -214,6 +218,7 @@ func (s *scenario) restore() bool {
 	s.logf("restore backup %d over the store", b.number)
 	s.relay.settings = settings
 	s.relay.offline("restore", b.source)
+	s.restoreTokens(b.facts)
 	s.model.merge(b.facts)
 	s.startRecovered()
 	return true
@@ -253,6 +258,7 @@ func (s *scenario) loseVolume() bool {
 	d.settings = s.someSettings()
 	b := pick(s, s.reachableBackups(d.settings))
 	if b.source == "" || s.chance(25) || d.settings.bucket && s.chance(60) {
+		s.restoreTokens(nil) // the start may restore from the bucket
 		s.startRecovered()
 		if !d.settings.bucket {
 			s.wantReport("it starts empty", d.stderr.String(), "created an empty")
@@ -267,6 +273,7 @@ func (s *scenario) loseVolume() bool {
 	if !d.settings.bucket {
 		s.wantReport("later revocations are lost", got.out, "admitted again")
 	}
+	s.restoreTokens(b.facts)
 	s.model.merge(b.facts)
 	s.rekeyFrom(b.key)
 	s.startRecovered()

@@ -31,6 +31,7 @@ const (
 //
 //   - a revoked host can neither enrol, rotate, push nor pull, under any of its keys;
 //   - a private relay admits only the hosts that the operator let in;
+//   - a revoked admin token is refused, and every other one has exactly its access;
 //   - held and discarded mail is not delivered;
 //   - admitted hosts work, and their other mail is delivered.
 //
@@ -79,7 +80,7 @@ func runSeeds(t *testing.T, seeds []int) (reached []string) {
 	for _, seed := range seeds {
 		group.Go(func() error {
 			t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
-				s := &scenario{t: t, seed: seed, rand: rand.New(rand.NewPCG(uint64(seed), 0)), model: newAccessModel()}
+				s := &scenario{t: t, seed: seed, rand: rand.New(rand.NewPCG(uint64(seed), 0)), tokenRand: rand.New(rand.NewPCG(uint64(seed), 1)), model: newAccessModel()}
 				defer s.printSteps()
 				s.run()
 				mu.Lock()
@@ -115,12 +116,16 @@ type scenario struct {
 	mail      []*modelMail
 	backups   []storeCopy
 	snapshots []storeCopy
+
+	tokens    []*modelToken
+	tokenRand *rand.Rand // tokens change beside the steps, without affecting their choice
 }
 
 func (s *scenario) run() {
 	s.setUp()
 	for i := range 15 + s.rand.IntN(6) {
 		s.events = append(s.events, fmt.Sprint("step ", i+1))
+		s.changeTokens()
 		for !s.randomStep()(s) { // a step does nothing and returns false if it does not apply
 		}
 		s.check()
@@ -146,6 +151,7 @@ func (s *scenario) setUp() {
 	s.check()
 	for range 2 {
 		s.addHost()
+		s.changeTokens()
 	}
 	s.check()
 	pick(s, []func() bool{s.backUp, s.restart, s.restart})()

@@ -286,7 +286,6 @@ func TestUnsafeAdminListenerIsRefused(t *testing.T) {
 		env  []string
 		says string
 	}{
-		{"without a token", []string{"MBX_ADMIN_LISTEN=127.0.0.1:0"}, "agentmbx relay admin token"},
 		{"to other machines without TLS", []string{"MBX_ADMIN_LISTEN=0.0.0.0:0", hash}, "MBX_ADMIN_TLS_CERT"},
 		{"with one token for both", []string{"MBX_ADMIN_LISTEN=127.0.0.1:0", hash, other}, "are the same"},
 		{"with half a certificate", []string{"MBX_ADMIN_LISTEN=127.0.0.1:0", hash, "MBX_ADMIN_TLS_CERT=/c.pem"}, "set both MBX_ADMIN_TLS_CERT and MBX_ADMIN_TLS_KEY, or neither"},

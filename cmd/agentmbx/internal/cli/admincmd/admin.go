@@ -21,7 +21,7 @@ func addCommands(e cmdutil.Streams, cmd *cobra.Command) {
 	cmdutil.AddGroup(cmd, "history", "Find out what happened:", newAdminLog(e), newAdminDeliveries(e), newAdminTrace(e), newAdminRejections(e), newAdminEvidence(e))
 	cmdutil.AddGroup(cmd, "mail", "Manage mail:", newAdminQueues(e), newAdminItems(e), newAdminQuarantine(e), newAdminQuotas(e))
 	cmdutil.AddGroup(cmd, "hosts", "Control which hosts have access:", newAdminEnrolments(e), newAdminInvites(e), newAdminDeny(e), newAdminAccounts(e), newAdminSenders(e))
-	cmdutil.AddGroup(cmd, "operators", "Control which operators have access:", newAdminToken(e))
+	cmdutil.AddGroup(cmd, "operators", "Control which operators have access:", newAdminTokens(e), newAdminToken(e))
 	cmdutil.AddGroup(cmd, "maintain", "Back up and maintain:", newAdminBackups(e), newAdminDrills(e), newAdminJobs(e), newAdminMaintenance(e), newAdminMove(e))
 }
 

@@ -223,6 +223,7 @@ var mergeSteps = []struct {
 	{"deny lists", 0, (*merger).mergeDenyLists},
 	{"policies", 0, (*merger).mergePolicies},
 	{"invites", 0, (*merger).closeUnconfirmedInvites},
+	{"admin tokens", 0, (*merger).revokeUnconfirmedTokens},
 	{"sender lists", 1, (*merger).mergeSenderLists},
 	{"v1 encryption keys", 1, (*merger).mergeEncKeys},
 	{"v2 encryption keys", 1, (*merger).mergeEncAds},

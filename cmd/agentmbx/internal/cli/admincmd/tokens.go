@@ -1,0 +1,149 @@
+package admincmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/input"
+)
+
+func newAdminTokens(e cmdutil.Streams) *cobra.Command {
+	list := listTokens(e, &cobra.Command{
+		Use:     "list",
+		Short:   "List named admin tokens, newest first",
+		Example: `  agentmbx relay admin tokens list --json`,
+	})
+	return listTokens(e, cmdutil.NewGroup(&cobra.Command{
+		Use:   "tokens",
+		Short: "List, create and revoke named admin tokens",
+		Long: `A named token gives one operator or program access to the admin API at MBX_ADMIN_LISTEN.
+The relay log records its name. Its state is active, expired or revoked. Tokens that
+are configured by a setting are not listed.`,
+		Example: `  agentmbx relay admin tokens create oncall --read-only --out oncall.token
+  agentmbx relay admin tokens
+  agentmbx relay admin tokens revoke oncall`,
+	}, list, newTokensCreate(e), newTokensRevoke(e)))
+}
+
+func listTokens(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
+	return onInterface(e, cmd, admin.Reading[admin.TokenLister]).List("after", func(ctx context.Context, lister admin.TokenLister, _ []string) (cmdutil.Pager, error) {
+		return cmdutil.List[relay.AdminToken]{
+			One: "token", Many: "tokens",
+			Heading: "NAME\tACCESS\tSTATE\tEXPIRES\tLAST USED\tCREATED BY",
+			Cells: func(t relay.AdminToken) []string {
+				return []string{t.Name, t.Access(), t.State, timeOrNever(t.ExpiresAt), timeOrNever(t.LastUsedAt), t.CreatedBy}
+			},
+			Page: func(p admin.Paging) (admin.Page[relay.AdminToken], error) { return lister.Tokens(ctx, p) },
+		}, nil
+	})
+}
+
+func timeOrNever(t time.Time) string {
+	if t.IsZero() {
+		return "never"
+	}
+	return cmdutil.TimeOrDash(t)
+}
+
+func newTokensCreate(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "create NAME",
+		Short: "Create a named admin token",
+		Long: `Create a token, and print it or write it to a new private file. The relay stores only a
+hash, so it cannot be shown again. Without --read-only, it allows every admin action,
+including the creation of further tokens.`,
+		Example: `  agentmbx relay admin tokens create oncall --read-only --expires 30d --out oncall.token
+  agentmbx relay admin tokens create deploy --expires never --json`,
+		Args: cmdutil.NArgs(1, 1, "a name for the token"),
+	}
+	f := cmdutil.BindAction(cmd, false)
+	cmd.Flags().Lookup("yes").Usage = "has no effect: this command does not ask for confirmation"
+	var a admin.CreateTokenAction
+	cmd.Flags().BoolVar(&a.ReadOnly, "read-only", false, "allow no changes and no backup downloads")
+	expires := cmd.Flags().String("expires", "90d", "`when` it expires: a duration, a date or never")
+	file := cmd.Flags().String("out", "", "new `file` for the token, instead of standard output")
+	cmdutil.Check(cmd, func(args []string) (err error) {
+		a.Action, a.Name, a.DryRun = f.Action(), input.Trim(args[0]), f.DryRun
+		if a.NeverExpires = strings.EqualFold(input.Trim(*expires), "never"); !a.NeverExpires {
+			a.ExpiresIn, err = secondsUntil(*expires)
+		}
+		return err
+	})
+	return onInterface(e, cmd, admin.Writing[admin.TokenWriter]).Action(f, func(ctx context.Context, w admin.TokenWriter, _ []string) (*cmdutil.Result, error) {
+		r, err := w.CreateToken(ctx, a)
+		text := fmt.Sprintf("%s the token %s with %s access (expires: %s)", f.Would("created", "create"), r.Name, r.Access(), timeOrNever(r.ExpiresAt))
+		if err != nil || f.DryRun {
+			return cmdutil.Lines(r, text), err
+		}
+		const advice = "Its holder connects with: agentmbx relay context add RELAY --url ADMIN_URL --token-file FILE"
+		if *file == "" || *file == "-" {
+			if !f.JSON {
+				fmt.Fprintf(e.Err, "%s\nIt is shown only once: keep it in a file with mode 0600.\n%s\n", cmdutil.Printable(text), advice)
+			}
+			return cmdutil.Lines(r, r.Token), nil
+		}
+		if err := saveToken(*file, r.Token); err != nil {
+			a.Reason = "its file could not be written"
+			_, revokeErr := w.RevokeToken(ctx, admin.RevokeTokenAction{Action: a.Action, Name: r.Name}) // frees the name
+			return nil, errors.Join(err, revokeErr)
+		}
+		r.Token = ""
+		return cmdutil.Lines(r, text+" in "+*file, advice), nil
+	})
+}
+
+// secondsUntil parses --expires as a duration or as a time in the future.
+func secondsUntil(value string) (int64, error) {
+	life, err := input.Duration(value, 0)
+	if err != nil {
+		at, err := input.Time(value)
+		if err != nil {
+			return 0, cmdutil.BadValue("--expires", value, fmt.Errorf("%w, or a duration such as 30d, or never", err))
+		}
+		life = time.Until(at)
+	}
+	if life < time.Second {
+		return 0, cmdutil.BadValue("--expires", value, errors.New("must be in the future, or never"))
+	}
+	return int64(life.Round(time.Second) / time.Second), nil
+}
+
+func newTokensRevoke(e cmdutil.Streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "revoke NAME",
+		Short: "Revoke a named admin token",
+		Long: `Revoke a token. Every replica refuses its next request and ends its open ones. To see
+what it was used for, run "agentmbx relay admin log --actor token:NAME".`,
+		Example: `  agentmbx relay admin tokens revoke oncall --reason "laptop lost" --yes`,
+		Args:    cmdutil.NArgs(1, 1, "the name of a token"),
+	}
+	f := cmdutil.BindAction(cmd, false)
+	return onInterface(e, cmd, admin.Writing[admin.TokenWriter]).Action(f, func(ctx context.Context, w admin.TokenWriter, args []string) (*cmdutil.Result, error) {
+		a := admin.RevokeTokenAction{Action: f.Action(), Name: input.Trim(args[0]), DryRun: true}
+		r, err := w.RevokeToken(ctx, a)
+		what := fmt.Sprintf(" the token %s with %s access (last used: %s)", r.Name, r.Access(), timeOrNever(r.LastUsedAt))
+		if r.DryRun = f.DryRun; err == nil && r.Changed && !f.DryRun {
+			if err := f.Confirm(e, "revoke"+what); err != nil {
+				return nil, err
+			}
+			a.DryRun = false
+			r, err = w.RevokeToken(ctx, a)
+		}
+		lines := []string{f.Would("revoked", "revoke") + what}
+		if !r.Changed {
+			lines[0] = "the token " + r.Name + " is already revoked"
+		}
+		if len(r.Created) > 0 {
+			lines = append(lines, "These tokens were created with it, and work until you revoke them: "+strings.Join(r.Created, ", "))
+		}
+		return cmdutil.Lines(r, lines...), err
+	})
+}

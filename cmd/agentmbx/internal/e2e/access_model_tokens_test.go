@@ -1,0 +1,111 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/admin"
+)
+
+// modelToken is a named admin token.
+type modelToken struct {
+	name, secret string
+	readOnly     bool
+	// unconfirmed is set once the operator or a restore may have revoked the token.
+	unconfirmed bool
+}
+
+func (t *modelToken) isIn(facts []*fact) bool {
+	return slices.ContainsFunc(facts, func(f *fact) bool { return f.text == t.secret })
+}
+
+// changeTokens sometimes creates or revokes a token. There are few names, so that they are reused.
+func (s *scenario) changeTokens() {
+	name := fmt.Sprint("operator", s.tokenRand.IntN(3))
+	switch n := s.tokenRand.IntN(6); {
+	case n < 2 || len(s.tokens) < 2:
+		s.logf("create the token %s", name)
+		if got, ok := s.act(len(s.tokens) == 0, "tokens", "create", name, fmt.Sprint("--read-only=", n == 0)); ok {
+			t := &modelToken{name: name, secret: decode[admin.TokenResult](s.t, got).Token, readOnly: n == 0}
+			s.tokens = append(s.tokens, t)
+			s.model.add(fact{kind: factToken, text: t.secret})
+		}
+	case n < 4:
+		s.logf("revoke the token %s", name)
+		named := matching(s.tokens, func(t *modelToken) bool { return t.name == name })
+		known := matching(named, func(t *modelToken) bool { return t.isIn(s.model.known(factToken)) })
+		s.act(len(known) > 0, "tokens", "revoke", name)
+		for _, t := range named {
+			if t.unconfirmed = true; slices.Contains(known, t) {
+				s.model.add(fact{kind: factTokenRevoked, text: t.secret})
+			}
+		}
+	}
+}
+
+// restoreTokens is called before the facts of a backup are merged. Without the bucket, a restore
+// must revoke the tokens that only the backup has.
+func (s *scenario) restoreTokens(backup factSet) {
+	m, hasBucket := s.model, s.relay.settings.bucket
+	for i, f := range m.all(factToken) {
+		if m.store[f] || hasBucket && m.bucket[f] {
+			continue
+		}
+		if s.tokens[i].unconfirmed = true; backup[f] && !hasBucket {
+			m.add(fact{kind: factTokenRevoked, text: f.text})
+		}
+	}
+}
+
+var adminAddress = regexp.MustCompile(`(http://\S+) \(named tokens`)
+
+// checkTokens tries a read and a write with each token that the relay knows.
+func (s *scenario) checkTokens() {
+	var address []string
+	s.relay.await("the relay prints its admin address", func() bool {
+		address = adminAddress.FindStringSubmatch(s.relay.stderr.String())
+		return address != nil
+	})
+	for i, t := range s.tokens {
+		revoked := t.isIn(s.model.known(factTokenRevoked))
+		if !revoked && (t.unconfirmed || !t.isIn(s.model.known(factToken))) {
+			continue
+		}
+		read := adminStatus(s.t, address[1]+"/v1/tokens?limit=1", t.secret, "")
+		write := adminStatus(s.t, address[1]+"/v1/tokens/create", t.secret, `{"actor":"test","name":"probe","dry_run":true}`)
+		want := [2]int{http.StatusOK, http.StatusOK}
+		if revoked {
+			want = [2]int{http.StatusUnauthorized, http.StatusUnauthorized}
+		} else if t.readOnly {
+			want[1] = http.StatusConflict
+		}
+		if got := [2]int{read, write}; got != want {
+			s.t.Fatalf("token %d (%s): a read and a write got %v; want %v", i, t.name, got, want)
+		}
+	}
+}
+
+// adminStatus sends a GET, or a POST if there is a body, and returns the response's status.
+func adminStatus(t *testing.T, url, token, body string) int {
+	t.Helper()
+	method := http.MethodGet
+	if body != "" {
+		method = http.MethodPost
+	}
+	req, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.Close = true
+	req.Header.Set("Authorization", "Bearer "+token)
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	return resp.StatusCode
+}

@@ -1,0 +1,235 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+)
+
+const (
+	maxAdminTokens = 1000 // active ones; as many others are listed
+	tokenSubject   = "token "
+
+	tokenUseInterval = time.Minute // the precision of AdminToken.LastUsedAt
+	tokenUseTimeout  = time.Second // the longest that recording a use delays a request
+)
+
+// States of an AdminToken.
+const (
+	TokenActive  = "active"
+	TokenExpired = "expired"
+	TokenRevoked = "revoked"
+)
+
+var tokenName = regexp.MustCompile(`^[a-z0-9][a-z0-9._@+-]{0,63}$`)
+
+// TokenGrant says what an admin token allows. Its JSON is a stored format.
+type TokenGrant struct {
+	Name      string    `json:"name"`
+	ReadOnly  bool      `json:"read_only"`
+	CreatedAt time.Time `json:"created_at"`
+	CreatedBy string    `json:"created_by"`
+	ExpiresAt time.Time `json:"expires_at,omitzero"` // zero if it never expires
+}
+
+// AdminToken describes a named token for the admin API, without the token or its hash.
+type AdminToken struct {
+	ID string `json:"id"` // distinguishes tokens that had the same name
+	TokenGrant
+	State      string    `json:"state"`
+	LastUsedAt time.Time `json:"last_used_at,omitzero"`
+	RevokedAt  time.Time `json:"revoked_at,omitzero"`
+	RevokedBy  string    `json:"revoked_by,omitempty"`
+
+	subject string // of its policies
+}
+
+// Access returns "read-only" or "full".
+func (g TokenGrant) Access() string {
+	if g.ReadOnly {
+		return "read-only"
+	}
+	return "full"
+}
+
+// ActorPrefix returns the start of the actor of every admin action that uses the token.
+func (g TokenGrant) ActorPrefix() string { return "token:" + g.Name + " " }
+
+func subjectOfToken(secret string) string {
+	sum := sha256.Sum256([]byte(secret))
+	return tokenSubject + hex.EncodeToString(sum[:])
+}
+
+func (t AdminToken) useState() string { return "token-used " + t.ID }
+
+func describeToken(v store.Reader, subject string, g TokenGrant, now time.Time) (AdminToken, error) {
+	t := AdminToken{ID: fmt.Sprintf("%.12s", strings.TrimPrefix(subject, tokenSubject)), TokenGrant: g, State: TokenActive, subject: subject}
+	revocation, revoked, err := readPolicy[store.TokenRevocation](v, store.PolicyTokenRevoked, subject)
+	switch {
+	case err != nil:
+		return AdminToken{}, err
+	case revoked:
+		t.State, t.RevokedAt, t.RevokedBy = TokenRevoked, revocation.At, revocation.Actor
+	case !g.ExpiresAt.IsZero() && !now.Before(g.ExpiresAt):
+		t.State = TokenExpired
+	}
+	t.LastUsedAt, err = storeio.StateJSON[time.Time](v, t.useState())
+	return t, err
+}
+
+// AdminTokens lists the named admin tokens, newest first.
+func (r *Relay) AdminTokens(v store.Reader) (list []AdminToken, err error) {
+	now, err := r.storeTime(v)
+	if err != nil {
+		return nil, err
+	}
+	if err := listPolicies(v, store.PolicyAdminToken, "", func(subject string, g TokenGrant) bool {
+		list = append(list, AdminToken{TokenGrant: g, subject: subject})
+		return true
+	}); err != nil {
+		return nil, err
+	}
+	for i, t := range list {
+		if list[i], err = describeToken(v, t.subject, t.TokenGrant, now); err != nil {
+			return nil, err
+		}
+	}
+	slices.SortFunc(list, AdminToken.Compare)
+	return list, nil
+}
+
+// Compare orders tokens from the newest to the oldest.
+func (t AdminToken) Compare(u AdminToken) int {
+	return cmp.Or(u.CreatedAt.Compare(t.CreatedAt), cmp.Compare(t.ID, u.ID))
+}
+
+// CreateAdminToken stores the hash of secret, which must be random, under a name that no
+// active token has. If life is 0, the token never expires.
+func (r *Relay) CreateAdminToken(ctx context.Context, secret, name string, readOnly bool, life time.Duration, d Deed) (created AdminToken, err error) {
+	if !tokenName.MatchString(name) {
+		return created, fmt.Errorf("%w: a token's name must start with a letter or digit, and have at most 64 of a-z, 0-9 and . _ @ + -", ErrBadDeed)
+	}
+	err = r.runAdminAction(ctx, "token-create", d, func(c *txn, entry *actionEntry) (bool, error) {
+		now, err := r.storeTime(c)
+		if err != nil {
+			return false, err
+		}
+		if err := c.reserveTokenName(name); err != nil {
+			return false, err
+		}
+		g := TokenGrant{Name: name, ReadOnly: readOnly, CreatedAt: now, CreatedBy: d.Actor}
+		if life != 0 {
+			g.ExpiresAt = now.Add(life)
+		}
+		entry.Change = g
+		if created, err = describeToken(c, subjectOfToken(secret), g, now); err != nil {
+			return false, err
+		}
+		return true, c.setPolicy(store.PolicyAdminToken, created.subject, g)
+	})
+	return created, err
+}
+
+// reserveTokenName fails if the name is taken or too many tokens are active. It removes the
+// oldest of the other tokens, but not their revocations.
+func (c *txn) reserveTokenName(name string) error {
+	list, err := c.r.AdminTokens(c)
+	if err != nil {
+		return err
+	}
+	active := 0
+	for i, t := range list {
+		switch {
+		case t.State == TokenActive && t.Name == name:
+			return newError(Conflict, "EXISTS", "an active token is named "+name+": revoke it first, or choose another name")
+		case t.State == TokenActive:
+			active++
+		case i-active >= maxAdminTokens:
+			if err := errors.Join(c.removePolicy(store.PolicyAdminToken, t.subject), c.SetState(t.useState(), nil)); err != nil {
+				return err
+			}
+		}
+	}
+	if active >= maxAdminTokens {
+		return newError(Conflict, "FULL", fmt.Sprintf("%d admin tokens are active, which is the limit: revoke one first", active))
+	}
+	return nil
+}
+
+// RevokeAdminToken revokes every token that has the name, and returns one of them. A merge
+// can leave several, and an expired one would work again if the clock went back. It also
+// returns the names of the active tokens that were created with them.
+func (r *Relay) RevokeAdminToken(ctx context.Context, name string, d Deed) (revoked AdminToken, created []string, changed bool, err error) {
+	err = r.runAdminAction(ctx, "token-revoke", d, func(c *txn, entry *actionEntry) (bool, error) {
+		list, err := r.AdminTokens(c)
+		if err != nil {
+			return false, err
+		}
+		revoked, created, changed = AdminToken{}, nil, false
+		for _, t := range slices.Backward(list) {
+			if t.Name != name {
+				if t.State == TokenActive && strings.HasPrefix(t.CreatedBy, TokenGrant{Name: name}.ActorPrefix()) {
+					created = append(created, t.Name)
+				}
+				continue
+			}
+			if t.State != TokenRevoked {
+				t.State, t.RevokedAt, t.RevokedBy, changed = TokenRevoked, entry.at, d.Actor, true
+				if err := c.setPolicy(store.PolicyTokenRevoked, t.subject, store.TokenRevocation{Actor: d.Actor, At: entry.at}); err != nil {
+					return false, err
+				}
+			}
+			revoked = t
+		}
+		if revoked.ID == "" { // name is not quoted, because it may be the token itself
+			return false, fmt.Errorf("token %w: give a name from agentmbx relay admin tokens", store.ErrNotFound)
+		}
+		entry.Change = revoked.TokenGrant
+		return changed, nil
+	})
+	return revoked, created, changed && err == nil, err
+}
+
+// VerifyAdminToken returns the named token for secret, in any state, or store.ErrNotFound.
+// It reads the store every time, so that a revocation applies at once on every replica, and
+// it fails while the store may lack revocations.
+func (r *Relay) VerifyAdminToken(ctx context.Context, secret string) (AdminToken, error) {
+	var now time.Time
+	t, err := storeio.View(ctx, r.store, func(v store.Reader) (t AdminToken, err error) {
+		if now, err = r.storeTime(v); err != nil {
+			return t, err
+		}
+		if err := r.checkMerged(v); err != nil {
+			return t, err
+		}
+		subject := subjectOfToken(secret)
+		g, ok, err := readPolicy[TokenGrant](v, store.PolicyAdminToken, subject)
+		if !ok {
+			return t, cmp.Or(err, store.ErrNotFound)
+		}
+		return describeToken(v, subject, g, now)
+	})
+	if t.State == TokenActive && now.Sub(t.LastUsedAt).Abs() >= tokenUseInterval && r.tokenUses.Allow(t.ID, now) {
+		r.recordTokenUse(ctx, t, now)
+	}
+	return t, err
+}
+
+// recordTokenUse only logs a failure, because operators need access when the store cannot be written.
+func (r *Relay) recordTokenUse(ctx context.Context, t AdminToken, now time.Time) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tokenUseTimeout)
+	defer cancel()
+	if err := r.store.Update(ctx, func(tx store.Tx) error { return storeio.SetStateJSON(tx, t.useState(), now) }); err != nil {
+		r.log.Warn("cannot record the use of an admin token", "name", t.Name, "err", err)
+	}
+}
