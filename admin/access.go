@@ -43,6 +43,7 @@ type writeCalls interface {
 	MoveSetter
 	QuotaSetter
 	Reloader
+	SenderMailWriter
 	StolenRevoker
 	TokenWriter
 }

@@ -124,6 +124,7 @@ func (c *txn) findQueuedItem(o *Outcome) (store.Item, error) {
 func (c *txn) findHeldItem(o *Outcome) (store.Item, error) {
 	held, err := c.HeldItem(o.Target, o.Seq)
 	if err == nil && held.ID == o.ID {
+		held.Held = true
 		return held.Item, nil
 	}
 	if err == nil || errors.Is(err, store.ErrNotFound) {

@@ -219,7 +219,7 @@ func (p *purger) removeItem(it store.Item) error {
 		p.Counts.Sent++
 	}
 	now := p.r.now()
-	notice, noticeResult, err := p.makeNotice(it, now, now)
+	notice, noticeResult, err := p.makeNotice(it, now, now, wire.MakeDiscardNotice)
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // DamageProblem is the entry of Status.Problems for a damaged database.
@@ -87,7 +88,7 @@ func (c *txn) returnToSender(it store.Item, now time.Time) (string, error) {
 		return "", err
 	}
 	it.Held = true
-	notice, result, err := c.makeNotice(it, now, now)
+	notice, result, err := c.makeNotice(it, now, now, wire.MakeExpiryNotice)
 	if err != nil || result == noticeOverQuota {
 		return "", err
 	}

@@ -149,7 +149,7 @@ func (r *Relay) sweepBatch(ctx context.Context, now time.Time, limit int, total 
 // expireItem drops one item. Its dedup row stays as a tombstone, so that a late retry
 // counts as a duplicate and is not delivered.
 func (c *txn) expireItem(it store.Item, now time.Time, counts *SweepReceipt) error {
-	notice, noticeResult, err := c.makeNotice(it, now, it.ExpiresAt)
+	notice, noticeResult, err := c.makeNotice(it, now, it.ExpiresAt, wire.MakeExpiryNotice)
 	if err != nil {
 		return err
 	}
@@ -177,10 +177,13 @@ func (c *txn) expireItem(it store.Item, now time.Time, counts *SweepReceipt) err
 	return c.emitEffect(Effect{Kind: Expired, At: now, Host: it.Target, Item: it, Seq: it.Seq})
 }
 
-// makeNotice builds the signed expiry notice for the sender of an envelope that is about to
+// noticeSigner is wire.MakeExpiryNotice or wire.MakeDiscardNotice.
+type noticeSigner func(relay wire.PrivateKey, itemID string, target wire.PublicKey, acceptedAt, end time.Time) (id string, body []byte)
+
+// makeNotice builds the signed notice for the sender of an envelope that is about to
 // be dropped. noticeResult is NoticeQueued if the caller should queue it, and otherwise the
 // reason not to. end is the expiry time that the notice states.
-func (c *txn) makeNotice(it store.Item, now, end time.Time) (n store.Item, noticeResult string, err error) {
+func (c *txn) makeNotice(it store.Item, now, end time.Time, sign noticeSigner) (n store.Item, noticeResult string, err error) {
 	if it.Kind != store.KindEnvelope {
 		return n, NoticeNone, nil
 	}
@@ -195,7 +198,7 @@ func (c *txn) makeNotice(it store.Item, now, end time.Time) (n store.Item, notic
 	if err != nil {
 		return n, "", err
 	}
-	id, body := wire.MakeExpiryNotice(c.r.key, it.ID, it.Target, it.AcceptedAt, end)
+	id, body := sign(c.r.key, it.ID, it.Target, it.AcceptedAt, end)
 	if _, err := c.Dedup(c.r.pub, id, key); err == nil {
 		return n, NoticeBefore, nil
 	} else if !errors.Is(err, store.ErrNotFound) {
@@ -205,13 +208,14 @@ func (c *txn) makeNotice(it store.Item, now, end time.Time) (n store.Item, notic
 	if err != nil {
 		return n, "", err
 	}
+	noticeResult = NoticeQueued
 	if full {
-		return n, noticeOverQuota, nil
+		noticeResult = noticeOverQuota
 	}
 	return store.Item{
 		Target: key, Kind: store.KindExpired, ID: id, Sender: c.r.pub,
 		Hash: wire.Hash(body), Size: int64(len(body)), AcceptedAt: now, ExpiresAt: now.Add(c.r.retentionPeriod()), Wire: body,
-	}, NoticeQueued, nil
+	}, noticeResult, nil
 }
 
 // dropItem removes an item as expired or discarded, and queues its notice if there is one.

@@ -21,7 +21,7 @@ const (
 	Expired      EffectKind = "expired"       // Item expired undelivered
 	Held         EffectKind = "held"          // Item was moved into quarantine
 	Released     EffectKind = "released"      // Item was returned to its queue as Seq
-	Discarded    EffectKind = "discarded"     // Item was removed from quarantine
+	Discarded    EffectKind = "discarded"     // Item was removed by an operator
 	Damaged      EffectKind = "damaged"       // Item failed its hash check and is in quarantine
 	Revoked      EffectKind = "revoked"       // Host was revoked
 	Forgotten    EffectKind = "forgotten"     // Host is no longer enrolled, and may enrol again

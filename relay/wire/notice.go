@@ -13,14 +13,16 @@ type ExpiryNotice struct {
 	Target     PublicKey
 	AcceptedAt time.Time
 	ExpiredAt  time.Time
+	Discarded  bool // an operator removed the item, at ExpiredAt
 }
 
 // ID returns the notice's own item ID.
 func (n ExpiryNotice) ID() string { return "expired:" + n.ItemID + ":" + n.Target.String() }
 
 type noticeDoc struct {
-	Notice jsontext.Value `json:"notice"`
-	Sig    string         `json:"sig"`
+	Notice     jsontext.Value `json:"notice"`
+	Sig        string         `json:"sig"`
+	DiscardSig string         `json:"discard_sig"`
 }
 
 type noticeRecord struct {
@@ -38,6 +40,18 @@ func MakeExpiryNotice(relay PrivateKey, itemID string, target PublicKey, accepte
 		FormatTime(acceptedAt), FormatTime(expiredAt), quote(itemID), target)
 	wire = fmt.Appendf(nil, `{"notice":%s,"sig":"%s"}`, notice, relay.Sign(notice))
 	return ExpiryNotice{ItemID: itemID, Target: target}.ID(), wire
+}
+
+// MakeDiscardNotice returns an expiry notice with a second signature, which states that an
+// operator discarded the item. The signed record is unchanged, so that a host that does not
+// know discards still learns that the item was not delivered.
+func MakeDiscardNotice(relay PrivateKey, itemID string, target PublicKey, acceptedAt, discardedAt time.Time) (id string, wire []byte) {
+	id, wire = MakeExpiryNotice(relay, itemID, target, acceptedAt, discardedAt)
+	return id, fmt.Appendf(nil, `{"discard_sig":"%s",%s`, relay.Sign(discardPayload(itemID, target, discardedAt)), wire[1:])
+}
+
+func discardPayload(itemID string, target PublicKey, at time.Time) []byte {
+	return fmt.Appendf(nil, `{"at":"%s","item_id":%s,"target_pubkey":"%s","type":"relay-discarded","v":1}`, FormatTime(at), quote(itemID), target)
 }
 
 // ParseExpiryNotice checks the wire bytes of a notice against the relay's key.
@@ -68,7 +82,8 @@ func ParseExpiryNotice(wire []byte, relay PublicKey) (ExpiryNotice, error) {
 	if n.ExpiredAt, err = ParseTime(r.ExpiredAt); err != nil {
 		return ExpiryNotice{}, malformed("bad expired_at")
 	}
-	if !relay.Verify(canonical, d.Sig) {
+	n.Discarded = d.DiscardSig != ""
+	if !relay.Verify(canonical, d.Sig) || n.Discarded && !relay.Verify(discardPayload(n.ItemID, n.Target, n.ExpiredAt), d.DiscardSig) {
 		return ExpiryNotice{}, ErrBadSignature
 	}
 	return n, nil

@@ -1,0 +1,119 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// SenderMailWriter is implemented by a Service that can change mail by its sender.
+type SenderMailWriter interface {
+	// ChangeMailBatch changes one batch in one transaction. [ChangeSenderMail] calls it in a loop.
+	ChangeMailBatch(ctx context.Context, a MailBatchAction) (relay.MailBatch, error)
+}
+
+// MailBatchAction applies Op to a batch of the mail that a host has sent.
+type MailBatchAction struct {
+	HostAction
+	Op    relay.MailOp  `json:"op"`
+	After relay.ItemRef `json:"after,omitzero"` // Next of the previous batch
+}
+
+// ChangeMailBatch implements SenderMailWriter.
+func (l *Local) ChangeMailBatch(ctx context.Context, a MailBatchAction) (relay.MailBatch, error) {
+	if err := cmp.Or(a.validate(a.Op != relay.MailRelease), checkKey("key", a.Key)); err != nil {
+		return relay.MailBatch{}, err
+	}
+	b, err := l.o.Relay.ChangeSenderMail(ctx, a.Key, a.Op, a.After, a.toRelayAction(a.DryRun))
+	return b, translateError(err)
+}
+
+// SenderMailPlan applies Op to all the mail that a host has sent. A dry run only counts it.
+type SenderMailPlan struct {
+	HostAction
+	Op    relay.MailOp
+	Block bool      // block the host first
+	Until time.Time // as in BlockAction
+}
+
+// SenderMailResult counts the mail that [ChangeSenderMail] changed.
+type SenderMailResult struct {
+	Block   *HostResult    `json:"-"` // nil if no block was applied
+	Items   int64          `json:"items"`
+	Bytes   int64          `json:"bytes"`
+	Queues  int            `json:"queues"`
+	Skipped map[string]int `json:"skipped,omitempty"` // unchanged items by problem
+	DryRun  bool           `json:"dry_run,omitempty"`
+}
+
+// Summary returns a text such as "320 items (1.2 MiB) in 2 queues".
+func (r SenderMailResult) Summary() string {
+	return fmt.Sprintf("%s (%s) in %s", display.Plural(r.Items, "item"), display.Size(r.Bytes), display.Plural(r.Queues, "queue"))
+}
+
+// ChangeSenderMail carries out a plan in batches, and passes the running count of items to
+// progress unless that is nil. Skipped items are an error. After any error, the result counts
+// what is known to be done, and the call is safe to repeat.
+func ChangeSenderMail(ctx context.Context, svc Service, p SenderMailPlan, progress func(items int64)) (SenderMailResult, error) {
+	r := SenderMailResult{DryRun: p.DryRun}
+	w, err := Writing[SenderMailWriter](svc)
+	if err != nil {
+		return r, err
+	}
+	if p.Block {
+		blocked, err := svc.Block(ctx, BlockAction{p.HostAction, p.Until})
+		if err != nil {
+			return r, err
+		}
+		r.Block = &blocked
+	}
+	// A target that rotates its key can move its queue behind the cursor, so a pass that finds
+	// mail is followed by another. The number is limited, because the host may still be sending.
+	queues := map[wire.PublicKey]bool{}
+	for range 3 {
+		before := r.Items
+		r.Skipped = map[string]int{}
+		if err := r.runPass(ctx, w, MailBatchAction{HostAction: p.HostAction, Op: p.Op}, queues, progress); err != nil {
+			return r, err
+		}
+		if p.DryRun || r.Items == before && r.Skipped[relay.ProblemGone] == 0 {
+			break
+		}
+	}
+	delete(r.Skipped, relay.ProblemGone)
+	if len(r.Skipped) > 0 {
+		problem := slices.Min(slices.Collect(maps.Keys(r.Skipped)))
+		return r, fmt.Errorf("%w: skipped %s: %s", ErrRefused, display.Plural(r.Skipped[problem], "item"), problem)
+	}
+	return r, nil
+}
+
+func (r *SenderMailResult) runPass(ctx context.Context, w SenderMailWriter, a MailBatchAction, queues map[wire.PublicKey]bool, progress func(int64)) error {
+	for {
+		b, err := w.ChangeMailBatch(ctx, a)
+		if err != nil {
+			return err
+		}
+		for _, target := range b.Targets {
+			queues[target] = true
+		}
+		for problem, n := range b.Skipped {
+			r.Skipped[problem] += n
+		}
+		r.Items, r.Bytes, r.Queues = r.Items+b.Items, r.Bytes+b.Bytes, len(queues)
+		if progress != nil {
+			progress(r.Items)
+		}
+		if b.Next.Target.IsZero() {
+			return nil
+		}
+		a.After = b.Next
+	}
+}
