@@ -18,6 +18,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/outbound"
+	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // ErrNotRunning means that no relay could be reached. The Client remains usable, so the
@@ -84,32 +85,39 @@ func invoke[Q, A any](ctx context.Context, c *Client, rt *route[Q, A], q Q) (a A
 		bounded, stop = context.WithTimeout(ctx, callTimeout)
 		defer stop()
 	}
-	err = c.fetchJSON(bounded, ctx, rt.method, path, body, &a)
+	definite, err := c.fetchJSON(bounded, ctx, rt.method, path, body, &a)
+	if !definite && isChange(rt.method, path, body) {
+		err = outcomeError{err}
+	}
 	return a, err
 }
 
 // fetchJSON sends a request under ctx and decodes the response into out. It uses caller,
 // the caller's own context, to distinguish cancellation from the client's timeout.
-func (c *Client) fetchJSON(ctx, caller context.Context, method, path string, body []byte, out any) error {
+// definite is false if the call may have taken effect despite the error.
+func (c *Client) fetchJSON(ctx, caller context.Context, method, path string, body []byte, out any) (definite bool, err error) {
+	var connected atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GetConn: func(string) { connected.Store(false) }, // net/http retries a POST only if it sent nothing
+		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
+	})
 	resp, err := c.sendRequest(ctx, method, path, body)
 	if err != nil {
-		return c.transportError(caller, err)
+		return !connected.Load(), c.transportError(caller, err)
 	}
 	defer resp.Body.Close()
 	b, err := io.ReadAll(io.LimitReader(resp.Body, maxResponse+1))
-	if err != nil {
-		return c.transportError(caller, err)
+	switch {
+	case err != nil:
+		return false, c.transportError(caller, err)
+	case len(b) > maxResponse:
+		return false, fmt.Errorf("%w: the response is too large: use a lower limit", admin.ErrBadRequest)
+	case resp.StatusCode != http.StatusOK:
+		return isDefiniteFailure(resp.StatusCode, b), c.responseError(resp, b)
+	case json.Unmarshal(b, out) != nil:
+		return false, fmt.Errorf("%s is not a relay's admin API, or runs an incompatible version of agentmbx", c.location)
 	}
-	if len(b) > maxResponse {
-		return fmt.Errorf("%w: the response is too large: use a lower limit", admin.ErrBadRequest)
-	}
-	if resp.StatusCode == http.StatusOK {
-		if json.Unmarshal(b, out) != nil {
-			return fmt.Errorf("%s is not a relay's admin API, or runs an incompatible version of agentmbx", c.location)
-		}
-		return nil
-	}
-	return c.responseError(resp, b)
+	return true, nil
 }
 
 // sendRequest returns io.ErrUnexpectedEOF if the connection closes before the response begins.
@@ -143,12 +151,18 @@ const unsignedRequest = "bad relay hop"
 func (c *Client) responseError(resp *http.Response, body []byte) error {
 	var p errorResponse
 	if json.Unmarshal(body, &p) != nil || p.Error == "" {
+		if resp.StatusCode > http.StatusNotImplemented {
+			return fmt.Errorf("%s is not a relay's admin API, or its proxy got no response from the relay: it responded with %d %s", c.location, resp.StatusCode, http.StatusText(resp.StatusCode))
+		}
 		return fmt.Errorf("%s is not a relay's admin API: it responded with %d %s", c.location, resp.StatusCode, http.StatusText(resp.StatusCode))
 	}
 	unsigned := resp.StatusCode == http.StatusUnauthorized && p.Error == unsignedRequest
 	unknown := resp.StatusCode == http.StatusNotFound && p.Code == "NOT_FOUND" // the admin API gives an unknown path no code
 	if (unsigned || unknown) && resp.Header.Get("X-Request-Id") != "" {
 		return fmt.Errorf("%s is the relay's mail port, not its admin API: use the address in MBX_ADMIN_LISTEN", c.location)
+	}
+	if p.Code == codeUnknownOutcome && resp.StatusCode == http.StatusConflict { // its text asks hosts to retry
+		p.Error = store.ErrUnknownOutcome.Error()
 	}
 	return admin.OfKind(p.Code, p.Error)
 }
@@ -180,13 +194,13 @@ func (c *Client) transportError(caller context.Context, err error) error {
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("the relay did not respond within %s", callTimeout)
 	case isConnectionClosed(err) && c.token == "":
-		return &unreachableError{"the relay closed the connection before responding: check whether the request took effect before you retry"}
+		return &unreachableError{"the relay closed the connection before responding"}
 	case isConnectionClosed(err):
 		// A running relay may also close a TCP connection, so do not report it as unreachable.
-		return fmt.Errorf("%s closed the connection early: check whether the request took effect before you retry (the relay limits concurrent connections, and blocks an address for a minute after repeated wrong tokens)", c.location)
+		return fmt.Errorf("%s closed the connection early (the relay limits concurrent connections, and blocks an address for a minute after repeated wrong tokens)", c.location)
 	}
 	if cert, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return fmt.Errorf("%s: the TLS certificate is not trusted: %w (for a private CA, set SSL_CERT_FILE)", c.location, cert.Err)
+		return fmt.Errorf("%s: the TLS certificate is not trusted: %w (for a private CA, give --ca-file or set SSL_CERT_FILE)", c.location, cert.Err)
 	}
 	return fmt.Errorf("%s: %w", c.location, err)
 }

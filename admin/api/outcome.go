@@ -1,0 +1,59 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// codeUnknownOutcome is the code of a response if the relay cannot tell whether it stored a change.
+const codeUnknownOutcome = "UNKNOWN_OUTCOME"
+
+// outcomeError is the error of a change that was sent, but got no definite response. It
+// matches store.ErrUnknownOutcome.
+type outcomeError struct{ cause error }
+
+func (e outcomeError) Unwrap() []error { return []error{e.cause, store.ErrUnknownOutcome} }
+
+func (e outcomeError) Error() string {
+	cause := e.cause.Error()
+	if errors.Is(e.cause, context.Canceled) {
+		cause = "interrupted"
+	}
+	return cause + ": the change may have been applied; before you retry, check that relay's log with agentmbx relay admin log"
+}
+
+// ExplainOutcome adds to err that the change may have been applied and how to check, if a
+// store in this process could not tell. A [Client] does that itself.
+func ExplainOutcome(err error) error {
+	cause := err
+	if refusal, ok := errors.AsType[*relay.Error](err); ok {
+		cause = refusal.Fault()
+	}
+	if errors.Is(cause, store.ErrUnknownOutcome) && !errors.As(err, new(outcomeError)) {
+		return outcomeError{err}
+	}
+	return err
+}
+
+// isChange reports whether a request is neither a read nor a dry run.
+func isChange(method, path string, body []byte) bool {
+	var q struct {
+		DryRun bool `json:"dry_run"`
+	}
+	return method == http.MethodPost && !strings.HasSuffix(path, "/dry-run") && (json.Unmarshal(body, &q) != nil || !q.DryRun)
+}
+
+// isDefiniteFailure reports whether an error response shows that the call failed. A proxy's
+// 5xx does not, because the proxy may have forwarded the request.
+func isDefiniteFailure(status int, body []byte) bool {
+	var p errorResponse
+	_ = json.Unmarshal(body, &p) // p stays empty unless the relay wrote the body
+	fromRelay := status == http.StatusInternalServerError && p.Error != "" || status == http.StatusServiceUnavailable && p.Code == "UNAVAILABLE"
+	return p.Code != codeUnknownOutcome && (status < http.StatusInternalServerError || fromRelay)
+}
