@@ -41,6 +41,7 @@ type writeCalls interface {
 	Forgetter
 	MaintenanceSetter
 	MoveSetter
+	Planner
 	QuotaSetter
 	Reloader
 	SenderMailWriter

@@ -68,6 +68,7 @@ func TestReadingYieldsOnlyReads(t *testing.T) {
 		checkAccess[StatsReader](t, Reads), checkAccess[Tracer](t, Reads), checkAccess[ConditionLister](t, Reads),
 
 		checkAccess[ServiceWriter](t, Writes), checkAccess[AccountWriter](t, Writes), checkAccess[ApprovalWriter](t, Writes),
+		checkAccess[Planner](t, Writes),
 		checkAccess[Downloader](t, Writes), checkAccess[EvidenceRebuilder](t, Writes), checkAccess[Forgetter](t, Writes),
 		checkAccess[MaintenanceSetter](t, Writes), checkAccess[QuotaSetter](t, Writes), checkAccess[Reloader](t, Writes),
 		checkAccess[Acknowledger](t, Writes), checkAccess[StolenRevoker](t, Writes), checkAccess[MoveSetter](t, Writes),

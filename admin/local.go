@@ -89,6 +89,10 @@ type Options struct {
 	// Reload applies the current configuration, or nothing on error, and returns the keys
 	// of changed settings. It may be called concurrently. Nil unless the relay is serving.
 	Reload func() (applied, needRestart []string, err error)
+	// PlanReload is like Reload, but applies nothing.
+	PlanReload func() (applied, needRestart []string, err error)
+	// BackupSettings supplies Status.BackupSettings. It may be nil.
+	BackupSettings func() map[string]string
 	// CertificateProblem describes what is wrong with the TLS certificate of the mail port,
 	// or returns "". It is nil without TLS.
 	CertificateProblem func() string

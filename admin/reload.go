@@ -23,6 +23,7 @@ type ReloadResult struct {
 	// Warning is set if the reload was applied but is missing from the relay log, or did
 	// not reach the other replicas.
 	Warning string `json:"warning,omitempty"`
+	DryRun  bool   `json:"dry_run,omitempty"`
 }
 
 // reloadLogEntry is the relay log entry of a reload. It omits the error of a failed one,

@@ -40,6 +40,9 @@ type Status struct {
 	// Backup is the newest verified backup in the folder, or nil. On PostgreSQL it may be
 	// in another replica's folder.
 	Backup *backup.Entry `json:"backup"`
+	// BackupSettings has a digest of the running relay's backup settings, by key, which a
+	// command compares with its own.
+	BackupSettings map[string]string `json:"backup_settings,omitempty"`
 	// Offsite is the state of the bucket, nil without one.
 	Offsite *OffsiteStatus `json:"offsite,omitempty"`
 	// ReadOnlyBucket is the URL of a bucket that the relay may restore from, but never writes to.
@@ -71,6 +74,9 @@ func (l *Local) Status(ctx context.Context) (Status, error) {
 	}
 	if err != nil { // show the cause and the next step instead of an error
 		v.found = []health.Condition{health.StoreDamaged.When(relay.DamageProblem), health.StatusUnreadable.When("this status is incomplete: " + err.Error())}
+	}
+	if l.o.BackupSettings != nil {
+		v.BackupSettings = l.o.BackupSettings()
 	}
 	v.Conditions = v.listConditions()
 	v.Problems = ProblemsOf(v.Conditions)

@@ -244,8 +244,7 @@ func (w *clockWatch) mayExpire(ctx context.Context, now time.Time) (clockTrusted
 	if s == nil {
 		return true, nil
 	}
-	// Since is in the future in a backup that was taken while the clock was ahead.
-	if now.Sub(cmp.Or(s.HeldSince, s.Since)).Abs() >= sweepHoldDuration && !s.HeldSince.After(now) {
+	if s.holdEnded(now) {
 		w.clearJump(ctx, s, now, opClockCleared, fmt.Sprintf("the hold on the sweep ended after %s", sweepHoldDuration))
 		return true, nil
 	}
@@ -269,6 +268,12 @@ func (w *clockWatch) mayExpire(ctx context.Context, now time.Time) (clockTrusted
 	w.r.log.Error("the sweep is held", "would_expire", expire, "of", of, "until", held.Until.Format(time.RFC3339), "why", s.Why,
 		"check", "the clock, then run: agentmbx relay admin jobs run sweep --confirm")
 	return false, held
+}
+
+// holdEnded reports whether the sweep was held for long enough.
+func (s *clockJump) holdEnded(now time.Time) bool {
+	// Since is in the future in a backup that was taken while the clock was ahead.
+	return now.Sub(cmp.Or(s.HeldSince, s.Since)).Abs() >= sweepHoldDuration && !s.HeldSince.After(now)
 }
 
 func countExpiring(v store.Reader, now time.Time) (expire, of int64, err error) {

@@ -44,6 +44,10 @@ func (r *rig) wantHeldSweep() *relay.HeldSweepError {
 	if !errors.As(err, &held) {
 		r.t.Fatalf("sweep: got %+v, %v; want it held", s, err)
 	}
+	if _, err := r.relay.PlanSweep(r.t.Context(), false); !errors.As(err, new(*relay.HeldSweepError)) {
+		r.t.Errorf("dry run: got %v; want it held", err)
+	}
+	same(r.t, "items in a confirmed dry run", must(r.relay.PlanSweep(r.t.Context(), true)), held.Expire)
 	same(r.t, "items after a held sweep", r.totals(), before)
 	same(r.t, "receipt of a held sweep", s, relay.SweepReceipt{At: s.At})
 	return held

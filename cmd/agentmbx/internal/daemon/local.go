@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -94,7 +95,7 @@ type servingOptions struct {
 	dispatcher admin.Courier
 	projector  admin.Projector // nil without evidence
 	jobEnded   func(jobs.Run)
-	reload     func() (applied, needRestart []string, err error)
+	live       *liveRelay // nil in a command
 
 	certificateProblem func() string // nil without TLS
 	replicaName        string        // in the list of replicas
@@ -113,7 +114,12 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 		}
 	}
 	o := admin.Options{Relay: r, Store: st, Backups: folder, Key: key, Version: cmdutil.Version, Hosted: s.Accounts.Hosted(), Issuer: serve.issuer, Courier: serve.dispatcher, Evidence: setting.On, Projector: serve.projector,
-		BackupSchedule: adminSchedule(s.BackupSchedule), DrillSchedule: adminSchedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile, Ended: serve.jobEnded, Reload: serve.reload}
+		BackupSchedule: adminSchedule(s.BackupSchedule), DrillSchedule: adminSchedule(s.DrillSchedule), IdentityFile: s.AgeIdentityFile, Ended: serve.jobEnded}
+	if x := serve.live; x != nil {
+		o.Reload = func() ([]string, []string, error) { return x.reload(false) }
+		o.PlanReload = func() ([]string, []string, error) { return x.reload(true) }
+		o.BackupSettings = func() map[string]string { return BackupSettings(x.currentSettings()) }
+	}
 	o.AllowUnencrypted, o.CertificateProblem, o.ReplicaName = s.AllowUnencrypted, serve.certificateProblem, serve.replicaName
 	o.EvidenceProblem = evidenceFileProblem(setting, st, s.StoreDir)
 	o.AgreedSettings, o.Probes, o.Faults = serve.agreedSettings, serve.probes, serve.faults
@@ -129,6 +135,12 @@ func newLocal(s config.Settings, st storage.Store, r *relay.Relay, pub wire.Publ
 		o.Offsite = &admin.Offsite{Folder: bucket, Init: s.Platform.Init, WrongIdentity: s.CheckIdentity() != nil}
 	}
 	return admin.NewLocal(o)
+}
+
+// BackupSettings returns admin.Status.BackupSettings for s.
+func BackupSettings(s config.Settings) map[string]string {
+	digest := func(v any) string { return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, v))) }
+	return map[string]string{"backup.dir": digest(s.BackupDir), "backup.keep": digest(s.BackupKeep), "backup.age_recipient": digest(s.AgeRecipient)}
 }
 
 // adminSchedule converts a schedule for admin.Options, where "" means off.

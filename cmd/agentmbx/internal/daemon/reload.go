@@ -6,12 +6,16 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 )
 
-// reload implements admin.Options.Reload. Every step that can fail comes before the
-// first change.
-func (x *liveRelay) reload() (applied, needRestart []string, err error) {
+// reload implements admin.Options.Reload and PlanReload. Every step that can fail comes
+// before the first change.
+func (x *liveRelay) reload(dryRun bool) (applied, needRestart []string, err error) {
 	x.reloading.Lock()
 	defer x.reloading.Unlock()
-	next, err := readSettings(x.reader)
+	reader := x.reader
+	if dryRun { // a reader remembers the files that it has found
+		reader = new(*reader)
+	}
+	next, err := readSettings(reader)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -20,6 +24,12 @@ func (x *liveRelay) reload() (applied, needRestart []string, err error) {
 	alerts, err := s.Alerts.Delivery()
 	if err != nil {
 		return nil, nil, err
+	}
+	if reader.AuthorityIsSet() && next.Accounts.Authority == s.Accounts.Authority && x.relay.AuthorityState().Configured.Name == "" {
+		needRestart = append(needRestart, "authority") // it has the same value, but is now explicit
+	}
+	if dryRun {
+		return applied, needRestart, nil
 	}
 	if err := x.admin.SetBackupPolicy(adminSchedule(s.BackupSchedule), adminSchedule(s.DrillSchedule), s.BackupKeep); err != nil {
 		return nil, nil, err
@@ -30,9 +40,6 @@ func (x *liveRelay) reload() (applied, needRestart []string, err error) {
 	x.dispatcher.SetSettings(alerts)
 	x.adminServer.setTokens(s.Admin)
 	x.hooks.applySettings(next)
-	if x.reader.AuthorityIsSet() && next.Accounts.Authority == s.Accounts.Authority && x.relay.AuthorityState().Configured.Name == "" {
-		needRestart = append(needRestart, "authority") // it has the same value, but is now explicit
-	}
 	x.current.Store(&s)
 	return applied, needRestart, nil
 }

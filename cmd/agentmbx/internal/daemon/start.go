@@ -263,7 +263,7 @@ func (b *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 	dispatcher := delivery.New(delivery.Options{Store: st, Settings: b.alerts, Relay: RelayName(b.s.PublicURL, key.Public()), Log: log})
 	x := &liveRelay{starter: b, store: st, relay: r, dispatcher: dispatcher, keySource: source, info: info}
 	x.current.Store(&b.configured)
-	serve := servingOptions{issuer: issuer, dispatcher: dispatcher, jobEnded: b.hooks.jobHook(), reload: x.reload, replicaName: replicaName(b.address),
+	serve := servingOptions{issuer: issuer, dispatcher: dispatcher, jobEnded: b.hooks.jobHook(), live: x, replicaName: replicaName(b.address),
 		probes: x.probes(), faults: &b.output.faults, agreedSettings: x.agreedSettings}
 	if b.cert != nil {
 		serve.certificateProblem = b.cert.Problem

@@ -129,6 +129,10 @@ func TestRekeyDatabase(t *testing.T) {
 	next, err := wire.GenerateKey()
 	r.check(err)
 	r.s.Key = next.Seed()
+	plan, err := Rekey(t.Context(), silent, r.s, RekeyOptions{DryRun: true, Confirm: func(string) error { return nil }})
+	if now := r.info(); err != nil || plan.To != next.Public().Fingerprint() || now.RelayKey != before.RelayKey || now.Epoch != before.Epoch {
+		t.Fatalf("dry run: got %+v, %v and %+v; want a plan and no change", plan, err, now)
+	}
 	r.setReplica(time.Hour)
 	_, err = rekey()
 	r.wantError(err, cmdutil.CodeRefused, "RELAY_RUNNING")

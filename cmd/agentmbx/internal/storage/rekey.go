@@ -23,6 +23,7 @@ type RekeyOptions struct {
 	KeyFile string                         // "" uses MBX_RELAY_KEY or generates a key
 	Confirm func(fingerprint string) error // approves replacing the current key
 	Reason  string
+	DryRun  bool              // roll the change back, and write no key file
 	Step    func(name string) // for tests: called after each step; may be nil
 }
 
@@ -61,8 +62,10 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 	if err != nil {
 		return f, err
 	}
-	if f.Recovered, _, err = relay.FinishRekey(s.StoreDir, current); err != nil {
-		return f, err
+	if !o.DryRun {
+		if f.Recovered, _, err = relay.FinishRekey(s.StoreDir, current); err != nil {
+			return f, err
+		}
 	}
 	if f.Recovered {
 		fmt.Fprintf(e.Err, "finished an interrupted rekey: the store's key is %s\n", current.Fingerprint())
@@ -75,6 +78,13 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 		return f, err
 	}
 	f.KeySource = source
+	if o.DryRun {
+		f.Rekeyed, err = planRekey(ctx, st, current, next)
+		if s.Key == "" && o.KeyFile == "" { // the real run generates another key
+			f.To = ""
+		}
+		return f, err
+	}
 	inFile := source != "MBX_RELAY_KEY"
 	if inFile {
 		if err := relay.StageKey(s.StoreDir, next); err != nil {
@@ -107,6 +117,19 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 	}
 	f.Confirm, f.Warnings = confirmCommand(s, f.To), mergeOldRecord(ctx, s, current, st)
 	return f, nil
+}
+
+// planRekey runs the transaction of a rekey and rolls it back.
+func planRekey(ctx context.Context, st *sqlite.Store, from wire.PublicKey, to wire.PrivateKey) (plan sqlite.Rekeyed, err error) {
+	rollBack := errors.New("dry run")
+	_, err = st.RekeyThen(ctx, from, to, time.Now(), cmdutil.Actor(), "", func(_ store.Tx, r sqlite.Rekeyed) error {
+		plan = r
+		return rollBack
+	})
+	if errors.Is(err, rollBack) {
+		return plan, nil
+	}
+	return plan, err
 }
 
 // confirmCommand returns the command that makes a host accept the new key.

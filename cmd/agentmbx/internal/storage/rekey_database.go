@@ -52,7 +52,7 @@ func rekeyDatabase(ctx context.Context, e cmdutil.Streams, s config.Settings, o 
 				f.Warnings = mergeOldRecord(ctx, s, in.RelayKey, st)
 			}
 			return err
-		}); err != nil {
+		}); err != nil || o.DryRun {
 			return err
 		}
 		return db.replaceStore(ctx, db.copyPath(), show)
