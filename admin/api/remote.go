@@ -2,6 +2,8 @@ package api
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -17,29 +19,41 @@ import (
 // Remote returns a client for the admin API at a URL. The URL must be https, with a
 // certificate that this system trusts, or http on a loopback address. Errors never quote
 // the URL or the token.
-func Remote(at, token string) (*Client, error) {
+func Remote(at, token string) (*Client, error) { return RemoteWithRoots(at, token, nil) }
+
+// CheckURL returns the error of [Remote] for a URL, or nil.
+func CheckURL(at string) error {
 	u, err := url.Parse(at)
 	if err != nil {
-		return nil, errors.New("invalid URL: use https://HOST:PORT")
+		return errors.New("invalid URL: use https://HOST:PORT")
 	}
 	if u.User != nil || u.RawQuery != "" || u.ForceQuery || strings.Contains(at, "#") {
-		return nil, errors.New("the URL must not have a user name, query or fragment, because URLs get logged: use --token-file, and replace the token if it was in the URL")
+		return errors.New("the URL must not have a user name, query or fragment, because URLs get logged: use --token-file, and replace the token if it was in the URL")
 	}
 	if u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || u.Opaque != "" {
-		return nil, errors.New("invalid admin API URL: use https://HOST:PORT")
+		return errors.New("invalid admin API URL: use https://HOST:PORT")
 	}
 	if u.Scheme == "http" && !loopback.Is(u.Hostname()) {
-		return nil, errors.New("http:// would send the token unencrypted: use https://, or a tunnel to a local port")
+		return errors.New("http:// would send the token unencrypted: use https://, or a tunnel to a local port")
+	}
+	return nil
+}
+
+// RemoteWithRoots is like [Remote], but trusts only roots, unless that is nil.
+func RemoteWithRoots(at, token string, roots *x509.CertPool) (*Client, error) {
+	if err := CheckURL(at); err != nil {
+		return nil, err
 	}
 	if !validToken(token) {
 		return nil, errors.New("invalid token: must be 16 to 512 printable ASCII characters on one line, without spaces")
 	}
-	base := strings.TrimRight(u.String(), "/")
+	base := strings.TrimRight(at, "/")
 	d := net.Dialer{Timeout: 10 * time.Second}
 	return &Client{base: base, token: token, location: base, http: http.Client{
 		// Do not follow redirects, which would send the token to their target.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: outbound.Transport(&http.Transport{
+			TLSClientConfig:     &tls.Config{RootCAs: roots},
 			TLSHandshakeTimeout: 10 * time.Second,
 			IdleConnTimeout:     time.Minute,
 			DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {

@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/accountcmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/admincmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/backupcmd"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/evidencecmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/hostcmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/railwaycmd"
@@ -55,13 +56,16 @@ func newRelay(e cmdutil.Streams) *cobra.Command {
 		Use:   "relay",
 		Short: "Use a relay, or run one",
 		Long: `Use a relay, or run one. The host commands work on the host in --home, and the
-operator commands on the store in --store-dir. One machine can have both.`,
+operator commands on the store in --store-dir or on the relay that "relay context"
+selects. One machine can have both.`,
 		Example: `  agentmbx relay set https://relay.example --key 1f3a-09bc-77d0-e214
   agentmbx relay serve --store-dir ./data
   agentmbx relay status --store-dir ./data`,
 	})
 	cmdutil.AddGroup(cmd, "use", "Use a relay, as a host:", hostcmd.NewRelaySet(e), hostcmd.NewRelayUnset(e), hostcmd.NewQuarantine(e))
-	cmdutil.AddGroup(cmd, "run", "Run a relay, as its operator:", relaycmd.NewInit(e), relaycmd.NewServe(e), relaycmd.NewConfig(e), relaycmd.NewStatus(e), relaycmd.NewLog(e), relaycmd.NewRotateEpoch(e), relaycmd.NewKeygen(e), backupcmd.NewBackup(e), backupcmd.NewBackups(e), backupcmd.NewVerify(e), backupcmd.NewRestore(e), relaycmd.NewRekey(e), relaycmd.NewImport(e), relaycmd.NewMigrate(e), backupcmd.NewDrill(e), admincmd.New(e))
+	serve, contexts := relaycmd.NewServe(e), relaycmd.NewContext(e)
+	cmdutil.AddGroup(cmd, "run", "Run a relay, as its operator:", relaycmd.NewInit(e), serve, contexts, relaycmd.NewConfig(e), relaycmd.NewStatus(e), relaycmd.NewLog(e), relaycmd.NewRotateEpoch(e), relaycmd.NewKeygen(e), backupcmd.NewBackup(e), backupcmd.NewBackups(e), backupcmd.NewVerify(e), backupcmd.NewRestore(e), relaycmd.NewRekey(e), relaycmd.NewImport(e), relaycmd.NewMigrate(e), backupcmd.NewDrill(e), admincmd.New(e))
+	connect.AddSelection(cmd, serve, contexts)
 	return cmd
 }
 

@@ -22,14 +22,16 @@ type ActionFlags struct {
 	JSON   bool
 
 	NoDryRun bool // the command has no --dry-run
+
+	cmd *cobra.Command // nil unless BindAction set it
 }
 
 // BindAction adds the flags of an admin action to a command.
 func BindAction(cmd *cobra.Command, requireReason bool) *ActionFlags {
-	f := &ActionFlags{}
+	f := &ActionFlags{cmd: cmd}
 	cmd.Flags().StringVar(&f.Reason, "reason", "", "`reason` to record in the relay log")
 	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do not ask for confirmation")
-	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "show what would change without changing it")
+	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, dryRunUsage)
 	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON")
 	cmd.MarkFlagsMutuallyExclusive("yes", "dry-run")
 	if requireReason {
@@ -38,6 +40,44 @@ func BindAction(cmd *cobra.Command, requireReason bool) *ActionFlags {
 	}
 	Check(cmd, func([]string) error { return CheckAction(f.Action()) })
 	return f
+}
+
+const dryRunUsage = "show what would change without changing it"
+
+// DryRunFlag adds only --dry-run to a command.
+func DryRunFlag(cmd *cobra.Command) *bool { return cmd.Flags().Bool("dry-run", false, dryRunUsage) }
+
+// Annotations of a running command.
+const (
+	relayName    = "relay"
+	relayPrinted = "relay-printed"
+)
+
+// SetRelay records the location of the relay that cmd works on, for its confirmations.
+func SetRelay(cmd *cobra.Command, location string) {
+	if cmd.Flags().Changed("context") {
+		location = fmt.Sprintf("%s (%s)", cmd.Flag("context").Value, location)
+	}
+	if cmd.Annotations == nil {
+		cmd.Annotations = map[string]string{}
+	}
+	cmd.Annotations[relayName] = Printable(location)
+}
+
+// RelayName names the relay that cmd works on, or returns "". cmd may be nil.
+func RelayName(cmd *cobra.Command) string {
+	if cmd == nil {
+		return ""
+	}
+	return cmd.Annotations[relayName]
+}
+
+// PrintRelay prints [RelayName] on stderr, once.
+func PrintRelay(cmd *cobra.Command) {
+	if RelayName(cmd) != "" && cmd.Annotations[relayPrinted] == "" {
+		cmd.Annotations[relayPrinted] = "yes"
+		cmd.PrintErrln("relay:", RelayName(cmd))
+	}
 }
 
 // BindReason adds only --reason to a command. The caller passes the returned action to
@@ -75,6 +115,7 @@ func (f *ActionFlags) ReasonSuffix() string {
 
 // Confirm prints plan with the reason, and then asks like [ActionFlags.Ask].
 func (f *ActionFlags) Confirm(e Streams, plan string, words ...string) error {
+	PrintRelay(f.cmd)
 	fmt.Fprintln(e.Err, Printable(plan)+f.ReasonSuffix())
 	return f.Ask(e, words...)
 }
@@ -82,6 +123,9 @@ func (f *ActionFlags) Confirm(e Streams, plan string, words ...string) error {
 // Ask asks for confirmation at the terminal and returns nil if it is given. The operator
 // must type one of words, or y if words is empty. --yes and --dry-run skip the prompt.
 func (f *ActionFlags) Ask(e Streams, words ...string) error {
+	if f.Yes {
+		PrintRelay(f.cmd)
+	}
 	if f.Yes || f.DryRun {
 		return nil
 	}
@@ -90,6 +134,9 @@ func (f *ActionFlags) Ask(e Streams, words ...string) error {
 	}
 	if !Interactive(e.In) {
 		return Usage(errors.New("nothing was done: add --yes to confirm, or --dry-run to see what would change"))
+	}
+	if name := RelayName(f.cmd); name != "" { // a long plan has scrolled it away
+		fmt.Fprintf(e.Err, "This changes the relay %s.\n", name)
 	}
 	if len(words) == 0 {
 		fmt.Fprint(e.Err, "Continue? [y/N] ")

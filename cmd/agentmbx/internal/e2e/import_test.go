@@ -100,7 +100,7 @@ func TestImportServed(t *testing.T) {
 		t.Errorf("--dry-run: got %v; want no folder made", err)
 	}
 	did := runProgram(t, nil, args...)
-	did.want(t, 0, "epoch      "+want.Epoch+", unchanged\nhosts      3, 1 of them revoked\nqueued     6 items, 4292 bytes\n")
+	did.want(t, 0, "epoch      "+want.Epoch+", unchanged\nhosts      3, 1 of them revoked\nqueued     6 items, 4.2 KiB\n")
 	did.want(t, 0, "start it within 10 minutes to keep the epoch")
 	runProgram(t, nil, args...).want(t, 3, "an import never overwrites one")
 

@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/backupcmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 func newAdminBackupsDownload(e cmdutil.Streams) *cobra.Command {
@@ -45,7 +46,7 @@ Over TCP this requires the full token. The download is recorded in the relay log
 	})
 	return onRelay(e, cmd, "backup-dir").Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
 		m, err := downloadBackup(ctx, e, svc, admin.DownloadAction{Action: *action, Name: args[0]}, file)
-		return cmdutil.Textf(m, "downloaded %s: %d bytes, SHA-256 checked\n", cmdutil.Printable(m.File), m.Bytes), err
+		return cmdutil.Textf(m, "downloaded %s: %s, SHA-256 checked\n", cmdutil.Printable(m.File), display.Size(m.Bytes)), err
 	})
 }
 

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,7 +15,6 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/backupcmd"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
 
@@ -41,6 +42,8 @@ type drillEntry struct {
 }
 
 func listDrills(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
+	var since time.Time
+	cmdutil.BindSince(cmd, "drills", &since)
 	return onRelay(e, cmd).List("before", func(ctx context.Context, svc admin.Service, _ []string) (cmdutil.Pager, error) {
 		return cmdutil.List[drillEntry]{
 			One: "drill", Many: "drills",
@@ -56,15 +59,15 @@ func listDrills(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			},
 			Page: func(p admin.Paging) (admin.Page[drillEntry], error) {
 				return cmdutil.PageByID(p, func(d drillEntry) int64 { return d.ID }, func(before int64, limit int) ([]drillEntry, bool, error) {
-					return fetchDrills(ctx, svc, before, limit)
+					return fetchDrills(ctx, svc, since, before, limit)
 				})
 			},
 		}, nil
 	})
 }
 
-func fetchDrills(ctx context.Context, svc admin.Service, before int64, limit int) (found []drillEntry, more bool, err error) {
-	lines, more, err := admin.LogPage(ctx, svc, admin.LogFilter{Op: admin.JobDrill, Before: before, Limit: limit})
+func fetchDrills(ctx context.Context, svc admin.Service, since time.Time, before int64, limit int) (found []drillEntry, more bool, err error) {
+	lines, more, err := admin.LogPage(ctx, svc, admin.LogFilter{Op: admin.JobDrill, Since: since, Before: before, Limit: limit})
 	if err != nil {
 		return nil, false, err
 	}
@@ -79,39 +82,20 @@ func fetchDrills(ctx context.Context, svc admin.Service, before int64, limit int
 }
 
 func newAdminDrillsRun(e cmdutil.Streams) *cobra.Command {
-	var identity string
 	cmd := &cobra.Command{
 		Use:   "run [FILE]",
 		Short: "Run a trial restore of a backup now",
-		Long: `Run a trial restore of the newest verified backup, or of FILE, as agentmbx relay drill
-does. With --url, paths name files on the relay's machine. The exit code is 5 if a
-check fails.`,
+		Long: `Run a trial restore of the newest verified backup, or of FILE. Prefer "relay drill",
+which does the same. The exit code is 5 if a check fails.`,
 		Example: `  agentmbx relay admin drills run --store-dir ./data
   agentmbx relay admin drills run data/backups/relay-20261130T031700Z-000017.db --json`,
 		Args: cmdutil.NArgs(0, 1, "the backup to test"),
 	}
-	at := connect.Bind(cmd, "backup-dir")
-	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` that decrypts the backup")
-	asJSON := cmdutil.JSONFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		a := admin.DrillArgs{Identity: identity}
-		if len(args) > 0 {
-			if args[0] == "" {
-				return cmdutil.Usage(fmt.Errorf("FILE is empty: give the path of a backup, or omit it to test the newest"))
-			}
-			a.File = args[0]
+	cmdutil.Check(cmd, func(args []string) error {
+		if slices.Contains(args, "") {
+			return cmdutil.Usage(errors.New("FILE is empty: give the path of a backup, or omit it to test the newest"))
 		}
-		for _, path := range []*string{&a.File, &a.Identity} { // the relay has a different working folder
-			if *path == "" {
-				continue
-			}
-			if *path, err = filepath.Abs(*path); err != nil {
-				return err
-			}
-		}
-		return at.With(cmd.Context(), e, func(svc admin.Service) error {
-			return backupcmd.DrillFile(cmd.Context(), e, at.Settings.Read, svc, a, *asJSON)
-		})
-	}
-	return cmd
+		return nil
+	})
+	return backupcmd.BindDrill(e, cmd)
 }

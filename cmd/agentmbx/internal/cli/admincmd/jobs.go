@@ -14,7 +14,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 func newAdminJobs(e cmdutil.Streams) *cobra.Command {
@@ -58,7 +58,7 @@ func printJobs(ctx context.Context, out io.Writer, svc admin.Service, list []job
 func nextRun(j jobs.State, running bool) string {
 	switch {
 	case j.Running != nil:
-		return "running since " + wire.FormatTime(j.Running.StartedAt)
+		return "running since " + display.Time(j.Running.StartedAt)
 	case !running:
 		return "relay not running"
 	case j.Next.IsZero():
@@ -66,7 +66,7 @@ func nextRun(j jobs.State, running bool) string {
 	case j.Next.Before(time.Now()):
 		return "now"
 	}
-	return wire.FormatTime(j.Next)
+	return display.Time(j.Next)
 }
 
 func newAdminJobsRun(e cmdutil.Streams) *cobra.Command {
@@ -74,17 +74,23 @@ func newAdminJobsRun(e cmdutil.Streams) *cobra.Command {
 		Use:   "run NAME",
 		Short: "Run a job now and wait for it to finish",
 		Long: `Run a job now and wait for it to finish. The exit code is 3 if it is already running.
+For backups and drills, prefer "relay backup" and "relay drill", which wait their turn.
 
 After a clock jump, the relay holds the sweep for an hour; --confirm runs it now. Check
 the clock first: a sweep deletes expired items permanently. For the backup job,
 --confirm accepts the loss of the backup folder and starts a new one.`,
 		Example: `  agentmbx relay admin jobs run backup --store-dir ./data
-  agentmbx relay admin jobs run sweep --confirm`,
+  agentmbx relay admin jobs run sweep --confirm --dry-run`,
 		Args: cmdutil.NArgs(1, 1, "the name of a job"),
 	}
 	confirm := cmd.Flags().Bool("confirm", false, "run the job even if a safety check is holding it")
+	dryRun := cmdutil.DryRunFlag(cmd)
 	return onRelay(e, cmd, "backup-dir").Report(func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
-		run, err := connect.FollowJob(ctx, e, svc, jobs.Request{Job: args[0], Confirm: *confirm})
+		q := jobs.Request{Job: args[0], By: cmdutil.Actor(), Confirm: *confirm}
+		if *dryRun {
+			return connect.DryRun(ctx, svc, admin.Planner.PlanJob, q)
+		}
+		run, err := connect.FollowJob(ctx, e, svc, q)
 		switch {
 		case run.ID == 0: // the job never started
 			return nil, err
@@ -101,9 +107,11 @@ func newAdminJobsRuns(e cmdutil.Streams) *cobra.Command {
 		Use:   "runs [NAME]",
 		Short: "List the runs of all jobs or of one job, newest first",
 		Example: `  agentmbx relay admin jobs runs backup --limit 10
-  agentmbx relay admin jobs runs --json`,
+  agentmbx relay admin jobs runs --since 12h --json`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}
+	var since time.Time
+	cmdutil.BindSince(cmd, "runs", &since)
 	return onRelay(e, cmd).List("before", func(ctx context.Context, svc admin.Service, args []string) (cmdutil.Pager, error) {
 		var job string
 		if len(args) > 0 {
@@ -117,7 +125,7 @@ func newAdminJobsRuns(e cmdutil.Streams) *cobra.Command {
 			},
 			Page: func(p admin.Paging) (admin.Page[jobs.Run], error) {
 				return cmdutil.PageByID(p, func(r jobs.Run) int64 { return r.ID }, func(before int64, limit int) ([]jobs.Run, bool, error) {
-					runs, err := svc.Runs(ctx, admin.RunFilter{Job: job, Before: before, Limit: limit + 1}) // an extra row reveals another page
+					runs, err := svc.Runs(ctx, admin.RunFilter{Job: job, Since: since, Before: before, Limit: limit + 1}) // an extra row reveals another page
 					return runs[:min(len(runs), limit)], len(runs) > limit, err
 				})
 			},

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/tui"
 )
 
@@ -42,7 +43,7 @@ func (o tuiOptions) printSnapshot(ctx context.Context, e cmdutil.Streams, at *co
 	}
 	return at.With(ctx, e, func(svc admin.Service) error {
 		t := o.forService(svc)
-		t.Where = where
+		t.Where, t.Context = where, at.Context()
 		_, t.ASCII = tui.Terminal(os.Getenv)
 		text, err := tui.Once(ctx, t, onceWidth)
 		if err != nil {
@@ -60,9 +61,24 @@ func (o tuiOptions) runTUI(ctx context.Context, e cmdutil.Streams, at *connect.T
 	return at.Session(ctx, e, func(d connect.Relay) error {
 		t := o.forService(d.Service)
 		t.Where, t.StoreDir, t.In, t.Out = d.Where, d.StoreDir, e.In, e.Out
+		t.Context, t.Contexts = at.Context(), tuiContexts()
 		t.Colour, t.ASCII = tui.Terminal(os.Getenv)
 		return tui.Run(ctx, t)
 	})
+}
+
+// tuiContexts returns the relays that :ctx lists. An invalid contexts file does not concern a
+// TUI that was started with --store-dir or --url, so its error becomes a row.
+func tuiContexts() (list []tui.Context) {
+	all, err := config.ReadContexts()
+	if err != nil {
+		return []tui.Context{{Name: "contexts.yaml", Connect: func() (admin.Service, error) { return nil, err }}}
+	}
+	for _, c := range all.List {
+		list = append(list, tui.Context{Name: c.Name, Where: c.Location(), StoreDir: c.StoreDir,
+			Connect: func() (admin.Service, error) { return connect.NewClient(c) }})
+	}
+	return list
 }
 
 // terminalProblem returns why the TUI cannot use the terminal, or "" if it can.

@@ -17,17 +17,15 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
-	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 func NewBackup(e cmdutil.Streams) *cobra.Command {
-	var newFolder bool
 	cmd := &cobra.Command{
 		Use:   "backup [FILE]",
 		Short: "Take a backup now and verify it",
-		Long: `Take a backup now and verify it. The relay keeps delivering mail meanwhile.
+		Long: `Take a backup now and verify it. The relay keeps delivering mail meanwhile. If another
+backup is running, the command waits for it. A remote relay takes no FILE.
 
 Without FILE, the backup goes into the backup folder, where old backups are pruned.
 If MBX_BACKUP_URL is set, it is also uploaded, and the command fails if the upload does.
@@ -58,14 +56,19 @@ or pruned.`,
   agentmbx relay backup /mnt/usb/relay.db --json`,
 		Args: cmdutil.NArgs(0, 1, ""),
 	}
-	r := config.Bind(cmd, "store-dir", "backup-dir")
+	return BindBackup(e, cmd)
+}
+
+// BindBackup completes a command that takes a backup.
+func BindBackup(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
+	at, dryRun := connect.Bind(cmd, "backup-dir"), cmdutil.DryRunFlag(cmd)
+	var newFolder bool
 	var a admin.BackupArgs
-	asJSON := cmd.Flags().Bool("json", false, "print the manifest as JSON")
 	cmd.Flags().BoolVar(&a.Redact, "redact", false, "omit all mail, including its subjects, and all alerts")
 	cmd.Flags().BoolVar(&a.Plain, "plain", false, "do not encrypt this backup, even if encryption is configured")
 	cmd.Flags().BoolVar(&newFolder, "new-folder", false, "accept a backup folder that is missing or was replaced")
 	cmd.Flags().BoolVar(&a.TakeOver, "take-over", false, "make this the relay that a recovery restores from the bucket")
-	return r.Builder(e).Run(func(ctx context.Context, s config.Settings, args []string) (err error) {
+	cmdutil.Check(cmd, func(args []string) (err error) {
 		if len(args) == 1 && a.TakeOver {
 			return cmdutil.Usage(errors.New("--take-over applies to the bucket: omit FILE"))
 		}
@@ -73,23 +76,28 @@ or pruned.`,
 			return cmdutil.Usage(errors.New("--new-folder applies to the backup folder: omit FILE"))
 		}
 		if len(args) == 1 {
-			if a.File, err = resolveDestination(args[0]); err != nil {
-				return err
-			}
+			a.File, err = resolveDestination(args[0])
 		}
-		return daemon.WithService(ctx, e, s, func(svc admin.Service) (err error) {
-			NoteIgnoredSettings(e, svc, r.Given("backup.dir", "backup.age_recipient"))
-			var m backup.Receipt
-			if c, ok := connect.Socket(svc); ok && a.File != "" {
-				m, err = backupToFile(ctx, e, s, c, a)
-			} else {
-				m, err = takeBackup(ctx, e, svc, a, newFolder)
-			}
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			return cmdutil.Render(m, printManifest).Write(e, *asJSON)
-		})
+		return err
+	})
+	return at.Builder(e).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+		if a.File != "" && at.Remote() {
+			return nil, cmdutil.Refused(fmt.Errorf("the remote relay %s cannot write to this machine: omit FILE, then copy the backup with agentmbx relay admin backups download", cmdutil.RelayName(cmd)))
+		}
+		noteIgnoredSettings(ctx, e, svc, at, "backup.dir", "backup.age_recipient")
+		if *dryRun {
+			return connect.DryRun(ctx, svc, admin.Planner.PlanJob, backupRequest(a, newFolder))
+		}
+		var m backup.Receipt
+		s, err := at.LocalSettings()
+		if err != nil {
+			return nil, err
+		} else if c, ok := connect.Socket(svc); ok && a.File != "" {
+			m, err = backupToFile(ctx, e, s, c, a)
+		} else {
+			m, err = takeBackup(ctx, e, svc, a, newFolder)
+		}
+		return cmdutil.Render(m, printManifest), err
 	})
 }
 
@@ -108,24 +116,20 @@ func resolveDestination(file string) (string, error) {
 	return path, err
 }
 
-// BackupNow takes a backup into the backup folder and returns its manifest.
-func BackupNow(ctx context.Context, e cmdutil.Streams, svc admin.Service) (*cmdutil.Result, error) {
-	m, err := takeBackup(ctx, e, svc, admin.BackupArgs{}, false)
-	return cmdutil.Render(m, printManifest), err
-}
-
-// takeBackup runs a backup job. a.File is a path as svc sees it.
-func takeBackup(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.BackupArgs, newFolder bool) (r backup.Receipt, err error) {
-	q := jobs.Request{Job: admin.JobBackup, Confirm: newFolder}
+func backupRequest(a admin.BackupArgs, newFolder bool) jobs.Request {
+	q := jobs.Request{Job: admin.JobBackup, By: cmdutil.Actor(), Confirm: newFolder}
 	if a.File != "" {
 		q.Job = admin.JobBackupFile
 	}
 	if a != (admin.BackupArgs{}) {
-		if q.Args, err = json.Marshal(a); err != nil {
-			return r, err
-		}
+		q.Args, _ = json.Marshal(a) // strings and booleans always encode
 	}
-	run, err := connect.FollowJob(ctx, e, svc, q)
+	return q
+}
+
+// takeBackup runs a backup job. a.File is a path as svc sees it.
+func takeBackup(ctx context.Context, e cmdutil.Streams, svc admin.Service, a admin.BackupArgs, newFolder bool) (r backup.Receipt, err error) {
+	run, err := connect.QueueJob(ctx, e, svc, backupRequest(a, newFolder))
 	if err == nil && json.Unmarshal(run.Result, &r) != nil {
 		err = fmt.Errorf("the backup was taken, but its manifest cannot be parsed: %s", run.Detail)
 	}
@@ -138,12 +142,12 @@ func printManifest(e cmdutil.Streams, r backup.Receipt) error {
 	if r.Offsite != "" {
 		fmt.Fprintf(w, "off-site\t%s\n", cmdutil.Printable(r.Offsite))
 	}
-	fmt.Fprintf(w, "size\t%d bytes\n", r.Bytes)
+	fmt.Fprintf(w, "size\t%s\n", display.Size(r.Bytes))
 	fmt.Fprintf(w, "sha256\t%s\n", cmdutil.Printable(r.SHA256))
-	fmt.Fprintf(w, "contains\t%d items (%d bytes), %d hosts\n", r.Items, r.ItemBytes, r.Enrolments)
+	fmt.Fprintf(w, "contains\t%d items (%s), %d hosts\n", r.Items, display.Size(r.ItemBytes), r.Enrolments)
 	fmt.Fprintf(w, "epoch\t%s\n", cmdutil.Printable(r.Epoch))
 	fmt.Fprintf(w, "relay key\t%s (not in the backup: keep it elsewhere)\n", cmdutil.Printable(r.Fingerprint))
-	fmt.Fprintf(w, "taken\t%s, verified\n", wire.FormatTime(r.At))
+	fmt.Fprintf(w, "taken\t%s, verified\n", display.Time(r.At))
 	if r.Encrypted {
 		fmt.Fprintf(w, "encrypted\tyes, with age\n")
 	}

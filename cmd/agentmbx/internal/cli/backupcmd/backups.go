@@ -16,7 +16,6 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func NewBackups(e cmdutil.Streams) *cobra.Command {
@@ -30,34 +29,29 @@ or the relay key is lost.`,
 		Example: `  agentmbx relay backups --store-dir ./data
   agentmbx relay backups prune --dry-run`,
 	}
-	r := config.Bind(cmd, "store-dir", "backup-dir")
 	cmd.AddCommand(newPruneBackups(e))
-	asJSON := cmdutil.JSONFlag(cmd)
-	return r.Builder(e).Run(func(ctx context.Context, s config.Settings, _ []string) error {
-		if exists, err := storage.Available(ctx, s); err == nil && !exists {
-			list, err := listWithoutStore(ctx, s)
-			if err != nil {
-				return cmdutil.AdminError(err)
-			}
-			if len(list) > 0 || s.BackupURL != "" {
-				return backupListResult(list).Write(e, *asJSON)
-			}
-		}
-		return daemon.WithService(ctx, e, s, func(svc admin.Service) error {
-			NoteIgnoredSettings(e, svc, r.Given("backup.dir"))
-			result, err := ListBackups(ctx, svc)
-			if err != nil {
-				return err
-			}
-			return result.Write(e, *asJSON)
-		})
-	})
+	return BindList(e, cmd)
 }
 
-// ListBackups returns the list of svc's backups.
-func ListBackups(ctx context.Context, svc admin.Service) (*cmdutil.Result, error) {
-	list, err := svc.Backups(ctx)
-	return backupListResult(list), cmdutil.AdminError(err)
+// BindList completes a command that lists backups.
+func BindList(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
+	at := connect.Bind(cmd, "backup-dir")
+	return at.SettingsBuilder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
+		var list []backup.Entry
+		if !at.Remote() {
+			if exists, err := storage.Available(ctx, s); err == nil && !exists {
+				if list, err = listWithoutStore(ctx, s); err != nil || len(list) > 0 || s.BackupURL != "" {
+					return backupListResult(list), cmdutil.AdminError(err)
+				}
+			}
+		}
+		err := at.With(ctx, e, func(svc admin.Service) (err error) {
+			noteIgnoredSettings(ctx, e, svc, at, "backup.dir")
+			list, err = svc.Backups(ctx)
+			return cmdutil.AdminError(err)
+		})
+		return backupListResult(list), err
+	})
 }
 
 // backupListResult prints list, and then fails if the folder or the bucket could not be listed.
@@ -72,9 +66,17 @@ func backupListResult(list []backup.Entry) *cmdutil.Result {
 	return r
 }
 
-// NoteIgnoredSettings notes that the given settings do not apply, if a running relay does the work.
-func NoteIgnoredSettings(e cmdutil.Streams, svc admin.Service, given []string) {
-	if connect.Running(svc) && len(given) > 0 {
+// noteIgnoredSettings notes which of the settings in keys the command was given, but a running
+// relay has other values for.
+func noteIgnoredSettings(ctx context.Context, e cmdutil.Streams, svc admin.Service, at *connect.Target, keys ...string) {
+	s, err := at.LocalSettings()
+	if err != nil || !connect.Running(svc) || len(at.Settings.Given(keys...)) == 0 {
+		return
+	}
+	status, _ := svc.Status(ctx) // unknown values count as different
+	own := daemon.BackupSettings(s)
+	keys = slices.DeleteFunc(keys, func(key string) bool { return own[key] == status.BackupSettings[key] })
+	if given := at.Settings.Given(keys...); len(given) > 0 {
 		fmt.Fprintf(e.Err, "note: the running relay uses its own settings, not this command's %s\n", strings.Join(given, " and "))
 	}
 }
@@ -88,9 +90,9 @@ func printBackups(e cmdutil.Streams, list []backup.Entry) error {
 			n = fmt.Sprint(b.Receipt.N)
 		}
 		if !b.Receipt.At.IsZero() {
-			taken, age = wire.FormatTime(b.Receipt.At), display.Age(b.Age)
+			taken, age = display.Time(b.Receipt.At), display.Age(b.Age)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n", n, taken, age, b.Receipt.Bytes, b.Receipt.Items,
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\t%s\n", n, taken, age, display.Size(b.Receipt.Bytes), b.Receipt.Items,
 			cmdutil.YesNo(b.Verified), cmdutil.YesNo(b.Receipt.Encrypted), displayName(b.Path), cmdutil.Printable(b.Problem))
 	}
 	if numbersDiffer(list) {
@@ -137,11 +139,11 @@ this relay's backups are removed, and never the newest verified one.`,
 		Example: `  agentmbx relay backups prune --dry-run
   agentmbx relay backups prune --store-dir ./data --json`,
 	}
-	at := connect.BindLocal(cmd, "backup-dir")
+	at := connect.Bind(cmd, "backup-dir")
 	dryRun := cmd.Flags().Bool("dry-run", false, "show what would be removed without removing it")
 	action := cmdutil.BindReason(cmd, "reason to record in the relay log")
 	return at.Builder(e).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
-		NoteIgnoredSettings(e, svc, at.Settings.Given("backup.dir", "backup.keep"))
+		noteIgnoredSettings(ctx, e, svc, at, "backup.dir", "backup.keep")
 		list, err := svc.PruneBackups(ctx, *dryRun, *action)
 		p := pruneOutput{DryRun: *dryRun, Decisions: append([]backup.Decision{}, list...)}
 		for _, d := range list {

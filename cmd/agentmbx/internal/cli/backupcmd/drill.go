@@ -12,9 +12,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/drill"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/daemon"
@@ -23,10 +25,7 @@ import (
 )
 
 func NewDrill(e cmdutil.Streams) *cobra.Command {
-	var identity string
 	cmd := &cobra.Command{
-		Annotations: map[string]string{cmdutil.AcceptsBucket: "yes"},
-
 		Use:   "drill [FILE]",
 		Short: "Test a restore without changing the live store",
 		Long: `Test a restore. The drill verifies a backup, restores it into a scratch folder, serves
@@ -42,16 +41,23 @@ its hash is checked. The result is recorded in the relay log, with the age of th
 If the relay is running, it runs the drill. Otherwise this command locks and opens the
 store. If there is no store, or the relay cannot read FILE, this command drills FILE with
 relay.key or MBX_RELAY_KEY, and the result is not logged. The exit code is 5 if a check
-fails.`,
+fails. For a remote relay, FILE is the name of one of its backups or a path on its machine.`,
 		Example: `  agentmbx relay drill --store-dir ./data
   agentmbx relay drill data/backups/relay-20261130T031700Z-000017.db --json
   agentmbx relay drill FILE.db.age --identity ~/relay-backup.key`,
 		Args: cmdutil.NArgs(0, 1, "the backup to drill; see agentmbx relay backups"),
 	}
-	r := config.Bind(cmd, "store-dir", "backup-dir")
+	return BindDrill(e, cmd)
+}
+
+// BindDrill completes a command that runs a drill.
+func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
+	var identity string
+	cmd.Annotations = map[string]string{cmdutil.AcceptsBucket: "yes"}
+	at := connect.Bind(cmd, "backup-dir")
 	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
-	return r.Builder(e).Run(func(ctx context.Context, s config.Settings, args []string) (err error) {
+	return at.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) (err error) {
 		a := admin.DrillArgs{Identity: identity}
 		if len(args) > 0 && args[0] != "" { // absolute, because the relay runs in another directory
 			a.File, err = resolveBackupArg(args[0])
@@ -62,11 +68,19 @@ fails.`,
 		if err != nil {
 			return err
 		}
-		if a.File != "" && !offsite.IsURL(a.File) {
-			if _, err := os.Stat(a.File); errors.Is(err, os.ErrNotExist) {
-				return cmdutil.NotFound(err)
-			} else if err != nil {
-				return err
+		if at.Remote() {
+			noteRemoteFile(e, at, a.File)
+			return at.With(ctx, e, func(svc admin.Service) error {
+				list, _ := svc.Backups(ctx) // without it, FILE is a path
+				if listed, err := admin.FindBackup(list, cmp.Or(args...)); err == nil {
+					a.File = listed.Path
+				}
+				return drillViaService(ctx, e, svc, a, *asJSON)
+			})
+		}
+		if _, err := os.Stat(a.File); err != nil && filepath.IsAbs(a.File) {
+			if listed, _ := connect.CanRead(ctx, api.At(s.StoreDir), a.File); !listed { // by a relay in a container
+				return cmdutil.AdminError(err)
 			}
 		}
 		if a.Identity != "" { // report a bad file here, before the relay reads it
@@ -90,7 +104,12 @@ func runDrill(ctx context.Context, e cmdutil.Streams, s config.Settings, a admin
 		return drillWithoutStore(ctx, e, s, a, asJSON)
 	}
 	return daemon.WithService(ctx, e, s, func(svc admin.Service) error {
-		return DrillFile(ctx, e, func() (config.Settings, error) { return s, nil }, svc, a, asJSON)
+		if ok, err := connect.CanRead(ctx, svc, a.File); err != nil {
+			return err
+		} else if ok {
+			return drillViaService(ctx, e, svc, a, asJSON)
+		}
+		return drillWithoutStore(ctx, e, s, a, asJSON)
 	})
 }
 

@@ -13,7 +13,6 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
 	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func NewRestore(e cmdutil.Streams) *cobra.Command {
@@ -85,18 +84,18 @@ func printRestore(e cmdutil.Streams, s config.Settings, r backup.RestoreReceipt,
 		heading = "would restore (nothing was changed)"
 	}
 	fmt.Fprintf(w, "%s\t%s\n", heading, cmdutil.Printable(r.Source))
-	fmt.Fprintf(w, "taken\t%s, %s\n", wire.FormatTime(r.TakenAt), display.Ago(time.Duration(r.AgeSeconds)*time.Second))
+	fmt.Fprintf(w, "taken\t%s, %s\n", display.Time(r.TakenAt), display.Ago(time.Duration(r.AgeSeconds)*time.Second))
 	to := r.To
 	if dry {
 		to = "a new one"
 	}
 	fmt.Fprintf(w, "epoch\t%s -> %s (the backup's: %s)\n", cmp.Or(r.From, "none"), to, r.BackupEpoch)
 	if r.Before != nil {
-		fmt.Fprintf(w, "before\t%d hosts, %d items, %d bytes\n", r.Before.Enrolments, r.Before.Items, r.Before.Bytes)
+		fmt.Fprintf(w, "before\t%d hosts, %d items, %s\n", r.Before.Enrolments, r.Before.Items, display.Size(r.Before.Bytes))
 	} else {
 		fmt.Fprintf(w, "before\tno readable store\n")
 	}
-	fmt.Fprintf(w, "after\t%d hosts, %d items, %d bytes\n", r.After.Enrolments, r.After.Items, r.After.Bytes)
+	fmt.Fprintf(w, "after\t%d hosts, %d items, %s\n", r.After.Enrolments, r.After.Items, display.Size(r.After.Bytes))
 	switch {
 	case r.Before != nil:
 		fmt.Fprintf(w, "newer mail\t%d queued items are not in the backup and must be resent by their senders\n", r.NewerMail)
@@ -119,7 +118,7 @@ func printRestore(e cmdutil.Streams, s config.Settings, r backup.RestoreReceipt,
 		return w.Flush()
 	}
 	if r.Rollback != "" {
-		fmt.Fprintf(w, "rollback\t%s, %d bytes\n", cmdutil.Printable(r.Rollback), r.RollbackBytes)
+		fmt.Fprintf(w, "rollback\t%s, %s\n", cmdutil.Printable(r.Rollback), display.Size(r.RollbackBytes))
 	}
 	if r.Undo != "" {
 		fmt.Fprintf(w, "to go back\t%s\n", cmdutil.Printable(r.Undo))

@@ -30,7 +30,6 @@ import (
 )
 
 func NewVerify(e cmdutil.Streams) *cobra.Command {
-	var identity string
 	cmd := &cobra.Command{
 		Annotations: map[string]string{cmdutil.AcceptsBucket: "yes"},
 
@@ -41,7 +40,8 @@ matches its manifest, and that every row is readable. The store in --store-dir i
 changed: it is read only to find the relay's key.
 
 FILE may be an s3:// URL, as agentmbx relay backups lists it. A URL without a backup's
-name means the newest verified one.
+name means the newest verified one. For a remote relay, FILE is the name of one of its
+backups or a path on its machine.
 
 A damaged backup is marked, locally with the file FILE.failed. It is no longer listed as
 verified, kept as a good backup or drilled. A backup that passes loses its mark. One that
@@ -53,16 +53,34 @@ without its identity, and 1 if an error kept it from being checked.`,
   agentmbx relay verify backups/relay-20261130T031700Z-000017.db.age --identity key.txt`,
 		Args: cmdutil.NArgs(1, 1, "the backup to verify; see agentmbx relay backups"),
 	}
-	r := config.Bind(cmd, "store-dir", "backup-dir")
+	return BindVerify(e, cmd, false)
+}
+
+// BindVerify completes a command that verifies a backup. With asJob, and for a remote relay,
+// FILE may be the name of a backup, and the admin service does the work if it can read FILE.
+func BindVerify(e cmdutil.Streams, cmd *cobra.Command, asJob bool) *cobra.Command {
+	var identity string
+	at := connect.Bind(cmd, "backup-dir")
 	cmd.Flags().StringVar(&identity, "identity", "", "age identity `file` to decrypt the backup with")
 	asJSON := cmdutil.JSONFlag(cmd)
-	return r.Builder(e).Run(func(ctx context.Context, s config.Settings, args []string) error {
+	return at.SettingsBuilder(e).Run(func(ctx context.Context, s config.Settings, args []string) error {
 		path, err := resolveBackupArg(args[0])
 		if err == nil && identity != "" {
 			identity, err = filepath.Abs(identity)
 		}
 		if err != nil {
 			return err
+		}
+		if asJob || at.Remote() {
+			noteRemoteFile(e, at, args[0])
+			return at.With(ctx, e, func(svc admin.Service) error {
+				if ok, err := connect.CanRead(ctx, svc, args[0]); err != nil {
+					return err
+				} else if ok {
+					return verifyViaService(ctx, e, svc, admin.VerifyArgs{File: args[0], Identity: identity}, *asJSON)
+				}
+				return runVerify(ctx, e, s, path, identity, *asJSON)
+			})
 		}
 		if c, ok := owningRelay(ctx, s, path); ok {
 			if _, err := os.Stat(s.AgeIdentityFile); err == nil { // otherwise the relay uses its own setting
@@ -72,6 +90,13 @@ without its identity, and 1 if an error kept it from being checked.`,
 		}
 		return runVerify(ctx, e, s, path, identity, *asJSON)
 	})
+}
+
+// noteRemoteFile prevents a check of a remote relay's file from passing for one of a local copy.
+func noteRemoteFile(e cmdutil.Streams, at *connect.Target, file string) {
+	if _, err := os.Stat(file); err == nil && at.Remote() {
+		fmt.Fprintln(e.Err, "note: FILE names a file on the remote relay's machine; for the one on this machine, use --store-dir")
+	}
 }
 
 // verifyViaService asks the admin service to verify a backup and prints the result.
@@ -86,7 +111,7 @@ func runReportingJob[R any](ctx context.Context, e cmdutil.Streams, svc admin.Se
 	if err != nil {
 		return err
 	}
-	run, failed := connect.FollowJob(ctx, e, svc, jobs.Request{Job: job, Args: encoded})
+	run, failed := connect.QueueJob(ctx, e, svc, jobs.Request{Job: job, Args: encoded})
 	if len(run.Result) == 0 {
 		return failed
 	}

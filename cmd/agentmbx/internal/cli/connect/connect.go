@@ -3,12 +3,13 @@ package connect
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
-	"slices"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -21,30 +22,44 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
-// maxTokenFile is the size limit of a token file.
-const maxTokenFile = 4 << 10
+// Size limits of a token file and of other files.
+const (
+	maxTokenFile = 4 << 10
+	maxFile      = 1 << 20
+)
 
-// Target selects the relay that a command works on: a store on this machine or a remote relay.
+// Target is the relay that a command works on: a store on this machine or a remote relay.
+// It reads only flags, which [AddSelection] completes.
 type Target struct {
-	Settings       *config.Reader
-	cmd            *cobra.Command
-	localFlags     []string // flags that select a local store
-	url, tokenFile string
+	Settings     *config.Reader
+	cmd          *cobra.Command
+	remote       config.Context
+	readSettings func() (config.Settings, error)
 }
 
-// BindLocal is like [Bind], but the target is always a store on this machine.
-func BindLocal(cmd *cobra.Command, names ...string) *Target {
-	return &Target{cmd: cmd, Settings: config.Bind(cmd, append([]string{"store-dir"}, names...)...)}
-}
-
-// Bind adds --store-dir, --config and the named settings' flags to a command, with --url
-// and --token-file for a remote relay.
+// Bind adds --store-dir, --config and the named settings' flags to a command, with --url,
+// --token-file and --ca-file for a remote relay.
 func Bind(cmd *cobra.Command, names ...string) *Target {
-	d := BindLocal(cmd, names...)
-	d.localFlags = slices.Concat([]string{"store-dir"}, names, []string{"config"})
-	cmd.Flags().StringVar(&d.url, "url", "", "admin API `URL` of a remote relay, instead of a local store (or set "+config.EnvAdminURL+")")
-	cmd.Flags().StringVar(&d.tokenFile, "token-file", "", "`file` with the admin token for --url (or set "+config.EnvAdminTokenFile+")")
+	d := &Target{cmd: cmd, Settings: config.Bind(cmd, append([]string{"store-dir"}, names...)...)}
+	d.readSettings = sync.OnceValues(d.Settings.Read)
+	cmd.Flags().StringVar(&d.remote.URL, "url", "", "admin API `URL` of a remote relay, instead of a local store (or set "+config.EnvAdminURL+")")
+	cmd.Flags().StringVar(&d.remote.TokenFile, "token-file", "", "`file` with the admin token for --url (or set "+config.EnvAdminTokenFile+")")
+	cmd.Flags().StringVar(&d.remote.CAFile, "ca-file", "", "PEM `file` of the private CA for --url")
 	return d
+}
+
+// Remote reports whether the target is a remote relay. Its Settings then do not apply.
+func (d *Target) Remote() bool { return d.remote.URL != "" }
+
+// Context returns the name of the target's context, or "".
+func (d *Target) Context() string { return flagValue(d.cmd, "context") }
+
+// LocalSettings reads the settings of a local store, once. They are zero for a remote relay.
+func (d *Target) LocalSettings() (config.Settings, error) {
+	if d.Remote() {
+		return config.Settings{}, nil
+	}
+	return d.readSettings()
 }
 
 // With runs fn with the admin service of the running relay or, if none is running, with
@@ -57,11 +72,20 @@ func (d *Target) With(ctx context.Context, e cmdutil.Streams, fn func(admin.Serv
 	if c != nil {
 		return fn(c)
 	}
-	s, err := d.Settings.Read()
+	s, err := d.readSettings()
 	if err != nil {
 		return err
 	}
-	return daemon.WithService(ctx, e, s, fn)
+	return daemon.WithService(ctx, e, s, func(svc admin.Service) error {
+		name := s.StoreName()
+		if s.DatabaseURL != "" && d.cmd.Flag("yes") != nil { // the key tells databases apart
+			if st, err := svc.Status(ctx); err == nil { // otherwise fn reports the cause
+				name = st.Fingerprint + " on " + name
+			}
+		}
+		cmdutil.SetRelay(d.cmd, name)
+		return fn(svc)
+	})
 }
 
 // Builder returns the builder of a command that works on the target's admin service.
@@ -74,6 +98,18 @@ func (d *Target) Builder(e cmdutil.Streams) cmdutil.Builder[admin.Service] {
 			}
 			return cmdutil.AdminError(err)
 		})
+	}}
+}
+
+// SettingsBuilder returns the builder of a command that may work without the admin service.
+// The command gets [Target.LocalSettings].
+func (d *Target) SettingsBuilder(e cmdutil.Streams) cmdutil.Builder[config.Settings] {
+	return cmdutil.Builder[config.Settings]{Streams: e, Cmd: d.cmd, Open: func(_ context.Context, fn func(config.Settings) error) error {
+		s, err := d.LocalSettings()
+		if err != nil {
+			return err
+		}
+		return fn(s)
 	}}
 }
 
@@ -101,7 +137,7 @@ func (d *Target) Session(ctx context.Context, e cmdutil.Streams, fn func(Relay) 
 	if c != nil {
 		return fn(Relay{Service: c, Where: c.Place()})
 	}
-	s, err := d.Settings.Read()
+	s, err := d.readSettings()
 	if err != nil {
 		return err
 	}
@@ -118,7 +154,7 @@ func (d *Target) Location() (string, error) {
 	} else if c != nil {
 		return c.Place(), nil
 	}
-	s, err := d.Settings.Read()
+	s, err := d.readSettings()
 	return s.StoreName(), err
 }
 
@@ -133,51 +169,50 @@ func (d *Target) Client() (*api.Client, error) {
 }
 
 // remoteClient returns a client for a remote relay, or nil if the target is a local store.
-// A flag that selects a store overrides a URL in the environment.
-func (d *Target) remoteClient() (*api.Client, error) {
-	flags := d.cmd.Flags()
-	if flags.Lookup("url") == nil {
+func (d *Target) remoteClient() (_ *api.Client, err error) {
+	if !d.Remote() {
 		return nil, nil
 	}
-	url, tokenFile, from := d.url, d.tokenFile, "--url"
-	isLocal := slices.ContainsFunc(d.localFlags, flags.Changed)
-	switch {
-	case url != "" && isLocal:
-		return nil, cmdutil.Usage(fmt.Errorf("--url cannot be combined with --%s: choose a remote relay or a local store", strings.Join(d.localFlags, " or --")))
-	case url == "" && flags.Changed("url"):
-		return nil, cmdutil.Usage(errors.New("--url is empty: use http://HOST:PORT or https://HOST:PORT"))
-	case url == "" && !isLocal:
-		url, from = input.Trim(os.Getenv(config.EnvAdminURL)), config.EnvAdminURL
-	}
-	if url == "" {
-		if tokenFile != "" {
-			return nil, cmdutil.Usage(fmt.Errorf("--token-file applies only to a remote relay: add --url or set %s", config.EnvAdminURL))
-		}
-		return nil, nil
-	}
-	if tokenFile == "" {
-		var err error
-		if tokenFile, err = cmdutil.EnvPath(config.EnvAdminTokenFile); err != nil {
+	if !d.cmd.Flags().Changed("token-file") {
+		if d.remote.TokenFile, err = cmdutil.EnvPath(config.EnvAdminTokenFile); err != nil {
 			return nil, err
 		}
 	}
-	if tokenFile == "" {
+	if d.remote.TokenFile == "" {
 		return nil, cmdutil.Usage(fmt.Errorf("a remote relay requires a token: give --token-file or set %s", config.EnvAdminTokenFile))
 	}
-	token, err := readAdminToken(tokenFile)
+	return NewClient(d.remote)
+}
+
+// NewClient returns a client for a context's relay. It neither connects nor opens a store.
+func NewClient(c config.Context) (*api.Client, error) {
+	if c.URL == "" {
+		return api.At(c.StoreDir), nil
+	}
+	token, err := readAdminToken(c.TokenFile)
 	if err != nil {
 		return nil, err
 	}
-	c, err := api.Remote(url, token)
-	if err != nil {
-		return nil, cmdutil.Usage(fmt.Errorf("%s: %w", from, err))
+	var roots *x509.CertPool
+	if c.CAFile != "" {
+		pem, err := safefile.Read(c.CAFile, maxFile)
+		if err != nil {
+			return nil, cmdutil.Usage(fmt.Errorf("CA file: %w", err))
+		}
+		if roots = x509.NewCertPool(); !roots.AppendCertsFromPEM(input.Text(pem)) {
+			return nil, cmdutil.Usage(fmt.Errorf("the CA file %s has no certificate in PEM format", c.CAFile))
+		}
 	}
-	return c, nil
+	client, err := api.RemoteWithRoots(c.URL, token, roots)
+	return client, cmdutil.Usage(err)
 }
 
 // readAdminToken reads a token from file. It rejects a file that other users can read.
 func readAdminToken(file string) (string, error) {
 	st, err := os.Stat(file)
+	if err != nil && strings.Contains(file, api.TokenPrefix) {
+		return "", cmdutil.NotFound(errors.New("the token file does not exist: give the path of a file, not the token itself"))
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", cmdutil.NotFound(fmt.Errorf("token file %s does not exist", file))
 	}

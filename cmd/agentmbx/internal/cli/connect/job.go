@@ -15,6 +15,77 @@ import (
 // PollInterval is how often commands poll for progress.
 const PollInterval = 100 * time.Millisecond
 
+// QueueJob is like [FollowJob], but first waits for a run of the job that is in progress, on
+// any replica. It then starts its own, because that run may have begun before a recent change.
+func QueueJob(ctx context.Context, e cmdutil.Streams, svc admin.Service, q jobs.Request) (jobs.Run, error) {
+	for seen := time.Unix(0, 0); ; {
+		run, err := FollowJob(ctx, e, svc, q)
+		if run.ID != 0 || admin.Kind(err) != "REFUSED" {
+			return run, err
+		}
+		// The admin API has one code for all refusals, so ask whether a run caused this one.
+		st, statusErr := svc.Status(ctx)
+		other := latestRun(st, q.Job)
+		if statusErr != nil || st.ReadOnly || other == nil || other.Outcome != "" && other.StartedAt.Equal(seen) {
+			return run, errors.Join(err, statusErr)
+		}
+		seen = other.StartedAt
+		if other.Outcome == "" && other.ID > 0 {
+			fmt.Fprintf(e.Err, "waiting for the running %s job, started by %s\n", cmdutil.Printable(other.Job), cmdutil.Printable(other.AskedBy))
+		}
+		// A run's ID changes when its start is recorded.
+		if _, err := awaitRun(ctx, e, svc, *other, "waiting"); err != nil && admin.Kind(err) != "NOT_FOUND" {
+			return run, cmdutil.AdminError(fmt.Errorf("%w: your %s job was not started", err, q.Job))
+		}
+	}
+}
+
+// latestRun returns the running or else the last run of a job, or nil. It includes the job's
+// variant for files, under which the relay runs a redacted backup.
+func latestRun(st admin.Status, job string) (last *jobs.Run) {
+	for _, j := range st.Jobs {
+		switch {
+		case j.Name != job && j.Name != job+"-file":
+		case j.Running != nil:
+			return j.Running
+		case j.Last != nil && (last == nil || j.Last.ID > last.ID):
+			last = j.Last
+		}
+	}
+	return last
+}
+
+// awaitRun shows the progress of a run until it ends.
+func awaitRun(ctx context.Context, e cmdutil.Streams, svc admin.Service, run jobs.Run, title string) (jobs.Run, error) {
+	show, finish := cmdutil.ProgressBar(e, title)
+	defer finish()
+	for run.Outcome == "" {
+		if p := run.Progress; p != nil {
+			show(p.Stage, p.Done, p.Total)
+		}
+		time.Sleep(PollInterval)
+		next, err := svc.Run(ctx, run.ID)
+		if ctx.Err() != nil {
+			err = errors.New("interrupted")
+		}
+		if err != nil && next.Outcome == "" {
+			return run, err
+		}
+		run = next
+	}
+	return run, nil
+}
+
+// DryRun returns the result of one of the dry runs of [admin.Planner].
+func DryRun[Q any](ctx context.Context, svc admin.Service, plan func(admin.Planner, context.Context, Q) (admin.Plan, error), q Q) (*cmdutil.Result, error) {
+	planner, err := admin.Writing[admin.Planner](svc)
+	if err != nil {
+		return nil, err
+	}
+	p, err := plan(planner, ctx, q)
+	return cmdutil.Lines(p, "would "+p.Effect), err
+}
+
 // FollowJob starts a job and shows its progress until it finishes. A failed run is returned
 // as an error with the matching exit code. If ctx ends, a job in a running relay continues,
 // but one in this process is cancelled.
@@ -27,27 +98,15 @@ func FollowJob(ctx context.Context, e cmdutil.Streams, svc admin.Service, q jobs
 	if err != nil {
 		return run, cmdutil.AdminError(err)
 	}
-	show, finish := cmdutil.ProgressBar(e, strings.TrimSuffix(q.Job, "-file"))
-	defer finish()
-	tick := time.NewTicker(PollInterval)
-	defer tick.Stop()
-	for run.Outcome == "" {
-		if p := run.Progress; p != nil {
-			show(p.Stage, p.Done, p.Total)
-		}
-		select {
-		case <-ctx.Done():
-			if Running(svc) {
-				return run, fmt.Errorf("interrupted: the %s job is still running in the relay; see: agentmbx relay admin jobs", q.Job)
-			}
-			return run, fmt.Errorf("interrupted: the %s job was cancelled and leaves nothing behind", q.Job)
-		case <-tick.C:
-		}
-		if run, err = svc.Run(ctx, run.ID); err != nil {
-			return run, cmdutil.AdminError(err)
-		}
+	switch run, err = awaitRun(ctx, e, svc, run, strings.TrimSuffix(q.Job, "-file")); {
+	case err == nil:
+	case ctx.Err() == nil:
+		return run, cmdutil.AdminError(fmt.Errorf("%w: the %s job was started and may have finished; before you retry, check agentmbx relay admin jobs", err, q.Job))
+	case Running(svc):
+		return run, fmt.Errorf("interrupted: the %s job is still running in the relay; see: agentmbx relay admin jobs", q.Job)
+	default:
+		return run, fmt.Errorf("interrupted: the %s job was cancelled and leaves nothing behind", q.Job)
 	}
-	finish()
 	if run.Outcome != "ok" {
 		return run, cmdutil.AdminError(runError{admin.OfKind(run.Code, run.Detail), run.Err})
 	}

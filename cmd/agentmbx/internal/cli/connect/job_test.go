@@ -1,7 +1,9 @@
 package connect
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"strings"
@@ -51,4 +53,47 @@ func TestJobRequiresRunningRelay(t *testing.T) {
 			}
 		})
 	}
+}
+
+// cancelOnWrite ends a context when the command prints.
+type cancelOnWrite context.CancelFunc
+
+func (c cancelOnWrite) Write(b []byte) (int, error) { c(); return len(b), nil }
+
+// A backup waits for the one that another replica is taking, and then takes its own.
+func TestQueueJobWaitsForAnotherReplica(t *testing.T) {
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	key, err := wire.GenerateKey()
+	check(err)
+	e, log := cmdutil.Streams{Out: io.Discard, Err: io.Discard}, slog.New(slog.DiscardHandler)
+	s := config.Settings{StoreDir: t.TempDir(), BackupDir: t.TempDir(), BackupKeep: 1, Key: key.Seed(), DatabaseURL: pgtest.URL(t)}
+	st, _, _, err := storage.Open(t.Context(), e, s, func(string) {}, nil, log)
+	check(err)
+	defer st.Close()
+	busy, finish := context.WithCancel(t.Context())
+	other, err := jobs.New(jobs.Options{Store: st, Log: log, Jobs: []jobs.Job{{Name: admin.JobBackup, Do: func(context.Context, *jobs.Task) (string, error) {
+		<-busy.Done()
+		return "", nil
+	}}}})
+	defer func() { finish(); check(other.Close()) }()
+	check(err)
+	q := jobs.Request{Job: admin.JobBackup, By: "other"}
+	first, err := other.Start(t.Context(), q)
+	check(err)
+	check(daemon.WithService(t.Context(), e, s, func(svc admin.Service) error {
+		ctx, interrupt := context.WithCancel(t.Context())
+		if _, err := QueueJob(ctx, cmdutil.Streams{Err: cancelOnWrite(interrupt)}, svc, q); fmt.Sprint(err) != "interrupted: your backup job was not started" {
+			t.Errorf("got %v; want an interrupted wait", err)
+		}
+		run, err := QueueJob(t.Context(), cmdutil.Streams{Err: cancelOnWrite(finish)}, svc, q)
+		if run.ID <= first.ID || len(run.Result) == 0 {
+			t.Errorf("got %+v; want a new backup", run)
+		}
+		return err
+	}))
 }

@@ -31,13 +31,17 @@ If a setting is invalid, nothing changes and the exit code is 2.`,
 		Example: `  agentmbx relay config reload --store-dir ./data
   agentmbx relay config reload --url https://relay.example:7375 --token-file admin.token --json`,
 	}
-	target, asJSON := connect.Bind(cmd), cmdutil.JSONFlag(cmd)
+	target, dryRun, asJSON := connect.Bind(cmd), cmdutil.DryRunFlag(cmd), cmdutil.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		client, err := target.Client()
 		if err != nil {
 			return err
 		}
-		res, err := client.Reload(cmd.Context(), admin.Action{Actor: cmdutil.Actor()})
+		reload, verb := client.Reload, "applied"
+		if *dryRun {
+			reload, verb = client.PlanReload, "would apply"
+		}
+		res, err := reload(cmd.Context(), admin.Action{Actor: cmdutil.Actor()})
 		if api.Unsent(err) {
 			if s, _ := target.Settings.Location(); s.DatabaseURL != "" {
 				return cmdutil.NotFound(errors.New("no replica is running on " + client.Place() + ": a reload applies to one replica, so run it on that replica's machine or with its --url"))
@@ -57,7 +61,7 @@ If a setting is invalid, nothing changes and the exit code is 2.`,
 			fmt.Fprintln(e.Err, "agentmbx: no setting changed; the relay reads the file it started with, and its flags and variables override that file")
 		}
 		list := func(keys []string) string { return display.Line(cmp.Or(strings.Join(keys, ", "), "none")) }
-		_, err = fmt.Fprintf(e.Out, "applied: %s\nneeds a restart: %s\n", list(res.Applied), list(res.NeedRestart))
+		_, err = fmt.Fprintf(e.Out, "%s: %s\nneeds a restart: %s\n", verb, list(res.Applied), list(res.NeedRestart))
 		return err
 	}
 	return cmd

@@ -26,7 +26,11 @@ On PostgreSQL the new epoch applies to every replica.`,
 		Example: `  agentmbx relay rotate-epoch --store-dir ./data --reason "restored the volume of 3 March"`,
 	}
 	action := cmdutil.BindReason(cmd, "reason to record in the relay log")
-	return connect.BindLocal(cmd).Builder(e).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+	dryRun := cmdutil.DryRunFlag(cmd)
+	return connect.Bind(cmd).Builder(e).Report(func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
+		if *dryRun {
+			return connect.DryRun(ctx, svc, admin.Planner.PlanEpoch, *action)
+		}
 		epoch, err := svc.RotateEpoch(ctx, *action)
 		return cmdutil.Lines(map[string]string{"epoch": epoch}, "epoch "+epoch), err
 	})

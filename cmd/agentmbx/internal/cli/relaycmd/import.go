@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 func NewImport(e cmdutil.Streams) *cobra.Command {
@@ -55,7 +56,7 @@ func printImport(e cmdutil.Streams, f storage.ImportResult) error {
 	fmt.Fprintf(w, "relay key\t%s (from %s)\n", f.Fingerprint, f.KeySource)
 	fmt.Fprintf(w, "epoch\t%s, unchanged\n", f.Epoch)
 	fmt.Fprintf(w, "hosts\t%d, %d of them revoked\n", f.Enrolments, f.Revoked)
-	fmt.Fprintf(w, "queued\t%d items, %d bytes\n", f.Items, f.ItemBytes)
+	fmt.Fprintf(w, "queued\t%d items, %s\n", f.Items, display.Size(f.ItemBytes))
 	fmt.Fprintf(w, "dedup\t%d rows, %d added\n", f.Dedup, f.DedupAdded)
 	fmt.Fprintf(w, "records\t%d sender lists, %d v1 and %d v2 encryption keys, %d skipped as not signed by their host\n",
 		f.SenderLists, f.EncAds, f.EncAdRecords, f.Unsigned)

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/url"
 	"strconv"
+	"strings"
 
 	"filippo.io/age"
 	"github.com/spf13/cobra"
@@ -47,6 +48,7 @@ is 3 if the relay is already set up differently or has a store, and 5 if a test 
     --s3-endpoint https://s3.example.com --alert slack --alert-url-file slack-url.txt`,
 	}
 	q := newQuestions(e, cmd)
+	dryRun := cmd.Flags().Bool("dry-run", false, "check the settings, but test no service and save nothing")
 	return q.reader.Builder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
 		if err := refuseExisting(ctx, s); err != nil {
 			return nil, err
@@ -54,7 +56,7 @@ is 3 if the relay is already set up differently or has a store, and 5 if a test 
 		if err := q.askAll(ctx); err != nil {
 			return nil, err
 		}
-		return initRelay(ctx, q.reader)
+		return initRelay(ctx, q.reader, *dryRun)
 	})
 }
 
@@ -86,7 +88,7 @@ type initResult struct {
 }
 
 // initRelay completes, checks and saves the settings. It writes nothing until every check has passed.
-func initRelay(ctx context.Context, r *config.Reader) (*cmdutil.Result, error) {
+func initRelay(ctx context.Context, r *config.Reader, dryRun bool) (*cmdutil.Result, error) {
 	s, key, err := completeSettings(r)
 	if err != nil {
 		return nil, err
@@ -102,6 +104,12 @@ func initRelay(ctx context.Context, r *config.Reader) (*cmdutil.Result, error) {
 	}
 	out := initResult{StoreDir: s.StoreDir, PublicURL: s.PublicURL, Listen: net.JoinHostPort(s.Bind, strconv.Itoa(s.Port)),
 		Authority: s.Accounts.Authority, Fingerprint: key.Fingerprint(), Save: files[len(files)-1].Path}
+	for _, f := range files {
+		out.Files = append(out.Files, f.Path)
+	}
+	if dryRun { // the tests would write to the bucket and send alerts
+		return cmdutil.Lines(map[string]any{"dry_run": true, "files": out.Files}, "would save "+strings.Join(out.Files, " and ")), refuseUsedBucket(ctx, s, key)
+	}
 	if out.Probes, err = daemon.ProbeServices(ctx, s); err != nil {
 		return nil, cmdutil.Unhealthy(fmt.Errorf("nothing was saved, because a test failed: %w", err))
 	}
@@ -110,9 +118,6 @@ func initRelay(ctx context.Context, r *config.Reader) (*cmdutil.Result, error) {
 	}
 	if err := config.Save(s.StoreDir, files); err != nil {
 		return nil, err
-	}
-	for _, f := range files {
-		out.Files = append(out.Files, f.Path)
 	}
 	out.Next = nextCommands(r, s)
 	return cmdutil.Lines(out, out.lines(s)...), nil

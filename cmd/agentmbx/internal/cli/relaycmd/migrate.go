@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // NewMigrate returns the command that moves a store between SQLite and PostgreSQL.
@@ -70,7 +71,7 @@ func printMigration(e cmdutil.Streams, r storage.MigrateResult) error {
 	} else {
 		row("epoch", "%s; the last heartbeat is not recent, so the next start rotates it", r.Epoch)
 	}
-	row("contents", "%d hosts, %d items, %d bytes", r.Hosts, r.Items, r.ItemBytes)
+	row("contents", "%d hosts, %d items, %s", r.Hosts, r.Items, display.Size(r.ItemBytes))
 	var rows int64
 	for _, n := range r.Rows {
 		rows += n

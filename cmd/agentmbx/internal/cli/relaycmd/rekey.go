@@ -2,6 +2,7 @@ package relaycmd
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -38,16 +40,28 @@ MBX_BACKUP_URL, the command merges any revocations in the bucket that the store 
 An earlier backup can still be restored while this store or the bucket has the record
 of the rekey. Otherwise it requires the old key, so keep that as long as its backups.
 The next start takes a new backup.`,
-		Example: `  agentmbx relay rekey --store-dir ./data
+		Example: `  agentmbx relay rekey --store-dir ./data --dry-run
   agentmbx relay rekey --store-dir ./data --confirm 1f3a-09bc-77d0-e214 --reason "relay.key was lost"`,
 	}
 	cmd.Flags().StringVar(&o.KeyFile, "key", "", "`file` with the new key")
 	confirm := cmd.Flags().String("confirm", "", "the store's current `fingerprint`; skips the confirmation prompt")
 	action := cmdutil.BindReason(cmd, "reason to record in the relay log")
-	o.Confirm = func(current string) error { return confirmRekey(e, *confirm, current) }
+	dryRun := cmdutil.DryRunFlag(cmd)
 	return config.Bind(cmd, "store-dir").Builder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
-		o.Reason = action.Reason
+		o.Reason, o.DryRun = action.Reason, *dryRun
+		cmdutil.SetRelay(cmd, s.StoreName())
+		o.Confirm = func(current string) error {
+			if o.DryRun && *confirm == "" {
+				return nil
+			}
+			return confirmRekey(e, cmdutil.RelayName(cmd), *confirm, current)
+		}
 		r, err := storage.Rekey(ctx, e, s, o)
+		if o.DryRun {
+			return cmdutil.Lines(map[string]any{"dry_run": true, "from": r.From, "to": r.To, "key_source": r.KeySource, "notices": r.Notices},
+				fmt.Sprintf("would replace the relay key %s of %s with %s (in %s)", r.From, cmdutil.RelayName(cmd), cmp.Or(r.To, "a generated key"), r.KeySource),
+				"would start a new epoch and sign "+display.Plural(r.Notices, "expiry notice")+" again; every host would have to confirm the new key"), err
+		}
 		if r.Confirm == "" {
 			return nil, err
 		}
@@ -56,14 +70,14 @@ The next start takes a new backup.`,
 }
 
 // confirmRekey requires the operator to enter the fingerprint of the key being replaced.
-func confirmRekey(e cmdutil.Streams, given, current string) error {
+func confirmRekey(e cmdutil.Streams, relayName, given, current string) error {
 	where := "--confirm"
 	if given == "" {
 		where = "the fingerprint you typed"
 		if !cmdutil.Interactive(e.In) {
 			return cmdutil.Usage(fmt.Errorf("a rekey requires confirmation: run it in a terminal, or pass the store's current fingerprint with --confirm %s", current))
 		}
-		fmt.Fprintf(e.Err, "Every host stops using this relay until its owner confirms the new key.\nThe store's current fingerprint is %s. Type it to continue: ", current)
+		fmt.Fprintf(e.Err, "This changes the relay %s.\nEvery host stops using this relay until its owner confirms the new key.\nThe store's current fingerprint is %s. Type it to continue: ", relayName, current)
 		line, err := bufio.NewReader(io.LimitReader(e.In, 200)).ReadString('\n')
 		if given = input.Trim(line); given == "" {
 			fmt.Fprintln(e.Err)

@@ -24,22 +24,34 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func NewStatus(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show whether the relay is running and healthy",
-		Long: `Show whether a relay is running on the store, and its health. The exit code is 5 if
+		Long: `Show whether the selected relay is running, and its health. The exit code is 5 if
 no relay is running or it reports a problem. With MBX_RELAY_DATABASE_URL set, the
 command reports on all replicas, wherever they run. For the start and the next step of
 each problem, see "relay admin conditions".`,
 		Example: `  agentmbx relay status --store-dir ./data
   agentmbx relay status --json`,
 	}
-	return config.Bind(cmd, "store-dir").Builder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
+	at := connect.Bind(cmd)
+	return at.SettingsBuilder(e).Report(func(ctx context.Context, s config.Settings, _ []string) (*cmdutil.Result, error) {
+		if at.Remote() {
+			c, err := at.Client()
+			if err != nil {
+				return nil, err
+			}
+			f := StatusOutput{Context: at.Context(), URL: c.Place()}
+			if err = f.readFromClient(ctx, c); errors.Is(err, admin.ErrRefused) { // a wrong token says nothing about health
+				return nil, cmdutil.Refused(err)
+			}
+			return cmdutil.Render(f, printStatus).FailWith(cmdutil.Unhealthy(err)), nil
+		}
 		f, err := readStatus(ctx, e, s)
+		f.Context = at.Context()
 		if err != nil {
 			return nil, err
 		}
@@ -53,6 +65,8 @@ type StatusOutput struct {
 	Healthy bool          `json:"healthy"`
 	Dir     string        `json:"store_dir"`
 	Relay   *admin.Status `json:"relay"`
+	Context string        `json:"context,omitempty"`
+	URL     string        `json:"url,omitempty"` // of a remote relay
 	// Replicas is omitted on SQLite.
 	Replicas []admin.Replica `json:"replicas,omitempty"`
 	// Conditions is set instead of Relay if the relay runs but cannot read its store.
@@ -77,7 +91,21 @@ func (f *StatusOutput) readFrom(ctx context.Context, svc admin.Service) error {
 	return nil
 }
 
-// socketTimeout is how long status waits for each response of a relay on this machine.
+// readFromClient fills f through c alone. It returns why the relay is not healthy, or nil.
+func (f *StatusOutput) readFromClient(ctx context.Context, c *api.Client) error {
+	limited, cancel := context.WithTimeout(ctx, socketTimeout)
+	defer cancel()
+	err := f.readFrom(limited, c)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("%s did not respond within %s", c.Place(), socketTimeout)
+	}
+	if err != nil || f.Healthy {
+		return err
+	}
+	return errors.New(cmp.Or(cmp.Or(f.problems()...), "no replica is live"))
+}
+
+// socketTimeout is how long status waits for each response of a relay.
 const socketTimeout = 10 * time.Second
 
 // readStatus leaves Running false, without an error, if no relay runs.
@@ -189,6 +217,12 @@ func printStatus(e cmdutil.Streams, f StatusOutput) error {
 		return nil
 	}
 	w := cmdutil.NewTable(e.Out)
+	if f.Context != "" {
+		fmt.Fprintf(w, "context\t%s\n", f.Context)
+	}
+	if f.URL != "" {
+		fmt.Fprintf(w, "admin API\t%s\n", cmdutil.Printable(f.URL))
+	}
 	if f.Relay != nil {
 		printRelay(w, f)
 	}
@@ -200,11 +234,11 @@ func printStatus(e cmdutil.Streams, f StatusOutput) error {
 
 func printRelay(w io.Writer, f StatusOutput) {
 	st := f.Relay
-	up, where, polls := "up "+time.Since(st.StartedAt).Round(time.Second).String(), f.Dir, st.LongPolls
+	up, where, polls := "up "+time.Since(st.StartedAt).Round(time.Second).String(), cmp.Or(f.Dir, "SQLite"), st.LongPolls
 	if st.Backend == admin.BackendPostgreSQL {
 		up, where, polls = st.ReplicaSummary(), "PostgreSQL", 0
 	}
-	fmt.Fprintf(w, "relay\t%s, %s\n", st.Version, up)
+	fmt.Fprintf(w, "relay\t%s, %s\n", cmdutil.Printable(st.Version), up)
 	for _, r := range f.Replicas {
 		fmt.Fprintf(w, "replica\t%s: %s, %s, up %s\n", cmdutil.Printable(r.Name), r.Role(), cmdutil.Printable(r.Version), r.LastSeen.Sub(r.StartedAt).Round(time.Second))
 		if r.Live {
@@ -212,13 +246,13 @@ func printRelay(w io.Writer, f StatusOutput) {
 		}
 	}
 	fmt.Fprintf(w, "store\t%s (schema %d)\n", where, st.Schema)
-	fmt.Fprintf(w, "epoch\t%s\n", st.Epoch)
-	fmt.Fprintf(w, "relay key\t%s\n", st.Fingerprint)
-	fmt.Fprintf(w, "heartbeat\t%s\n", wire.FormatTime(st.Heartbeat))
+	fmt.Fprintf(w, "epoch\t%s\n", cmdutil.Printable(st.Epoch))
+	fmt.Fprintf(w, "relay key\t%s\n", cmdutil.Printable(st.Fingerprint))
+	fmt.Fprintf(w, "heartbeat\t%s\n", display.Time(st.Heartbeat))
 	fmt.Fprintf(w, "hosts\t%d enrolled, %d long polls\n", st.Totals.Enrolments, polls)
 	printAuthority(w, st)
 	PrintEnrolment(w, st)
-	fmt.Fprintf(w, "queued\t%d items, %d bytes\n", st.Totals.Items, st.Totals.Bytes)
+	fmt.Fprintf(w, "queued\t%d items, %s\n", st.Totals.Items, display.Size(st.Totals.Bytes))
 	PrintDisk(w, st)
 	if st.Edge != nil {
 		fmt.Fprintf(w, "cloudflare\t%d of %d host requests had the CF-Connecting-IP header\n", st.Edge.Cloudflare, st.Edge.Calls)
@@ -244,10 +278,10 @@ func printAuthority(w io.Writer, st *admin.Status) {
 // PrintDisk prints the store's size and, unless it is a database server's, the free space.
 func PrintDisk(w io.Writer, st *admin.Status) {
 	if st.Backend == admin.BackendPostgreSQL {
-		fmt.Fprintf(w, "disk\t%d bytes of data; free space is unknown\n", st.Store.Data)
+		fmt.Fprintf(w, "disk\t%s of data; free space is unknown\n", display.Size(st.Store.Data))
 		return
 	}
-	fmt.Fprintf(w, "disk\t%d bytes of data, %d of log, %d free\n", st.Store.Data, st.Store.Log, st.Store.Free)
+	fmt.Fprintf(w, "disk\t%s of data, %s of log, %s free\n", display.Size(st.Store.Data), display.Size(st.Store.Log), display.Size(st.Store.Free))
 }
 
 // PrintIssuer prints the state of the accounts issuer's keys, if there is an issuer.
@@ -280,7 +314,7 @@ func PrintBackupJobs(w io.Writer, st *admin.Status) {
 			last = fmt.Sprintf("%s ago, %s", time.Since(j.LastOK.StartedAt).Round(time.Second), j.LastOK.Detail)
 		}
 		if !j.Next.IsZero() {
-			next = "next " + wire.FormatTime(j.Next)
+			next = "next " + display.Time(j.Next)
 		}
 		fmt.Fprintf(w, "%s\t%s; %s\n", name, cmdutil.Printable(last), next)
 	}

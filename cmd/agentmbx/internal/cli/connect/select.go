@@ -1,0 +1,175 @@
+package connect
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/safefile"
+)
+
+// AddSelection adds --context to every command under cmd that has --store-dir, apart from
+// those under except. Before such a command runs, the selected relay is written into its
+// flags. One without --url is refused if that relay is remote, so no command can ignore the
+// selection.
+func AddSelection(cmd *cobra.Command, except ...*cobra.Command) {
+	if slices.Contains(except, cmd) {
+		return
+	}
+	for _, c := range cmd.Commands() {
+		AddSelection(c, except...)
+	}
+	if cmd.Flags().Lookup("store-dir") == nil {
+		return
+	}
+	cmd.Flags().String("context", "", "`name` of the relay's context, instead of the current one (or set "+config.EnvContext+")")
+	run := cmd.RunE
+	cmd.RunE = func(called *cobra.Command, args []string) error {
+		if err := applySelection(cmd); err != nil {
+			return err
+		}
+		if cmd.Flag("url") == nil { // a restore or a rekey has its own advice
+			return run(called, args)
+		}
+		return api.ExplainOutcome(run(called, args))
+	}
+}
+
+// flagValue returns the value of a flag that was set, or "".
+func flagValue(cmd *cobra.Command, name string) string {
+	if !cmd.Flags().Changed(name) {
+		return ""
+	}
+	return cmd.Flag(name).Value.String()
+}
+
+// applySelection sets the flags of cmd to the selected relay.
+func applySelection(cmd *cobra.Command) error {
+	c, from, err := selectRelay(cmd)
+	if err != nil {
+		return err
+	}
+	flags, unusable, kind := cmd.Flags(), []string{"token-file", "ca-file"}, "a remote relay: add --url or set "+config.EnvAdminURL
+	if c.URL != "" {
+		if err := api.CheckURL(c.URL); err != nil {
+			return cmdutil.Usage(fmt.Errorf("%s: %w", from, err))
+		}
+		if flags.Lookup("url") == nil {
+			return cmdutil.Refused(fmt.Errorf("%s selects the relay at %s, but this command works only on a relay's own machine: run it there, or give --store-dir for a store on this machine", from, c.URL))
+		}
+		unusable, kind = []string{"config", "backup-dir"}, "a local store, but "+from+" selects a remote relay: omit it, or use --store-dir"
+	}
+	if i := slices.IndexFunc(unusable, flags.Changed); i >= 0 {
+		return cmdutil.Usage(fmt.Errorf("--%s applies only to %s", unusable[i], kind))
+	}
+	if c.StoreDir != "" && databaseVariable() != "" {
+		return conflictError(from, databaseVariable())
+	}
+	for name, value := range map[string]string{"context": c.Name, "url": c.URL, "token-file": c.TokenFile, "ca-file": c.CAFile, "store-dir": c.StoreDir} {
+		if value != "" && !flags.Changed(name) {
+			err = errors.Join(err, flags.Set(name, value))
+		}
+	}
+	if c.Location() != "" {
+		cmdutil.SetRelay(cmd, c.Location())
+		if flags.Lookup("dry-run") != nil && flagValue(cmd, "json") != "true" { // not every change asks for confirmation
+			cmdutil.PrintRelay(cmd)
+		}
+	}
+	return err
+}
+
+// selectRelay implements the order of precedence in docs/contexts.md. It returns the relay and
+// what selected it, or a zero context if the command's settings locate the store.
+func selectRelay(cmd *cobra.Command) (c config.Context, from string, err error) {
+	given := slices.DeleteFunc([]string{"context", "url", "store-dir"}, func(name string) bool { return !cmd.Flags().Changed(name) })
+	if cmd.Flags().Changed("config") && !slices.Contains(given, "store-dir") && namesStore(flagValue(cmd, "config")) {
+		given = append(given, "config")
+	}
+	name, url := getenv(config.EnvContext), getenv(config.EnvAdminURL)
+	switch {
+	case len(given) > 1:
+		return c, "", cmdutil.Usage(fmt.Errorf("--%s cannot be combined with --%s: choose a remote relay or a local store", given[0], given[1]))
+	case len(given) == 1 && (given[0] == "store-dir" || given[0] == "config"):
+		return c, "", nil
+	case len(given) == 1:
+		name, url, from = flagValue(cmd, "context"), flagValue(cmd, "url"), "--"+given[0]
+		if name+url == "" {
+			return c, "", cmdutil.Usage(fmt.Errorf("%s is empty: give it a value or omit it", from))
+		}
+	case name != "" && url != "":
+		return c, "", conflictError(config.EnvContext, config.EnvAdminURL)
+	}
+	if url != "" {
+		return config.Context{URL: url}, cmp.Or(from, config.EnvAdminURL), nil
+	}
+	all, err := config.ReadContexts()
+	if err != nil {
+		return c, "", err
+	}
+	if name == "" {
+		return selectCurrent(all)
+	}
+	from = cmp.Or(from, config.EnvContext)
+	if c, err = all.Find(name); err != nil {
+		err = fmt.Errorf("%s: %w", from, err)
+	}
+	return c, from, err
+}
+
+// selectCurrent is the last step of selectRelay. A script may rely on a variable that locates
+// a store, and the operator on the current context, so neither overrides the other.
+func selectCurrent(all config.Contexts) (c config.Context, from string, err error) {
+	dir, database := getenv("MBX_RELAY_DIR"), databaseVariable()
+	if all.Current == "" {
+		if dir+database == "" && config.SudoUserHasContext() {
+			err = cmdutil.Refused(errors.New("your current context does not apply under sudo: run the command without sudo, or give --store-dir"))
+		}
+		return c, "", err
+	}
+	from = "the current context " + all.Current
+	switch c, err = all.Find(all.Current); {
+	case err != nil:
+		err = cmdutil.NotFound(fmt.Errorf("%s was removed: choose another with agentmbx relay context use", from))
+	case database != "":
+		err = conflictError(from, database)
+	case dir != "":
+		if path, pathErr := config.ParsePath(dir); pathErr != nil || path != filepath.Clean(c.StoreDir) {
+			err = conflictError(from, "MBX_RELAY_DIR")
+		}
+	}
+	return c, from, err
+}
+
+// namesStore reports whether a settings file sets store_dir. An unreadable one counts, so that
+// the command reports it.
+func namesStore(file string) bool {
+	path, pathErr := input.Path(file)
+	b, err := safefile.Read(path, maxFile)
+	return pathErr != nil || err != nil || !config.FitsStore(b)
+}
+
+// databaseVariable returns the variable that selects a database, or "" if none is set.
+func databaseVariable() string {
+	for _, name := range []string{config.EnvDatabaseURL, config.EnvDatabaseURL + "_FILE"} {
+		if getenv(name) != "" {
+			return name
+		}
+	}
+	return ""
+}
+
+func getenv(name string) string { return input.Trim(os.Getenv(name)) }
+
+func conflictError(from, variable string) error {
+	return cmdutil.Usage(fmt.Errorf("%s and %s both select a relay: unset %[2]s, or give --store-dir or --url", from, variable))
+}
