@@ -8,6 +8,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 const (
@@ -34,12 +35,15 @@ type StatsBucket struct {
 	Minutes   int          `json:"minutes"`    // its length
 	UpMinutes int          `json:"up_minutes"` // minutes in which the relay took a sample
 	Values    *store.Stats `json:"values"`     // nil if there was no sample
+	// MinutesBeforeStore is the part of Minutes before the store existed. It is not downtime.
+	MinutesBeforeStore int `json:"minutes_before_store,omitempty"`
 }
 
 // Add extends b by the period that follows it.
 func (b *StatsBucket) Add(next StatsBucket) {
 	b.Minutes += next.Minutes
 	b.UpMinutes += next.UpMinutes
+	b.MinutesBeforeStore += next.MinutesBeforeStore
 	if next.Values == nil {
 		return
 	}
@@ -84,10 +88,18 @@ func (r *Relay) Stats(ctx context.Context, since time.Time, step time.Duration) 
 	if err != nil {
 		return StatsReport{}, storeError(err)
 	}
+	info, err := storeio.View(ctx, r.history.Store, store.Reader.Info)
+	if err != nil {
+		return StatsReport{}, storeError(err)
+	}
+	// A store that is created late in a minute may have no sample of that minute.
+	firstFullMinute := info.CreatedAt.Add(time.Minute - 1).Truncate(time.Minute)
 	report := StatsReport{Since: since, Until: now, StepSeconds: int64(step / time.Second), Total: StatsBucket{At: since}}
 	report.Buckets = statsBuckets(rollups, since, end, step)
-	for _, b := range report.Buckets {
-		report.Total.Add(b)
+	for i := range report.Buckets {
+		b := &report.Buckets[i]
+		b.MinutesBeforeStore = max(0, min(int(firstFullMinute.Sub(b.At)/time.Minute), b.Minutes-b.UpMinutes))
+		report.Total.Add(*b)
 	}
 	return report, nil
 }

@@ -79,3 +79,12 @@ func TestStatsCharts(t *testing.T) {
 	}
 	golden.RequireEqual(t, []byte(strings.Join(drawn, "\n\n")+"\n"))
 }
+
+func TestTimeBeforeTheStoreIsNotDowntime(t *testing.T) {
+	t.Parallel()
+	r := newRealRelay(t)
+	for _, period := range statsPeriods {
+		r.command("stats " + period.name).sees("last " + period.name).lacks("down").lacks("×")
+	}
+	r.advance(10*time.Minute).sees("relay down", "×××")
+}

@@ -106,7 +106,7 @@ func statsLines(m detailScreen[statsView], w, h int) []string {
 	repeat := max(1, cells/len(columns))
 	height := max(1, (h-3)/len(statsSeries))
 	caption := fmt.Sprintf("last %s · %s per bar · UTC", v.period.name, display.Duration(step))
-	if total := v.report.Total; total.UpMinutes < total.Minutes {
+	if hasDowntime(v.report.Total) {
 		caption += " · × relay down, ~ partly down"
 	}
 	lines := []string{m.theme.Faint(widget.Truncate(caption, w))}
@@ -177,15 +177,20 @@ func barChart(values []int64, height, repeat int) []string {
 	return lines
 }
 
+func hasDowntime(b relay.StatsBucket) bool { return b.UpMinutes+b.MinutesBeforeStore < b.Minutes }
+
 // timeAxis draws a line that marks the columns with downtime, and the times below it.
 func timeAxis(columns []relay.StatsBucket, repeat int, layout string) []string {
 	const labelCells = 10 // minimum distance between labels
 	var axis, times string
 	for i, b := range columns {
 		mark := "─"
-		if b.Values == nil {
+		switch {
+		case b.MinutesBeforeStore == b.Minutes:
+			mark = " "
+		case b.Values == nil:
 			mark = "×"
-		} else if b.UpMinutes < b.Minutes {
+		case hasDowntime(b):
 			mark = "~"
 		}
 		axis += strings.Repeat(mark, repeat)
