@@ -25,12 +25,14 @@ import (
 // For a real restore it only shows the command, because the relay must be stopped first.
 type backupsScreen struct {
 	pane
-	rows      []backup.Entry
-	loaded    bool
-	table     widget.Table
-	lastDrill *drill.Receipt // the latest drill in the relay log, or nil
-	tracker   runTracker
-	filter    filter
+	rows         []backup.Entry
+	loaded       bool
+	table        widget.Table
+	lastDrill    *drill.Receipt // the latest drill in the relay log, or nil
+	tracker      runTracker
+	newBackup    string // hash of a backup that was taken here, until it is listed and selected
+	requestedRun int64  // the last run that was started here
+	filter       filter
 }
 
 // backupsData is what the screen loads.
@@ -119,6 +121,12 @@ func (m backupsScreen) childPane() pane {
 
 func (m backupsScreen) applyLoad(v backupsData) (screen, tea.Cmd) {
 	m.rows, m.lastDrill, m.loaded = v.rows, v.drill, true
+	if e, ok := findByID(m.rows, m.newBackup, func(e backup.Entry) string { return e.Receipt.SHA256 }); ok && m.newBackup != "" {
+		m.table.Selected, m.newBackup = e.Path, ""
+		if !m.filter.open {
+			m.filter = filter{}
+		}
+	}
 	m = m.rebuildTable()
 	if v.running != nil && !m.tracker.isRunning() {
 		m.tracker = runTracker{run: *v.running}
@@ -143,6 +151,13 @@ func (m backupsScreen) applyRunUpdate(msg runMsg) (_ screen, cmd tea.Cmd) {
 	wasRunning := m.tracker.isRunning()
 	m.tracker, cmd = m.tracker.applyUpdate(m.env, msg)
 	ended := (wasRunning || msg.started) && !m.tracker.isRunning()
+	if msg.started {
+		m.requestedRun = msg.run.ID
+	}
+	var manifest backup.Receipt
+	if r := m.tracker.run; ended && r.ID == m.requestedRun && r.Job == admin.JobBackup && json.Unmarshal(r.Result, &manifest) == nil {
+		m.newBackup = manifest.SHA256
+	}
 	if ended && !m.isBusy() {
 		if list := m.checklistOf(m.tracker.run); list != nil {
 			m.child = list

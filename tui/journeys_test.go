@@ -171,3 +171,10 @@ func TestOpenViewsAtAnySize(t *testing.T) {
 		}
 	}
 }
+
+func TestNewBackupIsSelected(t *testing.T) {
+	t.Parallel()
+	r := newRealRelay(t)
+	r.press("5", "b", "y").advance(time.Hour).press("/").types("000001").press("enter", "b", "y")
+	r.sees("▸       0s ago", "000002.db").press("j").advance(0).sees("▸    1h00m ago")
+}
