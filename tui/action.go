@@ -3,6 +3,7 @@ package tui
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -105,6 +106,14 @@ func (d env) submitWrite(write func(ctx context.Context, a admin.Action, g dialo
 			return doneMsg{result: r, err: err}
 		}
 	}
+}
+
+// withProgress adds to the error of a batch how many rows the earlier batches changed.
+func withProgress(err error, done, total int) error {
+	if err == nil || done == 0 {
+		return err
+	}
+	return fmt.Errorf("stopped after at least %d of %d: %v", done, total, err) // not wrapped: an unsent batch would read as "nothing was changed"
 }
 
 // callReader calls a method of one of the service's optional read interfaces.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -125,11 +126,20 @@ func approveKeyDialog(p pane, _ []relay.JoinRequest) dialog {
 	}
 }
 
+// decisionBatch keeps a request with long host names within the size limit of the admin API.
+const decisionBatch = 100
+
 func submitDecision(p pane, decide decideFunc, names map[wire.PublicKey]string, hosts func(dialog) []string) func(dialog) tea.Cmd {
 	return p.submitWrite(func(ctx context.Context, a admin.Action, d dialog) (result, error) {
-		r, err := callWriter(ctx, p.svc, decide, admin.ApprovalAction{Action: a, Hosts: hosts(d), Names: names})
-		if err != nil || len(r.Hosts) == 0 {
-			return result{}, err
+		var r admin.ApprovalResult
+		for batch := range slices.Chunk(hosts(d), decisionBatch) {
+			seen := maps.Clone(names)
+			maps.DeleteFunc(seen, func(k wire.PublicKey, _ string) bool { return !slices.Contains(batch, k.String()) })
+			part, err := callWriter(ctx, p.svc, decide, admin.ApprovalAction{Action: a, Hosts: batch, Names: seen})
+			if err != nil || len(part.Hosts) == 0 {
+				return result{}, withProgress(err, len(r.Hosts), len(hosts(d)))
+			}
+			r.Hosts = append(r.Hosts, part.Hosts...)
 		}
 		if len(r.Hosts) == 1 {
 			return result{text: r.Hosts[0].Fingerprint + " is " + r.Hosts[0].State}, nil

@@ -96,7 +96,7 @@ func docs(t *testing.T) string {
 		fmt.Fprintf(&b, "| `%s` | %s |\n", strings.ReplaceAll(s.usage(), "|", `\|`), s.about)
 	}
 	b.WriteString("\n## Keys\n\nEverywhere:\n\n" + keyLines(globalKeys()))
-	b.WriteString("\nIn lists and texts:\n\n" + keyLines(append(widget.MovementKeys(), keys.Open, keys.Filter, keys.Sort, keys.Copy, keys.Mark)))
+	b.WriteString("\nIn lists and texts:\n\n" + keyLines(append(widget.MovementKeys(), keys.Open, keys.Filter, keys.Sort, keys.Copy, keys.Mark, keys.MarkAll, keys.MarkRange)))
 	b.WriteString("\nIn a dialog, `enter` moves to the next field, `y` or the typed name confirms, and `esc`\ncancels. Text fields accept the arrow keys, `home`, `end`, `ctrl+w`, `ctrl+u` and `ctrl+k`.\n\n## Screens\n")
 	for _, v := range docsViews {
 		s := newDriver(t, newFullService())

@@ -40,7 +40,8 @@ func TestEnrolmentsSortAcrossPages(t *testing.T) {
 		copy(e.Key[:], e.Name)
 		f.enrolments = append(f.enrolments, e)
 	}
-	newDriver(t, f).showTab(atEnrolments).press("s", "s").sees("▸  host-2499", "more rows exist", "of 2000+")
+	newDriver(t, f).showTab(atEnrolments).press("s", "s").sees("▸  host-20499", "more rows exist", "of 20000+").
+		press("A").sees("20,000 marked", "stopped at the limit")
 }
 
 func TestEnrolmentsBulkActions(t *testing.T) {

@@ -222,7 +222,7 @@ func forgetDialog(p pane, hosts []admin.Enrolment, idleSince time.Time) dialog {
 				}
 				r, err := forgetter.Forget(ctx, a)
 				if err != nil {
-					return result{}, fmt.Errorf("%d of %d forgotten: %w", all.Done, len(hosts), err)
+					return result{}, withProgress(err, all.Done, len(hosts))
 				}
 				all.Add(r.Outcomes...)
 			}

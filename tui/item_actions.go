@@ -50,7 +50,7 @@ func oneOrMany[T any](list []T, one, many string) string {
 }
 
 func itemLine(it admin.Item) string {
-	return fmt.Sprintf("%s  to %s, seq %d", it.ID, hostName(it.TargetHost), it.Seq)
+	return fmt.Sprintf("%s  from %s to %s", it.ID, hostName(it.Sender), hostName(it.TargetHost))
 }
 
 // dialogText lists the first rows of an action, counts the rest, and ends with the action's effect.
@@ -74,9 +74,13 @@ func submitItemAction(p pane, verb string, list []admin.Item, call func(context.
 		names[it.ItemRef] = fmt.Sprintf("%s to %s, seq %d", it.ID, hostName(it.TargetHost), it.Seq)
 	}
 	return p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (done result, err error) {
-		r, err := call(ctx, admin.ItemAction{Action: a, Items: refs})
-		if err != nil {
-			return done, err
+		var r admin.ItemResult
+		for batch := range slices.Chunk(refs, relay.MaxItems) {
+			part, err := call(ctx, admin.ItemAction{Action: a, Items: batch})
+			if err != nil {
+				return done, withProgress(err, r.Done, len(refs))
+			}
+			r.Outcomes, r.Done, r.Failed, r.Later = append(r.Outcomes, part.Outcomes...), r.Done+part.Done, r.Failed+part.Failed, r.Later+part.Later
 		}
 		for _, o := range r.Outcomes {
 			if o.Problem == relay.ProblemLater {

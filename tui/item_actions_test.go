@@ -10,7 +10,6 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -118,35 +117,16 @@ func TestRemainingItemsStayMarked(t *testing.T) {
 	s.assertCalls("hold 2 by cli:test: loops", "hold 1 by cli:test: loops", "release 1 by cli:test: ").sees("1 left: repeat the action for the rest", "1 marked")
 }
 
-// At most relay.MaxItems rows can be marked. Esc clears the marks before it goes back.
-func TestMarksAreBounded(t *testing.T) {
-	t.Parallel()
-	f := newFullService()
-	f.items = nil
-	for i := range relay.MaxItems + 20 {
-		f.items = append(f.items, admin.Item{ItemRef: relay.ItemRef{Target: f.queues[0].Target.Key, Seq: int64(i + 1), ID: "item"}, TargetHost: f.queues[0].Target, AcceptedAt: clock})
-	}
-	s := newDriver(t, f).showTab(atQueues).press("enter")
-	for range relay.MaxItems + 10 {
-		s.press(" ")
-		if s.app.tabs[atQueues].screen.(listScreen[admin.Queue]).child.(itemsScreen).list.table.WantsMore(keyNamed("down")) {
-			s.press("down") // load the next page
-		}
-	}
-	s.sees("500 marked", "at most 500 rows")
-	s.press("esc").lacks("marked").sees("Queues › studio").press("esc").lacks("Queues › studio")
-}
-
 // If rows move while a dialog is open, the action still applies to the original row, or
 // reports that it is gone.
 func TestRowsMoveUnderDialog(t *testing.T) {
 	t.Parallel()
 	f := newFullService()
-	s := newDriver(t, f).showTab(atQueues).press("enter", "h").types("why").sees(itemIDs + "0000  to studio, seq 1772636000001")
+	s := newDriver(t, f).showTab(atQueues).press("enter", "h").types("why").sees(itemIDs + "0000  from reviewer to studio")
 	f.mu.Lock()
 	f.items = slices.Clone(f.items[1:]) // as if pulled and acknowledged
 	f.mu.Unlock()
-	s.advance(3*time.Second).sees(itemIDs+"0000  to studio, seq 1772636000001", "why").press("enter", "y")
+	s.advance(3*time.Second).sees(itemIDs+"0000  from reviewer to studio", "why").press("enter", "y")
 	s.assertCalls("hold 0 by cli:test: why").sees("✗ gone: held 0 items of 1 · not done: " + itemIDs + "0000")
 
 	// The selection stays on its row when a row is inserted above it.

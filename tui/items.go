@@ -59,19 +59,19 @@ func newItems(p pane, q admin.Queue) screen {
 func itemsSpec(target, sender wire.PublicKey) listSpec[admin.Item] {
 	return listSpec[admin.Item]{
 		filterNames: []string{"kind", "from", "older", "id"}, open: newItem, alwaysMark: true,
-		minFlexWidth: 12, // keeps SEQ and KIND in 80 columns
+		minFlexWidth: 26, // a message ID
 		columns: []widget.Column{
-			{Title: "SEQ", Width: 17, AlignRight: true, Drop: 1},
-			{Title: "KIND", Width: 8, Drop: 2},
-			{Title: "FROM", IsName: true},
-			{Title: "SIZE", Width: 9, AlignRight: true, Drop: 4},
+			{Title: "FROM", Width: 16, IsName: true},
 			{Title: "AGE", Width: 6, AlignRight: true},
+			{Title: "KIND", Width: 8, Drop: 1},
+			{Title: "SIZE", Width: 9, AlignRight: true, Drop: 2},
 			{Title: "EXPIRES", Width: 9, AlignRight: true, Drop: 3},
-			{Title: "ID", Width: 26, IsName: true},
+			{Title: "ID", IsName: true},
+			{Title: "SEQ", Width: 17, AlignRight: true, Drop: 4},
 		},
 		id: func(it admin.Item) string { return refID(it.ItemRef) },
 		row: func(now time.Time, it admin.Item) widget.Row {
-			return widget.Row{Cells: []string{fmt.Sprint(it.Seq), it.Kind, hostName(it.Sender), formatSize(it.Bytes), formatAge(now, it.AcceptedAt), formatTimeLeft(now, it.ExpiresAt), it.ID}}
+			return widget.Row{Cells: []string{hostName(it.Sender), formatAge(now, it.AcceptedAt), it.Kind, formatSize(it.Bytes), formatTimeLeft(now, it.ExpiresAt), it.ID, fmt.Sprint(it.Seq)}}
 		},
 		search: func(m listScreen[admin.Item]) fetchFunc[admin.Item] {
 			return filterByTerms(func(ctx context.Context, p admin.Paging) (admin.Page[admin.Item], error) {
@@ -212,8 +212,8 @@ func (m itemsScreen) headerLines(w int) []string {
 	if !q.Live {
 		a += "  NOT ENROLLED"
 	}
-	b := fmt.Sprintf("acked #%d · %s", q.Acked, queueSummary(m.now, q, false))
-	if head := fmt.Sprintf(" · head #%d", q.Head); widget.Width(b+head) <= w { // omit it rather than cut the number
+	b := queueSummary(m.now, q, false)
+	if head := fmt.Sprintf(" · acked #%d · head #%d", q.Acked, q.Head); widget.Width(b+head) <= w { // omit it rather than cut the number
 		b += head
 	}
 	return []string{m.theme.Strong(widget.Truncate(a, w)), widget.Truncate(b, w)}

@@ -52,7 +52,7 @@ func newJobs(p pane) screen {
 		{Title: "STARTED", Width: 20},
 		{Title: "TOOK", Width: 7, AlignRight: true, Drop: 1},
 		{Title: "OUTCOME", Width: 8},
-		{Title: "BY", Width: 14, Drop: 2},
+		{Title: "BY", Width: 14, Drop: 2, IsActor: true},
 		{Title: "DETAIL"},
 	}}}
 }

@@ -12,7 +12,7 @@ var keys = struct {
 	// All screens.
 	ForceQuit, Quit, Back, Help, Command, Next, Prev, Screen, Refresh, Pause key.Binding
 	// Lists and text views.
-	Open, Filter, Sort, Reverse, Copy, Mark key.Binding
+	Open, Filter, Sort, Reverse, Copy, Mark, MarkAll, MarkRange key.Binding
 	// Queues, items and quarantine.
 	Hold, Release, Discard, Dismiss, Senders, Trace key.Binding
 	// Alerts.
@@ -41,6 +41,9 @@ var keys = struct {
 	Reverse: widget.Bind("reverse order", "S"),
 	Copy:    widget.Bind("copy", "y"),
 	Mark:    widget.Bind("mark", " "),
+
+	MarkAll:   widget.Bind("mark all", "A", "ctrl+a"),
+	MarkRange: widget.Bind("mark a range", "V", "ctrl+@"),
 
 	Hold:    widget.Bind("hold", "h"),
 	Release: widget.Bind("release", "l"),

@@ -9,7 +9,6 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -17,9 +16,11 @@ import (
 // marked for a bulk action.
 type list[T any] struct {
 	pager[T]
-	table  widget.Table
-	filter filter
-	marks  []T // in the order in which they were marked
+	table     widget.Table
+	filter    filter
+	marks     []T            // in the order in which they were marked
+	markIndex map[string]int // position in marks, by ID
+	atEnd     endAction
 }
 
 // applyPage adds a loaded page and returns a command if more rows are needed. If the relay
@@ -38,17 +39,46 @@ func (l list[T]) applyPage(m pageMsg[T]) (list[T], tea.Cmd) {
 	}
 	l.table = l.table.WithRows(rows)
 	l.table.HasMore = l.next != "" || l.capped
-	l.marks = slices.Clone(l.marks)
-	for i, marked := range l.marks { // actions depend on a row's current state
-		id := l.id(marked)
-		if at := slices.IndexFunc(rows, func(r widget.Row) bool { return r.ID == id }); at >= 0 {
-			l.marks[i] = l.rows[at]
-		}
-	}
+	l = l.refreshMarks()
 	if again {
 		return l, reload
 	}
-	return l, nil
+	return l.reachEnd()
+}
+
+// endAction is what a list does once all of its rows are loaded.
+type endAction int
+
+const (
+	noEndAction endAction = iota
+	selectLast
+	markAll
+)
+
+// loadToEnd loads the remaining rows and then performs the action.
+func (l list[T]) loadToEnd(action endAction) (list[T], tea.Cmd) {
+	l.pager, l.atEnd = l.requestAll(), action
+	if l.needsMore() {
+		return l, reload
+	}
+	return l.reachEnd()
+}
+
+// reachEnd performs l.atEnd, unless rows are still missing.
+func (l list[T]) reachEnd() (_ list[T], cmd tea.Cmd) {
+	switch {
+	case l.atEnd == noEndAction || !l.loaded || l.needsMore():
+		return l, nil
+	case l.atEnd == markAll:
+		l = l.clearMarks().addMarks(l.rows)
+	case len(l.rows) > 0:
+		l.table.Selected = l.table.Rows[len(l.rows)-1].ID
+	}
+	if l.table.HasMore {
+		cmd = statusCmd("", fmt.Errorf("stopped at the limit of %s: filter with / to reach the rest", countOf(maxRows, "row")))
+	}
+	l.atEnd = noEndAction
+	return l, cmd
 }
 
 // isFilterError reports whether err could mean that the relay rejected the filter.
@@ -58,7 +88,7 @@ func isFilterError(err error) bool {
 
 // restart discards the rows and loads the list from the beginning.
 func (l list[T]) restart() (list[T], tea.Cmd) {
-	l.pager = l.pager.restart()
+	l.pager, l.atEnd = l.pager.restart(), noEndAction
 	l.table = l.table.WithRows(nil)
 	l.table.Top, l.table.HasMore = 0, false
 	return l, reload
@@ -71,6 +101,14 @@ func (l list[T]) handleKey(msg tea.KeyMsg, page int) (next list[T], cmd tea.Cmd,
 		if l.filter, changed = l.filter.handleKey(msg); changed {
 			l, cmd = l.restart()
 		}
+		return l, cmd, true
+	}
+	if l.atEnd == markAll { // an action must not apply to a part of what the operator marked
+		return l, nil, true
+	}
+	l.atEnd = noEndAction
+	if key.Matches(msg, widget.KeyBottom) {
+		l, cmd = l.loadToEnd(selectLast)
 		return l, cmd, true
 	}
 	if key.Matches(msg, keys.Filter) {
@@ -93,13 +131,13 @@ func (l list[T]) goBack() (next list[T], closed bool) {
 		l.filter, _ = l.filter.goBack()
 		return l, true
 	}
+	l.atEnd = noEndAction
 	if stopped, verb := l.stopSearch(); verb {
 		l.pager = stopped
 		return l, true
 	}
 	if len(l.marks) > 0 {
-		l.marks = nil
-		return l, true
+		return l.clearMarks(), true
 	}
 	if l.filter, closed = l.filter.goBack(); closed {
 		l, _ = l.restart()
@@ -107,35 +145,11 @@ func (l list[T]) goBack() (next list[T], closed bool) {
 	return l, closed
 }
 
-func (l list[T]) selectedRow() (T, bool) { return findByID(l.rows, l.table.Selected, l.id) }
-
-// toggleMark marks or unmarks the selected row and selects the next one.
-func (l list[T]) toggleMark() (list[T], tea.Cmd) {
-	row, ok := l.selectedRow()
-	if !ok {
-		return l, nil
+func (l list[T]) selectedRow() (row T, ok bool) {
+	if at := l.table.SelectedIndex(); at >= 0 {
+		return l.rows[at], true
 	}
-	if at := slices.IndexFunc(l.marks, func(r T) bool { return l.id(r) == l.table.Selected }); at >= 0 {
-		l.marks = slices.Delete(slices.Clone(l.marks), at, at+1)
-	} else if len(l.marks) >= relay.MaxItems {
-		return l, statusCmd("", fmt.Errorf("at most %d rows can be marked at once", relay.MaxItems))
-	} else {
-		l.marks = append(slices.Clip(l.marks), row)
-	}
-	if at := l.table.SelectedIndex(); at < len(l.table.Rows)-1 {
-		l.table.Selected = l.table.Rows[at+1].ID
-	}
-	return l, nil
-}
-
-// markRows marks the rows with these IDs.
-func (l list[T]) markRows(ids []string) list[T] {
-	for _, r := range l.rows {
-		if slices.Contains(ids, l.id(r)) {
-			l.marks = append(slices.Clip(l.marks), r)
-		}
-	}
-	return l
+	return row, false
 }
 
 // chosenRows returns the marked rows, or the selected row if none are marked.
@@ -154,15 +168,11 @@ func (l list[T]) view(w, h int, caption, emptyText string, row func(T) widget.Ro
 	if h < 1 || w < 1 {
 		return widget.Block(nil, w, h)
 	}
-	caption = joinNonEmpty(" · ", countIfAny(int64(len(l.marks)), "marked"), l.progressText(), caption) // the caption is cut first
+	caption = joinNonEmpty(" · ", countIfAny(int64(len(l.marks)), "marked (A all, V range, esc none)"), l.progressText(), caption) // the caption is cut first
 	head := l.table.Theme.Faint(widget.Truncate(caption, w))
 	if f := l.filter.view(l.table.Theme, w); f != "" {
 		head += "\n" + f
 		h--
-	}
-	marked := make(map[string]bool, len(l.marks))
-	for _, m := range l.marks {
-		marked[l.id(m)] = true
 	}
 	t := l.table
 	t.Rows = slices.Clone(t.Rows)
@@ -170,7 +180,7 @@ func (l list[T]) view(w, h int, caption, emptyText string, row func(T) widget.Ro
 	for i := max(0, at-h); i < min(len(t.Rows), at+h); i++ {
 		id := t.Rows[i].ID
 		t.Rows[i] = row(l.rows[i])
-		t.Rows[i].ID, t.Rows[i].Marked = id, marked[id]
+		t.Rows[i].ID, t.Rows[i].Marked = id, l.isMarked(id)
 	}
 	if h < 2 {
 		return widget.Block([]string{head}, w, h)

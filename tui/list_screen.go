@@ -56,11 +56,12 @@ type listView[T any] struct {
 // listScreen is a paged, filterable table with a detail view and actions.
 type listScreen[T any] struct {
 	pane
-	spec     *listSpec[T]
-	list     list[T]
-	query    filterQuery // the parsed filter, if the spec has filterNames
-	detailID string      // the row whose detail is displayed
-	top      int         // first visible line of the detail
+	spec      *listSpec[T]
+	list      list[T]
+	query     filterQuery // the parsed filter, if the spec has filterNames
+	detailID  string      // the row whose detail is displayed
+	top       int         // first visible line of the detail
+	bulkWrite bool        // a write to marked rows has not finished
 }
 
 func newListScreen[T any](p pane, spec listSpec[T]) listScreen[T] {
@@ -101,6 +102,10 @@ func (m listScreen[T]) updateList(msg tea.Msg) (_ listScreen[T], cmd tea.Cmd) {
 	}
 	if done, ok := msg.(doneMsg); ok {
 		m.list = m.list.markRows(done.remaining)
+		if m.bulkWrite && len(m.list.rows) > maxRefreshRows { // a refresh would not reach all changed rows
+			m.list, _ = m.list.restart() // the app reloads after a doneMsg
+		}
+		m.bulkWrite = false
 	}
 	if page, ok := msg.(pageMsg[T]); ok {
 		m.list, cmd = m.list.applyPage(page)
@@ -149,7 +154,7 @@ func (m listScreen[T]) handleKey(msg tea.KeyMsg) (_ listScreen[T], cmd tea.Cmd) 
 	if m.dialog != nil {
 		var confirmed bool
 		if m.pane, cmd, confirmed = m.updateDialog(msg); confirmed {
-			m.list.marks = nil
+			m.list, m.bulkWrite = m.list.clearMarks(), len(m.list.marks) > 0
 		}
 		return m, cmd
 	}
@@ -178,11 +183,11 @@ func (m listScreen[T]) handleTableKey(msg tea.KeyMsg) (_ listScreen[T], cmd tea.
 	switch at := slices.IndexFunc(m.spec.views, func(v listView[T]) bool { return key.Matches(msg, v.key) }); {
 	case at >= 0:
 		if m.spec.views[at].clearMarks {
-			m.list.marks = nil
+			m.list = m.list.clearMarks()
 		}
 		m, cmd = m.withSpec(m.spec.views[at].spec(m.pane))
-	case key.Matches(msg, keys.Mark) && m.canMark():
-		m.list, cmd = m.list.toggleMark()
+	case key.Matches(msg, keys.Mark, keys.MarkRange, keys.MarkAll) && m.canMark():
+		m.list, cmd = m.list.handleMarkKey(msg, m.pageRows())
 	case key.Matches(msg, keys.Open) && ok && m.spec.detail != nil:
 		m.detailID, m.top = m.spec.id(row), 0
 	case key.Matches(msg, keys.Open) && ok && m.spec.open != nil:
@@ -223,7 +228,7 @@ func (m listScreen[T]) keyBindings() (list []key.Binding) {
 	case modal != nil:
 		return modal
 	case m.spec.footer != nil:
-		return append(m.spec.footer(m), widget.MovementKeys()...)
+		return m.withListKeys(m.spec.footer(m))
 	}
 	selected, marked := m.selectedAndMarked()
 	actions := actionBindings(m.pane, m.spec.actions, selected, marked)
@@ -240,7 +245,15 @@ func (m listScreen[T]) keyBindings() (list []key.Binding) {
 	for _, v := range m.spec.views {
 		list = append(list, v.key)
 	}
-	return append(append(list, keys.Filter, keys.Back), widget.MovementKeys()...)
+	return m.withListKeys(append(list, keys.Filter, keys.Back))
+}
+
+// withListKeys adds the keys that mark many rows, and those that move.
+func (m listScreen[T]) withListKeys(list []key.Binding) []key.Binding {
+	if m.canMark() {
+		list = append(list, m.disableAllIfReadOnly(keys.MarkAll, keys.MarkRange)...)
+	}
+	return append(list, widget.MovementKeys()...)
 }
 
 func (m listScreen[T]) detailLines(w int) []string {

@@ -44,9 +44,7 @@ func BenchmarkViewOfLists(b *testing.B) {
 			s := newDriver(b, newLongListService())
 			s.resize(200, 60)
 			s.showTab(bb.at).press(bb.open...)
-			for range maxRows / pageSize { // load every page
-				s.press("G")
-			}
+			s.press("G")
 			for b.Loop() {
 				_ = s.view()
 			}

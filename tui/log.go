@@ -281,7 +281,7 @@ func (m logScreen) tableColumns(w int) []widget.Column {
 		{Title: "ID", Width: 8, AlignRight: true, Drop: 2},
 		{Title: "TIME (UTC)", Width: at},
 		{Title: "KIND", Width: kind},
-		{Title: "BY", Width: 12, Drop: 1, IsName: true},
+		{Title: "BY", Width: 12, Drop: 1, IsActor: true},
 		{Title: "SUMMARY"},
 	}
 }

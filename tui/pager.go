@@ -15,7 +15,7 @@ import (
 // action on one that no longer exists reports that.
 const (
 	pageSize        = 100
-	maxRows         = 2000
+	maxRows         = 20_000 // twice the default quota of a queue
 	maxRefreshRows  = admin.MaxPage
 	maxRefreshCalls = 2
 )
@@ -39,7 +39,7 @@ type pager[T any] struct {
 	// order, if set, sorts the list here instead of in the admin API. Every load then
 	// reads all pages, and the rows are replaced when the last page has arrived.
 	order  func(a, b T) int
-	scan   admin.Page[T] // the first maxRows rows of the pages read so far
+	scan   admin.Page[T] // the rows read so far that may be among the first maxRows
 	capped bool          // a sorted list has more than maxRows rows
 }
 
@@ -58,7 +58,7 @@ func newPager[T any](id func(T) string) pager[T] { return pager[T]{id: id, wante
 // load fetches more rows if they are needed, and otherwise refreshes the loaded rows.
 func (l pager[T]) load(f fetchFunc[T]) tea.Cmd {
 	generation, fresh := l.generation, l.loaded && !l.needsMore()
-	after, want, calls := l.next, min(pageSize, l.wanted-len(l.rows)), 1
+	after, want, calls := l.next, min(admin.MaxPage, l.wanted-len(l.rows)), 1
 	if l.order != nil {
 		after, want = l.scan.Next, admin.MaxPage
 	} else if fresh {
@@ -102,6 +102,12 @@ func (l pager[T]) requestMore() (pager[T], bool) {
 	return l, true
 }
 
+// requestAll asks for the rest of the list, up to maxRows.
+func (l pager[T]) requestAll() pager[T] {
+	l.stopped, l.wanted = false, maxRows
+	return l
+}
+
 // stopSearch stops a running search and reports whether there was one.
 func (l pager[T]) stopSearch() (pager[T], bool) {
 	if !l.loaded || !l.needsMore() {
@@ -139,8 +145,11 @@ func (l pager[T]) applyPage(m pageMsg[T]) (taken pager[T], again bool) {
 // applySortedPage adds a page to the scan of a sorted list.
 func (l pager[T]) applySortedPage(p admin.Page[T]) (taken pager[T], again bool) {
 	rows := slices.Concat(l.scan.Items, p.Items)
-	slices.SortStableFunc(rows, l.order)
-	l.scan = admin.Page[T]{Items: l.concatUnique(rows, nil), Next: p.Next, Looked: l.scan.Looked + int64(len(p.Items))}
+	if p.Next == "" || len(rows) > 2*maxRows {
+		slices.SortStableFunc(rows, l.order)
+		rows = l.concatUnique(rows, nil)
+	}
+	l.scan = admin.Page[T]{Items: rows, Next: p.Next, Looked: l.scan.Looked + int64(len(p.Items))}
 	if p.Next != "" {
 		return l, true
 	}

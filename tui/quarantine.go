@@ -51,7 +51,7 @@ func quarantineSpec(p pane, kind string) listSpec[quarantineEntry] {
 			{Title: "AGE", Width: 7, AlignRight: true},
 			{Title: "EXPIRES", Width: 7, AlignRight: true, Drop: 3},
 			{Title: "COUNT", Width: 7, AlignRight: true, Drop: 4},
-			{Title: "BY", Width: 14, Drop: 5},
+			{Title: "BY", Width: 14, Drop: 5, IsActor: true},
 			{Title: "REASON"},
 			{Title: "ID", Width: 26, Drop: 6},
 		},

@@ -84,7 +84,7 @@ func TestTimeBeforeTheStoreIsNotDowntime(t *testing.T) {
 	t.Parallel()
 	r := newRealRelay(t)
 	for _, period := range statsPeriods {
-		r.command("stats " + period.name).sees("last " + period.name).lacks("down").lacks("×")
+		r.command("stats " + period.name).sees("last " + period.name).lacks("relay down").lacks("×")
 	}
 	r.advance(10*time.Minute).sees("relay down", "×××")
 }

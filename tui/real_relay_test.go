@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -111,17 +112,28 @@ func (r *realRelay) authenticate(h *wiretest.Host) (relay.Caller, error) {
 
 func (r *realRelay) sendMessage(from, to *wiretest.Host) (id string) {
 	r.t.Helper()
-	id, sealed := from.Envelope(to, "subject", "body")
+	return r.sendMany(from, to, 1)
+}
+
+// sendMany sends n messages and returns the ID of the last.
+func (r *realRelay) sendMany(from, to *wiretest.Host, n int) (lastID string) {
+	r.t.Helper()
 	subject, err := r.authenticate(from)
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	res, err := r.relay.Push(r.t.Context(), subject, []wire.PushItem{{ID: id, IDOK: true, Kind: "envelope", TargetsOK: true,
-		Targets: []wire.PushTarget{{Key: to.Pub(), KeyOK: true, Wire: sealed, WireOK: true}}}})
-	if err != nil || res[0].Status != "accepted" {
-		r.t.Fatalf("push: got %+v, %v", res, err)
+	items := make([]wire.PushItem, n)
+	for i := range items {
+		id, sealed := from.Envelope(to, "subject", "body")
+		items[i] = wire.PushItem{ID: id, IDOK: true, Kind: "envelope", TargetsOK: true, Targets: []wire.PushTarget{{Key: to.Pub(), KeyOK: true, Wire: sealed, WireOK: true}}}
 	}
-	return id
+	for batch := range slices.Chunk(items, 100) {
+		res, err := r.relay.Push(r.t.Context(), subject, batch)
+		if err != nil || res[len(batch)-1].Status != "accepted" {
+			r.t.Fatalf("push: got %+v, %v", res, err)
+		}
+	}
+	return items[n-1].ID
 }
 
 // pull returns the IDs of h's items after a sequence number, and the last sequence number.

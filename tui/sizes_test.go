@@ -208,3 +208,14 @@ func assertFitsPlain(t testing.TB, what, view string, w, h int) {
 		}
 	}
 }
+
+func TestActorsAreWholeOrKeepTheVerifiedName(t *testing.T) {
+	t.Parallel()
+	const actor = "token:night-shift tcp:192.0.2.7 cli:anna"
+	r := newRealRelay(t)
+	r.sendMessage(r.enrol("sender"), r.enrol("target"))
+	s := newDriver(t, r.local, func(o *Options) { o.Actor = actor })
+	s.press("2", "enter", "h").types("suspicious").press("enter", "y", "7").sees("night-shift").lacks("anna")
+	s.resize(160, 45)
+	s.sees(actor).press("4").sees(actor, "suspicious")
+}

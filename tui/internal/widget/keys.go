@@ -14,12 +14,12 @@ var (
 	KeyPageUp   = Bind("page up", "pgup", "ctrl+b")
 	KeyPageDown = Bind("page down", "pgdown", "ctrl+f")
 	keyTop      = Bind("first", "g", "home")
-	keyBottom   = Bind("last", "G", "end")
+	KeyBottom   = Bind("last", "G", "end")
 )
 
 // MovementKeys returns all of the keys that move or scroll.
 func MovementKeys() []key.Binding {
-	return []key.Binding{KeyUp, KeyDown, KeyPageUp, KeyPageDown, keyTop, keyBottom}
+	return []key.Binding{KeyUp, KeyDown, KeyPageUp, KeyPageDown, keyTop, KeyBottom}
 }
 
 // Bind returns a binding for the keys, with a description for the help.
@@ -28,7 +28,7 @@ func Bind(description string, keys ...string) key.Binding {
 }
 
 // keyLabels holds the keys that the help shows as a word or an arrow.
-var keyLabels = map[string]string{" ": "space", "up": "↑", "down": "↓"}
+var keyLabels = map[string]string{" ": "space", "ctrl+@": "ctrl+space", "up": "↑", "down": "↓"}
 
 // formatKeys formats a binding's keys for the help. More than three are shown as a range.
 func formatKeys(keys []string) string {

@@ -1,7 +1,6 @@
 package widget
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,9 +12,10 @@ import (
 // Column is one column of a table.
 type Column struct {
 	Title      string
-	Width      int // in cells; at most one column may use 0 to fill the remaining width
+	Width      int // in cells, before widenColumns; at most one column may use 0 to fill the remaining width
 	AlignRight bool
 	IsName     bool // holds names: long ones are shortened so that they stay distinct
+	IsActor    bool // holds actors: long ones keep their verified name
 	KeepEnd    bool // truncate on the left, because values differ at the end
 	Drop       int  // the highest Drop is hidden first in a narrow window; 0 shrinks instead
 }
@@ -84,7 +84,7 @@ func (t Table) Move(msg tea.KeyMsg, page int) (moved Table, handled bool) {
 		at += page
 	case key.Matches(msg, keyTop):
 		at = 0
-	case key.Matches(msg, keyBottom):
+	case key.Matches(msg, KeyBottom):
 		at = last
 	default:
 		return t, false
@@ -99,7 +99,7 @@ func (t Table) Move(msg tea.KeyMsg, page int) (moved Table, handled bool) {
 // WantsMore reports whether msg moves down while the last row is selected or there are
 // no rows. The screen should then load the next page.
 func (t Table) WantsMore(msg tea.KeyMsg) bool {
-	return key.Matches(msg, KeyDown, KeyPageDown, keyBottom) && t.SelectedIndex() == len(t.Rows)-1
+	return key.Matches(msg, KeyDown, KeyPageDown, KeyBottom) && t.SelectedIndex() == len(t.Rows)-1
 }
 
 // KeepVisible returns the scroll offset closest to top that shows row at, given n rows of
@@ -112,6 +112,7 @@ func KeepVisible(top, at, n, page int) int {
 // View draws the table in w columns and h lines. If there are no rows, it displays empty.
 func (t Table) View(w, h int, empty string) string {
 	columns, widths := t.layout(w)
+	t.widenColumns(columns, widths, w)
 	cells := make([]string, len(t.Columns))
 	for i, c := range t.Columns {
 		cells[i] = c.Title
@@ -187,6 +188,8 @@ func (t Table) drawCells(columns, widths []int, cells []string) string {
 			b.WriteString(FitRight(text, widths[i]))
 		case t.Columns[c].IsName && Width(Sanitise(text)) > widths[i]:
 			b.WriteString(Fit(Shorten(text, t.cellsOf(c), widths[i]), widths[i]))
+		case t.Columns[c].IsActor:
+			b.WriteString(Fit(shortenActor(text, widths[i]), widths[i]))
 		case t.Columns[c].KeepEnd:
 			b.WriteString(Fit(truncateLeft(text, widths[i]), widths[i]))
 		default:
@@ -204,71 +207,4 @@ func (t Table) cellsOf(c int) (texts []string) {
 		}
 	}
 	return texts
-}
-
-// layout returns the columns that fit into w cells, and their widths. It first drops
-// optional columns, then narrows the text columns, and last drops columns from the right.
-func (t Table) layout(w int) (columns, widths []int) {
-	want := make([]int, len(t.Columns))
-	for i, c := range t.Columns {
-		columns, want[i] = append(columns, i), c.Width
-		if c.Width == 0 && c.IsName {
-			want[i] = cmp.Or(t.MinFlexWidth, minName)
-		} else if c.Width == 0 {
-			want[i] = cmp.Or(t.MinFlexWidth, minFlex)
-		}
-	}
-	spare := func() int {
-		rest := w - tableMark + tableGap
-		for _, c := range columns {
-			rest -= want[c] + tableGap
-		}
-		return rest
-	}
-	for spare() < 0 && len(columns) > 1 {
-		if fewer, ok := t.dropColumn(columns); ok {
-			columns = fewer
-		} else if c := t.toNarrow(columns, want); c >= 0 {
-			want[c]--
-		} else {
-			columns = columns[:len(columns)-1]
-		}
-	}
-	for _, c := range columns {
-		widths = append(widths, want[c])
-		if t.Columns[c].Width == 0 {
-			widths[len(widths)-1] = max(1, want[c]+spare())
-		}
-	}
-	return columns, widths
-}
-
-// minNarrowed is the width down to which a text column is narrowed.
-const minNarrowed = 10
-
-// toNarrow returns the widest text column that can lose a cell, or -1. Names come last.
-func (t Table) toNarrow(columns, widths []int) int {
-	for _, names := range []bool{false, true} {
-		list := slices.DeleteFunc(slices.Clone(columns), func(c int) bool {
-			return t.Columns[c].AlignRight || t.Columns[c].IsName != names || widths[c] <= max(minNarrowed, len(t.Columns[c].Title))
-		})
-		if len(list) > 0 {
-			return slices.MaxFunc(list, func(a, b int) int { return widths[a] - widths[b] })
-		}
-	}
-	return -1
-}
-
-// dropColumn removes the column with the highest Drop. ok is false if none can be dropped.
-func (t Table) dropColumn(columns []int) (rest []int, ok bool) {
-	first := -1
-	for i, c := range columns {
-		if d := t.Columns[c].Drop; d > 0 && (first < 0 || d >= t.Columns[columns[first]].Drop) {
-			first = i
-		}
-	}
-	if first < 0 {
-		return columns, false
-	}
-	return slices.Delete(slices.Clone(columns), first, first+1), true
 }

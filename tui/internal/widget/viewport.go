@@ -29,7 +29,7 @@ func Scroll(top int, msg tea.KeyMsg, n, h int) (moved int, handled bool) {
 	switch {
 	case key.Matches(msg, keyTop):
 		v.GotoTop()
-	case key.Matches(msg, keyBottom):
+	case key.Matches(msg, KeyBottom):
 		v.GotoBottom()
 	case key.Matches(msg, MovementKeys()...):
 		v, _ = v.Update(msg)
