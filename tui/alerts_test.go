@@ -184,7 +184,8 @@ func TestJourneyUnconfirmedAlert(t *testing.T) {
 	r.press("t").types("ops").press("enter", "y").sees("test queued for ops", "pending")
 	pass()
 	r.sees("needs-review").showTab(atOverview).sees("2 ALARMS", "an alert channel does not work: ops", "! 1 unconfirmed, waiting 1s: see Quarantine (4)")
-	r.press(":").types("conditions").press("enter").sees("alerts-unresolved", "alert-channel-failing").press("enter").sees("next step").press("esc", "esc")
+	r.press(":").types("conditions").press("enter").sees("alerts-unresolved", "alert-channel-failing").press("d").sees("next step")
+	r.press("esc", "enter").sees("needs-review", "s resends it").press("esc", "esc")
 	r.showTab(atQuarantine).press("esc").sees("alert", "needs-review").press("enter").sees("0 of 1 confirmed", "requested by cli:test")
 	pass()
 	if n := current.Load(); n != 1 {

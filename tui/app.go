@@ -223,6 +223,11 @@ func (m app) handleTabMsg(msg tabMsg) (app, tea.Cmd) {
 		return m.loadTab(i)
 	case copyMsg:
 		return m.copyToClipboard(string(v))
+	case openMsg:
+		if i != m.current || m.isTyping() { // the operator has moved on
+			return m, nil
+		}
+		return m.setStatus(v.hint, nil).pushScreen(v.open(m.newPane(), v.arg))
 	case jumpMsg:
 		if next, cmd, ok := m.openByName(v.name, v.arg); ok {
 			return next, cmd

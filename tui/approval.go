@@ -27,8 +27,12 @@ func newPending(p pane, filter string) screen {
 // pendingSpec lists the join requests in a state.
 func pendingSpec(p pane, state, filter string) listSpec[relay.JoinRequest] {
 	next := nextAfter(state, relay.StatePending, relay.StateRejected, relay.StateApproved)
+	caption := state + " · hosts that are not enrolled"
+	if state == relay.StateUnreviewed {
+		caption = "hosts that enrolled without approval"
+	}
 	return listSpec[relay.JoinRequest]{
-		title: "Pending", caption: state + " · hosts that are not enrolled", empty: "no hosts", filter: filter,
+		title: "Pending", caption: caption, empty: "no hosts", filter: filter,
 		views: []listView[relay.JoinRequest]{{key: widget.Bind(next, keys.State.Keys()...), clearMarks: true,
 			spec: func(p pane) listSpec[relay.JoinRequest] { return pendingSpec(p, next, filter) }}},
 		columns: []widget.Column{

@@ -29,6 +29,8 @@ type detailSpec[T any] struct {
 	// sanitise text, for example with drawDetailRows or widget.Wrap.
 	lines   func(m detailScreen[T], w, h int) []string
 	actions []rowAction[T] // each receives the value as its only row
+	// links lists what enter can open. lines must draw "▸" at the selected one. It may be nil.
+	links func(m detailScreen[T]) []link
 	// onKey handles the keys that are not actions. It may be nil.
 	onKey func(m detailScreen[T], msg tea.KeyMsg) (pane, tea.Cmd)
 	// footer replaces the default choice and order of the screen's keys. It may be nil.
@@ -41,11 +43,12 @@ type detailScreen[T any] struct {
 	spec    *detailSpec[T]
 	mode    string
 	value   T
-	loaded  bool  // value came from fetch
-	removed bool  // the value no longer exists on the relay
-	writing bool  // a confirmed write has not finished
-	err     error // error from the last load
-	top     int   // first visible line
+	loaded  bool   // value came from fetch
+	removed bool   // the value no longer exists on the relay
+	writing bool   // a confirmed write has not finished
+	err     error  // error from the last load
+	top     int    // first visible line
+	linkID  string // the selected link
 }
 
 // detailMsg is the response to the load of a detailScreen.
@@ -122,6 +125,9 @@ func (m detailScreen[T]) handleKey(msg tea.KeyMsg) (_ screen, cmd tea.Cmd) {
 		return m, cmd
 	}
 	var handled bool
+	if m, cmd, handled = m.handleLinkKey(msg); handled {
+		return m, cmd
+	}
 	if m.top, handled = widget.Scroll(m.top, msg, len(m.textLines(m.w, m.h)), m.h); handled {
 		return m, nil
 	}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
@@ -37,22 +36,7 @@ type itemsMsg struct {
 func (m itemsMsg) responseErr() error { return m.err }
 
 func newItems(p pane, q admin.Queue) screen {
-	return itemsScreen{queue: q, listScreen: newListScreen(p, itemsSpec(q.Target.Key, wire.PublicKey{})), senders: newListScreen(p, listSpec[admin.Share]{
-		caption: "items by sender; enter filters by the selected sender", empty: "the queue is empty",
-		columns: []widget.Column{{Title: "SENDER", IsName: true}, {Title: "FINGERPRINT", Width: 19}, {Title: "ITEMS", Width: 9, AlignRight: true}, {Title: "SIZE", Width: 10, AlignRight: true}},
-		id:      func(s admin.Share) string { return s.Sender.Key.String() },
-		row: func(_ time.Time, s admin.Share) widget.Row {
-			return widget.Row{Cells: []string{hostName(s.Sender), s.Sender.Fingerprint, display.Count(s.Items), formatSize(s.Bytes)}}
-		},
-		search: func(m listScreen[admin.Share]) fetchFunc[admin.Share] {
-			return filterByText(func(ctx context.Context, p admin.Paging) (admin.Page[admin.Share], error) {
-				return m.svc.Shares(ctx, admin.ShareFilter{Paging: p, Target: q.Target.Key})
-			}, m.filterText(), func(s admin.Share) []string { return m.tableRow(s).Cells })
-		},
-		footer: func(listScreen[admin.Share]) []key.Binding {
-			return []key.Binding{keys.Open, keys.Filter, keys.Senders, keys.Back}
-		},
-	})}
+	return itemsScreen{queue: q, listScreen: newListScreen(p, itemsSpec(q.Target.Key, wire.PublicKey{})), senders: newListScreen(p, sendersSpec(q.Target))}
 }
 
 // itemsSpec lists the items for target. A zero sender means any sender.
@@ -90,7 +74,7 @@ func itemsSpec(target, sender wire.PublicKey) listSpec[admin.Item] {
 			return m.pane, nil
 		},
 		footer: func(m listScreen[admin.Item]) []key.Binding {
-			return []key.Binding{keys.Open, m.disableIfReadOnly(keys.Hold), m.disableIfReadOnly(keys.Mark), keys.Filter, keys.Trace, keys.Senders, keys.Copy, keys.Back}
+			return []key.Binding{keys.Open, keys.Senders, m.disableIfReadOnly(keys.Hold), m.disableIfReadOnly(keys.Mark), keys.Filter, keys.Trace, keys.Copy, keys.Back}
 		},
 	}
 }

@@ -30,6 +30,7 @@ type jobsScreen struct {
 	tracker runTracker
 
 	openJob  string // the job whose runs are displayed, or ""
+	onlyRuns bool   // going back does not lead to the list of jobs
 	runs     []jobs.Run
 	runsFor  string // the job that runs was loaded for
 	runTable widget.Table
@@ -55,6 +56,13 @@ func newJobs(p pane) screen {
 		{Title: "BY", Width: 14, Drop: 2, IsActor: true},
 		{Title: "DETAIL"},
 	}}}
+}
+
+// newRuns lists the runs of one job.
+func newRuns(p pane, job string) screen {
+	m := newJobs(p).(jobsScreen)
+	m.openJob, m.onlyRuns = job, true
+	return m
 }
 
 var jobColumns = []widget.Column{
@@ -275,7 +283,7 @@ func (m jobsScreen) goBack() (screen, bool) {
 		m.openRun = 0
 	case m.filter.open, m.filter.Text != "":
 		m.filter, _ = m.filter.goBack()
-	case m.openJob != "":
+	case m.openJob != "" && !m.onlyRuns:
 		m.openJob = ""
 	default:
 		return m, false

@@ -22,23 +22,25 @@ import (
 // overview draws the first tab: the alarms, the relay's state and the largest queues.
 type overview struct {
 	pane
-	data admin.Overview
+	data     admin.Overview
+	selected int // index in overviewLinks
 }
 
 func newOverview(p pane) screen {
 	copier := copyAction(func(v admin.Overview) string { return v.Fingerprint })
 	copier.applies = func(v admin.Overview) bool { return v.Fingerprint != "" }
 	return newDetailScreen(p, detailSpec[admin.Overview]{
-		title: "Overview", initial: &admin.Overview{}, actions: []rowAction[admin.Overview]{copier},
+		title: "Overview", links: overviewLinks, initial: &admin.Overview{}, actions: []rowAction[admin.Overview]{copier},
 		fetch: func(ctx context.Context, _ string) (admin.Overview, error) { return p.svc.Overview(ctx) },
 		lines: func(m detailScreen[admin.Overview], w, h int) []string {
 			if !m.loaded {
 				return []string{"", "  loading …"}
 			}
-			return overview{m.pane, m.value}.drawLines(w, h)
+			_, selected := m.selectedLink()
+			return overview{m.pane, m.value, selected}.drawLines(w, h)
 		},
 		footer: func(detailScreen[admin.Overview]) []key.Binding {
-			return []key.Binding{keys.Copy, widget.KeyUp, widget.KeyDown}
+			return []key.Binding{keys.Open, keys.Copy, widget.KeyUp, widget.KeyDown}
 		},
 	})
 }
@@ -71,35 +73,6 @@ const (
 	overviewLabelWidth = 10
 	maxOverviewLines   = 2
 )
-
-const maxAlarmLines = 4
-
-// drawAlarms draws the relay's problems in at most n lines. It wraps them instead of
-// truncating them, because they contain commands to run.
-func (m overview) drawAlarms(w, n int) (lines []string) {
-	if len(m.data.Problems) == 0 {
-		switch {
-		case m.staleReason != "":
-			return []string{m.theme.Warn(widget.Truncate("? alarm status unknown: "+m.staleReason, w))}
-		case m.data.Rejected.Count > 0 && m.now.Sub(m.data.Rejected.LastAt) < 10*time.Minute:
-			return []string{m.theme.Warn(widget.Truncate("! pushes are being rejected: see :rejections", w))}
-		}
-		return []string{m.theme.Good(widget.Truncate("✓ no alarms", w))}
-	}
-	for i, p := range m.data.Problems {
-		left, free := len(m.data.Problems)-i, n-len(lines)
-		if left > 1 {
-			free-- // reserve a line for "N more"
-		}
-		if free < 1 {
-			return append(lines, m.theme.Alarm(widget.Truncate(fmt.Sprintf("! %d more: run agentmbx relay status", left), w)))
-		}
-		for j, r := range widget.Wrap(p, w-2, min(maxAlarmLines, free)) {
-			lines = append(lines, m.theme.Alarm(widget.Truncate([]string{"! ", "  "}[min(j, 1)]+r, w)))
-		}
-	}
-	return lines
-}
 
 func (m overview) statusRows(w int) []detailRow {
 	v, free := m.data, maxOverviewLines*(w-overviewLabelWidth)
@@ -301,41 +274,13 @@ func (m overview) jobLine() string {
 	return strings.Join(parts, "; ")
 }
 
-// queueTables draws the deepest and the longest-waiting queues side by side in h lines.
-func (m overview) queueTables(w, h int) []string {
-	left := (w - 2) / 2
-	right := w - 2 - left
-	deep := m.queueTable("DEEPEST QUEUES", m.data.Deepest, 2)
-	long := m.queueTable("LONGEST WAITING", m.data.Longest, 1)
-	a := strings.Split(deep.View(left, h, "nothing is queued"), "\n")
-	b := strings.Split(long.View(right, h, "nothing is queued"), "\n")
-	lines := make([]string, h)
-	for i := range lines {
-		lines[i] = a[i] + strings.Repeat(" ", max(0, left-widget.Width(a[i]))) + "  " + b[i]
-	}
-	return lines
-}
-
-// queueTable lists queues. optional is the index of the column to drop in a narrow window.
-func (m overview) queueTable(title string, list []admin.Queue, optional int) widget.Table {
-	t := widget.Table{Theme: m.theme, NoSelection: true, MinFlexWidth: len(title), Columns: []widget.Column{
-		{Title: title, IsName: true}, {Title: "ITEMS", Width: 7, AlignRight: true}, {Title: "OLDEST", Width: 7, AlignRight: true}}}
-	t.Columns[optional].Drop = 1
-	var rows []widget.Row
-	for _, q := range list {
-		rows = append(rows, widget.Row{ID: q.Target.Key.String(), Cells: []string{hostName(q.Target), display.Count(q.Items), formatAge(m.now, q.Oldest)}, Alarm: !q.Live})
-	}
-	return t.WithRows(rows)
-}
-
 // jobTable lists the jobs if the window is high enough.
 func (m overview) jobTable(w, h int) string {
-	t := widget.Table{Theme: m.theme, NoSelection: true, Columns: jobColumns}
-	var rows []widget.Row
+	t := widget.Table{Theme: m.theme, NoFooter: true, Columns: jobColumns}
 	for _, j := range m.data.Jobs {
-		rows = append(rows, jobRow(m.pane, j))
+		t.Rows = append(t.Rows, jobRow(m.pane, j))
 	}
-	return t.WithRows(rows).View(w, h, "no jobs")
+	return t.View(w, h, "no jobs")
 }
 
 func outcomeText(o string) string {

@@ -35,6 +35,7 @@ func newQuotas(p pane, arg string) screen {
 			{key: widget.Bind("add", "a"), noRow: true, dialog: addQuotaDialog},
 			{key: widget.Bind("set", "s"), applies: func(u relay.QuotaUsage) bool { return u.Kind != defaultQuota }, dialog: editQuotaDialog},
 			{key: widget.Bind("unset", "u"), applies: func(u relay.QuotaUsage) bool { return u.Custom != relay.Quota{} }, dialog: unsetQuotaDialog},
+			{key: keys.Senders, applies: hasQueue, run: openSenders},
 		},
 	})
 }

@@ -13,13 +13,13 @@ var (
 	KeyDown     = Bind("down", "j", "down")
 	KeyPageUp   = Bind("page up", "pgup", "ctrl+b")
 	KeyPageDown = Bind("page down", "pgdown", "ctrl+f")
-	keyTop      = Bind("first", "g", "home")
+	KeyTop      = Bind("first", "g", "home")
 	KeyBottom   = Bind("last", "G", "end")
 )
 
 // MovementKeys returns all of the keys that move or scroll.
 func MovementKeys() []key.Binding {
-	return []key.Binding{KeyUp, KeyDown, KeyPageUp, KeyPageDown, keyTop, KeyBottom}
+	return []key.Binding{KeyUp, KeyDown, KeyPageUp, KeyPageDown, KeyTop, KeyBottom}
 }
 
 // Bind returns a binding for the keys, with a description for the help.

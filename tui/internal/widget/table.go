@@ -39,7 +39,7 @@ type Table struct {
 	Top          int    // index of the first visible row
 	HasMore      bool   // more rows exist; the footer shows a "+"
 	MinFlexWidth int    // minimum width of the flexible column; 0 means minFlex
-	NoSelection  bool   // display only, without a selection
+	NoFooter     bool   // omit the line that counts the rows
 }
 
 const (
@@ -82,7 +82,7 @@ func (t Table) Move(msg tea.KeyMsg, page int) (moved Table, handled bool) {
 		at -= page
 	case key.Matches(msg, KeyPageDown):
 		at += page
-	case key.Matches(msg, keyTop):
+	case key.Matches(msg, KeyTop):
 		at = 0
 	case key.Matches(msg, KeyBottom):
 		at = last
@@ -141,7 +141,7 @@ func (t Table) View(w, h int, empty string) string {
 // VisibleRange returns the range of rows that fit in h lines, and whether a footer is shown.
 func (t Table) VisibleRange(h int) (top, end int, foot bool) {
 	page := max(1, h-1)
-	if foot = (t.HasMore || len(t.Rows) > page) && !t.NoSelection; foot {
+	if foot = (t.HasMore || len(t.Rows) > page) && !t.NoFooter; foot {
 		page = max(1, h-2)
 	}
 	top = KeepVisible(t.Top, max(0, t.SelectedIndex()), len(t.Rows), page)
@@ -157,7 +157,7 @@ func (t Table) drawRow(r Row, columns, widths []int, w int) string {
 		mark[2] = '!'
 	}
 	at := " "
-	chosen := r.ID == t.Selected && !t.NoSelection
+	chosen := r.ID == t.Selected
 	if chosen {
 		at = "▸"
 	}

@@ -27,7 +27,7 @@ func NewViewport(lines []string, top, w, h int) viewport.Model {
 func Scroll(top int, msg tea.KeyMsg, n, h int) (moved int, handled bool) {
 	v := NewViewport(make([]string, n), top, 0, h)
 	switch {
-	case key.Matches(msg, keyTop):
+	case key.Matches(msg, KeyTop):
 		v.GotoTop()
 	case key.Matches(msg, KeyBottom):
 		v.GotoBottom()

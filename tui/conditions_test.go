@@ -1,0 +1,57 @@
+package tui
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/admin"
+)
+
+// Every condition opens a screen that loads, and one q returns to the overview.
+func TestEveryConditionOpens(t *testing.T) {
+	t.Parallel()
+	r := newRealRelay(t)
+	for id := range admin.ConditionSeverities() {
+		r.runCmd(r.app.routeToTab(atOverview, r.app.newPane().openSubject(admin.Condition{ID: id})))
+		r.lacks("[1 Overview]").sees("healthy", "q back").fits().press("q").sees("[1 Overview]", "q quit")
+	}
+}
+
+func TestFailedBackupIsExplainedAndRepeated(t *testing.T) {
+	t.Parallel()
+	r := newRealRelay(t)
+	folder := filepath.Join(r.dir, "backups")
+	if err := os.WriteFile(folder, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	r.press("6", "/").types("backup").press("enter", "n", "y", "1").sees("the last backup failed")
+	r.command("conditions backup-failed").press("enter").sees("recent runs of backup", "FAILED", "n runs the backup again")
+	if err := os.Remove(folder); err != nil {
+		t.Fatal(err)
+	}
+	r.press("n", "y", "1").lacks("the last backup failed")
+}
+
+// The cursor stays visible on its way through more alarms and queues than the window holds.
+func TestOverviewReachesEveryLink(t *testing.T) {
+	t.Parallel()
+	f := newFullService()
+	f.overview.Problems = nil
+	for i := range 12 {
+		f.overview.Problems = append(f.overview.Problems, fmt.Sprint("problem ", i))
+	}
+	for _, size := range supportedSizes {
+		s := newDriver(t, f).press("1")
+		s.resize(size[0], size[1])
+		for _, text := range f.overview.Problems {
+			s.sees("▸! "+text).press("enter").sees("cause", text).press("esc", "j")
+		}
+		for _, q := range slices.Concat(f.overview.Deepest, f.overview.Longest) {
+			s.sees("▸").press("enter").sees(hostText(q.Target)).press("esc", "j")
+		}
+		s.press("g").sees("▸! problem 0")
+	}
+}
