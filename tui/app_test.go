@@ -3,6 +3,7 @@ package tui
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -245,10 +246,9 @@ func TestLogLoadsOlderEntries(t *testing.T) {
 		f.mu.Unlock()
 		s.advance(time.Second)
 	}
-	s.press("G").sees("400 loaded")
+	s.press(slices.Repeat([]string{"j"}, 199)...).sees("400 loaded")
 	grow(951)
-	s.press("G").sees("601 loaded")
-	s.press("G", "G", "G", "G")
+	s.press("G").sees("951 loaded", "-951 of 951")
 	grow(952)
 	got := s.screen().(logScreen)
 	if len(got.entries) != 952 || !got.reachedOldest {
@@ -262,7 +262,7 @@ func TestLogLoadsOlderEntries(t *testing.T) {
 	s.press("o").sees("only backup").lacks("sweep")
 	s.press("esc").sees("all kinds")
 	s.press("/").types("no-such").press("enter").sees("nothing found yet")
-	s.press("G", "G", "G", "G", "G").sees("nothing found")
+	s.press("G").sees("nothing found")
 }
 
 // A refresh fetches one entry if nothing is new, and memory for large entries is bounded. A
@@ -289,10 +289,7 @@ func TestLogLimitsLargeEntries(t *testing.T) {
 	if n := served() - before; n > 10*len(long) {
 		t.Errorf("got %d bytes while nothing was new; want one entry per refresh", n)
 	}
-	for range 40 {
-		s.press("G")
-	}
-	s.sees("agentmbx relay log")
+	s.press("G").sees("agentmbx relay log")
 	got, size := s.screen().(logScreen), 0
 	for i, e := range got.entries {
 		size += len(e.Receipt)

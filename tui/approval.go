@@ -204,7 +204,8 @@ func parseInviteForm(d dialog) (a admin.CreateInviteAction, err error) {
 	if err != nil || uses < 1 || uses > relay.MaxInviteUses {
 		return a, fmt.Errorf("uses must be 1 to %d", relay.MaxInviteUses)
 	}
-	life, err := input.Duration(cmp.Or(d.fieldValue("expires"), "24h"), 0)
+	end, err := input.Future(cmp.Or(d.fieldValue("expires"), "24h"), d.now)
+	life := end.Sub(d.now)
 	if err != nil || life < time.Second || life > relay.MaxInviteLife {
 		return a, errors.New("expires must be 1s to 365d")
 	}

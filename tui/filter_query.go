@@ -75,11 +75,11 @@ func (w *filterQuery) setField(name, value string, now time.Time) error {
 		}
 		w.kind = kind
 	case "older":
-		d, err := input.Duration(value, 0)
-		if err != nil || d <= 0 {
-			return fmt.Errorf("invalid duration %.20q: use 90m, 24h or 7d", value)
+		at, err := input.Past(value, now)
+		if err != nil || !at.Before(now) {
+			return fmt.Errorf("invalid duration %.20q: use 90m, 24h, 7d or a past date", value)
 		}
-		w.before = now.Add(-d)
+		w.before = at
 	}
 	return nil
 }

@@ -78,11 +78,11 @@ func parseBlockEnd(g dialog) (time.Time, error) {
 	if strings.EqualFold(input.Trim(text), untilUnblocked) {
 		return time.Time{}, nil
 	}
-	d, err := input.Duration(text, 0)
-	if err != nil || d <= 0 {
-		return time.Time{}, fmt.Errorf("invalid duration: use 1h, 24h, 7d or %s", untilUnblocked)
+	end, err := input.Future(text, g.now)
+	if err != nil {
+		return time.Time{}, fmt.Errorf("invalid duration: use 1h, 24h, 7d, a future date or %s", untilUnblocked)
 	}
-	return g.now.Add(d).Truncate(time.Millisecond), nil
+	return end.Truncate(time.Millisecond), nil
 }
 
 const (

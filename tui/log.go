@@ -1,9 +1,7 @@
 package tui
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
@@ -13,7 +11,6 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -25,11 +22,11 @@ const (
 	maxLogBytes   = 32 << 20
 )
 
-// logScreen lists the relay log, newest first. Opening an entry shows its JSON. The filter
-// searches the loaded entries, and reaching the end of the list loads older ones.
+// logScreen lists the relay log, newest first. Opening an entry shows its JSON. The filter's
+// text searches the loaded entries, and reaching the end of the list loads older ones.
 type logScreen struct {
 	pane
-	op            string   // the kind of entry to show, or "" for all
+	query         logQuery // the parsed filter, and the kind of entry to show
 	ops           []string // the kinds seen so far, sorted
 	entries       []admin.LogEntry
 	matching      []int // indexes of the entries that match the filter
@@ -37,13 +34,14 @@ type logScreen struct {
 	reachedOldest bool // the log has no older entries
 	atLimit       bool // maxLogEntries or maxLogBytes has been reached
 	wantOlder     bool // the next load fetches older entries
+	toOldest      bool // G was pressed: keep loading, and select the last entry
 	table         widget.Table
 	filter        filter
 }
 
 // logMsg holds a page of the log: the newest entries, or those older than the ID in before.
 type logMsg struct {
-	op        string
+	scope     admin.LogFilter
 	before    int64
 	entries   []admin.LogEntry
 	more      bool // older entries exist
@@ -54,13 +52,14 @@ type logMsg struct {
 func (m logMsg) responseErr() error { return m.err }
 
 func newLog(p pane) screen {
-	return logScreen{pane: p, table: widget.Table{Theme: p.theme, MinFlexWidth: 24}}
+	return logScreen{pane: p, table: widget.Table{Theme: p.theme, MinFlexWidth: 27}}
 }
 
 // load fetches a page of entries. A refresh first fetches only the newest entry and stops
 // if it is already loaded, because entries never change and can be large.
 func (m logScreen) load() tea.Cmd {
-	f, newest := admin.LogFilter{Op: m.op, Limit: logPageSize}, int64(0)
+	f, newest := m.query.scope, int64(0)
+	f.Limit = logPageSize
 	if n := len(m.entries); n > 0 && m.wantOlder {
 		f.Before = m.entries[n-1].ID
 	} else if n > 0 {
@@ -68,28 +67,25 @@ func (m logScreen) load() tea.Cmd {
 	}
 	return request(func(ctx context.Context) (p logMsg, err error) {
 		if newest != 0 {
-			last, err := m.svc.Log(ctx, admin.LogFilter{Op: f.Op, Limit: 1})
+			one := f
+			one.Limit = 1
+			last, err := m.svc.Log(ctx, one)
 			if err != nil || len(last) > 0 && last[0].ID == newest {
 				return logMsg{unchanged: err == nil}, err
 			}
 		}
 		p.entries, p.more, err = admin.LogPage(ctx, m.svc, f)
 		return p, err
-	}, func(p logMsg, err error) tea.Msg { return logMsg{f.Op, f.Before, p.entries, p.more, p.unchanged, err} })
+	}, func(p logMsg, err error) tea.Msg {
+		return logMsg{m.query.scope, f.Before, p.entries, p.more, p.unchanged, err}
+	})
 }
 
 func (m logScreen) update(msg tea.Msg) (_ screen, cmd tea.Cmd) {
 	m.pane = m.applyCommonMsg(msg)
 	switch msg := msg.(type) {
 	case logMsg:
-		if msg.err != nil || msg.op != m.op {
-			m.wantOlder = m.wantOlder && msg.op != m.op
-			return m, nil
-		}
-		if msg.unchanged {
-			return m, nil
-		}
-		return m.applyPage(msg).rebuildTable(), nil
+		return m.applyResponse(msg)
 	case tea.KeyMsg:
 		if m.child == nil {
 			return m.handleKey(msg)
@@ -97,6 +93,31 @@ func (m logScreen) update(msg tea.Msg) (_ screen, cmd tea.Cmd) {
 	}
 	m.pane, cmd = m.updateChild(msg)
 	return m, cmd
+}
+
+func (m logScreen) applyResponse(msg logMsg) (screen, tea.Cmd) {
+	switch {
+	case msg.scope != m.query.scope, msg.unchanged:
+		return m, nil
+	case isFilterError(msg.err) && !m.loaded && m.filter.Text != "":
+		m.filter = m.filter.undoEdit()
+		return m.applyFilter(m.query.scope.Op), statusCmd("", msg.err)
+	case msg.err != nil:
+		m.wantOlder, m.toOldest = false, false
+		return m.rebuildTable(), nil
+	}
+	if m = m.applyPage(msg); !m.toOldest {
+		return m.rebuildTable(), nil
+	}
+	if msg.before != 0 && !m.reachedOldest && !m.atLimit { // appending keeps the table valid, so filter only once, at the end
+		m.wantOlder = true
+		return m, reload
+	}
+	m = m.rebuildTable()
+	m.table, _ = m.table.Move(tea.KeyMsg{Type: tea.KeyEnd}, m.pageRows())
+	m.toOldest = !m.reachedOldest && !m.atLimit
+	m.wantOlder = m.toOldest
+	return m, reload
 }
 
 // applyPage appends a page of older entries or prepends a page of the newest. If the newest
@@ -148,10 +169,9 @@ func (m logScreen) trimToLimit() logScreen {
 func (m logScreen) rebuildTable() logScreen {
 	m.matching = nil
 	var rows []widget.Row
-	q := parseLogQuery(m.filter.appliedText(), m.now)
-	want := newPattern(q.text)
+	want := newPattern(m.query.text)
 	for i, e := range m.entries {
-		if q.includesTime(e.At) && (len(want) == 0 || want.matchesAny(m.tableRow(e).Cells...) || want.occursIn(string(e.Receipt))) {
+		if len(want) == 0 || want.matchesAny(m.tableRow(e).Cells...) || want.occursIn(string(e.Receipt)) {
 			m.matching = append(m.matching, i)
 			rows = append(rows, widget.Row{ID: strconv.FormatInt(e.ID, 10)})
 		}
@@ -165,19 +185,20 @@ func (m logScreen) handleKey(msg tea.KeyMsg) (screen, tea.Cmd) {
 	if m.filter.open {
 		var changed bool
 		if m.filter, changed = m.filter.handleKey(msg); changed {
-			m = m.rebuildTable()
+			return m.applyFilter(m.query.scope.Op), reload
 		}
 		return m, nil
 	}
 	m.table, _ = m.table.Move(msg, m.pageRows())
+	m.toOldest = false
 	switch e, ok := m.selectedEntry(); {
 	case m.table.WantsMore(msg) && !m.reachedOldest && !m.atLimit:
-		m.wantOlder = true
+		m.wantOlder, m.toOldest = true, key.Matches(msg, widget.KeyBottom)
 		return m, reload
 	case key.Matches(msg, keys.Filter):
 		m.filter = m.filter.startEditing()
 	case key.Matches(msg, keys.Op):
-		return m.withOp(nextAfter(m.op, append([]string{""}, m.ops...)...)), reload
+		return m.applyFilter(nextAfter(m.query.scope.Op, append([]string{""}, m.ops...)...)), reload
 	case key.Matches(msg, keys.Open) && ok:
 		m.child = newLogEntry(m.pane, e)
 	case key.Matches(msg, keys.Copy) && ok:
@@ -186,9 +207,15 @@ func (m logScreen) handleKey(msg tea.KeyMsg) (screen, tea.Cmd) {
 	return m, nil
 }
 
-// withOp discards the loaded entries and switches to one kind, or to all kinds for "".
-func (m logScreen) withOp(op string) logScreen {
-	m.op, m.entries, m.loaded, m.reachedOldest, m.atLimit, m.wantOlder = op, nil, false, false, false, false
+// applyFilter parses the filter, for entries of kind op or, with "", of all kinds. If the
+// relay would now return other entries, it discards the loaded ones.
+func (m logScreen) applyFilter(op string) logScreen {
+	before := m.query.scope
+	m.query = parseLogQuery(m.filter.appliedText(), m.now)
+	m.query.scope.Op, m.toOldest = op, false
+	if m.query.scope != before {
+		m.entries, m.loaded, m.reachedOldest, m.atLimit, m.wantOlder = nil, false, false, false, false
+	}
 	return m.rebuildTable()
 }
 
@@ -220,11 +247,14 @@ func (m logScreen) goBack() (_ screen, closed bool) {
 	if m.pane, closed = m.closeChildOrDialog(); closed {
 		return m, true
 	}
-	m.filter, closed = m.filter.goBack()
-	if !closed && m.op != "" {
-		return m.withOp(""), true
+	editing := m.filter.open
+	if m.filter, closed = m.filter.goBack(); editing || !closed && m.query.scope.Op == "" {
+		return m, closed
 	}
-	return m.rebuildTable(), closed
+	if !closed {
+		return m.applyFilter(""), true
+	}
+	return m.applyFilter(m.query.scope.Op), true
 }
 
 func (m logScreen) keyBindings() []key.Binding {
@@ -232,91 +262,4 @@ func (m logScreen) keyBindings() []key.Binding {
 		return modal
 	}
 	return append([]key.Binding{keys.Open, keys.Filter, keys.Op, keys.Copy}, widget.MovementKeys()...)
-}
-
-func (m logScreen) view(w, h int) string {
-	if h < 3 {
-		return widget.Block(nil, w, h)
-	}
-	if m.child != nil {
-		return m.child.view(w, h)
-	}
-	lines := append([]string{m.theme.Faint(widget.Truncate(m.captionText(), w))}, nonEmpty(m.filter.view(m.theme, w))...)
-	emptyText := m.filter.emptyText(m.loaded, "the log is empty")
-	switch {
-	case m.loaded && m.filter.appliedText() != "" && !m.reachedOldest:
-		emptyText = "nothing found yet: press G to search older entries"
-	case m.op != "":
-		emptyText = m.filter.emptyText(m.loaded, "no entries of kind "+m.op)
-	}
-	t := m.table
-	t.Columns = m.tableColumns(w)
-	t.Rows = slices.Clone(t.Rows)
-	top, end, _ := t.VisibleRange(h - len(lines))
-	for i := top; i < end; i++ {
-		e := m.entries[m.matching[i]]
-		t.Rows[i] = m.tableRow(e)
-		if w < wideLogWidth {
-			t.Rows[i].Cells[1] = e.At.UTC().Format(shortTimeLayout)
-		}
-	}
-	return strings.Join(lines, "\n") + "\n" + t.View(w, h-len(lines), emptyText)
-}
-
-// Below wideLogWidth columns, times have no year, which leaves more for the summary.
-const (
-	wideLogWidth    = 100
-	shortTimeLayout = "01-02 15:04:05"
-)
-
-func (m logScreen) tableColumns(w int) []widget.Column {
-	at, kind := len("2006-01-02 15:04:05Z"), len("KIND")
-	if w < wideLogWidth {
-		at = len(shortTimeLayout)
-	}
-	for _, op := range m.ops {
-		kind = min(18, max(kind, len(op)))
-	}
-	return []widget.Column{
-		{Title: "ID", Width: 8, AlignRight: true, Drop: 2},
-		{Title: "TIME (UTC)", Width: at},
-		{Title: "KIND", Width: kind},
-		{Title: "BY", Width: 12, Drop: 1, IsActor: true},
-		{Title: "SUMMARY"},
-	}
-}
-
-func (m logScreen) captionText() string {
-	if m.filter.open {
-		return logFilterHint
-	}
-	if err := parseLogQuery(m.filter.appliedText(), m.now).err; err != nil {
-		return err.Error()
-	}
-	kind := "all kinds"
-	if m.op != "" {
-		kind = "only " + m.op + " (esc: all)"
-	}
-	s := "newest first · " + kind
-	if m.atLimit && !m.reachedOldest { // put the hint early, because the line may be truncated
-		s = "newest first · older: agentmbx relay log · " + kind
-	}
-	if n := len(m.entries); n > 0 {
-		s += fmt.Sprintf(" · %s loaded, back to %s", display.Count(n), formatTime(m.entries[n-1].At))
-	}
-	return s
-}
-
-func (m logScreen) tableRow(e admin.LogEntry) widget.Row {
-	by, text := e.Summary()
-	return widget.Row{ID: strconv.FormatInt(e.ID, 10), Cells: []string{strconv.FormatInt(e.ID, 10), formatTime(e.At), e.Op, by, text}}
-}
-
-// prettyJSON returns raw as indented lines, preserving its numbers and key order.
-func prettyJSON(raw json.RawMessage) []string {
-	var b bytes.Buffer
-	if err := json.Indent(&b, raw, "", "  "); err != nil {
-		return []string{string(raw)}
-	}
-	return strings.Split(b.String(), "\n")
 }

@@ -5,38 +5,53 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/input"
 )
 
 // logFilterHint is displayed while the log's filter is being typed.
-const logFilterHint = "text, since:12h, until:2027-01-05T06:00 (UTC)"
+const logFilterHint = "text, since:12h, until:today 06:00, actor:NAME, host:NAME"
 
 // logQuery is a parsed filter of the log.
 type logQuery struct {
-	text         string
-	since, until time.Time // zero for no bound
-	err          error     // error from a malformed bound, which is ignored
+	text  string          // matched here, because it may be part of a summary
+	scope admin.LogFilter // applied by the relay
+	err   error           // error from a malformed time, which is ignored
 }
 
-// parseLogQuery separates the words since:TIME and until:TIME from the search text.
+// maxTimeWords is the most words that a time in a filter can have.
+const maxTimeWords = 6
+
+// parseLogQuery separates since:TIME, until:TIME, actor:NAME and host:NAME from the search text.
 func parseLogQuery(filter string, now time.Time) (q logQuery) {
-	bounds := map[string]*time.Time{"since": &q.since, "until": &q.until}
+	times := map[string]*time.Time{"since": &q.scope.Since, "until": &q.scope.Until}
+	names := map[string]*string{"actor": &q.scope.Actor, "by": &q.scope.Actor, "host": &q.scope.Host}
 	var text []string
-	for word := range strings.SplitSeq(filter, " ") {
-		name, value, found := strings.Cut(word, ":")
-		bound := bounds[strings.ToLower(name)]
-		if !found || bound == nil {
-			text = append(text, word)
-		} else if age, err := input.Duration(value, 0); err == nil && age >= 0 {
-			*bound = now.Add(-age)
-		} else if *bound, err = input.Time(value); err != nil {
-			q.err = fmt.Errorf("%s is ignored: use 12h or 2027-01-05T06:00", name)
+	for words := strings.Split(filter, " "); len(words) > 0; words = words[1:] {
+		name, value, found := strings.Cut(words[0], ":")
+		switch name = strings.ToLower(name); {
+		case value != "" && names[name] != nil:
+			*names[name] = value
+		case found && times[name] != nil:
+			words[0] = value
+			at, n, err := parseLeadingTime(words, now)
+			if err != nil {
+				q.err = fmt.Errorf("%s is ignored: %w", name, err)
+			}
+			*times[name], words = at, words[n-1:]
+		default:
+			text = append(text, words[0])
 		}
 	}
 	q.text = strings.TrimSpace(strings.Join(text, " "))
 	return q
 }
 
-func (q logQuery) includesTime(at time.Time) bool {
-	return !at.Before(q.since) && (q.until.IsZero() || at.Before(q.until))
+// parseLeadingTime parses as many words as form a time, and returns their number, at least 1.
+func parseLeadingTime(words []string, now time.Time) (at time.Time, n int, err error) {
+	for n = min(len(words), maxTimeWords); ; n-- {
+		if at, err = input.Past(strings.Join(words[:n], " "), now); err == nil || n == 1 {
+			return at, n, err
+		}
+	}
 }
