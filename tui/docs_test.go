@@ -25,11 +25,12 @@ var docsHead = strings.ReplaceAll(`# The terminal interface
 
 'agentmbx relay admin' shows and manages a running relay in a terminal of 60×16 or
 larger. It needs no colour, UTF-8 or mouse, and works over ssh. Every change opens a
-confirmation dialog; an irreversible one requires you to type a name.
+confirmation dialog; an irreversible one requires you to type a name or a word.
 
 '''
 agentmbx relay admin --store-dir ./data             the relay on this machine
 agentmbx relay admin --url URL --token-file FILE    a remote relay
+agentmbx relay admin --context prod                 a saved relay
 agentmbx relay admin --read-only                    offer no changes
 agentmbx relay admin --refresh 5s                   200ms to 1h; the default is 2s
 agentmbx relay admin --once                         print the seven tabs as text
@@ -45,6 +46,19 @@ agentmbx relay admin --once                         print the seven tabs as text
   no terminal, the exit code is 2.
 - Control characters in untrusted text are displayed as '\x1b' or '\u202e'.
 - 'y' copies with OSC 52, which your terminal may block.
+
+## Switch relays
+
+':ctx' lists the relays that 'agentmbx relay context add' has saved, with their health.
+'enter' or ':ctx NAME' switches, and closes all screens, filters and marks. Other commands
+keep their context. The header and every dialog name the relay. You cannot switch while
+a change is in progress.
+
+## Mark rows
+
+'space' marks a row, 'V' marks from the last mark to the cursor, and 'A' marks every row
+that matches the filter. 'esc' clears the marks. A list holds at most 20,000 rows, and
+the log 10,000; use a filter to reach the rest.
 
 ## The command line
 
@@ -63,7 +77,7 @@ var docsViews = []struct {
 	title, text string
 	play        func(s *driver)
 }{
-	{"1 Overview", "Alarms, the relay's state, and the largest queues.", func(s *driver) { s.showTab(atOverview) }},
+	{"1 Overview", "Alarms, the relay's state, and the largest queues. `enter` opens the selected queue, or the\nscreen on which you can act on the selected alarm.", func(s *driver) { s.showTab(atOverview) }},
 	{"2 Queues", "Queued mail by target. Open a queue for its items, and an item for its metadata.\nBodies are never shown.", func(s *driver) { s.showTab(atQueues) }},
 	{"Items of a queue", "", func(s *driver) { s.showTab(atQueues).press("enter") }},
 	{"One item", "", func(s *driver) { s.showTab(atQueues).press("enter", "enter") }},
@@ -76,10 +90,10 @@ var docsViews = []struct {
 		withPoisonEvents(s.fake())
 		s.showTab(atQuarantine).press("o", "o", "enter")
 	}},
-	{"All alerts", "Every alert delivery, with its channel and state.", func(s *driver) { s.showTab(atQuarantine).press("e") }},
+	{"Alerts", "Every alert, with its channel and state.", func(s *driver) { s.command("alerts") }},
 	{"5 Backups & drills", "", func(s *driver) { s.showTab(atBackups) }},
 	{"6 Jobs", "", func(s *driver) { s.showTab(atJobs) }},
-	{"7 Log", "The relay log. Open a row for the full entry. The filter accepts `since:12h` and\n`until:2027-01-05T06:00`.", func(s *driver) { s.showTab(atLog) }},
+	{"7 Log", "The relay log. `!` marks a crash or the start of a condition. Open a row for the full entry.\nThe filter accepts text, `since:`, `until:`, `actor:` and `host:`. To see what happened last\nnight, enter `:log since:yesterday 22:00`. Times are in UTC.", func(s *driver) { s.showTab(atLog) }},
 	{"Disconnected", "", func(s *driver) {
 		s.showTab(atJobs)
 		s.fake().fail(errDisconnected)

@@ -24,6 +24,7 @@ func registeredScreens() []screenSpec {
 		{name: "alerts", about: "alerts, and whether they arrived", open: newAlerts},
 		{name: "pending", about: "approve or reject new hosts", open: newPending},
 		{name: "invites", about: "create and revoke invites", open: newInvites},
+		{name: "tokens", about: "create and revoke admin tokens", open: newTokens},
 		{name: "quotas", arg: "[HOST]", about: "limits of hosts and accounts", open: newQuotas},
 		{name: "stats", arg: "[1h|24h|30d]", about: "charts of traffic, depth and disk", open: newStats, check: checkStatsPeriod},
 		{name: "accounts", about: "block and purge accounts", open: newAccounts},

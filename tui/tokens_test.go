@@ -1,0 +1,28 @@
+package tui
+
+import (
+	"testing"
+
+	"github.com/agentmbx/agentmbx/admin"
+)
+
+func TestTokensAreCreatedAndRevoked(t *testing.T) {
+	t.Parallel()
+	r := newRealRelay(t)
+	create := func(s *driver, name, access, expires string) *driver {
+		return s.press("n").types(name).press("enter").types(access).press("enter").types(expires).press("enter").fits().press("y")
+	}
+	s := r.command("tokens").sees("no tokens")
+	create(s, "ops", "root", "").sees("access: ", "Create an admin token?").press("esc")
+	create(s, "ops", "", "2001-01-01").sees("must be in the future").press("esc").sees("no tokens")
+	create(s, "ops", "Full", "never").press("enter").sees(admin.TokenPrefix, "only once").press("esc").lacks(admin.TokenPrefix)
+	s.inOrder("ops", "full", "active", "never", "never")
+	create(s, "ops", "", "").sees("✗").lacks("only once")
+
+	holder := newDriver(t, r.local, func(o *Options) { o.Actor = "token:ops tcp:192.0.2.7 tui:root" }).command("tokens")
+	create(holder, "oncall", "", "7d").press("esc").inOrder("oncall", "read-only", "active", "in 7d00h", "token:ops").fits()
+	newDriver(t, admin.ReadOnly(r.local)).command("tokens").sees("oncall").press("x").lacks("Revoke")
+
+	s.press("x").types("left").press("enter").types("ops").press("enter").sees("still work: oncall")
+	s.press("esc").sees("revoked").lacks("x revoke").press("l").sees("token:ops", "1 loaded")
+}
