@@ -22,6 +22,7 @@ type readCalls struct {
 	AccountReader
 	ApprovalReader
 	ConditionLister
+	MessageLister
 	QuotaLister
 	RejectionLister
 	ReplicaLister

@@ -63,7 +63,7 @@ func checkAccess[T any](t *testing.T, want Access) (methods []string) {
 // A read-only service yields every read interface, and no way to reach any other method.
 func TestReadingYieldsOnlyReads(t *testing.T) {
 	covered := slices.Concat(
-		checkAccess[ServiceReader](t, Reads), checkAccess[AccountReader](t, Reads), checkAccess[ApprovalReader](t, Reads),
+		checkAccess[ServiceReader](t, Reads), checkAccess[AccountReader](t, Reads), checkAccess[ApprovalReader](t, Reads), checkAccess[MessageLister](t, Reads),
 		checkAccess[QuotaLister](t, Reads), checkAccess[RejectionLister](t, Reads), checkAccess[ReplicaLister](t, Reads),
 		checkAccess[StatsReader](t, Reads), checkAccess[Tracer](t, Reads), checkAccess[ConditionLister](t, Reads),
 

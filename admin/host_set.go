@@ -72,6 +72,8 @@ func (v *snapshot) loggedKeys(ctx context.Context, match func(Host) bool) (keys 
 	return keys, err
 }
 
+func (s hostSet) hasKey(key wire.PublicKey) bool { return s == nil || s[key.Fingerprint()] }
+
 // occursIn reports whether text contains one of the keys or fingerprints as a word.
 func (s hostSet) occursIn(text []byte) bool {
 	if s == nil {

@@ -21,6 +21,7 @@ type cursor struct {
 	N    int64          `json:"n,omitempty"` // a seq, an ID or another sort value
 	At   int64          `json:"t,omitempty"` // a time, in milliseconds
 	Name string         `json:"s,omitempty"`
+	To   wire.PublicKey `json:"to,omitzero"` // the target, if Key is a sender
 }
 
 // maxCursor exceeds the length of any cursor that this package returns.

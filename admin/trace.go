@@ -244,19 +244,24 @@ func (v *snapshot) tracedCopy(c store.Copy, notices []store.Copy) (TracedItem, e
 	return it, nil
 }
 
+func (v *snapshot) tracedRejection(x relay.Rejection) (TracedItem, error) {
+	it, errItem := v.tracedItem(x.ItemID, x.Sender, x.Target)
+	view, errView := v.rejectionView(x)
+	it.State, it.TargetName, it.Rejection = StateRejected, x.TargetName, &view
+	return it, cmp.Or(errItem, errView)
+}
+
 // addRejection attaches a rejection to the items that it is about, or adds one.
 // Rejections must be added newest first.
 func (v *snapshot) addRejection(items []TracedItem, x relay.Rejection) ([]TracedItem, error) {
-	it, err1 := v.tracedItem(x.ItemID, x.Sender, x.Target)
-	view, err2 := v.rejectionView(x)
-	if err := cmp.Or(err1, err2); err != nil {
+	it, err := v.tracedRejection(x)
+	if err != nil {
 		return nil, err
 	}
-	it.State, it.TargetName, it.Rejection = StateRejected, x.TargetName, &view
 	attached := false
 	for i := range items {
 		if other := &items[i]; other.Sender == it.Sender && other.ID == it.ID && it.mayHaveTargetOf(other.Route) {
-			other.Rejection, attached = cmp.Or(other.Rejection, &view), true
+			other.Rejection, attached = cmp.Or(other.Rejection, it.Rejection), true
 		}
 	}
 	if attached {

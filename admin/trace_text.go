@@ -17,7 +17,10 @@ func (it TracedItem) describeState(now time.Time) string {
 	var parts []string
 	switch it.State {
 	case store.CopyQueued:
-		parts = append(parts, it.positionText(), "target "+it.lastSeenText(now))
+		if it.Position > 0 {
+			parts = append(parts, it.positionText())
+		}
+		parts = append(parts, "target "+it.lastSeenText(now))
 	case store.CopyHeld:
 		parts = append(parts, strings.TrimSuffix(fmt.Sprintf("by %s at %s: %s", it.Held.Actor, wire.FormatTime(it.Held.At), it.Held.Reason), ": "))
 	case store.CopyExpired, store.CopyDiscarded:

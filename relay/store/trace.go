@@ -38,6 +38,20 @@ type TraceReader interface {
 	QueuedBefore(target wire.PublicKey, seq int64, limit int) (int, error)
 }
 
+// CopyCursor is a position among the copies in order of acceptance.
+type CopyCursor struct {
+	AcceptedAt time.Time
+	Row        DedupKey // breaks ties; if zero, only earlier times follow
+}
+
+// CopyScanner lists items by time, for as long as they have dedup rows. It is optional.
+type CopyScanner interface {
+	// CopiesBefore calls each for the copies before a cursor that were accepted at or after
+	// since, newest first, until it returns false. It reads little more than those copies
+	// and the others of the same millisecond.
+	CopiesBefore(before CopyCursor, since time.Time, each func(Copy, CopyCursor) bool) error
+}
+
 // TraceTx updates the records that a [TraceReader] reads. It is optional.
 type TraceTx interface {
 	// DropAs is like Tx.Drop and records the reason: CopyExpired or CopyDiscarded.

@@ -25,7 +25,7 @@ func TestCostDoesNotGrowWithTheStore(t *testing.T) {
 		for i := 0; i < rows && err == nil; i++ {
 			id := fmt.Sprint(i)
 			it := storetest.Mail(storetest.Key(id), alice, id, 10)
-			it.ExpiresAt = at
+			it.ExpiresAt, it.AcceptedAt = at, at.Add(time.Duration(i)*time.Second)
 			_, err = tx.Insert(it)
 			err = errors.Join(err, push(id)(tx), tx.PutEnrolment(store.Enrolment{Key: storetest.Key(id), Name: "h" + id, EnrolledAt: at}))
 		}
@@ -48,6 +48,14 @@ func TestCostDoesNotGrowWithTheStore(t *testing.T) {
 		"forget": func(x *tx) error {
 			_, err := x.Forget([]store.DedupKey{{Sender: alice, ItemID: "999", Target: bob}}, later)
 			return err
+		},
+		"search": func(x *tx) error {
+			from := store.CopyCursor{AcceptedAt: at.Add(500 * time.Second)}
+			return x.CopiesBefore(from, at.Add(495*time.Second), func(store.Copy, store.CopyCursor) bool { return true })
+		},
+		"open search": func(x *tx) error {
+			more := stopAfter(limit)
+			return x.CopiesBefore(store.CopyCursor{AcceptedAt: later}, time.Time{}, func(store.Copy, store.CopyCursor) bool { return more() })
 		},
 		"queues": func(x *tx) error {
 			more := stopAfter(limit)

@@ -187,6 +187,9 @@ func TestPlans(t *testing.T) {
 			[]string{"dedup USING PRIMARY KEY (item_id=?)"}, true}, // scans its bounded subqueries
 		{"copies", func(tx store.Tx) error { _, err := txImpl(tx).Copies("1", 9); return err },
 			[]string{"quarantine_id (item_id>? AND item_id<?)", "d USING PRIMARY KEY (item_id>? AND item_id<?)", "dedup USING PRIMARY KEY (item_id>? AND item_id<?)"}, false},
+		{"copies by time", func(tx store.Tx) error {
+			return txImpl(tx).CopiesBefore(store.CopyCursor{}, time.Time{}, func(store.Copy, store.CopyCursor) bool { return true })
+		}, []string{"dedup_accepted (accepted_at>? AND (accepted_at,item_id,sender_pubkey,target_pubkey)<(?,?,?,?))"}, false},
 		{"purge dedup", func(tx store.Tx) error { _, _, err := txImpl(tx).PurgeDedup(nil, store.DedupKey{}, 9); return err },
 			[]string{"PRIMARY KEY ((item_id,sender_pubkey,target_pubkey)>(?,?,?))"}, false},
 		{"share of former keys", func(tx store.Tx) error { _, err := txImpl(tx).Reader.FormerShareUsage(a, sender); return err },

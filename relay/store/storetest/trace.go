@@ -38,6 +38,19 @@ var traceTests = []subtest{
 			want(h, "queued before the last, and with a limit", []int{before, capped}, []int{2, 1})
 			return errors.Join(err, err2, err3, err4, err5, err6)
 		})
+		withOptional(h, func(_ store.Tx, s store.CopyScanner) (err error) {
+			var all []store.Copy
+			next := store.CopyCursor{AcceptedAt: epoch0.Add(time.Millisecond)}
+			for range 9 { // one more than there are copies, which all have the same time
+				err = errors.Join(err, s.CopiesBefore(next, epoch0, func(c store.Copy, at store.CopyCursor) bool {
+					all, next = append(all, c), at
+					return false
+				}))
+			}
+			want(h, "states by time", copyStates(all), []string{"m:acked 1 acked", "m:discarded 3 discarded", "m:dropped 4 unknown",
+				"m:expired 2 expired", "m:held 5 held", "m:queued 7 queued", "m:released 9 queued", "n 8 queued"})
+			return err
+		})
 	}},
 	{"a purge removes the rows of its hosts in batches", func(h *Harness) {
 		a, b, purged := Key("a"), Key("b"), Key("purged")

@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -9,6 +10,7 @@ import (
 
 var (
 	_ store.TraceReader = Reader{}
+	_ store.CopyScanner = Reader{}
 	_ store.TraceTx     = (*Tx)(nil)
 )
 
@@ -27,22 +29,41 @@ func (r Reader) CopiesWithPrefix(prefix string, limit int) ([]store.Copy, error)
 // copiesBetween reads held items from the quarantine, and all others from their dedup
 // rows. Acks do not write those rows; see FindAcked.
 func (r Reader) copiesBetween(first, last string, limit int) (list []store.Copy, err error) {
-	return Collect(r.Conn, func(row Row) store.Copy {
-		return store.Copy{
-			DedupKey: DedupKeyOf(row),
-			Seq:      row.Int(3), AcceptedAt: row.Time(4), State: row.Text(5), Dropped: row.Int(6) == 1, DroppedAt: row.Time(7),
-		}
-	}, `SELECT sender_pubkey, item_id, target_pubkey, seq, accepted_at, 'held', 0, NULL
+	return Collect(r.Conn, copyOf, `SELECT sender_pubkey, item_id, target_pubkey, seq, accepted_at, 'held', 0, NULL
 		FROM quarantine WHERE item_id BETWEEN ?1 AND ?2
-		UNION ALL SELECT sender_pubkey, item_id, target_pubkey, seq, accepted_at, CASE
-			WHEN EXISTS (SELECT 1 FROM items i`+sameItem+`) THEN 'queued'
-			WHEN outcome IS NOT NULL THEN outcome
-			WHEN dropped = 0 AND seq <= (SELECT acked_through FROM acked a WHERE a.target_pubkey = d.target_pubkey) THEN 'acked'
-			ELSE 'unknown' END, dropped, dropped_at
+		UNION ALL SELECT sender_pubkey, item_id, target_pubkey, seq, accepted_at, `+unheldState+`, dropped, dropped_at
 		FROM dedup d WHERE item_id BETWEEN ?1 AND ?2 AND NOT EXISTS (SELECT 1 FROM quarantine i`+sameItem+`)
 		UNION ALL SELECT sender_pubkey, substr(item_id, length(?3) + 1), target_pubkey, seq, accepted_at, outcome, dropped, dropped_at
 		FROM dedup WHERE item_id BETWEEN ?3 || ?1 AND ?3 || ?2
 		LIMIT ?4`, first, last, orphanPrefix, limit)
+}
+
+// unheldState is the state of a dedup row d whose item is not held.
+const unheldState = `CASE
+	WHEN EXISTS (SELECT 1 FROM items i` + sameItem + `) THEN 'queued'
+	WHEN outcome IS NOT NULL THEN outcome
+	WHEN dropped = 0 AND seq <= (SELECT acked_through FROM acked a WHERE a.target_pubkey = d.target_pubkey) THEN 'acked'
+	ELSE 'unknown' END`
+
+func copyOf(row Row) store.Copy {
+	return store.Copy{
+		DedupKey: DedupKeyOf(row),
+		Seq:      row.Int(3), AcceptedAt: row.Time(4), State: row.Text(5), Dropped: row.Int(6) == 1, DroppedAt: row.Time(7),
+	}
+}
+
+// CopiesBefore uses the index by which the sweep prunes dedup rows.
+func (r Reader) CopiesBefore(before store.CopyCursor, since time.Time, each func(store.Copy, store.CopyCursor) bool) error {
+	const query = `SELECT sender_pubkey, item_id, target_pubkey, seq, accepted_at,
+		CASE WHEN EXISTS (SELECT 1 FROM quarantine i` + sameItem + `) THEN 'held' ELSE ` + unheldState + ` END, dropped, dropped_at
+		FROM dedup d WHERE accepted_at >= ? AND (accepted_at, item_id, sender_pubkey, target_pubkey) < (?, ?, ?, ?)
+		ORDER BY accepted_at DESC, item_id DESC, sender_pubkey DESC, target_pubkey DESC`
+	return r.scanRanges(func(row Row) bool {
+		c := copyOf(row)
+		at := store.CopyCursor{AcceptedAt: c.AcceptedAt, Row: c.DedupKey}
+		c.ItemID = strings.TrimPrefix(c.ItemID, orphanPrefix)
+		return each(c, at)
+	}, indexRange{query, []any{since.UnixMilli(), before.AcceptedAt.UnixMilli(), before.Row.ItemID, before.Row.Sender, before.Row.Target}})
 }
 
 func (r Reader) QueuedBefore(target wire.PublicKey, seq int64, limit int) (n int, err error) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -16,10 +17,13 @@ import (
 
 func newAdminTrace(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "trace ID",
-		Short: "Show what happened to a message",
+		Use:   "trace [ID]",
+		Short: "Find a message and show what happened to it",
 		Long: `Show the state of a message for each of its targets, the receipts relayed for it,
 and a diagnosis. "agentmbx sent" on the sender shows the ID.
+
+Without an ID, list the messages that match --sender, --target, --since and --until,
+newest first. On a busy relay, a short period makes the search faster.
 
   queued     waiting for the target to fetch and ack it
   held       in the quarantine
@@ -32,18 +36,65 @@ and a diagnosis. "agentmbx sent" on the sender shows the ID.
 The relay remembers a message for the retention plus 7 days, and about the last
 1,000 rejected items of a sender. The exit code is 4 if it has no record of the ID.`,
 		Example: `  agentmbx relay admin trace 01JB8Z5K3M9Q2W7X4T6V0N1R8C
-  agentmbx relay admin trace 01JB8Z5K3M9Q2W7X4T6V0N1R8C --json`,
-		Args: cmdutil.NArgs(1, 1, "ID"),
+  agentmbx relay admin trace 01JB8Z5K3M9Q2W7X4T6V0N1R8C --json
+  agentmbx relay admin trace --sender desktop --target laptop --since 12h`,
+		Args: cmdutil.NArgs(0, 1, "ID"),
 	}
-	return onInterface(e, cmd, admin.Reading[admin.Tracer]).Report(func(ctx context.Context, tracer admin.Tracer, args []string) (*cmdutil.Result, error) {
+	var f admin.MessageFilter
+	cmd.Flags().StringVar(&f.Sender, "sender", "", "only messages from this `host`")
+	cmd.Flags().StringVar(&f.Target, "target", "", "only messages to this `host`")
+	cmdutil.BindPeriod(cmd, "messages pushed", &f.Since, &f.Until)
+	listing := cmdutil.BindListing(cmd, "after")
+	cmdutil.Check(cmd, func(args []string) error {
+		searches := f != admin.MessageFilter{} || slices.ContainsFunc([]string{"limit", "all", "after", "json-lines"}, cmd.Flags().Changed)
+		if searches == (len(args) > 0) {
+			return cmdutil.Usage(errors.New("give either an ID or the flags of a search, such as --sender, --target and --since"))
+		}
+		return nil
+	})
+	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.Service, args []string) error {
+		if len(args) == 0 {
+			return printMessages(ctx, e, svc, f, listing)
+		}
+		tracer, err := admin.Reading[admin.Tracer](svc)
+		if err != nil {
+			return err
+		}
 		t, err := tracer.Trace(ctx, admin.TraceQuery{ID: args[0]})
+		if err != nil {
+			return err
+		}
 		r := cmdutil.Render(t, printTrace)
 		if !t.Found() {
 			r.FailWith(cmdutil.NotFound(errors.New("message not found")))
 		}
-		return r, err
+		return r.Write(e, listing.JSON)
 	})
 }
+
+func printMessages(ctx context.Context, e cmdutil.Streams, svc admin.Service, f admin.MessageFilter, listing *cmdutil.Listing) error {
+	lister, err := admin.Reading[admin.MessageLister](svc)
+	if err != nil {
+		return err
+	}
+	return cmdutil.PrintList(e, listing, cmdutil.List[admin.TracedItem]{
+		One: "message", Many: "messages",
+		Heading: "PUSHED\tID\tSENDER\tTARGET\tSTATE",
+		Cells: func(it admin.TracedItem) []string {
+			at := it.AcceptedAt
+			if it.Rejection != nil {
+				at = it.Rejection.FirstAt
+			}
+			return []string{cmdutil.TimeOrDash(at), it.ID, hostLabel(it.Sender), targetLabel(it.Route), stateText(it)}
+		},
+		Page: func(p admin.Paging) (admin.Page[admin.TracedItem], error) {
+			f.Paging = p
+			return lister.Messages(ctx, f)
+		},
+	})
+}
+
+func stateText(it admin.TracedItem) string { return strings.TrimSuffix(it.State+": "+it.Detail, ": ") }
 
 // printTrace prints a block for each copy and receipt: a table would not fit 80 columns.
 func printTrace(e cmdutil.Streams, t admin.Trace) error {
@@ -59,7 +110,7 @@ func printTrace(e cmdutil.Streams, t admin.Trace) error {
 		if !it.AcceptedAt.IsZero() {
 			line("accepted", cmdutil.TimeOrDash(it.AcceptedAt))
 		}
-		line("state", strings.TrimSuffix(it.State+": "+it.Detail, ": "))
+		line("state", stateText(it))
 		if it.Seq != 0 {
 			line("seq", fmt.Sprint(it.Seq))
 		}
