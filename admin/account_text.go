@@ -16,7 +16,7 @@ func (a Account) Facts(formatTime func(time.Time) string) [][2]string {
 		{"account", a.Name},
 		{"state", a.State},
 		{"hosts", fmt.Sprintf("%d live, %s", a.Hosts, display.Plural(a.Revoked, "revoked key"))},
-		{"queues", fmt.Sprintf("%s, %d bytes", display.Plural(a.Items, "item"), a.Bytes)},
+		{"queues", fmt.Sprintf("%s, %s", display.Plural(a.Items, "item"), display.Size(a.Bytes))},
 		{"last seen", formatTime(a.LastSeen)},
 	}
 	if b := a.Block; b != nil {

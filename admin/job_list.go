@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 // Names of the jobs.
@@ -111,9 +112,9 @@ func (l *Local) runDiskCheck(ctx context.Context, _ *jobs.Task) (string, error) 
 		return "", err
 	}
 	alertErr := errors.Join(l.alerts.checkDisk(ctx, size), l.backups.CheckFolder(ctx))
-	detail := fmt.Sprintf("%d bytes free, %d of data, %d of write-ahead log", size.Free, size.Data, size.Log)
+	detail := fmt.Sprintf("%s free, %s of data, %s of write-ahead log", display.Size(size.Free), display.Size(size.Data), display.Size(size.Log))
 	if size.Disk == 0 {
-		detail = fmt.Sprintf("%d bytes of data; free space is unknown", size.Data)
+		detail = display.Size(size.Data) + " of data; free space is unknown"
 	}
 	if size.Low {
 		return "", errors.Join(fmt.Errorf("%w: the disk is nearly full: new mail is refused: %s", ErrUnhealthy, detail), alertErr)

@@ -22,9 +22,9 @@ func (it TracedItem) describeState(now time.Time) string {
 		}
 		parts = append(parts, "target "+it.lastSeenText(now))
 	case store.CopyHeld:
-		parts = append(parts, strings.TrimSuffix(fmt.Sprintf("by %s at %s: %s", it.Held.Actor, wire.FormatTime(it.Held.At), it.Held.Reason), ": "))
+		parts = append(parts, strings.TrimSuffix(fmt.Sprintf("by %s at %s: %s", it.Held.Actor, display.Time(it.Held.At), it.Held.Reason), ": "))
 	case store.CopyExpired, store.CopyDiscarded:
-		parts = append(parts, "at "+wire.FormatTime(it.DroppedAt))
+		parts = append(parts, "at "+display.Time(it.DroppedAt))
 	case store.CopyUnknown:
 		parts = append(parts, "no longer queued; the outcome was not recorded")
 	}
@@ -35,7 +35,7 @@ func (it TracedItem) describeState(now time.Time) string {
 		parts = append(parts, "target "+it.TargetState)
 	}
 	if x := it.Rejection; x != nil {
-		text := fmt.Sprintf("%s (%s, last at %s)", x.Reason, display.Plural(x.Count, "attempt"), wire.FormatTime(x.LastAt))
+		text := fmt.Sprintf("%s (%s, last at %s)", x.Reason, display.Plural(x.Count, "attempt"), display.Time(x.LastAt))
 		if x.Cause != nil {
 			text = "because of " + x.causeName() + ": " + text
 		}
@@ -200,18 +200,18 @@ func (v *snapshot) diagnoseMissing(t Trace, notices []store.Copy) (string, error
 	if len(notices) > 0 { // a notice outlasts the dedup row of its message
 		sender, err := v.currentHost(notices[0].Target)
 		return fmt.Sprintf("The relay dropped the message undelivered and notified %s at %s; its record has since been purged or pruned.",
-			Route{Sender: sender}.From(), wire.FormatTime(notices[0].AcceptedAt)), err
+			Route{Sender: sender}.From(), display.Time(notices[0].AcceptedAt)), err
 	}
 	if m, err := relay.ReadMaintenance(v.Reader); err != nil {
 		return "", err
 	} else if m != nil {
-		text += ", and maintenance mode has refused new mail since " + wire.FormatTime(m.Since)
+		text += ", and maintenance mode has refused new mail since " + display.Time(m.Since)
 		return text + ": senders retry until you run agentmbx relay admin maintenance off.", nil
 	}
 	restores, err := v.Log("restore", 0, 1)
 	switch {
 	case len(restores) > 0 && v.now.Sub(restores[0].At) < horizon:
-		text += fmt.Sprintf(", and the restore at %s lost any mail newer than its backup", wire.FormatTime(restores[0].At))
+		text += fmt.Sprintf(", and the restore at %s lost any mail newer than its backup", display.Time(restores[0].At))
 	case !wire.ValidID(t.ID):
 		text += ", and a message ID has 26 letters and digits"
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/errkind"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -136,7 +137,7 @@ func (m *Manager) createBackup(ctx context.Context, t *jobs.Task, a BackupArgs, 
 	if err := t.Check(ctx); err != nil {
 		return r, o, fmt.Errorf("the backup is in %s, but was not recorded: %w", r.File, err)
 	}
-	o = Outcome{result: r, detail: fmt.Sprintf("%d items, %d hosts, %d bytes", r.Items, r.Enrolments, r.Bytes)}
+	o = Outcome{result: r, detail: fmt.Sprintf("%d items, %d hosts, %s", r.Items, r.Enrolments, display.Size(r.Bytes))}
 	o.addWarning(ctx, "not recorded in the relay log", m.appendLog(ctx, "backup", backupLogEntry{r, t.AskedBy}))
 	return r, o, nil
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Listing holds the paging and format flags of a list.
@@ -231,11 +230,18 @@ func (r *Rows[T]) countText() string {
 }
 
 // TimeOrDash formats a time for display, or returns "-" for the zero time.
-func TimeOrDash(t time.Time) string {
-	if t.IsZero() {
+func TimeOrDash(t time.Time) string { return display.Time(t) }
+
+// TimeAndAge is like TimeOrDash, and adds "(3 hours ago)" or "(in 13 days)".
+func TimeAndAge(t time.Time) string {
+	switch age := time.Since(t); {
+	case t.IsZero():
 		return "-"
+	case age < 0:
+		return fmt.Sprintf("%s (in %s)", display.Time(t), display.Approx(time.Until(t)))
+	default:
+		return fmt.Sprintf("%s (%s ago)", display.Time(t), display.Approx(age))
 	}
-	return wire.FormatTime(t)
 }
 
 // PageByID returns a page of a list that is ordered by ID, newest first. The cursor is the

@@ -27,7 +27,7 @@ func BindPeriod(cmd *cobra.Command, rows string, since, until *time.Time) {
 func bindPastTime(cmd *cobra.Command, name, usage string, t *time.Time) {
 	value := cmd.Flags().String(name, "", usage)
 	Check(cmd, func([]string) (err error) {
-		*t, err = PastTimeOrDay("--"+name, *value, time.Now())
+		*t, err = PastTime("--"+name, *value, time.Now())
 		return err
 	})
 }

@@ -40,9 +40,6 @@ func PastTime(flag, value string, now time.Time) (time.Time, error) {
 	return t, nil
 }
 
-// PastTimeOrDay is PastTime.
-var PastTimeOrDay = PastTime
-
 // Filter returns the kind of record that a flag selects; "" selects all. A kind that is
 // not known is an error, unless stored finds a record of it, which another version or
 // program may have written.

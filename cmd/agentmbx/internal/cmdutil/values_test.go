@@ -29,7 +29,7 @@ func TestPastTimeOrDay(t *testing.T) {
 	midnight := time.Date(2026, 2, 3, 0, 0, 0, 0, time.UTC)
 	now := midnight.Add(9 * time.Hour).In(time.FixedZone("", -10*3600))
 	for text, want := range map[string]time.Time{"today": midnight, " Yesterday ": midnight.AddDate(0, 0, -1), "9h": midnight} {
-		if got, err := PastTimeOrDay("--since", text, now); err != nil || !got.Equal(want) {
+		if got, err := PastTime("--since", text, now); err != nil || !got.Equal(want) {
 			t.Errorf("%q: got %v, %v; want %v", text, got, err, want)
 		}
 	}

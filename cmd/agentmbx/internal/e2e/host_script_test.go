@@ -83,14 +83,19 @@ func startScript(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 func endScript(ts *testscript.TestScript, neg bool, args []string) {
-	if neg || len(args) != 1 {
-		ts.Fatalf("usage: end NAME")
+	if neg || len(args) != 1 && (len(args) != 2 || args[1] != "kill") {
+		ts.Fatalf("usage: end NAME [kill]")
 	}
 	v, ok := running.LoadAndDelete(runningKey{ts, args[0]})
 	if !ok {
 		ts.Fatalf("%s was not started", args[0])
 	}
 	p := v.(*scriptProcess)
+	if len(args) == 2 {
+		ts.Check(p.cmd.Process.Kill())
+		<-p.done
+		return
+	}
 	ts.Check(p.cmd.Process.Signal(syscall.SIGTERM))
 	select {
 	case <-p.done:

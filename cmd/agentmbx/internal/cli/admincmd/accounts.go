@@ -36,7 +36,7 @@ func listAccounts(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			One: "account", Many: "accounts",
 			Heading: "ACCOUNT\tSTATE\tHOSTS\tITEMS\tBYTES\tLAST SEEN",
 			Cells: func(a admin.Account) []string {
-				return []string{a.Name, a.State, fmt.Sprint(a.Hosts), fmt.Sprint(a.Items), fmt.Sprint(a.Bytes), cmdutil.TimeOrDash(a.LastSeen)}
+				return []string{a.Name, a.State, fmt.Sprint(a.Hosts), fmt.Sprint(a.Items), display.Size(a.Bytes), cmdutil.TimeOrDash(a.LastSeen)}
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Account], error) {
 				f.Paging = p

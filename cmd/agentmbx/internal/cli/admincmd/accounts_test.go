@@ -54,8 +54,8 @@ func TestSessionText(t *testing.T) {
 		want string
 	}{
 		{admin.Enrolment{}, "does not expire"},
-		{admin.Enrolment{SessionEnds: now.Add(90 * time.Second)}, "expires at 2026-10-02T12:01:30.000Z, in 1m30s"},
-		{admin.Enrolment{SessionEnds: now.Add(-time.Hour), SessionOver: true}, "expired at 2026-10-02T11:00:00.000Z: the host must enrol again"},
+		{admin.Enrolment{SessionEnds: now.Add(90 * time.Second)}, "expires at 2026-10-02T12:01:30Z, in 1m30s"},
+		{admin.Enrolment{SessionEnds: now.Add(-time.Hour), SessionOver: true}, "expired at 2026-10-02T11:00:00Z: the host must enrol again"},
 		{admin.Enrolment{SessionOver: true}, "none: the host must enrol with an account token"},
 		{admin.Enrolment{RevokedAt: now, SessionEnds: now}, "-"},
 	} {

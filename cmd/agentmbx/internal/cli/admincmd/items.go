@@ -11,6 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 func newAdminItems(e cmdutil.Streams) *cobra.Command {
@@ -69,7 +70,7 @@ func listItems(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			Heading: "HOST\tTARGET\tSEQ\tKIND\tID\tSENDER\tBYTES\tACCEPTED\tEXPIRES",
 			Cells: func(i admin.Item) []string {
 				return []string{cmp.Or(i.TargetHost.Name, "-"), i.TargetHost.Fingerprint, fmt.Sprint(i.Seq), i.Kind, i.ID,
-					itemSender(i), fmt.Sprint(i.Bytes), cmdutil.TimeOrDash(i.AcceptedAt), cmdutil.TimeOrDash(i.ExpiresAt)}
+					itemSender(i), display.Size(i.Bytes), cmdutil.TimeOrDash(i.AcceptedAt), cmdutil.TimeOrDash(i.ExpiresAt)}
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Item], error) {
 				filter.Paging = p
@@ -123,8 +124,8 @@ func refPairArgs(cmd *cobra.Command, args []string) error {
 func printItem(e cmdutil.Streams, i admin.Item) error {
 	lines := [][2]string{
 		{"target", hostLabel(i.TargetHost)}, {"seq", fmt.Sprint(i.Seq)}, {"id", i.ID}, {"kind", i.Kind},
-		{"sender", hostLabel(i.Sender)}, {"sent as", i.SenderHost}, {"sha256", i.Hash}, {"bytes", fmt.Sprint(i.Bytes)},
-		{"accepted", cmdutil.TimeOrDash(i.AcceptedAt)}, {"expires", cmdutil.TimeOrDash(i.ExpiresAt)},
+		{"sender", hostLabel(i.Sender)}, {"sent as", i.SenderHost}, {"sha256", i.Hash}, {"bytes", display.Size(i.Bytes)},
+		{"accepted", cmdutil.TimeAndAge(i.AcceptedAt)}, {"expires", cmdutil.TimeAndAge(i.ExpiresAt)},
 	}
 	if h := i.Held; h != nil {
 		lines = append(lines, [2]string{"held", fmt.Sprintf("%s by %s: %s", cmdutil.TimeOrDash(h.At), h.Actor, cmp.Or(h.Reason, "-"))})

@@ -42,22 +42,22 @@ func printOverview(e cmdutil.Streams, v admin.Overview, running bool) error {
 	if v.Backend == admin.BackendPostgreSQL {
 		up, polls, running = v.ReplicaSummary(), "", false
 	} else if running {
-		up = "up " + time.Since(v.StartedAt).Round(time.Second).String()
+		up = "up " + display.Age(max(time.Since(v.StartedAt), 0))
 	}
 	fmt.Fprintf(w, "relay\t%s, %s\n", cmdutil.Printable(v.Version), up)
 	fmt.Fprintf(w, "epoch\t%s\n", cmdutil.Printable(v.Epoch))
 	fmt.Fprintf(w, "relay key\t%s\n", cmdutil.Printable(v.Fingerprint))
-	fmt.Fprintf(w, "heartbeat\t%s\n", cmdutil.TimeOrDash(v.Heartbeat))
+	fmt.Fprintf(w, "heartbeat\t%s\n", cmdutil.TimeAndAge(v.Heartbeat))
 	fmt.Fprintf(w, "hosts\t%d enrolled%s\n", v.Totals.Enrolments, polls)
 	relaycmd.PrintEnrolment(w, &v.Status)
-	fmt.Fprintf(w, "queued\t%s, %d bytes; %d of them held\n", display.Plural(v.Totals.Items, "item"), v.Totals.Bytes, v.Totals.Held)
+	fmt.Fprintf(w, "queued\t%s, %s; %d of them held\n", display.Plural(v.Totals.Items, "item"), display.Size(v.Totals.Bytes), v.Totals.Held)
 	fmt.Fprintf(w, "refused\t%s in the sample\n", display.PluralOf(v.Refused, "push", "pushes"))
 	if r := v.Rejected; r.Count > 0 {
 		fmt.Fprintf(w, "rejected\t%s, the last at %s; see agentmbx relay admin rejections\n", display.Plural(r.Count, "item"), cmdutil.TimeOrDash(r.LastAt))
 	}
 	if running {
 		fmt.Fprintf(w, "traffic\t%d accepted, %d pulled in the last %s; %d and %d since the start\n", sum(v.Activity.Accepted), sum(v.Activity.Pulled),
-			relay.ActivitySlot*relay.ActivitySlots, v.Activity.TotalAccepted, v.Activity.TotalPulled)
+			display.Duration(relay.ActivitySlot*relay.ActivitySlots), v.Activity.TotalAccepted, v.Activity.TotalPulled)
 	}
 	relaycmd.PrintDisk(w, &v.Status)
 	relaycmd.PrintIssuer(w, v.Issuer)
@@ -71,7 +71,7 @@ func printOverview(e cmdutil.Streams, v admin.Overview, running bool) error {
 		}
 		fmt.Fprintf(w, "\n%s\tFINGERPRINT\tITEMS\tBYTES\tOLDEST\n", part.title)
 		for _, q := range part.list {
-			fmt.Fprintln(w, cmdutil.TableRow(cmp.Or(q.Target.Name, "-"), q.Target.Fingerprint, fmt.Sprint(q.Items), fmt.Sprint(q.Bytes), cmdutil.TimeOrDash(q.Oldest)))
+			fmt.Fprintln(w, cmdutil.TableRow(cmp.Or(q.Target.Name, "-"), q.Target.Fingerprint, fmt.Sprint(q.Items), display.Size(q.Bytes), cmdutil.TimeAndAge(q.Oldest)))
 		}
 	}
 	return w.Flush()

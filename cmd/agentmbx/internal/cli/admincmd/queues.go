@@ -9,6 +9,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -45,8 +46,8 @@ func listQueues(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			One: "queue", Many: "queues",
 			Heading: "HOST\tFINGERPRINT\tSTATE\tITEMS\tBYTES\tHELD\tOLDEST\tACCOUNT",
 			Cells: func(q admin.Queue) []string {
-				return []string{cmp.Or(q.Target.Name, "-"), q.Target.Fingerprint, queueState(q), fmt.Sprint(q.Items), fmt.Sprint(q.Bytes),
-					fmt.Sprint(q.HeldItems), cmdutil.TimeOrDash(q.Oldest), cmp.Or(q.Account, "-")}
+				return []string{cmp.Or(q.Target.Name, "-"), q.Target.Fingerprint, queueState(q), fmt.Sprint(q.Items), display.Size(q.Bytes),
+					fmt.Sprint(q.HeldItems), cmdutil.TimeAndAge(q.Oldest), cmp.Or(q.Account, "-")}
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Queue], error) {
 				f.Paging = p
@@ -126,14 +127,14 @@ func queueQuota(q admin.Queue) string {
 func printQueue(e cmdutil.Streams, f queueOutput) error {
 	q := f.Queue
 	err := cmdutil.PrintFields(e.Out, [2]string{"host", hostLabel(q.Target)}, [2]string{"key", q.Target.Key.String()}, [2]string{"state", queueState(q)},
-		[2]string{"account", cmp.Or(q.Account, "-")}, [2]string{"items", fmt.Sprintf("%d, %d bytes", q.Items, q.Bytes)},
-		[2]string{"held", fmt.Sprintf("%d of them, %d bytes", q.HeldItems, q.HeldBytes)}, [2]string{"oldest", cmdutil.TimeOrDash(q.Oldest)},
+		[2]string{"account", cmp.Or(q.Account, "-")}, [2]string{"items", fmt.Sprintf("%d, %s", q.Items, display.Size(q.Bytes))},
+		[2]string{"held", fmt.Sprintf("%d of them, %s", q.HeldItems, display.Size(q.HeldBytes))}, [2]string{"oldest", cmdutil.TimeAndAge(q.Oldest)},
 		[2]string{"head", fmt.Sprint(q.Head)}, [2]string{"acked", fmt.Sprint(q.Acked)}, [2]string{"quota", queueQuota(q)})
 	if err != nil || len(f.Senders) == 0 {
 		return err
 	}
 	err = cmdutil.PrintTable(e.Out, "\nSENDER\tFINGERPRINT\tITEMS\tBYTES", f.Senders, func(s admin.Share) []string {
-		return []string{cmp.Or(s.Sender.Name, "-"), s.Sender.Fingerprint, fmt.Sprint(s.Items), fmt.Sprint(s.Bytes)}
+		return []string{cmp.Or(s.Sender.Name, "-"), s.Sender.Fingerprint, fmt.Sprint(s.Items), display.Size(s.Bytes)}
 	})
 	if err != nil || f.Next == "" {
 		return err

@@ -44,7 +44,7 @@ The store keeps 49 hours by the minute and 90 days by the hour.`,
 }
 
 func statsFilter(since, step string, now time.Time) (f admin.StatsFilter, err error) {
-	if f.Since, err = cmdutil.PastTimeOrDay("--since", since, now); err != nil || step == "" {
+	if f.Since, err = cmdutil.PastTime("--since", since, now); err != nil || step == "" {
 		return f, err
 	}
 	d, err := cmdutil.Duration("--step", step, false)
