@@ -57,6 +57,8 @@ func describeFields(fields []jsonField, depth int) (parts []string) {
 
 func describeField(f jsonField, depth int) []string {
 	switch {
+	case f.name == "created_at", f.name == "created_by": // the time and actor of this entry or an earlier one
+		return nil
 	case f.value[0] == '[':
 		return describeArray(f)
 	case f.value[0] == '{':

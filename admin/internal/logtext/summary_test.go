@@ -34,7 +34,7 @@ func TestSummary(t *testing.T) {
 			"a", "why · name=x · on=true · limits: items=5, bytes=9 B · tags: a, b · hosts: h"},
 		{`{"actor":"a","items":9,"groups":"` + strings.Repeat("x", summaryBytes) + `"}`, "a", "items=9"},
 		{fmt.Sprintf(`{"items":2,"groups":[{"target":"%s","sender":"%s"}]}`, to, from), "", "items=2 · groups: " + from.Fingerprint() + " to " + to.Fingerprint()},
-		{`{"type":"relay-token-create","change":{"name":"ci","read_only":true,"expires_at":"2027-01-05T06:00:00.123Z"}}`, "", "name=ci · read_only=true · expires_at=2027-01-05T06:00:00Z"},
+		{`{"type":"relay-token-create","change":{"name":"ci","read_only":true,"created_by":"a","expires_at":"2027-01-05T06:00:00.123Z"}}`, "", "name=ci · read_only=true · expires_at=2027-01-05T06:00:00Z"},
 		{`{"type":"relay-condition-end","id":"disk-low","cause":"x","since":"2027-01-05T01:00:00Z","until":"2027-01-05T06:00:00Z"}`, "", "disk-low · ended after 5 hours"},
 		{`{"type":"relay-restore","source":"/b/a.db","sha256":"cd34","taken_at":"2027-01-05T01:00:00Z","after":{"items":1},"newer_mail":2,"warnings":["w"]}`,
 			"", "a.db · taken 2027-01-05T01:00:00Z · 1 item · 2 items newer than the backup · w"},

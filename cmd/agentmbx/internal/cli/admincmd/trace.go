@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 )
 
 func newAdminTrace(e cmdutil.Streams) *cobra.Command {
@@ -77,6 +78,8 @@ func printMessages(ctx context.Context, e cmdutil.Streams, svc admin.Service, f 
 	if err != nil {
 		return err
 	}
+	const reportEvery = 500_000 // the total is unknown, so there is no progress bar
+	var searched int64
 	return cmdutil.PrintList(e, listing, cmdutil.List[admin.TracedItem]{
 		One: "message", Many: "messages",
 		Heading: "PUSHED\tID\tSENDER\tTARGET\tSTATE",
@@ -89,7 +92,12 @@ func printMessages(ctx context.Context, e cmdutil.Streams, svc admin.Service, f 
 		},
 		Page: func(p admin.Paging) (admin.Page[admin.TracedItem], error) {
 			f.Paging = p
-			return lister.Messages(ctx, f)
+			page, err := lister.Messages(ctx, f)
+			searched += page.Looked
+			if searched%reportEvery < page.Looked {
+				fmt.Fprintf(e.Err, "searched %s records so far; --since and --until shorten the search\n", display.Count(searched))
+			}
+			return page, err
 		},
 	})
 }
