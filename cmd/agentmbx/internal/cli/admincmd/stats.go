@@ -68,7 +68,7 @@ func printStats(e cmdutil.Streams, report relay.StatsReport) error {
 		if v == nil {
 			return row(label, "-", "-", "-", "-", "-", "-", "0%")
 		}
-		return row(label, v.Accepted, v.Acked, v.Rejected, v.Expired, v.Depth, display.Size(v.DiskUsed), fmt.Sprintf("%d%%", max(1, 100*b.UpMinutes/max(1, b.Minutes))))
+		return row(label, v.Accepted, v.Acked, v.Rejected, v.Expired, v.Depth, display.Size(v.DiskUsed), fmt.Sprintf("%d%%", max(1, 100*b.UpMinutes/max(1, b.Minutes-b.MinutesBeforeStore))))
 	}
 	err := row("FROM (UTC)", "ACCEPTED", "ACKED", "REJECTED", "EXPIRED", "DEPTH", "DISK", "UP")
 	for rest := report.Buckets; err == nil && len(rest) > 0; {
