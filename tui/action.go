@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/charmbracelet/bubbles/key"
@@ -95,11 +94,15 @@ const writeTimeout = time.Minute
 // submitWrite returns a dialog's onConfirm function. write runs in the background with the operator
 // and the reason in a; the screen is reloaded afterwards.
 func (d env) submitWrite(write func(ctx context.Context, a admin.Action, g dialog) (result, error)) func(dialog) tea.Cmd {
+	return d.submitLongWrite(writeTimeout, write)
+}
+
+func (d env) submitLongWrite(timeout time.Duration, write func(context.Context, admin.Action, dialog) (result, error)) func(dialog) tea.Cmd {
 	return func(g dialog) tea.Cmd {
 		return func() tea.Msg {
-			ctx, stop := context.WithTimeout(context.Background(), writeTimeout)
+			ctx, stop := context.WithTimeout(context.Background(), timeout)
 			defer stop()
-			r, err := write(ctx, admin.Action{Actor: d.actor, Reason: strings.TrimSpace(g.reasonText)}, g)
+			r, err := write(ctx, admin.Action{Actor: d.actor, Reason: g.reason()}, g)
 			if errors.Is(err, context.DeadlineExceeded) {
 				err = errors.New("the request timed out and may have been applied; check before you retry")
 			}

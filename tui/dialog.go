@@ -1,6 +1,7 @@
 package tui
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -17,19 +18,22 @@ import (
 // even if the list behind it changes. The default is to cancel. An irreversible action must
 // set confirmWord, so that a single key cannot trigger it.
 type dialog struct {
-	theme       *widget.Theme
-	relayName   string
-	title       string
-	lines       []string             // description of the action; the dialog sanitises it
-	confirmWord string               // must be typed in full; if empty, y confirms
-	needsReason bool                 // adds a required reason field
-	reasonHint  string               // appended to the hint "for the relay log"
-	fields      []formField          // additional inputs
-	validate    func(d dialog) error // checks the inputs; may be nil
-	onConfirm   func(d dialog) tea.Cmd
+	theme         *widget.Theme
+	relayName     string
+	title         string
+	lines         []string             // description of the action; the dialog sanitises it
+	confirmWord   string               // must be typed in full; if empty, y confirms
+	needsReason   bool                 // adds a required reason field
+	reasonHint    string               // appended to the hint "for the relay log"
+	defaultReason string               // used if the reason is left empty
+	fields        []formField          // additional inputs
+	validate      func(d dialog) error // checks the inputs; may be nil
+	onConfirm     func(d dialog) tea.Cmd
 	// moreLines, if set, fetches facts to add to lines once the dialog is open. The
 	// pointer identifies the dialog in the response.
 	moreLines *func(context.Context) ([]string, error)
+	// awaitsPlan puts those facts first, and refuses to confirm until they have arrived.
+	awaitsPlan bool
 	// The operator's input.
 	typedWord, reasonText string
 	disconnected          bool // confirming is refused while the relay is unreachable
@@ -57,6 +61,8 @@ func (d dialog) fieldValue(label string) string {
 	}
 	return ""
 }
+
+func (d dialog) reason() string { return cmp.Or(strings.TrimSpace(d.reasonText), d.defaultReason) }
 
 // promptCount returns the number of prompts, including the final confirmation.
 func (d dialog) promptCount() int {
@@ -140,13 +146,17 @@ func (d dialog) confirm() (dialog, tea.Cmd, bool) {
 		d.warning = "not connected, so nothing was changed; wait, or press esc"
 		return d, nil, false
 	}
+	if d.awaitsPlan {
+		d.warning = "there is no plan yet, so nothing was changed; wait, or press esc"
+		return d, nil, false
+	}
 	for i, f := range d.fields {
 		if f.required && strings.TrimSpace(f.value) == "" {
 			d.focus, d.warning = i, f.label+" is required"
 			return d, nil, false
 		}
 	}
-	if d.needsReason && strings.TrimSpace(d.reasonText) == "" {
+	if d.needsReason && d.reason() == "" {
 		d.focus, d.warning = len(d.fields), "enter a reason; it is recorded in the relay log"
 		return d, nil, false
 	}
@@ -236,7 +246,11 @@ func (d dialog) formLines(w int) (lines []string, focus int) {
 	}
 	n := len(d.fields)
 	if d.needsReason {
-		ask(n, "reason: ", d.reasonText, "for the relay log"+d.reasonHint)
+		hint := "for the relay log" + d.reasonHint
+		if d.defaultReason != "" {
+			hint = fmt.Sprintf("default %q; %s", d.defaultReason, hint)
+		}
+		ask(n, "reason: ", d.reasonText, hint)
 		n++
 	}
 	if d.confirmWord == "" {

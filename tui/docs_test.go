@@ -54,6 +54,15 @@ agentmbx relay admin --once                         print the seven tabs as text
 keep their context. The header and every dialog name the relay. You cannot switch while
 a change is in progress.
 
+## End a flood
+
+1. On the overview, open the queue with 'enter' and press 'o' for its senders. An alarm about
+   a full queue opens them directly. The largest sender is first.
+2. Press 'B' to block the sender and hold its mail in every queue, or 'X' to block it and
+   discard the mail. 'h' only holds, and 'b' only blocks.
+3. Check the plan. Press 'enter' for the reason "flood", and confirm. The block lasts 24 hours
+   unless you change its duration.
+
 ## Mark rows
 
 'space' marks a row, 'V' marks from the last mark to the cursor, and 'A' marks every row
@@ -80,6 +89,7 @@ var docsViews = []struct {
 	{"1 Overview", "Alarms, the relay's state, and the largest queues. `enter` opens the selected queue, or the\nscreen on which you can act on the selected alarm.", func(s *driver) { s.showTab(atOverview) }},
 	{"2 Queues", "Queued mail by target. Open a queue for its items, and an item for its metadata.\nBodies are never shown.", func(s *driver) { s.showTab(atQueues) }},
 	{"Items of a queue", "", func(s *driver) { s.showTab(atQueues).press("enter") }},
+	{"Senders of a queue", "", func(s *driver) { s.showTab(atQueues).press("enter", "o") }},
 	{"One item", "", func(s *driver) { s.showTab(atQueues).press("enter", "enter") }},
 	{"A dialog", "A dialog applies only to the items that it names, even if the list changes.", func(s *driver) { s.showTab(atQueues).press("enter", "h") }},
 	{"3 Hosts", "Enrolled hosts. Actions apply to the marked rows, or else the selected one. A block\ncan be lifted; a revocation is permanent.", func(s *driver) { s.showTab(atEnrolments) }},

@@ -174,6 +174,8 @@ func (m app) statusLines() []string {
 		if m.statusIsError {
 			text, paint = "✗ "+text, m.theme.Alarm
 		}
+	case m.pendingWrites > 0:
+		text = "applying the change …"
 	case t.err != nil && !t.loadedAt.IsZero():
 		text, paint = fmt.Sprintf("✗ cannot refresh (last updated %s): %v", formatAgo(m.now, t.loadedAt), t.err), m.theme.Alarm
 	case strings.Contains(t.title(), " › "):

@@ -35,7 +35,7 @@ func releaseDialog(p pane, list []admin.Item) dialog {
 func discardDialog(p pane, list []admin.Item) dialog {
 	return dialog{
 		title:       "Discard " + countOf(len(list), "item") + "?",
-		lines:       dialogText(list, itemLine, oneOrMany(list, "The item is deleted, and its sender gets", "The items are deleted, and their senders get")+" a signed expiry notice."),
+		lines:       dialogText(list, itemLine, oneOrMany(list, "The item is deleted, and its sender gets", "The items are deleted, and their senders get")+" a signed notice."),
 		confirmWord: "discard",
 		needsReason: true,
 		onConfirm:   submitItemAction(p, "discarded", list, p.svc.Discard),

@@ -172,6 +172,7 @@ func (m itemsScreen) view(w, h int) string {
 	}
 	var list string
 	if m.bySender {
+		m.dialog, m.senders.dialog = m.senders.dialog, nil // draw it over the whole screen
 		list = m.senders.view(w, rest)
 	} else {
 		list = m.list.view(w, rest, cmp.Or(caption, "queued items in delivery order"), empty, m.tableRow)

@@ -15,6 +15,8 @@ var keys = struct {
 	Open, Filter, Sort, Reverse, Copy, Mark, MarkAll, MarkRange key.Binding
 	// Queues, items and quarantine.
 	Hold, Release, Discard, Dismiss, Senders, Trace key.Binding
+	// The senders of a queue.
+	BlockAndHold, BlockAndDiscard key.Binding
 	// Alerts.
 	Delivered, Resend, Alerts, Test key.Binding
 	// Enrolments.
@@ -51,6 +53,9 @@ var keys = struct {
 	Dismiss: widget.Bind("dismiss", "d"),
 	Trace:   widget.Bind("trace", "t"),
 	Senders: widget.Bind("by sender", "o"),
+
+	BlockAndHold:    widget.Bind("block+hold", "B"),
+	BlockAndDiscard: widget.Bind("block+discard", "X"),
 
 	Delivered: widget.Bind("mark delivered", "a"),
 	Resend:    widget.Bind("resend", "s"),

@@ -34,8 +34,15 @@ func (p pane) applyCommonMsg(msg tea.Msg) pane {
 	case dialogLinesMsg:
 		if p.dialog != nil && p.dialog.moreLines == msg.source {
 			d := *p.dialog
-			d.lines = slices.Concat(d.lines, msg.value)
 			p.dialog = &d
+			switch {
+			case !d.awaitsPlan:
+				d.lines = slices.Concat(d.lines, msg.value)
+			case msg.err != nil: // the app displays the error
+				p.dialog = nil
+			default:
+				d.lines, d.awaitsPlan, d.warning = slices.Concat(msg.value, d.lines), false, ""
+			}
 		}
 	case relayState:
 		connectionChanged := p.disconnected != msg.disconnected
