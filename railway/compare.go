@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
 	"github.com/agentmbx/agentmbx/relay/input"
@@ -71,23 +70,25 @@ func Take(ctx context.Context, url string, now time.Time) (Snapshot, error) {
 // ParseSnapshot parses a file that "agentmbx railway snapshot" wrote. Errors do not quote
 // its contents.
 func ParseSnapshot(b []byte) (s Snapshot, err error) {
-	err = json.Unmarshal(input.Text(b), &s, json.RejectUnknownMembers(true), jsontext.AllowDuplicateNames(false))
-	if err != nil {
-		return Snapshot{}, fmt.Errorf("%w: invalid JSON or unknown fields", ErrSnapshot)
-	}
-	if s.V != 1 || s.Type != snapshotType {
-		return Snapshot{}, fmt.Errorf("%w: wrong type or version", ErrSnapshot)
-	}
-	key, err := wire.ParsePublicKey(s.RelayKey)
-	switch {
+	err = input.JSON(b, &s, json.RejectUnknownMembers(true))
+	switch key, keyErr := wire.ParsePublicKey(s.RelayKey); {
 	case err != nil:
-		return Snapshot{}, fmt.Errorf("%w: relay_pubkey is not a valid key", ErrSnapshot)
+	case s.V != 1 || s.Type != snapshotType:
+		err = input.BadField(b, "type", "or version is wrong")
+	case keyErr != nil:
+		err = input.BadField(b, "relay_pubkey", "is not a valid key")
 	case key.Fingerprint() != s.Fingerprint:
-		return Snapshot{}, fmt.Errorf("%w: the fingerprint does not match the key", ErrSnapshot)
-	case s.Epoch == "" || !isOneLine(s.Epoch) || !isOneLine(s.Version) || !isOneLine(s.URL):
-		return Snapshot{}, fmt.Errorf("%w: a field is missing or not printable", ErrSnapshot)
+		err = input.BadField(b, "fingerprint", "does not match the key")
+	case s.Epoch == "" || !isOneLine(s.Epoch):
+		err = input.BadField(b, "epoch", "is missing or not printable")
+	case !isOneLine(s.Version):
+		err = input.BadField(b, "version", "is not printable")
+	case !isOneLine(s.URL):
+		err = input.BadField(b, "url", "is not printable")
+	default:
+		return s, nil
 	}
-	return s, nil
+	return Snapshot{}, fmt.Errorf("%w: %w", ErrSnapshot, err)
 }
 
 // Verdict is the outcome of a comparison.

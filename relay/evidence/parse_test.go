@@ -22,19 +22,25 @@ func TestParse(t *testing.T) {
 	if e.OrgID != org || e.Aggregate != "run-7" || string(e.Payload) != `{"tokens":812}` || e.Fence.ID != "s-1" || !e.At.Equal(time.Date(2026, 12, 1, 9, 30, 0, 0, time.UTC)) {
 		t.Errorf("got %+v; want what the line says", e)
 	}
+	for _, at := range []string{`"2026-12-01 09:30:00Z"`, `"2026-12-01T10:30:00+0100"`, `"1 Dec 2026 9:30"`, "1796117400"} {
+		typed := strings.NewReplacer(`"2026-12-01T09:30:00Z"`, at, `"aggregate_seq":1`, `"aggregate_seq":"1"`).Replace(line)
+		if got, err := evidence.Parse([]byte(typed)); err != nil || !reflect.DeepEqual(got, e) {
+			t.Errorf("%s: got %+v, %v; want %+v", at, got, err, e)
+		}
+	}
 	tests := []struct{ name, line, want string }{
-		{"nothing", ``, "each line must be one JSON object in valid UTF-8, without duplicate members"},
-		{"no object", `[]`, "an event must be a JSON object"},
-		{"a string", `"secret"`, "an event must be a JSON object"},
-		{"a member twice", `{"aggregate_seq":1,"aggregate_seq":2}`, "each line must be one JSON object in valid UTF-8, without duplicate members"},
-		{"a mistyped member", strings.Replace(line, "redaction_class", "redaction_clas", 1), `unknown member "redaction_clas"`},
-		{"a member of a fence that is none", strings.Replace(line, "resource_id", "resource", 1), `unknown member "resource"`},
-		{"a member in capitals", strings.Replace(line, "event_type", "Event_Type", 1), `unknown member "Event_Type"`},
-		{"a number as text", strings.Replace(line, `"aggregate_seq":1`, `"aggregate_seq":"secret"`, 1), "aggregate_seq has the wrong type or format"},
-		{"a number with a fraction", strings.Replace(line, `"aggregate_seq":1`, `"aggregate_seq":1.5`, 1), "aggregate_seq has the wrong type or format"},
+		{"nothing", ``, "invalid JSON: it ends too early; each line must be one JSON object"},
+		{"no object", `[]`, "expected an object of keys and values; each line must be one JSON object"},
+		{"a string", `"secret"`, "expected an object of keys and values; each line must be one JSON object"},
+		{"a member twice", `{"aggregate_seq":1,"aggregate_seq":2}`, `invalid JSON: "aggregate_seq" is set twice; each line must be one JSON object`},
+		{"a mistyped member", strings.Replace(line, "redaction_class", "redaction_clas", 1), `unknown key "redaction_clas"`},
+		{"a member of a fence that is none", strings.Replace(line, "resource_id", "resource", 1), `unknown key "resource"`},
+		{"a member in capitals", strings.Replace(line, "event_type", "Event_Type", 1), `unknown key "Event_Type"`},
+		{"a number as text", strings.Replace(line, `"aggregate_seq":1`, `"aggregate_seq":"secret"`, 1), "aggregate_seq requires an integer"},
+		{"a number with a fraction", strings.Replace(line, `"aggregate_seq":1`, `"aggregate_seq":1.5`, 1), "aggregate_seq requires an integer"},
 		{"a bad id", strings.Replace(line, "0f9f6d3c-", "secret-", 1), "org_id has the wrong type or format"},
-		{"a bad time", strings.Replace(line, "2026-12-01T", "secret", 1), "occurred_at has the wrong type or format"},
-		{"a fence's version as text", strings.Replace(line, `"version":1`, `"version":"secret"`, 1), "tombstone_fence/version has the wrong type or format"},
+		{"a bad time", strings.Replace(line, "2026-12-01T", "secret", 1), "occurred_at is invalid: expected a time such as 2026-12-01 or 2026-12-01T09:30:00Z"},
+		{"a fence's version as text", strings.Replace(line, `"version":1`, `"version":"secret"`, 1), "tombstone_fence/version requires an integer"},
 		{"a line without an end", `{"payload":"` + strings.Repeat("a", evidence.MaxLine), "the line has 1048588 bytes; the limit is 1048576"},
 	}
 	for _, tt := range tests {

@@ -19,7 +19,7 @@ import (
 // FieldError is a mistake in a document. It never holds a value.
 type FieldError struct {
 	Line  int    // counted from 1; 0 if unknown
-	Field string // the top-level key, which may be unsafe to show; "" if unknown
+	Field string // the key, which may be unsafe to show; "" if unknown
 	Text  string // names the field and the cause
 }
 
@@ -30,14 +30,14 @@ func (e *FieldError) Error() string {
 	return fmt.Sprintf("line %d: %s", e.Line, e.Text)
 }
 
-// BadField returns the error "FIELD PROBLEM" for a top-level field of the JSON in file,
-// with the field's line if it is there.
+// BadField returns the error "FIELD PROBLEM" for a field of the JSON in file, with the
+// field's line if it is there. Dots separate nested names.
 func BadField(file []byte, field, problem string) error {
 	text, e := Text(file), &FieldError{Field: field, Text: field + " " + problem}
 	for d := jsontext.NewDecoder(bytes.NewReader(text)); e.Line == 0; {
 		if _, err := d.ReadToken(); err != nil {
 			break
-		} else if string(d.StackPointer()) == "/"+field {
+		} else if string(d.StackPointer()) == "/"+strings.ReplaceAll(field, ".", "/") {
 			e.Line = lineAt(text, d.InputOffset())
 		}
 	}
@@ -113,6 +113,8 @@ func explainSyntax(text []byte, e *jsontext.SyntacticError) string {
 		return ": " + QuoteKey(key) + " is set twice"
 	case !utf8.Valid(text):
 		return ": save it as UTF-8"
+	case bytes.HasPrefix(text, []byte("```")):
+		return ": remove the Markdown fence"
 	case errors.Is(e, io.ErrUnexpectedEOF):
 		return ": it ends too early"
 	case key != "":
@@ -120,6 +122,8 @@ func explainSyntax(text []byte, e *jsontext.SyntacticError) string {
 	}
 	return key + ": check the commas, colons, brackets and double quotes, and remove any comment"
 }
+
+var listIndex = regexp.MustCompile(`/\d+$`)
 
 func explainValue(e *json.SemanticError) string {
 	if errors.Is(e, json.ErrUnknownName) {
@@ -136,5 +140,5 @@ func explainValue(e *json.SemanticError) string {
 	if cause, ok := errors.AsType[*FieldError](e); ok {
 		problem[reflect.Struct] = "is invalid: " + cause.Text // a time
 	}
-	return fmt.Sprintf("%.60s %s", e.JSONPointer[1:], cmp.Or(problem[t.Kind()], "has the wrong type or format"))
+	return fmt.Sprintf("%.60s %s", listIndex.ReplaceAllString(string(e.JSONPointer[1:]), ""), cmp.Or(problem[t.Kind()], "has the wrong type or format"))
 }

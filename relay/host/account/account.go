@@ -7,6 +7,7 @@
 package account
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -63,8 +64,11 @@ func ReadRecord(home string) (Record, error) {
 		return Record{}, err
 	}
 	var r Record
-	if err := wire.Decode(input.Text(data), &r); err != nil || r.V != 1 || r.validate() != nil {
-		return Record{}, ErrBadRecord
+	if err = input.JSON(data, &r); err == nil && r.V != 1 {
+		err = input.BadField(data, "v", "must be 1")
+	}
+	if err = cmp.Or(err, r.validate(data)); err != nil {
+		return Record{}, fmt.Errorf("%w (%w)", ErrBadRecord, err)
 	}
 	return r, nil
 }
@@ -105,25 +109,26 @@ func Remove(home string) error {
 }
 
 // validate checks the fields of a record, which are untrusted because they come from the issuer.
-func (r Record) validate() error {
+// If the record was read from file, the error has a line number.
+func (r Record) validate(file []byte) error {
 	base, err := ParseBase(r.Base)
 	switch {
-	case err != nil:
-		return err
-	case base != r.Base || !isLabel(r.HostID) || !isLabel(r.ClientID):
-		return errors.New("host_id or client_id is missing or invalid")
+	case err != nil || base != r.Base:
+		return input.BadField(file, "base", "is not an issuer's URL")
+	case !isLabel(r.HostID) || !isLabel(r.ClientID):
+		return input.BadField(file, "host_id", "or client_id is missing or invalid")
 	case !validEndpoint(r.TokenEndpoint, base):
-		return errors.New("token_endpoint is not an https URL")
+		return input.BadField(file, "token_endpoint", "is not an https URL")
 	case r.JWKSURI != "" && !validEndpoint(r.JWKSURI, base):
-		return errors.New("jwks_uri is not an https URL")
+		return input.BadField(file, "jwks_uri", "is not an https URL")
 	case r.Resources.API != "" && !isLabel(r.Resources.API):
-		return errors.New("resources.api is too long or contains control characters")
+		return input.BadField(file, "resources.api", "is too long or contains control characters")
 	}
 	if r.Resources.Relay == "" {
 		return nil
 	}
 	if url, err := relayclient.ParseURL(r.Resources.Relay); err != nil || url != r.Resources.Relay {
-		return errors.New("resources.relay is not a relay's URL")
+		return input.BadField(file, "resources.relay", "is not a relay's URL")
 	}
 	return nil
 }

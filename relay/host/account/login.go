@@ -281,7 +281,7 @@ func enrolCloudKey(ctx context.Context, c *issuerClient, base, bearer string, cl
 	if url, err := relayclient.ParseURL(r.Resources.Relay); err == nil {
 		r.Resources.Relay = url
 	}
-	if err := r.validate(); err != nil {
+	if err := r.validate(nil); err != nil {
 		return Record{}, fmt.Errorf("%s: invalid response: %w: ask the issuer's operator to fix it", what, err)
 	}
 	return r, nil

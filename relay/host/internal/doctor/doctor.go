@@ -4,6 +4,7 @@ package doctor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -116,6 +118,10 @@ func (c *checker) failWithError(name string, err error, otherwise string) {
 	text, fix, ok := strings.Cut(oneLine(err), ": ")
 	if !ok {
 		fix = otherwise
+	}
+	if bad, ok := errors.AsType[*input.FieldError](err); ok {
+		cause := " (" + bad.Error() + ")"
+		text, fix = text+cause, strings.TrimSuffix(fix, cause)
 	}
 	c.fail(name, text, fix)
 }

@@ -2,7 +2,6 @@
 package hostdir
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -63,14 +62,16 @@ func ReadConfig(home string) (Config, error) {
 	if err != nil {
 		return Config{}, err
 	}
-	data = input.Text(data)
-	if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(data, new(any))); ok {
-		line := 1 + bytes.Count(data[:max(syntax.Offset-1, 0)], []byte("\n"))
-		return Config{}, fmt.Errorf("%s has invalid JSON on line %d: correct it or restore it from a backup", ConfigFile, line)
-	}
 	var c Config
-	if err := wire.Decode(data, &c); err != nil || c.V != 1 || !wire.ValidHostName(c.Host) {
-		return Config{}, fmt.Errorf("%s is not a valid host configuration: restore it from a backup", ConfigFile)
+	switch err = input.JSON(data, &c); {
+	case err != nil:
+	case c.V != 1:
+		err = input.BadField(data, "v", "must be 1")
+	case !wire.ValidHostName(c.Host):
+		err = input.BadField(data, "host", "must be 1 to 63 letters, digits, dots, dashes and underscores")
+	}
+	if err != nil {
+		return Config{}, fmt.Errorf("%s is invalid: correct it or restore it from a backup (%w)", ConfigFile, err)
 	}
 	return c, nil
 }

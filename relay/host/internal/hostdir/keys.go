@@ -55,22 +55,33 @@ func ReadKeys(path string) (*Keyring, error) {
 		return nil, err
 	}
 	var d keysDoc
-	if err := wire.Decode(input.Text(data), &d); err != nil || d.V != 1 {
-		return nil, ErrBadKeys
+	if err := input.JSON(data, &d); err != nil {
+		return nil, fmt.Errorf("%w (%w)", ErrBadKeys, err)
 	}
-	key, keyErr := wire.ParsePrivateKey(d.HostKey)
-	enc, encErr := wire.ParseEncPrivateKey(d.EncKey)
-	k, errs := &Keyring{Key: key, Enc: enc}, []error{keyErr, encErr}
+	var invalid error
+	check := func(field string, ok bool) { // the parsers' errors could quote key material
+		if !ok && invalid == nil {
+			invalid = input.BadField(data, field, "is missing or invalid")
+		}
+	}
+	check("v", d.V == 1)
+	k := new(Keyring)
+	k.Key, err = wire.ParsePrivateKey(d.HostKey)
+	check("host_key", err == nil)
+	k.Enc, err = wire.ParseEncPrivateKey(d.EncKey)
+	check("enc_key", err == nil)
 	for _, s := range d.Retired {
 		enc, err := wire.ParseEncPrivateKey(s)
-		k.Retired, errs = append(k.Retired, enc), append(errs, err)
+		check("retired_enc_keys", err == nil)
+		k.Retired = append(k.Retired, enc)
 	}
 	for _, s := range d.Rotations {
 		_, err := wire.ParseRotation([]byte(s))
-		k.Rotations, errs = append(k.Rotations, []byte(s)), append(errs, err)
+		check("rotations", err == nil)
+		k.Rotations = append(k.Rotations, []byte(s))
 	}
-	if errors.Join(errs...) != nil {
-		return nil, ErrBadKeys // the parsers' errors could quote key material
+	if invalid != nil {
+		return nil, fmt.Errorf("%w (%w)", ErrBadKeys, invalid)
 	}
 	return k, nil
 }

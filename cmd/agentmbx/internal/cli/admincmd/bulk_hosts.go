@@ -117,7 +117,9 @@ func (l *hostList) addJSON(text []byte) error {
 		if err := d.Decode(&value); err == io.EOF {
 			return nil
 		} else if err != nil {
-			return fmt.Errorf("malformed JSON after %s: %w", display.Plural(len(l.hosts), "host"), err)
+			// Decode the rest again, on its original lines, for an error with a position.
+			rest := append(bytes.Repeat([]byte("\n"), bytes.Count(text[:d.InputOffset()], []byte("\n"))), text[d.InputOffset():]...)
+			return fmt.Errorf("malformed JSON after %s: %w", display.Plural(len(l.hosts), "host"), cmp.Or(input.JSON(rest, new(any)), err))
 		}
 		var page struct {
 			Items []json.RawMessage `json:"items"` // an enrolment has a number here

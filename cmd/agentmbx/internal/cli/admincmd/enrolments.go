@@ -183,12 +183,9 @@ func bindEndTime(cmd *cobra.Command, noun string) *time.Time {
 			*end = time.Now().Add(d).UTC()
 			return err
 		case *until != "":
-			t, err := input.Time(*until)
+			t, err := input.Future(*until, time.Now())
 			if err != nil {
 				return cmdutil.BadValue("--until", *until, err)
-			}
-			if !t.After(time.Now()) {
-				return cmdutil.BadValue("--until", *until, errors.New("must be in the future"))
 			}
 			*end = t.UTC()
 		}

@@ -65,7 +65,7 @@ MBX_RELAY_INVITE_LINKS, which agentmbx relay init sets.`,
 	f := cmdutil.BindAction(cmd, false)
 	cmd.Flags().Lookup("yes").Usage = "has no effect: this command does not ask for confirmation"
 	uses := cmd.Flags().String("uses", "1", "`number` of hosts that may enrol with it")
-	expires := cmd.Flags().String("expires", "24h", "`duration` after which it expires, such as 30m or 7d")
+	expires := cmd.Flags().String("expires", "24h", "`duration` after which it expires, such as 30m or 7d, or a date")
 	link := cmd.Flags().Bool("link", false, "print the link, or with --link=false the token")
 	var a admin.CreateInviteAction
 	cmdutil.Check(cmd, func([]string) error {
@@ -73,12 +73,17 @@ MBX_RELAY_INVITE_LINKS, which agentmbx relay init sets.`,
 		if err != nil || n < 1 || n > relay.MaxInviteUses {
 			return cmdutil.BadValue("--uses", *uses, fmt.Errorf("expected a number from 1 to %d", relay.MaxInviteUses))
 		}
-		life, err := cmdutil.Duration("--expires", *expires, false)
-		if err == nil && (life < time.Second || life > relay.MaxInviteLife) {
+		now := time.Now()
+		end, err := input.Future(*expires, now)
+		if err != nil {
+			return cmdutil.BadValue("--expires", *expires, err)
+		}
+		life := end.Sub(now)
+		if life < time.Second || life > relay.MaxInviteLife {
 			return cmdutil.BadValue("--expires", *expires, errors.New("expected 1s to 365d"))
 		}
 		a = admin.CreateInviteAction{Action: f.Action(), Uses: int(n), ExpiresIn: int64(life / time.Second), DryRun: f.DryRun}
-		return err
+		return nil
 	})
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, _ []string) (*cmdutil.Result, error) {
 		w, err := approvalWriter(ctx, e, svc)

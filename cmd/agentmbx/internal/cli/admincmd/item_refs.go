@@ -138,8 +138,8 @@ var errNoRef = errors.New("is not an item: expected JSON with target, seq and id
 
 func parseRef(line []byte) (ref relay.ItemRef, err error) {
 	var l refLine
-	if err := wire.Decode(line, &l); err != nil {
-		return ref, errNoRef // more helpful than the decoder's error
+	if bad, ok := errors.AsType[*input.FieldError](input.JSON(line, &l)); ok {
+		return ref, fmt.Errorf("%w (%s)", errNoRef, bad.Text)
 	}
 	f := l.refFields
 	switch {

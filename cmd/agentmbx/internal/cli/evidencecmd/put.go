@@ -26,6 +26,7 @@ func newEvidencePut(e cmdutil.Streams) *cobra.Command {
 		Use:   "put",
 		Short: "Add events to the outbox from standard input",
 		Long: `Add events to the outbox. Standard input has one JSON object per line.
+Convert an array with jq -c '.[]'.
 
 An invalid line is reported on standard error with its line number and an error code.
 The other lines are still written, and the exit code is 1.

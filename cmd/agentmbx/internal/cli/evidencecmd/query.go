@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/evidence"
 	"github.com/agentmbx/agentmbx/relay/evidence/sink"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func newEvidenceQuery(e cmdutil.Streams) *cobra.Command {
@@ -66,7 +67,7 @@ IBEX_RELAY_SQLITE_PATH. Only the JSON output includes payloads.`,
 		err = cmdutil.PrintList(e, l, cmdutil.List[sink.Projected]{
 			One: "event", Many: "events", Heading: "ID\tHAPPENED\tTYPE\tAGGREGATE\tSEQ\tSESSION\tEVENT",
 			Cells: func(p sink.Projected) []string {
-				return []string{fmt.Sprint(p.ID), cmdutil.TimeOrDash(p.At), p.Type, p.Aggregate, fmt.Sprint(p.AggregateSeq), p.Fence.ID, p.Event.ID.String()}
+				return []string{fmt.Sprint(p.ID), wire.FormatTime(p.At), p.Type, p.Aggregate, fmt.Sprint(p.AggregateSeq), p.Fence.ID, p.Event.ID.String()}
 			},
 			Page: func(p admin.Paging) (admin.Page[sink.Projected], error) {
 				return cmdutil.PageByID(p, func(p sink.Projected) int64 { return p.ID }, func(before int64, limit int) ([]sink.Projected, bool, error) {
