@@ -11,7 +11,6 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -80,12 +79,12 @@ func parseChannels(settings []byte, o ChannelOptions) (all []Channel, names []st
 	o.Timeout = cmp.Or(o.Timeout, 15*time.Second)
 	var named map[string]jsontext.Value
 	if err := json.Unmarshal(settings, &named); err != nil && !isEmptySection(settings) {
-		return nil, nil, []error{errors.New("channels must map unique names to their settings")}
+		return nil, nil, []error{badKey("channels", "must map unique names to their settings")}
 	}
 	names = slices.Sorted(maps.Keys(named))
 	for _, name := range names {
 		if !wire.ValidHostName(name) {
-			errs = append(errs, fmt.Errorf("channel %.100q: a name must be at most 63 letters, digits, dots, dashes and underscores", name))
+			errs = append(errs, &EntryError{Channel: name, Err: errors.New("a name must be at most 63 letters, digits, dots, dashes and underscores")})
 		} else if c, err := newChannel(name, named[name], o); err != nil {
 			errs = append(errs, &EntryError{Channel: name, Err: err})
 		} else {
@@ -99,48 +98,17 @@ func newChannel(name string, settings jsontext.Value, o ChannelOptions) (Channel
 	var typed struct {
 		Type string `json:"type"`
 	}
-	if err := json.Unmarshal(settings, &typed, lenientOptions); err != nil {
-		return nil, explainDecodeError(err)
+	if err := decodeSettings(settings, &typed); err != nil {
+		return nil, err
 	}
 	s := newChannelSettings(strings.ToLower(input.Trim(typed.Type)))
 	if s == nil {
-		return nil, errors.New("type must be webhook, slack, discord, telegram, ntfy or smtp")
+		return nil, badKey("type", "must be webhook, slack, discord, telegram, ntfy or smtp")
 	}
-	if err := decodeSettings(settings, s); err != nil {
+	if err := decodeSettings(settings, s, knownKeysOnly); err != nil {
 		return nil, err
 	}
 	return s.newChannel(name, o)
-}
-
-// explainDecodeError returns an error that names the invalid key. The JSON library's own
-// text is not used, because it may quote the value.
-func explainDecodeError(err error) error {
-	var e *json.SemanticError
-	if !errors.As(err, &e) || e.JSONPointer == "" {
-		return errors.New("settings must be key: value pairs with unique keys")
-	}
-	key := ""
-	for key = range e.JSONPointer.Tokens() {
-		break // report an error inside a list under the list's key
-	}
-	if errors.Is(err, json.ErrUnknownName) {
-		return fmt.Errorf("unknown key %.100q", key)
-	}
-	what := "a string; put numbers and booleans in quotes"
-	if t := e.GoType; t != nil {
-		if t.Kind() == reflect.Pointer {
-			t = t.Elem()
-		}
-		switch t.Kind() {
-		case reflect.Int:
-			what = "an integer"
-		case reflect.Bool:
-			what = "true or false"
-		case reflect.Slice:
-			what = "a list"
-		}
-	}
-	return fmt.Errorf("%s requires %s", key, what)
 }
 
 // destination holds what every channel has: its name, its recipients and the size limit of a part.
@@ -179,7 +147,7 @@ func resolveSecret(key, value, file string) (string, error) {
 	}
 	b, err := readSecret(file)
 	if err != nil {
-		return "", fmt.Errorf("%s_file requires a readable one-line file: %w", key, err)
+		return "", fmt.Errorf("%w: %w", badKey(key+"_file", "requires a readable one-line file"), err)
 	}
 	return b, nil
 }
@@ -215,10 +183,10 @@ func resolveURL(key, value, file string, insecure bool) (*url.URL, error) {
 	}
 	u, err := url.Parse(input.Trim(s))
 	if err != nil || u.Hostname() == "" || u.User != nil || u.Fragment != "" || u.Scheme != "https" && u.Scheme != "http" {
-		return nil, fmt.Errorf("%s must be a URL such as https://HOST/PATH, without a user name or fragment", key)
+		return nil, badKey(key, "must be a URL such as https://HOST/PATH, without a user name or fragment")
 	}
 	if u.Scheme == "http" && !insecure && !loopback.Is(u.Hostname()) {
-		return nil, fmt.Errorf("%s requires https:// (http:// on loopback only)", key)
+		return nil, badKey(key, "requires https:// (http:// on loopback only)")
 	}
 	return u, nil
 }

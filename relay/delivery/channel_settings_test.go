@@ -77,9 +77,9 @@ func TestChannelSettings(t *testing.T) {
 		{`{` + smtp + `,"password":"` + marker + `"}`, "set both user and password, or neither"},
 		{`{` + smtp[:len(smtp)-1] + `,7]}`, "to requires a string; put numbers and booleans in quotes"},
 		{`{` + strings.Replace(smtp, `["ann@example.org"]`, `true`, 1) + `}`, "to requires a list"},
-		{`{` + strings.Replace(smtp, `["ann@example.org"]`, `[]`, 1) + `}`, "to must list 1 to 50 plain addresses such as ann@example.org"},
-		{`{` + strings.Replace(smtp, "ann@", `ann\r\nDATA@`, 1) + `}`, "to must list 1 to 50 plain addresses such as ann@example.org"},
-		{`{` + strings.Replace(smtp, "relay@", "Relay ", 1) + `}`, "from must be a plain address such as relay@example.org"},
+		{`{` + strings.Replace(smtp, `["ann@example.org"]`, `[]`, 1) + `}`, "to must list 1 to 50 addresses such as ann@example.org"},
+		{`{` + strings.Replace(smtp, "ann@", `ann\r\nDATA@`, 1) + `}`, `to entry 1 must be one address such as ann@example.org or "Lee, Ann" <ann@example.org>`},
+		{`{` + strings.Replace(smtp, "relay@", "Relay ", 1) + `}`, "from must be one address such as relay@example.org or Relay <relay@example.org>"},
 	} {
 		all, err := delivery.NewChannels([]byte(`{"ops":`+c.settings+`}`), delivery.ChannelOptions{})
 		want := "channel ops: " + c.want
@@ -105,7 +105,7 @@ func TestChannelNames(t *testing.T) {
 		{``, "[] <nil>"},
 		{`[` + slack + `]`, "[] channels must map unique names to their settings"},
 		{`{"a":` + slack + `,"a":` + slack + `}`, "[] channels must map unique names to their settings"},
-		{`{"a b":` + slack + `}`, `[] channel "a b": a name must be at most 63 letters, digits, dots, dashes and underscores`},
+		{`{"a b":` + slack + `}`, `[] channel "a …": a name must be at most 63 letters, digits, dots, dashes and underscores`},
 	} {
 		all, err := delivery.NewChannels([]byte(c.settings), delivery.ChannelOptions{})
 		names := []string{}

@@ -2,11 +2,11 @@ package delivery
 
 import (
 	"errors"
-	"strconv"
+	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay/input"
 )
@@ -15,43 +15,35 @@ import (
 // booleans, quoted numbers, and comma-separated text for a list. Strings are left
 // alone, because one may be a password.
 var lenientOptions = json.JoinOptions(json.MatchCaseInsensitiveNames(true), json.WithUnmarshalers(json.JoinUnmarshalers(
-	scalarUnmarshaler(input.Bool),
-	scalarUnmarshaler(func(s string) (int, error) {
-		n, err := input.Int(s)
-		if int64(int(n)) != n {
-			return 0, strconv.ErrRange
+	input.Scalars,
+	input.Scalar(func(s string) ([]string, error) {
+		if list := listEntry.FindAllString(s, -1); list != nil {
+			return list, nil
 		}
-		return int(n), err
-	}),
-	scalarUnmarshaler(func(s string) ([]string, error) {
-		list := strings.Split(s, ",")
-		for i := range list {
-			list[i] = input.Trim(list[i])
-		}
-		return list, nil
+		return []string{s}, nil // an invalid entry, because an empty list may mean all
 	}),
 )))
 
-// scalarUnmarshaler decodes a JSON string or number with parse, and other values as usual.
-func scalarUnmarshaler[T any](parse func(string) (T, error)) *json.Unmarshalers {
-	return json.UnmarshalFromFunc(func(d *jsontext.Decoder, to *T) error {
-		if kind := d.PeekKind(); kind != '"' && kind != '0' {
-			return errors.ErrUnsupported
+// listEntry matches text up to a comma or semicolon that is not in double quotes.
+var listEntry = regexp.MustCompile(`(?:\s*(?:"(?:\\.|[^"\\])*"|[^,;\s]))+`)
+
+// decodeSettings reads an object of settings into a struct.
+func decodeSettings(object []byte, to any, options ...json.Options) error {
+	err := input.JSON(object, to, lenientOptions, json.JoinOptions(options...))
+	if e, ok := errors.AsType[*input.FieldError](err); ok {
+		e.Line = 0 // object is a part of the settings, or was converted from YAML
+		if e.Field == "" {
+			e.Text = "settings must be key: value pairs with unique keys"
 		}
-		token, err := d.ReadToken()
-		if err == nil {
-			*to, err = parse(token.String())
-		}
-		return err
-	})
+	}
+	return err
 }
 
-// decodeSettings reads an object of settings into a struct and rejects unknown keys.
-func decodeSettings(object []byte, to any) error {
-	if err := json.Unmarshal(object, to, lenientOptions, json.RejectUnknownMembers(true)); err != nil {
-		return explainDecodeError(err)
-	}
-	return nil
+var knownKeysOnly = json.RejectUnknownMembers(true)
+
+// badKey returns an error that starts with key, from which a caller can find the line.
+func badKey(key, format string, args ...any) error {
+	return &input.FieldError{Field: key, Text: key + " " + fmt.Sprintf(format, args...)}
 }
 
 // isEmptySection reports whether a section of the settings is absent or has no entries.

@@ -40,9 +40,9 @@ func (s *ntfySettings) newChannel(name string, o ChannelOptions) (Channel, error
 	case err != nil:
 		return nil, err
 	case strings.Trim(u.Path, "/") == "":
-		return nil, errors.New("url must end with the topic, as in https://HOST/TOPIC")
+		return nil, badKey("url", "must end with the topic, as in https://HOST/TOPIC")
 	case s.Priority < 0 || s.Priority > 5:
-		return nil, errors.New("priority must be 1 to 5")
+		return nil, badKey("priority", "must be 1 to 5")
 	}
 	p := newHTTPChannel(name, u, ntfyMaxLength, byteLen, o)
 	p.secrets = append(p.secrets, hidden...)
@@ -76,13 +76,13 @@ func (s *ntfySettings) authorizationHeader() (header string, hidden secrets, err
 	user := input.Trim(s.User)
 	switch {
 	case strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }):
-		return "", nil, errors.New("token must be an ntfy access token, which starts with tk_")
+		return "", nil, badKey("token", "must be an ntfy access token, which starts with tk_")
 	case token != "" && user+password != "":
 		return "", nil, errors.New("set token, or user and password, not both")
 	case (user == "") != (password == ""):
 		return "", nil, errUserAndPassword
 	case strings.Contains(user, ":"):
-		return "", nil, errors.New("user must not contain a colon")
+		return "", nil, badKey("user", "must not contain a colon")
 	case token != "":
 		return "Bearer " + token, secrets{token}, nil
 	case user != "":

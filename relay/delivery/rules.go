@@ -2,7 +2,6 @@ package delivery
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -78,22 +77,17 @@ func (q Quiet) nextAllowed(t time.Time) time.Time {
 	return t
 }
 
-var errQuiet = errors.New("quiet must be a range of 24-hour UTC times, such as 22:00-07:00")
+var errQuiet = badKey("quiet", "must be a range of 24-hour UTC times, such as 22:00-07:00")
 
 func parseQuiet(s string) (Quiet, error) {
 	if s == "" {
 		return Quiet{}, nil
 	}
-	const clock = "15:04"
 	start, end, _ := strings.Cut(strings.ReplaceAll(strings.TrimSuffix(strings.ToUpper(input.Trim(s)), "UTC"), "–", "-"), "-")
-	from, err := time.Parse(clock, input.Trim(start))
-	to, err2 := time.Parse(clock, input.Trim(end))
-	if err != nil || err2 != nil || from.Equal(to) {
+	from, err := input.Clock(start)
+	to, err2 := input.Clock(end)
+	if err != nil || err2 != nil || from == to || from%time.Minute+to%time.Minute != 0 {
 		return Quiet{}, errQuiet
 	}
-	return Quiet{sinceMidnight(from), sinceMidnight(to)}, nil
-}
-
-func sinceMidnight(t time.Time) time.Duration {
-	return time.Duration(t.Hour())*time.Hour + time.Duration(t.Minute())*time.Minute
+	return Quiet{from, to}, nil
 }

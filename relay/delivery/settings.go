@@ -10,6 +10,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Settings is the alerts section of the configuration. With the zero value, no alerts are sent.
@@ -31,7 +32,13 @@ func (e *EntryError) Error() string {
 	if e.Rule > 0 {
 		return fmt.Sprintf("rule %d: %v", e.Rule, e.Err)
 	}
-	return fmt.Sprintf("channel %s: %v", e.Channel, e.Err)
+	name := e.Channel
+	bad, ok := errors.AsType[*input.FieldError](e.Err)
+	untyped := ok && (bad.Field == "" || bad.Field == "type") // the entry may be a stray secret
+	if !wire.ValidHostName(name) || untyped && input.QuoteKey(name) != `"`+name+`"` {
+		name = input.QuoteKey(name)
+	}
+	return fmt.Sprintf("channel %s: %v", name, e.Err)
 }
 
 func (e *EntryError) Unwrap() error { return e.Err }
@@ -45,8 +52,8 @@ func ParseSettings(b []byte, o ChannelOptions) (Settings, error) {
 		return Settings{}, nil
 	}
 	var sections struct{ Channels, Rules jsontext.Value }
-	if err := json.Unmarshal(b, &sections, lenientOptions); err != nil {
-		return Settings{}, explainDecodeError(err)
+	if err := decodeSettings(b, &sections); err != nil {
+		return Settings{}, err
 	}
 	// Decode the other keys separately, so that an error in them does not hide errors in
 	// channels and rules.
@@ -55,7 +62,7 @@ func ParseSettings(b []byte, o ChannelOptions) (Settings, error) {
 		Rules      jsontext.Value `json:"rules"`
 		BestEffort bool           `json:"best_effort"`
 	}
-	errs := []error{decodeSettings(b, &top)}
+	errs := []error{decodeSettings(b, &top, knownKeysOnly)}
 	channels, names, channelErrs := parseChannels(sections.Channels, o)
 	errs = append(errs, channelErrs...)
 	s := Settings{Channels: channels, BestEffort: top.BestEffort}
@@ -65,7 +72,7 @@ func ParseSettings(b []byte, o ChannelOptions) (Settings, error) {
 		if sections.Rules.Kind() == '{' {
 			rules = append(rules, sections.Rules)
 		} else if json.Unmarshal(sections.Rules, &rules) != nil {
-			errs = append(errs, errors.New("rules must be a list"))
+			errs = append(errs, badKey("rules", "must be a list"))
 		}
 	}
 	for i, value := range rules {
@@ -88,23 +95,23 @@ func parseRule(value jsontext.Value, channels []string) (Rule, error) {
 		Quiet    string   `json:"quiet"`
 		Repeat   string   `json:"repeat"`
 	}
-	if err := decodeSettings(value, &raw); err != nil {
+	if err := decodeSettings(value, &raw, knownKeysOnly); err != nil {
 		return Rule{}, err
 	}
 	r := Rule{Kinds: raw.Kinds, Channels: raw.Channels, Repeat: defaultRepeat}
 	for i, kind := range raw.Kinds {
 		r.Kinds[i] = strings.ReplaceAll(strings.ToLower(input.Trim(kind)), "_", "-")
 		if !isRuleKind(r.Kinds[i]) {
-			return Rule{}, fmt.Errorf("kinds entry %d is not an alert kind (see docs/alerts.md)", i+1)
+			return Rule{}, badKey("kinds", "entry %d is not an alert kind (see docs/alerts.md)", i+1)
 		}
 	}
 	for i, name := range raw.Channels {
-		if slices.Contains(channels, name) {
+		if r.Channels[i] = input.Trim(name); slices.Contains(channels, r.Channels[i]) {
 			continue
 		}
 		matches := slices.DeleteFunc(slices.Clone(channels), func(c string) bool { return !strings.EqualFold(c, input.Trim(name)) })
 		if len(matches) != 1 {
-			return Rule{}, fmt.Errorf("channels entry %d is not a name in alerts.channels", i+1)
+			return Rule{}, badKey("channels", "entry %d is not a name in alerts.channels", i+1)
 		}
 		r.Channels[i] = matches[0]
 	}
@@ -114,7 +121,7 @@ func parseRule(value jsontext.Value, channels []string) (Rule, error) {
 	}
 	if raw.Repeat != "" {
 		if r.Repeat, err = input.Duration(raw.Repeat, 0); err != nil || r.Repeat < minRepeat || r.Repeat > maxRepeat {
-			return Rule{}, errors.New("repeat must be a duration from 1m to 7d")
+			return Rule{}, badKey("repeat", "must be a duration from 1m to 7d")
 		}
 	}
 	return r, nil

@@ -8,10 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/mail"
 	"net/textproto"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -45,7 +43,7 @@ func (s *smtpSettings) newChannel(name string, o ChannelOptions) (Channel, error
 	if s.Password, err = resolveSecret("password", s.Password, s.PasswordFile); err != nil {
 		return nil, err
 	}
-	s.Host, s.From, s.Encryption = input.Trim(s.Host), input.Trim(s.From), strings.ToLower(input.Trim(s.Encryption))
+	s.Host, s.Encryption = input.Trim(s.Host), strings.ToLower(input.Trim(s.Encryption))
 	if s.Encryption == "" {
 		s.Encryption = "starttls"
 		if implicitTLSPort(s.Port) {
@@ -55,23 +53,26 @@ func (s *smtpSettings) newChannel(name string, o ChannelOptions) (Channel, error
 	port := map[string]int{"starttls": 587, "tls": 465, "none": 25}[s.Encryption]
 	switch {
 	case s.Host == "" || strings.ContainsAny(s.Host, "/:@ ") && net.ParseIP(s.Host) == nil:
-		return nil, errors.New("host must be the mail server's name or address, without a port")
+		return nil, badKey("host", "must be the mail server's name or address, without a port")
 	case port == 0 || s.Encryption == "none" && !loopback.Is(s.Host):
-		return nil, errors.New("encryption must be starttls or tls (none is allowed only on loopback)")
+		return nil, badKey("encryption", "must be starttls or tls (none is allowed only on loopback)")
 	case s.Port < 0 || s.Port > 65535:
-		return nil, errors.New("port must be 1 to 65535")
+		return nil, badKey("port", "must be 1 to 65535")
 	case (s.User == "") != (s.Password == ""):
 		return nil, errUserAndPassword
-	case !isPlainAddress(s.From):
-		return nil, errors.New("from must be a plain address such as relay@example.org")
-	case len(s.To) == 0 || len(s.To) > maxRecipients || slices.ContainsFunc(s.To, func(a string) bool { return !isPlainAddress(a) }):
-		return nil, fmt.Errorf("to must list 1 to %d plain addresses such as ann@example.org", maxRecipients)
+	case len(s.To) == 0 || len(s.To) > maxRecipients:
+		return nil, badKey("to", "must list 1 to %d addresses such as ann@example.org", maxRecipients)
+	}
+	fromAndTo, err := s.parseAddresses()
+	if err != nil {
+		return nil, err
 	}
 	s.Port = cmp.Or(s.Port, port)
 	encode := base64.StdEncoding.EncodeToString
 	return &smtpChannel{
 		destination: destination{name: name, to: oneLine(strings.Join(s.To, ", ")), mark: destinationMark(s.To...), maxLength: mailMaxLength, measure: byteLen},
 		settings:    *s,
+		fromAndTo:   fromAndTo,
 		address:     net.JoinHostPort(s.Host, strconv.Itoa(s.Port)),
 		secrets:     secrets{s.Password, encode([]byte(s.Password)), encode([]byte("\x00" + s.User + "\x00" + s.Password))},
 		options:     o,
@@ -82,20 +83,14 @@ func (s *smtpSettings) newChannel(name string, o ChannelOptions) (Channel, error
 // byte. 465 is the standard port (RFC 8314); Amazon SES and Resend also offer 2465.
 func implicitTLSPort(port int) bool { return port == 465 || port == 2465 }
 
-// isPlainAddress reports whether s is an ASCII address without a display name. Not every
-// server accepts other forms.
-func isPlainAddress(s string) bool {
-	a, err := mail.ParseAddress(s)
-	return err == nil && a.Address == s && !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' || r == '<' || r == '>' })
-}
-
 // smtpChannel sends each part as one email.
 type smtpChannel struct {
 	destination
-	settings smtpSettings
-	address  string
-	secrets  secrets
-	options  ChannelOptions
+	settings  smtpSettings
+	fromAndTo string // header lines
+	address   string
+	secrets   secrets
+	options   ChannelOptions
 }
 
 // Send submits one email. A server cannot deliver it before the final dot, so earlier

@@ -183,8 +183,7 @@ func (c *smtpChannel) formatHeader(m Message, part int) string {
 	domain := c.settings.From[strings.LastIndexByte(c.settings.From, '@')+1:]
 	subject := mime.QEncoding.Encode("utf-8", partHeading(m, part, wire.UTF16Len[string]))
 	return strings.Join([]string{
-		"From: " + c.settings.From,
-		"To: " + strings.Join(c.settings.To, ",\r\n "),
+		c.fromAndTo,
 		"Subject: " + strings.ReplaceAll(subject, "?= =?", "?=\r\n =?"),
 		"Date: " + c.options.Now().UTC().Format("Mon, 02 Jan 2006 15:04:05 -0700"),
 		fmt.Sprintf("Message-ID: <%s.%d@%s>", m.ID, part+1, domain),

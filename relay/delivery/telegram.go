@@ -2,7 +2,6 @@ package delivery
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"net/http"
 	"regexp"
@@ -45,9 +44,9 @@ func (s *telegramSettings) newChannel(name string, o ChannelOptions) (Channel, e
 	chat := input.Trim(string(s.ChatID))
 	switch {
 	case !telegramToken.MatchString(token):
-		return nil, errors.New("token must be a bot token from @BotFather")
+		return nil, badKey("token", "must be a bot token from @BotFather")
 	case !telegramChat.MatchString(chat):
-		return nil, errors.New("chat_id must be a numeric chat ID or a channel's @name")
+		return nil, badKey("chat_id", "must be a numeric chat ID or a channel's @name")
 	}
 	p := newHTTPChannel(name, u.JoinPath("bot"+token, "sendMessage"), telegramMaxLength-headingReserve-1, wire.UTF16Len[string], o)
 	p.to, p.mark, p.secrets = "chat "+chat, destinationMark(chat), secrets{token}

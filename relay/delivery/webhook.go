@@ -5,7 +5,6 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
-	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -59,7 +58,7 @@ func signingKey(secret string) ([]byte, error) {
 	encoded, ok := strings.CutPrefix(secret, "whsec_")
 	key, err := base64.StdEncoding.DecodeString(encoded)
 	if secret != "" && (!ok || err != nil || len(key) < 24 || len(key) > 64) {
-		return nil, errors.New("secret must be whsec_ followed by 24 to 64 random bytes in base64 (openssl rand -base64 32)")
+		return nil, badKey("secret", "must be whsec_ followed by 24 to 64 random bytes in base64 (openssl rand -base64 32)")
 	}
 	return key, nil
 }

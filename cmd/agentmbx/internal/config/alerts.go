@@ -1,20 +1,23 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/input"
 )
 
 // AlertSettings holds the alert channels and rules, which may contain secrets.
 type AlertSettings struct {
 	JSON string // "" for no alerts
-	from source
+	from entry
 }
 
 // Delivery builds the channels and rules. It is separate from Read because only the
@@ -35,23 +38,36 @@ func (a AlertSettings) Delivery() (delivery.Settings, error) {
 	return s, cmdutil.Usage(errors.Join(errs...))
 }
 
-// sourceOf returns the position of the channel or rule that problem is about.
-func (a AlertSettings) sourceOf(problem error) source {
-	var parts struct{ Channels, Rules yaml.Node }
-	at := a.from
-	entry, ok := errors.AsType[*delivery.EntryError](problem)
-	if !ok || at.node == nil || at.node.Decode(&parts) != nil {
-		return at
+// sourceOf returns the position of the key that problem is about, or else of its channel or rule.
+func (a AlertSettings) sourceOf(problem error) string {
+	from := a.from.source
+	if from.node != nil && from.node.Kind == yaml.MappingNode {
+		from.key = cmp.Or(findProblem(from.node, problem), from.key)
+	} else if root, _ := parseYAML([]byte(a.from.text)); root != nil && (from.valueFile != "" || strings.Contains(a.from.text, "\n")) {
+		return fmt.Sprintf("%s: line %d", from, cmp.Or(findProblem(root, problem), root).Line)
 	}
-	for pair := range slices.Chunk(parts.Channels.Content, 2) {
-		if entry.Rule == 0 && pair[0].Value == entry.Channel {
-			at.key = pair[0]
+	return from.String()
+}
+
+// findProblem returns the node of the alerts section that is closest to problem, or nil.
+func findProblem(n *yaml.Node, problem error) (at *yaml.Node) {
+	enter := func(key string) {
+		for pair := range slices.Chunk(cmp.Or(n.Alias, n).Content, 2) {
+			if _, err := input.Choice(pair[0].Value, key); len(pair) == 2 && (pair[0].Value == key || err == nil && (at == nil || at.Value != key)) {
+				at, n = pair[0], pair[1]
+			}
 		}
 	}
-	for i, rule := range parts.Rules.Content {
-		if entry.Rule == i+1 {
-			at.key = rule
+	if e, ok := errors.AsType[*delivery.EntryError](problem); ok && e.Rule == 0 {
+		enter("channels")
+		enter(e.Channel)
+	} else if ok {
+		if enter("rules"); n.Kind == yaml.SequenceNode && e.Rule <= len(n.Content) {
+			at, n = n.Content[e.Rule-1], n.Content[e.Rule-1]
 		}
+	}
+	if e, ok := errors.AsType[*input.FieldError](problem); ok {
+		enter(e.Field)
 	}
 	return at
 }

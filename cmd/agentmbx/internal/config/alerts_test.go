@@ -61,8 +61,8 @@ func TestAlertSettingsRefused(t *testing.T) {
 	}{
 		{settingsCase{name: "a text", file: "alerts: hunter2"}, "agentmbx.yaml:1 is refused (not shown, it may be a token): expected settings as key: value", false},
 		{settingsCase{name: "a key twice", file: "alerts: {channels: {a: hunter2, a: hunter2}}"}, "agentmbx.yaml:1: alerts: a key appears more than once", false},
-		{settingsCase{name: "non-string key", file: "alerts: {channels: {[1]: hunter2}}"}, "agentmbx.yaml:1: alerts: a key appears more than once", false},
-		{settingsCase{name: "no JSON", env: map[string]string{"MBX_ALERTS": "{channels: hunter2"}}, "MBX_ALERTS is refused (not shown, it may be a token): expected settings", false},
+		{settingsCase{name: "non-string key", file: "alerts: {channels: {[1]: hunter2}}"}, "agentmbx.yaml:1: alerts: keys must be text", false},
+		{settingsCase{name: "no JSON", env: map[string]string{"MBX_ALERTS": "{channels: hunter2"}}, "MBX_ALERTS is refused (not shown, it may be a token): line 1: invalid YAML", false},
 		{settingsCase{name: "a list", env: map[string]string{"MBX_ALERTS": `["hunter2"]`}}, "MBX_ALERTS is refused", false},
 		{settingsCase{name: "a mistyped variable", env: map[string]string{"MBX_ALERTS_PATH": "hunter2"}}, `"MBX_ALERTS_PATH" is not a known setting`, false},
 		{settingsCase{name: "an unknown key", file: "alerts: {chanels: {a: hunter2}}"}, `alerts in $STORE/agentmbx.yaml:1: unknown key "chanels"`, true},

@@ -190,18 +190,6 @@ func parseContexts(path string, b []byte) (cs Contexts, _ error) {
 	return cs, cmdutil.Usage(cmp.Or(f.errs...))
 }
 
-// readDocument returns the file's only document, or nil.
-func (f *parsedFile) readDocument(b []byte) *yaml.Node {
-	b = input.Text(b)
-	docs, err := decodeYAML(b)
-	if err != nil {
-		f.syntaxError(b, err)
-	} else if len(docs) > 1 {
-		f.errorf(docs[1], "the file has more than one YAML document: merge them")
-	}
-	return cmp.Or(docs...)
-}
-
 // readFields returns the values of a mapping, which may have each of keys once. n may be nil.
 func (f *parsedFile) readFields(n *yaml.Node, keys ...string) map[string]*yaml.Node {
 	if n == nil {

@@ -29,7 +29,7 @@ func unknownVariables(table []Setting, prefixes []string) (faults []Fault) {
 	for _, name := range variablesExcept(known) {
 		if hasPrefix(name, prefixes) {
 			meant, _ := suggestName(input.Trim(name), known)
-			faults = append(faults, Fault{error: fmt.Errorf("%.100q is not a known setting: did you mean %s? See docs/settings.md, or unset it", name, meant)})
+			faults = append(faults, Fault{error: fmt.Errorf("%s is not a known setting: did you mean %s? See docs/settings.md, or unset it", input.QuoteKey(name), meant)})
 		}
 	}
 	return faults
@@ -45,7 +45,7 @@ func VariableWarnings() (warnings []string) {
 			continue
 		}
 		if meant, near := suggestName(typed, settings); near {
-			warnings = append(warnings, fmt.Sprintf("%.100q is not a known setting and is ignored: did you mean %s?", name, meant))
+			warnings = append(warnings, fmt.Sprintf("%s is not a known setting and is ignored: did you mean %s?", input.QuoteKey(name), meant))
 		}
 	}
 	return warnings
@@ -140,7 +140,7 @@ func (r *Reader) readSecret(st Setting) (entry, error) {
 	if err != nil {
 		return entry{}, fmt.Errorf("%s_FILE: %w", name, err)
 	}
-	return entry{text, source{kind: "env", name: name + "_FILE"}}, nil
+	return entry{text, source{kind: "env", name: name + "_FILE", valueFile: file}}, nil
 }
 
 func readSecretFile(file string) (string, error) {
@@ -156,7 +156,7 @@ func readSecretFile(file string) (string, error) {
 		return "", err
 	}
 	b, err := safefile.Read(file, maxSettingsFile)
-	text := input.Trim(string(input.Text(b)))
+	text := trimDocument(string(input.Text(b)))
 	if err == nil && text == "" {
 		err = fmt.Errorf("%s is empty", file)
 	}

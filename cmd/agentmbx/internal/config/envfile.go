@@ -113,6 +113,7 @@ func (r *Reader) applyEnvFile(vars map[string]entry) (errs []error) {
 		if st.secret && len(names) > 1 {
 			err = fmt.Errorf("%s is also set: remove one", names[1])
 		} else if st.secret && e.name != st.Env[0] {
+			e.valueFile = e.text
 			e.text, err = readSecretFile(e.text)
 		}
 		if err != nil {

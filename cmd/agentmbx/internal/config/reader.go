@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -50,9 +51,13 @@ type source struct {
 	name      string // the flag, variable or key
 	file      string
 	key, node *yaml.Node // in file
+	valueFile string     // the file that a _FILE variable names, once it has been read
 }
 
 func (s source) String() string {
+	if s.valueFile != "" {
+		s.name += " (" + s.valueFile + ")"
+	}
 	if s.key != nil {
 		return fmt.Sprintf("%s in %s:%d", s.name, s.file, s.key.Line)
 	}
@@ -131,7 +136,7 @@ func (r *Reader) ReadAll() (s Settings, faults []Fault) {
 	s.File, s.onVolume = r.fileText, r.settingsOnVolume(s)
 	s.BackupDir = cmp.Or(s.BackupDir, filepath.Join(s.StoreDir, "backups"))
 	if s.Alerts.JSON != "" {
-		s.Alerts.from = r.sources["alerts"]
+		s.Alerts.from = entry{r.texts["alerts"], r.sources["alerts"]}
 	}
 	return s, faults
 }
@@ -154,20 +159,39 @@ func (r *Reader) parseValues(table []Setting) (faults []Fault) {
 		}
 		text := v.GetString(st.name())
 		r.texts[st.name()] = text
-		if err := st.value.set(text); err != nil {
+		if !st.secret && from.kind != "flag" && secretAssignment().MatchString(text) {
+			faults = append(faults, Fault{error: fmt.Errorf("%s contains another setting: close its quotes, and start each setting on a new line", from)})
+		} else if err := st.value.set(text); err != nil {
+			if from.node == nil && strings.Contains(text, " #") && !st.value.syntax().section {
+				err = fmt.Errorf("%w; a comment needs a line of its own", err)
+			}
 			faults = append(faults, Fault{fmt.Errorf("%s is %s: %w", from, quoteValue(st, entry{text, from}), err), from.kind == "flag"})
 		}
 	}
 	return faults
 }
 
+// secretAssignment matches a secret that has become a part of the value before it. Later
+// errors would show it, for example as the name of a missing file.
+var secretAssignment = sync.OnceValue(func() *regexp.Regexp {
+	pattern := `\s(password|token|secret|url):`
+	for _, st := range declaredSettings() {
+		if name := st.name(); st.secret {
+			pattern += `|` + st.Env[0] + `\s*=|\s(\w+\.)?` + name[strings.LastIndex(name, ".")+1:] + `[:=]`
+		}
+	}
+	return regexp.MustCompile(pattern)
+})
+
+var shortNumber = regexp.MustCompile(`^-?[\d.,]{1,6}$`)
+
 // quoteValue shows an invalid value, unless it may be a secret.
 func quoteValue(st Setting, e entry) string {
 	if st.secret {
 		return "refused (not shown, it may be a token)"
 	}
-	if _, isText := st.value.(field[string]); !isText && e.node != nil && e.node.ShortTag() == "!!str" {
-		return "invalid" // it may be on the wrong line
+	if e.kind == "file" && !shortNumber.MatchString(e.text) {
+		return "invalid" // it may be a secret on the wrong line
 	}
 	return cmdutil.QuoteValue(e.text)
 }

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"syscall"
 
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
@@ -76,8 +77,10 @@ func (r *Reader) applyService(storeDir string) []error {
 	s.skipped = nil
 	errs, settings := r.applyEnvFile(s.vars), settingVariables(declaredSettings())
 	for name, e := range s.vars {
-		// Other variables, such as HTTPS_PROXY, are read from the environment.
-		if !slices.Contains(settings, name) && os.Getenv(name) == "" {
+		if known := knownVariables(declaredSettings()); hasPrefix(name, checkedPrefixes) && !slices.Contains(known, name) && input.Trim(e.text) != "" {
+			errs = append(errs, fmt.Errorf("%s:%d: %s is not a known setting: did you mean %s?", e.file, e.key.Line, input.QuoteKey(name), closestName(name, known)))
+		} else if !slices.Contains(settings, name) && os.Getenv(name) == "" {
+			// Other variables, such as HTTPS_PROXY, are read from the environment.
 			if err := os.Setenv(name, e.text); err != nil {
 				errs = append(errs, fmt.Errorf("%s: %w", e.source, err))
 			}

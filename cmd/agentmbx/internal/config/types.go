@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -52,7 +53,9 @@ type field[T comparable] struct {
 }
 
 func (f field[T]) set(text string) error {
-	if !f.form.path {
+	if f.form.section {
+		text = trimDocument(text)
+	} else if !f.form.path {
 		text = input.Trim(text)
 	}
 	v, err := f.parse(text)
@@ -243,13 +246,24 @@ func tokenHash(to *api.TokenHash) value {
 }
 
 func document(to *string) value {
-	return field[string]{to, form{expected: "settings as key: value, or one JSON object", section: true}, func(s string) (string, error) {
-		if strings.HasPrefix(s, "{") && json.Valid([]byte(s)) {
-			return s, nil
+	const expected = "settings as key: value, or one JSON object"
+	return field[string]{to, form{expected: expected, section: true}, func(s string) (string, error) {
+		if s := strings.TrimSpace(s); strings.HasPrefix(s, "{") && json.Valid([]byte(s)) {
+			return s, input.JSON([]byte(s), new(any)) // finds duplicate keys
 		}
-		if docs, _ := decodeYAML([]byte(s)); len(docs) == 1 && docs[0].Kind == yaml.MappingNode {
-			return toJSON(docs[0])
+		root, err := parseYAML([]byte(s))
+		if err != nil || root == nil {
+			return "", cmp.Or(err, errValue)
+		} else if root.Kind != yaml.MappingNode {
+			return "", fmt.Errorf("expected %s, from line %d of the value", expected, root.Line)
 		}
-		return "", errValue
+		return toJSON(root)
 	}}
+}
+
+// trimDocument is [input.Trim] that preserves line numbers.
+func trimDocument(s string) string {
+	trimmed := input.Trim(s)
+	before, _, _ := strings.Cut(s, trimmed)
+	return strings.Repeat("\n", strings.Count(before, "\n")) + trimmed
 }

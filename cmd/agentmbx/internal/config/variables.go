@@ -11,6 +11,7 @@ type variable struct {
 var otherVariables = []variable{
 	{EnvAdminURL, "relay admin", "URL of a remote relay's admin API; same as --url"},
 	{EnvAdminTokenFile, "relay admin", "file with the admin token; same as --token-file"},
+	{"MBX_CONTEXT", "relay admin", "name of the context that selects the relay; same as --context"},
 	{"MBX_HOME", "host", "the host's folder; same as --home (default ~/.agentmbx)"},
 	{"MBX_RELAY_URL", "host", "relay URL; overrides the one saved by agentmbx relay set"},
 	{EnvTokenCommand, "host", "command that prints an account token; replaces agentmbx login"},

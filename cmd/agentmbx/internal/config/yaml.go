@@ -32,16 +32,45 @@ const maxFileErrors = 100
 
 func parseFile(path string, b []byte) *parsedFile {
 	f := &parsedFile{path: path, entries: map[string]entry{}}
-	b = input.Text(b)
-	switch docs, err := decodeYAML(b); {
-	case err != nil:
-		f.syntaxError(b, err)
-	case len(docs) > 1:
-		f.errorf(docs[1], "the file has more than one YAML document: merge them")
-	case len(docs) == 1:
-		f.readSection(docs[0], "")
+	if root := f.readDocument(b); root != nil {
+		f.readSection(root, "")
 	}
 	return f
+}
+
+// readDocument returns the file's only document, or nil.
+func (f *parsedFile) readDocument(b []byte) *yaml.Node {
+	root, err := parseYAML(b)
+	if err != nil {
+		f.reportError(&yaml.Node{Line: 1}, "", err)
+	}
+	return root
+}
+
+// parseYAML returns the one document in a file, or nil if it is empty. Its error is an
+// *[input.FieldError].
+func parseYAML(file []byte) (*yaml.Node, error) {
+	text := input.Text(file)
+	docs, err := decodeYAML(text)
+	switch {
+	case err != nil:
+		return nil, syntaxError(text, err)
+	case len(docs) > 1:
+		return nil, errorAt(docs[1], "the file has more than one YAML document: merge them")
+	case len(docs) == 0:
+		return nil, nil
+	}
+	return docs[0], nil
+}
+
+func errorAt(n *yaml.Node, text string) error { return &input.FieldError{Line: n.Line, Text: text} }
+
+// reportError reports err at its own line, or else at the node's.
+func (f *parsedFile) reportError(at *yaml.Node, prefix string, err error) {
+	if e, ok := errors.AsType[*input.FieldError](err); ok {
+		at, err = &yaml.Node{Line: e.Line}, errors.New(e.Text)
+	}
+	f.errorf(at, "%s%v", prefix, err)
 }
 
 func (f *parsedFile) errorf(at *yaml.Node, format string, args ...any) {
@@ -73,7 +102,7 @@ var (
 // syntaxError reports the first line with which the file fails in the same way. The
 // parser's own line number is often missing, or that of the enclosing section. This
 // compares message text because the YAML library has no type for syntax errors.
-func (f *parsedFile) syntaxError(b []byte, err error) {
+func syntaxError(b []byte, err error) error {
 	lines := bytes.SplitAfter(b, []byte("\n"))
 	problem := linePrefix.ReplaceAllString(err.Error(), "")
 	i := sort.Search(len(lines)-1, func(i int) bool {
@@ -88,12 +117,16 @@ func (f *parsedFile) syntaxError(b []byte, err error) {
 		problem = "indent with spaces, not tabs"
 	case bytes.ContainsRune(bytes.Join(lines[max(i-1, 0):i+1], nil), '\u00a0'):
 		problem = "replace the no-break space on or before this line"
+	case bytes.HasPrefix(bytes.TrimSpace(lines[max(i-1, 0)]), []byte("//")):
+		i, problem = max(i-1, 0), "start a comment with #"
 	case bytes.HasPrefix(line, []byte("```")):
 		problem = "remove the Markdown fence"
+	case bytes.Contains(line, []byte(`" <`)):
+		problem = `put single quotes around a quoted name and its address, as in '"Name" <address>'`
 	case needsQuotes.Match(line) || strings.HasPrefix(problem, "unknown anchor"): // that text quotes the file
 		problem = "put the value in quotes"
 	}
-	f.errorf(&yaml.Node{Line: i + 1}, "invalid YAML: %s", problem)
+	return &input.FieldError{Line: i + 1, Text: "invalid YAML: " + problem}
 }
 
 // readSection reads a mapping whose keys start with prefix.
@@ -134,9 +167,6 @@ func findSetting(match func(Setting) bool) (Setting, bool) {
 // reportUnknownKey reports a key, with a hint if it is in the wrong section or form.
 func (f *parsedFile) reportUnknownKey(name *yaml.Node, prefix string) {
 	typed := name.Value
-	if i := strings.IndexAny(typed, ":="); i >= 0 {
-		typed = typed[:i+1] // a value follows
-	}
 	hint := "see docs/settings.md"
 	if st, ok := findSetting(func(st Setting) bool {
 		return strings.HasSuffix("."+st.Key, "."+typed) || strings.ReplaceAll(st.Key, ".", "_") == typed || slices.Contains(st.Env, typed)
@@ -147,18 +177,18 @@ func (f *parsedFile) reportUnknownKey(name *yaml.Node, prefix string) {
 	} else if strings.Contains(strings.ToLower(typed), "database") {
 		hint = "the database URL is a secret that the file cannot hold: set " + EnvDatabaseURL + " or " + EnvDatabaseURL + "_FILE"
 	}
-	f.errorf(name, "unknown key %.100q: %s", prefix+typed, hint)
+	f.errorf(name, "unknown key %s: %s", input.QuoteKey(prefix+typed), hint)
 }
 
 func (f *parsedFile) readSetting(st Setting, key, node *yaml.Node) {
 	text, err := nodeText(node, st.value.syntax())
 	switch first, twice := f.entries[st.Key]; {
 	case err != nil:
-		f.errorf(key, "%s: %v", st.Key, err)
+		f.reportError(key, st.Key+": ", err)
 	case twice:
 		f.errorf(key, "%s is set twice, also on line %d", st.Key, first.key.Line)
 	case !isBlank(st, text):
-		f.entries[st.Key] = entry{text, source{"file", st.Key, f.path, key, node}}
+		f.entries[st.Key] = entry{text, source{kind: "file", name: st.Key, file: f.path, key: key, node: node}}
 	case st.protects:
 		f.errorf(key, "%s is empty: set it, or remove the line", st.Key)
 	}
@@ -188,24 +218,37 @@ func nodeText(n *yaml.Node, form form) (string, error) {
 }
 
 func toJSON(n *yaml.Node) (string, error) {
-	if hasBareKey(n) {
-		return "", errors.New("a key in { } has no value: put a space after each colon, and quote values that contain a comma")
+	if err := checkKeys(n); err != nil {
+		return "", err
 	}
 	var v any
-	if n.Decode(&v) != nil { // omit the error, which may quote the file
-		return "", errors.New("a key appears more than once: remove the duplicate")
-	}
+	decodeErr := n.Decode(&v)
 	b, err := json.Marshal(v)
-	if err != nil {
-		return "", errors.New("keys must be text: put numbers in quotes")
+	if decodeErr != nil || err != nil { // omit the errors, which may quote the file
+		return "", errorAt(n, "a value in this section starts with !, * or a dot: put it in quotes")
 	}
 	return string(b), nil
 }
 
-// hasBareKey finds the mistakes {url:SECRET} and {password: SEC,RET}. They turn a
-// secret into a key, which a later error would quote.
-func hasBareKey(n *yaml.Node) bool {
-	return slices.ContainsFunc(n.Content, func(child *yaml.Node) bool {
-		return n.Style&yaml.FlowStyle != 0 && isNull(child) && child.Value == "" || hasBareKey(child)
-	})
+// checkKeys finds keys that JSON cannot hold, and the mistakes {url:SECRET} and
+// {password: SEC,RET}, which turn a secret into a key.
+func checkKeys(n *yaml.Node) error {
+	seen := map[string]int{}
+	for i, child := range n.Content {
+		switch {
+		case n.Kind != yaml.MappingNode || i%2 == 1:
+			if err := checkKeys(child); err != nil {
+				return err
+			}
+		case n.Style&yaml.FlowStyle != 0 && isNull(n.Content[i+1]) && n.Content[i+1].Value == "":
+			return errorAt(child, "a key in { } has no value: put a space after each colon, and quote values that contain a comma")
+		case child.ShortTag() != "!!str" && child.ShortTag() != "!!merge":
+			return errorAt(child, "keys must be text: put numbers in quotes")
+		case seen[child.Value] != 0:
+			return errorAt(child, fmt.Sprintf("a key appears more than once, also on line %d: remove the duplicate", seen[child.Value]))
+		default:
+			seen[child.Value] = child.Line
+		}
+	}
+	return nil
 }
