@@ -37,6 +37,7 @@ type writeCalls interface {
 	AccountWriter
 	Acknowledger
 	ApprovalWriter
+	Diagnoser
 	Downloader
 	EvidenceRebuilder
 	Forgetter

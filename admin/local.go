@@ -91,6 +91,8 @@ type Options struct {
 	Reload func() (applied, needRestart []string, err error)
 	// PlanReload is like Reload, but applies nothing.
 	PlanReload func() (applied, needRestart []string, err error)
+	// Diagnostics describes this process. It is nil if the process does not serve.
+	Diagnostics func() (Diagnostics, error)
 	// BackupSettings supplies Status.BackupSettings. It may be nil.
 	BackupSettings func() map[string]string
 	// CertificateProblem describes what is wrong with the TLS certificate of the mail port,

@@ -168,7 +168,7 @@ systemctl stop agentmbx-relay
 systemctl start agentmbx-relay`}}},
 	{page: "docs/storage.md"},
 	{page: "docs/runbook.md"},
-	{page: "docs/admin.md", sections: []string{"From another machine", "Connect", "Give and revoke access"}, scenes: []scene{{"Connect", "the relay serves the admin API on loopback", `
+	{page: "docs/admin.md", sections: []string{"From another machine", "Connect", "Give and revoke access", "Report a problem"}, scenes: []scene{{"Connect", "the relay serves the admin API on loopback", `
 echo MBX_ADMIN_LISTEN=127.0.0.1:7375 >>"$DOCS_ROOT/etc/agentmbx/relay.env"
 systemctl restart agentmbx-relay`}}},
 }

@@ -103,6 +103,9 @@ func prefixActor(request any, from string) {
 		field = "By"
 	}
 	actor := reflect.ValueOf(request).Elem().FieldByName(field)
+	if from == "" && strings.HasPrefix(strings.ToLower(strings.TrimSpace(actor.String())), "token:") {
+		from = "socket " // only a verified name may start an actor with "token:"
+	}
 	if strings.TrimSpace(actor.String()) != "" {
 		actor.SetString(from + actor.String())
 	}

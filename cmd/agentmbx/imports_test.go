@@ -113,7 +113,7 @@ var layers = [][]string{
 	{"storage", "cli/hostcmd", "cli/accountcmd", "cli/evidencecmd"},
 	{"daemon"},
 	{"cli/connect", "cli/railwaycmd"},
-	{"cli/relaycmd", "cli/backupcmd"},
+	{"cli/relaycmd", "cli/backupcmd", "cli/supportcmd"},
 	{"cli/admincmd"},
 	{"cli"},
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/hostcmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/railwaycmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/relaycmd"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/supportcmd"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/demo"
 )
@@ -64,7 +65,8 @@ selects. One machine can have both.`,
 	})
 	cmdutil.AddGroup(cmd, "use", "Use a relay, as a host:", hostcmd.NewRelaySet(e), hostcmd.NewRelayUnset(e), hostcmd.NewQuarantine(e))
 	serve, contexts := relaycmd.NewServe(e), relaycmd.NewContext(e)
-	cmdutil.AddGroup(cmd, "run", "Run a relay, as its operator:", relaycmd.NewInit(e), serve, contexts, relaycmd.NewConfig(e), relaycmd.NewStatus(e), relaycmd.NewLog(e), relaycmd.NewRotateEpoch(e), relaycmd.NewKeygen(e), backupcmd.NewBackup(e), backupcmd.NewBackups(e), backupcmd.NewVerify(e), backupcmd.NewRestore(e), relaycmd.NewRekey(e), relaycmd.NewImport(e), relaycmd.NewMigrate(e), backupcmd.NewDrill(e), admincmd.New(e))
+	cmdutil.AddGroup(cmd, "run", "Run a relay, as its operator:", relaycmd.NewInit(e), serve, contexts, relaycmd.NewConfig(e), relaycmd.NewStatus(e), relaycmd.NewLog(e), relaycmd.NewKeygen(e), admincmd.New(e), supportcmd.New(e))
+	cmdutil.AddGroup(cmd, "recover", "Back up, recover or move a relay:", backupcmd.NewBackup(e), backupcmd.NewBackups(e), backupcmd.NewVerify(e), backupcmd.NewDrill(e), backupcmd.NewRestore(e), relaycmd.NewRotateEpoch(e), relaycmd.NewRekey(e), relaycmd.NewImport(e), relaycmd.NewMigrate(e))
 	connect.AddSelection(cmd, serve, contexts)
 	return cmd
 }

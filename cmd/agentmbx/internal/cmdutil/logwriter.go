@@ -18,6 +18,7 @@ const (
 	logWait     = 250 * time.Millisecond // for a line to be written
 	logStall    = 2 * time.Second        // after which Check fails
 	maxLogQueue = 256 << 10              // bytes that wait for a stalled reader
+	recentLog   = 128 << 10              // bytes kept for Recent when older lines are removed
 )
 
 // LogWriter writes lines to a stream whose reader may stall, such as a pipe to a log collector.
@@ -30,6 +31,7 @@ type LogWriter struct {
 
 	mu     sync.Mutex
 	queue  [][]byte
+	recent []byte        // at most about twice recentLog
 	queued int           // bytes in queue
 	idle   chan struct{} // closed when the queue is written; nil while nothing is being written
 	err    error         // the result of the last write
@@ -42,6 +44,11 @@ func NewLogWriter(stream io.Writer) *LogWriter { return &LogWriter{stream: strea
 // stream has failed.
 func (w *LogWriter) Write(line []byte) (int, error) {
 	w.mu.Lock()
+	if len(w.recent) > 2*recentLog {
+		_, kept, _ := bytes.Cut(w.recent[len(w.recent)-recentLog:], []byte("\n"))
+		w.recent = append(w.recent[:0], kept...)
+	}
+	w.recent = append(w.recent, line...)
 	stalled := w.idle != nil
 	if stalled && w.queued+len(line) > maxLogQueue {
 		w.dropped.Add(1)
@@ -98,6 +105,13 @@ func (w *LogWriter) waitForQueue(timeout time.Duration) (written bool, err error
 
 // Flush waits briefly for the queued lines, before the process exits.
 func (w *LogWriter) Flush() { _, _ = w.waitForQueue(time.Second) } // there is nowhere to report a failure
+
+// Recent returns the last lines, including those that the stream did not take.
+func (w *LogWriter) Recent() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return string(w.recent)
+}
 
 // Dropped returns how many lines were lost.
 func (w *LogWriter) Dropped() int64 { return w.dropped.Load() }

@@ -68,7 +68,7 @@ including the creation of further tokens.`,
 	cmd.Flags().Lookup("yes").Usage = "has no effect: this command does not ask for confirmation"
 	var a admin.CreateTokenAction
 	cmd.Flags().BoolVar(&a.ReadOnly, "read-only", false, "allow no changes and no backup downloads")
-	expires := cmd.Flags().String("expires", "90d", "`when` it expires: a duration, a date or never")
+	expires := cmd.Flags().String("expires", "90d", "`duration` after which it expires, or a date, or never")
 	file := cmd.Flags().String("out", "", "new `file` for the token, instead of standard output")
 	cmdutil.Check(cmd, func(args []string) (err error) {
 		a.Action, a.Name, a.DryRun = f.Action(), input.Trim(args[0]), f.DryRun
@@ -102,14 +102,12 @@ including the creation of further tokens.`,
 
 // secondsUntil parses --expires as a duration or as a time in the future.
 func secondsUntil(value string) (int64, error) {
-	life, err := input.Duration(value, 0)
+	now := time.Now()
+	at, err := input.Future(value, now)
 	if err != nil {
-		at, err := input.Time(value)
-		if err != nil {
-			return 0, cmdutil.BadValue("--expires", value, fmt.Errorf("%w, or a duration such as 30d, or never", err))
-		}
-		life = time.Until(at)
+		return 0, cmdutil.BadValue("--expires", value, fmt.Errorf("%w, or never", err))
 	}
+	life := at.Sub(now)
 	if life < time.Second {
 		return 0, cmdutil.BadValue("--expires", value, errors.New("must be in the future, or never"))
 	}

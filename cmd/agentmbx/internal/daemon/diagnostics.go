@@ -1,0 +1,24 @@
+package daemon
+
+import (
+	"encoding/json"
+	"errors"
+	"runtime/pprof"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+)
+
+// diagnostics implements admin.Options.Diagnostics.
+func (x *liveRelay) diagnostics() (admin.Diagnostics, error) {
+	x.reloading.Lock() // a reload changes the reader
+	settings, settingsErr := json.Marshal(x.reader.Describe(x.currentSettings()))
+	x.reloading.Unlock()
+	version, versionErr := json.Marshal(cmdutil.ReadBuild())
+	// Format 1 groups equal stacks and omits arguments, which could be parts of a key.
+	var stacks strings.Builder
+	stacksErr := pprof.Lookup("goroutine").WriteTo(&stacks, 1)
+	return admin.Diagnostics{Version: version, Settings: settings, Log: x.output.writer.Recent(), Stacks: stacks.String()},
+		errors.Join(settingsErr, versionErr, stacksErr)
+}
