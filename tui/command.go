@@ -43,6 +43,9 @@ func (m app) commandNames() (names []string) {
 func (m app) completionsOf(prefix string) []string {
 	prefix = strings.ToLower(strings.TrimLeft(prefix, " "))
 	names := m.commandNames()
+	if prefix != "" {
+		names = append(names, "enrolments") // the former name of the hosts tab
+	}
 	if strings.HasPrefix(prefix, "ctx ") {
 		for _, c := range m.contexts {
 			names = append(names, "ctx "+c.Name)

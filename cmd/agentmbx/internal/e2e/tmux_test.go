@@ -124,7 +124,7 @@ func TestScreensInATerminal(t *testing.T) {
 		m.resize(size[0], size[1])
 		switch {
 		case size[0] >= 60:
-			m.awaitText("[2 Queues]", "studio", "q quit")
+			m.awaitText("[2 Queues]", "studio", "q back")
 		case size[0] > 20:
 			m.awaitText("60×16")
 		}
