@@ -56,7 +56,7 @@ func TestCommandLineForms(t *testing.T) {
 // Rewording a flag's placeholder must not silently stop its normalization.
 func TestEveryStringFlagHasAType(t *testing.T) {
 	freeText := strings.Fields("body did note reason subject text")
-	parsedByCommand := strings.Fields("bind bytes event for init items lan-port older-than port public-url since step type until")
+	parsedByCommand := strings.Fields("bind bytes event expires for init items lan-port older-than port public-url since step type until")
 	everyCommand(t, nil, func(_ []string, cmd *cobra.Command) {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			if f.Value.Type() != "string" || choicesOf(cmd)[f.Name] != nil || slices.Contains(slices.Concat(exactFlags, parsedByCommand), f.Name) {

@@ -25,7 +25,7 @@ func TestPastTime(t *testing.T) {
 	}
 }
 
-func TestPastTimeOrDay(t *testing.T) {
+func TestPastTimeAcceptsDays(t *testing.T) {
 	midnight := time.Date(2026, 2, 3, 0, 0, 0, 0, time.UTC)
 	now := midnight.Add(9 * time.Hour).In(time.FixedZone("", -10*3600))
 	for text, want := range map[string]time.Time{"today": midnight, " Yesterday ": midnight.AddDate(0, 0, -1), "9h": midnight} {
