@@ -35,7 +35,8 @@ type MailBatch struct {
 }
 
 const (
-	maxScanned = 20 * MaxItems // about how many rows one call reads
+	maxScanned      = 20 * MaxItems // about how many rows one call reads
+	sharedMailBatch = 100           // above sharedBatch, because each batch adds a log entry
 
 	problemDiscarded = "discarded before a restore: discard it again, or release it by its SEQ"
 )
@@ -59,6 +60,10 @@ func (r *Relay) ChangeSenderMail(ctx context.Context, sender wire.PublicKey, op 
 	})
 	if err != nil || len(items) == 0 {
 		return b, err
+	}
+	if r.Shared() && !d.Dry && len(items) > sharedMailBatch {
+		items = items[:sharedMailBatch]
+		b.Next = ItemRef{Target: items[len(items)-1].Target, Seq: items[len(items)-1].Seq}
 	}
 	refs, outcomes := make([]ItemRef, len(items)), make([]Outcome, len(items))
 	for i, it := range items {
@@ -116,9 +121,8 @@ func (c *txn) findItem(o *Outcome) (store.Item, error) {
 	return c.findHeldItem(o)
 }
 
-// releaseUnlessDiscarded skips a discarded item that a restore brought back as held.
 func (c *txn) releaseUnlessDiscarded(now time.Time, o *Outcome, it store.Item) error {
-	if copies, i, err := c.findWithheld(it); err != nil || i >= 0 && copies[i].Discarded {
+	if discarded, err := c.wasDiscarded(it); err != nil || discarded {
 		o.Problem = problemDiscarded
 		return err
 	}

@@ -149,7 +149,13 @@ func (r *Relay) sweepBatch(ctx context.Context, now time.Time, limit int, total 
 // expireItem drops one item. Its dedup row stays as a tombstone, so that a late retry
 // counts as a duplicate and is not delivered.
 func (c *txn) expireItem(it store.Item, now time.Time, counts *SweepReceipt) error {
-	notice, noticeResult, err := c.makeNotice(it, now, it.ExpiresAt, wire.MakeExpiryNotice)
+	sign := wire.MakeExpiryNotice
+	if discarded, err := c.wasDiscarded(it); err != nil {
+		return err
+	} else if discarded {
+		sign = wire.MakeDiscardNotice
+	}
+	notice, noticeResult, err := c.makeNotice(it, now, it.ExpiresAt, sign)
 	if err != nil {
 		return err
 	}

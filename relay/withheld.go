@@ -31,6 +31,16 @@ func (c *txn) findWithheld(it store.Item) (copies []store.WithheldCopy, index in
 	return copies, slices.IndexFunc(copies, func(w store.WithheldCopy) bool { return w.Sender == want.Sender && w.Target == want.Target }), err
 }
 
+// wasDiscarded reports whether an item is one that was discarded, and that a restore brought
+// back as held.
+func (c *txn) wasDiscarded(it store.Item) (bool, error) {
+	if !it.Held {
+		return false, nil
+	}
+	copies, i, err := c.findWithheld(it)
+	return i >= 0 && copies[i].Discarded, err
+}
+
 func (c *txn) withCurrentKeys(w store.WithheldCopy) (_ store.WithheldCopy, err error) {
 	if w.Sender, err = currentKey(c, w.Sender); err == nil {
 		w.Target, err = currentKey(c, w.Target)

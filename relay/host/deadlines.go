@@ -97,13 +97,16 @@ func (h *Host) markUnconfirmed(t *tx, msg, hostID string, recipients []byte) err
 		"there is no delivery confirmation, but this peer has never sent a receipt: it may be older than 0.5.3, and the message may have arrived")
 }
 
-// applyExpiryNotice handles a relay's notice that a message expired before it was fetched.
+// applyExpiryNotice handles a relay's notice that a message expired or was discarded.
 // The notice must be signed by the pinned relay key, and applies only to mail that the
 // relay accepted for that target.
 func (h *Host) applyExpiryNotice(t *tx, relay wire.PublicKey, itemID string, raw []byte) (result string, err error) {
 	n, err := wire.ParseExpiryNotice(raw, relay)
 	if err != nil || n.ID() != itemID {
 		return "rejected:bad expiry notice", nil
+	}
+	if n.Discarded {
+		return resultAccepted, applyDiscard(t, n)
 	}
 	const open = "SELECT fold FROM relay_sent s WHERE msg = ? AND state IN ('relay-accepted', 'repush') AND "
 	hostIDs, err := hostdb.Column[string](t, open+"target = ?", n.ItemID, n.Target[:])

@@ -20,7 +20,7 @@ type RelayReport struct {
 	Received     int    `json:"received"` // new mail
 	Duplicates   int    `json:"duplicates"`
 	Receipts     int    `json:"receipts"` // receipts applied
-	Notices      int    `json:"notices"`  // expiry notices
+	Notices      int    `json:"notices"`  // expiry and discard notices
 	Quarantined  int    `json:"quarantined"`
 }
 

@@ -52,7 +52,7 @@ func (s *session) receiveMail(ctx context.Context, wait time.Duration, report *R
 	case more:
 		return true, s.transport.recordBehind(ctx, s.url, false, "")
 	}
-	return false, s.transport.recordDrained(ctx, s.url, started)
+	return false, errors.Join(s.transport.recordDrained(ctx, s.url, started), s.transport.host.reportDiscards(ctx))
 }
 
 // readQueue does the work of receiveMail. It returns errRestarted if the relay's store was

@@ -254,24 +254,29 @@ func (ps *pusher) nextBatch(ctx context.Context, items []outgoingItem) (batch []
 	if len(fresh)+len(failed) == 0 {
 		return batch, size, rest, nil
 	}
-	return batch, size, rest, ps.db.Write(ctx, func(t *tx) error {
+	err = ps.db.Write(ctx, func(t *tx) error {
 		for _, r := range failed {
 			if err := recordRelayError(t, r, r.fault, r.relayError); err != nil {
 				return err
 			}
 		}
 		for _, p := range fresh {
-			// Skip a message that was confirmed meanwhile, because nothing would delete its bytes.
-			err := t.Exec(`INSERT INTO wires (msg, fold, target, wire, hash, sealed_at, former)
+			// Skip a message that was confirmed or cancelled meanwhile. Cancel relies on every
+			// pushed message having stored bytes.
+			n, err := t.ExecCount(`INSERT INTO wires (msg, fold, target, wire, hash, sealed_at, former)
 				SELECT ?1, ?2, ?3, ?4, ?5, ?6, ?7 WHERE EXISTS (SELECT 1 FROM outbox WHERE msg = ?1 AND fold = ?2)
 				ON CONFLICT (msg, fold) DO UPDATE SET target = ?3, wire = ?4, hash = ?5, sealed_at = ?6, former = ?7`,
 				p.mail.msg, p.mail.hostID, p.peer.Key[:], p.item.Wire, p.hash, p.sealedAt, former[p.mail])
 			if err != nil {
 				return err
 			}
+			if n == 0 {
+				batch = slices.DeleteFunc(batch, func(other outgoingItem) bool { return other.mail == p.mail })
+			}
 		}
 		return nil
 	})
+	return batch, size, rest, err
 }
 
 func describeOversize(size int, limit int64) string {

@@ -30,6 +30,10 @@ type Route struct {
 	Relay    string    `json:"relay_state,omitempty"` // state of the relay's copy
 	Attempts int       `json:"attempts,omitempty"`
 	Error    string    `json:"error,omitempty"` // why it is waiting, or why it failed
+
+	// Stopped is "discarded" or "cancelled" if the relay's operator or the sender ended the
+	// route. State is then undelivered, or unconfirmed if a copy may arrive anyway.
+	Stopped string `json:"stopped,omitempty"`
 }
 
 // Confirmation is the latest delivery state that a recipient's host reported in a receipt.
@@ -93,13 +97,16 @@ func (h *Host) SentMails(ctx context.Context, limit int) (ms []SentMessage, err 
 func routesOf(t *tx, id string) (routes []Route, err error) {
 	routes = []Route{}
 	err = t.Each(`SELECT coalesce(p.name, r.fold), r.recipients, r.state, r.at, coalesce(s.state, ''), coalesce(o.attempts, 0),
-		coalesce(nullif(o.error, ''), nullif(r.error, ''), iif(r.unknown = '', '', 'the host has no mailbox for ' || r.unknown))
+		coalesce(nullif(o.error, ''), nullif(r.error, ''), iif(r.unknown = '', '', 'the host has no mailbox for ' || r.unknown)), `+hostdb.Stopped+`
 		FROM routes r LEFT JOIN peers p ON p.fold = r.fold LEFT JOIN relay_sent s ON s.msg = r.msg AND s.fold = r.fold
 		LEFT JOIN outbox o ON o.msg = r.msg AND o.fold = r.fold WHERE r.msg = ? ORDER BY r.fold`, []any{id}, func(scan func(...any) error) error {
 		var r Route
 		var to []byte
-		if err := scan(&r.Host, &to, &r.State, hostdb.ScanMillis(&r.At), &r.Relay, &r.Attempts, &r.Error); err != nil {
+		if err := scan(&r.Host, &to, &r.State, hostdb.ScanMillis(&r.At), &r.Relay, &r.Attempts, &r.Error, &r.Stopped); err != nil {
 			return err
+		}
+		if r.Stopped == hostdb.Discarded {
+			r.Relay = r.Stopped
 		}
 		routes = append(routes, r)
 		return json.Unmarshal(to, &routes[len(routes)-1].To)

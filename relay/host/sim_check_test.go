@@ -19,6 +19,11 @@ type simMail struct {
 	senderRestored time.Time
 	forgotten      bool // the sender was restored from before it was sent
 	erased         bool // the receiver was restored from before it arrived
+
+	discarded  bool  // by the relay's operator
+	noticeLost bool  // the relay or the sender was restored after the discard
+	cancelled  Stage // by the sender, at this stage
+	stopped    bool  // the sender has shown one of those
 }
 
 func (m *simMail) String() string {
@@ -52,6 +57,7 @@ func (s *sim) checkVerdicts(h *simHost) {
 	noError(s.t, json.Unmarshal(queryValue[[]byte](h.testHost, "SELECT json_group_object(msg, state) FROM routes"), &states))
 	for _, m := range s.mail {
 		state := states[m.id]
+		s.checkStaysStopped(m, state)
 		if state == "queued" {
 			m.extensions = queryValue[int](h.testHost, "SELECT coalesce(max(extensions), 0) FROM outbox WHERE msg = ?", m.id)
 		}
@@ -61,6 +67,10 @@ func (s *sim) checkVerdicts(h *simHost) {
 		m.state = state
 		route := must(h.SentMail(s.t.Context(), m.id)).Routes[0]
 		s.logf("    %s is %s %s", m.id, state, route.Error)
+		if route.Stopped != "" {
+			s.checkStopped(m, route.Stopped)
+			continue
+		}
 		switch state {
 		case "confirmed", "handed-over":
 			if m.to.received[m.id] == 0 && !m.erased {
@@ -96,7 +106,7 @@ func (s *sim) mayFail(m *simMail, state string) bool {
 	age := s.clock().Sub(m.at)
 	if age >= time.Duration(s.relay.limits.RetentionDays)*simDay {
 		// A sleeping sender learns of an expiry when it wakes.
-		return s.steps <= max(faultEnds, m.from.asleep)+1 || m.senderRestored.Sub(m.at) > 13*simDay
+		return m.discarded || s.steps <= max(faultEnds, m.from.asleep)+1 || m.senderRestored.Sub(m.at) > 13*simDay
 	}
 	key := m.from.Key()
 	if m.extensions == hostdb.MaxExtensions && queryValue[bool](m.to.testHost, "SELECT count(*) = 0 FROM peers WHERE key = ?", key[:]) {
@@ -120,6 +130,8 @@ func (s *sim) outcome(m *simMail) string {
 		return "pruned-after-handover"
 	case m.state == "undelivered", m.state == "unconfirmed": // checkVerdicts allowed it
 		return "reported-" + m.state
+	case m.discarded && m.noticeLost: // the deadline will report it
+		return "discarded-before-a-restore"
 	case (m.erased || arrived && (!m.senderRestored.IsZero() || m.state == "handed-over")) && s.clock().Sub(m.at) > hostdb.RedeliverFor:
 		return "too-old-for-redelivery"
 	}

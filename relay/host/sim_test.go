@@ -228,6 +228,8 @@ func (s *sim) event(h *simHost) {
 		{4, "announces a move", func() { s.announceMove(h) }},
 		{1, "closes the relay's former URL", func() { s.former = "" }},
 		{1, "is given the relay's URL", h.setURL},
+		{1, "has its mail discarded", func() { s.discardMail(h) }},
+		{1, "cancels its outbox", func() { s.cancelMail(h) }},
 	}
 	var lots []int
 	for i, e := range events {
@@ -270,6 +272,7 @@ func (h *simHost) restore() {
 	h.restores++
 	for i, m := range h.s.mail {
 		if m.from == h {
+			m.noticeLost = m.discarded
 			m.senderRestored, m.forgotten = h.s.clock(), m.forgotten || i >= h.saved.mail
 		}
 		m.erased = m.erased || m.to == h && h.received[m.id] != 0 && h.saved.received[m.id] == 0
@@ -284,6 +287,9 @@ func (s *sim) saveRelay() {
 }
 
 func (s *sim) replaceRelay() {
+	for _, m := range s.mail {
+		m.noticeLost = m.discarded
+	}
 	r, how := s.relay, "empty"
 	if len(s.backups) > 0 {
 		how = pick(s, "restored in place", "restored on a new volume", "copied back with its epoch", "empty")

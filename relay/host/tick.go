@@ -91,6 +91,9 @@ func (h *Host) prepareTick(ctx context.Context) error {
 
 func (h *Host) finishTick(ctx context.Context, started int64, report *Report) (err error) {
 	report.Retried, err = h.retryQuarantine(ctx)
+	if h.relay.currentSession() == nil { // no more notices are coming for now
+		err = errors.Join(err, h.reportDiscards(ctx))
+	}
 	return errors.Join(err, h.enforceDeadlines(ctx, started, report))
 }
 

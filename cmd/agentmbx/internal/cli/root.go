@@ -31,7 +31,7 @@ func newRoot(e cmdutil.Streams) *cobra.Command {
   agentmbx send reviewer@studio --subject "Ready" --body "The branch is pushed."
   agentmbx relay serve --store-dir ./data`,
 	})
-	cmdutil.AddGroup(root, "mail", "Mail:", hostcmd.NewSend(e), hostcmd.NewInbox(e), hostcmd.NewRead(e), hostcmd.NewReply(e), hostcmd.NewAck(e), hostcmd.NewSent(e), hostcmd.NewMailbox(e))
+	cmdutil.AddGroup(root, "mail", "Mail:", hostcmd.NewSend(e), hostcmd.NewInbox(e), hostcmd.NewRead(e), hostcmd.NewReply(e), hostcmd.NewAck(e), hostcmd.NewSent(e), hostcmd.NewCancel(e), hostcmd.NewMailbox(e))
 	cmdutil.AddGroup(root, "host", "This host:", hostcmd.NewInit(e), hostcmd.NewDaemon(e), hostcmd.NewPair(e), hostcmd.NewJoin(e), hostcmd.NewPeers(e), hostcmd.NewLogin(e), hostcmd.NewLogout(e), hostcmd.NewDoctor(e), hostcmd.NewRotateKey(e), hostcmd.NewLog(e), hostcmd.NewPrune(e))
 	cmdutil.AddGroup(root, "relay", "Relay:", newRelay(e), relaycmd.NewBench(e))
 	cmdutil.AddGroup(root, "evidence", "Evidence:", evidencecmd.New(e))

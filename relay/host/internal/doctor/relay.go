@@ -204,8 +204,12 @@ func (c *checker) checkRelayedMail(t *hostdb.Tx) error {
 	}
 	byState := map[string]tally{}
 	since := c.now.Add(-failureReportWindow).UnixMilli()
-	err := t.Each(`SELECT state, count(*), min(accepted_at) FROM relay_sent
-		WHERE state IN ('relay-accepted', 'repush') OR state IN ('expired', 'rejected', 'unconfirmed') AND state_at > ? GROUP BY state`,
+	stopped := hostdb.Stopped
+	if c.schemaVersion < 3 { // routes have no error column
+		stopped = "''"
+	}
+	err := t.Each(`SELECT coalesce(nullif(`+stopped+`, ''), s.state), count(*), min(accepted_at) FROM relay_sent s LEFT JOIN routes r USING (msg, fold)
+		WHERE s.state IN ('relay-accepted', 'repush') OR s.state IN ('expired', 'rejected', 'unconfirmed') AND state_at > ? GROUP BY 1`,
 		[]any{since}, func(scan func(...any) error) error {
 			var state string
 			var mail tally
@@ -225,6 +229,9 @@ func (c *checker) checkRelayedMail(t *hostdb.Tx) error {
 	const days = " in the last 30 days"
 	if mail := byState["expired"]; mail.n > 0 {
 		c.warn("relay-mail", display.Plural(mail.n, "message")+" expired at the relay"+days+": the recipient's host did not fetch the mail in time", "list the mail with agentmbx sent, and send it again when that host is online")
+	}
+	if mail := byState[hostdb.Discarded]; mail.n > 0 {
+		c.warn("relay-mail", display.Plural(mail.n, "message")+" discarded by the relay's operator"+days, "list the mail with agentmbx sent, and ask the operator before you send it again")
 	}
 	if mail := byState["rejected"]; mail.n > 0 {
 		c.warn("relay-mail", display.Plural(mail.n, "resent message")+" rejected"+days+": the recipient's host refused the mail or is no longer paired", "list the mail with agentmbx sent; pair again if that host was replaced, then send it again")

@@ -146,7 +146,8 @@ func peersWithUnknownKeys(t *hostdb.Tx) (names []string, err error) {
 // checkUndelivered reports the failed mail that checkRelayedMail does not cover.
 func (c *checker) checkUndelivered(t *hostdb.Tx) error {
 	n, err := hostdb.Value[int64](t, `SELECT count(DISTINCT msg) FROM routes r LEFT JOIN relay_sent s USING (msg, fold)
-		WHERE r.state IN ('undelivered', 'unconfirmed') AND r.at > ? AND coalesce(s.state, 'settled') = 'settled'`, c.now.Add(-failureReportWindow).UnixMilli())
+		WHERE r.state IN ('undelivered', 'unconfirmed') AND r.at > ? AND coalesce(s.state, 'settled') = 'settled'
+		AND `+hostdb.Stopped+` <> 'cancelled'`, c.now.Add(-failureReportWindow).UnixMilli())
 	if n > 0 {
 		c.warn("sending", display.Plural(n, "message")+" not delivered in the last 30 days", "agentmbx sent shows the cause; fix it and send again")
 	}

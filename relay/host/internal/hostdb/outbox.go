@@ -55,6 +55,21 @@ func EndRoute(t *Tx, msg, hostID, sent, route string) error {
 	)
 }
 
+// The ways to end a route on purpose. Each is stored as the first word of the route's error,
+// so that older versions can still open host.db and show the cause.
+const (
+	Discarded = "discarded"
+	Cancelled = "cancelled"
+
+	// Stopped is an SQL expression for that word in the route r, or for an empty string.
+	Stopped = "CASE WHEN r.error GLOB 'discarded *' THEN 'discarded' WHEN r.error GLOB 'cancelled *' THEN 'cancelled' ELSE '' END"
+)
+
+// StopRoute is EndRoute for a message that was Discarded or Cancelled.
+func StopRoute(t *Tx, msg, hostID, state, how, detail string) error {
+	return cmp.Or(EndRoute(t, msg, hostID, "unconfirmed", state), SetRouteError(t, msg, hostID, how+" "+detail))
+}
+
 // MarkConfirmed records that a peer has confirmed a message, which ends its route.
 func MarkConfirmed(t *Tx, msg string, p *Peer) error {
 	if err := errors.Join(resendEarlier(t, msg, p.HostID), EndRoute(t, msg, p.HostID, "settled", "confirmed")); err != nil {

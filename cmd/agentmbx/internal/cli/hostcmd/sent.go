@@ -1,6 +1,7 @@
 package hostcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -28,7 +29,8 @@ is waiting or has failed is shown with the cause.
 A message starts as queued. It becomes handed-over when the host accepts it over
 the LAN, or relay-accepted when the relay stores it, and confirmed when the host's
 receipt arrives. It ends as undelivered if delivery failed, or as unconfirmed if
-no receipt arrived in time.
+no receipt arrived in time. It is discarded if the relay's operator deleted it, and
+cancelled after "agentmbx cancel". With --json, those two are in "stopped".
 
 "new mailbox" means that the recipient's host had to create the mailbox, and that
 nobody has read the message yet. Check the name for a typing mistake.`,
@@ -80,7 +82,7 @@ func routeStates(r host.Route, cs []host.Confirmation) (where []string) {
 		}
 	}
 	if len(where) == 0 {
-		where = append(where, r.Host+" "+r.State)
+		where = append(where, r.Host+" "+cmp.Or(r.Stopped, r.State))
 	}
 	return where
 }
@@ -100,7 +102,7 @@ func printSentMail(e cmdutil.Streams, m host.SentMessage) error {
 		} else if r.Error != "" {
 			more = "\t" + cmdutil.Printable(r.Error)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s%s\n", cmdutil.Printable(r.Host), r.State, wire.FormatTime(r.At), more)
+		fmt.Fprintf(w, "%s\t%s\t%s%s\n", cmdutil.Printable(r.Host), cmp.Or(r.Stopped, r.State), wire.FormatTime(r.At), more)
 	}
 	for _, c := range m.Confirmations {
 		var details []string

@@ -1,0 +1,89 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+)
+
+func (r *testRelay) changeMailOf(h *testHost, op relay.MailOp) relay.MailBatch {
+	return must(r.relay.ChangeSenderMail(context.Background(), h.Key(), op, relay.ItemRef{}, relay.Deed{Actor: "ann", Reason: "flood"}))
+}
+
+func TestDiscardedMailIsReportedOnceAndNeverResent(t *testing.T) {
+	for name, beforeDiscard := range map[string]func(w *world, alpha, beta *testHost){
+		"plain":          func(*world, *testHost, *testHost) {},
+		"new epoch":      func(w *world, _, _ *testHost) { w.relay.newEpoch() },
+		"resend due":     func(w *world, _, _ *testHost) { w.advance(2 * time.Hour) },
+		"cancelled":      func(_ *world, alpha, _ *testHost) { alpha.cancelAll() },
+		"sender rotated": func(_ *world, alpha, _ *testHost) { must(alpha.RotateKey(t.Context())); alpha.tick() },
+		"target rotated": func(_ *world, _, beta *testHost) { must(beta.RotateKey(t.Context())); beta.tick() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, func(l *relay.Limits) { l.MaxPull = 2 })
+			alpha, beta := w.enrolledPair()
+			var msgs []string
+			for range 5 {
+				msgs = append(msgs, alpha.sendByRelay(beta, "flood"))
+			}
+			w.relay.changeMailOf(alpha, relay.MailHold)
+			beforeDiscard(w, alpha, beta)
+			same(t, "discarded", w.relay.changeMailOf(alpha, relay.MailDiscard).Items, 5)
+			alpha.tick()
+
+			w.relay.wipe()
+			runRounds(alpha, beta)
+			w.advance(20 * 24 * time.Hour)
+			runRounds(alpha, beta)
+			same(t, "alerts", fmt.Sprint(alpha.alerts("builder")), "[Undelivered: the relay's operator discarded 5 messages]")
+			same(t, "delivered", beta.inbox(), 0)
+			for _, msg := range msgs {
+				same(t, "stopped", alpha.firstRoute(msg).Stopped, "discarded")
+			}
+		})
+	}
+}
+
+func TestDiscardWhoseAcceptWasLost(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := relayOnlyPair(w)
+	msg := alpha.send(beta, "flood")
+	w.relay.on("POST", "/v2/relay/items", responseLost)
+	alpha.tick()
+	w.relay.changeMailOf(alpha, relay.MailDiscard)
+	alpha.tick()
+	same(t, "stopped", alpha.firstRoute(msg).Stopped, "discarded")
+	same(t, "outbox", alpha.outbox(), 0)
+}
+
+// The restore loses the notice, so the sender pushes the message again.
+func TestDiscardSurvivesARestore(t *testing.T) {
+	for _, inBackup := range []bool{false, true} {
+		t.Run(fmt.Sprint("in the backup: ", inBackup), func(t *testing.T) {
+			w := newWorld(t)
+			alpha, beta := relayOnlyPair(w)
+			msg, file := alpha.send(beta, "flood"), filepath.Join(t.TempDir(), "backup.db")
+			if inBackup {
+				alpha.tick()
+			}
+			w.relay.backup(file)
+			alpha.tick()
+			w.relay.changeMailOf(alpha, relay.MailDiscard)
+			w.relay.stop()
+			w.relay.restoreFile(file)
+			w.relay.start()
+			runRounds(alpha, beta)
+			same(t, "skipped by a release", len(w.relay.changeMailOf(alpha, relay.MailRelease).Skipped), 1)
+
+			w.advance(14*24*time.Hour + time.Minute)
+			must(w.relay.relay.SweepConfirmed(t.Context()))
+			runRounds(alpha, beta)
+			same(t, "stopped", alpha.firstRoute(msg).Stopped, "discarded")
+			same(t, "delivered", beta.copiesOf(msg), 0)
+		})
+	}
+}

@@ -1,0 +1,46 @@
+package host
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+)
+
+func (s *sim) discardMail(h *simHost) {
+	s.relay.changeMailOf(h.testHost, relay.MailDiscard)
+	for _, m := range s.mail {
+		m.discarded = m.discarded || m.from == h && s.relay.loggedDiscard(m.id)
+	}
+}
+
+func (r *testRelay) loggedDiscard(id string) bool {
+	entries := must(storeio.View(context.Background(), r.store, func(v store.Reader) ([]store.Op, error) { return v.Log("discard", 0, 1) }))
+	return len(entries) > 0 && bytes.Contains(entries[0].Receipt, []byte(`"`+id+`"`))
+}
+
+func (s *sim) cancelMail(h *simHost) {
+	for _, w := range h.cancelAll() {
+		s.mail[slices.IndexFunc(s.mail, func(m *simMail) bool { return m.id == w.ID })].cancelled = w.Stage
+	}
+}
+
+// checkStopped checks a message that its sender shows as discarded or cancelled.
+func (s *sim) checkStopped(m *simMail, how string) {
+	if how == "discarded" && !m.discarded || how == "cancelled" && m.cancelled == "" {
+		s.t.Errorf("step %d: %s is wrongly shown as %s", s.steps, m, how)
+	}
+	m.stopped = true
+}
+
+// checkStaysStopped fails if stopped mail is sent again, or if mail that was cancelled as unsent
+// arrives. A restored sender knows neither.
+func (s *sim) checkStaysStopped(m *simMail, state string) {
+	resent := m.stopped && (state == "queued" || state == "relay-accepted")
+	if m.senderRestored.IsZero() && (resent || m.cancelled == "unsent" && m.to.received[m.id] != 0) {
+		s.t.Errorf("step %d: %s was sent after it was stopped", s.steps, m)
+	}
+}
