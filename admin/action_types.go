@@ -111,7 +111,7 @@ type DismissResult struct {
 func OutcomeText(value string) string {
 	switch value {
 	case relay.ProblemSenderFull:
-		return "the expiry notice does not fit in its sender's queue: raise the sender's quota, or retry after the sender pulls"
+		return "the notice does not fit in its sender's queue: raise the sender's quota, or retry after the sender pulls"
 	case relay.NoticeBefore:
 		return "already sent"
 	}

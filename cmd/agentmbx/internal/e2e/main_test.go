@@ -54,7 +54,7 @@ func TestScripts(t *testing.T) {
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"exits": exits, "start": startScript, "end": endScript, "until": untilScript, "capture": captureScript,
-			"mail": mailScript, "malformed": malformedScript, "fetch": fetchScript, "accept": acceptScript, "scrape": scrapeScript,
+			"mail": mailScript, "flood": floodScript, "malformed": malformedScript, "fetch": fetchScript, "accept": acceptScript, "scrape": scrapeScript,
 			"hook": hookScript, "hook-status": hookStatusScript, "hook-received": hookReceivedScript, "utf16": utf16Script,
 			"certificate": certificateScript, "get": getScript, "become": becomeScript,
 		},

@@ -11,6 +11,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -50,7 +51,7 @@ func listEnrolments(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			Heading: "HOST\tFINGERPRINT\tSTATE\tACCOUNT\tENROLLED\tLAST SEEN\tSENDERS\tITEMS\tBYTES",
 			Cells: func(h admin.Enrolment) []string {
 				return []string{cmp.Or(h.Name, "-"), h.Fingerprint, enrolmentState(h), cmp.Or(h.Account, "-"), cmdutil.TimeOrDash(h.EnrolledAt),
-					cmdutil.TimeOrDash(h.LastSeen), sendersText(h.Senders), fmt.Sprint(h.Items), fmt.Sprint(h.Bytes)}
+					cmdutil.TimeOrDash(h.LastSeen), sendersText(h.Senders), fmt.Sprint(h.Items), display.Size(h.Bytes)}
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Enrolment], error) {
 				f.Paging = p
@@ -87,7 +88,7 @@ func printEnrolment(e cmdutil.Streams, h admin.Enrolment) error {
 		{"host", hostLabel(h.Host)}, {"key", h.Key.String()}, {"state", enrolmentState(h)}, {"owner (claim)", cmp.Or(h.OwnerFP, "-")},
 		{"account", cmp.Or(h.Account, "-")}, {"organisation", cmp.Or(h.Org, "-")}, {"client id", cmp.Or(h.ClientID, "-")},
 		{"authorized by", h.AuthorizedBy}, {"enrolled", cmdutil.TimeOrDash(h.EnrolledAt)}, {"session", sessionText(h, time.Now())}, {"revoked", cmdutil.TimeOrDash(h.RevokedAt)}, {"last seen", cmdutil.TimeOrDash(h.LastSeen)},
-		{"allowed senders", sendersText(h.Senders)}, {"queue", fmt.Sprintf("%s, %d bytes", display.Plural(h.Items, "item"), h.Bytes)},
+		{"allowed senders", sendersText(h.Senders)}, {"queue", display.Plural(h.Items, "item") + ", " + display.Size(h.Bytes)},
 	}
 	lines = append(lines, h.HistoryFields(cmdutil.TimeOrDash)...)
 	if d := h.Denial; d != nil {
@@ -137,20 +138,36 @@ func hostResultText(f *cmdutil.ActionFlags, r admin.HostResult, past, verb strin
 func newAdminBlock(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "block {HOST | -}",
-		Short: "Block a host temporarily",
+		Short: "Block a host temporarily, or end a flood",
 		Long: `Block a host until you unblock it, or until the time set with --for or --until. It
 cannot push or pull, and its open requests end immediately. Its mail stays queued. The
 host receives the reason and shows it to its users. To block a host that has not
-enrolled yet, give its key.` + bulkHostsHelp,
+enrolled yet, give its key.
+
+To end a flood, add --hold or --discard. After the block, they apply to all mail that the
+host has sent, in every queue and under its former keys too. If the command fails
+partway, the exit code is 1: repeat it for the rest.` + bulkHostsHelp,
 		Example: `  agentmbx relay admin hosts block laptop --for 24h --reason "flooding" --yes
+  agentmbx relay admin hosts block laptop --discard --reason "mail loop"
   agentmbx relay admin hosts block laptop --until 2027-01-01T00:00:00Z --reason "on leave" --yes`,
 		Args: hostsArg,
 	}
 	f := cmdutil.BindAction(cmd, true)
 	cmd.Flags().Lookup("reason").Usage = "`reason` to record in the relay log and send to the host (required)"
 	end := bindEndTime(cmd, "block")
+	hold := cmd.Flags().Bool("hold", false, "also hold all queued mail that the host has sent")
+	discard := cmd.Flags().Bool("discard", false, "also delete all queued and held mail that the host has sent")
+	cmd.MarkFlagsMutuallyExclusive("hold", "discard")
 	piped := bindPipedHosts(e, cmd)
 	return onRelay(e, cmd).Action(f, func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
+		switch {
+		case (*hold || *discard) && piped.hosts != nil:
+			return nil, cmdutil.Usage(errors.New("--hold and --discard take one HOST, not -: nothing was done"))
+		case *hold:
+			return changeSenderMail(ctx, e, svc, f, holdAction, args[0], admin.SenderMailPlan{Op: relay.MailHold, Block: true, Until: *end})
+		case *discard:
+			return changeSenderMail(ctx, e, svc, f, discardAction, args[0], admin.SenderMailPlan{Op: relay.MailDiscard, Block: true, Until: *end})
+		}
 		block := func(key wire.PublicKey) (admin.HostResult, error) {
 			return svc.Block(ctx, admin.BlockAction{HostAction: admin.HostAction{Action: f.Action(), Key: key, DryRun: f.DryRun}, Until: *end})
 		}

@@ -20,8 +20,10 @@ import (
 type itemAction struct {
 	verb, past  string
 	short, long string
-	confirmWord string // the word to type at the prompt; "" accepts y
-	needsReason bool   // --reason is required
+	confirmWord string       // the word to type at the prompt; "" accepts y
+	senderOp    relay.MailOp // the change that --sender makes
+	selects     string       // the state of the items that it changes
+	needsReason bool         // --reason is required
 	apply       func(admin.Service, context.Context, admin.ItemAction) (admin.ItemResult, error)
 }
 
@@ -31,21 +33,21 @@ var (
 		short: "Move queued items to the quarantine",
 		long: `Move queued items to the quarantine. Held items are not delivered until you release
 them. They still count against the quota and still expire.`,
-		apply: admin.Service.Hold,
+		apply: admin.Service.Hold, senderOp: relay.MailHold, selects: "queued",
 	}
 	releaseAction = itemAction{
 		verb: "release", past: "released",
 		short: "Return held items to the end of their queues",
 		long: `Return held items to the end of their queues. Each item gets a new SEQ, which is
 printed.`,
-		apply: admin.Service.Release,
+		apply: admin.Service.Release, senderOp: relay.MailRelease, selects: "held",
 	}
 	discardAction = itemAction{
 		verb: "discard", past: "discarded", confirmWord: "discard", needsReason: true,
 		short: "Delete held items permanently and notify their senders",
-		long: `Delete held items permanently. The sender of each message receives a signed expiry
-notice. Only held items can be discarded.`,
-		apply: admin.Service.Discard,
+		long: `Delete held items permanently. Each sender is notified that its mail was discarded.
+Only held items can be discarded.`,
+		apply: admin.Service.Discard, senderOp: relay.MailDiscardHeld, selects: "held",
 	}
 )
 
@@ -67,9 +69,12 @@ func newItemAction(e cmdutil.Streams, parent string, d itemAction) *cobra.Comman
 		source = "items list --sender desktop"
 	}
 	cmd := &cobra.Command{
-		Use:   d.verb + " {TARGET SEQ... | -}",
+		Use:   d.verb + " {TARGET SEQ... | --sender HOST | -}",
 		Short: d.short,
 		Long: d.long + `
+
+With --sender, all ` + d.selects + ` mail from that host is ` + d.past + `, in every queue and under its
+former keys too. --dry-run then only counts it, and finding none is not an error.
 
 With -, up to 100,000 items are read from stdin, as a list prints them with --json-lines.
 If a line is malformed, nothing is changed. An item that no longer exists under its ID
@@ -81,13 +86,23 @@ result in a real run.
 
 ` + bulkExitHelp,
 		Example: line + ` laptop 17 --reason "owner's request" --yes
+` + line + ` --sender desktop --reason "mail loop" --yes
   agentmbx relay admin ` + source + ` --json-lines | ` + line[2:] + ` - --reason "mail loop" --yes`,
-		Args: refArgs,
+	}
+	sender := cmd.Flags().String("sender", "", d.verb+" all "+d.selects+" mail from this `host`")
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if !cmd.Flags().Changed("sender") {
+			return refArgs(cmd, args)
+		}
+		if len(args) > 0 {
+			return errors.New("--sender selects the items: pass no TARGET, SEQ or - with it")
+		}
+		return nil
 	}
 	f := cmdutil.BindAction(cmd, d.needsReason)
 	var refs []relay.ItemRef
 	cmdutil.Check(cmd, func(args []string) (err error) {
-		if args[0] != "-" {
+		if len(args) == 0 || args[0] != "-" {
 			return nil
 		}
 		if cmdutil.Interactive(e.In) {
@@ -97,6 +112,10 @@ result in a real run.
 		return err
 	})
 	return onRelay(e, cmd).Run(func(ctx context.Context, svc admin.Service, args []string) (err error) {
+		if len(args) == 0 {
+			r, err := changeSenderMail(ctx, e, svc, f, d, *sender, admin.SenderMailPlan{Op: d.senderOp})
+			return cmp.Or(err, r.Write(e, f.JSON))
+		}
 		var gone []relay.Outcome
 		if args[0] != "-" {
 			if refs, gone, err = resolveRefs(ctx, e, svc, args); err != nil {

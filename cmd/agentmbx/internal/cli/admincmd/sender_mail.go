@@ -1,0 +1,64 @@
+package admincmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+)
+
+// blockMailOutput is what `hosts block --json` prints with --hold or --discard.
+type blockMailOutput struct {
+	admin.HostResult
+	Mail admin.SenderMailResult `json:"mail"`
+}
+
+// changeSenderMail counts a sender's mail, asks once, and carries out p. d supplies the wording.
+func changeSenderMail(ctx context.Context, e cmdutil.Streams, svc admin.Service, f *cmdutil.ActionFlags, d itemAction, sender string, p admin.SenderMailPlan) (*cmdutil.Result, error) {
+	// A revoked host may still have mail, so its name must not select a live namesake.
+	h, err := hostFinder{applicants: true, revoked: !p.Block}.findOrKey(ctx, e, svc, sender)
+	if err != nil {
+		return nil, explainPending(ctx, svc, sender, err)
+	}
+	p.HostAction = admin.HostAction{Action: f.Action(), Key: h.Key, DryRun: true}
+	run := func(title string, total int64) (admin.SenderMailResult, error) {
+		show, finish := cmdutil.ProgressBar(e, title)
+		defer finish()
+		return admin.ChangeSenderMail(ctx, svc, p, func(done int64) { show("items", done, max(done, total)) })
+	}
+	r, err := run("count", h.HistoryOrZero().SentItems)
+	if err != nil {
+		return nil, err
+	}
+	plan := fmt.Sprintf("%s all %s mail from %s", d.verb, d.selects, hostLabel(h.Host))
+	if p.Block {
+		plan = fmt.Sprintf("block %s %s, and %s all mail from it", hostLabel(h.Host), untilText(p.Until, "unblocked"), d.verb)
+	}
+	if err := f.Confirm(e, plan+": now "+r.Summary(), strings.Fields(d.confirmWord)...); err != nil {
+		return nil, err
+	}
+	if !f.DryRun {
+		p.DryRun = false
+		r, err = run(d.verb, r.Items)
+	}
+	if err != nil && r.Block == nil && r.Items == 0 {
+		return nil, err
+	} else if err != nil {
+		err = cmdutil.WithCode(cmdutil.CodeFailed, fmt.Errorf("not all mail was %s: %w; the command is safe to repeat", d.past, err))
+	}
+	done := f.Would(d.past, d.verb) + " " + r.Summary()
+	if !p.Block {
+		return cmdutil.Lines(r, done).StoppedBy(err), nil
+	}
+	lines := []string{hostResultText(f, *r.Block, "blocked", "block"), done, "the host is notified once it is unblocked",
+		"before you unblock it, its owner can empty its outbox with agentmbx cancel --all"}
+	if d.verb == holdAction.verb {
+		lines[2] = "next: agentmbx relay admin quarantine {release | discard} --sender " + h.Fingerprint
+	}
+	if f.DryRun || r.Items == 0 {
+		lines = lines[:2]
+	}
+	return cmdutil.Lines(blockMailOutput{*r.Block, r}, lines...).StoppedBy(err), nil
+}

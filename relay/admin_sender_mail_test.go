@@ -1,0 +1,89 @@
+package relay_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+)
+
+// changeSenderMail runs one pass, and returns the number of items in each batch.
+func (r *rig) changeSenderMail(sender *wiretest.Host, op relay.MailOp, d relay.Deed) string {
+	var sizes []int64
+	for b := (relay.MailBatch{}); sizes == nil || b.Next != (relay.ItemRef{}); {
+		b = must(r.relay.ChangeSenderMail(r.t.Context(), sender.Pub(), op, b.Next, d))
+		sizes = append(sizes, b.Items)
+	}
+	return fmt.Sprint(sizes)
+}
+
+func TestSenderMail(t *testing.T) {
+	t.Parallel()
+	queuesOf := func(n int64) func(*setup) {
+		return limits(func(l *relay.Limits) { l.MaxQueueItems, l.MaxSenderItems = n, n })
+	}
+	t.Run("sqlite", func(t *testing.T) {
+		r := newRig(t, queuesOf(300))
+		testSenderMail(t, r, r, 500)
+	})
+	t.Run("replicas", func(t *testing.T) {
+		a, b := twoReplicas(t, queuesOf(60))
+		testSenderMail(t, a, b, 100)
+	})
+}
+
+// Hosts use a, and the operator uses b.
+func testSenderMail(t *testing.T, a, b *rig, batch int64) {
+	twoBatches := fmt.Sprint([]int64{batch, 2})
+	old, desk, server := a.enrol("laptop"), a.enrol("desk"), a.enrol("server")
+	first := mail(old, desk, server)
+	a.pushed(old, first, "accepted")
+	a.pushed(server, mail(server, desk), "accepted")
+	laptop := a.rotated(old)
+	for range batch / 100 {
+		items := make([]wire.PushItem, 50)
+		for i := range items {
+			items[i] = mail(laptop, desk, server)
+		}
+		a.push(laptop, items...)
+	}
+
+	b.changeSenderMail(laptop, relay.MailDiscard, relay.Deed{Actor: "ann", Dry: true})
+	same(t, "after a dry run", a.usage(server).Items, batch/2+1)
+	same(t, "discard with nothing held", b.changeSenderMail(laptop, relay.MailDiscardHeld, operator), "[0]")
+	same(t, "hold", b.changeSenderMail(laptop, relay.MailHold, operator), twoBatches)
+	same(t, "deliverable", len(a.queue(desk)), 1)
+	same(t, "release by the former key", b.changeSenderMail(old, relay.MailRelease, operator), twoBatches)
+	same(t, "first after the release", a.queue(server)[0].ID, first.ID)
+	must(b.relay.ChangeSenderMail(t.Context(), laptop.Pub(), relay.MailHold, relay.ItemRef{}, operator))
+	same(t, "discard held and queued", b.changeSenderMail(laptop, relay.MailDiscard, operator), twoBatches)
+	same(t, "repeat", b.changeSenderMail(laptop, relay.MailDiscard, operator), "[0]")
+
+	same(t, "log entries", len(a.log("discard")), 2)
+	same(t, "the other sender's mail", a.usage(desk).Items, 1)
+	same(t, "notices, beyond the quota", a.usage(laptop).Items, batch+2)
+	notice := a.queue(laptop)[0]
+	same(t, "discarded", must(wire.ParseExpiryNotice(notice.Wire, notice.Sender)).Discarded, true)
+}
+
+func TestSenderMailOnAFullDisk(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	laptop, desk := r.enrol("laptop"), r.enrol("desk")
+	it := mail(laptop, desk)
+	r.pushed(laptop, it, "accepted")
+	r.full.Store(true)
+	must(r.relay.Block(t.Context(), laptop.Pub(), r.clock.Now().Add(time.Minute), operator))
+	_, err := r.relay.ChangeSenderMail(t.Context(), laptop.Pub(), relay.MailHold, relay.ItemRef{}, operator)
+	refused(t, "hold", err, relay.Unavailable, "STORE_FULL")
+	same(t, "discard", r.changeSenderMail(laptop, relay.MailDiscard, operator), "[1]")
+
+	r.full.Store(false)
+	r.clock.Add(time.Minute)
+	r.pushed(laptop, it, "duplicate")
+	same(t, "left", r.usage(desk), store.Usage{})
+}
