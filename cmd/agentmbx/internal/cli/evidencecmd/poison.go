@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func newEvidencePoison(e cmdutil.Streams) *cobra.Command {
@@ -52,7 +53,7 @@ func newPoisonList(e cmdutil.Streams) *cobra.Command {
 		return cmdutil.List[poisonEvent]{
 			One: "event", Many: "events", Heading: "ID\tHAPPENED\tTYPE\tAGGREGATE\tSESSION\tATTEMPTS\tREASON",
 			Cells: func(p poisonEvent) []string {
-				return []string{fmt.Sprint(p.ID), cmdutil.TimeOrDash(p.At), p.Type, p.About, p.Fence.ID, fmt.Sprint(p.Attempts), p.Reason}
+				return []string{fmt.Sprint(p.ID), wire.FormatTime(p.At), p.Type, p.About, p.Fence.ID, fmt.Sprint(p.Attempts), p.Reason}
 			},
 			Page: func(p admin.Paging) (admin.Page[poisonEvent], error) {
 				return cmdutil.PageByID(p, func(p poisonEvent) int64 { return p.ID }, func(before int64, limit int) (found []poisonEvent, more bool, err error) {
