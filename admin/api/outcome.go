@@ -46,7 +46,8 @@ func isChange(method, path string, body []byte) bool {
 	var q struct {
 		DryRun bool `json:"dry_run"`
 	}
-	return method == http.MethodPost && !strings.HasSuffix(path, "/dry-run") && (json.Unmarshal(body, &q) != nil || !q.DryRun)
+	reads := method == http.MethodGet || path == "/v1/diagnostics" || strings.HasSuffix(path, "/dry-run")
+	return !reads && (json.Unmarshal(body, &q) != nil || !q.DryRun)
 }
 
 // isDefiniteFailure reports whether an error response shows that the call failed. A proxy's

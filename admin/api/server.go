@@ -78,6 +78,8 @@ func newHandler(s admin.Service, log *slog.Logger, t timeouts) *handler {
 	return &handler{service: s, log: log, timeouts: t}
 }
 
+var errPanicked = errors.New("internal error: see the relay's log")
+
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rt, known := endpoints[r.Method+" "+r.URL.Path]
 	if !known && h.serveNonJSON(w, r) {
@@ -91,7 +93,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if p := recover(); p != nil {
 			h.log.Error("admin API request panicked", "call", rt.callName(), "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 			h.reportOutcome(rt, fmt.Errorf("panic: %v", p))
-			h.writeResult(w, nil, errors.New("internal error: see the relay's log"))
+			h.writeResult(w, nil, errPanicked)
 		}
 	}()
 	v, err := rt.handleRequest(w, r, h.service, h.actorPrefix)
@@ -163,7 +165,11 @@ func (h *handler) writeResult(w http.ResponseWriter, v any, err error) {
 		if refusal, ok := errors.AsType[*relay.Error](err); ok && p.Code == "" {
 			p.Code = refusal.Code
 		}
-		v, status = p, statusOf(err, p.Code)
+		status = statusOf(err, p.Code)
+		if p.Code == "" && (errors.Is(err, store.ErrUnknownOutcome) || errors.Is(err, errPanicked)) {
+			p.Code = codeUnknownOutcome
+		}
+		v = p
 	}
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(h.timeouts.response))
 	writeJSON(w, status, v)
