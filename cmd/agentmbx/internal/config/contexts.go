@@ -124,7 +124,7 @@ func SudoUserHasContext() bool {
 	}
 	b, _ := safefile.Read(filepath.Join(u.HomeDir, ".config", contextsFile), maxSettingsFile) // only root can read it
 	cs, err := parseContexts("", b)
-	return err != nil || cs.Current != ""
+	return len(b) > 0 && err != nil || cs.Current != ""
 }
 
 // UpdateContexts applies change to the user's contexts. Unless dryRun is set, it replaces
@@ -168,6 +168,9 @@ func UpdateContexts(ctx context.Context, dryRun bool, change func(*Contexts) err
 func parseContexts(path string, b []byte) (cs Contexts, _ error) {
 	f := &parsedFile{path: path}
 	root := f.readDocument(b)
+	if root == nil { // a truncated file must not select the local store
+		f.errorf(&yaml.Node{Line: 1}, "the file is empty: restore it or remove it")
+	}
 	top := f.readFields(root, "current", "contexts")
 	cs.Current = f.readText(top["current"])
 	if cs.Current != "" && !contextName.MatchString(cs.Current) {

@@ -14,14 +14,15 @@ import (
 
 func TestContextErrors(t *testing.T) {
 	for file, want := range map[string]string{
-		"hunter2":                                     "f:1: expected key: value",
-		"current: a\ncurrent: b":                      "f:2: current is set twice",
-		"current: hunter2 x":                          "f:1: expected the name",
-		"contexts:\n\t- hunter2":                      "f:2: invalid YAML",
-		"contexts: hunter2":                           "f:1: expected a list",
-		"contexts:\n- hunter2: a":                     "f:2: unknown key",
-		"contexts:\n- name: a":                        "f:2: a context requires either",
-		"contexts:\n- name: a\n  token_file: hunter2": "f:3: expected a path",
+		"":                        "f:1: the file is empty",
+		"hunter2":                 "f:1: expected key: value",
+		"current: a\ncurrent: b":  "f:2: current is set twice",
+		"current: hunter2 x":      "f:1: expected the name",
+		"contexts:\n\t- hunter2":  "f:2: invalid YAML",
+		"contexts: hunter2":       "f:1: expected a list",
+		"contexts:\n- hunter2: a": "f:2: unknown key",
+		"contexts:\n- name: a":    "f:2: a context requires either",
+		"contexts:\n- name: a\n  token_file: hunter2":                        "f:3: expected a path",
 		"contexts:\n- {name: a, url: 'https://u:hunter2@h', token_file: /t}": "f:2: the URL must not",
 		"contexts:\n- {name: a, store_dir: /a}\n- {name: a, store_dir: /b}":  "f:3: an earlier context",
 	} {

@@ -139,7 +139,7 @@ func selectCurrent(all config.Contexts) (c config.Context, from string, err erro
 	from = "the current context " + all.Current
 	switch c, err = all.Find(all.Current); {
 	case err != nil:
-		err = cmdutil.NotFound(fmt.Errorf("%s was removed: choose another with agentmbx relay context use", from))
+		err = cmdutil.NotFound(fmt.Errorf("%s does not exist: choose another with agentmbx relay context use", from))
 	case database != "":
 		err = conflictError(from, database)
 	case dir != "":

@@ -161,6 +161,9 @@ func newContextList(e cmdutil.Streams) *cobra.Command {
 			return err
 		}
 		noteOverride(e)
+		if _, err := all.Find(all.Current); err != nil && all.Current != "" {
+			fmt.Fprintf(e.Err, "warning: the current context %s does not exist: choose another with agentmbx relay context use\n", all.Current)
+		}
 		rows := make([]contextRow, len(all.List))
 		var checks sync.WaitGroup
 		for i, c := range all.List {
