@@ -85,6 +85,7 @@ type result struct {
 	// With lines or a value, the result fills the window until the operator closes it.
 	lines     []string
 	value     string   // displayed unbroken where it fits, and copied with "y": an invite token
+	created   string   // ID of a new row, which the list selects
 	remaining []string // IDs of the rows that the write did not get to; the list marks them
 }
 

@@ -192,7 +192,7 @@ func createInviteDialog(p pane, _ []relay.Invite) dialog {
 			if err != nil {
 				return result{}, err
 			}
-			return result{text: "created invite " + r.Invite.ID, value: r.Token,
+			return result{text: "created invite " + r.Invite.ID, value: r.Token, created: r.Invite.ID,
 				lines: []string{"The token is shown only once. On the host, run this and paste the token:", "agentmbx relay set URL --key KEY --invite -", "KEY is this relay's fingerprint."}}, nil
 		}),
 	}

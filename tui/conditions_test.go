@@ -28,7 +28,7 @@ func TestFailedBackupIsExplainedAndRepeated(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.press("6", "/").types("backup").press("enter", "n", "y", "1").sees("the last backup failed")
-	r.command("conditions backup-failed").press("enter").sees("recent runs of backup", "FAILED", "n runs the backup again")
+	r.command("conditions backup-failed").press("enter").sees("recent runs of backup", "FAILED", "\nrefused: the backup folder", "n runs the backup again")
 	if err := os.Remove(folder); err != nil {
 		t.Fatal(err)
 	}

@@ -120,14 +120,8 @@ func (m contextsScreen) goBack() (_ screen, closed bool) {
 }
 
 func (m contextsScreen) view(w, h int) string {
-	var foot []string
-	if c, ok := m.list.selectedRow(); ok { // an error rarely fits in its row
-		if _, problem := m.probes[c.Name].describeHealth(m.now); problem != "" {
-			foot = widget.Wrap(c.Name+": "+problem, w, 3)
-		}
-	}
-	list := m.list.view(w, h-len(foot), "to add a relay, run agentmbx relay context add", "", m.contextRow)
-	return widget.Block(append(strings.Split(list, "\n"), foot...), w, h)
+	m.list.table.Preview = true // an error rarely fits in its row
+	return m.list.view(w, h, "to add a relay, run agentmbx relay context add", "", m.contextRow)
 }
 
 func (m contextsScreen) contextRow(c Context) widget.Row {

@@ -104,9 +104,9 @@ func describeItemResult(verb string, r admin.ItemResult, names map[relay.ItemRef
 		}
 	}
 	for _, n := range []struct{ notice, one, many string }{
-		{relay.NoticeQueued, "its sender will be notified", "%d senders will be notified"},
+		{relay.NoticeQueued, "its sender will be notified", "the senders of %d will be notified"},
 		{relay.NoticeNone, "no notice is needed", "%d need no notice"},
-		{relay.NoticeBefore, "its sender was already notified", "%d senders were already notified"},
+		{relay.NoticeBefore, "its sender was already notified", "the senders of %d were already notified"},
 		{relay.NoticeNotEnrolled, "its sender is no longer enrolled", "the senders of %d are no longer enrolled"},
 	} {
 		switch c := notices[n.notice]; {

@@ -48,7 +48,7 @@ type jobsData struct {
 }
 
 func newJobs(p pane) screen {
-	return jobsScreen{pane: p, table: widget.Table{Theme: p.theme, Columns: jobColumns}, runTable: widget.Table{Theme: p.theme, Columns: []widget.Column{
+	return jobsScreen{pane: p, table: widget.Table{Theme: p.theme, Columns: jobColumns}, runTable: widget.Table{Theme: p.theme, MinFlexWidth: 24, Preview: true, Columns: []widget.Column{
 		{Title: "RUN", Width: 7, AlignRight: true},
 		{Title: "STARTED", Width: 20},
 		{Title: "TOOK", Width: 7, AlignRight: true, Drop: 1},
@@ -177,7 +177,7 @@ func (m jobsScreen) handleKey(msg tea.KeyMsg) (_ screen, cmd tea.Cmd) {
 	case m.openRun != 0:
 		m.top, _ = widget.Scroll(m.top, msg, len(widget.WrapLines(m.runLines, m.w)), m.h-1)
 	case m.openJob != "":
-		m.runTable, _ = m.runTable.Move(msg, widget.PageRows(m.h-1))
+		m.runTable, _ = m.runTable.Move(msg, widget.PageRows(m.h-1-widget.PreviewLines))
 	default:
 		m.table, _ = m.table.Move(msg, m.pageRows())
 	}

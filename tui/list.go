@@ -21,6 +21,7 @@ type list[T any] struct {
 	marks     []T            // in the order in which they were marked
 	markIndex map[string]int // position in marks, by ID
 	atEnd     endAction
+	created   string // ID of a row to select once it is loaded
 }
 
 // applyPage adds a loaded page and returns a command if more rows are needed. If the relay
@@ -36,6 +37,9 @@ func (l list[T]) applyPage(m pageMsg[T]) (list[T], tea.Cmd) {
 	rows := make([]widget.Row, len(l.rows))
 	for i, r := range l.rows {
 		rows[i].ID = l.id(r)
+		if l.created != "" && rows[i].ID == l.created {
+			l.table.Selected, l.created = l.created, ""
+		}
 	}
 	l.table = l.table.WithRows(rows)
 	l.table.HasMore = l.next != "" || l.capped

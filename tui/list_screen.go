@@ -102,6 +102,7 @@ func (m listScreen[T]) updateList(msg tea.Msg) (_ listScreen[T], cmd tea.Cmd) {
 	}
 	if done, ok := msg.(doneMsg); ok {
 		m.list = m.list.markRows(done.remaining)
+		m.list.created = done.created
 		if m.bulkWrite && len(m.list.rows) > maxRefreshRows { // a refresh would not reach all changed rows
 			m.list, _ = m.list.restart() // the app reloads after a doneMsg
 		}

@@ -52,7 +52,7 @@ type logMsg struct {
 func (m logMsg) responseErr() error { return m.err }
 
 func newLog(p pane) screen {
-	return logScreen{pane: p, table: widget.Table{Theme: p.theme, MinFlexWidth: 27}}
+	return logScreen{pane: p, table: widget.Table{Theme: p.theme, MinFlexWidth: 27, Preview: true}}
 }
 
 // load fetches a page of entries. A refresh first fetches only the newest entry and stops
@@ -114,7 +114,7 @@ func (m logScreen) applyResponse(msg logMsg) (screen, tea.Cmd) {
 		return m, reload
 	}
 	m = m.rebuildTable()
-	m.table, _ = m.table.Move(tea.KeyMsg{Type: tea.KeyEnd}, m.pageRows())
+	m.table, _ = m.table.Move(tea.KeyMsg{Type: tea.KeyEnd}, m.pageRows()-widget.PreviewLines)
 	m.toOldest = !m.reachedOldest && !m.atLimit
 	m.wantOlder = m.toOldest
 	return m, reload
@@ -189,7 +189,7 @@ func (m logScreen) handleKey(msg tea.KeyMsg) (screen, tea.Cmd) {
 		}
 		return m, nil
 	}
-	m.table, _ = m.table.Move(msg, m.pageRows())
+	m.table, _ = m.table.Move(msg, m.pageRows()-widget.PreviewLines)
 	m.toOldest = false
 	switch e, ok := m.selectedEntry(); {
 	case m.table.WantsMore(msg) && !m.reachedOldest && !m.atLimit:

@@ -96,7 +96,7 @@ func TestFilters(t *testing.T) {
 		s := newDriver(t, newFullService()).showTab(tt.at).press(tt.open...)
 		before := strings.Split(s.view(), "\n")
 		s.press("/").types(tt.good)
-		for i, l := range strings.Split(s.view(), "\n")[6:20] { // the filter line moves the rows down by one
+		for i, l := range strings.Split(s.view(), "\n")[6:19] { // the filter line moves the rows down by one
 			if len(before) > i+5 && strings.TrimSpace(before[i+5]) != strings.TrimSpace(l) {
 				t.Errorf("%s: got %q while the filter is typed; want %q", tt.name, l, before[i+5])
 				break

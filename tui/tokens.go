@@ -51,7 +51,7 @@ func createTokenDialog(p pane, _ []relay.AdminToken) dialog {
 			create, _ := parseTokenForm(d) // already checked by validate
 			create.Action = a
 			r, err := callWriter(ctx, p.svc, admin.TokenWriter.CreateToken, create)
-			return result{text: "created token " + r.Name + " with " + r.Access() + " access", value: r.Token,
+			return result{text: "created token " + r.Name + " with " + r.Access() + " access", value: r.Token, created: r.ID,
 				lines: []string{"The token is shown only once. Its holder saves it in a private file and runs:", "agentmbx relay context add RELAY --url ADMIN_URL --token-file FILE"}}, err
 		}),
 	}

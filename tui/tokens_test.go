@@ -20,7 +20,7 @@ func TestTokensAreCreatedAndRevoked(t *testing.T) {
 	create(s, "ops", "", "").sees("✗").lacks("only once")
 
 	holder := newDriver(t, r.local, func(o *Options) { o.Actor = "token:ops tcp:192.0.2.7 tui:root" }).command("tokens")
-	create(holder, "oncall", "", "7d").press("esc").inOrder("oncall", "read-only", "active", "in 7d00h", "token:ops").fits()
+	create(holder, "oncall", "", "7d").press("esc").inOrder("▸  oncall", "read-only", "active", "in 7d00h", "token:ops").fits()
 	newDriver(t, admin.ReadOnly(r.local)).command("tokens").sees("oncall").press("x").lacks("Revoke")
 
 	s.press("x").types("left").press("enter").types("ops").press("enter").sees("still work: oncall")

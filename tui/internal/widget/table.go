@@ -40,6 +40,7 @@ type Table struct {
 	HasMore      bool   // more rows exist; the footer shows a "+"
 	MinFlexWidth int    // minimum width of the flexible column; 0 means minFlex
 	NoFooter     bool   // omit the line that counts the rows
+	Preview      bool   // wrap the selected row's last cell below the table, if it is cut
 }
 
 const (
@@ -125,7 +126,7 @@ func (t Table) View(w, h int, empty string) string {
 	for _, r := range t.Rows[top:end] {
 		lines = append(lines, t.drawRow(r, columns, widths, w))
 	}
-	for foot && len(lines) < h-1 {
+	for foot && len(lines) < h-1-t.previewLines(h) {
 		lines = append(lines, "")
 	}
 	if foot {
@@ -135,11 +136,28 @@ func (t Table) View(w, h int, empty string) string {
 		}
 		lines = append(lines, t.Theme.Faint(Truncate(fmt.Sprintf("   %d-%d of %d%s", top+1, end, len(t.Rows), plus), w)))
 	}
+	if at := t.SelectedIndex(); at >= 0 && t.previewLines(h) > 0 {
+		if text := t.Rows[at].Cells[columns[len(columns)-1]]; Width(Sanitise(text)) > widths[len(widths)-1] {
+			lines = slices.Concat(lines, make([]string, h-t.previewLines(h)-len(lines)), Wrap(text, w, t.previewLines(h)))
+		}
+	}
 	return Block(lines, w, h)
+}
+
+// PreviewLines is the height of a table's preview.
+const PreviewLines = 2
+
+// previewLines returns how many of h lines are reserved for Preview.
+func (t Table) previewLines(h int) int {
+	if !t.Preview || h < 14 {
+		return 0
+	}
+	return PreviewLines
 }
 
 // VisibleRange returns the range of rows that fit in h lines, and whether a footer is shown.
 func (t Table) VisibleRange(h int) (top, end int, foot bool) {
+	h -= t.previewLines(h)
 	page := max(1, h-1)
 	if foot = (t.HasMore || len(t.Rows) > page) && !t.NoFooter; foot {
 		page = max(1, h-2)
