@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -97,6 +98,11 @@ func selectRelay(cmd *cobra.Command) (c config.Context, from string, err error) 
 	}
 	name, url := getenv(config.EnvContext), getenv(config.EnvAdminURL)
 	switch {
+	case slices.Equal(given, []string{"context", "store-dir"}):
+		if flagValue(cmd, "json") != "true" {
+			cmd.PrintErrln("note: --store-dir overrides --context")
+		}
+		return c, "", cmd.Flags().Set("context", "")
 	case len(given) > 1:
 		return c, "", cmdutil.Usage(fmt.Errorf("--%s cannot be combined with --%s: choose a remote relay or a local store", given[0], given[1]))
 	case len(given) == 1 && (given[0] == "store-dir" || given[0] == "config"):
@@ -108,6 +114,8 @@ func selectRelay(cmd *cobra.Command) (c config.Context, from string, err error) 
 		}
 	case name != "" && url != "":
 		return c, "", conflictError(config.EnvContext, config.EnvAdminURL)
+	case url != "" && overridesURLVariable(cmd):
+		return c, "", nil
 	}
 	if url != "" {
 		return config.Context{URL: url}, cmp.Or(from, config.EnvAdminURL), nil
@@ -124,6 +132,13 @@ func selectRelay(cmd *cobra.Command) (c config.Context, from string, err error) 
 		err = fmt.Errorf("%s: %w", from, err)
 	}
 	return c, from, err
+}
+
+// overridesURLVariable reports whether a flag for a local store overrides MBX_ADMIN_URL. Scripts
+// may rely on that for the commands that read the variable in 0.7.0.
+func overridesURLVariable(cmd *cobra.Command) bool {
+	released := cmd.Name() == "reload" || slices.Contains(strings.Fields(cmd.CommandPath()), "admin")
+	return released && (cmd.Flags().Changed("config") || cmd.Flags().Changed("backup-dir"))
 }
 
 // selectCurrent is the last step of selectRelay. A script may rely on a variable that locates
