@@ -146,7 +146,7 @@ systemctl restart agentmbx-relay
 "$DOCS_BINARY" init --name tablet --home "$HOME/tablet"
 "$DOCS_BINARY" relay set https://relay.example --home "$HOME/tablet"
 "$DOCS_BINARY" daemon --once --no-lan --home "$HOME/tablet"
-FINGERPRINT=$({ "$DOCS_BINARY" doctor --home "$HOME/tablet" || true; } | sed -n 's/.*enrolments approve \([0-9a-f-]*\).*/\1/p' | sed -n 1p)`},
+FINGERPRINT=$({ "$DOCS_BINARY" doctor --home "$HOME/tablet" || true; } | sed -n 's/.*hosts approve \([0-9a-f-]*\).*/\1/p' | sed -n 1p)`},
 		{"Forget idle hosts", "an invited host was last seen long ago", `
 "$DOCS_BINARY" relay set https://relay.example --home "$HOME/tablet" --invite - <invite.txt
 systemctl stop agentmbx-relay

@@ -67,7 +67,7 @@ func (r *rig) pendingHosts() (list []relay.JoinRequest) {
 func TestUnknownHostWaitsForApproval(t *testing.T) {
 	r := newRig(t, withApproval)
 	h := wiretest.NewHost("laptop")
-	contains(t, "refusal", r.wantRefusedJoin(h, "", wire.ReasonPending), "enrolments approve "+h.Pub().Fingerprint())
+	contains(t, "refusal", r.wantRefusedJoin(h, "", wire.ReasonPending), "hosts approve "+h.Pub().Fingerprint())
 	r.restart()
 	same(t, "pending after a restart", r.pendingHosts()[0], relay.JoinRequest{Key: h.Pub(), Fingerprint: h.Pub().Fingerprint(),
 		Name: "laptop", State: relay.StatePending, Since: t0, LastSeen: t0, Address: "192.0.2.1"})

@@ -128,7 +128,7 @@ func TestReloadSettings(t *testing.T) {
 	c.reload(changed+"trust_proxy: xff", "backup.keep backup.schedule drill.schedule limits.retention_days", "trust_proxy")
 	wantSubstrings(t, c.command(0, "config", "reload"), "applied: none\nneeds a restart: trust_proxy\n")
 
-	for i, bad := range []string{"{", "backup: {keep: many}", "alerts: {channels: {ops: {type: pigeon}}}", "admin: {listen: '127.0.0.1:0'}"} {
+	for i, bad := range []string{"{", "backup: {keep: many}", "alerts: {channels: {ops: {type: pigeon}}}", "admin: {listen: '0.0.0.0:0'}"} {
 		c.write("agentmbx.yaml", "limits: {retention_days: 2}\n"+bad)
 		wantSubstrings(t, c.command(2, "config", "reload"), "configuration not reloaded")
 		c.awaitLogged("configuration not reloaded", 2*i+1)

@@ -187,7 +187,7 @@ func findApproved(ctx context.Context, svc admin.Service, host string, notFound 
 	case len(found) == 0:
 		return key, notFound
 	case found[len(found)-1].State == relay.StatePending:
-		return key, cmdutil.NotFound(fmt.Errorf("%s is waiting for approval and has not enrolled: see agentmbx relay admin hosts pending, or refuse it with enrolments reject", cmdutil.QuoteValue(host)))
+		return key, cmdutil.NotFound(fmt.Errorf("%s is waiting for approval and has not enrolled: see agentmbx relay admin hosts pending, or refuse it with hosts reject", cmdutil.QuoteValue(host)))
 	case slices.ContainsFunc(found, func(j relay.JoinRequest) bool { return j.Key != found[0].Key }):
 		return key, cmdutil.Usage(fmt.Errorf("%s matches several hosts: use a fingerprint from agentmbx relay admin hosts pending --state approved", cmdutil.QuoteValue(host)))
 	}
