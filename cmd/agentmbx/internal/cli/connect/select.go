@@ -102,7 +102,8 @@ func selectRelay(cmd *cobra.Command) (c config.Context, from string, err error) 
 		if flagValue(cmd, "json") != "true" {
 			cmd.PrintErrln("note: --store-dir overrides --context")
 		}
-		return c, "", cmd.Flags().Set("context", "")
+		cmd.Flag("context").Changed = false // so that nothing names the context
+		return c, "", nil
 	case len(given) > 1:
 		return c, "", cmdutil.Usage(fmt.Errorf("--%s cannot be combined with --%s: choose a remote relay or a local store", given[0], given[1]))
 	case len(given) == 1 && (given[0] == "store-dir" || given[0] == "config"):
