@@ -20,10 +20,11 @@ type simMail struct {
 	forgotten      bool // the sender was restored from before it was sent
 	erased         bool // the receiver was restored from before it arrived
 
-	discarded  bool  // by the relay's operator
-	noticeLost bool  // the relay or the sender was restored after the discard
-	cancelled  Stage // by the sender, at this stage
-	stopped    bool  // the sender has shown one of those
+	discarded   bool  // by the relay's operator
+	receiptLost bool  // its receipt was discarded
+	noticeLost  bool  // the relay or the sender was restored after the discard
+	cancelled   Stage // by the sender, at this stage
+	stopped     bool  // the sender has shown one of those
 }
 
 func (m *simMail) String() string {
@@ -106,7 +107,7 @@ func (s *sim) mayFail(m *simMail, state string) bool {
 	age := s.clock().Sub(m.at)
 	if age >= time.Duration(s.relay.limits.RetentionDays)*simDay {
 		// A sleeping sender learns of an expiry when it wakes.
-		return m.discarded || s.steps <= max(faultEnds, m.from.asleep)+1 || m.senderRestored.Sub(m.at) > 13*simDay
+		return m.discarded || m.receiptLost || s.steps <= max(faultEnds, m.from.asleep)+1 || m.senderRestored.Sub(m.at) > 13*simDay
 	}
 	key := m.from.Key()
 	if m.extensions == hostdb.MaxExtensions && queryValue[bool](m.to.testHost, "SELECT count(*) = 0 FROM peers WHERE key = ?", key[:]) {
@@ -132,7 +133,7 @@ func (s *sim) outcome(m *simMail) string {
 		return "reported-" + m.state
 	case m.discarded && m.noticeLost: // the deadline will report it
 		return "discarded-before-a-restore"
-	case (m.erased || arrived && (!m.senderRestored.IsZero() || m.state == "handed-over")) && s.clock().Sub(m.at) > hostdb.RedeliverFor:
+	case (m.erased || arrived && (m.receiptLost || !m.senderRestored.IsZero() || m.state == "handed-over")) && s.clock().Sub(m.at) > hostdb.RedeliverFor:
 		return "too-old-for-redelivery"
 	}
 	s.t.Errorf("%s is still %s (arrived: %t): %+v", m, m.state, arrived, must(m.from.SentMail(s.t.Context(), m.id)).Routes)

@@ -14,12 +14,13 @@ func (s *sim) discardMail(h *simHost) {
 	s.relay.changeMailOf(h.testHost, relay.MailDiscard)
 	for _, m := range s.mail {
 		m.discarded = m.discarded || m.from == h && s.relay.loggedDiscard(m.id)
+		m.receiptLost = m.receiptLost || m.to == h && s.relay.loggedDiscard("receipt:"+m.id)
 	}
 }
 
-func (r *testRelay) loggedDiscard(id string) bool {
+func (r *testRelay) loggedDiscard(idPrefix string) bool {
 	entries := must(storeio.View(context.Background(), r.store, func(v store.Reader) ([]store.Op, error) { return v.Log("discard", 0, 1) }))
-	return len(entries) > 0 && bytes.Contains(entries[0].Receipt, []byte(`"`+id+`"`))
+	return len(entries) > 0 && bytes.Contains(entries[0].Receipt, []byte(`"`+idPrefix))
 }
 
 func (s *sim) cancelMail(h *simHost) {

@@ -330,7 +330,7 @@ func TestOutcomesAreReworded(t *testing.T) {
 	discard := itemAction{verb: "discard", past: "discarded"}
 	full := relay.Outcome{Problem: relay.ProblemSenderFull}
 	for got, want := range map[string]string{
-		outcomeText(discard, &cmdutil.ActionFlags{}, full):                                                  "not discarded: the expiry notice does not fit",
+		outcomeText(discard, &cmdutil.ActionFlags{}, full):                                                  "not discarded: the notice does not fit",
 		outcomeText(discard, &cmdutil.ActionFlags{}, relay.Outcome{Done: true, Notice: relay.NoticeBefore}): "discarded, notice: already sent",
 		firstProblem(admin.ItemResult{Outcomes: []relay.Outcome{full}}):                                     "raise the sender's quota",
 	} {

@@ -24,10 +24,10 @@ type cancelOutput struct {
 
 func NewCancel(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "cancel {ID... | --to RECIPIENT | --all}",
+		Use:   "cancel {ID... | --to ADDRESS | --all}",
 		Short: "Stop sending mail that waits in the outbox",
 		Long: `Stop sending mail that is queued, or that the relay has accepted and the recipient has
-not confirmed. The daemon can keep running.
+not confirmed. Select it by ID, with --to or with --all. The daemon can keep running.
 
 A copy that has left this host cannot be recalled: only the relay's operator can discard
 it. The plan says how much mail may still be delivered. Recipients on the same host
@@ -40,14 +40,14 @@ If an ID or the recipient has no waiting mail, nothing changes and the exit code
 		Args: cobra.ArbitraryArgs,
 	}
 	f := &cmdutil.ActionFlags{}
-	to := cmd.Flags().String("to", "", "only mail for this `recipient`: a host, or an address as given to send")
+	to := cmd.Flags().String("to", "", "only mail for this host, or for this `address` as given to send")
 	all := cmd.Flags().Bool("all", false, "all waiting mail of every mailbox")
 	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&f.DryRun, "dry-run", false, "show what would change without changing it")
 	cmd.MarkFlagsMutuallyExclusive("yes", "dry-run")
 	cmdutil.Check(cmd, func(ids []string) error {
 		if *all == (len(ids) > 0 || *to != "") || cmd.Flags().Changed("to") && *to == "" {
-			return cmdutil.Usage(errors.New("pass message IDs or --to RECIPIENT, or --all alone"))
+			return cmdutil.Usage(errors.New("pass message IDs or --to ADDRESS, or --all alone"))
 		}
 		return nil
 	})
