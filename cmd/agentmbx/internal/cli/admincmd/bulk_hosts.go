@@ -45,7 +45,7 @@ type hostList struct {
 // whose lock the command that writes the list may hold.
 func readHosts(e cmdutil.Streams) (list hostList, err error) {
 	if cmdutil.Interactive(e.In) {
-		return list, cmdutil.Usage(errors.New("stdin is a terminal: with -, pipe in one host per line, or the output of enrolments list --json"))
+		return list, cmdutil.Usage(errors.New("stdin is a terminal: with -, pipe in one host per line, or the output of hosts list --json"))
 	}
 	b, err := io.ReadAll(io.LimitReader(e.In, maxHostInput+1))
 	if err != nil {
@@ -135,7 +135,7 @@ func (l *hostList) addJSON(text []byte) error {
 				Name string `json:"name"`
 			}
 			if json.Unmarshal(item, &host.Key) != nil && json.Unmarshal(item, &host) != nil || host.Key == "" {
-				return fmt.Errorf(`JSON entry %d has no "key": pass the output of enrolments list --json`, len(l.hosts)+1)
+				return fmt.Errorf(`JSON entry %d has no "key": pass the output of hosts list --json`, len(l.hosts)+1)
 			}
 			if err := l.addHost(input.Trim(host.Key)); err != nil {
 				return fmt.Errorf("JSON entry %d: %w", len(l.hosts)+1, err)
