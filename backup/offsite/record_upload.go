@@ -32,12 +32,18 @@ type Stored struct {
 	Name, Base string
 	// Omitted counts the rotations that the full record lacks because hosts have made too many.
 	Omitted int
+	// OmittedItems counts the oldest holds and discards, which it lacks if there are too many.
+	OmittedItems int
 }
 
 // PutRecord uploads r as a full record, unless the newest record is intact and equal to it.
 func (f *Folder) PutRecord(ctx context.Context, r Record, o PutOptions) (Stored, error) {
 	complete, stored := r.Access, Stored{At: o.Now}
 	r.Access, stored.Omitted = limitHistory(complete, maxHistory)
+	var err error
+	if r.Access.Policies, stored.OmittedItems, err = limitWithheld(r.Access.Policies); err != nil {
+		return Stored{}, err
+	}
 	e, s, err := f.prepareRecord(ctx, r, o)
 	if err != nil {
 		return Stored{}, err

@@ -127,6 +127,9 @@ func (b *bucket) uploadFullRecord(ctx context.Context) error {
 	if stored.Omitted > 0 && b.lastRecord().Omitted == 0 {
 		b.Log.Warn("hosts have rotated their keys so often that the revocation record omits the longest histories; revocations are complete", "rotations", stored.Omitted)
 	}
+	if stored.OmittedItems > 0 && b.lastRecord().OmittedItems == 0 {
+		b.Log.Warn("so much mail was held or discarded that the revocation record omits the oldest of it; take a backup, so that a recovery cannot deliver that mail", "items", stored.OmittedItems)
+	}
 	b.uploaded.epoch = u.epoch
 	if n := len(u.Access.Denials); n > 0 { // LastDenial may count one that was not committed yet
 		b.uploaded.lastDenial = u.Access.Denials[n-1].ID
