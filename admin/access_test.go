@@ -72,7 +72,7 @@ func TestReadingYieldsOnlyReads(t *testing.T) {
 		checkAccess[Downloader](t, Writes), checkAccess[EvidenceRebuilder](t, Writes), checkAccess[Forgetter](t, Writes),
 		checkAccess[MaintenanceSetter](t, Writes), checkAccess[QuotaSetter](t, Writes), checkAccess[Reloader](t, Writes),
 		checkAccess[Acknowledger](t, Writes), checkAccess[StolenRevoker](t, Writes), checkAccess[MoveSetter](t, Writes),
-		checkAccess[TokenLister](t, Reads), checkAccess[TokenWriter](t, Writes), checkAccess[Diagnoser](t, Writes),
+		checkAccess[TokenLister](t, Reads), checkAccess[TokenWriter](t, Writes), checkAccess[Diagnoser](t, Writes), checkAccess[SenderMailWriter](t, Writes),
 	)
 	for method := range reflect.TypeFor[*Local]().Methods() {
 		if (AccessOf(method.Name) != "") != slices.Contains(covered, method.Name) {

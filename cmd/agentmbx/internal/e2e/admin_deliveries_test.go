@@ -32,7 +32,7 @@ func TestResolveDeliveryLeftByKilledRelay(t *testing.T) {
 		return runProgram(t, []string{"MBX_RELAY_DIR=" + dir}, append([]string{"relay", "admin", "deliveries"}, args...)...)
 	}
 	list := deliveries("--state", "needs-review")
-	for _, want := range []string{"left", "needs-review", "ops", "disk-low", "1 of 2", "2026-10-02T12:00:00.000Z", "hooks.example.org", "the relay stopped while sending this alert", "the disk is nearly full"} {
+	for _, want := range []string{"left", "needs-review", "ops", "disk-low", "1 of 2", "2026-10-02T12:00:00Z", "hooks.example.org", "the relay stopped while sending this alert", "the disk is nearly full"} {
 		list.want(t, 0, want)
 	}
 	deliveries("resolve", "left", "--as", "resend", "--yes").want(t, 0, "resolved left, pending")

@@ -57,7 +57,7 @@ func TestSupportBundleHasNoSecret(t *testing.T) {
 	r := newBucketRelay(t, "MBX_RELAY_KEY="+key.Seed(), "MBX_LOG_LEVEL=debug", "MBX_BACKUP_KEEP=37",
 		"MBX_ADMIN_LISTEN="+address, "MBX_ADMIN_TOKEN_SHA256="+hash, "MBX_HEARTBEAT_URL="+echo.URL+"/planted-heartbeat",
 		"MBX_EVIDENCE=on", "MBX_EVIDENCE_SINK=clickhouse", "MBX_EVIDENCE_CLICKHOUSE_DSN=http://relay:planted-password@"+echo.Listener.Addr().String()+"/db",
-		`MBX_ALERTS={"channels":{"ops":{"type":"webhook","url":"`+echo.URL+`/planted-webhook","secret":"planted-signing-secret"}}}`)
+		`MBX_ALERTS={"channels":{"ops":{"type":"webhook","url":"`+echo.URL+`/planted-webhook","secret":"whsec_plantedplantedplantedplanted0000"}}}`)
 	r.key = key.Public()
 	r.serveHosts()
 	id, envelope := r.alpha.Envelope(r.beta.Host, "planted-subject", "planted-body")

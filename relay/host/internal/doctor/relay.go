@@ -141,7 +141,8 @@ func (c *checker) reportRefusal(r *hostdb.Relay, row hostdb.Session, waiting int
 	case row.Reason == wire.ReasonRejected:
 		fix = "ask the relay's operator to approve this host" + own + "; an invite does not undo a rejection"
 	case r.State == hostdb.RelayDenied:
-		fix = "ask the relay's operator or the account's administrator to unblock this host" + own + "; mail over the LAN is not affected"
+		fix = "ask the relay's operator or the account's administrator to unblock this host" + own + "; mail over the LAN is not affected; " +
+			"mail that the operator discards is reported after the block; to stop waiting mail, see agentmbx cancel -h"
 	case r.State == hostdb.RelayNoToken || r.State == hostdb.RelayKeysUnavailable || row.Reason != "" && r.State == hostdb.RelayEnrolFailed:
 		fix = c.tokenFix(r.URL, row.Source, row.Reason)
 	}

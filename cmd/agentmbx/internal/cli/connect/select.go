@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // AddSelection adds --context to every command under cmd that has --store-dir, apart from
@@ -35,13 +36,26 @@ func AddSelection(cmd *cobra.Command, except ...*cobra.Command) {
 	cmd.Flags().String("context", "", "`name` of the relay's context, instead of the current one (or set "+config.EnvContext+")")
 	run := cmd.RunE
 	cmd.RunE = func(called *cobra.Command, args []string) error {
+		named := cmd.Flags().Changed("context")
 		if err := applySelection(cmd); err != nil {
 			return err
 		}
 		if cmd.Flag("url") == nil { // a restore or a rekey has its own advice
 			return run(called, args)
 		}
-		return api.ExplainOutcome(run(called, args))
+		err := api.ExplainOutcome(run(called, args))
+		suggestsCommands := cmd.Name() == "conditions" || cmd.Name() == "overview" || cmdutil.ExitCode(err) == cmdutil.CodeUnhealthy || errors.Is(err, store.ErrUnknownOutcome)
+		if name := flagValue(cmd, "context"); named && name != "" && suggestsCommands {
+			printNote(cmd, "add --context "+name+" to any suggested command")
+		}
+		return err
+	}
+}
+
+// printNote prints on stderr, unless a program may read a JSON error there.
+func printNote(cmd *cobra.Command, text string) {
+	if flagValue(cmd, "json") != "true" && flagValue(cmd, "json-lines") != "true" {
+		cmd.PrintErrln("note:", cmdutil.Printable(text))
 	}
 }
 
@@ -99,9 +113,7 @@ func selectRelay(cmd *cobra.Command) (c config.Context, from string, err error) 
 	name, url := getenv(config.EnvContext), getenv(config.EnvAdminURL)
 	switch {
 	case slices.Equal(given, []string{"context", "store-dir"}):
-		if flagValue(cmd, "json") != "true" {
-			cmd.PrintErrln("note: --store-dir overrides --context")
-		}
+		printNote(cmd, "--store-dir overrides --context")
 		cmd.Flag("context").Changed = false // so that nothing names the context
 		return c, "", nil
 	case len(given) > 1:
@@ -126,7 +138,7 @@ func selectRelay(cmd *cobra.Command) (c config.Context, from string, err error) 
 		return c, "", err
 	}
 	if name == "" {
-		return selectCurrent(all)
+		return selectCurrent(cmd, all)
 	}
 	from = cmp.Or(from, config.EnvContext)
 	if c, err = all.Find(name); err != nil {
@@ -144,11 +156,13 @@ func overridesURLVariable(cmd *cobra.Command) bool {
 
 // selectCurrent is the last step of selectRelay. A script may rely on a variable that locates
 // a store, and the operator on the current context, so neither overrides the other.
-func selectCurrent(all config.Contexts) (c config.Context, from string, err error) {
+func selectCurrent(cmd *cobra.Command, all config.Contexts) (c config.Context, from string, err error) {
 	dir, database := getenv("MBX_RELAY_DIR"), databaseVariable()
 	if all.Current == "" {
 		if dir+database == "" && config.SudoUserHasContext() {
 			err = cmdutil.Refused(errors.New("your current context does not apply under sudo: run the command without sudo, or give --store-dir"))
+		} else if dir+database == "" && len(all.List) > 0 {
+			printNote(cmd, "no context is selected, so this uses the store on this machine: see agentmbx relay context use -h")
 		}
 		return c, "", err
 	}

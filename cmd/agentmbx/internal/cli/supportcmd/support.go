@@ -115,6 +115,9 @@ func (b *bundle) collectFrom(ctx context.Context, e cmdutil.Streams, svc admin.S
 		}
 		return process.Diagnostics(ctx, admin.Action{Actor: cmdutil.Actor()})
 	})
+	if errors.Is(processErr, admin.ErrRefused) {
+		processErr = fmt.Errorf("this part requires full access (%w)", processErr)
+	}
 	b.addJSON("version.json", "version and commit of the relay", d.Version, processErr)
 	b.addJSON("settings.json", "the relay's settings, with secrets masked", d.Settings, processErr)
 	b.add("process.log", "the last lines that the process logged", []byte(d.Log), processErr)
