@@ -34,7 +34,11 @@ func TestRekey(t *testing.T) {
 	at := time.Date(2026, 12, 1, 10, 0, 0, 0, time.UTC)
 	host, other := storetest.Key("host"), storetest.Key("other")
 	notice := func(id string) store.Item {
-		id, body := wire.MakeExpiryNotice(old, id, other, at, at.Add(time.Hour))
+		sign := wire.MakeExpiryNotice
+		if id == "queued" {
+			sign = wire.MakeDiscardNotice
+		}
+		id, body := sign(old, id, other, at, at.Add(time.Hour))
 		return store.Item{Target: host, Kind: store.KindExpired, ID: id, Sender: old.Public(), Hash: wire.Hash(body), Size: int64(len(body)),
 			AcceptedAt: at, ExpiresAt: at.Add(1000 * time.Hour), Wire: body}
 	}
@@ -96,7 +100,7 @@ func TestRekey(t *testing.T) {
 			}
 			n, err := wire.ParseExpiryNotice(it.Wire, next.Public())
 			if it.ID == notice("queued").ID || it.ID == notice("held").ID {
-				if err != nil || n.ID() != it.ID || !n.AcceptedAt.Equal(at) || !n.ExpiredAt.Equal(at.Add(time.Hour)) {
+				if err != nil || n.ID() != it.ID || n.Discarded != (n.ItemID == "queued") || !n.AcceptedAt.Equal(at) || !n.ExpiredAt.Equal(at.Add(time.Hour)) {
 					t.Errorf("%s: got %+v, %v; want the same notice by the new key", it.ID, n, err)
 				}
 			}

@@ -71,7 +71,11 @@ func noticesAfter(t *tables.Tx, last store.Item, held bool, from wire.PublicKey)
 func signNotice(t *tables.Tx, it store.Item, held bool, from wire.PublicKey, to wire.PrivateKey, result *Receipt) error {
 	body := it.Wire
 	if n, err := wire.ParseExpiryNotice(it.Wire, from); err == nil {
-		_, body = wire.MakeExpiryNotice(to, n.ItemID, n.Target, n.AcceptedAt, n.ExpiredAt)
+		sign := wire.MakeExpiryNotice
+		if n.Discarded {
+			sign = wire.MakeDiscardNotice
+		}
+		_, body = sign(to, n.ItemID, n.Target, n.AcceptedAt, n.ExpiredAt)
 		result.Notices++
 	} else if errors.Is(err, wire.ErrMalformed) || errors.Is(err, wire.ErrBadSignature) {
 		result.NoticesLeft++
