@@ -10,6 +10,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -88,6 +89,6 @@ func TellOtherKey(ctx context.Context, st jobs.Store, given, own wire.PublicKey,
 	return st.Update(ctx, func(tx store.Tx) error {
 		return alerting.RaiseIn(tx, now, alerting.Known(health.Condition{Kind: &health.Kind{Alert: alertKeyMismatch}, Subject: given.Fingerprint(),
 			Cause: fmt.Sprintf("a start at %s was refused: it used the relay key %s, but the store belongs to %s; the relay is now running with the correct key",
-				wire.FormatTime(now), given.Fingerprint(), own.Fingerprint())}))
+				display.Time(now), given.Fingerprint(), own.Fingerprint())}))
 	})
 }

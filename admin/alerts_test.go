@@ -368,7 +368,7 @@ func TestAlertOfACrash(t *testing.T) {
 	r.run(admin.JobHeartbeat, nil)
 	r.advance(time.Hour)
 	start()
-	r.wantAlerts(t, "after a crash", "crashed: the relay that started at 2026-10-02T12:00:00.000Z (test) did not stop cleanly: it crashed, failed or was killed at 2026-10-02T12:01:00.000Z or soon after")
+	r.wantAlerts(t, "after a crash", "crashed: the relay that started at 2026-10-02T12:00:00Z (test) did not stop cleanly: it crashed, failed or was killed at 2026-10-02T12:01:00Z or soon after")
 	r.advance(time.Hour)
 	r.write(func(tx store.Tx) error { return tx.AppendLog(r.clock(), "restore", []byte("{}")) })
 	start()

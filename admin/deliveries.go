@@ -10,6 +10,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -152,5 +153,5 @@ func describeUnresolved(counts map[string]int64, since time.Time) string {
 	if n := counts[store.DeliveryFailed]; n > 0 {
 		what = append(what, fmt.Sprintf("%d failed", n))
 	}
-	return fmt.Sprintf("unresolved alert deliveries: %s, the oldest since %s; see: agentmbx relay admin alerts", strings.Join(what, " and "), wire.FormatTime(since))
+	return fmt.Sprintf("unresolved alert deliveries: %s, the oldest since %s; see: agentmbx relay admin alerts", strings.Join(what, " and "), display.Time(since))
 }

@@ -222,7 +222,7 @@ func TestStatusOfDeliveries(t *testing.T) {
 		return errors.Join(tx.PutDelivery(late), tx.PutDelivery(failed))
 	})
 	s, err = r.Status(t.Context())
-	want := "unresolved alert deliveries: 1 to review and 1 failed, the oldest since 2026-10-02T12:00:00.000Z; see: agentmbx relay admin alerts"
+	want := "unresolved alert deliveries: 1 to review and 1 failed, the oldest since 2026-10-02T12:00:00Z; see: agentmbx relay admin alerts"
 	if err != nil || s.Deliveries[store.DeliveryReview] != 1 || s.Waiting == nil || s.Waiting.ID != "a" || !slices.Equal(s.Problems, []string{want}) {
 		t.Errorf("got %+v, %v; want both, the failed one first", s, err)
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/leader"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Issuer fetches keys and deny lists from the accounts issuer of a hosted relay.
@@ -124,7 +124,7 @@ func (i *issuerSync) listConditions(s Status) (found []health.Condition) {
 		// it. Mention it only if the cause is unknown.
 		found = append(found, health.IssuerUnusable.When(text+"; "+cmp.Or(bad, "check that the relay can reach "+st.URL)))
 	case bad != "":
-		found = append(found, health.IssuerFailing.When(fmt.Sprintf("cannot fetch the keys of the accounts issuer since %s: %s", wire.FormatTime(st.TroubleAt), st.Trouble)))
+		found = append(found, health.IssuerFailing.When(fmt.Sprintf("cannot fetch the keys of the accounts issuer since %s: %s", display.Time(st.TroubleAt), st.Trouble)))
 	}
 	if age, why := i.denyListAge(s); age > maxDenyListAge {
 		text := fmt.Sprintf("the deny list has not been fetched for %s", age.Round(time.Minute))

@@ -154,7 +154,7 @@ func TestIssuerProblems(t *testing.T) {
 		{"well", func(*rig, *fakeIssuer) {}, nil, nil},
 		{"the last fetch failed", func(r *rig, f *fakeIssuer) {
 			f.state.Trouble, f.state.TroubleAt = "500 Internal Server Error", r.clock()
-		}, []string{"cannot fetch the keys of the accounts issuer since 2026-10-02T12:00:00.000Z: 500 Internal Server Error"}, []string{bad}},
+		}, []string{"cannot fetch the keys of the accounts issuer since 2026-10-02T12:00:00Z: 500 Internal Server Error"}, []string{bad}},
 		{"never fetched", func(_ *rig, f *fakeIssuer) { f.state = relay.IssuerState{URL: "https://x"} },
 			[]string{"new hosts are refused: the keys of the accounts issuer were never fetched; check that the relay can reach https://x"}, []string{tooOld}},
 		{"fetched too long ago", func(r *rig, f *fakeIssuer) {

@@ -8,9 +8,9 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // servingState names the state row that exists while a relay serves the store.
@@ -90,10 +90,10 @@ func describeCrash(r store.Reader) (string, error) {
 	if last, err := r.Log("restore", 0, 1); err != nil || len(last) > 0 && last[0].At.After(was.Since) {
 		return "", err
 	}
-	text := fmt.Sprintf("the relay that started at %s (%s) did not stop cleanly: it crashed, failed or was killed", wire.FormatTime(was.Since), was.Version)
+	text := fmt.Sprintf("the relay that started at %s (%s) did not stop cleanly: it crashed, failed or was killed", display.Time(was.Since), was.Version)
 	beat, err := r.LastRun(JobHeartbeat, store.OutcomeOK)
 	if err == nil && beat.StartedAt.After(was.Since) {
-		text += " at " + wire.FormatTime(beat.StartedAt) + " or soon after"
+		text += " at " + display.Time(beat.StartedAt) + " or soon after"
 	} else if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return "", err
 	}

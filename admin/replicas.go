@@ -15,7 +15,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Values of Status.Backend.
@@ -135,7 +134,7 @@ func (rs *replicaSet) removeDeadReplicas(tx store.Tx, shared store.SharedTx) err
 			continue
 		}
 		text := fmt.Sprintf("the replica %s that started at %s (%s) did not stop cleanly: it crashed, hung, was killed or lost the database at %s or soon after; see: agentmbx relay admin replicas",
-			p.Name, wire.FormatTime(p.StartedAt), p.Version, wire.FormatTime(p.LastSeen))
+			p.Name, display.Time(p.StartedAt), p.Version, display.Time(p.LastSeen))
 		if err := recordCrash(tx, storeio.Time(rs.o.Now()), p.Name, text); err != nil {
 			return err
 		}

@@ -213,7 +213,7 @@ func (v *snapshot) diagnoseMissing(t Trace, notices []store.Copy) (string, error
 	case len(restores) > 0 && v.now.Sub(restores[0].At) < horizon:
 		text += fmt.Sprintf(", and the restore at %s lost any mail newer than its backup", display.Time(restores[0].At))
 	case !wire.ValidID(t.ID):
-		text += ", and a message ID has 26 letters and digits"
+		text += ", and a message ID has 26 letters and digits (without one, search by sender, target or time)"
 	}
 	return text + ": run agentmbx sent on the sender.", err
 }

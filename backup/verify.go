@@ -16,6 +16,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -288,7 +289,7 @@ func (v *verification) checkFile() error {
 	if st.Size() == 0 {
 		return v.failCheck(CheckFile, "it is empty")
 	}
-	v.passCheck(CheckFile, "%d bytes", st.Size())
+	v.passCheck(CheckFile, "%s", display.Size(st.Size()))
 	return nil
 }
 
@@ -297,7 +298,7 @@ func (v *verification) checkManifest() error {
 	switch {
 	case err == nil:
 		v.result.Receipt = &r
-		v.passCheck(CheckReceipt, "the manifest is dated %s, backup number %d", wire.FormatTime(r.At), r.N)
+		v.passCheck(CheckReceipt, "the manifest is dated %s, backup number %d", display.Time(r.At), r.N)
 	case errors.Is(err, fs.ErrNotExist):
 		v.passCheck(CheckReceipt, "the file has no manifest")
 	case errors.As(err, new(*fs.PathError)):
@@ -382,7 +383,7 @@ func (v *verification) checkDecryption(open func(plain io.Writer) error) error {
 	if r := v.result.Receipt; r != nil && r.Encrypted && r.PlainSHA256 != sum.hex() {
 		_ = v.failCheck(CheckDecrypt, "the decrypted file has SHA-256 %s; the manifest says %s", sum.hex(), r.PlainSHA256)
 	} else {
-		v.passCheck(CheckDecrypt, "%d bytes", sum.n)
+		v.passCheck(CheckDecrypt, "%s", display.Size(sum.n))
 	}
 	return nil
 }

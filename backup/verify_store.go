@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -223,8 +224,8 @@ func (v *verification) reportAge() {
 	}
 	age := v.Now().Sub(at)
 	if age < -wire.MaxAhead {
-		v.passCheck(CheckDate, "WARNING: %s is in the future: a clock was or is wrong", wire.FormatTime(at))
+		v.passCheck(CheckDate, "WARNING: %s is in the future: a clock was or is wrong", display.Time(at))
 		return
 	}
-	v.passCheck(CheckDate, "%s, %s ago", wire.FormatTime(at), max(age, 0).Round(time.Second))
+	v.passCheck(CheckDate, "%s, %s ago", display.Time(at), max(age, 0).Round(time.Second))
 }

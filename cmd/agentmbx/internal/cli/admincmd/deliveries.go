@@ -56,7 +56,11 @@ func listDeliveries(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Delivery], error) {
 				f.Paging = p
-				return svc.Deliveries(ctx, f)
+				page, err := svc.Deliveries(ctx, f)
+				if err == nil && len(page.Items) == 0 && p.After+page.Next+f.State+f.Channel == "" {
+					connect.PrintNote(cmd, "only alerts for a configured channel are listed; for all problems, see agentmbx relay admin log")
+				}
+				return page, err
 			},
 		}, nil
 	})

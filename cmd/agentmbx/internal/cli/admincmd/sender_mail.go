@@ -34,7 +34,7 @@ func changeSenderMail(ctx context.Context, e cmdutil.Streams, svc admin.Service,
 	}
 	plan := fmt.Sprintf("%s all %s mail from %s", d.verb, d.selects, hostLabel(h.Host))
 	if p.Block {
-		plan = fmt.Sprintf("block %s %s, and %s all mail from it", hostLabel(h.Host), untilText(p.Until, "unblocked"), d.verb)
+		plan = fmt.Sprintf("block %s %s, and %s all mail and receipts from it", hostLabel(h.Host), untilText(p.Until, "unblocked"), d.verb)
 	}
 	if err := f.Confirm(e, plan+": now "+r.Summary(), strings.Fields(d.confirmWord)...); err != nil {
 		return nil, err

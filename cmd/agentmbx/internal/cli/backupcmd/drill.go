@@ -71,7 +71,10 @@ func BindDrill(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 		if at.Remote() {
 			noteRemoteFile(e, at, a.File)
 			return at.With(ctx, e, func(svc admin.Service) error {
-				list, _ := svc.Backups(ctx) // without it, FILE is a path
+				list, err := svc.Backups(ctx)
+				if name := cmp.Or(args...); err != nil && name == filepath.Base(name) { // a path needs no listing
+					return cmdutil.AdminError(err)
+				}
 				if listed, err := admin.FindBackup(list, cmp.Or(args...)); err == nil {
 					a.File = listed.Path
 				}

@@ -46,14 +46,14 @@ func AddSelection(cmd *cobra.Command, except ...*cobra.Command) {
 		err := api.ExplainOutcome(run(called, args))
 		suggestsCommands := cmd.Name() == "conditions" || cmd.Name() == "overview" || cmdutil.ExitCode(err) == cmdutil.CodeUnhealthy || errors.Is(err, store.ErrUnknownOutcome)
 		if name := flagValue(cmd, "context"); named && name != "" && suggestsCommands {
-			printNote(cmd, "add --context "+name+" to any suggested command")
+			PrintNote(cmd, "add --context "+name+" to any suggested command")
 		}
 		return err
 	}
 }
 
-// printNote prints on stderr, unless a program may read a JSON error there.
-func printNote(cmd *cobra.Command, text string) {
+// PrintNote prints on stderr, unless a program may read a JSON error there.
+func PrintNote(cmd *cobra.Command, text string) {
 	if flagValue(cmd, "json") != "true" && flagValue(cmd, "json-lines") != "true" {
 		cmd.PrintErrln("note:", cmdutil.Printable(text))
 	}
@@ -113,7 +113,7 @@ func selectRelay(cmd *cobra.Command) (c config.Context, from string, err error) 
 	name, url := getenv(config.EnvContext), getenv(config.EnvAdminURL)
 	switch {
 	case slices.Equal(given, []string{"context", "store-dir"}):
-		printNote(cmd, "--store-dir overrides --context")
+		PrintNote(cmd, "--store-dir overrides --context")
 		cmd.Flag("context").Changed = false // so that nothing names the context
 		return c, "", nil
 	case len(given) > 1:
@@ -162,7 +162,7 @@ func selectCurrent(cmd *cobra.Command, all config.Contexts) (c config.Context, f
 		if dir+database == "" && config.SudoUserHasContext() {
 			err = cmdutil.Refused(errors.New("your current context does not apply under sudo: run the command without sudo, or give --store-dir"))
 		} else if dir+database == "" && len(all.List) > 0 {
-			printNote(cmd, "no context is selected, so this uses the store on this machine: see agentmbx relay context use -h")
+			PrintNote(cmd, "no context is selected, so this uses the store on this machine: see agentmbx relay context use -h")
 		}
 		return c, "", err
 	}
