@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/oklog/ulid/v2"
-
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -83,10 +81,6 @@ func (c *Courier) SetSettings(s Settings) {
 
 // now returns the current time at the store's precision.
 func (c *Courier) now() time.Time { return c.options.Now().UTC().Truncate(time.Millisecond) }
-
-// newID returns an ID that sorts after all earlier IDs of this process. Deliveries that are
-// due at the same time are sent in ID order.
-func newID() string { return ulid.Make().String() }
 
 // Due reports whether a pass would have work to do at the given time. It does not wait for
 // a running pass.
