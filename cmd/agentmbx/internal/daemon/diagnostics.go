@@ -1,8 +1,10 @@
 package daemon
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
+	"os"
 	"runtime/pprof"
 	"strings"
 
@@ -15,7 +17,9 @@ func (x *liveRelay) diagnostics() (admin.Diagnostics, error) {
 	x.reloading.Lock() // a reload changes the reader
 	settings, settingsErr := json.Marshal(x.reader.Describe(x.currentSettings()))
 	x.reloading.Unlock()
-	version, versionErr := json.Marshal(cmdutil.ReadBuild())
+	build := cmdutil.ReadBuild()
+	build.Revision = cmp.Or(build.Revision, os.Getenv("RAILWAY_GIT_COMMIT_SHA")) // the image is built without git
+	version, versionErr := json.Marshal(build)
 	// Format 1 groups equal stacks and omits arguments, which could be parts of a key.
 	var stacks strings.Builder
 	stacksErr := pprof.Lookup("goroutine").WriteTo(&stacks, 1)

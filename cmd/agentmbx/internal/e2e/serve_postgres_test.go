@@ -256,6 +256,13 @@ func TestPostgresAdminAPIThroughAnyReplica(t *testing.T) {
 		t.Fatalf("got %+v, %v; want a cursor", first, err)
 	}
 	run("enrolments", "--after", first.Next).want(t, 0, "two")
+	run("tokens", "create", "oncall", "--out", token+".named").want(t, 0, "")
+	for _, code := range []int{0, 3} { // before and after its revocation
+		for _, replica := range backends {
+			run("queues", "--url", replica.String(), "--token-file", token+".named").want(t, code, "")
+		}
+		run("tokens", "revoke", "oncall", "--yes").want(t, 0, "revoked")
+	}
 }
 
 func TestPostgresLogFollowSurvivesAnOutage(t *testing.T) {

@@ -54,7 +54,7 @@ func TestSupportBundleHasNoSecret(t *testing.T) {
 	t.Cleanup(echo.Close)
 	key, address := newRelayKey(t), "127.0.0.1:"+quietPort(t)
 	configured, hash := newToken(t)
-	r := newBucketRelay(t, "MBX_RELAY_KEY="+key.Seed(), "MBX_LOG_LEVEL=debug", "MBX_BACKUP_KEEP=37",
+	r := newBucketRelay(t, "MBX_RELAY_KEY="+key.Seed(), "MBX_LOG_LEVEL=debug", "MBX_BACKUP_KEEP=37", "RAILWAY_GIT_COMMIT_SHA=0123abcd",
 		"MBX_ADMIN_LISTEN="+address, "MBX_ADMIN_TOKEN_SHA256="+hash, "MBX_HEARTBEAT_URL="+echo.URL+"/planted-heartbeat",
 		"MBX_EVIDENCE=on", "MBX_EVIDENCE_SINK=clickhouse", "MBX_EVIDENCE_CLICKHOUSE_DSN=http://relay:planted-password@"+echo.Listener.Addr().String()+"/db",
 		`MBX_ALERTS={"channels":{"ops":{"type":"webhook","url":"`+echo.URL+`/planted-webhook","secret":"whsec_plantedplantedplantedplanted0000"}}}`)
@@ -100,7 +100,7 @@ func TestSupportBundleHasNoSecret(t *testing.T) {
 	const all = " job-runs.json metrics.txt process.log relay-log.json settings.json stacks.txt status.json version.json"
 	files := check(all, "--url", "http://"+address, "--token-file", configured)
 	for name, want := range map[string]string{"settings.json": `"37"`, "relay-log.json": "it leaks ***", "process.log": "op=hold",
-		"job-runs.json": `"backup"`, "stacks.txt": "internal/daemon", "metrics.txt": "# TYPE", "version.json": `"platform"`, "status.json": `"ready"`} {
+		"job-runs.json": `"backup"`, "stacks.txt": "internal/daemon", "metrics.txt": "# TYPE", "version.json": `"revision"`, "status.json": `"ready"`} {
 		if !strings.Contains(files[name], want) {
 			t.Errorf("%s lacks %q", name, want)
 		}

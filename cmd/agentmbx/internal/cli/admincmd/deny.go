@@ -72,7 +72,8 @@ The denial lasts until you remove it, unless you pass --for or --until.
 
 A denied host cannot enrol, push or pull, and its open requests end immediately. It
 receives the reason, and its mail stays queued. --host takes a name, a fingerprint or
-a key; use one of the last two for a host that has not enrolled yet.`,
+a key; use one of the last two for a host that has not enrolled yet. For an enrolled
+host, prefer "agentmbx relay admin hosts block".`,
 		Example: `  agentmbx relay admin deny add --client-id laptop-7 --for 24h --reason "stolen" --yes
   agentmbx relay admin deny add --host 1f3a-09bc-77d0-e214 --reason "flooding" --dry-run`,
 		Args: cmdutil.NArgs(0, 0, ""),

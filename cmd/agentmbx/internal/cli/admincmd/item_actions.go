@@ -67,6 +67,8 @@ func newItemAction(e cmdutil.Streams, parent string, d itemAction) *cobra.Comman
 	source := "quarantine list --kind held"
 	if d.verb == holdAction.verb {
 		source = "items list --sender desktop"
+	} else if parent == "items" {
+		d.long += "\n\nPrefer \"agentmbx relay admin quarantine " + d.verb + "\", which does the same."
 	}
 	cmd := &cobra.Command{
 		Use:   d.verb + " {TARGET SEQ... | --sender HOST | -}",
