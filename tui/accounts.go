@@ -88,7 +88,7 @@ func blockAccountDialog(p pane, rows []admin.Account) dialog {
 }
 
 func unblockAccountDialog(p pane, rows []admin.Account) dialog {
-	return accountDialog(p, rows[0], dialog{title: "Unblock this account?",
+	return accountDialog(p, rows[0], dialog{title: "Unblock this account?", reasonOptional: true,
 		lines: []string{"Its hosts can connect again. Revoked keys stay revoked."}}, admin.AccountWriter.UnblockAccount, accountResult("unblocked"))
 }
 

@@ -25,7 +25,7 @@ func newAlerts(p pane, filter string) screen {
 
 // alertsSpec lists the alert deliveries in a state, or all of them if state is empty.
 func alertsSpec(p pane, state string) listSpec[admin.Delivery] {
-	caption, empty := "all alerts, newest first", "no alerts yet"
+	caption, empty := "all alerts, newest first", "no alerts yet: they are listed only once a channel is configured. For problems, see :conditions and the log (7)."
 	if state != "" {
 		caption, empty = "alerts in state "+state+", newest first", "no alerts in state "+state
 	}

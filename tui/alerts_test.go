@@ -180,7 +180,7 @@ func TestJourneyUnconfirmedAlert(t *testing.T) {
 		r.advance(time.Second)
 	}
 
-	r.showTab(atQuarantine).press("e").sees("no alerts yet").press("t").types("opps").press("enter", "y").sees("no such channel")
+	r.showTab(atQuarantine).press("e").sees("no alerts yet", "once a channel is configured", ":conditions and the log").press("t").types("opps").press("enter", "y").sees("no such channel")
 	r.press("t").types("ops").press("enter", "y").sees("test queued for ops", "pending")
 	pass()
 	r.sees("needs-review").showTab(atOverview).sees("2 ALARMS", "an alert channel does not work: ops", "! 1 unconfirmed, waiting 1s: see Quarantine (4)")

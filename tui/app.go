@@ -9,6 +9,7 @@ import (
 	tea "github.com/charmbracelet/bubbletea"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
@@ -40,6 +41,7 @@ type app struct {
 	statusRequestErr  error // error from the last status request
 	statusText        string
 	statusIsError     bool // errors stay until esc, a change of screen, a dialog or a new message
+	statusIsOutcome   bool // the text reports a write, so a failed refresh does not replace it
 	statusIsOffline   bool // the text is a connection error, which is cleared on reconnection
 }
 
@@ -91,6 +93,9 @@ func newApp(o Options) app {
 // newSession returns an app that knows nothing about its relay yet. Its tabs' IDs start at firstID.
 func newSession(o Options, contexts []Context, firstID int) app {
 	d := env{contexts: contexts, relayName: o.relayName(), svc: o.Service, actor: o.Actor, storeDir: o.StoreDir, schedule: o.schedule}
+	if _, saved := findByID(o.Contexts, o.Context, contextName); saved {
+		d.contextFlag = "--context " + input.ShellQuote(o.Context)
+	}
 	if o.Colour {
 		d.theme = &widget.Theme{}
 	}
@@ -141,6 +146,7 @@ func (m app) handleMsg(msg tea.Msg) (app, tea.Cmd) {
 	case searchMsg:
 		return m.handleSearchResult(msg)
 	case statusMsg:
+		m = m.clearHintOnFailure(m.statusRequestErr, msg.err)
 		m.statusInFlight, m.statusRequestErr = false, msg.err
 		m = m.trackConnection(msg, msg.at)
 		if msg.err == nil {
@@ -210,6 +216,7 @@ func (m app) handleTabMsg(msg tabMsg) (app, tea.Cmd) {
 	switch v := msg.msg.(type) {
 	case doneMsg:
 		m = m.reportOutcome(v, msg.at)
+		m.statusIsOutcome = !v.isHint
 	case pendingWritesMsg:
 		m.pendingWrites += int(v)
 		return m, nil
@@ -227,7 +234,7 @@ func (m app) handleTabMsg(msg tabMsg) (app, tea.Cmd) {
 		if i != m.current || m.isTyping() { // the operator has moved on
 			return m, nil
 		}
-		return m.setStatus(v.hint, nil).pushScreen(v.open(m.newPane(), v.arg))
+		return m.setStatus(m.withContextFlag(v.hint), nil).pushScreen(v.open(m.newPane(), v.arg))
 	case jumpMsg:
 		if next, cmd, ok := m.openByName(v.name, v.arg); ok {
 			return next, cmd
@@ -240,6 +247,7 @@ func (m app) handleTabMsg(msg tabMsg) (app, tea.Cmd) {
 	}
 	if err := errorOf(msg.msg); err != nil && !(m.isDisconnected(err) && isRunPoll(msg.msg)) {
 		m = m.setStatus("", err)
+		_, m.statusIsOutcome = msg.msg.(runMsg)
 	}
 	return m.sendToTab(i, msg.msg)
 }
@@ -264,6 +272,7 @@ func isRunPoll(msg tea.Msg) bool {
 // setStatus displays text in the status line, or err if it is not nil.
 func (m app) setStatus(text string, err error) app {
 	m.statusText, m.statusIsError, m.statusIsOffline = widget.Sanitise(text), err != nil, m.isDisconnected(err)
+	m.statusIsOutcome = false
 	if err == nil {
 		return m
 	}

@@ -68,6 +68,9 @@ func (m app) handleLoad(msg loadMsg) (app, tea.Cmd) {
 	if i < 0 {
 		return m, nil
 	}
+	if i == m.current {
+		m = m.clearHintOnFailure(m.tabs[i].err, err)
+	}
 	m = m.withTab(i, func(t *tab) {
 		t.loading, t.err = false, err
 		if err == nil {
@@ -93,4 +96,12 @@ func (m app) handleLoad(msg loadMsg) (app, tea.Cmd) {
 		m, again = m.loadTab(i)
 	}
 	return m, tea.Batch(known, cmd, again)
+}
+
+// clearHintOnFailure frees the status line for the error of a request that has begun to fail.
+func (m app) clearHintOnFailure(previous, err error) app {
+	if previous != nil || err == nil || m.statusIsOutcome {
+		return m
+	}
+	return m.setStatus("", nil)
 }

@@ -104,7 +104,7 @@ func joinAction(verb, on, state string, decide decideFunc) rowAction[relay.JoinR
 		key: widget.Bind(strings.ToLower(verb), on), many: true,
 		applies: func(j relay.JoinRequest) bool { return j.State != state },
 		dialog: func(p pane, rows []relay.JoinRequest) dialog {
-			d := dialog{title: fmt.Sprintf("%s %s?", verb, countOf(len(rows), "host")), needsReason: true}
+			d := dialog{title: fmt.Sprintf("%s %s?", verb, countOf(len(rows), "host")), needsReason: true, reasonOptional: state == relay.StateApproved}
 			var hosts []string
 			names := map[wire.PublicKey]string{}
 			for _, j := range rows {
@@ -123,7 +123,7 @@ func joinAction(verb, on, state string, decide decideFunc) rowAction[relay.JoinR
 }
 
 func approveKeyDialog(p pane, _ []relay.JoinRequest) dialog {
-	return dialog{title: "Approve a key in advance?", needsReason: true,
+	return dialog{title: "Approve a key in advance?", needsReason: true, reasonOptional: true,
 		lines:     []string{"The host with this key can then enrol. To get the key, run agentmbx doctor --json on the host and copy host_pubkey."},
 		fields:    []formField{{label: "key", required: true}},
 		onConfirm: submitDecision(p, admin.ApprovalWriter.Approve, nil, func(d dialog) []string { return []string{d.fieldValue("key")} }),
@@ -181,7 +181,7 @@ func newInvites(p pane, filter string) screen {
 }
 
 func createInviteDialog(p pane, _ []relay.Invite) dialog {
-	return dialog{title: "Create an invite?", needsReason: true,
+	return dialog{title: "Create an invite?", needsReason: true, reasonOptional: true,
 		lines:    []string{"Anyone with its token can enrol a host until it is used up, expires or is revoked."},
 		fields:   []formField{{label: "uses", hint: "default 1"}, {label: "expires", hint: "default 24h"}},
 		validate: func(d dialog) error { _, err := parseInviteForm(d); return err },

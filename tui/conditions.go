@@ -24,7 +24,7 @@ func newConditions(p pane, filter string) screen {
 		},
 		id: conditionID,
 		row: func(now time.Time, c admin.Condition) widget.Row {
-			return widget.Row{Alarm: c.Severity != admin.SeverityNotice, Cells: []string{c.ID, c.Severity, formatAge(now, c.Since), c.Cause}}
+			return widget.Row{Alarm: c.Severity != admin.SeverityNotice, Cells: []string{c.ID, c.Severity, formatAge(now, c.Since), p.withContextFlag(c.Cause)}}
 		},
 		actions: []rowAction[admin.Condition]{
 			{key: keys.Open, run: p.openSubject},
@@ -42,14 +42,14 @@ func newConditions(p pane, filter string) screen {
 
 func conditionID(c admin.Condition) string { return c.Replica + " " + c.ID + " " + c.Subject }
 
-func conditionDetails(now time.Time, c admin.Condition) []detailRow {
+func (p pane) conditionDetails(c admin.Condition) []detailRow {
 	return slices.DeleteFunc([]detailRow{
 		{label: "condition", text: c.ID},
 		{label: "severity", text: c.Severity, alarm: c.Severity != admin.SeverityNotice},
 		{label: "replica", text: c.Replica},
-		{label: "since", text: formatTimeAndAge(now, c.Since)},
-		{label: "cause", text: c.Cause},
-		{label: "next step", text: c.Next},
+		{label: "since", text: formatTimeAndAge(p.now, c.Since)},
+		{label: "cause", text: p.withContextFlag(c.Cause)},
+		{label: "next step", text: p.withContextFlag(c.Next)},
 	}, func(r detailRow) bool { return r.text == "" })
 }
 
@@ -59,7 +59,7 @@ func describeCondition(c admin.Condition) openMsg {
 		return newDetailScreen(p, detailSpec[admin.Condition]{
 			title: "Condition", initial: &c, removable: true,
 			lines: func(m detailScreen[admin.Condition], w, _ int) []string {
-				return drawDetailRows(m.theme, conditionDetails(m.now, c), w)
+				return drawDetailRows(m.theme, m.conditionDetails(c), w)
 			},
 			actions: []rowAction[admin.Condition]{{key: widget.Bind("acknowledge", "a"), dialog: acknowledgeDialog,
 				applies: func(c admin.Condition) bool { return c.ID == "recovery-degraded" }}},
@@ -69,7 +69,7 @@ func describeCondition(c admin.Condition) openMsg {
 
 func acknowledgeDialog(p pane, rows []admin.Condition) dialog {
 	id := rows[0].ID
-	return dialog{title: "Acknowledge " + id + "?", needsReason: true,
+	return dialog{title: "Acknowledge " + id + "?", needsReason: true, reasonOptional: true,
 		lines: []string{"This ends the condition. First check the revocations and blocks in Hosts (3)."},
 		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
 			_, err := callWriter(ctx, p.svc, admin.Acknowledger.Acknowledge, admin.AcknowledgeAction{Action: a, ID: id})

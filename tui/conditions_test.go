@@ -5,9 +5,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 // Every condition opens a screen that loads, and one q returns to the overview.
@@ -54,4 +57,43 @@ func TestOverviewReachesEveryLink(t *testing.T) {
 		}
 		s.press("g").sees("▸! problem 0")
 	}
+}
+
+// newDegradedRelay returns a relay that has the condition recovery-degraded.
+func newDegradedRelay(t *testing.T) *realRelay {
+	r := newRealRelay(t)
+	err := r.store.Update(t.Context(), func(tx store.Tx) error {
+		return tx.AppendLog(r.now, "restore", mustJSON(backup.RestoreReceipt{To: "epoch", Degraded: []string{"revocations are missing"}}))
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+func TestDegradedRecoveryIsAcknowledged(t *testing.T) {
+	t.Parallel()
+	r := newDegradedRelay(t)
+	r.command("conditions recovery").press("enter", "a", "esc", "esc", "r").sees("recovery-degraded")
+	r.press("enter", "a").sees("Acknowledge recovery-degraded?").types("hosts checked").press("enter", "y")
+	r.sees("acknowledged recovery-degraded").lacks("a acknowledge").command("conditions").lacks("recovery-degraded")
+	if got := r.lastLogEntry("acknowledge"); !strings.Contains(got, "hosts checked") {
+		t.Errorf("got log entry %s; want the reason in it", got)
+	}
+}
+
+func TestSuggestedCommandNamesTheContext(t *testing.T) {
+	t.Parallel()
+	r, f := newDegradedRelay(t), newFullService()
+	f.overview.Problems = []string{"run: agentmbx relay backup"}
+	s := newDriver(t, r.local, func(o *Options) {
+		o.Contexts = []Context{
+			{Name: "prod", Connect: func() (admin.Service, error) { return r.local, nil }},
+			{Name: "staging", Connect: func() (admin.Service, error) { return f, nil }},
+		}
+	})
+	s.resize(200, 40)
+	s.command("ctx prod").command("conditions recovery").press("d").sees("acknowledge recovery-degraded (use --context prod)")
+	s.command("ctx staging").sees("agentmbx relay backup (use --context staging)")
+	s.command("ctx /data").command("conditions recovery").press("d").sees("next step").lacks("--context")
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -148,4 +149,16 @@ func (p probe) describeHealth(now time.Time) (health, problem string) {
 		return strings.ToUpper(countOf(len(p.status.Problems), "alarm")), p.status.Problems[0]
 	}
 	return "healthy", ""
+}
+
+// contextCommand matches the suggested commands that act on the shell's current context.
+// A restore command is not one of them: its --store-dir overrides any context.
+var contextCommand = regexp.MustCompile(`agentmbx relay (admin|backup|config reload|drill|log|status|verify)\b`)
+
+// withContextFlag adds the flag that selects this relay to a text that suggests a command.
+func (d env) withContextFlag(text string) string {
+	if d.contextFlag == "" || !contextCommand.MatchString(text) {
+		return text
+	}
+	return text + " (use " + d.contextFlag + ")"
 }

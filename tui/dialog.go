@@ -18,17 +18,18 @@ import (
 // even if the list behind it changes. The default is to cancel. An irreversible action must
 // set confirmWord, so that a single key cannot trigger it.
 type dialog struct {
-	theme         *widget.Theme
-	relayName     string
-	title         string
-	lines         []string             // description of the action; the dialog sanitises it
-	confirmWord   string               // must be typed in full; if empty, y confirms
-	needsReason   bool                 // adds a required reason field
-	reasonHint    string               // appended to the hint "for the relay log"
-	defaultReason string               // used if the reason is left empty
-	fields        []formField          // additional inputs
-	validate      func(d dialog) error // checks the inputs; may be nil
-	onConfirm     func(d dialog) tea.Cmd
+	theme          *widget.Theme
+	relayName      string
+	title          string
+	lines          []string             // description of the action; the dialog sanitises it
+	confirmWord    string               // must be typed in full; if empty, y confirms
+	needsReason    bool                 // adds a required reason field
+	reasonOptional bool                 // that field may stay empty
+	reasonHint     string               // appended to the hint "for the relay log"
+	defaultReason  string               // used if the reason is left empty
+	fields         []formField          // additional inputs
+	validate       func(d dialog) error // checks the inputs; may be nil
+	onConfirm      func(d dialog) tea.Cmd
 	// moreLines, if set, fetches facts to add to lines once the dialog is open. The
 	// pointer identifies the dialog in the response.
 	moreLines *func(context.Context) ([]string, error)
@@ -156,7 +157,7 @@ func (d dialog) confirm() (dialog, tea.Cmd, bool) {
 			return d, nil, false
 		}
 	}
-	if d.needsReason && d.reason() == "" {
+	if d.needsReason && !d.reasonOptional && d.reason() == "" {
 		d.focus, d.warning = len(d.fields), "enter a reason; it is recorded in the relay log"
 		return d, nil, false
 	}
@@ -249,6 +250,8 @@ func (d dialog) formLines(w int) (lines []string, focus int) {
 		hint := "for the relay log" + d.reasonHint
 		if d.defaultReason != "" {
 			hint = fmt.Sprintf("default %q; %s", d.defaultReason, hint)
+		} else if d.reasonOptional {
+			hint = "optional; " + hint
 		}
 		ask(n, "reason: ", d.reasonText, hint)
 		n++

@@ -51,8 +51,14 @@ agentmbx relay admin --once                         print the seven tabs as text
 
 ':ctx' lists the relays that 'agentmbx relay context add' has saved, with their health.
 'enter' or ':ctx NAME' switches, and closes all screens, filters and marks. Other commands
-keep their context. The header and every dialog name the relay. You cannot switch while
-a change is in progress.
+keep their context, so a suggested command shows the '--context' to use. A restore command
+has '--store-dir' instead. The header and every dialog name the relay. You cannot switch
+while a change is in progress.
+
+## Find a message without its ID
+
+':trace sender:HOST target:HOST since:12h until:1h' lists accepted and rejected messages,
+newest first. Give any of the four filters. 'enter' opens a trace, and '/' changes the filter.
 
 ## End a flood
 
@@ -61,7 +67,7 @@ a change is in progress.
 2. Press 'B' to block the sender and hold its mail in every queue, or 'X' to block it and
    discard the mail. 'h' only holds, and 'b' only blocks.
 3. Check the plan. Press 'enter' for the reason "flood", and confirm. The block lasts 24 hours
-   unless you change its duration.
+   unless you change its duration. The row then shows 'blocked'.
 
 ## Mark rows
 

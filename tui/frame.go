@@ -178,6 +178,8 @@ func (m app) statusLines() []string {
 		text = "applying the change …"
 	case t.err != nil && !t.loadedAt.IsZero():
 		text, paint = fmt.Sprintf("✗ cannot refresh (last updated %s): %v", formatAgo(m.now, t.loadedAt), t.err), m.theme.Alarm
+	case t.err == nil && m.statusRequestErr != nil:
+		text, paint = "✗ cannot refresh the status: "+m.statusRequestErr.Error(), m.theme.Alarm
 	case strings.Contains(t.title(), " › "):
 		text = t.title()
 	}

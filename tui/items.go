@@ -21,7 +21,7 @@ import (
 type itemsScreen struct {
 	listScreen[admin.Item]
 	queue    admin.Queue
-	senders  listScreen[admin.Share] // displayed instead of the items if bySender is set
+	senders  listScreen[senderRow] // displayed instead of the items if bySender is set
 	bySender bool
 	sender   *admin.Host // the chosen sender
 }

@@ -24,8 +24,15 @@ const maxTimeWords = 6
 
 // parseLogQuery separates since:TIME, until:TIME, actor:NAME and host:NAME from the search text.
 func parseLogQuery(filter string, now time.Time) (q logQuery) {
-	times := map[string]*time.Time{"since": &q.scope.Since, "until": &q.scope.Until}
 	names := map[string]*string{"actor": &q.scope.Actor, "by": &q.scope.Actor, "host": &q.scope.Host}
+	q.text, q.err = parseScope(filter, now, names, &q.scope.Since, &q.scope.Until)
+	return q
+}
+
+// parseScope stores the values of since:TIME, until:TIME and NAME:VALUE for each of names,
+// and returns the other words. It continues after a malformed time.
+func parseScope(filter string, now time.Time, names map[string]*string, since, until *time.Time) (rest string, errTime error) {
+	times := map[string]*time.Time{"since": since, "until": until}
 	var text []string
 	for words := strings.Split(filter, " "); len(words) > 0; words = words[1:] {
 		name, value, found := strings.Cut(words[0], ":")
@@ -36,15 +43,14 @@ func parseLogQuery(filter string, now time.Time) (q logQuery) {
 			words[0] = value
 			at, n, err := parseLeadingTime(words, now)
 			if err != nil {
-				q.err = fmt.Errorf("%s is ignored: %w", name, err)
+				errTime = fmt.Errorf("%s is ignored: %w", name, err)
 			}
 			*times[name], words = at, words[n-1:]
 		default:
 			text = append(text, words[0])
 		}
 	}
-	q.text = strings.TrimSpace(strings.Join(text, " "))
-	return q
+	return strings.TrimSpace(strings.Join(text, " ")), errTime
 }
 
 // parseLeadingTime parses as many words as form a time, and returns their number, at least 1.

@@ -78,7 +78,7 @@ func (m logScreen) captionText() string {
 	}
 	s := "newest first · " + kind
 	if m.atLimit && !m.reachedOldest { // put the hint early, because the line may be truncated
-		s = "newest first · older: agentmbx relay log · " + kind
+		s = m.withContextFlag("newest first · older: agentmbx relay log") + " · " + kind
 	}
 	if n := len(m.entries); n > 0 {
 		s += fmt.Sprintf(" · %s loaded, back to %s", display.Count(n), formatTime(m.entries[n-1].At))

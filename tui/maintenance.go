@@ -35,7 +35,7 @@ func maintenanceAction(on bool, word string) rowAction[admin.Status] {
 			if on {
 				effect = "The relay refuses new mail until you turn this off, even after a restart. Senders retry later, and queued mail is still delivered."
 			}
-			return dialog{title: "Turn maintenance mode " + word + "?", lines: []string{effect}, needsReason: true,
+			return dialog{title: "Turn maintenance mode " + word + "?", lines: []string{effect}, needsReason: true, reasonOptional: !on,
 				onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
 					_, err := callWriter(ctx, p.svc, admin.MaintenanceSetter.SetMaintenance, admin.MaintenanceAction{Action: a, On: on})
 					return result{text: "maintenance mode is " + word}, err

@@ -63,7 +63,7 @@ func (m overview) drawAlarmsFrom(first, w, n int) (lines []string, end int) {
 		if end == m.selected {
 			prefix = "▸! "
 		}
-		for _, line := range widget.HangingIndent(prefix, widget.Wrap(problems[end], w-3, min(maxAlarmLines, free))) {
+		for _, line := range widget.HangingIndent(prefix, widget.Wrap(m.withContextFlag(problems[end]), w-3, min(maxAlarmLines, free))) {
 			lines = append(lines, m.theme.Alarm(widget.Truncate(line, w)))
 		}
 	}

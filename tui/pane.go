@@ -163,7 +163,7 @@ func (p pane) overlayDialog(base string, w, h int) string {
 
 // statusCmd returns a command that displays text or err in the status line.
 func statusCmd(text string, err error) tea.Cmd {
-	return func() tea.Msg { return doneMsg{result: result{text: text}, err: err} }
+	return func() tea.Msg { return doneMsg{result: result{text: text}, err: err, isHint: true} }
 }
 
 // detailRow is a labelled value on a detail screen.

@@ -26,7 +26,7 @@ func newQuotas(p pane, arg string) screen {
 			{Title: "ITEMS", Width: 7, AlignRight: true, Drop: 1}, {Title: "MAX ITEMS", Width: 11, AlignRight: true},
 			{Title: "SIZE", Width: 9, AlignRight: true, Drop: 2}, {Title: "MAX SIZE", Width: 10, AlignRight: true}, {Title: "USED", Width: 5, AlignRight: true},
 		},
-		id: quotaID, row: quotaRow, detail: quotaDetails,
+		id: quotaID, row: quotaRow, detail: p.quotaDetails,
 		fetch: func(ctx context.Context, _ admin.Paging) (admin.Page[relay.QuotaUsage], error) {
 			rows, err := fetchQuotas(ctx, p.svc, arg)
 			return admin.Page[relay.QuotaUsage]{Items: rows}, err
@@ -109,11 +109,11 @@ func quotaRow(_ time.Time, u relay.QuotaUsage) widget.Row {
 	return widget.Row{Alarm: u.NearlyFull(), Cells: []string{u.Kind, name, u.Host.Fingerprint, display.Count(u.Items), maxItems, formatSize(u.Bytes), maxSize, used}}
 }
 
-func quotaDetails(_ time.Time, u relay.QuotaUsage) []detailRow {
+func (d env) quotaDetails(_ time.Time, u relay.QuotaUsage) []detailRow {
 	if u.Kind == defaultQuota {
 		return []detailRow{
 			{label: "default", text: admin.QuotaText(u.Limit) + " " + u.Account},
-			{label: "to change it", text: "edit the relay's limits.* settings, then run agentmbx relay config reload"},
+			{label: "to change it", text: d.withContextFlag("edit the relay's limits.* settings, then run agentmbx relay config reload")},
 		}
 	}
 	limit := func(used, limit string, custom int64) string {
@@ -225,7 +225,7 @@ func editQuotaDialog(p pane, rows []relay.QuotaUsage) dialog {
 
 func unsetQuotaDialog(p pane, rows []relay.QuotaUsage) dialog {
 	return dialog{
-		title: "Unset the quota?", lines: []string{rows[0].Name() + " returns to the default limits."}, needsReason: true,
+		title: "Unset the quota?", lines: []string{rows[0].Name() + " returns to the default limits."}, needsReason: true, reasonOptional: true,
 		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
 			return describeQuotaChange(callWriter(ctx, p.svc, admin.QuotaSetter.UnsetQuota, admin.QuotaAction{Action: a, QuotaSubject: rows[0].Subject()}))
 		}),

@@ -19,7 +19,7 @@ type screenSpec struct {
 func registeredScreens() []screenSpec {
 	return []screenSpec{
 		{name: "ctx", arg: "[NAME]", about: "list the relays, or switch to one", open: newContexts},
-		{name: "trace", arg: "ID", about: "what happened to a message", open: newTrace},
+		{name: "trace", arg: "ID|FILTER", about: "what happened to a message", open: newTraceOrSearch},
 		{name: "rejections", arg: "TEXT", about: "rejected pushes by sender and target", open: newRejections},
 		{name: "alerts", about: "alerts, and whether they arrived", open: newAlerts},
 		{name: "pending", about: "approve or reject new hosts", open: newPending},

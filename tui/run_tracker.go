@@ -79,7 +79,7 @@ func (w runTracker) applyUpdate(d env, m runMsg) (runTracker, tea.Cmd) {
 	if w.run.Outcome == "" {
 		return w, d.pollRun(w.run.ID)
 	}
-	return w, statusCmd(runText(w.run), runError(w.run))
+	return w, sendMsg(doneMsg{result: result{text: runText(w.run)}, err: runError(w.run)})
 }
 
 // isRunning reports whether a tracked run is still in progress.

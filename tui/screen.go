@@ -39,12 +39,13 @@ type screen interface {
 
 // env holds the dependencies that every screen shares.
 type env struct {
-	svc       admin.Service
-	actor     string
-	storeDir  string
-	relayName string // the current context, or else the relay's URL or folder
-	contexts  []Context
-	theme     *widget.Theme // nil draws without colour
+	svc         admin.Service
+	actor       string
+	storeDir    string
+	relayName   string // the current context, or else the relay's URL or folder
+	contextFlag string // selects this relay in a shell; "" if it has no saved context
+	contexts    []Context
+	theme       *widget.Theme // nil draws without colour
 	// schedule delivers a message after a delay. If it is nil, tea.Tick is used.
 	schedule func(time.Duration, func(time.Time) tea.Msg) tea.Cmd
 }
@@ -91,7 +92,8 @@ type relayState struct {
 // it to the screen and reloads the screen.
 type doneMsg struct {
 	result
-	err error
+	err    error
+	isHint bool // nothing was written
 }
 
 // reloadMsg asks the app to reload the screen, after any load in flight has finished. The

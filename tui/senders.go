@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,35 +17,56 @@ import (
 	"github.com/agentmbx/agentmbx/tui/internal/widget"
 )
 
+type senderRow struct {
+	admin.Share
+	state string // "blocked", "unknown" or empty
+}
+
+// fetchSenders reads only one page of blocked hosts, the most recent, to limit the cost of a refresh.
+func fetchSenders(svc admin.Service, target admin.Host) fetchFunc[senderRow] {
+	return func(ctx context.Context, p admin.Paging) (admin.Page[senderRow], error) {
+		shares, errShares := svc.Shares(ctx, admin.ShareFilter{Paging: p, Target: target.Key})
+		blocked, errBlocked := svc.Enrolments(ctx, admin.EnrolmentFilter{Paging: admin.Paging{Limit: admin.MaxPage}, State: admin.StateBlocked})
+		return mapPage(shares, func(s admin.Share) senderRow {
+			switch {
+			case slices.ContainsFunc(blocked.Items, func(e admin.Enrolment) bool { return e.Key == s.Sender.Key }):
+				return senderRow{s, admin.StateBlocked}
+			case blocked.Next != "":
+				return senderRow{s, "unknown"}
+			}
+			return senderRow{Share: s}
+		}), cmp.Or(errShares, errBlocked)
+	}
+}
+
 // sendersSpec lists the senders of a queue, those with the most items first.
-func sendersSpec(target admin.Host) listSpec[admin.Share] {
-	return listSpec[admin.Share]{
+func sendersSpec(target admin.Host) listSpec[senderRow] {
+	return listSpec[senderRow]{
 		caption: "senders by item count, including held items", empty: "the queue is empty",
-		columns: []widget.Column{{Title: "SENDER", IsName: true}, {Title: "FINGERPRINT", Width: 19}, {Title: "ITEMS", Width: 9, AlignRight: true}, {Title: "SIZE", Width: 10, AlignRight: true}},
-		id:      func(s admin.Share) string { return s.Sender.Key.String() },
-		row: func(_ time.Time, s admin.Share) widget.Row {
-			return widget.Row{Cells: []string{hostName(s.Sender), s.Sender.Fingerprint, display.Count(s.Items), formatSize(s.Bytes)}}
+		columns: []widget.Column{{Title: "SENDER", IsName: true}, {Title: "FINGERPRINT", Width: 19}, {Title: "STATE", Width: 7},
+			{Title: "ITEMS", Width: 9, AlignRight: true}, {Title: "SIZE", Width: 10, AlignRight: true, Drop: 1}},
+		id: func(s senderRow) string { return s.Sender.Key.String() },
+		row: func(_ time.Time, s senderRow) widget.Row {
+			return widget.Row{Alarm: s.state == admin.StateBlocked, Cells: []string{hostName(s.Sender), s.Sender.Fingerprint, s.state, display.Count(s.Items), formatSize(s.Bytes)}}
 		},
-		order: func(a, b admin.Share) int { return cmp.Compare(b.Items, a.Items) },
-		search: func(m listScreen[admin.Share]) fetchFunc[admin.Share] {
-			return filterByText(func(ctx context.Context, p admin.Paging) (admin.Page[admin.Share], error) {
-				return m.svc.Shares(ctx, admin.ShareFilter{Paging: p, Target: target.Key})
-			}, m.filterText(), func(s admin.Share) []string { return m.tableRow(s).Cells })
+		order: func(a, b senderRow) int { return cmp.Compare(b.Items, a.Items) },
+		search: func(m listScreen[senderRow]) fetchFunc[senderRow] {
+			return filterByText(fetchSenders(m.svc, target), m.filterText(), func(s senderRow) []string { return m.tableRow(s).Cells })
 		},
-		actions: []rowAction[admin.Share]{
+		actions: []rowAction[senderRow]{
 			{key: keys.BlockAndHold, many: true, dialog: senderMailDialog(relay.MailHold, true)},
 			{key: keys.BlockAndDiscard, many: true, dialog: senderMailDialog(relay.MailDiscard, true)},
 			{key: keys.Hold, many: true, dialog: senderMailDialog(relay.MailHold, false)},
-			{key: keys.Block, many: true, dialog: func(p pane, rows []admin.Share) dialog { return blockDialog(p, sendersOf(rows)) }},
-			{key: widget.Bind("quota", "Q"), noRow: true, run: func(admin.Share) tea.Cmd { return jumpTo("quotas", target.Fingerprint) }},
+			{key: keys.Block, many: true, dialog: func(p pane, rows []senderRow) dialog { return blockDialog(p, sendersOf(rows)) }},
+			{key: widget.Bind("quota", "Q"), noRow: true, run: func(senderRow) tea.Cmd { return jumpTo("quotas", target.Fingerprint) }},
 		},
-		footer: func(m listScreen[admin.Share]) []key.Binding {
+		footer: func(m listScreen[senderRow]) []key.Binding {
 			return append(actionBindings(m.pane, m.spec.actions, m.list.chosenRows(), nil), keys.Open, m.disableIfReadOnly(keys.Mark), keys.Filter, widget.Bind("all items", "o"), keys.Back)
 		},
 	}
 }
 
-func sendersOf(rows []admin.Share) (hosts []admin.Enrolment) {
+func sendersOf(rows []senderRow) (hosts []admin.Enrolment) {
 	for _, s := range rows {
 		hosts = append(hosts, admin.Enrolment{Host: s.Sender})
 	}
@@ -58,15 +80,15 @@ const (
 )
 
 // senderMailDialog holds or discards all mail of the senders, in every queue, and may block them first.
-func senderMailDialog(op relay.MailOp, block bool) func(pane, []admin.Share) dialog {
-	return func(p pane, rows []admin.Share) dialog {
+func senderMailDialog(op relay.MailOp, block bool) func(pane, []senderRow) dialog {
+	return func(p pane, rows []senderRow) dialog {
 		hosts, plan := sendersOf(rows), admin.SenderMailPlan{Op: op, Block: block}
 		d := dialog{needsReason: true, defaultReason: floodReason, awaitsPlan: true}
 		verb, done, effect := "Hold", "held", "Held items still count against the quota and still expire. Release or discard them in Quarantine (4)."
 		if op == relay.MailDiscard {
 			verb, done, effect, d.confirmWord = "Discard", "discarded", "Queued and held items are deleted, and their sender is notified.", "yes"
 		}
-		d.title, d.lines = verb+" all mail from "+countOf(len(hosts), "sender")+"?", []string{"", effect}
+		d.title, d.lines = verb+" all mail from "+countOf(len(hosts), "sender")+"?", []string{"", "This includes receipts. " + effect}
 		if block {
 			d.title = fmt.Sprintf("Block %s and %s all %s mail?", countOf(len(hosts), "sender"), strings.ToLower(verb), oneOrMany(hosts, "its", "their"))
 			d.lines = append(d.lines, "To end the block early, use unblock (u) in Hosts (3).")

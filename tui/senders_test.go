@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/relay"
@@ -67,4 +68,15 @@ func TestSendersAreHeldOrBlockedSeparately(t *testing.T) {
 func TestFloodDialogClosesWithoutAPlan(t *testing.T) {
 	t.Parallel()
 	newDriver(t, newFullService()).press("2", "enter", "o", "B").sees("✗").lacks("Continue?").assertCalls()
+}
+
+func TestBlockedSenderIsLabelled(t *testing.T) {
+	t.Parallel()
+	r := newRealRelay(t)
+	target, noisy, friend := r.enrol("target"), r.enrol("noisy"), r.enrol("friend")
+	r.sendMany(noisy, target, 3)
+	r.sendMessage(friend, target)
+	r.press("2", "enter", "o").lacks("blocked").press("B").sees("includes receipts").press("enter", "y", "j")
+	r.sees(noisy.Pub().Fingerprint() + "  blocked").lacks(friend.Pub().Fingerprint() + "  blocked").fits()
+	r.advance(25 * time.Hour).sees("noisy").lacks("blocked")
 }

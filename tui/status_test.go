@@ -193,3 +193,18 @@ func TestEmptyStates(t *testing.T) {
 		t.Error("isFilterError must match only the errors of a rejected filter")
 	}
 }
+
+func TestFailureReplacesHintButNotOutcome(t *testing.T) {
+	t.Parallel()
+	const cause = "the token was revoked"
+	fail := func(s *driver) *driver {
+		s.fake().fail(errors.New(cause))
+		return s.advance(time.Second).sees("REQUEST FAILED")
+	}
+	for _, keys := range [][]string{{"5", "b"}, {"5", "enter", "v"}} {
+		s := newDriver(t, newFullService(), readOnly).press(keys...).advance(time.Second).sees("not allowed")
+		fail(s).sees(cause).lacks("not allowed")
+	}
+	s := newDriver(t, newFullService()).press("2", "enter", "h", "x", "enter", "y")
+	fail(s).sees("held 1 item").press("j").sees(cause)
+}

@@ -78,7 +78,7 @@ func parseTokenForm(d dialog) (a admin.CreateTokenAction, err error) {
 
 func revokeTokenDialog(p pane, rows []relay.AdminToken) dialog {
 	name := rows[0].Name
-	return dialog{title: "Revoke token " + name + "?", confirmWord: name, needsReason: true,
+	return dialog{title: "Revoke token " + name + "?", confirmWord: name, needsReason: true, reasonOptional: true,
 		lines: []string{"The relay refuses its next request and ends its open ones. If you are connected with this token, you lose access."},
 		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
 			r, err := callWriter(ctx, p.svc, admin.TokenWriter.RevokeToken, admin.RevokeTokenAction{Action: a, Name: name})

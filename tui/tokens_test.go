@@ -25,4 +25,5 @@ func TestTokensAreCreatedAndRevoked(t *testing.T) {
 
 	s.press("x").types("left").press("enter").types("ops").press("enter").sees("still work: oncall")
 	s.press("esc").sees("revoked").lacks("x revoke").press("l").sees("token:ops", "1 loaded")
+	s.command("tokens oncall").press("x").sees("optional").press("enter").types("oncall").press("enter").sees("revoked token oncall")
 }

@@ -34,7 +34,10 @@ func newTrace(p pane, id string) screen {
 // traceLines puts the diagnosis first, so that it is visible in a small window.
 func traceLines(m detailScreen[admin.Trace], w, h int) []string {
 	t := m.value
-	lines := widget.Wrap(t.Diagnosis, w, h)
+	lines := widget.Wrap(m.withContextFlag(t.Diagnosis), w, h)
+	if !t.Found() {
+		lines = append(lines, widget.WrapLines([]string{"", "To search without an ID, use any of these filters:", ":trace " + messageFilterHint}, w)...)
+	}
 	for _, it := range append(t.Targets[:len(t.Targets):len(t.Targets)], t.Receipts...) {
 		list := []detailRow{{label: "target", text: targetText(it.Route)}, {label: "sender", text: hostText(it.Sender)}}
 		if it.Recipient != "" {
@@ -43,14 +46,17 @@ func traceLines(m detailScreen[admin.Trace], w, h int) []string {
 		if !it.AcceptedAt.IsZero() {
 			list = append(list, detailRow{label: "accepted", text: formatTimeAndAge(m.now, it.AcceptedAt)})
 		}
-		list = append(list, detailRow{label: "state", text: strings.TrimSuffix(it.State+": "+it.Detail, ": "), maxLines: 8,
-			alarm: it.Dropped || it.State == admin.StateRejected || it.State == store.CopyHeld})
+		list = append(list, detailRow{label: "state", text: strings.TrimSuffix(it.State+": "+it.Detail, ": "), maxLines: 8, alarm: isUndeliverable(it)})
 		lines = append(append(lines, ""), drawDetailRows(m.theme, list, w)...)
 	}
 	if t.Truncated {
 		lines = append(lines, "", widget.Truncate("Some copies or receipts are not shown.", w))
 	}
 	return lines
+}
+
+func isUndeliverable(it admin.TracedItem) bool {
+	return it.Dropped || it.State == admin.StateRejected || it.State == store.CopyHeld
 }
 
 func targetText(r admin.Route) string {
@@ -87,7 +93,7 @@ func newRejections(p pane, filter string) screen {
 		actions: []rowAction[admin.Rejection]{{
 			key:     widget.Bind("trace last item", "t"),
 			applies: func(r admin.Rejection) bool { return r.LastID != "" },
-			run:     func(r admin.Rejection) tea.Cmd { return jumpTo("trace", r.LastID) },
+			run:     func(r admin.Rejection) tea.Cmd { return sendMsg(openMsg{open: newTrace, arg: r.LastID}) },
 		}},
 	})
 }

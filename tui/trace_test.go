@@ -42,3 +42,21 @@ func TestRejectionsScreen(t *testing.T) {
 	r.command("overview").sees("pushes are being rejected", "2 items, the last").lacks("no alarms").lacks("0 refused").fits()
 	r.advance(time.Hour).sees("2 items, the last").lacks("being rejected")
 }
+
+func TestTraceSearch(t *testing.T) {
+	t.Parallel()
+	r := newRealRelay(t)
+	alpha, beta := r.enrol("alpha"), r.enrol("beta")
+	old := r.sendMessage(alpha, beta)
+	r.advance(3 * time.Hour)
+	recent := r.sendMessage(beta, alpha)
+	for _, filter := range []string{"sender:alpha", "Target:beta", "until:2 hours ago", "sender:alpha target:beta since:12h until:1h", old + " since:1d"} {
+		r.press("1").command("trace "+filter).sees(old, "queued").lacks(recent)
+	}
+	r.command("trace since:1h").sees(recent).lacks(old).fits()
+	r.press("enter").sees("queued at position 1 for alpha").lacks(messageFilterHint).press("esc").sees("filter: since:1h")
+	r.command("trace sender:alpha target:alpha").sees("nothing found")
+	r.command("trace sender:nobody").sees("✗", "no host").lacks("filter:")
+	r.command("trace since:then").sees("✗", "expected a time").lacks("filter:")
+	r.command("trace nonsense").sees(":trace " + messageFilterHint)
+}

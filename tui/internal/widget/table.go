@@ -120,7 +120,10 @@ func (t Table) View(w, h int, empty string) string {
 	}
 	lines := []string{t.Theme.Heading(TruncateStyled(strings.Repeat(" ", tableMark)+t.drawCells(columns, widths, cells), w))}
 	if len(t.Rows) == 0 {
-		return Block(append(lines, t.Theme.Faint(Truncate("   "+empty, w))), w, h)
+		for _, l := range Wrap(empty, max(1, w-3), h) {
+			lines = append(lines, t.Theme.Faint(Truncate("   "+l, w)))
+		}
+		return Block(lines, w, h)
 	}
 	top, end, foot := t.VisibleRange(h)
 	for _, r := range t.Rows[top:end] {
