@@ -13,7 +13,7 @@ const module = "github.com/agentmbx/agentmbx/"
 // mayImport lists the packages of this module that each package may import outside its
 // tests, as described in docs/architecture.md. An unlisted package fails the test.
 var mayImport = map[string][]string{
-	"cmd/agentmbx":                         {"cmd/agentmbx/internal/cli"},
+	"cmd/agentmbx":                         {"cmd/agentmbx/internal/buildinfo", "cmd/agentmbx/internal/cli"},
 	"cmd/agentmbx/clidoc":                  {},
 	"admin":                                {"admin/internal/alerting", "admin/internal/backupjobs", "admin/internal/health", "admin/internal/errkind", "admin/internal/leader", "admin/internal/logtext", "relay/store/storeio", "admin/jobs", "backup", "backup/drill", "backup/offsite", "relay", "relay/delivery", "relay/evidence", "relay/evidence/embedded", "relay/host/relayclient", "relay/store", "relay/wire"},
 	"admin/api":                            {"admin", "admin/jobs", "backup", "relay", "relay/evidence", "relay/ratelimit", "relay/store", "relay/wire"},
@@ -110,7 +110,7 @@ var mayImport = map[string][]string{
 var layers = [][]string{
 	{"cmdutil", "clitest", "e2e"},
 	{"config", "demo"},
-	{"storage", "cli/hostcmd", "cli/accountcmd", "cli/evidencecmd"},
+	{"buildinfo", "storage", "cli/hostcmd", "cli/accountcmd", "cli/evidencecmd"},
 	{"daemon"},
 	{"cli/connect", "cli/railwaycmd"},
 	{"cli/relaycmd", "cli/backupcmd", "cli/supportcmd"},

@@ -4,6 +4,7 @@ package main
 import (
 	"os"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/buildinfo"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
 )
 
@@ -11,6 +12,6 @@ import (
 var version string
 
 func main() {
-	cli.SetVersion(version)
+	buildinfo.SetVersion(version)
 	os.Exit(cli.Main(os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }

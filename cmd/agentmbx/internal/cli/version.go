@@ -7,11 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/buildinfo"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 )
-
-// SetVersion calls [cmdutil.SetVersion].
-func SetVersion(linked string) { cmdutil.SetVersion(linked) }
 
 func newVersion(e cmdutil.Streams) *cobra.Command {
 	var asJSON bool
@@ -38,7 +36,7 @@ func addVersionFlag(e cmdutil.Streams, root *cobra.Command) {
 }
 
 func runVersion(out io.Writer, asJSON bool) error {
-	f := cmdutil.ReadBuild()
+	f := buildinfo.Read()
 	if asJSON {
 		return json.NewEncoder(out).Encode(f)
 	}

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/agentmbx/agentmbx/admin"
-	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/buildinfo"
 )
 
 // diagnostics implements admin.Options.Diagnostics.
@@ -17,7 +17,7 @@ func (x *liveRelay) diagnostics() (admin.Diagnostics, error) {
 	x.reloading.Lock() // a reload changes the reader
 	settings, settingsErr := json.Marshal(x.reader.Describe(x.currentSettings()))
 	x.reloading.Unlock()
-	build := cmdutil.ReadBuild()
+	build := buildinfo.Read()
 	build.Revision = cmp.Or(build.Revision, os.Getenv("RAILWAY_GIT_COMMIT_SHA")) // the image is built without git
 	version, versionErr := json.Marshal(build)
 	// Format 1 groups equal stacks and omits arguments, which could be parts of a key.

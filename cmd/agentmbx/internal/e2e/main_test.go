@@ -11,12 +11,13 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/buildinfo"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
 )
 
 func TestMain(m *testing.M) {
 	testscript.Main(suite{m}, map[string]func(){"agentmbx": func() {
-		cli.SetVersion("")
+		buildinfo.SetVersion("")
 		os.Exit(cli.Main(os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 	}})
 }

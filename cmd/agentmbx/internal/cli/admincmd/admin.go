@@ -76,6 +76,7 @@ wherever the replicas run.`,
   agentmbx relay admin queues --sort oldest --json`,
 	})
 	addCommands(e, cmd)
+	cmd.ValidArgs = []string{"enrolments\tSame as hosts", "deliveries\tSame as alerts"} // cobra does not complete aliases
 	cmd.PersistentPreRunE = rejectEmptyFlags
 	at := connect.Bind(cmd)
 	cmd.Flags().BoolVar(&o.readOnly, "read-only", false, "disable all admin actions in the TUI")

@@ -15,6 +15,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
 	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/buildinfo"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli/connect"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/safefile"
@@ -74,7 +75,7 @@ keys, addresses, paths and operators' reasons, so read it before you publish it.
 // collect reads every part that it can. It fails only if there is nothing to report on: a store
 // that does not exist, or a remote relay that returns no part.
 func (b *bundle) collect(ctx context.Context, e cmdutil.Streams, at *connect.Target) error {
-	b.addJSON("client-version.json", "version and commit of this command", cmdutil.ReadBuild(), nil)
+	b.addJSON("client-version.json", "version and commit of this command", buildinfo.Read(), nil)
 	running := false
 	read := func(svc admin.Service) error {
 		running = connect.Running(svc)
