@@ -137,8 +137,8 @@ type LogFilter struct {
 	Since time.Time `json:"since,omitzero"`
 	Until time.Time `json:"until,omitzero"`
 
-	// Actor is a part of the actor, with or without its prefix: "anna" or "cli:anna".
-	// "token:anna" matches only a token that the relay verified.
+	// Actor is a part of the actor, with or without its prefix: "oncall" or "cli:oncall".
+	// "token:oncall" matches only a token that the relay verified.
 	Actor string `json:"actor,omitempty"`
 	// Host is a current or former name, fingerprint or key. A name selects every host that
 	// has had it, and an unknown name is ErrNotFound.

@@ -86,8 +86,8 @@ func (f LogFilter) matchesEntry(o store.Op) bool {
 	return f.Actor == "" || json.Unmarshal(o.Receipt, &entry) == nil && matchesActor(cmp.Or(entry.Actor, entry.AskedBy), f.Actor)
 }
 
-// matchesActor reports whether want is a part of an actor such as "token:anna
-// tcp:192.0.2.7 cli:anna". A token counts only at the start, since the caller chooses the end.
+// matchesActor reports whether want is a part of an actor such as "token:oncall
+// tcp:192.0.2.7 cli:oncall". A token counts only at the start, since the caller chooses the end.
 func matchesActor(actor, want string) bool {
 	actor, want = strings.ToLower(actor)+" ", strings.ToLower(strings.TrimSpace(want))+" "
 	if strings.HasPrefix(want, "token:") {

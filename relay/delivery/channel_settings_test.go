@@ -78,7 +78,7 @@ func TestChannelSettings(t *testing.T) {
 		{`{` + smtp[:len(smtp)-1] + `,7]}`, "to requires a string; put numbers and booleans in quotes"},
 		{`{` + strings.Replace(smtp, `["ann@example.org"]`, `true`, 1) + `}`, "to requires a list"},
 		{`{` + strings.Replace(smtp, `["ann@example.org"]`, `[]`, 1) + `}`, "to must list 1 to 50 addresses such as ann@example.org"},
-		{`{` + strings.Replace(smtp, "ann@", `ann\r\nDATA@`, 1) + `}`, `to entry 1 must be one address such as ann@example.org or "Lee, Ann" <ann@example.org>`},
+		{`{` + strings.Replace(smtp, "ann@", `ann\r\nDATA@`, 1) + `}`, `to entry 1 must be one address such as ann@example.org or "Ops, Night" <night@example.org>`},
 		{`{` + strings.Replace(smtp, "relay@", "Relay ", 1) + `}`, "from must be one address such as relay@example.org or Relay <relay@example.org>"},
 	} {
 		all, err := delivery.NewChannels([]byte(`{"ops":`+c.settings+`}`), delivery.ChannelOptions{})

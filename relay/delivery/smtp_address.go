@@ -42,7 +42,7 @@ func (s *smtpSettings) parseAddresses() (header string, err error) {
 	to := make([]string, len(s.To))
 	for i := range to {
 		if s.To[i], to[i], ok = parseAddress(s.To[i]); !ok {
-			return "", badKey("to", `entry %d must be one address such as ann@example.org or "Lee, Ann" <ann@example.org>`, i+1)
+			return "", badKey("to", `entry %d must be one address such as ann@example.org or "Ops, Night" <night@example.org>`, i+1)
 		}
 	}
 	return "From: " + header + "\r\nTo: " + strings.Join(to, ",\r\n "), nil

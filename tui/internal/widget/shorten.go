@@ -78,7 +78,7 @@ func elide(runes []rune, keep []bool) string {
 	return b.String()
 }
 
-// shortenActor fits an actor such as "token:anna tcp:192.0.2.7 cli:root" into w cells. It
+// shortenActor fits an actor such as "token:oncall tcp:192.0.2.7 cli:root" into w cells. It
 // keeps the first word, which the relay has verified; the client only claims the last.
 func shortenActor(actor string, w int) string {
 	if Width(Sanitise(actor)) <= w {
