@@ -165,3 +165,21 @@ func TestTokensWaitForTheBucketsRevocations(t *testing.T) {
 		}
 	}
 }
+
+// slowRevocation applies a revocation, and then waits until its request is ended.
+type slowRevocation struct{ *admin.Local }
+
+func (s slowRevocation) RevokeToken(ctx context.Context, a admin.RevokeTokenAction) (admin.TokenResult, error) {
+	r, err := s.Local.RevokeToken(ctx, a)
+	<-ctx.Done()
+	return r, errors.Join(err, ctx.Err())
+}
+
+func TestChangeEndedByARevocationMayBeApplied(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, withoutSchedules)
+	c, _ := r.connectAs(serveTCP(t, slowRevocation{r.Local}, r.relay.VerifyAdminToken), "former")
+	if _, err := c.RevokeToken(t.Context(), admin.RevokeTokenAction{Action: byAnn, Name: "former"}); !errors.Is(err, store.ErrUnknownOutcome) {
+		t.Errorf("got %v; want an unknown outcome", err)
+	}
+}

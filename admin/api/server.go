@@ -166,7 +166,7 @@ func (h *handler) writeResult(w http.ResponseWriter, v any, err error) {
 			p.Code = refusal.Code
 		}
 		status = statusOf(err, p.Code)
-		if p.Code == "" && (errors.Is(err, store.ErrUnknownOutcome) || errors.Is(err, errPanicked)) {
+		if p.Code == "" && (errors.Is(err, store.ErrUnknownOutcome) || errors.Is(err, errPanicked) || errors.Is(err, context.Canceled)) {
 			p.Code = codeUnknownOutcome
 		}
 		v = p
