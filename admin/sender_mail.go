@@ -60,7 +60,7 @@ func (r SenderMailResult) Summary() string {
 
 // ChangeSenderMail carries out a plan in batches, and passes the running count of items to
 // progress unless that is nil. Skipped items are an error. After any error, the result counts
-// what is known to be done, and the call is safe to repeat.
+// only the confirmed batches, and the call is safe to repeat.
 func ChangeSenderMail(ctx context.Context, svc Service, p SenderMailPlan, progress func(items int64)) (SenderMailResult, error) {
 	r := SenderMailResult{DryRun: p.DryRun}
 	w, err := Writing[SenderMailWriter](svc)

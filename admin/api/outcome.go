@@ -11,7 +11,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
-// codeUnknownOutcome is the code of a response if the relay cannot tell whether it stored a change.
+// codeUnknownOutcome is the error code for a change that may or may not have been stored.
 const codeUnknownOutcome = "UNKNOWN_OUTCOME"
 
 // outcomeError is the error of a change that was sent, but got no definite response. It
@@ -29,7 +29,7 @@ func (e outcomeError) Error() string {
 }
 
 // ExplainOutcome adds to err that the change may have been applied and how to check, if a
-// store in this process could not tell. A [Client] does that itself.
+// commit in this process has an unknown outcome. A [Client] does that itself.
 func ExplainOutcome(err error) error {
 	cause := err
 	if refusal, ok := errors.AsType[*relay.Error](err); ok {

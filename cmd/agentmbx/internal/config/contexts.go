@@ -115,8 +115,8 @@ func checkOwn(path string, forbidden fs.FileMode) error {
 	return nil
 }
 
-// SudoUserHasContext reports whether the user who ran sudo has a current context, or a file
-// that is too damaged to tell.
+// SudoUserHasContext reports whether the user who ran sudo has a current context, or an
+// invalid contexts file.
 func SudoUserHasContext() bool {
 	u, err := user.Lookup(os.Getenv("SUDO_USER"))
 	if err != nil {

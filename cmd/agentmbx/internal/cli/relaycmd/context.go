@@ -31,8 +31,8 @@ command but "relay serve" acts on the first of these, or refuses:
   3. the current context, or MBX_RELAY_DIR and MBX_RELAY_DATABASE_URL
   4. the default store
 
-Two selections on one level are an error. Contexts are stored in
-~/.config/agentmbx/contexts.yaml, or under XDG_CONFIG_HOME.`,
+Two selections on one level are an error, except that --store-dir overrides --context.
+Contexts are stored in ~/.config/agentmbx/contexts.yaml, or under XDG_CONFIG_HOME.`,
 		Example: `  agentmbx relay context add prod --url https://relay.example:7375 --token-file prod.token
   agentmbx relay context use prod
   agentmbx relay status --context staging`,
