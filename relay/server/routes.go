@@ -38,6 +38,27 @@ var routes = map[string]func(*call) error{
 	"POST /v2/relay/pairing/requests": requireSignature((*call).handleRequestPairing),
 }
 
+// bodyLimit returns the largest body of a signed request. No setting changes the size of
+// anything but a push.
+func bodyLimit(method, path string) int {
+	if method != http.MethodPost {
+		return smallBody
+	}
+	switch path {
+	case "/v2/relay/items", "/v1/relay/messages":
+		return maxBody
+	case "/v2/relay/rotations": // 1,000 records of up to 1 KiB
+		return 1 << 20
+	case "/v2/relay/senders": // a full list has 48 KiB, and one that is twice as long still gets BAD_LIST
+		return 128 << 10
+	case "/v2/relay/rotations/lookup", "/v2/relay/pairing/offers": // 200 keys, or 50 slots
+		return 64 << 10
+	case "/v2/relay/ack", "/v1/relay/ack", "/v2/relay/enc-key", "/v1/relay/enc-key", "/v2/relay/pairing/requests":
+		return smallBody
+	}
+	return 1 << 20 // a newer host detects a missing endpoint by its 404
+}
+
 var handleUnknownPath = requireSignature(func(*call) error { return errPath })
 
 func (c *call) findHandler() func(*call) error {
