@@ -73,7 +73,7 @@ func (r *Relay) recordRejections(from Caller, items []preparedItem, outcomes []p
 		now := r.now()
 		x := telemetry.Rejection{Sender: from.Key, Reason: wire.Cut(o.refusal.reason, telemetry.MaxText), Count: 1, FirstAt: now, LastAt: now}
 		id, targets := items[i].id, items[i].targets
-		if !wire.ValidItemID(id) {
+		if !wire.ValidItemID(id) || len(id) > wire.MaxItemID { // no envelope or receipt has an ID of more bytes
 			id = ""
 		}
 		if budget -= max(len(targets), 1); budget < 0 || len(targets) == 0 {

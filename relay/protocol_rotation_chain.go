@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -18,6 +19,10 @@ const MaxRotationKeys = 100
 const (
 	rotationPage       = 50   // records in one lookup response
 	maxPublishedRecord = 1024 // bytes; a record without unknown members has about 500
+
+	// A record of a published chain is not parsed if it has more bytes or values than this.
+	maxRotationBytes  = 8 << 10
+	maxRotationValues = 32
 )
 
 var errNoChains = newError(NotFound, "NOT_FOUND", "this relay does not serve rotation chains")
@@ -100,7 +105,7 @@ func hostRevoked(v store.Reader, key wire.PublicKey) (bool, error) {
 // followChains fills one page of records. The chains take turns, so that a long chain that
 // the caller rejects cannot keep the others out of every page.
 func (r *Relay) followChains(v store.Reader, chains []*chainCursor) (more bool, err error) {
-	found := 0
+	found, size := 0, 0
 	for queue := slices.Clone(chains); len(queue) > 0; queue = queue[1:] {
 		c := queue[0]
 		link, err := r.nextLink(v, c.keys[len(c.keys)-1])
@@ -110,12 +115,12 @@ func (r *Relay) followChains(v store.Reader, chains []*chainCursor) (more bool, 
 		if err != nil || slices.Contains(c.keys, link.New) { // the end of the chain, or a cycle
 			continue
 		}
-		if found == rotationPage {
+		if found == rotationPage || size >= rotationPage*maxPublishedRecord { // earlier versions stored larger records
 			return true, nil
 		}
 		c.keys, c.records = append(c.keys, link.New), append(c.records, link.Record)
 		queue = append(queue, c)
-		found++
+		found, size = found+1, size+len(link.Record)
 	}
 	return false, nil
 }
@@ -193,6 +198,9 @@ func parseChain(records [][]byte, key wire.PublicKey) ([]wire.Rotation, error) {
 	seen := map[wire.PublicKey]bool{}
 	for i, record := range slices.Backward(records) {
 		seen[key] = true
+		if len(record) > maxRotationBytes || bytes.Count(record, []byte(",")) > maxRotationValues {
+			return nil, fmt.Errorf("rotation %d is too large", i+1)
+		}
 		rot, err := wire.ParseRotation(record)
 		switch {
 		case err != nil:
@@ -202,6 +210,7 @@ func parseChain(records [][]byte, key wire.PublicKey) ([]wire.Rotation, error) {
 		case seen[rot.OldPub]:
 			return nil, fmt.Errorf("rotation %d starts a cycle", i+1)
 		}
+		rot.Rec = nil // Doc has a copy
 		chain[i], key = rot, rot.OldPub
 	}
 	return chain, nil

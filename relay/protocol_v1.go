@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -93,7 +94,7 @@ func namedTarget(addr string) preparedTarget {
 	if !wire.ValidHostName(host) {
 		return preparedTarget{}
 	}
-	return preparedTarget{name: host}
+	return preparedTarget{name: strings.Clone(host)}
 }
 
 // prepareV1 checks an envelope and resolves its addresses to one target per host. If any

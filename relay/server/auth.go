@@ -46,7 +46,7 @@ func (c *call) authenticate(find findCandidates) error {
 	if err != nil {
 		return err
 	}
-	if err := c.readBody(bodyLimit(c.r.Method, c.path)); err != nil {
+	if err := c.readSignedBody(); err != nil {
 		return c.handleUnreadBody(candidates, err)
 	}
 	// The signed payload is an escaped copy of the body and can be six times as large, so it

@@ -9,6 +9,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
+// readSignedBody reads the body of a signed request. Escaping at most doubles JSON, so it
+// refuses a large body that grows more, before the signed payload is built from it.
+func (c *call) readSignedBody() error {
+	err := c.readBody(bodyLimit(c.r.Method, c.path))
+	if n := len(c.body); n > smallBody && wire.HopPayloadSize("", "", "", c.body) > 2*n+smallBody {
+		return errJSON
+	}
+	return err
+}
+
 // decodeBody strictly decodes the body, which must be a JSON object, into the struct v.
 func (c *call) decodeBody(v any) error {
 	b := bytes.TrimLeft(c.body, " \t\r\n")

@@ -31,6 +31,9 @@ func (stubIssuer) VerifyDenials(_ context.Context, token string) (l relay.DenyLi
 	if k, ok := kinds[token]; ok {
 		return l, &relay.Error{Kind: k, Code: token, Text: "no"}
 	}
+	if len(token) > 16<<10 {
+		return l, &relay.Error{Kind: relay.BadRequest, Code: "TOKEN_SIZE", Text: "no"}
+	}
 	err = json.Unmarshal([]byte(token), &l)
 	return l, err
 }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"net/http"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -9,6 +10,10 @@ import (
 func (c *call) handleOfferPairings() (err error) {
 	var q struct {
 		Slots []wire.PairSlot `json:"slots"`
+	}
+	// A slot has up to ten values. Decoded, even an empty one takes 200 bytes.
+	if bytes.Count(c.body, []byte(",")) > 20*wire.MaxPairSlots {
+		return &httpError{http.StatusBadRequest, "BAD_PAIRING", "too many pairing slots"}
 	}
 	if err := c.decodeBody(&q); err != nil {
 		return err

@@ -75,7 +75,7 @@ func (c *call) handlePublishRotations() error {
 // arrayElements splits an array. It returns errBatch for any other value, and as
 // soon as it finds more than limit elements.
 func arrayElements(array jsonField, limit int) (list [][]byte, err error) {
-	dec := jsontext.NewDecoder(bytes.NewBuffer(array))
+	dec := jsontext.NewDecoder(bytes.NewBuffer(array), jsontext.AllowDuplicateNames(true)) // decodeBody has checked them
 	if tok, err := dec.ReadToken(); err != nil || tok.Kind() != '[' {
 		return nil, errBatch
 	}
@@ -84,7 +84,8 @@ func arrayElements(array jsonField, limit int) (list [][]byte, err error) {
 		if err != nil || len(list) == limit {
 			return nil, errBatch
 		}
-		list = append(list, v.Clone())
+		end := int(dec.InputOffset())
+		list = append(list, array[end-len(v):end])
 	}
 	return list, nil
 }

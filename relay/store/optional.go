@@ -1,6 +1,8 @@
 package store
 
 import (
+	"time"
+
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -10,6 +12,10 @@ import (
 
 // MaxPublishedRotations is the maximum number of published rotations stored per host.
 const MaxPublishedRotations = 1000
+
+// MaxEncAdBytes is the size of the largest encryption key advertisement that the relay
+// accepts. Reader.EncAd may report a larger one as not found.
+const MaxEncAdBytes = 4 << 10
 
 // RotationReader finds rotations by their old key. Both methods return
 // ErrNotFound if there is none.
@@ -56,6 +62,13 @@ type LineageReader interface {
 type ListingReader interface {
 	// ListedBy returns the targets whose sender lists name sender.
 	ListedBy(sender wire.PublicKey) ([]wire.PublicKey, error)
+}
+
+// SenderListTimeReader reads a sender list's time without its record, which may have
+// megabytes if a version before 0.8.0 stored it.
+type SenderListTimeReader interface {
+	// SenderListTime returns the IAT of target's sender list, or ErrNotFound.
+	SenderListTime(target wire.PublicKey) (time.Time, error)
 }
 
 // HostVersioner is a Store that lets callers cache enrolments, denials and policies.

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
@@ -56,6 +57,15 @@ func decodeBase64Raw(s []byte) ([]byte, bool) {
 		return nil, false
 	}
 	return out[:n], true
+}
+
+// decodeBase64InPlace is like decodeBase64Raw, but overwrites s with the result.
+func decodeBase64InPlace(s []byte) ([]byte, bool) {
+	if bytes.ContainsAny(s, "\r\n") {
+		return nil, false
+	}
+	n, err := base64.StdEncoding.Strict().Decode(s, s) // it writes no further than it has read
+	return s[:n], err == nil
 }
 
 // decode32 decodes the canonical base64 of a 32-byte key into dst.

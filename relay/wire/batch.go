@@ -106,9 +106,17 @@ func (c *cursor) readBatch(member string, limit int, element func() error, other
 func (c *cursor) readEmbedded() ([]byte, error) {
 	c.skipSpace()
 	start := c.pos
-	closers := make([]byte, 0, MaxDepth) // of the open arrays and objects
+	depth := 0
+	objects := make([]uint64, 1) // bit i is set if the open value at depth i is an object
+	inObject := func() bool { return objects[depth/64]>>(depth%64)&1 == 1 }
+	open := func(bit uint64) {
+		if depth++; depth/64 == len(objects) {
+			objects = append(objects, 0)
+		}
+		objects[depth/64] = objects[depth/64]&^(1<<(depth%64)) | bit<<(depth%64)
+	}
 	for {
-		if n := len(closers); n > 0 && closers[n-1] == '}' {
+		if inObject() {
 			if c.peek() != '"' || !c.skipScalar() || !c.takeDelimiter(':') {
 				return nil, ErrNotJSON
 			}
@@ -116,21 +124,21 @@ func (c *cursor) readEmbedded() ([]byte, error) {
 		switch {
 		case c.takeDelimiter('{'):
 			if !c.takeDelimiter('}') {
-				closers = append(closers, '}')
+				open(1)
 				continue
 			}
 		case c.takeDelimiter('['):
 			if !c.takeDelimiter(']') {
-				closers = append(closers, ']')
+				open(0)
 				continue
 			}
 		case !c.skipScalar():
 			return nil, ErrNotJSON
 		}
-		for len(closers) > 0 && c.takeDelimiter(closers[len(closers)-1]) {
-			closers = closers[:len(closers)-1]
+		for depth > 0 && (inObject() && c.takeDelimiter('}') || !inObject() && c.takeDelimiter(']')) {
+			depth--
 		}
-		if len(closers) == 0 {
+		if depth == 0 {
 			return c.buf[start:c.pos:c.pos], nil
 		}
 		if !c.takeDelimiter(',') {

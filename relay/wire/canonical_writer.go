@@ -12,7 +12,8 @@ import (
 // that one signature would cover different documents.
 type canonicalWriter struct {
 	cursor
-	out []byte
+	out      []byte
+	unsorted []byte // reused by writeObject
 }
 
 func (w *canonicalWriter) writeValue() error {
@@ -77,10 +78,10 @@ func (w *canonicalWriter) writeObject() error {
 	byName := func(a, b member) int { return compareUTF16(a.name, b.name) }
 	if !slices.IsSortedFunc(members, byName) {
 		slices.SortFunc(members, byName)
-		unsorted := bytes.Clone(w.out[start:])
+		w.unsorted = append(w.unsorted[:0], w.out[start:]...)
 		w.out = w.out[:start]
 		for _, m := range members {
-			w.out = append(w.out, unsorted[m.from:m.to]...)
+			w.out = append(w.out, w.unsorted[m.from:m.to]...)
 		}
 	}
 	w.writeClosing('}')

@@ -3,6 +3,8 @@ package wire
 import (
 	"errors"
 	"fmt"
+	"hash/maphash"
+	"slices"
 )
 
 // Limits for all documents.
@@ -37,8 +39,16 @@ type cursor struct {
 	buf   []byte
 	pos   int
 	depth int
-	names [][]byte // member names of the open objects, to detect duplicates
+	names []uint64 // hashes of the member names of the open objects, to detect duplicates
 }
+
+// nameSeed is random, so a peer cannot choose names that collide. By chance, one in 10^12
+// objects with MaxMembers names is mistaken for having a duplicate.
+var nameSeed = maphash.MakeSeed()
+
+// smallObject is the most members that are checked for duplicates one by one. The names of
+// a larger object are sorted at its end.
+const smallObject = 32
 
 func newCursor(doc []byte) cursor { return cursor{buf: doc} }
 
@@ -131,10 +141,9 @@ func (c *cursor) readObject(member func(name []byte) error) error {
 	}
 	c.pos++
 	if c.names == nil {
-		c.names = make([][]byte, 0, 24) // enough for an envelope and its meta
+		c.names = make([]uint64, 0, 24) // enough for an envelope and its meta
 	}
 	base := len(c.names)
-	var seen map[string]struct{} // used only for large objects
 	if c.peek() == '}' {
 		c.pos++
 		c.depth--
@@ -151,28 +160,16 @@ func (c *cursor) readObject(member func(name []byte) error) error {
 		if escaped {
 			name = unescape(name, appendWTF8)
 		}
-		if seen == nil {
-			for _, n := range c.names[base:] {
-				if string(n) == string(name) {
-					return errDuplicate
-				}
-			}
-			c.names = append(c.names, name)
-			if len(c.names)-base > 32 {
-				seen = make(map[string]struct{}, 128)
-				for _, n := range c.names[base:] {
-					seen[string(n)] = struct{}{}
-				}
-			}
-		} else {
-			if _, dup := seen[string(name)]; dup {
-				return errDuplicate
-			}
-			if len(seen) == MaxMembers {
-				return errTooManyMembers
-			}
-			seen[string(name)] = struct{}{}
+		hash := maphash.Bytes(nameSeed, name)
+		switch earlier := c.names[base:]; {
+		case len(earlier) == MaxMembers:
+			return errTooManyMembers
+		case len(earlier) < smallObject && slices.Contains(earlier, hash):
+			return errDuplicate
+		case len(c.names) == cap(c.names): // append grows a large slice in many small steps
+			c.names = append(make([]uint64, 0, 2*len(c.names)), c.names...)
 		}
+		c.names = append(c.names, hash)
 		if c.peek() != ':' {
 			return ErrNotJSON
 		}
@@ -191,6 +188,11 @@ func (c *cursor) readObject(member func(name []byte) error) error {
 		case '}':
 			c.pos++
 			c.depth--
+			if names := c.names[base:]; len(names) > smallObject {
+				if slices.Sort(names); len(slices.Compact(names)) < len(names) {
+					return errDuplicate
+				}
+			}
 			c.names = c.names[:base]
 			return nil
 		default:

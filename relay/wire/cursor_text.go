@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"bytes"
 	"encoding/binary"
 	"math"
 	"math/bits"
@@ -191,9 +192,8 @@ func (c *cursor) readNumber() ([]byte, error) {
 			return nil, ErrNotJSON
 		}
 	}
-	exponent := false
+	mantissa := b[start:i]
 	if i < len(b) && (b[i] == 'e' || b[i] == 'E') {
-		exponent = true
 		i++
 		if i < len(b) && (b[i] == '+' || b[i] == '-') {
 			i++
@@ -204,12 +204,38 @@ func (c *cursor) readNumber() ([]byte, error) {
 	}
 	c.pos = i
 	raw := b[start:i:i]
-	if exponent || len(raw) > 300 {
-		if _, err := strconv.ParseFloat(string(raw), 64); err != nil {
-			return nil, errNumber
-		}
+	if exponent := raw[len(mantissa):]; (len(exponent) > 0 || len(raw) > 300) && overflows(mantissa, exponent) {
+		return nil, errNumber
 	}
 	return raw, nil
+}
+
+// firstOverflow is 2^1024 - 2^970, the smallest number that float64 rounds to infinity.
+const firstOverflow = "1797693134862315807937289714053034150799341327100378269361737789804449682927647509466490179775872070963" +
+	"3028641669288791094655554785194040263065748867150582068190890200070838367627385484581771153176447573027" +
+	"0069855571366959622842914819860834936475292719074168444365510704342711559699508093042880177904174497792"
+
+// overflows reports whether a number is too large for float64. strconv.ParseFloat would
+// copy the number, and takes tens of microseconds for one such as 1e-320.
+func overflows(mantissa, exponent []byte) bool {
+	var places int64 // digits before the point, once the exponent is applied
+	for _, digit := range bytes.TrimLeft(exponent, "eE+-") {
+		places = min(10*places+int64(digit-'0'), 1<<40)
+	}
+	if len(exponent) > 0 && exponent[1] == '-' {
+		places = -places
+	}
+	whole, fraction, _ := bytes.Cut(bytes.TrimLeft(mantissa, "-0"), []byte("."))
+	if len(whole) == 0 {
+		places -= int64(len(fraction))
+		whole, fraction = bytes.TrimLeft(fraction, "0"), nil
+	}
+	if places += int64(len(whole)); places != int64(len(firstOverflow)) {
+		return places > int64(len(firstOverflow)) && len(whole) > 0
+	}
+	var digits [len(firstOverflow)]byte
+	copy(digits[copy(digits[:], whole):], fraction)
+	return string(digits[:]) >= firstOverflow
 }
 
 // parseInteger returns the value of a whole number that float64 represents exactly. It

@@ -112,7 +112,9 @@ func (c *envelopeCheck) checkMember(name []byte) error {
 		c.seen |= hasID
 		s, err := c.checkString("id")
 		c.require(ValidID(s), "id")
-		c.head.ID = string(s)
+		if c.fault == "" {
+			c.head.ID = string(s)
+		}
 		return err
 	case "ts":
 		c.seen |= hasTS
@@ -122,7 +124,9 @@ func (c *envelopeCheck) checkMember(name []byte) error {
 	case "from":
 		c.seen |= hasFrom
 		s, err := c.checkShortString(300, "from")
-		c.head.From = string(s)
+		if c.fault == "" {
+			c.head.From = string(s)
+		}
 		c.require(strings.IndexByte(c.head.From, '@') >= 0, "from")
 		return err
 	case "to":
@@ -224,7 +228,7 @@ func (c *envelopeCheck) checkConstant(want int64, fault string) error {
 
 // checkInteger reads a whole number.
 func (c *envelopeCheck) checkInteger(fault string) (int64, error) {
-	if c.peek() != '0' {
+	if c.peek() != '0' || c.fault != "" {
 		c.require(false, fault)
 		return 0, c.skipValue()
 	}

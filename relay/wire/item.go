@@ -9,6 +9,9 @@ const (
 	KindExpired  = "expired"
 )
 
+// maxReceipt holds the longest receipt, even with every character escaped.
+const maxReceipt = 8 << 10
+
 // CheckItem validates the wire bytes of a pushed envelope or receipt, in the order that the
 // protocol specifies. refusal is the text to send after "rejected:", or "" if the item is
 // valid.
@@ -17,6 +20,9 @@ const (
 // with its current or an earlier key. sender is unused.
 func CheckItem(kind, itemID string, wire []byte, sender PublicKey) (r *Receipt, refusal string) {
 	if kind == KindReceipt {
+		if len(wire) > maxReceipt && CheckJSON(wire) == nil {
+			return nil, "bad receipt"
+		}
 		receipt, err := CheckReceipt(wire)
 		switch {
 		case errors.Is(err, ErrNotJSON):

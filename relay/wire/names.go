@@ -13,6 +13,8 @@ import (
 // MaxItemID is the maximum length of an item ID, in UTF-16 units.
 const MaxItemID = 300
 
+const maxIDBytes = 3 * MaxItemID
+
 // ValidHostName reports whether s is a host name: ^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$.
 func ValidHostName[T string | []byte](s T) bool {
 	return len(s) >= 1 && len(s) <= 63 && isAlphanumeric(s[0]) && hasOnlyHostChars(s)
@@ -37,7 +39,7 @@ func ValidOwnerFP(s string) bool { return len(s) <= 64 && hasOnlyHostChars(s) }
 
 // ValidItemID reports whether s is an item id: 1 to MaxItemID characters of valid UTF-8.
 func ValidItemID(s string) bool {
-	return s != "" && len(s) <= 3*MaxItemID && utf8.ValidString(s) && UTF16Len(s) <= MaxItemID
+	return s != "" && len(s) <= maxIDBytes && utf8.ValidString(s) && UTF16Len(s) <= MaxItemID
 }
 
 // UTF16Len returns the number of UTF-16 code units in s, which is its length in JavaScript.

@@ -3,6 +3,7 @@ package wire
 import (
 	"errors"
 	"fmt"
+	"unicode/utf8"
 )
 
 // Errors of the push parsers.
@@ -16,9 +17,9 @@ var (
 // PushItem is one item of a push. A field that is missing or has the wrong type is marked
 // as not OK, so that the relay can reject only that item.
 type PushItem struct {
-	ID        string
+	ID        string // empty when it is not a string, or has over 900 bytes
 	IDOK      bool
-	Kind      string // empty when it is not a string
+	Kind      string // likewise
 	Targets   []PushTarget
 	TargetsOK bool // an array of 1 to maxTargets elements
 	Redeliver bool // "redeliver" is true: store the item again if the target has acked it
@@ -35,6 +36,7 @@ type PushTarget struct {
 // ParsePush parses the body of a v2 push. It returns ErrBadJSON if the body is not strict
 // JSON, and ErrBadBatch if items is missing or not an array. It stops with ErrOverBatch
 // after maxBatch items. An item with more than maxTargets targets is returned without any.
+// Of its targets without a valid key, only the first is returned.
 func ParsePush(body []byte, maxBatch, maxTargets int) ([]PushItem, error) {
 	c := newCursor(body)
 	p := pushParser{c: &c, maxTargets: maxTargets}
@@ -70,6 +72,9 @@ func (p *pushParser) readItem(it *PushItem) error {
 			if c.peek() == '"' {
 				start := c.pos
 				s, err := c.readString()
+				if len(s) > maxIDBytes {
+					return err
+				}
 				// IDs that differ only in a lone surrogate would share a dedup row.
 				it.ID, it.IDOK = string(s), !HasLoneSurrogate(c.buf[start:c.pos])
 				return err
@@ -77,7 +82,9 @@ func (p *pushParser) readItem(it *PushItem) error {
 		case "kind":
 			if c.peek() == '"' {
 				s, err := c.readString()
-				it.Kind = kindString(s)
+				if len(s) <= maxIDBytes {
+					it.Kind = kindString(s)
+				}
 				return err
 			}
 		case "redeliver":
@@ -103,17 +110,18 @@ func kindString(s []byte) string {
 }
 
 func (p *pushParser) readTargets(it *PushItem) error {
-	n := 0
+	n, keyless := 0, false
 	err := p.c.readArray(func() error {
 		if n++; n > p.maxTargets {
 			it.Targets = nil
 			return p.c.skipValue()
 		}
-		if it.Targets == nil {
-			it.Targets = make([]PushTarget, 0, 1)
+		var t PushTarget
+		err := p.readTarget(&t)
+		if t.KeyOK || !keyless {
+			it.Targets, keyless = append(it.Targets, t), keyless || !t.KeyOK
 		}
-		it.Targets = append(it.Targets, PushTarget{})
-		return p.readTarget(&it.Targets[len(it.Targets)-1])
+		return err
 	})
 	it.TargetsOK = n >= 1 && n <= p.maxTargets
 	return err
@@ -134,12 +142,15 @@ func (p *pushParser) readTarget(t *PushTarget) error {
 			t.KeyOK = err == nil && decode32((*[32]byte)(&t.Key), s)
 			return err
 		case "wire_b64":
-			s, err := c.readString()
+			s, escaped, err := c.readRawString()
 			if err != nil {
 				return err
 			}
-			w, ok := decodeBase64Raw(s)
-			if ok && len(w) > 0 {
+			decode := decodeBase64Raw
+			if escaped {
+				s, decode = unescape(s, utf8.AppendRune), decodeBase64InPlace
+			}
+			if w, ok := decode(s); ok && len(w) > 0 {
 				t.Wire, t.WireOK = w, true
 			}
 			return nil

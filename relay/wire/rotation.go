@@ -40,8 +40,8 @@ type rotationRecord struct {
 // ErrBadSignature when either of the two signatures does not verify.
 func ParseRotation(doc []byte) (Rotation, error) {
 	var d rotationDoc
-	if _, err := readRecord(doc, &d); err != nil {
-		return Rotation{}, err
+	if Decode(doc, &d) != nil {
+		return Rotation{}, malformed("not a rotation")
 	}
 	if d.Rec == nil {
 		return Rotation{}, malformed("no rec")

@@ -13,7 +13,7 @@ func (r Reader) EncKey(host wire.PublicKey) (k store.EncKey, err error) {
 
 func (r Reader) EncAd(host wire.PublicKey) (ad store.EncAd, err error) {
 	ok, err := r.Conn.One(func(row Row) { ad = store.EncAd{Record: row.Bytes(0), Sig: row.Text(1), At: row.Time(2)} },
-		"SELECT record, sig, at FROM enc_ad_records WHERE host_pubkey = ?", host)
+		"SELECT record, sig, at FROM enc_ad_records WHERE host_pubkey = ? AND length(record) <= ?", host, store.MaxEncAdBytes)
 	return ad, requireFound(ok, err)
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sort"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -15,6 +16,10 @@ func (r Reader) SenderList(target wire.PublicKey) (l store.SenderList, err error
 		l = store.SenderList{Target: target, Senders: UnpackKeys(row.Bytes(0)), IAT: row.Time(1), Record: row.Bytes(2), Sig: row.Text(3)}
 	}, "SELECT senders, iat, record, sig FROM sender_lists WHERE target_pubkey = ?", target)
 	return l, requireFound(ok, err)
+}
+
+func (r Reader) SenderListTime(target wire.PublicKey) (time.Time, error) {
+	return findOne(r.Conn, func(row Row) time.Time { return row.Time(0) }, "SELECT iat FROM sender_lists WHERE target_pubkey = ?", target)
 }
 
 func (r Reader) SenderLists(after wire.PublicKey, each func(store.SenderList) bool) error {
@@ -56,14 +61,14 @@ func (t *Tx) PutSenderList(l store.SenderList) error {
 }
 
 func (t *Tx) dropSenderList(target wire.PublicKey) error {
-	l, err := t.SenderList(target)
+	senders, err := findOne(t.Conn, func(row Row) []byte { return row.Bytes(0) }, "SELECT senders FROM sender_lists WHERE target_pubkey = ?", target)
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	for _, s := range l.Senders {
+	for _, s := range UnpackKeys(senders) {
 		if err := t.Conn.Send("DELETE FROM listed_senders WHERE sender_pubkey = ? AND target_pubkey = ?", s, target); err != nil {
 			return err
 		}
