@@ -56,6 +56,19 @@ func BenchmarkAdminLists(b *testing.B) {
 		{"denials", first(func(ctx context.Context, l *admin.Local) (admin.Page[admin.Denial], error) {
 			return l.Denials(ctx, admin.DenialFilter{Paging: page})
 		})},
+		{"rejected", func(ctx context.Context, l *admin.Local) error {
+			_, err := l.JoinRequests(ctx, admin.JoinFilter{Paging: page, State: relay.StateRejected})
+			return err
+		}},
+		{"approve-unknown", func(ctx context.Context, l *admin.Local) error {
+			_, err := l.Approve(ctx, admin.ApprovalAction{Action: admin.Action{Actor: "bench"}, Hosts: []string{wire.PublicKey{1}.Fingerprint()}})
+			if !errors.Is(err, admin.ErrNotFound) {
+				return fmt.Errorf("got %v; want ErrNotFound", err)
+			}
+			return nil
+		}},
+		{"resolve", func(ctx context.Context, l *admin.Local) error { _, err := l.Resolve(ctx, "host-000099"); return err }},
+		{"status", func(ctx context.Context, l *admin.Local) error { _, err := l.Status(ctx); return err }},
 		{"jobs", func(ctx context.Context, l *admin.Local) error { _, err := l.Jobs(ctx); return err }},
 		{"log", func(ctx context.Context, l *admin.Local) error {
 			_, err := l.Log(ctx, admin.LogFilter{Limit: 50})
@@ -107,7 +120,7 @@ func newBenchService(b *testing.B, hosts, items int) *admin.Local {
 	s, err := sqlite.Open(b.Context(), sqlite.Options{Dir: dir, Key: key.Public()})
 	noErrors(b, err)
 	noErrors(b, fillStore(b.Context(), s, hosts, items))
-	r, err := relay.New(b.Context(), relay.Options{Store: s, Key: key, Version: "bench", Limits: relay.DefaultLimits(), Authority: authority.HostKey{}})
+	r, err := relay.New(b.Context(), relay.Options{Store: s, Key: key, Version: "bench", Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, RequireApproval: true})
 	noErrors(b, err)
 	log := slog.New(slog.DiscardHandler)
 	l, err := admin.NewLocal(admin.Options{Relay: r, Store: s, Key: key, Version: "bench", BackupSchedule: "17 3 * * *", DrillSchedule: "43 4 * * 0",

@@ -67,9 +67,6 @@ func (l *Local) JoinRequests(ctx context.Context, f JoinFilter) (page Page[relay
 		return page, err
 	}
 	text := newSearchText(f.Text)
-	matches := func(j relay.JoinRequest) bool {
-		return j.State == f.State && text.matchesAny(j.Fingerprint, j.Name, j.Fingerprint, j.Address)
-	}
 	return readList(ctx, l, f.Paging, f.State, func(v *snapshot) rowSource[relay.JoinRequest, relay.JoinRequest] {
 		return rowSource[relay.JoinRequest, relay.JoinRequest]{
 			read: func(after cursor, each func(relay.JoinRequest) bool) error {
@@ -77,14 +74,14 @@ func (l *Local) JoinRequests(ctx context.Context, f JoinFilter) (page Page[relay
 					return v.relay.Unreviewed(v.Reader, after.Key, each)
 				}
 				if f.State != relay.StatePending {
-					return v.relay.DecisionsMatching(v.Reader, after.Key, matches, each)
+					return v.relay.FindDecisions(v.Reader, []string{f.State}, after.Key, each)
 				}
 				list, err := v.relay.Pending(v.Reader)
 				eachAfter(list, resumeAfter(after, relay.JoinRequest{Key: after.Key, Since: after.timestamp()}), relay.JoinRequest.Compare, each)
 				return err
 			},
 			render: func(j relay.JoinRequest) (relay.JoinRequest, bool, error) {
-				return j, matches(j), nil
+				return j, text.matchesAny(j.Fingerprint, j.Name, j.Fingerprint, j.Address), nil
 			},
 			cursorOf: func(j relay.JoinRequest) cursor { return cursor{List: f.State, Key: j.Key, At: j.Since.UnixMilli()} },
 		}
@@ -238,12 +235,12 @@ func (f *applicantFinder) readDecided() error {
 		return nil
 	}
 	f.decided = []relay.JoinRequest{}
-	named := map[string]bool{}
+	var fingerprints []string
 	for _, text := range f.texts {
-		fp, _ := wire.ParseFingerprint(text) // "" for a name
-		named[fp] = true
+		if fp, err := wire.ParseFingerprint(strings.TrimSpace(text)); err == nil && !slices.Contains(fingerprints, fp) {
+			fingerprints = append(fingerprints, fp)
+		}
 	}
-	return f.relay.DecisionsMatching(f.Reader, wire.PublicKey{},
-		func(j relay.JoinRequest) bool { return named[j.Fingerprint] },
+	return f.relay.FindDecisions(f.Reader, fingerprints, wire.PublicKey{},
 		func(j relay.JoinRequest) bool { f.decided = append(f.decided, j); return true })
 }

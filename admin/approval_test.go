@@ -163,3 +163,27 @@ func TestApproveByNameCountsEveryCandidate(t *testing.T) {
 		noErrors(t, approve(pending.Fingerprint()))
 	}
 }
+
+func TestRunJobsFinishesTheApprovalBackfill(t *testing.T) {
+	t.Parallel()
+	const hosts = 2*relay.MaxItems + 1
+	r := newRig(t, withoutSchedules, func(o *admin.Options) {
+		err := o.Store.Update(t.Context(), func(tx store.Tx) (err error) {
+			for i := range hosts {
+				err = errors.Join(err, tx.PutEnrolment(store.Enrolment{Key: key(fmt.Sprint(i)), Name: "host", EnrolledAt: o.Now()}))
+			}
+			return err
+		})
+		noErrors(t, err)
+		o.Relay, err = relay.New(t.Context(), relay.Options{Store: o.Store.(store.Store), Key: o.Key, Limits: relay.DefaultLimits(),
+			Authority: authority.HostKey{}, RequireApproval: true, Remember: &relay.AuthorityState{}, Now: o.Now})
+		noErrors(t, err)
+	})
+	if n := len(r.logged("approve")); n != 1 {
+		t.Fatalf("the start approved %d batches; want 1", n)
+	}
+	done := make(chan error)
+	go func() { done <- r.RunJobs(t.Context()) }()
+	t.Cleanup(func() { noErrors(t, <-done) })
+	waitUntil(t, "all batches are approved", func() bool { return len(r.logged("approve")) == 3 })
+}

@@ -27,6 +27,24 @@ func (l *Local) followAuthority(ctx context.Context) {
 	}
 }
 
+// backfillApprovals runs [relay.Relay.BackfillApprovals] until ctx ends.
+func (l *Local) backfillApprovals(ctx context.Context) {
+	var watch storeio.Watch
+	for pause := time.Duration(0); backoff.Sleep(ctx, pause) == nil; {
+		began := time.Now()
+		if pause = 10 * time.Second; !watch.Due(l.store, began) {
+			continue
+		}
+		more, err := l.o.Relay.BackfillApprovals(ctx)
+		if ctx.Err() == nil && !errors.Is(err, store.ErrUnavailable) {
+			fault.Task(l.log, "update the approvals", err)
+		}
+		if more { // leave the store to requests for part of the time
+			watch, pause = storeio.Watch{}, time.Since(began)/2
+		}
+	}
+}
+
 // syncAuthority only reports a failure. Until it succeeds, the relay enforces both its own
 // setting and the stored authority. settled is false after a failure, and while it waits for a peer.
 func (l *Local) syncAuthority(ctx context.Context) (settled bool) {

@@ -206,6 +206,7 @@ func (l *Local) RunJobs(ctx context.Context) error {
 	group.Go(func() { l.backups.Run(ctx) })
 	group.Go(func() { l.monitor.Run(ctx) })
 	group.Go(func() { l.followAuthority(ctx) })
+	group.Go(func() { l.backfillApprovals(ctx) })
 	if elector := l.replicas.elector; elector != nil {
 		group.Go(func() { elector.Run(ctx, l.runAsLeader) })
 	}

@@ -122,7 +122,7 @@ func (c *txn) Revoke(key wire.PublicKey, at time.Time) (bool, error) {
 func (c *txn) Rotate(r store.Rotation) (int64, error) {
 	moved, err := c.Tx.Rotate(r)
 	if err == nil {
-		err = c.movePolicies(r.Old, r.New)
+		err = errors.Join(c.setIndexed(r.New, false), c.movePolicies(r.Old, r.New))
 	}
 	return moved, c.countAccessChange(err, r.Old.String())
 }

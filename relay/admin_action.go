@@ -152,5 +152,8 @@ func (r *Relay) runAdminAction(ctx context.Context, op string, d Deed, fn func(c
 }
 
 func (c *txn) logAction(entry actionEntry) error {
+	if entry.op == "approve" || entry.op == "reject" {
+		return c.logDecision(entry)
+	}
 	return storeio.AppendLog(c, entry.at, entry.op, entry)
 }

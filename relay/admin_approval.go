@@ -155,9 +155,6 @@ func (c *txn) enrolAdmitted(q EnrolRequest, key wire.PublicKey, g Grant) error {
 	if g.By, err = admittedBy(c, key, q.Host); err != nil {
 		return err
 	}
-	if err := c.removeKeyFromRow(approvedKeysRow+wire.FoldName(q.Host), key); err != nil {
-		return err
-	}
 	if g.By == "" {
 		id, invite, err := c.r.presentedInvite(c, key, q.Proof)
 		if err != nil {
@@ -190,12 +187,11 @@ func (r *Relay) approvalForRotation(v store.Reader, rot wire.Rotation) (string, 
 // Decisions calls each for the approved and rejected keys that are not enrolled,
 // starting after the given key, until each returns false. The zero key is the start.
 func (r *Relay) Decisions(v store.Reader, after wire.PublicKey, each func(JoinRequest) bool) error {
-	return r.DecisionsMatching(v, after, nil, each)
+	return scanDecisions(v, after, nil, each)
 }
 
-// DecisionsMatching is like [Relay.Decisions] for the decisions that match accepts, or all
-// if it is nil. It reads the enrolments of only those.
-func (r *Relay) DecisionsMatching(v store.Reader, after wire.PublicKey, match, each func(JoinRequest) bool) error {
+// scanDecisions is [Relay.Decisions] for the decisions that match accepts, or all if it is nil.
+func scanDecisions(v store.Reader, after wire.PublicKey, match, each func(JoinRequest) bool) error {
 	return listAdmissions(v, store.PolicyAdmission, after, MaxItems, match, func(j JoinRequest, e store.Enrolment) bool { return !e.Key.IsZero() || each(j) })
 }
 
@@ -217,14 +213,18 @@ func (c *txn) endReview(key wire.PublicKey) (bool, error) {
 	return true, c.removePolicy(policyReview, key.String())
 }
 
+// keyCursor returns the text of a key, or "" for the zero key.
+func keyCursor(key wire.PublicKey) string {
+	if key.IsZero() {
+		return ""
+	}
+	return key.String()
+}
+
 // listAdmissions lists the policies of a kind, each with its key's enrolment or the zero value.
 // match, if it is not nil, selects among them.
 func listAdmissions(v store.Reader, kind string, after wire.PublicKey, batchSize int, match func(JoinRequest) bool, each func(JoinRequest, store.Enrolment) bool) error {
-	cursor := ""
-	if !after.IsZero() {
-		cursor = after.String()
-	}
-	for {
+	for cursor := keyCursor(after); ; {
 		// Read a batch first: no other query may run while policies are listed.
 		var batch []JoinRequest
 		start := cursor
@@ -337,88 +337,16 @@ func (c *txn) decideHost(key wire.PublicKey, a admission) (Decision, error) {
 		// The decision is about a name that the host does not have yet.
 	case enrolled:
 		reviewed, err := c.endReview(key)
+		if err == nil && was.State == "" && c.r.enrolmentMode() == EnrolByApproval { // approveEnrolled has not reached it
+			a.Name = e.Name
+			reviewed, err = true, c.setPolicy(store.PolicyAdmission, key.String(), a)
+		}
 		return Decision{JoinRequest{Key: key, Fingerprint: fp, Name: e.Name, State: StateEnrolled, Since: e.EnrolledAt}, reviewed}, err
 	case was.State == a.State:
 		return Decision{JoinRequest: was.joinRequest(key)}, nil
 	}
-	if a.Name = cmp.Or(a.Name, was.Name); a.Name != "" && a.State == StateApproved && !enrolled {
-		if err := c.addKeyToRow(approvedKeysRow+wire.FoldName(a.Name), key); err != nil {
-			return Decision{}, err
-		}
-	}
-	return Decision{a.joinRequest(key), true}, c.setPolicy(store.PolicyAdmission, key.String(), a)
-}
-
-// approveEnrolled stores an approval for each enrolled host that has none, and marks it for
-// review. Such hosts joined under another authority, and would otherwise be locked out by
-// the restore of a backup that predates their enrolment.
-func (r *Relay) approveEnrolled(ctx context.Context) error {
-	d := Deed{Actor: ActorStart, Reason: "enrolled before approval was required"}
-	for after := (*store.Enrolment)(nil); ; {
-		var page, missing []store.Enrolment
-		err := r.store.View(ctx, func(v store.Reader) error {
-			err := v.Enrolments(after, func(e store.Enrolment) bool { page = append(page, e); return len(page) < r.batchSize(MaxItems) })
-			for i := 0; err == nil && i < len(page); i++ {
-				var a admission
-				if a, err = readAdmission(v, page[i].Key); a.State == "" && page[i].Live() {
-					missing = append(missing, page[i])
-				}
-			}
-			return err
-		})
-		if err != nil || len(page) == 0 {
-			return err
-		}
-		after = &page[len(page)-1]
-		if len(missing) == 0 {
-			continue
-		}
-		err = r.runAdminAction(ctx, "approve", d, func(c *txn, entry *actionEntry) (_ bool, err error) {
-			var approved hostsEntry
-			for _, e := range missing {
-				// The host may have rotated its key through another replica since the scan.
-				if e.Key, err = currentKey(c, e.Key); err != nil {
-					return false, err
-				}
-				if a, err := readAdmission(c, e.Key); err != nil {
-					return false, err
-				} else if a.State != "" { // another replica already stored a decision
-					continue
-				}
-				approved.Hosts = append(approved.Hosts, hostEntry{e.Key, e.Key.Fingerprint(), e.Name})
-				a := admission{State: StateApproved, Name: e.Name, Actor: d.Actor, Reason: d.Reason, At: entry.at}
-				if err := c.setPolicy(store.PolicyAdmission, e.Key.String(), a); err != nil {
-					return false, err
-				}
-				if err := c.setPolicy(policyReview, e.Key.String(), admission{State: StateUnreviewed, Actor: d.Actor, Reason: d.Reason, At: entry.at}); err != nil {
-					return false, err
-				}
-			}
-			entry.Change = approved
-			return len(approved.Hosts) > 0, nil
-		})
-		if err != nil {
-			return err
-		}
-		r.log.Warn("hosts that enrolled without approval stay enrolled; approve or revoke each in agentmbx relay admin hosts pending --state unreviewed", "hosts", len(missing))
-	}
-}
-
-// startApproval prepares a relay that requires approval. Errors are only logged, because
-// enrolled hosts keep their access and pending hosts ask again.
-func (r *Relay) startApproval(ctx context.Context) {
-	if r.enrolmentMode() != EnrolByApproval {
-		return
-	}
-	if err := r.store.View(ctx, r.pending.loadStored); err != nil {
-		r.log.Warn("cannot read the pending hosts; each is listed again when it retries", "err", err)
-	}
-	if err := r.approveEnrolled(ctx); err != nil {
-		r.log.Warn("cannot save approvals for enrolled hosts; the next start tries again", "err", err)
-	}
-	if err := r.indexApprovals(ctx); err != nil {
-		r.log.Warn("cannot index the approvals, so actions by name are slower; the next start tries again", "err", err)
-	}
+	a.Name = cmp.Or(a.Name, was.Name)
+	return Decision{a.joinRequest(key), true}, cmp.Or(c.setIndexed(key, false), c.setPolicy(store.PolicyAdmission, key.String(), a), c.setIndexed(key, !enrolled))
 }
 
 // HasApprovals reports whether the store has an approval or an invite, which shows that its

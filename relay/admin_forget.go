@@ -121,6 +121,7 @@ func (c *txn) removePolicies(key wire.PublicKey) error {
 		return err
 	}
 	list, err := tx.PoliciesOf(key.String())
+	err = cmp.Or(err, c.setIndexed(key, false))
 	for _, p := range list {
 		if err == nil {
 			err = c.removePolicy(p.Kind, p.Subject)

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"crypto/subtle"
 	"encoding/json"
@@ -165,7 +166,7 @@ func (c *txn) useInvite(id string, i store.Invite, key wire.PublicKey, name stri
 		return err
 	}
 	a := admission{State: StateApproved, Name: name, Invite: id, Actor: entry.Actor, Reason: i.Reason, At: now}
-	if err := c.setPolicy(store.PolicyAdmission, key.String(), a); err != nil {
+	if err := cmp.Or(c.setIndexed(key, false), c.setPolicy(store.PolicyAdmission, key.String(), a)); err != nil {
 		return err
 	}
 	return c.logAction(entry)

@@ -209,7 +209,7 @@ func (c *txn) enrolHost(q EnrolRequest, key wire.PublicKey, g Grant) error {
 	if was.Key.IsZero() && !c.Room() {
 		return store.ErrFull
 	}
-	if err := c.recordRename(was, e.Name); err != nil {
+	if err := cmp.Or(c.recordRename(was, e.Name), c.setIndexed(key, false)); err != nil {
 		return err
 	}
 	if err := c.PutEnrolment(e); errors.Is(err, store.ErrNameTaken) {

@@ -34,7 +34,8 @@ type Options struct {
 	// RequireApproval admits a new host only if the operator has approved or invited it.
 	RequireApproval bool
 	// Remember, if not nil, makes the relay also enforce the authority that the store
-	// remembers. Call [Relay.SyncAuthority] before serving, and regularly afterwards.
+	// remembers. Call [Relay.SyncAuthority] before serving, and both it and
+	// [Relay.BackfillApprovals] regularly afterwards.
 	Remember *AuthorityState
 	// RequireMerge refuses all hosts while the store is marked by [SetAwaitingMerge]. Set it if
 	// there is an off-site record that will be merged.
@@ -53,7 +54,8 @@ type Relay struct {
 	authority       EnrolmentAuthority
 	issuer          Issuer // the authority of a hosted relay, or nil
 	requireApproval bool
-	authorityState  atomic.Pointer[AuthorityState] // nil without Options.Remember
+	authorityState  atomic.Pointer[AuthorityState]  // nil without Options.Remember
+	approveAfter    atomic.Pointer[store.Enrolment] // the cursor of approveEnrolled; nil when it is done
 	requireMerge    bool
 	mergedEpoch     atomic.Pointer[string] // see checkMerged
 	pending         *pendingList

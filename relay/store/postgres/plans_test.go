@@ -27,6 +27,7 @@ func TestCostDoesNotGrowWithTheStore(t *testing.T) {
 			it := storetest.Mail(storetest.Key(id), alice, id, 10)
 			it.ExpiresAt, it.AcceptedAt = at, at.Add(time.Duration(i)*time.Second)
 			_, err = tx.Insert(it)
+			err = errors.Join(err, tx.SetState("index/"+id, []byte("true")), tx.AppendLog(at, fmt.Sprint("op", min(i, 1)), []byte("{}")))
 			err = errors.Join(err, push(id)(tx), tx.PutEnrolment(store.Enrolment{Key: storetest.Key(id), Name: "h" + id, EnrolledAt: at}))
 		}
 		return err
@@ -39,6 +40,8 @@ func TestCostDoesNotGrowWithTheStore(t *testing.T) {
 		"page":      func(x *tx) error { return x.Page(bob, 500, limit, func(store.Item) bool { return true }) },
 		"enrolment": func(x *tx) error { _, err := x.Enrolment(storetest.Key("999")); return err },
 		"name":      func(x *tx) error { _, err := x.LiveByName("h999", limit); return err },
+		"state":     func(x *tx) error { _, err := x.StateNames("index/50", "index/50", 500); return err },
+		"log":       func(x *tx) error { _, err := x.Log("op0", 0, 1); return err },
 		"expired":   func(x *tx) error { _, err := x.Expired(at, later, limit); return err },
 		"trace":     func(x *tx) error { _, err := x.Copies("999", limit); return err },
 		"redeliver": func(x *tx) error {

@@ -1,0 +1,109 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// startApproval prepares a relay that requires approval. Errors are only logged, because
+// enrolled hosts keep their access and pending hosts ask again.
+func (r *Relay) startApproval(ctx context.Context) {
+	if r.enrolmentMode() != EnrolByApproval {
+		return
+	}
+	if err := r.store.View(ctx, r.pending.loadStored); err != nil {
+		r.log.Warn("cannot read the pending hosts; each is listed again when it retries", "err", err)
+	}
+	r.approveAfter.Store(&store.Enrolment{})
+	more, err := r.BackfillApprovals(ctx)
+	for more && r.authorityState.Load() == nil { // with Options.Remember, the caller does the rest
+		more, err = r.BackfillApprovals(ctx)
+	}
+	if err != nil {
+		r.log.Warn("cannot save approvals for enrolled hosts", "err", err)
+	}
+}
+
+// BackfillApprovals does one batch of the work that grows with the number of hosts, and reports
+// whether more can be done now. It approves the hosts that enrolled under another authority,
+// and indexes decisions. Neither changes which hosts are served.
+func (r *Relay) BackfillApprovals(ctx context.Context) (more bool, err error) {
+	moreHosts, err := r.approveEnrolled(ctx)
+	moreDecisions, errIndex := r.rebuildDecisionIndex(ctx)
+	return moreHosts || moreDecisions, errors.Join(err, errIndex)
+}
+
+// approveEnrolled stores an approval for each host in the next batch that has none, and marks it
+// for review. Such hosts joined under another authority, and would otherwise be locked out by
+// the restore of a backup that predates their enrolment.
+func (r *Relay) approveEnrolled(ctx context.Context) (more bool, err error) {
+	after := r.approveAfter.Load()
+	if after == nil || r.enrolmentMode() != EnrolByApproval {
+		return false, nil
+	}
+	var page, missing []store.Enrolment
+	err = r.store.View(ctx, func(v store.Reader) (err error) {
+		if err = v.Enrolments(after, func(e store.Enrolment) bool { page = append(page, e); return len(page) < r.batchSize(MaxItems) }); err == nil {
+			missing, err = unapprovedHosts(v, page)
+		}
+		return err
+	})
+	if err == nil && len(missing) > 0 {
+		err = r.markUnreviewed(ctx, missing)
+	}
+	if err != nil {
+		return false, err
+	}
+	var next *store.Enrolment
+	if len(page) == r.batchSize(MaxItems) {
+		next = &page[len(page)-1]
+	}
+	r.approveAfter.CompareAndSwap(after, next)
+	return next != nil, nil
+}
+
+// unapprovedHosts returns the current enrolments of those hosts that are live and have no decision.
+// It follows rotations, because a new key may sort before the hosts that remain to be read.
+func unapprovedHosts(v store.Reader, hosts []store.Enrolment) (list []store.Enrolment, err error) {
+	for _, host := range hosts {
+		if a, err := readAdmission(v, host.Key); err != nil {
+			return nil, err
+		} else if a.State != "" {
+			continue
+		}
+		key, errKey := currentKey(v, host.Key)
+		a, err := readAdmission(v, key)
+		e, errEnrolment := v.Enrolment(key)
+		if err := cmp.Or(errKey, err, ignoreNotFound(errEnrolment)); err != nil {
+			return nil, err
+		}
+		if a.State == "" && errEnrolment == nil && e.Live() && !slices.Contains(list, e) {
+			list = append(list, e)
+		}
+	}
+	return list, nil
+}
+
+func (r *Relay) markUnreviewed(ctx context.Context, hosts []store.Enrolment) error {
+	d := Deed{Actor: ActorStart, Reason: "enrolled before approval was required"}
+	err := r.runAdminAction(ctx, "approve", d, func(c *txn, entry *actionEntry) (bool, error) {
+		var approved hostsEntry
+		missing, err := unapprovedHosts(c, hosts) // a host may have been approved, revoked or forgotten since
+		for _, e := range missing {
+			approved.Hosts = append(approved.Hosts, hostEntry{e.Key, e.Key.Fingerprint(), e.Name})
+			err = cmp.Or(err,
+				c.setPolicy(store.PolicyAdmission, e.Key.String(), admission{State: StateApproved, Name: e.Name, Actor: d.Actor, Reason: d.Reason, At: entry.at}),
+				c.setPolicy(policyReview, e.Key.String(), admission{State: StateUnreviewed, Actor: d.Actor, Reason: d.Reason, At: entry.at}))
+		}
+		entry.Change = approved
+		return len(missing) > 0, err
+	})
+	if err == nil {
+		r.log.Warn("hosts that enrolled without approval stay enrolled; approve or revoke each in agentmbx relay admin hosts pending --state unreviewed", "hosts", len(hosts))
+	}
+	return err
+}

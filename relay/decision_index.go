@@ -1,0 +1,177 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// State rows index the approved and rejected keys that have not enrolled, so that admin
+// commands need not read the approvals of enrolled hosts. Access never depends on the index.
+// Readers verify each entry, and read all decisions while the index is incomplete.
+const (
+	decisionRows     = "decided/" // followed by a search term, "/" and a key
+	decisionIndexRow = "decided-index"
+)
+
+// decisionIndex is the value of decisionIndexRow.
+type decisionIndex struct {
+	// Version is the epoch and the IDs of the last approval and rejection in the relay log.
+	// Restores and earlier releases do not update the index, but they change one of these.
+	Version  string         `json:"version"`
+	After    wire.PublicKey `json:"after,omitzero"` // where the rebuild continues
+	Complete bool           `json:"complete"`
+}
+
+// readDecisionIndex returns the state of the index. An outdated index counts as not started.
+func readDecisionIndex(v store.Reader) (decisionIndex, error) {
+	in, err := v.Info()
+	approvals, errApprovals := v.Log("approve", 0, 1)
+	rejections, errRejections := v.Log("reject", 0, 1)
+	index, errIndex := storeio.StateJSON[decisionIndex](v, decisionIndexRow)
+	version := in.Epoch
+	for _, entry := range append(approvals, rejections...) {
+		version += fmt.Sprint("/", entry.ID)
+	}
+	if index.Version != version {
+		index = decisionIndex{Version: version}
+	}
+	return index, cmp.Or(err, errApprovals, errRejections, errIndex)
+}
+
+// logDecision logs an approval or a rejection without outdating the index.
+func (c *txn) logDecision(entry actionEntry) error {
+	index, err := readDecisionIndex(c)
+	if err := cmp.Or(err, storeio.AppendLog(c, entry.at, entry.op, entry)); err != nil {
+		return err
+	}
+	next, err := readDecisionIndex(c)
+	index.Version = next.Version
+	return cmp.Or(err, storeio.SetStateJSON(c, decisionIndexRow, index))
+}
+
+func (j JoinRequest) searchTerms() []string {
+	return []string{j.State, j.Fingerprint, j.State + ":" + wire.FoldName(j.Name)}
+}
+
+// setIndexed adds a key's decision, if it has one, to the index or removes it.
+func (c *txn) setIndexed(key wire.PublicKey, indexed bool) error {
+	a, err := readAdmission(c, key)
+	if a.State == "" {
+		return err
+	}
+	var value []byte
+	if indexed {
+		value = []byte("true")
+	}
+	for _, term := range a.joinRequest(key).searchTerms() {
+		err = cmp.Or(err, c.SetState(decisionRows+term+"/"+key.String(), value))
+	}
+	return err
+}
+
+// FindDecisions is like [Relay.Decisions] for the decisions whose state or fingerprint is one of
+// terms, which must be distinct. The order is defined only for a single term.
+func (r *Relay) FindDecisions(v store.Reader, terms []string, after wire.PublicKey, each func(JoinRequest) bool) error {
+	matches := func(j JoinRequest) bool {
+		return slices.ContainsFunc(j.searchTerms(), func(term string) bool { return slices.Contains(terms, term) })
+	}
+	rows, _ := capability.Optional[store.StateLister](v) // a scan has the same result
+	if index, err := readDecisionIndex(v); err != nil {
+		return err
+	} else if rows == nil || !index.Complete {
+		return scanDecisions(v, after, matches, each)
+	}
+	for _, term := range terms {
+		prefix := decisionRows + term + "/"
+		for cursor, more := prefix+keyCursor(after), true; more; {
+			names, err := rows.StateNames(prefix, cursor, MaxItems)
+			if err != nil {
+				return err
+			}
+			more = len(names) == MaxItems
+			for _, cursor = range names {
+				key, errKey := wire.ParsePublicKey(cursor[len(prefix):])
+				a, err := readAdmission(v, key)
+				_, errEnrolment := v.Enrolment(key)
+				if err := cmp.Or(errKey, err, ignoreNotFound(errEnrolment)); err != nil {
+					return err
+				}
+				if j := a.joinRequest(key); errEnrolment != nil && a.State != "" && matches(j) && !each(j) {
+					return nil
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// Applicants returns the pending keys with a name, and the approved ones that have not enrolled.
+func (r *Relay) Applicants(v store.Reader, name string) ([]JoinRequest, error) {
+	list, err := r.Pending(v)
+	if err != nil {
+		return nil, err
+	}
+	list = slices.DeleteFunc(list, func(j JoinRequest) bool { return !strings.EqualFold(j.Name, name) })
+	err = r.FindDecisions(v, []string{StateApproved + ":" + wire.FoldName(name)}, wire.PublicKey{}, func(j JoinRequest) bool {
+		list = append(list, j)
+		return len(list) < maxFormerNames
+	})
+	return list, err
+}
+
+// rebuildDecisionIndex does one batch of the work on an incomplete index: it removes the old
+// rows, and then adds the decisions in order. It waits while the disk is full.
+func (r *Relay) rebuildDecisionIndex(ctx context.Context) (more bool, err error) {
+	var index, next decisionIndex
+	var old []string
+	var keys []wire.PublicKey
+	err = r.store.View(ctx, func(v store.Reader) (err error) {
+		rows, _ := capability.Optional[store.StateLister](v) // FindDecisions works without it
+		index, err = readDecisionIndex(v)
+		if next, more = index, rows != nil && !index.Complete; err != nil || !more {
+			return err
+		}
+		if index.After.IsZero() {
+			if old, err = rows.StateNames(decisionRows, decisionRows, r.batchSize(MaxItems)); err != nil || len(old) == r.batchSize(MaxItems) {
+				return err
+			}
+		}
+		read := 0
+		next.Complete = true
+		return listAdmissions(v, store.PolicyAdmission, index.After, MaxItems, nil, func(j JoinRequest, e store.Enrolment) bool {
+			if read++; e.Key.IsZero() {
+				keys = append(keys, j.Key)
+			}
+			next.After, next.Complete = j.Key, read < MaxItems && len(keys) < r.batchSize(MaxItems)
+			return next.Complete
+		})
+	})
+	if err != nil || !more {
+		return false, err
+	}
+	err = r.update(ctx, func(c *txn) error {
+		current, err := readDecisionIndex(c)
+		if more = c.Room(); err != nil || !more || current != index { // another writer came first
+			return err
+		}
+		for _, name := range old {
+			err = cmp.Or(err, c.SetState(name, nil))
+		}
+		for _, key := range keys {
+			err = cmp.Or(err, c.setIndexed(key, true))
+		}
+		if more = !next.Complete; !more {
+			next.After = wire.PublicKey{} // the key may be purged later
+		}
+		return cmp.Or(err, storeio.SetStateJSON(c, decisionIndexRow, next))
+	})
+	return more && err == nil, err
+}
