@@ -3,6 +3,8 @@ package relay_test
 import (
 	"errors"
 	"fmt"
+	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/relay"
@@ -64,5 +66,25 @@ func TestRoundTripsDoNotGrowWithItems(t *testing.T) {
 		return err
 	}); n > 8 {
 		t.Errorf("an ack of items from 20 senders took %d round trips; want at most 8", n)
+	}
+
+	// The copies of a v1 envelope for many hosts are sent in parts, not all kept in memory.
+	var to []string
+	for _, h := range hosts[1:] {
+		to = append(to, "agent@"+h.Name)
+	}
+	pushV1 := func(size int) int64 {
+		_, w := hosts[0].Envelope(hosts[1], "hello", "hello")
+		w = regexp.MustCompile(`"to":\[.*?\]`).ReplaceAll(w, []byte(`"to":["`+strings.Join(to, `","`)+`"]`+strings.Repeat(" ", size)))
+		return roundTrips(func(r *relay.Relay) error {
+			res, err := r.PushV1(t.Context(), sender, [][]byte{w})
+			if res.Stored != 1 {
+				t.Errorf("v1 push: got %+v; want one stored", res)
+			}
+			return err
+		})
+	}
+	if small, large := pushV1(0), pushV1(1e6); large != small+4 {
+		t.Errorf("20 copies of 1 MB took %d round trips; want 4 more than the %d of small ones", large, small)
 	}
 }

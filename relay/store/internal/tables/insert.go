@@ -110,7 +110,10 @@ func (c *Conn) insertRows(items []store.Item) error {
 		args = append(args, it.Target[:], it.Seq, it.Kind, it.ID, it.Sender[:], it.SenderHost, it.Hash[:], it.Size, it.AcceptedAt, it.ExpiresAt, it.Wire)
 	}
 	if c.remote != nil {
-		return c.sendMaintained(insertRemoteItems[len(items)-1], args...)
+		if err := c.sendMaintained(insertRemoteItems[len(items)-1], args...); err != nil {
+			return err
+		}
+		return c.sendIfLarge(items)
 	}
 	if err := c.Run(insertItems[len(items)-1], args...); err != nil {
 		return err
@@ -124,4 +127,22 @@ func (c *Conn) insertRows(items []store.Item) error {
 		return c.recordFailure(fmt.Errorf("%w: %d new items got %d dedup rows", ErrDamaged, len(items), n))
 	}
 	return err
+}
+
+// maxUnsent bounds the items that wait for a round trip. Each is a copy, and a v1 push makes
+// one for every recipient.
+const maxUnsent = 4 << 20
+
+// sendIfLarge counts items that were queued for the server, and sends the queue at maxUnsent.
+func (c *Conn) sendIfLarge(items []store.Item) error {
+	p := c.prefetched
+	for i := range items {
+		p.unsent += len(items[i].Wire)
+	}
+	if p.unsent < maxUnsent {
+		return nil
+	}
+	p.unsent = 0
+	_, err := c.remote.Query()
+	return c.recordFailure(err)
 }

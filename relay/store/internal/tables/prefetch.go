@@ -111,6 +111,7 @@ type prefetched struct {
 	ackPlans map[wire.PublicKey]ackPlan
 	evidence map[int64]locatedEvidence
 
+	unsent     int  // bytes of inserted items since sendIfLarge last sent them
 	maintained bool // the caller of the current statement updates the maps itself
 }
 
