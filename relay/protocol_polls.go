@@ -1,91 +1,189 @@
 package relay
 
 import (
+	"context"
+	"errors"
 	"slices"
+	"strings"
 	"sync"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
+
+// Poll is a pull in progress. It separates reading from waiting, so that a server can
+// wait without a handler. It is not safe for concurrent use.
+type Poll struct {
+	r        *Relay
+	caller   Caller
+	query    PullQuery
+	epoch    string        // of the first page
+	deadline time.Time     // on the system clock; zero if the pull does not wait
+	woken    chan struct{} // has a value if the queue or access may have changed since the last read
+	notify   func()        // guarded by the pollTable's lock
+	listed   bool          // it is in the pollTable
+	closed   bool
+}
+
+// StartPoll starts a [Relay.Pull]. The caller must call Close. A poll above the limits does
+// not wait.
+func (r *Relay) StartPoll(caller Caller, q PullQuery) *Poll {
+	q.Epoch = strings.Clone(q.Epoch) // it may be a part of a long URL
+	p := &Poll{r: r, caller: caller, query: q, woken: make(chan struct{}, 1)}
+	if p.listed = q.Wait > 0 && r.polls.add(p); p.listed {
+		p.deadline = time.Now().Add(r.untilSessionEnds(caller, q.Wait))
+	}
+	return p
+}
+
+// Read reads a page, and checks the caller's access again. Unless done is set, the caller
+// should wait and then read again. The page ends before the first item that reserve refuses,
+// and may then be empty with More set. reserve must not block.
+func (p *Poll) Read(ctx context.Context, reserve func(bytes int64) bool) (page Page, done bool, err error) {
+	if p.closed {
+		return Page{}, true, ErrPollClosed
+	}
+	select {
+	case <-p.woken: // before the read, so that no later commit is missed
+	default:
+	}
+	last := !time.Now().Before(p.deadline) || p.r.polls.isClosed()
+	page, err = p.r.readIntactPage(ctx, p.caller, p.query, reserve)
+	if p.epoch == "" {
+		p.epoch = page.Epoch
+	}
+	return page, last || err != nil || len(page.Items) > 0 || page.More || page.Epoch != p.epoch, err
+}
+
+// Wait returns when the next Read is due, or with ctx's error.
+func (p *Poll) Wait(ctx context.Context) error {
+	select {
+	case <-p.woken:
+	case <-time.After(time.Until(p.deadline)):
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	return nil
+}
+
+// Deadline returns when the last Read is due.
+func (p *Poll) Deadline() time.Time { return p.deadline }
+
+// Expire makes the next Read the last.
+func (p *Poll) Expire() { p.deadline = time.Time{} }
+
+// Notify is an alternative to Wait. It calls wake, which must not block, when a Read is due
+// before the deadline. After Notify(nil) returns, there are no more calls.
+func (p *Poll) Notify(wake func()) {
+	p.r.polls.mu.Lock()
+	defer p.r.polls.mu.Unlock()
+	if p.notify = wake; len(p.woken) > 0 {
+		p.wake()
+	}
+}
+
+// wake requires the pollTable's lock.
+func (p *Poll) wake() {
+	select {
+	case p.woken <- struct{}{}:
+	default:
+	}
+	if p.notify != nil {
+		p.notify()
+	}
+}
+
+// ErrPollClosed is returned by [Poll.Read] after Close.
+var ErrPollClosed = errors.New("the poll is closed")
+
+// Close ends the poll. It may be called more than once.
+func (p *Poll) Close() {
+	if p.listed {
+		p.r.polls.remove(p)
+	}
+	p.listed, p.closed = false, true
+}
 
 // pollTable holds the waiting long polls by target. A commit wakes the polls that it
 // affects, so a waiting poll runs no queries.
 type pollTable struct {
 	perKey, limit int
 	mu            sync.Mutex
-	waiting       map[wire.PublicKey][]chan struct{}
+	waiting       map[wire.PublicKey][]*Poll
 	total         int
 	closed        bool
 }
 
-func (p *pollTable) setLimits(perKey, limit int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.perKey, p.limit = perKey, limit
+func (t *pollTable) setLimits(perKey, limit int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.perKey, t.limit = perKey, limit
 }
 
-// addWaiter registers a long poll. woken is closed when the key's queue or access may have
-// changed. The caller must call done once. If a limit is reached or the table is closed, ok
-// is false and the caller must not wait.
-func (p *pollTable) addWaiter(key wire.PublicKey) (woken <-chan struct{}, done func(), ok bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.closed || p.total >= p.limit || len(p.waiting[key]) >= p.perKey {
-		return nil, nil, false
+// add registers a long poll, unless a limit is reached or the table is closed.
+func (t *pollTable) add(p *Poll) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	key := p.caller.Key
+	if t.closed || len(t.waiting[key]) >= t.perKey {
+		return false
 	}
-	ch := make(chan struct{})
-	p.waiting[key] = append(p.waiting[key], ch)
-	p.total++
-	return ch, func() { p.removeWaiter(key, ch) }, true
-}
-
-func (p *pollTable) removeWaiter(key wire.PublicKey, ch chan struct{}) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	i := slices.Index(p.waiting[key], ch)
-	if i < 0 { // already removed by a wake-up
-		return
+	if t.total >= t.limit {
+		p.r.RecordShortage()
+		return false
 	}
-	p.total--
-	p.waiting[key] = slices.Delete(p.waiting[key], i, i+1)
-	if len(p.waiting[key]) == 0 {
-		delete(p.waiting, key)
+	t.waiting[key] = append(t.waiting[key], p)
+	t.total++
+	return true
+}
+
+func (t *pollTable) remove(p *Poll) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	key := p.caller.Key
+	t.total--
+	t.waiting[key] = slices.DeleteFunc(t.waiting[key], func(other *Poll) bool { return other == p })
+	if len(t.waiting[key]) == 0 {
+		delete(t.waiting, key)
 	}
 }
 
-// Wake ends the long polls of a target.
-func (p *pollTable) Wake(key wire.PublicKey) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.wakeLocked(key)
-}
-
-func (p *pollTable) wakeLocked(key wire.PublicKey) {
-	for _, ch := range p.waiting[key] {
-		close(ch)
-		p.total--
+// Wake makes the long polls of a target read again.
+func (t *pollTable) Wake(key wire.PublicKey) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, p := range t.waiting[key] {
+		p.wake()
 	}
-	delete(p.waiting, key)
 }
 
-// WakeAll ends all long polls.
-func (p *pollTable) WakeAll() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for key := range p.waiting {
-		p.wakeLocked(key)
+// WakeAll makes all long polls read again.
+func (t *pollTable) WakeAll() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, polls := range t.waiting {
+		for _, p := range polls {
+			p.wake()
+		}
 	}
 }
 
 // close ends all long polls and refuses new ones.
-func (p *pollTable) close() {
-	p.mu.Lock()
-	p.closed = true
-	p.mu.Unlock()
-	p.WakeAll()
+func (t *pollTable) close() {
+	t.mu.Lock()
+	t.closed = true
+	t.mu.Unlock()
+	t.WakeAll()
 }
 
-func (p *pollTable) waiterCount() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.total
+func (t *pollTable) isClosed() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.closed
+}
+
+func (t *pollTable) waiterCount() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.total
 }

@@ -58,35 +58,22 @@ func (unlimitedBudget) Idle()              {}
 // PullWithin is [Relay.Pull], but reserves memory for each item as it is read. It
 // returns the whole page or [ErrPageBudget].
 func (r *Relay) PullWithin(ctx context.Context, caller Caller, q PullQuery, budget PageBudget) (Page, error) {
-	if q.Wait <= 0 {
-		return r.readIntactPage(ctx, caller, q, budget)
-	}
-	// Register before reading, so that a commit in between closes the channel.
-	woken, done, ok := r.polls.addWaiter(caller.Key)
-	if !ok {
-		return r.readIntactPage(ctx, caller, q, budget)
-	}
-	defer func() { done() }()
-	timeout := time.NewTimer(r.untilSessionEnds(caller, q.Wait))
-	defer timeout.Stop()
-	for epoch := ""; ; {
-		p, err := r.readIntactPage(ctx, caller, q, budget)
-		if err != nil || len(p.Items) > 0 || epoch != "" && p.Epoch != epoch { // a new epoch also ends the wait
-			return p, err
+	poll := r.StartPoll(caller, q)
+	defer poll.Close()
+	for fits := true; ; {
+		page, done, err := poll.Read(ctx, func(bytes int64) bool {
+			fits = fits && budget.Reserve(bytes)
+			return fits
+		})
+		if err == nil && !fits {
+			return Page{}, ErrPageBudget
 		}
-		epoch = p.Epoch
+		if done {
+			return page, err
+		}
 		budget.Idle()
-		select {
-		case <-woken:
-			done()
-			if woken, done, ok = r.polls.addWaiter(caller.Key); !ok {
-				done = func() {}
-				return r.readIntactPage(ctx, caller, q, budget)
-			}
-		case <-timeout.C:
-			return r.readIntactPage(ctx, caller, q, budget)
-		case <-ctx.Done():
-			return Page{}, ctx.Err()
+		if err := poll.Wait(ctx); err != nil {
+			return Page{}, err
 		}
 	}
 }
@@ -117,9 +104,9 @@ var errDamagedPages = errors.New("read a page: the queue has more damaged items;
 
 // readIntactPage returns one page of intact items. It quarantines damaged items before it
 // serves any later item, because acking the later item would drop them without notice.
-func (r *Relay) readIntactPage(ctx context.Context, caller Caller, q PullQuery, budget PageBudget) (Page, error) {
+func (r *Relay) readIntactPage(ctx context.Context, caller Caller, q PullQuery, reserve func(int64) bool) (Page, error) {
 	for range maxRereads {
-		p, err := r.readPage(ctx, caller, q, budget)
+		p, err := r.readPage(ctx, caller, q, reserve)
 		if err != nil || len(p.Items) == 0 {
 			return p, err
 		}
@@ -142,7 +129,7 @@ func (r *Relay) readIntactPage(ctx context.Context, caller Caller, q PullQuery, 
 
 // readPage reads one page. It checks the caller again, which may have been revoked, denied
 // or rotated while it waited.
-func (r *Relay) readPage(ctx context.Context, caller Caller, q PullQuery, budget PageBudget) (p Page, err error) {
+func (r *Relay) readPage(ctx context.Context, caller Caller, q PullQuery, reserve func(int64) bool) (p Page, err error) {
 	limit := int(r.limits.Load().MaxPull)
 	if q.Limit > 0 && q.Limit < limit {
 		limit = q.Limit
@@ -151,7 +138,7 @@ func (r *Relay) readPage(ctx context.Context, caller Caller, q PullQuery, budget
 	if q.MaxBytes > 0 {
 		maxBytes = min(maxBytes, q.MaxBytes)
 	}
-	overBudget, now := false, r.now()
+	now := r.now()
 	ctx = r.withPrefetch(ctx, caller, now, func(p prefetcher) { p.readForPull(q.After, limit+1) })
 	err = r.store.View(ctx, func(v store.Reader) error {
 		in, err := v.Info()
@@ -174,11 +161,8 @@ func (r *Relay) readPage(ctx context.Context, caller Caller, q PullQuery, budget
 		bytes := int64(0)
 		return v.Page(caller.Key, q.After, limit+1, func(it store.Item) bool {
 			bytes += it.Size
-			if len(p.Items) == limit || len(p.Items) > 0 && bytes > maxBytes {
+			if len(p.Items) == limit || len(p.Items) > 0 && bytes > maxBytes || !reserve(it.Size) {
 				p.More = true
-				return false
-			}
-			if overBudget = !budget.Reserve(it.Size); overBudget {
 				return false
 			}
 			p.Items = append(p.Items, it)
@@ -186,9 +170,6 @@ func (r *Relay) readPage(ctx context.Context, caller Caller, q PullQuery, budget
 			return true
 		})
 	})
-	if err == nil && overBudget {
-		return Page{}, ErrPageBudget
-	}
 	return p, storeError(err)
 }
 

@@ -153,6 +153,11 @@ func (r *Relay) PullV1(ctx context.Context, caller Caller, after int64) (V1Page,
 	if err != nil {
 		return V1Page{}, err
 	}
+	return p.V1(), nil
+}
+
+// V1 returns the page as a v1 host receives it.
+func (p Page) V1() V1Page {
 	v1 := V1Page{Cursor: p.HeadSeq}
 	if p.More {
 		v1.Cursor = p.LastSeq
@@ -162,7 +167,7 @@ func (r *Relay) PullV1(ctx context.Context, caller Caller, after int64) (V1Page,
 			v1.Items = append(v1.Items, it)
 		}
 	}
-	return v1, nil
+	return v1
 }
 
 // AckV1 removes the caller's items up to and including cursor. A cursor beyond the

@@ -51,6 +51,7 @@ type Relay struct {
 	detached        bool // see Detached
 	version         string
 	limits          atomic.Pointer[Limits]
+	memory          atomic.Pointer[Memory]
 	authority       EnrolmentAuthority
 	issuer          Issuer // the authority of a hosted relay, or nil
 	requireApproval bool
@@ -74,6 +75,7 @@ type Relay struct {
 	callers     callerCache
 	clockWatch  clockWatch
 	fullQueues  fullQueues
+	shortage    shortage
 
 	env        *telemetry.Env
 	saving     sync.Mutex // held during a heartbeat, and while refusals are removed
@@ -181,7 +183,7 @@ func newRelay(o Options, detached bool) *Relay {
 		floodRate:       ratelimit.New(0, 0),
 		refusedKeys:     ratelimit.New(0, 0),
 		tokenUses:       ratelimit.New(1, maxAdminTokens),
-		polls:           &pollTable{waiting: map[wire.PublicKey][]chan struct{}{}},
+		polls:           &pollTable{waiting: map[wire.PublicKey][]*Poll{}},
 		started:         o.Now(),
 	}
 	r.pending = &pendingList{r: r, saves: ratelimit.New(pendingSaves, 1)}

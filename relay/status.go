@@ -21,6 +21,7 @@ type Status struct {
 	Store       store.Size   `json:"store"`
 	Schema      int          `json:"schema"`
 	LongPolls   int          `json:"long_polls"`
+	Memory      *Memory      `json:"memory,omitempty"`      // of this process; nil unless it serves
 	Clock       *ClockStatus `json:"clock,omitempty"`       // set after a clock jump
 	Edge        *EdgeStatus  `json:"edge,omitempty"`        // set if requests have come through Cloudflare
 	Maintenance *Maintenance `json:"maintenance,omitempty"` // nil if maintenance mode is off
@@ -32,7 +33,7 @@ type Status struct {
 // Status returns the relay's status. Its cost does not depend on the size of the store.
 func (r *Relay) Status(ctx context.Context) (s Status, err error) {
 	s = Status{Version: r.version, StartedAt: r.started, Key: r.pub.String(), Fingerprint: r.pub.Fingerprint(), LongPolls: r.polls.waiterCount(), Edge: (*EdgeStatus)(r.proxy.Status())}
-	s.Enrolment = r.enrolmentMode()
+	s.Enrolment, s.Memory = r.enrolmentMode(), r.memory.Load()
 	var jump *clockJump
 	err = r.store.View(store.WithRecurring(ctx, "status"), func(v store.Reader) error {
 		in, err := v.Info()
@@ -96,6 +97,9 @@ func (r *Relay) Findings(s Status) (list []Finding) {
 	}
 	if problem := r.skewProblem(); problem != "" {
 		list = append(list, Finding{"clock-skew", problem})
+	}
+	if r.shortage.isProblem(r.now()) {
+		list = append(list, Finding{"memory-short", "the memory budget is used up: large requests are refused, or long polls cannot wait"})
 	}
 	if s.Store.Low {
 		list = append(list, Finding{"store-full", "the disk is nearly full: new mail is refused"})

@@ -59,6 +59,8 @@ var mayImport = map[string][]string{
 	"relay/host/lan":                       {"relay/internal/progress", "relay/ratelimit", "relay/wire"},
 	"relay/host/relayclient":               {"relay/internal/progress", "relay/wire"},
 	"relay/internal/telemetry":             {"relay/store/storeio", "relay/store", "relay/wire"},
+	"relay/internal/budget":                {},
+	"relay/internal/connlimit":             {},
 	"relay/internal/progress":              {},
 	"relay/store/testdb":                   {"relay/store", "relay/store/sqlite", "relay/wire"}, // for tests
 	"relay/internal/slowlink":              {},                                                  // for tests
@@ -80,7 +82,7 @@ var mayImport = map[string][]string{
 	"relay/certfile/certtest":              {}, // for tests
 	"relay/httpserve":                      {},
 	"relay/ratelimit":                      {},
-	"relay/server":                         {"relay", "relay/internal/progress", "relay/store", "relay/wire"},
+	"relay/server":                         {"relay", "relay/internal/budget", "relay/internal/connlimit", "relay/internal/progress", "relay/store", "relay/wire"},
 	"relay/store":                          {"relay/wire"},
 	"relay/store/owner":                    {},
 	"relay/store/storetest":                {"relay/store", "relay/wire"},

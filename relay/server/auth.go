@@ -49,13 +49,13 @@ func (c *call) authenticate(find findCandidates) error {
 	if err := c.readSignedBody(); err != nil {
 		return c.handleUnreadBody(candidates, err)
 	}
-	// The signed payload is an escaped copy of the body and can be six times as large, so it
-	// has its own memory budget.
-	held, err := c.payloads.acquireBytes(c.ctx, int64(wire.HopPayloadSize(c.r.Method, c.signedPath(), hop.TS, c.body)))
-	if err != nil {
-		return err
+	// The signed payload is an escaped copy of the body, and can be six times as large.
+	if len(c.body) > uncounted {
+		work := int64(max(workFactor*len(c.body), wire.HopPayloadSize(c.r.Method, c.signedPath(), hop.TS, c.body)))
+		if err := c.reserve(&c.workClaim, work, work); err != nil {
+			return err
+		}
 	}
-	defer c.payloads.Release(held)
 	caller, err := c.relay.Verify(candidates, hop, c.r.Method, c.signedPath(), c.body)
 	if err != nil {
 		return err

@@ -1,21 +1,54 @@
 package server
 
+import (
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/internal/budget"
+	"github.com/agentmbx/agentmbx/relay/internal/progress"
+)
+
+// uncounted is the size up to which a body or a response needs no claim. It is a part of the
+// cost of a connection, so acks and ordinary messages never wait for memory.
+const uncounted = 8 << 10
+
+// workFactor is the memory for handling a body, as a multiple of its size: for the signed
+// payload first, then for the decoded content and the database driver's copies.
+const workFactor = 3
+
 // memoryBudget is the memory that requests share under one value of the limit
-// body_bytes_in_flight. A request keeps the budget it started with, so after a change
-// both the old and the new one are in use until the older requests end.
+// body_bytes_in_flight, which is the size of each pool. A request keeps the budget it started
+// with, so after a change both the old and the new one are in use until the older requests end.
 type memoryBudget struct {
-	bodies     *bufferPool
-	pageMemory *memoryPool
+	size                      int64
+	bodies, work, responses   *budget.Pool
+	slowBodies, slowResponses *progress.Pool // the parts that slow transfers may hold
 }
 
 // currentBudget returns the budget for the current value of body_bytes_in_flight.
 func (s *Server) currentBudget() *memoryBudget {
 	for {
-		b := s.lastBudget.Load()
-		total := s.relay.Limits().BodyBytesInFlight
-		if b != nil && b.pageMemory.total == total {
+		b, n := s.lastBudget.Load(), s.relay.Limits().BodyBytesInFlight
+		if b != nil && b.size == n {
 			return b
 		}
-		s.lastBudget.CompareAndSwap(b, &memoryBudget{newBufferPool(newMemoryPool(total, s.times.Share)), newMemoryPool(total, s.times.Share)})
+		s.lastBudget.CompareAndSwap(b, &memoryBudget{n, budget.NewPool(n), budget.NewPool(n), budget.NewPool(n), progress.NewPool(n), progress.NewPool(n)})
 	}
+}
+
+// reserve grows a claim as [budget.Claim.Grow] does, or returns errBusy. If connections are
+// scarce, a request that holds no memory yet does not wait, so that others can connect.
+func (c *call) reserve(claim *budget.Claim, size, final int64) error {
+	c.conn.Working()
+	var timeout time.Duration
+	if c.bodyClaim.Held() > 0 || !c.conn.Crowded() {
+		timeout = c.times.Share
+	}
+	if claim.Grow(c.ctx, size, final, timeout) {
+		return nil
+	}
+	if err := c.ctx.Err(); err != nil {
+		return err
+	}
+	c.relay.RecordShortage()
+	return errBusy
 }

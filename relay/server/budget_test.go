@@ -18,7 +18,7 @@ func TestBudgetFollowsSetLimits(t *testing.T) {
 	}
 	l.BodyBytesInFlight = maxBody
 	r.SetLimits(l)
-	if b := s.currentBudget(); b.bodies.memory.total != maxBody || b.pageMemory.total != maxBody {
-		t.Errorf("got %d for bodies, %d for pages; want %d", b.bodies.memory.total, b.pageMemory.total, maxBody)
+	if got := s.currentBudget().size; got != maxBody {
+		t.Errorf("got a budget of %d; want %d", got, maxBody)
 	}
 }

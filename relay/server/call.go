@@ -14,18 +14,22 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/internal/budget"
+	"github.com/agentmbx/agentmbx/relay/internal/connlimit"
 )
 
 // call holds the state of one request.
 type call struct {
 	*Server
 	*memoryBudget
-	w   http.ResponseWriter
-	r   *http.Request
-	ctx context.Context
-	rc  *http.ResponseController
+	w    http.ResponseWriter
+	r    *http.Request
+	ctx  context.Context
+	rc   *http.ResponseController
+	conn *connlimit.Conn // nil without Front.LimitConnections
 
 	id     string
+	began  time.Time
 	target string // path and query, as sent, without the path prefix
 	path   string // target without the query
 	query  string // target after the "?"
@@ -34,9 +38,12 @@ type call struct {
 	authenticated bool
 
 	body       []byte // set by readBody
-	buf        *bodyBuffer
-	bodyUnread bool // the request has a body that was not read to its end
+	bodyUnread bool   // the request has a body that was not read to its end
 
+	bodyClaim, workClaim, responseClaim budget.Claim
+	hasPageSlot                         bool
+
+	parked       bool          // a later call continues the request
 	status       int           // 0 until the response header is written
 	code         string        // the response's error code, if any
 	waited       time.Duration // time spent waiting in a long poll
@@ -46,20 +53,26 @@ type call struct {
 }
 
 // serveHTTP runs a request's handler. Even if the handler panics, it sends one response,
-// logs the request once and releases the body's memory.
+// logs the request once and releases its memory.
 func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &call{Server: s, memoryBudget: s.currentBudget(), w: w, r: r, ctx: r.Context(), rc: http.NewResponseController(w), id: s.ids.next()}
 	c.target = requestTarget(r, s.prefix)
 	c.path, c.query, _ = strings.Cut(c.target, "?")
 	c.bodyUnread = r.Body != nil && r.Body != http.NoBody && r.ContentLength != 0
-	start := s.now()
+	c.bodyClaim, c.workClaim, c.responseClaim = c.bodies.Claim(), c.work.Claim(), c.responses.Claim()
+	c.conn, c.began = connlimit.FromContext(c.ctx), s.now()
+	c.conn.Working()
 	defer func() {
 		if p := recover(); p != nil {
-			c.abandonBody()
+			c.body = nil // not reused, because the code that panicked may still refer to it
 			c.handlePanic(p)
 		}
 		c.releaseBody()
-		took := s.now().Sub(start)
+		c.releaseResponse()
+		if c.parked {
+			return
+		}
+		took := s.now().Sub(c.began)
 		c.reportOutcome()
 		c.reportResponse(took)
 		c.logRequest(took)
@@ -67,7 +80,11 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 			panic(http.ErrAbortHandler) // a partial response must not appear complete
 		}
 	}()
-	if err := c.findHandler()(c); err != nil {
+	handler := c.findHandler()
+	if pull, ok := c.conn.Resume().(*parkedPull); ok {
+		handler = func(c *call) error { return c.resumePull(pull) }
+	}
+	if err := handler(c); err != nil {
 		c.sendFailure(err)
 	}
 	if c.bodyUnread {
@@ -81,7 +98,7 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 func (c *call) handlePanic(p any) {
 	c.failure = fmt.Errorf("panic: %v", p)
 	if n, due := c.panics.sample(c.now()); due {
-		c.log.Error("request panicked", "id", c.id, "method", c.r.Method, "path", c.logPath(), "requests", n, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+		c.log.Error("request panicked", "id", c.id, "method", c.logMethod(), "path", c.logPath(), "requests", n, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
 	}
 	if c.status != 0 {
 		c.truncated = true
@@ -100,7 +117,7 @@ func (c *call) logRequest(took time.Duration) {
 		return
 	}
 	attrs := []slog.Attr{
-		slog.String("id", c.id), slog.String("method", c.r.Method), slog.String("path", c.logPath()),
+		slog.String("id", c.id), slog.String("method", c.logMethod()), slog.String("path", c.logPath()),
 		slog.Int("status", c.status), slog.Duration("took", took),
 	}
 	if c.authenticated {
@@ -111,6 +128,8 @@ func (c *call) logRequest(took time.Duration) {
 
 // logPath returns the path truncated for logging, because any client can send a long one.
 func (c *call) logPath() string { return c.path[:min(len(c.path), 200)] }
+
+func (c *call) logMethod() string { return c.r.Method[:min(len(c.r.Method), 20)] }
 
 // requestIDs generates request IDs from a counter and a prefix that identifies the process.
 type requestIDs struct {

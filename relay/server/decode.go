@@ -13,7 +13,7 @@ import (
 // refuses a large body that grows more, before the signed payload is built from it.
 func (c *call) readSignedBody() error {
 	err := c.readBody(bodyLimit(c.r.Method, c.path))
-	if n := len(c.body); n > smallBody && wire.HopPayloadSize("", "", "", c.body) > 2*n+smallBody {
+	if n := len(c.body); err == nil && n > smallBody && wire.HopPayloadSize("", "", "", c.body) > 2*n+smallBody {
 		return errJSON
 	}
 	return err

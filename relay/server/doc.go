@@ -8,9 +8,7 @@
 // # Resource limits
 //
 // The sender of a signed request is looked up before the body is read, and an
-// oversized body is refused while it streams. Request bodies, response pages and
-// payloads being verified each have a memory budget. A request waits up to three
-// seconds for its share, then gets 503 BUSY. One host can hold four pages at a time,
-// and the page of an empty queue uses no budget. [Times] sets deadlines and a minimum
-// transfer rate, so a slow client cannot hold a handler indefinitely.
+// oversized body is refused while it streams. Request bodies, the work on them and
+// responses each have a memory budget; see docs/memory.md. [Times] sets deadlines and a
+// minimum transfer rate, so a slow client cannot hold a handler indefinitely.
 package server

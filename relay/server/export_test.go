@@ -1,9 +1,19 @@
 package server
 
 import (
+	"context"
 	"maps"
+	"net"
 	"slices"
 )
 
 // Routes lists every endpoint as "METHOD /path".
 func Routes() []string { return slices.Sorted(maps.Keys(routes)) }
+
+// ServeLimited is Serve with a limit of connections, as the daemon runs it.
+func (s *Server) ServeLimited(ctx context.Context, l net.Listener, connections int) error {
+	f := NewFront(FrontOptions{Trust: s.trust, Log: s.log, Times: s.times})
+	f.LimitConnections(connections)
+	f.Open(s)
+	return f.Serve(ctx, l)
+}

@@ -30,7 +30,7 @@ func (c *call) logOutage(err error) {
 func (c *call) logFailure(err error) {
 	c.failure = err
 	if n, due := c.failures.sample(c.now()); due {
-		c.log.Error("request failed", "id", c.id, "method", c.r.Method, "path", c.logPath(), "requests", n, "err", err)
+		c.log.Error("request failed", "id", c.id, "method", c.logMethod(), "path", c.logPath(), "requests", n, "err", err)
 	}
 }
 

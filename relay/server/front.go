@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/httpserve"
+	"github.com/agentmbx/agentmbx/relay/internal/connlimit"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -37,6 +38,8 @@ type Front struct {
 	server atomic.Pointer[Server]
 	reason atomic.Pointer[string]
 
+	connections atomic.Int64 // see LimitConnections
+
 	linger   time.Duration
 	stopping atomic.Bool // set during the linger time
 }
@@ -54,6 +57,11 @@ func NewFront(o FrontOptions) *Front {
 // Say sets the reason why the relay is not serving. Any client can read it, so it must not
 // contain a path, a command or a machine name.
 func (f *Front) Say(reason string) { f.reason.Store(&reason) }
+
+// LimitConnections makes Serve handle at most n connections at once, in addition to waiting
+// long polls, which then need far less memory. The first call must come before Serve, and the
+// listener must not offer HTTP/2.
+func (f *Front) LimitConnections(n int) { f.connections.Store(int64(max(n, 1))) }
 
 // Open passes all later requests to s.
 func (f *Front) Open(s *Server) { f.server.Store(s) }
@@ -113,13 +121,23 @@ func (f *Front) Serve(ctx context.Context, l net.Listener) error {
 		DisableGeneralOptionsHandler: true, // treat OPTIONS * as an unknown path
 		ErrorLog:                     slog.NewLogLogger(f.log.Handler(), slog.LevelDebug),
 	}
-	hs.RegisterOnShutdown(func() {
+	stopped, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer stop()
+	var served net.Listener = lingerListener{l, ctx, stopped}
+	var limited *connlimit.Listener
+	if f.connections.Load() > 0 {
+		limited = connlimit.Listen(hs, served, func() int { return int(f.connections.Load()) })
+		served = limited
+	}
+	defer context.AfterFunc(ctx, func() {
+		defer stop()
+		f.delayStop(l)
 		if s := f.server.Load(); s != nil {
 			s.relay.StopPolls() // otherwise they would delay the shutdown
 		}
-	})
-	if f.linger > 0 {
-		ctx, l = f.delayStop(ctx, l)
-	}
-	return httpserve.Run(ctx, hs, l, f.times.Stop, f.log)
+		if limited != nil {
+			limited.Drain(f.times.Stop)
+		}
+	})()
+	return httpserve.Run(stopped, hs, served, f.times.Stop, f.log)
 }

@@ -12,23 +12,18 @@ import (
 // safely repeat a POST that it has sent.
 const lastRequestWait = 100 * time.Millisecond
 
-// delayStop delays the end of ctx, so that a proxy can move to other replicas without a
-// failed request. For the linger time, /readyz fails and each response closes its
-// connection. Then l refuses new connections, and shortly afterwards the returned context ends.
-func (f *Front) delayStop(ctx context.Context, l net.Listener) (context.Context, net.Listener) {
-	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	context.AfterFunc(ctx, func() {
-		defer cancel()
-		if f.server.Load() == nil {
-			return
-		}
-		f.Say("the replica is stopping")
-		f.stopping.Store(true)
-		time.Sleep(f.linger)
-		_ = l.Close() // Shutdown closes it again
-		time.Sleep(lastRequestWait)
-	})
-	return later, lingerListener{l, ctx, later}
+// delayStop gives a proxy time to move to other replicas without a failed request. For the
+// linger time, /readyz fails and each response closes its connection. Then l refuses new
+// connections.
+func (f *Front) delayStop(l net.Listener) {
+	if f.linger <= 0 || f.server.Load() == nil {
+		return
+	}
+	f.Say("the replica is stopping")
+	f.stopping.Store(true)
+	time.Sleep(f.linger)
+	_ = l.Close() // Shutdown closes it again
+	time.Sleep(lastRequestWait)
 }
 
 // lingerListener hides its early Close from the http.Server until the shutdown begins.

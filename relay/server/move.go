@@ -25,7 +25,7 @@ func (c *call) usedURL() string {
 	if url := c.r.Header.Get(wire.HeaderURL); url != "" {
 		return url
 	}
-	if c.r.TLS != nil || c.r.Header.Get("X-Forwarded-Proto") == "https" {
+	if c.r.TLS != nil || c.conn.IsTLS() || c.r.Header.Get("X-Forwarded-Proto") == "https" {
 		return "https://" + c.r.Host
 	}
 	return "http://" + c.r.Host

@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"github.com/agentmbx/agentmbx/relay/internal/progress"
-	"github.com/agentmbx/agentmbx/relay/store"
 )
 
 func appendInt(b []byte, n int64) []byte { return strconv.AppendInt(b, n, 10) }
@@ -24,7 +23,7 @@ func appendComma(b []byte, i int) []byte {
 // it is full. A page that fits in the buffer is sent with a Content-Length.
 type pageWriter struct {
 	c   *call
-	b   []byte // unsent bytes, at most pageChunk; capacity pageBufferSize
+	b   []byte // unsent bytes, at most pageChunk
 	out *progress.Response
 	err error // the first write error; nothing is sent after it
 }
@@ -37,27 +36,22 @@ const pageBufferSize = pageChunk + 8<<10
 
 var pageBuffers = sync.Pool{New: func() any { b := make([]byte, 0, pageBufferSize); return &b }}
 
-// sendPage sends the response that encode writes. The items stay in memory until it returns.
-func (c *call) sendPage(items []store.Item, encode func(p *pageWriter)) {
-	buf := pageBuffers.Get().(*[]byte)
-	p := &pageWriter{c: c, b: (*buf)[:0], out: c.pageMemory.slow.Response(c.w, c.times.Write, c.times.Answer, wireBytes(items))}
+// sendPage sends the response that encode writes, for a page from readPage.
+func (c *call) sendPage(encode func(p *pageWriter)) {
+	p := &pageWriter{c: c}
+	if c.responseClaim.Held() > 0 { // a small page does without a full buffer
+		buf := pageBuffers.Get().(*[]byte)
+		defer pageBuffers.Put(buf)
+		p.b = *buf
+	}
+	p.out = c.slowResponses.Response(c.w, c.times.Write, c.times.Answer, c.responseClaim.Held())
 	defer p.out.Release()
 	encode(p)
 	if c.status == 0 {
-		c.sendResponse(http.StatusOK, p.b)
-	} else {
-		p.flushBuffer()
+		c.writeHeader(http.StatusOK, len(p.b))
 	}
+	p.flushBuffer()
 	c.truncated = p.err != nil
-	*buf = p.b[:0]
-	pageBuffers.Put(buf)
-}
-
-func wireBytes(items []store.Item) (n int64) {
-	for i := range items {
-		n += items[i].Size
-	}
-	return n
 }
 
 // flushIfFull sends the buffer if it holds at least pageChunk bytes.
@@ -80,7 +74,7 @@ func (p *pageWriter) flushBuffer() {
 // appendRaw appends b unchanged, flushing as needed.
 func (p *pageWriter) appendRaw(b []byte) {
 	for len(b) > 0 {
-		n := min(len(b), cap(p.b)-len(p.b))
+		n := min(len(b), pageBufferSize-len(p.b))
 		p.b = append(p.b, b[:n]...)
 		b = b[n:]
 		p.flushIfFull()
@@ -90,7 +84,7 @@ func (p *pageWriter) appendRaw(b []byte) {
 // appendBase64 appends b in base64, flushing as needed.
 func (p *pageWriter) appendBase64(b []byte) {
 	for len(b) > 0 {
-		n := min(len(b), (cap(p.b)-len(p.b))/4*3) // a multiple of 3, so that only the end is padded
+		n := min(len(b), (pageBufferSize-len(p.b))/4*3) // a multiple of 3, so that only the end is padded
 		p.b = base64.StdEncoding.AppendEncode(p.b, b[:n])
 		b = b[n:]
 		p.flushIfFull()

@@ -114,6 +114,10 @@ func (c *call) writeHeader(status, length int) {
 		// stops net/http from reading the body before it responds.
 		h["Connection"] = connectionClose
 	}
+	if c.conn.Crowded() {
+		h["Connection"] = connectionClose
+	}
+	c.conn.AwaitClient()
 	c.status = status
 	c.w.WriteHeader(status)
 }
@@ -128,9 +132,17 @@ func (c *call) sendOK(err error) error {
 
 var okBody = []byte(`{"ok":true}`)
 
-// sendResponse sends a complete response with the body b.
+// sendResponse sends a complete response with the body b, which must not refer to c.body.
 func (c *call) sendResponse(status int, b []byte) {
-	out := c.bodies.memory.slow.Response(c.w, c.times.Write, c.times.Answer, c.bodyMemory())
+	c.workClaim.Release()
+	// The body's claim covers a response of its size, such as the accepts of a push.
+	c.replaceBody(nil)
+	if size := int64(len(b)); size > c.bodyClaim.Held()+uncounted && !c.responseClaim.Grow(c.ctx, size, size, 0) {
+		c.relay.RecordShortage()
+		c.sendFailure(errBusy)
+		return
+	}
+	out := c.slowBodies.Response(c.w, c.times.Write, c.times.Answer, c.bodyClaim.Held()+c.responseClaim.Held())
 	defer out.Release()
 	c.writeHeader(status, len(b))
 	_, _ = out.Write(b) // the client detects a short body by its Content-Length

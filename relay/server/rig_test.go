@@ -52,12 +52,13 @@ type rig struct {
 }
 
 type setup struct {
-	Limits    relay.Limits
-	Authority relay.EnrolmentAuthority
-	Observers []relay.Observer
-	Life      time.Duration // lifetime of an enrolment challenge
-	Server    server.Options
-	Listener  func(net.Listener) net.Listener
+	Limits      relay.Limits
+	Authority   relay.EnrolmentAuthority
+	Observers   []relay.Observer
+	Life        time.Duration // lifetime of an enrolment challenge
+	Server      server.Options
+	Connections int
+	Listener    func(net.Listener) net.Listener
 }
 
 // limits returns a rig option that changes the relay's limits.
@@ -81,7 +82,7 @@ func startRig(t testing.TB, change ...func(*setup)) *rig {
 	t.Helper()
 	r := &rig{t: t, logs: &logLines{}, served: make(chan error, 1)}
 	r.now.Store(t0.UnixMilli())
-	s := setup{Limits: relay.DefaultLimits(), Authority: authority.HostKey{}}
+	s := setup{Limits: relay.DefaultLimits(), Authority: authority.HostKey{}, Connections: 1000}
 	s.Server.Log = slog.New(r.logs)
 	for _, f := range change {
 		f(&s)
@@ -101,7 +102,7 @@ func startRig(t testing.TB, change ...func(*setup)) *rig {
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	r.stop = stop
-	go func() { r.served <- r.server.Serve(ctx, l) }()
+	go func() { r.served <- r.server.ServeLimited(ctx, l, s.Connections) }()
 	r.client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}}
 	t.Cleanup(r.close)
 	return r

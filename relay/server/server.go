@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // Options configures a [Server].
@@ -45,10 +46,7 @@ type Times struct {
 	Ready  time.Duration // for /readyz to read a shared store; 3 s
 }
 
-const (
-	maxHeaderBytes = 16 << 10
-	maxPayloads    = 64 << 20 // memory budget for signed payloads, in bytes
-)
+const maxHeaderBytes = 16 << 10
 
 func (t Times) withDefaults(trust TrustMode) Times {
 	idle := 5 * time.Second
@@ -87,7 +85,6 @@ type Server struct {
 	checks     readyChecks
 
 	lastBudget atomic.Pointer[memoryBudget]
-	payloads   *memoryPool // for payloads whose signatures are being verified
 }
 
 // New returns a Server for o.Relay.
@@ -103,9 +100,7 @@ func New(o Options) *Server {
 		relay: o.Relay, trust: o.Trust, log: o.Log, problems: o.Problems, metrics: o.Metrics, onResponse: o.Answered, now: o.Now, times: times,
 		prefix: o.PathPrefix,
 		ids:    newRequestIDs(),
-		pages:  newPageLimiter(),
-
-		payloads: newMemoryPool(maxPayloads, times.Share),
+		pages:  &pageLimiter{held: map[wire.PublicKey]int{}},
 	}
 }
 

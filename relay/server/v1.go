@@ -45,17 +45,13 @@ func (c *call) handlePullV1() error {
 		return err
 	}
 	c.releaseBody()
-	held, err := c.reservePage()
+	poll := c.relay.StartPoll(c.caller, relay.PullQuery{After: after, MaxBytes: relay.DefaultPageBytes})
+	defer poll.Close()
+	p, _, err := c.readPage(poll)
 	if err != nil {
 		return err
 	}
-	defer held.release()
-	p, err := c.relay.PullV1(c.ctx, c.caller, after)
-	if err != nil {
-		return err
-	}
-	held.shrinkTo(p.Items)
-	c.sendPage(p.Items, func(out *pageWriter) { out.appendV1Page(p) })
+	c.sendPage(func(out *pageWriter) { out.appendV1Page(p.V1()) })
 	return nil
 }
 

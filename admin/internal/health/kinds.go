@@ -17,6 +17,8 @@ var (
 		Summary: "the relay has run out of file descriptors, so new connections wait", Next: "raise the limit on open files, or limit connections at the proxy"})
 	RequestFailing = declare(Kind{ID: "request-failing", Severity: Critical, FollowsStore: true, Expires: time.Hour,
 		Summary: "requests fail with an internal error", Next: "fix the cause, or report it with the relay's log"})
+	_ = declare(Kind{ID: "memory-short", Severity: Warning,
+		Summary: "the memory budget has been used up for two minutes", Next: "raise MBX_RELAY_MEMORY, or block the host that causes the load", Docs: "memory.md#when-memory-is-short"})
 	Maintenance = declare(Kind{ID: "maintenance", Severity: Warning, Shared: true, Alert: "maintenance", OwnAlert: true,
 		Summary: "maintenance mode is on: new mail is refused", Next: "run agentmbx relay admin maintenance off", Docs: "queues.md#pause-new-mail"})
 	QueueFull = declare(Kind{ID: "queue-full", Severity: Warning, Shared: true, Private: true, Alert: "queue-full", OwnAlert: true,

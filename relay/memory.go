@@ -1,0 +1,62 @@
+package relay
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/display"
+)
+
+// Memory describes how a relay process divides its memory; see docs/memory.md.
+type Memory struct {
+	Bytes  int64  `json:"bytes"`
+	Source string `json:"source"` // of Bytes: "setting", "container" or "default"
+	// NeededBytes is the memory for the limits below. It exceeds Bytes if the operator has
+	// raised one of them, or the container is smaller than any relay needs.
+	NeededBytes int64 `json:"needed_bytes"`
+	GoLimit     int64 `json:"go_limit_bytes"` // the soft limit of Go's garbage collector
+
+	Polls             int64 `json:"polls"`
+	Connections       int64 `json:"connections"` // in addition to waiting long polls
+	BodyBytesInFlight int64 `json:"body_bytes_in_flight"`
+}
+
+// String summarises what the memory holds.
+func (m Memory) String() string {
+	text := fmt.Sprintf("%s (%s): up to %s long polls, %s other connections, %s of uploads",
+		display.Size(m.Bytes), m.Source, display.Count(m.Polls), display.Count(m.Connections), display.Size(m.BodyBytesInFlight))
+	if m.NeededBytes > m.Bytes {
+		text += "; these limits need " + display.Size(m.NeededBytes)
+	}
+	return text
+}
+
+// SetMemory sets the value that [Relay.Status] reports. It changes no limit.
+func (r *Relay) SetMemory(m Memory) { r.memory.Store(&m) }
+
+// shortage is a period in which requests were refused for lack of memory, with no pause as
+// long as shortageGap. It is a problem once it has lasted for twice that time.
+type shortage struct {
+	mu          sync.Mutex
+	first, last time.Time
+}
+
+const shortageGap = time.Minute
+
+// RecordShortage records that a request was refused for lack of memory.
+func (r *Relay) RecordShortage() {
+	s, now := &r.shortage, r.now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now.Sub(s.last).Abs() >= shortageGap {
+		s.first = now
+	}
+	s.last = now
+}
+
+func (s *shortage) isProblem(now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return now.Sub(s.last).Abs() < shortageGap && s.last.Sub(s.first) >= 2*shortageGap
+}

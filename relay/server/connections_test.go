@@ -1,0 +1,196 @@
+package server_test
+
+import (
+	"bufio"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/certfile/certtest"
+	"github.com/agentmbx/agentmbx/relay/server"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
+)
+
+func connections(n int) func(*setup) { return func(s *setup) { s.Connections = n } }
+
+// rawClient is a host with its own connection.
+type rawClient struct {
+	net.Conn
+	host   *wiretest.Host
+	reader *bufio.Reader
+	closes bool // it asked the server to close the connection
+}
+
+func (r *rig) rawReply(c *rawClient) (p *reply, closed bool) {
+	r.t.Helper()
+	res, err := http.ReadResponse(c.reader, nil)
+	if err != nil {
+		r.t.Fatalf("%s got no response: %v", c.host.Name, err)
+	}
+	return &reply{r.t, c.host.Name, res.StatusCode, res.Header, must(io.ReadAll(res.Body))}, res.Close
+}
+
+// Far more hosts wait than the server has connections, so their polls must be parked. Each
+// then ends in a random way, and a shutdown ends the rest.
+func TestGeneratedParkedPolls(t *testing.T) {
+	for seed := range uint64(4) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			random, secure, files := rand.New(rand.NewPCG(seed, 0)), seed%2 == 1, certtest.New(t)
+			r := newRig(t, noRates, connections(4), times(server.Times{Stop: time.Minute}), func(s *setup) {
+				s.Limits.MaxWaitS = 120
+				if secure {
+					withTLS(files)(s)
+				}
+			})
+			r.direct = true
+			sender := r.enrol("sender")
+			clients := make([]*rawClient, 40)
+			for i := range clients {
+				c := &rawClient{host: r.enrol(fmt.Sprint("host-", i)), Conn: r.dial()}
+				must(0, c.SetDeadline(time.Now().Add(100*time.Second)))
+				if secure {
+					c.Conn = tls.Client(c.Conn, &tls.Config{RootCAs: files.Pool(t), ServerName: "127.0.0.1"})
+				}
+				version := []string{"HTTP/1.1", "HTTP/1.1", "HTTP/1.0", "HTTP/1.1\r\nConnection: close"}[random.IntN(4)]
+				must(io.WriteString(c, strings.Replace(r.rawHead(c.host, "GET", "/v2/relay/items?wait=120", nil), "HTTP/1.1", version, 1)))
+				c.reader, c.closes, clients[i] = bufio.NewReader(c), version != "HTTP/1.1", c
+			}
+			for i, c := range clients[:30] {
+				r.wantLongPolls(len(clients) - i)
+				endParkedPoll(r, random.IntN(5), sender, c)
+				c.Close()
+			}
+			r.stop()
+			for _, c := range clients[30:] {
+				p, _ := r.rawReply(c)
+				checkEqual(t, "items at a shutdown", len(p.page().Items), 0)
+			}
+			r.wantLongPolls(0)
+			r.eventually("each poll is logged once", func() bool {
+				return len(r.logs.find(map[string]string{"msg": "request", "method": "GET", "path": "/v2/relay/items"})) == len(clients)
+			})
+		})
+	}
+}
+
+func endParkedPoll(r *rig, how int, sender *wiretest.Host, c *rawClient) {
+	// The next request on the connection must not inherit the poll's caller.
+	next, status, items := r.rawHead(nil, "GET", "/v1/relay/messages", nil), 200, 1
+	switch how {
+	case 0:
+		r.mustPush(sender, mail(sender, c.host))
+	case 1:
+		fill(r, sender, c.host, 1)
+	case 2:
+		must(r.relay.RevokeHost(r.t.Context(), c.host.Pub(), relay.Deed{Actor: "test"}))
+		status = 401
+	case 3: // pipelining
+		must(io.WriteString(c, next[:9]))
+		next, items = next[9:], 0
+	case 4: // the client disconnects
+		return
+	}
+	p, closed := r.rawReply(c)
+	if p.wantStatus(status); status == 200 {
+		checkEqual(r.t, "items", len(p.page().Items), items)
+	}
+	if c.closes && !closed {
+		r.t.Errorf("%s asked to close its connection, which stays open", c.host.Name)
+	}
+	if !closed {
+		must(io.WriteString(c, next))
+		p, _ = r.rawReply(c)
+		p.wantStatus(401)
+	}
+}
+
+// TLS keeps a large buffer after a large request, so that connection is not parked or kept.
+func TestPollAfterALargeTLSRequestEndsItsConnection(t *testing.T) {
+	files := certtest.New(t)
+	r := newRig(t, withTLS(files))
+	r.url, r.client.Transport = "https://"+r.addr, &http.Transport{TLSClientConfig: &tls.Config{RootCAs: files.Pool(t)}, MaxConnsPerHost: 1}
+	alpha := r.enrol("alpha")
+	for size, closes := range map[int]bool{100: false, 50_000: true} {
+		r.call(alpha, "POST", "/v2/relay/items", padded(size)).wantStatus(200)
+		res := must(r.client.Do(r.request(alpha, "GET", "/v2/relay/items?wait=2", nil)))
+		must(io.ReadAll(res.Body))
+		checkEqual(t, fmt.Sprint("closed after a push of ", size), res.Close, closes)
+	}
+}
+
+func withTLS(files certtest.Files) func(*setup) {
+	config := &tls.Config{Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(files.Cert, files.Key))}}
+	return func(s *setup) { s.Listener = func(l net.Listener) net.Listener { return tls.NewListener(l, config) } }
+}
+
+func TestStalledClientsMakeWayForOthers(t *testing.T) {
+	for _, stage := range []string{"silent", "header", "body", "response"} {
+		t.Run(stage, func(t *testing.T) {
+			r := newRig(t, connections(3), times(server.Times{Header: time.Hour, Body: time.Hour, Write: time.Hour}), func(s *setup) {
+				s.Listener = func(l net.Listener) net.Listener { return smallBufferListener{l} }
+			})
+			r.direct = true
+			alpha := r.enrol("alpha")
+			fill(r, alpha, alpha, 4)
+			for range 3 {
+				must(io.WriteString(r.dial(), map[string]string{
+					"header":   "GET /healthz HTTP/1.1\r\n",
+					"body":     r.rawHead(alpha, "POST", "/v2/relay/items", nil, "Content-Length: 100") + "{",
+					"response": r.rawHead(alpha, "GET", fullPage, nil),
+				}[stage]))
+			}
+			r.direct, r.client.Timeout = false, time.Minute
+			r.mustPush(alpha, mail(alpha, alpha))
+		})
+	}
+}
+
+func TestHeaderOfManyLinesIsRefused(t *testing.T) {
+	r := newRig(t, times(server.Times{Header: time.Hour}))
+	c := r.dial()
+	must(io.WriteString(c, "GET /healthz HTTP/1.1\r\n"+strings.Repeat("a:\r\n", 500)))
+	checkEqual(t, "status", must(http.ReadResponse(bufio.NewReader(c), nil)).StatusCode, 400)
+	r.call(r.enrol("alpha"), "POST", "/v2/relay/items", strings.Repeat("\n", 20_000)+`{"items":[]}`).wantStatus(200)
+}
+
+// Stalled uploads and unread pages use up the budgets for large requests.
+func TestSmallRequestsContinueWithoutMemory(t *testing.T) {
+	r := newRig(t, noRates, times(server.Times{Share: 20 * time.Millisecond, Body: time.Hour, Write: time.Hour}), func(s *setup) {
+		s.Listener = func(l net.Listener) net.Listener { return smallBufferListener{l} }
+		s.Limits.BodyBytesInFlight = 2 << 20
+	})
+	sender, target := r.enrol("sender"), r.enrol("target")
+	large := padded(1 << 20)
+	r.eventually("a large push is refused", func() bool {
+		must(io.WriteString(r.dial(), r.rawHead(sender, "POST", "/v2/relay/items", large, "Content-Length: 1048576")+string(large[:100<<10])))
+		return r.call(sender, "POST", "/v2/relay/items", large).code() == "BUSY"
+	})
+	l := r.relay.Limits()
+	id, w := sender.Envelope(target, "hello", strings.Repeat("x", 20<<10))
+	r.mustPush(sender, item("envelope", id, w, target))
+	r.mustPush(sender, mail(sender, target))
+
+	l.BodyBytesInFlight++ // new budgets, so that the queues can be filled
+	r.relay.SetLimits(l)
+	for status, i := 200, 0; status == 200; i++ {
+		stalled, c := r.enrol(fmt.Sprint("stalled-", i)), r.dial()
+		fill(r, sender, stalled, 1)
+		must(io.WriteString(c, r.rawHead(stalled, "GET", fullPage, nil)))
+		if status = must(http.ReadResponse(bufio.NewReader(c), nil)).StatusCode; i > 10 {
+			t.Fatal("unread pages do not count against the budget")
+		}
+	}
+	for _, more := range []bool{true, false} { // pages are shorter, but skip nothing
+		page := r.call(target, "GET", fullPage, nil).page()
+		checkEqual(t, "items", len(page.Items), 1)
+		checkEqual(t, "more", page.More, more)
+		r.call(target, "POST", "/v2/relay/ack", m{"epoch": page.Epoch, "through": page.LastSeq}).wantStatus(200)
+	}
+}
