@@ -141,6 +141,7 @@ func (r *Reader) ReadAll() (s Settings, faults []Fault) {
 	faults = append(faults, r.readEnvFiles(s.StoreDir)...)
 	faults = slices.Concat(unknownVariables(table, checkedPrefixes), faults, r.parseValues(table))
 	r.deriveRecipient(&s)
+	s.deriveMemory()
 	if s.StoreDir == "" {
 		faults = append(faults, Fault{error: errors.New("the store's folder is not set: set --store-dir or MBX_RELAY_DIR")})
 	}

@@ -54,6 +54,7 @@ type Settings struct {
 	Metrics  MetricsSettings
 	Alerts   AlertSettings
 	Evidence RelayEvidence
+	Memory   MemorySettings
 	Limits   relay.Limits
 }
 
@@ -121,7 +122,7 @@ func (s Settings) Reload(next Settings) (merged Settings, applied, needRestart [
 			needRestart = append(needRestart, st.name())
 		}
 	}
-	s.Alerts.from, s.File = next.Alerts.from, next.File
+	s.Alerts.from, s.File, s.Memory = next.Alerts.from, next.File, next.Memory
 	return s, applied, needRestart
 }
 

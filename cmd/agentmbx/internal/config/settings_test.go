@@ -80,6 +80,8 @@ func TestSettingsDefaults(t *testing.T) {
 		Evidence:       RelayEvidence{Sink: "sqlite", Keep: 90 * 24 * time.Hour},
 		Limits:         relay.DefaultLimits(),
 	}
+	want.Limits.BodyBytesInFlight = 42 << 20
+	want.Memory.Memory = relay.Memory{Bytes: 512 << 20, Source: "default", NeededBytes: 512 << 20, GoLimit: 355_676_979, Polls: 20_000, Connections: 1080, BodyBytesInFlight: 42 << 20}
 	if err != nil || s != want {
 		t.Errorf("got %+v, %v; want %+v", s, err, want)
 	}

@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -61,6 +62,8 @@ func (s *Settings) Table() []Setting {
 			doc: "print a new invite as a link even if the output is not a terminal; needs the public URL"},
 		{Key: "init", Env: []string{"MBX_RELAY_INIT"}, flag: "init", value: boolean(&s.Platform.Init), def: "false",
 			doc: "create a store on an empty Railway volume, or despite the files or backups of an earlier one; no effect if there is a store, or a backup is being restored"},
+		{Key: "memory", Env: []string{"MBX_RELAY_MEMORY"}, flag: "memory", value: size(&s.Memory.Bytes, minMemory, maxMemory, 1, "bytes"), reloadable: true,
+			doc: "`size` of the memory that the relay must fit, such as 256MiB (default the container's limit, or 512MiB without one)"},
 		logFormat(&s.LogFormat),
 		{Key: "log_level", Env: []string{"MBX_LOG_LEVEL"}, value: choice(&s.LogLevel, "debug", "info", "warn", "error"), def: "info", reloadable: true,
 			doc: "least severe lines to log; debug adds one for each request"},
@@ -172,6 +175,9 @@ func limitRows(l *relay.Limits) (rows []Setting) {
 			st.value = wholeUnits(f.Value, f.Min, f.Max, time.Second, "seconds")
 		case strings.Contains(f.Name, "_bytes"):
 			st.value = size(f.Value, f.Min, f.Max, 1, "bytes")
+		}
+		if slices.Contains(derivedLimits, f.Name) {
+			st.def, st.agreed, st.doc = "", false, f.Doc+" (default derived from [memory](memory.md))"
 		}
 		rows = append(rows, st)
 	}

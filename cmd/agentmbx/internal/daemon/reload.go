@@ -37,6 +37,7 @@ func (x *liveRelay) reload(dryRun bool) (applied, needRestart []string, err erro
 	x.admin.SetConfigFile([]byte(s.File))
 	x.output.applySettings(s)
 	x.relay.SetLimits(s.Limits)
+	x.relay.SetMemory(x.applyMemory(s.Memory))
 	x.dispatcher.SetSettings(alerts)
 	x.adminServer.setTokens(s.Admin)
 	x.hooks.applySettings(next)

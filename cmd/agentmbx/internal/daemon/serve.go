@@ -35,11 +35,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
-// heapFloor is the size of an allocation that is never used. The relay's live heap is so
-// small that the garbage collector would otherwise run after every 150 requests. A higher
-// GOGC would also multiply the memory of large requests.
-const heapFloor = 8 << 20
-
 // Run runs a relay. It binds the port first and, until the relay is ready, responds there
 // with the reason for the delay.
 func Run(ctx context.Context, e cmdutil.Streams, reader *config.Reader) error {
@@ -105,6 +100,7 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 		options.Linger, startWait, st.endStartWait = replicaLinger, waiting.Done(), end
 	}
 	st.front = server.NewFront(options)
+	st.memory = st.applyMemory(s.Memory)
 	tcp.setMetricsHandler(st.hooks.adminHandler())
 	l, err := listenEarly(s)
 	if err != nil {

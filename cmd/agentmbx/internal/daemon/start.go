@@ -51,6 +51,7 @@ type starter struct {
 	spare       *spareFiles
 	adminServer *adminServer
 	front       *server.Front
+	memory      relay.Memory   // at the start
 	cert        *certfile.Pair // nil for plain HTTP
 
 	hooks metricsHooks
@@ -256,6 +257,7 @@ func (b *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 	if err := r.RecordEarlierHolds(ctx); err != nil {
 		log.Warn("cannot record earlier holds and discards for the bucket; the next start tries again", "err", err)
 	}
+	r.SetMemory(b.memory)
 	info, err := r.Info(ctx, nil)
 	if err != nil {
 		return nil, err

@@ -38,5 +38,5 @@ socket, temporary files and local backups.`,
 }
 
 func bindServeFlags(cmd *cobra.Command) *config.Reader {
-	return config.Bind(cmd, "store-dir", "port", "bind", "tls-cert", "tls-key", "trust-proxy", "public-url", "backup-dir", "init")
+	return config.Bind(cmd, "store-dir", "port", "bind", "tls-cert", "tls-key", "trust-proxy", "public-url", "backup-dir", "init", "memory")
 }

@@ -259,6 +259,9 @@ func printRelay(w io.Writer, f StatusOutput) {
 	PrintEnrolment(w, st)
 	fmt.Fprintf(w, "queued\t%d items, %s\n", st.Totals.Items, display.Size(st.Totals.Bytes))
 	PrintDisk(w, st)
+	if st.Memory != nil {
+		fmt.Fprintf(w, "memory\t%s\n", cmdutil.Printable(st.Memory.String()))
+	}
 	if st.Edge != nil {
 		fmt.Fprintf(w, "cloudflare\t%d of %d host requests had the CF-Connecting-IP header\n", st.Edge.Cloudflare, st.Edge.Calls)
 	}
