@@ -74,6 +74,7 @@ type options struct {
 	replicas             bool // compare PostgreSQL with SQLite
 	rounds               int
 	window, idle         time.Duration
+	overload             time.Duration
 	only, dir            string
 	binary, other        string
 	body                 int
@@ -97,6 +98,7 @@ func parseOptions(args []string) (options, error) {
 	f.IntVar(&o.rounds, "rounds", 5, "rounds per row")
 	f.DurationVar(&o.window, "window", 1500*time.Millisecond, "measured load per server and round")
 	f.DurationVar(&o.idle, "idle", 10*time.Second, "how long to watch idle long polls")
+	f.DurationVar(&o.overload, "overload", time.Minute, "how long the memory row loads each relay")
 	f.StringVar(&o.only, "only", "", "comma-separated `rows` to measure: "+strings.Join(rowNames(rows), ", ")+"; with -replicas: "+strings.Join(rowNames(replicaRows), ", ")+" (default all)")
 	f.StringVar(&o.dir, "dir", "", "`directory` on the disk to measure (default: in the user's cache directory, or /var/tmp with -replicas)")
 	f.StringVar(&o.binary, "bin", "", "agentmbx `binary` to measure (default: build this tree)")
@@ -107,11 +109,11 @@ func parseOptions(args []string) (options, error) {
 	f.IntVar(&o.profileBatch, "profile-batch", 100, "items per request with -profile")
 	_ = f.Parse(args) // exits on error
 	if o.quick {
-		o.rounds, o.window, o.idle = 1, 20*time.Millisecond, 50*time.Millisecond
+		o.rounds, o.window, o.idle, o.overload = 1, 20*time.Millisecond, 50*time.Millisecond, 200*time.Millisecond
 		o.senders, o.batch, o.depth, o.page, o.storedHosts, o.storedItems, o.polls = 2, 5, 20, 5, 50, 200, 12
 	}
-	if o.rounds < 1 || o.window <= 0 || o.idle <= 0 || o.body < 1 || o.profileBatch < 1 {
-		return o, errors.New("-rounds, -window, -idle, -body and -profile-batch must be positive")
+	if o.rounds < 1 || o.window <= 0 || o.idle <= 0 || o.overload <= 0 || o.body < 1 || o.profileBatch < 1 {
+		return o, errors.New("-rounds, -window, -idle, -overload, -body and -profile-batch must be positive")
 	}
 	if o.replicas {
 		if o.presign || o.other != "" || o.profile != "" {

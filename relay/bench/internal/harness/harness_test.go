@@ -124,6 +124,9 @@ func TestQuickRun(t *testing.T) {
 			if tc.polls > 0 && (report.Idle == nil || report.Idle.Polls != tc.polls) {
 				t.Errorf("got idle polls %+v; want %d", report.Idle, tc.polls)
 			}
+			if m := report.Memory; tc.polls > 0 && (len(m) != 2 || m[1].SmallPushes == 0 || m[1].LargeItems < 18) {
+				t.Errorf("got overloads %+v; want two, with a small item and at least 18 large ones", m)
+			}
 			if left, _ := os.ReadDir(dir); len(left) > 0 {
 				t.Errorf("the run left %v behind", left)
 			}

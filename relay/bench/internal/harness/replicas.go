@@ -31,6 +31,7 @@ var replicaRows = []row{
 		}
 		return b.idlePolls(ctx, clusters[0].process, clusters[0].relayClient)
 	}},
+	{"memory", func(b *bench, ctx context.Context) error { return b.measureMemory(ctx, oneReplica) }},
 }
 
 // layout describes a relay to measure.
@@ -38,6 +39,7 @@ type layout struct {
 	name     string
 	replicas int // 0 means SQLite
 	delayed  bool
+	env      []string
 }
 
 var (
@@ -94,7 +96,7 @@ func (b *bench) startClusters(ctx context.Context, layouts ...layout) (clusters 
 // startLayout starts a relay and returns its first replica.
 func (b *bench) startLayout(ctx context.Context, l layout) (*process, error) {
 	if l.replicas == 0 {
-		return b.startServer(ctx, l.name, b.binary)
+		return b.startServer(ctx, l.name, b.binary, l.env...)
 	}
 	key, err := wire.GenerateKey()
 	if err != nil {
@@ -109,7 +111,7 @@ func (b *bench) startLayout(ctx context.Context, l layout) (*process, error) {
 	}
 	replicas := make([]*process, l.replicas)
 	for i := range replicas {
-		if replicas[i], err = b.startServer(ctx, l.name, b.binary, "MBX_RELAY_DATABASE_URL="+dsn, "MBX_RELAY_KEY="+key.Seed()); err != nil {
+		if replicas[i], err = b.startServer(ctx, l.name, b.binary, append(l.env, "MBX_RELAY_DATABASE_URL="+dsn, "MBX_RELAY_KEY="+key.Seed())...); err != nil {
 			return nil, err
 		}
 	}

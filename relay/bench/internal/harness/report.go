@@ -12,17 +12,18 @@ import (
 
 // Report is the result of a run, as -json prints it.
 type Report struct {
-	Machine   string   `json:"machine"`
-	Senders   int      `json:"senders"`
-	ItemBytes int      `json:"item_bytes"`
-	Rounds    int      `json:"rounds"`
-	WindowS   float64  `json:"window_s"`
-	Presigned bool     `json:"presigned"`
-	Quick     bool     `json:"quick"`
-	Replicas  bool     `json:"replicas"` // PostgreSQL is compared with SQLite
-	Rows      []Row    `json:"rows"`
-	Idle      *Idle    `json:"idle,omitempty"`
-	Notes     []string `json:"notes"`
+	Machine   string     `json:"machine"`
+	Senders   int        `json:"senders"`
+	ItemBytes int        `json:"item_bytes"`
+	Rounds    int        `json:"rounds"`
+	WindowS   float64    `json:"window_s"`
+	Presigned bool       `json:"presigned"`
+	Quick     bool       `json:"quick"`
+	Replicas  bool       `json:"replicas"` // PostgreSQL is compared with SQLite
+	Rows      []Row      `json:"rows"`
+	Idle      *Idle      `json:"idle,omitempty"`
+	Memory    []Overload `json:"memory,omitempty"`
+	Notes     []string   `json:"notes"`
 }
 
 // Row is one server under one load. Latencies and CPU times are medians over rounds.
@@ -123,6 +124,10 @@ func (r *Report) write(out io.Writer, asJSON bool) error {
 	if i := r.Idle; i != nil {
 		fmt.Fprintf(&b, "- With %s idle long polls, the relay uses %d MiB (%d KiB more per poll) and %.1f%% of a core over %g s.\n",
 			display.Count(i.Polls), i.MiB, (i.MiB-i.WithoutMiB)<<10/int64(i.Polls), i.CPUPercent, i.Seconds)
+	}
+	for _, o := range r.Memory {
+		fmt.Fprintf(&b, "- With a budget of %d MiB, %s long polls and %g s of overload, the relay peaks at %d MiB. It delivered %d small items (push p99 %.0f ms) and %d large ones, and returned BUSY to %d large pushes.\n",
+			o.BudgetMiB, display.Count(o.Polls), o.Seconds, o.PeakMiB, o.SmallPushes, o.SmallP99, o.LargeItems, o.Refused)
 	}
 	if r.Presigned {
 		b.WriteString("- Pushes were signed before each round.\n")

@@ -43,6 +43,7 @@ var rows = []row{
 		}
 		return b.idlePolls(ctx, p, c)
 	}},
+	{"memory", func(b *bench, ctx context.Context) error { return b.measureMemory(ctx, onSQLite) }},
 }
 
 func rowNames(rows []row) (names []string) {
