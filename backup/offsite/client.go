@@ -18,6 +18,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/agentmbx/agentmbx/relay/outbound"
 )
@@ -50,6 +51,7 @@ type Client struct {
 
 	readTimeout  time.Duration
 	slowFailures *sync.Map // by Location; see readListed
+	largeReads   *semaphore.Weighted
 }
 
 // NewClient makes no request. If c is invalid, Err and every request say why, so that a
@@ -81,12 +83,12 @@ func newClient(c Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	client := &Client{stall: stallTimeout, readTimeout: readTimeout, slowFailures: new(sync.Map), appendOnly: c.AppendOnly}
+	client := &Client{stall: stallTimeout, readTimeout: readTimeout, slowFailures: new(sync.Map), largeReads: semaphore.NewWeighted(1), appendOnly: c.AppendOnly}
 	client.transport = outbound.Transport(&http.Transport{
 		DialContext: client.dial, TLSClientConfig: tlsConfig, TLSHandshakeTimeout: 10 * time.Second,
 		IdleConnTimeout: 20 * time.Second, MaxIdleConnsPerHost: maxParallelReads, DisableCompression: true,
 	})
-	var transport http.RoundTripper = client.transport
+	var transport http.RoundTripper = limitedTransport{client.transport}
 	if c.ReadOnly {
 		transport = readOnlyTransport{transport}
 	}
@@ -180,7 +182,7 @@ func translateError(ctx context.Context, op string, at Location, err error) erro
 	case errors.As(err, &request):
 		cause = request.Err.Error()
 	}
-	return fmt.Errorf("%s %s: %w: %s", op, at, kind, cause)
+	return fmt.Errorf("%s %s: %w: %.1000s", op, at, kind, cause)
 }
 
 // nextStep says what to do about a rejected request.
@@ -220,7 +222,7 @@ func (c *Client) listAfter(ctx context.Context, dir Location, after string) (lis
 	if after != "" {
 		after = prefix + after
 	}
-	for o := range c.s3.ListObjectsIter(ctx, dir.Bucket, minio.ListObjectsOptions{Prefix: prefix, StartAfter: after}) {
+	for o := range c.s3.ListObjectsIter(withListing(ctx), dir.Bucket, minio.ListObjectsOptions{Prefix: prefix, StartAfter: after, MaxKeys: pageEntries, FetchOwner: new(false)}) {
 		if o.Err != nil {
 			return nil, translateError(ctx, "list", dir, o.Err)
 		}
@@ -247,7 +249,7 @@ func (c *Client) getObject(ctx context.Context, at Location, w io.Writer, limit 
 		if offset > 0 {
 			_ = o.SetRange(offset, 0) // the range is valid
 		}
-		body, _, header, err := c.s3.GetObject(ctx, at.Bucket, at.Key, o)
+		body, _, header, err := c.s3.GetObject(withObjectLimit(ctx, limit+1), at.Bucket, at.Key, o)
 		if err != nil {
 			return translateError(ctx, "download", at, err)
 		}

@@ -6,12 +6,14 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 const (
 	manifestSuffix = ".json"
 	maxManifest    = 64 << 10
+	maxMembers     = 1000 // of a signed document
 	signatureField = "signature"
 
 	// The prefixes keep a signature from being valid for another kind of message.
@@ -64,7 +66,7 @@ func parseSigned[T any](f *Folder, context string, b []byte) (v T, err error) {
 	var d document
 	var key wire.PublicKey
 	var signature string
-	if json.Unmarshal(b, &d) != nil || json.Unmarshal(d["relay_pubkey"], &key) != nil || json.Unmarshal(d[signatureField], &signature) != nil {
+	if input.CountValues(b, 1) > maxMembers || json.Unmarshal(b, &d) != nil || json.Unmarshal(d["relay_pubkey"], &key) != nil || json.Unmarshal(d[signatureField], &signature) != nil {
 		return v, errors.New("is malformed or not signed")
 	}
 	message, err := d.signedBytes(context)

@@ -198,7 +198,7 @@ func (f *Folder) abortUploads(ctx context.Context, s survey) error {
 }
 
 func (f *Folder) abortBelow(ctx context.Context, s survey, prefix string) (err error) {
-	for u := range f.client.s3.ListIncompleteUploads(ctx, f.at.Bucket, prefix, true) { // drained, to end its goroutine
+	for u := range f.client.s3.ListIncompleteUploads(withListing(ctx), f.at.Bucket, prefix, true) { // drained, to end its goroutine
 		if u.Err != nil && (prefix == "" || minio.ToErrorResponse(u.Err).StatusCode == http.StatusForbidden) {
 			continue // the right to list uploads is optional
 		}

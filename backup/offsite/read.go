@@ -53,9 +53,11 @@ func (c *Client) readListed(ctx context.Context, dir Location, o object, limit i
 	stalled := time.AfterFunc(timeout, cancel)
 	defer stalled.Stop()
 	var b bytes.Buffer
-	err := c.getObject(read, at, io.MultiWriter(&b, writerFunc(func([]byte) { stalled.Reset(timeout) })), limit)
+	b.Grow(int(min(max(o.size, 0), limit+1)))
+	err := c.getObject(read, at, io.MultiWriter(&b, writerFunc(func([]byte) { stalled.Reset(timeout) })), min(limit, documentLimit(o.size)))
 	switch {
-	case errors.Is(err, fs.ErrNotExist), err == nil && int64(b.Len()) < min(o.size, limit) && !json.Valid(b.Bytes()):
+	case errors.Is(err, fs.ErrNotExist), int64(b.Len()) > documentLimit(o.size),
+		err == nil && int64(b.Len()) < min(o.size, limit) && !json.Valid(b.Bytes()):
 		return nil, fmt.Errorf("download %s: %w: %w", at, ErrUnavailable, errNotReturned)
 	case err == nil || ctx.Err() != nil:
 		return b.Bytes(), err

@@ -65,6 +65,7 @@ func (f *Folder) scanRecords(ctx context.Context, s *survey) error {
 	pick := func(list []object) ([]object, error) { return f.pickRecords(s, list), nil }
 	_, refs, err := f.records.readFolder(ctx, f.client, dir, pick, func(o object) (recordRef, error) {
 		ref := parseRecordName(o.name)
+		defer f.client.reserveRead(ctx, o.size)()
 		b, err := f.client.readListed(ctx, dir, o, maxRecord)
 		if e, damage := parseSigned[envelope](f, recordContext, b); damage == nil && e.Name == o.name {
 			ref.writer, ref.number.Record, ref.pinned = e.Writer, ref.n, e.Pinned

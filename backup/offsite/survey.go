@@ -134,7 +134,9 @@ func (f *Folder) readSigned(ctx context.Context, o object) (v signedObject, err 
 		return v, err
 	}
 	v.raw, err = f.client.readListed(ctx, f.at, o, maxManifest)
-	v.manifest, v.damage = parseSigned[manifest](f, manifestContext, v.raw)
+	if v.manifest, v.damage = parseSigned[manifest](f, manifestContext, v.raw); v.damage != nil {
+		v.raw = nil // cache only what the relay signed
+	}
 	return v, err
 }
 

@@ -22,7 +22,7 @@ import (
 const (
 	maxSkew   = 15 * time.Minute // that Amazon S3 accepts
 	codeSkew  = "RequestTimeTooSkewed"
-	maxBundle = 16 << 20
+	maxBundle = 4 << 20
 
 	// The S3 library prefers these headers to the code and message in a response's body.
 	codeHeader, messageHeader = "X-Minio-Error-Code", "X-Minio-Error-Desc"
@@ -49,7 +49,7 @@ func (t diagnosingTransport) RoundTrip(r *http.Request) (*http.Response, error) 
 		return res, err
 	}
 	defer res.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(res.Body, 1<<20))
+	body, err := io.ReadAll(res.Body) // see limitedTransport
 	if err != nil {
 		return nil, err
 	}

@@ -3,7 +3,6 @@ package offsite
 import (
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"slices"
 	"strings"
@@ -21,6 +20,7 @@ type version struct {
 	at       Location
 	id       string
 	modified time.Time
+	size     int64
 }
 
 // history is what a versioned bucket stores under one key, apart from the current object.
@@ -32,12 +32,9 @@ type history struct {
 // listVersions returns the histories of the keys that begin with prefix, by the rest of the key.
 // A bucket that has shown no sign of versioning need not allow or implement the request.
 func (c *Client) listVersions(ctx context.Context, prefix Location) (map[string]history, error) {
-	keys, seen := map[string]history{}, map[version]bool{}
-	for o := range c.s3.ListObjectsIter(ctx, prefix.Bucket, minio.ListObjectsOptions{Prefix: prefix.Key, Recursive: true, WithVersions: true}) {
-		v := version{Location{prefix.Bucket, o.Key}, o.VersionID, o.LastModified.UTC()}
-		if seen[v] {
-			o.Err = errors.New("the server repeats a page")
-		}
+	keys := map[string]history{}
+	for o := range c.s3.ListObjectsIter(withListing(ctx), prefix.Bucket, minio.ListObjectsOptions{Prefix: prefix.Key, Recursive: true, WithVersions: true, MaxKeys: pageEntries}) {
+		v := version{Location{prefix.Bucket, o.Key}, o.VersionID, o.LastModified.UTC(), o.Size}
 		if o.Err != nil && (!c.versioned.Load() || minio.ToErrorResponse(o.Err).Code == minio.NotImplemented) {
 			return nil, nil
 		} else if o.Err != nil {
@@ -53,7 +50,7 @@ func (c *Client) listVersions(ctx context.Context, prefix Location) (map[string]
 		default:
 			h.old = append(h.old, v)
 		}
-		keys[name], seen[v] = h, true
+		keys[name] = h
 	}
 	for _, h := range keys {
 		for _, list := range [][]version{h.old, h.deleteMarkers} {
@@ -138,6 +135,7 @@ func (s survey) oldestKept(r Retention) (oldest numbers, newest Backup) {
 func (f *Folder) removeIfOurs(ctx context.Context, s survey, r Retention, signedAs string, doc history, described ...history) error {
 	if len(doc.old) > 0 {
 		last := doc.old[len(doc.old)-1]
+		defer f.client.reserveRead(ctx, last.size)()
 		signed, err := f.client.getVersion(ctx, last)
 		if err != nil {
 			return translateError(ctx, "download an old version of", last.at, err)
@@ -157,7 +155,7 @@ func (f *Folder) removeIfOurs(ctx context.Context, s survey, r Retention, signed
 }
 
 func (c *Client) getVersion(ctx context.Context, v version) ([]byte, error) {
-	body, _, _, err := c.s3.GetObject(ctx, v.at.Bucket, v.at.Key, minio.GetObjectOptions{VersionID: v.id})
+	body, _, _, err := c.s3.GetObject(withObjectLimit(ctx, documentLimit(v.size)), v.at.Bucket, v.at.Key, minio.GetObjectOptions{VersionID: v.id})
 	if err != nil {
 		return nil, err
 	}

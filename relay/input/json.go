@@ -142,3 +142,28 @@ func explainValue(e *json.SemanticError) string {
 	}
 	return fmt.Sprintf("%.60s %s", listIndex.ReplaceAllString(string(e.JSONPointer[1:]), ""), cmp.Or(problem[t.Kind()], "has the wrong type or format"))
 }
+
+// CountValues estimates the elements and members in the outermost depth levels of a JSON
+// document, without allocating. For valid JSON the result is never too low.
+func CountValues(doc []byte, depth int) (n int) {
+	for i := 0; i < len(doc); i++ {
+		switch doc[i] {
+		case '"':
+			for i++; i < len(doc) && doc[i] != '"'; i++ {
+				if doc[i] == '\\' {
+					i++
+				}
+			}
+		case ']', '}':
+			depth++
+		case '[', '{':
+			depth--
+			fallthrough
+		case ',':
+			if depth >= 0 {
+				n++
+			}
+		}
+	}
+	return n
+}

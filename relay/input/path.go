@@ -29,6 +29,9 @@ var pathMistakes = []struct {
 // stored under a mistyped name stays reachable.
 func Path(s string) (string, error) {
 	clean := Trim(s)
+	if len(clean) > 4096 { // file errors would repeat it
+		return "", errors.New("expected a path of at most 4096 bytes")
+	}
 	if clean != s && inUse(s) {
 		return s, nil
 	}

@@ -1,0 +1,117 @@
+package offsite
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+)
+
+// writeUntilClosed fails the test if the client reads far more than socket buffers hold.
+func writeUntilClosed(t *testing.T, w io.Writer) {
+	chunk := bytes.Repeat([]byte(" "), 64<<10)
+	for range 1024 {
+		if _, err := w.Write(chunk); err != nil {
+			return
+		}
+	}
+	t.Error("the client read 64 MiB")
+}
+
+func TestListingOverALimitFails(t *testing.T) {
+	r := newRig(t)
+	r.client.versioned.Store(true)
+	const more = "<IsTruncated>true</IsTruncated><NextContinuationToken>%d</NextContinuationToken>"
+	for _, c := range []struct {
+		name, content string
+		period, pages int64
+		want          error
+	}{
+		{"loop", "<Contents><Key>" + r.at.Key + "/a</Key></Contents>", 3, 4, errRepeatedPage},
+		{"empty pages", "", 1e6, maxListPages + 1, errLongListing},
+		{"many entries", strings.Repeat("<Name/>", 10_000), 1e6, 20, errLongListing},
+		{"tiny entries", strings.Repeat("<Contents/>", 20_000), 1, 1, errLargeResponse},
+		{"attributes", "<a" + strings.Repeat(` a=""`, maxPageTags) + "/>", 1, 1, errLargeResponse},
+		{"nesting", strings.Repeat("<a>", 100), 1, 1, errLargeResponse},
+		{"long page", strings.Repeat(" ", maxPageBytes), 1, 1, errLargeResponse},
+	} {
+		var pages atomic.Int64
+		r.server.SetFault(func(w http.ResponseWriter, q *http.Request, _ http.Handler) {
+			content := c.content
+			if q.URL.Query().Has("versions") {
+				content = strings.ReplaceAll(content, "Contents", "Version")
+			}
+			token := fmt.Sprintf(more, pages.Add(1)%c.period)
+			if !q.URL.Query().Has("list-type") {
+				token = strings.ReplaceAll(token, "ContinuationToken", "KeyMarker")
+			}
+			fmt.Fprint(w, "<Result>", token, content, "</Result>")
+		})
+		check := func(kind string, entries int, err error) {
+			wantError(t, c.name+" of "+kind, err, c.want.Error())
+			if got := pages.Swap(0); got != c.pages || entries != 0 {
+				t.Errorf("%s of %s: got %d entries from %d pages; want none from %d", c.name, kind, entries, got, c.pages)
+			}
+		}
+		objects, err := r.client.listObjects(t.Context(), r.at)
+		check("objects", len(objects), err)
+		versions, err := r.client.listVersions(t.Context(), r.at)
+		check("versions", len(versions), err)
+		check("uploads", 0, r.abortBelow(t.Context(), survey{}, "a/"))
+	}
+}
+
+func TestPageOfTheLongestKeysFits(t *testing.T) {
+	entry := "<Contents><Key>" + strings.Repeat("%FF", 1024) + "</Key>" + strings.Repeat("<Field>0123456789</Field>", 30) + "</Contents>"
+	if n, err := countEntries([]byte("<R>" + strings.Repeat(entry, pageEntries) + "</R>")); n != pageEntries || err != nil {
+		t.Errorf("got %d, %v; want %d entries", n, err, pageEntries)
+	}
+}
+
+func TestEndlessResponsesAreNotRead(t *testing.T) {
+	r := newRig(t)
+	for _, status := range []int{200, 403, 500} {
+		r.server.SetFault(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+			w.WriteHeader(status)
+			writeUntilClosed(t, w)
+		})
+		_, listErr := r.client.listObjects(t.Context(), r.at)
+		_, startErr := r.client.putParts(t.Context(), r.at, uploadReader{})
+		putErr := r.client.putSmall(t.Context(), r.at, []byte("a"))
+		if listErr == nil || startErr == nil || putErr == nil || errors.Is(listErr, ErrRejected) != (status == 403) {
+			t.Errorf("status %d: got %v, %v and %v", status, listErr, startErr, putErr)
+		}
+	}
+}
+
+// A restore passes over a damaged record, so one that was cut must count as unreadable.
+func TestDocumentLargerThanListedIsUnreadable(t *testing.T) {
+	r := newRig(t)
+	const size = 2 << 20
+	wantError(t, "upload", r.client.putBytes(t.Context(), r.at.join("a"), make([]byte, size)), "")
+	if _, err := r.client.readListed(t.Context(), r.at, object{name: "a", size: 100}, maxRecord); !errors.Is(err, errNotReturned) {
+		t.Errorf("got %v; want %v", err, errNotReturned)
+	}
+	if b, err := r.client.readListed(t.Context(), r.at, object{name: "a", size: size}, maxRecord); len(b) != size || err != nil {
+		t.Errorf("got %d bytes, %v; want %d", len(b), err, size)
+	}
+}
+
+func TestLargeRecordsAreReadOneAtATime(t *testing.T) {
+	r := newRig(t)
+	wantError(t, "upload", r.client.putBytes(t.Context(), r.recordAt(recordRef{n: 1, store: created.UnixMilli()}.objectName()), make([]byte, largeDocument+1)), "")
+	var reserved atomic.Bool
+	r.server.SetFault(func(w http.ResponseWriter, q *http.Request, next http.Handler) {
+		if strings.HasSuffix(q.URL.Path, ".json") {
+			reserved.Store(!r.client.largeReads.TryAcquire(1))
+		}
+		next.ServeHTTP(w, q)
+	})
+	if err := r.scanRecords(t.Context(), new(survey)); err != nil || !reserved.Load() || !r.client.largeReads.TryAcquire(1) {
+		t.Errorf("got %v, reserved %t; want a reservation only during the read", err, reserved.Load())
+	}
+}
