@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 // Pair is a certificate and its key, read again when their files change. While the
@@ -128,15 +129,17 @@ func (c *Pair) statFiles() (s fileStamps, err error) {
 	return s, nil
 }
 
+const maxFile = 1 << 20
+
 // loadFiles reads the certificate and key and records files as their version. Errors do not
 // quote their contents.
 func (c *Pair) loadFiles(files fileStamps) error {
 	c.reads++
-	cert, err := os.ReadFile(c.certFile)
+	cert, err := safefile.Read(c.certFile, maxFile)
 	if err != nil {
 		return err
 	}
-	key, err := os.ReadFile(c.keyFile)
+	key, err := safefile.Read(c.keyFile, maxFile)
 	if err != nil {
 		return err
 	}

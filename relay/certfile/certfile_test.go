@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/certfile/certtest"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 // Each new fault is logged once, and so is its end. Unusable files are not read at every
@@ -130,5 +131,15 @@ func TestProblem(t *testing.T) {
 	files.RenewAround(t, 3, now)
 	if c.Problem() != "" {
 		t.Errorf("renewed: got %q; want no problem", c.Problem())
+	}
+}
+
+func TestHugeFileIsRefused(t *testing.T) {
+	path := t.TempDir() + "/cert.pem"
+	if err := os.WriteFile(path, make([]byte, maxFile+1), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Load(path, path, slog.Default(), time.Now); !errors.Is(err, safefile.ErrTooLarge) {
+		t.Errorf("got %v; want ErrTooLarge", err)
 	}
 }

@@ -32,18 +32,19 @@ func (a AlertSettings) Delivery() (delivery.Settings, error) {
 		problems = joined.Unwrap()
 	}
 	var errs []error
-	for _, problem := range problems {
-		errs = append(errs, fmt.Errorf("%s: %w", a.sourceOf(problem), problem))
+	root, _ := parseYAML([]byte(a.from.text)) // only for line numbers
+	for _, problem := range problems[:min(len(problems), maxFileErrors)] {
+		errs = append(errs, fmt.Errorf("%s: %w", a.sourceOf(root, problem), problem))
 	}
 	return s, cmdutil.Usage(errors.Join(errs...))
 }
 
 // sourceOf returns the position of the key that problem is about, or else of its channel or rule.
-func (a AlertSettings) sourceOf(problem error) string {
+func (a AlertSettings) sourceOf(root *yaml.Node, problem error) string {
 	from := a.from.source
 	if from.node != nil && from.node.Kind == yaml.MappingNode {
 		from.key = cmp.Or(findProblem(from.node, problem), from.key)
-	} else if root, _ := parseYAML([]byte(a.from.text)); root != nil && (from.valueFile != "" || strings.Contains(a.from.text, "\n")) {
+	} else if root != nil && (from.valueFile != "" || strings.Contains(a.from.text, "\n")) {
 		return fmt.Sprintf("%s: line %d", from, cmp.Or(findProblem(root, problem), root).Line)
 	}
 	return from.String()

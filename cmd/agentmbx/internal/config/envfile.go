@@ -19,6 +19,9 @@ import (
 // storeEnvFile holds a relay's variables in the store's folder.
 const storeEnvFile = "agentmbx.env"
 
+// maxEnvFile is twice what Linux allows for one variable.
+const maxEnvFile = 256 << 10
+
 // Values follow systemd's EnvironmentFile: quoted parts, which may span lines, and then
 // unquoted text, in which a backslash escapes any character. Nothing is expanded.
 const (
@@ -48,7 +51,7 @@ func parseEnvFile(path string, file []byte) (vars map[string]entry, errs []error
 			value.WriteString(envEscape.ReplaceAllString(m[envAssignment.SubexpIndex("rest")], "$1"))
 			vars[m[1]] = entry{value.String(), source{kind: "file", name: m[1], file: path, key: &yaml.Node{Line: line}}}
 			rest = text[len(m[0]):]
-		} else if first = strings.TrimSpace(first); first != "" && first[0] != '#' && first[0] != ';' {
+		} else if first = strings.TrimSpace(first); first != "" && first[0] != '#' && first[0] != ';' && len(errs) < maxFileErrors {
 			errs = append(errs, fmt.Errorf("%s:%d: expected NAME=value, without export and with any quotes closed", path, line))
 		}
 		text, line = rest, line+strings.Count(text[:len(text)-len(rest)], "\n")
@@ -78,7 +81,7 @@ func (r *Reader) readStoreEnv(storeDir string) (map[string]entry, []error) {
 		err = safefile.Check(info, path, path)
 	}
 	if err == nil {
-		file, err = safefile.Read(path, maxSettingsFile)
+		file, err = safefile.Read(path, maxEnvFile)
 	}
 	if errors.Is(err, fs.ErrPermission) {
 		err = fmt.Errorf("%w: give the file to the relay's user, and run the command as that user", err)
@@ -92,6 +95,9 @@ func (r *Reader) readStoreEnv(storeDir string) (map[string]entry, []error) {
 	}
 	known := settingVariables(declaredSettings()[1:]) // all but the store's folder
 	for name, e := range vars {
+		if len(errs) >= maxFileErrors {
+			break
+		}
 		if !slices.Contains(known, name) {
 			errs = append(errs, fmt.Errorf("%s:%d: this file cannot set that variable: did you mean %s?", path, e.key.Line, closestName(name, known)))
 		} else if st, _ := findSetting(func(st Setting) bool { return st.Env[0] == name }); st.protects && isBlank(st, e.text) {

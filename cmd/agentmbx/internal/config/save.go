@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -76,7 +75,7 @@ func (r *Reader) PlanSave(s Settings) (files []SavedFile, err error) {
 	}
 	files = append(files, env)
 	for _, f := range files {
-		if old, err := os.ReadFile(f.Path); err == nil && !bytes.Equal(old, f.content) {
+		if old, err := safefile.Read(f.Path, maxSettingsFile); errors.Is(err, safefile.ErrTooLarge) || err == nil && !bytes.Equal(old, f.content) {
 			return nil, existsError(f.Path)
 		}
 	}
@@ -98,7 +97,7 @@ func Save(storeDir string, files []SavedFile) error {
 			err = safefile.WriteVia(tmp, f.Path, f.content, false)
 		}
 		if errors.Is(err, fs.ErrExist) {
-			if old, _ := os.ReadFile(f.Path); bytes.Equal(old, f.content) {
+			if old, _ := safefile.Read(f.Path, maxSettingsFile); bytes.Equal(old, f.content) {
 				continue // from an earlier run
 			}
 			return existsError(f.Path)

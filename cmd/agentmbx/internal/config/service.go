@@ -43,7 +43,7 @@ func findService() *service {
 		return nil
 	}
 	s := &service{user: u}
-	file, err := safefile.Read(serviceEnvFile, maxSettingsFile)
+	file, err := safefile.Read(serviceEnvFile, maxEnvFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.err = fmt.Errorf("read settings: %w", err)
 	}

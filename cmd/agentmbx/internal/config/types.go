@@ -248,7 +248,7 @@ func tokenHash(to *api.TokenHash) value {
 func document(to *string) value {
 	const expected = "settings as key: value, or one JSON object"
 	return field[string]{to, form{expected: expected, section: true}, func(s string) (string, error) {
-		if s := strings.TrimSpace(s); strings.HasPrefix(s, "{") && json.Valid([]byte(s)) {
+		if s := strings.TrimSpace(s); strings.HasPrefix(s, "{") && json.Valid([]byte(s)) && checkSeparators([]byte(s)) == nil {
 			return s, input.JSON([]byte(s), new(any)) // finds duplicate keys
 		}
 		root, err := parseYAML([]byte(s))

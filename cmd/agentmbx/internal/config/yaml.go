@@ -51,6 +51,9 @@ func (f *parsedFile) readDocument(b []byte) *yaml.Node {
 // *[input.FieldError].
 func parseYAML(file []byte) (*yaml.Node, error) {
 	text := input.Text(file)
+	if err := checkSeparators(text); err != nil {
+		return nil, err
+	}
 	docs, err := decodeYAML(text)
 	switch {
 	case err != nil:
@@ -59,6 +62,9 @@ func parseYAML(file []byte) (*yaml.Node, error) {
 		return nil, errorAt(docs[1], "the file has more than one YAML document: merge them")
 	case len(docs) == 0:
 		return nil, nil
+	}
+	if err := new(expansion).add(docs[0]); err != nil {
+		return nil, err
 	}
 	return docs[0], nil
 }
