@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/outbound"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
@@ -47,6 +48,7 @@ var _ admin.Service = (*Client)(nil)
 func At(dir string) *Client {
 	return &Client{base: "http://relay", location: dir, http: http.Client{
 		Transport: &http.Transport{
+			MaxResponseHeaderBytes: outbound.MaxHeaderBytes,
 			// Dial for every call, because a restarted relay may use a different socket.
 			DisableKeepAlives: true,
 			DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return dialSocket(ctx, dir) },
@@ -69,8 +71,10 @@ func Dial(ctx context.Context, dir string) (*Client, error) {
 func (c *Client) Place() string { return c.location }
 
 const (
-	maxResponse = 64 << 20
-	callTimeout = 30 * time.Second
+	maxResponse      = 64 << 20
+	maxResponseRows  = 200_000
+	maxSmallResponse = 64 << 10 // an error or a single value
+	callTimeout      = 30 * time.Second
 )
 
 // invoke sends one call to the relay and returns its response.
@@ -106,11 +110,11 @@ func (c *Client) fetchJSON(ctx, caller context.Context, method, path string, bod
 		return !connected.Load(), c.transportError(caller, err)
 	}
 	defer resp.Body.Close()
-	b, err := io.ReadAll(io.LimitReader(resp.Body, maxResponse+1))
+	b, err := readResponse(resp)
 	switch {
 	case err != nil:
 		return false, c.transportError(caller, err)
-	case len(b) > maxResponse:
+	case len(b) > maxResponse || input.CountValues(b, 2) > maxResponseRows:
 		return false, fmt.Errorf("%w: the response is too large: use a lower limit", admin.ErrBadRequest)
 	case resp.StatusCode != http.StatusOK:
 		return isDefiniteFailure(resp.StatusCode, b), c.responseError(resp, b)
@@ -118,6 +122,14 @@ func (c *Client) fetchJSON(ctx, caller context.Context, method, path string, bod
 		return false, fmt.Errorf("%s is not a relay's admin API, or runs an incompatible version of agentmbx", c.location)
 	}
 	return true, nil
+}
+
+// readResponse reads at most maxResponse+1 bytes of a result, or the start of an error.
+func readResponse(resp *http.Response) ([]byte, error) {
+	if resp.StatusCode != http.StatusOK {
+		return io.ReadAll(io.LimitReader(resp.Body, maxSmallResponse))
+	}
+	return io.ReadAll(io.LimitReader(resp.Body, maxResponse+1))
 }
 
 // sendRequest returns io.ErrUnexpectedEOF if the connection closes before the response begins.

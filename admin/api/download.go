@@ -76,7 +76,7 @@ func (c *Client) copyResponse(ctx context.Context, method, path string, body []b
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		b, err := io.ReadAll(io.LimitReader(resp.Body, maxResponse))
+		b, err := readResponse(resp)
 		if err != nil {
 			return c.transportError(ctx, err)
 		}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/http"
 	"os"
@@ -70,7 +71,7 @@ func (c *Client) SharesPath(ctx context.Context, path string) (shared bool, err 
 	if resp.StatusCode != http.StatusOK {
 		return false, errors.ErrUnsupported
 	}
-	err = json.NewDecoder(resp.Body).Decode(&shared)
+	err = json.NewDecoder(io.LimitReader(resp.Body, maxSmallResponse)).Decode(&shared)
 	return shared, err
 }
 

@@ -36,6 +36,8 @@ const (
 	maxBody = 64 << 10
 	// maxItemsBody fits relay.MaxItems of the longest IDs, with every character escaped.
 	maxItemsBody = 2 << 20
+	// maxBodyValues limits what a body decodes to.
+	maxBodyValues = 20_000
 )
 
 // newRoute registers the route for a method of the interface S. The access that S

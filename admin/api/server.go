@@ -19,6 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/httpserve"
+	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -141,6 +142,9 @@ func decodeBody(w http.ResponseWriter, r *http.Request, limit int64, to any) err
 		return err
 	case err != nil:
 		return fmt.Errorf("%w: the request body is incomplete", admin.ErrBadRequest)
+	}
+	if input.CountValues(b, len(b)) > maxBodyValues {
+		return fmt.Errorf("%w: the request body has more than %d values", admin.ErrBadRequest, maxBodyValues)
 	}
 	b = bytes.TrimSpace(b)
 	if len(b) == 0 || b[0] != '{' || wire.CheckJSON(b) != nil || wire.HasLoneSurrogate(b) {

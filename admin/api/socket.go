@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 const (
@@ -92,7 +94,7 @@ func removeStaleSocket(path, addrFile string) error {
 }
 
 func readAddressFile(addrFile string) (string, error) {
-	b, err := os.ReadFile(addrFile)
+	b, err := safefile.Read(addrFile, 4096)
 	if err != nil {
 		return "", err
 	}

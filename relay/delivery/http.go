@@ -69,13 +69,12 @@ func newTransport(o ChannelOptions) *http.Transport {
 	var http1 http.Protocols
 	http1.SetHTTP1(true)
 	transport := outbound.Transport(&http.Transport{
-		DialContext:            (&net.Dialer{Timeout: o.Timeout}).DialContext,
-		TLSClientConfig:        &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: o.Roots},
-		TLSHandshakeTimeout:    o.Timeout,
-		Protocols:              &http1,
-		DisableKeepAlives:      true,
-		DisableCompression:     true, // so that size limits apply to the bytes received
-		MaxResponseHeaderBytes: maxResponseSize,
+		DialContext:         (&net.Dialer{Timeout: o.Timeout}).DialContext,
+		TLSClientConfig:     &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: o.Roots},
+		TLSHandshakeTimeout: o.Timeout,
+		Protocols:           &http1,
+		DisableKeepAlives:   true,
+		DisableCompression:  true, // so that size limits apply to the bytes received
 	})
 	if o.Proxy != nil {
 		transport.Proxy = func(r *http.Request) (*url.URL, error) {

@@ -15,9 +15,6 @@ import (
 	"golang.org/x/net/proxy"
 )
 
-// maxTunnelResponse limits a proxy's response to CONNECT, in bytes.
-const maxTunnelResponse = 64 << 10
-
 // LookupHost is like net.Resolver.LookupHost, for clients that resolve a name before they
 // call Dial. If ALL_PROXY is set, it returns the name itself: Dial matches it against
 // NO_PROXY, and then the proxy or Dial resolves it.
@@ -107,7 +104,7 @@ func connect(conn net.Conn, user *url.Userinfo, address string) error {
 	if req.Write(conn) != nil {
 		return errNoTunnel
 	}
-	res, err := http.ReadResponse(bufio.NewReader(io.LimitReader(byteReader{conn}, maxTunnelResponse)), req)
+	res, err := http.ReadResponse(bufio.NewReader(io.LimitReader(byteReader{conn}, MaxHeaderBytes)), req)
 	if err != nil {
 		return errNoTunnel
 	}

@@ -22,8 +22,12 @@ import (
 	"github.com/agentmbx/agentmbx/relay/loopback"
 )
 
-// Transport makes t use the proxy variables, and returns t.
+// MaxHeaderBytes limits the header of a response. The default of net/http is 10 MiB.
+const MaxHeaderBytes = 64 << 10
+
+// Transport makes t use the proxy variables and, unless it has a limit, [MaxHeaderBytes]. It returns t.
 func Transport(t *http.Transport) *http.Transport {
+	t.MaxResponseHeaderBytes = cmp.Or(t.MaxResponseHeaderBytes, MaxHeaderBytes)
 	t.Proxy = func(r *http.Request) (*url.URL, error) {
 		return proxyFor(strings.ToUpper(r.URL.Scheme)+"_PROXY", r.URL)
 	}

@@ -65,14 +65,13 @@ type fetcher struct{ client *http.Client }
 func newFetcher(transport http.RoundTripper) *fetcher {
 	if transport == nil {
 		transport = outbound.Transport(&http.Transport{
-			DialContext:            (&net.Dialer{Timeout: fetchTimeout}).DialContext,
-			TLSHandshakeTimeout:    fetchTimeout,
-			TLSClientConfig:        &tls.Config{MinVersion: tls.VersionTLS12},
-			ForceAttemptHTTP2:      true,
-			DisableCompression:     true, // so that size limits apply to the bytes received
-			MaxIdleConnsPerHost:    2,
-			IdleConnTimeout:        90 * time.Second,
-			MaxResponseHeaderBytes: 64 << 10,
+			DialContext:         (&net.Dialer{Timeout: fetchTimeout}).DialContext,
+			TLSHandshakeTimeout: fetchTimeout,
+			TLSClientConfig:     &tls.Config{MinVersion: tls.VersionTLS12},
+			ForceAttemptHTTP2:   true,
+			DisableCompression:  true, // so that size limits apply to the bytes received
+			MaxIdleConnsPerHost: 2,
+			IdleConnTimeout:     90 * time.Second,
 		})
 	}
 	return &fetcher{&http.Client{Transport: transport, CheckRedirect: sameOrigin}}

@@ -28,12 +28,11 @@ import (
 func newHTTPClient() *http.Client {
 	return &http.Client{
 		Transport: outbound.Transport(&http.Transport{
-			DialContext:            (&net.Dialer{Timeout: 10 * time.Second}).DialContext,
-			TLSHandshakeTimeout:    10 * time.Second,
-			TLSClientConfig:        &tls.Config{MinVersion: tls.VersionTLS12},
-			MaxIdleConnsPerHost:    2,
-			IdleConnTimeout:        5 * time.Second,
-			MaxResponseHeaderBytes: 64 << 10,
+			DialContext:         (&net.Dialer{Timeout: 10 * time.Second}).DialContext,
+			TLSHandshakeTimeout: 10 * time.Second,
+			TLSClientConfig:     &tls.Config{MinVersion: tls.VersionTLS12},
+			MaxIdleConnsPerHost: 2,
+			IdleConnTimeout:     5 * time.Second,
 		}),
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}

@@ -26,7 +26,8 @@ const (
 	// connection that is being closed.
 	idleConnTimeout = 4 * time.Second
 
-	maxText       = 200 // characters kept of any text from another host
+	maxText       = 200       // characters kept of any text from another host
+	maxResponse   = 256 << 10 // over 1 KiB for each result of a full batch
 	maxErrorBytes = 64 << 10
 )
 
@@ -119,12 +120,12 @@ func (c *Client) sendRequest(ctx context.Context, caller *Caller, method, addr, 
 	if res.StatusCode != http.StatusOK {
 		return &StatusError{Status: res.StatusCode, Reason: errorReason(res)}
 	}
-	b, err := io.ReadAll(io.LimitReader(res.Body, MaxBody+1))
+	b, err := io.ReadAll(io.LimitReader(res.Body, maxResponse+1))
 	if err != nil {
 		return &callError{what, err}
 	}
-	if len(b) > MaxBody {
-		return fmt.Errorf("%s: invalid response: over %d bytes", what, MaxBody)
+	if len(b) > maxResponse {
+		return fmt.Errorf("%s: invalid response: over %d bytes", what, maxResponse)
 	}
 	if into == nil {
 		return nil

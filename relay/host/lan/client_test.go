@@ -65,7 +65,7 @@ func TestClientRejectsInvalidResponses(t *testing.T) {
 		"refused at length":   {respondWith(503, strings.Repeat("x", 5<<20)), 503},
 		"dirty refusal":       {respondWith(400, `{"error":"\u001b[2J\u202e\n`+strings.Repeat("é", 10000)+`"}`), 400},
 		"html":                {respondWith(200, "<html>"+dirty), 0},
-		"5 MB":                {respondWith(200, `{"results":[],"x":"`+strings.Repeat("x", 5<<20)+`"}`), 0},
+		"300 kB":              {respondWith(200, `{"results":[],"x":"`+strings.Repeat("x", 300_000)+`"}`), 0},
 		"nothing":             {respondWith(200, ""), 0},
 		"null":                {respondWith(200, "null"), 0},
 		"a list":              {respondWith(200, "[]"), 0},

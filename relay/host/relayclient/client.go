@@ -74,8 +74,7 @@ func NewTransport() *http.Transport {
 		MaxIdleConnsPerHost: 4,
 		// This is shorter than a relay's idle timeout (5 s), so that no request uses a
 		// connection that is being closed.
-		IdleConnTimeout:        4 * time.Second,
-		MaxResponseHeaderBytes: 64 << 10,
+		IdleConnTimeout: 4 * time.Second,
 	})
 }
 

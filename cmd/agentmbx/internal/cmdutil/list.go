@@ -2,8 +2,8 @@ package cmdutil
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -62,19 +62,32 @@ type Pager interface {
 
 func (l List[T]) printPages(e Streams, f *Listing) error { return PrintList(e, f, l) }
 
+const maxPages = 100_000
+
+// Cursors holds the hashed cursors of one listing.
+type Cursors map[[sha256.Size]byte]bool
+
+// Follow records a page, and returns an error if the listing loops or does not end.
+func (c Cursors) Follow(from, next string) error {
+	if c[sha256.Sum256([]byte(from))] = true; next != "" && (c[sha256.Sum256([]byte(next))] || len(c) >= maxPages) {
+		return fmt.Errorf("the relay keeps returning the same page, or more than %d pages", maxPages)
+	}
+	return nil
+}
+
 // PrintList fetches and prints pages until it reaches the requested number of rows. A short
 // or empty page does not end the list.
 func PrintList[T any](e Streams, f *Listing, l List[T]) error {
 	out := Rows[T]{List: l, JSON: f.JSON, lines: f.JSONLines, Bare: f.Bare}
-	from := f.startCursor
+	from, cursors := f.startCursor, Cursors{}
 	for {
 		p := admin.Paging{After: from, Limit: admin.MaxPage}
 		if !f.All {
 			p.Limit = f.Limit - out.n
 		}
 		page, err := l.Page(p)
-		if err == nil && page.Next != "" && page.Next == from {
-			err = errors.New("the relay keeps returning the same page")
+		if err == nil {
+			err = cursors.Follow(from, page.Next)
 		}
 		if err != nil {
 			return AdminError(err)

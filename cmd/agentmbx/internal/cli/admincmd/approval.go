@@ -172,9 +172,10 @@ func findApproved(ctx context.Context, svc admin.Service, host string, notFound 
 	var found []relay.JoinRequest
 	for _, state := range []string{relay.StatePending, relay.StateApproved} {
 		f := admin.JoinFilter{Paging: admin.Paging{Limit: admin.MaxPage}, State: state, Text: host}
+		cursors := cmdutil.Cursors{}
 		for more := true; more; more = f.After != "" {
 			page, err := reader.JoinRequests(ctx, f)
-			if err != nil {
+			if err := cmp.Or(err, cursors.Follow(f.After, page.Next)); err != nil {
 				return key, cmdutil.AdminError(err)
 			}
 			found, f.After = append(found, page.Items...), page.Next

@@ -1,15 +1,11 @@
 package admincmd
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,12 +14,8 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
-	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// maxHostInput fits maxRefs hosts as "hosts list --json" prints them.
-const maxHostInput = 128 << 20
 
 const bulkHostsHelp = `
 
@@ -33,119 +25,6 @@ nothing. Unknown hosts are reported and skipped. The exit code is 1 if only some
 were changed, 4 if all were unknown, and 3 if none was changed for another reason.`
 
 var hostsArg = cmdutil.NArgs(1, 1, "the name, fingerprint or key of a host, or - to read hosts from stdin")
-
-// hostList is the input of a bulk command.
-type hostList struct {
-	hosts   []string                  // distinct names, fingerprints or keys
-	names   map[wire.PublicKey]string // the names that JSON input gives for keys
-	partial bool                      // the input is a JSON page with more to follow
-}
-
-// readHosts reads a host list from stdin. Commands call it before they open the store,
-// whose lock the command that writes the list may hold.
-func readHosts(e cmdutil.Streams) (list hostList, err error) {
-	if cmdutil.Interactive(e.In) {
-		return list, cmdutil.Usage(errors.New("stdin is a terminal: with -, pipe in one host per line, or the output of hosts list --json"))
-	}
-	b, err := io.ReadAll(io.LimitReader(e.In, maxHostInput+1))
-	if err != nil {
-		return list, fmt.Errorf("read stdin: %w", err)
-	}
-	if len(b) > maxHostInput {
-		return list, cmdutil.Usage(fmt.Errorf("stdin is larger than %d MiB: pass fewer hosts at a time; nothing was done", maxHostInput>>20))
-	}
-	list, err = parseHosts(b)
-	switch {
-	case err != nil:
-		return list, cmdutil.Usage(fmt.Errorf("stdin: %w; nothing was done", err))
-	case len(list.hosts) == 0: // the command before the pipe may have failed
-		return list, cmdutil.NotFound(errors.New("no hosts on stdin: nothing was done"))
-	case list.partial:
-		fmt.Fprintln(e.Err, "agentmbx: warning: the list on stdin is only its first page; list with --all for the rest")
-	}
-	return list, nil
-}
-
-// parseHosts parses lines of text, or JSON if the input starts with a bracket.
-func parseHosts(b []byte) (list hostList, err error) {
-	list.names = map[wire.PublicKey]string{}
-	text := bytes.ReplaceAll(input.Text(b), []byte("\r"), []byte("\n"))
-	if start := input.Trim(string(text[:min(len(text), 1024)])); strings.HasPrefix(start, "{") || strings.HasPrefix(start, "[") {
-		err = list.addJSON(text)
-	} else {
-		err = list.addLines(string(text))
-	}
-	seen := map[string]bool{}
-	list.hosts = slices.DeleteFunc(list.hosts, func(h string) bool {
-		repeated := seen[h]
-		seen[h] = true
-		return repeated
-	})
-	return list, err
-}
-
-func (l *hostList) addHost(text string) error {
-	if fingerprintOf(text) == "" && !wire.ValidHostName(text) {
-		return fmt.Errorf("%s is not a host name, fingerprint or key", cmdutil.QuoteValue(text))
-	}
-	if len(l.hosts) == maxRefs {
-		return fmt.Errorf("more than %d hosts", maxRefs)
-	}
-	l.hosts = append(l.hosts, text)
-	return nil
-}
-
-func (l *hostList) addLines(text string) error {
-	n := 0
-	for line := range strings.Lines(text) {
-		n++
-		line = input.Trim(strings.TrimRight(input.Trim(line), ",;")) // spreadsheets add empty columns
-		if line == "" || line[0] == '#' {
-			continue
-		}
-		if err := l.addHost(line); err != nil {
-			return fmt.Errorf("line %d: %w: pass one host per line, or list with --json", n, err)
-		}
-	}
-	return nil
-}
-
-// addJSON reads a sequence of pages, arrays and single hosts.
-func (l *hostList) addJSON(text []byte) error {
-	for d := json.NewDecoder(bytes.NewReader(text)); ; {
-		var value json.RawMessage
-		if err := d.Decode(&value); err == io.EOF {
-			return nil
-		} else if err != nil {
-			// Decode the rest again, on its original lines, for an error with a position.
-			rest := append(bytes.Repeat([]byte("\n"), bytes.Count(text[:d.InputOffset()], []byte("\n"))), text[d.InputOffset():]...)
-			return fmt.Errorf("malformed JSON after %s: %w", display.Plural(len(l.hosts), "host"), cmp.Or(input.JSON(rest, new(any)), err))
-		}
-		var page struct {
-			Items []json.RawMessage `json:"items"` // an enrolment has a number here
-			Next  string            `json:"next"`
-		}
-		if json.Unmarshal(value, &page.Items) != nil && (json.Unmarshal(value, &page) != nil || page.Items == nil) {
-			page.Items = []json.RawMessage{value}
-		}
-		l.partial = page.Next != ""
-		for _, item := range page.Items {
-			var host struct {
-				Key  string `json:"key"`
-				Name string `json:"name"`
-			}
-			if json.Unmarshal(item, &host.Key) != nil && json.Unmarshal(item, &host) != nil || host.Key == "" {
-				return fmt.Errorf(`JSON entry %d has no "key": pass the output of hosts list --json`, len(l.hosts)+1)
-			}
-			if err := l.addHost(input.Trim(host.Key)); err != nil {
-				return fmt.Errorf("JSON entry %d: %w", len(l.hosts)+1, err)
-			}
-			if key, err := wire.ParsePublicKey(input.Trim(host.Key)); err == nil {
-				l.names[key] = host.Name
-			}
-		}
-	}
-}
 
 // hostsAction is a change to a list of hosts.
 type hostsAction struct {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
@@ -22,10 +23,13 @@ func TestParseHosts(t *testing.T) {
 		{"array", `[` + enrolment + `, "desk"]`, key + " desk", ""},
 		{"table", "laptop\nHOST  FINGERPRINT  STATE\n", "", "line 2"},
 		{"truncated", `{"items": [` + enrolment, "", "malformed JSON"},
+		{"late error", "[" + strings.Repeat("\"a\",\n", 5000) + "{\n'key'\n}\n]", "", "line 5002"},
+		{"truncated array", `["a"`, "", "malformed JSON"},
+		{"long page", `{"items":[` + strings.Repeat(enrolment+",", 20_000) + `"desk"]}`, key + " desk", ""},
 		{"other list", `{"items": [{"name": "acme"}]}`, "", `no "key"`},
 		{"too many", strings.Repeat("a\n", maxRefs+1), "", "more than"},
 	} {
-		list, err := parseHosts([]byte(c.in))
+		list, err := parseHosts(strings.NewReader(c.in))
 		if c.problem != "" && (err == nil || !strings.Contains(err.Error(), c.problem)) {
 			t.Errorf("%s: got %v; want an error with %q", c.name, err, c.problem)
 		}
@@ -40,13 +44,27 @@ func FuzzParseHosts(f *testing.F) {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, in []byte) {
-		list, err := parseHosts(in)
+		list, err := parseHosts(strings.NewReader(string(in)))
 		if err != nil {
 			return
 		}
-		repeated, err := parseHosts([]byte(strings.Join(list.hosts, "\n")))
+		repeated, err := parseHosts(strings.NewReader(strings.Join(list.hosts, "\n")))
 		if err != nil || !slices.Equal(repeated.hosts, list.hosts) {
 			t.Errorf("got %q, %v; want %q again", repeated.hosts, err, list.hosts)
 		}
 	})
+}
+
+func TestLargeListsAreRefusedEarly(t *testing.T) {
+	for _, c := range [][2]string{{"[", "0,"}, {"[", `"a",`}, {`{"items":[`, "{},"}, {`{"a":[`, "0,"}, {"", "["}, {`["`, "a"}, {"", "a"}, {"", "\n"}, {"", "[]"}} {
+		text := c[0] + strings.Repeat(c[1], 3<<20)
+		hosts, items := strings.NewReader(text), strings.NewReader(text)
+		_, hostsErr := readHosts(cmdutil.Streams{In: hosts})
+		_, itemsErr := readRefs(items)
+		for in, err := range map[*strings.Reader]error{hosts: hostsErr, items: itemsErr} {
+			if read := len(text) - in.Len(); cmdutil.ExitCode(err) != cmdutil.CodeUsage || len(err.Error()) > 300 || read > 2*maxEntryInput {
+				t.Errorf("%q: got %.400v after %d bytes", c, err, read)
+			}
+		}
+	}
 }

@@ -1,6 +1,7 @@
 package admincmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -110,9 +111,10 @@ changes stay.`,
 
 // poisonEventIDs returns the IDs of all poison events.
 func poisonEventIDs(ctx context.Context, svc admin.Service) (ids []int64, err error) {
+	cursors := cmdutil.Cursors{}
 	for p := (admin.Paging{Limit: admin.MaxPage}); ; {
 		page, err := svc.Evidence(ctx, p)
-		if err != nil {
+		if err := cmp.Or(err, cursors.Follow(p.After, page.Next)); err != nil {
 			return nil, cmdutil.AdminError(err)
 		}
 		for _, r := range page.Items {

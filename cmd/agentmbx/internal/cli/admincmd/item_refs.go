@@ -97,11 +97,12 @@ type refFields struct {
 // readRefs reads the output of `items list --json-lines` or `quarantine list --json-lines`
 // and drops duplicates. It fails if the input is empty or a line does not identify an item.
 func readRefs(in io.Reader) (refs []relay.ItemRef, err error) {
-	sc := bufio.NewScanner(input.NewReader(in))
+	from := &listReader{r: input.NewReader(in)}
+	sc := bufio.NewScanner(from)
 	sc.Buffer(make([]byte, 4096), maxRefLine)
 	seen := map[store.ItemMark]string{}
 	n := 0
-	for sc.Scan() {
+	for sc.Scan() && sc.Err() == nil {
 		n++
 		line := input.Trim(sc.Text())
 		if line == "" {
@@ -111,6 +112,7 @@ func readRefs(in io.Reader) (refs []relay.ItemRef, err error) {
 		if err != nil {
 			return nil, cmdutil.Usage(fmt.Errorf("line %d on stdin %w; nothing was done", n, err))
 		}
+		from.sinceEntry = 0
 		position := store.ItemMark{Target: ref.Target, Seq: ref.Seq}
 		switch id, repeated := seen[position]; {
 		case repeated && id != ref.ID:

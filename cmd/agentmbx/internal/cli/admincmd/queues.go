@@ -86,9 +86,9 @@ func newAdminQueuesShow(e cmdutil.Streams) *cobra.Command {
 			return nil, err
 		}
 		f := queueOutput{Queue: q, Senders: []admin.Share{}}
-		for len(f.Senders) < *limit {
+		for cursors := (cmdutil.Cursors{}); len(f.Senders) < *limit; {
 			page, err := svc.Shares(ctx, admin.ShareFilter{Paging: admin.Paging{After: f.Next, Limit: *limit - len(f.Senders)}, Target: q.Target.Key})
-			if err != nil {
+			if err := cmp.Or(err, cursors.Follow(f.Next, page.Next)); err != nil {
 				return nil, err
 			}
 			f.Senders, f.Next = append(f.Senders, page.Items...), page.Next

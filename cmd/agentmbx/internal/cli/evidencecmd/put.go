@@ -18,8 +18,11 @@ import (
 	"github.com/agentmbx/agentmbx/relay/input"
 )
 
-// putBatchSize is how many events are written in one transaction.
-const putBatchSize = 500
+const (
+	putBatchSize   = 500 // events in one transaction
+	putBatchBytes  = 4 << 20
+	maxSkippedLine = 64 << 20 // a longer line ends the command
+)
 
 func newEvidencePut(e cmdutil.Streams) *cobra.Command {
 	cmd := &cobra.Command{
@@ -66,6 +69,7 @@ type putCounts struct {
 
 	errw        io.Writer
 	batch       []evidence.Event
+	batchBytes  int
 	lineNumbers []int // the input line of each event in batch
 }
 
@@ -78,6 +82,10 @@ func (p *putCounts) readEvents(ctx context.Context, in io.Reader, to evidence.Pr
 		case long:
 			p.Lines++
 			p.rejectLine(number, &evidence.RefusedError{Code: evidence.CodeBadEvent, Text: fmt.Sprintf("the line is longer than %d bytes: shorten the payload", evidence.MaxLine)})
+		case p.Lines == 0 && string(bytes.TrimSpace(line)) == "[":
+			p.Lines++
+			p.rejectLine(number, &evidence.RefusedError{Code: evidence.CodeBadEvent, Text: "the input is a JSON array, and was not read further: convert it with jq -c '.[]'"})
+			return nil
 		case len(bytes.TrimSpace(line)) > 0:
 			p.Lines++
 			event, refusal := evidence.Parse(line)
@@ -88,9 +96,10 @@ func (p *putCounts) readEvents(ctx context.Context, in io.Reader, to evidence.Pr
 				p.rejectLine(number, refusal)
 			} else {
 				p.batch, p.lineNumbers = append(p.batch, event), append(p.lineNumbers, number)
+				p.batchBytes += len(line)
 			}
 		}
-		if err != nil || len(p.batch) == putBatchSize || lines.Buffered() == 0 {
+		if err != nil || len(p.batch) == putBatchSize || p.batchBytes >= putBatchBytes || lines.Buffered() == 0 {
 			if err := p.writeBatch(ctx, to); err != nil {
 				return err
 			}
@@ -107,7 +116,10 @@ func (p *putCounts) readEvents(ctx context.Context, in io.Reader, to evidence.Pr
 // nextLine reads a line. If the line is too long, it discards the line and sets long.
 func nextLine(r *bufio.Reader) (line []byte, long bool, err error) {
 	line, err = r.ReadSlice('\n')
-	for err == bufio.ErrBufferFull {
+	for skipped := 0; err == bufio.ErrBufferFull; skipped += r.Size() {
+		if skipped > maxSkippedLine {
+			return nil, true, fmt.Errorf("stdin has no line break within %d MiB: pass one JSON object per line", maxSkippedLine>>20)
+		}
 		long, line = true, nil
 		_, err = r.ReadSlice('\n')
 	}
@@ -118,7 +130,7 @@ func nextLine(r *bufio.Reader) (line []byte, long bool, err error) {
 // it retries each event separately.
 func (p *putCounts) writeBatch(ctx context.Context, to evidence.Producer) error {
 	events, numbers := p.batch, p.lineNumbers
-	p.batch, p.lineNumbers = nil, nil
+	p.batch, p.lineNumbers, p.batchBytes = nil, nil, 0
 	if to == nil || len(events) == 0 {
 		return nil
 	}

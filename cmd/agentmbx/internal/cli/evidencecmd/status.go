@@ -16,6 +16,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/evidence"
+	"github.com/agentmbx/agentmbx/relay/outbound"
 )
 
 func newEvidenceStatus(e cmdutil.Streams) *cobra.Command {
@@ -115,7 +116,7 @@ func queryReadiness(ctx context.Context, address string) (state string, problems
 	if err != nil {
 		return noResponse, nil
 	}
-	resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(req)
+	resp, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true, MaxResponseHeaderBytes: outbound.MaxHeaderBytes}}).Do(req)
 	if err != nil {
 		return noResponse, nil
 	}

@@ -30,6 +30,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/outbound"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -287,7 +288,7 @@ func probeReadiness(ctx context.Context, s config.Settings) (r railway.ReadyFact
 	if err != nil {
 		return railway.ReadyFacts{Err: err}
 	}
-	t := &http.Transport{Proxy: nil, DisableKeepAlives: true} // ignore proxy variables for a local request
+	t := &http.Transport{Proxy: nil, DisableKeepAlives: true, MaxResponseHeaderBytes: outbound.MaxHeaderBytes} // ignore proxy variables for a local request
 	resp, err := t.RoundTrip(req)
 	if err != nil {
 		return railway.ReadyFacts{Err: err}
