@@ -8,13 +8,15 @@ import (
 	"crypto/hkdf"
 	"crypto/hmac"
 	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"time"
 
 	"filippo.io/age"
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+	jsonv1 "github.com/go-json-experiment/json/v1"
 
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -110,16 +112,19 @@ func (e envelope) openAccess(key wire.PrivateKey) (Access, error) {
 	return unzip[Access](bytes.NewReader(zipped))
 }
 
+// recordJSON is the format of encoding/json, but streamed: that package buffers the whole text.
+var recordJSON = json.JoinOptions(jsonv1.DefaultOptionsV1(), jsonv1.ReportErrorsWithLegacySemantics(false))
+
 func zip[T any](v T) ([]byte, error) {
 	var b bytes.Buffer
 	z := gzip.NewWriter(&b)
-	err := errors.Join(json.NewEncoder(z).Encode(v), z.Close())
+	err := errors.Join(json.MarshalEncode(jsontext.NewEncoder(z, recordJSON), v), z.Close())
 	return b.Bytes(), err
 }
 
 func unzip[T any](in io.Reader) (v T, err error) {
 	if in, err = gzip.NewReader(in); err == nil {
-		err = json.NewDecoder(in).Decode(&v)
+		err = json.UnmarshalDecode(jsontext.NewDecoder(in, recordJSON), &v)
 	}
 	return v, err
 }

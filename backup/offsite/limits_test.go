@@ -2,13 +2,19 @@ package offsite
 
 import (
 	"bytes"
+	"compress/gzip"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"reflect"
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // writeUntilClosed fails the test if the client reads far more than socket buffers hold.
@@ -113,5 +119,28 @@ func TestLargeRecordsAreReadOneAtATime(t *testing.T) {
 	})
 	if err := r.scanRecords(t.Context(), new(survey)); err != nil || !reserved.Load() || !r.client.largeReads.TryAcquire(1) {
 		t.Errorf("got %v, reserved %t; want a reservation only during the read", err, reserved.Load())
+	}
+}
+
+// Released versions write and read records with encoding/json.
+func TestStreamedRecordKeepsItsFormat(t *testing.T) {
+	key := must(wire.GenerateKey()).Public()
+	rotation := sqlite.AccessRotation{Old: key, New: key, Record: []byte(`{"a": 1}`), At: created}
+	record := Record{Config: []byte{0xff}, Access: Access{
+		Revoked:   []sqlite.RevokedEnrolment{{Key: key, Name: "<\u2028\xff", RevokedAt: created}},
+		Rotations: []sqlite.AccessRotation{rotation},
+		Published: []sqlite.PublishedLink{{AccessRotation: rotation, Publisher: key}},
+		Denials:   []sqlite.AccessDenial{{ID: 1}}, Lifted: []sqlite.LiftedDenial{{}}, DenyLists: []sqlite.AccessDenyList{{}},
+		Policies: []sqlite.AccessPolicy{{Value: `{"a":"&"}`}, {}},
+	}}
+	zipped, text := must(zip(record)), append(must(json.Marshal(record)), '\n')
+	text = bytes.ReplaceAll(text, []byte(`\ufffd`), []byte("\ufffd")) // the same character
+	if got := must(io.ReadAll(must(gzip.NewReader(bytes.NewReader(zipped))))); !bytes.Equal(got, text) {
+		t.Errorf("got %s; want %s", got, text)
+	}
+	var want Record
+	wantError(t, "decode", json.Unmarshal(text, &want), "")
+	if got := must(unzip[Record](bytes.NewReader(zipped))); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v; want %+v", got, want)
 	}
 }

@@ -16,6 +16,7 @@ const maxWithheld = 5 << 20
 func limitWithheld(policies []sqlite.AccessPolicy) (kept []sqlite.AccessPolicy, omitted int, err error) {
 	withheld := slices.DeleteFunc(slices.Clone(policies), func(p sqlite.AccessPolicy) bool { return p.Kind != store.PolicyWithheld })
 	slices.SortStableFunc(withheld, func(p, q sqlite.AccessPolicy) int { return q.ChangedAt.Compare(p.ChangedAt) })
+	all := len(withheld)
 	for {
 		zipped, err := zip(withheld)
 		if err != nil {
@@ -25,6 +26,9 @@ func limitWithheld(policies []sqlite.AccessPolicy) (kept []sqlite.AccessPolicy, 
 			break
 		}
 		withheld = withheld[:int(0.9*maxWithheld/float64(len(zipped))*float64(len(withheld)))]
+	}
+	if len(withheld) == all {
+		return policies, 0, nil
 	}
 	fits := map[string]bool{}
 	for _, p := range withheld {

@@ -181,6 +181,7 @@ func (a Access) forMerge() merge.Access {
 }
 
 func convertAll[From, To any](list []From, convert func(From) To) (converted []To) {
+	converted = slices.Grow(converted, len(list))
 	for _, v := range list {
 		converted = append(converted, convert(v))
 	}
