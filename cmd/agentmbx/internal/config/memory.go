@@ -36,6 +36,12 @@ type MemorySettings struct {
 	ContainerErr error
 }
 
+func memorySize(to *int64) value {
+	f := size(to, minMemory, maxMemory, 1, "bytes").(field[int64])
+	f.form.expected = "a size from 192MiB to 1024GiB, such as 512MiB or 2GB"
+	return f
+}
+
 // derivedLimits lists the limits whose defaults depend on the memory. Replicas may differ in them.
 var derivedLimits = []string{"body_bytes_in_flight", "polls", "rate_keys"}
 

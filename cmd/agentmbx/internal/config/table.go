@@ -62,7 +62,7 @@ func (s *Settings) Table() []Setting {
 			doc: "print a new invite as a link even if the output is not a terminal; needs the public URL"},
 		{Key: "init", Env: []string{"MBX_RELAY_INIT"}, flag: "init", value: boolean(&s.Platform.Init), def: "false",
 			doc: "create a store on an empty Railway volume, or despite the files or backups of an earlier one; no effect if there is a store, or a backup is being restored"},
-		{Key: "memory", Env: []string{"MBX_RELAY_MEMORY"}, flag: "memory", value: size(&s.Memory.Bytes, minMemory, maxMemory, 1, "bytes"), reloadable: true,
+		{Key: "memory", Env: []string{"MBX_RELAY_MEMORY"}, flag: "memory", value: memorySize(&s.Memory.Bytes), reloadable: true,
 			doc: "`size` of the memory that the relay must fit, such as 256MiB (default the container's limit, or 512MiB without one)"},
 		logFormat(&s.LogFormat),
 		{Key: "log_level", Env: []string{"MBX_LOG_LEVEL"}, value: choice(&s.LogLevel, "debug", "info", "warn", "error"), def: "info", reloadable: true,
