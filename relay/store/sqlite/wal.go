@@ -3,8 +3,10 @@ package sqlite
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/fault"
@@ -24,7 +26,7 @@ func (w *writer) measureFiles() {
 		w.space.reusable.Store(pages * w.space.pageSize)
 	}
 	pending := int64(0)
-	if w.walOversized = fileSize(w.path+"-wal") > w.space.walLimit.Load(); w.walOversized {
+	if w.walOversized = w.walSize() > w.space.walLimit.Load(); w.walOversized {
 		pending = w.checkpointGrowth()
 	}
 	w.space.pending.Store(pending)
@@ -46,6 +48,20 @@ func fileSize(path string) int64 {
 		return 0
 	}
 	return st.Size()
+}
+
+// walSize returns the length of the WAL without reading its timestamps. After a stat, recent
+// Linux kernels give the next write a new timestamp, and its sync may then write the inode too.
+// SQLite holds no locks on the WAL, so closing it releases none.
+func (w *writer) walSize() int64 {
+	path := w.path + "-wal"
+	if fd, err := syscall.Open(path, syscall.O_RDONLY|syscall.O_CLOEXEC, 0); err == nil {
+		defer syscall.Close(fd)
+		if size, err := syscall.Seek(fd, 0, io.SeekEnd); err == nil {
+			return size
+		}
+	}
+	return fileSize(path) // this needs no free file descriptor
 }
 
 // checkpointGrowth is how many bytes a checkpoint would add to the database file.
