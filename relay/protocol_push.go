@@ -160,6 +160,7 @@ func (r *Relay) pushAll(ctx context.Context, from Caller, items []preparedItem) 
 	ctx = r.withPrefetch(ctx, from, r.now(), func(p prefetcher) { p.readForPush(items) })
 	err = r.updateAs(ctx, from, func(c *txn) error {
 		outcomes = make([]pushOutcome, 0, len(items))
+		c.effects = slices.Grow(c.effects, len(items))
 		b, err := c.newBatch(from)
 		if err != nil {
 			return err

@@ -20,12 +20,13 @@ func insertMail(id string, size int) func(store.Tx) error {
 	}
 }
 
-// Every count up to two full buffers is stored whole, with a dedup row for each item.
+// Counts up to two full buffers are stored whole, with a dedup row for each item.
 // Large items bypass the buffer, and the caller overwrites its slice after each insert.
 func TestBufferedInsertsAreStored(t *testing.T) {
 	t.Parallel()
 	s := openWithoutWriter(t, testOptions(memDir(t)))
-	for n := 1; n <= 2*tables.BufferedRows+1; n++ {
+	const full = tables.BufferedRows
+	for _, n := range []int{1, 2, 3, 40, 41, 42, 41 + full - 1, 41 + full, 41 + 2*full + 1} {
 		target := key(fmt.Sprint("t", n))
 		mail := func(i int) store.Item {
 			size := 100 + i

@@ -108,18 +108,24 @@ func writeIfChanged[T comparable](cs *counters, c *counter[T], write func(T) err
 	return nil
 }
 
-// manyRows holds a statement for n rows at index n-1, up to BufferedRows. PostgreSQL
+// manyRows holds a statement for n rows at index n-1, up to remoteRows. PostgreSQL
 // compiles a table's constraints for each statement, so one with many rows costs far less.
 type manyRows []string
 
-// forManyRows repeats the row of placeholders in a statement.
+const remoteRows = 32
+
 func forManyRows(statement string) (list manyRows) {
-	head, rest, _ := strings.Cut(statement, "VALUES (")
-	row, tail, _ := strings.Cut(rest, ")")
-	for n := 1; n <= BufferedRows; n++ {
-		list = append(list, head+"VALUES "+strings.Repeat(", ("+row+")", n)[2:]+tail)
+	for n := 1; n <= remoteRows; n++ {
+		list = append(list, repeatRow(statement, n))
 	}
 	return list
+}
+
+// repeatRow returns statement with n copies of its row of placeholders.
+func repeatRow(statement string, n int) string {
+	head, rest, _ := strings.Cut(statement, "VALUES (")
+	row, tail, _ := strings.Cut(rest, ")")
+	return head + "VALUES " + strings.Repeat(", ("+row+")", n)[2:] + tail
 }
 
 // rowBatch upserts rows with different keys: on SQLite at once, and otherwise in sendRows.

@@ -114,7 +114,10 @@ func (r Reader) findDedupOfAny(senders []wire.PublicKey, itemID string, target w
 // ByDedupKey selects one dedup row by sender, item ID and target.
 const ByDedupKey = " WHERE sender_pubkey = ? AND item_id = ? AND target_pubkey = ?"
 
-const selectDedup = "SELECT wire_hash, seq, accepted_at FROM dedup" + ByDedupKey
+const (
+	selectDedup = "SELECT wire_hash, seq, accepted_at FROM dedup" + ByDedupKey
+	dedupExists = "SELECT 1 FROM dedup" + ByDedupKey
+)
 
 // DedupRow returns the dedup row with exactly these keys. It follows no rotation.
 func (r Reader) DedupRow(sender wire.PublicKey, itemID string, target wire.PublicKey) (d dedupEntry, err error) {
@@ -122,6 +125,12 @@ func (r Reader) DedupRow(sender wire.PublicKey, itemID string, target wire.Publi
 	if b := r.Conn.inserts; b != nil {
 		if buffered, ok := b.findDedup(d.DedupKey); ok {
 			return dedupEntry{d.DedupKey, buffered}, nil
+		}
+		// Most items are new, and SQLite's driver describes every column even of an empty result.
+		if r.Conn.remote == nil {
+			if ok, err := r.Conn.Exists(dedupExists, sender, itemID, target); !ok || err != nil {
+				return d, requireFound(ok, err)
+			}
 		}
 	}
 	ahead := r.Conn.prefetched

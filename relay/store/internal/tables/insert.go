@@ -11,7 +11,7 @@ import (
 
 // Limits of an insertBuffer.
 const (
-	BufferedRows  = 32
+	BufferedRows  = 128
 	BufferedBytes = 256 << 10
 )
 
@@ -27,7 +27,9 @@ var itemTables = regexp.MustCompile(`\b(items|dedup|charged)\b`)
 
 // needsItems reports whether a statement may depend on buffered rows. DedupRow searches
 // the buffer itself.
-func needsItems(query string) bool { return query != selectDedup && itemTables.MatchString(query) }
+func needsItems(query string) bool {
+	return query != selectDedup && query != dedupExists && itemTables.MatchString(query)
+}
 
 func (b *insertBuffer) findDedup(k store.DedupKey) (store.Dedup, bool) {
 	for i := range b.items {
@@ -68,9 +70,9 @@ var ErrBufferedInsert = errors.New("a buffered item could not be inserted")
 func (c *Conn) FlushInserts() (err error) {
 	items := c.DiscardInserts()
 	for len(items) > 0 && err == nil {
-		n := len(items)
+		n := min(len(items), remoteRows)
 		if c.remote == nil { // a power of two, so that SQLite prepares few statements
-			n = 1 << (bits.Len(uint(n)) - 1)
+			n = 1 << (bits.Len(uint(len(items))) - 1)
 		}
 		err, items = c.insertRows(items[:n]), items[n:]
 	}
@@ -92,9 +94,18 @@ func (c *Conn) DiscardInserts() (items []store.Item) {
 const insertItem = "INSERT INTO items (" + ItemColumns + ", wire) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
 
 var (
-	insertItems       = forManyRows(insertItem)
+	insertItems       = forPowersOfTwo(insertItem)
 	insertRemoteItems = forManyRows("WITH new AS (" + insertItem + " RETURNING " + dedupColumns + ") INSERT INTO dedup (" + dedupColumns + ") SELECT * FROM new")
 )
+
+// forPowersOfTwo returns a statement for 1, 2, 4 and so on up to BufferedRows rows.
+func forPowersOfTwo(statement string) map[int]string {
+	byRows := map[int]string{}
+	for n := 1; n <= BufferedRows; n *= 2 {
+		byRows[n] = repeatRow(statement, n)
+	}
+	return byRows
+}
 
 const (
 	dedupColumns = "sender_pubkey, item_id, target_pubkey, wire_hash, seq, accepted_at"
@@ -115,7 +126,7 @@ func (c *Conn) insertRows(items []store.Item) error {
 		}
 		return c.sendIfLarge(items)
 	}
-	if err := c.Run(insertItems[len(items)-1], args...); err != nil {
+	if err := c.Run(insertItems[len(items)], args...); err != nil {
 		return err
 	}
 	if len(items) == 1 {
