@@ -39,7 +39,7 @@ func normalizeValue(placeholder, value string) (string, error) {
 			return lower + clean[len(name):], nil
 		}
 		return clean, nil
-	case "account", "addr", "address", "channel", "code", "cursor", "duration", "fingerprint", "host", "name", "number", "seq", "target", "token", "url", "uuid":
+	case "account", "addr", "address", "channel", "code", "cursor", "duration", "fingerprint", "host", "name", "number", "seq", "size", "target", "token", "url", "uuid":
 		return clean, nil
 	}
 	return value, nil
