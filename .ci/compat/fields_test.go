@@ -89,6 +89,10 @@ var parsersAndTools = regexp.MustCompile(`/(wire|server|relayclient|lan|load|ben
 // admin.LogFilter, which TestExportedJSONFields covers.
 const logFlags = "5955e4d/cmd/agentmbx/internal/cli/connect/log.go:33:15"
 
+// hostPage is a released struct that was only decoded. A streaming parser now reads the same
+// members, which the tests of parseHosts cover.
+const hostPage = "5955e4d/cmd/agentmbx/internal/cli/admincmd/bulk_hosts.go:120:12"
+
 // TestPrivateJSONFields covers types that may be renamed or moved, such as those behind
 // --json. Each needs a successor with all its fields, in the same package or a new one.
 func TestPrivateJSONFields(t *testing.T) {
@@ -120,7 +124,7 @@ func checkPrivateFields(t *testing.T, release build) {
 				}
 			}
 			where := strings.TrimPrefix(old.Fset.Position(expr.Pos()).String(), filepath.Dir(release.source)+"/")
-			if len(missing) > 0 && where != logFlags {
+			if len(missing) > 0 && where != logFlags && where != hostPage {
 				t.Errorf("removed or changed: JSON fields %q, released in %s", missing, where)
 			}
 		}

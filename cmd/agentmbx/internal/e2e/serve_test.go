@@ -433,15 +433,15 @@ func TestKeyFileIsMadePrivate(t *testing.T) {
 	}
 }
 
-// Verifying the signature of a body of control characters takes six times its size in
-// memory. Concurrent requests must not multiply that.
+// The signed payload of a body of quotes has twice its size. That of control characters would
+// have six times, so they are refused first. Concurrent requests must not multiply the memory.
 func TestSignatureCheckOfHostileBodiesIsBounded(t *testing.T) {
 	p := serve(t, t.TempDir(), "GOGC=", "GOMAXPROCS=") // measure with the runtime's defaults
 	host := newClient("host")
 	host.enrol(t, p.url)
-	body := bytes.Repeat([]byte{1}, 8<<20)
 	var all sync.WaitGroup
-	for range 8 {
+	for i := range 16 {
+		body, want := bytes.Repeat([]byte{"\"\x01"[i%2]}, 8<<20), []int{401, 400}[i%2]
 		all.Go(func() {
 			req, err := http.NewRequest("POST", p.url+"/v2/relay/items", bytes.NewReader(body))
 			if err != nil {
@@ -458,8 +458,8 @@ func TestSignatureCheckOfHostileBodiesIsBounded(t *testing.T) {
 				return
 			}
 			resp.Body.Close()
-			if resp.StatusCode != 401 && resp.StatusCode != 503 {
-				t.Errorf("got %d; want 401, or 503 BUSY", resp.StatusCode)
+			if resp.StatusCode != want && resp.StatusCode != 503 {
+				t.Errorf("got %d; want %d, or 503 BUSY", resp.StatusCode, want)
 			}
 		})
 	}
