@@ -68,3 +68,12 @@ func TestLargeListsAreRefusedEarly(t *testing.T) {
 		}
 	}
 }
+
+func TestLastPageDecidesWhetherAListIsPartial(t *testing.T) {
+	const first, last = `{"next":"x","items":[{"key":"a"}]}`, `{"items":[{"key":"b"}],"next":""}`
+	for text, want := range map[string]bool{first: true, last: false, first + last: false} {
+		if list, err := parseHosts(strings.NewReader(text)); err != nil || list.partial != want {
+			t.Errorf("%s: got partial %v, %v; want %v", text, list.partial, err, want)
+		}
+	}
+}
