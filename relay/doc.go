@@ -22,8 +22,8 @@
 // enrolment, and a relay without an [Issuer] ignores it. Operators' blocks and the
 // issuer's denials share one deny list.
 //
-// A long poll reads its queue, then waits on a channel that the delivering commit
-// closes. It runs no queries while it waits. [Limits] caps the number of long polls,
+// A long poll reads its queue, then waits until a commit wakes it; see
+// [Poll]. It runs no queries while it waits. [Limits] caps the number of long polls,
 // open challenges and rate-limit keys.
 //
 // # Admin actions

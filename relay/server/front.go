@@ -108,8 +108,9 @@ func (f *Front) serveNotReady(w http.ResponseWriter, r *http.Request) {
 }
 
 // Serve serves requests on l until ctx ends. It then ends the long polls, waits up to
-// Times.Stop for other requests, and closes the remaining connections. It returns nil after
-// such a shutdown, and an error if serving stops for another reason. It closes l.
+// Times.Stop for them and again for other requests, and closes the remaining connections.
+// It returns nil after such a shutdown, and an error if serving stops for another reason.
+// It closes l.
 func (f *Front) Serve(ctx context.Context, l net.Listener) error {
 	hs := &http.Server{
 		Handler:           f,
