@@ -98,10 +98,6 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 		waiting, end := context.WithTimeout(ctx, replicaStartWait)
 		defer end()
 		options.Linger, startWait, st.endStartWait = replicaLinger, waiting.Done(), end
-	} else if runtime.NumCPU() == 2 && os.Getenv("GOMAXPROCS") == "" {
-		// After each sync, SQLite's writer would queue behind requests for one of only two
-		// processors. On one core, more of them are slower.
-		runtime.GOMAXPROCS(4)
 	}
 	st.front = server.NewFront(options)
 	st.memory = st.applyMemory(s.Memory)
