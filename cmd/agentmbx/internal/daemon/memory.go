@@ -9,10 +9,19 @@ import (
 	"github.com/agentmbx/agentmbx/relay/display"
 )
 
-// heapFloor is the size of an allocation that is never used. The relay's live heap is so
+// heapFloor is an amount of heap that is never used. The relay's live heap is so
 // small that the garbage collector would otherwise run after every 150 requests. A higher
 // GOGC would also multiply the memory of large requests.
 const heapFloor = 8 << 20
+
+// newHeapFloor allocates heapFloor bytes in pieces. Go clears all of an allocation that
+// overlaps freed memory, which would make the whole floor resident.
+func newHeapFloor() (pieces [32][]byte) {
+	for i := range pieces {
+		pieces[i] = make([]byte, heapFloor/len(pieces))
+	}
+	return pieces
+}
 
 // applyMemory sets the limits of the whole process, and returns those now in effect.
 func (b *starter) applyMemory(m config.MemorySettings) relay.Memory {

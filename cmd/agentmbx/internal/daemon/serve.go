@@ -41,7 +41,7 @@ func Run(ctx context.Context, e cmdutil.Streams, reader *config.Reader) error {
 	// Never unregistered: SIGHUP must not change the exit status of a relay that is stopping.
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)
-	defer runtime.KeepAlive(make([]byte, heapFloor))
+	defer runtime.KeepAlive(newHeapFloor())
 	err := run(ctx, e, reader, hangups)
 	if errors.Is(err, storage.ErrConfigRestored) {
 		err = run(ctx, e, reader, hangups)
