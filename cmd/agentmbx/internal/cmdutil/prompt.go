@@ -15,7 +15,7 @@ import (
 // Prompt asks a question and returns the trimmed answer, which is not echoed if it is a
 // secret. e.In must be [Interactive].
 func Prompt(ctx context.Context, e Streams, question string, secret bool) (string, error) {
-	fd := e.In.(*os.File).Fd()
+	fd := RawInput(e.In).(*os.File).Fd()
 	state, err := term.GetState(fd)
 	if err != nil {
 		return "", fmt.Errorf("read from the terminal: %w", err)

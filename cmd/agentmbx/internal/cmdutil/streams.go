@@ -29,7 +29,7 @@ func Actor() string {
 
 // Interactive reports whether the input may be a terminal.
 func Interactive(in io.Reader) bool {
-	f, ok := in.(*os.File)
+	f, ok := RawInput(in).(*os.File)
 	if !ok {
 		return false
 	}

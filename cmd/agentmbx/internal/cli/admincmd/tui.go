@@ -60,7 +60,7 @@ func (o tuiOptions) runTUI(ctx context.Context, e cmdutil.Streams, at *connect.T
 	}
 	return at.Session(ctx, e, func(d connect.Relay) error {
 		t := o.forService(d.Service)
-		t.Where, t.StoreDir, t.In, t.Out = d.Where, d.StoreDir, e.In, e.Out
+		t.Where, t.StoreDir, t.In, t.Out = d.Where, d.StoreDir, cmdutil.RawInput(e.In), e.Out
 		t.Context, t.Contexts = at.Context(), tuiContexts()
 		t.Colour, t.ASCII = tui.Terminal(os.Getenv)
 		return tui.Run(ctx, t)
@@ -86,7 +86,7 @@ func terminalProblem(e cmdutil.Streams) string {
 	switch {
 	case os.Getenv("TERM") == "dumb":
 		return "TERM is dumb"
-	case !tui.IsTerminal(e.In):
+	case !tui.IsTerminal(cmdutil.RawInput(e.In)):
 		return "stdin is not a terminal"
 	case !tui.IsTerminal(e.Out):
 		return "stdout is not a terminal"
