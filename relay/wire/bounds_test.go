@@ -43,6 +43,18 @@ func TestDuplicateInObjectsOfEverySize(t *testing.T) {
 	}
 }
 
+func TestItemIDLimitCountsDecodedBytes(t *testing.T) {
+	t.Parallel()
+	for _, slash := range []string{`/`, `\/`, `\u002f`} {
+		for n, want := range map[int]string{maxIDBytes: strings.Repeat("/", maxIDBytes), maxIDBytes + 1: "", 10 * maxIDBytes: ""} {
+			items, err := ParsePush([]byte(`{"items":[{"item_id":"`+strings.Repeat(slash, n)+`"}]}`), 1, 1)
+			if err != nil || items[0].ID != want {
+				t.Errorf("%d of %s: got %v, %v; want an ID of %d bytes", n, slash, items, err, len(want))
+			}
+		}
+	}
+}
+
 func TestDecodeBase64InPlace(t *testing.T) {
 	t.Parallel()
 	rnd := rand.NewChaCha8([32]byte{})

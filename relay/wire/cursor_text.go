@@ -20,6 +20,16 @@ func (c *cursor) readString() ([]byte, error) {
 	return unescape(raw, utf8.AppendRune), nil
 }
 
+// readShortString is like readString, but reports whether the string has at most limit
+// bytes. It does not decode one that is certainly longer.
+func (c *cursor) readShortString(limit int) (s []byte, ok bool, err error) {
+	s, escaped, err := c.readRawString()
+	if err == nil && escaped && len(s) <= len(`\u0000`)*limit {
+		s = unescape(s, utf8.AppendRune)
+	}
+	return s, len(s) <= limit, err
+}
+
 // readRawString reads a string and returns the bytes between its quotes, which are valid
 // UTF-8 with valid escapes. After errText the cursor is past the string.
 func (c *cursor) readRawString() (raw []byte, escaped bool, err error) {

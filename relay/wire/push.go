@@ -71,8 +71,8 @@ func (p *pushParser) readItem(it *PushItem) error {
 		case "item_id":
 			if c.peek() == '"' {
 				start := c.pos
-				s, err := c.readString()
-				if len(s) > maxIDBytes {
+				s, ok, err := c.readShortString(maxIDBytes)
+				if !ok {
 					return err
 				}
 				// IDs that differ only in a lone surrogate would share a dedup row.
@@ -81,8 +81,8 @@ func (p *pushParser) readItem(it *PushItem) error {
 			}
 		case "kind":
 			if c.peek() == '"' {
-				s, err := c.readString()
-				if len(s) <= maxIDBytes {
+				s, ok, err := c.readShortString(maxIDBytes)
+				if ok {
 					it.Kind = kindString(s)
 				}
 				return err
