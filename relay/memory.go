@@ -44,7 +44,7 @@ type shortage struct {
 
 const shortageGap = time.Minute
 
-// RecordShortage records that a request was refused for lack of memory.
+// RecordShortage records that a request was refused, or a connection delayed, for lack of memory.
 func (r *Relay) RecordShortage() {
 	s, now := &r.shortage, r.now()
 	s.mu.Lock()

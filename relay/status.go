@@ -99,7 +99,7 @@ func (r *Relay) Findings(s Status) (list []Finding) {
 		list = append(list, Finding{"clock-skew", problem})
 	}
 	if r.shortage.isProblem(r.now()) {
-		list = append(list, Finding{"memory-short", "the memory budget is used up: large requests are refused, or long polls cannot wait"})
+		list = append(list, Finding{"memory-short", "the memory budget is used up: large requests are refused, new connections are delayed, or long polls cannot wait"})
 	}
 	if s.Store.Low {
 		list = append(list, Finding{"store-full", "the disk is nearly full: new mail is refused"})

@@ -44,9 +44,13 @@ func (c *call) growBody(expect int) error {
 		final = size // a body of unknown length counts as small until it is not
 	}
 	if size > uncounted {
-		if err := c.reserve(&c.bodyClaim, int64(size), int64(final)); err != nil {
-			return err
+		if !c.bodyClaim.Grow(c.ctx, int64(size), int64(final), 0) {
+			c.uploads.interruptStalled()
+			if err := c.reserve(&c.bodyClaim, int64(size), int64(final)); err != nil {
+				return err
+			}
 		}
+		c.uploads.add(c)
 	}
 	c.conn.AwaitClient()
 	var larger *[]byte
@@ -80,7 +84,12 @@ func (c *call) readBody(limit int) (err error) {
 	}
 	body := c.slowBodies.Body(c.rc, c.r.Body, c.times.Body, c.bodyClaim.Held)
 	defer body.Release()
-	defer c.conn.Working()
+	defer func() {
+		if c.conn.Working(); c.bodyClaim.Held() > 0 && c.uploads.remove(c) {
+			err, c.bodyUnread = errBusy, true
+			c.relay.RecordShortage()
+		}
+	}()
 	expect := limit + 1 // one extra byte reveals an oversized body of unknown length
 	if length >= 0 {
 		expect = int(length)

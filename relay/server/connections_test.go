@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -192,5 +193,37 @@ func TestSmallRequestsContinueWithoutMemory(t *testing.T) {
 		checkEqual(t, "items", len(page.Items), 1)
 		checkEqual(t, "more", page.More, more)
 		r.call(target, "POST", "/v2/relay/ack", m{"epoch": page.Epoch, "through": page.LastSeq}).wantStatus(200)
+	}
+}
+
+// Anyone who knows an enrolled key can start an upload, because its signature covers the body.
+func TestStalledUploadsGiveUpTheirMemory(t *testing.T) {
+	const size = 1 << 20
+	for name, framing := range map[string][2]string{
+		"known length": {fmt.Sprint("Content-Length: ", size), ""},
+		"chunked":      {"Transfer-Encoding: chunked", fmt.Sprintf("%x\r\n", size)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, noRates, times(server.Times{Share: 100 * time.Millisecond, Body: time.Hour}), limits(func(l *relay.Limits) { l.BodyBytesInFlight = 2 * size }))
+			alpha, body, c := r.enrol("alpha"), padded(size), r.dial()
+			must(0, c.SetDeadline(time.Now().Add(time.Minute)))
+			must(io.WriteString(c, r.rawHead(alpha, "POST", "/v2/relay/items", body, framing[0])+framing[1]+string(body[:size/2+1])))
+			r.eventually("the upload has its memory", func() bool { return !r.server.CanUpload(size) })
+			r.eventually("another push is accepted", func() bool { return r.call(alpha, "POST", "/v2/relay/items", body).status == 200 })
+			p, closed := r.rawReply(&rawClient{host: alpha, reader: bufio.NewReader(c)})
+			checkEqual(t, "the stalled upload's code", p.code(), "BUSY")
+			checkEqual(t, "its connection is closed", closed, true)
+		})
+	}
+}
+
+func TestFullListenerBecomesAProblem(t *testing.T) {
+	r := newRig(t, connections(1), times(server.Times{Header: time.Hour}))
+	for i := range 5 {
+		r.now.Add(30_000)
+		r.dial() // it stays silent, so the next client must wait for it to be closed
+		r.call(nil, "GET", "/healthz", nil).wantStatus(200)
+		reported := slices.ContainsFunc(r.relay.Findings(relay.Status{}), func(f relay.Finding) bool { return f.ID == "memory-short" })
+		checkEqual(t, fmt.Sprintf("memory-short after %d s", 30*i), reported, i == 4)
 	}
 }

@@ -17,3 +17,10 @@ func (s *Server) ServeLimited(ctx context.Context, l net.Listener, connections i
 	f.Open(s)
 	return f.Serve(ctx, l)
 }
+
+// CanUpload reports whether a body of size bytes would get its memory at once.
+func (s *Server) CanUpload(size int64) bool {
+	claim := s.currentBudget().bodies.Claim()
+	defer claim.Release()
+	return claim.Grow(context.Background(), 1, size, 0)
+}

@@ -63,6 +63,12 @@ func (f *Front) Say(reason string) { f.reason.Store(&reason) }
 // listener must not offer HTTP/2.
 func (f *Front) LimitConnections(n int) { f.connections.Store(int64(max(n, 1))) }
 
+func (f *Front) recordShortage() {
+	if s := f.server.Load(); s != nil {
+		s.relay.RecordShortage()
+	}
+}
+
 // Open passes all later requests to s.
 func (f *Front) Open(s *Server) { f.server.Store(s) }
 
@@ -127,7 +133,7 @@ func (f *Front) Serve(ctx context.Context, l net.Listener) error {
 	var served net.Listener = lingerListener{l, ctx, stopped}
 	var limited *connlimit.Listener
 	if f.connections.Load() > 0 {
-		limited = connlimit.Listen(hs, served, func() int { return int(f.connections.Load()) })
+		limited = connlimit.Listen(hs, served, func() int { return int(f.connections.Load()) }, f.recordShortage)
 		served = limited
 	}
 	defer context.AfterFunc(ctx, func() {

@@ -85,6 +85,7 @@ type Server struct {
 	checks     readyChecks
 
 	lastBudget atomic.Pointer[memoryBudget]
+	uploads    *uploadSet
 }
 
 // New returns a Server for o.Relay.
@@ -98,9 +99,10 @@ func New(o Options) *Server {
 	times := o.Times.withDefaults(o.Trust)
 	return &Server{
 		relay: o.Relay, trust: o.Trust, log: o.Log, problems: o.Problems, metrics: o.Metrics, onResponse: o.Answered, now: o.Now, times: times,
-		prefix: o.PathPrefix,
-		ids:    newRequestIDs(),
-		pages:  &pageLimiter{held: map[wire.PublicKey]int{}},
+		prefix:  o.PathPrefix,
+		ids:     newRequestIDs(),
+		pages:   &pageLimiter{held: map[wire.PublicKey]int{}},
+		uploads: &uploadSet{interrupted: map[*call]bool{}},
 	}
 }
 

@@ -71,6 +71,11 @@ func (c *Conn) AwaitClient() {
 	}
 }
 
+// Stalled reports whether the server has been waiting too long for the client.
+func (c *Conn) Stalled() bool {
+	return c != nil && c.stallsAt.Load() < int64(sinceStart()) && c.inCalls.Load() > 0
+}
+
 // Crowded reports whether the server should give up this connection soon, because it is
 // stopping or has more than three quarters of its limit.
 func (c *Conn) Crowded() bool {

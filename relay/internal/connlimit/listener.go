@@ -18,7 +18,8 @@ import (
 // Listener limits the connections of one http.Server.
 type Listener struct {
 	net.Listener
-	limit func() int
+	limit  func() int
+	onFull func()
 
 	accepted chan acceptResult
 	resumed  chan *Conn
@@ -41,9 +42,10 @@ type acceptResult struct {
 type contextKey struct{}
 
 // Listen returns the listener that srv must serve instead of l, and sets srv's connection
-// hooks. limit returns the current limit.
-func Listen(srv *http.Server, l net.Listener, limit func() int) *Listener {
-	ll := &Listener{Listener: l, limit: limit, active: map[*Conn]struct{}{},
+// hooks. limit returns the current limit. onFull is called when the limit delays a connection
+// noticeably, or closes a stalled one; it must not block.
+func Listen(srv *http.Server, l net.Listener, limit func() int, onFull func()) *Listener {
+	ll := &Listener{Listener: l, limit: limit, onFull: onFull, active: map[*Conn]struct{}{},
 		accepted: make(chan acceptResult), resumed: make(chan *Conn), freed: make(chan struct{}, 1)}
 	ll.closed, ll.close = context.WithCancel(context.Background())
 	srv.ConnState = ll.changeState
@@ -92,6 +94,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 		select {
 		case <-l.freed:
 		case <-time.After(stallTime / 20):
+			l.onFull()
 		case <-l.closed.Done():
 			c.abandon()
 			return nil, net.ErrClosed
@@ -125,6 +128,7 @@ func (l *Listener) admit(c *Conn) bool {
 	}
 	if stalled > len(l.active)/4 {
 		oldest.Working() // so that it is not chosen again
+		l.onFull()
 		oldest.closeSocket()
 		l.lastEviction = time.Now()
 	}
