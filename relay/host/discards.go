@@ -15,18 +15,15 @@ import (
 // never resent. It leaves the alert to reportDiscards.
 func applyDiscard(t *tx, n wire.ExpiryNotice) error {
 	var hostID, name, sender, subject string
-	var uncertain bool
+	var uncertain bool // an earlier copy left the relay, or was handed over
 	// The route may lack an accept, if the response was lost, or be cancelled already. A blocked
 	// host misses its peers' rotations, so any key selects a message's only route.
-	found, err := t.Get(`SELECT fold, p.name, m.sender, m.subject, coalesce(s.uncertain, 0)
+	found, err := t.Get(`SELECT fold, p.name, m.sender, m.subject, coalesce(s.uncertain, 0) OR r.resend_at IS NOT NULL
 		FROM routes r JOIN peers p USING (fold) LEFT JOIN relay_sent s USING (msg, fold) LEFT JOIN wires w USING (msg, fold) JOIN messages m ON m.id = r.msg
 		WHERE r.msg = ?1 AND (w.msg IS NOT NULL OR r.state = 'unconfirmed') AND `+hostdb.Stopped+` <> 'discarded'
 		AND (?2 IN (p.key, s.target) OR fold IN (SELECT fold FROM retired_keys WHERE key = ?2) OR (SELECT count(*) FROM routes WHERE msg = ?1) = 1)`,
 		[]any{n.ItemID, n.Target[:]}, &hostID, &name, &sender, &subject, &uncertain)
 	if err != nil || !found {
-		return err
-	}
-	if kept, err := hostdb.KeepHandedOver(t, n.ItemID, hostID); err != nil || kept {
 		return err
 	}
 	state, doubt := "undelivered", ""

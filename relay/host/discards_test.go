@@ -48,6 +48,28 @@ func TestDiscardedMailIsReportedOnceAndNeverResent(t *testing.T) {
 	}
 }
 
+func TestDiscardOfMailThatWasHandedOver(t *testing.T) {
+	w := newWorld(t)
+	alpha, beta := w.pairedHosts(true)
+	runRounds(alpha, beta)
+	restore := beta.snapshot()
+	msg := alpha.send(beta, "flood")
+	same(t, "handed over", alpha.tick().LAN.Sent, 1)
+	restore()
+	beta.lanUp.Store(false)
+	w.advance(time.Hour)
+	runRounds(alpha)
+	same(t, "discarded", w.relay.changeMailOf(alpha, relay.MailDiscard).Items, 1)
+	runRounds(alpha)
+
+	w.relay.wipe()
+	w.advance(24 * time.Hour)
+	runRounds(beta, alpha)
+	route := alpha.firstRoute(msg)
+	same(t, "route", route.State+" "+route.Stopped, "unconfirmed discarded")
+	same(t, "delivered", beta.inbox(), 0)
+}
+
 func TestDiscardWhoseAcceptWasLost(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := relayOnlyPair(w)
