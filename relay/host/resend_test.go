@@ -149,6 +149,22 @@ func TestHandedOverMailIsSentAgainUntilConfirmed(t *testing.T) {
 	wantConfirmedOnce(alpha, beta, msg)
 }
 
+func TestHandoverToAPeerThatNeverConfirmed(t *testing.T) {
+	w := newWorld(t)
+	w.relay = nil
+	alpha, beta := w.pairedHosts(true)
+	restore := beta.snapshot()
+	msg := alpha.send(beta, "hello")
+	same(t, "handed over", alpha.tick().LAN.Sent, 1)
+	restore()
+	w.advance(hostdb.OutboxLife + time.Hour) // alpha sleeps through every resend
+	runRounds(alpha)
+	same(t, "copies", beta.copiesOf(msg), 1)
+
+	w.advance(hostdb.MaxResend) // beta never ticks, like a host without receipts
+	same(t, "further resends", must(alpha.Once(t.Context())).LAN.Sent+alpha.outbox(), 0)
+}
+
 func TestReceiptThatOvertakesTheLANResponse(t *testing.T) {
 	w := newWorld(t)
 	alpha, beta := w.pairedHosts(true)

@@ -128,10 +128,10 @@ const handoverDue = "state = 'handed-over' AND resend_at > 0 AND resend_at <= "
 // ResendHandedOver requeues mail that was delivered over the LAN and whose receipt is
 // overdue. It considers only mail for name@host, since other mail may get no receipt. A
 // peer that has never sent a receipt may be too old to support them, so resends to it stop
-// sooner.
+// once an attempt has ended after OutboxLife.
 func ResendHandedOver(t *Tx, fetchedUntil int64) error {
 	err := t.Exec(`INSERT OR IGNORE INTO outbox (msg, fold, queued_at, next_at) SELECT msg, fold, ?1, ?1 FROM routes WHERE `+handoverDue+`?2
-		AND instr(recipients, '@') AND (SELECT at FROM messages WHERE id = msg) > ?1 - (SELECT iif(confirms, ?3, ?4) FROM peers p WHERE p.fold = routes.fold)`,
+		AND instr(recipients, '@') AND (SELECT at FROM messages WHERE id = msg) > (SELECT max(?1 - ?3, iif(confirms, 0, routes.at - ?4)) FROM peers p WHERE p.fold = routes.fold)`,
 		t.Now, fetchedUntil, RedeliverFor.Milliseconds(), OutboxLife.Milliseconds())
 	if err != nil {
 		return err
