@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -119,10 +120,17 @@ func (c *txn) Revoke(key wire.PublicKey, at time.Time) (bool, error) {
 	return true, c.countAccessChange(err, subjects...)
 }
 
-func (c *txn) Rotate(r store.Rotation) (int64, error) {
-	moved, err := c.Tx.Rotate(r)
+func (c *txn) Rotate(r store.Rotation) (int64, error) { return c.rotateInto(r.New, r) }
+
+func (c *txn) rotateInto(current wire.PublicKey, r store.Rotation) (moved int64, err error) {
+	var late store.LateRotationTx
+	if current == r.New {
+		moved, err = c.Tx.Rotate(r)
+	} else if late, err = capability.Require[store.LateRotationTx](c); err == nil {
+		moved, err = late.RotateInto(current, r)
+	}
 	if err == nil {
-		err = errors.Join(c.setIndexed(r.New, false), c.movePolicies(r.Old, r.New))
+		err = errors.Join(c.setIndexed(current, false), c.movePolicies(r.Old, current))
 	}
 	return moved, c.countAccessChange(err, r.Old.String())
 }

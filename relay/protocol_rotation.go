@@ -33,39 +33,8 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 		if err != nil {
 			return err
 		}
-		if err := c.clearForgotten(rot.NewPub); err != nil {
-			return err
-		}
-		next, err := c.Enrolment(rot.NewPub) // if it is enrolled, it takes the old key's name
-		if err := cmp.Or(ignoreNotFound(err), c.recordRename(next, old.Name)); err != nil {
-			return err
-		}
-		moved, err = c.Rotate(store.Rotation{Old: rot.OldPub, New: rot.NewPub, Name: old.Name, Record: rot.Doc, At: r.now()})
-		if errors.Is(err, store.ErrNameTaken) {
-			return newError(BadRequest, "NAME_TAKEN", "another host of the new key's account has that name")
-		}
-		if err != nil {
-			return err
-		}
-		if err := c.moveLegacyState(rot.OldPub, rot.NewPub); err != nil {
-			return err
-		}
-		if r.Shared() {
-			if err := r.rejections.MoveStored(c, rot.OldPub, rot.NewPub); err != nil {
-				return err
-			}
-			if err := r.refusals.MoveStored(c, rot.OldPub, rot.NewPub); err != nil {
-				return err
-			}
-		}
-		// The log keeps each kind separately, so rotations cannot displace other entries.
-		entry := newActionEntry("rotate", "host", "key rotation", r.now())
-		entry.Host = &hostEntry{rot.NewPub, rot.NewPub.Fingerprint(), old.Name}
-		entry.Change = map[string]hostEntry{"from": {Key: rot.OldPub, Fingerprint: rot.OldPub.Fingerprint()}}
-		if err := c.logAction(entry); err != nil {
-			return err
-		}
-		return c.emitEffect(Effect{Kind: Rotated, Host: rot.OldPub, Other: rot.NewPub, Count: moved})
+		moved, err = r.applyRotation(c, rot, old.Name, rot.NewPub)
+		return err
 	})
 	if err == nil {
 		r.pushRate.Move(string(rot.OldPub[:]), string(rot.NewPub[:]), r.now())
@@ -73,6 +42,44 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 		r.rejections.Move(rot.OldPub, rot.NewPub)
 	}
 	return moved, err
+}
+
+// applyRotation records rot and moves the host to current, which is rot's new key unless that
+// has been rotated already.
+func (r *Relay) applyRotation(c *txn, rot wire.Rotation, name string, current wire.PublicKey) (moved int64, err error) {
+	if err := c.clearForgotten(current); err != nil {
+		return 0, err
+	}
+	next, err := c.Enrolment(current) // if it is enrolled, it takes the old key's name
+	if err := cmp.Or(ignoreNotFound(err), c.recordRename(next, name)); err != nil {
+		return 0, err
+	}
+	moved, err = c.rotateInto(current, store.Rotation{Old: rot.OldPub, New: rot.NewPub, Name: name, Record: rot.Doc, At: r.now()})
+	if errors.Is(err, store.ErrNameTaken) {
+		return 0, newError(BadRequest, "NAME_TAKEN", "another host of the new key's account has that name")
+	}
+	if err != nil {
+		return 0, err
+	}
+	if err := c.moveLegacyState(rot.OldPub, current); err != nil {
+		return 0, err
+	}
+	if r.Shared() {
+		if err := r.rejections.MoveStored(c, rot.OldPub, current); err != nil {
+			return 0, err
+		}
+		if err := r.refusals.MoveStored(c, rot.OldPub, current); err != nil {
+			return 0, err
+		}
+	}
+	// The log keeps each kind separately, so rotations cannot displace other entries.
+	entry := newActionEntry("rotate", "host", "key rotation", r.now())
+	entry.Host = &hostEntry{current, current.Fingerprint(), name}
+	entry.Change = map[string]hostEntry{"from": {Key: rot.OldPub, Fingerprint: rot.OldPub.Fingerprint()}}
+	if err := c.logAction(entry); err != nil {
+		return 0, err
+	}
+	return moved, c.emitEffect(Effect{Kind: Rotated, Host: rot.OldPub, Other: current, Count: moved})
 }
 
 // planRotation returns the old key's enrolment, or the reason to refuse the rotation. For a

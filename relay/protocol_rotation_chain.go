@@ -146,8 +146,8 @@ func (r *Relay) nextLink(v store.Reader, key wire.PublicKey) (store.Rotation, er
 	return link, err
 }
 
-// knowsKey reports whether a key is enrolled, revoked or denied. Only Rotate
-// may give such a key a successor.
+// knowsKey reports whether a key is enrolled, revoked or denied. Only a recorded
+// rotation may give such a key a successor.
 func (r *Relay) knowsKey(v store.Reader, key wire.PublicKey) (bool, error) {
 	_, err := v.Enrolment(key)
 	if errors.Is(err, store.ErrNotFound) {
@@ -158,7 +158,8 @@ func (r *Relay) knowsKey(v store.Reader, key wire.PublicKey) (bool, error) {
 
 // PublishRotations verifies the caller's rotation chain, given oldest first, and stores
 // the records whose old keys this relay does not know. [Relay.Rotations] returns them,
-// but they grant no access. A call counts against the push rate limit.
+// but they grant no access. It also retires an earlier key that a restore left live, if
+// [Relay.Rotate] cannot. A call counts against the push rate limit.
 func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]byte) error {
 	if len(records) == 0 || len(records) > store.MaxPublishedRotations {
 		return newError(BadRequest, "BAD_BATCH", fmt.Sprintf("a chain has 1 to %d rotations", store.MaxPublishedRotations))
@@ -174,6 +175,9 @@ func (r *Relay) PublishRotations(ctx context.Context, from Caller, records [][]b
 		tx, err := capability.Optional[store.RotationTx](c)
 		if tx == nil {
 			return cmp.Or[error](err, errNoChains)
+		}
+		if err := r.closeChainGaps(c, chain); err != nil {
+			return err
 		}
 		var links []store.Rotation
 		for _, rot := range chain {

@@ -35,6 +35,13 @@ type RotationTx interface {
 	PublishRotations(host wire.PublicKey, links []Rotation) error
 }
 
+// LateRotationTx applies a rotation whose new key has been rotated already.
+type LateRotationTx interface {
+	// RotateInto records r and revokes r.Old as Tx.Rotate does, but moves the host's
+	// data to current, the last key that r.New was rotated to.
+	RotateInto(current wire.PublicKey, r Rotation) (moved int64, err error)
+}
+
 // RedeliveryReader reports why an item left its queue.
 type RedeliveryReader interface {
 	// WasAcked reports whether the target acked the item that Reader.Dedup

@@ -9,19 +9,23 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Rotate moves a host from its old key to its new one. The old key must release the name
+var _ store.LateRotationTx = (*Tx)(nil)
+
+func (t *Tx) Rotate(r store.Rotation) (moved int64, err error) { return t.RotateInto(r.New, r) }
+
+// RotateInto moves a host from its old key to current. The old key must release the name
 // before the new one takes it.
 //
 // Only the dedup rows of queued items move. The others stay under the old key, where Dedup
 // finds them: rewriting the million rows of a busy host would block all other writes.
-func (t *Tx) Rotate(r store.Rotation) (moved int64, err error) {
+func (t *Tx) RotateInto(current wire.PublicKey, r store.Rotation) (moved int64, err error) {
 	old, err := t.Enrolment(r.Old)
 	if err != nil {
 		return 0, err
 	}
-	successor, err := t.Enrolment(r.New)
+	successor, err := t.Enrolment(current)
 	if errors.Is(err, store.ErrNotFound) {
-		successor = store.Enrolment{Key: r.New, OwnerFP: old.OwnerFP, EnrolledAt: r.At}
+		successor = store.Enrolment{Key: current, OwnerFP: old.OwnerFP, EnrolledAt: r.At}
 	} else if err != nil {
 		return 0, err
 	}
@@ -36,10 +40,10 @@ func (t *Tx) Rotate(r store.Rotation) (moved int64, err error) {
 	if err := t.PutEnrolment(successor); err != nil {
 		return 0, err
 	}
-	if moved, err = t.MoveQueue(r.Old, r.New, old.Account, successor.Account); err != nil {
+	if moved, err = t.MoveQueue(r.Old, current, old.Account, successor.Account); err != nil {
 		return 0, fmt.Errorf("move the queue: %w", err)
 	}
-	if err := t.MoveLists(r.Old, r.New); err != nil {
+	if err := t.MoveLists(r.Old, current); err != nil {
 		return 0, fmt.Errorf("move the sender lists: %w", err)
 	}
 	return moved, t.RecordRotation(r)

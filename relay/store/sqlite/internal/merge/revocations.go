@@ -123,25 +123,32 @@ func (m *merger) applyRotation(r store.Rotation) error {
 	case !was.Live(): // the old key was revoked, not rotated
 		return m.tx.RecordRotation(r)
 	}
-	_, err = m.tx.Rotate(r)
-	if errors.Is(err, store.ErrNameTaken) { // Rotate has only revoked the old key
+	current, err := m.tx.CurrentKey(r.New) // the backup may have later links of the chain
+	if err != nil {
+		return err
+	}
+	if current == r.Old { // a cycle, from stores that disagree
+		current = r.New
+	}
+	_, err = m.tx.RotateInto(current, r)
+	if errors.Is(err, store.ErrNameTaken) { // RotateInto has only revoked the old key
 		m.addWarning("kept the rotation of %s to %s and moved its mail, but the name %q is taken in its account: the host must enrol again",
 			r.Old.Fingerprint(), r.New.Fingerprint(), was.Name)
-		err = m.rotateWithoutEnrolling(r, was)
+		err = m.rotateWithoutEnrolling(current, r, was)
 	}
 	return err
 }
 
 // rotateWithoutEnrolling completes a rotation but leaves the new key's enrolment unchanged.
-func (m *merger) rotateWithoutEnrolling(r store.Rotation, was store.Enrolment) error {
-	account, err := m.tx.AccountOf(r.New)
+func (m *merger) rotateWithoutEnrolling(current wire.PublicKey, r store.Rotation, was store.Enrolment) error {
+	account, err := m.tx.AccountOf(current)
 	if err != nil {
 		return err
 	}
-	if _, err := m.tx.MoveQueue(r.Old, r.New, was.Account, account); err != nil {
+	if _, err := m.tx.MoveQueue(r.Old, current, was.Account, account); err != nil {
 		return err
 	}
-	if err := m.tx.MoveLists(r.Old, r.New); err != nil {
+	if err := m.tx.MoveLists(r.Old, current); err != nil {
 		return err
 	}
 	return m.tx.RecordRotation(r)
