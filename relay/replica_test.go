@@ -67,6 +67,23 @@ func TestReplicasRefuseARevokedCaller(t *testing.T) {
 	}
 }
 
+func TestReplicasFollowAClosedChainGap(t *testing.T) {
+	a, b := twoReplicas(t)
+	early, retired, peer := a.enrol("alpha"), a.enrol("alpha"), a.enrol("beta")
+	current := a.enrol("alpha")
+	must(a.relay.Rotate(t.Context(), chain(retired, current)[0]))
+	b.pushed(peer, mail(peer, early), "accepted")
+	stale, result := b.caller(early), b.startPoll(current)
+
+	a.publishChain(early, retired, current)
+	b.wantChain(early, retired, current)
+	same(t, "items for the current key", len(must(result()).Items), 1)
+	_, err := b.relay.Pull(t.Context(), stale, relay.PullQuery{})
+	if e, ok := errors.AsType[*relay.Error](err); !ok || e.Kind != relay.Unauthorized {
+		t.Errorf("pull with the early key: got %v; want Unauthorized", err)
+	}
+}
+
 func TestReplicasShareMaintenanceMode(t *testing.T) {
 	a, b := twoReplicas(t)
 	alpha, beta := a.enrol("alpha"), a.enrol("beta")
