@@ -143,24 +143,28 @@ func TestReplicasShareBackups(t *testing.T) {
 	if run = a.await(run); run.Outcome != "ok" || len(run.Result) == 0 {
 		t.Fatalf("got %+v; want a backup with its manifest", run)
 	}
-	// The file is in the command's folder, so no replica can confirm that it still exists.
-	if s, err := b.Status(t.Context()); err != nil || s.Backup != nil || len(s.Conditions) != 1 || s.Conditions[0].ID != "backup-missing" {
-		t.Errorf("got backup %+v, problems %q, %v; want only a missing backup", s.Backup, s.Problems, err)
-	}
-	a.run(admin.JobBackup, nil)
-	s, err := b.Status(t.Context())
-	if err != nil || s.Backup == nil || slices.ContainsFunc(s.Conditions, func(c admin.Condition) bool { return c.Replica != "a" }) {
-		t.Fatalf("got backup %+v, problems %q, %v; want a peer's backup", s.Backup, s.Problems, err)
-	}
 	hasProblems := func(want int) func() bool {
 		return func() bool {
 			s, err := b.Status(t.Context())
 			return err == nil && len(s.Problems) == want
 		}
 	}
+	// The file is in the command's folder, so no replica can confirm that it still exists.
+	_, err = a.Status(t.Context()) // saves waiting for its next check
+	noErrors(t, err)
+	waitUntil(t, "both replicas report a problem", hasProblems(2))
+	isOther := func(c admin.Condition) bool { return c.ID != "backup-missing" }
+	if s, err := b.Status(t.Context()); err != nil || s.Backup != nil || len(s.Conditions) != 2 || slices.ContainsFunc(s.Conditions, isOther) {
+		t.Errorf("got backup %+v, problems %q, %v; want a missing backup from each replica", s.Backup, s.Problems, err)
+	}
+	a.run(admin.JobBackup, nil)
+	s, err := b.Status(t.Context())
+	if err != nil || s.Backup == nil || slices.ContainsFunc(s.Conditions, func(c admin.Condition) bool { return c.Replica != "a" }) {
+		t.Fatalf("got backup %+v, problems %q, %v; want a peer's backup", s.Backup, s.Problems, err)
+	}
 	waitUntil(t, "the peer reports its backup", hasProblems(0))
 	noErrors(t, os.Remove(s.Backup.Path))
-	_, err = a.Status(t.Context()) // saves waiting for its next check
+	_, err = a.Status(t.Context())
 	noErrors(t, err)
 	waitUntil(t, "the peer reports the loss of its backup", hasProblems(1))
 	if run := b.run(admin.JobDrill, nil); run.Outcome != "ok" {
