@@ -36,6 +36,10 @@ func limitSettings(needs []requiredLimit) []string {
 // enrolPerMinute is an enrolment rate that allows several runs in a row.
 const enrolPerMinute = 10_000
 
+// defaultBodyBytes is the body_bytes_in_flight that a relay derives from the default memory
+// size; see docs/memory.md.
+const defaultBodyBytes = 42 << 20
+
 // requiredLimits returns the value that the load needs for each relevant limit, capped at
 // that limit's maximum.
 func (r *loadRun) requiredLimits() []requiredLimit {
@@ -57,6 +61,9 @@ func (r *loadRun) requiredLimits() []requiredLimit {
 	}
 	var l relay.Limits
 	for _, f := range relay.LimitFields(&l) {
+		if f.Value == &l.BodyBytesInFlight {
+			f.Default = defaultBodyBytes
+		}
 		for i := range list {
 			if n := &list[i]; n.limit == f.Name {
 				n.field, n.want = f, min(n.want, f.Max)

@@ -47,6 +47,8 @@ func TestRequiredLimits(t *testing.T) {
 		{name: "that rate for 10 s", change: func(c *Config) { c.Rate, c.Duration = 8, 10*time.Second }, untold: enrol, backlog: 1000},
 		{name: "large pushes at once", change: func(c *Config) { c.Senders, c.Size, c.Batch, c.Rate = 40, 20_000, 100, 1 },
 			untold: enrol + fmt.Sprintf(" BODY_BYTES_IN_FLIGHT=%d", 40*100*((item(20_000)+2)/3*4+256)), backlog: 20 << 20 / item(20_000)},
+		{name: "more than the default memory holds", change: func(c *Config) { c.Senders, c.Size, c.Batch, c.Rate = 12, 20_000, 100, 1 },
+			untold: enrol + fmt.Sprintf(" BODY_BYTES_IN_FLIGHT=%d", 12*100*((item(20_000)+2)/3*4+256)), backlog: 20 << 20 / item(20_000)},
 		{name: "the largest batch", change: func(c *Config) { c.Batch, c.Rate = 200, 1 }, untold: enrol, backlog: 1000},
 		{name: "a batch too large", change: func(c *Config) { c.Batch, c.Rate = 201, 1 }, refused: " MAX_BATCH=201"},
 		{name: "items too large", served: map[string]int64{"max_item_bytes": 1000}, refused: fmt.Sprintf(" MAX_ITEM_BYTES=%d", item(840))},
