@@ -58,7 +58,7 @@ func emptyURL(t *testing.T, o Options) string {
 				_, err := c.Exec(t.Context(), emptyStore)
 				return errors.Join(err, initMeta(t.Context(), c, o))
 			})
-		}); err != nil {
+		}); err != nil && !errors.Is(err, store.ErrGone) { // the last test may not have created a store
 			t.Fatal(err)
 		}
 	default:
