@@ -25,7 +25,7 @@ SHORT = $(if $(filter short,$(SIZE)),-short)
 export CGO_ENABLED = 0
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test test-full test-minio integration compat race race-concurrent race-build fuzz bench bench-relay bench-replicas bench-check bench-host bench-backup bench-admin bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture powercut lint dockerfile vet fmt staticcheck check install uninstall install-check release-check vulncheck
+.PHONY: help run build test test-full test-minio integration compat race race-concurrent race-build fuzz bench bench-relay bench-replicas bench-cluster bench-check bench-host bench-backup bench-admin bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture powercut lint dockerfile vet fmt staticcheck check install uninstall install-check release-check vulncheck
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' Makefile
@@ -108,6 +108,7 @@ fuzz: ## fuzz every Fuzz function for FUZZTIME each (default 5s; FUZZ_PACKAGES=.
 bench: ## run every benchmark: relay, replicas, host, backups, admin API, traces, accounts, metrics, alerts, evidence
 	$(MAKE) bench-relay
 	$(MAKE) bench-replicas
+	$(MAKE) bench-cluster
 	$(MAKE) bench-host
 	$(MAKE) bench-backup
 	$(MAKE) bench-admin
@@ -128,6 +129,10 @@ bench-relay: build ## compare the relay with the release, NATS JetStream and a b
 
 bench-replicas: build ## compare replicas on PostgreSQL with SQLite (BENCH_FLAGS='-only one,wake'; needs PostgreSQL installed)
 	$(GO) run -trimpath ./relay/bench -replicas -bin bin/agentmbx $(BENCH_FLAGS)
+
+bench-cluster: ## measure the database traffic of idle replicas, and the time of a failover (needs PostgreSQL installed)
+	MBX_TEST_POSTGRES=required $(TEST) -tags integration -run '^$$' -bench ClusterIdle -benchtime 1x ./cmd/agentmbx/internal/e2e
+	MBX_TEST_POSTGRES=required $(TEST) -tags integration -run '^$$' -bench ClusterFailover -benchtime 5x ./cmd/agentmbx/internal/e2e
 
 bin/release-%:
 	source=$$(mktemp -d) && trap 'rm -rf "$$source"' EXIT && git archive $* | tar -xf - -C "$$source" && \

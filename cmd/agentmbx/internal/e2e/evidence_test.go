@@ -261,7 +261,7 @@ func TestEvidenceRelayWithAFailingSink(t *testing.T) {
 }
 
 // scrape returns the response body of a GET, regardless of its status.
-func scrape(t *testing.T, url string) string {
+func scrape(t testing.TB, url string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()

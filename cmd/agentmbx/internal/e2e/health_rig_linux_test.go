@@ -55,7 +55,7 @@ func newWatchedRelay(t *testing.T) *watchedRelay {
 	return r
 }
 
-func mustWork(t *testing.T, err error) {
+func mustWork(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

@@ -390,7 +390,7 @@ var quietPorts sync.Map
 
 // quietPort returns a free port below the ephemeral range, so that no outgoing connection
 // takes it while a process restarts.
-func quietPort(t *testing.T) string {
+func quietPort(t testing.TB) string {
 	t.Helper()
 	for range 100 {
 		port := strconv.Itoa(20000 + rand.IntN(10000))

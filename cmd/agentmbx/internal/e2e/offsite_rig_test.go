@@ -50,7 +50,7 @@ func newBucketRelay(t *testing.T, env ...string) *bucketRelay {
 	return r
 }
 
-func newIdentity(t *testing.T) *age.X25519Identity {
+func newIdentity(t testing.TB) *age.X25519Identity {
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)
@@ -110,7 +110,7 @@ func (r *bucketRelay) runWith(env []string, args ...string) commandResult {
 	return got
 }
 
-func decode[T any](t *testing.T, got commandResult) (v T) {
+func decode[T any](t testing.TB, got commandResult) (v T) {
 	t.Helper()
 	if err := json.Unmarshal([]byte(got.out), &v); err != nil {
 		t.Fatalf("exit code %d: %v\n%s%s", got.code, err, got.out, got.errw)

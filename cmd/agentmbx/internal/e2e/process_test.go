@@ -223,7 +223,7 @@ func (c *client) call(base, method, path string, in, out any) (int, error) {
 	return resp.StatusCode, nil
 }
 
-func (c *client) enrol(t *testing.T, base string) {
+func (c *client) enrol(t testing.TB, base string) {
 	t.Helper()
 	if err := c.enrolAt(base); err != nil {
 		t.Fatal(err)

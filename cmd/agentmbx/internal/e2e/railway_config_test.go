@@ -41,7 +41,7 @@ func (r railwayResource) declared() map[string]string {
 	return vars
 }
 
-func repositoryFile(t *testing.T, name string) []byte {
+func repositoryFile(t testing.TB, name string) []byte {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join("../../../..", name))
 	if err != nil {

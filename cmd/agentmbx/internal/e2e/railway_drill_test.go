@@ -262,7 +262,7 @@ func compareOtherKey(t *testing.T, url, snapshot string) {
 	}
 }
 
-func writeFile(t *testing.T, path, text string) {
+func writeFile(t testing.TB, path, text string) {
 	t.Helper()
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(fmt.Errorf("write: %w", err))

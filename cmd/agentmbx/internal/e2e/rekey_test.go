@@ -30,7 +30,7 @@ type commandResult struct {
 }
 
 // runProgram runs agentmbx and waits for it to exit.
-func runProgram(t *testing.T, env []string, args ...string) commandResult {
+func runProgram(t testing.TB, env []string, args ...string) commandResult {
 	t.Helper()
 	cmd := program(t, "", args...)
 	cmd.Env = append(cmd.Env, env...)
@@ -44,7 +44,7 @@ func runProgram(t *testing.T, env []string, args ...string) commandResult {
 	return commandResult{out.String(), errw.String(), cmd.ProcessState.ExitCode()}
 }
 
-func (r commandResult) want(t *testing.T, code int, wantText string) {
+func (r commandResult) want(t testing.TB, code int, wantText string) {
 	t.Helper()
 	if r.code != code || !strings.Contains(r.out+r.errw, wantText) {
 		t.Fatalf("got exit code %d and\n%s%s\nwant %d and %q", r.code, r.out, r.errw, code, wantText)

@@ -31,7 +31,7 @@ import (
 // testCluster is a relay of several processes with its own PostgreSQL server and bucket. At
 // the end of the test, it checks that no process has printed the database's URL or password.
 type testCluster struct {
-	t        *testing.T
+	t        testing.TB
 	db       *postgrestest.Server
 	network  *postgrestest.Forwarder
 	database string
@@ -51,7 +51,7 @@ type clusterNode struct {
 	dir  string // new at each start, as in a container without a volume
 }
 
-func newTestCluster(t *testing.T, replicas int, env ...string) *testCluster {
+func newTestCluster(t testing.TB, replicas int, env ...string) *testCluster {
 	t.Helper()
 	c := &testCluster{t: t, db: postgrestest.Start(t), webhook: &webhook{status: http.StatusOK}}
 	var err error

@@ -22,6 +22,7 @@ type Forwarder struct {
 	delay      atomic.Int64
 	roundTrips atomic.Int64
 	received   atomic.Int64
+	sent       atomic.Int64
 	ownIDs     atomic.Bool
 	cutAfter   atomic.Pointer[string]
 
@@ -128,6 +129,9 @@ func (f *Forwarder) RoundTrips() int64 { return f.roundTrips.Load() }
 // Received returns how many bytes servers have sent, in total.
 func (f *Forwarder) Received() int64 { return f.received.Load() }
 
+// Sent returns how many bytes clients have sent, in total.
+func (f *Forwarder) Sent() int64 { return f.sent.Load() }
+
 // ChangeProcessIDs makes new connections announce another process ID than the server's, as
 // Neon's proxy does.
 func (f *Forwarder) ChangeProcessIDs() { f.ownIDs.Store(true) }
@@ -174,6 +178,7 @@ func (f *Forwarder) forwardConn(client net.Conn) {
 				return
 			}
 			asked.Store(true)
+			f.sent.Add(int64(len(r.data)))
 			if _, err := server.Write(r.data); err != nil {
 				return
 			}

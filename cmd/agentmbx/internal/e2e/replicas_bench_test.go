@@ -1,0 +1,92 @@
+//go:build integration
+
+package e2e
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+)
+
+// BenchmarkClusterIdle measures the database traffic of three replicas without online hosts.
+func BenchmarkClusterIdle(b *testing.B) {
+	for _, connection := range []string{"direct", "changed-id", "polling"} {
+		b.Run(connection, func(b *testing.B) {
+			c := newTestCluster(b, 3, "MBX_RELAY_LIMIT_ENROL_PER_MINUTE=1000", "MBX_BACKUP_SCHEDULE=off", "MBX_DRILL_SCHEDULE=off")
+			_, otherDatabase, err := c.db.OwnedDatabase(b.Context())
+			mustWork(b, err)
+			proxies := map[*clusterNode]*postgrestest.Forwarder{}
+			for _, n := range c.nodes {
+				proxy := c.db.Forward(b)
+				proxies[n] = proxy
+				env := []string{"MBX_RELAY_DATABASE_URL=" + proxy.Via(c.ownerDSN)}
+				switch connection {
+				case "changed-id":
+					proxy.ChangeProcessIDs()
+				case "polling": // like a pooler: notifications do not reach a listener in another database
+					proxy.ChangeProcessIDs()
+					env = append(env, "MBX_RELAY_DATABASE_DIRECT_URL="+proxy.Via(otherDatabase))
+				}
+				c.launch(n, env...)
+			}
+			c.awaitReady(c.nodes...)
+			leader, followers := c.awaitLeader(c.nodes...)
+			for i := range 100 {
+				newClient(fmt.Sprint("host", i)).enrol(b, leader.url)
+			}
+			for _, n := range c.nodes {
+				c.admin(n, "jobs", "run", "backup").want(b, 0, "")
+			}
+			time.Sleep(time.Minute) // every frequent task runs once after these changes
+
+			defer measureTraffic(b, "leader", proxies[leader])()
+			defer measureTraffic(b, "follower", proxies[followers[0]])()
+			for b.Loop() {
+				time.Sleep(2 * time.Minute)
+			}
+		})
+	}
+}
+
+// measureTraffic starts to count a proxy's traffic, and returns a function that reports the rates.
+func measureTraffic(b *testing.B, role string, proxy *postgrestest.Forwarder) (report func()) {
+	start, received, sent, responses := time.Now(), proxy.Received(), proxy.Sent(), proxy.RoundTrips()
+	return func() {
+		seconds := time.Since(start).Seconds()
+		b.ReportMetric(float64(proxy.Received()-received)/seconds, role+"-read-B/s")
+		b.ReportMetric(float64(proxy.Sent()-sent)/seconds, role+"-sent-B/s")
+		b.ReportMetric(float64(proxy.RoundTrips()-responses)/seconds, role+"-responses/s")
+	}
+}
+
+// BenchmarkClusterFailover measures the time from a signal to the leader until the other
+// replica holds the lease.
+func BenchmarkClusterFailover(b *testing.B) {
+	for _, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM} {
+		b.Run(signal.String(), func(b *testing.B) {
+			c := newTestCluster(b, 2)
+			c.start(c.nodes...)
+			random := rand.New(rand.NewPCG(1, 1))
+			var seconds []float64
+			for b.Loop() {
+				leader, _ := c.awaitLeader(c.nodes...)
+				term := c.count("SELECT lease_term FROM writer")
+				taken := fmt.Sprint("SELECT count(*) FROM writer WHERE lease_holder <> '' AND lease_term > ", term)
+				time.Sleep(time.Duration(random.Int64N(int64(5 * time.Second)))) // varies the time since the last renewal
+				start := time.Now()
+				leader.signal(signal)
+				c.await("the lease has a new holder", func() bool { return c.count(taken) == 1 })
+				seconds = append(seconds, time.Since(start).Seconds())
+				leader.wait()
+				c.start(leader)
+			}
+			b.ReportMetric(slices.Min(seconds), "min-s")
+			b.ReportMetric(slices.Max(seconds), "max-s")
+		})
+	}
+}
