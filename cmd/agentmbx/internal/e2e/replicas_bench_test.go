@@ -4,8 +4,8 @@ package e2e
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -28,7 +28,7 @@ func BenchmarkClusterIdle(b *testing.B) {
 				switch connection {
 				case "changed-id":
 					proxy.ChangeProcessIDs()
-				case "polling": // like a pooler: notifications do not reach a listener in another database
+				case "polling": // imitates a pooler by listening in another database, where no notification arrives
 					proxy.ChangeProcessIDs()
 					env = append(env, "MBX_RELAY_DATABASE_DIRECT_URL="+proxy.Via(otherDatabase))
 				}
@@ -42,12 +42,27 @@ func BenchmarkClusterIdle(b *testing.B) {
 			for _, n := range c.nodes {
 				c.admin(n, "jobs", "run", "backup").want(b, 0, "")
 			}
-			time.Sleep(time.Minute) // every frequent task runs once after these changes
+			// Periodic tasks read these changes for up to a minute, which is not idle traffic.
+			time.Sleep(time.Minute)
 
-			defer measureTraffic(b, "leader", proxies[leader])()
-			defer measureTraffic(b, "follower", proxies[followers[0]])()
+			term := c.count("SELECT lease_term FROM writer")
+			reportLeader := measureTraffic(b, "leader", proxies[leader])
+			reportFollower := measureTraffic(b, "follower", proxies[followers[0]])
 			for b.Loop() {
-				time.Sleep(2 * time.Minute)
+				time.Sleep(2 * time.Minute) // the period that is measured
+			}
+			reportLeader()
+			reportFollower()
+
+			// A replica that has failed would also show little traffic.
+			c.awaitReady(c.nodes...)
+			if c.count("SELECT lease_term FROM writer") != term {
+				b.Error("the leader changed during the measurement")
+			}
+			for _, n := range c.nodes {
+				if got, want := strings.Contains(n.stderr.String(), "cannot LISTEN"), connection == "polling"; got != want {
+					b.Errorf("%s polls: got %v; want %v", n.url, got, want)
+				}
 			}
 		})
 	}
@@ -65,19 +80,20 @@ func measureTraffic(b *testing.B, role string, proxy *postgrestest.Forwarder) (r
 }
 
 // BenchmarkClusterFailover measures the time from a signal to the leader until the other
-// replica holds the lease.
+// replica holds the lease. The signal follows a renewal, when the lease has the most time left.
 func BenchmarkClusterFailover(b *testing.B) {
 	for _, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM} {
 		b.Run(signal.String(), func(b *testing.B) {
 			c := newTestCluster(b, 2)
 			c.start(c.nodes...)
-			random := rand.New(rand.NewPCG(1, 1))
 			var seconds []float64
 			for b.Loop() {
 				leader, _ := c.awaitLeader(c.nodes...)
 				term := c.count("SELECT lease_term FROM writer")
 				taken := fmt.Sprint("SELECT count(*) FROM writer WHERE lease_holder <> '' AND lease_term > ", term)
-				time.Sleep(time.Duration(random.Int64N(int64(5 * time.Second)))) // varies the time since the last renewal
+				const expiry = "SELECT lease_expires FROM writer"
+				before := c.count(expiry)
+				c.await("the lease is renewed", func() bool { return c.count(expiry) > before })
 				start := time.Now()
 				leader.signal(signal)
 				c.await("the lease has a new holder", func() bool { return c.count(taken) == 1 })

@@ -76,7 +76,7 @@ func (d databaseRelay) self(dir string) string {
 	return ""
 }
 
-func stopReplica(t testing.TB, p *process) {
+func stopReplica(t *testing.T, p *process) {
 	t.Helper()
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil || p.wait() != 0 {
 		t.Fatalf("stop: got %v, %v; want exit code 0\n%s", err, p.err, p.stderr)
