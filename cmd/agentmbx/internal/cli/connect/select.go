@@ -22,7 +22,7 @@ import (
 // AddSelection adds --context to every command under cmd that has --store-dir, apart from
 // those under except. Before such a command runs, the selected relay is written into its
 // flags. One without --url is refused if that relay is remote, so no command can ignore the
-// selection.
+// selection. runWithFallback has the one exception.
 func AddSelection(cmd *cobra.Command, except ...*cobra.Command) {
 	if slices.Contains(except, cmd) {
 		return
@@ -37,26 +37,39 @@ func AddSelection(cmd *cobra.Command, except ...*cobra.Command) {
 	run := cmd.RunE
 	cmd.RunE = func(called *cobra.Command, args []string) error {
 		named := cmd.Flags().Changed("context")
-		if err := applySelection(cmd); err != nil {
+		runCommand := func() error {
+			if cmd.Flag("url") == nil { // a restore or a rekey has its own advice
+				return run(called, args)
+			}
+			err := api.ExplainOutcome(run(called, args))
+			suggestsCommands := cmd.Name() == "conditions" || cmd.Name() == "overview" || cmdutil.ExitCode(err) == cmdutil.CodeUnhealthy || errors.Is(err, store.ErrUnknownOutcome)
+			if name := flagValue(cmd, "context"); named && name != "" && suggestsCommands {
+				PrintNote(cmd, "add --context "+name+" to any suggested command")
+			}
 			return err
 		}
-		if cmd.Flag("url") == nil { // a restore or a rekey has its own advice
-			return run(called, args)
+		runSelected := func() error {
+			if err := applySelection(cmd); err != nil {
+				return err
+			}
+			return runCommand()
 		}
-		err := api.ExplainOutcome(run(called, args))
-		suggestsCommands := cmd.Name() == "conditions" || cmd.Name() == "overview" || cmdutil.ExitCode(err) == cmdutil.CodeUnhealthy || errors.Is(err, store.ErrUnknownOutcome)
-		if name := flagValue(cmd, "context"); named && name != "" && suggestsCommands {
-			PrintNote(cmd, "add --context "+name+" to any suggested command")
+		if variable := fallbackVariable(cmd); variable != "" {
+			return runWithFallback(cmd, args, variable, runSelected, runCommand)
 		}
-		return err
+		return runSelected()
 	}
 }
 
 // PrintNote prints on stderr, unless a program may read a JSON error there.
 func PrintNote(cmd *cobra.Command, text string) {
-	if flagValue(cmd, "json") != "true" && flagValue(cmd, "json-lines") != "true" {
+	if !printsJSON(cmd) {
 		cmd.PrintErrln("note:", cmdutil.Printable(text))
 	}
+}
+
+func printsJSON(cmd *cobra.Command) bool {
+	return flagValue(cmd, "json") == "true" || flagValue(cmd, "json-lines") == "true"
 }
 
 // flagValue returns the value of a flag that was set, or "".
