@@ -92,6 +92,8 @@ func (v *survey) checkAuthority(r store.Reader) error {
 		v.add(health.AuthorityConflict.Because("", fmt.Sprintf("it cannot enforce %s, so it enrols no hosts", s.Stored)))
 	case s.Configured.Name != "" && s.Stored.Name != "" && s.Configured.Name != s.Stored.Name:
 		v.add(health.AuthorityConflict.Because("", fmt.Sprintf("it has %s, but the relay keeps %s", s.Configured.Name, s.Stored)))
+	case s.Stored.Inferred:
+		v.add(health.AuthorityUnconfirmed.Because("", s.Stored.String()))
 	case s.Configured.Name == "" && s.Stored.Private():
 		v.add(health.AuthorityRemembered.Because("", s.Stored.String()))
 	}

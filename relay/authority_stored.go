@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
 // Values of StoredAuthority.Name.
@@ -27,10 +26,20 @@ type StoredAuthority struct {
 	DenyList bool      `json:"deny_list,omitempty"` // the relay fetches the issuer's deny list
 	Serial   int64     `json:"serial"`              // increases with each change
 	Since    time.Time `json:"since"`
+	// Inferred is set until the operator confirms an authority that was derived from the store's contents.
+	Inferred bool `json:"inferred,omitempty"`
 }
 
 // Private reports whether the authority restricts who may enrol.
 func (a StoredAuthority) Private() bool { return a.Name != "" && a.Name != AuthorityHostKey }
+
+// differsFrom reports whether next changes a known authority, and does not just confirm it.
+func (a StoredAuthority) differsFrom(next StoredAuthority) bool {
+	if a.Inferred {
+		return a.Name != next.Name || a.Issuer != next.Issuer
+	}
+	return a.Name != "" && a != next
+}
 
 // String describes the authority for the operator.
 func (a StoredAuthority) String() string {
@@ -46,19 +55,13 @@ func (a StoredAuthority) String() string {
 }
 
 // ReadAuthority returns the authority that a store remembers. Earlier releases stored none,
-// so it infers a private one from an issuer's saved keys, an approval or an invite.
+// so it infers a private one from an issuer's saved keys, approvals or invites, unless the
+// store shows that the relay was open.
 func ReadAuthority(v store.Reader) (StoredAuthority, error) {
 	if a, found, err := readPolicy[StoredAuthority](v, store.PolicyAuthority, ""); found || err != nil {
 		return a, err
 	}
-	keys, err := storeio.StateJSON[struct{ Issuer string }](v, "jwks") // written by package jwks
-	if err != nil || keys.Issuer != "" {
-		return StoredAuthority{Name: AuthorityJWKS, Issuer: keys.Issuer, Serial: 1}, err
-	}
-	if found, err := hasApprovals(v); !found {
-		return StoredAuthority{}, err
-	}
-	return StoredAuthority{Name: AuthorityApproval, Serial: 1}, nil
+	return inferAuthority(v)
 }
 
 // AuthorityState is what a relay knows about its authority.
@@ -91,7 +94,8 @@ func (s AuthorityState) readCurrent(v store.Reader) (a StoredAuthority, lost boo
 // process opens a relay at most once, but always restores a private authority.
 func (s AuthorityState) requiresChange(current StoredAuthority) bool {
 	if s.applied {
-		return s.Configured.Private() && s.Configured.Name != current.Name
+		unsettled := s.Configured.Name != current.Name || current.Inferred
+		return s.Configured.Private() && unsettled
 	}
 	current.Serial, current.Since = 0, time.Time{}
 	return s.Configured.Name != "" && s.Configured != current
@@ -135,7 +139,7 @@ func (r *Relay) SyncAuthority(ctx context.Context, inUse func(v store.Reader, na
 		return err
 	}
 	r.authorityState.Store(&AuthorityState{s.Configured, next, s.applied || !waiting || r.now().Sub(r.started) > openingWindow})
-	if was.Name != "" && was != next {
+	if was.differsFrom(next) {
 		r.log.Warn("the authority has changed", "from", was.String(), "to", next.String())
 	}
 	if next.Name == AuthorityApproval && (write || next != s.Stored) { // other replicas were open until now
@@ -146,7 +150,7 @@ func (r *Relay) SyncAuthority(ctx context.Context, inUse func(v store.Reader, na
 
 // storeAuthority stores next, logs a change, and alerts if a private authority is replaced.
 func (c *txn) storeAuthority(was, next StoredAuthority) error {
-	if err := c.setPolicy(store.PolicyAuthority, "", next); err != nil || was.Name == "" || was == next {
+	if err := c.setPolicy(store.PolicyAuthority, "", next); err != nil || !was.differsFrom(next) {
 		return err
 	}
 	text := fmt.Sprintf("the authority changed from %s to %s", was, next)

@@ -72,6 +72,9 @@ var (
 		Summary: "this process disagrees with the stored authority", Next: "give every replica the same MBX_RELAY_AUTHORITY, and restart this one", Docs: "access.md#change-the-authority"})
 	AuthorityRemembered = declare(Kind{ID: "authority-remembered", Severity: Notice, Private: true,
 		Summary: "the authority is not set, so the stored one applies", Next: "set MBX_RELAY_AUTHORITY", Docs: "access.md#change-the-authority"})
+	AuthorityUnconfirmed = declare(Kind{ID: "authority-unconfirmed", Severity: Warning, Private: true,
+		Summary: "the relay may have been private before its upgrade, so it restricts who may enrol", Next: "set MBX_RELAY_AUTHORITY to that authority, or to host-key for an open relay, and restart",
+		Docs: "upgrade.md#confirm-who-may-enrol"})
 	EnrolmentReview = declare(Kind{ID: "enrolment-review", Severity: Notice, Shared: true, Private: true,
 		Summary: "some hosts enrolled without approval", Next: "approve or revoke each in agentmbx relay admin hosts pending --state unreviewed", Docs: "access.md#change-the-authority"})
 	EnrolmentPending = declare(Kind{ID: "enrolment-pending", Severity: Notice, Shared: true, Alert: "enrolment-pending", OwnAlert: true,
