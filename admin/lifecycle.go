@@ -26,7 +26,9 @@ type servingRecord struct {
 // not stop cleanly. In a shared store it registers this replica until Stopped or Close, and
 // the leader records crashes.
 func (l *Local) Started(ctx context.Context) error {
-	l.serving.Store(true) // a request may arrive before RunJobs begins
+	l.serving.Store(true)                  // a request may arrive before RunJobs begins
+	l.o.Relay.PinStore(time.Time{}, false) // a replica enrols no host until it has checked the store
+	l.syncOrigin(ctx)
 	l.syncAuthority(ctx)
 	l.backups.RecordEncryption(ctx)
 	l.warnIfBucketUnset(ctx)

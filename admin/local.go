@@ -53,6 +53,11 @@ type Options struct {
 	Offsite *Offsite
 	// ReadOnlyBucket is the URL of a bucket that is only restored from. Offsite is then nil.
 	ReadOnlyBucket string
+	// StoreTraces is what this replica's files show of stores with the relay's key. If one is
+	// older than a shared store, the relay refuses hosts until the operator decides.
+	StoreTraces []StoreTrace
+	// NewStore says that the operator chose to leave earlier stores behind.
+	NewStore bool
 	// FolderTimeout is how long Status waits for the backup folder; zero means a second.
 	// Lists and jobs wait a multiple of it.
 	FolderTimeout time.Duration
@@ -131,6 +136,7 @@ type Local struct {
 	alerts   *alertChecker
 	issuer   *issuerSync
 	monitor  *health.Monitor
+	origin   originCheck
 
 	statusCalls singleflight.Group // see sharedStatus
 
@@ -205,6 +211,7 @@ func (l *Local) RunJobs(ctx context.Context) error {
 	var group sync.WaitGroup
 	group.Go(func() { l.backups.Run(ctx) })
 	group.Go(func() { l.monitor.Run(ctx) })
+	group.Go(func() { l.followOrigin(ctx) })
 	group.Go(func() { l.followAuthority(ctx) })
 	group.Go(func() { l.backfillApprovals(ctx) })
 	if elector := l.replicas.elector; elector != nil {

@@ -40,7 +40,7 @@ const opAcknowledge = "acknowledge"
 type acknowledgeLogEntry struct {
 	logHeader
 	ID     string   `json:"id"`
-	Epochs []string `json:"epochs"` // identify the restores that it covers
+	Epochs []string `json:"epochs,omitempty"` // identify the restores that it covers
 }
 
 // Acknowledge implements [Acknowledger].
@@ -51,6 +51,8 @@ func (l *Local) Acknowledge(ctx context.Context, a AcknowledgeAction) (Acknowled
 	switch kind := health.Lookup(a.ID); {
 	case kind.ID != a.ID:
 		return AcknowledgeResult{}, fmt.Errorf("%w: there is no condition %.80q: see agentmbx relay admin conditions", ErrNotFound, a.ID)
+	case kind == health.StoreReplaced:
+		return l.acceptStore(ctx, a)
 	case kind != health.RecoveryDegraded:
 		return AcknowledgeResult{}, fmt.Errorf("%w: %s cannot be acknowledged, because it ends when its cause is repaired: %s", ErrRefused, kind.ID, kind.Next)
 	}

@@ -82,7 +82,12 @@ func (l *Local) peersForBackups(ctx context.Context) []liveReplica {
 // checkCanRun refuses a job that only a replica can run, and warns of one that would omit the bucket.
 func (l *Local) checkCanRun(ctx context.Context, job string) error {
 	switch {
-	case job == JobBackup || job == JobDrill:
+	case job == JobBackup:
+		l.peersForBackups(ctx)
+		if l.store.Shared != nil { // a run would count as a failed backup
+			return l.checkMayBackUp(ctx)
+		}
+	case job == JobDrill:
 		l.peersForBackups(ctx)
 	case l.store.Shared != nil && l.o.Courier == nil && l.o.Projector == nil && l.o.Issuer == nil && slices.Contains([]string{JobAlerts, JobEvidence, JobJWKS}, job):
 		return fmt.Errorf("%s: %w", job, relay.ErrDetached)

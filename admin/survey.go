@@ -74,7 +74,7 @@ func (v *survey) run(ctx context.Context) (err error) {
 	}); err != nil {
 		return err
 	}
-	v.Ready = l.o.Relay.Fresh()
+	v.Ready = l.o.Relay.Fresh() && !l.o.Relay.Suspended()
 	if err := l.backups.CheckEncryption(ctx); err != nil && l.serving.Load() && l.backups.Policy().Backup.Spec != "" {
 		v.add(health.BackupUnencrypted.When("backups are " + err.Error()))
 	}
@@ -110,7 +110,7 @@ func (v *survey) checkStore(r store.Reader) error {
 		return err
 	}
 	v.CreatedAt = in.CreatedAt
-	for _, check := range []func(store.Reader) error{v.checkRecovery, v.checkAuthority, v.checkDeliveries, v.checkReplicas, v.checkQueues, v.checkNotices} {
+	for _, check := range []func(store.Reader) error{v.checkOrigin, v.checkRecovery, v.checkAuthority, v.checkDeliveries, v.checkReplicas, v.checkQueues, v.checkNotices} {
 		if err := check(r); err != nil {
 			return err
 		}

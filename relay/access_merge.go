@@ -30,9 +30,13 @@ func SetAwaitingMerge(tx store.Tx, reason string) error {
 	return storeio.SetStateJSON(tx, mergeState, reason)
 }
 
-// checkMerged refuses all hosts while the store is marked; see Options.RequireMerge. A mark is
-// set only before the start or together with a new epoch, so it is read once in each epoch.
+// checkMerged refuses all hosts while the relay is suspended or the store is marked; see
+// Options.RequireMerge. A mark is set only before the start or together with a new epoch, so it
+// is read once in each epoch.
 func (r *Relay) checkMerged(v store.Reader) error {
+	if r.Suspended() {
+		return errStoreReplaced
+	}
 	if !r.requireMerge {
 		return nil
 	}

@@ -51,7 +51,7 @@ func (r *Relay) findCandidates(ctx context.Context, h Hop, hostVersion func() (u
 		return nil, errUnauthenticated
 	}
 	version, stable := hostVersion()
-	if cached := r.callers.get(version, h.callerName(), now); stable && r.cachedStillValid(h, cached, now) {
+	if cached := r.callers.get(version, h.callerName(), now); stable && !r.Suspended() && r.cachedStillValid(h, cached, now) {
 		return slices.Clone(cached), nil
 	}
 	err = r.store.View(ctx, func(v store.Reader) error {

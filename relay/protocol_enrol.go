@@ -154,7 +154,7 @@ func (r *Relay) checkMayEnrol(v store.Reader, key wire.PublicKey) error {
 // checkNotDenied refuses a host that an active denial matches, and all hosts while the store
 // may lack denials.
 func (r *Relay) checkNotDenied(v store.Reader, key wire.PublicKey, clientID string, kind Kind) error {
-	return cmp.Or(r.checkMerged(v), checkNotDeniedAt(v, key, clientID, kind, r.now()))
+	return cmp.Or(r.checkPinnedStore(v), r.checkMerged(v), checkNotDeniedAt(v, key, clientID, kind, r.now()))
 }
 
 func checkNotDeniedAt(v store.Reader, key wire.PublicKey, clientID string, kind Kind, now time.Time) error {

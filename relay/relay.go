@@ -58,7 +58,8 @@ type Relay struct {
 	authorityState  atomic.Pointer[AuthorityState]  // nil without Options.Remember
 	approveAfter    atomic.Pointer[store.Enrolment] // the cursor of approveEnrolled; nil when it is done
 	requireMerge    bool
-	mergedEpoch     atomic.Pointer[string] // see checkMerged
+	mergedEpoch     atomic.Pointer[string]   // see checkMerged
+	pin             atomic.Pointer[storePin] // nil until PinStore
 	pending         *pendingList
 	observers       []Observer
 	log             *slog.Logger

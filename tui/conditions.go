@@ -62,15 +62,21 @@ func describeCondition(c admin.Condition) openMsg {
 				return drawDetailRows(m.theme, m.conditionDetails(c), w)
 			},
 			actions: []rowAction[admin.Condition]{{key: widget.Bind("acknowledge", "a"), dialog: acknowledgeDialog,
-				applies: func(c admin.Condition) bool { return c.ID == "recovery-degraded" }}},
+				applies: func(c admin.Condition) bool { return acknowledgeWarnings[c.ID] != "" }}},
 		})
 	}}
+}
+
+// acknowledgeWarnings has the conditions that can be acknowledged, by ID.
+var acknowledgeWarnings = map[string]string{
+	"recovery-degraded": "This ends the condition. First check the revocations and blocks in Hosts (3).",
+	"store-replaced":    "This keeps the new store. Hosts that the earlier one had revoked can enrol again.",
 }
 
 func acknowledgeDialog(p pane, rows []admin.Condition) dialog {
 	id := rows[0].ID
 	return dialog{title: "Acknowledge " + id + "?", needsReason: true, reasonOptional: true,
-		lines: []string{"This ends the condition. First check the revocations and blocks in Hosts (3)."},
+		lines: []string{acknowledgeWarnings[id]},
 		onConfirm: p.submitWrite(func(ctx context.Context, a admin.Action, _ dialog) (result, error) {
 			_, err := callWriter(ctx, p.svc, admin.Acknowledger.Acknowledge, admin.AcknowledgeAction{Action: a, ID: id})
 			return result{text: "acknowledged " + id}, err

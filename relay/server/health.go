@@ -59,7 +59,7 @@ func (c *call) checkReadiness() (problems []string, ready bool) {
 	default:
 		problems = h.status.ForAnyone()
 	}
-	return append(problems, h.jobs...), h.err == nil && c.relay.Fresh()
+	return append(problems, h.jobs...), h.err == nil && c.relay.Fresh() && !c.relay.Suspended()
 }
 
 // health is what /readyz reads from the store.

@@ -54,6 +54,10 @@ var (
 		Summary: "the database is down, read-only or busy", Next: "repair it; replicas recover without a restart", Docs: "postgresql.md"})
 	DatabaseLogin = declare(Kind{ID: "database-login", Severity: Critical, FollowsStore: true,
 		Summary: "the database rejects new connections", Next: "restore the role's access, or correct MBX_RELAY_DATABASE_URL and restart the replica; a new password in MBX_RELAY_DATABASE_URL_FILE needs no restart"})
+	StoreReplaced = declare(Kind{ID: "store-replaced", Severity: Critical, Shared: true,
+		Summary: "a new store has replaced an earlier one and lacks its revocations, so hosts are refused",
+		Next:    "stop all replicas and restore a backup, or keep the new store with agentmbx relay admin conditions acknowledge store-replaced",
+		Docs:    "postgresql.md#if-the-database-is-lost"})
 	NoLeader = declare(Kind{ID: "no-leader", Severity: Critical, BlocksAlerts: true,
 		Summary: "no replica is the leader, so backups, sweeps and alerts are not running", Next: "check that replicas can write to the database"})
 	ReplicaMismatch = declare(Kind{ID: "replica-mismatch", Severity: Critical, Shared: true, Private: true,

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
@@ -109,6 +110,51 @@ func checkLostStore(ctx context.Context, s config.Settings, key wire.PublicKey) 
 		return refuseEmpty(s, "there is a write-ahead log, "+wal, next)
 	}
 	return nil
+}
+
+// FindStoreTraces returns what a replica's folders show of stores with its key. Another replica
+// may have created the store, and so bypassed checkLostStore. It returns nil for SQLite.
+func FindStoreTraces(s config.Settings, key wire.PublicKey, log *slog.Logger) (traces []admin.StoreTrace) {
+	if s.DatabaseURL == "" {
+		return nil
+	}
+	ownBackups := filepath.Join(s.StoreDir, "backups")
+	for _, dir := range slices.Compact([]string{s.BackupDir, ownBackups, filepath.Join(s.StoreDir, "rollback"), s.StoreDir}) {
+		found, err := safefile.Within(lostStoreTimeout, func() ([]admin.StoreTrace, error) { return readTraces(dir, key) })
+		if err != nil {
+			log.Warn("could not check a folder for backups of an earlier store", "dir", dir, "err", err)
+		}
+		traces = append(traces, found...)
+	}
+	return traces
+}
+
+// readTraces describes the backups and other copies of a store in dir.
+func readTraces(dir string, key wire.PublicKey) ([]admin.StoreTrace, error) {
+	files, err := os.ReadDir(dir)
+	if isMissing(err) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	list, err := (&backup.Folder{Dir: dir, Key: key}).List(context.Background())
+	traces := admin.BackupTraces(list)
+	for _, file := range files {
+		path := filepath.Join(dir, file.Name())
+		isCopy := strings.HasSuffix(path, ".db") || file.Name() == migratedFile
+		if !isCopy || !file.Type().IsRegular() || slices.ContainsFunc(list, func(e backup.Entry) bool { return e.Ours && e.Path == path }) {
+			continue
+		}
+		f, openErr := sqlite.OpenFile(path)
+		if openErr != nil { // without its key, a file proves nothing
+			continue
+		}
+		if in := f.Info(); in.RelayKey == key {
+			traces = append(traces, admin.StoreTrace{What: "the file " + path, At: in.CreatedAt, Epoch: in.Epoch})
+		}
+		err = errors.Join(err, f.Close())
+	}
+	return traces, err
 }
 
 // checkBucket refuses to create a store if the bucket has the backups or revocations of

@@ -1,0 +1,129 @@
+package e2e
+
+import (
+	"net/http"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/store/postgres/pgtest"
+)
+
+// robbedRelay is a relay on PostgreSQL that has revoked a host.
+type robbedRelay struct {
+	databaseRelay
+	dir   string
+	first *process
+	thief *client
+}
+
+func newRobbedRelay(t *testing.T, env ...string) *robbedRelay {
+	r := &robbedRelay{databaseRelay: newDatabaseRelay(t, pgtest.URL(t)), dir: t.TempDir(), thief: newClient("thief")}
+	r.first = r.serve(r.dir, env...)
+	r.thief.enrol(t, r.first.url)
+	r.run(r.dir, "relay", "admin", "hosts", "revoke", "thief", "--reason", "stolen", "--yes").want(t, 0, "")
+	return r
+}
+
+func (r *robbedRelay) takeBackup() string {
+	return decode[backup.Receipt](r.t, r.run(r.dir, "relay", "backup", "--json")).File
+}
+
+func (d databaseRelay) emptyDatabase() {
+	d.t.Helper()
+	conn, err := pgx.Connect(d.t.Context(), d.url)
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	defer conn.Close(d.t.Context())
+	await(d.t, "the schema is dropped", func() bool { // it may deadlock with a replica
+		_, err := conn.Exec(d.t.Context(), "DROP SCHEMA agentmbx_relay CASCADE")
+		return err == nil
+	})
+}
+
+// awaitSuspended waits until the replicas refuse hosts, and checks that the status says why.
+func (r *robbedRelay) awaitSuspended(evidence string, replicas ...*process) {
+	r.t.Helper()
+	for _, p := range replicas {
+		await(r.t, "the replica reports the new store", func() bool {
+			res, err := http.Get(p.url + "/readyz")
+			if err != nil {
+				r.t.Fatal(err)
+			}
+			res.Body.Close()
+			return res.StatusCode == http.StatusServiceUnavailable && strings.Contains(r.run(r.dir, "relay", "status").out, evidence)
+		})
+		if code := r.thief.enrolInvited(r.t, p.url, ""); code != http.StatusServiceUnavailable {
+			r.t.Errorf("enrol the revoked host: got %d; want 503", code)
+		}
+	}
+	r.run(r.dir, "relay", "status").want(r.t, 5, "acknowledge store-replaced")
+}
+
+func TestPostgresEmptiedDatabaseIsRestored(t *testing.T) {
+	t.Parallel()
+	r := newRobbedRelay(t)
+	file := r.takeBackup()
+	stopReplica(t, r.first)
+	r.emptyDatabase()
+	blank := r.serve(t.TempDir())
+	r.thief.enrol(t, blank.url) // nothing shows this replica that the database had a store
+	holder := r.serve(r.dir)
+	r.awaitSuspended(filepath.Base(file), holder, blank)
+	if _, code, _ := r.thief.pull(blank.url, 0, ""); code != http.StatusServiceUnavailable {
+		t.Errorf("pull as the revoked host: got %d; want 503", code)
+	}
+	r.run(r.dir, "relay", "backup").want(t, 3, "")
+	stopReplica(t, holder)
+	stopReplica(t, blank)
+
+	blank = r.serve(t.TempDir())
+	r.awaitSuspended(filepath.Base(file), blank)
+	stopReplica(t, blank)
+
+	r.run(r.dir, "relay", "restore", file).want(t, 0, "")
+	holder = r.serve(r.dir)
+	if code := r.thief.enrolInvited(t, holder.url, ""); code != http.StatusForbidden {
+		t.Errorf("enrol the revoked host after the restore: got %d; want 403", code)
+	}
+	newClient("laptop").enrol(t, holder.url)
+}
+
+func TestPostgresDatabaseEmptiedUnderAReplicaIsAccepted(t *testing.T) {
+	t.Parallel()
+	r := newRobbedRelay(t, "MBX_RELAY_INIT=true") // left over from the first start
+	r.emptyDatabase()
+	blank := r.serve(t.TempDir())
+	r.awaitSuspended("served a store that was created at", r.first, blank)
+
+	acknowledge := []string{"relay", "admin", "conditions", "acknowledge", "store-replaced"}
+	r.run(r.dir, append(acknowledge, "--dry-run")...).want(t, 0, "would acknowledge")
+	r.run(r.dir, append(acknowledge, "--yes")...).want(t, 0, "acknowledged")
+	r.run(r.dir, append(acknowledge, "--yes")...).want(t, 4, "")
+	newClient("laptop").enrol(t, r.first.url)
+	await(t, "the other replica serves hosts", func() bool { return newClient("desktop").enrolInvited(t, blank.url, "") == http.StatusOK })
+	r.takeBackup()
+}
+
+func TestPostgresDeliberateFreshStart(t *testing.T) {
+	t.Parallel()
+	r := newRobbedRelay(t)
+	r.takeBackup()
+	stopReplica(t, r.first)
+	r.emptyDatabase()
+	stopReplica(t, r.serve(t.TempDir(), "MBX_RELAY_INIT=true"))
+	newClient("laptop").enrol(t, r.serve(r.dir).url)
+	r.run(r.dir, "relay", "status").want(t, 0, "")
+}
+
+func TestPostgresStoreCreatedBeforeAMigration(t *testing.T) {
+	t.Parallel()
+	r := &robbedRelay{databaseRelay: newDatabaseRelay(t, pgtest.URL(t)), dir: t.TempDir(), thief: newClient("thief")}
+	stopCleanly(t, serve(t, r.dir, "MBX_RELAY_KEY="+r.key))
+	blank := r.serve(t.TempDir())
+	r.awaitSuspended("relay.db", r.serve(r.dir), blank)
+}
