@@ -107,8 +107,12 @@ func (f *Folder) pickRecords(s *survey, objects []object) (picked []object) {
 }
 
 // needsOlderRecords reports whether s lacks a record that pruning would have kept. Any record may
-// matter if a marker is unreadable, or to a restore after 0.7.0; see legacyRefusals.
+// matter if a marker is unreadable, or to a restore after 0.7.0 or beside another relay; see
+// legacyRefusals and ReviewRestore.
 func (s survey) needsOlderRecords(restoring bool) bool {
+	if restoring && len(s.partlyRead) > 0 && len(s.headWriters()) > 1 {
+		return true
+	}
 	line := s.self.lineage()
 	for store := range s.partlyRead {
 		full := slices.DeleteFunc(s.ownRecords(), func(r recordRef) bool {

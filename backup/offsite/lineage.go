@@ -46,6 +46,8 @@ type writer struct {
 	LegacySince time.Time `json:"legacy_since,omitzero"`
 	// Settled is Listed as of the last beat at which this line was known to be the original.
 	Settled numbers `json:"settled,omitzero"`
+	// Dismissed is Listed as of the last take-over, in which the operator gave up the other writers' objects.
+	Dismissed numbers `json:"dismissed,omitzero"`
 
 	modified time.Time
 	readErr  error // the marker is unreadable; see inferWriters
@@ -163,6 +165,9 @@ func (s survey) mayChange(id string) bool {
 	if id == s.self.ID {
 		return true
 	}
+	if s.spareOthers {
+		return false
+	}
 	w, known := s.findWriter(id)
 	if !known {
 		_, w.modified = s.legacyExtent()
@@ -222,8 +227,9 @@ func (s survey) parentOf(saved writer, place string) (parent writer, moved bool)
 func (s survey) forkWriter(saved membership, place string) membership {
 	parent, moved := s.parentOf(saved.writer, place)
 	m := membership{writer: writer{Place: place, Listed: parent.Listed}, Beats: s.otherBeats(), Conflict: Conflict{Orphans: saved.Conflict.Orphans}}
-	m.ID = time.Now().UTC().Format("20060102T150405.000Z-") + rand.Text()[:8]
+	m.ID = time.Now().UTC().Format(writerTime) + rand.Text()[:8]
 	m.TakeOvers, m.Legacy, m.LegacySince, m.Settled = parent.TakeOvers, parent.Legacy, parent.LegacySince, parent.Settled
+	m.Dismissed = parent.Dismissed
 	if parent.ID != "" {
 		parent.Claimed = parent.Claimed.max(s.highestOf(parent.ID)) // its marker may be an old version
 		m.Ancestors = parent.lineage()

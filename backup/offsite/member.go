@@ -240,6 +240,7 @@ func (f *Folder) TakeOver(ctx context.Context) error {
 		}
 		s.self.Beats, s.self.Conflict = s.otherBeats(), Conflict{}
 		s.self.LegacySeen, _ = s.legacyExtent()
+		s.self.Dismissed = s.self.Listed
 	})
 	return err
 }
@@ -251,32 +252,4 @@ func (s survey) needsCheckIn() bool {
 	legacy, _ := s.legacyExtent()
 	return s.self.Beat == 0 || !legacy.within(s.self.LegacySeen) ||
 		slices.ContainsFunc(s.otherWriters(), func(w writer) bool { return w.readErr == nil && w.Beat != s.self.Beats[w.ID] })
-}
-
-// LineageWarnings returns what the operator must know about a restore from a folder that
-// more than one relay has written to, or that has unreadable objects.
-func (f *Folder) LineageWarnings(ctx context.Context) (warnings []string, err error) {
-	s, err := f.readSurvey(ctx, true)
-	if err != nil || len(s.self.Ancestors) == 0 {
-		return s.skipped, err
-	}
-	line := s.self.Ancestors
-	parent, _ := s.findWriter(line[len(line)-1].ID)
-	for _, w := range s.headWriters() {
-		if w.ID != s.self.ID {
-			warnings = append(warnings, fmt.Sprintf("two relays wrote to the bucket: this restores the one on %q (last seen %s), without the backups and revocations of the one on %q (last seen %s); "+
-				"if that is the wrong one, restore one of the other's backups by name", parent.Host, wire.FormatTime(parent.modified), w.Host, wire.FormatTime(w.modified)))
-		}
-	}
-	for _, a := range line[:len(line)-1] {
-		if old, ok := s.findWriter(a.ID); ok && !a.Moved && !s.isAbandoned(old.modified) {
-			warnings = append(warnings, fmt.Sprintf("the relay on %q was replaced after %s by one that started from a backup, and this restores the replacement; "+
-				"if that was only a test copy, check the revocations and blocks", old.Host, wire.FormatTime(old.modified)))
-			break
-		}
-	}
-	if legacy, _ := s.legacyExtent(); !legacy.within(parent.Legacy) {
-		warnings = append(warnings, "agentmbx 0.7.0 wrote to the bucket after a later version had; if two relays used it, check the revocations and blocks")
-	}
-	return append(warnings, s.skipped...), nil
 }

@@ -23,6 +23,8 @@ type Retention struct {
 	// before older ones are removed in its favour.
 	Checked string
 	DryRun  bool
+	// SpareOthers keeps the objects of other writers even if they are abandoned.
+	SpareOthers bool
 }
 
 // uploadLifetime is longer than any upload. See [survey.isLeftover].
@@ -53,6 +55,8 @@ func (f *Folder) PruneWithNotes(ctx context.Context, r Retention) (done []backup
 	if err != nil {
 		return nil, nil, err
 	}
+	// A running rival may be a degraded recovery, which still needs what it passed over.
+	s.spareOthers = r.SpareOthers || s.now.Before(s.self.Conflict.Until)
 	plan, err := f.planRetention(ctx, s, &r)
 	if err != nil || r.DryRun {
 		return plan, nil, err

@@ -29,6 +29,22 @@ func refuses(p sqlite.AccessPolicy) bool {
 	return p.Kind == store.PolicyAdmission && value.State == store.AdmissionRejected
 }
 
+// policyAccount is the stored kind of the policy that blocks or purges an account.
+const policyAccount = "account"
+
+// onlyRestrictions returns the entries of a without which a store may admit a key or deliver mail
+// that a refuses. Unlike [Record.Refusals], they are not all safe to merge.
+func onlyRestrictions(a Access) Access {
+	a.Lifted = nil
+	a.Policies = slices.DeleteFunc(slices.Clone(a.Policies), func(p sqlite.AccessPolicy) bool {
+		if p.Kind == policyAccount || p.Kind == store.PolicyForgotten {
+			return p.Value == ""
+		}
+		return !refuses(p)
+	})
+	return a
+}
+
 // onlyAuthority returns what a new store inherits from an earlier one that the operator has left
 // behind: starting empty does not open a private relay.
 func onlyAuthority(a Access) Access {

@@ -34,17 +34,3 @@ func (f *Folder) wasReplaced(ctx context.Context, s survey) bool {
 	}
 	return false
 }
-
-// readCombined concatenates the current records of s.self. The result is only for comparisons.
-func (f *Folder) readCombined(ctx context.Context, s survey) (all Access, err error) {
-	current := f.readCurrentRecords(ctx, s, s.ownRecords(), "")
-	for _, e := range current.intact {
-		a, err := e.openAccess(f.signer)
-		if err != nil {
-			return all, err
-		}
-		all.Revoked, all.Rotations = append(all.Revoked, a.Revoked...), append(all.Rotations, a.Rotations...)
-		all.Denials, all.Policies = append(all.Denials, a.Denials...), append(all.Policies, a.Policies...)
-	}
-	return all, current.err
-}

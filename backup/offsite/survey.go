@@ -27,7 +27,8 @@ type survey struct {
 	damaged    []string    // the IDs of the writers with a damaged marker
 	lineageErr error       // see checkLineage
 
-	partlyRead map[int64]bool // the stores whose older records were not read; see pickRecords
+	partlyRead  map[int64]bool // the stores whose older records were not read; see pickRecords
+	spareOthers bool           // see Retention.SpareOthers
 
 	self  membership // the store's writer, or the new one that its next write creates
 	saved []byte     // the state that the store has saved

@@ -146,7 +146,7 @@ func (f *Folder) removeIfOurs(ctx context.Context, s survey, r Retention, signed
 		}](f, signedAs, signed)
 		id := cmp.Or(d.Writer, d.ID)
 		_, known := s.findWriter(id)
-		gone := !known && s.isAbandoned(last.modified) && !s.isCopy() // its marker was pruned
+		gone := !known && s.isAbandoned(last.modified) && !s.isCopy() && !s.spareOthers // its marker was pruned
 		if damage != nil || signedAs == manifestContext && !d.StoreCreated.Equal(r.StoreCreated) || !gone && !s.mayChange(id) {
 			return nil
 		}
