@@ -56,3 +56,28 @@ func describeMachines(a, b machine) (string, string) {
 	}
 	return describe(a), describe(b)
 }
+
+// findRival returns the writer that a conflict concerns: the original if this store is a copy, and
+// otherwise the relay that wrote last. It returns the zero value if there is none.
+func (s survey) findRival() (rival writer) {
+	heads := s.headWriters()
+	if s.isCopy() {
+		return heads[0]
+	}
+	for _, w := range heads {
+		if w.ID != s.self.ID && !w.modified.Before(rival.modified) {
+			rival = w
+		}
+	}
+	return rival
+}
+
+// MachinesIn says where the Member runs, and where the other relay of its [Conflict] does, given
+// the Member's state.
+func MachinesIn(state []byte) (own, other string) {
+	m := parseMembership(state)
+	if m.Rival.Host == "" { // 0.8.0 saved only this
+		m.Rival.Host = m.Conflict.Host
+	}
+	return describeMachines(m.machine(), m.Rival)
+}

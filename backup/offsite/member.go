@@ -40,6 +40,7 @@ type membership struct {
 	Beats      map[string]int64 `json:"beats,omitempty"` // of the other writers, at the last check-in
 	LegacySeen numbers          `json:"legacy_seen"`
 	Conflict   Conflict         `json:"conflict,omitzero"`
+	Rival      machine          `json:"rival,omitzero"` // the other relay of Conflict
 }
 
 // parseMembership returns the zero value for a missing or malformed state, which makes the
@@ -107,6 +108,7 @@ func (f *Folder) announceBeat(ctx context.Context, edit func(s *survey)) (survey
 		s.self.Conflict.Orphans = s.self.Conflict.Orphans || s.hasOrphans() || f.wasReplaced(ctx, s)
 		s.advanceBeat(f.signer.Public())
 		edit(&s)
+		s.self.Rival = s.findRival().machine()
 		state, err := json.Marshal(s.self)
 		if err != nil {
 			return s, err

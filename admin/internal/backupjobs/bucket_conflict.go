@@ -89,23 +89,30 @@ func (m bucketMember) RecentBackups(ctx context.Context) (sums []string, err err
 	return sums, err
 }
 
-// conflictText describes another relay in the bucket's folder, or returns "".
-func conflictText(c offsite.Conflict, now time.Time) string {
+// conflictText describes another relay in the bucket's folder, or returns "". state is that of
+// the bucketMember.
+func conflictText(state []byte, now time.Time) (text string) {
+	c := offsite.ConflictIn(state)
+	own, other := offsite.MachinesIn(state)
 	const stopTheCopy = "stop the copy, or give it MBX_BACKUP_READ_ONLY=true or another MBX_BACKUP_URL"
 	switch {
 	case c.Copy:
-		return "this relay is a copy of another relay that uses the same key and bucket, so a recovery would ignore this one's backups and revocations: " +
+		text = "this relay is a copy of another relay that uses the same key and bucket, so a recovery would ignore this one's backups and revocations: " +
 			stopTheCopy + "; if this is the real relay, stop the other and run agentmbx relay backup --take-over"
 	case c.Orphans:
-		return "this store may lack revocations from another relay that uses the same key and bucket, a copy of this one or its replacement: " +
+		text = "this store may lack revocations from another relay that uses the same key and bucket, a copy of this one or its replacement: " +
 			"stop that relay, repeat its revocations here unless it was a test copy, and run agentmbx relay backup --take-over"
 	case !now.Before(c.Until):
 		return ""
 	case c.Host == "":
-		return "another relay that uses the same key and bucket runs 0.7.0, so it may remove this one's backups: " +
+		text = "another relay that uses the same key and bucket runs 0.7.0, so it may remove this one's backups: " +
 			stopTheCopy + ", then run agentmbx relay backup --take-over on the real relay"
+		other = "on a machine that 0.7.0 does not record"
+	default:
+		text = "another relay, a copy of this one, uses the same key and bucket: " + stopTheCopy +
+			"; if the other has replaced this one, stop this one and run agentmbx relay backup --take-over there"
 	}
-	return "another relay, a copy of this one, uses the same key and bucket: " + stopTheCopy
+	return fmt.Sprintf("%s (this relay is %s; the other is %s)", text, own, other)
 }
 
 // pollForRivals lists the bucket, so that another relay's writes are noticed. It reports

@@ -33,6 +33,7 @@ func (b *bucket) readView(ctx context.Context) (v bucketView, err error) {
 	var listing bucketListing
 	var sync bucketSync
 	var epoch string
+	var state []byte
 	if err := b.Store.View(store.WithRecurring(ctx, "bucket"), func(r store.Reader) error {
 		in, err := r.Info()
 		if err != nil {
@@ -44,8 +45,7 @@ func (b *bucket) readView(ctx context.Context) (v bucketView, err error) {
 		if v.suspicion, err = relay.AwaitingMerge(r); err != nil {
 			return err
 		}
-		state, err := storeio.State(r, offsite.StateName)
-		if err != nil {
+		if state, err = storeio.State(r, offsite.StateName); err != nil {
 			return err
 		}
 		v.rival, epoch = offsite.ConflictIn(state), in.Epoch
@@ -58,7 +58,7 @@ func (b *bucket) readView(ctx context.Context) (v bucketView, err error) {
 	v.BucketStatus, v.damaged, v.missing = newBucketStatus(b.Bucket.URL(), listing, sync, change, now), contents.Damaged, sync.Missing
 	v.late = change.Count > 0 && min(now.Sub(change.Since), now.Sub(b.Started)) > maxLag
 	v.mergeLate = v.suspicion != "" && b.timeWaited(epoch, now) > maxLag
-	v.wrongID, v.conflict = b.WrongIdentity, conflictText(v.rival, now)
+	v.wrongID, v.conflict = b.WrongIdentity, conflictText(state, now)
 	v.earlierStore = contents.Others && v.Backup == nil && !b.NewStore
 	return v, nil
 }
@@ -86,10 +86,6 @@ func (v bucketView) listConditions() []health.Condition {
 		c.AlertText = text + alertOnly
 		return c
 	}
-	rival := ""
-	if v.rival.Host != "" {
-		rival = fmt.Sprintf(" (the other was last seen on the machine %q)", v.rival.Host)
-	}
 	ahead := fmt.Sprintf("the store lacks %d revocations, denials or other admin changes that the bucket has, so it was rolled back or replaced", v.missing)
 	waiting := v.suspicion != "" && (v.Error != "" || v.mergeLate)
 	if waiting {
@@ -99,7 +95,7 @@ func (v bucketView) listConditions() []health.Condition {
 		when(v.Error != "", health.BucketFailing, health.BucketFailing.Summary, ": "+v.Error, seeStatus),
 		when(v.late && v.Error == "", health.BucketLag, health.BucketLag.Summary, "", seeStatus),
 		when(v.missing > 0 || waiting, health.BucketAhead, ahead, "", ""),
-		when(v.conflict != "", health.BucketConflict, v.conflict, rival, ""),
+		when(v.conflict != "", health.BucketConflict, v.conflict, "", ""),
 		health.BucketEarlierStore.If(v.earlierStore),
 		health.BucketIdentity.If(v.wrongID),
 		health.BucketDamaged.If(v.damaged),
