@@ -229,7 +229,7 @@ func (s survey) forkWriter(saved membership, place string) membership {
 	m := membership{writer: writer{Place: place, Listed: parent.Listed}, Beats: s.otherBeats(), Conflict: Conflict{Orphans: saved.Conflict.Orphans}}
 	m.ID = time.Now().UTC().Format(writerTime) + rand.Text()[:8]
 	m.TakeOvers, m.Legacy, m.LegacySince, m.Settled = parent.TakeOvers, parent.Legacy, parent.LegacySince, parent.Settled
-	m.Dismissed = parent.Dismissed
+	m.Dismissed, m.RecordSeen = parent.Dismissed, s.highestNumbers().Record
 	if parent.ID != "" {
 		parent.Claimed = parent.Claimed.max(s.highestOf(parent.ID)) // its marker may be an old version
 		m.Ancestors = parent.lineage()

@@ -39,6 +39,7 @@ type membership struct {
 	writer
 	Beats      map[string]int64 `json:"beats,omitempty"` // of the other writers, at the last check-in
 	LegacySeen numbers          `json:"legacy_seen"`
+	RecordSeen int64            `json:"record_seen,omitempty"` // the highest at the last check-in
 	Conflict   Conflict         `json:"conflict,omitzero"`
 	Rival      machine          `json:"rival,omitzero"` // the other relay of Conflict
 }
@@ -197,7 +198,8 @@ func (s survey) claimedByOthers() (n numbers) {
 }
 
 // CheckIn records in the Member's state whether another relay has written since the last
-// check-in; see [ConflictIn]. Pass resumed if 0.7.0 may have served this store since then.
+// check-in; see [ConflictIn]. Pass resumed if the store may have been stopped since then, or
+// served by 0.7.0.
 func (f *Folder) CheckIn(ctx context.Context, now time.Time, resumed bool) error {
 	_, err := f.announceBeat(ctx, func(s *survey) {
 		m := &s.self
@@ -210,7 +212,11 @@ func (f *Folder) CheckIn(ctx context.Context, now time.Time, resumed bool) error
 			if w.ID != m.ID && w.Beat != m.Beats[w.ID] {
 				report(w.Host, rivalFor)
 			}
+			if resumed && f.missedRefusals(ctx, *s, w) {
+				m.Conflict.Orphans = true
+			}
 		}
+		m.RecordSeen = m.Listed.Record
 		// Old objects have no known writer if a lifecycle rule has expired their marker first.
 		legacy, modified := s.legacyExtent()
 		if !resumed && !legacy.within(m.LegacySeen) && s.now.Sub(modified) < legacyRivalFor {
@@ -242,7 +248,7 @@ func (f *Folder) TakeOver(ctx context.Context) error {
 		}
 		s.self.Beats, s.self.Conflict = s.otherBeats(), Conflict{}
 		s.self.LegacySeen, _ = s.legacyExtent()
-		s.self.Dismissed = s.self.Listed
+		s.self.Dismissed, s.self.RecordSeen = s.self.Listed, s.self.Listed.Record
 	})
 	return err
 }

@@ -26,11 +26,33 @@ func (f *Folder) wasReplaced(ctx context.Context, s survey) bool {
 		if f.hasWritten.Load() && s.now.Sub(added[len(added)-1].modified) <= rivalFor {
 			continue
 		}
-		ours, _ := f.readCombined(ctx, s) // the entries of an unreadable record count as missing
-		theirs, err := f.readCombined(ctx, other)
-		if err != nil || ours.Lacks(Record{Access: theirs}.Refusals(), s.now) > 0 {
+		if f.lacksRefusals(ctx, s, w) {
 			return true
 		}
 	}
 	return false
+}
+
+// missedRefusals reports whether w, which the store knows as a copy, may have revoked hosts since
+// the last check-in. If this store was stopped meanwhile, w may be the relay that was in use.
+func (f *Folder) missedRefusals(ctx context.Context, s survey, w writer) bool {
+	wasKnown := slices.ContainsFunc(w.lineage(), func(a ancestor) bool {
+		_, seen := s.self.Beats[a.ID]
+		return seen && indexOf(s.self.lineage(), a.ID) < 0
+	})
+	if !wasKnown || w.Beat == s.self.Beats[w.ID] {
+		return false
+	}
+	added := slices.ContainsFunc(s.records, func(r recordRef) bool {
+		return r.n > s.self.RecordSeen && s.inLineage(w, r.origin) && !s.inLineage(s.self.writer, r.origin)
+	})
+	return added && f.lacksRefusals(ctx, s, w)
+}
+
+// lacksRefusals reports whether w's records may refuse something that the store's do not.
+func (f *Folder) lacksRefusals(ctx context.Context, s survey, w writer) bool {
+	ours, _ := f.readCombined(ctx, s) // the entries of an unreadable record count as missing
+	s.self = membership{writer: w}
+	theirs, err := f.readCombined(ctx, s)
+	return err != nil || ours.Lacks(Record{Access: theirs}.Refusals(), s.now) > 0
 }

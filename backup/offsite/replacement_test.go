@@ -63,3 +63,22 @@ func TestReturningStoreReportsTheRevocationsOfItsReplacement(t *testing.T) {
 		})
 	}
 }
+
+func TestOriginalReportsWhatAKnownCopyRevokedWhileItWasStopped(t *testing.T) {
+	for name, noticed := range map[string]bool{"stopped": false, "running": true} {
+		t.Run(name, func(t *testing.T) {
+			x := newTwoRelays(t, true)
+			x.old.checkIn(x.clock.now, true)
+			x.revoke(x.other, "ab")
+			if noticed {
+				x.old.checkIn(x.clock.now, false)
+				x.other.checkIn(x.clock.now, false)
+			}
+			restarted := x.as(x.old.member.(*memoryMember))
+			x.revoke(restarted, "a")
+			if got := restarted.checkIn(x.clock.now, true); got.Orphans == noticed {
+				t.Errorf("got %+v; want a lasting conflict: %t", got, !noticed)
+			}
+		})
+	}
+}
