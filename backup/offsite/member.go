@@ -42,6 +42,8 @@ type membership struct {
 	RecordSeen int64            `json:"record_seen,omitempty"` // the highest at the last check-in
 	Conflict   Conflict         `json:"conflict,omitzero"`
 	Rival      machine          `json:"rival,omitzero"` // the other relay of Conflict
+	// CheckedUntil equals Conflict.Until unless 0.8.0 set that; see hasUncheckedRival.
+	CheckedUntil time.Time `json:"checked_until,omitzero"`
 }
 
 // parseMembership returns the zero value for a missing or malformed state, which makes the
@@ -203,6 +205,9 @@ func (s survey) claimedByOthers() (n numbers) {
 func (f *Folder) CheckIn(ctx context.Context, now time.Time, resumed bool) error {
 	_, err := f.announceBeat(ctx, func(s *survey) {
 		m := &s.self
+		if m.hasUncheckedRival() && f.isFalseRival(ctx, *s) {
+			m.Conflict.Until = time.Time{}
+		}
 		report := func(host string, d time.Duration) {
 			if until := now.Add(d); until.After(m.Conflict.Until) || m.Conflict.Host != "" {
 				m.Conflict.Host, m.Conflict.Until = host, until
@@ -218,10 +223,12 @@ func (f *Folder) CheckIn(ctx context.Context, now time.Time, resumed bool) error
 		}
 		m.RecordSeen = m.Listed.Record
 		// Old objects have no known writer if a lifecycle rule has expired their marker first.
-		legacy, modified := s.legacyExtent()
-		if !resumed && !legacy.within(m.LegacySeen) && s.now.Sub(modified) < legacyRivalFor {
+		foreign, modified := s.withoutOwnLegacy().legacyExtent()
+		if !resumed && !foreign.within(m.LegacySeen) && s.now.Sub(modified) < legacyRivalFor {
 			report("", legacyRivalFor)
 		}
+		m.CheckedUntil = m.Conflict.Until
+		legacy, _ := s.legacyExtent()
 		m.Beats, m.LegacySeen, m.Conflict.Copy = s.otherBeats(), legacy.max(m.LegacySeen), s.isCopy()
 	})
 	if err == nil {
@@ -247,6 +254,7 @@ func (f *Folder) TakeOver(ctx context.Context) error {
 			s.self.TakeOvers = max(s.self.TakeOvers, w.TakeOvers+1)
 		}
 		s.self.Beats, s.self.Conflict = s.otherBeats(), Conflict{}
+		s.self.CheckedUntil = time.Time{}
 		s.self.LegacySeen, _ = s.legacyExtent()
 		s.self.Dismissed, s.self.RecordSeen = s.self.Listed, s.self.Listed.Record
 	})

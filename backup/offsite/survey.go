@@ -29,6 +29,7 @@ type survey struct {
 
 	partlyRead  map[int64]bool // the stores whose older records were not read; see pickRecords
 	spareOthers bool           // see Retention.SpareOthers
+	ownLegacy   []origin       // see adoptOwnBackups
 
 	self  membership // the store's writer, or the new one that its next write creates
 	saved []byte     // the state that the store has saved
@@ -82,27 +83,6 @@ func (f *Folder) readSurvey(ctx context.Context, withRecords bool) (s survey, er
 		b.protected = b.Foreign || f.member != nil && b.origin.writer != s.self.ID && (f.client.appendOnly || !s.mayChange(b.origin.writer))
 	}
 	return s, nil
-}
-
-// adoptOwnBackups extends the store's lineage to the backups that it took while it ran
-// 0.7.0, as after a rollback. They name no writer, and a recovery would pass over them.
-func (f *Folder) adoptOwnBackups(ctx context.Context, s *survey) error {
-	var taken []string
-	for _, b := range s.backups {
-		if f.member == nil || !b.Ours || b.origin.writer != "" || b.Receipt.N <= s.self.Legacy.Backup {
-			continue
-		}
-		if taken == nil {
-			var err error
-			if taken, err = f.member.RecentBackups(ctx); err != nil || len(taken) == 0 {
-				return err
-			}
-		}
-		if slices.Contains(taken, b.Receipt.SHA256) {
-			s.self.Legacy.Backup, s.self.LegacySince = b.Receipt.N, time.Time{}
-		}
-	}
-	return nil
 }
 
 // noteSkipped adds a warning if the object could not be read or is not intact.
