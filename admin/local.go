@@ -159,7 +159,7 @@ func NewLocal(o Options) (l *Local, err error) {
 		Evidence: o.Evidence, FolderTimeout: o.FolderTimeout, BackupSchedule: o.BackupSchedule, DrillSchedule: o.DrillSchedule,
 		Version: o.Version, Log: o.Log, Now: o.Now, Store: l.store, Source: o.Store, Folder: o.Backups,
 		Bucket: bucket.Folder, NewStore: bucket.Init, WrongIdentity: bucket.WrongIdentity,
-		Leader: l.replicas.elector, Started: l.started, Serving: &l.serving,
+		Leader: l.replicas.elector, Started: l.started, Serving: &l.serving, RecoveryDegraded: isRecoveryDegraded,
 		BackupState: func(ctx context.Context) (*jobs.State, error) {
 			states, err := l.jobs.States(ctx)
 			return Status{Jobs: states}.Job(JobBackup), err

@@ -78,6 +78,11 @@ func (v *survey) checkRecovery(r store.Reader) error {
 	return err
 }
 
+func isRecoveryDegraded(r store.Reader) (bool, error) {
+	c, _, err := degradedRecovery(r)
+	return c.Active(), err
+}
+
 // recentRestores is how many restores degradedRecovery considers.
 const recentRestores = 10
 

@@ -23,6 +23,7 @@ import (
 	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -57,6 +58,8 @@ type Options struct {
 	Serving                 *atomic.Bool    // false in a command that has opened a stopped relay's store
 	// BackupState returns the state of JobBackup.
 	BackupState func(context.Context) (*jobs.State, error)
+	// RecoveryDegraded reports whether a degraded recovery is waiting to be acknowledged.
+	RecoveryDegraded func(store.Reader) (bool, error)
 }
 
 // Manager runs the backup jobs of one store. It is safe for concurrent use.

@@ -125,12 +125,22 @@ func (b *bucket) uploadBackup(ctx context.Context, t *jobs.Task, r backup.Receip
 	if b.Bucket.Client().AppendOnly() {
 		o.detail += "; the bucket is append-only"
 	} else if err = t.Check(ctx); err == nil {
-		done, notes, err = b.Bucket.PruneWithNotes(ctx, offsite.Retention{Keep: b.Policy().Keep, StoreCreated: created, Checked: sent.Name})
+		done, notes, err = b.applyRetention(ctx, offsite.Retention{StoreCreated: created, Checked: sent.Name})
 	}
 	o.detail += b.logNotes(notes)
 	o.addWarning(ctx, "older off-site backups could not be removed", errors.Join(err, b.logPrune(ctx, done, t.AskedBy, "after an upload")))
 	_, _ = b.listBackups(ctx, 0) // the audit that follows reports a failure
 	return o, nil
+}
+
+// applyRetention prunes the bucket. After a degraded recovery, the operator may still need
+// the objects of another relay.
+func (b *bucket) applyRetention(ctx context.Context, r offsite.Retention) (done []backup.Decision, notes []string, err error) {
+	r.Keep = b.Policy().Keep
+	if r.SpareOthers, err = storeio.View(ctx, b.Store, b.RecoveryDegraded); err != nil {
+		return nil, nil, err
+	}
+	return b.Bucket.PruneWithNotes(ctx, r)
 }
 
 // logNotes logs what a prune left in the bucket, and returns it as the end of a run's detail.
@@ -163,7 +173,7 @@ func (b *bucket) pruneBackups(ctx context.Context, dryRun bool, actor, reason st
 			return nil, err
 		}
 	}
-	done, notes, err := b.Bucket.PruneWithNotes(ctx, offsite.Retention{Keep: b.Policy().Keep, StoreCreated: created, DryRun: dryRun})
+	done, notes, err := b.applyRetention(ctx, offsite.Retention{StoreCreated: created, DryRun: dryRun})
 	if dryRun {
 		return done, err
 	}

@@ -101,6 +101,8 @@ func TestStagingCopyBesideProduction(t *testing.T) {
 	r.wantKeptOut(r.alpha)
 	r.wantKeptOut(gamma)
 	wantPull(t, r.beta, r.process, 1)
+	r.run("status").want(t, 5, "may be a test copy")
+	r.acknowledgeRecovery()
 	r.awaitHealthy()
 }
 

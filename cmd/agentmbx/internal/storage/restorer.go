@@ -260,10 +260,10 @@ func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []s
 	}
 	for _, f := range folders {
 		records, warnings, err := f.Records(ctx, in.CreatedAt, r.o.Identities)
+		var review offsite.Review
 		if err == nil {
-			var more []string
-			more, err = f.LineageWarnings(ctx)
-			warnings, r.advice = append(warnings, more...), append(r.advice, more...)
+			review, err = f.ReviewRestore(ctx, records, r.o.Identities)
+			warnings, r.advice = slices.Concat(warnings, review.Losses, review.Advice), append(r.advice, review.Advice...)
 		}
 		switch {
 		case err != nil && (ctx.Err() != nil || !r.hadStore && !r.o.Force):
@@ -278,6 +278,7 @@ func (r *restorer) readRevocations(ctx context.Context, in store.Info) (list []s
 				r.newest = &record
 			}
 		}
+		list = append(list, review.Merge...)
 	}
 	return list, nil
 }

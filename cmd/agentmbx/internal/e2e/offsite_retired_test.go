@@ -1,0 +1,132 @@
+package e2e
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+)
+
+func (r *bucketRelay) acknowledgeRecovery() {
+	r.t.Helper()
+	r.run("admin", "conditions", "acknowledge", "recovery-degraded", "--yes").want(r.t, 0, "")
+}
+
+// moveAndBootAgain moves r's store to another machine and lets r boot once more, which makes the
+// other a copy. It returns the other, which is not running.
+func (r *bucketRelay) moveAndBootAgain() *bucketRelay {
+	r.serveHosts()
+	r.backup()
+	r.stop(r.t)
+	moved := r.staging()
+	r.copyVolumeTo(moved)
+	moved.backup()
+	r.serve()
+	r.awaitProblem(`in the folder "staging"`)
+	r.stop(r.t)
+	return moved
+}
+
+func TestRecoveryAfterARetiredMachineBooted(t *testing.T) {
+	for _, how := range []string{"automatic", "by hand", "PostgreSQL"} {
+		t.Run(how, func(t *testing.T) {
+			r := newBucketRelay(t)
+			var env []string
+			if how == "PostgreSQL" {
+				_, url, err := postgrestest.Shared(t).OwnedDatabase(t.Context())
+				if err != nil {
+					t.Fatal(err)
+				}
+				env = []string{"MBX_RELAY_DATABASE_URL=" + url}
+			}
+			r.moveAndBootAgain().revoke("alpha")
+
+			again := r.staging(env...)
+			if how == "by hand" {
+				again.run("restore", bucketURL).want(t, 0, "")
+			}
+			again.serve()
+			again.wantKeptOut(r.alpha)
+			r.beta.enrol(t, again.url)
+			again.run("status").want(t, 5, "revoked: alpha")
+			again.awaitBackup()
+			again.run("backup").want(t, 0, "")
+			again.kill()
+
+			second := r.staging()
+			second.serve()
+			second.wantKeptOut(r.alpha)
+			second.run("status").want(t, 5, "two relays wrote to the bucket")
+			second.acknowledgeRecovery()
+			second.awaitHealthy()
+		})
+	}
+}
+
+// The retired machine wrote last, so the other may have been a test copy.
+func TestRecoveryReportsTheRevocationsThatItCannotMerge(t *testing.T) {
+	r := newBucketRelay(t)
+	moved := r.moveAndBootAgain()
+	moved.revoke("alpha")
+	_, theirs := moved.backup()
+	r.serve()
+	r.awaitProblem("may lack revocations from another relay")
+	r.loseVolume()
+
+	r.serve()
+	r.awaitBackup()
+	r.stop(t)
+	r.serve()
+	r.run("status").want(t, 5, "revoked: alpha")
+	r.alpha.enrol(t, r.url)
+
+	var manifest struct{ Writer string }
+	if err := json.Unmarshal(r.bucket.Get(theirs+".json"), &manifest); err != nil {
+		t.Fatal(err)
+	}
+	r.abandonWriter(manifest.Writer)
+	r.backup()
+	r.wantObjects(theirs)
+	r.acknowledgeRecovery()
+	r.backup()
+	if slices.Contains(r.bucket.Keys(), theirs) {
+		t.Errorf("got %s after the acknowledgement; want it pruned", theirs)
+	}
+}
+
+// abandonWriter makes listings show that a writer has been silent for years.
+func (r *bucketRelay) abandonWriter(id string) {
+	modified := regexp.MustCompile(`(writer-` + regexp.QuoteMeta(id) + `</Key>\s*<LastModified>)\d{4}`)
+	r.bucket.SetFault(func(w http.ResponseWriter, q *http.Request, next http.Handler) {
+		if !q.URL.Query().Has("list-type") {
+			next.ServeHTTP(w, q)
+			return
+		}
+		listing := httptest.NewRecorder()
+		next.ServeHTTP(listing, q)
+		_, _ = w.Write(modified.ReplaceAll(listing.Body.Bytes(), []byte("${1}2001"))) // the relay retries a failed listing
+	})
+}
+
+func TestRecoveryWithoutARevocationRecord(t *testing.T) {
+	r := newBucketRelay(t)
+	r.serveHosts()
+	r.backup()
+	r.revoke("alpha")
+	r.awaitRecord()
+	r.loseVolume()
+	for _, key := range r.bucket.Keys() {
+		if strings.Contains(key, "/access/") {
+			r.bucket.Delete(key)
+		}
+	}
+	r.serve()
+	r.run("status").want(t, 5, "no revocation record")
+	r.acknowledgeRecovery()
+	r.awaitHealthy()
+}
