@@ -17,35 +17,14 @@ type withheldPruner interface {
 	PruneWithheld(before time.Time) error
 }
 
-// findWithheld returns the withheld copies of an item's ID, and the index of the item's own
-// copy or -1.
-func (c *txn) findWithheld(it store.Item) (copies []store.WithheldCopy, index int, err error) {
-	copies, _, err = readPolicy[[]store.WithheldCopy](c, store.PolicyWithheld, store.WithheldPrefix+it.ID)
-	if len(copies) == 0 {
-		return nil, -1, err
-	}
-	want, err := c.withCurrentKeys(store.WithheldCopy{Sender: it.Sender, Target: it.Target})
-	for i := 0; i < len(copies) && err == nil; i++ {
-		copies[i], err = c.withCurrentKeys(copies[i])
-	}
-	return copies, slices.IndexFunc(copies, func(w store.WithheldCopy) bool { return w.Sender == want.Sender && w.Target == want.Target }), err
-}
-
 // wasDiscarded reports whether an item is one that was discarded, and that a restore brought
 // back as held.
 func (c *txn) wasDiscarded(it store.Item) (bool, error) {
 	if !it.Held {
 		return false, nil
 	}
-	copies, i, err := c.findWithheld(it)
-	return i >= 0 && copies[i].Discarded, err
-}
-
-func (c *txn) withCurrentKeys(w store.WithheldCopy) (_ store.WithheldCopy, err error) {
-	if w.Sender, err = currentKey(c, w.Sender); err == nil {
-		w.Target, err = currentKey(c, w.Target)
-	}
-	return w, err
+	w, err := c.findWithheld(it)
+	return w.discarded, err
 }
 
 // recordWithheld updates store.PolicyWithheld for a Held, Discarded or Released effect.
@@ -64,21 +43,20 @@ func (c *txn) recordWithheld(e Effect) error {
 			return err
 		}
 	}
-	copies, i, err := c.findWithheld(e.Item)
+	w, err := c.findWithheld(e.Item)
 	if err != nil {
 		return err
 	}
-	discarded := e.Kind == Discarded || i >= 0 && copies[i].Discarded
-	if i >= 0 {
-		copies = slices.Delete(copies, i, i+1)
-	}
+	rows := w.rowsToChange()
 	if e.Kind != Released {
-		copies = append(copies, store.WithheldCopy{Sender: e.Item.Sender, Target: e.Item.Target, Discarded: discarded})
+		rows[0].add(e.Item, w.discarded || e.Kind == Discarded)
 	}
-	if len(copies) == 0 {
-		return c.removePolicy(store.PolicyWithheld, store.WithheldPrefix+e.Item.ID)
+	for _, row := range rows {
+		if err := c.saveWithheld(row.subject, row.others); err != nil {
+			return err
+		}
 	}
-	return c.setPolicy(store.PolicyWithheld, store.WithheldPrefix+e.Item.ID, copies)
+	return nil
 }
 
 // withheldState names the state row that is set once RecordEarlierHolds has finished.
@@ -139,11 +117,12 @@ func hasLostWithheld(v store.Reader, sender Caller) (bool, error) {
 
 // holdIfWithheld holds an item that was just queued, if an operator had held or discarded it.
 func (c *txn) holdIfWithheld(it store.Item, now time.Time) error {
-	copies, i, err := c.findWithheld(it)
-	if err != nil || i < 0 {
+	w, err := c.findWithheld(it)
+	if err != nil || !w.found {
 		return err
 	}
-	if err := c.Hold(it.Target, it.Seq, now, store.ActorRestore, copies[i].Reason()); err != nil {
+	reason := store.WithheldCopy{Discarded: w.discarded}.Reason()
+	if err := c.Hold(it.Target, it.Seq, now, store.ActorRestore, reason); err != nil {
 		return err
 	}
 	it.Held = true

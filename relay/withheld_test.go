@@ -1,11 +1,18 @@
 package relay_test
 
 import (
+	"encoding/json"
 	"fmt"
+	"math/rand/v2"
+	"slices"
 	"testing"
+	"time"
 
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
+	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
 
 // Earlier releases kept holds and discards only in the relay log.
@@ -32,4 +39,151 @@ func TestEarlierHoldsBecomePolicies(t *testing.T) {
 	same(t, "held", got["item held"], value(sender, target, ""))
 	same(t, "discarded", got["item discarded"], value(sender, target, `,"discarded":true`))
 	same(t, "released", got["item released"], "")
+}
+
+// broadcast enrols hosts, and pushes one message to all of them.
+func (r *rig) broadcast(sender *wiretest.Host, n int) (hosts []*wiretest.Host, draft wire.Envelope) {
+	for i := range n {
+		hosts = append(hosts, r.enrol(fmt.Sprint("host-", i)))
+	}
+	draft = sender.Draft(hosts[0], "hello", "to everybody")
+	for some := range slices.Chunk(hosts, 20) {
+		r.pushed(sender, sealed(sender, draft, some...), "accepted")
+	}
+	return hosts, draft
+}
+
+func manyHosts(s *setup) { s.Limits.EnrolPerMinute, s.Limits.PushesPerMinute = 1e6, 1e6 }
+
+// withheldRows returns the copies in each row of store.PolicyWithheld.
+func (r *rig) withheldRows() (rows [][]store.WithheldCopy) {
+	for _, p := range must(r.store.Access(r.t.Context())).Policies {
+		if p.Kind == store.PolicyWithheld && p.Value != "" {
+			var copies []store.WithheldCopy
+			ok(r.t, "decode "+p.Subject, json.Unmarshal([]byte(p.Value), &copies))
+			rows = append(rows, copies)
+		}
+	}
+	return rows
+}
+
+// joinWithheldRows stores all copies of an item in one row, as version 0.8.0 did.
+func (r *rig) joinWithheldRows(id string) {
+	all, policies := slices.Concat(r.withheldRows()...), must(r.store.Access(r.t.Context())).Policies
+	for i := range all {
+		all[i].ItemID = ""
+	}
+	ok(r.t, "join the rows", r.store.Update(r.t.Context(), func(tx store.Tx) error {
+		for _, p := range policies {
+			if p.Kind != store.PolicyWithheld {
+				continue
+			}
+			row := store.Policy{Kind: p.Kind, Subject: p.Subject, ChangedAt: r.clock.Now()}
+			if p.Subject == store.WithheldPrefix+id {
+				row.Value = must(json.Marshal(all))
+			}
+			if err := tx.(store.PolicyTx).SetPolicy(row); err != nil {
+				return err
+			}
+		}
+		return nil
+	}))
+}
+
+// Each change reads and writes only short rows, which is what makes a hold of many copies
+// linear. Every copy must still be listed exactly once, whatever keys its hosts have by then.
+func TestGeneratedHoldsOfABroadcast(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(3) {
+		random, r := rand.New(rand.NewPCG(seed, 0)), newRig(t, manyHosts)
+		sender := r.enrol("sender")
+		hosts, draft := r.broadcast(sender, 24)
+		r.changeSenderMail(sender, relay.MailHold, operator)
+		if seed%2 == 0 {
+			r.joinWithheldRows(draft.ID)
+		}
+		sender = r.rotated(sender)
+		withheld := len(hosts)
+		for _, i := range random.Perm(len(hosts)) {
+			if random.IntN(2) == 0 {
+				hosts[i] = r.rotated(hosts[i])
+			}
+			held := []relay.ItemRef{r.heldRef(hosts[i])}
+			if random.IntN(3) == 0 {
+				same(t, "discarded", must(r.relay.Discard(t.Context(), held, operator))[0].Done, true)
+			} else {
+				held[0].Seq = must(r.relay.Release(t.Context(), held, operator))[0].NewSeq
+				if random.IntN(2) == 0 {
+					same(t, "held again", must(r.relay.Hold(t.Context(), held, operator))[0].Done, true)
+				} else {
+					withheld--
+				}
+			}
+			rows := r.withheldRows()
+			same(t, fmt.Sprint("listed copies with seed ", seed), len(slices.Concat(rows...)), withheld)
+			if slices.ContainsFunc(rows, func(row []store.WithheldCopy) bool { return len(row) > 8 }) {
+				t.Fatalf("seed %d: a row has more than 8 copies", seed)
+			}
+		}
+	}
+}
+
+// heldRef returns the one item that is held for a host.
+func (r *rig) heldRef(h *wiretest.Host) (ref relay.ItemRef) {
+	ok(r.t, "list held items", r.store.View(r.t.Context(), func(v store.Reader) error {
+		return v.Held(func(it store.HeldItem) bool {
+			if it.Target == h.Pub() {
+				ref = relay.ItemRef{Target: it.Target, Seq: it.Seq, ID: it.ID}
+			}
+			return true
+		})
+	}))
+	return ref
+}
+
+// A store that went back in time has half of the copies queued, and gets the others again.
+func TestHoldsOfABroadcastApplyToAnOlderStore(t *testing.T) {
+	t.Parallel()
+	r, older := newRig(t, manyHosts), newRig(t, manyHosts)
+	sender := r.enrol("sender")
+	hosts, draft := r.broadcast(sender, 20)
+	r.changeSenderMail(sender, relay.MailHold, operator)
+
+	ok(t, "enrol", older.tryEnrol(sender, ""))
+	var first, second []*wiretest.Host
+	for i, h := range hosts {
+		ok(t, "enrol", older.tryEnrol(h, ""))
+		if i%2 == 0 {
+			first = append(first, h)
+		} else {
+			second = append(second, h)
+		}
+	}
+	older.pushed(sender, sealed(sender, draft, first...), "accepted")
+	record := must(r.store.Access(t.Context()))
+	ok(t, "merge", older.store.Update(t.Context(), func(tx store.Tx) error {
+		_, _, err := sqlite.MergeAccess(t.Context(), tx, []sqlite.Access{record}, older.clock.Now())
+		return err
+	}))
+	older.pushed(sender, sealed(sender, draft, second...), "accepted")
+	for _, h := range hosts {
+		same(t, "deliverable items of "+h.Name, len(older.queue(h)), 0)
+		same(t, "held for "+h.Name, older.heldRef(h).ID, draft.ID)
+	}
+}
+
+// The time per copy should be the same for every size.
+func BenchmarkHoldBroadcast(b *testing.B) {
+	for _, n := range []int{200, 2000} {
+		b.Run(fmt.Sprint(n, " hosts"), func(b *testing.B) {
+			r := newRig(b, manyHosts)
+			sender := r.enrol("sender")
+			r.broadcast(sender, n)
+			for _, op := range []relay.MailOp{relay.MailHold, relay.MailRelease, relay.MailDiscard} {
+				began := time.Now()
+				r.changeSenderMail(sender, op, operator)
+				b.ReportMetric(float64(time.Since(began).Microseconds())/float64(n), "µs/"+string(op))
+			}
+		})
+	}
 }

@@ -53,7 +53,8 @@ const (
 // rolled back, and to mail that is pushed to it again.
 const (
 	// PolicyWithheld has WithheldPrefix and an item's ID as its subject, and a list of
-	// WithheldCopy as its value. It is kept for at least WithheldFor.
+	// WithheldCopy as its value. If an item has many copies, the further ones have subjects
+	// that also name their target. It is kept for at least WithheldFor.
 	PolicyWithheld = "withheld"
 	WithheldPrefix = "item "
 	WithheldFor    = 90 * 24 * time.Hour
@@ -70,6 +71,7 @@ type WithheldCopy struct {
 	Sender    wire.PublicKey `json:"sender"`
 	Target    wire.PublicKey `json:"target"`
 	Discarded bool           `json:"discarded,omitempty"`
+	ItemID    string         `json:"item_id,omitempty"` // set only if the subject also names the target
 }
 
 // Reason returns the reason for holding the copy again.

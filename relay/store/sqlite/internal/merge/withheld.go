@@ -1,6 +1,7 @@
 package merge
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -22,7 +23,8 @@ func (m *merger) holdWithheldItems() error {
 			return fmt.Errorf("read the policy of %q: %w", p.Subject, err)
 		}
 		for _, c := range copies {
-			if err := m.holdWithheld(strings.TrimPrefix(p.Subject, store.WithheldPrefix), c); err != nil {
+			id := cmp.Or(c.ItemID, strings.TrimPrefix(p.Subject, store.WithheldPrefix))
+			if err := m.holdWithheld(id, c); err != nil {
 				return err
 			}
 		}
