@@ -169,16 +169,16 @@ func TestBodiesShareABudget(t *testing.T) {
 	})
 }
 
-// smallBufferListener shrinks socket buffers, so that writes to a client that does not read
-// soon block.
+// smallBufferListener shrinks send buffers, so that a client that does not read earns little
+// time. It hides the socket's type, so that the server cannot enlarge them again.
 type smallBufferListener struct{ net.Listener }
 
 func (l smallBufferListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
-	if err == nil {
-		err = c.(*net.TCPConn).SetWriteBuffer(4096)
+	if err != nil {
+		return nil, err
 	}
-	return c, err
+	return struct{ net.Conn }{c}, c.(*net.TCPConn).SetWriteBuffer(4096)
 }
 
 func TestClientThatNeverReads(t *testing.T) {
@@ -211,7 +211,6 @@ func TestClientThatNeverReads(t *testing.T) {
 func TestUnreadPullsAreBounded(t *testing.T) {
 	r := newRig(t, times(server.Times{Write: 5 * time.Second, Share: 20 * time.Millisecond}), noRates,
 		func(s *setup) {
-			s.Listener = func(l net.Listener) net.Listener { return smallBufferListener{l} }
 			s.Limits.BodyBytesInFlight = 5 * cap8
 		})
 	alpha, beta, gamma, delta := r.enrol("alpha"), r.enrol("beta"), r.enrol("gamma"), r.enrol("delta")

@@ -134,9 +134,7 @@ func withTLS(files certtest.Files) func(*setup) {
 func TestStalledClientsMakeWayForOthers(t *testing.T) {
 	for _, stage := range []string{"silent", "header", "body", "response"} {
 		t.Run(stage, func(t *testing.T) {
-			r := newRig(t, connections(3), times(server.Times{Header: time.Hour, Body: time.Hour, Write: time.Hour}), func(s *setup) {
-				s.Listener = func(l net.Listener) net.Listener { return smallBufferListener{l} }
-			})
+			r := newRig(t, connections(3), times(server.Times{Header: time.Hour, Body: time.Hour, Write: time.Hour}))
 			r.direct = true
 			alpha := r.enrol("alpha")
 			fill(r, alpha, alpha, 4)
@@ -164,7 +162,6 @@ func TestHeaderOfManyLinesIsRefused(t *testing.T) {
 // Stalled uploads and unread pages use up the budgets for large requests.
 func TestSmallRequestsContinueWithoutMemory(t *testing.T) {
 	r := newRig(t, noRates, times(server.Times{Share: 20 * time.Millisecond, Body: time.Hour, Write: time.Hour}), func(s *setup) {
-		s.Listener = func(l net.Listener) net.Listener { return smallBufferListener{l} }
 		s.Limits.BodyBytesInFlight = 2 << 20
 	})
 	sender, target := r.enrol("sender"), r.enrol("target")

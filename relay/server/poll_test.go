@@ -139,7 +139,6 @@ func TestPullDoesNotWaitIfMaxWaitIsZero(t *testing.T) {
 func TestLongPollWakesWithoutMemory(t *testing.T) {
 	r := newRig(t, times(server.Times{Write: 5 * time.Second, Share: 20 * time.Millisecond}), noRates,
 		func(s *setup) {
-			s.Listener = func(l net.Listener) net.Listener { return smallBufferListener{l} }
 			s.Limits.BodyBytesInFlight = 5 * cap8
 		})
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"net"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -124,12 +125,18 @@ func (c *Conn) Read(b []byte) (n int, err error) {
 	return n, err
 }
 
-func (c *Conn) Write(b []byte) (int, error) {
+func (c *Conn) Write(b []byte) (written int, err error) {
 	c.inCalls.Add(1)
 	defer c.inCalls.Add(-1)
-	n, err := c.Conn.Write(b)
-	c.addProgress(n)
-	return n, err
+	for piece := range slices.Chunk(b, maxWrite) {
+		n, err := c.Conn.Write(piece)
+		c.addProgress(n)
+		written += n
+		if err != nil {
+			return written, err
+		}
+	}
+	return written, nil
 }
 
 func (c *Conn) addProgress(n int) {
@@ -144,13 +151,4 @@ func (c *Conn) CloseWrite() error {
 		return inner.CloseWrite()
 	}
 	return nil
-}
-
-// closeSocket closes the connection without TLS's closing message, which could block.
-func (c *Conn) closeSocket() {
-	socket := c.Conn
-	if secure, ok := socket.(*tls.Conn); ok {
-		socket = secure.NetConn()
-	}
-	_ = socket.Close() // it may already be closed
 }

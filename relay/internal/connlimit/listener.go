@@ -1,7 +1,8 @@
 // Package connlimit bounds the memory that an HTTP/1 server spends on connections.
 //
 // A [Listener] gives the server a limited number of connections at a time. Further ones
-// wait in the kernel's queue, or replace a connection whose client has stalled.
+// wait in the kernel's queue, or replace a connection whose client has stalled. Each has socket
+// buffers of a fixed size, and counts against the limit until the kernel has sent its data.
 //
 // net/http keeps two goroutines and three buffers for each request. [Conn.Park] frees them
 // while a request waits for an event, and the connection then does not count against the limit.
@@ -87,6 +88,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 			return nil, next.err
 		}
 		c = &Conn{Conn: next.conn, listener: l}
+		c.limitBuffers()
 	case <-l.closed.Done():
 		return nil, net.ErrClosed
 	}

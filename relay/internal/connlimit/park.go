@@ -29,7 +29,7 @@ const maxLeanRequest = 6 << 10
 // The wait also ends if the client sends more or disconnects. The server then receives a
 // GET request for path, whose handler gets q from [Conn.Resume] and sends the response.
 func (c *Conn) Park(w http.ResponseWriter, r *http.Request, path string, q Request) bool {
-	if c != nil && c.bulky.Load() {
+	if c != nil && !c.isLean() {
 		w.Header().Set("Connection", "close") // the client's next connection can be parked
 		if c.Crowded() {
 			q.Expire()
@@ -66,6 +66,10 @@ func (c *Conn) Park(w http.ResponseWriter, r *http.Request, path string, q Reque
 	}()
 	return true
 }
+
+// isLean reports whether the connection holds so little memory that it need not count
+// against the limit. A client that pipelines requests may not have read earlier responses.
+func (c *Conn) isLean() bool { return !c.bulky.Load() && !c.hasBacklog() }
 
 func (l *Listener) addParked() bool {
 	l.mu.Lock()

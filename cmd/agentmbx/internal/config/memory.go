@@ -8,6 +8,7 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/server"
 )
 
 const (
@@ -15,9 +16,10 @@ const (
 	minMemory     = 192 << 20
 	maxMemory     = 1 << 40
 
-	// processPercent is the process's part of the memory. The rest is for the kernel's
-	// socket buffers, and for admin commands in the same container.
+	// processPercent is the process's part of the memory, and socketPercent that of the kernel's
+	// socket buffers. The rest is for admin commands in the same container.
 	processPercent = 85
+	socketPercent  = 10
 	// outsideHeap is the memory that Go does not manage: the program's code and SQLite's caches.
 	outsideHeap = 96 << 20
 	// requestPools is the number of budgets that have the size body_bytes_in_flight.
@@ -69,7 +71,14 @@ func (s *Settings) deriveMemory() {
 	derive(&l.BodyBytesInFlight, heap*3/8, requestPools, 1<<20, maxDerivedPool)
 	derive(&l.Polls, heap*29/100, pollSize, 200, 1_000_000)
 	derive(&l.RateKeys, heap/16, rateKeySize, 1000, relay.DefaultLimits().RateKeys)
-	m.Connections, m.Polls, m.BodyBytesInFlight = heap/5/connectionSize/10*10, l.Polls, l.BodyBytesInFlight
+	m.Polls, m.BodyBytesInFlight = l.Polls, l.BodyBytesInFlight
+
+	// Connections have a fifth of the heap and the sockets' part. What their socket buffers
+	// need beyond that part comes out of the heap.
+	sockets := planned * socketPercent / 100
+	m.Connections = (heap/5 + sockets) / (connectionSize + server.SocketMemory) / 10 * 10
+	heap -= max(0, m.Connections*server.SocketMemory-sockets)
+
 	// A soft limit below the live heap would make the garbage collector run constantly.
 	m.GoLimit, m.NeededBytes = heap+extra, planned+extra*100/processPercent
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/server"
 )
 
 func noContainer() (uint64, error) { return 0, memlimit.ErrNoLimit }
@@ -57,6 +58,9 @@ func TestEveryMemorySizeGivesValidLimits(t *testing.T) {
 		s := derivedFrom(minMemory+random.Int64N(maxMemory>>random.IntN(40)), []string{"", "cert.pem"}[i%2])
 		if m := s.Memory; m.NeededBytes != m.Bytes || m.GoLimit+outsideHeap >= m.Bytes || m.Connections < 100 {
 			t.Fatalf("got %#v", m)
+		}
+		if m := s.Memory; m.GoLimit+outsideHeap+m.Connections*server.SocketMemory > m.Bytes*95/100 {
+			t.Fatalf("%#v leaves no space for socket buffers", m)
 		}
 		for _, f := range relay.LimitFields(&s.Limits) {
 			if *f.Value < f.Min || *f.Value > f.Max {

@@ -81,7 +81,7 @@ func TestSettingsDefaults(t *testing.T) {
 		Limits:         relay.DefaultLimits(),
 	}
 	want.Limits.BodyBytesInFlight = 42 << 20
-	want.Memory.Memory = relay.Memory{Bytes: 512 << 20, Source: "default", NeededBytes: 512 << 20, GoLimit: 355_676_979, Polls: 20_000, Connections: 1080, BodyBytesInFlight: 42 << 20}
+	want.Memory.Memory = relay.Memory{Bytes: 512 << 20, Source: "default", NeededBytes: 512 << 20, GoLimit: 326_788_710, Polls: 20_000, Connections: 630, BodyBytesInFlight: 42 << 20}
 	if err != nil || s != want {
 		t.Errorf("got %+v, %v; want %+v", s, err, want)
 	}

@@ -14,12 +14,12 @@ func TestMemorySettingReachesStatusAndReloads(t *testing.T) {
 			t.Errorf("%s lacks %q:\n%s", args, text, out)
 		}
 	}
-	want("(setting): up to 7,200 long polls, 380 other connections", "status")
-	want("127506841", "status", "--json") // Go's soft limit, as the runtime reports it
+	want("(setting): up to 7,200 long polls, 260 other connections", "status")
+	want("120271666", "status", "--json") // Go's soft limit, as the runtime reports it
 
 	c.reload("memory: 512MiB\nlimits: {polls: 7200}", "limits.body_bytes_in_flight limits.rate_keys memory", "")
-	want("up to 7,200 long polls, 1,080 other connections", "status")
-	want("355676979", "status", "--json")
+	want("up to 7,200 long polls, 630 other connections", "status")
+	want("326788710", "status", "--json")
 
 	c.reload("memory: 512MiB\nlimits: {polls: 100000}", "limits.polls", "")
 	want("these limits need", "status")

@@ -1,0 +1,27 @@
+package connlimit
+
+import (
+	"net"
+
+	"golang.org/x/sys/unix"
+)
+
+// unsentBytes returns how much of what was written the peer has not acknowledged. A socket
+// that is closed or was reset holds nothing.
+func unsentBytes(c *net.TCPConn) (n int) {
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return 0
+	}
+	_ = raw.Control(func(fd uintptr) { // fails only if c is closed
+		unsent, err := unix.IoctlGetInt(int(fd), unix.SIOCOUTQ)
+		if err != nil || unsent == 0 {
+			return
+		}
+		// After a reset, SIOCOUTQ still counts the data that the kernel has freed.
+		if _, err := unix.Getpeername(int(fd)); err == nil {
+			n = unsent
+		}
+	})
+	return n
+}

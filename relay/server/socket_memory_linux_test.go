@@ -1,0 +1,144 @@
+package server_test
+
+import (
+	"bufio"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay/certfile/certtest"
+	"github.com/agentmbx/agentmbx/relay/server"
+)
+
+// socketQueues returns how many bytes the kernel holds for the server's connections, including
+// closed ones. It leaves out sockets with a few bytes, and counts the others.
+func (r *rig) socketQueues() (sockets, unsent, unread int) {
+	local := fmt.Sprintf("0100007F:%04X", netip.MustParseAddrPort(r.addr).Port())
+	seen := map[string]bool{} // the file can list a socket twice while others change
+	for line := range strings.Lines(string(must(os.ReadFile("/proc/net/tcp")))) {
+		fields := strings.Fields(line)
+		if fields[1] != local || seen[fields[2]] {
+			continue
+		}
+		seen[fields[2]] = true
+		var out, in int
+		must(fmt.Sscanf(fields[4], "%x:%x", &out, &in))
+		if out+in > 8<<10 {
+			sockets, unsent, unread = sockets+1, unsent+out, unread+in
+		}
+	}
+	return sockets, unsent, unread
+}
+
+// dialSlowReader connects with a receive buffer that is too small for a page.
+func (r *rig) dialSlowReader() net.Conn {
+	dialer := net.Dialer{Control: func(_, _ string, raw syscall.RawConn) error {
+		return raw.Control(func(fd uintptr) {
+			must(0, syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 4096))
+		})
+	}}
+	c := must(dialer.Dial("tcp", r.addr))
+	r.t.Cleanup(func() { c.Close() })
+	must(0, c.SetDeadline(time.Now().Add(time.Minute)))
+	return c
+}
+
+// A container counts socket buffers, also those of parked and closed connections.
+func TestUnreadResponsesStayWithinTheConnectionLimit(t *testing.T) {
+	const limit, clients = 4, 10
+	for name, tc := range map[string]struct {
+		size        int
+		header      []string
+		poll, isTLS bool
+	}{
+		"large page":           {size: 150 << 10},
+		"large page, TLS":      {size: 150 << 10, isTLS: true},
+		"small page and close": {size: 2 << 10, header: []string{"Connection: close"}},
+		"small page and poll":  {size: 2 << 10, poll: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			files := certtest.New(t)
+			r := newRig(t, noRates, connections(limit), times(server.Times{Write: time.Hour}), func(s *setup) {
+				if tc.isTLS {
+					withTLS(files)(s)
+				}
+			})
+			r.direct = true
+			sender := r.enrol("sender")
+			for i := range clients {
+				host, c := r.enrol(fmt.Sprint("host-", i)), r.dialSlowReader()
+				for range 4 {
+					id, w := sender.Envelope(host, "hello", strings.Repeat("x", tc.size))
+					r.mustPush(sender, item("envelope", id, w, host))
+				}
+				if tc.isTLS {
+					c = tls.Client(c, &tls.Config{RootCAs: files.Pool(t), ServerName: "127.0.0.1"})
+				}
+				request := r.rawHead(host, "GET", fullPage, nil, tc.header...)
+				if tc.poll {
+					request += r.rawHead(host, "GET", "/v2/relay/items?after=4&wait=20", nil)
+				}
+				must(io.WriteString(c, request))
+				must(c.Read(make([]byte, 1)))
+			}
+			sockets, unsent, _ := r.socketQueues()
+			if sockets == 0 || sockets > limit || unsent > sockets*server.SocketMemory {
+				t.Errorf("%d sockets hold %d bytes; want 1 to %d sockets with at most %d each", sockets, unsent, limit, server.SocketMemory)
+			}
+		})
+	}
+}
+
+func TestSlowReaderGetsTheEndOfItsLastResponse(t *testing.T) {
+	r := newRig(t)
+	alpha, c := r.enrol("alpha"), r.dialSlowReader()
+	id, w := alpha.Envelope(alpha, "hello", strings.Repeat("x", 10<<10))
+	r.mustPush(alpha, item("envelope", id, w, alpha))
+	must(io.WriteString(c, r.rawHead(alpha, "GET", fullPage, nil, "Connection: close")))
+	r.eventually("the handler has ended", func() bool {
+		return len(r.logs.find(map[string]string{"msg": "request", "method": "GET", "path": "/v2/relay/items"})) == 1
+	})
+	client := &rawClient{host: alpha, reader: bufio.NewReader(c)}
+	p, _ := r.rawReply(client)
+	checkEqual(t, "items", len(p.page().Items), 1)
+	checkEqual(t, "bytes after the response", len(must(io.ReadAll(client.reader))), 0)
+}
+
+// The kernel would enlarge the receive buffer during fast uploads, and later fill it.
+func TestUnreadUploadStaysWithinItsBuffer(t *testing.T) {
+	r := newRig(t, noRates, times(server.Times{Write: time.Hour}))
+	alpha, c := r.enrol("alpha"), r.dial()
+	must(0, c.SetDeadline(time.Now().Add(time.Minute)))
+	fill(r, alpha, alpha, 8)
+	body, client := padded(4<<20), &rawClient{host: alpha, reader: bufio.NewReader(c)}
+	upload := r.rawHead(alpha, "POST", "/v2/relay/items", body, fmt.Sprint("Content-Length: ", len(body))) + string(body)
+	must(io.WriteString(c, upload))
+	r.rawReply(client)
+
+	// The server reads no more while it cannot send the page.
+	must(io.WriteString(c, r.rawHead(alpha, "GET", fullPage, nil)))
+	must(0, c.SetWriteDeadline(time.Now().Add(500*time.Millisecond)))
+	if _, err := io.WriteString(c, strings.Repeat(upload, 4)); !os.IsTimeout(err) {
+		t.Fatalf("got %v; want the upload to block", err)
+	}
+	if _, _, unread := r.socketQueues(); unread == 0 || unread > server.SocketMemory {
+		t.Errorf("the socket holds %d unread bytes; want 1 to %d", unread, server.SocketMemory)
+	}
+}
+
+// BenchmarkFullPage shows whether the small send buffer slows a client on loopback, such as a proxy.
+func BenchmarkFullPage(b *testing.B) {
+	r := newRig(b, noRates)
+	alpha := r.enrol("alpha")
+	fill(r, alpha, alpha, 10)
+	for b.Loop() {
+		b.SetBytes(int64(len(r.call(alpha, "GET", fullPage, nil).wantStatus(200).body)))
+	}
+}
