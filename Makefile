@@ -25,7 +25,7 @@ SHORT = $(if $(filter short,$(SIZE)),-short)
 export CGO_ENABLED = 0
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test test-full test-minio integration compat race race-concurrent race-build fuzz bench bench-relay bench-replicas bench-cluster bench-check bench-host bench-backup bench-admin bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture powercut lint dockerfile vet fmt staticcheck check install uninstall install-check release-check vulncheck
+.PHONY: help run build test test-full test-minio integration compat race race-program race-concurrent race-build fuzz bench bench-relay bench-replicas bench-cluster bench-check bench-host bench-backup bench-admin bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture powercut lint dockerfile vet fmt staticcheck check install uninstall install-check release-check vulncheck
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' Makefile
@@ -81,26 +81,23 @@ RACE_FLAGS = -race $(RACE_UNWATCHED:%=-gcflags='%=-race=false -dwarf=false')
 # Crash tests inspect the files of a killed process, so they run only without the
 # detector. The scripts start hundreds of processes, so each waits 0.1 s for race reports
 # at exit instead of the default 1 s.
-race race-concurrent: export GORACE ?= atexit_sleep_ms=100
-race: ## run the quick tests under the race detector, or with SIZE=full all but the crash tests (needs a C compiler)
+race race-program: export GORACE ?= atexit_sleep_ms=100
+race: race-program ## run every package's quick tests under the race detector, or with SIZE=full all but the crash tests (needs a C compiler)
 	CGO_ENABLED=1 $(TEST) --in-memory $(SHORT) $(RACE_FLAGS) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) $(PACKAGES)
 
-# Most tests call their subject from one goroutine, so the detector has little to find in
-# them. race-concurrent runs the tests of a serving relay, the SQLite store's contract,
-# and every other test function that starts a goroutine.
-SERVING_PACKAGES = cmd/agentmbx/internal/e2e cmd/agentmbx/internal/daemon relay/server admin/jobs
-CONTRACT_FILE = relay/store/sqlite/contract_test.go
-WHOLE_FILES = $(CONTRACT_FILE) $(wildcard $(SERVING_PACKAGES:%=%/*_test.go))
-CONCURRENT = .ci/concurrent $(WHOLE_FILES)
-CONCURRENT_PACKAGES = $(shell $(CONCURRENT) | cut -d ' ' -f 1 | sort -u)
+race-concurrent: race # a released name of this target
 
-race-concurrent: $(CONTRACT_FILE) ## like race, but only the tests of concurrent code, as in CI
-	@CGO_ENABLED=1 $(TEST) --in-memory $(SHORT) $(RACE_FLAGS) $(PARALLEL) -run "^($$($(CONCURRENT) | cut -d ' ' -f 2 | paste -sd '|' -))$$" \
-		-skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) $(CONCURRENT_PACKAGES)
+# These end-to-end tests keep relays, replicas and host daemons busy. The detector is in the
+# program that they start, not in the tests.
+RACE_PROGRAM_TESTS = access_model admin_jobs admin_remote evidence first_mail_linux offsite_copies reload replicas_parity serve serve_alerts
 
-# race-build only fills the build cache for race-concurrent.
+race-program: ## run end-to-end tests against a build of the program with the race detector
+	GO=$(GO) .ci/race-program $(RACE_FLAGS) -- --in-memory $(SHORT) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) \
+		-run '$(call tests_in,$(RACE_PROGRAM_TESTS:%=cmd/agentmbx/internal/e2e/%_test.go))' ./cmd/agentmbx/internal/e2e
+
+# race-build only fills the build cache for race.
 race-build:
-	CGO_ENABLED=1 $(GO) list -trimpath $(RACE_FLAGS) -export -deps -test -f '' $(CONCURRENT_PACKAGES) >/dev/null
+	CGO_ENABLED=1 $(GO) list -trimpath $(RACE_FLAGS) -export -deps -test -f '' ./... >/dev/null
 
 fuzz: ## fuzz every Fuzz function for FUZZTIME each (default 5s; FUZZ_PACKAGES=./relay/wire picks some)
 	@GO=$(GO) FUZZTIME=$(FUZZTIME) .ci/fuzz $(FUZZ_PACKAGES)
@@ -152,7 +149,8 @@ bench-backup: ## measure backup, verify, drill, restore and a bucket round trip 
 
 bench-desk: bench-admin # the released name of this target
 
-bench-admin: ## measure admin lists with a million items, and the time to draw a TUI screen
+bench-admin: ## measure admin lists with a million items, holding a message to many hosts, and drawing a TUI screen
+	$(GO) test -run '^$$' -bench HoldBroadcast -benchtime 1x ./relay
 	$(GO) test -run '^$$' -bench AdminLists -benchtime 100x -timeout 30m ./admin
 	$(GO) test -run '^$$' -bench View ./tui
 

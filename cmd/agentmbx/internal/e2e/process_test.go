@@ -28,8 +28,8 @@ var build struct {
 }
 
 // binary returns the path of the agentmbx binary, which is built once per run. It skips the
-// test under the race detector, which would slow the test down without checking the child
-// process.
+// test under the race detector, which would not check the child process. `make race-program`
+// puts the detector into the binary instead.
 func binary(t testing.TB) string {
 	t.Helper()
 	if raceDetector {
