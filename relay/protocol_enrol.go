@@ -146,7 +146,7 @@ func (r *Relay) checkMayEnrol(v store.Reader, key wire.PublicKey) error {
 		return err
 	}
 	if !e.Live() {
-		return errRevoked
+		return refuseRevokedKey(v, key)
 	}
 	return cmp.Or(r.checkNotDenied(v, key, "", Forbidden), checkRejected(v, key, Forbidden))
 }
@@ -178,7 +178,7 @@ func (r *Relay) planEnrolment(v store.Reader, q EnrolRequest, key wire.PublicKey
 		return e, was, err
 	}
 	if !was.Live() {
-		return e, was, errRevoked
+		return e, was, refuseRevokedKey(v, key)
 	}
 	e = store.Enrolment{
 		Key: key, Name: q.Host, OwnerFP: q.OwnerFP, Account: g.Account, Org: g.Org, AuthorizedBy: g.By,

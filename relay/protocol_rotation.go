@@ -41,6 +41,9 @@ func (r *Relay) Rotate(ctx context.Context, doc json.RawMessage) (moved int64, e
 		r.refusals.Move(rot.OldPub, rot.NewPub)
 		r.rejections.Move(rot.OldPub, rot.NewPub)
 	}
+	if refusal, ok := errors.AsType[*Error](err); ok && refusal.Reason == wire.ReasonKeyRotated { // older hosts do not report it
+		r.log.Warn("two copies of a host rotated the same key: it may be stolen", "host", rot.Host, "key", rot.OldPub.Fingerprint())
+	}
 	return moved, err
 }
 
@@ -91,12 +94,68 @@ func (r *Relay) planRotation(v store.Reader, rot wire.Rotation) (store.Enrolment
 		old.AuthorizedBy, err = r.approvalForRotation(v, rot)
 	}
 	if errors.Is(err, store.ErrNotFound) || err == nil && !old.Live() {
-		return old, newError(NotFound, "NOT_ENROLLED", "the old key is not enrolled here")
+		return old, refuseOldKey(v, rot)
 	}
 	if err != nil {
 		return old, err
 	}
 	return old, cmp.Or(r.checkMayRotate(v, old, rot), checkAccounts(v, rot.NewPub, old.Account, BadRequest), r.checkRotationLimit(v, rot))
+}
+
+// refuseOldKey returns the refusal of a rotation whose old key is not live. Older hosts
+// depend on its status, so only the reason and the text tell the cases apart.
+func refuseOldKey(v store.Reader, rot wire.Rotation) error {
+	reason, successor, err := explainInactiveKey(v, rot.OldPub)
+	if err != nil {
+		return err
+	}
+	text := "the old key is not enrolled here"
+	switch {
+	case successor == rot.NewPub:
+		reason, text = wire.ReasonRotationApplied, "this rotation was already applied"
+	case reason == wire.ReasonKeyRotated:
+		text = "the old key was already rotated to another key"
+	case reason == wire.ReasonKeyRevoked:
+		text = "the old key is revoked here"
+	}
+	return &Error{Kind: NotFound, Code: "NOT_ENROLLED", Reason: reason, Text: text}
+}
+
+// refuseRevokedKey returns the refusal to enrol a revoked key.
+func refuseRevokedKey(v store.Reader, key wire.PublicKey) error {
+	reason, _, err := explainInactiveKey(v, key)
+	if err != nil {
+		return err
+	}
+	refusal := *errRevoked
+	refusal.Reason = reason
+	if reason == wire.ReasonKeyRotated {
+		refusal.Text += ": it was rotated to another key"
+	}
+	return &refusal
+}
+
+// explainInactiveKey returns why a key is not live, and the key that it was rotated to, if
+// any. The reason is "" for a key that an imported store had revoked, which may have had a successor.
+func explainInactiveKey(v store.Reader, key wire.PublicKey) (reason string, successor wire.PublicKey, err error) {
+	later, err := v.RotatedTo(key, 1)
+	if err != nil {
+		return "", successor, err
+	}
+	if len(later) > 0 {
+		return wire.ReasonKeyRotated, later[0], nil
+	}
+	if published, err := publishedSuccessor(v, key); !errors.Is(err, store.ErrNotFound) {
+		return wire.ReasonKeyRotated, published, err
+	}
+	if _, err := v.Enrolment(key); err != nil {
+		return wire.ReasonKeyUnknown, successor, ignoreNotFound(err)
+	}
+	revoked, err := hostRevoked(v, key)
+	if revoked {
+		reason = wire.ReasonKeyRevoked
+	}
+	return reason, successor, err
 }
 
 // checkMayRotate refuses a rotation that would revive a revoked key, take another host's

@@ -76,9 +76,12 @@ func (s *session) checkAck(ctx context.Context, acked int64) error {
 	return nil
 }
 
-// ClearClone makes Doctor forget the evidence that this home has a clone. New evidence is
-// reported again.
+// ClearClone makes Doctor forget the evidence that this home has a clone or has lost a key.
+// New evidence is reported again.
 func (h *Host) ClearClone(ctx context.Context) error {
+	if err := h.updateLostKeys(ctx, clearLostKey); err != nil {
+		return err
+	}
 	return h.db.Write(ctx, func(t *tx) error {
 		return hostdb.UpdateFetched(t, func(f *hostdb.Fetched) error {
 			if f.GapAt == 0 {

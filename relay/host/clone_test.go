@@ -199,7 +199,7 @@ func TestSingleHomeNeverSuspectsAClone(t *testing.T) {
 					must(h.SetRelay(ctx, s.url, ""))
 				}
 				received += must(h.Once(ctx)).Relay.Received
-				if h.auditCount("host.missed_mail") > 0 {
+				if h.auditCount("host.missed_mail")+h.auditCount("host.identity_lost") > 0 {
 					t.Fatalf("step %d: %s suspects a clone: %v", s.steps, h.Name(), must(h.Audit(ctx, "", 10)))
 				}
 			}

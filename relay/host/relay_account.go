@@ -101,7 +101,11 @@ func (s *session) answerChallenge(ctx context.Context, cred *credential) error {
 		err = s.client.Enrol(ctx, caller, "", challenge, proof)
 	}
 	if status, ok := errors.AsType[*relayclient.StatusError](err); ok && !slices.Contains(outageCodes, status.Code) {
-		return s.enrolmentError(status, cred)
+		failure := s.enrolmentError(status, cred)
+		if failure.cause == hostdb.CauseRevoked {
+			return s.handleRevokedKey(ctx, failure)
+		}
+		return failure
 	}
 	if err != nil {
 		return s.translateError(err)

@@ -53,6 +53,9 @@ func (s *session) publishEncKey(ctx context.Context, you *relayclient.You) error
 	if err := s.publishRotations(ctx); err != nil {
 		return err
 	}
+	if err := s.lookUpOwnKeys(ctx); err != nil {
+		return err
+	}
 	// Older senders need the v1 key. A failure is only logged, because the relay has the
 	// advertisement.
 	if err := s.client.PublishEncKeyV1(ctx, caller, enc, k.Key.Sign(wire.EncKeyV1Payload(caller.Host, enc))); err != nil {

@@ -22,6 +22,7 @@ type session struct {
 	relayKey wire.PublicKey
 	hostKey  wire.PublicKey // this host's key when the session was opened
 	epoch    string
+	version  string
 	limits   relayclient.Limits
 	features relayclient.Features
 	v1       bool
@@ -81,6 +82,7 @@ func (rt *relayTransport) openSession(ctx context.Context, url string) (*session
 		return nil, err
 	}
 	s.relayKey, s.epoch, s.limits, s.features = info.RelayKey, info.Epoch, info.Limits, info.Features
+	s.version = info.Version
 	if err := s.followMove(ctx, info.Move); err != nil {
 		return nil, err
 	}
@@ -160,11 +162,13 @@ func (rt *relayTransport) checkRelayKey(ctx context.Context, r *hostdb.Relay, se
 // It must get all rotations again before the host enrols, or the mail and the name would
 // stay with an old key. state is the relay's state after the last pass.
 func (s *session) ensureRotated(ctx context.Context, state string, you *relayclient.You) (*relayclient.You, error) {
-	rotated, err := s.sendRotations(ctx)
+	sent, err := s.sendRotations(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if rotated {
+	// Another process may have sent a rotation since you was fetched.
+	mayBeStale := you == nil && len(s.self.Keyring().Rotations) > 0
+	if sent.accepted || mayBeStale {
 		info, err := s.client.Info(ctx, new(s.relayCaller()))
 		if err != nil {
 			return nil, s.translateError(err)
@@ -186,6 +190,11 @@ func (s *session) ensureRotated(ctx context.Context, state string, you *relaycli
 	})
 	if err != nil || !restored {
 		return nil, err
+	}
+	if len(sent.unexplained) > 0 { // the old key was enrolled in this store, and its successor is not
+		if err := s.db.Write(ctx, func(t *tx) error { return s.recordLostKey(t, sent.unexplained[0]) }); err != nil {
+			return nil, err
+		}
 	}
 	if err := s.recoverFromRestore(ctx, s.epoch, "the relay lost this host's enrolment"); err != nil {
 		return nil, err

@@ -1,6 +1,8 @@
 package host
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +32,7 @@ type Rotated struct {
 // RotateKey replaces this host's keys. The old encryption keys are kept to decrypt mail
 // that was sealed for them. Peers and the relay learn the new key from a record signed by
 // both the old and the new key. If a crash interrupts the call, the next call completes it.
+// It does not contact the relay: see [Host.ConfirmRotation].
 func (h *Host) RotateKey(ctx context.Context) (Rotated, error) {
 	h.tickMu.Lock()
 	defer h.tickMu.Unlock()
@@ -48,6 +51,14 @@ func (h *Host) RotateKey(ctx context.Context) (Rotated, error) {
 		return Rotated{}, err
 	}
 	h.crashPoint("rotate:renamed")
+	// A key that was lost stays lost. This precedes the reload, after which it is not current.
+	err = h.updateLostKeys(ctx, func(t *tx, l hostdb.LostKey) error {
+		l.Next = cmp.Or(l.Next, k.Key.Public())
+		return l.Save(t)
+	})
+	if err != nil {
+		return Rotated{}, err
+	}
 	if err := h.reloadFiles(ctx); err != nil {
 		return Rotated{}, err
 	}
@@ -62,6 +73,32 @@ func (h *Host) RotateKey(ctx context.Context) (Rotated, error) {
 	})
 	h.requestTick()
 	return out, err
+}
+
+// ConfirmRotation sends this host's rotations to the relay now, if one is set. It returns an
+// error that matches [ErrIdentityLost] if this home has lost a key. If the relay is unavailable
+// or refuses for another reason, it returns a warning, and a later tick tries again.
+func (h *Host) ConfirmRotation(ctx context.Context) (warning string, err error) {
+	h.tickMu.Lock()
+	defer h.tickMu.Unlock()
+	_, failure := h.relay.connectNow(ctx)
+	if err := h.checkIdentity(ctx); err != nil || errors.Is(failure, ErrNoRelay) {
+		return "", err
+	}
+	if failure != nil && !errors.Is(failure, ErrRelayUnusable) && !errors.Is(failure, ErrNotEnrolled) {
+		return "", fmt.Errorf("sending it to the relay was interrupted: %w", failure)
+	}
+	refusals, err := hostdb.ReadValue(ctx, h.db, func(t *tx) ([]string, error) {
+		return hostdb.Column[string](t, "SELECT refused FROM rotations WHERE relay <> ? ORDER BY at", h.relayURL())
+	})
+	if err != nil || len(refusals) == 0 {
+		return "", err
+	}
+	cause := refusals[0]
+	if failure != nil {
+		cause = cmp.Or(cause, failure.Error())
+	}
+	return "the relay has not accepted the new key yet (" + cause + "), so copies of the old key may still work: run agentmbx doctor after the daemon's next sync", nil
 }
 
 func rotationWarning(t *tx, url string) (string, error) {
@@ -82,7 +119,8 @@ func rotationWarning(t *tx, url string) (string, error) {
 // queueRotations queues the rotations that are in keys.json but not in the database. After
 // a crash between the two writes, the next start catches up.
 func (h *Host) queueRotations(ctx context.Context) error {
-	for _, record := range h.self.Keyring().Rotations {
+	keyring := h.self.Keyring()
+	for _, record := range keyring.Rotations {
 		r, err := wire.ParseRotation(record)
 		if err != nil {
 			return err
@@ -106,6 +144,9 @@ func (h *Host) queueRotations(ctx context.Context) error {
 			if err != nil || n == 0 {
 				return err
 			}
+			if err := dropAbandonedRotations(t, keyring); err != nil {
+				return err
+			}
 			if err := t.Exec("INSERT INTO rotation_peers (fold, new_key, next_at) SELECT fold, ?, ? FROM peers", r.NewPub[:], t.Now); err != nil {
 				return err
 			}
@@ -118,52 +159,112 @@ func (h *Host) queueRotations(ctx context.Context) error {
 	return nil
 }
 
-// sendRotations sends the relay the rotations that it has not accepted yet. A 404 counts as
-// done, because a relay that never knew the old key has nothing to move.
-func (s *session) sendRotations(ctx context.Context) (rotated bool, err error) {
-	type pending struct{ key, record []byte }
-	all, err := hostdb.ReadValue(ctx, s.db, func(t *tx) ([]pending, error) {
-		return hostdb.Collect(t, func(p *pending) []any { return []any{&p.key, &p.record} },
-			"SELECT new_key, record FROM rotations WHERE relay <> ? ORDER BY at, new_key", s.url)
-	})
-	for _, p := range all {
-		if err != nil {
-			return rotated, err
-		}
-		_, callErr := s.client.Rotate(ctx, p.record)
-		var status *relayclient.StatusError
-		gone := errors.As(callErr, &status) && status.Status == http.StatusNotFound
-		if status != nil && status.Code == "ROTATION_LIMIT" {
-			return rotated, &relayError{state: hostdb.RelayRotationLimit, detail: status.Error(), wait: time.Minute}
-		}
-		if callErr != nil && !gone {
-			if status == nil || status.Status != http.StatusConflict && status.Status != http.StatusBadRequest {
-				return rotated, s.translateError(callErr)
-			}
-			err = s.db.Write(ctx, func(t *tx) error {
-				n, err := t.ExecCount("UPDATE rotations SET refused = ?1 WHERE new_key = ?2 AND refused <> ?1", status.Error(), p.key)
-				if err != nil || n == 0 {
-					return err
-				}
-				return hostdb.Audit(t, "relay.rotation_refused", s.url+": "+status.Error())
-			})
+// dropAbandonedRotations deletes the rotations to keys that the home no longer has, because
+// keys.json was replaced with that of another copy. Nobody must follow them.
+func dropAbandonedRotations(t *tx, keyring *hostdir.Keyring) error {
+	queued, err := hostdb.Column[[]byte](t, "SELECT record FROM rotations")
+	if err != nil {
+		return err
+	}
+	for _, record := range queued {
+		if slices.ContainsFunc(keyring.Rotations, func(own []byte) bool { return bytes.Equal(own, record) }) {
 			continue
 		}
-		rotated = rotated || callErr == nil
-		err = s.db.Write(ctx, func(t *tx) error {
-			if err := t.Exec("UPDATE rotations SET relay = ?, refused = '' WHERE new_key = ?", s.url, p.key); err != nil {
-				return err
-			}
-			// Reset the cursor, because items get new sequence numbers under the new key. Do
-			// so after a 404 too, since an earlier request may have succeeded and its response
-			// been lost.
-			if err := t.Exec("UPDATE relays SET position = 0, acked = 0 WHERE url = ?", s.url); err != nil || gone {
-				return err
-			}
-			return hostdb.Audit(t, "relay.rotated", s.url)
-		})
+		err := t.ExecAll([]string{
+			"DELETE FROM rotation_peers WHERE new_key IN (SELECT new_key FROM rotations WHERE record = ?)",
+			"DELETE FROM rotations WHERE record = ?",
+		}, record)
+		if err != nil {
+			return err
+		}
 	}
-	return rotated, err
+	return nil
+}
+
+// sentRotations is the result of sendRotations.
+type sentRotations struct {
+	accepted    bool             // the relay applied at least one
+	unexplained []hostdb.LostKey // the old keys of those that got a 404 without a reason
+}
+
+// sendRotations sends the relay the rotations that it has not accepted yet. A 404 is final,
+// so such a rotation is not sent again. Its reason says whether the old key is lost.
+func (s *session) sendRotations(ctx context.Context) (sent sentRotations, err error) {
+	records, err := hostdb.ReadValue(ctx, s.db, func(t *tx) ([][]byte, error) {
+		return hostdb.Column[[]byte](t, "SELECT record FROM rotations WHERE relay <> ? ORDER BY at, new_key", s.url)
+	})
+	if err != nil {
+		return sent, err
+	}
+	for _, record := range records {
+		r, err := wire.ParseRotation(record)
+		if err != nil {
+			return sent, err
+		}
+		_, callErr := s.client.Rotate(ctx, record)
+		status, responded := errors.AsType[*relayclient.StatusError](callErr)
+		switch {
+		case callErr == nil:
+			sent.accepted = true
+			err = s.db.Write(ctx, func(t *tx) error {
+				return cmp.Or(s.finishRotation(t, r), hostdb.Audit(t, "relay.rotated", s.url))
+			})
+		case !responded:
+			err = s.translateError(callErr)
+		case status.Code == "ROTATION_LIMIT":
+			err = &relayError{state: hostdb.RelayRotationLimit, detail: status.Error(), wait: time.Minute}
+		case s.refusesOldKey(status):
+			lost := hostdb.LostKey{Key: r.OldPub, Next: r.NewPub, Loss: cmp.Or(lossByReason[status.ReasonCode], hostdb.LossUnexplained)}
+			if status.ReasonCode == "" {
+				sent.unexplained = append(sent.unexplained, lost)
+			}
+			err = s.db.Write(ctx, func(t *tx) error {
+				if err := s.finishRotation(t, r); err != nil || lost.Loss == hostdb.LossUnexplained {
+					return err
+				}
+				return s.recordLostKey(t, lost)
+			})
+		case status.Status == http.StatusConflict, status.Status == http.StatusBadRequest:
+			err = s.recordRefusedRotation(ctx, r, status)
+		default:
+			err = s.translateError(callErr)
+		}
+		if err != nil {
+			return sent, err
+		}
+	}
+	return sent, nil
+}
+
+// refusesOldKey reports whether status is the relay's own 404. A proxy's would leave the old
+// key live. Only a relay without the rotations feature may omit the code.
+func (s *session) refusesOldKey(status *relayclient.StatusError) bool {
+	if status.Status != http.StatusNotFound {
+		return false
+	}
+	return status.Code == "NOT_ENROLLED" || !s.features.Rotations
+}
+
+// finishRotation marks r as sent, unless another process has done so. It resets the cursor,
+// because items get new sequence numbers under the new key. That applies after a 404 too:
+// an earlier request may have succeeded and its response been lost.
+func (s *session) finishRotation(t *tx, r wire.Rotation) error {
+	n, err := t.ExecCount("UPDATE rotations SET relay = ?1, refused = '' WHERE new_key = ?2 AND relay <> ?1", s.url, r.NewPub[:])
+	if err != nil || n == 0 {
+		return err
+	}
+	return t.Exec("UPDATE relays SET position = 0, acked = 0 WHERE url = ?", s.url)
+}
+
+// recordRefusedRotation stores why the relay refused r, which is sent again in the next pass.
+func (s *session) recordRefusedRotation(ctx context.Context, r wire.Rotation, status *relayclient.StatusError) error {
+	return s.db.Write(ctx, func(t *tx) error {
+		n, err := t.ExecCount("UPDATE rotations SET refused = ?1 WHERE new_key = ?2 AND refused <> ?1", status.Error(), r.NewPub[:])
+		if err != nil || n == 0 {
+			return err
+		}
+		return hostdb.Audit(t, "relay.rotation_refused", s.url+": "+status.Error())
+	})
 }
 
 // publishRotations uploads this host's rotation chain, so that peers can fetch it even from

@@ -93,6 +93,9 @@ func (s *sim) checkNoClone(h *simHost) {
 	if f.GapAt != 0 && h.restores == 0 || f.Cloned && h.restores < 2 {
 		s.t.Errorf("step %d: %s suspects a clone after %d restores: %+v", s.steps, h.Name(), h.restores, f)
 	}
+	if lost := must(hostdb.ReadValue(s.t.Context(), h.db, h.lostKeys)); len(lost) > 0 {
+		s.t.Errorf("step %d: %s believes that it has lost a key: %+v", s.steps, h.Name(), lost)
+	}
 	if f.Cloned {
 		noError(s.t, h.ClearClone(s.t.Context()))
 	}

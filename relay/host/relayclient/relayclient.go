@@ -138,7 +138,7 @@ type StatusError struct {
 	Status     int
 	Code       string    // the code member, or ""
 	Reason     string    // the error member, sanitised and truncated to 200 characters
-	ReasonCode string    // the reason member, which names the check that a token failed, or ""
+	ReasonCode string    // the reason member, which refines Code, or ""
 	Epoch      string    // the epoch member, or ""
 	Head       int64     // the head_seq member
 	Date       time.Time // the Date header, or zero

@@ -93,7 +93,7 @@ func (c *checker) relayURL() string { return c.config.RelayURL(c.opts.RelayURL) 
 func (c *checker) checkContents(ctx context.Context, t *hostdb.Tx) error {
 	checkRevoked := func(t *hostdb.Tx) error { return c.checkRevoked(ctx, t) }
 	for _, check := range []func(*hostdb.Tx) error{
-		c.checkClock, c.checkDaemon, c.checkRelay, c.checkSession, c.checkClone, c.checkRelayedMail, c.checkQuarantine,
+		c.checkClock, c.checkDaemon, c.checkIdentity, c.checkRelay, c.checkSession, c.checkClone, c.checkRelayedMail, c.checkQuarantine,
 		c.checkRotations, checkRevoked, c.checkPeers, c.checkTokens, c.checkMailboxes, c.checkOutbox, c.checkReceipts, c.checkStuck,
 	} {
 		if err := check(t); err != nil {

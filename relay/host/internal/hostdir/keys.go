@@ -48,6 +48,19 @@ func NewKeyring() (*Keyring, error) {
 	return &Keyring{Key: key, Enc: enc}, nil
 }
 
+// PublicKeys returns every signing key that the home has had, oldest first and ending in the
+// current one.
+func (k *Keyring) PublicKeys() (keys []wire.PublicKey, err error) {
+	for _, record := range k.Rotations {
+		r, err := wire.ParseRotation(record)
+		if err != nil {
+			return nil, err
+		}
+		keys = append(keys, r.OldPub)
+	}
+	return append(keys, k.Key.Public()), nil
+}
+
 // ReadKeys reads a key file.
 func ReadKeys(path string) (*Keyring, error) {
 	data, err := homefile.Read(path)

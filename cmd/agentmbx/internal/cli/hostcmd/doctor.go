@@ -22,7 +22,8 @@ The exit code is 5 when a check fails, for example when mail keeps failing for a
 cause on this host or its relay. A peer that is only offline is not a failure.
 
 --clear-clone is the only option that changes the host. Use it after you have restored
-the home from a backup, or removed a copy of it that was fetching its mail.`,
+the home from a backup, removed a copy of it that was fetching its mail, or paired it
+again after it lost its identity at the relay.`,
 		Example: `  agentmbx doctor
   agentmbx doctor --json`,
 	}

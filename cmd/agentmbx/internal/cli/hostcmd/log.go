@@ -19,7 +19,7 @@ type eventList struct {
 // logEvents are the kinds of entry that a host logs.
 var logEvents = []string{
 	"account.login", "account.logout", "enc_ad.refused", "enc_key.pinned", "enc_key.rejected", "host.clone_cleared",
-	"host.missed_mail", "host.restored",
+	"host.identity_lost", "host.missed_mail", "host.restored",
 	"keys.rotated", "peer.paired", "peer.removed", "peer.revoked", "peer.rotated", "peer.unpaired", "quarantine.discarded",
 	"quarantine.released", "receipt.expired", "receipt.rejected", "relay.bad_accept", "relay.changed",
 	"relay.enc_ad_missing", "relay.enrolled", "relay.enrolment_lost", "relay.epoch_changed", "relay.key_changed",

@@ -16,15 +16,30 @@ func NewRotateKey(e cmdutil.Streams) *cobra.Command {
 		Short: "Replace this host's keys",
 		Long: `Replace this host's keys. Mail encrypted for the old keys can still be read. Paired
 hosts learn the new key from the relay or over the LAN; older versions learn it
-only over the LAN. Back up keys.json afterwards: earlier copies stop working.`,
+only over the LAN. Back up keys.json afterwards: earlier copies stop working.
+
+The command sends the new key to the relay at once. It fails if another copy of this
+home has rotated the key first, or if the host is revoked. If the relay is unavailable,
+it warns, and the daemon sends the key later: run doctor then.`,
 		Example: `  agentmbx rotate-key`,
 	}
 	return onHost(e, cmd).Report(func(ctx context.Context, h *host.Host, _ []string) (*cmdutil.Result, error) {
 		r, err := h.RotateKey(ctx)
-		if err == nil && r.Warning != "" {
-			fmt.Fprintln(e.Err, "warning:", r.Warning)
+		if err != nil {
+			return nil, err
 		}
-		return cmdutil.Render(r, printRotation), err
+		unconfirmed, err := h.ConfirmRotation(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("keys.json now has the key %s, but %w", r.Fingerprint, err)
+		}
+		if r.Warning != "" && unconfirmed != "" {
+			r.Warning += "; "
+		}
+		r.Warning += unconfirmed
+		if r.Warning != "" {
+			fmt.Fprintln(e.Err, "warning:", cmdutil.Printable(r.Warning))
+		}
+		return cmdutil.Render(r, printRotation), nil
 	})
 }
 

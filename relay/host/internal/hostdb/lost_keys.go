@@ -1,0 +1,80 @@
+package hostdb
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Loss is why a relay no longer accepts a key. A higher value replaces a lower one. The
+// values are stored.
+type Loss int
+
+// The causes of a lost key.
+const (
+	LossUnexplained Loss = iota + 1 // the relay is too old to say
+	LossRevoked                     // the operator revoked the host
+	LossRotated                     // another copy of the home rotated the key
+)
+
+// LostKey is a key of this home that a relay has retired without passing the host's queue
+// and peers on to this home's next key.
+type LostKey struct {
+	Key      wire.PublicKey
+	Next     wire.PublicKey `json:",omitzero"` // what this home rotated Key to, if it has
+	RelayKey wire.PublicKey
+	Loss     Loss
+	At       int64
+	Cleared  bool // the owner has dealt with it
+}
+
+const lostKeyFact = "lost key "
+
+// Save stores l, replacing any earlier record of its key.
+func (l LostKey) Save(t *Tx) error {
+	text, err := json.Marshal(l)
+	if err != nil {
+		return err
+	}
+	return SetFact(t, lostKeyFact+l.Key.String(), string(text))
+}
+
+// Delete removes the record of l's key.
+func (l LostKey) Delete(t *Tx) error {
+	return t.Exec("DELETE FROM facts WHERE name = ?", lostKeyFact+l.Key.String())
+}
+
+// concerns reports whether l applies to a home with the given keys, oldest first. It stops
+// applying when keys.json is replaced with that of the copy that rotated first.
+func (l LostKey) concerns(keys []wire.PublicKey) bool {
+	if l.Next.IsZero() {
+		return l.Key == keys[len(keys)-1]
+	}
+	return slices.Contains(keys, l.Next)
+}
+
+// LostKeys returns the records, cleared or not, that concern a home with the given keys and
+// the relay at url. A rotation by another copy counts at every relay, because peers follow it.
+func LostKeys(t *Tx, keys []wire.PublicKey, url string) (list []LostKey, err error) {
+	r, err := LoadRelay(t, url)
+	if err != nil {
+		return nil, err
+	}
+	facts, err := Column[string](t, "SELECT value FROM facts WHERE name GLOB ? ORDER BY name", lostKeyFact+"*")
+	if err != nil {
+		return nil, err
+	}
+	for _, text := range facts {
+		var l LostKey
+		if err := json.Unmarshal([]byte(text), &l); err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrDamagedDB, err)
+		}
+		applies := l.Loss == LossRotated || l.RelayKey == r.Key
+		if applies && l.concerns(keys) {
+			list = append(list, l)
+		}
+	}
+	return list, nil
+}
