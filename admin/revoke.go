@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -24,12 +25,19 @@ type StolenResult struct {
 	HostResult
 	Held  int    `json:"held"`  // items that this call held
 	Peers []Host `json:"peers"` // live hosts that still trust it, as far as the relay knows
+
+	// Invites are the open invites that admitted the host. The thief may have their tokens.
+	Invites []relay.Invite `json:"invites"`
 }
 
-// Advice returns lines that name the peers and say what their owners must do. The names
-// are untrusted text.
+// Advice returns lines that name the invites and the peers, and say what to do about them.
+// The names are untrusted text.
 func (r StolenResult) Advice() []string {
 	var lines []string
+	for _, i := range r.Invites {
+		lines = append(lines, fmt.Sprintf("admitted by invite %s, which has %s left: run agentmbx relay admin invites revoke %[1]s --reason stolen",
+			i.ID, display.Plural(i.MaxUses-i.Uses, "use")))
+	}
 	for _, p := range r.Peers {
 		lines = append(lines, fmt.Sprintf("still trusted by %s (%s)", p.Name, p.Fingerprint))
 	}
@@ -61,8 +69,14 @@ func (l *Local) RevokeStolen(ctx context.Context, a HostAction) (r StolenResult,
 	if r.HostResult, err = l.hostResult(ctx, a, was); err != nil {
 		return r, err
 	}
-	if err := l.view(ctx, func(v *snapshot) (err error) { r.Peers, err = v.trustingPeers(a.Key); return err }); err != nil {
-		return r, fmt.Errorf("the action succeeded, but the host's peers cannot be listed: %w", err)
+	err = l.view(ctx, func(v *snapshot) error {
+		peers, errPeers := v.trustingPeers(a.Key)
+		invites, errInvites := v.relay.OpenInvitesOf(v.Reader, a.Key)
+		r.Peers, r.Invites = peers, append([]relay.Invite{}, invites...) // never null in JSON
+		return cmp.Or(errPeers, errInvites)
+	})
+	if err != nil {
+		return r, fmt.Errorf("the action succeeded, but the host's peers and invites cannot be listed: %w", err)
 	}
 	return r, nil
 }

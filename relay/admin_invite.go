@@ -6,6 +6,7 @@ import (
 	"crypto/subtle"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -59,6 +60,54 @@ func (r *Relay) Invites(v store.Reader) (list []Invite, err error) {
 		return true
 	})
 	return list, err
+}
+
+// OpenInvitesOf lists the invites that admitted one of a host's keys and can still be used.
+func (r *Relay) OpenInvitesOf(v store.Reader, key wire.PublicKey) ([]Invite, error) {
+	keys, err := HostKeys(v, key)
+	if err != nil {
+		return nil, err
+	}
+	admitted, err := admittersOf(v, keys)
+	if err != nil {
+		return nil, err
+	}
+	list, err := r.Invites(v)
+	return slices.DeleteFunc(list, func(i Invite) bool {
+		return i.State != store.InviteOpen || !admitted[admission{Invite: i.ID}.authorizedBy()]
+	}), err
+}
+
+// admittersOf returns what has authorised the keys, in the form of store.Enrolment.AuthorizedBy.
+// No one source is complete: a later approval or enrolment replaces an earlier one, forgetting
+// a host removes both, and the log drops old entries.
+func admittersOf(v store.Reader, keys []wire.PublicKey) (map[string]bool, error) {
+	found := map[string]bool{}
+	for _, key := range keys {
+		a, errAdmission := readAdmission(v, key)
+		e, errEnrolment := v.Enrolment(key)
+		if err := cmp.Or(errAdmission, ignoreNotFound(errEnrolment)); err != nil {
+			return nil, err
+		}
+		found[a.authorizedBy()], found[e.AuthorizedBy] = true, true
+	}
+	uses, err := v.Log("invite-use", 0, MaxInviteUses)
+	if err != nil {
+		return nil, err
+	}
+	for _, use := range uses {
+		var entry struct {
+			Host  hostEntry `json:"host"`
+			Actor string    `json:"actor"`
+		}
+		if err := json.Unmarshal(use.Receipt, &entry); err != nil {
+			return nil, fmt.Errorf("read log entry %d: %w", use.ID, err)
+		}
+		if slices.Contains(keys, entry.Host.Key) {
+			found[entry.Actor] = true
+		}
+	}
+	return found, nil
 }
 
 // CreateInvite creates an invite for the given number of hosts. The token cannot be
@@ -159,7 +208,7 @@ func (r *Relay) presentedInvite(v store.Reader, key wire.PublicKey, proof json.R
 // useInvite counts one use and approves the key, so that a retry costs no second use.
 func (c *txn) useInvite(id string, i store.Invite, key wire.PublicKey, name string) error {
 	now := c.r.now()
-	entry := newActionEntry("invite-use", "invite "+id, i.Reason, now)
+	entry := newActionEntry("invite-use", admission{Invite: id}.authorizedBy(), i.Reason, now)
 	entry.Host = &hostEntry{key, key.Fingerprint(), name}
 	i.Uses++
 	if err := c.putInvite(id, i, &entry); err != nil {

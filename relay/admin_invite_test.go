@@ -67,6 +67,40 @@ func TestInviteUsesAreCountedOnce(t *testing.T) {
 	same(t, "token in the store", strings.Contains(string(must(os.ReadFile(r.snapshot()))), secret), false)
 }
 
+func TestOpenInvitesOfAHost(t *testing.T) {
+	for _, tt := range []struct {
+		name   string
+		uses   int
+		change func(r *rig, h *wiretest.Host, token string) *wiretest.Host // returns the key to ask about
+		want   int
+	}{
+		{"open", 2, func(_ *rig, h *wiretest.Host, _ string) *wiretest.Host { return h }, 1},
+		{"rotated twice", 2, func(r *rig, h *wiretest.Host, _ string) *wiretest.Host { return r.rotated(r.rotated(h)) }, 1},
+		{"host revoked", 2, func(r *rig, h *wiretest.Host, _ string) *wiretest.Host { r.revoke(h); return h }, 1},
+		{"host forgotten", 2, func(r *rig, h *wiretest.Host, _ string) *wiretest.Host {
+			same(r.t, "forgotten", must(r.relay.ForgetHosts(r.t.Context(), []wire.PublicKey{h.Pub()}, time.Time{}, operator))[0].Done, true)
+			return h
+		}, 1},
+		{"spent", 1, func(_ *rig, h *wiretest.Host, _ string) *wiretest.Host { return h }, 0},
+		{"invite revoked", 2, func(r *rig, h *wiretest.Host, token string) *wiretest.Host { r.revokeInvite(token); return h }, 0},
+		{"expired", 2, func(r *rig, h *wiretest.Host, _ string) *wiretest.Host { r.clock.Add(day); return h }, 0},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			r := newRig(t, withApproval)
+			ok(t, "enrol another host", r.join(wiretest.NewHost("desk"), "", r.invite(5)))
+			token, h := r.invite(tt.uses), wiretest.NewHost("laptop")
+			ok(t, "enrol", r.join(h, "", token))
+			key := tt.change(r, h, token).Pub()
+			var list []relay.Invite
+			ok(t, "list", r.store.View(t.Context(), func(v store.Reader) (err error) { list, err = r.relay.OpenInvitesOf(v, key); return err }))
+			same(t, "invites", len(list), tt.want)
+			for _, i := range list {
+				same(t, "ID", i.ID, must(wire.ParseInvite(token)).ID())
+			}
+		})
+	}
+}
+
 func TestUnusableInvites(t *testing.T) {
 	r := newRig(t, withApproval)
 	expired := r.invite(1)

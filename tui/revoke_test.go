@@ -1,8 +1,12 @@
 package tui
 
 import (
+	"encoding/json"
+	"errors"
 	"testing"
+	"time"
 
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/wire"
 	"github.com/agentmbx/agentmbx/relay/wire/wiretest"
 )
@@ -34,4 +38,18 @@ func TestJourneyRevokeStolen(t *testing.T) {
 	if _, err := r.authenticate(thief); err == nil {
 		t.Error("the thief's new key was authenticated")
 	}
+}
+
+func TestRevokeStolenNamesTheInvite(t *testing.T) {
+	r := newApprovalRelay(t)
+	invite, token, errInvite := r.relay.CreateInvite(t.Context(), 3, time.Hour, relay.Deed{Actor: "ann"})
+	h := wiretest.NewHost("laptop")
+	challenge, errChallenge := r.relay.Challenge(h.Name, h.Pub().String())
+	proof, errProof := json.Marshal(wire.InviteProof{Token: token})
+	q := relay.EnrolRequest{Host: h.Name, Key: h.Pub().String(), Proof: proof, Sig: h.Key.Sign(wire.EnrolPayload(challenge, h.Name, h.Pub(), ""))}
+	if err := errors.Join(errInvite, errChallenge, errProof, r.relay.Enrol(t.Context(), q)); err != nil {
+		t.Fatal(err)
+	}
+	r.showTab(atEnrolments).press("X").types("stolen").press("enter").types("laptop").press("enter")
+	r.sees("admitted by invite "+invite.ID, "2 uses left")
 }

@@ -29,7 +29,7 @@ To confirm, type the host's name or pass --yes.` + bulkHostsHelp,
 		Args: hostsArg,
 	}
 	r := revocation{e: e, flags: cmdutil.BindAction(cmd, true)}
-	cmd.Flags().BoolVar(&r.stolen, "stolen", false, "also hold the mail that the host has sent and list its peers, even if it is already revoked")
+	cmd.Flags().BoolVar(&r.stolen, "stolen", false, "also hold the mail that the host has sent and list its peers and open invites, even if it is already revoked")
 	piped := bindPipedHosts(e, cmd)
 	return onRelay(e, cmd).Action(r.flags, func(ctx context.Context, svc admin.Service, args []string) (*cmdutil.Result, error) {
 		if piped.hosts != nil {
@@ -106,7 +106,7 @@ func (r revocation) planSentMail(items int64) {
 	}
 }
 
-// revokeKey revokes one host. With --stolen, it returns notes on its mail and its peers.
+// revokeKey revokes one host. With --stolen, it returns notes on its mail, invites and peers.
 func (r revocation) revokeKey(ctx context.Context, svc admin.Service, key wire.PublicKey) (result admin.StolenResult, notes []string, err error) {
 	a := admin.HostAction{Action: r.flags.Action(), Key: key, DryRun: r.flags.DryRun}
 	if !r.stolen {
