@@ -120,13 +120,28 @@ func TestRecoveryWithoutARevocationRecord(t *testing.T) {
 	r.revoke("alpha")
 	r.awaitRecord()
 	r.loseVolume()
-	for _, key := range r.bucket.Keys() {
-		if strings.Contains(key, "/access/") {
-			r.bucket.Delete(key)
-		}
-	}
+	r.deleteObjects("/access/")
 	r.serve()
 	r.run("status").want(t, 5, "no revocation record")
 	r.acknowledgeRecovery()
 	r.awaitHealthy()
+}
+
+func TestRecoveryFindsOnlyTheOtherRelaysBackups(t *testing.T) {
+	r := newBucketRelay(t)
+	r.moveAndBootAgain()
+	r.loseVolume()
+	r.deleteObjects("/access/")
+	r.deleteObjects("-000001.db") // the retired machine's
+	r.serve()
+	r.run("status").want(t, 5, "two relays wrote to the bucket")
+}
+
+// deleteObjects deletes the objects whose keys contain part.
+func (r *bucketRelay) deleteObjects(part string) {
+	for _, key := range r.bucket.Keys() {
+		if strings.Contains(key, part) {
+			r.bucket.Delete(key)
+		}
+	}
 }

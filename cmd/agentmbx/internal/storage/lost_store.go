@@ -214,6 +214,14 @@ func (r *restorer) restoreIfEmpty(ctx context.Context) (receipt backup.RestoreRe
 			receipt, err = r.restoreWithoutBackups(ctx, own, records[len(records)-1].Access.FormerKeys)
 			return receipt, true, err
 		}
+		foreign, err := own.ListAll(ctx)
+		if err != nil {
+			return receipt, false, err
+		}
+		if len(foreign) > 0 { // only another relay with this key has backups, which the restore reports
+			receipt, err = r.restoreWithoutBackups(ctx, own, nil)
+			return receipt, true, err
+		}
 	}
 	others, err := client.Folders(ctx, at)
 	if err != nil {
