@@ -57,7 +57,7 @@ func OpenURI(path string, q url.Values) (*DB, error) {
 	if err := walvfs.Register(); err != nil {
 		return nil, err
 	}
-	uri, err := sqliteos.WithScratch((&url.URL{Scheme: "file", Path: path, RawQuery: q.Encode() + "&vfs=" + walvfs.Durable}).String())
+	uri, err := sqliteos.Configure((&url.URL{Scheme: "file", Path: path, RawQuery: q.Encode() + "&vfs=" + walvfs.Durable}).String())
 	if err != nil {
 		return nil, err
 	}

@@ -1,15 +1,12 @@
-// Package sqliteos changes two things in SQLite's use of the operating system: where
-// temporary files go, and how a failed read is reported.
+// Package sqliteos changes three things in SQLite's use of the operating system: how files
+// are synced, where temporary files go, and how a failed read is reported.
 package sqliteos
 
 import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -24,29 +21,6 @@ import (
 
 // ScratchParameter, in a database URI, names the preferred folder for temporary files.
 const ScratchParameter = "scratch"
-
-// WithScratch returns uri with a VFS that puts sorts, temporary tables and statement
-// journals into the first usable folder of: [ScratchParameter], the database's own, and
-// [safefile.TempDirs]. Other files go to the VFS that uri named.
-//
-// The files have no name, so a crash leaves nothing behind. A file that would take the
-// space that a relay needs for mail moves to the next folder. If there is none, the
-// statement fails with SQLITE_FULL, or SQLITE_IOERR_GETTEMPPATH if no folder is writable.
-func WithScratch(uri string) (string, error) {
-	u, err := url.Parse(uri)
-	if err != nil {
-		return "", err
-	}
-	q := u.Query()
-	dirs := slices.DeleteFunc(q[ScratchParameter], func(dir string) bool { return dir == "" })
-	if u.Path != "" {
-		dirs = append(dirs, filepath.Dir(u.Path))
-	}
-	name, err := registerVFS(q.Get("vfs"), append(dirs, safefile.TempDirs()...))
-	q.Set("vfs", name)
-	file, _, _ := strings.Cut(uri, "?")
-	return file + "?" + q.Encode(), err
-}
 
 // scratchVFS is what a registered VFS adds to its parent.
 type scratchVFS struct {

@@ -99,7 +99,7 @@ func TestOrderOfFolders(t *testing.T) {
 	var asked []string
 	t.Cleanup(func() { diskSpace = safefile.Space })
 	diskSpace = func(dir string) (int64, int64, error) { asked = append(asked, dir); return 0, 1 << 30, nil }
-	uri, err := WithScratch("file:" + own + "/a.db?_pragma=cache_size(16)&scratch=" + filepath.Dir(preferred) + "/a+b%26c")
+	uri, err := Configure("file:" + own + "/a.db?_pragma=cache_size(16)&scratch=" + filepath.Dir(preferred) + "/a+b%26c")
 	if err != nil {
 		t.Fatal(err)
 	}

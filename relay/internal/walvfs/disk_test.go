@@ -16,9 +16,10 @@ import (
 // lossyDisk models Linux below the files of one folder. The real files are its page cache.
 // A failed sync forgets which blocks were written, so no later sync stores them.
 type lossyDisk struct {
-	dir      string
-	files    map[string]*storedFile // by name
-	failNext string                 // the name of the file whose next sync fails
+	dir       string
+	files     map[string]*storedFile // by name
+	failNext  string                 // the name of the file whose next sync fails
+	syncFlags []int32                // of every sync
 }
 
 type storedFile struct {
@@ -122,8 +123,9 @@ func lossyWrite(tls *libc.TLS, file, data uintptr, n int32, offset int64) int32 
 	return sqlitec.ToGo[ioFunc](f.parent.FxWrite)(tls, file, data, n, offset)
 }
 
-func lossySync(tls *libc.TLS, file uintptr, _ int32) int32 {
+func lossySync(tls *libc.TLS, file uintptr, flags int32) int32 {
 	f := lossyOf(file)
+	disk.syncFlags = append(disk.syncFlags, flags)
 	stored := disk.file(f.name)
 	defer clear(stored.dirty)
 	if disk.failNext == f.name {

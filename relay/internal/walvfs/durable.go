@@ -19,6 +19,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
+// ownSync is the flag for a sync that SQLite did not ask for. On macOS, only this one flushes the drive.
+const ownSync = sqlite3.SQLITE_SYNC_FULL
+
 // durableFile is a database, WAL or rollback journal that one connection has open.
 type durableFile struct {
 	methods, parent sqlite3.Tsqlite3_io_methods
@@ -154,7 +157,7 @@ func durableShmLock(tls *libc.TLS, db uintptr, first, n, flags int32) int32 {
 	if flags == unlock && first == copyLock && f.unsynced {
 		// SQLite does not sync a partial checkpoint, but reads its pages from the database
 		// from now on. If their writeback failed later, it could read the old ones.
-		durableSync(tls, db, sqlite3.SQLITE_SYNC_NORMAL) // the guard has the result
+		durableSync(tls, db, ownSync) // the guard has the result
 	}
 	rc := parentLock(tls, db, first, n, flags)
 	if rc == sqlite3.SQLITE_OK && flags == lock && first <= recoverLock && recoverLock < first+n {
@@ -189,7 +192,7 @@ func (f *durableFile) rewriteWAL(tls *libc.TLS) int32 {
 			return rc
 		}
 	}
-	return durableSync(tls, f.handle, sqlite3.SQLITE_SYNC_NORMAL)
+	return durableSync(tls, f.handle, ownSync)
 }
 
 // deleteDurably deletes a WAL or a journal. A journal that came back after a power cut

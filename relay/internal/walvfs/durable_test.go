@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	sqlite3 "modernc.org/sqlite/lib"
 )
 
 // process is one connection with its own guards, as a separate process has.
@@ -213,5 +215,34 @@ func TestPartialCheckpointIsSynced(t *testing.T) {
 	}
 	if f := d.file("a.db"); len(f.dirty) > 0 || bytes.Equal(f.data, before) {
 		t.Errorf("%d blocks of the checkpoint are not synced", len(f.dirty))
+	}
+}
+
+// On macOS, a sync flushes the drive only with SQLITE_SYNC_FULL.
+func TestEverySyncIsFull(t *testing.T) {
+	for _, vfs := range []string{Durable, Joined} {
+		d, path := newLossyDB(t)
+		d.syncFlags = nil
+		options := "&_pragma=synchronous(full)&_pragma=fullfsync(on)&vfs=" + vfs
+		writer, reader := openDB(t, path, options), openDB(t, path, options)
+		run(t, writer, "INSERT INTO t VALUES (1, ?)", valueOf(1))
+		run(t, reader, "BEGIN; SELECT count(*) FROM t")
+		run(t, writer, "INSERT INTO t VALUES (2, ?)", valueOf(2))
+		run(t, writer, "PRAGMA wal_checkpoint") // partial, so only this package syncs it
+
+		disk = &lossyDisk{dir: d.afterPowerCut(t), files: map[string]*storedFile{}, syncFlags: d.syncFlags}
+		openDB(t, filepath.Join(disk.dir, "a.db"), options) // recovery rewrites the WAL
+		for i, flags := range disk.syncFlags {
+			if flags&0x0f != sqlite3.SQLITE_SYNC_FULL {
+				t.Errorf("%s: sync %d has flags %#x; want SQLITE_SYNC_FULL", vfs, i, flags)
+			}
+		}
+		if len(disk.syncFlags) == len(d.syncFlags) {
+			t.Errorf("%s: recovery made no sync", vfs)
+		}
+		run(t, reader, "COMMIT")
+		if err := errors.Join(writer.Close(), reader.Close()); err != nil {
+			t.Fatal(err)
+		}
 	}
 }

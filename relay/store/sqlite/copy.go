@@ -10,6 +10,7 @@ import (
 
 	driverpkg "modernc.org/sqlite"
 
+	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite/internal/dbfile"
 )
@@ -119,6 +120,9 @@ func (s *Store) copyStore(ctx context.Context, path string, f *os.File, o CopyOp
 // that nothing remains, because Finish also succeeds on a partial copy.
 func (s *Store) copyPages(ctx context.Context, c *conn, path string, f *os.File, progress func(done, total int64)) (err error) {
 	to, err := dbfile.URI(path, "rw", []string{"journal_mode(off)", "synchronous(off)"}) // f.Sync makes it durable
+	if err == nil {
+		to, err = sqliteos.Configure(to)
+	}
 	if err != nil {
 		return err
 	}

@@ -71,10 +71,10 @@ func OpenVFS(vfs, path, mode string, pragmas []string) (*tables.Conn, error) {
 	return OpenURI(addr+"&vfs="+vfs, path)
 }
 
-// OpenURI adds only the place for temporary files to addr. Call it directly only for
+// OpenURI adds only the settings of sqliteos.Configure to addr. Call it directly only for
 // immutable files and temporary databases.
 func OpenURI(addr, path string) (*tables.Conn, error) {
-	addr, err := sqliteos.WithScratch(addr)
+	addr, err := sqliteos.Configure(addr)
 	if err != nil {
 		return nil, err
 	}
