@@ -1,9 +1,7 @@
 package admin_test
 
 import (
-	"bytes"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -15,43 +13,12 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/safefile/sharetest"
 )
-
-// share mounts disk with bindfs, and returns the mount point and the file server.
-func share(t *testing.T, disk string, options ...string) (string, *os.Process) {
-	t.Helper()
-	_, err := exec.LookPath("bindfs")
-	if _, noFUSE := os.Stat("/dev/fuse"); err != nil || noFUSE != nil || os.Geteuid() != 0 {
-		if os.Getenv("MBX_TEST_FUSE") == "required" {
-			t.Fatal("needs root, /dev/fuse and bindfs")
-		}
-		t.Skip("needs root, /dev/fuse and bindfs")
-	}
-	dir := t.TempDir()
-	var stderr bytes.Buffer
-	server := exec.Command("bindfs", append(options, "-f", disk, dir)...)
-	server.Stderr = &stderr
-	noErrors(t, server.Start())
-	exited := make(chan error, 1)
-	go func() { exited <- server.Wait() }()
-	waitUntil(t, "the share is mounted", func() bool {
-		mounts, _ := os.ReadFile("/proc/self/mounts")
-		return len(exited) > 0 || bytes.Contains(mounts, []byte(filepath.Base(filepath.Dir(dir))+"/"+filepath.Base(dir)+" "))
-	})
-	if len(exited) > 0 {
-		t.Fatalf("bindfs: %v: %s", <-exited, &stderr)
-	}
-	t.Cleanup(func() {
-		_ = syscall.Unmount(dir, syscall.MNT_DETACH)
-		_ = server.Process.Kill()
-		<-exited
-	})
-	return dir, server.Process
-}
 
 // Not parallel: it counts goroutines.
 func TestHungShare(t *testing.T) {
-	dir, server := share(t, t.TempDir())
+	dir, server := sharetest.Mount(t, t.TempDir())
 	r := newRig(t, func(o *admin.Options) { o.Backups.Dir, o.FolderTimeout = dir, 100*time.Millisecond })
 	r.mustRun(admin.JobBackup, nil)
 	noErrors(t, server.Signal(syscall.SIGSTOP))
@@ -93,7 +60,7 @@ func TestShareWithFixedModes(t *testing.T) {
 		"--perms=0755 --chmod-deny -o direct_io", // no shared mmap, so no write-ahead log
 	} {
 		t.Run(options, func(t *testing.T) {
-			dir, _ := share(t, t.TempDir(), strings.Fields(options)...)
+			dir, _ := sharetest.Mount(t, t.TempDir(), strings.Fields(options)...)
 			id, err := age.GenerateX25519Identity()
 			idFile := filepath.Join(t.TempDir(), "identity")
 			noErrors(t, err, os.WriteFile(idFile, []byte(id.String()), 0o600))
@@ -121,7 +88,7 @@ func TestShareWithFixedModes(t *testing.T) {
 func TestReadOnlyShare(t *testing.T) {
 	t.Parallel()
 	disk := t.TempDir()
-	dir, _ := share(t, disk, "-r")
+	dir, _ := sharetest.Mount(t, disk, "-r")
 	var folder *backup.Folder
 	r := newRig(t, func(o *admin.Options) { folder, o.Backups.Dir, o.FolderTimeout = o.Backups, disk, time.Minute })
 	r.mustRun(admin.JobBackup, nil)

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/admin/internal/health"
 	"github.com/agentmbx/agentmbx/admin/jobs"
 	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
@@ -60,6 +61,7 @@ func (v *survey) run(ctx context.Context) (err error) {
 	if l.store.Shared != nil {
 		v.Backend = BackendPostgreSQL
 	}
+	v.checkShare()
 	v.add(health.AuthorityConflict.When(l.o.EnrolmentProblem()), l.monitor.Stalled())
 	if v.Jobs, err = l.jobs.StatesOf(ctx, v.onlyJobs...); err != nil {
 		return err
@@ -101,6 +103,16 @@ func (v *survey) checkRelay(ctx context.Context) (err error) {
 		v.add(health.Lookup(f.ID).When(f.Text))
 	}
 	return nil
+}
+
+// checkShare checks the file system of an SQLite store.
+func (v *survey) checkShare() {
+	if !v.thorough || v.Backend != BackendSQLite {
+		return
+	}
+	if problem, fix := safefile.ShareWarning(v.l.o.Backups.StoreDir, "MBX_RELAY_DIR"); problem != "" {
+		v.add(health.StoreOnShare.When(problem + ": " + fix))
+	}
 }
 
 // checkStore reads counters and a bounded number of rows.

@@ -73,8 +73,10 @@ var mayImport = map[string][]string{
 	"relay/outbound/proxytest":             {}, // for tests
 	"relay/backoff":                        {},
 	"relay/safefile":                       {},
+	"relay/safefile/sharetest":             {}, // for tests
 	"relay/internal/migration":             {},
 	"relay/internal/sqlitefile":            {"relay/store/owner"},
+	"relay/internal/claim":                 {"relay/store/owner"},
 	"relay/internal/sqlitec":               {},
 	"relay/internal/sqliteos":              {},
 	"relay/internal/walvfs":                {},
@@ -122,7 +124,7 @@ var layers = [][]string{
 }
 
 // utilities are the packages that any other may import.
-var utilities = []string{"relay/store/capability", "relay/backoff", "relay/certfile", "relay/display", "relay/fault", "relay/httpserve", "relay/input", "relay/internal/migration", "relay/internal/sqlitec", "relay/internal/sqlitefile", "relay/internal/sqliteos", "relay/internal/walvfs", "relay/loopback", "relay/outbound", "relay/safefile"}
+var utilities = []string{"relay/store/capability", "relay/backoff", "relay/certfile", "relay/display", "relay/fault", "relay/httpserve", "relay/input", "relay/internal/claim", "relay/internal/migration", "relay/internal/sqlitec", "relay/internal/sqlitefile", "relay/internal/sqliteos", "relay/internal/walvfs", "relay/loopback", "relay/outbound", "relay/safefile"}
 
 func TestImportsPointOneWay(t *testing.T) {
 	out, err := exec.Command("go", "list", "-f", "{{.ImportPath}} {{join .Imports \" \"}}", module+"...").Output()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/internal/claim"
 	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
 )
 
@@ -100,14 +101,14 @@ func New(o Options) *Relay {
 var errStopped = errors.New("the relay was stopped")
 
 // Run projects until ctx ends, and then lets the current batch finish as Once does. It
-// retries every error but a failed sync of an SQLite file, which must be opened again.
+// retries every error but a failed sync or lost claim of an SQLite file, which must be opened again.
 func (r *Relay) Run(ctx context.Context) error {
 	pause := r.options.ErrorBackoff
 	for ctx.Err() == nil {
 		b, err := r.Once(ctx)
 		wait := r.options.PollInterval
 		switch {
-		case errors.Is(err, walvfs.ErrSyncFailed):
+		case errors.Is(err, walvfs.ErrSyncFailed), errors.Is(err, claim.ErrLost):
 			return err
 		case errors.Is(err, errStopped):
 			r.options.Log.Warn("evidence: the current batch did not finish before shutdown; the next relay will retry its events", "events", b.Claimed)

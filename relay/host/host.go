@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
 	"github.com/agentmbx/agentmbx/relay/host/relayclient"
+	"github.com/agentmbx/agentmbx/relay/internal/claim"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/wire"
@@ -24,10 +25,11 @@ import (
 
 // Errors about a home.
 var (
-	ErrNoHome     = hostdir.ErrNoHome                                  // the folder has not been initialised with Init
-	ErrExists     = errors.New("a host already exists in this folder") // returned by Init
-	ErrUnsafe     = homefile.ErrUnsafe                                 // other users may have created, or can read, the home or a file in it
-	ErrDaemonRuns = hostdir.ErrDaemonRuns                              // another process is the home's daemon
+	ErrNoHome       = hostdir.ErrNoHome                                  // the folder has not been initialised with Init
+	ErrExists       = errors.New("a host already exists in this folder") // returned by Init
+	ErrUnsafe       = homefile.ErrUnsafe                                 // other users may have created, or can read, the home or a file in it
+	ErrDaemonRuns   = hostdir.ErrDaemonRuns                              // another process is the home's daemon
+	ErrOtherMachine = claim.ErrInUse                                     // the home is on a network share, and another machine has it open
 )
 
 // Errors about host.db. Each message includes the next step.

@@ -37,6 +37,8 @@ var (
 		Summary: "the disk is nearly full: new mail is refused", Next: "free some space", Docs: "storage.md#the-disk-is-full"})
 	DiskLow = declare(Kind{ID: "disk-low", Severity: Notice, Shared: true, Alert: "disk-low", OwnAlert: true,
 		Summary: "free disk space is low", Next: "free some space, or enlarge the disk", Docs: "storage.md#the-disk-is-full"})
+	StoreOnShare = declare(Kind{ID: "store-on-share", Severity: Notice, Private: true,
+		Summary: "the store is on a network share", Next: "move it to a local disk and set MBX_RELAY_DIR", Docs: "storage.md#network-shares"})
 	_ = declare(Kind{ID: "store-gone", Severity: Critical, FollowsStore: true, BlocksAlerts: true,
 		Summary: "the store was moved, deleted or replaced", Next: "stop the relay, then put the store back or restore a backup", Docs: "restore.md"})
 	_ = declare(Kind{ID: "heartbeat-stale", Severity: Critical, FollowsStore: true, BlocksAlerts: true,

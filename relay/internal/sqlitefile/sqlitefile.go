@@ -15,6 +15,7 @@ import (
 	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"github.com/agentmbx/agentmbx/relay/internal/claim"
 	"github.com/agentmbx/agentmbx/relay/internal/sqliteos"
 	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
 	"github.com/agentmbx/agentmbx/relay/safefile"
@@ -46,6 +47,8 @@ type DB struct {
 }
 
 // Open opens an existing file in mode "ro" or "rw". Pragmas apply to every connection.
+// It returns claim.ErrInUse if another machine has the file open, which can take a few
+// seconds to find out.
 func Open(path, mode string, pragmas ...string) (*DB, error) {
 	return OpenURI(path, url.Values{"mode": {mode}, "_txlock": {"immediate"}, "_pragma": append([]string{
 		"busy_timeout(10000)", "synchronous(full)", "foreign_keys(on)", "trusted_schema(off)", "temp_store(memory)", "journal_size_limit(16777216)",
@@ -61,15 +64,26 @@ func OpenURI(path string, q url.Values) (*DB, error) {
 	if err != nil {
 		return nil, err
 	}
+	var claimed *claim.Claim
+	if !q.Has("immutable") { // which uses neither locks nor the WAL
+		if claimed, err = claim.Acquire(context.Background(), path); err != nil {
+			return nil, err
+		}
+	}
 	guard, err := walvfs.Watch(path)
 	if err != nil {
-		return nil, err
+		return nil, errors.Join(err, claimed.Release())
 	}
+	forget := guard.Require(claimed)
+	release := sync.OnceValue(func() error {
+		defer forget()
+		return errors.Join(guard.Release(), claimed.Release())
+	})
 	db, err := sql.Open("sqlite", uri)
 	if err != nil {
-		return nil, errors.Join(err, guard.Release())
+		return nil, errors.Join(err, release())
 	}
-	return &DB{DB: db, Guard: guard, release: sync.OnceValue(guard.Release)}, nil
+	return &DB{DB: db, Guard: guard, release: release}, nil
 }
 
 // Close closes the file. It returns an error if any sync failed while the file was open.

@@ -59,6 +59,10 @@ func openDurable(tls *libc.TLS, vfs, name, file uintptr, flags int32, outFlags u
 	} else if f.guard, _ = Watch(f.path); f.guard == nil { // it was removed just now
 		sqlitec.ToGo[closeFunc](f.parent.FxClose)(tls, file)
 		return sqlite3.SQLITE_CANTOPEN
+	} else if f.guard.claimLost() { // a new connection would reset the other machine's WAL index
+		sqlitec.ToGo[closeFunc](f.parent.FxClose)(tls, file)
+		_ = f.guard.Release() // a caller of Watch reports the failure
+		return sqlite3.SQLITE_CANTOPEN
 	}
 	if flags&sqlite3.SQLITE_OPEN_WAL != 0 {
 		f.db.wal = f
@@ -66,7 +70,7 @@ func openDurable(tls *libc.TLS, vfs, name, file uintptr, flags int32, outFlags u
 	f.methods = f.parent
 	f.methods.FxWrite, f.methods.FxTruncate = sqlitec.ToC[ioFunc](durableWrite), sqlitec.ToC[truncateFunc](durableTruncate)
 	f.methods.FxSync, f.methods.FxClose = sqlitec.ToC[syncFunc](durableSync), sqlitec.ToC[closeFunc](durableClose)
-	f.methods.FxShmLock = sqlitec.ToC[lockFunc](durableShmLock)
+	f.methods.FxShmLock, f.methods.FxShmUnmap = sqlitec.ToC[lockFunc](durableShmLock), sqlitec.ToC[unmapFunc](durableShmUnmap)
 	durableFiles.Store(file, f)
 	*methodsOf(file) = uintptr(unsafe.Pointer(&f.methods))
 	return rc
@@ -152,6 +156,9 @@ func (f *durableFile) lastError(tls *libc.TLS) error {
 func durableShmLock(tls *libc.TLS, db uintptr, first, n, flags int32) int32 {
 	const lock, unlock = sqlite3.SQLITE_SHM_EXCLUSIVE | sqlite3.SQLITE_SHM_LOCK, sqlite3.SQLITE_SHM_EXCLUSIVE | sqlite3.SQLITE_SHM_UNLOCK
 	f := durableOf(db)
+	if flags&sqlite3.SQLITE_SHM_LOCK != 0 && f.guard.claimLost() { // even a read would use an outdated index
+		return sqlite3.SQLITE_IOERR_SHMLOCK
+	}
 	f.usesShm = true
 	parentLock := sqlitec.ToGo[lockFunc](f.parent.FxShmLock)
 	if flags == unlock && first == copyLock && f.unsynced {
@@ -166,6 +173,15 @@ func durableShmLock(tls *libc.TLS, db uintptr, first, n, flags int32) int32 {
 		}
 	}
 	return rc
+}
+
+// durableShmUnmap keeps the shared memory's file if it now belongs to another machine.
+func durableShmUnmap(tls *libc.TLS, db uintptr, remove int32) int32 {
+	f := durableOf(db)
+	if f.guard.claimLost() {
+		remove = 0
+	}
+	return sqlitec.ToGo[unmapFunc](f.parent.FxShmUnmap)(tls, db, remove)
 }
 
 // rewriteWAL writes a WAL's bytes over themselves and syncs them. A sync alone would skip

@@ -16,6 +16,8 @@
 //     commits could follow frames that never reach the disk, and be lost with them.
 //   - The folder is synced before a journal or WAL is relied on and after a journal is
 //     deleted, and an error there is a failed sync.
+//   - A process whose claim on a network share was taken over stops as after a failed
+//     sync, and reads nothing more either.
 //
 // # Joined
 //
@@ -96,6 +98,7 @@ type (
 	controlFunc  = func(tls *libc.TLS, file uintptr, op int32, arg uintptr) int32
 	lockFunc     = func(tls *libc.TLS, file uintptr, first, n, flags int32) int32
 	mapFunc      = func(tls *libc.TLS, file uintptr, region, size, extend int32, out uintptr) int32
+	unmapFunc    = func(tls *libc.TLS, file uintptr, remove int32) int32
 	closeFunc    = func(tls *libc.TLS, file uintptr) int32
 )
 

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/internal/claim"
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 )
 
@@ -84,13 +85,14 @@ func (e *LockedError) Error() string {
 type Lock struct {
 	path        string
 	file        *flock.Flock
-	createdFile bool // there was no lock file before
+	createdFile bool         // there was no lock file before
+	claim       *claim.Claim // keeps other machines out of a network share, which the lock may not
 }
 
 // AcquireLock takes the lock of the store in dir and records this process in the lock file.
 // If the lock is held, it waits up to wait, and calls notify (if set) once with the holder,
 // which is zero if unknown. It returns a *LockedError on timeout, or ctx's cause if ctx
-// ends first.
+// ends first. On a network share, each attempt may take some seconds longer.
 func AcquireLock(ctx context.Context, dir string, wait time.Duration, notify func(Holder)) (*Lock, error) {
 	path := filepath.Join(dir, lockName)
 	tick := time.NewTicker(lockPoll)
@@ -102,12 +104,19 @@ func AcquireLock(ctx context.Context, dir string, wait time.Duration, notify fun
 		if err != nil {
 			return nil, err
 		}
+		var refusal error = &LockedError{Path: path, Holder: readHolder(path)}
 		if l != nil {
-			l.writeHolder(ThisProcess())
-			return l, nil
+			if l.claim, err = claim.Acquire(ctx, filepath.Join(dir, FileName)); err == nil {
+				l.writeHolder(ThisProcess())
+				return l, nil
+			}
+			if releaseErr := l.Release(); releaseErr != nil || !errors.Is(err, claim.ErrInUse) {
+				return nil, errors.Join(fmt.Errorf("lock the store: %w", err), releaseErr)
+			}
+			refusal = fmt.Errorf("the store is on a network share, and %w: %w", claim.ErrInUse, refusal)
 		}
 		if wait <= 0 {
-			return nil, &LockedError{Path: path, Holder: readHolder(path)}
+			return nil, refusal
 		}
 		if !waiting && notify != nil {
 			notify(readHolder(path))
@@ -116,7 +125,7 @@ func AcquireLock(ctx context.Context, dir string, wait time.Duration, notify fun
 		case <-ctx.Done():
 			return nil, fmt.Errorf("wait for %s: %w", path, context.Cause(ctx))
 		case <-end.C:
-			return nil, &LockedError{Path: path, Holder: readHolder(path)}
+			return nil, refusal
 		case <-tick.C:
 		}
 	}
@@ -131,14 +140,14 @@ func (l *Lock) Made() bool { return l.createdFile }
 func (l *Lock) Undo() error {
 	var err error
 	if l.createdFile {
-		err = os.Remove(l.path)
+		err = errors.Join(l.claim.Undo(), os.Remove(l.path))
 	}
 	return errors.Join(err, l.Release())
 }
 
 // Release releases the lock.
 func (l *Lock) Release() error {
-	if err := l.file.Close(); err != nil {
+	if err := errors.Join(l.claim.Release(), l.file.Close()); err != nil {
 		return fmt.Errorf("release %s: %w", l.path, err)
 	}
 	return nil
@@ -147,7 +156,8 @@ func (l *Lock) Release() error {
 // ReadHolder reports whether the lock of the store in dir is held, and by which process.
 // The Holder is zero if the lock is free or the lock file is unreadable. ReadHolder briefly
 // takes a shared lock, which does not affect a holder. A process that tries to lock at that
-// moment retries at its next poll.
+// moment retries at its next poll. On a network share, it may take some seconds to find out
+// whether another machine has the store.
 func ReadHolder(dir string) (h Holder, held bool, err error) {
 	path := filepath.Join(dir, lockName)
 	if err := checkLockFile(path); err != nil {
@@ -163,7 +173,13 @@ func ReadHolder(dir string) (h Holder, held bool, err error) {
 	case !ok:
 		return readHolder(path), true, f.Close()
 	}
-	return Holder{}, false, f.Close()
+	if err := f.Close(); err != nil {
+		return Holder{}, false, err
+	}
+	if held, err = claim.InUse(context.Background(), filepath.Join(dir, FileName)); !held {
+		return Holder{}, false, err
+	}
+	return readHolder(path), true, nil
 }
 
 // tryLock takes the lock at path, or returns nil if another process holds it.

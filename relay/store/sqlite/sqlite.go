@@ -13,6 +13,7 @@ import (
 
 	driverpkg "modernc.org/sqlite"
 
+	"github.com/agentmbx/agentmbx/relay/internal/claim"
 	"github.com/agentmbx/agentmbx/relay/internal/sqlitefile"
 	"github.com/agentmbx/agentmbx/relay/internal/walvfs"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -169,6 +170,7 @@ func (s *Store) openDatabase(ctx context.Context, o Options) (err error) {
 	if s.guard, err = walvfs.Watch(s.path); err != nil {
 		return err
 	}
+	s.guard.Require(s.lock.claim) // the guard ends with the store
 	if s.writer.conn, err = openWriter(s.path, s.space.walPages()); err != nil {
 		return err
 	}
@@ -269,7 +271,7 @@ func (s *Store) createFile(o Options) error {
 
 // isForeignEntry reports whether e is not a file that a relay creates before its store.
 func isForeignEntry(e os.DirEntry) bool {
-	return !slices.Contains([]string{"relay.key", "relay.lock", "agentmbx.yaml", "lost+found"}, e.Name())
+	return !slices.Contains([]string{"relay.key", "relay.lock", claim.FolderName(FileName), "agentmbx.yaml", "lost+found"}, e.Name())
 }
 
 // prepareDir creates the store folder. It restricts an existing folder to mode 0700 only if
@@ -328,8 +330,9 @@ func (s *Store) fileReplaced() bool {
 // Dir returns the store's folder.
 func (s *Store) Dir() string { return s.dir }
 
-// WaitForFailure returns an error as soon as the disk fails a sync, or nil when ctx ends.
-// The store refuses every write from then on. Close it: the next Open recovers it.
+// WaitForFailure returns an error as soon as the disk fails a sync or another machine takes
+// the store over, or nil when ctx ends. The store refuses every write from then on. Close it:
+// the next Open recovers it.
 func (s *Store) WaitForFailure(ctx context.Context) error { return s.guard.Wait(ctx) }
 
 // Close finishes the running calls, closes the database and releases the lock. It returns

@@ -17,6 +17,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/railway"
 	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/postgres"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
@@ -48,6 +49,9 @@ func Open(ctx context.Context, e cmdutil.Streams, s config.Settings, reportProgr
 func openSQLite(ctx context.Context, e cmdutil.Streams, s config.Settings, reportProgress func(string), committed func(sqlite.Commit), log *slog.Logger) (_ Store, key wire.PrivateKey, source string, err error) {
 	if err := sqlite.MakeFolder(s.StoreDir); err != nil {
 		return nil, key, "", err
+	}
+	if problem, fix := safefile.ShareWarning(s.StoreDir, "MBX_RELAY_DIR"); problem != "" {
+		log.Warn("the store is not on a local disk", "problem", problem, "fix", fix)
 	}
 	o := sqlite.Options{Dir: s.StoreDir, LockWait: lockWait, Log: log, Waiting: func(h sqlite.Holder) {
 		reportProgress("another process has the store locked; waiting for it to exit")

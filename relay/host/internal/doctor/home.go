@@ -13,6 +13,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdb"
 	"github.com/agentmbx/agentmbx/relay/host/internal/hostdir"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 // Thresholds for the free space on the home's disk, in bytes.
@@ -116,6 +117,9 @@ func (c *checker) checkKeys() {
 }
 
 func (c *checker) checkDisk() {
+	if problem, fix := safefile.ShareWarning(c.opts.Home, "MBX_HOME"); problem != "" {
+		c.warn("share", problem, fix)
+	}
 	free, err := c.opts.FreeBytes(c.opts.Home)
 	switch {
 	case err != nil:

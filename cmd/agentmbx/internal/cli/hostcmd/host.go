@@ -120,7 +120,7 @@ func hostError(err error) error {
 	}{
 		{cmdutil.CodeNotFound, []error{host.ErrNoHome, account.ErrNoRecord, host.ErrNoPeer, host.ErrNoRelay, host.ErrNoMessage, host.ErrNotQuarantined}},
 		{cmdutil.CodeUsage, []error{host.ErrBadMail, host.ErrBadName, host.ErrBadRelayKey, host.ErrBadTokenLife, host.ErrBadLinkLife, wire.ErrBadToken}},
-		{cmdutil.CodeRefused, []error{host.ErrUnsafe, host.ErrExists, host.ErrDaemonRuns, host.ErrTaken, host.ErrPairRefused, host.ErrUnproven,
+		{cmdutil.CodeRefused, []error{host.ErrUnsafe, host.ErrExists, host.ErrDaemonRuns, host.ErrOtherMachine, host.ErrTaken, host.ErrPairRefused, host.ErrUnproven,
 			host.ErrTooManyOpen, host.ErrForeignDB, host.ErrNewerDB, host.ErrNotEnrolled, host.ErrLinkRefused, host.ErrOtherRelay, host.ErrTooManyLinks}},
 	} {
 		for _, target := range c.targets {

@@ -62,8 +62,8 @@ The default name is one of those; any other name gets a warning.`,
 }
 
 // createHost creates a host in o.Home. An empty name is derived from the machine's hostname.
-// It warns on e.Err if 0.5.x hosts would refuse the name, and returns host.ErrExists, without
-// changing anything, if the home already has a host.
+// It warns on e.Err if 0.5.x hosts would refuse the name or the home is on a network share. It
+// returns host.ErrExists, without changing anything, if the home already has a host.
 func createHost(ctx context.Context, e cmdutil.Streams, o host.Options, name string) error {
 	if name == "" {
 		machine, err := os.Hostname()
@@ -77,6 +77,7 @@ func createHost(ctx context.Context, e cmdutil.Streams, o host.Options, name str
 	if err := host.Init(ctx, o, name); err != nil {
 		return err
 	}
+	cmdutil.WarnOfShare(e, o.Home, "MBX_HOME")
 	if !wire.ValidAgentName(name) { // 0.5.x applies the rule for agent names to hosts too
 		fmt.Fprintf(e.Err, "warning: AgentMBX 0.5.x hosts cannot pair with a host named %s: they accept only 2 to 40 lower-case letters, digits or dashes\n", name)
 	}

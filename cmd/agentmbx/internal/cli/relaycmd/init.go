@@ -53,6 +53,9 @@ is 3 if the relay is already set up differently or has a store, and 5 if a test 
 		if err := refuseExisting(ctx, s); err != nil {
 			return nil, err
 		}
+		if s.DatabaseURL == "" {
+			cmdutil.WarnOfShare(e, s.StoreDir, "MBX_RELAY_DIR")
+		}
 		if err := q.askAll(ctx); err != nil {
 			return nil, err
 		}

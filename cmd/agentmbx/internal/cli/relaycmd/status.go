@@ -283,13 +283,19 @@ func printAuthority(w io.Writer, st *admin.Status) {
 	}
 }
 
-// PrintDisk prints the store's size and, unless it is a database server's, the free space.
+// PrintDisk prints the store's size and, unless it is a database server's, the free space
+// and any warning about a network share.
 func PrintDisk(w io.Writer, st *admin.Status) {
 	if st.Backend == admin.BackendPostgreSQL {
 		fmt.Fprintf(w, "disk\t%s of data; free space is unknown\n", display.Size(st.Store.Data))
 		return
 	}
 	fmt.Fprintf(w, "disk\t%s of data, %s of log, %s free\n", display.Size(st.Store.Data), display.Size(st.Store.Log), display.Size(st.Store.Free))
+	for _, c := range st.Conditions {
+		if c.ID == "store-on-share" {
+			fmt.Fprintf(w, "notice\t%s\n", display.Line(c.Text))
+		}
+	}
 }
 
 // PrintIssuer prints the state of the accounts issuer's keys, if there is an issuer.
