@@ -231,7 +231,7 @@ func TestEverySyncIsFull(t *testing.T) {
 		run(t, writer, "PRAGMA wal_checkpoint") // partial, so only this package syncs it
 
 		disk = &lossyDisk{dir: d.afterPowerCut(t), files: map[string]*storedFile{}, syncFlags: d.syncFlags}
-		openDB(t, filepath.Join(disk.dir, "a.db"), options) // recovery rewrites the WAL
+		recovered := openDB(t, filepath.Join(disk.dir, "a.db"), options) // recovery rewrites the WAL
 		for i, flags := range disk.syncFlags {
 			if flags&0x0f != sqlite3.SQLITE_SYNC_FULL {
 				t.Errorf("%s: sync %d has flags %#x; want SQLITE_SYNC_FULL", vfs, i, flags)
@@ -241,7 +241,7 @@ func TestEverySyncIsFull(t *testing.T) {
 			t.Errorf("%s: recovery made no sync", vfs)
 		}
 		run(t, reader, "COMMIT")
-		if err := errors.Join(writer.Close(), reader.Close()); err != nil {
+		if err := errors.Join(writer.Close(), reader.Close(), recovered.Close()); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -25,19 +25,19 @@ func twoMachines(t *testing.T) (first, second string) {
 // sharedHome returns one host as two machines see it.
 func sharedHome(t *testing.T) (first, second *homeDir) {
 	a, b := twoMachines(t)
-	wantOutput(t, 0, "local disk and set MBX_HOME", "init", "--name", "cluster", "--home", a)
+	wantCodeAndText(t, 0, "local disk and set MBX_HOME", "init", "--name", "cluster", "--home", a)
 	return &homeDir{t: t, name: "cluster", dir: a}, &homeDir{t: t, name: "cluster", dir: b}
 }
 
-func wantOutput(t *testing.T, code int, text string, args ...string) {
+func wantCodeAndText(t *testing.T, code int, text string, args ...string) {
 	t.Helper()
 	if got, stdout, stderr := command(t, nil, args...); got != code || !strings.Contains(stdout+stderr, text) {
 		t.Fatalf("%q: got exit code %d, %s%s; want %d and %q", args, got, stdout, stderr, code, text)
 	}
 }
 
-// wantMail requires an intact home whose inbox has exactly the given messages.
-func wantMail(t *testing.T, h *homeDir, ids []string) {
+// wantIntactInbox requires an intact home whose inbox has exactly the given messages.
+func wantIntactInbox(t *testing.T, h *homeDir, ids []string) {
 	t.Helper()
 	inbox := h.run("inbox", "--all", "--limit", "1000", "--json")
 	for _, id := range ids {
@@ -48,7 +48,7 @@ func wantMail(t *testing.T, h *homeDir, ids []string) {
 	if got := strings.Count(inbox, `"subject"`); got != len(ids) {
 		t.Errorf("got %d messages; want %d", got, len(ids))
 	}
-	wantOutput(t, 0, "passed the integrity check", "doctor", "--home", h.dir)
+	wantCodeAndText(t, 0, "passed the integrity check", "doctor", "--home", h.dir)
 }
 
 func mustSendToSelf(t *testing.T, h *homeDir) string {
@@ -63,19 +63,19 @@ func mustSendToSelf(t *testing.T, h *homeDir) string {
 func TestSharedHomeRefusesSecondMachine(t *testing.T) {
 	t.Parallel()
 	first, second := sharedHome(t)
-	wantOutput(t, 0, "local disk and set MBX_HOME", "doctor", "--home", first.dir)
+	wantCodeAndText(t, 0, "local disk and set MBX_HOME", "doctor", "--home", first.dir)
 	first.start("--no-lan")
 	sent := []string{mustSendToSelf(t, first)}
-	wantOutput(t, 3, "another machine is using it", "send", "owner", "--subject", "refused", "--body", "x", "--home", second.dir)
-	wantOutput(t, 3, "another machine is using it", "daemon", "--no-lan", "--home", second.dir)
-	wantOutput(t, 5, "another machine is using it", "doctor", "--home", second.dir)
+	wantCodeAndText(t, 3, "another machine is using it", "send", "owner", "--subject", "refused", "--body", "x", "--home", second.dir)
+	wantCodeAndText(t, 3, "another machine is using it", "daemon", "--no-lan", "--home", second.dir)
+	wantCodeAndText(t, 5, "another machine is using it", "doctor", "--home", second.dir)
 	sent = append(sent, mustSendToSelf(t, first))
 
 	first.daemon.kill()
 	second.start("--no-lan")
 	sent = append(sent, mustSendToSelf(t, second))
 	second.stopDaemon()
-	wantMail(t, first, sent)
+	wantIntactInbox(t, first, sent)
 }
 
 func TestSharedHomeKeepsMailOfCompetingMachines(t *testing.T) {
@@ -99,7 +99,7 @@ func TestSharedHomeKeepsMailOfCompetingMachines(t *testing.T) {
 		})
 	}
 	group.Wait()
-	wantMail(t, second, append(sent, mustSendToSelf(t, first)))
+	wantIntactInbox(t, second, append(sent, mustSendToSelf(t, first)))
 }
 
 // A paused daemon is like a laptop that sleeps. It wakes with an outdated view of the WAL.
@@ -125,20 +125,20 @@ func TestSharedHomeStopsMachineThatWasReplaced(t *testing.T) {
 	}
 	sent = append(sent, mustSendToSelf(t, second))
 	second.daemon.kill()
-	wantMail(t, second, sent)
+	wantIntactInbox(t, second, sent)
 }
 
 func TestSharedStore(t *testing.T) {
 	t.Parallel()
 	first, second := twoMachines(t)
 	const warning = "local disk and set MBX_RELAY_DIR"
-	wantOutput(t, 0, warning, "relay", "init", "--public-url", "http://127.0.0.1:7374", "--dry-run", "--store-dir", first)
+	wantCodeAndText(t, 0, warning, "relay", "init", "--public-url", "http://127.0.0.1:7374", "--dry-run", "--store-dir", first)
 	p := serve(t, first)
 	await(t, "the relay logs the warning", func() bool { return strings.Contains(p.stderr.String(), warning) })
-	wantOutput(t, 0, warning, "relay", "status", "--store-dir", first)
-	wantOutput(t, 0, `"store-on-share"`, "relay", "status", "--json", "--store-dir", first)
-	wantOutput(t, 3, "another machine is using it", "relay", "backup", "--store-dir", second)
-	wantOutput(t, 5, fmt.Sprint("pid ", p.cmd.Process.Pid), "relay", "status", "--store-dir", second)
+	wantCodeAndText(t, 0, warning, "relay", "status", "--store-dir", first)
+	wantCodeAndText(t, 0, `"store-on-share"`, "relay", "status", "--json", "--store-dir", first)
+	wantCodeAndText(t, 3, "another machine is using it", "relay", "backup", "--store-dir", second)
+	wantCodeAndText(t, 5, fmt.Sprint("pid ", p.cmd.Process.Pid), "relay", "status", "--store-dir", second)
 
 	next, stdout := start(t, second)
 	await(t, "the second relay waits", func() bool { return strings.Contains(next.stderr.String(), "waiting for it to exit") })

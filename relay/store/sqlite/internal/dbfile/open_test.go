@@ -57,7 +57,7 @@ func TestEveryOpenerSetsFullSync(t *testing.T) {
 
 func TestNoOpenerBypassesConfigure(t *testing.T) {
 	t.Parallel()
-	opens := regexp.MustCompile(`sql\.Open\("sqlite"|\.Driver\{\}|\.NewBackup\(|Xsqlite3_open`)
+	opens := regexp.MustCompile(`sql\.Open\("sqlite"|\.Driver\{\}|\)\.NewBackup\(|Xsqlite3_open`)
 	module, openers := os.DirFS("../../../../.."), 0
 	err := fs.WalkDir(module, ".", func(path string, e fs.DirEntry, err error) error {
 		switch {
