@@ -130,10 +130,10 @@ func acquire(ctx context.Context, f folder, self holder) (*Claim, error) {
 			return nil, err
 		}
 	}
-	if err := errors.Join(f.removeAbandoned(self), f.refreshDatabase()); err != nil {
-		return nil, errors.Join(err, f.remove(self))
-	}
 	c.startRenewing()
+	if err := errors.Join(f.removeAbandoned(self), f.refreshDatabase(ctx)); err != nil {
+		return nil, errors.Join(err, c.Release())
+	}
 	return c, nil
 }
 

@@ -240,11 +240,20 @@ func (f folder) olderBy(h, self holder) time.Duration {
 	return ours.ModTime().Sub(theirs.ModTime())
 }
 
-// refreshDatabase drops the sizes that this machine cached while another was writing. With an
-// old size, SQLite would miss the end of the WAL.
-func (f folder) refreshDatabase() error {
+// refreshDatabase drops what this machine cached while another was writing. With an old size,
+// SQLite would miss the end of the WAL. With the name of a removed file, it could not create
+// a new one, so that must leave the cache first.
+func (f folder) refreshDatabase(ctx context.Context) error {
+	began := time.Now()
 	for _, suffix := range []string{"", "-wal", "-shm"} {
-		if err := refresh(f.database + suffix); err != nil && !isGone(err) {
+		path := f.database + suffix
+		err := refresh(path)
+		for isGone(err) && nameIsCached(path) && time.Since(began) < expiry {
+			if err = pause(ctx, pollEvery); err == nil {
+				err = refresh(path)
+			}
+		}
+		if err != nil && !isGone(err) {
 			return err
 		}
 	}

@@ -14,5 +14,7 @@ func bootID() string {
 // pidNamespace is constant, because macOS has only one.
 func pidNamespace() string { return "0" }
 
-// refresh does nothing: macOS has no call for it, and its shares revalidate a file on open.
+// refresh does nothing: macOS has no call for it.
 func refresh(string) error { return nil }
+
+func nameIsCached(string) bool { return false }

@@ -40,3 +40,10 @@ func refresh(path string) error {
 		}
 	}
 }
+
+// nameIsCached reports whether the kernel still resolves path. O_PATH does not ask the server
+// to open the file, and closing such a descriptor drops no locks.
+func nameIsCached(path string) bool {
+	fd, err := unix.Open(path, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	return err == nil && unix.Close(fd) == nil
+}

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/agentmbx/agentmbx/relay/safefile/sharetest"
 )
 
 func TestFullOrReadOnlyDisk(t *testing.T) {
@@ -39,4 +41,24 @@ func TestFullOrReadOnlyDisk(t *testing.T) {
 		time.Sleep(time.Minute)
 		must(t, reader.Check())
 	})
+}
+
+func TestAcquireSeesWhatAnotherMachineWrote(t *testing.T) {
+	disk := t.TempDir()
+	mount, _ := sharetest.Mount(t, disk)
+	here, there := filepath.Join(mount, "a.db"), filepath.Join(disk, "a.db")
+	for _, suffix := range []string{"", "-wal"} {
+		must(t, os.WriteFile(there+suffix, nil, 0o600))
+		_, err := os.Stat(here + suffix) // the kernel caches the result
+		must(t, err)
+	}
+	must(t, errors.Join(os.WriteFile(there, []byte("new"), 0o600), os.Remove(there+"-wal")))
+
+	c, err := Acquire(t.Context(), here)
+	must(t, err)
+	defer func() { must(t, c.Release()) }()
+	if st, err := os.Stat(here); err != nil || st.Size() != 3 {
+		t.Errorf("got %+v, %v; want the new size", st, err)
+	}
+	must(t, os.WriteFile(here+"-wal", nil, 0o600))
 }
