@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"os/user"
+	"regexp"
 )
 
 // IsTerminal reports whether w is a terminal whose lines can be written over.
@@ -18,13 +19,35 @@ func IsTerminal(w io.Writer) bool {
 	return err == nil && fi.Mode()&os.ModeCharDevice != 0
 }
 
-// Actor identifies the user of a command in the relay log.
+// ServiceUser is the user in docs/install/agentmbx-relay.service.
+const ServiceUser = "agentmbx-relay"
+
+// Actor identifies the user of a command in the relay log, as in "cli:ann" or "cli:root sudo:ann".
 func Actor() string {
 	name := fmt.Sprintf("uid %d", os.Getuid())
 	if u, err := user.Current(); err == nil {
 		name = u.Username
 	}
-	return "cli:" + name
+	return actorName(name, os.Getuid(), os.Getenv("SUDO_USER"))
+}
+
+// sudoUserName allows no space or colon, so a name cannot imitate another part of an actor.
+var sudoUserName = regexp.MustCompile(`^[\pL\pN_.@$\\-]+$`)
+
+// maxSudoUser leaves room in an actor for a token's name and an address.
+const maxSudoUser = 48
+
+// actorName adds the user who ran sudo. Anyone can set SUDO_USER, so it never replaces the
+// real user, and counts only for the two users that operators become.
+func actorName(user string, uid int, sudoUser string) string {
+	actor := "cli:" + user
+	if uid != 0 && user != ServiceUser {
+		return actor
+	}
+	if sudoUser == user || len(sudoUser) > maxSudoUser || !sudoUserName.MatchString(sudoUser) {
+		return actor
+	}
+	return actor + " sudo:" + sudoUser
 }
 
 // Interactive reports whether the input may be a terminal.
