@@ -153,7 +153,7 @@ func (r *Relay) checkCapabilities(v store.Reader) error {
 
 // ErrDetached means that an operation requires a running relay, or the relay's key, and
 // was called on a relay from [Detached].
-var ErrDetached = errors.New("this requires a running relay: start one with agentmbx relay serve")
+var ErrDetached = errors.New("this requires a running relay")
 
 // Detached returns a Relay for admin commands on a store that no relay is serving.
 // Without o.Key, it supports only operations that sign nothing. It writes no heartbeat,

@@ -127,7 +127,7 @@ func (m app) drawBody(w, h int) string {
 	case t.loadedAt.IsZero() && m.relay.disconnected:
 		lines := []string{"", "  Waiting for a relay to respond at", "  " + m.options.Where}
 		if m.storeDir != "" {
-			lines = append(lines, "", "  Start one with:", "  agentmbx relay serve --store-dir "+m.storeDir)
+			lines = append(lines, "", "  Start one with:", "  "+m.options.StartCommand(m.storeDir))
 		}
 		if len(m.contexts) > 1 {
 			lines = append(lines, "", "  :ctx lists the other relays.")

@@ -75,6 +75,9 @@ type Options struct {
 	Context  string    // the name of the context that Service belongs to; may be empty
 	Contexts []Context // the relays that ":ctx" lists and switches to
 
+	// StartCommand returns the command that starts the relay of a store; nil means "relay serve".
+	StartCommand func(storeDir string) string
+
 	screens         []screenSpec // nil means registeredScreens()
 	copyToClipboard func(s string)
 	schedule        func(time.Duration, func(time.Time) tea.Msg) tea.Cmd
@@ -109,6 +112,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.Unsent == nil {
 		o.Unsent = func(error) bool { return false }
+	}
+	if o.StartCommand == nil {
+		o.StartCommand = func(storeDir string) string { return "agentmbx relay serve --store-dir " + storeDir }
 	}
 	o.Refresh = max(MinRefresh, min(MaxRefresh, cmp.Or(o.Refresh, DefaultRefresh)))
 	return o

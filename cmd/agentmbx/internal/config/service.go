@@ -12,13 +12,14 @@ import (
 	"strconv"
 	"syscall"
 
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/relay/input"
 	"github.com/agentmbx/agentmbx/relay/safefile"
 )
 
 // The names in docs/install/agentmbx-relay.service.
 const (
-	serviceUser     = "agentmbx-relay"
+	serviceUser     = cmdutil.ServiceUser
 	serviceStoreDir = "/var/lib/agentmbx-relay"
 	serviceEnvFile  = "/etc/agentmbx/relay.env"
 )
@@ -35,7 +36,16 @@ type service struct {
 
 // findService returns the installed service, or nil. Only root can read its variables.
 func findService() *service {
-	if _, err := os.Stat(filepath.Dir(serviceEnvFile)); err != nil || os.Geteuid() != 0 {
+	if os.Geteuid() != 0 {
+		return nil
+	}
+	return installedService()
+}
+
+// installedService is findService for any user. It assumes the default store's folder if the
+// environment file is unreadable.
+func installedService() *service {
+	if _, err := os.Stat(filepath.Dir(serviceEnvFile)); err != nil {
 		return nil
 	}
 	u, err := user.Lookup(serviceUser)
@@ -120,6 +130,19 @@ func (r *Reader) BecomeServiceUser() error {
 		return fmt.Errorf("switch to the user %s: %w", serviceUser, err)
 	}
 	return nil
+}
+
+// StartCommand returns the command that starts the relay of these settings, for use in hints.
+func (s Settings) StartCommand() string { return s.startCommand(installedService()) }
+
+func (s Settings) startCommand(installed *service) string {
+	switch {
+	case installed != nil && installed.storeDir == filepath.Clean(s.StoreDir):
+		return "sudo systemctl start agentmbx-relay"
+	case s.DatabaseURL != "":
+		return "agentmbx relay serve"
+	}
+	return "agentmbx relay serve --store-dir " + input.ShellQuote(s.StoreDir)
 }
 
 // ServiceHint returns how a user other than root reaches the installed service, or "".

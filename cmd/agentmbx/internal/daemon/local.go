@@ -183,7 +183,11 @@ func WithService(ctx context.Context, e cmdutil.Streams, s config.Settings, fn f
 			return fn(c)
 		}
 		err := fn(local)
-		if s.DatabaseURL != "" && errors.Is(err, relay.ErrDetached) {
+		if !errors.Is(err, relay.ErrDetached) {
+			return err
+		}
+		err = fmt.Errorf("%w: start one with %s", err, s.StartCommand())
+		if s.DatabaseURL != "" {
 			return fmt.Errorf("%w; if replicas are running, run this command on a replica's machine, or pass its --url", err)
 		}
 		return err

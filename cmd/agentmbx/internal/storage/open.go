@@ -151,7 +151,7 @@ func OpenExisting(ctx context.Context, s config.Settings) (*sqlite.Store, error)
 	}
 	st, err := sqlite.Open(ctx, o)
 	if errors.Is(err, sqlite.ErrNoStore) {
-		err = fmt.Errorf("%s: %w; %s%s; for a new relay, run: agentmbx relay serve --store-dir %s", dir, sqlite.ErrNoStore, config.ServiceHint(), storeLostHint, dir)
+		err = fmt.Errorf("%s: %w; %s%s; for a new relay, run: %s", dir, sqlite.ErrNoStore, config.ServiceHint(), storeLostHint, s.StartCommand())
 	}
 	return st, WithExitCode(err)
 }

@@ -98,14 +98,14 @@ func Rekey(ctx context.Context, e cmdutil.Streams, s config.Settings, o RekeyOpt
 	}
 	if f.Rekeyed, err = st.RekeyThen(ctx, current, next, time.Now(), cmdutil.Actor(), o.Reason, recordRekey(s)); errors.Is(err, store.ErrUnknownOutcome) {
 		// The open store still shows the old key, but recovery may find the commit in the WAL.
-		return f, fmt.Errorf("%w; keep both keys: the next agentmbx relay serve or rekey shows which one the store has", err)
+		return f, fmt.Errorf("%w; keep both keys: the next start or rekey shows which one the store has", err)
 	} else if err != nil {
 		return f, errors.Join(err, undoStagedKey(st, s.StoreDir))
 	}
 	o.Step("bound")
 	if f.OldKey, err = relay.KeepOldKey(s.StoreDir, next.Public()); err != nil {
-		return f, fmt.Errorf("the store now has the key %s, but the old key file could not be saved: %w; fix that, then run agentmbx relay serve",
-			f.To, err)
+		return f, fmt.Errorf("the store now has the key %s, but the old key file could not be saved: %w; fix that, then run %s",
+			f.To, err, s.StartCommand())
 	}
 	o.Step("kept")
 	if inFile {

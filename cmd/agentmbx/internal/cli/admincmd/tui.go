@@ -62,6 +62,7 @@ func (o tuiOptions) runTUI(ctx context.Context, e cmdutil.Streams, at *connect.T
 		t := o.forService(d.Service)
 		t.Where, t.StoreDir, t.In, t.Out = d.Where, d.StoreDir, cmdutil.RawInput(e.In), e.Out
 		t.Context, t.Contexts = at.Context(), tuiContexts()
+		t.StartCommand = func(dir string) string { return config.Settings{StoreDir: dir}.StartCommand() }
 		t.Colour, t.ASCII = tui.Terminal(os.Getenv)
 		return tui.Run(ctx, t)
 	})

@@ -123,10 +123,10 @@ func printRestore(e cmdutil.Streams, s config.Settings, r backup.RestoreReceipt,
 	if r.Undo != "" {
 		fmt.Fprintf(w, "to go back\t%s\n", cmdutil.Printable(r.Undo))
 	}
-	next := "start the relay, which takes a backup immediately: agentmbx relay serve"
+	next := "start the relay, which takes a backup immediately: " + s.StartCommand()
 	if o.KeyLost {
-		next = "replace the lost key: agentmbx relay rekey"
+		next = "replace the lost key: agentmbx relay rekey --store-dir " + s.StoreDir
 	}
-	fmt.Fprintf(w, "next\t%s --store-dir %s\n", next, cmdutil.Printable(s.StoreDir))
+	fmt.Fprintf(w, "next\t%s\n", cmdutil.Printable(next))
 	return w.Flush()
 }

@@ -64,7 +64,7 @@ func printImport(e cmdutil.Streams, f storage.ImportResult) error {
 	for _, warning := range f.Warnings {
 		fmt.Fprintf(w, "WARNING\t%s\n", cmdutil.Printable(warning))
 	}
-	next := "agentmbx relay serve --store-dir " + f.Dir
+	next := config.Settings{StoreDir: f.Dir}.StartCommand()
 	if f.DryRun {
 		next = "run the command without --dry-run"
 	}

@@ -94,15 +94,16 @@ func printMigration(e cmdutil.Streams, r storage.MigrateResult) error {
 		return w.Flush()
 	}
 	row("source", "set aside as %s", r.SetAside)
+	start := config.Settings{StoreDir: r.Dir}.StartCommand()
 	switch {
 	case r.To == storage.ToSQLite:
 		row("next", "unset %s and MBX_RELAY_DATABASE_DIRECT_URL, keep the key in %s,", config.EnvDatabaseURL, r.KeySource)
-		row("", "and run agentmbx relay serve --store-dir %s", r.Dir)
+		row("", "and run %s", start)
 	case r.KeySource == "MBX_RELAY_KEY":
-		row("next", "run agentmbx relay serve with %s and MBX_RELAY_KEY set", config.EnvDatabaseURL)
+		row("next", "set %s and MBX_RELAY_KEY, and run %s", config.EnvDatabaseURL, start)
 	default:
 		row("next", "set MBX_RELAY_KEY to the contents of %s,", r.KeySource)
-		row("", "and run agentmbx relay serve with it and %s", config.EnvDatabaseURL)
+		row("", "set %s, and run %s", config.EnvDatabaseURL, start)
 	}
 	row("to go back", "stop the relay and run agentmbx relay migrate --to %s --store-dir %s", back, r.Dir)
 	return w.Flush()

@@ -118,7 +118,7 @@ func printRekey(e cmdutil.Streams, s config.Settings, f storage.RekeyResult) err
 	for _, warning := range f.Warnings {
 		fmt.Fprintf(w, "WARNING\t%s\n", cmdutil.Printable(warning))
 	}
-	fmt.Fprintf(w, "next\tagentmbx relay serve --store-dir %s\n", s.StoreDir)
+	fmt.Fprintf(w, "next\t%s\n", s.StartCommand())
 	fmt.Fprintf(w, "on each host\t%s\n", f.Confirm)
 	return w.Flush()
 }

@@ -200,17 +200,17 @@ func statusProblem(ctx context.Context, s config.Settings, f StatusOutput) error
 	switch {
 	case f.noStore && s.DatabaseURL != "":
 		return errors.New("no replica is running on this database, and it has no store: check " + config.EnvDatabaseURL +
-			"; if the store was lost, stop all replicas and restore a backup; for a new relay, run agentmbx relay serve")
+			"; if the store was lost, stop all replicas and restore a backup; for a new relay, run " + s.StartCommand())
 	case !f.Running && s.DatabaseURL != "":
-		return errors.New("no replica is running on this database; start one with: agentmbx relay serve")
+		return errors.New("no replica is running on this database; start one with: " + s.StartCommand())
 	case !f.Running:
 		if h, held, err := sqlite.ReadHolder(s.StoreDir); err == nil && held {
 			return fmt.Errorf("the store is locked by a process that does not respond on the admin socket: %s; wait if it is starting, or restart it if admin.sock was removed", h)
 		}
 		if exists, err := sqlite.Exists(s.StoreDir); err == nil && !exists {
-			return fmt.Errorf("%w: %s has no store; %sif it was lost, see agentmbx relay restore -h; otherwise start one with: agentmbx relay serve --store-dir %[2]s", api.ErrNotRunning, s.StoreDir, config.ServiceHint())
+			return fmt.Errorf("%w: %s has no store; %sif it was lost, see agentmbx relay restore -h; otherwise start one with: %s", api.ErrNotRunning, s.StoreDir, config.ServiceHint(), s.StartCommand())
 		}
-		return fmt.Errorf("%w: %s; start one with: agentmbx relay serve --store-dir %s", api.ErrNotRunning, s.StoreDir, s.StoreDir)
+		return fmt.Errorf("%w: %s; start one with: %s", api.ErrNotRunning, s.StoreDir, s.StartCommand())
 	case !f.Healthy:
 		return errors.New(f.problems()[0])
 	}
