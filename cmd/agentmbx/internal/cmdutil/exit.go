@@ -89,6 +89,8 @@ func AddressError(err error, setting string) error {
 		return fmt.Errorf("%w: this machine has no such address: choose another %s", err, setting)
 	case errors.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("%w: stop the process that is using it, or choose another %s", err, setting)
+	case errors.Is(err, syscall.EACCES):
+		return fmt.Errorf("%w: a port below 1024 requires the capability CAP_NET_BIND_SERVICE: grant it, or choose another %s", err, setting)
 	}
 	return fmt.Errorf("%w: choose another %s", err, setting)
 }

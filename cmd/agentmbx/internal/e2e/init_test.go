@@ -151,13 +151,22 @@ func TestRelayInitRefusesBadInput(t *testing.T) {
 
 func TestRelayInitChoosesTheListener(t *testing.T) {
 	t.Parallel()
+	cert, key := newCertificate(t)
+	tls := " --tls-cert " + cert + " --tls-key " + key
 	for flags, want := range map[string]string{
-		"https://relay.example":                       "127.0.0.1:7374",
-		"https://relay.example:8443":                  "127.0.0.1:7374",
-		"http://relay.example:8080 --trust-proxy=xff": "127.0.0.1:7374",
-		"http://192.0.2.1:8080":                       "0.0.0.0:8080",
-		"http://192.0.2.1:8080 --port 9":              "0.0.0.0:9",
-		"http://localhost:8080":                       "127.0.0.1:8080",
+		"https://relay.example" + tls:                   "0.0.0.0:443",
+		"https://relay.example/mail" + tls:              "0.0.0.0:443",
+		"https://relay.example:8443" + tls:              "0.0.0.0:8443",
+		"https://[2001:db8::1]" + tls:                   "[::]:443",
+		"https://localhost" + tls:                       "127.0.0.1:443",
+		"https://relay.example --port 8443" + tls:       "0.0.0.0:8443",
+		"https://relay.example --trust-proxy=xff" + tls: "127.0.0.1:7374",
+		"https://relay.example":                         "127.0.0.1:7374",
+		"https://relay.example:8443":                    "127.0.0.1:7374",
+		"http://relay.example:8080 --trust-proxy=xff":   "127.0.0.1:7374",
+		"http://192.0.2.1:8080":                         "0.0.0.0:8080",
+		"http://192.0.2.1:8080 --port 9":                "0.0.0.0:9",
+		"http://localhost:8080":                         "127.0.0.1:8080",
 	} {
 		got := newOperator(t).run(nil, append([]string{"init", "--json", "--public-url"}, strings.Fields(flags)...)...)
 		if listen := decode[struct{ Listen string }](t, got).Listen; listen != want {

@@ -1,6 +1,7 @@
 package relaycmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,7 +38,8 @@ and the other operator commands then need no variables.
 On a terminal and without --public-url, it asks for the public URL, a bucket and an alert
 channel. It also saves every setting in the environment. Give the bucket's credentials in
 AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or their _FILE forms, and a Telegram or email
-channel in MBX_ALERTS. For an http URL with a port, the relay listens on that port.
+channel in MBX_ALERTS. For an http URL with a port, or an https URL with --tls-cert, the
+relay listens on the URL's port.
 
 The keys are saved in agentmbx.env in the store's folder or, for the installed service, in
 /etc/agentmbx/relay.env. No file is replaced, so a failed run can be repeated. The exit code
@@ -88,6 +90,7 @@ type initResult struct {
 	Files       []string              `json:"files"`
 	Save        string                `json:"save"` // the file to copy elsewhere
 	Next        []string              `json:"next"` // commands
+	Warning     string                `json:"warning,omitempty"`
 }
 
 // initRelay completes, checks and saves the settings. It writes nothing until every check has passed.
@@ -123,6 +126,9 @@ func initRelay(ctx context.Context, r *config.Reader, dryRun bool) (*cmdutil.Res
 		return nil, err
 	}
 	out.Next = nextCommands(r, s)
+	if err := checkAsService(r, s); err != nil {
+		out.Warning = "the service cannot start until you fix this for the user " + cmdutil.ServiceUser + ": " + cmdutil.OneLine(err)
+	}
 	return cmdutil.Lines(out, out.lines(s)...), nil
 }
 
@@ -156,19 +162,49 @@ func completeSettings(r *config.Reader) (s config.Settings, _ wire.PublicKey, er
 	if s.BackupURL != "" {
 		choose("restore_if_empty", "true")
 	}
-	// Such a URL names the relay's own port, unless the operator says that there is a proxy.
-	if u, err := url.Parse(s.PublicURL); err == nil && u.Scheme == s.Scheme() && u.Port() != "" && u.Path == "" && s.TrustProxy == "" {
-		choose("port", u.Port())
-		if ip := net.ParseIP(u.Hostname()); ip != nil && ip.IsLoopback() {
-			choose("bind", u.Hostname())
-		} else if ip != nil && ip.To4() == nil {
-			choose("bind", "::")
-		} else if !loopback.Is(u.Hostname()) {
-			choose("bind", "0.0.0.0")
+	if bind, port := listenerForURL(s); port != "" {
+		choose("port", port)
+		if bind != "" {
+			choose("bind", bind)
 		}
 	}
 	s, err = r.Read()
 	return s, key.Public(), err
+}
+
+// listenerForURL returns the address at which the public URL reaches the relay itself. port is
+// "" if the URL belongs to a proxy, and bind is "" if the default address serves it.
+func listenerForURL(s config.Settings) (bind, port string) {
+	u, err := url.Parse(s.PublicURL)
+	if err != nil || u.Scheme != s.Scheme() || s.TrustProxy != "" {
+		return "", ""
+	}
+	if u.Scheme == "https" { // the relay has the certificate
+		port = cmp.Or(u.Port(), "443")
+	} else if u.Path == "" {
+		port = u.Port()
+	}
+	switch ip := net.ParseIP(u.Hostname()); {
+	case ip != nil && ip.IsLoopback():
+		bind = u.Hostname()
+	case ip != nil && ip.To4() == nil:
+		bind = "::"
+	case !loopback.Is(u.Hostname()):
+		bind = "0.0.0.0"
+	}
+	return bind, port
+}
+
+// checkAsService reports the files, such as a certificate's key, that root can read but the
+// installed service cannot. It gives up root for good.
+func checkAsService(r *config.Reader, s config.Settings) error {
+	if !r.IsService() {
+		return nil
+	}
+	if err := r.BecomeServiceUser(); err != nil {
+		return err
+	}
+	return daemon.Check(s)
 }
 
 // refuseUsedBucket refuses the prefix of another relay, whose operator may have meant to recover it.
@@ -216,6 +252,9 @@ func (o initResult) lines(s config.Settings) []string {
 	}
 	if u, err := url.Parse(o.PublicURL); err == nil && loopback.Is(s.Bind) && !loopback.Is(u.Hostname()) {
 		lines = append(lines, "Hosts need a proxy from the public URL to "+o.Listen+": see docs/proxy.md.")
+	}
+	if o.Warning != "" {
+		lines = append(lines, "", "WARNING: "+o.Warning)
 	}
 	lines = append(lines, "", "Next:")
 	for _, command := range o.Next {
