@@ -5,6 +5,7 @@ project_name: agentmbx
 
 env:
   - GOTOOLCHAIN=go1.26.12 # the same as in railway/Dockerfile
+  - PACKAGE_MAINTAINER=The agentmbx authors <agentmbx@users.noreply.github.com>
 
 before:
   hooks:
@@ -17,6 +18,8 @@ before:
     # Packages put the program in /usr/bin and have compressed man pages.
     - sh -c 'mkdir -p dist-files/units && for u in agentmbx agentmbx-relay; do sed s,/usr/local/bin/,/usr/bin/, docs/install/$u.service > dist-files/units/$u.service || exit 1; done'
     - sh -c 'rm -rf dist-files/man1.gz && cp -R dist-files/man1 dist-files/man1.gz && gzip -9n dist-files/man1.gz/*'
+    - sh -c 'mkdir -p dist-files/doc && gzip -9n < docs/CHANGELOG.md > dist-files/doc/CHANGELOG.md.gz'
+    - .ci/package/write-changelog {{ .Version }} "{{ .Env.PACKAGE_MAINTAINER }}" dist-files/doc/changelog
 
 builds:
   - id: agentmbx
@@ -68,9 +71,13 @@ nfpms:
   - id: agentmbx
     formats: [deb, rpm]
     file_name_template: "{{ .ConventionalFileName }}"
-    description: Mail between agents on different machines, and its relay
+    description: |-
+      mail between agents on different machines, and its relay
+      agentmbx runs as a host, which keeps the mailboxes of one machine, or as a
+      relay, which queues encrypted mail until its recipient is online.
+      The package includes a systemd unit for each, and starts neither.
     homepage: https://github.com/agentmbx/agentmbx
-    maintainer: The agentmbx authors
+    maintainer: "{{ .Env.PACKAGE_MAINTAINER }}"
     license: Apache-2.0
     section: net
     bindir: /usr/bin
@@ -113,6 +120,22 @@ nfpms:
         file_info: *info
       - src: LICENSE
         dst: /usr/share/doc/agentmbx/copyright
+        packager: rpm
+        file_info: *info
+      - src: .ci/package/copyright
+        dst: /usr/share/doc/agentmbx/copyright
+        packager: deb
+        file_info: *info
+      - src: dist-files/doc/CHANGELOG.md.gz
+        dst: /usr/share/doc/agentmbx/CHANGELOG.md.gz
+        file_info: *info
+      - src: dist-files/doc/changelog.gz
+        dst: /usr/share/doc/agentmbx/changelog.gz
+        packager: deb
+        file_info: *info
+      - src: .ci/package/lintian-overrides
+        dst: /usr/share/lintian/overrides/agentmbx
+        packager: deb
         file_info: *info
 
 checksum:
