@@ -18,23 +18,25 @@ const unitFile = "docs/install/agentmbx-relay.service"
 // unitKeys lists the settings that the unit may use. systemd only logs an unknown key, so a
 // typo would silently disable a protection.
 var unitKeys = map[string][]string{
-	"Unit": {"After", "Description", "Documentation", "StartLimitBurst", "StartLimitIntervalSec", "Wants"},
+	"Unit": {"After", "Description", "Documentation", "StartLimitIntervalSec", "Wants"},
 	"Service": {"AmbientCapabilities", "CapabilityBoundingSet", "Environment", "EnvironmentFile", "ExecReload", "ExecStart", "Group", "KillMode",
-		"LimitNOFILE", "LockPersonality", "MemoryDenyWriteExecute", "NoNewPrivileges", "PrivateDevices", "PrivateTmp", "ProtectClock",
+		"LimitNOFILE", "LockPersonality", "MemoryDenyWriteExecute", "NoNewPrivileges", "NotifyAccess", "PrivateDevices", "PrivateTmp", "ProtectClock",
 		"ProtectControlGroups", "ProtectHome", "ProtectHostname", "ProtectKernelLogs", "ProtectKernelModules", "ProtectKernelTunables",
 		"ProtectProc", "ProtectSystem", "RemoveIPC", "Restart", "RestartSec", "RestrictAddressFamilies", "RestrictNamespaces",
-		"RestrictRealtime", "RestrictSUIDSGID", "StateDirectory", "StateDirectoryMode", "SystemCallArchitectures",
-		"SystemCallErrorNumber", "SystemCallFilter", "TimeoutStopSec", "Type", "UMask", "User"},
+		"RestrictRealtime", "RestrictSUIDSGID", "RuntimeDirectory", "RuntimeDirectoryPreserve", "StateDirectory", "StateDirectoryMode", "SystemCallArchitectures",
+		"SystemCallErrorNumber", "SystemCallFilter", "TimeoutStartSec", "TimeoutStopSec", "Type", "UMask", "User"},
 	"Install": {"WantedBy"},
 }
 
 // requiredUnitSettings are the values that the unit must have.
 var requiredUnitSettings = map[string]string{
-	"Service.ExecStart": "/usr/local/bin/agentmbx relay serve", "Service.Type": "exec", "Service.Restart": "on-failure", "Service.KillMode": "mixed",
+	"Service.ExecStart": "/usr/local/bin/agentmbx relay serve", "Service.Restart": "on-failure", "Service.KillMode": "mixed",
+	"Service.Type": "notify", "Service.TimeoutStartSec": "90s", "Unit.StartLimitIntervalSec": "0", "Service.RuntimeDirectoryPreserve": "restart",
 	"Service.User": "agentmbx-relay", "Service.Group": "agentmbx-relay", "Service.UMask": "0077",
 	"Service.StateDirectory": "agentmbx-relay", "Service.StateDirectoryMode": "0700", "Service.Environment": "MBX_RELAY_DIR=%S/agentmbx-relay",
 	"Service.EnvironmentFile": "-/etc/agentmbx/relay.env", "Service.LimitNOFILE": "65536",
-	"Service.ProtectSystem": "strict", "Service.ProtectProc": "invisible", "Service.CapabilityBoundingSet": "", "Service.AmbientCapabilities": "",
+	"Service.ProtectSystem": "strict", "Service.ProtectProc": "invisible",
+	"Service.CapabilityBoundingSet": "CAP_NET_BIND_SERVICE", "Service.AmbientCapabilities": "CAP_NET_BIND_SERVICE",
 	"Service.RestrictAddressFamilies": "AF_INET AF_INET6 AF_UNIX", "Service.SystemCallArchitectures": "native",
 	"Service.SystemCallFilter": "@system-service\n~@privileged", "Service.SystemCallErrorNumber": "EPERM",
 	"Service.ExecReload": "/usr/local/bin/agentmbx relay config reload --store-dir ${MBX_RELAY_DIR}",
@@ -173,6 +175,11 @@ func TestHostServiceFiles(t *testing.T) {
 	requireProgram(t, "systemd-analyze")
 	if b, err = os.ReadFile(filepath.Join(root, "docs/install/agentmbx.service")); err != nil {
 		t.Fatal(err)
+	}
+	for _, line := range []string{"Type=notify", "Restart=on-failure", "StartLimitIntervalSec=0"} {
+		if !strings.Contains(string(b), "\n"+line+"\n") {
+			t.Errorf("the user unit lacks %s", line)
+		}
 	}
 	path := filepath.Join(home, "agentmbx.service")
 	if err := os.WriteFile(path, []byte(strings.Replace(string(b), "ExecStart=/usr/local/bin/agentmbx daemon\n", "ExecStart=/bin/sh\n", 1)), 0o644); err != nil {

@@ -113,7 +113,7 @@ var mayImport = map[string][]string{
 // layers orders the packages under cmd/agentmbx/internal. Each may import the
 // libraries and the packages of earlier layers.
 var layers = [][]string{
-	{"cmdutil", "clitest", "e2e"},
+	{"cmdutil", "systemd", "clitest", "e2e"},
 	{"config", "demo"},
 	{"buildinfo", "storage", "cli/hostcmd", "cli/accountcmd", "cli/evidencecmd"},
 	{"daemon"},

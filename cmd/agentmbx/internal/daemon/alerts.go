@@ -65,6 +65,14 @@ func (x *liveRelay) recordStop() {
 	}
 }
 
+// alertFailure sends an alert for the error that ends the relay.
+func (x *liveRelay) alertFailure(ctx context.Context, err error) {
+	if marker := newAlertMarker("exit", x.log); marker.due() {
+		x.admin.Failed(ctx, err)
+		marker.recordSent()
+	}
+}
+
 // startAlertDelay is how long a start may be retried without an alert.
 const startAlertDelay = 30 * time.Second
 
@@ -72,16 +80,21 @@ const startAlertDelay = 30 * time.Second
 type startAlarm struct {
 	dispatcher *delivery.Courier
 	began      time.Time
+	marker     alertMarker
 }
 
 func (b *starter) newStartAlarm() startAlarm {
-	return startAlarm{delivery.New(delivery.Options{Settings: b.alerts, Relay: RelayName(b.s.PublicURL, wire.PublicKey{}), Log: b.log}), time.Now()}
+	dispatcher := delivery.New(delivery.Options{Settings: b.alerts, Relay: RelayName(b.s.PublicURL, wire.PublicKey{}), Log: b.log})
+	return startAlarm{dispatcher, time.Now(), newAlertMarker("start", b.log)}
 }
 
 // raise is called after each failed attempt. why must be safe to show publicly.
 func (a startAlarm) raise(ctx context.Context, why string) {
-	if time.Since(a.began) >= startAlertDelay {
-		a.dispatcher.SendDirect(ctx, store.Alert{At: a.began, Kind: "failing", Subject: "start", Text: "the relay cannot start: " + why + "; see its log"})
+	if time.Since(a.began) < startAlertDelay || !a.marker.due() {
+		return
+	}
+	if a.dispatcher.SendDirect(ctx, store.Alert{At: a.began, Kind: "failing", Subject: "start", Text: "the relay cannot start: " + why + "; see its log"}) {
+		a.marker.recordSent()
 	}
 }
 

@@ -31,7 +31,7 @@ func (b *starter) mergeBucket(ctx context.Context, st storage.Store, key wire.Pr
 	}); err != nil {
 		return err
 	}
-	b.front.Say("the store is being compared with the bucket")
+	b.reportProgress("the store is being compared with the bucket")
 	created := in.CreatedAt.UnixMilli() >= began.UnixMilli()
 	r := relay.Detached(relay.Options{Store: st, Key: key, Limits: b.s.Limits, Observers: observers(setting), Log: log})
 	return admin.MergeBucket(ctx, admin.MergeOptions{Relay: r, Store: st, Dir: b.s.StoreDir, Key: key, Log: log, Bucket: bucket,

@@ -3,11 +3,11 @@
 // The relay binds its port first, and server.Front responds until the store is open. A
 // start-up error ends the process, with two exceptions. The relay always waits for free
 // disk space and for its database. On a hosting platform it also waits for the operator to
-// fix a key, a store or a failed restore. It releases the store's lock between attempts, so
-// that admin commands work.
+// fix a key, a store or a failed restore, and for an unexpected error to pass. It releases the
+// store's lock between attempts, so that admin commands work.
 //
 // A failed sync of an SQLite store ends the relay with an error, so that the next start
-// recovers the store.
+// recovers the store. On a platform, a relay that fails executes its program again.
 //
 // Shutdown ends long polls, then requests, then the admin API, and closes the store last.
 // A replica first fails /readyz for a second while it still serves. No data depends on a
@@ -42,9 +42,13 @@ func Run(ctx context.Context, e cmdutil.Streams, reader *config.Reader) error {
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)
 	defer runtime.KeepAlive(newHeapFloor())
+	environment := os.Environ() // reading the settings removes the secrets
 	err := run(ctx, e, reader, hangups)
 	if errors.Is(err, storage.ErrConfigRestored) {
 		err = run(ctx, e, reader, hangups)
+	}
+	if onPlatform() && cmdutil.ExitCode(err) == cmdutil.CodeFailed && ctx.Err() == nil {
+		return restartProcess(ctx, e, reader, environment, err)
 	}
 	return err
 }
@@ -137,7 +141,7 @@ func run(ctx context.Context, e cmdutil.Streams, reader *config.Reader, hangups 
 		if err == nil {
 			up.recordStop()
 		} else {
-			up.admin.Failed(context.WithoutCancel(ctx), err)
+			up.alertFailure(context.WithoutCancel(ctx), err)
 		}
 		if err := flushRevocations(up.admin); err != nil {
 			log.Error("cannot upload revocations to the bucket; the relay will retry at its next start", "err", err)

@@ -23,6 +23,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/storage"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/systemd"
 	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/certfile"
 	"github.com/agentmbx/agentmbx/relay/delivery"
@@ -85,6 +86,12 @@ type liveRelay struct {
 	current   atomic.Pointer[config.Settings] // the configured settings with reloads applied
 }
 
+// reportProgress shows why the relay is not serving yet, in health checks and in systemd.
+func (b *starter) reportProgress(reason string) {
+	b.front.Say(reason)
+	systemd.Status(b.log, reason)
+}
+
 // startWithRetries starts the relay, retrying for as long as shouldRetryStart allows. The
 // store's lock is free between attempts, so that the operator can run commands to fix the
 // problem. It returns nil, nil if ctx ends first.
@@ -93,9 +100,14 @@ func (b *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
 	log, muted := cmdutil.NewMutableLog(b.log) // muted after the first attempt
 	log = b.output.faults.Logger(log)
 	alarm := b.newStartAlarm()
+	// Only the first attempt may outlast systemd's timeout, for a restore or a migration. A
+	// relay that waits for a repair must time out, or "systemctl start" would never return.
+	stopExtending := systemd.ExtendStart(b.log)
 	for {
 		up, err := b.startOnce(ctx, log)
+		stopExtending()
 		if err == nil {
+			alarm.marker.reset()
 			muted.Store(false)
 			if lastError != "" {
 				log.Info("the start-up error is resolved")
@@ -118,7 +130,7 @@ func (b *starter) startWithRetries(ctx context.Context) (*liveRelay, error) {
 		if !retry {
 			return nil, err
 		}
-		b.front.Say(why)
+		b.reportProgress(why)
 		b.acceptConnections()
 		muted.Store(true)
 		delay := retryDelay
@@ -152,8 +164,8 @@ func withoutDigits(text string) string {
 
 // shouldRetryStart reports whether to retry a start that failed with err, and returns a
 // reason that is safe to show publicly. Temporary problems, such as a full disk, are always
-// retried. Those that need the operator are retried only on a platform, which shows the
-// service's health but stops restarting it after a few exits.
+// retried. Unexpected ones, and those that need the operator, are retried only on a platform,
+// which shows the service's health but stops restarting it after a few exits.
 //
 // A requested restore that fails also blocks the start. Serving the old store instead would
 // accept mail that the restore would later discard.
@@ -211,6 +223,12 @@ func shouldRetryStart(err error, platform bool) (why string, retry bool) {
 			return k.why, platform
 		}
 	}
+	if errors.As(err, new(*sqlite.LockedError)) {
+		return "another process has the store locked", platform
+	}
+	if cmdutil.ExitCode(err) == cmdutil.CodeFailed && !errors.Is(err, storage.ErrConfigRestored) {
+		return "an unexpected error prevents the start", platform
+	}
 	return "", false
 }
 
@@ -222,7 +240,7 @@ func (b *starter) startOnce(ctx context.Context, log *slog.Logger) (_ *liveRelay
 		}
 	}
 	began := time.Now()
-	st, key, source, err := storage.Open(ctx, b.streams, b.s.Current(), b.front.Say, b.hooks.commitHook(), log)
+	st, key, source, err := storage.Open(ctx, b.streams, b.s.Current(), b.reportProgress, b.hooks.commitHook(), log)
 	if err != nil {
 		return nil, err
 	}
@@ -336,6 +354,7 @@ func (x *liveRelay) run(ctx context.Context, l net.Listener) (err error) {
 	g.Go(func() error { return x.adminServer.serve(ctx, x.spare) })
 	g.Go(func() error { return x.admin.RunJobs(ctx) })
 	g.Go(func() error { x.s.SecretFiles.Watch(ctx, x.log); return nil })
+	systemd.Ready(x.log) // the listeners are open, so commands wait for the goroutines above
 	x.reloadOnHangup(ctx)
 	return g.Wait()
 }

@@ -45,7 +45,7 @@ func TestShouldRetryStart(t *testing.T) {
 		{cmdutil.Refused(sqlite.ErrNewerSchema), false, true, "newer version", ""},
 		{cmdutil.Refused(sqlite.ErrNotAStore), false, true, "not a relay store", ""},
 		{fmt.Errorf("/srv/relay.db: %w", sqlite.ErrDamaged), false, true, "damaged", "/srv"},
-		{cmdutil.Refused(&sqlite.LockedError{}), false, false, "", ""},
+		{cmdutil.Refused(&sqlite.LockedError{}), false, true, "locked", ""},
 		{storage.RestoreError{Err: cmdutil.NotFound(fmt.Errorf("no backup at /srv/b.db: %w", os.ErrNotExist))}, false, true, "does not exist", "/srv"},
 		{storage.RestoreError{Err: fmt.Errorf("/srv/b.db: %w", backup.ErrBad)}, false, true, "failed verification", "/srv"},
 		{storage.RestoreError{Err: cmdutil.Usage(backup.ErrEncrypted)}, false, true, "is encrypted", ""},
@@ -60,7 +60,8 @@ func TestShouldRetryStart(t *testing.T) {
 		{fmt.Errorf("%w: at /srv", store.ErrUnavailable), true, true, "unavailable", "/srv"},
 		{errors.Join(postgres.ErrRejected, store.ErrUnavailable), false, true, "credentials", ""},
 		{cmdutil.Usage(errors.New("a setting")), false, false, "", ""},
-		{errors.New("anything else"), false, false, "", ""},
+		{storage.ErrConfigRestored, false, false, "", ""},
+		{&os.PathError{Op: "sync", Path: "/srv/relay.db", Err: syscall.EIO}, false, true, "unexpected", "/srv"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.err.Error(), func(t *testing.T) {

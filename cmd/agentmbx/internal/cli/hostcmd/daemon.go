@@ -12,6 +12,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
+	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/systemd"
 	"github.com/agentmbx/agentmbx/relay/host"
 	"github.com/agentmbx/agentmbx/relay/host/lan"
 )
@@ -65,6 +66,8 @@ The exit code is 0 even if the relay or a peer is unreachable, so check the outp
 		if !once {
 			defer cmdutil.WarnOnHangup(log, "SIGHUP ignored: stop the daemon with SIGTERM")()
 		}
+		stopExtending := systemd.ExtendStart(log) // migrating and checking a large host.db takes time
+		defer stopExtending()
 		return at.withHost(cmd.Context(), log, func(h *host.Host, dir string) error {
 			if once {
 				if noLAN {
@@ -73,6 +76,8 @@ The exit code is 0 even if the relay or a peer is unreachable, so check the outp
 				return runOnce(cmd.Context(), e, h, *asJSON)
 			}
 			return h.Daemon(cmd.Context(), host.DaemonOptions{Listen: listen, Ready: func(served string) {
+				stopExtending()
+				systemd.Ready(log)
 				if format == "json" {
 					log.Info("ready", "host", h.Name(), "home", dir, "lan", served, "relay", h.RelayURL(), "version", cmdutil.Version)
 					return
