@@ -40,7 +40,7 @@ const opAcknowledge = "acknowledge"
 type acknowledgeLogEntry struct {
 	logHeader
 	ID     string   `json:"id"`
-	Epochs []string `json:"epochs,omitempty"` // identify the restores that it covers
+	Epochs []string `json:"epochs"` // identify the restores that it covers
 }
 
 // Acknowledge implements [Acknowledger].

@@ -225,7 +225,7 @@ func (l *Local) acceptStore(ctx context.Context, a AcknowledgeAction) (Acknowled
 			return nil, fmt.Errorf("%w: no new store is waiting to be accepted", ErrNotFound)
 		}
 		result.Condition = l.exportCondition(c)
-		return acknowledgeLogEntry{logHeader: h, ID: a.ID}, storeio.SetStateJSON(tx, originState, storeOrigin{Created: o.Created, Accepted: true})
+		return acknowledgeLogEntry{h, a.ID, []string{}}, storeio.SetStateJSON(tx, originState, storeOrigin{Created: o.Created, Accepted: true})
 	})
 	if err != nil {
 		return AcknowledgeResult{}, err
