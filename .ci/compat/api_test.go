@@ -2,6 +2,7 @@ package compat
 
 import (
 	"go/constant"
+	"go/types"
 	"regexp"
 	"strings"
 	"testing"
@@ -30,8 +31,10 @@ func load(t *testing.T, b build) []*packages.Package {
 }
 
 func importable(p *packages.Package) bool {
-	return p.Name != "main" && len(p.GoFiles) > 0 && !strings.Contains(p.PkgPath+"/", "/internal/")
+	return p.Name != "main" && len(p.GoFiles) > 0 && !isInternal(p.PkgPath)
 }
+
+func isInternal(path string) bool { return strings.Contains(path+"/", "/internal/") }
 
 // constants returns the string constants that match pattern, anywhere in a build.
 func constants(t *testing.T, b build, pattern string) set {
@@ -50,20 +53,53 @@ func constants(t *testing.T, b build, pattern string) set {
 var versionChange = regexp.MustCompile(`^\S+\.(Schema)?Version: value changed `)
 
 func TestGoAPI(t *testing.T) {
-	api := func(b build) *apidiff.Module {
-		m := &apidiff.Module{Path: module}
+	api := func(b build) (public []*types.Package) {
 		for _, p := range load(t, b) {
 			if importable(p) {
-				m.Packages = append(m.Packages, p.Types)
+				public = append(public, p.Types)
 			}
 		}
-		return m
+		return public
 	}
 	for _, release := range releases {
-		for _, c := range apidiff.ModuleChanges(api(release), api(current)).Changes {
-			if !c.Compatible && !versionChange.MatchString(c.Message) {
-				t.Errorf("since %s: %s", release.name, c.Message)
-			}
+		for _, change := range incompatibleChanges(api(release), api(current)) {
+			t.Errorf("since %s: %s", release.name, change)
 		}
 	}
+}
+
+// incompatibleChanges compares the importable packages of two versions. It returns the
+// changes that can break a program.
+func incompatibleChanges(released, changed []*types.Package) []string {
+	before, after := flatten(released), flatten(changed)
+	changes := mergedTypes(before, after)
+	for _, c := range apidiff.Changes(before, after).Changes {
+		if !c.Compatible && !versionChange.MatchString(c.Message) {
+			changes = append(changes, c.Message)
+		}
+	}
+	for i := range changes {
+		changes[i] = strings.ReplaceAll(changes[i], exportMark, "")
+	}
+	return changes
+}
+
+// mergedTypes reports two types that have become aliases of one. apidiff accepts that, but a
+// type switch with a case for each no longer compiles.
+func mergedTypes(before, after *types.Package) (changes []string) {
+	names := map[types.Type]string{}
+	for _, name := range before.Scope().Names() {
+		released, ok := before.Scope().Lookup(name).(*types.TypeName)
+		changed, kept := after.Scope().Lookup(name).(*types.TypeName)
+		if !ok || !kept {
+			continue
+		}
+		typ := types.Unalias(changed.Type())
+		if other, found := names[typ]; !found {
+			names[typ] = name
+		} else if !types.Identical(released.Type(), before.Scope().Lookup(other).Type()) {
+			changes = append(changes, name+": now the same type as "+other)
+		}
+	}
+	return changes
 }

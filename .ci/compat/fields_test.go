@@ -19,7 +19,7 @@ import (
 // jsonFields returns the tagged JSON fields of a struct and of the structs it embeds.
 // A field that is never omitted has a second entry, so adding omitempty is a change.
 func jsonFields(typ types.Type) set {
-	if p, ok := typ.(*types.Pointer); ok {
+	if p, ok := types.Unalias(typ).(*types.Pointer); ok {
 		typ = p.Elem()
 	}
 	fields := set{}
@@ -94,14 +94,39 @@ const logFlags = "5955e4d/cmd/agentmbx/internal/cli/connect/log.go:33:15"
 const hostPage = "5955e4d/cmd/agentmbx/internal/cli/admincmd/bulk_hosts.go:120:12"
 
 // TestPrivateJSONFields covers types that may be renamed or moved, such as those behind
-// --json. Each needs a successor with all its fields, in the same package or a new one.
+// --json. Each needs a successor with all its fields: in the same package, in one that its
+// aliases lead to, or in a new one.
 func TestPrivateJSONFields(t *testing.T) {
+	objects := map[*packages.Package]map[ast.Expr]set{}
+	for _, p := range load(t, current) {
+		objects[p] = jsonObjects(p)
+	}
 	for _, release := range releases {
-		checkPrivateFields(t, release)
+		checkPrivateFields(t, release, objects)
 	}
 }
 
-func checkPrivateFields(t *testing.T, release build) {
+// typeHomes returns path, and the packages of the types that its aliases name.
+func typeHomes(pkgs []*packages.Package, path string) set {
+	homes := set{path: true}
+	for _, p := range pkgs {
+		if p.PkgPath != path {
+			continue
+		}
+		for _, name := range p.Types.Scope().Names() {
+			obj, isType := p.Types.Scope().Lookup(name).(*types.TypeName)
+			if !isType {
+				continue
+			}
+			if target, ok := types.Unalias(obj.Type()).(*types.Named); ok && inModule(target.Obj().Pkg()) {
+				homes[target.Obj().Pkg().Path()] = true
+			}
+		}
+	}
+	return homes
+}
+
+func checkPrivateFields(t *testing.T, release build, objects map[*packages.Package]map[ast.Expr]set) {
 	released := set{}
 	for _, p := range load(t, release) {
 		released[p.PkgPath] = true
@@ -111,9 +136,10 @@ func checkPrivateFields(t *testing.T, release build) {
 			continue
 		}
 		var successors []set
+		homes := typeHomes(load(t, current), old.PkgPath)
 		for _, p := range load(t, current) {
-			if p.PkgPath == old.PkgPath || !released[p.PkgPath] {
-				successors = slices.AppendSeq(successors, maps.Values(jsonObjects(p)))
+			if homes[p.PkgPath] || !released[p.PkgPath] {
+				successors = slices.AppendSeq(successors, maps.Values(objects[p]))
 			}
 		}
 		for expr, fields := range jsonObjects(old) {
