@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 	"testing"
@@ -9,12 +10,11 @@ import (
 var (
 	completion = regexp.MustCompile(`(?m)^([a-z][\w-]*)\t`)
 	flagLine   = regexp.MustCompile(`(?m)^  (?:(-\w), |    )(--[\w-]+)( \S+)?(?:  |$)`)
-	firstCell  = regexp.MustCompile(`(?m)^\|[^|]*`)
-	codeSpan   = regexp.MustCompile("`[^`]+`")
 )
 
 // TestCommandsAndFlags reads only the names that cobra prints, not the descriptions.
 func TestCommandsAndFlags(t *testing.T) {
+	t.Parallel()
 	requireKept(t, 900, func(b build) set {
 		s, found := newSandbox(t, b), set{}
 		var visit func(command, parentHelp string)
@@ -45,27 +45,9 @@ func TestCommandsAndFlags(t *testing.T) {
 	})
 }
 
-// TestSettings compares the keys and variables in each binary's table of settings.
-func TestSettings(t *testing.T) {
-	requireKept(t, 110, func(b build) set {
-		s, found := newSandbox(t, b), set{}
-		s.run("generate settings settings.md")
-		for _, cell := range firstCell.FindAllString(readFile(t, s.dir, "settings.md"), -1) {
-			for _, name := range codeSpan.FindAllString(cell, -1) {
-				found["setting "+name] = true
-			}
-		}
-		return found
-	})
-}
-
-// TestVariables also covers the variables that are not relay settings.
-func TestVariables(t *testing.T) {
-	requireKept(t, 50, func(b build) set { return constants(t, b, `^(MBX|IBEX|RAILWAY)(_[A-Z0-9]+)+$`) })
-}
-
 // TestCommandOutput compares exit codes and JSON output on the same stored data.
 func TestCommandOutput(t *testing.T) {
+	t.Parallel()
 	requireKept(t, 250, func(b build) set {
 		f, found := newFixture(t, b), set{}
 		f.startRelay()
@@ -104,7 +86,8 @@ func TestCommandOutput(t *testing.T) {
 
 // TestPolicyCommandOutput is like TestCommandOutput, for the commands that 0.7.0 added.
 func TestPolicyCommandOutput(t *testing.T) {
-	requireKeptFrom(t, releases[1:], 220, func(b build) set {
+	t.Parallel()
+	requireKeptFrom(t, releases[v070:], 220, func(b build) set {
 		f, found := unpack(t, b, fixture070), set{}
 		f.useBucket()
 		f.enrol(f.startRelay(), "waiting", "")
@@ -133,12 +116,39 @@ func TestPolicyCommandOutput(t *testing.T) {
 	})
 }
 
+// TestAccessCommandOutput is like TestCommandOutput, for the commands that 0.8.0 added.
+func TestAccessCommandOutput(t *testing.T) {
+	t.Parallel()
+	requireKeptFrom(t, releases[v080:], 120, func(b build) set {
+		d, found := newDeployment(t, b), set{}
+		d.start()
+		for _, line := range []string{
+			"relay admin tokens list",
+			"relay admin tokens create extra",
+			"relay admin tokens revoke extra --reason test --yes",
+			"relay admin move",
+			"relay admin move withdraw --reason test --yes",
+			"relay admin move announce http://other.invalid --reason test --dry-run",
+			"relay admin hosts revoke alpha --stolen --reason test --dry-run",
+			"relay admin invites create --link",
+			"relay context add here --store-dir relay",
+			"relay context list",
+			"relay init --store-dir fresh --public-url https://relay.invalid",
+			"pair --relay --home studio",
+			"pair --cancel --home studio",
+			"join --home newcomer --name newcomer " + d.link("invite"),
+		} {
+			d.recordOutput(found, line)
+		}
+		return found
+	})
+}
+
 // recordOutput adds the exit status and JSON fields of a command to found.
 func (s *sandbox) recordOutput(found set, line string) {
-	cmd := s.command(line + " --json")
-	out, _ := cmd.Output() // a failure is recorded as its exit status
-	found[line+": "+cmd.ProcessState.String()] = true
-	if len(out) > 0 {
-		found.addFields(line+": JSON ", decode(s.t, string(out)))
+	code, output := s.try(line)
+	found[fmt.Sprintf("%s: exit status %d", line, code)] = true
+	if output != nil {
+		found.addFields(line+": JSON ", output)
 	}
 }

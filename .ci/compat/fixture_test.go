@@ -16,6 +16,7 @@ import (
 const (
 	fixture060 = "testdata/release-74d8a63"
 	fixture070 = "testdata/release-5955e4d"
+	fixture080 = "testdata/release-72a9489"
 )
 
 // A fixture is a sandbox with a copy of the data that a release wrote.
@@ -39,11 +40,15 @@ func unpack(t *testing.T, b build, dir string) *fixture {
 // newFixture unpacks the data of 0.6.0, which every build can open.
 func newFixture(t *testing.T, b build) *fixture {
 	f := unpack(t, b, fixture060)
-	// The stored settings send alerts to a fixed port, which the test does not own.
-	webhook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	t.Cleanup(webhook.Close)
-	f.env = append(f.env, fmt.Sprintf(`MBX_ALERTS={"channels":{"ops":{"type":"webhook","url":%q}}}`, webhook.URL))
+	f.redirectAlerts()
 	return f
+}
+
+// redirectAlerts overrides the stored settings, which send alerts to a port that the test does not own.
+func (f *fixture) redirectAlerts() {
+	webhook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	f.t.Cleanup(webhook.Close)
+	f.env = append(f.env, fmt.Sprintf(`MBX_ALERTS={"channels":{"ops":{"type":"webhook","url":%q}}}`, webhook.URL))
 }
 
 func (f *fixture) expect(path string, got any) {
@@ -145,6 +150,7 @@ func (f *fixture) checkServed() {
 }
 
 func TestStoredRelay(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, current)
 	f.expectRows("evidence", listAt(f.json("evidence query --all --file relay/evidence.db"), "items"))
 	f.checkLists()
@@ -153,6 +159,7 @@ func TestStoredRelay(t *testing.T) {
 }
 
 func TestStoredBackups(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, current)
 	var manifests []any
 	for _, backup := range f.json("relay backups").([]any) {
@@ -180,6 +187,7 @@ func TestStoredBackups(t *testing.T) {
 // TestStoredHosts runs no daemon, because a daemon's behaviour would depend on the age of
 // the mail in the outbox.
 func TestStoredHosts(t *testing.T) {
+	t.Parallel()
 	f := newFixture(t, current)
 	for home, mailboxes := range map[string][]string{"laptop": {"owner"}, "studio": {"owner", "reviewer"}} {
 		f.expectRows(home+"_peers", listAt(f.json("peers --home", home), "peers"))

@@ -3,6 +3,7 @@ package compat
 import (
 	"context"
 	"crypto/ed25519"
+	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
 	"io"
@@ -18,6 +19,7 @@ type server struct {
 	t      *testing.T
 	addr   string
 	stop   func()
+	log    string     // the file with its output
 	socket string     // if set, requests go to this Unix socket
 	signer *clientKey // if set, requests are signed
 }
@@ -25,6 +27,13 @@ type server struct {
 type clientKey struct {
 	Name, Pubkey string
 	Seed         []byte
+}
+
+// newClientKey derives a host's key from its name.
+func newClientKey(name string) clientKey {
+	seed := sha256.Sum256([]byte(name))
+	public := ed25519.NewKeyFromSeed(seed[:]).Public().(ed25519.PublicKey)
+	return clientKey{name, base64.StdEncoding.EncodeToString(public), seed[:]}
 }
 
 func (s server) url() string { return "http://" + s.addr }
@@ -63,6 +72,29 @@ func (s server) get(target string) any {
 		s.t.Fatalf("GET %s: %d %s", target, status, body)
 	}
 	return decode(s.t, body)
+}
+
+// enrol returns the status of an enrolment, with the code and reason of a refusal.
+func (s server) enrol(key clientKey, invite string) string {
+	proof := ""
+	if invite != "" {
+		proof = fmt.Sprintf(`,"proof":{"invite":%q}`, invite)
+	}
+	_, body := s.call("POST /v1/relay/challenge", fmt.Sprintf(`{"host":%q,"pubkey":%q}`, key.Name, key.Pubkey))
+	signed := fmt.Appendf(nil, `{"challenge":%q,"host":%q,"owner_fp":"","pubkey":%q,"v":1}`, at(decode(s.t, body), "challenge"), key.Name, key.Pubkey)
+	sig := base64.StdEncoding.EncodeToString(ed25519.Sign(ed25519.NewKeyFromSeed(key.Seed), signed))
+	status, body := s.call("POST /v1/relay/enrol", fmt.Sprintf(`{"host":%q,"pubkey":%q,"sig":%q%s}`, key.Name, key.Pubkey, sig, proof))
+	result, response := fmt.Sprint(status), decode(s.t, body)
+	fields := []string{"code", "reason"}
+	if at(response, "code") == "REVOKED" { // releases gave no reason with it, so any is an addition
+		fields = fields[:1]
+	}
+	for _, field := range fields {
+		if value, ok := at(response, field).(string); ok {
+			result += " " + value
+		}
+	}
+	return result
 }
 
 // sign signs a request as the released protocol specifies, independently of the code

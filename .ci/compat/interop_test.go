@@ -7,9 +7,7 @@ import (
 
 // TestInterop exchanges mail and receipts between released and current processes.
 func TestInterop(t *testing.T) {
-	for _, release := range releases {
-		t.Run(release.name, func(t *testing.T) { checkInterop(t, release) })
-	}
+	eachRelease(t, releases, checkInterop)
 }
 
 func checkInterop(t *testing.T, release build) {
@@ -28,8 +26,7 @@ func checkInterop(t *testing.T, release build) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			alpha, beta := newHost(t, tt.alpha, "alpha"), newHost(t, tt.beta, "beta")
-			daemons := []server{alpha.startDaemon(), beta.startDaemon()}
-			beta.run("join", daemons[0].addr, textAt(alpha.json("pair"), "token"), "--addr", daemons[1].addr)
+			daemons := pairOnLAN(alpha, beta)
 			sync := func() {}
 			if tt.relay != nil {
 				relay := newSandbox(t, *tt.relay).startRelay()
@@ -65,6 +62,13 @@ func newHost(t *testing.T, b build, name string) host {
 	h.run("init --name", name)
 	h.run("mailbox add", h.mailbox)
 	return h
+}
+
+// pairOnLAN pairs two hosts, and returns their running daemons.
+func pairOnLAN(inviting, joining host) []server {
+	daemons := []server{inviting.startDaemon(), joining.startDaemon()}
+	joining.run("join", daemons[0].addr, textAt(inviting.json("pair"), "token"), "--addr", daemons[1].addr)
+	return daemons
 }
 
 // exchange sends one message to a full address and one to a bare name, and follows both

@@ -3,6 +3,8 @@
 package compat
 
 import (
+	"cmp"
+	"flag"
 	"fmt"
 	"maps"
 	"os"
@@ -13,9 +15,9 @@ import (
 )
 
 // releaseCommit is the latest release. The Makefile reads this line.
-const releaseCommit = "5955e4d21025156c0e492d14fb749c489f84226a"
+const releaseCommit = "72a94897e72d9ebc7555cc9f98e357600e82dd89"
 
-var earlierCommits = []string{"74d8a6326e1cc60fba6088fe65dbd98c26e75ad4"}
+var earlierCommits = []string{"74d8a6326e1cc60fba6088fe65dbd98c26e75ad4", "5955e4d21025156c0e492d14fb749c489f84226a"}
 
 // A build is one version of agentmbx: its source tree and its binary.
 type build struct{ name, source, binary string }
@@ -25,10 +27,18 @@ var (
 	latest, current build
 )
 
+// Indexes of releases.
+const (
+	v060 = iota
+	v070
+	v080
+)
+
 func TestMain(m *testing.M) {
 	dir, err := os.MkdirTemp("", "compat")
 	if err == nil {
-		err = buildAll(dir)
+		// Many tests wait for a relay's timers, so run more of them than there are processors.
+		err = cmp.Or(flag.Set("test.parallel", "8"), buildAll(dir))
 	}
 	code := 1
 	if err != nil {
@@ -54,7 +64,13 @@ func buildAll(dir string) error {
 			return err
 		}
 	}
-	for _, b := range append(releases, current) {
+	builds := releases
+	if binary := os.Getenv("MBX_TEST_BINARY"); binary != "" {
+		current.binary = binary
+	} else {
+		builds = append(builds, current)
+	}
+	for _, b := range builds {
 		args := slices.Concat([]string{"build", "-buildvcs=false", "-ldflags=-s -w", "-o", b.binary}, b.compileFlags(), []string{"./cmd/agentmbx"})
 		if err := tool(b.source, "go", args...); err != nil {
 			return err
@@ -94,6 +110,17 @@ func readFile(t *testing.T, path ...string) string {
 	b, err := os.ReadFile(filepath.Join(path...))
 	check(t, err)
 	return string(b)
+}
+
+// eachRelease runs test for each release, in parallel with each other and with other tests.
+func eachRelease(t *testing.T, from []build, test func(t *testing.T, release build)) {
+	t.Parallel()
+	for _, release := range from {
+		t.Run(release.name, func(t *testing.T) {
+			t.Parallel()
+			test(t, release)
+		})
+	}
 }
 
 type set map[string]bool

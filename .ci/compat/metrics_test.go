@@ -20,6 +20,7 @@ var (
 // an evidence relay and a replica with a bucket serve.
 func TestMetrics(t *testing.T) {
 	requireKept(t, 3, func(b build) set { return constants(t, b, "^"+transient.String()+"$") })
+	t.Parallel() // only now, because constants uses load
 
 	released := set{}
 	requireKept(t, 100, func(b build) set {
@@ -32,7 +33,7 @@ func TestMetrics(t *testing.T) {
 		relay.call("GET /v2/relay/items", "") // counts as a refusal
 		f.run("relay backup")
 		servers := []server{relay, newSandbox(t, b).startHosted(f.startIssuer()), newSandbox(t, b).startEvidence()}
-		if b != releases[0] { // 0.6.0 has no replicas and no bucket
+		if b != releases[v060] { // 0.6.0 has no replicas and no bucket
 			replica := unpack(t, b, fixture070)
 			replica.usePostgres()
 			replica.useBucket()

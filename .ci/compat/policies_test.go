@@ -2,8 +2,6 @@ package compat
 
 import (
 	"cmp"
-	"crypto/ed25519"
-	"encoding/base64"
 	"fmt"
 	"strings"
 )
@@ -81,23 +79,8 @@ func (f *fixture) invite(name string) string {
 	return strings.TrimSpace(readFile(f.t, f.dir, "invites", cmp.Or(f.backend, "store"), name))
 }
 
-// enrol returns the status of an enrolment, with the code and reason of a refusal.
 func (f *fixture) enrol(relay server, host, invite string) string {
-	key, proof := f.keys[host], ""
-	if invite != "" {
-		proof = fmt.Sprintf(`,"proof":{"invite":%q}`, invite)
-	}
-	_, body := relay.call("POST /v1/relay/challenge", fmt.Sprintf(`{"host":%q,"pubkey":%q}`, key.Name, key.Pubkey))
-	signed := fmt.Appendf(nil, `{"challenge":%q,"host":%q,"owner_fp":"","pubkey":%q,"v":1}`, at(decode(f.t, body), "challenge"), key.Name, key.Pubkey)
-	sig := base64.StdEncoding.EncodeToString(ed25519.Sign(ed25519.NewKeyFromSeed(key.Seed), signed))
-	status, body := relay.call("POST /v1/relay/enrol", fmt.Sprintf(`{"host":%q,"pubkey":%q,"sig":%q%s}`, key.Name, key.Pubkey, sig, proof))
-	result := fmt.Sprint(status)
-	for _, field := range []string{"code", "reason"} {
-		if value, ok := at(decode(f.t, body), field).(string); ok {
-			result += " " + value
-		}
-	}
-	return result
+	return relay.enrol(f.keys[host], invite)
 }
 
 // push sends one of the fixture's requests from alpha, and returns the item's status

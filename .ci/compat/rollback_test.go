@@ -36,7 +36,7 @@ func (f *fixture) upgradeCopy(pattern, line string, args ...string) string {
 // rollBack follows docs/upgrade.md, and leaves the oldest release installed.
 func (f *fixture) rollBack(file string) {
 	f.t.Helper()
-	f.binary = releases[0].binary
+	f.binary = releases[v060].binary
 	check(f.t, tool(filepath.Join(f.dir, "relay"), "sh", "-c", `mv relay.db* "$(mktemp -d newer.XXXX)"`))
 	f.run("relay restore --identity age-identity.txt", file)
 	f.checkLists()
@@ -54,7 +54,7 @@ func TestOldestReleaseRestoresTheUpgradeCopy(t *testing.T) {
 func TestSecondUpgradeSavesAFreshCopy(t *testing.T) {
 	f := newFixture(t, current)
 	first := f.upgradeCopy("relay/rollback/*.age", "relay log")
-	f.binary = releases[0].binary
+	f.binary = releases[v060].binary
 	check(t, tool(f.dir, "sh", "-c", "rm relay/relay.db*"))
 	f.run("relay restore --identity age-identity.txt", first) // the old release never serves this store
 	f.rollBack(f.upgradeCopy("relay/rollback/*.age", "relay log"))
@@ -93,14 +93,20 @@ func TestRestoreOverAnOldStoreKeepsIt(t *testing.T) {
 func TestOldestReleaseOpensTheCopyOfAHost(t *testing.T) {
 	f := newFixture(t, current)
 	file := f.upgradeCopy("studio/before-upgrade-*", "peers --home studio")
-	f.binary = releases[0].binary
+	f.binary = releases[v060].binary
 	check(t, tool(f.dir, "sh", "-c", `rm studio/host.db* && mv "$0" studio/host.db`, file))
 	f.expectRows("studio_peers", listAt(f.json("peers --home studio"), "peers"))
 	f.expectRows("studio_inbox_reviewer", f.inbox("studio", "reviewer"))
 }
 
 func TestBackupToAFileAcrossVersions(t *testing.T) {
-	for _, b := range []struct{ relay, command build }{{latest, current}, {current, latest}} {
+	t.Parallel()
+	type versions struct{ relay, command build }
+	var pairs []versions
+	for _, release := range releases[v070:] {
+		pairs = append(pairs, versions{release, current}, versions{current, release})
+	}
+	for _, b := range pairs {
 		s := newSandbox(t, b.relay)
 		s.startRelay()
 		s.binary = b.command.binary

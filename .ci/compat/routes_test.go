@@ -11,6 +11,7 @@ import (
 // TestRoutes calls every route of every release, as listed in testdata/routes.txt. A route
 // exists if its response differs from the response to an unknown path.
 func TestRoutes(t *testing.T) {
+	t.Parallel()
 	routes := strings.Split(strings.TrimSpace(readFile(t, "testdata/routes.txt")), "\n")
 	requireKeptFrom(t, []build{latest}, len(routes), func(b build) set {
 		f, found := newFixture(t, b), set{}
@@ -41,6 +42,7 @@ func TestRoutes(t *testing.T) {
 // TestResponses compares the status and JSON fields of protocol responses, most of which
 // are written without struct tags.
 func TestResponses(t *testing.T) {
+	t.Parallel()
 	requireKept(t, 120, func(b build) set {
 		f, found := newFixture(t, b), set{}
 		record := func(s server, route, body string) any {

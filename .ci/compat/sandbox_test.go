@@ -1,11 +1,13 @@
 package compat
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -51,11 +53,35 @@ func (s *sandbox) json(line string, args ...string) any {
 	return decode(s.t, s.run(line, append(args, "--json")...))
 }
 
-var loopback = regexp.MustCompile(`127\.0\.0\.1:[1-9]\d*`)
+// try runs a command with --json, and returns its exit status and any output.
+func (s *sandbox) try(line string) (code int, output any) {
+	s.t.Helper()
+	cmd := s.command(line + " --json")
+	out, err := cmd.Output()
+	if _, exited := errors.AsType[*exec.ExitError](err); !exited {
+		check(s.t, err)
+	}
+	if len(out) > 0 {
+		output = decode(s.t, string(out))
+	}
+	return cmd.ProcessState.ExitCode(), output
+}
+
+// with returns a sandbox in the same directory that has further variables.
+func (s *sandbox) with(env ...string) *sandbox {
+	return &sandbox{s.t, s.binary, s.dir, slices.Concat(s.env, env)}
+}
+
+// These patterns find an address in a server's output.
+var (
+	anyAddress   = regexp.MustCompile(`(127\.0\.0\.1:[1-9]\d*)`)
+	relayAddress = regexp.MustCompile(`listening on http://` + anyAddress.String())
+	adminAddress = regexp.MustCompile(`desk +http://` + anyAddress.String())
+)
 
 // start runs a server until the test ends. The server's address is the first one it
-// prints that it was not given.
-func (s *sandbox) start(line string, args ...string) server {
+// prints that matches address and that it was not given.
+func (s *sandbox) start(address *regexp.Regexp, line string, args ...string) server {
 	s.t.Helper()
 	log, err := os.CreateTemp(s.dir, "log")
 	check(s.t, err)
@@ -70,7 +96,7 @@ func (s *sandbox) start(line string, args ...string) server {
 		_ = cmd.Wait() // the log has the reason
 		close(exited)
 	}()
-	srv := server{t: s.t, stop: func() {
+	srv := server{t: s.t, log: log.Name(), stop: func() {
 		_ = cmd.Cancel() // fails if the server has already exited
 		<-exited
 	}}
@@ -81,9 +107,9 @@ func (s *sandbox) start(line string, args ...string) server {
 		}
 	})
 	eventually(s.t, func() error {
-		for _, addr := range loopback.FindAllString(readFile(s.t, log.Name()), -1) {
-			if !strings.Contains(fmt.Sprint(cmd.Args, cmd.Env), addr) {
-				srv.addr = addr
+		for _, m := range address.FindAllStringSubmatch(readFile(s.t, log.Name()), -1) {
+			if !strings.Contains(fmt.Sprint(cmd.Args, cmd.Env), m[1]) {
+				srv.addr = m[1]
 				return nil
 			}
 		}
@@ -98,7 +124,7 @@ func (s *sandbox) start(line string, args ...string) server {
 }
 
 func (s *sandbox) startRelay() server {
-	relay := s.start("relay serve --bind 127.0.0.1 --port 0")
+	relay := s.start(relayAddress, "relay serve --bind 127.0.0.1 --port 0")
 	eventually(s.t, func() error {
 		if status, body := relay.call("GET /readyz", ""); status != http.StatusOK {
 			return fmt.Errorf("the relay is not ready: %s", body)
@@ -108,15 +134,28 @@ func (s *sandbox) startRelay() server {
 	return relay
 }
 
+// adminURL returns the URL of a relay's admin API over TCP.
+func (s server) adminURL() string {
+	s.t.Helper()
+	var m []string
+	eventually(s.t, func() error {
+		if m = adminAddress.FindStringSubmatch(readFile(s.t, s.log)); m == nil {
+			return errors.New("the relay printed no address for its admin API")
+		}
+		return nil
+	})
+	return "http://" + m[1]
+}
+
 func (s *sandbox) startDaemon() server {
-	return s.start("daemon --lan-bind 127.0.0.1 --lan-port 0")
+	return s.start(anyAddress, "daemon --lan-bind 127.0.0.1 --lan-port 0")
 }
 
 // audience is the relay URL in the issuer's tokens. Nothing connects to it.
 const audience = "https://relay.invalid"
 
 func (s *sandbox) startIssuer() server {
-	return s.start("accounts dev --dir issuer --listen 127.0.0.1:0 --no-push-deny --relay", audience)
+	return s.start(anyAddress, "accounts dev --dir issuer --listen 127.0.0.1:0 --no-push-deny --relay", audience)
 }
 
 // startHosted runs a relay that requires tokens from issuer.
@@ -129,7 +168,7 @@ func (s *sandbox) startHosted(issuer server) server {
 func (s *sandbox) startEvidence() server {
 	s.env = append(s.env, "IBEX_ENV=test", "IBEX_RELAY_ENABLED=true", "IBEX_RELAY_SOURCE=sqlite",
 		"IBEX_RELAY_SINK=sqlite", "IBEX_RELAY_SQLITE_PATH=outbox.db", "IBEX_RELAY_LISTEN=127.0.0.1:0")
-	return s.start("evidence relay")
+	return s.start(anyAddress, "evidence relay")
 }
 
 // eventually polls another process until try returns nil.

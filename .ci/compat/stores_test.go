@@ -14,18 +14,24 @@ import (
 
 const bucketURL = "s3://" + s3test.Bucket + "/relay"
 
+// newDatabase starts a PostgreSQL server with an empty database.
+func newDatabase(t *testing.T) (server *postgrestest.Server, dsn string) {
+	server = postgrestest.Start(t)
+	_, dsn, err := server.OwnedDatabase(t.Context())
+	check(t, err)
+	return server, dsn
+}
+
 // usePostgres loads the fixture's dump into a new database, and selects it as the store.
 func (f *fixture) usePostgres() {
-	server := postgrestest.Start(f.t)
-	_, dsn, err := server.OwnedDatabase(f.t.Context())
-	check(f.t, err)
+	server, dsn := newDatabase(f.t)
 	server.Exec(f.t, dsn, readFile(f.t, f.dir, "postgres.sql"))
 	f.backend = "postgres"
 	f.env = append(f.env, "MBX_RELAY_DIR=replica", "MBX_RELAY_KEY_FILE=replica.key", "MBX_RELAY_DATABASE_URL="+dsn)
 }
 
-// useBucket uploads the fixture's objects to a new bucket, and selects it for backups.
-func (f *fixture) useBucket() *s3test.Server {
+// uploadBucket uploads the fixture's objects to a new bucket.
+func (f *fixture) uploadBucket() *s3test.Server {
 	bucket := s3test.Start(f.t)
 	check(f.t, fs.WalkDir(os.DirFS(filepath.Join(f.dir, "bucket")), ".", func(key string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
@@ -33,6 +39,12 @@ func (f *fixture) useBucket() *s3test.Server {
 		}
 		return err
 	}))
+	return bucket
+}
+
+// useBucket uploads the fixture's objects, and selects that bucket for backups.
+func (f *fixture) useBucket() *s3test.Server {
+	bucket := f.uploadBucket()
 	f.env = slices.Concat(f.env, bucket.Env(), []string{"MBX_BACKUP_URL=" + bucketURL, "MBX_BACKUP_AGE_IDENTITY_FILE=age-identity.txt"})
 	return bucket
 }
@@ -49,6 +61,7 @@ func (f *fixture) loseVolume() {
 var backends = map[string]func(*fixture){"store": func(*fixture) {}, "postgres": (*fixture).usePostgres}
 
 func TestStoredPolicies(t *testing.T) {
+	t.Parallel()
 	for section, use := range backends {
 		open := func(t *testing.T, b build) *fixture {
 			t.Parallel()
@@ -67,7 +80,7 @@ func TestStoredPolicies(t *testing.T) {
 		// A pending host is listed for only a day, so it first retries its enrolment at the
 		// released relay.
 		t.Run(section+"/pending host", func(t *testing.T) {
-			f := open(t, latest)
+			f := open(t, releases[v070])
 			relay := f.startRelay()
 			f.enrol(relay, "waiting", "")
 			want := listAt(f.json("relay admin enrolments pending"), "items")
@@ -89,6 +102,7 @@ func TestStoredPolicies(t *testing.T) {
 // The host named "late" was revoked after the backup, so only the bucket's revocation
 // record lists it.
 func TestRestoreFromStoredBucket(t *testing.T) {
+	t.Parallel()
 	for name, restore := range map[string]func(*fixture){
 		"at start": func(f *fixture) { f.env = append(f.env, "MBX_RELAY_RESTORE_IF_EMPTY=true") },
 		"by hand":  func(f *fixture) { f.run("relay restore", bucketURL) },
@@ -133,11 +147,14 @@ func TestUpgradeWithStoredBucket(t *testing.T) {
 // After an upgrade, a rollback and a second upgrade, a restore must pick the backup that
 // the release took in between.
 func TestRecoveryAfterARollbackAndASecondUpgrade(t *testing.T) {
-	t.Parallel()
+	eachRelease(t, releases[v070:], checkRecoveryAfterARollback)
+}
+
+func checkRecoveryAfterARollback(t *testing.T, release build) {
 	f := unpack(t, current, fixture070)
 	f.useBucket()
 	f.run("relay backup")
-	f.binary = latest.binary
+	f.binary = release.binary
 	want := textAt(f.json("relay backup"), "sha256")
 	f.binary = current.binary
 	relay := f.startRelay()

@@ -1,0 +1,98 @@
+package compat
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// passingFields are present only while a job or an alert delivery is in progress.
+var passingFields = regexp.MustCompile(`\.jobs\[\]\.(running|wanted)|\.delivery_waiting`)
+
+// nullProblems is how releases before 0.8.0 showed no problems. Since then it is an empty list.
+const nullProblems = ".problems (<nil>)"
+
+// steadyValues are the paths in a relay's status whose values depend only on its store and settings.
+var steadyValues = []string{
+	"ready", "enrolment", "backend", "replicas", "denials", "oldest_item",
+	"totals.enrolments", "totals.items", "totals.bytes", "totals.held",
+	"backup.verified", "backup.ours", "backup.receipt.items", "backup.receipt.encrypted",
+	"deepest.0.target.name", "deepest.0.items", "deepest.0.bytes", "deepest.0.held_items", "deepest.0.percent",
+}
+
+// TestStatusAndOverview compares the exit codes, JSON fields and steady values that monitoring
+// reads, from a running relay and from a stopped one.
+func TestStatusAndOverview(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name  string
+		first int
+		start func(*testing.T, build) (*sandbox, server)
+	}{
+		{"mail, alerts and evidence", v060, func(t *testing.T, b build) (*sandbox, server) {
+			f := newFixture(t, b)
+			f.env = append(f.env, "MBX_BACKUP_AGE_IDENTITY_FILE=age-identity.txt")
+			return f.sandbox, f.startRelay()
+		}},
+		{"accounts", v060, func(t *testing.T, b build) (*sandbox, server) {
+			s := newSandbox(t, b)
+			return s, s.startHosted(s.startIssuer())
+		}},
+		{"a replica with a bucket", v070, func(t *testing.T, b build) (*sandbox, server) {
+			f := unpack(t, b, fixture070)
+			f.usePostgres()
+			f.useBucket()
+			relay := f.startRelay()
+			f.awaitLeadership()
+			return f.sandbox, relay
+		}},
+		{"a move", v080, func(t *testing.T, b build) (*sandbox, server) {
+			d := newDeployment(t, b)
+			return d.sandbox, d.start()
+		}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			requireKeptFrom(t, releases[tt.first:], 300, func(b build) set {
+				s, relay := tt.start(t, b)
+				s.run("relay backup")
+				s.run("relay drill")
+				found := set{}
+				s.recordStatus(found, "running")
+				relay.stop()
+				s.recordStatus(found, "stopped")
+				maps.DeleteFunc(found, func(entry string, _ bool) bool {
+					return passingFields.MatchString(entry) || strings.HasSuffix(entry, nullProblems)
+				})
+				return found
+			})
+		})
+	}
+}
+
+func (s *sandbox) recordStatus(found set, state string) {
+	for line, prefix := range map[string]string{"relay status": "relay.", "relay admin overview": ""} {
+		code, output := s.try(line)
+		name := state + ": " + line + ": "
+		found[fmt.Sprint(name, "exit status ", code)] = true
+		found.addFields(name+"JSON ", output)
+		for _, path := range steadyValues {
+			if value := at(output, prefix+path); value != nil {
+				found[fmt.Sprint(name, path, " is ", value)] = true
+			}
+		}
+	}
+}
+
+// awaitLeadership waits until the sandbox's replica leads.
+func (s *sandbox) awaitLeadership() {
+	s.t.Helper()
+	eventually(s.t, func() error {
+		if _, status := s.try("relay status"); at(status, "relay.leader.self") != true {
+			return fmt.Errorf("the replica does not lead: %v", status)
+		}
+		return nil
+	})
+}
