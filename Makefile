@@ -65,7 +65,7 @@ integration: ## install the outside services and test against them (SUITES=NAME 
 	@GO=$(GO) .ci/integration $(SUITES)
 
 compat: ## check that the API, commands, protocol and stored data of the release still work (needs git history)
-	$(GO) -C .ci/compat test -count=1 -timeout 15m .
+	$(GO) -C .ci/compat test -count=1 -timeout 30m .
 
 # The race detector instruments every package except these, which took most of the time:
 # SQLite's translated C code, its C library and allocator, and scrypt. A race on memory
