@@ -102,7 +102,7 @@ func TestGeneratedHoldsOfABroadcast(t *testing.T) {
 		if seed%2 == 0 {
 			r.joinWithheldRows(draft.ID)
 		}
-		sender = r.rotated(sender)
+		r.rotated(sender)
 		withheld := len(hosts)
 		for _, i := range random.Perm(len(hosts)) {
 			if random.IntN(2) == 0 {
