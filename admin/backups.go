@@ -43,7 +43,7 @@ type MergeOptions struct {
 // so that a relay with relay.Options.RequireMerge refuses hosts until its jobs have merged it.
 func MergeBucket(ctx context.Context, o MergeOptions) error {
 	m := backupjobs.New(backupjobs.Options{Relay: o.Relay, Store: capability.Open(o.Store), Folder: &backup.Folder{StoreDir: o.Dir},
-		Key: o.Key, Bucket: o.Bucket, NewStore: o.Init, Log: o.Log, Now: time.Now})
+		Key: o.Key, Bucket: o.Bucket, NewStore: o.Init, Log: o.Log, Now: time.Now, RecoveryDegraded: isRecoveryDegraded})
 	return m.MergeAtStart(ctx, o.Replaced, o.ReadOnly)
 }
 

@@ -34,6 +34,13 @@ type Member interface {
 	RecentBackups(ctx context.Context) ([]string, error)
 }
 
+// RecoveringMember is a Member that can tell a restore from a rollback. If its store goes back in
+// time and follows one of two relays, the other's restrictions set [Conflict.Orphans].
+type RecoveringMember interface {
+	// RecoveryDegraded reports whether a restore is already reporting what it left out.
+	RecoveryDegraded(ctx context.Context) (bool, error)
+}
+
 // membership is what a Member saves.
 type membership struct {
 	writer
@@ -108,7 +115,11 @@ func (f *Folder) announceBeat(ctx context.Context, edit func(s *survey)) (survey
 		if err := cmp.Or(err, s.lineageErr); err != nil {
 			return s, err
 		}
-		s.self.Conflict.Orphans = s.self.Conflict.Orphans || s.hasOrphans() || f.wasReplaced(ctx, s)
+		passedOver, err := f.rollbackPassesOver(ctx, s)
+		if err != nil {
+			return s, err
+		}
+		s.self.Conflict.Orphans = s.self.Conflict.Orphans || passedOver || s.hasOrphans() || f.wasReplaced(ctx, s)
 		s.advanceBeat(f.signer.Public())
 		edit(&s)
 		s.self.Rival = s.findRival().machine()

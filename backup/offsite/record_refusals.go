@@ -40,9 +40,21 @@ func onlyRestrictions(a Access) Access {
 		if p.Kind == policyAccount || p.Kind == store.PolicyForgotten {
 			return p.Value == ""
 		}
+		if p.Kind == store.PolicyInvite {
+			return !isUsedOrRevoked(p)
+		}
 		return !refuses(p)
 	})
 	return a
+}
+
+// isUsedOrRevoked reports whether an earlier state of an invite may admit more hosts than this one.
+func isUsedOrRevoked(p sqlite.AccessPolicy) bool {
+	var invite store.Invite
+	if json.Unmarshal([]byte(p.Value), &invite) != nil { // it was removed after it had expired
+		return false
+	}
+	return invite.Uses > 0 || invite.Ended == store.InviteRevoked
 }
 
 // onlyAuthority returns what a new store inherits from an earlier one that the operator has left

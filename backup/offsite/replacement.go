@@ -49,6 +49,32 @@ func (f *Folder) missedRefusals(ctx context.Context, s survey, w writer) bool {
 	return added && f.lacksRefusals(ctx, s, w)
 }
 
+// rollbackPassesOver reports whether a store that went back in time is about to continue one
+// relay's lineage, although another relay has restrictions that it lacks. A snapshot from before a
+// move continues the retired machine's, if that has booted since.
+func (f *Folder) rollbackPassesOver(ctx context.Context, s survey) (bool, error) {
+	member, ok := f.member.(RecoveringMember)
+	line := s.self.Ancestors
+	if !ok || s.self.Beat > 0 || len(line) == 0 || line[len(line)-1].Moved {
+		return false, nil
+	}
+	lacksRestrictions := func(p passedOver) bool {
+		if p.ID == "" || p.unplaced || !p.hasRecords { // hasOrphans covers a writer without a marker
+			return false
+		}
+		other := s
+		other.self = membership{writer: p.writer}
+		ours, _ := f.readCombined(ctx, s) // the entries of an unreadable record count as missing
+		theirs, err := f.readCombined(ctx, other)
+		return err != nil || ours.Lacks(onlyRestrictions(theirs), s.now) > 0
+	}
+	if !slices.ContainsFunc(s.findPassedOver(), lacksRestrictions) {
+		return false, nil
+	}
+	degraded, err := member.RecoveryDegraded(ctx)
+	return !degraded, err
+}
+
 // lacksRefusals reports whether w's records may refuse something that the store's do not.
 func (f *Folder) lacksRefusals(ctx context.Context, s survey, w writer) bool {
 	ours, _ := f.readCombined(ctx, s) // the entries of an unreadable record count as missing

@@ -67,6 +67,14 @@ func (r *rig) review() Review {
 	return must(r.ReviewRestore(r.Context(), records, ids))
 }
 
+// revokeInvite makes relay upload a record in which "a" and an invite are revoked.
+func (x twoRelays) revokeInvite(relay *rig) {
+	x.clock.advance(time.Minute)
+	invite := sqlite.AccessPolicy{Kind: store.PolicyInvite, Subject: "0123456789ab", Value: `{"ended":"revoked"}`, ChangedAt: created}
+	access := Access{V: 1, StoreCreated: created, Revoked: []sqlite.RevokedEnrolment{revocationOf('a')}, Policies: []sqlite.AccessPolicy{invite}}
+	must(relay.PutRecord(x.Context(), Record{Access: access}, PutOptions{Key: x.key, Now: created}))
+}
+
 func TestReviewRestore(t *testing.T) {
 	for name, c := range map[string]struct {
 		fromBackup bool
@@ -91,6 +99,10 @@ func TestReviewRestore(t *testing.T) {
 		"a later writer revokes nothing": {loss: "wrote later", then: func(x twoRelays) { x.revoke(x.other, "a") }},
 		"an earlier writer has the newest backup": {loss: "wrote later", then: func(x twoRelays) {
 			x.other.upload(10)
+			x.revoke(x.old, "a")
+		}},
+		"an earlier writer revoked an invite": {loss: "nothing was merged", then: func(x twoRelays) {
+			x.revokeInvite(x.other)
 			x.revoke(x.old, "a")
 		}},
 		"an earlier writer has nothing new": {then: func(twoRelays) {}},

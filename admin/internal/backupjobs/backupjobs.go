@@ -76,7 +76,7 @@ func New(o Options) *Manager {
 	e.policy.Store(&Policy{Schedule{o.BackupSchedule, o.Started}, Schedule{o.DrillSchedule, o.Started}, o.Folder.Keep})
 	m := &Manager{env: e, folder: &folder{env: e, inUse: make(semaphore, 1)}}
 	if o.Bucket != nil {
-		e.Bucket = o.Bucket.As(bucketMember{o.Store, o.Folder.StoreDir}, o.Key)
+		e.Bucket = o.Bucket.As(bucketMember{o.Store, o.Folder.StoreDir, o.RecoveryDegraded}, o.Key)
 		m.bucket = &bucket{env: e, writing: make(semaphore, 1), wake: make(chan struct{}, 1)}
 	}
 	return m

@@ -19,8 +19,14 @@ import (
 
 // bucketMember persists this relay's identity as a writer of the bucket in the store.
 type bucketMember struct {
-	store *capability.Store
-	dir   string
+	store            *capability.Store
+	dir              string
+	recoveryDegraded func(store.Reader) (bool, error)
+}
+
+// RecoveryDegraded implements [offsite.RecoveringMember].
+func (m bucketMember) RecoveryDegraded(ctx context.Context) (bool, error) {
+	return storeio.View(ctx, m.store, m.recoveryDegraded)
 }
 
 // Load implements [offsite.Member].

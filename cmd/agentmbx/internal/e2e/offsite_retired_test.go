@@ -145,3 +145,19 @@ func (r *bucketRelay) deleteObjects(part string) {
 		}
 	}
 }
+
+func TestSnapshotFromBeforeAMoveReportsWhatItPassesOver(t *testing.T) {
+	r := newBucketRelay(t)
+	r.serveHosts()
+	r.stop(t)
+	snapshot := r.staging()
+	r.copyVolumeTo(snapshot)
+	r.moveAndBootAgain().revoke("alpha")
+
+	snapshot.serve()
+	snapshot.awaitProblem("may lack revocations from another relay")
+	snapshot.revoke("alpha")
+	snapshot.awaitBackup()
+	snapshot.run("backup", "--take-over").want(t, 0, "")
+	snapshot.run("status").want(t, 0, "")
+}
