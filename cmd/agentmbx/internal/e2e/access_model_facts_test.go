@@ -15,19 +15,20 @@ const (
 type factKind string
 
 const (
-	factApproved     factKind = "approval"         // of key, or its use of the invite in text
-	factJoined       factKind = "open enrolment"   // key enrolled while the relay was open
-	factRotated      factKind = "rotation"         // to key, from its parent
-	factRevoked      factKind = "revocation"       // of key
-	factForgotten    factKind = "removal"          // of key
-	factBlocked      factKind = "block"            // of key, or of the account in text
-	factUnblocked    factKind = "unblock"          // lifts block
-	factWithheld     factKind = "hold or discard"  // of the item in text, from the queue of key
-	factAuthority    factKind = "authority"        // in text
-	factRekeyed      factKind = "rekey"            // from the fingerprint in text
-	factToken        factKind = "admin token"      // in text
-	factTokenRevoked factKind = "token revocation" // of the token in text
-	factUsedBucket   factKind = "start with a bucket"
+	factApproved      factKind = "approval"          // of key, or its use of the invite in text
+	factJoined        factKind = "open enrolment"    // key enrolled while the relay was open
+	factRotated       factKind = "rotation"          // to key, from its parent
+	factRevoked       factKind = "revocation"        // of key
+	factForgotten     factKind = "removal"           // of key
+	factBlocked       factKind = "block"             // of key, or of the account in text
+	factUnblocked     factKind = "unblock"           // lifts block
+	factWithheld      factKind = "hold or discard"   // of the item in text, from the queue of key
+	factAuthority     factKind = "authority"         // in text
+	factRekeyed       factKind = "rekey"             // from the fingerprint in text
+	factToken         factKind = "admin token"       // in text
+	factTokenRevoked  factKind = "token revocation"  // of the token in text
+	factInviteRevoked factKind = "invite revocation" // of the invite in text
+	factUsedBucket    factKind = "start with a bucket"
 )
 
 // fact is something that a relay has confirmed.
@@ -37,6 +38,19 @@ type fact struct {
 	text  string
 	block *fact
 	order int // its position in the history
+}
+
+// isPermission reports whether a relay that lacks f admits no more than one that has it.
+func (f *fact) isPermission() bool {
+	switch f.kind {
+	case factUnblocked, factToken:
+		return true
+	case factApproved:
+		return f.text == "" // otherwise it also uses up an invite
+	case factAuthority:
+		return f.text == openAuthority
+	}
+	return false
 }
 
 // factSet is what a store, a copy of one or the bucket knows.
@@ -120,6 +134,41 @@ func (m *accessModel) newest(k *hostKey) *hostKey {
 
 // linked reports whether the relay can know that two keys belong to one host.
 func (m *accessModel) linked(a, b *hostKey) bool { return m.oldest(a) == m.oldest(b) }
+
+// overtakenBy returns a key to which another copy of a home has rotated k or an earlier key, or nil.
+func (m *accessModel) overtakenBy(k *hostKey) *hostKey {
+	for own := (*hostKey)(nil); k != nil; own, k = k, k.parent {
+		if own != nil && m.knowsRotationTo(own) {
+			continue
+		}
+		for _, f := range m.known(factRotated) {
+			if f.key.parent == k {
+				return f.key
+			}
+		}
+	}
+	return nil
+}
+
+// onlyInBucket returns the facts that the bucket has and the store lacks, oldest first.
+func (m *accessModel) onlyInBucket() []*fact {
+	return matching(m.history, func(f *fact) bool { return m.bucket[f] && !m.store[f] })
+}
+
+func (m *accessModel) usesOf(invite *modelInvite) []*fact {
+	return matching(m.known(factApproved), func(f *fact) bool { return f.text == invite.token })
+}
+
+// inviteRefusal returns why the relay must refuse an invite, or "" if it need not.
+func (m *accessModel) inviteRefusal(invite *modelInvite) string {
+	switch {
+	case slices.ContainsFunc(m.known(factInviteRevoked), func(f *fact) bool { return f.text == invite.token }):
+		return "it is revoked"
+	case len(m.usesOf(invite)) >= invite.maxUses:
+		return "it is spent"
+	}
+	return ""
+}
 
 // Reasons to refuse a key.
 const (

@@ -184,7 +184,7 @@ func (s *scenario) check() {
 			}
 		}
 	}
-	s.checkSpentInvites()
+	s.checkEndedInvites()
 	s.checkTokens()
 	if !s.connect(s.recipient) {
 		s.approve(s.recipient.current(), s.recipient.current().Pub().String())
@@ -223,7 +223,7 @@ func (s *scenario) checkRefused(k *hostKey, reason string) {
 		case "enrol":
 			invite := ""
 			if reason != isNotLetIn && len(s.invites) > 0 {
-				invite = s.invites[len(s.invites)-1]
+				invite = s.invites[len(s.invites)-1].token
 			}
 			err = s.enrolKey(k, invite)
 		case "rotate":
@@ -235,10 +235,11 @@ func (s *scenario) checkRefused(k *hostKey, reason string) {
 	}
 }
 
-func (s *scenario) checkSpentInvites() {
-	for _, f := range s.model.known(factApproved) {
-		if f.text != "" && s.model.authority() == approvalAuthority && s.enrolKey(s.stranger.current(), f.text) == nil {
-			s.t.Fatalf("a stranger can enrol with the invite that %s spent", f.key)
+// checkRevoked checks only the revoked hosts, for a store that may know more than the model.
+func (s *scenario) checkRevoked() {
+	for _, k := range s.senderKeys() {
+		if s.model.refusal(k) == isRevoked {
+			s.checkRefused(k, isRevoked)
 		}
 	}
 }

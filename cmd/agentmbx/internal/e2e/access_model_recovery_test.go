@@ -1,13 +1,11 @@
 package e2e
 
 import (
-	"cmp"
 	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -43,9 +41,51 @@ func (s *scenario) someSettings() startSettings {
 
 // start starts the relay, which must learn what the bucket knows before it serves.
 func (s *scenario) start(settings startSettings) {
+	d, lacking := s.relay, s.model.onlyInBucket()
+	s.launch(settings)
+	// A snapshot can bring back a store that replaced the one in the folder's backups.
+	if s.startedEmpty && d.onPostgres && d.hasCondition(storeReplaced) {
+		s.acceptEmptyStore()
+	}
+	if !settings.bucket {
+		if len(s.model.known(factUsedBucket)) > 0 {
+			s.wantReport("its bucket is not set", d.stderr.String(), "MBX_BACKUP_URL")
+		}
+		return
+	}
+	if s.bucketInDoubt {
+		s.reviewStart(lacking)
+	}
+	if !d.bucketDown && s.chance(15) {
+		s.failBucket()
+	}
+}
+
+// launch starts the relay's process, and adds the issuer if it refuses to start without one.
+func (s *scenario) launch(settings startSettings) {
 	d, m := s.relay, s.model
 	d.settings = settings
-	s.logf("start on %s, with authority %q, bucket %t", map[bool]string{false: "SQLite", true: "PostgreSQL"}[d.onPostgres], settings.authority, settings.bucket)
+	s.noteStart(settings)
+	if d.serve() {
+		return
+	}
+	mayNeedIssuer := m.authority() == accountAuthority
+	if s.bucketInDoubt { // it may have restored an earlier setting
+		mayNeedIssuer = s.private == accountAuthority
+	}
+	if settings.authority != "" || !mayNeedIssuer {
+		s.t.Fatalf("the relay does not start: %v", d.err)
+	}
+	s.wantReport("it cannot check tokens without its settings", d.stderr.String(), "MBX_RELAY_AUTHORITY")
+	s.logf("the relay refuses to start without its issuer")
+	settings.authority = s.authority
+	s.launch(settings)
+}
+
+// noteStart adds what the store learns from a start.
+func (s *scenario) noteStart(settings startSettings) {
+	m := s.model
+	s.logf("start on %s, with authority %q, bucket %t", map[bool]string{false: "SQLite", true: "PostgreSQL"}[s.relay.onPostgres], settings.authority, settings.bucket)
 	if settings.bucket {
 		m.merge(m.bucket)
 		m.add(fact{kind: factUsedBucket})
@@ -55,22 +95,6 @@ func (s *scenario) start(settings startSettings) {
 	} else if m.authority() != openAuthority {
 		s.reach(authorityRemembered)
 	}
-	if d.serve() {
-		if !settings.bucket && len(m.known(factUsedBucket)) > 0 {
-			s.wantReport("its bucket is not set", d.stderr.String(), "MBX_BACKUP_URL")
-		}
-		if settings.bucket && s.chance(15) {
-			s.failBucket()
-		}
-		return
-	}
-	if settings.authority != "" || m.authority() != accountAuthority {
-		s.t.Fatalf("the relay does not start: %v", d.err)
-	}
-	s.wantReport("it cannot check tokens without its settings", d.stderr.String(), "MBX_RELAY_AUTHORITY")
-	s.logf("the relay refuses to start without its issuer")
-	settings.authority = s.authority
-	s.start(settings)
 }
 
 func (s *scenario) wantReport(what, output, text string) {
@@ -109,6 +133,7 @@ func (s *scenario) loseStore() {
 
 // startRecovered starts the relay after a recovery, which some hosts do not notice at first.
 func (s *scenario) startRecovered() {
+	s.folderBackup = storeCopy{} // the folder may be lost, and a restored relay takes a backup
 	s.start(s.relay.settings)
 	for _, f := range s.model.history {
 		if !s.model.store[f] && slices.Contains([]factKind{factRotated, factRevoked, factForgotten, factBlocked}, f.kind) {
@@ -142,53 +167,41 @@ func (s *scenario) openOrClose() bool {
 // failBucket lets a relay that has just started finish its uploads, and then makes the bucket
 // fail until the relay stops.
 func (s *scenario) failBucket() {
+	s.awaitUploads()
+	s.logf("the bucket fails")
+	s.relay.setBucketDown(true)
+}
+
+func (s *scenario) awaitUploads() {
 	d := s.relay
 	d.awaitIdle()
 	d.await("the bucket has every change", func() bool { return d.status().Offsite.Lag == 0 })
 	maps.Copy(s.model.bucket, s.model.store)
-	s.logf("the bucket fails")
-	d.setBucketDown(true)
-}
-
-// addReplica checks a second replica that lacks the authority setting.
-func (s *scenario) addReplica() bool {
-	first := s.relay
-	if !first.onPostgres || first.bucketDown {
-		return false
-	}
-	second := *first
-	second.dir, second.settings.authority = s.t.TempDir(), ""
-	s.logf("start a second replica without the authority")
-	s.relay = &second
-	if second.serve() {
-		s.check()
-		s.relay = first
-		s.changeTokens()
-		s.relay = &second
-		s.checkTokens()
-		second.client.Close()
-		second.stop(s.t)
-	} else if s.model.authority() != accountAuthority {
-		s.t.Fatalf("the replica does not start: %v", second.err)
-	}
-	s.relay = first
-	return true
 }
 
 func (s *scenario) backUp() bool {
 	d := s.relay
-	args := []string{"backup", "--json"}
-	toBucket := d.settings.bucket && !d.bucketDown && s.chance(60)
-	if !toBucket {
-		args = append(args, filepath.Join(s.t.TempDir(), "relay.backup"))
+	toFolder := d.settings.bucket || d.onPostgres // a replica's folder outlives the store
+	if toFolder && !d.bucketDown && s.chance(60) {
+		s.takeBackup()
+		return true
 	}
-	s.logf("take backup %d, to the bucket: %t", len(s.backups), toBucket)
-	d.awaitIdle()
-	got := d.online(args...)
-	got.want(s.t, 0, "")
-	manifest := decode[backup.Receipt](s.t, got)
-	s.backups = append(s.backups, s.describeCopy(len(s.backups), cmp.Or(manifest.Offsite, manifest.File)))
+	s.logf("take backup %d to a file", len(s.backups))
+	manifest := d.backUp(filepath.Join(s.t.TempDir(), "relay.backup"))
+	s.backups = append(s.backups, s.describeCopy(len(s.backups), manifest.File))
 	return true
+}
+
+// takeBackup takes a backup to the relay's folder and, if it has one, to the bucket.
+func (s *scenario) takeBackup(flags ...string) {
+	manifest := s.relay.backUp(flags...)
+	s.folderBackup = s.describeCopy(len(s.backups), manifest.File)
+	if manifest.Offsite == "" {
+		s.logf("take a backup to the folder")
+		return
+	}
+	s.logf("take backup %d to the folder and the bucket", len(s.backups))
+	s.backups = append(s.backups, s.describeCopy(len(s.backups), manifest.Offsite))
 }
 
 // restart restarts the relay, and takes a snapshot while it is stopped.
@@ -216,12 +229,17 @@ func (s *scenario) restore() bool {
 	}
 	s.stop()
 	s.logf("restore backup %d over the store", b.number)
+	s.restoreOver(b, settings)
+	return true
+}
+
+// restoreOver restores a backup over the stopped relay's store, and starts the relay.
+func (s *scenario) restoreOver(b storeCopy, settings startSettings) {
 	s.relay.settings = settings
 	s.relay.offline("restore", b.source)
 	s.restoreTokens(b.facts)
 	s.model.merge(b.facts)
 	s.startRecovered()
-	return true
 }
 
 // rollBack replaces the store with a snapshot, with or without the documented rotate-epoch.
@@ -249,21 +267,31 @@ func (s *scenario) rollBack() bool {
 	return true
 }
 
-// loseVolume loses the whole store. The operator restores a backup, or just starts the relay.
+// loseVolume loses the whole store.
 func (s *scenario) loseVolume() bool {
-	d := s.relay
 	s.loseStore()
 	s.logf("lose the volume")
-	d.destroyStore()
+	s.relay.destroyStore()
+	s.recoverStore()
+	return true
+}
+
+// recoverStore starts the relay without a store. The operator may restore a backup first.
+func (s *scenario) recoverStore() {
+	d := s.relay
 	d.settings = s.someSettings()
+	if d.settings.bucket && s.chance(15) {
+		s.loseRecords()
+	}
 	b := pick(s, s.reachableBackups(d.settings))
 	if b.source == "" || s.chance(25) || d.settings.bucket && s.chance(60) {
 		s.restoreTokens(nil) // the start may restore from the bucket
+		s.startedEmpty = true
 		s.startRecovered()
 		if !d.settings.bucket {
 			s.wantReport("it starts empty", d.stderr.String(), "created an empty")
 		}
-		return true
+		return
 	}
 	s.logf("restore backup %d", b.number)
 	current := d.key
@@ -277,7 +305,6 @@ func (s *scenario) loseVolume() bool {
 	s.model.merge(b.facts)
 	s.rekeyFrom(b.key)
 	s.startRecovered()
-	return true
 }
 
 // rekeyFrom gives the current relay key to a store that has another.

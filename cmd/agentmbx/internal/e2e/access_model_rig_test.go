@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/agentmbx/agentmbx/admin"
 	"github.com/agentmbx/agentmbx/admin/api"
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cli"
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
@@ -30,6 +32,7 @@ const tokenAudience = "http://127.0.0.1"
 type modelRelay struct {
 	*process // the relay that was started last
 	client   *relayclient.Client
+	started  time.Time
 
 	t          *testing.T
 	dir        string
@@ -92,6 +95,7 @@ func (d *modelRelay) env() []string {
 
 // serve starts the relay. It returns false if the relay exits instead of serving.
 func (d *modelRelay) serve() bool {
+	d.started = time.Now().Truncate(time.Millisecond)
 	p := &process{t: d.t, cmd: program(d.t, "", "relay", "serve"), stderr: &lockedBuffer{}, done: make(chan struct{})}
 	p.cmd.Env = append(p.cmd.Env, d.env()...)
 	p.cmd.Stdout, p.cmd.Stderr = p.stderr, p.stderr
@@ -117,8 +121,9 @@ func (d *modelRelay) serve() bool {
 	if lines == nil {
 		return false
 	}
+	p.url = lines[1]
 	var err error
-	if d.client, err = relayclient.New(lines[1], relayclient.Options{Timeout: time.Minute}); err != nil {
+	if d.client, err = relayclient.New(p.url, relayclient.Options{Timeout: time.Minute}); err != nil {
 		d.t.Fatal(err)
 	}
 	d.t.Cleanup(d.client.Close)
@@ -143,7 +148,7 @@ func (d *modelRelay) awaitIdle() {
 		status := d.status()
 		job := status.Job(admin.JobBackup)
 		postponed := time.Until(job.Next) > 10*time.Second // a refused backup stays wanted
-		return (job.Wanted == "" || postponed) && job.Running == nil && (status.Offsite == nil || !status.Offsite.CheckedAt.IsZero())
+		return (job.Wanted == "" || postponed) && job.Running == nil && (status.Offsite == nil || !status.Offsite.CheckedAt.Before(d.started))
 	})
 }
 
@@ -168,6 +173,13 @@ func (d *modelRelay) offline(args ...string) commandResult {
 	got := runProgram(d.t, d.env(), append([]string{"relay"}, args...)...)
 	got.want(d.t, 0, "")
 	return got
+}
+
+func (d *modelRelay) backUp(args ...string) backup.Receipt {
+	d.awaitIdle()
+	got := d.online(append([]string{"backup", "--json"}, args...)...)
+	got.want(d.t, 0, "")
+	return decode[backup.Receipt](d.t, got)
 }
 
 func (d *modelRelay) status() admin.Status {
@@ -227,6 +239,15 @@ func (d *modelRelay) copyStoreFiles(from, to string) {
 			d.t.Fatal(err)
 		}
 	}
+}
+
+// copyFolder copies a volume or a home that is not in use, and returns the path of the copy.
+func copyFolder(t *testing.T, dir string) string {
+	copied := filepath.Join(t.TempDir(), filepath.Base(dir))
+	if out, err := exec.Command("cp", "-pR", dir, copied).CombinedOutput(); err != nil { // os.CopyFS loses the permissions
+		t.Fatalf("copy %s: %v\n%s", dir, err, out)
+	}
+	return copied
 }
 
 // modelDatabase is a PostgreSQL database that can be copied and replaced under the same URL.

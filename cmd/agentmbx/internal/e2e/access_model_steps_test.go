@@ -19,7 +19,7 @@ var modelSteps = []struct {
 	run    func(*scenario) bool
 }{
 	{6, (*scenario).addHost},
-	{3, (*scenario).inviteHost},
+	{6, (*scenario).inviteHost},
 	{2, (*scenario).approveAgain},
 	{12, (*scenario).rotate},
 	{10, (*scenario).useForgottenRotation},
@@ -28,6 +28,7 @@ var modelSteps = []struct {
 	{4, (*scenario).returnHost},
 	{3, (*scenario).sendMail},
 	{10, (*scenario).revoke},
+	{12, (*scenario).revokeInvited},
 	{3, (*scenario).block},
 	{3, (*scenario).blockAccount},
 	{3, (*scenario).unblock},
@@ -46,6 +47,13 @@ var modelSteps = []struct {
 	{2, (*scenario).migrate},
 	{2, (*scenario).openOrClose},
 	{1, (*scenario).addReplica},
+	{10, (*scenario).emptyDatabase},
+	{2, (*scenario).moveMachine},
+	{5, (*scenario).bootRetired},
+	{25, (*scenario).loseStoreAfterBoot},
+	{1, (*scenario).takeOver},
+	{6, (*scenario).copyHome},
+	{20, (*scenario).useHome},
 }
 
 func (s *scenario) randomStep() func(*scenario) bool {
@@ -88,15 +96,21 @@ func (s *scenario) newHost() *hostKey {
 	return h.current()
 }
 
-// pickKey returns any key of a host other than the recipient that the relay does not know to
-// be revoked, or nil.
-func (s *scenario) pickKey() *hostKey {
-	var keys []*hostKey
+// senderKeys returns every key of the hosts other than the recipient.
+func (s *scenario) senderKeys() (keys []*hostKey) {
 	for _, h := range s.hosts[1:] {
-		keys = append(keys, matching(h.keys, func(k *hostKey) bool { return s.model.refusal(k) != isRevoked })...)
+		keys = append(keys, h.keys...)
 	}
-	return pick(s, keys)
+	return keys
 }
+
+// unrevokedKeys returns the senders' keys that the relay does not know to be revoked.
+func (s *scenario) unrevokedKeys() []*hostKey {
+	return matching(s.senderKeys(), func(k *hostKey) bool { return s.model.refusal(k) != isRevoked })
+}
+
+// pickKey returns one of unrevokedKeys, or nil.
+func (s *scenario) pickKey() *hostKey { return pick(s, s.unrevokedKeys()) }
 
 // addHost adds a host, which enrols in the next check.
 func (s *scenario) addHost() bool {
@@ -127,32 +141,6 @@ func (s *scenario) approveAgain() bool {
 	}
 	k := pick(s, pick(s, s.hosts[1:]).keys)
 	s.approve(k, k.Pub().String())
-	return true
-}
-
-// inviteHost creates an invite for one host, or has a new host present an earlier one.
-func (s *scenario) inviteHost() bool {
-	if s.model.authority() != approvalAuthority {
-		return false
-	}
-	invite, isNew := pick(s, s.invites), len(s.invites) == 0 || s.chance(60)
-	if isNew {
-		got, _ := s.act(true, "invites", "create")
-		invite = decode[struct{ Token string }](s.t, got).Token
-		s.invites = append(s.invites, invite)
-		s.logf("create invite %d", len(s.invites)-1)
-		if s.chance(30) {
-			return true
-		}
-	}
-	k := s.newHost()
-	err := s.enrolKey(k, invite)
-	s.logf("%s presents invite %d: %v", k, slices.Index(s.invites, invite), outcome(err))
-	if err == nil {
-		s.model.add(fact{kind: factApproved, key: k, text: invite})
-	} else if isNew {
-		s.t.Fatalf("%s cannot enrol with a new invite: %v", k, err)
-	}
 	return true
 }
 
@@ -189,10 +177,7 @@ func (s *scenario) rotateFrom(k *hostKey) error {
 // useForgottenRotation has a host exploit a rotation that a recovery lost. It rotates the old key
 // again, or enrols the new key without repeating the rotation.
 func (s *scenario) useForgottenRotation() bool {
-	var keys []*hostKey
-	for _, h := range s.hosts[1:] {
-		keys = append(keys, matching(h.keys, func(k *hostKey) bool { return k.parent != nil && !s.model.knowsRotationTo(k) })...)
-	}
+	keys := matching(s.senderKeys(), func(k *hostKey) bool { return k.parent != nil && !s.model.knowsRotationTo(k) })
 	switch k := pick(s, keys); {
 	case k == nil:
 		return false
@@ -257,12 +242,16 @@ func (s *scenario) sendMail() bool {
 	return true
 }
 
-// revoke revokes a host by a current or former key, fingerprint or name.
 func (s *scenario) revoke() bool {
 	k := s.pickKey()
-	if k == nil {
-		return false
+	if k != nil {
+		s.revokeKey(k, s.chance(35))
 	}
+	return k != nil
+}
+
+// revokeKey revokes a host by a current or former key, fingerprint or name.
+func (s *scenario) revokeKey(k *hostKey, stolen bool) {
 	h, target := k.host, s.model.newest(k)
 	text, how := pick(s, []string{k.Pub().String(), k.Pub().Fingerprint()}), k.label
 	required := s.isServed(target) && !h.forked
@@ -273,7 +262,6 @@ func (s *scenario) revoke() bool {
 		required = required && text == s.servedName(target) && s.model.oldest(target) == h.keys[0] && target == h.current()
 	}
 	args := []string{"enrolments", "revoke", text}
-	stolen := s.chance(35)
 	if stolen {
 		args, how = append(args, "--stolen"), how+" as stolen"
 	}
@@ -281,7 +269,7 @@ func (s *scenario) revoke() bool {
 	s.logf("revoke %s", how)
 	got, ok := s.act(required, args...)
 	if !ok {
-		return true
+		return
 	}
 	if byName {
 		k, successors = s.keyOf(h, decode[admin.HostResult](s.t, got).Enrolment.Key), nil
@@ -297,7 +285,9 @@ func (s *scenario) revoke() bool {
 			s.model.add(fact{kind: factWithheld, key: s.recipient.current(), text: item.ID})
 		}
 	}
-	return true
+	if stolen {
+		s.checkNamedInvites(k, got)
+	}
 }
 
 // announcedSuccessors returns the successors of k that the relay reports to peers. They

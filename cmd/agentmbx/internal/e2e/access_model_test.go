@@ -21,10 +21,16 @@ var quickSeeds = []int{15, 37, 51, 73}
 
 // The quick seeds must reach these situations between them.
 const (
-	revokedByFormerKey  = "a host is revoked by a former key"
-	authorityRemembered = "a private relay starts without its authority setting"
-	revocationMerged    = "only the bucket has a revocation after a rollback"
+	revokedByFormerKey   = "a host is revoked by a former key"
+	authorityRemembered  = "a private relay starts without its authority setting"
+	revocationMerged     = "only the bucket has a revocation after a rollback"
+	revocationPassedOver = "a recovery passes over the machine that has a revocation"
+	rotatedSecond        = "a home rotates its key after another copy has"
+	inviteNamed          = "a stolen host's invite still has uses"
 )
+
+// The seeds that use PostgreSQL must reach this situation.
+const databaseEmptied = "a replica has a backup of an emptied database"
 
 // TestAccessModel runs random sequences of host requests, admin actions and recoveries on a real
 // relay. After each step, it checks through requests that:
@@ -33,7 +39,10 @@ const (
 //   - a private relay admits only the hosts that the operator let in;
 //   - a revoked admin token is refused, and every other one has exactly its access;
 //   - held and discarded mail is not delivered;
-//   - admitted hosts work, and their other mail is delivered.
+//   - admitted hosts work, and their other mail is delivered;
+//   - a home reports that another copy of it has rotated its key.
+//
+// A relay may lack what the bucket or a replica's backups show only while it reports that it is unhealthy.
 //
 // Every fourth seed also uses PostgreSQL, which takes much longer. MBX_MODEL_SEEDS sets the number
 // of seeds, and MBX_MODEL_SEED lists seeds to run, separated by commas.
@@ -43,10 +52,13 @@ func TestAccessModel(t *testing.T) {
 		runSeeds(t, seeds)
 		return
 	}
-	reached := runSeeds(t, quickSeeds)
-	for _, situation := range []string{revokedByFormerKey, authorityRemembered, revocationMerged} {
+	wantReached(t, runSeeds(t, quickSeeds), revokedByFormerKey, authorityRemembered, revocationMerged, revocationPassedOver, rotatedSecond, inviteNamed)
+}
+
+func wantReached(t *testing.T, reached []string, situations ...string) {
+	for _, situation := range situations {
 		if !t.Failed() && !slices.Contains(reached, situation) {
-			t.Errorf("no quick seed reaches the situation %q: choose seeds that log it with -v", situation)
+			t.Errorf("no seed reaches the situation %q: choose seeds that log it with -v", situation)
 		}
 	}
 }
@@ -112,10 +124,22 @@ type scenario struct {
 	hosts     []*modelHost
 	recipient *modelHost // receives all mail, and is never refused on purpose
 	stranger  *modelHost // is never let in
-	invites   []string
+	invites   []*modelInvite
 	mail      []*modelMail
 	backups   []storeCopy
 	snapshots []storeCopy
+
+	folderBackup    storeCopy // the newest backup in the relay's folder, if the model knows it
+	emptiedDatabase bool      // once is enough, because it takes the longest
+	startedEmpty    bool      // a store was created after the first
+
+	retired       []*modelRelay // machines that the relay has left
+	retiredBooted bool          // one has run, and no recovery has been reviewed since
+	recordsLost   bool          // the bucket has lost its revocation records, and the operator has not decided yet
+	bucketInDoubt bool          // either has ever happened
+
+	homes []*modelHome
+	proxy *homeProxy
 
 	tokens    []*modelToken
 	tokenRand *rand.Rand // tokens change beside the steps, without affecting their choice
@@ -132,7 +156,8 @@ func (s *scenario) run() {
 	}
 }
 
-// setUp starts the relay with a few hosts, and takes a backup or a snapshot to go back to.
+// setUp starts the relay with a few hosts, and takes a backup or a snapshot to go back to. Some
+// relays also move, and their retired machine boots.
 func (s *scenario) setUp() {
 	s.relay = newModelRelay(s.t, s.seed%4 == 0, s.chance(70))
 	s.relay.onPostgres = s.relay.database != nil && s.chance(75)
@@ -156,6 +181,11 @@ func (s *scenario) setUp() {
 	s.check()
 	pick(s, []func() bool{s.backUp, s.restart, s.restart})()
 	s.check()
+	if s.relay.bucket != nil && s.chance(30) && s.moveMachine() {
+		s.check()
+		s.bootRetired()
+		s.check()
+	}
 }
 
 func (s *scenario) logf(format string, args ...any) {
