@@ -11,6 +11,10 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
+// OmittedRotation replaces the signed record of a revoked host's rotation, if a merge or a
+// revocation record keeps only the link between its keys.
+const OmittedRotation = "{}"
+
 // checkRecords verifies every record that a host signed. The restored relay serves these
 // records again, and a restore compares their contents when it merges.
 func (v *verification) checkRecords(ctx context.Context, f *sqlite.File) error {
@@ -68,6 +72,9 @@ func checkRecord(s sqlite.Signed) (err error) {
 		}
 		return err
 	case sqlite.SignedRotation:
+		if string(s.Record) == OmittedRotation {
+			return nil
+		}
 		r, err := wire.ParseRotation(s.Record)
 		if err == nil && (r.OldPub != s.Host || r.NewPub != s.New) {
 			err = errors.New("it names different keys")

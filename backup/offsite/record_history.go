@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/agentmbx/agentmbx/backup"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
@@ -52,7 +53,7 @@ func limitHistory(a Access, limit int) (_ Access, omitted int) {
 	a.Rotations = slices.Clone(a.Rotations)
 	for i, r := range a.Rotations {
 		if h := historyOf[r.Old]; h.omitted && revoked[h.current] {
-			a.Rotations[i].Record = []byte("{}")
+			a.Rotations[i].Record = []byte(backup.OmittedRotation)
 		} else if h.omitted {
 			dropped[r.Old.String()] = true
 		}

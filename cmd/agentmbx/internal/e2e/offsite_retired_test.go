@@ -8,8 +8,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/evidence/postgres/postgrestest"
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func (r *bucketRelay) acknowledgeRecovery() {
@@ -144,6 +146,26 @@ func (r *bucketRelay) deleteObjects(part string) {
 			r.bucket.Delete(key)
 		}
 	}
+}
+
+// The merge keeps a revoked host's rotations without their signed records.
+func TestBackupAfterMergingARevokedHostsRotation(t *testing.T) {
+	r := newBucketRelay(t)
+	moved := r.moveAndBootAgain()
+	moved.serve()
+	next := newClient("alpha")
+	rotation := wire.MakeRotation(r.alpha.Key, next.Key, "alpha", next.Enc.Public(), time.Now())
+	if code, err := next.call(moved.url, "POST", "/v2/relay/rotate", map[string]json.RawMessage{"rotation": rotation}, nil); err != nil || code != http.StatusOK {
+		t.Fatalf("rotate: got %d, %v; want 200", code, err)
+	}
+	moved.revoke("alpha")
+	moved.stop(t)
+
+	again := r.staging()
+	again.serve()
+	again.wantKeptOut(next)
+	again.awaitBackup()
+	again.run("backup").want(t, 0, "")
 }
 
 func TestSnapshotFromBeforeAMoveReportsWhatItPassesOver(t *testing.T) {
