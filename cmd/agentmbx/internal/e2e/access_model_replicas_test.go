@@ -62,7 +62,7 @@ func (s *scenario) emptyDatabase() bool {
 	if !holderServes && s.chance(50) {
 		s.logf("the replica that has a backup starts first")
 		if holderServes = holder.serve(); !holderServes {
-			s.wantReport("it has backups of a lost store", holder.stderr.String(), "there is a backup")
+			s.wantReport("it has backups of a lost store", holder.stderr.String(), "an empty relay would admit revoked hosts")
 		}
 	}
 	if !other.serve() {

@@ -17,7 +17,7 @@ import (
 )
 
 // quickSeeds need no PostgreSQL.
-var quickSeeds = []int{15, 37, 51, 73}
+var quickSeeds = []int{6, 10, 21, 23}
 
 // The quick seeds must reach these situations between them.
 const (
