@@ -148,6 +148,7 @@ func (s *scenario) reviewStart(lacking []*fact) {
 		delete(m.bucket, f)
 	}
 	s.addRecordedRotations()
+	s.addRecordedTokens(lost)
 	if unhealthy {
 		s.decide(lost)
 	}

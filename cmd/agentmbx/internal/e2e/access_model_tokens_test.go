@@ -63,20 +63,35 @@ func (s *scenario) restoreTokens(backup factSet) {
 
 var adminAddress = regexp.MustCompile(`(http://\S+) \(named tokens`)
 
-// checkTokens tries a read and a write with each token that the relay knows.
-func (s *scenario) checkTokens() {
+func (s *scenario) adminURL() string {
 	var address []string
 	s.relay.await("the relay prints its admin address", func() bool {
 		address = adminAddress.FindStringSubmatch(s.relay.stderr.String())
 		return address != nil
 	})
+	return address[1]
+}
+
+// addRecordedTokens adds those tokens among excused that the relay has although it need not. A
+// later restore keeps them, because they are not only in its backup.
+func (s *scenario) addRecordedTokens(excused []*fact) {
+	for _, f := range excused {
+		if f.kind == factToken && adminStatus(s.t, s.adminURL()+"/v1/tokens?limit=1", f.text, "") == http.StatusOK {
+			s.model.store[f] = true
+		}
+	}
+}
+
+// checkTokens tries a read and a write with each token that the relay knows.
+func (s *scenario) checkTokens() {
+	url := s.adminURL()
 	for i, t := range s.tokens {
 		revoked := t.isIn(s.model.known(factTokenRevoked))
 		if !revoked && (t.unconfirmed || !t.isIn(s.model.known(factToken))) {
 			continue
 		}
-		read := adminStatus(s.t, address[1]+"/v1/tokens?limit=1", t.secret, "")
-		write := adminStatus(s.t, address[1]+"/v1/tokens/create", t.secret, `{"actor":"test","name":"probe","dry_run":true}`)
+		read := adminStatus(s.t, url+"/v1/tokens?limit=1", t.secret, "")
+		write := adminStatus(s.t, url+"/v1/tokens/create", t.secret, `{"actor":"test","name":"probe","dry_run":true}`)
 		want := [2]int{http.StatusOK, http.StatusOK}
 		if revoked {
 			want = [2]int{http.StatusUnauthorized, http.StatusUnauthorized}
