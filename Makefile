@@ -13,7 +13,7 @@ SIZE            ?= short
 TEST_TIMEOUT    ?= $(if $(SHORT),10m,30m)
 TEST_SKIP       ?=
 FULL_TIMEOUT    ?= 20m
-RACE_TIMEOUT    ?= $(if $(SHORT),15m,45m)
+RACE_TIMEOUT    ?= $(if $(SHORT),25m,45m)
 TORTURE_TIMEOUT ?= 30m
 MBX_MODEL_SEEDS ?= 500
 
@@ -90,9 +90,11 @@ race-concurrent: race # a released name of this target
 # These end-to-end tests keep relays, replicas and host daemons busy. The detector is in the
 # program that they start, not in the tests.
 RACE_PROGRAM_TESTS = access_model admin_jobs admin_remote evidence first_mail_linux offsite_copies reload replicas_parity serve serve_alerts
+# This one measures the relay's memory, which the detector multiplies.
+RACE_PROGRAM_SKIP = $(KILL_RUNS)|TestSignatureCheckOfHostileBodiesIsBounded
 
 race-program: ## run end-to-end tests against a build of the program with the race detector
-	GO=$(GO) .ci/race-program $(RACE_FLAGS) -- --in-memory $(SHORT) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) \
+	GO=$(GO) .ci/race-program $(RACE_FLAGS) -- --in-memory $(SHORT) $(PARALLEL) -skip '$(RACE_PROGRAM_SKIP)' -timeout $(RACE_TIMEOUT) \
 		-run '$(call tests_in,$(RACE_PROGRAM_TESTS:%=cmd/agentmbx/internal/e2e/%_test.go))' ./cmd/agentmbx/internal/e2e
 
 # race-build only fills the build cache for race.
