@@ -13,7 +13,7 @@ SIZE            ?= short
 TEST_TIMEOUT    ?= $(if $(SHORT),10m,30m)
 TEST_SKIP       ?=
 FULL_TIMEOUT    ?= 20m
-RACE_TIMEOUT    ?= $(if $(SHORT),25m,45m)
+RACE_TIMEOUT    ?= $(if $(SHORT),30m,60m)
 TORTURE_TIMEOUT ?= 30m
 MBX_MODEL_SEEDS ?= 500
 

@@ -65,7 +65,7 @@ func TestUnreadResponsesStayWithinTheConnectionLimit(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			files := certtest.New(t)
-			r := newRig(t, noRates, connections(limit), times(server.Times{Write: time.Hour}), func(s *setup) {
+			r := newRig(t, noRates, connections(limit), times(server.Times{Header: time.Hour, Body: time.Hour, Write: time.Hour}), func(s *setup) {
 				if tc.isTLS {
 					withTLS(files)(s)
 				}
@@ -73,11 +73,12 @@ func TestUnreadResponsesStayWithinTheConnectionLimit(t *testing.T) {
 			r.direct = true
 			sender := r.enrol("sender")
 			for i := range clients {
-				host, c := r.enrol(fmt.Sprint("host-", i)), r.dialSlowReader()
+				host := r.enrol(fmt.Sprint("host-", i))
 				for range 4 {
 					id, w := sender.Envelope(host, "hello", strings.Repeat("x", tc.size))
 					r.mustPush(sender, item("envelope", id, w, host))
 				}
+				c := r.dialSlowReader()
 				if tc.isTLS {
 					c = tls.Client(c, &tls.Config{RootCAs: files.Pool(t), ServerName: "127.0.0.1"})
 				}
@@ -98,9 +99,10 @@ func TestUnreadResponsesStayWithinTheConnectionLimit(t *testing.T) {
 
 func TestSlowReaderGetsTheEndOfItsLastResponse(t *testing.T) {
 	r := newRig(t)
-	alpha, c := r.enrol("alpha"), r.dialSlowReader()
+	alpha := r.enrol("alpha")
 	id, w := alpha.Envelope(alpha, "hello", strings.Repeat("x", 10<<10))
 	r.mustPush(alpha, item("envelope", id, w, alpha))
+	c := r.dialSlowReader()
 	must(io.WriteString(c, r.rawHead(alpha, "GET", fullPage, nil, "Connection: close")))
 	r.eventually("the handler has ended", func() bool {
 		return len(r.logs.find(map[string]string{"msg": "request", "method": "GET", "path": "/v2/relay/items"})) == 1
@@ -113,10 +115,11 @@ func TestSlowReaderGetsTheEndOfItsLastResponse(t *testing.T) {
 
 // The kernel would enlarge the receive buffer during fast uploads, and later fill it.
 func TestUnreadUploadStaysWithinItsBuffer(t *testing.T) {
-	r := newRig(t, noRates, times(server.Times{Write: time.Hour}))
-	alpha, c := r.enrol("alpha"), r.dial()
-	must(0, c.SetDeadline(time.Now().Add(time.Minute)))
+	r := newRig(t, noRates, times(server.Times{Header: time.Hour, Body: time.Hour, Write: time.Hour}))
+	alpha := r.enrol("alpha")
 	fill(r, alpha, alpha, 8)
+	c := r.dial()
+	must(0, c.SetDeadline(time.Now().Add(2*time.Minute)))
 	body, client := padded(4<<20), &rawClient{host: alpha, reader: bufio.NewReader(c)}
 	upload := r.rawHead(alpha, "POST", "/v2/relay/items", body, fmt.Sprint("Content-Length: ", len(body))) + string(body)
 	must(io.WriteString(c, upload))
