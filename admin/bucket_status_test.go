@@ -55,11 +55,13 @@ func TestSlowListingDoesNotHideANewBackup(t *testing.T) {
 	t.Parallel()
 	r, s3 := newBucketRig(t)
 	var delayed atomic.Bool
+	backedUp := make(chan struct{})
 	s3.SetFault(func(w http.ResponseWriter, q *http.Request, next http.Handler) {
 		if !strings.Contains(q.URL.RawQuery, "list-type") || delayed.Swap(true) {
 			next.ServeHTTP(w, q)
 			return
 		}
+		defer close(backedUp)
 		early := httptest.NewRecorder()
 		next.ServeHTTP(early, q)
 		run, err := r.StartJob(t.Context(), jobs.Request{Job: admin.JobBackup, By: "test"})
@@ -74,5 +76,6 @@ func TestSlowListingDoesNotHideANewBackup(t *testing.T) {
 	if !delayed.Load() {
 		t.Fatal("the bucket was not listed")
 	}
+	<-backedUp // on a slow machine, the listing times out first
 	r.wantConditions()
 }

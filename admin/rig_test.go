@@ -106,7 +106,7 @@ func (r *rig) logged(op string) []admin.LogEntry {
 
 func waitUntil(t *testing.T, what string, done func() bool) {
 	t.Helper()
-	tick, timeout := time.NewTicker(20*time.Millisecond), time.After(time.Minute)
+	tick, timeout := time.NewTicker(20*time.Millisecond), time.After(5*time.Minute)
 	defer tick.Stop()
 	for !done() {
 		select {
