@@ -81,11 +81,23 @@ RACE_FLAGS = -race $(RACE_UNWATCHED:%=-gcflags='%=-race=false -dwarf=false')
 # Crash tests inspect the files of a killed process, so they run only without the
 # detector. The scripts start hundreds of processes, so each waits 0.1 s for race reports
 # at exit instead of the default 1 s.
-race race-program: export GORACE ?= atexit_sleep_ms=100
+race race-concurrent race-program: export GORACE ?= atexit_sleep_ms=100
 race: race-program ## run every package's quick tests under the race detector, or with SIZE=full all but the crash tests (needs a C compiler)
 	CGO_ENABLED=1 $(TEST) --in-memory $(SHORT) $(RACE_FLAGS) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) $(PACKAGES)
 
-race-concurrent: race # a released name of this target
+# race-concurrent runs every quick test of the packages that serve requests or run daemons.
+# Add a package here when it gains such code.
+CONCURRENT_PACKAGES = ./cmd/agentmbx/internal/e2e ./relay/host ./relay ./admin ./relay/server ./cmd/agentmbx/internal/daemon \
+	./admin/api ./admin/jobs ./admin/metrics ./admin/internal/... ./relay/evidence/...
+
+# Of the other packages, it adds the SQLite store's contract and the tests that start a goroutine.
+OTHER_CONCURRENT = .ci/concurrent relay/store/sqlite/contract_test.go | grep -vE '^($(subst $() ,|,$(CONCURRENT_PACKAGES:%/...=%.*))) '
+OTHER_CONCURRENT_PACKAGES = $(shell $(OTHER_CONCURRENT) | cut -d ' ' -f 1 | sort -u)
+
+race-concurrent: race-program ## like race, but only the packages and tests of concurrent code, as in CI
+	CGO_ENABLED=1 $(TEST) --in-memory $(SHORT) $(RACE_FLAGS) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) $(CONCURRENT_PACKAGES)
+	CGO_ENABLED=1 $(TEST) --in-memory $(SHORT) $(RACE_FLAGS) $(PARALLEL) -skip '$(KILL_RUNS)' -timeout $(RACE_TIMEOUT) \
+		-run "^($$($(OTHER_CONCURRENT) | cut -d ' ' -f 2 | paste -sd '|' -))$$" $(OTHER_CONCURRENT_PACKAGES)
 
 # These end-to-end tests keep relays, replicas and host daemons busy. The detector is in the
 # program that they start, not in the tests.
@@ -97,9 +109,9 @@ race-program: ## run end-to-end tests against a build of the program with the ra
 	GO=$(GO) .ci/race-program $(RACE_FLAGS) -- --in-memory $(SHORT) $(PARALLEL) -skip '$(RACE_PROGRAM_SKIP)' -timeout $(RACE_TIMEOUT) \
 		-run '$(call tests_in,$(RACE_PROGRAM_TESTS:%=cmd/agentmbx/internal/e2e/%_test.go))' ./cmd/agentmbx/internal/e2e
 
-# race-build only fills the build cache for race.
+# race-build only fills the build cache for race-concurrent.
 race-build:
-	CGO_ENABLED=1 $(GO) list -trimpath $(RACE_FLAGS) -export -deps -test -f '' ./... >/dev/null
+	CGO_ENABLED=1 $(GO) list -trimpath $(RACE_FLAGS) -export -deps -test -f '' $(CONCURRENT_PACKAGES) $(OTHER_CONCURRENT_PACKAGES) >/dev/null
 
 fuzz: ## fuzz every Fuzz function for FUZZTIME each (default 5s; FUZZ_PACKAGES=./relay/wire picks some)
 	@GO=$(GO) FUZZTIME=$(FUZZTIME) .ci/fuzz $(FUZZ_PACKAGES)
