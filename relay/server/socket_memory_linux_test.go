@@ -127,8 +127,10 @@ func TestUnreadUploadStaysWithinItsBuffer(t *testing.T) {
 
 	// The server reads no more while it cannot send the page.
 	must(io.WriteString(c, r.rawHead(alpha, "GET", fullPage, nil)))
+	uploads := []byte(strings.Repeat(upload, 4))
+	must(c.Write(uploads[:32<<10]))
 	must(0, c.SetWriteDeadline(time.Now().Add(500*time.Millisecond)))
-	if _, err := io.WriteString(c, strings.Repeat(upload, 4)); !os.IsTimeout(err) {
+	if _, err := c.Write(uploads[32<<10:]); !os.IsTimeout(err) {
 		t.Fatalf("got %v; want the upload to block", err)
 	}
 	if _, _, unread := r.socketQueues(); unread == 0 || unread > server.SocketMemory {
