@@ -80,10 +80,10 @@ func TestReplicasAfterLostCommits(t *testing.T) {
 func TestReplicasReportNothingDeadRightAfterAFailover(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, pgtest.URL(t))
-	c.change = func(o *admin.Options) { o.LeaseTime = 2 * testLease }
+	c.lease = testLease
 	a := c.start("a")
 	a.awaitReplicas("a*")
-	a.awaitRenewals(3 * testLease)
+	a.awaitRenewals(testLease * 3 / 2)
 
 	var failover time.Time
 	noErrors(t, a.shared.Update(t.Context(), func(tx store.Tx) error {
@@ -103,7 +103,7 @@ func TestReplicasReportNothingDeadRightAfterAFailover(t *testing.T) {
 			_, err := r.LastRun(admin.JobVerify, store.OutcomeCrashed)
 			return err
 		}) == nil
-		if after := time.Since(failover); (replica || run) && after < 2*testLease {
+		if after := time.Since(failover); (replica || run) && after < testLease {
 			t.Fatalf("%v after the failover, the replica is reported: %t, its run: %t; want neither for a lease time", after, replica, run)
 		}
 		return replica && run

@@ -22,13 +22,16 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-const testLease = time.Second
+// testLease is for tests that wait until a lease expires. The others use the default, because
+// a replica that a busy machine delays for a whole lease is reported as crashed.
+const testLease = 3 * time.Second
 
 // cluster starts replicas on one PostgreSQL database.
 type cluster struct {
 	t      *testing.T
 	url    string
 	key    wire.PrivateKey
+	lease  time.Duration        // zero for the default
 	change func(*admin.Options) // may be nil
 }
 
@@ -72,7 +75,7 @@ func (c *cluster) open(name string) *replica {
 	st := &suspendable{Store: pgtest.Open(t, postgres.Options{URL: c.url, Key: c.key.Public()})}
 	rl, err := relay.New(t.Context(), relay.Options{Store: st, Key: c.key, Limits: relay.DefaultLimits(), Authority: authority.HostKey{}})
 	noErrors(t, err)
-	o := admin.Options{Relay: rl, Store: st, Key: c.key, Version: "test", ReplicaName: name, LeaseTime: testLease,
+	o := admin.Options{Relay: rl, Store: st, Key: c.key, Version: "test", ReplicaName: name, LeaseTime: c.lease,
 		Backups: &backup.Folder{Dir: filepath.Join(dir, "backups"), StoreDir: dir, Key: c.key.Public(), Keep: 2, Log: slog.New(slog.DiscardHandler), Now: time.Now}}
 	if c.change != nil {
 		c.change(&o)

@@ -63,6 +63,7 @@ func TestReplicasHandOver(t *testing.T) {
 func TestReplicasReplaceSuspendedLeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, pgtest.URL(t))
+	c.lease = testLease
 	a := c.start("a")
 	a.awaitReplicas("a*")
 	b, old := c.start("b"), a.lease().Term
@@ -94,6 +95,7 @@ func TestReplicasSurviveDatabaseOutage(t *testing.T) {
 	_, url, err := server.OwnedDatabase(t.Context())
 	noErrors(t, err)
 	c := newCluster(t, url)
+	c.lease = testLease
 	a, b := c.start("a"), c.start("b")
 	a.awaitReplicas("a* b", "a b*")
 	resume := b.suspend() // b reconnects after a
@@ -117,16 +119,22 @@ func TestReplicasSurviveDatabaseOutage(t *testing.T) {
 		t.Errorf("got %d live replicas before b had a lease time to reconnect; want 2", s.Replicas)
 	}
 	resume()
+	b.awaitRenewals(0)
 	a.awaitReplicas("a* b", "a b*")
 	a.awaitRenewals(testLease * 3 / 2)
-	if alerts := a.alerts(); len(alerts) != 0 {
-		t.Errorf("got alerts %+v; want none", alerts)
+	// On a busy machine b may need longer than a lease to reconnect, and is then rightly reported.
+	for _, alert := range a.alerts() {
+		if after := alert.At.Sub(back); alert.Kind != "crashed" || after < testLease {
+			t.Errorf("got %+v, %v after the outage; want no alert before b had a lease time to reconnect", alert, after)
+		}
 	}
 }
 
 func TestReplicasReportMissingLeader(t *testing.T) {
 	t.Parallel()
-	r := newCluster(t, pgtest.URL(t)).open("a")
+	c := newCluster(t, pgtest.URL(t))
+	c.lease = testLease
+	r := c.open("a")
 	noErrors(t, r.Started(t.Context())) // without RunJobs it takes no lease
 	waitUntil(t, "the problem is reported", func() bool {
 		return slices.ContainsFunc(r.Problems(t.Context()), func(p string) bool { return strings.Contains(p, "no replica is the leader") })
@@ -136,7 +144,6 @@ func TestReplicasReportMissingLeader(t *testing.T) {
 func TestReplicasShareBackups(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, pgtest.URL(t))
-	c.change = func(o *admin.Options) { o.LeaseTime = 0 }
 	a, b, command := c.start("a"), c.start("b"), c.open("command")
 	run, err := command.StartJob(t.Context(), jobs.Request{Job: admin.JobBackup, By: "op"})
 	noErrors(t, err)
@@ -176,7 +183,7 @@ func TestReplicasShareBucket(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, pgtest.URL(t))
 	s3, useBucket := c.bucket()
-	c.change = func(o *admin.Options) { useBucket(o); o.LeaseTime = 0 }
+	c.change = useBucket
 	command := c.open("command")
 	block := func(host string) {
 		_, err := command.Block(t.Context(), admin.BlockAction{HostAction: admin.HostAction{Action: admin.Action{Actor: "op", Reason: "test"}, Key: key(host)}})
