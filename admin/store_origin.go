@@ -19,7 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
 )
 
-// A replica without backups cannot tell an emptied database from a new one, and creates a
+// A replica without backups cannot distinguish an emptied database from a new one, and creates a
 // store. So each replica compares the store with what it knows of earlier ones, and records a
 // mismatch in the store, where it stops them all.
 

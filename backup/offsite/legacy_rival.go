@@ -51,7 +51,7 @@ func (m membership) hasUncheckedRival() bool {
 }
 
 // isFalseRival reports whether the store's own backups explain the rival that 0.8.0 recorded, and
-// nothing else does. It returns false if it cannot tell.
+// nothing else does. It returns false if that is unknown.
 func (f *Folder) isFalseRival(ctx context.Context, s survey) bool {
 	since := s.self.Conflict.Until.Add(-2 * legacyRivalFor) // no older object can have caused it
 	if began := s.self.began(); began.After(since) {

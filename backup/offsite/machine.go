@@ -13,7 +13,7 @@ import (
 // writerTime is the layout of the start of a writer's ID.
 const writerTime = "20060102T150405.000Z-"
 
-// machine has what tells the operator where a writer runs.
+// machine describes where a writer runs, for the operator.
 type machine struct {
 	Host   string    `json:"host,omitempty"`
 	Folder string    `json:"folder,omitempty"` // of an SQLite store, without its parents

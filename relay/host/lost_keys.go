@@ -72,8 +72,11 @@ func (s *session) recordLostKey(t *tx, l hostdb.LostKey) error {
 		return err
 	}
 	known, err := hostdb.LostKeys(t, keys, s.url)
-	if err != nil || slices.ContainsFunc(known, func(k hostdb.LostKey) bool { return k.Key == l.Key && k.Loss >= l.Loss }) {
+	if err != nil {
 		return err
+	}
+	if slices.ContainsFunc(known, func(k hostdb.LostKey) bool { return k.Key == l.Key && k.Loss >= l.Loss }) {
+		return nil
 	}
 	l.RelayKey, l.At = s.relayKey, t.Now
 	if err := l.Save(t); err != nil {
@@ -112,7 +115,7 @@ func (s *session) handleRevokedKey(ctx context.Context, failure *relayError) err
 // first record of this many keys.
 const maxOwnLookup = 50
 
-// lookUpOwnKeys asks the relay what became of this host's former keys. That finds the losses
+// lookUpOwnKeys asks the relay for the state of this host's former keys. That finds the losses
 // that an older relay does not explain, and those that an older host has overlooked.
 func (s *session) lookUpOwnKeys(ctx context.Context) error {
 	keys, err := s.self.Keyring().PublicKeys()

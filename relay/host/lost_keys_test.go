@@ -149,7 +149,7 @@ func TestHarmlessRefusalsOfARotation(t *testing.T) {
 		},
 	} {
 		for _, release := range relayReleases {
-			if name == "forgotten" && release < "0.8" { // these cannot tell it from a revocation
+			if name == "forgotten" && release < "0.8" { // these cannot distinguish it from a revocation
 				continue
 			}
 			t.Run(name+"/"+release, func(t *testing.T) {
@@ -166,7 +166,7 @@ func TestHarmlessRefusalsOfARotation(t *testing.T) {
 	}
 }
 
-// The new key cannot enrol, so it cannot look up what became of the old one.
+// The new key cannot enrol, so it cannot look up the state of the old one.
 func TestLostKeyIsFoundWithoutApproval(t *testing.T) {
 	for _, release := range relayReleases {
 		t.Run(release, func(t *testing.T) {

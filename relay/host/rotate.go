@@ -160,7 +160,7 @@ func (h *Host) queueRotations(ctx context.Context) error {
 }
 
 // dropAbandonedRotations deletes the rotations to keys that the home no longer has, because
-// keys.json was replaced with that of another copy. Nobody must follow them.
+// keys.json was replaced with that of another copy. No peer or relay may follow them.
 func dropAbandonedRotations(t *tx, keyring *hostdir.Keyring) error {
 	queued, err := hostdb.Column[[]byte](t, "SELECT record FROM rotations")
 	if err != nil {

@@ -91,7 +91,7 @@ func encodeRotation(rec []byte, oldSig, newSig string) []byte {
 	return fmt.Appendf(nil, `{"new_sig":%s,"old_sig":%s,"rec":%s}`, quote(newSig), quote(oldSig), rec)
 }
 
-// Reasons of a rotation's 404 NOT_ENROLLED, which say what became of its old key. An
+// Reasons of a rotation's 404 NOT_ENROLLED, which give the state of its old key. An
 // enrolment's 403 REVOKED has one of the last two. Relays before 0.9.0 send none.
 const (
 	ReasonKeyUnknown      = "KEY_UNKNOWN"      // the key never enrolled, or was forgotten

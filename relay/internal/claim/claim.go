@@ -9,7 +9,7 @@
 //   - It rewrites its file every second, and removes the file after closing the database.
 //   - Another machine's file that changes is in use. One that stays the same for ten seconds
 //     is taken over. So is, at once, that of a process that is known to have ended.
-//   - A process that was paused renews its claim before it writes again, and stops for good
+//   - A process that was paused renews its claim before it writes again, and stops permanently
 //     if the claim was taken over.
 //
 // On a local disk there are no claims, unless the folder exists: a machine that mounts this
@@ -112,7 +112,7 @@ func acquire(ctx context.Context, f folder, self holder) (*Claim, error) {
 		if err == nil {
 			err = f.takeOver(self, stale)
 		}
-		if errors.Is(err, syscall.EROFS) { // nobody else is using it, and this machine cannot write
+		if errors.Is(err, syscall.EROFS) { // no other machine is using it, and this machine cannot write
 			return nil, nil
 		}
 		if err != nil {

@@ -104,7 +104,7 @@ func TestTakesOverFromPausedMachine(t *testing.T) {
 				paused.stop()
 				must(t, os.Chtimes(f.file(paused.holder), time.Time{}, time.Now().Add(skew)))
 				time.Sleep(time.Hour)
-				must(t, paused.Check()) // nobody came meanwhile
+				must(t, paused.Check()) // no other machine claimed it meanwhile
 
 				next, took := hold(t, f, process("b"))
 				if took < expiry || took > expiry+time.Second || exists(f.database+"-shm") {

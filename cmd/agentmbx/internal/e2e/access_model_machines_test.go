@@ -152,7 +152,7 @@ func (s *scenario) reviewStart(lacking []*fact) {
 	if unhealthy {
 		s.decide(lost)
 	}
-	// The model cannot tell which machine's authority the relay has now.
+	// The model does not know which machine's authority the relay has now.
 	if d.settings.authority != s.authority && slices.ContainsFunc(lost, func(f *fact) bool { return f.kind == factAuthority }) {
 		s.stop()
 		s.start(s.allSettings())

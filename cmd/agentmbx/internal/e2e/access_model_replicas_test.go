@@ -99,7 +99,7 @@ func (s *scenario) emptyDatabase() bool {
 	return true
 }
 
-// checkReplacedStore requires a replica to be unhealthy and to let nobody enrol.
+// checkReplacedStore requires a replica to be unhealthy and to refuse every enrolment.
 func (s *scenario) checkReplacedStore(replica *modelRelay) {
 	replica.await("each replica reports that the database was emptied", func() bool {
 		return replica.hasCondition(storeReplaced) && !replica.status().Ready

@@ -142,7 +142,8 @@ func readTraces(dir string, key wire.PublicKey) ([]admin.StoreTrace, error) {
 	for _, file := range files {
 		path := filepath.Join(dir, file.Name())
 		isCopy := strings.HasSuffix(path, ".db") || file.Name() == migratedFile
-		if !isCopy || !file.Type().IsRegular() || slices.ContainsFunc(list, func(e backup.Entry) bool { return e.Ours && e.Path == path }) {
+		isListed := slices.ContainsFunc(list, func(e backup.Entry) bool { return e.Ours && e.Path == path })
+		if !isCopy || !file.Type().IsRegular() || isListed {
 			continue
 		}
 		f, openErr := sqlite.OpenFile(path)

@@ -196,7 +196,7 @@ func listenerForURL(s config.Settings) (bind, port string) {
 }
 
 // checkAsService reports the files, such as a certificate's key, that root can read but the
-// installed service cannot. It gives up root for good.
+// installed service cannot. It drops root privileges permanently.
 func checkAsService(r *config.Reader, s config.Settings) error {
 	if !r.IsService() {
 		return nil
