@@ -11,10 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/agentmbx/agentmbx/relay/safefile"
-	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
 
@@ -291,26 +288,14 @@ func (m *createJob) removeCreated() (err error) {
 	return err
 }
 
-// writeNew creates, writes and syncs a small file, which must not exist.
-func writeNew(path string, b []byte) error {
-	f, err := owner.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL|unix.O_NOFOLLOW, 0o600)
-	if err != nil {
-		return err
-	}
-	return safefile.Fill(f, b)
-}
+// ConfigFile is the name of the configuration file in a store's folder.
+const ConfigFile = "agentmbx.yaml"
 
-// renameNoReplace renames a file unless the new name exists. It uses a hard link, which
-// cannot overwrite a file, and falls back to a check and a rename on file systems without
-// links. named reports whether the new name was created, even if err is not nil.
-func renameNoReplace(from, to string, remove func(string) error) (named bool, err error) {
-	err = os.Link(from, to)
-	if err == nil {
-		return true, remove(from)
+// configToInclude returns the configuration file for a backup. It may contain secrets, so it is
+// left out of one that is unencrypted or meant to be shared.
+func (f *Folder) configToInclude() []byte {
+	if len(f.Recipients) == 0 || f.Redact {
+		return nil
 	}
-	if _, statErr := os.Lstat(to); errors.Is(err, fs.ErrExist) || !errors.Is(statErr, fs.ErrNotExist) {
-		return false, fmt.Errorf("%w: %s: another process created it during the backup; choose another name", ErrExists, to)
-	}
-	err = os.Rename(from, to)
-	return err == nil, err
+	return f.Config
 }

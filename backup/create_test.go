@@ -107,52 +107,6 @@ func TestCreateToAFile(t *testing.T) {
 	}
 }
 
-// The backup folder must be private and must not be a symbolic link.
-func TestCreateFolder(t *testing.T) {
-	s := filledStore(t, t.TempDir())
-	at := func(dir string) *Folder { f := folderOf(t, s); f.Dir = dir; return f }
-	base := t.TempDir()
-	mustWrite(t, filepath.Join(base, "file"), nil)
-	for _, dir := range []string{"real", "open", "ours", "readable"} {
-		if err := os.Mkdir(filepath.Join(base, dir), 0o700); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := os.Symlink(filepath.Join(base, "real"), filepath.Join(base, "link")); err != nil {
-		t.Fatal(err)
-	}
-	mustWrite(t, filepath.Join(base, "open", "holiday.jpg"), nil)
-	mustWrite(t, filepath.Join(base, "readable", "holiday.jpg"), nil)
-	for dir, mode := range map[string]fs.FileMode{"open": 0o777, "ours": 0o777, "readable": 0o755} {
-		if err := os.Chmod(filepath.Join(base, dir), mode); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for _, c := range []struct {
-		name, dir, says string
-	}{
-		{"a file", "file", "is not a folder"},
-		{"a link", "link", "is a symbolic link"},
-		{"others may write and it holds their files", "open", "other users can write"},
-	} {
-		if _, err := at(filepath.Join(base, c.dir)).Create(t.Context(), s, "", nil); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%s: got %v; want a refusal with %q", c.name, err, c.says)
-		}
-	}
-	if got := namesIn(t, filepath.Join(base, "real")); got != nil {
-		t.Errorf("got %v behind the link; want nothing", got)
-	}
-	for dir, mode := range map[string]fs.FileMode{"ours": 0o700, "readable": 0o755, "new/deep": 0o700} {
-		path := filepath.Join(base, dir)
-		if _, err := at(path).Create(t.Context(), s, "", nil); err != nil {
-			t.Errorf("%s: %v", dir, err)
-		}
-		if st, err := os.Stat(path); err != nil || st.Mode().Perm() != mode {
-			t.Errorf("%s: got %v, %v; want mode %v", dir, st.Mode(), err, mode)
-		}
-	}
-}
-
 // failingSource is a Source whose Copy method the test replaces.
 type failingSource struct {
 	Source

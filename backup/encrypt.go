@@ -3,11 +3,8 @@ package backup
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"hash"
 	"io"
 	"os"
 
@@ -22,60 +19,6 @@ import (
 // ageHeader is the first line of every age file. Encryption is detected by it, not by the
 // file name.
 const ageHeader = "age-encryption.org/v1\n"
-
-// digest is a writer that counts and hashes its input.
-type digest struct {
-	n int64
-	h hash.Hash
-}
-
-func newDigest() *digest { return &digest{h: sha256.New()} }
-
-func (d *digest) Write(p []byte) (int, error) {
-	d.n += int64(len(p))
-	return d.h.Write(p)
-}
-
-func (d *digest) hex() string { return hex.EncodeToString(d.h.Sum(nil)) }
-
-// copyStream copies r to w until EOF or until ctx ends. progress, which may be nil,
-// receives the number of bytes copied.
-func copyStream(ctx context.Context, w io.Writer, r io.Reader, progress func(done int64)) (n int64, err error) {
-	buf := make([]byte, 256<<10)
-	for {
-		if err := ctx.Err(); err != nil {
-			return n, err
-		}
-		m, err := r.Read(buf)
-		if m > 0 {
-			if _, err := w.Write(buf[:m]); err != nil {
-				return n, err
-			}
-			n += int64(m)
-			if progress != nil {
-				progress(n)
-			}
-		}
-		if err == io.EOF {
-			return n, nil
-		}
-		if err != nil {
-			return n, err
-		}
-	}
-}
-
-// hashFile copies the regular file at path to w and returns its digest.
-func hashFile(ctx context.Context, path string, w io.Writer, progress func(done, total int64)) (*digest, error) {
-	in, st, err := openRegular(path)
-	if err != nil {
-		return nil, err
-	}
-	defer in.Close()
-	sum := newDigest()
-	_, err = copyStream(ctx, io.MultiWriter(w, sum), in, func(n int64) { progress(n, st.Size()) })
-	return sum, err
-}
 
 // encryptFile writes the file plain to path as an age file, durably, and returns the digest
 // of what is on disk. The plain bytes must be those that were verified. If path is plain,
@@ -209,9 +152,6 @@ func decryptToTemp(ctx context.Context, path, dir, prefix string, ids []age.Iden
 	}
 	return f, nil
 }
-
-// lockFile locks f exclusively until it is closed. It fails if the file is already locked.
-func lockFile(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) }
 
 // decryptError means that an age file is damaged or that no identity matches it.
 type decryptError struct{ err error }

@@ -1,9 +1,11 @@
 package backup
 
 import (
+	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
-	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -11,6 +13,8 @@ import (
 	"testing"
 
 	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 func identity(t testing.TB) *age.X25519Identity {
@@ -137,79 +141,39 @@ func TestEncryptedToAFile(t *testing.T) {
 	}
 }
 
-func TestParseRecipients(t *testing.T) {
-	a, b := identity(t), identity(t)
-	pq, err := age.GenerateHybridIdentity()
+func TestEncryptedBackupNeedsSpaceForOneCopy(t *testing.T) {
+	s := filledStore(t, t.TempDir())
+	f := folderOf(t, s)
+	f.Recipients = []age.Recipient{identity(t).Recipient()}
+	z, err := s.Size(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range []struct {
-		text string
-		n    int
-		says string
-	}{
-		{"", 0, ""}, {" ,\n", 0, ""},
-		{a.Recipient().String(), 1, ""},
-		{a.Recipient().String() + ", " + b.Recipient().String() + "\n", 2, ""},
-		{pq.Recipient().String(), 1, ""},
-		{pq.Recipient().String() + " " + a.Recipient().String(), 0, "cannot be used together"},
-		{a.String(), 0, "is a secret key"},
-		{strings.ToLower(a.String()), 0, "is a secret key"},
-		{a.Recipient().String()[:30], 0, "recipient 1 is invalid"},
-		{a.Recipient().String() + " ssh-ed25519", 0, "recipient 2 is invalid"},
-		{"# comment", 0, "only a comment"},
-	} {
-		got, err := ParseRecipients(c.text)
-		if len(got) != c.n && c.says == "" || (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%.40q: got %d, %v; want %d, %q", c.text, len(got), err, c.n, c.says)
-		}
-		if err != nil && strings.Contains(strings.ToUpper(err.Error()), "AGE-SECRET-KEY-1"+a.String()[16:30]) {
-			t.Errorf("got %v; want no key in it", err)
+	f.Free = func(string) (int64, error) { return z.Data + z.Log + reservedSpace(0), nil }
+	f.onStep = func(name string) {
+		if got := namesIn(t, f.Dir); name == "encrypting" && len(got) != 1 {
+			t.Errorf("got %v while encrypting; want one file", got)
 		}
 	}
+	takeBackup(t, f, s)
 }
 
-func TestReadIdentities(t *testing.T) {
-	dir := t.TempDir()
-	path := filepath.Join(dir, "id.txt")
+func TestEncryptInPlace(t *testing.T) {
 	id := identity(t)
-	mustWrite(t, path, []byte("# created: today\n"+id.String()+"\n"))
-	if ids, err := ReadIdentities(path); err != nil || len(ids) != 1 {
-		t.Errorf("got %v, %v; want one", ids, err)
-	}
-	for name, text := range map[string]string{
-		"empty": "", "a public key": id.Recipient().String(), "half a key": id.String()[:40], "huge": strings.Repeat("#", maxIdentityFileBytes+1),
-		"encrypted": ageHeader + "x", "armoured": "-----BEGIN AGE ENCRYPTED FILE-----\n",
-	} {
-		mustWrite(t, path, []byte(text))
-		if ids, err := ReadIdentities(path); err == nil || !strings.Contains(err.Error(), path) || strings.Contains(err.Error(), id.String()[16:40]) {
-			t.Errorf("%s: got %v, %v; want an error that names the file and no key", name, ids, err)
+	for _, size := range []int{1, 64 << 10, 256<<10 - 1, 256 << 10, 256<<10 + 1, 3*mib + 7} {
+		plain := make([]byte, size)
+		rand.Read(plain)
+		path := filepath.Join(t.TempDir(), "backup")
+		mustWrite(t, path, plain)
+		if _, err := encryptFile(t.Context(), path, path, wire.HashHex(plain), []age.Recipient{id.Recipient()}, func(int64, int64) {}); err != nil {
+			t.Fatal(err)
 		}
-	}
-	if _, err := ReadIdentities(filepath.Join(dir, "none")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("got %v; want that it does not exist", err)
-	}
-	if _, err := ReadIdentities(dir); err == nil {
-		t.Error("a folder: got nil; want an error")
-	}
-}
-
-func TestAgeKeysSavedOnWindows(t *testing.T) {
-	id := identity(t)
-	utf16 := func(key string) []byte {
-		b := []byte{0xff, 0xfe}
-		for _, c := range []byte("# comment\r\n\"" + key + "\" \r\n") {
-			b = append(b, c, 0)
+		r, err := age.Decrypt(bytes.NewReader(mustRead(t, path)), id)
+		if err != nil {
+			t.Fatal(err)
 		}
-		return b
-	}
-	path := filepath.Join(t.TempDir(), "id.txt")
-	mustWrite(t, path, utf16(id.String()))
-	if got, err := ReadIdentities(path); err != nil || len(got) != 1 || fmt.Sprint(got[0]) != id.String() {
-		t.Errorf("got %v, %v; want the identity", got, err)
-	}
-	want := id.Recipient().String()
-	if got, err := ParseRecipients(string(utf16(want))); err != nil || len(got) != 1 || fmt.Sprint(got[0]) != want {
-		t.Errorf("got %v, %v; want %s", got, err, want)
+		if got, err := io.ReadAll(r); err != nil || !bytes.Equal(got, plain) {
+			t.Errorf("%d bytes: got %d other bytes, %v", size, len(got), err)
+		}
 	}
 }

@@ -3,15 +3,12 @@ package backup
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
-	"syscall"
 	"time"
 
 	"filippo.io/age"
@@ -81,35 +78,6 @@ type RestoreOptions struct {
 	// onStep is a test hook that is called before and after each step. Its error fails the step.
 	onStep func(name string, done bool) error
 	link   func(old, new string) error // replaces os.Link in tests
-}
-
-// RestoreReceipt describes what a restore did, or would do. It is stored in the relay
-// log under "restore".
-type RestoreReceipt struct {
-	V             int            `json:"v"`    // 1
-	Type          string         `json:"type"` // "relay-restore"
-	At            time.Time      `json:"at"`
-	Actor         string         `json:"actor"`
-	Version       string         `json:"version"` // agentmbx version
-	Source        string         `json:"source"`  // the backup's path or URL
-	SHA256        string         `json:"sha256"`
-	TakenAt       time.Time      `json:"taken_at"` // see Report.TakenAt
-	AgeSeconds    int64          `json:"age_seconds"`
-	From          string         `json:"from"`         // the epoch of the store that was replaced; "" if there was none
-	BackupEpoch   string         `json:"backup_epoch"` // the backup's epoch
-	To            string         `json:"to"`           // the new epoch
-	Before        *store.Totals  `json:"before"`       // the replaced store's totals; nil if it was missing or unreadable
-	After         store.Totals   `json:"after"`
-	NewerMail     int64          `json:"newer_mail"` // items in the replaced store that the backup lacks
-	Carried       sqlite.Carried `json:"carried"`
-	Rollback      string         `json:"rollback,omitempty"` // where the replaced store is kept
-	RollbackBytes int64          `json:"rollback_bytes,omitempty"`
-	RollbackSHA   string         `json:"rollback_sha256,omitempty"`
-	Undo          string         `json:"undo_command,omitempty"`
-	Warnings      []string       `json:"warnings,omitempty"`
-	// Degraded repeats the warnings which mean that the restore recovered less than it should
-	// have. The relay is unhealthy until the operator acknowledges them.
-	Degraded []string `json:"degraded,omitempty"`
 }
 
 // Restore replaces the store in o.StoreDir with a backup, under a new epoch.
@@ -352,52 +320,6 @@ func (w *restoreJob) mergeIntoCopy(ctx context.Context) error {
 	return nil
 }
 
-// finishReceipt completes the receipt and encodes it for the relay log. It runs inside the
-// merge transaction.
-func (w *restoreJob) finishReceipt(c sqlite.Carried) ([]byte, error) {
-	w.receipt.Warnings = slices.Clone(w.earlyWarnings) // it is called again when a merge is retried
-	w.receipt.Carried, w.receipt.After, w.receipt.NewerMail = c, c.After, c.NewerMail
-	why := "there was no current store to merge from"
-	if w.current.damage != nil {
-		why = fmt.Sprintf("nothing could be merged from the current store (%s)", firstLine(w.current.damage))
-	}
-	switch {
-	case w.current.salvage != nil && w.current.damage != nil:
-		w.addWarning("the replaced store is damaged (%s): its readable rows were merged", firstLine(w.current.damage))
-	case !w.current.isIntact() && len(w.accessRecords) > 0:
-		w.addWarning("%s: any revocations, denials, rotations and holds newer than the backup were merged from the revocation record; sender lists are those of the backup", why)
-	case !w.current.isIntact():
-		w.addWarning("%s: hosts revoked or denied since the backup are admitted again unless you revoke them again", why)
-	}
-	if w.receipt.Undo != "" && needsMigration(w.current.info.Schema) {
-		w.addWarning("the restored store is migrated to a newer schema than the replaced one, schema %d: to roll back, move relay.db* away and restore %s with the previous release",
-			w.current.info.Schema, w.receipt.Rollback)
-	}
-	if c.NewerMail > 0 {
-		w.addWarning("%d items that were queued in the replaced store are not in the backup: their senders must resend them", c.NewerMail)
-	}
-	if c.HeldAgain > 0 {
-		w.addWarning("%d items that were released or discarded after the backup are held again: release or discard them again", c.HeldAgain)
-	}
-	if c.Discarded > 0 {
-		w.addWarning("%d items that were discarded after the backup are held: discard them again, or release them", c.Discarded)
-	}
-	w.receipt.Warnings = append(w.receipt.Warnings, c.Warnings...)
-	w.receipt.Degraded = slices.Clone(c.Losses)
-	if w.Losses != nil {
-		w.receipt.Degraded = slices.Concat(w.Losses(), c.Losses)
-	}
-	if w.current.damage != nil && w.current.salvage == nil {
-		w.receipt.Degraded = append(w.receipt.Degraded, why)
-	}
-	if w.onStep != nil { // lets tests fail inside the transaction
-		if err := w.onStep("renewing", false); err != nil {
-			return nil, err
-		}
-	}
-	return json.Marshal(w.receipt)
-}
-
 // explainFailure adds to an error from before the rename that the store was not changed.
 func (w *restoreJob) explainFailure(err error) error {
 	switch {
@@ -413,10 +335,6 @@ func (w *restoreJob) explainFailure(err error) error {
 	return fmt.Errorf("%w; the store was not changed", err)
 }
 
-func isDiskFull(err error) bool {
-	return errors.Is(err, store.ErrFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
-}
-
 func isInterrupted(err error) bool {
 	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 }
@@ -426,10 +344,6 @@ type interruptedError struct{ err error }
 
 func (interruptedError) Error() string   { return "interrupted; the store was not changed" }
 func (i interruptedError) Unwrap() error { return i.err }
-
-func (w *restoreJob) addWarning(format string, args ...any) {
-	w.receipt.Warnings = append(w.receipt.Warnings, fmt.Sprintf(format, args...))
-}
 
 // replaceStore swaps the new store in. The restore is committed once the rename has
 // happened, and SweepRestore completes any later step that fails.

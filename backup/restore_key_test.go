@@ -137,3 +137,17 @@ func TestRekeyAdmitsNoOtherBackup(t *testing.T) {
 		}
 	}
 }
+
+// If no key is given, the restore uses the current store's.
+func TestRestoreByTheCurrentKey(t *testing.T) {
+	t.Parallel()
+	dir, file := storeWithNewerChanges(t)
+	noKey := func(o *RestoreOptions) { o.Key = wire.PublicKey{} }
+	if r, err := restoreInto(t, dir, file, noKey); err != nil || r.Carried.Revocations != 1 {
+		t.Errorf("got %+v, %v; want it restored", r.Carried, err)
+	}
+	_, err := restoreInto(t, t.TempDir(), file, noKey)
+	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), relayKey.Fingerprint()) {
+		t.Errorf("no store: got %v; want a refusal that names the key to bring", err)
+	}
+}

@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 
@@ -16,28 +15,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/owner"
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 )
-
-// checkStoreDir checks that the lock is held and that the store's paths have the right file types.
-func (w *restoreJob) checkStoreDir() error {
-	if w.Lock == nil {
-		return fmt.Errorf("%w: a restore needs the store's lock", ErrRefused)
-	}
-	st, err := os.Stat(w.StoreDir)
-	if err != nil {
-		return err
-	}
-	if !st.IsDir() {
-		return fmt.Errorf("%w: %s is not a folder", ErrRefused, w.StoreDir)
-	}
-	old := filepath.Join(w.StoreDir, rollbackFolder)
-	if st, err = os.Lstat(old); err == nil && !st.IsDir() {
-		return fmt.Errorf("%w: %s must be a folder, to keep the replaced store in: move it away", ErrRefused, old)
-	}
-	if st, err = os.Lstat(w.dbPath); err == nil && !st.Mode().IsRegular() {
-		return fmt.Errorf("%w: %s is not a regular file: set --store-dir to the folder that contains the real file", ErrRefused, w.dbPath)
-	}
-	return nil
-}
 
 // checkSource refuses a source that is not a regular file or is the store itself. It reads
 // no content.
@@ -59,45 +36,6 @@ func (w *restoreJob) checkSource() error {
 		return fmt.Errorf("%w: %s is the store itself: choose a backup from agentmbx relay backups", ErrRefused, w.Source)
 	}
 	return nil
-}
-
-// checkSpace checks that what remains to be written fits. The size of the merge's journal
-// is an estimate; if the disk fills after all, the store is unchanged.
-func (w *restoreJob) checkSpace() error {
-	need := min(w.report.Bytes, journalEstimate) + sqlite.RenewSpace(w.report.Info.Schema, w.report.Rows)
-	if !w.copied {
-		need += w.report.Bytes
-	}
-	var old int64
-	for _, suffix := range []string{"", "-wal"} {
-		if st, err := os.Lstat(w.dbPath + suffix); err == nil {
-			old += st.Size()
-		}
-	}
-	if old > 0 && (w.dryRun && !w.hasNoSidecars() || w.current.copied || !w.canLink()) {
-		need += old // a copy of the current store
-	}
-	return w.requireFree(need)
-}
-
-// journalEstimate covers the pages that a typical merge changes.
-const journalEstimate = 1 << 20
-
-func (w *restoreJob) requireFree(need int64) error {
-	free, err := w.Free(w.StoreDir)
-	if err != nil {
-		return fmt.Errorf("check the free space in %s: %w", w.StoreDir, err)
-	}
-	if free < need {
-		return fmt.Errorf("%w; free up space there and try again", noSpaceError(w.StoreDir, need, free, "for a restore"))
-	}
-	return nil
-}
-
-// canLink reports whether the file system supports hard links.
-func (w *restoreJob) canLink() bool {
-	probe := filepath.Join(w.workDir, "probe")
-	return w.link(w.dbPath, probe) == nil && os.Remove(probe) == nil
 }
 
 // verifySource verifies the backup. It copies or decrypts it into the file that becomes the

@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -17,60 +18,6 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store/sqlite"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// A restore merges the changes that must not be undone and keeps the replaced store, which
-// can be restored in turn.
-func TestRestoreAndRollback(t *testing.T) {
-	t.Parallel()
-	dir, file := storeWithNewerChanges(t)
-	old := readState(t, dir)
-	r, err := restoreInto(t, dir, file, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if c := r.Carried; c.Revocations != 1 || c.SenderLists != 1 || c.SeqFloors != 1 || c.EncAds != 0 || c.EncAdRecords != 0 || c.Held != 1 || r.NewerMail != 1 {
-		t.Errorf("carried: got %+v, %d newer; want one revocation, list, floor, held item and newer message", c, r.NewerMail)
-	}
-	if r.From != old.epoch || r.To == old.epoch || r.BackupEpoch != old.epoch || r.AgeSeconds != 48*3600 || r.Before == nil || r.Before.Items != 22 || r.After.Items != 21 {
-		t.Errorf("got %+v; want the epochs, the age and the counts of both", r)
-	}
-	now := readState(t, dir)
-	if now.epoch != r.To || now.restores != 1 || now.held != 2 || now.contents == old.contents {
-		t.Errorf("got %+v; want the receipt's epoch, the restore in the log, both held items", now)
-	}
-	if got := sortedNames(snapshot(t, dir)); !slices.Equal(got, []string{"relay.db", "relay.key", "relay.lock", "reserve",
-		"rollback/" + filepath.Base(r.Rollback), "rollback/" + filepath.Base(r.Rollback) + ".json"}) {
-		t.Errorf("got %q in the folder; want the store, the replaced one and nothing else", got)
-	}
-	for path, mode := range map[string]fs.FileMode{r.Rollback: 0o600, r.Rollback + ".json": 0o600, filepath.Dir(r.Rollback): 0o700, filepath.Join(dir, "relay.db"): 0o600} {
-		if st, err := os.Stat(path); err != nil || st.Mode().Perm() != mode {
-			t.Errorf("%s: got %v, %v; want mode %o", path, st.Mode(), err, mode)
-		}
-	}
-	rep, err := Verify(t.Context(), r.Rollback, Want{Key: relayKey})
-	if err != nil || !rep.Good || rep.SHA256 != r.RollbackSHA || rep.Bytes != r.RollbackBytes {
-		t.Errorf("rollback: got %v, %s, %v; want a good file with the hash that was told", rep.Fault(), rep.SHA256, err)
-	}
-	if want := "agentmbx relay restore " + r.Rollback + " --store-dir " + dir; r.Undo != want {
-		t.Errorf("undo: got %q; want %q", r.Undo, want)
-	}
-	// Use the restored store as a relay would, then roll back.
-	s := openStore(t, dir)
-	update(t, s, func(tx store.Tx) error { return tx.AppendLog(day2, "backup", []byte("{}")) })
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	back, err := restoreInto(t, dir, r.Rollback, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if back.From != r.To || back.Carried.Revocations != 0 || back.NewerMail != 0 {
-		t.Errorf("rollback: got from %s, %+v; want %s and no revocation", back.From, back.Carried, r.To)
-	}
-	if again := readState(t, dir); again.held != old.held || again.restores != 2 || again.epoch == old.epoch {
-		t.Errorf("got %+v; want what stood before, under a third epoch", again)
-	}
-}
 
 func TestRestoreIntoANewFolder(t *testing.T) {
 	t.Parallel()
@@ -341,20 +288,6 @@ func TestRestoreChecksCurrentStore(t *testing.T) {
 	}
 }
 
-// If no key is given, the restore uses the current store's.
-func TestRestoreByTheCurrentKey(t *testing.T) {
-	t.Parallel()
-	dir, file := storeWithNewerChanges(t)
-	noKey := func(o *RestoreOptions) { o.Key = wire.PublicKey{} }
-	if r, err := restoreInto(t, dir, file, noKey); err != nil || r.Carried.Revocations != 1 {
-		t.Errorf("got %+v, %v; want it restored", r.Carried, err)
-	}
-	_, err := restoreInto(t, t.TempDir(), file, noKey)
-	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), relayKey.Fingerprint()) {
-		t.Errorf("no store: got %v; want a refusal that names the key to bring", err)
-	}
-}
-
 func TestRestoreConsumesItsPath(t *testing.T) {
 	t.Parallel()
 	dir, file := storeWithNewerChanges(t)
@@ -376,38 +309,6 @@ func TestRestoreFromTheFuture(t *testing.T) {
 	r, err := restoreInto(t, dir, file, func(o *RestoreOptions) { o.Now = func() time.Time { return day0.Add(-2 * time.Hour) } })
 	if err != nil || !slices.ContainsFunc(r.Warnings, func(w string) bool { return strings.Contains(w, "in the future") }) {
 		t.Errorf("got %v, %v; want a warning and no more", r.Warnings, err)
-	}
-}
-
-// Only the newest rollback copies are kept, and unknown files are never removed.
-func TestRollbacksAreBounded(t *testing.T) {
-	t.Parallel()
-	dir, file := storeWithNewerChanges(t)
-	var made []string
-	mustMkdir(t, filepath.Join(dir, rollbackFolder))
-	for _, name := range []string{"relay-20200101T000000Z-abcdef01.db", "mine.db", "relay-20200101T000000Z-abcdef01.db.txt"} {
-		mustWrite(t, filepath.Join(dir, rollbackFolder, name), []byte("of others"))
-	}
-	for range keepRollbacks + 2 {
-		r, err := restoreInto(t, dir, file, nil) // names must differ although the clock is fixed
-		if err != nil {
-			t.Fatal(err)
-		}
-		made = append(made, filepath.Base(r.Rollback))
-	}
-	var kept []string
-	for _, name := range namesIn(t, filepath.Join(dir, rollbackFolder)) {
-		if slices.Contains(made, name) {
-			kept = append(kept, name)
-		}
-	}
-	want := slices.Sorted(slices.Values(made[2:]))
-	slices.Sort(kept)
-	if !slices.Equal(kept, want) {
-		t.Errorf("kept: got %q; want the newest: %q", kept, want)
-	}
-	if n := len(namesIn(t, filepath.Join(dir, rollbackFolder))); n != 3+2*keepRollbacks {
-		t.Errorf("got %d files; want those of others too", n)
 	}
 }
 
@@ -445,27 +346,6 @@ func TestRestoreOfAFileThatChanges(t *testing.T) {
 	}
 }
 
-// On a file system without hard links, the replaced store is copied.
-func TestRestoreWithoutLinks(t *testing.T) {
-	t.Parallel()
-	dir, file := storeWithNewerChanges(t)
-	was := readState(t, dir)
-	r, err := restoreInto(t, dir, file, func(o *RestoreOptions) { o.link = noLinks })
-	if err != nil {
-		t.Fatal(err)
-	}
-	if rep, err := Verify(t.Context(), r.Rollback, Want{Key: relayKey}); err != nil || !rep.Good || rep.SHA256 != r.RollbackSHA || rep.Info.Epoch != was.epoch {
-		t.Errorf("got %v, %s; want the replaced store", err, rep.Fault())
-	}
-	// A restored store that no relay has opened also yields a good rollback copy.
-	if r, err = restoreInto(t, dir, file, nil); err != nil {
-		t.Fatal(err)
-	}
-	if rep, err := Verify(t.Context(), r.Rollback, Want{Key: relayKey}); err != nil || !rep.Good {
-		t.Errorf("got %v, %s; want a good file", err, rep.Fault())
-	}
-}
-
 // The restored store's heartbeat is the time at which the restore ended.
 func TestRestoreSetsHeartbeatAtItsEnd(t *testing.T) {
 	t.Parallel()
@@ -489,28 +369,58 @@ func TestRestoreSetsHeartbeatAtItsEnd(t *testing.T) {
 	}
 }
 
-// The rollback copy that was just restored is kept, even if it was reached through a link.
-func TestRollbackByAnotherPathIsKept(t *testing.T) {
+// A restore keeps the replaced store's alert deliveries, even from a redacted backup, and
+// raises an alert.
+func TestRestoreRaisesAlert(t *testing.T) {
 	t.Parallel()
-	dir, file := storeWithNewerChanges(t)
-	var oldest string
-	for range keepRollbacks {
-		r, err := restoreInto(t, dir, file, nil)
-		if err != nil {
+	for _, redact := range []bool{false, true} {
+		dir := t.TempDir()
+		s := filledStore(t, dir)
+		addAlerts(t, s)
+		f := folderOf(t, s)
+		f.Redact = redact
+		file := filepath.Join(t.TempDir(), "backup.db")
+		if _, err := f.Create(t.Context(), s, file, nil); err != nil {
 			t.Fatal(err)
 		}
-		if oldest == "" {
-			oldest = r.Rollback
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
 		}
-	}
-	link := filepath.Join(t.TempDir(), "link")
-	if err := os.Symlink(dir, link); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := restoreInto(t, dir, filepath.Join(link, rollbackFolder, filepath.Base(oldest)), nil); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := os.Lstat(oldest); err != nil {
-		t.Errorf("got %v; want it kept", err)
+		for _, c := range []struct {
+			into, carried string
+			deliveries    int64
+		}{
+			{dir, fmt.Sprintf("merged from the replaced store: 0 revocations, 0 denials, %d held items, 1 alerts and %d alert deliveries",
+				map[bool]int{true: 1}[redact], map[bool]int{false: 3, true: 6}[redact]), 6},
+			{t.TempDir(), "nothing was merged", map[bool]int64{false: 3}[redact]},
+		} {
+			r, err := restoreInto(t, c.into, file, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if warned := strings.Contains(strings.Join(r.Warnings, "\n"), "redacted"); warned != redact {
+				t.Errorf("redact %v: got the warnings %q", redact, r.Warnings)
+			}
+			update(t, openStore(t, c.into), func(tx store.Tx) error {
+				alerts, err := tx.Alerts(9)
+				if err != nil || len(alerts) == 0 {
+					t.Fatalf("got %v, %v; want an alert of the restore", alerts, err)
+				}
+				want := store.Alert{ID: alerts[len(alerts)-1].ID, At: day2, Kind: "restored",
+					Text: "restored from a backup of 2026-11-30T03:17:00.000Z, 48h0m0s old; the new epoch is " + r.To + "; " + c.carried}
+				if got := alerts[len(alerts)-1]; got != want {
+					t.Errorf("redact %v: got %+v; want %+v", redact, got, want)
+				}
+				counts, err := tx.DeliveryCounts()
+				all := int64(0)
+				for _, n := range counts {
+					all += n
+				}
+				if all != c.deliveries {
+					t.Errorf("redact %v: got %v; want %d deliveries", redact, counts, c.deliveries)
+				}
+				return err
+			})
+		}
 	}
 }

@@ -495,36 +495,6 @@ func TestVerifyLyingReceipt(t *testing.T) {
 	}
 }
 
-func FuzzReceipt(f *testing.F) {
-	r := Receipt{V: 1, Type: manifestType, At: day0, File: "/b/relay-20261130T031700Z-000001.db", N: 1, Bytes: 1, SHA256: strings.Repeat("0a", 32),
-		RelayKey: relayKey.String(), Fingerprint: relayKey.Fingerprint(), Schema: 2, Verified: true}
-	b, err := r.encode()
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Add(b)
-	f.Add([]byte(`{"v":1,"type":"relay-backup","file":"../../etc/passwd"}`))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		r, err := parseManifest(b)
-		if err != nil {
-			return
-		}
-		if r.N < 0 || r.N > maxBackupNumber || r.Bytes < 1 || r.Fingerprint != r.key.Fingerprint() || filepath.Base(r.File) == "/" {
-			t.Errorf("got %+v; want it refused", r)
-		}
-		again, err := r.encode()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if len(again) > maxManifestBytes {
-			return
-		}
-		if r2, err := parseManifest(again); err != nil || r2.N != r.N || r2.key != r.key || r2.SHA256 != r.SHA256 {
-			t.Errorf("got %+v, %v; want what was written", r2, err)
-		}
-	})
-}
-
 // A store that has not been served for days has an old heartbeat, so the manifest's later
 // time takes precedence.
 func TestTakenAt(t *testing.T) {

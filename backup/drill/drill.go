@@ -15,8 +15,6 @@ import (
 	"log/slog"
 	"os"
 	"runtime/debug"
-	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -53,59 +51,6 @@ type Options struct {
 	Record func(r backup.Report, err error) error
 
 	onStep func(name string) error // test hook, called before each step
-}
-
-// Receipt is the result of a drill. It is stored in the relay log under "drill".
-type Receipt struct {
-	V       int            `json:"v"`    // 1
-	Type    string         `json:"type"` // "relay-drill"
-	At      time.Time      `json:"at"`
-	File    string         `json:"file"`
-	SHA256  string         `json:"sha256"`
-	Source  string         `json:"source"`
-	Passed  bool           `json:"passed"`
-	TakenAt time.Time      `json:"taken_at,omitzero"` // see backup.Report.TakenAt
-	RPO     float64        `json:"rpo_seconds"`       // age of the backup; senders would have to resend newer mail
-	RTO     float64        `json:"rto_seconds"`       // time from the start until the restored relay responded
-	Took    float64        `json:"took_seconds"`
-	Items   int64          `json:"items"` // queued and held items of real hosts
-	Checks  []backup.Check `json:"checks"`
-}
-
-// Failed lists the names of the checks that failed.
-func (r Receipt) Failed() (names []string) {
-	for _, c := range r.Checks {
-		if !c.OK {
-			names = append(names, c.Name)
-		}
-	}
-	return names
-}
-
-// Verdict summarises the drill in one line.
-func (r Receipt) Verdict() string {
-	if failed := r.Failed(); len(failed) > 0 {
-		return fmt.Sprintf("failed: %d of %d checks: %s", len(failed), len(r.Checks), strings.Join(failed, ", "))
-	}
-	if !r.Passed {
-		return "not finished"
-	}
-	if r.Source == FromOffsiteHash {
-		return "checked only the hash of the off-site copy: set MBX_BACKUP_AGE_IDENTITY to rehearse its restore"
-	}
-	return fmt.Sprintf("passed: %d checks; the backup is %s old and took %s to restore", len(r.Checks), Span(r.RPO), Span(r.RTO))
-}
-
-// Span formats a number of seconds for display.
-func Span(seconds float64) string {
-	d := time.Duration(seconds * float64(time.Second))
-	switch {
-	case d < 10*time.Second:
-		return d.Round(10 * time.Millisecond).String()
-	case d < 48*time.Hour:
-		return d.Round(time.Second).String()
-	}
-	return fmt.Sprintf("%.1f days", d.Hours()/24)
 }
 
 // A step is one part of a drill. If it returns an error, the drill records a failed check
@@ -303,12 +248,4 @@ func (d *drill) cleanUp() error {
 		errs = append(errs, d.lock.Release())
 	}
 	return errors.Join(append(errs, os.RemoveAll(d.scratchDir))...)
-}
-
-// testHostKeys returns the public keys of the test hosts.
-func (d *drill) testHostKeys() (keys []wire.PublicKey) {
-	for _, h := range d.hosts {
-		keys = append(keys, h.caller.Key.Public())
-	}
-	return slices.Clip(keys)
 }

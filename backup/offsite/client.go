@@ -1,17 +1,12 @@
 package offsite
 
 import (
-	"bytes"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"net"
 	"net/http"
 	"net/url"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,15 +16,6 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/agentmbx/agentmbx/relay/outbound"
-)
-
-var (
-	// ErrUnavailable is a failure that a later attempt may not have.
-	ErrUnavailable = errors.New("the bucket is unavailable")
-	// ErrRejected is a failure that needs other settings or permissions.
-	ErrRejected = errors.New("the bucket rejected the request")
-	// ErrReadOnly is the error of every write if [Config.ReadOnly] is set.
-	ErrReadOnly = errors.New("MBX_BACKUP_READ_ONLY forbids writing to the bucket")
 )
 
 const (
@@ -143,148 +129,4 @@ func (c stallConn) Read(p []byte) (int, error) {
 func (c stallConn) Write(p []byte) (int, error) {
 	_ = c.SetDeadline(time.Now().Add(c.timeout))
 	return c.Conn.Write(p)
-}
-
-// translateError classifies the error of a request and adds the next step. A missing object
-// is fs.ErrNotExist; a missing bucket is not.
-func translateError(ctx context.Context, op string, at Location, err error) error {
-	if err == nil {
-		return nil
-	}
-	if errors.Is(ctx.Err(), context.Canceled) {
-		return fmt.Errorf("%s %s: %w", op, at, ctx.Err())
-	}
-	var response minio.ErrorResponse
-	var request *url.Error
-	var certificate *tls.CertificateVerificationError
-	var dns *net.DNSError
-	kind, cause := ErrUnavailable, err.Error()
-	proxyErr := outbound.Failure(err)
-	switch {
-	case errors.Is(err, ErrReadOnly):
-		return fmt.Errorf("%s %s: %w", op, at, ErrReadOnly)
-	case proxyErr != nil:
-		cause = proxyErr.Error()
-	case errors.As(err, &response) && response.Code == minio.NoSuchKey:
-		return fmt.Errorf("%s %s: %w", op, at, fs.ErrNotExist)
-	case errors.As(err, &response):
-		cause = fmt.Sprintf("HTTP %d, %.60q: %.200q", response.StatusCode, response.Code, response.Message)
-		if s := response.StatusCode; s >= 300 && s < 500 && s != http.StatusRequestTimeout && s != http.StatusTooManyRequests && response.Code != "RequestTimeout" {
-			kind = ErrRejected
-			cause += "; " + nextStep(response)
-		}
-	case ctx.Err() != nil:
-		cause = "timed out"
-	case errors.As(err, &dns) && dns.IsNotFound:
-		cause = dns.Error() + "; check AWS_ENDPOINT_URL, or set AWS_S3_URL_STYLE=path"
-	case errors.As(err, &certificate):
-		cause = certificate.Error() + "; check AWS_ENDPOINT_URL and this machine's clock, or set AWS_CA_BUNDLE to the certificate of a private CA"
-	case errors.As(err, &request):
-		cause = request.Err.Error()
-	}
-	return fmt.Errorf("%s %s: %w: %.1000s", op, at, kind, cause)
-}
-
-// nextStep says what to do about a rejected request.
-func nextStep(e minio.ErrorResponse) string {
-	switch {
-	case e.Code == minio.InvalidRegion && regionName.MatchString(e.Region):
-		return "set AWS_REGION=" + e.Region + ", and check that any AWS_ENDPOINT_URL belongs to that region"
-	case e.Code == codeSkew:
-		return "correct this machine's clock"
-	case e.Code == "InvalidObjectState":
-		return "restore the object from its archive storage class"
-	case strings.HasPrefix(e.Code, "KMS."):
-		return "check the object's KMS key"
-	}
-	return "check the bucket name, AWS_ENDPOINT_URL, AWS_REGION, AWS_S3_URL_STYLE and the credentials"
-}
-
-// object is an entry of a listing. A folder's name ends in a slash.
-type object struct {
-	name     string
-	size     int64
-	etag     string
-	modified time.Time
-}
-
-// listObjects returns everything directly below dir, or an error: never a part.
-func (c *Client) listObjects(ctx context.Context, dir Location) ([]object, error) {
-	return c.listAfter(ctx, dir, "")
-}
-
-// listAfter is listObjects for the names that sort after the given one.
-func (c *Client) listAfter(ctx context.Context, dir Location, after string) (list []object, err error) {
-	if c.err != nil {
-		return nil, c.err
-	}
-	prefix := dir.join("").Key
-	if after != "" {
-		after = prefix + after
-	}
-	for o := range c.s3.ListObjectsIter(withListing(ctx), dir.Bucket, minio.ListObjectsOptions{Prefix: prefix, StartAfter: after, MaxKeys: pageEntries, FetchOwner: new(false)}) {
-		if o.Err != nil {
-			return nil, translateError(ctx, "list", dir, o.Err)
-		}
-		if name, ok := strings.CutPrefix(o.Key, prefix); ok {
-			list = append(list, object{name, o.Size, o.ETag, o.LastModified.UTC()})
-		}
-	}
-	return list, translateError(ctx, "list", dir, ctx.Err())
-}
-
-// getSmall returns at most limit+1 bytes of an object.
-func (c *Client) getSmall(ctx context.Context, at Location, limit int64) ([]byte, error) {
-	var b bytes.Buffer
-	err := c.getObject(ctx, at, &b, limit)
-	return b.Bytes(), err
-}
-
-// getObject copies at most limit+1 bytes of an object to w. It resumes a broken response, and
-// gives up after several attempts without progress. An error of w is returned as it is.
-func (c *Client) getObject(ctx context.Context, at Location, w io.Writer, limit int64) error {
-	var offset int64
-	for failures := 1; ; failures++ {
-		var o minio.GetObjectOptions
-		if offset > 0 {
-			_ = o.SetRange(offset, 0) // the range is valid
-		}
-		body, _, header, err := c.s3.GetObject(withObjectLimit(ctx, limit+1), at.Bucket, at.Key, o)
-		if err != nil {
-			return translateError(ctx, "download", at, err)
-		}
-		src := &sourceReader{r: body}
-		if offset > 0 && header.Get("Content-Range") == "" { // the server ignored the range
-			_, _ = io.CopyN(io.Discard, src, offset) // src keeps the error
-		}
-		n, err := io.Copy(w, io.LimitReader(src, limit+1-offset))
-		_ = body.Close()
-		offset += n
-		if n > 0 {
-			failures = 0
-		}
-		switch {
-		case src.err == nil:
-			return err
-		case failures == maxAttempts || ctx.Err() != nil:
-			return translateError(ctx, "download", at, src.err)
-		}
-	}
-}
-
-// sourceReader keeps the first read error, to tell it from a write error.
-type sourceReader struct {
-	r   io.Reader
-	err error
-}
-
-func (s *sourceReader) Read(p []byte) (int, error) {
-	if s.err != nil {
-		return 0, s.err
-	}
-	n, err := s.r.Read(p)
-	if err != io.EOF {
-		s.err = err
-	}
-	return n, err
 }

@@ -1,72 +1,22 @@
-// Package offsite keeps a relay's backups and revocations in an S3 bucket.
-//
-// Each relay writes only below PREFIX/FINGERPRINT/, named after its key:
-//
-//	relay-TIME-N.db.age          a backup
-//	relay-TIME-N.db.age.json     its manifest, signed by the relay key
-//	access/N-STORE.json          a signed record of revocations; see [Record]
-//	writer-ID                    a store that writes there, and its lineage; see [Folder.As]
-//
-// A backup counts only once its manifest exists. The package requires no conditional
-// writes, versioning or lifecycle rules.
 package offsite
 
 import (
+	"bytes"
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/netip"
 	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
-	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"github.com/agentmbx/agentmbx/relay/input"
+	"github.com/agentmbx/agentmbx/relay/safefile"
 )
-
-// Location is a bucket and a key or key prefix in it.
-type Location struct {
-	Bucket string
-	Key    string // without a leading or trailing slash
-}
-
-// IsURL reports whether s is meant as an s3:// URL rather than a path.
-func IsURL(s string) bool { return len(s) >= 5 && strings.EqualFold(s[:5], "s3://") }
-
-// ParseURL parses s3://BUCKET/KEY. The key is literal, as in the AWS CLI. Errors do
-// not repeat the input, which may contain credentials.
-func ParseURL(s string) (Location, error) {
-	if !IsURL(s) {
-		return Location{}, errors.New("expected s3://BUCKET/PREFIX; the server's address goes in AWS_ENDPOINT_URL")
-	}
-	bucket, key, _ := strings.Cut(s[len("s3://"):], "/")
-	parts := strings.FieldsFunc(key, func(r rune) bool { return r == '/' })
-	l := Location{bucket, strings.Join(parts, "/")}
-	switch {
-	case strings.ContainsAny(s, "@?#") || strings.Contains(bucket, ":"):
-		return Location{}, errors.New("expected only s3://BUCKET/PREFIX; the server and credentials go in the AWS_ variables")
-	case strings.Contains(s, "${"):
-		return Location{}, errors.New("the URL contains a variable reference that was not replaced")
-	case s3utils.CheckValidBucketName(bucket) != nil:
-		return Location{}, errors.New("expected s3://BUCKET/PREFIX, with a bucket name of 3 to 63 letters, digits, dots and hyphens")
-	case slices.Contains(parts, ".") || slices.Contains(parts, "..") || len(l.Key) > 800 || s3utils.CheckValidObjectNamePrefix(l.Key) != nil ||
-		strings.ContainsFunc(l.Key, func(r rune) bool { return r < ' ' || r == '\\' || r == 0x7f }):
-		return Location{}, errors.New("the prefix must be at most 800 bytes, without control characters, backslashes, or . and .. as folder names")
-	}
-	return l, nil
-}
-
-func (l Location) String() string { return strings.TrimSuffix("s3://"+l.Bucket+"/"+l.Key, "/") }
-
-func (l Location) join(name string) Location {
-	return Location{l.Bucket, strings.TrimPrefix(l.Key+"/"+name, "/")}
-}
-
-// split returns the parent and the last element of the key.
-func (l Location) split() (Location, string) {
-	i := strings.LastIndexByte(l.Key, '/')
-	return Location{l.Bucket, l.Key[:max(i, 0)]}, l.Key[i+1:]
-}
 
 // Config holds the values of the AWS_ variables, MBX_BACKUP_READ_ONLY and MBX_BACKUP_APPEND_ONLY.
 type Config struct {
@@ -147,4 +97,22 @@ func lookupType(paths bool) minio.BucketLookupType {
 		return minio.BucketLookupPath
 	}
 	return minio.BucketLookupDNS
+}
+
+// tlsConfig trusts CABundle as well as the system's authorities, because the variable may be
+// meant for another program. It returns nil without a bundle.
+func (c Config) tlsConfig() (*tls.Config, error) {
+	if c.CABundle == "" {
+		return nil, nil
+	}
+	pem, err := safefile.Read(c.CABundle, maxBundle)
+	if err != nil {
+		return nil, fmt.Errorf("AWS_CA_BUNDLE: %w", err)
+	}
+	roots, _ := x509.SystemCertPool() // the bundle is enough without them
+	roots = cmp.Or(roots, x509.NewCertPool())
+	if !roots.AppendCertsFromPEM(bytes.ReplaceAll(input.Text(pem), []byte("\r"), []byte("\n"))) {
+		return nil, fmt.Errorf("AWS_CA_BUNDLE: %s has no valid certificate: expected PEM, starting with -----BEGIN CERTIFICATE-----", c.CABundle)
+	}
+	return &tls.Config{RootCAs: roots}, nil
 }

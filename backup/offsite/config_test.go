@@ -2,48 +2,20 @@ package offsite
 
 import (
 	"context"
+	"encoding/pem"
+	"fmt"
+	"io"
+	"log"
 	"net"
 	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/agentmbx/agentmbx/backup/offsite/s3test"
 )
-
-func TestParseURL(t *testing.T) {
-	for in, want := range map[string]string{
-		"s3://backups":               "s3://backups",
-		"S3://backups/":              "s3://backups",
-		"s3://backups//a b/ü//":      "s3://backups/a b/ü",
-		"s3://backups/50%25+x":       "s3://backups/50%25+x",
-		"https://backups.example":    "",
-		"s3://":                      "",
-		"s3:///prefix":               "",
-		"s3://key:hunter2@backups/x": "",
-		"s3://localhost:9000/x":      "",
-		"s3://backups/x?region=eu":   "",
-		"s3://backups/../x":          "",
-		"s3://backups/${{ENV}}":      "",
-		"s3://backups/a\x1b[2J":      "",
-	} {
-		at, err := ParseURL(in)
-		if want == "" && (err == nil || strings.Contains(err.Error(), "hunter2")) || want != "" && (err != nil || at.String() != want) {
-			t.Errorf("%q: got %q, %v; want %q", in, at, err, want)
-		}
-	}
-}
-
-func FuzzParseURL(f *testing.F) {
-	f.Add("s3://backups/a/b")
-	f.Add("s3://backups//")
-	f.Fuzz(func(t *testing.T, s string) {
-		if at, err := ParseURL(s); err == nil {
-			if again, err := ParseURL(at.String()); err != nil || again != at {
-				t.Errorf("%q: got %v, then %v, %v", s, at, again, err)
-			}
-		}
-	})
-}
 
 func TestInvalidConfig(t *testing.T) {
 	for want, c := range map[string]Config{
@@ -88,5 +60,31 @@ func TestURLStyles(t *testing.T) {
 		if got := <-requests; got != c.want {
 			t.Errorf("%+v: got %s", c, got)
 		}
+	}
+}
+
+func TestCABundle(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<ListBucketResult/>") }))
+	server.Config.ErrorLog = log.New(io.Discard, "", 0)
+	server.StartTLS()
+	defer server.Close()
+	cert, dir := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})), t.TempDir()
+	write := func(name, text string) string {
+		path := filepath.Join(dir, name)
+		return must(path, os.WriteFile(path, []byte(text), 0o644))
+	}
+	for path, want := range map[string]string{
+		"":                   "set AWS_CA_BUNDLE",
+		write("plain", cert): "",
+		write("windows", "\ufeff"+strings.ReplaceAll(cert, "\n", "\r\n")): "",
+		write("cr", strings.ReplaceAll(cert, "\n", "\r")):                 "",
+		write("cut", cert[:200]):                                          "has no valid certificate",
+		write("der", string(server.Certificate().Raw)):                    "expected PEM",
+		dir + "/missing": "AWS_CA_BUNDLE: ",
+		dir:              "AWS_CA_BUNDLE: ",
+	} {
+		_, err := NewClient(Config{Endpoint: server.URL, AccessKeyID: "id", SecretAccessKey: "secret", CABundle: path}).Folders(t.Context(), prefix)
+		wantError(t, path, err, want)
 	}
 }

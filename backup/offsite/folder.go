@@ -3,12 +3,10 @@ package offsite
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -166,40 +164,4 @@ func (f *Folder) Find(ctx context.Context, name string) (Backup, error) {
 		}
 	}
 	return Backup{}, notFoundError(fmt.Sprintf("there is no %s in %s: list the backups with agentmbx relay backups; agentmbx relay verify URL clears a wrong failure mark", cmp.Or(name, "verified backup"), f.at))
-}
-
-// numberOf returns the number in a name that matches backupName.
-func numberOf(name string) int64 {
-	n, _ := strconv.ParseInt(backupName.FindStringSubmatch(name)[1], 10, 64) // the pattern matches only digits
-	return n
-}
-
-func (f *Folder) describeBackup(name string, signed readResult[signedObject], sizes map[string]int64) Backup {
-	b := Backup{Name: name, manifest: signed.value.raw, readErr: signed.err}
-	b.Path = f.at.join(name).String()
-	m, err := signed.value.manifest, signed.value.damage
-	if _, signedName := (Location{Key: m.File}).split(); err == nil && signedName != name {
-		err = errors.New("belongs to another backup")
-	} else if b.readErr != nil {
-		err = fmt.Errorf("cannot be read: %w", b.readErr)
-		b.Receipt.At, _ = time.Parse("20060102T150405Z", strings.Split(name, "-")[1]) // zero if it is no date
-	}
-	if err != nil {
-		b.Receipt.File, b.Problem = b.Path, "its manifest "+err.Error()
-		b.Receipt.N = numberOf(name)
-		return b
-	}
-	b.Receipt, b.StoreCreated, b.Ours = m.Receipt, m.StoreCreated, true
-	b.origin = origin{writer: m.Writer, number: numbers{Backup: m.N}}
-	switch size, ok := sizes[name]; {
-	case !ok:
-		b.Problem = "its object is missing"
-	case size != m.Bytes:
-		b.Problem = fmt.Sprintf("it has %d bytes, its manifest says %d", size, m.Bytes)
-	case !m.Verified:
-		b.Problem = cmp.Or(m.Problem, "not verified")
-	default:
-		b.Verified = true
-	}
-	return b
 }

@@ -258,3 +258,15 @@ func (s survey) otherBeats() map[string]int64 {
 	}
 	return beats
 }
+
+// writerTime is the layout of the start of a writer's ID.
+const writerTime = "20060102T150405.000Z-"
+
+// began returns when the store became this writer, by its own clock, or zero if that is unknown.
+func (w writer) began() time.Time {
+	at, err := time.Parse(writerTime, w.ID[:min(len(w.ID), len(writerTime))])
+	if err != nil {
+		return time.Time{}
+	}
+	return at
+}

@@ -1,13 +1,14 @@
 package offsite
 
 import (
-	"encoding/json"
+	"cmp"
 	"errors"
+	"fmt"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/agentmbx/agentmbx/backup"
-	"github.com/agentmbx/agentmbx/relay/input"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 const (
@@ -32,49 +33,46 @@ type manifest struct {
 	Writer       string    `json:"writer,omitempty"`
 }
 
-// document is a JSON object. Its signature covers the compact encoding of all other
-// members, sorted by name, including those that this version does not know.
-type document map[string]json.RawMessage
-
-func (d document) signedBytes(context string) ([]byte, error) {
-	delete(d, signatureField)
-	b, err := json.Marshal(d)
-	return append([]byte(context), b...), err
+func (m manifest) objectName() string {
+	name := fmt.Sprintf("relay-%s-%06d.db", m.At.UTC().Format("20060102T150405Z"), m.N)
+	if m.Encrypted {
+		name += ".age"
+	}
+	return name
 }
 
-// signDocument encodes v, a struct, with a signature member.
-func signDocument[T any](key wire.PrivateKey, context string, v T) ([]byte, error) {
-	b, err := json.Marshal(v)
-	if err != nil {
-		return nil, err
-	}
-	var d document
-	if err := json.Unmarshal(b, &d); err != nil {
-		return nil, err
-	}
-	message, err := d.signedBytes(context)
-	if err != nil {
-		return nil, err
-	}
-	d[signatureField] = json.RawMessage(`"` + key.Sign(message) + `"`)
-	return json.MarshalIndent(d, "", "  ")
+// numberOf returns the number in a name that matches backupName.
+func numberOf(name string) int64 {
+	n, _ := strconv.ParseInt(backupName.FindStringSubmatch(name)[1], 10, 64) // the pattern matches only digits
+	return n
 }
 
-// parseSigned decodes what sign wrote, if its relay_pubkey member signed it and is the
-// key of the folder.
-func parseSigned[T any](f *Folder, context string, b []byte) (v T, err error) {
-	var d document
-	var key wire.PublicKey
-	var signature string
-	if input.CountValues(b, 1) > maxMembers || json.Unmarshal(b, &d) != nil || json.Unmarshal(d["relay_pubkey"], &key) != nil || json.Unmarshal(d[signatureField], &signature) != nil {
-		return v, errors.New("is malformed or not signed")
+func (f *Folder) describeBackup(name string, signed readResult[signedObject], sizes map[string]int64) Backup {
+	b := Backup{Name: name, manifest: signed.value.raw, readErr: signed.err}
+	b.Path = f.at.join(name).String()
+	m, err := signed.value.manifest, signed.value.damage
+	if _, signedName := (Location{Key: m.File}).split(); err == nil && signedName != name {
+		err = errors.New("belongs to another backup")
+	} else if b.readErr != nil {
+		err = fmt.Errorf("cannot be read: %w", b.readErr)
+		b.Receipt.At, _ = time.Parse("20060102T150405Z", strings.Split(name, "-")[1]) // zero if it is no date
 	}
-	message, err := d.signedBytes(context)
-	if err != nil || key.Fingerprint() != f.fingerprint || !f.key.IsZero() && key != f.key || !key.Verify(message, signature) {
-		return v, errors.New("is not signed by the relay key")
+	if err != nil {
+		b.Receipt.File, b.Problem = b.Path, "its manifest "+err.Error()
+		b.Receipt.N = numberOf(name)
+		return b
 	}
-	if json.Unmarshal(message[len(context):], &v) != nil {
-		return v, errors.New("has a format that this version cannot read")
+	b.Receipt, b.StoreCreated, b.Ours = m.Receipt, m.StoreCreated, true
+	b.origin = origin{writer: m.Writer, number: numbers{Backup: m.N}}
+	switch size, ok := sizes[name]; {
+	case !ok:
+		b.Problem = "its object is missing"
+	case size != m.Bytes:
+		b.Problem = fmt.Sprintf("it has %d bytes, its manifest says %d", size, m.Bytes)
+	case !m.Verified:
+		b.Problem = cmp.Or(m.Problem, "not verified")
+	default:
+		b.Verified = true
 	}
-	return v, nil
+	return b
 }

@@ -15,14 +15,6 @@ import (
 // StateName is the row of a store's state that holds what [Member] saves.
 const StateName = "offsite-writer"
 
-// How long another relay is reported after its last sign of life. Relays that have noticed
-// each other write at least every [PollEvery]; 0.7.0 may write only once a day.
-const (
-	PollEvery      = 15 * time.Second
-	rivalFor       = 6 * PollEvery
-	legacyRivalFor = 25 * time.Hour
-)
-
 // Member is the store that writes to a folder. It must be safe for concurrent use.
 type Member interface {
 	// Load returns what Swap saved last, or nil, and a text that tells this store from a
@@ -61,21 +53,6 @@ func parseMembership(state []byte) (m membership) {
 	}
 	return m
 }
-
-// Conflict describes another relay that uses the folder.
-type Conflict struct {
-	Host  string    `json:"host,omitempty"` // its machine; "" if it runs 0.7.0
-	Until time.Time `json:"until,omitzero"` // it counts as running until then
-	// Copy is set if a recovery would restore the other relay instead of this one.
-	Copy bool `json:"copy,omitempty"`
-	// Orphans is set if a relay that may have replaced this one has revocation records that
-	// were not merged. It ran while this one did not, or has no readable marker. Only
-	// [Folder.TakeOver] clears it.
-	Orphans bool `json:"orphans,omitempty"`
-}
-
-// ConflictIn returns what the last [Folder.CheckIn] found, given the Member's state.
-func ConflictIn(state []byte) Conflict { return parseMembership(state).Conflict }
 
 // As returns the folder as m uses it: it lists, prunes and merges only the objects that m
 // wrote or inherited, so that a copy of the store can share the folder safely.
@@ -210,44 +187,6 @@ func (s survey) claimedByOthers() (n numbers) {
 	return n
 }
 
-// CheckIn records in the Member's state whether another relay has written since the last
-// check-in; see [ConflictIn]. Pass resumed if the store may have been stopped since then, or
-// served by 0.7.0.
-func (f *Folder) CheckIn(ctx context.Context, now time.Time, resumed bool) error {
-	_, err := f.announceBeat(ctx, func(s *survey) {
-		m := &s.self
-		if m.hasUncheckedRival() && f.isFalseRival(ctx, *s) {
-			m.Conflict.Until = time.Time{}
-		}
-		report := func(host string, d time.Duration) {
-			if until := now.Add(d); until.After(m.Conflict.Until) || m.Conflict.Host != "" {
-				m.Conflict.Host, m.Conflict.Until = host, until
-			}
-		}
-		for _, w := range s.headWriters() {
-			if w.ID != m.ID && w.Beat != m.Beats[w.ID] {
-				report(w.Host, rivalFor)
-			}
-			if resumed && f.missedRefusals(ctx, *s, w) {
-				m.Conflict.Orphans = true
-			}
-		}
-		m.RecordSeen = m.Listed.Record
-		// Old objects have no known writer if a lifecycle rule has expired their marker first.
-		foreign, modified := s.withoutOwnLegacy().legacyExtent()
-		if !resumed && !foreign.within(m.LegacySeen) && s.now.Sub(modified) < legacyRivalFor {
-			report("", legacyRivalFor)
-		}
-		m.CheckedUntil = m.Conflict.Until
-		legacy, _ := s.legacyExtent()
-		m.Beats, m.LegacySeen, m.Conflict.Copy = s.otherBeats(), legacy.max(m.LegacySeen), s.isCopy()
-	})
-	if err == nil {
-		f.changed.Store(false)
-	}
-	return err
-}
-
 // Join makes the Member a writer of the folder now, if it is not one yet. Every write does.
 func (f *Folder) Join(ctx context.Context) error {
 	s, err := f.readSurvey(ctx, false)
@@ -255,28 +194,4 @@ func (f *Folder) Join(ctx context.Context) error {
 		_, err = f.announceBeat(ctx, func(*survey) {})
 	}
 	return err
-}
-
-// TakeOver makes the Member the relay that a recovery restores, and dismisses the others
-// until they write again. It removes and merges nothing.
-func (f *Folder) TakeOver(ctx context.Context) error {
-	_, err := f.announceBeat(ctx, func(s *survey) {
-		for _, w := range s.otherWriters() {
-			s.self.TakeOvers = max(s.self.TakeOvers, w.TakeOvers+1)
-		}
-		s.self.Beats, s.self.Conflict = s.otherBeats(), Conflict{}
-		s.self.CheckedUntil = time.Time{}
-		s.self.LegacySeen, _ = s.legacyExtent()
-		s.self.Dismissed, s.self.RecordSeen = s.self.Listed, s.self.Listed.Record
-	})
-	return err
-}
-
-// Changed reports whether the last listing showed a write that calls for a CheckIn.
-func (f *Folder) Changed() bool { return f.changed.Load() }
-
-func (s survey) needsCheckIn() bool {
-	legacy, _ := s.legacyExtent()
-	return s.self.Beat == 0 || !legacy.within(s.self.LegacySeen) ||
-		slices.ContainsFunc(s.otherWriters(), func(w writer) bool { return w.readErr == nil && w.Beat != s.self.Beats[w.ID] })
 }

@@ -1,0 +1,70 @@
+package backup
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+// addAlerts adds an alert and one alert delivery in each state to s. Each text names its state.
+func addAlerts(t testing.TB, s *sqlite.Store) {
+	t.Helper()
+	update(t, s, func(tx store.Tx) error {
+		for _, state := range store.DeliveryStates {
+			d := store.Delivery{ID: state, Channel: "ops", Kind: "test", Text: strings.Repeat("the text of a "+state+" one ", 500), Alerts: 1, State: state, CreatedAt: day0}
+			switch state {
+			case store.DeliveryPending:
+				d.NextAt = day0
+			case store.DeliverySending:
+				d.StartedAt = day0
+			default:
+				d.StartedAt, d.EndedAt = day0, day0
+			}
+			if err := tx.PutDelivery(d); err != nil {
+				return err
+			}
+		}
+		return tx.AddAlert(store.Alert{At: day0, Kind: "test", Text: "the text of a new one"})
+	})
+}
+
+// A backup contains only the alert deliveries that need the operator's attention, with no
+// trace of the others. A redacted backup contains none, is marked as redacted and still
+// verifies.
+func TestCreateRedacted(t *testing.T) {
+	t.Parallel()
+	s := filledStore(t, t.TempDir())
+	addAlerts(t, s)
+	f := folderOf(t, s)
+	redacting := *f
+	redacting.Redact = true
+	for _, c := range []struct {
+		folder *Folder
+		want   string
+	}{
+		{f, "sending failed needs-review"},
+		{&redacting, ""},
+	} {
+		r := takeBackup(t, c.folder, s)
+		if was, err := ReadReceipt(r.File); err != nil || was.Redacted != c.folder.Redact || r.Redacted != c.folder.Redact {
+			t.Errorf("redact %v: got the receipt %+v, %v; want it to say so", c.folder.Redact, was, err)
+		}
+		rep, err := Verify(t.Context(), r.File, Want{Key: relayKey})
+		if err != nil || !rep.Good || rep.Rows["deliveries"] != int64(len(strings.Fields(c.want))) || rep.Rows["alerts"] != 0 {
+			t.Errorf("redact %v: got %s, %v, %d deliveries and %d alerts; want a good backup with %q", c.folder.Redact, rep.Fault(), err,
+				rep.Rows["deliveries"], rep.Rows["alerts"], c.want)
+		}
+		b, found := mustRead(t, r.File), []string{}
+		for _, state := range append([]string{"new"}, store.DeliveryStates...) {
+			if bytes.Contains(b, []byte("the text of a "+state+" one")) {
+				found = append(found, state)
+			}
+		}
+		if got := strings.Join(found, " "); got != c.want {
+			t.Errorf("redact %v: got the texts of %q in its bytes; want %q", c.folder.Redact, got, c.want)
+		}
+	}
+}

@@ -1,0 +1,77 @@
+package drill
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/backup"
+)
+
+// Receipt is the result of a drill. It is stored in the relay log under "drill".
+type Receipt struct {
+	V       int            `json:"v"`    // 1
+	Type    string         `json:"type"` // "relay-drill"
+	At      time.Time      `json:"at"`
+	File    string         `json:"file"`
+	SHA256  string         `json:"sha256"`
+	Source  string         `json:"source"`
+	Passed  bool           `json:"passed"`
+	TakenAt time.Time      `json:"taken_at,omitzero"` // see backup.Report.TakenAt
+	RPO     float64        `json:"rpo_seconds"`       // age of the backup; senders would have to resend newer mail
+	RTO     float64        `json:"rto_seconds"`       // time from the start until the restored relay responded
+	Took    float64        `json:"took_seconds"`
+	Items   int64          `json:"items"` // queued and held items of real hosts
+	Checks  []backup.Check `json:"checks"`
+}
+
+// Values of [Options.Source], which describe the file that was drilled.
+const (
+	FromFile   = "a file that was named"
+	FromBackup = "the newest verified backup"
+	FromNone   = "a fresh copy: there is no backup yet"
+	FromFresh  = "a fresh copy: the backups are encrypted and no identity opens them here"
+
+	FromOffsite     = "the off-site copy"
+	FromOffsiteTwin = "a local backup with the off-site copy's hash: there is no space to download it"
+	FromOffsiteHash = "the off-site copy, hash only: no identity is set, so it was not restored"
+)
+
+// Failed lists the names of the checks that failed.
+func (r Receipt) Failed() (names []string) {
+	for _, c := range r.Checks {
+		if !c.OK {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// FirstFault describes the first failed check, or returns "" if there is none.
+func (r Receipt) FirstFault() string { return backup.Report{Checks: r.Checks}.Fault() }
+
+// Verdict summarises the drill in one line.
+func (r Receipt) Verdict() string {
+	if failed := r.Failed(); len(failed) > 0 {
+		return fmt.Sprintf("failed: %d of %d checks: %s", len(failed), len(r.Checks), strings.Join(failed, ", "))
+	}
+	if !r.Passed {
+		return "not finished"
+	}
+	if r.Source == FromOffsiteHash {
+		return "checked only the hash of the off-site copy: set MBX_BACKUP_AGE_IDENTITY to rehearse its restore"
+	}
+	return fmt.Sprintf("passed: %d checks; the backup is %s old and took %s to restore", len(r.Checks), Span(r.RPO), Span(r.RTO))
+}
+
+// Span formats a number of seconds for display.
+func Span(seconds float64) string {
+	d := time.Duration(seconds * float64(time.Second))
+	switch {
+	case d < 10*time.Second:
+		return d.Round(10 * time.Millisecond).String()
+	case d < 48*time.Hour:
+		return d.Round(time.Second).String()
+	}
+	return fmt.Sprintf("%.1f days", d.Hours()/24)
+}

@@ -1,0 +1,107 @@
+package backup
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"filippo.io/age"
+
+	"github.com/agentmbx/agentmbx/relay/input"
+)
+
+const maxIdentityFileBytes = 64 << 10
+
+// ParseRecipients reads age recipients separated by commas or white space. The identity
+// of any one of them decrypts the backups. It returns nil for an empty list.
+func ParseRecipients(s string) ([]age.Recipient, error) {
+	var list []age.Recipient
+	words := recipientWords(s)
+	if len(words) == 0 && strings.Contains(s, "#") { // never turn encryption off silently
+		return nil, errors.New("the age recipients contain only a comment: expected a public key, age1…")
+	}
+	for i, word := range words {
+		// Errors must not quote the word, which may be a misplaced secret key.
+		if strings.HasPrefix(strings.ToUpper(word), "AGE-SECRET-KEY-") {
+			return nil, fmt.Errorf("age recipient %d is a secret key: use its public key, age1…", i+1)
+		}
+		r, err := age.ParseRecipients(strings.NewReader(strings.ToLower(word)))
+		if err != nil {
+			return nil, fmt.Errorf("age recipient %d is invalid: expected a public key, age1…", i+1)
+		}
+		list = append(list, r...)
+	}
+	if len(list) > 1 { // age refuses to mix post-quantum recipients with weaker ones
+		if _, err := age.Encrypt(io.Discard, list...); err != nil {
+			return nil, errors.New("these age recipients cannot be used together: post-quantum recipients cannot be mixed with others")
+		}
+	}
+	return list, nil
+}
+
+// recipientWords splits a list of recipients and drops comment lines and quotes.
+func recipientWords(s string) (words []string) {
+	for line := range strings.Lines(string(input.Text([]byte(s)))) {
+		if strings.HasPrefix(input.Trim(line), "#") {
+			continue
+		}
+		for _, word := range strings.Fields(strings.ReplaceAll(line, ",", " ")) {
+			words = append(words, strings.Trim(input.Trim(word), `"'`))
+		}
+	}
+	return words
+}
+
+// ReadIdentities reads a file with one age identity per line.
+func ReadIdentities(path string) ([]age.Identity, error) {
+	f, err := os.Open(path) // the operator chose the path, so links and pipes are allowed
+	if err != nil {
+		return nil, fmt.Errorf("read the age identities: %w", err)
+	}
+	defer f.Close()
+	b, err := io.ReadAll(io.LimitReader(f, maxIdentityFileBytes+1))
+	if err != nil {
+		return nil, fmt.Errorf("read the age identities: %w", err)
+	}
+	if len(b) > maxIdentityFileBytes {
+		return nil, fmt.Errorf("%s is not an age identity file: it is larger than %d bytes", path, maxIdentityFileBytes)
+	}
+	return ParseIdentities(path, b)
+}
+
+// ParseIdentities reads the contents of an identity file. Errors name it as path.
+func ParseIdentities(path string, b []byte) ([]age.Identity, error) {
+	b = input.Text(b)
+	if bytes.HasPrefix(b, []byte(ageHeader)) || bytes.HasPrefix(b, []byte("-----BEGIN AGE")) {
+		return nil, fmt.Errorf("the identity file %s is encrypted: decrypt it with age -d into a private file and use that file", path)
+	}
+	var ids []age.Identity
+	for i, line := range strings.Split(strings.ReplaceAll(string(b), "\r", "\n"), "\n") {
+		if line = input.Trim(line); line == "" || line[0] == '#' {
+			continue
+		}
+		id, err := age.ParseIdentities(strings.NewReader(strings.ToUpper(line)))
+		if err != nil { // its text may quote the secret
+			return nil, fmt.Errorf("%s: line %d is not an age identity: expected AGE-SECRET-KEY-1…, as written by age-keygen", path, i+1)
+		}
+		ids = append(ids, id...)
+	}
+	if len(ids) == 0 {
+		return nil, fmt.Errorf("%s contains no age identity: expected AGE-SECRET-KEY-1…, as written by age-keygen", path)
+	}
+	return ids, nil
+}
+
+// Decrypts reports whether one of ids can decrypt what is encrypted to recipients.
+func Decrypts(ids []age.Identity, recipients []age.Recipient) bool {
+	var b bytes.Buffer
+	w, err := age.Encrypt(&b, recipients...)
+	if err != nil || w.Close() != nil {
+		return false
+	}
+	_, err = age.Decrypt(&b, ids...)
+	return err == nil
+}

@@ -1,0 +1,89 @@
+package offsite
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+
+	"github.com/agentmbx/agentmbx/relay/outbound"
+)
+
+var (
+	// ErrUnavailable is a failure that a later attempt may not have.
+	ErrUnavailable = errors.New("the bucket is unavailable")
+	// ErrRejected is a failure that needs other settings or permissions.
+	ErrRejected = errors.New("the bucket rejected the request")
+	// ErrReadOnly is the error of every write if [Config.ReadOnly] is set.
+	ErrReadOnly = errors.New("MBX_BACKUP_READ_ONLY forbids writing to the bucket")
+)
+
+// translateError classifies the error of a request and adds the next step. A missing object
+// is fs.ErrNotExist; a missing bucket is not.
+func translateError(ctx context.Context, op string, at Location, err error) error {
+	if err == nil {
+		return nil
+	}
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return fmt.Errorf("%s %s: %w", op, at, ctx.Err())
+	}
+	var response minio.ErrorResponse
+	var request *url.Error
+	var certificate *tls.CertificateVerificationError
+	var dns *net.DNSError
+	kind, cause := ErrUnavailable, err.Error()
+	proxyErr := outbound.Failure(err)
+	switch {
+	case errors.Is(err, ErrReadOnly):
+		return fmt.Errorf("%s %s: %w", op, at, ErrReadOnly)
+	case proxyErr != nil:
+		cause = proxyErr.Error()
+	case errors.As(err, &response) && response.Code == minio.NoSuchKey:
+		return fmt.Errorf("%s %s: %w", op, at, fs.ErrNotExist)
+	case errors.As(err, &response):
+		cause = fmt.Sprintf("HTTP %d, %.60q: %.200q", response.StatusCode, response.Code, response.Message)
+		if s := response.StatusCode; s >= 300 && s < 500 && s != http.StatusRequestTimeout && s != http.StatusTooManyRequests && response.Code != "RequestTimeout" {
+			kind = ErrRejected
+			cause += "; " + nextStep(response)
+		}
+	case ctx.Err() != nil:
+		cause = "timed out"
+	case errors.As(err, &dns) && dns.IsNotFound:
+		cause = dns.Error() + "; check AWS_ENDPOINT_URL, or set AWS_S3_URL_STYLE=path"
+	case errors.As(err, &certificate):
+		cause = certificate.Error() + "; check AWS_ENDPOINT_URL and this machine's clock, or set AWS_CA_BUNDLE to the certificate of a private CA"
+	case errors.As(err, &request):
+		cause = request.Err.Error()
+	}
+	return fmt.Errorf("%s %s: %w: %.1000s", op, at, kind, cause)
+}
+
+// nextStep says what to do about a rejected request.
+func nextStep(e minio.ErrorResponse) string {
+	switch {
+	case e.Code == minio.InvalidRegion && regionName.MatchString(e.Region):
+		return "set AWS_REGION=" + e.Region + ", and check that any AWS_ENDPOINT_URL belongs to that region"
+	case e.Code == codeSkew:
+		return "correct this machine's clock"
+	case e.Code == "InvalidObjectState":
+		return "restore the object from its archive storage class"
+	case strings.HasPrefix(e.Code, "KMS."):
+		return "check the object's KMS key"
+	}
+	return "check the bucket name, AWS_ENDPOINT_URL, AWS_REGION, AWS_S3_URL_STYLE and the credentials"
+}
+
+func notStoredError(at Location) error {
+	return fmt.Errorf("upload %s: %w: the server accepted the object, but does not return the same bytes", at, ErrUnavailable)
+}
+
+func notListedError(dir Location) error {
+	return fmt.Errorf("list %s: %w: a new object is missing from the listing; check AWS_ENDPOINT_URL and AWS_S3_URL_STYLE", dir, ErrUnavailable)
+}

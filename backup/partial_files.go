@@ -1,0 +1,198 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/agentmbx/agentmbx/relay/safefile"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// DrillPrefix returns the name prefix of a relay's temporary drill directories. It
+// includes part of the key, because relays may share a backup folder.
+func DrillPrefix(key wire.PublicKey) string { return fmt.Sprintf(".drill-%x-", key[:4]) }
+
+// SweepPartials cleans up after interrupted backups and drills. The caller must hold
+// the store's lock, and no backup or drill may be running. It removes only regular
+// files and drill directories that have this relay's temporary names and owner, and
+// never follows a symbolic link.
+func (f *Folder) SweepPartials() error {
+	st, err := os.Lstat(f.Dir)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !st.IsDir() {
+		return nil // prepareDir reports this when a backup is taken
+	}
+	if err != nil {
+		return fmt.Errorf("clean up the backup folder: %w", err)
+	}
+	entries, err := os.ReadDir(f.Dir)
+	if err != nil {
+		return fmt.Errorf("clean up the backup folder: %w", err)
+	}
+	// Handle manifests first, because a manifest decides whether its backup is kept.
+	var errs []error
+	for _, e := range entries {
+		if name, ok := strings.CutSuffix(e.Name(), manifestSuffix+f.partialSuffix()); ok && f.isPartial(e.Name()) {
+			errs = append(errs, f.sweepBackup(filepath.Join(f.Dir, name)))
+		}
+	}
+	errs = append(errs, f.sweepMarkedBackup())
+	decrypted := regexp.MustCompile(`^` + regexp.QuoteMeta(decryptedPrefix(f.Key)) + `\d+\.partial$`)
+	for _, e := range entries {
+		path := filepath.Join(f.Dir, e.Name())
+		scratch := decrypted.MatchString(e.Name())
+		switch {
+		case scratch && isLocked(path):
+			continue
+		case scratch || f.isPartial(e.Name()):
+			errs = append(errs, f.removeOwnFile(path))
+		case strings.HasPrefix(e.Name(), DrillPrefix(f.Key)):
+			if st, err := os.Lstat(path); err == nil && st.IsDir() && f.ownsFile(path, st) {
+				f.logger().Info("removing the scratch folder of an interrupted drill", "folder", path)
+				errs = append(errs, os.RemoveAll(path)) // RemoveAll does not follow links
+			}
+		}
+	}
+	return errors.Join(append(errs, safefile.Sync(f.Dir))...)
+}
+
+// sweepBackup cleans up after a crashed backup to path. If the backup already has its final
+// name, its manifest is renamed too; see [Folder.Create].
+func (f *Folder) sweepBackup(path string) error {
+	receipt := path + manifestSuffix
+	aside := receipt + f.partialSuffix()
+	if st, err := os.Lstat(aside); err == nil && st.Mode().IsRegular() && f.ownsFile(aside, st) {
+		b, err := readSmall(aside, maxManifestBytes)
+		if err != nil {
+			return err
+		}
+		r, err := parseManifest(b)
+		backup, statErr := os.Lstat(path)
+		if err == nil && statErr == nil && backup.Mode().IsRegular() && backup.Size() == r.Bytes && r.key == f.Key && filepath.Base(r.File) == filepath.Base(path) {
+			f.logger().Info("an interrupted backup is complete; keeping it", "file", path)
+			if _, err := renameNoReplace(aside, receipt, f.removeFile); err != nil && !errors.Is(err, ErrExists) {
+				return err
+			}
+		}
+	}
+	return errors.Join(f.removeOwnFile(path+f.partialSuffix()), f.removeOwnFile(aside))
+}
+
+// removeOwnFile removes path if it is a regular file that this process could have created.
+func (f *Folder) removeOwnFile(path string) error {
+	st, err := os.Lstat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil || !st.Mode().IsRegular() || !f.ownsFile(path, st) {
+		return err
+	}
+	f.logger().Info("removing an unfinished file", "file", path, "bytes", st.Size())
+	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// isLocked reports whether a process is using the decrypted copy at path. A verification
+// may be running, because it does not take the store's lock.
+func isLocked(path string) bool {
+	f, _, err := openRegular(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	return errors.Is(lockFile(f), unix.EWOULDBLOCK)
+}
+
+// SweepPartials scans only the backup folder. While a backup is written to a named file
+// elsewhere, a marker file in that folder therefore holds the unfinished file's path, on
+// one line.
+const (
+	pendingMarkerPrefix = ".making-"
+	maxMarkerBytes      = 16 << 10
+)
+
+func (f *Folder) markerName() string { return pendingMarkerPrefix + shortKey(f.Key) }
+
+// plainCopyPath returns the path of the temporary, unencrypted copy for an encrypted backup
+// to a named file.
+func (f *Folder) plainCopyPath() string { return filepath.Join(f.Dir, "plain-copy"+f.partialSuffix()) }
+
+// writeMarker records the backup's path before the backup is written. A failure is only
+// logged, because a broken backup folder may be the reason for a backup to another disk.
+func (m *createJob) writeMarker() {
+	path := filepath.Join(m.Dir, m.markerName())
+	err := m.prepareDir()
+	if err == nil {
+		if err := m.sweepMarkedBackup(); err != nil {
+			m.logger().Warn("cannot remove the unfinished file of an interrupted backup; delete it to free its space", "err", err)
+		}
+		if err = os.Remove(path); errors.Is(err, fs.ErrNotExist) {
+			err = nil
+		}
+	}
+	if err == nil {
+		if err = writeNew(path, []byte(m.path+m.partialSuffix()+"\n")); err == nil {
+			m.hasMarker = true
+			err = safefile.Sync(m.Dir)
+		}
+	}
+	if err != nil {
+		m.logger().Warn("cannot record this backup in the backup folder; if it is interrupted, delete its unfinished file yourself",
+			"file", m.path+m.partialSuffix(), "err", err)
+	}
+}
+
+// removeMarker removes the job's marker. It ignores errors, because a stale marker is harmless.
+func (m *createJob) removeMarker() {
+	if m.hasMarker {
+		m.hasMarker = false
+		_ = os.Remove(filepath.Join(m.Dir, m.markerName()))
+	}
+}
+
+// sweepMarkedBackup cleans up after a crashed backup to a named file. It follows the marker
+// only to a path that has this relay's partial suffix.
+func (f *Folder) sweepMarkedBackup() error {
+	note := filepath.Join(f.Dir, f.markerName())
+	st, err := os.Lstat(note)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil || !st.Mode().IsRegular() || !f.ownsFile(note, st) {
+		return err
+	}
+	b, err := readSmall(note, maxMarkerBytes)
+	if err != nil {
+		return err
+	}
+	path, whole := strings.CutSuffix(string(b), "\n")
+	if whole && filepath.IsAbs(path) && filepath.Clean(path) == path && f.isPartial(filepath.Base(path)) && !strings.ContainsRune(path, 0) {
+		if err := f.sweepBackup(strings.TrimSuffix(path, f.partialSuffix())); err != nil {
+			return fmt.Errorf("remove the unfinished backup named in %s: %w", note, err)
+		}
+	}
+	return f.removeOwnFile(note)
+}
+
+// shortKey abbreviates a relay's key for file names, so that relays that share a folder do
+// not sweep each other's files.
+func shortKey(key wire.PublicKey) string {
+	return strings.ReplaceAll(key.Fingerprint(), "-", "")[:8]
+}
+
+// partialSuffix returns the suffix of this relay's unfinished files.
+func (f *Folder) partialSuffix() string { return "." + shortKey(f.Key) + ".partial" }
+
+// isPartial reports whether name is one of this relay's unfinished files.
+func (f *Folder) isPartial(name string) bool {
+	base, ok := strings.CutSuffix(name, f.partialSuffix())
+	return ok && base != "" && !strings.Contains(base, "\n")
+}

@@ -1,0 +1,200 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+)
+
+// Free disk space goes first to the newest good backup, then to mail, then to drilling
+// or restoring that backup, and last to older backups.
+
+// spaceDeficit is the number of bytes that the folder's device lacks, and is negative if
+// space is left over. Old backups are removed to reach goal, but only if need can be
+// reached.
+type spaceDeficit struct{ need, goal int64 }
+
+// drillDeficit returns the space that the folder's device lacks to drill a backup of size
+// bytes. The sort bytes are only a goal, because a sort may find space on another device.
+func (f *Folder) drillDeficit(size, sort int64) (spaceDeficit, error) {
+	free, disk, err := f.freeSpace(f.Dir)
+	need := DrillSpace(size, disk)
+	switch {
+	case err != nil:
+		return spaceDeficit{}, err
+	case sameDevice(f.Dir, f.StoreDir):
+		return spaceDeficit{need - free, restoreSpace(size) + sort + MailSpace(disk) - free}, nil
+	case f.storeDeviceFits(size): // drills run there
+		need = reservedSpace(disk)
+	}
+	if f.storeDeviceFits(size + sort) {
+		sort = 0
+	}
+	return spaceDeficit{need - free, need + sort - free}, nil
+}
+
+// FreeForDrill removes old backups if that frees enough space to drill the newest good
+// one. If that backup is encrypted and haveIdentity is false, it also allows for the
+// copy from [Folder.Fresh].
+func (f *Folder) FreeForDrill(ctx context.Context, haveIdentity bool) ([]Decision, error) {
+	list, err := f.List(ctx)
+	good := countedBackups(list)
+	if err != nil || len(good) == 0 {
+		return nil, err
+	}
+	size := good[0].size
+	if good[0].Receipt.Encrypted && !haveIdentity {
+		size *= 2
+	}
+	d, err := f.drillDeficit(size, good[0].Receipt.SortBytes)
+	if err != nil {
+		return nil, err
+	}
+	return f.evictBackups(ctx, d, reasonDrillSpace)
+}
+
+// FreeForMail removes old backups from the store's device until MailSpace is free, if
+// that lets mail be accepted. reusable is the free space inside the store.
+func (f *Folder) FreeForMail(ctx context.Context, reusable int64) ([]Decision, error) {
+	if !sameDevice(f.Dir, f.StoreDir) {
+		return nil, nil
+	}
+	free, disk, err := f.freeSpace(f.Dir)
+	if err != nil {
+		return nil, err
+	}
+	return f.evictBackups(ctx, spaceDeficit{reservedSpace(disk) - free - reusable, MailSpace(disk) - free - reusable}, "its space is needed for mail")
+}
+
+const reasonDrillSpace = "its space is needed to drill or restore the newest backup"
+
+// evictBackups removes the backups that pickForEviction selects, after it has checked the
+// hash of the newest good one.
+func (f *Folder) evictBackups(ctx context.Context, d spaceDeficit, why string) (done []Decision, err error) {
+	list, err := f.List(ctx)
+	if err != nil || len(pickForEviction(list, d)) == 0 {
+		return nil, err
+	}
+	if list, err = f.checkNewest(ctx, list, true); err != nil {
+		return nil, err
+	}
+	for _, e := range pickForEviction(list, d) {
+		if err := f.removeBackup(e); err != nil {
+			return done, fmt.Errorf("remove %s: %w", e.Path, err)
+		}
+		f.logger().Warn("backup removed early to free disk space", "file", e.Path, "bytes", e.size, "why", why)
+		done = append(done, Decision{Path: e.Path, N: e.Receipt.N, Remove: true, Why: why})
+	}
+	return done, nil
+}
+
+// pickForEviction selects the backups to remove for d, starting with failed ones and then
+// the oldest. It never selects the newest good one, and selects nothing if there is no
+// good one.
+func pickForEviction(list []Entry, d spaceDeficit) (picked []Entry) {
+	good := countedBackups(list)
+	if len(good) == 0 {
+		return nil
+	}
+	order := good[1:]
+	for _, e := range list {
+		if e.isFailed() {
+			order = append(order, e)
+		}
+	}
+	var freed int64
+	for i := len(order) - 1; i >= 0 && freed < d.goal; i-- {
+		picked = append(picked, order[i])
+		freed += order[i].size
+	}
+	if freed < d.need {
+		return nil
+	}
+	return picked
+}
+
+// Shortfall says how far disk space falls short of the retention setting. It is zero
+// if space is sufficient.
+type Shortfall struct {
+	Fit, Keep int // only Fit of Keep backups fit
+	// Missing is the number of bytes lacking to drill or restore the newest good
+	// backup, even with all older ones removed.
+	Missing int64
+}
+
+// Shortfall compares the backups in list with the free space. A folder that is still
+// filling up and has lost no backup has no shortfall yet.
+func (f *Folder) Shortfall(list []Entry) (s Shortfall) {
+	good := countedBackups(list)
+	if len(good) == 0 {
+		return s
+	}
+	newest := good[0]
+	d, err := f.drillDeficit(newest.size, newest.Receipt.SortBytes)
+	if err != nil {
+		return s
+	}
+	s.Missing = d.need
+	for _, e := range list {
+		if e.isFailed() {
+			d.goal -= e.size
+		}
+		if e.isFailed() || e.isCounted() && e.Path != newest.Path {
+			s.Missing -= e.size
+		}
+	}
+	if free, _, err := f.freeSpace(f.StoreDir); err == nil && !sameDevice(f.Dir, f.StoreDir) {
+		s.Missing = max(s.Missing, restoreSpace(newest.size)-free)
+	}
+	s.Missing = max(s.Missing, 0)
+
+	// Old backups will be replaced by ones of the newest one's size.
+	usable := -d.goal
+	for _, e := range good {
+		usable += e.size
+	}
+	fit, have := max(usable/newest.size, 1), int64(len(good))
+	if fit < int64(f.Keep) && (fit <= have || newest.Receipt.N > have) {
+		s.Fit, s.Keep = int(fit), f.Keep
+	}
+	return s
+}
+
+// freeForBackup checks, before anything is written, that a backup of src fits into the
+// folder. It removes older backups if that is enough, but never the newest good one.
+func (f *Folder) freeForBackup(ctx context.Context, src Source) (removed []string, err error) {
+	missing, short := f.missingSpace(ctx, src, f.Dir, 1)
+	if missing == 0 {
+		return nil, short
+	}
+	done, err := f.evictBackups(ctx, spaceDeficit{missing, missing}, "its space is needed for the next backup")
+	for _, d := range done {
+		removed = append(removed, d.Path)
+	}
+	if err == nil && len(done) == 0 {
+		err = fmt.Errorf("%w; free up space there, or set MBX_BACKUP_DIR to a folder on a larger disk", short)
+		if replaced := filepath.Join(f.StoreDir, rollbackFolder); sameDevice(replaced, f.Dir) {
+			err = fmt.Errorf("%w; the stores in %s can be removed once you no longer need to undo a restore", err, replaced)
+		}
+	}
+	return removed, err
+}
+
+// freeForSorting removes older backups if neither the store's device nor the folder's has
+// size bytes to spare for verifying a new one.
+func (m *createJob) freeForSorting(ctx context.Context, size int64) error {
+	m.manifest.SortBytes = size
+	if size == 0 || m.manifest.N == 0 || m.storeDeviceFits(size) {
+		return nil
+	}
+	free, disk, err := m.freeSpace(m.Dir)
+	if err != nil {
+		return fmt.Errorf("check the free space in %s: %w", m.Dir, err)
+	}
+	missing := size + reservedSpace(disk) - free
+	done, err := m.evictBackups(ctx, spaceDeficit{missing, missing}, "its space is needed to verify the next backup")
+	for _, d := range done {
+		m.manifest.Removed = append(m.manifest.Removed, d.Path)
+	}
+	return err
+}
