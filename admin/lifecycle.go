@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/health"
-	"github.com/agentmbx/agentmbx/backup/offsite"
 	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
@@ -55,19 +54,6 @@ func (l *Local) Started(ctx context.Context) error {
 		}
 		return storeio.SetStateJSON(tx, servingState, servingRecord{Since: now, Version: l.o.Version})
 	})
-}
-
-// warnIfBucketUnset logs a warning if the store has used a bucket, but the relay now has none.
-func (l *Local) warnIfBucketUnset(ctx context.Context) {
-	if l.o.Offsite != nil || l.o.ReadOnlyBucket != "" {
-		return
-	}
-	state, err := storeio.View(ctx, l.store, func(r store.Reader) ([]byte, error) { return storeio.State(r, offsite.StateName) })
-	if err != nil {
-		l.log.Warn("cannot check whether this store has used a bucket", "err", err)
-	} else if state != nil {
-		l.log.Warn("this store has used a bucket, but MBX_BACKUP_URL is not set: new revocations are not uploaded, and those that only the bucket has do not apply")
-	}
 }
 
 // Stopped records a clean shutdown and the rejections and stats since the last heartbeat.

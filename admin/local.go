@@ -3,12 +3,10 @@ package admin
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -242,67 +240,3 @@ func (l *Local) Close() error {
 	l.backups.Close()
 	return err
 }
-
-func checkLimit(n int) error {
-	if n < 1 || n > MaxLog {
-		return fmt.Errorf("%w: limit must be 1 to %d", ErrBadRequest, MaxLog)
-	}
-	return nil
-}
-
-// RotateEpoch implements [Service].
-func (l *Local) RotateEpoch(ctx context.Context, a Action) (string, error) {
-	if err := a.validate(reasonOptional); err != nil {
-		return "", err
-	}
-	return l.o.Relay.RotateEpoch(ctx, a.Actor, a.Reason)
-}
-
-// Jobs implements [Service].
-func (l *Local) Jobs(ctx context.Context) ([]jobs.State, error) { return l.jobs.States(ctx) }
-
-// Runs implements [Service].
-func (l *Local) Runs(ctx context.Context, f RunFilter) ([]jobs.Run, error) {
-	if err := checkLimit(f.Limit); err != nil {
-		return nil, err
-	}
-	if f.Since.IsZero() {
-		return l.jobs.Runs(ctx, f.Job, f.Before, f.Limit)
-	}
-	// Runs do not end in the order of their IDs. The store keeps far fewer than MaxLog.
-	runs, err := l.jobs.Runs(ctx, f.Job, f.Before, MaxLog)
-	runs = slices.DeleteFunc(runs, func(r jobs.Run) bool { return !r.FinishedAt.IsZero() && r.FinishedAt.Before(f.Since) })
-	return runs[:min(len(runs), f.Limit)], err
-}
-
-// StartJob implements [Service].
-func (l *Local) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) {
-	if err := (Action{Actor: q.By}).validate(reasonOptional); err != nil {
-		return jobs.Run{}, err
-	}
-	if q.By == jobs.BySchedule {
-		return jobs.Run{}, fmt.Errorf("%w: the actor name %q is reserved", ErrBadRequest, q.By)
-	}
-	// A run would make a refused request count as a failed backup.
-	var a backupjobs.BackupArgs
-	if q.Job == JobBackup && json.Unmarshal(q.Args, &a) == nil {
-		if err := l.backups.CheckArgs(a); err != nil {
-			return jobs.Run{}, err
-		}
-		if a.Redact && a.File == "" {
-			return l.startRedactedBackup(ctx, q, a)
-		}
-	}
-	if err := l.checkCanRun(ctx, q.Job); err != nil {
-		return jobs.Run{}, err
-	}
-	if q.Job == JobBackup && !a.Plain && l.store.Shared != nil && !l.serving.Load() { // only this command lacks the recipient
-		if err := l.backups.CheckEncryption(ctx); err != nil {
-			return jobs.Run{}, err
-		}
-	}
-	return l.jobs.Start(ctx, q)
-}
-
-// Run implements [Service].
-func (l *Local) Run(ctx context.Context, id int64) (jobs.Run, error) { return l.jobs.Find(ctx, id) }

@@ -5,8 +5,20 @@ import (
 	"encoding/json"
 
 	"github.com/agentmbx/agentmbx/backup/drill"
+	"github.com/agentmbx/agentmbx/relay"
 	"github.com/agentmbx/agentmbx/relay/store"
 )
+
+// Overview is the [Status] with a summary of traffic, queues and rejections.
+type Overview struct {
+	Status
+	Activity relay.Activity   `json:"activity"`
+	Deepest  []Queue          `json:"deepest"`  // the queues with the most items
+	Longest  []Queue          `json:"longest"`  // the queues that have waited longest
+	Refused  int              `json:"refused"`  // refused pushes in the quarantine
+	Rejected RejectionSummary `json:"rejected"` // all rejected items, whatever the reason
+	Drill    *drill.Receipt   `json:"drill"`    // the last drill; nil if the relay log has none
+}
 
 // topQueues is how many queues an overview lists for each sort order.
 const topQueues = 8

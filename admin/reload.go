@@ -73,3 +73,18 @@ func (l *Local) reloadWarning(ctx context.Context) string {
 	}
 	return fmt.Sprintf("only the replica %s was reloaded: reload or restart each of the others", l.o.ReplicaName)
 }
+
+// PlanReload implements [Planner].
+func (l *Local) PlanReload(_ context.Context, a Action) (ReloadResult, error) {
+	if err := a.validate(reasonOptional); err != nil {
+		return ReloadResult{}, err
+	}
+	if l.o.PlanReload == nil {
+		return ReloadResult{}, relay.ErrDetached
+	}
+	applied, needRestart, err := l.o.PlanReload()
+	if err != nil {
+		return ReloadResult{}, &kindError{ErrBadRequest, "the configuration would not be reloaded: " + err.Error()}
+	}
+	return ReloadResult{Applied: append([]string{}, applied...), NeedRestart: append([]string{}, needRestart...), DryRun: true}, nil
+}

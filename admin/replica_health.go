@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
@@ -250,4 +251,33 @@ func (v *survey) listConditions() []Condition {
 		}
 	}
 	return list
+}
+
+// readPeers returns the other live replicas that have reported, oldest first. There are none
+// on SQLite.
+func (rs *replicaSet) readPeers(r store.Reader) (peers []liveReplica, err error) {
+	shared, err := capability.Optional[store.SharedReader](r)
+	if shared == nil {
+		return nil, err
+	}
+	list, err := rs.readReplicas(r)
+	for _, p := range list {
+		report, err := readReport(shared, p.ID)
+		if err != nil {
+			return nil, err
+		}
+		if p.Live && !p.Self && !report.At.IsZero() {
+			peers = append(peers, liveReplica{p, report})
+		}
+	}
+	return peers, err
+}
+
+// ReplicaSettings returns the Options.AgreedSettings of the oldest running replica, or nil.
+func ReplicaSettings(r store.Reader) (map[string]string, error) {
+	peers, err := (&replicaSet{serving: new(atomic.Bool)}).readPeers(r)
+	if len(peers) == 0 {
+		return nil, err
+	}
+	return peers[0].Settings, err
 }

@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay"
@@ -43,25 +42,4 @@ func (v *snapshot) findEnrolment(key wire.PublicKey) (*store.Enrolment, error) {
 	}
 	v.hosts[key] = &e
 	return &e, nil
-}
-
-// hostView returns the name and fingerprint of the host with the given key.
-func (v *snapshot) hostView(key wire.PublicKey) (Host, error) {
-	e, err := v.findEnrolment(key)
-	return newHost(key, e), err
-}
-
-func newHost(key wire.PublicKey, e *store.Enrolment) Host {
-	h := Host{Key: key, Fingerprint: key.Fingerprint()}
-	if e != nil {
-		h.Name = e.Name
-	}
-	return h
-}
-
-func checkKey(what string, key wire.PublicKey) error {
-	if key.IsZero() {
-		return fmt.Errorf("%w: %s must be a host's public key", ErrBadRequest, what)
-	}
-	return nil
 }

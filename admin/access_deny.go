@@ -1,0 +1,202 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Denial is an entry of the deny list. It denies the hosts that match both HostFP and
+// ClientID.
+type Denial struct {
+	ID       int64     `json:"id"`
+	HostFP   string    `json:"host_fp,omitempty"`
+	ClientID string    `json:"client_id,omitempty"`
+	Reason   string    `json:"reason"`
+	Source   string    `json:"source"`
+	AddedAt  time.Time `json:"added_at"`
+	Until    time.Time `json:"until,omitzero"` // zero means until it is removed
+	InForce  bool      `json:"in_force"`
+}
+
+// DenialFilter selects denials, newest first.
+type DenialFilter struct {
+	Paging
+	HostFP   string `json:"host_fp,omitempty"`
+	ClientID string `json:"client_id,omitempty"` // exact match
+	All      bool   `json:"all,omitempty"`       // include expired denials
+}
+
+const listDenials = "denials"
+
+// Denials implements [Service].
+func (l *Local) Denials(ctx context.Context, f DenialFilter) (page Page[Denial], err error) {
+	if f.HostFP, err = parseDenialSubject(f.HostFP, f.ClientID); err != nil {
+		return page, err
+	}
+	return readList(ctx, l, f.Paging, listDenials, func(v *snapshot) rowSource[store.Denial, Denial] {
+		return rowSource[store.Denial, Denial]{
+			read: func(after cursor, each func(store.Denial) bool) error {
+				if !after.atStart() && after.N == 0 { // no ID is below 0, and the store would restart the list
+					return nil
+				}
+				return v.Denials(f.HostFP, after.N, each)
+			},
+			render: func(d store.Denial) (Denial, bool, error) {
+				view := v.denialView(d)
+				return view, (f.All || view.InForce) && (f.ClientID == "" || f.ClientID == d.ClientID), nil
+			},
+			cursorOf: func(d store.Denial) cursor { return cursor{List: listDenials, N: d.ID} },
+		}
+	})
+}
+
+// isInForce reports whether a denial has not yet expired.
+func (v *snapshot) isInForce(d store.Denial) bool { return d.Until.IsZero() || d.Until.After(v.now) }
+
+func (v *snapshot) denialView(d store.Denial) Denial { return newDenial(d, v.isInForce(d)) }
+
+func newDenial(d store.Denial, inForce bool) Denial {
+	return Denial{ID: d.ID, HostFP: d.HostFP, ClientID: d.ClientID, Reason: d.Reason, Source: d.Source, AddedAt: d.AddedAt, Until: d.Until, InForce: inForce}
+}
+
+// activeDenial returns the newest denial in force that names the host, its credential or
+// both. It returns nil if there is none.
+func (v *snapshot) activeDenial(fp, clientID string) (last *Denial, err error) {
+	// Most hosts are not denied, which a single read can establish.
+	if _, err := v.Denied(fp, clientID, v.now); errors.Is(err, store.ErrNotFound) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	names := [][2]string{{fp, ""}}
+	if clientID != "" {
+		names = append(names, [2]string{fp, clientID}, [2]string{"", clientID})
+	}
+	for _, n := range names {
+		examined := 0
+		err := v.DenialsNaming(n[0], n[1], func(d store.Denial) bool {
+			newer := last == nil || d.ID > last.ID
+			if newer && v.isInForce(d) {
+				view := v.denialView(d)
+				last = &view
+				return false
+			}
+			examined++
+			return newer && examined < MaxLook
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return last, nil
+}
+
+// BlockAction blocks a host.
+type BlockAction struct {
+	HostAction
+	Until time.Time `json:"until,omitzero"` // zero means until it is unblocked
+}
+
+// DenyAction denies the hosts that match both HostFP and ClientID. One of them may be
+// empty, which matches any.
+type DenyAction struct {
+	Action
+	HostFP   string    `json:"host_fp,omitempty"`
+	ClientID string    `json:"client_id,omitempty"`
+	Until    time.Time `json:"until,omitzero"` // zero means until it is removed
+	DryRun   bool      `json:"dry_run,omitempty"`
+}
+
+// DenyResult is the result of a [DenyAction].
+type DenyResult struct {
+	Denial  Denial `json:"denial"`  // after the action
+	Changed bool   `json:"changed"` // false if the denial already existed
+	DryRun  bool   `json:"dry_run,omitempty"`
+}
+
+// UnblockAction removes the denial with the given ID. HostFP and AddedAt are optional;
+// if set, they must match too, or the action fails with [ErrNotFound].
+type UnblockAction struct {
+	Action
+	ID      int64     `json:"id"`
+	HostFP  string    `json:"host_fp,omitempty"`
+	AddedAt time.Time `json:"added_at,omitzero"`
+	DryRun  bool      `json:"dry_run,omitempty"`
+}
+
+// Block implements [Service].
+func (l *Local) Block(ctx context.Context, a BlockAction) (r HostResult, err error) {
+	if err := cmp.Or(a.validate(reasonRequired), checkKey("key", a.Key)); err != nil {
+		return r, err
+	}
+	if err := l.checkUntil(a.Until, "block the host until you unblock it"); err != nil {
+		return r, err
+	}
+	changed, err := l.o.Relay.Block(ctx, a.Key, a.Until, a.toRelayAction(a.DryRun))
+	if err != nil {
+		return r, translateError(err)
+	}
+	return l.hostResult(ctx, a.HostAction, changed)
+}
+
+// Deny implements [Service].
+func (l *Local) Deny(ctx context.Context, a DenyAction) (r DenyResult, err error) {
+	if err := a.validate(reasonRequired); err != nil {
+		return r, err
+	}
+	if a.HostFP == "" && a.ClientID == "" {
+		return r, fmt.Errorf("%w: a denial requires host_fp, client_id or both", ErrBadRequest)
+	}
+	if a.HostFP, err = parseDenialSubject(a.HostFP, a.ClientID); err != nil {
+		return r, err
+	}
+	if err := l.checkUntil(a.Until, "keep the denial until you remove it"); err != nil {
+		return r, err
+	}
+	d, changed, err := l.o.Relay.AddDenial(ctx, relay.DenialSpec{HostFP: a.HostFP, ClientID: a.ClientID, Until: a.Until}, a.toRelayAction(a.DryRun))
+	if err != nil {
+		return r, translateError(err)
+	}
+	return DenyResult{Denial: newDenial(d, true), Changed: changed, DryRun: a.DryRun}, nil
+}
+
+// Unblock implements [Service].
+func (l *Local) Unblock(ctx context.Context, a UnblockAction) (d Denial, err error) {
+	if err := a.validate(reasonOptional); err != nil {
+		return d, err
+	}
+	was, err := l.o.Relay.Unblock(ctx, relay.DenialRef{ID: a.ID, HostFP: a.HostFP, AddedAt: a.AddedAt}, a.toRelayAction(a.DryRun))
+	if err != nil {
+		return d, translateError(translateNotFound(err, fmt.Errorf("%w: there is no denial %d: see agentmbx relay admin deny", ErrNotFound, a.ID)))
+	}
+	return newDenial(was, a.DryRun && (was.Until.IsZero() || was.Until.After(l.o.Now()))), nil
+}
+
+// checkUntil requires until to be zero or in the future.
+func (l *Local) checkUntil(until time.Time, orNone string) error {
+	if now := l.o.Now(); !until.IsZero() && (!until.After(now) || until.UnixMilli() > maxUnixMilli) {
+		return fmt.Errorf("%w: until must be in the future (it is now %s); omit it to %s", ErrBadRequest, wire.FormatTime(now), orNone)
+	}
+	return nil
+}
+
+// parseDenialSubject validates the fingerprint and the client ID of a denial, either of
+// which may be empty. It returns the fingerprint in its canonical form.
+func parseDenialSubject(fp, clientID string) (_ string, err error) {
+	if clientID != "" && !relay.ValidClientID(clientID) {
+		return "", fmt.Errorf("%w: client_id must be at most %d printable characters", ErrBadRequest, relay.MaxClientID)
+	}
+	if fp != "" {
+		if fp, err = wire.ParseFingerprint(fp); err != nil {
+			return "", fmt.Errorf("%w: host_fp: %w", ErrBadRequest, err)
+		}
+	}
+	return fp, nil
+}

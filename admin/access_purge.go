@@ -1,0 +1,229 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
+	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+)
+
+// JobPurge finishes the purges that were interrupted or that a restore has undone.
+const JobPurge = "purge"
+
+// Remains says where data of a purged account is still stored.
+type Remains struct {
+	Backups []RemainingBackup `json:"backups"`
+	// Unlisted has an error for each backup location that could not be read.
+	Unlisted []string `json:"unlisted,omitempty"`
+	Other    []string `json:"other"`
+}
+
+// RemainingBackup is a backup that was taken before a purge finished.
+type RemainingBackup struct {
+	Path    string    `json:"path"`
+	TakenAt time.Time `json:"taken_at,omitzero"`
+	// PrunedAfter is the number of further backups after which this one is pruned, or 0 for never.
+	PrunedAfter int `json:"pruned_after,omitempty"`
+	// Until estimates that time from the backup schedule.
+	Until time.Time `json:"until,omitzero"`
+}
+
+// Expiry describes when the backup will be removed.
+func (b RemainingBackup) Expiry() string {
+	switch {
+	case b.PrunedAfter == 0:
+		return "until you delete it"
+	case b.Until.IsZero():
+		return fmt.Sprintf("until you take %d more", b.PrunedAfter)
+	}
+	return "until about " + b.Until.UTC().Format(time.DateOnly)
+}
+
+// PurgeAccount implements AccountWriter.
+func (l *Local) PurgeAccount(ctx context.Context, a AccountAction) (r AccountResult, err error) {
+	if err := a.validate(reasonRequired); err != nil {
+		return r, err
+	}
+	r.DryRun = a.DryRun
+	if r.Account, err = l.readAccount(ctx, a.Account); err != nil {
+		return r, err
+	}
+	if !r.Account.isFullPurgeRunning() || a.DryRun {
+		if err := l.startPurge(ctx, a, &r); err != nil {
+			return r, err
+		}
+	}
+	if a.DryRun && (r.Changed || r.Account.Progress != nil) {
+		r.Account.Remains = l.listRemains(ctx, l.storeTime())
+		return r, nil
+	}
+	if !a.DryRun {
+		if _, err := l.o.Relay.ContinuePurge(ctx, a.Account); err != nil {
+			return r, translateError(err)
+		}
+	}
+	r.Account, err = l.Account(ctx, a.Account)
+	return r, err
+}
+
+// isFullPurgeRunning reports whether a purge is under way that covers all hosts of the account.
+// One that repeats after a restore spares the hosts that enrolled after an unblock.
+func (a Account) isFullPurgeRunning() bool {
+	return a.Progress != nil && a.Purge != nil && (a.Purge.FinishedAt.IsZero() || a.Block != nil && a.Hosts == 0)
+}
+
+// startPurge does nothing for an account that is already purged.
+func (l *Local) startPurge(ctx context.Context, a AccountAction, r *AccountResult) (err error) {
+	plan, err := l.planPurge(ctx, r.Account)
+	if err != nil {
+		return err
+	}
+	if a.DryRun {
+		r.Plan = &plan
+	}
+	if plan.Keys == 0 && r.Account.State == AccountPurged {
+		return nil
+	}
+	r.Changed, err = l.o.Relay.StartPurge(ctx, a.Account, a.toRelayAction(a.DryRun))
+	return translateError(err)
+}
+
+// planPurge returns ErrNotFound if the store has nothing of the account.
+func (l *Local) planPurge(ctx context.Context, a Account) (relay.PurgeCounts, error) {
+	plan, err := storeio.View(ctx, l.store, func(v store.Reader) (relay.PurgeCounts, error) { return relay.PlanPurge(v, a.Name) })
+	if err == nil && plan.Keys == 0 && !a.isListed() {
+		err = fmt.Errorf("%w: there is no account %q: names are case-sensitive; see agentmbx relay admin accounts", ErrNotFound, a.Name)
+	}
+	return plan, err
+}
+
+func purgeDue(r store.Reader, _ time.Time) (bool, error) {
+	_, due, err := relay.NextPurge(r)
+	return due, err
+}
+
+// purgeCondition reports a failed run of the job until the purge is finished, which a
+// command may do without another run.
+func purgeCondition(r store.Reader, j *jobs.State) (health.Condition, error) {
+	if j == nil || j.Last == nil || j.Last.Outcome != store.OutcomeFailed {
+		return health.PurgeStuck.If(false), nil
+	}
+	if _, due, err := relay.NextPurge(r); err != nil || !due {
+		return health.PurgeStuck.If(false), err
+	}
+	return health.PurgeStuck.When("an account's purge is unfinished, and the last attempt failed: " + j.Last.Detail), nil
+}
+
+// runPurges is the job. Its detail names no account.
+func (l *Local) runPurges(ctx context.Context, t *jobs.Task) (string, error) {
+	for purged := 0; ; {
+		var account string
+		var progress *relay.PurgeProgress
+		if err := l.store.View(ctx, func(v store.Reader) (err error) {
+			var due bool
+			if account, due, err = relay.NextPurge(v); due {
+				progress, err = relay.ReadPurgeProgress(v, account)
+			}
+			return err
+		}); err != nil || progress == nil {
+			return fmt.Sprintf("%d finished", purged), err
+		}
+		t.Progress(progress.Stage, int64(progress.Step), int64(progress.Steps))
+		finished, err := l.o.Relay.ContinuePurge(ctx, account)
+		if err != nil {
+			return "", err
+		}
+		if finished {
+			purged++
+		}
+	}
+}
+
+// listRemains describes the data that remains after a purge that ended at finished.
+func (l *Local) listRemains(ctx context.Context, finished time.Time) *Remains {
+	r := &Remains{Backups: []RemainingBackup{}, Other: []string{
+		"the account's name and block, and its public keys as revoked",
+		"denials of its hosts and client IDs",
+		"relay log entries and alerts that name its hosts",
+		"backups and replaced stores outside the backup folder",
+	}}
+	if l.backups.Bucket != nil && l.backups.Bucket.Client().AppendOnly() {
+		r.Other = append(r.Other, "names of its earlier revoked keys in the bucket's revocation records, until they expire")
+	} else if l.o.Offsite != nil {
+		r.Other = append(r.Other, "names of its earlier revoked keys in the bucket's last 10 revocation records")
+	}
+	if l.o.Evidence {
+		r.Other = append(r.Other, "evidence about other hosts that names a sender, and delivered events for 7 days")
+	}
+	l.backups.EachLocation(ctx, func(list []backup.Entry, err error) {
+		if err != nil {
+			r.Unlisted = append(r.Unlisted, err.Error())
+		} else {
+			r.addBackups(list, finished, l.backups.Policy(), l.storeTime())
+		}
+	})
+	return r
+}
+
+// addBackups adds the backups of one location, which are ordered newest first.
+func (r *Remains) addBackups(list []backup.Entry, finished time.Time, policy backupjobs.Policy, now time.Time) {
+	newer := 0
+	for _, e := range list {
+		b := RemainingBackup{Path: e.Path, TakenAt: e.Receipt.At}
+		if e.Ours && e.Receipt.N > 0 && (e.Verified || !e.FailedAt.IsZero()) {
+			b.PrunedAfter, b.Until = max(policy.Keep-newer, 1), now
+			for n := 0; n < b.PrunedAfter && !b.Until.IsZero(); n++ { // zero without a schedule
+				b.Until = jobs.NextAfter(policy.Backup.Spec, b.Until)
+			}
+			if e.Verified {
+				newer++
+			}
+		}
+		if !b.TakenAt.After(finished) {
+			r.Backups = append(r.Backups, b)
+		}
+	}
+}
+
+// PurgeSummary describes the plan or the result of a purge in one line.
+func PurgeSummary(n relay.PurgeCounts) string {
+	s := fmt.Sprintf("%s, %s to it, %d from it", display.Plural(n.Keys, "key"), display.Plural(n.Received, "item"), n.Sent)
+	if n.Notices > 0 {
+		s += "; " + display.Plural(n.Notices, "expiry notice") + " sent"
+	}
+	if n.SendersFull > 0 {
+		s += "; " + display.Plural(n.SendersFull, "notice") + " not sent because the sender's queue is full"
+	}
+	return s
+}
+
+// Lines describes what remains. It returns nil for a nil receiver.
+func (r *Remains) Lines() (lines []string) {
+	switch {
+	case r == nil:
+		return nil
+	case len(r.Backups) > 0:
+		lines = append(lines, "backups that may still contain the account:")
+	case len(r.Unlisted) == 0:
+		lines = append(lines, "no listed backup contains the account")
+	}
+	for _, b := range r.Backups {
+		lines = append(lines, "  "+b.Expiry()+": "+b.Path)
+	}
+	for _, problem := range r.Unlisted {
+		lines = append(lines, "cannot list backups, which may contain the account: "+problem)
+	}
+	lines = append(lines, "a purge also keeps:")
+	for _, what := range r.Other {
+		lines = append(lines, "  "+what)
+	}
+	return lines
+}

@@ -1,0 +1,94 @@
+package admin_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/agentmbx/agentmbx/admin"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/sqlite"
+)
+
+func TestPurgeNamesTheBackups(t *testing.T) {
+	t.Parallel()
+	r := newRig(t) // it keeps two daily backups
+	r.enrolIn("acme", "a1")
+	backUp := func() {
+		r.now.Add(1000)
+		r.run(admin.JobBackup, nil)
+	}
+	wantBackups := func(want ...string) {
+		t.Helper()
+		var got []string
+		for _, b := range r.change(r.PurgeAccount, "acme").Account.Remains.Backups {
+			got = append(got, b.Expiry())
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("got %q; want %q", got, want)
+		}
+	}
+	backUp()
+	backUp()
+	wantBackups("until about 2026-10-04", "until about 2026-10-03")
+	backUp()
+	wantBackups("until about 2026-10-03")
+	backUp()
+	wantBackups()
+}
+
+func TestPurgeJobFinishesAPurge(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.enrolIn("acme", "a1")
+	if _, err := r.relay.StartPurge(t.Context(), "acme", relay.Deed{Actor: "ann"}); err != nil {
+		t.Fatal(err)
+	}
+	run := r.run(admin.JobPurge, nil)
+	if a, err := r.Account(t.Context(), "acme"); err != nil || a.State != admin.AccountPurged || run.Detail != "1 finished" {
+		t.Errorf("got %+v, %v after %+v; want it purged", a, err, run)
+	}
+}
+
+func TestStatusReportsAStuckPurge(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, func(o *admin.Options) { // without the key, the job fails
+		o.Relay = relay.Detached(relay.Options{Store: o.Store.(store.Store), Limits: relay.DefaultLimits(), Now: o.Now})
+	})
+	wantReported := func(want bool) {
+		t.Helper()
+		s, err := r.Status(t.Context())
+		if err != nil || strings.Contains(strings.Join(s.Problems, "\n"), "purge") != want {
+			t.Errorf("got %q, %v; want a purge problem: %v", s.Problems, err, want)
+		}
+	}
+	r.enrolIn("acme", "a1")
+	if _, err := r.relay.StartPurge(t.Context(), "acme", relay.Deed{Actor: "ann"}); err != nil {
+		t.Fatal(err)
+	}
+	wantReported(false)
+	r.run(admin.JobPurge, nil)
+	wantReported(true)
+	if _, err := r.relay.ContinuePurge(t.Context(), "acme"); err != nil { // as the command does
+		t.Fatal(err)
+	}
+	wantReported(false)
+}
+
+func TestPurgeNamesTheUpgradeCopies(t *testing.T) {
+	t.Parallel()
+	var path string
+	r := newRig(t, func(o *admin.Options) {
+		path = filepath.Join(o.Backups.StoreDir, sqlite.UpgradeCopyPrefix+"schema6-0.db")
+	})
+	r.enrolIn("acme", "a1")
+	noErrors(t, errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600), os.Chtimes(path, r.clock(), r.clock())))
+	got := r.change(r.PurgeAccount, "acme").Account.Remains.Backups
+	if len(got) != 1 || got[0].Path != path || got[0].Expiry() != "until you delete it" {
+		t.Errorf("got %+v; want %s, until it is deleted", got, path)
+	}
+}

@@ -1,0 +1,63 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/relay"
+)
+
+// Action is the actor and reason of an admin action. Actor is required and has at most
+// 200 bytes; Reason has at most 1000. Each is one line without control characters.
+type Action struct {
+	Actor  string `json:"actor"`
+	Reason string `json:"reason"`
+}
+
+// validate checks the actor and the reason. Actions that restrict a host or its mail
+// require a reason.
+func (a Action) validate(needsReason bool) error {
+	switch {
+	case strings.TrimSpace(a.Actor) == "" || len(a.Actor) > 200 || len(a.Reason) > 1000 || !utf8.ValidString(a.Actor+a.Reason):
+		return fmt.Errorf("%w: the actor must be 1 to 200 bytes and the reason at most 1000 bytes of UTF-8", ErrBadRequest)
+	case strings.ContainsFunc(a.Actor+a.Reason, isControlChar):
+		return fmt.Errorf("%w: the actor and the reason must each be one line, without control characters", ErrBadRequest)
+	case needsReason && strings.TrimSpace(a.Reason) == "":
+		return fmt.Errorf("%w: this action requires a reason", ErrBadRequest)
+	}
+	return nil
+}
+
+// Arguments of Action.validate.
+const (
+	reasonOptional = false
+	reasonRequired = true
+)
+
+// isControlChar reports whether r could change how the relay log or an alert is displayed.
+// That covers control characters, line separators and bidirectional marks.
+func isControlChar(r rune) bool {
+	return unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp, unicode.Bidi_Control)
+}
+
+func (a Action) toRelayAction(dry bool) relay.Deed {
+	return relay.Deed{Actor: a.Actor, Reason: a.Reason, Dry: dry}
+}
+
+// Planner has the dry runs of RotateEpoch, StartJob and Reload. Each makes the checks that
+// the call starts with, and changes nothing.
+type Planner interface {
+	PlanEpoch(ctx context.Context, a Action) (Plan, error)
+	PlanJob(ctx context.Context, q jobs.Request) (Plan, error)
+	PlanReload(ctx context.Context, a Action) (ReloadResult, error)
+}
+
+// Plan describes what a call would do.
+type Plan struct {
+	DryRun bool   `json:"dry_run"` // always true
+	Effect string `json:"effect"`  // completes the sentence "It would"
+}

@@ -1,0 +1,86 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/backoff"
+	"github.com/agentmbx/agentmbx/relay/fault"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// followAuthority keeps the relay and the stored authority in step until ctx ends. Enrolments
+// do not wait for it: they read the store themselves.
+func (l *Local) followAuthority(ctx context.Context) {
+	var watch storeio.Watch
+	for backoff.Sleep(ctx, time.Second) == nil {
+		if watch.Due(l.store, time.Now()) && !l.syncAuthority(ctx) {
+			watch = storeio.Watch{}
+		}
+	}
+}
+
+// syncAuthority only reports a failure. Until it succeeds, the relay enforces both its own
+// setting and the stored authority. settled is false after a failure, and while it waits for a peer.
+func (l *Local) syncAuthority(ctx context.Context) (settled bool) {
+	before := l.o.Relay.AuthorityState()
+	var waiting bool
+	err := l.o.Relay.SyncAuthority(ctx, func(r store.Reader, name string) (_ bool, err error) {
+		waiting, err = l.isAuthorityInUse(r, name)
+		return waiting, err
+	})
+	if ctx.Err() == nil && !errors.Is(err, store.ErrUnavailable) {
+		fault.Task(l.log, "update the stored authority", err)
+	}
+	if l.o.Relay.AuthorityState() != before {
+		l.monitor.Wake()
+	}
+	return err == nil && !waiting
+}
+
+// isAuthorityInUse reports whether another live replica is explicitly configured with an authority.
+func (l *Local) isAuthorityInUse(r store.Reader, name string) (bool, error) {
+	if l.store.Shared == nil {
+		return false, nil
+	}
+	shared, err := capability.Require[store.SharedReader](r)
+	if err != nil {
+		return false, err
+	}
+	list, err := l.replicas.readReplicas(r)
+	for _, p := range list {
+		if !p.Live || p.Name == l.o.ReplicaName { // this process, or a predecessor that crashed
+			continue
+		}
+		if report, err := readReport(shared, p.ID); err != nil || report.Settings["MBX_RELAY_AUTHORITY"] == name {
+			return true, err
+		}
+	}
+	return false, err
+}
+
+// checkAuthority compares this process's setting with the stored authority, and finds hosts
+// that await review.
+func (v *survey) checkAuthority(r store.Reader) error {
+	switch s := v.l.o.Relay.AuthorityState(); {
+	case !v.l.o.Relay.CanEnforce(s.Stored):
+		v.add(health.AuthorityConflict.Because("", fmt.Sprintf("it cannot enforce %s, so it enrols no hosts", s.Stored)))
+	case s.Configured.Name != "" && s.Stored.Name != "" && s.Configured.Name != s.Stored.Name:
+		v.add(health.AuthorityConflict.Because("", fmt.Sprintf("it has %s, but the relay keeps %s", s.Configured.Name, s.Stored)))
+	case s.Stored.Inferred:
+		v.add(health.AuthorityUnconfirmed.Because("", s.Stored.String()))
+	case s.Configured.Name == "" && s.Stored.Private():
+		v.add(health.AuthorityRemembered.Because("", s.Stored.String()))
+	}
+	return v.l.o.Relay.Unreviewed(r, wire.PublicKey{}, func(relay.JoinRequest) bool {
+		v.add(health.EnrolmentReview.If(true))
+		return false
+	})
+}

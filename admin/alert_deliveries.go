@@ -1,0 +1,230 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Courier is the dispatcher that sends alerts; see package relay/delivery. It must be safe
+// for concurrent use.
+type Courier interface {
+	// Due reports whether Pass has work at the given time.
+	Due(r store.Reader, at time.Time) (bool, error)
+	// Pass creates alert deliveries and sends those that are due. It returns within minutes,
+	// leaving the rest for the next call. A failed delivery is not an error.
+	Pass(ctx context.Context) (detail string, err error)
+	// AddTest queues a test message. It returns delivery.ErrNoChannel for an unknown channel.
+	AddTest(tx store.Tx, channel, actor string) (store.Delivery, error)
+	// Knows returns delivery.ErrNoChannel if the channel is not configured.
+	Knows(channel string) error
+}
+
+// directDispatcher is a dispatcher that can also send alerts without the store.
+type directDispatcher interface {
+	// SendDirect sends an alert, and returns false if it must be called again.
+	SendDirect(ctx context.Context, a store.Alert) (done bool)
+	// FailingChannels returns the last error of each channel that does not work, by name.
+	FailingChannels() map[string]string
+}
+
+// Delivery tracks the sending of one alert, or a group of similar alerts, to one
+// channel.
+type Delivery struct {
+	ID        string    `json:"id"`
+	Channel   string    `json:"channel"`
+	To        string    `json:"to"` // the destination
+	Kind      string    `json:"kind"`
+	Subject   string    `json:"subject,omitempty"`
+	Text      string    `json:"text"`   // only the start of the first line in lists
+	Alerts    int64     `json:"alerts"` // number of alerts it covers
+	State     string    `json:"state"`  // see store.DeliveryStates
+	CreatedAt time.Time `json:"created_at"`
+	NextAt    time.Time `json:"next_at,omitzero"`    // when a pending delivery is due
+	StartedAt time.Time `json:"started_at,omitzero"` // start of the last attempt
+	EndedAt   time.Time `json:"ended_at,omitzero"`   // when attempts stopped
+	Attempts  int       `json:"attempts"`
+	Parts     int       `json:"parts"`     // number of parts; 0 before the first attempt
+	Confirmed []int     `json:"confirmed"` // the parts that the platform confirmed, numbered from 1
+	Error     string    `json:"error,omitempty"`
+}
+
+// DeliveryFilter selects alert deliveries, newest first.
+type DeliveryFilter struct {
+	Paging
+	State   string    `json:"state,omitempty"`   // one of store.DeliveryStates; "" means all
+	Channel string    `json:"channel,omitempty"` // exact match
+	Since   time.Time `json:"since,omitzero"`    // created, tried or ended at or after this time
+}
+
+// DeliveryAction resolves an alert delivery. As is "delivered" to confirm that it
+// arrived, "resend" to send its unconfirmed parts again, or "discard" to drop it.
+type DeliveryAction struct {
+	Action
+	ID     string `json:"id"`
+	As     string `json:"as"`
+	DryRun bool   `json:"dry_run,omitempty"`
+}
+
+// ChannelAction sends a test alert to a channel.
+type ChannelAction struct {
+	Action
+	Channel string `json:"channel"`
+	DryRun  bool   `json:"dry_run,omitempty"`
+}
+
+// DeliveryResult is the result of a [DeliveryAction] or a [ChannelAction].
+type DeliveryResult struct {
+	Delivery Delivery `json:"delivery"` // after the action
+	DryRun   bool     `json:"dry_run,omitempty"`
+}
+
+const listDeliveries = "deliveries"
+
+// Deliveries implements [Service].
+func (l *Local) Deliveries(ctx context.Context, f DeliveryFilter) (page Page[Delivery], err error) {
+	if f.State != "" && !slices.Contains(store.DeliveryStates, f.State) {
+		return page, fmt.Errorf("%w: state must be one of %s", ErrBadRequest, strings.Join(store.DeliveryStates, ", "))
+	}
+	if err := checkText("channel", f.Channel); err != nil {
+		return page, err
+	}
+	return readList(ctx, l, f.Paging, listDeliveries, func(v *snapshot) rowSource[store.Delivery, Delivery] {
+		return rowSource[store.Delivery, Delivery]{
+			read: func(after cursor, each func(store.Delivery) bool) error {
+				return v.Reader.Deliveries(f.State, resumeAfter(after, store.Delivery{ID: after.Name, CreatedAt: after.timestamp()}), each)
+			},
+			render: func(d store.Delivery) (Delivery, bool, error) {
+				old := d.CreatedAt.Before(f.Since) && d.StartedAt.Before(f.Since) && d.EndedAt.Before(f.Since)
+				return deliverySummary(d), !old && (f.Channel == "" || f.Channel == d.Channel), nil
+			},
+			cursorOf: func(d store.Delivery) cursor {
+				return cursor{List: listDeliveries, Name: d.ID, At: d.CreatedAt.UnixMilli()}
+			},
+		}
+	})
+}
+
+// maxListedText limits the length of each delivery's text in a list.
+const maxListedText = 200
+
+// deliverySummary returns d for a list, with only the start of its first line.
+func deliverySummary(d store.Delivery) Delivery {
+	line, _, _ := strings.Cut(d.Text, "\n")
+	d.Text = wire.Cut(line, maxListedText)
+	return deliveryView(d)
+}
+
+// Delivery implements [Service].
+func (l *Local) Delivery(ctx context.Context, id string) (Delivery, error) {
+	d, err := storeio.View(ctx, l.store, func(r store.Reader) (store.Delivery, error) { return r.Delivery(id) })
+	if err != nil {
+		return Delivery{}, translateNotFound(err, deliveryNotFound(id))
+	}
+	return deliveryView(d), nil
+}
+
+func deliveryNotFound(id string) error {
+	return fmt.Errorf("%w: there is no alert delivery %.80q: see agentmbx relay admin alerts", ErrNotFound, id)
+}
+
+func deliveryView(d store.Delivery) Delivery {
+	v := Delivery{
+		ID: d.ID, Channel: d.Channel, To: d.To, Kind: d.Kind, Subject: d.Subject, Text: d.Text, Alerts: d.Alerts, State: d.State,
+		CreatedAt: d.CreatedAt, NextAt: d.NextAt, StartedAt: d.StartedAt, EndedAt: d.EndedAt,
+		Attempts: d.Attempts, Parts: d.Parts, Confirmed: []int{}, Error: d.Error,
+	}
+	for n := range d.Parts {
+		if d.Confirmed>>n&1 == 1 {
+			v.Confirmed = append(v.Confirmed, n+1)
+		}
+	}
+	return v
+}
+
+// deliveryLogEntry is the relay log entry for an operator's action on an alert delivery.
+type deliveryLogEntry struct {
+	logHeader
+	ID      string `json:"id"`
+	Channel string `json:"channel"`
+	Kind    string `json:"kind"`
+	As      string `json:"as,omitempty"`  // the operator's verdict
+	Was     string `json:"was,omitempty"` // the delivery's previous state
+}
+
+// ResolveDelivery implements [Service].
+func (l *Local) ResolveDelivery(ctx context.Context, a DeliveryAction) (r DeliveryResult, err error) {
+	if err := a.validate(reasonOptional); err != nil {
+		return r, err
+	}
+	var d store.Delivery
+	err = l.applyLogged(ctx, "resolve-delivery", a.Action, a.DryRun, func(tx store.Tx, now time.Time, h logHeader) (any, error) {
+		was, err := tx.Delivery(a.ID)
+		if err != nil {
+			return nil, err
+		}
+		if a.As == string(delivery.AsResend) && l.o.Courier != nil { // without a dispatcher, the channels are unknown until the next start
+			if err := l.o.Courier.Knows(was.Channel); err != nil {
+				return nil, fmt.Errorf("resend %s: %w", was.ID, err)
+			}
+		}
+		d, err = delivery.Resolve(tx, a.ID, delivery.Verdict(a.As), now)
+		return deliveryLogEntry{h, d.ID, d.Channel, d.Kind, a.As, was.State}, err
+	})
+	if err != nil {
+		return r, translateNotFound(err, deliveryNotFound(a.ID))
+	}
+	return DeliveryResult{deliveryView(d), a.DryRun}, nil
+}
+
+// TestChannel implements [Service].
+func (l *Local) TestChannel(ctx context.Context, a ChannelAction) (DeliveryResult, error) {
+	if err := a.validate(reasonOptional); err != nil {
+		return DeliveryResult{}, err
+	}
+	if l.o.Courier == nil {
+		return DeliveryResult{}, fmt.Errorf("test a channel: %w", relay.ErrDetached)
+	}
+	var d store.Delivery
+	err := l.applyLogged(ctx, "test-channel", a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (_ any, err error) {
+		d, err = l.o.Courier.AddTest(capability.BackendTx(tx), a.Channel, a.Actor)
+		return deliveryLogEntry{logHeader: h, ID: d.ID, Channel: d.Channel, Kind: d.Kind}, err
+	})
+	if err != nil {
+		return DeliveryResult{}, err
+	}
+	return DeliveryResult{deliveryView(d), a.DryRun}, nil
+}
+
+// oldestUnresolved returns the delivery that has waited longest for the operator, or nil if
+// none is waiting.
+func oldestUnresolved(r store.Reader) (*store.Delivery, error) {
+	d, err := r.WaitingDelivery()
+	if errors.Is(err, store.ErrNotFound) {
+		return nil, nil
+	}
+	return &d, err
+}
+
+// describeUnresolved describes the deliveries that need review or have failed.
+func describeUnresolved(counts map[string]int64, since time.Time) string {
+	var what []string
+	if n := counts[store.DeliveryReview]; n > 0 {
+		what = append(what, fmt.Sprintf("%d to review", n))
+	}
+	if n := counts[store.DeliveryFailed]; n > 0 {
+		what = append(what, fmt.Sprintf("%d failed", n))
+	}
+	return fmt.Sprintf("unresolved alert deliveries: %s, the oldest since %s; see: agentmbx relay admin alerts", strings.Join(what, " and "), display.Time(since))
+}

@@ -1,0 +1,88 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+)
+
+// BackupArgs are the arguments of [JobBackup] and [JobBackupFile]. File is an absolute
+// path for JobBackupFile, and empty for JobBackup. Redact omits mail, alerts and alert
+// deliveries; with it, JobBackup runs as JobBackupFile in the store's folder. Plain turns
+// encryption off. TakeOver, only for JobBackup, makes this relay the one that a recovery
+// restores if two have used the bucket.
+type BackupArgs backupjobs.BackupArgs
+
+// startRedactedBackup keeps a backup without mail out of the backup folder and the bucket,
+// where it would displace a full one and be chosen by a recovery.
+func (l *Local) startRedactedBackup(ctx context.Context, q jobs.Request, a backupjobs.BackupArgs) (run jobs.Run, err error) {
+	if a.TakeOver || q.Confirm {
+		return run, fmt.Errorf("%w: a redacted backup goes into neither the backup folder nor the bucket: omit --redact", ErrBadRequest)
+	}
+	q.Job, a.File = JobBackupFile, l.o.Backups.StoreDir+"/"
+	if q.Args, err = json.Marshal(a); err != nil {
+		return run, err
+	}
+	return l.jobs.Start(ctx, q)
+}
+
+// DrillArgs are the arguments of [JobDrill] and [JobDrillFile]. File is an absolute
+// path or an s3:// URL for JobDrillFile. It is empty for JobDrill, which uses the
+// newest verified backup, off-site if there is a bucket. Identity is the path of an age
+// identity file, whose content may be sent in [jobs.Request.Secret] instead of being read.
+type DrillArgs backupjobs.DrillArgs
+
+// VerifyArgs are the arguments of [JobVerify]. File is the name of a backup in the
+// backup folder, an absolute path or an s3:// URL. Identity is the path of an age
+// identity file.
+type VerifyArgs backupjobs.VerifyArgs
+
+// Begin removes the files left by interrupted backups and drills, and tests the backup
+// folder. The caller must hold the store's lock. If the folder is slow or hangs, the
+// work continues in the background.
+func (l *Local) Begin() { l.backups.Begin() }
+
+// Backups implements [Service]. Of another replica's folder, it lists only the newest
+// backup, with a Problem that names the replica. If a bucket is
+// configured, a location that cannot be listed appears as an entry with a Problem and no
+// manifest.
+func (l *Local) Backups(ctx context.Context) ([]backup.Entry, error) {
+	list, err := l.backups.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return l.addPeerBackups(ctx, list), nil
+}
+
+func (l *Local) verifyBackup(ctx context.Context, t *jobs.Task, a backupjobs.VerifyArgs) (o backupjobs.Outcome, err error) {
+	if a.File, err = l.locateBackup(ctx, a.File); err != nil {
+		return o, err
+	}
+	return l.backups.Verify(ctx, t, a)
+}
+
+// PruneBackups implements [Service].
+func (l *Local) PruneBackups(ctx context.Context, dryRun bool, a Action) ([]backup.Decision, error) {
+	if err := a.validate(reasonOptional); err != nil && !dryRun {
+		return nil, err
+	}
+	l.peersForBackups(ctx) // for its warning
+	return l.backups.Prune(ctx, dryRun, a.Actor, a.Reason)
+}
+
+// SetBackupPolicy replaces both schedules ("" for none) and the number of backups that
+// the next prune keeps. On error it changes nothing. Calls must not overlap.
+func (l *Local) SetBackupPolicy(backupSchedule, drillSchedule string, keep int) error {
+	if err := l.jobs.SetSchedules(map[string]string{JobBackup: backupSchedule, JobDrill: drillSchedule}); err != nil {
+		return err
+	}
+	l.backups.SetPolicy(backupSchedule, drillSchedule, keep)
+	return nil
+}
+
+// SetConfigFile replaces the configuration file that is kept with encrypted backups.
+func (l *Local) SetConfigFile(file []byte) { l.backups.SetConfigFile(file) }

@@ -1,0 +1,74 @@
+package admin
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/backup/offsite"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Offsite configures backups in a bucket.
+type Offsite struct {
+	Folder *offsite.Folder
+	// Init is set if the operator asked for a new store, whatever the bucket holds.
+	Init bool
+	// WrongIdentity is set if the configured identity cannot decrypt new backups.
+	WrongIdentity bool
+}
+
+// OffsiteStatus is the state of the bucket at the last contact: its newest verified
+// backup, the lag of its revocation record, and the last error.
+type OffsiteStatus backupjobs.BucketStatus
+
+// AccessStore is a Store that can export its revocations. A bucket requires one.
+type AccessStore interface {
+	Access(ctx context.Context) (offsite.Access, error)
+}
+
+// MergeOptions configures [MergeBucket].
+type MergeOptions struct {
+	Relay          *relay.Relay // from relay.Detached
+	Store          Store
+	Dir            string // the store's folder
+	Key            wire.PrivateKey
+	Log            *slog.Logger
+	Bucket         *offsite.Folder
+	Init, ReadOnly bool // Init is as in Offsite
+	// Replaced is set if this start created the store for a key that existed before.
+	Replaced bool
+}
+
+// MergeBucket merges the bucket's revocation record into a store that is about to be served.
+// If the bucket cannot be read and the store may have gone back in time, it marks the store,
+// so that a relay with relay.Options.RequireMerge refuses hosts until its jobs have merged it.
+func MergeBucket(ctx context.Context, o MergeOptions) error {
+	m := backupjobs.New(backupjobs.Options{Relay: o.Relay, Store: capability.Open(o.Store), Folder: &backup.Folder{StoreDir: o.Dir},
+		Key: o.Key, Bucket: o.Bucket, NewStore: o.Init, Log: o.Log, Now: time.Now, RecoveryDegraded: isRecoveryDegraded})
+	return m.MergeAtStart(ctx, o.Replaced, o.ReadOnly)
+}
+
+// FlushRevocations uploads the revocations, denials and rotations that are not in the
+// bucket yet. It is for a command, or a relay that has stopped its jobs. If a shared store
+// has a leader, the upload is left to it.
+func (l *Local) FlushRevocations(ctx context.Context) error { return l.backups.FlushRevocations(ctx) }
+
+// warnIfBucketUnset logs a warning if the store has used a bucket, but the relay now has none.
+func (l *Local) warnIfBucketUnset(ctx context.Context) {
+	if l.o.Offsite != nil || l.o.ReadOnlyBucket != "" {
+		return
+	}
+	state, err := storeio.View(ctx, l.store, func(r store.Reader) ([]byte, error) { return storeio.State(r, offsite.StateName) })
+	if err != nil {
+		l.log.Warn("cannot check whether this store has used a bucket", "err", err)
+	} else if state != nil {
+		l.log.Warn("this store has used a bucket, but MBX_BACKUP_URL is not set: new revocations are not uploaded, and those that only the bucket has do not apply")
+	}
+}

@@ -1,0 +1,99 @@
+package admin
+
+import (
+	"errors"
+	"io/fs"
+	"slices"
+
+	"github.com/agentmbx/agentmbx/admin/internal/errkind"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/backup"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/delivery"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// Kinds of error that callers can test for with [errors.Is], on a local or a remote
+// [Service]. Any other error is an unexpected failure.
+var (
+	ErrBadRequest = errkind.ErrBadRequest // the arguments are invalid
+	ErrRefused    = errkind.ErrRefused    // a safety check or the caller's access forbids the call
+	ErrNotFound   = errkind.ErrNotFound   // the host, item or other subject does not exist
+	ErrUnhealthy  = errkind.ErrUnhealthy  // a check ran and found a problem
+)
+
+// Kind returns the code that represents err in the admin API: BAD_REQUEST, REFUSED,
+// NOT_FOUND, UNHEALTHY, or UNAVAILABLE for store.ErrUnavailable, which is worth a retry. It
+// returns "" for any other error.
+func Kind(err error) string {
+	for _, k := range errorKinds {
+		if slices.ContainsFunc(k.errs, func(target error) bool { return errors.Is(err, target) }) {
+			return k.word
+		}
+	}
+	return ""
+}
+
+// OfKind is the inverse of [Kind]. It returns an error with the given text that matches
+// the kind that word names.
+func OfKind(word, text string) error {
+	for _, k := range errorKinds {
+		if k.word == word {
+			return &kindError{k.errs[0], text}
+		}
+	}
+	return errors.New(text)
+}
+
+var errorKinds = []struct {
+	word string
+	errs []error // the first is the kind's sentinel error
+}{
+	{"BAD_REQUEST", []error{ErrBadRequest, relay.ErrBadDeed, backup.ErrEncrypted, delivery.ErrVerdict}},
+	{"REFUSED", []error{ErrRefused, store.ErrRunning, relay.ErrDetached, backup.ErrExists, backup.ErrRefused, delivery.ErrSending, delivery.ErrResolved}},
+	{"NOT_FOUND", []error{ErrNotFound, jobs.ErrNoJob, jobs.ErrNoRun, fs.ErrNotExist, delivery.ErrNoChannel}},
+	{"UNHEALTHY", []error{ErrUnhealthy, backup.ErrBad}},
+	{"UNAVAILABLE", []error{store.ErrUnavailable}},
+}
+
+// kindError is an error that matches kind without adding kind's text to its message.
+type kindError struct {
+	kind error
+	text string
+}
+
+func (e *kindError) Error() string { return e.text }
+
+func (e *kindError) Unwrap() error { return e.kind }
+
+// translateError maps a relay error to one of this package's error kinds, keeping its text.
+func translateError(err error) error {
+	var refusal *relay.Error
+	switch {
+	case errors.Is(err, relay.ErrBadDeed): // a Client returns it as ErrBadRequest
+		return &kindError{errors.Join(ErrBadRequest, err), err.Error()}
+	case err == nil || Kind(err) != "":
+		return err
+	case errors.Is(err, store.ErrNotFound):
+		return &kindError{ErrNotFound, err.Error()}
+	case !errors.As(err, &refusal):
+		return err
+	}
+	switch refusal.Kind {
+	case relay.BadRequest:
+		return &kindError{ErrBadRequest, err.Error()}
+	case relay.Unauthorized, relay.Forbidden, relay.Conflict, relay.TooMany:
+		return &kindError{ErrRefused, err.Error()}
+	case relay.NotFound:
+		return &kindError{ErrNotFound, err.Error()}
+	}
+	return err // a temporary failure, not a refusal
+}
+
+// translateNotFound returns notFound if err is store.ErrNotFound, and otherwise err.
+func translateNotFound(err, notFound error) error {
+	if errors.Is(err, store.ErrNotFound) {
+		return notFound
+	}
+	return err
+}

@@ -1,0 +1,68 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/internal/health"
+	"github.com/agentmbx/agentmbx/relay/store"
+)
+
+// Acknowledger is implemented by a Service with conditions that only the operator can end.
+type Acknowledger interface {
+	// Acknowledge ends a condition and returns it. It returns ErrNotFound if the condition is
+	// not active, and ErrRefused if it ends by itself.
+	Acknowledge(ctx context.Context, a AcknowledgeAction) (AcknowledgeResult, error)
+}
+
+// AcknowledgeAction names the condition to acknowledge.
+type AcknowledgeAction struct {
+	Action
+	ID     string `json:"id"`
+	DryRun bool   `json:"dry_run,omitempty"`
+}
+
+// AcknowledgeResult holds the condition as it was before the action.
+type AcknowledgeResult struct {
+	Condition Condition `json:"condition"`
+	DryRun    bool      `json:"dry_run,omitempty"`
+}
+
+const opAcknowledge = "acknowledge"
+
+// acknowledgeLogEntry is the relay log entry of an acknowledgement.
+type acknowledgeLogEntry struct {
+	logHeader
+	ID     string   `json:"id"`
+	Epochs []string `json:"epochs"` // identify the restores that it covers
+}
+
+// Acknowledge implements [Acknowledger].
+func (l *Local) Acknowledge(ctx context.Context, a AcknowledgeAction) (AcknowledgeResult, error) {
+	if err := a.validate(reasonOptional); err != nil {
+		return AcknowledgeResult{}, err
+	}
+	switch kind := health.Lookup(a.ID); {
+	case kind.ID != a.ID:
+		return AcknowledgeResult{}, fmt.Errorf("%w: there is no condition %.80q: see agentmbx relay admin conditions", ErrNotFound, a.ID)
+	case kind == health.StoreReplaced:
+		return l.acceptStore(ctx, a)
+	case kind != health.RecoveryDegraded:
+		return AcknowledgeResult{}, fmt.Errorf("%w: %s cannot be acknowledged, because it ends when its cause is repaired: %s", ErrRefused, kind.ID, kind.Next)
+	}
+	result := AcknowledgeResult{DryRun: a.DryRun}
+	err := l.applyLogged(ctx, opAcknowledge, a.Action, a.DryRun, func(tx store.Tx, _ time.Time, h logHeader) (any, error) {
+		c, epochs, err := degradedRecovery(tx)
+		if err == nil && !c.Active() {
+			err = fmt.Errorf("%w: no degraded recovery is waiting to be acknowledged", ErrNotFound)
+		}
+		result.Condition = l.exportCondition(c)
+		return acknowledgeLogEntry{h, a.ID, epochs}, err
+	})
+	if err != nil {
+		return AcknowledgeResult{}, err
+	}
+	l.monitor.Wake()
+	return result, nil
+}

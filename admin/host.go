@@ -1,0 +1,92 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Host identifies a host. Name is empty if the key is not enrolled.
+type Host struct {
+	Key         wire.PublicKey `json:"key"`
+	Fingerprint string         `json:"fingerprint"`
+	Name        string         `json:"name"`
+}
+
+func newHost(key wire.PublicKey, e *store.Enrolment) Host {
+	h := Host{Key: key, Fingerprint: key.Fingerprint()}
+	if e != nil {
+		h.Name = e.Name
+	}
+	return h
+}
+
+// hostView returns the name and fingerprint of the host with the given key.
+func (v *snapshot) hostView(key wire.PublicKey) (Host, error) {
+	e, err := v.findEnrolment(key)
+	return newHost(key, e), err
+}
+
+// currentHost names the host that has or had a key. The zero key is the zero Host.
+func (v *snapshot) currentHost(key wire.PublicKey) (_ Host, err error) {
+	if key.IsZero() {
+		return Host{}, nil
+	}
+	if key, err = relay.CurrentKey(v.Reader, key); err != nil {
+		return Host{}, err
+	}
+	return v.hostView(key)
+}
+
+func checkKey(what string, key wire.PublicKey) error {
+	if key.IsZero() {
+		return fmt.Errorf("%w: %s must be a host's public key", ErrBadRequest, what)
+	}
+	return nil
+}
+
+func hostNotFound(key wire.PublicKey) error {
+	return fmt.Errorf("%w: no host is enrolled with the key %s", ErrNotFound, key)
+}
+
+// HostAction is an admin action on one host. A former key selects the host that had it.
+type HostAction struct {
+	Action
+	Key    wire.PublicKey `json:"key"`
+	DryRun bool           `json:"dry_run,omitempty"`
+}
+
+// HostResult is the result of a [HostAction].
+type HostResult struct {
+	Enrolment Enrolment `json:"enrolment"` // after the action
+	Changed   bool      `json:"changed"`   // false if the host was already in that state
+	DryRun    bool      `json:"dry_run,omitempty"`
+}
+
+// hostResult returns the details of a host after an action on it. The action has already
+// committed, so hostResult ignores cancellation, and if the read fails it returns just the
+// key. Only a dry run returns the read error.
+func (l *Local) hostResult(ctx context.Context, a HostAction, changed bool) (r HostResult, err error) {
+	r = HostResult{Changed: changed, DryRun: a.DryRun}
+	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+	defer stop()
+	err = l.view(ctx, func(v *snapshot) error {
+		h, errHost := v.currentHost(a.Key)
+		e, errEnrolment := v.findEnrolment(h.Key)
+		if err := cmp.Or(errHost, errEnrolment); err != nil {
+			return err
+		}
+		r.Enrolment, err = v.detailedView(*cmp.Or(e, &store.Enrolment{Key: h.Key}))
+		return err
+	})
+	if err != nil && !a.DryRun {
+		l.log.Warn("the action succeeded, but the host's details cannot be read", "host", a.Key.Fingerprint(), "err", err)
+		r.Enrolment, err = Enrolment{Host: newHost(a.Key, nil)}, nil
+	}
+	return r, err
+}

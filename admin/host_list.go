@@ -1,0 +1,291 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Enrolment describes a host. EnrolledAt is zero if [Service.Block] blocked a key that
+// is not enrolled. SessionEnds is set only on a hosted relay.
+type Enrolment struct {
+	Host
+	OwnerFP        string    `json:"owner_fp"` // claimed by the host, not verified
+	Account        string    `json:"account,omitempty"`
+	Org            string    `json:"org,omitempty"`
+	AuthorizedBy   string    `json:"authorized_by"`
+	ClientID       string    `json:"client_id,omitempty"` // the account's credential
+	SessionEnds    time.Time `json:"session_ends,omitzero"`
+	SessionOver    bool      `json:"session_over,omitempty"` // the host has no current session and must enrol again
+	EnrolledAt     time.Time `json:"enrolled_at"`
+	RevokedAt      time.Time `json:"revoked_at,omitzero"`
+	LastSeen       time.Time `json:"last_seen,omitzero"`
+	Denial         *Denial   `json:"denial,omitempty"` // the newest active denial
+	AccountBlocked bool      `json:"account_blocked,omitempty"`
+	Senders        *int      `json:"senders"` // keys on its sender list; nil if it published none
+	Items          int64     `json:"items"`   // queued and held for it
+	Bytes          int64     `json:"bytes"`
+	// RotatedTo is the host under its current key, if Key is a former one.
+	RotatedTo Host `json:"rotated_to,omitzero"`
+	// History is nil if it is empty, and in the pages of [Service.Enrolments].
+	History *HostHistory `json:"history,omitempty"`
+}
+
+// Values of EnrolmentFilter.State.
+const (
+	StateAll     = "all"
+	StateLive    = "live"
+	StateRevoked = "revoked"
+	StateBlocked = "blocked" // a denial names the host or its credential, or its account is blocked
+)
+
+// EnrolmentFilter selects enrolments. They are ordered by name, except that
+// [StateBlocked] lists the most recently denied first.
+type EnrolmentFilter struct {
+	Paging
+	Text    string `json:"text,omitempty"` // part of the name, fingerprint, account, organisation or client ID, in any case
+	Account string `json:"account,omitempty"`
+	State   string `json:"state,omitempty"` // "" means all
+	// NotSeenSince, if set, selects hosts that were neither seen nor enrolled since then.
+	// They are live ones unless State is StateRevoked.
+	NotSeenSince time.Time `json:"not_seen_since,omitzero"`
+	// NotMoved selects the live hosts that have not been seen at the announced URL. Without
+	// an announcement, it causes ErrNotFound.
+	NotMoved bool `json:"not_moved,omitempty"`
+}
+
+const (
+	listEnrolments = "enrolments"
+	listBlocked    = "enrolments-blocked"
+	listByAccount  = "enrolments-account-blocked" // follows listBlocked
+)
+
+// Enrolments implements [Service].
+func (l *Local) Enrolments(ctx context.Context, f EnrolmentFilter) (page Page[Enrolment], err error) {
+	lists := []string{listEnrolments}
+	switch f.State {
+	case "", StateAll, StateLive, StateRevoked:
+	case StateBlocked:
+		lists = []string{listBlocked, listByAccount}
+	default:
+		return page, fmt.Errorf("%w: state must be %s, %s, %s or %s", ErrBadRequest, StateAll, StateLive, StateRevoked, StateBlocked)
+	}
+	if err := cmp.Or(checkText("text", f.Text), checkText("account", f.Account)); err != nil {
+		return page, err
+	}
+	return readLists(ctx, l, f.Paging, lists, func(v *snapshot, p *pager[Enrolment], at cursor) error {
+		if f.NotMoved {
+			var err error
+			if v.move, err = relay.ReadMove(v.Reader); err != nil || v.move == nil {
+				return cmp.Or(err, fmt.Errorf("%w: no new URL is announced", ErrNotFound))
+			}
+		}
+		if f.State != StateBlocked {
+			return v.listEnrolments(p, f, at, listEnrolments)
+		}
+		byAccount, err := relay.HasAccountStates(v.Reader)
+		if err == nil && at.List != listByAccount {
+			err, at = v.listBlocked(p, f, at), cursor{}
+		}
+		switch {
+		case err != nil || !byAccount || p.page.Next != "":
+			return err
+		case p.isFull():
+			p.page.Next = cursor{List: listByAccount}.String()
+			return nil
+		}
+		return v.listEnrolments(p, f, at, listByAccount)
+	})
+}
+
+// listEnrolments lists hosts by name. If list is listByAccount, it includes only hosts that
+// are blocked solely through their account.
+func (v *snapshot) listEnrolments(p *pager[Enrolment], f EnrolmentFilter, at cursor, list string) error {
+	text := newSearchText(f.Text)
+	return fillPage(p, at, rowSource[store.Enrolment, Enrolment]{
+		read: func(after cursor, each func(store.Enrolment) bool) error {
+			return v.Enrolments(resumeAfter(after, store.Enrolment{Key: after.Key, Name: after.Name}), each)
+		},
+		render: func(e store.Enrolment) (view Enrolment, ok bool, err error) {
+			view, ok, err = v.matchEnrolment(f, e, text)
+			return view, ok && (list != listByAccount || view.AccountBlocked && view.Denial == nil), err
+		},
+		cursorOf: func(e store.Enrolment) cursor { return cursor{List: list, Key: e.Key, Name: e.Name} },
+	})
+}
+
+// matchEnrolment returns the view of a host that matches the filter.
+func (v *snapshot) matchEnrolment(f EnrolmentFilter, e store.Enrolment, text searchText) (view Enrolment, ok bool, err error) {
+	if ok = f.matchesHost(e, text); ok && !f.NotSeenSince.IsZero() {
+		ok, err = v.relay.IdleSince(v.Reader, e, f.NotSeenSince)
+		ok = ok && (e.Live() || f.State == StateRevoked)
+	}
+	if ok && f.NotMoved {
+		ok, err = v.move.HasMoved(v.Reader, e.Key)
+		ok = !ok && err == nil && e.Live()
+	}
+	if ok {
+		view, err = v.enrolmentView(e)
+	}
+	return view, ok, err
+}
+
+func (f EnrolmentFilter) matchesHost(e store.Enrolment, text searchText) bool {
+	switch {
+	case f.Account != "" && e.Account != f.Account, f.State == StateLive && !e.Live(), f.State == StateRevoked && e.Live():
+		return false
+	}
+	return f.Text == "" || text.matchesAny(e.Key.Fingerprint(), e.Name, e.Account, e.Org, e.ClientID)
+}
+
+// blockedHost is a host with the ID of the denial that blocks it.
+type blockedHost struct {
+	store.Enrolment
+	denial int64
+}
+
+// listBlocked lists the hosts that a denial in force names, most recently denied first.
+func (v *snapshot) listBlocked(p *pager[Enrolment], f EnrolmentFilter, at cursor) error {
+	text := newSearchText(f.Text)
+	show := rowSource[blockedHost, Enrolment]{
+		render:   func(b blockedHost) (Enrolment, bool, error) { return v.matchEnrolment(f, b.Enrolment, text) },
+		cursorOf: func(b blockedHost) cursor { return cursor{List: listBlocked, Key: b.Key, N: b.denial} },
+	}
+	before := int64(0)
+	if !at.atStart() { // reread the cursor's denial, which may name more hosts
+		if before = at.N; before < math.MaxInt64 {
+			before++
+		}
+	}
+	for {
+		denials, more, err := readBatch(rowBatch, func(each func(store.Denial) bool) error { return v.Denials("", before, each) })
+		if err != nil {
+			return err
+		}
+		for i, d := range denials {
+			p.page.Looked++
+			if p.isFull() {
+				p.page.Next = cursor{List: listBlocked, Key: maxKey, N: d.ID + 1}.String() // the next page starts with d
+				return nil
+			}
+			hosts, err := v.hostsBlockedBy(d)
+			if err != nil {
+				return err
+			}
+			show.read = func(after cursor, each func(blockedHost) bool) error {
+				for _, h := range hosts {
+					past := !after.atStart() && after.N == d.ID && slices.Compare(h.Key[:], after.Key[:]) <= 0
+					if !past && !each(blockedHost{h, d.ID}) {
+						break
+					}
+				}
+				return nil
+			}
+			show.more = more || i+1 < len(denials)
+			if err := fillPage(p, at, show); err != nil || p.isFull() {
+				return err
+			}
+		}
+		if !more {
+			return p.ctx.Err()
+		}
+		before = denials[len(denials)-1].ID
+	}
+}
+
+// maxKey sorts after every other key.
+var maxKey = wire.PublicKey(slices.Repeat([]byte{0xff}, 32))
+
+// hostsBlockedBy returns the hosts that d blocks, ordered by key. It returns none if d has
+// expired, and omits hosts that a newer denial also blocks.
+func (v *snapshot) hostsBlockedBy(d store.Denial) ([]store.Enrolment, error) {
+	if !v.isInForce(d) {
+		return nil, nil
+	}
+	var named []store.Enrolment
+	var err error
+	if d.HostFP != "" {
+		named, err = v.ByFingerprint(d.HostFP, MaxPage)
+	} else {
+		named, err = v.ByClientID(d.ClientID, MaxPage) // a credential usually belongs to one host
+	}
+	var hosts []store.Enrolment
+	for _, e := range named {
+		if d.ClientID != "" && d.ClientID != e.ClientID {
+			continue
+		}
+		last, err := v.activeDenial(e.Key.Fingerprint(), e.ClientID)
+		if err != nil {
+			return nil, err
+		}
+		if last != nil && last.ID == d.ID {
+			hosts = append(hosts, e)
+		}
+	}
+	slices.SortFunc(hosts, func(a, b store.Enrolment) int { return slices.Compare(a.Key[:], b.Key[:]) })
+	return hosts, err
+}
+
+func (v *snapshot) enrolmentView(e store.Enrolment) (Enrolment, error) {
+	out := Enrolment{
+		Host: newHost(e.Key, &e), OwnerFP: e.OwnerFP, Account: e.Account, Org: e.Org, AuthorizedBy: e.AuthorizedBy,
+		ClientID: e.ClientID, EnrolledAt: e.EnrolledAt, RevokedAt: e.RevokedAt,
+	}
+	if v.hosted && e.Live() {
+		out.SessionEnds, out.SessionOver = e.SessionEnds, !e.SessionEnds.After(v.now)
+	}
+	if !e.Live() {
+		current, err := v.currentHost(e.Key)
+		if err != nil {
+			return out, err
+		}
+		if current.Key != e.Key {
+			out.RotatedTo = current
+		}
+	}
+	var err error
+	if out.LastSeen, err = v.relay.LastSeen(v.Reader, e.Key); err != nil {
+		return out, err
+	}
+	if out.Denial, err = v.activeDenial(out.Fingerprint, e.ClientID); err != nil {
+		return out, err
+	}
+	account, err := relay.ReadAccountState(v.Reader, e.Account)
+	if err != nil {
+		return out, err
+	}
+	out.AccountBlocked = account.Block != nil && e.Live()
+	n, listed, err := v.SenderCount(e.Key)
+	if err != nil {
+		return out, err
+	}
+	if listed {
+		out.Senders = &n
+	}
+	u, err := v.QueueUsage(e.Key)
+	out.Items, out.Bytes = u.Items, u.Bytes
+	return out, err
+}
+
+// Enrolment implements [Service].
+func (l *Local) Enrolment(ctx context.Context, key wire.PublicKey) (e Enrolment, err error) {
+	if err := checkKey("key", key); err != nil {
+		return e, err
+	}
+	err = l.view(ctx, func(v *snapshot) error {
+		row, err := v.Reader.Enrolment(key)
+		if err != nil {
+			return translateNotFound(err, hostNotFound(key))
+		}
+		e, err = v.detailedView(row)
+		return err
+	})
+	return e, err
+}

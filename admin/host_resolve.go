@@ -1,0 +1,125 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// MaxResolved is the maximum number of hosts that [Service.Resolve] returns.
+const MaxResolved = 20
+
+// Resolve implements [Service].
+func (l *Local) Resolve(ctx context.Context, text string) (list []Enrolment, err error) {
+	if text = strings.TrimSpace(text); text == "" {
+		return nil, fmt.Errorf("%w: specify a host by its name, fingerprint or key", ErrBadRequest)
+	}
+	if err := checkText("host", text); err != nil {
+		return nil, err
+	}
+	list = []Enrolment{}
+	err = l.view(ctx, func(v *snapshot) error {
+		found, err := v.resolveHosts(text)
+		if err != nil {
+			return err
+		}
+		var applicants []relay.JoinRequest
+		if len(found) > 0 && wire.ValidHostName(text) {
+			if applicants, err = v.relay.Applicants(v.Reader, text); err != nil {
+				return err
+			}
+		}
+		for _, e := range found {
+			view, err := v.detailedView(e)
+			if err != nil {
+				return err
+			}
+			history := view.HistoryOrZero()
+			history.Namesakes = slices.DeleteFunc(slices.Clone(applicants), func(j relay.JoinRequest) bool { return j.Key == e.Key || j.Key == view.RotatedTo.Key })
+			if len(history.Namesakes) > 0 {
+				view.History = &history
+			}
+			list = append(list, view)
+		}
+		return nil
+	})
+	return list, err
+}
+
+// resolveHosts finds hosts by a current or former key, fingerprint or name, live hosts first.
+// It returns each host once, under its current key. If that key is not enrolled, as when
+// the host was forgotten, it returns the former key that matched.
+func (v *snapshot) resolveHosts(text string) (found []store.Enrolment, err error) {
+	keys, err := v.matchingKeys(text)
+	if err != nil {
+		return nil, err
+	}
+	seen := map[wire.PublicKey]bool{}
+	for _, key := range keys {
+		host, errHost := v.currentHost(key)
+		current, errCurrent := v.findEnrolment(host.Key)
+		matched, errMatched := v.findEnrolment(key)
+		if err := cmp.Or(errHost, errCurrent, errMatched); err != nil {
+			return nil, err
+		}
+		if e := cmp.Or(current, matched); e != nil && !seen[host.Key] {
+			seen[host.Key], found = true, append(found, *e)
+		}
+	}
+	slices.SortStableFunc(found, func(a, b store.Enrolment) int { return cmp.Compare(revokedRank(a), revokedRank(b)) })
+	return found[:min(len(found), MaxResolved)], nil
+}
+
+// matchingKeys returns the keys that text may mean. A match on a key or fingerprint
+// excludes matches on the name, because a host can choose any name.
+func (v *snapshot) matchingKeys(text string) (keys []wire.PublicKey, err error) {
+	if key, err := wire.ParsePublicKey(text); err == nil {
+		return []wire.PublicKey{key}, nil
+	}
+	var rows []store.Enrolment
+	if fp, err := wire.ParseFingerprint(text); err == nil {
+		if rows, err = v.ByFingerprint(fp, MaxResolved); err != nil {
+			return nil, err
+		}
+	}
+	if len(rows) == 0 && wire.ValidHostName(text) {
+		if rows, err = v.enrolmentsNamed(text); err != nil {
+			return nil, err
+		}
+		keys, err = relay.RenamedKeys(v.Reader, text)
+	}
+	for _, e := range rows {
+		keys = append(keys, e.Key)
+	}
+	return keys, err
+}
+
+func revokedRank(e store.Enrolment) int {
+	if e.Live() {
+		return 0
+	}
+	return 1
+}
+
+// enrolmentsNamed returns the live and revoked enrolments with a name, or MaxResolved live
+// ones. It relies on Enrolments listing hosts by name.
+func (v *snapshot) enrolmentsNamed(name string) ([]store.Enrolment, error) {
+	live, err := v.LiveByName(name, MaxResolved)
+	if err != nil || len(live) == MaxResolved {
+		return live, err
+	}
+	name = wire.FoldName(name)
+	rows, more, err := readBatch(MaxLook, func(each func(store.Enrolment) bool) error {
+		return v.Enrolments(&store.Enrolment{Name: name}, func(e store.Enrolment) bool { return wire.FoldName(e.Name) == name && each(e) })
+	})
+	if more { // one of the rest may belong to another live host
+		return nil, fmt.Errorf("%w: too many keys have had the name %s: give a fingerprint or key", ErrBadRequest, name)
+	}
+	return rows, err
+}

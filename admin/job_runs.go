@@ -1,0 +1,149 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/admin/internal/backupjobs"
+	"github.com/agentmbx/agentmbx/admin/jobs"
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/display"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// RunFilter selects runs of jobs.
+type RunFilter struct {
+	Job    string `json:"job,omitempty"`    // "" means all
+	Before int64  `json:"before,omitempty"` // only runs with a lower ID; 0 for all
+	Limit  int    `json:"limit,omitempty"`  // 1 to MaxLog
+
+	Since time.Time `json:"since,omitzero"` // omits the runs that ended earlier
+}
+
+// Jobs implements [Service].
+func (l *Local) Jobs(ctx context.Context) ([]jobs.State, error) { return l.jobs.States(ctx) }
+
+// Runs implements [Service].
+func (l *Local) Runs(ctx context.Context, f RunFilter) ([]jobs.Run, error) {
+	if err := checkLimit(f.Limit); err != nil {
+		return nil, err
+	}
+	if f.Since.IsZero() {
+		return l.jobs.Runs(ctx, f.Job, f.Before, f.Limit)
+	}
+	// Runs do not end in the order of their IDs. The store keeps far fewer than MaxLog.
+	runs, err := l.jobs.Runs(ctx, f.Job, f.Before, MaxLog)
+	runs = slices.DeleteFunc(runs, func(r jobs.Run) bool { return !r.FinishedAt.IsZero() && r.FinishedAt.Before(f.Since) })
+	return runs[:min(len(runs), f.Limit)], err
+}
+
+// Run implements [Service].
+func (l *Local) Run(ctx context.Context, id int64) (jobs.Run, error) { return l.jobs.Find(ctx, id) }
+
+// StartJob implements [Service].
+func (l *Local) StartJob(ctx context.Context, q jobs.Request) (jobs.Run, error) {
+	if err := (Action{Actor: q.By}).validate(reasonOptional); err != nil {
+		return jobs.Run{}, err
+	}
+	if q.By == jobs.BySchedule {
+		return jobs.Run{}, fmt.Errorf("%w: the actor name %q is reserved", ErrBadRequest, q.By)
+	}
+	// A run would make a refused request count as a failed backup.
+	var a backupjobs.BackupArgs
+	if q.Job == JobBackup && json.Unmarshal(q.Args, &a) == nil {
+		if err := l.backups.CheckArgs(a); err != nil {
+			return jobs.Run{}, err
+		}
+		if a.Redact && a.File == "" {
+			return l.startRedactedBackup(ctx, q, a)
+		}
+	}
+	if err := l.checkCanRun(ctx, q.Job); err != nil {
+		return jobs.Run{}, err
+	}
+	if q.Job == JobBackup && !a.Plain && l.store.Shared != nil && !l.serving.Load() { // only this command lacks the recipient
+		if err := l.backups.CheckEncryption(ctx); err != nil {
+			return jobs.Run{}, err
+		}
+	}
+	return l.jobs.Start(ctx, q)
+}
+
+// checkCanRun refuses a job that only a replica can run, and warns of one that would omit the bucket.
+func (l *Local) checkCanRun(ctx context.Context, job string) error {
+	switch {
+	case job == JobBackup:
+		l.peersForBackups(ctx)
+		if l.store.Shared != nil { // a run would count as a failed backup
+			return l.checkMayBackUp(ctx)
+		}
+	case job == JobDrill:
+		l.peersForBackups(ctx)
+	case l.store.Shared != nil && l.o.Courier == nil && l.o.Projector == nil && l.o.Issuer == nil && slices.Contains([]string{JobAlerts, JobEvidence, JobJWKS}, job):
+		return fmt.Errorf("%s: %w", job, relay.ErrDetached)
+	}
+	return nil
+}
+
+// jobRequestLogEntry is the relay log entry for a run that the operator requested.
+type jobRequestLogEntry struct {
+	V       int             `json:"v"`
+	Type    string          `json:"type"`
+	At      string          `json:"at"`
+	Actor   string          `json:"actor"`
+	Job     string          `json:"job"`
+	Args    json.RawMessage `json:"args,omitempty"`
+	Run     int64           `json:"run"`
+	Confirm bool            `json:"confirm,omitempty"`
+}
+
+// logJobRequest records in the relay log that the operator started a job.
+func logJobRequest(tx store.Tx, r jobs.Run, q jobs.Request) error {
+	return storeio.AppendLog(tx, r.StartedAt.UTC(), "run-job",
+		jobRequestLogEntry{V: 1, Type: "relay-run-job", At: wire.FormatTime(r.StartedAt), Actor: q.By, Job: q.Job, Run: r.ID, Confirm: q.Confirm, Args: q.Args})
+}
+
+// jobEffects describes the jobs whose plan does not depend on the request.
+var jobEffects = map[string]string{
+	JobHeartbeat:  "write a heartbeat and sample the statistics",
+	JobCheckpoint: "checkpoint the WAL",
+	JobDisk:       "check the free disk space and the backup folder",
+	JobDeny:       "update the deny list",
+	JobPurge:      "continue the purges of accounts that are in progress",
+	JobJWKS:       "fetch the issuer's keys",
+	JobAlerts:     "send the alerts that are due",
+	JobEvidence:   "project the pending evidence events",
+}
+
+// PlanJob implements [Planner].
+func (l *Local) PlanJob(ctx context.Context, q jobs.Request) (Plan, error) {
+	states, err := l.jobs.States(ctx)
+	if err = cmp.Or(Action{Actor: q.By}.validate(reasonOptional), err, l.checkCanRun(ctx, q.Job)); err != nil {
+		return Plan{}, err
+	}
+	state, effect := Status{Jobs: states}.Job(q.Job), jobEffects[q.Job]
+	switch {
+	case state == nil:
+		return Plan{}, fmt.Errorf("%w: %.80q", jobs.ErrNoJob, q.Job)
+	case q.Job == JobSweep:
+		var expired int64
+		expired, err = l.o.Relay.PlanSweep(ctx, q.Confirm)
+		if errors.As(err, new(*relay.HeldSweepError)) {
+			err = fmt.Errorf("%w: %w", ErrRefused, err)
+		}
+		effect = "delete " + display.Plural(expired, "expired item") + ", notify their senders and prune old dedup rows"
+	case effect == "":
+		effect, err = l.backups.PlanJob(ctx, q)
+	}
+	if state.Running != nil {
+		effect += "; the job is running now"
+	}
+	return Plan{true, effect}, err
+}

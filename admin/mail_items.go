@@ -1,0 +1,268 @@
+package admin
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Item describes a queued or held item, without its body.
+type Item struct {
+	relay.ItemRef
+	TargetHost Host      `json:"target_host"`
+	Kind       string    `json:"kind"`
+	Sender     Host      `json:"sender"`
+	SenderHost string    `json:"sender_host"` // the sender's name at the time of the push
+	Hash       string    `json:"wire_hash"`   // SHA-256 of the sealed bytes, hexadecimal
+	Bytes      int64     `json:"bytes"`
+	AcceptedAt time.Time `json:"accepted_at"`
+	ExpiresAt  time.Time `json:"expires_at,omitzero"` // zero means never
+	Held       *Hold     `json:"held,omitempty"`      // set if the item is in quarantine
+}
+
+// Hold records who moved an item into quarantine, when and why.
+type Hold struct {
+	At     time.Time `json:"at"`
+	Actor  string    `json:"actor"`
+	Reason string    `json:"reason"`
+}
+
+// ItemFilter selects queued items, in the order of target and seq. As in every filter, a
+// host matches under any of its keys.
+type ItemFilter struct {
+	Paging
+	Target wire.PublicKey `json:"target,omitzero"`
+	Sender wire.PublicKey `json:"sender,omitzero"`
+	Kind   string         `json:"kind,omitempty"` // envelope, receipt or expired
+	ID     string         `json:"id,omitempty"`   // a complete item ID
+	// OlderThan, if set, selects items accepted before that time.
+	OlderThan time.Time `json:"older_than,omitzero"`
+}
+
+const listItems = "items"
+
+// Items implements [Service]. With a sender filter, it reads only the queues that have
+// items from that sender.
+func (l *Local) Items(ctx context.Context, f ItemFilter) (page Page[Item], err error) {
+	switch f.Kind {
+	case "", store.KindEnvelope, store.KindReceipt, store.KindExpired:
+	default:
+		return page, fmt.Errorf("%w: kind must be %s, %s or %s", ErrBadRequest, store.KindEnvelope, store.KindReceipt, store.KindExpired)
+	}
+	if f.ID != "" && !wire.ValidItemID(f.ID) {
+		return page, fmt.Errorf("%w: id must be a complete item ID of 1 to %d characters", ErrBadRequest, wire.MaxItemID)
+	}
+	return readLists(ctx, l, f.Paging, []string{listItems}, func(v *snapshot, p *pager[Item], at cursor) error {
+		senders, err := v.resolveFilter(&f.Target, f.Sender)
+		if err != nil {
+			return err
+		}
+		return v.listItems(p, f, at, senders...)
+	})
+}
+
+// itemFilter is an ItemFilter with all keys of its sender.
+type itemFilter struct {
+	ItemFilter
+	senders []wire.PublicKey
+}
+
+func (f itemFilter) matchesItem(it store.Item) bool {
+	if slices.Contains(f.senders, it.Sender) {
+		it.Sender = f.Sender
+	}
+	return f.ItemFilter.matchesItem(it)
+}
+
+// listItems adds the items that match filter to the page. senders are all keys of its
+// sender, which default to filter.Sender alone.
+func (v *snapshot) listItems(p *pager[Item], filter ItemFilter, at cursor, senders ...wire.PublicKey) error {
+	f := itemFilter{filter, senders}
+	if len(senders) == 0 {
+		f.senders = []wire.PublicKey{f.Sender}
+	}
+	after := store.ItemMark{Target: at.Key, Seq: at.N}
+	if at.atStart() {
+		after.Target = f.Target
+	}
+	switch {
+	case !f.Target.IsZero() && after.Target != f.Target:
+		return fmt.Errorf("%w: after is a cursor for another target's queue", ErrBadRequest)
+	case f.Sender.IsZero():
+		return v.scanItems(p, f, after, false)
+	}
+	return v.listSenderItems(p, f, after)
+}
+
+// scanItems adds the items that follow after to the page. If f names a target, it stops at
+// the end of that queue. more means that the caller has further items to list.
+func (v *snapshot) scanItems(p *pager[Item], f itemFilter, after store.ItemMark, more bool) error {
+	return fillPage(p, cursor{List: listItems, Key: after.Target, N: after.Seq}, rowSource[store.Item, Item]{
+		read: func(after cursor, each func(store.Item) bool) error {
+			return v.Items(store.ItemMark{Target: after.Key, Seq: after.N}, func(it store.Item) bool {
+				return (f.Target.IsZero() || it.Target == f.Target) && each(it)
+			})
+		},
+		render: func(it store.Item) (view Item, ok bool, err error) {
+			if !f.matchesItem(it) {
+				return view, false, nil
+			}
+			view, err = v.itemView(it)
+			return view, true, err
+		},
+		cursorOf: func(it store.Item) cursor { return cursor{List: listItems, Key: it.Target, N: it.Seq} },
+		more:     more,
+	})
+}
+
+func (f ItemFilter) matchesItem(it store.Item) bool {
+	return (f.Target.IsZero() || it.Target == f.Target) &&
+		(f.Sender.IsZero() || it.Sender == f.Sender) &&
+		(f.Kind == "" || it.Kind == f.Kind) &&
+		(f.ID == "" || it.ID == f.ID) &&
+		(f.OlderThan.IsZero() || it.AcceptedAt.Before(f.OlderThan))
+}
+
+// listSenderItems adds a sender's items to the page, visiting only the queues that hold some.
+func (v *snapshot) listSenderItems(p *pager[Item], f itemFilter, after store.ItemMark) error {
+	one := !f.Target.IsZero()
+	if !after.Target.IsZero() { // resume the cursor's queue, or list the only one
+		if err := v.listSenderItemsInQueue(p, f, after, !one); err != nil || one || p.isFull() {
+			return err
+		}
+	}
+	for {
+		queues, more, err := readBatch(rowBatch, func(each func(share) bool) error {
+			return v.senderQueues(f.senders)(cursor{Key: after.Target}, each)
+		})
+		if err != nil {
+			return err
+		}
+		for i, s := range queues {
+			after = store.ItemMark{Target: s.key}
+			if err := v.listSenderItemsInQueue(p, f, after, more || i+1 < len(queues)); err != nil || p.isFull() {
+				return err
+			}
+		}
+		if !more {
+			return nil
+		}
+	}
+}
+
+// listSenderItemsInQueue adds the sender's items in one queue to the page, starting after
+// the given mark. more means that later queues may also hold some.
+func (v *snapshot) listSenderItemsInQueue(p *pager[Item], f itemFilter, after store.ItemMark, more bool) error {
+	f.Target = after.Target
+	found, err := v.hasItemsFrom(f.Target, f.senders)
+	if err != nil {
+		return err
+	}
+	p.page.Looked++
+	if p.isFull() {
+		p.page.Next = cursor{List: listItems, Key: after.Target, N: after.Seq}.String()
+		return p.ctx.Err()
+	}
+	if !found {
+		return p.ctx.Err()
+	}
+	if f.ID != "" && len(f.senders) == 1 {
+		if sure, err := v.findByDedup(p, f, after); sure || err != nil {
+			if p.isFull() && more {
+				p.page.Next = cursor{List: listItems, Key: after.Target, N: math.MaxInt64}.String()
+			}
+			return err
+		}
+	}
+	return v.scanItems(p, f, after, more)
+}
+
+// findByDedup looks up an item by ID in the deduplication table. sure is false if a key
+// rotation merged queues, because the dedup row of one item may then have replaced that of
+// another.
+func (v *snapshot) findByDedup(p *pager[Item], f itemFilter, after store.ItemMark) (sure bool, err error) {
+	if former, err := v.RotatedFrom(f.Target, 1); err != nil || len(former) > 0 {
+		return false, err
+	}
+	d, err := v.Dedup(f.Sender, f.ID, f.Target)
+	if errors.Is(err, store.ErrNotFound) {
+		return true, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	it, err := v.Reader.Item(f.Target, d.Seq)
+	if errors.Is(err, store.ErrNotFound) || err == nil && (it.Seq <= after.Seq || !f.matchesItem(it)) {
+		return true, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	view, err := v.itemView(it)
+	if err == nil {
+		p.page.Items = append(p.page.Items, view)
+	}
+	return true, err
+}
+
+func (v *snapshot) itemView(it store.Item) (Item, error) {
+	target, err := v.hostView(it.Target)
+	if err != nil {
+		return Item{}, err
+	}
+	sender, err := v.hostView(it.Sender)
+	if err != nil {
+		return Item{}, err
+	}
+	return Item{
+		ItemRef: relay.ItemRef{Target: it.Target, Seq: it.Seq, ID: it.ID}, TargetHost: target, Kind: it.Kind, Sender: sender,
+		SenderHost: it.SenderHost, Hash: hex.EncodeToString(it.Hash[:]), Bytes: it.Size, AcceptedAt: it.AcceptedAt, ExpiresAt: it.ExpiresAt,
+	}, nil
+}
+
+func (v *snapshot) heldItemView(h store.HeldItem) (Item, error) {
+	it, err := v.itemView(h.Item)
+	it.Held = &Hold{At: h.HeldAt, Actor: h.Actor, Reason: h.Reason}
+	return it, err
+}
+
+// Item implements [Service].
+func (l *Local) Item(ctx context.Context, ref relay.ItemRef) (it Item, err error) {
+	if err := checkKey("target", ref.Target); err != nil {
+		return it, err
+	}
+	if ref.Seq < 1 {
+		return it, fmt.Errorf("%w: seq must be at least 1", ErrBadRequest)
+	}
+	err = l.view(ctx, func(v *snapshot) error {
+		it, err = v.findItem(ref)
+		return err
+	})
+	return it, err
+}
+
+func (v *snapshot) findItem(ref relay.ItemRef) (Item, error) {
+	q, err := v.Reader.Item(ref.Target, ref.Seq)
+	if err == nil && (ref.ID == "" || q.ID == ref.ID) {
+		return v.itemView(q)
+	}
+	if err != nil && !errors.Is(err, store.ErrNotFound) {
+		return Item{}, err
+	}
+	h, err := v.HeldItem(ref.Target, ref.Seq)
+	if err == nil && (ref.ID == "" || h.ID == ref.ID) {
+		return v.heldItemView(h)
+	}
+	if err != nil && !errors.Is(err, store.ErrNotFound) {
+		return Item{}, err
+	}
+	return Item{}, fmt.Errorf("%w: no such item at position %d in the queue of %s: it was fetched or moved, or has expired", ErrNotFound, ref.Seq, ref.Target.Fingerprint())
+}

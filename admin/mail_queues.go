@@ -1,0 +1,241 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Queue summarises a target's queue.
+type Queue struct {
+	Target    Host      `json:"target"`
+	Live      bool      `json:"live"` // its host is enrolled and not revoked
+	Account   string    `json:"account,omitempty"`
+	Items     int64     `json:"items"` // queued and held
+	Bytes     int64     `json:"bytes"`
+	HeldItems int64     `json:"held_items"` // the part of Items that is in quarantine
+	HeldBytes int64     `json:"held_bytes"`
+	Oldest    time.Time `json:"oldest,omitzero"` // when the first queued item was accepted; a released item may be older
+	Head      int64     `json:"head"`
+	Acked     int64     `json:"acked"`
+	// Limit is the host's effective quota, and Percent how much of it is used.
+	Limit   relay.Quota `json:"limit"`
+	Percent int         `json:"percent"`
+}
+
+// QueueFilter selects queues.
+type QueueFilter struct {
+	Paging
+	Text   string           `json:"text,omitempty"`  // part of the target's name, fingerprint or account, in any case
+	Target wire.PublicKey   `json:"target,omitzero"` // only this queue, even if it is empty
+	Sender wire.PublicKey   `json:"sender,omitzero"` // only queues with items from this sender, ordered by key
+	Sort   store.QueueOrder `json:"sort,omitempty"`  // "" means store.ByDepth
+}
+
+// Share is one sender's usage of a queue.
+type Share struct {
+	Sender Host  `json:"sender"`
+	Items  int64 `json:"items"`
+	Bytes  int64 `json:"bytes"`
+}
+
+// ShareFilter selects the senders of one queue.
+type ShareFilter struct {
+	Paging
+	Target wire.PublicKey `json:"target"`
+}
+
+// Values of cursor.List.
+const (
+	listQueues       = "queues-" // followed by the sort order
+	listSenderQueues = "queues-of-a-sender"
+	listShares       = "shares"
+)
+
+// share is one sender's usage of one queue.
+type share struct {
+	key wire.PublicKey // the sender in a queue's shares, the target in a sender's
+	store.Usage
+}
+
+// senderQueues returns a rowSource.read for the queues that have items from any of the
+// senders, ordered by key. Each queue comes with the usage of only one of the senders.
+func (v *snapshot) senderQueues(senders []wire.PublicKey) func(cursor, func(share) bool) error {
+	return func(after cursor, each func(share) bool) error {
+		var merged []share
+		for _, sender := range senders {
+			// Callers read at most one batch, and one more row to see whether the list ends.
+			list, _, err := readBatch(rowBatch+1, shareReader(v.SharesOf, sender, after))
+			if err != nil {
+				return err
+			}
+			merged = append(merged, list...)
+		}
+		compare := func(a, b share) int { return slices.Compare(a.key[:], b.key[:]) }
+		slices.SortFunc(merged, compare)
+		eachAfter(slices.CompactFunc(merged, func(a, b share) bool { return a.key == b.key }), nil, compare, each)
+		return nil
+	}
+}
+
+// shareReader adapts store.Reader's Shares or SharesOf to readBatch.
+func shareReader(list func(key, after wire.PublicKey, each func(wire.PublicKey, store.Usage) bool) error, key wire.PublicKey, after cursor) func(func(share) bool) error {
+	return func(each func(share) bool) error {
+		return list(key, after.Key, func(k wire.PublicKey, u store.Usage) bool { return each(share{k, u}) })
+	}
+}
+
+// hasItemsFrom reports whether target's queue has an item from one of the senders.
+func (v *snapshot) hasItemsFrom(target wire.PublicKey, senders []wire.PublicKey) (bool, error) {
+	for _, sender := range senders {
+		if u, err := v.ShareUsage(target, sender); err != nil || u.Items > 0 {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+// Queues implements [Service].
+func (l *Local) Queues(ctx context.Context, f QueueFilter) (page Page[Queue], err error) {
+	switch f.Sort {
+	case "":
+		f.Sort = store.ByDepth
+	case store.ByDepth, store.ByBytes, store.ByOldest:
+	default:
+		return page, fmt.Errorf("%w: sort must be %s, %s or %s", ErrBadRequest, store.ByDepth, store.ByBytes, store.ByOldest)
+	}
+	list := listQueues + string(f.Sort)
+	if !f.Sender.IsZero() {
+		list = listSenderQueues
+	}
+	if err := checkText("text", f.Text); err != nil {
+		return page, err
+	}
+	return readLists(ctx, l, f.Paging, []string{list}, func(v *snapshot, p *pager[Queue], at cursor) error {
+		senders, err := v.resolveFilter(&f.Target, f.Sender)
+		switch {
+		case err != nil:
+			return err
+		case !f.Target.IsZero():
+			return v.listOneQueue(p, f, senders)
+		case !f.Sender.IsZero():
+			return v.listSenderQueues(p, f, senders, at)
+		}
+		return v.listQueues(p, f, at)
+	})
+}
+
+func (v *snapshot) listQueues(p *pager[Queue], f QueueFilter, at cursor) error {
+	text := newSearchText(f.Text)
+	return fillPage(p, at, rowSource[store.Queue, Queue]{
+		read: func(after cursor, each func(store.Queue) bool) error { // the store uses only the field that it sorts by
+			return v.Queues(f.Sort, resumeAfter(after, store.Queue{Target: after.Key, Usage: store.Usage{Items: after.N, Bytes: after.N}, Oldest: after.timestamp()}), each)
+		},
+		render: func(q store.Queue) (Queue, bool, error) { return v.matchQueue(q, text) },
+		cursorOf: func(q store.Queue) cursor {
+			c := cursor{List: listQueues + string(f.Sort), Key: q.Target}
+			switch f.Sort {
+			case store.ByBytes:
+				c.N = q.Bytes
+			case store.ByOldest:
+				c.At = q.Oldest.UnixMilli()
+			default:
+				c.N = q.Items
+			}
+			return c
+		},
+	})
+}
+
+// listSenderQueues lists the queues that hold items of a sender, in the order of their keys.
+func (v *snapshot) listSenderQueues(p *pager[Queue], f QueueFilter, senders []wire.PublicKey, at cursor) error {
+	text := newSearchText(f.Text)
+	return fillPage(p, at, rowSource[share, Queue]{
+		read: v.senderQueues(senders),
+		render: func(s share) (q Queue, ok bool, err error) {
+			row, err := v.Queue(s.key)
+			if err != nil {
+				return q, false, err
+			}
+			return v.matchQueue(row, text)
+		},
+		cursorOf: func(s share) cursor { return cursor{List: listSenderQueues, Key: s.key} },
+	})
+}
+
+// listOneQueue lists the queue of f.Target. It includes an empty queue if the queue has
+// ever held an item or its host is enrolled.
+func (v *snapshot) listOneQueue(p *pager[Queue], f QueueFilter, senders []wire.PublicKey) error {
+	if f.After != "" { // there is no second page
+		return nil
+	}
+	p.page.Looked++
+	if !f.Sender.IsZero() {
+		if found, err := v.hasItemsFrom(f.Target, senders); !found {
+			return err
+		}
+	}
+	row, err := v.Queue(f.Target)
+	if err != nil {
+		return err
+	}
+	e, err := v.findEnrolment(f.Target)
+	if err != nil || e == nil && row.Head == 0 {
+		return err
+	}
+	row.Target = f.Target
+	q, ok, err := v.matchQueue(row, newSearchText(f.Text))
+	if ok {
+		p.page.Items = append(p.page.Items, q)
+	}
+	return err
+}
+
+// matchQueue returns the details of q, and reports whether its target matches text.
+func (v *snapshot) matchQueue(q store.Queue, text searchText) (view Queue, ok bool, err error) {
+	e, err := v.findEnrolment(q.Target)
+	if err != nil {
+		return view, false, err
+	}
+	view = Queue{
+		Target: newHost(q.Target, e), Items: q.Items, Bytes: q.Bytes, HeldItems: q.Held.Items, HeldBytes: q.Held.Bytes,
+		Oldest: q.Oldest, Head: q.Head, Acked: q.Acked,
+	}
+	if e != nil {
+		view.Live, view.Account = e.Live(), e.Account
+	}
+	if !text.matchesAny(view.Target.Fingerprint, view.Target.Name, view.Account) {
+		return view, false, nil
+	}
+	u, err := v.relay.QuotaUsage(v.Reader, relay.QuotaSubject{Host: q.Target})
+	view.Limit, view.Percent = u.Limit, u.Percent
+	return view, err == nil, err
+}
+
+// Shares implements [Service].
+func (l *Local) Shares(ctx context.Context, f ShareFilter) (page Page[Share], err error) {
+	if err := checkKey("target", f.Target); err != nil {
+		return page, err
+	}
+	return readList(ctx, l, f.Paging, listShares, func(v *snapshot) rowSource[share, Share] {
+		return rowSource[share, Share]{
+			read: func(after cursor, each func(share) bool) error {
+				target, err := v.currentHost(f.Target)
+				if err != nil {
+					return err
+				}
+				return shareReader(v.Shares, target.Key, after)(each)
+			},
+			render: func(s share) (Share, bool, error) {
+				h, err := v.hostView(s.key)
+				return Share{Sender: h, Items: s.Items, Bytes: s.Bytes}, true, err
+			},
+			cursorOf: func(s share) cursor { return cursor{List: listShares, Key: s.key} },
+		}
+	})
+}

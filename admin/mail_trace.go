@@ -1,0 +1,288 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/agentmbx/agentmbx/relay"
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/capability"
+	"github.com/agentmbx/agentmbx/relay/wire"
+)
+
+// Tracer is implemented by a Service that can find a message by its ID.
+type Tracer interface {
+	// Trace reports what happened to a message. An ID that the relay has no record of
+	// is not an error: the result has only a diagnosis.
+	Trace(ctx context.Context, q TraceQuery) (Trace, error)
+}
+
+// TraceQuery names a message, a receipt or an expiry notice.
+type TraceQuery struct {
+	ID string `json:"id"`
+}
+
+// Trace is what the relay knows of a message. It never includes the body.
+type Trace struct {
+	ID        string       `json:"id"`
+	Targets   []TracedItem `json:"targets"`
+	Receipts  []TracedItem `json:"receipts"`
+	Truncated bool         `json:"truncated,omitempty"` // there are more copies or receipts
+	Diagnosis string       `json:"diagnosis"`           // one sentence
+}
+
+// Found reports whether the relay has any record of the message.
+func (t Trace) Found() bool { return len(t.Targets)+len(t.Receipts) > 0 }
+
+// Route is a sender and a target.
+type Route struct {
+	Sender Host `json:"sender"`
+	// Target is zero if a rejected push named no valid key. A v1 push may then have a TargetName.
+	Target     Host   `json:"target,omitzero"`
+	TargetName string `json:"target_name,omitempty"`
+}
+
+// From returns the sender's name, or else its fingerprint.
+func (r Route) From() string { return cmp.Or(r.Sender.Name, r.Sender.Fingerprint) }
+
+// To returns the target's name, or else its fingerprint, or else "-".
+func (r Route) To() string { return cmp.Or(r.Target.Name, r.Target.Fingerprint, r.TargetName, "-") }
+
+// StateRejected is the state of a TracedItem that the relay has not accepted.
+const StateRejected = "rejected"
+
+// TracedItem is one item for one target. Hosts appear under their current keys.
+type TracedItem struct {
+	Route
+	ID         string    `json:"id"`
+	State      string    `json:"state"`  // StateRejected, or a state of store.Copy
+	Detail     string    `json:"detail"` // the fields below as text
+	AcceptedAt time.Time `json:"accepted_at,omitzero"`
+	Seq        int64     `json:"seq,omitempty"` // while it is queued or held
+	// Position is 1 for the item that the target gets next. It is a lower bound if
+	// PositionCapped is set.
+	Position       int       `json:"position,omitempty"`
+	PositionCapped bool      `json:"position_capped,omitempty"`
+	ExpiresAt      time.Time `json:"expires_at,omitzero"`
+	Held           *Hold     `json:"held,omitempty"`
+	Dropped        bool      `json:"dropped,omitempty"` // it expired or was discarded, even if State is unknown
+	DroppedAt      time.Time `json:"dropped_at,omitzero"`
+	Notice         string    `json:"notice,omitempty"` // the state of the expiry notice to the sender
+	// Rejection is the latest rejected attempt, which may precede or follow an accepted one.
+	Rejection      *Rejection `json:"rejection,omitempty"`
+	Recipient      string     `json:"recipient,omitempty"`    // for a receipt, the mailbox that it reports on
+	TargetState    string     `json:"target_state,omitempty"` // live, blocked, revoked, "signed out" or "not enrolled"
+	TargetLastSeen time.Time  `json:"target_last_seen,omitzero"`
+}
+
+// Bounds on the cost of a trace.
+const (
+	maxTraced   = 1024   // limit on copies and on receipts; equals an item's maximum targets
+	maxPosition = 10_000 // queued items counted, over all copies; the default queue limit
+)
+
+// Trace implements Tracer.
+func (l *Local) Trace(ctx context.Context, q TraceQuery) (t Trace, err error) {
+	t.ID = strings.TrimSpace(q.ID)
+	if upper := strings.ToUpper(t.ID); wire.ValidID(upper) {
+		t.ID = upper
+	}
+	if !wire.ValidItemID(t.ID) {
+		return Trace{}, fmt.Errorf("%w: id must be a complete message ID of at most %d characters", ErrBadRequest, wire.MaxItemID)
+	}
+	rejections, err := l.o.Relay.RejectedItems(ctx, func(id string) bool { return id == t.ID || recipientOf(id, t.ID) != "" })
+	if err != nil {
+		return t, err
+	}
+	err = l.view(ctx, func(v *snapshot) error { return v.fillTrace(&t, rejections) })
+	return t, err
+}
+
+// recipientOf returns the mailbox in the ID of a receipt for msg, or "" for any other ID.
+func recipientOf(id, msg string) string {
+	rest, ok := strings.CutPrefix(id, "receipt:")
+	if !ok || !strings.HasPrefix(rest, msg) {
+		return ""
+	}
+	if parts := strings.Split(rest[len(msg):], ":"); len(parts) == 3 && parts[0] == "" {
+		return parts[1]
+	}
+	return ""
+}
+
+func (v *snapshot) fillTrace(t *Trace, rejections []relay.Rejection) error {
+	reader, err := capability.Optional[store.TraceReader](v.Reader)
+	if reader == nil {
+		return cmp.Or(err, errUnsupported)
+	}
+	copies, err1 := reader.Copies(t.ID, maxTraced+1)
+	receipts, err2 := reader.CopiesWithPrefix("receipt:"+t.ID+":", maxTraced+1)
+	notices, err3 := reader.CopiesWithPrefix("expired:"+t.ID+":", maxTraced)
+	if err := cmp.Or(err1, err2, err3); err != nil {
+		return err
+	}
+	t.Truncated = max(len(copies), len(receipts), len(rejections)) > maxTraced
+	copies = append(copies[:min(len(copies), maxTraced)], receipts[:min(len(receipts), maxTraced)]...)
+
+	var items []TracedItem
+	for _, c := range copies {
+		it, err := v.tracedCopy(c, notices)
+		if err != nil {
+			return err
+		}
+		items = append(items, it)
+	}
+	for _, x := range rejections[:min(len(rejections), maxTraced)] {
+		if items, err = v.addRejection(items, x); err != nil {
+			return err
+		}
+	}
+	if err := v.addPositions(reader, items); err != nil {
+		return err
+	}
+	slices.SortFunc(items, func(a, b TracedItem) int {
+		return cmp.Or(cmp.Compare(a.From(), b.From()), bytes.Compare(a.Sender.Key[:], b.Sender.Key[:]), cmp.Compare(a.To(), b.To()),
+			bytes.Compare(a.Target.Key[:], b.Target.Key[:]), a.AcceptedAt.Compare(b.AcceptedAt), cmp.Compare(a.ID, b.ID))
+	})
+	t.Targets, t.Receipts = []TracedItem{}, []TracedItem{}
+	for _, it := range items {
+		it.Detail = it.describeState(v.now)
+		if it.ID == t.ID {
+			t.Targets = append(t.Targets, it)
+		} else if it.Recipient = recipientOf(it.ID, t.ID); it.Recipient != "" {
+			t.Receipts = append(t.Receipts, it)
+		}
+	}
+	if len(t.Targets) > 0 {
+		t.Diagnosis = t.diagnoseWorstCopy(v.now)
+	} else {
+		t.Diagnosis, err = v.diagnoseMissing(*t, notices)
+	}
+	return err
+}
+
+// tracedItem fills in the hosts of an item and the state of its target.
+func (v *snapshot) tracedItem(id string, sender, target wire.PublicKey) (it TracedItem, err error) {
+	it.ID = id
+	if it.Sender, err = v.currentHost(sender); err != nil || target.IsZero() {
+		return it, err
+	}
+	if it.Target, err = v.currentHost(target); err != nil {
+		return it, err
+	}
+	it.TargetState = targetNotEnrolled
+	e, err := v.findEnrolment(it.Target.Key)
+	if e == nil {
+		return it, err
+	}
+	host, err := v.enrolmentView(*e)
+	it.TargetLastSeen = host.LastSeen
+	switch {
+	case !e.Live():
+		it.TargetState = StateRevoked
+	case host.Denial != nil, host.AccountBlocked:
+		it.TargetState = StateBlocked
+	case host.SessionOver:
+		it.TargetState = targetSignedOut
+	default:
+		it.TargetState = StateLive
+	}
+	return it, err
+}
+
+// Values of TargetState besides the states of enrolments.
+const (
+	targetNotEnrolled = "not enrolled"
+	targetSignedOut   = "signed out"
+)
+
+func (v *snapshot) tracedCopy(c store.Copy, notices []store.Copy) (TracedItem, error) {
+	it, err := v.tracedItem(c.ItemID, c.Sender, c.Target)
+	if err != nil {
+		return it, err
+	}
+	it.State, it.AcceptedAt, it.Dropped, it.DroppedAt = c.State, c.AcceptedAt, c.Dropped, c.DroppedAt
+	if c.State == store.CopyQueued || c.State == store.CopyHeld {
+		stored, err := v.findItem(relay.ItemRef{Target: c.Target, Seq: c.Seq})
+		if err != nil {
+			return it, err
+		}
+		it.Seq, it.ExpiresAt, it.Held = c.Seq, stored.ExpiresAt, stored.Held
+	}
+	if len(notices) == 0 || c.State == store.CopyQueued || c.State == store.CopyAcked {
+		return it, nil
+	}
+	id := wire.ExpiryNotice{ItemID: c.ItemID, Target: c.Target}.ID()
+	for _, n := range notices {
+		if n.ItemID != id || n.AcceptedAt.Before(c.AcceptedAt) {
+			continue
+		}
+		notified, err := v.currentHost(n.Target)
+		if err != nil {
+			return it, err
+		}
+		if notified == it.Sender {
+			it.Notice, it.Dropped = n.State, c.State != store.CopyHeld
+		}
+	}
+	return it, nil
+}
+
+func (v *snapshot) tracedRejection(x relay.Rejection) (TracedItem, error) {
+	it, errItem := v.tracedItem(x.ItemID, x.Sender, x.Target)
+	view, errView := v.rejectionView(x)
+	it.State, it.TargetName, it.Rejection = StateRejected, x.TargetName, &view
+	return it, cmp.Or(errItem, errView)
+}
+
+// addRejection attaches a rejection to the items that it is about, or adds one.
+// Rejections must be added newest first.
+func (v *snapshot) addRejection(items []TracedItem, x relay.Rejection) ([]TracedItem, error) {
+	it, err := v.tracedRejection(x)
+	if err != nil {
+		return nil, err
+	}
+	attached := false
+	for i := range items {
+		if other := &items[i]; other.Sender == it.Sender && other.ID == it.ID && it.mayHaveTargetOf(other.Route) {
+			other.Rejection, attached = cmp.Or(other.Rejection, it.Rejection), true
+		}
+	}
+	if attached {
+		return items, nil
+	}
+	return append(items, it), nil
+}
+
+// mayHaveTargetOf reports whether r's target, which a rejected push may have named only in part,
+// can be that of other.
+func (r Route) mayHaveTargetOf(other Route) bool {
+	if !r.Target.Key.IsZero() {
+		return r.Target == other.Target
+	}
+	return r.TargetName == "" || strings.EqualFold(r.TargetName, other.To())
+}
+
+// addPositions divides maxPosition among the queued items.
+func (v *snapshot) addPositions(reader store.TraceReader, items []TracedItem) error {
+	var queued []*TracedItem
+	for i := range items {
+		if items[i].State == store.CopyQueued {
+			queued = append(queued, &items[i])
+		}
+	}
+	for _, it := range queued {
+		limit := max(maxPosition/len(queued), 100)
+		before, err := reader.QueuedBefore(it.Target.Key, it.Seq, limit)
+		if err != nil {
+			return err
+		}
+		it.Position, it.PositionCapped = before+1, before == limit
+	}
+	return nil
+}
