@@ -130,28 +130,6 @@ func checkAccounts(v store.Reader, key wire.PublicKey, account string, kind Kind
 	return cmp.Or(err, checkNotBlocked(v, kind, previous, account))
 }
 
-// clearForgotten removes the record of a forgotten key that is enrolled again.
-func (c *txn) clearForgotten(key wire.PublicKey) error {
-	if _, forgotten, err := readPolicy[forgottenHost](c, store.PolicyForgotten, key.String()); err != nil || !forgotten {
-		return err
-	}
-	return c.removePolicy(store.PolicyForgotten, key.String())
-}
-
-// accountOfKey returns the account of an enrolled or forgotten key.
-func accountOfKey(v store.Reader, key wire.PublicKey) (account string, forgotten bool, err error) {
-	e, err := v.Enrolment(key)
-	if ignoreNotFound(err) != nil {
-		return "", false, err
-	}
-	enrolled := err == nil
-	was, forgotten, err := readPolicy[forgottenHost](v, store.PolicyForgotten, key.String())
-	if enrolled {
-		return e.Account, forgotten, err
-	}
-	return was.Account, forgotten, err
-}
-
 // BlockAccount refuses every request and enrolment of an account's hosts, and ends
 // their long polls. Their mail stays queued. The account need not have a host yet.
 func (r *Relay) BlockAccount(ctx context.Context, account string, d Deed) (changed bool, err error) {

@@ -115,17 +115,24 @@ func (c *txn) forgetProblem(e store.Enrolment, idleSince time.Time) (problem str
 	return "", nil
 }
 
-func (c *txn) removePolicies(key wire.PublicKey) error {
-	tx, err := capability.Require[store.PolicyTx](c)
-	if err != nil {
+// clearForgotten removes the record of a forgotten key that is enrolled again.
+func (c *txn) clearForgotten(key wire.PublicKey) error {
+	if _, forgotten, err := readPolicy[forgottenHost](c, store.PolicyForgotten, key.String()); err != nil || !forgotten {
 		return err
 	}
-	list, err := tx.PoliciesOf(key.String())
-	err = cmp.Or(err, c.setIndexed(key, false))
-	for _, p := range list {
-		if err == nil {
-			err = c.removePolicy(p.Kind, p.Subject)
-		}
+	return c.removePolicy(store.PolicyForgotten, key.String())
+}
+
+// accountOfKey returns the account of an enrolled or forgotten key.
+func accountOfKey(v store.Reader, key wire.PublicKey) (account string, forgotten bool, err error) {
+	e, err := v.Enrolment(key)
+	if ignoreNotFound(err) != nil {
+		return "", false, err
 	}
-	return err
+	enrolled := err == nil
+	was, forgotten, err := readPolicy[forgottenHost](v, store.PolicyForgotten, key.String())
+	if enrolled {
+		return e.Account, forgotten, err
+	}
+	return was.Account, forgotten, err
 }

@@ -9,6 +9,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/store"
 )
 
+// errDryRun rolls back a dry run.
+var errDryRun = errors.New("dry run")
+
 // PlanEpoch runs [Relay.RotateEpoch] and rolls it back. It returns the current epoch.
 func (r *Relay) PlanEpoch(ctx context.Context, actor, reason string) (epoch string, err error) {
 	err = r.update(ctx, func(c *txn) error {

@@ -256,11 +256,6 @@ type Decision struct {
 	Changed bool `json:"changed"` // false if the host was already in that state
 }
 
-// hostsEntry lists the hosts in a log entry.
-type hostsEntry struct {
-	Hosts []hostEntry `json:"hosts"`
-}
-
 // Approve lets up to MaxItems keys enrol, whether or not they have asked to, and undoes
 // their rejection. If one of them is revoked, it changes nothing. An approval covers the
 // name in the pending list. A former key selects its host.
@@ -368,24 +363,4 @@ func hasApprovals(v store.Reader) (found bool, err error) {
 		err = listPolicies(v, store.PolicyInvite, "", func(string, store.Invite) bool { found = true; return false })
 	}
 	return found, err
-}
-
-// Values of Status.Enrolment.
-const (
-	EnrolOpen       = "open"     // any host that can reach the relay
-	EnrolByApproval = "approval" // approved and invited hosts
-	EnrolByAccount  = "accounts" // hosts with an account token
-)
-
-// enrolmentMode returns "" for a stopped relay, whose settings are unknown.
-func (r *Relay) enrolmentMode() string {
-	switch {
-	case r.detached:
-		return ""
-	case r.requireApproval, r.issuer == nil && r.AuthorityState().Stored.Name == AuthorityApproval:
-		return EnrolByApproval
-	case r.hasSessions():
-		return EnrolByAccount
-	}
-	return EnrolOpen
 }

@@ -188,3 +188,23 @@ func (r *Relay) hasSessions() bool {
 	s := r.authorityState.Load()
 	return r.issuer != nil || s != nil && s.Stored.Name == AuthorityJWKS
 }
+
+// Values of Status.Enrolment.
+const (
+	EnrolOpen       = "open"     // any host that can reach the relay
+	EnrolByApproval = "approval" // approved and invited hosts
+	EnrolByAccount  = "accounts" // hosts with an account token
+)
+
+// enrolmentMode returns "" for a stopped relay, whose settings are unknown.
+func (r *Relay) enrolmentMode() string {
+	switch {
+	case r.detached:
+		return ""
+	case r.requireApproval, r.issuer == nil && r.AuthorityState().Stored.Name == AuthorityApproval:
+		return EnrolByApproval
+	case r.hasSessions():
+		return EnrolByAccount
+	}
+	return EnrolOpen
+}

@@ -113,20 +113,6 @@ func (r *Relay) FindDecisions(v store.Reader, terms []string, after wire.PublicK
 	return nil
 }
 
-// Applicants returns the pending keys with a name, and the approved ones that have not enrolled.
-func (r *Relay) Applicants(v store.Reader, name string) ([]JoinRequest, error) {
-	list, err := r.Pending(v)
-	if err != nil {
-		return nil, err
-	}
-	list = slices.DeleteFunc(list, func(j JoinRequest) bool { return !strings.EqualFold(j.Name, name) })
-	err = r.FindDecisions(v, []string{StateApproved + ":" + wire.FoldName(name)}, wire.PublicKey{}, func(j JoinRequest) bool {
-		list = append(list, j)
-		return len(list) < maxFormerNames
-	})
-	return list, err
-}
-
 // rebuildDecisionIndex does one batch of the work on an incomplete index: it removes the old
 // rows, and then adds the decisions in order. It waits while the disk is full.
 func (r *Relay) rebuildDecisionIndex(ctx context.Context) (more bool, err error) {
@@ -174,4 +160,18 @@ func (r *Relay) rebuildDecisionIndex(ctx context.Context) (more bool, err error)
 		return cmp.Or(err, storeio.SetStateJSON(c, decisionIndexRow, next))
 	})
 	return more && err == nil, err
+}
+
+// Applicants returns the pending keys with a name, and the approved ones that have not enrolled.
+func (r *Relay) Applicants(v store.Reader, name string) ([]JoinRequest, error) {
+	list, err := r.Pending(v)
+	if err != nil {
+		return nil, err
+	}
+	list = slices.DeleteFunc(list, func(j JoinRequest) bool { return !strings.EqualFold(j.Name, name) })
+	err = r.FindDecisions(v, []string{StateApproved + ":" + wire.FoldName(name)}, wire.PublicKey{}, func(j JoinRequest) bool {
+		list = append(list, j)
+		return len(list) < maxFormerNames
+	})
+	return list, err
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/storeio"
-	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
 // A clock that is ahead would make a sweep expire mail early and irreversibly. The relay
@@ -286,19 +285,6 @@ func countExpiring(v store.Reader, now time.Time) (expire, of int64, err error) 
 	}
 	t, err := v.Totals()
 	return expire, t.Items, err
-}
-
-// SweepConfirmed is like [Relay.Sweep], but clears a recorded clock jump and runs
-// however many items expire.
-func (r *Relay) SweepConfirmed(ctx context.Context) (SweepReceipt, error) {
-	now, err := r.sweepTime(ctx)
-	if err == nil {
-		err = r.clockWatch.confirmSweep(ctx, now)
-	}
-	if err != nil {
-		return SweepReceipt{At: wire.FormatTime(now)}, fmt.Errorf("sweep: %w", storeError(err))
-	}
-	return r.runSweep(ctx, now, true)
 }
 
 func (w *clockWatch) confirmSweep(ctx context.Context, now time.Time) error {

@@ -1,75 +1,14 @@
 package relay
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// Limits on a sender list, which leave space for a few unknown members. They are not part
-// of wire.ParseSenderList, which must accept the lists that earlier versions stored.
-const (
-	maxListBytes  = 50 << 10 // in canonical form
-	maxListValues = wire.MaxSenders + 100
-)
-
-var errListSize = newError(BadRequest, "BAD_LIST", "the list has over 1,024 keys or over 50 KiB")
-
-// PutSenders replaces the list of hosts that may push to the caller. The list must be
-// signed by the caller and newer than the stored one.
-func (r *Relay) PutSenders(ctx context.Context, caller Caller, list json.RawMessage, sig string) error {
-	if bytes.Count(list, []byte(",")) > maxListValues {
-		return errListSize
-	}
-	l, err := wire.ParseSenderList(list, sig, caller.Key, r.now())
-	switch {
-	case errors.Is(err, wire.ErrBadSignature) && sig == "":
-		return errMissingSignature
-	case errors.Is(err, wire.ErrBadSignature):
-		return newError(Unauthorized, "BAD_SIGNATURE", "the list is not signed by the host it is for")
-	case err != nil:
-		return newError(BadRequest, "BAD_LIST", err.Error())
-	case len(l.Canonical) > maxListBytes:
-		return errListSize
-	}
-	return r.updateAs(ctx, caller, func(c *txn) error {
-		was, err := senderListTime(c, caller.Key)
-		if ignoreNotFound(err) != nil {
-			return err
-		}
-		// Truncate to the store's precision, or a replayed list would look newer than its
-		// stored copy.
-		if err == nil && !l.IAT.Truncate(time.Millisecond).After(was) {
-			return newError(Conflict, "NOT_NEWER", "the stored list is as new or newer")
-		}
-		put := store.SenderList{Target: caller.Key, Senders: l.Senders, IAT: l.IAT, Record: l.Canonical, Sig: sig}
-		if err := c.PutSenderList(put); err != nil {
-			return err
-		}
-		if err := c.markListCurrent(caller.Key); err != nil {
-			return err
-		}
-		return c.emitEffect(Effect{Kind: Listed, Host: caller.Key, Count: int64(len(l.Senders))})
-	})
-}
-
-func senderListTime(v store.Reader, target wire.PublicKey) (time.Time, error) {
-	times, err := capability.Optional[store.SenderListTimeReader](v)
-	if err != nil {
-		return time.Time{}, err
-	}
-	if times != nil {
-		return times.SenderListTime(target)
-	}
-	l, err := v.SenderList(target)
-	return l.IAT, err
-}
 
 // PutEncAd stores the caller's v2 encryption key advertisement.
 func (r *Relay) PutEncAd(ctx context.Context, caller Caller, ad json.RawMessage, sig string) error {
@@ -178,29 +117,22 @@ func (r *Relay) findHost(v store.Reader, caller Caller, key, host string) (store
 	return liveEnrolment(v, k, errNoEncKey)
 }
 
-// resolveName returns the only live host with a name or, if there are several, the one in
-// the caller's verified account, as v1 requires. A name with more than Limits.PerName hosts
-// is always ambiguous.
-func (r *Relay) resolveName(v store.Reader, caller Caller, name string, none, ambiguous error) (store.Enrolment, error) {
-	if !wire.ValidHostName(name) {
-		return store.Enrolment{}, none
+// AdInfo describes the encryption keys that a host has published.
+type AdInfo struct {
+	EncPub string // the v2 key, or ""
+	Exp    time.Time
+	V1     string // the v1 key, or ""
+}
+
+func readAdInfo(v store.Reader, e store.Enrolment, now time.Time) (*AdInfo, error) {
+	v1, errV1 := currentEncKey(v, e)
+	ad, parsed, errAd := currentAd(v, e, now)
+	if err := cmp.Or(errV1, errAd); err != nil || ad == nil && v1.EncPub == "" {
+		return nil, err
 	}
-	perName := int(r.limits.Load().PerName)
-	list, err := v.LiveByName(name, perName+1)
-	if err != nil {
-		return store.Enrolment{}, err
+	a := &AdInfo{V1: v1.EncPub}
+	if ad != nil {
+		a.EncPub, a.Exp = parsed.EncPub.String(), parsed.Exp
 	}
-	switch n := len(list); {
-	case n == 0:
-		return store.Enrolment{}, none
-	case n == 1:
-		return list[0], nil
-	case n > perName, caller.Account == "":
-		return store.Enrolment{}, ambiguous
-	}
-	e, err := v.LiveInAccount(caller.Account, name)
-	if errors.Is(err, store.ErrNotFound) {
-		return e, ambiguous
-	}
-	return e, err
+	return a, nil
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay/fault"
 	"github.com/agentmbx/agentmbx/relay/store"
@@ -30,29 +29,6 @@ var (
 	errRevoked          = newError(Forbidden, "REVOKED", "this host key is revoked here")
 	errEnrolmentsFull   = newError(Unavailable, "FULL", "the relay takes no new hosts now")
 )
-
-// Challenge returns a new challenge for a host to sign and pass to [Relay.Enrol]. Unless
-// the store is shared, it replaces any open challenge for the key.
-func (r *Relay) Challenge(host, key string) (string, error) {
-	return r.ChallengeContext(context.Background(), host, key)
-}
-
-// ChallengeContext is [Relay.Challenge] with a context, which limits the wait for a
-// shared store.
-func (r *Relay) ChallengeContext(ctx context.Context, host, key string) (string, error) {
-	k, err := parseApplicant(host, key)
-	if err != nil {
-		return "", err
-	}
-	if r.Shared() {
-		return r.issueSharedChallenge(ctx, k)
-	}
-	text, ok := r.challenges.issueFor(k, r.now())
-	if !ok {
-		return "", errChallengesFull
-	}
-	return text, nil
-}
 
 func parseApplicant(host, key string) (wire.PublicKey, error) {
 	if !wire.ValidHostName(host) {
@@ -151,22 +127,18 @@ func (r *Relay) checkMayEnrol(v store.Reader, key wire.PublicKey) error {
 	return cmp.Or(r.checkNotDenied(v, key, "", Forbidden), checkRejected(v, key, Forbidden))
 }
 
-// checkNotDenied refuses a host that an active denial matches, and all hosts while the store
-// may lack denials.
-func (r *Relay) checkNotDenied(v store.Reader, key wire.PublicKey, clientID string, kind Kind) error {
-	return cmp.Or(r.checkPinnedStore(v), r.checkMerged(v), checkNotDeniedAt(v, key, clientID, kind, r.now()))
-}
-
-func checkNotDeniedAt(v store.Reader, key wire.PublicKey, clientID string, kind Kind, now time.Time) error {
-	d, err := v.Denied(key.Fingerprint(), clientID, now)
+// refuseRevokedKey returns the refusal to enrol a revoked key.
+func refuseRevokedKey(v store.Reader, key wire.PublicKey) error {
+	reason, _, err := explainInactiveKey(v, key)
 	if err != nil {
-		return ignoreNotFound(err)
+		return err
 	}
-	return deniedError(kind, d.Reason)
-}
-
-func deniedError(kind Kind, reason string) *Error {
-	return newError(kind, "DENIED", cmp.Or(wire.Cut(reason, 200), "denied"))
+	refusal := *errRevoked
+	refusal.Reason = reason
+	if reason == wire.ReasonKeyRotated {
+		refusal.Text += ": it was rotated to another key"
+	}
+	return &refusal
 }
 
 // planEnrolment returns a key's new and current enrolment, or the reason to refuse it. was

@@ -1,13 +1,20 @@
 package relay
 
 import (
+	"cmp"
 	"context"
+	"crypto/hmac"
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/base64"
+	"encoding/json"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -15,6 +22,29 @@ var (
 	errChallengesFull = newError(Unavailable, "FULL", "too many open challenges; try again in a few minutes")
 	errBadChallenge   = newError(Unauthorized, "BAD_CHALLENGE", "no open challenge for this key, or it is not signed by it")
 )
+
+// Challenge returns a new challenge for a host to sign and pass to [Relay.Enrol]. Unless
+// the store is shared, it replaces any open challenge for the key.
+func (r *Relay) Challenge(host, key string) (string, error) {
+	return r.ChallengeContext(context.Background(), host, key)
+}
+
+// ChallengeContext is [Relay.Challenge] with a context, which limits the wait for a
+// shared store.
+func (r *Relay) ChallengeContext(ctx context.Context, host, key string) (string, error) {
+	k, err := parseApplicant(host, key)
+	if err != nil {
+		return "", err
+	}
+	if r.Shared() {
+		return r.issueSharedChallenge(ctx, k)
+	}
+	text, ok := r.challenges.issueFor(k, r.now())
+	if !ok {
+		return "", errChallengesFull
+	}
+	return text, nil
+}
 
 // useChallenge removes and returns the key's open challenge if signed accepts it. On a
 // shared store, commitEnrolment removes it instead.
@@ -109,4 +139,127 @@ func (c *challengeTable) consume(key wire.PublicKey, text string) bool {
 	}
 	delete(c.open, key)
 	return true
+}
+
+// Anyone can ask for a challenge, so replicas derive it instead of storing it. It is a MAC of
+// the epoch, the host key, a window of the database's time and the key's last used challenge.
+// A host does not send its challenge back, so a replica tries each window that is still open.
+const (
+	challengeWindows = 5 // per lifetime
+
+	// entryChallenge is the kind of entry that holds a host key's stored challenge or, under
+	// usedPrefix, its last used one.
+	entryChallenge = "challenge"
+	usedPrefix     = "used "
+)
+
+// sharedChallenges is the state of one key's challenges in a shared store.
+type sharedChallenges struct {
+	open []string // newest first, then any stored one
+	used store.Entry
+	now  time.Time
+}
+
+func (r *Relay) readChallenges(v store.Reader, key wire.PublicKey) (s sharedChallenges, err error) {
+	shared, err := r.sharedReader(v)
+	if err != nil {
+		return s, err
+	}
+	in, errInfo := v.Info()
+	stored, errStored := shared.Entry(entryChallenge, key.String())
+	used, errUsed := shared.Entry(entryChallenge, usedPrefix+key.String())
+	now, err := shared.Now()
+	if err := cmp.Or(errInfo, ignoreNotFound(errStored), ignoreNotFound(errUsed), err); err != nil {
+		return s, err
+	}
+	s.used, s.now = used, now
+	window := r.challenges.lifetime / challengeWindows
+	for i := range time.Duration(challengeWindows) {
+		expires := now.Truncate(window).Add((challengeWindows - i) * window).UnixMilli()
+		mac := hmac.New(sha256.New, []byte(r.key.Seed()))
+		fmt.Fprintf(mac, "agentmbx-challenge-v1\n%s\n%s\n%d\n", in.Epoch, key, expires)
+		if expires <= used.Expires.UnixMilli() { // later windows must not change when the entry is pruned
+			mac.Write(used.Value)
+		}
+		s.open = append(s.open, base64.RawURLEncoding.EncodeToString(mac.Sum(nil)[:24]))
+	}
+	if stored.Expires.After(now) {
+		s.open = append(s.open, string(stored.Value))
+	}
+	return s, nil
+}
+
+// issueSharedChallenge returns a challenge that any replica accepts. It writes only during
+// an upgrade from a release that requires stored challenges.
+func (r *Relay) issueSharedChallenge(ctx context.Context, key wire.PublicKey) (string, error) {
+	if r.lacksKey() {
+		return "", ErrDetached
+	}
+	var s sharedChallenges
+	var mustStore bool
+	if err := r.view(ctx, func(v store.Reader) (err error) {
+		if s, err = r.readChallenges(v, key); err == nil {
+			mustStore, err = r.needsStoredChallenges(v, s.now)
+		}
+		return err
+	}); err != nil {
+		return "", err
+	}
+	if !mustStore {
+		return s.open[0], storeError(r.StoreProblem())
+	}
+	text, ok := r.challenges.issueFor(key, r.now()) // bounds the stored entries without counting them
+	if !ok {
+		return "", errChallengesFull
+	}
+	return text, r.update(ctx, func(c *txn) error { return c.putChallenge(key.String(), text, s.now, s.now.Add(r.challenges.lifetime)) })
+}
+
+// needsStoredChallenges reports whether a live replica cannot derive challenges. Package
+// admin writes the entries.
+func (r *Relay) needsStoredChallenges(v store.Reader, now time.Time) (bool, error) {
+	const maxReplicas = 100
+	shared, err := r.sharedReader(v)
+	if err != nil {
+		return false, err
+	}
+	replicas, err := shared.Entries(store.EntryReplica, "", maxReplicas)
+	return slices.ContainsFunc(replicas, func(e store.Entry) bool {
+		var replica struct {
+			Derives bool `json:"derives_challenges"`
+		}
+		return e.Expires.After(now) && (json.Unmarshal(e.Value, &replica) != nil || !replica.Derives)
+	}), err
+}
+
+// findSharedChallenge returns the open challenge that signed accepts. It only reads.
+func (r *Relay) findSharedChallenge(ctx context.Context, key wire.PublicKey, signed func(challenge string) bool) (string, error) {
+	s, err := storeio.View(ctx, r.store, func(v store.Reader) (sharedChallenges, error) { return r.readChallenges(v, key) })
+	if i := slices.IndexFunc(s.open, signed); i >= 0 && r.challenges.lifetime > 0 && !r.lacksKey() {
+		return s.open[i], storeError(err)
+	}
+	return "", cmp.Or(storeError(err), error(errBadChallenge))
+}
+
+// consumeSharedChallenge closes all challenges of a key, or fails if text is not one of them.
+func (c *txn) consumeSharedChallenge(key wire.PublicKey, text string) error {
+	s, err := c.r.readChallenges(c, key)
+	if err != nil {
+		return err
+	}
+	if !slices.Contains(s.open, text) {
+		return errBadChallenge
+	}
+	expires := s.now.Add(c.r.challenges.lifetime)
+	if s.used.Expires.After(expires) { // the database's clock was set back
+		expires = s.used.Expires
+	}
+	return cmp.Or(sharedTx(c).RemoveEntry(entryChallenge, key.String()), c.putChallenge(usedPrefix+key.String(), text, s.now, expires))
+}
+
+func (c *txn) putChallenge(name, text string, now, expires time.Time) error {
+	if _, err := sharedTx(c).PruneEntries(entryChallenge, now, storeio.PruneBatch); err != nil {
+		return err
+	}
+	return sharedTx(c).PutEntry(store.Entry{Kind: entryChallenge, Key: name, Value: []byte(text), Expires: expires})
 }

@@ -29,6 +29,25 @@ func CurrentKey(v store.Reader, key wire.PublicKey) (wire.PublicKey, error) {
 	return key, nil
 }
 
+// maxRotations is how many rotations currentKey follows in a store without store.LineageReader.
+const maxRotations = 1000
+
+// currentKey returns the last key that key was rotated to, or key itself.
+func currentKey(v store.Reader, key wire.PublicKey) (wire.PublicKey, error) {
+	lineages, err := capability.Optional[store.LineageReader](v)
+	if err != nil {
+		return key, err
+	}
+	if lineages != nil {
+		return lineages.CurrentKey(key)
+	}
+	later, err := v.RotatedTo(key, maxRotations)
+	if len(later) > 0 {
+		key = later[len(later)-1]
+	}
+	return key, err
+}
+
 // publishedSuccessor returns the new key of a published rotation, or store.ErrNotFound.
 // Both keys have signed the record, so a host cannot link itself to another host.
 func publishedSuccessor(v store.Reader, key wire.PublicKey) (wire.PublicKey, error) {
@@ -78,4 +97,53 @@ func HostKeys(v store.Reader, key wire.PublicKey) (keys []wire.PublicKey, err er
 		}
 	}
 	return keys, nil
+}
+
+// rotatedKeys returns the current key of key's host, then its former keys.
+func (c *txn) rotatedKeys(key wire.PublicKey) ([]wire.PublicKey, error) {
+	current, err := currentKey(c, key)
+	if err != nil {
+		return nil, err
+	}
+	former, err := c.RotatedFrom(current, math.MaxInt)
+	return slices.Insert(former, 0, current), err
+}
+
+// hostRevoked reports whether the host that has or had key is revoked. A rotation revokes
+// its old key too, so only the host's last key counts.
+func hostRevoked(v store.Reader, key wire.PublicKey) (bool, error) {
+	key, err := currentKey(v, key)
+	if err != nil {
+		return false, err
+	}
+	e, err := v.Enrolment(key)
+	if err != nil || e.Live() {
+		return false, ignoreNotFound(err)
+	}
+	// The TypeScript relay kept no rotations, so a key that it revoked may have a successor.
+	imports, err := v.Log("import", 0, 1)
+	return err == nil && (len(imports) == 0 || e.RevokedAt.After(imports[0].At)), err
+}
+
+// explainInactiveKey returns why a key is not live, and the key that it was rotated to, if
+// any. The reason is "" for a key that an imported store had revoked, which may have had a successor.
+func explainInactiveKey(v store.Reader, key wire.PublicKey) (reason string, successor wire.PublicKey, err error) {
+	later, err := v.RotatedTo(key, 1)
+	if err != nil {
+		return "", successor, err
+	}
+	if len(later) > 0 {
+		return wire.ReasonKeyRotated, later[0], nil
+	}
+	if published, err := publishedSuccessor(v, key); !errors.Is(err, store.ErrNotFound) {
+		return wire.ReasonKeyRotated, published, err
+	}
+	if _, err := v.Enrolment(key); err != nil {
+		return wire.ReasonKeyUnknown, successor, ignoreNotFound(err)
+	}
+	revoked, err := hostRevoked(v, key)
+	if revoked {
+		reason = wire.ReasonKeyRevoked
+	}
+	return reason, successor, err
 }

@@ -136,12 +136,6 @@ func (r *Relay) LegacyInfo(ctx context.Context, caller Caller) (Info, error) {
 	return in, err
 }
 
-// RecordOversizedPush lists a push that exceeded the body limit in [Relay.Rejections]. Its
-// signature could not be verified, so from is only the sender that it named.
-func (r *Relay) RecordOversizedPush(from Candidate) {
-	r.recordRejections(Caller{from.Enrolment}, []preparedItem{{}}, []pushOutcome{rejectedOutcome(errRequestSize, wire.PublicKey{})})
-}
-
 // ShrinkBatch makes [Relay.LegacyInfo] advertise a smaller batch to a host for two hours.
 // Repeating it writes to the store only once in ten minutes, unless the batch has grown.
 func (r *Relay) ShrinkBatch(ctx context.Context, host Candidate, batch int64) error {

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -19,6 +20,33 @@ const (
 	// thief cannot push out the name that the operator knows.
 	maxFormerNames = 100
 )
+
+// resolveName returns the only live host with a name or, if there are several, the one in
+// the caller's verified account, as v1 requires. A name with more than Limits.PerName hosts
+// is always ambiguous.
+func (r *Relay) resolveName(v store.Reader, caller Caller, name string, none, ambiguous error) (store.Enrolment, error) {
+	if !wire.ValidHostName(name) {
+		return store.Enrolment{}, none
+	}
+	perName := int(r.limits.Load().PerName)
+	list, err := v.LiveByName(name, perName+1)
+	if err != nil {
+		return store.Enrolment{}, err
+	}
+	switch n := len(list); {
+	case n == 0:
+		return store.Enrolment{}, none
+	case n == 1:
+		return list[0], nil
+	case n > perName, caller.Account == "":
+		return store.Enrolment{}, ambiguous
+	}
+	e, err := v.LiveInAccount(caller.Account, name)
+	if errors.Is(err, store.ErrNotFound) {
+		return e, ambiguous
+	}
+	return e, err
+}
 
 // FormerNames returns the names that a key had before it was renamed, oldest first and in
 // lower case.

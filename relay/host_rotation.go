@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
-	"github.com/agentmbx/agentmbx/relay/store/capability"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -121,43 +120,6 @@ func refuseOldKey(v store.Reader, rot wire.Rotation) error {
 	return &Error{Kind: NotFound, Code: "NOT_ENROLLED", Reason: reason, Text: text}
 }
 
-// refuseRevokedKey returns the refusal to enrol a revoked key.
-func refuseRevokedKey(v store.Reader, key wire.PublicKey) error {
-	reason, _, err := explainInactiveKey(v, key)
-	if err != nil {
-		return err
-	}
-	refusal := *errRevoked
-	refusal.Reason = reason
-	if reason == wire.ReasonKeyRotated {
-		refusal.Text += ": it was rotated to another key"
-	}
-	return &refusal
-}
-
-// explainInactiveKey returns why a key is not live, and the key that it was rotated to, if
-// any. The reason is "" for a key that an imported store had revoked, which may have had a successor.
-func explainInactiveKey(v store.Reader, key wire.PublicKey) (reason string, successor wire.PublicKey, err error) {
-	later, err := v.RotatedTo(key, 1)
-	if err != nil {
-		return "", successor, err
-	}
-	if len(later) > 0 {
-		return wire.ReasonKeyRotated, later[0], nil
-	}
-	if published, err := publishedSuccessor(v, key); !errors.Is(err, store.ErrNotFound) {
-		return wire.ReasonKeyRotated, published, err
-	}
-	if _, err := v.Enrolment(key); err != nil {
-		return wire.ReasonKeyUnknown, successor, ignoreNotFound(err)
-	}
-	revoked, err := hostRevoked(v, key)
-	if revoked {
-		reason = wire.ReasonKeyRevoked
-	}
-	return reason, successor, err
-}
-
 // checkMayRotate refuses a rotation that would revive a revoked key, take another host's
 // name, or evade a denial or rejection.
 func (r *Relay) checkMayRotate(v store.Reader, old store.Enrolment, rot wire.Rotation) error {
@@ -209,23 +171,4 @@ func (r *Relay) checkRotationLimit(v store.Reader, rot wire.Rotation) error {
 		Kind: TooMany, Code: "ROTATION_LIMIT", RetryAfter: next.Sub(now),
 		Text: fmt.Sprintf("this host has reached the limit of %d key rotations in 24 hours; try again at %s", limit, wire.FormatTime(next)),
 	}
-}
-
-// maxRotations is how many rotations currentKey follows in a store without store.LineageReader.
-const maxRotations = 1000
-
-// currentKey returns the last key that key was rotated to, or key itself.
-func currentKey(v store.Reader, key wire.PublicKey) (wire.PublicKey, error) {
-	lineages, err := capability.Optional[store.LineageReader](v)
-	if err != nil {
-		return key, err
-	}
-	if lineages != nil {
-		return lineages.CurrentKey(key)
-	}
-	later, err := v.RotatedTo(key, maxRotations)
-	if len(later) > 0 {
-		key = later[len(later)-1]
-	}
-	return key, err
 }

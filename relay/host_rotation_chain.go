@@ -86,22 +86,6 @@ func revokedKeys(v store.Reader, chains []*chainCursor, former []wire.PublicKey)
 	return list, nil
 }
 
-// hostRevoked reports whether the host that has or had key is revoked. A rotation revokes
-// its old key too, so only the host's last key counts.
-func hostRevoked(v store.Reader, key wire.PublicKey) (bool, error) {
-	key, err := currentKey(v, key)
-	if err != nil {
-		return false, err
-	}
-	e, err := v.Enrolment(key)
-	if err != nil || e.Live() {
-		return false, ignoreNotFound(err)
-	}
-	// The TypeScript relay kept no rotations, so a key that it revoked may have a successor.
-	imports, err := v.Log("import", 0, 1)
-	return err == nil && (len(imports) == 0 || e.RevokedAt.After(imports[0].At)), err
-}
-
 // followChains fills one page of records. The chains take turns, so that a long chain that
 // the caller rejects cannot keep the others out of every page.
 func (r *Relay) followChains(v store.Reader, chains []*chainCursor) (more bool, err error) {
@@ -218,4 +202,49 @@ func parseChain(records [][]byte, key wire.PublicKey) ([]wire.Rotation, error) {
 		chain[i], key = rot, rot.OldPub
 	}
 	return chain, nil
+}
+
+// closeChainGaps applies the rotations of a verified chain that lead from a live key to a
+// retired one, and those that continue from there. A restore leaves such a gap if the backup
+// has an early key of a host, and the merged store knew only its later keys.
+//
+// [Relay.Rotate] must refuse these rotations: anyone with a retired key could use it to attach
+// their own enrolment to the host. Here the host's current key has signed the request.
+func (r *Relay) closeChainGaps(c *txn, chain []wire.Rotation) error {
+	if tx, err := capability.Optional[store.LateRotationTx](c); tx == nil {
+		return err
+	}
+	var reached wire.PublicKey
+	for i, rot := range chain {
+		old, err := c.Enrolment(rot.OldPub)
+		if ignoreNotFound(err) != nil {
+			return err
+		}
+		if err != nil || !old.Live() || len(rot.Doc) > maxPublishedRecord {
+			continue
+		}
+		current, err := currentKey(c, rot.NewPub)
+		if err != nil {
+			return err
+		}
+		isGap := slices.ContainsFunc(chain[i+1:], func(later wire.Rotation) bool { return later.NewPub == current })
+		continues := rot.OldPub == reached && rot.NewPub == current
+		if !isGap && !continues {
+			continue
+		}
+		direct := rot
+		direct.NewPub = current
+		_, err = r.planRotation(c, direct)
+		if _, refused := errors.AsType[*Error](err); refused {
+			continue // the host reports its refused rotation, and publishes the chain again daily
+		}
+		if err != nil {
+			return err
+		}
+		if _, err := r.applyRotation(c, rot, old.Name, current); err != nil {
+			return err
+		}
+		reached = current
+	}
+	return nil
 }

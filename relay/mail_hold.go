@@ -1,23 +1,56 @@
 package relay
 
 import (
+	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Values of Outcome.Notice, which says whether the item's sender is notified.
-const (
-	NoticeQueued      = "queued"       // a notice was queued for the sender
-	NoticeNone        = "none"         // the item is a receipt or a notice, which gets no notice
-	NoticeBefore      = "told before"  // the sender was already notified
-	NoticeNotEnrolled = "not enrolled" // the sender is no longer enrolled
+// ItemRef identifies an item. All three fields must match, so an action on an item that
+// has since moved reports [ProblemGone] and never affects another item.
+type ItemRef struct {
+	Target wire.PublicKey `json:"target"`
+	Seq    int64          `json:"seq"`
+	ID     string         `json:"id"`
+}
 
-	noticeOverQuota = "over cap" // the notice would exceed the sender's quota
+// Compare orders items by target and then by seq.
+func (r ItemRef) Compare(other ItemRef) int {
+	return cmp.Or(bytes.Compare(r.Target[:], other.Target[:]), cmp.Compare(r.Seq, other.Seq))
+}
+
+// Outcome is the result of an admin action for one item.
+type Outcome struct {
+	ItemRef
+	Done    bool   `json:"done"`
+	NewSeq  int64  `json:"new_seq,omitempty"` // set for a released item
+	Notice  string `json:"notice,omitempty"`  // a Notice constant, for a discarded or damaged item
+	Problem string `json:"problem,omitempty"` // a Problem constant, if Done is false
+}
+
+// Values of Outcome.Problem.
+const (
+	ProblemGone       = "gone" // acked, expired, moved or discarded
+	ProblemHeld       = "held already"
+	ProblemNotHeld    = "not held: hold it first"
+	ProblemNoHost     = "its host is revoked: discard it, or let it expire"          // from Release
+	ProblemSenderFull = "its sender's queue is full: the notice of it finds no room" // from Discard
+	ProblemDamaged    = "damaged on disk: discard it; its sender has to send it again"
+	ProblemLater      = "left for another call: this one moves 8 MiB at most" // not attempted; see MaxDeedBytes
 )
+
+// MaxDeedBytes limits the mail that one call of [Relay.Hold] or [Relay.Release] moves,
+// because other writes wait meanwhile. The first item is moved whatever its size. The
+// item that would exceed the limit and all later ones get [ProblemLater].
+// [Relay.Discard] moves no data and is not limited.
+const MaxDeedBytes = 8 << 20
 
 // Hold moves queued items into quarantine, where pulls and acks ignore them. Held items
 // keep their dedup rows and sequence numbers. They still count against quotas and still
@@ -90,5 +123,133 @@ func discardItem(ignoreQuota bool) func(*txn, time.Time, *Outcome, store.Item) e
 			return err
 		}
 		return c.emitEffect(Effect{Kind: Discarded, At: now, Host: it.Target, Item: it, Seq: it.Seq})
+	}
+}
+
+// itemAction is an admin action on items. find returns the stored item, and apply changes
+// it. Either may set o.Problem to skip the item.
+type itemAction struct {
+	op    string
+	moves bool // apply copies items between tables, so MaxDeedBytes applies
+	find  func(c *txn, o *Outcome) (store.Item, error)
+	apply func(c *txn, now time.Time, o *Outcome, it store.Item) error
+}
+
+// applyToItems applies an action to the items in one transaction. It works in order of
+// target and seq, so that mail keeps its order whatever the order of refs. The outcomes are
+// in the order of refs.
+func (r *Relay) applyToItems(ctx context.Context, refs []ItemRef, d Deed, action itemAction) ([]Outcome, error) {
+	if err := checkRefs(refs); err != nil {
+		return nil, err
+	}
+	var list []Outcome
+	err := r.runAdminAction(ctx, action.op, d, func(c *txn, entry *actionEntry) (done bool, err error) {
+		list, err = c.applyItemAction(entry, refs, action)
+		return entry.Items > 0, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return list, nil
+}
+
+// applyItemAction does the work of applyToItems, and adds the changed items to entry.
+func (c *txn) applyItemAction(entry *actionEntry, refs []ItemRef, action itemAction) ([]Outcome, error) {
+	list := make([]Outcome, len(refs))
+	moved := int64(0)
+	indexes := sortedIndexes(refs)
+	for n, i := range indexes {
+		o := &list[i]
+		o.ItemRef = refs[i]
+		it, err := action.find(c, o)
+		if err == nil && o.Problem == "" {
+			if action.moves && moved > 0 && moved+it.Size > MaxDeedBytes {
+				for _, i := range indexes[n:] {
+					list[i] = Outcome{ItemRef: refs[i], Problem: ProblemLater}
+				}
+				break
+			}
+			err = action.apply(c, entry.at, o, it)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s, item %d of %d: %w", action.op, i+1, len(refs), err)
+		}
+		if o.Problem != "" {
+			continue
+		}
+		o.Done = true
+		moved += it.Size
+		entry.addItem(it, *o)
+	}
+	return list, nil
+}
+
+// sortedIndexes returns the indexes of refs, sorted by target and seq.
+func sortedIndexes(refs []ItemRef) []int {
+	indexes := make([]int, len(refs))
+	for i := range refs {
+		indexes[i] = i
+	}
+	slices.SortFunc(indexes, func(a, b int) int { return refs[a].Compare(refs[b]) })
+	return indexes
+}
+
+func checkRefs(refs []ItemRef) error {
+	switch {
+	case len(refs) == 0:
+		return fmt.Errorf("%w: no items given", ErrBadDeed)
+	case len(refs) > MaxItems:
+		return fmt.Errorf("%w: too many items: the limit is %d per request, got %d", ErrBadDeed, MaxItems, len(refs))
+	}
+	seen := make(map[store.ItemMark]bool, len(refs))
+	for _, ref := range refs {
+		at := store.ItemMark{Target: ref.Target, Seq: ref.Seq}
+		switch {
+		case ref.Target.IsZero() || ref.Seq <= 0 || ref.ID == "":
+			return fmt.Errorf("%w: each item requires a target, seq and id", ErrBadDeed)
+		case seen[at]:
+			return fmt.Errorf("%w: item %d of %s is listed twice", ErrBadDeed, ref.Seq, ref.Target.Fingerprint())
+		}
+		seen[at] = true
+	}
+	return nil
+}
+
+// findQueuedItem returns the queued item that o identifies, or sets o.Problem.
+func (c *txn) findQueuedItem(o *Outcome) (store.Item, error) {
+	it, err := c.Item(o.Target, o.Seq)
+	if err == nil && it.ID == o.ID {
+		return it, nil
+	}
+	if err == nil || errors.Is(err, store.ErrNotFound) {
+		var held store.HeldItem
+		held, err = c.HeldItem(o.Target, o.Seq)
+		o.setMissing(held.ID, ProblemHeld)
+	}
+	return it, ignoreNotFound(err)
+}
+
+// findHeldItem returns the held item that o identifies, or sets o.Problem.
+func (c *txn) findHeldItem(o *Outcome) (store.Item, error) {
+	held, err := c.HeldItem(o.Target, o.Seq)
+	if err == nil && held.ID == o.ID {
+		held.Held = true
+		return held.Item, nil
+	}
+	if err == nil || errors.Is(err, store.ErrNotFound) {
+		var it store.Item
+		it, err = c.Item(o.Target, o.Seq)
+		o.setMissing(it.ID, ProblemNotHeld)
+	}
+	return held.Item, ignoreNotFound(err)
+}
+
+// setMissing sets o.Problem for an item that was not found. otherID is the ID at the same
+// seq in the other table (queue or quarantine). If that is o's ID, the problem is
+// problemIfMoved, and otherwise ProblemGone.
+func (o *Outcome) setMissing(otherID, problemIfMoved string) {
+	o.Problem = ProblemGone
+	if otherID == o.ID {
+		o.Problem = problemIfMoved
 	}
 }

@@ -180,3 +180,37 @@ func nextQueue(v store.Reader, senders []wire.PublicKey, after wire.PublicKey) (
 	}
 	return next, nil
 }
+
+// holdSentMail holds the queued items of the senders. It logs them as [Relay.Hold] does,
+// but MaxDeedBytes does not apply.
+func (c *txn) holdSentMail(senders []wire.PublicKey, d Deed) (held int, err error) {
+	targets := map[wire.PublicKey]bool{}
+	for _, sender := range senders {
+		err := c.SharesOf(sender, wire.PublicKey{}, func(target wire.PublicKey, _ store.Usage) bool { targets[target] = true; return true })
+		if err != nil {
+			return 0, err
+		}
+	}
+	var refs []ItemRef
+	for target := range targets {
+		err := c.Items(store.ItemMark{Target: target}, func(it store.Item) bool {
+			if it.Target == target && slices.Contains(senders, it.Sender) {
+				refs = append(refs, ItemRef{target, it.Seq, it.ID})
+			}
+			return it.Target == target
+		})
+		if err != nil {
+			return 0, err
+		}
+	}
+	for batch := range slices.Chunk(refs, MaxItems) {
+		entry := newActionEntry("hold", d.Actor, d.Reason, c.r.now())
+		if _, err := c.applyItemAction(&entry, batch, itemAction{"hold", false, (*txn).findQueuedItem, d.holdItem}); err != nil {
+			return 0, err
+		}
+		if err := c.logAction(entry); err != nil {
+			return 0, err
+		}
+	}
+	return len(refs), nil
+}

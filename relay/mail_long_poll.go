@@ -104,6 +104,21 @@ func (p *Poll) Close() {
 	p.listed, p.closed = false, true
 }
 
+// untilSessionEnds limits wait to the time left in the caller's session.
+func (r *Relay) untilSessionEnds(caller Caller, wait time.Duration) time.Duration {
+	if !r.hasSessions() {
+		return wait
+	}
+	return max(0, min(wait, caller.SessionEnds.Sub(r.now())))
+}
+
+// StopPolls ends all long polls and makes later pulls return immediately. It is the
+// first step of a shutdown.
+func (r *Relay) StopPolls() { r.polls.close() }
+
+// LongPolls returns the number of pulls that are waiting for mail.
+func (r *Relay) LongPolls() int { return r.polls.waiterCount() }
+
 // pollTable holds the waiting long polls by target. A commit wakes the polls that it
 // affects, so a waiting poll runs no queries.
 type pollTable struct {

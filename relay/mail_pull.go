@@ -78,14 +78,6 @@ func (r *Relay) PullWithin(ctx context.Context, caller Caller, q PullQuery, budg
 	}
 }
 
-// untilSessionEnds limits wait to the time left in the caller's session.
-func (r *Relay) untilSessionEnds(caller Caller, wait time.Duration) time.Duration {
-	if !r.hasSessions() {
-		return wait
-	}
-	return max(0, min(wait, caller.SessionEnds.Sub(r.now())))
-}
-
 // Waiting returns the size in bytes of the caller's queued mail, excluding held items.
 // It bounds the size of a page before the page is read.
 func (r *Relay) Waiting(ctx context.Context, caller Caller) (bytes int64, err error) {
@@ -172,7 +164,3 @@ func (r *Relay) readPage(ctx context.Context, caller Caller, q PullQuery, reserv
 	})
 	return p, storeError(err)
 }
-
-// StopPolls ends all long polls and makes later pulls return immediately. It is the
-// first step of a shutdown.
-func (r *Relay) StopPolls() { r.polls.close() }

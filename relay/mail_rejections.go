@@ -1,9 +1,13 @@
 package relay
 
 import (
+	"context"
+	"fmt"
 	"slices"
+	"time"
 
 	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
+	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
@@ -57,6 +61,12 @@ func (r *Relay) recordRateLimited(from Caller, items []preparedItem) {
 	r.recordOutcomes(from, items, slices.Repeat([]pushOutcome{rejectedOutcome(errItemRate, wire.PublicKey{})}, len(items)))
 }
 
+// RecordOversizedPush lists a push that exceeded the body limit in [Relay.Rejections]. Its
+// signature could not be verified, so from is only the sender that it named.
+func (r *Relay) RecordOversizedPush(from Candidate) {
+	r.recordRejections(Caller{from.Enrolment}, []preparedItem{{}}, []pushOutcome{rejectedOutcome(errRequestSize, wire.PublicKey{})})
+}
+
 // maxRecordedTargets limits the targets that one request records. Further items count
 // without a target.
 const maxRecordedTargets = 512
@@ -99,4 +109,93 @@ func (r *Relay) recordRejections(from Caller, items []preparedItem, outcomes []p
 	if len(list) > 0 {
 		r.rejections.Add(list)
 	}
+}
+
+// Rejections returns the totals by sender, target and reason, newest first. They are
+// kept for the dedup horizon after their last rejection. A crash loses those since the
+// last heartbeat. Those of other replicas are included up to their last heartbeat.
+func (r *Relay) Rejections(ctx context.Context) ([]Rejection, error) {
+	return r.findRejections(ctx, func(x telemetry.Rejection) bool { return x.ItemID == "" })
+}
+
+// RejectedItems returns the rejections of the items whose IDs match, newest first. The
+// relay keeps at most about 1,000 for each sender.
+func (r *Relay) RejectedItems(ctx context.Context, match func(itemID string) bool) ([]Rejection, error) {
+	return r.findRejections(ctx, func(x telemetry.Rejection) bool { return x.ItemID != "" && match(x.ItemID) })
+}
+
+func (r *Relay) findRejections(ctx context.Context, match func(telemetry.Rejection) bool) (list []Rejection, err error) {
+	found, err := r.rejections.Find(ctx, match)
+	for _, x := range found {
+		list = append(list, Rejection(x))
+	}
+	return list, err
+}
+
+// pastHorizon matches the rejections that are too old to keep.
+func (r *Relay) pastHorizon(now time.Time) func(telemetry.Rejection) bool {
+	horizon := now.Add(-r.DedupHorizon())
+	return func(x telemetry.Rejection) bool { return x.LastAt.Before(horizon) }
+}
+
+// Refusals returns the recorded refusals, newest first. Those of other replicas are
+// included up to their last heartbeat.
+func (r *Relay) Refusals(ctx context.Context) ([]Refusal, error) {
+	found, err := r.refusals.List(ctx)
+	if found == nil {
+		return nil, err
+	}
+	list := make([]Refusal, len(found))
+	for i, x := range found {
+		list[i] = Refusal(x)
+	}
+	return list, err
+}
+
+// Dismiss removes the refusals with the given IDs, or all of them if ids is empty. It
+// returns the number removed.
+func (r *Relay) Dismiss(ctx context.Context, ids []int64, d Deed) (int, error) {
+	if err := checkIDs(ids); err != nil {
+		return 0, err
+	}
+	if r.Shared() {
+		if err := r.refusals.Merge(ctx); err != nil {
+			return 0, err
+		}
+	}
+	r.saving.Lock()
+	defer r.saving.Unlock()
+	chosen := func(x telemetry.Refusal) bool { return len(ids) == 0 || slices.Contains(ids, x.ID) }
+	return r.refusals.Remove(chosen, d.Dry, func(remove func(store.Tx) ([]telemetry.Refusal, error)) error {
+		return r.runAdminAction(ctx, "dismiss-refused", d, func(c *txn, entry *actionEntry) (done bool, err error) {
+			entry.Refusals, err = remove(c)
+			return len(entry.Refusals) > 0, err
+		})
+	})
+}
+
+func checkIDs(ids []int64) error {
+	if len(ids) > MaxItems {
+		return fmt.Errorf("%w: too many IDs: the limit is %d per request, got %d", ErrBadDeed, MaxItems, len(ids))
+	}
+	sorted := slices.Sorted(slices.Values(ids))
+	if len(slices.Compact(sorted)) != len(ids) {
+		return fmt.Errorf("%w: an ID is listed twice", ErrBadDeed)
+	}
+	return nil
+}
+
+// forgetRejections removes the rejections and refusals that name any of the hosts, from
+// memory and from the store. It does not name the hosts in the relay log.
+func (r *Relay) forgetRejections(ctx context.Context, hosts map[wire.PublicKey]bool) error {
+	err := r.rejections.Remove(ctx, func(x telemetry.Rejection) bool { return hosts[x.Sender] || hosts[x.Target] || hosts[x.Cause] })
+	if err != nil {
+		return err
+	}
+	r.saving.Lock()
+	defer r.saving.Unlock()
+	_, err = r.refusals.Remove(func(x telemetry.Refusal) bool { return hosts[x.Sender] }, false, func(remove func(store.Tx) ([]telemetry.Refusal, error)) error {
+		return r.update(ctx, func(c *txn) error { _, err := remove(c); return err })
+	})
+	return err
 }

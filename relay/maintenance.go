@@ -49,18 +49,6 @@ func checkNotInMaintenance(v store.Reader) error {
 	return err
 }
 
-// allowPush counts a push against the sender's rate limit. A push that maintenance mode
-// refuses does not count, so that retries leave the sender within its limit.
-func (r *Relay) allowPush(ctx context.Context, from Caller) (bool, error) {
-	if !r.accepting.Load() {
-		if err := r.store.View(ctx, checkNotInMaintenance); err != nil {
-			return false, storeError(err)
-		}
-		r.accepting.Store(true)
-	}
-	return r.pushRate.Allow(string(from.Key[:]), r.now()), nil
-}
-
 // SetMaintenance turns maintenance mode on or off. It returns the resulting state,
 // nil for off, and whether it changed. No push is accepted after it is turned on.
 func (r *Relay) SetMaintenance(ctx context.Context, on bool, d Deed) (m *Maintenance, changed bool, err error) {

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -56,6 +57,21 @@ func (c *txn) setPolicy(kind, subject string, value any) error {
 }
 
 func (c *txn) removePolicy(kind, subject string) error { return c.putPolicy(kind, subject, nil) }
+
+func (c *txn) removePolicies(key wire.PublicKey) error {
+	tx, err := capability.Require[store.PolicyTx](c)
+	if err != nil {
+		return err
+	}
+	list, err := tx.PoliciesOf(key.String())
+	err = cmp.Or(err, c.setIndexed(key, false))
+	for _, p := range list {
+		if err == nil {
+			err = c.removePolicy(p.Kind, p.Subject)
+		}
+	}
+	return err
+}
 
 func (c *txn) putPolicy(kind, subject string, value []byte) error {
 	tx, err := capability.Require[store.PolicyTx](c)

@@ -2,6 +2,7 @@ package relay
 
 import (
 	"cmp"
+	"fmt"
 	"math/big"
 
 	"github.com/agentmbx/agentmbx/relay/internal/telemetry"
@@ -72,6 +73,17 @@ func (d QuotaDefaults) senderShare(queue Quota) Quota {
 type QuotaSubject struct {
 	Host    wire.PublicKey `json:"host,omitzero"`
 	Account string         `json:"account,omitempty"`
+}
+
+// Check returns [ErrBadDeed] unless s names one host or one valid account.
+func (s QuotaSubject) Check() error {
+	if s.Host.IsZero() == (s.Account == "") {
+		return fmt.Errorf("%w: specify either a host or an account", ErrBadDeed)
+	}
+	if s.Account != "" {
+		return CheckAccount(s.Account)
+	}
+	return nil
 }
 
 func (s QuotaSubject) policyKey() (kind, subject string) {

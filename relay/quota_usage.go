@@ -2,19 +2,12 @@ package relay
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
-	"github.com/agentmbx/agentmbx/relay/display"
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
-
-// maxQuotas is how many hosts, and how many accounts, may have a quota of their own.
-const maxQuotas = 1000
 
 // Kinds of QuotaUsage.
 const (
@@ -149,21 +142,6 @@ func (r *Relay) usageOf(v store.Reader, id queueID) (u QuotaUsage, err error) {
 	return u, err
 }
 
-// customQuotas lists the hosts and accounts that have a quota of their own.
-func customQuotas(v store.Reader) (hosts, accounts []QuotaSubject, err error) {
-	err = listPolicies(v, policyHostQuota, "", func(subject string, _ Quota) bool {
-		if key, err := wire.ParsePublicKey(subject); err == nil {
-			hosts = append(hosts, QuotaSubject{Host: key})
-		}
-		return true
-	})
-	errAccounts := listPolicies(v, policyAccountQuota, "", func(subject string, _ Quota) bool {
-		accounts = append(accounts, QuotaSubject{Account: strings.TrimPrefix(subject, accountPrefix)})
-		return true
-	})
-	return hosts, accounts, errors.Join(err, errAccounts)
-}
-
 // Quotas returns the hosts and accounts that have a custom quota, and the nearly full
 // entries of [Relay.FullQueues], fullest first.
 func (r *Relay) Quotas(v store.Reader) ([]QuotaUsage, error) {
@@ -185,81 +163,4 @@ func (r *Relay) Quotas(v store.Reader) ([]QuotaUsage, error) {
 	}
 	sortFullestFirst(list)
 	return list, nil
-}
-
-// Check returns [ErrBadDeed] unless s names one host or one valid account.
-func (s QuotaSubject) Check() error {
-	if s.Host.IsZero() == (s.Account == "") {
-		return fmt.Errorf("%w: specify either a host or an account", ErrBadDeed)
-	}
-	if s.Account != "" {
-		return CheckAccount(s.Account)
-	}
-	return nil
-}
-
-// SetQuota sets the non-zero fields of q for a host or an account, and keeps the others.
-// It applies from the next push and drops nothing that is queued. It returns
-// store.ErrNotFound for a host that is not enrolled, and ErrBadDeed for invalid input.
-func (r *Relay) SetQuota(ctx context.Context, s QuotaSubject, q Quota, d Deed) (u QuotaUsage, changed bool, err error) {
-	if q == (Quota{}) || min(q.Items, q.Bytes) < 0 || q.Items > maxQuotaItems || q.Bytes > maxQuotaBytes {
-		return u, false, fmt.Errorf("%w: a quota requires 1 to %s items, 1 byte to %d GiB, or both",
-			ErrBadDeed, display.Count(maxQuotaItems), maxQuotaBytes/gib)
-	}
-	return r.changeQuota(ctx, "set-quota", s, d, func(c *txn, was QuotaUsage) (Quota, error) {
-		if !was.receivesMail() {
-			return q, fmt.Errorf("%w: %s is not enrolled, or was revoked: see agentmbx relay admin hosts", store.ErrNotFound, was.Name())
-		}
-		if was.Custom != (Quota{}) {
-			return q.withDefaults(was.Custom), nil
-		}
-		hosts, accounts, err := customQuotas(c)
-		if s.Account == "" && len(hosts) >= maxQuotas || s.Account != "" && len(accounts) >= maxQuotas {
-			err = fmt.Errorf("%w: %d %ss already have a quota: unset one, or change the default limits", ErrBadDeed, maxQuotas, was.Kind)
-		}
-		return q, err
-	})
-}
-
-// UnsetQuota returns a host or an account to the default limits.
-func (r *Relay) UnsetQuota(ctx context.Context, s QuotaSubject, d Deed) (u QuotaUsage, changed bool, err error) {
-	return r.changeQuota(ctx, "unset-quota", s, d, func(*txn, QuotaUsage) (Quota, error) { return Quota{}, nil })
-}
-
-// changeQuota replaces the custom quota of s with what next returns.
-func (r *Relay) changeQuota(ctx context.Context, op string, s QuotaSubject, d Deed, next func(*txn, QuotaUsage) (Quota, error)) (u QuotaUsage, changed bool, err error) {
-	if err := s.Check(); err != nil {
-		return u, false, err
-	}
-	err = r.runAdminAction(ctx, op, d, func(c *txn, entry *actionEntry) (_ bool, err error) {
-		if u, err = r.QuotaUsage(c, s); err != nil {
-			return false, err
-		}
-		was := u
-		q, err := next(c, was)
-		if changed = err == nil && q != was.Custom; !changed {
-			return false, err
-		}
-		kind, subject := was.Subject().policyKey()
-		if q == (Quota{}) {
-			err = c.removePolicy(kind, subject)
-		} else {
-			err = c.setPolicy(kind, subject, q)
-		}
-		if err != nil {
-			return false, err
-		}
-		u, err = r.QuotaUsage(c, s)
-		entry.Change = struct {
-			Host    QuotaHost `json:"host,omitzero"`
-			Account string    `json:"account,omitempty"`
-			From    Quota     `json:"from"`
-			To      Quota     `json:"to"`
-		}{u.Host, s.Account, was.Limit, u.Limit}
-		return true, err
-	})
-	if changed && !d.Dry {
-		r.fullQueues.requestScan()
-	}
-	return u, changed, err
 }

@@ -1,10 +1,8 @@
 package relay
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"time"
 
 	"github.com/agentmbx/agentmbx/relay/store"
 	"github.com/agentmbx/agentmbx/relay/store/capability"
@@ -35,13 +33,6 @@ type You struct {
 	HeadSeq      int64
 	AckedThrough int64
 	Ad           *AdInfo // nil if the host has no valid encryption key
-}
-
-// AdInfo describes the encryption keys that a host has published.
-type AdInfo struct {
-	EncPub string // the v2 key, or ""
-	Exp    time.Time
-	V1     string // the v1 key, or ""
 }
 
 // Info describes the relay, and also the caller if caller is not nil.
@@ -81,17 +72,4 @@ func readFeatures(v store.Reader) (Features, error) {
 	rotations, errRotations := capability.Optional[store.RotationReader](v)
 	redelivery, errRedelivery := capability.Optional[store.RedeliveryReader](v)
 	return Features{Rotations: rotations != nil, Redeliver: redelivery != nil}, errors.Join(errRotations, errRedelivery)
-}
-
-func readAdInfo(v store.Reader, e store.Enrolment, now time.Time) (*AdInfo, error) {
-	v1, errV1 := currentEncKey(v, e)
-	ad, parsed, errAd := currentAd(v, e, now)
-	if err := cmp.Or(errV1, errAd); err != nil || ad == nil && v1.EncPub == "" {
-		return nil, err
-	}
-	a := &AdInfo{V1: v1.EncPub}
-	if ad != nil {
-		a.EncPub, a.Exp = parsed.EncPub.String(), parsed.Exp
-	}
-	return a, nil
 }

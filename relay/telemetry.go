@@ -92,9 +92,6 @@ func (r *Relay) TotalActivity(v store.Reader) (Activity, error) {
 	return Activity(total), err
 }
 
-// LongPolls returns the number of pulls that are waiting for mail.
-func (r *Relay) LongPolls() int { return r.polls.waiterCount() }
-
 // Came counts an authenticated request for [EdgeStatus]. cloudflare is true if the
 // request had Cloudflare's client address header.
 func (r *Relay) Came(cloudflare bool) { r.proxy.Add(cloudflare) }
@@ -122,31 +119,4 @@ func (r *Relay) IdleSince(v store.Reader, e store.Enrolment, since time.Time) (b
 		at = at.Add(telemetry.SeenEvery)
 	}
 	return err == nil && at.Before(since) && e.EnrolledAt.Before(since), err
-}
-
-// Rejections returns the totals by sender, target and reason, newest first. They are
-// kept for the dedup horizon after their last rejection. A crash loses those since the
-// last heartbeat. Those of other replicas are included up to their last heartbeat.
-func (r *Relay) Rejections(ctx context.Context) ([]Rejection, error) {
-	return r.findRejections(ctx, func(x telemetry.Rejection) bool { return x.ItemID == "" })
-}
-
-// RejectedItems returns the rejections of the items whose IDs match, newest first. The
-// relay keeps at most about 1,000 for each sender.
-func (r *Relay) RejectedItems(ctx context.Context, match func(itemID string) bool) ([]Rejection, error) {
-	return r.findRejections(ctx, func(x telemetry.Rejection) bool { return x.ItemID != "" && match(x.ItemID) })
-}
-
-func (r *Relay) findRejections(ctx context.Context, match func(telemetry.Rejection) bool) (list []Rejection, err error) {
-	found, err := r.rejections.Find(ctx, match)
-	for _, x := range found {
-		list = append(list, Rejection(x))
-	}
-	return list, err
-}
-
-// pastHorizon matches the rejections that are too old to keep.
-func (r *Relay) pastHorizon(now time.Time) func(telemetry.Rejection) bool {
-	horizon := now.Add(-r.DedupHorizon())
-	return func(x telemetry.Rejection) bool { return x.LastAt.Before(horizon) }
 }

@@ -1,0 +1,90 @@
+package relay
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/agentmbx/agentmbx/relay/store"
+	"github.com/agentmbx/agentmbx/relay/store/storeio"
+)
+
+// actorDatabase is the actor of an epoch rotation that a running replica makes because
+// its database may have lost commits.
+const actorDatabase = "database"
+
+// staleReason returns why a heartbeat requires a new epoch, or "".
+func staleReason(last, now time.Time) string {
+	switch age := now.Sub(last); {
+	case last.IsZero():
+		return "the store has no heartbeat"
+	case age > heartbeatMaxAge:
+		return fmt.Sprintf("the last heartbeat is %s old", age.Round(time.Second))
+	case age < -heartbeatMaxAhead:
+		return fmt.Sprintf("the last heartbeat is %s ahead of the clock", (-age).Round(time.Second))
+	}
+	return ""
+}
+
+// KeepsEpoch reports whether a relay that starts at now keeps the epoch of a store with
+// this last heartbeat.
+func KeepsEpoch(heartbeat, now time.Time) bool { return staleReason(heartbeat, now) == "" }
+
+// RotateEpoch gives the store a new epoch and returns it. Senders then push their
+// unconfirmed mail again, and receivers pull from the start. Call it after restoring a
+// store by any means other than this program's restore.
+func (r *Relay) RotateEpoch(ctx context.Context, actor, reason string) (epoch string, err error) {
+	err = r.update(ctx, func(c *txn) (err error) {
+		epoch, err = c.rotateEpochNow(actor, reason)
+		return err
+	})
+	if err != nil {
+		return "", fmt.Errorf("rotate the epoch: %w", err)
+	}
+	r.heartbeat.Store(r.now().UnixMilli())
+	r.logEpochRotation(epoch, actor, reason)
+	return epoch, nil
+}
+
+// rotateEpochNow is rotateEpoch for a caller that has not checked the clock.
+func (c *txn) rotateEpochNow(actor, reason string) (epoch string, err error) {
+	now, err := c.r.storeTime(c)
+	if err == nil && (c.r.detached || c.r.Shared()) { // otherwise the scheduler detects a jump
+		err = store.AdvanceHeartbeat(c, now)
+	}
+	if err != nil {
+		return "", err
+	}
+	return c.rotateEpoch(now, actor, reason)
+}
+
+// rotateEpoch stores a new epoch with a heartbeat and a log entry.
+func (c *txn) rotateEpoch(now time.Time, actor, reason string) (epoch string, err error) {
+	in, err := c.Info()
+	if err != nil {
+		return "", err
+	}
+	epoch = uuid.NewString()
+	if err := c.SetEpoch(epoch); err != nil {
+		return "", err
+	}
+	if err := c.SetHeartbeat(now); err != nil {
+		return "", err
+	}
+	if c.r.detached || actor == actorDatabase && c.r.heartbeat.Load() != 0 { // in other cases, the start has checked the store
+		if err := SetAwaitingMerge(c, "its epoch was rotated by "+actor); err != nil {
+			return "", err
+		}
+	}
+	entry := map[string]string{"from": in.Epoch, "to": epoch, "actor": actor, "reason": reason}
+	if err := storeio.AppendLog(c, now, "rotate-epoch", entry); err != nil {
+		return "", err
+	}
+	return epoch, c.emitEffect(Effect{Kind: EpochRotated, At: now, Epoch: epoch, Actor: actor, Reason: reason})
+}
+
+func (r *Relay) logEpochRotation(epoch, actor, reason string) {
+	r.log.Warn("epoch rotated", "epoch", epoch, "actor", actor, "reason", reason)
+}
