@@ -72,12 +72,12 @@ type StoreFacts struct {
 	Exists    bool
 	ExistsErr error // why that is unknown
 	CutOff    bool
-	Closed    []Closed // files that the relay's user cannot open
-	Fault     error    // why this version cannot open the store
+	Closed    []InaccessibleFile // files that the relay's user cannot open
+	Fault     error              // why this version cannot open the store
 
 	Backups       bool  // the backup folder is in the volume
 	BackupsErr    error // why that is unknown
-	BackupsClosed []Closed
+	BackupsClosed []InaccessibleFile
 }
 
 // isUnreadable reports whether the store's folder is inaccessible, so that its contents are

@@ -144,11 +144,11 @@ var checkCases = []struct {
 		f.Store.Folder = railway.Folder{Path: "/data/store", Real: "/data/store", Mode: "drwx------", Uid: 10001, Write: syscall.EACCES}
 	}},
 	{"store's file of another", func(f *railway.Facts) {
-		f.Store.Closed, f.Lock = []railway.Closed{{Path: "/data/relay.db", Mode: "-rw-------", Uid: 10001}}, railway.LockFacts{Err: denied("/data/relay.lock")}
+		f.Store.Closed, f.Lock = []railway.InaccessibleFile{{Path: "/data/relay.db", Mode: "-rw-------", Uid: 10001}}, railway.LockFacts{Err: denied("/data/relay.lock")}
 	}},
 	{"store's file of root, who asks", func(f *railway.Facts) {
 		f.Volume.Uid, f.Store.Folder.Uid = 0, 0
-		f.Store.Closed = []railway.Closed{{Path: "/data/relay.key", Mode: "-rw-------", Uid: 10001}}
+		f.Store.Closed = []railway.InaccessibleFile{{Path: "/data/relay.key", Mode: "-rw-------", Uid: 10001}}
 	}},
 	{"first start, let", withoutStore(func(f *railway.Facts) { f.Settings.Init = true })},
 	{"first start, not let", withoutStore(func(*railway.Facts) {})},
@@ -179,7 +179,7 @@ var checkCases = []struct {
 	{"key to be made", withoutStore(func(f *railway.Facts) { f.Key, f.Settings.Init = railway.KeyFacts{}, true })},
 	{"backups off the volume", func(f *railway.Facts) { f.Settings.BackupDir, f.Store.Backups = "/tmp/backups", false }},
 	{"backups of another", func(f *railway.Facts) {
-		f.Store.BackupsClosed = []railway.Closed{{Path: "/data/backups", Mode: "drwx------", Uid: 10001}}
+		f.Store.BackupsClosed = []railway.InaccessibleFile{{Path: "/data/backups", Mode: "drwx------", Uid: 10001}}
 	}},
 	{"backups behind a link to nowhere", func(f *railway.Facts) { f.Store.BackupsErr = errors.New("lstat /gone: no such file or directory") }},
 	{"no backup yet", func(f *railway.Facts) { f.Backup.Last = time.Time{} }},

@@ -45,9 +45,9 @@ func CheckURL(url string) error {
 	return err
 }
 
-// Take returns a snapshot of the relay at url. It limits the response's size and does
+// TakeSnapshot returns a snapshot of the relay at url. It limits the response's size and does
 // not follow redirects.
-func Take(ctx context.Context, url string, now time.Time) (Snapshot, error) {
+func TakeSnapshot(ctx context.Context, url string, now time.Time) (Snapshot, error) {
 	base, err := relayclient.ParseURL(url)
 	if err != nil {
 		return Snapshot{}, err
@@ -96,10 +96,10 @@ type Verdict string
 
 // The verdicts. Only Restored means success.
 const (
-	Restored  Verdict = "restored"   // the same key with a new epoch
-	SameEpoch Verdict = "same epoch" // nothing was restored, at least not by agentmbx
-	OtherKey  Verdict = "other key"  // a different relay, which every host will reject
-	NoAnswer  Verdict = "no answer"
+	Restored   Verdict = "restored"   // the same key with a new epoch
+	SameEpoch  Verdict = "same epoch" // nothing was restored, at least not by agentmbx
+	OtherKey   Verdict = "other key"  // a different relay, which every host will reject
+	NoResponse Verdict = "no answer"
 )
 
 // Comparison is the result of [Compare].
@@ -137,7 +137,7 @@ func Compare(ctx context.Context, before Snapshot, wait time.Duration, fetch fun
 	defer end.Stop()
 	again := time.NewTicker(pollInterval)
 	defer again.Stop()
-	c := Comparison{Verdict: NoAnswer, Before: before}
+	c := Comparison{Verdict: NoResponse, Before: before}
 	value := ""
 	for left := max(wait, minFirstTimeout); ; left = wait - time.Since(began) {
 		if wait == 0 {

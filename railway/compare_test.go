@@ -53,7 +53,7 @@ func TestCompare(t *testing.T) {
 		{"nothing was restored", []reply{same}, 5 * time.Second, railway.SameEpoch, 5 * time.Second, 3, "the epoch is still epoch-1"},
 		{"asked once", []reply{same, new}, 0, railway.SameEpoch, 0, 1, "nothing was restored"},
 		{"another key ends it at once", []reply{away, gone, new}, time.Hour, railway.OtherKey, 2 * time.Second, 2, "the relay key changed to " + other.Fingerprint},
-		{"never there", []reply{away}, 3 * time.Second, railway.NoAnswer, 3 * time.Second, 2, "no response: connection refused"},
+		{"never there", []reply{away}, 3 * time.Second, railway.NoResponse, 3 * time.Second, 2, "no response: connection refused"},
 		{"there, then gone", []reply{same, away}, 3 * time.Second, railway.SameEpoch, 3 * time.Second, 2, "the last attempt failed: connection refused"},
 	}
 	for _, tt := range tests {
@@ -108,11 +108,11 @@ func TestCompareHanging(t *testing.T) {
 		answers    int // number of responses before the relay hangs
 		want       railway.Verdict
 	}{
-		{"at once", time.Minute, time.Minute, 0, railway.NoAnswer},
+		{"at once", time.Minute, time.Minute, 0, railway.NoResponse},
 		{"later", time.Minute, time.Minute, 5, railway.SameEpoch},
-		{"a moment", time.Second, time.Second, 0, railway.NoAnswer},
-		{"less than anybody needs to answer", time.Millisecond, time.Second, 0, railway.NoAnswer},
-		{"asked once", 0, 10 * time.Second, 0, railway.NoAnswer},
+		{"a moment", time.Second, time.Second, 0, railway.NoResponse},
+		{"less than anybody needs to answer", time.Millisecond, time.Second, 0, railway.NoResponse},
+		{"asked once", 0, 10 * time.Second, 0, railway.NoResponse},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -185,7 +185,7 @@ func TestParseSnapshot(t *testing.T) {
 	}
 }
 
-// Take rejects invalid responses and does not follow redirects.
+// TakeSnapshot rejects invalid responses and does not follow redirects.
 func TestTake(t *testing.T) {
 	want := snapshotOf(t, "epoch-1")
 	info := fmt.Sprintf(`{"v":2,"relay_pubkey":%q,"epoch":"epoch-1","version":"0.6.0","limits":{}}`, want.RelayKey)
@@ -208,7 +208,7 @@ func TestTake(t *testing.T) {
 	}
 	for name, h := range replies {
 		srv := httptest.NewServer(h)
-		if s, err := railway.Take(t.Context(), srv.URL, checkTime); err == nil {
+		if s, err := railway.TakeSnapshot(t.Context(), srv.URL, checkTime); err == nil {
 			t.Errorf("%s: got %+v; want an error", name, s)
 		}
 		srv.Close()
@@ -216,7 +216,7 @@ func TestTake(t *testing.T) {
 	if asked > 0 {
 		t.Error("a redirect was followed")
 	}
-	got, err := railway.Take(t.Context(), elsewhere.URL+"/", checkTime)
+	got, err := railway.TakeSnapshot(t.Context(), elsewhere.URL+"/", checkTime)
 	want.URL = elsewhere.URL
 	if err != nil || got != want {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)

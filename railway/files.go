@@ -15,18 +15,18 @@ type File struct {
 	Write bool
 }
 
-// Closed is a file that the relay's user cannot open because another user owns it.
-type Closed struct {
+// InaccessibleFile is a file that the relay's user cannot open because another user owns it.
+type InaccessibleFile struct {
 	Path  string
 	Mode  string // as ls shows it
 	Owner int64  // the owner's uid
 	Uid   int    // the user that needs to open it
 }
 
-// LookAtFiles returns the files that uid cannot open because another user owns them. It
+// FindInaccessibleFiles returns the files that uid cannot open because another user owns them. It
 // skips missing files. It also skips those that uid owns, because a relay corrects their
 // modes.
-func LookAtFiles(uid int, files []File) (list []Closed) {
+func FindInaccessibleFiles(uid int, files []File) (list []InaccessibleFile) {
 	for _, f := range files {
 		st, err := os.Stat(f.Path)
 		if err != nil {
@@ -34,7 +34,7 @@ func LookAtFiles(uid int, files []File) (list []Closed) {
 		}
 		sys, ok := st.Sys().(*syscall.Stat_t)
 		if ok && int(sys.Uid) != uid && !canOpen(uid, f, st.Mode()) {
-			list = append(list, Closed{f.Path, st.Mode().String(), int64(sys.Uid), uid})
+			list = append(list, InaccessibleFile{f.Path, st.Mode().String(), int64(sys.Uid), uid})
 		}
 	}
 	return list
@@ -54,7 +54,7 @@ func canOpen(uid int, f File, mode fs.FileMode) bool {
 }
 
 // toRefusal returns a refusal that names the file's owner and the fix.
-func (c Closed) toRefusal() *Refusal {
+func (c InaccessibleFile) toRefusal() *Refusal {
 	return newRefusal(ownershipFix(c.Uid, filepath.Dir(c.Path)),
 		"%s cannot be opened: owner uid %d, mode %s, running as uid %d", c.Path, c.Owner, c.Mode, c.Uid)
 }

@@ -33,7 +33,7 @@ func TestLookAtFiles(t *testing.T) {
 			if err := os.Chmod(path, tt.mode); err != nil { // override the umask
 				t.Fatal(err)
 			}
-			list := railway.LookAtFiles(tt.uid, []railway.File{{Path: path + "-none", Write: true}, {Path: path, Write: tt.write}})
+			list := railway.FindInaccessibleFiles(tt.uid, []railway.File{{Path: path + "-none", Write: true}, {Path: path, Write: tt.write}})
 			if (len(list) == 1) != tt.closed || tt.closed && (list[0].Path != path || int(list[0].Owner) != me || list[0].Uid != tt.uid) {
 				t.Errorf("got %+v; want it closed: %v", list, tt.closed)
 			}

@@ -29,28 +29,28 @@ type Start struct {
 	Files    []File
 }
 
-// Refuse returns a *Refusal if the start could lose data, and nil otherwise. It
+// CheckStart returns a *Refusal if the start could lose data, and nil otherwise. It
 // creates nothing.
 //
 // It refuses a store outside the volume even with s.Init. MBX_RELAY_INIT may stay set
 // for years, and detaching the volume would then yield an empty store on every deploy.
-func (p Platform) Refuse(s Start) error {
+func (p Platform) CheckStart(s Start) error {
 	if r := p.refuseVolume(s.StoreDir); r != nil {
 		return r
 	}
-	volume := LookAt(p.Volume)
+	volume := InspectFolder(p.Volume)
 	if r := volume.refuseUnusable(p.describeVolume()); r != nil {
 		return r
 	}
 	inside, err := Inside(s.StoreDir, p.Volume)
-	folder := LookAt(Nearest(s.StoreDir))
+	folder := InspectFolder(NearestExisting(s.StoreDir))
 	if r := p.refuseDir(s.StoreDir, inside, err, folder, volume); r != nil {
 		return r
 	}
 	if r := s.refuseEmpty(folder); r != nil {
 		return r
 	}
-	if list := LookAtFiles(folder.Uid, s.Files); len(list) > 0 {
+	if list := FindInaccessibleFiles(folder.Uid, s.Files); len(list) > 0 {
 		return list[0].toRefusal()
 	}
 	return nil
@@ -129,8 +129,8 @@ func withoutPath(err error) error {
 	return err
 }
 
-// Nearest returns path if it exists, and otherwise its nearest existing parent.
-func Nearest(path string) string {
+// NearestExisting returns path if it exists, and otherwise its nearest existing parent.
+func NearestExisting(path string) string {
 	for p := path; ; p = filepath.Dir(p) {
 		if _, err := os.Lstat(p); err == nil || p == filepath.Dir(p) {
 			return p

@@ -132,7 +132,7 @@ func TestRefuse(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			p, dir := volumeOf(t)
-			err := p.Refuse(tt.make(t, &p, dir))
+			err := p.CheckStart(tt.make(t, &p, dir))
 			want := strings.ReplaceAll(tt.want, "$DIR", dir)
 			if (err == nil) != (want == "") || err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n")) {
 				t.Errorf("got %v; want %q", err, want)
@@ -153,7 +153,7 @@ func TestRefuseNotWritable(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = os.Chmod(dir, 0o700) })
-		err := p.Refuse(railway.Start{StoreDir: dir, Init: true})
+		err := p.CheckStart(railway.Start{StoreDir: dir, Init: true})
 		if err == nil || !strings.Contains(err.Error(), "mode dr-x------") || !strings.Contains(err.Error(), "RAILWAY_RUN_UID=0") {
 			t.Errorf("got %v; want owner, mode and what to set", err)
 		}
@@ -164,14 +164,14 @@ func TestRefuseNotWritable(t *testing.T) {
 		t.Skipf("needs the right to mount: %v", err)
 	}
 	t.Cleanup(func() { _ = syscall.Unmount(dir, 0) })
-	if !railway.LookAt(dir).Mount {
+	if !railway.InspectFolder(dir).Mount {
 		t.Error("got a folder; want it to be a mount")
 	}
-	err := p.Refuse(railway.Start{StoreDir: dir, Exists: true})
+	err := p.CheckStart(railway.Start{StoreDir: dir, Exists: true})
 	if err == nil || !strings.Contains(err.Error(), "is mounted read-only") {
 		t.Errorf("got %v; want that it is read-only", err)
 	}
-	if railway.LookAt(filepath.Dir(dir)).Mount {
+	if railway.InspectFolder(filepath.Dir(dir)).Mount {
 		t.Error("got a mount; want a folder")
 	}
 }

@@ -40,8 +40,8 @@ type Folder struct {
 // maxNames limits the length of Folder.Holds.
 const maxNames = 8
 
-// LookAt describes the folder at path. It neither opens nor creates files in it.
-func LookAt(path string) Folder {
+// InspectFolder describes the folder at path. It neither opens nor creates files in it.
+func InspectFolder(path string) Folder {
 	f := Folder{Path: path, Owner: -1, Uid: os.Geteuid()}
 	st, err := os.Stat(path)
 	if err == nil && !st.IsDir() {

@@ -163,7 +163,7 @@ func TestJourneyUnconfirmedAlert(t *testing.T) {
 		}
 	}))
 	t.Cleanup(hook.Close)
-	var dispatcher *delivery.Courier
+	var dispatcher *delivery.Dispatcher
 	r := newRealRelay(t, func(o *admin.Options) {
 		set, err := delivery.ParseSettings(fmt.Appendf(nil, `{"channels":{"ops":{"type":"webhook","url":%q}}}`, hook.URL), delivery.ChannelOptions{})
 		if err != nil {

@@ -144,7 +144,7 @@ func TestJourneyPoisonedEvent(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		e, err := embedded.About(in.RelayKey, evidence.RelayBackup, clock, map[string]any{"bytes": 7})
+		e, err := embedded.NewRelayEvent(in.RelayKey, evidence.RelayBackup, clock, map[string]any{"bytes": 7})
 		if err != nil {
 			return err
 		}

@@ -59,7 +59,7 @@ var (
 func (g *authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	at, token := addressKey(r.RemoteAddr), bearerToken(r.Header["Authorization"])
 	switch {
-	case g.failures.Spent(at, g.now()):
+	case g.failures.Exhausted(at, g.now()):
 		w.Header().Set("Retry-After", "60")
 		g.refuseRequest(w, at, lockedOut)
 		return

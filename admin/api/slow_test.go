@@ -120,7 +120,7 @@ func TestSlowUnauthenticatedClients(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					now := time.Now()
 					g := newAuthenticator(&fake{}, &now)
-					for kind.spent && !g.failures.Spent("pipe", now) {
+					for kind.spent && !g.failures.Exhausted("pipe", now) {
 						g.failures.Allow("pipe", now)
 					}
 					c := pipesTo(t, g)()

@@ -131,7 +131,7 @@ func (d *Door) Listen() (net.Listener, error) {
 		return nil, err
 	}
 	d.failures = ratelimit.New(maxFailures, maxAddresses)
-	blocked := func(at string) bool { return d.failures.Spent(at, d.now()) }
+	blocked := func(at string) bool { return d.failures.Exhausted(at, d.now()) }
 	var bounded net.Listener = newConnLimiter(l, maxConns, maxAnonymousConns, blocked)
 	if c != nil {
 		bounded = tls.NewListener(bounded, c.Config())

@@ -63,7 +63,7 @@ func BenchmarkPush(b *testing.B) {
 // BenchmarkCount measures recording one request and one commit.
 func BenchmarkCount(b *testing.B) {
 	r := newRig(b)
-	a := server.Answer{Method: "POST", Route: "/v2/relay/items", Status: 200, Took: 3 * time.Millisecond}
+	a := server.CompletedRequest{Method: "POST", Route: "/v2/relay/items", Status: 200, Took: 3 * time.Millisecond}
 	for b.Loop() {
 		r.metrics.Answered(a)
 		r.metrics.Committed(1, 3*time.Millisecond, 2*time.Millisecond, false)

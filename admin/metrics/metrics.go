@@ -150,7 +150,7 @@ func (m *Metrics) Attach(s Source, counts func() relay.Counts) {
 func (m *Metrics) SetRetention(d time.Duration) { m.retention.Store(int64(d)) }
 
 // Answered records a completed request. Use it as server.Options.Answered.
-func (m *Metrics) Answered(a server.Answer) {
+func (m *Metrics) Answered(a server.CompletedRequest) {
 	m.requests.WithLabelValues(a.Method, a.Route, strconv.Itoa(a.Status)).Inc()
 	if a.Status >= 400 && !a.Gone {
 		m.refusals.WithLabelValues(m.codes.labelFor(a.Code)).Inc()

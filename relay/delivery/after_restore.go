@@ -15,14 +15,14 @@ import (
 // copiedState names the state row that records when the store was reported to be a copy.
 const copiedState = "copied"
 
-// Copied records the operator's statement that the store was replaced by an older copy. Its
+// MarkStoreReplaced records the operator's statement that the store was replaced by an older copy. Its
 // pending alerts may already have been sent, so the next pass marks them for review before
 // it sends anything.
-func Copied(tx store.Tx, at time.Time) error {
+func MarkStoreReplaced(tx store.Tx, at time.Time) error {
 	return storeio.SetStateJSON(tx, copiedState, at.Truncate(time.Millisecond)) // alert times have this precision
 }
 
-// copiedAt returns the time that Copied recorded, or store.ErrNotFound.
+// copiedAt returns the time that MarkStoreReplaced recorded, or store.ErrNotFound.
 func copiedAt(r store.Reader) (at time.Time, err error) {
 	b, err := r.State(copiedState)
 	if err == nil {
@@ -31,8 +31,8 @@ func copiedAt(r store.Reader) (at time.Time, err error) {
 	return at, err
 }
 
-// reviewAfterCopy marks pending deliveries for review if Copied was called.
-func (c *Courier) reviewAfterCopy(ctx context.Context) error {
+// reviewAfterCopy marks pending deliveries for review if MarkStoreReplaced was called.
+func (c *Dispatcher) reviewAfterCopy(ctx context.Context) error {
 	for {
 		at, err := storeio.View(ctx, c.options.Store, copiedAt)
 		if errors.Is(err, store.ErrNotFound) {
@@ -54,8 +54,8 @@ func (c *Courier) reviewAfterCopy(ctx context.Context) error {
 // reviewCopiedPage does one transaction's work for reviewAfterCopy. It first routes the
 // alerts from before at. It then marks the deliveries that were due by at for review, and
 // returns their number. Later deliveries cannot have been sent. When none remain, it clears
-// the record that Copied made.
-func (c *Courier) reviewCopiedPage(tx store.Tx, at time.Time) (n int, err error) {
+// the record that MarkStoreReplaced made.
+func (c *Dispatcher) reviewCopiedPage(tx store.Tx, at time.Time) (n int, err error) {
 	alerts, err := tx.Alerts(alertPageSize)
 	if err != nil {
 		return 0, err

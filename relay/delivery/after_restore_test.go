@@ -37,7 +37,7 @@ func TestRestoredCopySendsNothingTwice(t *testing.T) {
 	must(t, o.real.Close())
 	must(t, os.WriteFile(file, copied, 0o600))
 	o.open()
-	o.update(func(tx store.Tx) error { return delivery.Copied(tx, o.now()) })
+	o.update(func(tx store.Tx) error { return delivery.MarkStoreReplaced(tx, o.now()) })
 	o.alert("epoch-rotated", "", "new")
 	o.clock.Add(time.Hour.Milliseconds()) // the relay starts later
 	o.start()

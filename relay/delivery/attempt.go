@@ -24,7 +24,7 @@ import (
 // attemptDelivery makes one attempt and returns the delivery's new state and the reason it
 // did not arrive. The state is "" if no attempt was made, because the delivery changed
 // concurrently or must wait for a quiet period to end. err reports a store failure.
-func (c *Courier) attemptDelivery(ctx context.Context, timeUp func() bool, ch Channel, d store.Delivery) (state string, sendErr, err error) {
+func (c *Dispatcher) attemptDelivery(ctx context.Context, timeUp func() bool, ch Channel, d store.Delivery) (state string, sendErr, err error) {
 	now := c.now()
 	if at := c.settings.Load().afterQuiet(d, now); at.After(now) {
 		updated := d
@@ -65,7 +65,7 @@ func (c *Courier) attemptDelivery(ctx context.Context, timeUp func() bool, ch Ch
 }
 
 // splitMessage returns the parts of a message, and updates d so that d.Confirmed refers to them.
-func (c *Courier) splitMessage(ch Channel, m Message, d *store.Delivery) (parts []string, sendErr error) {
+func (c *Dispatcher) splitMessage(ch Channel, m Message, d *store.Delivery) (parts []string, sendErr error) {
 	defer c.recoverPanic(ch, Fatal, &sendErr)
 	if n, ok := ch.(ntfyChannel); ok {
 		parts = n.resumeParts(m, d)
@@ -92,7 +92,7 @@ func setMark(d *store.Delivery, mark string) {
 // sendParts sends the unconfirmed parts and records each confirmation in sent. sendErr is
 // the worst send error. err reports a store failure, in which case the last confirmation
 // exists only in sent and no further part was started.
-func (c *Courier) sendParts(ctx context.Context, timeUp func() bool, ch Channel, m Message, parts []string, sent *store.Delivery) (sendErr, err error) {
+func (c *Dispatcher) sendParts(ctx context.Context, timeUp func() bool, ch Channel, m Message, parts []string, sent *store.Delivery) (sendErr, err error) {
 	left := len(parts) - confirmedParts(*sent)
 	for i, text := range parts {
 		if sent.Confirmed>>i&1 == 1 {
@@ -132,17 +132,17 @@ const (
 	shutdownGrace = 5 * time.Second
 )
 
-func (c *Courier) sendPart(ctx context.Context, ch Channel, m Message, part int, text string) (sendErr error) {
+func (c *Dispatcher) sendPart(ctx context.Context, ch Channel, m Message, part int, text string) (sendErr error) {
 	sending, cancel := context.WithTimeout(context.WithoutCancel(ctx), sendTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(shutdownGrace, cancel) })()
-	defer c.recoverPanic(ch, Doubtful, &sendErr)
+	defer c.recoverPanic(ch, MaybeSent, &sendErr)
 	return ch.Send(sending, m, part, text)
 }
 
 // recoverPanic turns a channel's panic into a send error, so that an alert cannot crash the
 // relay. It omits the panic value, which may contain secrets.
-func (c *Courier) recoverPanic(ch Channel, as Class, sendErr *error) {
+func (c *Dispatcher) recoverPanic(ch Channel, as Class, sendErr *error) {
 	if recover() != nil {
 		c.log.Error("alert channel panicked", "channel", ch.Name(), "stack", string(debug.Stack()))
 		*sendErr = &SendError{Class: as, Err: errors.New("internal error: see the relay's log")}
@@ -150,16 +150,16 @@ func (c *Courier) recoverPanic(ch Channel, as Class, sendErr *error) {
 }
 
 // isConfirmed reports whether a part reached at least some of its recipients.
-func isConfirmed(sendErr error) bool { return sendErr == nil || ClassOf(sendErr) == Partly }
+func isConfirmed(sendErr error) bool { return sendErr == nil || ClassOf(sendErr) == PartlySent }
 
-// worseError returns the more severe error, in the order Doubtful, Fatal, NotSent, Partly.
+// worseError returns the more severe error, in the order MaybeSent, Fatal, NotSent, PartlySent.
 // Of two NotSent errors, it returns the one with the longer RetryAfter.
 func worseError(a, b error) error {
 	rank := func(err error) int {
 		if err == nil {
 			return 0
 		}
-		return map[Class]int{Partly: 1, NotSent: 2, Fatal: 3, Doubtful: 4}[ClassOf(err)]
+		return map[Class]int{PartlySent: 1, NotSent: 2, Fatal: 3, MaybeSent: 4}[ClassOf(err)]
 	}
 	if ra, rb := rank(a), rank(b); rb > ra || rb == ra && retryAfterOf(b) > retryAfterOf(a) {
 		return b
@@ -169,12 +169,12 @@ func worseError(a, b error) error {
 
 // applyResult returns d in the state that follows an attempt that ended with sendErr. First
 // attempts, retries and crash recovery all use it.
-func (c *Courier) applyResult(d store.Delivery, sendErr error, now time.Time) store.Delivery {
+func (c *Dispatcher) applyResult(d store.Delivery, sendErr error, now time.Time) store.Delivery {
 	d.NextAt, d.EndedAt, d.Error = time.Time{}, now, safeErrorText(sendErr)
 	switch class := ClassOf(sendErr); {
 	case isConfirmed(sendErr):
 		d.State = store.DeliveryDelivered
-	case class == Doubtful:
+	case class == MaybeSent:
 		d.State = store.DeliveryReview
 	case class == Fatal || shouldGiveUp(d, now):
 		d.State = store.DeliveryFailed
@@ -215,12 +215,12 @@ func safeErrorText(sendErr error) string {
 		return ""
 	}
 	if e, ok := errors.AsType[*SendError](sendErr); ok {
-		return wire.Cut(e.Error(), 500)
+		return wire.TruncateUTF16(e.Error(), 500)
 	}
 	return "the channel did not report whether the alert arrived"
 }
 
-func (c *Courier) logAttempt(d store.Delivery, sendErr error) {
+func (c *Dispatcher) logAttempt(d store.Delivery, sendErr error) {
 	details := []any{"id", d.ID, "kind", d.Kind, "channel", d.Channel, "to", d.To, "attempts", d.Attempts}
 	if sendErr == nil {
 		c.log.Info("alert delivered", details...)

@@ -48,8 +48,8 @@ const MaxParts = 20
 type Class int
 
 const (
-	// Doubtful means that the part may have arrived. It is not sent again unless the operator asks.
-	Doubtful Class = iota
+	// MaybeSent means that the part may have arrived. It is not sent again unless the operator asks.
+	MaybeSent Class = iota
 
 	// NotSent means that the part did not arrive, so a retry cannot duplicate it.
 	NotSent
@@ -57,8 +57,8 @@ const (
 	// Fatal means that the service rejected the part permanently.
 	Fatal
 
-	// Partly means that the part was confirmed for only some recipients.
-	Partly
+	// PartlySent means that the part was confirmed for only some recipients.
+	PartlySent
 )
 
 func (c Class) String() string {
@@ -67,7 +67,7 @@ func (c Class) String() string {
 		return "not sent"
 	case Fatal:
 		return "fatal"
-	case Partly:
+	case PartlySent:
 		return "partly"
 	}
 	return "doubtful"
@@ -85,13 +85,13 @@ func (e *SendError) Error() string { return e.Err.Error() }
 func (e *SendError) Unwrap() error { return e.Err }
 
 func notSent(text string) *SendError  { return &SendError{Class: NotSent, Err: errors.New(text)} }
-func doubtful(text string) *SendError { return &SendError{Class: Doubtful, Err: errors.New(text)} }
+func doubtful(text string) *SendError { return &SendError{Class: MaybeSent, Err: errors.New(text)} }
 func fatal(text string) *SendError    { return &SendError{Class: Fatal, Err: errors.New(text)} }
 
-// ClassOf returns the class of an error from Send. An error that is not a *SendError is Doubtful.
+// ClassOf returns the class of an error from Send. An error that is not a *SendError is MaybeSent.
 func ClassOf(err error) Class {
 	if e, ok := errors.AsType[*SendError](err); ok {
 		return e.Class
 	}
-	return Doubtful
+	return MaybeSent
 }

@@ -19,7 +19,7 @@ const (
 	updatePageSize = 500
 )
 
-func (c *Courier) cleanupDue() bool {
+func (c *Dispatcher) cleanupDue() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.cleanedWith != c.settings.Load() || c.options.Now().Sub(c.cleanedAt).Abs() >= cleanupInterval
@@ -27,7 +27,7 @@ func (c *Courier) cleanupDue() bool {
 
 // cleanUp runs at start-up, after a reload and hourly. It prunes old finished deliveries
 // and applies revisePending to all pending ones.
-func (c *Courier) cleanUp(ctx context.Context, timeUp func() bool) error {
+func (c *Dispatcher) cleanUp(ctx context.Context, timeUp func() bool) error {
 	if !c.cleanupDue() {
 		return nil
 	}
@@ -60,7 +60,7 @@ func (c *Courier) cleanUp(ctx context.Context, timeUp func() bool) error {
 }
 
 // revisePendingPage revises up to updatePageSize deliveries and returns their number.
-func (c *Courier) revisePendingPage(ctx context.Context, now time.Time) (int, error) {
+func (c *Dispatcher) revisePendingPage(ctx context.Context, now time.Time) (int, error) {
 	var changes []transition
 	err := c.options.Store.View(ctx, func(r store.Reader) error {
 		return r.Deliveries(store.DeliveryPending, nil, func(d store.Delivery) bool {
@@ -102,7 +102,7 @@ func (c *Courier) revisePendingPage(ctx context.Context, now time.Time) (int, er
 // revisePending returns the new form of a pending delivery, and whether it changed. The
 // delivery fails if its channel was removed or has been down for a day, and is discarded if
 // no rule matches it any more. It is rescheduled if it is due later than any rule allows.
-func (c *Courier) revisePending(d store.Delivery, now time.Time) (store.Delivery, bool) {
+func (c *Dispatcher) revisePending(d store.Delivery, now time.Time) (store.Delivery, bool) {
 	s := c.settings.Load()
 	rule, wanted := s.ruleFor(d.Kind, d.Channel)
 	why := ""

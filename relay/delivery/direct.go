@@ -30,7 +30,7 @@ const maxDirectBackoff = time.Minute
 //
 // The alert has no delivery, so only the log shows its outcome, and only this process
 // remembers it. An alert that may have arrived is not sent again.
-func (c *Courier) SendDirect(ctx context.Context, a store.Alert) (done bool) {
+func (c *Dispatcher) SendDirect(ctx context.Context, a store.Alert) (done bool) {
 	var group sync.WaitGroup
 	var waiting atomic.Bool
 	s := c.settings.Load()
@@ -47,7 +47,7 @@ func (c *Courier) SendDirect(ctx context.Context, a store.Alert) (done bool) {
 	return !waiting.Load()
 }
 
-func (c *Courier) sendDirectTo(ctx context.Context, ch Channel, rule Rule, a store.Alert) (done bool) {
+func (c *Dispatcher) sendDirectTo(ctx context.Context, ch Channel, rule Rule, a store.Alert) (done bool) {
 	key, now := directKey{ch.Name(), a.Kind, a.Subject}, c.now()
 	c.mu.Lock()
 	last := c.direct[key]

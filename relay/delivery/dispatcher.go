@@ -18,7 +18,7 @@ import (
 // ErrNoChannel is returned for a channel name that is not in the settings.
 var ErrNoChannel = errors.New("no such channel: see alerts.channels in the settings")
 
-// Options configures a Courier.
+// Options configures a Dispatcher.
 type Options struct {
 	Store    store.Store
 	Settings Settings
@@ -27,13 +27,13 @@ type Options struct {
 	Now      func() time.Time // nil means time.Now
 }
 
-// Courier routes alerts to channels and sends them. It is safe for concurrent use.
+// Dispatcher routes alerts to channels and sends them. It is safe for concurrent use.
 //
 // A wrong clock has limited effects. If it is set back, pending deliveries wait longer, at
 // most until the hourly cleanup reschedules them. If it jumps ahead, they are sent early,
 // and finished deliveries are pruned early. In neither case is anything sent twice, or
 // given up without an hour's worth of attempts.
-type Courier struct {
+type Dispatcher struct {
 	options  Options
 	log      *slog.Logger
 	settings atomic.Pointer[Settings] // the current settings; options has only the initial ones
@@ -49,13 +49,13 @@ type Courier struct {
 	needsRecovery bool                     // Recover failed and must run again
 }
 
-// New returns a Courier. It does not read the store or send anything.
-func New(o Options) *Courier {
+// New returns a Dispatcher. It does not read the store or send anything.
+func New(o Options) *Dispatcher {
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	c := &Courier{options: o, log: o.Log, passLock: make(chan struct{}, 1), health: map[string]channelHealth{}, direct: map[directKey]directSend{}}
+	c := &Dispatcher{options: o, log: o.Log, passLock: make(chan struct{}, 1), health: map[string]channelHealth{}, direct: map[directKey]directSend{}}
 	c.settings.Store(&o.Settings)
 	c.shared = capability.Open(o.Store).Shared != nil
 	return c
@@ -64,7 +64,7 @@ func New(o Options) *Courier {
 // SetSettings replaces the channels and rules. An attempt in progress finishes on its
 // old channel. Pending deliveries go to the new channel of the same name; if there is
 // none, the next pass marks them failed, and the operator can resend them.
-func (c *Courier) SetSettings(s Settings) {
+func (c *Dispatcher) SetSettings(s Settings) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	old := c.settings.Swap(&s)
@@ -80,11 +80,11 @@ func (c *Courier) SetSettings(s Settings) {
 }
 
 // now returns the current time at the store's precision.
-func (c *Courier) now() time.Time { return c.options.Now().UTC().Truncate(time.Millisecond) }
+func (c *Dispatcher) now() time.Time { return c.options.Now().UTC().Truncate(time.Millisecond) }
 
 // Due reports whether a pass would have work to do at the given time. It does not wait for
 // a running pass.
-func (c *Courier) Due(r store.Reader, at time.Time) (bool, error) {
+func (c *Dispatcher) Due(r store.Reader, at time.Time) (bool, error) {
 	if c.hasUnsaved() || c.cleanupDue() {
 		return true, nil
 	}
@@ -107,12 +107,12 @@ func (c *Courier) Due(r store.Reader, at time.Time) (bool, error) {
 
 // Test queues a test alert for a channel, ignoring the rules. The next pass sends it like
 // any other delivery. Test returns ErrNoChannel for an unknown channel.
-func (c *Courier) Test(ctx context.Context, channel, actor string) (d store.Delivery, err error) {
+func (c *Dispatcher) Test(ctx context.Context, channel, actor string) (d store.Delivery, err error) {
 	return storeio.Update(ctx, c.options.Store, func(tx store.Tx) (store.Delivery, error) { return c.AddTest(tx, channel, actor) })
 }
 
 // AddTest is like Test, but uses the caller's transaction.
-func (c *Courier) AddTest(tx store.Tx, channel, actor string) (store.Delivery, error) {
+func (c *Dispatcher) AddTest(tx store.Tx, channel, actor string) (store.Delivery, error) {
 	ch, err := c.lookUpChannel(channel)
 	if err != nil {
 		return store.Delivery{}, err
@@ -127,12 +127,12 @@ func (c *Courier) AddTest(tx store.Tx, channel, actor string) (store.Delivery, e
 }
 
 // Knows returns ErrNoChannel if the channel is not in the settings.
-func (c *Courier) Knows(channel string) error {
+func (c *Dispatcher) Knows(channel string) error {
 	_, err := c.lookUpChannel(channel)
 	return err
 }
 
-func (c *Courier) lookUpChannel(name string) (Channel, error) {
+func (c *Dispatcher) lookUpChannel(name string) (Channel, error) {
 	if ch := c.settings.Load().findChannel(name); ch != nil {
 		return ch, nil
 	}

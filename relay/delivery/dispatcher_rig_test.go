@@ -22,16 +22,16 @@ import (
 
 // These tests use a real store and a manual clock. They call Pass directly and do not sleep.
 
-// rig is a Courier with its store and clock.
+// rig is a Dispatcher with its store and clock.
 type rig struct {
-	*delivery.Courier
+	*delivery.Dispatcher
 	t     testing.TB
 	dir   string
 	clock atomic.Int64 // Unix milliseconds
 	set   delivery.Settings
 	log   logBuffer
 	real  *sqlite.Store
-	store store.Store // the Courier's store: real, or a wrapper around it
+	store store.Store // the Dispatcher's store: real, or a wrapper around it
 }
 
 // logBuffer is a log buffer that is safe for concurrent use.
@@ -84,14 +84,14 @@ func (o *rig) open() {
 
 func (o *rig) now() time.Time { return time.UnixMilli(o.clock.Load()) }
 
-func (o *rig) courier() *delivery.Courier {
+func (o *rig) courier() *delivery.Dispatcher {
 	return delivery.New(delivery.Options{Store: o.store, Settings: o.set, Relay: "https://relay.example", Now: o.now, Log: slog.New(slog.NewTextHandler(&o.log, &slog.HandlerOptions{Level: slog.LevelDebug}))})
 }
 
-// start creates a new Courier and calls Recover, as a starting relay does.
+// start creates a new Dispatcher and calls Recover, as a starting relay does.
 func (o *rig) start() delivery.Backlog {
 	o.t.Helper()
-	o.Courier = o.courier()
+	o.Dispatcher = o.courier()
 	b, err := o.Recover(context.Background())
 	must(o.t, err)
 	return b
@@ -195,7 +195,7 @@ type sendResult struct {
 
 var (
 	refused  = sendResult{err: &delivery.SendError{Class: delivery.NotSent, Err: errors.New("connection refused")}}
-	timedOut = sendResult{err: &delivery.SendError{Class: delivery.Doubtful, Err: errors.New("no answer")}}
+	timedOut = sendResult{err: &delivery.SendError{Class: delivery.MaybeSent, Err: errors.New("no answer")}}
 	arrived  = sendResult{err: timedOut.err, arrives: true}
 	blocked  = sendResult{err: &delivery.SendError{Class: delivery.Fatal, Err: errors.New("chat not found")}}
 	fine     = sendResult{arrives: true}

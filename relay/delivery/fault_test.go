@@ -54,7 +54,7 @@ func TestEachCommitFails(t *testing.T) {
 						o.alert("backup-failed", fmt.Sprint(times, ends, n), "p1 p2")
 						f := &flakyStore{Store: o.real, from: n, to: n + times - 1, how: how}
 						o.store = f
-						o.Courier = o.courier() // skip Recover, so that its commits are not counted
+						o.Dispatcher = o.courier() // skip Recover, so that its commits are not counted
 						_, err := o.Pass(t.Context())
 						if err != nil {
 							failed++
@@ -99,7 +99,7 @@ func TestNothingIsSentAfterUnknownCommit(t *testing.T) {
 		o.alert("backup-failed", "", "p1")
 		f := &flakyStore{Store: o.real, from: 3, to: 4, how: how} // after the commits of routing and cleanup
 		o.store = f
-		o.Courier = o.courier()
+		o.Dispatcher = o.courier()
 		_, err := o.Pass(t.Context())
 		if !errors.Is(err, store.ErrUnknownOutcome) {
 			t.Errorf("%s: got %v after %d commits; want ErrUnknownOutcome of the marker", how, err, f.n)

@@ -9,7 +9,7 @@ import (
 // channelHealth tracks a failing channel. Its times use the monotonic clock if Options.Now
 // is time.Now.
 type channelHealth struct {
-	doubtfulCount int // Doubtful failures since the last success
+	doubtfulCount int // MaybeSent failures since the last success
 	pausedUntil   time.Time
 	firstFailure  time.Time
 	lastFailure   time.Time
@@ -18,7 +18,7 @@ type channelHealth struct {
 
 // FailingChannels returns the last error of each channel whose last attempt failed. It omits
 // a first failure that is about to be retried.
-func (c *Courier) FailingChannels() map[string]string {
+func (c *Dispatcher) FailingChannels() map[string]string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	failing := map[string]string{}
@@ -31,9 +31,9 @@ func (c *Courier) FailingChannels() map[string]string {
 }
 
 // recordHealth records the result of an attempt and reports whether the channel is now
-// paused. A Doubtful failure pauses it with growing backoff, because otherwise the whole
+// paused. A MaybeSent failure pauses it with growing backoff, because otherwise the whole
 // queue of a hanging channel would need review. A service's Retry-After also pauses it.
-func (c *Courier) recordHealth(channel string, sendErr error) (paused bool) {
+func (c *Dispatcher) recordHealth(channel string, sendErr error) (paused bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if sendErr == nil {
@@ -50,7 +50,7 @@ func (c *Courier) recordHealth(channel string, sendErr error) (paused bool) {
 	}
 	p.lastFailure = now
 	wait := retryAfterOf(sendErr)
-	if ClassOf(sendErr) == Doubtful {
+	if ClassOf(sendErr) == MaybeSent {
 		p.doubtfulCount++
 		wait = backoffAfter(p.doubtfulCount)
 	}
@@ -64,7 +64,7 @@ func (c *Courier) recordHealth(channel string, sendErr error) (paused bool) {
 // nextDelivery returns the channel's next due delivery, if any. Tests and resends go first.
 // A paused channel gets only those requested since its last failure, because the operator
 // may have fixed it. The rest of its queue is not put at risk.
-func (c *Courier) nextDelivery(r store.Reader, channel string, at time.Time) ([]store.Delivery, error) {
+func (c *Dispatcher) nextDelivery(r store.Reader, channel string, at time.Time) ([]store.Delivery, error) {
 	failed, paused := c.isPaused(channel)
 	due, err := r.AskedDeliveries(channel, failed, at, 1)
 	if err != nil || len(due) > 0 || paused {
@@ -74,7 +74,7 @@ func (c *Courier) nextDelivery(r store.Reader, channel string, at time.Time) ([]
 }
 
 // isPaused reports whether a channel is paused, and the time of its last failure if so.
-func (c *Courier) isPaused(channel string) (since time.Time, paused bool) {
+func (c *Dispatcher) isPaused(channel string) (since time.Time, paused bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if p := c.health[channel]; c.options.Now().Before(p.pausedUntil) {
@@ -85,7 +85,7 @@ func (c *Courier) isPaused(channel string) (since time.Time, paused bool) {
 
 // isDownForADay reports whether a channel has failed for a day and was tried recently.
 // Attempts may be an hour apart if the service asks for that.
-func (c *Courier) isDownForADay(channel string) bool {
+func (c *Dispatcher) isDownForADay(channel string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p, now := c.health[channel], c.options.Now()

@@ -102,7 +102,7 @@ type response struct {
 
 // postOnce makes one request. Its error is NotSent if no connection was established,
 // including TLS and any proxy, because nothing is written before that. Otherwise it is
-// Doubtful.
+// MaybeSent.
 func (p *httpChannel) postOnce(ctx context.Context, header http.Header, body []byte) (response, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.options.Timeout)
 	defer cancel()

@@ -30,7 +30,7 @@ const (
 //
 // It returns only store errors, because each delivery records its own outcome. The caller
 // must keep the passes of different processes from overlapping.
-func (c *Courier) Pass(ctx context.Context) (detail string, err error) {
+func (c *Dispatcher) Pass(ctx context.Context) (detail string, err error) {
 	select {
 	case c.passLock <- struct{}{}:
 		defer func() { <-c.passLock }()
@@ -61,7 +61,7 @@ func (c *Courier) Pass(ctx context.Context) (detail string, err error) {
 // drainChannels sends due deliveries on all channels concurrently. While any channel is
 // busy, it routes new alerts and restarts the idle channels. It returns the number of
 // alerts routed and the number of attempts by resulting state.
-func (c *Courier) drainChannels(ctx context.Context, timeUp func() bool) (alerts int, states map[string]int, err error) {
+func (c *Dispatcher) drainChannels(ctx context.Context, timeUp func() bool) (alerts int, states map[string]int, err error) {
 	states, left := map[string]int{}, map[string]int{} // left is each channel's remaining allowance
 	ended, running := make(chan drainResult), 0
 	begin := func() {
@@ -118,7 +118,7 @@ func summarisePass(alerts int, states map[string]int) string {
 }
 
 // retryStoreWrites repeats the commits that failed in earlier passes and in Recover.
-func (c *Courier) retryStoreWrites(ctx context.Context) error {
+func (c *Dispatcher) retryStoreWrites(ctx context.Context) error {
 	c.mu.Lock()
 	unsaved, needsRecovery := c.unsaved, c.needsRecovery
 	c.mu.Unlock()
@@ -138,13 +138,13 @@ func (c *Courier) retryStoreWrites(ctx context.Context) error {
 	return nil
 }
 
-func (c *Courier) hasUnsaved() bool {
+func (c *Dispatcher) hasUnsaved() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.unsaved) > 0 || c.needsRecovery
 }
 
-func (c *Courier) addUnsaved(o transition) {
+func (c *Dispatcher) addUnsaved(o transition) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.unsaved = append(c.unsaved, o)
@@ -159,7 +159,7 @@ type drainResult struct {
 }
 
 // drainChannel sends up to left of a channel's due deliveries in order. It loads one at a time.
-func (c *Courier) drainChannel(ctx context.Context, timeUp func() bool, name string, left int) drainResult {
+func (c *Dispatcher) drainChannel(ctx context.Context, timeUp func() bool, name string, left int) drainResult {
 	t := drainResult{channel: name, states: map[string]int{}, left: left}
 	for ; t.left > 0 && !timeUp(); t.left-- {
 		due, err := storeio.View(ctx, c.options.Store, func(r store.Reader) ([]store.Delivery, error) { return c.nextDelivery(r, name, c.now()) })

@@ -24,7 +24,7 @@ type Backlog struct {
 //
 // In a shared store those deliveries may belong to a live replica, so Recover marks none
 // unless ctx has the leader's term. The leader's passes call it when needed.
-func (c *Courier) Recover(ctx context.Context) (b Backlog, err error) {
+func (c *Dispatcher) Recover(ctx context.Context) (b Backlog, err error) {
 	defer func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -49,7 +49,7 @@ func (c *Courier) Recover(ctx context.Context) (b Backlog, err error) {
 	return b, nil
 }
 
-func (c *Courier) recoverPage(tx store.Tx) (int, error) {
+func (c *Dispatcher) recoverPage(tx store.Tx) (int, error) {
 	var left []store.Delivery
 	if err := tx.Deliveries(store.DeliverySending, nil, func(d store.Delivery) bool {
 		left = append(left, d)

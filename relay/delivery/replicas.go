@@ -9,7 +9,7 @@ import (
 
 // hasInterrupted reports whether a shared store has deliveries in the sending state. Between
 // passes, those belong to a process that died or lost the database.
-func (c *Courier) hasInterrupted(r store.Reader) (bool, error) {
+func (c *Dispatcher) hasInterrupted(r store.Reader) (bool, error) {
 	if !c.shared {
 		return false, nil
 	}
@@ -18,7 +18,7 @@ func (c *Courier) hasInterrupted(r store.Reader) (bool, error) {
 }
 
 // recoverPeers calls Recover if another process's pass was interrupted.
-func (c *Courier) recoverPeers(ctx context.Context) error {
+func (c *Dispatcher) recoverPeers(ctx context.Context) error {
 	if !c.shared {
 		return nil
 	}
@@ -31,7 +31,7 @@ func (c *Courier) recoverPeers(ctx context.Context) error {
 
 // checkOwnership returns an error unless d is still this process's to send. A suspended
 // replica may have lost its term, and the next leader may have marked d for review.
-func (c *Courier) checkOwnership(ctx context.Context, d store.Delivery) error {
+func (c *Dispatcher) checkOwnership(ctx context.Context, d store.Delivery) error {
 	if !c.shared {
 		return nil
 	}

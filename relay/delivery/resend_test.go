@@ -106,7 +106,7 @@ func TestSecondVerdict(t *testing.T) {
 // part nor the next alert.
 func TestPartlyDeliveredPart(t *testing.T) {
 	t.Parallel()
-	partly := sendResult{&delivery.SendError{Class: delivery.Partly, Err: errors.New("bob is gone")}, true}
+	partly := sendResult{&delivery.SendError{Class: delivery.PartlySent, Err: errors.New("bob is gone")}, true}
 	for _, tt := range []struct {
 		name string
 		cues []sendResult

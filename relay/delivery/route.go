@@ -26,7 +26,7 @@ const (
 
 // routeAlerts replaces alerts with deliveries, and drops those that match no rule. Each
 // page is one transaction, so a crash neither loses nor duplicates an alert.
-func (c *Courier) routeAlerts(ctx context.Context, timeUp func() bool) (alerts int, err error) {
+func (c *Dispatcher) routeAlerts(ctx context.Context, timeUp func() bool) (alerts int, err error) {
 	for range maxAlertPages {
 		n, err := storeio.Update(ctx, c.options.Store, c.routePage)
 		if err != nil {
@@ -40,7 +40,7 @@ func (c *Courier) routeAlerts(ctx context.Context, timeUp func() bool) (alerts i
 	return alerts, nil
 }
 
-func (c *Courier) routePage(tx store.Tx) (int, error) {
+func (c *Dispatcher) routePage(tx store.Tx) (int, error) {
 	alerts, err := tx.Alerts(alertPageSize)
 	if err != nil || len(alerts) == 0 {
 		return 0, err
@@ -49,7 +49,7 @@ func (c *Courier) routePage(tx store.Tx) (int, error) {
 }
 
 // convertAlerts creates the deliveries for alerts and deletes the alerts.
-func (c *Courier) convertAlerts(tx store.Tx, alerts []store.Alert, now time.Time) error {
+func (c *Dispatcher) convertAlerts(tx store.Tx, alerts []store.Alert, now time.Time) error {
 	ids := make([]int64, len(alerts))
 	for i, a := range alerts {
 		ids[i] = a.ID

@@ -117,14 +117,14 @@ func (c *smtpChannel) Send(ctx context.Context, m Message, part int, text string
 		return c.classifyError(ctx, err, NotSent)
 	}
 	if err := dot.Close(); err != nil {
-		if err := c.classifyError(ctx, &stepError{"end of message", err}, Doubtful); err != nil {
+		if err := c.classifyError(ctx, &stepError{"end of message", err}, MaybeSent); err != nil {
 			return err
 		}
 	}
 	conn.SetDeadline(time.Now().Add(time.Second)) // do not wait long for the reply to QUIT
 	_ = s.Quit()
 	if len(refused) > 0 {
-		return &SendError{Class: Partly, Err: errors.New("the mail server rejected " + strings.Join(refused, "; "))}
+		return &SendError{Class: PartlySent, Err: errors.New("the mail server rejected " + strings.Join(refused, "; "))}
 	}
 	return nil
 }
@@ -145,7 +145,7 @@ func (c *smtpChannel) classifyError(ctx context.Context, err error, noReplyClass
 	case 4:
 		return notSent(text)
 	case 2:
-		if noReplyClass == Doubtful { // a success code other than 250
+		if noReplyClass == MaybeSent { // a success code other than 250
 			return nil
 		}
 	}

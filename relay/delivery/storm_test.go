@@ -110,7 +110,7 @@ func TestStormOfManySubjects(t *testing.T) {
 	o := newRig(t, to(singlePart{c}))
 	w := &txSizeStore{Store: o.real}
 	o.store = w
-	o.Courier = o.courier()
+	o.Dispatcher = o.courier()
 	o.addAlerts(11_000, hostSubject)
 	for o.unrouted() {
 		o.pass()

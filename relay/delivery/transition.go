@@ -50,7 +50,7 @@ func sameStage(a, b store.Delivery) bool {
 // If a commit's outcome is unknown, it tries once more. It then writes the new state even
 // if that is already visible, because only an acknowledged commit is known to be on disk.
 // No other writer can have stored that state, because only one pass runs at a time.
-func (c *Courier) commitTransition(ctx context.Context, o transition) (err error) {
+func (c *Dispatcher) commitTransition(ctx context.Context, o transition) (err error) {
 	for _, again := range []bool{false, true} {
 		err = c.options.Store.Update(context.WithoutCancel(ctx), func(tx store.Tx) error { return o.apply(tx, again) })
 		if !errors.Is(err, store.ErrUnknownOutcome) {

@@ -27,7 +27,7 @@ func Lines(s string) string {
 // Label cuts s to limit UTF-16 code units and replaces every character that is not
 // Printable with mark. It suits a server's status and error strings.
 func Label(s string, limit int, mark rune) string {
-	return replace(wire.Cut(s, limit), mark, unprintable)
+	return replace(wire.TruncateUTF16(s, limit), mark, unprintable)
 }
 
 // Printable reports whether every character of s satisfies unicode.IsPrint.

@@ -175,9 +175,9 @@ func checkMembers(canonical []byte) error {
 	return nil
 }
 
-// Projectable returns the reason why a stored event can never be projected, or nil. It
+// CheckProjectable returns the reason why a stored event can never be projected, or nil. It
 // validates the event again, because other programs may write to the outbox.
-func Projectable(e Event) error {
+func CheckProjectable(e Event) error {
 	switch {
 	case e.OrgID == uuid.Nil || e.ID == uuid.Nil || !isValidName(e.Aggregate) || e.AggregateSeq < 1 || e.Schema != Schema || e.Type == "":
 		return errors.New("its organisation, ID, aggregate, schema or type is missing or invalid")

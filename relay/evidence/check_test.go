@@ -97,14 +97,14 @@ func TestCheckFillsIn(t *testing.T) {
 	}
 }
 
-// Each case has its own fault and those of all later cases, so Projectable must report
+// Each case has its own fault and those of all later cases, so CheckProjectable must report
 // faults in this order.
 func TestProjectableOrder(t *testing.T) {
 	good, err := evidence.Check(event(1, "alive"), time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := evidence.Projectable(good); err != nil {
+	if err := evidence.CheckProjectable(good); err != nil {
 		t.Fatalf("got %v; want nil", err)
 	}
 	faults := []struct {
@@ -128,7 +128,7 @@ func TestProjectableOrder(t *testing.T) {
 					faults[later].spoil(&e)
 				}
 			}
-			if err := evidence.Projectable(e); err == nil || err.Error() != tt.want {
+			if err := evidence.CheckProjectable(e); err == nil || err.Error() != tt.want {
 				t.Errorf("got %v; want %s", err, tt.want)
 			}
 		})
@@ -142,7 +142,7 @@ func TestOnlyMetadataIsProjectable(t *testing.T) {
 			t.Fatal(err)
 		}
 		e.Class = c
-		if evidence.Projectable(e) == nil {
+		if evidence.CheckProjectable(e) == nil {
 			t.Errorf("%q: got nil; want an error", c)
 		}
 	}

@@ -2,7 +2,7 @@
 // transaction of the change it records, and a [Relay] projects it to a sink at least once.
 // The outbox is the source of truth; a sink can be rebuilt from it.
 //
-// A relay claims a batch, validates each event with [Projectable], looks up its session,
+// A relay claims a batch, validates each event with [CheckProjectable], looks up its session,
 // writes it to the sink and records the result. A crash between any two steps leaves a
 // claim that a later relay recovers, also if the clock was set back.
 //

@@ -43,10 +43,10 @@ type Outcome struct {
 	Reason      string
 }
 
-// Ahead is the furthest in the future that a claim or retry time can be, unless the clock
+// MaxAhead is the furthest in the future that a claim or retry time can be, unless the clock
 // was set back. It equals the longest Backoff, and the clocks of relays are assumed to
 // differ by less.
-const Ahead = maxBackoff
+const MaxAhead = maxBackoff
 
 // Fencing is the result of looking up a fence's resource.
 type Fencing string
@@ -88,7 +88,7 @@ type Outbox interface {
 	Finish(ctx context.Context, outcomes []Outcome) (done int, err error)
 	// Recover makes events pending again that were claimed before claimedBefore and never
 	// finished. In case the clock was set back, it also recovers claims dated more than
-	// Ahead after now, and makes events that are postponed that far due at once.
+	// MaxAhead after now, and makes events that are postponed that far due at once.
 	Recover(ctx context.Context, claimedBefore, now time.Time) (recovered int, err error)
 	// Ready checks that the outbox is reachable with the required privileges.
 	Ready(ctx context.Context) error
@@ -108,8 +108,8 @@ type Producer interface {
 	Tombstone(ctx context.Context, org uuid.UUID, session string) error
 }
 
-// Keeper has the operator's actions on an outbox.
-type Keeper interface {
+// Maintainer has the operator's actions on an outbox.
+type Maintainer interface {
 	// Counts summarises the outbox. Its cost does not depend on the number of events.
 	Counts(ctx context.Context) (Counts, error)
 	// Poisoned returns up to n poison events with IDs below before, newest first. A before

@@ -84,8 +84,8 @@ func FuzzParse(f *testing.F) {
 		if err != nil || !reflect.DeepEqual(again, e) {
 			t.Fatalf("got %+v, %v; want %+v", again, err, e)
 		}
-		if e.Class == evidence.Metadata && e.Fence.Resource == evidence.Session && evidence.Projectable(e) != nil {
-			t.Fatalf("got %v; want what may be written to be projectable", evidence.Projectable(e))
+		if e.Class == evidence.Metadata && e.Fence.Resource == evidence.Session && evidence.CheckProjectable(e) != nil {
+			t.Fatalf("got %v; want what may be written to be projectable", evidence.CheckProjectable(e))
 		}
 	})
 }

@@ -32,7 +32,7 @@ func (r *Relay) projectBatch(ctx context.Context, rows []Row) *projection {
 		p.outcomes[i] = Outcome{ID: row.ID, Attempts: row.Attempts, ClaimedAt: row.ClaimedAt}
 		if row.Attempts > r.options.MaxAttempts {
 			p.markPoison(i, fmt.Errorf("after %d attempts: the relay stopped or crashed during the last one", row.Attempts-1))
-		} else if why := Projectable(row.Event); why != nil {
+		} else if why := CheckProjectable(row.Event); why != nil {
 			p.markPoison(i, why)
 		}
 	}

@@ -340,7 +340,7 @@ func TestSlotsAreBoundedAndExpire(t *testing.T) {
 		must(w.relay.relay.Sweep(t.Context()))
 		return len(w.relay.slotRows())
 	}
-	same(t, "rows before the limit", sweepAfter(wire.MaxLinkLife+wire.PairSlotKept), 1)
+	same(t, "rows before the limit", sweepAfter(wire.MaxLinkLife+wire.PairSlotRetention), 1)
 	same(t, "rows after the limit", sweepAfter(wire.MaxAhead), 0)
 }
 
@@ -389,7 +389,7 @@ func TestHostileRelayCannotSubstituteAKey(t *testing.T) {
 		work.tick()
 		work.wantPeers(home)
 	}
-	w.advance(LinkLife + wire.PairSlotKept + time.Second)
+	w.advance(LinkLife + wire.PairSlotRetention + time.Second)
 	work.tick()
 	hasPart(t, "alert", work.alertText("owner"), "no reply")
 	wantMailBothWays(home, work)

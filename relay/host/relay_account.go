@@ -50,12 +50,12 @@ func newSessionRow(cred *credential, now time.Time) (r hostdb.Session) {
 	if cred == nil {
 		return r
 	}
-	renew := cred.token.Renew()
+	renew := cred.token.RenewAt()
 	switch {
 	case renew.IsZero():
 		renew = now.Add(defaultTokenLife)
 	case !now.Before(renew): // the new token has almost expired, so a clock is wrong
-		renew = now.Add(account.AskEvery)
+		renew = now.Add(account.MinFetchInterval)
 	}
 	r.Source, r.RenewAt = cred.kind, renew.UnixMilli()
 	if !cred.token.Expires.IsZero() {
@@ -168,7 +168,7 @@ func (s *session) enrolWithNewToken(ctx context.Context) (expired bool, cred *cr
 	} else {
 		failure = &relayError{state: hostdb.RelayNoToken, detail: err.Error()}
 		if !errors.Is(err, account.ErrWaiting) {
-			failure.wait = account.AskEvery
+			failure.wait = account.MinFetchInterval
 		}
 		err = failure
 	}
@@ -201,7 +201,7 @@ func (s *session) renewToken(ctx context.Context) error {
 		return nil
 	}
 	cred, err := s.transport.fetchCredential(ctx, s.url)
-	pause := account.AskEvery
+	pause := account.MinFetchInterval
 	var failure *relayError
 	switch {
 	case ctx.Err() != nil:

@@ -58,7 +58,7 @@ func (s *session) translateError(err error) error {
 		return &relayError{state: hostdb.RelayUnavailable, detail: status.Error(), cause: causeOf(err)}
 	case errors.Is(err, relayclient.ErrUnreachable):
 		return &relayError{state: hostdb.RelayDown, detail: err.Error(), cause: causeOf(err)}
-	case errors.Is(err, relayclient.ErrBadAnswer):
+	case errors.Is(err, relayclient.ErrBadResponse):
 		return &relayError{state: hostdb.RelayBadResponse, detail: err.Error()}
 	}
 	return err

@@ -108,7 +108,7 @@ func (ps *pusher) fetchEncKey(ctx context.Context, p *hostdb.Peer) (encKeyLookup
 func isPeerSpecific(err error) bool {
 	switch statusOf(err) {
 	case 0:
-		return errors.Is(err, relayclient.ErrBadAnswer)
+		return errors.Is(err, relayclient.ErrBadResponse)
 	case http.StatusUnauthorized, http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		return false
 	}

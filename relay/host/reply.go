@@ -40,5 +40,5 @@ func replySubject(subject string) string {
 	if !strings.HasPrefix(strings.ToLower(subject), "re:") {
 		subject = "Re: " + subject
 	}
-	return wire.Cut(display.Line(subject), 200)
+	return wire.TruncateUTF16(display.Line(subject), 200)
 }

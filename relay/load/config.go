@@ -55,7 +55,7 @@ type Resolver interface {
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 }
 
-// validated returns c with defaults filled in, or an *AskError if a value is out of range.
+// validated returns c with defaults filled in, or a *ConfigError if a value is out of range.
 func (c Config) validated() (Config, error) {
 	url, err := relayclient.ParseURL(c.URL)
 	if err != nil {

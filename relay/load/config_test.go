@@ -57,7 +57,7 @@ func TestConfigBounds(t *testing.T) {
 				}
 			}
 			for i, f := range tt.beyond {
-				var flagName *AskError
+				var flagName *ConfigError
 				if err := check(f); !errors.As(err, &flagName) || !strings.Contains(err.Error(), tt.flag) {
 					t.Errorf("beyond %d: got %v; want an error that names %s", i, err, tt.flag)
 				}

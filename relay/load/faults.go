@@ -9,45 +9,45 @@ import (
 
 // Names of faults, which are violations of the protocol by the relay.
 const (
-	FaultLost        = "lost"
-	FaultDuplicated  = "duplicated"
-	FaultForged      = "forged_accept"
-	FaultAccept      = "wrong_accept"
-	FaultAcceptOrder = "accept_seq_back"
-	FaultUnasked     = "duplicate_of_nothing"
-	FaultNoResult    = "no_result"
-	FaultBadAnswer   = "bad_answer"
-	FaultForeign     = "foreign_item"
-	FaultSender      = "wrong_sender"
-	FaultChanged     = "changed_bytes"
-	FaultSeqBack     = "seq_back"
-	FaultSeqDiffers  = "seq_differs"
-	FaultRefused     = "refused_delivered"
-	FaultLate        = "late"
-	FaultAck         = "wrong_ack"
-	FaultLeft        = "left_in_queue"
-	FaultKey         = "other_key"
+	FaultLost           = "lost"
+	FaultDuplicated     = "duplicated"
+	FaultForged         = "forged_accept"
+	FaultAccept         = "wrong_accept"
+	FaultAcceptOrder    = "accept_seq_back"
+	FaultFalseDuplicate = "duplicate_of_nothing"
+	FaultNoResult       = "no_result"
+	FaultBadResponse    = "bad_answer"
+	FaultForeign        = "foreign_item"
+	FaultSender         = "wrong_sender"
+	FaultChanged        = "changed_bytes"
+	FaultSeqBack        = "seq_back"
+	FaultSeqDiffers     = "seq_differs"
+	FaultRefused        = "refused_delivered"
+	FaultLate           = "late"
+	FaultAck            = "wrong_ack"
+	FaultLeft           = "left_in_queue"
+	FaultKey            = "other_key"
 )
 
 var faultTexts = map[string]string{
-	FaultLost:        "items accepted but never delivered",
-	FaultDuplicated:  "items delivered twice or to the wrong host",
-	FaultForged:      "accepts not signed by the relay's key",
-	FaultAccept:      "accepts with the wrong item, target, sender, hash or epoch",
-	FaultAcceptOrder: "accepts whose sequence number did not increase",
-	FaultUnasked:     "items sent once but reported as duplicates",
-	FaultNoResult:    "items with no result in the push response",
-	FaultBadAnswer:   "responses that violate the protocol",
-	FaultForeign:     "items delivered but never sent",
-	FaultSender:      "items delivered with the wrong sender",
-	FaultChanged:     "items delivered with changed bytes",
-	FaultSeqBack:     "items whose sequence number did not increase",
-	FaultSeqDiffers:  "items whose sequence number differs from their accept",
-	FaultRefused:     "items rejected but delivered",
-	FaultLate:        "items missing from one page and delivered in a later one",
-	FaultAck:         "ack responses with the wrong sequence number or count",
-	FaultLeft:        "items delivered again after their ack",
-	FaultKey:         "changes of the relay's key",
+	FaultLost:           "items accepted but never delivered",
+	FaultDuplicated:     "items delivered twice or to the wrong host",
+	FaultForged:         "accepts not signed by the relay's key",
+	FaultAccept:         "accepts with the wrong item, target, sender, hash or epoch",
+	FaultAcceptOrder:    "accepts whose sequence number did not increase",
+	FaultFalseDuplicate: "items sent once but reported as duplicates",
+	FaultNoResult:       "items with no result in the push response",
+	FaultBadResponse:    "responses that violate the protocol",
+	FaultForeign:        "items delivered but never sent",
+	FaultSender:         "items delivered with the wrong sender",
+	FaultChanged:        "items delivered with changed bytes",
+	FaultSeqBack:        "items whose sequence number did not increase",
+	FaultSeqDiffers:     "items whose sequence number differs from their accept",
+	FaultRefused:        "items rejected but delivered",
+	FaultLate:           "items missing from one page and delivered in a later one",
+	FaultAck:            "ack responses with the wrong sequence number or count",
+	FaultLeft:           "items delivered again after their ack",
+	FaultKey:            "changes of the relay's key",
 }
 
 // faults counts the relay's protocol violations. It is safe for concurrent use.

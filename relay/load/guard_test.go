@@ -68,7 +68,7 @@ func TestGuard(t *testing.T) {
 		_, err := load.Run(t.Context(), c)
 		var none *load.NoRelayError
 		var refusal *load.RefusedError
-		var ask *load.AskError
+		var ask *load.ConfigError
 		got := "neither"
 		switch {
 		case errors.As(err, &none):

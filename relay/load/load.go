@@ -26,13 +26,15 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// AskError reports a Config that is invalid or exceeds the relay's limits. Its text
+// ConfigError reports a Config that is invalid or exceeds the relay's limits. Its text
 // says what to change.
-type AskError struct{ Text string }
+type ConfigError struct{ Text string }
 
-func (e *AskError) Error() string { return e.Text }
+func (e *ConfigError) Error() string { return e.Text }
 
-func configErrorf(format string, args ...any) error { return &AskError{fmt.Sprintf(format, args...)} }
+func configErrorf(format string, args ...any) error {
+	return &ConfigError{fmt.Sprintf(format, args...)}
+}
 
 // RefusedError reports a relay on another machine when Config.Remote is not set.
 type RefusedError struct{ Text string }
@@ -105,7 +107,7 @@ type latencies struct {
 }
 
 // Run runs a load test. It returns an error only if the load could not start: an
-// *AskError, *RefusedError or *NoRelayError, an error from the relay, or ctx's error.
+// *ConfigError, *RefusedError or *NoRelayError, an error from the relay, or ctx's error.
 // If ctx ends after enrolment, the test stops early and Run returns its report.
 func Run(ctx context.Context, c Config) (Report, error) {
 	r, err := newRun(ctx, c)

@@ -26,7 +26,7 @@ func TestProxyThatResendsRequests(t *testing.T) {
 		relay.ServeHTTP(w, r)
 	}))
 	defer proxy.Close()
-	for allowed, want := range map[bool][]string{false: {load.FaultUnasked, load.FaultAck}, true: nil} {
+	for allowed, want := range map[bool][]string{false: {load.FaultFalseDuplicate, load.FaultAck}, true: nil} {
 		c := small(proxy.URL, 6)
 		c.ProxyRetries = allowed
 		report := must(load.Run(t.Context(), c))

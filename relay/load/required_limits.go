@@ -89,7 +89,7 @@ func (r *loadRun) exceededLimits(served map[string]int64) []requiredLimit {
 	return list
 }
 
-// fitToLimits returns an *AskError if the load exceeds the relay's published limits, and
+// fitToLimits returns a *ConfigError if the load exceeds the relay's published limits, and
 // otherwise sets the default backlog. It also returns the settings that the load needs for
 // unpublished limits, which it cannot check.
 func (r *loadRun) fitToLimits(served map[string]int64) (unpublished []string, err error) {

@@ -71,7 +71,7 @@ func TestRequiredLimits(t *testing.T) {
 			maps.Copy(has, tt.served)
 			unpublished, err := r.fitToLimits(has)
 			if tt.refused != "" {
-				var flagName *AskError
+				var flagName *ConfigError
 				if !errors.As(err, &flagName) || !strings.HasSuffix(short(err.Error()), ", or start the relay with"+tt.refused) {
 					t.Errorf("got %v; want it refused without%s", err, tt.refused)
 				}

@@ -67,9 +67,9 @@ func (r *loadRun) waitToRetry(a *attempt, err error) bool {
 			r.abortRun(fmt.Sprintf("the relay rejected a retried %s for %s: %v", a.what, r.GiveUp, s))
 			return false
 		}
-	case errors.Is(err, relayclient.ErrBadAnswer):
+	case errors.Is(err, relayclient.ErrBadResponse):
 		r.recordResponse(now)
-		r.faults.addFault(FaultBadAnswer, err.Error())
+		r.faults.addFault(FaultBadResponse, err.Error())
 		if a.tries >= maxBadResponses {
 			r.abortRun("the relay keeps sending invalid responses: " + err.Error())
 			return false

@@ -134,7 +134,7 @@ func (r *loadRun) handlePushResults(s *sender, t *target, b *batch, results []re
 			if res.Status == "duplicate" {
 				r.counts.duplicates.Add(1)
 				if !r.mayBeRepeat(b.tries) {
-					r.faults.addFault(FaultUnasked, it.id)
+					r.faults.addFault(FaultFalseDuplicate, it.id)
 				}
 			} else {
 				r.counts.accepted.Add(1)

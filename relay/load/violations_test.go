@@ -42,7 +42,7 @@ func TestProtocolViolations(t *testing.T) {
 		{name: "accept of two targets", verdict: load.VerdictFaulty, fault: load.FaultAccept, lie: once(accept(func(a *wire.Accept) { a.Targets = append(a.Targets, a.Targets[0]) }))},
 		{name: "accept with another seq", verdict: load.VerdictFaulty, fault: load.FaultSeqDiffers, lie: once(accept(func(a *wire.Accept) { a.Targets[0].Seq-- }))},
 		{name: "accepts whose seq goes back", verdict: load.VerdictFaulty, fault: load.FaultAcceptOrder, lie: accept(func(a *wire.Accept) { a.Targets[0].Seq = 1 })},
-		{name: "duplicate of what was sent once", verdict: load.VerdictFaulty, fault: load.FaultUnasked,
+		{name: "duplicate of what was sent once", verdict: load.VerdictFaulty, fault: load.FaultFalseDuplicate,
 			lie: once(result(func(_ *exchange, res map[string]any) { res["status"] = "duplicate" }))},
 		{name: "no result", verdict: load.VerdictFaulty, fault: load.FaultNoResult, lie: once(replaceResponse(push, 200, `{"results":[]}`))},
 		{name: "status of its own", verdict: load.VerdictFaulty, fault: load.FaultNoResult,
@@ -85,10 +85,10 @@ func TestProtocolViolations(t *testing.T) {
 			x.doc["items"] = []any{map[string]any{"seq": 1, "kind": "envelope", "item_id": "x", "sender_pubkey": "x", "wire_b64": "QUJD"}}
 			return true
 		}},
-		{name: "huge answer to a push, once", verdict: load.VerdictFaulty, fault: load.FaultBadAnswer, lie: once(huge(push)),
+		{name: "huge answer to a push, once", verdict: load.VerdictFaulty, fault: load.FaultBadResponse, lie: once(huge(push)),
 			check: func(t *testing.T, p load.Report) { same(t, "duplicates", p.Totals.Duplicates, 1) }},
-		{name: "huge pages", verdict: load.VerdictFaulty, fault: load.FaultBadAnswer, line: "invalid responses", lie: huge(pull)},
-		{name: "no JSON", quick: true, verdict: load.VerdictFaulty, fault: load.FaultBadAnswer, lie: once(replaceResponse(push, 200, "<html>"))},
+		{name: "huge pages", verdict: load.VerdictFaulty, fault: load.FaultBadResponse, line: "invalid responses", lie: huge(pull)},
+		{name: "no JSON", quick: true, verdict: load.VerdictFaulty, fault: load.FaultBadResponse, lie: once(replaceResponse(push, 200, "<html>"))},
 		{name: "answer lost", quick: true, verdict: load.VerdictOK, lie: once(cut(push)), check: func(t *testing.T, p load.Report) {
 			same(t, "duplicates, retries", [2]int64{p.Totals.Duplicates, p.Totals.Retries}, [2]int64{1, 1})
 			same(t, "calls without an answer", p.Outages.CallsLost, 1)

@@ -57,9 +57,9 @@ func (l *Limiter) Allow(key string, now time.Time) bool {
 	return w.calls <= l.perMinute
 }
 
-// Spent reports whether a call now would exceed the rate, without counting one. Use it to
+// Exhausted reports whether a call now would exceed the rate, without counting one. Use it to
 // limit only failed calls.
-func (l *Limiter) Spent(key string, now time.Time) bool {
+func (l *Limiter) Exhausted(key string, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	w, ok := l.windows[key]

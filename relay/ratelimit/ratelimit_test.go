@@ -36,12 +36,12 @@ func TestLimiter(t *testing.T) {
 func TestSpent(t *testing.T) {
 	l := New(2, 3)
 	for i, want := range []bool{false, false, true, true} {
-		if got := l.Spent("a", day); got != want {
+		if got := l.Exhausted("a", day); got != want {
 			t.Errorf("after %d calls: got %v; want %v", i, got, want)
 		}
 		l.Allow("a", day)
 	}
-	if l.Spent("b", day) || l.Spent("a", day.Add(time.Minute)) {
+	if l.Exhausted("b", day) || l.Exhausted("a", day.Add(time.Minute)) {
 		t.Error("got spent; want another key and another minute free")
 	}
 }

@@ -90,7 +90,7 @@ type zeros struct{}
 func (zeros) Read(b []byte) (int, error) { return len(b), nil }
 
 func TestSlowClients(t *testing.T) {
-	r := newRig(t, times(server.Times{Header: 500 * time.Millisecond, Body: 500 * time.Millisecond, Drain: 50 * time.Millisecond, Idle: 500 * time.Millisecond}))
+	r := newRig(t, times(server.Timeouts{Header: 500 * time.Millisecond, Body: 500 * time.Millisecond, Drain: 50 * time.Millisecond, Idle: 500 * time.Millisecond}))
 	alpha := r.enrol("alpha")
 	read := func(sent string) string {
 		c := r.dial()
@@ -123,7 +123,7 @@ func TestSlowClients(t *testing.T) {
 
 // The body timeout must not end a long poll after its body has been read.
 func TestBodyTimeEndsWithTheBody(t *testing.T) {
-	r := newRig(t, times(server.Times{Body: 500 * time.Millisecond}))
+	r := newRig(t, times(server.Timeouts{Body: 500 * time.Millisecond}))
 	alpha := r.enrol("alpha")
 	p := r.call(alpha, "GET", "/v2/relay/items?after=0&wait=1", "a body").page()
 	checkEqual(t, "items", len(p.Items), 0)
@@ -140,7 +140,7 @@ func TestHugeHeader(t *testing.T) {
 }
 
 func TestBodiesShareABudget(t *testing.T) {
-	r := newRig(t, limits(func(l *relay.Limits) { l.BodyBytesInFlight = 100 << 10 }), times(server.Times{Share: 20 * time.Millisecond}))
+	r := newRig(t, limits(func(l *relay.Limits) { l.BodyBytesInFlight = 100 << 10 }), times(server.Timeouts{Share: 20 * time.Millisecond}))
 	alpha := r.enrol("alpha")
 	body := padded(60 << 10)
 	slow := r.dial()
@@ -182,7 +182,7 @@ func (l smallBufferListener) Accept() (net.Conn, error) {
 }
 
 func TestClientThatNeverReads(t *testing.T) {
-	r := newRig(t, times(server.Times{Write: 200 * time.Millisecond, Share: 20 * time.Millisecond}),
+	r := newRig(t, times(server.Timeouts{Write: 200 * time.Millisecond, Share: 20 * time.Millisecond}),
 		func(s *setup) {
 			s.Listener = func(l net.Listener) net.Listener { return smallBufferListener{l} }
 			s.Limits.BodyBytesInFlight = cap8
@@ -209,7 +209,7 @@ func TestClientThatNeverReads(t *testing.T) {
 // A host that keeps pulling without reading holds at most four pages, and other hosts can
 // still pull.
 func TestUnreadPullsAreBounded(t *testing.T) {
-	r := newRig(t, times(server.Times{Write: 5 * time.Second, Share: 20 * time.Millisecond}), noRates,
+	r := newRig(t, times(server.Timeouts{Write: 5 * time.Second, Share: 20 * time.Millisecond}), noRates,
 		func(s *setup) {
 			s.Limits.BodyBytesInFlight = 5 * cap8
 		})

@@ -44,7 +44,7 @@ func TestGeneratedParkedPolls(t *testing.T) {
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			random, secure, files := rand.New(rand.NewPCG(seed, 0)), seed%2 == 1, certtest.New(t)
-			r := newRig(t, noRates, connections(4), times(server.Times{Stop: time.Minute}), func(s *setup) {
+			r := newRig(t, noRates, connections(4), times(server.Timeouts{Stop: time.Minute}), func(s *setup) {
 				s.Limits.MaxWaitS = 120
 				if secure {
 					withTLS(files)(s)
@@ -134,7 +134,7 @@ func withTLS(files certtest.Files) func(*setup) {
 func TestStalledClientsMakeWayForOthers(t *testing.T) {
 	for _, stage := range []string{"silent", "header", "body", "response"} {
 		t.Run(stage, func(t *testing.T) {
-			r := newRig(t, connections(3), times(server.Times{Header: time.Hour, Body: time.Hour, Write: time.Hour}))
+			r := newRig(t, connections(3), times(server.Timeouts{Header: time.Hour, Body: time.Hour, Write: time.Hour}))
 			r.direct = true
 			alpha := r.enrol("alpha")
 			fill(r, alpha, alpha, 4)
@@ -152,7 +152,7 @@ func TestStalledClientsMakeWayForOthers(t *testing.T) {
 }
 
 func TestHeaderOfManyLinesIsRefused(t *testing.T) {
-	r := newRig(t, times(server.Times{Header: time.Hour}))
+	r := newRig(t, times(server.Timeouts{Header: time.Hour}))
 	c := r.dial()
 	must(io.WriteString(c, "GET /healthz HTTP/1.1\r\n"+strings.Repeat("a:\r\n", 500)))
 	checkEqual(t, "status", must(http.ReadResponse(bufio.NewReader(c), nil)).StatusCode, 400)
@@ -161,7 +161,7 @@ func TestHeaderOfManyLinesIsRefused(t *testing.T) {
 
 // Stalled uploads and unread pages use up the budgets for large requests.
 func TestSmallRequestsContinueWithoutMemory(t *testing.T) {
-	r := newRig(t, noRates, times(server.Times{Share: 20 * time.Millisecond, Body: time.Hour, Write: time.Hour}), func(s *setup) {
+	r := newRig(t, noRates, times(server.Timeouts{Share: 20 * time.Millisecond, Body: time.Hour, Write: time.Hour}), func(s *setup) {
 		s.Limits.BodyBytesInFlight = 2 << 20
 	})
 	sender, target := r.enrol("sender"), r.enrol("target")
@@ -201,7 +201,7 @@ func TestStalledUploadsGiveUpTheirMemory(t *testing.T) {
 		"chunked":      {"Transfer-Encoding: chunked", fmt.Sprintf("%x\r\n", size)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, noRates, times(server.Times{Share: 100 * time.Millisecond, Body: time.Hour}), limits(func(l *relay.Limits) { l.BodyBytesInFlight = 2 * size }))
+			r := newRig(t, noRates, times(server.Timeouts{Share: 100 * time.Millisecond, Body: time.Hour}), limits(func(l *relay.Limits) { l.BodyBytesInFlight = 2 * size }))
 			alpha, body, c := r.enrol("alpha"), padded(size), r.dial()
 			must(0, c.SetDeadline(time.Now().Add(time.Minute)))
 			must(io.WriteString(c, r.rawHead(alpha, "POST", "/v2/relay/items", body, framing[0])+framing[1]+string(body[:size/2+1])))
@@ -215,7 +215,7 @@ func TestStalledUploadsGiveUpTheirMemory(t *testing.T) {
 }
 
 func TestFullListenerBecomesAProblem(t *testing.T) {
-	r := newRig(t, connections(1), times(server.Times{Header: time.Hour}))
+	r := newRig(t, connections(1), times(server.Timeouts{Header: time.Hour}))
 	for i := range 5 {
 		r.now.Add(30_000)
 		r.dial() // it stays silent, so the next client must wait for it to be closed

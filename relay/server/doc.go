@@ -9,6 +9,6 @@
 //
 // The sender of a signed request is looked up before the body is read, and an
 // oversized body is refused while it streams. Request bodies, the work on them and
-// responses each have a memory budget; see docs/memory.md. [Times] sets deadlines and a
+// responses each have a memory budget; see docs/memory.md. [Timeouts] sets deadlines and a
 // minimum transfer rate, so a slow client cannot hold a handler indefinitely.
 package server

@@ -17,7 +17,7 @@ import (
 type FrontOptions struct {
 	Trust TrustMode
 	Log   *slog.Logger
-	Times Times
+	Times Timeouts
 
 	PathPrefix string
 	// Linger is how long Serve continues after its context ends, with /readyz failing, so
@@ -33,7 +33,7 @@ type FrontOptions struct {
 // reason instead of restarting in a loop.
 type Front struct {
 	log    *slog.Logger
-	times  Times
+	times  Timeouts
 	prefix string
 	server atomic.Pointer[Server]
 	reason atomic.Pointer[string]
@@ -50,13 +50,13 @@ func NewFront(o FrontOptions) *Front {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
 	f := &Front{log: o.Log, prefix: o.PathPrefix, linger: o.Linger, times: o.Times.withDefaults(o.Trust)}
-	f.Say("the relay is starting")
+	f.SetReason("the relay is starting")
 	return f
 }
 
-// Say sets the reason why the relay is not serving. Any client can read it, so it must not
+// SetReason sets the reason why the relay is not serving. Any client can read it, so it must not
 // contain a path, a command or a machine name.
-func (f *Front) Say(reason string) { f.reason.Store(&reason) }
+func (f *Front) SetReason(reason string) { f.reason.Store(&reason) }
 
 // SocketMemory is the most that the kernel buffers in one direction for a connection, once
 // [Front.LimitConnections] has been called.
@@ -118,7 +118,7 @@ func (f *Front) serveNotReady(w http.ResponseWriter, r *http.Request) {
 }
 
 // Serve serves requests on l until ctx ends. It then ends the long polls, waits up to
-// Times.Stop for them and again for other requests, and closes the remaining connections.
+// Timeouts.Stop for them and again for other requests, and closes the remaining connections.
 // It returns nil after such a shutdown, and an error if serving stops for another reason.
 // It closes l.
 func (f *Front) Serve(ctx context.Context, l net.Listener) error {

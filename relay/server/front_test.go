@@ -22,7 +22,7 @@ type frontRig struct {
 	served chan error
 }
 
-func newFront(t *testing.T, times server.Times) *frontRig {
+func newFront(t *testing.T, times server.Timeouts) *frontRig {
 	t.Helper()
 	return newFrontWith(t, server.FrontOptions{Times: times})
 }
@@ -55,11 +55,11 @@ func (f *frontRig) sendRequest(method, path string, body io.Reader) (status int,
 // other clients to retry.
 func TestFrontRespondsBeforeItOpens(t *testing.T) {
 	t.Parallel()
-	f := newFront(t, server.Times{})
+	f := newFront(t, server.Timeouts{})
 	const hostile = "why \"\\\n<b> \x1b[31m" // any reason must yield valid JSON
 	for _, why := range []string{"the relay is starting", "the store is being migrated", hostile} {
 		if why != "the relay is starting" {
-			f.front.Say(why)
+			f.front.SetReason(why)
 		}
 		quoted := string(must(json.Marshal(why)))
 		for _, tt := range []struct {
@@ -105,7 +105,7 @@ func TestFrontRespondsBeforeItOpens(t *testing.T) {
 // After Open, the relay serves on the Front's port.
 func TestFrontOpens(t *testing.T) {
 	r := newRig(t)
-	f := newFront(t, server.Times{})
+	f := newFront(t, server.Timeouts{})
 	if status, _, _ := f.sendRequest("GET", "/readyz", nil); status != 503 {
 		t.Fatalf("before: got %d; want 503", status)
 	}
@@ -141,7 +141,7 @@ func TestFrontIsBounded(t *testing.T) {
 		"body never comes": "POST /v2/relay/items HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\n",
 		"head never ends":  "GET /readyz HTTP/1.1\r\nHost: x\r\n",
 	} {
-		times := server.Times{Drain: 20 * time.Millisecond, Header: time.Minute}
+		times := server.Timeouts{Drain: 20 * time.Millisecond, Header: time.Minute}
 		if name == "head never ends" {
 			times.Header = 500 * time.Millisecond // long enough for a busy machine to read what was sent
 		}

@@ -95,7 +95,7 @@ type readyCheck struct {
 	done   chan struct{}
 }
 
-// sharedHealth returns what is known after at most Times.Ready. A context cannot
+// sharedHealth returns what is known after at most Timeouts.Ready. A context cannot
 // interrupt a query, so the read has its own goroutine.
 func (s *Server) sharedHealth() health {
 	s.checks.mu.Lock()

@@ -47,7 +47,7 @@ func TestReadyzOnSlowDatabase(t *testing.T) {
 	r.server = server.New(server.Options{
 		Relay:    must(relay.New(t.Context(), relay.Options{Store: st, Key: r.key, Limits: relay.DefaultLimits(), Authority: authority.HostKey{}})),
 		Problems: func(context.Context) []string { jobs.pass(); return nil },
-		Times:    server.Times{Ready: 100 * time.Millisecond},
+		Times:    server.Timeouts{Ready: 100 * time.Millisecond},
 	})
 	for _, c := range []struct {
 		slow   *gate

@@ -19,7 +19,7 @@ func (f *Front) delayStop(l net.Listener) {
 	if f.linger <= 0 || f.server.Load() == nil {
 		return
 	}
-	f.Say("the replica is stopping")
+	f.SetReason("the replica is stopping")
 	f.stopping.Store(true)
 	time.Sleep(f.linger)
 	_ = l.Close() // Shutdown closes it again

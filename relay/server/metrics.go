@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Answer describes a completed request, for metrics.
-type Answer struct {
+// CompletedRequest describes a completed request, for metrics.
+type CompletedRequest struct {
 	// Method and Route name the endpoint. HEAD counts as GET, and both are OtherRoute for an
 	// unknown endpoint, so the route table bounds the number of distinct values.
 	Method, Route string
@@ -23,7 +23,7 @@ type Answer struct {
 // OtherRoute is the Method and Route of a request that matches no endpoint.
 const OtherRoute = "other"
 
-// endpointName is the Method and Route of an Answer, and both as one label.
+// endpointName is the Method and Route of a CompletedRequest, and both as one label.
 type endpointName struct{ method, route, label string }
 
 // endpointNames maps a request's "METHOD path" to the name of its endpoint.
@@ -51,7 +51,7 @@ func (c *call) endpoint() endpointName {
 func (c *call) reportResponse(took time.Duration) {
 	if c.onResponse != nil {
 		name := c.endpoint()
-		c.onResponse(Answer{Method: name.method, Route: name.route, Status: c.status, Code: c.code, Took: took - c.waited, Waited: c.waited, Gone: c.clientClosed})
+		c.onResponse(CompletedRequest{Method: name.method, Route: name.route, Status: c.status, Code: c.code, Took: took - c.waited, Waited: c.waited, Gone: c.clientClosed})
 	}
 }
 

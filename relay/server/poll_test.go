@@ -124,7 +124,7 @@ func TestPullDoesNotWaitIfMaxWaitIsZero(t *testing.T) {
 	waited := make(chan time.Duration, 1)
 	r := newRig(t, func(s *setup) {
 		s.Limits.MaxWaitS = 0
-		s.Server.Answered = func(a server.Answer) {
+		s.Server.Answered = func(a server.CompletedRequest) {
 			if a.Route == "/v2/relay/items" {
 				waited <- a.Waited
 			}
@@ -137,7 +137,7 @@ func TestPullDoesNotWaitIfMaxWaitIsZero(t *testing.T) {
 
 // A poll starts while memory is free and wakes with a page that no longer fits.
 func TestLongPollWakesWithoutMemory(t *testing.T) {
-	r := newRig(t, times(server.Times{Write: 5 * time.Second, Share: 20 * time.Millisecond}), noRates,
+	r := newRig(t, times(server.Timeouts{Write: 5 * time.Second, Share: 20 * time.Millisecond}), noRates,
 		func(s *setup) {
 			s.Limits.BodyBytesInFlight = 5 * cap8
 		})

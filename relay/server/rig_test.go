@@ -67,7 +67,7 @@ func limits(f func(l *relay.Limits)) func(*setup) { return func(s *setup) { f(&s
 // noRates is a rig option that lifts the rate limits.
 func noRates(s *setup) { s.Limits.PushesPerMinute, s.Limits.EnrolPerMinute = 1e9, 1e9 }
 
-func times(t server.Times) func(*setup) { return func(s *setup) { s.Server.Times = t } }
+func times(t server.Timeouts) func(*setup) { return func(s *setup) { s.Server.Times = t } }
 
 func newRig(t testing.TB, change ...func(*setup)) *rig {
 	t.Helper()

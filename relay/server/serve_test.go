@@ -14,7 +14,7 @@ import (
 )
 
 func TestStopIsBounded(t *testing.T) {
-	r := newRig(t, times(server.Times{Stop: 50 * time.Millisecond}))
+	r := newRig(t, times(server.Timeouts{Stop: 50 * time.Millisecond}))
 	alpha := r.enrol("alpha")
 	c := r.dial()
 	must(io.WriteString(c, r.rawHead(alpha, "POST", "/v2/relay/items", nil, "Content-Length: 100", "Expect: 100-continue")))
@@ -58,7 +58,7 @@ func TestPanicsReturn500AndAreLogged(t *testing.T) {
 			}
 			return relay.Grant{OK: true, By: "test"}, nil
 		})
-	}, times(server.Times{Share: time.Millisecond}))
+	}, times(server.Timeouts{Share: time.Millisecond}))
 	alpha, beta := r.enrol("alpha"), r.enrol("beta")
 	for msg, p := range map[string]*reply{
 		"request panicked": r.tryEnrol(wiretest.NewHost("bug")),

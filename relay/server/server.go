@@ -23,18 +23,18 @@ type Options struct {
 	// Metrics serves GET /metrics. If it is nil, the path is treated as unknown.
 	Metrics http.Handler
 	// Answered, if not nil, is called after each response. It must not block.
-	Answered func(Answer)
+	Answered func(CompletedRequest)
 	Now      func() time.Time // times requests for the log and Answered; nil means time.Now
-	Times    Times            // zero fields use their defaults
+	Times    Timeouts         // zero fields use their defaults
 	// PathPrefix is the escaped path of the relay's public URL, such as "/mbx".
 	// Every route is served both with and without it.
 	PathPrefix string
 }
 
-// Times holds the server's timeouts. Each field's comment ends with its default. They use
+// Timeouts holds the server's timeouts. Each field's comment ends with its default. They use
 // the system clock, never Options.Now. Every 8 KiB transferred adds a second to a grace
 // period.
-type Times struct {
+type Timeouts struct {
 	Header time.Duration // for a client to send the request header; 10 s
 	Body   time.Duration // grace period and longest pause while sending a body; 30 s
 	Idle   time.Duration // between requests; 5 s, or 75 s when a proxy is trusted
@@ -48,12 +48,12 @@ type Times struct {
 
 const maxHeaderBytes = 16 << 10
 
-func (t Times) withDefaults(trust TrustMode) Times {
+func (t Timeouts) withDefaults(trust TrustMode) Timeouts {
 	idle := 5 * time.Second
 	if trust != TrustNone {
 		idle = 75 * time.Second // longer than a proxy keeps an idle connection
 	}
-	return Times{
+	return Timeouts{
 		Header: cmp.Or(t.Header, 10*time.Second),
 		Body:   cmp.Or(t.Body, 30*time.Second),
 		Idle:   cmp.Or(t.Idle, idle),
@@ -74,9 +74,9 @@ type Server struct {
 	log        *slog.Logger
 	problems   func(ctx context.Context) []string
 	metrics    http.Handler
-	onResponse func(Answer)
+	onResponse func(CompletedRequest)
 	now        func() time.Time
-	times      Times
+	times      Timeouts
 	ids        requestIDs
 	pages      *pageLimiter
 	outages    failureLog

@@ -65,7 +65,7 @@ func TestUnreadResponsesStayWithinTheConnectionLimit(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			files := certtest.New(t)
-			r := newRig(t, noRates, connections(limit), times(server.Times{Header: time.Hour, Body: time.Hour, Write: time.Hour}), func(s *setup) {
+			r := newRig(t, noRates, connections(limit), times(server.Timeouts{Header: time.Hour, Body: time.Hour, Write: time.Hour}), func(s *setup) {
 				if tc.isTLS {
 					withTLS(files)(s)
 				}
@@ -115,7 +115,7 @@ func TestSlowReaderGetsTheEndOfItsLastResponse(t *testing.T) {
 
 // The kernel would enlarge the receive buffer during fast uploads, and later fill it.
 func TestUnreadUploadStaysWithinItsBuffer(t *testing.T) {
-	r := newRig(t, noRates, times(server.Times{Header: time.Hour, Body: time.Hour, Write: time.Hour}))
+	r := newRig(t, noRates, times(server.Timeouts{Header: time.Hour, Body: time.Hour, Write: time.Hour}))
 	alpha := r.enrol("alpha")
 	fill(r, alpha, alpha, 8)
 	c := r.dial()

@@ -209,8 +209,8 @@ func TestCut(t *testing.T) {
 		{"", 0, ""}, {"abc", 3, "abc"}, {"abc", 2, "ab"}, {"abc", 0, ""},
 		{"äöü", 2, "äö"}, {"a😀b", 3, "a😀"}, {"a😀b", 2, "a"}, {"a\xffb", 2, "a\xff"},
 	} {
-		if got := wire.Cut(tt.s, tt.most); got != tt.want {
-			t.Errorf("Cut(%q, %d): got %q; want %q", tt.s, tt.most, got, tt.want)
+		if got := wire.TruncateUTF16(tt.s, tt.most); got != tt.want {
+			t.Errorf("TruncateUTF16(%q, %d): got %q; want %q", tt.s, tt.most, got, tt.want)
 		}
 	}
 }

@@ -56,8 +56,8 @@ func UTF16Len[T string | []byte](s T) int {
 	return n
 }
 
-// Cut truncates s to at most limit UTF-16 code units, without splitting a character.
-func Cut(s string, limit int) string {
+// TruncateUTF16 truncates s to at most limit UTF-16 code units, without splitting a character.
+func TruncateUTF16(s string, limit int) string {
 	for i, r := range s {
 		if limit -= utf16.RuneLen(r); limit < 0 {
 			return s[:i]

@@ -8,9 +8,9 @@ import (
 
 // Limits on pairing through a relay.
 const (
-	MaxLinkLife  = 7 * 24 * time.Hour
-	PairSlotKept = 7 * 24 * time.Hour // how long after a link expires its reply can be fetched
-	MaxPairSlots = 50                 // for one inviting host
+	MaxLinkLife       = 7 * 24 * time.Hour
+	PairSlotRetention = 7 * 24 * time.Hour // how long after a link expires its reply can be fetched
+	MaxPairSlots      = 50                 // for one inviting host
 )
 
 // Results in a [PairReply].

@@ -54,7 +54,7 @@ func (e *env) addEvidence(tx store.Tx, at time.Time, line any) error {
 	if err != nil {
 		return err
 	}
-	event, err := embedded.About(in.RelayKey, kind, at.Truncate(time.Millisecond), facts)
+	event, err := embedded.NewRelayEvent(in.RelayKey, kind, at.Truncate(time.Millisecond), facts)
 	if err != nil {
 		return err
 	}

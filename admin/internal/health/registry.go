@@ -110,7 +110,7 @@ func (r *Registry) Report(kind *Kind, subject string, err error) {
 	if kind.FollowsStore && (outage || errors.Is(err, store.ErrGone)) {
 		kind, subject = StoreFailing, ""
 	}
-	r.raise(kind.Because(subject, wire.Cut(strings.ReplaceAll(err.Error(), "\n", "; "), maxCause)), err)
+	r.raise(kind.Because(subject, wire.TruncateUTF16(strings.ReplaceAll(err.Error(), "\n", "; "), maxCause)), err)
 	if e := r.episodes[key{kind: StoreFailing}]; e != nil && e.isActive() && kind.FollowsStore {
 		r.blameStore(r.episodes[key{kind, subject}])
 	}

@@ -147,12 +147,9 @@ func normaliseURL(s string) (string, error) {
 	return strings.TrimRight(s, "/"), nil
 }
 
-// Reachable reports whether hosts and relays accept base as an issuer's URL. They require
+// IsSecureURL reports whether hosts and relays accept base as an issuer's URL. They require
 // https, or http on loopback.
-func Reachable(base string) bool {
+func IsSecureURL(base string) bool {
 	u, err := url.Parse(base)
-	return err == nil && (u.Scheme == "https" || Loopback(u.Hostname()))
+	return err == nil && (u.Scheme == "https" || loopback.Is(u.Hostname()))
 }
-
-// Loopback reports whether host is "localhost" or a loopback address.
-func Loopback(host string) bool { return loopback.Is(host) }

@@ -164,7 +164,7 @@ func TestOptions(t *testing.T) {
 	}
 	noError(t, i.Close())
 	for base, want := range map[string]bool{"https://a.example": true, "http://a.example": false, "http://127.0.0.1:1": true, "http://[::1]:1": true, "http://localhost": true, "http://10.0.0.1": false} {
-		if got := Reachable(base); got != want {
+		if got := IsSecureURL(base); got != want {
 			t.Errorf("%s: got %v; want %v", base, got, want)
 		}
 	}

@@ -109,7 +109,7 @@ func readEntry(doc jsontext.Value) (relay.DenyEntry, bool) {
 		reason.present && !reason.valid {
 		return relay.DenyEntry{}, false
 	}
-	return relay.DenyEntry{HostFP: fp.value, ClientID: client.value, Reason: wire.Cut(reason.value, maxTextLength), Until: until}, true
+	return relay.DenyEntry{HostFP: fp.value, ClientID: client.value, Reason: wire.TruncateUTF16(reason.value, maxTextLength), Until: until}, true
 }
 
 func isFingerprint(s string) bool {

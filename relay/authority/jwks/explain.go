@@ -73,6 +73,6 @@ func diagnose(code string, e *tokenCheck) (problem string, attrs []slog.Attr) {
 
 // loggable escapes and shortens a claim, without adding quotation marks.
 func loggable(s string) string {
-	q := strconv.QuoteToASCII(wire.Cut(s, maxTextLength))
+	q := strconv.QuoteToASCII(wire.TruncateUTF16(s, maxTextLength))
 	return q[1 : len(q)-1]
 }

@@ -201,4 +201,4 @@ func (t stringMember) isStorable() bool {
 }
 
 // quoteForLog shortens untrusted text and quotes it in ASCII.
-func quoteForLog(s string) string { return strconv.QuoteToASCII(wire.Cut(s, 64)) }
+func quoteForLog(s string) string { return strconv.QuoteToASCII(wire.TruncateUTF16(s, 64)) }

@@ -39,8 +39,8 @@ type Outbox struct {
 }
 
 var (
-	_ evidence.Outbox = (*Outbox)(nil)
-	_ evidence.Keeper = (*Outbox)(nil)
+	_ evidence.Outbox     = (*Outbox)(nil)
+	_ evidence.Maintainer = (*Outbox)(nil)
 )
 
 // New returns the outbox in s. The caller remains responsible for closing s.
@@ -170,7 +170,7 @@ func (o *Outbox) Recover(ctx context.Context, claimedBefore, now time.Time) (rec
 	claimedBefore, now = backend.Millis(claimedBefore), backend.Millis(now)
 	find := func(r store.Reader, limit int) ([]store.Evidence, error) {
 		stale, err := r.StaleEvidence(claimedBefore, limit)
-		ahead, err2 := r.AheadEvidence(now.Add(evidence.Ahead), limit)
+		ahead, err2 := r.AheadEvidence(now.Add(evidence.MaxAhead), limit)
 		return append(stale, ahead...), errors.Join(err, err2)
 	}
 	// Usually there is nothing to recover, so avoid a write transaction.

@@ -59,7 +59,7 @@ func eventRow(e evidence.Event, now time.Time) (store.Evidence, error) {
 	return row, nil
 }
 
-// Counts implements [evidence.Keeper].
+// Counts implements [evidence.Maintainer].
 func (o *Outbox) Counts(ctx context.Context) (c evidence.Counts, err error) {
 	counts, err := storeio.View(ctx, o.store, store.Reader.EvidenceCounts)
 	return CountsOf(counts), err
@@ -74,18 +74,18 @@ func CountsOf(n store.EvidenceCounts) evidence.Counts {
 	return c
 }
 
-// Poisoned implements [evidence.Keeper].
+// Poisoned implements [evidence.Maintainer].
 func (o *Outbox) Poisoned(ctx context.Context, before int64, n int) (rows []evidence.Row, err error) {
 	list, err := storeio.View(ctx, o.store, func(r store.Reader) ([]store.Evidence, error) { return r.PoisonEvidence(before, n) })
 	return rowsOf(list), err
 }
 
-// Requeue implements [evidence.Keeper].
+// Requeue implements [evidence.Maintainer].
 func (o *Outbox) Requeue(ctx context.Context, id int64, now time.Time) error {
 	return o.store.Update(ctx, func(tx store.Tx) error { _, err := Requeue(tx, id, now); return err })
 }
 
-// Discard implements [evidence.Keeper].
+// Discard implements [evidence.Maintainer].
 func (o *Outbox) Discard(ctx context.Context, id int64) error {
 	return o.store.Update(ctx, func(tx store.Tx) error { _, err := Discard(tx, id); return err })
 }
@@ -120,7 +120,7 @@ func readPoisoned(r store.Reader, id int64) (store.Evidence, error) {
 	return e, err
 }
 
-// Prune implements [evidence.Keeper].
+// Prune implements [evidence.Maintainer].
 func (o *Outbox) Prune(ctx context.Context, before time.Time, n int) (pruned int, err error) {
 	count, err := storeio.Update(ctx, o.store, func(tx store.Tx) (int64, error) { return tx.PruneEvidence(backend.Millis(before), n) })
 	return int(count), err

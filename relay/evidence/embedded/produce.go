@@ -129,9 +129,9 @@ func Organization(relayKey wire.PublicKey, account string) uuid.UUID {
 	return uuid.NewSHA1(uuid.NameSpaceURL, []byte("agentmbx:account:"+account))
 }
 
-// About builds an event about the relay itself that has no relay.Effect, such as a backup.
+// NewRelayEvent builds an event about the relay itself that has no relay.Effect, such as a backup.
 // facts holds the payload's members, which are strings and numbers.
-func About(relayKey wire.PublicKey, kind string, at time.Time, facts map[string]any) (store.Evidence, error) {
+func NewRelayEvent(relayKey wire.PublicKey, kind string, at time.Time, facts map[string]any) (store.Evidence, error) {
 	payload, err := json.Marshal(facts)
 	if err == nil {
 		payload, err = wire.Canonical(payload)

@@ -29,7 +29,7 @@ func (r *rig) claimAll() []evidence.Row {
 		r.Fatal(err)
 	}
 	for _, row := range rows {
-		if why := evidence.Projectable(row.Event); why != nil {
+		if why := evidence.CheckProjectable(row.Event); why != nil {
 			r.Errorf("%s: got %v; want an event that can be projected: %s", row.Event.Type, why, row.Event.Payload)
 		}
 		if c, err := wire.Canonical(row.Event.Payload); err != nil || !bytes.Equal(c, row.Event.Payload) {

@@ -78,7 +78,7 @@ func (p *Projector) Due(r store.Reader, at time.Time) (bool, error) {
 	if err != nil || len(due) > 0 {
 		return err == nil, err
 	}
-	ahead, err := r.AheadEvidence(at.Add(evidence.Ahead), 1)
+	ahead, err := r.AheadEvidence(at.Add(evidence.MaxAhead), 1)
 	if err != nil || len(ahead) > 0 {
 		return err == nil, err
 	}

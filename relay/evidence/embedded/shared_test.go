@@ -20,7 +20,7 @@ func TestSharedStoreRecoversClaimsOfDeadLeader(t *testing.T) {
 	t.Parallel()
 	ctx, key, now := t.Context(), wire.PublicKey{1}, time.Date(2026, 10, 2, 12, 0, 0, 0, time.UTC)
 	st := pgtest.Open(t, postgres.Options{URL: pgtest.URL(t), Key: key})
-	event, err := embedded.About(key, evidence.RelayDrill, now, map[string]any{"passed": true})
+	event, err := embedded.NewRelayEvent(key, evidence.RelayDrill, now, map[string]any{"passed": true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -108,7 +108,7 @@ func (o *Outbox) Finish(ctx context.Context, outcomes []evidence.Outcome) (done 
 
 // Recover implements [evidence.Outbox].
 func (o *Outbox) Recover(ctx context.Context, claimedBefore, now time.Time) (recovered int, err error) {
-	at, before, ahead := now.UnixMilli(), claimedBefore.UnixMilli(), now.Add(evidence.Ahead).UnixMilli()
+	at, before, ahead := now.UnixMilli(), claimedBefore.UnixMilli(), now.Add(evidence.MaxAhead).UnixMilli()
 	var stale, postponed bool // usually both are false, which avoids a write transaction
 	if err := o.db.QueryRowContext(ctx, "SELECT EXISTS ("+queryStale+") OR EXISTS ("+queryAhead+"), EXISTS ("+queryPostponed+")", before, ahead, ahead).Scan(&stale, &postponed); err != nil {
 		return 0, o.translateError(err)

@@ -27,10 +27,10 @@ type Outbox struct {
 }
 
 var (
-	_ evidence.Outbox   = (*Outbox)(nil)
-	_ evidence.Keeper   = (*Outbox)(nil)
-	_ evidence.Replayer = (*Outbox)(nil)
-	_ evidence.Producer = (*Outbox)(nil)
+	_ evidence.Outbox     = (*Outbox)(nil)
+	_ evidence.Maintainer = (*Outbox)(nil)
+	_ evidence.Replayer   = (*Outbox)(nil)
+	_ evidence.Producer   = (*Outbox)(nil)
 )
 
 // Open opens the outbox at path, creating the file but not its folder. It returns

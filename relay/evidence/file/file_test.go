@@ -29,7 +29,7 @@ func TestContract(t *testing.T) {
 				if o, err = Open(context.Background(), path); err == nil {
 					o.Now = now
 				}
-				return o, outboxtest.Told{Producer: o}, err
+				return o, outboxtest.TouchProducers{Producer: o}, err
 			},
 			Count: func(ctx context.Context) (map[evidence.State]int64, error) { return countAll(ctx, o) },
 			Spoil: func(ctx context.Context, event uuid.UUID) error {

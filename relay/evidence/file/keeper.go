@@ -12,7 +12,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence/internal/backend"
 )
 
-// Counts implements [evidence.Keeper].
+// Counts implements [evidence.Maintainer].
 func (o *Outbox) Counts(ctx context.Context) (c evidence.Counts, err error) {
 	var byState string
 	var oldest, claimed sql.NullInt64
@@ -25,18 +25,18 @@ func (o *Outbox) Counts(ctx context.Context) (c evidence.Counts, err error) {
 	return c, o.translateError(err)
 }
 
-// Poisoned implements [evidence.Keeper].
+// Poisoned implements [evidence.Maintainer].
 func (o *Outbox) Poisoned(ctx context.Context, before int64, n int) ([]evidence.Row, error) {
 	rows, err := backend.Collect(ctx, o.db, scanRow, queryPoison, cmp.Or(before, math.MaxInt64), n)
 	return rows, o.translateError(err)
 }
 
-// Requeue implements [evidence.Keeper].
+// Requeue implements [evidence.Maintainer].
 func (o *Outbox) Requeue(ctx context.Context, id int64, now time.Time) error {
 	return requireChanged(o.execWrite(ctx, "UPDATE outbox SET state = 'pending', attempts = 0, available_at = ? WHERE id = ? AND state = 'poison'", now.UnixMilli(), id))
 }
 
-// Discard implements [evidence.Keeper].
+// Discard implements [evidence.Maintainer].
 func (o *Outbox) Discard(ctx context.Context, id int64) error {
 	return requireChanged(o.execWrite(ctx, "DELETE FROM outbox WHERE id = ? AND state = 'poison'", id))
 }
@@ -53,7 +53,7 @@ func (o *Outbox) Replay(ctx context.Context, since, now time.Time, n int) (int, 
 	return o.execWrite(ctx, "UPDATE outbox SET state = 'pending', attempts = 0, available_at = ?2, delivered_at = NULL WHERE id IN ("+queryReplay+")", since.UnixMilli(), now.UnixMilli(), n)
 }
 
-// Prune implements [evidence.Keeper].
+// Prune implements [evidence.Maintainer].
 func (o *Outbox) Prune(ctx context.Context, before time.Time, n int) (int, error) {
 	return o.execWrite(ctx, "DELETE FROM outbox WHERE id IN ("+queryDelivered+")", before.UnixMilli(), n)
 }

@@ -40,7 +40,7 @@ var claimTests = []subtest{
 		must(0, h.subject.Spoil(h.Context(), events[1].ID))(h, "spoil")
 		for i, r := range h.mustClaim(10) {
 			want(h, "event", r.Event.ID, events[i].ID)
-			want(h, "projectable", evidence.Projectable(r.Event) == nil, i != 1)
+			want(h, "projectable", evidence.CheckProjectable(r.Event) == nil, i != 1)
 		}
 	}},
 	{"a claim survives a reopen", func(h *harness) {

@@ -163,7 +163,7 @@ var fenceTests = []subtest{
 		look("none that is known", evidence.Fence{Resource: evidence.Session, ID: "nobody's", Version: 1}, evidence.NotFound)
 	}},
 	{"touch and tombstone set the state of a session", func(h *harness) {
-		producer, ok := h.Producers.(Told)
+		producer, ok := h.Producers.(TouchProducers)
 		if !ok {
 			h.Skip("this outbox knows its sessions")
 		}

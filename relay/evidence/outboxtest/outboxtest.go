@@ -19,7 +19,7 @@ import (
 // Outbox combines the interfaces that the suite tests.
 type Outbox interface {
 	evidence.Outbox
-	evidence.Keeper
+	evidence.Maintainer
 }
 
 // Subject gives the suite access to one new, empty outbox.

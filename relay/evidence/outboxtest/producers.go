@@ -19,22 +19,22 @@ type Producers interface {
 	End(ctx context.Context, org uuid.UUID, f evidence.Fence) error
 }
 
-// Told implements Producers for an outbox whose sessions are managed with Touch and Tombstone.
-type Told struct{ evidence.Producer }
+// TouchProducers implements Producers for an outbox whose sessions are managed with Touch and Tombstone.
+type TouchProducers struct{ evidence.Producer }
 
 // Begin starts a session by recording its first version with Touch.
-func (p Told) Begin(ctx context.Context, org uuid.UUID) (evidence.Fence, error) {
+func (p TouchProducers) Begin(ctx context.Context, org uuid.UUID) (evidence.Fence, error) {
 	f := evidence.Fence{Resource: evidence.Session, ID: uuid.NewString(), Version: 1}
 	return f, p.Touch(ctx, org, f.ID, f.Version)
 }
 
 // Renew records the session's next version with Touch.
-func (p Told) Renew(ctx context.Context, org uuid.UUID, f evidence.Fence) (evidence.Fence, error) {
+func (p TouchProducers) Renew(ctx context.Context, org uuid.UUID, f evidence.Fence) (evidence.Fence, error) {
 	f.Version++
 	return f, p.Touch(ctx, org, f.ID, f.Version)
 }
 
 // End tombstones the session.
-func (p Told) End(ctx context.Context, org uuid.UUID, f evidence.Fence) error {
+func (p TouchProducers) End(ctx context.Context, org uuid.UUID, f evidence.Fence) error {
 	return p.Tombstone(ctx, org, f.ID)
 }

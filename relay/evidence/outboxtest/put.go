@@ -36,7 +36,7 @@ var putTests = []subtest{
 		rows := h.mustClaim(10)
 		wantEvents(h, "claimed", rows, events...)
 		for _, r := range rows[:2] {
-			want(h, "projectable", evidence.Projectable(r.Event), nil)
+			want(h, "projectable", evidence.CheckProjectable(r.Event), nil)
 		}
 	}},
 	{"optional fields are filled in", func(h *harness) {
@@ -46,7 +46,7 @@ var putTests = []subtest{
 		rows := h.mustClaim(10)
 		want(h, "events", len(rows), 2)
 		for _, r := range rows {
-			want(h, "projectable", evidence.Projectable(r.Event), nil)
+			want(h, "projectable", evidence.CheckProjectable(r.Event), nil)
 			want(h, "occurred at", r.Event.At, h.Now())
 		}
 	}},

@@ -49,9 +49,9 @@ type Outbox struct {
 }
 
 var (
-	_ evidence.Outbox   = (*Outbox)(nil)
-	_ evidence.Keeper   = (*Outbox)(nil)
-	_ evidence.Replayer = (*Outbox)(nil)
+	_ evidence.Outbox     = (*Outbox)(nil)
+	_ evidence.Maintainer = (*Outbox)(nil)
+	_ evidence.Replayer   = (*Outbox)(nil)
 )
 
 // Open connects to the outbox. The login role must be a member of [RelayRole].

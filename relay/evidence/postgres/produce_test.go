@@ -183,7 +183,7 @@ func TestSQLRefuses(t *testing.T) {
 		t.Fatalf("claim: got %d, %v; want 5", len(rows), err)
 	}
 	for _, r := range rows {
-		if err := evidence.Projectable(r.Event); (err == nil) != (r.Event.Class == evidence.Metadata) {
+		if err := evidence.CheckProjectable(r.Event); (err == nil) != (r.Event.Class == evidence.Metadata) {
 			t.Errorf("an event that SQL wrote, of class %s: got %v; want it projectable if it is metadata", r.Event.Class, err)
 		}
 	}

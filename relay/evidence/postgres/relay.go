@@ -72,7 +72,7 @@ func (o *Outbox) Fence(ctx context.Context, e evidence.Event) (evidence.Fencing,
 	return queryValue[evidence.Fencing](ctx, o.pool, "SELECT evidence.fence($1, $2, $3)", e.OrgID.String(), e.Fence.ID, e.Fence.Version)
 }
 
-// Counts implements [evidence.Keeper].
+// Counts implements [evidence.Maintainer].
 func (o *Outbox) Counts(ctx context.Context) (c evidence.Counts, err error) {
 	var oldest, claimed sql.NullTime
 	err = o.pool.queryRow(ctx, "SELECT by_state, oldest, claimed FROM evidence.counts()", nil, &c.ByState, &oldest, &claimed)
@@ -80,17 +80,17 @@ func (o *Outbox) Counts(ctx context.Context) (c evidence.Counts, err error) {
 	return c, err
 }
 
-// Poisoned implements [evidence.Keeper].
+// Poisoned implements [evidence.Maintainer].
 func (o *Outbox) Poisoned(ctx context.Context, before int64, n int) ([]evidence.Row, error) {
 	return o.queryEvents(ctx, "evidence.poisoned($1, $2)", cmp.Or(before, math.MaxInt64), n)
 }
 
-// Requeue implements [evidence.Keeper].
+// Requeue implements [evidence.Maintainer].
 func (o *Outbox) Requeue(ctx context.Context, id int64, now time.Time) error {
 	return requireFound(queryValue[bool](ctx, o.pool, "SELECT evidence.requeue($1, $2)", id, backend.Millis(now)))
 }
 
-// Discard implements [evidence.Keeper].
+// Discard implements [evidence.Maintainer].
 func (o *Outbox) Discard(ctx context.Context, id int64) error {
 	return requireFound(queryValue[bool](ctx, o.pool, "SELECT evidence.discard($1)", id))
 }
@@ -107,7 +107,7 @@ func (o *Outbox) Replay(ctx context.Context, since, now time.Time, n int) (int, 
 	return queryValue[int](ctx, o.pool, "SELECT evidence.replay($1, $2, $3)", backend.Millis(since), backend.Millis(now), n)
 }
 
-// Prune implements [evidence.Keeper].
+// Prune implements [evidence.Maintainer].
 func (o *Outbox) Prune(ctx context.Context, before time.Time, n int) (int, error) {
 	return queryValue[int](ctx, o.pool, "SELECT evidence.prune($1, $2)", backend.Millis(before), n)
 }

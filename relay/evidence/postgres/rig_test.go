@@ -149,7 +149,7 @@ func TestContract(t *testing.T) {
 				if err == nil {
 					o.Now = now
 				}
-				return o, outboxtest.Told{Producer: p}, err
+				return o, outboxtest.TouchProducers{Producer: p}, err
 			},
 			Count: d.countAll,
 			Spoil: func(_ context.Context, event uuid.UUID) error {

@@ -135,8 +135,8 @@ func (s *SQLite) Ready(ctx context.Context) error {
 	})
 }
 
-// Looker looks a fence up inside a transaction on the outbox's file.
-type Looker func(ctx context.Context, q interface {
+// FenceLookup looks a fence up inside a transaction on the outbox's file.
+type FenceLookup func(ctx context.Context, q interface {
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }, e evidence.Event) (evidence.Fencing, error)
 
@@ -144,14 +144,14 @@ type Looker func(ctx context.Context, q interface {
 // between the fence check and the write.
 type FencedSQLite struct {
 	*SQLite
-	lookUp Looker
+	lookUp FenceLookup
 }
 
 var _ evidence.FencedSink = (*FencedSQLite)(nil)
 
 // Fenced returns s as a FencedSink that checks fences with lookUp. The outbox must be in
 // the same file.
-func (s *SQLite) Fenced(lookUp Looker) *FencedSQLite {
+func (s *SQLite) Fenced(lookUp FenceLookup) *FencedSQLite {
 	s.shared = true
 	return &FencedSQLite{s, lookUp}
 }

@@ -46,7 +46,7 @@ func (a *cachedQuery[T]) get() (T, error) {
 }
 
 // ServeHTTP serves GET and HEAD requests for /health, /ready and /metrics.
-func (s *Surface) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *Monitor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
@@ -91,7 +91,7 @@ func writeStatus(w http.ResponseWriter, status int, problems ...string) {
 }
 
 // Serve serves l until ctx ends, and then closes it.
-func (s *Surface) Serve(ctx context.Context, l net.Listener) error {
+func (s *Monitor) Serve(ctx context.Context, l net.Listener) error {
 	server := &http.Server{
 		Handler: s, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: time.Minute,
 		MaxHeaderBytes: 16 << 10, ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),

@@ -18,7 +18,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
 
-// Options configures a Surface.
+// Options configures a Monitor.
 type Options struct {
 	// Ready checks the outbox and the sink. Its error is shown to unauthenticated clients.
 	Ready func(ctx context.Context) error
@@ -30,9 +30,9 @@ type Options struct {
 	Now          func() time.Time // nil means time.Now
 }
 
-// Surface records a relay's metrics and serves them with its health. It is safe for
+// Monitor records a relay's metrics and serves them with its health. It is safe for
 // concurrent use.
-type Surface struct {
+type Monitor struct {
 	log      *slog.Logger
 	registry *prometheus.Registry
 	ready    cachedQuery[struct{}]
@@ -48,7 +48,7 @@ type Surface struct {
 	fenceTime                                          *prometheus.HistogramVec
 }
 
-var _ evidence.Watch = (*Surface)(nil)
+var _ evidence.Watch = (*Monitor)(nil)
 
 // The allowed values of the result labels.
 var (
@@ -66,8 +66,8 @@ func labelValue(value string, list []string) string {
 	return otherLabel
 }
 
-// New returns a Surface with its own Prometheus registry.
-func New(o Options) *Surface {
+// New returns a Monitor with its own Prometheus registry.
+func New(o Options) *Monitor {
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.Now == nil {
 		o.Now = time.Now
@@ -78,7 +78,7 @@ func New(o Options) *Surface {
 	histogram := func(name, help string) prometheus.HistogramOpts {
 		return prometheus.HistogramOpts{Name: "ibex_relay_" + name + "_duration_seconds", Help: help, Buckets: []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 30, 60, 300}}
 	}
-	s := &Surface{
+	s := &Monitor{
 		log: o.Log, registry: prometheus.NewRegistry(),
 		ready:        cachedQuery[struct{}]{now: o.Now, query: func(ctx context.Context) (struct{}, error) { return struct{}{}, o.Ready(ctx) }},
 		batches:      prometheus.NewCounterVec(prometheus.CounterOpts{Name: "ibex_relay_batches_total", Help: "Batches by result. A batch without events is idle."}, []string{"result"}),
@@ -110,7 +110,7 @@ func New(o Options) *Surface {
 }
 
 // Batch counts a batch and remembers its result for /ready.
-func (s *Surface) Batch(result evidence.Result, took time.Duration, b evidence.Batch) {
+func (s *Monitor) Batch(result evidence.Result, took time.Duration, b evidence.Batch) {
 	s.mu.Lock()
 	s.claimFailed = b.Claimed == 0 && result != evidence.Idle
 	// A batch of only poison events may never have reached the sink, so it does not clear a
@@ -129,7 +129,7 @@ func (s *Surface) Batch(result evidence.Result, took time.Duration, b evidence.B
 }
 
 // batchProblem returns a fixed description of why batches are failing, or "" if they are not.
-func (s *Surface) batchProblem() string {
+func (s *Monitor) batchProblem() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	const why = "; see the relay's log"
@@ -145,12 +145,12 @@ func (s *Surface) batchProblem() string {
 }
 
 // Fenced records a fence lookup.
-func (s *Surface) Fenced(found evidence.Fencing, took time.Duration) {
+func (s *Monitor) Fenced(found evidence.Fencing, took time.Duration) {
 	s.fenceTime.WithLabelValues(labelValue(string(found), fences)).Observe(took.Seconds())
 }
 
 // Wrote records a write to the sink.
-func (s *Surface) Wrote(took time.Duration) { s.deliveryTime.Observe(took.Seconds()) }
+func (s *Monitor) Wrote(took time.Duration) { s.deliveryTime.Observe(took.Seconds()) }
 
 var (
 	descEvents  = prometheus.NewDesc("ibex_relay_events", "Events in the outbox.", []string{"state"}, nil)
@@ -159,7 +159,7 @@ var (
 )
 
 // countsCollector reads the outbox's counts at each scrape. It omits values that are unavailable.
-type countsCollector struct{ s *Surface }
+type countsCollector struct{ s *Monitor }
 
 func (c countsCollector) Describe(out chan<- *prometheus.Desc) {
 	out <- descEvents

@@ -19,7 +19,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/evidence"
 )
 
-func get(t *testing.T, s *Surface, path string) (status int, body string) {
+func get(t *testing.T, s *Monitor, path string) (status int, body string) {
 	t.Helper()
 	w := httptest.NewRecorder()
 	s.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))

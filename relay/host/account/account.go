@@ -168,7 +168,7 @@ func loadOrCreateCloudKey(home string) (wire.PrivateKey, error) {
 	if k, err = wire.GenerateKey(); err != nil {
 		return wire.PrivateKey{}, err
 	}
-	err = homefile.Make(filepath.Join(home, KeyFile), wire.FormatKeyFile(k))
+	err = homefile.Create(filepath.Join(home, KeyFile), wire.FormatKeyFile(k))
 	if errors.Is(err, os.ErrExist) { // another process created it first
 		return ReadKey(home)
 	}

@@ -43,8 +43,8 @@ func (k Kind) String() string {
 const (
 	commandTimeout = 30 * time.Second
 	maxOutput      = 16 << 10
-	// AskEvery is the shortest interval between fetches from a source that has no new token.
-	AskEvery = 30 * time.Second
+	// MinFetchInterval is the shortest interval between fetches from a source that has no new token.
+	MinFetchInterval = 30 * time.Second
 )
 
 // ErrWaiting is returned while a token is still being fetched.
@@ -123,8 +123,8 @@ func (s *Source) Token(ctx context.Context, relay string, timeout time.Duration)
 	if s.pending == nil {
 		now := s.client.now()
 		last := s.last
-		if age := now.Sub(last.at); last.relay == relay && last.kind == kind && 0 <= age && age < AskEvery &&
-			(last.stale || now.Before(last.token.Renew())) {
+		if age := now.Sub(last.at); last.relay == relay && last.kind == kind && 0 <= age && age < MinFetchInterval &&
+			(last.stale || now.Before(last.token.RenewAt())) {
 			s.mu.Unlock()
 			return last.token, last.cloud, last.err
 		}
@@ -135,7 +135,7 @@ func (s *Source) Token(ctx context.Context, relay string, timeout time.Duration)
 			a := s.fetchResult(relay, kind)
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			a.stale = a.err != nil || a.token.equals(s.last.token) || !a.at.Before(a.token.Renew())
+			a.stale = a.err != nil || a.token.equals(s.last.token) || !a.at.Before(a.token.RenewAt())
 			s.last, s.pending = a, nil
 		})
 	} else {
@@ -163,7 +163,7 @@ func (s *Source) Token(ctx context.Context, relay string, timeout time.Duration)
 
 func (s *Source) fetchResult(relay string, kind Kind) fetchResult {
 	a := fetchResult{relay: relay, kind: kind}
-	if !Private(relay) {
+	if !IsSecureURL(relay) {
 		a.err = errors.New("tokens are not sent over plain HTTP: use the relay's https URL")
 	}
 	if a.err == nil {

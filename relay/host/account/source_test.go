@@ -49,8 +49,8 @@ func TestTokenByLogin(t *testing.T) {
 		return token
 	}
 	first := ask()
-	if !first.Expires.Equal(start.Add(10*time.Minute)) || !first.Renew().Equal(start.Add(8*time.Minute)) {
-		t.Errorf("got %v, renewed at %v", first.Expires, first.Renew())
+	if !first.Expires.Equal(start.Add(10*time.Minute)) || !first.RenewAt().Equal(start.Add(8*time.Minute)) {
+		t.Errorf("got %v, renewed at %v", first.Expires, first.RenewAt())
 	}
 	if !ask().equals(first) {
 		t.Error("asked again at once: want the same token")
@@ -90,7 +90,7 @@ func TestTokenByFile(t *testing.T) {
 	if _, err := ask(); err == nil {
 		t.Error("asked again within 30 seconds")
 	}
-	i.advance(AskEvery)
+	i.advance(MinFetchInterval)
 	token, err := ask()
 	if err != nil || token.text != first {
 		t.Fatalf("got %v; want the first token", err)
@@ -104,7 +104,7 @@ func TestTokenByFile(t *testing.T) {
 	if token, _ = ask(); token.text != first {
 		t.Error("a source without news was asked again at once")
 	}
-	i.advance(AskEvery)
+	i.advance(MinFetchInterval)
 	if token, _ = ask(); token.text != second {
 		t.Error("want the second token")
 	}
@@ -115,15 +115,15 @@ func TestTokenByFile(t *testing.T) {
 		strings.Repeat("secret", maxOutput): "more than 16384 bytes",
 	} {
 		put(text)
-		i.advance(AskEvery)
+		i.advance(MinFetchInterval)
 		if _, err := ask(); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("got %v; want %q", err, want)
 		}
 	}
 	// A token that is not a JWT is passed on for the relay to check.
 	put("opaque")
-	i.advance(AskEvery)
-	if token, err = ask(); err != nil || !token.Expires.IsZero() || !token.Renew().IsZero() {
+	i.advance(MinFetchInterval)
+	if token, err = ask(); err != nil || !token.Expires.IsZero() || !token.RenewAt().IsZero() {
 		t.Errorf("got %v, %v", token.Expires, err)
 	}
 }

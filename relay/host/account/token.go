@@ -30,10 +30,10 @@ func (Token) GoString() string             { return "(a token)" }
 func (Token) Format(f fmt.State, _ rune)   { _, _ = f.Write([]byte("(a token)")) }
 func (Token) MarshalJSON() ([]byte, error) { return []byte(`"(a token)"`), nil }
 
-// Renew returns the time at which to fetch a new token. That is two minutes before it
+// RenewAt returns the time at which to fetch a new token. That is two minutes before it
 // expires, or a fifth of its lifetime before if that is shorter. It is zero if the expiry
 // is unknown.
-func (t Token) Renew() time.Time {
+func (t Token) RenewAt() time.Time {
 	if t.Expires.IsZero() {
 		return time.Time{}
 	}

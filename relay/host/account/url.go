@@ -14,7 +14,7 @@ var errBase = errors.New("not a valid issuer URL: use https://HOST[/PATH] withou
 // use HTTPS or be on loopback, because tokens are sent to it. The error does not quote s.
 func ParseBase(s string) (string, error) {
 	s = strings.TrimRight(s, "/")
-	if !Private(s) || strings.Contains(s, "?") {
+	if !IsSecureURL(s) || strings.Contains(s, "?") {
 		return "", errBase
 	}
 	return s, nil
@@ -43,8 +43,8 @@ func parseURL(s string) (u *url.URL, ok bool) {
 	return u, true
 }
 
-// Private reports whether a token may be sent to this URL, which must use HTTPS or be on loopback.
-func Private(relay string) bool {
+// IsSecureURL reports whether a token may be sent to this URL, which must use HTTPS or be on loopback.
+func IsSecureURL(relay string) bool {
 	u, ok := parseURL(relay)
 	return ok && (u.Scheme == "https" || loopback.Is(u.Hostname()))
 }

@@ -65,9 +65,9 @@ func mountedSecret(path string) bool {
 // Write replaces a file atomically, so that a crash leaves either the old or the new contents.
 func Write(path string, data []byte) error { return write(path, data, true) }
 
-// Make is like Write, but never replaces a file. If path exists, or another process creates
+// Create is like Write, but never replaces a file. If path exists, or another process creates
 // it first, the error matches os.ErrExist.
-func Make(path string, data []byte) error { return write(path, data, false) }
+func Create(path string, data []byte) error { return write(path, data, false) }
 
 func write(path string, data []byte, replace bool) error {
 	tmp, err := owner.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")

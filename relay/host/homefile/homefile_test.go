@@ -11,10 +11,10 @@ import (
 
 func TestMakeKeepsExistingFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "cloud.key")
-	if err := Make(path, []byte("first")); err != nil {
+	if err := Create(path, []byte("first")); err != nil {
 		t.Fatal(err)
 	}
-	if err := Make(path, []byte("second")); !errors.Is(err, os.ErrExist) {
+	if err := Create(path, []byte("second")); !errors.Is(err, os.ErrExist) {
 		t.Errorf("got %v; want os.ErrExist", err)
 	}
 	if got, err := Read(path); err != nil || string(got) != "first" {

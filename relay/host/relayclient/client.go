@@ -149,7 +149,7 @@ func (c *Client) roundTrip(caller context.Context, q request) (a response, err e
 		}
 	}
 	switch {
-	case errors.Is(err, ErrBadAnswer):
+	case errors.Is(err, ErrBadResponse):
 		return a, q.wrapError(err)
 	case err != nil:
 		return a, q.unreachableError(ctx, err)
@@ -200,7 +200,7 @@ func (c *Client) signRequest(r *http.Request, q request) error {
 
 var errCaller = errors.New("the caller has no key or no valid host name")
 
-// readBounded reads a whole body. The error matches ErrBadAnswer if the body exceeds bound.
+// readBounded reads a whole body. The error matches ErrBadResponse if the body exceeds bound.
 // Any other error comes from the connection.
 func readBounded(res *http.Response, bound int64) ([]byte, error) {
 	if res.ContentLength > bound {

@@ -10,7 +10,7 @@ import (
 )
 
 // These fuzz targets parse arbitrary bytes as a response. A parser must not panic, and must
-// return either ErrBadAnswer or a valid result for strict JSON.
+// return either ErrBadResponse or a valid result for strict JSON.
 
 func seeds(f *testing.F, docs ...string) {
 	for _, d := range append(docs, "", "null", "[]", "{}", `{"error":"no","code":"X"}`, "<html>", strings.Repeat("[", 100), `{"a":1,"a":1}`) {
@@ -19,12 +19,12 @@ func seeds(f *testing.F, docs ...string) {
 }
 
 // checkParsed reports whether a parser accepted doc. It checks that any error is a printable
-// ErrBadAnswer, and that an accepted document is strict JSON.
+// ErrBadResponse, and that an accepted document is strict JSON.
 func checkParsed(t *testing.T, doc []byte, err error) bool {
 	t.Helper()
 	if err != nil {
-		if s := err.Error(); !errors.Is(err, ErrBadAnswer) || s != printable(s) {
-			t.Fatalf("got the error %q; want ErrBadAnswer", s)
+		if s := err.Error(); !errors.Is(err, ErrBadResponse) || s != printable(s) {
+			t.Fatalf("got the error %q; want ErrBadResponse", s)
 		}
 		return false
 	}

@@ -33,7 +33,7 @@ func TestEveryCallAcceptsValidResponse(t *testing.T) {
 
 func TestEveryCallAgainstHostileAnswers(t *testing.T) {
 	t.Parallel()
-	bad, unreachable := relayclient.ErrBadAnswer, relayclient.ErrUnreachable
+	bad, unreachable := relayclient.ErrBadResponse, relayclient.ErrUnreachable
 	type hostile struct {
 		name   string
 		answer func(good string) http.HandlerFunc

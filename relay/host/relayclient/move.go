@@ -8,7 +8,7 @@ import (
 )
 
 // ProveMove returns the announcement that the relay with the given key makes now. It sends
-// only a new nonce, which that key must sign, and otherwise returns ErrBadAnswer.
+// only a new nonce, which that key must sign, and otherwise returns ErrBadResponse.
 func (c *Client) ProveMove(ctx context.Context, relay wire.PublicKey) (wire.Move, error) {
 	nonce := rand.Text()
 	q := request{operation: "proof of the relay's key", method: "GET", target: "/v2/relay/move?nonce=" + nonce, maxBytes: maxSmallResponse}

@@ -58,7 +58,7 @@ func TestParseInfo(t *testing.T) {
 		{"a long epoch", strings.Replace(string(infoWith(`{}`, "")), `"e"`, `"`+strings.Repeat("e", 201)+`"`, 1), nil, false},
 	} {
 		in, err := parseInfo([]byte(tc.body), tc.caller)
-		if (err == nil) != tc.ok || err != nil && !errors.Is(err, ErrBadAnswer) {
+		if (err == nil) != tc.ok || err != nil && !errors.Is(err, ErrBadResponse) {
 			t.Errorf("%s: got %+v, %v; want ok %v", tc.name, in, err, tc.ok)
 		}
 	}
@@ -116,7 +116,7 @@ func TestParseResults(t *testing.T) {
 			texts = append(texts, r.Status)
 		}
 		text := strings.Join(texts, " ")
-		if errors.Is(err, ErrBadAnswer) {
+		if errors.Is(err, ErrBadResponse) {
 			text = "error"
 		}
 		if text != tc.want {
@@ -180,8 +180,8 @@ func TestParsePage(t *testing.T) {
 		"a null":        "null",
 		"an array":      "[]",
 	} {
-		if p, err := parsePage(page(items), 2); !errors.Is(err, ErrBadAnswer) {
-			t.Errorf("%s: got %+v, %v; want ErrBadAnswer", name, p, err)
+		if p, err := parsePage(page(items), 2); !errors.Is(err, ErrBadResponse) {
+			t.Errorf("%s: got %+v, %v; want ErrBadResponse", name, p, err)
 		}
 	}
 	for name, body := range map[string]string{
@@ -195,8 +195,8 @@ func TestParsePage(t *testing.T) {
 		"no epoch":   `{"epoch":null,"head_seq":1,"items":[],"last_seq":1,"more":false}`,
 		"deep":       `{"x":` + strings.Repeat("[", 64) + strings.Repeat("]", 64) + `,"epoch":"e","head_seq":1,"items":[],"last_seq":1,"more":false}`,
 	} {
-		if p, err := parsePage([]byte(body), 2); !errors.Is(err, ErrBadAnswer) {
-			t.Errorf("%s: got %+v, %v; want ErrBadAnswer", name, p, err)
+		if p, err := parsePage([]byte(body), 2); !errors.Is(err, ErrBadResponse) {
+			t.Errorf("%s: got %+v, %v; want ErrBadResponse", name, p, err)
 		}
 	}
 }
@@ -224,8 +224,8 @@ func TestV1PageWithABadEnvelope(t *testing.T) {
 		"trailing":               `{"items":[],"cursor":2}{}`,
 		"too many":               `{"items":[` + strings.Repeat(`{"seq":1,"envelope":1,"from":"a"},`, maxPull) + `{"seq":1,"envelope":1,"from":"a"}],"cursor":2}`,
 	} {
-		if items, _, err := parseV1Page([]byte(body)); !errors.Is(err, ErrBadAnswer) {
-			t.Errorf("%s: got %v, %v; want ErrBadAnswer", name, items, err)
+		if items, _, err := parseV1Page([]byte(body)); !errors.Is(err, ErrBadResponse) {
+			t.Errorf("%s: got %v, %v; want ErrBadResponse", name, items, err)
 		}
 	}
 }
@@ -242,7 +242,7 @@ func TestParseStored(t *testing.T) {
 	} {
 		n, reason, err := parseStored([]byte(body), 2)
 		got := fmt.Sprintf("%d %q", n, reason)
-		if errors.Is(err, ErrBadAnswer) {
+		if errors.Is(err, ErrBadResponse) {
 			got = "bad"
 		}
 		if got != want {

@@ -48,7 +48,7 @@ func (c *Client) Pull(ctx context.Context, caller Caller, after int64, limit int
 //
 // Items keep the order of the response. An item whose wire bytes are not valid base64 is
 // returned with WireOK false, so that it does not block the rest. Any other fault in the
-// page is ErrBadAnswer.
+// page is ErrBadResponse.
 func (c *Client) PullPage(ctx context.Context, caller Caller, q PageQuery) (Page, error) {
 	limit := max(1, min(q.Limit, maxPull))
 	seconds := int(max(0, min(q.Wait, maxWait)) / time.Second)

@@ -150,5 +150,5 @@ type StatusError struct {
 // used at the moment.
 var (
 	ErrUnreachable = errors.New("relay unreachable") // no connection, or no response in time
-	ErrBadAnswer   = errors.New("invalid response from the relay")
+	ErrBadResponse = errors.New("invalid response from the relay")
 )

@@ -18,8 +18,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// badResponse returns an ErrBadAnswer. why must not quote the response.
-func badResponse(why string) error { return fmt.Errorf("%w: %s", ErrBadAnswer, why) }
+// badResponse returns an ErrBadResponse. why must not quote the response.
+func badResponse(why string) error { return fmt.Errorf("%w: %s", ErrBadResponse, why) }
 
 var (
 	errTooLarge = badResponse("too large")
@@ -38,7 +38,7 @@ func (q *request) wrapError(err error) error {
 func decode(body []byte, into any) error {
 	switch err := wire.Decode(body, into); {
 	case errors.Is(err, wire.ErrNotJSON):
-		return fmt.Errorf("%w: %w", ErrBadAnswer, err) // err never quotes the body
+		return fmt.Errorf("%w: %w", ErrBadResponse, err) // err never quotes the body
 	case err != nil:
 		return errMembers
 	}

@@ -80,7 +80,7 @@ func parseV1Page(body []byte) ([]V1Item, int64, error) {
 		items = append(items, V1Item{Seq: seq, Envelope: envelope, From: from})
 	})
 	if err != nil {
-		return nil, 0, fmt.Errorf("%w: %w", ErrBadAnswer, err)
+		return nil, 0, fmt.Errorf("%w: %w", ErrBadResponse, err)
 	}
 	return items, cursor, nil
 }

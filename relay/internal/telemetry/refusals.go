@@ -124,7 +124,7 @@ func (l *RefusalLog) Load(v store.Reader) (err error) {
 
 // Add records one rejected item.
 func (l *RefusalLog) Add(from store.Enrolment, itemID, reason string, now time.Time) {
-	n := Refusal{At: now, Sender: from.Key, Name: from.Name, ItemID: wire.Cut(itemID, MaxText), Reason: wire.Cut(reason, MaxText), Count: 1}
+	n := Refusal{At: now, Sender: from.Key, Name: from.Name, ItemID: wire.TruncateUTF16(itemID, MaxText), Reason: wire.TruncateUTF16(reason, MaxText), Count: 1}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.version++

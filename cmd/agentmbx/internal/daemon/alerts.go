@@ -78,7 +78,7 @@ const startAlertDelay = 30 * time.Second
 
 // startAlarm sends one alert for a start that keeps failing, when there is no store to keep it in.
 type startAlarm struct {
-	dispatcher *delivery.Courier
+	dispatcher *delivery.Dispatcher
 	began      time.Time
 	marker     alertMarker
 }

@@ -57,7 +57,7 @@ func CheckMigrated(reader *config.Reader, s config.Settings, v store.Reader) (wa
 		warnings = append(warnings, fmt.Sprintf("the store remembers %s: the relay starts only with that MBX_RELAY_ISSUER and any MBX_RELAY_DENY_URL", stored))
 	}
 	if p, on := config.Platform(); on && s.DatabaseURL == "" && err == nil {
-		if err := p.Refuse(railway.Start{StoreDir: s.StoreDir, Exists: true}); err != nil {
+		if err := p.CheckStart(railway.Start{StoreDir: s.StoreDir, Exists: true}); err != nil {
 			return nil, cmdutil.Refused(err)
 		}
 	}
@@ -123,7 +123,7 @@ func checkBackupDir(s config.Settings) error {
 
 // checkWritable reports whether dir can be written to, or created.
 func checkWritable(dir string) error {
-	dir = railway.Nearest(dir)
+	dir = railway.NearestExisting(dir)
 	if err := unix.Access(dir+"/.", unix.W_OK|unix.X_OK); err != nil {
 		return fmt.Errorf("cannot write to %s: %w", dir, err)
 	}

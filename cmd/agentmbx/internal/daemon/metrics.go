@@ -64,7 +64,7 @@ func (w metricsHooks) commitHook() func(sqlite.Commit) {
 }
 
 // responseHook returns the hook for server.Options.Answered.
-func (w metricsHooks) responseHook() func(server.Answer) {
+func (w metricsHooks) responseHook() func(server.CompletedRequest) {
 	if w.metrics == nil {
 		return nil
 	}

@@ -37,13 +37,13 @@ func checkPlatform(s config.Settings, log *slog.Logger) error {
 	}
 	exists, err := sqlite.Exists(s.StoreDir)
 	if err != nil {
-		exists = false // let Refuse explain why the store is inaccessible
+		exists = false // let CheckStart explain why the store is inaccessible
 	}
 	start := railway.Start{
 		StoreDir: s.StoreDir, Exists: exists, CutOff: !exists && storage.WasInterrupted(s.StoreDir),
 		Init: s.Platform.Init, Restore: s.RestoreFrom != "" || s.RestoreIfEmpty, Files: storage.Files(s.StoreDir, s.Key),
 	}
-	if err := p.Refuse(start); err != nil {
+	if err := p.CheckStart(start); err != nil {
 		return cmdutil.Refused(err)
 	}
 	if err != nil {
@@ -54,7 +54,7 @@ func checkPlatform(s config.Settings, log *slog.Logger) error {
 }
 
 func warnPlatform(s config.Settings, p railway.Platform, exists bool, log *slog.Logger) {
-	if !railway.LookAt(p.Volume).Mount {
+	if !railway.InspectFolder(p.Volume).Mount {
 		log.Warn("no volume is mounted, so the next deploy will delete the store; attach a volume to this service", "path", p.Volume)
 	}
 	inside, err := safefile.Within(time.Second/4, func() (bool, error) { return railway.Inside(s.BackupDir, p.Volume) })

@@ -71,7 +71,7 @@ type liveRelay struct {
 	store      storage.Store
 	relay      *relay.Relay
 	admin      *admin.Local
-	dispatcher *delivery.Courier
+	dispatcher *delivery.Dispatcher
 	sock       net.Listener  // nil for a replica
 	shared     *sharedSocket // nil for SQLite
 
@@ -88,7 +88,7 @@ type liveRelay struct {
 
 // reportProgress shows why the relay is not serving yet, in health checks and in systemd.
 func (b *starter) reportProgress(reason string) {
-	b.front.Say(reason)
+	b.front.SetReason(reason)
 	systemd.Status(b.log, reason)
 }
 

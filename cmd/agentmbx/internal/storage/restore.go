@@ -190,7 +190,7 @@ func withRestoreExitCode(err error, identity string) error {
 
 // restoreEvent returns the evidence event of a restore.
 func restoreEvent(key wire.PublicKey, r backup.RestoreReceipt) (store.Evidence, error) {
-	return embedded.About(key, evidence.RelayRestored, r.At, map[string]any{
+	return embedded.NewRelayEvent(key, evidence.RelayRestored, r.At, map[string]any{
 		"actor": r.Actor, "sha256": r.SHA256, "taken_at": wire.FormatTime(r.TakenAt), "from_epoch": r.From, "epoch": r.To, "items": r.After.Items, "enrolments": r.After.Enrolments,
 	})
 }

@@ -30,9 +30,9 @@ import (
 
 // A Peer is a third-party server to compare the relay with.
 type Peer struct {
-	Name string
-	Lone bool   // include it in the row with one sender
-	Note string // how it is configured, printed below the table
+	Name         string
+	SingleSender bool   // include it in the row with one sender
+	Note         string // how it is configured, printed below the table
 
 	// Serve runs the server in a child process until ctx is done. It calls ready
 	// with the server's URL once it accepts connections.

@@ -92,7 +92,7 @@ func (b *bench) measurePushes(ctx context.Context, row string, senders, n int) e
 		return err
 	}
 	for _, peer := range b.peers {
-		if senders == 1 && !peer.Lone {
+		if senders == 1 && !peer.SingleSender {
 			continue
 		}
 		p, err := b.startChild(ctx, peer.Name, b.newDir())

@@ -23,7 +23,7 @@ func Millis(t time.Time) time.Time { return t.UTC().Truncate(time.Millisecond) }
 
 // Reason shortens the reason for a failure and makes it valid text for any database.
 func Reason(s string) string {
-	return strings.ReplaceAll(strings.ToValidUTF8(wire.Cut(s, 1000), "\uFFFD"), "\x00", "")
+	return strings.ReplaceAll(strings.ToValidUTF8(wire.TruncateUTF16(s, 1000), "\uFFFD"), "\x00", "")
 }
 
 // Querier is a database or a transaction.

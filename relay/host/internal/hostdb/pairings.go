@@ -48,7 +48,9 @@ func (o PairOffer) IsOpen(now int64) bool {
 func (o *PairOffer) Cancel(now int64) { o.Expires, o.Cancelled = min(o.Expires, now), true }
 
 // HasEnded reports whether the relay no longer keeps the link's slot.
-func (l PairLink) HasEnded(now int64) bool { return now >= l.Expires+wire.PairSlotKept.Milliseconds() }
+func (l PairLink) HasEnded(now int64) bool {
+	return now >= l.Expires+wire.PairSlotRetention.Milliseconds()
+}
 
 // OpenOffers counts the links with which a host can still pair.
 func (p *Pairings) OpenOffers(now int64) (n int) {

@@ -13,6 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/cmdutil"
 	"github.com/agentmbx/agentmbx/cmd/agentmbx/internal/config"
 	"github.com/agentmbx/agentmbx/relay/authority/devissuer"
+	"github.com/agentmbx/agentmbx/relay/loopback"
 )
 
 // issuerFlags holds the flags of `accounts dev`.
@@ -76,7 +77,7 @@ func (f *issuerFlags) validate() (err error) {
 	if err != nil || host == "" || port == "" {
 		return fmt.Errorf("--listen is %s: use an address and a port, such as 127.0.0.1:7380", cmdutil.QuoteValue(f.listen))
 	}
-	if !devissuer.Loopback(host) {
+	if !loopback.Is(host) {
 		switch {
 		case !f.remote:
 			return fmt.Errorf("--listen is %s: the development issuer listens only on loopback unless you pass --allow-remote", cmdutil.QuoteValue(f.listen))
@@ -124,7 +125,7 @@ func runAccountsDev(ctx context.Context, e cmdutil.Streams, f issuerFlags) (err 
 	if o.Auto {
 		o.Log.Warn("every login is approved automatically for the account dev")
 	}
-	if !devissuer.Reachable(o.Base) {
+	if !devissuer.IsSecureURL(o.Base) {
 		o.Log.Warn("relays and hosts require https except on loopback: put a TLS proxy in front of the issuer and set --base-url", "base", issuer.Base())
 	}
 	return issuer.Serve(ctx, l, func() error {

@@ -52,7 +52,7 @@ func listDeliveries(e cmdutil.Streams, cmd *cobra.Command) *cobra.Command {
 			One: "delivery", Many: "deliveries",
 			Heading: "ID\tSTATE\tCHANNEL\tKIND\tPARTS\tTRIED\tTO\tERROR\tTEXT",
 			Cells: func(d admin.Delivery) []string {
-				return []string{d.ID, d.State, d.Channel, d.Kind, partsText(d), cmdutil.TimeOrDash(d.StartedAt), wire.Cut(d.To, 30), cmp.Or(wire.Cut(d.Error, 60), "-"), d.Text}
+				return []string{d.ID, d.State, d.Channel, d.Kind, partsText(d), cmdutil.TimeOrDash(d.StartedAt), wire.TruncateUTF16(d.To, 30), cmp.Or(wire.TruncateUTF16(d.Error, 60), "-"), d.Text}
 			},
 			Page: func(p admin.Paging) (admin.Page[admin.Delivery], error) {
 				f.Paging = p

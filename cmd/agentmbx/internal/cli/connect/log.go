@@ -92,7 +92,7 @@ func logCells(l admin.LogEntry) []string {
 }
 
 func shorten(text string, limit int) string {
-	if cut := wire.Cut(text, limit); cut != text {
+	if cut := wire.TruncateUTF16(text, limit); cut != text {
 		return cut + "…"
 	}
 	return text

@@ -53,7 +53,7 @@ func (at *outboxFlags) readSettings() (config.EvidenceSettings, error) {
 // outbox combines the methods that the evidence relay and the operator's commands use.
 type outbox interface {
 	evidence.Outbox
-	evidence.Keeper
+	evidence.Maintainer
 	evidence.Replayer
 }
 

@@ -119,7 +119,7 @@ func gatherFacts(ctx context.Context, e cmdutil.Streams, s config.Settings, now 
 	if f.Platform.Volume == "" {
 		return f
 	}
-	f.Volume = railway.LookAt(f.Platform.Volume)
+	f.Volume = railway.InspectFolder(f.Platform.Volume)
 	f.Store = storeFacts(s, f.Platform.Volume, secret)
 	f.Backup.Off, f.Drill.Off = s.BackupSchedule == "off", s.DrillSchedule == "off"
 	h, held, err := sqlite.ReadHolder(s.StoreDir)
@@ -164,15 +164,15 @@ func lockFacts(h sqlite.Holder) railway.LockFacts {
 func storeFacts(s config.Settings, volume, secret string) (f railway.StoreFacts) {
 	f.Inside, f.InsideErr = railway.Inside(s.StoreDir, volume)
 	f.Backups, f.BackupsErr = railway.Inside(s.BackupDir, volume)
-	f.Folder = railway.LookAt(railway.Nearest(s.StoreDir))
+	f.Folder = railway.InspectFolder(railway.NearestExisting(s.StoreDir))
 	f.Exists, f.ExistsErr = sqlite.Exists(s.StoreDir)
 	f.CutOff = !f.Exists && storage.WasInterrupted(s.StoreDir)
 	uid := f.Folder.Uid
 	if uid == 0 && f.Folder.Owner > 0 { // railway ssh runs as root, but the relay does not
 		uid = int(f.Folder.Owner)
 	}
-	f.Closed = railway.LookAtFiles(uid, storage.Files(s.StoreDir, secret))
-	f.BackupsClosed = railway.LookAtFiles(uid, []railway.File{{Path: s.BackupDir, Write: true}})
+	f.Closed = railway.FindInaccessibleFiles(uid, storage.Files(s.StoreDir, secret))
+	f.BackupsClosed = railway.FindInaccessibleFiles(uid, []railway.File{{Path: s.BackupDir, Write: true}})
 	return f
 }
 

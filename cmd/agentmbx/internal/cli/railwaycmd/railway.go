@@ -51,7 +51,7 @@ before a restore, and pass it to agentmbx railway compare afterwards.`,
 			if err := checkRelayURL(args[0]); err != nil {
 				return err
 			}
-			s, err := railway.Take(cmd.Context(), args[0], time.Now())
+			s, err := railway.TakeSnapshot(cmd.Context(), args[0], time.Now())
 			if err != nil {
 				return err
 			}
@@ -120,7 +120,7 @@ func runCompare(ctx context.Context, e cmdutil.Streams, before railway.Snapshot,
 			fmt.Fprintf(e.Err, "%s %s\n", time.Now().Format(time.TimeOnly), cmdutil.Printable(text))
 		}
 	}
-	takeSnapshot := func(ctx context.Context) (railway.Snapshot, error) { return railway.Take(ctx, url, time.Now()) }
+	takeSnapshot := func(ctx context.Context) (railway.Snapshot, error) { return railway.TakeSnapshot(ctx, url, time.Now()) }
 	c, err := railway.Compare(ctx, before, wait, takeSnapshot, progress)
 	if err != nil {
 		return errors.New("interrupted before the restore was confirmed: run the command again")

@@ -94,7 +94,7 @@ func runBench(ctx context.Context, e cmdutil.Streams, f benchFlags) error {
 // benchError assigns an exit code to an error from load.Run. If no relay is running,
 // it adds the command that starts one.
 func benchError(c load.Config, err error) error {
-	var configErr *load.AskError
+	var configErr *load.ConfigError
 	var refusal *load.RefusedError
 	var none *load.NoRelayError
 	switch {

@@ -1,0 +1,6 @@
+package sink
+
+// Looker is the former name of [FenceLookup].
+//
+// Deprecated: Use [FenceLookup].
+type Looker = FenceLookup

@@ -1,0 +1,6 @@
+package relayclient
+
+// ErrBadAnswer is the former name of [ErrBadResponse].
+//
+// Deprecated: Use [ErrBadResponse].
+var ErrBadAnswer = ErrBadResponse
