@@ -25,7 +25,7 @@ SHORT = $(if $(filter short,$(SIZE)),-short)
 export CGO_ENABLED = 0
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test test-full test-minio integration compat race race-program race-concurrent race-build fuzz bench bench-relay bench-replicas bench-cluster bench-check bench-host bench-backup bench-admin bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture powercut lint dockerfile vet fmt staticcheck check install uninstall install-check release-check vulncheck
+.PHONY: help run build test test-full test-minio integration compat race race-program race-concurrent race-build fuzz bench bench-relay bench-replicas bench-cluster bench-check bench-host bench-backup bench-admin bench-desk bench-trace bench-accounts docs bench-metrics bench-alerts bench-evidence alerts docs-tui torture powercut lint dockerfile vet fmt rules staticcheck check install uninstall install-check release-check vulncheck
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' Makefile
@@ -278,6 +278,10 @@ staticcheck: ## staticcheck, at the version pinned in .ci/tools
 	for module in . $(CI_MODULES); do (cd $$module && $(STATICCHECK) -tags integration ./...) || exit; done
 	for file in $(RACE_FILES); do $(STATICCHECK) -checks inherit,-U1000 $$file || exit; done
 
-lint: vet fmt staticcheck ## vet, gofmt and staticcheck
+# The rules read files outside their module, which Go's test cache does not track.
+rules: ## check the direction of imports, wording, and the names in documents and release files
+	$(GO) -C .ci/lint test -trimpath -vet=off -count=1 .
+
+lint: fmt rules vet staticcheck ## gofmt, the repository's rules, vet and staticcheck
 
 check: test-full lint race ## run the full tests, lint and the race detector

@@ -1,5 +1,5 @@
-// Package docs_test checks the documentation against the program: its commands run,
-// its links resolve, and the names it mentions exist.
+// Package docs_test checks the documentation against the program: its commands run, its
+// configurations work and its links resolve.
 package docs_test
 
 import (

@@ -72,10 +72,12 @@ func pages(t *testing.T) []page {
 	t.Helper()
 	all := []page{read(t, "README.md")}
 	err := fs.WalkDir(os.DirFS(root), "docs", func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() && d.Name() == "testdata" {
-			return cmpOr(err, fs.SkipDir)
-		}
-		if strings.HasSuffix(path, ".md") {
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && d.Name() == "testdata":
+			return fs.SkipDir
+		case strings.HasSuffix(path, ".md"):
 			all = append(all, read(t, path))
 		}
 		return nil
@@ -87,13 +89,6 @@ func pages(t *testing.T) []page {
 		t.Fatalf("got %d documents; want all of them", len(all))
 	}
 	return all
-}
-
-func cmpOr(err, or error) error {
-	if err != nil {
-		return err
-	}
-	return or
 }
 
 // heading reports whether line is a heading, and returns its title.

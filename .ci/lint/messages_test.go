@@ -1,9 +1,6 @@
-package docs_test
+package lint
 
 import (
-	"io/fs"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -19,10 +16,8 @@ var (
 func TestQuotedMessages(t *testing.T) {
 	t.Parallel()
 	source := programText(t)
-	p := read(t, "docs/runbook.md")
 	found := 0
-	for _, row := range tableRow.FindAllString(p.prose, -1) {
-		cells := strings.Split(strings.Trim(row, "|"), "|")
+	for _, cells := range read(t, "docs/runbook.md").tableRows() {
 		for _, m := range quoted.FindAllStringSubmatch(cells[0], -1) {
 			message := strings.TrimPrefix(m[1], "503 ")
 			if strings.HasPrefix(message, "/") || strings.HasPrefix(message, "agentmbx ") || !strings.ContainsAny(message, " _") {
@@ -53,34 +48,8 @@ func sourceHasMessage(source, message string) bool {
 func programText(t *testing.T) string {
 	t.Helper()
 	var b strings.Builder
-	for _, name := range programFiles(t) {
-		src, err := os.ReadFile(filepath.Join(root, name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		b.Write(src)
+	for _, f := range readAll(t, isCode) {
+		b.WriteString(f.text)
 	}
 	return verb.ReplaceAllString(b.String(), "…")
-}
-
-// programFiles lists the program's Go files, except tests, relative to root.
-func programFiles(t *testing.T) []string {
-	t.Helper()
-	var names []string
-	err := fs.WalkDir(os.DirFS(root), ".", func(path string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		if d.IsDir() && (strings.HasPrefix(d.Name(), ".") && path != "." || path == "docs" || d.Name() == "testdata") {
-			return fs.SkipDir
-		}
-		if !d.IsDir() && strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go") {
-			names = append(names, path)
-		}
-		return nil
-	})
-	if err != nil || len(names) == 0 {
-		t.Fatalf("found %d source files: %v", len(names), err)
-	}
-	return names
 }

@@ -1,9 +1,9 @@
-package docs_test
+package lint
 
 import (
-	"io/fs"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -19,16 +19,12 @@ var (
 // Every make target that a document names must exist.
 func TestMakeTargets(t *testing.T) {
 	t.Parallel()
-	b, err := os.ReadFile(filepath.Join(root, "Makefile"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	targets := make(map[string]bool)
-	for _, m := range makeRule.FindAllStringSubmatch(string(b), -1) {
+	for _, m := range makeRule.FindAllStringSubmatch(read(t, "Makefile").text, -1) {
 		targets[m[1]] = true
 	}
 	found := 0
-	for _, p := range pages(t) {
+	for _, p := range readAll(t, isPage) {
 		for _, m := range makeTarget.FindAllStringSubmatch(p.text, -1) {
 			found++
 			if !targets[m[1]] {
@@ -49,20 +45,15 @@ var secretFile = regexp.MustCompile(`(?:^|[\s>])([\w-]+\.(?:token|key))\b`)
 // commit one.
 func TestSecretsAreIgnored(t *testing.T) {
 	t.Parallel()
-	requireProgram(t, "git")
 	dir := t.TempDir()
-	b, err := os.ReadFile(filepath.Join(root, ".gitignore"))
-	if err == nil {
-		err = os.WriteFile(filepath.Join(dir, ".gitignore"), b, 0o600)
-	}
-	if err != nil {
+	if err := os.WriteFile(filepath.Join(dir, ".gitignore"), []byte(read(t, ".gitignore").text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := exec.Command("git", "init", "-q", dir).CombinedOutput(); err != nil {
 		t.Fatalf("git init: %v\n%s", err, out)
 	}
 	found := make(map[string]bool)
-	for _, p := range pages(t) {
+	for _, p := range readAll(t, isPage) {
 		for _, m := range secretFile.FindAllStringSubmatch(p.text, -1) {
 			found[m[1]] = true
 		}
@@ -81,31 +72,23 @@ func TestSecretsAreIgnored(t *testing.T) {
 func TestVariables(t *testing.T) {
 	t.Parallel()
 	known := make(map[string]bool)
-	err := fs.WalkDir(os.DirFS(root), ".", func(path string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
+	readsVariables := func(name string) bool {
+		if name == "Makefile" || name == ".ci/run" {
+			return true
 		}
-		if d.IsDir() && (d.Name() == ".git" || path == "bin" || path == "docs") {
-			return fs.SkipDir
-		}
-		if d.IsDir() || filepath.Ext(path) != ".go" && path != "Makefile" && path != ".ci/run" {
-			return nil
-		}
-		b, err := os.ReadFile(filepath.Join(root, filepath.FromSlash(path)))
-		for _, name := range variable.FindAllString(string(b), -1) {
+		return path.Ext(name) == ".go" && !strings.HasPrefix(name, "docs/")
+	}
+	for _, f := range readAll(t, readsVariables) {
+		for _, name := range variable.FindAllString(f.text, -1) {
 			known[name] = true
 		}
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
 	settings := read(t, "docs/settings.md")
 	for _, name := range variable.FindAllString(settings.text, -1) {
 		known[name] = true
 	}
 	found := 0
-	for _, p := range pages(t) {
+	for _, p := range readAll(t, isPage) {
 		for _, name := range variable.FindAllString(p.text, -1) {
 			found++
 			if !known[name] {
@@ -118,6 +101,20 @@ func TestVariables(t *testing.T) {
 	}
 	if found < 50 {
 		t.Errorf("got %d variables in the documents; want all of them", found)
+	}
+}
+
+// Every variable that a command reads must be in the reference.
+func TestSettingsPageHasEveryVariable(t *testing.T) {
+	t.Parallel()
+	page := read(t, "docs/settings.md").text
+	literal := regexp.MustCompile(`"(MBX_[A-Z0-9_]*[A-Z0-9])"`)
+	for _, f := range readAll(t, func(name string) bool { return isProgram(name) && strings.HasPrefix(name, "cmd/") }) {
+		for _, m := range literal.FindAllStringSubmatch(f.text, -1) {
+			if !strings.Contains(page, "`"+m[1]+"`") {
+				t.Errorf("%s reads %s, which is not in docs/settings.md: add it to otherVariables and run make docs", f.name, m[1])
+			}
+		}
 	}
 }
 

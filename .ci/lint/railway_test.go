@@ -1,8 +1,6 @@
-package docs_test
+package lint
 
 import (
-	"io/fs"
-	"os"
 	"path"
 	"regexp"
 	"slices"
@@ -37,33 +35,28 @@ func TestRailwayCommandsAreCurrent(t *testing.T) {
 		}
 	}
 	scanned := 0
-	err := fs.WalkDir(os.DirFS(root), ".", func(name string, d fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case d.IsDir() && slices.Contains([]string{".git", "node_modules"}, d.Name()):
-			return fs.SkipDir
-		case name == "docs/railway_test.go" || name == "docs/CHANGELOG.md": // both quote the old forms
-			return nil
-		case !slices.Contains([]string{".go", ".md", ".sh", ".toml", ".ts", ".txtar", ".golden"}, path.Ext(name)):
-			return nil
-		}
-		b, err := fs.ReadFile(os.DirFS(root), name)
-		if !strings.Contains(string(b), "railway ") {
-			return err
+	for _, f := range readAll(t, mayQuoteCommands) {
+		if !strings.Contains(f.text, "railway ") {
+			continue
 		}
 		scanned++
-		text := joinContinuedLines(string(b))
+		text := joinContinuedLines(f.text)
 		for _, bad := range badRailwayCommands {
 			for _, command := range bad.pattern.FindAllString(text, -1) {
-				t.Errorf("%s: %q: %s", name, command, bad.fix)
+				t.Errorf("%s: %q: %s", f.name, command, bad.fix)
 			}
 		}
-		return nil
-	})
-	if err != nil || scanned < 10 {
-		t.Errorf("scanned %d files, %v; want every file that mentions railway", scanned, err)
 	}
+	if scanned < 10 {
+		t.Errorf("scanned %d files; want every file that mentions railway", scanned)
+	}
+}
+
+func mayQuoteCommands(name string) bool {
+	if name == ".ci/lint/railway_test.go" || name == "docs/CHANGELOG.md" { // both quote the old forms
+		return false
+	}
+	return slices.Contains([]string{".go", ".md", ".sh", ".toml", ".ts", ".txtar", ".golden"}, path.Ext(name))
 }
 
 func TestRailwaySSHNeedsAKey(t *testing.T) {

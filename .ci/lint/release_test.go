@@ -1,7 +1,7 @@
-package docs_test
+package lint
 
 import (
-	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -15,10 +15,6 @@ import (
 // release-check` validates its syntax.
 func TestGoReleaserNamesWhatIsThere(t *testing.T) {
 	t.Parallel()
-	b, err := os.ReadFile(filepath.Join(root, ".goreleaser.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	var c struct {
 		Before struct{ Hooks []string }
 		Builds []struct {
@@ -31,7 +27,7 @@ func TestGoReleaserNamesWhatIsThere(t *testing.T) {
 			Files []struct{ Src string }
 		}
 	}
-	if err := yaml.Unmarshal(b, &c); err != nil {
+	if err := yaml.Unmarshal([]byte(read(t, ".goreleaser.yaml").text), &c); err != nil {
 		t.Fatal(err)
 	}
 	hooks := strings.Join(c.Before.Hooks, "\n")
@@ -45,7 +41,7 @@ func TestGoReleaserNamesWhatIsThere(t *testing.T) {
 			t.Fatalf("ldflags %q set no version", build.Ldflags)
 		}
 		// -X cannot override a computed initial value, so require a plain declaration.
-		if !declares(t, filepath.Join(root, build.Main), "var "+m[1]+" string") {
+		if !declares(t, path.Clean(build.Main), "var "+m[1]+" string") {
 			t.Errorf("%s has no `var %s string`, which -X main.%s sets", build.Main, m[1], m[1])
 		}
 		for _, want := range []string{"CGO_ENABLED=0", "-trimpath"} {
@@ -98,35 +94,19 @@ func TestOneReleaseToolchain(t *testing.T) {
 // declares reports whether a Go file in dir has exactly this line.
 func declares(t *testing.T, dir, line string) bool {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(dir, "*.go"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, file := range files {
-		b, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if strings.Contains("\n"+string(b), "\n"+line+"\n") {
-			return true
-		}
-	}
-	return false
+	files := readAll(t, func(name string) bool { return isCode(name) && path.Dir(name) == dir })
+	return slices.ContainsFunc(files, func(f file) bool { return strings.Contains(f.text, "\n"+line+"\n") })
 }
 
 // The program, the protocol reference and the changelog must name the same version.
 func TestOneVersion(t *testing.T) {
 	t.Parallel()
 	get := func(name, form string) string {
-		b, err := os.ReadFile(filepath.Join(root, filepath.FromSlash(name)))
-		if err != nil {
-			t.Fatal(err)
-		}
-		m := regexp.MustCompile(form).FindSubmatch(b)
+		m := regexp.MustCompile(form).FindStringSubmatch(read(t, name).text)
 		if m == nil {
 			t.Fatalf("%s: nothing like %s", name, form)
 		}
-		return string(m[1])
+		return m[1]
 	}
 	want := get("cmd/agentmbx/internal/cmdutil/version.go", `const Development = "([^"]+)"`)
 	for name, form := range map[string]string{
@@ -143,14 +123,10 @@ func TestOneVersion(t *testing.T) {
 // be unreleased.
 func TestChangelogForm(t *testing.T) {
 	t.Parallel()
-	b, err := os.ReadFile(filepath.Join(root, "docs", "CHANGELOG.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	title := regexp.MustCompile(`^### (Added|Changed|Deprecated|Removed|Fixed|Security)( .*)?$`)
 	release := regexp.MustCompile(`^## \[[0-9]+\.[0-9]+\.[0-9]+\] - (Unreleased|[0-9]{4}-[0-9]{2}-[0-9]{2})$`)
 	releases := 0
-	for i, line := range strings.Split(string(b), "\n") {
+	for i, line := range strings.Split(read(t, "docs/CHANGELOG.md").text, "\n") {
 		switch {
 		case strings.HasPrefix(line, "### ") && !title.MatchString(line), strings.HasPrefix(line, "## ") && !release.MatchString(line):
 			t.Errorf("docs/CHANGELOG.md:%d: got %q; want a version and a date, or one of the six kinds of change", i+1, line)

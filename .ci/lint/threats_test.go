@@ -1,27 +1,23 @@
-package docs_test
+package lint
 
 import (
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 )
 
-var (
-	evidence = regexp.MustCompile("`([a-z0-9/]+) (Test\\w+|\\w+\\.txtar)`")
-	tableRow = regexp.MustCompile(`(?m)^\| .* \|$`)
-)
+var evidence = regexp.MustCompile("`([a-z0-9/]+) (Test\\w+|\\w+\\.txtar)`")
 
 // TestThreatsAreTested checks that every threat names a test, and that each of those
 // tests exists in the named package.
 func TestThreatsAreTested(t *testing.T) {
 	t.Parallel()
-	p := read(t, "docs/threat-model.md")
 	sources := make(map[string]string) // test source, by package folder
 	threats := 0
-	for _, row := range tableRow.FindAllString(p.prose, -1) {
-		cells := strings.Split(strings.Trim(row, "|"), "|")
+	for _, cells := range read(t, "docs/threat-model.md").tableRows() {
 		if len(cells) != 4 || strings.TrimSpace(cells[0]) == "Threat" {
 			continue
 		}
@@ -31,9 +27,9 @@ func TestThreatsAreTested(t *testing.T) {
 			t.Errorf("%q names no test", strings.TrimSpace(cells[0]))
 		}
 		for _, m := range found {
-			dir := filepath.Join(root, filepath.FromSlash(m[1]))
+			dir := m[1]
 			if strings.HasSuffix(m[2], ".txtar") {
-				if _, err := os.Stat(filepath.Join(dir, "testdata", "script", m[2])); err != nil {
+				if _, err := os.Stat(filepath.Join(root, dir, "testdata", "script", m[2])); err != nil {
 					t.Errorf("%q: %v", strings.TrimSpace(cells[0]), err)
 				}
 				continue
@@ -54,17 +50,9 @@ func TestThreatsAreTested(t *testing.T) {
 // testSource returns the concatenated test files in dir.
 func testSource(t *testing.T, dir string) string {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(dir, "*_test.go"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	var b strings.Builder
-	for _, f := range files {
-		src, err := os.ReadFile(f)
-		if err != nil {
-			t.Fatal(err)
-		}
-		b.Write(src)
+	for _, f := range readAll(t, func(name string) bool { return isTest(name) && path.Dir(name) == dir }) {
+		b.WriteString(f.text)
 	}
 	return b.String()
 }

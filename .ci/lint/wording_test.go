@@ -1,18 +1,15 @@
-package docs_test
+package lint
 
 import (
 	"go/ast"
 	"go/parser"
 	"go/token"
 	"path"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/agentmbx/agentmbx/relay"
 )
 
 // jargon matches words that users would have to guess at. The glossary has the
@@ -21,8 +18,8 @@ var jargon = regexp.MustCompile(`(?i)\b(desks?|deeds?|mend(s|ed|ing)?|stands|doo
 
 // releasedText lists strings that contain jargon and must stay, because programs read them.
 var releasedText = []string{
-	"desk         ",         // the label of the admin API's address in the start-up lines
-	relay.ProblemSenderFull, // a JSON value; admin.OutcomeText rewords it for display
+	"desk         ", // the label of the admin API's address in the start-up lines
+	"its sender's queue is full: the notice of it finds no room", // relay.ProblemSenderFull, a JSON value; admin.OutcomeText rewords it for display
 }
 
 // releasedNames matches exported Go names, which doc comments have to mention.
@@ -34,7 +31,7 @@ var documentedPackages = []string{"relay", "relay/store", "admin", "backup"}
 
 func TestDocsHaveNoJargon(t *testing.T) {
 	t.Parallel()
-	all := pages(t)
+	all := readAll(t, isPage)
 	for _, name := range []string{"docs/alerts.yaml", "docs/grafana.json", "docs/install/agentmbx-relay.service", "railway/entrypoint.sh", ".railway/railway.ts"} {
 		all = append(all, read(t, name))
 	}
@@ -66,13 +63,13 @@ func TestProgramHasNoJargon(t *testing.T) {
 			check(c.Pos(), releasedNames.ReplaceAllString(c.Text(), ""))
 		}
 	}
-	for _, name := range programFiles(t) {
-		file, err := parser.ParseFile(files, filepath.Join(root, name), nil, parser.ParseComments)
+	for _, f := range readAll(t, isCode) {
+		file, err := parser.ParseFile(files, f.name, f.text, parser.ParseComments)
 		if err != nil {
 			t.Fatal(err)
 		}
 		checkComment(file.Doc)
-		if strings.HasSuffix(file.Name.Name, "test") {
+		if supportsTests(path.Dir(f.name)) {
 			continue // a test helper's strings are test names and data
 		}
 		ast.Inspect(file, func(n ast.Node) bool {
@@ -85,7 +82,7 @@ func TestProgramHasNoJargon(t *testing.T) {
 			}
 			return true
 		})
-		if slices.Contains(documentedPackages, path.Dir(name)) {
+		if slices.Contains(documentedPackages, path.Dir(f.name)) {
 			ast.FileExports(file)
 			ast.Inspect(file, func(n ast.Node) bool {
 				if comment, ok := n.(*ast.CommentGroup); ok {

@@ -5,9 +5,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -159,36 +156,4 @@ func TestOutboundCallsUseTheProxy(t *testing.T) {
 func TestOutboundCallsReportProxyRefusal(t *testing.T) {
 	t.Parallel()
 	wantRefusalsNameProxy(t, proxytest.Start(t).URL("http", "mistyped"), "mistyped")
-}
-
-// TestTransportsUseOutbound fails if a new HTTP transport would ignore the proxy variables.
-func TestTransportsUseOutbound(t *testing.T) {
-	t.Parallel()
-	direct := []string{ // these reach only this machine or the LAN
-		"admin/api/client.go",
-		"cmd/agentmbx/internal/cli/evidencecmd/status.go",
-		"cmd/agentmbx/internal/cli/railwaycmd/check.go",
-		"cmd/agentmbx/internal/daemon/probes.go",
-		"relay/host/lan/client.go",
-	}
-	const module = "github.com/agentmbx/agentmbx/"
-	out, err := exec.Command("go", "list", "-f", `{{range .GoFiles}}{{$.ImportPath}}/{{.}} {{end}}`, module+"...").Output()
-	if err != nil {
-		t.Fatalf("go list: %v", err)
-	}
-	transport := regexp.MustCompile(`(outbound\.Transport\()?&http\.Transport\{`)
-	var got []string
-	for _, file := range strings.Fields(strings.ReplaceAll(string(out), module, "")) {
-		source, err := os.ReadFile(filepath.Join("../../../..", file))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if slices.ContainsFunc(transport.FindAllSubmatch(source, -1), func(m [][]byte) bool { return m[1] == nil }) {
-			got = append(got, file)
-		}
-	}
-	slices.Sort(got)
-	if !slices.Equal(got, direct) {
-		t.Errorf("transports without outbound.Transport: got %q; want %q", got, direct)
-	}
 }
