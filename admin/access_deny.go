@@ -89,7 +89,7 @@ func (v *snapshot) activeDenial(fp, clientID string) (last *Denial, err error) {
 				return false
 			}
 			examined++
-			return newer && examined < MaxLook
+			return newer && examined < MaxExamined
 		})
 		if err != nil {
 			return nil, err

@@ -62,7 +62,7 @@ func (l *Local) PurgeAccount(ctx context.Context, a AccountAction) (r AccountRes
 		}
 	}
 	if a.DryRun && (r.Changed || r.Account.Progress != nil) {
-		r.Account.Remains = l.listRemains(ctx, l.storeTime())
+		r.Account.Remains = l.listRemains(ctx, l.now())
 		return r, nil
 	}
 	if !a.DryRun {
@@ -167,7 +167,7 @@ func (l *Local) listRemains(ctx context.Context, finished time.Time) *Remains {
 		if err != nil {
 			r.Unlisted = append(r.Unlisted, err.Error())
 		} else {
-			r.addBackups(list, finished, l.backups.Policy(), l.storeTime())
+			r.addBackups(list, finished, l.backups.Policy(), l.now())
 		}
 	})
 	return r

@@ -78,7 +78,7 @@ func newPushBench(b *testing.B, alerts delivery.Settings) *pushBench {
 	limits := relay.DefaultLimits()
 	limits.PushesPerMinute = 1e9
 	if p.relay, err = relay.New(b.Context(), relay.Options{Store: p.store, Key: key, Version: "bench", Limits: limits, Authority: authority.HostKey{},
-		Observers: []relay.Observer{admin.Alarm{}}}); err != nil {
+		Observers: []relay.Observer{admin.AlertObserver{}}}); err != nil {
 		b.Fatal(err)
 	}
 	err = p.store.Update(b.Context(), func(tx store.Tx) error {

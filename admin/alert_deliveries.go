@@ -17,9 +17,9 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Courier is the dispatcher that sends alerts; see package relay/delivery. It must be safe
-// for concurrent use.
-type Courier interface {
+// Dispatcher sends alerts; see package relay/delivery. It must be safe for
+// concurrent use.
+type Dispatcher interface {
 	// Due reports whether Pass has work at the given time.
 	Due(r store.Reader, at time.Time) (bool, error)
 	// Pass creates alert deliveries and sends those that are due. It returns within minutes,

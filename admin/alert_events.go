@@ -25,14 +25,14 @@ const (
 	alertCrashed     = "crashed"
 )
 
-// Alarm is a [relay.Observer] that stores an alert when the epoch is rotated, an item
+// AlertObserver is a [relay.Observer] that stores an alert when the epoch is rotated, an item
 // is found damaged or a deny list is applied.
-type Alarm struct{}
+type AlertObserver struct{}
 
-var _ relay.Observer = Alarm{}
+var _ relay.Observer = AlertObserver{}
 
 // Observe implements [relay.Observer].
-func (Alarm) Observe(tx store.Tx, e relay.Effect) error {
+func (AlertObserver) Observe(tx store.Tx, e relay.Effect) error {
 	switch e.Kind {
 	case relay.EpochRotated:
 		if e.Actor != relay.ActorStart { // a start cannot distinguish a copied store from a long downtime
@@ -60,9 +60,9 @@ func (Alarm) Observe(tx store.Tx, e relay.Effect) error {
 	return nil
 }
 
-// TellOtherKey stores an alert that a start was refused because of a wrong key. It is sent
+// RecordKeyMismatch stores an alert that a start was refused because of a wrong key. It is sent
 // when a relay next serves the store.
-func TellOtherKey(ctx context.Context, st jobs.Store, given, own wire.PublicKey, now time.Time) error {
+func RecordKeyMismatch(ctx context.Context, st jobs.Store, given, own wire.PublicKey, now time.Time) error {
 	now = storeio.Time(now)
 	return st.Update(ctx, func(tx store.Tx) error {
 		return alerting.RaiseIn(tx, now, alerting.Known(health.Condition{Kind: &health.Kind{Alert: alertKeyMismatch}, Subject: given.Fingerprint(),

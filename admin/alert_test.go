@@ -144,8 +144,8 @@ func TestAlertsOfEffects(t *testing.T) {
 	}
 	r.write(func(tx store.Tx) error {
 		return errors.Join(
-			admin.Alarm{}.Observe(tx, relay.Effect{Kind: relay.DenyListed, At: r.clock(), Actor: relay.SourceIssuerList, Count: 3}),
-			admin.Alarm{}.Observe(tx, relay.Effect{Kind: relay.Accepted, At: r.clock()}))
+			admin.AlertObserver{}.Observe(tx, relay.Effect{Kind: relay.DenyListed, At: r.clock(), Actor: relay.SourceIssuerList, Count: 3}),
+			admin.AlertObserver{}.Observe(tx, relay.Effect{Kind: relay.Accepted, At: r.clock()}))
 	})
 	r.wantAlerts(t, "effects", "epoch-rotated: the store has a new epoch", "deny-list issuer-list: the accounts issuer's deny list was applied (pulled): 3 entries are new")
 }

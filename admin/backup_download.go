@@ -72,7 +72,7 @@ func (l *Local) DownloadBackup(ctx context.Context, a DownloadAction, w io.Write
 	if err != nil {
 		return err
 	}
-	if err := l.appendLog(ctx, "backup-download", downloadLogEntry{newLogHeader("backup-download", l.storeTime(), a.Action), e.Path}); err != nil {
+	if err := l.appendLog(ctx, "backup-download", downloadLogEntry{newLogHeader("backup-download", l.now(), a.Action), e.Path}); err != nil {
 		// A full or damaged store is a reason to download a backup.
 		l.log.Error("cannot record the download in the relay log; downloading anyway", "actor", a.Actor, "file", e.Path, "err", err)
 	}

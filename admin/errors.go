@@ -34,9 +34,9 @@ func Kind(err error) string {
 	return ""
 }
 
-// OfKind is the inverse of [Kind]. It returns an error with the given text that matches
+// ErrorOfKind is the inverse of [Kind]. It returns an error with the given text that matches
 // the kind that word names.
-func OfKind(word, text string) error {
+func ErrorOfKind(word, text string) error {
 	for _, k := range errorKinds {
 		if k.word == word {
 			return &kindError{k.errs[0], text}

@@ -43,10 +43,10 @@ func (l *Local) RebuildEvidence(ctx context.Context, a RebuildAction) (RebuildRe
 	if !l.o.Evidence {
 		return RebuildResult{}, fmt.Errorf("%w: evidence is off: start the relay with MBX_EVIDENCE=on first", ErrRefused)
 	}
-	now := l.storeTime()
+	now := l.now()
 	n, err := embedded.Rebuild(ctx, l.o.Store, now, a.DryRun, func(tx store.Tx, replayed int64) error {
 		if l.o.Projector != nil { // even with no events, a pass resumes watching the file
-			if err := jobs.Want(tx, JobEvidence, "a rebuild"); err != nil {
+			if err := jobs.MarkDue(tx, JobEvidence, "a rebuild"); err != nil {
 				return err
 			}
 		}

@@ -68,7 +68,7 @@ func (l *Local) Conditions(ctx context.Context) ([]Condition, error) {
 	list := l.KnownConditions()
 	if !l.monitor.Has(health.StoreFailing) && !l.monitor.Has(health.StatusUnreadable) {
 		c := health.StatusUnreadable.Because("", err.Error())
-		c.Since = l.storeTime()
+		c.Since = l.now()
 		list = append(list, l.exportCondition(c))
 	}
 	return list, nil

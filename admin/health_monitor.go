@@ -87,7 +87,7 @@ const probeState = "probe"
 func (m monitored) ProbeStore(ctx context.Context) (full bool, err error) {
 	if err := m.store.Update(ctx, func(tx store.Tx) error {
 		storeio.MarkRoutine(tx)
-		return storeio.SetStateJSON(tx, probeState, m.storeTime())
+		return storeio.SetStateJSON(tx, probeState, m.now())
 	}); err != nil {
 		return false, err
 	}
@@ -130,7 +130,7 @@ func (m monitored) Save(ctx context.Context, active []health.Condition, changes 
 	if m.store.Shared == nil && len(changes)+len(alerts) == 0 {
 		return nil
 	}
-	now, report := m.storeTime(), m.newReport(ctx, active)
+	now, report := m.now(), m.newReport(ctx, active)
 	return m.store.Update(ctx, func(tx store.Tx) error {
 		for _, change := range changes {
 			c, op := m.exportCondition(change.Condition), "condition-begin"

@@ -115,7 +115,7 @@ func (v *snapshot) enrolmentsNamed(name string) ([]store.Enrolment, error) {
 		return live, err
 	}
 	name = wire.FoldName(name)
-	rows, more, err := readBatch(MaxLook, func(each func(store.Enrolment) bool) error {
+	rows, more, err := readBatch(MaxExamined, func(each func(store.Enrolment) bool) error {
 		return v.Enrolments(&store.Enrolment{Name: name}, func(e store.Enrolment) bool { return wire.FoldName(e.Name) == name && each(e) })
 	})
 	if more { // one of the rest may belong to another live host

@@ -38,7 +38,7 @@ func (l *Local) Started(ctx context.Context) error {
 		joined := l.replicas.elector.Join(ctx)
 		return errors.Join(joined, l.store.Update(ctx, func(tx store.Tx) error { return l.logSelf(tx, "start") }))
 	}
-	now := l.storeTime()
+	now := l.now()
 	return l.store.Update(ctx, func(tx store.Tx) error {
 		text, err := describeCrash(tx)
 		if err != nil {
@@ -103,7 +103,7 @@ func logProcess(tx store.Tx, op string, at time.Time, replica, version, reason s
 }
 
 func (l *Local) logSelf(tx store.Tx, op string) error {
-	return logProcess(tx, op, l.storeTime(), l.o.ReplicaName, l.o.Version, "")
+	return logProcess(tx, op, l.now(), l.o.ReplicaName, l.o.Version, "")
 }
 
 // recordCrash stores the alert and the log entry for a process that did not stop cleanly.
@@ -119,5 +119,5 @@ func (l *Local) Failed(ctx context.Context, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second) // the dispatcher gives a send a few more seconds
 	defer cancel()
 	c := health.Exited.Because("", err.Error())
-	monitored{l}.SendDirect(ctx, store.Alert{At: l.storeTime(), Kind: c.Alert, Subject: c.ID, Text: c.Message()})
+	monitored{l}.SendDirect(ctx, store.Alert{At: l.now(), Kind: c.Alert, Subject: c.ID, Text: c.Message()})
 }

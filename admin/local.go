@@ -81,7 +81,7 @@ type Options struct {
 	LeaseTime time.Duration
 	// Courier is the dispatcher that sends alerts. It is nil unless this process serves
 	// the relay; alerts then stay in the store.
-	Courier Courier
+	Courier Dispatcher
 	// Evidence enables evidence events for backups and drills.
 	Evidence bool
 	// Projector writes all evidence to its sink. It is nil unless this process serves
@@ -197,7 +197,8 @@ func (o *Options) setDefaults() {
 	o.LeaseTime = cmp.Or(o.LeaseTime, jobs.DefaultLeaseTime)
 }
 
-func (l *Local) storeTime() time.Time { return storeio.Time(l.o.Now()) }
+// now reads this process's clock, not the database's, at the precision of stored times.
+func (l *Local) now() time.Time { return storeio.Time(l.o.Now()) }
 
 var _ Service = (*Local)(nil)
 

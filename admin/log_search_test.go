@@ -81,7 +81,7 @@ func TestLogFiltersReachTheOldestEntry(t *testing.T) {
 	r := newTraceRig(t)
 	r.revoke(r.alpha)
 	r.write(func(tx store.Tx) (err error) {
-		for i := range admin.MaxLook + 1 {
+		for i := range admin.MaxExamined + 1 {
 			err = errors.Join(err, tx.AppendLog(r.clock(), fmt.Sprint(i%100), []byte("{}")))
 		}
 		return err

@@ -28,7 +28,7 @@ var errDryRun = errors.New("dry run")
 // applyLogged runs change in one transaction with the relay log entry that it returns. A
 // dry run is the same transaction, rolled back.
 func (l *Local) applyLogged(ctx context.Context, op string, a Action, dryRun bool, change func(store.Tx, time.Time, logHeader) (entry any, err error)) error {
-	now := l.storeTime()
+	now := l.now()
 	err := l.store.Update(ctx, func(tx store.Tx) error {
 		entry, err := change(tx, now, newLogHeader(op, now, a))
 		if err == nil {

@@ -22,7 +22,7 @@ func (r *traceRig) search(f admin.MessageFilter) string {
 		for more := true; more; more = f.After != "" {
 			page, err := r.Messages(r.t.Context(), f)
 			r.check(err)
-			if page.Looked > admin.MaxLook {
+			if page.Looked > admin.MaxExamined {
 				r.t.Errorf("one page examined %d rows", page.Looked)
 			}
 			for _, it := range page.Items {
@@ -94,7 +94,7 @@ func TestMessagesBehindABacklog(t *testing.T) {
 	r := newTraceRig(t)
 	r.send(r.alpha, r.gamma)
 	r.now.Add(1)
-	r.backlog(admin.MaxLook + 1)
+	r.backlog(admin.MaxExamined + 1)
 	if got := r.search(admin.MessageFilter{Sender: "alpha"}); got != "gamma queued" {
 		t.Errorf("got %q; want the oldest message", got)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/agentmbx/agentmbx/relay/wire"
 )
 
-// Page is one page of a list. A filter examines at most [MaxLook] rows per page, so a
+// Page is one page of a list. A filter examines at most [MaxExamined] rows per page, so a
 // page may be short or empty even though Next is set.
 type Page[T any] struct {
 	Items  []T    `json:"items"`
@@ -23,8 +23,8 @@ type Page[T any] struct {
 
 // Limits of a [Page].
 const (
-	MaxPage = 1000   // rows returned
-	MaxLook = 10_000 // rows examined
+	MaxPage     = 1000   // rows returned
+	MaxExamined = 10_000 // rows examined
 )
 
 // Paging selects a page of a list.
@@ -152,7 +152,7 @@ type pager[T any] struct {
 }
 
 func newPager[T any](ctx context.Context, p Paging) *pager[T] {
-	return &pager[T]{ctx: ctx, limit: p.Limit, maxExamined: MaxLook, page: Page[T]{Items: []T{}}}
+	return &pager[T]{ctx: ctx, limit: p.Limit, maxExamined: MaxExamined, page: Page[T]{Items: []T{}}}
 }
 
 // isFull reports whether the page has reached its limit of items or of examined rows.

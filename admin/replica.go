@@ -61,7 +61,7 @@ func (l *Local) Replicas(ctx context.Context) ([]Replica, error) {
 	if !l.serving.Load() {
 		return []Replica{}, nil
 	}
-	self := l.replicas.describeSelf(l.storeTime())
+	self := l.replicas.describeSelf(l.now())
 	self.Live, self.Leader, self.Self = true, true, true
 	return []Replica{self}, nil
 }

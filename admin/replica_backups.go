@@ -50,7 +50,7 @@ func (l *Local) peersForBackups(ctx context.Context) []liveReplica {
 func (l *Local) addPeerBackups(ctx context.Context, list []backup.Entry) []backup.Entry {
 	for _, p := range l.peersForBackups(ctx) {
 		if b := p.Backup; b != nil && !slices.ContainsFunc(list, func(e backup.Entry) bool { return e.Receipt.SHA256 == b.SHA256 }) {
-			list = append(list, backup.Entry{Receipt: *b, Path: b.File, Age: l.storeTime().Sub(b.At), Verified: true, Problem: "it is in the folder of the replica " + p.Name})
+			list = append(list, backup.Entry{Receipt: *b, Path: b.File, Age: l.now().Sub(b.At), Verified: true, Problem: "it is in the folder of the replica " + p.Name})
 		}
 	}
 	return list

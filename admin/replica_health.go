@@ -139,7 +139,7 @@ func (v *survey) completeFromPeers(r store.Reader) error {
 		v.Enrolment = cmp.Or(map[string]string{relay.AuthorityApproval: relay.EnrolByApproval, relay.AuthorityJWKS: relay.EnrolByAccount}[a.Name], relay.EnrolOpen)
 	}
 	if p := v.l.peerWithBucket(v.live); p != nil && !v.l.serving.Load() {
-		status, err := backupjobs.StoredBucketStatus(r, p.Bucket, v.l.storeTime())
+		status, err := backupjobs.StoredBucketStatus(r, p.Bucket, v.l.now())
 		v.Offsite = (*OffsiteStatus)(&status)
 		return err
 	}

@@ -137,7 +137,7 @@ func (l lister) readAll(t *testing.T, limit int, between func(n int)) (rows []st
 		if err != nil {
 			t.Fatalf("%s: page %d: %v", l.name, n, err)
 		}
-		if len(page) > limit || examined > admin.MaxLook {
+		if len(page) > limit || examined > admin.MaxExamined {
 			t.Fatalf("%s: got a page of %d with %d examined; want at most %d", l.name, len(page), examined, limit)
 		}
 		rows = append(rows, page...)

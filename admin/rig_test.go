@@ -43,7 +43,7 @@ func newRig(t *testing.T, change ...func(o *admin.Options)) *rig {
 		t.Fatal(err)
 	}
 	rl, err := relay.New(t.Context(), relay.Options{Store: r.store, Key: key, Version: "test", Limits: relay.DefaultLimits(),
-		Authority: authority.HostKey{}, Observers: []relay.Observer{admin.Alarm{}}, Now: clock})
+		Authority: authority.HostKey{}, Observers: []relay.Observer{admin.AlertObserver{}}, Now: clock})
 	noErrors(t, err)
 	r.relay = rl
 	log := slog.New(slog.DiscardHandler)

@@ -5,14 +5,14 @@ import (
 	"reflect"
 )
 
-// Access says whether a call can change the relay.
-type Access string
+// Permission says whether a call can change the relay.
+type Permission string
 
 // Values of Access. A dry run counts as a write, because it runs the action and then
 // rolls it back.
 const (
-	Reads  Access = "read"
-	Writes Access = "write"
+	ReadPermission  Permission = "read"
+	WritePermission Permission = "write"
 )
 
 // readCalls lists the interfaces that read-only callers may use. This is the only place
@@ -51,24 +51,24 @@ type writeCalls interface {
 	TokenWriter
 }
 
-// AccessFor returns the access that the interface T requires. It is Reads only if every
+// PermissionFor returns the access that the interface T requires. It is Reads only if every
 // method of T is known to change nothing.
-func AccessFor[T any]() Access {
+func PermissionFor[T any]() Permission {
 	if _, ok := any(readCalls{}).(T); ok {
-		return Reads
+		return ReadPermission
 	}
-	return Writes
+	return WritePermission
 }
 
-// AccessOf returns the access that the named method of [Service] or of an optional
+// PermissionOf returns the access that the named method of [Service] or of an optional
 // interface requires, or "" if there is no such method. Prefer [AccessFor]: looking up a
 // method by name stops the linker from removing unused methods from a program.
-func AccessOf(call string) Access {
+func PermissionOf(call string) Permission {
 	if _, ok := reflect.TypeFor[readCalls]().MethodByName(call); ok {
-		return Reads
+		return ReadPermission
 	}
 	if _, ok := reflect.TypeFor[writeCalls]().MethodByName(call); ok {
-		return Writes
+		return WritePermission
 	}
 	return ""
 }
@@ -79,7 +79,7 @@ var errUnsupported = fmt.Errorf("%w: this relay does not support the operation",
 // ErrRefused if s does not implement T, or if s is read-only and T requires write access.
 func Reading[T any](s Service) (t T, err error) {
 	wrapper, ok := s.(readOnly)
-	if !ok || AccessFor[T]() == Writes {
+	if !ok || PermissionFor[T]() == WritePermission {
 		return Writing[T](s)
 	}
 	if _, ok := wrapper.ServiceReader.(T); !ok {

@@ -18,38 +18,38 @@ import (
 func TestEveryCallHasAnAccess(t *testing.T) {
 	lifeCycle := []string{"BackupWarning", "Begin", "Close", "Failed", "FlushRevocations", "KnownConditions", "Problems", "RunJobs", "SetBackupPolicy", "SetConfigFile", "Started", "Stopped"}
 	for method := range reflect.TypeFor[*Local]().Methods() {
-		want := Reads
+		want := ReadPermission
 		for in := range method.Type.Ins() {
 			if in == reflect.TypeFor[jobs.Request]() || in.Implements(reflect.TypeFor[interface{ toRelayAction(bool) relay.Deed }]()) {
-				want = Writes
+				want = WritePermission
 			}
 		}
 		if slices.Contains(lifeCycle, method.Name) {
 			want = ""
 		}
-		if got := AccessOf(method.Name); got != want {
+		if got := PermissionOf(method.Name); got != want {
 			t.Errorf("%s: got access %q; want %q", method.Name, got, want)
 		}
 	}
 }
 
 // checkAccess checks one interface against a read-only service, and returns its methods.
-func checkAccess[T any](t *testing.T, want Access) (methods []string) {
+func checkAccess[T any](t *testing.T, want Permission) (methods []string) {
 	t.Helper()
 	name, service := reflect.TypeFor[T]().String(), ReadOnly(ReadOnly(&Local{}))
-	if got := AccessFor[T](); got != want {
+	if got := PermissionFor[T](); got != want {
 		t.Errorf("%s: got access %q; want %q", name, got, want)
 	}
 	if _, err := Writing[T](service); !errors.Is(err, ErrRefused) {
 		t.Errorf("Writing[%s]: got %v; want a refusal", name, err)
 	}
 	got, err := Reading[T](service)
-	if want == Writes && !errors.Is(err, ErrRefused) || want == Reads && err != nil {
+	if want == WritePermission && !errors.Is(err, ErrRefused) || want == ReadPermission && err != nil {
 		t.Errorf("Reading[%s]: got %v; want a refusal only for a write", name, err)
 	}
 	if err == nil {
 		for method := range reflect.TypeOf(got).Methods() {
-			if AccessOf(method.Name) != Reads {
+			if PermissionOf(method.Name) != ReadPermission {
 				t.Errorf("Reading[%s]: the result has the method %s", name, method.Name)
 			}
 		}
@@ -63,36 +63,36 @@ func checkAccess[T any](t *testing.T, want Access) (methods []string) {
 // A read-only service yields every read interface, and no way to reach any other method.
 func TestReadingYieldsOnlyReads(t *testing.T) {
 	covered := slices.Concat(
-		checkAccess[ServiceReader](t, Reads), checkAccess[AccountReader](t, Reads), checkAccess[ApprovalReader](t, Reads), checkAccess[MessageLister](t, Reads),
-		checkAccess[QuotaLister](t, Reads), checkAccess[RejectionLister](t, Reads), checkAccess[ReplicaLister](t, Reads),
-		checkAccess[StatsReader](t, Reads), checkAccess[Tracer](t, Reads), checkAccess[ConditionLister](t, Reads),
+		checkAccess[ServiceReader](t, ReadPermission), checkAccess[AccountReader](t, ReadPermission), checkAccess[ApprovalReader](t, ReadPermission), checkAccess[MessageLister](t, ReadPermission),
+		checkAccess[QuotaLister](t, ReadPermission), checkAccess[RejectionLister](t, ReadPermission), checkAccess[ReplicaLister](t, ReadPermission),
+		checkAccess[StatsReader](t, ReadPermission), checkAccess[Tracer](t, ReadPermission), checkAccess[ConditionLister](t, ReadPermission),
 
-		checkAccess[ServiceWriter](t, Writes), checkAccess[AccountWriter](t, Writes), checkAccess[ApprovalWriter](t, Writes),
-		checkAccess[Planner](t, Writes),
-		checkAccess[Downloader](t, Writes), checkAccess[EvidenceRebuilder](t, Writes), checkAccess[Forgetter](t, Writes),
-		checkAccess[MaintenanceSetter](t, Writes), checkAccess[QuotaSetter](t, Writes), checkAccess[Reloader](t, Writes),
-		checkAccess[Acknowledger](t, Writes), checkAccess[StolenRevoker](t, Writes), checkAccess[MoveSetter](t, Writes),
-		checkAccess[TokenLister](t, Reads), checkAccess[TokenWriter](t, Writes), checkAccess[Diagnoser](t, Writes), checkAccess[SenderMailWriter](t, Writes),
+		checkAccess[ServiceWriter](t, WritePermission), checkAccess[AccountWriter](t, WritePermission), checkAccess[ApprovalWriter](t, WritePermission),
+		checkAccess[Planner](t, WritePermission),
+		checkAccess[Downloader](t, WritePermission), checkAccess[EvidenceRebuilder](t, WritePermission), checkAccess[Forgetter](t, WritePermission),
+		checkAccess[MaintenanceSetter](t, WritePermission), checkAccess[QuotaSetter](t, WritePermission), checkAccess[Reloader](t, WritePermission),
+		checkAccess[Acknowledger](t, WritePermission), checkAccess[StolenRevoker](t, WritePermission), checkAccess[MoveSetter](t, WritePermission),
+		checkAccess[TokenLister](t, ReadPermission), checkAccess[TokenWriter](t, WritePermission), checkAccess[Diagnoser](t, WritePermission), checkAccess[SenderMailWriter](t, WritePermission),
 	)
 	for method := range reflect.TypeFor[*Local]().Methods() {
-		if (AccessOf(method.Name) != "") != slices.Contains(covered, method.Name) {
+		if (PermissionOf(method.Name) != "") != slices.Contains(covered, method.Name) {
 			t.Errorf("%s: add its interface to this test", method.Name)
 		}
 	}
 
 	// Types that a caller may choose.
-	checkAccess[any](t, Reads)
+	checkAccess[any](t, ReadPermission)
 	checkAccess[interface {
 		Tracer
 		StatsReader
-	}](t, Reads)
+	}](t, ReadPermission)
 	checkAccess[interface {
 		Tracer
 		Forgetter
-	}](t, Writes)
-	checkAccess[io.Closer](t, Writes)
-	checkAccess[Service](t, Writes)
-	checkAccess[*Local](t, Writes)
+	}](t, WritePermission)
+	checkAccess[io.Closer](t, WritePermission)
+	checkAccess[Service](t, WritePermission)
+	checkAccess[*Local](t, WritePermission)
 }
 
 // ReadOnly forwards reads and refuses everything else. The wrapped Service is nil, so a
@@ -103,8 +103,8 @@ func TestReadOnlyForwardsOnlyReads(t *testing.T) {
 	for i := range service.NumMethod() {
 		name := service.Method(i).Name
 		err, reached := callWithZeroArgs(wrapper.MethodByName(name))
-		switch AccessOf(name) {
-		case Reads:
+		switch PermissionOf(name) {
+		case ReadPermission:
 			if !reached {
 				t.Errorf("%s: got %v; want it let through", name, err)
 			}

@@ -25,7 +25,7 @@ type StatsFilter struct {
 // Stats implements StatsReader.
 func (l *Local) Stats(ctx context.Context, f StatsFilter) (relay.StatsReport, error) {
 	if f.Since.IsZero() {
-		f.Since = l.storeTime().Add(-cmp.Or(clampedSeconds(f.LastSeconds), 24*time.Hour))
+		f.Since = l.now().Add(-cmp.Or(clampedSeconds(f.LastSeconds), 24*time.Hour))
 	}
 	report, err := l.o.Relay.Stats(ctx, f.Since, clampedSeconds(f.StepSeconds))
 	return report, translateError(err)

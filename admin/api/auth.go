@@ -86,7 +86,7 @@ func (g *authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			failure = wrongToken
 		}
 		if failure != nil {
-			return admin.OfKind(failure.Code, failure.Error)
+			return admin.ErrorOfKind(failure.Code, failure.Error)
 		}
 		return nil
 	})

@@ -21,7 +21,7 @@ func (c *Client) trust(pool *x509.CertPool) *Client {
 func TestListenerWithTLS(t *testing.T) {
 	t.Parallel()
 	files := certtest.New(t)
-	_, address := startListener(t, func(d *Door) { d.CertFile, d.KeyFile = files.Cert, files.Key })
+	_, address := startListener(t, func(d *TCPServer) { d.CertFile, d.KeyFile = files.Cert, files.Key })
 	if _, err := remote(t, "https://"+address, fullToken).trust(files.Pool(t)).Status(t.Context()); err != nil {
 		t.Errorf("with trust: got %v; want nil", err)
 	}
@@ -42,7 +42,7 @@ func TestListenerWithTLS(t *testing.T) {
 func TestCertificateIsRenewed(t *testing.T) {
 	t.Parallel()
 	files := certtest.New(t)
-	_, address := startListener(t, func(d *Door) { d.CertFile, d.KeyFile = files.Cert, files.Key })
+	_, address := startListener(t, func(d *TCPServer) { d.CertFile, d.KeyFile = files.Cert, files.Key })
 	serial := func() int64 {
 		c, err := tls.Dial("tcp", address, &tls.Config{InsecureSkipVerify: true})
 		if err != nil {

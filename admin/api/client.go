@@ -67,8 +67,8 @@ func Dial(ctx context.Context, dir string) (*Client, error) {
 	return At(dir), nil
 }
 
-// Place returns the store's folder or the relay's URL, for display.
-func (c *Client) Place() string { return c.location }
+// Location returns the store's folder or the relay's URL, for display.
+func (c *Client) Location() string { return c.location }
 
 const (
 	maxResponse      = 64 << 20
@@ -176,7 +176,7 @@ func (c *Client) responseError(resp *http.Response, body []byte) error {
 	if p.Code == codeUnknownOutcome && resp.StatusCode == http.StatusConflict { // its text asks hosts to retry
 		p.Error = store.ErrUnknownOutcome.Error()
 	}
-	return admin.OfKind(p.Code, p.Error)
+	return admin.ErrorOfKind(p.Code, p.Error)
 }
 
 // unreachableError means that the relay could not be reached, or went away during the call.

@@ -65,7 +65,7 @@ func checkOwners(c net.Conn, dir, path string) error {
 		uid  int
 	}{{dir, store}, {filepath.Dir(path), folder}, {path, socket}, {"the process listening on " + path, peer}} {
 		if !isTrustedUser(f.uid, os.Getuid(), store) {
-			return admin.OfKind("REFUSED", fmt.Sprintf("%s belongs to uid %d, not to you or root, so the admin socket is not trusted: if that user runs the relay, run this command as that user", f.what, f.uid))
+			return admin.ErrorOfKind("REFUSED", fmt.Sprintf("%s belongs to uid %d, not to you or root, so the admin socket is not trusted: if that user runs the relay, run this command as that user", f.what, f.uid))
 		}
 	}
 	return nil

@@ -161,7 +161,7 @@ func TestOneAddressCannotExhaustConnections(t *testing.T) {
 func TestRateLimitedAddressIsDisconnected(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
-	_, address := startListener(t, func(d *Door) { d.Now = func() time.Time { return now } })
+	_, address := startListener(t, func(d *TCPServer) { d.Now = func() time.Time { return now } })
 	for i := range maxFailures {
 		_, err := remote(t, "http://"+address, "a-guess-that-is-wrong").Status(t.Context())
 		if err == nil || !strings.Contains(err.Error(), "missing or wrong admin token") {

@@ -2,7 +2,7 @@
 // interface for other processes, so that no command writes to the store of a running
 // relay.
 //
-// The API is served on a Unix socket in the store's folder and, through [Door], over
+// The API is served on a Unix socket in the store's folder and, through [TCPServer], over
 // TCP to callers with a token.
 //
 // One table of routes defines both ends of every call. A read is a GET with a

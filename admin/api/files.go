@@ -76,7 +76,7 @@ func (c *Client) SharesPath(ctx context.Context, path string) (shared bool, err 
 }
 
 // RelayFolder returns the path by which the relay on the socket knows the store's
-// folder. In a container it may differ from [Client.Place].
+// folder. In a container it may differ from [Client.Location].
 func (c *Client) RelayFolder(ctx context.Context) (string, error) {
 	if _, err := readAddressFile(filepath.Join(c.location, addressName)); err == nil { // the socket is elsewhere
 		return c.location, nil

@@ -77,7 +77,7 @@ func TestMetricsOverTheAdminAPI(t *testing.T) {
 	if status, body := off("GET", "/metrics"); status != 404 || !strings.Contains(body, "metrics are off") {
 		t.Errorf("off: got %d %s; want 404 and why", status, body)
 	}
-	_, address := startListener(t, func(d *Door) { d.Metrics = page })
+	_, address := startListener(t, func(d *TCPServer) { d.Metrics = page })
 	for _, tt := range []struct {
 		token  string
 		status int
@@ -148,7 +148,7 @@ func TestOneProfileAtATime(t *testing.T) {
 
 func TestNoProfilesOverTCP(t *testing.T) {
 	t.Parallel()
-	_, address := startListener(t, func(d *Door) { d.Metrics = page })
+	_, address := startListener(t, func(d *TCPServer) { d.Metrics = page })
 	for _, path := range []string{"/debug/pprof/", "/debug/pprof/heap", "/debug/pprof/profile?seconds=1", "/debug/pprof/cpu", "/debug/pprof/trace", "/debug/pprof/cmdline", "/debug/pprof/stacks"} {
 		if status, body := request(t, http.DefaultClient, "GET", "http://"+address+path, fullToken); status != 404 || strings.Contains(body, "\x1f\x8b") {
 			t.Errorf("%s: got %d %.20q; want 404", path, status, body)

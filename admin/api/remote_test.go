@@ -45,8 +45,8 @@ func TestRemoteURL(t *testing.T) {
 		if err != nil && strings.Contains(err.Error(), fullToken) {
 			t.Errorf("%s: the error holds the token", tt.url)
 		}
-		if err == nil && c.Place() != strings.TrimRight(tt.url, "/") {
-			t.Errorf("got place %s; want %s", c.Place(), tt.url)
+		if err == nil && c.Location() != strings.TrimRight(tt.url, "/") {
+			t.Errorf("got place %s; want %s", c.Location(), tt.url)
 		}
 	}
 }

@@ -45,7 +45,7 @@ const (
 func newRoute[S, Q, A any](call, path string, serve func(S, context.Context, Q) (A, error)) *route[Q, A] {
 	rt := &route[Q, A]{call: call, method: http.MethodGet, path: path, bodyLimit: maxBody}
 	convert := admin.Reading[S]
-	if admin.AccessFor[S]() == admin.Writes {
+	if admin.PermissionFor[S]() == admin.WritePermission {
 		rt.method, convert = http.MethodPost, admin.Writing[S]
 	}
 	rt.serve = func(svc admin.Service, ctx context.Context, q Q) (a A, err error) {

@@ -98,7 +98,7 @@ func TestRoutesFollowAccess(t *testing.T) {
 	})
 	calls := 0
 	for method, call := range reflect.ValueOf(c).Methods() {
-		access := admin.AccessOf(method.Name)
+		access := admin.PermissionOf(method.Name)
 		if access == "" || method.Name == "DownloadBackup" {
 			continue
 		}
@@ -108,12 +108,12 @@ func TestRoutesFollowAccess(t *testing.T) {
 			in = append(in, filled(call.Type().In(i)))
 		}
 		err, _ := call.Call(in)[1].Interface().(error)
-		if rt := endpoints[requested]; rt == nil || rt.callName() != method.Name || strings.HasPrefix(requested, "POST ") != (access == admin.Writes) {
+		if rt := endpoints[requested]; rt == nil || rt.callName() != method.Name || strings.HasPrefix(requested, "POST ") != (access == admin.WritePermission) {
 			t.Errorf("%s: got %s; want its own route for a %s", method.Name, requested, access)
 		}
 		want := "" // the fake implements no optional interface
 		_, required := reflect.TypeFor[admin.Service]().MethodByName(method.Name)
-		if access == admin.Writes {
+		if access == admin.WritePermission {
 			want = "read-only"
 		} else if !required {
 			want = "does not support"
@@ -132,7 +132,7 @@ func TestReadOnlyServiceOverHTTP(t *testing.T) {
 	f := &fake{}
 	eachCall(t, inProcessClient(admin.ReadOnly(f)), func(call string, _ []any, _ any, err error) {
 		got, _ := f.lastCall()
-		if writes := admin.AccessOf(call) == admin.Writes; writes && (!errors.Is(err, admin.ErrRefused) || got != "") || !writes && err != nil {
+		if writes := admin.PermissionOf(call) == admin.WritePermission; writes && (!errors.Is(err, admin.ErrRefused) || got != "") || !writes && err != nil {
 			t.Errorf("%s: got %v and %q of the service; want reads only", call, err, got)
 		}
 	})

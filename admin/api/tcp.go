@@ -20,8 +20,8 @@ import (
 	"github.com/agentmbx/agentmbx/relay/ratelimit"
 )
 
-// Door serves the admin API over TCP. Every request requires a token.
-type Door struct {
+// TCPServer serves the admin API over TCP. Every request requires a token.
+type TCPServer struct {
 	Address string // host:port
 	Service admin.Service
 	// Token grants full access, and ReadOnlyToken grants only reads. One of the two may be zero.
@@ -47,18 +47,18 @@ type tokenHashes struct{ full, readOnly TokenHash }
 
 // SetTokens overrides Token and ReadOnlyToken from the next request on, also on open
 // connections. A zero hash matches no token. It is safe to call during Serve.
-func (d *Door) SetTokens(token, readOnlyToken TokenHash) {
+func (d *TCPServer) SetTokens(token, readOnlyToken TokenHash) {
 	d.reloadedTokens.Store(tokenHashes{token, readOnlyToken})
 }
 
-func (d *Door) currentTokens() tokenHashes {
+func (d *TCPServer) currentTokens() tokenHashes {
 	if t, ok := d.reloadedTokens.Load().(tokenHashes); ok {
 		return t
 	}
 	return tokenHashes{d.Token, d.ReadOnlyToken}
 }
 
-func (d *Door) now() time.Time {
+func (d *TCPServer) now() time.Time {
 	if d.Now == nil {
 		return time.Now()
 	}
@@ -86,14 +86,14 @@ func ParseTokenHash(s string) (h TokenHash, err error) {
 }
 
 // Check validates the configuration without listening.
-func (d *Door) Check() error {
+func (d *TCPServer) Check() error {
 	_, _, err := d.loadConfig()
 	return err
 }
 
 // loadConfig validates the configuration, resolves the address and loads the certificate.
 // The certificate is nil for plain HTTP.
-func (d *Door) loadConfig() (at *net.TCPAddr, c *certfile.Pair, err error) {
+func (d *TCPServer) loadConfig() (at *net.TCPAddr, c *certfile.Pair, err error) {
 	switch {
 	case d.Token == TokenHash{} && d.ReadOnlyToken == TokenHash{} && d.NamedTokens == nil:
 		err = errors.New("the admin API requires a token: create one with agentmbx relay admin token FILE, and set MBX_ADMIN_TOKEN_SHA256 or MBX_ADMIN_READONLY_TOKEN_SHA256 to its hash")
@@ -117,7 +117,7 @@ func (d *Door) loadConfig() (at *net.TCPAddr, c *certfile.Pair, err error) {
 }
 
 // Listen listens on d.Address.
-func (d *Door) Listen() (net.Listener, error) {
+func (d *TCPServer) Listen() (net.Listener, error) {
 	at, c, err := d.loadConfig()
 	if err != nil {
 		return nil, err
@@ -140,7 +140,7 @@ func (d *Door) Listen() (net.Listener, error) {
 }
 
 // Serve serves the admin API on l, which must come from d.Listen, until ctx is done. It closes l.
-func (d *Door) Serve(ctx context.Context, l net.Listener) error {
+func (d *TCPServer) Serve(ctx context.Context, l net.Listener) error {
 	t := cmp.Or(d.timeouts, defaultTimeouts)
 	handlerFor := func(s admin.Service) *handler {
 		return &handler{service: s, log: d.Log, timeouts: t, metrics: d.Metrics}

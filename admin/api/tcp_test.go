@@ -31,11 +31,11 @@ func hashOf(token string) TokenHash { return sha256.Sum256([]byte(token)) }
 
 // startListener serves a fake over loopback TCP until the test ends. It then checks that no
 // token was logged.
-func startListener(t *testing.T, change func(*Door)) (f *fake, address string) {
+func startListener(t *testing.T, change func(*TCPServer)) (f *fake, address string) {
 	t.Helper()
 	f = &fake{}
 	var lines bytes.Buffer
-	d := &Door{Address: "127.0.0.1:0", Service: f, Token: hashOf(fullToken), ReadOnlyToken: hashOf(readOnlyToken),
+	d := &TCPServer{Address: "127.0.0.1:0", Service: f, Token: hashOf(fullToken), ReadOnlyToken: hashOf(readOnlyToken),
 		Log: slog.New(slog.NewTextHandler(&lines, &slog.HandlerOptions{Level: slog.LevelDebug}))}
 	if change != nil {
 		change(d)
@@ -80,7 +80,7 @@ func TestEveryCallOverTCP(t *testing.T) {
 		if err != nil || got != call {
 			t.Errorf("%s: got %v, asked %q; want nil", call, err, got)
 		}
-		if admin.AccessOf(call) == admin.Reads {
+		if admin.PermissionOf(call) == admin.ReadPermission {
 			if !reflect.DeepEqual(gotArgs, args) {
 				t.Errorf("%s: asked with %+v; want %+v", call, gotArgs, args)
 			}
@@ -104,7 +104,7 @@ func TestReadOnlyTokenReadsOnly(t *testing.T) {
 	f, address := startListener(t, nil)
 	eachCall(t, remote(t, "http://"+address, readOnlyToken), func(call string, _ []any, _ any, err error) {
 		got, _ := f.lastCall()
-		if writes := admin.AccessOf(call) == admin.Writes; writes && (!errors.Is(err, admin.ErrRefused) || got != "") || !writes && err != nil {
+		if writes := admin.PermissionOf(call) == admin.WritePermission; writes && (!errors.Is(err, admin.ErrRefused) || got != "") || !writes && err != nil {
 			t.Errorf("%s: got %v and %q of the service; want reads only", call, err, got)
 		}
 	})
@@ -223,22 +223,22 @@ func TestListenerRejectsUnsafeSettings(t *testing.T) {
 	files := certtest.New(t)
 	for _, tt := range []struct {
 		name   string
-		change func(*Door)
+		change func(*TCPServer)
 		want   string
 	}{
-		{"without a token", func(d *Door) { d.Token, d.ReadOnlyToken = TokenHash{}, TokenHash{} }, "relay admin token"},
-		{"with one token for both", func(d *Door) { d.ReadOnlyToken = d.Token }, "are the same"},
-		{"to other machines without TLS", func(d *Door) { d.Address = "0.0.0.0:0" }, "requires TLS"},
-		{"to all addresses without TLS", func(d *Door) { d.Address = ":0" }, "requires TLS"},
-		{"to IPv6 without TLS", func(d *Door) { d.Address = "[::]:0" }, "requires TLS"},
-		{"with half a certificate", func(d *Door) { d.CertFile = files.Cert }, "set both MBX_ADMIN_TLS_CERT and MBX_ADMIN_TLS_KEY, or neither"},
-		{"with a certificate that is not there", func(d *Door) { d.CertFile, d.KeyFile = files.Cert+"x", files.Key }, "no such file"},
-		{"with files swapped", func(d *Door) { d.CertFile, d.KeyFile = files.Key, files.Cert }, "not a certificate and its key"},
-		{"with a folder", func(d *Door) { d.CertFile, d.KeyFile = t.TempDir(), files.Key }, "is not a file"},
-		{"on no address", func(d *Door) { d.Address = "here" }, "address"},
+		{"without a token", func(d *TCPServer) { d.Token, d.ReadOnlyToken = TokenHash{}, TokenHash{} }, "relay admin token"},
+		{"with one token for both", func(d *TCPServer) { d.ReadOnlyToken = d.Token }, "are the same"},
+		{"to other machines without TLS", func(d *TCPServer) { d.Address = "0.0.0.0:0" }, "requires TLS"},
+		{"to all addresses without TLS", func(d *TCPServer) { d.Address = ":0" }, "requires TLS"},
+		{"to IPv6 without TLS", func(d *TCPServer) { d.Address = "[::]:0" }, "requires TLS"},
+		{"with half a certificate", func(d *TCPServer) { d.CertFile = files.Cert }, "set both MBX_ADMIN_TLS_CERT and MBX_ADMIN_TLS_KEY, or neither"},
+		{"with a certificate that is not there", func(d *TCPServer) { d.CertFile, d.KeyFile = files.Cert+"x", files.Key }, "no such file"},
+		{"with files swapped", func(d *TCPServer) { d.CertFile, d.KeyFile = files.Key, files.Cert }, "not a certificate and its key"},
+		{"with a folder", func(d *TCPServer) { d.CertFile, d.KeyFile = t.TempDir(), files.Key }, "is not a file"},
+		{"on no address", func(d *TCPServer) { d.Address = "here" }, "address"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			d := &Door{Address: "127.0.0.1:0", Token: hashOf(fullToken), Log: slog.New(slog.DiscardHandler)}
+			d := &TCPServer{Address: "127.0.0.1:0", Token: hashOf(fullToken), Log: slog.New(slog.DiscardHandler)}
 			tt.change(d)
 			if err := d.Check(); err == nil || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("Check: got %v; want %q", err, tt.want)
@@ -249,7 +249,7 @@ func TestListenerRejectsUnsafeSettings(t *testing.T) {
 			}
 		})
 	}
-	d := &Door{Address: "0.0.0.0:0", Token: hashOf(fullToken), CertFile: files.Cert, KeyFile: files.Key, Log: slog.New(slog.DiscardHandler)}
+	d := &TCPServer{Address: "0.0.0.0:0", Token: hashOf(fullToken), CertFile: files.Cert, KeyFile: files.Key, Log: slog.New(slog.DiscardHandler)}
 	if err := d.Check(); err != nil {
 		t.Errorf("to other machines with TLS: got %v; want nil", err)
 	}

@@ -35,8 +35,8 @@ func (c *clocks) readBoth() (wall time.Time, mono time.Duration) {
 	return c.now().Round(0).UTC().Truncate(time.Millisecond), c.since()
 }
 
-// detectJump reads the clocks and calls jumped if they have diverged by more than JumpOver
-// since the last call. Other callers block until jumped returns.
+// detectJump reads the clocks and calls jumped if they have diverged by more than
+// ClockJumpThreshold since the last call. Other callers block until jumped returns.
 func (c *clocks) detectJump(jumped func(by time.Duration)) (wall time.Time, mono time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -44,7 +44,7 @@ func (c *clocks) detectJump(jumped func(by time.Duration)) (wall time.Time, mono
 	by := wall.Sub(c.wall) - (mono - c.mono)
 	first := !c.seen
 	c.seen, c.wall, c.mono = true, wall, mono
-	if !first && (by > JumpOver || by < -JumpOver) {
+	if !first && (by > ClockJumpThreshold || by < -ClockJumpThreshold) {
 		jumped(by)
 	}
 	return wall, mono

@@ -111,7 +111,7 @@ type State struct {
 	Running  *Run      `json:"running,omitempty"`
 	Last     *Run      `json:"last,omitempty"`    // the last finished run
 	LastOK   *Run      `json:"last_ok,omitempty"` // the last successful run
-	Wanted   string    `json:"wanted,omitempty"`  // why a run is pending outside the schedule; see Want
+	Wanted   string    `json:"wanted,omitempty"`  // why a run is pending outside the schedule; see MarkDue
 }
 
 // AsNeeded is the schedule of a job that runs whenever there is work.
@@ -140,7 +140,7 @@ type Options struct {
 	Code func(error) string
 	// Asked, if not nil, is called in the transaction that records the start of a requested run.
 	Asked func(tx store.Tx, run Run, q Request) error
-	// Jumped, if not nil, is called when the wall clock has moved more than JumpOver
+	// Jumped, if not nil, is called when the wall clock has moved more than ClockJumpThreshold
 	// relative to the monotonic clock, before any job starts at the new time. It must not
 	// call the runner.
 	Jumped func(ctx context.Context, by time.Duration)
@@ -169,5 +169,6 @@ const (
 	MaxLeaseTime     = 30 * time.Second
 )
 
-// JumpOver is how far the wall clock and the monotonic clock must diverge to count as a jump.
-const JumpOver = 10 * time.Minute
+// ClockJumpThreshold is how far the wall clock and the monotonic clock must diverge to count
+// as a jump.
+const ClockJumpThreshold = 10 * time.Minute

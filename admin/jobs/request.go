@@ -18,9 +18,9 @@ type runRequest struct {
 	Tried bool   `json:"tried,omitempty"` // a run has started for it
 }
 
-// Want records in tx that a job is due at the scheduler's next poll, regardless of its
+// MarkDue records in tx that a job is due at the scheduler's next poll, regardless of its
 // schedule. The request is cleared when a run that started after it succeeds.
-func Want(tx store.Tx, job, why string) error {
+func MarkDue(tx store.Tx, job, why string) error {
 	return writeRequest(tx, job, runRequest{ID: uuid.NewString(), Why: why})
 }
 

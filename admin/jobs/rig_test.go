@@ -146,7 +146,7 @@ func (r *rig) started(q Request) Run {
 
 func (r *rig) requestRun(job, why string) {
 	r.t.Helper()
-	ok(r.t, "want", r.store.Update(context.Background(), func(tx store.Tx) error { return Want(tx, job, why) }))
+	ok(r.t, "want", r.store.Update(context.Background(), func(tx store.Tx) error { return MarkDue(tx, job, why) }))
 }
 
 // worker is a job that notes when it ran, and fails on demand.

@@ -226,12 +226,12 @@ func TestClockJumps(t *testing.T) {
 	t.Run("ten minutes is not a jump", func(t *testing.T) {
 		t.Parallel()
 		r, _, seen := prepare(t)
-		for _, by := range []time.Duration{JumpOver, -JumpOver} {
+		for _, by := range []time.Duration{ClockJumpThreshold, -ClockJumpThreshold} {
 			r.jump(by)
 			r.poll()
 		}
 		same(t, "jumps seen", len(*seen), 0)
-		r.jump(JumpOver + time.Millisecond)
+		r.jump(ClockJumpThreshold + time.Millisecond)
 		_, err := r.Start(context.Background(), Request{Job: "backup", By: "op"}) // Start also checks the clock
 		ok(t, "start", err)
 		r.runs.Wait()

@@ -65,7 +65,7 @@ func BenchmarkCount(b *testing.B) {
 	r := newRig(b)
 	a := server.CompletedRequest{Method: "POST", Route: "/v2/relay/items", Status: 200, Took: 3 * time.Millisecond}
 	for b.Loop() {
-		r.metrics.Answered(a)
-		r.metrics.Committed(1, 3*time.Millisecond, 2*time.Millisecond, false)
+		r.metrics.ObserveRequest(a)
+		r.metrics.ObserveCommit(1, 3*time.Millisecond, 2*time.Millisecond, false)
 	}
 }

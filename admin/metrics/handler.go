@@ -101,8 +101,8 @@ type pageWriter struct{ bytes.Buffer }
 func (*pageWriter) Header() http.Header { return http.Header{} }
 func (*pageWriter) WriteHeader(int)     {}
 
-// Guarded wraps h to require a bearer token whose SHA-256 is token.
-func Guarded(h http.Handler, token [sha256.Size]byte) http.Handler {
+// RequireToken wraps h to require a bearer token whose SHA-256 is token.
+func RequireToken(h http.Handler, token [sha256.Size]byte) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		given := ""
 		if lines := r.Header["Authorization"]; len(lines) == 1 {

@@ -1,9 +1,9 @@
 // Package metrics exports a relay's Prometheus metrics, which docs/watching.md lists.
 //
 // State is read from the relay's status at scrape time. Events are counted by hooks
-// that never block: [Metrics.Answered], [Metrics.Committed] and [Metrics.Ended]. The
-// response is rendered at most once a second and shared, so a flood of scrapes costs
-// no more than one.
+// that never block: [Metrics.ObserveRequest], [Metrics.ObserveCommit] and
+// [Metrics.ObserveRun]. The response is rendered at most once a second and shared, so a
+// flood of scrapes costs no more than one.
 //
 // Label values come from fixed lists, so traffic cannot create new series.
 package metrics
@@ -149,8 +149,8 @@ func (m *Metrics) Attach(s Source, counts func() relay.Counts) {
 // SetRetention replaces Options.Retention.
 func (m *Metrics) SetRetention(d time.Duration) { m.retention.Store(int64(d)) }
 
-// Answered records a completed request. Use it as server.Options.Answered.
-func (m *Metrics) Answered(a server.CompletedRequest) {
+// ObserveRequest records a completed request. Use it as server.Options.Answered.
+func (m *Metrics) ObserveRequest(a server.CompletedRequest) {
 	m.requests.WithLabelValues(a.Method, a.Route, strconv.Itoa(a.Status)).Inc()
 	if a.Status >= 400 && !a.Gone {
 		m.refusals.WithLabelValues(m.codes.labelFor(a.Code)).Inc()
@@ -164,9 +164,9 @@ func (m *Metrics) Answered(a server.CompletedRequest) {
 	}
 }
 
-// Committed records a group commit. calls is the number of writes in it, took is its total
+// ObserveCommit records a group commit. calls is the number of writes in it, took is its total
 // duration, and sync is the duration of its COMMIT, or 0 if it never got that far.
-func (m *Metrics) Committed(calls int, took, sync time.Duration, failed bool) {
+func (m *Metrics) ObserveCommit(calls int, took, sync time.Duration, failed bool) {
 	m.groupCalls.Observe(float64(calls))
 	m.groupTime.Observe(took.Seconds())
 	if sync > 0 {
@@ -177,8 +177,8 @@ func (m *Metrics) Committed(calls int, took, sync time.Duration, failed bool) {
 	}
 }
 
-// Ended counts a finished run of a job. Use it as admin.Options.Ended.
-func (m *Metrics) Ended(r jobs.Run) { m.runs.WithLabelValues(r.Job, r.Outcome).Inc() }
+// ObserveRun counts a finished run of a job. Use it as admin.Options.Ended.
+func (m *Metrics) ObserveRun(r jobs.Run) { m.runs.WithLabelValues(r.Job, r.Outcome).Inc() }
 
 // codeLabels tracks the error codes in use as labels. Codes come from the program, but the
 // list is bounded in case one ever includes client input.

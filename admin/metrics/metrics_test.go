@@ -52,7 +52,7 @@ func TestScrapeDescribesTheRelay(t *testing.T) {
 // A request's duration excludes its long-poll wait.
 func TestDurationLeavesOutTheWait(t *testing.T) {
 	r := newRig(t)
-	r.metrics.Answered(server.CompletedRequest{Method: "GET", Route: "/v2/relay/items", Status: 200, Took: 2 * time.Millisecond, Waited: 20 * time.Second})
+	r.metrics.ObserveRequest(server.CompletedRequest{Method: "GET", Route: "/v2/relay/items", Status: 200, Took: 2 * time.Millisecond, Waited: 20 * time.Second})
 	r.scrape().is(`agentmbx_http_request_duration_seconds_bucket{method="GET",route="/v2/relay/items",le="0.0025"}`, "1",
 		"agentmbx_long_poll_wait_seconds_sum", "20")
 }
@@ -129,7 +129,7 @@ func TestFloodMakesNoSeries(t *testing.T) {
 func TestCodesAreBounded(t *testing.T) {
 	r := newRig(t)
 	for i := range 1000 {
-		r.metrics.Answered(server.CompletedRequest{Method: "GET", Route: "/x", Status: 400, Code: fmt.Sprint("CODE_", i)})
+		r.metrics.ObserveRequest(server.CompletedRequest{Method: "GET", Route: "/x", Status: 400, Code: fmt.Sprint("CODE_", i)})
 	}
 	if n := strings.Count(r.scrape().text, "\nagentmbx_refusals_total{"); n != 65 {
 		t.Errorf("got %d series of codes; want 64 and other", n)
@@ -172,11 +172,11 @@ func fill(t testing.TB, st *sqlite.Store, n int) {
 	}
 }
 
-// Guarded serves metrics only to a request with exactly the right bearer token.
+// RequireToken serves metrics only to a request with exactly the right bearer token.
 func TestGuarded(t *testing.T) {
 	const token = "mbxa_0123456789abcdef0123456789abcdef"
 	m := metrics.New(metrics.Options{})
-	h := metrics.Guarded(m, sha256.Sum256([]byte(token)))
+	h := metrics.RequireToken(m, sha256.Sum256([]byte(token)))
 	for _, tt := range []struct {
 		name   string
 		lines  []string

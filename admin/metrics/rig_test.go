@@ -84,7 +84,7 @@ func newRig(t testing.TB, change ...func(*server.Options)) *rig {
 		Free: func(string) (int64, int64, error) { return r.free.Load(), device, nil },
 		Committed: func(c sqlite.Commit) {
 			if !r.quiet.Load() {
-				r.metrics.Committed(c.Calls, c.Took, c.Sync, c.Err)
+				r.metrics.ObserveCommit(c.Calls, c.Took, c.Sync, c.Err)
 			}
 		},
 	}))
@@ -92,11 +92,11 @@ func newRig(t testing.TB, change ...func(*server.Options)) *rig {
 	r.relay = must(relay.New(t.Context(), relay.Options{Store: r.store, Key: key, Version: "test", Limits: limits, Authority: authority.HostKey{}, Now: r.clock}))
 	bucket := offsite.NewClient(offsite.Config{Endpoint: s3test.Start(t).URL, Region: s3test.Region, AccessKeyID: s3test.AccessKeyID, SecretAccessKey: s3test.SecretAccessKey}).Folder(offsite.Location{Bucket: s3test.Bucket}, key.Public())
 	r.service = must(admin.NewLocal(admin.Options{Relay: r.relay, Store: r.store, Key: key, Version: "test", Now: r.clock,
-		BackupSchedule: "17 3 * * *", DrillSchedule: "43 4 * * 0", Issuer: who, Ended: r.metrics.Ended,
+		BackupSchedule: "17 3 * * *", DrillSchedule: "43 4 * * 0", Issuer: who, Ended: r.metrics.ObserveRun,
 		Offsite: &admin.Offsite{Folder: bucket}, AllowUnencrypted: true,
 		Backups: &backup.Folder{Dir: filepath.Join(dir, "backups"), StoreDir: dir, Key: key.Public(), Keep: 2, Version: "test", Log: log, Now: r.clock}}))
 	r.metrics.Attach(r.service, r.relay.Counts)
-	o := server.Options{Relay: r.relay, Metrics: r.metrics, Answered: r.metrics.Answered}
+	o := server.Options{Relay: r.relay, Metrics: r.metrics, Answered: r.metrics.ObserveRequest}
 	for _, f := range change {
 		f(&o)
 	}

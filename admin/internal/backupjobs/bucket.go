@@ -187,7 +187,7 @@ func (b *bucket) syncRecord(ctx context.Context, audit bool) error {
 	if err := b.reconcileRecord(ctx); err != nil {
 		return err
 	}
-	if err := b.Bucket.CheckIn(ctx, b.storeTime(), !b.checkedIn); err != nil {
+	if err := b.Bucket.CheckIn(ctx, b.now(), !b.checkedIn); err != nil {
 		return err
 	}
 	b.checkedIn = true
@@ -214,7 +214,7 @@ func (b *bucket) requestFirstBackup(ctx context.Context) error {
 }
 
 func (b *bucket) requestBackup(ctx context.Context, why string) error {
-	return b.Store.Update(ctx, func(tx store.Tx) error { return jobs.Want(tx, JobBackup, why) })
+	return b.Store.Update(ctx, func(tx store.Tx) error { return jobs.MarkDue(tx, JobBackup, why) })
 }
 
 // noteSync records the result of a sync, raises or clears the alert, and returns the
@@ -257,7 +257,7 @@ func (b *bucket) noteSync(ctx context.Context, err error) (failures int) {
 func (b *bucket) listBackups(ctx context.Context, maxAge time.Duration) ([]offsite.Backup, error) {
 	b.mu.Lock()
 	b.listings++
-	number, began := b.listings, b.storeTime()
+	number, began := b.listings, b.now()
 	list, age, failing := b.list, began.Sub(b.listedAt), b.err != nil
 	b.mu.Unlock()
 	if 0 <= age && age < maxAge && !failing {

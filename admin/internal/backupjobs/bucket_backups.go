@@ -75,7 +75,7 @@ func (b *bucket) unsentBackup(ctx context.Context, t *jobs.Task) (backup.Receipt
 		return backup.Receipt{}, false
 	}
 	next := jobs.NextAfter(b.Policy().Backup.Spec, r.At)
-	retry := next.IsZero() || next.After(b.storeTime())
+	retry := next.IsZero() || next.After(b.now())
 	if retry && b.Leader != nil { // another replica may have uploaded a newer one
 		j, err := b.BackupState(ctx)
 		retry = err == nil && (j.LastOK == nil || j.LastOK.StartedAt.Before(r.At))

@@ -141,5 +141,5 @@ func (b *bucket) logConflict(v bucketView) {
 	} else if v.conflict != b.conflict {
 		b.Log.Error("two relays use the bucket", "problem", v.conflict, "other_machine", v.rival.Host)
 	}
-	b.conflict, b.rivalRunning = v.conflict, b.storeTime().Before(v.rival.Until)
+	b.conflict, b.rivalRunning = v.conflict, b.now().Before(v.rival.Until)
 }

@@ -75,11 +75,11 @@ func (b *bucket) mergeRecord(ctx context.Context) error {
 	return b.Relay.MergeAccess(ctx, func(tx store.Tx) (int, []string, error) {
 		if len(damaged) > 0 {
 			const text = "a damaged revocation record in the bucket was skipped: if the store was restored or rolled back, check the latest revocations and blocks"
-			if err := tx.AddAlert(store.Alert{At: b.storeTime(), Kind: health.BucketAhead.Alert, Text: text}); err != nil {
+			if err := tx.AddAlert(store.Alert{At: b.now(), Kind: health.BucketAhead.Alert, Text: text}); err != nil {
 				return 0, nil, err
 			}
 		}
-		lacked, warnings, err := sqlite.MergeAccess(ctx, tx, records, b.storeTime())
+		lacked, warnings, err := sqlite.MergeAccess(ctx, tx, records, b.now())
 		return lacked, append(warnings, damaged...), err
 	})
 }

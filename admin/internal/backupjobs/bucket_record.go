@@ -37,7 +37,7 @@ type upload struct {
 // beginUpload reads the pending changes, and calls read, unless it is nil, in the same snapshot.
 func (b *bucket) beginUpload(ctx context.Context, read func(store.Reader, *upload) error) (u upload, err error) {
 	folder := b.currentFolder()
-	u.PutOptions, u.Config = offsite.PutOptions{Key: b.Key, Recipients: folder.Recipients, Now: b.storeTime(), NewStore: b.NewStore}, folder.Config
+	u.PutOptions, u.Config = offsite.PutOptions{Key: b.Key, Recipients: folder.Recipients, Now: b.now(), NewStore: b.NewStore}, folder.Config
 	if err := b.checkUpload(len(folder.Recipients) > 0); err != nil {
 		return u, err
 	}

@@ -54,7 +54,7 @@ func (b *bucket) readView(ctx context.Context) (v bucketView, err error) {
 	}); err != nil {
 		return v, err
 	}
-	now, contents := b.storeTime(), listing.Contents
+	now, contents := b.now(), listing.Contents
 	v.BucketStatus, v.damaged, v.missing = newBucketStatus(b.Bucket.URL(), listing, sync, change, now), contents.Damaged, sync.Missing
 	v.late = change.Count > 0 && min(now.Sub(change.Since), now.Sub(b.Started)) > maxLag
 	v.mergeLate = v.suspicion != "" && b.timeWaited(epoch, now) > maxLag

@@ -81,7 +81,7 @@ func (m *Manager) NewestBackup(r store.Reader, folder []backup.Entry, peers map[
 			continue
 		}
 		if !slices.ContainsFunc(folder, func(e backup.Entry) bool { return e.Receipt.SHA256 == other.SHA256 && e.Receipt.At.Equal(other.At) }) { // otherwise it has failed a check
-			newest = &backup.Entry{Receipt: *other, Path: other.File, Age: m.storeTime().Sub(other.At), Verified: true, Ours: true}
+			newest = &backup.Entry{Receipt: *other, Path: other.File, Age: m.now().Sub(other.At), Verified: true, Ours: true}
 		}
 	}
 	return newest, err

@@ -68,13 +68,14 @@ func (e *env) currentFolder() *backup.Folder {
 	return &f
 }
 
-func (e *env) storeTime() time.Time { return storeio.Time(e.Now()) }
+// now reads this process's clock, not the database's, at the precision of stored times.
+func (e *env) now() time.Time { return storeio.Time(e.Now()) }
 
 // isLeader reports whether ctx belongs to the one process that does the store's background work.
 func (e *env) isLeader(ctx context.Context) bool { return e.Leader == nil || store.Term(ctx) != 0 }
 
 func (e *env) raiseAlerts(ctx context.Context, list []health.Condition) error {
-	return alerting.Raise(ctx, e.Store, e.storeTime(), alerting.Known(list...))
+	return alerting.Raise(ctx, e.Store, e.now(), alerting.Known(list...))
 }
 
 func (e *env) exportAccess(ctx context.Context) (offsite.Access, error) {

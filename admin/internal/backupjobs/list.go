@@ -57,7 +57,7 @@ func (m *Manager) List(ctx context.Context) ([]backup.Entry, error) {
 		m.bucket.requestAudit()
 		return append(v.list, backup.Entry{Path: m.Bucket.URL(), Ours: true, Problem: err.Error()}), nil
 	}
-	return append(v.list, offsite.Entries(list, m.storeTime())...), nil
+	return append(v.list, offsite.Entries(list, m.now())...), nil
 }
 
 // EachLocation calls visit with the backups in each location, newest first. For the bucket,

@@ -19,7 +19,7 @@ import (
 
 // adminServer serves the admin API over TCP. It does nothing if that is disabled.
 type adminServer struct {
-	tcp      *api.Door // nil if disabled
+	tcp      *api.TCPServer // nil if disabled
 	listener net.Listener
 }
 
@@ -37,12 +37,12 @@ func newAdminServer(s config.Settings, log *slog.Logger) (*adminServer, error) {
 }
 
 // newTCPServer configures the admin API's TCP server. It returns nil if that is disabled.
-func newTCPServer(s config.Settings, log *slog.Logger) (*api.Door, error) {
+func newTCPServer(s config.Settings, log *slog.Logger) (*api.TCPServer, error) {
 	a := s.Admin
 	if a.Listen == "" {
 		return nil, nil
 	}
-	tcp := &api.Door{Address: a.Listen, Token: a.Token, ReadOnlyToken: a.ReadOnlyToken, CertFile: a.TLSCert, KeyFile: a.TLSKey, Log: log}
+	tcp := &api.TCPServer{Address: a.Listen, Token: a.Token, ReadOnlyToken: a.ReadOnlyToken, CertFile: a.TLSCert, KeyFile: a.TLSKey, Log: log}
 	tcp.NamedTokens = func(context.Context, string) (relay.AdminToken, error) { // until listen has the relay
 		return relay.AdminToken{}, store.ErrUnavailable
 	}

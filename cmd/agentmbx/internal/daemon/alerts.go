@@ -139,7 +139,7 @@ func (b *starter) storeKeyMismatchAlert(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(admin.TellOtherKey(ctx, st, key.Public(), in.RelayKey, time.Now()), st.Close())
+	return errors.Join(admin.RecordKeyMismatch(ctx, st, key.Public(), in.RelayKey, time.Now()), st.Close())
 }
 
 // alertReplicas stores the key-mismatch alert in the database.
@@ -152,5 +152,5 @@ func (b *starter) alertReplicas(ctx context.Context, given wire.PublicKey) error
 	if err != nil {
 		return err
 	}
-	return errors.Join(admin.TellOtherKey(ctx, st, given, in.RelayKey, time.Now()), st.Close())
+	return errors.Join(admin.RecordKeyMismatch(ctx, st, given, in.RelayKey, time.Now()), st.Close())
 }

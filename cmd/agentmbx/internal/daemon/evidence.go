@@ -56,7 +56,7 @@ func offlineEvidence(r store.Reader, s config.Settings) (embedded.Setting, error
 
 // observers see the changes to a store, made by a relay or by a command.
 func observers(setting embedded.Setting) []relay.Observer {
-	list := []relay.Observer{admin.Alarm{}}
+	list := []relay.Observer{admin.AlertObserver{}}
 	if setting.On {
 		list = append(list, embedded.Producer{})
 	}

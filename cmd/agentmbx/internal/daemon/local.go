@@ -98,7 +98,7 @@ func flushRevocations(l *admin.Local) error {
 // servingOptions holds the parts of admin.Options that only a serving relay has.
 type servingOptions struct {
 	issuer     admin.Issuer // nil without accounts
-	dispatcher admin.Courier
+	dispatcher admin.Dispatcher
 	projector  admin.Projector // nil without evidence
 	jobEnded   func(jobs.Run)
 	live       *liveRelay // nil in a command

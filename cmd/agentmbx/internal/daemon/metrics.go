@@ -60,7 +60,7 @@ func (w metricsHooks) commitHook() func(sqlite.Commit) {
 	if w.metrics == nil {
 		return nil
 	}
-	return func(c sqlite.Commit) { w.metrics.Committed(c.Calls, c.Took, c.Sync, c.Err) }
+	return func(c sqlite.Commit) { w.metrics.ObserveCommit(c.Calls, c.Took, c.Sync, c.Err) }
 }
 
 // responseHook returns the hook for server.Options.Answered.
@@ -68,7 +68,7 @@ func (w metricsHooks) responseHook() func(server.CompletedRequest) {
 	if w.metrics == nil {
 		return nil
 	}
-	return w.metrics.Answered
+	return w.metrics.ObserveRequest
 }
 
 // jobHook returns the hook for admin.Options.Ended.
@@ -76,7 +76,7 @@ func (w metricsHooks) jobHook() func(jobs.Run) {
 	if w.metrics == nil {
 		return nil
 	}
-	return w.metrics.Ended
+	return w.metrics.ObserveRun
 }
 
 // attachRelay makes scrapes include the running relay's state.
@@ -94,7 +94,7 @@ func (w metricsHooks) publicHandler() http.Handler {
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		var h http.Handler = w.metrics
 		if token := w.token.Load(); token != nil {
-			h = metrics.Guarded(h, *token)
+			h = metrics.RequireToken(h, *token)
 		}
 		h.ServeHTTP(rw, r)
 	})

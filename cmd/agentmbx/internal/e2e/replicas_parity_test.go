@@ -67,7 +67,7 @@ func TestPostgresAdminResultsAgree(t *testing.T) {
 		"Enrolment": to.Pub(), "SenderList": to.Pub(), "Shares": admin.ShareFilter{Paging: page, Target: to.Pub()}, "Trace": admin.TraceQuery{ID: item.ID},
 		"Delivery": alerts.Items[0].ID, "Account": "acme"}
 	for method := range reflect.TypeOf(a).Methods() {
-		if admin.AccessOf(method.Name) != admin.Reads {
+		if admin.PermissionOf(method.Name) != admin.ReadPermission {
 			continue
 		}
 		var x, y string

@@ -69,7 +69,7 @@ func stagingFolder(ctx context.Context, c *api.Client) (path, relayPath string, 
 	if err != nil {
 		return "", "", err
 	}
-	path, err = owner.MkdirTemp(c.Place(), backup.DrillPrefix(key)+"transfer-")
+	path, err = owner.MkdirTemp(c.Location(), backup.DrillPrefix(key)+"transfer-")
 	return path, filepath.Join(relayDir, filepath.Base(path)), err
 }
 

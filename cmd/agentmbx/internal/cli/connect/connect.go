@@ -135,7 +135,7 @@ func (d *Target) Session(ctx context.Context, e cmdutil.Streams, fn func(Relay) 
 		return err
 	}
 	if c != nil {
-		return fn(Relay{Service: c, Where: c.Place()})
+		return fn(Relay{Service: c, Where: c.Location()})
 	}
 	s, err := d.readSettings()
 	if err != nil {
@@ -152,7 +152,7 @@ func (d *Target) Location() (string, error) {
 	if c, err := d.remoteClient(); err != nil {
 		return "", err
 	} else if c != nil {
-		return c.Place(), nil
+		return c.Location(), nil
 	}
 	s, err := d.readSettings()
 	return s.StoreName(), err

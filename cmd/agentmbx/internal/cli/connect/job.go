@@ -108,7 +108,7 @@ func FollowJob(ctx context.Context, e cmdutil.Streams, svc admin.Service, q jobs
 		return run, fmt.Errorf("interrupted: the %s job was cancelled and leaves nothing behind", q.Job)
 	}
 	if run.Outcome != "ok" {
-		return run, cmdutil.AdminError(runError{admin.OfKind(run.Code, run.Detail), run.Err})
+		return run, cmdutil.AdminError(runError{admin.ErrorOfKind(run.Code, run.Detail), run.Err})
 	}
 	return run, nil
 }

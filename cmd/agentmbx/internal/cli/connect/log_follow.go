@@ -27,7 +27,7 @@ func (d *Target) followLog(ctx context.Context, e cmdutil.Streams, f admin.LogFi
 		return err
 	}
 	if c != nil {
-		return pollLog(ctx, e, Relay{Service: c, Where: c.Place()}, f, asJSON)
+		return pollLog(ctx, e, Relay{Service: c, Where: c.Location()}, f, asJSON)
 	}
 	s, err := d.Settings.Location()
 	if err != nil {

@@ -44,9 +44,9 @@ If a setting is invalid, nothing changes and the exit code is 2.`,
 		res, err := reload(cmd.Context(), admin.Action{Actor: cmdutil.Actor()})
 		if api.Unsent(err) {
 			if s, _ := target.Settings.Location(); s.DatabaseURL != "" {
-				return cmdutil.NotFound(errors.New("no replica is running on " + client.Place() + ": a reload applies to one replica, so run it on that replica's machine or with its --url"))
+				return cmdutil.NotFound(errors.New("no replica is running on " + client.Location() + ": a reload applies to one replica, so run it on that replica's machine or with its --url"))
 			}
-			return cmdutil.NotFound(errors.New("no relay is running on " + client.Place() + ": changed settings apply at its next start"))
+			return cmdutil.NotFound(errors.New("no relay is running on " + client.Location() + ": changed settings apply at its next start"))
 		}
 		if err != nil {
 			return cmdutil.AdminError(err)

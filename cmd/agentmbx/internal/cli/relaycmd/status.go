@@ -44,7 +44,7 @@ each problem, see "relay admin conditions".`,
 			if err != nil {
 				return nil, err
 			}
-			f := StatusOutput{Context: at.Context(), URL: c.Place()}
+			f := StatusOutput{Context: at.Context(), URL: c.Location()}
 			if err = f.readFromClient(ctx, c); errors.Is(err, admin.ErrRefused) { // a wrong token says nothing about health
 				return nil, cmdutil.Refused(err)
 			}
@@ -97,7 +97,7 @@ func (f *StatusOutput) readFromClient(ctx context.Context, c *api.Client) error 
 	defer cancel()
 	err := f.readFrom(limited, c)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("%s did not respond within %s", c.Place(), socketTimeout)
+		return fmt.Errorf("%s did not respond within %s", c.Location(), socketTimeout)
 	}
 	if err != nil || f.Healthy {
 		return err

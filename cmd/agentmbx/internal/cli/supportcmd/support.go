@@ -84,7 +84,7 @@ func (b *bundle) collect(ctx context.Context, e cmdutil.Streams, at *connect.Tar
 	// A running relay is used even if the settings file has become invalid.
 	client, err := at.Client()
 	if err == nil && !at.Remote() {
-		client, err = api.Dial(ctx, client.Place())
+		client, err = api.Dial(ctx, client.Location())
 	}
 	if err == nil {
 		err = read(client)
